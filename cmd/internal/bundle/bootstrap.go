@@ -23,8 +23,8 @@ type Bootstrap struct {
 	Primary string `yaml:"primary,omitempty"`
 }
 
-// ChangeReplicationPassword puts a new password into later bundles. [Cluster.Commit] saves it. While a
-// [PasswordChange] is pending, it keeps the saved password, which some nodes may already use.
+// ChangeReplicationPassword puts a new password into the bundles created from now on. [Cluster.Commit] saves it. While
+// a [PasswordChange] is pending, it keeps the saved password, which some nodes may already use.
 func (c *Cluster) ChangeReplicationPassword() error {
 	if c.Bootstrap == nil {
 		return fmt.Errorf("cluster %s was created without --primary, so resilver does not manage its replication account: "+
@@ -51,8 +51,9 @@ func ReplicationHosts(ctx context.Context, nodes []Node) ([]string, error) {
 	return slices.Compact(hosts), nil
 }
 
-// replicationHost admits the /16 network around a private IPv4 address, which is the usual size of a site or VPC, so
-// that most nodes added later need no new account. The neighbours of any other address may belong to strangers.
+// replicationHost returns the host part of the replication account for a node's IP address. For a private IPv4 address
+// it admits the surrounding /16 network, the usual size of a site or VPC, so that most nodes added later need no new
+// account. Any other address is admitted alone, because its neighbours may be untrusted.
 func replicationHost(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if err != nil || !ip.Is4() || !ip.IsPrivate() {
@@ -66,7 +67,8 @@ func replicationHost(address string) string {
 // checkRoles refuses a new cluster that could never have a primary.
 func (c *Cluster) checkRoles() error {
 	if len(c.Nodes) > 0 && len(DataNodes(c.Nodes)) == 0 {
-		return fmt.Errorf("cluster %s would have only arbiters, which hold no data: also list the database servers as NODE=ADDRESS", c.Name)
+		return fmt.Errorf("cluster %s would have only arbiters, which hold no data: also list the database servers as NODE=ADDRESS",
+			c.Name)
 	}
 	if c.Bootstrap == nil || c.Bootstrap.Primary == "" {
 		return nil
@@ -75,9 +77,11 @@ func (c *Cluster) checkRoles() error {
 	primary, found := c.Node(c.Bootstrap.Primary)
 	switch {
 	case !found:
-		return fmt.Errorf("--primary %s: there is no such node; name one of the nodes that are listed as NODE=ADDRESS", quote.Shell(c.Bootstrap.Primary))
+		return fmt.Errorf("--primary %s: there is no such node; name one of the nodes that are listed as NODE=ADDRESS",
+			quote.Shell(c.Bootstrap.Primary))
 	case primary.Arbiter:
-		return fmt.Errorf("--primary %s: an arbiter has no mysqld, so it cannot be the primary; name a data node", primary.Name)
+		return fmt.Errorf("--primary %s: an arbiter has no mysqld, so it cannot be the primary; name a data node",
+			primary.Name)
 	}
 	return nil
 }

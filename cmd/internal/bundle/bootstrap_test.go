@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestReplicationHostsWidenOnlyPrivateAddresses: only private networks are admitted as a whole, and an arbiter's address is not admitted.
+// Only private networks are admitted as a whole, and an arbiter's address is not admitted at all.
 func TestReplicationHostsWidenOnlyPrivateAddresses(t *testing.T) {
 	nodes := []Node{
 		{Address: "10.3.0.11"}, {Address: "10.3.7.12"}, {Address: "192.0.2.1"}, {Address: "fd00::4"},

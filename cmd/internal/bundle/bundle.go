@@ -29,24 +29,24 @@ const (
 	formatWebhook   = 4 // adds a format in [Bundle.Webhook], and [WebhookFile]
 )
 
-// ConfigDir is where a node's configuration, keys and passwords lie.
+// ConfigDir is the directory of a node's configuration, keys and passwords.
 const ConfigDir = "/etc/resilver/"
 
-// ConfigFile is the name of the configuration among the files.
+// ConfigFile is the name of the configuration file in [Bundle.Files].
 const ConfigFile = "resilver.yaml"
 
-// Suffix ends the name of a bundle.
+// Suffix is the file name extension of a bundle.
 const Suffix = ".bundle"
 
-// maxBundleSize bounds a bundle, in bytes.
+// maxBundleSize is the size of the largest file that [Read] accepts, in bytes.
 const maxBundleSize = 1 << 20
 
-// Bundle is all that one node needs of its cluster.
+// Bundle contains everything that one node needs to join its cluster.
 type Bundle struct {
 	Format  int    `yaml:"format"`
 	Cluster string `yaml:"cluster"`
 	Node    string `yaml:"node"`
-	Nodes   []Node `yaml:"nodes"` // all of the cluster, as far as they were known then
+	Nodes   []Node `yaml:"nodes"` // all nodes of the cluster when the bundle was created
 	// Bootstrap is nil if the operator sets up replication, and in an arbiter's bundle.
 	Bootstrap *Bootstrap `yaml:"bootstrap,omitempty"`
 	// VirtualIP is the node.virtual_ip that an installed node must adopt, or [NoVirtualIP]. It is empty if setup was
@@ -55,17 +55,16 @@ type Bundle struct {
 	// Webhook is the notify.webhook_format for the URL in [WebhookFile], or [NoWebhook]. It is empty if setup was never
 	// given a webhook.
 	Webhook string `yaml:"webhook,omitempty"`
-	// Files are the contents of /etc/resilver by their names, keys and passwords
-	// among them.
+	// Files holds the contents of the files in /etc/resilver by name, including keys and passwords.
 	Files map[string]string `yaml:"files"`
-	// Complete is written last: a file without it was cut on its way.
+	// Complete is the last key in the file, so a file without it has been truncated.
 	Complete bool `yaml:"whole"`
 }
 
-// Node is one node of a cluster, and where the others reach it.
+// Node is the name of a node, and the address at which the other nodes reach it.
 type Node struct {
 	Name    string `yaml:"name"`
-	Address string `yaml:"address"` // host name or address
+	Address string `yaml:"address"` // host name or IP address
 	// Arbiter is set for a node that votes, but has no mysqld.
 	Arbiter bool `yaml:"arbiter,omitempty"`
 }
@@ -80,6 +79,7 @@ func (b Bundle) IsArbiter() bool {
 	return slices.ContainsFunc(b.Nodes, func(n Node) bool { return n.Name == b.Node && n.Arbiter })
 }
 
+// headerFormat is the comment at the top of a bundle's file. It takes the names of the node and the cluster.
 const headerFormat = "# Bundle for `resilver install` on node %s of cluster %s. It contains keys: delete it after the installation.\n"
 
 // Encode returns the contents of the bundle's file.
@@ -101,35 +101,38 @@ func (b Bundle) Write(path string) error {
 	return renameio.WriteFile(path, text, 0o600, renameio.WithStaticPermissions(0o600))
 }
 
-// Read reads a bundle, and refuses one that a newer release has made, or that was
-// damaged on its way.
+// Read reads a bundle's file. It refuses a bundle that is damaged, or whose format is newer than [Format].
 func Read(path string) (Bundle, error) {
 	var b Bundle
 	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return b, fmt.Errorf("read the bundle: %w; run `resilver setup` to create one for each node", err)
-	}
-	if err == nil && (info.Size() > maxBundleSize || !info.Mode().IsRegular()) {
+	case err != nil:
+		return b, fmt.Errorf("read the bundle: %w", err)
+	case info.Size() > maxBundleSize || !info.Mode().IsRegular():
 		return b, fmt.Errorf("%s is not a bundle", path)
 	}
-	if err != nil {
-		return b, fmt.Errorf("read the bundle: %w", err)
-	}
+
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return b, fmt.Errorf("read the bundle: %w", err)
 	}
-	err = yaml.Unmarshal(text, &b)
+
+	// The format is checked first, because a newer one may also be the cause of a parse error.
+	parseErr := yaml.Unmarshal(text, &b)
 	if b.Format > Format {
-		return b, fmt.Errorf("%s was created by a newer resilver (format %d, supported: %d): copy the newer binary to this node too", path, b.Format, Format)
+		return b, fmt.Errorf("%s was created by a newer resilver (format %d, supported: %d): copy the newer binary to this node too",
+			path, b.Format, Format)
 	}
-	if err != nil || !b.Complete {
+	if parseErr != nil || !b.Complete {
 		return b, fmt.Errorf("%s is truncated or is not a bundle from `resilver setup`: copy it again", path)
 	}
 	return b, b.validate(path)
 }
 
-// validate refuses a bundle that lacks a file, or has one whose name would lead out of [ConfigDir].
+// validate refuses a bundle that lacks a required file or its node's address, or has a file name that would lead out of
+// [ConfigDir].
 func (b Bundle) validate(path string) error {
 	required := []string{ConfigFile, "ca.crt", b.Node + ".crt", b.Node + ".key", GossipKeyFile}
 	if b.Bootstrap != nil {
@@ -140,14 +143,17 @@ func (b Bundle) validate(path string) error {
 	}
 	for _, name := range required {
 		if b.Files[name] == "" {
-			return fmt.Errorf("%s has no %s: recreate it with `resilver setup --cluster %s --renew %s`", path, name, b.Cluster, b.Node)
+			return fmt.Errorf("%s has no %s: recreate it with `resilver setup --cluster %s --renew %s`",
+				path, name, b.Cluster, b.Node)
 		}
 	}
+
 	for name := range b.Files {
 		if name != filepath.Base(name) || strings.HasPrefix(name, ".") {
 			return fmt.Errorf("%s contains a file named %q, which `resilver setup` never creates", path, name)
 		}
 	}
+
 	if !slices.ContainsFunc(b.Nodes, func(n Node) bool { return n.Name == b.Node }) {
 		return fmt.Errorf("%s has no address for %s", path, b.Node)
 	}

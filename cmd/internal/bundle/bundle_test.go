@@ -21,8 +21,7 @@ func newTestCluster(t *testing.T) *Cluster {
 	return c
 }
 
-// TestBundleHasValidConfigAndCertificates: what one node gets is a configuration that the sidecar takes, with
-// certificates that fit; only its owner can read the file.
+// The sidecar accepts the bundle's configuration and certificates, and only the owner can read the bundle's file.
 func TestBundleHasValidConfigAndCertificates(t *testing.T) {
 	made, err := newTestCluster(t).Bundle(t.Context(), "db2")
 	if err != nil {
@@ -63,7 +62,7 @@ func TestBundleHasValidConfigAndCertificates(t *testing.T) {
 	}
 }
 
-// TestReadRejectsInvalidBundles: whatever is no whole bundle, each with what to do.
+// The errors say what is wrong or how to fix it.
 func TestReadRejectsInvalidBundles(t *testing.T) {
 	b, err := newTestCluster(t).Bundle(t.Context(), "db1")
 	if err != nil {
@@ -102,7 +101,6 @@ func TestReadRejectsInvalidBundles(t *testing.T) {
 	}
 }
 
-// TestAddedNodeSharesExistingSecrets: what was made stays, and another node joins it.
 func TestAddedNodeSharesExistingSecrets(t *testing.T) {
 	first := newTestCluster(t)
 	before, err := first.Bundle(t.Context(), "db1")
@@ -138,7 +136,6 @@ func TestAddedNodeSharesExistingSecrets(t *testing.T) {
 	}
 }
 
-// TestUpdateAddressesSavesOnlyValidChanges: a node that is elsewhere now is so for all, and nothing else changes.
 func TestUpdateAddressesSavesOnlyValidChanges(t *testing.T) {
 	c := newTestCluster(t)
 	for _, c2 := range []struct {
@@ -166,8 +163,7 @@ func TestUpdateAddressesSavesOnlyValidChanges(t *testing.T) {
 	}
 }
 
-// TestNodeCanBeAddedAgainOnlyAfterRemoval: a node that is still listed, or was taken off, gets a new bundle
-// by what the message says.
+// Adding a node that is still listed fails with the command that creates a new bundle for it.
 func TestNodeCanBeAddedAgainOnlyAfterRemoval(t *testing.T) {
 	c, err := Create(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", threeNodes...)
 	if err != nil {

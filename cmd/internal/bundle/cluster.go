@@ -9,36 +9,29 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/google/renameio/v2"
 	"go.yaml.in/yaml/v4"
 
-	"resilver/config"
 	"resilver/config/quote"
 	"resilver/gossip"
 	"resilver/gossip/peer"
 )
 
-// Files beside those of the certificate authority (peer.InitCA).
+// The files in a cluster's directory, in addition to those of the CA ([peer.InitCA]).
 const (
 	GossipKeyFile = "gossip.key"
 	PasswordFile  = "mysql.password" // of the sidecar's account on MariaDB
 	nodesFile     = "nodes.yaml"
 )
 
-// certValidity is that of a node's certificate.
-const certValidity = 5 * 365 * 24 * time.Hour
-
-// Cluster is the directory in which a cluster was made. It stays there: its key
-// makes certificates for any node.
+// Cluster is the definition of a cluster, and the directory in which `resilver setup` has created it. That directory is
+// not copied to the nodes, because its CA key can issue certificates for any node.
 type Cluster struct {
 	Dir   string `yaml:"-"`
 	Name  string `yaml:"cluster"`
 	Nodes []Node `yaml:"nodes"`
-	// Failover is policy.failover in its bundles; empty: nobody has chosen.
+	// Failover is policy.failover in its bundles; empty if the operator has not chosen one.
 	Failover string `yaml:"failover,omitempty"`
 	// SemiSync is policy.semi_sync in its bundles; empty unless the cluster was created with automatic failover.
 	SemiSync string `yaml:"semi_sync,omitempty"`
@@ -77,8 +70,7 @@ func Create(ctx context.Context, dir, name string, nodes ...Node) (*Cluster, err
 
 // Validate checks the nodes and roles of a cluster that is about to be created.
 func (c *Cluster) Validate(ctx context.Context) error {
-	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
-	if _, err := empty.checkedNodesWith(ctx, c.Nodes); err != nil {
+	if err := c.validateNodes(ctx, c.Nodes); err != nil {
 		return err
 	}
 	return c.checkRoles()
@@ -126,7 +118,8 @@ func (c *Cluster) Recreate(ctx context.Context, installed map[string]string) err
 		}
 	}
 
-	// These come first, so that an interruption leaves no cluster with secrets that no node has.
+	// Write the installed secrets before Create, so that an interruption cannot leave a cluster with newly generated
+	// secrets that no node has.
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
 	}
@@ -144,6 +137,7 @@ func (c *Cluster) Recreate(ctx context.Context, installed map[string]string) err
 	return c.Create(ctx)
 }
 
+// writeSecret atomically writes a file in the cluster's directory that only its owner can read.
 func (c *Cluster) writeSecret(name, text string) error {
 	return renameio.WriteFile(filepath.Join(c.Dir, name), []byte(text), 0o600, renameio.WithStaticPermissions(0o600))
 }
@@ -157,8 +151,8 @@ func (c *Cluster) Node(name string) (Node, bool) {
 	return c.Nodes[i], true
 }
 
-// Commit ends the draft state, and saves a changed virtual IP, address, webhook or replication password. It must
-// precede the first installation.
+// Commit ends the draft state, and saves a changed virtual IP, address, webhook or replication password. It must be
+// called before the first bundle is installed.
 func (c *Cluster) Commit() error {
 	if err := c.saveWebhook(); err != nil {
 		return err
@@ -167,7 +161,8 @@ func (c *Cluster) Commit() error {
 		if err := c.writeSecret(ReplicationFile, c.newReplicationPassword); err != nil {
 			return err
 		}
-		if err := c.markPending(PasswordChange); err != nil { // second, so that the old password is never taken for the new one
+		// The marker is written second, so that a resumed change never mistakes the old password for the new one.
+		if err := c.markPending(PasswordChange); err != nil {
 			return err
 		}
 	}
@@ -175,27 +170,29 @@ func (c *Cluster) Commit() error {
 	if !c.Draft && !c.unsaved {
 		return nil
 	}
-	c.Draft, c.unsaved = false, false
+	c.Draft = false
+	c.unsaved = false
 	return c.saveWithNodes(c.Nodes)
 }
 
-// Open reads a cluster that was made.
+// Open reads the definition of an existing cluster from dir. The error wraps [ErrNoCluster] if there is none.
 func Open(dir string) (*Cluster, error) {
 	text, err := os.ReadFile(filepath.Join(dir, nodesFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoCluster)
 	}
-	c := &Cluster{Dir: dir}
-	if err == nil {
-		err = yaml.Unmarshal(text, c)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("read the cluster's nodes: %w", err)
+	}
+
+	c := &Cluster{Dir: dir}
+	if err := yaml.Unmarshal(text, c); err != nil {
 		return nil, fmt.Errorf("read the cluster's nodes: %w", err)
 	}
 	return c, nil
 }
 
-// Add adds nodes, and refuses a name or an address that another has.
+// Add adds nodes and saves the definition. It refuses a name or an address that another node already has.
 func (c *Cluster) Add(ctx context.Context, nodes ...Node) error {
 	all, err := c.checkedNodesWith(ctx, nodes)
 	if err != nil {
@@ -204,6 +201,7 @@ func (c *Cluster) Add(ctx context.Context, nodes ...Node) error {
 	return c.saveWithNodes(all)
 }
 
+// saveWithNodes replaces the cluster's nodes, and writes the whole definition to nodesFile.
 func (c *Cluster) saveWithNodes(nodes []Node) error {
 	c.Nodes = nodes
 	text, err := yaml.Marshal(c)
@@ -213,46 +211,49 @@ func (c *Cluster) saveWithNodes(nodes []Node) error {
 	return renameio.WriteFile(filepath.Join(c.Dir, nodesFile), text, 0o600)
 }
 
-// SetFailover has later bundles name that as policy.failover.
+// SetFailover sets policy.failover for the bundles created from now on, and saves the definition.
 func (c *Cluster) SetFailover(failover string) error {
 	c.Failover = failover
 	return c.saveWithNodes(c.Nodes)
 }
 
-// Remove omits a node from later bundles.
+// Remove omits a node from the bundles created from now on, and saves the definition.
 func (c *Cluster) Remove(name string) error {
 	if c.Bootstrap != nil && c.Bootstrap.Primary == name {
 		c.Bootstrap.Primary = "" // a later node of this name is an ordinary replica
 	}
-	all := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Name == name })
-	return c.saveWithNodes(all)
+	remaining := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Name == name })
+	return c.saveWithNodes(remaining)
 }
 
 // UpdateAddresses sets the addresses of the given nodes, and skips those without one. It reports whether a node has
 // moved, now or in an interrupted setup. Every node then needs a new bundle. [Cluster.Commit] saves the change.
 func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool, err error) {
 	all := slices.Clone(c.Nodes)
-	for _, n := range nodes {
-		i := slices.IndexFunc(all, func(known Node) bool { return known.Name == n.Name })
+	for _, node := range nodes {
+		i := slices.IndexFunc(all, func(known Node) bool { return known.Name == node.Name })
 		if i < 0 {
-			return false, fmt.Errorf("cluster %s has no node %q: use --add to add it", c.Name, n.Name)
+			return false, fmt.Errorf("cluster %s has no node %q: use --add to add it", c.Name, node.Name)
 		}
-		if n.Arbiter && !all[i].Arbiter {
-			return false, fmt.Errorf("%s is a data node, not an arbiter: to change that, remove the node and add it again", n.Name)
+		if node.Arbiter && !all[i].Arbiter {
+			return false, fmt.Errorf("%s is a data node, not an arbiter: to change that, remove the node and add it again",
+				node.Name)
 		}
-		if n.Address != "" && (n.Address != all[i].Address || slices.Contains(c.Moving, n.Name)) {
-			all[i].Address = n.Address
-			c.moved = append(c.moved, n.Name)
+
+		if node.Address != "" && (node.Address != all[i].Address || slices.Contains(c.Moving, node.Name)) {
+			all[i].Address = node.Address
+			c.moved = append(c.moved, node.Name)
 		}
 	}
 	if len(c.moved) == 0 {
 		return false, nil
 	}
-	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
-	if _, err := empty.checkedNodesWith(ctx, all); err != nil {
+
+	if err := c.validateNodes(ctx, all); err != nil {
 		return false, err
 	}
-	c.Nodes, c.unsaved = all, true
+	c.Nodes = all
+	c.unsaved = true
 	c.Moving = slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.Moving, c.moved))))
 	return true, nil
 }
@@ -269,148 +270,48 @@ func (c *Cluster) FinishMove() error {
 // Moved returns the nodes to which [Cluster.UpdateAddresses] has given a new address.
 func (c *Cluster) Moved() []string { return c.moved }
 
-// checkedNodesWith are the cluster's nodes and some more.
-func (c *Cluster) checkedNodesWith(ctx context.Context, nodes []Node) ([]Node, error) {
+// validateNodes checks a complete list of nodes, as if they were added to this cluster while it had none.
+func (c *Cluster) validateNodes(ctx context.Context, nodes []Node) error {
+	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
+	_, err := empty.checkedNodesWith(ctx, nodes)
+	return err
+}
+
+// checkedNodesWith returns the cluster's nodes followed by added, without changing the cluster. It refuses an invalid
+// name, an unresolvable address, a duplicate name or address, and an address that is the virtual IP.
+func (c *Cluster) checkedNodesWith(ctx context.Context, added []Node) ([]Node, error) {
 	all := slices.Clone(c.Nodes)
-	for _, n := range nodes {
-		if err := peer.CheckName("node", n.Name); err != nil {
+	for _, node := range added {
+		if err := peer.CheckName("node", node.Name); err != nil {
 			return nil, err
 		}
-		if _, err := advertisedIP(ctx, n.Address); err != nil {
+		if _, err := advertisedIP(ctx, node.Address); err != nil {
 			return nil, err
 		}
-		for _, known := range all {
-			cure := ""
-			if n.Name == known.Name && slices.Contains(c.Nodes, known) {
-				cure = fmt.Sprintf("; run `resilver setup --cluster %s --renew %s` to create a new bundle for it", quote.Shell(c.Name), quote.Shell(n.Name+"="+n.Address))
-			}
-			if n.Name == known.Name || n.Address == known.Address {
-				return nil, fmt.Errorf("%s=%s conflicts with the existing node %s=%s%s", n.Name, n.Address, known.Name, known.Address, cure)
+
+		for _, existing := range all {
+			if node.Name == existing.Name || node.Address == existing.Address {
+				return nil, c.conflictError(node, existing)
 			}
 		}
-		all = append(all, n)
+		all = append(all, node)
 	}
 	return all, c.CheckVirtualIP(ctx, all)
 }
 
-// Bundle creates a node's bundle, with a new certificate.
-func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
-	b := Bundle{Format: c.bundleFormat(), Cluster: c.Name, Node: name, Nodes: c.Nodes, Files: map[string]string{}}
-	node, found := c.Node(name)
-	if !found {
-		return b, fmt.Errorf("cluster %s has no node %q", c.Name, name)
+// conflictError reports that node has the name or address of existing. If the cluster already has a node of that name,
+// the operator probably wants a new bundle for it, so the error includes that command.
+func (c *Cluster) conflictError(node, existing Node) error {
+	hint := ""
+	if node.Name == existing.Name && slices.Contains(c.Nodes, existing) {
+		hint = fmt.Sprintf("; run `resilver setup --cluster %s --renew %s` to create a new bundle for it",
+			quote.Shell(c.Name), quote.Shell(node.Name+"="+node.Address))
 	}
-
-	dir, err := os.MkdirTemp(c.Dir, ".issue-")
-	if err != nil {
-		return b, err
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
-
-	issue := peer.IssueArbiter
-	sources := map[string]string{peer.CACertFile: dir, name + ".crt": dir, name + ".key": dir, GossipKeyFile: c.Dir}
-	if !node.Arbiter { // only data nodes get database passwords
-		issue = peer.Issue
-		b.Bootstrap = c.Bootstrap
-		b.VirtualIP = c.VirtualIP
-		sources[PasswordFile] = c.Dir
-		if c.Bootstrap != nil {
-			sources[ReplicationFile] = c.Dir
-		}
-	}
-	if err := issue(c.Dir, dir, c.Name, name, []string{node.Address}, certValidity); err != nil {
-		return b, err
-	}
-
-	for file, from := range sources {
-		text, err := os.ReadFile(filepath.Join(from, file))
-		if err != nil {
-			return b, fmt.Errorf("create the bundle: %w", err)
-		}
-		b.Files[file] = string(text)
-	}
-	if c.newReplicationPassword != "" && !node.Arbiter {
-		b.Files[ReplicationFile] = c.newReplicationPassword
-	}
-	if err := c.addWebhook(&b); err != nil {
-		return b, err
-	}
-	b.Files[ConfigFile], err = c.renderConfig(ctx, node)
-	return b, err
+	return fmt.Errorf("%s=%s conflicts with the existing node %s=%s%s",
+		node.Name, node.Address, existing.Name, existing.Address, hint)
 }
 
-// bundleFormat returns the format of the cluster's bundles. With an arbiter, the data nodes also need a binary that knows
-// arbiters.
-func (c *Cluster) bundleFormat() int {
-	if c.hasVirtualIP() {
-		return formatVirtualIP
-	}
-	if c.Bootstrap != nil || len(DataNodes(c.Nodes)) < len(c.Nodes) {
-		return formatRoles
-	}
-	return formatPlain
-}
-
-// policyComment goes above the section, because the comments at the ends of its lines
-// decide whether they count as generated.
-const policyComment = `# The generated policy lines are initial values, NOT necessarily those in effect:
-# "resilver mode heal" and "resilver config set" override them cluster-wide without
-# rewriting this file. Run "resilver config" to see the values in effect.
-# To pin one of these lines on this node, end it with a comment of your own, replacing
-# any generated comment. Other keys that you add always override cluster-wide values.
-`
-
-// renderConfig returns a node's configuration without the mysql section, which depends on its server.
-func (c *Cluster) renderConfig(ctx context.Context, n Node) (string, error) {
-	address, err := advertisedIP(ctx, n.Address)
-	if err != nil {
-		return "", err
-	}
-	join := []string{}
-	for _, other := range c.Nodes {
-		join = append(join, quote.YAML(net.JoinHostPort(other.Address, strconv.Itoa(config.Default().Cluster.GossipPort))))
-	}
-
-	nodeKeys := ""
-	switch {
-	case n.Arbiter:
-		nodeKeys = "\n  arbiter: true"
-	case c.hasVirtualIP():
-		nodeKeys = "\n  virtual_ip: " + quote.YAML(c.VirtualIP)
-	}
-	policy := config.SetupPolicy
-	if c.Mode != "" {
-		policy = strings.Replace(policy, "mode: "+config.ModeObserve, "mode: "+c.Mode, 1)
-	}
-
-	text := fmt.Sprintf(`# resilver configuration for %[1]s. See docs/configuration.md for all keys.
-# Validate changes with "resilver check-config FILE".
-node:
-  name: %[7]s
-cluster:
-  name: %[2]s
-  join: [%[3]s]
-  advertise: %[4]s
-  gossip_key_file: %[5]s
-  tls:
-    ca: %[6]s
-    cert: %[8]s%[1]s.crt
-    key: %[8]s%[1]s.key
-`+policyComment, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), ConfigDir+GossipKeyFile, ConfigDir+peer.CACertFile, quote.YAML(n.Name)+nodeKeys, ConfigDir)
-	text += policy
-	if c.Failover != "" {
-		text += "  failover: " + c.Failover + "\n"
-	}
-	if c.SemiSync != "" {
-		text += "  semi_sync: " + c.SemiSync + "\n"
-	}
-	if c.SwitchoverOnShutdown {
-		text += "  switchover_on_shutdown: true\n"
-	}
-	return text, nil
-}
-
-// Resolve returns the addresses that a name leads to, none where it leads nowhere.
+// Resolve returns the IP addresses of a host name or IP address. It returns none if the lookup fails.
 func Resolve(ctx context.Context, address string) []net.IP {
 	if ip := net.ParseIP(address); ip != nil {
 		return []net.IP{ip}
@@ -419,16 +320,18 @@ func Resolve(ctx context.Context, address string) []net.IP {
 	return ips
 }
 
-// advertisedIP is the address by which the others reach a node: of a name, the first
-// that is not this machine's own loopback.
+// advertisedIP returns the IP address at which the other nodes reach a node. For a host name, that is its first address
+// other than a loopback address.
 func advertisedIP(ctx context.Context, address string) (string, error) {
 	for _, ip := range Resolve(ctx, address) {
 		if !ip.IsLoopback() || address == ip.String() {
 			return ip.String(), nil
 		}
 	}
+
 	if host, port, err := net.SplitHostPort(address); err == nil {
-		return "", fmt.Errorf("%s: write %s, without the port %s: install detects the server automatically", address, host, port)
+		return "", fmt.Errorf("%s: write %s, without the port %s: install detects the server automatically",
+			address, host, port)
 	}
 	return "", fmt.Errorf("cannot resolve %s: specify its IP address instead", address)
 }

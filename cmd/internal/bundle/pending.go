@@ -23,6 +23,7 @@ func (c *Cluster) Pending(p Procedure) bool {
 	return err == nil
 }
 
+// markPending creates the procedure's marker file.
 func (c *Cluster) markPending(p Procedure) error { return c.writeSecret(string(p), "") }
 
 // Finish records that setup has nothing left to do for the procedure.

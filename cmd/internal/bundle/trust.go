@@ -10,13 +10,13 @@ import (
 	"resilver/gossip/peer"
 )
 
-// Trust is what decides whether two nodes can connect. Both fields are PEM text.
+// Trust holds the certificates of a node that decide whether it can connect to another. Both fields are PEM text.
 type Trust struct {
-	CAs         string // those that the node trusts
-	Certificate string // the node's own
+	CAs         string // the CAs that the node trusts
+	Certificate string // the node's own certificate
 }
 
-// Trust returns what the node has after the bundle is installed.
+// Trust returns the CAs and the certificate that the node has after the bundle is installed.
 func (b Bundle) Trust() Trust {
 	return Trust{CAs: b.Files[peer.CACertFile], Certificate: b.Files[b.Node+".crt"]}
 }
@@ -32,7 +32,8 @@ func (t Trust) Accepts(other Trust) bool {
 // CheckTrust returns an error if installing the bundle would disconnect the node from its cluster. The other nodes are
 // assumed to be in the same state as this one. A node without a readable CA has no connection to lose.
 func (b Bundle) CheckTrust(installed Trust) error {
-	current, next := parseCertificates(installed.CAs), b.Trust()
+	current := parseCertificates(installed.CAs)
+	next := b.Trust()
 	if len(current) == 0 {
 		return nil
 	}
@@ -70,14 +71,14 @@ func MergeCAs(cas, more string) string {
 	return cas
 }
 
-// containsCA identifies a CA by its public key, as the sidecars do.
+// containsCA reports whether ca is among cas. It compares public keys, as the sidecars do.
 func containsCA(cas []*x509.Certificate, ca *x509.Certificate) bool {
 	return slices.ContainsFunc(cas, func(known *x509.Certificate) bool {
 		return slices.Equal(known.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo)
 	})
 }
 
-// parseCertificates skips everything that is not a certificate.
+// parseCertificates returns the certificates in PEM text, and skips everything else.
 func parseCertificates(text string) []*x509.Certificate {
 	var certs []*x509.Certificate
 	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {

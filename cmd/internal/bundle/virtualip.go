@@ -13,8 +13,8 @@ import (
 // leaves alone a key that an operator has added.
 const NoVirtualIP = "none"
 
-// SetVirtualIP gives later bundles an address or [NoVirtualIP]. [Cluster.Commit] saves the choice, so that an address
-// which the inspection of the nodes rejects is not remembered.
+// SetVirtualIP sets the virtual IP of the bundles created from now on to an address or [NoVirtualIP]. Only
+// [Cluster.Commit] saves it, so an address that the inspection of the nodes rejects is not remembered.
 func (c *Cluster) SetVirtualIP(value string) {
 	c.unsaved = c.unsaved || value != c.VirtualIP
 	c.VirtualIP = value
@@ -39,7 +39,8 @@ func (c *Cluster) CheckVirtualIP(ctx context.Context, nodes []Node) error {
 	address := net.IP(vip.Addr.AsSlice())
 	for _, n := range nodes {
 		if slices.ContainsFunc(Resolve(ctx, n.Address), address.Equal) {
-			return fmt.Errorf("%s cannot be both the virtual IP and the address of %s: the virtual IP must be an address that no host has", vip.Addr, n.Name)
+			return fmt.Errorf("%s cannot be both the virtual IP and the address of %s: the virtual IP must be an address that no host has",
+				vip.Addr, n.Name)
 		}
 	}
 	return nil

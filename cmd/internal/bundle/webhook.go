@@ -32,9 +32,10 @@ type Webhook struct {
 // HasWebhook reports whether the bundle contains a webhook URL.
 func (b Bundle) HasWebhook() bool { return b.Webhook != "" && b.Webhook != NoWebhook }
 
-// SetWebhook puts the webhook into later bundles. [Cluster.Commit] saves it.
+// SetWebhook puts the webhook into the bundles created from now on. [Cluster.Commit] saves it.
 func (c *Cluster) SetWebhook(w Webhook) { c.newWebhook = &w }
 
+// saveWebhook writes the webhook from [Cluster.SetWebhook], if any, to the cluster's directory.
 func (c *Cluster) saveWebhook() error {
 	if c.newWebhook == nil {
 		return nil
@@ -46,6 +47,7 @@ func (c *Cluster) saveWebhook() error {
 	return c.writeSecret(savedWebhookFile, string(text))
 }
 
+// loadWebhook returns the webhook from [Cluster.SetWebhook], or else the saved one, or else the zero value.
 func (c *Cluster) loadWebhook() (Webhook, error) {
 	if c.newWebhook != nil {
 		return *c.newWebhook, nil
@@ -62,14 +64,16 @@ func (c *Cluster) loadWebhook() (Webhook, error) {
 	}
 
 	// The parser's error is omitted, because it may quote the URL.
-	if yaml.Unmarshal(text, &w) != nil || w.Format == "" || w.Format != NoWebhook && w.URL == "" {
+	parseErr := yaml.Unmarshal(text, &w)
+	lacksURL := w.Format != NoWebhook && w.URL == ""
+	if parseErr != nil || w.Format == "" || lacksURL {
 		return w, fmt.Errorf("%s is damaged. Fix: run `resilver setup --renew` with `--webhook-file FILE` or `--webhook-file none`", path)
 	}
 	return w, nil
 }
 
-// addWebhook also applies to an arbiter. The URL gives no access to data, and an arbiter may be the only node that is
-// left to report an outage.
+// addWebhook adds the cluster's webhook to a bundle, even to an arbiter's. The URL gives no access to data, and an
+// arbiter may be the only node that is left to report an outage.
 func (c *Cluster) addWebhook(b *Bundle) error {
 	w, err := c.loadWebhook()
 	if err != nil {

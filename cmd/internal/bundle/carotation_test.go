@@ -15,11 +15,11 @@ import (
 	"resilver/gossip/peer/peertest"
 )
 
-// installManual is where the procedure stands that this test follows.
+// installManual is the page that describes the CA rotation.
 var installManual = filepath.Join("..", "..", "..", "docs", "install.md")
 
-// TestDocumentedCARotationKeepsNodesConnected follows the manual: whatever its steps have reached, node by node,
-// every node talks to every other, and in the end nobody takes the old certificates.
+// The test runs the steps from the manual, one node at a time. All nodes can connect to each other after every step,
+// and the old certificates are rejected at the end.
 func TestDocumentedCARotationKeepsNodesConnected(t *testing.T) {
 	page, err := os.ReadFile(installManual)
 	if err != nil {
@@ -93,7 +93,7 @@ func TestDocumentedCARotationKeepsNodesConnected(t *testing.T) {
 	}
 }
 
-// installBundle does what install does with the files of a new bundle.
+// installBundle creates a new bundle for the node and writes its files, as `resilver install` does.
 func installBundle(t *testing.T, dir string, n Node) {
 	t.Helper()
 	c, err := Open(filepath.Join(dir, "orders.ca"))
@@ -114,7 +114,7 @@ func installBundle(t *testing.T, dir string, n Node) {
 	}
 }
 
-// wantAllConnected has each node open a new connection to each other.
+// wantAllConnected checks that each node can open a new connection to every other node.
 func wantAllConnected(t *testing.T, ports map[string]*peer.Port, when string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
