@@ -21,35 +21,38 @@ const credentialPrefix = "resilver-arbiter-credential:" //nolint:gosec // only a
 type credential struct {
 	Cluster string     `json:"cluster"`
 	Node    string     `json:"node"`
-	Keys    []nodeKeys `json:"keys"` // those of the oldest secret first
+	Keys    []nodeKeys `json:"keys"` // one entry for each secret, oldest first
 }
 
 // CredentialHint says how to create or renew the credential of an arbiter.
 func CredentialHint(arbiter string) string {
-	return "run `resilver secret arbiter " + quote.Shell(arbiter) + "` on a data node, and write its output to the secret file of " + arbiter
+	return "run `resilver secret arbiter " + quote.Shell(arbiter) +
+		"` on a data node, and write its output to the secret file of " + arbiter
 }
 
 // IssueCredential returns a new credential for an arbiter, as one line of text. The options are a data node's. It
 // changes none of that node's files, so it can run next to the sidecar or before the first start.
-func IssueCredential(o Options, arbiter string) (text string, err error) {
+func IssueCredential(opts Options, arbiter string) (text string, err error) {
 	if err := peer.CheckName("node", arbiter); err != nil {
 		return "", err
 	}
-	if arbiter == o.Node {
+	if arbiter == opts.Node {
 		return "", fmt.Errorf("%s is this data node: specify the host name of the arbiter", arbiter)
 	}
 
-	r, err := loadKeyring(o)
+	keyring, err := loadKeyring(opts)
 	if err != nil {
 		return "", err
 	}
-	if r.placeholderID != "" {
-		return "", fmt.Errorf("the secret in %s was revoked: run this on a data node that has the current secret", o.Source)
+	if keyring.placeholderID != "" {
+		return "", fmt.Errorf("the secret in %s was revoked: run this on a data node that has the current secret",
+			opts.Source)
 	}
 
-	issued := credential{Cluster: o.Cluster, Node: arbiter}
-	for _, m := range r.valid {
-		keys, err := m.keysFor(Options{Cluster: o.Cluster, Node: arbiter, Arbiter: true, Dir: os.TempDir()})
+	arbiterOpts := Options{Cluster: opts.Cluster, Node: arbiter, Arbiter: true, Dir: os.TempDir()}
+	issued := credential{Cluster: opts.Cluster, Node: arbiter}
+	for _, m := range keyring.valid {
+		keys, err := m.keysFor(arbiterOpts)
 		if err != nil {
 			return "", err
 		}
@@ -60,36 +63,41 @@ func IssueCredential(o Options, arbiter string) (text string, err error) {
 	return credentialPrefix + base64.StdEncoding.EncodeToString(encoded), err
 }
 
-// parseSecretFile interprets the text of a node's secret file. It refuses a file that is meant for the other kind of node.
-func (o Options) parseSecretFile(text string) ([]keyMaterial, error) {
+// parseSecretFile returns the secrets in a data node's secret file, or the keys in an arbiter's credential. It refuses
+// a file that is meant for the other kind of node.
+func (opts Options) parseSecretFile(text string) ([]keyMaterial, error) {
 	hasCredential := strings.Contains(text, credentialPrefix)
 	switch {
-	case !o.Arbiter && hasCredential:
-		return nil, fmt.Errorf("%s contains an arbiter's credential, but %s is a data node: give it the cluster secret, or set RESILVER_NODE_ARBITER=true", o.Source, o.Node)
-	case !o.Arbiter:
+	case !opts.Arbiter && hasCredential:
+		return nil, fmt.Errorf("%s contains an arbiter's credential, but %s is a data node: give it the cluster secret, or set RESILVER_NODE_ARBITER=true",
+			opts.Source, opts.Node)
+	case !opts.Arbiter:
 		return parseSecrets(text), nil
 	case text == "":
-		return nil, fmt.Errorf("%s is empty: %s", o.Source, CredentialHint(o.Node))
+		return nil, fmt.Errorf("%s is empty: %s", opts.Source, CredentialHint(opts.Node))
 	case !hasCredential:
-		return nil, fmt.Errorf("%s is not an arbiter's credential, and an arbiter must not have the cluster secret, which gives access to all data: %s", o.Source, CredentialHint(o.Node))
+		return nil, fmt.Errorf("%s is not an arbiter's credential, and an arbiter must not have the cluster secret, which gives access to all data: %s",
+			opts.Source, CredentialHint(opts.Node))
 	}
 
 	c, err := parseCredential(text)
 	if err != nil {
-		return nil, fmt.Errorf("%s must contain one complete credential and nothing else: %s", o.Source, CredentialHint(o.Node))
+		return nil, fmt.Errorf("%s must contain one complete credential and nothing else: %s",
+			opts.Source, CredentialHint(opts.Node))
 	}
-	if c.Cluster != o.Cluster || c.Node != o.Node {
+	if c.Cluster != opts.Cluster || c.Node != opts.Node {
 		return nil, fmt.Errorf("the credential in %s is for node %s of cluster %s, but this is node %s of cluster %s: %s",
-			o.Source, c.Node, c.Cluster, o.Node, o.Cluster, CredentialHint(o.Node))
+			opts.Source, c.Node, c.Cluster, opts.Node, opts.Cluster, CredentialHint(opts.Node))
 	}
 
-	var out []keyMaterial
+	var materials []keyMaterial
 	for _, keys := range c.Keys {
-		out = append(out, keyMaterial{id: keys.Secret, issued: keys})
+		materials = append(materials, keyMaterial{id: keys.Secret, issued: keys})
 	}
-	return out, nil
+	return materials, nil
 }
 
+// parseCredential decodes an arbiter's credential, and checks that no key is missing.
 func parseCredential(text string) (credential, error) {
 	var c credential
 	encoded, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(text, credentialPrefix))
@@ -100,7 +108,9 @@ func parseCredential(text string) (credential, error) {
 		return c, err
 	}
 
-	isIncomplete := func(k nodeKeys) bool { return slices.Contains([]string{k.Secret, k.CA, k.CertAndKey, k.GossipKey}, "") }
+	isIncomplete := func(k nodeKeys) bool {
+		return k.Secret == "" || k.CA == "" || k.CertAndKey == "" || k.GossipKey == ""
+	}
 	if len(c.Keys) == 0 || slices.ContainsFunc(c.Keys, isIncomplete) {
 		return c, errors.New("keys are missing")
 	}

@@ -16,50 +16,57 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// revokedFile has, in state_dir, the fingerprints of the secrets that were ended: their file may
-// have them still.
+// revokedFile, in state_dir, lists the fingerprints of the revoked secrets. The secret file may still contain those
+// secrets, so their revocation must survive a restart.
 const revokedFile = "ended-secrets.json"
 
 // Options configure a Keyring.
 type Options struct {
-	Cluster, Node string
-	Arbiter       bool                   // Read returns a credential instead of secrets
-	Read          func() (string, error) // the text that has the secrets
-	Source        string                 // where that is, for messages: a file or a variable
-	Dir           string                 // for the keys
-	StateDir      string
+	Cluster  string
+	Node     string
+	Arbiter  bool                   // Read returns a credential instead of secrets
+	Read     func() (string, error) // returns the text of the secret file
+	Source   string                 // the name of that file or environment variable, for messages
+	Dir      string                 // the directory for the derived key files
+	StateDir string
 }
 
-// Keyring is the secrets that are valid on a node. It keeps the files of their keys in step.
+// Keyring holds the cluster secrets that a node accepts, and keeps the key files derived from them up to date. A secret
+// is identified by the fingerprint of its CA, called its ID.
 type Keyring struct {
 	opts Options
 
-	mu               sync.Mutex
-	fileText         string        // as it was read last
-	inFile           []keyMaterial // what that has
-	readErr          error         // why it has none now
-	valid            []keyMaterial // the oldest first
-	activeID         string
-	revoked          []string
-	customPasswordID string // see model.Secrets
-	revoking         bool   // see model.Secrets
-	placeholderID    string // the fingerprint of what stands in where all secrets of the file are ended
-	writtenState     string // what the files are of
-	savedRevocations int    // how many of ended are on disk
-	saveErr          error
+	mu       sync.Mutex
+	fileText string        // the last usable text of the secret file
+	inFile   []keyMaterial // the secrets in fileText
+	readErr  error         // why the secret file is unusable now
+
+	valid    []keyMaterial // the secrets that this node accepts, oldest first
+	activeID string        // the valid secret whose CA has signed this node's certificate
+	revoked  []string      // the IDs of the revoked secrets
+	revoking bool          // see model.Secrets.Revoking
+	// customPasswordID is the fingerprint of the operator's own replication password, or empty.
+	customPasswordID string
+	// placeholderID identifies the random secret that is used if all secrets in the file are revoked.
+	placeholderID string
+
+	writtenState     string // the valid and active IDs for which the key files were last written
+	savedRevocations int    // how many entries of revoked are in revokedFile
+	saveErr          error  // why the files on disk are out of date
 }
 
-// Open reads the secrets, and writes the keys.
-func Open(o Options) (*Keyring, error) {
-	r, err := loadKeyring(o)
+// Open reads the secret file, and writes the derived key files.
+func Open(opts Options) (*Keyring, error) {
+	r, err := loadKeyring(opts)
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := os.MkdirAll(opts.Dir, 0o700); err != nil {
 		return nil, err
 	}
 
-	r.update(r.valid[0], r.valid[0].id)
+	oldest := r.valid[0]
+	r.update(oldest, oldest.id)
 	if r.saveErr != nil {
 		return nil, r.saveErr
 	}
@@ -67,37 +74,45 @@ func Open(o Options) (*Keyring, error) {
 }
 
 // loadKeyring determines the valid secrets without writing anything.
-func loadKeyring(o Options) (*Keyring, error) {
-	r := &Keyring{opts: o}
+func loadKeyring(opts Options) (*Keyring, error) {
+	r := &Keyring{opts: opts}
 	r.readFile()
 	if r.readErr != nil {
 		return nil, r.readErr
 	}
 	if len(r.inFile) == 0 {
-		return nil, fmt.Errorf("%s contains no secret: generate one with `%s` and give it to all nodes", o.Source, GenerateCommand)
+		return nil, fmt.Errorf("%s contains no secret: generate one with `%s` and give it to all nodes",
+			opts.Source, GenerateCommand)
 	}
 
-	if _, err := statedir.Load(filepath.Join(o.StateDir, revokedFile), &r.revoked); err != nil {
-		return nil, fmt.Errorf("read the list of revoked secrets: %w; delete that file, and remove the revoked secrets from %s", err, o.Source)
+	if _, err := statedir.Load(filepath.Join(opts.StateDir, revokedFile), &r.revoked); err != nil {
+		return nil, fmt.Errorf("read the list of revoked secrets: %w; delete that file, and remove the revoked secrets from %s",
+			err, opts.Source)
 	}
 	r.savedRevocations = len(r.revoked)
 
-	// If all secrets are revoked, a random one isolates the node. A revoked one would connect it to removed nodes.
-	oldest := newKeyMaterial(rand.Text() + rand.Text())
-	if i := slices.IndexFunc(r.inFile, func(m keyMaterial) bool { return !slices.Contains(r.revoked, m.id) }); i >= 0 {
+	var oldest keyMaterial
+	isUsable := func(m keyMaterial) bool { return !slices.Contains(r.revoked, m.id) }
+	if i := slices.IndexFunc(r.inFile, isUsable); i >= 0 {
 		oldest = r.inFile[i]
 	} else {
+		// All secrets are revoked, so a random one isolates the node. A revoked one would connect it to removed nodes.
+		oldest = newKeyMaterial(rand.Text() + rand.Text())
 		r.placeholderID = oldest.id
 	}
-	if n := len(oldest.text.Reveal()); n < minSecretLength && !oldest.isIssued() {
-		return nil, fmt.Errorf("the cluster's secret has only %d characters: generate one with `%s`", n, GenerateCommand)
+
+	length := len(oldest.text.Reveal())
+	if length < minSecretLength && !oldest.isIssued() {
+		return nil, fmt.Errorf("the cluster's secret has only %d characters: generate one with `%s`",
+			length, GenerateCommand)
 	}
 
 	r.valid = r.validFrom(oldest)
 	return r, nil
 }
 
-// readFile updates r.file. It keeps the previous contents if the file is unusable, as a credential is while it is rewritten.
+// readFile reads the secret file into r.inFile. If the file is unusable, as a credential is while it is being
+// rewritten, it sets r.readErr and keeps the previous secrets.
 func (r *Keyring) readFile() {
 	text, err := r.opts.Read()
 	if err != nil {
@@ -109,18 +124,21 @@ func (r *Keyring) readFile() {
 		return
 	}
 
-	file, err := r.opts.parseSecretFile(text)
+	secrets, err := r.opts.parseSecretFile(text)
 	r.readErr = err
 	if err != nil {
 		return
 	}
-	r.fileText, r.inFile = text, file
+
+	r.fileText = text
+	r.inFile = secrets
 	if r.opts.Arbiter {
-		r.writtenState = "" // a renewed credential has new certificates for the same secrets
+		r.writtenState = "" // rewrite the key files: a renewed credential has new certificates for the same secrets
 	}
 }
 
-// validFrom returns oldest and the acceptable secrets that follow it in the file.
+// validFrom returns oldest, followed by those of its successors in the file that are not weak. oldest stays valid even
+// if the file no longer contains it, because only an operator's command revokes a secret.
 func (r *Keyring) validFrom(oldest keyMaterial) []keyMaterial {
 	if i := indexByID(r.inFile, oldest.id); i >= 0 {
 		oldest = r.inFile[i] // a renewed credential has a newer certificate
@@ -129,91 +147,131 @@ func (r *Keyring) validFrom(oldest keyMaterial) []keyMaterial {
 	return slices.Insert(newer, 0, oldest)
 }
 
-// successorsOf are the secrets of the file that may follow the oldest valid one. That one stays valid
-// where the file has it no more: only an operator's command ends it.
+// successorsOf returns the secrets that follow oldest in the file, without duplicates and revoked secrets. If the file
+// no longer contains oldest, all its secrets count as following it.
 func (r *Keyring) successorsOf(oldest keyMaterial) []keyMaterial {
-	var out []keyMaterial
-	for _, m := range r.inFile[indexByID(r.inFile, oldest.id)+1:] {
-		if m.id != oldest.id && indexByID(out, m.id) < 0 && !slices.Contains(r.revoked, m.id) {
-			out = append(out, m)
+	var successors []keyMaterial
+	start := indexByID(r.inFile, oldest.id) + 1
+	for _, m := range r.inFile[start:] {
+		isDuplicate := m.id == oldest.id || indexByID(successors, m.id) >= 0
+		if !isDuplicate && !slices.Contains(r.revoked, m.id) {
+			successors = append(successors, m)
 		}
 	}
-	return out
+	return successors
 }
 
-func indexByID(in []keyMaterial, id string) int {
-	return slices.IndexFunc(in, func(m keyMaterial) bool { return m.id == id })
+// indexByID returns the index of the secret with this ID, or -1.
+func indexByID(secrets []keyMaterial, id string) int {
+	return slices.IndexFunc(secrets, func(m keyMaterial) bool { return m.id == id })
 }
 
-// update has these be the oldest and the one in use, and brings the disk in step.
-func (r *Keyring) update(oldest keyMaterial, uses string) {
+// update sets the oldest valid secret and the active one, and saves the result to disk. If activeID is not valid, the
+// oldest secret becomes active. A failure to save is stored in r.saveErr, and retried by the next call.
+func (r *Keyring) update(oldest keyMaterial, activeID string) {
 	r.valid = r.validFrom(oldest)
-	if r.activeID = uses; indexByID(r.valid, uses) < 0 {
+	r.activeID = activeID
+	if indexByID(r.valid, activeID) < 0 {
 		r.activeID = oldest.id
 	}
-	var unwritten, unstored error
-	if is := fmt.Sprint(r.statusLocked().Valid, r.activeID); is != r.writtenState {
-		if unwritten = writeKeyFiles(r.opts, r.valid, r.activeID); unwritten == nil {
-			r.writtenState = is
-		}
-	}
-	if r.savedRevocations < len(r.revoked) {
-		if unstored = statedir.Store(filepath.Join(r.opts.StateDir, revokedFile), r.revoked); unstored == nil {
-			r.savedRevocations = len(r.revoked)
-		}
-	}
-	if r.saveErr = errors.Join(unwritten, unstored); r.saveErr != nil {
-		r.saveErr = fmt.Errorf("write the node's keys: %w", r.saveErr)
+
+	keysErr := r.saveKeysIfChanged()
+	revokedErr := r.saveRevokedIfChanged()
+	r.saveErr = nil
+	if err := errors.Join(keysErr, revokedErr); err != nil {
+		r.saveErr = fmt.Errorf("write the node's keys: %w", err)
 	}
 }
 
-// Reload takes in what the file has now, and says what this node has then.
+// saveKeysIfChanged rewrites the key files if the valid or active secrets have changed since they were last written.
+func (r *Keyring) saveKeysIfChanged() error {
+	current := fmt.Sprint(r.statusLocked().Valid, r.activeID)
+	if current == r.writtenState {
+		return nil
+	}
+
+	if err := writeKeyFiles(r.opts, r.valid, r.activeID); err != nil {
+		return err
+	}
+	r.writtenState = current
+	return nil
+}
+
+// saveRevokedIfChanged rewrites revokedFile if more secrets have been revoked since it was last written.
+func (r *Keyring) saveRevokedIfChanged() error {
+	if r.savedRevocations >= len(r.revoked) {
+		return nil
+	}
+
+	if err := statedir.Store(filepath.Join(r.opts.StateDir, revokedFile), r.revoked); err != nil {
+		return err
+	}
+	r.savedRevocations = len(r.revoked)
+	return nil
+}
+
+// Reload reads the secret file again, updates the key files, and returns the resulting status.
 func (r *Keyring) Reload() model.Secrets {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.readFile()
 	r.update(r.valid[0], r.activeID)
 	return r.statusLocked()
 }
 
-// Status is what this node has.
+// Status returns the IDs of this node's valid, active and revoked secrets, without reading the secret file.
 func (r *Keyring) Status() model.Secrets {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.statusLocked()
 }
 
+// statusLocked is [Keyring.Status] for a caller that holds r.mu.
 func (r *Keyring) statusLocked() model.Secrets {
-	out := model.Secrets{Active: r.activeID, Revoked: slices.Clone(r.revoked), Revoking: r.revoking, Password: r.customPasswordID}
+	status := model.Secrets{
+		Active:   r.activeID,
+		Revoked:  slices.Clone(r.revoked),
+		Revoking: r.revoking,
+		Password: r.customPasswordID,
+	}
 	for _, m := range r.valid {
-		out.Valid = append(out.Valid, m.id)
+		status.Valid = append(status.Valid, m.id)
 	}
 	if r.saveErr != nil {
-		out.Pending = []string{r.saveErr.Error()}
+		status.Pending = []string{r.saveErr.Error()}
 	}
-	return out
+	return status
 }
 
-// SyncWithPeers goes as far as the others have gone, and says whether that has changed anything.
-func (r *Keyring) SyncWithPeers(others Peers) bool {
+// SyncWithPeers catches up with the other nodes in a rotation of the secret. It adopts their revocations, drops the
+// secrets that are older than the majority's oldest one, and chooses the active secret. It reports whether the key
+// files have changed.
+func (r *Keyring) SyncWithPeers(peers Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	was, own := r.writtenState, r.statusLocked()
-	ended := others.countRevoked(own.Valid)
-	r.revoked = append(r.revoked, own.Valid[:ended]...)
-	oldest := max(ended, others.majorityOldestIndex(own.Valid, indexByID(r.inFile, own.Valid[0]) < 0))
-	own.Valid = own.Valid[oldest:]
-	r.update(r.valid[oldest], others.chooseActive(own))
-	return r.writtenState != was
+	writtenBefore := r.writtenState
+	own := r.statusLocked()
+
+	revokedCount := peers.countRevoked(own.Valid)
+	r.revoked = append(r.revoked, own.Valid[:revokedCount]...)
+
+	fileLacksOldest := indexByID(r.inFile, own.Valid[0]) < 0
+	oldestIndex := max(revokedCount, peers.majorityOldestIndex(own.Valid, fileLacksOldest))
+	own.Valid = own.Valid[oldestIndex:]
+
+	r.update(r.valid[oldestIndex], peers.chooseActive(own))
+	return r.writtenState != writtenBefore
 }
 
-// Announce has this node use a valid secret, and all that have it follow, until the function that
-// it returns is called.
-func (r *Keyring) Announce(id string) (over func()) {
+// Announce makes a valid secret the active one, and reports to the other nodes that the older secrets are being
+// revoked. Every node that has the secret then switches to it. The returned function withdraws that report.
+func (r *Keyring) Announce(id string) (done func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.revoking = true
 	r.update(r.valid[0], id)
+
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -221,10 +279,11 @@ func (r *Keyring) Announce(id string) (over func()) {
 	}
 }
 
-// RevokeBefore ends all secrets that are older than this one, for good.
+// RevokeBefore permanently revokes all secrets that are older than the one with this ID, and makes that one active.
 func (r *Keyring) RevokeBefore(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	i := indexByID(r.valid, id)
 	if i < 0 {
 		return fmt.Errorf("%s no longer contains the new secret", r.opts.Source)
@@ -234,30 +293,32 @@ func (r *Keyring) RevokeBefore(id string) error {
 	return r.saveErr
 }
 
-// Passwords returns those of the sidecar's own account and of the replication account. It is for data nodes only.
-func (r *Keyring) Passwords() (own, replication secret.Secret) {
+// Passwords returns the passwords of the sidecar's own account and of the replication account, derived from the oldest
+// valid secret. It is for data nodes only.
+func (r *Keyring) Passwords() (sidecar, replication secret.Secret) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.valid[0].sidecarPassword(), r.valid[0].replicationPassword()
 }
 
-// QuorumAgrees reports whether a quorum has the same oldest secret and the same custom replication password as this node.
+// QuorumAgrees reports whether a quorum has the same oldest secret and the same custom replication password as this
+// node.
 //
 // An arbiter has no password. It completes the quorum while a data node is down, but not while data nodes disagree
-// about the password: it would side with both.
-func (r *Keyring) QuorumAgrees(others Peers) bool {
+// about the password, because it would side with both.
+func (r *Keyring) QuorumAgrees(peers Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	id := r.valid[0].id
-	disputed := slices.ContainsFunc(others, r.hasOtherPassword)
+	oldestID := r.valid[0].id
+	passwordIsDisputed := slices.ContainsFunc(peers, r.hasOtherPassword)
 	agrees := func(p Peer) bool {
-		if p.Arbiter && disputed {
+		if p.Arbiter && passwordIsDisputed {
 			return false
 		}
-		return p.ValidSecrets() != nil && p.ValidSecrets()[0] == id && !r.hasOtherPassword(p)
+		return p.ValidSecrets() != nil && p.ValidSecrets()[0] == oldestID && !r.hasOtherPassword(p)
 	}
-	return id != r.placeholderID && others.isMajority(true, agrees)
+	return oldestID != r.placeholderID && peers.isMajority(true, agrees)
 }
 
 // hasOtherPassword reports whether this node and p are data nodes with different custom replication passwords.
@@ -265,32 +326,36 @@ func (r *Keyring) hasOtherPassword(p Peer) bool {
 	return !r.opts.Arbiter && !p.Arbiter && p.Reported != nil && p.Reported.Password != r.customPasswordID
 }
 
-// SetCustomPassword tells of a password for the replication account that is not made of the secret.
+// SetCustomPassword records that the operator has set a replication password, instead of the one derived from the
+// secret. Only its fingerprint is kept, for comparison with the other nodes.
 func (r *Keyring) SetCustomPassword(password secret.Secret) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.customPasswordID = newKeyMaterial(r.opts.Cluster + password.Reveal()).id
 }
 
-// WeakReason says why the oldest valid secret looks thought up; empty where it does not.
+// WeakReason returns why the oldest valid secret could be guessed, or "" if it looks random.
 func (r *Keyring) WeakReason() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.valid[0].weakness()
 }
 
-// Source is where the secrets are read.
+// Source returns the name of the file or environment variable that holds the secrets.
 func (r *Keyring) Source() string { return r.opts.Source }
 
-// File is where one of the keys' files is.
+// File returns the path of the named key file.
 func (r *Keyring) File(name string) string { return filepath.Join(r.opts.Dir, name) }
 
-// A gossip key that the group agrees on takes the place of the one that is made of the secret, and
-// is known to all who had that secret then. So it bears a seal, as a comment in its key file.
+// sealPrefix begins the seal of a gossip key, which is a comment line in the text of the key file.
+//
+// A gossip key that the cluster agrees on replaces the one derived from the secret, and everyone who had the secret at
+// that time knows it. The seal is a MAC that shows which secret that was.
 const sealPrefix = "# "
 
-// Seal marks the text of a key file as created while no older secret than this node's was valid. An arbiter cannot
-// seal, so the data nodes soon replace a key that it has created.
+// Seal appends a MAC to the text of a gossip key file. The MAC shows that the key was created while no secret older
+// than this node's oldest one was valid. An arbiter cannot seal, so the data nodes soon replace a key that it has
+// created.
 func (r *Keyring) Seal(key string) string {
 	if r.opts.Arbiter {
 		return key
@@ -301,14 +366,16 @@ func (r *Keyring) Seal(key string) string {
 	return key + r.valid[0].seal(key)
 }
 
-// Sealed says that Seal has made a text, by a secret that is valid.
+// Sealed reports whether text is a gossip key that [Keyring.Seal] has sealed with a secret that is still valid.
 func (r *Keyring) Sealed(text string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	key, _, _ := strings.Cut(text, sealPrefix)
 	return slices.ContainsFunc(r.valid, func(m keyMaterial) bool { return text == key+m.seal(key) })
 }
 
+// seal returns the comment line with the MAC of a gossip key under this secret.
 func (m keyMaterial) seal(key string) string {
 	return sealPrefix + hex.EncodeToString(m.derive("seal of " + key)[:16]) + "\n"
 }

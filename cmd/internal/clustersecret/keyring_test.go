@@ -22,7 +22,7 @@ const (
 	bothSecrets = oldSecret + "\nnew: " + newSecret
 )
 
-// node is a container: its file, and the ring of its sidecar while that runs.
+// node simulates a container. file is the text of its secret file, and Keyring is nil while its sidecar is down.
 type node struct {
 	*Keyring
 	options Options
@@ -52,7 +52,8 @@ func startThreeNodes(t *testing.T, file string) cluster {
 	return cluster{startNode(t, "db1", file), startNode(t, "db2", file), startNode(t, "db3", file)}
 }
 
-// peersOf is what a node finds of the others, as TLS lets it.
+// peersOf returns what n would learn about the other nodes over TLS: nothing from a peer whose certificate it does not
+// accept, and no status from a peer that does not accept n's.
 func (c cluster) peersOf(n *node) (out Peers) {
 	own := n.Reload()
 	for _, m := range c {
@@ -71,6 +72,7 @@ func (c cluster) peersOf(n *node) (out Peers) {
 	return out
 }
 
+// settle lets all running nodes sync with their peers, for enough rounds to converge.
 func (c cluster) settle() {
 	for range 3 {
 		for _, n := range c {
@@ -81,6 +83,7 @@ func (c cluster) settle() {
 	}
 }
 
+// findingsText returns the findings of n, one on each line.
 func (c cluster) findingsText(n *node) string {
 	var out []string
 	for _, f := range n.Findings(c.peersOf(n)) {
@@ -89,18 +92,19 @@ func (c cluster) findingsText(n *node) string {
 	return strings.Join(out, "\n")
 }
 
-func (n *node) wantSecrets(t *testing.T, uses string, valid ...string) {
+// wantSecrets reloads the secret file, and checks the node's active and valid secrets.
+func (n *node) wantSecrets(t *testing.T, active string, valid ...string) {
 	t.Helper()
 	var ids []string
 	for _, text := range valid {
 		ids = append(ids, newKeyMaterial(text).id)
 	}
-	if is := n.Reload(); !slices.Equal(is.Valid, ids) || is.Active != newKeyMaterial(uses).id {
-		t.Errorf("%s has %+v, want %v, and to use %s", n.options.Node, is, ids, newKeyMaterial(uses).id)
+	if is := n.Reload(); !slices.Equal(is.Valid, ids) || is.Active != newKeyMaterial(active).id {
+		t.Errorf("%s has %+v, want %v, and to use %s", n.options.Node, is, ids, newKeyMaterial(active).id)
 	}
 }
 
-// TestDerivedKeysMatchEarlierReleases: a cluster keeps its keys over an upgrade, also where its secret has two lines.
+// A cluster keeps its keys across an upgrade, even if its secret has two lines.
 func TestDerivedKeysMatchEarlierReleases(t *testing.T) {
 	n := startNode(t, "db1", "one secret\nof two lines")
 	for name, want := range map[string]string{bundle.GossipKeyFile: "cI56ODpcB7zVAyLIPwdtVlWBay54q6o4VJ7Zv/GECqE=\n", ReplicationFile: "y6hG3hFnd2frrDXWDQiD/FzB3CXqJz7B\n"} {
@@ -117,7 +121,7 @@ func TestDerivedKeysMatchEarlierReleases(t *testing.T) {
 	if all, _ := os.ReadDir(n.options.Dir); len(all) != 4 {
 		t.Errorf("the authority's key stays on the node: %v", all)
 	}
-	for _, line := range []string{"\r\nnew: " + newSecret + "\r", "new: " + newSecret} { // also where the file had no end of line
+	for _, line := range []string{"\r\nnew: " + newSecret + "\r", "new: " + newSecret} { // the second is appended without a newline
 		n.file = "one secret\nof two lines" + line
 		n.wantSecrets(t, "one secret\nof two lines", "one secret\nof two lines", newSecret)
 	}
@@ -126,8 +130,8 @@ func TestDerivedKeysMatchEarlierReleases(t *testing.T) {
 	startNode(t, "db1", "new: "+newSecret).wantSecrets(t, newSecret, newSecret)
 }
 
-// TestRotationInAnyOrderKeepsNodesConnected: however files are changed and nodes look, any two that run accept each
-// other at every moment, passwords change only at the end, and who was away comes back.
+// The secret files change and the nodes sync in random order. Any two running nodes always accept each other, the
+// passwords change only at the revocation, and a node that was down rejoins.
 func TestRotationInAnyOrderKeepsNodesConnected(t *testing.T) {
 	for seed := range uint64(12) {
 		random, c := rand.New(rand.NewPCG(seed, 0)), startThreeNodes(t, oldSecret)
@@ -171,7 +175,7 @@ func TestRotationInAnyOrderKeepsNodesConnected(t *testing.T) {
 	}
 }
 
-// TestNewSecretIsUsedOnceAllNodesHaveIt: and not while a node is away, which may be the primary for a moment.
+// No node switches while another is unreachable, because that may be the primary, unreachable only for a moment.
 func TestNewSecretIsUsedOnceAllNodesHaveIt(t *testing.T) {
 	c := startThreeNodes(t, oldSecret)
 	c[0].file, c[1].file = bothSecrets, bothSecrets
@@ -193,14 +197,14 @@ func TestNewSecretIsUsedOnceAllNodesHaveIt(t *testing.T) {
 	}
 	c = append(c, startNode(t, "db4", bothSecrets), startNode(t, "db5", bothSecrets))
 	c.settle()
-	c[0].file = oldSecret // it is taken back, on one node so far
+	c[0].file = oldSecret // the new secret is withdrawn, so far on only one node
 	c.settle()
 	for _, n := range c[1:] {
 		n.wantSecrets(t, oldSecret, oldSecret, newSecret)
 	}
 }
 
-// TestHolderOfOldSecretCannotRevoke: a thief says what he likes under it.
+// Someone who has stolen the old secret can report any status, so its revocations are ignored.
 func TestHolderOfOldSecretCannotRevoke(t *testing.T) {
 	n, ids := startNode(t, "db1", bothSecrets), []string{newKeyMaterial(oldSecret).id, newKeyMaterial(newSecret).id}
 	thief := Peer{Node: "db2", Voter: true, Reachable: true, Active: ids[0], Reported: &model.Secrets{Valid: ids[1:], Active: ids[1], Revoked: ids, Revoking: true}}
@@ -210,7 +214,7 @@ func TestHolderOfOldSecretCannotRevoke(t *testing.T) {
 	}
 }
 
-// TestRevocationIsPermanent: also after a restart by a file that has it still, or has no other.
+// A secret stays revoked after a restart, even if the file still contains it or contains nothing else.
 func TestRevocationIsPermanent(t *testing.T) {
 	c := startThreeNodes(t, bothSecrets)
 	c.settle()
@@ -237,7 +241,7 @@ func TestRevocationIsPermanent(t *testing.T) {
 	c[2].wantSecrets(t, newSecret, newSecret)
 }
 
-// TestDifferentSecretIsReportedOnBothSides: at both ends, and its file can be mended while it runs.
+// The wrong file can also be fixed without a restart.
 func TestDifferentSecretIsReportedOnBothSides(t *testing.T) {
 	c := startThreeNodes(t, oldSecret)
 	c[0].file = otherSecret
@@ -262,7 +266,7 @@ func TestDifferentSecretIsReportedOnBothSides(t *testing.T) {
 	two[1].wantSecrets(t, oldSecret, oldSecret)
 }
 
-// TestCustomPasswordNeedsQuorum: a primary that comes with another one locks nobody out.
+// A primary that starts with a different replication password must not lock the replicas out.
 func TestCustomPasswordNeedsQuorum(t *testing.T) {
 	c := startThreeNodes(t, oldSecret)
 	for i, agreed := range []bool{false, true} {
@@ -272,7 +276,7 @@ func TestCustomPasswordNeedsQuorum(t *testing.T) {
 	}
 }
 
-// TestAnnouncedSecretWinsOverLineOrder: all follow the node that ends the old secret.
+// If the files list new secrets in different orders, all nodes follow the node that revokes the old secret.
 func TestAnnouncedSecretWinsOverLineOrder(t *testing.T) {
 	c := startThreeNodes(t, bothSecrets+"\nnew: "+otherSecret)
 	c[0].file = oldSecret + "\nnew: " + otherSecret + "\nnew: " + newSecret
@@ -282,7 +286,7 @@ func TestAnnouncedSecretWinsOverLineOrder(t *testing.T) {
 	c[1].wantSecrets(t, newSecret, oldSecret, newSecret, otherSecret)
 }
 
-// TestBadSecretFileIsReportedAndIgnored: a node that runs keeps the group's secret, and says what it has not taken.
+// A running node keeps the cluster's secret, and reports what it has rejected.
 func TestBadSecretFileIsReportedAndIgnored(t *testing.T) {
 	for file, want := range map[string]string{
 		oldSecret + "\nnew: passwordpassword": "the new secret in the file is rejected",

@@ -1,6 +1,6 @@
 // Package clustersecret derives the certificates, gossip key and passwords of a container cluster from one shared
 // secret. It also rotates that secret online: first all nodes accept both secrets, then all use the new one, and
-// finally an operator retires the old one.
+// finally an operator revokes the old one.
 //
 // A secret is never sent or stored, because anyone who has the old one could eavesdrop. Each node reads the new
 // secret from its own file. Passwords derive from the oldest valid secret, so they change only when that secret can
@@ -28,23 +28,25 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Files in the directory of the keys, beside the gossip key and the authorities' certificates.
+// The key files in [Options.Dir], in addition to the gossip key and the CA certificates.
 const (
-	// CertFile has the node's certificate with its key, so that both change at once.
+	// CertFile holds the node's certificate together with its private key, so that both are replaced atomically.
 	CertFile = "node.pem"
-	// ReplicationFile has the password of the account that replicas log in with.
+	// ReplicationFile holds the password of the replication account.
 	ReplicationFile = "replication.password"
 )
 
-// ReplicationUser is the account that replicas log in with at the primary.
+// ReplicationUser is the account with which replicas log in to the primary.
 const ReplicationUser = "resilver_replica"
 
 const (
-	// GenerateCommand is the command that makes a good secret.
+	// GenerateCommand is the shell command that generates a strong secret.
 	GenerateCommand = "openssl rand -hex 32"
-	// newSecretPrefix begins the line of a further secret: a secret itself may have several lines.
+	// newSecretPrefix begins each additional secret in the secret file. A line break alone cannot separate secrets,
+	// because a secret may have several lines.
 	newSecretPrefix = "new:"
-	minSecretLength = 16 // characters, as all releases had it
+	// minSecretLength is in characters, and has been the same in all releases.
+	minSecretLength = 16
 	// certValidity is the lifetime of a data node's certificate, which is issued again at every start.
 	certValidity = 10 * 365 * 24 * time.Hour
 	// arbiterCertValidity makes an arbiter's certificate last as long as the CA, because an arbiter cannot renew it.
@@ -52,16 +54,17 @@ const (
 	arbiterCertValidity = 100 * 365 * 24 * time.Hour
 )
 
-// keyMaterial is one secret or, on an arbiter, the keys that were issued from it.
+// keyMaterial is one cluster secret or, on an arbiter, the keys that were issued from it.
 type keyMaterial struct {
-	id     string // the fingerprint of its CA
-	text   secret.Secret
-	issued nodeKeys
+	id     string        // the fingerprint of the secret's CA
+	text   secret.Secret // the secret; only on a data node
+	issued nodeKeys      // only on an arbiter
 }
 
+// isIssued reports whether m holds an arbiter's issued keys instead of the secret itself.
 func (m keyMaterial) isIssued() bool { return m.issued != nodeKeys{} }
 
-// weakness says why the secret could be guessed, or returns "". Only data nodes can tell.
+// weakness returns why the secret could be guessed, or "". An arbiter cannot tell, because it lacks the secret.
 func (m keyMaterial) weakness() string {
 	if m.isIssued() {
 		return ""
@@ -69,49 +72,69 @@ func (m keyMaterial) weakness() string {
 	return m.text.Simple()
 }
 
+// newKeyMaterial wraps the text of a secret, and computes its ID.
 func newKeyMaterial(text string) keyMaterial {
 	m := keyMaterial{text: secret.New(text)}
 	m.id = peer.CAFingerprint(m.derive("authority"))
 	return m
 }
 
-// parseSecrets reads the secrets of a file, the oldest first. A single one is taken as it is.
-// A release from before newSecretPrefix takes all lines for one other secret: all nodes must be updated first.
-func parseSecrets(text string) (out []keyMaterial) {
-	var all []string
-	for i, part := range strings.Split(text, newSecretPrefix) {
-		last := len(all) - 1
-		// A line that was appended to a file without a final newline has no beginning of its own.
-		if i == 0 || all[last] == "" || strings.HasSuffix(all[last], "\n") || secret.New(strings.TrimSpace(part)).Simple() == "" {
-			all = append(all, part)
-		} else {
-			all[last] += newSecretPrefix + part
+// parseSecrets returns the secrets in a data node's secret file, oldest first. A single secret is used verbatim, and
+// several are trimmed of white space.
+//
+// A release that predates newSecretPrefix treats the whole file as one different secret, so all nodes must be upgraded
+// before a rotation.
+func parseSecrets(fileText string) []keyMaterial {
+	texts := splitSecrets(fileText)
+
+	var secrets []keyMaterial
+	for _, text := range texts {
+		if len(texts) > 1 {
+			text = strings.TrimSpace(text)
+		}
+		if text != "" {
+			secrets = append(secrets, newKeyMaterial(text))
 		}
 	}
-	for _, one := range all {
-		if len(all) > 1 {
-			one = strings.TrimSpace(one)
-		}
-		if one != "" {
-			out = append(out, newKeyMaterial(one))
-		}
-	}
-	return out
+	return secrets
 }
 
-// derive makes 32 bytes for one use of the secret.
-func (m keyMaterial) derive(what string) []byte {
-	key, _ := hkdf.Key(sha256.New, []byte(m.text.Reveal()), nil, "resilver "+what, 32) // fails only for a longer one
+// splitSecrets splits the text of a secret file at each newSecretPrefix that begins a line. It also splits in the
+// middle of a line if a strong secret follows, because a line may have been appended to a file without a final newline.
+// Any other occurrence of the prefix is part of a secret.
+func splitSecrets(fileText string) []string {
+	parts := strings.Split(fileText, newSecretPrefix)
+
+	texts := []string{parts[0]}
+	for _, part := range parts[1:] {
+		last := len(texts) - 1
+		beginsLine := texts[last] == "" || strings.HasSuffix(texts[last], "\n")
+		isStrongSecret := secret.New(strings.TrimSpace(part)).Simple() == ""
+		if beginsLine || isStrongSecret {
+			texts = append(texts, part)
+		} else {
+			texts[last] += newSecretPrefix + part
+		}
+	}
+	return texts
+}
+
+// derive derives 32 bytes from the secret. Each purpose gives an independent result.
+func (m keyMaterial) derive(purpose string) []byte {
+	// hkdf.Key fails only for a much longer output.
+	key, _ := hkdf.Key(sha256.New, []byte(m.text.Reveal()), nil, "resilver "+purpose, 32)
 	return key
 }
 
-func (m keyMaterial) deriveBase64(what string, bytes int) secret.Secret {
-	return secret.New(base64.StdEncoding.EncodeToString(m.derive(what)[:bytes]))
+// deriveBase64 returns the first size bytes that are derived for a purpose, encoded in base64.
+func (m keyMaterial) deriveBase64(purpose string, size int) secret.Secret {
+	return secret.New(base64.StdEncoding.EncodeToString(m.derive(purpose)[:size]))
 }
 
+// sidecarPassword returns the password of the sidecar's own database account.
 func (m keyMaterial) sidecarPassword() secret.Secret { return m.deriveBase64("account", 32) }
 
-// replicationPassword has the 32 characters that MySQL takes at most for a source.
+// replicationPassword returns a password of 32 characters, the most that MySQL accepts for a replication source.
 func (m keyMaterial) replicationPassword() secret.Secret { return m.deriveBase64("replication", 24) }
 
 // nodeKeys are what one node needs from one secret to take part in the cluster.
@@ -122,58 +145,68 @@ type nodeKeys struct {
 	GossipKey  string `json:"gossip_key"`
 }
 
-// keysFor returns the keys for o.Node. If m is a secret, it issues a new certificate, using o.Dir for temporary files.
-func (m keyMaterial) keysFor(o Options) (keys nodeKeys, err error) {
+// keysFor returns the keys for opts.Node. If m is a secret, it issues a new certificate, using opts.Dir for temporary
+// files.
+func (m keyMaterial) keysFor(opts Options) (keys nodeKeys, err error) {
 	if m.isIssued() {
 		return m.issued, nil
 	}
 
-	dir, err := os.MkdirTemp(o.Dir, "authority")
+	caDir, err := os.MkdirTemp(opts.Dir, "authority")
 	if err != nil {
 		return keys, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-
-	if err := peer.InitCAFromSeed(dir, o.Cluster, m.derive("authority")); err != nil {
-		return keys, err
-	}
-	issue, lifetime := peer.Issue, certValidity
-	if o.Arbiter {
-		issue, lifetime = peer.IssueArbiter, arbiterCertValidity
-	}
-	out := filepath.Join(dir, "issued")
-	if err := issue(dir, out, o.Cluster, o.Node, []string{o.Node}, lifetime); err != nil {
+	defer func() { err = errors.Join(err, os.RemoveAll(caDir)) }()
+	if err := peer.InitCAFromSeed(caDir, opts.Cluster, m.derive("authority")); err != nil {
 		return keys, err
 	}
 
-	ca, caErr := os.ReadFile(filepath.Join(dir, peer.CACertFile))
-	cert, certErr := os.ReadFile(filepath.Join(out, o.Node+".crt"))
-	key, keyErr := os.ReadFile(filepath.Join(out, o.Node+".key"))
-	keys = nodeKeys{Secret: m.id, CA: string(ca), CertAndKey: string(cert) + string(key), GossipKey: m.deriveBase64("gossip", 32).Reveal()}
+	issue := peer.Issue
+	validity := certValidity
+	if opts.Arbiter {
+		issue = peer.IssueArbiter
+		validity = arbiterCertValidity
+	}
+	certDir := filepath.Join(caDir, "issued")
+	if err := issue(caDir, certDir, opts.Cluster, opts.Node, []string{opts.Node}, validity); err != nil {
+		return keys, err
+	}
+
+	ca, caErr := os.ReadFile(filepath.Join(caDir, peer.CACertFile))
+	cert, certErr := os.ReadFile(filepath.Join(certDir, opts.Node+".crt"))
+	key, keyErr := os.ReadFile(filepath.Join(certDir, opts.Node+".key"))
+	keys = nodeKeys{
+		Secret:     m.id,
+		CA:         string(ca),
+		CertAndKey: string(cert) + string(key),
+		GossipKey:  m.deriveBase64("gossip", 32).Reveal(),
+	}
 	return keys, errors.Join(caErr, certErr, keyErr)
 }
 
-// writeKeyFiles creates the files in o.Dir that a bundle of `resilver setup` would provide. It writes the certificate before
-// the CAs: a revoked CA must outlast the certificate that it signed, and a new CA is not in use yet.
-func writeKeyFiles(o Options, valid []keyMaterial, uses string) error {
-	var all []nodeKeys
-	var authorities string
+// writeKeyFiles creates the files in opts.Dir that a bundle of `resilver setup` would provide. The certificate comes
+// from the active secret, the CAs from all valid ones, and the gossip key and the password from the oldest.
+func writeKeyFiles(opts Options, valid []keyMaterial, activeID string) error {
+	var allKeys []nodeKeys
+	var caCerts string
 	for _, m := range valid {
-		keys, err := m.keysFor(o)
+		keys, err := m.keysFor(opts)
 		if err != nil {
 			return err
 		}
-		all = append(all, keys)
-		authorities += keys.CA
+		allKeys = append(allKeys, keys)
+		caCerts += keys.CA
 	}
 
-	save := func(name, text string) error { return statedir.Save(filepath.Join(o.Dir, name), []byte(text)) }
+	// The certificate is written before the CAs. A revoked CA must stay until the certificate that it signed has been
+	// replaced, whereas a new CA is not in use yet.
+	save := func(name, text string) error { return statedir.Save(filepath.Join(opts.Dir, name), []byte(text)) }
 	err := errors.Join(
-		save(CertFile, all[indexByID(valid, uses)].CertAndKey),
-		save(peer.CACertFile, authorities),
-		save(bundle.GossipKeyFile, all[0].GossipKey+"\n"),
+		save(CertFile, allKeys[indexByID(valid, activeID)].CertAndKey),
+		save(peer.CACertFile, caCerts),
+		save(bundle.GossipKeyFile, allKeys[0].GossipKey+"\n"),
 	)
-	if o.Arbiter {
+	if opts.Arbiter {
 		return err
 	}
 	return errors.Join(err, save(ReplicationFile, valid[0].replicationPassword().Reveal()+"\n"))

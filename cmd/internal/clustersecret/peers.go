@@ -6,18 +6,21 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Peer is another node, as it was found just now.
+// Peer is what a fresh connection to another node has revealed about its secrets.
 type Peer struct {
-	Node      string // empty: an address of the join list where nobody answers
+	Node      string // empty for an address in the join list at which no node responds
 	Voter     bool
 	Arbiter   bool
-	Reachable bool           // it has shown a certificate
-	Active    string         // the secret that has made it; empty: one that is not valid here
-	Reported  *model.Secrets // nil: it refuses this node, or is of an earlier release
+	Reachable bool // the node has presented a certificate
+	// Active is the ID of the secret whose CA has signed that certificate. It is empty if this node does not accept
+	// that secret.
+	Active string
+	// Reported is the node's own status. It is nil if the node refuses this one, or runs an earlier release.
+	Reported *model.Secrets
 }
 
-// ValidSecrets are the secrets that it is known to accept, the oldest first; nil where it is away, or uses
-// one that is not valid here.
+// ValidSecrets returns the IDs of the secrets that the peer is known to accept, oldest first. It returns nil if the
+// peer is unreachable, or uses a secret that this node does not accept.
 func (p Peer) ValidSecrets() []string {
 	switch {
 	case p.Active == "":
@@ -28,81 +31,119 @@ func (p Peer) ValidSecrets() []string {
 	return p.Reported.Valid
 }
 
-// Lacks says that it takes part in the cluster, and would be shut out by those who use this secret.
+// Lacks reports whether the peer takes part in the cluster, but is not known to accept the secret with this ID. It
+// would lose contact with the nodes that switch to that secret.
 func (p Peer) Lacks(id string) bool {
 	return p.ValidSecrets() != nil && !slices.Contains(p.ValidSecrets(), id)
 }
 
-// Peers are all nodes of the group but this one.
+// Peers are all nodes of the cluster except this one.
 type Peers []Peer
 
-// NamesWhere are the names of those of which something holds.
-func (o Peers) NamesWhere(holds func(Peer) bool) (names []string) {
-	for _, p := range o {
-		if holds(p) {
+// NamesWhere returns the names of the peers that satisfy matches.
+func (peers Peers) NamesWhere(matches func(Peer) bool) (names []string) {
+	for _, p := range peers {
+		if matches(p) {
 			names = append(names, p.Node)
 		}
 	}
 	return names
 }
 
-// isMajority says that something holds of most voters, with this node, of which it holds or not.
-func (o Peers) isMajority(self bool, holds func(Peer) bool) bool {
-	yes := len(o.NamesWhere(func(p Peer) bool { return p.Voter && holds(p) }))
-	if self {
-		yes++
+// isMajority reports whether more than half of the voters satisfy matches. This node counts as a voter too, and
+// selfMatches says on which side.
+func (peers Peers) isMajority(selfMatches bool, matches func(Peer) bool) bool {
+	voters := 1
+	matching := 0
+	if selfMatches {
+		matching++
 	}
-	return 2*yes > 1+len(o.NamesWhere(func(p Peer) bool { return p.Voter }))
+
+	for _, p := range peers {
+		if !p.Voter {
+			continue
+		}
+		voters++
+		if matches(p) {
+			matching++
+		}
+	}
+	return 2*matching > voters
 }
 
-// QuorumAccepts says that most voters accept a secret, this node among them.
-func (o Peers) QuorumAccepts(id string) bool {
-	return o.isMajority(true, func(p Peer) bool { return slices.Contains(p.ValidSecrets(), id) })
+// QuorumAccepts reports whether a majority of the voters accept the secret with this ID. It assumes that this node does.
+func (peers Peers) QuorumAccepts(id string) bool {
+	return peers.isMajority(true, func(p Peer) bool { return slices.Contains(p.ValidSecrets(), id) })
 }
 
-// countRevoked is how many of the oldest valid secrets are ended by now. A node is believed only about
-// those before the one that it has proven to have: who has just the old one cannot end the new one.
-func (o Peers) countRevoked(valid []string) (n int) {
-	for _, p := range o {
-		for i, id := range valid[:max(0, slices.Index(valid, p.Active))] {
-			if p.Reported != nil && slices.Contains(p.Reported.Revoked, id) {
-				n = max(n, i+1)
+// countRevoked returns how many of this node's valid secrets, counted from the oldest, the peers have revoked.
+//
+// A peer is believed only about secrets that are older than the one that its certificate proves it to have. So someone
+// who has only the old secret cannot revoke the new one.
+func (peers Peers) countRevoked(validIDs []string) int {
+	count := 0
+	for _, p := range peers {
+		if p.Reported == nil {
+			continue
+		}
+
+		olderThanActive := validIDs[:max(0, slices.Index(validIDs, p.Active))]
+		for i, id := range olderThanActive {
+			if slices.Contains(p.Reported.Revoked, id) {
+				count = max(count, i+1)
 			}
 		}
 	}
-	return n
+	return count
 }
 
-// majorityOldestIndex is the place of the secret that is the oldest for most voters. Those before it were never
-// the group's, or are ended, and nobody has told. This node counts among these where its file has
-// given up its oldest, and that shuts nobody out.
-func (o Peers) majorityOldestIndex(valid []string, givenUp bool) int {
-	return max(0, slices.IndexFunc(valid, func(id string) bool {
-		has := func(p Peer) bool { return p.Reported != nil && p.Active == id && p.ValidSecrets()[0] == id }
-		return slices.ContainsFunc(o, has) && o.isMajority(givenUp && id != valid[0] && !o.anyLacks(id), has)
-	}))
+// majorityOldestIndex returns the index in validIDs of the secret that a majority of the voters use and have as their
+// oldest, or 0 if there is none. The secrets before it were never the cluster's, or were revoked without this node
+// learning of it.
+//
+// This node counts towards the majority for a newer secret if its oldest one has been removed from its secret file, and
+// no peer lacks the newer one.
+func (peers Peers) majorityOldestIndex(validIDs []string, fileLacksOldest bool) int {
+	for i, id := range validIDs {
+		usesAsOldest := func(p Peer) bool { return p.Reported != nil && p.Active == id && p.ValidSecrets()[0] == id }
+		selfAgrees := fileLacksOldest && id != validIDs[0] && !peers.anyLacks(id)
+		if slices.ContainsFunc(peers, usesAsOldest) && peers.isMajority(selfAgrees, usesAsOldest) {
+			return i
+		}
+	}
+	return 0
 }
 
-func (o Peers) anyLacks(id string) bool {
-	return slices.ContainsFunc(o, func(p Peer) bool { return p.Lacks(id) })
+// anyLacks reports whether some peer would lose contact with the nodes that switch to the secret with this ID.
+func (peers Peers) anyLacks(id string) bool {
+	return slices.ContainsFunc(peers, func(p Peer) bool { return p.Lacks(id) })
 }
 
-// chooseActive is the secret that an operator has chosen, or the only one that most voters let in; else
-// the newest that shuts nobody out. Nobody begins with that while a node is away: it may be the
-// primary, for a moment.
-func (o Peers) chooseActive(own model.Secrets) string {
-	for _, id := range own.Valid[1:] {
-		announces := func(p Peer) bool { return p.Active == id && p.Reported != nil && p.Reported.Revoking }
-		insists := func(p Peer) bool { return p.Active == id && p.Reported == nil }
-		if own.Active == id && own.Revoking || slices.ContainsFunc(o, announces) || o.isMajority(false, insists) {
+// chooseActive returns the ID of the secret from which this node should derive its certificate. In order of priority:
+//  1. A newer secret that an operator has chosen by revoking the older ones, or that a majority of the voters use while
+//     they refuse this node.
+//  2. The newest secret that no peer lacks. But no node is the first to switch to it while a peer is unreachable,
+//     because that peer may be the primary, unreachable only for a moment.
+//  3. The oldest valid secret.
+func (peers Peers) chooseActive(own model.Secrets) string {
+	newerIDs := own.Valid[1:]
+
+	for _, id := range newerIDs {
+		revokesOlder := func(p Peer) bool { return p.Active == id && p.Reported != nil && p.Reported.Revoking }
+		usesAndRefusesUs := func(p Peer) bool { return p.Active == id && p.Reported == nil }
+		chosenByOperator := (own.Active == id && own.Revoking) || slices.ContainsFunc(peers, revokesOlder)
+		if chosenByOperator || peers.isMajority(false, usesAndRefusesUs) {
 			return id
 		}
 	}
-	all := !slices.ContainsFunc(o, func(p Peer) bool { return p.ValidSecrets() == nil })
-	for _, id := range slices.Backward(own.Valid[1:]) {
-		if !o.anyLacks(id) && (all || own.Active == id || slices.ContainsFunc(o, func(p Peer) bool { return p.Active == id })) {
+
+	allPeersKnown := !slices.ContainsFunc(peers, func(p Peer) bool { return p.ValidSecrets() == nil })
+	for _, id := range slices.Backward(newerIDs) {
+		alreadyInUse := own.Active == id || slices.ContainsFunc(peers, func(p Peer) bool { return p.Active == id })
+		if !peers.anyLacks(id) && (allPeersKnown || alreadyInUse) {
 			return id
 		}
 	}
+
 	return own.Valid[0]
 }
