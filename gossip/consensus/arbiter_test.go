@@ -15,8 +15,8 @@ func asArbiter(o *Options) { o.Arbiter = true }
 
 // A node that restarts alone must not take an arbiter that is down for a replica with unknown data.
 func TestArbitersAreKnownWithoutALeader(t *testing.T) {
-	bare(t, three(), func(t *testing.T, g *group) {
-		g.seats["db3"].tune = asArbiter
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.hosts["db3"].tune = asArbiter
 		g.startAll()
 		g.leader()
 		g.stopAll()
@@ -30,9 +30,9 @@ func TestArbitersAreKnownWithoutALeader(t *testing.T) {
 
 // A data node that came back as an arbiter would hide that it may have acknowledged commits.
 func TestMemberCannotChangeItsKind(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		g.stop("db3")
-		g.seats["db3"].tune = asArbiter
+		g.hosts["db3"].tune = asArbiter
 		if _, err := New(g.options("db3")); err == nil || !strings.Contains(err.Error(), "node.arbiter has changed") {
 			t.Errorf("got %v", err)
 		}
@@ -40,14 +40,14 @@ func TestMemberCannotChangeItsKind(t *testing.T) {
 }
 
 func TestPrimaryReachesTheLeaderThroughAThirdNode(t *testing.T) {
-	underDB1(t, func(t *testing.T, g *group, _ *promoting) {
+	withPrimaryDB1(t, func(t *testing.T, g *testCluster, _ *observedPrimary) {
 		if g.leader() == "db1" {
-			g.handOver("db1", "db2")
+			g.transferLeadership("db1", "db2")
 		}
 		leader := g.leader()
 		g.net.cut("db1", leader)
-		g.until("db1 has no leader", func() bool { return !g.node("db1").State().Quorum })
-		g.until("db1 has found a relay", func() bool { return g.node("db1").relayFor(command{Op: opSwitch}) != "" })
+		g.waitUntil("db1 has no leader", func() bool { return !g.node("db1").State().Quorum })
+		g.waitUntil("db1 has found a relay", func() bool { return g.node("db1").relayFor(command{Op: opUpdatePrimary}) != "" })
 
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
@@ -66,17 +66,17 @@ func TestPrimaryReachesTheLeaderThroughAThirdNode(t *testing.T) {
 }
 
 func TestOnlyThePrimaryRecordIsRelayed(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		leader := g.leader()
-		caller := g.other(leader)
-		third := g.other(leader, caller)
+		caller := g.otherNode(leader)
+		third := g.otherNode(leader, caller)
 
 		for name, request := range map[string]rpcRequest{
-			"another operation":            {Method: askRelay, Command: &command{Op: opAck, Node: caller}},
-			"another operation, forwarded": {Method: askRelayed, Command: &command{Op: opAcquire, Node: third}},
-			"in another node's name":       {Method: askRelay, Command: &command{Op: opSwitch, Node: third}},
+			"another operation":            {Method: methodRelay, Command: &command{Op: opAck, Node: caller}},
+			"another operation, forwarded": {Method: methodRelayed, Command: &command{Op: opAcquire, Node: third}},
+			"in another node's name":       {Method: methodRelay, Command: &command{Op: opUpdatePrimary, Node: third}},
 		} {
-			request.Cluster, request.ProtocolVersion = "orders", g.node(caller).opts.edition
+			request.Cluster, request.ProtocolVersion = "orders", g.node(caller).opts.protocolVersion
 			body, err := json.Marshal(request)
 			if err != nil {
 				t.Fatal(err)

@@ -17,65 +17,65 @@ import (
 )
 
 const (
-	formTick = time.Second
-	// joinedTick is how often a member looks whether it still is one.
-	joinedTick = 5 * time.Second
-	// aloneFor is longer than others take to look again for a node that was away.
-	aloneFor = 40 * time.Second
-	// forgottenAfter is without a leader how long a member asks whether it still is one.
-	forgottenAfter = 30 * time.Second
+	joinRetryInterval = time.Second
+	// membershipCheckInterval is how often a member looks whether it still is one.
+	membershipCheckInterval = 5 * time.Second
+	// singleNodeBootstrapDelay is longer than others take to look again for a node that was away.
+	singleNodeBootstrapDelay = 40 * time.Second
+	// rejoinAfter is without a leader how long a member asks whether it still is one.
+	rejoinAfter = 30 * time.Second
 )
 
-// join brings this node into the group: by asking its leader where a live member
+// runJoinLoop brings this node into the group: by asking its leader where a live member
 // has a group, else by forming one with all nodes of the list.
-func (n *Node) join(ctx context.Context, inst *raftInstance) {
+func (n *Node) runJoinLoop(ctx context.Context, inst *raftInstance) {
 	said := ""
 	var nextAll time.Time // gossip in plain text may show a member that has removed this node as alive
-	for pause := formTick; sleep(ctx, pause); {
+	for pause := joinRetryInterval; sleep(ctx, pause); {
 		if err := inst.store.restoreBallast(); err != nil {
 			n.log.Debug("cannot reserve disk space for the Raft log", "err", err)
 		}
 		if err := n.removed.save(); err != nil {
 			n.log.Warn("cannot write to the state directory", "err", err)
 		}
-		if inst.memberNow() && time.Since(inst.heard()) < forgottenAfter {
-			pause = joinedTick
-			all := time.Now().After(nextAll) || !n.changedOver.Load()
-			if said := n.survey(ctx, inst, !all); all {
-				n.laggards.await(said)
+		if inst.isConfiguredMember() && time.Since(inst.lastLeaderContact()) < rejoinAfter {
+			pause = membershipCheckInterval
+			all := time.Now().After(nextAll) || !n.migrated.Load()
+			if said := n.surveyMembers(ctx, inst, !all); all {
+				n.outdated.setAwaited(said)
 				nextAll = time.Now().Add(recordSyncInterval)
 			}
 			continue
 		}
-		pause = formTick
-		why := n.seek(ctx, inst)
+		pause = joinRetryInterval
+		why := n.joinOrBootstrap(ctx, inst)
 		if why != nil && quote.Changed(&said, why.Error()) {
 			n.log.Info("not connected to a Raft cluster", "reason", said)
 		}
 	}
 }
 
-// memberNow says that this node's own copy of the configuration names it.
-func (i *raftInstance) memberNow() bool {
+// isConfiguredMember says that this node's own copy of the configuration names it.
+func (i *raftInstance) isConfiguredMember() bool {
 	id, _ := splitAddress(i.layer.address)
 	return slices.ContainsFunc(i.servers(), func(s raft.Server) bool { return s.ID == id })
 }
 
-// seek makes one try to join or to form, and says why it did not.
-func (n *Node) seek(ctx context.Context, inst *raftInstance) error {
-	members, before := n.opts.Members(), inst.touch
-	inst.touch = reachability{}
+// joinOrBootstrap makes one try to join or to form, and says why it did not.
+func (n *Node) joinOrBootstrap(ctx context.Context, inst *raftInstance) error {
+	members, before := n.opts.Members(), inst.candidates
+	inst.candidates = bootstrapCandidates{}
 	self := n.status(inst)
 	answers := map[string]*nodeStatus{n.opts.Name: self}
 	var silent []string
 	if !slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.Name != n.opts.Name }) {
-		n.askConfigured(ctx, members)
+		n.pollJoinAddresses(ctx, members)
 	}
 	for _, m := range members {
 		if !m.Alive || m.Name == n.opts.Name {
 			continue
 		}
-		if s, err := n.statusAt(ctx, m.PeerAddress); err == nil && s != nil && s.Name == m.Name {
+		if s, err := n.fetchStatus(ctx, m.PeerAddress); err == nil && s != nil && s.Name == m.Name {
 			answers[m.Name] = s
 		} else {
 			silent = append(silent, m.Name)
@@ -83,14 +83,14 @@ func (n *Node) seek(ctx context.Context, inst *raftInstance) error {
 	}
 	for name, s := range answers {
 		if name != n.opts.Name && !s.Empty {
-			return n.askIn(ctx, s)
+			return n.requestJoin(ctx, s)
 		}
 	}
 	if !self.Empty {
 		return errors.New("local Raft state exists, but no reachable node belongs to a Raft cluster")
 	}
-	means, missing := named(n.opts.Join, members, n.matches(ctx))
-	n.means.Store(&means)
+	means, missing := resolveJoinList(n.opts.Join, members, n.newJoinMatcher(ctx))
+	n.resolvedJoin.Store(&means)
 	self.ResolvedJoin = means
 	switch {
 	case missing != nil:
@@ -98,17 +98,17 @@ func (n *Node) seek(ctx context.Context, inst *raftInstance) error {
 	case len(silent) > 0:
 		return fmt.Errorf("no response from %v", silent)
 	}
-	config, agreed, err := formation(n.opts.Name, answers)
+	config, agreed, err := initialConfiguration(n.opts.Name, answers)
 	if err != nil {
 		return err
 	}
-	if inst.touch = before; before.names != fmt.Sprint(config.Servers) {
-		inst.touch = reachability{fmt.Sprint(config.Servers), time.Now()}
+	if inst.candidates = before; before.servers != fmt.Sprint(config.Servers) {
+		inst.candidates = bootstrapCandidates{fmt.Sprint(config.Servers), time.Now()}
 	}
-	switch since := time.Since(inst.touch.since); {
-	case len(config.Servers) == 1 && since < aloneFor:
+	switch since := time.Since(inst.candidates.since); {
+	case len(config.Servers) == 1 && since < singleNodeBootstrapDelay:
 		return errors.New("cluster.join lists only the local node: waiting in case other nodes contact it")
-	case !agreed && since < settled:
+	case !agreed && since < stableAfter:
 		return errors.New("cluster.join differs between nodes: waiting for nodes that only some of them may list")
 	}
 	if first := nameOf(config.Servers[0].ID); first != n.opts.Name {
@@ -121,9 +121,9 @@ func (n *Node) seek(ctx context.Context, inst *raftInstance) error {
 	return nil
 }
 
-// askConfigured learns the gossip key from whoever answers at the addresses of the join
+// pollJoinAddresses learns the gossip key from whoever answers at the addresses of the join
 // list, where gossip finds nobody: it may have changed since this node got its own.
-func (n *Node) askConfigured(ctx context.Context, members []Member) {
+func (n *Node) pollJoinAddresses(ctx context.Context, members []Member) {
 	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == n.opts.Name })
 	if i < 0 {
 		return
@@ -138,19 +138,19 @@ func (n *Node) askConfigured(ctx context.Context, members []Member) {
 		host, _, err := net.SplitHostPort(entry)
 		peer := net.JoinHostPort(host, strconv.Itoa(port(entry)+beside))
 		if err == nil && peer != n.opts.PeerAddress {
-			_, _ = n.statusAt(ctx, peer)
+			_, _ = n.fetchStatus(ctx, peer)
 		}
 	}
 }
 
-// askIn asks the leader that a member names, or the member itself, for
+// requestJoin asks the leader that a member names, or the member itself, for
 // membership.
-func (n *Node) askIn(ctx context.Context, s *nodeStatus) error {
+func (n *Node) requestJoin(ctx context.Context, s *nodeStatus) error {
 	peer := s.Leader
 	if peer == "" {
 		peer = s.PeerAddress
 	}
-	r, err := n.ask(ctx, peer, rpcRequest{Method: askJoin, Join: &joinRequest{string(n.id), n.opts.PeerAddress}})
+	r, err := n.callPeer(ctx, peer, rpcRequest{Method: methodJoin, Join: &joinRequest{string(n.id), n.opts.PeerAddress}})
 	switch {
 	case err != nil:
 		return err
@@ -162,8 +162,8 @@ func (n *Node) askIn(ctx context.Context, s *nodeStatus) error {
 	return nil
 }
 
-// matches tells whether an entry of the join list means a gossip address.
-func (n *Node) matches(ctx context.Context) func(entry, address string) bool {
+// newJoinMatcher tells whether an entry of the join list means a gossip address.
+func (n *Node) newJoinMatcher(ctx context.Context) func(entry, address string) bool {
 	known := map[string][]string{}
 	return func(entry, address string) bool {
 		if entry == address {
@@ -175,15 +175,15 @@ func (n *Node) matches(ctx context.Context) func(entry, address string) bool {
 		}
 		if _, ok := known[host]; !ok {
 			ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
-			known[host], _ = n.opts.resolve(ctx, host)
+			known[host], _ = n.opts.lookupHost(ctx, host)
 			cancel()
 		}
 		return slices.ContainsFunc(known[host], func(ip string) bool { return net.JoinHostPort(ip, port) == address })
 	}
 }
 
-// named are the live members that a join list names, sorted; an error where one is not there.
-func named(join []string, members []Member, matches func(entry, address string) bool) ([]string, error) {
+// resolveJoinList are the live members that a join list names, sorted; an error where one is not there.
+func resolveJoinList(join []string, members []Member, matches func(entry, address string) bool) ([]string, error) {
 	var names []string
 	for _, entry := range join {
 		i := slices.IndexFunc(members, func(m Member) bool { return m.Alive && matches(entry, m.GossipAddress) })
@@ -196,17 +196,17 @@ func named(join []string, members []Member, matches func(entry, address string) 
 	return slices.Compact(names), nil
 }
 
-// reachability is who was in touch, and since when nobody came or went.
-type reachability struct {
-	names string
-	since time.Time
+// bootstrapCandidates is who was in touch, and since when nobody came or went.
+type bootstrapCandidates struct {
+	servers string
+	since   time.Time
 }
 
-// formation is the first configuration of a new group, the same on every node that computes
+// initialConfiguration is the first configuration of a new group, the same on every node that computes
 // it, or why there is none: all live members are in it, each is empty, and each finds
 // everybody whom its own join list names. Agreed says that every list names all of them;
 // else there may be others, whom this node does not know yet.
-func formation(self string, answers map[string]*nodeStatus) (config raft.Configuration, agreed bool, err error) {
+func initialConfiguration(self string, answers map[string]*nodeStatus) (config raft.Configuration, agreed bool, err error) {
 	var none raft.Configuration
 	mine, names := answers[self], slices.Sorted(maps.Keys(answers))
 	agreed = true
@@ -217,7 +217,7 @@ func formation(self string, answers map[string]*nodeStatus) (config raft.Configu
 			return none, false, fmt.Errorf("%s belongs to cluster %s", name, s.Cluster)
 		case nameOf(raft.ServerID(s.RaftID)) != name:
 			return none, false, fmt.Errorf("%s identifies itself as %s", name, s.RaftID)
-		case s.ProtocolVersion < lastRules: // which does not say whom it finds
+		case s.ProtocolVersion < protocolLastLegacy: // which does not say whom it finds
 			return none, false, fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", name)
 		case len(s.ResolvedJoin) == 0:
 			return none, false, fmt.Errorf("%s cannot reach every node in its cluster.join yet: %v", name, s.Join)
@@ -227,7 +227,7 @@ func formation(self string, answers map[string]*nodeStatus) (config raft.Configu
 		config.Servers = append(config.Servers, raft.Server{ID: id, Address: addressOf(id, s.PeerAddress)})
 	}
 	slices.SortFunc(config.Servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
-	for i := wantVoters(len(config.Servers)); i < len(config.Servers); i++ {
+	for i := targetVoterCount(len(config.Servers)); i < len(config.Servers); i++ {
 		config.Servers[i].Suffrage = raft.Nonvoter
 	}
 	return config, agreed, nil

@@ -15,18 +15,18 @@ import (
 	"resilver/watchdog/model"
 )
 
-// bare runs a test with nodes that are not started yet.
-func bare(t *testing.T, names []string, do func(t *testing.T, g *group)) {
+// withUnstartedCluster runs a test with nodes that are not started yet.
+func withUnstartedCluster(t *testing.T, names []string, do func(t *testing.T, g *testCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, names...)
+		g := newTestCluster(t, 1, names...)
 		defer g.stopAll()
 		do(t, g)
 	})
 }
 
-// noGroup fails the test where a leader appears within half a minute.
-func (g *group) noGroup() {
+// wantNoCluster fails the test where a leader appears within half a minute.
+func (g *testCluster) wantNoCluster() {
 	g.t.Helper()
 	time.Sleep(30 * time.Second)
 	for _, name := range g.names {
@@ -38,27 +38,27 @@ func (g *group) noGroup() {
 	}
 }
 
-func TestFormationNeedsEveryAnswer(t *testing.T) {
-	bare(t, three(), func(t *testing.T, g *group) {
+func TestBootstrapWaitsForEveryNode(t *testing.T) {
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		g.start("db1")
 		g.start("db2")
-		g.noGroup()
+		g.wantNoCluster()
 		if _, err := g.acquire("db1", "a", "db2"); !errors.Is(err, model.ErrNoQuorum) {
 			t.Errorf("acquire without a group: %v", err)
 		}
 		g.net.cut("db1", "db3")
 		g.start("db3")
-		g.noGroup()
-		g.net.mend()
+		g.wantNoCluster()
+		g.net.healPartitions()
 		g.leader()
 	})
 }
 
-// TestFormationOfDifferingLists: whatever the lists name, once all of those are there they
+// TestDifferingJoinListsFormOneCluster: whatever the lists name, once all of those are there they
 // are one group, and before that there is none. Seeded.
-func TestFormationOfDifferingLists(t *testing.T) {
+func TestDifferingJoinListsFormOneCluster(t *testing.T) {
 	for seed := range uint64(12) {
-		bare(t, []string{"db1", "db2", "db3", "db4"}, func(t *testing.T, g *group) {
+		withUnstartedCluster(t, []string{"db1", "db2", "db3", "db4"}, func(t *testing.T, g *testCluster) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			for _, name := range g.names {
 				var list []string
@@ -70,7 +70,7 @@ func TestFormationOfDifferingLists(t *testing.T) {
 				if len(list) == 0 {
 					list = []string{g.names[0]}
 				}
-				g.seats[name].join = gossipAddresses(list)
+				g.hosts[name].join = gossipAddresses(list)
 			}
 			last := g.names[r.IntN(len(g.names))]
 			for _, name := range g.names {
@@ -81,7 +81,7 @@ func TestFormationOfDifferingLists(t *testing.T) {
 			}
 			time.Sleep(time.Duration(r.IntN(40)) * time.Second)
 			g.start(last)
-			g.until("one group of all", func() bool {
+			g.waitUntil("one group of all", func() bool {
 				id := g.node("db1").State().ClusterID
 				return id != "" && !slices.ContainsFunc(g.names, func(name string) bool {
 					s := g.node(name).State()
@@ -92,25 +92,25 @@ func TestFormationOfDifferingLists(t *testing.T) {
 	}
 }
 
-// TestFormationBesideAnEarlierRelease: with one of the release before, and not of those before that.
-func TestFormationBesideAnEarlierRelease(t *testing.T) {
-	bare(t, three(), func(_ *testing.T, g *group) {
-		g.of(secondRules, "db3")
+// TestBootstrapAcceptsOnlyTheLastLegacyRelease: with one of the release before, and not of those before that.
+func TestBootstrapAcceptsOnlyTheLastLegacyRelease(t *testing.T) {
+	withUnstartedCluster(t, threeNodes(), func(_ *testing.T, g *testCluster) {
+		g.setProtocol(protocolLegacy2, "db3")
 		g.startAll()
-		g.noGroup()
-		g.update("db3", lastRules)
+		g.wantNoCluster()
+		g.restartWithProtocol("db3", protocolLastLegacy)
 		g.leader()
 	})
 }
 
-// TestFormationByNamesAndAddresses: lists that name the same members in other words are equal.
-func TestFormationByNamesAndAddresses(t *testing.T) {
-	bare(t, three(), func(t *testing.T, g *group) {
-		g.seats["db2"].join = []string{"one.example:7373", "db2:7373", "three.example:7373"}
+// TestBootstrapResolvesHostNamesInJoinLists: lists that name the same members in other words are equal.
+func TestBootstrapResolvesHostNamesInJoinLists(t *testing.T) {
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.hosts["db2"].join = []string{"one.example:7373", "db2:7373", "three.example:7373"}
 		known := map[string]string{"one.example": "db1", "three.example": "db3"}
 		there := false
-		g.seats["db2"].tune = func(o *Options) {
-			o.resolve = func(_ context.Context, host string) ([]string, error) {
+		g.hosts["db2"].tune = func(o *Options) {
+			o.lookupHost = func(_ context.Context, host string) ([]string, error) {
 				if !there || known[host] == "" {
 					return nil, errors.New("no such host")
 				}
@@ -118,20 +118,20 @@ func TestFormationByNamesAndAddresses(t *testing.T) {
 			}
 		}
 		g.startAll()
-		g.noGroup()
+		g.wantNoCluster()
 		g.stop("db2")
 		there = true
 		g.start("db2")
 		g.leader()
-		g.until("one group of all", func() bool {
+		g.waitUntil("one group of all", func() bool {
 			id := g.node("db1").State().ClusterID
 			return id != "" && g.node("db2").State().ClusterID == id && g.node("db3").State().ClusterID == id
 		})
 	})
 }
 
-func TestFormationAlone(t *testing.T) {
-	bare(t, []string{"db1"}, func(t *testing.T, g *group) {
+func TestSingleNodeBootstraps(t *testing.T) {
+	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, g *testCluster) {
 		g.start("db1")
 		g.leader()
 		if v := g.node("db1").State().Voters; !slices.Equal(v, []string{"db1"}) {
@@ -140,27 +140,27 @@ func TestFormationAlone(t *testing.T) {
 	})
 }
 
-func TestNotInItsOwnListOnlyJoins(t *testing.T) {
-	bare(t, []string{"db1", "db2"}, func(t *testing.T, g *group) {
-		g.seats["db1"].join = gossipAddresses([]string{"db1"})
-		g.seats["db2"].join = gossipAddresses([]string{"db1"})
+func TestNodeOutsideItsJoinListDoesNotBootstrapAlone(t *testing.T) {
+	withUnstartedCluster(t, []string{"db1", "db2"}, func(t *testing.T, g *testCluster) {
+		g.hosts["db1"].join = gossipAddresses([]string{"db1"})
+		g.hosts["db2"].join = gossipAddresses([]string{"db1"})
 		g.start("db2")
-		g.noGroup()
+		g.wantNoCluster()
 		g.start("db1")
 		g.leader()
-		g.until("db2 votes", func() bool {
+		g.waitUntil("db2 votes", func() bool {
 			return slices.Equal(g.node("db2").State().Voters, []string{"db1", "db2"})
 		})
 	})
 }
 
-func TestOldNodeAmongFresh(t *testing.T) {
-	bare(t, three(), func(t *testing.T, g *group) {
+func TestWipedMajorityDoesNotBootstrapANewCluster(t *testing.T) {
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		g.startAll()
 		g.leader()
 		token := g.mustAcquire("db2", "a", "db1").Token()
 		id := g.node(g.leader()).State().ClusterID
-		g.until("all know it", func() bool {
+		g.waitUntil("all know it", func() bool {
 			return g.node("db3").State().LastToken == token && g.node("db1").State().LastToken == token
 		})
 		// Two of three lose their state: an operator must say what counts. The two
@@ -170,7 +170,7 @@ func TestOldNodeAmongFresh(t *testing.T) {
 		g.wipe("db2")
 		g.startAll()
 		time.Sleep(30 * time.Second)
-		for _, n := range three() {
+		for _, n := range threeNodes() {
 			if s := g.node(n).State(); s.Quorum || s.ClusterID != "" && s.ClusterID != id {
 				t.Errorf("%s: %+v", n, s)
 			}
@@ -179,12 +179,12 @@ func TestOldNodeAmongFresh(t *testing.T) {
 }
 
 // wipe removes the state of a stopped node.
-func (g *group) wipe(name string) { g.seats[name].dir += "-again" }
+func (g *testCluster) wipe(name string) { g.hosts[name].dir += "-again" }
 
-func TestWipedNodeSameName(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestWipedNodeReplacesItsOldIncarnation(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		victim := g.other(lead)
+		victim := g.otherNode(lead)
 		old := raft.ServerID(g.node(victim).RaftID())
 		g.stop(victim)
 		g.wipe(victim)
@@ -197,12 +197,12 @@ func TestWipedNodeSameName(t *testing.T) {
 			defer done()
 			return inst.servers()
 		}
-		g.until("joined without a vote", func() bool {
+		g.waitUntil("joined without a vote", func() bool {
 			return slices.ContainsFunc(members(), func(s raft.Server) bool {
 				return s.ID == fresh && s.Suffrage == raft.Nonvoter
 			})
 		})
-		g.until("took its former self's place", func() bool {
+		g.waitUntil("took its former self's place", func() bool {
 			all := members()
 			return len(all) == 3 && slices.ContainsFunc(all, func(s raft.Server) bool {
 				return s.ID == fresh && s.Suffrage == raft.Voter
@@ -215,42 +215,42 @@ func TestWipedNodeSameName(t *testing.T) {
 	})
 }
 
-// TestWipedNodeNeverAnswersForItsFormerSelf: with the leader gone, a survivor
+// TestWipedNodeNeverVotesAsItsOldIncarnation: with the leader gone, a survivor
 // and the wiped node must not elect a leader.
-func TestWipedNodeNeverAnswersForItsFormerSelf(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestWipedNodeNeverVotesAsItsOldIncarnation(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		victim := g.other(lead)
+		victim := g.otherNode(lead)
 		g.stop(lead)
 		g.stop(victim)
 		g.wipe(victim)
 		g.start(victim)
 		time.Sleep(time.Minute)
-		for _, n := range []string{victim, g.other(victim)} {
+		for _, n := range []string{victim, g.otherNode(victim)} {
 			if s := g.node(n).State(); s.Quorum || s.IsLeader {
 				t.Errorf("%s: %+v", n, s)
 			}
 		}
 		g.start(lead)
 		g.leader()
-		g.until("the wiped one is back", func() bool { return g.node(victim).State().Quorum })
+		g.waitUntil("the wiped one is back", func() bool { return g.node(victim).State().Quorum })
 	})
 }
 
-func TestPartitionThenRejoin(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestPartitionedLeaderRejoins(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		for _, d := range []time.Duration{25 * time.Second, 2 * time.Minute} {
 			lead := g.leader()
-			for _, n := range three() {
+			for _, n := range threeNodes() {
 				g.net.cut(lead, n)
 			}
 			time.Sleep(d)
 			if g.node(lead).State().Quorum {
 				t.Errorf("%s still claims a quorum", lead)
 			}
-			g.net.mend()
-			g.until("all agree", func() bool {
-				for _, n := range three() {
+			g.net.healPartitions()
+			g.waitUntil("all agree", func() bool {
+				for _, n := range threeNodes() {
 					if !g.node(n).State().Quorum {
 						return false
 					}
@@ -261,8 +261,8 @@ func TestPartitionThenRejoin(t *testing.T) {
 	})
 }
 
-func TestDamagedIdentity(t *testing.T) {
-	bare(t, []string{"db1"}, func(t *testing.T, g *group) {
+func TestDamagedNodeIDIsReported(t *testing.T) {
+	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, g *testCluster) {
 		g.start("db1")
 		g.leader()
 		g.stop("db1")
@@ -270,7 +270,7 @@ func TestDamagedIdentity(t *testing.T) {
 		if o != nil {
 			t.Fatal("not stopped")
 		}
-		seat := g.seats["db1"]
+		seat := g.hosts["db1"]
 		writeFile(t, seat.dir+"/"+identityFile, "deadbeef\n")
 		n, err := New(g.options("db1"))
 		if err != nil {
@@ -286,15 +286,15 @@ func TestDamagedIdentity(t *testing.T) {
 	})
 }
 
-func TestWantVoters(t *testing.T) {
+func TestTargetVoterCount(t *testing.T) {
 	for members, want := range map[int]int{1: 1, 2: 2, 3: 3, 4: 3, 5: 5, 6: 5, 9: 5} {
-		if got := wantVoters(members); got != want {
+		if got := targetVoterCount(members); got != want {
 			t.Errorf("%d members: %d voters, want %d", members, got, want)
 		}
 	}
 }
 
-func TestPlan(t *testing.T) {
+func TestPlanMembershipChange(t *testing.T) {
 	at := func(id string) raft.ServerAddress {
 		return addressOf(raft.ServerID(id), nameOf(raft.ServerID(id))+":1")
 	}
@@ -350,7 +350,7 @@ func TestPlan(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ""
-			if m := plan("a#1", c.servers, c.members, func(id raft.ServerID) bool { return !c.young && id != c.fresh }); m != nil {
+			if m := planMembershipChange("a#1", c.servers, c.members, func(id raft.ServerID) bool { return !c.young && id != c.fresh }); m != nil {
 				got = m.kind + " " + string(m.server.ID)
 			}
 			if got != c.want {

@@ -9,64 +9,64 @@ import (
 	"resilver/watchdog/state"
 )
 
-// drift is the bound that is assumed on how far two nodes' clocks run apart
+// maxClockDrift is the bound that is assumed on how far two nodes' clocks run apart
 // while a lease lasts: one per cent, a hundred times what a bad quartz does.
-const drift = 0.01
+const maxClockDrift = 0.01
 
-// maxMargin is what the holder gives up of its lease besides the drift.
-const maxMargin = 2 * time.Second
+// maxHolderMargin is what the holder gives up of its lease besides the drift.
+const maxHolderMargin = 2 * time.Second
 
-// holderSpan is how long a holder may act after it first sent its request.
-func holderSpan(ttl time.Duration) time.Duration {
-	margin := min(maxMargin, ttl/20)
-	return ttl - time.Duration(float64(ttl)*drift) - margin
+// holderValidity is how long a holder may act after it first sent its request.
+func holderValidity(ttl time.Duration) time.Duration {
+	margin := min(maxHolderMargin, ttl/20)
+	return ttl - time.Duration(float64(ttl)*maxClockDrift) - margin
 }
 
-// expirySpan is how long a leader waits after it applied a renewal.
-func expirySpan(ttl time.Duration) time.Duration {
-	return ttl + time.Duration(float64(ttl)*drift)
+// expiryDelay is how long a leader waits after it applied a renewal.
+func expiryDelay(ttl time.Duration) time.Duration {
+	return ttl + time.Duration(float64(ttl)*maxClockDrift)
 }
 
-// tickEvery is how often the log is told the time while something runs out by it. A node
+// clockTickInterval is how often the log is told the time while something runs out by it. A node
 // that has restarted knows no more of what has passed, and must not take that for a step.
-const tickEvery = model.MaxSkew / 2
+const clockTickInterval = model.MaxSkew / 2
 
-// shift moves the ledger to a clock that is step ahead of its own and says now, both in
+// applyClockStep moves the ledger to a clock that is step ahead of its own and says now, both in
 // milliseconds, so that as much is left as before of all that runs out by time. It writes to
 // nothing that a copy of the ledger shares.
-func (s *clusterState) shift(step, now int64) {
+func (s *clusterState) applyClockStep(step, now int64) {
 	if step == 0 {
 		return
 	}
 	s.Clock += step
 	s.Attempts = s.Retimed(func(at int64) int64 { return at + step })
-	s.redate(min(0, step), now)
+	s.shiftFutureHistory(min(0, step), now)
 	s.Pauses = slices.Clone(s.Pauses)
 	for i, p := range s.Pauses {
-		s.Pauses[i].Until = shifted(p.Until, step)
+		s.Pauses[i].Until = shiftStamp(p.Until, step)
 	}
 }
 
-// redate moves the records that lie in the future: donors and drills are left alone for a
+// shiftFutureHistory moves the records that lie in the future: donors and drills are left alone for a
 // while after them. The others say when something was, and stay.
-func (s *clusterState) redate(step, now int64) {
+func (s *clusterState) shiftFutureHistory(step, now int64) {
 	s.History = slices.Clone(s.History)
 	for i, r := range s.History {
 		if max(r.Started.UnixMilli(), r.Ended.UnixMilli()) > now {
-			s.History[i].Started, s.History[i].Ended = shifted(r.Started, step), shifted(r.Ended, step)
+			s.History[i].Started, s.History[i].Ended = shiftStamp(r.Started, step), shiftStamp(r.Ended, step)
 		}
 	}
 }
 
-func shifted(at state.Stamp, step int64) state.Stamp {
+func shiftStamp(at state.Stamp, step int64) state.Stamp {
 	if at.IsZero() {
 		return at
 	}
 	return state.StampOf(time.UnixMilli(at.UnixMilli() + step))
 }
 
-// timed says that a pause, a budget or a cooldown may still have to run out.
-func (s *clusterState) timed() bool {
+// hasRunningTimers says that a pause, a budget or a cooldown may still have to run out.
+func (s *clusterState) hasRunningTimers() bool {
 	last := int64(0)
 	for _, c := range slices.Concat(s.Charges, s.Flashbacks, s.Repairs) {
 		last = max(last, c.At)
@@ -78,10 +78,10 @@ func (s *clusterState) timed() bool {
 		slices.ContainsFunc(s.Pauses, func(p model.Pause) bool { return p.Until.UnixMilli() > s.Clock })
 }
 
-// step is how far a wall clock that says now is ahead of the group's time and of what this
+// clockStep is how far a wall clock that says now is ahead of the group's time and of what this
 // node has itself seen pass since, in milliseconds; 0 where they agree.
-func (m *stateMachine) step(now time.Time) int64 {
-	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockAt).Milliseconds()
+func (m *stateMachine) clockStep(now time.Time) int64 {
+	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockSetAt).Milliseconds()
 	if m.doc.Index == 0 || max(step, -step) <= model.MaxSkew.Milliseconds() {
 		return 0
 	}
@@ -97,20 +97,20 @@ type clockReading struct {
 	Skew  int64  `json:"skew"`
 }
 
-func (m *stateMachine) count(now time.Time) *clockReading {
+func (m *stateMachine) readClock(now time.Time) *clockReading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &clockReading{Wall: now.UnixMilli()}
-	if s := m.state; m.witnessed && m.doc.Index != 0 {
-		c.Group, c.Skew = new(s.Clock+time.Since(m.clockAt).Milliseconds()), s.Skew
+	if s := m.state; m.clockSetLive && m.doc.Index != 0 {
+		c.Group, c.Skew = new(s.Clock+time.Since(m.clockSetAt).Milliseconds()), s.Skew
 	}
 	return c
 }
 
-// catchUp has a new leader learn what has passed while it was not running, which it would
+// syncClock has a new leader learn what has passed while it was not running, which it would
 // else take for a step of its clock: from a member that was, or where none was, from the
 // earliest of their wall clocks.
-func (m *stateMachine) catchUp(counts []*clockReading) {
+func (m *stateMachine) syncClock(counts []*clockReading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var walls, counted []int64
@@ -124,16 +124,16 @@ func (m *stateMachine) catchUp(counts []*clockReading) {
 	if len(counted) > 0 {
 		now = slices.Max(counted)
 	}
-	if passed := time.Duration(now-m.state.Clock) * time.Millisecond; !m.witnessed && passed > time.Since(m.clockAt) {
-		m.clockAt = time.Now().Add(-passed)
+	if passed := time.Duration(now-m.state.Clock) * time.Millisecond; !m.clockSetLive && passed > time.Since(m.clockSetAt) {
+		m.clockSetAt = time.Now().Add(-passed)
 	}
 }
 
-// tellTime is done by the leader, where no other command has done it.
-func (n *Node) tellTime(ctx context.Context, inst *raftInstance) {
+// proposeTickIfDue is done by the leader, where no other command has done it.
+func (n *Node) proposeTickIfDue(ctx context.Context, inst *raftInstance) {
 	m := inst.machine
 	m.mu.Lock()
-	due := m.doc.Index != 0 && (m.step(inst.wall()) != 0 || time.Since(m.clockAt) >= tickEvery && m.state.timed())
+	due := m.doc.Index != 0 && (m.clockStep(inst.wallClock()) != 0 || time.Since(m.clockSetAt) >= clockTickInterval && m.state.hasRunningTimers())
 	m.mu.Unlock()
 	if due {
 		n.propose(ctx, inst, command{Op: opTick})

@@ -15,44 +15,46 @@ import (
 
 const day = 24 * time.Hour
 
-// clocks is a group whose wall clocks can be set.
-type clocks struct {
-	*group
-	off map[string]*atomic.Int64
+// skewedCluster is a group whose wall clocks can be set.
+type skewedCluster struct {
+	*testCluster
+	offsets map[string]*atomic.Int64
 }
 
-// withClocks runs a test with a group whose members know the rules of that edition.
-func withClocks(t *testing.T, rules int, do func(t *testing.T, g clocks)) {
+// withSkewedCluster runs a test with a group whose members know the rules of that edition.
+func withSkewedCluster(t *testing.T, rules int, do func(t *testing.T, g skewedCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := clocks{newGroup(t, 1, three()...), map[string]*atomic.Int64{}}
+		g := skewedCluster{newTestCluster(t, 1, threeNodes()...), map[string]*atomic.Int64{}}
 		defer g.stopAll()
-		for _, name := range three() {
-			g.off[name] = new(atomic.Int64)
-			g.seats[name].tune = func(o *Options) {
-				o.edition, o.TTL, o.wall = rules, 2*time.Minute, func() time.Time { return g.now(name) }
+		for _, name := range threeNodes() {
+			g.offsets[name] = new(atomic.Int64)
+			g.hosts[name].tune = func(o *Options) {
+				o.protocolVersion, o.TTL, o.wallClock = rules, 2*time.Minute, func() time.Time { return g.now(name) }
 			}
 		}
 		g.startAll()
-		g.until("the rules are amended", func() bool { return !g.copyOf(g.leader()).waitsFor(opPrimary) })
+		g.waitUntil("the rules are amended", func() bool { return !g.stateMachineOf(g.leader()).lacksOperation(opSetPrimary) })
 		time.Sleep(5 * time.Second)
 		do(t, g)
 	})
 }
 
-func (g clocks) now(name string) time.Time { return time.Now().Add(time.Duration(g.off[name].Load())) }
+func (g skewedCluster) now(name string) time.Time {
+	return time.Now().Add(time.Duration(g.offsets[name].Load()))
+}
 
-func (g clocks) set(off time.Duration, names ...string) {
+func (g skewedCluster) setOffset(off time.Duration, names ...string) {
 	for _, name := range names {
-		g.off[name].Store(int64(off))
+		g.offsets[name].Store(int64(off))
 	}
 }
 
 // heal is a whole rebuild; it returns the guard that refuses it.
-func (g clocks) heal(node string, b model.Budget) (guard string) {
+func (g skewedCluster) heal(node string, b model.Budget) (guard string) {
 	g.t.Helper()
-	r := request(randomHex(4))
-	r.Donor, r.Budget = g.other(node), b
+	r := leaseRequest(randomHex(4))
+	r.Donor, r.Budget = g.otherNode(node), b
 	l, err := g.node(node).Acquire(g.t.Context(), *r)
 	if no, ok := errors.AsType[*model.Refusal](err); ok {
 		return no.Guard
@@ -66,7 +68,7 @@ func (g clocks) heal(node string, b model.Budget) (guard string) {
 	return ""
 }
 
-func (g clocks) wantHeal(node string, b model.Budget, guard string) {
+func (g skewedCluster) wantHeal(node string, b model.Budget, guard string) {
 	g.t.Helper()
 	if got := g.heal(node, b); got != guard {
 		g.t.Fatalf("%s is refused by %q, want %q", node, got, guard)
@@ -74,7 +76,7 @@ func (g clocks) wantHeal(node string, b model.Budget, guard string) {
 }
 
 // pause is asked for at one node, as root, for a time by that node's clock; 0 for none.
-func (g clocks) pause(at, node, reason string, d time.Duration) {
+func (g skewedCluster) pause(at, node, reason string, d time.Duration) {
 	g.t.Helper()
 	p := model.Pause{By: "root", Reason: reason, Node: node}
 	if d != 0 {
@@ -87,10 +89,10 @@ func (g clocks) pause(at, node, reason string, d time.Duration) {
 
 // wantPauses holds what every node shows against reasons, each with the minutes that are
 // left by that node's own clock.
-func (g clocks) wantPauses(want ...string) {
+func (g skewedCluster) wantPauses(want ...string) {
 	g.t.Helper()
 	time.Sleep(3 * time.Second)
-	for _, name := range three() {
+	for _, name := range threeNodes() {
 		var got []string
 		for _, p := range g.node(name).State().Pauses {
 			if !p.Until.IsZero() {
@@ -104,20 +106,20 @@ func (g clocks) wantPauses(want ...string) {
 	}
 }
 
-// wrongClocks runs a test for each way in which clocks are wrong: during calls what is done meanwhile.
-func wrongClocks(t *testing.T, do func(t *testing.T, g clocks, during func(func()))) {
+// forEachClockFault runs a test for each way in which clocks are wrong: during calls what is done meanwhile.
+func forEachClockFault(t *testing.T, do func(t *testing.T, g skewedCluster, during func(func()))) {
 	t.Helper()
 	for _, off := range []time.Duration{day, -day} {
 		for _, who := range []string{"leader", "follower", "all"} {
 			for _, stays := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s %s stays=%t", who, off, stays), func(t *testing.T) {
-					withClocks(t, documents, func(t *testing.T, g clocks) {
-						names := map[string][]string{"leader": {g.leader()}, "follower": {g.other(g.leader())}, "all": three()}[who]
+					withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
+						names := map[string][]string{"leader": {g.leader()}, "follower": {g.otherNode(g.leader())}, "all": threeNodes()}[who]
 						do(t, g, func(meanwhile func()) {
-							g.set(off, names...)
+							g.setOffset(off, names...)
 							meanwhile()
 							if !stays {
-								g.set(0, names...)
+								g.setOffset(0, names...)
 							}
 						})
 					})
@@ -127,13 +129,13 @@ func wrongClocks(t *testing.T, do func(t *testing.T, g clocks, during func(func(
 	}
 }
 
-var plenty = model.Budget{NodePerDay: 100, ClusterPerHour: 100}
+var generousBudget = model.Budget{NodePerDay: 100, ClusterPerHour: 100}
 
-// TestInvariant10WrongClock: a cooldown lasts as long as it is configured, and budgets stay
+// TestInvariant10RateLimitsSurviveAWrongClock: a cooldown lasts as long as it is configured, and budgets stay
 // charged, whether they began before a clock went wrong or meanwhile. Every node says so by
 // its own clock.
-func TestInvariant10WrongClock(t *testing.T) {
-	wrongClocks(t, func(t *testing.T, g clocks, during func(func())) {
+func TestInvariant10RateLimitsSurviveAWrongClock(t *testing.T) {
+	forEachClockFault(t, func(t *testing.T, g skewedCluster, during func(func())) {
 		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 3 * time.Minute}
 		g.wantHeal("db1", cools, "")
 		during(func() {
@@ -145,7 +147,7 @@ func TestInvariant10WrongClock(t *testing.T) {
 			g.wantHeal(node, cools, "cooldown")
 			g.wantHeal(node, model.Budget{NodePerDay: 1, ClusterPerHour: 100}, "budget-node")
 			g.wantHeal(node, model.Budget{NodePerDay: 100, ClusterPerHour: 2}, "budget-cluster")
-			for _, at := range three() {
+			for _, at := range threeNodes() {
 				s, now := g.node(at).State(), g.now(at)
 				var left []float64
 				for _, b := range s.Attempts.RateLimits(model.AttemptClone, model.Budget{NodePerDay: 1, ClusterPerHour: 2, Cooldown: cools.Cooldown}, node, now) {
@@ -162,35 +164,35 @@ func TestInvariant10WrongClock(t *testing.T) {
 	})
 }
 
-// TestPausesWithAWrongClock: each lasts as long as it was asked for.
-func TestPausesWithAWrongClock(t *testing.T) {
-	wrongClocks(t, func(_ *testing.T, g clocks, during func(func())) {
+// TestPausesKeepTheirDurationWithAWrongClock: each lasts as long as it was asked for.
+func TestPausesKeepTheirDurationWithAWrongClock(t *testing.T) {
+	forEachClockFault(t, func(_ *testing.T, g skewedCluster, during func(func())) {
 		lead := g.leader()
 		g.pause(lead, "db1", "before", 3*time.Minute)
 		during(func() {
 			g.pause(lead, "db2", "at the leader", 2*time.Minute)
-			g.pause(g.other(lead), "db3", "at another", 2*time.Minute)
+			g.pause(g.otherNode(lead), "db3", "at another", 2*time.Minute)
 		})
 		g.pause(lead, "", "after", time.Minute)
 		g.wantPauses("before 3", "at the leader 2", "at another 2", "after 1")
 		time.Sleep(110 * time.Second)
-		for _, node := range three() {
-			g.wantHeal(node, plenty, "paused")
+		for _, node := range threeNodes() {
+			g.wantHeal(node, generousBudget, "paused")
 		}
 		time.Sleep(10 * time.Second)
 		g.wantPauses("before 1")
-		g.wantHeal("db1", plenty, "paused")
-		g.wantHeal("db2", plenty, "")
-		g.wantHeal("db3", plenty, "")
+		g.wantHeal("db1", generousBudget, "paused")
+		g.wantHeal("db2", generousBudget, "")
+		g.wantHeal("db3", generousBudget, "")
 	})
 }
 
-// TestWrongClockAcrossLeadersAndRestarts: what has passed is not forgotten, and no clock
+// TestPauseSurvivesWrongClocksAcrossLeadersAndRestarts: what has passed is not forgotten, and no clock
 // with which a machine comes up ends a pause.
-func TestWrongClockAcrossLeadersAndRestarts(t *testing.T) {
-	withClocks(t, documents, func(t *testing.T, g clocks) {
-		g.set(day, "db1")
-		g.set(-day, "db2")
+func TestPauseSurvivesWrongClocksAcrossLeadersAndRestarts(t *testing.T) {
+	withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
+		g.setOffset(day, "db1")
+		g.setOffset(-day, "db2")
 		g.pause("db3", "", "racks", 10*time.Minute)
 		for left := 9; left > 5; left-- {
 			time.Sleep(55 * time.Second)
@@ -201,23 +203,23 @@ func TestWrongClockAcrossLeadersAndRestarts(t *testing.T) {
 		}
 		time.Sleep(3 * time.Minute)
 		g.stopAll()
-		g.set(7*day, "db1", "db2")
+		g.setOffset(7*day, "db1", "db2")
 		g.start("db3") // whose clock is right, and without which there is no majority at first
 		g.start("db1")
-		g.until("a leader", func() bool { return g.node("db1").State().Quorum })
+		g.waitUntil("a leader", func() bool { return g.node("db1").State().Quorum })
 		time.Sleep(2 * time.Minute)
-		g.wantHeal("db1", plenty, "paused")
+		g.wantHeal("db1", generousBudget, "paused")
 		time.Sleep(2 * time.Minute)
-		g.wantHeal("db1", plenty, "")
+		g.wantHeal("db1", generousBudget, "")
 	})
 }
 
-// TestOutageCounts: the time for which a majority or all were away has passed, whoever leads
+// TestOutageCountsAsElapsedTime: the time for which a majority or all were away has passed, whoever leads
 // after it.
-func TestOutageCounts(t *testing.T) {
+func TestOutageCountsAsElapsedTime(t *testing.T) {
 	for name, all := range map[string]bool{"all": true, "a majority": false} {
 		t.Run(name, func(t *testing.T) {
-			withClocks(t, documents, func(t *testing.T, g clocks) {
+			withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
 				cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 5 * time.Minute}
 				g.wantHeal("db1", cools, "")
 				g.pause("db1", "", "short", 5*time.Minute)
@@ -237,7 +239,7 @@ func TestOutageCounts(t *testing.T) {
 				g.start("db2")
 				g.start("db3")
 				g.leader()
-				g.net.mend()
+				g.net.healPartitions()
 				time.Sleep(15 * time.Second)
 				g.wantPauses("long 10")
 				g.wantHeal("db1", cools, "")
@@ -246,21 +248,21 @@ func TestOutageCounts(t *testing.T) {
 	}
 }
 
-// TestWhoHasCountedKnowsBest: better than the wall clocks of those who come back.
-func TestWhoHasCountedKnowsBest(t *testing.T) {
-	m, now := newMachine(nil), time.Now()
-	m.state.Clock, m.doc.Index, m.clockAt = now.Add(-time.Hour).UnixMilli(), 1, now
+// TestMeasuredClusterTimeOverridesWallClocks: better than the wall clocks of those who come back.
+func TestMeasuredClusterTimeOverridesWallClocks(t *testing.T) {
+	m, now := newStateMachine(nil), time.Now()
+	m.state.Clock, m.doc.Index, m.clockSetAt = now.Add(-time.Hour).UnixMilli(), 1, now
 	wrong := now.Add(day)
-	m.catchUp([]*clockReading{m.count(wrong), {Wall: wrong.UnixMilli(), Group: new(now.UnixMilli())}})
-	if step := time.Duration(m.step(wrong)) * time.Millisecond; m.step(now) != 0 || step.Round(time.Hour) != day {
+	m.syncClock([]*clockReading{m.readClock(wrong), {Wall: wrong.UnixMilli(), Group: new(now.UnixMilli())}})
+	if step := time.Duration(m.clockStep(wrong)) * time.Millisecond; m.clockStep(now) != 0 || step.Round(time.Hour) != day {
 		t.Errorf("a clock that is a day ahead has stepped by %s", step)
 	}
 }
 
-// TestPausesOfTwoOperators: both are root, and neither ends or shortens what the other has
+// TestPausesOfTwoOperatorsAreIndependent: both are root, and neither ends or shortens what the other has
 // asked for. Resume ends all of the cluster, or of one node.
-func TestPausesOfTwoOperators(t *testing.T) {
-	withClocks(t, documents, func(t *testing.T, g clocks) {
+func TestPausesOfTwoOperatorsAreIndependent(t *testing.T) {
+	withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
 		g.pause("db1", "", "racks", time.Hour)
 		g.pause("db2", "", "backup", time.Minute)
 		g.pause("db1", "db3", "disk", 0)
@@ -268,7 +270,7 @@ func TestPausesOfTwoOperators(t *testing.T) {
 		g.wantPauses("disk", "racks 60", "backup 1", "cable 1")
 		time.Sleep(time.Minute)
 		g.wantPauses("disk", "racks 59")
-		g.wantHeal("db1", plenty, "paused")
+		g.wantHeal("db1", generousBudget, "paused")
 		// In the same words it is the same pause, which only grows.
 		g.pause("db2", "", "racks", time.Minute)
 		g.pause("db2", "db3", "disk", time.Minute)
@@ -280,14 +282,14 @@ func TestPausesOfTwoOperators(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.wantPauses("disk")
-		g.wantHeal("db1", plenty, "")
-		g.wantHeal("db3", plenty, "paused")
+		g.wantHeal("db1", generousBudget, "")
+		g.wantHeal("db3", generousBudget, "paused")
 	})
 }
 
-// TestPausesOfTwoOperatorsByOldRules: where the log has room for one, that stands for both.
-func TestPausesOfTwoOperatorsByOldRules(t *testing.T) {
-	withClocks(t, lastRules, func(_ *testing.T, g clocks) {
+// TestLegacyPausesOfTwoOperatorsAreMerged: where the log has room for one, that stands for both.
+func TestLegacyPausesOfTwoOperatorsAreMerged(t *testing.T) {
+	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, g skewedCluster) {
 		g.pause("db1", "", "racks", time.Hour)
 		g.wantPauses("racks 60")
 		for range 2 {
@@ -297,28 +299,28 @@ func TestPausesOfTwoOperatorsByOldRules(t *testing.T) {
 	})
 }
 
-// TestClockWasAheadByOldRules: a log of then is judged as then, and nobody waits for its
+// TestMigrationResetsAClockThatWasAhead: a log of then is judged as then, and nobody waits for its
 // clock after the change-over.
-func TestClockWasAheadByOldRules(t *testing.T) {
-	withClocks(t, lastRules, func(_ *testing.T, g clocks) {
+func TestMigrationResetsAClockThatWasAhead(t *testing.T) {
+	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, g skewedCluster) {
 		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 2 * time.Minute}
-		g.set(day, g.leader())
+		g.setOffset(day, g.leader())
 		g.wantHeal("db1", cools, "")
-		g.set(0, three()...)
+		g.setOffset(0, threeNodes()...)
 		g.pause("db1", "db2", "disk", time.Hour)
 		time.Sleep(3 * time.Minute)
 		g.wantHeal("db1", cools, "cooldown")
 		g.stopAll()
-		for _, s := range g.seats {
+		for _, s := range g.hosts {
 			old := s.tune
-			s.tune = func(o *Options) { old(o); o.edition = documents }
+			s.tune = func(o *Options) { old(o); o.protocolVersion = protocolDocument }
 		}
 		g.startAll()
-		g.changedOver()
+		g.waitForMigration()
 		g.wantHeal("db1", cools, "cooldown")
 		time.Sleep(2*time.Minute + 5*time.Second)
 		g.wantHeal("db1", cools, "")
 		g.wantHeal("db1", model.Budget{NodePerDay: 2, ClusterPerHour: 100}, "budget-node")
-		g.wantHeal("db2", plenty, "paused")
+		g.wantHeal("db2", generousBudget, "paused")
 	})
 }

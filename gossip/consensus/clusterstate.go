@@ -12,11 +12,11 @@ import (
 
 // Bounds of what the ledger keeps.
 const (
-	maxHistory   = 64
-	maxScans     = 16 // of these
-	maxSeen      = 64
-	maxPauses    = 64
-	maxTextBytes = 1024
+	maxHistory       = 64
+	maxScanRecords   = 16 // of these
+	maxRecentResults = 64
+	maxPauses        = 64
+	maxTextBytes     = 1024
 )
 
 // clusterState is the document as this release reads it. Commands change it by apply alone, which is
@@ -64,7 +64,7 @@ type rebuildRef struct {
 	ID   string `json:"id"`
 }
 
-func (g *grant) work() rebuildRef { return rebuildRef{g.Holder, g.ID} }
+func (g *grant) rebuild() rebuildRef { return rebuildRef{g.Holder, g.ID} }
 
 // cachedResult is the answer to a request, for when that is repeated.
 type cachedResult struct {
@@ -73,26 +73,26 @@ type cachedResult struct {
 	Serial    uint64        `json:"serial"`
 }
 
-func newLedger() *clusterState {
+func newClusterState() *clusterState {
 	return &clusterState{Attempts: model.Attempts{Nodes: map[string]model.NodeAttempts{}}}
 }
 
 // apply judges the command of that number.
 func (s *clusterState) apply(serial uint64, c command) commandResult {
-	return s.once(serial, c, func() commandResult {
-		s.shift(c.step, c.At)
-		s.Clock, s.Skew = max(s.Clock, c.At), s.Skew+c.step
-		s.recall(c.known, c.At)
-		return s.run(serial, c)
+	return s.evaluateOnce(serial, c, func() commandResult {
+		s.applyClockStep(c.clockStep, c.At)
+		s.Clock, s.Skew = max(s.Clock, c.At), s.Skew+c.clockStep
+		s.mergeRecords(c.knownRecords, c.At)
+		return s.runOperation(serial, c)
 	})
 }
 
-// once has a request judged the first time, and gives a repeat the same answer.
-func (s *clusterState) once(serial uint64, c command, judge func() commandResult) commandResult {
+// evaluateOnce has a request judged the first time, and gives a repeat the same answer.
+func (s *clusterState) evaluateOnce(serial uint64, c command, judge func() commandResult) commandResult {
 	if c.V != commandVersion {
 		return invalid(fmt.Sprintf("unknown command version %d", c.V))
 	}
-	if c.RequestID == "" || len(c.RequestID) > maxReqSize {
+	if c.RequestID == "" || len(c.RequestID) > maxRequestIDBytes {
 		return invalid("bad request id")
 	}
 	if i := slices.IndexFunc(s.RecentResults, func(old cachedResult) bool { return old.RequestID == c.RequestID }); i >= 0 {
@@ -100,21 +100,21 @@ func (s *clusterState) once(serial uint64, c command, judge func() commandResult
 	}
 	a := judge()
 	a.ClusterID = s.ClusterID
-	s.RecentResults = append(s.RecentResults[max(0, len(s.RecentResults)+1-maxSeen):], cachedResult{c.RequestID, a, serial})
+	s.RecentResults = append(s.RecentResults[max(0, len(s.RecentResults)+1-maxRecentResults):], cachedResult{c.RequestID, a, serial})
 	return a
 }
 
-func (s *clusterState) run(serial uint64, c command) commandResult {
+func (s *clusterState) runOperation(serial uint64, c command) commandResult {
 	if run, ok := operations[c.Op]; ok {
 		return run(s, serial, c)
 	}
 	return invalid("unknown operation")
 }
 
-// recall takes in what the leader has heard of and its copy lacks, as after a majority was lost.
+// mergeRecords takes in what the leader has heard of and its copy lacks, as after a majority was lost.
 // Gossip keys that wait are used from now on.
-func (s *clusterState) recall(k records, now int64) {
-	s.Removed = merged(s.Removed, k.Removed)
+func (s *clusterState) mergeRecords(k coreRecords, now int64) {
+	s.Removed = mergeRemovals(s.Removed, k.Removed)
 	for i, r := range s.Removed {
 		s.Removed[i].KeyFrom = cmp.Or(r.KeyFrom, now)
 	}
@@ -126,8 +126,8 @@ func (s *clusterState) recall(k records, now int64) {
 	}
 }
 
-// init gives the cluster its id; the first one stays.
-func (s *clusterState) init(_ uint64, c command) commandResult {
+// initCluster gives the cluster its id; the first one stays.
+func (s *clusterState) initCluster(_ uint64, c command) commandResult {
 	if c.ID == "" {
 		return invalid("empty cluster id")
 	}
@@ -137,18 +137,18 @@ func (s *clusterState) init(_ uint64, c command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-func (s *clusterState) records() records { return records{s.Removed, s.Primary, s.Config} }
+func (s *clusterState) records() coreRecords { return coreRecords{s.Removed, s.Primary, s.Config} }
 
-// stamp is the group's time.
-func (s *clusterState) stamp() state.Stamp { return state.StampOf(time.UnixMilli(s.Clock)) }
+// now is the group's time.
+func (s *clusterState) now() state.Stamp { return state.StampOf(time.UnixMilli(s.Clock)) }
 
 // grants returns the leases in force.
 func (s *clusterState) grants() []*grant {
 	return slices.DeleteFunc([]*grant{s.Lease, s.RepairLease}, func(g *grant) bool { return g == nil })
 }
 
-// grantOf returns the lease in force that has the token, or nil.
-func (s *clusterState) grantOf(token uint64) *grant {
+// grantByToken returns the lease in force that has the token, or nil.
+func (s *clusterState) grantByToken(token uint64) *grant {
 	for _, g := range s.grants() {
 		if g.Token == token {
 			return g
@@ -157,19 +157,19 @@ func (s *clusterState) grantOf(token uint64) *grant {
 	return nil
 }
 
-// holds says whether c's node holds a lease in force by c's token.
-func (s *clusterState) holds(c command) bool {
-	g := s.grantOf(c.Token)
+// senderHoldsLease says whether c's node holds a lease in force by c's token.
+func (s *clusterState) senderHoldsLease(c command) bool {
+	g := s.grantByToken(c.Token)
 	return g != nil && g.Holder == c.Node
 }
 
-// granted answers with a copy of the lease.
-func (g *grant) granted() commandResult {
+// okResult answers with a copy of the lease.
+func (g *grant) okResult() commandResult {
 	return commandResult{Code: codeOK, Lease: new(g.LeaseInfo)}
 }
 
-// cut bounds a text that an operator or another node sent.
-func cut(text string) string {
+// truncateText bounds a text that an operator or another node sent.
+func truncateText(text string) string {
 	if len(text) > maxTextBytes {
 		return text[:maxTextBytes]
 	}

@@ -18,27 +18,27 @@ type op string
 // The operations. The ones marked local are proposed by the leader alone and
 // never accepted from another node.
 const (
-	opInit      op = "init-cluster" // local
-	opAcquire   op = "acquire"
-	opRenew     op = "renew"
-	opEnter     op = "enter-critical"
-	opRelease   op = "release"
-	opExpire    op = "expire"           // local
-	opOverdue   op = "critical-overdue" // local
-	opTick      op = "tick"             // local
-	opEdition   op = "oldest-edition"   // local
-	opPause     op = "pause"
-	opResume    op = "resume"
-	opAck       op = "ack"
-	opAccept    op = "accept"
-	opRemove    op = "remove-node"
-	opPrimary   op = "set-primary"
-	opSwitch    op = "switch"
-	opLose      op = "lose-node" // local
-	opConfigure op = "configure"
-	opCountLoss op = "count-loss"
-	opAckLoss   op = "ack-loss"
-	maxReqSize     = 200
+	opInit            op = "init-cluster" // local
+	opAcquire         op = "acquire"
+	opRenew           op = "renew"
+	opEnterCritical   op = "enter-critical"
+	opRelease         op = "release"
+	opExpire          op = "expire"           // local
+	opOverdue         op = "critical-overdue" // local
+	opTick            op = "tick"             // local
+	opOldestProtocol  op = "oldest-edition"   // local
+	opPause           op = "pause"
+	opResume          op = "resume"
+	opAck             op = "ack"
+	opAccept          op = "accept"
+	opRemove          op = "remove-node"
+	opSetPrimary      op = "set-primary"
+	opUpdatePrimary   op = "switch"
+	opRemoveLost      op = "lose-node" // local
+	opConfigure       op = "configure"
+	opCountLoss       op = "count-loss"
+	opAckLoss         op = "ack-loss"
+	maxRequestIDBytes    = 200
 )
 
 // command is what the leader judges. Node is who asks, as the leader has authenticated it; At is
@@ -72,9 +72,9 @@ type command struct {
 	EndRepair bool `json:"end_repair,omitempty"`
 
 	// What the leader adds, and no other node can say.
-	step  int64 // of its clock since the last command, in milliseconds
-	known records
-	term  uint64
+	clockStep    int64 // of its clock since the last command, in milliseconds
+	knownRecords coreRecords
+	term         uint64
 }
 
 // resultCode is the kind of an answer.
@@ -116,15 +116,15 @@ func randomHex(n int) string {
 
 // What one sidecar asks another, and the answers: JSON over the mutual TLS port.
 const (
-	askCommand = "command" // propose this command, if you lead
-	askRelay   = "relay"   // have this command of mine proposed, even if you do not lead
-	askRelayed = "relayed" // propose this command of another member, if you lead
-	askStatus  = "status"  // who are you, what do you hold?
-	askJoin    = "join"    // add me to the group, if you lead
+	methodCommand = "command" // propose this command, if you lead
+	methodRelay   = "relay"   // have this command of mine proposed, even if you do not lead
+	methodRelayed = "relayed" // propose this command of another member, if you lead
+	methodStatus  = "status"  // who are you, what do you hold?
+	methodJoin    = "join"    // add me to the group, if you lead
 )
 
-// maxBody bounds a request and an answer, in bytes.
-const maxBody = 1 << 20
+// maxBodyBytes bounds a request and an answer, in bytes.
+const maxBodyBytes = 1 << 20
 
 type rpcRequest struct {
 	Method          string       `json:"ask"`
@@ -167,7 +167,7 @@ type nodeStatus struct {
 	Leader          string        `json:"leader"` // peer address
 	LastIndex       uint64        `json:"last_index"`
 	ProtocolVersion int           `json:"edition,omitempty"`
-	records                       // the primary and the settings as its copy has them
+	coreRecords                   // the primary and the settings as its copy has them
 	Clock           *clockReading `json:"count,omitempty"`
 	// Where a majority is lost: how new its log is, and whether it forms a new group.
 	LastTerm   uint64 `json:"last_term,omitempty"`

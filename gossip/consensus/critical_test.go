@@ -9,14 +9,14 @@ import (
 )
 
 func TestCriticalLeaseNeverExpires(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		holder := g.other(lead)
+		holder := g.otherNode(lead)
 		l := g.mustAcquire(holder, "a", lead)
 		if err := l.EnterCritical(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for _, n := range three() {
+		for _, n := range threeNodes() {
 			if n != holder {
 				g.net.cut(holder, n)
 			}
@@ -33,8 +33,8 @@ func TestCriticalLeaseNeverExpires(t *testing.T) {
 		if err := l.Context().Err(); err != nil {
 			t.Errorf("the context of a critical lease died: %v", err)
 		}
-		g.net.mend()
-		g.until("contact", func() bool { return g.node(holder).State().Quorum })
+		g.net.healPartitions()
+		g.waitUntil("contact", func() bool { return g.node(holder).State().Quorum })
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
@@ -42,15 +42,15 @@ func TestCriticalLeaseNeverExpires(t *testing.T) {
 }
 
 func TestAckEndsAnOverdueLease(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		holder := g.other(lead)
+		holder := g.otherNode(lead)
 		l := g.mustAcquire(holder, "a", lead)
 		if err := l.EnterCritical(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		g.stop(holder)
-		g.until("breaker", func() bool { return g.node(lead).State().Breaker.Open })
+		g.waitUntil("breaker", func() bool { return g.node(lead).State().Breaker.Open })
 		if err := g.node(lead).Ack(t.Context(), "ann"); err != nil {
 			t.Fatal(err)
 		}
@@ -58,7 +58,7 @@ func TestAckEndsAnOverdueLease(t *testing.T) {
 			t.Errorf("after ack: %+v %+v", s.Breaker, s.Lease)
 		}
 		g.start(holder)
-		g.until("back", func() bool { return g.node(holder).State().Quorum })
+		g.waitUntil("back", func() bool { return g.node(holder).State().Quorum })
 		if err := g.node(holder).ReleaseByToken(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Errorf("conclude: %v", err)
 		}
@@ -68,14 +68,14 @@ func TestAckEndsAnOverdueLease(t *testing.T) {
 	})
 }
 
-// TestCriticalAgainIsAskedAgain: a holder that was cut off in stop does not hear that an
+// TestRepeatedEnterCriticalAsksTheLeaderAgain: a holder that was cut off in stop does not hear that an
 // ack has ended its lease, and that another node is critical now. It must not go by what
 // it was told before.
-func TestCriticalAgainIsAskedAgain(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestRepeatedEnterCriticalAsksTheLeaderAgain(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		holder := g.other(lead)
-		next := g.other(lead, holder)
+		holder := g.otherNode(lead)
+		next := g.otherNode(lead, holder)
 		l := g.mustAcquire(holder, "a", lead)
 		for range 2 {
 			if err := l.EnterCritical(t.Context()); err != nil {
@@ -84,15 +84,15 @@ func TestCriticalAgainIsAskedAgain(t *testing.T) {
 		}
 		g.net.cut(holder, lead)
 		g.net.cut(holder, next)
-		g.until("breaker", func() bool { return g.node(lead).State().Breaker.Open })
+		g.waitUntil("breaker", func() bool { return g.node(lead).State().Breaker.Open })
 		if err := g.node(lead).Ack(t.Context(), "ann"); err != nil {
 			t.Fatal(err)
 		}
 		if err := g.mustAcquireEventually(next, "b", lead).EnterCritical(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		g.net.mend()
-		g.until("contact", func() bool { return g.node(holder).State().Quorum })
+		g.net.healPartitions()
+		g.waitUntil("contact", func() bool { return g.node(holder).State().Quorum })
 		if err := l.EnterCritical(t.Context()); !errors.Is(err, model.ErrLeaseLost) {
 			t.Errorf("two nodes are critical: %v", err)
 		}

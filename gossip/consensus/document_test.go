@@ -16,45 +16,45 @@ import (
 	"resilver/watchdog/model"
 )
 
-// decided has the machine judge a command, and returns the write without applying it.
-func decided(t *testing.T, m *stateMachine, c command) *casWrite {
+// evaluateWrite has the machine judge a command, and returns the write without applying it.
+func evaluateWrite(t *testing.T, m *stateMachine, c command) *casWrite {
 	t.Helper()
 	c.V, c.RequestID = commandVersion, randomHex(4)
-	w, _, err := m.doc.decide(c)
+	w, _, err := m.doc.evaluate(c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return w
 }
 
-// TestOnlyOneOfTwoVerdictsCounts: both were reached by the same document.
-func TestOnlyOneOfTwoVerdictsCounts(t *testing.T) {
-	m := newWorld(t).machine()
-	first := decided(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})
-	second := decided(t, m, command{Op: opAcquire, Node: "db3", TTL: time.Minute, Request: request("b")})
+// TestOnlyOneOfTwoConcurrentWritesIsApplied: both were reached by the same document.
+func TestOnlyOneOfTwoConcurrentWritesIsApplied(t *testing.T) {
+	m := newStateFixture(t).machine()
+	first := evaluateWrite(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: leaseRequest("a")})
+	second := evaluateWrite(t, m, command{Op: opAcquire, Node: "db3", TTL: time.Minute, Request: leaseRequest("b")})
 	for i, w := range []*casWrite{first, second, first} {
-		if taken := m.Apply(logOf(uint64(10+i), entry{w})); taken != (i == 0) {
+		if taken := m.Apply(newLog(uint64(10+i), logEntry{w})); taken != (i == 0) {
 			t.Errorf("write %d is taken: %v", i, taken)
 		}
 	}
-	if m.state.Lease.Holder != "db2" || len(m.state.History) != 1 || m.unfit != nil {
-		t.Errorf("%+v, %v", m.state, m.unfit)
+	if m.state.Lease.Holder != "db2" || len(m.state.History) != 1 || m.invalidErr != nil {
+		t.Errorf("%+v, %v", m.state, m.invalidErr)
 	}
 }
 
-// TestWhatALaterReleaseWroteIsKept: its keys, and its fields in the values that stay as they are,
+// TestUnknownKeysAndFieldsArePreserved: its keys, and its fields in the values that stay as they are,
 // by copies, leaders and snapshots.
-func TestWhatALaterReleaseWroteIsKept(t *testing.T) {
-	m := newWorld(t).machine()
-	later := values{
+func TestUnknownKeysAndFieldsArePreserved(t *testing.T) {
+	m := newStateFixture(t).machine()
+	later := keyValues{
 		"switch": json.RawMessage(`{"to":"db2"}`), "accepted": json.RawMessage(`{"node":"db1","why":"later"}`),
-		fmt.Sprintf(numbered, recordKeys, 1): json.RawMessage(`{"id":"old","token":1,"outcome":"healed","placed":3}`),
+		fmt.Sprintf(listKeyFormat, historyKeyPrefix, 1): json.RawMessage(`{"id":"old","token":1,"outcome":"healed","placed":3}`),
 	}
-	m.Apply(logOf(10, entry{&casWrite{PrevIndex: m.doc.Index, Set: later}}))
-	m = restored(t, m)
-	m.Apply(logOf(11, entry{decided(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})}))
-	m.Apply(logOf(12, entry{decided(t, m, command{Op: opRelease, Node: "db2", Token: m.state.LastToken, Record: &model.Record{Outcome: model.Healed}})}))
-	m = restored(t, m)
+	m.Apply(newLog(10, logEntry{&casWrite{PrevIndex: m.doc.Index, Set: later}}))
+	m = restoreFromSnapshot(t, m)
+	m.Apply(newLog(11, logEntry{evaluateWrite(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: leaseRequest("a")})}))
+	m.Apply(newLog(12, logEntry{evaluateWrite(t, m, command{Op: opRelease, Node: "db2", Token: m.state.LastToken, Record: &model.Record{Outcome: model.Healed}})}))
+	m = restoreFromSnapshot(t, m)
 	for key, value := range later {
 		if got := m.doc.Keys[key]; string(got) != string(value) {
 			t.Errorf("%s is %s", key, got)
@@ -65,36 +65,36 @@ func TestWhatALaterReleaseWroteIsKept(t *testing.T) {
 	}
 }
 
-// TestAWriteIsAsSmallAsItsChange: however long the history is, and the document stays bounded.
-func TestAWriteIsAsSmallAsItsChange(t *testing.T) {
-	w := newWorld(t)
-	w.quick = true
+// TestWriteSizeIsIndependentOfTheHistory: however long the history is, and the document stays bounded.
+func TestWriteSizeIsIndependentOfTheHistory(t *testing.T) {
+	w := newStateFixture(t)
+	w.skipDocument = true
 	for i := range maxHistory + 2 {
 		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, model.Record{Outcome: model.Cancelled, NotAttempted: true, Error: strings.Repeat("x", maxTextBytes)})
 	}
 	token, m := w.grant("db2", "a"), w.machine()
-	whole := len(logOf(0, m.doc).Data)
+	whole := len(newLog(0, m.doc).Data)
 	for _, c := range []command{{Op: opRenew}, {Op: opRelease, Record: &model.Record{Outcome: model.Healed}}} {
 		c.Node, c.Token = "db2", token
-		if size := len(logOf(0, entry{decided(t, m, c)}).Data); size > whole/50 {
+		if size := len(newLog(0, logEntry{evaluateWrite(t, m, c)}).Data); size > whole/50 {
 			t.Errorf("%s takes %d bytes, the document %d", c.Op, size, whole)
 		}
 	}
-	if n := len(m.doc.Keys); n > maxHistory+maxSeen+16 {
+	if n := len(m.doc.Keys); n > maxHistory+maxRecentResults+16 {
 		t.Errorf("%d keys: %v", n, slices.Sorted(maps.Keys(m.doc.Keys)))
 	}
 }
 
-// alike waits until all running nodes have the same document.
-func (g *group) alike() {
+// waitForEqualDocuments waits until all running nodes have the same document.
+func (g *testCluster) waitForEqualDocuments() {
 	g.t.Helper()
-	g.until("all copies are alike", func() bool {
+	g.waitUntil("all copies are alike", func() bool {
 		var docs []string
 		for _, name := range g.names {
 			if g.node(name) != nil {
-				m := g.copyOf(name)
+				m := g.stateMachineOf(name)
 				m.mu.Lock()
-				docs = append(docs, string(logOf(0, m.doc).Data))
+				docs = append(docs, string(newLog(0, m.doc).Data))
 				m.mu.Unlock()
 			}
 		}
@@ -102,15 +102,15 @@ func (g *group) alike() {
 	})
 }
 
-// struck runs a test with a group whose leader does something once, between judging and writing.
-func struck(t *testing.T, test func(t *testing.T, g *group, next *atomic.Pointer[func()])) {
+// withEvaluateHook runs a test with a group whose leader does something once, between judging and writing.
+func withEvaluateHook(t *testing.T, test func(t *testing.T, g *testCluster, next *atomic.Pointer[func()])) {
 	t.Helper()
-	bare(t, three(), func(t *testing.T, g *group) {
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		var next atomic.Pointer[func()]
-		for _, s := range g.seats {
+		for _, s := range g.hosts {
 			s.tune = func(o *Options) {
 				o.TTL, o.Heartbeat = 5*time.Minute, time.Second
-				o.judged = func() {
+				o.afterEvaluate = func() {
 					if do := next.Swap(nil); do != nil {
 						(*do)()
 					}
@@ -118,55 +118,55 @@ func struck(t *testing.T, test func(t *testing.T, g *group, next *atomic.Pointer
 			}
 		}
 		g.startAll()
-		g.changedOver()
+		g.waitForMigration()
 		test(t, g, &next)
 	})
 }
 
-// TestLeaderDiesBetweenJudgingAndWriting: nothing was done, and the next one judges anew.
-func TestLeaderDiesBetweenJudgingAndWriting(t *testing.T) {
-	struck(t, func(t *testing.T, g *group, next *atomic.Pointer[func()]) {
+// TestCommandSurvivesLeaderDeathBeforeTheWrite: nothing was done, and the next one judges anew.
+func TestCommandSurvivesLeaderDeathBeforeTheWrite(t *testing.T) {
+	withEvaluateHook(t, func(t *testing.T, g *testCluster, next *atomic.Pointer[func()]) {
 		lead := g.leader()
-		holder := g.other(lead)
+		holder := g.otherNode(lead)
 		var dying sync.WaitGroup
 		defer dying.Wait()
 		next.Store(new(func() {
 			dying.Go(func() { g.stop(lead) })
 			time.Sleep(time.Second)
 		}))
-		l := g.mustAcquire(holder, "a", g.other(lead, holder))
+		l := g.mustAcquire(holder, "a", g.otherNode(lead, holder))
 		if s := g.node(g.leader()).State(); g.leader() == lead || s.Lease.Token != l.Token() || len(s.History) != 1 || len(s.Attempts.Charges) != 1 {
 			t.Errorf("%s had judged; now %+v", lead, s)
 		}
 	})
 }
 
-// TestOldVerdictOfALeaderThatLeadsAgain: it froze with a grant in its hand, and another has given
+// TestStaleWriteOfAReelectedLeaderIsIgnored: it froze with a grant in its hand, and another has given
 // the lease away meanwhile.
-func TestOldVerdictOfALeaderThatLeadsAgain(t *testing.T) {
-	struck(t, func(t *testing.T, g *group, next *atomic.Pointer[func()]) {
+func TestStaleWriteOfAReelectedLeaderIsIgnored(t *testing.T) {
+	withEvaluateHook(t, func(t *testing.T, g *testCluster, next *atomic.Pointer[func()]) {
 		lead := g.leader()
-		holder := g.other(lead)
+		holder := g.otherNode(lead)
 		next.Store(new(func() {
-			g.handOver(lead, holder)
+			g.transferLeadership(lead, holder)
 			g.mustAcquire(holder, "b", lead)
-			g.handOver(g.leader(), lead)
-			g.until("it leads again", func() bool { return g.node(lead).State().IsLeader })
+			g.transferLeadership(g.leader(), lead)
+			g.waitUntil("it leads again", func() bool { return g.node(lead).State().IsLeader })
 		}))
 		_, err := g.acquire(lead, "a", holder)
 		if no, ok := errors.AsType[*model.Refusal](err); !ok || no.Guard != "lease" {
 			t.Errorf("%s has the lease, and %s is told: %v", holder, lead, err)
 		}
-		g.alike()
+		g.waitForEqualDocuments()
 	})
 }
 
-// TestNextLeaderGivesTheFirstAnswer: though it would judge otherwise by now.
-func TestNextLeaderGivesTheFirstAnswer(t *testing.T) {
-	struck(t, func(t *testing.T, g *group, _ *atomic.Pointer[func()]) {
+// TestNextLeaderReturnsTheCachedResult: though it would judge otherwise by now.
+func TestNextLeaderReturnsTheCachedResult(t *testing.T) {
+	withEvaluateHook(t, func(t *testing.T, g *testCluster, _ *atomic.Pointer[func()]) {
 		lead := g.leader()
-		asker := g.node(g.other(lead))
-		c := command{Op: opAcquire, RequestID: "once", TTL: time.Minute, Request: request("a")}
+		asker := g.node(g.otherNode(lead))
+		c := command{Op: opAcquire, RequestID: "once", TTL: time.Minute, Request: leaseRequest("a")}
 		c.Request.Donor = lead
 		first, _, err := asker.submit(t.Context(), c)
 		if err != nil || first.Code != codeOK {
@@ -183,9 +183,9 @@ func TestNextLeaderGivesTheFirstAnswer(t *testing.T) {
 	})
 }
 
-// TestOneCommandAtATime: none that is asked for at once is lost, or written in vain.
-func TestOneCommandAtATime(t *testing.T) {
-	struck(t, func(t *testing.T, g *group, _ *atomic.Pointer[func()]) {
+// TestConcurrentCommandsAreSerialized: none that is asked for at once is lost, or written in vain.
+func TestConcurrentCommandsAreSerialized(t *testing.T) {
+	withEvaluateHook(t, func(t *testing.T, g *testCluster, _ *atomic.Pointer[func()]) {
 		const many = 20
 		inst, done := g.node(g.leader()).instance()
 		defer done()
@@ -205,20 +205,20 @@ func TestOneCommandAtATime(t *testing.T) {
 	})
 }
 
-// TestValueThatCannotBeRead: the copy takes it as all do, says so, and judges by nothing older.
-func TestValueThatCannotBeRead(t *testing.T) {
-	w := newWorld(t)
+// TestUndecodableValueInvalidatesTheState: the copy takes it as all do, says so, and judges by nothing older.
+func TestUndecodableValueInvalidatesTheState(t *testing.T) {
+	w := newStateFixture(t)
 	token, m := w.grant("db2", "a"), w.machine()
 	lease := m.doc.Keys["lease"]
-	if taken := m.Apply(logOf(10, entry{&casWrite{PrevIndex: m.doc.Index, Set: values{"lease": json.RawMessage(`["db2","db3"]`)}}})); taken != true {
+	if taken := m.Apply(newLog(10, logEntry{&casWrite{PrevIndex: m.doc.Index, Set: keyValues{"lease": json.RawMessage(`["db2","db3"]`)}}})); taken != true {
 		t.Fatal("not taken")
 	}
-	for _, m := range []*stateMachine{m, restored(t, m)} {
-		if _, _, err := m.judge(command{Op: opTick}, time.Now); err == nil || !strings.Contains(err.Error(), "cannot read the cluster state and must be upgraded") || m.check("", "c1", token, "db2") == nil {
+	for _, m := range []*stateMachine{m, restoreFromSnapshot(t, m)} {
+		if _, _, err := m.evaluate(command{Op: opTick}, time.Now); err == nil || !strings.Contains(err.Error(), "cannot read the cluster state and must be upgraded") || m.checkToken("", "c1", token, "db2") == nil {
 			t.Errorf("it judges, or vouches for the token: %v", err)
 		}
-		m.Apply(logOf(11, entry{&casWrite{PrevIndex: 10, Set: values{"lease": lease}}}))
-		if err := m.check("", "c1", token, "db2"); err != nil || len(m.state.History) != 1 {
+		m.Apply(newLog(11, logEntry{&casWrite{PrevIndex: 10, Set: keyValues{"lease": lease}}}))
+		if err := m.checkToken("", "c1", token, "db2"); err != nil || len(m.state.History) != 1 {
 			t.Errorf("once it can be read again: %v, %+v", err, m.state)
 		}
 	}

@@ -47,7 +47,7 @@ func (s *clusterState) keepUnfinishedLoss(current, next *state.PrimaryRecord) {
 	unfinished.Position = ""
 	unfinished.Events = nil
 	unfinished.Failover = new(*unfinished.Failover)
-	unfinished.Failover.WritableAt = s.stamp()
+	unfinished.Failover.WritableAt = s.now()
 	s.addFailover(unfinished)
 }
 
@@ -84,20 +84,20 @@ func (s *clusterState) ackLoss(_ uint64, c command) commandResult {
 		return commandResult{Code: codeStale}
 	}
 
-	change.Failover.AckedBy = cut(c.Reason)
+	change.Failover.AckedBy = truncateText(c.Reason)
 	return commandResult{Code: codeOK}
 }
 
 // RecordDataLoss records how many of this node's transactions were lost in a failover.
 func (n *Node) RecordDataLoss(ctx context.Context, failover state.RoleChange, missing state.Missing) error {
 	c := command{Op: opCountLoss, Epoch: failover.StartEpoch, Missing: &missing}
-	return n.operate(ctx, "record the failover's missing transactions", c)
+	return n.submitAndWait(ctx, "record the failover's missing transactions", c)
 }
 
 // AckDataLoss records that an operator has seen a failover's data loss.
 func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by string) error {
 	c := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Reason: by}
-	err := n.operate(ctx, "acknowledge the data loss", c)
+	err := n.submitAndWait(ctx, "acknowledge the data loss", c)
 
 	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.
 	cluster := n.State()

@@ -21,20 +21,20 @@ import (
 // read from it. Besides it keeps what is this node's own: when it applied the last renewal, by its
 // own monotonic clock, and the configuration's index.
 type stateMachine struct {
-	mu          sync.Mutex
-	doc         document
-	state       *clusterState
-	rules       int                     // by which commands are judged before the change-over
-	unfit       error                   // why state is not what the others have agreed on
-	fitUntil    time.Time               // and since when
-	heardAt     map[renewalID]time.Time // of each lease in force
-	clockAt     time.Time               // when the state's Clock was last set here
-	witnessed   bool                    // that was when the command was given, and not in a replay
-	raft        atomic.Pointer[raft.Raft]
-	founded     uint64
-	foundedAt   time.Time
-	configIndex uint64
-	index       uint64 // of the last entry applied since the start
+	mu             sync.Mutex
+	doc            document
+	state          *clusterState
+	legacyProtocol int                     // by which commands are judged before the change-over
+	invalidErr     error                   // why state is not what the others have agreed on
+	invalidAt      time.Time               // and since when
+	renewedAt      map[renewalID]time.Time // of each lease in force
+	clockSetAt     time.Time               // when the state's Clock was last set here
+	clockSetLive   bool                    // that was when the command was given, and not in a replay
+	raft           atomic.Pointer[raft.Raft]
+	recoverySerial uint64
+	recoveredAt    time.Time
+	configIndex    uint64
+	lastApplied    uint64 // of the last entry applied since the start
 	*recordCache
 }
 
@@ -46,8 +46,8 @@ type renewalID struct {
 
 func (g *grant) renewal() renewalID { return renewalID{g.Token, g.Renewed, g.Phase} }
 
-func newMachine(m *recordCache) *stateMachine {
-	return &stateMachine{state: newLedger(), recordCache: m}
+func newStateMachine(m *recordCache) *stateMachine {
+	return &stateMachine{state: newClusterState(), recordCache: m}
 }
 
 // Apply implements raft.FSM. It says whether a write counts, the same on every node, and never
@@ -56,78 +56,78 @@ func (m *stateMachine) Apply(l *raft.Log) (result any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clock := m.state.Clock
-	var e entry
+	var e logEntry
 	if json.Unmarshal(l.Data, &e) == nil && e.Write != nil {
-		result = m.take(l.Index, e.Write)
+		result = m.applyWrite(l.Index, e.Write)
 	} else {
-		result = m.applyEarlier(l)
+		result = m.applyLegacyEntry(l)
 	}
 	if m.state.Clock != clock {
 		r := m.raft.Load()
-		m.clockAt, m.witnessed = time.Now(), r != nil && r.CurrentTerm() == l.Term
+		m.clockSetAt, m.clockSetLive = time.Now(), r != nil && r.CurrentTerm() == l.Term
 	}
-	m.index = l.Index
-	m.note()
+	m.lastApplied = l.Index
+	m.trackStateChange()
 	return result
 }
 
-func (m *stateMachine) take(index uint64, w *casWrite) bool {
-	if errors.Is(m.unfit, errGap) {
+func (m *stateMachine) applyWrite(index uint64, w *casWrite) bool {
+	if errors.Is(m.invalidErr, errLogGap) {
 		return false
 	}
-	taken, err := m.doc.take(index, w)
+	taken, err := m.doc.applyWrite(index, w)
 	switch {
 	case err != nil:
-		m.read(nil, err)
-	case taken && m.unfit != nil:
-		m.read(ledgerOf(m.doc.Keys))
+		m.setState(nil, err)
+	case taken && m.invalidErr != nil:
+		m.setState(decodeState(m.doc.Keys))
 	case taken:
-		m.read(m.state.after(w, m.doc.Keys))
+		m.setState(m.state.decodeAfterWrite(w, m.doc.Keys))
 	}
 	return taken
 }
 
-// open goes on from a whole document.
-func (m *stateMachine) open(d document) {
+// loadDocument goes on from a whole document.
+func (m *stateMachine) loadDocument(d document) {
 	if m.doc = d; d.Keys == nil {
-		m.doc.Keys = values{}
+		m.doc.Keys = keyValues{}
 	}
-	m.read(ledgerOf(d.Keys))
-	if !m.changedOver.Swap(true) {
-		m.wake()
+	m.setState(decodeState(d.Keys))
+	if !m.migrated.Swap(true) {
+		m.signalChange()
 	}
 }
 
-// read puts a ledger in force. Where there is none the last one stays, for display alone.
-func (m *stateMachine) read(s *clusterState, err error) {
+// setState puts a ledger in force. Where there is none the last one stays, for display alone.
+func (m *stateMachine) setState(s *clusterState, err error) {
 	if err == nil {
 		m.state = s
-	} else if m.unfit == nil {
-		m.fitUntil = time.Now()
+	} else if m.invalidErr == nil {
+		m.invalidAt = time.Now()
 	}
-	m.unfit = err
+	m.invalidErr = err
 }
 
-// judge has the leader decide on a command by its copy, and returns the entry for the log.
-func (m *stateMachine) judge(c command, wall func() time.Time) (data []byte, a commandResult, err error) {
+// evaluate has the leader decide on a command by its copy, and returns the entry for the log.
+func (m *stateMachine) evaluate(c command, wall func() time.Time) (data []byte, a commandResult, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := wall()
-	c.At, c.step, c.known = now.UnixMilli(), m.step(now), m.known()
-	if m.doc.Index == 0 && m.changedOver.Load() { // and a snapshot of an earlier release has left that out
-		m.read(nil, errGap)
+	c.At, c.clockStep, c.knownRecords = now.UnixMilli(), m.clockStep(now), m.cachedRecords()
+	if m.doc.Index == 0 && m.migrated.Load() { // and a snapshot of an earlier release has left that out
+		m.setState(nil, errLogGap)
 	}
 	var e any
 	switch {
-	case m.unfit != nil:
-		err = m.unfit
+	case m.invalidErr != nil:
+		err = m.invalidErr
 	case m.doc.Index == 0:
 		a.Code = codeOK
-		e, err = m.entryBefore(c)
+		e, err = m.newLegacyEntry(c)
 	default:
 		var w *casWrite
-		w, a, err = m.doc.decide(c)
-		e = entry{w}
+		w, a, err = m.doc.evaluate(c)
+		e = logEntry{w}
 	}
 	if err == nil {
 		data, err = json.Marshal(e)
@@ -135,30 +135,30 @@ func (m *stateMachine) judge(c command, wall func() time.Time) (data []byte, a c
 	return data, a, err
 }
 
-// unfitSince says since when, and why, this copy is good for nothing but to follow the log.
-func (m *stateMachine) unfitSince() (time.Time, error) {
+// invalidSince says since when, and why, this copy is good for nothing but to follow the log.
+func (m *stateMachine) invalidSince() (time.Time, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.fitUntil, m.unfit
+	return m.invalidAt, m.invalidErr
 }
 
-// applied is the index of the last entry that this copy has seen.
-func (m *stateMachine) applied() uint64 {
+// appliedIndex is the index of the last entry that this copy has seen.
+func (m *stateMachine) appliedIndex() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.index
+	return m.lastApplied
 }
 
-// note remembers the records, and starts this node's own count for a renewal it has just applied.
-func (m *stateMachine) note() {
-	m.learn(m.state.records())
+// trackStateChange remembers the records, and starts this node's own count for a renewal it has just applied.
+func (m *stateMachine) trackStateChange() {
+	m.mergeRecords(m.state.records())
 	heardAt := map[renewalID]time.Time{}
 	for _, g := range m.state.grants() {
-		heardAt[g.renewal()] = cmp.Or(m.heardAt[g.renewal()], time.Now())
+		heardAt[g.renewal()] = cmp.Or(m.renewedAt[g.renewal()], time.Now())
 	}
-	m.heardAt = heardAt
-	if m.state.RecoverySerial != m.founded {
-		m.founded, m.foundedAt = m.state.RecoverySerial, time.Now()
+	m.renewedAt = heardAt
+	if m.state.RecoverySerial != m.recoverySerial {
+		m.recoverySerial, m.recoveredAt = m.state.RecoverySerial, time.Now()
 	}
 }
 
@@ -169,9 +169,9 @@ func (m *stateMachine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.configIndex = index
 }
 
-// lastConfig is the index of the newest configuration entry, 0 where none was
+// lastConfigIndex is the index of the newest configuration entry, 0 where none was
 // seen since the start: raft's own GetConfiguration does not tell it.
-func (m *stateMachine) lastConfig() uint64 {
+func (m *stateMachine) lastConfigIndex() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.configIndex
@@ -181,10 +181,10 @@ func (m *stateMachine) lastConfig() uint64 {
 func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if errors.Is(m.unfit, errGap) { // which only the log shows
-		return nil, m.unfit
+	if errors.Is(m.invalidErr, errLogGap) { // which only the log shows
+		return nil, m.invalidErr
 	}
-	b, err := json.Marshal(m.image())
+	b, err := json.Marshal(m.snapshotContents())
 	if err != nil {
 		return nil, fmt.Errorf("write lease snapshot: %w", err)
 	}
@@ -199,19 +199,19 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return fmt.Errorf("read lease snapshot: %w", err)
 	}
-	i, err := readImage(b)
+	i, err := decodeSnapshot(b)
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i.Document != nil {
-		m.open(*i.Document)
+		m.loadDocument(*i.Document)
 	} else {
-		m.doc, m.state, m.rules, m.unfit = document{}, &i.clusterState, i.ProtocolVersion, nil
+		m.doc, m.state, m.legacyProtocol, m.invalidErr = document{}, &i.clusterState, i.ProtocolVersion, nil
 	}
-	m.clockAt, m.witnessed, m.heardAt, m.founded = time.Now(), false, nil, 0
-	m.note()
+	m.clockSetAt, m.clockSetLive, m.renewedAt, m.recoverySerial = time.Now(), false, nil, 0
+	m.trackStateChange()
 	return nil
 }
 
@@ -235,31 +235,31 @@ type agedGrant struct {
 	age time.Duration
 }
 
-// leasesNow returns the leases in force.
-func (m *stateMachine) leasesNow() []agedGrant {
+// currentLeases returns the leases in force.
+func (m *stateMachine) currentLeases() []agedGrant {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var leases []agedGrant
 	for _, g := range m.state.grants() {
-		leases = append(leases, agedGrant{*g, time.Since(m.heardAt[g.renewal()])})
+		leases = append(leases, agedGrant{*g, time.Since(m.renewedAt[g.renewal()])})
 	}
 	return leases
 }
 
 // expiry is when the lease ends by this node's clock, unless it is renewed or critical.
 func (m *stateMachine) expiry(g *grant) time.Time {
-	return m.heardAt[g.renewal()].Add(expirySpan(g.TTL))
+	return m.renewedAt[g.renewal()].Add(expiryDelay(g.TTL))
 }
 
-// keepsDocument says that this copy has come to the change-over.
-func (m *stateMachine) keepsDocument() bool {
+// hasDocument says that this copy has come to the change-over.
+func (m *stateMachine) hasDocument() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.doc.Index != 0
 }
 
 // records are those of this copy.
-func (m *stateMachine) records() records {
+func (m *stateMachine) records() coreRecords {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.records()
@@ -272,14 +272,14 @@ func (m *stateMachine) clusterID() string {
 	return m.state.ClusterID
 }
 
-// check answers by this node's copy; donor is empty where it may be any node.
-func (m *stateMachine) check(donor, clusterID string, token uint64, holder string) error {
+// checkToken answers by this node's copy; donor is empty where it may be any node.
+func (m *stateMachine) checkToken(donor, clusterID string, token uint64, holder string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.state
-	g := s.grantOf(token)
+	g := s.grantByToken(token)
 	switch {
-	case s.ClusterID == "" || m.unfit != nil:
+	case s.ClusterID == "" || m.invalidErr != nil:
 		return model.ErrTokenAhead
 	case s.ClusterID != clusterID:
 		return model.ErrTokenStale
@@ -299,7 +299,7 @@ func (m *stateMachine) view(now time.Time) model.ConsensusState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := *m.state
-	s.shift(m.step(now), now.UnixMilli())
+	s.applyClockStep(m.clockStep(now), now.UnixMilli())
 	v := model.ConsensusState{
 		ClusterID: s.ClusterID, Breaker: s.Breaker, LastToken: s.LastToken,
 		History: slices.Clone(s.History), Accepted: s.Accepted, Failovers: s.Failovers,
@@ -317,7 +317,7 @@ func (m *stateMachine) view(now time.Time) model.ConsensusState {
 			v.ExpiredAt = state.StampOf(expiry)
 		}
 	}
-	v.RepairLeaseSupported = s.OldestEdition >= repairLeases
+	v.RepairLeaseSupported = s.OldestEdition >= protocolRepairLease
 	if g := s.RepairLease; g != nil && time.Now().Before(m.expiry(g)) { // an older leader would never end it
 		v.RepairLease = new(g.LeaseInfo)
 	}

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// failuresInRow of one node open the breaker.
-const failuresInRow = 3
+// maxConsecutiveFailures of one node open the breaker.
+const maxConsecutiveFailures = 3
 
 // acquire grants the lease, or says which guard refuses it. A repeat by the
 // rebuild's id returns the same grant, renewed: its asker counts its deadline
@@ -23,17 +23,17 @@ func (s *clusterState) acquire(serial uint64, c command) commandResult {
 	for _, g := range s.grants() {
 		if g.ID == req.ID && g.Holder == c.Node && g.Phase == model.PhaseCopying {
 			g.Renewed = serial
-			return g.granted()
+			return g.okResult()
 		}
 	}
-	if r := s.refusal(c.Node, req); r != nil {
+	if r := s.checkAcquire(c.Node, req); r != nil {
 		return commandResult{Code: codeRefused, Refusal: r}
 	}
 	token := max(serial, s.LastToken+1)
 	s.LastToken = token
 	g := &grant{LeaseInfo: model.LeaseInfo{
 		Token: token, Holder: c.Node, Donor: req.Donor, ID: req.ID,
-		Trigger: req.Trigger, Phase: model.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.stamp(), Repair: req.Repair,
+		Trigger: req.Trigger, Phase: model.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.now(), Repair: req.Repair,
 		Flashback: req.Flashback, CopyOnly: req.CopyOnly,
 	}}
 	if s.Lease == nil {
@@ -42,13 +42,13 @@ func (s *clusterState) acquire(serial uint64, c command) commandResult {
 		s.RepairLease = g
 	}
 	if req.Trigger != state.TriggerRestart { // which is neither charged nor recorded
-		s.begin(g, req)
+		s.recordStart(g, req)
 	}
-	return g.granted()
+	return g.okResult()
 }
 
-// refusal is the first guard that says no, nil where none does.
-func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refusal {
+// checkAcquire is the first guard that says no, nil where none does.
+func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model.Refusal {
 	no := func(guard, format string, args ...any) *model.Refusal {
 		return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 	}
@@ -67,14 +67,14 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
 	case s.Primary != nil && s.Primary.ChangeInProgress():
 		return no("lease", "%s", s.Primary.RoleChange.Condition().Message())
-	case slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && !again(r, node) }):
+	case slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && !isResumable(r, node) }):
 		return no("lease", "rebuild %s has already ended", req.ID)
 	case req.Trigger == state.TriggerRestart:
 		return nil // only an operator asks for it, also during a pause
 	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:
 		return no("donor", "the donor must be another node")
 	}
-	if p := s.pauseOf(node); p != nil {
+	if p := s.activePause(node); p != nil {
 		return no("paused", "by %s: %s", p.By, p.Reason)
 	}
 	if req.Trigger == state.TriggerRollback {
@@ -82,12 +82,12 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 	}
 	drill := state.IsDrill(req.Trigger)
 	if !over("breaker") {
-		if !drill && s.sameAgain(node, req.Cause) {
+		if !drill && s.isRecurringFailure(node, req.Cause) {
 			with := req.Cause.Message()
 			if req.Cause.GTID != "" {
 				with += " at " + req.Cause.GTID
 			}
-			s.open(fmt.Sprintf("%s failed again with %s after a rebuild", node, with))
+			s.openBreaker(fmt.Sprintf("%s failed again with %s after a rebuild", node, with))
 		}
 		if s.Breaker.Open {
 			return no("breaker", "open: %s", s.Breaker.Reason)
@@ -104,41 +104,41 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 	return nil
 }
 
-// again says that a rebuild of this id may begin once more: its grant was given
+// isResumable says that a rebuild of this id may begin once more: its grant was given
 // back before anything was done under it, or with a copy that waits.
-func again(r model.Record, node string) bool {
+func isResumable(r model.Record, node string) bool {
 	return r.Node == node && r.Outcome == model.Cancelled && r.NotAttempted
 }
 
-// pauseOf is the pause in force for the node.
-func (s *clusterState) pauseOf(node string) *model.Pause {
+// activePause is the pause in force for the node.
+func (s *clusterState) activePause(node string) *model.Pause {
 	for i, p := range s.Pauses {
-		if (p.Node == "" || p.Node == node) && !ended(p, s.Clock) {
+		if (p.Node == "" || p.Node == node) && !pauseExpired(p, s.Clock) {
 			return &s.Pauses[i]
 		}
 	}
 	return nil
 }
 
-// sameAgain says that the node's last rebuild healed the very error, at the
+// isRecurringFailure says that the node's last rebuild healed the very error, at the
 // very transaction, that it has again.
-func (s *clusterState) sameAgain(node string, cause state.Cause) bool {
+func (s *clusterState) isRecurringFailure(node string, cause state.Cause) bool {
 	healed := s.Nodes[node].HealedCause
 	return cause.GTID != "" && healed != nil && healed.Same(cause)
 }
 
-// open opens the breaker; the first reason stays.
-func (s *clusterState) open(reason string) {
+// openBreaker opens the breaker; the first reason stays.
+func (s *clusterState) openBreaker(reason string) {
 	if s.Breaker.Open {
 		return
 	}
-	s.Breaker = model.Breaker{Open: true, Reason: reason, Since: s.stamp()}
+	s.Breaker = model.Breaker{Open: true, Reason: reason, Since: s.now()}
 }
 
-// begin charges the budgets, where it is an attempt at healing, and starts the record.
-func (s *clusterState) begin(g *grant, req *model.LeaseRequest) {
+// recordStart charges the budgets, where it is an attempt at healing, and starts the record.
+func (s *clusterState) recordStart(g *grant, req *model.LeaseRequest) {
 	node := g.Holder
-	rec := model.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Provisioning: req.Provisioning,
+	rec := model.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: truncateText(req.By), Cause: req.Cause, Provisioning: req.Provisioning,
 		Donor: req.Donor, Method: req.Method, Token: g.Token, Started: g.Since}
 	var before model.Record
 	if i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.ID == req.ID }); i >= 0 {
@@ -152,27 +152,27 @@ func (s *clusterState) begin(g *grant, req *model.LeaseRequest) {
 		s.Charge(req.Kind(), charge, rec.IsHealAttempt())
 	}
 	s.History = slices.Insert(s.History, 0, rec)
-	s.forget()
+	s.trimHistory()
 }
 
-// forget drops the oldest records. Repairs of rows may be many, and push no rebuild out: what
+// trimHistory drops the oldest records. Repairs of rows may be many, and push no rebuild out: what
 // became of those is asked for later.
-func (s *clusterState) forget() {
+func (s *clusterState) trimHistory() {
 	scans := 0
 	s.History = slices.DeleteFunc(s.History, func(r model.Record) bool {
 		if r.Trigger == state.TriggerScan {
 			scans++
 		}
-		return r.Trigger == state.TriggerScan && scans > maxScans
+		return r.Trigger == state.TriggerScan && scans > maxScanRecords
 	})
 	if len(s.History) > maxHistory {
 		s.History = slices.Delete(s.History, maxHistory, len(s.History))
 	}
 }
 
-// end closes a lease in force with what its holder, or the leader, says of
+// endLease closes a lease in force with what its holder, or the leader, says of
 // it.
-func (s *clusterState) end(g *grant, rec model.Record) {
+func (s *clusterState) endLease(g *grant, rec model.Record) {
 	if g == s.Lease {
 		s.Lease = s.RepairLease
 	}
@@ -181,16 +181,16 @@ func (s *clusterState) end(g *grant, rec model.Record) {
 	if g.Trigger == state.TriggerRestart {
 		return
 	}
-	rec = s.amend(g.Token, rec)
+	rec = s.finishRecord(g.Token, rec)
 	rec.Token = g.Token
 	s.Refund(rec)
 	s.ChargeFallback(rec)
 	s.RecordOutcome(rec, s.Clock)
 }
 
-// amend completes rec by what the grant fixed, and puts it in the place of
+// finishRecord completes rec by what the grant fixed, and puts it in the place of
 // the record that the grant began.
-func (s *clusterState) amend(token uint64, rec model.Record) model.Record {
+func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record {
 	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
 	if i < 0 {
 		return rec
@@ -204,8 +204,8 @@ func (s *clusterState) amend(token uint64, rec model.Record) model.Record {
 	if !slices.Contains(model.Results(), rec.Outcome) {
 		rec.Outcome = model.Failed
 	}
-	rec.Error = cut(rec.Error)
-	rec.Ended = s.stamp()
+	rec.Error = truncateText(rec.Error)
+	rec.Ended = s.now()
 	if !old.Ended.IsZero() && !old.CopyPending {
 		rec.Ended = old.Ended
 	}

@@ -12,28 +12,28 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// history is what the workers asked, and what they were told. Its order is
+// callHistory is what the workers asked, and what they were told. Its order is
 // that of calls and returns, counted: much happens within one instant of
 // virtual time.
-type history struct {
-	began   time.Time
-	mu      sync.Mutex
-	count   int64
-	entries []porcupine.Operation
+type callHistory struct {
+	began       time.Time
+	mu          sync.Mutex
+	logicalTime int64
+	entries     []porcupine.Operation
 }
 
-// note asks, and writes down both. What has no known answer may still be done
+// record asks, and writes down both. What has no known answer may still be done
 // at any later time, so it never returns.
-func (h *history) note(q asked, ask func() told) told {
+func (h *callHistory) record(q leaseCall, ask func() leaseReply) leaseReply {
 	h.mu.Lock()
-	h.count++
-	call, from := h.count, time.Since(h.began)
+	h.logicalTime++
+	call, from := h.logicalTime, time.Since(h.began)
 	h.mu.Unlock()
 	a := ask()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.count++
-	back := h.count
+	h.logicalTime++
+	back := h.logicalTime
 	if a.code == "" {
 		back = math.MaxInt64
 	}
@@ -46,31 +46,31 @@ func (h *history) note(q asked, ask func() told) told {
 
 // check wants an order of all questions, each between its call and its return,
 // in which one machine would give these answers.
-func (h *history) check(t *testing.T) {
+func (h *callHistory) check(t *testing.T) {
 	t.Helper()
-	list := h.traced()
-	result, info := porcupine.CheckOperationsVerbose(sequential, list, time.Minute)
+	list := h.relevantOperations()
+	result, info := porcupine.CheckOperationsVerbose(sequentialModel, list, time.Minute)
 	if result != porcupine.Ok {
-		t.Errorf("%d questions, linearizable: %s\n%s", len(list), result, explain(list, info))
+		t.Errorf("%d questions, linearizable: %s\n%s", len(list), result, explainViolation(list, info))
 	}
 }
 
-// traced leaves out each acquire without an answer whose rebuild no node
+// relevantOperations leaves out each acquire without an answer whose rebuild no node
 // heard of afterwards: that it was never done explains as much, and each of them
 // would double the search.
-func (h *history) traced() []porcupine.Operation {
+func (h *callHistory) relevantOperations() []porcupine.Operation {
 	heard := map[string]bool{}
 	for _, o := range h.entries {
-		heard[o.Output.(told).holder] = true
+		heard[o.Output.(leaseReply).holder] = true
 	}
 	return slices.DeleteFunc(slices.Clone(h.entries), func(o porcupine.Operation) bool {
-		q := o.Input.(asked)
-		return q.op == opAcquire && o.Output.(told).code == "" && !heard[q.id]
+		q := o.Input.(leaseCall)
+		return q.op == opAcquire && o.Output.(leaseReply).code == "" && !heard[q.id]
 	})
 }
 
-// explain shows how far the longest order goes, and what cannot come next.
-func explain(list []porcupine.Operation, info porcupine.LinearizationInfo) string {
+// explainViolation shows how far the longest order goes, and what cannot come next.
+func explainViolation(list []porcupine.Operation, info porcupine.LinearizationInfo) string {
 	var order []int
 	for _, o := range info.PartialLinearizations()[0] {
 		if len(o) > len(order) {
@@ -79,11 +79,11 @@ func explain(list []porcupine.Operation, info porcupine.LinearizationInfo) strin
 	}
 	var b strings.Builder
 	b.WriteString("   asked     told\n")
-	state := right{}
+	state := leaseModel{}
 	for i, at := range order {
-		_, state = state.step(list[at].Input.(asked), list[at].Output.(told))
+		_, state = state.step(list[at].Input.(leaseCall), list[at].Output.(leaseReply))
 		if i >= len(order)-12 {
-			fmt.Fprintf(&b, "%s  then %s\n", line(list[at]), state)
+			fmt.Fprintf(&b, "%s  then %s\n", formatOperation(list[at]), state)
 		}
 	}
 	b.WriteString("and now none of these fits:\n")
@@ -95,12 +95,12 @@ func explain(list []porcupine.Operation, info porcupine.LinearizationInfo) strin
 	}
 	for _, o := range rest {
 		if o.Call <= first {
-			b.WriteString(line(o) + "\n")
+			b.WriteString(formatOperation(o) + "\n")
 		}
 	}
 	return b.String()
 }
 
-func line(o porcupine.Operation) string {
-	return fmt.Sprintf("%s  %-14s %-7s %-35s", o.Metadata, o.Input.(asked).op, o.Input.(asked).id, o.Output)
+func formatOperation(o porcupine.Operation) string {
+	return fmt.Sprintf("%s  %-14s %-7s %-35s", o.Metadata, o.Input.(leaseCall).op, o.Input.(leaseCall).id, o.Output)
 }

@@ -29,11 +29,11 @@ var incarnationKey = []byte("resilver-incarnation")
 // member who the arbiters are, even while they are down or there is no leader.
 const arbiterPrefix = "arbiter-"
 
-var incarnationForm = regexp.MustCompile(`^(` + arbiterPrefix + `)?[0-9a-f]{8}$`)
+var incarnationPattern = regexp.MustCompile(`^(` + arbiterPrefix + `)?[0-9a-f]{8}$`)
 
-// incarnation is this node's, made anew where there is no log: a wiped node is
+// loadOrCreateIncarnation is this node's, made anew where there is no log: a wiped node is
 // a new member, and never the old voter with an empty log.
-func incarnation(dir string, arbiter bool) (string, error) {
+func loadOrCreateIncarnation(dir string, arbiter bool) (string, error) {
 	path := filepath.Join(dir, identityFile)
 	_, err := os.Stat(filepath.Join(dir, storeFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -51,11 +51,11 @@ func incarnation(dir string, arbiter bool) (string, error) {
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return "", damaged(dir, fmt.Errorf("read node id: %w", err))
+		return "", damagedStateError(dir, fmt.Errorf("read node id: %w", err))
 	}
 	inc := strings.TrimSpace(string(b))
-	if !incarnationForm.MatchString(inc) {
-		return "", damaged(dir, fmt.Errorf("%s contains no node id", path))
+	if !incarnationPattern.MatchString(inc) {
+		return "", damagedStateError(dir, fmt.Errorf("%s contains no node id", path))
 	}
 	if strings.HasPrefix(inc, arbiterPrefix) != arbiter {
 		return "", fmt.Errorf("node.arbiter has changed since this node joined the cluster: change it back, or delete %s to join as a new member", dir)
@@ -63,8 +63,8 @@ func incarnation(dir string, arbiter bool) (string, error) {
 	return inc, nil
 }
 
-// damaged says what to do about state that cannot be used.
-func damaged(dir string, err error) error {
+// damagedStateError says what to do about state that cannot be used.
+func damagedStateError(dir string, err error) error {
 	return fmt.Errorf("raft state damaged: remove %s to join the cluster as a new member: %w", dir, err)
 }
 

@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	leadTick    = time.Second
-	memberTick  = 5 * time.Second
-	barrierTime = 10 * time.Second
+	leaderTaskInterval   = time.Second
+	memberUpkeepInterval = 5 * time.Second
+	leaderInitTimeout    = 10 * time.Second
 )
 
-// lead does the leader's work while this node leads, after a barrier in each
+// runLeaderLoop does the leader's work while this node leads, after a barrier in each
 // term: only then its copy holds everything that was committed before.
-func (n *Node) lead(ctx context.Context, inst *raftInstance) {
-	members := &memberLiveness{since: map[raft.ServerID]time.Time{}}
+func (n *Node) runLeaderLoop(ctx context.Context, inst *raftInstance) {
+	members := &memberLiveness{aliveSince: map[raft.ServerID]time.Time{}}
 	var nextRoll, nextSurvey time.Time
 	for {
 		var tick <-chan time.Time // none for a follower: raft says when it is to lead
 		if inst.raft.State() == raft.Leader {
-			tick = time.After(retry.UntilNextTick(leadTick))
+			tick = time.After(retry.UntilNextTick(leaderTaskInterval))
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case leads := <-inst.raft.LeaderCh():
 			// A true after a true is a term lost and another one won.
-			inst.leads.Store(0)
+			inst.leaderTerm.Store(0)
 			if !leads {
 				continue
 			}
@@ -41,34 +41,34 @@ func (n *Node) lead(ctx context.Context, inst *raftInstance) {
 		case <-tick:
 		}
 		if inst.raft.State() != raft.Leader {
-			inst.leads.Store(0)
+			inst.leaderTerm.Store(0)
 			continue
 		}
-		if _, why := inst.machine.unfitSince(); why != nil {
+		if _, why := inst.machine.invalidSince(); why != nil {
 			inst.fail(why) // it cannot judge: another is to lead
 			return
 		}
-		if term := inst.raft.CurrentTerm(); inst.leads.Load() != term && !n.takeOffice(ctx, inst, term) {
+		if term := inst.raft.CurrentTerm(); inst.leaderTerm.Load() != term && !n.initLeaderTerm(ctx, inst, term) {
 			continue
 		}
 		if now := time.Now(); now.After(nextSurvey) {
-			nextSurvey = now.Add(n.askOthers(ctx, inst))
+			nextSurvey = now.Add(n.surveyAsLeader(ctx, inst))
 		}
-		for _, g := range inst.machine.leasesNow() {
-			n.expireLease(ctx, inst, g)
+		for _, g := range inst.machine.currentLeases() {
+			n.expireLeaseIfDue(ctx, inst, g)
 		}
-		n.endFounding(ctx, inst)
-		n.tellTime(ctx, inst)
+		n.liftRecoveryBlockIfDue(ctx, inst)
+		n.proposeTickIfDue(ctx, inst)
 		if now := time.Now(); now.After(nextRoll) {
-			n.keepMembers(ctx, inst, members)
-			nextRoll = now.Add(memberTick)
+			n.maintainMembership(ctx, inst, members)
+			nextRoll = now.Add(memberUpkeepInterval)
 		}
 	}
 }
 
-// takeOffice passes the term's barrier, and gives a new cluster its id.
-func (n *Node) takeOffice(ctx context.Context, inst *raftInstance, term uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, barrierTime)
+// initLeaderTerm passes the term's barrier, and gives a new cluster its id.
+func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, leaderInitTimeout)
 	defer cancel()
 	if err := inst.await(ctx, inst.raft.Barrier(enqueueTimeout)); err != nil {
 		n.log.Debug("raft barrier", "err", err)
@@ -79,26 +79,26 @@ func (n *Node) takeOffice(ctx context.Context, inst *raftInstance, term uint64) 
 			return false
 		}
 	}
-	if err := n.finishFounding(ctx, inst); err != nil {
+	if err := n.finishRecovery(ctx, inst); err != nil {
 		n.log.Warn("cannot record the lost nodes in the re-formed cluster yet", "err", err)
 		return false
 	}
 	if inst.raft.State() != raft.Leader || inst.raft.CurrentTerm() != term {
 		return false
 	}
-	inst.leads.Store(term)
-	n.wake()
+	inst.leaderTerm.Store(term)
+	n.signalChange()
 	n.log.Info("became the Raft leader", "term", term, "cluster_id", inst.machine.clusterID())
 	return true
 }
 
-// expireLease proposes the end of a lease whose last renewal this node itself
+// expireLeaseIfDue proposes the end of a lease whose last renewal this node itself
 // applied a full time to live ago, and opens the breaker over one that is
 // critical for too long. The ledger compares: a later renewal wins.
-func (n *Node) expireLease(ctx context.Context, inst *raftInstance, g agedGrant) {
+func (n *Node) expireLeaseIfDue(ctx context.Context, inst *raftInstance, g agedGrant) {
 	c := command{Token: g.Token, Renewed: g.Renewed}
 	switch {
-	case g.Phase == model.PhaseCopying && g.age > expirySpan(g.TTL):
+	case g.Phase == model.PhaseCopying && g.age > expiryDelay(g.TTL):
 		c.Op = opExpire
 	case g.Phase == model.PhaseCritical && !g.Overdue && g.age > n.opts.CriticalMax:
 		c.Op = opOverdue
@@ -110,9 +110,9 @@ func (n *Node) expireLease(ctx context.Context, inst *raftInstance, g agedGrant)
 	}
 }
 
-// yieldPatience is how long after a transfer of leadership, of which there is
+// transferTimeout is how long after a transfer of leadership, of which there is
 // one a term, this node still counts on the other to take over.
-const yieldPatience = 10 * time.Second
+const transferTimeout = 10 * time.Second
 
 // leadershipTransfer is the last transfer that was tried.
 type leadershipTransfer struct {
@@ -131,47 +131,47 @@ func (n *Node) YieldLeadership(ctx context.Context) error {
 	}
 	term := inst.raft.CurrentTerm()
 	n.mu.Lock()
-	last := n.yielded
+	last := n.lastTransfer
 	n.mu.Unlock()
 	if last.term == term {
-		if time.Since(last.at) >= yieldPatience {
+		if time.Since(last.at) >= transferTimeout {
 			return nil
 		}
 		return errors.New("transfer Raft leadership: the chosen node has not taken over yet")
 	}
-	to, ok := n.nextLeader(ctx, inst)
+	to, ok := n.chooseNextLeader(ctx, inst)
 	if !ok {
 		return nil
 	}
-	if !n.firstTransfer(term) { // another caller was quicker
-		return n.awaitLeader(ctx, inst)
+	if !n.claimTransfer(term) { // another caller was quicker
+		return n.awaitOtherLeader(ctx, inst)
 	}
 	n.log.Info("transferred Raft leadership", "to", to.ID)
 	if err := inst.await(ctx, inst.raft.LeadershipTransferToServer(to.ID, to.Address)); err != nil {
 		return fmt.Errorf("transfer Raft leadership to %s: %w", nameOf(to.ID), err)
 	}
-	return n.awaitLeader(ctx, inst)
+	return n.awaitOtherLeader(ctx, inst)
 }
 
-// firstTransfer takes the one transfer of a term, and says whether that was still to be had.
-func (n *Node) firstTransfer(term uint64) bool {
+// claimTransfer takes the one transfer of a term, and says whether that was still to be had.
+func (n *Node) claimTransfer(term uint64) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.yielded.term == term {
+	if n.lastTransfer.term == term {
 		return false
 	}
-	n.yielded = leadershipTransfer{term, time.Now()}
+	n.lastTransfer = leadershipTransfer{term, time.Now()}
 	return true
 }
 
-// nextLeader is a healthy voter that has caught up by its own word. An arbiter yields only to a data node.
-func (n *Node) nextLeader(ctx context.Context, inst *raftInstance) (raft.Server, bool) {
-	for _, s := range successors(inst.servers(), n.State()) {
+// chooseNextLeader is a healthy voter that has caught up by its own word. An arbiter yields only to a data node.
+func (n *Node) chooseNextLeader(ctx context.Context, inst *raftInstance) (raft.Server, bool) {
+	for _, s := range transferCandidates(inst.servers(), n.State()) {
 		if s.Suffrage != raft.Voter || s.ID == n.id || n.opts.Arbiter && isArbiter(s.ID) {
 			continue
 		}
 		for _, m := range n.opts.Members() {
-			if m.RaftID == string(s.ID) && m.Alive && m.Healthy && n.caughtUp(ctx, inst, s.ID) {
+			if m.RaftID == string(s.ID) && m.Alive && m.Healthy && n.isCaughtUp(ctx, inst, s.ID) {
 				return s, true
 			}
 		}
@@ -179,9 +179,9 @@ func (n *Node) nextLeader(ctx context.Context, inst *raftInstance) (raft.Server,
 	return raft.Server{}, false
 }
 
-// successors leaves out a primary with a lease, which would hand leadership straight back, and
+// transferCandidates leaves out a primary with a lease, which would hand leadership straight back, and
 // puts a node that is being rebuilt last.
-func successors(servers []raft.Server, group model.ConsensusState) []raft.Server {
+func transferCandidates(servers []raft.Server, group model.ConsensusState) []raft.Server {
 	var first, last []raft.Server
 	for _, s := range servers {
 		switch name := nameOf(s.ID); {
@@ -195,9 +195,9 @@ func successors(servers []raft.Server, group model.ConsensusState) []raft.Server
 	return append(first, last...)
 }
 
-// awaitLeader waits until another node leads.
-func (n *Node) awaitLeader(ctx context.Context, inst *raftInstance) error {
-	ctx, cancel := context.WithTimeout(ctx, yieldPatience)
+// awaitOtherLeader waits until another node leads.
+func (n *Node) awaitOtherLeader(ctx context.Context, inst *raftInstance) error {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	for {
 		if _, id := inst.raft.LeaderWithID(); id != "" && id != n.id && inst.raft.State() != raft.Leader {

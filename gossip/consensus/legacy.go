@@ -21,26 +21,26 @@ import (
 // keep a document the group changes over to that, and keeps them out from then on.
 //
 // Such commands must come to what they came to then, whatever becomes of today's rules:
-// TestLogsOfReleases holds that.
+// TestLegacyLogsReplayUnchanged holds that.
 
 // Editions, as a sidecar tells its own; 6f51567 tells none.
 const (
-	secondRules  = 2 // 04993f3
-	lastRules    = 5 // 9dedbcf
-	documents    = 8 // the first with a document
-	repairLeases = 9 // the first with the repair lease
+	protocolLegacy2     = 2 // 04993f3
+	protocolLastLegacy  = 5 // 9dedbcf
+	protocolDocument    = 8 // the first with a document
+	protocolRepairLease = 9 // the first with the repair lease
 )
 
 // Operations that end with the change-over.
 const (
-	opAdopt  op = "adopt"
-	opAmend  op = "amend-rules"
-	opChange op = "change-over" // in no log
+	opAdopt      op = "adopt"
+	opAmendRules op = "amend-rules"
+	opMigrate    op = "change-over" // in no log
 )
 
-// standstill is what an earlier release finds in the place of the change-over, and of a later
+// upgradePause is what an earlier release finds in the place of the change-over, and of a later
 // snapshot. It does not know what is agreed on since, and so must grant nothing.
-var standstill = model.Pause{By: "resilver", Reason: "the cluster uses a Raft log format that this release cannot read: upgrade resilver, and do not resume"}
+var upgradePause = model.Pause{By: "resilver", Reason: "the cluster uses a Raft log format that this release cannot read: upgrade resilver, and do not resume"}
 
 // legacyEntry is a command as the log has it. With Begin it is the change-over.
 type legacyEntry struct {
@@ -51,8 +51,8 @@ type legacyEntry struct {
 // migration is the first document. Copies may have differed until then, so it has all keys. It
 // counts if it came into the log in the term in which it was made.
 type migration struct {
-	Term uint64 `json:"term"`
-	Keys values `json:"keys"`
+	Term uint64    `json:"term"`
+	Keys keyValues `json:"keys"`
 }
 
 // snapshotData is a snapshot, of any release.
@@ -63,105 +63,105 @@ type snapshotData struct {
 	Document *document `json:"document,omitempty"`
 }
 
-const imageVersion = 1
+const snapshotVersion = 1
 
-func (m *stateMachine) image() snapshotData {
+func (m *stateMachine) snapshotContents() snapshotData {
 	if m.doc.Index == 0 {
-		return snapshotData{Version: imageVersion, ProtocolVersion: m.rules, clusterState: *m.state}
+		return snapshotData{Version: snapshotVersion, ProtocolVersion: m.legacyProtocol, clusterState: *m.state}
 	}
-	return snapshotData{Version: imageVersion, clusterState: clusterState{Pauses: []model.Pause{standstill}}, Document: &m.doc}
+	return snapshotData{Version: snapshotVersion, clusterState: clusterState{Pauses: []model.Pause{upgradePause}}, Document: &m.doc}
 }
 
-// readImage refuses a snapshot that it does not understand.
-func readImage(b []byte) (*snapshotData, error) {
-	i := &snapshotData{clusterState: *newLedger()}
+// decodeSnapshot refuses a snapshot that it does not understand.
+func decodeSnapshot(b []byte) (*snapshotData, error) {
+	i := &snapshotData{clusterState: *newClusterState()}
 	if err := json.Unmarshal(b, i); err != nil {
 		return nil, fmt.Errorf("read lease snapshot: %w", err)
 	}
-	if i.Version != imageVersion {
-		return nil, fmt.Errorf("read lease snapshot: version %d, this build reads %d", i.Version, imageVersion)
+	if i.Version != snapshotVersion {
+		return nil, fmt.Errorf("read lease snapshot: version %d, this build reads %d", i.Version, snapshotVersion)
 	}
-	i.translate()
+	i.inferFieldsFromMessages()
 	return i, nil
 }
 
-// translate finds what earlier releases have kept in their sentences alone.
-func (s *clusterState) translate() {
+// inferFieldsFromMessages finds what earlier releases have kept in their sentences alone.
+func (s *clusterState) inferFieldsFromMessages() {
 	for i, r := range s.History { // which has the rebuild under way, too
-		if w := (rebuildRef{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
+		if w := (rebuildRef{r.Node, r.ID}); s.Breaker.Reason == w.overdueReason() {
 			s.BreakerOpenedFor = w
 		}
-		s.History[i].Expired = r.Expired || r.Outcome == model.Cancelled && r.Error == lost
+		s.History[i].Expired = r.Expired || r.Outcome == model.Cancelled && r.Error == leaseExpiredMessage
 	}
 }
 
-// applyEarlier is Apply for what is no write. After the change-over a command counts no more.
-func (m *stateMachine) applyEarlier(l *raft.Log) any {
+// applyLegacyEntry is Apply for what is no write. After the change-over a command counts no more.
+func (m *stateMachine) applyLegacyEntry(l *raft.Log) any {
 	var e legacyEntry
 	switch err := json.Unmarshal(l.Data, &e); {
 	case err != nil:
 		return invalid("unreadable command")
 	case e.Begin != nil && e.Begin.Term == l.Term:
-		m.open(document{Index: l.Index, Keys: e.Begin.Keys})
+		m.loadDocument(document{Index: l.Index, Keys: e.Begin.Keys})
 		return true
 	case e.Begin != nil || m.doc.Index != 0:
 		return false
 	}
-	return m.state.once(l.Index, e.command, func() commandResult {
+	return m.state.evaluateOnce(l.Index, e.command, func() commandResult {
 		m.state.Clock = max(m.state.Clock, e.At) // the largest time stayed, also a wrong one
-		if m.rules < secondRules {
-			return m.byFirstRules(l.Index, e.command)
+		if m.legacyProtocol < protocolLegacy2 {
+			return m.runFirstReleaseOperation(l.Index, e.command)
 		}
-		return m.byLaterRules(l.Index, e.command)
+		return m.runLegacyOperation(l.Index, e.command)
 	})
 }
 
-// byLaterRules is where 04993f3 and 9dedbcf differ from today.
-func (m *stateMachine) byLaterRules(index uint64, c command) commandResult {
+// runLegacyOperation is where 04993f3 and 9dedbcf differ from today.
+func (m *stateMachine) runLegacyOperation(index uint64, c command) commandResult {
 	s := m.state
 	switch {
 	case c.Op == opAdopt:
 		return s.adopt(index, c)
-	case c.Op == opAmend:
-		if c.ProtocolVersion >= lastRules {
-			s.recall(records{c.Removed, c.Primary, c.Config}, c.At)
+	case c.Op == opAmendRules:
+		if c.ProtocolVersion >= protocolLastLegacy {
+			s.mergeRecords(coreRecords{c.Removed, c.Primary, c.Config}, c.At)
 		}
-		m.rules = max(m.rules, c.ProtocolVersion)
+		m.legacyProtocol = max(m.legacyProtocol, c.ProtocolVersion)
 		return commandResult{Code: codeOK}
-	case m.lacks(c.Op):
+	case m.lacksOperationLocked(c.Op):
 		return commandResult{Code: codeStale}
 	case c.Op == opAcquire && c.Request != nil:
-		c.Request.Provisioning = c.Request.Provisioning && m.rules >= lastRules
+		c.Request.Provisioning = c.Request.Provisioning && m.legacyProtocol >= protocolLastLegacy
 		// Every member evaluates these commands, and older ones do not know these fields.
 		c.Request.Flashback = false
 		c.Request.Repair = false
 	case c.Op == opPause && c.Pause != nil: // it replaced the node's last, and ended by its asker's clock
-		s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == cut(c.Pause.Node) })
+		s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == truncateText(c.Pause.Node) })
 		c.TTL = 0
-	case c.Op == opPrimary && c.Primary != nil: // an operator's word always counted
+	case c.Op == opSetPrimary && c.Primary != nil: // an operator's word always counted
 		if c.Primary.Former = nil; c.Primary.By != "" {
 			c.Epoch = s.Primary.epochOrZero()
 		}
 	}
-	a := s.run(index, c)
+	a := s.runOperation(index, c)
 	if i := slices.IndexFunc(s.Removed, func(r removal) bool { return r.Index == index }); i >= 0 {
-		s.Removed[i].KeyFrom = 0 // until opAmend
+		s.Removed[i].KeyFrom = 0 // until opAmendRules
 	}
 	return a
 }
 
-// byFirstRules is where 6f51567 differs from those.
-func (m *stateMachine) byFirstRules(index uint64, c command) commandResult {
+// runFirstReleaseOperation is where 6f51567 differs from those.
+func (m *stateMachine) runFirstReleaseOperation(index uint64, c command) commandResult {
 	s := m.state
 	if c.Op == opExpire {
-		return s.lapse(c, model.Record{Outcome: model.Failed, Error: "lost"})
+		return s.expireWithRecord(c, model.Record{Outcome: model.Failed, Error: "lost"})
 	}
-	charges, openFor, held := s.Charges, s.BreakerOpenedFor, s.holds(c)
+	charges, openFor, held := s.Charges, s.BreakerOpenedFor, s.senderHoldsLease(c)
 	if c.Op == opRelease {
 		s.BreakerOpenedFor = rebuildRef{} // no end of a rebuild closed the breaker
 		defer func() { s.BreakerOpenedFor = openFor }()
 	}
-	a := m.byLaterRules(index, c)
+	a := m.runLegacyOperation(index, c)
 	switch {
 	case c.Op == opRelease && !held: // a late one gave nothing back
 		s.Charges = charges
@@ -174,51 +174,51 @@ func (m *stateMachine) byFirstRules(index uint64, c command) commandResult {
 // adopt is asked by a sidecar that starts and finds a rebuild in its journal: it takes up a
 // critical lease, and releases one that was still copying.
 func (s *clusterState) adopt(index uint64, c command) commandResult {
-	if !s.holds(c) || s.Lease.ID != c.ID {
+	if !s.senderHoldsLease(c) || s.Lease.ID != c.ID {
 		return commandResult{Code: codeStale}
 	}
 	if s.Lease.Phase != model.PhaseCritical {
-		s.end(s.Lease, model.Record{Outcome: model.Cancelled, Error: "the sidecar was restarted"})
+		s.endLease(s.Lease, model.Record{Outcome: model.Cancelled, Error: "the sidecar was restarted"})
 		return commandResult{Code: codeStale}
 	}
 	return s.renew(index, c)
 }
 
-// lacks says that the group goes by rules that have no such operation.
-func (m *stateMachine) lacks(o op) bool {
-	return m.doc.Index == 0 && (o == opSwitch || m.rules < lastRules && (o == opPrimary || o == opConfigure))
+// lacksOperationLocked says that the group goes by rules that have no such operation.
+func (m *stateMachine) lacksOperationLocked(o op) bool {
+	return m.doc.Index == 0 && (o == opUpdatePrimary || m.legacyProtocol < protocolLastLegacy && (o == opSetPrimary || o == opConfigure))
 }
 
-// waitsFor is lacks for who does not hold the machine's lock.
-func (m *stateMachine) waitsFor(o op) bool {
+// lacksOperation is lacks for who does not hold the machine's lock.
+func (m *stateMachine) lacksOperation(o op) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.lacks(o)
+	return m.lacksOperationLocked(o)
 }
 
-// entryBefore is what the leader writes for a command before the change-over.
-func (m *stateMachine) entryBefore(c command) (legacyEntry, error) {
-	if c.Op != opChange {
+// newLegacyEntry is what the leader writes for a command before the change-over.
+func (m *stateMachine) newLegacyEntry(c command) (legacyEntry, error) {
+	if c.Op != opMigrate {
 		return legacyEntry{command: c}, nil
 	}
-	s := newLedger()
-	if err := recode(m.state, s); err != nil {
+	s := newClusterState()
+	if err := convertViaJSON(m.state, s); err != nil {
 		return legacyEntry{}, fmt.Errorf("upgrade the Raft log format: %w", err)
 	}
 	for i := range s.RecentResults {
 		s.RecentResults[i].Serial = uint64(i)
 	}
-	s.recall(c.known, c.At)
+	s.mergeRecords(c.knownRecords, c.At)
 	// Nobody is to wait for a clock that was once ahead.
 	s.Attempts = s.Retimed(func(at int64) int64 { return min(at, c.At) })
-	s.redate(min(0, c.At-s.Clock), c.At)
+	s.shiftFutureHistory(min(0, c.At-s.Clock), c.At)
 	s.Clock = c.At
-	keys, err := s.values()
-	return legacyEntry{command{V: c.V, RequestID: c.RequestID, Op: opPause, At: c.At, Node: c.Node, Pause: &standstill}, &migration{c.term, keys}}, err
+	keys, err := s.encode()
+	return legacyEntry{command{V: c.V, RequestID: c.RequestID, Op: opPause, At: c.At, Node: c.Node, Pause: &upgradePause}, &migration{c.term, keys}}, err
 }
 
-// joined is a pause that also stands for the one that it replaces before the change-over.
-func joined(p model.Pause, others []model.Pause) model.Pause {
+// mergeLegacyPause is a pause that also stands for the one that it replaces before the change-over.
+func mergeLegacyPause(p model.Pause, others []model.Pause) model.Pause {
 	for _, old := range others {
 		if old.Node != p.Node {
 			continue
@@ -233,68 +233,68 @@ func joined(p model.Pause, others []model.Pause) model.Pause {
 	return p
 }
 
-// changeOver is done by the leader, by what all members have just said. Where one cannot, it does
+// upgradeProtocol is done by the leader, by what all members have just said. Where one cannot, it does
 // what a leader of 9dedbcf would: the group goes by its rules once all know them, and a new gossip
 // key is used unless one says that it does not.
-func (n *Node) changeOver(ctx context.Context, inst *raftInstance, all map[raft.ServerID]memberReply) {
-	if inst.machine.keepsDocument() {
+func (n *Node) upgradeProtocol(ctx context.Context, inst *raftInstance, all map[raft.ServerID]memberReply) {
+	if inst.machine.hasDocument() {
 		return
 	}
-	least, silent := n.opts.edition, false
+	least, silent := n.opts.protocolVersion, false
 	for _, is := range all {
 		if silent = silent || is.status == nil; is.status != nil {
 			least = min(least, is.status.ProtocolVersion)
 		}
 	}
-	own, known := inst.machine.records(), n.known()
-	founded, _ := inst.machine.foundedNow() // the other survivors are no members yet
+	own, known := inst.machine.records(), n.cachedRecords()
+	founded, _ := inst.machine.recoveryBlock() // the other survivors are no members yet
 	behind := own.Primary.epochOrZero() < known.Primary.epochOrZero() || own.Config.epochOrZero() < known.Config.epochOrZero()
-	switch first := inst.machine.waitsFor(opPrimary); {
-	case least >= documents && !silent && founded == 0:
-		if n.propose(ctx, inst, command{Op: opChange}) {
+	switch first := inst.machine.lacksOperation(opSetPrimary); {
+	case least >= protocolDocument && !silent && founded == 0:
+		if n.propose(ctx, inst, command{Op: opMigrate}) {
 			n.log.Info("upgraded the Raft log format; sidecars of older releases can no longer join")
 		}
-	case least >= lastRules && (first && !silent || !first && (behind || n.removed.keyWaits())):
-		n.propose(ctx, inst, command{Op: opAmend, ProtocolVersion: lastRules, Removed: known.Removed, Primary: known.Primary, Config: known.Config})
+	case least >= protocolLastLegacy && (first && !silent || !first && (behind || n.removed.hasPendingKey())):
+		n.propose(ctx, inst, command{Op: opAmendRules, ProtocolVersion: protocolLastLegacy, Removed: known.Removed, Primary: known.Primary, Config: known.Config})
 	}
 }
 
-// keyWaits says that a new gossip key is not used yet.
-func (r *removals) keyWaits() bool {
+// hasPendingKey says that a new gossip key is not used yet.
+func (r *removalList) hasPendingKey() bool {
 	return slices.ContainsFunc(r.all(), func(r removal) bool { return r.Key != "" && r.KeyFrom == 0 })
 }
 
-// keptOutFor is how long a sidecar is named after it was last turned away.
-const keptOutFor = 30 * time.Second
+// rejectionReportPeriod is how long a sidecar is named after it was last turned away.
+const rejectionReportPeriod = 30 * time.Second
 
 // outdatedMembers are the members of earlier releases, as far as this node knows.
 type outdatedMembers struct {
-	mu      sync.Mutex
-	awaited []string             // before the change-over; those that do not answer, too
-	keptOut map[string]time.Time // after it
+	mu         sync.Mutex
+	awaited    []string             // before the change-over; those that do not answer, too
+	rejectedAt map[string]time.Time // after it
 }
 
-// await notes who keeps the group from changing over.
-func (l *outdatedMembers) await(all map[raft.ServerID]memberReply) {
+// setAwaited notes who keeps the group from changing over.
+func (l *outdatedMembers) setAwaited(all map[raft.ServerID]memberReply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.awaited = nil
 	for id, is := range all {
-		if is.status == nil || is.status.ProtocolVersion < documents {
+		if is.status == nil || is.status.ProtocolVersion < protocolDocument {
 			l.awaited = append(l.awaited, nameOf(id))
 		}
 	}
 }
 
-// named are those that the group waits for, or those that it keeps out, sorted.
-func (l *outdatedMembers) named(changedOver bool) (awaited, keptOut []string) {
+// names are those that the group waits for, or those that it keeps out, sorted.
+func (l *outdatedMembers) names(changedOver bool) (awaited, keptOut []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !changedOver {
 		return slices.Compact(slices.Sorted(slices.Values(l.awaited))), nil
 	}
-	for node, at := range l.keptOut {
-		if time.Since(at) < keptOutFor {
+	for node, at := range l.rejectedAt {
+		if time.Since(at) < rejectionReportPeriod {
 			keptOut = append(keptOut, node)
 		}
 	}
@@ -302,28 +302,28 @@ func (l *outdatedMembers) named(changedOver bool) (awaited, keptOut []string) {
 	return nil, keptOut
 }
 
-// letIn refuses a sidecar of an earlier release once the group has changed over. It would take
+// checkPeerRelease refuses a sidecar of an earlier release once the group has changed over. It would take
 // writes for invalid commands, stand still, and might be elected.
-func (n *Node) letIn(node string, earlier bool) error {
-	n.laggards.mu.Lock()
-	defer n.laggards.mu.Unlock()
-	if !earlier || !n.changedOver.Load() {
-		delete(n.laggards.keptOut, node)
+func (n *Node) checkPeerRelease(node string, earlier bool) error {
+	n.outdated.mu.Lock()
+	defer n.outdated.mu.Unlock()
+	if !earlier || !n.migrated.Load() {
+		delete(n.outdated.rejectedAt, node)
 		return nil
 	}
-	if time.Since(n.laggards.keptOut[node]) >= keptOutFor {
+	if time.Since(n.outdated.rejectedAt[node]) >= rejectionReportPeriod {
 		n.log.Warn("rejected a sidecar that runs an older release; upgrade it", "member", node)
 	}
-	n.laggards.keptOut[node] = time.Now()
+	n.outdated.rejectedAt[node] = time.Now()
 	return errors.New(state.OutdatedSidecarMessage(node))
 }
 
-// notYet says why an operator's command has to wait for members of earlier releases.
-func (n *Node) notYet(o op) error {
+// checkOperationAvailable says why an operator's command has to wait for members of earlier releases.
+func (n *Node) checkOperationAvailable(o op) error {
 	inst, done := n.instance()
 	defer done()
-	awaited, _ := n.laggards.named(n.changedOver.Load())
-	if inst == nil || len(awaited) == 0 || !inst.machine.waitsFor(o) {
+	awaited, _ := n.outdated.names(n.migrated.Load())
+	if inst == nil || len(awaited) == 0 || !inst.machine.lacksOperation(o) {
 		return nil
 	}
 	return fmt.Errorf("not available yet: %s", state.UpgradePendingMessage(awaited))

@@ -21,19 +21,19 @@ import (
 	"resilver/watchdog/state"
 )
 
-var recordings = flag.String("lease.recorded", "testdata", "where the logs of the releases are")
+var recordingsDir = flag.String("lease.recorded", "testdata", "where the logs of the releases are")
 
-// recorded is a command that a release has judged; testdata/record_test.go makes them.
-type recorded struct {
+// recordedEntry is a command that a release has judged; testdata/record_test.go makes them.
+type recordedEntry struct {
 	Index    uint64          `json:"index"`
 	Data     json.RawMessage `json:"data"`
 	Answer   commandResult   `json:"answer"`
 	Snapshot json.RawMessage `json:"snapshot"` // after it, now and then
 }
 
-func recordedRuns(t *testing.T, release string) (runs [][]recorded) {
+func recordedRuns(t *testing.T, release string) (runs [][]recordedEntry) {
 	t.Helper()
-	f, err := os.Open(filepath.Join(*recordings, release+".json.gz"))
+	f, err := os.Open(filepath.Join(*recordingsDir, release+".json.gz"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,37 +48,37 @@ func recordedRuns(t *testing.T, release string) (runs [][]recorded) {
 	return runs
 }
 
-// TestLogsOfReleases: each command gets the answer that the release gave, and leads to the state
+// TestLegacyLogsReplayUnchanged: each command gets the answer that the release gave, and leads to the state
 // of its snapshots, from the beginning or from one of those. The change-over keeps all of it.
-func TestLogsOfReleases(t *testing.T) {
+func TestLegacyLogsReplayUnchanged(t *testing.T) {
 	for _, release := range []string{"6f51567", "04993f3", "9dedbcf"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			for i, run := range recordedRuns(t, release) {
-				m := newMachine(newRemembered(&removals{}))
+				m := newStateMachine(newRecordCache(&removalList{}))
 				for _, e := range run {
 					a, _ := m.Apply(&raft.Log{Index: e.Index, Data: e.Data}).(commandResult)
-					if !reflect.DeepEqual(verdict(a), verdict(e.Answer)) {
-						t.Fatalf("run %d, %s: %+v, and then it was %+v", i, e.Data, verdict(a), verdict(e.Answer))
+					if !reflect.DeepEqual(comparableResult(a), comparableResult(e.Answer)) {
+						t.Fatalf("run %d, %s: %+v, and then it was %+v", i, e.Data, comparableResult(a), comparableResult(e.Answer))
 					}
 					if e.Snapshot == nil {
 						continue
 					}
-					if where := differs(t, m.image(), e.Snapshot); where != "" {
+					if where := firstDifference(t, m.snapshotContents(), e.Snapshot); where != "" {
 						t.Fatalf("run %d, at %d: %s", i, e.Index, where)
 					}
 					if i%2 == 1 {
-						m = machineOf(t, e.Snapshot)
+						m = machineFromSnapshot(t, e.Snapshot)
 					}
 				}
-				changeKeepsAll(t, m, run[len(run)-1].Index+1)
+				checkMigrationKeepsState(t, m, run[len(run)-1].Index+1)
 			}
 		})
 	}
 }
 
-// verdict is an answer without its words.
-func verdict(a commandResult) []any {
+// comparableResult is an answer without its words.
+func comparableResult(a commandResult) []any {
 	out := []any{a.Code, a.ClusterID}
 	if a.Lease != nil {
 		out = append(out, *a.Lease)
@@ -89,22 +89,22 @@ func verdict(a commandResult) []any {
 	return out
 }
 
-// differs says where got does not have what a release had, but for the words of refusals and breaker.
-func differs(t rapid.TB, got, want any) string {
+// firstDifference says where got does not have what a release had, but for the words of refusals and breaker.
+func firstDifference(t rapid.TB, got, want any) string {
 	t.Helper()
 	var a, b any
-	if err := errors.Join(recode(got, &a), recode(want, &b)); err != nil {
+	if err := errors.Join(convertViaJSON(got, &a), convertViaJSON(want, &b)); err != nil {
 		t.Fatal(err)
 	}
-	return lacking(a, b, "")
+	return findMissing(a, b, "")
 }
 
-func lacking(got, want any, path string) string {
+func findMissing(got, want any, path string) string {
 	switch want := want.(type) {
 	case map[string]any:
 		got, _ := got.(map[string]any)
 		for key, value := range want {
-			if where := lacking(got[key], value, path+"."+key); where != "" {
+			if where := findMissing(got[key], value, path+"."+key); where != "" {
 				return where
 			}
 		}
@@ -114,7 +114,7 @@ func lacking(got, want any, path string) string {
 			return fmt.Sprintf("%s is %v, and was %v", path, got, want)
 		}
 		for i := range want {
-			if where := lacking(got[i], want[i], path); where != "" {
+			if where := findMissing(got[i], want[i], path); where != "" {
 				return where
 			}
 		}
@@ -126,10 +126,10 @@ func lacking(got, want any, path string) string {
 	return ""
 }
 
-func changeKeepsAll(t *testing.T, m *stateMachine, index uint64) {
+func checkMigrationKeepsState(t *testing.T, m *stateMachine, index uint64) {
 	t.Helper()
 	before := *m.state
-	data, _, err := m.judge(command{V: commandVersion, RequestID: "change", Op: opChange, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
+	data, _, err := m.evaluate(command{V: commandVersion, RequestID: "change", Op: opMigrate, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,43 +139,43 @@ func changeKeepsAll(t *testing.T, m *stateMachine, index uint64) {
 	for i := range before.RecentResults {
 		before.RecentResults[i].Serial = uint64(i)
 	}
-	before.recall(records{}, before.Clock)
-	if after := restored(t, m); differs(t, after.state, before) != "" || after.state.Breaker != before.Breaker || !after.changedOver.Load() {
-		t.Fatalf("after the change-over %s", differs(t, after.state, before))
+	before.mergeRecords(coreRecords{}, before.Clock)
+	if after := restoreFromSnapshot(t, m); firstDifference(t, after.state, before) != "" || after.state.Breaker != before.Breaker || !after.migrated.Load() {
+		t.Fatalf("after the change-over %s", firstDifference(t, after.state, before))
 	}
 }
 
-// TestSentencesOfAnEarlierSnapshot: it has only these for why the breaker is open, and for a lease
+// TestLegacySnapshotFieldsAreInferredFromMessages: it has only these for why the breaker is open, and for a lease
 // that expired.
-func TestSentencesOfAnEarlierSnapshot(t *testing.T) {
-	s := machineOf(t, []byte(`{"version":1,"lease":{"token":9,"holder":"db2","id":"r2","overdue":true},"breaker":{"open":true,"reason":"db2 has not left its critical phase: rebuild r2"},
+func TestLegacySnapshotFieldsAreInferredFromMessages(t *testing.T) {
+	s := machineFromSnapshot(t, []byte(`{"version":1,"lease":{"token":9,"holder":"db2","id":"r2","overdue":true},"breaker":{"open":true,"reason":"db2 has not left its critical phase: rebuild r2"},
 		"history":[{"node":"db2","id":"r2"},{"outcome":"cancelled","error":"its lease expired: the node, or its network, was away"},{"outcome":"cancelled","error":"cancelled by ann"}]}`)).state
-	if s.BreakerOpenedFor != s.Lease.work() || !s.History[1].Expired || s.History[2].Expired {
+	if s.BreakerOpenedFor != s.Lease.rebuild() || !s.History[1].Expired || s.History[2].Expired {
 		t.Errorf("%+v", s)
 	}
 }
 
-// TestEarlierReleaseStandsStill: where it gets as far as the change-over, or a snapshot after it,
+// TestLegacyReleaseGrantsNothingAfterMigration: where it gets as far as the change-over, or a snapshot after it,
 // it grants nothing. What it writes all the same does not count.
-func TestEarlierReleaseStandsStill(t *testing.T) {
-	m := newMachine(newRemembered(&removals{}))
-	m.Apply(logOf(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"}))
-	byLog := restored(t, m)
-	data, _, err := m.judge(command{V: commandVersion, RequestID: "change", Op: opChange}, time.Now)
+func TestLegacyReleaseGrantsNothingAfterMigration(t *testing.T) {
+	m := newStateMachine(newRecordCache(&removalList{}))
+	m.Apply(newLog(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"}))
+	byLog := restoreFromSnapshot(t, m)
+	data, _, err := m.evaluate(command{V: commandVersion, RequestID: "change", Op: opMigrate}, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.Apply(&raft.Log{Index: 2, Data: data})
 	var asItReads command
 	var image snapshotData
-	if err := errors.Join(json.Unmarshal(data, &asItReads), recode(m.image(), &image)); err != nil {
+	if err := errors.Join(json.Unmarshal(data, &asItReads), convertViaJSON(m.snapshotContents(), &image)); err != nil {
 		t.Fatal(err)
 	}
-	byLog.Apply(logOf(2, asItReads))
+	byLog.Apply(newLog(2, asItReads))
 	image.Document = nil
-	bySnapshot := machineOf(t, logOf(0, image).Data)
-	bySnapshot.Apply(logOf(2, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c2"}))
-	acquire := logOf(3, command{V: commandVersion, RequestID: "a", Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})
+	bySnapshot := machineFromSnapshot(t, newLog(0, image).Data)
+	bySnapshot.Apply(newLog(2, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c2"}))
+	acquire := newLog(3, command{V: commandVersion, RequestID: "a", Op: opAcquire, Node: "db2", TTL: time.Minute, Request: leaseRequest("a")})
 	for _, earlier := range []*stateMachine{byLog, bySnapshot} {
 		if a, _ := earlier.Apply(acquire).(commandResult); a.Refusal == nil || a.Refusal.Guard != "paused" {
 			t.Errorf("%+v", a)
@@ -186,20 +186,20 @@ func TestEarlierReleaseStandsStill(t *testing.T) {
 	}
 }
 
-// of has nodes be of a release, from their next start on. They are this one's code all the same:
+// setProtocol has nodes be of a release, from their next start on. They are this one's code all the same:
 // they tell that edition, and never change over.
-func (g *group) of(edition int, names ...string) {
+func (g *testCluster) setProtocol(edition int, names ...string) {
 	for _, name := range names {
-		g.seats[name].edition = edition
+		g.hosts[name].protocolVersion = edition
 	}
 }
 
-func (g *group) update(name string, edition int) { g.restart(name, edition, 0) }
+func (g *testCluster) restartWithProtocol(name string, edition int) { g.restart(name, edition, 0) }
 
-// formedBy forms the group of nodes of an earlier release.
-func (g *group) formedBy(edition int) {
+// bootstrapWithProtocol forms the group of nodes of an earlier release.
+func (g *testCluster) bootstrapWithProtocol(edition int) {
 	g.t.Helper()
-	g.of(edition, g.names...)
+	g.setProtocol(edition, g.names...)
 	var servers []raft.Server
 	for _, name := range g.names {
 		id := g.start(name).id
@@ -213,41 +213,41 @@ func (g *group) formedBy(edition int) {
 	g.leader()
 }
 
-// changedOver waits until every running node keeps the document.
-func (g *group) changedOver() {
+// waitForMigration waits until every running node keeps the document.
+func (g *testCluster) waitForMigration() {
 	g.t.Helper()
-	g.until("the group has changed over", func() bool {
-		return !slices.ContainsFunc(g.names, func(name string) bool { return g.node(name) != nil && !g.copyOf(name).keepsDocument() })
+	g.waitUntil("the group has changed over", func() bool {
+		return !slices.ContainsFunc(g.names, func(name string) bool { return g.node(name) != nil && !g.stateMachineOf(name).hasDocument() })
 	})
 }
 
-// TestChangeOverWithTheLastMember: dead or alive it is awaited, another may go back until then, and
+// TestMigrationWaitsForTheLastMember: dead or alive it is awaited, another may go back until then, and
 // a lease lasts through all of it.
-func TestChangeOverWithTheLastMember(t *testing.T) {
-	bare(t, three(), func(t *testing.T, g *group) {
-		g.formedBy(lastRules)
+func TestMigrationWaitsForTheLastMember(t *testing.T) {
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.bootstrapWithProtocol(protocolLastLegacy)
 		awaited := func(want ...string) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			if s := g.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || g.copyOf("db1").keepsDocument() {
+			if s := g.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || g.stateMachineOf("db1").hasDocument() {
 				t.Fatalf("want %v awaited: %+v", want, s)
 			}
 		}
-		g.update("db1", documents)
+		g.restartWithProtocol("db1", protocolDocument)
 		g.leader()
 		l := g.mustAcquireEventually("db1", "a", "db2")
 		if err := l.EnterCritical(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		g.update("db2", documents)
+		g.restartWithProtocol("db2", protocolDocument)
 		awaited("db3")
-		g.update("db2", lastRules)
-		g.update("db3", documents)
+		g.restartWithProtocol("db2", protocolLastLegacy)
+		g.restartWithProtocol("db3", protocolDocument)
 		awaited("db2")
 		g.stop("db2")
 		awaited("db2")
-		g.update("db2", documents)
-		g.changedOver()
+		g.restartWithProtocol("db2", protocolDocument)
+		g.waitForMigration()
 		if _, err := g.acquire("db3", "b", "db2"); err == nil {
 			t.Fatal("granted twice")
 		}
@@ -260,14 +260,14 @@ func TestChangeOverWithTheLastMember(t *testing.T) {
 	})
 }
 
-// TestNodeThatWentBackAfterwards: it gets no entry, no vote and no lease, also from a member that has
+// TestNodeDowngradedAfterMigrationIsRejected: it gets no entry, no vote and no lease, also from a member that has
 // just started. It is told why, still hears of the primary, the others name it, and updated it is back.
-func TestNodeThatWentBackAfterwards(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.changedOver()
+func TestNodeDowngradedAfterMigrationIsRejected(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.waitForMigration()
 		time.Sleep(time.Second) // until it is on disk
 		g.stopAll()
-		g.update("db3", lastRules)
+		g.restartWithProtocol("db3", protocolLastLegacy)
 		g.start("db2")
 		time.Sleep(time.Minute)
 		if s := g.node("db2").State(); s.Quorum || !slices.Equal(s.Downgraded, []string{"db3"}) {
@@ -297,27 +297,27 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 		if s := g.node("db1").State(); !slices.Equal(s.Downgraded, []string{"db3"}) {
 			t.Errorf("db1: %+v", s)
 		}
-		g.update("db3", documents)
-		g.alike()
+		g.restartWithProtocol("db3", protocolDocument)
+		g.waitForEqualDocuments()
 		g.mustAcquireEventually("db3", "a", "db2")
-		g.until("it is named no more", func() bool { return len(g.node("db1").State().Downgraded) == 0 })
+		g.waitUntil("it is named no more", func() bool { return len(g.node("db1").State().Downgraded) == 0 })
 	})
 }
 
-// TestCopyWithAGap: an earlier release that got past the change-over has left it out of its
+// TestNodeWithALogGapStopsParticipating: an earlier release that got past the change-over has left it out of its
 // snapshot. Such a copy says what to do, vouches for no token, does not stay the leader, and never
 // takes the document's place.
-func TestCopyWithAGap(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.changedOver()
+func TestNodeWithALogGapStopsParticipating(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.waitForMigration()
 		lead := g.leader()
-		behind := g.other(lead)
+		behind := g.otherNode(lead)
 		forget := func() *stateMachine {
 			time.Sleep(10 * time.Second)
-			m := g.copyOf(behind)
+			m := g.stateMachineOf(behind)
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.doc, m.state = document{}, newLedger()
+			m.doc, m.state = document{}, newClusterState()
 			return m
 		}
 		m := forget()
@@ -328,13 +328,13 @@ func TestCopyWithAGap(t *testing.T) {
 		if s := g.node(behind).State(); !strings.Contains(s.InvalidReason, "remove raft/") || s.Refused != "" || s.Quorum {
 			t.Errorf("%+v", s)
 		}
-		if _, err := m.Snapshot(); err == nil || g.found(behind, lead) == nil {
+		if _, err := m.Snapshot(); err == nil || g.forceNewCluster(behind, lead) == nil {
 			t.Error("a snapshot, or a new group, would hide the gap")
 		}
-		g.update(behind, documents)
+		g.restartWithProtocol(behind, protocolDocument)
 		forget() // and no write shows it
-		g.handOver(g.leader(), behind)
-		g.until("it has led, and given up", func() bool { return g.node(behind).restarts.Load() > 0 })
+		g.transferLeadership(g.leader(), behind)
+		g.waitUntil("it has led, and given up", func() bool { return g.node(behind).restarts.Load() > 0 })
 		if s := g.node(g.leader()).State(); len(s.Pauses) != 1 {
 			t.Errorf("%+v", s)
 		}

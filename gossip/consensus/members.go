@@ -15,61 +15,61 @@ import (
 
 const (
 	maxVoters = 5
-	// settled is how long a member must have been alive, without a break,
+	// stableAfter is how long a member must have been alive, without a break,
 	// before it gets a vote or takes its former self's place.
-	settled = 10 * time.Second
-	// caughtUp is how many entries a member may be behind the leader.
-	caughtUp = 50
+	stableAfter = 10 * time.Second
+	// maxLogLag is how many entries a member may be behind the leader.
+	maxLogLag = 50
 )
 
 // membershipChange is one change of the membership.
 type membershipChange struct {
-	kind    string // promote | remove | readdress
-	server  raft.Server
-	address raft.ServerAddress // readdress
-	check   raft.ServerID      // a member that must have caught up first, empty: none
+	kind        string // promote | remove | readdress
+	server      raft.Server
+	newAddress  raft.ServerAddress // readdress
+	mustCatchUp raft.ServerID      // a member that must have caught up first, empty: none
 }
 
 // memberLiveness is what the leader remembers of the members' lives.
-type memberLiveness struct{ since map[raft.ServerID]time.Time }
+type memberLiveness struct{ aliveSince map[raft.ServerID]time.Time }
 
-// look notes who is alive since when.
-func (r *memberLiveness) look(members []Member, now time.Time) {
+// update notes who is alive since when.
+func (r *memberLiveness) update(members []Member, now time.Time) {
 	alive := map[raft.ServerID]bool{}
 	for _, m := range members {
 		if id := raft.ServerID(m.RaftID); m.Alive && id != "" {
 			alive[id] = true
-			if _, ok := r.since[id]; !ok {
-				r.since[id] = now
+			if _, ok := r.aliveSince[id]; !ok {
+				r.aliveSince[id] = now
 			}
 		}
 	}
-	for id := range r.since {
+	for id := range r.aliveSince {
 		if !alive[id] {
-			delete(r.since, id)
+			delete(r.aliveSince, id)
 		}
 	}
 }
 
-// steady says whether the member has been alive for long enough.
-func (r *memberLiveness) steady(id raft.ServerID, now time.Time) bool {
-	since, ok := r.since[id]
-	return ok && now.Sub(since) >= settled
+// isStable says whether the member has been alive for long enough.
+func (r *memberLiveness) isStable(id raft.ServerID, now time.Time) bool {
+	since, ok := r.aliveSince[id]
+	return ok && now.Sub(since) >= stableAfter
 }
 
-// wantVoters is how many voters a group of so many members has: odd, at most
+// targetVoterCount is how many voters a group of so many members has: odd, at most
 // five, because an even count buys nothing. Two members both vote.
-func wantVoters(members int) int {
+func targetVoterCount(members int) int {
 	if members <= 2 {
 		return members
 	}
 	return min(maxVoters, members-1+members%2)
 }
 
-// plan says what to change next, nil where nothing. It never demotes, never
+// planMembershipChange says what to change next, nil where nothing. It never demotes, never
 // removes a dead voter except for its next incarnation, and never gives a vote
 // that a quorum of the living would not carry.
-func plan(self raft.ServerID, servers []raft.Server, members []Member, steady func(raft.ServerID) bool) *membershipChange {
+func planMembershipChange(self raft.ServerID, servers []raft.Server, members []Member, steady func(raft.ServerID) bool) *membershipChange {
 	lives := func(id raft.ServerID) bool {
 		return id == self || slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(id) })
 	}
@@ -88,40 +88,40 @@ func plan(self raft.ServerID, servers []raft.Server, members []Member, steady fu
 		if s.ID == self {
 			continue
 		}
-		if m := moved(s, members); m != nil {
+		if m := planAddressChange(s, members); m != nil {
 			return m
 		}
 		if lives(s.ID) {
 			continue
 		}
-		if m := replaced(s, servers, members, steady, voters, living); m != nil {
+		if m := planOldIncarnationRemoval(s, servers, members, steady, voters, living); m != nil {
 			return m
 		}
 	}
 	// An even count on the way to an odd one is fine, if the odd one is near.
-	if voters >= wantVoters(voters+fit) {
+	if voters >= targetVoterCount(voters+fit) {
 		return nil
 	}
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter && lives(s.ID) && steady(s.ID) && living+1 >= (voters+1)/2+1 {
-			return &membershipChange{kind: "promote", server: s, check: s.ID}
+			return &membershipChange{kind: "promote", server: s, mustCatchUp: s.ID}
 		}
 	}
 	return nil
 }
 
-// moved is a member that is reached under another address than the group has.
-func moved(s raft.Server, members []Member) *membershipChange {
+// planAddressChange is a member that is reached under another address than the group has.
+func planAddressChange(s raft.Server, members []Member) *membershipChange {
 	for _, m := range members {
 		if m.Alive && m.RaftID == string(s.ID) && m.PeerAddress != "" && addressOf(s.ID, m.PeerAddress) != s.Address {
-			return &membershipChange{kind: "readdress", server: s, address: addressOf(s.ID, m.PeerAddress)}
+			return &membershipChange{kind: "readdress", server: s, newAddress: addressOf(s.ID, m.PeerAddress)}
 		}
 	}
 	return nil
 }
 
-// replaced is the former self of a member that has joined anew.
-func replaced(s raft.Server, servers []raft.Server, members []Member, steady func(raft.ServerID) bool, voters, living int) *membershipChange {
+// planOldIncarnationRemoval is the former self of a member that has joined anew.
+func planOldIncarnationRemoval(s raft.Server, servers []raft.Server, members []Member, steady func(raft.ServerID) bool, voters, living int) *membershipChange {
 	for _, m := range members {
 		id := raft.ServerID(m.RaftID)
 		if !m.Alive || id == "" || id == s.ID || nameOf(id) != nameOf(s.ID) || !steady(id) {
@@ -133,22 +133,22 @@ func replaced(s raft.Server, servers []raft.Server, members []Member, steady fun
 		if s.Suffrage == raft.Voter && living < max(2, (voters-1)/2+1) {
 			continue
 		}
-		return &membershipChange{kind: "remove", server: s, check: id}
+		return &membershipChange{kind: "remove", server: s, mustCatchUp: id}
 	}
 	return nil
 }
 
-// keepMembers makes at most one change.
-func (n *Node) keepMembers(ctx context.Context, inst *raftInstance, r *memberLiveness) {
+// maintainMembership makes at most one change.
+func (n *Node) maintainMembership(ctx context.Context, inst *raftInstance, r *memberLiveness) {
 	members, now := n.opts.Members(), time.Now()
-	r.look(members, now)
-	m := plan(n.id, inst.servers(), members, func(id raft.ServerID) bool { return r.steady(id, now) })
-	if m == nil || m.check != "" && !n.caughtUp(ctx, inst, m.check) {
+	r.update(members, now)
+	m := planMembershipChange(n.id, inst.servers(), members, func(id raft.ServerID) bool { return r.isStable(id, now) })
+	if m == nil || m.mustCatchUp != "" && !n.isCaughtUp(ctx, inst, m.mustCatchUp) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := inst.change(ctx, func(prev uint64, d time.Duration) raft.IndexFuture {
+	err := inst.changeMembership(ctx, func(prev uint64, d time.Duration) raft.IndexFuture {
 		id := m.server.ID
 		switch {
 		case m.kind == "remove":
@@ -156,9 +156,9 @@ func (n *Node) keepMembers(ctx context.Context, inst *raftInstance, r *memberLiv
 		case m.kind == "promote":
 			return inst.raft.AddVoter(id, m.server.Address, prev, d)
 		case m.server.Suffrage == raft.Voter:
-			return inst.raft.AddVoter(id, m.address, prev, d)
+			return inst.raft.AddVoter(id, m.newAddress, prev, d)
 		}
-		return inst.raft.AddNonvoter(id, m.address, prev, d)
+		return inst.raft.AddNonvoter(id, m.newAddress, prev, d)
 	})
 	if err != nil {
 		n.log.Warn("cannot change raft membership", "change", m.kind, "member", m.server.ID, "err", err)
@@ -167,55 +167,55 @@ func (n *Node) keepMembers(ctx context.Context, inst *raftInstance, r *memberLiv
 	n.log.Info("raft membership changed", "change", m.kind, "member", m.server.ID)
 }
 
-// caughtUp asks a member itself how far it is.
-func (n *Node) caughtUp(ctx context.Context, inst *raftInstance, id raft.ServerID) bool {
-	s := n.statusOf(ctx, id)
-	return s != nil && s.ClusterID == inst.machine.clusterID() && n.letIn(s.Name, s.ProtocolVersion < documents) == nil &&
-		s.LastIndex+caughtUp >= inst.raft.LastIndex()
+// isCaughtUp asks a member itself how far it is.
+func (n *Node) isCaughtUp(ctx context.Context, inst *raftInstance, id raft.ServerID) bool {
+	s := n.fetchMemberStatus(ctx, id)
+	return s != nil && s.ClusterID == inst.machine.clusterID() && n.checkPeerRelease(s.Name, s.ProtocolVersion < protocolDocument) == nil &&
+		s.LastIndex+maxLogLag >= inst.raft.LastIndex()
 }
 
-// statusOf is what a member says of itself, nil where it does not answer.
-func (n *Node) statusOf(ctx context.Context, id raft.ServerID) *nodeStatus {
+// fetchMemberStatus is what a member says of itself, nil where it does not answer.
+func (n *Node) fetchMemberStatus(ctx context.Context, id raft.ServerID) *nodeStatus {
 	peer := n.resolveMember(id)
 	if peer == "" {
 		return nil
 	}
-	s, err := n.statusAt(ctx, peer)
+	s, err := n.fetchStatus(ctx, peer)
 	if err != nil || s == nil || s.RaftID != string(id) {
 		return nil
 	}
 	return s
 }
 
-// statusAt is what the node at a peer address says of itself, nil where raft is not
+// fetchStatus is what the node at a peer address says of itself, nil where raft is not
 // running there. What it knows of the group this one knows then, too.
-func (n *Node) statusAt(ctx context.Context, peer string) (*nodeStatus, error) {
+func (n *Node) fetchStatus(ctx context.Context, peer string) (*nodeStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	r, err := n.ask(ctx, peer, rpcRequest{Method: askStatus})
+	r, err := n.callPeer(ctx, peer, rpcRequest{Method: methodStatus})
 	if r.Status != nil {
-		n.learn(r.Status.records)
+		n.mergeRecords(r.Status.coreRecords)
 	}
 	return r.Status, err
 }
 
 // memberReply is what a member answered.
 type memberReply struct {
-	answers bool
-	status  *nodeStatus // nil where raft is not running there
-	removed string      // why it lets this node in no more
+	responded     bool
+	status        *nodeStatus // nil where raft is not running there
+	removalReason string      // why it lets this node in no more
 }
 
 // removalNotice says that this node was removed, as members of a newer group tell it.
 type removalNotice struct {
-	why   string
-	by    raft.ServerID
-	since time.Time
+	reason     string
+	reportedBy raft.ServerID
+	since      time.Time
 }
 
-// survey asks other members at once how they are, all or the silent ones, and notes
+// surveyMembers asks other members at once how they are, all or the silent ones, and notes
 // whether they let this node in.
-func (n *Node) survey(ctx context.Context, inst *raftInstance, silent bool) map[raft.ServerID]memberReply {
+func (n *Node) surveyMembers(ctx context.Context, inst *raftInstance, silent bool) map[raft.ServerID]memberReply {
 	members := n.opts.Members()
 	var mu sync.Mutex
 	var asked sync.WaitGroup
@@ -225,80 +225,80 @@ func (n *Node) survey(ctx context.Context, inst *raftInstance, silent bool) map[
 			continue
 		}
 		asked.Go(func() {
-			got := n.hear(ctx, s)
+			got := n.queryMember(ctx, s)
 			mu.Lock()
 			defer mu.Unlock()
 			out[s.ID] = got
 		})
 	}
 	asked.Wait()
-	if o := inst.outcast.Load(); o != nil && out[o.by].status != nil {
-		inst.outcast.Store(nil)
+	if o := inst.removalNotice.Load(); o != nil && out[o.reportedBy].status != nil {
+		inst.removalNotice.Store(nil)
 	}
 	for id, is := range out {
-		if is.removed != "" && inst.outcast.CompareAndSwap(nil, &removalNotice{is.removed, id, time.Now()}) {
-			n.log.Warn("this node was removed from the cluster and no longer participates", "by", id, "reason", is.removed)
+		if is.removalReason != "" && inst.removalNotice.CompareAndSwap(nil, &removalNotice{is.removalReason, id, time.Now()}) {
+			n.log.Warn("this node was removed from the cluster and no longer participates", "by", id, "reason", is.removalReason)
 		}
 	}
 	return out
 }
 
-// hear asks one, at its last address where gossip has none.
-func (n *Node) hear(ctx context.Context, s raft.Server) memberReply {
+// queryMember asks one, at its last address where gossip has none.
+func (n *Node) queryMember(ctx context.Context, s raft.Server) memberReply {
 	_, last := splitAddress(s.Address)
-	is, err := n.statusAt(ctx, cmp.Or(n.resolveMember(s.ID), last))
+	is, err := n.fetchStatus(ctx, cmp.Or(n.resolveMember(s.ID), last))
 	var no interface{ Answer() string }
 	switch {
 	case errors.As(err, &no) && errors.Is(err, model.ErrRemoved):
-		return memberReply{answers: true, removed: no.Answer()}
+		return memberReply{responded: true, removalReason: no.Answer()}
 	case err != nil:
-		return memberReply{answers: errors.As(err, &no)}
+		return memberReply{responded: errors.As(err, &no)}
 	case is != nil && is.RaftID != string(s.ID):
-		return memberReply{answers: is.Name == nameOf(s.ID)}
+		return memberReply{responded: is.Name == nameOf(s.ID)}
 	}
-	return memberReply{answers: true, status: is}
+	return memberReply{responded: true, status: is}
 }
 
-// askOthers is done by the leader, before it grants anything, and again after the time
+// surveyAsLeader is done by the leader, before it grants anything, and again after the time
 // that it returns. A majority that was given up for lost must not go on when it comes back:
 // the new group says so.
 // A leader of a release before 9dedbcf does not ask, and has to be kept from starting there.
-func (n *Node) askOthers(ctx context.Context, inst *raftInstance) time.Duration {
-	term := inst.leads.Load()
-	all := n.survey(ctx, inst, false)
-	if inst.outcast.Load() != nil {
-		return memberTick
+func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Duration {
+	term := inst.leaderTerm.Load()
+	all := n.surveyMembers(ctx, inst, false)
+	if inst.removalNotice.Load() != nil {
+		return memberUpkeepInterval
 	}
-	if !n.majority(inst, all) {
+	if !n.quorumResponded(inst, all) {
 		return 0
 	}
-	counts := []*clockReading{inst.machine.count(inst.wall())}
+	counts := []*clockReading{inst.machine.readClock(inst.wallClock())}
 	for _, is := range all {
 		if is.status != nil && is.status.Clock != nil {
 			counts = append(counts, is.status.Clock)
 		}
 	}
-	if inst.asked.Load() != term {
-		inst.machine.catchUp(counts)
+	if inst.surveyedTerm.Load() != term {
+		inst.machine.syncClock(counts)
 	}
-	n.changeOver(ctx, inst, all)
-	n.recordEdition(ctx, inst, all)
-	inst.asked.Store(term)
+	n.upgradeProtocol(ctx, inst, all)
+	n.recordOldestProtocol(ctx, inst, all)
+	inst.surveyedTerm.Store(term)
 	for _, is := range all {
-		if !is.answers || !inst.machine.keepsDocument() {
-			return memberTick
+		if !is.responded || !inst.machine.hasDocument() {
+			return memberUpkeepInterval
 		}
 	}
 	return recordSyncInterval
 }
 
-// majority says that most voters have answered, this one among them.
-func (n *Node) majority(inst *raftInstance, all map[raft.ServerID]memberReply) bool {
+// quorumResponded says that most voters have answered, this one among them.
+func (n *Node) quorumResponded(inst *raftInstance, all map[raft.ServerID]memberReply) bool {
 	voters, heard := 0, 0
 	for _, s := range inst.servers() {
 		if s.Suffrage == raft.Voter {
 			voters++
-			if s.ID == n.id || all[s.ID].answers {
+			if s.ID == n.id || all[s.ID].responded {
 				heard++
 			}
 		}
@@ -306,12 +306,12 @@ func (n *Node) majority(inst *raftInstance, all map[raft.ServerID]memberReply) b
 	return 2*heard > voters
 }
 
-// mayPropose says whether this leader may have the command committed yet.
-func (i *raftInstance) mayPropose(c command) error {
-	if o := i.outcast.Load(); o != nil && c.Op != opRelease {
-		return errors.New(o.why)
+// checkMayPropose says whether this leader may have the command committed yet.
+func (i *raftInstance) checkMayPropose(c command) error {
+	if o := i.removalNotice.Load(); o != nil && c.Op != opRelease {
+		return errors.New(o.reason)
 	}
-	if (c.Op == opAcquire || isReadBarrier(c)) && i.asked.Load() != i.raft.CurrentTerm() {
+	if (c.Op == opAcquire || isReadBarrier(c)) && i.surveyedTerm.Load() != i.raft.CurrentTerm() {
 		return raft.ErrNotLeader // in effect
 	}
 	return nil

@@ -4,8 +4,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// register adds this node's metrics, computed when they are asked for.
-func (n *Node) register(reg prometheus.Registerer) error {
+// registerMetrics adds this node's metrics, computed when they are asked for.
+func (n *Node) registerMetrics(reg prometheus.Registerer) error {
 	gauge := func(name, help string, value func() float64) error {
 		return reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
 	}

@@ -9,22 +9,22 @@ import (
 	"resilver/watchdog/model"
 )
 
-// asked is one question to the lease. Rebuilds that ask never share an id.
-type asked struct {
+// leaseCall is one question to the lease. Rebuilds that ask never share an id.
+type leaseCall struct {
 	op op
 	id string
 }
 
-// told is the answer as its asker got it: codeOK, codeRefused, codeStale, or
+// leaseReply is the answer as its asker got it: codeOK, codeRefused, codeStale, or
 // none, where it is not known whether the question was ever heard.
-type told struct {
+type leaseReply struct {
 	code   resultCode
 	token  uint64 // of a grant
 	holder string // of a refusal: the rebuild that has the lease, and its phase
 	phase  model.LeasePhase
 }
 
-func (a told) String() string {
+func (a leaseReply) String() string {
 	switch {
 	case a.code == "":
 		return "no answer"
@@ -36,23 +36,23 @@ func (a told) String() string {
 	return string(a.code)
 }
 
-// right is the lease as one machine would have it that takes one question at a
+// leaseModel is the lease as one machine would have it that takes one question at a
 // time: much less than the real one, and written apart from it.
-type right struct {
-	last  uint64 // the largest token that any node was told
-	id    string // the rebuild that has the lease, or had it while copying
-	phase model.LeasePhase
+type leaseModel struct {
+	lastToken uint64 // the largest token that any node was told
+	id        string // the rebuild that has the lease, or had it while copying
+	phase     model.LeasePhase
 }
 
-func (r right) String() string {
-	return fmt.Sprintf("%s %s, last token %d", cmp.Or(r.id, "free"), r.phase, r.last)
+func (r leaseModel) String() string {
+	return fmt.Sprintf("%s %s, last token %d", cmp.Or(r.id, "free"), r.phase, r.lastToken)
 }
 
-// sequential is right for porcupine.
-var sequential = porcupine.Model{
-	Init: func() any { return right{} },
+// sequentialModel is right for porcupine.
+var sequentialModel = porcupine.Model{
+	Init: func() any { return leaseModel{} },
 	Step: func(state, input, output any) (bool, any) {
-		return state.(right).step(input.(asked), output.(told))
+		return state.(leaseModel).step(input.(leaseCall), output.(leaseReply))
 	},
 }
 
@@ -60,10 +60,10 @@ var sequential = porcupine.Model{
 // lease that is copying may expire at any moment, which shows only when
 // another answer depends on it: so it needs no step of its own. One that is
 // critical stays until its holder releases it.
-func (r right) step(q asked, a told) (bool, right) {
+func (r leaseModel) step(q leaseCall, a leaseReply) (bool, leaseModel) {
 	mine := r.id == q.id
 	critical := r.phase == model.PhaseCritical
-	free := right{last: r.last}
+	free := leaseModel{lastToken: r.lastToken}
 	switch q.op {
 	case opAcquire:
 		switch {
@@ -71,11 +71,11 @@ func (r right) step(q asked, a told) (bool, right) {
 			return r.id == a.holder && r.phase == a.phase, r
 		case critical:
 			return a.code == "", r // heard or not, it was not granted
-		case a.code == codeOK && a.token <= r.last:
+		case a.code == codeOK && a.token <= r.lastToken:
 			return false, r
 		}
-		return true, right{max(r.last, a.token), q.id, model.PhaseCopying}
-	case opEnter:
+		return true, leaseModel{max(r.lastToken, a.token), q.id, model.PhaseCopying}
+	case opEnterCritical:
 		if !mine {
 			return a.code == "", r
 		}

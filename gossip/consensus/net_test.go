@@ -30,11 +30,11 @@ type memNet struct {
 	mu    sync.Mutex
 	cuts  map[[2]string]bool
 	ports map[string]*memStream
-	// earlier are the nodes whose ports speak as releases before the document do.
-	earlier map[string]bool
-	conns   map[*memConn]bool
-	delay   func() time.Duration   // of a call to another node
-	lose    func(from string) bool // whether a call or its answer gets lost
+	// legacyNodes are the nodes whose ports speak as releases before the document do.
+	legacyNodes map[string]bool
+	conns       map[*memConn]bool
+	delay       func() time.Duration   // of a call to another node
+	dropCall    func(from string) bool // whether a call or its answer gets lost
 	// refuse is what the port of a node says to another one; nil: nothing.
 	refuse func(from, to string) error
 	random *rand.Rand
@@ -43,8 +43,8 @@ type memNet struct {
 func newMemNet(seed uint64) *memNet {
 	return &memNet{
 		cuts: map[[2]string]bool{}, ports: map[string]*memStream{}, conns: map[*memConn]bool{},
-		earlier: map[string]bool{},
-		random:  rand.New(rand.NewPCG(seed, 1)),
+		legacyNodes: map[string]bool{},
+		random:      rand.New(rand.NewPCG(seed, 1)),
 	}
 }
 
@@ -60,13 +60,13 @@ func (n *memNet) cut(a, b string) {
 	n.cuts[[2]string{a, b}], n.cuts[[2]string{b, a}] = true, true
 }
 
-// mend lifts all cuts; a connection that lost bytes is broken for good.
-func (n *memNet) mend() {
+// healPartitions lifts all cuts; a connection that lost bytes is broken for good.
+func (n *memNet) healPartitions() {
 	n.mu.Lock()
 	n.cuts = map[[2]string]bool{}
 	var broken []*memConn
 	for c := range n.conns {
-		if c.lost.Load() {
+		if c.lostData.Load() {
 			broken = append(broken, c)
 		}
 	}
@@ -158,32 +158,32 @@ func (n *memNet) wrap(c net.Conn, from, to string) *memConn {
 	m := &memConn{Conn: c, net: n, from: from, to: to}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.conns[m], m.earlier = true, n.earlier[to]
+	n.conns[m], m.legacyPeer = true, n.legacyNodes[to]
 	return m
 }
 
 type memConn struct {
 	net.Conn
-	net      *memNet
-	from, to string
-	earlier  bool
-	lost     mark
+	net        *memNet
+	from, to   string
+	legacyPeer bool
+	lostData   lockedFlag
 }
 
-func (c *memConn) Earlier() (string, bool) { return c.to, c.earlier }
+func (c *memConn) Earlier() (string, bool) { return c.to, c.legacyPeer }
 
-// mark is an atomic bool that is also set under memNet's lock.
-type mark struct {
+// lockedFlag is an atomic bool that is also set under memNet's lock.
+type lockedFlag struct {
 	mu sync.Mutex
 	on bool
 }
 
-func (f *mark) Load() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.on }
-func (f *mark) Set()       { f.mu.Lock(); defer f.mu.Unlock(); f.on = true }
+func (f *lockedFlag) Load() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.on }
+func (f *lockedFlag) Set()       { f.mu.Lock(); defer f.mu.Unlock(); f.on = true }
 
 func (c *memConn) Write(b []byte) (int, error) {
-	if c.lost.Load() || c.net.isCut(c.from, c.to) {
-		c.lost.Set()
+	if c.lostData.Load() || c.net.isCut(c.from, c.to) {
+		c.lostData.Set()
 		return len(b), nil
 	}
 	return c.Conn.Write(b)
@@ -196,34 +196,34 @@ func (c *memConn) Close() error {
 	return c.Conn.Close()
 }
 
-// group is some nodes on one network.
-type group struct {
+// testCluster is some nodes on one network.
+type testCluster struct {
 	t     *testing.T
 	net   *memNet
 	mu    sync.Mutex
-	seats map[string]*seat
+	hosts map[string]*testHost
 	names []string
 
 	restarting chan struct{}
 }
 
-// seat is the place of one node: what outlives its process.
-type seat struct {
-	name    string
-	dir     string
-	join    []string
-	rate    float64 // of its clock
-	node    *Node   // nil: not running
-	sick    bool    // not fit to lead
-	tune    func(*Options)
-	edition int // of its release; 0: this one
+// testHost is the place of one node: what outlives its process.
+type testHost struct {
+	name            string
+	dir             string
+	join            []string
+	clockRate       float64 // of its clock
+	node            *Node   // nil: not running
+	unhealthy       bool    // not fit to lead
+	tune            func(*Options)
+	protocolVersion int // of its release; 0: this one
 }
 
-func newGroup(t *testing.T, seed uint64, names ...string) *group {
-	g := &group{t: t, net: newMemNet(seed), seats: map[string]*seat{}, names: names, restarting: make(chan struct{}, 1)}
+func newTestCluster(t *testing.T, seed uint64, names ...string) *testCluster {
+	g := &testCluster{t: t, net: newMemNet(seed), hosts: map[string]*testHost{}, names: names, restarting: make(chan struct{}, 1)}
 	base := t.TempDir()
 	for _, name := range names {
-		g.seats[name] = &seat{name: name, dir: filepath.Join(base, name), join: gossipAddresses(names), rate: 1}
+		g.hosts[name] = &testHost{name: name, dir: filepath.Join(base, name), join: gossipAddresses(names), clockRate: 1}
 	}
 	return g
 }
@@ -237,17 +237,17 @@ func gossipAddresses(names []string) []string {
 }
 
 // members is what gossip would tell the node.
-func (g *group) members(self string) []Member {
+func (g *testCluster) members(self string) []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var list []Member
 	for _, name := range g.names {
-		s := g.seats[name]
+		s := g.hosts[name]
 		m := Member{Name: name, GossipAddress: name + ":7373", PeerAddress: peerAddress(name)}
 		if s.node != nil {
 			m.RaftID = s.node.RaftID()
 			m.Alive = name == self || !g.net.isCut(self, name)
-			m.Healthy = m.Alive && !s.sick
+			m.Healthy = m.Alive && !s.unhealthy
 		}
 		list = append(list, m)
 	}
@@ -255,10 +255,10 @@ func (g *group) members(self string) []Member {
 }
 
 // call carries a question, late or not at all as the network will have it.
-func (g *group) call(ctx context.Context, from, to string, body []byte) ([]byte, error) {
+func (g *testCluster) call(ctx context.Context, from, to string, body []byte) ([]byte, error) {
 	pass := func() error {
 		g.net.mu.Lock()
-		lose, delay := g.net.lose, g.net.delay
+		lose, delay := g.net.dropCall, g.net.delay
 		g.net.mu.Unlock()
 		if g.net.isCut(from, to) || lose != nil && lose(from) {
 			<-ctx.Done()
@@ -273,7 +273,7 @@ func (g *group) call(ctx context.Context, from, to string, body []byte) ([]byte,
 		return nil, err
 	}
 	g.mu.Lock()
-	node := g.seats[to].node
+	node := g.hosts[to].node
 	g.mu.Unlock()
 	if node == nil {
 		return nil, errors.New("connection refused")
@@ -289,8 +289,8 @@ func (g *group) call(ctx context.Context, from, to string, body []byte) ([]byte,
 }
 
 // options are a node's, with virtual time's clock at the seat's rate.
-func (g *group) options(name string) Options {
-	s := g.seats[name]
+func (g *testCluster) options(name string) Options {
+	s := g.hosts[name]
 	began := time.Now()
 	o := Options{
 		Name: name, Cluster: "orders", StateDir: s.dir, Join: s.join, PeerAddress: peerAddress(name),
@@ -299,22 +299,22 @@ func (g *group) options(name string) Options {
 		Call: func(ctx context.Context, peer string, body []byte) ([]byte, error) {
 			return g.call(ctx, name, nodeAt(peer), body)
 		},
-		Logger:  testLog(name),
-		clock:   func() time.Duration { return time.Duration(float64(time.Since(began)) * s.rate) },
-		open:    openUnsynced,
-		resolve: func(context.Context, string) ([]string, error) { return nil, errors.New("no such host") },
+		Logger:      testLog(name),
+		clock:       func() time.Duration { return time.Duration(float64(time.Since(began)) * s.clockRate) },
+		openBackend: openUnsynced,
+		lookupHost:  func(context.Context, string) ([]string, error) { return nil, errors.New("no such host") },
 	}
-	if o.edition = s.edition; s.tune != nil {
+	if o.protocolVersion = s.protocolVersion; s.tune != nil {
 		s.tune(&o)
 	}
 	g.net.mu.Lock()
 	defer g.net.mu.Unlock()
-	g.net.earlier[name] = o.edition != 0 && o.edition < documents
+	g.net.legacyNodes[name] = o.protocolVersion != 0 && o.protocolVersion < protocolDocument
 	return o
 }
 
 // start runs a node.
-func (g *group) start(name string) *Node {
+func (g *testCluster) start(name string) *Node {
 	g.t.Helper()
 	n, err := New(g.options(name))
 	if err != nil {
@@ -324,7 +324,7 @@ func (g *group) start(name string) *Node {
 		g.t.Fatal(err)
 	}
 	g.mu.Lock()
-	g.seats[name].node = n
+	g.hosts[name].node = n
 	g.mu.Unlock()
 	return n
 }
@@ -336,17 +336,17 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-func (g *group) startAll() {
+func (g *testCluster) startAll() {
 	for _, name := range g.names {
 		g.start(name)
 	}
 }
 
-func (g *group) stop(name string) {
+func (g *testCluster) stop(name string) {
 	g.t.Helper()
 	g.mu.Lock()
-	n := g.seats[name].node
-	g.seats[name].node = nil
+	n := g.hosts[name].node
+	g.hosts[name].node = nil
 	g.mu.Unlock()
 	if n == nil {
 		return
@@ -358,21 +358,21 @@ func (g *group) stop(name string) {
 	}
 }
 
-func (g *group) stopAll() {
+func (g *testCluster) stopAll() {
 	for _, name := range g.names {
 		g.stop(name)
 	}
 }
 
 // node is the running node of that name.
-func (g *group) node(name string) *Node {
+func (g *testCluster) node(name string) *Node {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.seats[name].node
+	return g.hosts[name].node
 }
 
-// until polls a condition, for two minutes at most.
-func (g *group) until(what string, ok func() bool) {
+// waitUntil polls a condition, for two minutes at most.
+func (g *testCluster) waitUntil(what string, ok func() bool) {
 	g.t.Helper()
 	for range 1200 {
 		if ok() {
@@ -389,10 +389,10 @@ func (g *group) until(what string, ok func() bool) {
 }
 
 // leader waits for one and returns its name.
-func (g *group) leader() string {
+func (g *testCluster) leader() string {
 	g.t.Helper()
 	var name string
-	g.until("a leader", func() bool {
+	g.waitUntil("a leader", func() bool {
 		for _, n := range g.names {
 			if node := g.node(n); node != nil {
 				if s := node.State(); s.IsLeader && s.Quorum {
@@ -406,8 +406,8 @@ func (g *group) leader() string {
 	return name
 }
 
-// other is a node that is none of the named.
-func (g *group) other(not ...string) string {
+// otherNode is a node that is none of the named.
+func (g *testCluster) otherNode(not ...string) string {
 	for _, n := range g.names {
 		if !slices.Contains(not, n) && g.node(n) != nil {
 			return n
@@ -418,14 +418,14 @@ func (g *group) other(not ...string) string {
 }
 
 // acquire asks for the lease with a generous budget.
-func (g *group) acquire(node, id, donor string) (model.Lease, error) {
-	r := request(id)
+func (g *testCluster) acquire(node, id, donor string) (model.Lease, error) {
+	r := leaseRequest(id)
 	r.Donor = donor
 	r.Budget = model.Budget{NodePerDay: 1 << 20, ClusterPerHour: 1 << 20}
 	return g.node(node).Acquire(g.t.Context(), *r)
 }
 
-func (g *group) mustAcquire(node, id, donor string) model.Lease {
+func (g *testCluster) mustAcquire(node, id, donor string) model.Lease {
 	g.t.Helper()
 	l, err := g.acquire(node, id, donor)
 	if err != nil {
@@ -452,29 +452,29 @@ func testLog(name string) *slog.Logger {
 }
 
 // isolate cuts a node off from all.
-func (g *group) isolate(name string) {
+func (g *testCluster) isolate(name string) {
 	for _, other := range g.names {
 		g.net.cut(name, other)
 	}
 }
 
-// handOver has raft's leader ask another node to take its place.
-func (g *group) handOver(from, to string) {
+// transferLeadership has raft's leader ask another node to take its place.
+func (g *testCluster) transferLeadership(from, to string) {
 	leader, next := g.node(from), g.node(to)
 	if leader == nil || next == nil {
 		return
 	}
 	inst, done := leader.instance()
 	defer done()
-	if inst != nil && inst.raft.State() == raft.Leader && leader.firstTransfer(inst.raft.CurrentTerm()) {
+	if inst != nil && inst.raft.State() == raft.Leader && leader.claimTransfer(inst.raft.CurrentTerm()) {
 		_ = inst.await(g.t.Context(), inst.raft.LeadershipTransferToServer(next.id, addressOf(next.id, peerAddress(to))))
 	}
 }
 
-// copyOf is a running node's copy of the log.
-func (g *group) copyOf(name string) *stateMachine {
+// stateMachineOf is a running node's copy of the log.
+func (g *testCluster) stateMachineOf(name string) *stateMachine {
 	n := g.node(name)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.last
+	return n.lastMachine
 }

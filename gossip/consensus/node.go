@@ -18,31 +18,31 @@ import (
 
 // Node is this sidecar's place in the group. It implements model.Leases.
 type Node struct {
-	opts Options
-	log  *slog.Logger
-	inc  string
-	id   raft.ServerID
+	opts        Options
+	log         *slog.Logger
+	incarnation string
+	id          raft.ServerID
 
-	gate *streamDispatcher
+	dispatcher *streamDispatcher
 	*recordCache
-	means   atomic.Pointer[[]string]        // whom the join list names, once all are there
-	gone    atomic.Pointer[[]model.Removal] // as raft had it last
-	refused atomic.Pointer[string]          // what the others say to a node that was removed
+	resolvedJoin     atomic.Pointer[[]string]        // whom the join list names, once all are there
+	lastRemovedNodes atomic.Pointer[[]model.Removal] // as raft had it last
+	removalReason    atomic.Pointer[string]          // what the others say to a node that was removed
 
-	laggards outdatedMembers
-	founding atomic.Bool // this node is about to form a new group
+	outdated   outdatedMembers
+	recovering atomic.Bool // this node is about to form a new group
 
-	mu      sync.Mutex
-	inst    *raftInstance // nil while raft is down
-	last    *stateMachine // of the last instance, for display while raft is down
-	heard   time.Time     // when that one last heard of a leader
-	held    map[uint64]*heldLease
-	spoiled map[uint64]bool // grants that were given back unused
-	yielded leadershipTransfer
-	started bool
-	stopped bool
-	life    context.Context // ends with Stop
-	cancel  context.CancelFunc
+	mu                sync.Mutex
+	inst              *raftInstance // nil while raft is down
+	lastMachine       *stateMachine // of the last instance, for display while raft is down
+	lastLeaderContact time.Time     // when that one last heard of a leader
+	held              map[uint64]*heldLease
+	discarded         map[uint64]bool // grants that were given back unused
+	lastTransfer      leadershipTransfer
+	started           bool
+	stopped           bool
+	ctx               context.Context // ends with Stop
+	cancel            context.CancelFunc
 
 	relay    atomic.Pointer[relayPeer]
 	restarts atomic.Uint64
@@ -54,14 +54,14 @@ var _ model.Leases = (*Node)(nil)
 
 // New checks the options and reads this node's identity, or makes it.
 func New(opts Options) (*Node, error) {
-	if err := opts.check(); err != nil {
+	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	opts.fill()
+	opts.setDefaults()
 	if err := os.MkdirAll(opts.StateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("create raft directory: %w", err)
 	}
-	inc, err := incarnation(opts.StateDir, opts.Arbiter)
+	inc, err := loadOrCreateIncarnation(opts.StateDir, opts.Arbiter)
 	if err != nil {
 		return nil, err
 	}
@@ -70,12 +70,12 @@ func New(opts Options) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		opts: opts, log: opts.Logger, inc: inc, id: raftID(opts.Name, inc),
-		recordCache: newRemembered(removed), held: map[uint64]*heldLease{}, done: make(chan struct{}),
+		opts: opts, log: opts.Logger, incarnation: inc, id: raftID(opts.Name, inc),
+		recordCache: newRecordCache(removed), held: map[uint64]*heldLease{}, done: make(chan struct{}),
 	}
-	n.last, n.laggards.keptOut = newMachine(n.recordCache), map[string]time.Time{}
+	n.lastMachine, n.outdated.rejectedAt = newStateMachine(n.recordCache), map[string]time.Time{}
 	if opts.Registerer != nil {
-		if err := n.register(opts.Registerer); err != nil {
+		if err := n.registerMetrics(opts.Registerer); err != nil {
 			return nil, fmt.Errorf("register lease metrics: %w", err)
 		}
 	}
@@ -96,16 +96,16 @@ func (n *Node) Start(context.Context) error {
 	if n.started {
 		return nil
 	}
-	n.gate = newGate(n.opts.Stream, n.log)
+	n.dispatcher = newStreamDispatcher(n.opts.Stream, n.log)
 	inst, err := n.newInstance()
 	if err != nil {
-		return fmt.Errorf("start lease: %w", errors.Join(err, n.gate.Close()))
+		return fmt.Errorf("start lease: %w", errors.Join(err, n.dispatcher.Close()))
 	}
 	n.started = true
-	n.inst, n.last = inst, inst.machine
-	n.life, n.cancel = context.WithCancel(context.Background())
-	n.wg.Go(func() { n.supervise(n.life, inst) })
-	n.wg.Go(func() { n.pollPrimaryWithoutQuorum(n.life) })
+	n.inst, n.lastMachine = inst, inst.machine
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.wg.Go(func() { n.supervise(n.ctx, inst) })
+	n.wg.Go(func() { n.pollPrimaryWithoutQuorum(n.ctx) })
 	return nil
 }
 
@@ -133,7 +133,7 @@ func (n *Node) Stop(ctx context.Context) error {
 		go func() {
 			defer close(n.done)
 			n.wg.Wait()
-			if err := n.gate.Close(); err != nil {
+			if err := n.dispatcher.Close(); err != nil {
 				n.log.Debug("raft stream closed", "err", err)
 			}
 		}()
@@ -156,16 +156,16 @@ func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
 		if ctx.Err() != nil {
 			return
 		}
-		inst = n.reopen(ctx)
+		inst = n.restartRaft(ctx)
 		if inst == nil {
 			return
 		}
 		if !heard.IsZero() {
-			inst.began = heard
+			inst.contactBaseline = heard
 		}
 		n.restarts.Add(1)
 		n.mu.Lock()
-		n.inst, n.last = inst, inst.machine
+		n.inst, n.lastMachine = inst, inst.machine
 		n.mu.Unlock()
 		n.log.Info("raft restarted")
 	}
@@ -177,36 +177,36 @@ func (n *Node) serve(ctx context.Context, inst *raftInstance) (heard time.Time) 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var loops sync.WaitGroup
-	loops.Go(func() { n.lead(ctx, inst) })
-	loops.Go(func() { n.join(ctx, inst) })
+	loops.Go(func() { n.runLeaderLoop(ctx, inst) })
+	loops.Go(func() { n.runJoinLoop(ctx, inst) })
 	loops.Go(func() { n.maintainRecords(ctx, inst) })
 	select {
 	case <-ctx.Done():
 	case <-inst.failed:
-		n.log.Error("raft suspended; this node does not count towards quorum until raft restarts", "err", inst.reason)
+		n.log.Error("raft suspended; this node does not count towards quorum until raft restarts", "err", inst.failure)
 	}
 	cancel()
 
 	// Do this before waiting for the loops, which may be blocked on the disk. Until then, commands would go to the
 	// failed instance instead of being forwarded to the leader.
-	heard = inst.heard()
+	heard = inst.lastLeaderContact()
 	n.mu.Lock()
-	n.inst, n.heard = nil, heard
+	n.inst, n.lastLeaderContact = nil, heard
 	n.mu.Unlock()
-	n.gate.set(nil)
+	n.dispatcher.setLayer(nil)
 
 	loops.Wait()
 	return heard
 }
 
-// reopen waits until the disk takes writes again, and starts raft on it; nil
+// restartRaft waits until the disk takes writes again, and starts raft on it; nil
 // when the node stops first.
-func (n *Node) reopen(ctx context.Context) *raftInstance {
+func (n *Node) restartRaft(ctx context.Context) *raftInstance {
 	for {
-		if !sleep(ctx, diskRetry) {
+		if !sleep(ctx, diskRetryInterval) {
 			return nil
 		}
-		if err := tryDisk(n.opts.StateDir); err != nil {
+		if err := checkDiskWritable(n.opts.StateDir); err != nil {
 			n.log.Warn("raft directory cannot be written yet", "err", err)
 			continue
 		}

@@ -60,16 +60,16 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: no metrics
 
 	// Tests put these in the place of the machine's own.
-	clock   func() time.Duration
-	wall    func() time.Time
-	open    func(dir string) (backend, error)
-	resolve func(ctx context.Context, host string) ([]string, error)
-	judged  func() // by the leader, before it writes
-	edition int
+	clock           func() time.Duration
+	wallClock       func() time.Time
+	openBackend     func(dir string) (backend, error)
+	lookupHost      func(ctx context.Context, host string) ([]string, error)
+	afterEvaluate   func() // by the leader, before it writes
+	protocolVersion int
 }
 
-// check reports everything that is wrong with the options.
-func (o *Options) check() error {
+// validate reports everything that is wrong with the options.
+func (o *Options) validate() error {
 	var errs []error
 	bad := func(wrong bool, format string, args ...any) {
 		if wrong {
@@ -84,7 +84,7 @@ func (o *Options) check() error {
 	_, _, err := net.SplitHostPort(o.PeerAddress)
 	bad(err != nil, "peer address %q: not host:port", o.PeerAddress)
 	bad(o.Heartbeat < 0, "negative heartbeat")
-	bad(o.TTL < leastBeats*o.heartbeat(), "lease ttl %s: must be at least five times the heartbeat of %s", o.TTL, o.heartbeat())
+	bad(o.TTL < minHeartbeatsPerTTL*o.heartbeat(), "lease ttl %s: must be at least five times the heartbeat of %s", o.TTL, o.heartbeat())
 	bad(o.CriticalMax <= 0, "critical_max must be positive")
 	bad(o.Members == nil, "no list of members")
 	bad(o.Call == nil, "no way to call other nodes")
@@ -97,36 +97,36 @@ func (o *Options) check() error {
 
 // A lease must outlive an election or two.
 const (
-	leastHeartbeat = 800 * time.Millisecond
-	leastBeats     = 5
+	minHeartbeat        = 800 * time.Millisecond
+	minHeartbeatsPerTTL = 5
 	// MinTTL is the shortest lease that New takes with its own heartbeat.
-	MinTTL = leastBeats * leastHeartbeat
+	MinTTL = minHeartbeatsPerTTL * minHeartbeat
 )
 
 func (o *Options) heartbeat() time.Duration {
 	if o.Heartbeat == 0 {
-		return max(leastHeartbeat, min(4*time.Second, o.TTL/15))
+		return max(minHeartbeat, min(4*time.Second, o.TTL/15))
 	}
 	return o.Heartbeat
 }
 
-// fill sets what was left out.
-func (o *Options) fill() {
+// setDefaults sets what was left out.
+func (o *Options) setDefaults() {
 	o.Heartbeat = o.heartbeat()
 	if o.clock == nil {
 		o.clock = retry.SinceBoot
 	}
-	if o.wall == nil {
-		o.wall = time.Now
+	if o.wallClock == nil {
+		o.wallClock = time.Now
 	}
-	if o.open == nil {
-		o.open = openBackend
+	if o.openBackend == nil {
+		o.openBackend = openBackend
 	}
-	if o.resolve == nil {
-		o.resolve = net.DefaultResolver.LookupHost
+	if o.lookupHost == nil {
+		o.lookupHost = net.DefaultResolver.LookupHost
 	}
-	if o.judged == nil {
-		o.judged = func() {}
+	if o.afterEvaluate == nil {
+		o.afterEvaluate = func() {}
 	}
-	o.edition = cmp.Or(o.edition, repairLeases)
+	o.protocolVersion = cmp.Or(o.protocolVersion, protocolRepairLease)
 }

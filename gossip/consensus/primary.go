@@ -40,10 +40,10 @@ func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 	}
 
 	next := c.Primary.PrimaryRecord
-	next.Node = cut(next.Node)
-	next.ServerUUID = cut(next.ServerUUID)
-	next.By = cut(next.By)
-	next.Since = s.stamp()
+	next.Node = truncateText(next.Node)
+	next.ServerUUID = truncateText(next.ServerUUID)
+	next.By = truncateText(next.By)
+	next.Since = s.now()
 	// The epoch must increase even if the previous one comes from a longer log, before a quorum recovery.
 	next.Epoch = max(serial, c.Epoch+1)
 
@@ -56,12 +56,12 @@ func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 			if next.RoleChange == nil && !current.ChangeInProgress() {
 				next.RoleChange = current.RoleChange
 			}
-			if c.Op == opPrimary {
+			if c.Op == opSetPrimary {
 				next.Lease = current.Lease
 				next.SemiSync = current.SemiSync
 			}
-		} else if c.Op == opPrimary {
-			next.SemiSync = current.SemiSync.AfterExternalPromotion(s.stamp())
+		} else if c.Op == opSetPrimary {
+			next.SemiSync = current.SemiSync.AfterExternalPromotion(s.now())
 		} else if next.RoleChange != nil {
 			next.PromotedGTIDs = next.RoleChange.Position
 		}
@@ -119,8 +119,8 @@ func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 	}
 
 	if next.RoleChange != nil {
-		next.RoleChange.By = cut(next.RoleChange.By)
-		next.RoleChange.AbortReason = cut(next.RoleChange.AbortReason)
+		next.RoleChange.By = truncateText(next.RoleChange.By)
+		next.RoleChange.AbortReason = truncateText(next.RoleChange.AbortReason)
 	}
 	result := s.setPrimary(serial, c)
 	if result.Code != codeOK {
@@ -167,17 +167,17 @@ func (n *Node) Primary() *state.PrimaryRecord {
 // maintainRecords saves the records that must survive a failure of Raft whenever they change. While this node is
 // the leader, it also keeps the primary record up to date.
 func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
-	n.save(inst.store)
+	n.saveRecords(inst.store)
 	for {
 		var tick <-chan time.Time
-		if n.opts.NextPrimary != nil && inst.leads.Load() != 0 {
+		if n.opts.NextPrimary != nil && inst.leaderTerm.Load() != 0 {
 			tick = time.After(retry.UntilNextTick(primaryCheckInterval))
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.news:
-			n.save(inst.store)
+		case <-n.changed:
+			n.saveRecords(inst.store)
 		case <-tick:
 			n.proposeObservedPrimary(ctx, inst)
 		}
@@ -193,7 +193,7 @@ func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 		}
 		for _, m := range n.opts.Members() {
 			if m.Alive && m.Name != n.opts.Name {
-				n.noteRelay(n.statusOf(ctx, raft.ServerID(m.RaftID)))
+				n.noteRelay(n.fetchMemberStatus(ctx, raft.ServerID(m.RaftID)))
 			}
 		}
 	}
@@ -201,16 +201,16 @@ func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 
 // proposeObservedPrimary proposes a new record if this node is the leader and observes that the primary has changed.
 func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
-	term := inst.leads.Load()
-	isLeader := term != 0 && inst.outcast.Load() == nil && inst.raft.State() == raft.Leader
+	term := inst.leaderTerm.Load()
+	isLeader := term != 0 && inst.removalNotice.Load() == nil && inst.raft.State() == raft.Leader
 	if !isLeader {
 		return
 	}
-	if inst.machine.waitsFor(opPrimary) {
+	if inst.machine.lacksOperation(opSetPrimary) {
 		return // the cluster still runs an older protocol without this command
 	}
 	current := n.primary.Load()
-	if current == nil && inst.asked.Load() != term {
+	if current == nil && inst.surveyedTerm.Load() != term {
 		return // the other members may have a record, and have not been asked in this term
 	}
 
@@ -219,7 +219,7 @@ func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 		return
 	}
 
-	c := command{Op: opPrimary, Epoch: current.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
+	c := command{Op: opSetPrimary, Epoch: current.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
 	c.Primary.By = "" // no operator requested this change
 	if n.propose(ctx, inst, c) {
 		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.ServerUUID)
@@ -235,11 +235,11 @@ func (n *Node) SetPrimary(
 		return errors.New("record the primary: no operator specified")
 	}
 
-	c := command{Op: opPrimary, Primary: &primaryRecord{PrimaryRecord: next, Former: otherWritable}}
+	c := command{Op: opSetPrimary, Primary: &primaryRecord{PrimaryRecord: next, Former: otherWritable}}
 	if expected != nil {
 		c.Epoch = expected.Epoch
 	}
-	return n.operate(ctx, "record the new primary "+next.Node, c)
+	return n.submitAndWait(ctx, "record the new primary "+next.Node, c)
 }
 
 // UpdatePrimary records the next stage of a switchover or failover, or new terms for the primary lease. It returns
@@ -248,8 +248,8 @@ func (n *Node) SetPrimary(
 // After success or that error, [Node.Primary] returns the record that a quorum has. After any other error the
 // update may still be committed.
 func (n *Node) UpdatePrimary(ctx context.Context, expectedEpoch uint64, next state.PrimaryRecord) error {
-	c := command{Op: opSwitch, Epoch: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
-	return n.operate(ctx, "record the change of primary", c)
+	c := command{Op: opUpdatePrimary, Epoch: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
+	return n.submitAndWait(ctx, "record the change of primary", c)
 }
 
 // ReadBarrier returns nil once this node's primary record includes everything committed before the call.
@@ -263,12 +263,12 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 			return fmt.Errorf("confirm: %w", err)
 		}
 		if result.Primary != nil {
-			n.learn(records{Primary: result.Primary})
+			n.mergeRecords(coreRecords{Primary: result.Primary})
 			return nil
 		}
 
 		// catchUp fails if a snapshot arrives instead of the log entry. The command is then submitted again.
-		if n.catchUp(ctx, result.Index) {
+		if n.awaitApplied(ctx, result.Index) {
 			return nil
 		}
 	}

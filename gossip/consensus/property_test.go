@@ -21,7 +21,7 @@ import (
 // overdue, budgets are bounded, and a repeat gets the first answer.
 func TestMachineInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := newLedger()
+		s := newClusterState()
 		s.apply(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		index := uint64(1)
@@ -44,7 +44,7 @@ func TestMachineInvariants(t *testing.T) {
 				before = *s.Lease
 			}
 			last := s.LastToken
-			a := judged(t, s, index, c)
+			a := applyAndCrossCheck(t, s, index, c)
 			if old, ok := first[c.RequestID]; ok {
 				if !reflect.DeepEqual(a, old) {
 					t.Fatalf("repeat of %s got %+v, first %+v", c.RequestID, a, old)
@@ -57,15 +57,15 @@ func TestMachineInvariants(t *testing.T) {
 	})
 }
 
-// judged applies a command. Now and then it holds that the way through the document leads to the same.
-func judged(t *rapid.T, s *clusterState, index uint64, c command) commandResult {
+// applyAndCrossCheck applies a command. Now and then it holds that the way through the document leads to the same.
+func applyAndCrossCheck(t *rapid.T, s *clusterState, index uint64, c command) commandResult {
 	if index%32 != 0 {
 		return s.apply(index, c)
 	}
 	copied := *s
-	a, err := written(&copied, index, c)
+	a, err := applyViaDocument(&copied, index, c)
 	s.Serial = index
-	if b := s.apply(index, c); err != nil || !reflect.DeepEqual(verdict(a), verdict(b)) || differs(t, copied, s) != "" {
+	if b := s.apply(index, c); err != nil || !reflect.DeepEqual(comparableResult(a), comparableResult(b)) || firstDifference(t, copied, s) != "" {
 		t.Fatalf("%s by the document: %+v, %+v, %v; by the ledger %+v, %+v", c.Op, a, copied, err, b, s)
 	}
 	return a
@@ -87,7 +87,7 @@ func checkStep(t *rapid.T, s *clusterState, c command, a commandResult, held boo
 			t.Fatalf("critical lease ended by %+v", c)
 		}
 	}
-	if a.Code == codeOK && c.Op == opAcquire && s.LastToken > last && s.pauseOf(c.Node) != nil {
+	if a.Code == codeOK && c.Op == opAcquire && s.LastToken > last && s.activePause(c.Node) != nil {
 		t.Fatal("granted while paused")
 	}
 	if !slices.Contains([]op{opAcquire}, c.Op) || len(c.Request.Override) > 0 {
@@ -108,7 +108,7 @@ func checkStep(t *rapid.T, s *clusterState, c command, a commandResult, held boo
 // drawCommand prefers commands that fit the present lease.
 func drawCommand(t *rapid.T, s *clusterState, i int, budget model.Budget) command {
 	nodes := []string{"db1", "db2", "db3"}
-	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnter, opRelease, opRelease,
+	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnterCritical, opRelease, opRelease,
 		opExpire, opOverdue, opPause, opResume, opAck, opAccept, "nonsense"}
 	c := command{
 		V: commandVersion, RequestID: fmt.Sprint("r", i), Op: rapid.SampledFrom(ops).Draw(t, "op"),
@@ -138,13 +138,13 @@ func drawCommand(t *rapid.T, s *clusterState, i int, budget model.Budget) comman
 	return c
 }
 
-// TestGuardsAndMachineAgree: what a node's guards say of budgets and cooldown is what the
+// TestPolicyGuardsAgreeWithTheStateMachine: what a node's guards say of budgets and cooldown is what the
 // machine answers when it is asked, after any history.
-func TestGuardsAndMachineAgree(t *testing.T) {
+func TestPolicyGuardsAgreeWithTheStateMachine(t *testing.T) {
 	budget := model.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
 	refused := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
-		m := newMachine(newRemembered(&removals{}))
+		m := newStateMachine(newRecordCache(&removalList{}))
 		s := m.state
 		s.apply(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -158,7 +158,7 @@ func TestGuardsAndMachineAgree(t *testing.T) {
 			}
 			for _, node := range []string{"db1", "db2", "db3"} {
 				machine, guard := "", ""
-				if r := s.refusal(node, &model.LeaseRequest{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
+				if r := s.checkAcquire(node, &model.LeaseRequest{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
 					machine = r.Guard
 				}
 				d := policy.Decide(policy.Input{View: state.View{Self: node}, Lease: m.view(now), Policy: policy.Policy{Policy: config.Policy{

@@ -14,24 +14,24 @@ import (
 	"resilver/watchdog/model"
 )
 
-func five() []string { return append(four(), "db5") }
+func fiveNodes() []string { return append(fourNodes(), "db5") }
 
-// outcastError is what a port answers to a node that was removed.
-type outcastError struct{ error }
+// removedError is what a port answers to a node that was removed.
+type removedError struct{ error }
 
-func (e outcastError) Answer() string { return e.Error() }
-func (e outcastError) Unwrap() error  { return e.error }
+func (e removedError) Answer() string { return e.Error() }
+func (e removedError) Unwrap() error  { return e.error }
 
-// guarded has the ports of all nodes turn away those that were removed, by certificates
+// rejectRemovedNodes has the ports of all nodes turn away those that were removed, by certificates
 // that were made before the test.
-func (g *group) guarded() {
+func (g *testCluster) rejectRemovedNodes() {
 	began := time.Now()
 	g.net.mu.Lock()
 	defer g.net.mu.Unlock()
 	g.net.refuse = func(from, to string) error {
 		if n := g.node(to); n != nil {
 			if err := n.CheckRevoked(from, began); err != nil {
-				return outcastError{err}
+				return removedError{err}
 			}
 		}
 		return nil
@@ -45,17 +45,17 @@ func lostNodes(names ...string) (out []model.Removal) {
 	return out
 }
 
-func (g *group) found(by string, names ...string) error {
+func (g *testCluster) forceNewCluster(by string, names ...string) error {
 	ctx, cancel := context.WithTimeout(g.t.Context(), time.Minute)
 	defer cancel()
 	return g.node(by).ForceNewCluster(ctx, lostNodes(names...), "k2")
 }
 
-// inLostGroup runs a test with the two survivors, db1 and db2, of five nodes.
-func inLostGroup(t *testing.T, do func(t *testing.T, g *group)) {
-	inGroup(t, five(), func(t *testing.T, g *group) {
-		g.guarded()
-		g.changedOver()
+// withLostQuorum runs a test with the two survivors, db1 and db2, of five nodes.
+func withLostQuorum(t *testing.T, do func(t *testing.T, g *testCluster)) {
+	withCluster(t, fiveNodes(), func(t *testing.T, g *testCluster) {
+		g.rejectRemovedNodes()
+		g.waitForMigration()
 		for _, n := range []string{"db3", "db4", "db5"} {
 			g.stop(n)
 		}
@@ -64,18 +64,18 @@ func inLostGroup(t *testing.T, do func(t *testing.T, g *group)) {
 	})
 }
 
-// TestLostMajorityThatReturns: the survivors go on without it, with tokens that it never
+// TestLostMajorityGetsNoLeaseWhenItReturns: the survivors go on without it, with tokens that it never
 // gave out, and it gets no lease, though it could still elect a leader among itself.
-func TestLostMajorityThatReturns(t *testing.T) {
-	inLostGroup(t, func(t *testing.T, g *group) {
+func TestLostMajorityGetsNoLeaseWhenItReturns(t *testing.T) {
+	withLostQuorum(t, func(t *testing.T, g *testCluster) {
 		before := g.node("db1").State()
 		if before.Quorum {
 			t.Fatal("two of five have a leader")
 		}
 		by, other := "db1", "db2"
-		if err := g.found(by, "db3", "db4", "db5"); err != nil && strings.Contains(err.Error(), "more recent cluster state") {
+		if err := g.forceNewCluster(by, "db3", "db4", "db5"); err != nil && strings.Contains(err.Error(), "more recent cluster state") {
 			by, other = other, by
-			err = g.found(by, "db3", "db4", "db5")
+			err = g.forceNewCluster(by, "db3", "db4", "db5")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -86,13 +86,13 @@ func TestLostMajorityThatReturns(t *testing.T) {
 		if _, err := g.acquire(by, "early", other); !errors.As(err, &no) || no.Guard != "lease" {
 			t.Errorf("a lease of the old group may be in force, and this one is granted: %v", err)
 		}
-		g.until("the other one joins and votes", func() bool { return slices.Equal(g.node(by).State().Voters, []string{"db1", "db2"}) })
+		g.waitUntil("the other one joins and votes", func() bool { return slices.Equal(g.node(by).State().Voters, []string{"db1", "db2"}) })
 		for _, n := range []string{"db3", "db4", "db5"} {
 			g.start(n)
 		}
 		time.Sleep(time.Minute)
 		l := g.mustAcquireEventually(other, "a", by)
-		if l.Token() < before.LastToken+tokenLeap {
+		if l.Token() < before.LastToken+recoveryTokenGap {
 			t.Errorf("token %d after %d", l.Token(), before.LastToken)
 		}
 		elected := false
@@ -103,7 +103,7 @@ func TestLostMajorityThatReturns(t *testing.T) {
 			if s := g.node(n).State(); s.Refused == "" || s.Quorum {
 				t.Errorf("%s does not say that it was removed: %+v", n, s)
 			}
-			if l, err := g.acquire(n, "b-"+n, g.other(n, by, other)); err == nil {
+			if l, err := g.acquire(n, "b-"+n, g.otherNode(n, by, other)); err == nil {
 				t.Errorf("%s of the lost majority has a lease, token %d", n, l.Token())
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -121,37 +121,37 @@ func TestLostMajorityThatReturns(t *testing.T) {
 	})
 }
 
-// TestFoundingIsRefused: wherever the old group may go on, or another node should do it.
-func TestFoundingIsRefused(t *testing.T) {
-	inLostGroup(t, func(t *testing.T, g *group) {
+// TestUnsafeQuorumRecoveryIsRefused: wherever the old group may go on, or another node should do it.
+func TestUnsafeQuorumRecoveryIsRefused(t *testing.T) {
+	withLostQuorum(t, func(t *testing.T, g *testCluster) {
 		refused := func(want, by string, names ...string) {
 			t.Helper()
-			if err := g.found(by, names...); err == nil || !strings.Contains(err.Error(), want) {
+			if err := g.forceNewCluster(by, names...); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("without %v: %v, want %q", names, err, want)
 			}
 		}
 		refused("specify the nodes", "db1")
 		refused("cannot reach db5 either", "db1", "db3", "db4")
 		refused("db2 is alive", "db1", "db2", "db3", "db4", "db5")
-		g.node("db2").founding.Store(true)
+		g.node("db2").recovering.Store(true)
 		refused("is already re-forming the cluster", "db1", "db3", "db4", "db5")
-		g.node("db2").founding.Store(false)
+		g.node("db2").recovering.Store(false)
 		g.start("db3")
 		refused("db3 is alive", "db1", "db3", "db4", "db5")
 		refused("the cluster still has quorum", "db1", "db4", "db5")
 	})
 }
 
-// TestNewestSurvivorFoundsTheGroup: what was agreed on may be in its copy alone.
-func TestNewestSurvivorFoundsTheGroup(t *testing.T) {
-	inGroup(t, five(), func(t *testing.T, g *group) {
-		g.changedOver()
+// TestOnlyTheNewestSurvivorMayRecoverQuorum: what was agreed on may be in its copy alone.
+func TestOnlyTheNewestSurvivorMayRecoverQuorum(t *testing.T) {
+	withCluster(t, fiveNodes(), func(t *testing.T, g *testCluster) {
+		g.waitForMigration()
 		for g.leader() == "db1" {
 			g.stop("db1")
 			time.Sleep(20 * time.Second)
 			g.start("db1")
 		}
-		g.until("db1 follows", func() bool { return g.node("db1").State().Quorum })
+		g.waitUntil("db1 follows", func() bool { return g.node("db1").State().Quorum })
 		g.stop("db1")
 		if err := g.node("db2").Pause(t.Context(), model.Pause{By: "ann", Reason: "x"}); err != nil {
 			t.Fatal(err)
@@ -162,27 +162,27 @@ func TestNewestSurvivorFoundsTheGroup(t *testing.T) {
 		time.Sleep(time.Minute) // db2 may lead, and goes on telling the others for a while
 		g.start("db1")
 		time.Sleep(time.Minute)
-		if err := g.found("db1", "db3", "db4", "db5"); err == nil || !strings.Contains(err.Error(), "db2 has more recent cluster state") {
+		if err := g.forceNewCluster("db1", "db3", "db4", "db5"); err == nil || !strings.Contains(err.Error(), "db2 has more recent cluster state") {
 			t.Errorf("db1 forms a group: %v", err)
 		}
-		if err := g.found("db2", "db3", "db4", "db5"); err != nil {
+		if err := g.forceNewCluster("db2", "db3", "db4", "db5"); err != nil {
 			t.Fatal(err)
 		}
-		g.until("db1 joins", func() bool { return len(g.node("db1").State().Pauses) == 1 && g.node("db1").State().Quorum })
+		g.waitUntil("db1 joins", func() bool { return len(g.node("db1").State().Pauses) == 1 && g.node("db1").State().Quorum })
 	})
 }
 
-// TestCrashWhileTheGroupIsFormed: wherever it hits, the next start brings it to its end.
-func TestCrashWhileTheGroupIsFormed(t *testing.T) {
+// TestQuorumRecoveryResumesAfterACrash: wherever it hits, the next start brings it to its end.
+func TestQuorumRecoveryResumesAfterACrash(t *testing.T) {
 	for name, formed := range map[string]bool{"before raft knows": false, "before the log knows": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := newGroup(t, 1, three()...)
+				g := newTestCluster(t, 1, threeNodes()...)
 				defer g.stopAll()
 				g.startAll()
-				g.changedOver()
+				g.waitForMigration()
 				g.stopAll()
-				s, err := openUnsynced(g.seats["db1"].dir)
+				s, err := openUnsynced(g.hosts["db1"].dir)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -194,7 +194,7 @@ func TestCrashWhileTheGroupIsFormed(t *testing.T) {
 					g.start("db1")
 					g.leader()
 					g.stop("db1")
-					if s, err = openUnsynced(g.seats["db1"].dir); err != nil {
+					if s, err = openUnsynced(g.hosts["db1"].dir); err != nil {
 						t.Fatal(err)
 					}
 					f.Formed = true
@@ -209,7 +209,7 @@ func TestCrashWhileTheGroupIsFormed(t *testing.T) {
 				}
 				inst, done := g.node("db1").instance()
 				defer done()
-				if f, err := storedFounding(inst.store); f != nil || err != nil {
+				if f, err := loadRecovery(inst.store); f != nil || err != nil {
 					t.Errorf("it is not done: %+v, %v", f, err)
 				}
 			})

@@ -17,7 +17,7 @@ import (
 const (
 	rpcTimeout     = 1500 * time.Millisecond
 	enqueueTimeout = time.Second
-	rpcPool        = 3
+	rpcPoolSize    = 3
 )
 
 // errUnknownOutcome marks an attempt whose command may have been committed.
@@ -26,72 +26,72 @@ var errUnknownOutcome = errors.New("outcome unknown")
 // raftInstance is one life of raft in this process. It ends with the node, or when
 // its disk fails or raft is wedged; then another one is made.
 type raftInstance struct {
-	raft    *raft.Raft
-	trans   *raft.NetworkTransport
-	layer   *streamLayer
-	store   *guardedStore
-	machine *stateMachine
-	wall    func() time.Time
-	judged  func()
-	turn    chan struct{} // has room for the command that is being judged and written
-	began   time.Time     // or when an earlier instance last heard of a leader
+	raft            *raft.Raft
+	transport       *raft.NetworkTransport
+	layer           *streamLayer
+	store           *guardedStore
+	machine         *stateMachine
+	wallClock       func() time.Time
+	afterEvaluate   func()
+	commitSlot      chan struct{} // has room for the command that is being judged and written
+	contactBaseline time.Time     // or when an earlier instance last heard of a leader
 
-	awaited atomic.Int32 // futures that have no answer yet
+	pendingFutures atomic.Int32 // futures that have no answer yet
 
-	// leads is the term whose barrier this node has passed as leader, else 0.
-	leads atomic.Uint64
-	// asked is the term in which this node as leader has asked the others whether it may go on.
-	asked   atomic.Uint64
-	outcast atomic.Pointer[removalNotice]
-	touch   reachability // of join alone
+	// leaderTerm is the term whose barrier this node has passed as leader, else 0.
+	leaderTerm atomic.Uint64
+	// surveyedTerm is the term in which this node as leader has asked the others whether it may go on.
+	surveyedTerm  atomic.Uint64
+	removalNotice atomic.Pointer[removalNotice]
+	candidates    bootstrapCandidates // of join alone
 
-	failOnce sync.Once
-	failed   chan struct{} // closed when the instance must be replaced
-	closing  chan struct{} // closed when no caller should wait for raft any more
-	reason   error         // why; set before failed is closed
-	calls    sync.WaitGroup
-	config   sync.Mutex // one change of membership at a time
+	failOnce     sync.Once
+	failed       chan struct{} // closed when the instance must be replaced
+	closing      chan struct{} // closed when no caller should wait for raft any more
+	failure      error         // why; set before failed is closed
+	calls        sync.WaitGroup
+	membershipMu sync.Mutex // one change of membership at a time
 }
 
 // newInstance opens the store and starts raft on it.
 func (n *Node) newInstance() (_ *raftInstance, err error) {
 	o := &n.opts
-	if err := layBallast(o.StateDir); err != nil {
+	if err := createBallast(o.StateDir); err != nil {
 		return nil, err
 	}
-	back, err := o.open(o.StateDir)
+	back, err := o.openBackend(o.StateDir)
 	if err != nil {
 		return nil, err
 	}
 	i := &raftInstance{
-		machine: newMachine(n.recordCache), wall: o.wall, judged: o.judged, began: time.Now(),
-		turn: make(chan struct{}, 1), failed: make(chan struct{}), closing: make(chan struct{}),
+		machine: newStateMachine(n.recordCache), wallClock: o.wallClock, afterEvaluate: o.afterEvaluate, contactBaseline: time.Now(),
+		commitSlot: make(chan struct{}, 1), failed: make(chan struct{}), closing: make(chan struct{}),
 	}
-	i.store = &guardedStore{backend: back, dir: o.StateDir, fence: i.fail}
+	i.store = &guardedStore{backend: back, dir: o.StateDir, onFailure: i.fail}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, i.abandon())
+			err = errors.Join(err, i.abortStart())
 		}
 	}()
-	if err := claim(back, o.StateDir, n.inc); err != nil {
+	if err := bindIncarnation(back, o.StateDir, n.incarnation); err != nil {
 		return nil, err
 	}
-	n.recall(back)
+	n.loadRecords(back)
 	logger := newRaftLogger(n.log)
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(o.StateDir, 2, logger)
 	if err != nil {
 		return nil, fmt.Errorf("open raft snapshots: %w", err)
 	}
-	i.layer = n.newLayer()
-	i.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: i.layer, MaxPool: rpcPool, MaxRPCsInFlight: 1, Timeout: rpcTimeout, Logger: logger,
+	i.layer = n.newStreamLayer()
+	i.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: i.layer, MaxPool: rpcPoolSize, MaxRPCsInFlight: 1, Timeout: rpcTimeout, Logger: logger,
 	})
 	i.raft, err = newRaft(raftConfig(o, n.id, n.log), i, snaps, o.StateDir)
 	if err != nil {
 		return nil, err
 	}
 	i.machine.raft.Store(i.raft)
-	n.gate.set(i.layer)
+	n.dispatcher.setLayer(i.layer)
 	return i, nil
 }
 
@@ -104,19 +104,19 @@ func newRaft(c *raft.Config, i *raftInstance, snaps raft.SnapshotStore, dir stri
 		defer close(done)
 		defer func() {
 			if p := recover(); p != nil {
-				r, err = nil, damaged(dir, fmt.Errorf("%v", p))
+				r, err = nil, damagedStateError(dir, fmt.Errorf("%v", p))
 			}
 		}()
-		if err = refound(c, i, snaps); err != nil {
+		if err = applyPendingRecovery(c, i, snaps); err != nil {
 			return
 		}
-		if r, err = raft.NewRaft(c, i.machine, i.store, i.store, snaps, transport{i.trans}); err != nil {
-			err = damaged(dir, err)
+		if r, err = raft.NewRaft(c, i.machine, i.store, i.store, snaps, retryingTransport{i.transport}); err != nil {
+			err = damagedStateError(dir, err)
 		}
 	}()
 	<-done
 	if r == nil && err == nil {
-		err = i.reason
+		err = i.failure
 	}
 	return r, err
 }
@@ -125,8 +125,8 @@ func newRaft(c *raft.Config, i *raftInstance, snaps raft.SnapshotStore, dir stri
 // replaces it.
 func (i *raftInstance) fail(err error) {
 	i.failOnce.Do(func() {
-		i.reason = err
-		i.leads.Store(0)
+		i.failure = err
+		i.leaderTerm.Store(0)
 		if i.layer != nil {
 			_ = i.layer.Close()
 		}
@@ -134,31 +134,31 @@ func (i *raftInstance) fail(err error) {
 	})
 }
 
-// abandon undoes a start that did not come to its end.
-func (i *raftInstance) abandon() error {
+// abortStart undoes a start that did not come to its end.
+func (i *raftInstance) abortStart() error {
 	var errs []error
-	if i.trans != nil {
-		errs = append(errs, i.trans.Close())
+	if i.transport != nil {
+		errs = append(errs, i.transport.Close())
 	}
 	return errors.Join(append(errs, i.store.Close())...)
 }
 
-// lastAnswers is how long raft's end waits for its open futures.
-const lastAnswers = 100 * time.Millisecond
+// futureDrainTimeout is how long raft's end waits for its open futures.
+const futureDrainTimeout = 100 * time.Millisecond
 
 // close takes raft down, in the order that never closes the store under it.
 // It waits for a disk that hangs.
 func (i *raftInstance) close() error {
-	i.leads.Store(0)
+	i.leaderTerm.Store(0)
 	close(i.closing)
 	i.calls.Wait() // no new ones come: the node has let go of the instance
 	// Raft never answers for an entry that is committed and not yet applied when it ends.
-	for end := time.Now().Add(lastAnswers); i.awaited.Load() > 0 && time.Now().Before(end); {
+	for end := time.Now().Add(futureDrainTimeout); i.pendingFutures.Load() > 0 && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
 	stopped := i.raft.Shutdown()
-	errs := []error{i.trans.Close(), i.layer.Close()}
-	i.trans.CloseStreams()
+	errs := []error{i.transport.Close(), i.layer.Close()}
+	i.transport.CloseStreams()
 	errs = append(errs, stopped.Error(), i.store.Close())
 	return errors.Join(errs...)
 }
@@ -168,27 +168,27 @@ func (i *raftInstance) close() error {
 // has come into the log meanwhile the write does not count, and the command is judged anew.
 func (i *raftInstance) commit(ctx context.Context, c command) (commandResult, error) {
 	select {
-	case i.turn <- struct{}{}:
-		defer func() { <-i.turn }()
+	case i.commitSlot <- struct{}{}:
+		defer func() { <-i.commitSlot }()
 	case <-ctx.Done():
 		return commandResult{}, fmt.Errorf("wait for the previous command: %w", context.Cause(ctx))
 	}
 	for {
-		if c.term = i.raft.CurrentTerm(); i.leads.Load() != c.term || c.Op == opChange {
+		if c.term = i.raft.CurrentTerm(); i.leaderTerm.Load() != c.term || c.Op == opMigrate {
 			if err := i.await(ctx, i.raft.Barrier(enqueueTimeout)); err != nil {
 				return commandResult{}, err
 			}
 		}
-		data, a, err := i.machine.judge(c, i.wall)
+		data, a, err := i.machine.evaluate(c, i.wallClock)
 		if err != nil {
 			return commandResult{}, err
 		}
-		i.judged()
+		i.afterEvaluate()
 		f := i.raft.Apply(data, enqueueTimeout)
 		if err := i.await(ctx, f); err != nil {
 			return commandResult{}, err
 		}
-		i.nudge()
+		i.announceCommit()
 		switch result := f.Response().(type) {
 		case commandResult: // of every copy, before the change-over
 			a = result
@@ -202,10 +202,10 @@ func (i *raftInstance) commit(ctx context.Context, c command) (commandResult, er
 	}
 }
 
-// nudge lets the followers apply what was just committed: they learn of it with
+// announceCommit lets the followers apply what was just committed: they learn of it with
 // the next entry, and this one does nothing else. Where it is lost, raft's commit
 // time-out tells them.
-func (i *raftInstance) nudge() {
+func (i *raftInstance) announceCommit() {
 	i.calls.Go(func() { _ = i.raft.Barrier(enqueueTimeout) }) // close waits for the caller first
 }
 
@@ -213,14 +213,14 @@ func (i *raftInstance) nudge() {
 // not always answered.
 func (i *raftInstance) await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
-	i.awaited.Add(1)
+	i.pendingFutures.Add(1)
 	go func() {
-		defer i.awaited.Add(-1)
+		defer i.pendingFutures.Add(-1)
 		done <- f.Error()
 	}()
 	select {
 	case err := <-done:
-		return classify(err)
+		return markUnknownOutcome(err)
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", errUnknownOutcome, context.Cause(ctx))
 	case <-i.failed:
@@ -230,8 +230,8 @@ func (i *raftInstance) await(ctx context.Context, f raft.Future) error {
 	}
 }
 
-// classify marks what may have been committed in spite of the error.
-func classify(err error) error {
+// markUnknownOutcome marks what may have been committed in spite of the error.
+func markUnknownOutcome(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -283,8 +283,8 @@ func (i *raftInstance) arbiters() []string {
 	return slices.Compact(names)
 }
 
-// empty says that this node has never been a member of a group.
-func (i *raftInstance) empty() bool { return i.raft.LastIndex() == 0 && len(i.servers()) == 0 }
+// isEmpty says that this node has never been a member of a group.
+func (i *raftInstance) isEmpty() bool { return i.raft.LastIndex() == 0 && len(i.servers()) == 0 }
 
 // raftConfig is raft's, for a handful of nodes with a write every few seconds.
 func raftConfig(o *Options, id raft.ServerID, log *slog.Logger) *raft.Config {

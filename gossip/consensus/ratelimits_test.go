@@ -10,8 +10,8 @@ import (
 )
 
 // acquireFor requests the lease a second later, under limits that allow one attempt.
-func (w *world) acquireFor(kind model.AttemptKind, node, id string) commandResult {
-	req := request(id)
+func (w *stateFixture) acquireFor(kind model.AttemptKind, node, id string) commandResult {
+	req := leaseRequest(id)
 	req.Budget = model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: 10 * time.Minute}
 	req.Repair = kind == model.AttemptRepair
 	req.Flashback = kind == model.AttemptFlashback
@@ -22,7 +22,7 @@ func (w *world) acquireFor(kind model.AttemptKind, node, id string) commandResul
 	return w.acquire(node, req)
 }
 
-func TestWhatAnAttemptDelays(t *testing.T) {
+func TestWhichRemediesAnAttemptDelays(t *testing.T) {
 	type kinds = []model.AttemptKind
 	const clone, repair, flashback = model.AttemptClone, model.AttemptRepair, model.AttemptFlashback
 	all := kinds{clone, repair, flashback}
@@ -53,15 +53,15 @@ func TestWhatAnAttemptDelays(t *testing.T) {
 		"not attempted":              {kind: flashback, end: model.Record{Outcome: model.Cancelled, NotAttempted: true}},
 	} {
 		for _, next := range all {
-			w := newWorld(t)
+			w := newStateFixture(t)
 			lease := w.acquireFor(c.kind, "db2", "first").Lease
 			if c.expires {
-				w.want(codeOK, w.do(command{Op: opExpire, Token: lease.Token, Renewed: lease.Renewed}))
+				w.wantCode(codeOK, w.do(command{Op: opExpire, Token: lease.Token, Renewed: lease.Renewed}))
 			}
 			w.release("db2", lease.Token, c.end)
 			if c.failover {
-				w.s.Clock++
-				w.s.addFailover(state.RoleChange{Failover: &state.Failover{}})
+				w.state.Clock++
+				w.state.addFailover(state.RoleChange{Failover: &state.Failover{}})
 			}
 
 			if got := w.acquireFor(next, "db2", "next"); (got.Code == codeRefused) != slices.Contains(c.delays, next) {

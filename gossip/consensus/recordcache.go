@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// records are what a node must know also where it hears no leader.
-type records struct {
+// coreRecords are what a node must know also where it hears no leader.
+type coreRecords struct {
 	// Removed lets one that is about to join know the gossip key, too.
 	Removed []removal        `json:"removed,omitempty"`
 	Primary *primaryRecord   `json:"primary,omitempty"`
@@ -19,70 +19,70 @@ type records struct {
 // another member. They are kept beside the log, which raft applies at a start only once it hears
 // of a leader, and not at all on a full disk.
 type recordCache struct {
-	removed     *removals
-	primary     latestRecord[primaryRecord, *primaryRecord]
-	config      latestRecord[clusterSettings, *clusterSettings]
-	changedOver atomic.Bool
-	// news has room for one. It is told of what is new, and when this node begins to lead.
-	news chan struct{}
+	removed  *removalList
+	primary  latestRecord[primaryRecord, *primaryRecord]
+	config   latestRecord[clusterSettings, *clusterSettings]
+	migrated atomic.Bool
+	// changed has room for one. It is told of what is new, and when this node begins to lead.
+	changed chan struct{}
 }
 
-func newRemembered(r *removals) *recordCache {
-	return &recordCache{removed: r, news: make(chan struct{}, 1)}
+func newRecordCache(r *removalList) *recordCache {
+	return &recordCache{removed: r, changed: make(chan struct{}, 1)}
 }
 
-func (m *recordCache) known() records {
-	return records{m.removed.all(), m.primary.Load(), m.config.Load()}
+func (m *recordCache) cachedRecords() coreRecords {
+	return coreRecords{m.removed.all(), m.primary.Load(), m.config.Load()}
 }
 
-func (m *recordCache) learn(r records) {
-	m.removed.learn(r.Removed)
-	primary, config := m.primary.learn(r.Primary), m.config.learn(r.Config)
+func (m *recordCache) mergeRecords(r coreRecords) {
+	m.removed.merge(r.Removed)
+	primary, config := m.primary.storeIfNewer(r.Primary), m.config.storeIfNewer(r.Config)
 	if primary || config {
-		m.wake()
+		m.signalChange()
 	}
 }
 
-func (m *recordCache) wake() {
+func (m *recordCache) signalChange() {
 	select {
-	case m.news <- struct{}{}:
+	case m.changed <- struct{}{}:
 	default:
 	}
 }
 
 // Where the records are kept beside the log.
 var (
-	primaryKey = []byte("resilver-primary")
-	configKey  = []byte("resilver-config")
-	changedKey = []byte("resilver-changed-over")
+	primaryKey  = []byte("resilver-primary")
+	configKey   = []byte("resilver-config")
+	migratedKey = []byte("resilver-changed-over")
 )
 
-// save writes down what is not yet.
-func (m *recordCache) save(s raft.StableStore) {
-	keep(s, primaryKey, m.primary.Load())
-	keep(s, configKey, m.config.Load())
-	if m.changedOver.Load() && stored[bool](s, changedKey) == nil {
-		_ = s.Set(changedKey, []byte("true")) // as in keep
+// saveRecords writes down what is not yet.
+func (m *recordCache) saveRecords(s raft.StableStore) {
+	saveIfNewer(s, primaryKey, m.primary.Load())
+	saveIfNewer(s, configKey, m.config.Load())
+	if m.migrated.Load() && loadStored[bool](s, migratedKey) == nil {
+		_ = s.Set(migratedKey, []byte("true")) // as in keep
 	}
 }
 
-// recall learns what was written down.
-func (m *recordCache) recall(s raft.StableStore) {
-	m.learn(records{Primary: stored[primaryRecord](s, primaryKey), Config: stored[clusterSettings](s, configKey)})
-	m.changedOver.CompareAndSwap(false, stored[bool](s, changedKey) != nil)
+// loadRecords learns what was written down.
+func (m *recordCache) loadRecords(s raft.StableStore) {
+	m.mergeRecords(coreRecords{Primary: loadStored[primaryRecord](s, primaryKey), Config: loadStored[clusterSettings](s, configKey)})
+	m.migrated.CompareAndSwap(false, loadStored[bool](s, migratedKey) != nil)
 }
 
-// record is one that the group replaces as a whole: the later one counts.
-type record[E any] interface {
+// versionedRecord is one that the group replaces as a whole: the later one counts.
+type versionedRecord[E any] interface {
 	*E
 	epochOrZero() uint64 // 0 of nil
 }
 
 // latestRecord is the newest record that this node has seen. It outlives raft, and can be read
 // under any lock.
-type latestRecord[E any, P record[E]] struct{ atomic.Pointer[E] }
+type latestRecord[E any, P versionedRecord[E]] struct{ atomic.Pointer[E] }
 
-func (n *latestRecord[E, P]) learn(r *E) (isNew bool) {
+func (n *latestRecord[E, P]) storeIfNewer(r *E) (isNew bool) {
 	for {
 		old := n.Load()
 		if P(r).epochOrZero() <= P(old).epochOrZero() {
@@ -94,8 +94,8 @@ func (n *latestRecord[E, P]) learn(r *E) (isNew bool) {
 	}
 }
 
-func keep[E any, P record[E]](s raft.StableStore, key []byte, r P) {
-	if r.epochOrZero() <= P(stored[E](s, key)).epochOrZero() {
+func saveIfNewer[E any, P versionedRecord[E]](s raft.StableStore, key []byte, r P) {
+	if r.epochOrZero() <= P(loadStored[E](s, key)).epochOrZero() {
 		return
 	}
 	if b, err := json.Marshal(r); err == nil {
@@ -103,8 +103,8 @@ func keep[E any, P record[E]](s raft.StableStore, key []byte, r P) {
 	}
 }
 
-// stored is nil where there is none that can be read: the log has it, too.
-func stored[E any](s raft.StableStore, key []byte) *E {
+// loadStored is nil where there is none that can be read: the log has it, too.
+func loadStored[E any](s raft.StableStore, key []byte) *E {
 	b, err := s.Get(key)
 	if err != nil || len(b) == 0 {
 		return nil

@@ -21,7 +21,7 @@ type relayPeer struct {
 }
 
 // mayBeRelayed allows reading and updating the primary record. Other commands can wait until the network is restored.
-func mayBeRelayed(c command) bool { return c.Op == opSwitch || isReadBarrier(c) }
+func mayBeRelayed(c command) bool { return c.Op == opUpdatePrimary || isReadBarrier(c) }
 
 // noteRelay remembers a member that has answered, if it knows a leader. status may be nil.
 func (n *Node) noteRelay(status *nodeStatus) {
@@ -41,7 +41,7 @@ func (n *Node) relayFor(c command) string {
 
 // forward sends another member's command to the leader, and returns the leader's response.
 func (n *Node) forward(ctx context.Context, leader string, c *command) rpcResponse {
-	response, err := n.ask(ctx, leader, rpcRequest{Method: askRelayed, Command: c})
+	response, err := n.callPeer(ctx, leader, rpcRequest{Method: methodRelayed, Command: c})
 	if err != nil {
 		return rpcResponse{Unknown: err.Error()}
 	}

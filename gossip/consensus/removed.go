@@ -19,9 +19,9 @@ import (
 const (
 	removedFile = "removed.json"
 	maxRemoved  = 256
-	// keptKeys is how many of the last removals are kept for their keys: the one before
+	// keptGossipKeys is how many of the last removals are kept for their keys: the one before
 	// is in use until all have changed.
-	keptKeys = 8
+	keptGossipKeys = 8
 )
 
 // removal is a node that is no member any more. With it the gossip key changes, which
@@ -37,20 +37,20 @@ type removal struct {
 	KeyFrom int64 `json:"key_from"`
 }
 
-// merged are both lists, the oldest first. One that a later removal of the same name
+// mergeRemovals are both lists, the oldest first. One that a later removal of the same name
 // stands for goes, once the key that came with it cannot be in use any more.
-func merged(a, b []removal) []removal {
+func mergeRemovals(a, b []removal) []removal {
 	out := slices.Concat(a, b)
 	slices.SortStableFunc(out, func(a, b removal) int {
 		return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(b.KeyFrom, a.KeyFrom))
 	})
 	out = slices.CompactFunc(out, func(a, b removal) bool { return a.Index == b.Index })
-	out = latest(out, keptKeys)
+	out = latestRemovals(out, keptGossipKeys)
 	return out[max(0, len(out)-maxRemoved):]
 }
 
-// latest are of each node its last removal, and the last few of all.
-func latest(known []removal, few int) []removal {
+// latestRemovals are of each node its last removal, and the last few of all.
+func latestRemovals(known []removal, few int) []removal {
 	var out []removal
 	for i, r := range known {
 		if i >= len(known)-few || !slices.ContainsFunc(known[i+1:], func(later removal) bool { return later.Node == r.Node }) {
@@ -71,22 +71,22 @@ func (s *clusterState) remove(serial uint64, c command) commandResult {
 			return refused("lease", fmt.Sprintf("rebuild %s of %s (donor: %s) is in progress", l.ID, l.Holder, cmp.Or(l.Donor, "none")))
 		}
 	}
-	s.takeOff(serial, c)
+	s.recordRemoval(serial, c)
 	return commandResult{Code: codeOK}
 }
 
-// takeOff notes the removal.
-func (s *clusterState) takeOff(serial uint64, c command) {
+// recordRemoval notes the removal.
+func (s *clusterState) recordRemoval(serial uint64, c command) {
 	r := c.Removed[0]
 	// By the leader's clock as it is now: s.Clock may be ahead, and certificates would not count until then.
-	r.Node, r.By, r.Address, r.At = cut(r.Node), cut(r.By), cut(r.Address), state.StampOf(time.UnixMilli(c.At))
+	r.Node, r.By, r.Address, r.At = truncateText(r.Node), truncateText(r.By), truncateText(r.Address), state.StampOf(time.UnixMilli(c.At))
 	r.Index, r.KeyFrom = serial, c.At
-	s.Removed = merged(s.Removed, []removal{r})
+	s.Removed = mergeRemovals(s.Removed, []removal{r})
 }
 
-// removals is what this node knows of removed nodes. It is kept beside the log: a
+// removalList is what this node knows of removed nodes. It is kept beside the log: a
 // removed node must find no door open while this one starts.
-type removals struct {
+type removalList struct {
 	path string
 
 	mu    sync.Mutex
@@ -94,31 +94,31 @@ type removals struct {
 	saved bool
 }
 
-func readRemovals(dir string) (*removals, error) {
-	r := &removals{path: filepath.Join(dir, removedFile), saved: true}
+func readRemovals(dir string) (*removalList, error) {
+	r := &removalList{path: filepath.Join(dir, removedFile), saved: true}
 	if _, err := statedir.Load(r.path, &r.known); err != nil {
 		return nil, fmt.Errorf("read the list of removed nodes: %w; delete that file to fetch the list from the other nodes", err)
 	}
 	return r, nil
 }
 
-// learn takes in what the log, or another member, knows.
-func (r *removals) learn(more []removal) {
+// merge takes in what the log, or another member, knows.
+func (r *removalList) merge(more []removal) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if all := merged(r.known, more); !slices.Equal(all, r.known) {
+	if all := mergeRemovals(r.known, more); !slices.Equal(all, r.known) {
 		r.known, r.saved = all, false
 	}
 }
 
-func (r *removals) all() []removal {
+func (r *removalList) all() []removal {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.known)
 }
 
 // save writes what is new.
-func (r *removals) save() error {
+func (r *removalList) save() error {
 	r.mu.Lock()
 	known, saved := r.known, r.saved
 	r.mu.Unlock()
@@ -137,7 +137,7 @@ func (r *removals) save() error {
 // CheckRevoked says why a node's certificate, issued at that time, is good for nothing here;
 // nil where it was not removed since.
 func (n *Node) CheckRevoked(node string, issued time.Time) error {
-	for _, r := range latest(n.removed.all(), 0) {
+	for _, r := range latestRemovals(n.removed.all(), 0) {
 		if r.Node == node && issued.Before(r.At.Truncate(time.Second)) {
 			return fmt.Errorf("%s %w at %s by %s, and its certificate was issued before that (%s by the issuer's clock): run `resilver setup --cluster %s --add %s=ADDRESS` to issue a new one (for an arbiter, --add --arbiter)",
 				node, model.ErrRemoved, r.At, r.By, state.StampOf(issued), n.opts.Cluster, node)
@@ -154,18 +154,18 @@ func (n *Node) IsMember(node string) bool {
 	}
 	inst, done := n.instance()
 	defer done()
-	return inst != nil && inst.has(node)
+	return inst != nil && inst.hasMember(node)
 }
 
-// has says that the group has a server of this name.
-func (i *raftInstance) has(node string) bool {
+// hasMember says that the group has a server of this name.
+func (i *raftInstance) hasMember(node string) bool {
 	return slices.ContainsFunc(i.servers(), func(s raft.Server) bool { return nameOf(s.ID) == node })
 }
 
 // Removals are all removals that this node knows of, the oldest first.
 func (n *Node) Removals() []model.Removal {
 	var out []model.Removal
-	for _, r := range latest(n.removed.all(), 0) {
+	for _, r := range latestRemovals(n.removed.all(), 0) {
 		out = append(out, r.Removal)
 	}
 	return out
@@ -174,23 +174,23 @@ func (n *Node) Removals() []model.Removal {
 // RemovedNodes are the removed nodes that have not joined again since, the oldest first. While
 // raft is down, as on a full disk, that is as it was before.
 func (n *Node) RemovedNodes() []model.Removal {
-	known := latest(n.removed.all(), 0)
+	known := latestRemovals(n.removed.all(), 0)
 	if len(known) == 0 {
 		return nil
 	}
 	inst, done := n.instance()
 	defer done()
-	if before := n.gone.Load(); inst == nil && before != nil {
+	if before := n.lastRemovedNodes.Load(); inst == nil && before != nil {
 		return slices.Clone(*before)
 	}
 	var out []model.Removal
 	for _, r := range known {
-		if r.Node != "" && (inst == nil || !inst.has(r.Node)) {
+		if r.Node != "" && (inst == nil || !inst.hasMember(r.Node)) {
 			out = append(out, r.Removal)
 		}
 	}
 	if inst != nil {
-		n.gone.Store(&out)
+		n.lastRemovedNodes.Store(&out)
 	}
 	return slices.Clone(out)
 }
@@ -229,16 +229,16 @@ func (n *Node) GossipKeys() []KeyChange {
 // Remove takes a node out of the group, and everything that was certified for it. Key
 // is the gossip key from then on. A removal without a node changes the key alone.
 func (n *Node) Remove(ctx context.Context, r model.Removal, key string) error {
-	return n.operate(ctx, "remove "+r.Node, command{Op: opRemove, Removed: []removal{{Removal: r, Key: key}}})
+	return n.submitAndWait(ctx, "remove "+r.Node, command{Op: opRemove, Removed: []removal{{Removal: r, Key: key}}})
 }
 
-// drop takes all incarnations of a node off the configuration; the leader does it.
-func (i *raftInstance) drop(ctx context.Context, node string) error {
+// removeServers takes all incarnations of a node off the configuration; the leader does it.
+func (i *raftInstance) removeServers(ctx context.Context, node string) error {
 	for _, s := range i.servers() {
 		if nameOf(s.ID) != node {
 			continue
 		}
-		err := i.change(ctx, func(prev uint64, d time.Duration) raft.IndexFuture { return i.raft.RemoveServer(s.ID, prev, d) })
+		err := i.changeMembership(ctx, func(prev uint64, d time.Duration) raft.IndexFuture { return i.raft.RemoveServer(s.ID, prev, d) })
 		if err != nil {
 			return fmt.Errorf("%w: %s is still in raft's configuration: %w", errUnknownOutcome, node, err)
 		}

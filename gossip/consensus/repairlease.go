@@ -14,15 +14,15 @@ import (
 
 // admitsRepair reports whether the node may have the repair lease. The rebuild lease must be held.
 func (s *clusterState) admitsRepair(node string) bool {
-	view := model.ConsensusState{Lease: &s.Lease.LeaseInfo, History: s.History, RepairLeaseSupported: s.OldestEdition >= repairLeases}
+	view := model.ConsensusState{Lease: &s.Lease.LeaseInfo, History: s.History, RepairLeaseSupported: s.OldestEdition >= protocolRepairLease}
 	return s.RepairLease == nil && view.RepairLeaseBlocker(node) == ""
 }
 
-// recordEdition commits the oldest edition among the members, if it has changed. A member that does not respond is
+// recordOldestProtocol commits the oldest edition among the members, if it has changed. A member that does not respond is
 // assumed to have the recorded one.
-func (n *Node) recordEdition(ctx context.Context, inst *raftInstance, replies map[raft.ServerID]memberReply) {
-	recorded := inst.machine.oldestEdition()
-	oldest := n.opts.edition
+func (n *Node) recordOldestProtocol(ctx context.Context, inst *raftInstance, replies map[raft.ServerID]memberReply) {
+	recorded := inst.machine.oldestProtocol()
+	oldest := n.opts.protocolVersion
 	for _, reply := range replies {
 		if reply.status == nil {
 			oldest = min(oldest, recorded)
@@ -31,18 +31,18 @@ func (n *Node) recordEdition(ctx context.Context, inst *raftInstance, replies ma
 		}
 	}
 
-	if oldest != recorded && inst.machine.keepsDocument() {
-		n.propose(ctx, inst, command{Op: opEdition, ProtocolVersion: oldest})
+	if oldest != recorded && inst.machine.hasDocument() {
+		n.propose(ctx, inst, command{Op: opOldestProtocol, ProtocolVersion: oldest})
 	}
 }
 
-func (m *stateMachine) oldestEdition() int {
+func (m *stateMachine) oldestProtocol() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.OldestEdition
 }
 
-func (s *clusterState) setEdition(_ uint64, c command) commandResult {
+func (s *clusterState) setOldestProtocol(_ uint64, c command) commandResult {
 	s.OldestEdition = c.ProtocolVersion
 	return commandResult{Code: codeOK}
 }

@@ -11,70 +11,70 @@ import (
 )
 
 func repairRequest(id string) *model.LeaseRequest {
-	req := request(id)
+	req := leaseRequest(id)
 	req.Repair = true
 	return req
 }
 
 // withBothLeases has db3 clone from db1, and db2 repair rows.
-func withBothLeases(t *testing.T) (w *world, clone, repair uint64) {
-	w = newWorld(t)
-	w.s.OldestEdition = repairLeases
+func withBothLeases(t *testing.T) (w *stateFixture, clone, repair uint64) {
+	w = newStateFixture(t)
+	w.state.OldestEdition = protocolRepairLease
 	clone = w.grant("db3", "clone")
 	granted := w.acquire("db2", repairRequest("repair"))
-	w.want(codeOK, granted)
+	w.wantCode(codeOK, granted)
 	return w, clone, granted.Lease.Token
 }
 
 func TestInvariant2RepairLeaseAllowsNoCloneOrSwap(t *testing.T) {
 	w, clone, repair := withBothLeases(t)
-	w.want(codeStale, w.do(command{Op: opEnter, Node: "db2", Token: repair}))
+	w.wantCode(codeStale, w.do(command{Op: opEnterCritical, Node: "db2", Token: repair}))
 	w.wantGuard("lease", w.do(command{Op: opRenew, Node: "db2", Token: repair, EndRepair: true}))
 	w.wantGuard("lease", w.acquire("db4", repairRequest("second")))
-	w.wantGuard("lease", w.acquire("db4", request("second")))
+	w.wantGuard("lease", w.acquire("db4", leaseRequest("second")))
 
-	m := restored(t, w.machine())
-	if err := m.check("db1", "c1", repair, "db2"); !errors.Is(err, model.ErrTokenStale) {
+	m := restoreFromSnapshot(t, w.machine())
+	if err := m.checkToken("db1", "c1", repair, "db2"); !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("a clone under the repair lease: %v", err)
 	}
-	if err := errors.Join(m.check("db1", "c1", clone, "db3"), m.check("", "c1", repair, "db2")); err != nil {
+	if err := errors.Join(m.checkToken("db1", "c1", clone, "db3"), m.checkToken("", "c1", repair, "db2")); err != nil {
 		t.Errorf("the clone and the repair's checksums: %v", err)
 	}
-	w.want(codeOK, w.do(command{Op: opEnter, Node: "db3", Token: clone}))
+	w.wantCode(codeOK, w.do(command{Op: opEnterCritical, Node: "db3", Token: clone}))
 }
 
 func TestRepairingNodeIsNeitherPromotedNorRemoved(t *testing.T) {
 	w, _, _ := withBothLeases(t)
-	w.want(codeOK, w.do(found("db1", 0)))
-	w.wantGuard("lease", w.do(staged("db1", w.s.Primary.epochOrZero(), state.StagePromoting, "db2")))
+	w.wantCode(codeOK, w.do(setPrimaryCommand("db1", 0)))
+	w.wantGuard("lease", w.do(stageCommand("db1", w.state.Primary.epochOrZero(), state.StagePromoting, "db2")))
 	w.wantGuard("lease", w.do(command{Op: opRemove, Removed: []removal{{Removal: model.Removal{Node: "db2"}}}}))
 }
 
 func TestRepairInheritsTheRebuildLease(t *testing.T) {
 	w, clone, repair := withBothLeases(t)
-	w.want(codeOK, w.release("db3", clone, model.Record{Outcome: model.Healed}))
-	w.wantGuard("lease", w.acquire("db4", request("next")))
+	w.wantCode(codeOK, w.release("db3", clone, model.Record{Outcome: model.Healed}))
+	w.wantGuard("lease", w.acquire("db4", leaseRequest("next")))
 	w.wantGuard("lease", w.acquire("db4", repairRequest("next")))
 
-	w.want(codeOK, w.do(command{Op: opRenew, Node: "db2", Token: repair, EndRepair: true}))
-	w.want(codeOK, w.acquire("db4", repairRequest("next")))
+	w.wantCode(codeOK, w.do(command{Op: opRenew, Node: "db2", Token: repair, EndRepair: true}))
+	w.wantCode(codeOK, w.acquire("db4", repairRequest("next")))
 }
 
 func TestFailedRepairWaitsForTheRebuildLease(t *testing.T) {
 	w, clone, repair := withBothLeases(t)
 	failed := model.Record{Outcome: model.Cancelled, NotAttempted: true, Repaired: &model.RepairSummary{FallbackReason: "too many rows"}}
-	w.want(codeOK, w.release("db2", repair, failed))
+	w.wantCode(codeOK, w.release("db2", repair, failed))
 	w.wantGuard("lease", w.acquire("db2", repairRequest("again")))
 
-	w.want(codeOK, w.release("db3", clone, model.Record{Outcome: model.Healed}))
-	w.want(codeOK, w.acquire("db2", repairRequest("again")))
+	w.wantCode(codeOK, w.release("db3", clone, model.Record{Outcome: model.Healed}))
+	w.wantCode(codeOK, w.acquire("db2", repairRequest("again")))
 }
 
 func TestRepairLeaseNeedsAllSidecarsAndExpiresAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, three()...)
+		g := newTestCluster(t, 1, threeNodes()...)
 		defer g.stopAll()
-		g.of(documents, "db1")
+		g.setProtocol(protocolDocument, "db1")
 		g.startAll()
 		g.leader()
 		time.Sleep(2 * recordSyncInterval)
@@ -83,7 +83,7 @@ func TestRepairLeaseNeedsAllSidecarsAndExpiresAlone(t *testing.T) {
 			t.Fatal("granted with an older sidecar in the cluster")
 		}
 
-		g.update("db1", repairLeases)
+		g.restartWithProtocol("db1", protocolRepairLease)
 		time.Sleep(2 * recordSyncInterval)
 		if _, err := g.node("db2").Acquire(t.Context(), *repairRequest("repair")); err != nil {
 			t.Fatal(err)

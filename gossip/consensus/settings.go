@@ -32,8 +32,8 @@ func (c *clusterSettings) epochOrZero() uint64 {
 	return c.Index
 }
 
-// maxKeys bounds the settings: there are fewer keys than that.
-const maxKeys = 256
+// maxSettings bounds the settings: there are fewer keys than that.
+const maxSettings = 256
 
 // configure sets some keys for all nodes, and takes others back.
 func (s *clusterState) configure(serial uint64, c command) commandResult {
@@ -56,9 +56,9 @@ func (s *clusterState) configure(serial uint64, c command) commandResult {
 		if was, set := next.Keys[key]; set && was.Value == *value {
 			continue
 		}
-		next.Keys[key] = Setting{Value: *value, By: cut(c.Reason), At: s.stamp()}
+		next.Keys[key] = Setting{Value: *value, By: truncateText(c.Reason), At: s.now()}
 	}
-	if len(next.Keys) > maxKeys {
+	if len(next.Keys) > maxSettings {
 		return invalid("there are too many settings")
 	}
 	s.Config = &next
@@ -77,11 +77,11 @@ func (n *Node) Settings() (keys map[string]Setting, version uint64) {
 
 // Configure sets keys for all nodes; nil takes one back.
 func (n *Node) Configure(ctx context.Context, set map[string]*string, by string) error {
-	ctx, cancel := context.WithTimeout(ctx, operatorTime)
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 	for {
 		_, was := n.Settings()
-		err := n.operate(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, Epoch: was})
+		err := n.submitAndWait(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, Epoch: was})
 		if _, now := n.Settings(); !errors.Is(err, model.ErrStateChanged) || now == was && !sleep(ctx, time.Second) {
 			return err
 		}

@@ -18,52 +18,52 @@ func setTo(key, value string) map[string]*string {
 	return map[string]*string{key: &value}
 }
 
-// TestSettingsOfTheGroup: each change leaves the other keys alone.
-func TestSettingsOfTheGroup(t *testing.T) {
-	w := newWorld(t)
+// TestSettingAKeyLeavesTheOthersUnchanged: each change leaves the other keys alone.
+func TestSettingAKeyLeavesTheOthersUnchanged(t *testing.T) {
+	w := newStateFixture(t)
 	for _, set := range []map[string]*string{setTo("policy.mode", "heal"), setTo("policy.broken_for", "2m"), setTo("policy.mode", "observe"), setTo("policy.broken_for", ""), setTo("donor.max_lag", "")} {
-		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", Epoch: w.s.Config.epochOrZero()}))
+		w.wantCode(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", Epoch: w.state.Config.epochOrZero()}))
 	}
-	got := w.s.Config
+	got := w.state.Config
 	if s := got.Keys["policy.mode"]; len(got.Keys) != 1 || s.Value != "observe" || s.By != "ann" || !s.At.Equal(w.now) {
 		t.Errorf("settings %+v", got)
 	}
-	w.want(codeInvalid, w.do(command{Op: opConfigure, Set: setTo("policy.drill", strings.Repeat("x", maxTextBytes+1)), Epoch: got.Index}))
+	w.wantCode(codeInvalid, w.do(command{Op: opConfigure, Set: setTo("policy.drill", strings.Repeat("x", maxTextBytes+1)), Epoch: got.Index}))
 	w.now = w.now.Add(time.Hour)
-	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Reason: "bob", Epoch: got.Index}))
-	if s := w.s.Config.Keys["policy.mode"]; s.By != "ann" {
+	w.wantCode(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Reason: "bob", Epoch: got.Index}))
+	if s := w.state.Config.Keys["policy.mode"]; s.By != "ann" {
 		t.Errorf("set anew to what it was: %+v", s)
 	}
-	got = w.s.Config
+	got = w.state.Config
 	later := clusterSettings{Index: got.Index + 1000} // of a log that was longer, before a majority was lost
-	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: &later}}))
-	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: got}})) // late
-	w.want(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Epoch: got.Index}))
-	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Epoch: later.Index}))
-	if w.s.Config.Index <= later.Index || len(w.s.Config.Keys) != 1 {
-		t.Errorf("settings %+v, after those of %d", w.s.Config, later.Index)
+	w.wantCode(codeOK, w.do(command{Op: opTick, knownRecords: coreRecords{Config: &later}}))
+	w.wantCode(codeOK, w.do(command{Op: opTick, knownRecords: coreRecords{Config: got}})) // late
+	w.wantCode(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Epoch: got.Index}))
+	w.wantCode(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Epoch: later.Index}))
+	if w.state.Config.Index <= later.Index || len(w.state.Config.Keys) != 1 {
+		t.Errorf("settings %+v, after those of %d", w.state.Config, later.Index)
 	}
 }
 
-// set waits until those nodes have that value for a key.
-func (g *group) set(key, value string, names ...string) {
+// waitForSetting waits until those nodes have that value for a key.
+func (g *testCluster) waitForSetting(key, value string, names ...string) {
 	g.t.Helper()
 	for _, name := range names {
-		g.until(name+" has "+key+"="+value, func() bool {
+		g.waitUntil(name+" has "+key+"="+value, func() bool {
 			keys, _ := g.node(name).Settings()
 			return keys[key].Value == value
 		})
 	}
 }
 
-// TestSettingsReachWhoWasAway: a node that was down has them when it is back, and one that
+// TestSettingsReachANodeThatWasDown: a node that was down has them when it is back, and one that
 // starts alone still knows them.
-func TestSettingsReachWhoWasAway(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.changedOver()
-		away := g.other(g.leader())
+func TestSettingsReachANodeThatWasDown(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.waitForMigration()
+		away := g.otherNode(g.leader())
 		g.stop(away)
-		by := g.other(g.leader(), away)
+		by := g.otherNode(g.leader(), away)
 		if err := g.node(by).Configure(t.Context(), setTo("policy.mode", "observe"), "ann"); err != nil {
 			t.Fatal(err)
 		}
@@ -71,29 +71,29 @@ func TestSettingsReachWhoWasAway(t *testing.T) {
 			t.Errorf("not in force where it was said: %v", keys)
 		}
 		g.start(away)
-		g.set("policy.mode", "observe", three()...)
+		g.waitForSetting("policy.mode", "observe", threeNodes()...)
 		time.Sleep(time.Second) // until it is on disk
 		g.stopAll()
 		g.start(away)
-		g.set("policy.mode", "observe", away)
+		g.waitForSetting("policy.mode", "observe", away)
 	})
 }
 
-// TestJoiningIsNoHealing: new nodes use up no budget, delay nothing, and are let in though it
+// TestProvisioningIsNotRateLimited: new nodes use up no budget, delay nothing, and are let in though it
 // is used up.
-func TestJoiningIsNoHealing(t *testing.T) {
-	w := newWorld(t)
+func TestProvisioningIsNotRateLimited(t *testing.T) {
+	w := newStateFixture(t)
 	for i := range 9 {
 		node := fmt.Sprint("db", 4+i)
 		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &model.LeaseRequest{ID: node, Donor: "db1", Trigger: state.TriggerManual, Provisioning: true, Budget: model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
-		w.want(codeOK, a)
+		w.wantCode(codeOK, a)
 		outcome := model.Healed
 		if i%2 > 0 {
 			outcome = model.Failed
 		}
-		w.want(codeOK, w.release(node, a.Lease.Token, model.Record{Outcome: outcome}))
-		if r := w.s.History[0]; !r.Provisioning || len(w.s.Charges) > 0 || w.s.Nodes[node].LastEnded != 0 || w.s.Breaker.Open {
-			t.Fatalf("%s: %+v, charges %v, %+v", node, r, w.s.Charges, w.s.Nodes[node])
+		w.wantCode(codeOK, w.release(node, a.Lease.Token, model.Record{Outcome: outcome}))
+		if r := w.state.History[0]; !r.Provisioning || len(w.state.Charges) > 0 || w.state.Nodes[node].LastEnded != 0 || w.state.Breaker.Open {
+			t.Fatalf("%s: %+v, charges %v, %+v", node, r, w.state.Charges, w.state.Nodes[node])
 		}
 	}
 }

@@ -21,12 +21,12 @@ var (
 	simMinutes = flag.Int("lease.minutes", 2, "virtual minutes of each")
 )
 
-// TestOneAtATime runs three nodes through partitions, slow and lost answers,
+// TestLeaseIsExclusiveUnderFaults runs three nodes through partitions, slow and lost answers,
 // restarts and changes of leader, with clocks that run apart, and leaders that die or
 // freeze between judging and writing. Every other group changes over meanwhile. It checks that no
 // two holders ever have authority at once, and that all that the nodes were
 // told could have been said by one machine that takes one question at a time.
-func TestOneAtATime(t *testing.T) {
+func TestLeaseIsExclusiveUnderFaults(t *testing.T) {
 	var grants, struck atomic.Int64
 	t.Cleanup(func() {
 		minutes := int64(*simSeeds * *simMinutes)
@@ -47,7 +47,7 @@ func TestOneAtATime(t *testing.T) {
 						seed, *simMinutes)
 				}
 			})
-			h := &history{}
+			h := &callHistory{}
 			defer func() { h.check(t) }() // outside, where its time-out is of real time
 			synctest.Test(t, func(t *testing.T) { grants.Add(int64(simulate(t, seed, h, &struck))) })
 		})
@@ -67,21 +67,21 @@ func firstSeed(t *testing.T) uint64 {
 	return seed
 }
 
-func simulate(t *testing.T, seed uint64, h *history, struck *atomic.Int64) int {
-	g := newGroup(t, seed, three()...)
+func simulate(t *testing.T, seed uint64, h *callHistory, struck *atomic.Int64) int {
+	g := newTestCluster(t, seed, threeNodes()...)
 	defer g.stopAll()
-	m := &mishaps{group: g, dies: make(chan string)}
+	m := &leaderFaults{cluster: g, toKill: make(chan string)}
 	for i, rate := range []float64{0.991, 1, 1.009} {
-		s := g.seats[g.names[i]]
-		s.rate = rate
-		s.tune = func(o *Options) { o.CriticalMax, o.judged = 24*time.Hour, func() { m.befall(s.name) } }
+		s := g.hosts[g.names[i]]
+		s.clockRate = rate
+		s.tune = func(o *Options) { o.CriticalMax, o.afterEvaluate = 24*time.Hour, func() { m.maybeInject(s.name) } }
 	}
 	if seed%2 == 1 {
-		g.of(lastRules, "db1")
+		g.setProtocol(protocolLastLegacy, "db1")
 	}
 	g.startAll()
 	g.leader()
-	m.begun.Store(true)
+	m.enabled.Store(true)
 	g.net.mu.Lock()
 	g.net.delay = func() time.Duration {
 		if g.net.intn(20) == 0 {
@@ -89,16 +89,16 @@ func simulate(t *testing.T, seed uint64, h *history, struck *atomic.Int64) int {
 		}
 		return time.Duration(g.net.intn(100)) * time.Millisecond
 	}
-	g.net.lose = func(string) bool { return g.net.intn(20) == 0 }
+	g.net.dropCall = func(string) bool { return g.net.intn(20) == 0 }
 	g.net.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(*simMinutes)*time.Minute)
 	defer cancel()
 	h.began = time.Now()
-	r := &referee{t: t, acting: map[string]model.Lease{}}
+	r := &exclusionChecker{t: t, holders: map[string]model.Lease{}}
 	var running sync.WaitGroup
 	for _, name := range g.names {
-		w := &worker{group: g, referee: r, history: h, name: name}
+		w := &worker{cluster: g, checker: r, history: h, name: name}
 		running.Go(func() { w.run(ctx) })
 	}
 	running.Go(func() {
@@ -106,39 +106,39 @@ func simulate(t *testing.T, seed uint64, h *history, struck *atomic.Int64) int {
 			r.check()
 		}
 	})
-	running.Go(func() { chaos(ctx, g) })
-	running.Go(func() { m.kill(ctx) })
+	running.Go(func() { runChaos(ctx, g) })
+	running.Go(func() { m.runKillLoop(ctx) })
 	running.Go(func() {
 		if seed%2 == 1 && sleep(ctx, 30*time.Second) {
-			g.restart("db1", documents, 0)
+			g.restart("db1", protocolDocument, 0)
 		}
 	})
 	running.Wait()
-	m.begun.Store(false)
-	g.net.mend()
-	g.changedOver()
-	g.alike()
+	m.enabled.Store(false)
+	g.net.healPartitions()
+	g.waitForMigration()
+	g.waitForEqualDocuments()
 	struck.Add(m.count.Load())
 	return r.grants
 }
 
-// mishaps befall leaders between judging and writing.
-type mishaps struct {
-	group *group
-	dies  chan string
-	begun atomic.Bool
-	count atomic.Int64
+// leaderFaults befall leaders between judging and writing.
+type leaderFaults struct {
+	cluster *testCluster
+	toKill  chan string
+	enabled atomic.Bool
+	count   atomic.Int64
 }
 
-func (m *mishaps) befall(leader string) {
-	g := m.group
-	if !m.begun.Load() || g.net.intn(15) != 0 {
+func (m *leaderFaults) maybeInject(leader string) {
+	g := m.cluster
+	if !m.enabled.Load() || g.net.intn(15) != 0 {
 		return
 	}
 	m.count.Add(1)
 	if g.net.intn(2) == 0 {
 		select {
-		case m.dies <- leader:
+		case m.toKill <- leader:
 			time.Sleep(time.Millisecond)
 		default:
 		}
@@ -147,40 +147,40 @@ func (m *mishaps) befall(leader string) {
 	// It freezes, and another leads. Where that one hands back, the old verdict reaches the log.
 	g.isolate(leader)
 	time.Sleep(3 * time.Second)
-	g.net.mend()
+	g.net.healPartitions()
 	for range 2 {
 		time.Sleep(500 * time.Millisecond)
 		for _, name := range g.names {
 			if n := g.node(name); n != nil && name != leader && n.State().IsLeader {
-				g.handOver(name, leader)
+				g.transferLeadership(name, leader)
 			}
 		}
 	}
 }
 
-func (m *mishaps) kill(ctx context.Context) {
+func (m *leaderFaults) runKillLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case name := <-m.dies:
-			m.group.restart(name, 0, time.Duration(m.group.net.intn(3000))*time.Millisecond)
+		case name := <-m.toKill:
+			m.cluster.restart(name, 0, time.Duration(m.cluster.net.intn(3000))*time.Millisecond)
 		}
 	}
 }
 
 // restart has a node be away for a while, one at a time, and come back as that release; 0 for the same.
-func (g *group) restart(name string, edition int, away time.Duration) {
+func (g *testCluster) restart(name string, edition int, away time.Duration) {
 	g.restarting <- struct{}{}
 	defer func() { <-g.restarting }()
 	g.stop(name)
 	time.Sleep(away)
-	g.of(cmp.Or(edition, g.seats[name].edition), name)
+	g.setProtocol(cmp.Or(edition, g.hosts[name].protocolVersion), name)
 	g.start(name)
 }
 
-// chaos cuts, mends and restarts.
-func chaos(ctx context.Context, g *group) {
+// runChaos cuts, mends and restarts.
+func runChaos(ctx context.Context, g *testCluster) {
 	for sleep(ctx, time.Duration(g.net.intn(15000))*time.Millisecond) {
 		a := g.names[g.net.intn(len(g.names))]
 		switch g.net.intn(4) {
@@ -199,7 +199,7 @@ func chaos(ctx context.Context, g *group) {
 			}
 		}
 		sleep(ctx, time.Duration(g.net.intn(20000))*time.Millisecond)
-		g.net.mend()
+		g.net.healPartitions()
 	}
 }
 
@@ -212,37 +212,37 @@ func index(list []string, name string) int {
 	return -1
 }
 
-// referee knows who believes to have authority.
-type referee struct {
-	t      *testing.T
-	mu     sync.Mutex
-	acting map[string]model.Lease
-	grants int
+// exclusionChecker knows who believes to have authority.
+type exclusionChecker struct {
+	t       *testing.T
+	mu      sync.Mutex
+	holders map[string]model.Lease
+	grants  int
 }
 
-func (r *referee) granted(name string, l model.Lease) {
+func (r *exclusionChecker) addHolder(name string, l model.Lease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.acting[name] = l
+	r.holders[name] = l
 	r.grants++
 	r.checkLocked()
 }
 
-func (r *referee) ended(name string) {
+func (r *exclusionChecker) removeHolder(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.acting, name)
+	delete(r.holders, name)
 }
 
-func (r *referee) check() {
+func (r *exclusionChecker) check() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.checkLocked()
 }
 
-func (r *referee) checkLocked() {
+func (r *exclusionChecker) checkLocked() {
 	who := ""
-	for name, l := range r.acting {
+	for name, l := range r.holders {
 		if l.Context().Err() != nil {
 			continue
 		}

@@ -24,9 +24,9 @@ const (
 	// never replaced.
 	writeDeadline = 5 * time.Second
 	lockTimeout   = time.Second
-	// diskRetry is how often a disk that failed is tried again.
-	diskRetry    = 5 * time.Second
-	ballastBytes = 1 << 20
+	// diskRetryInterval is how often a disk that failed is tried again.
+	diskRetryInterval = 5 * time.Second
+	ballastBytes      = 1 << 20
 )
 
 // backend is raft's log and stable store.
@@ -46,7 +46,7 @@ func openBackend(dir string) (backend, error) {
 		return nil, fmt.Errorf("open raft store: another process has %s open", dir)
 	}
 	if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrChecksum) || errors.Is(err, bolterrors.ErrVersionMismatch) {
-		return nil, damaged(dir, err)
+		return nil, damagedStateError(dir, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open raft store: %w", err)
@@ -54,16 +54,16 @@ func openBackend(dir string) (backend, error) {
 	return s, nil
 }
 
-// absent says that a key was never set.
-func absent(err error) bool {
+// isKeyNotFound says that a key was never set.
+func isKeyNotFound(err error) bool {
 	return errors.Is(err, raftboltdb.ErrKeyNotFound) || err != nil && err.Error() == "not found"
 }
 
-// claim ties a store to an incarnation at its first use.
-func claim(s raft.StableStore, dir, inc string) error {
+// bindIncarnation ties a store to an incarnation at its first use.
+func bindIncarnation(s raft.StableStore, dir, inc string) error {
 	old, err := s.Get(incarnationKey)
-	if err != nil && !absent(err) {
-		return damaged(dir, err)
+	if err != nil && !isKeyNotFound(err) {
+		return damagedStateError(dir, err)
 	}
 	if len(old) == 0 {
 		if err := s.Set(incarnationKey, []byte(inc)); err != nil {
@@ -72,7 +72,7 @@ func claim(s raft.StableStore, dir, inc string) error {
 		return nil
 	}
 	if string(old) != inc {
-		return damaged(dir, fmt.Errorf("the log belongs to incarnation %s, node-id says %s", old, inc))
+		return damagedStateError(dir, fmt.Errorf("the log belongs to incarnation %s, node-id says %s", old, inc))
 	}
 	return nil
 }
@@ -85,15 +85,15 @@ func claim(s raft.StableStore, dir, inc string) error {
 // disk holds.
 type guardedStore struct {
 	backend
-	dir   string
-	fence func(error)
+	dir       string
+	onFailure func(error)
 
 	mu     sync.Mutex
 	broken bool
-	ops    sync.WaitGroup // writes under way, also the late ones
+	writes sync.WaitGroup // writes under way, also the late ones
 
-	// ballast is held from the removal of the ballast until the write that needs its space is done.
-	ballast sync.Mutex
+	// ballastMu is held from the removal of the ballast until the write that needs its space is done.
+	ballastMu sync.Mutex
 }
 
 func (s *guardedStore) StoreLog(l *raft.Log) error {
@@ -124,7 +124,7 @@ func (s *guardedStore) write(do func() error) error {
 		runtime.Goexit()
 	}
 	result := make(chan error, 1)
-	s.ops.Go(func() {
+	s.writes.Go(func() {
 		err := do()
 		if statedir.IsDiskFull(err) {
 			err = s.retryWithoutBallast(do)
@@ -144,7 +144,7 @@ func (s *guardedStore) write(do func() error) error {
 	s.mu.Lock()
 	s.broken = true
 	s.mu.Unlock()
-	s.fence(fmt.Errorf("write raft store: %w", err))
+	s.onFailure(fmt.Errorf("write raft store: %w", err))
 	runtime.Goexit()
 	return nil
 }
@@ -152,22 +152,22 @@ func (s *guardedStore) write(do func() error) error {
 // retryWithoutBallast repeats a write in the space that the ballast has kept. It does so even if the ballast is gone
 // already: a concurrent write, or a failed attempt to restore the ballast, may have just freed that space.
 func (s *guardedStore) retryWithoutBallast(do func() error) error {
-	s.ballast.Lock()
-	defer s.ballast.Unlock()
+	s.ballastMu.Lock()
+	defer s.ballastMu.Unlock()
 
 	_ = os.Remove(filepath.Join(s.dir, ballastFile))
 	return do()
 }
 
-// restoreBallast calls relayBallast, unless a write is about to use the ballast's space. The check for free space
+// restoreBallast calls recreateBallastIfSpace, unless a write is about to use the ballast's space. The check for free space
 // cannot tell that, because statfs does not show a user's quota.
 func (s *guardedStore) restoreBallast() error {
-	if !s.ballast.TryLock() {
+	if !s.ballastMu.TryLock() {
 		return nil // the caller tries again at its next tick
 	}
-	defer s.ballast.Unlock()
+	defer s.ballastMu.Unlock()
 
-	return relayBallast(s.dir)
+	return recreateBallastIfSpace(s.dir)
 }
 
 // Close waits for late writes, then closes the store. What of raft still
@@ -176,13 +176,13 @@ func (s *guardedStore) Close() error {
 	s.mu.Lock()
 	s.broken = true
 	s.mu.Unlock()
-	s.ops.Wait()
+	s.writes.Wait()
 	return s.backend.Close()
 }
 
-// layBallast keeps a little space for the moment the disk is full, and proves
+// createBallast keeps a little space for the moment the disk is full, and proves
 // that the disk can be written.
-func layBallast(dir string) error {
+func createBallast(dir string) error {
 	path := filepath.Join(dir, ballastFile)
 	if st, err := os.Stat(path); err == nil && st.Size() == ballastBytes {
 		return nil
@@ -197,8 +197,8 @@ func DiskReserveUsed(dir string) bool {
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// relayBallast lays the ballast again once there is plenty of space.
-func relayBallast(dir string) error {
+// recreateBallastIfSpace lays the ballast again once there is plenty of space.
+func recreateBallastIfSpace(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, ballastFile)); err == nil {
 		return nil
 	}
@@ -209,12 +209,12 @@ func relayBallast(dir string) error {
 	if fs.Bavail*uint64(fs.Bsize) < 64*ballastBytes {
 		return nil
 	}
-	return layBallast(dir)
+	return createBallast(dir)
 }
 
-// tryDisk proves that the disk takes a write again.
-func tryDisk(dir string) error {
-	if err := layBallast(dir); err != nil {
+// checkDiskWritable proves that the disk takes a write again.
+func checkDiskWritable(dir string) error {
+	if err := createBallast(dir); err != nil {
 		return err
 	}
 	path := filepath.Join(dir, "probe")

@@ -17,15 +17,15 @@ import (
 	"resilver/watchdog/model"
 )
 
-// disk is one that can hang or be full.
-type disk struct {
+// faultyDisk is one that can hang or be full.
+type faultyDisk struct {
 	backend
 	mu   sync.Mutex
 	hang chan struct{} // not nil: writes wait for it
 	fail func() error  // not nil: what writes return, where not nil
 }
 
-func (d *disk) write(do func() error) error {
+func (d *faultyDisk) write(do func() error) error {
 	d.mu.Lock()
 	hang, fail := d.hang, d.fail
 	d.mu.Unlock()
@@ -40,31 +40,31 @@ func (d *disk) write(do func() error) error {
 	return do()
 }
 
-func (d *disk) StoreLog(l *raft.Log) error {
+func (d *faultyDisk) StoreLog(l *raft.Log) error {
 	return d.write(func() error { return d.backend.StoreLog(l) })
 }
-func (d *disk) StoreLogs(l []*raft.Log) error {
+func (d *faultyDisk) StoreLogs(l []*raft.Log) error {
 	return d.write(func() error { return d.backend.StoreLogs(l) })
 }
-func (d *disk) SetUint64(k []byte, v uint64) error {
+func (d *faultyDisk) SetUint64(k []byte, v uint64) error {
 	return d.write(func() error { return d.backend.SetUint64(k, v) })
 }
-func (d *disk) Set(k, v []byte) error {
+func (d *faultyDisk) Set(k, v []byte) error {
 	return d.write(func() error { return d.backend.Set(k, v) })
 }
 
-// onDisks runs a formed group whose disks the test holds in hand.
-func onDisks(t *testing.T, do func(t *testing.T, g *group, disks map[string]*disk)) {
+// withFaultyDisks runs a formed group whose disks the test holds in hand.
+func withFaultyDisks(t *testing.T, do func(t *testing.T, g *testCluster, disks map[string]*faultyDisk)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, three()...)
+		g := newTestCluster(t, 1, threeNodes()...)
 		defer g.stopAll()
-		disks := map[string]*disk{}
+		disks := map[string]*faultyDisk{}
 		for _, name := range g.names {
-			d := &disk{}
+			d := &faultyDisk{}
 			disks[name] = d
-			g.seats[name].tune = func(o *Options) {
-				o.open = func(dir string) (backend, error) {
+			g.hosts[name].tune = func(o *Options) {
+				o.openBackend = func(dir string) (backend, error) {
 					b, err := openUnsynced(dir)
 					d.mu.Lock()
 					defer d.mu.Unlock()
@@ -79,12 +79,12 @@ func onDisks(t *testing.T, do func(t *testing.T, g *group, disks map[string]*dis
 	})
 }
 
-// TestStuckDiskLeader: a leader whose disk hangs is replaced, its lease goes on
+// TestLeaderWithAHungDiskIsReplaced: a leader whose disk hangs is replaced, its lease goes on
 // being renewed through the others, and it comes back with its disk.
-func TestStuckDiskLeader(t *testing.T) {
-	onDisks(t, func(t *testing.T, g *group, disks map[string]*disk) {
+func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
+	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
 		lead := g.leader()
-		l := g.mustAcquire(lead, "a", g.other(lead))
+		l := g.mustAcquire(lead, "a", g.otherNode(lead))
 		d := disks[lead]
 		d.mu.Lock()
 		d.hang = make(chan struct{})
@@ -92,7 +92,7 @@ func TestStuckDiskLeader(t *testing.T) {
 		// The next renewal is the write that hangs.
 		began := time.Now()
 		next := ""
-		g.until("another leader", func() bool {
+		g.waitUntil("another leader", func() bool {
 			for _, n := range g.names {
 				if s := g.node(n).State(); n != lead && s.IsLeader && s.Quorum {
 					next = n
@@ -122,7 +122,7 @@ func TestStuckDiskLeader(t *testing.T) {
 		close(d.hang)
 		d.hang = nil
 		d.mu.Unlock()
-		g.until("back", func() bool { return g.node(lead).State().Quorum })
+		g.waitUntil("back", func() bool { return g.node(lead).State().Quorum })
 		if err := again.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
@@ -132,15 +132,15 @@ func TestStuckDiskLeader(t *testing.T) {
 	})
 }
 
-// TestDiskFull: no panic, the node leaves the group and comes back.
-func TestDiskFull(t *testing.T) {
-	onDisks(t, func(t *testing.T, g *group, disks map[string]*disk) {
+// TestNodeRecoversFromAFullDisk: no panic, the node leaves the group and comes back.
+func TestNodeRecoversFromAFullDisk(t *testing.T) {
+	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
 		lead := g.leader()
 		d := disks[lead]
 		d.mu.Lock()
 		d.fail = func() error { return syscall.ENOSPC }
 		d.mu.Unlock()
-		l := g.mustAcquireEventually(lead, "a", g.other(lead))
+		l := g.mustAcquireEventually(lead, "a", g.otherNode(lead))
 		time.Sleep(time.Minute)
 		if err := l.Context().Err(); err != nil {
 			t.Errorf("lease: %v", err)
@@ -151,24 +151,24 @@ func TestDiskFull(t *testing.T) {
 		d.mu.Lock()
 		d.fail = nil
 		d.mu.Unlock()
-		g.until("back", func() bool { return g.node(lead).State().Quorum })
+		g.waitUntil("back", func() bool { return g.node(lead).State().Quorum })
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// TestBallast: a disk that is full by a little is survived without a restart.
-func TestBallast(t *testing.T) {
+// TestBallastAbsorbsABrieflyFullDisk: a disk that is full by a little is survived without a restart.
+func TestBallastAbsorbsABrieflyFullDisk(t *testing.T) {
 	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT} {
-		t.Run(full.Error(), func(t *testing.T) { ballastHelps(t, full) })
+		t.Run(full.Error(), func(t *testing.T) { checkBallastAvoidsRestart(t, full) })
 	}
 }
 
-func ballastHelps(t *testing.T, full error) {
-	onDisks(t, func(t *testing.T, g *group, disks map[string]*disk) {
+func checkBallastAvoidsRestart(t *testing.T, full error) {
+	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
 		lead := g.leader()
-		path := filepath.Join(g.seats[lead].dir, ballastFile)
+		path := filepath.Join(g.hosts[lead].dir, ballastFile)
 		dropped := false
 		d := disks[lead]
 		d.mu.Lock()
@@ -183,11 +183,11 @@ func ballastHelps(t *testing.T, full error) {
 			return nil
 		}
 		d.mu.Unlock()
-		l := g.mustAcquire(lead, "a", g.other(lead))
+		l := g.mustAcquire(lead, "a", g.otherNode(lead))
 		if !dropped || g.node(lead).restarts.Load() != 0 || g.leader() != lead {
 			t.Errorf("dropped %v, restarts %d", dropped, g.node(lead).restarts.Load())
 		}
-		g.until("ballast laid again", func() bool { _, err := os.Stat(path); return err == nil })
+		g.waitUntil("ballast laid again", func() bool { _, err := os.Stat(path); return err == nil })
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
@@ -197,10 +197,10 @@ func ballastHelps(t *testing.T, full error) {
 // TestBallastSpaceGoesToTheWrite runs the periodic restore between the removal of the ballast and the write.
 func TestBallastSpaceGoesToTheWrite(t *testing.T) {
 	dir := t.TempDir()
-	if err := layBallast(dir); err != nil {
+	if err := createBallast(dir); err != nil {
 		t.Fatal(err)
 	}
-	store := &guardedStore{dir: dir, fence: func(err error) { t.Fatalf("raft was suspended: %v", err) }}
+	store := &guardedStore{dir: dir, onFailure: func(err error) { t.Fatalf("raft was suspended: %v", err) }}
 
 	err := store.write(func() error {
 		if err := store.restoreBallast(); err != nil {
@@ -222,7 +222,7 @@ func TestBallastSpaceGoesToTheWrite(t *testing.T) {
 
 // TestWriteIsRetriedIfBallastIsGone covers a write that fails just before another one removes the ballast.
 func TestWriteIsRetriedIfBallastIsGone(t *testing.T) {
-	store := &guardedStore{dir: t.TempDir(), fence: func(err error) { t.Fatalf("raft was suspended: %v", err) }}
+	store := &guardedStore{dir: t.TempDir(), onFailure: func(err error) { t.Fatalf("raft was suspended: %v", err) }}
 
 	attempts := 0
 	err := store.write(func() error {
@@ -237,21 +237,21 @@ func TestWriteIsRetriedIfBallastIsGone(t *testing.T) {
 	}
 }
 
-func TestStopWithStuckDisk(t *testing.T) {
-	onDisks(t, func(t *testing.T, g *group, disks map[string]*disk) {
+func TestStopWaitsForAHungDisk(t *testing.T) {
+	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
 		lead := g.leader()
 		d := disks[lead]
 		hang := make(chan struct{})
 		d.mu.Lock()
 		d.hang = hang
 		d.mu.Unlock()
-		_, _ = g.acquire(lead, "a", g.other(lead))
+		_, _ = g.acquire(lead, "a", g.otherNode(lead))
 		go func() { time.Sleep(30 * time.Second); close(hang) }()
 		g.stop(lead) // waits for the disk, and does not panic
 	})
 }
 
-func TestTwoProcessesOneStateDir(t *testing.T) {
+func TestStoreCannotBeOpenedTwice(t *testing.T) {
 	dir := t.TempDir()
 	first, err := openBackend(dir)
 	if err != nil {
@@ -267,7 +267,7 @@ func TestTwoProcessesOneStateDir(t *testing.T) {
 	}
 }
 
-func TestNotAStore(t *testing.T) {
+func TestCorruptStoreIsReported(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, storeFile), strings.Repeat("no database ", 4096))
 	if _, err := openBackend(dir); err == nil || !strings.Contains(err.Error(), "raft state damaged") {
@@ -275,9 +275,9 @@ func TestNotAStore(t *testing.T) {
 	}
 }
 
-// TestHoleInLog: raft panics over it; the operator reads what to do.
-func TestHoleInLog(t *testing.T) {
-	bare(t, []string{"db1"}, func(t *testing.T, g *group) {
+// TestHoleInTheLogIsReported: raft panics over it; the operator reads what to do.
+func TestHoleInTheLogIsReported(t *testing.T) {
+	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, g *testCluster) {
 		n := g.start("db1")
 		g.leader()
 		for range 20 {
@@ -286,7 +286,7 @@ func TestHoleInLog(t *testing.T) {
 			}
 		}
 		g.stop("db1")
-		b, err := openUnsynced(g.seats["db1"].dir)
+		b, err := openUnsynced(g.hosts["db1"].dir)
 		if err != nil {
 			t.Fatal(err)
 		}

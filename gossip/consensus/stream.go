@@ -17,8 +17,8 @@ import (
 // accepts to the layer of the raft instance that runs now. Between two
 // instances connections are refused.
 type streamDispatcher struct {
-	under raft.StreamLayer
-	log   *slog.Logger
+	underlying raft.StreamLayer
+	log        *slog.Logger
 
 	mu      sync.Mutex
 	current *streamLayer
@@ -26,8 +26,8 @@ type streamDispatcher struct {
 	done    chan struct{}
 }
 
-func newGate(under raft.StreamLayer, log *slog.Logger) *streamDispatcher {
-	g := &streamDispatcher{under: under, log: log, done: make(chan struct{})}
+func newStreamDispatcher(under raft.StreamLayer, log *slog.Logger) *streamDispatcher {
+	g := &streamDispatcher{underlying: under, log: log, done: make(chan struct{})}
 	go g.run()
 	return g
 }
@@ -36,7 +36,7 @@ func newGate(under raft.StreamLayer, log *slog.Logger) *streamDispatcher {
 func (g *streamDispatcher) run() {
 	defer close(g.done)
 	for {
-		conn, err := g.under.Accept()
+		conn, err := g.underlying.Accept()
 		if err != nil {
 			g.mu.Lock()
 			closed := g.closed
@@ -57,7 +57,7 @@ func (g *streamDispatcher) run() {
 	}
 }
 
-func (g *streamDispatcher) set(l *streamLayer) {
+func (g *streamDispatcher) setLayer(l *streamLayer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.current = l
@@ -68,7 +68,7 @@ func (g *streamDispatcher) Close() error {
 	g.mu.Lock()
 	g.closed = true
 	g.mu.Unlock()
-	err := g.under.Close()
+	err := g.underlying.Close()
 	<-g.done
 	return err
 }
@@ -76,23 +76,23 @@ func (g *streamDispatcher) Close() error {
 // streamLayer is the raft.StreamLayer of one raft instance. Closing it is the
 // fence: every connection is closed, and neither dial nor accept work again.
 type streamLayer struct {
-	self    raft.ServerID
-	address raft.ServerAddress
-	under   raft.StreamLayer
-	resolve func(raft.ServerID) string // present host:port of a member, empty: unknown
-	letIn   func(node string, earlier bool) error
+	self             raft.ServerID
+	address          raft.ServerAddress
+	underlying       raft.StreamLayer
+	resolve          func(raft.ServerID) string // present host:port of a member, empty: unknown
+	checkPeerRelease func(node string, earlier bool) error
 
 	accepted chan net.Conn
-	life     context.Context // ends with the layer, and its connections with it
+	ctx      context.Context // ends with the layer, and its connections with it
 	cancel   context.CancelFunc
 }
 
-func (n *Node) newLayer() *streamLayer {
+func (n *Node) newStreamLayer() *streamLayer {
 	l := &streamLayer{
-		self: n.id, address: addressOf(n.id, n.opts.PeerAddress), under: n.opts.Stream,
-		resolve: n.resolveMember, letIn: n.letIn, accepted: make(chan net.Conn),
+		self: n.id, address: addressOf(n.id, n.opts.PeerAddress), underlying: n.opts.Stream,
+		resolve: n.resolveMember, checkPeerRelease: n.checkPeerRelease, accepted: make(chan net.Conn),
 	}
-	l.life, l.cancel = context.WithCancel(context.Background())
+	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
 
@@ -101,16 +101,16 @@ func (l *streamLayer) offer(conn net.Conn) bool {
 	select {
 	case l.accepted <- l.bind(conn, l.self):
 		return true
-	case <-l.life.Done():
+	case <-l.ctx.Done():
 		return false
 	}
 }
 
 // bind has a connection end with the layer, and one with an earlier release at the change-over.
 func (l *streamLayer) bind(conn net.Conn, want raft.ServerID) *boundConn {
-	c := &boundConn{Conn: conn, want: want, stop: context.AfterFunc(l.life, func() { _ = conn.Close() }), refusal: func() error { return nil }}
+	c := &boundConn{Conn: conn, expectedID: want, stopAutoClose: context.AfterFunc(l.ctx, func() { _ = conn.Close() }), checkPeer: func() error { return nil }}
 	if other, ok := conn.(interface{ Earlier() (string, bool) }); ok {
-		c.refusal = func() error { return l.letIn(other.Earlier()) }
+		c.checkPeer = func() error { return l.checkPeerRelease(other.Earlier()) }
 	}
 	return c
 }
@@ -120,7 +120,7 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.accepted:
 		return conn, nil
-	case <-l.life.Done():
+	case <-l.ctx.Done():
 		return nil, net.ErrClosed
 	}
 }
@@ -133,7 +133,7 @@ func (l *streamLayer) Addr() net.Addr { return streamAddr(l.address) }
 // is meant, and another one hangs up: a wiped node never answers for its
 // former self.
 func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	if l.life.Err() != nil {
+	if l.ctx.Err() != nil {
 		return nil, net.ErrClosed
 	}
 	id, hostPort := splitAddress(address)
@@ -143,7 +143,7 @@ func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if now := l.resolve(id); now != "" {
 		hostPort = now
 	}
-	conn, err := l.under.Dial(raft.ServerAddress(hostPort), timeout)
+	conn, err := l.underlying.Dial(raft.ServerAddress(hostPort), timeout)
 	if err != nil {
 		return nil, fmt.Errorf("%w %s: %w", errDial, id, err)
 	}
@@ -164,15 +164,15 @@ func (l *streamLayer) Close() error {
 
 var errDial = errors.New("dial raft peer")
 
-// transport sends entries and heartbeats again where a connection that it has kept turns out dead,
+// retryingTransport sends entries and heartbeats again where a connection that it has kept turns out dead,
 // as after a change of certificates. Raft would wait for the next heartbeat, and a leader with a
 // single follower left has stepped down by then.
-type transport struct{ *raft.NetworkTransport }
+type retryingTransport struct{ *raft.NetworkTransport }
 
 // AppendEntries implements raft.Transport. A follower may be sent the same ones twice.
-func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
+func (t retryingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
 	began := time.Now()
-	for range rpcPool + 1 {
+	for range rpcPoolSize + 1 {
 		*resp = raft.AppendEntriesResponse{}
 		err = t.NetworkTransport.AppendEntries(id, to, args, resp)
 		if err == nil || errors.Is(err, errDial) || time.Since(began) > rpcTimeout/10 {
@@ -186,48 +186,48 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 // greeting at its first read.
 type boundConn struct {
 	net.Conn
-	stop    func() bool
-	refusal func() error
-	want    raft.ServerID // empty: dialled by us, or greeted
+	stopAutoClose func() bool
+	checkPeer     func() error
+	expectedID    raft.ServerID // empty: dialled by us, or greeted
 }
 
 func (c *boundConn) Read(b []byte) (int, error) {
-	if c.want != "" {
-		if err := c.greet(); err != nil {
+	if c.expectedID != "" {
+		if err := c.readHandshake(); err != nil {
 			return 0, err
 		}
-		c.want = ""
+		c.expectedID = ""
 	}
 	n, err := c.Conn.Read(b)
-	if c.refusal() != nil {
+	if c.checkPeer() != nil {
 		return 0, io.EOF // it was said once
 	}
 	return n, err
 }
 
 func (c *boundConn) Write(b []byte) (int, error) {
-	if err := c.refusal(); err != nil {
+	if err := c.checkPeer(); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(b)
 }
 
-// greet reads whom the dialler meant. io.EOF ends the connection without
+// readHandshake reads whom the dialler meant. io.EOF ends the connection without
 // noise: the dialler will learn of this node's new incarnation by gossip.
-func (c *boundConn) greet() error {
+func (c *boundConn) readHandshake() error {
 	var size [1]byte
 	if _, err := io.ReadFull(c.Conn, size[:]); err != nil {
 		return io.EOF
 	}
 	id := make([]byte, size[0])
-	if _, err := io.ReadFull(c.Conn, id); err != nil || raft.ServerID(id) != c.want {
+	if _, err := io.ReadFull(c.Conn, id); err != nil || raft.ServerID(id) != c.expectedID {
 		return io.EOF
 	}
 	return nil
 }
 
 func (c *boundConn) Close() error {
-	c.stop()
+	c.stopAutoClose()
 	return c.Conn.Close()
 }
 

@@ -8,38 +8,38 @@ import (
 )
 
 // withLease has db1 as the primary, and a lease for a clone that change has modified.
-func withLease(t *testing.T, holder string, change func(*model.LeaseRequest)) (w *world, token uint64) {
-	w = newWorld(t)
-	w.s.OldestEdition = repairLeases
-	w.want(codeOK, w.do(found("db1", 0)))
+func withLease(t *testing.T, holder string, change func(*model.LeaseRequest)) (w *stateFixture, token uint64) {
+	w = newStateFixture(t)
+	w.state.OldestEdition = protocolRepairLease
+	w.wantCode(codeOK, w.do(setPrimaryCommand("db1", 0)))
 
-	req := request("r1")
+	req := leaseRequest("r1")
 	req.CopyOnly = true
 	change(req)
 	granted := w.acquire(holder, req)
-	w.want(codeOK, granted)
+	w.wantCode(codeOK, granted)
 	return w, granted.Lease.Token
 }
 
-func (w *world) beginSwitchover() commandResult {
-	return w.do(staged("db1", w.s.Primary.Epoch, state.StageDemoting, "db1"))
+func (w *stateFixture) beginSwitchover() commandResult {
+	return w.do(stageCommand("db1", w.state.Primary.Epoch, state.StageDemoting, "db1"))
 }
 
 func plainClone(*model.LeaseRequest) {}
 
 func TestSwitchoverExcludesTheCriticalPhase(t *testing.T) {
 	w, token := withLease(t, "db3", plainClone)
-	enter := command{Op: opEnter, Node: "db3", Token: token}
+	enter := command{Op: opEnterCritical, Node: "db3", Token: token}
 
-	w.want(codeOK, w.beginSwitchover())
+	w.wantCode(codeOK, w.beginSwitchover())
 	w.wantGuard("lease", w.do(enter))
-	w.want(codeOK, w.do(command{Op: opRenew, Node: "db3", Token: token}))
-	w.want(codeOK, w.do(staged("db1", w.s.Primary.Epoch, state.StagePromoting, "db2")))
+	w.wantCode(codeOK, w.do(command{Op: opRenew, Node: "db3", Token: token}))
+	w.wantCode(codeOK, w.do(stageCommand("db1", w.state.Primary.Epoch, state.StagePromoting, "db2")))
 	w.wantGuard("lease", w.do(enter))
-	w.want(codeOK, w.do(staged("db2", w.s.Primary.Epoch, state.StageDone, "db2")))
+	w.wantCode(codeOK, w.do(stageCommand("db2", w.state.Primary.Epoch, state.StageDone, "db2")))
 
-	w.want(codeOK, w.do(enter))
-	w.wantGuard("lease", w.do(staged("db2", w.s.Primary.Epoch, state.StageDemoting, "db2")))
+	w.wantCode(codeOK, w.do(enter))
+	w.wantGuard("lease", w.do(stageCommand("db2", w.state.Primary.Epoch, state.StageDemoting, "db2")))
 }
 
 func TestLeasesThatBlockASwitchover(t *testing.T) {
@@ -62,7 +62,7 @@ func TestLeasesThatBlockASwitchover(t *testing.T) {
 	})
 	t.Run("a repair beside the clone", func(t *testing.T) {
 		w, _ := withLease(t, "db3", plainClone)
-		w.want(codeOK, w.acquire("db4", repairRequest("repair")))
+		w.wantCode(codeOK, w.acquire("db4", repairRequest("repair")))
 		w.wantGuard("lease", w.beginSwitchover())
 	})
 }
@@ -73,7 +73,7 @@ func TestFallbackToACloneAllowsASwitchover(t *testing.T) {
 		func(req *model.LeaseRequest) { req.Flashback = true },
 	} {
 		w, token := withLease(t, "db3", change)
-		w.want(codeOK, w.do(command{Op: opRenew, Node: "db3", Token: token, EndRepair: true}))
-		w.want(codeOK, w.beginSwitchover())
+		w.wantCode(codeOK, w.do(command{Op: opRenew, Node: "db3", Token: token, EndRepair: true}))
+		w.wantCode(codeOK, w.beginSwitchover())
 	}
 }

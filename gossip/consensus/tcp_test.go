@@ -22,13 +22,13 @@ func (tcpStream) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
 	return net.DialTimeout("tcp", string(a), d)
 }
 
-// TestOverTCP: three nodes on real sockets and real, synced stores.
-func TestOverTCP(t *testing.T) {
+// TestLeaseLifecycleOverTCP: three nodes on real sockets and real, synced stores.
+func TestLeaseLifecycleOverTCP(t *testing.T) {
 	var mu sync.Mutex
 	nodes := map[string]*Node{} // by peer address
 	var members []Member
 	listeners := map[string]net.Listener{}
-	for _, name := range three() {
+	for _, name := range threeNodes() {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -39,9 +39,9 @@ func TestOverTCP(t *testing.T) {
 	base := t.TempDir()
 	byName := map[string]*Node{}
 	registry := prometheus.NewRegistry()
-	for i, name := range three() {
+	for i, name := range threeNodes() {
 		o := Options{
-			Name: name, Cluster: "orders", StateDir: filepath.Join(base, name), Join: gossipAddresses(three()),
+			Name: name, Cluster: "orders", StateDir: filepath.Join(base, name), Join: gossipAddresses(threeNodes()),
 			Stream: tcpStream{listeners[name]}, PeerAddress: members[i].PeerAddress,
 			TTL: 3 * time.Second, CriticalMax: time.Minute, Heartbeat: 400 * time.Millisecond, Logger: testLog(name),
 			Members: func() []Member {
@@ -78,7 +78,7 @@ func TestOverTCP(t *testing.T) {
 		members[i].RaftID, members[i].Alive = n.RaftID(), true
 		mu.Unlock()
 	}
-	soon(t, "a quorum", func() bool {
+	waitInRealTime(t, "a quorum", func() bool {
 		for _, n := range byName {
 			if s := n.State(); !s.Quorum || s.ClusterID == "" {
 				return false
@@ -86,13 +86,13 @@ func TestOverTCP(t *testing.T) {
 		}
 		return true
 	})
-	r := request("a")
+	r := leaseRequest("a")
 	r.Budget = model.Budget{NodePerDay: 1, ClusterPerHour: 1}
 	l, err := byName["db2"].Acquire(t.Context(), *r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the donor knows", func() bool { return byName["db1"].Check(l.ClusterID(), l.Token(), "db2") == nil })
+	waitInRealTime(t, "the donor knows", func() bool { return byName["db1"].Check(l.ClusterID(), l.Token(), "db2") == nil })
 	for name, n := range byName {
 		if n.State().IsLeader {
 			if err := n.YieldLeadership(t.Context()); err != nil {
@@ -130,8 +130,8 @@ func stopTwice(t *testing.T, n *Node) {
 	}
 }
 
-// soon polls in real time.
-func soon(t *testing.T, what string, ok func() bool) {
+// waitInRealTime polls in real time.
+func waitInRealTime(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if ok() {

@@ -10,17 +10,17 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestGrantNobodyHeardOf: the answer to an acquire is lost, its asker gives
+// TestUnconfirmedGrantIsReleased: the answer to an acquire is lost, its asker gives
 // up; the grant is given back long before it would expire, and costs nothing.
-func TestGrantNobodyHeardOf(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.changedOver() // until then the holder asks the others
+func TestUnconfirmedGrantIsReleased(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.waitForMigration() // until then the holder asks the others
 		lead := g.leader()
-		holder := g.other(lead)
+		holder := g.otherNode(lead)
 		var lost atomic.Bool
 		granted := func() bool { return g.node(lead).State().Lease != nil }
 		g.net.mu.Lock()
-		g.net.lose = func(from string) bool { return from == holder && granted() && lost.CompareAndSwap(false, true) } // the answer, for as long as its asker waits
+		g.net.dropCall = func(from string) bool { return from == holder && granted() && lost.CompareAndSwap(false, true) } // the answer, for as long as its asker waits
 		g.net.mu.Unlock()
 		if _, err := g.acquire(holder, "a", lead); !errors.Is(err, model.ErrNoQuorum) {
 			t.Fatalf("acquire: %v", err)
@@ -29,9 +29,9 @@ func TestGrantNobodyHeardOf(t *testing.T) {
 			t.Fatal("the lost answer was not a grant")
 		}
 		g.net.mu.Lock()
-		g.net.lose = nil
+		g.net.dropCall = nil
 		g.net.mu.Unlock()
-		g.until("given back", func() bool { return g.node(lead).State().Lease == nil })
+		g.waitUntil("given back", func() bool { return g.node(lead).State().Lease == nil })
 		if h := g.node(lead).State().History[0]; h.Outcome != model.Cancelled || !h.NotAttempted {
 			t.Errorf("record %+v", h)
 		}
@@ -42,12 +42,12 @@ func TestGrantNobodyHeardOf(t *testing.T) {
 	})
 }
 
-// TestLateAnswerNeverRevives: a renewal that is acknowledged after the
+// TestLateRenewalNeverRevivesALease: a renewal that is acknowledged after the
 // deadline changes nothing.
-func TestLateAnswerNeverRevives(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestLateRenewalNeverRevivesALease(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		holder := g.other(lead)
+		holder := g.otherNode(lead)
 		l := g.mustAcquire(holder, "a", lead)
 		g.net.mu.Lock()
 		g.net.delay = func() time.Duration { return 4500 * time.Millisecond } // each way
@@ -70,12 +70,12 @@ func TestLateAnswerNeverRevives(t *testing.T) {
 	})
 }
 
-// TestClockJumpEndsAuthority: a machine that slept knows at its next look that
+// TestLeaseIsLostAfterASuspend: a machine that slept knows at its next look that
 // the lease is gone, before any timer has run.
-func TestClockJumpEndsAuthority(t *testing.T) {
-	bare(t, []string{"db1"}, func(t *testing.T, g *group) {
+func TestLeaseIsLostAfterASuspend(t *testing.T) {
+	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, g *testCluster) {
 		var slept atomic.Int64
-		g.seats["db1"].tune = func(o *Options) {
+		g.hosts["db1"].tune = func(o *Options) {
 			awake := o.clock
 			o.clock = func() time.Duration { return awake() + time.Duration(slept.Load()) }
 		}
@@ -97,12 +97,12 @@ func TestClockJumpEndsAuthority(t *testing.T) {
 	})
 }
 
-// TestSnapshotForLateJoiner: a node that joins when the log is long gone gets
+// TestLateJoinerReceivesASnapshot: a node that joins when the log is long gone gets
 // the state by snapshot.
-func TestSnapshotForLateJoiner(t *testing.T) {
-	bare(t, []string{"db1", "db2"}, func(t *testing.T, g *group) {
-		g.seats["db1"].join = gossipAddresses([]string{"db1"})
-		g.seats["db2"].join = gossipAddresses([]string{"db1"})
+func TestLateJoinerReceivesASnapshot(t *testing.T) {
+	withUnstartedCluster(t, []string{"db1", "db2"}, func(t *testing.T, g *testCluster) {
+		g.hosts["db1"].join = gossipAddresses([]string{"db1"})
+		g.hosts["db2"].join = gossipAddresses([]string{"db1"})
 		g.start("db1")
 		g.leader()
 		n := g.node("db1")
@@ -121,7 +121,7 @@ func TestSnapshotForLateJoiner(t *testing.T) {
 			t.Fatalf("log begins at %d, %v", first, err)
 		}
 		g.start("db2")
-		g.until("state and vote", func() bool {
+		g.waitUntil("state and vote", func() bool {
 			s := g.node("db2").State()
 			return len(s.Pauses) == 1 && len(s.Voters) == 2 && s.ClusterID == n.State().ClusterID
 		})

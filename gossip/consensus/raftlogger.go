@@ -12,44 +12,44 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogPause is how often one message about one peer may be repeated: raft
+// raftLogRepeatInterval is how often one message about one peer may be repeated: raft
 // says "failed to contact" up to a hundred times a second.
-const raftLogPause = 30 * time.Second
+const raftLogRepeatInterval = 30 * time.Second
 
-// raftLog writes to slog what raft logs. Raft's info and below go to debug: its
+// raftLogSink writes to slog what raft logs. Raft's info and below go to debug: its
 // elections are not the operator's events, the node logs those itself. Its warnings
 // are information: each new group begins with some, and being cut off is told by the node.
-type raftLog struct {
+type raftLogSink struct {
 	log *slog.Logger
 
-	mu   sync.Mutex
-	last map[string]time.Time // when a message was last written
+	mu       sync.Mutex
+	loggedAt map[string]time.Time // when a message was last written
 }
 
 // newRaftLogger writes nothing itself: all goes to its sink.
 func newRaftLogger(l *slog.Logger) hclog.Logger {
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
-	logger.RegisterSink(&raftLog{log: l, last: map[string]time.Time{}})
+	logger.RegisterSink(&raftLogSink{log: l, loggedAt: map[string]time.Time{}})
 	return logger
 }
 
-// first says whether the message may be written now.
-func (l *raftLog) first(key string) bool {
+// shouldLog says whether the message may be written now.
+func (l *raftLogSink) shouldLog(key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if last, ok := l.last[key]; ok && now.Sub(last) < raftLogPause {
+	if last, ok := l.loggedAt[key]; ok && now.Sub(last) < raftLogRepeatInterval {
 		return false
 	}
-	if len(l.last) > 256 {
-		clear(l.last)
+	if len(l.loggedAt) > 256 {
+		clear(l.loggedAt)
 	}
-	l.last[key] = now
+	l.loggedAt[key] = now
 	return true
 }
 
 // Accept implements hclog.SinkAdapter.
-func (l *raftLog) Accept(name string, level hclog.Level, msg string, args ...any) {
+func (l *raftLogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
 	switch {
 	case level > hclog.Warn:
@@ -60,7 +60,7 @@ func (l *raftLog) Accept(name string, level hclog.Level, msg string, args ...any
 	if level < hclog.Debug || !l.log.Enabled(context.Background(), to) {
 		return
 	}
-	if to > slog.LevelDebug && !l.first(msg+peerOf(args)) {
+	if to > slog.LevelDebug && !l.shouldLog(msg+peerSuffix(args)) {
 		return
 	}
 	attrs := []any{"from", name}
@@ -77,8 +77,8 @@ func (l *raftLog) Accept(name string, level hclog.Level, msg string, args ...any
 	l.log.Log(context.Background(), to, strings.ToLower(msg), attrs...)
 }
 
-// peerOf is the peer that a message is about.
-func peerOf(args []any) string {
+// peerSuffix is the peer that a message is about.
+func peerSuffix(args []any) string {
 	for i := 0; i+1 < len(args); i += 2 {
 		if k, _ := args[i].(string); k == "peer" || k == "server-id" || k == "target" {
 			return fmt.Sprint(" ", args[i+1])

@@ -13,15 +13,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// inGroup runs a test with a formed group of nodes in virtual time.
-func inGroup(t *testing.T, names []string, do func(t *testing.T, g *group)) {
+// withCluster runs a test with a formed group of nodes in virtual time.
+func withCluster(t *testing.T, names []string, do func(t *testing.T, g *testCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, names...)
+		g := newTestCluster(t, 1, names...)
 		defer g.stopAll()
 		g.startAll()
 		g.leader()
-		g.until("all agree", func() bool {
+		g.waitUntil("all agree", func() bool {
 			for _, n := range names {
 				if s := g.node(n).State(); !s.Quorum || s.ClusterID == "" {
 					return false
@@ -33,13 +33,13 @@ func inGroup(t *testing.T, names []string, do func(t *testing.T, g *group)) {
 	})
 }
 
-func three() []string { return []string{"db1", "db2", "db3"} }
+func threeNodes() []string { return []string{"db1", "db2", "db3"} }
 
 func TestAcquireRenewRelease(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		for _, holder := range []string{lead, g.other(lead)} {
-			donor := g.other(holder)
+		for _, holder := range []string{lead, g.otherNode(lead)} {
+			donor := g.otherNode(holder)
 			l := g.mustAcquire(holder, "rebuild-"+holder, donor)
 			time.Sleep(time.Minute) // ten times the ttl
 			if err := l.Context().Err(); err != nil {
@@ -52,18 +52,18 @@ func TestAcquireRenewRelease(t *testing.T) {
 			if again := g.mustAcquire(holder, "rebuild-"+holder, donor); again.Token() != l.Token() {
 				t.Error("a repeat got another grant")
 			}
-			g.until("donor accepts", func() bool { return g.node(donor).Check(l.ClusterID(), l.Token(), holder) == nil })
+			g.waitUntil("donor accepts", func() bool { return g.node(donor).Check(l.ClusterID(), l.Token(), holder) == nil })
 			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Fatal(err)
 			}
 			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Fatalf("second release: %v", err)
 			}
-			g.until("donor refuses", func() bool {
+			g.waitUntil("donor refuses", func() bool {
 				return errors.Is(g.node(donor).Check(l.ClusterID(), l.Token(), holder), model.ErrTokenStale)
 			})
-			g.until("history everywhere", func() bool {
-				for _, n := range three() {
+			g.waitUntil("history everywhere", func() bool {
+				for _, n := range threeNodes() {
 					s := g.node(n).State()
 					if s.Lease != nil || len(s.History) == 0 || s.History[0].Outcome != model.Healed {
 						return false
@@ -75,11 +75,11 @@ func TestAcquireRenewRelease(t *testing.T) {
 	})
 }
 
-func TestCheck(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestTokenCheck(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		l := g.mustAcquire("db2", "a", "db1")
-		for _, at := range three() { // Acquire waits only for the leader, not even for the holder's own copy
-			g.until("applied on "+at, func() bool { return g.node(at).State().LastToken == l.Token() })
+		for _, at := range threeNodes() { // Acquire waits only for the leader, not even for the holder's own copy
+			g.waitUntil("applied on "+at, func() bool { return g.node(at).State().LastToken == l.Token() })
 		}
 		for name, c := range map[string]struct {
 			at, cluster string
@@ -99,7 +99,7 @@ func TestCheck(t *testing.T) {
 			}
 		}
 		// Of nodes that are asked for less than a copy, any answers the holder.
-		for _, at := range three() {
+		for _, at := range threeNodes() {
 			n := g.node(at)
 			if err := n.CheckHolder(l.ClusterID(), l.Token(), "db2"); err != nil {
 				t.Errorf("the holder at %s: %v", at, err)
@@ -111,19 +111,19 @@ func TestCheck(t *testing.T) {
 		// A donor that hears of no leader does not trust its copy.
 		g.net.cut("db1", "db2")
 		g.net.cut("db1", "db3")
-		time.Sleep(contactMax + 2*time.Second)
+		time.Sleep(maxLeaderSilence + 2*time.Second)
 		if err := g.node("db1").Check(l.ClusterID(), l.Token(), "db2"); !errors.Is(err, model.ErrTokenAhead) {
 			t.Errorf("cut off donor: %v", err)
 		}
 	})
 }
 
-func TestHolderCutOffLosesItsLease(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestPartitionedHolderLosesItsLease(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		holder := g.other(lead)
+		holder := g.otherNode(lead)
 		l := g.mustAcquire(holder, "a", lead)
-		for _, n := range three() {
+		for _, n := range threeNodes() {
 			if n != holder {
 				g.net.cut(holder, n)
 			}
@@ -133,11 +133,11 @@ func TestHolderCutOffLosesItsLease(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Fatal("a holder without quorum keeps its lease")
 		}
-		next := g.mustAcquireEventually(g.other(holder, lead), "b", lead)
+		next := g.mustAcquireEventually(g.otherNode(holder, lead), "b", lead)
 		if next.Token() <= l.Token() {
 			t.Errorf("token %d after %d", next.Token(), l.Token())
 		}
-		g.net.mend()
+		g.net.healPartitions()
 		if err := l.EnterCritical(t.Context()); !errors.Is(err, model.ErrLeaseLost) {
 			t.Errorf("enter critical with a lost lease: %v", err)
 		}
@@ -155,9 +155,9 @@ func TestHolderCutOffLosesItsLease(t *testing.T) {
 }
 
 // mustAcquireEventually asks again while another holds the lease.
-func (g *group) mustAcquireEventually(node, id, donor string) (l model.Lease) {
+func (g *testCluster) mustAcquireEventually(node, id, donor string) (l model.Lease) {
 	g.t.Helper()
-	g.until("lease for "+node, func() bool {
+	g.waitUntil("lease for "+node, func() bool {
 		var err error
 		l, err = g.acquire(node, id, donor)
 		return err == nil
@@ -166,11 +166,11 @@ func (g *group) mustAcquireEventually(node, id, donor string) (l model.Lease) {
 }
 
 func TestRenewalsOutliveALeader(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		for range 3 {
 			lead := g.leader()
-			holder := g.other(lead)
-			l := g.mustAcquireEventually(holder, "r"+randomHex(4), g.other(lead, holder))
+			holder := g.otherNode(lead)
+			l := g.mustAcquireEventually(holder, "r"+randomHex(4), g.otherNode(lead, holder))
 			g.stop(lead)
 			time.Sleep(20 * time.Second)
 			if err := l.Context().Err(); err != nil {
@@ -180,17 +180,17 @@ func TestRenewalsOutliveALeader(t *testing.T) {
 				t.Error(err)
 			}
 			g.start(lead)
-			g.until("back", func() bool { return g.node(lead).State().Quorum })
+			g.waitUntil("back", func() bool { return g.node(lead).State().Quorum })
 		}
 	})
 }
 
-// TestAttemptsAfterRestarts: a copy that its sidecar gave up because it was told to end is
+// TestCloneIsChargedAfterACrashButNotAfterAShutdown: a copy that its sidecar gave up because it was told to end is
 // no attempt, also where only the next start can say so, and the lease has expired by then.
 // One that a crash has ended is.
-func TestAttemptsAfterRestarts(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		g.changedOver()
+func TestCloneIsChargedAfterACrashButNotAfterAShutdown(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		g.waitForMigration()
 		charged := 0
 		for i, c := range []struct {
 			untouched bool
@@ -217,9 +217,9 @@ func TestAttemptsAfterRestarts(t *testing.T) {
 	})
 }
 
-// TestCriticalOutlivesItsSidecar: the next one ends the lease.
-func TestCriticalOutlivesItsSidecar(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+// TestCriticalLeaseOutlivesItsSidecar: the next one ends the lease.
+func TestCriticalLeaseOutlivesItsSidecar(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		l := g.mustAcquire("db2", "b", "db1")
 		if err := l.EnterCritical(t.Context()); err != nil {
 			t.Fatal(err)
@@ -241,11 +241,11 @@ func TestCriticalOutlivesItsSidecar(t *testing.T) {
 	})
 }
 
-func TestNoQuorum(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestCommandsFailWithoutQuorum(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		g.stop("db2")
 		g.stop("db3")
-		g.until("no quorum", func() bool { return !g.node("db1").State().Quorum })
+		g.waitUntil("no quorum", func() bool { return !g.node("db1").State().Quorum })
 		began := time.Now()
 		if _, err := g.acquire("db1", "a", "db2"); !errors.Is(err, model.ErrNoQuorum) {
 			t.Errorf("acquire: %v", err)
@@ -260,8 +260,8 @@ func TestNoQuorum(t *testing.T) {
 }
 
 func TestPauseResumeBreakerAck(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
-		for _, n := range three() { // through the leader, and through the others
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+		for _, n := range threeNodes() { // through the leader, and through the others
 			node := g.node(n)
 			if err := node.Pause(t.Context(), model.Pause{By: "ann", Reason: "upgrade"}); err != nil {
 				t.Fatal(err)
@@ -294,7 +294,7 @@ func rollBack(t *testing.T, l model.Lease) {
 	}
 }
 
-func wantRefusal(t *testing.T, g *group, guard string) {
+func wantRefusal(t *testing.T, g *testCluster, guard string) {
 	t.Helper()
 	var r *model.Refusal
 	if _, err := g.acquire("db2", "refused", "db1"); !errors.As(err, &r) || r.Guard != guard {
@@ -302,15 +302,15 @@ func wantRefusal(t *testing.T, g *group, guard string) {
 	}
 }
 
-func TestYieldLeadership(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestLeadershipGoesOnlyToAHealthyVoter(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		lead := g.leader()
-		if err := g.node(g.other(lead)).YieldLeadership(t.Context()); err != nil {
+		if err := g.node(g.otherNode(lead)).YieldLeadership(t.Context()); err != nil {
 			t.Errorf("a follower: %v", err)
 		}
-		a, b := g.other(lead), g.other(lead, g.other(lead))
+		a, b := g.otherNode(lead), g.otherNode(lead, g.otherNode(lead))
 		g.mu.Lock()
-		g.seats[a].sick = true
+		g.hosts[a].unhealthy = true
 		g.mu.Unlock()
 		if err := g.node(lead).YieldLeadership(t.Context()); err != nil {
 			t.Fatalf("yield: %v", err)
@@ -319,8 +319,8 @@ func TestYieldLeadership(t *testing.T) {
 			t.Errorf("%s leads, want the healthy %s", now, b)
 		}
 		g.mu.Lock()
-		for _, s := range g.seats {
-			s.sick = true
+		for _, s := range g.hosts {
+			s.unhealthy = true
 		}
 		g.mu.Unlock()
 		if err := g.node(b).YieldLeadership(t.Context()); err != nil {
@@ -332,9 +332,9 @@ func TestYieldLeadership(t *testing.T) {
 	})
 }
 
-// TestLeadershipIsNotHandedToAndFro: a recipient and a primary with a lease both want to be rid of it.
-func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+// TestLeadershipIsNotTransferredBackAndForth: a recipient and a primary with a lease both want to be rid of it.
+func TestLeadershipIsNotTransferredBackAndForth(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		inst, done := g.node(g.leader()).instance()
 		defer done()
 		servers := inst.servers()
@@ -342,7 +342,7 @@ func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
 		group := model.ConsensusState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &model.LeaseInfo{Holder: recipient}}
 		for _, want := range [][]string{{primary, third, recipient}, {third, recipient}} {
 			var got []string
-			for _, s := range successors(servers, group) {
+			for _, s := range transferCandidates(servers, group) {
 				got = append(got, nameOf(s.ID))
 			}
 			if !slices.Equal(got, want) {
@@ -353,8 +353,8 @@ func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
 	})
 }
 
-func TestHandleRefusesStrangers(t *testing.T) {
-	inGroup(t, three(), func(t *testing.T, g *group) {
+func TestHandleRejectsInvalidAndUnauthorizedRequests(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
 		n := g.node(g.leader())
 		for name, c := range map[string]struct{ caller, body string }{
 			"no name":         {"", `{"edition":8,"ask":"status","cluster":"orders"}`},
@@ -377,13 +377,13 @@ func TestHandleRefusesStrangers(t *testing.T) {
 // end it.
 func TestLeaderOutlastsItsConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, three()...)
+		g := newTestCluster(t, 1, threeNodes()...)
 		defer g.stopAll()
-		for _, s := range g.seats {
+		for _, s := range g.hosts {
 			s.tune = func(o *Options) { o.TTL = time.Minute } // whose heartbeats are the rarest
 		}
 		g.startAll()
-		g.stop(g.other(g.leader()))
+		g.stop(g.otherNode(g.leader()))
 		leader := g.node(g.leader())
 		inst, done := leader.instance()
 		defer done()
