@@ -11,109 +11,145 @@ import (
 	"strconv"
 	"time"
 
-	"resilver/config/quote"
-
 	"github.com/hashicorp/raft"
+
+	"resilver/config/quote"
 )
 
 const (
+	// joinRetryInterval is the pause between attempts to join or bootstrap a cluster.
 	joinRetryInterval = time.Second
-	// membershipCheckInterval is how often a member looks whether it still is one.
+	// membershipCheckInterval is how often a member checks that it has not been removed.
 	membershipCheckInterval = 5 * time.Second
-	// singleNodeBootstrapDelay is longer than others take to look again for a node that was away.
+	// singleNodeBootstrapDelay is how long a node waits before it bootstraps a cluster on its own. It is longer than
+	// other nodes take to contact a node again that was down.
 	singleNodeBootstrapDelay = 40 * time.Second
-	// rejoinAfter is without a leader how long a member asks whether it still is one.
+	// rejoinAfter is how long a member goes without a leader before it asks to join again.
 	rejoinAfter = 30 * time.Second
 )
 
-// runJoinLoop brings this node into the group: by asking its leader where a live member
-// has a group, else by forming one with all nodes of the list.
+// runJoinLoop joins or bootstraps the cluster, and then keeps checking that this node is still a member, until ctx
+// is cancelled. It also restores the ballast file and saves the list of removed nodes.
 func (n *Node) runJoinLoop(ctx context.Context, inst *raftInstance) {
-	said := ""
-	var nextAll time.Time // gossip in plain text may show a member that has removed this node as alive
-	for pause := joinRetryInterval; sleep(ctx, pause); {
+	lastLogged := ""
+	var nextFullSurvey time.Time
+	interval := joinRetryInterval
+	for sleep(ctx, interval) {
 		if err := inst.store.restoreBallast(); err != nil {
 			n.log.Debug("cannot reserve disk space for the Raft log", "err", err)
 		}
 		if err := n.removed.save(); err != nil {
 			n.log.Warn("cannot write to the state directory", "err", err)
 		}
+
 		if inst.isConfiguredMember() && time.Since(inst.lastLeaderContact()) < rejoinAfter {
-			pause = membershipCheckInterval
-			all := time.Now().After(nextAll) || !n.migrated.Load()
-			if said := n.surveyMembers(ctx, inst, !all); all {
-				n.outdated.setAwaited(said)
-				nextAll = time.Now().Add(recordSyncInterval)
+			interval = membershipCheckInterval
+
+			// Members that gossip shows as alive must be asked occasionally too. Unencrypted gossip may still show
+			// a member as alive after that member has removed this node.
+			surveyAll := time.Now().After(nextFullSurvey) || !n.migrated.Load()
+			replies := n.surveyMembers(ctx, inst, !surveyAll)
+			if surveyAll {
+				n.outdated.setAwaited(replies)
+				nextFullSurvey = time.Now().Add(recordSyncInterval)
 			}
 			continue
 		}
-		pause = joinRetryInterval
-		why := n.joinOrBootstrap(ctx, inst)
-		if why != nil && quote.Changed(&said, why.Error()) {
-			n.log.Info("not connected to a Raft cluster", "reason", said)
+
+		interval = joinRetryInterval
+		err := n.joinOrBootstrap(ctx, inst)
+		if err != nil && quote.Changed(&lastLogged, err.Error()) {
+			n.log.Info("not connected to a Raft cluster", "reason", lastLogged)
 		}
 	}
 }
 
-// isConfiguredMember says that this node's own copy of the configuration names it.
-func (i *raftInstance) isConfiguredMember() bool {
-	id, _ := splitAddress(i.layer.address)
-	return slices.ContainsFunc(i.servers(), func(s raft.Server) bool { return s.ID == id })
+// bootstrapCandidates is the set of nodes that would form a new cluster, and since when that set has been unchanged.
+type bootstrapCandidates struct {
+	servers string // formatted, only for comparison
+	since   time.Time
 }
 
-// joinOrBootstrap makes one try to join or to form, and says why it did not.
+// joinOrBootstrap makes one attempt to become a member. If another live node has Raft state, it asks to join that
+// node's cluster. Otherwise it bootstraps a cluster of all live nodes. The error says why neither has succeeded.
 func (n *Node) joinOrBootstrap(ctx context.Context, inst *raftInstance) error {
-	members, before := n.opts.Members(), inst.candidates
-	inst.candidates = bootstrapCandidates{}
+	members := n.opts.Members()
+	previous := inst.candidates
+	inst.candidates = bootstrapCandidates{} // an attempt that fails early restarts the waiting time
+
 	self := n.status(inst)
-	answers := map[string]*nodeStatus{n.opts.Name: self}
-	var silent []string
 	if !slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.Name != n.opts.Name }) {
 		n.pollJoinAddresses(ctx, members)
 	}
-	for _, m := range members {
-		if !m.Alive || m.Name == n.opts.Name {
-			continue
-		}
-		if s, err := n.fetchStatus(ctx, m.PeerAddress); err == nil && s != nil && s.Name == m.Name {
-			answers[m.Name] = s
-		} else {
-			silent = append(silent, m.Name)
-		}
-	}
-	for name, s := range answers {
-		if name != n.opts.Name && !s.Empty {
-			return n.requestJoin(ctx, s)
+	statuses, unresponsive := n.fetchPeerStatuses(ctx, members)
+	for _, status := range statuses {
+		if !status.Empty {
+			return n.requestJoin(ctx, status)
 		}
 	}
 	if !self.Empty {
 		return errors.New("local Raft state exists, but no reachable node belongs to a Raft cluster")
 	}
-	means, missing := resolveJoinList(n.opts.Join, members, n.newJoinMatcher(ctx))
-	n.resolvedJoin.Store(&means)
-	self.ResolvedJoin = means
-	switch {
-	case missing != nil:
-		return missing
-	case len(silent) > 0:
-		return fmt.Errorf("no response from %v", silent)
-	}
-	config, agreed, err := initialConfiguration(n.opts.Name, answers)
+
+	resolvedJoin, err := resolveJoinList(n.opts.Join, members, n.newJoinMatcher(ctx))
+	n.resolvedJoin.Store(&resolvedJoin)
 	if err != nil {
 		return err
 	}
-	if inst.candidates = before; before.servers != fmt.Sprint(config.Servers) {
-		inst.candidates = bootstrapCandidates{fmt.Sprint(config.Servers), time.Now()}
+	if len(unresponsive) > 0 {
+		return fmt.Errorf("no response from %v", unresponsive)
 	}
-	switch since := time.Since(inst.candidates.since); {
-	case len(config.Servers) == 1 && since < singleNodeBootstrapDelay:
+
+	self.ResolvedJoin = resolvedJoin
+	statuses[n.opts.Name] = self
+	config, joinListsAgree, err := initialConfiguration(n.opts.Name, statuses)
+	if err != nil {
+		return err
+	}
+
+	inst.candidates = previous
+	if servers := fmt.Sprint(config.Servers); servers != previous.servers {
+		inst.candidates = bootstrapCandidates{servers: servers, since: time.Now()}
+	}
+	return n.bootstrapIfReady(ctx, inst, config, joinListsAgree)
+}
+
+// fetchPeerStatuses asks every other live node for its status. It returns the statuses by node name, and the names
+// of the nodes that gave none.
+func (n *Node) fetchPeerStatuses(
+	ctx context.Context, members []Member,
+) (statuses map[string]*nodeStatus, unresponsive []string) {
+	statuses = map[string]*nodeStatus{}
+	for _, member := range members {
+		if !member.Alive || member.Name == n.opts.Name {
+			continue
+		}
+		status, err := n.fetchStatus(ctx, member.PeerAddress)
+		if err == nil && status != nil && status.Name == member.Name {
+			statuses[member.Name] = status
+		} else {
+			unresponsive = append(unresponsive, member.Name)
+		}
+	}
+	return statuses, unresponsive
+}
+
+// bootstrapIfReady creates the Raft cluster, unless more nodes may still appear or another node is the first in
+// config. The error then says what this node is waiting for.
+func (n *Node) bootstrapIfReady(
+	ctx context.Context, inst *raftInstance, config raft.Configuration, joinListsAgree bool,
+) error {
+	unchangedFor := time.Since(inst.candidates.since)
+	switch {
+	case len(config.Servers) == 1 && unchangedFor < singleNodeBootstrapDelay:
 		return errors.New("cluster.join lists only the local node: waiting in case other nodes contact it")
-	case !agreed && since < stableAfter:
+	case !joinListsAgree && unchangedFor < stableAfter:
 		return errors.New("cluster.join differs between nodes: waiting for nodes that only some of them may list")
 	}
 	if first := nameOf(config.Servers[0].ID); first != n.opts.Name {
 		return fmt.Errorf("waiting for %s to bootstrap the Raft cluster", first)
 	}
+
 	if err := inst.await(ctx, inst.raft.BootstrapCluster(config)); err != nil {
 		return fmt.Errorf("bootstrap the Raft cluster: %w", err)
 	}
@@ -121,50 +157,57 @@ func (n *Node) joinOrBootstrap(ctx context.Context, inst *raftInstance) error {
 	return nil
 }
 
-// pollJoinAddresses learns the gossip key from whoever answers at the addresses of the join
-// list, where gossip finds nobody: it may have changed since this node got its own.
+// pollJoinAddresses requests the status of each host in cluster.join, because a status carries the current gossip
+// key. It is called when gossip finds no other node: the key may have changed since this node received its copy.
 func (n *Node) pollJoinAddresses(ctx context.Context, members []Member) {
-	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == n.opts.Name })
-	if i < 0 {
+	self := slices.IndexFunc(members, func(m Member) bool { return m.Name == n.opts.Name })
+	if self < 0 {
 		return
 	}
-	port := func(address string) int {
-		_, text, _ := net.SplitHostPort(address)
-		number, _ := strconv.Atoi(text)
-		return number
-	}
-	beside := port(n.opts.PeerAddress) - port(members[i].GossipAddress) // the same on every node
+
+	// The join list has gossip addresses. The distance to the peer port is the same on every node.
+	portOffset := portOf(n.opts.PeerAddress) - portOf(members[self].GossipAddress)
 	for _, entry := range n.opts.Join {
 		host, _, err := net.SplitHostPort(entry)
-		peer := net.JoinHostPort(host, strconv.Itoa(port(entry)+beside))
-		if err == nil && peer != n.opts.PeerAddress {
-			_, _ = n.fetchStatus(ctx, peer)
+		if err != nil {
+			continue
+		}
+		peerAddress := net.JoinHostPort(host, strconv.Itoa(portOf(entry)+portOffset))
+		if peerAddress != n.opts.PeerAddress {
+			_, _ = n.fetchStatus(ctx, peerAddress)
 		}
 	}
 }
 
-// requestJoin asks the leader that a member names, or the member itself, for
-// membership.
-func (n *Node) requestJoin(ctx context.Context, s *nodeStatus) error {
-	peer := s.Leader
-	if peer == "" {
-		peer = s.PeerAddress
-	}
-	r, err := n.callPeer(ctx, peer, rpcRequest{Method: methodJoin, Join: &joinRequest{string(n.id), n.opts.PeerAddress}})
+// portOf returns the port of a host:port address, or 0 if the address is malformed.
+func portOf(address string) int {
+	_, text, _ := net.SplitHostPort(address)
+	port, _ := strconv.Atoi(text)
+	return port
+}
+
+// requestJoin asks the member's leader to add this node to the cluster. If the member knows no leader, the request
+// goes to the member itself.
+func (n *Node) requestJoin(ctx context.Context, member *nodeStatus) error {
+	target := cmp.Or(member.Leader, member.PeerAddress)
+	join := &joinRequest{RaftID: string(n.id), PeerAddress: n.opts.PeerAddress}
+
+	response, err := n.callPeer(ctx, target, rpcRequest{Method: methodJoin, Join: join})
 	switch {
 	case err != nil:
 		return err
-	case r.NotLeader:
+	case response.NotLeader:
 		return errors.New("the cluster has no Raft leader")
-	case r.Error != "":
-		return fmt.Errorf("the Raft leader refused the join request: %s", r.Error)
+	case response.Error != "":
+		return fmt.Errorf("the Raft leader refused the join request: %s", response.Error)
 	}
 	return nil
 }
 
-// newJoinMatcher tells whether an entry of the join list means a gossip address.
+// newJoinMatcher returns a function that reports whether an entry of cluster.join refers to a gossip address. That
+// function resolves each host name at most once.
 func (n *Node) newJoinMatcher(ctx context.Context) func(entry, address string) bool {
-	known := map[string][]string{}
+	ipsByHost := map[string][]string{}
 	return func(entry, address string) bool {
 		if entry == address {
 			return true
@@ -173,16 +216,17 @@ func (n *Node) newJoinMatcher(ctx context.Context) func(entry, address string) b
 		if err != nil || net.ParseIP(host) != nil {
 			return false
 		}
-		if _, ok := known[host]; !ok {
+
+		if _, cached := ipsByHost[host]; !cached {
 			ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
-			known[host], _ = n.opts.lookupHost(ctx, host)
+			ipsByHost[host], _ = n.opts.lookupHost(ctx, host)
 			cancel()
 		}
-		return slices.ContainsFunc(known[host], func(ip string) bool { return net.JoinHostPort(ip, port) == address })
+		return slices.ContainsFunc(ipsByHost[host], func(ip string) bool { return net.JoinHostPort(ip, port) == address })
 	}
 }
 
-// resolveJoinList are the live members that a join list names, sorted; an error where one is not there.
+// resolveJoinList returns the sorted names of the nodes in a join list. It fails if an entry matches no live member.
 func resolveJoinList(join []string, members []Member, matches func(entry, address string) bool) ([]string, error) {
 	var names []string
 	for _, entry := range join {
@@ -192,43 +236,51 @@ func resolveJoinList(join []string, members []Member, matches func(entry, addres
 		}
 		names = append(names, members[i].Name)
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names), nil
 }
 
-// bootstrapCandidates is who was in touch, and since when nobody came or went.
-type bootstrapCandidates struct {
-	servers string
-	since   time.Time
-}
-
-// initialConfiguration is the first configuration of a new group, the same on every node that computes
-// it, or why there is none: all live members are in it, each is empty, and each finds
-// everybody whom its own join list names. Agreed says that every list names all of them;
-// else there may be others, whom this node does not know yet.
-func initialConfiguration(self string, answers map[string]*nodeStatus) (config raft.Configuration, agreed bool, err error) {
-	var none raft.Configuration
-	mine, names := answers[self], slices.Sorted(maps.Keys(answers))
-	agreed = true
+// initialConfiguration returns the first Raft configuration of a new cluster. statuses must cover all live nodes,
+// none of which has Raft state, so that every node computes the same result. It fails unless each node can reach
+// all nodes in its own join list.
+//
+// joinListsAgree reports whether every join list names all of the nodes. If not, there may be further nodes that
+// this one does not know yet.
+func initialConfiguration(
+	self string, statuses map[string]*nodeStatus,
+) (config raft.Configuration, joinListsAgree bool, err error) {
+	names := slices.Sorted(maps.Keys(statuses))
+	joinListsAgree = true
 	for _, name := range names {
-		s := answers[name]
-		switch {
-		case s.Cluster != mine.Cluster:
-			return none, false, fmt.Errorf("%s belongs to cluster %s", name, s.Cluster)
-		case nameOf(raft.ServerID(s.RaftID)) != name:
-			return none, false, fmt.Errorf("%s identifies itself as %s", name, s.RaftID)
-		case s.ProtocolVersion < protocolLastLegacy: // which does not say whom it finds
-			return none, false, fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", name)
-		case len(s.ResolvedJoin) == 0:
-			return none, false, fmt.Errorf("%s cannot reach every node in its cluster.join yet: %v", name, s.Join)
+		status := statuses[name]
+		if err := checkBootstrapMember(name, status, statuses[self].Cluster); err != nil {
+			return raft.Configuration{}, false, err
 		}
-		agreed = agreed && slices.Equal(s.ResolvedJoin, names)
-		id := raft.ServerID(s.RaftID)
-		config.Servers = append(config.Servers, raft.Server{ID: id, Address: addressOf(id, s.PeerAddress)})
+		joinListsAgree = joinListsAgree && slices.Equal(status.ResolvedJoin, names)
+
+		id := raft.ServerID(status.RaftID)
+		config.Servers = append(config.Servers, raft.Server{ID: id, Address: addressOf(id, status.PeerAddress)})
 	}
+
 	slices.SortFunc(config.Servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
 	for i := targetVoterCount(len(config.Servers)); i < len(config.Servers); i++ {
 		config.Servers[i].Suffrage = raft.Nonvoter
 	}
-	return config, agreed, nil
+	return config, joinListsAgree, nil
+}
+
+// checkBootstrapMember returns an error if the named node cannot be one of the first members of the cluster.
+func checkBootstrapMember(name string, status *nodeStatus, cluster string) error {
+	switch {
+	case status.Cluster != cluster:
+		return fmt.Errorf("%s belongs to cluster %s", name, status.Cluster)
+	case nameOf(raft.ServerID(status.RaftID)) != name:
+		return fmt.Errorf("%s identifies itself as %s", name, status.RaftID)
+	case status.ProtocolVersion < protocolLastLegacy: // such a release does not report ResolvedJoin
+		return fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", name)
+	case len(status.ResolvedJoin) == 0:
+		return fmt.Errorf("%s cannot reach every node in its cluster.join yet: %v", name, status.Join)
+	}
+	return nil
 }

@@ -9,136 +9,164 @@ import (
 	"resilver/watchdog/state"
 )
 
-// maxClockDrift is the bound that is assumed on how far two nodes' clocks run apart
-// while a lease lasts: one per cent, a hundred times what a bad quartz does.
-const maxClockDrift = 0.01
+// Leases are timed on each node's monotonic clock. Pauses, budgets and cooldowns are timed on the cluster clock
+// (clusterState.Clock), which is the leader's wall time as of the last command. A clock step is a jump of the wall
+// clock relative to the cluster clock. The leader detects it and moves all deadlines by the same amount, so that a
+// wrong clock neither shortens nor extends them.
 
-// maxHolderMargin is what the holder gives up of its lease besides the drift.
-const maxHolderMargin = 2 * time.Second
+const (
+	// maxClockDrift is the assumed limit on how much the rates of two nodes' clocks differ during a lease. One per
+	// cent is a hundred times the drift of a bad quartz oscillator.
+	maxClockDrift = 0.01
+	// maxHolderMargin limits the safety margin that a holder subtracts from its lease, in addition to the drift.
+	maxHolderMargin = 2 * time.Second
+	// clockTickInterval is how often the leader commits the time while a pause, budget or cooldown is running. A
+	// restarted node knows only the last committed time, and must not mistake the time since then for a clock step.
+	clockTickInterval = model.MaxSkew / 2
+)
 
-// holderValidity is how long a holder may act after it first sent its request.
+// holderValidity returns how long a holder may use its lease, counted from when it first sent the request.
 func holderValidity(ttl time.Duration) time.Duration {
 	margin := min(maxHolderMargin, ttl/20)
 	return ttl - time.Duration(float64(ttl)*maxClockDrift) - margin
 }
 
-// expiryDelay is how long a leader waits after it applied a renewal.
+// expiryDelay returns how long the leader waits, after applying a renewal, before it expires the lease.
 func expiryDelay(ttl time.Duration) time.Duration {
 	return ttl + time.Duration(float64(ttl)*maxClockDrift)
 }
 
-// clockTickInterval is how often the log is told the time while something runs out by it. A node
-// that has restarted knows no more of what has passed, and must not take that for a step.
-const clockTickInterval = model.MaxSkew / 2
-
-// applyClockStep moves the ledger to a clock that is step ahead of its own and says now, both in
-// milliseconds, so that as much is left as before of all that runs out by time. It writes to
-// nothing that a copy of the ledger shares.
-func (s *clusterState) applyClockStep(step, now int64) {
-	if step == 0 {
+// applyClockStep moves the cluster clock by stepMillis, and all pauses, budgets and cooldowns with it, so that their
+// remaining time is unchanged. nowMillis is the time after the step. It is safe to call on a shallow copy of the
+// state, because it modifies no shared slice or map.
+func (s *clusterState) applyClockStep(stepMillis, nowMillis int64) {
+	if stepMillis == 0 {
 		return
 	}
-	s.Clock += step
-	s.Attempts = s.Retimed(func(at int64) int64 { return at + step })
-	s.shiftFutureHistory(min(0, step), now)
+
+	s.Clock += stepMillis
+	s.Attempts = s.Retimed(func(at int64) int64 { return at + stepMillis })
+	s.shiftFutureHistory(min(0, stepMillis), nowMillis)
+
 	s.Pauses = slices.Clone(s.Pauses)
-	for i, p := range s.Pauses {
-		s.Pauses[i].Until = shiftStamp(p.Until, step)
+	for i, pause := range s.Pauses {
+		s.Pauses[i].Until = shiftStamp(pause.Until, stepMillis)
 	}
 }
 
-// shiftFutureHistory moves the records that lie in the future: donors and drills are left alone for a
-// while after them. The others say when something was, and stay.
-func (s *clusterState) shiftFutureHistory(step, now int64) {
+// shiftFutureHistory moves the history records that are dated after nowMillis by stepMillis. Donor backoffs and the
+// drill schedule count from those dates. Records in the past keep their dates, which tell when something happened.
+func (s *clusterState) shiftFutureHistory(stepMillis, nowMillis int64) {
 	s.History = slices.Clone(s.History)
-	for i, r := range s.History {
-		if max(r.Started.UnixMilli(), r.Ended.UnixMilli()) > now {
-			s.History[i].Started, s.History[i].Ended = shiftStamp(r.Started, step), shiftStamp(r.Ended, step)
+	for i, rec := range s.History {
+		if max(rec.Started.UnixMilli(), rec.Ended.UnixMilli()) > nowMillis {
+			s.History[i].Started = shiftStamp(rec.Started, stepMillis)
+			s.History[i].Ended = shiftStamp(rec.Ended, stepMillis)
 		}
 	}
 }
 
-func shiftStamp(at state.Stamp, step int64) state.Stamp {
+// shiftStamp adds millis to a timestamp. The zero timestamp stays zero.
+func shiftStamp(at state.Stamp, millis int64) state.Stamp {
 	if at.IsZero() {
 		return at
 	}
-	return state.StampOf(time.UnixMilli(at.UnixMilli() + step))
+	return state.StampOf(time.UnixMilli(at.UnixMilli() + millis))
 }
 
-// hasRunningTimers says that a pause, a budget or a cooldown may still have to run out.
+// hasRunningTimers reports whether a pause, a budget charge or a cooldown may still have to expire.
 func (s *clusterState) hasRunningTimers() bool {
-	last := int64(0)
-	for _, c := range slices.Concat(s.Charges, s.Flashbacks, s.Repairs) {
-		last = max(last, c.At)
+	lastAttemptAt := int64(0)
+	for _, charge := range slices.Concat(s.Charges, s.Flashbacks, s.Repairs) {
+		lastAttemptAt = max(lastAttemptAt, charge.At)
 	}
-	for _, n := range s.Nodes {
-		last = max(last, n.LastEnded, n.LastRepair, n.LastFlashback)
+	for _, node := range s.Nodes {
+		lastAttemptAt = max(lastAttemptAt, node.LastEnded, node.LastRepair, node.LastFlashback)
 	}
-	return last > s.Clock-model.MaxCooldown.Milliseconds() ||
+
+	return lastAttemptAt > s.Clock-model.MaxCooldown.Milliseconds() ||
 		slices.ContainsFunc(s.Pauses, func(p model.Pause) bool { return p.Until.UnixMilli() > s.Clock })
 }
 
-// clockStep is how far a wall clock that says now is ahead of the group's time and of what this
-// node has itself seen pass since, in milliseconds; 0 where they agree.
-func (m *stateMachine) clockStep(now time.Time) int64 {
-	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockSetAt).Milliseconds()
+// clockStep returns how many milliseconds wallTime is ahead of the expected time, which is the cluster clock plus
+// the time that this node has measured since it was set. It returns 0 if the difference is within model.MaxSkew.
+// The caller must hold m.mu.
+func (m *stateMachine) clockStep(wallTime time.Time) int64 {
+	step := wallTime.UnixMilli() - m.state.Clock - time.Since(m.clockSetAt).Milliseconds()
 	if m.doc.Index == 0 || max(step, -step) <= model.MaxSkew.Milliseconds() {
 		return 0
 	}
 	return step
 }
 
-// clockReading is what time it is for a member, in milliseconds since 1970.
+// clockReading is a member's view of the current time, in Unix milliseconds.
 type clockReading struct {
 	Wall int64 `json:"wall"`
-	// Group is the time of the last command and what has passed there since, after steps of
-	// Skew in all; absent where the member has not been running since then.
+	// Group is the cluster clock plus the time that the member has measured since the last command. It is nil if
+	// the member has not been running for all of that time.
 	Group *int64 `json:"group,omitempty"`
-	Skew  int64  `json:"skew"`
+	// Skew is the sum of the clock steps that the member has applied. Cluster times compare only at equal Skew.
+	Skew int64 `json:"skew"`
 }
 
-func (m *stateMachine) readClock(now time.Time) *clockReading {
+// readClock returns this node's view of the current time, for the leader's syncClock.
+func (m *stateMachine) readClock(wallTime time.Time) *clockReading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &clockReading{Wall: now.UnixMilli()}
-	if s := m.state; m.clockSetLive && m.doc.Index != 0 {
-		c.Group, c.Skew = new(s.Clock+time.Since(m.clockSetAt).Milliseconds()), s.Skew
+
+	reading := &clockReading{Wall: wallTime.UnixMilli()}
+	if m.clockSetLive && m.doc.Index != 0 {
+		reading.Group = new(m.state.Clock + time.Since(m.clockSetAt).Milliseconds())
+		reading.Skew = m.state.Skew
 	}
-	return c
+	return reading
 }
 
-// syncClock has a new leader learn what has passed while it was not running, which it would
-// else take for a step of its clock: from a member that was, or where none was, from the
-// earliest of their wall clocks.
-func (m *stateMachine) syncClock(counts []*clockReading) {
+// syncClock tells a new leader how much time passed while it was not running. It would otherwise mistake that time
+// for a clock step. It prefers the reading of a member that kept running, and falls back to the earliest wall clock.
+func (m *stateMachine) syncClock(readings []*clockReading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var walls, counted []int64
-	for _, c := range counts {
-		walls = append(walls, c.Wall)
-		if c.Group != nil && c.Skew == m.state.Skew {
-			counted = append(counted, *c.Group)
+
+	var wallTimes, clusterTimes []int64
+	for _, reading := range readings {
+		wallTimes = append(wallTimes, reading.Wall)
+		if reading.Group != nil && reading.Skew == m.state.Skew {
+			clusterTimes = append(clusterTimes, *reading.Group)
 		}
 	}
-	now := slices.Min(walls)
-	if len(counted) > 0 {
-		now = slices.Max(counted)
+	now := slices.Min(wallTimes)
+	if len(clusterTimes) > 0 {
+		now = slices.Max(clusterTimes)
 	}
-	if passed := time.Duration(now-m.state.Clock) * time.Millisecond; !m.clockSetLive && passed > time.Since(m.clockSetAt) {
-		m.clockSetAt = time.Now().Add(-passed)
+
+	elapsed := time.Duration(now-m.state.Clock) * time.Millisecond
+	if !m.clockSetLive && elapsed > time.Since(m.clockSetAt) {
+		m.clockSetAt = time.Now().Add(-elapsed)
 	}
 }
 
-// proposeTickIfDue is done by the leader, where no other command has done it.
+// proposeTickIfDue commits the leader's time if its wall clock has stepped, or if timers are running and no other
+// command has updated the cluster clock for clockTickInterval.
 func (n *Node) proposeTickIfDue(ctx context.Context, inst *raftInstance) {
-	m := inst.machine
-	m.mu.Lock()
-	due := m.doc.Index != 0 && (m.clockStep(inst.wallClock()) != 0 || time.Since(m.clockSetAt) >= clockTickInterval && m.state.hasRunningTimers())
-	m.mu.Unlock()
-	if due {
+	if inst.machine.needsTick(inst.wallClock) {
 		n.propose(ctx, inst, command{Op: opTick})
 	}
 }
 
-// tick does nothing that not every command does.
+// needsTick reports whether the cluster clock should be updated now.
+func (m *stateMachine) needsTick(wallClock func() time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if m.doc.Index == 0 {
+		return false // the legacy log format has no tick command
+	}
+	if m.clockStep(wallClock()) != 0 {
+		return true
+	}
+	return time.Since(m.clockSetAt) >= clockTickInterval && m.state.hasRunningTimers()
+}
+
+// tick handles opTick. It has nothing to do, because every command updates the cluster clock.
 func (*clusterState) tick(uint64, command) commandResult { return commandResult{Code: codeOK} }

@@ -3,172 +3,175 @@ package consensus
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// Bounds of what the ledger keeps.
+// Limits on the size of the cluster state.
 const (
 	maxHistory       = 64
-	maxScanRecords   = 16 // of these
+	maxScanRecords   = 16 // how many of the history records may be row repairs by a scan
 	maxRecentResults = 64
 	maxPauses        = 64
 	maxTextBytes     = 1024
 )
 
-// clusterState is the document as this release reads it. Commands change it by apply alone, which is
-// pure: no clock, no configuration, no I/O.
+// clusterState is the replicated document as this release interprets it. Commands change it only through apply, which
+// is deterministic: it reads no clock and no configuration, and does no I/O.
 type clusterState struct {
 	ClusterID string `json:"cluster_id"`
-	// Serial is the number of the last command. It only grows, also where a majority was lost,
-	// and tokens and epochs are taken from it.
-	Serial    uint64        `json:"serial,omitempty"`
-	LastToken uint64        `json:"last_token"`
-	Clock     int64         `json:"clock"`          // largest At seen since the last step, in milliseconds
-	Skew      int64         `json:"skew,omitempty"` // the sum of all steps
-	Lease     *grant        `json:"lease"`
-	Pauses    []model.Pause `json:"pauses"`
-	Breaker   model.Breaker `json:"breaker"`
-	// BreakerOpenedFor is the rebuild for which the breaker was opened, as its lease was overdue.
+	// Serial is the number of the last command. It only increases, even across a quorum recovery. Lease tokens and
+	// epochs are derived from it.
+	Serial    uint64 `json:"serial,omitempty"`
+	LastToken uint64 `json:"last_token"`
+	// Clock is the cluster clock in Unix milliseconds: the largest command.At since the last clock step.
+	Clock int64 `json:"clock"`
+	// Skew is the sum of all clock steps, in milliseconds.
+	Skew int64 `json:"skew,omitempty"`
+	// Lease is the rebuild lease, or nil if it is free.
+	Lease   *grant        `json:"lease"`
+	Pauses  []model.Pause `json:"pauses"`
+	Breaker model.Breaker `json:"breaker"`
+	// BreakerOpenedFor identifies the rebuild whose overdue lease opened the breaker, if that is why it is open.
 	BreakerOpenedFor rebuildRef        `json:"open_for,omitzero"`
 	Accepted         *model.Acceptance `json:"accepted,omitempty"`
-	History          []model.Record    `json:"history"` // newest first; the running one included
+	// History lists the rebuilds, newest first, including those in progress.
+	History []model.Record `json:"history"`
 	model.Attempts
-	RecentResults []cachedResult   `json:"seen"` // oldest first
+	// RecentResults holds the results of the last commands, oldest first.
+	RecentResults []cachedResult   `json:"seen"`
 	Removed       []removal        `json:"removed,omitempty"`
 	Primary       *primaryRecord   `json:"primary,omitempty"`
 	Config        *clusterSettings `json:"config,omitempty"`
-	// Failovers are the last ones, the newest first.
+	// Failovers lists the most recent failovers, newest first.
 	Failovers []state.RoleChange `json:"failovers,omitempty"`
-	// RecoverySerial is the command by which the group was formed anew, until no lease from
-	// before can be in force.
+	// RecoverySerial is the serial of the command that recorded a quorum recovery. It is reset to 0 once every lease
+	// from before the recovery must have expired.
 	RecoverySerial uint64 `json:"founded,omitempty"`
 	// RepairLease is described in repairlease.go.
 	RepairLease *grant `json:"repair_lease,omitempty"`
-	// OldestEdition is the edition that all members are known to have.
+	// OldestEdition is the protocol version that all members are known to support.
 	OldestEdition int `json:"oldest_edition,omitempty"`
 }
 
-// grant is the lease in force.
-type grant struct {
-	model.LeaseInfo
-	Overdue bool `json:"overdue"` // critical for longer than critical_max
-}
-
-// rebuildRef is a rebuild, under whatever lease.
-type rebuildRef struct {
-	Node string `json:"node"`
-	ID   string `json:"id"`
-}
-
-func (g *grant) rebuild() rebuildRef { return rebuildRef{g.Holder, g.ID} }
-
-// cachedResult is the answer to a request, for when that is repeated.
+// cachedResult is the result of a command, kept so that a retry of the request gets the same result.
 type cachedResult struct {
 	RequestID string        `json:"req"`
 	Result    commandResult `json:"answer"`
 	Serial    uint64        `json:"serial"`
 }
 
+// operations maps each operation to its handler. serial is the number of the command.
+var operations = map[op]func(s *clusterState, serial uint64, cmd command) commandResult{
+	opInit:           (*clusterState).initCluster,
+	opAcquire:        (*clusterState).acquire,
+	opRenew:          (*clusterState).renew,
+	opEnterCritical:  (*clusterState).enterCritical,
+	opRelease:        (*clusterState).release,
+	opExpire:         (*clusterState).expire,
+	opOverdue:        (*clusterState).markOverdue,
+	opPause:          (*clusterState).pause,
+	opResume:         (*clusterState).resume,
+	opAck:            (*clusterState).ack,
+	opAccept:         (*clusterState).accept,
+	opRemove:         (*clusterState).remove,
+	opSetPrimary:     (*clusterState).setPrimary,
+	opUpdatePrimary:  (*clusterState).updatePrimary,
+	opRemoveLost:     (*clusterState).removeLost,
+	opConfigure:      (*clusterState).configure,
+	opTick:           (*clusterState).tick,
+	opCountLoss:      (*clusterState).countLoss,
+	opAckLoss:        (*clusterState).ackLoss,
+	opOldestProtocol: (*clusterState).setOldestProtocol,
+}
+
 func newClusterState() *clusterState {
 	return &clusterState{Attempts: model.Attempts{Nodes: map[string]model.NodeAttempts{}}}
 }
 
-// apply judges the command of that number.
-func (s *clusterState) apply(serial uint64, c command) commandResult {
-	return s.evaluateOnce(serial, c, func() commandResult {
-		s.applyClockStep(c.clockStep, c.At)
-		s.Clock, s.Skew = max(s.Clock, c.At), s.Skew+c.clockStep
-		s.mergeRecords(c.knownRecords, c.At)
-		return s.runOperation(serial, c)
+// apply evaluates the command with the given serial number, and updates the state accordingly.
+func (s *clusterState) apply(serial uint64, cmd command) commandResult {
+	return s.evaluateOnce(serial, cmd, func() commandResult {
+		s.applyClockStep(cmd.clockStep, cmd.At)
+		s.Clock = max(s.Clock, cmd.At)
+		s.Skew += cmd.clockStep
+
+		s.mergeRecords(cmd.knownRecords, cmd.At)
+		return s.runOperation(serial, cmd)
 	})
 }
 
-// evaluateOnce has a request judged the first time, and gives a repeat the same answer.
-func (s *clusterState) evaluateOnce(serial uint64, c command, judge func() commandResult) commandResult {
-	if c.V != commandVersion {
-		return invalid(fmt.Sprintf("unknown command version %d", c.V))
+// evaluateOnce makes commands idempotent. It calls evaluate for a new request id and caches the result. For a request
+// id that it has seen recently, it returns the cached result.
+func (s *clusterState) evaluateOnce(serial uint64, cmd command, evaluate func() commandResult) commandResult {
+	if cmd.V != commandVersion {
+		return invalid(fmt.Sprintf("unknown command version %d", cmd.V))
 	}
-	if c.RequestID == "" || len(c.RequestID) > maxRequestIDBytes {
+	if cmd.RequestID == "" || len(cmd.RequestID) > maxRequestIDBytes {
 		return invalid("bad request id")
 	}
-	if i := slices.IndexFunc(s.RecentResults, func(old cachedResult) bool { return old.RequestID == c.RequestID }); i >= 0 {
-		return s.RecentResults[i].Result
+	for _, cached := range s.RecentResults {
+		if cached.RequestID == cmd.RequestID {
+			return cached.Result
+		}
 	}
-	a := judge()
-	a.ClusterID = s.ClusterID
-	s.RecentResults = append(s.RecentResults[max(0, len(s.RecentResults)+1-maxRecentResults):], cachedResult{c.RequestID, a, serial})
-	return a
+
+	result := evaluate()
+	result.ClusterID = s.ClusterID
+
+	excess := max(0, len(s.RecentResults)+1-maxRecentResults)
+	cached := cachedResult{RequestID: cmd.RequestID, Result: result, Serial: serial}
+	s.RecentResults = append(s.RecentResults[excess:], cached)
+	return result
 }
 
-func (s *clusterState) runOperation(serial uint64, c command) commandResult {
-	if run, ok := operations[c.Op]; ok {
-		return run(s, serial, c)
+// runOperation calls the handler of the command's operation.
+func (s *clusterState) runOperation(serial uint64, cmd command) commandResult {
+	handler, ok := operations[cmd.Op]
+	if !ok {
+		return invalid("unknown operation")
 	}
-	return invalid("unknown operation")
+	return handler(s, serial, cmd)
 }
 
-// mergeRecords takes in what the leader has heard of and its copy lacks, as after a majority was lost.
-// Gossip keys that wait are used from now on.
-func (s *clusterState) mergeRecords(k coreRecords, now int64) {
-	s.Removed = mergeRemovals(s.Removed, k.Removed)
-	for i, r := range s.Removed {
-		s.Removed[i].KeyFrom = cmp.Or(r.KeyFrom, now)
+// mergeRecords adopts the records that the leader has learned from other members and that its own log lacks, as can
+// happen after a quorum recovery. It also activates pending gossip keys as of nowMillis.
+func (s *clusterState) mergeRecords(known coreRecords, nowMillis int64) {
+	s.Removed = mergeRemovals(s.Removed, known.Removed)
+	for i, removed := range s.Removed {
+		s.Removed[i].KeyFrom = cmp.Or(removed.KeyFrom, nowMillis)
 	}
-	if k.Primary.epochOrZero() > s.Primary.epochOrZero() {
-		s.Primary = k.Primary
+
+	if known.Primary.epochOrZero() > s.Primary.epochOrZero() {
+		s.Primary = known.Primary
 	}
-	if k.Config.epochOrZero() > s.Config.epochOrZero() {
-		s.Config = k.Config
+	if known.Config.epochOrZero() > s.Config.epochOrZero() {
+		s.Config = known.Config
 	}
 }
 
-// initCluster gives the cluster its id; the first one stays.
-func (s *clusterState) initCluster(_ uint64, c command) commandResult {
-	if c.ID == "" {
+// initCluster sets the cluster id, unless the cluster already has one.
+func (s *clusterState) initCluster(_ uint64, cmd command) commandResult {
+	if cmd.ID == "" {
 		return invalid("empty cluster id")
 	}
 	if s.ClusterID == "" {
-		s.ClusterID = c.ID
+		s.ClusterID = cmd.ID
 	}
 	return commandResult{Code: codeOK}
 }
 
-func (s *clusterState) records() coreRecords { return coreRecords{s.Removed, s.Primary, s.Config} }
+// records returns the part of the state that a node must know even without a leader.
+func (s *clusterState) records() coreRecords {
+	return coreRecords{Removed: s.Removed, Primary: s.Primary, Config: s.Config}
+}
 
-// now is the group's time.
+// now returns the cluster clock as a timestamp.
 func (s *clusterState) now() state.Stamp { return state.StampOf(time.UnixMilli(s.Clock)) }
 
-// grants returns the leases in force.
-func (s *clusterState) grants() []*grant {
-	return slices.DeleteFunc([]*grant{s.Lease, s.RepairLease}, func(g *grant) bool { return g == nil })
-}
-
-// grantByToken returns the lease in force that has the token, or nil.
-func (s *clusterState) grantByToken(token uint64) *grant {
-	for _, g := range s.grants() {
-		if g.Token == token {
-			return g
-		}
-	}
-	return nil
-}
-
-// senderHoldsLease says whether c's node holds a lease in force by c's token.
-func (s *clusterState) senderHoldsLease(c command) bool {
-	g := s.grantByToken(c.Token)
-	return g != nil && g.Holder == c.Node
-}
-
-// okResult answers with a copy of the lease.
-func (g *grant) okResult() commandResult {
-	return commandResult{Code: codeOK, Lease: new(g.LeaseInfo)}
-}
-
-// truncateText bounds a text that an operator or another node sent.
+// truncateText limits the length of a text from an operator or another node.
 func truncateText(text string) string {
 	if len(text) > maxTextBytes {
 		return text[:maxTextBytes]

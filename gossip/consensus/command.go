@@ -9,167 +9,123 @@ import (
 	"resilver/watchdog/state"
 )
 
-// commandVersion is that of the commands of all releases; another one is answered with codeInvalid.
-const commandVersion = 1
-
-// op is what a command asks for.
-type op string
-
-// The operations. The ones marked local are proposed by the leader alone and
-// never accepted from another node.
 const (
-	opInit            op = "init-cluster" // local
-	opAcquire         op = "acquire"
-	opRenew           op = "renew"
-	opEnterCritical   op = "enter-critical"
-	opRelease         op = "release"
-	opExpire          op = "expire"           // local
-	opOverdue         op = "critical-overdue" // local
-	opTick            op = "tick"             // local
-	opOldestProtocol  op = "oldest-edition"   // local
-	opPause           op = "pause"
-	opResume          op = "resume"
-	opAck             op = "ack"
-	opAccept          op = "accept"
-	opRemove          op = "remove-node"
-	opSetPrimary      op = "set-primary"
-	opUpdatePrimary   op = "switch"
-	opRemoveLost      op = "lose-node" // local
-	opConfigure       op = "configure"
-	opCountLoss       op = "count-loss"
-	opAckLoss         op = "ack-loss"
-	maxRequestIDBytes    = 200
+	// commandVersion is the same in all releases. A command with another version gets codeInvalid.
+	commandVersion    = 1
+	maxRequestIDBytes = 200
 )
 
-// command is what the leader judges. Node is who asks, as the leader has authenticated it; At is
-// the leader's wall time.
+// op is the operation that a command requests.
+type op string
+
+// Operations that any member may request.
+const (
+	opAcquire       op = "acquire"
+	opRenew         op = "renew"
+	opEnterCritical op = "enter-critical"
+	opRelease       op = "release"
+	opPause         op = "pause"
+	opResume        op = "resume"
+	opAck           op = "ack"
+	opAccept        op = "accept"
+	opRemove        op = "remove-node"
+	opSetPrimary    op = "set-primary"
+	opUpdatePrimary op = "switch"
+	opConfigure     op = "configure"
+	opCountLoss     op = "count-loss"
+	opAckLoss       op = "ack-loss"
+)
+
+// Operations that only the leader proposes. It never accepts them from another node.
+const (
+	opInit           op = "init-cluster"
+	opExpire         op = "expire"
+	opOverdue        op = "critical-overdue"
+	opTick           op = "tick"
+	opOldestProtocol op = "oldest-edition"
+	opRemoveLost     op = "lose-node"
+)
+
+// command is a request to change the cluster state, which the leader evaluates. Op determines which of the optional
+// fields are used.
 type command struct {
-	V               int                 `json:"v"`
-	RequestID       string              `json:"req"` // a repeat gets the first answer
-	Op              op                  `json:"op"`
-	At              int64               `json:"at"` // milliseconds since 1970
-	Node            string              `json:"node"`
-	ID              string              `json:"id,omitempty"` // rebuild id, or the cluster's id
-	Token           uint64              `json:"token,omitempty"`
-	Renewed         uint64              `json:"renewed,omitempty"`
-	ProtocolVersion int                 `json:"edition,omitempty"`
-	TTL             time.Duration       `json:"ttl,omitempty"` // of a lease, or of a pause
-	Reason          string              `json:"reason,omitempty"`
-	Request         *model.LeaseRequest `json:"request,omitempty"`
-	Record          *model.Record       `json:"record,omitempty"`
-	Pause           *model.Pause        `json:"pause,omitempty"`
-	Removed         []removal           `json:"removed,omitempty"`
-	Primary         *primaryRecord      `json:"primary,omitempty"`
-	Epoch           uint64              `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
-	// Set are keys of the configuration for all nodes; null takes one back.
+	V int `json:"v"` // always commandVersion
+	// RequestID identifies the request. A retry with the same id gets the result of the first attempt.
+	RequestID string `json:"req"`
+	Op        op     `json:"op"`
+	// At is the leader's wall time, in Unix milliseconds.
+	At int64 `json:"at"`
+	// Node is the sender, as authenticated by the leader.
+	Node string `json:"node"`
+	// ID is a rebuild id, the cluster id or a node name, depending on Op.
+	ID    string `json:"id,omitempty"`
+	Token uint64 `json:"token,omitempty"`
+	// Renewed is the serial of the last renewal that the leader has seen. The command is stale after a later one.
+	Renewed         uint64 `json:"renewed,omitempty"`
+	ProtocolVersion int    `json:"edition,omitempty"`
+	// TTL is the duration of a lease or of a pause.
+	TTL time.Duration `json:"ttl,omitempty"`
+	// Reason is the name of the operator who gave the command.
+	Reason  string              `json:"reason,omitempty"`
+	Request *model.LeaseRequest `json:"request,omitempty"`
+	Record  *model.Record       `json:"record,omitempty"`
+	Pause   *model.Pause        `json:"pause,omitempty"`
+	Removed []removal           `json:"removed,omitempty"`
+	Primary *primaryRecord      `json:"primary,omitempty"`
+	// Epoch is the expected version of the record that Primary or Set replaces.
+	Epoch uint64 `json:"was,omitempty"`
+	// Set holds the cluster-wide settings to change. A nil value unsets its key.
 	Set    map[string]*string `json:"set,omitempty"`
 	Config *clusterSettings   `json:"config,omitempty"`
-	// Missing is about the failover whose Switch.StartEpoch is Was.
+	// Missing describes the data loss of the failover whose StartEpoch equals Epoch.
 	Missing *state.Missing `json:"missing,omitempty"`
 	// Accepted has the details of opAccept. Older releases neither send nor read it.
 	Accepted *model.Acceptance `json:"accepted,omitempty"`
 	// EndRepair makes opRenew end the row repair. An older leader only renews, and has no repair lease.
 	EndRepair bool `json:"end_repair,omitempty"`
 
-	// What the leader adds, and no other node can say.
-	clockStep    int64 // of its clock since the last command, in milliseconds
-	knownRecords coreRecords
-	term         uint64
+	// The leader fills in the remaining fields. They are not serialised, so no other node can set them.
+
+	clockStep    int64       // how far the leader's wall clock has jumped since the last command, in milliseconds
+	knownRecords coreRecords // the newest records that the leader knows, from its log or from other members
+	term         uint64      // the Raft term in which the command is evaluated
 }
 
-// resultCode is the kind of an answer.
+// resultCode classifies the result of a command.
 type resultCode string
 
-// The answers: done, a definite no by a guard, a token that is not in force,
-// and a command that the leader does not know.
 const (
 	codeOK      resultCode = "ok"
-	codeRefused resultCode = "refused"
-	codeStale   resultCode = "stale"
-	codeInvalid resultCode = "invalid"
+	codeRefused resultCode = "refused" // a guard has definitely refused the command
+	codeStale   resultCode = "stale"   // the command's token or epoch is not the current one
+	codeInvalid resultCode = "invalid" // the command is malformed, or the leader does not know it
 )
 
-// commandResult is what is said to a command, once its write is committed.
+// commandResult is the leader's response to a command. It is sent once the command's write is committed.
 type commandResult struct {
 	Code      resultCode       `json:"code"`
 	ClusterID string           `json:"cluster_id,omitempty"`
 	Lease     *model.LeaseInfo `json:"lease,omitempty"`
 	Refusal   *model.Refusal   `json:"refusal,omitempty"`
 	Reason    string           `json:"reason,omitempty"`
-	Index     uint64           `json:"index,omitempty"` // of the entry that gave this answer
-	// Primary is the leader's record, where it was asked to confirm or to switch that. No copy keeps it.
+	// Index is the index of the Raft log entry that produced this result.
+	Index uint64 `json:"index,omitempty"`
+	// Primary is the leader's primary record, in response to a read barrier or opUpdatePrimary. It is not cached in
+	// clusterState.RecentResults.
 	Primary *primaryRecord `json:"primary,omitempty"`
 }
 
+// refused returns the result of a command that the named guard forbids.
 func refused(guard, reason string) commandResult {
 	return commandResult{Code: codeRefused, Refusal: &model.Refusal{Guard: guard, Reason: reason}}
 }
 
+// invalid returns the result of a malformed or unknown command.
 func invalid(reason string) commandResult { return commandResult{Code: codeInvalid, Reason: reason} }
 
 // randomHex returns n random bytes in hex.
 func randomHex(n int) string {
 	b := make([]byte, n)
-	_, _ = rand.Read(b) // never fails, by its contract since Go 1.24
+	_, _ = rand.Read(b) // documented never to fail since Go 1.24
 	return hex.EncodeToString(b)
-}
-
-// What one sidecar asks another, and the answers: JSON over the mutual TLS port.
-const (
-	methodCommand = "command" // propose this command, if you lead
-	methodRelay   = "relay"   // have this command of mine proposed, even if you do not lead
-	methodRelayed = "relayed" // propose this command of another member, if you lead
-	methodStatus  = "status"  // who are you, what do you hold?
-	methodJoin    = "join"    // add me to the group, if you lead
-)
-
-// maxBodyBytes bounds a request and an answer, in bytes.
-const maxBodyBytes = 1 << 20
-
-type rpcRequest struct {
-	Method          string       `json:"ask"`
-	Cluster         string       `json:"cluster"`
-	ProtocolVersion int          `json:"edition,omitempty"` // of who asks; absent before the document
-	Command         *command     `json:"command,omitempty"`
-	Join            *joinRequest `json:"join,omitempty"`
-}
-
-// joinRequest is a node that wants to be a member.
-type joinRequest struct {
-	RaftID      string `json:"raft_id"`
-	PeerAddress string `json:"peer_address"`
-}
-
-type rpcResponse struct {
-	Result *commandResult `json:"answer,omitempty"`
-	Status *nodeStatus    `json:"status,omitempty"`
-	// NotLeader says that nothing was done; Leader is then the peer address of
-	// the leader, as far as the node knows one.
-	NotLeader bool   `json:"not_leader,omitempty"`
-	Leader    string `json:"leader,omitempty"`
-	// Unknown says that the command may yet be committed.
-	Unknown string `json:"unknown,omitempty"`
-	Error   string `json:"error,omitempty"`
-}
-
-// nodeStatus is what a node says of itself, to form a cluster and to lead it.
-type nodeStatus struct {
-	Name        string   `json:"name"`
-	Cluster     string   `json:"cluster"`
-	ClusterID   string   `json:"cluster_id"`
-	RaftID      string   `json:"raft_id"`
-	PeerAddress string   `json:"peer_address"`
-	Join        []string `json:"join"` // sorted
-	// ResolvedJoin are the members that Join names, as this node finds them; absent until all of
-	// them are there.
-	ResolvedJoin    []string      `json:"means,omitempty"`
-	Empty           bool          `json:"empty"`
-	Leader          string        `json:"leader"` // peer address
-	LastIndex       uint64        `json:"last_index"`
-	ProtocolVersion int           `json:"edition,omitempty"`
-	coreRecords                   // the primary and the settings as its copy has them
-	Clock           *clockReading `json:"count,omitempty"`
-	// Where a majority is lost: how new its log is, and whether it forms a new group.
-	LastTerm   uint64 `json:"last_term,omitempty"`
-	Recovering bool   `json:"founding,omitempty"`
 }

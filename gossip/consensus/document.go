@@ -12,51 +12,55 @@ import (
 	"resilver/watchdog/model"
 )
 
-// keyValues are JSON, by key.
+// keyValues maps the keys of the document to their JSON values.
 type keyValues map[string]json.RawMessage
 
-// document is what the group has agreed on. It judges nothing and understands no value, so the
-// copies of all releases are alike, and keep what they do not know. A release that gives a value
-// a form which the one before cannot read gives it a new key.
+// document is the replicated key-value form of the cluster state. Applying a write evaluates nothing and interprets
+// no value. The copies are therefore identical across releases, and a release preserves the keys that it does not
+// know. A release that changes a value so that the previous release cannot read it must use a new key.
 type document struct {
-	Index uint64    `json:"index"` // in the log, of the last write that was taken; 0 before the change-over
+	// Index is the Raft log index of the last applied write. It is 0 before the migration from the legacy format.
+	Index uint64    `json:"index"`
 	Keys  keyValues `json:"keys"`
 }
 
-// casWrite sets keys, if the document is unchanged since Was; null takes a key away.
+// casWrite is a compare-and-set: it takes effect only if the document's Index still equals PrevIndex.
 type casWrite struct {
 	PrevIndex uint64    `json:"was"`
-	Set       keyValues `json:"set"`
+	Set       keyValues `json:"set"` // a null value deletes its key
 }
 
-// logEntry is a write as the log has it.
+// logEntry is the form in which a write is stored in the Raft log.
 type logEntry struct {
 	Write *casWrite `json:"write"`
 }
 
-// errLogGap is said of a copy that the others are ahead of at the same place in the log.
+// errLogGap means that this node's document lacks writes that the other members had applied at the same log index.
 var errLogGap = errors.New("the local Raft log is missing part of the cluster state, which can happen after running an older release: " +
 	"stop the affected sidecar, remove raft/ from its state_dir, and start it again")
 
-// applyWrite applies the write at that index of the log, and says whether it counts.
-func (d *document) applyWrite(index uint64, w *casWrite) (bool, error) {
-	if w.PrevIndex > d.Index {
+// applyWrite applies the write at the given log index. It returns false if the write is based on an older version of
+// the document, or if the cluster has not migrated yet.
+func (d *document) applyWrite(index uint64, write *casWrite) (applied bool, err error) {
+	if write.PrevIndex > d.Index {
 		return false, errLogGap
 	}
-	if w.PrevIndex < d.Index || d.Index == 0 {
+	if write.PrevIndex < d.Index || d.Index == 0 {
 		return false, nil
 	}
-	maps.Copy(d.Keys, w.Set)
+
+	maps.Copy(d.Keys, write.Set)
 	maps.DeleteFunc(d.Keys, isNull)
 	d.Index = index
 	return true, nil
 }
 
+// isNull reports whether a value is the JSON null. It is a predicate for maps.DeleteFunc.
 func isNull(_ string, value json.RawMessage) bool { return string(value) == "null" }
 
-// evaluate judges a command, and returns the write that carries it out. Of the keys that this
-// release knows it has those alone that the command changes.
-func (d *document) evaluate(c command) (*casWrite, commandResult, error) {
+// evaluate runs a command against the document without modifying it. It returns the command's result, and a write
+// that contains only the keys that the command changes.
+func (d *document) evaluate(cmd command) (*casWrite, commandResult, error) {
 	s, err := decodeState(d.Keys)
 	if err != nil {
 		return nil, commandResult{}, err
@@ -65,98 +69,117 @@ func (d *document) evaluate(c command) (*casWrite, commandResult, error) {
 	if err != nil {
 		return nil, commandResult{}, err
 	}
-	for _, r := range c.knownRecords.Removed { // which may be of a log that was longer
-		s.Serial = max(s.Serial, r.Index)
+
+	// A removal learned from another member may come from a longer log. The new serial must exceed that too.
+	for _, removed := range cmd.knownRecords.Removed {
+		s.Serial = max(s.Serial, removed.Index)
 	}
 	s.Serial = max(s.Serial, s.LastToken, d.Index) + 1
-	a := s.apply(s.Serial, c)
-	set, err := s.encode()
+	result := s.apply(s.Serial, cmd)
+
+	after, err := s.encode()
 	if err != nil {
 		return nil, commandResult{}, err
 	}
-	for key, was := range before {
-		if now, kept := set[key]; !kept {
-			set[key] = json.RawMessage("null")
-		} else if bytes.Equal(now, was) {
-			delete(set, key)
-		}
-	}
-	return &casWrite{PrevIndex: d.Index, Set: set}, a, nil
+	return &casWrite{PrevIndex: d.Index, Set: changedKeys(before, after)}, result, nil
 }
 
-// Each field of the ledger is a key. Of its two long lists each element is one, with a number
-// that orders them, so that a write is as small as what it changes.
+// changedKeys returns the keys whose values differ between before and after. A deleted key has the value null.
+func changedKeys(before, after keyValues) keyValues {
+	changes := maps.Clone(after)
+	for key, oldValue := range before {
+		newValue, exists := after[key]
+		switch {
+		case !exists:
+			changes[key] = json.RawMessage("null")
+		case bytes.Equal(newValue, oldValue):
+			delete(changes, key)
+		}
+	}
+	return changes
+}
+
+// Each field of clusterState is one key of the document, except for the two long lists, History and RecentResults.
+// Each of their elements has its own key, with a number that orders it, so that a write is as small as its change.
 const (
 	historyKeyPrefix = "rebuild/"
 	resultKeyPrefix  = "answer/"
 	listKeyFormat    = "%s%020d"
 )
 
-// encode is the ledger as the document has it.
+// encode converts the state to the keys of the document.
 func (s *clusterState) encode() (keyValues, error) {
-	lists, rest, out := map[string]any{}, *s, keyValues{}
-	for _, r := range s.History {
-		lists[fmt.Sprintf(listKeyFormat, historyKeyPrefix, r.Token)] = r
+	listElements := map[string]any{}
+	for _, rec := range s.History {
+		listElements[fmt.Sprintf(listKeyFormat, historyKeyPrefix, rec.Token)] = rec
 	}
-	for _, a := range s.RecentResults {
-		lists[fmt.Sprintf(listKeyFormat, resultKeyPrefix, a.Serial)] = a
+	for _, cached := range s.RecentResults {
+		listElements[fmt.Sprintf(listKeyFormat, resultKeyPrefix, cached.Serial)] = cached
 	}
-	rest.History, rest.RecentResults = nil, nil
-	if err := errors.Join(convertViaJSON(rest, &out), convertViaJSON(lists, &out)); err != nil {
+
+	otherFields := *s
+	otherFields.History = nil
+	otherFields.RecentResults = nil
+
+	keys := keyValues{}
+	if err := errors.Join(convertViaJSON(otherFields, &keys), convertViaJSON(listElements, &keys)); err != nil {
 		return nil, fmt.Errorf("encode the cluster state: %w", err)
 	}
-	maps.DeleteFunc(out, isNull)
-	return out, nil
+	maps.DeleteFunc(keys, isNull)
+	return keys, nil
 }
 
-// decodeState reads the keys that this release knows.
+// decodeState converts the keys of the document to a clusterState. It ignores keys that this release does not know.
 func decodeState(keys keyValues) (*clusterState, error) {
-	s, rest := newClusterState(), keyValues{}
+	s := newClusterState()
+	otherFields := keyValues{}
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		switch {
-		case isHistoryKey(key, nil):
+		case isHistoryKey(key):
 			s.History = slices.Insert(s.History, 0, model.Record{})
 			errs = append(errs, json.Unmarshal(keys[key], &s.History[0]))
 		case strings.HasPrefix(key, resultKeyPrefix):
 			s.RecentResults = append(s.RecentResults, cachedResult{})
 			errs = append(errs, json.Unmarshal(keys[key], &s.RecentResults[len(s.RecentResults)-1]))
 		default:
-			rest[key] = keys[key]
+			otherFields[key] = keys[key]
 		}
 	}
-	if err := errors.Join(append(errs, convertViaJSON(rest, s))...); err != nil {
+	errs = append(errs, convertViaJSON(otherFields, s))
+
+	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("the sidecar cannot read the cluster state and must be upgraded: %w", err)
 	}
 	return s, nil
 }
 
-// decodeAfterWrite is the ledger of the document's keys, after a write that was taken. Most writes leave
-// the history alone, which is most of what there is to read.
-func (s *clusterState) decodeAfterWrite(w *casWrite, keys keyValues) (*clusterState, error) {
-	for key := range w.Set {
-		if isHistoryKey(key, nil) {
+// decodeAfterWrite is a faster decodeState for a document that matched s until the write was applied. The history is
+// the largest part of the document and most writes do not change it, so it is reused from s if possible.
+func (s *clusterState) decodeAfterWrite(write *casWrite, keys keyValues) (*clusterState, error) {
+	for key := range write.Set {
+		if isHistoryKey(key) {
 			return decodeState(keys)
 		}
 	}
-	keys = maps.Clone(keys)
-	maps.DeleteFunc(keys, isHistoryKey)
-	next, err := decodeState(keys)
-	if err == nil {
-		next.History = s.History
+
+	withoutHistory := maps.Clone(keys)
+	maps.DeleteFunc(withoutHistory, func(key string, _ json.RawMessage) bool { return isHistoryKey(key) })
+	next, err := decodeState(withoutHistory)
+	if err != nil {
+		return nil, err
 	}
-	return next, err
+	next.History = s.History
+	return next, nil
 }
 
-func isHistoryKey(key string, _ json.RawMessage) bool {
-	return strings.HasPrefix(key, historyKeyPrefix)
-}
+func isHistoryKey(key string) bool { return strings.HasPrefix(key, historyKeyPrefix) }
 
-// convertViaJSON reads one value as another, by way of JSON.
+// convertViaJSON marshals from, and unmarshals the result into to.
 func convertViaJSON(from, to any) error {
-	b, err := json.Marshal(from)
+	data, err := json.Marshal(from)
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(b, to)
+	return json.Unmarshal(data, to)
 }

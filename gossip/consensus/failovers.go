@@ -62,42 +62,42 @@ func (s *clusterState) findFailover(startEpoch uint64) *state.RoleChange {
 }
 
 // countLoss records the former primary's count of the transactions lost in the failover that began at epoch
-// c.Epoch. If the loss is larger than was known, an operator must acknowledge it again.
-func (s *clusterState) countLoss(_ uint64, c command) commandResult {
-	change := s.findFailover(c.Epoch)
-	if change == nil || c.Missing == nil || change.From != c.Node || !c.Missing.Supersedes(change.Failover.Missing) {
+// cmd.Epoch. If the loss is larger than was known, an operator must acknowledge it again.
+func (s *clusterState) countLoss(_ uint64, cmd command) commandResult {
+	change := s.findFailover(cmd.Epoch)
+	if change == nil || cmd.Missing == nil || change.From != cmd.Node || !cmd.Missing.Supersedes(change.Failover.Missing) {
 		return commandResult{Code: codeStale}
 	}
 
-	if c.Missing.Transactions > change.Failover.Missing.Transactions {
+	if cmd.Missing.Transactions > change.Failover.Missing.Transactions {
 		change.Failover.AckedBy = ""
 	}
-	change.Failover.Missing = *c.Missing
+	change.Failover.Missing = *cmd.Missing
 	return commandResult{Code: codeOK}
 }
 
-// ackLoss records that the operator named in c.Reason has acknowledged a failover's data loss. The command is stale
+// ackLoss records that an operator has acknowledged a failover's data loss. The command is stale
 // if the loss has grown beyond what the operator's node knew.
-func (s *clusterState) ackLoss(_ uint64, c command) commandResult {
-	change := s.findFailover(c.Epoch)
-	if change == nil || c.Missing == nil || change.Failover.Missing.Transactions > c.Missing.Transactions {
+func (s *clusterState) ackLoss(_ uint64, cmd command) commandResult {
+	change := s.findFailover(cmd.Epoch)
+	if change == nil || cmd.Missing == nil || change.Failover.Missing.Transactions > cmd.Missing.Transactions {
 		return commandResult{Code: codeStale}
 	}
 
-	change.Failover.AckedBy = truncateText(c.Reason)
+	change.Failover.AckedBy = truncateText(cmd.Reason)
 	return commandResult{Code: codeOK}
 }
 
 // RecordDataLoss records how many of this node's transactions were lost in a failover.
 func (n *Node) RecordDataLoss(ctx context.Context, failover state.RoleChange, missing state.Missing) error {
-	c := command{Op: opCountLoss, Epoch: failover.StartEpoch, Missing: &missing}
-	return n.submitAndWait(ctx, "record the failover's missing transactions", c)
+	cmd := command{Op: opCountLoss, Epoch: failover.StartEpoch, Missing: &missing}
+	return n.submitAndWait(ctx, "record the failover's missing transactions", cmd)
 }
 
 // AckDataLoss records that an operator has seen a failover's data loss.
 func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by string) error {
-	c := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Reason: by}
-	err := n.submitAndWait(ctx, "acknowledge the data loss", c)
+	cmd := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Reason: by}
+	err := n.submitAndWait(ctx, "acknowledge the data loss", cmd)
 
 	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.
 	cluster := n.State()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,152 +13,170 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 )
 
-// stateMachine is this node's copy of the document, which raft's log drives, and the ledger that is
-// read from it. Besides it keeps what is this node's own: when it applied the last renewal, by its
-// own monotonic clock, and the configuration's index.
+// stateMachine is this node's copy of the document, to which Raft applies the log. It also holds what is not
+// replicated: the times at which this node applied certain entries, on its own monotonic clock.
 type stateMachine struct {
-	mu             sync.Mutex
-	doc            document
-	state          *clusterState
-	legacyProtocol int                     // by which commands are judged before the change-over
-	invalidErr     error                   // why state is not what the others have agreed on
-	invalidAt      time.Time               // and since when
-	renewedAt      map[renewalID]time.Time // of each lease in force
-	clockSetAt     time.Time               // when the state's Clock was last set here
-	clockSetLive   bool                    // that was when the command was given, and not in a replay
+	mu    sync.Mutex
+	doc   document
+	state *clusterState // decoded from doc; before the migration, legacy commands modify it directly
+	// legacyProtocol is the protocol version whose rules apply to commands before the migration.
+	legacyProtocol int
+
+	invalidErr error     // why state does not match what the cluster has agreed on; nil if it does
+	invalidAt  time.Time // when state became invalid
+
+	renewedAt    map[renewalID]time.Time // when this node applied the last renewal of each current lease
+	clockSetAt   time.Time               // when this node last applied a change of state.Clock
+	clockSetLive bool                    // that change was applied in its own term, not replayed from an old log
+
 	raft           atomic.Pointer[raft.Raft]
-	recoverySerial uint64
-	recoveredAt    time.Time
-	configIndex    uint64
-	lastApplied    uint64 // of the last entry applied since the start
+	recoverySerial uint64    // the last value of state.RecoverySerial that this node has seen
+	recoveredAt    time.Time // when this node applied that value
+	configIndex    uint64    // log index of the newest Raft configuration
+	lastApplied    uint64    // log index of the last entry applied since Raft started
+
 	*recordCache
 }
 
-// renewalID tells one renewal of one lease from every other.
+// renewalID uniquely identifies one renewal of one lease.
 type renewalID struct {
-	token, renewed uint64
-	phase          model.LeasePhase
+	token   uint64
+	renewed uint64
+	phase   model.LeasePhase
 }
 
-func (g *grant) renewal() renewalID { return renewalID{g.Token, g.Renewed, g.Phase} }
-
-func newStateMachine(m *recordCache) *stateMachine {
-	return &stateMachine{state: newClusterState(), recordCache: m}
+// renewal identifies the lease's last renewal.
+func (g *grant) renewal() renewalID {
+	return renewalID{token: g.Token, renewed: g.Renewed, phase: g.Phase}
 }
 
-// Apply implements raft.FSM. It says whether a write counts, the same on every node, and never
-// fails on what it does not understand.
-func (m *stateMachine) Apply(l *raft.Log) (result any) {
+func newStateMachine(cache *recordCache) *stateMachine {
+	return &stateMachine{state: newClusterState(), recordCache: cache}
+}
+
+// Apply implements raft.FSM. It returns a bool that says whether the entry took effect, which is the same on every
+// node, or a commandResult for a legacy command. It never fails on an entry that it does not understand.
+func (m *stateMachine) Apply(log *raft.Log) (result any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clock := m.state.Clock
-	var e logEntry
-	if json.Unmarshal(l.Data, &e) == nil && e.Write != nil {
-		result = m.applyWrite(l.Index, e.Write)
+
+	previousClock := m.state.Clock
+	var entry logEntry
+	if json.Unmarshal(log.Data, &entry) == nil && entry.Write != nil {
+		result = m.applyWrite(log.Index, entry.Write)
 	} else {
-		result = m.applyLegacyEntry(l)
+		result = m.applyLegacyEntry(log)
 	}
-	if m.state.Clock != clock {
+
+	if m.state.Clock != previousClock {
 		r := m.raft.Load()
-		m.clockSetAt, m.clockSetLive = time.Now(), r != nil && r.CurrentTerm() == l.Term
+		m.clockSetAt = time.Now()
+		m.clockSetLive = r != nil && r.CurrentTerm() == log.Term
 	}
-	m.lastApplied = l.Index
+	m.lastApplied = log.Index
 	m.trackStateChange()
 	return result
 }
 
-func (m *stateMachine) applyWrite(index uint64, w *casWrite) bool {
+// applyWrite applies a write to the document and decodes the new state. It reports whether the write took effect.
+// The caller must hold m.mu.
+func (m *stateMachine) applyWrite(index uint64, write *casWrite) bool {
 	if errors.Is(m.invalidErr, errLogGap) {
 		return false
 	}
-	taken, err := m.doc.applyWrite(index, w)
+
+	applied, err := m.doc.applyWrite(index, write)
 	switch {
 	case err != nil:
 		m.setState(nil, err)
-	case taken && m.invalidErr != nil:
+	case applied && m.invalidErr != nil: // m.state is out of date, so no part of it can be reused
 		m.setState(decodeState(m.doc.Keys))
-	case taken:
-		m.setState(m.state.decodeAfterWrite(w, m.doc.Keys))
+	case applied:
+		m.setState(m.state.decodeAfterWrite(write, m.doc.Keys))
 	}
-	return taken
+	return applied
 }
 
-// loadDocument goes on from a whole document.
-func (m *stateMachine) loadDocument(d document) {
-	if m.doc = d; d.Keys == nil {
+// loadDocument replaces the whole document with one from a snapshot or from the migration entry, and marks the
+// cluster as migrated. The caller must hold m.mu.
+func (m *stateMachine) loadDocument(doc document) {
+	m.doc = doc
+	if doc.Keys == nil {
 		m.doc.Keys = keyValues{}
 	}
-	m.setState(decodeState(d.Keys))
-	if !m.migrated.Swap(true) {
+	m.setState(decodeState(doc.Keys))
+
+	alreadyMigrated := m.migrated.Swap(true)
+	if !alreadyMigrated {
 		m.signalChange()
 	}
 }
 
-// setState puts a ledger in force. Where there is none the last one stays, for display alone.
-func (m *stateMachine) setState(s *clusterState, err error) {
+// setState installs a newly decoded state. If err is not nil, it marks this node's copy as invalid instead, and keeps
+// the previous state for display only. The caller must hold m.mu.
+func (m *stateMachine) setState(decoded *clusterState, err error) {
 	if err == nil {
-		m.state = s
+		m.state = decoded
 	} else if m.invalidErr == nil {
 		m.invalidAt = time.Now()
 	}
 	m.invalidErr = err
 }
 
-// evaluate has the leader decide on a command by its copy, and returns the entry for the log.
-func (m *stateMachine) evaluate(c command, wall func() time.Time) (data []byte, a commandResult, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	now := wall()
-	c.At, c.clockStep, c.knownRecords = now.UnixMilli(), m.clockStep(now), m.cachedRecords()
-	if m.doc.Index == 0 && m.migrated.Load() { // and a snapshot of an earlier release has left that out
-		m.setState(nil, errLogGap)
-	}
-	var e any
-	switch {
-	case m.invalidErr != nil:
-		err = m.invalidErr
-	case m.doc.Index == 0:
-		a.Code = codeOK
-		e, err = m.newLegacyEntry(c)
-	default:
-		var w *casWrite
-		w, a, err = m.doc.evaluate(c)
-		e = logEntry{w}
-	}
-	if err == nil {
-		data, err = json.Marshal(e)
-	}
-	return data, a, err
-}
-
-// invalidSince says since when, and why, this copy is good for nothing but to follow the log.
-func (m *stateMachine) invalidSince() (time.Time, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.invalidAt, m.invalidErr
-}
-
-// appliedIndex is the index of the last entry that this copy has seen.
-func (m *stateMachine) appliedIndex() uint64 {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.lastApplied
-}
-
-// trackStateChange remembers the records, and starts this node's own count for a renewal it has just applied.
+// trackStateChange updates the record cache after the state has changed. It also notes the local time if a lease was
+// renewed or a quorum recovery was recorded. The caller must hold m.mu.
 func (m *stateMachine) trackStateChange() {
 	m.mergeRecords(m.state.records())
-	heardAt := map[renewalID]time.Time{}
-	for _, g := range m.state.grants() {
-		heardAt[g.renewal()] = cmp.Or(m.renewedAt[g.renewal()], time.Now())
+
+	renewedAt := map[renewalID]time.Time{}
+	for _, lease := range m.state.grants() {
+		renewedAt[lease.renewal()] = cmp.Or(m.renewedAt[lease.renewal()], time.Now())
 	}
-	m.renewedAt = heardAt
+	m.renewedAt = renewedAt
+
 	if m.state.RecoverySerial != m.recoverySerial {
-		m.recoverySerial, m.recoveredAt = m.state.RecoverySerial, time.Now()
+		m.recoverySerial = m.state.RecoverySerial
+		m.recoveredAt = time.Now()
 	}
+}
+
+// evaluate runs a command against the leader's copy of the state, without modifying that. It returns the encoded log
+// entry to append, and the command's result. Before the migration the result is a placeholder, because a legacy
+// command is evaluated only when it is applied.
+func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data []byte, result commandResult, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	now := wallClock()
+	cmd.At = now.UnixMilli()
+	cmd.clockStep = m.clockStep(now)
+	cmd.knownRecords = m.cachedRecords()
+
+	if m.doc.Index == 0 && m.migrated.Load() {
+		// The cluster has migrated, but a snapshot written by a legacy release has dropped the document.
+		m.setState(nil, errLogGap)
+	}
+	if m.invalidErr != nil {
+		return nil, commandResult{}, m.invalidErr
+	}
+
+	var entry any
+	if m.doc.Index == 0 {
+		result.Code = codeOK
+		entry, err = m.newLegacyEntry(cmd)
+	} else {
+		var write *casWrite
+		write, result, err = m.doc.evaluate(cmd)
+		entry = logEntry{Write: write}
+	}
+	if err != nil {
+		return nil, result, err
+	}
+
+	data, err = json.Marshal(entry)
+	return data, result, err
 }
 
 // StoreConfiguration implements raft.ConfigurationStore.
@@ -169,8 +186,8 @@ func (m *stateMachine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.configIndex = index
 }
 
-// lastConfigIndex is the index of the newest configuration entry, 0 where none was
-// seen since the start: raft's own GetConfiguration does not tell it.
+// lastConfigIndex returns the log index of the newest Raft configuration, or 0 if none was applied since Raft started.
+// Raft's own GetConfiguration does not report that index.
 func (m *stateMachine) lastConfigIndex() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -181,40 +198,50 @@ func (m *stateMachine) lastConfigIndex() uint64 {
 func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if errors.Is(m.invalidErr, errLogGap) { // which only the log shows
-		return nil, m.invalidErr
+
+	if errors.Is(m.invalidErr, errLogGap) {
+		return nil, m.invalidErr // a snapshot would hide the gap, which is only detectable in the log
 	}
-	b, err := json.Marshal(m.snapshotContents())
+	data, err := json.Marshal(m.snapshotContents())
 	if err != nil {
 		return nil, fmt.Errorf("write lease snapshot: %w", err)
 	}
-	return snapshot(b), nil
+	return snapshot(data), nil
 }
 
-// Restore implements raft.FSM: the old state stays where the new one cannot
-// be read.
-func (m *stateMachine) Restore(r io.ReadCloser) error {
-	defer r.Close()
-	b, err := io.ReadAll(r)
+// Restore implements raft.FSM. It leaves the state unchanged if the snapshot cannot be read.
+func (m *stateMachine) Restore(reader io.ReadCloser) error {
+	defer reader.Close()
+	data, err := io.ReadAll(reader)
 	if err != nil {
 		return fmt.Errorf("read lease snapshot: %w", err)
 	}
-	i, err := decodeSnapshot(b)
+	contents, err := decodeSnapshot(data)
 	if err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if i.Document != nil {
-		m.loadDocument(*i.Document)
-	} else {
-		m.doc, m.state, m.legacyProtocol, m.invalidErr = document{}, &i.clusterState, i.ProtocolVersion, nil
+	if contents.Document != nil {
+		m.loadDocument(*contents.Document)
+	} else { // the snapshot was taken before the migration
+		m.doc = document{}
+		m.state = &contents.clusterState
+		m.legacyProtocol = contents.ProtocolVersion
+		m.invalidErr = nil
 	}
-	m.clockSetAt, m.clockSetLive, m.renewedAt, m.recoverySerial = time.Now(), false, nil, 0
+
+	// The age of the snapshot is unknown, so all local timers start now.
+	m.clockSetAt = time.Now()
+	m.clockSetLive = false
+	m.renewedAt = nil
+	m.recoverySerial = 0
 	m.trackStateChange()
 	return nil
 }
 
+// snapshot is a snapshotData encoded as JSON.
 type snapshot []byte
 
 // Persist implements raft.FSMSnapshot.
@@ -229,55 +256,74 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (s snapshot) Release() {}
 
-// agedGrant is a lease, and how long ago this node applied its last renewal.
+// invalidSince returns since when and why this node's copy of the state is unusable. The error is nil if the copy is
+// valid. A node with an invalid copy still follows the log, but must not evaluate commands or confirm tokens.
+func (m *stateMachine) invalidSince() (time.Time, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.invalidAt, m.invalidErr
+}
+
+// appliedIndex returns the log index of the last applied entry.
+func (m *stateMachine) appliedIndex() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lastApplied
+}
+
+// agedGrant is a lease together with the time since this node applied its last renewal.
 type agedGrant struct {
 	grant
 	age time.Duration
 }
 
-// currentLeases returns the leases in force.
+// currentLeases returns copies of the leases that are held.
 func (m *stateMachine) currentLeases() []agedGrant {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	var leases []agedGrant
-	for _, g := range m.state.grants() {
-		leases = append(leases, agedGrant{*g, time.Since(m.renewedAt[g.renewal()])})
+	for _, lease := range m.state.grants() {
+		leases = append(leases, agedGrant{grant: *lease, age: time.Since(m.renewedAt[lease.renewal()])})
 	}
 	return leases
 }
 
-// expiry is when the lease ends by this node's clock, unless it is renewed or critical.
-func (m *stateMachine) expiry(g *grant) time.Time {
-	return m.renewedAt[g.renewal()].Add(expiryDelay(g.TTL))
+// expiry returns when the lease expires on this node's clock, unless it is renewed or critical. The caller must hold
+// m.mu.
+func (m *stateMachine) expiry(lease *grant) time.Time {
+	return m.renewedAt[lease.renewal()].Add(expiryDelay(lease.TTL))
 }
 
-// hasDocument says that this copy has come to the change-over.
+// hasDocument reports whether this node has applied the migration from the legacy log format.
 func (m *stateMachine) hasDocument() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.doc.Index != 0
 }
 
-// records are those of this copy.
+// records returns the core records according to this node's own log. The record cache may have newer ones.
 func (m *stateMachine) records() coreRecords {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.records()
 }
 
-// clusterID is empty until the cluster has one.
+// clusterID returns the cluster's id, or "" if it has none yet.
 func (m *stateMachine) clusterID() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.ClusterID
 }
 
-// checkToken answers by this node's copy; donor is empty where it may be any node.
+// checkToken returns nil if, according to this node's copy, holder has a lease with the given token. Unless donor is
+// empty, that lease must also allow a clone from donor. model.ErrTokenAhead means that this node cannot tell yet.
 func (m *stateMachine) checkToken(donor, clusterID string, token uint64, holder string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	s := m.state
-	g := s.grantByToken(token)
+	lease := s.grantByToken(token)
 	switch {
 	case s.ClusterID == "" || m.invalidErr != nil:
 		return model.ErrTokenAhead
@@ -285,47 +331,10 @@ func (m *stateMachine) checkToken(donor, clusterID string, token uint64, holder 
 		return model.ErrTokenStale
 	case s.LastToken < token:
 		return model.ErrTokenAhead
-	case g == nil || g.Holder != holder:
+	case lease == nil || lease.Holder != holder:
 		return model.ErrTokenStale
-	case donor != "" && (g != s.Lease || g.Donor != donor): // a repair lease allows no clone
+	case donor != "" && (lease != s.Lease || lease.Donor != donor): // a repair lease allows no clone
 		return model.ErrTokenStale
 	}
 	return nil
-}
-
-// view copies the state for display, by a clock that says now. Its lease has lapsed where this copy
-// has seen no renewal for the lease's whole time: true unless a leader says otherwise.
-func (m *stateMachine) view(now time.Time) model.ConsensusState {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := *m.state
-	s.applyClockStep(m.clockStep(now), now.UnixMilli())
-	v := model.ConsensusState{
-		ClusterID: s.ClusterID, Breaker: s.Breaker, LastToken: s.LastToken,
-		History: slices.Clone(s.History), Accepted: s.Accepted, Failovers: s.Failovers,
-		Attempts: s.Attempts.Clone(),
-	}
-	if p := m.primary.Load(); p != nil {
-		v.Primary, v.FormerPrimaries = new(p.PrimaryRecord), slices.Clone(p.Former)
-	}
-	if s.Clock != 0 {
-		v.Clock = time.UnixMilli(s.Clock).UTC()
-	}
-	if s.Lease != nil {
-		v.Lease = new(s.Lease.LeaseInfo)
-		if expiry := m.expiry(s.Lease); s.Lease.Phase == model.PhaseCopying && time.Now().After(expiry) {
-			v.ExpiredAt = state.StampOf(expiry)
-		}
-	}
-	v.RepairLeaseSupported = s.OldestEdition >= protocolRepairLease
-	if g := s.RepairLease; g != nil && time.Now().Before(m.expiry(g)) { // an older leader would never end it
-		v.RepairLease = new(g.LeaseInfo)
-	}
-	for _, p := range s.Pauses {
-		if p.Until.IsZero() || p.Until.After(now) {
-			v.Pauses = append(v.Pauses, p)
-		}
-	}
-	slices.SortStableFunc(v.Pauses, longestFirst)
-	return v
 }

@@ -9,206 +9,275 @@ import (
 	"resilver/watchdog/state"
 )
 
-// maxConsecutiveFailures of one node open the breaker.
-const maxConsecutiveFailures = 3
+// leaseExpiredMessage is the error in the record of a rebuild whose lease has expired, until its holder reports the
+// real outcome. Its text must not change, because it identifies such records in legacy snapshots.
+const leaseExpiredMessage = "its lease expired: the node, or its network, was away"
 
-// acquire grants the lease, or says which guard refuses it. A repeat by the
-// rebuild's id returns the same grant, renewed: its asker counts its deadline
-// anew.
-func (s *clusterState) acquire(serial uint64, c command) commandResult {
-	req := c.Request
-	if req == nil || req.ID == "" || c.Node == "" || c.TTL <= 0 {
+// grant is a lease as the cluster state records it.
+type grant struct {
+	model.LeaseInfo
+	Overdue bool `json:"overdue"` // the lease has been critical for longer than critical_max
+}
+
+// okResult returns a successful result that carries a copy of the lease.
+func (g *grant) okResult() commandResult {
+	return commandResult{Code: codeOK, Lease: new(g.LeaseInfo)}
+}
+
+// grants returns the rebuild lease and the repair lease, as far as they are held.
+func (s *clusterState) grants() []*grant {
+	return slices.DeleteFunc([]*grant{s.Lease, s.RepairLease}, func(g *grant) bool { return g == nil })
+}
+
+// grantByToken returns the current lease with the given token, or nil.
+func (s *clusterState) grantByToken(token uint64) *grant {
+	for _, lease := range s.grants() {
+		if lease.Token == token {
+			return lease
+		}
+	}
+	return nil
+}
+
+// senderHoldsLease reports whether the command's token belongs to a current lease that its sender holds.
+func (s *clusterState) senderHoldsLease(cmd command) bool {
+	lease := s.grantByToken(cmd.Token)
+	return lease != nil && lease.Holder == cmd.Node
+}
+
+// acquire grants a lease to the command's sender, unless a guard refuses it.
+func (s *clusterState) acquire(serial uint64, cmd command) commandResult {
+	req := cmd.Request
+	if req == nil || req.ID == "" || cmd.Node == "" || cmd.TTL <= 0 {
 		return invalid("incomplete acquire")
 	}
-	for _, g := range s.grants() {
-		if g.ID == req.ID && g.Holder == c.Node && g.Phase == model.PhaseCopying {
-			g.Renewed = serial
-			return g.okResult()
+
+	// A second request for the same rebuild gets the same lease. It must also renew the lease, because the sender
+	// counts its deadline from the new request.
+	for _, lease := range s.grants() {
+		if lease.ID == req.ID && lease.Holder == cmd.Node && lease.Phase == model.PhaseCopying {
+			lease.Renewed = serial
+			return lease.okResult()
 		}
 	}
-	if r := s.checkAcquire(c.Node, req); r != nil {
-		return commandResult{Code: codeRefused, Refusal: r}
+	if refusal := s.checkAcquire(cmd.Node, req); refusal != nil {
+		return commandResult{Code: codeRefused, Refusal: refusal}
 	}
-	token := max(serial, s.LastToken+1)
-	s.LastToken = token
-	g := &grant{LeaseInfo: model.LeaseInfo{
-		Token: token, Holder: c.Node, Donor: req.Donor, ID: req.ID,
-		Trigger: req.Trigger, Phase: model.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.now(), Repair: req.Repair,
-		Flashback: req.Flashback, CopyOnly: req.CopyOnly,
+
+	s.LastToken = max(serial, s.LastToken+1)
+	lease := &grant{LeaseInfo: model.LeaseInfo{
+		Token:     s.LastToken,
+		Holder:    cmd.Node,
+		Donor:     req.Donor,
+		ID:        req.ID,
+		Trigger:   req.Trigger,
+		Phase:     model.PhaseCopying,
+		Renewed:   serial,
+		TTL:       cmd.TTL,
+		Since:     s.now(),
+		Repair:    req.Repair,
+		Flashback: req.Flashback,
+		CopyOnly:  req.CopyOnly,
 	}}
 	if s.Lease == nil {
-		s.Lease = g
+		s.Lease = lease
 	} else {
-		s.RepairLease = g
+		s.RepairLease = lease
 	}
-	if req.Trigger != state.TriggerRestart { // which is neither charged nor recorded
-		s.recordStart(g, req)
+
+	if req.Trigger != state.TriggerRestart { // a restart is neither charged to a budget nor recorded
+		s.recordStart(lease, req)
 	}
-	return g.okResult()
+	return lease.okResult()
 }
 
-// checkAcquire is the first guard that says no, nil where none does.
+// checkAcquire returns the refusal of the first guard that forbids the node's lease request, or nil. As a side effect,
+// it opens the breaker if the node's last rebuild did not fix its error.
 func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model.Refusal {
-	no := func(guard, format string, args ...any) *model.Refusal {
-		return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
+	if refusal := s.checkLeaseAvailable(node, req); refusal != nil {
+		return refusal
 	}
-	over := func(guard string) bool { return slices.Contains(req.Override, guard) }
-	switch {
-	case s.ClusterID == "":
-		return no("lease", "the cluster has no id yet")
-	case s.RecoverySerial != 0:
-		return no("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
-	case s.Lease != nil && s.Lease.Trigger == state.TriggerRestart:
-		return no("lease", "held by %s for a restart of its mysqld", s.Lease.Holder)
-	case s.Lease == nil && s.RepairLease != nil: // a leader of an older release has left it, and it will expire
-		return no("lease", "held by %s for a row repair", s.RepairLease.Holder)
-	case s.Lease != nil && (!req.Repair || !s.admitsRepair(node)):
-		return no("lease", "held by %s for rebuild %s from %s, %s",
-			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
-	case s.Primary != nil && s.Primary.ChangeInProgress():
-		return no("lease", "%s", s.Primary.RoleChange.Condition().Message())
-	case slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && !isResumable(r, node) }):
-		return no("lease", "rebuild %s has already ended", req.ID)
-	case req.Trigger == state.TriggerRestart:
-		return nil // only an operator asks for it, also during a pause
-	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:
-		return no("donor", "the donor must be another node")
+	if req.Trigger == state.TriggerRestart {
+		return nil // only an operator requests a restart, and may do so during a pause
 	}
-	if p := s.activePause(node); p != nil {
-		return no("paused", "by %s: %s", p.By, p.Reason)
+
+	isRollback := req.Trigger == state.TriggerRollback
+	if !isRollback && (req.Donor == "" || req.Donor == node) {
+		return refusalf("donor", "the donor must be another node")
 	}
-	if req.Trigger == state.TriggerRollback {
-		return nil // it copies nothing, and only an operator asks for it
+	if pause := s.activePause(node); pause != nil {
+		return refusalf("paused", "by %s: %s", pause.By, pause.Reason)
 	}
-	drill := state.IsDrill(req.Trigger)
-	if !over("breaker") {
-		if !drill && s.isRecurringFailure(node, req.Cause) {
-			with := req.Cause.Message()
-			if req.Cause.GTID != "" {
-				with += " at " + req.Cause.GTID
-			}
-			s.openBreaker(fmt.Sprintf("%s failed again with %s after a rebuild", node, with))
+	if isRollback {
+		return nil // a rollback copies nothing, and only an operator requests it
+	}
+
+	if !slices.Contains(req.Override, "breaker") {
+		if !state.IsDrill(req.Trigger) {
+			s.openBreakerOnRecurrence(node, req.Cause)
 		}
 		if s.Breaker.Open {
-			return no("breaker", "open: %s", s.Breaker.Reason)
+			return refusalf("breaker", "open: %s", s.Breaker.Reason)
 		}
 	}
-	if drill || req.Provisioning || slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && r.CopyPending }) {
-		return nil // it is not charged, or was when its copy was made
+	return s.checkRateLimits(node, req)
+}
+
+// checkLeaseAvailable returns a refusal if the lease is not free for this request, or if the requested rebuild has
+// already ended. An operator cannot override these checks.
+func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest) *model.Refusal {
+	hasEnded := func(rec model.Record) bool { return rec.ID == req.ID && !isResumable(rec, node) }
+
+	switch {
+	case s.ClusterID == "":
+		return refusalf("lease", "the cluster has no id yet")
+	case s.RecoverySerial != 0:
+		return refusalf("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
+	case s.Lease != nil && s.Lease.Trigger == state.TriggerRestart:
+		return refusalf("lease", "held by %s for a restart of its mysqld", s.Lease.Holder)
+	case s.Lease == nil && s.RepairLease != nil:
+		// A leader of an older release has left the repair lease behind. It will expire.
+		return refusalf("lease", "held by %s for a row repair", s.RepairLease.Holder)
+	case s.Lease != nil && (!req.Repair || !s.admitsRepair(node)):
+		return refusalf("lease", "held by %s for rebuild %s from %s, %s",
+			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
+	case s.Primary != nil && s.Primary.ChangeInProgress():
+		return refusalf("lease", "%s", s.Primary.RoleChange.Condition().Message())
+	case slices.ContainsFunc(s.History, hasEnded):
+		return refusalf("lease", "rebuild %s has already ended", req.ID)
 	}
-	for _, b := range s.RateLimits(req.Kind(), req.Budget, node, time.UnixMilli(s.Clock)) {
-		if b.Exhausted && !over(b.Guard) {
-			return no(b.Guard, "%s", b.Message(node))
+	return nil
+}
+
+// checkRateLimits returns a refusal if a budget is used up or a cooldown is running, unless the request overrides it.
+func (s *clusterState) checkRateLimits(node string, req *model.LeaseRequest) *model.Refusal {
+	if state.IsDrill(req.Trigger) || req.Provisioning {
+		return nil // these are never charged
+	}
+	if slices.ContainsFunc(s.History, func(rec model.Record) bool { return rec.ID == req.ID && rec.CopyPending }) {
+		return nil // this rebuild was charged when it made its clone
+	}
+
+	for _, limit := range s.RateLimits(req.Kind(), req.Budget, node, time.UnixMilli(s.Clock)) {
+		if limit.Exhausted && !slices.Contains(req.Override, limit.Guard) {
+			return refusalf(limit.Guard, "%s", limit.Message(node))
 		}
 	}
 	return nil
 }
 
-// isResumable says that a rebuild of this id may begin once more: its grant was given
-// back before anything was done under it, or with a copy that waits.
-func isResumable(r model.Record, node string) bool {
-	return r.Node == node && r.Outcome == model.Cancelled && r.NotAttempted
+// refusalf returns a refusal by the named guard, with a formatted reason.
+func refusalf(guard, format string, args ...any) *model.Refusal {
+	return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 }
 
-// activePause is the pause in force for the node.
-func (s *clusterState) activePause(node string) *model.Pause {
-	for i, p := range s.Pauses {
-		if (p.Node == "" || p.Node == node) && !pauseExpired(p, s.Clock) {
-			return &s.Pauses[i]
+// isResumable reports whether the node may acquire the lease again for the recorded rebuild. That is the case if it
+// released the lease before doing anything, or with a finished clone that is waiting to be swapped in.
+func isResumable(rec model.Record, node string) bool {
+	return rec.Node == node && rec.Outcome == model.Cancelled && rec.NotAttempted
+}
+
+// renew extends the sender's lease. With cmd.EndRepair, it also records that a row repair or flashback falls back to
+// a clone.
+func (s *clusterState) renew(serial uint64, cmd command) commandResult {
+	if !s.senderHoldsLease(cmd) {
+		return commandResult{Code: codeStale}
+	}
+
+	lease := s.grantByToken(cmd.Token)
+	if cmd.EndRepair {
+		if lease != s.Lease {
+			return refused("lease", "a clone needs the rebuild lease, and starts when that is free: see `resilver lease`")
 		}
+		lease.Repair = false
+		lease.Flashback = false
 	}
-	return nil
+	lease.Renewed = serial
+	return lease.okResult()
 }
 
-// isRecurringFailure says that the node's last rebuild healed the very error, at the
-// very transaction, that it has again.
-func (s *clusterState) isRecurringFailure(node string, cause state.Cause) bool {
-	healed := s.Nodes[node].HealedCause
-	return cause.GTID != "" && healed != nil && healed.Same(cause)
-}
-
-// openBreaker opens the breaker; the first reason stays.
-func (s *clusterState) openBreaker(reason string) {
-	if s.Breaker.Open {
-		return
+// enterCritical moves the sender's rebuild lease to the critical phase, in which it does not expire.
+func (s *clusterState) enterCritical(serial uint64, cmd command) commandResult {
+	holdsRebuildLease := s.senderHoldsLease(cmd) && s.grantByToken(cmd.Token) == s.Lease
+	if !holdsRebuildLease || !s.Lease.ReplacesData() {
+		return commandResult{Code: codeStale}
 	}
-	s.Breaker = model.Breaker{Open: true, Reason: reason, Since: s.now()}
-}
 
-// recordStart charges the budgets, where it is an attempt at healing, and starts the record.
-func (s *clusterState) recordStart(g *grant, req *model.LeaseRequest) {
-	node := g.Holder
-	rec := model.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: truncateText(req.By), Cause: req.Cause, Provisioning: req.Provisioning,
-		Donor: req.Donor, Method: req.Method, Token: g.Token, Started: g.Since}
-	var before model.Record
-	if i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.ID == req.ID }); i >= 0 {
-		before, rec.Started = s.History[i], s.History[i].Started
-		s.History = slices.Delete(s.History, i, i+1)
-	}
-	charge := model.BudgetCharge{Token: rec.Token, Node: node, At: s.Clock}
-	if before.CopyPending {
-		s.MoveCharge(before.Token, rec.Token)
-	} else {
-		s.Charge(req.Kind(), charge, rec.IsHealAttempt())
-	}
-	s.History = slices.Insert(s.History, 0, rec)
-	s.trimHistory()
-}
-
-// trimHistory drops the oldest records. Repairs of rows may be many, and push no rebuild out: what
-// became of those is asked for later.
-func (s *clusterState) trimHistory() {
-	scans := 0
-	s.History = slices.DeleteFunc(s.History, func(r model.Record) bool {
-		if r.Trigger == state.TriggerScan {
-			scans++
+	if s.Lease.Phase != model.PhaseCritical {
+		if s.switchoverInProgress() {
+			return refused("lease", s.Primary.RoleChange.Condition().Message())
 		}
-		return r.Trigger == state.TriggerScan && scans > maxScanRecords
-	})
-	if len(s.History) > maxHistory {
-		s.History = slices.Delete(s.History, maxHistory, len(s.History))
+		s.Lease.Phase = model.PhaseCritical
+		s.Lease.Renewed = serial
 	}
+	return s.Lease.okResult()
 }
 
-// endLease closes a lease in force with what its holder, or the leader, says of
-// it.
-func (s *clusterState) endLease(g *grant, rec model.Record) {
-	if g == s.Lease {
+// release ends the sender's lease, records the outcome, and updates the breaker. If the lease has already expired or
+// been ended by an ack, it only corrects the rebuild's record.
+func (s *clusterState) release(_ uint64, cmd command) commandResult {
+	if cmd.Record == nil {
+		return invalid("release without a record")
+	}
+	if !s.senderHoldsLease(cmd) {
+		s.recordLateOutcome(cmd)
+		return commandResult{Code: codeStale}
+	}
+
+	// If the breaker is open only because this rebuild was overdue, close it now that the node has a working server.
+	lease := s.grantByToken(cmd.Token)
+	serverWorks := cmd.Record.Outcome == model.Healed || cmd.Record.NotAttempted
+	if lease.Overdue && serverWorks && s.BreakerOpenedFor == lease.rebuild() {
+		s.closeBreaker()
+	}
+
+	s.endLease(lease, *cmd.Record)
+	if lease.ReplacesData() {
+		s.openBreakerForOutcome(lease, cmd.Record)
+		s.openBreakerAfterFailures(lease.Holder)
+	}
+	return commandResult{Code: codeOK}
+}
+
+// expire handles opExpire, and records the rebuild as cancelled.
+func (s *clusterState) expire(_ uint64, cmd command) commandResult {
+	return s.expireWithRecord(cmd, model.Record{Outcome: model.Cancelled, Error: leaseExpiredMessage, Expired: true})
+}
+
+// expireWithRecord ends a lease with rec as its outcome, unless it has become critical or was renewed after
+// cmd.Renewed. A command without a token instead declares that the leases from before a quorum recovery have expired.
+func (s *clusterState) expireWithRecord(cmd command, rec model.Record) commandResult {
+	if cmd.Token == 0 && s.RecoverySerial != 0 && s.RecoverySerial == cmd.Renewed {
+		s.RecoverySerial = 0
+		return commandResult{Code: codeOK}
+	}
+
+	lease := s.grantByToken(cmd.Token)
+	if lease == nil || lease.Renewed != cmd.Renewed || lease.Phase != model.PhaseCopying {
+		return commandResult{Code: codeStale}
+	}
+
+	s.endLease(lease, rec)
+	if lease.ReplacesData() {
+		s.openBreakerAfterFailures(lease.Holder)
+	}
+	return commandResult{Code: codeOK}
+}
+
+// endLease frees a current lease, and records rec as the outcome of its rebuild. When the rebuild lease ends, a repair
+// lease takes its place.
+func (s *clusterState) endLease(lease *grant, rec model.Record) {
+	if lease == s.Lease {
 		s.Lease = s.RepairLease
 	}
 	s.RepairLease = nil
 
-	if g.Trigger == state.TriggerRestart {
+	if lease.Trigger == state.TriggerRestart {
 		return
 	}
-	rec = s.finishRecord(g.Token, rec)
-	rec.Token = g.Token
+	rec = s.finishRecord(lease.Token, rec)
+	rec.Token = lease.Token
 	s.Refund(rec)
 	s.ChargeFallback(rec)
 	s.RecordOutcome(rec, s.Clock)
-}
-
-// finishRecord completes rec by what the grant fixed, and puts it in the place of
-// the record that the grant began.
-func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record {
-	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
-	if i < 0 {
-		return rec
-	}
-	old := s.History[i]
-	rec.ID, rec.Node, rec.Donor, rec.Token, rec.Started = old.ID, old.Node, old.Donor, old.Token, old.Started
-	rec.Trigger, rec.By, rec.Cause, rec.Provisioning = old.Trigger, old.By, old.Cause, old.Provisioning
-	if rec.Method == "" {
-		rec.Method = old.Method
-	}
-	if !slices.Contains(model.Results(), rec.Outcome) {
-		rec.Outcome = model.Failed
-	}
-	rec.Error = truncateText(rec.Error)
-	rec.Ended = s.now()
-	if !old.Ended.IsZero() && !old.CopyPending {
-		rec.Ended = old.Ended
-	}
-	s.History[i] = rec
-	return rec
 }

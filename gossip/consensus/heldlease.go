@@ -10,14 +10,17 @@ import (
 	"resilver/watchdog/model"
 )
 
-// noDeadline is the deadline of a critical lease.
-const noDeadline = time.Duration(math.MaxInt64)
+const (
+	// noDeadline is the deadline of a critical lease.
+	noDeadline = time.Duration(math.MaxInt64)
+	// deadlineCheckInterval limits how long a machine that was suspended keeps working before it notices that its
+	// lease has expired. Go's timers do not advance during a suspend.
+	deadlineCheckInterval = time.Second
+	// maxRenewInterval limits how much of a long lease has already passed when a network partition begins.
+	maxRenewInterval = 10 * time.Second
+)
 
-// deadlineCheckInterval bounds how long a machine that slept goes on before it notices
-// that its lease is gone: Go's timers stand still while it sleeps.
-const deadlineCheckInterval = time.Second
-
-// heldLease is a lease in this node's hand. It implements model.Lease.
+// heldLease is a lease that this node holds. It implements model.Lease.
 type heldLease struct {
 	node      *Node
 	rebuildID string
@@ -25,76 +28,69 @@ type heldLease struct {
 	clusterID string
 	ttl       time.Duration
 
-	ctx    context.Context
+	ctx    context.Context // cancelled when the lease is lost or released
 	cancel context.CancelCauseFunc
 
-	phaseMu sync.Mutex // one change of phase at a time
+	phaseMu sync.Mutex // serialises EnterCritical and Release
 
-	loopCtx   context.Context // of the loops: ends with ctx, and with the lease's end
+	loopCtx   context.Context // of watchDeadline and runRenewLoop; cancelled with ctx, or by stopLoops
 	stopLoops context.CancelFunc
 	loops     sync.WaitGroup
 
 	mu        sync.Mutex
-	deadline  time.Duration // by the node's clock
+	deadline  time.Duration // on Options.clock
 	critical  bool
-	lost      bool
-	releasing bool
-	released  bool
+	lost      bool // ctx has been cancelled
+	releasing bool // Release has been called
+	released  bool // the release has been committed
 }
 
 var _ model.Lease = (*heldLease)(nil)
 
-// newHeldLease starts the watch over a granted lease. sent is when its request was
-// first sent.
-func (n *Node) newHeldLease(h model.LeaseInfo, group string, deadline time.Duration) *heldLease {
+// newHeldLease starts renewing a granted lease and watching its deadline, which is a time on Options.clock.
+func (n *Node) newHeldLease(info model.LeaseInfo, clusterID string, deadline time.Duration) *heldLease {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	l := &heldLease{
-		node: n, rebuildID: h.ID, token: h.Token, clusterID: group, ttl: h.TTL,
-		cancel: cancel, deadline: deadline,
+	lease := &heldLease{
+		node:      n,
+		rebuildID: info.ID,
+		token:     info.Token,
+		clusterID: clusterID,
+		ttl:       info.TTL,
+		cancel:    cancel,
+		deadline:  deadline,
 	}
-	l.ctx = &leaseContext{ctx, l}
-	l.loopCtx, l.stopLoops = context.WithCancel(l.ctx)
-	l.loops.Go(l.watchDeadline)
-	l.loops.Go(l.runRenewLoop)
-	return l
+	lease.ctx = &leaseContext{Context: ctx, lease: lease}
+
+	lease.loopCtx, lease.stopLoops = context.WithCancel(lease.ctx)
+	lease.loops.Go(lease.watchDeadline)
+	lease.loops.Go(lease.runRenewLoop)
+	return lease
 }
 
-// leaseContext is the lease's context. Asked for its error it looks at the clock,
-// because a timer may be late.
+// leaseContext is the context of a heldLease.
 type leaseContext struct {
 	context.Context
 	lease *heldLease
 }
 
-func (a *leaseContext) Err() error {
-	a.lease.checkValid()
-	return a.Context.Err()
+// Err checks the lease's deadline first, because the timer that cancels the context may fire late.
+func (c *leaseContext) Err() error {
+	c.lease.checkValid()
+	return c.Context.Err()
 }
 
 func (h *heldLease) Token() uint64            { return h.token }
 func (h *heldLease) ClusterID() string        { return h.clusterID }
 func (h *heldLease) Context() context.Context { return h.ctx }
 
-// checkValid compares deadline and clock, and ends the authority where it is past.
+// checkValid reports whether the lease is still valid. If its deadline has passed, it marks the lease as lost.
 func (h *heldLease) checkValid() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.checkValidLocked()
 }
 
-// isUsable says that the lease is alive, and its end has not begun.
-func (h *heldLease) isUsable() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.checkValidLocked() && !h.releasing
-}
-
-func (h *heldLease) isReleasing() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.releasing
-}
-
+// checkValidLocked is checkValid for a caller that holds h.mu.
 func (h *heldLease) checkValidLocked() bool {
 	if !h.lost && h.node.opts.clock() >= h.deadline {
 		h.markLostLocked()
@@ -102,6 +98,7 @@ func (h *heldLease) checkValidLocked() bool {
 	return !h.lost
 }
 
+// markLostLocked cancels the lease's context with model.ErrLeaseLost. The caller must hold h.mu.
 func (h *heldLease) markLostLocked() {
 	if !h.lost {
 		h.lost = true
@@ -109,7 +106,21 @@ func (h *heldLease) markLostLocked() {
 	}
 }
 
-// timeLeft is the time to the deadline.
+// isUsable reports whether the lease is valid and is not being released.
+func (h *heldLease) isUsable() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.checkValidLocked() && !h.releasing
+}
+
+// isReleasing reports whether Release has been called.
+func (h *heldLease) isReleasing() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.releasing
+}
+
+// timeLeft returns the time until the deadline, or deadlineCheckInterval if the lease has none.
 func (h *heldLease) timeLeft() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,14 +130,15 @@ func (h *heldLease) timeLeft() time.Duration {
 	return h.deadline - h.node.opts.clock()
 }
 
-// watchDeadline ends the authority at the deadline.
+// watchDeadline marks the lease as lost as soon as its deadline passes.
 func (h *heldLease) watchDeadline() {
-	for h.checkValid() && sleep(h.loopCtx, max(0, min(deadlineCheckInterval, h.timeLeft()))) {
+	for h.checkValid() {
+		wait := max(0, min(deadlineCheckInterval, h.timeLeft()))
+		if !sleep(h.loopCtx, wait) {
+			return
+		}
 	}
 }
-
-// maxRenewInterval limits how much of a long lease has already passed when a network partition begins.
-const maxRenewInterval = 10 * time.Second
 
 // runRenewLoop keeps renewing the lease while it is in the copying phase. The first renewal follows the grant at once,
 // because the donor learns only from the next log entry that the grant was committed.
@@ -136,37 +148,43 @@ const maxRenewInterval = 10 * time.Second
 func (h *heldLease) runRenewLoop() {
 	interval := min(h.ttl/4, maxRenewInterval)
 	for {
-		next := time.Now().Add(interval)
+		nextAttempt := time.Now().Add(interval)
+
 		h.mu.Lock()
-		skip := h.critical || h.releasing
+		needsRenewal := !h.critical && !h.releasing
 		h.mu.Unlock()
-		if !skip {
+		if needsRenewal {
 			h.renewOnce(h.loopCtx, interval)
 		}
-		if !sleep(h.loopCtx, time.Until(next)) {
+
+		if !sleep(h.loopCtx, time.Until(nextAttempt)) {
 			return
 		}
 	}
 }
 
+// renewOnce submits one renewal, and extends the deadline if it succeeds. If the leader rejects it, the lease is lost.
 func (h *heldLease) renewOnce(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	sent := h.node.opts.clock()
-	a, _, err := h.node.submit(ctx, command{Op: opRenew, Token: h.token})
+
+	sentAt := h.node.opts.clock()
+	result, _, err := h.node.submit(ctx, command{Op: opRenew, Token: h.token})
 	if err != nil {
 		h.node.log.Debug("cannot renew the rebuild lease", "token", h.token, "err", err)
 		return
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch {
-	case h.releasing || h.critical || !h.checkValidLocked():
-	case a.Code != codeOK:
-		h.markLostLocked()
-	default:
-		h.deadline = max(h.deadline, sent+holderValidity(h.ttl))
+	if h.releasing || h.critical || !h.checkValidLocked() {
+		return
 	}
+	if result.Code != codeOK {
+		h.markLostLocked()
+		return
+	}
+	h.deadline = max(h.deadline, sentAt+holderValidity(h.ttl))
 }
 
 // EndRepair implements model.Lease.
@@ -174,13 +192,13 @@ func (h *heldLease) EndRepair(ctx context.Context) error {
 	ctx, cancel := h.cancelOnLoss(ctx)
 	defer cancel()
 
-	a, _, err := h.node.submit(ctx, command{Op: opRenew, Token: h.token, EndRepair: true})
+	result, _, err := h.node.submit(ctx, command{Op: opRenew, Token: h.token, EndRepair: true})
 	switch {
 	case err != nil:
 		return err
-	case a.Refusal != nil:
-		return a.Refusal
-	case a.Code != codeOK:
+	case result.Refusal != nil:
+		return result.Refusal
+	case result.Code != codeOK:
 		return model.ErrLeaseLost
 	}
 	return nil
@@ -193,68 +211,73 @@ func (h *heldLease) EnterCritical(ctx context.Context) error {
 	if !h.checkValid() {
 		return fmt.Errorf("enter critical phase: %w", model.ErrLeaseLost)
 	}
-	// Also where it is critical already: an ack may have ended it since, and another
-	// node may be critical now.
+
+	// Ask the leader even if the lease is already critical. An ack may have ended it in the meantime, and another
+	// node may be in its critical phase now.
 	ctx, cancel := h.cancelOnLoss(ctx)
 	defer cancel()
-	a, _, err := h.node.submit(ctx, command{Op: opEnterCritical, Token: h.token})
+	result, _, err := h.node.submit(ctx, command{Op: opEnterCritical, Token: h.token})
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.checkValidLocked() {
+	switch {
+	case !h.checkValidLocked():
 		return fmt.Errorf("enter critical phase: %w", model.ErrLeaseLost)
-	}
-	if err != nil {
+	case err != nil:
 		return fmt.Errorf("enter critical phase: %w", err)
-	}
-	if a.Refusal != nil {
-		return fmt.Errorf("enter critical phase: %w", a.Refusal)
-	}
-	if a.Code != codeOK {
+	case result.Refusal != nil:
+		return fmt.Errorf("enter critical phase: %w", result.Refusal)
+	case result.Code != codeOK:
 		h.markLostLocked()
 		return fmt.Errorf("enter critical phase: %w", model.ErrLeaseLost)
 	}
-	h.critical, h.deadline = true, noDeadline
+
+	h.critical = true
+	h.deadline = noDeadline
 	return nil
 }
 
-// cancelOnLoss ends ctx also with the lease.
+// cancelOnLoss returns a child of ctx that is also cancelled when the lease is lost.
 func (h *heldLease) cancelOnLoss(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(h.ctx, func() { cancel(model.ErrLeaseLost) })
-	return ctx, func() { stop(); cancel(nil) }
+	stopWatching := context.AfterFunc(h.ctx, func() { cancel(model.ErrLeaseLost) })
+	return ctx, func() {
+		stopWatching()
+		cancel(nil)
+	}
 }
 
-// Release implements model.Lease. nil also means that the lease had ended
-// before, by expiry or by an ack. The request id is the token's, so a repeat
-// after a restart is answered too.
+// Release implements model.Lease. It also returns nil if the lease had already expired or been ended by an ack.
 func (h *heldLease) Release(ctx context.Context, rec model.Record) error {
 	h.phaseMu.Lock()
 	defer h.phaseMu.Unlock()
+
 	h.mu.Lock()
 	h.releasing = true
-	closed := h.released
+	alreadyReleased := h.released
 	h.mu.Unlock()
-	if closed {
+	if alreadyReleased {
 		return nil
 	}
-	a, _, err := h.node.submitRelease(ctx, h.token, rec)
+
+	result, _, err := h.node.submitRelease(ctx, h.token, rec)
 	if err != nil {
 		return fmt.Errorf("release lease: %w", err)
 	}
-	if a.Code == codeStale {
+	if result.Code == codeStale {
 		h.node.log.Warn("rebuild lease had already ended when it was released", "token", h.token, "rebuild", h.rebuildID)
 	}
+
 	h.stop(true)
 	h.node.unregisterLease(h)
 	return nil
 }
 
-// abandon is called when the node stops: a lease that is copying is lost, one
-// that is critical keeps its context, because what it protects must be
-// finished and no clock runs against it.
+// abandon stops maintaining the lease without releasing it, because the node is stopping.
 func (h *heldLease) abandon() { h.stop(false) }
 
-// stop ends the loops, and the authority where it may end.
+// stop stops the lease's goroutines and waits for them. It also cancels the lease's context, unless the lease is
+// critical and was not released: such a lease does not expire, and the work that it protects must be finished.
 func (h *heldLease) stop(released bool) {
 	h.mu.Lock()
 	if h.released {
@@ -266,6 +289,7 @@ func (h *heldLease) stop(released bool) {
 		h.markLostLocked()
 	}
 	h.mu.Unlock()
+
 	h.stopLoops()
 	h.loops.Wait()
 }

@@ -13,63 +13,92 @@ import (
 )
 
 const (
-	leaderTaskInterval   = time.Second
+	// leaderTaskInterval is how often the leader checks for expired leases and its other tasks.
+	leaderTaskInterval = time.Second
+	// memberUpkeepInterval is how often the leader considers a membership change, or repeats an incomplete survey.
 	memberUpkeepInterval = 5 * time.Second
-	leaderInitTimeout    = 10 * time.Second
+	// leaderInitTimeout limits one attempt to initialise a term as the leader.
+	leaderInitTimeout = 10 * time.Second
+	// transferTimeout is how long this node waits for the target of a leadership transfer to take over.
+	transferTimeout = 10 * time.Second
 )
 
-// runLeaderLoop does the leader's work while this node leads, after a barrier in each
-// term: only then its copy holds everything that was committed before.
+// leaderSchedule holds the times at which the leader's less frequent tasks are due. A zero time means immediately.
+type leaderSchedule struct {
+	nextSurvey          time.Time
+	nextMembershipCheck time.Time
+}
+
+// runLeaderLoop performs the leader's tasks whenever this node is the leader, until ctx is cancelled.
 func (n *Node) runLeaderLoop(ctx context.Context, inst *raftInstance) {
-	members := &memberLiveness{aliveSince: map[raft.ServerID]time.Time{}}
-	var nextRoll, nextSurvey time.Time
+	liveness := &memberLiveness{aliveSince: map[raft.ServerID]time.Time{}}
+	var schedule leaderSchedule
 	for {
-		var tick <-chan time.Time // none for a follower: raft says when it is to lead
+		var tick <-chan time.Time // a follower needs none, because LeaderCh reports when it is elected
 		if inst.raft.State() == raft.Leader {
 			tick = time.After(retry.UntilNextTick(leaderTaskInterval))
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case leads := <-inst.raft.LeaderCh():
-			// A true after a true is a term lost and another one won.
+		case elected := <-inst.raft.LeaderCh():
+			// Reset this in either case. Two true values in a row mean that a term was lost and another one won.
 			inst.leaderTerm.Store(0)
-			if !leads {
+			if !elected {
 				continue
 			}
-			nextRoll, nextSurvey = time.Time{}, time.Time{}
+			schedule = leaderSchedule{}
 		case <-tick:
 		}
+
 		if inst.raft.State() != raft.Leader {
 			inst.leaderTerm.Store(0)
 			continue
 		}
-		if _, why := inst.machine.invalidSince(); why != nil {
-			inst.fail(why) // it cannot judge: another is to lead
+		if _, err := inst.machine.invalidSince(); err != nil {
+			inst.fail(err) // this node cannot evaluate commands, so another one must become the leader
 			return
 		}
-		if term := inst.raft.CurrentTerm(); inst.leaderTerm.Load() != term && !n.initLeaderTerm(ctx, inst, term) {
-			continue
+
+		term := inst.raft.CurrentTerm()
+		initialized := inst.leaderTerm.Load() == term
+		if !initialized {
+			initialized = n.initLeaderTerm(ctx, inst, term)
 		}
-		if now := time.Now(); now.After(nextSurvey) {
-			nextSurvey = now.Add(n.surveyAsLeader(ctx, inst))
-		}
-		for _, g := range inst.machine.currentLeases() {
-			n.expireLeaseIfDue(ctx, inst, g)
-		}
-		n.liftRecoveryBlockIfDue(ctx, inst)
-		n.proposeTickIfDue(ctx, inst)
-		if now := time.Now(); now.After(nextRoll) {
-			n.maintainMembership(ctx, inst, members)
-			nextRoll = now.Add(memberUpkeepInterval)
+		if initialized {
+			n.runLeaderTasks(ctx, inst, &schedule, liveness)
 		}
 	}
 }
 
-// initLeaderTerm passes the term's barrier, and gives a new cluster its id.
+// runLeaderTasks performs one round of the leader's periodic tasks, and updates the schedule.
+func (n *Node) runLeaderTasks(
+	ctx context.Context, inst *raftInstance, schedule *leaderSchedule, liveness *memberLiveness,
+) {
+	if now := time.Now(); now.After(schedule.nextSurvey) {
+		delay := n.surveyAsLeader(ctx, inst)
+		schedule.nextSurvey = now.Add(delay)
+	}
+
+	for _, lease := range inst.machine.currentLeases() {
+		n.expireLeaseIfDue(ctx, inst, lease)
+	}
+	n.liftRecoveryBlockIfDue(ctx, inst)
+	n.proposeTickIfDue(ctx, inst)
+
+	if now := time.Now(); now.After(schedule.nextMembershipCheck) {
+		n.maintainMembership(ctx, inst, liveness)
+		schedule.nextMembershipCheck = now.Add(memberUpkeepInterval)
+	}
+}
+
+// initLeaderTerm prepares a newly elected leader, and reports whether it succeeded. It first waits for a Raft barrier,
+// because only then does this node's state include everything committed in earlier terms. It then gives a new cluster
+// its id, and completes a pending quorum recovery.
 func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaderInitTimeout)
 	defer cancel()
+
 	if err := inst.await(ctx, inst.raft.Barrier(enqueueTimeout)); err != nil {
 		n.log.Debug("raft barrier", "err", err)
 		return false
@@ -86,126 +115,136 @@ func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint
 	if inst.raft.State() != raft.Leader || inst.raft.CurrentTerm() != term {
 		return false
 	}
+
 	inst.leaderTerm.Store(term)
 	n.signalChange()
 	n.log.Info("became the Raft leader", "term", term, "cluster_id", inst.machine.clusterID())
 	return true
 }
 
-// expireLeaseIfDue proposes the end of a lease whose last renewal this node itself
-// applied a full time to live ago, and opens the breaker over one that is
-// critical for too long. The ledger compares: a later renewal wins.
-func (n *Node) expireLeaseIfDue(ctx context.Context, inst *raftInstance, g agedGrant) {
-	c := command{Token: g.Token, Renewed: g.Renewed}
+// expireLeaseIfDue proposes to expire a lease if this node applied its last renewal more than a full TTL ago. It
+// proposes to open the breaker instead if the lease has been critical for too long. Either proposal has no effect if
+// another renewal is committed first.
+func (n *Node) expireLeaseIfDue(ctx context.Context, inst *raftInstance, lease agedGrant) {
+	cmd := command{Token: lease.Token, Renewed: lease.Renewed}
 	switch {
-	case g.Phase == model.PhaseCopying && g.age > expiryDelay(g.TTL):
-		c.Op = opExpire
-	case g.Phase == model.PhaseCritical && !g.Overdue && g.age > n.opts.CriticalMax:
-		c.Op = opOverdue
+	case lease.Phase == model.PhaseCopying && lease.age > expiryDelay(lease.TTL):
+		cmd.Op = opExpire
+	case lease.Phase == model.PhaseCritical && !lease.Overdue && lease.age > n.opts.CriticalMax:
+		cmd.Op = opOverdue
 	default:
 		return
 	}
-	if n.propose(ctx, inst, c) {
-		n.log.Warn("rebuild lease not renewed in time", "op", c.Op, "holder", g.Holder, "token", g.Token, "rebuild", g.ID)
+
+	if n.propose(ctx, inst, cmd) {
+		n.log.Warn("rebuild lease not renewed in time",
+			"op", cmd.Op, "holder", lease.Holder, "token", lease.Token, "rebuild", lease.ID)
 	}
 }
 
-// transferTimeout is how long after a transfer of leadership, of which there is
-// one a term, this node still counts on the other to take over.
-const transferTimeout = 10 * time.Second
-
-// leadershipTransfer is the last transfer that was tried.
+// leadershipTransfer records an attempt to transfer leadership.
 type leadershipTransfer struct {
 	term uint64
 	at   time.Time
 }
 
-// YieldLeadership implements model.Leases. A second transfer in a term can
-// wedge raft, so there is only one; where its target has not taken over ten
-// seconds later, this node goes on leading, and the answer is nil.
+// YieldLeadership implements model.Leases. It attempts only one transfer per term, because a second one can make Raft
+// hang. If the target has not taken over after transferTimeout, this node remains the leader, and further calls in
+// that term return nil.
 func (n *Node) YieldLeadership(ctx context.Context) error {
 	inst, done := n.instance()
 	defer done()
 	if inst == nil || inst.raft.State() != raft.Leader {
 		return nil
 	}
+
 	term := inst.raft.CurrentTerm()
 	n.mu.Lock()
-	last := n.lastTransfer
+	lastTransfer := n.lastTransfer
 	n.mu.Unlock()
-	if last.term == term {
-		if time.Since(last.at) >= transferTimeout {
+	if lastTransfer.term == term {
+		if time.Since(lastTransfer.at) >= transferTimeout {
 			return nil
 		}
 		return errors.New("transfer Raft leadership: the chosen node has not taken over yet")
 	}
-	to, ok := n.chooseNextLeader(ctx, inst)
-	if !ok {
+
+	target, found := n.chooseNextLeader(ctx, inst)
+	if !found {
 		return nil
 	}
-	if !n.claimTransfer(term) { // another caller was quicker
+	if !n.claimTransfer(term) { // a concurrent call has started the transfer
 		return n.awaitOtherLeader(ctx, inst)
 	}
-	n.log.Info("transferred Raft leadership", "to", to.ID)
-	if err := inst.await(ctx, inst.raft.LeadershipTransferToServer(to.ID, to.Address)); err != nil {
-		return fmt.Errorf("transfer Raft leadership to %s: %w", nameOf(to.ID), err)
+
+	n.log.Info("transferred Raft leadership", "to", target.ID)
+	if err := inst.await(ctx, inst.raft.LeadershipTransferToServer(target.ID, target.Address)); err != nil {
+		return fmt.Errorf("transfer Raft leadership to %s: %w", nameOf(target.ID), err)
 	}
 	return n.awaitOtherLeader(ctx, inst)
 }
 
-// claimTransfer takes the one transfer of a term, and says whether that was still to be had.
+// claimTransfer reserves the term's only leadership transfer. It returns false if that was already claimed.
 func (n *Node) claimTransfer(term uint64) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.lastTransfer.term == term {
 		return false
 	}
-	n.lastTransfer = leadershipTransfer{term, time.Now()}
+	n.lastTransfer = leadershipTransfer{term: term, at: time.Now()}
 	return true
 }
 
-// chooseNextLeader is a healthy voter that has caught up by its own word. An arbiter yields only to a data node.
+// chooseNextLeader returns another healthy voter that reports an up-to-date log, if there is one. An arbiter transfers
+// leadership only to a data node.
 func (n *Node) chooseNextLeader(ctx context.Context, inst *raftInstance) (raft.Server, bool) {
-	for _, s := range transferCandidates(inst.servers(), n.State()) {
-		if s.Suffrage != raft.Voter || s.ID == n.id || n.opts.Arbiter && isArbiter(s.ID) {
+	for _, server := range transferCandidates(inst.servers(), n.State()) {
+		bothArbiters := n.opts.Arbiter && isArbiter(server.ID)
+		if server.Suffrage != raft.Voter || server.ID == n.id || bothArbiters {
 			continue
 		}
-		for _, m := range n.opts.Members() {
-			if m.RaftID == string(s.ID) && m.Alive && m.Healthy && n.isCaughtUp(ctx, inst, s.ID) {
-				return s, true
+		for _, member := range n.opts.Members() {
+			if member.RaftID == string(server.ID) && member.Alive && member.Healthy && n.isCaughtUp(ctx, inst, server.ID) {
+				return server, true
 			}
 		}
 	}
 	return raft.Server{}, false
 }
 
-// transferCandidates leaves out a primary with a lease, which would hand leadership straight back, and
-// puts a node that is being rebuilt last.
-func transferCandidates(servers []raft.Server, group model.ConsensusState) []raft.Server {
-	var first, last []raft.Server
-	for _, s := range servers {
-		switch name := nameOf(s.ID); {
-		case group.Primary.CurrentLease() != nil && name == group.Primary.Node:
-		case group.Lease != nil && name == group.Lease.Holder:
-			last = append(last, s)
-		default:
-			first = append(first, s)
+// transferCandidates returns the servers in order of preference as the next leader. A node that is being rebuilt comes
+// last. A primary with a primary lease is left out, because it would transfer leadership straight back.
+func transferCandidates(servers []raft.Server, cluster model.ConsensusState) []raft.Server {
+	var preferred, rebuilding []raft.Server
+	for _, server := range servers {
+		name := nameOf(server.ID)
+		if cluster.Primary.CurrentLease() != nil && name == cluster.Primary.Node {
+			continue
+		}
+		if cluster.Lease != nil && name == cluster.Lease.Holder {
+			rebuilding = append(rebuilding, server)
+		} else {
+			preferred = append(preferred, server)
 		}
 	}
-	return append(first, last...)
+	return append(preferred, rebuilding...)
 }
 
-// awaitOtherLeader waits until another node leads.
+// awaitOtherLeader waits until another node is the leader, for at most transferTimeout.
 func (n *Node) awaitOtherLeader(ctx context.Context, inst *raftInstance) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
+
 	for {
-		if _, id := inst.raft.LeaderWithID(); id != "" && id != n.id && inst.raft.State() != raft.Leader {
+		_, leaderID := inst.raft.LeaderWithID()
+		if leaderID != "" && leaderID != n.id && inst.raft.State() != raft.Leader {
 			return nil
 		}
+
 		select {
 		case <-inst.closing:
-			return nil // raft is down here: it does not lead
+			return nil // Raft is shutting down, so this node is no longer the leader
 		default:
 		}
 		if !sleep(ctx, retryMin) {

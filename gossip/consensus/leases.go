@@ -5,28 +5,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-const (
-	// operatorTimeout bounds an operator's command that comes without a deadline.
-	operatorTimeout = 30 * time.Second
-	// maxLeaderSilence is how long a donor trusts its copy without a word from a
-	// leader. It outlasts an election.
-	maxLeaderSilence = 10 * time.Second
-	// maxRecordBytes is what a record may take in the log; guards go first.
-	maxRecordBytes = 64 << 10
-)
+// maxRecordBytes limits the size of a rebuild's record in the Raft log.
+const maxRecordBytes = 64 << 10
 
-// Acquire implements model.Leases. It gives up after a third of the ttl,
-// because the deadline counts from its first sending. A lease that was granted
-// after it gave up is released in the background.
+// Acquire implements model.Leases. It gives up after a third of the TTL, because the lease's deadline counts from the
+// first attempt. A lease that is granted after that is released in the background.
 func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease, error) {
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
@@ -35,115 +24,125 @@ func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease
 	if needsDonor && (req.Donor == "" || req.Donor == n.opts.Name) {
 		return nil, &model.Refusal{Guard: "donor", Reason: "the donor must be another node"}
 	}
-	if h := n.findHeldLease(req.ID); h != nil && h.isUsable() {
-		return h, nil
+	if lease := n.findHeldLease(req.ID); lease != nil && lease.isUsable() {
+		return lease, nil
 	}
-	tryCtx, cancel := context.WithTimeout(ctx, n.opts.TTL/3)
+
+	ctx, cancel := context.WithTimeout(ctx, n.opts.TTL/3)
 	defer cancel()
-	c := command{Op: opAcquire, RequestID: "acquire/" + randomHex(8), TTL: n.opts.TTL, Request: &req}
-	sent := n.opts.clock()
-	a, unsure, err := n.submit(tryCtx, c)
+	cmd := command{Op: opAcquire, RequestID: "acquire/" + randomHex(8), TTL: n.opts.TTL, Request: &req}
+	sentAt := n.opts.clock()
+	result, maybeCommitted, err := n.submit(ctx, cmd)
 	if err != nil {
-		if unsure {
-			n.releaseUnconfirmed(c)
+		if maybeCommitted {
+			n.releaseUnconfirmed(cmd)
 		}
 		return nil, fmt.Errorf("acquire lease: %w", err)
 	}
-	if a.Code == codeRefused {
-		return nil, a.Refusal
+	if result.Code == codeRefused {
+		return nil, result.Refusal
 	}
-	if a.Code != codeOK || a.Lease == nil {
-		return nil, fmt.Errorf("acquire lease: unexpected response %q", a.Code)
+	if result.Code != codeOK || result.Lease == nil {
+		return nil, fmt.Errorf("acquire lease: unexpected response %q", result.Code)
 	}
-	deadline := sent + holderValidity(a.Lease.TTL)
+
+	deadline := sentAt + holderValidity(result.Lease.TTL)
 	if n.opts.clock() >= deadline {
-		n.releaseUnconfirmed(c)
+		n.releaseUnconfirmed(cmd)
 		return nil, fmt.Errorf("acquire lease: the response came too late: %w", model.ErrLeaseLost)
 	}
-	return n.registerLease(*a.Lease, a.ClusterID, deadline)
+	return n.registerLease(*result.Lease, result.ClusterID, deadline)
 }
 
-// registerLease takes a lease into the list of those held, unless this node has begun
-// to give it back: then its end may be committed at any moment. A node that has
-// stopped holds nothing, which says nothing of the lease.
-func (n *Node) registerLease(l model.LeaseInfo, group string, deadline time.Duration) (model.Lease, error) {
+// registerLease adds a granted lease to those that this node holds and renews. It fails if this node has begun to
+// release that lease, because the release may be committed at any moment. On a stopped node it returns
+// model.ErrNoQuorum, because the lease itself may still be valid.
+func (n *Node) registerLease(info model.LeaseInfo, clusterID string, deadline time.Duration) (model.Lease, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped || !n.started {
 		return nil, fmt.Errorf("acquire lease: %w: the sidecar is stopped", model.ErrNoQuorum)
 	}
-	old := n.held[l.Token]
-	if old != nil && old.isUsable() {
-		return old, nil
+
+	existing := n.held[info.Token]
+	if existing != nil && existing.isUsable() {
+		return existing, nil
 	}
-	if n.discarded[l.Token] || old != nil && old.isReleasing() {
+	if n.discarded[info.Token] || existing != nil && existing.isReleasing() {
 		return nil, fmt.Errorf("acquire lease: %w: the lease is being released", model.ErrLeaseLost)
 	}
-	h := n.newHeldLease(l, group, deadline)
-	n.held[l.Token] = h
-	return h, nil
+
+	lease := n.newHeldLease(info, clusterID, deadline)
+	n.held[info.Token] = lease
+	return lease, nil
 }
 
-func (n *Node) findHeldLease(id string) *heldLease {
+// unregisterLease removes a lease from those that this node holds.
+func (n *Node) unregisterLease(lease *heldLease) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, h := range n.held {
-		if h.rebuildID == id {
-			return h
+	if n.held[lease.token] == lease {
+		delete(n.held, lease.token)
+	}
+}
+
+// findHeldLease returns the lease that this node holds for a rebuild, or nil.
+func (n *Node) findHeldLease(rebuildID string) *heldLease {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, lease := range n.held {
+		if lease.rebuildID == rebuildID {
+			return lease
 		}
 	}
 	return nil
 }
 
-func (n *Node) unregisterLease(h *heldLease) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.held[h.token] == h {
-		delete(n.held, h.token)
-	}
-}
-
-// releaseUnconfirmed finds out in the background what became of an acquire whose answer
-// never came, and releases its grant unused. It ends at the latest
-// when the lease would have expired.
-func (n *Node) releaseUnconfirmed(c command) {
+// releaseUnconfirmed cleans up after an acquire command whose response did not arrive in time. In the background, it
+// submits the command again to learn its result, and releases the lease if one was granted. It gives up after one TTL,
+// when the lease would have expired anyway.
+func (n *Node) releaseUnconfirmed(acquire command) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped || !n.started {
 		return
 	}
+
 	n.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(n.ctx, n.opts.TTL)
 		defer cancel()
-		a, _, err := n.submit(ctx, c)
-		if err != nil || a.Code != codeOK || a.Lease == nil || !n.markDiscarded(a.Lease.Token) {
+
+		result, _, err := n.submit(ctx, acquire)
+		if err != nil || result.Code != codeOK || result.Lease == nil {
 			return
 		}
-		rec := model.Record{Outcome: model.Cancelled, Error: "the rebuild lease was not confirmed in time", NotAttempted: true}
-		_, _, _ = n.submitRelease(ctx, a.Lease.Token, rec) // else it expires
+		if !n.markDiscarded(result.Lease.Token) {
+			return
+		}
+
+		rec := model.Record{
+			Outcome:      model.Cancelled,
+			Error:        "the rebuild lease was not confirmed in time",
+			NotAttempted: true,
+		}
+		_, _, _ = n.submitRelease(ctx, result.Lease.Token, rec) // if this fails, the lease expires
 	})
 }
 
-// markDiscarded marks a grant that will be released unused; false if it is in use.
+// markDiscarded notes that the lease with this token is about to be released unused, so that registerLease rejects
+// it. It returns false if the lease is already in use.
 func (n *Node) markDiscarded(token uint64) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.held[token] != nil {
 		return false
 	}
+
 	if n.discarded == nil {
 		n.discarded = map[uint64]bool{}
 	}
 	n.discarded[token] = true
 	return true
-}
-
-func (n *Node) submitRelease(ctx context.Context, token uint64, rec model.Record) (commandResult, bool, error) {
-	c := command{Op: opRelease, RequestID: fmt.Sprintf("release/%d", token), Token: token, Record: shrinkRecord(rec)}
-	if rec.CopyPending { // its end may be told by the same token
-		c.RequestID += "/waits"
-	}
-	return n.submit(ctx, c)
 }
 
 // ReleaseByToken implements model.Leases.
@@ -154,17 +153,52 @@ func (n *Node) ReleaseByToken(ctx context.Context, token uint64, rec model.Recor
 	return nil
 }
 
-// Check implements model.Leases. It also says ErrTokenAhead while no leader
-// has been heard of for ten seconds: this node's copy may be old then.
+// submitRelease submits the release of a lease. The request id is derived from the token, so that a repeat gets the
+// first result even after the sidecar has restarted.
+func (n *Node) submitRelease(
+	ctx context.Context, token uint64, rec model.Record,
+) (result commandResult, maybeCommitted bool, err error) {
+	cmd := command{Op: opRelease, RequestID: fmt.Sprintf("release/%d", token), Token: token, Record: shrinkRecord(rec)}
+	if rec.CopyPending {
+		// The final outcome may be reported later with the same token, and must not count as a repeat.
+		cmd.RequestID += "/waits"
+	}
+	return n.submit(ctx, cmd)
+}
+
+// shrinkRecord returns a copy of rec that is small enough for the Raft log. It truncates the texts, and if necessary
+// drops the guards and then the steps.
+func shrinkRecord(rec model.Record) *model.Record {
+	rec.Error = truncateText(rec.Error)
+	rec.DonorFault = truncateText(rec.DonorFault)
+
+	tooLarge := func() bool {
+		data, err := json.Marshal(rec)
+		return err != nil || len(data) > maxRecordBytes
+	}
+	if tooLarge() {
+		rec.Guards = nil
+		if tooLarge() {
+			rec.Steps = nil
+		}
+	}
+	return &rec
+}
+
+// Check implements model.Leases. It also returns model.ErrTokenAhead if this node has had no contact with a leader
+// for maxLeaderSilence, because its copy of the state may then be out of date.
 func (n *Node) Check(clusterID string, token uint64, holder string) error {
 	return n.checkToken(n.opts.Name, clusterID, token, holder)
 }
 
-// CheckHolder is Check by a node that need not be the donor.
+// CheckHolder verifies that holder has the lease with the given token. Unlike [Node.Check], it does not require this
+// node to be the donor.
 func (n *Node) CheckHolder(clusterID string, token uint64, holder string) error {
 	return n.checkToken("", clusterID, token, holder)
 }
 
+// checkToken verifies a lease token against this node's copy of the state, provided that the copy is recent. An empty
+// donor matches any lease.
 func (n *Node) checkToken(donor, clusterID string, token uint64, holder string) error {
 	inst, done := n.instance()
 	defer done()
@@ -172,158 +206,4 @@ func (n *Node) checkToken(donor, clusterID string, token uint64, holder string) 
 		return model.ErrTokenAhead
 	}
 	return inst.machine.checkToken(donor, clusterID, token, holder)
-}
-
-// hasLeaderContact says that this node's copy follows a leader, or is the leader's.
-func (i *raftInstance) hasLeaderContact() bool {
-	if i.raft.State() == raft.Leader {
-		return i.leaderTerm.Load() == i.raft.CurrentTerm()
-	}
-	return time.Since(i.raft.LastContact()) <= maxLeaderSilence
-}
-
-// lastLeaderContact is when this node last heard of a leader, or led; zero for never. After a
-// restart nothing is known of the time before it, which then counts as the last.
-func (i *raftInstance) lastLeaderContact() time.Time {
-	last := i.raft.LastContact()
-	switch {
-	case i.raft.State() == raft.Leader && i.leaderTerm.Load() == i.raft.CurrentTerm():
-		return time.Now()
-	case last.IsZero() && i.raft.LastIndex() > 1: // the first entry forms the group, a leader makes the next
-		return i.contactBaseline
-	}
-	return last
-}
-
-// State implements model.Leases.
-func (n *Node) State() model.ConsensusState {
-	inst, done := n.instance()
-	defer done()
-	if inst == nil {
-		n.mu.Lock()
-		last, heard := n.lastMachine, n.lastLeaderContact
-		n.mu.Unlock()
-		v := last.view(n.opts.wallClock())
-		v.LeaderLastSeen = state.StampOf(heard)
-		return v
-	}
-	v := inst.machine.view(n.opts.wallClock())
-	if why := n.removalReason.Load(); why != nil {
-		v.Refused = *why
-	}
-	_, leader := inst.raft.LeaderWithID()
-	v.Leader = nameOf(leader)
-	v.IsLeader = inst.raft.State() == raft.Leader
-	v.Quorum = leader != "" && (!v.IsLeader || inst.leaderTerm.Load() == inst.raft.CurrentTerm())
-	if v.Quorum {
-		v.ExpiredAt = state.Stamp{} // what the leader has not ended is in force
-	}
-	v.LeaderLastSeen = state.StampOf(inst.lastLeaderContact())
-	v.Applied = inst.raft.AppliedIndex()
-	if o := inst.removalNotice.Load(); o != nil { // its leader, or itself, leads nobody that counts
-		v.Refused, v.LeaderLastSeen, v.Leader, v.IsLeader, v.Quorum = o.reason, state.StampOf(o.since), "", false, false
-	}
-	if since, why := inst.machine.invalidSince(); why != nil {
-		v.InvalidReason, v.LeaderLastSeen, v.Leader, v.IsLeader, v.Quorum = why.Error(), state.StampOf(since), "", false, false
-	}
-	// Until a leader is heard this copy of the log may merely not have been read so far.
-	if v.AwaitingUpgrade, v.Downgraded = n.outdated.names(n.migrated.Load()); !v.Quorum {
-		v.AwaitingUpgrade = nil
-	}
-	for _, s := range inst.servers() {
-		v.Members = append(v.Members, nameOf(s.ID))
-		if s.Suffrage == raft.Voter {
-			v.Voters = append(v.Voters, nameOf(s.ID))
-		}
-	}
-	v.Arbiters = inst.arbiters()
-	slices.Sort(v.Voters)
-	slices.Sort(v.Members)
-	return v
-}
-
-// Pause implements model.Leases.
-func (n *Node) Pause(ctx context.Context, p model.Pause) error {
-	if !n.migrated.Load() {
-		p = mergeLegacyPause(p, n.State().Pauses)
-	}
-	c := command{Op: opPause, Pause: &p}
-	if !p.Until.IsZero() {
-		c.TTL = p.Until.Sub(n.opts.wallClock())
-	}
-	return n.submitAndWait(ctx, "pause", c)
-}
-
-// Resume implements model.Leases.
-func (n *Node) Resume(ctx context.Context, node string) error {
-	return n.submitAndWait(ctx, "resume", command{Op: opResume, ID: node})
-}
-
-// Ack implements model.Leases. A critical lease ends by it only once it is
-// overdue: until then its holder may be alive between stop and verify.
-func (n *Node) Ack(ctx context.Context, by string) error {
-	return n.submitAndWait(ctx, "ack", command{Op: opAck, Reason: by})
-}
-
-// Accept implements model.Leases.
-func (n *Node) Accept(ctx context.Context, decision model.Acceptance) error {
-	return n.submitAndWait(ctx, "accept", command{Op: opAccept, ID: decision.Node, Reason: decision.By, Accepted: &decision})
-}
-
-// submitAndWait commits an operator's command.
-func (n *Node) submitAndWait(ctx context.Context, action string, c command) error {
-	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
-	defer cancel()
-	if err := n.checkOperationAvailable(c.Op); err != nil {
-		return fmt.Errorf("%s: %w", action, err)
-	}
-	a, _, err := n.submit(ctx, c)
-	if err != nil {
-		return fmt.Errorf("%s: %w", action, err)
-	}
-	if a.Refusal != nil {
-		return a.Refusal
-	}
-	if a.Primary != nil { // which is all that it has changed, and writers may wait
-		n.mergeRecords(coreRecords{Primary: a.Primary})
-	} else {
-		n.awaitApplied(ctx, a.Index)
-	}
-	if a.Code == codeStale {
-		return fmt.Errorf("%s: %w", action, model.ErrStateChanged)
-	}
-	return nil
-}
-
-// applyTimeout bounds the wait until this node has applied an operator's command,
-// too: a moment after the leader, or, where the nudge is lost, within twice raft's
-// commit time-out.
-const applyTimeout = 5 * time.Second
-
-// awaitApplied waits until this node has applied a committed command, so that the
-// operator's next question is answered with it; false where it takes too long.
-func (n *Node) awaitApplied(ctx context.Context, index uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
-	defer cancel()
-	for {
-		inst, done := n.instance()
-		seen := inst != nil && inst.machine.appliedIndex() >= index
-		done()
-		if seen || !sleep(ctx, 10*time.Millisecond) {
-			return seen
-		}
-	}
-}
-
-// shrinkRecord leaves out of a record what would make it too large for the log.
-func shrinkRecord(rec model.Record) *model.Record {
-	rec.Error, rec.DonorFault = truncateText(rec.Error), truncateText(rec.DonorFault)
-	large := func() bool { b, err := json.Marshal(rec); return err != nil || len(b) > maxRecordBytes }
-	if large() {
-		rec.Guards = nil
-		if large() {
-			rec.Steps = nil
-		}
-	}
-	return &rec
 }

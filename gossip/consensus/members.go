@@ -1,64 +1,71 @@
 package consensus
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"resilver/watchdog/model"
 )
 
 const (
 	maxVoters = 5
-	// stableAfter is how long a member must have been alive, without a break,
-	// before it gets a vote or takes its former self's place.
+	// stableAfter is how long a member must have been continuously alive before it becomes a voter or replaces its
+	// previous incarnation.
 	stableAfter = 10 * time.Second
-	// maxLogLag is how many entries a member may be behind the leader.
+	// maxLogLag is how many log entries a member may be behind the leader and still count as caught up.
 	maxLogLag = 50
 )
 
-// membershipChange is one change of the membership.
+// The kinds of membershipChange. They appear in the log.
+const (
+	changePromote   = "promote"
+	changeRemove    = "remove"
+	changeReaddress = "readdress"
+)
+
+// membershipChange is one change of the Raft configuration.
 type membershipChange struct {
-	kind        string // promote | remove | readdress
+	kind        string
 	server      raft.Server
-	newAddress  raft.ServerAddress // readdress
-	mustCatchUp raft.ServerID      // a member that must have caught up first, empty: none
+	newAddress  raft.ServerAddress // only for changeReaddress
+	mustCatchUp raft.ServerID      // the member that must have caught up before the change, if any
 }
 
-// memberLiveness is what the leader remembers of the members' lives.
-type memberLiveness struct{ aliveSince map[raft.ServerID]time.Time }
+// memberLiveness is the leader's record of how long each member has been continuously alive.
+type memberLiveness struct {
+	aliveSince map[raft.ServerID]time.Time
+}
 
-// update notes who is alive since when.
-func (r *memberLiveness) update(members []Member, now time.Time) {
+// update records which members gossip shows as alive now.
+func (l *memberLiveness) update(members []Member, now time.Time) {
 	alive := map[raft.ServerID]bool{}
-	for _, m := range members {
-		if id := raft.ServerID(m.RaftID); m.Alive && id != "" {
-			alive[id] = true
-			if _, ok := r.aliveSince[id]; !ok {
-				r.aliveSince[id] = now
-			}
+	for _, member := range members {
+		id := raft.ServerID(member.RaftID)
+		if !member.Alive || id == "" {
+			continue
+		}
+		alive[id] = true
+		if _, tracked := l.aliveSince[id]; !tracked {
+			l.aliveSince[id] = now
 		}
 	}
-	for id := range r.aliveSince {
+
+	for id := range l.aliveSince {
 		if !alive[id] {
-			delete(r.aliveSince, id)
+			delete(l.aliveSince, id)
 		}
 	}
 }
 
-// isStable says whether the member has been alive for long enough.
-func (r *memberLiveness) isStable(id raft.ServerID, now time.Time) bool {
-	since, ok := r.aliveSince[id]
+// isStable reports whether the member has been continuously alive for stableAfter.
+func (l *memberLiveness) isStable(id raft.ServerID, now time.Time) bool {
+	since, ok := l.aliveSince[id]
 	return ok && now.Sub(since) >= stableAfter
 }
 
-// targetVoterCount is how many voters a group of so many members has: odd, at most
-// five, because an even count buys nothing. Two members both vote.
+// targetVoterCount returns how many of the given number of members should be voters. The result is at most maxVoters,
+// and odd, because an even number tolerates no additional failure. As an exception, two members both vote.
 func targetVoterCount(members int) int {
 	if members <= 2 {
 		return members
@@ -66,253 +73,270 @@ func targetVoterCount(members int) int {
 	return min(maxVoters, members-1+members%2)
 }
 
-// planMembershipChange says what to change next, nil where nothing. It never demotes, never
-// removes a dead voter except for its next incarnation, and never gives a vote
-// that a quorum of the living would not carry.
-func planMembershipChange(self raft.ServerID, servers []raft.Server, members []Member, steady func(raft.ServerID) bool) *membershipChange {
-	lives := func(id raft.ServerID) bool {
-		return id == self || slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(id) })
-	}
-	voters, living, fit := 0, 0, 0
-	for _, s := range servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-			if lives(s.ID) {
-				living++
+// voterCounts summarises a Raft configuration for planMembershipChange.
+type voterCounts struct {
+	total      int // voters
+	alive      int // voters that are alive
+	promotable int // live non-voters that could become additional voters
+}
+
+// countVoters counts the voters among servers, and the servers that could become voters.
+func countVoters(servers []raft.Server, isAlive func(raft.ServerID) bool) voterCounts {
+	var counts voterCounts
+	for _, server := range servers {
+		if server.Suffrage == raft.Voter {
+			counts.total++
+			if isAlive(server.ID) {
+				counts.alive++
 			}
-		} else if lives(s.ID) && !slices.ContainsFunc(servers, func(o raft.Server) bool { return o.Suffrage == raft.Voter && nameOf(o.ID) == nameOf(s.ID) }) {
-			fit++ // one that has joined anew takes its former self's place, and is none more
-		}
-	}
-	for _, s := range servers {
-		if s.ID == self {
 			continue
 		}
-		if m := planAddressChange(s, members); m != nil {
-			return m
-		}
-		if lives(s.ID) {
-			continue
-		}
-		if m := planOldIncarnationRemoval(s, servers, members, steady, voters, living); m != nil {
-			return m
+
+		// A new incarnation of a voter will replace the old one, so it is not an additional voter.
+		replacesVoter := slices.ContainsFunc(servers, func(other raft.Server) bool {
+			return other.Suffrage == raft.Voter && nameOf(other.ID) == nameOf(server.ID)
+		})
+		if isAlive(server.ID) && !replacesVoter {
+			counts.promotable++
 		}
 	}
-	// An even count on the way to an odd one is fine, if the odd one is near.
-	if voters >= targetVoterCount(voters+fit) {
+	return counts
+}
+
+// planMembershipChange returns the next change of the Raft configuration, or nil if none is needed. It never demotes
+// a voter, and removes a dead server only in favour of its next incarnation. It adds a voter only if the live voters
+// would still have a quorum.
+func planMembershipChange(
+	self raft.ServerID, servers []raft.Server, members []Member, isStable func(raft.ServerID) bool,
+) *membershipChange {
+	isAlive := func(id raft.ServerID) bool { return id == self || isAliveInGossip(members, id) }
+	voters := countVoters(servers, isAlive)
+
+	for _, server := range servers {
+		if server.ID == self {
+			continue
+		}
+		if change := planAddressChange(server, members); change != nil {
+			return change
+		}
+		if isAlive(server.ID) {
+			continue
+		}
+		if change := planOldIncarnationRemoval(server, servers, members, isStable, voters); change != nil {
+			return change
+		}
+	}
+
+	// A promotion may make the number of voters even, provided that another one can then make it odd.
+	if voters.total >= targetVoterCount(voters.total+voters.promotable) {
 		return nil
 	}
-	for _, s := range servers {
-		if s.Suffrage != raft.Voter && lives(s.ID) && steady(s.ID) && living+1 >= (voters+1)/2+1 {
-			return &membershipChange{kind: "promote", server: s, mustCatchUp: s.ID}
+	keepsQuorum := voters.alive+1 >= quorumSize(voters.total+1)
+	for _, server := range servers {
+		if server.Suffrage != raft.Voter && isAlive(server.ID) && isStable(server.ID) && keepsQuorum {
+			return &membershipChange{kind: changePromote, server: server, mustCatchUp: server.ID}
 		}
 	}
 	return nil
 }
 
-// planAddressChange is a member that is reached under another address than the group has.
-func planAddressChange(s raft.Server, members []Member) *membershipChange {
-	for _, m := range members {
-		if m.Alive && m.RaftID == string(s.ID) && m.PeerAddress != "" && addressOf(s.ID, m.PeerAddress) != s.Address {
-			return &membershipChange{kind: "readdress", server: s, newAddress: addressOf(s.ID, m.PeerAddress)}
+// planAddressChange returns a change of the server's address if gossip reports a different one, or nil.
+func planAddressChange(server raft.Server, members []Member) *membershipChange {
+	for _, member := range members {
+		if !member.Alive || member.RaftID != string(server.ID) || member.PeerAddress == "" {
+			continue
+		}
+		if address := addressOf(server.ID, member.PeerAddress); address != server.Address {
+			return &membershipChange{kind: changeReaddress, server: server, newAddress: address}
 		}
 	}
 	return nil
 }
 
-// planOldIncarnationRemoval is the former self of a member that has joined anew.
-func planOldIncarnationRemoval(s raft.Server, servers []raft.Server, members []Member, steady func(raft.ServerID) bool, voters, living int) *membershipChange {
-	for _, m := range members {
-		id := raft.ServerID(m.RaftID)
-		if !m.Alive || id == "" || id == s.ID || nameOf(id) != nameOf(s.ID) || !steady(id) {
-			continue
+// planOldIncarnationRemoval returns the removal of a dead server if another incarnation of the same node has joined
+// and is stable, or nil. A voter is removed only if at least two voters are alive, and they keep a quorum.
+func planOldIncarnationRemoval(
+	dead raft.Server, servers []raft.Server, members []Member, isStable func(raft.ServerID) bool, voters voterCounts,
+) *membershipChange {
+	if dead.Suffrage == raft.Voter && voters.alive < max(2, quorumSize(voters.total-1)) {
+		return nil
+	}
+
+	for _, member := range members {
+		id := raft.ServerID(member.RaftID)
+		isOtherIncarnation := id != "" && id != dead.ID && nameOf(id) == nameOf(dead.ID)
+		if member.Alive && isOtherIncarnation && isStable(id) && containsServer(servers, id) {
+			return &membershipChange{kind: changeRemove, server: dead, mustCatchUp: id}
 		}
-		if !slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID == id }) {
-			continue
-		}
-		if s.Suffrage == raft.Voter && living < max(2, (voters-1)/2+1) {
-			continue
-		}
-		return &membershipChange{kind: "remove", server: s, mustCatchUp: id}
 	}
 	return nil
 }
 
-// maintainMembership makes at most one change.
-func (n *Node) maintainMembership(ctx context.Context, inst *raftInstance, r *memberLiveness) {
-	members, now := n.opts.Members(), time.Now()
-	r.update(members, now)
-	m := planMembershipChange(n.id, inst.servers(), members, func(id raft.ServerID) bool { return r.isStable(id, now) })
-	if m == nil || m.mustCatchUp != "" && !n.isCaughtUp(ctx, inst, m.mustCatchUp) {
+// quorumSize returns the smallest majority of the given number of voters.
+func quorumSize(voters int) int { return voters/2 + 1 }
+
+func containsServer(servers []raft.Server, id raft.ServerID) bool {
+	return slices.ContainsFunc(servers, func(server raft.Server) bool { return server.ID == id })
+}
+
+// isAliveInGossip reports whether gossip shows the incarnation with this Raft id as alive.
+func isAliveInGossip(members []Member, id raft.ServerID) bool {
+	return slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(id) })
+}
+
+// isNameAliveInGossip reports whether gossip shows any incarnation of the named node as alive.
+func isNameAliveInGossip(members []Member, node string) bool {
+	return slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.Name == node })
+}
+
+// maintainMembership makes at most one change to the Raft configuration. Only the leader calls it.
+func (n *Node) maintainMembership(ctx context.Context, inst *raftInstance, liveness *memberLiveness) {
+	members := n.opts.Members()
+	now := time.Now()
+	liveness.update(members, now)
+
+	isStable := func(id raft.ServerID) bool { return liveness.isStable(id, now) }
+	change := planMembershipChange(n.id, inst.servers(), members, isStable)
+	if change == nil {
 		return
 	}
+	if change.mustCatchUp != "" && !n.isCaughtUp(ctx, inst, change.mustCatchUp) {
+		return
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := inst.changeMembership(ctx, func(prev uint64, d time.Duration) raft.IndexFuture {
-		id := m.server.ID
+	id := change.server.ID
+	err := inst.changeMembership(ctx, func(prevIndex uint64, timeout time.Duration) raft.IndexFuture {
 		switch {
-		case m.kind == "remove":
-			return inst.raft.RemoveServer(id, prev, d)
-		case m.kind == "promote":
-			return inst.raft.AddVoter(id, m.server.Address, prev, d)
-		case m.server.Suffrage == raft.Voter:
-			return inst.raft.AddVoter(id, m.newAddress, prev, d)
+		case change.kind == changeRemove:
+			return inst.raft.RemoveServer(id, prevIndex, timeout)
+		case change.kind == changePromote:
+			return inst.raft.AddVoter(id, change.server.Address, prevIndex, timeout)
+		case change.server.Suffrage == raft.Voter: // adding an existing server again updates its address
+			return inst.raft.AddVoter(id, change.newAddress, prevIndex, timeout)
 		}
-		return inst.raft.AddNonvoter(id, m.newAddress, prev, d)
+		return inst.raft.AddNonvoter(id, change.newAddress, prevIndex, timeout)
 	})
 	if err != nil {
-		n.log.Warn("cannot change raft membership", "change", m.kind, "member", m.server.ID, "err", err)
+		n.log.Warn("cannot change raft membership", "change", change.kind, "member", id, "err", err)
 		return
 	}
-	n.log.Info("raft membership changed", "change", m.kind, "member", m.server.ID)
+	n.log.Info("raft membership changed", "change", change.kind, "member", id)
 }
 
-// isCaughtUp asks a member itself how far it is.
+// isCaughtUp asks a member for its status, and reports whether it belongs to this cluster, runs an acceptable release,
+// and is at most maxLogLag entries behind this node.
 func (n *Node) isCaughtUp(ctx context.Context, inst *raftInstance, id raft.ServerID) bool {
-	s := n.fetchMemberStatus(ctx, id)
-	return s != nil && s.ClusterID == inst.machine.clusterID() && n.checkPeerRelease(s.Name, s.ProtocolVersion < protocolDocument) == nil &&
-		s.LastIndex+maxLogLag >= inst.raft.LastIndex()
+	status := n.fetchMemberStatus(ctx, id)
+	if status == nil || status.ClusterID != inst.machine.clusterID() {
+		return false
+	}
+	if n.checkPeerRelease(status.Name, status.ProtocolVersion < protocolDocument) != nil {
+		return false
+	}
+	return status.LastIndex+maxLogLag >= inst.raft.LastIndex()
 }
 
-// fetchMemberStatus is what a member says of itself, nil where it does not answer.
-func (n *Node) fetchMemberStatus(ctx context.Context, id raft.ServerID) *nodeStatus {
-	peer := n.resolveMember(id)
-	if peer == "" {
+// changeMembership runs one change of the Raft configuration and waits for it. It passes start the index of the newest
+// configuration that this node has applied, so that Raft rejects the change if there is a newer one.
+func (inst *raftInstance) changeMembership(
+	ctx context.Context, start func(prevIndex uint64, timeout time.Duration) raft.IndexFuture,
+) error {
+	inst.membershipMu.Lock()
+	defer inst.membershipMu.Unlock()
+
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return inst.await(ctx, start(inst.machine.lastConfigIndex(), enqueueTimeout))
+}
+
+// servers returns the Raft configuration as this node knows it.
+func (inst *raftInstance) servers() []raft.Server {
+	future := inst.raft.GetConfiguration()
+	if future.Error() != nil {
 		return nil
 	}
-	s, err := n.fetchStatus(ctx, peer)
-	if err != nil || s == nil || s.RaftID != string(id) {
-		return nil
-	}
-	return s
+	return future.Configuration().Servers
 }
 
-// fetchStatus is what the node at a peer address says of itself, nil where raft is not
-// running there. What it knows of the group this one knows then, too.
-func (n *Node) fetchStatus(ctx context.Context, peer string) (*nodeStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
-	defer cancel()
-	r, err := n.callPeer(ctx, peer, rpcRequest{Method: methodStatus})
-	if r.Status != nil {
-		n.mergeRecords(r.Status.coreRecords)
-	}
-	return r.Status, err
+// isConfiguredMember reports whether this node's own copy of the Raft configuration includes it.
+func (inst *raftInstance) isConfiguredMember() bool {
+	id, _ := splitAddress(inst.layer.address)
+	return containsServer(inst.servers(), id)
 }
 
-// memberReply is what a member answered.
-type memberReply struct {
-	responded     bool
-	status        *nodeStatus // nil where raft is not running there
-	removalReason string      // why it lets this node in no more
+// hasMember reports whether the Raft configuration includes any incarnation of the named node.
+func (inst *raftInstance) hasMember(node string) bool {
+	return slices.ContainsFunc(inst.servers(), func(server raft.Server) bool { return nameOf(server.ID) == node })
 }
 
-// removalNotice says that this node was removed, as members of a newer group tell it.
-type removalNotice struct {
-	reason     string
-	reportedBy raft.ServerID
-	since      time.Time
-}
-
-// surveyMembers asks other members at once how they are, all or the silent ones, and notes
-// whether they let this node in.
-func (n *Node) surveyMembers(ctx context.Context, inst *raftInstance, silent bool) map[raft.ServerID]memberReply {
-	members := n.opts.Members()
-	var mu sync.Mutex
-	var asked sync.WaitGroup
-	out := map[raft.ServerID]memberReply{}
-	for _, s := range inst.servers() {
-		if s.ID == n.id || silent && slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(s.ID) }) {
-			continue
-		}
-		asked.Go(func() {
-			got := n.queryMember(ctx, s)
-			mu.Lock()
-			defer mu.Unlock()
-			out[s.ID] = got
-		})
-	}
-	asked.Wait()
-	if o := inst.removalNotice.Load(); o != nil && out[o.reportedBy].status != nil {
-		inst.removalNotice.Store(nil)
-	}
-	for id, is := range out {
-		if is.removalReason != "" && inst.removalNotice.CompareAndSwap(nil, &removalNotice{is.removalReason, id, time.Now()}) {
-			n.log.Warn("this node was removed from the cluster and no longer participates", "by", id, "reason", is.removalReason)
+// dataNodes returns the names of the members that have a mysqld, sorted.
+func (inst *raftInstance) dataNodes() []string {
+	var names []string
+	for _, server := range inst.servers() {
+		if !isArbiter(server.ID) {
+			names = append(names, nameOf(server.ID))
 		}
 	}
-	return out
+
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
-// queryMember asks one, at its last address where gossip has none.
-func (n *Node) queryMember(ctx context.Context, s raft.Server) memberReply {
-	_, last := splitAddress(s.Address)
-	is, err := n.fetchStatus(ctx, cmp.Or(n.resolveMember(s.ID), last))
-	var no interface{ Answer() string }
-	switch {
-	case errors.As(err, &no) && errors.Is(err, model.ErrRemoved):
-		return memberReply{responded: true, removalReason: no.Answer()}
-	case err != nil:
-		return memberReply{responded: errors.As(err, &no)}
-	case is != nil && is.RaftID != string(s.ID):
-		return memberReply{responded: is.Name == nameOf(s.ID)}
-	}
-	return memberReply{responded: true, status: is}
-}
-
-// surveyAsLeader is done by the leader, before it grants anything, and again after the time
-// that it returns. A majority that was given up for lost must not go on when it comes back:
-// the new group says so.
-// A leader of a release before 9dedbcf does not ask, and has to be kept from starting there.
-func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Duration {
-	term := inst.leaderTerm.Load()
-	all := n.surveyMembers(ctx, inst, false)
-	if inst.removalNotice.Load() != nil {
-		return memberUpkeepInterval
-	}
-	if !n.quorumResponded(inst, all) {
-		return 0
-	}
-	counts := []*clockReading{inst.machine.readClock(inst.wallClock())}
-	for _, is := range all {
-		if is.status != nil && is.status.Clock != nil {
-			counts = append(counts, is.status.Clock)
+// arbiters returns the names of the members without a mysqld, sorted. A name with incarnations of both kinds counts as
+// a data node, because it may still have data.
+func (inst *raftInstance) arbiters() []string {
+	dataNodes := inst.dataNodes()
+	var names []string
+	for _, server := range inst.servers() {
+		name := nameOf(server.ID)
+		if isArbiter(server.ID) && !slices.Contains(dataNodes, name) {
+			names = append(names, name)
 		}
 	}
-	if inst.surveyedTerm.Load() != term {
-		inst.machine.syncClock(counts)
-	}
-	n.upgradeProtocol(ctx, inst, all)
-	n.recordOldestProtocol(ctx, inst, all)
-	inst.surveyedTerm.Store(term)
-	for _, is := range all {
-		if !is.responded || !inst.machine.hasDocument() {
-			return memberUpkeepInterval
-		}
-	}
-	return recordSyncInterval
+
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
-// quorumResponded says that most voters have answered, this one among them.
-func (n *Node) quorumResponded(inst *raftInstance, all map[raft.ServerID]memberReply) bool {
-	voters, heard := 0, 0
-	for _, s := range inst.servers() {
-		if s.Suffrage == raft.Voter {
-			voters++
-			if s.ID == n.id || all[s.ID].responded {
-				heard++
-			}
-		}
+// IsMember reports whether the named node is in the Raft configuration, or is alive in gossip and so about to join.
+func (n *Node) IsMember(node string) bool {
+	if isNameAliveInGossip(n.opts.Members(), node) {
+		return true
 	}
-	return 2*heard > voters
+
+	inst, done := n.instance()
+	defer done()
+	return inst != nil && inst.hasMember(node)
 }
 
-// checkMayPropose says whether this leader may have the command committed yet.
-func (i *raftInstance) checkMayPropose(c command) error {
-	if o := i.removalNotice.Load(); o != nil && c.Op != opRelease {
-		return errors.New(o.reason)
+// PeerAddress returns the named member's host:port according to the Raft configuration. It returns "" if the node is
+// not a member, or if Raft is down.
+func (n *Node) PeerAddress(node string) string {
+	inst, done := n.instance()
+	defer done()
+	if inst == nil {
+		return ""
 	}
-	if (c.Op == opAcquire || isReadBarrier(c)) && i.surveyedTerm.Load() != i.raft.CurrentTerm() {
-		return raft.ErrNotLeader // in effect
+
+	for _, server := range inst.servers() {
+		if nameOf(server.ID) == node {
+			_, hostPort := splitAddress(server.Address)
+			return hostPort
+		}
 	}
-	return nil
+	return ""
+}
+
+// resolveMember returns a member's current peer address according to gossip, so that a node is found after it has
+// moved. It returns "" if gossip does not know that incarnation.
+func (n *Node) resolveMember(id raft.ServerID) string {
+	for _, member := range n.opts.Members() {
+		if member.RaftID == string(id) {
+			return member.PeerAddress
+		}
+	}
+	return ""
 }

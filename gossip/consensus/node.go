@@ -16,7 +16,7 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Node is this sidecar's place in the group. It implements model.Leases.
+// Node is this sidecar's member of the Raft cluster. It implements model.Leases.
 type Node struct {
 	opts        Options
 	log         *slog.Logger
@@ -25,43 +25,44 @@ type Node struct {
 
 	dispatcher *streamDispatcher
 	*recordCache
-	resolvedJoin     atomic.Pointer[[]string]        // whom the join list names, once all are there
-	lastRemovedNodes atomic.Pointer[[]model.Removal] // as raft had it last
-	removalReason    atomic.Pointer[string]          // what the others say to a node that was removed
+	resolvedJoin     atomic.Pointer[[]string]        // names of the nodes in Options.Join, once all have been found
+	lastRemovedNodes atomic.Pointer[[]model.Removal] // the last result of RemovedNodes while Raft was running
+	removalReason    atomic.Pointer[string]          // set while other sidecars reject this node as removed
 
 	outdated   outdatedMembers
-	recovering atomic.Bool // this node is about to form a new group
+	recovering atomic.Bool // ForceNewCluster is in progress
 
 	mu                sync.Mutex
-	inst              *raftInstance // nil while raft is down
-	lastMachine       *stateMachine // of the last instance, for display while raft is down
-	lastLeaderContact time.Time     // when that one last heard of a leader
-	held              map[uint64]*heldLease
-	discarded         map[uint64]bool // grants that were given back unused
+	inst              *raftInstance         // nil while Raft is down
+	lastMachine       *stateMachine         // of the most recent instance, for display while Raft is down
+	lastLeaderContact time.Time             // of the most recent instance, as of when it stopped
+	held              map[uint64]*heldLease // by token
+	discarded         map[uint64]bool       // tokens of leases that were released unused
 	lastTransfer      leadershipTransfer
 	started           bool
 	stopped           bool
-	ctx               context.Context // ends with Stop
+	ctx               context.Context // cancelled by Stop
 	cancel            context.CancelFunc
 
 	relay    atomic.Pointer[relayPeer]
-	restarts atomic.Uint64
+	restarts atomic.Uint64 // how often Raft was restarted after a failure
 	wg       sync.WaitGroup
-	done     chan struct{} // closed when everything has ended
+	done     chan struct{} // closed when the shutdown is complete
 }
 
 var _ model.Leases = (*Node)(nil)
 
-// New checks the options and reads this node's identity, or makes it.
+// New validates the options, and loads or creates this node's identity. It does not start Raft.
 func New(opts Options) (*Node, error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
 	}
 	opts.setDefaults()
+
 	if err := os.MkdirAll(opts.StateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("create raft directory: %w", err)
 	}
-	inc, err := loadOrCreateIncarnation(opts.StateDir, opts.Arbiter)
+	incarnation, err := loadOrCreateIncarnation(opts.StateDir, opts.Arbiter)
 	if err != nil {
 		return nil, err
 	}
@@ -69,11 +70,19 @@ func New(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	cache := newRecordCache(removed)
 	n := &Node{
-		opts: opts, log: opts.Logger, incarnation: inc, id: raftID(opts.Name, inc),
-		recordCache: newRecordCache(removed), held: map[uint64]*heldLease{}, done: make(chan struct{}),
+		opts:        opts,
+		log:         opts.Logger,
+		incarnation: incarnation,
+		id:          raftID(opts.Name, incarnation),
+		recordCache: cache,
+		outdated:    outdatedMembers{rejectedAt: map[string]time.Time{}},
+		lastMachine: newStateMachine(cache),
+		held:        map[uint64]*heldLease{},
+		done:        make(chan struct{}),
 	}
-	n.lastMachine, n.outdated.rejectedAt = newStateMachine(n.recordCache), map[string]time.Time{}
 	if opts.Registerer != nil {
 		if err := n.registerMetrics(opts.Registerer); err != nil {
 			return nil, fmt.Errorf("register lease metrics: %w", err)
@@ -82,11 +91,10 @@ func New(opts Options) (*Node, error) {
 	return n, nil
 }
 
-// RaftID is this node's name and incarnation, for gossip to carry.
+// RaftID returns this node's name and incarnation, which gossip must announce to the other nodes.
 func (n *Node) RaftID() string { return string(n.id) }
 
-// Start opens the store, starts raft and the loops around it. It returns when
-// raft runs, which does not mean that the group has a leader.
+// Start opens the store, and starts Raft and the background loops. It does not wait for the cluster to have a leader.
 func (n *Node) Start(context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -96,48 +104,46 @@ func (n *Node) Start(context.Context) error {
 	if n.started {
 		return nil
 	}
+
 	n.dispatcher = newStreamDispatcher(n.opts.Stream, n.log)
 	inst, err := n.newInstance()
 	if err != nil {
 		return fmt.Errorf("start lease: %w", errors.Join(err, n.dispatcher.Close()))
 	}
 	n.started = true
-	n.inst, n.lastMachine = inst, inst.machine
+	n.inst = inst
+	n.lastMachine = inst.machine
+
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.wg.Go(func() { n.supervise(n.ctx, inst) })
 	n.wg.Go(func() { n.pollPrimaryWithoutQuorum(n.ctx) })
 	return nil
 }
 
-// Stop ends the loops, then raft, then its connections and its store. A lease
-// that is copying is lost with it. It returns early, with an error, when ctx
-// ends before a hanging disk lets go.
+// Stop stops the background loops and Raft, and then closes Raft's connections and store. A lease in the copying phase
+// is lost. A hung disk can block the shutdown; Stop then returns an error when ctx is cancelled.
 func (n *Node) Stop(ctx context.Context) error {
 	n.mu.Lock()
 	if !n.started {
 		n.stopped = true
 		n.mu.Unlock()
-		_ = n.opts.Stream.Close() // a second time after a start that failed
+		_ = n.opts.Stream.Close() // a failed Start has already closed it
 		return nil
 	}
-	first := !n.stopped
+	firstCall := !n.stopped
 	n.stopped = true
 	leases := n.held
 	n.held = map[uint64]*heldLease{}
 	n.mu.Unlock()
-	if first {
-		for _, h := range leases {
-			h.abandon()
+
+	if firstCall {
+		for _, lease := range leases {
+			lease.abandon()
 		}
 		n.cancel()
-		go func() {
-			defer close(n.done)
-			n.wg.Wait()
-			if err := n.dispatcher.Close(); err != nil {
-				n.log.Debug("raft stream closed", "err", err)
-			}
-		}()
+		go n.finishShutdown()
 	}
+
 	select {
 	case <-n.done:
 		return nil
@@ -146,40 +152,54 @@ func (n *Node) Stop(ctx context.Context) error {
 	}
 }
 
-// supervise runs the instance, and makes a new one when it fails.
+// finishShutdown waits for the background loops, closes the stream layer, and then closes n.done.
+func (n *Node) finishShutdown() {
+	defer close(n.done)
+	n.wg.Wait()
+	if err := n.dispatcher.Close(); err != nil {
+		n.log.Debug("raft stream closed", "err", err)
+	}
+}
+
+// supervise runs the Raft instance, and replaces it whenever it fails, until ctx is cancelled.
 func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
 	for {
-		heard := n.serve(ctx, inst)
+		lastContact := n.serve(ctx, inst)
 		if err := inst.close(); err != nil {
 			n.log.Warn("raft closed with an error", "err", err)
 		}
 		if ctx.Err() != nil {
 			return
 		}
+
 		inst = n.restartRaft(ctx)
 		if inst == nil {
 			return
 		}
-		if !heard.IsZero() {
-			inst.contactBaseline = heard
+		if !lastContact.IsZero() {
+			inst.contactBaseline = lastContact
 		}
 		n.restarts.Add(1)
+
 		n.mu.Lock()
-		n.inst, n.lastMachine = inst, inst.machine
+		n.inst = inst
+		n.lastMachine = inst.machine
 		n.mu.Unlock()
 		n.log.Info("raft restarted")
 	}
 }
 
 // serve runs the loops of one instance until it fails or the node stops, and then takes the instance out of service.
-// It returns when that last heard of a leader.
-func (n *Node) serve(ctx context.Context, inst *raftInstance) (heard time.Time) {
+// It returns the time of the instance's last contact with a leader.
+func (n *Node) serve(ctx context.Context, inst *raftInstance) time.Time {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var loops sync.WaitGroup
 	loops.Go(func() { n.runLeaderLoop(ctx, inst) })
 	loops.Go(func() { n.runJoinLoop(ctx, inst) })
 	loops.Go(func() { n.maintainRecords(ctx, inst) })
+
 	select {
 	case <-ctx.Done():
 	case <-inst.failed:
@@ -189,40 +209,41 @@ func (n *Node) serve(ctx context.Context, inst *raftInstance) (heard time.Time) 
 
 	// Do this before waiting for the loops, which may be blocked on the disk. Until then, commands would go to the
 	// failed instance instead of being forwarded to the leader.
-	heard = inst.lastLeaderContact()
+	lastContact := inst.lastLeaderContact()
 	n.mu.Lock()
-	n.inst, n.lastLeaderContact = nil, heard
+	n.inst = nil
+	n.lastLeaderContact = lastContact
 	n.mu.Unlock()
 	n.dispatcher.setLayer(nil)
 
 	loops.Wait()
-	return heard
+	return lastContact
 }
 
-// restartRaft waits until the disk takes writes again, and starts raft on it; nil
-// when the node stops first.
+// restartRaft waits until the disk accepts writes again, and starts a new Raft instance. It returns nil if ctx is
+// cancelled first.
 func (n *Node) restartRaft(ctx context.Context) *raftInstance {
-	for {
-		if !sleep(ctx, diskRetryInterval) {
-			return nil
-		}
+	for sleep(ctx, diskRetryInterval) {
 		if err := checkDiskWritable(n.opts.StateDir); err != nil {
 			n.log.Warn("raft directory cannot be written yet", "err", err)
 			continue
 		}
+
 		inst, err := n.newInstance()
 		if err == nil {
 			return inst
 		}
 		n.log.Error("raft restart failed", "err", err)
 	}
+	return nil
 }
 
-// instance is the present one with a claim on it that done gives back; nil
-// while raft is down.
+// instance returns the running Raft instance, or nil while Raft is down. The instance is not shut down until the caller
+// has called done, which it must do in either case.
 func (n *Node) instance() (inst *raftInstance, done func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.inst == nil || n.stopped {
 		return nil, func() {}
 	}
@@ -230,16 +251,5 @@ func (n *Node) instance() (inst *raftInstance, done func()) {
 	return n.inst, n.inst.calls.Done
 }
 
-// resolveMember is the present address of a member by gossip, so that a node
-// that moved is found; empty where gossip does not know that incarnation.
-func (n *Node) resolveMember(id raft.ServerID) string {
-	for _, m := range n.opts.Members() {
-		if m.RaftID == string(id) {
-			return m.PeerAddress
-		}
-	}
-	return ""
-}
-
-// sleep waits; false when ctx ended first.
+// sleep waits for the duration d. It returns false if ctx is cancelled first.
 func sleep(ctx context.Context, d time.Duration) bool { return retry.Wait(ctx, d) == nil }

@@ -16,117 +16,124 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Member is one node as gossip knows it: a hint, never authority.
+// A lease must outlast one or two elections.
+const (
+	minHeartbeat        = 800 * time.Millisecond
+	minHeartbeatsPerTTL = 5
+	// MinTTL is the shortest lease TTL that New accepts with the default heartbeat.
+	MinTTL = minHeartbeatsPerTTL * minHeartbeat
+)
+
+// Member is a node as gossip reports it. It is only a hint, and never grants authority.
 type Member struct {
 	Name          string
 	GossipAddress string // host:port
 	PeerAddress   string // host:port of its TLS port
 	RaftID        string // name#incarnation
 	Alive         bool
-	Healthy       bool // fit to lead: it is an arbiter, or its mysqld is healthy
+	Healthy       bool // eligible as the leader: the node is an arbiter, or its mysqld is healthy
 }
 
-// Options of a Node.
+// Options configures a Node.
 type Options struct {
-	Name     string   // this node, as in its certificate
-	Arbiter  bool     // it has no mysqld
+	Name     string   // this node's name, as in its certificate
+	Arbiter  bool     // this node has no mysqld
 	Cluster  string   // the cluster's name
-	StateDir string   // directory of its own, for raft alone; made where missing
-	Join     []string // gossip addresses of the cluster, as configured
+	StateDir string   // a directory used only by Raft; New creates it if necessary
+	Join     []string // the gossip addresses in cluster.join
 
-	// Stream carries raft's connections. The node closes it in Stop. A connection that may be
-	// with a release before the document has the method Earlier() (node string, is bool).
+	// Stream carries Raft's connections. Stop closes it. If the other end of a connection can be a legacy release,
+	// the connection must implement legacyPeerConn.
 	Stream raft.StreamLayer
-	// PeerAddress is the host:port under which others reach this node's TLS port.
+	// PeerAddress is the host:port at which other nodes reach this node's TLS port.
 	PeerAddress string
 
-	TTL         time.Duration // of the lease, while copying
-	CriticalMax time.Duration // after which a critical lease opens the breaker
-	// Heartbeat is raft's heartbeat and election time-out; 0: 4 s, or down to
-	// 0.8 s where the TTL is short. Heartbeats are most of what an idle leader costs.
+	// TTL is how long a lease in the copying phase lasts without a renewal.
+	TTL time.Duration
+	// CriticalMax is how long a lease may be critical before the breaker opens.
+	CriticalMax time.Duration
+	// Heartbeat is Raft's heartbeat timeout and election timeout. The default is 4 s, or as little as 0.8 s if the
+	// TTL is short. Heartbeats cause most of the load of an idle leader.
 	Heartbeat time.Duration
 
-	// Members are all nodes that gossip knows, this one included. It must not block.
+	// Members returns all nodes that gossip knows, including this one. It must not block.
 	Members func() []Member
-	// Call sends body to the lease handler of the sidecar at peerAddress, over
-	// mutual TLS, and returns its answer.
+	// Call sends body over mutual TLS to Node.Handle of the sidecar at peerAddress, and returns the response.
 	Call func(ctx context.Context, peerAddress string, body []byte) ([]byte, error)
 
-	// NextPrimary is asked by the leader, over and over, with the names of all data nodes:
-	// the server that takes the recorded primary's place, nil for no change; may be nil.
+	// NextPrimary returns the server that should replace the recorded primary, or nil for no change. The leader polls
+	// it with the names of all data nodes. It is optional.
 	NextPrimary func(members []string) *state.PrimaryRecord
 
 	Logger     *slog.Logger
-	Registerer prometheus.Registerer // nil: no metrics
+	Registerer prometheus.Registerer // nil disables the metrics
 
-	// Tests put these in the place of the machine's own.
-	clock           func() time.Duration
+	// Only tests set the remaining fields.
+
+	clock           func() time.Duration // the monotonic clock on which a holder times its lease
 	wallClock       func() time.Time
 	openBackend     func(dir string) (backend, error)
 	lookupHost      func(ctx context.Context, host string) ([]string, error)
-	afterEvaluate   func() // by the leader, before it writes
+	afterEvaluate   func() // called on the leader between evaluating a command and appending it to the log
 	protocolVersion int
 }
 
-// validate reports everything that is wrong with the options.
-func (o *Options) validate() error {
+// validate returns an error that lists every invalid option.
+func (opts *Options) validate() error {
 	var errs []error
-	bad := func(wrong bool, format string, args ...any) {
-		if wrong {
+	rejectIf := func(isInvalid bool, format string, args ...any) {
+		if isInvalid {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	bad(o.Name == "", "no node name")
-	bad(o.Cluster == "", "no cluster name")
-	bad(o.StateDir == "", "no state directory")
-	bad(len(o.Join) == 0, "empty join list")
-	bad(o.Stream == nil, "no stream layer")
-	_, _, err := net.SplitHostPort(o.PeerAddress)
-	bad(err != nil, "peer address %q: not host:port", o.PeerAddress)
-	bad(o.Heartbeat < 0, "negative heartbeat")
-	bad(o.TTL < minHeartbeatsPerTTL*o.heartbeat(), "lease ttl %s: must be at least five times the heartbeat of %s", o.TTL, o.heartbeat())
-	bad(o.CriticalMax <= 0, "critical_max must be positive")
-	bad(o.Members == nil, "no list of members")
-	bad(o.Call == nil, "no way to call other nodes")
-	bad(o.Logger == nil, "no logger")
+	_, _, addressErr := net.SplitHostPort(opts.PeerAddress)
+
+	rejectIf(opts.Name == "", "no node name")
+	rejectIf(opts.Cluster == "", "no cluster name")
+	rejectIf(opts.StateDir == "", "no state directory")
+	rejectIf(len(opts.Join) == 0, "empty join list")
+	rejectIf(opts.Stream == nil, "no stream layer")
+	rejectIf(addressErr != nil, "peer address %q: not host:port", opts.PeerAddress)
+	rejectIf(opts.Heartbeat < 0, "negative heartbeat")
+	rejectIf(opts.TTL < minHeartbeatsPerTTL*opts.heartbeat(),
+		"lease ttl %s: must be at least five times the heartbeat of %s", opts.TTL, opts.heartbeat())
+	rejectIf(opts.CriticalMax <= 0, "critical_max must be positive")
+	rejectIf(opts.Members == nil, "no list of members")
+	rejectIf(opts.Call == nil, "no way to call other nodes")
+	rejectIf(opts.Logger == nil, "no logger")
+
 	if len(errs) > 0 {
 		return fmt.Errorf("lease options: %w", errors.Join(errs...))
 	}
 	return nil
 }
 
-// A lease must outlive an election or two.
-const (
-	minHeartbeat        = 800 * time.Millisecond
-	minHeartbeatsPerTTL = 5
-	// MinTTL is the shortest lease that New takes with its own heartbeat.
-	MinTTL = minHeartbeatsPerTTL * minHeartbeat
-)
-
-func (o *Options) heartbeat() time.Duration {
-	if o.Heartbeat == 0 {
-		return max(minHeartbeat, min(4*time.Second, o.TTL/15))
+// heartbeat returns the configured heartbeat timeout, or the default for the TTL.
+func (opts *Options) heartbeat() time.Duration {
+	if opts.Heartbeat == 0 {
+		return max(minHeartbeat, min(4*time.Second, opts.TTL/15))
 	}
-	return o.Heartbeat
+	return opts.Heartbeat
 }
 
-// setDefaults sets what was left out.
-func (o *Options) setDefaults() {
-	o.Heartbeat = o.heartbeat()
-	if o.clock == nil {
-		o.clock = retry.SinceBoot
+// setDefaults fills in the options that are not set.
+func (opts *Options) setDefaults() {
+	opts.Heartbeat = opts.heartbeat()
+	opts.protocolVersion = cmp.Or(opts.protocolVersion, protocolRepairLease)
+
+	if opts.clock == nil {
+		opts.clock = retry.SinceBoot
 	}
-	if o.wallClock == nil {
-		o.wallClock = time.Now
+	if opts.wallClock == nil {
+		opts.wallClock = time.Now
 	}
-	if o.openBackend == nil {
-		o.openBackend = openBackend
+	if opts.openBackend == nil {
+		opts.openBackend = openBackend
 	}
-	if o.lookupHost == nil {
-		o.lookupHost = net.DefaultResolver.LookupHost
+	if opts.lookupHost == nil {
+		opts.lookupHost = net.DefaultResolver.LookupHost
 	}
-	if o.afterEvaluate == nil {
-		o.afterEvaluate = func() {}
+	if opts.afterEvaluate == nil {
+		opts.afterEvaluate = func() {}
 	}
-	o.protocolVersion = cmp.Or(o.protocolVersion, protocolRepairLease)
 }

@@ -30,47 +30,57 @@ func (p *primaryRecord) epochOrZero() uint64 {
 	return p.Epoch
 }
 
-// setPrimary replaces the primary record. It is a compare-and-swap: c.Epoch must be the current epoch.
-func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
-	if c.Primary == nil || c.Primary.Node == "" || c.Primary.ServerUUID == "" {
+// setPrimary replaces the primary record. It is a compare-and-swap: cmd.Epoch must be the current epoch.
+func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
+	if cmd.Primary == nil || cmd.Primary.Node == "" || cmd.Primary.ServerUUID == "" {
 		return invalid("no primary specified")
 	}
-	if c.Epoch != s.Primary.epochOrZero() {
+	if cmd.Epoch != s.Primary.epochOrZero() {
 		return commandResult{Code: codeStale}
 	}
 
-	next := c.Primary.PrimaryRecord
+	next := cmd.Primary.PrimaryRecord
 	next.Node = truncateText(next.Node)
 	next.ServerUUID = truncateText(next.ServerUUID)
 	next.By = truncateText(next.By)
 	next.Since = s.now()
 	// The epoch must increase even if the previous one comes from a longer log, before a quorum recovery.
-	next.Epoch = max(serial, c.Epoch+1)
+	next.Epoch = max(serial, cmd.Epoch+1)
 
 	var former []string
 	if current := s.Primary; current != nil {
-		samePrimary := current.Node == next.Node && current.ServerUUID == next.ServerUUID
-		if samePrimary {
-			next.Since = current.Since
-			next.PromotedGTIDs = current.PromotedGTIDs
-			if next.RoleChange == nil && !current.ChangeInProgress() {
-				next.RoleChange = current.RoleChange
-			}
-			if c.Op == opSetPrimary {
-				next.Lease = current.Lease
-				next.SemiSync = current.SemiSync
-			}
-		} else if c.Op == opSetPrimary {
-			next.SemiSync = current.SemiSync.AfterExternalPromotion(s.now())
-		} else if next.RoleChange != nil {
-			next.PromotedGTIDs = next.RoleChange.Position
-		}
+		s.carryOverPrimaryFields(&next, cmd.Op)
 		former = append(slices.Clone(current.Former), current.ServerUUID)
 		s.keepUnfinishedLoss(&current.PrimaryRecord, &next)
 	}
 
-	s.Primary = &primaryRecord{PrimaryRecord: next, Former: mergeFormerPrimaries(former, c.Primary.Former, next.ServerUUID)}
+	former = mergeFormerPrimaries(former, cmd.Primary.Former, next.ServerUUID)
+	s.Primary = &primaryRecord{PrimaryRecord: next, Former: former}
 	return commandResult{Code: codeOK}
+}
+
+// carryOverPrimaryFields fills in the fields of a proposed primary record that follow from the current record, which
+// must exist. With opSetPrimary, the proposal does not come from a switchover or failover.
+func (s *clusterState) carryOverPrimaryFields(next *state.PrimaryRecord, operation op) {
+	current := s.Primary
+	samePrimary := current.Node == next.Node && current.ServerUUID == next.ServerUUID
+
+	switch {
+	case samePrimary:
+		next.Since = current.Since
+		next.PromotedGTIDs = current.PromotedGTIDs
+		if next.RoleChange == nil && !current.ChangeInProgress() {
+			next.RoleChange = current.RoleChange
+		}
+		if operation == opSetPrimary {
+			next.Lease = current.Lease
+			next.SemiSync = current.SemiSync
+		}
+	case operation == opSetPrimary:
+		next.SemiSync = current.SemiSync.AfterExternalPromotion(s.now())
+	case next.RoleChange != nil:
+		next.PromotedGTIDs = next.RoleChange.Position
+	}
 }
 
 // mergeFormerPrimaries puts the ids in added at the end of former, removes the primary's id, and drops the oldest
@@ -84,22 +94,22 @@ func mergeFormerPrimaries(former, added []string, primary string) []string {
 
 // updatePrimary records the next stage of a switchover or failover, or new terms for the primary lease. Only the
 // recorded primary may do so, except for the steps that isFailoverStep allows.
-func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
-	if c.Primary == nil {
+func (s *clusterState) updatePrimary(serial uint64, cmd command) commandResult {
+	if cmd.Primary == nil {
 		return invalid("no record")
 	}
 	current := s.Primary
-	next := &c.Primary.PrimaryRecord
-	if current == nil || c.Epoch != current.Epoch {
+	next := &cmd.Primary.PrimaryRecord
+	if current == nil || cmd.Epoch != current.Epoch {
 		return commandResult{Code: codeStale}
 	}
-	if current.Node != c.Node && !current.isFailoverStep(next) {
+	if current.Node != cmd.Node && !current.isFailoverStep(next) {
 		return commandResult{Code: codeStale}
 	}
 
 	// An older release omits managed semi-sync from its proposals, and cannot tell whether a failover is lossless.
-	if current.Node != c.Node && current.SemiSync != nil && next.SemiSync == nil {
-		return refused("acknowledged", "the sidecar on "+c.Node+" does not support policy.semi_sync: upgrade it")
+	if current.Node != cmd.Node && current.SemiSync != nil && next.SemiSync == nil {
+		return refused("acknowledged", "the sidecar on "+cmd.Node+" does not support policy.semi_sync: upgrade it")
 	}
 
 	if next.Stage() == state.StageDemoting {
@@ -122,7 +132,7 @@ func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 		next.RoleChange.By = truncateText(next.RoleChange.By)
 		next.RoleChange.AbortReason = truncateText(next.RoleChange.AbortReason)
 	}
-	result := s.setPrimary(serial, c)
+	result := s.setPrimary(serial, cmd)
 	if result.Code != codeOK {
 		return result
 	}
@@ -219,9 +229,9 @@ func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 		return
 	}
 
-	c := command{Op: opSetPrimary, Epoch: current.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
-	c.Primary.By = "" // no operator requested this change
-	if n.propose(ctx, inst, c) {
+	cmd := command{Op: opSetPrimary, Epoch: current.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
+	cmd.Primary.By = "" // no operator requested this change
+	if n.propose(ctx, inst, cmd) {
 		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.ServerUUID)
 	}
 }
@@ -235,11 +245,11 @@ func (n *Node) SetPrimary(
 		return errors.New("record the primary: no operator specified")
 	}
 
-	c := command{Op: opSetPrimary, Primary: &primaryRecord{PrimaryRecord: next, Former: otherWritable}}
+	cmd := command{Op: opSetPrimary, Primary: &primaryRecord{PrimaryRecord: next, Former: otherWritable}}
 	if expected != nil {
-		c.Epoch = expected.Epoch
+		cmd.Epoch = expected.Epoch
 	}
-	return n.submitAndWait(ctx, "record the new primary "+next.Node, c)
+	return n.submitAndWait(ctx, "record the new primary "+next.Node, cmd)
 }
 
 // UpdatePrimary records the next stage of a switchover or failover, or new terms for the primary lease. It returns
@@ -248,8 +258,8 @@ func (n *Node) SetPrimary(
 // After success or that error, [Node.Primary] returns the record that a quorum has. After any other error the
 // update may still be committed.
 func (n *Node) UpdatePrimary(ctx context.Context, expectedEpoch uint64, next state.PrimaryRecord) error {
-	c := command{Op: opUpdatePrimary, Epoch: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
-	return n.submitAndWait(ctx, "record the change of primary", c)
+	cmd := command{Op: opUpdatePrimary, Epoch: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
+	return n.submitAndWait(ctx, "record the change of primary", cmd)
 }
 
 // ReadBarrier returns nil once this node's primary record includes everything committed before the call.
@@ -267,12 +277,12 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 			return nil
 		}
 
-		// catchUp fails if a snapshot arrives instead of the log entry. The command is then submitted again.
+		// awaitApplied fails if a snapshot arrives instead of the log entry. The command is then submitted again.
 		if n.awaitApplied(ctx, result.Index) {
 			return nil
 		}
 	}
 }
 
-// isReadBarrier reports whether c is the no-op command of [Node.ReadBarrier].
-func isReadBarrier(c command) bool { return c.Op == opRenew && c.Token == 0 }
+// isReadBarrier reports whether cmd is the no-op command of [Node.ReadBarrier].
+func isReadBarrier(cmd command) bool { return cmd.Op == opRenew && cmd.Token == 0 }

@@ -14,180 +14,157 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Where a majority of the voters is lost for good, one survivor forms a new group of
-// itself, with all that its copy of the log holds, and the other survivors join it. What
-// it has to do is kept beside the log until it is done, so that a crash loses none of it.
+// If a majority of the voters is permanently lost, one survivor forms a new single-node cluster from its copy of the
+// log, and the other survivors join it. The survivor keeps a quorumRecovery record in its stable store until it has
+// finished, so that it can resume after a crash.
 
-// recoveryKey is where that is kept.
+// recoveryKey is the key of the quorumRecovery record in the stable store.
 var recoveryKey = []byte("resilver-founding")
 
-// recoveryTokenGap is how far tokens go on beyond what the lost majority may have given out.
+// recoveryTokenGap is added to the last token in a quorum recovery, to skip all tokens that the lost majority may have
+// issued.
 const recoveryTokenGap = 1 << 32
 
+// quorumRecovery is the persistent record of a quorum recovery in progress.
 type quorumRecovery struct {
+	// RequestID is the prefix of the request ids of the removals, which makes repeating them harmless.
 	RequestID string    `json:"req"`
 	Removed   []removal `json:"removed"`
-	Formed    bool      `json:"formed"` // raft has the new configuration; the log lacks the removals
+	// Formed means that Raft has the single-node configuration, and only the removals remain to be committed.
+	Formed bool `json:"formed"`
 }
 
-// loadRecovery is nil where there is nothing to do.
-func loadRecovery(s raft.StableStore) (*quorumRecovery, error) {
-	b, err := s.Get(recoveryKey)
+// loadRecovery returns the record of the quorum recovery in progress, or nil if there is none.
+func loadRecovery(store raft.StableStore) (*quorumRecovery, error) {
+	data, err := store.Get(recoveryKey)
 	if err != nil && !isKeyNotFound(err) {
 		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
 	}
-	if len(b) == 0 {
+	if len(data) == 0 {
 		return nil, nil
 	}
-	var f quorumRecovery
-	if err := json.Unmarshal(b, &f); err != nil {
+
+	var recovery quorumRecovery
+	if err := json.Unmarshal(data, &recovery); err != nil {
 		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
 	}
-	return &f, nil
+	return &recovery, nil
 }
 
-func (f *quorumRecovery) save(s raft.StableStore) error {
-	b, err := json.Marshal(f)
-	if err == nil {
-		err = s.Set(recoveryKey, b)
-	}
+// save writes the record to the stable store.
+func (r *quorumRecovery) save(store raft.StableStore) error {
+	data, err := json.Marshal(r)
 	if err != nil {
+		return fmt.Errorf("write the quorum recovery record: %w", err)
+	}
+	if err := store.Set(recoveryKey, data); err != nil {
 		return fmt.Errorf("write the quorum recovery record: %w", err)
 	}
 	return nil
 }
 
-// applyPendingRecovery gives raft a configuration of this node alone, before it starts. Done twice it
-// does the same.
-func applyPendingRecovery(c *raft.Config, i *raftInstance, snaps raft.SnapshotStore) error {
-	f, err := loadRecovery(i.store)
-	if f == nil || f.Formed || err != nil {
-		return err
-	}
-	alone := raft.Configuration{Servers: []raft.Server{{ID: c.LocalID, Address: raft.ServerAddress(i.layer.address)}}}
-	if err := raft.RecoverCluster(c, newStateMachine(newRecordCache(&removalList{})), i.store, i.store, snaps, i.transport, alone); err != nil {
-		return fmt.Errorf("re-form the cluster: %w", err)
-	}
-	f.Formed = true
-	return f.save(i.store)
-}
-
-// finishRecovery commits what a new group must know before it grants anything.
-func (n *Node) finishRecovery(ctx context.Context, inst *raftInstance) error {
-	f, err := loadRecovery(inst.store)
-	if f == nil || err != nil {
-		return err
-	}
-	for i, r := range f.Removed {
-		c := n.fillHeader(command{Op: opRemoveLost, RequestID: fmt.Sprintf("%s/%d", f.RequestID, i), Removed: []removal{r}})
-		if _, err := inst.commit(ctx, c); err != nil {
-			return err
-		}
-	}
-	return inst.store.Set(recoveryKey, nil)
-}
-
-// removeLost is remove for a node that was lost with a majority. That may have granted leases
-// which this copy never saw: none is granted until they have expired.
-func (s *clusterState) removeLost(serial uint64, c command) commandResult {
-	if len(c.Removed) != 1 {
-		return invalid("no node to remove")
-	}
-	for _, l := range s.grants() {
-		if l.Holder == c.Removed[0].Node || l.Donor == c.Removed[0].Node && l.Phase == model.PhaseCopying {
-			s.endLease(l, model.Record{Outcome: model.Cancelled, Error: c.Removed[0].Node + " was lost, with a majority of the sidecars"})
-		}
-	}
-	s.recordRemoval(serial, c)
-	s.LastToken = max(s.LastToken, serial) + recoveryTokenGap
-	s.RecoverySerial = serial
-	return commandResult{Code: codeOK}
-}
-
-// ForceNewCluster forms a new group of this node, without those that are lost for good. Key is the
-// gossip key from then on.
+// ForceNewCluster forms a new Raft cluster of only this node, and removes the nodes that are permanently lost. key
+// becomes the new gossip key. It returns once this node is the leader.
 func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, key string) error {
-	if !n.recovering.CompareAndSwap(false, true) { // which the others are told
+	// The other survivors see this flag in this node's status, and then refuse to start a recovery of their own.
+	if !n.recovering.CompareAndSwap(false, true) {
 		return errors.New("the cluster is already being re-formed")
 	}
 	defer n.recovering.Store(false)
-	f := quorumRecovery{RequestID: "found/" + randomHex(8)}
-	for _, r := range lost {
-		f.Removed = append(f.Removed, removal{Removal: r})
-	}
 	if len(lost) == 0 {
 		return errors.New("specify the nodes that are permanently lost")
 	}
-	f.Removed[len(lost)-1].Key = key
-	if err := n.beginRecovery(ctx, &f); err != nil {
+
+	recovery := quorumRecovery{RequestID: "found/" + randomHex(8)}
+	for _, node := range lost {
+		recovery.Removed = append(recovery.Removed, removal{Removal: node})
+	}
+	recovery.Removed[len(lost)-1].Key = key
+	if err := n.beginRecovery(ctx, &recovery); err != nil {
 		return err
 	}
+
 	for sleep(ctx, retryMin) {
-		if s := n.State(); s.IsLeader && s.Quorum {
+		if cluster := n.State(); cluster.IsLeader && cluster.Quorum {
 			return nil
 		}
 	}
 	return fmt.Errorf("the cluster is still being re-formed; this continues in the background: %w", context.Cause(ctx))
 }
 
-func (n *Node) beginRecovery(ctx context.Context, f *quorumRecovery) error {
+// beginRecovery checks that the quorum recovery is safe, saves its record, and makes Raft restart. The new instance
+// finds the record and continues with applyPendingRecovery.
+func (n *Node) beginRecovery(ctx context.Context, recovery *quorumRecovery) error {
 	inst, done := n.instance()
 	defer done()
 	if inst == nil {
 		return errors.New("raft is not running on " + n.opts.Name + ": check its sidecar's log")
 	}
-	var names []string
-	for _, r := range f.Removed {
-		names = append(names, r.Node)
+
+	var lost []string
+	for _, removed := range recovery.Removed {
+		lost = append(lost, removed.Node)
 	}
-	if err := n.checkRecoveryAllowed(ctx, inst, names); err != nil {
+	if err := n.checkRecoveryAllowed(ctx, inst, lost); err != nil {
 		return err
 	}
-	if err := f.save(inst.store.backend); err != nil {
+
+	if err := recovery.save(inst.store.backend); err != nil {
 		return err
 	}
 	inst.fail(errors.New("re-forming the cluster after a permanent loss of quorum"))
 	return nil
 }
 
-// checkRecoveryAllowed refuses wherever the old group could go on, or another survivor should do it.
+// checkRecoveryAllowed returns an error if the old cluster could still have a quorum, or if another survivor should
+// perform the recovery. lost names the nodes that the operator has declared permanently lost.
 func (n *Node) checkRecoveryAllowed(ctx context.Context, inst *raftInstance, lost []string) error {
-	if _, why := inst.machine.invalidSince(); why != nil {
-		return why
+	if _, err := inst.machine.invalidSince(); err != nil {
+		return err
 	}
-	own, all := n.status(inst), n.surveyMembers(ctx, inst, false)
-	var silent []string
-	for _, s := range inst.servers() {
-		name, is := nameOf(s.ID), all[s.ID]
+
+	self := n.status(inst)
+	replies := n.surveyMembers(ctx, inst, false)
+	var unreachableVoters []string
+	for _, server := range inst.servers() {
+		if server.ID == n.id {
+			continue
+		}
+		name := nameOf(server.ID)
+		reply := replies[server.ID]
 		switch {
-		case s.ID == n.id:
 		case slices.Contains(lost, name):
-			if is.responded || slices.ContainsFunc(n.opts.Members(), func(m Member) bool { return m.Alive && m.Name == name }) {
+			if reply.responded || isNameAliveInGossip(n.opts.Members(), name) {
 				return fmt.Errorf("%s is alive, or was a few seconds ago: retry when it has been unreachable for longer", name)
 			}
-		case !is.responded && s.Suffrage == raft.Voter:
-			silent = append(silent, name)
-		case is.status != nil:
-			if err := is.status.checkAllowsRecovery(own); err != nil {
+		case !reply.responded && server.Suffrage == raft.Voter:
+			unreachableVoters = append(unreachableVoters, name)
+		case reply.status != nil:
+			if err := reply.status.checkAllowsRecovery(self); err != nil {
 				return err
 			}
-		case is.responded:
+		case reply.responded:
 			return fmt.Errorf("raft is not running on %s: try again once it is", name)
 		}
 	}
+
 	switch {
 	case !inst.isConfiguredMember():
 		return errors.New(n.opts.Name + " was never a cluster member: run the command on a node that was")
-	case n.quorumResponded(inst, all):
+	case n.quorumResponded(inst, replies):
 		return errors.New("the cluster still has quorum: run `resilver node remove NODE` without --majority-lost")
-	case len(silent) > 0:
-		return fmt.Errorf("cannot reach %s either: start its sidecar, or add it to the command if it is permanently lost", strings.Join(silent, ", "))
+	case len(unreachableVoters) > 0:
+		return fmt.Errorf("cannot reach %s either: start its sidecar, or add it to the command if it is permanently lost",
+			strings.Join(unreachableVoters, ", "))
 	}
 	return nil
 }
 
-// checkAllowsRecovery says why another survivor keeps this one from forming a new group.
-func (s *nodeStatus) checkAllowsRecovery(own *nodeStatus) error {
+// checkAllowsRecovery returns an error if the survivor with status s is a reason for the local node, with status self,
+// not to perform a quorum recovery.
+func (s *nodeStatus) checkAllowsRecovery(self *nodeStatus) error {
+	hasNewerLog := s.LastTerm > self.LastTerm || s.LastTerm == self.LastTerm && s.LastIndex > self.LastIndex
+
 	switch {
 	case s.Leader != "":
 		return fmt.Errorf("%s has a Raft leader: the remaining nodes join its cluster automatically", s.Name)
@@ -195,22 +172,87 @@ func (s *nodeStatus) checkAllowsRecovery(own *nodeStatus) error {
 		return fmt.Errorf("%s is already re-forming the cluster: the remaining nodes join it automatically", s.Name)
 	case s.ProtocolVersion < protocolLastLegacy:
 		return fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", s.Name)
-	case s.LastTerm > own.LastTerm || s.LastTerm == own.LastTerm && s.LastIndex > own.LastIndex:
+	case hasNewerLog:
 		return fmt.Errorf("%[1]s has more recent cluster state: run the command on %[1]s", s.Name)
 	}
 	return nil
 }
 
-// liftRecoveryBlockIfDue lets leases be granted again, once none of the old group can be in force.
+// applyPendingRecovery replaces the Raft configuration with one of only this node, if a quorum recovery is pending. It
+// must run before Raft starts, and is idempotent.
+func applyPendingRecovery(config *raft.Config, inst *raftInstance, snapshots raft.SnapshotStore) error {
+	recovery, err := loadRecovery(inst.store)
+	if err != nil {
+		return err
+	}
+	if recovery == nil || recovery.Formed {
+		return nil
+	}
+
+	onlySelf := raft.Configuration{Servers: []raft.Server{{ID: config.LocalID, Address: inst.layer.address}}}
+	scratchMachine := newStateMachine(newRecordCache(&removalList{}))
+	err = raft.RecoverCluster(config, scratchMachine, inst.store, inst.store, snapshots, inst.transport, onlySelf)
+	if err != nil {
+		return fmt.Errorf("re-form the cluster: %w", err)
+	}
+
+	recovery.Formed = true
+	return recovery.save(inst.store)
+}
+
+// finishRecovery commits the removal of the lost nodes, and deletes the quorumRecovery record if there is one. The
+// leader of the new cluster must do this before it grants anything.
+func (n *Node) finishRecovery(ctx context.Context, inst *raftInstance) error {
+	recovery, err := loadRecovery(inst.store)
+	if err != nil || recovery == nil {
+		return err
+	}
+
+	for i, removed := range recovery.Removed {
+		cmd := n.fillHeader(command{
+			Op:        opRemoveLost,
+			RequestID: fmt.Sprintf("%s/%d", recovery.RequestID, i),
+			Removed:   []removal{removed},
+		})
+		if _, err := inst.commit(ctx, cmd); err != nil {
+			return err
+		}
+	}
+	return inst.store.Set(recoveryKey, nil)
+}
+
+// removeLost removes a node that was lost together with a majority, and ends the leases that depend on it. That
+// majority may have granted leases that this log never received, so no lease is granted until those have expired.
+func (s *clusterState) removeLost(serial uint64, cmd command) commandResult {
+	if len(cmd.Removed) != 1 {
+		return invalid("no node to remove")
+	}
+
+	node := cmd.Removed[0].Node
+	for _, lease := range s.grants() {
+		copiesFromNode := lease.Donor == node && lease.Phase == model.PhaseCopying
+		if lease.Holder == node || copiesFromNode {
+			s.endLease(lease, model.Record{Outcome: model.Cancelled, Error: node + " was lost, with a majority of the sidecars"})
+		}
+	}
+
+	s.recordRemoval(serial, cmd)
+	s.LastToken = max(s.LastToken, serial) + recoveryTokenGap
+	s.RecoverySerial = serial
+	return commandResult{Code: codeOK}
+}
+
+// liftRecoveryBlockIfDue allows leases again once every lease from before a quorum recovery must have expired.
 func (n *Node) liftRecoveryBlockIfDue(ctx context.Context, inst *raftInstance) {
-	if index, age := inst.machine.recoveryBlock(); index != 0 && age > expiryDelay(n.opts.TTL) {
-		n.propose(ctx, inst, command{Op: opExpire, Renewed: index})
+	serial, age := inst.machine.recoveryBlock()
+	if serial != 0 && age > expiryDelay(n.opts.TTL) {
+		n.propose(ctx, inst, command{Op: opExpire, Renewed: serial})
 	}
 }
 
-// recoveryBlock is the index at which the group was formed anew, while that keeps leases
-// from being granted, and how long ago this node has applied it.
-func (m *stateMachine) recoveryBlock() (uint64, time.Duration) {
+// recoveryBlock returns the serial of the quorum recovery that currently blocks new leases, or 0 if none does. age is
+// the time since this node applied that recovery.
+func (m *stateMachine) recoveryBlock() (serial uint64, age time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.RecoverySerial, time.Since(m.recoveredAt)

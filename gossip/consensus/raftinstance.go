@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -15,222 +14,284 @@ import (
 )
 
 const (
-	rpcTimeout     = 1500 * time.Millisecond
+	rpcTimeout = 1500 * time.Millisecond
+	// enqueueTimeout is how long Raft may take to accept an operation, not to commit it.
 	enqueueTimeout = time.Second
-	rpcPoolSize    = 3
+	// rpcPoolSize is the number of idle connections that Raft keeps to each peer.
+	rpcPoolSize       = 3
+	retainedSnapshots = 2
+	// futureDrainTimeout is how long a shutdown waits for Raft to complete its pending futures.
+	futureDrainTimeout = 100 * time.Millisecond
+	// maxLeaderSilence is how long a donor trusts its copy of the state without contact with a leader. It is longer
+	// than an election.
+	maxLeaderSilence = 10 * time.Second
 )
 
-// errUnknownOutcome marks an attempt whose command may have been committed.
+// errUnknownOutcome marks an error after which the command may still have been committed.
 var errUnknownOutcome = errors.New("outcome unknown")
 
-// raftInstance is one life of raft in this process. It ends with the node, or when
-// its disk fails or raft is wedged; then another one is made.
+// raftInstance is one run of Raft in this process. It lasts until the node stops, the disk fails or Raft hangs. After
+// a failure, the Node replaces it with a new instance.
 type raftInstance struct {
-	raft            *raft.Raft
-	transport       *raft.NetworkTransport
-	layer           *streamLayer
-	store           *guardedStore
-	machine         *stateMachine
-	wallClock       func() time.Time
-	afterEvaluate   func()
-	commitSlot      chan struct{} // has room for the command that is being judged and written
-	contactBaseline time.Time     // or when an earlier instance last heard of a leader
+	raft          *raft.Raft
+	transport     *raft.NetworkTransport
+	layer         *streamLayer
+	store         *guardedStore
+	machine       *stateMachine
+	wallClock     func() time.Time
+	afterEvaluate func()
 
-	pendingFutures atomic.Int32 // futures that have no answer yet
+	// commitSlot is a semaphore that is held while a command is evaluated and committed.
+	commitSlot chan struct{}
+	// contactBaseline is when this instance started, or when the previous one last had contact with a leader.
+	contactBaseline time.Time
+	// pendingFutures counts the Raft futures that have not completed yet.
+	pendingFutures atomic.Int32
 
-	// leaderTerm is the term whose barrier this node has passed as leader, else 0.
+	// leaderTerm is the term that this node has initialised as the leader (see initLeaderTerm), or 0.
 	leaderTerm atomic.Uint64
-	// surveyedTerm is the term in which this node as leader has asked the others whether it may go on.
+	// surveyedTerm is the last term in which this node, as the leader, completed a survey of the members.
 	surveyedTerm  atomic.Uint64
 	removalNotice atomic.Pointer[removalNotice]
-	candidates    bootstrapCandidates // of join alone
+	candidates    bootstrapCandidates // used only by the goroutine of runJoinLoop
 
 	failOnce     sync.Once
-	failed       chan struct{} // closed when the instance must be replaced
-	closing      chan struct{} // closed when no caller should wait for raft any more
-	failure      error         // why; set before failed is closed
-	calls        sync.WaitGroup
-	membershipMu sync.Mutex // one change of membership at a time
+	failed       chan struct{}  // closed when the instance must be replaced
+	failure      error          // set before failed is closed
+	closing      chan struct{}  // closed when callers should stop waiting for Raft
+	calls        sync.WaitGroup // the users of the instance; see Node.instance
+	membershipMu sync.Mutex     // serialises changes of the Raft configuration
 }
 
-// newInstance opens the store and starts raft on it.
+// newInstance opens the store and starts Raft on it.
 func (n *Node) newInstance() (_ *raftInstance, err error) {
-	o := &n.opts
-	if err := createBallast(o.StateDir); err != nil {
+	dir := n.opts.StateDir
+	if err := createBallast(dir); err != nil {
 		return nil, err
 	}
-	back, err := o.openBackend(o.StateDir)
+	db, err := n.opts.openBackend(dir)
 	if err != nil {
 		return nil, err
 	}
-	i := &raftInstance{
-		machine: newStateMachine(n.recordCache), wallClock: o.wallClock, afterEvaluate: o.afterEvaluate, contactBaseline: time.Now(),
-		commitSlot: make(chan struct{}, 1), failed: make(chan struct{}), closing: make(chan struct{}),
+
+	inst := &raftInstance{
+		machine:         newStateMachine(n.recordCache),
+		wallClock:       n.opts.wallClock,
+		afterEvaluate:   n.opts.afterEvaluate,
+		contactBaseline: time.Now(),
+		commitSlot:      make(chan struct{}, 1),
+		failed:          make(chan struct{}),
+		closing:         make(chan struct{}),
 	}
-	i.store = &guardedStore{backend: back, dir: o.StateDir, onFailure: i.fail}
+	inst.store = &guardedStore{backend: db, dir: dir, onFailure: inst.fail}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, i.abortStart())
+			err = errors.Join(err, inst.abortStart())
 		}
 	}()
-	if err := bindIncarnation(back, o.StateDir, n.incarnation); err != nil {
+
+	if err := bindIncarnation(db, dir, n.incarnation); err != nil {
 		return nil, err
 	}
-	n.loadRecords(back)
+	n.loadRecords(db)
+
 	logger := newRaftLogger(n.log)
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(o.StateDir, 2, logger)
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, logger)
 	if err != nil {
 		return nil, fmt.Errorf("open raft snapshots: %w", err)
 	}
-	i.layer = n.newStreamLayer()
-	i.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: i.layer, MaxPool: rpcPoolSize, MaxRPCsInFlight: 1, Timeout: rpcTimeout, Logger: logger,
+	inst.layer = n.newStreamLayer()
+	inst.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:          inst.layer,
+		MaxPool:         rpcPoolSize,
+		MaxRPCsInFlight: 1,
+		Timeout:         rpcTimeout,
+		Logger:          logger,
 	})
-	i.raft, err = newRaft(raftConfig(o, n.id, n.log), i, snaps, o.StateDir)
+
+	inst.raft, err = newRaft(raftConfig(&n.opts, n.id, n.log), inst, snapshots, dir)
 	if err != nil {
 		return nil, err
 	}
-	i.machine.raft.Store(i.raft)
-	n.dispatcher.setLayer(i.layer)
-	return i, nil
+	inst.machine.raft.Store(inst.raft)
+	n.dispatcher.setLayer(inst.layer)
+	return inst, nil
 }
 
-// newRaft starts raft in a goroutine of its own, because the store ends the
-// goroutine whose write fails; it turns a panic over a log with holes into an
-// error.
-func newRaft(c *raft.Config, i *raftInstance, snaps raft.SnapshotStore, dir string) (r *raft.Raft, err error) {
+// raftConfig returns Raft's configuration, tuned for a handful of nodes and one write every few seconds.
+func raftConfig(opts *Options, id raft.ServerID, log *slog.Logger) *raft.Config {
+	config := raft.DefaultConfig()
+	config.LocalID = id
+	config.NoLegacyTelemetry = true
+	config.Logger = newRaftLogger(log)
+	config.ShutdownOnRemove = false // a removed leader must keep running to learn that it was removed
+
+	config.HeartbeatTimeout = opts.Heartbeat
+	config.ElectionTimeout = opts.Heartbeat
+	// The longest that Raft allows. With one node down, a few TCP retransmissions would otherwise depose the leader.
+	// This lease grants no authority, and followers start an election after HeartbeatTimeout regardless of it.
+	config.LeaderLeaseTimeout = opts.Heartbeat
+	// Followers learn of a commit within twice this time if announceCommit does not tell them, as after a change of
+	// leader or membership. An idle leader sends a request to every follower at this interval.
+	config.CommitTimeout = 2 * time.Second
+
+	config.SnapshotThreshold = 1024
+	config.SnapshotInterval = 10 * time.Minute
+	config.TrailingLogs = 512
+	return config
+}
+
+// newRaft applies a pending quorum recovery and starts Raft. It does so in a separate goroutine, because guardedStore
+// terminates the goroutine whose write fails. Raft panics on a log with holes, which newRaft turns into an error.
+func newRaft(
+	config *raft.Config, inst *raftInstance, snapshots raft.SnapshotStore, dir string,
+) (started *raft.Raft, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer func() {
-			if p := recover(); p != nil {
-				r, err = nil, damagedStateError(dir, fmt.Errorf("%v", p))
+			if panicValue := recover(); panicValue != nil {
+				started = nil
+				err = damagedStateError(dir, fmt.Errorf("%v", panicValue))
 			}
 		}()
-		if err = applyPendingRecovery(c, i, snaps); err != nil {
+
+		err = applyPendingRecovery(config, inst, snapshots)
+		if err != nil {
 			return
 		}
-		if r, err = raft.NewRaft(c, i.machine, i.store, i.store, snaps, retryingTransport{i.transport}); err != nil {
+		transport := retryingTransport{inst.transport}
+		started, err = raft.NewRaft(config, inst.machine, inst.store, inst.store, snapshots, transport)
+		if err != nil {
 			err = damagedStateError(dir, err)
 		}
 	}()
 	<-done
-	if r == nil && err == nil {
-		err = i.failure
+
+	if started == nil && err == nil { // guardedStore has terminated the goroutine
+		return nil, inst.failure
 	}
-	return r, err
+	return started, err
 }
 
-// fail fences the instance: its connections close at once, and its owner
-// replaces it.
-func (i *raftInstance) fail(err error) {
-	i.failOnce.Do(func() {
-		i.failure = err
-		i.leaderTerm.Store(0)
-		if i.layer != nil {
-			_ = i.layer.Close()
+// fail closes the instance's connections immediately, and signals the Node to replace the instance. Only the first
+// call has an effect.
+func (inst *raftInstance) fail(err error) {
+	inst.failOnce.Do(func() {
+		inst.failure = err
+		inst.leaderTerm.Store(0)
+		if inst.layer != nil {
+			_ = inst.layer.Close()
 		}
-		close(i.failed)
+		close(inst.failed)
 	})
 }
 
-// abortStart undoes a start that did not come to its end.
-func (i *raftInstance) abortStart() error {
-	var errs []error
-	if i.transport != nil {
-		errs = append(errs, i.transport.Close())
+// abortStart closes the transport and the store of an instance whose start has failed.
+func (inst *raftInstance) abortStart() error {
+	var transportErr error
+	if inst.transport != nil {
+		transportErr = inst.transport.Close()
 	}
-	return errors.Join(append(errs, i.store.Close())...)
+	return errors.Join(transportErr, inst.store.Close())
 }
 
-// futureDrainTimeout is how long raft's end waits for its open futures.
-const futureDrainTimeout = 100 * time.Millisecond
+// close shuts Raft down, and closes the store only after Raft has stopped using it. It blocks while the disk hangs.
+func (inst *raftInstance) close() error {
+	inst.leaderTerm.Store(0)
+	close(inst.closing)
+	inst.calls.Wait() // there are no new users, because the Node no longer hands out this instance
 
-// close takes raft down, in the order that never closes the store under it.
-// It waits for a disk that hangs.
-func (i *raftInstance) close() error {
-	i.leaderTerm.Store(0)
-	close(i.closing)
-	i.calls.Wait() // no new ones come: the node has let go of the instance
-	// Raft never answers for an entry that is committed and not yet applied when it ends.
-	for end := time.Now().Add(futureDrainTimeout); i.pendingFutures.Load() > 0 && time.Now().Before(end); {
+	// After a shutdown, Raft never completes the future of an entry that is committed but not yet applied.
+	deadline := time.Now().Add(futureDrainTimeout)
+	for inst.pendingFutures.Load() > 0 && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
-	stopped := i.raft.Shutdown()
-	errs := []error{i.transport.Close(), i.layer.Close()}
-	i.transport.CloseStreams()
-	errs = append(errs, stopped.Error(), i.store.Close())
+
+	shutdown := inst.raft.Shutdown()
+	errs := []error{inst.transport.Close(), inst.layer.Close()}
+	inst.transport.CloseStreams()
+	errs = append(errs, shutdown.Error(), inst.store.Close())
 	return errors.Join(errs...)
 }
 
-// commit judges a command here, and waits until its write is committed and applied, or its outcome
-// is unknown. One command at a time is judged, by all that was before it. Where something else
-// has come into the log meanwhile the write does not count, and the command is judged anew.
-func (i *raftInstance) commit(ctx context.Context, c command) (commandResult, error) {
+// commit evaluates a command on this node, which must be the leader. It waits until the resulting write is committed
+// and applied, or its outcome is unknown.
+//
+// Commands are evaluated one at a time, so each sees the effects of all earlier ones. If another write reaches the log
+// first nevertheless, this one has no effect, and the command is evaluated again.
+func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResult, error) {
 	select {
-	case i.commitSlot <- struct{}{}:
-		defer func() { <-i.commitSlot }()
+	case inst.commitSlot <- struct{}{}:
+		defer func() { <-inst.commitSlot }()
 	case <-ctx.Done():
 		return commandResult{}, fmt.Errorf("wait for the previous command: %w", context.Cause(ctx))
 	}
+
 	for {
-		if c.term = i.raft.CurrentTerm(); i.leaderTerm.Load() != c.term || c.Op == opMigrate {
-			if err := i.await(ctx, i.raft.Barrier(enqueueTimeout)); err != nil {
+		cmd.term = inst.raft.CurrentTerm()
+		needsBarrier := inst.leaderTerm.Load() != cmd.term || cmd.Op == opMigrate
+		if needsBarrier {
+			if err := inst.await(ctx, inst.raft.Barrier(enqueueTimeout)); err != nil {
 				return commandResult{}, err
 			}
 		}
-		data, a, err := i.machine.evaluate(c, i.wallClock)
+
+		entry, result, err := inst.machine.evaluate(cmd, inst.wallClock)
 		if err != nil {
 			return commandResult{}, err
 		}
-		i.afterEvaluate()
-		f := i.raft.Apply(data, enqueueTimeout)
-		if err := i.await(ctx, f); err != nil {
+		inst.afterEvaluate()
+
+		future := inst.raft.Apply(entry, enqueueTimeout)
+		if err := inst.await(ctx, future); err != nil {
 			return commandResult{}, err
 		}
-		i.announceCommit()
-		switch result := f.Response().(type) {
-		case commandResult: // of every copy, before the change-over
-			a = result
-		case bool:
-			if !result {
+		inst.announceCommit()
+
+		switch response := future.Response().(type) {
+		case commandResult: // a legacy command is evaluated only when it is applied
+			result = response
+		case bool: // whether the write took effect
+			if !response {
 				continue
 			}
 		}
-		a.Index = f.Index()
-		return a, nil
+		result.Index = future.Index()
+		return result, nil
 	}
 }
 
-// announceCommit lets the followers apply what was just committed: they learn of it with
-// the next entry, and this one does nothing else. Where it is lost, raft's commit
-// time-out tells them.
-func (i *raftInstance) announceCommit() {
-	i.calls.Go(func() { _ = i.raft.Barrier(enqueueTimeout) }) // close waits for the caller first
+// announceCommit appends an empty entry in the background, because followers learn of a commit only with the next
+// entry. If that entry is lost, they learn of the commit after Raft's CommitTimeout.
+func (inst *raftInstance) announceCommit() {
+	// Adding to inst.calls is safe here, because close is still waiting for this function's caller.
+	inst.calls.Go(func() { _ = inst.raft.Barrier(enqueueTimeout) })
 }
 
-// await waits for a future of raft's, which by itself has no time-out and is
-// not always answered.
-func (i *raftInstance) await(ctx context.Context, f raft.Future) error {
+// await waits until a Raft future completes, ctx is cancelled, or the instance stops. A future has no timeout of its
+// own, and Raft does not always complete it.
+func (inst *raftInstance) await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
-	i.pendingFutures.Add(1)
+	inst.pendingFutures.Add(1)
 	go func() {
-		defer i.pendingFutures.Add(-1)
-		done <- f.Error()
+		defer inst.pendingFutures.Add(-1)
+		done <- future.Error()
 	}()
+
 	select {
 	case err := <-done:
 		return markUnknownOutcome(err)
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", errUnknownOutcome, context.Cause(ctx))
-	case <-i.failed:
+	case <-inst.failed:
 		return fmt.Errorf("%w: raft is being restarted", errUnknownOutcome)
-	case <-i.closing:
+	case <-inst.closing:
 		return fmt.Errorf("%w: raft is being stopped", errUnknownOutcome)
 	}
 }
 
-// markUnknownOutcome marks what may have been committed in spite of the error.
+// markUnknownOutcome wraps an error from Raft in errUnknownOutcome, unless it proves that nothing was committed.
 func markUnknownOutcome(err error) error {
 	switch {
 	case err == nil:
@@ -242,69 +303,47 @@ func markUnknownOutcome(err error) error {
 	return fmt.Errorf("%w: %w", errUnknownOutcome, err)
 }
 
-// servers is the group's membership as this node knows it.
-func (i *raftInstance) servers() []raft.Server {
-	f := i.raft.GetConfiguration()
-	if f.Error() != nil {
-		return nil
-	}
-	return f.Configuration().Servers
+// hasInitializedTerm reports whether this node has completed initLeaderTerm in the current term.
+func (inst *raftInstance) hasInitializedTerm() bool {
+	return inst.leaderTerm.Load() == inst.raft.CurrentTerm()
 }
 
-// lastTerm is that of the last entry in the log.
-func (i *raftInstance) lastTerm() uint64 {
-	term, _ := strconv.ParseUint(i.raft.Stats()["last_log_term"], 10, 64)
+// hasLeaderContact reports whether this node's state is recent: the node is an initialised leader, or has heard from
+// one within maxLeaderSilence.
+func (inst *raftInstance) hasLeaderContact() bool {
+	if inst.raft.State() == raft.Leader {
+		return inst.hasInitializedTerm()
+	}
+	return time.Since(inst.raft.LastContact()) <= maxLeaderSilence
+}
+
+// lastLeaderContact returns when this node last heard from a leader or was the leader, or the zero time if it never
+// has. Raft forgets that time in a restart, so contactBaseline stands in for it until the next contact.
+func (inst *raftInstance) lastLeaderContact() time.Time {
+	lastContact := inst.raft.LastContact()
+	switch {
+	case inst.raft.State() == raft.Leader && inst.hasInitializedTerm():
+		return time.Now()
+	case lastContact.IsZero() && inst.raft.LastIndex() > 1: // bootstrapping writes entry 1; only a leader writes more
+		return inst.contactBaseline
+	}
+	return lastContact
+}
+
+// leaderAddress returns the leader's host:port, or "" if no leader is known.
+func (inst *raftInstance) leaderAddress() string {
+	address, _ := inst.raft.LeaderWithID()
+	_, hostPort := splitAddress(address)
+	return hostPort
+}
+
+// lastTerm returns the term of the last entry in this node's log.
+func (inst *raftInstance) lastTerm() uint64 {
+	term, _ := strconv.ParseUint(inst.raft.Stats()["last_log_term"], 10, 64)
 	return term
 }
 
-// dataNodes returns the names of the members that have a mysqld, sorted.
-func (i *raftInstance) dataNodes() []string {
-	var names []string
-	for _, s := range i.servers() {
-		if !isArbiter(s.ID) {
-			names = append(names, nameOf(s.ID))
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-// arbiters returns the names of the other members, sorted. A name with incarnations of both kinds counts as a data
-// node, because it may still have data.
-func (i *raftInstance) arbiters() []string {
-	dataNodes := i.dataNodes()
-	var names []string
-	for _, s := range i.servers() {
-		if name := nameOf(s.ID); isArbiter(s.ID) && !slices.Contains(dataNodes, name) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-// isEmpty says that this node has never been a member of a group.
-func (i *raftInstance) isEmpty() bool { return i.raft.LastIndex() == 0 && len(i.servers()) == 0 }
-
-// raftConfig is raft's, for a handful of nodes with a write every few seconds.
-func raftConfig(o *Options, id raft.ServerID, log *slog.Logger) *raft.Config {
-	c := raft.DefaultConfig()
-	c.LocalID = id
-	c.HeartbeatTimeout = o.Heartbeat
-	c.ElectionTimeout = o.Heartbeat
-	// The longest that Raft allows. With one node down, a few TCP retransmissions would otherwise depose the leader.
-	// This lease grants no authority, and followers start an election after HeartbeatTimeout regardless of it.
-	c.LeaderLeaseTimeout = o.Heartbeat
-	// By it followers learn within twice as long what was committed where no
-	// nudge tells them: after a change of leader or of membership. It costs an
-	// idle leader a request to each, over and over.
-	c.CommitTimeout = 2 * time.Second
-	c.SnapshotThreshold = 1024
-	c.SnapshotInterval = 10 * time.Minute
-	c.TrailingLogs = 512
-	// A leader that is removed must stay to be told so.
-	c.ShutdownOnRemove = false
-	c.NoLegacyTelemetry = true
-	c.Logger = newRaftLogger(log)
-	return c
+// isEmpty reports whether this node has no Raft state, which means that it has never been a member of a cluster.
+func (inst *raftInstance) isEmpty() bool {
+	return inst.raft.LastIndex() == 0 && len(inst.servers()) == 0
 }

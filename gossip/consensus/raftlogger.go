@@ -12,75 +12,89 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogRepeatInterval is how often one message about one peer may be repeated: raft
-// says "failed to contact" up to a hundred times a second.
-const raftLogRepeatInterval = 30 * time.Second
+const (
+	// raftLogRepeatInterval is the minimum time between two identical messages about the same peer. Raft logs
+	// "failed to contact" up to a hundred times a second.
+	raftLogRepeatInterval = 30 * time.Second
+	// maxTrackedMessages limits how many distinct messages the rate limit remembers.
+	maxTrackedMessages = 256
+)
 
-// raftLogSink writes to slog what raft logs. Raft's info and below go to debug: its
-// elections are not the operator's events, the node logs those itself. Its warnings
-// are information: each new group begins with some, and being cut off is told by the node.
+// raftLogSink forwards the log messages of the Raft library to slog, and rate-limits them.
 type raftLogSink struct {
 	log *slog.Logger
 
 	mu       sync.Mutex
-	loggedAt map[string]time.Time // when a message was last written
+	loggedAt map[string]time.Time // by message and peer
 }
 
-// newRaftLogger writes nothing itself: all goes to its sink.
-func newRaftLogger(l *slog.Logger) hclog.Logger {
+// newRaftLogger returns a logger for the Raft library that writes only to log.
+func newRaftLogger(log *slog.Logger) hclog.Logger {
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
-	logger.RegisterSink(&raftLogSink{log: l, loggedAt: map[string]time.Time{}})
+	logger.RegisterSink(&raftLogSink{log: log, loggedAt: map[string]time.Time{}})
 	return logger
 }
 
-// shouldLog says whether the message may be written now.
-func (l *raftLogSink) shouldLog(key string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// Accept implements hclog.SinkAdapter.
+func (s *raftLogSink) Accept(name string, raftLevel hclog.Level, msg string, args ...any) {
+	level := demoteLevel(raftLevel)
+	if raftLevel < hclog.Debug || !s.log.Enabled(context.Background(), level) {
+		return
+	}
+	if level > slog.LevelDebug && !s.shouldLog(msg+peerSuffix(args)) {
+		return
+	}
+
+	attrs := []any{"from", name}
+	for i, arg := range args {
+		if format, ok := arg.(hclog.Format); ok && len(format) > 0 {
+			arg = fmt.Sprintf(fmt.Sprint(format[0]), format[1:]...)
+		}
+		// A key that slog itself uses would appear twice in the line.
+		isKey := i%2 == 0
+		if isKey && (arg == slog.TimeKey || arg == slog.LevelKey || arg == slog.MessageKey) {
+			arg = fmt.Sprint("raft_", arg)
+		}
+		attrs = append(attrs, arg)
+	}
+	s.log.Log(context.Background(), level, strings.ToLower(msg), attrs...)
+}
+
+// demoteLevel maps a log level of the Raft library to the next lower level of slog. Raft's info messages are about
+// elections, which the Node logs itself. Raft's warnings appear whenever a new cluster starts, and the Node reports a
+// network partition itself.
+func demoteLevel(level hclog.Level) slog.Level {
+	switch {
+	case level > hclog.Warn:
+		return slog.LevelWarn
+	case level == hclog.Warn:
+		return slog.LevelInfo
+	}
+	return slog.LevelDebug
+}
+
+// shouldLog reports whether the message identified by key has not been logged recently, and if so marks it as logged.
+func (s *raftLogSink) shouldLog(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	now := time.Now()
-	if last, ok := l.loggedAt[key]; ok && now.Sub(last) < raftLogRepeatInterval {
+	if last, ok := s.loggedAt[key]; ok && now.Sub(last) < raftLogRepeatInterval {
 		return false
 	}
-	if len(l.loggedAt) > 256 {
-		clear(l.loggedAt)
+
+	if len(s.loggedAt) > maxTrackedMessages {
+		clear(s.loggedAt)
 	}
-	l.loggedAt[key] = now
+	s.loggedAt[key] = now
 	return true
 }
 
-// Accept implements hclog.SinkAdapter.
-func (l *raftLogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
-	to := slog.LevelDebug
-	switch {
-	case level > hclog.Warn:
-		to = slog.LevelWarn
-	case level == hclog.Warn:
-		to = slog.LevelInfo
-	}
-	if level < hclog.Debug || !l.log.Enabled(context.Background(), to) {
-		return
-	}
-	if to > slog.LevelDebug && !l.shouldLog(msg+peerSuffix(args)) {
-		return
-	}
-	attrs := []any{"from", name}
-	for i, a := range args {
-		if f, ok := a.(hclog.Format); ok && len(f) > 0 {
-			a = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
-		}
-		// A key of slog's own would stand in the line twice.
-		if i%2 == 0 && (a == slog.TimeKey || a == slog.LevelKey || a == slog.MessageKey) {
-			a = fmt.Sprint("raft_", a)
-		}
-		attrs = append(attrs, a)
-	}
-	l.log.Log(context.Background(), to, strings.ToLower(msg), attrs...)
-}
-
-// peerSuffix is the peer that a message is about.
+// peerSuffix returns a space and the peer that a message's key-value arguments name, or "" if they name none.
 func peerSuffix(args []any) string {
 	for i := 0; i+1 < len(args); i += 2 {
-		if k, _ := args[i].(string); k == "peer" || k == "server-id" || k == "target" {
+		key, _ := args[i].(string)
+		if key == "peer" || key == "server-id" || key == "target" {
 			return fmt.Sprint(" ", args[i+1])
 		}
 	}

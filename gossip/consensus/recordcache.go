@@ -7,111 +7,124 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// coreRecords are what a node must know also where it hears no leader.
-type coreRecords struct {
-	// Removed lets one that is about to join know the gossip key, too.
-	Removed []removal        `json:"removed,omitempty"`
-	Primary *primaryRecord   `json:"primary,omitempty"`
-	Config  *clusterSettings `json:"config,omitempty"`
-}
-
-// recordCache are the newest of them that this node has had from its copy of the log, or from
-// another member. They are kept beside the log, which raft applies at a start only once it hears
-// of a leader, and not at all on a full disk.
-type recordCache struct {
-	removed  *removalList
-	primary  latestRecord[primaryRecord, *primaryRecord]
-	config   latestRecord[clusterSettings, *clusterSettings]
-	migrated atomic.Bool
-	// changed has room for one. It is told of what is new, and when this node begins to lead.
-	changed chan struct{}
-}
-
-func newRecordCache(r *removalList) *recordCache {
-	return &recordCache{removed: r, changed: make(chan struct{}, 1)}
-}
-
-func (m *recordCache) cachedRecords() coreRecords {
-	return coreRecords{m.removed.all(), m.primary.Load(), m.config.Load()}
-}
-
-func (m *recordCache) mergeRecords(r coreRecords) {
-	m.removed.merge(r.Removed)
-	primary, config := m.primary.storeIfNewer(r.Primary), m.config.storeIfNewer(r.Config)
-	if primary || config {
-		m.signalChange()
-	}
-}
-
-func (m *recordCache) signalChange() {
-	select {
-	case m.changed <- struct{}{}:
-	default:
-	}
-}
-
-// Where the records are kept beside the log.
+// The keys of the cached records in Raft's stable store.
 var (
 	primaryKey  = []byte("resilver-primary")
 	configKey   = []byte("resilver-config")
 	migratedKey = []byte("resilver-changed-over")
 )
 
-// saveRecords writes down what is not yet.
-func (m *recordCache) saveRecords(s raft.StableStore) {
-	saveIfNewer(s, primaryKey, m.primary.Load())
-	saveIfNewer(s, configKey, m.config.Load())
-	if m.migrated.Load() && loadStored[bool](s, migratedKey) == nil {
-		_ = s.Set(migratedKey, []byte("true")) // as in keep
+// coreRecords is the part of the cluster state that a node must know even while it has no leader.
+type coreRecords struct {
+	// Removed also tells the current gossip key to a node that is about to join.
+	Removed []removal        `json:"removed,omitempty"`
+	Primary *primaryRecord   `json:"primary,omitempty"`
+	Config  *clusterSettings `json:"config,omitempty"`
+}
+
+// recordCache holds the newest core records that this node has seen, in its own log or in another member's status.
+// They are saved separately from the log. After a start, Raft applies the log only once it hears from a leader, and
+// on a full disk it does not apply it at all.
+type recordCache struct {
+	removed  *removalList
+	primary  latestRecord[primaryRecord, *primaryRecord]
+	config   latestRecord[clusterSettings, *clusterSettings]
+	migrated atomic.Bool // the cluster has migrated from the legacy log format
+	// changed is signalled when there is something new to save, and when this node becomes the leader.
+	changed chan struct{}
+}
+
+func newRecordCache(removed *removalList) *recordCache {
+	return &recordCache{removed: removed, changed: make(chan struct{}, 1)}
+}
+
+// cachedRecords returns the newest core records that this node has seen.
+func (c *recordCache) cachedRecords() coreRecords {
+	return coreRecords{Removed: c.removed.all(), Primary: c.primary.Load(), Config: c.config.Load()}
+}
+
+// mergeRecords adopts those of the given records that are newer than the cached ones.
+func (c *recordCache) mergeRecords(records coreRecords) {
+	c.removed.merge(records.Removed)
+	primaryChanged := c.primary.storeIfNewer(records.Primary)
+	configChanged := c.config.storeIfNewer(records.Config)
+	if primaryChanged || configChanged {
+		c.signalChange()
 	}
 }
 
-// loadRecords learns what was written down.
-func (m *recordCache) loadRecords(s raft.StableStore) {
-	m.mergeRecords(coreRecords{Primary: loadStored[primaryRecord](s, primaryKey), Config: loadStored[clusterSettings](s, configKey)})
-	m.migrated.CompareAndSwap(false, loadStored[bool](s, migratedKey) != nil)
+// signalChange wakes up maintainRecords, without blocking.
+func (c *recordCache) signalChange() {
+	select {
+	case c.changed <- struct{}{}:
+	default:
+	}
 }
 
-// versionedRecord is one that the group replaces as a whole: the later one counts.
+// saveRecords writes the primary record, the settings and the migration flag to the store, if they have changed.
+func (c *recordCache) saveRecords(store raft.StableStore) {
+	saveIfNewer(store, primaryKey, c.primary.Load())
+	saveIfNewer(store, configKey, c.config.Load())
+	if c.migrated.Load() && loadStored[bool](store, migratedKey) == nil {
+		_ = store.Set(migratedKey, []byte("true")) // a failed write restarts Raft
+	}
+}
+
+// loadRecords merges what saveRecords has written into the cache.
+func (c *recordCache) loadRecords(store raft.StableStore) {
+	c.mergeRecords(coreRecords{
+		Primary: loadStored[primaryRecord](store, primaryKey),
+		Config:  loadStored[clusterSettings](store, configKey),
+	})
+	if loadStored[bool](store, migratedKey) != nil {
+		c.migrated.Store(true)
+	}
+}
+
+// versionedRecord is a pointer to a record that is always replaced as a whole. The one with the higher epoch wins.
 type versionedRecord[E any] interface {
 	*E
-	epochOrZero() uint64 // 0 of nil
+	epochOrZero() uint64 // returns 0 for a nil pointer
 }
 
-// latestRecord is the newest record that this node has seen. It outlives raft, and can be read
-// under any lock.
+// latestRecord holds the newest version of a record that this node has seen. It outlives a Raft instance, and is
+// lock-free, so it can be read while holding any lock.
 type latestRecord[E any, P versionedRecord[E]] struct{ atomic.Pointer[E] }
 
-func (n *latestRecord[E, P]) storeIfNewer(r *E) (isNew bool) {
+// storeIfNewer stores record if its epoch is higher than that of the current one, and reports whether it did.
+func (l *latestRecord[E, P]) storeIfNewer(record *E) bool {
 	for {
-		old := n.Load()
-		if P(r).epochOrZero() <= P(old).epochOrZero() {
+		current := l.Load()
+		if P(record).epochOrZero() <= P(current).epochOrZero() {
 			return false
 		}
-		if n.CompareAndSwap(old, r) {
+		if l.CompareAndSwap(current, record) {
 			return true
 		}
 	}
 }
 
-func saveIfNewer[E any, P versionedRecord[E]](s raft.StableStore, key []byte, r P) {
-	if r.epochOrZero() <= P(loadStored[E](s, key)).epochOrZero() {
+// saveIfNewer writes record to the store under key, if its epoch is higher than that of the stored record.
+func saveIfNewer[E any, P versionedRecord[E]](store raft.StableStore, key []byte, record P) {
+	if record.epochOrZero() <= P(loadStored[E](store, key)).epochOrZero() {
 		return
 	}
-	if b, err := json.Marshal(r); err == nil {
-		_ = s.Set(key, b) // a disk that fails has raft restarted
+	if data, err := json.Marshal(record); err == nil {
+		_ = store.Set(key, data) // a failed write restarts Raft
 	}
 }
 
-// loadStored is nil where there is none that can be read: the log has it, too.
-func loadStored[E any](s raft.StableStore, key []byte) *E {
-	b, err := s.Get(key)
-	if err != nil || len(b) == 0 {
+// loadStored decodes the JSON value under key. It returns nil if the value is missing or unreadable, which is
+// tolerable because the log contains it too.
+func loadStored[E any](store raft.StableStore, key []byte) *E {
+	data, err := store.Get(key)
+	if err != nil || len(data) == 0 {
 		return nil
 	}
-	r := new(E)
-	if json.Unmarshal(b, r) != nil {
+
+	value := new(E)
+	if json.Unmarshal(data, value) != nil {
 		return nil
 	}
-	return r
+	return value
 }

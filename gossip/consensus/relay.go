@@ -21,7 +21,7 @@ type relayPeer struct {
 }
 
 // mayBeRelayed allows reading and updating the primary record. Other commands can wait until the network is restored.
-func mayBeRelayed(c command) bool { return c.Op == opUpdatePrimary || isReadBarrier(c) }
+func mayBeRelayed(cmd command) bool { return cmd.Op == opUpdatePrimary || isReadBarrier(cmd) }
 
 // noteRelay remembers a member that has answered, if it knows a leader. status may be nil.
 func (n *Node) noteRelay(status *nodeStatus) {
@@ -30,18 +30,18 @@ func (n *Node) noteRelay(status *nodeStatus) {
 	}
 }
 
-// relayFor returns the peer address through which c can be sent, or "".
-func (n *Node) relayFor(c command) string {
+// relayFor returns the peer address through which cmd can be sent, or "".
+func (n *Node) relayFor(cmd command) string {
 	relay := n.relay.Load()
-	if relay == nil || time.Since(relay.seenAt) > relayLifetime || !mayBeRelayed(c) {
+	if relay == nil || time.Since(relay.seenAt) > relayLifetime || !mayBeRelayed(cmd) {
 		return ""
 	}
 	return relay.address
 }
 
 // forward sends another member's command to the leader, and returns the leader's response.
-func (n *Node) forward(ctx context.Context, leader string, c *command) rpcResponse {
-	response, err := n.callPeer(ctx, leader, rpcRequest{Method: methodRelayed, Command: c})
+func (n *Node) forward(ctx context.Context, leader string, cmd *command) rpcResponse {
+	response, err := n.callPeer(ctx, leader, rpcRequest{Method: methodRelayed, Command: cmd})
 	if err != nil {
 		return rpcResponse{Unknown: err.Error()}
 	}

@@ -14,12 +14,16 @@ import (
 
 // admitsRepair reports whether the node may have the repair lease. The rebuild lease must be held.
 func (s *clusterState) admitsRepair(node string) bool {
-	view := model.ConsensusState{Lease: &s.Lease.LeaseInfo, History: s.History, RepairLeaseSupported: s.OldestEdition >= protocolRepairLease}
+	view := model.ConsensusState{
+		Lease:                &s.Lease.LeaseInfo,
+		History:              s.History,
+		RepairLeaseSupported: s.OldestEdition >= protocolRepairLease,
+	}
 	return s.RepairLease == nil && view.RepairLeaseBlocker(node) == ""
 }
 
-// recordOldestProtocol commits the oldest edition among the members, if it has changed. A member that does not respond is
-// assumed to have the recorded one.
+// recordOldestProtocol commits the oldest protocol version among the members, if it has changed. A member that does
+// not respond is assumed to have the recorded one.
 func (n *Node) recordOldestProtocol(ctx context.Context, inst *raftInstance, replies map[raft.ServerID]memberReply) {
 	recorded := inst.machine.oldestProtocol()
 	oldest := n.opts.protocolVersion
@@ -36,13 +40,15 @@ func (n *Node) recordOldestProtocol(ctx context.Context, inst *raftInstance, rep
 	}
 }
 
+// oldestProtocol returns the protocol version that all members are known to support.
 func (m *stateMachine) oldestProtocol() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.OldestEdition
 }
 
-func (s *clusterState) setOldestProtocol(_ uint64, c command) commandResult {
-	s.OldestEdition = c.ProtocolVersion
+// setOldestProtocol records the protocol version that all members support.
+func (s *clusterState) setOldestProtocol(_ uint64, cmd command) commandResult {
+	s.OldestEdition = cmd.ProtocolVersion
 	return commandResult{Code: codeOK}
 }

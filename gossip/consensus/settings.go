@@ -10,21 +10,24 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Setting is the value of a key of the configuration that holds for all nodes.
+// maxSettings limits the number of cluster-wide settings. The configuration has fewer keys than that.
+const maxSettings = 256
+
+// Setting is the cluster-wide value of a configuration key.
 type Setting struct {
-	Value string      `json:"value"` // as in YAML
-	By    string      `json:"by"`
+	Value string      `json:"value"` // in YAML syntax
+	By    string      `json:"by"`    // the operator who set it
 	At    state.Stamp `json:"at"`
 }
 
-// clusterSettings are all of them. What they mean is not for this package.
+// clusterSettings holds all cluster-wide settings. This package does not interpret them.
 type clusterSettings struct {
 	Keys map[string]Setting `json:"keys"`
-	// Index is the number of the command that made them, by which they are told apart and ordered.
+	// Index is the version of the settings. It is derived from the serial of the command that last changed them.
 	Index uint64 `json:"index"`
 }
 
-// epochOrZero is 0 where nothing was ever set.
+// epochOrZero returns the version of the settings, or 0 if nothing was ever set.
 func (c *clusterSettings) epochOrZero() uint64 {
 	if c == nil {
 		return 0
@@ -32,20 +35,21 @@ func (c *clusterSettings) epochOrZero() uint64 {
 	return c.Index
 }
 
-// maxSettings bounds the settings: there are fewer keys than that.
-const maxSettings = 256
-
-// configure sets some keys for all nodes, and takes others back.
-func (s *clusterState) configure(serial uint64, c command) commandResult {
-	if c.Epoch != s.Config.epochOrZero() {
+// configure sets or unsets the cluster-wide settings in cmd.Set. It is a compare-and-swap: cmd.Epoch must be the
+// current version.
+func (s *clusterState) configure(serial uint64, cmd command) commandResult {
+	if cmd.Epoch != s.Config.epochOrZero() {
 		return commandResult{Code: codeStale}
 	}
+
 	next := clusterSettings{Keys: map[string]Setting{}, Index: serial}
-	if was := s.Config; was != nil {
-		maps.Copy(next.Keys, was.Keys)
-		next.Index = max(serial, was.Index+1) // see appoint
+	if s.Config != nil {
+		maps.Copy(next.Keys, s.Config.Keys)
+		// The version must increase even if the previous one comes from a longer log, before a quorum recovery.
+		next.Index = max(serial, s.Config.Index+1)
 	}
-	for key, value := range c.Set {
+
+	for key, value := range cmd.Set {
 		if value == nil {
 			delete(next.Keys, key)
 			continue
@@ -53,36 +57,45 @@ func (s *clusterState) configure(serial uint64, c command) commandResult {
 		if len(key) > maxTextBytes || len(*value) > maxTextBytes {
 			return invalid("the setting is too long")
 		}
-		if was, set := next.Keys[key]; set && was.Value == *value {
-			continue
+		if current, exists := next.Keys[key]; exists && current.Value == *value {
+			continue // keep who set it and when
 		}
-		next.Keys[key] = Setting{Value: *value, By: truncateText(c.Reason), At: s.now()}
+		next.Keys[key] = Setting{Value: *value, By: truncateText(cmd.Reason), At: s.now()}
 	}
 	if len(next.Keys) > maxSettings {
 		return invalid("there are too many settings")
 	}
+
 	s.Config = &next
 	return commandResult{Code: codeOK}
 }
 
-// Settings are the keys that were set for all nodes, as far as this node knows. Their
-// version is another one after each change.
+// Settings returns this node's latest copy of the cluster-wide settings. The version increases with every change.
 func (n *Node) Settings() (keys map[string]Setting, version uint64) {
-	c := n.config.Load()
-	if c == nil {
+	settings := n.config.Load()
+	if settings == nil {
 		return nil, 0
 	}
-	return c.Keys, c.Index
+	return settings.Keys, settings.Index
 }
 
-// Configure sets keys for all nodes; nil takes one back.
+// Configure changes cluster-wide settings on behalf of the operator named in by. A nil value unsets its key. It retries
+// if the settings were changed concurrently.
 func (n *Node) Configure(ctx context.Context, set map[string]*string, by string) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
+
 	for {
-		_, was := n.Settings()
-		err := n.submitAndWait(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, Epoch: was})
-		if _, now := n.Settings(); !errors.Is(err, model.ErrStateChanged) || now == was && !sleep(ctx, time.Second) {
+		_, expectedVersion := n.Settings()
+		cmd := command{Op: opConfigure, Set: set, Reason: by, Epoch: expectedVersion}
+		err := n.submitAndWait(ctx, "change the cluster-wide settings", cmd)
+		if !errors.Is(err, model.ErrStateChanged) {
+			return err
+		}
+
+		// If the newer settings have not reached this node yet, wait before retrying.
+		_, currentVersion := n.Settings()
+		if currentVersion == expectedVersion && !sleep(ctx, time.Second) {
 			return err
 		}
 	}

@@ -19,89 +19,94 @@ import (
 )
 
 const (
-	// writeDeadline is how long a write of raft's may take before the node
-	// gives up its place in the group: a leader whose disk hangs is otherwise
-	// never replaced.
+	// writeDeadline is how long a write to the Raft store may take before this node stops participating in the
+	// cluster. Without it, a leader whose disk hangs would never be replaced.
 	writeDeadline = 5 * time.Second
-	lockTimeout   = time.Second
-	// diskRetryInterval is how often a disk that failed is tried again.
+	// lockTimeout is how long to wait for another process to unlock the store.
+	lockTimeout = time.Second
+	// diskRetryInterval is how often a failed disk is tried again.
 	diskRetryInterval = 5 * time.Second
-	ballastBytes      = 1 << 20
+	// ballastBytes is the size of the ballast, a file that reserves disk space and is deleted when the disk is full.
+	ballastBytes = 1 << 20
+	// minFreeForBallast is how much space must be free before a deleted ballast is created again.
+	minFreeForBallast = 64 * ballastBytes
 )
 
-// backend is raft's log and stable store.
+// backend is Raft's log store and stable store.
 type backend interface {
 	raft.LogStore
 	raft.StableStore
 	Close() error
 }
 
-// openBackend opens the store, and refuses one that another process has open.
+// openBackend opens the Raft store in dir. It fails if another process has the store open.
 func openBackend(dir string) (backend, error) {
-	s, err := raftboltdb.New(raftboltdb.Options{
+	store, err := raftboltdb.New(raftboltdb.Options{
 		Path:        filepath.Join(dir, storeFile),
 		BoltOptions: &bbolt.Options{Timeout: lockTimeout},
 	})
-	if errors.Is(err, bolterrors.ErrTimeout) {
+
+	switch {
+	case errors.Is(err, bolterrors.ErrTimeout):
 		return nil, fmt.Errorf("open raft store: another process has %s open", dir)
-	}
-	if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrChecksum) || errors.Is(err, bolterrors.ErrVersionMismatch) {
+	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum),
+		errors.Is(err, bolterrors.ErrVersionMismatch):
 		return nil, damagedStateError(dir, err)
-	}
-	if err != nil {
+	case err != nil:
 		return nil, fmt.Errorf("open raft store: %w", err)
 	}
-	return s, nil
+	return store, nil
 }
 
-// isKeyNotFound says that a key was never set.
+// isKeyNotFound reports whether an error from a stable store means that the key was never set.
 func isKeyNotFound(err error) bool {
 	return errors.Is(err, raftboltdb.ErrKeyNotFound) || err != nil && err.Error() == "not found"
 }
 
-// bindIncarnation ties a store to an incarnation at its first use.
-func bindIncarnation(s raft.StableStore, dir, inc string) error {
-	old, err := s.Get(incarnationKey)
+// bindIncarnation records the incarnation in a new store. It returns an error if an existing store belongs to another
+// incarnation.
+func bindIncarnation(store raft.StableStore, dir, incarnation string) error {
+	recorded, err := store.Get(incarnationKey)
 	if err != nil && !isKeyNotFound(err) {
 		return damagedStateError(dir, err)
 	}
-	if len(old) == 0 {
-		if err := s.Set(incarnationKey, []byte(inc)); err != nil {
+
+	if len(recorded) == 0 {
+		if err := store.Set(incarnationKey, []byte(incarnation)); err != nil {
 			return fmt.Errorf("write raft store: %w", err)
 		}
 		return nil
 	}
-	if string(old) != inc {
-		return damagedStateError(dir, fmt.Errorf("the log belongs to incarnation %s, node-id says %s", old, inc))
+	if string(recorded) != incarnation {
+		return damagedStateError(dir, fmt.Errorf("the log belongs to incarnation %s, node-id says %s", recorded, incarnation))
 	}
 	return nil
 }
 
-// guardedStore puts a deadline on each write of raft's, and never lets raft
-// see one fail: raft panics where it cannot save its term, and a leader goes
-// on leading while its disk hangs. At the first write that fails or is late
-// the fence falls, and the writing goroutine of raft ends there, as it would
-// if the process died; raft is then taken down and started again from what the
-// disk holds.
+// guardedStore puts a deadline on every write to the Raft store, and never lets Raft see a write fail. Raft panics if
+// it cannot save its term, and a leader keeps leading while its disk hangs.
+//
+// When a write fails or times out, guardedStore calls onFailure and terminates the writing goroutine, as if the process
+// had crashed there. The Node then shuts Raft down, and restarts it from what is on disk.
 type guardedStore struct {
 	backend
 	dir       string
 	onFailure func(error)
 
 	mu     sync.Mutex
-	broken bool
-	writes sync.WaitGroup // writes under way, also the late ones
+	broken bool           // a write has failed, or the store is closed
+	writes sync.WaitGroup // the writes in progress, including those that have timed out
 
 	// ballastMu is held from the removal of the ballast until the write that needs its space is done.
 	ballastMu sync.Mutex
 }
 
-func (s *guardedStore) StoreLog(l *raft.Log) error {
-	return s.write(func() error { return s.backend.StoreLog(l) })
+func (s *guardedStore) StoreLog(log *raft.Log) error {
+	return s.write(func() error { return s.backend.StoreLog(log) })
 }
 
-func (s *guardedStore) StoreLogs(l []*raft.Log) error {
-	return s.write(func() error { return s.backend.StoreLogs(l) })
+func (s *guardedStore) StoreLogs(logs []*raft.Log) error {
+	return s.write(func() error { return s.backend.StoreLogs(logs) })
 }
 
 func (s *guardedStore) DeleteRange(first, last uint64) error {
@@ -116,8 +121,9 @@ func (s *guardedStore) SetUint64(key []byte, value uint64) error {
 	return s.write(func() error { return s.backend.SetUint64(key, value) })
 }
 
-// write runs one write, and returns only its success.
-func (s *guardedStore) write(do func() error) error {
+// write runs one write to the backend, and returns only if it succeeds. If the write fails or times out, or if the
+// store is already broken, it terminates the calling goroutine.
+func (s *guardedStore) write(doWrite func() error) error {
 	s.mu.Lock()
 	if s.broken {
 		s.mu.Unlock()
@@ -125,42 +131,48 @@ func (s *guardedStore) write(do func() error) error {
 	}
 	result := make(chan error, 1)
 	s.writes.Go(func() {
-		err := do()
+		err := doWrite()
 		if statedir.IsDiskFull(err) {
-			err = s.retryWithoutBallast(do)
+			err = s.retryWithoutBallast(doWrite)
 		}
 		result <- err
 	})
 	s.mu.Unlock()
+
 	var err error
 	select {
 	case err = <-result:
 	case <-time.After(writeDeadline):
 		err = fmt.Errorf("the disk did not respond for %s", writeDeadline)
 	}
-	if err == nil {
-		return nil
+
+	if err != nil {
+		s.markBroken()
+		s.onFailure(fmt.Errorf("write raft store: %w", err))
+		runtime.Goexit()
 	}
-	s.mu.Lock()
-	s.broken = true
-	s.mu.Unlock()
-	s.onFailure(fmt.Errorf("write raft store: %w", err))
-	runtime.Goexit()
 	return nil
 }
 
-// retryWithoutBallast repeats a write in the space that the ballast has kept. It does so even if the ballast is gone
-// already: a concurrent write, or a failed attempt to restore the ballast, may have just freed that space.
-func (s *guardedStore) retryWithoutBallast(do func() error) error {
+// markBroken makes every later write terminate its goroutine.
+func (s *guardedStore) markBroken() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.broken = true
+}
+
+// retryWithoutBallast deletes the ballast and repeats a write in the freed space. It does so even if the ballast is
+// gone already: a concurrent write, or a failed attempt to restore the ballast, may have just freed that space.
+func (s *guardedStore) retryWithoutBallast(doWrite func() error) error {
 	s.ballastMu.Lock()
 	defer s.ballastMu.Unlock()
 
 	_ = os.Remove(filepath.Join(s.dir, ballastFile))
-	return do()
+	return doWrite()
 }
 
-// restoreBallast calls recreateBallastIfSpace, unless a write is about to use the ballast's space. The check for free space
-// cannot tell that, because statfs does not show a user's quota.
+// restoreBallast calls recreateBallastIfSpace, unless a write is about to use the ballast's space. The check for free
+// space cannot tell that, because statfs does not show a user's quota.
 func (s *guardedStore) restoreBallast() error {
 	if !s.ballastMu.TryLock() {
 		return nil // the caller tries again at its next tick
@@ -170,65 +182,67 @@ func (s *guardedStore) restoreBallast() error {
 	return recreateBallastIfSpace(s.dir)
 }
 
-// Close waits for late writes, then closes the store. What of raft still
-// writes after it ends as after a failure.
+// Close waits for the writes in progress, and then closes the backend. A goroutine that writes afterwards is
+// terminated, as after a failure.
 func (s *guardedStore) Close() error {
-	s.mu.Lock()
-	s.broken = true
-	s.mu.Unlock()
+	s.markBroken()
 	s.writes.Wait()
 	return s.backend.Close()
 }
 
-// createBallast keeps a little space for the moment the disk is full, and proves
-// that the disk can be written.
+// createBallast writes the ballast file in dir, unless it already exists with its full size. Writing it also proves
+// that the disk accepts writes.
 func createBallast(dir string) error {
 	path := filepath.Join(dir, ballastFile)
-	if st, err := os.Stat(path); err == nil && st.Size() == ballastBytes {
+	if info, err := os.Stat(path); err == nil && info.Size() == ballastBytes {
 		return nil
 	}
 	return writeSynced(path, make([]byte, ballastBytes))
 }
 
-// DiskReserveUsed says that raft in dir has needed the space that it kept for a full disk,
-// and has not got it back.
+// DiskReserveUsed reports whether the Raft store in dir has given up the space that it reserves for a full disk, and
+// has not been able to reserve it again.
 func DiskReserveUsed(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, ballastFile))
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// recreateBallastIfSpace lays the ballast again once there is plenty of space.
+// recreateBallastIfSpace creates the ballast file again if it is missing and the disk has plenty of free space.
 func recreateBallastIfSpace(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, ballastFile)); err == nil {
 		return nil
 	}
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
+
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
 		return fmt.Errorf("check free disk space: %w", err)
 	}
-	if fs.Bavail*uint64(fs.Bsize) < 64*ballastBytes {
+	if stat.Bavail*uint64(stat.Bsize) < minFreeForBallast {
 		return nil
 	}
 	return createBallast(dir)
 }
 
-// checkDiskWritable proves that the disk takes a write again.
+// checkDiskWritable returns nil if dir can hold the ballast and accepts a further synced write.
 func checkDiskWritable(dir string) error {
 	if err := createBallast(dir); err != nil {
 		return err
 	}
+
 	path := filepath.Join(dir, "probe")
 	defer os.Remove(path)
 	return writeSynced(path, make([]byte, 4096))
 }
 
-func writeSynced(path string, b []byte) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+// writeSynced writes a file and syncs it to disk. It removes the file if the write fails.
+func writeSynced(path string, data []byte) error {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("write raft directory: %w", err)
 	}
-	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
+
+	_, err = file.Write(data)
+	err = errors.Join(err, file.Sync(), file.Close())
 	if err != nil {
 		_ = os.Remove(path)
 		return fmt.Errorf("write raft directory: %w", err)

@@ -13,90 +13,111 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// streamDispatcher owns the stream layer that was given to the node, and hands what it
-// accepts to the layer of the raft instance that runs now. Between two
-// instances connections are refused.
+// Every Raft connection begins with a handshake from the dialler: one length byte, and then the Raft id of the server
+// that it wants to reach. Another incarnation closes the connection, so a wiped node never answers for the old one.
+
+// maxHandshakeIDBytes is the longest Raft id that the handshake's length byte can describe.
+const maxHandshakeIDBytes = 255
+
+// errDial marks a failure to open a new connection.
+var errDial = errors.New("dial raft peer")
+
+// streamDispatcher owns Options.Stream, and passes the connections that it accepts to the running Raft instance. While
+// no instance is running, it closes them.
 type streamDispatcher struct {
 	underlying raft.StreamLayer
 	log        *slog.Logger
 
 	mu      sync.Mutex
-	current *streamLayer
+	current *streamLayer // nil while Raft is down
 	closed  bool
-	done    chan struct{}
+	done    chan struct{} // closed when the accept loop has returned
 }
 
-func newStreamDispatcher(under raft.StreamLayer, log *slog.Logger) *streamDispatcher {
-	g := &streamDispatcher{underlying: under, log: log, done: make(chan struct{})}
-	go g.run()
-	return g
+// newStreamDispatcher starts accepting connections from underlying.
+func newStreamDispatcher(underlying raft.StreamLayer, log *slog.Logger) *streamDispatcher {
+	d := &streamDispatcher{underlying: underlying, log: log, done: make(chan struct{})}
+	go d.run()
+	return d
 }
 
-// run accepts until the stream layer is closed.
-func (g *streamDispatcher) run() {
-	defer close(g.done)
+// run accepts and dispatches connections until the underlying stream layer is closed.
+func (d *streamDispatcher) run() {
+	defer close(d.done)
 	for {
-		conn, err := g.underlying.Accept()
+		conn, err := d.underlying.Accept()
 		if err != nil {
-			g.mu.Lock()
-			closed := g.closed
-			g.mu.Unlock()
-			if closed || errors.Is(err, net.ErrClosed) {
+			if d.isClosed() || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			g.log.Warn("raft accept failed", "err", err)
-			time.Sleep(100 * time.Millisecond) // out of descriptors: do not spin
+			d.log.Warn("raft accept failed", "err", err)
+			time.Sleep(100 * time.Millisecond) // avoid a busy loop if the process is out of file descriptors
 			continue
 		}
-		g.mu.Lock()
-		l := g.current
-		g.mu.Unlock()
-		if l == nil || !l.offer(conn) {
+
+		d.mu.Lock()
+		layer := d.current
+		d.mu.Unlock()
+		if layer == nil || !layer.offer(conn) {
 			_ = conn.Close()
 		}
 	}
 }
 
-func (g *streamDispatcher) setLayer(l *streamLayer) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.current = l
+func (d *streamDispatcher) isClosed() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.closed
 }
 
-// Close closes the stream layer below and waits for the accept loop.
-func (g *streamDispatcher) Close() error {
-	g.mu.Lock()
-	g.closed = true
-	g.mu.Unlock()
-	err := g.underlying.Close()
-	<-g.done
+// setLayer directs new connections to layer. With nil, they are closed instead.
+func (d *streamDispatcher) setLayer(layer *streamLayer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.current = layer
+}
+
+// Close closes the underlying stream layer, and waits for the accept loop to return.
+func (d *streamDispatcher) Close() error {
+	d.mu.Lock()
+	d.closed = true
+	d.mu.Unlock()
+
+	err := d.underlying.Close()
+	<-d.done
 	return err
 }
 
-// streamLayer is the raft.StreamLayer of one raft instance. Closing it is the
-// fence: every connection is closed, and neither dial nor accept work again.
+// streamLayer is the raft.StreamLayer of one Raft instance. Closing it isolates that instance for good: all of its
+// connections are closed, and Dial and Accept fail.
 type streamLayer struct {
-	self             raft.ServerID
-	address          raft.ServerAddress
-	underlying       raft.StreamLayer
-	resolve          func(raft.ServerID) string // present host:port of a member, empty: unknown
-	checkPeerRelease func(node string, earlier bool) error
+	self       raft.ServerID
+	address    raft.ServerAddress
+	underlying raft.StreamLayer
+	// resolve returns a member's current host:port, or "" if that is unknown.
+	resolve          func(raft.ServerID) string
+	checkPeerRelease func(node string, isLegacy bool) error
 
 	accepted chan net.Conn
-	ctx      context.Context // ends with the layer, and its connections with it
+	ctx      context.Context // cancelled by Close, which closes all connections
 	cancel   context.CancelFunc
 }
 
+// newStreamLayer returns the stream layer for a new Raft instance.
 func (n *Node) newStreamLayer() *streamLayer {
-	l := &streamLayer{
-		self: n.id, address: addressOf(n.id, n.opts.PeerAddress), underlying: n.opts.Stream,
-		resolve: n.resolveMember, checkPeerRelease: n.checkPeerRelease, accepted: make(chan net.Conn),
+	layer := &streamLayer{
+		self:             n.id,
+		address:          addressOf(n.id, n.opts.PeerAddress),
+		underlying:       n.opts.Stream,
+		resolve:          n.resolveMember,
+		checkPeerRelease: n.checkPeerRelease,
+		accepted:         make(chan net.Conn),
 	}
-	l.ctx, l.cancel = context.WithCancel(context.Background())
-	return l
+	layer.ctx, layer.cancel = context.WithCancel(context.Background())
+	return layer
 }
 
-// offer hands over an accepted connection.
+// offer passes an incoming connection to Accept. It returns false if the layer is closed first.
 func (l *streamLayer) offer(conn net.Conn) bool {
 	select {
 	case l.accepted <- l.bind(conn, l.self):
@@ -106,13 +127,25 @@ func (l *streamLayer) offer(conn net.Conn) bool {
 	}
 }
 
-// bind has a connection end with the layer, and one with an earlier release at the change-over.
-func (l *streamLayer) bind(conn net.Conn, want raft.ServerID) *boundConn {
-	c := &boundConn{Conn: conn, expectedID: want, stopAutoClose: context.AfterFunc(l.ctx, func() { _ = conn.Close() }), checkPeer: func() error { return nil }}
-	if other, ok := conn.(interface{ Earlier() (string, bool) }); ok {
-		c.checkPeer = func() error { return l.checkPeerRelease(other.Earlier()) }
+// legacyPeerConn is a connection whose other end may be a legacy release.
+type legacyPeerConn interface {
+	// Earlier returns the name of the node at the other end, and whether it runs a legacy release.
+	Earlier() (node string, isLegacy bool)
+}
+
+// bind wraps conn so that it is closed together with the layer. A connection with a legacy release also stops working
+// once the cluster has migrated. expectedID is the id that the handshake must name, or "" for an outgoing connection.
+func (l *streamLayer) bind(conn net.Conn, expectedID raft.ServerID) *boundConn {
+	bound := &boundConn{
+		Conn:          conn,
+		expectedID:    expectedID,
+		stopAutoClose: context.AfterFunc(l.ctx, func() { _ = conn.Close() }),
+		checkPeer:     func() error { return nil },
 	}
-	return c
+	if peer, ok := conn.(legacyPeerConn); ok {
+		bound.checkPeer = func() error { return l.checkPeerRelease(peer.Earlier()) }
+	}
+	return bound
 }
 
 // Accept implements net.Listener.
@@ -125,30 +158,31 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr implements net.Listener: the address under which the group knows this
-// incarnation.
+// Addr implements net.Listener. It returns the Raft address of this incarnation.
 func (l *streamLayer) Addr() net.Addr { return streamAddr(l.address) }
 
-// Dial implements raft.StreamLayer. The first bytes name the incarnation that
-// is meant, and another one hangs up: a wiped node never answers for its
-// former self.
+// Dial implements raft.StreamLayer. It prefers the peer's current address from gossip, and sends the handshake that
+// names the intended incarnation.
 func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if l.ctx.Err() != nil {
 		return nil, net.ErrClosed
 	}
 	id, hostPort := splitAddress(address)
-	if id == "" || len(id) > 255 {
+	if id == "" || len(id) > maxHandshakeIDBytes {
 		return nil, fmt.Errorf("dial raft peer: bad address %q", address)
 	}
-	if now := l.resolve(id); now != "" {
-		hostPort = now
+	if current := l.resolve(id); current != "" {
+		hostPort = current
 	}
+
 	conn, err := l.underlying.Dial(raft.ServerAddress(hostPort), timeout)
 	if err != nil {
 		return nil, fmt.Errorf("%w %s: %w", errDial, id, err)
 	}
+
+	handshake := append([]byte{byte(len(id))}, id...)
 	_ = conn.SetDeadline(time.Now().Add(timeout))
-	if _, err := conn.Write(append([]byte{byte(len(id))}, id...)); err != nil {
+	if _, err := conn.Write(handshake); err != nil {
 		_ = conn.Close()
 		return nil, fmt.Errorf("handshake with raft peer %s: %w", id, err)
 	}
@@ -162,64 +196,69 @@ func (l *streamLayer) Close() error {
 	return nil
 }
 
-var errDial = errors.New("dial raft peer")
-
-// retryingTransport sends entries and heartbeats again where a connection that it has kept turns out dead,
-// as after a change of certificates. Raft would wait for the next heartbeat, and a leader with a
-// single follower left has stepped down by then.
+// retryingTransport resends entries and heartbeats if a pooled connection turns out to be dead, as after a change of
+// certificates. Raft itself would wait for the next heartbeat, and by then a leader with only one remaining follower
+// has stepped down.
 type retryingTransport struct{ *raft.NetworkTransport }
 
-// AppendEntries implements raft.Transport. A follower may be sent the same ones twice.
-func (t retryingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
-	began := time.Now()
+// AppendEntries implements raft.Transport. It retries quick failures, once for each connection that may be in the pool.
+// It is safe to send a follower the same entries twice.
+func (t retryingTransport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	start := time.Now()
+	var err error
 	for range rpcPoolSize + 1 {
 		*resp = raft.AppendEntriesResponse{}
-		err = t.NetworkTransport.AppendEntries(id, to, args, resp)
-		if err == nil || errors.Is(err, errDial) || time.Since(began) > rpcTimeout/10 {
+		err = t.NetworkTransport.AppendEntries(id, target, req, resp)
+		if err == nil || errors.Is(err, errDial) || time.Since(start) > rpcTimeout/10 {
 			break
 		}
 	}
 	return err
 }
 
-// boundConn is a connection that ends with its layer. An accepted one checks the
-// greeting at its first read.
+// boundConn is a connection that is closed together with its streamLayer.
 type boundConn struct {
 	net.Conn
 	stopAutoClose func() bool
-	checkPeer     func() error
-	expectedID    raft.ServerID // empty: dialled by us, or greeted
+	checkPeer     func() error  // fails if the other end runs a release that is no longer accepted
+	expectedID    raft.ServerID // empty if the connection is outgoing, or if the handshake has been read
 }
 
-func (c *boundConn) Read(b []byte) (int, error) {
+// Read verifies the handshake first, if this is the first read of an incoming connection.
+func (c *boundConn) Read(buf []byte) (int, error) {
 	if c.expectedID != "" {
 		if err := c.readHandshake(); err != nil {
 			return 0, err
 		}
 		c.expectedID = ""
 	}
-	n, err := c.Conn.Read(b)
+
+	n, err := c.Conn.Read(buf)
 	if c.checkPeer() != nil {
-		return 0, io.EOF // it was said once
+		return 0, io.EOF // checkPeer has already logged the rejection
 	}
 	return n, err
 }
 
-func (c *boundConn) Write(b []byte) (int, error) {
+// Write fails if the other end runs a release that is no longer accepted.
+func (c *boundConn) Write(buf []byte) (int, error) {
 	if err := c.checkPeer(); err != nil {
 		return 0, err
 	}
-	return c.Conn.Write(b)
+	return c.Conn.Write(buf)
 }
 
-// readHandshake reads whom the dialler meant. io.EOF ends the connection without
-// noise: the dialler will learn of this node's new incarnation by gossip.
+// readHandshake checks that the dialler wants to reach this incarnation. Every failure is reported as io.EOF, which
+// makes Raft close the connection without logging. The dialler will learn of the new incarnation through gossip.
 func (c *boundConn) readHandshake() error {
-	var size [1]byte
-	if _, err := io.ReadFull(c.Conn, size[:]); err != nil {
+	var length [1]byte
+	if _, err := io.ReadFull(c.Conn, length[:]); err != nil {
 		return io.EOF
 	}
-	id := make([]byte, size[0])
+
+	id := make([]byte, length[0])
 	if _, err := io.ReadFull(c.Conn, id); err != nil || raft.ServerID(id) != c.expectedID {
 		return io.EOF
 	}
@@ -231,6 +270,7 @@ func (c *boundConn) Close() error {
 	return c.Conn.Close()
 }
 
+// streamAddr is a Raft address as a net.Addr.
 type streamAddr string
 
 func (a streamAddr) Network() string { return "raft" }

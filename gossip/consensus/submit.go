@@ -3,7 +3,6 @@ package consensus
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -14,198 +13,248 @@ import (
 )
 
 const (
-	// callTimeout bounds one attempt at one node.
+	// callTimeout limits one attempt at one node.
 	callTimeout = 5 * time.Second
-	retryMin    = 100 * time.Millisecond
-	retryMax    = time.Second
-	// stuckTransferTimeout is how long a leader may refuse everything because of a
-	// leadership transfer that never ends, before raft is restarted.
+	// retryMin and retryMax bound the exponential backoff between attempts.
+	retryMin = 100 * time.Millisecond
+	retryMax = time.Second
+	// operatorTimeout limits an operator's command, whose context may have no deadline.
+	operatorTimeout = 30 * time.Second
+	// applyTimeout limits the wait for this node to apply a committed command. That normally happens just after the
+	// leader has applied it, or within twice Raft's CommitTimeout if the entry of announceCommit is lost.
+	applyTimeout = 5 * time.Second
+	// stuckTransferTimeout is how long an unfinished leadership transfer may block all commands before Raft is
+	// restarted.
 	stuckTransferTimeout = 10 * time.Second
 )
 
-// errNotLeader says that nothing was done.
+// errNotLeader means that the node that was asked is not the leader, and did nothing.
 var errNotLeader = errors.New("not the Raft leader")
 
-// submitState remembers, over the tries of one command, where the leader was said
-// to be, and whether any try may have been committed.
+// submitState is what submit remembers between the attempts for one command.
 type submitState struct {
-	leaderHint     string // peer address
-	peerIndex      int
-	maybeCommitted bool
+	leaderHint     string // the leader's peer address, according to the last response
+	peerIndex      int    // the round-robin position of nextLivePeer
+	maybeCommitted bool   // an earlier attempt may have been committed
 	// relayRefused makes the remaining tries go to the leader directly. The relay may be down or an older release.
-	relayRefused      bool
-	transferBlockedAt time.Time // since when a transfer of leadership stands in the way
+	relayRefused bool
+	// transferBlockedAt is when a leadership transfer began to block the command, or zero.
+	transferBlockedAt time.Time
 }
 
-// submit has a command committed, and returns the leader's answer. It tries
-// until ctx ends, with the same request id, so that a try whose answer was
-// lost is answered by the next. The error is then model.ErrNoQuorum; unsure
-// says whether the command may yet be committed.
-func (n *Node) submit(ctx context.Context, c command) (a commandResult, unsure bool, err error) {
-	c = n.fillHeader(c)
-	var at submitState
-	pause := retryMin
+// submit sends a command to the leader, and returns its result once it is committed. It retries with the same request
+// id, so that a retry recovers a lost response. If ctx is cancelled first, the error wraps model.ErrNoQuorum, and
+// maybeCommitted reports whether the command may still take effect.
+func (n *Node) submit(ctx context.Context, cmd command) (result commandResult, maybeCommitted bool, err error) {
+	cmd = n.fillHeader(cmd)
+	var progress submitState
+	backoff := retryMin
 	for {
-		a, err = n.submitOnce(ctx, c, &at)
-		if err == nil && a.Code == codeInvalid { // which no caller can act on
-			return a, false, fmt.Errorf("the Raft leader rejected the command: %s", a.Reason)
-		}
+		result, err = n.submitOnce(ctx, cmd, &progress)
 		if err == nil {
-			return a, false, nil
+			if result.Code == codeInvalid { // no caller can handle this result, so it is an error
+				return result, false, fmt.Errorf("the Raft leader rejected the command: %s", result.Reason)
+			}
+			return result, false, nil
 		}
-		at.maybeCommitted = at.maybeCommitted || errors.Is(err, errUnknownOutcome)
-		if !sleep(ctx, pause) {
-			return commandResult{}, at.maybeCommitted, fmt.Errorf("%w: %w", model.ErrNoQuorum, err)
+
+		if errors.Is(err, errUnknownOutcome) {
+			progress.maybeCommitted = true
 		}
-		pause = min(2*pause, retryMax)
+		if !sleep(ctx, backoff) {
+			return commandResult{}, progress.maybeCommitted, fmt.Errorf("%w: %w", model.ErrNoQuorum, err)
+		}
+		backoff = min(2*backoff, retryMax)
 	}
 }
 
-// fillHeader is a command of this node's, with an id of its own where it has none.
-func (n *Node) fillHeader(c command) command {
-	c.V, c.Node, c.RequestID = commandVersion, n.opts.Name, cmp.Or(c.RequestID, string(c.Op)+"/"+randomHex(8))
-	return c
+// fillHeader sets the command's version and sender, and gives it a random request id if it has none.
+func (n *Node) fillHeader(cmd command) command {
+	cmd.V = commandVersion
+	cmd.Node = n.opts.Name
+	cmd.RequestID = cmp.Or(cmd.RequestID, string(cmd.Op)+"/"+randomHex(8))
+	return cmd
 }
 
-// propose has a command of the leader's own committed; ok says that it was, and did something.
-func (n *Node) propose(ctx context.Context, inst *raftInstance, c command) (ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	a, err := inst.commit(ctx, n.fillHeader(c))
-	if err != nil || a.Code != codeOK {
-		n.log.Debug("lease command", "op", c.Op, "answer", a.Code, "err", err)
-	}
-	return err == nil && a.Code == codeOK
-}
-
-// submitOnce makes one attempt: here if this node leads, else at the leader it knows,
-// else at the next member that is alive.
-func (n *Node) submitOnce(ctx context.Context, c command, at *submitState) (commandResult, error) {
+// submitOnce makes one attempt to commit a command: locally if this node is the leader, and otherwise on another node.
+func (n *Node) submitOnce(ctx context.Context, cmd command, progress *submitState) (commandResult, error) {
 	inst, done := n.instance()
-	target := ""
+	if inst != nil && inst.raft.State() == raft.Leader {
+		defer done()
+		return n.commitAsLeader(ctx, inst, cmd, progress)
+	}
+
+	knownLeader := ""
 	if inst != nil {
-		if inst.raft.State() == raft.Leader {
-			defer done()
-			a, err := n.commitAsLeader(ctx, inst, c, at)
-			return a, err
-		}
-		target = inst.leaderAddress()
+		knownLeader = inst.leaderAddress()
 	}
 	done()
+	return n.submitRemotely(ctx, cmd, knownLeader, progress)
+}
+
+// submitRemotely sends a command to one other node. In order of preference, that is the leader that Raft knows, a
+// relay, the leader named in the previous response, or the next live member.
+func (n *Node) submitRemotely(
+	ctx context.Context, cmd command, knownLeader string, progress *submitState,
+) (commandResult, error) {
+	target := knownLeader
 	method := methodCommand
-	if relay := n.relayFor(c); target == "" && relay != "" && !at.relayRefused {
-		target, method = relay, methodRelay
+	relay := n.relayFor(cmd)
+	if target == "" && relay != "" && !progress.relayRefused {
+		target = relay
+		method = methodRelay
 	}
 	if target == "" || target == n.opts.PeerAddress {
-		target = at.leaderHint
+		target = progress.leaderHint
 	}
 	if target == "" {
-		target = n.nextLivePeer(at)
+		target = n.nextLivePeer(progress)
 	}
 	if target == "" {
 		return commandResult{}, errors.New("no Raft leader known")
 	}
-	r, err := n.callPeer(ctx, target, rpcRequest{Method: method, Command: &c})
-	if method == methodRelay && (err != nil || r.Result == nil) {
-		at.relayRefused = true
+
+	response, err := n.callPeer(ctx, target, rpcRequest{Method: method, Command: &cmd})
+	if method == methodRelay && (err != nil || response.Result == nil) {
+		progress.relayRefused = true
 	}
+
 	switch {
 	case err != nil:
-		at.leaderHint = ""
+		progress.leaderHint = ""
 		return commandResult{}, fmt.Errorf("%w: %w", errUnknownOutcome, err)
-	case r.Result != nil:
-		return *r.Result, nil
-	case r.NotLeader:
-		at.leaderHint = r.Leader
+	case response.Result != nil:
+		return *response.Result, nil
+	case response.NotLeader:
+		progress.leaderHint = response.Leader
 		return commandResult{}, errNotLeader
-	case r.Unknown != "":
-		return commandResult{}, fmt.Errorf("%w: %s", errUnknownOutcome, r.Unknown)
+	case response.Unknown != "":
+		return commandResult{}, fmt.Errorf("%w: %s", errUnknownOutcome, response.Unknown)
 	}
-	return commandResult{}, fmt.Errorf("ask the Raft leader: %s", r.Error)
+	return commandResult{}, fmt.Errorf("ask the Raft leader: %s", response.Error)
 }
 
-// commitAsLeader proposes as the leader, and has raft restarted where an unfinished
-// transfer of leadership blocks it for good.
-func (n *Node) commitAsLeader(ctx context.Context, inst *raftInstance, c command, at *submitState) (commandResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	if err := inst.checkMayPropose(c); err != nil {
-		return commandResult{}, err
-	}
-	// The others reject a removed node at once, and would wait out an election timeout for a leader that is gone.
-	// After a transfer, the commit fails and the caller turns to the new leader.
-	if c.Op == opRemove && len(c.Removed) > 0 && c.Removed[0].Node == n.opts.Name {
-		if err := n.YieldLeadership(ctx); err != nil {
-			n.log.Warn("cannot transfer Raft leadership before this node's removal", "err", err)
-		}
-	}
-
-	a, err := inst.commit(ctx, c)
-	if err == nil && a.Code == codeOK && c.Op == opRemove {
-		err = inst.removeServers(ctx, c.Removed[0].Node)
-	}
-	if err == nil && (isReadBarrier(c) || c.Op == opUpdatePrimary) {
-		a.Primary = n.primary.Load()
-	}
-	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		at.transferBlockedAt = time.Time{}
-		return a, err
-	}
-	if at.transferBlockedAt.IsZero() {
-		at.transferBlockedAt = time.Now()
-	} else if time.Since(at.transferBlockedAt) > stuckTransferTimeout {
-		inst.fail(errors.New("a Raft leadership transfer is stuck"))
-	}
-	return a, err
-}
-
-// leaderAddress is the host:port of the leader, empty where none is known.
-func (i *raftInstance) leaderAddress() string {
-	addr, _ := i.raft.LeaderWithID()
-	_, hostPort := splitAddress(addr)
-	return hostPort
-}
-
-// nextLivePeer takes the live members in turn.
-func (n *Node) nextLivePeer(at *submitState) string {
+// nextLivePeer returns the peer address of another live member, in round-robin order, or "" if there is none.
+func (n *Node) nextLivePeer(progress *submitState) string {
 	var peers []string
-	for _, m := range n.opts.Members() {
-		if m.Alive && m.Name != n.opts.Name && m.PeerAddress != "" {
-			peers = append(peers, m.PeerAddress)
+	for _, member := range n.opts.Members() {
+		if member.Alive && member.Name != n.opts.Name && member.PeerAddress != "" {
+			peers = append(peers, member.PeerAddress)
 		}
 	}
 	if len(peers) == 0 {
 		return ""
 	}
-	at.peerIndex++
-	return peers[at.peerIndex%len(peers)]
+
+	progress.peerIndex++
+	return peers[progress.peerIndex%len(peers)]
 }
 
-// callPeer puts one question to one node.
-func (n *Node) callPeer(ctx context.Context, peer string, q rpcRequest) (rpcResponse, error) {
+// commitAsLeader commits a command from this or another node, while this node is the leader. After a removal, it also
+// removes the node from the Raft configuration.
+func (n *Node) commitAsLeader(
+	ctx context.Context, inst *raftInstance, cmd command, progress *submitState,
+) (commandResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	q.Cluster, q.ProtocolVersion = n.opts.Cluster, n.opts.protocolVersion
-	body, err := json.Marshal(q)
+	if err := inst.checkMayPropose(cmd); err != nil {
+		return commandResult{}, err
+	}
+
+	// The others reject a removed node at once, and would wait out an election timeout for a leader that is gone.
+	// After a transfer, the commit fails and the caller turns to the new leader.
+	removesSelf := cmd.Op == opRemove && len(cmd.Removed) > 0 && cmd.Removed[0].Node == n.opts.Name
+	if removesSelf {
+		if err := n.YieldLeadership(ctx); err != nil {
+			n.log.Warn("cannot transfer Raft leadership before this node's removal", "err", err)
+		}
+	}
+
+	result, err := inst.commit(ctx, cmd)
+	if err == nil && result.Code == codeOK && cmd.Op == opRemove {
+		err = inst.removeServers(ctx, cmd.Removed[0].Node)
+	}
+	if err == nil && (isReadBarrier(cmd) || cmd.Op == opUpdatePrimary) {
+		result.Primary = n.primary.Load()
+	}
+
+	inst.failIfTransferStuck(err, progress)
+	return result, err
+}
+
+// failIfTransferStuck makes Raft restart if a leadership transfer has blocked a command for longer than
+// stuckTransferTimeout. commitErr is the error of the command's latest attempt.
+func (inst *raftInstance) failIfTransferStuck(commitErr error, progress *submitState) {
+	switch {
+	case !errors.Is(commitErr, raft.ErrLeadershipTransferInProgress):
+		progress.transferBlockedAt = time.Time{}
+	case progress.transferBlockedAt.IsZero():
+		progress.transferBlockedAt = time.Now()
+	case time.Since(progress.transferBlockedAt) > stuckTransferTimeout:
+		inst.fail(errors.New("a Raft leadership transfer is stuck"))
+	}
+}
+
+// propose makes one attempt to commit a command that originates on the leader. It reports whether the command was
+// committed with codeOK.
+func (n *Node) propose(ctx context.Context, inst *raftInstance, cmd command) bool {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	result, err := inst.commit(ctx, n.fillHeader(cmd))
+	if err != nil || result.Code != codeOK {
+		n.log.Debug("lease command", "op", cmd.Op, "answer", result.Code, "err", err)
+		return false
+	}
+	return true
+}
+
+// submitAndWait commits a command, and waits until this node's state reflects it, so that an operator's next query
+// sees the change. It returns a *model.Refusal if a guard refuses, and model.ErrStateChanged if the command is stale.
+// action is the prefix of error messages.
+func (n *Node) submitAndWait(ctx context.Context, action string, cmd command) error {
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
+	defer cancel()
+	if err := n.checkOperationAvailable(cmd.Op); err != nil {
+		return fmt.Errorf("%s: %w", action, err)
+	}
+
+	result, _, err := n.submit(ctx, cmd)
 	if err != nil {
-		return rpcResponse{}, fmt.Errorf("encode request: %w", err)
+		return fmt.Errorf("%s: %w", action, err)
 	}
-	b, err := n.opts.Call(ctx, peer, body)
-	var said interface{ Answer() string }
-	if errors.Is(err, model.ErrRemoved) && errors.As(err, &said) {
-		n.removalReason.Store(new(said.Answer()))
-	} else if err == nil {
-		n.removalReason.Store(nil)
+	if result.Refusal != nil {
+		return result.Refusal
 	}
-	if err != nil {
-		return rpcResponse{}, fmt.Errorf("ask %s: %w", peer, err)
+
+	if result.Primary != nil {
+		// The command has changed only the primary record. Do not wait for the log: clients may be waiting to write.
+		n.mergeRecords(coreRecords{Primary: result.Primary})
+	} else {
+		n.awaitApplied(ctx, result.Index)
 	}
-	var r rpcResponse
-	if len(b) > maxBodyBytes {
-		return rpcResponse{}, fmt.Errorf("ask %s: response of %d bytes is too large", peer, len(b))
+
+	if result.Code == codeStale {
+		return fmt.Errorf("%s: %w", action, model.ErrStateChanged)
 	}
-	if err := json.Unmarshal(b, &r); err != nil {
-		return rpcResponse{}, fmt.Errorf("read response from %s: %w", peer, err)
+	return nil
+}
+
+// awaitApplied waits until this node has applied the log entry at index. It returns false if that takes longer than
+// applyTimeout, or if ctx is cancelled.
+func (n *Node) awaitApplied(ctx context.Context, index uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+
+	for {
+		inst, done := n.instance()
+		applied := inst != nil && inst.machine.appliedIndex() >= index
+		done()
+		if applied {
+			return true
+		}
+		if !sleep(ctx, 10*time.Millisecond) {
+			return false
+		}
 	}
-	return r, nil
 }

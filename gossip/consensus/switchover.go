@@ -8,7 +8,7 @@ import "resilver/watchdog/state"
 // switchoverBlocker returns why the leases forbid starting this switchover, or "".
 func (s *clusterState) switchoverBlocker(change *state.RoleChange) string {
 	switch {
-	case s.RecoverySerial != 0: // just after a quorum recovery, an earlier lease may still be in force
+	case s.RecoverySerial != 0: // just after a quorum recovery, an earlier lease may still be valid
 		return "a rebuild may be in progress"
 	case s.RepairLease != nil:
 		return s.RepairLease.Holder + " is repairing rows"

@@ -1,0 +1,123 @@
+package consensus
+
+import (
+	"slices"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// recordStart adds the rebuild of a newly granted lease to the history, and charges the budgets if it is a healing
+// attempt. A resumed rebuild replaces its previous record, but keeps the start time.
+func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
+	rec := model.Record{
+		ID:           req.ID,
+		Node:         lease.Holder,
+		Trigger:      req.Trigger,
+		By:           truncateText(req.By),
+		Cause:        req.Cause,
+		Provisioning: req.Provisioning,
+		Donor:        req.Donor,
+		Method:       req.Method,
+		Token:        lease.Token,
+		Started:      lease.Since,
+	}
+
+	var previous model.Record
+	if i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.ID == req.ID }); i >= 0 {
+		previous = s.History[i]
+		rec.Started = previous.Started
+		s.History = slices.Delete(s.History, i, i+1)
+	}
+
+	if previous.CopyPending { // the rebuild was charged when it made its clone
+		s.MoveCharge(previous.Token, rec.Token)
+	} else {
+		charge := model.BudgetCharge{Token: rec.Token, Node: lease.Holder, At: s.Clock}
+		s.Charge(req.Kind(), charge, rec.IsHealAttempt())
+	}
+
+	s.History = slices.Insert(s.History, 0, rec)
+	s.trimHistory()
+}
+
+// trimHistory drops the oldest records beyond the limits. Row repairs by scans have a lower limit of their own. There
+// can be many of them, and they must not evict rebuilds, whose outcomes are looked up later.
+func (s *clusterState) trimHistory() {
+	scans := 0
+	s.History = slices.DeleteFunc(s.History, func(rec model.Record) bool {
+		if rec.Trigger != state.TriggerScan {
+			return false
+		}
+		scans++
+		return scans > maxScanRecords
+	})
+
+	if len(s.History) > maxHistory {
+		s.History = slices.Delete(s.History, maxHistory, len(s.History))
+	}
+}
+
+// finishRecord replaces the history record for a lease token with rec, which reports the outcome. The fields that
+// were set when the lease was granted are preserved. It returns the stored record, or rec if the token has none.
+func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record {
+	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
+	if i < 0 {
+		return rec
+	}
+
+	existing := s.History[i]
+	rec.ID = existing.ID
+	rec.Node = existing.Node
+	rec.Donor = existing.Donor
+	rec.Token = existing.Token
+	rec.Started = existing.Started
+	rec.Trigger = existing.Trigger
+	rec.By = existing.By
+	rec.Cause = existing.Cause
+	rec.Provisioning = existing.Provisioning
+	if rec.Method == "" {
+		rec.Method = existing.Method
+	}
+
+	if !slices.Contains(model.Results(), rec.Outcome) {
+		rec.Outcome = model.Failed
+	}
+	rec.Error = truncateText(rec.Error)
+	rec.Ended = s.now()
+	if !existing.Ended.IsZero() && !existing.CopyPending {
+		rec.Ended = existing.Ended
+	}
+
+	s.History[i] = rec
+	return rec
+}
+
+// recordLateOutcome handles the release of a lease that has already ended. The former holder may still report the
+// outcome of a rebuild whose lease was ended for it, or why it gave up a pending clone.
+func (s *clusterState) recordLateOutcome(cmd command) {
+	awaitsOutcome := func(rec model.Record) bool {
+		endedWithoutHolder := len(rec.Steps) == 0 && (rec.Outcome == model.Failed || rec.Expired)
+		return rec.Token == cmd.Token && rec.Node == cmd.Node && (rec.CopyPending || endedWithoutHolder)
+	}
+	if cmd.Token == 0 || !slices.ContainsFunc(s.History, awaitsOutcome) {
+		return
+	}
+
+	rec := s.finishRecord(cmd.Token, *cmd.Record)
+	s.Refund(rec)
+	s.ChargeFallback(rec)
+	if rec.Outcome == model.Healed {
+		s.RecordOutcome(rec, s.Clock)
+	}
+}
+
+// lastAttemptFailed reports whether the node's most recent finished healing attempt failed or was rolled back.
+func (s *clusterState) lastAttemptFailed(node string) bool {
+	for _, rec := range s.History {
+		if rec.Node == node && rec.Outcome != "" && rec.IsHealAttempt() {
+			return rec.Outcome == model.Failed || rec.Outcome == model.RolledBack
+		}
+	}
+	return false
+}

@@ -1,0 +1,185 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"resilver/watchdog/model"
+)
+
+// A survey asks the other members for their status. It is how a node learns that it was removed. That matters most
+// after a quorum recovery: if the lost majority returns, it can elect a leader, but must not grant anything.
+
+// memberReply is one member's response to a survey.
+type memberReply struct {
+	responded     bool
+	status        *nodeStatus // nil if the member gave no status, for example because its Raft is not running
+	removalReason string      // set if the member rejects this node as removed
+}
+
+// removalNotice records that another member has rejected this node as removed.
+type removalNotice struct {
+	reason     string
+	reportedBy raft.ServerID
+	since      time.Time
+}
+
+// fetchMemberStatus returns the status of the member with this Raft id, or nil if that incarnation gives none.
+func (n *Node) fetchMemberStatus(ctx context.Context, id raft.ServerID) *nodeStatus {
+	peerAddress := n.resolveMember(id)
+	if peerAddress == "" {
+		return nil
+	}
+
+	status, err := n.fetchStatus(ctx, peerAddress)
+	if err != nil || status == nil || status.RaftID != string(id) {
+		return nil
+	}
+	return status
+}
+
+// fetchStatus returns the status of the node at peerAddress, or nil if its Raft is not running. It also merges that
+// node's core records into this node's cache.
+func (n *Node) fetchStatus(ctx context.Context, peerAddress string) (*nodeStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+
+	response, err := n.callPeer(ctx, peerAddress, rpcRequest{Method: methodStatus})
+	if response.Status != nil {
+		n.mergeRecords(response.Status.coreRecords)
+	}
+	return response.Status, err
+}
+
+// surveyMembers asks the other members for their status in parallel, and notes whether any of them rejects this node
+// as removed. With skipAlive, it asks only the members that gossip does not show as alive.
+func (n *Node) surveyMembers(ctx context.Context, inst *raftInstance, skipAlive bool) map[raft.ServerID]memberReply {
+	members := n.opts.Members()
+	replies := map[raft.ServerID]memberReply{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, server := range inst.servers() {
+		if server.ID == n.id || skipAlive && isAliveInGossip(members, server.ID) {
+			continue
+		}
+		wg.Go(func() {
+			reply := n.queryMember(ctx, server)
+			mu.Lock()
+			defer mu.Unlock()
+			replies[server.ID] = reply
+		})
+	}
+	wg.Wait()
+
+	n.updateRemovalNotice(inst, replies)
+	return replies
+}
+
+// updateRemovalNotice clears the removal notice if the member that reported it accepts this node again. It then sets a
+// notice if there is none and a member rejects this node.
+func (n *Node) updateRemovalNotice(inst *raftInstance, replies map[raft.ServerID]memberReply) {
+	if notice := inst.removalNotice.Load(); notice != nil && replies[notice.reportedBy].status != nil {
+		inst.removalNotice.Store(nil)
+	}
+
+	for id, reply := range replies {
+		if reply.removalReason == "" {
+			continue
+		}
+		notice := &removalNotice{reason: reply.removalReason, reportedBy: id, since: time.Now()}
+		if inst.removalNotice.CompareAndSwap(nil, notice) {
+			n.log.Warn("this node was removed from the cluster and no longer participates",
+				"by", id, "reason", reply.removalReason)
+		}
+	}
+}
+
+// queryMember asks one member for its status. If gossip has no address for it, it uses the one in the Raft
+// configuration.
+func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply {
+	_, configuredAddress := splitAddress(server.Address)
+	status, err := n.fetchStatus(ctx, cmp.Or(n.resolveMember(server.ID), configuredAddress))
+
+	var rejection peerError
+	rejected := errors.As(err, &rejection)
+	switch {
+	case rejected && errors.Is(err, model.ErrRemoved):
+		return memberReply{responded: true, removalReason: rejection.Answer()}
+	case err != nil:
+		return memberReply{responded: rejected}
+	case status != nil && status.RaftID != string(server.ID): // another incarnation, or another node
+		return memberReply{responded: status.Name == nameOf(server.ID)}
+	}
+	return memberReply{responded: true, status: status}
+}
+
+// surveyAsLeader surveys all members, and returns the delay until the next survey. The leader grants no lease in a
+// term until a quorum has responded and no member has reported it as removed. It also uses the replies to synchronise
+// the cluster clock and to upgrade the protocol.
+//
+// A leader of a release before 9dedbcf makes no survey. Such a sidecar in a lost majority must be kept from starting.
+func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Duration {
+	term := inst.leaderTerm.Load()
+	replies := n.surveyMembers(ctx, inst, false)
+	if inst.removalNotice.Load() != nil {
+		return memberUpkeepInterval
+	}
+	if !n.quorumResponded(inst, replies) {
+		return 0
+	}
+
+	readings := []*clockReading{inst.machine.readClock(inst.wallClock())}
+	for _, reply := range replies {
+		if reply.status != nil && reply.status.Clock != nil {
+			readings = append(readings, reply.status.Clock)
+		}
+	}
+	if inst.surveyedTerm.Load() != term {
+		inst.machine.syncClock(readings)
+	}
+
+	n.upgradeProtocol(ctx, inst, replies)
+	n.recordOldestProtocol(ctx, inst, replies)
+	inst.surveyedTerm.Store(term)
+
+	for _, reply := range replies {
+		if !reply.responded || !inst.machine.hasDocument() {
+			return memberUpkeepInterval
+		}
+	}
+	return recordSyncInterval
+}
+
+// quorumResponded reports whether a majority of the voters responded to a survey. This node counts as having responded.
+func (n *Node) quorumResponded(inst *raftInstance, replies map[raft.ServerID]memberReply) bool {
+	var voters, responded int
+	for _, server := range inst.servers() {
+		if server.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if server.ID == n.id || replies[server.ID].responded {
+			responded++
+		}
+	}
+	return responded >= quorumSize(voters)
+}
+
+// checkMayPropose returns an error if this leader must not commit the command. A leader that was removed accepts only
+// releases. A leader grants leases and serves read barriers only after it has surveyed the members in this term.
+func (inst *raftInstance) checkMayPropose(cmd command) error {
+	if notice := inst.removalNotice.Load(); notice != nil && cmd.Op != opRelease {
+		return errors.New(notice.reason)
+	}
+
+	needsSurvey := cmd.Op == opAcquire || isReadBarrier(cmd)
+	if needsSurvey && inst.surveyedTerm.Load() != inst.raft.CurrentTerm() {
+		return raft.ErrNotLeader // for these commands, this node does not count as the leader yet
+	}
+	return nil
+}
