@@ -15,111 +15,118 @@ import (
 
 const day = 24 * time.Hour
 
-// skewedCluster is a group whose wall clocks can be set.
+// skewedCluster is a test cluster in which each node's wall clock can be set.
 type skewedCluster struct {
 	*testCluster
 	offsets map[string]*atomic.Int64
 }
 
-// withSkewedCluster runs a test with a group whose members know the rules of that edition.
-func withSkewedCluster(t *testing.T, rules int, do func(t *testing.T, g skewedCluster)) {
+// withSkewedCluster runs a test with a skewedCluster of three nodes with the given protocol version.
+func withSkewedCluster(t *testing.T, protocolVersion int, do func(t *testing.T, tc skewedCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := skewedCluster{newTestCluster(t, 1, threeNodes()...), map[string]*atomic.Int64{}}
-		defer g.stopAll()
+		tc := skewedCluster{newTestCluster(t, 1, threeNodes()...), map[string]*atomic.Int64{}}
+		defer tc.stopAll()
 		for _, name := range threeNodes() {
-			g.offsets[name] = new(atomic.Int64)
-			g.hosts[name].tune = func(o *Options) {
-				o.protocolVersion, o.TTL, o.wallClock = rules, 2*time.Minute, func() time.Time { return g.now(name) }
+			tc.offsets[name] = new(atomic.Int64)
+			tc.hosts[name].tune = func(o *Options) {
+				o.protocolVersion, o.TTL, o.wallClock = protocolVersion, 2*time.Minute, func() time.Time { return tc.now(name) }
 			}
 		}
-		g.startAll()
-		g.waitUntil("the rules are amended", func() bool { return !g.stateMachineOf(g.leader()).lacksOperation(opSetPrimary) })
+		tc.startAll()
+		tc.waitUntil("the rules are amended", func() bool { return !tc.stateMachineOf(tc.leader()).lacksOperation(opSetPrimary) })
 		time.Sleep(5 * time.Second)
-		do(t, g)
+		do(t, tc)
 	})
 }
 
-func (g skewedCluster) now(name string) time.Time {
-	return time.Now().Add(time.Duration(g.offsets[name].Load()))
+// now returns the time on the named node's wall clock.
+func (tc skewedCluster) now(name string) time.Time {
+	return time.Now().Add(time.Duration(tc.offsets[name].Load()))
 }
 
-func (g skewedCluster) setOffset(off time.Duration, names ...string) {
+// setOffset sets how far the wall clocks of the named nodes are ahead.
+func (tc skewedCluster) setOffset(off time.Duration, names ...string) {
 	for _, name := range names {
-		g.offsets[name].Store(int64(off))
+		tc.offsets[name].Store(int64(off))
 	}
 }
 
-// heal is a whole rebuild; it returns the guard that refuses it.
-func (g skewedCluster) heal(node string, b model.Budget) (guard string) {
-	g.t.Helper()
+// heal runs a whole rebuild of the node. It returns the guard that refuses it, or "".
+func (tc skewedCluster) heal(node string, b model.Budget) (guard string) {
+	tc.t.Helper()
 	r := leaseRequest(randomHex(4))
-	r.Donor, r.Budget = g.otherNode(node), b
-	l, err := g.node(node).Acquire(g.t.Context(), *r)
+	r.Donor, r.Budget = tc.otherNode(node), b
+	l, err := tc.node(node).Acquire(tc.t.Context(), *r)
 	if no, ok := errors.AsType[*model.Refusal](err); ok {
 		return no.Guard
 	}
 	if err == nil {
-		err = l.Release(g.t.Context(), model.Record{Outcome: model.Healed})
+		err = l.Release(tc.t.Context(), model.Record{Outcome: model.Healed})
 	}
 	if err != nil {
-		g.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	return ""
 }
 
-func (g skewedCluster) wantHeal(node string, b model.Budget, guard string) {
-	g.t.Helper()
-	if got := g.heal(node, b); got != guard {
-		g.t.Fatalf("%s is refused by %q, want %q", node, got, guard)
+// wantHeal fails the test unless that guard refuses a rebuild of the node. An empty guard means that the rebuild must
+// succeed.
+func (tc skewedCluster) wantHeal(node string, b model.Budget, guard string) {
+	tc.t.Helper()
+	if got := tc.heal(node, b); got != guard {
+		tc.t.Fatalf("%s is refused by %q, want %q", node, got, guard)
 	}
 }
 
-// pause is asked for at one node, as root, for a time by that node's clock; 0 for none.
-func (g skewedCluster) pause(at, node, reason string, d time.Duration) {
-	g.t.Helper()
+// pause asks the node named by at to pause healing of node, for a duration on its own clock. A duration of 0 means
+// indefinitely.
+func (tc skewedCluster) pause(at, node, reason string, d time.Duration) {
+	tc.t.Helper()
 	p := model.Pause{By: "root", Reason: reason, Node: node}
 	if d != 0 {
-		p.Until = state.StampOf(g.now(at).Add(d))
+		p.Until = state.StampOf(tc.now(at).Add(d))
 	}
-	if err := g.node(at).Pause(g.t.Context(), p); err != nil {
-		g.t.Fatal(err)
+	if err := tc.node(at).Pause(tc.t.Context(), p); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-// wantPauses holds what every node shows against reasons, each with the minutes that are
-// left by that node's own clock.
-func (g skewedCluster) wantPauses(want ...string) {
-	g.t.Helper()
+// wantPauses checks the pauses that every node reports. Each is given as its reason, followed by the minutes that
+// remain on that node's clock.
+func (tc skewedCluster) wantPauses(want ...string) {
+	tc.t.Helper()
 	time.Sleep(3 * time.Second)
 	for _, name := range threeNodes() {
 		var got []string
-		for _, p := range g.node(name).State().Pauses {
+		for _, p := range tc.node(name).State().Pauses {
 			if !p.Until.IsZero() {
-				p.Reason += fmt.Sprintf(" %.0f", p.Until.Sub(g.now(name)).Minutes())
+				p.Reason += fmt.Sprintf(" %.0f", p.Until.Sub(tc.now(name)).Minutes())
 			}
 			got = append(got, p.Reason)
 		}
 		if !slices.Equal(got, want) {
-			g.t.Fatalf("%s shows the pauses %q, want %q", name, got, want)
+			tc.t.Fatalf("%s shows the pauses %q, want %q", name, got, want)
 		}
 	}
 }
 
-// forEachClockFault runs a test for each way in which clocks are wrong: during calls what is done meanwhile.
-func forEachClockFault(t *testing.T, do func(t *testing.T, g skewedCluster, during func(func()))) {
+// forEachClockFault runs a test with the clock of the leader, of a follower or of all nodes a day ahead or behind. The
+// test passes to during what should happen while the clocks are wrong. Afterwards they either stay wrong or are
+// corrected.
+func forEachClockFault(t *testing.T, do func(t *testing.T, tc skewedCluster, during func(func()))) {
 	t.Helper()
 	for _, off := range []time.Duration{day, -day} {
 		for _, who := range []string{"leader", "follower", "all"} {
 			for _, stays := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s %s stays=%t", who, off, stays), func(t *testing.T) {
-					withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
-						names := map[string][]string{"leader": {g.leader()}, "follower": {g.otherNode(g.leader())}, "all": threeNodes()}[who]
-						do(t, g, func(meanwhile func()) {
-							g.setOffset(off, names...)
+					withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
+						names := map[string][]string{"leader": {tc.leader()}, "follower": {tc.otherNode(tc.leader())}, "all": threeNodes()}[who]
+						do(t, tc, func(meanwhile func()) {
+							tc.setOffset(off, names...)
 							meanwhile()
 							if !stays {
-								g.setOffset(0, names...)
+								tc.setOffset(0, names...)
 							}
 						})
 					})
@@ -131,24 +138,23 @@ func forEachClockFault(t *testing.T, do func(t *testing.T, g skewedCluster, duri
 
 var generousBudget = model.Budget{NodePerDay: 100, ClusterPerHour: 100}
 
-// TestInvariant10RateLimitsSurviveAWrongClock: a cooldown lasts as long as it is configured, and budgets stay
-// charged, whether they began before a clock went wrong or meanwhile. Every node says so by
-// its own clock.
+// A cooldown lasts as long as configured and budgets stay charged, whether they began before or while a clock was
+// wrong. Every node reports the remaining time correctly for its own clock.
 func TestInvariant10RateLimitsSurviveAWrongClock(t *testing.T) {
-	forEachClockFault(t, func(t *testing.T, g skewedCluster, during func(func())) {
+	forEachClockFault(t, func(t *testing.T, tc skewedCluster, during func(func())) {
 		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 3 * time.Minute}
-		g.wantHeal("db1", cools, "")
+		tc.wantHeal("db1", cools, "")
 		during(func() {
-			g.wantHeal("db1", cools, "cooldown")
-			g.wantHeal("db2", cools, "")
+			tc.wantHeal("db1", cools, "cooldown")
+			tc.wantHeal("db2", cools, "")
 		})
 		time.Sleep(2 * time.Minute)
 		for _, node := range []string{"db1", "db2"} {
-			g.wantHeal(node, cools, "cooldown")
-			g.wantHeal(node, model.Budget{NodePerDay: 1, ClusterPerHour: 100}, "budget-node")
-			g.wantHeal(node, model.Budget{NodePerDay: 100, ClusterPerHour: 2}, "budget-cluster")
+			tc.wantHeal(node, cools, "cooldown")
+			tc.wantHeal(node, model.Budget{NodePerDay: 1, ClusterPerHour: 100}, "budget-node")
+			tc.wantHeal(node, model.Budget{NodePerDay: 100, ClusterPerHour: 2}, "budget-cluster")
 			for _, at := range threeNodes() {
-				s, now := g.node(at).State(), g.now(at)
+				s, now := tc.node(at).State(), tc.now(at)
 				var left []float64
 				for _, b := range s.Attempts.RateLimits(model.AttemptClone, model.Budget{NodePerDay: 1, ClusterPerHour: 2, Cooldown: cools.Cooldown}, node, now) {
 					left = append(left, b.Until.Sub(now).Round(time.Minute).Minutes())
@@ -159,96 +165,95 @@ func TestInvariant10RateLimitsSurviveAWrongClock(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute + time.Second)
-		g.wantHeal("db1", cools, "")
-		g.wantHeal("db2", cools, "")
+		tc.wantHeal("db1", cools, "")
+		tc.wantHeal("db2", cools, "")
 	})
 }
 
-// TestPausesKeepTheirDurationWithAWrongClock: each lasts as long as it was asked for.
 func TestPausesKeepTheirDurationWithAWrongClock(t *testing.T) {
-	forEachClockFault(t, func(_ *testing.T, g skewedCluster, during func(func())) {
-		lead := g.leader()
-		g.pause(lead, "db1", "before", 3*time.Minute)
+	forEachClockFault(t, func(_ *testing.T, tc skewedCluster, during func(func())) {
+		lead := tc.leader()
+		tc.pause(lead, "db1", "before", 3*time.Minute)
 		during(func() {
-			g.pause(lead, "db2", "at the leader", 2*time.Minute)
-			g.pause(g.otherNode(lead), "db3", "at another", 2*time.Minute)
+			tc.pause(lead, "db2", "at the leader", 2*time.Minute)
+			tc.pause(tc.otherNode(lead), "db3", "at another", 2*time.Minute)
 		})
-		g.pause(lead, "", "after", time.Minute)
-		g.wantPauses("before 3", "at the leader 2", "at another 2", "after 1")
+		tc.pause(lead, "", "after", time.Minute)
+		tc.wantPauses("before 3", "at the leader 2", "at another 2", "after 1")
 		time.Sleep(110 * time.Second)
 		for _, node := range threeNodes() {
-			g.wantHeal(node, generousBudget, "paused")
+			tc.wantHeal(node, generousBudget, "paused")
 		}
 		time.Sleep(10 * time.Second)
-		g.wantPauses("before 1")
-		g.wantHeal("db1", generousBudget, "paused")
-		g.wantHeal("db2", generousBudget, "")
-		g.wantHeal("db3", generousBudget, "")
+		tc.wantPauses("before 1")
+		tc.wantHeal("db1", generousBudget, "paused")
+		tc.wantHeal("db2", generousBudget, "")
+		tc.wantHeal("db3", generousBudget, "")
 	})
 }
 
-// TestPauseSurvivesWrongClocksAcrossLeadersAndRestarts: what has passed is not forgotten, and no clock
-// with which a machine comes up ends a pause.
+// The time that a pause has already lasted is not forgotten, and a machine that boots with a wrong clock does not end
+// the pause.
 func TestPauseSurvivesWrongClocksAcrossLeadersAndRestarts(t *testing.T) {
-	withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
-		g.setOffset(day, "db1")
-		g.setOffset(-day, "db2")
-		g.pause("db3", "", "racks", 10*time.Minute)
+	withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
+		tc.setOffset(day, "db1")
+		tc.setOffset(-day, "db2")
+		tc.pause("db3", "", "racks", 10*time.Minute)
 		for left := 9; left > 5; left-- {
 			time.Sleep(55 * time.Second)
-			if err := g.node(g.leader()).YieldLeadership(t.Context()); err != nil {
+			if err := tc.node(tc.leader()).YieldLeadership(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			g.wantPauses(fmt.Sprint("racks ", left))
+			tc.wantPauses(fmt.Sprint("racks ", left))
 		}
 		time.Sleep(3 * time.Minute)
-		g.stopAll()
-		g.setOffset(7*day, "db1", "db2")
-		g.start("db3") // whose clock is right, and without which there is no majority at first
-		g.start("db1")
-		g.waitUntil("a leader", func() bool { return g.node("db1").State().Quorum })
+		tc.stopAll()
+		tc.setOffset(7*day, "db1", "db2")
+		tc.start("db3") // its clock is right, and the first quorum must include it
+		tc.start("db1")
+		tc.waitUntil("a leader", func() bool { return tc.node("db1").State().Quorum })
 		time.Sleep(2 * time.Minute)
-		g.wantHeal("db1", generousBudget, "paused")
+		tc.wantHeal("db1", generousBudget, "paused")
 		time.Sleep(2 * time.Minute)
-		g.wantHeal("db1", generousBudget, "")
+		tc.wantHeal("db1", generousBudget, "")
 	})
 }
 
-// TestOutageCountsAsElapsedTime: the time for which a majority or all were away has passed, whoever leads
-// after it.
+// The time during which a majority or all nodes were down counts towards pauses and cooldowns, whichever node leads
+// afterwards.
 func TestOutageCountsAsElapsedTime(t *testing.T) {
 	for name, all := range map[string]bool{"all": true, "a majority": false} {
 		t.Run(name, func(t *testing.T) {
-			withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
+			withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
 				cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 5 * time.Minute}
-				g.wantHeal("db1", cools, "")
-				g.pause("db1", "", "short", 5*time.Minute)
-				g.pause("db1", "db3", "long", 17*time.Minute)
-				g.stop("db2")
-				time.Sleep(time.Minute) // it misses what the others still write
-				if g.stop("db3"); all {
-					g.stop("db1")
+				tc.wantHeal("db1", cools, "")
+				tc.pause("db1", "", "short", 5*time.Minute)
+				tc.pause("db1", "db3", "long", 17*time.Minute)
+				tc.stop("db2")
+				time.Sleep(time.Minute) // db2 misses what the others write meanwhile
+				if tc.stop("db3"); all {
+					tc.stop("db1")
 				}
 				time.Sleep(6 * time.Minute)
 				if all {
-					g.start("db1")
+					tc.start("db1")
 				} else { // so that one of the others leads
-					g.net.cut("db1", "db2")
-					g.net.cut("db1", "db3")
+					tc.net.cut("db1", "db2")
+					tc.net.cut("db1", "db3")
 				}
-				g.start("db2")
-				g.start("db3")
-				g.leader()
-				g.net.healPartitions()
+				tc.start("db2")
+				tc.start("db3")
+				tc.leader()
+				tc.net.healPartitions()
 				time.Sleep(15 * time.Second)
-				g.wantPauses("long 10")
-				g.wantHeal("db1", cools, "")
+				tc.wantPauses("long 10")
+				tc.wantHeal("db1", cools, "")
 			})
 		})
 	}
 }
 
-// TestMeasuredClusterTimeOverridesWallClocks: better than the wall clocks of those who come back.
+// The time measured by a member that kept running takes precedence over the wall clocks of restarted members.
 func TestMeasuredClusterTimeOverridesWallClocks(t *testing.T) {
 	m, now := newStateMachine(nil), time.Now()
 	m.state.Clock, m.doc.Index, m.clockSetAt = now.Add(-time.Hour).UnixMilli(), 1, now
@@ -259,68 +264,68 @@ func TestMeasuredClusterTimeOverridesWallClocks(t *testing.T) {
 	}
 }
 
-// TestPausesOfTwoOperatorsAreIndependent: both are root, and neither ends or shortens what the other has
-// asked for. Resume ends all of the cluster, or of one node.
+// Both operators are root, and neither ends or shortens the other's pause. Resume ends all pauses of the cluster, or
+// all pauses of one node.
 func TestPausesOfTwoOperatorsAreIndependent(t *testing.T) {
-	withSkewedCluster(t, protocolDocument, func(t *testing.T, g skewedCluster) {
-		g.pause("db1", "", "racks", time.Hour)
-		g.pause("db2", "", "backup", time.Minute)
-		g.pause("db1", "db3", "disk", 0)
-		g.pause("db2", "db3", "cable", 50*time.Second)
-		g.wantPauses("disk", "racks 60", "backup 1", "cable 1")
+	withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
+		tc.pause("db1", "", "racks", time.Hour)
+		tc.pause("db2", "", "backup", time.Minute)
+		tc.pause("db1", "db3", "disk", 0)
+		tc.pause("db2", "db3", "cable", 50*time.Second)
+		tc.wantPauses("disk", "racks 60", "backup 1", "cable 1")
 		time.Sleep(time.Minute)
-		g.wantPauses("disk", "racks 59")
-		g.wantHeal("db1", generousBudget, "paused")
-		// In the same words it is the same pause, which only grows.
-		g.pause("db2", "", "racks", time.Minute)
-		g.pause("db2", "db3", "disk", time.Minute)
-		g.wantPauses("disk", "racks 59")
-		g.pause("db2", "", "racks", 2*time.Hour)
-		g.pause("db2", "", "backup", 0)
-		g.wantPauses("disk", "backup", "racks 120")
-		if err := g.node("db1").Resume(t.Context(), ""); err != nil {
+		tc.wantPauses("disk", "racks 59")
+		tc.wantHeal("db1", generousBudget, "paused")
+		// A pause with the same reason is the same pause, and can only be extended.
+		tc.pause("db2", "", "racks", time.Minute)
+		tc.pause("db2", "db3", "disk", time.Minute)
+		tc.wantPauses("disk", "racks 59")
+		tc.pause("db2", "", "racks", 2*time.Hour)
+		tc.pause("db2", "", "backup", 0)
+		tc.wantPauses("disk", "backup", "racks 120")
+		if err := tc.node("db1").Resume(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
-		g.wantPauses("disk")
-		g.wantHeal("db1", generousBudget, "")
-		g.wantHeal("db3", generousBudget, "paused")
+		tc.wantPauses("disk")
+		tc.wantHeal("db1", generousBudget, "")
+		tc.wantHeal("db3", generousBudget, "paused")
 	})
 }
 
-// TestLegacyPausesOfTwoOperatorsAreMerged: where the log has room for one, that stands for both.
+// The legacy format allows only one pause per node, so that pause must stand for both.
 func TestLegacyPausesOfTwoOperatorsAreMerged(t *testing.T) {
-	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, g skewedCluster) {
-		g.pause("db1", "", "racks", time.Hour)
-		g.wantPauses("racks 60")
+	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, tc skewedCluster) {
+		tc.pause("db1", "", "racks", time.Hour)
+		tc.wantPauses("racks 60")
 		for range 2 {
-			g.pause("db2", "", "backup", time.Minute)
-			g.wantPauses("backup; and by root: racks 60")
+			tc.pause("db2", "", "backup", time.Minute)
+			tc.wantPauses("backup; and by root: racks 60")
 		}
 	})
 }
 
-// TestMigrationResetsAClockThatWasAhead: a log of then is judged as then, and nobody waits for its
-// clock after the change-over.
+// Before the migration, a clock that was once ahead prolongs cooldowns, as it did in legacy releases. After the
+// migration it no longer does.
 func TestMigrationResetsAClockThatWasAhead(t *testing.T) {
-	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, g skewedCluster) {
+	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, tc skewedCluster) {
 		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 2 * time.Minute}
-		g.setOffset(day, g.leader())
-		g.wantHeal("db1", cools, "")
-		g.setOffset(0, threeNodes()...)
-		g.pause("db1", "db2", "disk", time.Hour)
+		tc.setOffset(day, tc.leader())
+		tc.wantHeal("db1", cools, "")
+		tc.setOffset(0, threeNodes()...)
+		tc.pause("db1", "db2", "disk", time.Hour)
 		time.Sleep(3 * time.Minute)
-		g.wantHeal("db1", cools, "cooldown")
-		g.stopAll()
-		for _, s := range g.hosts {
+		tc.wantHeal("db1", cools, "cooldown")
+		tc.stopAll()
+		for _, s := range tc.hosts {
 			old := s.tune
 			s.tune = func(o *Options) { old(o); o.protocolVersion = protocolDocument }
 		}
-		g.startAll()
-		g.waitForMigration()
-		g.wantHeal("db1", cools, "cooldown")
+		tc.startAll()
+		tc.waitForMigration()
+		tc.wantHeal("db1", cools, "cooldown")
 		time.Sleep(2*time.Minute + 5*time.Second)
-		g.wantHeal("db1", cools, "")
-		g.wantHeal("db1", model.Budget{NodePerDay: 2, ClusterPerHour: 100}, "budget-node")
-		g.wantHeal("db2", generousBudget, "paused")
+		tc.wantHeal("db1", cools, "")
+		tc.wantHeal("db1", model.Budget{NodePerDay: 2, ClusterPerHour: 100}, "budget-node")
+		tc.wantHeal("db2", generousBudget, "paused")
 	})
 }

@@ -16,24 +16,24 @@ import (
 	"resilver/watchdog/model"
 )
 
-// evaluateWrite has the machine judge a command, and returns the write without applying it.
+// evaluateWrite evaluates a command against the machine's document, and returns the write without applying it.
 func evaluateWrite(t *testing.T, m *stateMachine, c command) *casWrite {
 	t.Helper()
 	c.V, c.RequestID = commandVersion, randomHex(4)
-	w, _, err := m.doc.evaluate(c)
+	write, _, err := m.doc.evaluate(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return w
+	return write
 }
 
-// TestOnlyOneOfTwoConcurrentWritesIsApplied: both were reached by the same document.
+// Both writes are based on the same version of the document.
 func TestOnlyOneOfTwoConcurrentWritesIsApplied(t *testing.T) {
 	m := newStateFixture(t).machine()
 	first := evaluateWrite(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: leaseRequest("a")})
 	second := evaluateWrite(t, m, command{Op: opAcquire, Node: "db3", TTL: time.Minute, Request: leaseRequest("b")})
-	for i, w := range []*casWrite{first, second, first} {
-		if taken := m.Apply(newLog(uint64(10+i), logEntry{w})); taken != (i == 0) {
+	for i, write := range []*casWrite{first, second, first} {
+		if taken := m.Apply(newLog(uint64(10+i), logEntry{write})); taken != (i == 0) {
 			t.Errorf("write %d is taken: %v", i, taken)
 		}
 	}
@@ -42,8 +42,8 @@ func TestOnlyOneOfTwoConcurrentWritesIsApplied(t *testing.T) {
 	}
 }
 
-// TestUnknownKeysAndFieldsArePreserved: its keys, and its fields in the values that stay as they are,
-// by copies, leaders and snapshots.
+// Followers, leaders and snapshots preserve the keys of a newer release, and its fields in values that they do not
+// change.
 func TestUnknownKeysAndFieldsArePreserved(t *testing.T) {
 	m := newStateFixture(t).machine()
 	later := keyValues{
@@ -65,14 +65,14 @@ func TestUnknownKeysAndFieldsArePreserved(t *testing.T) {
 	}
 }
 
-// TestWriteSizeIsIndependentOfTheHistory: however long the history is, and the document stays bounded.
+// The test also checks that the number of keys in the document is bounded.
 func TestWriteSizeIsIndependentOfTheHistory(t *testing.T) {
-	w := newStateFixture(t)
-	w.skipDocument = true
+	fx := newStateFixture(t)
+	fx.skipDocument = true
 	for i := range maxHistory + 2 {
-		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, model.Record{Outcome: model.Cancelled, NotAttempted: true, Error: strings.Repeat("x", maxTextBytes)})
+		fx.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, model.Record{Outcome: model.Cancelled, NotAttempted: true, Error: strings.Repeat("x", maxTextBytes)})
 	}
-	token, m := w.grant("db2", "a"), w.machine()
+	token, m := fx.grant("db2", "a"), fx.machine()
 	whole := len(newLog(0, m.doc).Data)
 	for _, c := range []command{{Op: opRenew}, {Op: opRelease, Record: &model.Record{Outcome: model.Healed}}} {
 		c.Node, c.Token = "db2", token
@@ -85,29 +85,13 @@ func TestWriteSizeIsIndependentOfTheHistory(t *testing.T) {
 	}
 }
 
-// waitForEqualDocuments waits until all running nodes have the same document.
-func (g *testCluster) waitForEqualDocuments() {
-	g.t.Helper()
-	g.waitUntil("all copies are alike", func() bool {
-		var docs []string
-		for _, name := range g.names {
-			if g.node(name) != nil {
-				m := g.stateMachineOf(name)
-				m.mu.Lock()
-				docs = append(docs, string(newLog(0, m.doc).Data))
-				m.mu.Unlock()
-			}
-		}
-		return len(slices.Compact(docs)) == 1
-	})
-}
-
-// withEvaluateHook runs a test with a group whose leader does something once, between judging and writing.
-func withEvaluateHook(t *testing.T, test func(t *testing.T, g *testCluster, next *atomic.Pointer[func()])) {
+// withEvaluateHook runs a test with a migrated cluster. A function that the test stores in next is called once on the
+// leader, between evaluating a command and appending it to the log.
+func withEvaluateHook(t *testing.T, test func(t *testing.T, tc *testCluster, next *atomic.Pointer[func()])) {
 	t.Helper()
-	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
 		var next atomic.Pointer[func()]
-		for _, s := range g.hosts {
+		for _, s := range tc.hosts {
 			s.tune = func(o *Options) {
 				o.TTL, o.Heartbeat = 5*time.Minute, time.Second
 				o.afterEvaluate = func() {
@@ -117,55 +101,54 @@ func withEvaluateHook(t *testing.T, test func(t *testing.T, g *testCluster, next
 				}
 			}
 		}
-		g.startAll()
-		g.waitForMigration()
-		test(t, g, &next)
+		tc.startAll()
+		tc.waitForMigration()
+		test(t, tc, &next)
 	})
 }
 
-// TestCommandSurvivesLeaderDeathBeforeTheWrite: nothing was done, and the next one judges anew.
+// The first evaluation has no effect, and the next leader evaluates the command again.
 func TestCommandSurvivesLeaderDeathBeforeTheWrite(t *testing.T) {
-	withEvaluateHook(t, func(t *testing.T, g *testCluster, next *atomic.Pointer[func()]) {
-		lead := g.leader()
-		holder := g.otherNode(lead)
+	withEvaluateHook(t, func(t *testing.T, tc *testCluster, next *atomic.Pointer[func()]) {
+		lead := tc.leader()
+		holder := tc.otherNode(lead)
 		var dying sync.WaitGroup
 		defer dying.Wait()
 		next.Store(new(func() {
-			dying.Go(func() { g.stop(lead) })
+			dying.Go(func() { tc.stop(lead) })
 			time.Sleep(time.Second)
 		}))
-		l := g.mustAcquire(holder, "a", g.otherNode(lead, holder))
-		if s := g.node(g.leader()).State(); g.leader() == lead || s.Lease.Token != l.Token() || len(s.History) != 1 || len(s.Attempts.Charges) != 1 {
+		l := tc.mustAcquire(holder, "a", tc.otherNode(lead, holder))
+		if s := tc.node(tc.leader()).State(); tc.leader() == lead || s.Lease.Token != l.Token() || len(s.History) != 1 || len(s.Attempts.Charges) != 1 {
 			t.Errorf("%s had judged; now %+v", lead, s)
 		}
 	})
 }
 
-// TestStaleWriteOfAReelectedLeaderIsIgnored: it froze with a grant in its hand, and another has given
-// the lease away meanwhile.
+// The leader freezes after deciding to grant the lease. Meanwhile, another leader grants it to a different node.
 func TestStaleWriteOfAReelectedLeaderIsIgnored(t *testing.T) {
-	withEvaluateHook(t, func(t *testing.T, g *testCluster, next *atomic.Pointer[func()]) {
-		lead := g.leader()
-		holder := g.otherNode(lead)
+	withEvaluateHook(t, func(t *testing.T, tc *testCluster, next *atomic.Pointer[func()]) {
+		lead := tc.leader()
+		holder := tc.otherNode(lead)
 		next.Store(new(func() {
-			g.transferLeadership(lead, holder)
-			g.mustAcquire(holder, "b", lead)
-			g.transferLeadership(g.leader(), lead)
-			g.waitUntil("it leads again", func() bool { return g.node(lead).State().IsLeader })
+			tc.transferLeadership(lead, holder)
+			tc.mustAcquire(holder, "b", lead)
+			tc.transferLeadership(tc.leader(), lead)
+			tc.waitUntil("it leads again", func() bool { return tc.node(lead).State().IsLeader })
 		}))
-		_, err := g.acquire(lead, "a", holder)
+		_, err := tc.acquire(lead, "a", holder)
 		if no, ok := errors.AsType[*model.Refusal](err); !ok || no.Guard != "lease" {
 			t.Errorf("%s has the lease, and %s is told: %v", holder, lead, err)
 		}
-		g.waitForEqualDocuments()
+		tc.waitForEqualDocuments()
 	})
 }
 
-// TestNextLeaderReturnsTheCachedResult: though it would judge otherwise by now.
+// Evaluating the command again would give a different result.
 func TestNextLeaderReturnsTheCachedResult(t *testing.T) {
-	withEvaluateHook(t, func(t *testing.T, g *testCluster, _ *atomic.Pointer[func()]) {
-		lead := g.leader()
-		asker := g.node(g.otherNode(lead))
+	withEvaluateHook(t, func(t *testing.T, tc *testCluster, _ *atomic.Pointer[func()]) {
+		lead := tc.leader()
+		asker := tc.node(tc.otherNode(lead))
 		c := command{Op: opAcquire, RequestID: "once", TTL: time.Minute, Request: leaseRequest("a")}
 		c.Request.Donor = lead
 		first, _, err := asker.submit(t.Context(), c)
@@ -175,40 +158,40 @@ func TestNextLeaderReturnsTheCachedResult(t *testing.T) {
 		if err := asker.ReleaseByToken(t.Context(), first.Lease.Token, model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
-		g.stop(lead)
+		tc.stop(lead)
 		again, _, err := asker.submit(t.Context(), c)
-		if again.Index = first.Index; err != nil || !reflect.DeepEqual(again, first) || g.node(g.leader()).State().Lease != nil {
+		if again.Index = first.Index; err != nil || !reflect.DeepEqual(again, first) || tc.node(tc.leader()).State().Lease != nil {
 			t.Errorf("%+v, %v; at first %+v", again, err, first)
 		}
 	})
 }
 
-// TestConcurrentCommandsAreSerialized: none that is asked for at once is lost, or written in vain.
+// No concurrent command is lost, and none has to be written twice.
 func TestConcurrentCommandsAreSerialized(t *testing.T) {
-	withEvaluateHook(t, func(t *testing.T, g *testCluster, _ *atomic.Pointer[func()]) {
+	withEvaluateHook(t, func(t *testing.T, tc *testCluster, _ *atomic.Pointer[func()]) {
 		const many = 20
-		inst, done := g.node(g.leader()).instance()
+		inst, done := tc.node(tc.leader()).instance()
 		defer done()
 		before := inst.raft.LastIndex()
 		var asking sync.WaitGroup
 		for i := range many {
 			asking.Go(func() {
-				if err := g.node(g.names[i%3]).Pause(t.Context(), model.Pause{Reason: fmt.Sprint(i)}); err != nil {
+				if err := tc.node(tc.names[i%3]).Pause(t.Context(), model.Pause{Reason: fmt.Sprint(i)}); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		asking.Wait()
-		if pauses, entries := len(g.node(g.leader()).State().Pauses), inst.raft.LastIndex()-before; pauses != many || entries > 2*many { // each with its nudge
+		if pauses, entries := len(tc.node(tc.leader()).State().Pauses), inst.raft.LastIndex()-before; pauses != many || entries > 2*many { // each write is followed by the entry of announceCommit
 			t.Errorf("%d pauses by %d entries", pauses, entries)
 		}
 	})
 }
 
-// TestUndecodableValueInvalidatesTheState: the copy takes it as all do, says so, and judges by nothing older.
+// The node applies the write like any other, reports the problem, and makes no decision based on its older state.
 func TestUndecodableValueInvalidatesTheState(t *testing.T) {
-	w := newStateFixture(t)
-	token, m := w.grant("db2", "a"), w.machine()
+	fx := newStateFixture(t)
+	token, m := fx.grant("db2", "a"), fx.machine()
 	lease := m.doc.Keys["lease"]
 	if taken := m.Apply(newLog(10, logEntry{&casWrite{PrevIndex: m.doc.Index, Set: keyValues{"lease": json.RawMessage(`["db2","db3"]`)}}})); taken != true {
 		t.Fatal("not taken")

@@ -7,26 +7,26 @@ import (
 )
 
 func TestLossStaysUntilAcknowledged(t *testing.T) {
-	w := newStateFixture(t)
+	fx := newStateFixture(t)
 	failOver := func(from, to string, f state.Failover) (begun uint64) {
-		begun = w.state.Primary.Epoch
+		begun = fx.state.Primary.Epoch
 		for _, step := range []struct {
 			by    string
 			stage state.Stage
 		}{{from, state.StagePromoting}, {to, state.StageDone}} {
-			c := stageCommand(step.by, w.state.Primary.Epoch, step.stage, to)
+			c := stageCommand(step.by, fx.state.Primary.Epoch, step.stage, to)
 			c.Primary.RoleChange = &state.RoleChange{StartEpoch: begun, Stage: step.stage, From: from, To: to, Failover: &f}
-			w.wantCode(codeOK, w.do(c))
+			fx.wantCode(codeOK, fx.do(c))
 		}
 		return begun
 	}
-	w.wantCode(codeOK, w.do(setPrimaryCommand("db1", 0)))
+	fx.wantCode(codeOK, fx.do(setPrimaryCommand("db1", 0)))
 	known, counted := state.Missing{Transactions: 220}, state.Missing{Transactions: 250, Compared: true, Exact: true}
 	lossy := failOver("db1", "db2", state.Failover{Missing: known})
 
 	needsAck := func(after string, want bool) {
 		t.Helper()
-		all := restoreFromSnapshot(t, w.machine()).view(w.now).Failovers
+		all := restoreFromSnapshot(t, fx.machine()).view(fx.now).Failovers
 		if oldest := all[len(all)-1]; len(all) > maxFailovers || oldest.StartEpoch != lossy || oldest.Failover.NeedsAck() != want {
 			t.Fatalf("after %s the oldest of %d is %+v", after, len(all), oldest.Failover)
 		}
@@ -36,32 +36,32 @@ func TestLossStaysUntilAcknowledged(t *testing.T) {
 		failOver("db2", "db3", state.Failover{Lossless: true})
 		failOver("db3", "db2", state.Failover{Lossless: true})
 	}
-	w.wantCode(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "ann"}))
 	needsAck("many failovers and an ack of the breaker", true)
 
-	w.wantCode(codeOK, w.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
 	needsAck("its acknowledgement", false)
 
-	w.wantCode(codeStale, w.do(command{Op: opCountLoss, Node: "db3", Epoch: lossy, Missing: &counted}))
-	w.wantCode(codeOK, w.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &counted}))
-	w.wantCode(codeStale, w.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &state.Missing{Exact: true}}))
-	w.wantCode(codeStale, w.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
+	fx.wantCode(codeStale, fx.do(command{Op: opCountLoss, Node: "db3", Epoch: lossy, Missing: &counted}))
+	fx.wantCode(codeOK, fx.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &counted}))
+	fx.wantCode(codeStale, fx.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &state.Missing{Exact: true}}))
+	fx.wantCode(codeStale, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
 	needsAck("a higher count", true)
 
-	w.wantCode(codeOK, w.do(command{Op: opAckLoss, Epoch: lossy, Missing: &counted, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &counted, Reason: "ann"}))
 	needsAck("the second acknowledgement", false)
 }
 
 func TestLossOfAnUnfinishedFailoverIsRecorded(t *testing.T) {
 	for accepted, want := range map[string]int{"db1": 0, "db2": 1, "db3": 1} {
-		w := newStateFixture(t)
-		w.wantCode(codeOK, w.do(setPrimaryCommand("db1", 0)))
-		c := stageCommand("db1", w.state.Primary.Epoch, state.StagePromoting, "db2")
+		fx := newStateFixture(t)
+		fx.wantCode(codeOK, fx.do(setPrimaryCommand("db1", 0)))
+		c := stageCommand("db1", fx.state.Primary.Epoch, state.StagePromoting, "db2")
 		c.Primary.RoleChange.From, c.Primary.RoleChange.Failover = "db1", &state.Failover{MissingGTIDs: "0-1-350"}
-		w.wantCode(codeOK, w.do(c))
+		fx.wantCode(codeOK, fx.do(c))
 
-		w.wantCode(codeOK, w.do(setPrimaryCommand(accepted, w.state.Primary.Epoch)))
-		if got := len(w.state.Failovers); got != want {
+		fx.wantCode(codeOK, fx.do(setPrimaryCommand(accepted, fx.state.Primary.Epoch)))
+		if got := len(fx.state.Failovers); got != want {
 			t.Errorf("after accepting %s, %d losses are recorded, want %d", accepted, got, want)
 		}
 	}

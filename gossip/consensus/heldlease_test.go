@@ -10,48 +10,47 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestUnconfirmedGrantIsReleased: the answer to an acquire is lost, its asker gives
-// up; the grant is given back long before it would expire, and costs nothing.
+// The response to an acquire is lost, and the caller gives up. The lease is released long before it would expire, and
+// is not charged.
 func TestUnconfirmedGrantIsReleased(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		g.waitForMigration() // until then the holder asks the others
-		lead := g.leader()
-		holder := g.otherNode(lead)
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.waitForMigration() // before the migration, the holder also sends status requests
+		lead := tc.leader()
+		holder := tc.otherNode(lead)
 		var lost atomic.Bool
-		granted := func() bool { return g.node(lead).State().Lease != nil }
-		g.net.mu.Lock()
-		g.net.dropCall = func(from string) bool { return from == holder && granted() && lost.CompareAndSwap(false, true) } // the answer, for as long as its asker waits
-		g.net.mu.Unlock()
-		if _, err := g.acquire(holder, "a", lead); !errors.Is(err, model.ErrNoQuorum) {
+		granted := func() bool { return tc.node(lead).State().Lease != nil }
+		tc.net.mu.Lock()
+		tc.net.dropCall = func(from string) bool { return from == holder && granted() && lost.CompareAndSwap(false, true) } // drop the response until the caller gives up
+		tc.net.mu.Unlock()
+		if _, err := tc.acquire(holder, "a", lead); !errors.Is(err, model.ErrNoQuorum) {
 			t.Fatalf("acquire: %v", err)
 		}
-		if s := g.node(lead).State(); s.Lease == nil {
+		if s := tc.node(lead).State(); s.Lease == nil {
 			t.Fatal("the lost answer was not a grant")
 		}
-		g.net.mu.Lock()
-		g.net.dropCall = nil
-		g.net.mu.Unlock()
-		g.waitUntil("given back", func() bool { return g.node(lead).State().Lease == nil })
-		if h := g.node(lead).State().History[0]; h.Outcome != model.Cancelled || !h.NotAttempted {
+		tc.net.mu.Lock()
+		tc.net.dropCall = nil
+		tc.net.mu.Unlock()
+		tc.waitUntil("given back", func() bool { return tc.node(lead).State().Lease == nil })
+		if h := tc.node(lead).State().History[0]; h.Outcome != model.Cancelled || !h.NotAttempted {
 			t.Errorf("record %+v", h)
 		}
-		l := g.mustAcquire(holder, "a", lead) // the same rebuild may ask again
+		l := tc.mustAcquire(holder, "a", lead) // the same rebuild may ask again
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// TestLateRenewalNeverRevivesALease: a renewal that is acknowledged after the
-// deadline changes nothing.
+// A renewal that is confirmed after the deadline changes nothing.
 func TestLateRenewalNeverRevivesALease(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		lead := g.leader()
-		holder := g.otherNode(lead)
-		l := g.mustAcquire(holder, "a", lead)
-		g.net.mu.Lock()
-		g.net.delay = func() time.Duration { return 4500 * time.Millisecond } // each way
-		g.net.mu.Unlock()
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		lead := tc.leader()
+		holder := tc.otherNode(lead)
+		l := tc.mustAcquire(holder, "a", lead)
+		tc.net.mu.Lock()
+		tc.net.delay = func() time.Duration { return 4500 * time.Millisecond } // each way
+		tc.net.mu.Unlock()
 		select {
 		case <-l.Context().Done():
 		case <-time.After(30 * time.Second):
@@ -60,9 +59,9 @@ func TestLateRenewalNeverRevivesALease(t *testing.T) {
 		if !errors.Is(context.Cause(l.Context()), model.ErrLeaseLost) {
 			t.Errorf("cause %v", context.Cause(l.Context()))
 		}
-		g.net.mu.Lock()
-		g.net.delay = nil
-		g.net.mu.Unlock()
+		tc.net.mu.Lock()
+		tc.net.delay = nil
+		tc.net.mu.Unlock()
 		time.Sleep(20 * time.Second)
 		if l.Context().Err() == nil {
 			t.Error("revived")
@@ -70,18 +69,18 @@ func TestLateRenewalNeverRevivesALease(t *testing.T) {
 	})
 }
 
-// TestLeaseIsLostAfterASuspend: a machine that slept knows at its next look that
-// the lease is gone, before any timer has run.
+// A machine that was suspended sees that its lease is lost at the next check of the context, before any timer has
+// fired.
 func TestLeaseIsLostAfterASuspend(t *testing.T) {
-	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, g *testCluster) {
+	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, tc *testCluster) {
 		var slept atomic.Int64
-		g.hosts["db1"].tune = func(o *Options) {
+		tc.hosts["db1"].tune = func(o *Options) {
 			awake := o.clock
 			o.clock = func() time.Duration { return awake() + time.Duration(slept.Load()) }
 		}
-		g.start("db1")
-		g.leader()
-		l := g.mustAcquireEventually("db1", "a", "db2")
+		tc.start("db1")
+		tc.leader()
+		l := tc.mustAcquireEventually("db1", "a", "db2")
 		slept.Store(int64(time.Hour))
 		child, cancel := context.WithCancel(l.Context())
 		defer cancel()
@@ -97,15 +96,14 @@ func TestLeaseIsLostAfterASuspend(t *testing.T) {
 	})
 }
 
-// TestLateJoinerReceivesASnapshot: a node that joins when the log is long gone gets
-// the state by snapshot.
+// The node joins after the beginning of the log has been compacted.
 func TestLateJoinerReceivesASnapshot(t *testing.T) {
-	withUnstartedCluster(t, []string{"db1", "db2"}, func(t *testing.T, g *testCluster) {
-		g.hosts["db1"].join = gossipAddresses([]string{"db1"})
-		g.hosts["db2"].join = gossipAddresses([]string{"db1"})
-		g.start("db1")
-		g.leader()
-		n := g.node("db1")
+	withUnstartedCluster(t, []string{"db1", "db2"}, func(t *testing.T, tc *testCluster) {
+		tc.hosts["db1"].join = gossipAddresses([]string{"db1"})
+		tc.hosts["db2"].join = gossipAddresses([]string{"db1"})
+		tc.start("db1")
+		tc.leader()
+		n := tc.node("db1")
 		for range 300 {
 			if err := n.Pause(t.Context(), model.Pause{By: "ann", Reason: "x"}); err != nil {
 				t.Fatal(err)
@@ -120,15 +118,15 @@ func TestLateJoinerReceivesASnapshot(t *testing.T) {
 		if first, err := inst.store.FirstIndex(); err != nil || first < 2 {
 			t.Fatalf("log begins at %d, %v", first, err)
 		}
-		g.start("db2")
-		g.waitUntil("state and vote", func() bool {
-			s := g.node("db2").State()
+		tc.start("db2")
+		tc.waitUntil("state and vote", func() bool {
+			s := tc.node("db2").State()
 			return len(s.Pauses) == 1 && len(s.Voters) == 2 && s.ClusterID == n.State().ClusterID
 		})
-		g.stop("db1")
-		g.start("db1") // and from its own snapshot
-		g.leader()
-		if s := g.node("db1").State(); len(s.Pauses) != 1 {
+		tc.stop("db1")
+		tc.start("db1") // it restores its own snapshot
+		tc.leader()
+		if s := tc.node("db1").State(); len(s.Pauses) != 1 {
 			t.Errorf("after restart: %+v", s)
 		}
 	})

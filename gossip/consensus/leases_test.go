@@ -13,58 +13,36 @@ import (
 	"resilver/watchdog/state"
 )
 
-// withCluster runs a test with a formed group of nodes in virtual time.
-func withCluster(t *testing.T, names []string, do func(t *testing.T, g *testCluster)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		g := newTestCluster(t, 1, names...)
-		defer g.stopAll()
-		g.startAll()
-		g.leader()
-		g.waitUntil("all agree", func() bool {
-			for _, n := range names {
-				if s := g.node(n).State(); !s.Quorum || s.ClusterID == "" {
-					return false
-				}
-			}
-			return true
-		})
-		do(t, g)
-	})
-}
-
-func threeNodes() []string { return []string{"db1", "db2", "db3"} }
-
 func TestAcquireRenewRelease(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		lead := g.leader()
-		for _, holder := range []string{lead, g.otherNode(lead)} {
-			donor := g.otherNode(holder)
-			l := g.mustAcquire(holder, "rebuild-"+holder, donor)
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		lead := tc.leader()
+		for _, holder := range []string{lead, tc.otherNode(lead)} {
+			donor := tc.otherNode(holder)
+			l := tc.mustAcquire(holder, "rebuild-"+holder, donor)
 			time.Sleep(time.Minute) // ten times the ttl
 			if err := l.Context().Err(); err != nil {
 				t.Fatalf("lease lost while renewed: %v", err)
 			}
 			var refusal *model.Refusal
-			if _, err := g.acquire(donor, "second", holder); !errors.As(err, &refusal) || refusal.Guard != "lease" {
+			if _, err := tc.acquire(donor, "second", holder); !errors.As(err, &refusal) || refusal.Guard != "lease" {
 				t.Fatalf("second acquire: %v", err)
 			}
-			if again := g.mustAcquire(holder, "rebuild-"+holder, donor); again.Token() != l.Token() {
+			if again := tc.mustAcquire(holder, "rebuild-"+holder, donor); again.Token() != l.Token() {
 				t.Error("a repeat got another grant")
 			}
-			g.waitUntil("donor accepts", func() bool { return g.node(donor).Check(l.ClusterID(), l.Token(), holder) == nil })
+			tc.waitUntil("donor accepts", func() bool { return tc.node(donor).Check(l.ClusterID(), l.Token(), holder) == nil })
 			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Fatal(err)
 			}
 			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Fatalf("second release: %v", err)
 			}
-			g.waitUntil("donor refuses", func() bool {
-				return errors.Is(g.node(donor).Check(l.ClusterID(), l.Token(), holder), model.ErrTokenStale)
+			tc.waitUntil("donor refuses", func() bool {
+				return errors.Is(tc.node(donor).Check(l.ClusterID(), l.Token(), holder), model.ErrTokenStale)
 			})
-			g.waitUntil("history everywhere", func() bool {
+			tc.waitUntil("history everywhere", func() bool {
 				for _, n := range threeNodes() {
-					s := g.node(n).State()
+					s := tc.node(n).State()
 					if s.Lease != nil || len(s.History) == 0 || s.History[0].Outcome != model.Healed {
 						return false
 					}
@@ -76,10 +54,10 @@ func TestAcquireRenewRelease(t *testing.T) {
 }
 
 func TestTokenCheck(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		l := g.mustAcquire("db2", "a", "db1")
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		l := tc.mustAcquire("db2", "a", "db1")
 		for _, at := range threeNodes() { // Acquire waits only for the leader, not even for the holder's own copy
-			g.waitUntil("applied on "+at, func() bool { return g.node(at).State().LastToken == l.Token() })
+			tc.waitUntil("applied on "+at, func() bool { return tc.node(at).State().LastToken == l.Token() })
 		}
 		for name, c := range map[string]struct {
 			at, cluster string
@@ -94,13 +72,13 @@ func TestTokenCheck(t *testing.T) {
 			"other donor":   {"db3", l.ClusterID(), l.Token(), "db2", model.ErrTokenStale},
 			"other cluster": {"db1", "elsewhere", l.Token(), "db2", model.ErrTokenStale},
 		} {
-			if err := g.node(c.at).Check(c.cluster, c.token, c.holder); !errors.Is(err, c.want) {
+			if err := tc.node(c.at).Check(c.cluster, c.token, c.holder); !errors.Is(err, c.want) {
 				t.Errorf("%s: %v, want %v", name, err, c.want)
 			}
 		}
-		// Of nodes that are asked for less than a copy, any answers the holder.
+		// CheckHolder succeeds on any node, not only on the donor.
 		for _, at := range threeNodes() {
-			n := g.node(at)
+			n := tc.node(at)
 			if err := n.CheckHolder(l.ClusterID(), l.Token(), "db2"); err != nil {
 				t.Errorf("the holder at %s: %v", at, err)
 			}
@@ -108,24 +86,24 @@ func TestTokenCheck(t *testing.T) {
 				t.Errorf("another at %s: %v", at, err)
 			}
 		}
-		// A donor that hears of no leader does not trust its copy.
-		g.net.cut("db1", "db2")
-		g.net.cut("db1", "db3")
+		// A donor without contact with a leader does not trust its state.
+		tc.net.cut("db1", "db2")
+		tc.net.cut("db1", "db3")
 		time.Sleep(maxLeaderSilence + 2*time.Second)
-		if err := g.node("db1").Check(l.ClusterID(), l.Token(), "db2"); !errors.Is(err, model.ErrTokenAhead) {
+		if err := tc.node("db1").Check(l.ClusterID(), l.Token(), "db2"); !errors.Is(err, model.ErrTokenAhead) {
 			t.Errorf("cut off donor: %v", err)
 		}
 	})
 }
 
 func TestPartitionedHolderLosesItsLease(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		lead := g.leader()
-		holder := g.otherNode(lead)
-		l := g.mustAcquire(holder, "a", lead)
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		lead := tc.leader()
+		holder := tc.otherNode(lead)
+		l := tc.mustAcquire(holder, "a", lead)
 		for _, n := range threeNodes() {
 			if n != holder {
-				g.net.cut(holder, n)
+				tc.net.cut(holder, n)
 			}
 		}
 		select {
@@ -133,11 +111,11 @@ func TestPartitionedHolderLosesItsLease(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Fatal("a holder without quorum keeps its lease")
 		}
-		next := g.mustAcquireEventually(g.otherNode(holder, lead), "b", lead)
+		next := tc.mustAcquireEventually(tc.otherNode(holder, lead), "b", lead)
 		if next.Token() <= l.Token() {
 			t.Errorf("token %d after %d", next.Token(), l.Token())
 		}
-		g.net.healPartitions()
+		tc.net.healPartitions()
 		if err := l.EnterCritical(t.Context()); !errors.Is(err, model.ErrLeaseLost) {
 			t.Errorf("enter critical with a lost lease: %v", err)
 		}
@@ -147,31 +125,20 @@ func TestPartitionedHolderLosesItsLease(t *testing.T) {
 		if err := next.Context().Err(); err != nil {
 			t.Errorf("the new holder lost its lease: %v", err)
 		}
-		h := g.node(lead).State().History
-		if len(h) != 2 || h[1].Outcome != model.Failed { // by the word of its holder
+		h := tc.node(lead).State().History
+		if len(h) != 2 || h[1].Outcome != model.Failed { // as reported by its holder
 			t.Errorf("history %+v", h)
 		}
 	})
 }
 
-// mustAcquireEventually asks again while another holds the lease.
-func (g *testCluster) mustAcquireEventually(node, id, donor string) (l model.Lease) {
-	g.t.Helper()
-	g.waitUntil("lease for "+node, func() bool {
-		var err error
-		l, err = g.acquire(node, id, donor)
-		return err == nil
-	})
-	return l
-}
-
 func TestRenewalsOutliveALeader(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
 		for range 3 {
-			lead := g.leader()
-			holder := g.otherNode(lead)
-			l := g.mustAcquireEventually(holder, "r"+randomHex(4), g.otherNode(lead, holder))
-			g.stop(lead)
+			lead := tc.leader()
+			holder := tc.otherNode(lead)
+			l := tc.mustAcquireEventually(holder, "r"+randomHex(4), tc.otherNode(lead, holder))
+			tc.stop(lead)
 			time.Sleep(20 * time.Second)
 			if err := l.Context().Err(); err != nil {
 				t.Errorf("lease lost by a change of leader: %v", err)
@@ -179,37 +146,36 @@ func TestRenewalsOutliveALeader(t *testing.T) {
 			if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 				t.Error(err)
 			}
-			g.start(lead)
-			g.waitUntil("back", func() bool { return g.node(lead).State().Quorum })
+			tc.start(lead)
+			tc.waitUntil("back", func() bool { return tc.node(lead).State().Quorum })
 		}
 	})
 }
 
-// TestCloneIsChargedAfterACrashButNotAfterAShutdown: a copy that its sidecar gave up because it was told to end is
-// no attempt, also where only the next start can say so, and the lease has expired by then.
-// One that a crash has ended is.
+// A clone that is abandoned for a sidecar shutdown is not an attempt, even if only the next start reports that and the
+// lease has expired by then. A clone that a crash interrupts is an attempt.
 func TestCloneIsChargedAfterACrashButNotAfterAShutdown(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		g.waitForMigration()
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.waitForMigration()
 		charged := 0
 		for i, c := range []struct {
 			untouched bool
 			after     time.Duration
 		}{{true, 0}, {true, time.Minute}, {false, 0}, {false, time.Minute}} {
-			l := g.mustAcquire("db2", fmt.Sprint(i), "db1")
-			g.stop("db2")
+			l := tc.mustAcquire("db2", fmt.Sprint(i), "db1")
+			tc.stop("db2")
 			if l.Context().Err() == nil {
 				t.Error("a stopped node keeps a lease that is copying")
 			}
 			time.Sleep(c.after)
 			rec := model.Record{Outcome: model.Cancelled, NotAttempted: c.untouched, Error: "ended"}
-			if err := g.start("db2").ReleaseByToken(t.Context(), l.Token(), rec); err != nil {
+			if err := tc.start("db2").ReleaseByToken(t.Context(), l.Token(), rec); err != nil {
 				t.Fatal(err)
 			}
 			if !c.untouched {
 				charged++
 			}
-			s := g.node(g.leader()).State()
+			s := tc.node(tc.leader()).State()
 			if s.Lease != nil || s.History[0].Error != "ended" || len(s.Attempts.Charges) != charged {
 				t.Errorf("%+v: lease %+v, record %+v, %d charges, want %d", c, s.Lease, s.History[0], len(s.Attempts.Charges), charged)
 			}
@@ -217,65 +183,65 @@ func TestCloneIsChargedAfterACrashButNotAfterAShutdown(t *testing.T) {
 	})
 }
 
-// TestCriticalLeaseOutlivesItsSidecar: the next one ends the lease.
+// The restarted sidecar releases the lease.
 func TestCriticalLeaseOutlivesItsSidecar(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		l := g.mustAcquire("db2", "b", "db1")
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		l := tc.mustAcquire("db2", "b", "db1")
 		if err := l.EnterCritical(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		g.stop("db2")
+		tc.stop("db2")
 		if l.Context().Err() != nil {
 			t.Error("stopping cancelled the context of a critical lease")
 		}
 		time.Sleep(30 * time.Second)
-		if s := g.node(g.leader()).State(); s.Lease == nil {
+		if s := tc.node(tc.leader()).State(); s.Lease == nil {
 			t.Error("it has expired")
 		}
-		if err := g.start("db2").ReleaseByToken(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
+		if err := tc.start("db2").ReleaseByToken(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
-		if s := g.node(g.leader()).State(); s.Lease != nil || s.History[0].Outcome != model.Healed {
+		if s := tc.node(tc.leader()).State(); s.Lease != nil || s.History[0].Outcome != model.Healed {
 			t.Errorf("lease %+v, record %+v", s.Lease, s.History[0])
 		}
 	})
 }
 
 func TestCommandsFailWithoutQuorum(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		g.stop("db2")
-		g.stop("db3")
-		g.waitUntil("no quorum", func() bool { return !g.node("db1").State().Quorum })
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.stop("db2")
+		tc.stop("db3")
+		tc.waitUntil("no quorum", func() bool { return !tc.node("db1").State().Quorum })
 		began := time.Now()
-		if _, err := g.acquire("db1", "a", "db2"); !errors.Is(err, model.ErrNoQuorum) {
+		if _, err := tc.acquire("db1", "a", "db2"); !errors.Is(err, model.ErrNoQuorum) {
 			t.Errorf("acquire: %v", err)
 		}
 		if d := time.Since(began); d > 3*time.Second {
 			t.Errorf("it took %s to give up", d)
 		}
-		if err := g.node("db1").Pause(t.Context(), model.Pause{By: "ann"}); !errors.Is(err, model.ErrNoQuorum) {
+		if err := tc.node("db1").Pause(t.Context(), model.Pause{By: "ann"}); !errors.Is(err, model.ErrNoQuorum) {
 			t.Errorf("pause: %v", err)
 		}
 	})
 }
 
 func TestPauseResumeBreakerAck(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
 		for _, n := range threeNodes() { // through the leader, and through the others
-			node := g.node(n)
+			node := tc.node(n)
 			if err := node.Pause(t.Context(), model.Pause{By: "ann", Reason: "upgrade"}); err != nil {
 				t.Fatal(err)
 			}
-			wantRefusal(t, g, "paused")
+			wantRefusal(t, tc, "paused")
 			if err := node.Resume(t.Context(), ""); err != nil {
 				t.Fatal(err)
 			}
-			rollBack(t, g.mustAcquire("db2", "r"+n, "db1"))
-			wantRefusal(t, g, "breaker")
+			rollBack(t, tc.mustAcquire("db2", "r"+n, "db1"))
+			wantRefusal(t, tc, "breaker")
 			if err := node.Ack(t.Context(), "ann"); err != nil {
 				t.Fatal(err)
 			}
-			l := g.mustAcquire("db2", "x"+n, "db1")
+			l := tc.mustAcquire("db2", "x"+n, "db1")
 			if err := l.Release(t.Context(), model.Record{Outcome: model.Cancelled, NotAttempted: true}); err != nil {
 				t.Fatal(err)
 			}
@@ -283,7 +249,7 @@ func TestPauseResumeBreakerAck(t *testing.T) {
 	})
 }
 
-// rollBack ends a rebuild in the way that opens the breaker.
+// rollBack ends a rebuild as rolled back, which opens the breaker.
 func rollBack(t *testing.T, l model.Lease) {
 	t.Helper()
 	if err := l.EnterCritical(t.Context()); err != nil {
@@ -294,48 +260,48 @@ func rollBack(t *testing.T, l model.Lease) {
 	}
 }
 
-func wantRefusal(t *testing.T, g *testCluster, guard string) {
+func wantRefusal(t *testing.T, tc *testCluster, guard string) {
 	t.Helper()
 	var r *model.Refusal
-	if _, err := g.acquire("db2", "refused", "db1"); !errors.As(err, &r) || r.Guard != guard {
+	if _, err := tc.acquire("db2", "refused", "db1"); !errors.As(err, &r) || r.Guard != guard {
 		t.Fatalf("acquire: %v, want refusal by %s", err, guard)
 	}
 }
 
 func TestLeadershipGoesOnlyToAHealthyVoter(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		lead := g.leader()
-		if err := g.node(g.otherNode(lead)).YieldLeadership(t.Context()); err != nil {
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		lead := tc.leader()
+		if err := tc.node(tc.otherNode(lead)).YieldLeadership(t.Context()); err != nil {
 			t.Errorf("a follower: %v", err)
 		}
-		a, b := g.otherNode(lead), g.otherNode(lead, g.otherNode(lead))
-		g.mu.Lock()
-		g.hosts[a].unhealthy = true
-		g.mu.Unlock()
-		if err := g.node(lead).YieldLeadership(t.Context()); err != nil {
+		a, b := tc.otherNode(lead), tc.otherNode(lead, tc.otherNode(lead))
+		tc.mu.Lock()
+		tc.hosts[a].unhealthy = true
+		tc.mu.Unlock()
+		if err := tc.node(lead).YieldLeadership(t.Context()); err != nil {
 			t.Fatalf("yield: %v", err)
 		}
-		if now := g.leader(); now != b {
+		if now := tc.leader(); now != b {
 			t.Errorf("%s leads, want the healthy %s", now, b)
 		}
-		g.mu.Lock()
-		for _, s := range g.hosts {
+		tc.mu.Lock()
+		for _, s := range tc.hosts {
 			s.unhealthy = true
 		}
-		g.mu.Unlock()
-		if err := g.node(b).YieldLeadership(t.Context()); err != nil {
+		tc.mu.Unlock()
+		if err := tc.node(b).YieldLeadership(t.Context()); err != nil {
 			t.Errorf("no node fit to take over: %v", err)
 		}
-		if now := g.leader(); now != b {
+		if now := tc.leader(); now != b {
 			t.Errorf("%s leads, want still %s", now, b)
 		}
 	})
 }
 
-// TestLeadershipIsNotTransferredBackAndForth: a recipient and a primary with a lease both want to be rid of it.
+// A node that is being rebuilt and a primary with a primary lease both try to give up leadership.
 func TestLeadershipIsNotTransferredBackAndForth(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		inst, done := g.node(g.leader()).instance()
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		inst, done := tc.node(tc.leader()).instance()
 		defer done()
 		servers := inst.servers()
 		primary, recipient, third := nameOf(servers[0].ID), nameOf(servers[1].ID), nameOf(servers[2].ID)
@@ -354,15 +320,15 @@ func TestLeadershipIsNotTransferredBackAndForth(t *testing.T) {
 }
 
 func TestHandleRejectsInvalidAndUnauthorizedRequests(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		n := g.node(g.leader())
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		n := tc.node(tc.leader())
 		for name, c := range map[string]struct{ caller, body string }{
 			"no name":         {"", `{"edition":8,"ask":"status","cluster":"orders"}`},
 			"not json":        {"db2", `{`},
 			"other cluster":   {"db2", `{"edition":8,"ask":"status","cluster":"x"}`},
 			"unknown":         {"db2", `{"edition":8,"ask":"x","cluster":"orders"}`},
 			"for another":     {"db2", `{"edition":8,"ask":"command","cluster":"orders","command":{"v":1,"req":"q","op":"renew","node":"db3"}}`},
-			"leader's own":    {"db2", `{"edition":8,"ask":"command","cluster":"orders","command":{"v":1,"req":"q","op":"expire","node":"db2"}}`},
+			"leader-only op":  {"db2", `{"edition":8,"ask":"command","cluster":"orders","command":{"v":1,"req":"q","op":"expire","node":"db2"}}`},
 			"joins as other":  {"db2", `{"edition":8,"ask":"join","cluster":"orders","join":{"raft_id":"db9#00000000","peer_address":"x:1"}}`},
 			"without command": {"db2", `{"edition":8,"ask":"command","cluster":"orders"}`},
 		} {
@@ -373,25 +339,24 @@ func TestHandleRejectsInvalidAndUnauthorizedRequests(t *testing.T) {
 	})
 }
 
-// TestLeaderOutlastsItsConnections: with one follower left, a single heartbeat that fails would
-// end it.
+// With only one follower left, a single failed heartbeat would depose the leader.
 func TestLeaderOutlastsItsConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestCluster(t, 1, threeNodes()...)
-		defer g.stopAll()
-		for _, s := range g.hosts {
-			s.tune = func(o *Options) { o.TTL = time.Minute } // whose heartbeats are the rarest
+		tc := newTestCluster(t, 1, threeNodes()...)
+		defer tc.stopAll()
+		for _, s := range tc.hosts {
+			s.tune = func(o *Options) { o.TTL = time.Minute } // a long TTL gives the longest heartbeat interval
 		}
-		g.startAll()
-		g.stop(g.otherNode(g.leader()))
-		leader := g.node(g.leader())
+		tc.startAll()
+		tc.stop(tc.otherNode(tc.leader()))
+		leader := tc.node(tc.leader())
 		inst, done := leader.instance()
 		defer done()
 		term := inst.raft.CurrentTerm()
 		for range 30 {
-			g.net.mu.Lock()
-			open := slices.Collect(maps.Keys(g.net.conns))
-			g.net.mu.Unlock()
+			tc.net.mu.Lock()
+			open := slices.Collect(maps.Keys(tc.net.conns))
+			tc.net.mu.Unlock()
 			for _, c := range open {
 				_ = c.Close()
 			}

@@ -23,14 +23,15 @@ import (
 
 var recordingsDir = flag.String("lease.recorded", "testdata", "where the logs of the releases are")
 
-// recordedEntry is a command that a release has judged; testdata/record_test.go makes them.
+// recordedEntry is a command and its result, as recorded from a legacy release by testdata/record_test.go.
 type recordedEntry struct {
 	Index    uint64          `json:"index"`
 	Data     json.RawMessage `json:"data"`
 	Answer   commandResult   `json:"answer"`
-	Snapshot json.RawMessage `json:"snapshot"` // after it, now and then
+	Snapshot json.RawMessage `json:"snapshot"` // the state after the command; set only in some entries
 }
 
+// recordedRuns loads the recorded logs of a legacy release.
 func recordedRuns(t *testing.T, release string) (runs [][]recordedEntry) {
 	t.Helper()
 	f, err := os.Open(filepath.Join(*recordingsDir, release+".json.gz"))
@@ -48,8 +49,8 @@ func recordedRuns(t *testing.T, release string) (runs [][]recordedEntry) {
 	return runs
 }
 
-// TestLegacyLogsReplayUnchanged: each command gets the answer that the release gave, and leads to the state
-// of its snapshots, from the beginning or from one of those. The change-over keeps all of it.
+// Each command must get the result that its release gave, and lead to the state in that release's snapshots. That holds
+// both from the start of the log and from a snapshot. The migration must preserve the final state.
 func TestLegacyLogsReplayUnchanged(t *testing.T) {
 	for _, release := range []string{"6f51567", "04993f3", "9dedbcf"} {
 		t.Run(release, func(t *testing.T) {
@@ -77,7 +78,7 @@ func TestLegacyLogsReplayUnchanged(t *testing.T) {
 	}
 }
 
-// comparableResult is an answer without its words.
+// comparableResult returns the parts of a result that do not depend on the wording of messages.
 func comparableResult(a commandResult) []any {
 	out := []any{a.Code, a.ClusterID}
 	if a.Lease != nil {
@@ -89,7 +90,8 @@ func comparableResult(a commandResult) []any {
 	return out
 }
 
-// firstDifference says where got does not have what a release had, but for the words of refusals and breaker.
+// firstDifference compares the JSON forms of two values, and describes a place where got lacks what want has. It
+// returns "" if there is none.
 func firstDifference(t rapid.TB, got, want any) string {
 	t.Helper()
 	var a, b any
@@ -99,6 +101,8 @@ func firstDifference(t rapid.TB, got, want any) string {
 	return findMissing(a, b, "")
 }
 
+// findMissing is firstDifference for decoded JSON values at path. It ignores the wording of refusals and of the
+// breaker's reason.
 func findMissing(got, want any, path string) string {
 	switch want := want.(type) {
 	case map[string]any:
@@ -126,6 +130,7 @@ func findMissing(got, want any, path string) string {
 	return ""
 }
 
+// checkMigrationKeepsState migrates m at the given log index, and fails the test if that changes the state.
 func checkMigrationKeepsState(t *testing.T, m *stateMachine, index uint64) {
 	t.Helper()
 	before := *m.state
@@ -145,8 +150,7 @@ func checkMigrationKeepsState(t *testing.T, m *stateMachine, index uint64) {
 	}
 }
 
-// TestLegacySnapshotFieldsAreInferredFromMessages: it has only these for why the breaker is open, and for a lease
-// that expired.
+// In a legacy snapshot, only the messages show why the breaker is open and that a lease has expired.
 func TestLegacySnapshotFieldsAreInferredFromMessages(t *testing.T) {
 	s := machineFromSnapshot(t, []byte(`{"version":1,"lease":{"token":9,"holder":"db2","id":"r2","overdue":true},"breaker":{"open":true,"reason":"db2 has not left its critical phase: rebuild r2"},
 		"history":[{"node":"db2","id":"r2"},{"outcome":"cancelled","error":"its lease expired: the node, or its network, was away"},{"outcome":"cancelled","error":"cancelled by ann"}]}`)).state
@@ -155,8 +159,8 @@ func TestLegacySnapshotFieldsAreInferredFromMessages(t *testing.T) {
 	}
 }
 
-// TestLegacyReleaseGrantsNothingAfterMigration: where it gets as far as the change-over, or a snapshot after it,
-// it grants nothing. What it writes all the same does not count.
+// A legacy release that reaches the migration entry, or a later snapshot, refuses every lease. Other members ignore any
+// command that it still writes.
 func TestLegacyReleaseGrantsNothingAfterMigration(t *testing.T) {
 	m := newStateMachine(newRecordCache(&removalList{}))
 	m.Apply(newLog(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"}))
@@ -186,156 +190,137 @@ func TestLegacyReleaseGrantsNothingAfterMigration(t *testing.T) {
 	}
 }
 
-// setProtocol has nodes be of a release, from their next start on. They are this one's code all the same:
-// they tell that edition, and never change over.
-func (g *testCluster) setProtocol(edition int, names ...string) {
-	for _, name := range names {
-		g.hosts[name].protocolVersion = edition
-	}
-}
-
-func (g *testCluster) restartWithProtocol(name string, edition int) { g.restart(name, edition, 0) }
-
-// bootstrapWithProtocol forms the group of nodes of an earlier release.
-func (g *testCluster) bootstrapWithProtocol(edition int) {
-	g.t.Helper()
-	g.setProtocol(edition, g.names...)
+// bootstrapWithProtocol starts all nodes with a legacy protocol version, and forms their Raft cluster directly.
+func (tc *testCluster) bootstrapWithProtocol(protocolVersion int) {
+	tc.t.Helper()
+	tc.setProtocol(protocolVersion, tc.names...)
 	var servers []raft.Server
-	for _, name := range g.names {
-		id := g.start(name).id
+	for _, name := range tc.names {
+		id := tc.start(name).id
 		servers = append(servers, raft.Server{ID: id, Address: addressOf(id, peerAddress(name))})
 	}
-	inst, done := g.node(g.names[0]).instance()
+	inst, done := tc.node(tc.names[0]).instance()
 	defer done()
 	if err := inst.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
-		g.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	g.leader()
+	tc.leader()
 }
 
-// waitForMigration waits until every running node keeps the document.
-func (g *testCluster) waitForMigration() {
-	g.t.Helper()
-	g.waitUntil("the group has changed over", func() bool {
-		return !slices.ContainsFunc(g.names, func(name string) bool { return g.node(name) != nil && !g.stateMachineOf(name).hasDocument() })
-	})
-}
-
-// TestMigrationWaitsForTheLastMember: dead or alive it is awaited, another may go back until then, and
-// a lease lasts through all of it.
+// The migration waits for that member whether it is running or not. Other members may be downgraded until then, and a
+// lease survives the whole process.
 func TestMigrationWaitsForTheLastMember(t *testing.T) {
-	withUnstartedCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		g.bootstrapWithProtocol(protocolLastLegacy)
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.bootstrapWithProtocol(protocolLastLegacy)
 		awaited := func(want ...string) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			if s := g.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || g.stateMachineOf("db1").hasDocument() {
+			if s := tc.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || tc.stateMachineOf("db1").hasDocument() {
 				t.Fatalf("want %v awaited: %+v", want, s)
 			}
 		}
-		g.restartWithProtocol("db1", protocolDocument)
-		g.leader()
-		l := g.mustAcquireEventually("db1", "a", "db2")
+		tc.restartWithProtocol("db1", protocolDocument)
+		tc.leader()
+		l := tc.mustAcquireEventually("db1", "a", "db2")
 		if err := l.EnterCritical(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		g.restartWithProtocol("db2", protocolDocument)
+		tc.restartWithProtocol("db2", protocolDocument)
 		awaited("db3")
-		g.restartWithProtocol("db2", protocolLastLegacy)
-		g.restartWithProtocol("db3", protocolDocument)
+		tc.restartWithProtocol("db2", protocolLastLegacy)
+		tc.restartWithProtocol("db3", protocolDocument)
 		awaited("db2")
-		g.stop("db2")
+		tc.stop("db2")
 		awaited("db2")
-		g.restartWithProtocol("db2", protocolDocument)
-		g.waitForMigration()
-		if _, err := g.acquire("db3", "b", "db2"); err == nil {
+		tc.restartWithProtocol("db2", protocolDocument)
+		tc.waitForMigration()
+		if _, err := tc.acquire("db3", "b", "db2"); err == nil {
 			t.Fatal("granted twice")
 		}
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
-		if next := g.mustAcquire("db3", "b", "db2"); next.Token() <= l.Token() || len(g.node("db1").State().AwaitingUpgrade) > 0 {
-			t.Errorf("token %d after %d; %+v", next.Token(), l.Token(), g.node("db1").State())
+		if next := tc.mustAcquire("db3", "b", "db2"); next.Token() <= l.Token() || len(tc.node("db1").State().AwaitingUpgrade) > 0 {
+			t.Errorf("token %d after %d; %+v", next.Token(), l.Token(), tc.node("db1").State())
 		}
 	})
 }
 
-// TestNodeDowngradedAfterMigrationIsRejected: it gets no entry, no vote and no lease, also from a member that has
-// just started. It is told why, still hears of the primary, the others name it, and updated it is back.
+// The node gets no log entry, vote or lease, not even from a member that has just started. It is told why, and still
+// learns who the primary is. The others report it as downgraded, and it rejoins after an upgrade.
 func TestNodeDowngradedAfterMigrationIsRejected(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		g.waitForMigration()
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.waitForMigration()
 		time.Sleep(time.Second) // until it is on disk
-		g.stopAll()
-		g.restartWithProtocol("db3", protocolLastLegacy)
-		g.start("db2")
+		tc.stopAll()
+		tc.restartWithProtocol("db3", protocolLastLegacy)
+		tc.start("db2")
 		time.Sleep(time.Minute)
-		if s := g.node("db2").State(); s.Quorum || !slices.Equal(s.Downgraded, []string{"db3"}) {
+		if s := tc.node("db2").State(); s.Quorum || !slices.Equal(s.Downgraded, []string{"db3"}) {
 			t.Fatalf("a leader is elected with its vote, or it is not named: %+v", s)
 		}
-		g.start("db1")
-		lead := g.leader()
-		if err := g.node(lead).Pause(t.Context(), model.Pause{Node: "db1"}); err != nil {
+		tc.start("db1")
+		lead := tc.leader()
+		if err := tc.node(lead).Pause(t.Context(), model.Pause{Node: "db1"}); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
 			time.Sleep(20 * time.Second)
-			if err := g.node(g.leader()).YieldLeadership(t.Context()); err != nil {
+			if err := tc.node(tc.leader()).YieldLeadership(t.Context()); err != nil {
 				t.Errorf("the leader hands over to it: %v", err)
 			}
 		}
 		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
-		if err := errors.Join(g.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", ServerUUID: "id", By: "ann"}, nil), g.node("db3").ReadBarrier(t.Context())); err != nil {
+		if err := errors.Join(tc.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", ServerUUID: "id", By: "ann"}, nil), tc.node("db3").ReadBarrier(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		if s := g.node("db3").State(); s.Refused != "" || s.Quorum || len(s.Pauses) > 0 || s.Primary == nil {
+		if s := tc.node("db3").State(); s.Refused != "" || s.Quorum || len(s.Pauses) > 0 || s.Primary == nil {
 			t.Errorf("db3: %+v", s)
 		}
-		if _, err := g.acquire("db3", "a", "db2"); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := tc.acquire("db3", "a", "db2"); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("it asks for the lease: %v", err)
 		}
-		if s := g.node("db1").State(); !slices.Equal(s.Downgraded, []string{"db3"}) {
+		if s := tc.node("db1").State(); !slices.Equal(s.Downgraded, []string{"db3"}) {
 			t.Errorf("db1: %+v", s)
 		}
-		g.restartWithProtocol("db3", protocolDocument)
-		g.waitForEqualDocuments()
-		g.mustAcquireEventually("db3", "a", "db2")
-		g.waitUntil("it is named no more", func() bool { return len(g.node("db1").State().Downgraded) == 0 })
+		tc.restartWithProtocol("db3", protocolDocument)
+		tc.waitForEqualDocuments()
+		tc.mustAcquireEventually("db3", "a", "db2")
+		tc.waitUntil("it is named no more", func() bool { return len(tc.node("db1").State().Downgraded) == 0 })
 	})
 }
 
-// TestNodeWithALogGapStopsParticipating: an earlier release that got past the change-over has left it out of its
-// snapshot. Such a copy says what to do, vouches for no token, does not stay the leader, and never
-// takes the document's place.
+// A legacy release that ran past the migration has written a snapshot without the document. Such a node reports what to
+// do, confirms no token, and gives up leadership. Its state never replaces the cluster's document.
 func TestNodeWithALogGapStopsParticipating(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		g.waitForMigration()
-		lead := g.leader()
-		behind := g.otherNode(lead)
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.waitForMigration()
+		lead := tc.leader()
+		behind := tc.otherNode(lead)
 		forget := func() *stateMachine {
 			time.Sleep(10 * time.Second)
-			m := g.stateMachineOf(behind)
+			m := tc.stateMachineOf(behind)
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			m.doc, m.state = document{}, newClusterState()
 			return m
 		}
 		m := forget()
-		if err := g.node(lead).Pause(t.Context(), model.Pause{Node: "db1"}); err != nil {
+		if err := tc.node(lead).Pause(t.Context(), model.Pause{Node: "db1"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
-		if s := g.node(behind).State(); !strings.Contains(s.InvalidReason, "remove raft/") || s.Refused != "" || s.Quorum {
+		if s := tc.node(behind).State(); !strings.Contains(s.InvalidReason, "remove raft/") || s.Refused != "" || s.Quorum {
 			t.Errorf("%+v", s)
 		}
-		if _, err := m.Snapshot(); err == nil || g.forceNewCluster(behind, lead) == nil {
+		if _, err := m.Snapshot(); err == nil || tc.forceNewCluster(behind, lead) == nil {
 			t.Error("a snapshot, or a new group, would hide the gap")
 		}
-		g.restartWithProtocol(behind, protocolDocument)
-		forget() // and no write shows it
-		g.transferLeadership(g.leader(), behind)
-		g.waitUntil("it has led, and given up", func() bool { return g.node(behind).restarts.Load() > 0 })
-		if s := g.node(g.leader()).State(); len(s.Pauses) != 1 {
+		tc.restartWithProtocol(behind, protocolDocument)
+		forget() // this time no write reveals the gap
+		tc.transferLeadership(tc.leader(), behind)
+		tc.waitUntil("it has led, and given up", func() bool { return tc.node(behind).restarts.Load() > 0 })
+		if s := tc.node(tc.leader()).State(); len(s.Pauses) != 1 {
 			t.Errorf("%+v", s)
 		}
 	})

@@ -15,10 +15,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestMachineInvariants drives the machine by random commands and repeats, and
-// holds after each: tokens only grow, a grant is made only while the lease is
-// free, a critical lease ends only by its holder or by an ack once it is
-// overdue, budgets are bounded, and a repeat gets the first answer.
+// The test applies random commands and repeats. After each, it checks that tokens only increase, that a lease is
+// granted only while it is free, that a critical lease is ended only by its holder or by an ack once it is overdue,
+// that budgets are respected, and that a repeat gets the first result.
 func TestMachineInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newClusterState()
@@ -57,7 +56,8 @@ func TestMachineInvariants(t *testing.T) {
 	})
 }
 
-// applyAndCrossCheck applies a command. Now and then it holds that the way through the document leads to the same.
+// applyAndCrossCheck applies a command to s. For some commands, it also checks that applying them through the document
+// gives the same result and state.
 func applyAndCrossCheck(t *rapid.T, s *clusterState, index uint64, c command) commandResult {
 	if index%32 != 0 {
 		return s.apply(index, c)
@@ -71,41 +71,50 @@ func applyAndCrossCheck(t *rapid.T, s *clusterState, index uint64, c command) co
 	return a
 }
 
-func checkStep(t *rapid.T, s *clusterState, c command, a commandResult, held bool, before grant, last uint64) {
-	if s.LastToken < last {
-		t.Fatalf("token went from %d to %d", last, s.LastToken)
+// checkStep checks the invariants after one command.
+func checkStep(
+	t *rapid.T, s *clusterState, cmd command, result commandResult, wasHeld bool, before grant, previousToken uint64,
+) {
+	issuedToken := s.LastToken > previousToken
+	acquired := cmd.Op == opAcquire && result.Code == codeOK
+	if s.LastToken < previousToken {
+		t.Fatalf("token went from %d to %d", previousToken, s.LastToken)
 	}
-	if s.LastToken > last && (held || c.Op != opAcquire || a.Code != codeOK) {
-		t.Fatalf("granted over %+v by %+v", before, c)
+	if issuedToken && (wasHeld || !acquired) {
+		t.Fatalf("granted over %+v by %+v", before, cmd)
 	}
-	if held && s.Lease != nil && (s.Lease.Token != before.Token || s.Lease.Holder != before.Holder) {
+
+	if wasHeld && s.Lease != nil && (s.Lease.Token != before.Token || s.Lease.Holder != before.Holder) {
 		t.Fatalf("lease %+v became %+v", before, s.Lease)
 	}
-	if held && s.Lease == nil && before.Phase == model.PhaseCritical {
-		byHolder := c.Op == opRelease && c.Node == before.Holder && c.Token == before.Token
-		if !byHolder && !(c.Op == opAck && before.Overdue) {
-			t.Fatalf("critical lease ended by %+v", c)
+	if wasHeld && s.Lease == nil && before.Phase == model.PhaseCritical {
+		byHolder := cmd.Op == opRelease && cmd.Node == before.Holder && cmd.Token == before.Token
+		byAck := cmd.Op == opAck && before.Overdue
+		if !byHolder && !byAck {
+			t.Fatalf("critical lease ended by %+v", cmd)
 		}
 	}
-	if a.Code == codeOK && c.Op == opAcquire && s.LastToken > last && s.activePause(c.Node) != nil {
-		t.Fatal("granted while paused")
-	}
-	if !slices.Contains([]op{opAcquire}, c.Op) || len(c.Request.Override) > 0 {
+
+	if !acquired || !issuedToken {
 		return
 	}
-	if a.Code == codeOK && s.LastToken > last {
-		for _, b := range s.RateLimits(model.AttemptClone, c.Request.Budget, c.Node, time.UnixMilli(s.Clock)) {
-			if b.Used > b.Max {
-				t.Fatalf("granted over %+v", b)
-			}
+	if s.activePause(cmd.Node) != nil {
+		t.Fatal("granted while paused")
+	}
+	if len(cmd.Request.Override) > 0 {
+		return
+	}
+	for _, limit := range s.RateLimits(model.AttemptClone, cmd.Request.Budget, cmd.Node, time.UnixMilli(s.Clock)) {
+		if limit.Used > limit.Max {
+			t.Fatalf("granted over %+v", limit)
 		}
-		if s.Breaker.Open {
-			t.Fatal("granted with an open breaker")
-		}
+	}
+	if s.Breaker.Open {
+		t.Fatal("granted with an open breaker")
 	}
 }
 
-// drawCommand prefers commands that fit the present lease.
+// drawCommand draws a random command, preferably one that matches the current lease.
 func drawCommand(t *rapid.T, s *clusterState, i int, budget model.Budget) command {
 	nodes := []string{"db1", "db2", "db3"}
 	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnterCritical, opRelease, opRelease,
@@ -138,8 +147,8 @@ func drawCommand(t *rapid.T, s *clusterState, i int, budget model.Budget) comman
 	return c
 }
 
-// TestPolicyGuardsAgreeWithTheStateMachine: what a node's guards say of budgets and cooldown is what the
-// machine answers when it is asked, after any history.
+// After any history, the budget and cooldown guards of package policy predict how the state machine responds to an
+// acquire.
 func TestPolicyGuardsAgreeWithTheStateMachine(t *testing.T) {
 	budget := model.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
 	refused := map[string]int{}

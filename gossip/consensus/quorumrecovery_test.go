@@ -14,22 +14,19 @@ import (
 	"resilver/watchdog/model"
 )
 
-func fiveNodes() []string { return append(fourNodes(), "db5") }
-
-// removedError is what a port answers to a node that was removed.
+// removedError is the error with which a peer port rejects a removed node.
 type removedError struct{ error }
 
 func (e removedError) Answer() string { return e.Error() }
 func (e removedError) Unwrap() error  { return e.error }
 
-// rejectRemovedNodes has the ports of all nodes turn away those that were removed, by certificates
-// that were made before the test.
-func (g *testCluster) rejectRemovedNodes() {
+// rejectRemovedNodes makes every node reject removed nodes, as if all certificates had been issued just now.
+func (tc *testCluster) rejectRemovedNodes() {
 	began := time.Now()
-	g.net.mu.Lock()
-	defer g.net.mu.Unlock()
-	g.net.refuse = func(from, to string) error {
-		if n := g.node(to); n != nil {
+	tc.net.mu.Lock()
+	defer tc.net.mu.Unlock()
+	tc.net.refuse = func(from, to string) error {
+		if n := tc.node(to); n != nil {
 			if err := n.CheckRevoked(from, began); err != nil {
 				return removedError{err}
 			}
@@ -45,37 +42,38 @@ func lostNodes(names ...string) (out []model.Removal) {
 	return out
 }
 
-func (g *testCluster) forceNewCluster(by string, names ...string) error {
-	ctx, cancel := context.WithTimeout(g.t.Context(), time.Minute)
+// forceNewCluster runs a quorum recovery on the node by, declaring the named nodes lost.
+func (tc *testCluster) forceNewCluster(by string, names ...string) error {
+	ctx, cancel := context.WithTimeout(tc.t.Context(), time.Minute)
 	defer cancel()
-	return g.node(by).ForceNewCluster(ctx, lostNodes(names...), "k2")
+	return tc.node(by).ForceNewCluster(ctx, lostNodes(names...), "k2")
 }
 
-// withLostQuorum runs a test with the two survivors, db1 and db2, of five nodes.
-func withLostQuorum(t *testing.T, do func(t *testing.T, g *testCluster)) {
-	withCluster(t, fiveNodes(), func(t *testing.T, g *testCluster) {
-		g.rejectRemovedNodes()
-		g.waitForMigration()
+// withLostQuorum runs a test with a cluster of five nodes, of which only db1 and db2 are still running.
+func withLostQuorum(t *testing.T, do func(t *testing.T, tc *testCluster)) {
+	withCluster(t, fiveNodes(), func(t *testing.T, tc *testCluster) {
+		tc.rejectRemovedNodes()
+		tc.waitForMigration()
 		for _, n := range []string{"db3", "db4", "db5"} {
-			g.stop(n)
+			tc.stop(n)
 		}
 		time.Sleep(time.Minute)
-		do(t, g)
+		do(t, tc)
 	})
 }
 
-// TestLostMajorityGetsNoLeaseWhenItReturns: the survivors go on without it, with tokens that it never
-// gave out, and it gets no lease, though it could still elect a leader among itself.
+// The survivors continue with tokens that the lost majority never issued. That majority can still elect a leader, but
+// gets no lease.
 func TestLostMajorityGetsNoLeaseWhenItReturns(t *testing.T) {
-	withLostQuorum(t, func(t *testing.T, g *testCluster) {
-		before := g.node("db1").State()
+	withLostQuorum(t, func(t *testing.T, tc *testCluster) {
+		before := tc.node("db1").State()
 		if before.Quorum {
 			t.Fatal("two of five have a leader")
 		}
 		by, other := "db1", "db2"
-		if err := g.forceNewCluster(by, "db3", "db4", "db5"); err != nil && strings.Contains(err.Error(), "more recent cluster state") {
+		if err := tc.forceNewCluster(by, "db3", "db4", "db5"); err != nil && strings.Contains(err.Error(), "more recent cluster state") {
 			by, other = other, by
-			err = g.forceNewCluster(by, "db3", "db4", "db5")
+			err = tc.forceNewCluster(by, "db3", "db4", "db5")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -83,31 +81,31 @@ func TestLostMajorityGetsNoLeaseWhenItReturns(t *testing.T) {
 			t.Fatal(err)
 		}
 		var no *model.Refusal
-		if _, err := g.acquire(by, "early", other); !errors.As(err, &no) || no.Guard != "lease" {
+		if _, err := tc.acquire(by, "early", other); !errors.As(err, &no) || no.Guard != "lease" {
 			t.Errorf("a lease of the old group may be in force, and this one is granted: %v", err)
 		}
-		g.waitUntil("the other one joins and votes", func() bool { return slices.Equal(g.node(by).State().Voters, []string{"db1", "db2"}) })
+		tc.waitUntil("the other one joins and votes", func() bool { return slices.Equal(tc.node(by).State().Voters, []string{"db1", "db2"}) })
 		for _, n := range []string{"db3", "db4", "db5"} {
-			g.start(n)
+			tc.start(n)
 		}
 		time.Sleep(time.Minute)
-		l := g.mustAcquireEventually(other, "a", by)
+		l := tc.mustAcquireEventually(other, "a", by)
 		if l.Token() < before.LastToken+recoveryTokenGap {
 			t.Errorf("token %d after %d", l.Token(), before.LastToken)
 		}
 		elected := false
 		for _, n := range []string{"db3", "db4", "db5"} {
-			inst, done := g.node(n).instance()
+			inst, done := tc.node(n).instance()
 			elected = elected || inst.raft.State() == raft.Leader
 			done()
-			if s := g.node(n).State(); s.Refused == "" || s.Quorum {
+			if s := tc.node(n).State(); s.Refused == "" || s.Quorum {
 				t.Errorf("%s does not say that it was removed: %+v", n, s)
 			}
-			if l, err := g.acquire(n, "b-"+n, g.otherNode(n, by, other)); err == nil {
+			if l, err := tc.acquire(n, "b-"+n, tc.otherNode(n, by, other)); err == nil {
 				t.Errorf("%s of the lost majority has a lease, token %d", n, l.Token())
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-			if g.node(n).ReadBarrier(ctx) == nil {
+			if tc.node(n).ReadBarrier(ctx) == nil {
 				t.Errorf("%s of the lost majority has the primary confirmed", n)
 			}
 			cancel()
@@ -115,74 +113,73 @@ func TestLostMajorityGetsNoLeaseWhenItReturns(t *testing.T) {
 		if !elected {
 			t.Error("they elect no leader: this proves nothing")
 		}
-		if gone := g.node(other).RemovedNodes(); len(gone) != 3 {
+		if gone := tc.node(other).RemovedNodes(); len(gone) != 3 {
 			t.Errorf("removed: %v", gone)
 		}
 	})
 }
 
-// TestUnsafeQuorumRecoveryIsRefused: wherever the old group may go on, or another node should do it.
+// A recovery is refused if the old cluster could still have a quorum, or if another node should perform it.
 func TestUnsafeQuorumRecoveryIsRefused(t *testing.T) {
-	withLostQuorum(t, func(t *testing.T, g *testCluster) {
+	withLostQuorum(t, func(t *testing.T, tc *testCluster) {
 		refused := func(want, by string, names ...string) {
 			t.Helper()
-			if err := g.forceNewCluster(by, names...); err == nil || !strings.Contains(err.Error(), want) {
+			if err := tc.forceNewCluster(by, names...); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("without %v: %v, want %q", names, err, want)
 			}
 		}
 		refused("specify the nodes", "db1")
 		refused("cannot reach db5 either", "db1", "db3", "db4")
 		refused("db2 is alive", "db1", "db2", "db3", "db4", "db5")
-		g.node("db2").recovering.Store(true)
+		tc.node("db2").recovering.Store(true)
 		refused("is already re-forming the cluster", "db1", "db3", "db4", "db5")
-		g.node("db2").recovering.Store(false)
-		g.start("db3")
+		tc.node("db2").recovering.Store(false)
+		tc.start("db3")
 		refused("db3 is alive", "db1", "db3", "db4", "db5")
 		refused("the cluster still has quorum", "db1", "db4", "db5")
 	})
 }
 
-// TestOnlyTheNewestSurvivorMayRecoverQuorum: what was agreed on may be in its copy alone.
+// That survivor may have the only copy of a committed entry.
 func TestOnlyTheNewestSurvivorMayRecoverQuorum(t *testing.T) {
-	withCluster(t, fiveNodes(), func(t *testing.T, g *testCluster) {
-		g.waitForMigration()
-		for g.leader() == "db1" {
-			g.stop("db1")
+	withCluster(t, fiveNodes(), func(t *testing.T, tc *testCluster) {
+		tc.waitForMigration()
+		for tc.leader() == "db1" {
+			tc.stop("db1")
 			time.Sleep(20 * time.Second)
-			g.start("db1")
+			tc.start("db1")
 		}
-		g.waitUntil("db1 follows", func() bool { return g.node("db1").State().Quorum })
-		g.stop("db1")
-		if err := g.node("db2").Pause(t.Context(), model.Pause{By: "ann", Reason: "x"}); err != nil {
+		tc.waitUntil("db1 follows", func() bool { return tc.node("db1").State().Quorum })
+		tc.stop("db1")
+		if err := tc.node("db2").Pause(t.Context(), model.Pause{By: "ann", Reason: "x"}); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range []string{"db3", "db4", "db5"} {
-			g.stop(n)
+			tc.stop(n)
 		}
-		time.Sleep(time.Minute) // db2 may lead, and goes on telling the others for a while
-		g.start("db1")
+		time.Sleep(time.Minute) // if db2 is the leader, it keeps replicating for a while
+		tc.start("db1")
 		time.Sleep(time.Minute)
-		if err := g.forceNewCluster("db1", "db3", "db4", "db5"); err == nil || !strings.Contains(err.Error(), "db2 has more recent cluster state") {
+		if err := tc.forceNewCluster("db1", "db3", "db4", "db5"); err == nil || !strings.Contains(err.Error(), "db2 has more recent cluster state") {
 			t.Errorf("db1 forms a group: %v", err)
 		}
-		if err := g.forceNewCluster("db2", "db3", "db4", "db5"); err != nil {
+		if err := tc.forceNewCluster("db2", "db3", "db4", "db5"); err != nil {
 			t.Fatal(err)
 		}
-		g.waitUntil("db1 joins", func() bool { return len(g.node("db1").State().Pauses) == 1 && g.node("db1").State().Quorum })
+		tc.waitUntil("db1 joins", func() bool { return len(tc.node("db1").State().Pauses) == 1 && tc.node("db1").State().Quorum })
 	})
 }
 
-// TestQuorumRecoveryResumesAfterACrash: wherever it hits, the next start brings it to its end.
 func TestQuorumRecoveryResumesAfterACrash(t *testing.T) {
-	for name, formed := range map[string]bool{"before raft knows": false, "before the log knows": true} {
+	for name, formed := range map[string]bool{"before Raft is reconfigured": false, "before the removals are committed": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := newTestCluster(t, 1, threeNodes()...)
-				defer g.stopAll()
-				g.startAll()
-				g.waitForMigration()
-				g.stopAll()
-				s, err := openUnsynced(g.hosts["db1"].dir)
+				tc := newTestCluster(t, 1, threeNodes()...)
+				defer tc.stopAll()
+				tc.startAll()
+				tc.waitForMigration()
+				tc.stopAll()
+				s, err := openUnsynced(tc.hosts["db1"].dir)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -190,11 +187,11 @@ func TestQuorumRecoveryResumesAfterACrash(t *testing.T) {
 				if err := errors.Join(f.save(s), s.Close()); err != nil {
 					t.Fatal(err)
 				}
-				if formed { // as a crash right after it: all but the mark is done twice
-					g.start("db1")
-					g.leader()
-					g.stop("db1")
-					if s, err = openUnsynced(g.hosts["db1"].dir); err != nil {
+				if formed { // simulate a crash before the record is deleted, so that the removals are repeated
+					tc.start("db1")
+					tc.leader()
+					tc.stop("db1")
+					if s, err = openUnsynced(tc.hosts["db1"].dir); err != nil {
 						t.Fatal(err)
 					}
 					f.Formed = true
@@ -202,12 +199,12 @@ func TestQuorumRecoveryResumesAfterACrash(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				g.start("db1")
-				g.leader()
-				if gone := g.node("db1").RemovedNodes(); len(gone) != 2 {
+				tc.start("db1")
+				tc.leader()
+				if gone := tc.node("db1").RemovedNodes(); len(gone) != 2 {
 					t.Errorf("removed: %v", gone)
 				}
-				inst, done := g.node("db1").instance()
+				inst, done := tc.node("db1").instance()
 				defer done()
 				if f, err := loadRecovery(inst.store); f != nil || err != nil {
 					t.Errorf("it is not done: %+v, %v", f, err)

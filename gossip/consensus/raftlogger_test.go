@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// What raft calls time is not when it said so.
+// Raft's "time" attribute must not collide with the timestamp of the log line.
 func TestRaftLogHasEachKeyOnce(t *testing.T) {
 	var out bytes.Buffer
 	newRaftLogger(slog.New(slog.NewJSONHandler(&out, nil))).Warn("failed to contact", "server-id", "db3", "time", 2*time.Second)

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -10,7 +11,7 @@ import (
 )
 
 // acquireFor requests the lease a second later, under limits that allow one attempt.
-func (w *stateFixture) acquireFor(kind model.AttemptKind, node, id string) commandResult {
+func (fx *stateFixture) acquireFor(kind model.AttemptKind, node, id string) commandResult {
 	req := leaseRequest(id)
 	req.Budget = model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: 10 * time.Minute}
 	req.Repair = kind == model.AttemptRepair
@@ -18,8 +19,8 @@ func (w *stateFixture) acquireFor(kind model.AttemptKind, node, id string) comma
 	if req.Flashback {
 		req.Method = "" // none is chosen unless it falls back to a clone
 	}
-	w.now = w.now.Add(time.Second)
-	return w.acquire(node, req)
+	fx.now = fx.now.Add(time.Second)
+	return fx.acquire(node, req)
 }
 
 func TestWhichRemediesAnAttemptDelays(t *testing.T) {
@@ -53,20 +54,38 @@ func TestWhichRemediesAnAttemptDelays(t *testing.T) {
 		"not attempted":              {kind: flashback, end: model.Record{Outcome: model.Cancelled, NotAttempted: true}},
 	} {
 		for _, next := range all {
-			w := newStateFixture(t)
-			lease := w.acquireFor(c.kind, "db2", "first").Lease
+			fx := newStateFixture(t)
+			lease := fx.acquireFor(c.kind, "db2", "first").Lease
 			if c.expires {
-				w.wantCode(codeOK, w.do(command{Op: opExpire, Token: lease.Token, Renewed: lease.Renewed}))
+				fx.wantCode(codeOK, fx.do(command{Op: opExpire, Token: lease.Token, Renewed: lease.Renewed}))
 			}
-			w.release("db2", lease.Token, c.end)
+			fx.release("db2", lease.Token, c.end)
 			if c.failover {
-				w.state.Clock++
-				w.state.addFailover(state.RoleChange{Failover: &state.Failover{}})
+				fx.state.Clock++
+				fx.state.addFailover(state.RoleChange{Failover: &state.Failover{}})
 			}
 
-			if got := w.acquireFor(next, "db2", "next"); (got.Code == codeRefused) != slices.Contains(c.delays, next) {
+			if got := fx.acquireFor(next, "db2", "next"); (got.Code == codeRefused) != slices.Contains(c.delays, next) {
 				t.Errorf("after %s, a %s is %s: %v", name, next, got.Code, got.Refusal)
 			}
+		}
+	}
+}
+
+// Provisioning a new node uses no budget and starts no cooldown, and is allowed even if the budget is used up.
+func TestProvisioningIsNotRateLimited(t *testing.T) {
+	fx := newStateFixture(t)
+	for i := range 9 {
+		node := fmt.Sprint("db", 4+i)
+		a := fx.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &model.LeaseRequest{ID: node, Donor: "db1", Trigger: state.TriggerManual, Provisioning: true, Budget: model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
+		fx.wantCode(codeOK, a)
+		outcome := model.Healed
+		if i%2 > 0 {
+			outcome = model.Failed
+		}
+		fx.wantCode(codeOK, fx.release(node, a.Lease.Token, model.Record{Outcome: outcome}))
+		if r := fx.state.History[0]; !r.Provisioning || len(fx.state.Charges) > 0 || fx.state.Nodes[node].LastEnded != 0 || fx.state.Breaker.Open {
+			t.Fatalf("%s: %+v, charges %v, %+v", node, r, fx.state.Charges, fx.state.Nodes[node])
 		}
 	}
 }

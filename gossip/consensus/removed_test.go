@@ -13,42 +13,40 @@ import (
 	"resilver/watchdog/model"
 )
 
-func fourNodes() []string { return append(threeNodes(), "db4") }
-
-// waitForRemoval waits until every running node but one knows of its removal.
-func (g *testCluster) waitForRemoval(removed string) {
-	g.t.Helper()
-	g.waitUntil(removed+" is out", func() bool {
-		return !slices.ContainsFunc(g.names, func(name string) bool {
-			n := g.node(name)
+// waitForRemoval waits until all other running nodes know that the node was removed.
+func (tc *testCluster) waitForRemoval(removed string) {
+	tc.t.Helper()
+	tc.waitUntil(removed+" is out", func() bool {
+		return !slices.ContainsFunc(tc.names, func(name string) bool {
+			n := tc.node(name)
 			return n != nil && name != removed && (n.CheckRevoked(removed, time.Now().Add(-time.Hour)) == nil ||
 				slices.Contains(n.State().Members, removed) || len(n.RemovedNodes()) != 1)
 		})
 	})
 }
 
-// TestRemovedNodeStaysOut: it loses its vote and its certificate, for nodes that were
-// down meanwhile, too, and comes back by a new certificate alone.
+// The node loses its vote, and its certificate is rejected, even by nodes that were down during the removal. It can
+// return only with a new certificate.
 func TestRemovedNodeStaysOut(t *testing.T) {
-	withCluster(t, fourNodes(), func(t *testing.T, g *testCluster) {
-		g.waitForMigration()
-		g.stop("db4")
-		lead := g.leader()
-		away, by := g.otherNode(lead), g.otherNode(lead)
+	withCluster(t, fourNodes(), func(t *testing.T, tc *testCluster) {
+		tc.waitForMigration()
+		tc.stop("db4")
+		lead := tc.leader()
+		away, by := tc.otherNode(lead), tc.otherNode(lead)
 		for _, n := range threeNodes() {
 			if n != lead && n != away {
 				by = n
 			}
 		}
-		g.stop(away)
-		if err := g.node(by).Remove(t.Context(), model.Removal{Node: "db4", By: "root", Address: "db4:7373"}, "k2"); err != nil {
+		tc.stop(away)
+		if err := tc.node(by).Remove(t.Context(), model.Removal{Node: "db4", By: "root", Address: "db4:7373"}, "k2"); err != nil {
 			t.Fatal(err)
 		}
-		g.start(away)
-		g.waitForRemoval("db4")
+		tc.start(away)
+		tc.waitForRemoval("db4")
 		time.Sleep(10 * time.Second) // until it is on disk
 		for _, name := range threeNodes() {
-			n := g.node(name)
+			n := tc.node(name)
 			if err := n.CheckRevoked("db4", time.Now().Add(time.Second)); err != nil {
 				t.Errorf("%s refuses a new certificate: %v", name, err)
 			}
@@ -59,9 +57,9 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 				t.Errorf("%s has the keys %v", name, keys)
 			}
 		}
-		// Before it has heard of anybody, too.
-		g.stop(by)
-		alone, err := New(g.options(by))
+		// A restarted node rejects the certificate even before it has contacted any other node.
+		tc.stop(by)
+		alone, err := New(tc.options(by))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,85 +69,83 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 		if err := alone.Stop(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		g.start(by)
-		g.start("db4") // its certificate is for the port to judge, which is not here
-		g.waitUntil("it is a member again", func() bool {
-			return slices.Contains(g.node(by).State().Members, "db4") && len(g.node(by).RemovedNodes()) == 0
+		tc.start(by)
+		tc.start("db4") // the peer port checks certificates, and is not part of this test
+		tc.waitUntil("it is a member again", func() bool {
+			return slices.Contains(tc.node(by).State().Members, "db4") && len(tc.node(by).RemovedNodes()) == 0
 		})
-		down := g.node(by)
-		g.stop(by)
+		down := tc.node(by)
+		tc.stop(by)
 		if gone := down.RemovedNodes(); len(gone) != 0 {
 			t.Errorf("without raft %v are gone again", gone)
 		}
 	})
 }
 
-// TestRunningLeaderCanBeRemovedAndRejoin: it may lead, and still comes out; let in again, it finds back
-// with the log that it has.
+// Once the node is accepted again, it rejoins with its existing log.
 func TestRunningLeaderCanBeRemovedAndRejoin(t *testing.T) {
-	withCluster(t, fourNodes(), func(t *testing.T, g *testCluster) {
-		lead := g.leader()
-		by := g.otherNode(lead)
-		if err := g.node(by).Remove(t.Context(), model.Removal{Node: lead}, ""); err != nil {
+	withCluster(t, fourNodes(), func(t *testing.T, tc *testCluster) {
+		lead := tc.leader()
+		by := tc.otherNode(lead)
+		if err := tc.node(by).Remove(t.Context(), model.Removal{Node: lead}, ""); err != nil {
 			t.Fatal(err)
 		}
-		for _, n := range fourNodes() { // what the ports do from now on
+		for _, n := range fourNodes() { // the peer ports would reject the removed node from now on
 			if n != lead {
-				g.net.cut(lead, n)
+				tc.net.cut(lead, n)
 			}
 		}
-		if now := g.node(by).State().Leader; now == lead || now == "" {
+		if now := tc.node(by).State().Leader; now == lead || now == "" {
 			t.Errorf("the leader after the removal of %s is %q", lead, now)
 		}
-		g.waitForRemoval(lead)
-		g.mustAcquireEventually(by, "a", g.otherNode(lead, by))
+		tc.waitForRemoval(lead)
+		tc.mustAcquireEventually(by, "a", tc.otherNode(lead, by))
 		time.Sleep(time.Minute)
-		g.net.healPartitions()
-		g.waitUntil("it is back", func() bool {
-			return g.node(lead).State().Quorum && slices.Contains(g.node(by).State().Members, lead)
+		tc.net.healPartitions()
+		tc.waitUntil("it is back", func() bool {
+			return tc.node(lead).State().Quorum && slices.Contains(tc.node(by).State().Members, lead)
 		})
 	})
 }
 
-// TestGossipKeyChangeWaitsForLegacyMembers: a dead member does not keep the others from newer rules once
-// it is removed, and the gossip key changes when all would notice.
+// A dead member no longer delays a protocol upgrade once it is removed. The gossip key changes only when all members
+// support that.
 func TestGossipKeyChangeWaitsForLegacyMembers(t *testing.T) {
-	withUnstartedCluster(t, fourNodes(), func(t *testing.T, g *testCluster) {
-		g.bootstrapWithProtocol(protocolLegacy2)
-		g.stop("db4")
-		g.restartWithProtocol("db2", protocolDocument)
-		g.restartWithProtocol("db3", protocolDocument)
-		if err := g.node("db2").Remove(t.Context(), model.Removal{Node: "db4"}, "k2"); err != nil {
+	withUnstartedCluster(t, fourNodes(), func(t *testing.T, tc *testCluster) {
+		tc.bootstrapWithProtocol(protocolLegacy2)
+		tc.stop("db4")
+		tc.restartWithProtocol("db2", protocolDocument)
+		tc.restartWithProtocol("db3", protocolDocument)
+		if err := tc.node("db2").Remove(t.Context(), model.Removal{Node: "db4"}, "k2"); err != nil {
 			t.Fatal(err)
 		}
-		g.waitForRemoval("db4")
+		tc.waitForRemoval("db4")
 		time.Sleep(time.Minute)
-		if keys := g.node("db2").GossipKeys(); len(keys) != 0 {
+		if keys := tc.node("db2").GossipKeys(); len(keys) != 0 {
 			t.Errorf("the key changes, which db1 would not notice: %v", keys)
 		}
-		g.restartWithProtocol("db1", protocolLastLegacy)
+		tc.restartWithProtocol("db1", protocolLastLegacy)
 		keys := func(want int) func() bool {
 			return func() bool {
-				return !slices.ContainsFunc(threeNodes(), func(n string) bool { return len(g.node(n).GossipKeys()) != want })
+				return !slices.ContainsFunc(threeNodes(), func(n string) bool { return len(tc.node(n).GossipKeys()) != want })
 			}
 		}
-		g.waitUntil("the key changes", keys(1))
-		if err := g.node("db2").Remove(t.Context(), model.Removal{}, "k3"); err != nil {
+		tc.waitUntil("the key changes", keys(1))
+		if err := tc.node("db2").Remove(t.Context(), model.Removal{}, "k3"); err != nil {
 			t.Fatal(err)
 		}
-		g.waitUntil("it changes again", keys(2))
-		g.restartWithProtocol("db1", protocolDocument)
-		g.waitForMigration()
+		tc.waitUntil("it changes again", keys(2))
+		tc.restartWithProtocol("db1", protocolDocument)
+		tc.waitForMigration()
 	})
 }
 
-// TestLeaseHolderAndDonorCannotBeRemoved: a node that copies or is copied from stays until that has ended.
 func TestLeaseHolderAndDonorCannotBeRemoved(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, g *testCluster) {
-		l := g.mustAcquire("db1", "a", "db2")
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		l := tc.mustAcquire("db1", "a", "db2")
 		for _, node := range []string{"db1", "db2"} {
 			var no *model.Refusal
-			if err := g.node("db3").Remove(t.Context(), model.Removal{Node: node}, ""); !errors.As(err, &no) || no.Guard != "lease" {
+			if err := tc.node("db3").Remove(t.Context(), model.Removal{Node: node}, ""); !errors.As(err, &no) || no.Guard != "lease" {
 				t.Errorf("remove %s: %v", node, err)
 			}
 		}
@@ -159,7 +155,7 @@ func TestLeaseHolderAndDonorCannotBeRemoved(t *testing.T) {
 	})
 }
 
-// TestDamagedRemovalListIsAnError: what cannot be read opens no door.
+// Treating the list as empty would let removed nodes back in.
 func TestDamagedRemovalListIsAnError(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, removedFile), "{")
@@ -174,8 +170,8 @@ func TestDamagedRemovalListIsAnError(t *testing.T) {
 	}
 }
 
-// TestRemovalIgnoresAClockThatWasAhead: a leader whose clock was ahead shuts out no certificate that is
-// made later, once the clock is right, and the last removal counts whatever its time.
+// A removal by a leader whose clock was ahead must not invalidate certificates issued after the clock is corrected. The
+// last removal applies, whatever its time.
 func TestRemovalIgnoresAClockThatWasAhead(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	s := newClusterState()
@@ -198,8 +194,8 @@ func TestRemovalIgnoresAClockThatWasAhead(t *testing.T) {
 	}
 }
 
-// TestRecentGossipKeysAndAllRemovalsAreKept: a second change of the gossip key does not bring back the
-// one before the first, and changes for years leave no removal out.
+// A second key change does not bring back the key from before the first. No number of key changes evicts the removal of
+// a node.
 func TestRecentGossipKeysAndAllRemovalsAreKept(t *testing.T) {
 	s := newClusterState()
 	change := func(index int, node string) {
@@ -220,12 +216,11 @@ func TestRecentGossipKeysAndAllRemovalsAreKept(t *testing.T) {
 	}
 }
 
-// TestRemovalIsOrderedAfterOneFromALongerLog: it comes later, though this log is shorter.
 func TestRemovalIsOrderedAfterOneFromALongerLog(t *testing.T) {
-	w := newStateFixture(t)
-	heard := removal{Removal: model.Removal{Node: "db5"}, Index: w.index + 1, Key: "k1"}
-	w.wantCode(codeOK, w.do(command{Op: opRemoveLost, Removed: []removal{{Removal: model.Removal{Node: "db4"}, Key: "k2"}}, knownRecords: coreRecords{Removed: []removal{heard}}}))
-	if r := w.state.Removed; len(r) != 2 || r[1].Key != "k2" {
+	fx := newStateFixture(t)
+	heard := removal{Removal: model.Removal{Node: "db5"}, Index: fx.index + 1, Key: "k1"}
+	fx.wantCode(codeOK, fx.do(command{Op: opRemoveLost, Removed: []removal{{Removal: model.Removal{Node: "db4"}, Key: "k2"}}, knownRecords: coreRecords{Removed: []removal{heard}}}))
+	if r := fx.state.Removed; len(r) != 2 || r[1].Key != "k2" {
 		t.Errorf("%+v", r)
 	}
 }

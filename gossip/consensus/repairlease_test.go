@@ -16,82 +16,82 @@ func repairRequest(id string) *model.LeaseRequest {
 	return req
 }
 
-// withBothLeases has db3 clone from db1, and db2 repair rows.
-func withBothLeases(t *testing.T) (w *stateFixture, clone, repair uint64) {
-	w = newStateFixture(t)
-	w.state.OldestEdition = protocolRepairLease
-	clone = w.grant("db3", "clone")
-	granted := w.acquire("db2", repairRequest("repair"))
-	w.wantCode(codeOK, granted)
-	return w, clone, granted.Lease.Token
+// withBothLeases returns a fixture in which db3 clones from db1 and db2 repairs rows, and the tokens of those leases.
+func withBothLeases(t *testing.T) (fx *stateFixture, clone, repair uint64) {
+	fx = newStateFixture(t)
+	fx.state.OldestEdition = protocolRepairLease
+	clone = fx.grant("db3", "clone")
+	granted := fx.acquire("db2", repairRequest("repair"))
+	fx.wantCode(codeOK, granted)
+	return fx, clone, granted.Lease.Token
 }
 
 func TestInvariant2RepairLeaseAllowsNoCloneOrSwap(t *testing.T) {
-	w, clone, repair := withBothLeases(t)
-	w.wantCode(codeStale, w.do(command{Op: opEnterCritical, Node: "db2", Token: repair}))
-	w.wantGuard("lease", w.do(command{Op: opRenew, Node: "db2", Token: repair, EndRepair: true}))
-	w.wantGuard("lease", w.acquire("db4", repairRequest("second")))
-	w.wantGuard("lease", w.acquire("db4", leaseRequest("second")))
+	fx, clone, repair := withBothLeases(t)
+	fx.wantCode(codeStale, fx.do(command{Op: opEnterCritical, Node: "db2", Token: repair}))
+	fx.wantGuard("lease", fx.do(command{Op: opRenew, Node: "db2", Token: repair, EndRepair: true}))
+	fx.wantGuard("lease", fx.acquire("db4", repairRequest("second")))
+	fx.wantGuard("lease", fx.acquire("db4", leaseRequest("second")))
 
-	m := restoreFromSnapshot(t, w.machine())
+	m := restoreFromSnapshot(t, fx.machine())
 	if err := m.checkToken("db1", "c1", repair, "db2"); !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("a clone under the repair lease: %v", err)
 	}
 	if err := errors.Join(m.checkToken("db1", "c1", clone, "db3"), m.checkToken("", "c1", repair, "db2")); err != nil {
 		t.Errorf("the clone and the repair's checksums: %v", err)
 	}
-	w.wantCode(codeOK, w.do(command{Op: opEnterCritical, Node: "db3", Token: clone}))
+	fx.wantCode(codeOK, fx.do(command{Op: opEnterCritical, Node: "db3", Token: clone}))
 }
 
 func TestRepairingNodeIsNeitherPromotedNorRemoved(t *testing.T) {
-	w, _, _ := withBothLeases(t)
-	w.wantCode(codeOK, w.do(setPrimaryCommand("db1", 0)))
-	w.wantGuard("lease", w.do(stageCommand("db1", w.state.Primary.epochOrZero(), state.StagePromoting, "db2")))
-	w.wantGuard("lease", w.do(command{Op: opRemove, Removed: []removal{{Removal: model.Removal{Node: "db2"}}}}))
+	fx, _, _ := withBothLeases(t)
+	fx.wantCode(codeOK, fx.do(setPrimaryCommand("db1", 0)))
+	fx.wantGuard("lease", fx.do(stageCommand("db1", fx.state.Primary.epochOrZero(), state.StagePromoting, "db2")))
+	fx.wantGuard("lease", fx.do(command{Op: opRemove, Removed: []removal{{Removal: model.Removal{Node: "db2"}}}}))
 }
 
 func TestRepairInheritsTheRebuildLease(t *testing.T) {
-	w, clone, repair := withBothLeases(t)
-	w.wantCode(codeOK, w.release("db3", clone, model.Record{Outcome: model.Healed}))
-	w.wantGuard("lease", w.acquire("db4", leaseRequest("next")))
-	w.wantGuard("lease", w.acquire("db4", repairRequest("next")))
+	fx, clone, repair := withBothLeases(t)
+	fx.wantCode(codeOK, fx.release("db3", clone, model.Record{Outcome: model.Healed}))
+	fx.wantGuard("lease", fx.acquire("db4", leaseRequest("next")))
+	fx.wantGuard("lease", fx.acquire("db4", repairRequest("next")))
 
-	w.wantCode(codeOK, w.do(command{Op: opRenew, Node: "db2", Token: repair, EndRepair: true}))
-	w.wantCode(codeOK, w.acquire("db4", repairRequest("next")))
+	fx.wantCode(codeOK, fx.do(command{Op: opRenew, Node: "db2", Token: repair, EndRepair: true}))
+	fx.wantCode(codeOK, fx.acquire("db4", repairRequest("next")))
 }
 
 func TestFailedRepairWaitsForTheRebuildLease(t *testing.T) {
-	w, clone, repair := withBothLeases(t)
+	fx, clone, repair := withBothLeases(t)
 	failed := model.Record{Outcome: model.Cancelled, NotAttempted: true, Repaired: &model.RepairSummary{FallbackReason: "too many rows"}}
-	w.wantCode(codeOK, w.release("db2", repair, failed))
-	w.wantGuard("lease", w.acquire("db2", repairRequest("again")))
+	fx.wantCode(codeOK, fx.release("db2", repair, failed))
+	fx.wantGuard("lease", fx.acquire("db2", repairRequest("again")))
 
-	w.wantCode(codeOK, w.release("db3", clone, model.Record{Outcome: model.Healed}))
-	w.wantCode(codeOK, w.acquire("db2", repairRequest("again")))
+	fx.wantCode(codeOK, fx.release("db3", clone, model.Record{Outcome: model.Healed}))
+	fx.wantCode(codeOK, fx.acquire("db2", repairRequest("again")))
 }
 
 func TestRepairLeaseNeedsAllSidecarsAndExpiresAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestCluster(t, 1, threeNodes()...)
-		defer g.stopAll()
-		g.setProtocol(protocolDocument, "db1")
-		g.startAll()
-		g.leader()
+		tc := newTestCluster(t, 1, threeNodes()...)
+		defer tc.stopAll()
+		tc.setProtocol(protocolDocument, "db1")
+		tc.startAll()
+		tc.leader()
 		time.Sleep(2 * recordSyncInterval)
-		clone := g.mustAcquire("db3", "clone", "db1")
-		if _, err := g.node("db2").Acquire(t.Context(), *repairRequest("repair")); err == nil {
+		clone := tc.mustAcquire("db3", "clone", "db1")
+		if _, err := tc.node("db2").Acquire(t.Context(), *repairRequest("repair")); err == nil {
 			t.Fatal("granted with an older sidecar in the cluster")
 		}
 
-		g.restartWithProtocol("db1", protocolRepairLease)
+		tc.restartWithProtocol("db1", protocolRepairLease)
 		time.Sleep(2 * recordSyncInterval)
-		if _, err := g.node("db2").Acquire(t.Context(), *repairRequest("repair")); err != nil {
+		if _, err := tc.node("db2").Acquire(t.Context(), *repairRequest("repair")); err != nil {
 			t.Fatal(err)
 		}
 
-		g.stop("db2")
+		tc.stop("db2")
 		time.Sleep(5 * time.Minute)
-		s := g.node("db3").State()
+		s := tc.node("db3").State()
 		if s.RepairLease != nil || !s.History[0].Expired || !s.RepairLeaseSupported || clone.Context().Err() != nil {
 			t.Errorf("after the repairing node died: %+v", s)
 		}

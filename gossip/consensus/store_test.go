@@ -17,12 +17,12 @@ import (
 	"resilver/watchdog/model"
 )
 
-// faultyDisk is one that can hang or be full.
+// faultyDisk is a Raft store whose writes can be made to hang or fail.
 type faultyDisk struct {
 	backend
 	mu   sync.Mutex
-	hang chan struct{} // not nil: writes wait for it
-	fail func() error  // not nil: what writes return, where not nil
+	hang chan struct{} // if set, writes block until it is closed
+	fail func() error  // if set, it is called before each write, and its error fails the write
 }
 
 func (d *faultyDisk) write(do func() error) error {
@@ -53,17 +53,17 @@ func (d *faultyDisk) Set(k, v []byte) error {
 	return d.write(func() error { return d.backend.Set(k, v) })
 }
 
-// withFaultyDisks runs a formed group whose disks the test holds in hand.
-func withFaultyDisks(t *testing.T, do func(t *testing.T, g *testCluster, disks map[string]*faultyDisk)) {
+// withFaultyDisks runs a test with a running cluster in which every node has a faultyDisk.
+func withFaultyDisks(t *testing.T, do func(t *testing.T, tc *testCluster, disks map[string]*faultyDisk)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestCluster(t, 1, threeNodes()...)
-		defer g.stopAll()
+		tc := newTestCluster(t, 1, threeNodes()...)
+		defer tc.stopAll()
 		disks := map[string]*faultyDisk{}
-		for _, name := range g.names {
+		for _, name := range tc.names {
 			d := &faultyDisk{}
 			disks[name] = d
-			g.hosts[name].tune = func(o *Options) {
+			tc.hosts[name].tune = func(o *Options) {
 				o.openBackend = func(dir string) (backend, error) {
 					b, err := openUnsynced(dir)
 					d.mu.Lock()
@@ -73,18 +73,17 @@ func withFaultyDisks(t *testing.T, do func(t *testing.T, g *testCluster, disks m
 				}
 			}
 		}
-		g.startAll()
-		g.leader()
-		do(t, g, disks)
+		tc.startAll()
+		tc.leader()
+		do(t, tc, disks)
 	})
 }
 
-// TestLeaderWithAHungDiskIsReplaced: a leader whose disk hangs is replaced, its lease goes on
-// being renewed through the others, and it comes back with its disk.
+// The node keeps renewing its lease through the other nodes, and rejoins when its disk recovers.
 func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
-	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
-		lead := g.leader()
-		l := g.mustAcquire(lead, "a", g.otherNode(lead))
+	withFaultyDisks(t, func(t *testing.T, tc *testCluster, disks map[string]*faultyDisk) {
+		lead := tc.leader()
+		l := tc.mustAcquire(lead, "a", tc.otherNode(lead))
 		d := disks[lead]
 		d.mu.Lock()
 		d.hang = make(chan struct{})
@@ -92,9 +91,9 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 		// The next renewal is the write that hangs.
 		began := time.Now()
 		next := ""
-		g.waitUntil("another leader", func() bool {
-			for _, n := range g.names {
-				if s := g.node(n).State(); n != lead && s.IsLeader && s.Quorum {
+		tc.waitUntil("another leader", func() bool {
+			for _, n := range tc.names {
+				if s := tc.node(n).State(); n != lead && s.IsLeader && s.Quorum {
 					next = n
 					return true
 				}
@@ -104,16 +103,16 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 		if took := time.Since(began); took > 10*time.Second {
 			t.Errorf("it took %s to replace the leader", took)
 		}
-		if g.node(lead).State().Quorum {
+		if tc.node(lead).State().Quorum {
 			t.Error("a node without a disk claims a quorum")
 		}
-		if err := g.node(lead).Check(l.ClusterID(), l.Token(), lead); !errors.Is(err, model.ErrTokenAhead) {
+		if err := tc.node(lead).Check(l.ClusterID(), l.Token(), lead); !errors.Is(err, model.ErrTokenAhead) {
 			t.Errorf("check without raft: %v", err)
 		}
 		if l.Context().Err() == nil {
 			t.Log("lease outlived the change")
 		}
-		again := g.mustAcquireEventually(lead, "b", next) // though its own raft is down
+		again := tc.mustAcquireEventually(lead, "b", next) // although its own Raft is down
 		time.Sleep(20 * time.Second)
 		if err := again.Context().Err(); err != nil {
 			t.Errorf("not renewed through the others: %v", err)
@@ -122,43 +121,43 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 		close(d.hang)
 		d.hang = nil
 		d.mu.Unlock()
-		g.waitUntil("back", func() bool { return g.node(lead).State().Quorum })
+		tc.waitUntil("back", func() bool { return tc.node(lead).State().Quorum })
 		if err := again.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
-		if n := g.node(lead).restarts.Load(); n != 1 {
+		if n := tc.node(lead).restarts.Load(); n != 1 {
 			t.Errorf("%d restarts, want 1", n)
 		}
 	})
 }
 
-// TestNodeRecoversFromAFullDisk: no panic, the node leaves the group and comes back.
+// The node does not panic. It stops participating, and rejoins when there is space.
 func TestNodeRecoversFromAFullDisk(t *testing.T) {
-	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
-		lead := g.leader()
+	withFaultyDisks(t, func(t *testing.T, tc *testCluster, disks map[string]*faultyDisk) {
+		lead := tc.leader()
 		d := disks[lead]
 		d.mu.Lock()
 		d.fail = func() error { return syscall.ENOSPC }
 		d.mu.Unlock()
-		l := g.mustAcquireEventually(lead, "a", g.otherNode(lead))
+		l := tc.mustAcquireEventually(lead, "a", tc.otherNode(lead))
 		time.Sleep(time.Minute)
 		if err := l.Context().Err(); err != nil {
 			t.Errorf("lease: %v", err)
 		}
-		if now := g.leader(); now == lead {
+		if now := tc.leader(); now == lead {
 			t.Errorf("%s leads without a disk", lead)
 		}
 		d.mu.Lock()
 		d.fail = nil
 		d.mu.Unlock()
-		g.waitUntil("back", func() bool { return g.node(lead).State().Quorum })
+		tc.waitUntil("back", func() bool { return tc.node(lead).State().Quorum })
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// TestBallastAbsorbsABrieflyFullDisk: a disk that is full by a little is survived without a restart.
+// If deleting the ballast frees enough space, Raft is not restarted.
 func TestBallastAbsorbsABrieflyFullDisk(t *testing.T) {
 	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT} {
 		t.Run(full.Error(), func(t *testing.T) { checkBallastAvoidsRestart(t, full) })
@@ -166,9 +165,9 @@ func TestBallastAbsorbsABrieflyFullDisk(t *testing.T) {
 }
 
 func checkBallastAvoidsRestart(t *testing.T, full error) {
-	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
-		lead := g.leader()
-		path := filepath.Join(g.hosts[lead].dir, ballastFile)
+	withFaultyDisks(t, func(t *testing.T, tc *testCluster, disks map[string]*faultyDisk) {
+		lead := tc.leader()
+		path := filepath.Join(tc.hosts[lead].dir, ballastFile)
 		dropped := false
 		d := disks[lead]
 		d.mu.Lock()
@@ -183,11 +182,11 @@ func checkBallastAvoidsRestart(t *testing.T, full error) {
 			return nil
 		}
 		d.mu.Unlock()
-		l := g.mustAcquire(lead, "a", g.otherNode(lead))
-		if !dropped || g.node(lead).restarts.Load() != 0 || g.leader() != lead {
-			t.Errorf("dropped %v, restarts %d", dropped, g.node(lead).restarts.Load())
+		l := tc.mustAcquire(lead, "a", tc.otherNode(lead))
+		if !dropped || tc.node(lead).restarts.Load() != 0 || tc.leader() != lead {
+			t.Errorf("dropped %v, restarts %d", dropped, tc.node(lead).restarts.Load())
 		}
-		g.waitUntil("ballast laid again", func() bool { _, err := os.Stat(path); return err == nil })
+		tc.waitUntil("ballast laid again", func() bool { _, err := os.Stat(path); return err == nil })
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Error(err)
 		}
@@ -238,16 +237,16 @@ func TestWriteIsRetriedIfBallastIsGone(t *testing.T) {
 }
 
 func TestStopWaitsForAHungDisk(t *testing.T) {
-	withFaultyDisks(t, func(t *testing.T, g *testCluster, disks map[string]*faultyDisk) {
-		lead := g.leader()
+	withFaultyDisks(t, func(t *testing.T, tc *testCluster, disks map[string]*faultyDisk) {
+		lead := tc.leader()
 		d := disks[lead]
 		hang := make(chan struct{})
 		d.mu.Lock()
 		d.hang = hang
 		d.mu.Unlock()
-		_, _ = g.acquire(lead, "a", g.otherNode(lead))
+		_, _ = tc.acquire(lead, "a", tc.otherNode(lead))
 		go func() { time.Sleep(30 * time.Second); close(hang) }()
-		g.stop(lead) // waits for the disk, and does not panic
+		tc.stop(lead) // waits for the disk, and does not panic
 	})
 }
 
@@ -275,18 +274,18 @@ func TestCorruptStoreIsReported(t *testing.T) {
 	}
 }
 
-// TestHoleInTheLogIsReported: raft panics over it; the operator reads what to do.
+// Raft panics on such a log. The operator must get an error that says what to do.
 func TestHoleInTheLogIsReported(t *testing.T) {
-	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, g *testCluster) {
-		n := g.start("db1")
-		g.leader()
+	withUnstartedCluster(t, []string{"db1"}, func(t *testing.T, tc *testCluster) {
+		n := tc.start("db1")
+		tc.leader()
 		for range 20 {
 			if err := n.Resume(t.Context(), "x"); err != nil {
 				t.Fatal(err)
 			}
 		}
-		g.stop("db1")
-		b, err := openUnsynced(g.hosts["db1"].dir)
+		tc.stop("db1")
+		b, err := openUnsynced(tc.hosts["db1"].dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -294,7 +293,7 @@ func TestHoleInTheLogIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = b.Close()
-		if n, err = New(g.options("db1")); err != nil {
+		if n, err = New(tc.options("db1")); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "raft state damaged") {

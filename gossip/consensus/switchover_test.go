@@ -7,39 +7,40 @@ import (
 	"resilver/watchdog/state"
 )
 
-// withLease has db1 as the primary, and a lease for a clone that change has modified.
-func withLease(t *testing.T, holder string, change func(*model.LeaseRequest)) (w *stateFixture, token uint64) {
-	w = newStateFixture(t)
-	w.state.OldestEdition = protocolRepairLease
-	w.wantCode(codeOK, w.do(setPrimaryCommand("db1", 0)))
+// withLease returns a fixture in which db1 is the primary and holder has a lease for a clone. change can modify the
+// lease request.
+func withLease(t *testing.T, holder string, change func(*model.LeaseRequest)) (fx *stateFixture, token uint64) {
+	fx = newStateFixture(t)
+	fx.state.OldestEdition = protocolRepairLease
+	fx.wantCode(codeOK, fx.do(setPrimaryCommand("db1", 0)))
 
 	req := leaseRequest("r1")
 	req.CopyOnly = true
 	change(req)
-	granted := w.acquire(holder, req)
-	w.wantCode(codeOK, granted)
-	return w, granted.Lease.Token
+	granted := fx.acquire(holder, req)
+	fx.wantCode(codeOK, granted)
+	return fx, granted.Lease.Token
 }
 
-func (w *stateFixture) beginSwitchover() commandResult {
-	return w.do(stageCommand("db1", w.state.Primary.Epoch, state.StageDemoting, "db1"))
+func (fx *stateFixture) beginSwitchover() commandResult {
+	return fx.do(stageCommand("db1", fx.state.Primary.Epoch, state.StageDemoting, "db1"))
 }
 
 func plainClone(*model.LeaseRequest) {}
 
 func TestSwitchoverExcludesTheCriticalPhase(t *testing.T) {
-	w, token := withLease(t, "db3", plainClone)
+	fx, token := withLease(t, "db3", plainClone)
 	enter := command{Op: opEnterCritical, Node: "db3", Token: token}
 
-	w.wantCode(codeOK, w.beginSwitchover())
-	w.wantGuard("lease", w.do(enter))
-	w.wantCode(codeOK, w.do(command{Op: opRenew, Node: "db3", Token: token}))
-	w.wantCode(codeOK, w.do(stageCommand("db1", w.state.Primary.Epoch, state.StagePromoting, "db2")))
-	w.wantGuard("lease", w.do(enter))
-	w.wantCode(codeOK, w.do(stageCommand("db2", w.state.Primary.Epoch, state.StageDone, "db2")))
+	fx.wantCode(codeOK, fx.beginSwitchover())
+	fx.wantGuard("lease", fx.do(enter))
+	fx.wantCode(codeOK, fx.do(command{Op: opRenew, Node: "db3", Token: token}))
+	fx.wantCode(codeOK, fx.do(stageCommand("db1", fx.state.Primary.Epoch, state.StagePromoting, "db2")))
+	fx.wantGuard("lease", fx.do(enter))
+	fx.wantCode(codeOK, fx.do(stageCommand("db2", fx.state.Primary.Epoch, state.StageDone, "db2")))
 
-	w.wantCode(codeOK, w.do(enter))
-	w.wantGuard("lease", w.do(stageCommand("db2", w.state.Primary.Epoch, state.StageDemoting, "db2")))
+	fx.wantCode(codeOK, fx.do(enter))
+	fx.wantGuard("lease", fx.do(stageCommand("db2", fx.state.Primary.Epoch, state.StageDemoting, "db2")))
 }
 
 func TestLeasesThatBlockASwitchover(t *testing.T) {
@@ -51,19 +52,19 @@ func TestLeasesThatBlockASwitchover(t *testing.T) {
 		"restart":                       func(req *model.LeaseRequest) { req.Trigger = state.TriggerRestart },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _ := withLease(t, "db3", change)
-			w.wantGuard("lease", w.beginSwitchover())
+			fx, _ := withLease(t, "db3", change)
+			fx.wantGuard("lease", fx.beginSwitchover())
 		})
 	}
 
 	t.Run("the candidate's clone", func(t *testing.T) {
-		w, _ := withLease(t, "db2", plainClone)
-		w.wantGuard("lease", w.beginSwitchover())
+		fx, _ := withLease(t, "db2", plainClone)
+		fx.wantGuard("lease", fx.beginSwitchover())
 	})
 	t.Run("a repair beside the clone", func(t *testing.T) {
-		w, _ := withLease(t, "db3", plainClone)
-		w.wantCode(codeOK, w.acquire("db4", repairRequest("repair")))
-		w.wantGuard("lease", w.beginSwitchover())
+		fx, _ := withLease(t, "db3", plainClone)
+		fx.wantCode(codeOK, fx.acquire("db4", repairRequest("repair")))
+		fx.wantGuard("lease", fx.beginSwitchover())
 	})
 }
 
@@ -72,8 +73,8 @@ func TestFallbackToACloneAllowsASwitchover(t *testing.T) {
 		func(req *model.LeaseRequest) { req.Repair = true },
 		func(req *model.LeaseRequest) { req.Flashback = true },
 	} {
-		w, token := withLease(t, "db3", change)
-		w.wantCode(codeOK, w.do(command{Op: opRenew, Node: "db3", Token: token, EndRepair: true}))
-		w.wantCode(codeOK, w.beginSwitchover())
+		fx, token := withLease(t, "db3", change)
+		fx.wantCode(codeOK, fx.do(command{Op: opRenew, Node: "db3", Token: token, EndRepair: true}))
+		fx.wantCode(codeOK, fx.beginSwitchover())
 	}
 }

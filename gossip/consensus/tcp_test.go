@@ -15,14 +15,14 @@ import (
 	"resilver/watchdog/model"
 )
 
-// tcpStream is raft over plain TCP on loopback.
+// tcpStream is a raft.StreamLayer over plain TCP on the loopback interface.
 type tcpStream struct{ net.Listener }
 
 func (tcpStream) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
 	return net.DialTimeout("tcp", string(a), d)
 }
 
-// TestLeaseLifecycleOverTCP: three nodes on real sockets and real, synced stores.
+// The three nodes use real sockets, and stores that sync to disk.
 func TestLeaseLifecycleOverTCP(t *testing.T) {
 	var mu sync.Mutex
 	nodes := map[string]*Node{} // by peer address
@@ -117,6 +117,7 @@ func TestLeaseLifecycleOverTCP(t *testing.T) {
 	}
 }
 
+// stopTwice checks that Stop is idempotent, and that a stopped node cannot be started.
 func stopTwice(t *testing.T, n *Node) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -130,7 +131,7 @@ func stopTwice(t *testing.T, n *Node) {
 	}
 }
 
-// waitInRealTime polls in real time.
+// waitInRealTime polls a condition, and fails the test if it is not met within 30 seconds of real time.
 func waitInRealTime(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {

@@ -1,11 +1,11 @@
 package lease
 
-// This test is not of this tree. Copied into gossip/lease of a released commit, it has that
-// release judge random commands, and writes down what came of them:
+// This file does not compile in this tree. Copy it into gossip/lease of a legacy release. It makes that release
+// evaluate random commands, and records the results for TestLegacyLogsReplayUnchanged:
 //
 //	RECORD=$PWD/COMMIT.json.gz RUNS=12 RULES=5 go test -run TestRecord$ ./gossip/lease
 //
-// RULES is the edition of its rules: 5 for 9dedbcf, else 2.
+// RULES is the release's protocol version: 5 for 9dedbcf, and 2 for the others.
 
 import (
 	"compress/gzip"
@@ -36,11 +36,14 @@ func TestRecord(t *testing.T) {
 	}
 }
 
+// recordRun applies random commands to a new state. It returns each command with its result, and every fiftieth with
+// a snapshot.
 func recordRun(r *rand.Rand) (entries []object) {
 	const length = 200
 	s, index, now := newState(), uint64(2), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for i := 0; len(entries) < length; i++ {
-		index, now = index+1+r.Uint64N(3), now.Add(time.Duration(r.IntN(1300)-100)*time.Second)
+		index += 1 + r.Uint64N(3)
+		now = now.Add(time.Duration(r.IntN(1300)-100) * time.Second)
 		snapshot, _ := s.encode()
 		c := drawRecorded(r, snapshot, i, now)
 		data, _ := json.Marshal(c)
@@ -63,7 +66,8 @@ func recordRun(r *rand.Rand) (entries []object) {
 	return entries
 }
 
-// drawRecorded prefers commands that fit the state, and has fields that only later releases send.
+// drawRecorded draws a random command, preferably one that matches the state in snapshot. The command may have fields
+// that only later releases send.
 func drawRecorded(r *rand.Rand, snapshot []byte, i int, now time.Time) object {
 	var s struct {
 		Lease *struct {
@@ -78,11 +82,11 @@ func drawRecorded(r *rand.Rand, snapshot []byte, i int, now time.Time) object {
 		Founded         uint64
 	}
 	_ = json.Unmarshal(snapshot, &s)
-	of := func(list ...string) string { return list[r.IntN(len(list))] }
-	node := func() string { return of("db1", "db2", "db3") }
-	op := of("acquire", "acquire", "acquire", "acquire", "renew", "enter-critical", "enter-critical", "release", "release", "release", "adopt",
+	pick := func(list ...string) string { return list[r.IntN(len(list))] }
+	node := func() string { return pick("db1", "db2", "db3") }
+	op := pick("acquire", "acquire", "acquire", "acquire", "renew", "enter-critical", "enter-critical", "release", "release", "release", "adopt",
 		"expire", "expire", "critical-overdue", "critical-overdue", "pause", "resume", "ack", "set-primary",
-		of("accept", "amend-rules", "remove-node", "configure", of("lose-node", "accept")))
+		pick("accept", "amend-rules", "remove-node", "configure", pick("lose-node", "accept")))
 	c := object{"v": 1, "req": fmt.Sprint("r", max(0, i-r.IntN(20)/19*r.IntN(9))), "op": op, "at": now.UnixMilli(), "node": node()}
 	if i == 0 {
 		c["op"], c["id"] = "init-cluster", "c1"
@@ -100,31 +104,31 @@ func drawRecorded(r *rand.Rand, snapshot []byte, i int, now time.Time) object {
 	}
 	switch op {
 	case "acquire":
-		trigger := of("auto", "auto", "auto", "manual", "drill", "rollback")
-		request := object{"id": id, "donor": of("db4", "db4", node()), "method": "clone", "trigger": trigger, "joins": r.IntN(8) == 0,
-			"cause":  object{"class": "divergent", "reason": "row-missing", "gtid": of("", "", "0-1-7")},
+		trigger := pick("auto", "auto", "auto", "manual", "drill", "rollback")
+		request := object{"id": id, "donor": pick("db4", "db4", node()), "method": "clone", "trigger": trigger, "joins": r.IntN(8) == 0,
+			"cause":  object{"class": "divergent", "reason": "row-missing", "gtid": pick("", "", "0-1-7")},
 			"budget": object{"node_per_day": 6, "cluster_per_hour": 2, "cooldown": time.Minute}}
 		if r.IntN(3) == 0 {
 			request["override"] = []string{"budget-node", "budget-cluster", "cooldown", "breaker"}
 		}
 		c["ttl"], c["request"] = time.Minute, request
 	case "release":
-		c["record"] = object{"outcome": of("healed", "healed", "failed", "cancelled", "cancelled", "rolled-back"), "untouched": r.IntN(2) == 0, "bytes": i}
+		c["record"] = object{"outcome": pick("healed", "healed", "failed", "cancelled", "cancelled", "rolled-back"), "untouched": r.IntN(2) == 0, "bytes": i}
 	case "pause":
-		c["ttl"], c["pause"] = time.Minute, object{"by": of("ann", "bob"), "reason": "racks", "node": of("", "db2", "db2"), "until": now.Add(30 * time.Minute)}
+		c["ttl"], c["pause"] = time.Minute, object{"by": pick("ann", "bob"), "reason": "racks", "node": pick("", "db2", "db2"), "until": now.Add(30 * time.Minute)}
 	case "resume":
-		c["id"] = of("", "db2")
+		c["id"] = pick("", "db2")
 	case "accept":
 		c["id"], c["reason"] = node(), "ann"
 	case "amend-rules":
-		c["edition"], _ = strconv.Atoi(of(os.Getenv("RULES"), os.Getenv("RULES"), "2"))
+		c["edition"], _ = strconv.Atoi(pick(os.Getenv("RULES"), os.Getenv("RULES"), "2"))
 	case "remove-node", "lose-node":
-		c["removed"] = []object{{"node": of("db4", "db3", ""), "by": "ann", "key": fmt.Sprint("k", i)}}
+		c["removed"] = []object{{"node": pick("db4", "db3", ""), "by": "ann", "key": fmt.Sprint("k", i)}}
 	case "set-primary":
 		n := node()
-		c["was"], c["primary"] = s.Primary.Index-min(s.Primary.Index, r.Uint64N(2)), object{"node": n, "server": "id-" + n, "by": of("", "ann"), "former": []string{"id-" + node()}}
+		c["was"], c["primary"] = s.Primary.Index-min(s.Primary.Index, r.Uint64N(2)), object{"node": n, "server": "id-" + n, "by": pick("", "ann"), "former": []string{"id-" + node()}}
 	case "configure":
-		c["was"], c["set"], c["reason"] = s.Config.Index, object{of("policy.mode", "policy.drill"): of("a", "b")}, "ann"
+		c["was"], c["set"], c["reason"] = s.Config.Index, object{pick("policy.mode", "policy.drill"): pick("a", "b")}, "ann"
 	}
 	return c
 }
