@@ -43,7 +43,7 @@ type BackupOptions struct {
 // allowed, or below one of them, that exists, wherever links lead. Only its
 // owner and its group may write to it.
 func ResolveBackupDir(path string, allowed []string) (into Ref, err error) {
-	err = withReal(path, func(dir *asuser.Dir) error {
+	err = withResolvedDir(path, func(dir *asuser.Dir) error {
 		inside := func(top string) bool {
 			top, err := filepath.EvalSymlinks(top)
 			return err == nil && Within(dir.Path, top)
@@ -71,46 +71,48 @@ func (p StagingArea) CheckBackupDir(into Ref) error {
 	return nil
 }
 
-func unkept(id string) string { return ".resilver-" + id }
+func partialBackupName(id string) string { return ".resilver-" + id }
 
 // PartialBackupPath is where Keep leaves what did not come to its end.
-func PartialBackupPath(into Ref, id string) string { return filepath.Join(into.Path, unkept(id)) }
+func PartialBackupPath(into Ref, id string) string {
+	return filepath.Join(into.Path, partialBackupName(id))
+}
 
 // SaveBackup leaves the copy as a backup and returns its path. The name appears only
 // when everything under it is written and synced; on the file system of the
 // copy nothing is written twice. After an error RemovePartialBackup removes what there
 // is of it.
 func (p StagingArea) SaveBackup(ctx context.Context, k BackupOptions) (_ string, err error) {
-	defer explain(&err, "save the backup")
+	defer wrapError(&err, "save the backup")
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(k.Copy) || k.Copy.Path != p.Path(NameNew) {
 		return "", errors.Join(fmt.Errorf("%s is not a staged clone", k.Copy.Path), err)
 	}
 	if err := errors.Join(CheckID(k.ID), p.CheckBackupDir(k.Dir)); err != nil {
 		return "", err
 	}
-	if err = k.Copy.With(idle); err == nil {
-		err = k.Copy.With(func(dir *asuser.Dir) error { return leave(dir, k.Exclude) })
+	if err = k.Copy.With(checkNotInUse); err == nil {
+		err = k.Copy.With(func(dir *asuser.Dir) error { return removeMatching(dir, k.Exclude) })
 	}
 	if err != nil {
 		return "", err
 	}
 	return filepath.Join(k.Dir.Path, k.ID), k.Dir.With(func(into *asuser.Dir) error {
-		dir, err := into.Mkdir(unkept(k.ID), 0o700, asuser.Owner{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())})
+		dir, err := into.Mkdir(partialBackupName(k.ID), 0o700, asuser.Owner{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())})
 		if err != nil {
 			return err
 		}
 		defer dir.Close()
-		if err := asuser.With(p.Root, func(area *asuser.Dir) error { return k.fill(ctx, area, dir) }); err != nil {
+		if err := asuser.With(p.Root, func(area *asuser.Dir) error { return k.writeContents(ctx, area, dir) }); err != nil {
 			return err
 		}
 		k.Failpoint("keep.written")
-		return errors.Join(into.Rename(unkept(k.ID), into, k.ID), into.Sync())
+		return errors.Join(into.Rename(partialBackupName(k.ID), into, k.ID), into.Sync())
 	})
 }
 
-// fill brings the copy into dir as data: by its name where it is on the same
+// writeContents brings the copy into dir as data: by its name where it is on the same
 // file system, else byte by byte. Then it writes the manifest.
-func (k BackupOptions) fill(ctx context.Context, area, dir *asuser.Dir) error {
+func (k BackupOptions) writeContents(ctx context.Context, area, dir *asuser.Dir) error {
 	progress := &copyProgress{ctx: ctx, started: time.Now()}
 	defer stall.Report(ctx, stall.Status{})
 
@@ -169,7 +171,7 @@ func (s *hashedFile) Write(b []byte) (int, error) {
 // RemovePartialBackup removes what Keep has left that did not come to its end. Where
 // another directory is at the path it fails with ErrDirReplaced, and touches nothing.
 func RemovePartialBackup(into Ref, id string) (err error) {
-	defer explain(&err, "remove an unfinished backup")
+	defer wrapError(&err, "remove an unfinished backup")
 	now, err := RefOf(into.Path)
 	if err := errors.Join(CheckID(id), err); err != nil {
 		return err
@@ -177,7 +179,7 @@ func RemovePartialBackup(into Ref, id string) (err error) {
 	if now.Ino != into.Ino {
 		return fmt.Errorf("%w: expected %s, found %s", ErrDirReplaced, into, now)
 	}
-	left, err := RefOf(filepath.Join(into.Path, unkept(id)))
+	left, err := RefOf(filepath.Join(into.Path, partialBackupName(id)))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // kept, or never begun
 	}

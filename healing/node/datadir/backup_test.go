@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kept is a staged copy and a directory for backups, on the same file system
+// setUpBackup is a staged copy and a directory for backups, on the same file system
 // or another.
-func kept(t *testing.T, elsewhere bool) (StagingArea, BackupOptions) {
+func setUpBackup(t *testing.T, elsewhere bool) (StagingArea, BackupOptions) {
 	t.Helper()
 	p, base := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
@@ -38,12 +38,12 @@ func kept(t *testing.T, elsewhere bool) (StagingArea, BackupOptions) {
 		Manifest: func([]File) ([]byte, error) { return []byte("{}"), nil }, Failpoint: func(string) {}}
 }
 
-func TestKeep(t *testing.T) {
+func TestSaveBackupWritesDataAndManifest(t *testing.T) {
 	for _, elsewhere := range []bool{false, true} {
-		p, k := kept(t, elsewhere)
+		p, k := setUpBackup(t, elsewhere)
 		want := snapshot(t, k.Copy.Path)
-		write(t, filepath.Join(k.Copy.Path, "auto.cnf"), "uuid")
-		write(t, filepath.Join(k.Copy.Path, "private_key.pem"), "secret")
+		writeFile(t, filepath.Join(k.Copy.Path, "auto.cnf"), "uuid")
+		writeFile(t, filepath.Join(k.Copy.Path, "private_key.pem"), "secret")
 		live := snapshot(t, p.Live.Path)
 		var files []File
 		k.Manifest = func(fs []File) ([]byte, error) { files = fs; return []byte("manifest"), nil }
@@ -81,9 +81,9 @@ func TestKeep(t *testing.T) {
 	}
 }
 
-// TestKeepIsWholeOrGone: whatever ends it leaves no backup of that name, and
+// TestFailedBackupLeavesNothingAfterCleanup: whatever ends it leaves no backup of that name, and
 // nothing that RemovePartialBackup does not remove.
-func TestKeepIsWholeOrGone(t *testing.T) {
+func TestFailedBackupLeavesNothingAfterCleanup(t *testing.T) {
 	gone := errors.New("no manifest")
 	for name, spoil := range map[string]func(*testing.T, *BackupOptions) context.Context{
 		"no manifest": func(t *testing.T, k *BackupOptions) context.Context {
@@ -105,7 +105,7 @@ func TestKeepIsWholeOrGone(t *testing.T) {
 		},
 	} {
 		for _, elsewhere := range []bool{false, true} {
-			p, k := kept(t, elsewhere)
+			p, k := setUpBackup(t, elsewhere)
 			ctx := spoil(t, &k)
 			if path, err := p.SaveBackup(ctx, k); err == nil {
 				t.Errorf("%s: kept in %s", name, path)
@@ -121,9 +121,9 @@ func TestKeepIsWholeOrGone(t *testing.T) {
 	}
 }
 
-func TestKeepReplacesNothing(t *testing.T) {
-	p, k := kept(t, false)
-	write(t, filepath.Join(k.Dir.Path, "r1", "data"), "an older backup")
+func TestSaveBackupRefusesUnsuitableDestination(t *testing.T) {
+	p, k := setUpBackup(t, false)
+	writeFile(t, filepath.Join(k.Dir.Path, "r1", "data"), "an older backup")
 	_, err := p.SaveBackup(t.Context(), k)
 	wantError(t, err, "file exists")
 	if !exists(filepath.Join(k.Dir.Path, "r1", "data")) {
@@ -131,13 +131,13 @@ func TestKeepReplacesNothing(t *testing.T) {
 	}
 	must(t, RemovePartialBackup(k.Dir, k.ID))
 
-	p, k = kept(t, true)
+	p, k = setUpBackup(t, true)
 	k.MinFree = func(int64) int64 { return 1 << 60 }
 	_, err = p.SaveBackup(t.Context(), k)
 	wantError(t, err, "must stay free")
 	must(t, RemovePartialBackup(k.Dir, k.ID))
 
-	p, k = kept(t, false)
+	p, k = setUpBackup(t, false)
 	must(t, os.Rename(k.Dir.Path, k.Dir.Path+"2"))
 	must(t, os.Mkdir(k.Dir.Path, 0o755))
 	_, err = p.SaveBackup(t.Context(), k)
@@ -154,9 +154,9 @@ func TestKeepReplacesNothing(t *testing.T) {
 	}
 }
 
-// TestKeepNeverTakesTheLiveDatadir, by whatever name it is asked to.
-func TestKeepNeverTakesTheLiveDatadir(t *testing.T) {
-	p, k := kept(t, false)
+// TestSaveBackupRefusesLiveDatadir, by whatever name it is asked to.
+func TestSaveBackupRefusesLiveDatadir(t *testing.T) {
+	p, k := setUpBackup(t, false)
 	live := snapshot(t, p.Live.Path)
 	disguised := p.Live.Ref
 	disguised.Path = p.Path(NameNew)
@@ -172,12 +172,12 @@ func TestKeepNeverTakesTheLiveDatadir(t *testing.T) {
 	}
 }
 
-func TestBackupInto(t *testing.T) {
+func TestResolveBackupDirAcceptsOnlyAllowedDirs(t *testing.T) {
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
 	dirs := filepath.Join(base, "backups")
-	write(t, filepath.Join(dirs, "weekly", "x"), "")
-	write(t, filepath.Join(base, "backups-of-others", "x"), "")
+	writeFile(t, filepath.Join(dirs, "weekly", "x"), "")
+	writeFile(t, filepath.Join(base, "backups-of-others", "x"), "")
 	must(t, os.Mkdir(filepath.Join(dirs, "open"), 0o755))
 	must(t, os.Chmod(filepath.Join(dirs, "open"), 0o777))
 	must(t, os.Symlink(filepath.Join(base, "backups-of-others"), filepath.Join(dirs, "out")))

@@ -22,48 +22,48 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// owner returns a user that is not the tests' own where they run as root, so
+// datadirOwner returns a user that is not the tests' own where they run as root, so
 // that ownership is really exercised.
-func owner() (uid, gid int) {
+func datadirOwner() (uid, gid int) {
 	if os.Geteuid() == 0 && os.Getenv(mountVariable) != "user" {
 		return 1, 1
 	}
 	return os.Geteuid(), os.Getegid()
 }
 
-// stranger returns a third user, where that is possible.
-func stranger() (uid, gid int) {
+// otherUser returns a third user, where that is possible.
+func otherUser() (uid, gid int) {
 	if os.Geteuid() == 0 {
 		return 7, 7
 	}
 	return os.Geteuid(), os.Getegid()
 }
 
-type tb interface {
+type testingT interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-func must(t tb, err error) {
+func must(t testingT, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
 }
 
-func write(t tb, path, text string) {
+func writeFile(t testingT, path, text string) {
 	t.Helper()
 	must(t, os.MkdirAll(filepath.Dir(path), 0o750))
 	must(t, os.WriteFile(path, []byte(text), 0o640))
 }
 
 // newDatadir makes what looks like a datadir, owned by owner().
-func newDatadir(t tb, path, tag string) {
+func newDatadir(t testingT, path, tag string) {
 	t.Helper()
-	write(t, filepath.Join(path, "ibdata1"), tag)
-	write(t, filepath.Join(path, "mysql.ibd"), tag)
-	write(t, filepath.Join(path, "db", "t.ibd"), tag)
-	uid, gid := owner()
+	writeFile(t, filepath.Join(path, "ibdata1"), tag)
+	writeFile(t, filepath.Join(path, "mysql.ibd"), tag)
+	writeFile(t, filepath.Join(path, "db", "t.ibd"), tag)
+	uid, gid := datadirOwner()
 	must(t, filepath.WalkDir(path, func(p string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -73,9 +73,9 @@ func newDatadir(t tb, path, tag string) {
 	must(t, os.Chmod(path, 0o750))
 }
 
-// atOnce has a child that was built with the race detector end without its
+// noRaceExitDelay has a child that was built with the race detector end without its
 // second of waiting.
-const atOnce = "GORACE=atexit_sleep_ms=0"
+const noRaceExitDelay = "GORACE=atexit_sleep_ms=0"
 
 // setUp makes a live datadir and its prepared place in a directory of its own.
 func setUp(t *testing.T) (StagingArea, string) {
@@ -97,7 +97,7 @@ func setUpIn(t *testing.T, base string) StagingArea {
 }
 
 // snapshot describes a tree: every path with type, owner, mode and content.
-func snapshot(t tb, root string) string {
+func snapshot(t testingT, root string) string {
 	t.Helper()
 	var b strings.Builder
 	must(t, filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
@@ -132,28 +132,28 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-func mustRef(t tb, path string) Ref {
+func mustRef(t testingT, path string) Ref {
 	t.Helper()
 	ref, err := RefOf(path)
 	must(t, err)
 	return ref
 }
 
-func wantError(t tb, err error, text string) {
+func wantError(t testingT, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
 		t.Fatalf("error is %v, wanted one with %q", err, text)
 	}
 }
 
-// exchange has the copy in new and the live datadir change places, and returns the old one.
-func exchange(t tb, p StagingArea) Ref {
+// exchangeDatadirs has the copy in new and the live datadir change places, and returns the old one.
+func exchangeDatadirs(t testingT, p StagingArea) Ref {
 	t.Helper()
 	must(t, unix.Renameat2(unix.AT_FDCWD, p.Live.Path, unix.AT_FDCWD, p.Path(NameNew), unix.RENAME_EXCHANGE))
 	return mustRef(t, p.Path(NameNew))
 }
 
-func open(t *testing.T, path string) *asuser.Dir {
+func openDir(t *testing.T, path string) *asuser.Dir {
 	t.Helper()
 	dir, err := asuser.Open(path)
 	must(t, err)

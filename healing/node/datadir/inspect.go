@@ -26,8 +26,8 @@ type Dir struct {
 // root directory or not a directory, and a directory that does not hold the
 // mysql schema (mysql.ibd or mysql/). The system tablespace may lie elsewhere.
 func Inspect(datadir string) (d Dir, err error) {
-	defer explain(&err, "inspect datadir")
-	err = withReal(datadir, func(dir *asuser.Dir) (err error) {
+	defer wrapError(&err, "inspect datadir")
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) (err error) {
 		file, _ := dir.Stat("mysql.ibd")
 		if schema, _ := dir.Stat("mysql"); !file.IsFile() && !schema.IsDir() {
 			return fmt.Errorf("%s does not look like a datadir: it contains neither mysql.ibd nor mysql/", dir.Path)
@@ -36,10 +36,10 @@ func Inspect(datadir string) (d Dir, err error) {
 		if d.Owner, err = dir.OwnerOf("."); err != nil {
 			return err
 		}
-		if d.LinkedDirs, err = linkedDirs(dir); err != nil {
+		if d.LinkedDirs, err = symlinkedDirs(dir); err != nil {
 			return err
 		}
-		d.MountPoint, d.Mounts, err = mountedAt(dir.Path)
+		d.MountPoint, d.Mounts, err = mountsAt(dir.Path)
 		return err
 	})
 	return d, err
@@ -50,10 +50,10 @@ func Writable(dir string) bool {
 	return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS) == nil
 }
 
-// linkedDirs lists the symbolic links at the top of dir that lead to
+// symlinkedDirs lists the symbolic links at the top of dir that lead to
 // directories. Links to anything else, as some images keep for the socket,
 // carry no data.
-func linkedDirs(dir *asuser.Dir) (out []string, err error) {
+func symlinkedDirs(dir *asuser.Dir) (out []string, err error) {
 	names, err := dir.Names()
 	for _, name := range names {
 		if entry, _ := dir.Stat(name); !entry.IsLink() { // a live datadir: entries come and go
@@ -66,14 +66,14 @@ func linkedDirs(dir *asuser.Dir) (out []string, err error) {
 	return out, err
 }
 
-// mountedAt says whether path itself is a mount point of this process, and which are below it.
-func mountedAt(path string) (self bool, below []string, err error) {
+// mountsAt says whether path itself is a mount point of this process, and which are below it.
+func mountsAt(path string) (self bool, below []string, err error) {
 	mounts, err := proc.Mounts()
-	self, below = mountsIn(mounts, path)
+	self, below = filterMounts(mounts, path)
 	return self, below, err
 }
 
-func mountsIn(mounts []proc.Mount, path string) (self bool, below []string) {
+func filterMounts(mounts []proc.Mount, path string) (self bool, below []string) {
 	for _, mount := range mounts {
 		switch {
 		case mount.Point == path:

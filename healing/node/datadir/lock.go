@@ -36,15 +36,15 @@ func (e *InUseError) Error() string {
 // It belongs to the open file, not to the process as mysqld's own does, so
 // that looking at the file elsewhere in this process does not lose it.
 func LockSystemTablespace(datadir string) (unlock func() error, err error) {
-	defer explain(&err, "lock system tablespace")
-	err = asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error {
+	defer wrapError(&err, "lock system tablespace")
+	err = asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
 		f, _, err := dir.OpenAny(SystemTablespace, os.O_RDWR)
 		if err != nil {
 			return err
 		}
 		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
-			pid, _, _ := holder(dir)
+			pid, _, _ := lockHolder(dir)
 			err = &InUseError{Datadir: dir.Path, PID: pid}
 		}
 		if err != nil {
@@ -56,12 +56,12 @@ func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 	return unlock, err
 }
 
-// holder tells which process holds the lock on the system tablespace of dir, by
+// lockHolder tells which process holds the lock on the system tablespace of dir, by
 // F_GETLK, checked against /proc where it can be read; one that cannot be
 // named, such as this process itself, has pid 0. The error is fs.ErrNotExist
 // where there is no ibdata1. It asks again where the lock and /proc do not
 // agree: the process may have ended in between.
-func holder(dir *asuser.Dir) (pid int, held bool, err error) {
+func lockHolder(dir *asuser.Dir) (pid int, held bool, err error) {
 	f, st, err := dir.OpenAny(SystemTablespace, os.O_RDONLY)
 	if err != nil {
 		return 0, false, err
@@ -79,16 +79,16 @@ func holder(dir *asuser.Dir) (pid int, held bool, err error) {
 			return 0, true, nil
 		}
 		pid = int(lock.Pid)
-		if err = hasOpen(pid, Ref{Dev: st.Dev, Ino: st.Ino}); err == nil {
+		if err = checkFileIsOpen(pid, Ref{Dev: st.Dev, Ino: st.Ino}); err == nil {
 			return pid, true, nil
 		}
 	}
 	return pid, true, err
 }
 
-// hasOpen fails where /proc shows that process pid does not have the file
+// checkFileIsOpen fails where /proc shows that process pid does not have the file
 // open. Where it cannot be read nothing is known, and the lock stands alone.
-func hasOpen(pid int, file Ref) error {
+func checkFileIsOpen(pid int, file Ref) error {
 	fds := proc.Path(pid, "fd")
 	entries, err := os.ReadDir(fds)
 	if err != nil {

@@ -33,14 +33,14 @@ func holdLock(datadir string) {
 	os.Exit(0)
 }
 
-func TestInUseNamesTheHolder(t *testing.T) {
+func TestInUseErrorNamesLockHolder(t *testing.T) {
 	p, base := setUp(t)
 	d := p.Live.Path
-	if held, _, err := lockedBy(d + "/"); err != nil || held {
+	if held, _, err := lockStatus(d + "/"); err != nil || held {
 		t.Fatalf("in use: %v %v", held, err)
 	}
 	cmd := exec.Command("/proc/self/exe")
-	cmd.Env = []string{atOnce, lockVariable + "=" + d}
+	cmd.Env = []string{noRaceExitDelay, lockVariable + "=" + d}
 	in, err := cmd.StdinPipe()
 	must(t, err)
 	out, err := cmd.StdoutPipe()
@@ -49,7 +49,7 @@ func TestInUseNamesTheHolder(t *testing.T) {
 	if line, _ := bufio.NewReader(out).ReadString('\n'); line != "locked\n" {
 		t.Fatalf("the child says %q", line)
 	}
-	held, pid, err := lockedBy(d)
+	held, pid, err := lockStatus(d)
 	must(t, err)
 	if !held || pid != cmd.Process.Pid {
 		t.Errorf("held %v by %d, wanted %d", held, pid, cmd.Process.Pid)
@@ -61,36 +61,36 @@ func TestInUseNamesTheHolder(t *testing.T) {
 	}
 	must(t, in.Close())
 	must(t, cmd.Wait())
-	if held, _, err := lockedBy(d); err != nil || held {
+	if held, _, err := lockStatus(d); err != nil || held {
 		t.Errorf("in use after the end: %v %v", held, err)
 	}
-	if _, _, err := lockedBy(filepath.Join(base)); !errors.Is(err, fs.ErrNotExist) {
+	if _, _, err := lockStatus(filepath.Join(base)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("without ibdata1: %v", err)
 	}
 }
 
-// TestLockKeepsAServerOut: the lock refuses another process's lock as InnoDB
+// TestLockPreventsServerStart: the lock refuses another process's lock as InnoDB
 // takes it, survives looking at the file here, and an exchange.
-func TestLockKeepsAServerOut(t *testing.T) {
+func TestLockPreventsServerStart(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
 	unlock, err := LockSystemTablespace(p.Live.Path)
 	must(t, err)
-	if held, pid, err := lockedBy(p.Live.Path); err != nil || !held || pid != 0 {
+	if held, pid, err := lockStatus(p.Live.Path); err != nil || !held || pid != 0 {
 		t.Fatalf("held %v by %d: %v", held, pid, err)
 	}
 	_, err = os.ReadFile(filepath.Join(p.Live.Path, "ibdata1"))
 	must(t, err)
 	try := func(dir string) int {
 		cmd := exec.Command("/proc/self/exe")
-		cmd.Env = []string{atOnce, lockVariable + "=" + dir}
+		cmd.Env = []string{noRaceExitDelay, lockVariable + "=" + dir}
 		_ = cmd.Run()
 		return cmd.ProcessState.ExitCode()
 	}
 	if code := try(p.Live.Path); code != 3 {
 		t.Errorf("a server got the lock: exit %d", code)
 	}
-	exchange(t, p)
+	exchangeDatadirs(t, p)
 	if code := try(p.Path(NameNew)); code != 3 {
 		t.Errorf("a server got the lock after the exchange: exit %d", code)
 	}
@@ -103,10 +103,10 @@ func TestLockKeepsAServerOut(t *testing.T) {
 	}
 }
 
-// lockedBy asks holder of a datadir by path.
-func lockedBy(datadir string) (held bool, pid int, err error) {
-	err = withReal(datadir, func(dir *asuser.Dir) error {
-		pid, held, err = holder(dir)
+// lockStatus asks holder of a datadir by path.
+func lockStatus(datadir string) (held bool, pid int, err error) {
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) error {
+		pid, held, err = lockHolder(dir)
 		return err
 	})
 	return held, pid, err

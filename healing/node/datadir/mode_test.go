@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestProveMode: a set-group-ID datadir is refused before anything is copied
+// TestVerifyModeFailsWithoutSetgidCapability: a set-group-ID datadir is refused before anything is copied
 // by a process that cannot make another one like it.
-func TestProveMode(t *testing.T) {
+func TestVerifyModeFailsWithoutSetgidCapability(t *testing.T) {
 	p, base := setUp(t)
 	must(t, unix.Chmod(p.Live.Path, 0o2750))
 	p, err := StagingAreaFor(p.Live.Path, "")

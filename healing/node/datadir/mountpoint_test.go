@@ -17,16 +17,16 @@ import (
 // and whether it is "root" there or a "user" that was made it.
 const mountVariable = "RESILVER_TEST_MOUNTS"
 
-// mounting runs the test that calls it once more, in a process that may mount
+// inMountNamespace runs the test that calls it once more, in a process that may mount
 // what it likes, and says in which of the two it is.
-func mounting(t *testing.T) bool {
+func inMountNamespace(t *testing.T) bool {
 	t.Helper()
 	testtier.Integration(t)
 	if os.Getenv(mountVariable) != "" {
 		return true
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v", "-test.count=1")
-	cmd.Env = append(os.Environ(), atOnce, mountVariable+"=root", "TMPDIR="+t.TempDir())
+	cmd.Env = append(os.Environ(), noRaceExitDelay, mountVariable+"=root", "TMPDIR="+t.TempDir())
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	if uid, gid := os.Geteuid(), os.Getegid(); uid != 0 {
 		cmd.Env = append(cmd.Env, mountVariable+"=user")
@@ -54,20 +54,20 @@ func baseForMounts(t *testing.T) string {
 	return base
 }
 
-// mount puts a new file system at a path until the test ends.
-func mount(t tb, path string) {
+// mountTmpfs puts a new file system at a path until the test ends.
+func mountTmpfs(t testingT, path string) {
 	t.Helper()
 	must(t, os.MkdirAll(path, 0o755))
 	must(t, unix.Mount("tmpfs", path, "tmpfs", 0, "mode=0750,size=64m"))
 }
 
-// onMount makes a datadir that is a mount point, with a copy in its area.
-func onMount(t tb, d string) StagingArea {
+// newMountedDatadir makes a datadir that is a mount point, with a copy in its area.
+func newMountedDatadir(t testingT, d string) StagingArea {
 	t.Helper()
-	mount(t, d)
+	mountTmpfs(t, d)
 	newDatadir(t, d, "old")
 	must(t, os.Mkdir(filepath.Join(d, "lost+found"), 0o700))
-	write(t, filepath.Join(d, ".snapshot", "daily"), "not the server's")
+	writeFile(t, filepath.Join(d, ".snapshot", "daily"), "not the server's")
 	p, err := StagingAreaFor(d, "")
 	must(t, err)
 	if !p.Live.MountPoint || !p.Inside() {
@@ -78,27 +78,27 @@ func onMount(t tb, d string) StagingArea {
 	return p
 }
 
-// TestP32MountPointsAreTold: what is a mount point, and what is refused, on
+// TestMountPointLayoutsAreAcceptedOrRefused: what is a mount point, and what is refused, on
 // real mounts.
-func TestP32MountPointsAreTold(t *testing.T) {
-	if !mounting(t) {
+func TestMountPointLayoutsAreAcceptedOrRefused(t *testing.T) {
+	if !inMountNamespace(t) {
 		return
 	}
 	base := baseForMounts(t)
 	at := func(name string) string { return filepath.Join(base, name) }
-	onMount(t, at("mysql"))
+	newMountedDatadir(t, at("mysql"))
 	newDatadir(t, at("volume"), "old")
 	must(t, os.Mkdir(at("bound"), 0o755))
 	must(t, unix.Mount(at("volume"), at("bound"), "", unix.MS_BIND, ""))
 	newDatadir(t, at("redo"), "old")
-	mount(t, at("redo/#innodb_redo"))
-	onMount(t, at("schema"))
-	mount(t, at("schema/db"))
-	onMount(t, at("area"))
-	mount(t, at("area/.resilver"))
-	onMount(t, at("linked"))
+	mountTmpfs(t, at("redo/#innodb_redo"))
+	newMountedDatadir(t, at("schema"))
+	mountTmpfs(t, at("schema/db"))
+	newMountedDatadir(t, at("area"))
+	mountTmpfs(t, at("area/.resilver"))
+	newMountedDatadir(t, at("linked"))
 	must(t, os.Symlink(base, at("linked/far")))
-	onMount(t, at("open"))
+	newMountedDatadir(t, at("open"))
 	must(t, os.Chmod(at("open"), 0o777))
 
 	for _, name := range []string{"mysql", "bound"} {

@@ -28,7 +28,7 @@ import (
 // another file system in it, and a preserved name that is not a small regular
 // file. It ends with ctx; a second call does the rest.
 func ApplyOwnership(ctx context.Context, staged Ref, live Dir, preserve []string) (err error) {
-	defer explain(&err, "set ownership of the staged clone")
+	defer wrapError(&err, "set ownership of the staged clone")
 	if staged.Same(live.Ref) {
 		return errors.New("it is the live datadir")
 	}
@@ -46,19 +46,19 @@ func ApplyOwnership(ctx context.Context, staged Ref, live Dir, preserve []string
 		if err != nil {
 			return err
 		}
-		return errors.Join(live.With(func(from *asuser.Dir) error { return bring(from, dir, preserve, live.SELinuxLabel) }), dir.Sync())
+		return errors.Join(live.With(func(from *asuser.Dir) error { return copyPreserved(from, dir, preserve, live.SELinuxLabel) }), dir.Sync())
 	})
 }
 
-// bring copies what preserve means from one directory to another.
-func bring(from, to *asuser.Dir, preserve []string, label string) error {
+// copyPreserved copies what preserve means from one directory to another.
+func copyPreserved(from, to *asuser.Dir, preserve []string, label string) error {
 	like := func(i asuser.Info) asuser.Owner { return asuser.Owner{UID: i.Uid, GID: i.Gid, SELinuxLabel: label} }
-	return preserved(from, preserve, func(name string) error {
-		data, info, err := readAny(from, name)
+	return walkMatching(from, preserve, func(name string) error {
+		data, info, err := readSmallFile(from, name)
 		if err == nil {
 			err = to.WriteFor(like(info), name, data, info.Mode)
 		}
-		explain(&err, "preserve %s", name)
+		wrapError(&err, "preserve %s", name)
 		return err
 	}, func(sub *asuser.Dir, rest []string) error {
 		name := path.Base(sub.Path)
@@ -70,7 +70,7 @@ func bring(from, to *asuser.Dir, preserve []string, label string) error {
 			return err
 		}
 		defer into.Close()
-		return bring(sub, into, rest, label)
+		return copyPreserved(sub, into, rest, label)
 	})
 }
 
@@ -78,16 +78,16 @@ func bring(from, to *asuser.Dir, preserve []string, label string) error {
 // and changes nothing: a copy of hours must not end there. A failure is a
 // *LayoutError that says how to mend it.
 func CanPreserve(live Dir, preserve []string) error {
-	return live.With(func(dir *asuser.Dir) error { return canPreserve(dir, preserve) })
+	return live.With(func(dir *asuser.Dir) error { return checkPreserved(dir, preserve) })
 }
 
-func canPreserve(dir *asuser.Dir, preserve []string) error {
-	return preserved(dir, preserve, func(name string) error {
-		if _, _, err := readAny(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // else its owner has just replaced it
+func checkPreserved(dir *asuser.Dir, preserve []string) error {
+	return walkMatching(dir, preserve, func(name string) error {
+		if _, _, err := readSmallFile(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // else its owner has just replaced it
 			return &LayoutError{Reason: fmt.Sprintf("%v, so it cannot be copied into the clone: replace it with a regular file that the sidecar can read, or remove it from rebuild.preserve and the mysqld options", err)}
 		}
 		return nil
-	}, canPreserve)
+	}, checkPreserved)
 }
 
 // ChecksumPreserved is a checksum of the files that preserve means.
@@ -95,8 +95,8 @@ func ChecksumPreserved(live Ref, preserve []string) (string, error) {
 	sum := sha256.New()
 	var add func(dir *asuser.Dir, preserve []string) error
 	add = func(dir *asuser.Dir, preserve []string) error {
-		return preserved(dir, preserve, func(name string) error {
-			data, _, err := readAny(dir, name)
+		return walkMatching(dir, preserve, func(name string) error {
+			data, _, err := readSmallFile(dir, name)
 			fmt.Fprintf(sum, "%s %x\n", dir.Join(name), sha256.Sum256(data))
 			return err
 		}, add)
@@ -105,20 +105,20 @@ func ChecksumPreserved(live Ref, preserve []string) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), err
 }
 
-// leave removes the files that preserve means; directories stay.
-func leave(dir *asuser.Dir, preserve []string) error {
-	err := preserved(dir, preserve, func(name string) error {
+// removeMatching removes the files that preserve means; directories stay.
+func removeMatching(dir *asuser.Dir, preserve []string) error {
+	err := walkMatching(dir, preserve, func(name string) error {
 		if info, _ := dir.Stat(name); info.IsDir() { // a schema of that name is data
 			return nil
 		}
 		return dir.Remove(name)
-	}, leave)
+	}, removeMatching)
 	return errors.Join(err, dir.Sync())
 }
 
-// preserved calls file for each name in dir that preserve means, and below for each of its paths
+// walkMatching calls file for each name in dir that preserve means, and below for each of its paths
 // whose first directory is there, with the rest of the path, if any.
-func preserved(dir *asuser.Dir, preserve []string, file func(name string) error, below func(sub *asuser.Dir, rest []string) error) error {
+func walkMatching(dir *asuser.Dir, preserve []string, file func(name string) error, below func(sub *asuser.Dir, rest []string) error) error {
 	for _, pattern := range preserve {
 		if _, err := path.Match(pattern, ""); err != nil || path.Clean("/"+pattern) != "/"+strings.TrimSuffix(pattern, "/") {
 			return fmt.Errorf("preserve %q: invalid file name pattern", pattern)
@@ -149,8 +149,8 @@ func preserved(dir *asuser.Dir, preserve []string, file func(name string) error,
 	return err
 }
 
-// readAny reads a small file, whoever's it is.
-func readAny(dir *asuser.Dir, name string) ([]byte, asuser.Info, error) {
+// readSmallFile reads a small file, whoever's it is.
+func readSmallFile(dir *asuser.Dir, name string) ([]byte, asuser.Info, error) {
 	f, info, err := dir.OpenAny(name, os.O_RDONLY)
 	if err != nil {
 		return nil, info, err

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestX19OwnGivesTheWholeTree: X19 and R29, everything in the copy, its top
+// TestApplyOwnershipChownsWholeTree: X19 and R29, everything in the copy, its top
 // directory included, has the live datadir's owner, and the live one keeps
 // its own.
-func TestX19OwnGivesTheWholeTree(t *testing.T) {
+func TestApplyOwnershipChownsWholeTree(t *testing.T) {
 	p, _ := setUp(t)
 	must(t, os.Chmod(p.Live.Path, 0o711))
 	var err error
@@ -23,13 +23,13 @@ func TestX19OwnGivesTheWholeTree(t *testing.T) {
 	}
 	liveBefore := snapshot(t, p.Live.Path)
 	newDatadir(t, p.Path(NameNew), "new")
-	sUID, sGID := stranger()
+	sUID, sGID := otherUser()
 	for _, name := range []string{"", "ibdata1", "db", "db/t.ibd"} {
 		must(t, os.Chown(filepath.Join(p.Path(NameNew), name), sUID, sGID))
 	}
 	must(t, os.Chmod(p.Path(NameNew), 0o700))
 	must(t, ApplyOwnership(t.Context(), mustRef(t, p.Path(NameNew)), p.Live, nil))
-	uid, gid := owner()
+	uid, gid := datadirOwner()
 	for _, name := range []string{"", "ibdata1", "mysql.ibd", "db", "db/t.ibd"} {
 		var st unix.Stat_t
 		must(t, unix.Lstat(filepath.Join(p.Path(NameNew), name), &st))
@@ -45,31 +45,31 @@ func TestX19OwnGivesTheWholeTree(t *testing.T) {
 	}
 }
 
-// endsAfter is a context that ends once it has been looked at so often.
-type endsAfter struct {
+// countdownContext is a context that ends once it has been looked at so often.
+type countdownContext struct {
 	context.Context
-	looks *int
+	checksLeft *int
 }
 
-var errEnded = errors.New("the lease is over")
+var errCancelled = errors.New("the lease is over")
 
-func (c endsAfter) Err() error {
-	if *c.looks--; *c.looks < 0 {
-		return errEnded
+func (c countdownContext) Err() error {
+	if *c.checksLeft--; *c.checksLeft < 0 {
+		return errCancelled
 	}
 	return nil
 }
 
-// TestOwnEndsWithItsContext: wherever in the tree it is, nothing more is given
+// TestApplyOwnershipStopsWhenCancelled: wherever in the tree it is, nothing more is given
 // away, and what was left half given is finished by the next call.
-func TestOwnEndsWithItsContext(t *testing.T) {
+func TestApplyOwnershipStopsWhenCancelled(t *testing.T) {
 	p, _ := setUp(t)
 	staged := p.Path(NameNew)
 	newDatadir(t, staged, "new")
-	write(t, filepath.Join(p.Live.Path, "auto.cnf"), "uuid")
+	writeFile(t, filepath.Join(p.Live.Path, "auto.cnf"), "uuid")
 	liveBefore := snapshot(t, p.Live.Path)
-	sUID, sGID := stranger()
-	uid, _ := owner()
+	sUID, sGID := otherUser()
+	uid, _ := datadirOwner()
 	const entries = 4 // ibdata1, mysql.ibd, db, db/t.ibd
 	// given counts the entries that have the live datadir's owner.
 	given := func() (n int) {
@@ -90,8 +90,8 @@ func TestOwnEndsWithItsContext(t *testing.T) {
 			return errors.Join(err, os.Lchown(path, sUID, sGID))
 		}))
 		left := looks
-		err := ApplyOwnership(endsAfter{t.Context(), &left}, mustRef(t, staged), p.Live, []string{"auto.cnf"})
-		if !errors.Is(err, errEnded) {
+		err := ApplyOwnership(countdownContext{t.Context(), &left}, mustRef(t, staged), p.Live, []string{"auto.cnf"})
+		if !errors.Is(err, errCancelled) {
 			t.Errorf("ended after %d entries: %v", looks, err)
 		}
 		if sUID != uid && given() != looks {
@@ -113,19 +113,19 @@ func TestOwnEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestOwnPreservesSmallFiles(t *testing.T) {
+func TestApplyOwnershipPreservesSmallFiles(t *testing.T) {
 	p, _ := setUp(t)
 	live, staged := p.Live.Path, p.Path(NameNew)
 	newDatadir(t, staged, "new")
-	write(t, filepath.Join(live, "auto.cnf"), "uuid")
-	write(t, filepath.Join(live, "server-key.pem"), "key")
-	write(t, filepath.Join(live, "mysqld-auto.cnf"), "{}")
-	write(t, filepath.Join(live, "other.cnf"), "no")
-	write(t, filepath.Join(live, "db", "x.pem"), "no")
+	writeFile(t, filepath.Join(live, "auto.cnf"), "uuid")
+	writeFile(t, filepath.Join(live, "server-key.pem"), "key")
+	writeFile(t, filepath.Join(live, "mysqld-auto.cnf"), "{}")
+	writeFile(t, filepath.Join(live, "other.cnf"), "no")
+	writeFile(t, filepath.Join(live, "db", "x.pem"), "no")
 	must(t, os.Chmod(filepath.Join(live, "server-key.pem"), 0o600))
-	sUID, sGID := stranger()
+	sUID, sGID := otherUser()
 	must(t, os.Chown(filepath.Join(live, "server-key.pem"), sUID, sGID))
-	write(t, filepath.Join(staged, "auto.cnf"), "the donor's")
+	writeFile(t, filepath.Join(staged, "auto.cnf"), "the donor's")
 	must(t, MarkNoStart(live, "not to be copied"))
 	preserve := []string{"auto.cnf", "mysqld-auto.cnf", "*.pem", "mysql_upgrade_info", "resilver.*"}
 	must(t, CanPreserve(p.Live, preserve))
@@ -149,7 +149,7 @@ func TestOwnPreservesSmallFiles(t *testing.T) {
 	}
 }
 
-func TestOwnRefuses(t *testing.T) {
+func TestApplyOwnershipRefusesUnsafeFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		plant    func(t *testing.T, p StagingArea, victim string)
 		preserve []string
@@ -180,7 +180,7 @@ func TestOwnRefuses(t *testing.T) {
 			p, base := setUp(t)
 			newDatadir(t, p.Path(NameNew), "new")
 			victim := filepath.Join(base, "victim")
-			write(t, victim, "precious")
+			writeFile(t, victim, "precious")
 			before := snapshot(t, victim)
 			c.plant(t, p, victim)
 			// What it would refuse of the live datadir can be known before.
@@ -201,14 +201,14 @@ func TestOwnRefuses(t *testing.T) {
 	}
 }
 
-func TestOwnRefusesTheLiveDatadir(t *testing.T) {
+func TestApplyOwnershipRefusesLiveDatadir(t *testing.T) {
 	p, _ := setUp(t)
 	wantError(t, ApplyOwnership(t.Context(), p.Live.Ref, p.Live, nil), "live datadir")
 }
 
-// TestOwnCopiesTheLabel writes a label where the kernel lets us; elsewhere it
+// TestApplyOwnershipCopiesSELinuxLabel writes a label where the kernel lets us; elsewhere it
 // sees that its absence is no error.
-func TestOwnCopiesTheLabel(t *testing.T) {
+func TestApplyOwnershipCopiesSELinuxLabel(t *testing.T) {
 	p, _ := setUp(t)
 	const label = "system_u:object_r:mysqld_db_t:s0"
 	want := ""
@@ -224,27 +224,27 @@ func TestOwnCopiesTheLabel(t *testing.T) {
 	must(t, ApplyOwnership(t.Context(), mustRef(t, p.Path(NameNew)), live, nil))
 	for _, name := range []string{"", "ibdata1", "db", "db/t.ibd"} {
 		path := filepath.Join(p.Path(NameNew), name)
-		got, err := open(t, filepath.Dir(path)).OwnerOf(filepath.Base(path))
+		got, err := openDir(t, filepath.Dir(path)).OwnerOf(filepath.Base(path))
 		if err != nil || got.SELinuxLabel != want {
 			t.Errorf("%q has label %q, %v", name, got.SELinuxLabel, err)
 		}
 	}
 }
 
-// TestOwnPreservesPaths: files of directories inside the datadir come along, and
+// TestApplyOwnershipPreservesSubdirectories: files of directories inside the datadir come along, and
 // directories to write to are made, each with owner and mode; nothing else of them
 // is copied, and no link is followed.
-func TestOwnPreservesPaths(t *testing.T) {
+func TestApplyOwnershipPreservesSubdirectories(t *testing.T) {
 	p, base := setUp(t)
 	live, staged := p.Live.Path, p.Path(NameNew)
 	newDatadir(t, staged, "new")
 	for _, dir := range []string{"tls", "tmp", "certs"} {
 		must(t, os.Mkdir(filepath.Join(live, dir), 0o700))
 	}
-	write(t, filepath.Join(live, "tls", "server.crt"), "certificate")
-	write(t, filepath.Join(live, "tls", "other"), "no")
-	write(t, filepath.Join(live, "tmp", "big"), "no")
-	write(t, filepath.Join(live, "certs", "a.pem"), "a")
+	writeFile(t, filepath.Join(live, "tls", "server.crt"), "certificate")
+	writeFile(t, filepath.Join(live, "tls", "other"), "no")
+	writeFile(t, filepath.Join(live, "tmp", "big"), "no")
+	writeFile(t, filepath.Join(live, "certs", "a.pem"), "a")
 	preserve := []string{"tls/server.crt", "tmp/", "certs/", "certs/*", "none/x", "none/"}
 	must(t, CanPreserve(p.Live, preserve))
 	for range 2 { // again after a crash

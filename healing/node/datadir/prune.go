@@ -29,7 +29,7 @@ type Limits struct {
 // given up (MarkForDeletion). What is not whole any more goes first. It returns what was
 // removed, also with an error.
 func (p StagingArea) Prune(l Limits) ([]Quarantined, error) {
-	kept, orphans, err := p.labelled()
+	kept, orphans, err := p.listQuarantine()
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (p StagingArea) Prune(l Limits) ([]Quarantined, error) {
 	var failed []error
 	remove := func(k Quarantined) {
 		// Another process may use this one; the others can go.
-		if err := p.prune(k); err != nil {
+		if err := p.deleteQuarantined(k); err != nil {
 			failed = append(failed, err)
 		} else {
 			removed = append(removed, k)
@@ -59,7 +59,7 @@ func (p StagingArea) Prune(l Limits) ([]Quarantined, error) {
 	for _, k := range slices.Backward(kept) {
 		old := l.Now.Sub(k.Since) > l.Retention
 		if !old && l.MinFree != nil {
-			if old, err = p.short(k, l.MinFree); err != nil {
+			if old, err = p.isLowOnSpace(k, l.MinFree); err != nil {
 				return removed, fmt.Errorf("prune old datadirs: %w", err)
 			}
 		}
@@ -70,8 +70,8 @@ func (p StagingArea) Prune(l Limits) ([]Quarantined, error) {
 	return removed, errors.Join(failed...)
 }
 
-// short says whether a file system that k takes room on has too little left.
-func (p StagingArea) short(k Quarantined, want func(total int64) int64) (bool, error) {
+// isLowOnSpace says whether a file system that k takes room on has too little left.
+func (p StagingArea) isLowOnSpace(k Quarantined, want func(total int64) int64) (bool, error) {
 	paths := []string{p.Root}
 	for _, shelf := range k.ExternalQuarantines {
 		paths = append(paths, shelf.Path)
@@ -88,12 +88,12 @@ func (p StagingArea) short(k Quarantined, want func(total int64) int64) (bool, e
 	return false, nil
 }
 
-// prune removes the shelves first, the archive after the datadir, and the label
+// deleteQuarantined removes the shelves first, the archive after the datadir, and the label
 // last: as long as anything is left of an old datadir its label says what.
-func (p StagingArea) prune(k Quarantined) (err error) {
-	defer explain(&err, "prune old datadirs")
+func (p StagingArea) deleteQuarantined(k Quarantined) (err error) {
+	defer wrapError(&err, "prune old datadirs")
 	// A full disk may have no room for the mark, and room is what is wanted.
-	if err := p.markGoing(k); err != nil && !errors.Is(err, unix.ENOSPC) {
+	if err := p.markDeleting(k); err != nil && !errors.Is(err, unix.ENOSPC) {
 		return err
 	}
 	for _, shelf := range k.ExternalQuarantines {
@@ -101,20 +101,20 @@ func (p StagingArea) prune(k Quarantined) (err error) {
 			return err
 		}
 	}
-	if err = p.Discard(k.Ref); err == nil && k.Archive != nil && (Archive{*k.Archive}).expires() {
+	if err = p.Discard(k.Ref); err == nil && k.Archive != nil && (Archive{*k.Archive}).isPrunable() {
 		err = p.Discard(*k.Archive)
 	}
 	if err != nil {
 		return err
 	}
-	return p.within(NameOld, func(shelf *asuser.Dir) error { return errors.Join(shelf.Remove(k.ID+".json"), shelf.Sync()) })
+	return p.withSubdirIfExists(NameOld, func(shelf *asuser.Dir) error { return errors.Join(shelf.Remove(k.ID+".json"), shelf.Sync()) })
 }
 
-// markGoing notes that an old datadir is not whole from now on, so that no
+// markDeleting notes that an old datadir is not whole from now on, so that no
 // rollback goes back to it, and that what is left of it may go.
-func (p StagingArea) markGoing(k Quarantined) error {
+func (p StagingArea) markDeleting(k Quarantined) error {
 	k.Deleting, k.ServerState = true, nil
-	return asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error { return writeLabel(shelf, k) })
+	return asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error { return writeMetadata(shelf, k) })
 }
 
 // FindExternalQuarantine checks what a label says of entries elsewhere that are kept with the old datadir
@@ -138,7 +138,7 @@ func FindExternalQuarantine(shelf Ref, id string, owner uint32) (now Ref, err er
 
 // DiscardExternalQuarantine removes what FindExternalQuarantine finds; none is fine.
 func DiscardExternalQuarantine(shelf Ref, id string, owner uint32) (err error) {
-	defer explain(&err, "discard %s", shelf.Path)
+	defer wrapError(&err, "discard %s", shelf.Path)
 	now, err := FindExternalQuarantine(shelf, id, owner)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -169,7 +169,7 @@ func (k Quarantined) UniqueDataReason() string {
 // back to it; Prune then removes it. It refuses any other, one that is younger
 // than least at now, and one that may be the only place of some data.
 func (p StagingArea) MarkForDeletion(k Quarantined, now time.Time, least time.Duration) (err error) {
-	defer explain(&err, "remove the newest old datadir")
+	defer wrapError(&err, "remove the newest old datadir")
 	all, err := p.Quarantined()
 	if err != nil {
 		return err
@@ -185,5 +185,5 @@ func (p StagingArea) MarkForDeletion(k Quarantined, now time.Time, least time.Du
 	if age := now.Sub(k.Since); age < least {
 		return fmt.Errorf("it has been kept only since %s, less than %s", k.Since, least)
 	}
-	return p.markGoing(k)
+	return p.markDeleting(k)
 }

@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// quarantined puts the live datadir into quarantine, as a rebuild does.
-func quarantined(t *testing.T, p StagingArea, id string, served *ServerState, begin time.Time) Quarantined {
+// quarantineLiveDatadir puts the live datadir into quarantine, as a rebuild does.
+func quarantineLiveDatadir(t *testing.T, p StagingArea, id string, served *ServerState, begin time.Time) Quarantined {
 	t.Helper()
 	newDatadir(t, p.Path(NameNew), id)
-	_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchange(t, p), ServerState: served})
+	_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchangeDatadirs(t, p), ServerState: served})
 	must(t, err)
-	since(t, p, id, begin)
+	setQuarantinedSince(t, p, id, begin)
 	kept, err := p.Quarantined()
 	must(t, err)
 	return kept[0]
 }
 
-// TestLastDatadirIsNotGivenUp: whatever speaks against it, the newest old datadir
+// TestMarkForDeletionRefusesDatadirThatMayBeNeeded: whatever speaks against it, the newest old datadir
 // stays as it is, and so do all others.
-func TestLastDatadirIsNotGivenUp(t *testing.T) {
+func TestMarkForDeletionRefusesDatadirThatMayBeNeeded(t *testing.T) {
 	now := time.Now()
 	day := 24 * time.Hour
 	judged := func(only string) *ServerState {
@@ -48,15 +48,15 @@ func TestLastDatadirIsNotGivenUp(t *testing.T) {
 		"with an archive": {judged(""), 9 * day, func(p StagingArea, k *Quarantined) {
 			a, err := p.Archive(k.ID)
 			must(t, err)
-			shelf := open(t, p.Path(NameOld))
+			shelf := openDir(t, p.Path(NameOld))
 			k.Archive = &a.Ref
-			must(t, writeLabel(shelf, *k))
+			must(t, writeMetadata(shelf, *k))
 		}, "only copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, _ := setUp(t)
-			quarantined(t, p, "r1", judged(""), now.Add(-20*day))
-			k := quarantined(t, p, "r2", c.served, now.Add(-c.age))
+			quarantineLiveDatadir(t, p, "r1", judged(""), now.Add(-20*day))
+			k := quarantineLiveDatadir(t, p, "r2", c.served, now.Add(-c.age))
 			if c.spoil != nil {
 				c.spoil(p, &k)
 			}
@@ -74,13 +74,13 @@ func TestLastDatadirIsNotGivenUp(t *testing.T) {
 	}
 }
 
-// TestGivenUpDatadirGoes: and only that one, also where the process dies between
+// TestPruneDeletesMarkedDatadir: and only that one, also where the process dies between
 // the two, or in the middle; the one before it is the newest then.
-func TestGivenUpDatadirGoes(t *testing.T) {
+func TestPruneDeletesMarkedDatadir(t *testing.T) {
 	p, _ := setUp(t)
 	now, day := time.Now(), 24*time.Hour
-	quarantined(t, p, "r1", &ServerState{UniqueDataChecked: true}, now.Add(-20*day))
-	k := quarantined(t, p, "r2", &ServerState{UniqueDataChecked: true}, now.Add(-2*day))
+	quarantineLiveDatadir(t, p, "r1", &ServerState{UniqueDataChecked: true}, now.Add(-20*day))
+	k := quarantineLiveDatadir(t, p, "r2", &ServerState{UniqueDataChecked: true}, now.Add(-2*day))
 	must(t, p.MarkForDeletion(k, now, day))
 	must(t, os.Remove(filepath.Join(k.Ref.Path, "ibdata1"))) // it died after that
 	removed, err := p.Prune(Limits{Now: now, Retention: time.Hour})
@@ -90,11 +90,11 @@ func TestGivenUpDatadirGoes(t *testing.T) {
 	}
 }
 
-// TestLabelOfAnOlderRelease opens, and is no reason to remove anything.
-func TestLabelOfAnOlderRelease(t *testing.T) {
+// TestMetadataOfOlderReleaseImpliesUniqueData opens, and is no reason to remove anything.
+func TestMetadataOfOlderReleaseImpliesUniqueData(t *testing.T) {
 	p, _ := setUp(t)
-	k := quarantined(t, p, "r1", nil, time.Now())
-	write(t, k.Ref.Path+".json", `{"id":"r1","ref":{"path":"/x","dev":1,"ino":`+fmt.Sprint(k.Ref.Ino)+`},"since":"2026-01-01T00:00:00Z","served":{"executed":"a:1","server_uuid":"a","source":"h:1","version":"9.7.4"}}`)
+	k := quarantineLiveDatadir(t, p, "r1", nil, time.Now())
+	writeFile(t, k.Ref.Path+".json", `{"id":"r1","ref":{"path":"/x","dev":1,"ino":`+fmt.Sprint(k.Ref.Ino)+`},"since":"2026-01-01T00:00:00Z","served":{"executed":"a:1","server_uuid":"a","source":"h:1","version":"9.7.4"}}`)
 	kept, err := p.Quarantined()
 	must(t, err)
 	if len(kept) != 1 || kept[0].ServerState == nil || kept[0].UniqueDataReason() == "" {
@@ -102,10 +102,10 @@ func TestLabelOfAnOlderRelease(t *testing.T) {
 	}
 }
 
-// TestLabelOfRoot: earlier releases wrote it, and mysqld's user may not read it.
-func TestLabelOfRoot(t *testing.T) {
+// TestMetadataOwnedByRootIsReadable: earlier releases wrote it, and mysqld's user may not read it.
+func TestMetadataOwnedByRootIsReadable(t *testing.T) {
 	p, _ := setUp(t)
-	k := quarantined(t, p, "r1", nil, time.Now())
+	k := quarantineLiveDatadir(t, p, "r1", nil, time.Now())
 	must(t, os.Chown(k.Ref.Path+".json", os.Geteuid(), os.Getegid()))
 	if kept, err := p.Quarantined(); err != nil || len(kept) != 1 {
 		t.Errorf("kept %+v, %v", kept, err)

@@ -64,7 +64,7 @@ type QuarantineRequest struct {
 // and returns the new reference. The label of a datadir that is live again goes; the archive
 // beside it stays with the quarantine.
 func (p StagingArea) Quarantine(l QuarantineRequest) (_ Ref, err error) {
-	defer explain(&err, "quarantine the old datadir")
+	defer wrapError(&err, "quarantine the old datadir")
 	if err := errors.Join(CheckID(l.ID), CheckID(cmp.Or(l.RestoredID, l.ID))); err != nil {
 		return Ref{}, err
 	}
@@ -78,19 +78,19 @@ func (p StagingArea) Quarantine(l QuarantineRequest) (_ Ref, err error) {
 				return err
 			}
 		}
-		if err := label(shelf, k); err != nil {
+		if err := ensureMetadata(shelf, k); err != nil {
 			return err
 		}
-		if err := shelve(l.Old, shelf, l.ID); err != nil || l.RestoredID == "" {
+		if err := moveToQuarantine(l.Old, shelf, l.ID); err != nil || l.RestoredID == "" {
 			return err
 		}
 		return errors.Join(shelf.Remove(l.RestoredID+".json"), shelf.Sync())
 	})
 }
 
-// label writes the label, unless an earlier try has.
-func label(shelf *asuser.Dir, k Quarantined) error {
-	if was, err := readLabel(shelf, k.ID); err == nil && was.Ref.Same(k.Ref) {
+// ensureMetadata writes the label, unless an earlier try has.
+func ensureMetadata(shelf *asuser.Dir, k Quarantined) error {
+	if was, err := readMetadata(shelf, k.ID); err == nil && was.Ref.Same(k.Ref) {
 		return nil
 	}
 	if archive, err := RefOf(k.Ref.Path + archiveSuffix); err == nil {
@@ -98,11 +98,11 @@ func label(shelf *asuser.Dir, k Quarantined) error {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return writeLabel(shelf, k)
+	return writeMetadata(shelf, k)
 }
 
-// shelve renames the old datadir into the shelf, unless it is there already.
-func shelve(old Ref, shelf *asuser.Dir, id string) error {
+// moveToQuarantine renames the old datadir into the shelf, unless it is there already.
+func moveToQuarantine(old Ref, shelf *asuser.Dir, id string) error {
 	if there, _ := RefOf(shelf.Join(id)); there.Same(old) {
 		return shelf.Sync()
 	}
@@ -118,23 +118,23 @@ func shelve(old Ref, shelf *asuser.Dir, id string) error {
 // directory is missing or another one is left out.
 // A directory without a label is thus never pruned, and no rollback goes there.
 func (p StagingArea) Quarantined() ([]Quarantined, error) {
-	kept, _, err := p.labelled()
+	kept, _, err := p.listQuarantine()
 	return kept, err
 }
 
-// labelled lists the labels whose datadir is there, newest first, and the
+// listQuarantine lists the labels whose datadir is there, newest first, and the
 // orphans: what is left of one that was being removed when the process died.
 // What the operator took away has left more than that, and keeps it.
-func (p StagingArea) labelled() (out, orphans []Quarantined, err error) {
-	defer explain(&err, "list old datadirs")
-	err = p.within(NameOld, func(shelf *asuser.Dir) error {
+func (p StagingArea) listQuarantine() (out, orphans []Quarantined, err error) {
+	defer wrapError(&err, "list old datadirs")
+	err = p.withSubdirIfExists(NameOld, func(shelf *asuser.Dir) error {
 		names, err := shelf.Names()
 		for _, name := range names {
 			id, isLabel := strings.CutSuffix(name, ".json")
 			if !isLabel || CheckID(id) != nil {
 				continue
 			}
-			k, err := readLabel(shelf, id)
+			k, err := readMetadata(shelf, id)
 			if err != nil {
 				continue
 			}
@@ -151,9 +151,9 @@ func (p StagingArea) labelled() (out, orphans []Quarantined, err error) {
 	return out, orphans, err
 }
 
-// writeLabel notes beside a quarantined datadir which one it is and since
+// writeMetadata notes beside a quarantined datadir which one it is and since
 // when; only labelled ones are ever pruned.
-func writeLabel(shelf *asuser.Dir, k Quarantined) error {
+func writeMetadata(shelf *asuser.Dir, k Quarantined) error {
 	data, err := json.Marshal(k)
 	if err != nil {
 		return err
@@ -161,9 +161,9 @@ func writeLabel(shelf *asuser.Dir, k Quarantined) error {
 	return shelf.Write(k.ID+".json", append(data, '\n'), 0o640)
 }
 
-func readLabel(shelf *asuser.Dir, id string) (k Quarantined, err error) {
-	defer explain(&err, "read the metadata of old datadir %s", id)
-	data, _, err := readAny(shelf, id+".json") // those of earlier releases are root's
+func readMetadata(shelf *asuser.Dir, id string) (k Quarantined, err error) {
+	defer wrapError(&err, "read the metadata of old datadir %s", id)
+	data, _, err := readSmallFile(shelf, id+".json") // those of earlier releases are root's
 	if err == nil {
 		err = json.Unmarshal(data, &k)
 	}
@@ -188,8 +188,8 @@ type Archive struct{ Ref Ref }
 
 // Archive makes the archive of a rebuild, or opens the one that it made.
 func (p StagingArea) Archive(id string) (_ Archive, err error) {
-	defer explain(&err, "create the archive")
-	ref, err := p.ensure(p.Path(archiveName(id)), 0o750)
+	defer wrapError(&err, "create the archive")
+	ref, err := p.ensureDir(p.Path(archiveName(id)), 0o750)
 	return Archive{ref}, err
 }
 
@@ -197,7 +197,7 @@ func archiveName(id string) string { return filepath.Join(NameOld, id+archiveSuf
 
 // Create writes a new file of the archive, and syncs it.
 func (a Archive) Create(name string, write func(*os.File) error) (err error) {
-	defer explain(&err, "write %s into the archive", name)
+	defer wrapError(&err, "write %s into the archive", name)
 	return a.Ref.With(func(dir *asuser.Dir) error {
 		f, err := dir.Create(name, 0o600)
 		if err != nil {
@@ -209,7 +209,7 @@ func (a Archive) Create(name string, write func(*os.File) error) (err error) {
 
 // Replace writes a small file of the archive anew, atomically.
 func (a Archive) Replace(name string, data []byte) (err error) {
-	defer explain(&err, "write %s into the archive", name)
+	defer wrapError(&err, "write %s into the archive", name)
 	return a.Ref.With(func(dir *asuser.Dir) error { return dir.Write(name, data, 0o600) })
 }
 
@@ -221,8 +221,8 @@ func (a Archive) KeepForever() error {
 	return a.Replace(keepMarker, []byte("resilver does not delete this archive.\n"))
 }
 
-// expires reports whether the archive is known not to be marked by KeepForever.
-func (a Archive) expires() bool {
+// isPrunable reports whether the archive is known not to be marked by KeepForever.
+func (a Archive) isPrunable() bool {
 	_, err := os.Lstat(filepath.Join(a.Ref.Path, keepMarker))
 	return errors.Is(err, fs.ErrNotExist)
 }

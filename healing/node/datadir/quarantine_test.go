@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// since has a datadir be in quarantine from another time on.
-func since(t *testing.T, p StagingArea, id string, begin time.Time) {
+// setQuarantinedSince has a datadir be in quarantine from another time on.
+func setQuarantinedSince(t *testing.T, p StagingArea, id string, begin time.Time) {
 	t.Helper()
-	shelf := open(t, p.Path(NameOld))
-	k, err := readLabel(shelf, id)
+	shelf := openDir(t, p.Path(NameOld))
+	k, err := readMetadata(shelf, id)
 	must(t, err)
 	k.Since = begin.UTC().Truncate(time.Millisecond)
-	must(t, writeLabel(shelf, k))
+	must(t, writeMetadata(shelf, k))
 }
 
 func TestQuarantineAndPrune(t *testing.T) {
@@ -28,10 +28,10 @@ func TestQuarantineAndPrune(t *testing.T) {
 		if _, err := p.Quarantine(QuarantineRequest{ID: id, Old: mustRef(t, p.Live.Path)}); err == nil {
 			t.Fatal("the live datadir went into quarantine")
 		}
-		live := exchange(t, p)
+		live := exchangeDatadirs(t, p)
 		moved, err := p.Quarantine(QuarantineRequest{ID: id, Old: live})
 		must(t, err)
-		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
+		setQuarantinedSince(t, p, id, begin.Add(time.Duration(i)*time.Hour))
 		again, err := p.Quarantine(QuarantineRequest{ID: id, Old: live})
 		must(t, err)
 		if !moved.Same(live) || moved != again || mustRef(t, p.Path("old/"+id)) != moved || exists(p.Path(NameNew)) {
@@ -72,11 +72,11 @@ func TestQuarantineAndPrune(t *testing.T) {
 	}
 }
 
-// TestPruneRefusesAnExchangedDirectory: a label only speaks for its inode.
-func TestPruneRefusesAnExchangedDirectory(t *testing.T) {
+// TestPruneRefusesReplacedDirectory: a label only speaks for its inode.
+func TestPruneRefusesReplacedDirectory(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
-	live := exchange(t, p)
+	live := exchangeDatadirs(t, p)
 	moved, err := p.Quarantine(QuarantineRequest{ID: "r1", Old: live})
 	must(t, err)
 	must(t, os.Rename(p.Path("old/r1"), p.Path("old/saved")))
@@ -86,14 +86,14 @@ func TestPruneRefusesAnExchangedDirectory(t *testing.T) {
 	if len(kept) != 0 {
 		t.Errorf("kept %+v", kept)
 	}
-	if err := p.prune(Quarantined{ID: "r1", Ref: moved}); !errors.Is(err, ErrDirReplaced) || !exists(p.Path("old/r1")) || !exists(p.Path("old/saved")) {
+	if err := p.deleteQuarantined(Quarantined{ID: "r1", Ref: moved}); !errors.Is(err, ErrDirReplaced) || !exists(p.Path("old/r1")) || !exists(p.Path("old/saved")) {
 		t.Fatalf("pruned: %v", err)
 	}
 }
 
-// TestArchiveLivesWithItsDatadir: it is labelled with the old datadir, goes
+// TestArchiveIsDeletedWithItsDatadir: it is labelled with the old datadir, goes
 // after it and never before, and is removed where the datadir stays.
-func TestArchiveLivesWithItsDatadir(t *testing.T) {
+func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	p, base := setUp(t)
 	keep := func(id string) Archive {
 		t.Helper()
@@ -105,7 +105,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 		return a
 	}
 	a := keep("r1")
-	uid, gid := owner()
+	uid, gid := datadirOwner()
 	for _, name := range []string{"", "log", "manifest.json"} {
 		var st unix.Stat_t
 		must(t, unix.Lstat(filepath.Join(a.Ref.Path, name), &st))
@@ -124,9 +124,9 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for i, id := range []string{"r1", "r2"} {
 		newDatadir(t, p.Path(NameNew), id)
-		_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchange(t, p)})
+		_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchangeDatadirs(t, p)})
 		must(t, err)
-		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
+		setQuarantinedSince(t, p, id, begin.Add(time.Duration(i)*time.Hour))
 	}
 	kept, err := p.Quarantined()
 	must(t, err)
@@ -136,7 +136,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	// A datadir that cannot go keeps its archive.
 	must(t, os.Rename(p.Path("old/r1"), p.Path("old/saved")))
 	must(t, os.Mkdir(p.Path("old/r1"), 0o750))
-	if err := p.prune(kept[1]); err == nil || !exists(a.Ref.Path) {
+	if err := p.deleteQuarantined(kept[1]); err == nil || !exists(a.Ref.Path) {
 		t.Errorf("the archive went before its datadir: %v", err)
 	}
 	must(t, os.Remove(p.Path("old/r1")))
@@ -148,9 +148,9 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	}
 	// The operator took the datadir away; what is left stays.
 	left := keep("r2")
-	shelf := open(t, p.Path(NameOld))
+	shelf := openDir(t, p.Path(NameOld))
 	gone := Quarantined{ID: "r2", Ref: kept[0].Ref, Since: begin, Archive: &left.Ref}
-	must(t, writeLabel(shelf, gone))
+	must(t, writeMetadata(shelf, gone))
 	must(t, p.Discard(kept[0].Ref))
 	removed, err = p.Prune(Limits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
 	must(t, err)
@@ -158,7 +158,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 		t.Errorf("what the operator left was removed: %+v", removed)
 	}
 	// The process died when the datadir was gone, and its archive was not.
-	must(t, p.markGoing(gone))
+	must(t, p.markDeleting(gone))
 	removed, err = p.Prune(Limits{Now: begin, Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || exists(left.Ref.Path) || exists(p.Path("old/r2.json")) {
@@ -172,15 +172,15 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	}
 }
 
-// TestArchiveStaysInQuarantine: what was archived of a datadir goes to the one
+// TestArchiveStaysInQuarantineAfterRollback: what was archived of a datadir goes to the one
 // that lies in its place.
-func TestArchiveStaysInQuarantine(t *testing.T) {
+func TestArchiveStaysInQuarantineAfterRollback(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
 	a, err := p.Archive("r1")
 	must(t, err)
 	must(t, a.Replace("manifest.json", []byte("{}")))
-	back, err := p.Quarantine(QuarantineRequest{ID: "r1", Old: exchange(t, p)})
+	back, err := p.Quarantine(QuarantineRequest{ID: "r1", Old: exchangeDatadirs(t, p)})
 	must(t, err)
 	leaving := QuarantineRequest{ID: "r2", Old: mustRef(t, p.Live.Path).At(back.Path), RestoredID: "r1"}
 	_, err = p.Quarantine(leaving)
@@ -207,9 +207,9 @@ func TestPermanentArchiveOutlastsItsDatadir(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for i, id := range []string{"r1", "r2"} {
 		newDatadir(t, p.Path(NameNew), id)
-		_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchange(t, p)})
+		_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchangeDatadirs(t, p)})
 		must(t, err)
-		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
+		setQuarantinedSince(t, p, id, begin.Add(time.Duration(i)*time.Hour))
 	}
 
 	for range 2 { // the second time, the archive has no label

@@ -72,7 +72,7 @@ func (r Ref) remove() error {
 
 // RemoveContents removes all that is in a directory, unless a server runs on it or something is mounted in it.
 func RemoveContents(dir *asuser.Dir) error {
-	if err := idle(dir); err != nil {
+	if err := checkNotInUse(dir); err != nil {
 		return err
 	}
 	names, err := dir.Names()
@@ -82,17 +82,17 @@ func RemoveContents(dir *asuser.Dir) error {
 	return errors.Join(err, dir.Sync())
 }
 
-// idle fails where a process holds the system tablespace of dir, or a file
+// checkNotInUse fails where a process holds the system tablespace of dir, or a file
 // system is mounted inside.
-func idle(dir *asuser.Dir) error {
-	self, below, err := mountedAt(dir.Path)
+func checkNotInUse(dir *asuser.Dir) error {
+	self, below, err := mountsAt(dir.Path)
 	if err != nil {
 		return err
 	}
 	if self || len(below) > 0 {
 		return errors.New("a file system is mounted in it")
 	}
-	pid, held, err := holder(dir)
+	pid, held, err := lockHolder(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -117,10 +117,10 @@ func CheckPath(path string) error {
 	return nil
 }
 
-// withReal opens a directory that an administrator has named, and may well have put behind
+// withResolvedDir opens a directory that an administrator has named, and may well have put behind
 // a link.
-func withReal(path string, do func(*asuser.Dir) error) error {
-	path = trimSlash(path)
+func withResolvedDir(path string, do func(*asuser.Dir) error) error {
+	path = trimTrailingSlashes(path)
 	err := CheckPath(path)
 	if err == nil {
 		path, err = filepath.EvalSymlinks(path)
@@ -134,18 +134,18 @@ func withReal(path string, do func(*asuser.Dir) error) error {
 	return asuser.With(path, do)
 }
 
-// trimSlash removes the slash that the server's own @@datadir ends with.
-func trimSlash(path string) string {
+// trimTrailingSlashes removes the slash that the server's own @@datadir ends with.
+func trimTrailingSlashes(path string) string {
 	return path[:max(len(strings.TrimRight(path, "/")), min(len(path), 1))]
 }
 
 // Within says that a path is that of a directory, or lies in it.
 func Within(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
 
-// explain puts before an error what was being done. It is deferred:
+// wrapError puts before an error what was being done. It is deferred:
 //
 //	defer explain(&err, "mark the datadir")
-func explain(err *error, format string, args ...any) {
+func wrapError(err *error, format string, args ...any) {
 	if *err != nil {
 		*err = fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), *err)
 	}

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestX3DiscardOnlyWhatTheJournalNames: X3 and X4, nothing is removed but the
+// TestDiscardRemovesOnlyTheReferencedStagingDir: X3 and X4, nothing is removed but the
 // directory of the area that is named by its inode.
-func TestX3DiscardOnlyWhatTheJournalNames(t *testing.T) {
+func TestDiscardRemovesOnlyTheReferencedStagingDir(t *testing.T) {
 	p, base := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
 	newDatadir(t, p.Path(NameScratch), "scratch")
@@ -54,7 +54,7 @@ func TestDiscardFollowsNoLink(t *testing.T) {
 	p, base := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
 	victim := filepath.Join(base, "victim")
-	write(t, filepath.Join(victim, "deep", "precious"), "precious")
+	writeFile(t, filepath.Join(victim, "deep", "precious"), "precious")
 	before := snapshot(t, victim)
 	must(t, os.Symlink(victim, filepath.Join(p.Path(NameNew), "link")))
 	must(t, os.Symlink(filepath.Join(victim, "deep"), filepath.Join(p.Path(NameNew), "db", "link")))
@@ -71,7 +71,7 @@ func TestDiscardFollowsNoLink(t *testing.T) {
 	}
 }
 
-func TestDiscardRefusesWhatIsInUse(t *testing.T) {
+func TestDiscardRefusesDatadirInUse(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameScratch), "scratch")
 	ref := mustRef(t, p.Path(NameScratch))
@@ -85,12 +85,12 @@ func TestDiscardRefusesWhatIsInUse(t *testing.T) {
 	must(t, p.Discard(ref))
 }
 
-// TestPruneRefusesAnotherShelf: only the shelf that the label names, by inode
+// TestDiscardExternalQuarantineRefusesOtherDirs: only the shelf that the label names, by inode
 // and by its place, goes with an old datadir.
-func TestPruneRefusesAnotherShelf(t *testing.T) {
+func TestDiscardExternalQuarantineRefusesOtherDirs(t *testing.T) {
 	_, base := setUp(t)
 	shelf := filepath.Join(base, "ext", NameExternalArea, NameOld, "r1")
-	write(t, filepath.Join(shelf, "bin.1"), "old")
+	writeFile(t, filepath.Join(shelf, "bin.1"), "old")
 	ref, owner := mustRef(t, shelf), uint32(os.Geteuid())
 	for _, wrong := range []struct {
 		ref   Ref

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestReplacedRows: they are added to, for the datadir's owner alone, and go by their age.
-func TestReplacedRows(t *testing.T) {
+// TestReplacedRowsAreAppendedAndPrunedByAge: they are added to, for the datadir's owner alone, and go by their age.
+func TestReplacedRowsAreAppendedAndPrunedByAge(t *testing.T) {
 	p, _ := setUp(t)
 	for _, id := range []string{"r1", "r2"} {
 		for range 2 {
@@ -53,12 +53,12 @@ func addRows(f *os.File, err error) error {
 	return errors.Join(err, f.Close())
 }
 
-// TestBackupByHardLinks: where cp -al has given every file a second name, rows are
+// TestHardLinkedBackupIsToleratedAndUnchanged: where cp -al has given every file a second name, rows are
 // still added to, a copy gets what is preserved, and the old datadir is locked, kept and
 // found again. The backup stays as it was.
-func TestBackupByHardLinks(t *testing.T) {
+func TestHardLinkedBackupIsToleratedAndUnchanged(t *testing.T) {
 	p, base := setUp(t)
-	write(t, filepath.Join(p.Live.Path, "ca-key.pem"), "root's")
+	writeFile(t, filepath.Join(p.Live.Path, "ca-key.pem"), "root's")
 	must(t, addRows(p.OpenReplacedRows("r1")))
 	must(t, WriteRepairMarker(p.Live.Path, []byte("note")))
 	backUp := func() (dir, was string) {
@@ -82,19 +82,19 @@ func TestBackupByHardLinks(t *testing.T) {
 	unlock, err := LockSystemTablespace(p.Live.Path)
 	must(t, err)
 	must(t, unlock())
-	_, err = p.Quarantine(QuarantineRequest{ID: "r1", Old: exchange(t, p)})
+	_, err = p.Quarantine(QuarantineRequest{ID: "r1", Old: exchangeDatadirs(t, p)})
 	must(t, err)
 	backUp()
-	_, err = readLabel(open(t, p.Path(NameOld)), "r1")
+	_, err = readMetadata(openDir(t, p.Path(NameOld)), "r1")
 	must(t, err)
 	if now := snapshot(t, backup); now != was {
 		t.Errorf("the backup was\n%s\nand is\n%s", was, now)
 	}
 }
 
-// TestRepairNoteGoesWithTheData: it is written anew, read, and removed; a link in its
+// TestRepairMarkerIsWrittenReadAndRemoved: it is written anew, read, and removed; a link in its
 // place is not followed.
-func TestRepairNoteGoesWithTheData(t *testing.T) {
+func TestRepairMarkerIsWrittenReadAndRemoved(t *testing.T) {
 	place, _ := setUp(t)
 	dir := place.Live.Path
 	if text, err := ReadRepairMarker(dir); text != nil || err != nil {
@@ -119,9 +119,9 @@ func TestRepairNoteGoesWithTheData(t *testing.T) {
 	}
 }
 
-// TestARepairIsSettledByALaterDecision: one from before the note was written is about other
+// TestRepairMarkerIsRemovedOnlyByLaterDecision: one from before the note was written is about other
 // data.
-func TestARepairIsSettledByALaterDecision(t *testing.T) {
+func TestRepairMarkerIsRemovedOnlyByLaterDecision(t *testing.T) {
 	dir := t.TempDir()
 	if settled, err := RemoveRepairMarkerBefore(dir, time.Now()); settled || err != nil {
 		t.Errorf("without a note: %t, %v", settled, err)
@@ -141,7 +141,7 @@ func TestARepairIsSettledByALaterDecision(t *testing.T) {
 	}
 }
 
-func TestPersistedOpen(t *testing.T) {
+func TestPersistedWritableFindsDisabledReadOnly(t *testing.T) {
 	p, _ := setUp(t)
 	path := filepath.Join(p.Live.Path, "mysqld-auto.cnf")
 	for text, want := range map[string]string{
@@ -154,23 +154,23 @@ func TestPersistedOpen(t *testing.T) {
 	} {
 		_ = os.Remove(path)
 		if text != "" {
-			write(t, path, text)
+			writeFile(t, path, text)
 		}
 		if got, err := PersistedWritable(p.Live.Ref); err != nil || got != want {
 			t.Errorf("%s: %q %v, want %q", text, got, err, want)
 		}
 	}
-	write(t, path, "not JSON")
+	writeFile(t, path, "not JSON")
 	if _, err := PersistedWritable(p.Live.Ref); err == nil {
 		t.Error("a damaged file says nothing")
 	}
 }
 
-// TestUnmarkTakesWhatIsThere: a directory in the marker's place is no marker
+// TestUnmarkNoStartRemovesDirectory: a directory in the marker's place is no marker
 // that stays for ever.
-func TestUnmarkTakesWhatIsThere(t *testing.T) {
+func TestUnmarkNoStartRemovesDirectory(t *testing.T) {
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, MarkerName, "x", "y"), "")
+	writeFile(t, filepath.Join(dir, MarkerName, "x", "y"), "")
 	must(t, MarkNoStart(dir, "r1"))
 	if marked, _, err := MarkedNoStart(dir); err != nil || !marked {
 		t.Fatalf("marked: %t, %v", marked, err)

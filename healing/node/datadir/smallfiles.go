@@ -33,8 +33,8 @@ const (
 // MarkNoStart puts the marker into a datadir, with a reason for the operator. Where it
 // is already, it stays as it is.
 func MarkNoStart(datadir, reason string) (err error) {
-	defer explain(&err, "write the datadir's marker file")
-	return asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error {
+	defer wrapError(&err, "write the datadir's marker file")
+	return asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
 		f, err := dir.Create(MarkerName, 0o640)
 		if errors.Is(err, fs.ErrExist) {
 			return dir.Sync()
@@ -53,15 +53,15 @@ func MarkNoStart(datadir, reason string) (err error) {
 
 // UnmarkNoStart removes the marker, whatever it is; none is fine.
 func UnmarkNoStart(datadir string) (err error) {
-	defer explain(&err, "remove the datadir's marker file")
-	return asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error { return errors.Join(dir.Remove(MarkerName), dir.Sync()) })
+	defer wrapError(&err, "remove the datadir's marker file")
+	return asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error { return errors.Join(dir.Remove(MarkerName), dir.Sync()) })
 }
 
 // MarkedNoStart says whether the marker is in a datadir, and its reason. Anything of
 // that name counts, readable or not.
 func MarkedNoStart(datadir string) (marked bool, reason string, err error) {
-	defer explain(&err, "check for the marker file")
-	err = withReal(datadir, func(dir *asuser.Dir) error {
+	defer wrapError(&err, "check for the marker file")
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) error {
 		_, err := dir.Stat(MarkerName)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -77,14 +77,14 @@ func MarkedNoStart(datadir string) (marked bool, reason string, err error) {
 
 // WriteRepairMarker puts the note into a datadir, or another one in its place.
 func WriteRepairMarker(datadir string, text []byte) (err error) {
-	defer explain(&err, "write the row repair record")
-	return withReal(datadir, func(dir *asuser.Dir) error { return dir.Write(RepairMarkerName, text, 0o640) })
+	defer wrapError(&err, "write the row repair record")
+	return withResolvedDir(datadir, func(dir *asuser.Dir) error { return dir.Write(RepairMarkerName, text, 0o640) })
 }
 
 // ReadRepairMarker is the note in a datadir, nil for none.
 func ReadRepairMarker(datadir string) (text []byte, err error) {
-	defer explain(&err, "read the row repair record")
-	err = withReal(datadir, func(dir *asuser.Dir) (err error) {
+	defer wrapError(&err, "read the row repair record")
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) (err error) {
 		if text, err = dir.Read(RepairMarkerName, MaxSmallFileBytes); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -95,15 +95,15 @@ func ReadRepairMarker(datadir string) (text []byte, err error) {
 
 // RemoveRepairMarker removes the note; none is fine.
 func RemoveRepairMarker(datadir string) (err error) {
-	defer explain(&err, "remove the row repair record")
-	return withReal(datadir, func(dir *asuser.Dir) error { return errors.Join(dir.Remove(RepairMarkerName), dir.Sync()) })
+	defer wrapError(&err, "remove the row repair record")
+	return withResolvedDir(datadir, func(dir *asuser.Dir) error { return errors.Join(dir.Remove(RepairMarkerName), dir.Sync()) })
 }
 
 // RemoveRepairMarkerBefore removes the note where it was last written before an operator's decision,
 // and says whether it did.
 func RemoveRepairMarkerBefore(datadir string, decided time.Time) (forgotten bool, err error) {
-	defer explain(&err, "clear the row repair record")
-	err = withReal(datadir, func(dir *asuser.Dir) error {
+	defer wrapError(&err, "clear the row repair record")
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) error {
 		note, err := dir.Stat(RepairMarkerName)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && !time.Unix(note.Mtim.Unix()).Before(decided) {
 			return nil
@@ -120,9 +120,9 @@ func RemoveRepairMarkerBefore(datadir string, decided time.Time) (forgotten bool
 // EditFile replaces a small file at the top of a datadir with what edit makes of
 // it. A file that is not there stays so.
 func EditFile(datadir Ref, name string, edit func([]byte) []byte) (err error) {
-	defer explain(&err, "edit %s", name)
+	defer wrapError(&err, "edit %s", name)
 	return datadir.With(func(dir *asuser.Dir) error {
-		data, info, err := readAny(dir, name)
+		data, info, err := readSmallFile(dir, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -146,7 +146,7 @@ func Sync(dir string) error { return asuser.With(dir, (*asuser.Dir).SyncAll) }
 // matches to disk, for a server that never does so itself.
 // What is no regular file is left alone, and said.
 func SyncFiles(datadir, pattern string) (err error) {
-	defer explain(&err, "sync %s", pattern)
+	defer wrapError(&err, "sync %s", pattern)
 	return asuser.With(datadir, func(dir *asuser.Dir) error {
 		names, all := dir.Names()
 		for _, name := range names {
@@ -165,15 +165,15 @@ func SyncFiles(datadir, pattern string) (err error) {
 	})
 }
 
-// closing are the variables that keep writers out.
-var closing = []string{"read_only", "super_read_only"}
+// readOnlyVariables are the variables that keep writers out.
+var readOnlyVariables = []string{"read_only", "super_read_only"}
 
 // PersistedWritable names a variable by which mysqld-auto.cnf of a datadir would
 // have its server come up open to writers; empty for none, and where there is
 // no such file. Its format is MySQL's: the name of a variable, and in its
 // object the value as a text.
 func PersistedWritable(dir Ref) (string, error) {
-	all, err := PersistedOf(dir, closing...)
+	all, err := PersistedOf(dir, readOnlyVariables...)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if all[name] != "ON" {
 			return name, err
@@ -184,9 +184,9 @@ func PersistedWritable(dir Ref) (string, error) {
 
 // PersistedOf returns the values of these variables in mysqld-auto.cnf, or of all variables if none is named.
 func PersistedOf(datadir Ref, names ...string) (out map[string]string, err error) {
-	defer explain(&err, "read mysqld-auto.cnf in %s", datadir.Path)
+	defer wrapError(&err, "read mysqld-auto.cnf in %s", datadir.Path)
 	err = datadir.With(func(dir *asuser.Dir) error {
-		data, _, err := readAny(dir, "mysqld-auto.cnf")
+		data, _, err := readSmallFile(dir, "mysqld-auto.cnf")
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -195,22 +195,22 @@ func PersistedOf(datadir Ref, names ...string) (out map[string]string, err error
 		}
 		var all any
 		err, out = json.Unmarshal(data, &all), map[string]string{}
-		valuesOf(all, names, out)
+		collectPersisted(all, names, out)
 		return err
 	})
 	return out, err
 }
 
-// valuesOf looks for the variables on every level, because the levels are named
+// collectPersisted looks for the variables on every level, because the levels are named
 // otherwise from version to version.
-func valuesOf(v any, names []string, out map[string]string) {
+func collectPersisted(v any, names []string, out map[string]string) {
 	object, _ := v.(map[string]any)
 	for name, inner := range object {
 		variable, _ := inner.(map[string]any)
 		if value, found := variable["Value"].(string); found && len(names) == 0 || slices.Contains(names, name) {
 			out[name] = value
 		}
-		valuesOf(inner, names, out)
+		collectPersisted(inner, names, out)
 	}
 }
 
@@ -225,7 +225,7 @@ func RemovePersistedWritable(datadir Ref) (removed []string, err error) {
 		if invalid = decoder.Decode(&all); invalid != nil {
 			return data
 		}
-		if removed = removeWritable(all); len(removed) == 0 {
+		if removed = deleteWritableSettings(all); len(removed) == 0 {
 			return data
 		}
 		edited, err := json.Marshal(all)
@@ -238,16 +238,16 @@ func RemovePersistedWritable(datadir Ref) (removed []string, err error) {
 	return removed, errors.Join(err, invalid)
 }
 
-// removeWritable searches every level, as valuesOf does.
-func removeWritable(v any) (removed []string) {
+// deleteWritableSettings searches every level, as collectPersisted does.
+func deleteWritableSettings(v any) (removed []string) {
 	object, _ := v.(map[string]any)
 	for name, inner := range object {
-		if set, _ := inner.(map[string]any); slices.Contains(closing, name) && set["Value"] != "ON" {
+		if set, _ := inner.(map[string]any); slices.Contains(readOnlyVariables, name) && set["Value"] != "ON" {
 			delete(object, name)
 			removed = append(removed, name)
 			continue
 		}
-		removed = append(removed, removeWritable(inner)...)
+		removed = append(removed, deleteWritableSettings(inner)...)
 	}
 	return removed
 }

@@ -33,9 +33,9 @@ func DiskUsage(ref Ref) (int64, error) {
 // EstimateDiskUsage is Bytes of a directory that may hold millions of files: it looks at
 // them until then, and says whether it has seen them all.
 func EstimateDiskUsage(ref Ref, until time.Time) (sum int64, all bool, err error) {
-	defer explain(&err, "measure %s", ref.Path)
+	defer wrapError(&err, "measure %s", ref.Path)
 	err = ref.With(func(dir *asuser.Dir) error {
-		return eachFile(dir, []string{"."}, func(file asuser.Info) error {
+		return walkFiles(dir, []string{"."}, func(file asuser.Info) error {
 			if time.Now().After(until) {
 				return os.ErrDeadlineExceeded
 			}
@@ -62,7 +62,7 @@ func CopySize(file asuser.Info) int64 { return file.Size }
 
 // Measure sums up Freed or Length of entries, with all that is in them.
 func Measure(dir *asuser.Dir, names []string, by func(asuser.Info) int64) (sum int64, err error) {
-	err = eachFile(dir, names, func(file asuser.Info) error {
+	err = walkFiles(dir, names, func(file asuser.Info) error {
 		sum += by(file)
 		return nil
 	})
@@ -83,9 +83,9 @@ func CheckSpace(from *asuser.Dir, names []string, to string, keep func(total int
 	return nil
 }
 
-// eachFile goes through the files in entries, on their own file system. Those of a live server
+// walkFiles goes through the files in entries, on their own file system. Those of a live server
 // come and go.
-func eachFile(dir *asuser.Dir, names []string, do func(asuser.Info) error) error {
+func walkFiles(dir *asuser.Dir, names []string, do func(asuser.Info) error) error {
 	for _, name := range names {
 		info, err := dir.Stat(name)
 		switch {
@@ -94,7 +94,7 @@ func eachFile(dir *asuser.Dir, names []string, do func(asuser.Info) error) error
 		case info.IsDir() && info.Dev == dir.Dev:
 			err = asuser.With(dir.Join(name), func(sub *asuser.Dir) error {
 				names, err := sub.Names()
-				return errors.Join(err, eachFile(sub, names, do))
+				return errors.Join(err, walkFiles(sub, names, do))
 			})
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -74,10 +74,10 @@ func StagingAreaFor(datadir, stagingDir string) (StagingArea, error) {
 		p = StagingAreaInside(live)
 	}
 	if stagingDir != "" {
-		p.Root, err = realParent(trimSlash(stagingDir))
+		p.Root, err = resolveParent(trimTrailingSlashes(stagingDir))
 	}
 	if err == nil {
-		err = p.check()
+		err = p.checkLayout()
 	}
 	if err != nil {
 		return StagingArea{}, WrapLayoutError(err)
@@ -85,8 +85,8 @@ func StagingAreaFor(datadir, stagingDir string) (StagingArea, error) {
 	return p, nil
 }
 
-// realParent resolves the links of all components but the last.
-func realParent(path string) (string, error) {
+// resolveParent resolves the links of all components but the last.
+func resolveParent(path string) (string, error) {
 	if err := CheckPath(path); err != nil {
 		return "", err
 	}
@@ -94,7 +94,7 @@ func realParent(path string) (string, error) {
 	return filepath.Join(parent, filepath.Base(path)), err
 }
 
-func (p StagingArea) check() error {
+func (p StagingArea) checkLayout() error {
 	switch d := p.Live; {
 	case len(d.Mounts) > 0:
 		return fmt.Errorf("a file system is mounted inside the datadir, at %s", d.Mounts[0])
@@ -148,11 +148,11 @@ func (p StagingArea) Prepare() error {
 	}
 	_, err := os.Lstat(p.Root)
 	if err != nil || p.Inside() || p.Root == p.Live.Path+".resilver" { // one that an administrator has made stays as it is
-		_, err = p.ensure(p.Root, top)
+		_, err = p.ensureDir(p.Root, top)
 	}
 	for _, name := range []string{NameTestStart, NameOld} {
 		if err == nil {
-			_, err = p.ensure(p.Path(name), inner)
+			_, err = p.ensureDir(p.Path(name), inner)
 		}
 	}
 	if err != nil {
@@ -161,8 +161,8 @@ func (p StagingArea) Prepare() error {
 	return nil
 }
 
-// ensure makes a directory for the datadir's owner.
-func (p StagingArea) ensure(path string, mode uint32) (ref Ref, err error) {
+// ensureDir makes a directory for the datadir's owner.
+func (p StagingArea) ensureDir(path string, mode uint32) (ref Ref, err error) {
 	err = asuser.With(filepath.Dir(path), func(parent *asuser.Dir) error {
 		dir, err := parent.Ensure(filepath.Base(path), mode, p.Live.Owner)
 		if err == nil {
@@ -184,8 +184,8 @@ func CheckID(id string) error {
 	return nil
 }
 
-// known says whether name is that of a directory which may be removed of the area.
-func known(name string) bool {
+// isRemovableName says whether name is that of a directory which may be removed of the area.
+func isRemovableName(name string) bool {
 	id, old := strings.CutPrefix(name, NameOld+"/")
 	return old && CheckID(id) == nil || slices.Contains([]string{NameNew, NameScratch, NameDeleting}, name)
 }
@@ -193,7 +193,7 @@ func known(name string) bool {
 // Find returns the reference of the directory name of the area; the error is
 // fs.ErrNotExist where there is none.
 func (p StagingArea) Find(name string) (Ref, error) {
-	if !known(name) {
+	if !isRemovableName(name) {
 		return Ref{}, fmt.Errorf("%q is not a known staging directory", name)
 	}
 	return RefOf(p.Path(name))
@@ -205,7 +205,7 @@ func (p StagingArea) Find(name string) (Ref, error) {
 // unless the live datadir still is the one that the journal recorded before
 // anything was made: then what is in the area cannot be the live data.
 func (p StagingArea) Adopt(name string, live Ref) (_ Ref, err error) {
-	defer explain(&err, "adopt a staging directory")
+	defer wrapError(&err, "adopt a staging directory")
 	now, err := RefOf(p.Live.Path)
 	if err != nil {
 		return Ref{}, err
@@ -221,8 +221,8 @@ func (p StagingArea) Adopt(name string, live Ref) (_ Ref, err error) {
 // area's, a directory that is another than the one named, the live datadir by whatever name,
 // one that a process has open as its datadir, and one with something mounted inside.
 func (p StagingArea) Discard(ref Ref) (err error) {
-	defer explain(&err, "discard %s", ref.Path)
-	if name, inside := strings.CutPrefix(ref.Path, p.Root+"/"); !inside || !known(name) {
+	defer wrapError(&err, "discard %s", ref.Path)
+	if name, inside := strings.CutPrefix(ref.Path, p.Root+"/"); !inside || !isRemovableName(name) {
 		return errors.New("it is not a directory of the staging area")
 	}
 	if live, err := RefOf(p.Live.Path); err == nil && live.Same(ref) {
@@ -241,7 +241,7 @@ func (p StagingArea) VerifyExchange() error {
 	if p.Inside() {
 		return WrapLayoutError(VerifyMove(p.Live.Path, area))
 	}
-	err := probe(filepath.Dir(p.Live.Path), area, func(here, there *asuser.Dir, a, b string) error {
+	err := withProbeNames(filepath.Dir(p.Live.Path), area, func(here, there *asuser.Dir, a, b string) error {
 		one, noA := here.Mkdir(a, 0o700, p.Live.Owner)
 		other, noB := there.Mkdir(b, 0o700, p.Live.Owner)
 		one.Close()
@@ -260,7 +260,7 @@ func (p StagingArea) VerifyExchange() error {
 // VerifyMove makes a file in a directory, and moves it to its area. A server sees no schema in
 // a file.
 func VerifyMove(dir, area string) error {
-	return probe(dir, area, func(here, there *asuser.Dir, a, b string) error {
+	return withProbeNames(dir, area, func(here, there *asuser.Dir, a, b string) error {
 		f, err := here.Create(a, 0o600)
 		if err != nil {
 			return err
@@ -279,7 +279,7 @@ func (p StagingArea) VerifyMode() error {
 	if mode&^0o777 == 0 || p.Inside() { // a mount point keeps its own
 		return nil
 	}
-	err := probe(parent, parent, func(here, _ *asuser.Dir, a, _ string) error {
+	err := withProbeNames(parent, parent, func(here, _ *asuser.Dir, a, _ string) error {
 		dir, err := here.Mkdir(a, mode, p.Live.Owner)
 		if err != nil {
 			return err
@@ -296,9 +296,9 @@ func (p StagingArea) VerifyMode() error {
 	return nil
 }
 
-// probe has something tried with a fresh name in each of two directories, and removes what
+// withProbeNames has something tried with a fresh name in each of two directories, and removes what
 // has these names then.
-func probe(one, other string, try func(here, there *asuser.Dir, a, b string) error) error {
+func withProbeNames(one, other string, try func(here, there *asuser.Dir, a, b string) error) error {
 	return asuser.With(one, func(here *asuser.Dir) error {
 		return asuser.With(other, func(there *asuser.Dir) error {
 			a, b := ".resilver-probe-"+rand.Text(), ".resilver-probe-"+rand.Text()

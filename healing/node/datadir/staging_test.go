@@ -17,7 +17,7 @@ func TestInspectReadsTheDatadir(t *testing.T) {
 	p, base := setUp(t)
 	d, err := Inspect(filepath.Join(base, "mysql") + "/")
 	must(t, err)
-	uid, gid := owner()
+	uid, gid := datadirOwner()
 	if d.UID != uint32(uid) || d.GID != uint32(gid) || d.Mode != 0o750 || d.Path != p.Live.Path || d.Ino == 0 {
 		t.Fatalf("inspected %+v", d)
 	}
@@ -26,9 +26,9 @@ func TestInspectReadsTheDatadir(t *testing.T) {
 	}
 }
 
-// TestX2DatadirIsNamedByInode: X2, the directory that is worked on is the one
+// TestDatadirIsIdentifiedByInode: X2, the directory that is worked on is the one
 // that was inspected, by device and inode, whatever path led to it.
-func TestX2DatadirIsNamedByInode(t *testing.T) {
+func TestDatadirIsIdentifiedByInode(t *testing.T) {
 	p, base := setUp(t)
 	must(t, os.Symlink(base, base+"-link"))
 	defer os.Remove(base + "-link")
@@ -44,10 +44,10 @@ func TestX2DatadirIsNamedByInode(t *testing.T) {
 	}
 }
 
-func TestInspectRefuses(t *testing.T) {
+func TestInspectRefusesInvalidPaths(t *testing.T) {
 	_, base := setUp(t)
 	must(t, os.MkdirAll(filepath.Join(base, "empty"), 0o755))
-	write(t, filepath.Join(base, "half", "ibdata1"), "x")
+	writeFile(t, filepath.Join(base, "half", "ibdata1"), "x")
 	for name, c := range map[string]struct{ path, text string }{
 		"empty":      {"", "empty"},
 		"relative":   {"mysql", "not an absolute path"},
@@ -66,8 +66,8 @@ func TestInspectRefuses(t *testing.T) {
 	}
 }
 
-// TestP32PlaceRefusals: P32 and its relatives, guard staging-place.
-func TestP32PlaceRefusals(t *testing.T) {
+// TestStagingAreaForRefusesUnsupportedLayouts: P32 and its relatives, guard staging-place.
+func TestStagingAreaForRefusesUnsupportedLayouts(t *testing.T) {
 	p, base := setUp(t)
 	d := p.Live.Path
 	other := filepath.Join("/dev/shm", filepath.Base(base))
@@ -75,7 +75,7 @@ func TestP32PlaceRefusals(t *testing.T) {
 	newDatadir(t, filepath.Join(base, "linked"), "x")
 	must(t, os.Symlink(base, filepath.Join(base, "linked", "big")))
 	must(t, os.Symlink("/nowhere/mysqld.sock", filepath.Join(d, "mysql.sock"))) // as some images have it
-	write(t, filepath.Join(base, "plain"), "")
+	writeFile(t, filepath.Join(base, "plain"), "")
 	must(t, os.Mkdir(filepath.Join(base, "open"), 0o777))
 	must(t, os.Chmod(filepath.Join(base, "open"), 0o777))
 	for name, c := range map[string]struct{ datadir, staging, text string }{
@@ -107,16 +107,16 @@ func TestP32PlaceRefusals(t *testing.T) {
 	}
 }
 
-func TestMountPoints(t *testing.T) {
-	if self, _, err := mountedAt("/proc"); !self {
+func TestMountPointsAreDetected(t *testing.T) {
+	if self, _, err := mountsAt("/proc"); !self {
 		t.Errorf("/proc is not found to be a mount point: %v", err)
 	}
 	const info = "22 1 0:21 / / rw - ext4 /dev/a rw\n23 22 0:21 /x /var/lib/my\\040sql rw - ext4 /dev/b rw\n24 22 0:21 / /var/lib/mysql/#innodb_redo rw - ext4 /dev/b rw\n"
 	mounts, err := proc.ParseMounts(info)
-	if self, below := mountsIn(mounts, "/var/lib/my sql"); !self || below != nil {
+	if self, below := filterMounts(mounts, "/var/lib/my sql"); !self || below != nil {
 		t.Errorf("path with a blank: %v %v, %v", self, below, err)
 	}
-	if self, below := mountsIn(mounts, "/var/lib/mysql"); self || !slices.Equal(below, []string{"/var/lib/mysql/#innodb_redo"}) {
+	if self, below := filterMounts(mounts, "/var/lib/mysql"); self || !slices.Equal(below, []string{"/var/lib/mysql/#innodb_redo"}) {
 		t.Errorf("redo on a mount of its own: %v %v, %v", self, below, err)
 	}
 	if _, err := proc.ParseMounts("what\n"); err == nil {
@@ -124,9 +124,9 @@ func TestMountPoints(t *testing.T) {
 	}
 }
 
-func TestPrepareMakesTheAreaAsTheDatadirsOwner(t *testing.T) {
+func TestPrepareCreatesAreaWithDatadirOwner(t *testing.T) {
 	p, _ := setUp(t)
-	uid, gid := owner()
+	uid, gid := datadirOwner()
 	for name, mode := range map[string]uint32{"": 0o755, NameTestStart: 0o750, NameOld: 0o750} {
 		var st unix.Stat_t
 		must(t, unix.Lstat(p.Path(name), &st))
@@ -163,7 +163,7 @@ func TestPrepareFollowsNoLink(t *testing.T) {
 	}
 }
 
-func TestAdopt(t *testing.T) {
+func TestAdoptAcceptsOnlyStagingDirsBeforeSwap(t *testing.T) {
 	p, _ := setUp(t)
 	for _, dir := range []string{"new", "new/x", "other", "template-"} {
 		must(t, os.Mkdir(p.Path(dir), 0o750))
@@ -181,13 +181,13 @@ func TestAdopt(t *testing.T) {
 	}
 	// After the exchange the old data is at new: it is not to be adopted.
 	newDatadir(t, p.Path(NameNew), "new")
-	exchange(t, p)
+	exchangeDatadirs(t, p)
 	if _, err := p.Adopt(NameNew, p.Live.Ref); !errors.Is(err, ErrDirReplaced) {
 		t.Fatalf("the old data was adopted as a staged copy: %v", err)
 	}
 }
 
-func TestProveExchange(t *testing.T) {
+func TestVerifyExchangeNeedsSameMount(t *testing.T) {
 	p, base := setUp(t)
 	before := snapshot(t, base)
 	must(t, p.VerifyExchange())
@@ -205,7 +205,7 @@ func TestProveExchange(t *testing.T) {
 	}
 }
 
-func TestFree(t *testing.T) {
+func TestFreeReportsAvailableSpace(t *testing.T) {
 	p, base := setUp(t)
 	free, total, err := Free(p.Live.Path)
 	must(t, err)
@@ -217,7 +217,7 @@ func TestFree(t *testing.T) {
 	}
 }
 
-func TestMarker(t *testing.T) {
+func TestNoStartMarkerIsSetAndRemoved(t *testing.T) {
 	p, base := setUp(t)
 	d := p.Live.Path
 	check := func(want bool, wantReason string) {
@@ -234,7 +234,7 @@ func TestMarker(t *testing.T) {
 	check(true, "rebuild 7")
 	var st unix.Stat_t
 	must(t, unix.Lstat(filepath.Join(d, MarkerName), &st))
-	if uid, _ := owner(); st.Uid != uint32(uid) {
+	if uid, _ := datadirOwner(); st.Uid != uint32(uid) {
 		t.Errorf("the marker belongs to %d", st.Uid)
 	}
 	must(t, UnmarkNoStart(d))
@@ -266,8 +266,8 @@ func TestMarker(t *testing.T) {
 	}
 }
 
-// TestSharedAreaIsNotGivenAway: in a staging_dir such as /srv, somebody's directory old stays theirs.
-func TestSharedAreaIsNotGivenAway(t *testing.T) {
+// TestPrepareDoesNotChownDirOfOtherUser: in a staging_dir such as /srv, somebody's directory old stays theirs.
+func TestPrepareDoesNotChownDirOfOtherUser(t *testing.T) {
 	p, base := setUp(t)
 	srv := filepath.Join(base, "srv")
 	theirs := filepath.Join(srv, NameOld)
@@ -277,7 +277,7 @@ func TestSharedAreaIsNotGivenAway(t *testing.T) {
 	must(t, os.MkdirAll(theirs, 0o700))
 	p, err := StagingAreaFor(p.Live.Path, srv) // empty, as one whose making was interrupted
 	must(t, err)
-	write(t, filepath.Join(theirs, "keys"), "root's")
+	writeFile(t, filepath.Join(theirs, "keys"), "root's")
 	before := snapshot(t, theirs)
 	p.Live.UID = uint32(os.Geteuid()) + 1
 	wantError(t, p.Prepare(), "is not empty: move it away")

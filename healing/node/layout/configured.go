@@ -24,8 +24,8 @@ func ConfiguredEntries(live string, paths map[string]string, options []string, w
 			return
 		}
 		for _, part := range strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(":;,", r) }) {
-			if rel := below(live, paths["datadir"], part, known); rel != "" {
-				for _, entry := range entries(live, rel, written(variable)) {
+			if rel := relativeToDatadir(live, paths["datadir"], part, known); rel != "" {
+				for _, entry := range preservePatterns(live, rel, written(variable)) {
 					found[entry] = true
 				}
 			}
@@ -43,9 +43,9 @@ func ConfiguredEntries(live string, paths map[string]string, options []string, w
 	return slices.Sorted(maps.Keys(found))
 }
 
-// below is a path relative to the datadir, empty where it does not lead into it. A
+// relativeToDatadir is a path relative to the datadir, empty where it does not lead into it. A
 // relative one counts only of a variable that is known to be a path.
-func below(live, named, path string, known bool) string {
+func relativeToDatadir(live, named, path string, known bool) string {
 	if !filepath.IsAbs(path) {
 		if !known {
 			return ""
@@ -62,9 +62,9 @@ func below(live, named, path string, known bool) string {
 	return ""
 }
 
-// entries are what a copy needs of one: the directory to write to, or a file, or
+// preservePatterns are what a copy needs of one: the directory to write to, or a file, or
 // all files of a directory.
-func entries(live, rel string, written bool) []string {
+func preservePatterns(live, rel string, written bool) []string {
 	info, err := os.Lstat(filepath.Join(live, rel))
 	isDir := err == nil && info.IsDir()
 	switch {
@@ -80,9 +80,9 @@ func entries(live, rel string, written bool) []string {
 	return []string{filepath.Join(filepath.Dir(rel), quote.Glob(filepath.Base(rel)))}
 }
 
-// unseen are directories that look otherwise from within the sidecar's unit
+// uncheckableDirs are directories that look otherwise from within the sidecar's unit
 // (PrivateTmp=, ProtectHome=), or that only the server's unit makes at its start.
-var unseen = []string{"/tmp/", "/var/tmp/", "/home/", "/root/", "/run/", "/var/run/"}
+var uncheckableDirs = []string{"/tmp/", "/var/tmp/", "/home/", "/root/", "/run/", "/var/run/"}
 
 // CheckConfiguredDirs names an option that was changed in the option files since the server was
 // started, and sends it to a directory outside the datadir that is not there: the
@@ -93,11 +93,11 @@ func CheckConfiguredDirs(live string, paths map[string]string, options []string,
 		name, value, _ := strings.Cut(strings.TrimPrefix(option, "--"), "=")
 		variable := strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_")
 		now, known := paths[variable]
-		if !known || value == now || !written(variable) || !filepath.IsAbs(value) || below(live, paths["datadir"], value, true) != "" {
+		if !known || value == now || !written(variable) || !filepath.IsAbs(value) || relativeToDatadir(live, paths["datadir"], value, true) != "" {
 			continue
 		}
 		for dir := range strings.SplitSeq(value, ":") {
-			if slices.ContainsFunc(unseen, func(top string) bool { return strings.HasPrefix(dir+"/", top) }) {
+			if slices.ContainsFunc(uncheckableDirs, func(top string) bool { return strings.HasPrefix(dir+"/", top) }) {
 				continue
 			}
 			if !strings.HasSuffix(variable, "dir") {

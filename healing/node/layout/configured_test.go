@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// writes stands for what sandbox.IsOutputPath knows.
-func writes(variable string) bool {
+// isOutputPath stands for what sandbox.IsOutputPath knows.
+func isOutputPath(variable string) bool {
 	return slices.Contains([]string{"tmpdir", "log_error", "slow_query_log_file", "innodb_data_file_path", "innodb_temp_tablespaces_dir", "socket"}, variable)
 }
 
-// TestNamed: what options name inside the datadir is found, whether the running
+// TestConfiguredEntriesFindsPathsInsideDatadir: what options name inside the datadir is found, whether the running
 // server or only its option files say it; what a copy has anyhow is not.
-func TestNamed(t *testing.T) {
+func TestConfiguredEntriesFindsPathsInsideDatadir(t *testing.T) {
 	live := t.TempDir()
 	for _, dir := range []string{"tmp", "log", "tls", "certs", "keys", "mysql", ".resilver", "#innodb_temp"} {
 		if err := os.Mkdir(filepath.Join(live, dir), 0o755); err != nil {
@@ -40,16 +40,16 @@ func TestNamed(t *testing.T) {
 		"basedir": "/usr/", "version_comment": "see https://example.org/x",
 	}
 	options := []string{"--slow-query-log-file=" + live + "/later/slow.log", "--keyring-of-tomorrow=" + live + "/keys/k", "--port=3306", "--skip-name-resolve"}
-	got := ConfiguredEntries(live, paths, options, writes)
+	got := ConfiguredEntries(live, paths, options, isOutputPath)
 	want := []string{`ca\[1].pem`, "certs/", "certs/*", "keys/k", "later/", "log/", "tls/server.crt", "tmp/"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }
 
-// TestGone: a rehearsal writes elsewhere than the option files say, so that only
+// TestCheckConfiguredDirsReportsMissingDir: a rehearsal writes elsewhere than the option files say, so that only
 // this tells of a directory that is missing.
-func TestGone(t *testing.T) {
+func TestCheckConfiguredDirsReportsMissingDir(t *testing.T) {
 	live := t.TempDir()
 	paths := map[string]string{"datadir": live, "tmpdir": "/var/lib/tmp", "log_error": "/none/now/error.log", "socket": "/run/mysqld/mysqld.sock", "ssl_ca": ""}
 	for option, missing := range map[string]string{
@@ -59,7 +59,7 @@ func TestGone(t *testing.T) {
 		"--socket=/run/gone/mysqld.sock":  "", // which its unit makes
 		"--tmpdir=/tmp/none":              "", // not to be seen from a unit of its own
 	} {
-		err := CheckConfiguredDirs(live, paths, []string{option}, writes)
+		err := CheckConfiguredDirs(live, paths, []string{option}, isOutputPath)
 		if (err == nil) != (missing == "") || err != nil && !strings.Contains(err.Error(), missing) {
 			t.Errorf("%s: %v", option, err)
 		}

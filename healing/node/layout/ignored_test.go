@@ -7,11 +7,11 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// TestP32MariaDBMustIgnoreTheArea: mariadb-upgrade fails at a directory in the
+// TestMariaDBMustIgnoreStagingAreaInDatadir: mariadb-upgrade fails at a directory in the
 // datadir that is none of the server's, so that it must be told. MySQL cannot
 // be, and need not.
-func TestP32MariaDBMustIgnoreTheArea(t *testing.T) {
-	p, _ := laidOut(t)
+func TestMariaDBMustIgnoreStagingAreaInDatadir(t *testing.T) {
+	p, _ := setUpDatadir(t)
 	inside := datadir.StagingAreaInside(p.Live)
 	for names, fits := range map[string]bool{"": false, "lost+found": false, ".resilver": true, "lost+found,.resilver": true, "x.resilver": false} {
 		paths := map[string]string{"aria_log_dir_path": "./", "ignore_db_dirs": names}

@@ -18,44 +18,44 @@ import (
 type fileKind struct {
 	variable string
 	dir      string   // empty, or relative to the datadir, or anywhere
-	own      []string // names of entries that are the server's, as swap.ManagedDir has them
-	copied   bool     // a copy brings them along, more than a few bytes
+	patterns []string // names of entries that are the server's, as swap.ManagedDir has them
+	inClone  bool     // a copy brings them along, more than a few bytes
 }
 
-// numbered is how log files are numbered.
-const numbered = `\.\d{6,}`
+// logNumberPattern is how log files are numbered.
+const logNumberPattern = `\.\d{6,}`
 
-// roles are those of a server, by its variables. The old entries of each go
+// fileKinds are those of a server, by its variables. The old entries of each go
 // with the old datadir, also where a copy brings none.
-func roles(paths map[string]string, channel string) []fileKind {
+func fileKinds(paths map[string]string, channel string) []fileKind {
 	home, doublewrite := paths["innodb_data_home_dir"], paths["innodb_doublewrite_dir"]
 	if doublewrite == "" {
 		doublewrite = home // by the manual; 9.7.4 leaves them in the datadir
 	}
 	out := []fileKind{
-		{"innodb_data_home_dir", home, systemFiles(paths), true},
+		{"innodb_data_home_dir", home, dataHomePatterns(paths), true},
 		{"innodb_log_group_home_dir", paths["innodb_log_group_home_dir"], []string{`#innodb_redo/`, `ib_logfile\d+`}, true},
 		{"innodb_undo_directory", paths["innodb_undo_directory"], []string{`undo_?\d{3}`, `undo_\d+_trunc\.log`, `.+\.ibu`}, true},
 		{"innodb_doublewrite_dir", doublewrite, []string{`#ib_\d+_\d+\.b?dblwr`}, false},
 		{"aria_log_dir_path", paths["aria_log_dir_path"], []string{`aria_log_control`, `aria_log\.\d{8}`}, true},
 	}
-	out = append(out, logs("log_bin", paths, "")...)
-	out = append(out, logs("relay_log", paths, "")...)
+	out = append(out, logFileKinds("log_bin", paths, "")...)
+	out = append(out, logFileKinds("relay_log", paths, "")...)
 	if channel != "" {
-		out = append(out, logs("relay_log", paths, "-"+channel)...)
+		out = append(out, logFileKinds("relay_log", paths, "-"+channel)...)
 	}
 	return out
 }
 
-// systemFiles are what lies in innodb_data_home_dir: the system and the
+// dataHomePatterns are what lies in innodb_data_home_dir: the system and the
 // temporary tablespace, and the dump of the buffer pool, which is written under
 // another name first.
-func systemFiles(paths map[string]string) []string {
+func dataHomePatterns(paths map[string]string) []string {
 	out := []string{`ib_buffer_pool`, `ib_buffer_pool\.incomplete`}
 	if name := filepath.Clean(paths["innodb_buffer_pool_filename"]); name != "ib_buffer_pool" && !strings.HasPrefix(name, ".") && !strings.ContainsRune(name, '/') {
 		out = append(out, regexp.QuoteMeta(name), regexp.QuoteMeta(name+".incomplete"))
 	}
-	for _, name := range append(dataFiles(paths["innodb_data_file_path"]), dataFiles(paths["innodb_temp_data_file_path"])...) {
+	for _, name := range append(dataFileNames(paths["innodb_data_file_path"]), dataFileNames(paths["innodb_temp_data_file_path"])...) {
 		if !strings.ContainsRune(name, '/') {
 			out = append(out, regexp.QuoteMeta(name))
 		}
@@ -63,8 +63,8 @@ func systemFiles(paths map[string]string) []string {
 	return out
 }
 
-// dataFiles are the names in a list such as ibdata1:50M;ibdata2:50M:autoextend.
-func dataFiles(list string) []string {
+// dataFileNames are the names in a list such as ibdata1:50M;ibdata2:50M:autoextend.
+func dataFileNames(list string) []string {
 	var out []string
 	for file := range strings.SplitSeq(list, ";") {
 		if name, _, _ := strings.Cut(file, ":"); name != "" {
@@ -74,10 +74,10 @@ func dataFiles(list string) []string {
 	return out
 }
 
-// logs are the files of a binary or relay log and of its index. Of MariaDB's
+// logFileKinds are the files of a binary or relay log and of its index. Of MariaDB's
 // binary log .state holds the GTID state, and from 11.4 on .idx of each file
 // where its GTIDs are; .~rec~ and .index_crash_safe exist for moments.
-func logs(kind string, paths map[string]string, suffix string) []fileKind {
+func logFileKinds(kind string, paths map[string]string, suffix string) []fileKind {
 	base, index := paths[kind+"_basename"], paths[kind+"_index"]
 	if base == "" {
 		return nil
@@ -89,7 +89,7 @@ func logs(kind string, paths map[string]string, suffix string) []fileKind {
 	ext := filepath.Ext(index)
 	stem := regexp.QuoteMeta(strings.TrimSuffix(filepath.Base(index), ext) + suffix)
 	return []fileKind{
-		{kind + "_basename", filepath.Dir(base), []string{name + numbered + `(\.idx)?`, name + `\.state`}, false},
+		{kind + "_basename", filepath.Dir(base), []string{name + logNumberPattern + `(\.idx)?`, name + `\.state`}, false},
 		{kind + "_index", filepath.Dir(index), []string{stem + regexp.QuoteMeta(ext), stem + `\.~rec~`, stem + `\.index_crash_safe`}, false},
 	}
 }
@@ -111,10 +111,10 @@ func ChangedPath(was, now map[string]string) string {
 // MariaDB does not tell its master_info_file, so one that lies elsewhere is not noticed.
 func CheckSupported(live string, paths map[string]string) error {
 	const info, list = "relay_log_info_file", "innodb_data_file_path"
-	if !sameDir(inside(live, filepath.Dir(paths[info])), live) {
+	if !isSameDir(absolutePath(live, filepath.Dir(paths[info])), live) {
 		return &datadir.LayoutError{Reason: fmt.Sprintf("%s is stored outside the datadir, at %s", info, paths[info])}
 	}
-	for i, name := range dataFiles(paths[list]) {
+	for i, name := range dataFileNames(paths[list]) {
 		if i == 0 && name != datadir.SystemTablespace || strings.ContainsRune(name, '/') {
 			return &datadir.LayoutError{Reason: fmt.Sprintf("%s is %s: the first file must be %s, and no file name may include a directory", list, paths[list], datadir.SystemTablespace)}
 		}
@@ -122,8 +122,8 @@ func CheckSupported(live string, paths map[string]string) error {
 	return datadir.CheckSystemTablespace(service.DataHomeDir(live, paths))
 }
 
-// plainChannel is a channel's name that file names hold as it is.
-var plainChannel = regexp.MustCompile(`^[a-z0-9_]*$`)
+// plainChannelName is a channel's name that file names hold as it is.
+var plainChannelName = regexp.MustCompile(`^[a-z0-9_]*$`)
 
 // ExternalDirs finds the directories outside the datadir that hold some of the
 // server's data or logs; the datadir comes first where it is moved like them.
@@ -134,34 +134,34 @@ func ExternalDirs(p datadir.StagingArea, paths map[string]string, channel string
 	}
 	var out []swap.ManagedDir
 	if p.Inside() {
-		if err := ignored(paths); err != nil {
+		if err := checkStagingAreaIgnored(paths); err != nil {
 			return nil, err
 		}
 		out = append(out, swap.WholeDatadir(p))
 	}
-	for _, r := range roles(paths, channel) {
-		dir := inside(p.Live.Path, r.dir)
-		if sameDir(dir, p.Live.Path) {
+	for _, r := range fileKinds(paths, channel) {
+		dir := absolutePath(p.Live.Path, r.dir)
+		if isSameDir(dir, p.Live.Path) {
 			continue
 		}
-		if !plainChannel.MatchString(channel) {
+		if !plainChannelName.MatchString(channel) {
 			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s points outside the datadir, to %s, where resilver cannot identify the files of replication channel %q", r.variable, dir, channel)}
 		}
-		o, err := swap.Find(p, dir, r.own)
+		o, err := swap.Find(p, dir, r.patterns)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", r.variable, err)
 		}
-		if out, err = join(out, o); err != nil {
+		if out, err = mergeDir(out, o); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// ignored wants MariaDB to take no directory of resilver's in its datadir for a
+// checkStagingAreaIgnored wants MariaDB to take no directory of resilver's in its datadir for a
 // schema: mariadb-upgrade fails at one, and a backup carries it along. MySQL
 // has no such variable, and takes no hidden directory for anything.
-func ignored(paths map[string]string) error {
+func checkStagingAreaIgnored(paths map[string]string) error {
 	const variable = "ignore_db_dirs"
 	names, is := paths[variable]
 	if is && !slices.Contains(strings.Split(names, ","), datadir.NameExternalArea) {
@@ -170,8 +170,8 @@ func ignored(paths map[string]string) error {
 	return nil
 }
 
-// join adds a directory, or what is the server's in one that is known.
-func join(all []swap.ManagedDir, o swap.ManagedDir) ([]swap.ManagedDir, error) {
+// mergeDir adds a directory, or what is the server's in one that is known.
+func mergeDir(all []swap.ManagedDir, o swap.ManagedDir) ([]swap.ManagedDir, error) {
 	for i := range all {
 		switch known := all[i].Dir; {
 		case known == o.Dir:
@@ -184,16 +184,16 @@ func join(all []swap.ManagedDir, o swap.ManagedDir) ([]swap.ManagedDir, error) {
 	return append(all, o), nil
 }
 
-// inside makes a path of the server's absolute.
-func inside(live, path string) string {
+// absolutePath makes a path of the server's absolute.
+func absolutePath(live, path string) string {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(live, path)
 	}
 	return filepath.Clean(path)
 }
 
-// sameDir says whether both paths lead to one directory, links or not.
-func sameDir(a, b string) bool {
+// isSameDir says whether both paths lead to one directory, links or not.
+func isSameDir(a, b string) bool {
 	realA, errA := filepath.EvalSymlinks(a)
 	realB, errB := filepath.EvalSymlinks(b)
 	return errA == nil && errB == nil && realA == realB
@@ -211,7 +211,7 @@ func ChannelOf(obs state.Observation) string {
 // name of their index.
 func ExternalBinlogDir(p datadir.StagingArea, paths map[string]string) (dir, index string) {
 	base := paths["log_bin_basename"]
-	if base == "" || sameDir(filepath.Dir(base), p.Live.Path) {
+	if base == "" || isSameDir(filepath.Dir(base), p.Live.Path) {
 		return "", ""
 	}
 	return filepath.Dir(base), filepath.Base(cmp.Or(paths["log_bin_index"], base+".index"))

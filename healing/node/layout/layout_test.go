@@ -11,8 +11,8 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// laidOut makes a datadir and directories beside it.
-func laidOut(t *testing.T, dirs ...string) (datadir.StagingArea, string) {
+// setUpDatadir makes a datadir and directories beside it.
+func setUpDatadir(t *testing.T, dirs ...string) (datadir.StagingArea, string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	for _, dir := range append(dirs, "mysql/mysql") {
@@ -33,8 +33,8 @@ func laidOut(t *testing.T, dirs ...string) (datadir.StagingArea, string) {
 	return p, base
 }
 
-func TestOutside(t *testing.T) {
-	p, base := laidOut(t, "logs", "ib", "home", "mysql/sub")
+func TestExternalDirsMatchOnlyServerFiles(t *testing.T) {
+	p, base := setUpDatadir(t, "logs", "ib", "home", "mysql/sub")
 	at := func(path string) string { return filepath.Join(base, path) }
 	flat := map[string]string{
 		"innodb_data_home_dir": "", "innodb_undo_directory": "./", "innodb_log_group_home_dir": "./", "innodb_doublewrite_dir": "",
@@ -84,8 +84,8 @@ func TestOutside(t *testing.T) {
 	}
 }
 
-func TestOutsideIsRefused(t *testing.T) {
-	p, base := laidOut(t, "logs", "mysql/sub", "mysql.resilver/old")
+func TestExternalDirsRefusesUnsupportedLayouts(t *testing.T) {
+	p, base := setUpDatadir(t, "logs", "mysql/sub", "mysql.resilver/old")
 	at := func(path string) string { return filepath.Join(base, path) }
 	for name, c := range map[string]struct{ variable, path, channel string }{
 		"no ibdata1":         {"innodb_data_home_dir", at("logs"), ""},
@@ -105,9 +105,9 @@ func TestOutsideIsRefused(t *testing.T) {
 	}
 }
 
-// TestLogsElsewhere: by a link they may lie in the datadir after all.
-func TestLogsElsewhere(t *testing.T) {
-	p, base := laidOut(t)
+// TestExternalBinlogDirResolvesSymlinks: by a link they may lie in the datadir after all.
+func TestExternalBinlogDirResolvesSymlinks(t *testing.T) {
+	p, base := setUpDatadir(t)
 	link := filepath.Join(base, "link")
 	if err := os.Symlink(p.Live.Path, link); err != nil {
 		t.Fatal(err)

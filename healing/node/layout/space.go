@@ -16,11 +16,11 @@ type SpaceRequirement struct {
 // measured again before anything is put there.
 func SpaceRequirements(p datadir.StagingArea, paths map[string]string, channel string) ([]SpaceRequirement, error) {
 	var out []SpaceRequirement
-	for _, r := range roles(paths, channel) {
-		if !r.copied || sameDir(inside(p.Live.Path, r.dir), p.Live.Path) {
+	for _, r := range fileKinds(paths, channel) {
+		if !r.inClone || isSameDir(absolutePath(p.Live.Path, r.dir), p.Live.Path) {
 			continue
 		}
-		o, err := swap.Find(p, inside(p.Live.Path, r.dir), r.own)
+		o, err := swap.Find(p, absolutePath(p.Live.Path, r.dir), r.patterns)
 		if err != nil {
 			return nil, err
 		}

@@ -7,7 +7,7 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-func TestApplyProgress(t *testing.T) {
+func TestApplyProgressAdvancesOnlyWithNewWork(t *testing.T) {
 	var p ApplyProgress
 	for i, step := range []struct {
 		what         string

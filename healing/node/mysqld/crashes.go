@@ -49,11 +49,11 @@ type crashRecord struct {
 
 // CrashDetector checks each start of the server for a crash before it that may have cost rows.
 type CrashDetector struct {
-	path   string
-	server Server
-	known  LastSeenReader
-	log    *slog.Logger
-	writes statedir.Queue
+	path     string
+	server   Server
+	lastSeen LastSeenReader
+	log      *slog.Logger
+	writes   statedir.Queue
 
 	checking sync.Mutex // held across questions to the server; mu is not
 	mu       sync.Mutex
@@ -62,7 +62,7 @@ type CrashDetector struct {
 
 // NewCrashDetector goes on from what an earlier process has stored.
 func NewCrashDetector(stateDir string, server Server, known LastSeenReader, log *slog.Logger) *CrashDetector {
-	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, known: known, log: log}
+	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, lastSeen: known, log: log}
 	if _, err := statedir.Load(d.path, &d.record); err != nil {
 		log.Warn("cannot read the record of earlier mysqld crashes; ignoring it", "error", err)
 		d.record = crashRecord{}
@@ -83,7 +83,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	previous := d.record.Run
 	d.mu.Unlock()
 	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.BootID == proc.BootID() {
-		d.followSettings(obs)
+		d.refreshDurability(obs)
 		if obs.Writable() {
 			d.update(func(r *crashRecord) { r.Intact = true })
 		}
@@ -94,7 +94,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	if err != nil {
 		return err
 	}
-	flushes, err := flushesOf(ctx, d.server)
+	flushes, err := readDurability(ctx, d.server)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func unsafeSetting(previous, run checkedRun, logBin bool) string {
 		if !logBin {
 			flushes.SyncBinlog = 1
 		}
-		if setting := flushes.loses(previous.BootID != run.BootID); setting != "" {
+		if setting := flushes.lossySetting(previous.BootID != run.BootID); setting != "" {
 			return setting
 		}
 	}
@@ -154,9 +154,9 @@ func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, prev
 	return crashed || err != nil
 }
 
-// followSettings takes up a SET GLOBAL, which the Keeper reads periodically.
-func (d *CrashDetector) followSettings(obs state.Observation) {
-	last, err := d.known.LastSeen()
+// refreshDurability takes up a SET GLOBAL, which the Keeper reads periodically.
+func (d *CrashDetector) refreshDurability(obs state.Observation) {
+	last, err := d.lastSeen.LastSeen()
 	if err == nil && last.Durability != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
 		d.update(func(r *crashRecord) { r.Run.Durability = *last.Durability })
 	}

@@ -2,7 +2,7 @@ package mysqld
 
 import "testing"
 
-func TestUnsafeSetting(t *testing.T) {
+func TestUnsafeSettingNamesCauseOfPossibleLoss(t *testing.T) {
 	run := func(data, boot string, binlog, tables int) checkedRun {
 		return checkedRun{DataID: data, BootID: boot, Durability: Durability{SyncBinlog: binlog, FlushLogAtTrxCommit: tables}}
 	}

@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// scarce is what a server may need at once, and so what counts as full: on a small
+	// minFreeBytes is what a server may need at once, and so what counts as full: on a small
 	// file system a hundredth.
-	scarce = 64 << 20
-	// silentAfter is how long a file system may take to say how much is free.
-	silentAfter = 3 * time.Second
+	minFreeBytes = 64 << 20
+	// unresponsiveAfter is how long a file system may take to say how much is free.
+	unresponsiveAfter = 3 * time.Second
 )
 
 // writtenDir is a directory that the server writes to.
-type writtenDir struct{ path, holds string }
+type writtenDir struct{ path, contents string }
 
 const (
-	holdsRelayLogs      = "relay logs"
-	holdsTemporaryFiles = "temporary files"
+	contentsRelayLogs      = "relay logs"
+	contentsTemporaryFiles = "temporary files"
 )
 
-// placesOf are the directories in which the server that was last seen writes.
-func placesOf(last *LastSeen) []writtenDir {
+// writtenDirs are the directories in which the server that was last seen writes.
+func writtenDirs(last *LastSeen) []writtenDir {
 	if last.Datadir == "" {
 		return nil
 	}
@@ -45,7 +45,7 @@ func placesOf(last *LastSeen) []writtenDir {
 		}
 		out = append(out, writtenDir{filepath.Clean(path), holds})
 	}
-	for _, v := range []struct{ name, holds string }{{"relay_log_basename", holdsRelayLogs}, {"log_bin_basename", "binary logs"}} {
+	for _, v := range []struct{ name, holds string }{{"relay_log_basename", contentsRelayLogs}, {"log_bin_basename", "binary logs"}} {
 		if base := last.Paths[v.name]; base != "" {
 			add(filepath.Dir(base), v.holds)
 		}
@@ -54,15 +54,15 @@ func placesOf(last *LastSeen) []writtenDir {
 		add(last.Paths[v.name], v.holds)
 	}
 	for dir := range strings.SplitSeq(last.Paths["tmpdir"], ":") {
-		add(dir, holdsTemporaryFiles)
+		add(dir, contentsTemporaryFiles)
 	}
 	return out
 }
 
 // CommitDirectories returns the directories without which the server cannot commit.
 func (l *LastSeen) CommitDirectories() (dirs []string) {
-	for _, dir := range placesOf(l) {
-		if dir.holds != holdsRelayLogs && dir.holds != holdsTemporaryFiles {
+	for _, dir := range writtenDirs(l) {
+		if dir.contents != contentsRelayLogs && dir.contents != contentsTemporaryFiles {
 			dirs = append(dirs, dir.path)
 		}
 	}
@@ -71,29 +71,29 @@ func (l *LastSeen) CommitDirectories() (dirs []string) {
 
 // diskMonitor looks at the file systems of a server.
 type diskMonitor struct {
-	mu   sync.Mutex
-	asks map[string]*asyncProbe[dirUsage]
+	mu     sync.Mutex
+	probes map[string]*asyncProbe[diskCheck]
 }
 
-// dirUsage is one directory's file system.
-type dirUsage struct {
-	id   string
-	disk state.Disk
-	bad  bool
+// diskCheck is one directory's file system.
+type diskCheck struct {
+	fileSystemID string
+	disk         state.Disk
+	unhealthy    bool
 }
 
-// unfit are the file systems that the server cannot write to, or that do not answer. One
+// unhealthyDisks are the file systems that the server cannot write to, or that do not answer. One
 // that is not there tells nothing.
-func (d *diskMonitor) unfit(places []writtenDir) []state.Disk {
-	got := make([]dirUsage, len(places))
+func (d *diskMonitor) unhealthyDisks(places []writtenDir) []state.Disk {
+	got := make([]diskCheck, len(places))
 	var all sync.WaitGroup
 	for i, p := range places {
-		ask := d.asking(p.path)
+		ask := d.probeFor(p.path)
 		all.Go(func() {
 			var open time.Duration
-			got[i], open = ask.ask(time.Now().Add(-silentAfter), patience, func() dirUsage { return lookAt(p.path) })
-			if open >= silentAfter {
-				got[i] = dirUsage{id: p.path, bad: true, disk: state.Disk{Path: p.path, Unresponsive: true}}
+			got[i], open = ask.poll(time.Now().Add(-unresponsiveAfter), asyncProbeWait, func() diskCheck { return checkDisk(p.path) })
+			if open >= unresponsiveAfter {
+				got[i] = diskCheck{fileSystemID: p.path, unhealthy: true, disk: state.Disk{Path: p.path, Unresponsive: true}}
 			}
 		})
 	}
@@ -101,58 +101,58 @@ func (d *diskMonitor) unfit(places []writtenDir) []state.Disk {
 	var out []state.Disk
 	at := map[string]int{}
 	for i, f := range got {
-		if !f.bad {
+		if !f.unhealthy {
 			continue
 		}
-		n, known := at[f.id]
+		n, known := at[f.fileSystemID]
 		if !known {
-			n, at[f.id] = len(out), len(out)
+			n, at[f.fileSystemID] = len(out), len(out)
 			out = append(out, f.disk)
 		}
-		if holds := places[i].holds; !slices.Contains(out[n].Contents, holds) {
+		if holds := places[i].contents; !slices.Contains(out[n].Contents, holds) {
 			out[n].Contents = append(out[n].Contents, holds)
 		}
 	}
 	return out
 }
 
-func (d *diskMonitor) asking(path string) *asyncProbe[dirUsage] {
+func (d *diskMonitor) probeFor(path string) *asyncProbe[diskCheck] {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.asks == nil {
-		d.asks = map[string]*asyncProbe[dirUsage]{}
+	if d.probes == nil {
+		d.probes = map[string]*asyncProbe[diskCheck]{}
 	}
-	if d.asks[path] == nil {
-		d.asks[path] = &asyncProbe[dirUsage]{}
+	if d.probes[path] == nil {
+		d.probes[path] = &asyncProbe[diskCheck]{}
 	}
-	return d.asks[path]
+	return d.probes[path]
 }
 
-// lookAt asks a file system, which may take for ever.
-func lookAt(path string) dirUsage {
+// checkDisk asks a file system, which may take for ever.
+func checkDisk(path string) diskCheck {
 	var fs unix.Statfs_t
 	var st unix.Statx_t
 	if unix.Statfs(path, &fs) != nil || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &st) != nil || fs.Blocks == 0 {
-		return dirUsage{}
+		return diskCheck{}
 	}
 	unit := int64(fs.Frsize)
 	d := state.Disk{Path: path, Free: int64(fs.Bavail) * unit, Size: int64(fs.Blocks) * unit}
-	full := d.Free < min(scarce, d.Size/100)
+	full := d.Free < min(minFreeBytes, d.Size/100)
 	d.NoInodes = !full && fs.Files > 0 && fs.Ffree == 0
-	d.ReadOnly = st.Mask&unix.STATX_MNT_ID != 0 && readOnly(st.Mnt_id)
-	return dirUsage{id: strconv.Itoa(int(st.Dev_major)) + ":" + strconv.Itoa(int(st.Dev_minor)), disk: d, bad: full || d.NoInodes || d.ReadOnly}
+	d.ReadOnly = st.Mask&unix.STATX_MNT_ID != 0 && isReadOnlyMount(st.Mnt_id)
+	return diskCheck{fileSystemID: strconv.Itoa(int(st.Dev_major)) + ":" + strconv.Itoa(int(st.Dev_minor)), disk: d, unhealthy: full || d.NoInodes || d.ReadOnly}
 }
 
-// readOnly goes by the file system itself: one that is writable may be mounted read-only
+// isReadOnlyMount goes by the file system itself: one that is writable may be mounted read-only
 // in the namespace that systemd has made for this process (ProtectSystem=).
-func readOnly(mount uint64) bool {
+func isReadOnlyMount(mount uint64) bool {
 	mounts, err := proc.Mounts()
-	return err == nil && mountedReadOnly(mounts, strconv.FormatUint(mount, 10))
+	return err == nil && hasReadOnlyOption(mounts, strconv.FormatUint(mount, 10))
 }
 
-// mountedReadOnly checks the options of a mount's file system. After an error, ext4 shows ro or
+// hasReadOnlyOption checks the options of a mount's file system. After an error, ext4 shows ro or
 // emergency_ro there.
-func mountedReadOnly(mounts []proc.Mount, id string) bool {
+func hasReadOnlyOption(mounts []proc.Mount, id string) bool {
 	for _, mount := range mounts {
 		if mount.ID == id {
 			return slices.Contains(mount.FSOptions, "ro") || slices.Contains(mount.FSOptions, "emergency_ro")

@@ -14,12 +14,12 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestUnfitFileSystems looks at a real one: with room, full, without an inode and
+// TestFullOrReadOnlyFileSystemIsUnhealthy looks at a real one: with room, full, without an inode and
 // read-only. Two of the server's directories on it are one finding.
-func TestUnfitFileSystems(t *testing.T) {
+func TestFullOrReadOnlyFileSystemIsUnhealthy(t *testing.T) {
 	testtier.Integration(t)
 	if os.Geteuid() != 0 { // in a user namespace everybody may mount
-		alone := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestUnfitFileSystems$") //nolint:gosec // this very test
+		alone := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFullOrReadOnlyFileSystemIsUnhealthy$") //nolint:gosec // this very test
 		alone.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
 			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}}
 		if out, err := alone.CombinedOutput(); err != nil {
@@ -48,7 +48,7 @@ func TestUnfitFileSystems(t *testing.T) {
 	var d diskMonitor
 	look := func() []state.Disk {
 		d = diskMonitor{} // an answer counts for a moment
-		return d.unfit([]writtenDir{{dir, "the datadir"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
+		return d.unhealthyDisks([]writtenDir{{dir, "the datadir"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
 	}
 	if got := look(); len(got) != 0 {
 		t.Errorf("with room: %+v", got)

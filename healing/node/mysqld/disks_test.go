@@ -9,20 +9,20 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// TestPlacesOf: relative paths lie in the datadir, and tmpdir is a list.
-func TestPlacesOf(t *testing.T) {
+// TestWrittenDirsResolvesRelativePathsAndLists: relative paths lie in the datadir, and tmpdir is a list.
+func TestWrittenDirsResolvesRelativePathsAndLists(t *testing.T) {
 	last := LastSeen{Datadir: "/d", Paths: map[string]string{"relay_log_basename": "/relay/r", "log_bin_basename": "", "innodb_undo_directory": "./", "tmpdir": "/t1:/t2"}}
 	want := []writtenDir{{"/d", "the datadir"}, {"/relay", "relay logs"}, {"/d", "undo logs"}, {"/t1", "temporary files"}, {"/t2", "temporary files"}}
-	if got := placesOf(&last); !slices.Equal(got, want) {
+	if got := writtenDirs(&last); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if got := placesOf(&LastSeen{}); got != nil {
+	if got := writtenDirs(&LastSeen{}); got != nil {
 		t.Errorf("of an unknown server: %v", got)
 	}
 }
 
-// TestReadOnlyFileSystem: what counts is the file system, not how it is mounted here.
-func TestReadOnlyFileSystem(t *testing.T) {
+// TestReadOnlyIsJudgedByFileSystemOptions: what counts is the file system, not how it is mounted here.
+func TestReadOnlyIsJudgedByFileSystemOptions(t *testing.T) {
 	const table = "36 35 8:1 / /srv ro,relatime shared:1 - ext4 /dev/sda1 rw,errors=remount-ro\n" +
 		"37 35 8:2 / /data rw,relatime - ext4 /dev/sda2 ro,errors=remount-ro\n" +
 		"38 35 8:3 / /more rw - ext4 /dev/sda3 rw,emergency_ro\n"
@@ -31,20 +31,20 @@ func TestReadOnlyFileSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	for mount, want := range map[string]bool{"36": false, "37": true, "38": true, "39": false} {
-		if got := mountedReadOnly(mounts, mount); got != want {
+		if got := hasReadOnlyOption(mounts, mount); got != want {
 			t.Errorf("mount %s: read-only %t", mount, got)
 		}
 	}
 }
 
-// TestGlanceNeverWaits: one question at a time is open, nobody waits for its answer, and
+// TestAsyncProbeDoesNotBlockOnHungCheck: one question at a time is open, nobody waits for its answer, and
 // an answer from before is none.
-func TestGlanceNeverWaits(t *testing.T) {
+func TestAsyncProbeDoesNotBlockOnHungCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g asyncProbe[int]
 		asked, answer := 0, make(chan int)
 		ask := func() (int, time.Duration) {
-			return g.ask(time.Now().Add(-time.Second), time.Second, func() int { asked++; return <-answer })
+			return g.poll(time.Now().Add(-time.Second), time.Second, func() int { asked++; return <-answer })
 		}
 		began := time.Now()
 		for range 20 {
@@ -53,7 +53,7 @@ func TestGlanceNeverWaits(t *testing.T) {
 			}
 		}
 		synctest.Wait() // until the question stands
-		if took := time.Since(began); asked != 1 || took != 20*patience {
+		if took := time.Since(began); asked != 1 || took != 20*asyncProbeWait {
 			t.Errorf("asked %d times in %s", asked, took)
 		}
 		answer <- 7

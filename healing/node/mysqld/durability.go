@@ -23,7 +23,7 @@ type PreviousRun struct {
 	Durability *Durability `json:"flushes"`
 }
 
-func flushesOf(ctx context.Context, s Server) (*Durability, error) {
+func readDurability(ctx context.Context, s Server) (*Durability, error) {
 	const binlog, tables = "sync_binlog", "innodb_flush_log_at_trx_commit"
 	set, err := s.Variables(ctx, binlog, tables)
 	if err != nil {
@@ -36,9 +36,9 @@ func flushesOf(ctx context.Context, s Server) (*Durability, error) {
 	return f, err
 }
 
-// loses says in words what a crash may have cost, empty for nothing. What was written, and
+// lossySetting says in words what a crash may have cost, empty for nothing. What was written, and
 // not synced, is lost with the machine alone.
-func (f *Durability) loses(machine bool) string {
+func (f *Durability) lossySetting(machine bool) string {
 	switch {
 	case f.FlushLogAtTrxCommit == 0, machine && f.FlushLogAtTrxCommit == 2:
 		return fmt.Sprintf("innodb_flush_log_at_trx_commit=%d", f.FlushLogAtTrxCommit)
@@ -54,22 +54,22 @@ func (l *LastSeen) CrashRisk(again time.Time) string {
 	flushes, machine := l.Durability, true
 	if b := l.PreviousRun; b != nil && b.Durability != nil {
 		if again.Sub(l.Observation.StartedAt).Abs() < 2*startPrecision { // it was that run
-			flushes, machine = b.Durability, b.LastSeen.Before(bootedAt())
-		} else if flushes != nil && b.Durability.loses(true) != "" { // it was an earlier one, set as either of them
+			flushes, machine = b.Durability, b.LastSeen.Before(hostBootTime())
+		} else if flushes != nil && b.Durability.lossySetting(true) != "" { // it was an earlier one, set as either of them
 			flushes = b.Durability
 		}
 	}
 	if flushes == nil {
 		return "mysqld crashed, and it is unknown whether its commits were synced to disk"
 	}
-	if why := flushes.loses(machine); why != "" {
+	if why := flushes.lossySetting(machine); why != "" {
 		return "mysqld crashed and may have lost committed transactions because of " + why
 	}
 	return ""
 }
 
-// bootedAt is when the machine was started.
-func bootedAt() time.Time {
+// hostBootTime is when the machine was started.
+func hostBootTime() time.Time {
 	var up unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &up); err != nil {
 		return time.Now()

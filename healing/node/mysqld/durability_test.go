@@ -7,12 +7,12 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestWhatACrashMayCost: what was written and not synced is lost with the machine alone, and
+// TestCrashRiskDependsOnDurabilityAndHostCrash: what was written and not synced is lost with the machine alone, and
 // what is not known counts as lost.
-func TestWhatACrashMayCost(t *testing.T) {
+func TestCrashRiskDependsOnDurabilityAndHostCrash(t *testing.T) {
 	safe, mariaDefault, never := &Durability{1, 1}, &Durability{0, 1}, &Durability{1, 0}
 	again := time.Now().Add(-time.Second)
-	up, down := state.StampOf(time.Now()), state.StampOf(bootedAt().Add(-time.Minute))
+	up, down := state.StampOf(time.Now()), state.StampOf(hostBootTime().Add(-time.Minute))
 	for name, c := range map[string]struct {
 		last LastSeen
 		lost bool

@@ -14,16 +14,16 @@ import (
 // may take to die, once nothing starts it any more.
 const ExitTimeout = 30 * time.Second
 
-const deathPause = 200 * time.Millisecond
+const exitPollInterval = 200 * time.Millisecond
 
 // AwaitExit returns nil once it is proven that no server runs on the
 // datadir: its manager says so, and neither lock nor socket nor pid file knows
 // of one. A server that answers is an error, and so is one that goes on running
 // without.
 func (m *Instance) AwaitExit(ctx context.Context, last *LastSeen, patience time.Duration) error {
-	return retry.Until(ctx, patience, deathPause, func() (bool, error) {
-		err := m.dead(ctx, last)
-		return err == nil || errors.Is(err, errAlive), err
+	return retry.Until(ctx, patience, exitPollInterval, func() (bool, error) {
+		err := m.checkStopped(ctx, last)
+		return err == nil || errors.Is(err, errReachableAgain), err
 	})
 }
 
@@ -37,17 +37,17 @@ func (m *Instance) Exited(ctx context.Context) bool {
 	return last.Process.PID != 0 && last.Process.Exited() || m.checkNoProcess(ctx, &last) == nil
 }
 
-// errAlive is a server that was dead and answers again.
-var errAlive = errors.New("mysqld is reachable again")
+// errReachableAgain is a server that was dead and answers again.
+var errReachableAgain = errors.New("mysqld is reachable again")
 
-func (m *Instance) dead(ctx context.Context, last *LastSeen) error {
+func (m *Instance) checkStopped(ctx context.Context, last *LastSeen) error {
 	status, err := m.Service.Status(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot tell whether mysqld is running: the service manager is unreachable: %w", err)
 	}
 	if status.Running {
 		if obs := m.Server.Observe(ctx); obs.Reachable {
-			return errAlive
+			return errReachableAgain
 		}
 		return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Crashes)
 	}

@@ -57,13 +57,13 @@ func (l *LastSeen) IneligibleReason() string {
 	return ""
 }
 
-// longReadOnly is how long a server must have been seen read-only to be
+// minReadOnlyDuration is how long a server must have been seen read-only to be
 // believed to have been so until its end.
-const longReadOnly = time.Minute
+const minReadOnlyDuration = time.Minute
 
-// longReadOnly says that every look for long enough found it read-only.
-func (l *LastSeen) longReadOnly() bool {
-	return !l.ReadOnlySince.IsZero() && l.Observation.At.Sub(l.ReadOnlySince.Time) >= longReadOnly
+// wasContinuouslyReadOnly says that every look for long enough found it read-only.
+func (l *LastSeen) wasContinuouslyReadOnly() bool {
+	return !l.ReadOnlySince.IsZero() && l.Observation.At.Sub(l.ReadOnlySince.Time) >= minReadOnlyDuration
 }
 
 // LastSeen is what the sidecar knew of its server when it last answered: all there
@@ -113,26 +113,26 @@ type LastSeen struct {
 // LastSeenReader is what was last known of this node's server.
 type LastSeenReader interface{ LastSeen() (LastSeen, error) }
 
-func lastPath(stateDir string) string { return filepath.Join(stateDir, "last.json") }
+func lastSeenPath(stateDir string) string { return filepath.Join(stateDir, "last.json") }
 
 // Save replaces what was kept.
 func (l *LastSeen) Save(stateDir string) error {
-	return statedir.Store(lastPath(stateDir), l)
+	return statedir.Store(lastSeenPath(stateDir), l)
 }
 
 // LoadLastSeen returns what was last known, the zero Last where nothing is.
 func LoadLastSeen(stateDir string) (LastSeen, error) {
 	var l LastSeen
-	if _, err := statedir.Load(lastPath(stateDir), &l); err != nil {
+	if _, err := statedir.Load(lastSeenPath(stateDir), &l); err != nil {
 		return LastSeen{}, fmt.Errorf("read mysqld's last known state: %w", err)
 	}
 	mysql.FillDefaultPaths(l.Paths) // a dead server's may have been kept by an older version
 	return l, nil
 }
 
-// seen takes a look at the server in; pause is the longest between two looks
+// update takes a look at the server in; pause is the longest between two looks
 // that still counts as without interruption.
-func (l *LastSeen) seen(obs state.Observation, role state.Role, inode uint64, pause time.Duration) {
+func (l *LastSeen) update(obs state.Observation, role state.Role, inode uint64, pause time.Duration) {
 	switch {
 	case !obs.ReadOnly:
 		l.ReadOnlySince = state.Stamp{}
@@ -156,9 +156,9 @@ func (l *LastSeen) seen(obs state.Observation, role state.Role, inode uint64, pa
 // it is told by an uptime in whole seconds.
 const startPrecision = 3 * time.Second
 
-// steady is what of it is written down as soon as it changes: all but what
+// stableFingerprint is what of it is written down as soon as it changes: all but what
 // moves with every transaction and every look.
-func (l LastSeen) steady() string {
+func (l LastSeen) stableFingerprint() string {
 	o := &l.Observation
 	o.At, o.Executed, o.Purged, o.Replicated, o.SemiSync, o.Bytes = time.Time{}, "", "", "", state.SemiSync{}, 0
 	sources := make([]state.SourceStatus, len(o.Sources))
@@ -167,19 +167,19 @@ func (l LastSeen) steady() string {
 			Delay: src.Delay, AutoPosition: src.AutoPosition, Filters: src.Filters}
 	}
 	o.Sources, l.ReadAt = sources, state.Stamp{}
-	return text(l)
+	return fingerprint(l)
 }
 
-// sets is what moves with transactions.
-func (l LastSeen) sets() string {
+// gtidFingerprint is what moves with transactions.
+func (l LastSeen) gtidFingerprint() string {
 	moving := []string{l.Observation.Executed}
 	for _, src := range l.Observation.Sources {
 		moving = append(moving, src.Retrieved, src.Applier.GTID)
 	}
-	return text(moving)
+	return fingerprint(moving)
 }
 
-func text(v any) string {
+func fingerprint(v any) string {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err.Error()
@@ -193,13 +193,13 @@ func text(v any) string {
 // directories in their place. In a backup of MariaDB's they lie beside the
 // others, with a link that names the place.
 
-// errNeverRead is a dead server whose tablespaces are not known.
-var errNeverRead = errors.New("resilver did not check for external tablespaces while mysqld was running")
+// errTablespacesUnknown is a dead server whose tablespaces are not known.
+var errTablespacesUnknown = errors.New("resilver did not check for external tablespaces while mysqld was running")
 
 // KnownExternalTablespaces are its tablespaces at paths of their own, if they were read.
 func (l *LastSeen) KnownExternalTablespaces() ([]string, error) {
 	if l.ExternalTablespaces == nil {
-		return nil, errNeverRead
+		return nil, errTablespacesUnknown
 	}
 	return l.ExternalTablespaces, nil
 }

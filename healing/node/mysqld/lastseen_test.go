@@ -13,23 +13,23 @@ import (
 	"resilver/watchdog/state"
 )
 
-var looked = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
+var firstProbeAt = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 
-func replicaSeen(at time.Time) state.Observation {
-	return state.Observation{At: at, Reachable: true, Flavor: "mysql", ServerUUID: "u", Datadir: "/d/", StartedAt: looked.Add(-time.Hour),
+func replicaObservation(at time.Time) state.Observation {
+	return state.Observation{At: at, Reachable: true, Flavor: "mysql", ServerUUID: "u", Datadir: "/d/", StartedAt: firstProbeAt.Add(-time.Hour),
 		ReadOnly: true, LogBin: true, LogUpdates: true, Executed: modeltest.GTIDs("u:1"),
 		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: modeltest.GTIDs("s:1")}}}
 }
 
-func TestReadOnlyWithoutInterruption(t *testing.T) {
+func TestReadOnlySinceResetsAfterProbeGapOrWritable(t *testing.T) {
 	const pause = 8 * time.Second
 	var l LastSeen
-	at := looked
+	at := firstProbeAt
 	see := func(after time.Duration, writable bool) {
 		at = at.Add(after)
-		obs := replicaSeen(at)
+		obs := replicaObservation(at)
 		obs.ReadOnly = !writable
-		l.seen(obs, state.RoleReplica, 1, pause)
+		l.update(obs, state.RoleReplica, 1, pause)
 	}
 	since := func(want time.Time) {
 		t.Helper()
@@ -38,17 +38,17 @@ func TestReadOnlyWithoutInterruption(t *testing.T) {
 		}
 	}
 	see(0, false)
-	since(looked)
+	since(firstProbeAt)
 	for range 9 {
 		see(7*time.Second, false)
 	}
-	since(looked)
-	if !l.longReadOnly() {
+	since(firstProbeAt)
+	if !l.wasContinuouslyReadOnly() {
 		t.Error("a minute is not long")
 	}
 	see(9*time.Second, false) // nobody looked for too long
 	since(at)
-	if l.longReadOnly() {
+	if l.wasContinuouslyReadOnly() {
 		t.Error("it was interrupted")
 	}
 	see(time.Second, true)
@@ -57,11 +57,11 @@ func TestReadOnlyWithoutInterruption(t *testing.T) {
 	since(at)
 }
 
-// TestWhatIsWrittenDown: the sets alone move with each transaction; everything
+// TestFingerprintsSeparateGTIDsFromOtherChanges: the sets alone move with each transaction; everything
 // else that a rebuild rests on is written as soon as it changes.
-func TestWhatIsWrittenDown(t *testing.T) {
+func TestFingerprintsSeparateGTIDsFromOtherChanges(t *testing.T) {
 	var was LastSeen
-	was.seen(replicaSeen(looked), state.RoleReplica, 1, time.Minute)
+	was.update(replicaObservation(firstProbeAt), state.RoleReplica, 1, time.Minute)
 	for name, c := range map[string]struct {
 		change       func(*state.Observation)
 		steady, sets bool // it is another
@@ -78,31 +78,31 @@ func TestWhatIsWrittenDown(t *testing.T) {
 		"filtered":   {func(o *state.Observation) { o.Sources[0].Filters = "db=a" }, true, false},
 		"grouped":    {func(o *state.Observation) { o.GroupMember = true }, true, false},
 	} {
-		now, obs := was, replicaSeen(looked.Add(time.Second))
+		now, obs := was, replicaObservation(firstProbeAt.Add(time.Second))
 		c.change(&obs)
-		now.seen(obs, state.RoleReplica, 1, time.Minute)
-		if (now.steady() != was.steady()) != c.steady || (now.sets() != was.sets()) != c.sets {
-			t.Errorf("%s: steady %t, sets %t", name, now.steady() != was.steady(), now.sets() != was.sets())
+		now.update(obs, state.RoleReplica, 1, time.Minute)
+		if (now.stableFingerprint() != was.stableFingerprint()) != c.steady || (now.gtidFingerprint() != was.gtidFingerprint()) != c.sets {
+			t.Errorf("%s: steady %t, sets %t", name, now.stableFingerprint() != was.stableFingerprint(), now.gtidFingerprint() != was.gtidFingerprint())
 		}
 	}
 }
 
-func TestInvariant13LastHoldsNoSecret(t *testing.T) {
+func TestInvariant13LastSeenFileHoldsNoSecret(t *testing.T) {
 	dir := t.TempDir()
-	l := LastSeen{Datadir: "/d", Source: &mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}, ReadAt: state.StampOf(looked)}
-	l.seen(replicaSeen(looked), state.RoleReplica, 7, time.Minute)
+	l := LastSeen{Datadir: "/d", Source: &mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}, ReadAt: state.StampOf(firstProbeAt)}
+	l.update(replicaObservation(firstProbeAt), state.RoleReplica, 7, time.Minute)
 	if err := l.Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	b, err := os.ReadFile(lastPath(dir))
+	b, err := os.ReadFile(lastSeenPath(dir))
 	if err != nil || strings.Contains(string(b), "hunter2") {
 		t.Errorf("%v: %s", err, b)
 	}
 	back, err := LoadLastSeen(dir)
-	if err != nil || back.steady() != func() string { l.Source.Password = secret.Secret{}; return l.steady() }() || back.sets() != l.sets() {
+	if err != nil || back.stableFingerprint() != func() string { l.Source.Password = secret.Secret{}; return l.stableFingerprint() }() || back.gtidFingerprint() != l.gtidFingerprint() {
 		t.Errorf("it comes back as %+v, %v", back, err)
 	}
-	if err := os.WriteFile(lastPath(dir), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(lastSeenPath(dir), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if l, err := LoadLastSeen(dir); err == nil || l.Datadir != "" {
@@ -110,8 +110,8 @@ func TestInvariant13LastHoldsNoSecret(t *testing.T) {
 	}
 }
 
-// TestAtRest: what is in no log was not written only where nobody could write.
-func TestAtRest(t *testing.T) {
+// TestGTIDsFromLogsNeedsCompleteLogsOrReadOnly: what is in no log was not written only where nobody could write.
+func TestGTIDsFromLogsNeedsCompleteLogsOrReadOnly(t *testing.T) {
 	received := "7583e806-e72e-11f1-8eee-02fc00000001:17-20" // in the relay logs
 	for name, c := range map[string]struct {
 		spoil func(t *testing.T, l *LastSeen)
@@ -119,16 +119,16 @@ func TestAtRest(t *testing.T) {
 	}{
 		"all is in its logs": {func(*testing.T, *LastSeen) {}, ""},
 		"no binary log, never opened": {func(_ *testing.T, l *LastSeen) {
-			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Hour))
+			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(firstProbeAt.Add(-time.Hour))
 		}, ""},
 		"no binary log": {func(_ *testing.T, l *LastSeen) { l.Observation.LogBin = false }, "does not write all transactions to a binary log"},
 		"no binary log, opened lately": {func(_ *testing.T, l *LastSeen) {
-			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Second))
+			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(firstProbeAt.Add(-time.Second))
 		}, "does not write all transactions to a binary log"},
 		"only its own writes are logged": {func(_ *testing.T, l *LastSeen) { l.Observation.LogUpdates = false }, "does not write all transactions to a binary log"},
 		"binary log lost": {func(t *testing.T, l *LastSeen) {
 			t.Helper()
-			l.ReadOnlySince = state.StampOf(looked.Add(-time.Hour))
+			l.ReadOnlySince = state.StampOf(firstProbeAt.Add(-time.Hour))
 			if err := os.Remove(filepath.Join(l.Datadir, "binlog.000002")); err != nil {
 				t.Fatal(err)
 			}
@@ -149,7 +149,7 @@ func TestAtRest(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l := LastSeen{Datadir: dir, Observation: replicaSeen(looked), Paths: map[string]string{
+		l := LastSeen{Datadir: dir, Observation: replicaObservation(firstProbeAt), Paths: map[string]string{
 			"log_bin_basename": filepath.Join(dir, "binlog"), "log_bin_index": filepath.Join(dir, "binlog.index"),
 			"relay_log_basename": filepath.Join(dir, "relay"), "relay_log_index": "./relay.index",
 		}}

@@ -7,8 +7,8 @@ import (
 	"resilver/healing/rebuild/journal/journaltest"
 )
 
-// TestReleasedNotes: whatever a released sidecar wrote is read, whole.
-func TestReleasedNotes(t *testing.T) {
+// TestStateFilesOfReleasesRoundTrip: whatever a released sidecar wrote is read, whole.
+func TestStateFilesOfReleasesRoundTrip(t *testing.T) {
 	journaltest.AssertRoundTrip(t, "testdata/last.json", new(mysqld.LastSeen))
 	journaltest.AssertRoundTrip(t, "testdata/closed.json", new(mysqld.OfflineMarker))
 	journaltest.AssertRoundTrip(t, "testdata/wiped.json", new(mysqld.WipeMarker))

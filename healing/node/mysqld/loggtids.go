@@ -34,7 +34,7 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed,
 			return "", "", fmt.Errorf("read the transactions executed since mysqld was last seen: %w", err)
 		}
 	}
-	if all := o.LogBin && o.LogUpdates; !all && !last.longReadOnly() {
+	if all := o.LogBin && o.LogUpdates; !all && !last.wasContinuouslyReadOnly() {
 		return "", "", errors.New("cannot determine what mysqld executed since it was last seen: it does not write all transactions to a binary log, and was not observed to be continuously read-only")
 	}
 	seen.Executed = executed

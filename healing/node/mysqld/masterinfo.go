@@ -16,21 +16,21 @@ import (
 // Lines of MariaDB's master.info, counted from the first, which is their number
 // (write_master_info in sql/rpl_mi.cc; tried on 10.11 and 11.8).
 const (
-	infoHost = 3 + iota
-	infoUser
-	infoPassword
-	infoPort
-	infoLines
+	masterInfoHostLine = 3 + iota
+	masterInfoUserLine
+	masterInfoPasswordLine
+	masterInfoPortLine
+	masterInfoMinLines
 )
 
-// maxInfo bounds what is read of the file, in bytes.
-const maxInfo = 64 << 10
+// maxMasterInfoBytes bounds what is read of the file, in bytes.
+const maxMasterInfoBytes = 64 << 10
 
-// withStored adds the password that MariaDB has stored for its source. It shows
+// withMasterInfoPassword adds the password that MariaDB has stored for its source. It shows
 // it to no account, but has it in a file of the datadir, also once it is dead. A
 // file that tells of another source is an old one; it, and one that cannot be
 // read, tell nothing, and mysql.replication is asked.
-func withStored(datadir string, c mysql.SourceConfig) mysql.SourceConfig {
+func withMasterInfoPassword(datadir string, c mysql.SourceConfig) mysql.SourceConfig {
 	if !c.Password.IsZero() || datadir == "" {
 		return c
 	}
@@ -38,10 +38,10 @@ func withStored(datadir string, c mysql.SourceConfig) mysql.SourceConfig {
 	if c.Channel != "" {
 		name = "master-" + strings.ToLower(c.Channel) + ".info"
 	}
-	text, err := safefile.ReadFile(filepath.Join(datadir, name), maxInfo)
+	text, err := safefile.ReadFile(filepath.Join(datadir, name), maxMasterInfoBytes)
 	line := strings.Split(string(text), "\n")
-	if err == nil && len(line) >= infoLines && line[infoHost] == c.Host && line[infoUser] == c.User && line[infoPort] == strconv.Itoa(c.Port) {
-		c.Password = secret.New(line[infoPassword])
+	if err == nil && len(line) >= masterInfoMinLines && line[masterInfoHostLine] == c.Host && line[masterInfoUserLine] == c.User && line[masterInfoPortLine] == strconv.Itoa(c.Port) {
+		c.Password = secret.New(line[masterInfoPasswordLine])
 	}
 	return c
 }
@@ -52,7 +52,7 @@ func (m *Instance) ReplicaStart(ctx context.Context, obs state.Observation) (mys
 	if err != nil {
 		return mysql.ReplicaStart{}, err
 	}
-	return mysql.ReplicaStart{Automatic: len(skippedBy) == 0, SourceDamaged: masterInfoDamaged(obs.Datadir)}, nil
+	return mysql.ReplicaStart{Automatic: len(skippedBy) == 0, SourceDamaged: isMasterInfoDamaged(obs.Datadir)}, nil
 }
 
 func skipsReplicaStart(options []string) bool {
@@ -64,8 +64,8 @@ func skipsReplicaStart(options []string) bool {
 	return sandbox.ParseOptions(renamed)["no_slave_start"] == "ON"
 }
 
-// masterInfoDamaged is false for a missing file, which is what RESET SLAVE ALL leaves.
-func masterInfoDamaged(datadir string) bool {
-	text, err := safefile.ReadFile(filepath.Join(datadir, "master.info"), maxInfo)
+// isMasterInfoDamaged is false for a missing file, which is what RESET SLAVE ALL leaves.
+func isMasterInfoDamaged(datadir string) bool {
+	text, err := safefile.ReadFile(filepath.Join(datadir, "master.info"), maxMasterInfoBytes)
 	return err == nil && !strings.Contains(string(text), "\nEND_MARKER")
 }

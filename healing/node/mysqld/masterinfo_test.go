@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// TestWithStored: the password in MariaDB's own file is taken for the source that
+// TestMasterInfoPasswordIsUsedOnlyForSameSource: the password in MariaDB's own file is taken for the source that
 // the server names, and for no other.
-func TestWithStored(t *testing.T) {
+func TestMasterInfoPasswordIsUsedOnlyForSameSource(t *testing.T) {
 	const file = "33\nbinlog.000002\n344\n10.0.0.1\nrepl\nse cret'\"\n3306\n60\n0\n\n\n"
 	stored := mysql.SourceConfig{Host: "10.0.0.1", Port: 3306, User: "repl"}
 	named := stored
@@ -34,21 +34,21 @@ func TestWithStored(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, c.file), []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := withStored(dir, c.source); got.Password.Reveal() != c.want {
+		if got := withMasterInfoPassword(dir, c.source); got.Password.Reveal() != c.want {
 			t.Errorf("%s: the password is %q, want %q", name, got.Password.Reveal(), c.want)
 		}
 	}
 }
 
-// TestWithStoredReadsPlainFilesAlone: mysqld's user can put anything there.
-func TestWithStoredReadsPlainFilesAlone(t *testing.T) {
+// TestMasterInfoMustBeRegularFile: mysqld's user can put anything there.
+func TestMasterInfoMustBeRegularFile(t *testing.T) {
 	stored := mysql.SourceConfig{Host: "10.0.0.1", Port: 3306, User: "repl"}
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "master.info")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := withStored(dir, stored); !got.Password.IsZero() {
+	if got := withMasterInfoPassword(dir, stored); !got.Password.IsZero() {
 		t.Error("a pipe was read")
 	}
 	if err := os.Remove(pipe); err != nil {
@@ -61,7 +61,7 @@ func TestWithStoredReadsPlainFilesAlone(t *testing.T) {
 	if err := os.Symlink(elsewhere, pipe); err != nil {
 		t.Fatal(err)
 	}
-	if got := withStored(dir, stored); !got.Password.IsZero() {
+	if got := withMasterInfoPassword(dir, stored); !got.Password.IsZero() {
 		t.Error("a link was followed")
 	}
 }
@@ -79,14 +79,14 @@ func TestSkipsReplicaStart(t *testing.T) {
 
 func TestMasterInfoDamaged(t *testing.T) {
 	dir := t.TempDir()
-	if masterInfoDamaged(dir) {
+	if isMasterInfoDamaged(dir) {
 		t.Error("a missing file counts as damaged")
 	}
 	for text, want := range map[string]bool{"": true, "33\nbinlog.0": true, "33\nusing_gtid=2\nEND_MARKER\n": false} {
 		if err := os.WriteFile(filepath.Join(dir, "master.info"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := masterInfoDamaged(dir); got != want {
+		if got := isMasterInfoDamaged(dir); got != want {
 			t.Errorf("%q: %t", text, got)
 		}
 	}

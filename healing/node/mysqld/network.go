@@ -17,13 +17,13 @@ func (m *Instance) OtherNetwork(ctx context.Context, self state.Observation, dea
 		return err != nil || !last.SameNetNamespace
 	}
 	pid, err := m.PID(ctx, self)
-	return err != nil || !sameNetwork(pid)
+	return err != nil || !sharesNetNamespace(pid)
 }
 
-// sameNetwork says that a process is in our network namespace. Its link
+// sharesNetNamespace says that a process is in our network namespace. Its link
 // /proc/PID/ns/net wants CAP_SYS_PTRACE; this file is one for each namespace,
 // and open to all (tried on Linux 6.18).
-func sameNetwork(pid int) bool {
+func sharesNetNamespace(pid int) bool {
 	theirs, err := os.Stat(proc.Path(pid, "net/dev"))
 	if err != nil {
 		return false

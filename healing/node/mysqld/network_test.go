@@ -9,11 +9,11 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestSameNetwork: a login from another network than the server's own tells
+// TestOtherNetNamespaceIsDetected: a login from another network than the server's own tells
 // nothing of the server's.
-func TestSameNetwork(t *testing.T) {
+func TestOtherNetNamespaceIsDetected(t *testing.T) {
 	testtier.Integration(t)
-	if !sameNetwork(os.Getpid()) || sameNetwork(1<<30) {
+	if !sharesNetNamespace(os.Getpid()) || sharesNetNamespace(1<<30) {
 		t.Error("this process, and none")
 	}
 	for _, flags := range []uintptr{0, syscall.CLONE_NEWNET} {
@@ -25,7 +25,7 @@ func TestSameNetwork(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := sameNetwork(cmd.Process.Pid), flags == 0; got != want {
+		if got, want := sharesNetNamespace(cmd.Process.Pid), flags == 0; got != want {
 			t.Errorf("flags %#x: the same network: %t", flags, got)
 		}
 		_ = cmd.Process.Kill()

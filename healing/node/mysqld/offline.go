@@ -39,8 +39,8 @@ func ReadOfflineMarker(stateDir string, live datadir.Ref) (*OfflineMarker, error
 	return note, nil
 }
 
-// refOfLive is the datadir that the server's own @@datadir leads to.
-func refOfLive(dir string) (datadir.Ref, error) {
+// resolveDatadir is the datadir that the server's own @@datadir leads to.
+func resolveDatadir(dir string) (datadir.Ref, error) {
 	real, err := filepath.EvalSymlinks(filepath.Clean(dir))
 	if err != nil {
 		return datadir.Ref{}, err
@@ -54,7 +54,7 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	live, err := refOfLive(last.Datadir)
+	live, err := resolveDatadir(last.Datadir)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 // datadir closed to clients; empty for none. A note that cannot be read is one
 // all the same.
 func (m *Instance) LeftOfflineBy(dir string) string {
-	live, err := refOfLive(dir)
+	live, err := resolveDatadir(dir)
 	if err != nil {
 		return ""
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // A note that cannot be read is not taken for none.
-func TestLeftClosedIsNotForgotten(t *testing.T) {
+func TestDamagedOfflineMarkerStillCounts(t *testing.T) {
 	state, live := t.TempDir(), t.TempDir()
 	m := &Instance{StateDir: state}
 	if got := m.LeftOfflineBy(live); got != "" {

@@ -8,7 +8,7 @@ import (
 )
 
 type exitedService struct {
-	speaking
+	loggingService
 	exit string
 }
 
@@ -22,8 +22,8 @@ func TestLogDoesNotExplainSIGKILL(t *testing.T) {
 		"signal: killed, signal": "",
 		"exit status 1":          "some error",
 	} {
-		prober := NewProber(Instance{Service: exitedService{speaking{said: "[ERROR] some error\n"}, exit}})
-		if got := prober.managed(t.Context(), &LastSeen{Datadir: t.TempDir()}).LoggedErrors; got != want {
+		prober := NewProber(Instance{Service: exitedService{loggingService{log: "[ERROR] some error\n"}, exit}})
+		if got := prober.serviceStatus(t.Context(), &LastSeen{Datadir: t.TempDir()}).LoggedErrors; got != want {
 			t.Errorf("%s: the cause is %q, want %q", exit, got, want)
 		}
 	}

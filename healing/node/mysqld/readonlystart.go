@@ -86,8 +86,8 @@ func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
 	delete(r.saved, hold)
 }
 
-// settled reports whether the last request for a hold had this value, and has reached the disk.
-func (r *ReadOnlyStart) settled(hold ReadOnlyHold, held bool) bool {
+// isSaved reports whether the last request for a hold had this value, and has reached the disk.
+func (r *ReadOnlyStart) isSaved(hold ReadOnlyHold, held bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -17,12 +17,12 @@ import (
 // How often things are read and written. Sets move with every transaction, so
 // they are written at a pace of their own; the logs tell the rest.
 const (
-	setsEvery    = 5 * time.Second
-	lastEvery    = time.Minute // where nothing has changed
-	detailsEvery = 30 * time.Second
-	detailsLimit = 20 * time.Second // for reading all of them
-	// scatteredEvery is longer: the question takes long where there are many tables.
-	scatteredEvery = 5 * time.Minute
+	gtidSaveInterval = 5 * time.Second
+	idleSaveInterval = time.Minute // where nothing has changed
+	detailsInterval  = 30 * time.Second
+	detailsTimeout   = 20 * time.Second // for reading all of them
+	// tablespacesInterval is longer: the question takes long where there are many tables.
+	tablespacesInterval = 5 * time.Minute
 )
 
 // RecorderOptions is what a Keeper needs.
@@ -40,13 +40,13 @@ type RecorderOptions struct {
 // Recorder keeps what is known of this node's server, in memory and in
 // state_dir/last.json, for the time when it is dead.
 type Recorder struct {
-	o       RecorderOptions
+	opts    RecorderOptions
 	wake    chan struct{}
 	datadir statedir.Reader[datadirInode]
 
-	mu   sync.Mutex
-	last LastSeen
-	err  error // why what an earlier process kept is lost
+	mu      sync.Mutex
+	last    LastSeen
+	loadErr error // why what an earlier process kept is lost
 }
 
 // datadirInode is the inode of a datadir, or 0 if that cannot be determined.
@@ -66,9 +66,9 @@ func NewRecorder(o RecorderOptions) (*Recorder, error) {
 	case o.MaxProbeGap <= 0:
 		return nil, errors.New("keeper: the pause must be positive")
 	}
-	k := &Recorder{o: o, wake: make(chan struct{}, 1)}
-	if k.last, k.err = LoadLastSeen(o.StateDir); k.err != nil {
-		o.Logger.Warn("cannot read mysqld's last known state", "error", k.err)
+	k := &Recorder{opts: o, wake: make(chan struct{}, 1)}
+	if k.last, k.loadErr = LoadLastSeen(o.StateDir); k.loadErr != nil {
+		o.Logger.Warn("cannot read mysqld's last known state", "error", k.loadErr)
 	}
 	return k, nil
 }
@@ -78,8 +78,8 @@ func NewRecorder(o RecorderOptions) (*Recorder, error) {
 func (k *Recorder) Notify(obs state.Observation, role state.Role) {
 	inode := k.inodeOf(obs.Datadir)
 	k.mu.Lock()
-	k.last.seen(obs, role, inode, k.o.MaxProbeGap)
-	k.err = nil
+	k.last.update(obs, role, inode, k.opts.MaxProbeGap)
+	k.loadErr = nil
 	k.mu.Unlock()
 	select {
 	case k.wake <- struct{}{}:
@@ -90,7 +90,7 @@ func (k *Recorder) Notify(obs state.Observation, role state.Role) {
 // inodeOf returns the inode of the datadir, the last known one if its disk hangs, or 0.
 func (k *Recorder) inodeOf(dir string) uint64 {
 	found := k.datadir.Latest(func() datadirInode {
-		ref, err := refOfLive(dir)
+		ref, err := resolveDatadir(dir)
 		if err != nil {
 			return datadirInode{}
 		}
@@ -106,7 +106,7 @@ func (k *Recorder) inodeOf(dir string) uint64 {
 func (k *Recorder) LastSeen() (LastSeen, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.last, k.err
+	return k.last, k.loadErr
 }
 
 // Run reads what an observation does not hold, and writes everything down,
@@ -120,33 +120,33 @@ func (k *Recorder) Run(ctx context.Context) error {
 			return nil
 		case <-k.wake:
 		}
-		k.details(ctx)
+		k.refreshDetails(ctx)
 		now, _ := k.LastSeen()
 		since := time.Since(written)
-		if now.steady() == steady && (now.sets() == sets || since < setsEvery) && since < lastEvery {
+		if now.stableFingerprint() == steady && (now.gtidFingerprint() == sets || since < gtidSaveInterval) && since < idleSaveInterval {
 			continue
 		}
-		if err := now.Save(k.o.StateDir); err != nil {
-			k.o.Logger.Warn("cannot save mysqld's last known state", "error", err)
+		if err := now.Save(k.opts.StateDir); err != nil {
+			k.opts.Logger.Warn("cannot save mysqld's last known state", "error", err)
 			continue
 		}
-		steady, sets, written = now.steady(), now.sets(), time.Now()
+		steady, sets, written = now.stableFingerprint(), now.gtidFingerprint(), time.Now()
 	}
 }
 
-// details reads paths, program and source configuration, from time to time and
+// refreshDetails reads paths, program and source configuration, from time to time and
 // whenever the server was started or its source is another. What was read
 // before stands where that fails: the server may have died just now.
-func (k *Recorder) details(ctx context.Context) {
+func (k *Recorder) refreshDetails(ctx context.Context) {
 	was, _ := k.LastSeen()
-	if time.Since(was.ReadAt.Time) < detailsEvery && was.sourceIsCurrent() {
+	if time.Since(was.ReadAt.Time) < detailsInterval && was.sourceIsCurrent() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, detailsLimit)
+	ctx, cancel := context.WithTimeout(ctx, detailsTimeout)
 	defer cancel()
-	now, err := k.read(ctx, was)
+	now, err := k.readDetails(ctx, was)
 	if err != nil {
-		k.o.Logger.Debug("cannot read mysqld's configuration details", "error", err)
+		k.opts.Logger.Debug("cannot read mysqld's configuration details", "error", err)
 		return
 	}
 	k.mu.Lock()
@@ -174,13 +174,13 @@ func (l *LastSeen) sourceIsCurrent() bool {
 		time.Duration(kept.Delay)*time.Second == src.Delay
 }
 
-func (k *Recorder) read(ctx context.Context, was LastSeen) (LastSeen, error) {
+func (k *Recorder) readDetails(ctx context.Context, was LastSeen) (LastSeen, error) {
 	out := LastSeen{}
-	paths, err := k.o.Server.Paths(ctx)
+	paths, err := k.opts.Server.Paths(ctx)
 	if err != nil {
 		return out, err
 	}
-	p, err := k.o.Machine.Find(ctx, service.ProcessLocator{Datadir: was.Datadir, Home: service.DataHomeDir(was.Datadir, paths), Socket: k.o.Socket, PIDFile: paths["pid_file"]})
+	p, err := k.opts.Machine.Find(ctx, service.ProcessLocator{Datadir: was.Datadir, Home: service.DataHomeDir(was.Datadir, paths), Socket: k.opts.Socket, PIDFile: paths["pid_file"]})
 	if err != nil {
 		return out, err
 	}
@@ -190,34 +190,34 @@ func (k *Recorder) read(ctx context.Context, was LastSeen) (LastSeen, error) {
 		return out, err
 	}
 	out.Process = p.Identity()
-	out.SameNetNamespace = sameNetwork(p.PID)
-	if out.Durability, err = flushesOf(ctx, k.o.Server); err != nil {
+	out.SameNetNamespace = sharesNetNamespace(p.PID)
+	if out.Durability, err = readDurability(ctx, k.opts.Server); err != nil {
 		return out, err
 	}
-	opens, err := k.o.Server.StartsReadOnly(ctx)
+	opens, err := k.opts.Server.StartsReadOnly(ctx)
 	if err != nil {
 		return out, err
 	}
-	own, err := k.o.Server.Extensions(ctx)
+	own, err := k.opts.Server.Extensions(ctx)
 	if err != nil && !errors.Is(err, mysql.ErrDenied) {
 		return out, err
 	}
 	out.Extensions = own.WithoutSecrets()
-	source, err := k.o.Server.SourceConfig(ctx)
+	source, err := k.opts.Server.SourceConfig(ctx)
 	switch {
 	case errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
 	case err != nil:
 		return out, err
 	default:
-		if err := saveSourceAccount(k.o.StateDir, source); err != nil {
-			k.o.Logger.Warn("cannot save the replication account; if this node is promoted, a former primary may need mysql.replication to rejoin", "error", err)
+		if err := saveSourceAccount(k.opts.StateDir, source); err != nil {
+			k.opts.Logger.Warn("cannot save the replication account; if this node is promoted, a former primary may need mysql.replication to rejoin", "error", err)
 		}
 		source.Password = secret.Secret{} // as after a restart: what a dead server has stored cannot be read
 		out.Source = &source
 	}
 	out.ExternalTablespaces, out.ExternalTablespacesAt = was.ExternalTablespaces, was.ExternalTablespacesAt
-	if time.Since(was.ExternalTablespacesAt.Time) >= scatteredEvery {
-		if out.ExternalTablespaces, err = k.o.Server.ExternalTablespaces(ctx); err != nil {
+	if time.Since(was.ExternalTablespacesAt.Time) >= tablespacesInterval {
+		if out.ExternalTablespaces, err = k.opts.Server.ExternalTablespaces(ctx); err != nil {
 			return out, err
 		}
 		out.ExternalTablespaces, out.ExternalTablespacesAt = append([]string{}, out.ExternalTablespaces...), state.StampOf(time.Now())

@@ -108,7 +108,7 @@ func (l LiveServer) SourceConfig(ctx context.Context) (mysql.SourceConfig, error
 	if err != nil {
 		return c, err
 	}
-	return withStored(paths["datadir"], c), nil
+	return withMasterInfoPassword(paths["datadir"], c), nil
 }
 
 // TryLogin logs in at the source; see mysql.TryLogin.

@@ -16,35 +16,35 @@ import (
 // can be read. Of a server that has ended the last line counts where none is an error;
 // one that is still starting has only come that far.
 func (m *Instance) StartupErrors(ctx context.Context, datadir, logError string, since time.Time, ended bool) string {
-	log := m.logged(ctx, datadir, logError, since)
+	log := m.logSinceLastStart(ctx, datadir, logError, since)
 	if ended {
 		return sandbox.FailureSummary(log)
 	}
 	return sandbox.Errors(log)
 }
 
-// logged is what it has logged since its last start, as far as that is at hand.
-func (m *Instance) logged(ctx context.Context, datadir, logError string, since time.Time) string {
+// logSinceLastStart is what it has logged since its last start, as far as that is at hand.
+func (m *Instance) logSinceLastStart(ctx context.Context, datadir, logError string, since time.Time) string {
 	if logError != "" && logError != "stderr" && logError != "/dev/stderr" { // which here is ours
 		if !filepath.IsAbs(logError) {
 			logError = filepath.Join(datadir, logError)
 		}
-		return lastRun(service.Tail(logError))
+		return afterLastStart(service.Tail(logError))
 	}
 	if manager, ok := m.Service.(interface {
 		LogTail(ctx context.Context, since time.Time) string
 	}); ok {
-		return lastRun(manager.LogTail(ctx, since))
+		return afterLastStart(manager.LogTail(ctx, since))
 	}
 	return ""
 }
 
-// starting is the line that each start of a server begins with.
-var starting = regexp.MustCompile(`(?i)start(?:ing|ed)\b.* as process \d+`)
+// startupLinePattern is the line that each start of a server begins with.
+var startupLinePattern = regexp.MustCompile(`(?i)start(?:ing|ed)\b.* as process \d+`)
 
-// lastRun is what of a log comes after its last start.
-func lastRun(log string) string {
-	if all := starting.FindAllStringIndex(log, -1); len(all) > 0 {
+// afterLastStart is what of a log comes after its last start.
+func afterLastStart(log string) string {
+	if all := startupLinePattern.FindAllStringIndex(log, -1); len(all) > 0 {
 		log = log[all[len(all)-1][1]:]
 	}
 	return log

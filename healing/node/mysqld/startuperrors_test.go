@@ -11,15 +11,15 @@ import (
 	"resilver/healing/node/service"
 )
 
-type speaking struct {
+type loggingService struct {
 	service.Service
-	said string
+	log string
 }
 
-func (s speaking) LogTail(context.Context, time.Time) string { return s.said }
+func (s loggingService) LogTail(context.Context, time.Time) string { return s.log }
 
-// TestLastWords: what a server said after its last start counts, wherever it logs.
-func TestLastWords(t *testing.T) {
+// TestStartupErrorsComeFromLastStart: what a server said after its last start counts, wherever it logs.
+func TestStartupErrorsComeFromLastStart(t *testing.T) {
 	const log = `2026-01-02 03:04:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11
 2026-01-02 03:04:05 0 [ERROR] an old story
 2026-01-02T03:05:05.000000Z 0 [System] [MY-010116] [Server] /usr/sbin/mysqld (mysqld 9.7.4) starting as process 12
@@ -37,8 +37,8 @@ func TestLastWords(t *testing.T) {
 		want string
 	}{
 		"a file":         {Instance{}, "./x.err", want},
-		"standard error": {Instance{Service: speaking{said: log}}, "stderr", want},
-		"no file":        {Instance{Service: speaking{said: log}}, "", want},
+		"standard error": {Instance{Service: loggingService{log: log}}, "stderr", want},
+		"no file":        {Instance{Service: loggingService{log: log}}, "", want},
 		"nobody tells":   {Instance{}, "", ""},
 		"it is gone":     {Instance{}, "y.err", ""},
 	} {
@@ -50,10 +50,10 @@ func TestLastWords(t *testing.T) {
 	}
 }
 
-// TestLastWordsOfAServerThatStarts: a warning is no reason why it is not up yet.
-func TestLastWordsOfAServerThatStarts(t *testing.T) {
+// TestStartupErrorsIgnoreWarningWhileStarting: a warning is no reason why it is not up yet.
+func TestStartupErrorsIgnoreWarningWhileStarting(t *testing.T) {
 	const warning = "2026-01-02 03:05:06 0 [Warning] You need to use --log-bin to make --expire-logs-days work."
-	m := Instance{Service: speaking{said: "2026-01-02 03:05:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11\n" + warning + "\n\n"}}
+	m := Instance{Service: loggingService{log: "2026-01-02 03:05:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11\n" + warning + "\n\n"}}
 	if got := m.StartupErrors(t.Context(), "", "", time.Now(), false); got != "" {
 		t.Errorf("it is still starting, and blamed is %q", got)
 	}
@@ -62,9 +62,9 @@ func TestLastWordsOfAServerThatStarts(t *testing.T) {
 	}
 }
 
-// TestLastError: that a server aborts is no reason, and what it logged before is none
+// TestLastErrorSkipsAbortingAndOlderErrors: that a server aborts is no reason, and what it logged before is none
 // of its end.
-func TestLastError(t *testing.T) {
+func TestLastErrorSkipsAbortingAndOlderErrors(t *testing.T) {
 	const log = "[ERROR] [MY-1] [Server] months ago\n[Warning] full\n[ERROR] [MY-2] [InnoDB] torn page\n[Note] bye\n[ERROR] [MY-3] [Server] Aborting\n"
 	if got := sandbox.LastError(log); got != "MY-2 torn page" {
 		t.Errorf("%q", got)

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestLastScattered: that nobody read a dead server's tablespaces is not that
+// TestUnreadTablespacesDifferFromNone: that nobody read a dead server's tablespaces is not that
 // it had none.
-func TestLastScattered(t *testing.T) {
-	if _, err := (&LastSeen{}).KnownExternalTablespaces(); !errors.Is(err, errNeverRead) {
+func TestUnreadTablespacesDifferFromNone(t *testing.T) {
+	if _, err := (&LastSeen{}).KnownExternalTablespaces(); !errors.Is(err, errTablespacesUnknown) {
 		t.Errorf("got %v", err)
 	}
 	if own, err := (&LastSeen{ExternalTablespaces: []string{}}).KnownExternalTablespaces(); err != nil || len(own) > 0 {

@@ -8,12 +8,12 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-func provenPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
+func verifiedSeriesPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
 
 // VerifiedSeries are the series of servers on which a copy was rehearsed on this node.
 func (m *Instance) VerifiedSeries() model.VerifiedSeries {
 	var p model.VerifiedSeries
-	if _, err := statedir.Load(provenPath(m.StateDir), &p); err != nil {
+	if _, err := statedir.Load(verifiedSeriesPath(m.StateDir), &p); err != nil {
 		m.Logger.Warn("cannot read earlier drill results; the next drill will replace them", "error", err)
 	}
 	return p
@@ -36,7 +36,7 @@ func (m *Instance) MarkSeriesVerified(id string) {
 		p = model.VerifiedSeries{}
 	}
 	p[name] = id
-	if err := statedir.Store(provenPath(m.StateDir), p); err != nil {
+	if err := statedir.Store(verifiedSeriesPath(m.StateDir), p); err != nil {
 		m.Logger.Warn("cannot save the drill result; the drill must be repeated", "error", err)
 	}
 }

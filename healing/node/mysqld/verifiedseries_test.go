@@ -10,25 +10,27 @@ import (
 	"resilver/watchdog/state"
 )
 
-type seen state.Observation
+type fixedLastSeen state.Observation
 
-func (s seen) LastSeen() (LastSeen, error) { return LastSeen{Observation: state.Observation(s)}, nil }
+func (s fixedLastSeen) LastSeen() (LastSeen, error) {
+	return LastSeen{Observation: state.Observation(s)}, nil
+}
 
-// TestProve: what was shown is kept for its series, with the first that has shown it; a
+// TestFirstVerificationOfSeriesIsKept: what was shown is kept for its series, with the first that has shown it; a
 // file that cannot be read proves nothing.
-func TestProve(t *testing.T) {
+func TestFirstVerificationOfSeriesIsKept(t *testing.T) {
 	m := Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
 	for _, c := range []struct {
 		number int
 		id     string
 	}{{80042, "a"}, {80044, "b"}, {80406, "c"}, {90704, "d"}} {
-		m.LastSeenReader = seen{Flavor: "mysql", VersionNumber: c.number}
+		m.LastSeenReader = fixedLastSeen{Flavor: "mysql", VersionNumber: c.number}
 		m.MarkSeriesVerified(c.id)
 	}
 	if got := m.VerifiedSeries(); !maps.Equal(got, model.VerifiedSeries{"MySQL 8.0": "a", "MySQL 8.4": "c"}) {
 		t.Errorf("kept %v", got)
 	}
-	if err := os.WriteFile(provenPath(m.StateDir), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(verifiedSeriesPath(m.StateDir), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := m.VerifiedSeries(); len(got) > 0 {

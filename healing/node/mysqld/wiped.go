@@ -90,7 +90,7 @@ func (m *Instance) LastSeen() (LastSeen, error) {
 		return LastSeen{}, err
 	}
 	if note == nil {
-		return m.lastWithPassword()
+		return m.lastSeenWithPassword()
 	}
 	last := note.LastSeen
 	last.Wiped = true
@@ -102,12 +102,12 @@ func (m *Instance) LastSeen() (LastSeen, error) {
 	return last, nil
 }
 
-func (m *Instance) lastWithPassword() (LastSeen, error) {
+func (m *Instance) lastSeenWithPassword() (LastSeen, error) {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Source == nil || last.Observation.Flavor != "mariadb" {
 		return last, err
 	}
-	source := withStored(last.Datadir, *last.Source)
+	source := withMasterInfoPassword(last.Datadir, *last.Source)
 	last.Source = &source
 	return last, nil
 }

@@ -20,48 +20,48 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// owner returns a user that is not the tests' own where they run as root, so
+// datadirOwner returns a user that is not the tests' own where they run as root, so
 // that ownership is really exercised.
-func owner() (uid, gid int) {
+func datadirOwner() (uid, gid int) {
 	if os.Geteuid() == 0 {
 		return 1, 1
 	}
 	return os.Geteuid(), os.Getegid()
 }
 
-// stranger returns a third user, where that is possible.
-func stranger() (uid, gid int) {
+// otherUser returns a third user, where that is possible.
+func otherUser() (uid, gid int) {
 	if os.Geteuid() == 0 {
 		return 7, 7
 	}
 	return os.Geteuid(), os.Getegid()
 }
 
-type tb interface {
+type testingT interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-func must(t tb, err error) {
+func must(t testingT, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
 }
 
-func write(t tb, path, text string) {
+func writeFile(t testingT, path, text string) {
 	t.Helper()
 	must(t, os.MkdirAll(filepath.Dir(path), 0o750))
 	must(t, os.WriteFile(path, []byte(text), 0o640))
 }
 
 // newDatadir makes what looks like a datadir, owned by owner().
-func newDatadir(t tb, path, tag string) {
+func newDatadir(t testingT, path, tag string) {
 	t.Helper()
-	write(t, filepath.Join(path, "ibdata1"), tag)
-	write(t, filepath.Join(path, "mysql.ibd"), tag)
-	write(t, filepath.Join(path, "db", "t.ibd"), tag)
-	uid, gid := owner()
+	writeFile(t, filepath.Join(path, "ibdata1"), tag)
+	writeFile(t, filepath.Join(path, "mysql.ibd"), tag)
+	writeFile(t, filepath.Join(path, "db", "t.ibd"), tag)
+	uid, gid := datadirOwner()
 	must(t, filepath.WalkDir(path, func(p string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -71,8 +71,8 @@ func newDatadir(t tb, path, tag string) {
 	must(t, os.Chmod(path, 0o750))
 }
 
-// inMemory makes a directory, where it can be one whose many trees cost no disk.
-func inMemory(t *testing.T) string {
+// tempDirInMemory makes a directory, where it can be one whose many trees cost no disk.
+func tempDirInMemory(t *testing.T) string {
 	t.Helper()
 	parent := "/dev/shm"
 	if info, err := os.Stat(parent); err != nil || !info.IsDir() {
@@ -107,7 +107,7 @@ func setUpIn(t *testing.T, base string) datadir.StagingArea {
 }
 
 // snapshot describes a tree: every path with type, owner, mode and content.
-func snapshot(t tb, root string) string {
+func snapshot(t testingT, root string) string {
 	t.Helper()
 	var b strings.Builder
 	must(t, filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
@@ -142,14 +142,14 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-func mustRef(t tb, path string) datadir.Ref {
+func mustRef(t testingT, path string) datadir.Ref {
 	t.Helper()
 	ref, err := datadir.RefOf(path)
 	must(t, err)
 	return ref
 }
 
-func wantError(t tb, err error, text string) {
+func wantError(t testingT, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
 		t.Fatalf("error is %v, wanted one with %q", err, text)
@@ -158,16 +158,16 @@ func wantError(t tb, err error, text string) {
 
 func noReserve(int64) int64 { return 0 }
 
-func checkVictim(t tb, victim, before string) {
+func assertUnchanged(t testingT, victim, before string) {
 	t.Helper()
 	if after := snapshot(t, victim); after != before {
 		t.Fatalf("a link was followed:\n%s", after)
 	}
 }
 
-// swapOf is the swap of the live datadir for the copy in new, as rebuild r1, with a journal that
+// newSwap is the swap of the live datadir for the copy in new, as rebuild r1, with a journal that
 // nobody reads.
-func swapOf(t tb, p datadir.StagingArea, parts ...ManagedDir) *Swap {
+func newSwap(t testingT, p datadir.StagingArea, parts ...ManagedDir) *Swap {
 	t.Helper()
 	return &Swap{ID: "r1", Live: p.Live.Ref, Copy: mustRef(t, p.Path(datadir.NameNew)), Dirs: parts, SavePlan: func(RenamePlan) error { return nil }, Failpoint: func(string) {}}
 }

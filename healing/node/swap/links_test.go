@@ -20,19 +20,19 @@ import (
 
 // canary is a tree of another user's. Its names are those that the attacked
 // code uses, so that code that is led into it finds what it looks for.
-type canary struct{ dir, file, was string }
+type canary struct{ dir, file, before string }
 
 var canaryNames = []string{"secret", "ibdata1", "mysql.ibd", "auto.cnf", datadir.MarkerName, "t.ibd", "bin.1", "bin.index", "r1.json", "manifest.json",
 	"db/t.ibd", "new/ibdata1", "new/bin.1", "old/r1/ibdata1", "old/r1.json", "old/r1.archive/manifest.json", "rehearse/x", "#redo/1", "scratch/x", ".resilver/old/r1/bin.1", "r1/ibdata1"}
 
-func newCanary(t tb, base string) *canary {
+func newCanary(t testingT, base string) *canary {
 	t.Helper()
 	c := &canary{dir: filepath.Join(base, "canary")}
 	c.file = filepath.Join(c.dir, "secret")
-	uid, gid := stranger()
+	uid, gid := otherUser()
 	for _, name := range canaryNames {
 		path := filepath.Join(c.dir, name)
-		write(t, path, "canary of "+name)
+		writeFile(t, path, "canary of "+name)
 		must(t, os.Chmod(path, 0o600))
 		must(t, os.Lchown(path, uid, gid))
 	}
@@ -40,9 +40,9 @@ func newCanary(t tb, base string) *canary {
 	return c
 }
 
-// see describes the tree bit for bit: what changes an owner or a mode changes
+// snapshot describes the tree bit for bit: what changes an owner or a mode changes
 // the time of the last change too.
-func (c *canary) see(t tb) string {
+func (c *canary) snapshot(t testingT) string {
 	t.Helper()
 	var b strings.Builder
 	b.WriteString(snapshot(t, c.dir))
@@ -60,8 +60,8 @@ func (c *canary) see(t tb) string {
 	return b.String()
 }
 
-// plants are what mysqld's user could put at a name.
-var plants = map[string]func(c *canary, path string) error{
+// plantFuncs are what mysqld's user could put at a name.
+var plantFuncs = map[string]func(c *canary, path string) error{
 	"link to a directory": func(c *canary, path string) error { return os.Symlink(c.dir, path) },
 	"link to a file":      func(c *canary, path string) error { return os.Symlink(c.file, path) },
 	"relative link": func(c *canary, path string) error {
@@ -78,7 +78,7 @@ var plants = map[string]func(c *canary, path string) error{
 
 // plant puts something at a path, and what was there out of the way, as a user
 // can who may write to the directory.
-func plant(t tb, c *canary, kind, path string) {
+func plant(t testingT, c *canary, kind, path string) {
 	t.Helper()
 	if exists(path) {
 		must(t, os.Rename(path, path+".was"))
@@ -89,36 +89,36 @@ func plant(t tb, c *canary, kind, path string) {
 	if info, err := os.Stat(filepath.Dir(path)); err != nil || !info.IsDir() {
 		return
 	}
-	must(t, plants[kind](c, path))
-	uid, gid := owner()
+	must(t, plantFuncs[kind](c, path))
+	uid, gid := datadirOwner()
 	if kind != "second name" {
 		must(t, os.Lchown(path, uid, gid))
 	}
 }
 
-// ways is how many steps it has.
-const ways = 19
+// rebuildStepCount is how many steps it has.
+const rebuildStepCount = 19
 
-// way is everything that a rebuild does to a datadir, its copy and directories
+// rebuildSteps is everything that a rebuild does to a datadir, its copy and directories
 // elsewhere, step by step; each is tried whatever became of the others.
-func way(t tb, base string) []func() error {
+func rebuildSteps(t testingT, base string) []func() error {
 	live := filepath.Join(base, "mysql")
 	p, err := datadir.StagingAreaFor(live, "")
 	must(t, err)
 	ext := filepath.Join(base, "ext")
 	for _, name := range []string{"bin.1", "bin.index", "#redo/1"} {
-		write(t, filepath.Join(ext, name), "old")
-		write(t, p.Path(filepath.Join(datadir.NameNew, name)), "new")
+		writeFile(t, filepath.Join(ext, name), "old")
+		writeFile(t, p.Path(filepath.Join(datadir.NameNew, name)), "new")
 	}
-	uid, gid := owner()
+	uid, gid := datadirOwner()
 	for _, path := range []string{ext, p.Root, filepath.Join(ext, "bin.1"), filepath.Join(ext, "bin.index"), filepath.Join(ext, "#redo"), filepath.Join(ext, "#redo", "1")} {
 		must(t, os.Lchown(path, uid, gid))
 	}
-	write(t, p.Path(filepath.Join(datadir.NameScratch, "x")), "scratch")
+	writeFile(t, p.Path(filepath.Join(datadir.NameScratch, "x")), "scratch")
 	newDatadir(t, p.Path(datadir.NameNew), "new")
-	o, err := Find(p, ext, ownNames)
+	o, err := Find(p, ext, serverPatterns)
 	must(t, err)
-	s := swapOf(t, p, o)
+	s := newSwap(t, p, o)
 	staged := s.Copy
 	discard := func(name string) error {
 		ref, err := p.Find(name)
@@ -146,7 +146,7 @@ func way(t tb, base string) []func() error {
 		},
 		func() error {
 			unlock, err := datadir.LockSystemTablespace(staged.Path)
-			return errors.Join(err, done(unlock))
+			return errors.Join(err, unlockIfLocked(unlock))
 		},
 		s.Apply,
 		func() error { return errors.Join(datadir.UnmarkNoStart(live), datadir.SyncFiles(live, "*.info")) },
@@ -159,15 +159,15 @@ func way(t tb, base string) []func() error {
 	}
 }
 
-func done(unlock func() error) error {
+func unlockIfLocked(unlock func() error) error {
 	if unlock == nil {
 		return nil
 	}
 	return unlock()
 }
 
-// attacked are the names that the code makes, opens, gives away or removes.
-var attacked = []string{
+// plantedPaths are the names that the code makes, opens, gives away or removes.
+var plantedPaths = []string{
 	"mysql.resilver", "mysql.resilver/rehearse", "mysql.resilver/old", "mysql.resilver/scratch", "mysql.resilver/new",
 	"mysql.resilver/old/r1", "mysql.resilver/old/r1.json", "mysql.resilver/old/r1.archive", "mysql.resilver/old/r1.archive/manifest.json", "mysql.resilver/old/r1.archive/bin.1",
 	"mysql.resilver/new/" + datadir.MarkerName, "mysql.resilver/new/auto.cnf", "mysql.resilver/new/bin.1", "mysql.resilver/new/bin.index", "mysql.resilver/new/#redo", "mysql.resilver/new/db", "mysql.resilver/new/db/t.ibd", "mysql.resilver/new/db/t.isl", "mysql.resilver/new/ibdata1",
@@ -175,30 +175,30 @@ var attacked = []string{
 	"ext", "ext/.resilver", "ext/.resilver/new", "ext/.resilver/old", "ext/.resilver/old/r1", "ext/.resilver/new/bin.1", "ext/bin.1", "ext/#redo", "ext/.resilver/old/found-r1",
 }
 
-// TestPlantedLinksLeadNowhere: whatever mysqld's user puts at a name in the
+// TestPlantedLinksAreNotFollowed: whatever mysqld's user puts at a name in the
 // datadir, in the staging area or in a directory elsewhere, and at whatever
 // moment, nothing outside of them is changed, and nothing waits for it.
-func TestPlantedLinksLeadNowhere(t *testing.T) {
+func TestPlantedLinksAreNotFollowed(t *testing.T) {
 	testtier.Integration(t)
-	kinds := slices.Sorted(maps.Keys(plants))
+	kinds := slices.Sorted(maps.Keys(plantFuncs))
 	first := seed() % len(kinds)
 	t.Logf("begins with a %s", kinds[first])
-	for i, name := range attacked {
-		for when := range ways { // something at each name and moment, and so each kind at each name three times
-			attack(t, name, kinds[(first+i+when)%len(kinds)], when)
+	for i, name := range plantedPaths {
+		for when := range rebuildStepCount { // something at each name and moment, and so each kind at each name three times
+			rebuildWithPlantedFile(t, name, kinds[(first+i+when)%len(kinds)], when)
 		}
 	}
 }
 
-func attack(t *testing.T, name, kind string, when int) {
+func rebuildWithPlantedFile(t *testing.T, name, kind string, when int) {
 	t.Helper()
-	base := inMemory(t)
+	base := tempDirInMemory(t)
 	defer func() { must(t, os.RemoveAll(base)) }()
 	newDatadir(t, filepath.Join(base, "mysql"), "old")
-	write(t, filepath.Join(base, "mysql", "auto.cnf"), "[auto]\n")
+	writeFile(t, filepath.Join(base, "mysql", "auto.cnf"), "[auto]\n")
 	c := newCanary(t, base)
-	steps := way(t, base)
-	if len(steps) != ways {
+	steps := rebuildSteps(t, base)
+	if len(steps) != rebuildStepCount {
 		t.Fatalf("there are %d steps", len(steps))
 	}
 	did := make(chan struct{})
@@ -207,7 +207,7 @@ func attack(t *testing.T, name, kind string, when int) {
 		for i, step := range steps {
 			if i == when {
 				plant(t, c, kind, filepath.Join(base, name))
-				c.was = c.see(t)
+				c.before = c.snapshot(t)
 			}
 			_ = step()
 		}
@@ -217,15 +217,15 @@ func attack(t *testing.T, name, kind string, when int) {
 	case <-time.After(30 * time.Second):
 		t.Fatalf("%s as a %s before step %d: it waits", name, kind, when)
 	}
-	if now := c.see(t); now != c.was {
-		t.Errorf("%s as a %s before step %d: the canary was\n%s\nand is\n%s", name, kind, when, c.was, now)
+	if now := c.snapshot(t); now != c.before {
+		t.Errorf("%s as a %s before step %d: the canary was\n%s\nand is\n%s", name, kind, when, c.before, now)
 	}
 }
 
-// TestRowsGoIntoNoPlantedFile: whatever stands at the name of a file of rows is not
+// TestRowsAreNotWrittenToPlantedFile: whatever stands at the name of a file of rows is not
 // written to, given away, read or waited for. What is written anew takes its place.
-func TestRowsGoIntoNoPlantedFile(t *testing.T) {
-	for kind := range plants {
+func TestRowsAreNotWrittenToPlantedFile(t *testing.T) {
+	for kind := range plantFuncs {
 		p, base := setUp(t)
 		c := newCanary(t, base)
 		for what, u := range map[string]struct {
@@ -240,14 +240,14 @@ func TestRowsGoIntoNoPlantedFile(t *testing.T) {
 			must(t, u.do("first"))
 			path := filepath.Join(p.Path(u.folder), what+".sql")
 			plant(t, c, kind, path)
-			c.was = c.see(t)
+			c.before = c.snapshot(t)
 			strange := kind != "second name" || os.Geteuid() == 0 // else the canary is the owner's own
 			if text, err := p.ReadDifferingRows(path); err == nil && strange {
 				t.Errorf("%s: %q was read", kind, text)
 			}
 			err := u.do(what)
-			if now := c.see(t); now != c.was {
-				t.Errorf("%s, %s: the canary was\n%s\nand is\n%s", what, kind, c.was, now)
+			if now := c.snapshot(t); now != c.before {
+				t.Errorf("%s, %s: the canary was\n%s\nand is\n%s", what, kind, c.before, now)
 			}
 			text, unread := p.ReadDifferingRows(path)
 			if u.anew && (err != nil || text != "x") {

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestSwappedLinksLeadNowhere: while a rebuild does all that it does, mysqld's
+// TestConcurrentlyExchangedLinksAreNotFollowed: while a rebuild does all that it does, mysqld's
 // user exchanges a directory for a link to another user's and back, as fast as
 // the kernel can.
-func TestSwappedLinksLeadNowhere(t *testing.T) {
+func TestConcurrentlyExchangedLinksAreNotFollowed(t *testing.T) {
 	for _, name := range []string{
 		"mysql", "mysql/db", "mysql.resilver", "mysql.resilver/new", "mysql.resilver/new/db", "mysql.resilver/new/#redo", "mysql.resilver/new/ibdata1",
 		"mysql.resilver/new/bin.1", "mysql.resilver/old", "mysql.resilver/old/r1", "mysql.resilver/old/r1.archive", "mysql.resilver/scratch",
@@ -22,7 +22,7 @@ func TestSwappedLinksLeadNowhere(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			swaps, rounds := 0, 0
 			for ; (rounds < 5 || swaps == 0 && rounds < 500) && !t.Failed(); rounds++ {
-				swaps += race(t, name)
+				swaps += rebuildWhileExchanging(t, name)
 			}
 			if swaps == 0 {
 				t.Error("nothing was exchanged: this proves nothing")
@@ -32,15 +32,15 @@ func TestSwappedLinksLeadNowhere(t *testing.T) {
 	}
 }
 
-// race is one way through, and how many exchanges it stood.
-func race(t *testing.T, name string) (swaps int) {
+// rebuildWhileExchanging is one way through, and how many exchanges it stood.
+func rebuildWhileExchanging(t *testing.T, name string) (swaps int) {
 	t.Helper()
-	base := inMemory(t)
+	base := tempDirInMemory(t)
 	defer func() { must(t, os.RemoveAll(base)) }()
 	newDatadir(t, filepath.Join(base, "mysql"), "old")
 	c := newCanary(t, base)
-	steps := way(t, base)
-	before := c.see(t)
+	steps := rebuildSteps(t, base)
+	before := c.snapshot(t)
 	var ended atomic.Bool
 	var done sync.WaitGroup
 	done.Go(func() {
@@ -59,7 +59,7 @@ func race(t *testing.T, name string) (swaps int) {
 	}
 	ended.Store(true)
 	done.Wait()
-	if now := c.see(t); now != before {
+	if now := c.snapshot(t); now != before {
 		t.Errorf("the canary was\n%s\nand is\n%s", before, now)
 	}
 	return swaps

@@ -59,7 +59,7 @@ func Find(p datadir.StagingArea, path string, own []string) (ManagedDir, error) 
 		part.Dir, err = datadir.RefOf(path)
 	}
 	if err == nil {
-		err = misplaced(p, part.Dir)
+		err = checkLocation(p, part.Dir)
 	}
 	if err == nil {
 		err = part.inspect()
@@ -67,8 +67,8 @@ func Find(p datadir.StagingArea, path string, own []string) (ManagedDir, error) 
 	return part, datadir.WrapLayoutError(err)
 }
 
-// misplaced says why a directory cannot be one of its own.
-func misplaced(p datadir.StagingArea, dir datadir.Ref) error {
+// checkLocation says why a directory cannot be one of its own.
+func checkLocation(p datadir.StagingArea, dir datadir.Ref) error {
 	switch {
 	case dir.Same(p.Live.Ref):
 		return fmt.Errorf("%s is another path to the datadir %s", dir.Path, p.Live.Path)
@@ -86,10 +86,10 @@ func misplaced(p datadir.StagingArea, dir datadir.Ref) error {
 // and learns whom they belong to.
 func (p *ManagedDir) inspect() error {
 	return p.Dir.With(func(dir *asuser.Dir) error {
-		if err := writable(dir); err != nil {
+		if err := checkWritable(dir); err != nil {
 			return err
 		}
-		names, err := p.own(dir)
+		names, err := p.listServerEntries(dir)
 		if err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (p *ManagedDir) inspect() error {
 	})
 }
 
-func writable(dir *asuser.Dir) error {
+func checkWritable(dir *asuser.Dir) error {
 	switch {
 	case dir.Mode&0o002 != 0:
 		return fmt.Errorf("%s is world-writable", dir.Path)
@@ -130,14 +130,14 @@ func (p ManagedDir) owner() asuser.Owner {
 }
 
 // Owns says that a file of that name is the server's in this directory.
-func (p ManagedDir) Owns(name string) bool { return p.matcher()(name) }
+func (p ManagedDir) Owns(name string) bool { return p.serverEntryMatcher()(name) }
 
-// matcher matches the name of an entry of the server's, a directory's with a slash.
+// serverEntryMatcher matches the name of an entry of the server's, a directory's with a slash.
 //
 // Of a datadir that is all but what a server makes nothing of: hidden names, which are the
 // area's, the file system's or the operator's, what the file system has found, and the marker,
 // which must be there as long as anything is moved.
-func (p ManagedDir) matcher() func(name string) bool {
+func (p ManagedDir) serverEntryMatcher() func(name string) bool {
 	own, err := regexp.Compile("^(?:" + strings.Join(p.Patterns, "|") + ")$")
 	files := map[string]bool{}
 	for _, name := range p.Files {
@@ -154,10 +154,10 @@ func (p ManagedDir) matcher() func(name string) bool {
 	}
 }
 
-// own are the names of the server's entries in a directory. A schema may have the name of a
+// listServerEntries are the names of the server's entries in a directory. A schema may have the name of a
 // file of InnoDB's.
-func (p ManagedDir) own(dir *asuser.Dir) ([]string, error) {
-	owns := p.matcher()
+func (p ManagedDir) listServerEntries(dir *asuser.Dir) ([]string, error) {
+	owns := p.serverEntryMatcher()
 	names, err := dir.Names()
 	return slices.DeleteFunc(names, func(name string) bool {
 		file, directory := owns(name), owns(name+"/")
@@ -169,10 +169,10 @@ func (p ManagedDir) own(dir *asuser.Dir) ([]string, error) {
 	}), err
 }
 
-// moves are those of the server's entries from one directory to another.
-func (p ManagedDir) moves(stage Stage, from, to string) (out []Rename, err error) {
+// planMoves are those of the server's entries from one directory to another.
+func (p ManagedDir) planMoves(stage Stage, from, to string) (out []Rename, err error) {
 	err = asuser.With(from, func(dir *asuser.Dir) error {
-		names, err := p.own(dir)
+		names, err := p.listServerEntries(dir)
 		for _, name := range names {
 			e, gone := dir.Stat(name)
 			out, err = append(out, Rename{Stage: stage, From: dir.Join(name), To: filepath.Join(to, name), Ino: e.Ino}), errors.Join(err, gone)
@@ -182,11 +182,11 @@ func (p ManagedDir) moves(stage Stage, from, to string) (out []Rename, err error
 	return out, err
 }
 
-// coming are the moves of the new entries that wait in a directory. Data in quarantine may
+// planIncomingMoves are the moves of the new entries that wait in a directory. Data in quarantine may
 // have had none here.
-func (p ManagedDir) coming(waiting string) ([]Rename, error) {
+func (p ManagedDir) planIncomingMoves(waiting string) ([]Rename, error) {
 	if p.IsDatadir {
-		return p.moves(StageData, waiting, p.Dir.Path)
+		return p.planMoves(StageData, waiting, p.Dir.Path)
 	}
 	if _, err := os.Lstat(waiting); errors.Is(err, fs.ErrNotExist) && len(p.Patterns) == 0 {
 		return nil, nil
@@ -194,7 +194,7 @@ func (p ManagedDir) coming(waiting string) ([]Rename, error) {
 	if p.HasTablespaces {
 		p.Patterns = append(slices.Clip(p.Patterns), `.+\.ibd`)
 	}
-	return p.moves(StageIn, waiting, p.Dir.Path)
+	return p.planMoves(StageIn, waiting, p.Dir.Path)
 }
 
 // QuarantineDir is where the old entries of a rebuild are kept.
@@ -210,8 +210,8 @@ func (p ManagedDir) IncomingDir(from string) string {
 	return filepath.Join(p.Dir.Path, datadir.NameExternalArea, datadir.NameNew)
 }
 
-// ensure makes a directory in the area, and those above it, for the server's user alone.
-func (p ManagedDir) ensure(names ...string) (datadir.Ref, error) {
+// ensureStagingDir makes a directory in the area, and those above it, for the server's user alone.
+func (p ManagedDir) ensureStagingDir(names ...string) (datadir.Ref, error) {
 	at := p.Dir
 	for _, name := range append([]string{datadir.NameExternalArea}, names...) {
 		err := at.With(func(parent *asuser.Dir) error {
@@ -229,11 +229,11 @@ func (p ManagedDir) ensure(names ...string) (datadir.Ref, error) {
 	return at, nil
 }
 
-// found is a free place for an entry that belongs to neither data.
-func (p ManagedDir) found(id, name string) (string, error) {
+// setAsidePath is a free place for an entry that belongs to neither data.
+func (p ManagedDir) setAsidePath(id, name string) (string, error) {
 	for n, shelf := 2, "found-"+id; ; n, shelf = n+1, fmt.Sprintf("found-%s-%d", id, n) {
 		if _, err := os.Lstat(filepath.Join(p.QuarantineDir(shelf), name)); err != nil {
-			dir, err := p.ensure(datadir.NameOld, shelf)
+			dir, err := p.ensureStagingDir(datadir.NameOld, shelf)
 			return filepath.Join(dir.Path, name), err
 		}
 	}
@@ -244,7 +244,7 @@ func (p ManagedDir) found(id, name string) (string, error) {
 // to old/found-<id>, because a state directory may have been lost in the
 // middle of a swap; for a whole datadir the rebuild does that with any staging area.
 func (p ManagedDir) Prepare(id string) error {
-	old, err := p.ensure(datadir.NameOld)
+	old, err := p.ensureStagingDir(datadir.NameOld)
 	if err == nil {
 		err = datadir.VerifyMove(p.Dir.Path, old.Path)
 	}
@@ -260,7 +260,7 @@ func (p ManagedDir) Prepare(id string) error {
 		})
 	}
 	if err == nil && !p.IsDatadir {
-		_, err = p.ensure(datadir.NameNew)
+		_, err = p.ensureStagingDir(datadir.NameNew)
 	}
 	if err != nil {
 		return fmt.Errorf("prepare %s: %w", p.Dir.Path, err)
@@ -277,12 +277,12 @@ func (p ManagedDir) StageFrom(flat datadir.Ref, keep func(total int64) int64) er
 		return nil
 	}
 	p.Files = nil
-	return p.take(flat, keep)
+	return p.stageEntries(flat, keep)
 }
 
-func (p ManagedDir) take(copied datadir.Ref, keep func(total int64) int64) error {
+func (p ManagedDir) stageEntries(copied datadir.Ref, keep func(total int64) int64) error {
 	err := copied.With(func(from *asuser.Dir) error {
-		names, err := p.own(from)
+		names, err := p.listServerEntries(from)
 		if err == nil && from.Dev != p.Dir.Dev {
 			err = datadir.CheckSpace(from, names, p.Dir.Path, keep)
 		}
@@ -291,7 +291,7 @@ func (p ManagedDir) take(copied datadir.Ref, keep func(total int64) int64) error
 		}
 		return asuser.With(p.IncomingDir(""), func(to *asuser.Dir) error {
 			for _, name := range names {
-				if err := carry(from, to, name); err != nil {
+				if err := moveOrCopy(from, to, name); err != nil {
 					return err
 				}
 			}
@@ -304,8 +304,8 @@ func (p ManagedDir) take(copied datadir.Ref, keep func(total int64) int64) error
 	return nil
 }
 
-// carry renames an entry, or copies it to another file system.
-func carry(from, to *asuser.Dir, name string) error {
+// moveOrCopy renames an entry, or copies it to another file system.
+func moveOrCopy(from, to *asuser.Dir, name string) error {
 	err := from.Rename(name, to, name)
 	if !errors.Is(err, unix.EXDEV) {
 		return err
@@ -316,9 +316,9 @@ func carry(from, to *asuser.Dir, name string) error {
 	return from.Remove(name)
 }
 
-// clear empties the area's new/ where a copy was there, and removes a shelf that is empty. The
+// cleanStagingArea empties the area's new/ where a copy was there, and removes a shelf that is empty. The
 // new/ of a whole datadir is the copy, which is discarded by its own name.
-func (p ManagedDir) clear(copied bool, shelf string) error {
+func (p ManagedDir) cleanStagingArea(copied bool, shelf string) error {
 	err := p.Dir.Verify()
 	if err != nil {
 		return fmt.Errorf("clear the staging area in %s: %w", p.Dir.Path, err)
@@ -338,7 +338,7 @@ func (p ManagedDir) clear(copied bool, shelf string) error {
 // Bytes sums up datadir.ReclaimableSize or datadir.CopySize of the server's entries.
 func (p ManagedDir) Bytes(by func(asuser.Info) int64) (sum int64, err error) {
 	err = p.Dir.With(func(dir *asuser.Dir) error {
-		names, err := p.own(dir)
+		names, err := p.listServerEntries(dir)
 		if err == nil {
 			sum, err = datadir.Measure(dir, names, by)
 		}
@@ -362,7 +362,7 @@ func ForRollback(p datadir.StagingArea, k datadir.Quarantined, parts []ManagedDi
 		if i := slices.IndexFunc(parts, func(known ManagedDir) bool { return known.Dir.Path == part.Dir.Path }); i >= 0 {
 			part = parts[i]
 		}
-		more, err := part.shelved(shelf, k.ID)
+		more, err := part.quarantinedTablespaces(shelf, k.ID)
 		if err != nil {
 			return s, datadir.WrapLayoutError(fmt.Errorf("check the files of old datadir %s in %s: %w", k.ID, part.Dir.Path, err))
 		}
@@ -376,7 +376,7 @@ func ForRollback(p datadir.StagingArea, k datadir.Quarantined, parts []ManagedDi
 	if s.Dirs, err = AddTablespaceDirs(p, parts, tablespaces, s.Tablespaces); err != nil {
 		return s, err
 	}
-	for _, home := range s.homes()[:2] {
+	for _, home := range s.systemTablespaceDirs()[:2] {
 		if err := datadir.CheckSystemTablespace(home); err != nil {
 			return s, err
 		}
@@ -384,19 +384,19 @@ func ForRollback(p datadir.StagingArea, k datadir.Quarantined, parts []ManagedDi
 	return s, nil
 }
 
-// shelved are the paths of the tablespaces on a shelf, all of whose other entries must be the
+// quarantinedTablespaces are the paths of the tablespaces on a shelf, all of whose other entries must be the
 // server's in this directory.
-func (p ManagedDir) shelved(shelf datadir.Ref, id string) (tablespaces []string, err error) {
+func (p ManagedDir) quarantinedTablespaces(shelf datadir.Ref, id string) (tablespaces []string, err error) {
 	if shelf, err = datadir.FindExternalQuarantine(shelf, id, p.UID); err != nil {
 		return nil, err
 	}
-	owns := p.matcher()
+	owns := p.serverEntryMatcher()
 	err = shelf.With(func(dir *asuser.Dir) error {
 		names, err := dir.Names()
 		for _, name := range names {
 			switch {
 			case owns(name), owns(name + "/"):
-			case strings.HasSuffix(name, tablespaceEnding):
+			case strings.HasSuffix(name, tablespaceSuffix):
 				tablespaces = append(tablespaces, filepath.Join(p.Dir.Path, name))
 			default:
 				return fmt.Errorf("mysqld's current configuration does not expect %s in that directory", name)

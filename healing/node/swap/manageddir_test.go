@@ -13,22 +13,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownNames are the server's in the directories of these tests.
-var ownNames = []string{`bin\.\d+`, `bin\.index`, `#redo/`}
+// serverPatterns are the server's in the directories of these tests.
+var serverPatterns = []string{`bin\.\d+`, `bin\.index`, `#redo/`}
 
-// outsideOf makes a directory outside a datadir, with old entries in it and
+// stageExternalDir makes a directory outside a datadir, with old entries in it and
 // new ones in the copy, and places the latter.
-func outsideOf(t tb, p datadir.StagingArea, dir string) ManagedDir {
+func stageExternalDir(t testingT, p datadir.StagingArea, dir string) ManagedDir {
 	t.Helper()
-	o, err := Find(p, dir, ownNames)
+	o, err := Find(p, dir, serverPatterns)
 	must(t, err)
 	must(t, o.Prepare("r0"))
 	must(t, o.StageFrom(mustRef(t, p.Path(datadir.NameNew)), noReserve))
 	return o
 }
 
-// without describes a directory without resilver's own area.
-func without(t tb, dir string) string {
+// snapshotWithoutStaging describes a directory without resilver's own area.
+func snapshotWithoutStaging(t testingT, dir string) string {
 	t.Helper()
 	var out []string
 	for line := range strings.Lines(snapshot(t, dir)) {
@@ -55,9 +55,9 @@ func sameLines(a, b string) bool {
 	return true
 }
 
-// TestP30PlaceAcrossFileSystems: what belongs elsewhere is copied where it
+// TestStageFromCopiesAcrossFileSystems: what belongs elsewhere is copied where it
 // cannot be renamed, and gone from the flat copy.
-func TestP30PlaceAcrossFileSystems(t *testing.T) {
+func TestStageFromCopiesAcrossFileSystems(t *testing.T) {
 	p, _ := setUp(t)
 	ext, err := os.MkdirTemp("/dev/shm", "resilver-test-")
 	must(t, err)
@@ -68,12 +68,12 @@ func TestP30PlaceAcrossFileSystems(t *testing.T) {
 	}
 	newDatadir(t, p.Path(datadir.NameNew), "new")
 	for _, name := range []string{"bin.1", "bin.index", "#redo/1", "#redo/sub/2"} {
-		write(t, filepath.Join(p.Path(datadir.NameNew), name), "new "+name)
+		writeFile(t, filepath.Join(p.Path(datadir.NameNew), name), "new "+name)
 	}
-	write(t, filepath.Join(ext, "bin.1"), "old")
-	uid, gid := stranger()
+	writeFile(t, filepath.Join(ext, "bin.1"), "old")
+	uid, gid := otherUser()
 	must(t, os.Chown(filepath.Join(ext, "bin.1"), uid, gid))
-	o, err := Find(p, ext, ownNames)
+	o, err := Find(p, ext, serverPatterns)
 	must(t, err)
 	must(t, o.Prepare("r0"))
 	staged := mustRef(t, p.Path(datadir.NameNew))
@@ -93,19 +93,19 @@ func TestP30PlaceAcrossFileSystems(t *testing.T) {
 	if left := snapshot(t, staged.Path); strings.Contains(left, "bin.") || strings.Contains(left, "redo") {
 		t.Errorf("left in the copy:\n%s", left)
 	}
-	must(t, swapOf(t, p, o).Apply())
+	must(t, newSwap(t, p, o).Apply())
 	if b, err := os.ReadFile(filepath.Join(ext, "bin.1")); err != nil || string(b) != "new bin.1" {
 		t.Errorf("bin.1 is %q, %v", b, err)
 	}
 }
 
-// TestOutsideRefusals: what cannot be told apart or moved is refused before
+// TestUnsuitableExternalDirIsRefused: what cannot be told apart or moved is refused before
 // anything is touched.
-func TestOutsideRefusals(t *testing.T) {
+func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 	for name, spoil := range map[string]func(t *testing.T, p datadir.StagingArea, ext string) string{
 		"missing": func(_ *testing.T, _ datadir.StagingArea, ext string) string { return ext + "/none" },
 		"a file": func(t *testing.T, _ datadir.StagingArea, ext string) string {
-			write(t, filepath.Join(ext, "f"), "")
+			writeFile(t, filepath.Join(ext, "f"), "")
 			return filepath.Join(ext, "f")
 		},
 		"inside":  func(_ *testing.T, p datadir.StagingArea, _ string) string { return filepath.Join(p.Live.Path, "db") },
@@ -142,7 +142,7 @@ func TestOutsideRefusals(t *testing.T) {
 			must(t, os.Mkdir(ext, 0o755))
 			path := spoil(t, p, ext)
 			before := snapshot(t, base)
-			_, err := Find(p, path, ownNames)
+			_, err := Find(p, path, serverPatterns)
 			var place *datadir.LayoutError
 			if !errors.As(err, &place) {
 				t.Errorf("got %v", err)
@@ -154,18 +154,18 @@ func TestOutsideRefusals(t *testing.T) {
 	}
 }
 
-// TestOutsidePlantedLinks: a link planted in the area, or in an entry's
+// TestLinksInExternalDirAreNotFollowed: a link planted in the area, or in an entry's
 // place, is never followed.
-func TestOutsidePlantedLinks(t *testing.T) {
+func TestLinksInExternalDirAreNotFollowed(t *testing.T) {
 	p, base := setUp(t)
 	ext, victim := filepath.Join(base, "ext"), filepath.Join(base, "victim")
 	must(t, os.Mkdir(ext, 0o755))
-	write(t, filepath.Join(victim, "bin.1"), "precious")
-	write(t, filepath.Join(ext, "bin.1"), "old")
+	writeFile(t, filepath.Join(victim, "bin.1"), "precious")
+	writeFile(t, filepath.Join(ext, "bin.1"), "old")
 	newDatadir(t, p.Path(datadir.NameNew), "new")
 	precious := snapshot(t, victim)
-	o := outsideOf(t, p, ext)
-	s := swapOf(t, p, o)
+	o := stageExternalDir(t, p, ext)
+	s := newSwap(t, p, o)
 	for at, do := range map[string]func() error{o.QuarantineDir(""): s.Apply, o.IncomingDir(""): s.Abandon, filepath.Join(ext, datadir.NameExternalArea): s.Apply} {
 		must(t, os.Rename(at, at+".away"))
 		must(t, os.Symlink(victim, at))
@@ -176,52 +176,52 @@ func TestOutsidePlantedLinks(t *testing.T) {
 		must(t, os.Rename(at+".away", at))
 	}
 	// The entry is another than the one listed.
-	s.Renames, _ = s.plan()
+	s.Renames, _ = s.planRenames()
 	must(t, os.Rename(filepath.Join(ext, "bin.1"), filepath.Join(ext, "saved")))
 	must(t, os.Symlink(filepath.Join(victim, "bin.1"), filepath.Join(ext, "bin.1")))
 	if err := s.Apply(); !errors.Is(err, datadir.ErrDirReplaced) {
 		t.Errorf("a link in the place of an entry gave %v", err)
 	}
-	checkVictim(t, victim, precious)
+	assertUnchanged(t, victim, precious)
 }
 
-// TestX4NamesAlone: a schema's directory may have the name of a log, and a
+// TestEntryWithMatchingNameButWrongTypeIsNotMoved: a schema's directory may have the name of a log, and a
 // file that of the redo directory; neither is the server's.
-func TestX4NamesAlone(t *testing.T) {
+func TestEntryWithMatchingNameButWrongTypeIsNotMoved(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
-	write(t, filepath.Join(ext, "bin.1", "t.ibd"), "foreign")
-	write(t, filepath.Join(ext, "#redo"), "foreign")
+	writeFile(t, filepath.Join(ext, "bin.1", "t.ibd"), "foreign")
+	writeFile(t, filepath.Join(ext, "#redo"), "foreign")
 	newDatadir(t, p.Path(datadir.NameNew), "new")
-	write(t, filepath.Join(p.Path(datadir.NameNew), "bin.2", "t.ibd"), "a schema")
-	before, copied := without(t, ext), snapshot(t, p.Path(datadir.NameNew))
-	o := outsideOf(t, p, ext)
+	writeFile(t, filepath.Join(p.Path(datadir.NameNew), "bin.2", "t.ibd"), "a schema")
+	before, copied := snapshotWithoutStaging(t, ext), snapshot(t, p.Path(datadir.NameNew))
+	o := stageExternalDir(t, p, ext)
 	if snapshot(t, p.Path(datadir.NameNew)) != copied {
 		t.Errorf("taken out of the copy:\n%s", snapshot(t, p.Path(datadir.NameNew)))
 	}
-	must(t, swapOf(t, p, o).Apply())
-	if without(t, ext) != before {
-		t.Errorf("moved:\n%s", without(t, ext))
+	must(t, newSwap(t, p, o).Apply())
+	if snapshotWithoutStaging(t, ext) != before {
+		t.Errorf("moved:\n%s", snapshotWithoutStaging(t, ext))
 	}
 }
 
-// TestPrepareSetsAside: what no journal knows is never removed.
-func TestPrepareSetsAside(t *testing.T) {
+// TestPrepareSetsAsideUnknownFiles: what no journal knows is never removed.
+func TestPrepareSetsAsideUnknownFiles(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
 	must(t, os.Mkdir(ext, 0o755))
-	o, err := Find(p, ext, ownNames)
+	o, err := Find(p, ext, serverPatterns)
 	must(t, err)
 	must(t, o.Prepare("r1"))
 	if exists(filepath.Join(ext, datadir.NameExternalArea, datadir.NameOld, "found-r1")) {
 		t.Error("nothing was set aside")
 	}
-	write(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew, "bin.1"), "of whom?")
+	writeFile(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew, "bin.1"), "of whom?")
 	must(t, o.Prepare("r2"))
 	if b, err := os.ReadFile(filepath.Join(ext, datadir.NameExternalArea, datadir.NameOld, "found-r2", "bin.1")); err != nil || string(b) != "of whom?" {
 		t.Errorf("%q, %v", b, err)
 	}
-	if left := without(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew)); left != "" {
+	if left := snapshotWithoutStaging(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew)); left != "" {
 		t.Errorf("left: %s", left)
 	}
 }

@@ -65,10 +65,10 @@ func IsPlaceholder(home string) (is bool, err error) {
 // DropPlaceholder removes the placeholder that a copy has replaced. What is none, whatever the
 // journal says, is kept like any old data.
 func (s *Swap) DropPlaceholder(p datadir.StagingArea) error {
-	homes := s.homes()
+	homes := s.systemTablespaceDirs()
 	is, err := IsPlaceholder(homes[len(homes)-1])
 	switch {
-	case is, errors.Is(err, fs.ErrNotExist) && !kept(p, s.ID): // an earlier try has begun
+	case is, errors.Is(err, fs.ErrNotExist) && !mayBeQuarantined(p, s.ID): // an earlier try has begun
 		return s.Discard(p)
 	case err == nil, errors.Is(err, fs.ErrNotExist):
 		return s.Quarantine(p, nil)
@@ -76,7 +76,7 @@ func (s *Swap) DropPlaceholder(p datadir.StagingArea) error {
 	return err
 }
 
-func kept(p datadir.StagingArea, id string) bool {
+func mayBeQuarantined(p datadir.StagingArea, id string) bool {
 	all, err := p.Quarantined()
 	return err != nil || len(all) > 0 && all[0].ID == id
 }

@@ -38,22 +38,22 @@ type Rename struct {
 	ExchangeIno uint64 `json:"for,omitempty"` // of what comes back in the same step; 0: nothing does
 }
 
-// displaces says that old data leave their place by it.
-func (r Rename) displaces() bool { return r.Stage == StageOut || r.ExchangeIno != 0 }
+// displacesOldData says that old data leave their place by it.
+func (r Rename) displacesOldData() bool { return r.Stage == StageOut || r.ExchangeIno != 0 }
 
-// brings says that new data take their place by it.
-func (r Rename) brings() bool { return r.Stage != StageOut }
+// installsNewData says that new data take their place by it.
+func (r Rename) installsNewData() bool { return r.Stage != StageOut }
 
-func (r Rename) undo() Rename {
+func (r Rename) reversed() Rename {
 	r.From, r.To = r.To, r.From
 	return r
 }
 
 // Begun says that some of the old data are not in their place.
-func (l RenamePlan) Begun() (bool, error) { return l.some(Rename.displaces) }
+func (l RenamePlan) Begun() (bool, error) { return l.anyApplied(Rename.displacesOldData) }
 
-// some says that one of these renames is done.
-func (l RenamePlan) some(which func(Rename) bool) (bool, error) {
+// anyApplied says that one of these renames is done.
+func (l RenamePlan) anyApplied(which func(Rename) bool) (bool, error) {
 	open := dirCache{}
 	defer open.close()
 	for _, r := range l.Renames {
@@ -70,8 +70,8 @@ func (l RenamePlan) some(which func(Rename) bool) (bool, error) {
 	return false, nil
 }
 
-// sync puts all directories of the list on disk.
-func (l RenamePlan) sync() error {
+// syncDirs puts all directories of the list on disk.
+func (l RenamePlan) syncDirs() error {
 	open := dirCache{}
 	defer open.close()
 	for _, r := range l.Renames {
@@ -83,16 +83,16 @@ func (l RenamePlan) sync() error {
 	return open.sync()
 }
 
-// run does what is left of some renames, and puts them on disk. It calls between
+// applyRenames does what is left of some renames, and puts them on disk. It calls between
 // from one to the next.
-func run(renames []Rename, between func()) error {
+func applyRenames(renames []Rename, between func()) error {
 	open := dirCache{}
 	defer open.close()
 	for i, r := range renames {
 		if i > 0 {
 			between()
 		}
-		if err := open.do(r); err != nil {
+		if err := open.apply(r); err != nil {
 			return err
 		}
 	}
@@ -102,8 +102,8 @@ func run(renames []Rename, between func()) error {
 // dirCache are directories by their paths, opened once.
 type dirCache map[string]*asuser.Dir
 
-// do does a rename unless it is done. It replaces nothing.
-func (d dirCache) do(r Rename) error {
+// apply does a rename unless it is done. It replaces nothing.
+func (d dirCache) apply(r Rename) error {
 	here, noFrom := d.inode(r.From)
 	there, noTo := d.inode(r.To)
 	from, to := d[filepath.Dir(r.From)], d[filepath.Dir(r.To)]

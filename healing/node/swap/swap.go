@@ -25,7 +25,7 @@ type Swap struct {
 	Failpoint func(point string)     // is told how far it is, for crash tests
 }
 
-func (s *Swap) note(l RenamePlan) error {
+func (s *Swap) setPlan(l RenamePlan) error {
 	s.RenamePlan = l
 	return s.SavePlan(l)
 }
@@ -36,24 +36,24 @@ func (s *Swap) Apply() error {
 	if s.Completed {
 		return nil
 	}
-	if _, err := s.shelves(); err != nil {
+	if _, err := s.ensureQuarantineDirs(); err != nil {
 		return err
 	}
 	if s.Renames == nil {
-		renames, err := s.plan()
+		renames, err := s.planRenames()
 		if err == nil {
-			err = s.note(RenamePlan{Renames: renames})
+			err = s.setPlan(RenamePlan{Renames: renames})
 		}
 		if err != nil {
 			return err
 		}
 	}
 	// No server may boot on what there is in between, whichever directory is the datadir.
-	if err := s.mark(s.Live); err != nil {
+	if err := s.markNoStart(s.Live); err != nil {
 		return err
 	}
 	if ByEntry(s.Dirs) == nil {
-		if err := s.mark(s.Copy); err != nil {
+		if err := s.markNoStart(s.Copy); err != nil {
 			return err
 		}
 	}
@@ -62,28 +62,30 @@ func (s *Swap) Apply() error {
 		amid, after string
 	}{{StageOut, "moving-out", "moved-out"}, {StageData, "moving-data", "exchanged"}, {StageIn, "moving-in", "moved-in"}} {
 		renames := slices.DeleteFunc(slices.Clone(s.Renames), func(r Rename) bool { return r.Stage != turn.stage })
-		if err := run(renames, func() { s.Failpoint(turn.amid) }); err != nil {
+		if err := applyRenames(renames, func() { s.Failpoint(turn.amid) }); err != nil {
 			return err
 		}
-		if err := s.alone(); err != nil {
+		if err := s.checkOnlyNewEntries(); err != nil {
 			return err
 		}
 		s.Failpoint(turn.after)
 	}
-	return s.note(RenamePlan{Renames: s.Renames, Completed: true})
+	return s.setPlan(RenamePlan{Renames: s.Renames, Completed: true})
 }
 
-func (s *Swap) mark(dir datadir.Ref) error { return datadir.MarkNoStart(dir.Path, "rebuild "+s.ID) }
+func (s *Swap) markNoStart(dir datadir.Ref) error {
+	return datadir.MarkNoStart(dir.Path, "rebuild "+s.ID)
+}
 
-// plan lists the renames, once the old server has ended.
-func (s *Swap) plan() ([]Rename, error) {
+// planRenames lists the renames, once the old server has ended.
+func (s *Swap) planRenames() ([]Rename, error) {
 	var out, data, in []Rename
 	for _, p := range s.Dirs {
-		old, err := p.moves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
+		old, err := p.planMoves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
 		if err != nil {
 			return nil, err
 		}
-		fresh, err := p.coming(p.IncomingDir(s.From))
+		fresh, err := p.planIncomingMoves(p.IncomingDir(s.From))
 		if err != nil {
 			return nil, err
 		}
@@ -104,19 +106,19 @@ func (s *Swap) plan() ([]Rename, error) {
 		comes[r.To] = true
 	}
 	for _, path := range s.Tablespaces {
-		if at, err := locate(path); err != nil || !comes[filepath.Join(at.dir, at.name)] {
+		if at, err := locateTablespace(path); err != nil || !comes[filepath.Join(at.dir, at.name)] {
 			return nil, errors.Join(fmt.Errorf("tablespace %s is not among the new files", path), err)
 		}
 	}
-	return slices.Concat(systemLast(out), systemFirst(data), systemFirst(in)), nil
+	return slices.Concat(systemTablespaceLast(out), systemTablespaceFirst(data), systemTablespaceFirst(in)), nil
 }
 
 // PlanBytes is at least what the list will take in a journal, where no more entries are to come.
 func (s *Swap) PlanBytes() (sum int, err error) {
 	const beside = 160 // the two paths of a rename
 	for _, p := range s.Dirs {
-		old, unlisted := p.moves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
-		fresh, _ := p.coming(p.IncomingDir(s.From)) // a placeholder is not there yet
+		old, unlisted := p.planMoves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
+		fresh, _ := p.planIncomingMoves(p.IncomingDir(s.From)) // a placeholder is not there yet
 		for _, r := range slices.Concat(old, fresh) {
 			sum += len(r.From) + len(r.To) + beside
 		}
@@ -127,51 +129,51 @@ func (s *Swap) PlanBytes() (sum int, err error) {
 	return sum, err
 }
 
-// systemLast has the system tablespace leave last: a server locks it before it touches anything
+// systemTablespaceLast has the system tablespace leave last: a server locks it before it touches anything
 // else, and so must meet it, with its lock, as long as anything of the same data is there.
-func systemLast(renames []Rename) []Rename {
-	renames = systemFirst(renames)
+func systemTablespaceLast(renames []Rename) []Rename {
+	renames = systemTablespaceFirst(renames)
 	slices.Reverse(renames)
 	return renames
 }
 
-// systemFirst has it come first.
-func systemFirst(renames []Rename) []Rename {
+// systemTablespaceFirst has it come first.
+func systemTablespaceFirst(renames []Rename) []Rename {
 	if i := slices.IndexFunc(renames, func(r Rename) bool { return filepath.Base(r.To) == datadir.SystemTablespace }); i > 0 {
 		renames[0], renames[i] = renames[i], renames[0]
 	}
 	return renames
 }
 
-// entry is a file or directory at its place.
-type entry struct {
+// liveEntry is a file or directory at its place.
+type liveEntry struct {
 	path string
 	ino  uint64
 }
 
-// listed are the old entries and the new ones, where the server looks for them.
-func (s *Swap) listed() (old, fresh map[entry]bool) {
-	old, fresh = map[entry]bool{}, map[entry]bool{}
+// plannedEntries are the old entries and the new ones, where the server looks for them.
+func (s *Swap) plannedEntries() (old, fresh map[liveEntry]bool) {
+	old, fresh = map[liveEntry]bool{}, map[liveEntry]bool{}
 	for _, r := range s.Renames {
-		if r.brings() {
-			fresh[entry{r.To, r.Ino}] = true
+		if r.installsNewData() {
+			fresh[liveEntry{r.To, r.Ino}] = true
 		} else {
-			old[entry{r.From, r.Ino}] = true
+			old[liveEntry{r.From, r.Ino}] = true
 		}
 	}
 	return old, fresh
 }
 
-// alone fails where a directory has an entry of the server's that is not a new one, as a server
+// checkOnlyNewEntries fails where a directory has an entry of the server's that is not a new one, as a server
 // leaves that was started by hand.
-func (s *Swap) alone() error {
-	_, fresh := s.listed()
+func (s *Swap) checkOnlyNewEntries() error {
+	_, fresh := s.plannedEntries()
 	for _, p := range s.Dirs {
-		there, err := p.moves(StageOut, p.Dir.Path, p.Dir.Path)
+		there, err := p.planMoves(StageOut, p.Dir.Path, p.Dir.Path)
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(there, func(r Rename) bool { return !fresh[entry{r.From, r.Ino}] }); i >= 0 {
+		if i := slices.IndexFunc(there, func(r Rename) bool { return !fresh[liveEntry{r.From, r.Ino}] }); i >= 0 {
 			return fmt.Errorf("%s was created unexpectedly", there[i].From)
 		}
 	}
@@ -198,7 +200,7 @@ func (s *Swap) Done() (bool, error) {
 	if begun, err := s.Begun(); !begun {
 		return false, err
 	}
-	return s.some(Rename.brings)
+	return s.anyApplied(Rename.installsNewData)
 }
 
 // Revert undoes Forward, as far as that has come, once the new server has ended. It ends with no
@@ -210,65 +212,65 @@ func (s *Swap) Revert() error {
 	}
 	begun, err := s.Begun()
 	if begun {
-		err = s.undo()
+		err = s.reverseRenames()
 	} else if err == nil {
-		err = s.sync() // an earlier process may have died before it could
+		err = s.syncDirs() // an earlier process may have died before it could
 	}
 	if err != nil {
 		return err
 	}
-	return s.note(RenamePlan{})
+	return s.setPlan(RenamePlan{})
 }
 
-// undo takes all that is new away before anything old is back.
-func (s *Swap) undo() error {
+// reverseRenames takes all that is new away before anything old is back.
+func (s *Swap) reverseRenames() error {
 	between := func() { s.Failpoint("moving-back") }
-	if err := s.mark(s.Live); err != nil {
+	if err := s.markNoStart(s.Live); err != nil {
 		return err
 	}
-	away, err := s.sweep()
+	away, err := s.planEvictions()
 	if err == nil {
-		err = run(away, between)
+		err = applyRenames(away, between)
 	}
 	if err == nil && s.Completed {
-		err = s.note(RenamePlan{Renames: s.Renames})
+		err = s.setPlan(RenamePlan{Renames: s.Renames})
 	}
 	for _, stage := range []Stage{StageData, StageOut} {
 		var home []Rename
 		for _, r := range slices.Backward(s.Renames) {
-			if r.Stage == stage && r.displaces() {
-				home = append(home, r.undo())
+			if r.Stage == stage && r.displacesOldData() {
+				home = append(home, r.reversed())
 			}
 		}
 		if err == nil {
 			between()
-			err = run(home, between)
+			err = applyRenames(home, between)
 		}
 	}
 	return err
 }
 
-// sweep lists the way out for each entry of the server's that is not old. What the list has
+// planEvictions lists the way out for each entry of the server's that is not old. What the list has
 // brought goes back to where it came from, and with it what the new server has made since. What
 // another one has left is set aside: it belongs to neither data.
-func (s *Swap) sweep() (away []Rename, err error) {
-	old, fresh := s.listed()
+func (s *Swap) planEvictions() (away []Rename, err error) {
+	old, fresh := s.plannedEntries()
 	open := dirCache{}
 	defer open.close()
 	for _, p := range s.Dirs {
-		owns, brought := p.matcher(), p
+		owns, brought := p.serverEntryMatcher(), p
 		brought.Files = slices.Clone(p.Files)
 		for e := range fresh { // new tablespaces have other names than the old ones
 			if p.HasTablespaces && filepath.Dir(e.path) == p.Dir.Path {
 				brought.Files = append(brought.Files, filepath.Base(e.path))
 			}
 		}
-		there, err := brought.moves(StageOut, p.Dir.Path, p.IncomingDir(s.From))
+		there, err := brought.planMoves(StageOut, p.Dir.Path, p.IncomingDir(s.From))
 		if err != nil {
 			return nil, err
 		}
 		for _, r := range there {
-			at := entry{r.From, r.Ino}
+			at := liveEntry{r.From, r.Ino}
 			taken, err := open.inode(r.To)
 			switch {
 			case err != nil:
@@ -279,22 +281,22 @@ func (s *Swap) sweep() (away []Rename, err error) {
 			case !owns(filepath.Base(r.From)) && !owns(filepath.Base(r.From)+"/") && !s.Completed:
 				continue // somebody else's, where a tablespace was to come
 			default:
-				if r.To, err = p.found(s.ID, filepath.Base(r.From)); err != nil {
+				if r.To, err = p.setAsidePath(s.ID, filepath.Base(r.From)); err != nil {
 					return nil, err
 				}
 			}
 			away = append(away, r)
 		}
 	}
-	return systemLast(away), nil
+	return systemTablespaceLast(away), nil
 }
 
 // DataHomeDir is the directory in which the server finds its system tablespace.
-func (s *Swap) DataHomeDir() string { return s.homes()[0] }
+func (s *Swap) DataHomeDir() string { return s.systemTablespaceDirs()[0] }
 
-// homes are where the system tablespace is in service, where the new one waits, and where the
+// systemTablespaceDirs are where the system tablespace is in service, where the new one waits, and where the
 // old one is put. A whole datadir has nothing that another directory has.
-func (s *Swap) homes() []string {
+func (s *Swap) systemTablespaceDirs() []string {
 	for _, p := range slices.Backward(s.Dirs) {
 		if p.Owns(datadir.SystemTablespace) {
 			return []string{p.Dir.Path, p.IncomingDir(s.From), p.QuarantineDir(s.ID)}
@@ -310,8 +312,8 @@ type Locks map[uint64]func() error
 // Lock locks the old and the new data, and what a server that was started by hand has left.
 func (s *Swap) Lock() (Locks, error) {
 	all := Locks{}
-	for _, home := range s.homes() {
-		ino, err := systemIn(home)
+	for _, home := range s.systemTablespaceDirs() {
+		ino, err := systemTablespaceInode(home)
 		if ino != 0 {
 			var unlock func() error
 			if unlock, err = datadir.LockSystemTablespace(home); err == nil {
@@ -323,13 +325,13 @@ func (s *Swap) Lock() (Locks, error) {
 		}
 	}
 	if len(all) < 2 {
-		return nil, errors.Join(fmt.Errorf("lock both system tablespaces: found %d in %q", len(all), s.homes()), all.Release())
+		return nil, errors.Join(fmt.Errorf("lock both system tablespaces: found %d in %q", len(all), s.systemTablespaceDirs()), all.Release())
 	}
 	return all, nil
 }
 
-// systemIn is the inode of the system tablespace in a directory, 0 for none.
-func systemIn(home string) (uint64, error) {
+// systemTablespaceInode is the inode of the system tablespace in a directory, 0 for none.
+func systemTablespaceInode(home string) (uint64, error) {
 	open := dirCache{}
 	defer open.close()
 	return open.inode(filepath.Join(home, datadir.SystemTablespace))
@@ -349,7 +351,7 @@ func (l Locks) Release() (err error) {
 // that file open, must not get it now: it would go on with the rest of what is
 // live.
 func (l Locks) ReleaseIn(home string) error {
-	live, err := systemIn(home)
+	live, err := systemTablespaceInode(home)
 	if unlock := l[live]; unlock != nil {
 		delete(l, live)
 		return unlock()
@@ -357,10 +359,10 @@ func (l Locks) ReleaseIn(home string) error {
 	return err
 }
 
-// shelves are where the old entries go; they are made where they are missing.
-func (s *Swap) shelves() (all []datadir.Ref, err error) {
+// ensureQuarantineDirs are where the old entries go; they are made where they are missing.
+func (s *Swap) ensureQuarantineDirs() (all []datadir.Ref, err error) {
 	for _, p := range s.Dirs {
-		shelf, err := p.ensure(datadir.NameOld, s.ID)
+		shelf, err := p.ensureStagingDir(datadir.NameOld, s.ID)
 		if err != nil {
 			return nil, err
 		}
@@ -371,7 +373,7 @@ func (s *Swap) shelves() (all []datadir.Ref, err error) {
 
 // Quarantine keeps the data that a swap has displaced, with what their server was.
 func (s *Swap) Quarantine(p datadir.StagingArea, served *datadir.ServerState) error {
-	shelves, err := s.shelves()
+	shelves, err := s.ensureQuarantineDirs()
 	if err != nil {
 		return err
 	}
@@ -388,7 +390,7 @@ func (s *Swap) Quarantine(p datadir.StagingArea, served *datadir.ServerState) er
 	if _, err := p.Quarantine(leaving); err != nil {
 		return err
 	}
-	return s.clear(p, s.From)
+	return s.cleanUp(p, s.From)
 }
 
 // Discard removes them instead.
@@ -407,26 +409,26 @@ func (s *Swap) Discard(p datadir.StagingArea) error {
 			return err
 		}
 	}
-	return s.clear(p, s.ID)
+	return s.cleanUp(p, s.ID)
 }
 
-// clear removes what is left where the new data came from.
-func (s *Swap) clear(p datadir.StagingArea, shelf string) error {
+// cleanUp removes what is left where the new data came from.
+func (s *Swap) cleanUp(p datadir.StagingArea, shelf string) error {
 	if ByEntry(s.Dirs) != nil && s.From == "" {
 		if err := p.Discard(s.Copy); err != nil {
 			return err
 		}
 	}
-	return s.clearParts(shelf)
+	return s.cleanStagingAreas(shelf)
 }
 
 // Abandon removes what there is elsewhere of a copy that does not go live. Data in quarantine
 // stay there.
-func (s *Swap) Abandon() error { return s.clearParts(s.ID) }
+func (s *Swap) Abandon() error { return s.cleanStagingAreas(s.ID) }
 
-func (s *Swap) clearParts(shelf string) (err error) {
+func (s *Swap) cleanStagingAreas(shelf string) (err error) {
 	for _, p := range s.Dirs {
-		err = errors.Join(err, p.clear(s.From == "", shelf))
+		err = errors.Join(err, p.cleanStagingArea(s.From == "", shelf))
 	}
 	return err
 }

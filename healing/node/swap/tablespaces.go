@@ -14,7 +14,7 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-const tablespaceEnding = ".ibd"
+const tablespaceSuffix = ".ibd"
 
 // AddTablespaceDirs adds to the parts the directories of tablespaces at paths of their own:
 // own are the live server's, wanted those that new data will put at the very
@@ -26,17 +26,17 @@ func AddTablespaceDirs(p datadir.StagingArea, parts []ManagedDir, own, wanted []
 	defer func() { err = datadir.WrapLayoutError(err) }()
 	parts = slices.Clone(parts)
 	for _, path := range slices.Concat(own, wanted) {
-		at, err := locate(path)
+		at, err := locateTablespace(path)
 		if err == nil && (datadir.Within(filepath.Dir(p.Live.Path), at.dir) || datadir.Within(p.Root, at.dir)) { // a private server could not be kept from it
 			err = fmt.Errorf("%s contains both external tablespaces and the datadir %s", at.dir, p.Live.Path)
 		}
-		if err == nil && !at.there && !slices.Contains(own, path) {
-			err = makeable(p, at, func(*asuser.Dir) error { return nil })
+		if err == nil && !at.dirExists && !slices.Contains(own, path) {
+			err = withParentOfMissingDir(p, at, func(*asuser.Dir) error { return nil })
 		}
 		if err != nil {
 			return nil, err
 		}
-		if !at.there || slices.ContainsFunc(parts, at.in) {
+		if !at.dirExists || slices.ContainsFunc(parts, at.isIn) {
 			continue
 		}
 		part, err := Find(p, at.dir, nil)
@@ -70,8 +70,8 @@ func ClaimTablespaces(parts []ManagedDir, own, wanted []string) (_ []ManagedDir,
 		parts[i].Files = nil
 	}
 	for n, path := range slices.Concat(own, wanted) {
-		at, err := locate(path)
-		i := slices.IndexFunc(parts, at.in)
+		at, err := locateTablespace(path)
+		i := slices.IndexFunc(parts, at.isIn)
 		switch {
 		case err != nil:
 			return nil, err
@@ -80,7 +80,7 @@ func ClaimTablespaces(parts []ManagedDir, own, wanted []string) (_ []ManagedDir,
 			if _, err := os.Lstat(filepath.Join(at.dir, at.name)); !errors.Is(err, fs.ErrNotExist) {
 				return nil, fmt.Errorf("%s already exists and is not a tablespace of the live server, but the new data needs that path", path)
 			}
-		case !at.there:
+		case !at.dirExists:
 			return nil, fmt.Errorf("the directory of tablespace %s is missing: check that it is mounted", path)
 		case i < 0:
 			return nil, fmt.Errorf("tablespace %s has appeared in a new external directory", path)
@@ -94,9 +94,9 @@ func ClaimTablespaces(parts []ManagedDir, own, wanted []string) (_ []ManagedDir,
 // MakeDirs makes the directories that the wanted tablespaces lack, as MySQL makes that of a schema.
 func MakeDirs(p datadir.StagingArea, wanted []string) error {
 	for _, path := range wanted {
-		at, err := locate(path)
-		if err == nil && !at.there {
-			err = makeable(p, at, func(parent *asuser.Dir) error {
+		at, err := locateTablespace(path)
+		if err == nil && !at.dirExists {
+			err = withParentOfMissingDir(p, at, func(parent *asuser.Dir) error {
 				dir, err := parent.Mkdir(filepath.Base(at.dir), 0o750, p.Live.Owner)
 				dir.Close()
 				return err
@@ -109,14 +109,14 @@ func MakeDirs(p datadir.StagingArea, wanted []string) error {
 	return nil
 }
 
-// makeable has something done in the parent of a missing directory, where that could be made.
-func makeable(p datadir.StagingArea, at tablespaceFile, do func(parent *asuser.Dir) error) error {
+// withParentOfMissingDir has something done in the parent of a missing directory, where that could be made.
+func withParentOfMissingDir(p datadir.StagingArea, at tablespaceFile, do func(parent *asuser.Dir) error) error {
 	parent, err := filepath.EvalSymlinks(filepath.Dir(at.dir))
 	if err == nil {
-		err = misplaced(p, datadir.Ref{Path: filepath.Join(parent, filepath.Base(at.dir))})
+		err = checkLocation(p, datadir.Ref{Path: filepath.Join(parent, filepath.Base(at.dir))})
 	}
 	if err == nil {
-		err = asuser.With(parent, writable)
+		err = asuser.With(parent, checkWritable)
 	}
 	if err == nil {
 		err = asuser.With(parent, do)
@@ -131,22 +131,22 @@ func makeable(p datadir.StagingArea, at tablespaceFile, do func(parent *asuser.D
 // resolved.
 type tablespaceFile struct {
 	dir, name string
-	there     bool // its directory
+	dirExists bool // its directory
 }
 
-func (l tablespaceFile) in(p ManagedDir) bool { return p.HasTablespaces && p.Dir.Path == l.dir }
+func (l tablespaceFile) isIn(p ManagedDir) bool { return p.HasTablespaces && p.Dir.Path == l.dir }
 
-// locate wants a path that a tablespace can have: undo has names of other
+// locateTablespace wants a path that a tablespace can have: undo has names of other
 // kinds, and a relative path is another one in the copy.
-func locate(path string) (tablespaceFile, error) {
-	if datadir.CheckPath(path) != nil || !strings.HasSuffix(path, tablespaceEnding) {
+func locateTablespace(path string) (tablespaceFile, error) {
+	if datadir.CheckPath(path) != nil || !strings.HasSuffix(path, tablespaceSuffix) {
 		return tablespaceFile{}, fmt.Errorf("cannot swap the external tablespace or table %s: only InnoDB .ibd files at absolute paths are supported", path)
 	}
 	real, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return tablespaceFile{dir: filepath.Dir(path), name: filepath.Base(path)}, nil
 	}
-	return tablespaceFile{dir: real, name: filepath.Base(path), there: true}, err
+	return tablespaceFile{dir: real, name: filepath.Base(path), dirExists: true}, err
 }
 
 // Adopt takes the tablespaces that a private server has put into the area's
@@ -155,9 +155,9 @@ func locate(path string) (tablespaceFile, error) {
 func (p ManagedDir) Adopt(tablespaces []string) error {
 	var files []string
 	for _, path := range tablespaces {
-		if at, err := locate(path); err != nil {
+		if at, err := locateTablespace(path); err != nil {
 			return err
-		} else if at.in(p) {
+		} else if at.isIn(p) {
 			files = append(files, at.name)
 		}
 	}
@@ -183,8 +183,8 @@ type TablespaceLink struct {
 // Links of a copy. Hidden, a private server takes the tablespaces beside them
 // for where they are; shown, where they name.
 const (
-	linkEnding   = ".isl"
-	hiddenEnding = ".isl.resilver"
+	linkSuffix       = ".isl"
+	hiddenLinkSuffix = ".isl.resilver"
 )
 
 // HideLinks hides those links, and returns them.
@@ -193,7 +193,7 @@ func HideLinks(flat datadir.Ref) (links []TablespaceLink, err error) {
 		names, err := top.Names()
 		for _, name := range names {
 			if schema, _ := top.Stat(name); err == nil && schema.IsDir() {
-				err = asuser.With(top.Join(name), func(dir *asuser.Dir) error { return hideLinks(dir, &links) })
+				err = asuser.With(top.Join(name), func(dir *asuser.Dir) error { return hideSchemaLinks(dir, &links) })
 			}
 		}
 		return err
@@ -201,10 +201,10 @@ func HideLinks(flat datadir.Ref) (links []TablespaceLink, err error) {
 	return links, err
 }
 
-func hideLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
+func hideSchemaLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 	names, err := schema.Names()
 	for _, name := range names {
-		table, is := strings.CutSuffix(name, linkEnding)
+		table, is := strings.CutSuffix(name, linkSuffix)
 		if !is {
 			continue
 		}
@@ -213,10 +213,10 @@ func hideLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 			return err
 		}
 		l := TablespaceLink{datadir.RefOfDir(schema), strings.TrimSpace(string(text))}
-		if datadir.CheckPath(l.Target) != nil || filepath.Base(l.Target) != table+tablespaceEnding {
+		if datadir.CheckPath(l.Target) != nil || filepath.Base(l.Target) != table+tablespaceSuffix {
 			return fmt.Errorf("%s points to %q, which is not a valid path for its tablespace", schema.Join(name), l.Target)
 		}
-		if err := schema.Rename(name, schema, table+hiddenEnding); err != nil {
+		if err := schema.Rename(name, schema, table+hiddenLinkSuffix); err != nil {
 			return err
 		}
 		*links = append(*links, l)
@@ -227,21 +227,21 @@ func hideLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 // StageTarget takes the tablespace out of the copy, to the area of the directory that the link names,
 // as Take does, and puts the link back.
 func (l TablespaceLink) StageTarget(parts []ManagedDir, keep func(total int64) int64) error {
-	at, err := locate(l.Target)
-	i := slices.IndexFunc(parts, at.in)
+	at, err := locateTablespace(l.Target)
+	i := slices.IndexFunc(parts, at.isIn)
 	if err != nil || i < 0 {
 		return errors.Join(fmt.Errorf("the clone has an external tablespace %s that did not exist when the rebuild began", l.Target), err)
 	}
-	part, table := parts[i], strings.TrimSuffix(at.name, tablespaceEnding)
+	part, table := parts[i], strings.TrimSuffix(at.name, tablespaceSuffix)
 	part.Patterns, part.Files = nil, []string{at.name}
 	return l.Schema.With(func(dir *asuser.Dir) error {
 		_, err := dir.Stat(at.name)
 		if err == nil {
-			err = part.take(l.Schema, keep)
+			err = part.stageEntries(l.Schema, keep)
 		}
 		if err != nil {
 			return err
 		}
-		return dir.Rename(table+hiddenEnding, dir, table+linkEnding)
+		return dir.Rename(table+hiddenLinkSuffix, dir, table+linkSuffix)
 	})
 }

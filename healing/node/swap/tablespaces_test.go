@@ -11,28 +11,28 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// farAway is a datadir with tablespaces at paths of their own, beside files of
+// tablespaceFixture is a datadir with tablespaces at paths of their own, beside files of
 // others, and a copy of which a private server has put its own into the covers.
-type farAway struct {
-	p           datadir.StagingArea
-	ext         string
-	own, wanted []string
-	all         []ManagedDir
+type tablespaceFixture struct {
+	staging      datadir.StagingArea
+	ext          string
+	live, wanted []string
+	dirs         []ManagedDir
 }
 
-func newFarAway(t *testing.T) *farAway {
+func newTablespaceFixture(t *testing.T) *tablespaceFixture {
 	t.Helper()
-	base := inMemory(t)
+	base := tempDirInMemory(t)
 	p := setUpIn(t, base)
-	f := &farAway{p: p, ext: filepath.Join(base, "ext")}
-	write(t, filepath.Join(f.ext, "notes"), "foreign")
-	write(t, filepath.Join(f.ext, "lab", "foreign.ibd"), "foreign")
-	write(t, filepath.Join(f.ext, "lab", "far.ibdx"), "foreign")
+	f := &tablespaceFixture{staging: p, ext: filepath.Join(base, "ext")}
+	writeFile(t, filepath.Join(f.ext, "notes"), "foreign")
+	writeFile(t, filepath.Join(f.ext, "lab", "foreign.ibd"), "foreign")
+	writeFile(t, filepath.Join(f.ext, "lab", "far.ibdx"), "foreign")
 	for _, name := range []string{"g.ibd", "lab/far.ibd", "lab/gone.ibd"} {
-		write(t, filepath.Join(f.ext, name), "old "+name)
-		uid, gid := owner()
+		writeFile(t, filepath.Join(f.ext, name), "old "+name)
+		uid, gid := datadirOwner()
 		must(t, os.Chown(filepath.Join(f.ext, name), uid, gid))
-		f.own = append(f.own, filepath.Join(f.ext, name))
+		f.live = append(f.live, filepath.Join(f.ext, name))
 	}
 	for _, name := range []string{"g.ibd", "lab/far.ibd", "lab/fresh.ibd", "made/x.ibd"} {
 		f.wanted = append(f.wanted, filepath.Join(f.ext, name))
@@ -40,16 +40,16 @@ func newFarAway(t *testing.T) *farAway {
 	newDatadir(t, p.Path(datadir.NameNew), "new")
 	must(t, MakeDirs(p, f.wanted))
 	var err error
-	f.all, err = AddTablespaceDirs(p, nil, f.own, f.wanted)
+	f.dirs, err = AddTablespaceDirs(p, nil, f.live, f.wanted)
 	must(t, err)
-	if len(f.all) != 3 {
-		t.Fatalf("directories: %+v", f.all)
+	if len(f.dirs) != 3 {
+		t.Fatalf("directories: %+v", f.dirs)
 	}
-	for _, o := range f.all {
+	for _, o := range f.dirs {
 		must(t, o.Prepare("r0"))
 		for _, path := range f.wanted {
 			if filepath.Dir(path) == o.Dir.Path {
-				write(t, filepath.Join(o.IncomingDir(""), filepath.Base(path)), "new "+filepath.Base(path))
+				writeFile(t, filepath.Join(o.IncomingDir(""), filepath.Base(path)), "new "+filepath.Base(path))
 			}
 		}
 		must(t, os.MkdirAll(filepath.Join(o.IncomingDir(""), "lab"), 0o755)) // a cover was mounted there
@@ -58,8 +58,8 @@ func newFarAway(t *testing.T) *farAway {
 	return f
 }
 
-// lines are the files in the directories, without resilver's areas.
-func (f *farAway) lines(t *testing.T) string {
+// listFiles are the files in the directories, without resilver's areas.
+func (f *tablespaceFixture) listFiles(t *testing.T) string {
 	t.Helper()
 	var out []string
 	for line := range strings.Lines(snapshot(t, f.ext)) {
@@ -73,13 +73,13 @@ func (f *farAway) lines(t *testing.T) string {
 }
 
 const (
-	farOld = "g.ibd old g.ibd\nlab/far.ibd old lab/far.ibd\nlab/far.ibdx foreign\nlab/foreign.ibd foreign\nlab/gone.ibd old lab/gone.ibd\nnotes foreign"
-	farNew = "g.ibd new g.ibd\nlab/far.ibd new far.ibd\nlab/far.ibdx foreign\nlab/foreign.ibd foreign\nlab/fresh.ibd new fresh.ibd\nmade/x.ibd new x.ibd\nnotes foreign"
+	filesBeforeSwap = "g.ibd old g.ibd\nlab/far.ibd old lab/far.ibd\nlab/far.ibdx foreign\nlab/foreign.ibd foreign\nlab/gone.ibd old lab/gone.ibd\nnotes foreign"
+	filesAfterSwap  = "g.ibd new g.ibd\nlab/far.ibd new far.ibd\nlab/far.ibdx foreign\nlab/foreign.ibd foreign\nlab/fresh.ibd new fresh.ibd\nmade/x.ibd new x.ibd\nnotes foreign"
 )
 
-// TestScatteredRefusals: what cannot be told, moved or covered is refused
+// TestUnsupportedTablespacePathsAreRefused: what cannot be told, moved or covered is refused
 // before anything is touched.
-func TestScatteredRefusals(t *testing.T) {
+func TestUnsupportedTablespacePathsAreRefused(t *testing.T) {
 	for name, c := range map[string]struct {
 		spoil       func(t *testing.T, p datadir.StagingArea, ext string)
 		own, wanted string // below base
@@ -110,7 +110,7 @@ func TestScatteredRefusals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p, base := setUp(t)
 			ext := filepath.Join(base, "ext")
-			write(t, filepath.Join(ext, "lab", "foreign.ibd"), "foreign")
+			writeFile(t, filepath.Join(ext, "lab", "foreign.ibd"), "foreign")
 			if c.spoil != nil {
 				c.spoil(t, p, ext)
 			}
@@ -134,64 +134,64 @@ func TestScatteredRefusals(t *testing.T) {
 		})
 	}
 	for _, path := range []string{"t.fara", "../x.ibd", "", "/ext//x.ibd", "/ext/../x.ibd"} {
-		if _, err := locate(path); err == nil {
+		if _, err := locateTablespace(path); err == nil {
 			t.Errorf("%q was taken", path)
 		}
 	}
 }
 
-// TestClaim: tablespaces come and go between the copy and the stop.
-func TestClaim(t *testing.T) {
-	f := newFarAway(t)
+// TestClaimTablespacesTracksCreatedAndDropped: tablespaces come and go between the copy and the stop.
+func TestClaimTablespacesTracksCreatedAndDropped(t *testing.T) {
+	f := newTablespaceFixture(t)
 	var claimed []ManagedDir
 	claim := func(own, wanted []string) (err error) {
-		claimed, err = ClaimTablespaces(f.all, own, wanted)
+		claimed, err = ClaimTablespaces(f.dirs, own, wanted)
 		return err
 	}
-	must(t, claim(f.own[:1], f.wanted[:1]))
-	wantError(t, claim(f.own[:1], f.wanted), "lab/far.ibd already exists") // dropped there, and now another's
+	must(t, claim(f.live[:1], f.wanted[:1]))
+	wantError(t, claim(f.live[:1], f.wanted), "lab/far.ibd already exists") // dropped there, and now another's
 	elsewhere := filepath.Join(f.ext, "new", "t.ibd")
-	write(t, elsewhere, "live")
-	wantError(t, claim(append(f.own, elsewhere), f.wanted), "has appeared")
-	wantError(t, claim(append([]string{filepath.Join(f.ext, "gone", "t.ibd")}, f.own...), f.wanted), "check that it is mounted")
+	writeFile(t, elsewhere, "live")
+	wantError(t, claim(append(f.live, elsewhere), f.wanted), "has appeared")
+	wantError(t, claim(append([]string{filepath.Join(f.ext, "gone", "t.ibd")}, f.live...), f.wanted), "check that it is mounted")
 	created := filepath.Join(f.ext, "lab", "fresh.ibd")
-	write(t, created, "live")
-	wantError(t, claim(f.own, f.wanted), "fresh.ibd already exists")
-	must(t, claim(append(f.own, created), f.wanted))
-	must(t, swapOf(t, f.p, claimed...).Apply())
-	if got := f.lines(t); !sameLines(got+"\n", farNew+"\nnew/t.ibd live\n") {
+	writeFile(t, created, "live")
+	wantError(t, claim(f.live, f.wanted), "fresh.ibd already exists")
+	must(t, claim(append(f.live, created), f.wanted))
+	must(t, newSwap(t, f.staging, claimed...).Apply())
+	if got := f.listFiles(t); !sameLines(got+"\n", filesAfterSwap+"\nnew/t.ibd live\n") {
 		t.Errorf("got\n%s", got)
 	}
 }
 
-// TestScatteredStrangerStops: a file of another's that appears at a path of the
+// TestForeignFileAtTablespacePathStopsSwap: a file of another's that appears at a path of the
 // copy's is neither moved nor replaced.
-func TestScatteredStrangerStops(t *testing.T) {
-	f := newFarAway(t)
-	s := swapOf(t, f.p, f.all...)
-	write(t, filepath.Join(f.ext, "lab", "fresh.ibd"), "foreign")
+func TestForeignFileAtTablespacePathStopsSwap(t *testing.T) {
+	f := newTablespaceFixture(t)
+	s := newSwap(t, f.staging, f.dirs...)
+	writeFile(t, filepath.Join(f.ext, "lab", "fresh.ibd"), "foreign")
 	if err := s.Apply(); err == nil {
 		t.Fatal("it was replaced")
 	}
 	must(t, s.Revert())
-	if got := f.lines(t); !sameLines(got+"\n", farOld+"\nlab/fresh.ibd foreign\n") {
+	if got := f.listFiles(t); !sameLines(got+"\n", filesBeforeSwap+"\nlab/fresh.ibd foreign\n") {
 		t.Errorf("got\n%s", got)
 	}
 }
 
-// TestAdoptRefusesStrangers: only the copy's own tablespaces are taken up, and
+// TestAdoptRefusesForeignFiles: only the copy's own tablespaces are taken up, and
 // no link is one.
-func TestAdoptRefusesStrangers(t *testing.T) {
+func TestAdoptRefusesForeignFiles(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
-	write(t, filepath.Join(ext, "far.ibd"), "old")
+	writeFile(t, filepath.Join(ext, "far.ibd"), "old")
 	all, err := AddTablespaceDirs(p, nil, []string{filepath.Join(ext, "far.ibd")}, nil)
 	must(t, err)
 	o := all[0]
 	at := func(name string) []string { return []string{filepath.Join(ext, name)} }
 	must(t, o.Prepare("r0"))
-	write(t, filepath.Join(o.IncomingDir(""), "far.ibd"), "new")
-	write(t, filepath.Join(o.IncomingDir(""), "other.ibd"), "of whom?")
+	writeFile(t, filepath.Join(o.IncomingDir(""), "far.ibd"), "new")
+	writeFile(t, filepath.Join(o.IncomingDir(""), "other.ibd"), "of whom?")
 	wantError(t, o.Adopt(at("far.ibd")), "other.ibd in")
 	must(t, os.Remove(filepath.Join(o.IncomingDir(""), "other.ibd")))
 	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "no such file")
@@ -200,17 +200,17 @@ func TestAdoptRefusesStrangers(t *testing.T) {
 	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "is a symbolic link")
 }
 
-// TestLinks: a flat copy's tablespaces are taken to where their links name,
+// TestLinkedTablespaceIsStagedAtItsTarget: a flat copy's tablespaces are taken to where their links name,
 // and another schema's of the same name is left.
-func TestLinks(t *testing.T) {
+func TestLinkedTablespaceIsStagedAtItsTarget(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
 	must(t, os.MkdirAll(filepath.Join(ext, "db"), 0o755))
 	newDatadir(t, p.Path(datadir.NameNew), "new")
 	flat := mustRef(t, p.Path(datadir.NameNew))
 	target := filepath.Join(ext, "db", "t.ibd")
-	write(t, filepath.Join(flat.Path, "db", "t.isl"), target+"\n")
-	write(t, filepath.Join(flat.Path, "other", "t.ibd"), "stays")
+	writeFile(t, filepath.Join(flat.Path, "db", "t.isl"), target+"\n")
+	writeFile(t, filepath.Join(flat.Path, "other", "t.ibd"), "stays")
 	must(t, datadir.ApplyOwnership(t.Context(), flat, p.Live, nil))
 	links, err := HideLinks(flat)
 	must(t, err)
@@ -228,26 +228,26 @@ func TestLinks(t *testing.T) {
 	if exists(filepath.Join(flat.Path, "db", "t.ibd")) || !exists(filepath.Join(flat.Path, "other", "t.ibd")) || !exists(filepath.Join(flat.Path, "mysql.ibd")) {
 		t.Errorf("the copy is\n%s", snapshot(t, flat.Path))
 	}
-	must(t, swapOf(t, p, all...).Apply())
+	must(t, newSwap(t, p, all...).Apply())
 	if text, err := os.ReadFile(target); err != nil || string(text) != "new" {
 		t.Errorf("%q, %v", text, err)
 	}
 	for i, bad := range []string{"relative/t.ibd", "/ext/db/other.ibd", "", "/ext/../t.ibd"} {
 		dir := filepath.Join(base, fmt.Sprint("bad", i))
-		write(t, filepath.Join(dir, "db", "t.isl"), bad)
+		writeFile(t, filepath.Join(dir, "db", "t.isl"), bad)
 		if _, err := HideLinks(mustRef(t, dir)); err == nil {
 			t.Errorf("a link to %q was taken", bad)
 		}
 	}
 }
 
-// TestLostTablespaceStops: MySQL would start without it.
-func TestLostTablespaceStops(t *testing.T) {
-	f := newFarAway(t)
-	s := swapOf(t, f.p, f.all...)
+// TestMissingTablespaceStopsSwap: MySQL would start without it.
+func TestMissingTablespaceStopsSwap(t *testing.T) {
+	f := newTablespaceFixture(t)
+	s := newSwap(t, f.staging, f.dirs...)
 	s.Tablespaces = f.wanted
-	must(t, os.Remove(filepath.Join(f.all[0].IncomingDir(""), "g.ibd")))
-	if wantError(t, s.Apply(), "g.ibd is not among the new files"); f.lines(t) != farOld {
-		t.Errorf("got\n%s", f.lines(t))
+	must(t, os.Remove(filepath.Join(f.dirs[0].IncomingDir(""), "g.ibd")))
+	if wantError(t, s.Apply(), "g.ibd is not among the new files"); f.listFiles(t) != filesBeforeSwap {
+		t.Errorf("got\n%s", f.listFiles(t))
 	}
 }
