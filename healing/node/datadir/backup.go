@@ -14,136 +14,152 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"resilver/watchdog/sys/asuser"
 	"resilver/watchdog/sys/stall"
-
-	"golang.org/x/sys/unix"
 )
 
-// File is one file of a backup, by its path in it.
+// File describes one file of a backup in its manifest.
 type File struct {
-	Path   string `json:"path"`
+	Path   string `json:"path"` // relative to the backup's data directory
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
 }
 
-// BackupOptions is a copy that is to be left as a backup: in Into/ID, with data/ and
+// BackupOptions are the arguments of SaveBackup. The backup is the directory Dir/ID, which contains data/ and
 // manifest.json.
 type BackupOptions struct {
-	Dir       Ref // see ResolveBackupDir
+	Dir       Ref // the result of ResolveBackupDir
 	ID        string
-	Copy      Ref      // in the staging area
-	Exclude   []string // files that do not go with it, as Own takes them
-	Manifest  func([]File) ([]byte, error)
-	MinFree   func(total int64) int64 // bytes to keep free on a file system of that size
-	Failpoint func(point string)      // for crash tests
+	Copy      Ref                          // the clone in the staging area
+	Exclude   []string                     // files to leave out, in the pattern syntax of ApplyOwnership
+	Manifest  func([]File) ([]byte, error) // returns the content of manifest.json
+	MinFree   func(total int64) int64      // bytes to keep free on a file system of that size
+	Failpoint func(point string)           // for crash tests
 }
 
-// ResolveBackupDir is the directory that the operator names for backups: one of those
-// allowed, or below one of them, that exists, wherever links lead. Only its
-// owner and its group may write to it.
-func ResolveBackupDir(path string, allowed []string) (into Ref, err error) {
+// ResolveBackupDir validates the directory that the operator has named for backups. After resolving symbolic links,
+// it must be one of the allowed directories or below one. It must exist, and must not be world-writable.
+func ResolveBackupDir(path string, allowed []string) (backupDir Ref, err error) {
 	err = withResolvedDir(path, func(dir *asuser.Dir) error {
-		inside := func(top string) bool {
-			top, err := filepath.EvalSymlinks(top)
-			return err == nil && Within(dir.Path, top)
+		containsDir := func(root string) bool {
+			resolved, err := filepath.EvalSymlinks(root)
+			return err == nil && Within(dir.Path, resolved)
 		}
-		if !slices.ContainsFunc(allowed, inside) {
+		if !slices.ContainsFunc(allowed, containsDir) {
 			return fmt.Errorf("%s is outside the allowed directories: %s", path, strings.Join(allowed, ", "))
 		}
 		if dir.Mode&0o002 != 0 {
 			return fmt.Errorf("%s is world-writable", path)
 		}
-		into = RefOfDir(dir)
+
+		backupDir = RefOfDir(dir)
 		return nil
 	})
-	return into, err
+	return backupDir, err
 }
 
-// CheckBackupDir says that a directory for backups is neither in the datadir nor in the
-// staging area.
-func (p StagingArea) CheckBackupDir(into Ref) error {
-	for _, mine := range []string{p.Live.Path, p.Root} {
-		if Within(into.Path, mine) {
-			return fmt.Errorf("%s is inside %s", into.Path, mine)
+// CheckBackupDir returns an error if backupDir is inside the datadir or the staging area.
+func (s StagingArea) CheckBackupDir(backupDir Ref) error {
+	for _, reserved := range []string{s.Live.Path, s.Root} {
+		if Within(backupDir.Path, reserved) {
+			return fmt.Errorf("%s is inside %s", backupDir.Path, reserved)
 		}
 	}
 	return nil
 }
 
+// partialBackupName returns the hidden name that a backup has until it is complete.
 func partialBackupName(id string) string { return ".resilver-" + id }
 
-// PartialBackupPath is where Keep leaves what did not come to its end.
-func PartialBackupPath(into Ref, id string) string {
-	return filepath.Join(into.Path, partialBackupName(id))
+// PartialBackupPath returns the path at which SaveBackup leaves an incomplete backup.
+func PartialBackupPath(backupDir Ref, id string) string {
+	return filepath.Join(backupDir.Path, partialBackupName(id))
 }
 
-// SaveBackup leaves the copy as a backup and returns its path. The name appears only
-// when everything under it is written and synced; on the file system of the
-// copy nothing is written twice. After an error RemovePartialBackup removes what there
-// is of it.
-func (p StagingArea) SaveBackup(ctx context.Context, k BackupOptions) (_ string, err error) {
+// SaveBackup saves the staged clone as a backup and returns its path. The backup gets its final name only after all
+// of it is written and synced. A clone on the same file system is moved rather than copied. After an error, call
+// RemovePartialBackup.
+func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (_ string, err error) {
 	defer wrapError(&err, "save the backup")
-	if live, err := RefOf(p.Live.Path); err != nil || live.Same(k.Copy) || k.Copy.Path != p.Path(NameNew) {
-		return "", errors.Join(fmt.Errorf("%s is not a staged clone", k.Copy.Path), err)
+
+	live, err := RefOf(s.Live.Path)
+	if err != nil || live.Same(opts.Copy) || opts.Copy.Path != s.Path(NameNew) {
+		return "", errors.Join(fmt.Errorf("%s is not a staged clone", opts.Copy.Path), err)
 	}
-	if err := errors.Join(CheckID(k.ID), p.CheckBackupDir(k.Dir)); err != nil {
+	if err := errors.Join(CheckID(opts.ID), s.CheckBackupDir(opts.Dir)); err != nil {
 		return "", err
 	}
-	if err = k.Copy.With(checkNotInUse); err == nil {
-		err = k.Copy.With(func(dir *asuser.Dir) error { return removeMatching(dir, k.Exclude) })
+	if err := opts.Copy.With(checkNotInUse); err != nil {
+		return "", err
 	}
+
+	err = opts.Copy.With(func(clone *asuser.Dir) error { return removeMatching(clone, opts.Exclude) })
 	if err != nil {
 		return "", err
 	}
-	return filepath.Join(k.Dir.Path, k.ID), k.Dir.With(func(into *asuser.Dir) error {
-		dir, err := into.Mkdir(partialBackupName(k.ID), 0o700, asuser.Owner{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())})
+
+	err = opts.Dir.With(func(backupDir *asuser.Dir) error {
+		self := asuser.Owner{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
+		partial, err := backupDir.Mkdir(partialBackupName(opts.ID), 0o700, self)
 		if err != nil {
 			return err
 		}
-		defer dir.Close()
-		if err := asuser.With(p.Root, func(area *asuser.Dir) error { return k.writeContents(ctx, area, dir) }); err != nil {
+		defer partial.Close()
+
+		err = asuser.With(s.Root, func(staging *asuser.Dir) error { return opts.writeContents(ctx, staging, partial) })
+		if err != nil {
 			return err
 		}
-		k.Failpoint("keep.written")
-		return errors.Join(into.Rename(partialBackupName(k.ID), into, k.ID), into.Sync())
+
+		opts.Failpoint("keep.written")
+		return errors.Join(backupDir.Rename(partialBackupName(opts.ID), backupDir, opts.ID), backupDir.Sync())
 	})
+	return filepath.Join(opts.Dir.Path, opts.ID), err
 }
 
-// writeContents brings the copy into dir as data: by its name where it is on the same
-// file system, else byte by byte. Then it writes the manifest.
-func (k BackupOptions) writeContents(ctx context.Context, area, dir *asuser.Dir) error {
+// writeContents moves the clone from the staging area to data/ in the backup, or copies it if the backup is on
+// another file system. It then writes the manifest, with a checksum of every file.
+func (opts BackupOptions) writeContents(ctx context.Context, staging, backup *asuser.Dir) error {
 	progress := &copyProgress{ctx: ctx, started: time.Now()}
 	defer stall.Report(ctx, stall.Status{})
 
-	var sums []*hashedFile
-	how := asuser.CopyOptions{As: "data", Sync: true, Tee: func(path string) io.Writer {
-		sums = append(sums, &hashedFile{Hash: sha256.New(), path: path})
-		return io.MultiWriter(sums[len(sums)-1], progress)
+	var hashed []*hashedFile
+	copyOpts := asuser.CopyOptions{As: "data", Sync: true, Tee: func(path string) io.Writer {
+		file := &hashedFile{Hash: sha256.New(), path: path}
+		hashed = append(hashed, file)
+		return io.MultiWriter(file, progress)
 	}}
-	err := area.Rename(NameNew, dir, how.As)
-	if err == nil {
-		err = errors.Join(area.Sync(), dir.Copy(ctx, how.As, how))
-	} else if how.To = dir; errors.Is(err, unix.EXDEV) {
-		if err = CheckSpace(area, []string{NameNew}, dir.Path, k.MinFree); err == nil {
-			err = area.Copy(ctx, NameNew, how)
+
+	err := staging.Rename(NameNew, backup, copyOpts.As)
+	switch {
+	case err == nil:
+		// Without a destination, Copy only reads the files, which computes their checksums.
+		err = errors.Join(staging.Sync(), backup.Copy(ctx, copyOpts.As, copyOpts))
+	case errors.Is(err, unix.EXDEV):
+		if err := CheckSpace(staging, []string{NameNew}, backup.Path, opts.MinFree); err != nil {
+			return err
 		}
+		copyOpts.To = backup
+		err = staging.Copy(ctx, NameNew, copyOpts)
 	}
 	if err != nil {
 		return err
 	}
+
 	var files []File
-	for _, s := range sums {
-		files = append(files, File{Path: s.path, Bytes: s.bytes, SHA256: hex.EncodeToString(s.Sum(nil))})
+	for _, file := range hashed {
+		files = append(files, File{Path: file.path, Bytes: file.bytes, SHA256: hex.EncodeToString(file.Sum(nil))})
 	}
-	manifest, err := k.Manifest(files)
+	manifest, err := opts.Manifest(files)
 	if err != nil {
 		return err
 	}
-	return dir.Write("manifest.json", manifest, 0o600)
+	return backup.Write("manifest.json", manifest, 0o600)
 }
 
-// copyProgress reports the bytes that are written to it as progress.
+// copyProgress is an io.Writer that reports the number of bytes written to it to the stall detector.
 type copyProgress struct {
 	ctx     context.Context
 	started time.Time
@@ -152,39 +168,46 @@ type copyProgress struct {
 
 func (p *copyProgress) Write(b []byte) (int, error) {
 	p.bytes += int64(len(b))
-	stall.Report(p.ctx, stall.Status{Activity: "saving the backup", Bytes: p.bytes, Elapsed: time.Since(p.started), Advanced: true})
+	stall.Report(p.ctx, stall.Status{
+		Activity: "saving the backup",
+		Bytes:    p.bytes,
+		Elapsed:  time.Since(p.started),
+		Advanced: true,
+	})
 	return len(b), nil
 }
 
-// hashedFile is a file that is being read.
+// hashedFile is an io.Writer that computes the checksum and the size of one file.
 type hashedFile struct {
 	hash.Hash
 	path  string
 	bytes int64
 }
 
-func (s *hashedFile) Write(b []byte) (int, error) {
-	s.bytes += int64(len(b))
-	return s.Hash.Write(b)
+func (f *hashedFile) Write(b []byte) (int, error) {
+	f.bytes += int64(len(b))
+	return f.Hash.Write(b)
 }
 
-// RemovePartialBackup removes what Keep has left that did not come to its end. Where
-// another directory is at the path it fails with ErrDirReplaced, and touches nothing.
-func RemovePartialBackup(into Ref, id string) (err error) {
+// RemovePartialBackup removes the incomplete backup that SaveBackup has left, if any. If backupDir has been replaced
+// by another directory, it removes nothing and returns ErrDirReplaced.
+func RemovePartialBackup(backupDir Ref, id string) (err error) {
 	defer wrapError(&err, "remove an unfinished backup")
-	now, err := RefOf(into.Path)
+
+	current, err := RefOf(backupDir.Path)
 	if err := errors.Join(CheckID(id), err); err != nil {
 		return err
 	}
-	if now.Ino != into.Ino {
-		return fmt.Errorf("%w: expected %s, found %s", ErrDirReplaced, into, now)
+	if current.Ino != backupDir.Ino {
+		return fmt.Errorf("%w: expected %s, found %s", ErrDirReplaced, backupDir, current)
 	}
-	left, err := RefOf(filepath.Join(into.Path, partialBackupName(id)))
+
+	partial, err := RefOf(PartialBackupPath(backupDir, id))
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // kept, or never begun
+		return nil // the backup was completed, or never started
 	}
 	if err != nil {
 		return err
 	}
-	return left.remove()
+	return partial.remove()
 }

@@ -6,15 +6,24 @@
 // area, or if its inode is not the expected one. All file operations run as mysqld's user, through
 // watchdog/sys/asuser.
 //
-// Where to start:
+// # Terms
+//
+//   - The staging area is the directory in which a rebuild prepares a clone of another server's data.
+//   - The quarantine is its subdirectory old/. It keeps the datadirs that rebuilds have replaced, so that a rebuild
+//     can be rolled back. Each has a metadata file, old/<id>.json.
+//   - An external quarantine keeps those files of an old datadir that were stored outside it, such as binary logs.
+//
+// # Files
+//
 //   - ref.go: opening and deleting directories by inode
 //   - inspect.go: inspecting the live datadir
 //   - staging.go: the staging area, and the check that it can be swapped with the datadir
-//   - ownership.go: giving a copy the attributes of the live datadir
-//   - smallfiles.go: the marker, the repair note, and the server's own small files
+//   - ownership.go: giving a clone the attributes and the node-specific files of the live datadir
+//   - markers.go: the no-start marker and the repair marker
+//   - smallfiles.go: editing and syncing the server's own files, including mysqld-auto.cnf
 //   - lock.go: the lock that prevents a server from starting
-//   - quarantine.go, prune.go: keeping and deleting old datadirs, with their labels and archives
+//   - quarantine.go, prune.go: keeping and deleting old datadirs, with their metadata and archives
 //   - rowfiles.go: saved rows that were replaced, or that only this replica had
-//   - backup.go: a copy that is kept as a backup
+//   - backup.go: saving a clone as a backup
 //   - space.go: free space and directory sizes
 package datadir

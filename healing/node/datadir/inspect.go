@@ -11,76 +11,80 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// Dir is a datadir as it was found.
+// Dir holds the attributes of a datadir at the time of Inspect.
 type Dir struct {
-	Ref                     // Path has no symbolic link in it
-	asuser.Owner            // what every file of a copy gets, to be like the datadir's
+	Ref                     // its Path contains no symbolic link
+	asuser.Owner            // of the datadir; every file of a clone gets this owner
 	Mode           uint32   // permission bits
-	MountPoint     bool     // a file system is mounted at it
-	Mounts         []string // file systems mounted inside it
+	MountPoint     bool     // the datadir itself is a mount point
+	Mounts         []string // mount points inside the datadir
 	LinkedDirs     []string // entries that are symbolic links to directories
-	ParentWritable bool     // by this process
+	ParentWritable bool     // this process may write to the parent directory
 }
 
-// Inspect looks at a datadir. It refuses a path that is empty, relative, the
-// root directory or not a directory, and a directory that does not hold the
-// mysql schema (mysql.ibd or mysql/). The system tablespace may lie elsewhere.
-func Inspect(datadir string) (d Dir, err error) {
+// Inspect reads the attributes of a datadir. It refuses a path that is empty, relative, the root directory or not a
+// directory, and a directory without the mysql schema (mysql.ibd or mysql/). It does not require the system
+// tablespace, which may be stored elsewhere.
+func Inspect(datadir string) (info Dir, err error) {
 	defer wrapError(&err, "inspect datadir")
+
 	err = withResolvedDir(datadir, func(dir *asuser.Dir) (err error) {
-		file, _ := dir.Stat("mysql.ibd")
-		if schema, _ := dir.Stat("mysql"); !file.IsFile() && !schema.IsDir() {
+		schemaFile, _ := dir.Stat("mysql.ibd")
+		schemaDir, _ := dir.Stat("mysql")
+		if !schemaFile.IsFile() && !schemaDir.IsDir() {
 			return fmt.Errorf("%s does not look like a datadir: it contains neither mysql.ibd nor mysql/", dir.Path)
 		}
-		d = Dir{Ref: RefOfDir(dir), Mode: dir.Mode & 0o7777, ParentWritable: Writable(filepath.Dir(dir.Path))}
-		if d.Owner, err = dir.OwnerOf("."); err != nil {
+
+		info = Dir{Ref: RefOfDir(dir), Mode: dir.Mode & 0o7777, ParentWritable: Writable(filepath.Dir(dir.Path))}
+		if info.Owner, err = dir.OwnerOf("."); err != nil {
 			return err
 		}
-		if d.LinkedDirs, err = symlinkedDirs(dir); err != nil {
+		if info.LinkedDirs, err = symlinkedDirs(dir); err != nil {
 			return err
 		}
-		d.MountPoint, d.Mounts, err = mountsAt(dir.Path)
+		info.MountPoint, info.Mounts, err = mountsAt(dir.Path)
 		return err
 	})
-	return d, err
+	return info, err
 }
 
-// Writable says that this process may make names in a directory.
+// Writable reports whether this process may create entries in dir.
 func Writable(dir string) bool {
 	return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS) == nil
 }
 
-// symlinkedDirs lists the symbolic links at the top of dir that lead to
-// directories. Links to anything else, as some images keep for the socket,
-// carry no data.
-func symlinkedDirs(dir *asuser.Dir) (out []string, err error) {
+// symlinkedDirs lists the entries of dir that are symbolic links to directories. Other links carry no data; some
+// container images have one for the socket.
+func symlinkedDirs(dir *asuser.Dir) (links []string, err error) {
 	names, err := dir.Names()
 	for _, name := range names {
-		if entry, _ := dir.Stat(name); !entry.IsLink() { // a live datadir: entries come and go
+		entry, _ := dir.Stat(name) // a running server may have deleted it
+		if !entry.IsLink() {
 			continue
 		}
 		if target, err := os.Stat(dir.Join(name)); err == nil && target.IsDir() {
-			out = append(out, name)
+			links = append(links, name)
 		}
 	}
-	return out, err
+	return links, err
 }
 
-// mountsAt says whether path itself is a mount point of this process, and which are below it.
-func mountsAt(path string) (self bool, below []string, err error) {
+// mountsAt reports whether path is a mount point in this process's namespace, and lists the mount points below it.
+func mountsAt(path string) (isMountPoint bool, below []string, err error) {
 	mounts, err := proc.Mounts()
-	self, below = filterMounts(mounts, path)
-	return self, below, err
+	isMountPoint, below = filterMounts(mounts, path)
+	return isMountPoint, below, err
 }
 
-func filterMounts(mounts []proc.Mount, path string) (self bool, below []string) {
+// filterMounts reports whether one of the mounts is at path, and lists the mount points below path.
+func filterMounts(mounts []proc.Mount, path string) (isMountPoint bool, below []string) {
 	for _, mount := range mounts {
 		switch {
 		case mount.Point == path:
-			self = true
+			isMountPoint = true
 		case Within(mount.Point, path):
 			below = append(below, mount.Point)
 		}
 	}
-	return self, below
+	return isMountPoint, below
 }

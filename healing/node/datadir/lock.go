@@ -13,10 +13,21 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// InUseError says that a process has a datadir open.
+// SystemTablespace is the first file of innodb_data_file_path. Every server locks it before it opens any other file.
+const SystemTablespace = "ibdata1"
+
+// CheckSystemTablespace returns a *LayoutError unless the system tablespace is a regular file in dataHome.
+func CheckSystemTablespace(dataHome string) error {
+	if info, err := os.Lstat(filepath.Join(dataHome, SystemTablespace)); err != nil || !info.Mode().IsRegular() {
+		return &LayoutError{Reason: fmt.Sprintf("no file %s in %s", SystemTablespace, dataHome)}
+	}
+	return nil
+}
+
+// InUseError means that a process holds the lock on a datadir's system tablespace.
 type InUseError struct {
 	Datadir string
-	PID     int // 0: another part of resilver, or a process that cannot be seen from here
+	PID     int // 0 if the holder is another part of resilver, or is not visible from this process
 }
 
 func (e *InUseError) Error() string {
@@ -26,22 +37,24 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("datadir %s is in use by process %d", e.Datadir, e.PID)
 }
 
-// LockSystemTablespace takes the lock on ibdata1 that InnoDB takes
-// (os_file_lock: a write lock on the whole file), so that a mysqld started by
-// mistake does not boot: it says "Unable to lock ./ibdata1" and tries again
-// for 100 seconds, so it must be dealt with before unlock. The lock stays with
-// the file when its directory is exchanged or renamed, and ends with unlock or
-// with this process. A datadir in use gives an *InUseError.
+// LockSystemTablespace prevents mysqld from starting on a datadir. It takes the lock on ibdata1 that InnoDB takes (a
+// write lock on the whole file; see os_file_lock), or returns an *InUseError if that lock is held.
 //
-// It belongs to the open file, not to the process as mysqld's own does, so
-// that looking at the file elsewhere in this process does not lose it.
+// A mysqld that is started by mistake logs "Unable to lock ./ibdata1" and retries for 100 seconds, so the caller must
+// deal with it before calling unlock. The lock follows the file when its directory is exchanged or renamed. It lasts
+// until unlock is called or this process exits.
+//
+// Unlike mysqld's lock, this one belongs to the open file rather than to the process. It is therefore not lost when
+// other code in this process opens and closes the same file.
 func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 	defer wrapError(&err, "lock system tablespace")
+
 	err = asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
 		f, _, err := dir.OpenAny(SystemTablespace, os.O_RDWR)
 		if err != nil {
 			return err
 		}
+
 		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
 			pid, _, _ := lockHolder(dir)
@@ -50,23 +63,25 @@ func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 		if err != nil {
 			return errors.Join(err, f.Close())
 		}
+
 		unlock = f.Close
 		return nil
 	})
 	return unlock, err
 }
 
-// lockHolder tells which process holds the lock on the system tablespace of dir, by
-// F_GETLK, checked against /proc where it can be read; one that cannot be
-// named, such as this process itself, has pid 0. The error is fs.ErrNotExist
-// where there is no ibdata1. It asks again where the lock and /proc do not
-// agree: the process may have ended in between.
+// lockHolder reports whether the system tablespace in dir is locked, and by which process. The pid is 0 if the kernel
+// does not name the holder, as for a lock of this process. The error is fs.ErrNotExist if there is no ibdata1.
+//
+// The answer of F_GETLK is checked against /proc if that is readable. If the two disagree, lockHolder tries again,
+// because the process may have exited in between.
 func lockHolder(dir *asuser.Dir) (pid int, held bool, err error) {
-	f, st, err := dir.OpenAny(SystemTablespace, os.O_RDONLY)
+	f, info, err := dir.OpenAny(SystemTablespace, os.O_RDONLY)
 	if err != nil {
 		return 0, false, err
 	}
 	defer f.Close()
+
 	for range 3 {
 		lock := unix.Flock_t{Type: unix.F_WRLCK}
 		if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil {
@@ -78,47 +93,37 @@ func lockHolder(dir *asuser.Dir) (pid int, held bool, err error) {
 		if lock.Pid <= 0 {
 			return 0, true, nil
 		}
+
 		pid = int(lock.Pid)
-		if err = checkFileIsOpen(pid, Ref{Dev: st.Dev, Ino: st.Ino}); err == nil {
+		err = checkFileIsOpen(pid, Ref{Dev: info.Dev, Ino: info.Ino})
+		if err == nil {
 			return pid, true, nil
 		}
 	}
 	return pid, true, err
 }
 
-// checkFileIsOpen fails where /proc shows that process pid does not have the file
-// open. Where it cannot be read nothing is known, and the lock stands alone.
+// checkFileIsOpen returns an error if /proc shows that process pid, the reported holder of the lock, does not have
+// the file open. Without permission to read /proc it returns nil, and the report is accepted unchecked.
 func checkFileIsOpen(pid int, file Ref) error {
-	fds := proc.Path(pid, "fd")
-	entries, err := os.ReadDir(fds)
+	fdDir := proc.Path(pid, "fd")
+	descriptors, err := os.ReadDir(fdDir)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
 	if err != nil {
-		if errors.Is(err, fs.ErrPermission) {
-			return nil
-		}
 		return fmt.Errorf("cannot inspect process %d, which holds the lock: %w", pid, err)
 	}
-	for _, e := range entries {
-		var st unix.Stat_t
-		err := unix.Stat(filepath.Join(fds, e.Name()), &st)
+
+	for _, fd := range descriptors {
+		var stat unix.Stat_t
+		err := unix.Stat(filepath.Join(fdDir, fd.Name()), &stat)
 		if errors.Is(err, fs.ErrPermission) {
 			return nil
 		}
-		if err == nil && st.Dev == file.Dev && st.Ino == file.Ino {
+		if err == nil && stat.Dev == file.Dev && stat.Ino == file.Ino {
 			return nil
 		}
 	}
 	return fmt.Errorf("process %d is reported to hold the lock but does not have the file open", pid)
-}
-
-// SystemTablespace is the file that every server locks before it opens any
-// other: the first of innodb_data_file_path.
-const SystemTablespace = "ibdata1"
-
-// CheckSystemTablespace wants the system tablespace where the server says that it is; else
-// the error is a *LayoutError.
-func CheckSystemTablespace(home string) error {
-	if info, err := os.Lstat(filepath.Join(home, SystemTablespace)); err != nil || !info.Mode().IsRegular() {
-		return &LayoutError{Reason: fmt.Sprintf("no file %s in %s", SystemTablespace, home)}
-	}
-	return nil
 }

@@ -7,154 +7,199 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"resilver/watchdog/sys/asuser"
-	"resilver/watchdog/sys/safefile"
 )
 
-// ApplyOwnership makes a staged tree look as the live datadir does: owner, group and
-// SELinux label everywhere, the top directory included, and the top
-// directory's mode. Then it copies what preserve means from the live datadir; each keeps its
-// own owner and mode. These are small files at its top, by names or patterns (path.Match), such
-// as auto.cnf or *.pem. With a slash it is a path: dir/name and dir/* are files of that
-// directory, and dir/ is the directory alone, which a server wants to write to. What is not
-// there is fine.
+// ApplyOwnership gives every file and directory of a staged clone the owner, group and SELinux label of the live
+// datadir, and gives its top directory the datadir's mode. It then copies the files that match preserve from the live
+// datadir into the clone. These keep their own owner and mode.
 //
-// It refuses a staged tree with symbolic links, hard links, special files or
-// another file system in it, and a preserved name that is not a small regular
-// file. It ends with ctx; a second call does the rest.
+// Each element of preserve is one of the following, and need not match anything:
+//   - the name or pattern (see path.Match) of small files at the top of the datadir, such as auto.cnf or *.pem
+//   - dir/name or dir/*, for files in a subdirectory
+//   - dir/, for a directory that the server writes to; it is created without its contents
+//
+// ApplyOwnership refuses a clone that contains symbolic links, hard links, special files or another file system, and
+// a preserved file that is not small and regular. It stops when ctx is cancelled; a second call completes the work.
 func ApplyOwnership(ctx context.Context, staged Ref, live Dir, preserve []string) (err error) {
 	defer wrapError(&err, "set ownership of the staged clone")
+
 	if staged.Same(live.Ref) {
 		return errors.New("it is the live datadir")
 	}
 	if live.MountPoint {
-		live.Mode &= 0o777 // of the copy only the entries are taken, and more may not be allowed
+		// Only the clone's entries go live, and this process may not be allowed to set the special bits.
+		live.Mode &= 0o777
 	}
-	return staged.With(func(dir *asuser.Dir) error {
-		names, err := dir.Names()
-		if err == nil {
-			err = dir.ChownTree(ctx, live.Owner, names...)
-		}
-		if err == nil {
-			err = dir.SetOwnerAndMode(live.Owner, live.Mode)
-		}
+
+	return staged.With(func(clone *asuser.Dir) error {
+		names, err := clone.Names()
 		if err != nil {
 			return err
 		}
-		return errors.Join(live.With(func(from *asuser.Dir) error { return copyPreserved(from, dir, preserve, live.SELinuxLabel) }), dir.Sync())
+		if err := clone.ChownTree(ctx, live.Owner, names...); err != nil {
+			return err
+		}
+		if err := clone.SetOwnerAndMode(live.Owner, live.Mode); err != nil {
+			return err
+		}
+
+		err = live.With(func(from *asuser.Dir) error { return copyPreserved(from, clone, preserve, live.SELinuxLabel) })
+		return errors.Join(err, clone.Sync())
 	})
 }
 
-// copyPreserved copies what preserve means from one directory to another.
-func copyPreserved(from, to *asuser.Dir, preserve []string, label string) error {
-	like := func(i asuser.Info) asuser.Owner { return asuser.Owner{UID: i.Uid, GID: i.Gid, SELinuxLabel: label} }
-	return walkMatching(from, preserve, func(name string) error {
+// copyPreserved copies the files and directories that match preserve. They keep their owner and mode, and get the
+// given SELinux label.
+func copyPreserved(from, to *asuser.Dir, preserve []string, seLinuxLabel string) error {
+	ownerOf := func(info asuser.Info) asuser.Owner {
+		return asuser.Owner{UID: info.Uid, GID: info.Gid, SELinuxLabel: seLinuxLabel}
+	}
+
+	copyFile := func(name string) (err error) {
+		defer wrapError(&err, "preserve %s", name)
+
 		data, info, err := readSmallFile(from, name)
-		if err == nil {
-			err = to.WriteFor(like(info), name, data, info.Mode)
+		if err != nil {
+			return err
 		}
-		wrapError(&err, "preserve %s", name)
-		return err
-	}, func(sub *asuser.Dir, rest []string) error {
-		name := path.Base(sub.Path)
-		into, err := asuser.Open(to.Join(name))
+		return to.WriteFor(ownerOf(info), name, data, info.Mode)
+	}
+
+	copySubdir := func(subdir *asuser.Dir, patterns []string) error {
+		name := path.Base(subdir.Path)
+		target, err := asuser.Open(to.Join(name))
 		if errors.Is(err, fs.ErrNotExist) {
-			into, err = to.Mkdir(name, sub.Mode&0o777, like(sub.Info))
+			target, err = to.Mkdir(name, subdir.Mode&0o777, ownerOf(subdir.Info))
 		}
 		if err != nil {
 			return err
 		}
-		defer into.Close()
-		return copyPreserved(sub, into, rest, label)
-	})
+		defer target.Close()
+
+		return copyPreserved(subdir, target, patterns, seLinuxLabel)
+	}
+
+	return walkMatching(from, preserve, copyFile, copySubdir)
 }
 
-// CanPreserve looks for what Own would refuse of the files that preserve names,
-// and changes nothing: a copy of hours must not end there. A failure is a
-// *LayoutError that says how to mend it.
+// CanPreserve returns an error if ApplyOwnership would refuse one of the files that match preserve, so that a rebuild
+// does not fail there after hours of cloning. It changes nothing. For an unsuitable file, the error is a *LayoutError
+// that says how to fix it.
 func CanPreserve(live Dir, preserve []string) error {
 	return live.With(func(dir *asuser.Dir) error { return checkPreserved(dir, preserve) })
 }
 
+// checkPreserved returns an error unless every file in dir that matches preserve is small, regular and readable.
 func checkPreserved(dir *asuser.Dir, preserve []string) error {
-	return walkMatching(dir, preserve, func(name string) error {
-		if _, _, err := readSmallFile(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // else its owner has just replaced it
+	checkFile := func(name string) error {
+		// A file that was listed can be missing if its owner is replacing it just now.
+		if _, _, err := readSmallFile(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return &LayoutError{Reason: fmt.Sprintf("%v, so it cannot be copied into the clone: replace it with a regular file that the sidecar can read, or remove it from rebuild.preserve and the mysqld options", err)}
 		}
 		return nil
-	}, checkPreserved)
+	}
+	return walkMatching(dir, preserve, checkFile, checkPreserved)
 }
 
-// ChecksumPreserved is a checksum of the files that preserve means.
+// ChecksumPreserved returns one checksum of the paths and contents of all files that match preserve.
 func ChecksumPreserved(live Ref, preserve []string) (string, error) {
 	sum := sha256.New()
-	var add func(dir *asuser.Dir, preserve []string) error
-	add = func(dir *asuser.Dir, preserve []string) error {
-		return walkMatching(dir, preserve, func(name string) error {
+
+	var addDir func(dir *asuser.Dir, patterns []string) error
+	addDir = func(dir *asuser.Dir, patterns []string) error {
+		addFile := func(name string) error {
 			data, _, err := readSmallFile(dir, name)
 			fmt.Fprintf(sum, "%s %x\n", dir.Join(name), sha256.Sum256(data))
 			return err
-		}, add)
+		}
+		return walkMatching(dir, patterns, addFile, addDir)
 	}
-	err := live.With(func(dir *asuser.Dir) error { return add(dir, preserve) })
+
+	err := live.With(func(dir *asuser.Dir) error { return addDir(dir, preserve) })
 	return hex.EncodeToString(sum.Sum(nil)), err
 }
 
-// removeMatching removes the files that preserve means; directories stay.
-func removeMatching(dir *asuser.Dir, preserve []string) error {
-	err := walkMatching(dir, preserve, func(name string) error {
-		if info, _ := dir.Stat(name); info.IsDir() { // a schema of that name is data
-			return nil
+// removeMatching removes the files that match the patterns. It removes no directory.
+func removeMatching(dir *asuser.Dir, patterns []string) error {
+	removeFile := func(name string) error {
+		if info, _ := dir.Stat(name); info.IsDir() {
+			return nil // a schema whose name happens to match
 		}
 		return dir.Remove(name)
-	}, removeMatching)
+	}
+
+	err := walkMatching(dir, patterns, removeFile, removeMatching)
 	return errors.Join(err, dir.Sync())
 }
 
-// walkMatching calls file for each name in dir that preserve means, and below for each of its paths
-// whose first directory is there, with the rest of the path, if any.
-func walkMatching(dir *asuser.Dir, preserve []string, file func(name string) error, below func(sub *asuser.Dir, rest []string) error) error {
-	for _, pattern := range preserve {
-		if _, err := path.Match(pattern, ""); err != nil || path.Clean("/"+pattern) != "/"+strings.TrimSuffix(pattern, "/") {
+// walkMatching calls visitFile for each entry of dir that matches one of the patterns, except the no-start marker.
+// For each pattern of the form subdir/rest whose subdir exists, it then calls visitSubdir with the rest, if there is
+// any. ApplyOwnership describes the patterns. The walk stops at the first error.
+func walkMatching(
+	dir *asuser.Dir,
+	patterns []string,
+	visitFile func(name string) error,
+	visitSubdir func(subdir *asuser.Dir, patterns []string) error,
+) error {
+	for _, pattern := range patterns {
+		if !isValidPattern(pattern) {
 			return fmt.Errorf("preserve %q: invalid file name pattern", pattern)
 		}
 	}
+
 	names, err := dir.Names()
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
-		meant := slices.ContainsFunc(preserve, func(pattern string) bool { is, _ := path.Match(pattern, name); return is })
-		if err == nil && meant && name != MarkerName {
-			err = file(name)
-		}
-	}
-	for _, pattern := range preserve {
-		first, rest, deeper := strings.Cut(pattern, "/")
-		if err != nil || !deeper {
+		if name == MarkerName || !matchesAny(patterns, name) {
 			continue
 		}
-		sub, unopened := asuser.Open(dir.Join(first))
-		if errors.Is(unopened, fs.ErrNotExist) {
+		if err := visitFile(name); err != nil {
+			return err
+		}
+	}
+
+	for _, pattern := range patterns {
+		subdirName, rest, hasSubdir := strings.Cut(pattern, "/")
+		if !hasSubdir {
 			continue
 		}
-		if unopened != nil {
-			return WrapLayoutError(unopened)
+		subdir, err := asuser.Open(dir.Join(subdirName))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
 		}
-		err = below(sub, slices.DeleteFunc([]string{rest}, func(s string) bool { return s == "" }))
-		sub.Close()
+		if err != nil {
+			return WrapLayoutError(err)
+		}
+
+		var subdirPatterns []string
+		if rest != "" {
+			subdirPatterns = []string{rest}
+		}
+		err = visitSubdir(subdir, subdirPatterns)
+		subdir.Close()
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
-// readSmallFile reads a small file, whoever's it is.
-func readSmallFile(dir *asuser.Dir, name string) ([]byte, asuser.Info, error) {
-	f, info, err := dir.OpenAny(name, os.O_RDONLY)
-	if err != nil {
-		return nil, info, err
-	}
-	data, err := safefile.ReadAll(f, MaxSmallFileBytes)
-	return data, info, err
+// isValidPattern reports whether pattern is well-formed, relative and clean, so that it cannot lead out of the datadir.
+func isValidPattern(pattern string) bool {
+	_, err := path.Match(pattern, "")
+	return err == nil && path.Clean("/"+pattern) == "/"+strings.TrimSuffix(pattern, "/")
+}
+
+func matchesAny(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		matches, _ := path.Match(pattern, name)
+		return matches
+	})
 }

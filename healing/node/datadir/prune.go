@@ -10,180 +10,204 @@ import (
 	"strings"
 	"time"
 
-	"resilver/watchdog/sys/asuser"
-
 	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/asuser"
 )
 
-// Limits of the quarantine.
+// Limits determine which old datadirs Prune deletes.
 type Limits struct {
 	Now       time.Time
-	Retention time.Duration // older ones go
-	// MinFree is how many bytes are wanted free on a file system of that size,
-	// that of the area and those of the shelves; nil: do not look.
+	Retention time.Duration // datadirs that have been in quarantine for longer are deleted
+	// MinFree returns how many bytes should be free on a file system of that size. It applies to the file systems of
+	// the staging area and of the external quarantines. If it is nil, free space is not checked.
 	MinFree func(total int64) int64
 }
 
-// Prune removes old datadirs, oldest first: those older than Keep, and then
-// as many as it takes to have MinFree bytes free. The newest stays, unless it was
-// given up (MarkForDeletion). What is not whole any more goes first. It returns what was
-// removed, also with an error.
-func (p StagingArea) Prune(l Limits) ([]Quarantined, error) {
-	kept, orphans, err := p.listQuarantine()
+// Prune deletes old datadirs from the quarantine. It first completes the deletions that have already begun. Then,
+// oldest first, it deletes those that exceed the retention, and as many more as it takes to free MinFree bytes. It
+// keeps the newest, unless MarkForDeletion was called for it. It returns what it has deleted, even with an error.
+func (s StagingArea) Prune(limits Limits) ([]Quarantined, error) {
+	all, unfinished, err := s.listQuarantine()
 	if err != nil {
 		return nil, err
 	}
-	// What is not whole any more is nothing to go back to.
-	for _, k := range kept {
-		if k.Deleting {
-			orphans = append(orphans, k)
-		}
-	}
-	kept = slices.DeleteFunc(kept, func(k Quarantined) bool { return k.Deleting })
-	if len(kept) > 0 {
-		kept = kept[1:]
-	}
-	var removed []Quarantined
-	var failed []error
-	remove := func(k Quarantined) {
-		// Another process may use this one; the others can go.
-		if err := p.deleteQuarantined(k); err != nil {
-			failed = append(failed, err)
+
+	// A partly deleted datadir is of no use for a rollback, so it does not count as the newest.
+	var candidates []Quarantined
+	for _, old := range all {
+		if old.Deleting {
+			unfinished = append(unfinished, old)
 		} else {
-			removed = append(removed, k)
+			candidates = append(candidates, old)
 		}
 	}
-	for _, k := range orphans {
-		remove(k)
+	if len(candidates) > 0 {
+		candidates = candidates[1:] // keep the newest
 	}
-	for _, k := range slices.Backward(kept) {
-		old := l.Now.Sub(k.Since) > l.Retention
-		if !old && l.MinFree != nil {
-			if old, err = p.isLowOnSpace(k, l.MinFree); err != nil {
-				return removed, fmt.Errorf("prune old datadirs: %w", err)
+
+	var deleted []Quarantined
+	var failures []error
+	tryDelete := func(old Quarantined) {
+		// Another process may be using this datadir. That must not prevent deleting the others.
+		if err := s.deleteQuarantined(old); err != nil {
+			failures = append(failures, err)
+		} else {
+			deleted = append(deleted, old)
+		}
+	}
+
+	for _, old := range unfinished {
+		tryDelete(old)
+	}
+	for _, old := range slices.Backward(candidates) {
+		shouldDelete := limits.Now.Sub(old.Since) > limits.Retention
+		if !shouldDelete && limits.MinFree != nil {
+			if shouldDelete, err = s.isLowOnSpace(old, limits.MinFree); err != nil {
+				return deleted, fmt.Errorf("prune old datadirs: %w", err)
 			}
 		}
-		if old {
-			remove(k)
+		if shouldDelete {
+			tryDelete(old)
 		}
 	}
-	return removed, errors.Join(failed...)
+	return deleted, errors.Join(failures...)
 }
 
-// isLowOnSpace says whether a file system that k takes room on has too little left.
-func (p StagingArea) isLowOnSpace(k Quarantined, want func(total int64) int64) (bool, error) {
-	paths := []string{p.Root}
-	for _, shelf := range k.ExternalQuarantines {
-		paths = append(paths, shelf.Path)
+// isLowOnSpace reports whether any file system that holds a part of the old datadir has less than minFree free.
+func (s StagingArea) isLowOnSpace(old Quarantined, minFree func(total int64) int64) (bool, error) {
+	paths := []string{s.Root}
+	for _, external := range old.ExternalQuarantines {
+		paths = append(paths, external.Path)
 	}
+
 	for _, path := range paths {
 		free, total, err := Free(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err != nil || int64(free) < want(int64(total)) {
-			return err == nil, err
+		if err != nil {
+			return false, err
+		}
+		if int64(free) < minFree(int64(total)) {
+			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// deleteQuarantined removes the shelves first, the archive after the datadir, and the label
-// last: as long as anything is left of an old datadir its label says what.
-func (p StagingArea) deleteQuarantined(k Quarantined) (err error) {
+// deleteQuarantined deletes an old datadir's external quarantines, the datadir, its archive and its metadata file, in
+// that order. So after a crash, the metadata still describes whatever is left.
+func (s StagingArea) deleteQuarantined(old Quarantined) (err error) {
 	defer wrapError(&err, "prune old datadirs")
-	// A full disk may have no room for the mark, and room is what is wanted.
-	if err := p.markDeleting(k); err != nil && !errors.Is(err, unix.ENOSPC) {
+
+	// A full disk may have no room for the updated metadata, and must not prevent freeing space.
+	if err := s.markDeleting(old); err != nil && !errors.Is(err, unix.ENOSPC) {
 		return err
 	}
-	for _, shelf := range k.ExternalQuarantines {
-		if err := DiscardExternalQuarantine(shelf, k.ID, p.Live.UID); err != nil {
+
+	for _, external := range old.ExternalQuarantines {
+		if err := DiscardExternalQuarantine(external, old.ID, s.Live.UID); err != nil {
 			return err
 		}
 	}
-	if err = p.Discard(k.Ref); err == nil && k.Archive != nil && (Archive{*k.Archive}).isPrunable() {
-		err = p.Discard(*k.Archive)
-	}
-	if err != nil {
+	if err := s.Discard(old.Ref); err != nil {
 		return err
 	}
-	return p.withSubdirIfExists(NameOld, func(shelf *asuser.Dir) error { return errors.Join(shelf.Remove(k.ID+".json"), shelf.Sync()) })
-}
-
-// markDeleting notes that an old datadir is not whole from now on, so that no
-// rollback goes back to it, and that what is left of it may go.
-func (p StagingArea) markDeleting(k Quarantined) error {
-	k.Deleting, k.ServerState = true, nil
-	return asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error { return writeMetadata(shelf, k) })
-}
-
-// FindExternalQuarantine checks what a label says of entries elsewhere that are kept with the old datadir
-// of a rebuild. The file system of a shelf may have another number since; its inode may not.
-// The owner of the datadir can write any label, and so it must be a directory of the same owner's.
-func FindExternalQuarantine(shelf Ref, id string, owner uint32) (now Ref, err error) {
-	if CheckID(id) != nil || CheckPath(shelf.Path) != nil || !strings.HasSuffix(shelf.Path, filepath.Join("/", NameExternalArea, NameOld, id)) {
-		return now, fmt.Errorf("%s is not a directory of old files from rebuild %s", shelf.Path, id)
+	if old.Archive != nil && (Archive{*old.Archive}).isPrunable() {
+		if err := s.Discard(*old.Archive); err != nil {
+			return err
+		}
 	}
-	err = asuser.With(shelf.Path, func(dir *asuser.Dir) error {
-		switch now = RefOfDir(dir); {
-		case now.Ino != shelf.Ino:
-			return fmt.Errorf("%w: %s", ErrDirReplaced, now)
-		case dir.Uid != owner:
-			return fmt.Errorf("%s belongs to user %d, not to the datadir's owner %d", dir.Path, dir.Uid, owner)
+
+	return s.withSubdirIfExists(NameOld, func(quarantine *asuser.Dir) error {
+		return errors.Join(quarantine.Remove(old.ID+".json"), quarantine.Sync())
+	})
+}
+
+// markDeleting records in an old datadir's metadata that it may be incomplete from now on. No rollback restores such
+// a datadir, and Prune deletes what is left of it.
+func (s StagingArea) markDeleting(old Quarantined) error {
+	old.Deleting = true
+	old.ServerState = nil
+	return asuser.With(s.Path(NameOld), func(quarantine *asuser.Dir) error { return writeMetadata(quarantine, old) })
+}
+
+// FindExternalQuarantine validates an external quarantine that the metadata of old datadir id lists, and returns its
+// current Ref. The device number may have changed since the metadata was written, but the inode must be the same.
+// The datadir's owner can write anything into the metadata, so the directory must belong to that same user.
+func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current Ref, err error) {
+	wantSuffix := filepath.Join("/", NameExternalArea, NameOld, id)
+	if CheckID(id) != nil || CheckPath(recorded.Path) != nil || !strings.HasSuffix(recorded.Path, wantSuffix) {
+		return current, fmt.Errorf("%s is not a directory of old files from rebuild %s", recorded.Path, id)
+	}
+
+	err = asuser.With(recorded.Path, func(dir *asuser.Dir) error {
+		current = RefOfDir(dir)
+		switch {
+		case current.Ino != recorded.Ino:
+			return fmt.Errorf("%w: %s", ErrDirReplaced, current)
+		case dir.Uid != ownerUID:
+			return fmt.Errorf("%s belongs to user %d, not to the datadir's owner %d", dir.Path, dir.Uid, ownerUID)
 		}
 		return nil
 	})
-	return now, err
+	return current, err
 }
 
-// DiscardExternalQuarantine removes what FindExternalQuarantine finds; none is fine.
-func DiscardExternalQuarantine(shelf Ref, id string, owner uint32) (err error) {
-	defer wrapError(&err, "discard %s", shelf.Path)
-	now, err := FindExternalQuarantine(shelf, id, owner)
+// DiscardExternalQuarantine deletes an external quarantine if FindExternalQuarantine accepts it. A missing directory
+// is not an error.
+func DiscardExternalQuarantine(recorded Ref, id string, ownerUID uint32) (err error) {
+	defer wrapError(&err, "discard %s", recorded.Path)
+
+	current, err := FindExternalQuarantine(recorded, id, ownerUID)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return now.remove()
+	return current.remove()
 }
 
-// UniqueDataReason is why an old datadir may be the only place of some data, empty where it
-// was looked for and nothing was found. What is not known counts as a reason.
-func (k Quarantined) UniqueDataReason() string {
+// UniqueDataReason returns why the old datadir may hold the only copy of some data, or "" if a check found no such
+// data. A datadir that was never checked is assumed to hold some.
+func (q Quarantined) UniqueDataReason() string {
 	switch {
-	case k.Deleting:
-		return "" // it is not whole any more
-	case k.Archive != nil:
+	case q.Deleting:
+		return "" // it is already incomplete
+	case q.Archive != nil:
 		return "it had errant transactions or local objects, which are archived next to it"
-	case k.ServerState == nil:
+	case q.ServerState == nil:
 		return "it was not checked for unique data, because mysqld was down or it was not moved aside by a normal rebuild"
-	case !k.ServerState.UniqueDataChecked:
-		return cmp.Or(k.ServerState.UniqueData, "an older resilver release moved it aside without recording whether it had unique data")
+	case !q.ServerState.UniqueDataChecked:
+		return cmp.Or(q.ServerState.UniqueData, "an older resilver release moved it aside without recording whether it had unique data")
 	}
-	return k.ServerState.UniqueData
+	return q.ServerState.UniqueData
 }
 
-// MarkForDeletion marks the newest old datadir as one that goes, so that no rollback goes
-// back to it; Prune then removes it. It refuses any other, one that is younger
-// than least at now, and one that may be the only place of some data.
-func (p StagingArea) MarkForDeletion(k Quarantined, now time.Time, least time.Duration) (err error) {
+// MarkForDeletion marks the newest old datadir so that the next Prune deletes it and no rollback restores it. It
+// refuses a datadir that is not the newest, has been in quarantine for less than minAge, or may hold the only copy of
+// some data.
+func (s StagingArea) MarkForDeletion(old Quarantined, now time.Time, minAge time.Duration) (err error) {
 	defer wrapError(&err, "remove the newest old datadir")
-	all, err := p.Quarantined()
+
+	all, err := s.Quarantined()
 	if err != nil {
 		return err
 	}
-	if len(all) == 0 || all[0].ID != k.ID || !all[0].Ref.Same(k.Ref) {
-		return fmt.Errorf("%w: %s is not the newest", ErrDirReplaced, k.Ref)
+	if len(all) == 0 || all[0].ID != old.ID || !all[0].Ref.Same(old.Ref) {
+		return fmt.Errorf("%w: %s is not the newest", ErrDirReplaced, old.Ref)
 	}
-	k = all[0] // as its label says now
-	if sole := k.UniqueDataReason(); sole != "" {
-		return fmt.Errorf("it may hold the only copy of some data: %s", sole)
+
+	old = all[0] // the metadata may have changed since the caller read it
+	if reason := old.UniqueDataReason(); reason != "" {
+		return fmt.Errorf("it may hold the only copy of some data: %s", reason)
 	}
-	// The clock may have been put forward since; the caller has one of its own.
-	if age := now.Sub(k.Since); age < least {
-		return fmt.Errorf("it has been kept only since %s, less than %s", k.Since, least)
+	// The system clock may have been set forward since then, so the caller also checks the age with its own timer.
+	if age := now.Sub(old.Since); age < minAge {
+		return fmt.Errorf("it has been kept only since %s, less than %s", old.Since, minAge)
 	}
-	return p.markDeleting(k)
+
+	return s.markDeleting(old)
 }

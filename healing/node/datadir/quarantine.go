@@ -15,189 +15,227 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Quarantined is one old datadir in quarantine.
+// Quarantined describes an old datadir in quarantine. It is the content of the metadata file old/<id>.json.
 type Quarantined struct {
-	ID    string    `json:"id"` // of the rebuild that set it aside
+	ID    string    `json:"id"` // of the rebuild that replaced the datadir
 	Ref   Ref       `json:"ref"`
 	Since time.Time `json:"since"`
-	// ExternalQuarantines are the shelves with the entries of this datadir that lay
-	// elsewhere.
+	// ExternalQuarantines are the directories that keep the files which the server stored outside this datadir.
 	ExternalQuarantines []Ref `json:"outside,omitempty"`
-	// Tablespaces are those of them that had paths of their own; earlier releases did not say.
+	// Tablespaces are the original paths of the external tablespaces among those files. Earlier releases did not
+	// record them.
 	Tablespaces []string `json:"tablespaces,omitempty"`
-	// ServerState is what its server was when it was ended; nil where that is not
-	// known, and then there is no way back to it.
+	// ServerState is the state of the server when it was stopped. It is nil if that is unknown, which rules out a
+	// rollback to this datadir.
 	ServerState *ServerState `json:"served,omitempty"`
-	// Deleting says that its removal has begun.
+	// Deleting is true once the deletion has begun.
 	Deleting bool `json:"going,omitempty"`
-	// Archive holds what existed only in this datadir, in a form that can be
-	// replayed; Note says so in the label.
-	Archive *Ref   `json:"archive,omitempty"`
-	Note    string `json:"note,omitempty"`
+	// Archive holds what existed only in this datadir, in a form that can be replayed.
+	Archive *Ref `json:"archive,omitempty"`
+	// Note explains the archive to an operator who reads the metadata file.
+	Note string `json:"note,omitempty"`
 }
 
 const archiveNote = "errant transactions and definitions of local objects are in the archive (see its manifest.json); rows of tables that existed only on this node are stored only in this datadir"
 
-// ServerState is what a server on a datadir was, once it was closed for good.
+// ServerState is the final state of the server on an old datadir, read after it stopped accepting writes.
 type ServerState struct {
-	Executed string `json:"executed"`
+	Executed string `json:"executed"` // the GTID set
 	UUID     string `json:"server_uuid"`
-	Source   string `json:"source"` // host:port that it replicated from
+	Source   string `json:"source"` // the host:port that it replicated from
 	Version  string `json:"version"`
-	// UniqueDataChecked says that UniqueData was looked for: what, as far as can be known, exists
-	// on this datadir alone; empty: nothing.
-	UniqueDataChecked bool   `json:"judged,omitempty"`
-	UniqueData        string `json:"only,omitempty"`
+	// UniqueDataChecked is true if the server was checked for data that no other node has.
+	UniqueDataChecked bool `json:"judged,omitempty"`
+	// UniqueData describes such data, as far as it could be determined. It is empty if none was found.
+	UniqueData string `json:"only,omitempty"`
 }
 
-// QuarantineRequest is a datadir that goes into quarantine.
+// QuarantineRequest describes a datadir that a swap has replaced.
 type QuarantineRequest struct {
 	ID                  string   // of the rebuild
-	Old                 Ref      // where it lies in the staging area
-	ExternalQuarantines []Ref    // of its entries elsewhere, which belong to it from now on
-	Tablespaces         []string // among them
+	Old                 Ref      // the datadir, at its current path in the staging area
+	ExternalQuarantines []Ref    // hold its external files, and belong to it from now on
+	Tablespaces         []string // the external tablespaces among those files
 	ServerState         *ServerState
-	RestoredID          string // the id of the quarantined datadir that is live now, if any
+	RestoredID          string // after a rollback, the id of the quarantined datadir that is live again
 }
 
-// Quarantine labels the old datadir, and moves it to old/<id>. It is idempotent, told by inode,
-// and returns the new reference. The label of a datadir that is live again goes; the archive
-// beside it stays with the quarantine.
-func (p StagingArea) Quarantine(l QuarantineRequest) (_ Ref, err error) {
+// Quarantine writes the metadata of a replaced datadir, moves the datadir to old/<id>, and returns its new Ref. It is
+// idempotent, because it recognises the datadir by inode.
+//
+// After a rollback, it also removes the metadata of the restored datadir. The archive of that datadir stays in
+// quarantine, under the new id.
+func (s StagingArea) Quarantine(req QuarantineRequest) (_ Ref, err error) {
 	defer wrapError(&err, "quarantine the old datadir")
-	if err := errors.Join(CheckID(l.ID), CheckID(cmp.Or(l.RestoredID, l.ID))); err != nil {
+
+	if err := errors.Join(CheckID(req.ID), CheckID(cmp.Or(req.RestoredID, req.ID))); err != nil {
 		return Ref{}, err
 	}
-	if live, err := RefOf(p.Live.Path); err != nil || live.Same(l.Old) {
+	if live, err := RefOf(s.Live.Path); err != nil || live.Same(req.Old) {
 		return Ref{}, errors.Join(errors.New("the datadirs have not been swapped"), err)
 	}
-	k := Quarantined{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), ExternalQuarantines: l.ExternalQuarantines, Tablespaces: l.Tablespaces, ServerState: l.ServerState}
-	return k.Ref, asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error {
-		if l.RestoredID != "" {
-			if err := shelf.Rename(l.RestoredID+archiveSuffix, shelf, l.ID+archiveSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+
+	metadata := Quarantined{
+		ID:                  req.ID,
+		Ref:                 req.Old.At(filepath.Join(s.Path(NameOld), req.ID)),
+		Since:               time.Now().UTC().Truncate(time.Millisecond),
+		ExternalQuarantines: req.ExternalQuarantines,
+		Tablespaces:         req.Tablespaces,
+		ServerState:         req.ServerState,
+	}
+	isRollback := req.RestoredID != ""
+
+	return metadata.Ref, asuser.With(s.Path(NameOld), func(quarantine *asuser.Dir) error {
+		if isRollback {
+			err := quarantine.Rename(req.RestoredID+archiveSuffix, quarantine, req.ID+archiveSuffix)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
-		if err := ensureMetadata(shelf, k); err != nil {
+
+		if err := ensureMetadata(quarantine, metadata); err != nil {
 			return err
 		}
-		if err := moveToQuarantine(l.Old, shelf, l.ID); err != nil || l.RestoredID == "" {
+		if err := moveToQuarantine(req.Old, quarantine, req.ID); err != nil {
 			return err
 		}
-		return errors.Join(shelf.Remove(l.RestoredID+".json"), shelf.Sync())
+
+		if isRollback {
+			return errors.Join(quarantine.Remove(req.RestoredID+".json"), quarantine.Sync())
+		}
+		return nil
 	})
 }
 
-// ensureMetadata writes the label, unless an earlier try has.
-func ensureMetadata(shelf *asuser.Dir, k Quarantined) error {
-	if was, err := readMetadata(shelf, k.ID); err == nil && was.Ref.Same(k.Ref) {
+// ensureMetadata writes the metadata file of an old datadir, unless an earlier attempt has written it. It adds the
+// datadir's archive to the metadata if there is one.
+func ensureMetadata(quarantine *asuser.Dir, old Quarantined) error {
+	if existing, err := readMetadata(quarantine, old.ID); err == nil && existing.Ref.Same(old.Ref) {
 		return nil
 	}
-	if archive, err := RefOf(k.Ref.Path + archiveSuffix); err == nil {
-		k.Archive, k.Note = &archive, archiveNote
+
+	archive, err := RefOf(old.Ref.Path + archiveSuffix)
+	if err == nil {
+		old.Archive = &archive
+		old.Note = archiveNote
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return writeMetadata(shelf, k)
+	return writeMetadata(quarantine, old)
 }
 
-// moveToQuarantine renames the old datadir into the shelf, unless it is there already.
-func moveToQuarantine(old Ref, shelf *asuser.Dir, id string) error {
-	if there, _ := RefOf(shelf.Join(id)); there.Same(old) {
-		return shelf.Sync()
+// moveToQuarantine renames the old datadir to id in the quarantine directory, unless it is already there.
+func moveToQuarantine(old Ref, quarantine *asuser.Dir, id string) error {
+	if existing, _ := RefOf(quarantine.Join(id)); existing.Same(old) {
+		return quarantine.Sync()
 	}
 	if err := old.Verify(); err != nil {
 		return err
 	}
+
 	return asuser.With(filepath.Dir(old.Path), func(parent *asuser.Dir) error {
-		return errors.Join(parent.Rename(filepath.Base(old.Path), shelf, id), shelf.Sync(), parent.Sync())
+		return errors.Join(parent.Rename(filepath.Base(old.Path), quarantine, id), quarantine.Sync(), parent.Sync())
 	})
 }
 
-// Quarantined lists the labelled old datadirs, newest first. A label whose
-// directory is missing or another one is left out.
-// A directory without a label is thus never pruned, and no rollback goes there.
-func (p StagingArea) Quarantined() ([]Quarantined, error) {
-	kept, _, err := p.listQuarantine()
-	return kept, err
+// Quarantined lists the old datadirs that have a metadata file, newest first. It omits those whose directory is
+// missing or has been replaced. A directory without metadata is therefore never pruned or restored by a rollback.
+func (s StagingArea) Quarantined() ([]Quarantined, error) {
+	present, _, err := s.listQuarantine()
+	return present, err
 }
 
-// listQuarantine lists the labels whose datadir is there, newest first, and the
-// orphans: what is left of one that was being removed when the process died.
-// What the operator took away has left more than that, and keeps it.
-func (p StagingArea) listQuarantine() (out, orphans []Quarantined, err error) {
+// listQuarantine reads all metadata files. It returns the datadirs that are present, newest first, and the orphans.
+// An orphan is a datadir that is gone, but whose deletion a crash interrupted before the metadata was removed. A
+// datadir that the operator has removed is not an orphan, so its archive and external quarantines are kept.
+func (s StagingArea) listQuarantine() (present, orphans []Quarantined, err error) {
 	defer wrapError(&err, "list old datadirs")
-	err = p.withSubdirIfExists(NameOld, func(shelf *asuser.Dir) error {
-		names, err := shelf.Names()
+
+	err = s.withSubdirIfExists(NameOld, func(quarantine *asuser.Dir) error {
+		names, err := quarantine.Names()
 		for _, name := range names {
-			id, isLabel := strings.CutSuffix(name, ".json")
-			if !isLabel || CheckID(id) != nil {
+			id, isMetadata := strings.CutSuffix(name, ".json")
+			if !isMetadata || CheckID(id) != nil {
 				continue
 			}
-			k, err := readMetadata(shelf, id)
+			old, err := readMetadata(quarantine, id)
 			if err != nil {
 				continue
 			}
-			switch now, err := RefOf(k.Ref.Path); {
-			case now.Same(k.Ref):
-				out = append(out, k)
-			case errors.Is(err, fs.ErrNotExist) && k.Deleting:
-				orphans = append(orphans, k)
+
+			current, err := RefOf(old.Ref.Path)
+			switch {
+			case current.Same(old.Ref):
+				present = append(present, old)
+			case errors.Is(err, fs.ErrNotExist) && old.Deleting:
+				orphans = append(orphans, old)
 			}
 		}
 		return err
 	})
-	slices.SortFunc(out, func(a, b Quarantined) int { return cmp.Or(b.Since.Compare(a.Since), strings.Compare(b.ID, a.ID)) })
-	return out, orphans, err
+
+	slices.SortFunc(present, func(a, b Quarantined) int {
+		return cmp.Or(b.Since.Compare(a.Since), strings.Compare(b.ID, a.ID))
+	})
+	return present, orphans, err
 }
 
-// writeMetadata notes beside a quarantined datadir which one it is and since
-// when; only labelled ones are ever pruned.
-func writeMetadata(shelf *asuser.Dir, k Quarantined) error {
-	data, err := json.Marshal(k)
+// writeMetadata replaces the metadata file of an old datadir. Only datadirs that have such a file are ever pruned.
+func writeMetadata(quarantine *asuser.Dir, old Quarantined) error {
+	data, err := json.Marshal(old)
 	if err != nil {
 		return err
 	}
-	return shelf.Write(k.ID+".json", append(data, '\n'), 0o640)
+	return quarantine.Write(old.ID+".json", append(data, '\n'), 0o640)
 }
 
-func readMetadata(shelf *asuser.Dir, id string) (k Quarantined, err error) {
+// readMetadata reads the metadata file of an old datadir. It takes only the inodes of the datadir and its archive
+// from the file. Their paths and device come from the quarantine directory, as a reboot may renumber devices.
+func readMetadata(quarantine *asuser.Dir, id string) (old Quarantined, err error) {
 	defer wrapError(&err, "read the metadata of old datadir %s", id)
-	data, _, err := readSmallFile(shelf, id+".json") // those of earlier releases are root's
-	if err == nil {
-		err = json.Unmarshal(data, &k)
+
+	data, _, err := readSmallFile(quarantine, id+".json") // earlier releases wrote the file as root
+	if err != nil {
+		return Quarantined{}, err
 	}
-	if err == nil && (k.ID != id || k.Ref.Ino == 0 || k.Since.IsZero()) {
-		err = errors.New("the metadata is incomplete")
+	if err := json.Unmarshal(data, &old); err != nil {
+		return Quarantined{}, err
 	}
-	// A device may have another number after a reboot; the inode is the same.
-	k.Ref.Path, k.Ref.Dev = shelf.Join(id), shelf.Dev
-	if k.Archive != nil {
-		k.Archive.Path, k.Archive.Dev = k.Ref.Path+archiveSuffix, shelf.Dev
+	if old.ID != id || old.Ref.Ino == 0 || old.Since.IsZero() {
+		return Quarantined{}, errors.New("the metadata is incomplete")
 	}
-	return k, err
+
+	old.Ref.Path = quarantine.Join(id)
+	old.Ref.Dev = quarantine.Dev
+	if old.Archive != nil {
+		old.Archive.Path = old.Ref.Path + archiveSuffix
+		old.Archive.Dev = quarantine.Dev
+	}
+	return old, nil
 }
 
-// archiveSuffix names, after the rebuild's id, the directory beside an old
-// datadir with what existed only there, in a form that can be replayed. It
-// lives exactly as long as that datadir.
+// archiveSuffix follows the rebuild id in the name of an archive.
 const archiveSuffix = ".archive"
 
-// Archive is such a directory. Its files are for the datadir's owner alone.
+// Archive is a directory next to an old datadir. It holds what existed only in that datadir, in a form that can be
+// replayed. It is deleted with the datadir, unless KeepForever was called. Only the datadir's owner can read its files.
 type Archive struct{ Ref Ref }
 
-// Archive makes the archive of a rebuild, or opens the one that it made.
-func (p StagingArea) Archive(id string) (_ Archive, err error) {
+// Archive returns the archive of a rebuild, and creates it if it does not exist.
+func (s StagingArea) Archive(id string) (_ Archive, err error) {
 	defer wrapError(&err, "create the archive")
-	ref, err := p.ensureDir(p.Path(archiveName(id)), 0o750)
+
+	ref, err := s.ensureDir(s.Path(archiveName(id)), 0o750)
 	return Archive{ref}, err
 }
 
+// archiveName returns the path of a rebuild's archive, relative to the staging area.
 func archiveName(id string) string { return filepath.Join(NameOld, id+archiveSuffix) }
 
-// Create writes a new file of the archive, and syncs it.
+// Create creates a file in the archive, lets write fill it, and syncs it. It fails if the file exists.
 func (a Archive) Create(name string, write func(*os.File) error) (err error) {
 	defer wrapError(&err, "write %s into the archive", name)
+
 	return a.Ref.With(func(dir *asuser.Dir) error {
 		f, err := dir.Create(name, 0o600)
 		if err != nil {
@@ -207,7 +245,7 @@ func (a Archive) Create(name string, write func(*os.File) error) (err error) {
 	})
 }
 
-// Replace writes a small file of the archive anew, atomically.
+// Replace atomically creates or replaces a small file in the archive.
 func (a Archive) Replace(name string, data []byte) (err error) {
 	defer wrapError(&err, "write %s into the archive", name)
 	return a.Ref.With(func(dir *asuser.Dir) error { return dir.Write(name, data, 0o600) })
@@ -227,15 +265,14 @@ func (a Archive) isPrunable() bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// DiscardArchive removes the archive of a rebuild that left the datadir in its
-// place; none there is fine.
-func (p StagingArea) DiscardArchive(id string) error {
-	ref, err := p.Find(archiveName(id))
+// DiscardArchive deletes the archive of a rebuild that did not replace the datadir. A missing archive is not an error.
+func (s StagingArea) DiscardArchive(id string) error {
+	ref, err := s.Find(archiveName(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("discard the archive: %w", err)
 	}
-	return p.Discard(ref)
+	return s.Discard(ref)
 }

@@ -10,40 +10,41 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// ErrDirReplaced means that a path holds another directory than the one referred to.
+// ErrDirReplaced means that the directory at a path does not have the expected inode.
 var ErrDirReplaced = errors.New("the directory at this path has been replaced")
 
-// Ref names one directory for good: where it is expected, and which it is.
+// Ref identifies a directory by device and inode, which survive a rename, and holds the path where it is expected.
 type Ref struct {
 	Path string `json:"path"`
 	Dev  uint64 `json:"dev"`
 	Ino  uint64 `json:"ino"`
 }
 
-// Same says that both are the same directory, wherever each is expected.
-func (r Ref) Same(o Ref) bool { return r.Ino != 0 && r.Dev == o.Dev && r.Ino == o.Ino }
+// Same reports whether r and other identify the same directory, regardless of their paths. The zero Ref matches nothing.
+func (r Ref) Same(other Ref) bool { return r.Ino != 0 && r.Dev == other.Dev && r.Ino == other.Ino }
 
-// At is the same directory, expected at another path.
+// At returns a Ref that expects the same directory at another path.
 func (r Ref) At(path string) Ref { return Ref{path, r.Dev, r.Ino} }
 
 func (r Ref) String() string { return fmt.Sprintf("%s (device %d, inode %d)", r.Path, r.Dev, r.Ino) }
 
-// RefOf returns the reference of the directory that is now at path. No
-// component of path may be a symbolic link.
+// RefOf returns the Ref of the directory that is now at path. No component of path may be a symbolic link.
 func RefOf(path string) (ref Ref, err error) {
-	if err = CheckPath(path); err == nil {
-		err = asuser.With(path, func(dir *asuser.Dir) error {
-			ref = RefOfDir(dir)
-			return nil
-		})
+	if err := CheckPath(path); err != nil {
+		return Ref{}, err
 	}
+
+	err = asuser.With(path, func(dir *asuser.Dir) error {
+		ref = RefOfDir(dir)
+		return nil
+	})
 	return ref, err
 }
 
-// RefOfDir is the reference of an open directory.
+// RefOfDir returns the Ref of an open directory.
 func RefOfDir(dir *asuser.Dir) Ref { return Ref{dir.Path, dir.Dev, dir.Ino} }
 
-// With opens the directory for do, and fails where another one is at its path.
+// With opens the directory and calls do with it. It returns ErrDirReplaced if another directory is at the path.
 func (r Ref) With(do func(*asuser.Dir) error) error {
 	return asuser.With(r.Path, func(dir *asuser.Dir) error {
 		if !r.Same(RefOfDir(dir)) {
@@ -53,10 +54,10 @@ func (r Ref) With(do func(*asuser.Dir) error) error {
 	})
 }
 
-// Verify fails where the directory is not at its path.
+// Verify returns an error unless the directory is at its expected path.
 func (r Ref) Verify() error { return r.With(func(*asuser.Dir) error { return nil }) }
 
-// remove removes a directory that nothing uses, with everything in it; none is fine.
+// remove deletes the directory with its contents, unless it is in use. A missing directory is not an error.
 func (r Ref) remove() error {
 	err := r.With(RemoveContents)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -65,33 +66,41 @@ func (r Ref) remove() error {
 	if err != nil {
 		return err
 	}
+
 	return asuser.With(filepath.Dir(r.Path), func(parent *asuser.Dir) error {
 		return errors.Join(parent.RemoveEmpty(filepath.Base(r.Path)), parent.Sync())
 	})
 }
 
-// RemoveContents removes all that is in a directory, unless a server runs on it or something is mounted in it.
+// RemoveContents deletes everything in dir. It refuses if a server runs on dir or a file system is mounted in it.
 func RemoveContents(dir *asuser.Dir) error {
 	if err := checkNotInUse(dir); err != nil {
 		return err
 	}
+
 	names, err := dir.Names()
-	for i := 0; err == nil && i < len(names); i++ {
-		err = dir.Remove(names[i])
+	if err != nil {
+		return errors.Join(err, dir.Sync())
 	}
-	return errors.Join(err, dir.Sync())
+	for _, name := range names {
+		if err := dir.Remove(name); err != nil {
+			return errors.Join(err, dir.Sync())
+		}
+	}
+	return dir.Sync()
 }
 
-// checkNotInUse fails where a process holds the system tablespace of dir, or a file
-// system is mounted inside.
+// checkNotInUse returns an error if a file system is mounted at or below dir, or if a process has locked the system
+// tablespace in dir.
 func checkNotInUse(dir *asuser.Dir) error {
-	self, below, err := mountsAt(dir.Path)
+	isMountPoint, mountsBelow, err := mountsAt(dir.Path)
 	if err != nil {
 		return err
 	}
-	if self || len(below) > 0 {
+	if isMountPoint || len(mountsBelow) > 0 {
 		return errors.New("a file system is mounted in it")
 	}
+
 	pid, held, err := lockHolder(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -102,7 +111,7 @@ func checkNotInUse(dir *asuser.Dir) error {
 	return err
 }
 
-// CheckPath wants an absolute, clean path below the root directory.
+// CheckPath returns an error unless path is absolute, clean, and not the root directory.
 func CheckPath(path string) error {
 	switch {
 	case path == "":
@@ -117,34 +126,39 @@ func CheckPath(path string) error {
 	return nil
 }
 
-// withResolvedDir opens a directory that an administrator has named, and may well have put behind
-// a link.
+// withResolvedDir resolves the symbolic links in path, opens the directory and calls do with it. It is for paths that
+// an administrator has configured, which may legitimately contain links.
 func withResolvedDir(path string, do func(*asuser.Dir) error) error {
 	path = trimTrailingSlashes(path)
-	err := CheckPath(path)
-	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
+	if err := CheckPath(path); err != nil {
+		return err
 	}
-	if err == nil {
-		err = CheckPath(path)
-	}
+
+	resolved, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		return err
 	}
-	return asuser.With(path, do)
+	if err := CheckPath(resolved); err != nil {
+		return err
+	}
+	return asuser.With(resolved, do)
 }
 
-// trimTrailingSlashes removes the slash that the server's own @@datadir ends with.
+// trimTrailingSlashes removes trailing slashes, such as the one in @@datadir. The root directory stays "/".
 func trimTrailingSlashes(path string) string {
-	return path[:max(len(strings.TrimRight(path, "/")), min(len(path), 1))]
+	trimmed := strings.TrimRight(path, "/")
+	if trimmed == "" && path != "" {
+		return "/"
+	}
+	return trimmed
 }
 
-// Within says that a path is that of a directory, or lies in it.
+// Within reports whether path is dir or a path below dir. It compares only the strings.
 func Within(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
 
-// wrapError puts before an error what was being done. It is deferred:
+// wrapError prefixes *err, unless it is nil, with the operation that failed. Use it with defer and a named result:
 //
-//	defer explain(&err, "mark the datadir")
+//	defer wrapError(&err, "mark the datadir")
 func wrapError(err *error, format string, args ...any) {
 	if *err != nil {
 		*err = fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), *err)

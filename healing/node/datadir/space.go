@@ -13,30 +13,31 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Free returns the bytes that an ordinary user can still write to the file
-// system that holds path, and its size in bytes.
+// Free returns how many bytes an ordinary user can still write to the file system that contains path, and the size
+// of that file system in bytes.
 func Free(path string) (free, total uint64, err error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(path, &st); err != nil {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(path, &stat); err != nil {
 		return 0, 0, fmt.Errorf("read free space: %w", &os.PathError{Op: "statfs", Path: path, Err: err})
 	}
-	unit := uint64(st.Frsize)
-	return st.Bavail * unit, st.Blocks * unit, nil
+	blockSize := uint64(stat.Frsize)
+	return stat.Bavail * blockSize, stat.Blocks * blockSize, nil
 }
 
-// DiskUsage is what a directory takes on its file system: see Freed.
+// DiskUsage returns how many bytes deleting the directory would free; see ReclaimableSize.
 func DiskUsage(ref Ref) (int64, error) {
 	sum, _, err := EstimateDiskUsage(ref, time.Now().Add(time.Hour))
 	return sum, err
 }
 
-// EstimateDiskUsage is Bytes of a directory that may hold millions of files: it looks at
-// them until then, and says whether it has seen them all.
-func EstimateDiskUsage(ref Ref, until time.Time) (sum int64, all bool, err error) {
+// EstimateDiskUsage is DiskUsage with a deadline, for a directory that may hold millions of files. If it reaches the
+// deadline, it returns the sum so far, and complete is false.
+func EstimateDiskUsage(ref Ref, deadline time.Time) (sum int64, complete bool, err error) {
 	defer wrapError(&err, "measure %s", ref.Path)
+
 	err = ref.With(func(dir *asuser.Dir) error {
 		return walkFiles(dir, []string{"."}, func(file asuser.Info) error {
-			if time.Now().After(until) {
+			if time.Now().After(deadline) {
 				return os.ErrDeadlineExceeded
 			}
 			sum += ReclaimableSize(file)
@@ -49,7 +50,7 @@ func EstimateDiskUsage(ref Ref, until time.Time) (sum int64, all bool, err error
 	return sum, err == nil, err
 }
 
-// ReclaimableSize is what the file system gains once a file is removed: nothing where it has another name.
+// ReclaimableSize returns how many bytes deleting the file would free. That is 0 if it has another hard link.
 func ReclaimableSize(file asuser.Info) int64 {
 	if file.Nlink != 1 {
 		return 0
@@ -57,44 +58,48 @@ func ReclaimableSize(file asuser.Info) int64 {
 	return file.Blocks * 512
 }
 
-// CopySize is what a copy of a file takes.
+// CopySize returns how many bytes a copy of the file needs.
 func CopySize(file asuser.Info) int64 { return file.Size }
 
-// Measure sums up Freed or Length of entries, with all that is in them.
-func Measure(dir *asuser.Dir, names []string, by func(asuser.Info) int64) (sum int64, err error) {
+// Measure returns the total size of the named entries of dir, including the contents of directories. sizeOf is
+// ReclaimableSize or CopySize.
+func Measure(dir *asuser.Dir, names []string, sizeOf func(asuser.Info) int64) (sum int64, err error) {
 	err = walkFiles(dir, names, func(file asuser.Info) error {
-		sum += by(file)
+		sum += sizeOf(file)
 		return nil
 	})
 	return sum, err
 }
 
-// CheckSpace fails where entries do not fit on the file system of to, beside what keep wants free
-// on one of its size.
-func CheckSpace(from *asuser.Dir, names []string, to string, keep func(total int64) int64) error {
-	need, unmeasured := Measure(from, names, CopySize)
-	free, total, err := Free(to)
-	if err := errors.Join(unmeasured, err); err != nil {
+// CheckSpace returns an error unless a copy of the named entries of from fits on the file system of the path to, and
+// leaves minFree(size of that file system) bytes free.
+func CheckSpace(from *asuser.Dir, names []string, to string, minFree func(total int64) int64) error {
+	needed, measureErr := Measure(from, names, CopySize)
+	free, total, freeErr := Free(to)
+	if err := errors.Join(measureErr, freeErr); err != nil {
 		return err
 	}
-	if keep := keep(int64(total)); int64(free) < need+keep {
-		return fmt.Errorf("the file system of %s has %s free, but the clone needs %s and %s must stay free (rebuild.min_free)", to, size.Text(int64(free)), size.Text(need), size.Text(keep))
+
+	reserve := minFree(int64(total))
+	if int64(free) < needed+reserve {
+		return fmt.Errorf("the file system of %s has %s free, but the clone needs %s and %s must stay free (rebuild.min_free)",
+			to, size.Text(int64(free)), size.Text(needed), size.Text(reserve))
 	}
 	return nil
 }
 
-// walkFiles goes through the files in entries, on their own file system. Those of a live server
-// come and go.
-func walkFiles(dir *asuser.Dir, names []string, do func(asuser.Info) error) error {
+// walkFiles calls visit for each regular file among the named entries of dir or below them. It does not enter other
+// file systems. It skips entries that disappear, because a running server creates and deletes files.
+func walkFiles(dir *asuser.Dir, names []string, visit func(asuser.Info) error) error {
 	for _, name := range names {
 		info, err := dir.Stat(name)
 		switch {
 		case info.IsFile():
-			err = do(info)
+			err = visit(info)
 		case info.IsDir() && info.Dev == dir.Dev:
-			err = asuser.With(dir.Join(name), func(sub *asuser.Dir) error {
-				names, err := sub.Names()
-				return errors.Join(err, walkFiles(sub, names, do))
+			err = asuser.With(dir.Join(name), func(subdir *asuser.Dir) error {
+				children, err := subdir.Names()
+				return errors.Join(err, walkFiles(subdir, children, visit))
 			})
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -16,76 +16,80 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// The directories of the staging area. Templates are named template-<version>.
+// These are the subdirectories of the staging area. Templates are named template-<version>.
 const (
-	NameNew       = "new"      // the staged copy, and after the exchange the old datadir
+	NameNew       = "new"      // the staged clone; after the swap, the old datadir
 	NameScratch   = "scratch"  // the scratch server's datadir
-	NameTestStart = "rehearse" // sockets, logs and temporary files of the private servers
-	NameOld       = "old"      // quarantine
-	NameDeleting  = "going"    // in the place of new, for a wipe that an earlier release has begun
+	NameTestStart = "rehearse" // sockets, logs and temporary files of temporary mysqld processes
+	NameOld       = "old"      // the quarantine
+	NameDeleting  = "going"    // takes the place of NameNew in a wipe that an earlier release has begun
 )
 
-// NameExternalArea is the area in a directory whose entries are moved one by one. MySQL leaves a
-// hidden directory alone where it looks for tablespaces.
+// NameExternalArea is the name of the staging area inside a directory whose entries are swapped one by one. It is
+// hidden because MySQL skips hidden directories when it scans for tablespaces.
 const NameExternalArea = ".resilver"
 
-// StagingArea is the live datadir together with the staging area beside it.
+// StagingArea is the directory in which clones are prepared and old datadirs are kept, with the datadir it serves.
 type StagingArea struct {
 	Live Dir
-	Root string // the staging area: the datadir's path with .resilver added, or as configured; see StagingAreaInside
+	// Root is the path of the staging area. It is <datadir>.resilver, unless rebuild.staging_dir is set or the datadir
+	// is a mount point (see StagingAreaInside).
+	Root string
 }
 
-// StagingAreaInside is the place of a datadir that is a mount point: nothing else is
-// on its mount, so that the area lies in it, and what is exchanged are its entries.
+// StagingAreaInside returns the staging area of a datadir that is a mount point. Files cannot be renamed across
+// mounts, so the staging area is inside the datadir, and a swap moves the datadir's entries one by one.
 func StagingAreaInside(live Dir) StagingArea {
 	return StagingArea{Live: live, Root: filepath.Join(live.Path, NameExternalArea)}
 }
 
-// Inside says that it is such a place.
-func (p StagingArea) Inside() bool { return p.Root == filepath.Join(p.Live.Path, NameExternalArea) }
+// Inside reports whether the staging area is inside the datadir; see StagingAreaInside.
+func (s StagingArea) Inside() bool { return s.Root == filepath.Join(s.Live.Path, NameExternalArea) }
 
-// Path is where name is in the staging area.
-func (p StagingArea) Path(name string) string { return filepath.Join(p.Root, name) }
+// Path returns the path of name in the staging area.
+func (s StagingArea) Path(name string) string { return filepath.Join(s.Root, name) }
 
-// LayoutError says why a datadir cannot be rebuilt where it is; it is what
-// guard staging-place shows.
+// LayoutError explains why the location of a server's files prevents a rebuild. The safety check staging-place shows
+// it to the operator.
 type LayoutError struct{ Reason string }
 
 func (e *LayoutError) Error() string { return "staging area: " + e.Reason }
 
-// WrapLayoutError makes a *LayoutError of an error, where there is one.
+// WrapLayoutError converts err to a *LayoutError, unless it is nil or already wraps one.
 func WrapLayoutError(err error) error {
-	if _, is := errors.AsType[*LayoutError](err); is || err == nil {
+	_, isLayoutError := errors.AsType[*LayoutError](err)
+	if isLayoutError || err == nil {
 		return err
 	}
 	return &LayoutError{Reason: err.Error()}
 }
 
-// StagingAreaFor lays out the staging area of a datadir and touches nothing. An
-// empty stagingDir means beside the datadir. It fails with a *LayoutError where
-// the live datadir could not be exchanged with a directory of the area.
+// StagingAreaFor determines the staging area of a datadir, without changing anything on disk. An empty stagingDir
+// selects the default location. It returns a *LayoutError if the datadir could not be swapped with a directory in
+// that staging area.
 func StagingAreaFor(datadir, stagingDir string) (StagingArea, error) {
 	live, err := Inspect(datadir)
 	if err != nil {
 		return StagingArea{}, err
 	}
-	p := StagingArea{Live: live, Root: live.Path + ".resilver"}
+
+	staging := StagingArea{Live: live, Root: live.Path + ".resilver"}
 	if live.MountPoint {
-		p = StagingAreaInside(live)
+		staging = StagingAreaInside(live)
 	}
 	if stagingDir != "" {
-		p.Root, err = resolveParent(trimTrailingSlashes(stagingDir))
+		if staging.Root, err = resolveParent(trimTrailingSlashes(stagingDir)); err != nil {
+			return StagingArea{}, WrapLayoutError(err)
+		}
 	}
-	if err == nil {
-		err = p.checkLayout()
-	}
-	if err != nil {
+
+	if err := staging.checkLayout(); err != nil {
 		return StagingArea{}, WrapLayoutError(err)
 	}
-	return p, nil
+	return staging, nil
 }
 
-// resolveParent resolves the links of all components but the last.
+// resolveParent resolves the symbolic links in all components of path but the last.
 func resolveParent(path string) (string, error) {
 	if err := CheckPath(path); err != nil {
 		return "", err
@@ -94,89 +98,129 @@ func resolveParent(path string) (string, error) {
 	return filepath.Join(parent, filepath.Base(path)), err
 }
 
-func (p StagingArea) checkLayout() error {
-	switch d := p.Live; {
-	case len(d.Mounts) > 0:
-		return fmt.Errorf("a file system is mounted inside the datadir, at %s", d.Mounts[0])
-	case len(d.LinkedDirs) > 0:
-		return fmt.Errorf("%s in the datadir %s is a symbolic link to a directory elsewhere", d.LinkedDirs[0], d.Path)
-	case d.MountPoint && !p.Inside():
-		return fmt.Errorf("the datadir %s is a mount point, so the staging area must be inside it: leave rebuild.staging_dir empty", d.Path)
-	case d.MountPoint && d.Mode&0o002 != 0:
-		return fmt.Errorf("%s is world-writable", d.Path)
-	case d.MountPoint:
-	case !d.ParentWritable:
-		return fmt.Errorf("no write permission on %s, the datadir's parent directory", filepath.Dir(d.Path))
-	case Within(p.Root, d.Path):
-		return fmt.Errorf("%s is inside the datadir %s", p.Root, d.Path)
-	case Within(d.Path, p.Root):
-		return fmt.Errorf("the datadir %s is inside %s", d.Path, p.Root)
+// checkLayout returns an error if mounts, links, permissions or the location of the staging area prevent a swap.
+func (s StagingArea) checkLayout() error {
+	live := s.Live
+	switch {
+	case len(live.Mounts) > 0:
+		return fmt.Errorf("a file system is mounted inside the datadir, at %s", live.Mounts[0])
+	case len(live.LinkedDirs) > 0:
+		return fmt.Errorf("%s in the datadir %s is a symbolic link to a directory elsewhere", live.LinkedDirs[0], live.Path)
 	}
-	return asuser.With(filepath.Dir(p.Root), func(parent *asuser.Dir) error {
-		return CheckArea(parent, filepath.Base(p.Root), p.Live.Ref, p.Live.UID)
+
+	if live.MountPoint {
+		switch {
+		case !s.Inside():
+			return fmt.Errorf("the datadir %s is a mount point, so the staging area must be inside it: leave rebuild.staging_dir empty", live.Path)
+		case live.Mode&0o002 != 0:
+			return fmt.Errorf("%s is world-writable", live.Path)
+		}
+	} else {
+		switch {
+		case !live.ParentWritable:
+			return fmt.Errorf("no write permission on %s, the datadir's parent directory", filepath.Dir(live.Path))
+		case Within(s.Root, live.Path):
+			return fmt.Errorf("%s is inside the datadir %s", s.Root, live.Path)
+		case Within(live.Path, s.Root):
+			return fmt.Errorf("the datadir %s is inside %s", live.Path, s.Root)
+		}
+	}
+
+	return asuser.With(filepath.Dir(s.Root), func(parent *asuser.Dir) error {
+		return CheckArea(parent, filepath.Base(s.Root), live.Ref, live.UID)
 	})
 }
 
-// CheckArea checks an area, or the directory that it would be made in: it is on the file
-// system of the directory that it is for, and no user but that one could put something there.
-func CheckArea(parent *asuser.Dir, name string, of Ref, user uint32) error {
+// CheckArea returns an error unless the entry name in parent is suitable as the staging area for liveDir. It must be
+// a directory on the same file system. So that no other user can put files there, it must not be world-writable, and
+// must belong to ownerUID, root or this process's user. If it does not exist yet, only parent's file system is checked.
+func CheckArea(parent *asuser.Dir, name string, liveDir Ref, ownerUID uint32) error {
+	path := parent.Join(name)
 	area, err := parent.Stat(name)
-	switch path := parent.Join(name); {
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		area = parent.Info
 	case err != nil:
 		return err
 	case !area.IsDir():
 		return fmt.Errorf("%s is not a directory", path)
-	case area.Uid != 0 && area.Uid != user && area.Uid != uint32(os.Geteuid()):
-		return fmt.Errorf("%s belongs to user %d, not to the datadir's owner %d", path, area.Uid, user)
+	case area.Uid != 0 && area.Uid != ownerUID && area.Uid != uint32(os.Geteuid()):
+		return fmt.Errorf("%s belongs to user %d, not to the datadir's owner %d", path, area.Uid, ownerUID)
 	case area.Mode&0o002 != 0:
 		return fmt.Errorf("%s is world-writable", path)
 	}
-	if area.Dev != of.Dev {
-		return fmt.Errorf("%s is not on the same file system as %s", parent.Join(name), of.Path)
+
+	if area.Dev != liveDir.Dev {
+		return fmt.Errorf("%s is not on the same file system as %s", path, liveDir.Path)
 	}
 	return nil
 }
 
-// Prepare makes the area with its directories rehearse and old where they are
-// missing, owned like the datadir. A failure is a *LayoutError.
-func (p StagingArea) Prepare() error {
-	top, inner := uint32(0o755), uint32(0o750)
-	if p.Inside() {
-		top, inner = 0o700, 0o700 // as the areas elsewhere
-	}
-	_, err := os.Lstat(p.Root)
-	if err != nil || p.Inside() || p.Root == p.Live.Path+".resilver" { // one that an administrator has made stays as it is
-		_, err = p.ensureDir(p.Root, top)
-	}
-	for _, name := range []string{NameTestStart, NameOld} {
-		if err == nil {
-			_, err = p.ensureDir(p.Path(name), inner)
-		}
-	}
-	if err != nil {
+// Prepare creates the staging area and its subdirectories NameTestStart and NameOld if they are missing, with the
+// datadir's owner. Any error is a *LayoutError.
+func (s StagingArea) Prepare() error {
+	if err := s.ensureBaseDirs(); err != nil {
 		return &LayoutError{Reason: "prepare the staging area: " + err.Error()}
 	}
 	return nil
 }
 
-// ensureDir makes a directory for the datadir's owner.
-func (p StagingArea) ensureDir(path string, mode uint32) (ref Ref, err error) {
-	err = asuser.With(filepath.Dir(path), func(parent *asuser.Dir) error {
-		dir, err := parent.Ensure(filepath.Base(path), mode, p.Live.Owner)
-		if err == nil {
-			ref = RefOfDir(dir)
-			dir.Close()
+// ensureBaseDirs creates the directories that every staging area has, or corrects their owner and mode.
+func (s StagingArea) ensureBaseDirs() error {
+	rootMode, subdirMode := uint32(0o755), uint32(0o750)
+	if s.Inside() {
+		rootMode, subdirMode = 0o700, 0o700 // like the staging areas in external directories
+	}
+
+	// A staging_dir that an administrator has created keeps its owner and mode.
+	_, statErr := os.Lstat(s.Root)
+	isDefaultLocation := s.Inside() || s.Root == s.Live.Path+".resilver"
+	if statErr != nil || isDefaultLocation {
+		if _, err := s.ensureDir(s.Root, rootMode); err != nil {
+			return err
 		}
-		return err
+	}
+
+	for _, name := range []string{NameTestStart, NameOld} {
+		if _, err := s.ensureDir(s.Path(name), subdirMode); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ensureDir creates a directory if it is missing, and gives it mode and the datadir's owner.
+func (s StagingArea) ensureDir(path string, mode uint32) (ref Ref, err error) {
+	err = asuser.With(filepath.Dir(path), func(parent *asuser.Dir) error {
+		dir, err := parent.Ensure(filepath.Base(path), mode, s.Live.Owner)
+		if err != nil {
+			return err
+		}
+		ref = RefOfDir(dir)
+		dir.Close()
+		return nil
 	})
 	return ref, err
 }
 
+// withSubdirIfExists opens a subdirectory of the staging area and calls do with it. It does nothing if the
+// subdirectory is missing.
+func (s StagingArea) withSubdirIfExists(name string, do func(*asuser.Dir) error) error {
+	dir, err := asuser.Open(s.Path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+
+	return do(dir)
+}
+
 var idPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,127}$`)
 
-// CheckID wants the id of a rebuild, which names directories.
+// CheckID returns an error unless id is a valid rebuild id, and therefore safe to use as a directory name.
 func CheckID(id string) error {
 	if !idPattern.MatchString(id) {
 		return fmt.Errorf("%q is not a rebuild id", id)
@@ -184,107 +228,116 @@ func CheckID(id string) error {
 	return nil
 }
 
-// isRemovableName says whether name is that of a directory which may be removed of the area.
+// isRemovableName reports whether name, a path relative to the staging area, is a directory that resilver may delete.
 func isRemovableName(name string) bool {
-	id, old := strings.CutPrefix(name, NameOld+"/")
-	return old && CheckID(id) == nil || slices.Contains([]string{NameNew, NameScratch, NameDeleting}, name)
+	id, inQuarantine := strings.CutPrefix(name, NameOld+"/")
+	return inQuarantine && CheckID(id) == nil || slices.Contains([]string{NameNew, NameScratch, NameDeleting}, name)
 }
 
-// Find returns the reference of the directory name of the area; the error is
-// fs.ErrNotExist where there is none.
-func (p StagingArea) Find(name string) (Ref, error) {
+// Find returns the Ref of a removable directory in the staging area. The error is fs.ErrNotExist if it is missing.
+func (s StagingArea) Find(name string) (Ref, error) {
 	if !isRemovableName(name) {
 		return Ref{}, fmt.Errorf("%q is not a known staging directory", name)
 	}
-	return RefOf(p.Path(name))
+	return RefOf(s.Path(name))
 }
 
-// Adopt returns the reference of a directory that the journal says this
-// rebuild caused to be made, but whose inode it does not know: CLONE makes new
-// itself, and a crash can come between the making and the journal. It refuses
-// unless the live datadir still is the one that the journal recorded before
-// anything was made: then what is in the area cannot be the live data.
-func (p StagingArea) Adopt(name string, live Ref) (_ Ref, err error) {
+// Adopt returns the Ref of a staging directory that the current rebuild has created, but whose inode is not in the
+// journal. That happens because CLONE creates new/ itself, and because a crash can come between creating a directory
+// and recording it.
+//
+// recordedLive is the live datadir as the journal recorded it before anything was created. Adopt refuses if another
+// directory is live now, because the staging area could then hold the formerly live data.
+func (s StagingArea) Adopt(name string, recordedLive Ref) (_ Ref, err error) {
 	defer wrapError(&err, "adopt a staging directory")
-	now, err := RefOf(p.Live.Path)
+
+	currentLive, err := RefOf(s.Live.Path)
 	if err != nil {
 		return Ref{}, err
 	}
-	if now != live {
-		return Ref{}, fmt.Errorf("%w: the live datadir changed from %s to %s", ErrDirReplaced, live, now)
+	if currentLive != recordedLive {
+		return Ref{}, fmt.Errorf("%w: the live datadir changed from %s to %s", ErrDirReplaced, recordedLive, currentLive)
 	}
-	return p.Find(name)
+	return s.Find(name)
 }
 
-// Discard removes a directory of the staging area, named by path, device and inode as the
-// journal has it. One that is gone already is fine. It refuses a path that is not one of the
-// area's, a directory that is another than the one named, the live datadir by whatever name,
-// one that a process has open as its datadir, and one with something mounted inside.
-func (p StagingArea) Discard(ref Ref) (err error) {
+// Discard deletes a directory of the staging area. A missing directory is not an error. It refuses:
+//   - a path that is not one of the staging area's removable directories
+//   - a directory with another device or inode than ref
+//   - the live datadir, under any name
+//   - a directory that a process uses as its datadir, or that contains a mount
+func (s StagingArea) Discard(ref Ref) (err error) {
 	defer wrapError(&err, "discard %s", ref.Path)
-	if name, inside := strings.CutPrefix(ref.Path, p.Root+"/"); !inside || !isRemovableName(name) {
+
+	name, inStagingArea := strings.CutPrefix(ref.Path, s.Root+"/")
+	if !inStagingArea || !isRemovableName(name) {
 		return errors.New("it is not a directory of the staging area")
 	}
-	if live, err := RefOf(p.Live.Path); err == nil && live.Same(ref) {
+	if live, err := RefOf(s.Live.Path); err == nil && live.Same(ref) {
 		return errors.New("it is the live datadir")
 	}
 	return ref.remove()
 }
 
-// VerifyExchange does with empty entries what a swap will do with the datadir. Before
-// the area exists, its parent stands for it. A failure is a *LayoutError.
-func (p StagingArea) VerifyExchange() error {
-	area := p.Root
-	if _, err := os.Lstat(area); err != nil {
-		area = filepath.Dir(area)
+// VerifyExchange tests that the file system supports the swap, by performing it on empty directories or files. If the
+// staging area does not exist yet, the test uses its parent directory. Any error is a *LayoutError.
+func (s StagingArea) VerifyExchange() error {
+	stagingPath := s.Root
+	if _, err := os.Lstat(stagingPath); err != nil {
+		stagingPath = filepath.Dir(stagingPath)
 	}
-	if p.Inside() {
-		return WrapLayoutError(VerifyMove(p.Live.Path, area))
+	if s.Inside() {
+		return WrapLayoutError(VerifyMove(s.Live.Path, stagingPath))
 	}
-	err := withProbeNames(filepath.Dir(p.Live.Path), area, func(here, there *asuser.Dir, a, b string) error {
-		one, noA := here.Mkdir(a, 0o700, p.Live.Owner)
-		other, noB := there.Mkdir(b, 0o700, p.Live.Owner)
-		one.Close()
-		other.Close()
-		return errors.Join(noA, noB, here.Exchange(a, there, b))
-	})
+
+	exchangeEmptyDirs := func(liveParent, staging *asuser.Dir, liveName, stagedName string) error {
+		live, liveErr := liveParent.Mkdir(liveName, 0o700, s.Live.Owner)
+		staged, stagedErr := staging.Mkdir(stagedName, 0o700, s.Live.Owner)
+		live.Close()
+		staged.Close()
+		return errors.Join(liveErr, stagedErr, liveParent.Exchange(liveName, staging, stagedName))
+	}
+
+	err := withProbeNames(filepath.Dir(s.Live.Path), stagingPath, exchangeEmptyDirs)
 	switch {
 	case errors.Is(err, unix.EXDEV):
-		err = fmt.Errorf("the datadir and %s are not on the same mount: %w", p.Root, err)
+		err = fmt.Errorf("the datadir and %s are not on the same mount: %w", s.Root, err)
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENOSYS):
 		err = fmt.Errorf("the file system cannot swap directories atomically: %w", err)
 	}
 	return WrapLayoutError(err)
 }
 
-// VerifyMove makes a file in a directory, and moves it to its area. A server sees no schema in
-// a file.
-func VerifyMove(dir, area string) error {
-	return withProbeNames(dir, area, func(here, there *asuser.Dir, a, b string) error {
-		f, err := here.Create(a, 0o600)
+// VerifyMove tests that an entry can be renamed from dir into stagingDir. It uses an empty file, because a running
+// server would take a directory for a schema.
+func VerifyMove(dir, stagingDir string) error {
+	return withProbeNames(dir, stagingDir, func(from, to *asuser.Dir, fromName, toName string) error {
+		f, err := from.Create(fromName, 0o600)
 		if err != nil {
 			return err
 		}
-		return errors.Join(f.Close(), here.Rename(a, there, b))
+		return errors.Join(f.Close(), from.Rename(fromName, to, toName))
 	})
 }
 
-// VerifyMode gives an empty directory beside the datadir the owner and mode of
-// the datadir, where that mode is more than permissions: a process without
-// CAP_FSETID, or in systemd's RestrictSUIDSGID=, cannot make a set-group-ID
-// directory, and should know that before it has copied anything. A failure is
-// a *LayoutError.
-func (p StagingArea) VerifyMode() error {
-	mode, parent := p.Live.Mode, filepath.Dir(p.Live.Path)
-	if mode&^0o777 == 0 || p.Inside() { // a mount point keeps its own
+// VerifyMode tests that a clone can be given the datadir's mode, if that has special bits. A process without
+// CAP_FSETID, or under systemd's RestrictSUIDSGID=, cannot create a set-group-ID directory, and should find that out
+// before it clones anything. The test uses an empty directory next to the datadir. Any error is a *LayoutError.
+func (s StagingArea) VerifyMode() error {
+	mode := s.Live.Mode
+	if mode&^0o777 == 0 || s.Inside() { // a mount point is never replaced, so it keeps its mode
 		return nil
 	}
-	err := withProbeNames(parent, parent, func(here, _ *asuser.Dir, a, _ string) error {
-		dir, err := here.Mkdir(a, mode, p.Live.Owner)
+
+	parentPath := filepath.Dir(s.Live.Path)
+	err := withProbeNames(parentPath, parentPath, func(parent, _ *asuser.Dir, name, _ string) error {
+		dir, err := parent.Mkdir(name, mode, s.Live.Owner)
 		if err != nil {
 			return err
 		}
-		if dir.Close(); dir.Mode&0o7777 != mode {
+		dir.Close()
+
+		if dir.Mode&0o7777 != mode {
 			return fmt.Errorf("the resulting mode is %04o", dir.Mode&0o7777)
 		}
 		return nil
@@ -296,14 +349,19 @@ func (p StagingArea) VerifyMode() error {
 	return nil
 }
 
-// withProbeNames has something tried with a fresh name in each of two directories, and removes what
-// has these names then.
-func withProbeNames(one, other string, try func(here, there *asuser.Dir, a, b string) error) error {
-	return asuser.With(one, func(here *asuser.Dir) error {
-		return asuser.With(other, func(there *asuser.Dir) error {
-			a, b := ".resilver-probe-"+rand.Text(), ".resilver-probe-"+rand.Text()
-			defer func() { _, _ = here.Remove(a), there.Remove(b) }()
-			return try(here, there, a, b)
+// withProbeNames opens two directories, and calls probe with a random unused name for each. Afterwards it removes
+// whatever probe has created under those names.
+func withProbeNames(pathA, pathB string, probe func(dirA, dirB *asuser.Dir, nameA, nameB string) error) error {
+	return asuser.With(pathA, func(dirA *asuser.Dir) error {
+		return asuser.With(pathB, func(dirB *asuser.Dir) error {
+			nameA := ".resilver-probe-" + rand.Text()
+			nameB := ".resilver-probe-" + rand.Text()
+			defer func() {
+				_ = dirA.Remove(nameA)
+				_ = dirB.Remove(nameB)
+			}()
+
+			return probe(dirA, dirB, nameA, nameB)
 		})
 	})
 }

@@ -1,0 +1,127 @@
+package datadir
+
+import (
+	"errors"
+	"io/fs"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/asuser"
+)
+
+const (
+	// MarkerName is the no-start marker: no mysqld may start on a datadir that contains this file. It is in the
+	// datadir so that it also works if the state directory is lost. MySQL ignores ordinary files there.
+	MarkerName = "resilver.no-start"
+	// RepairMarkerName is the file that marks a datadir with an unfinished row repair, whose rows may therefore differ
+	// from the primary's. It is in the datadir so that it moves with the data.
+	RepairMarkerName = "resilver.repair"
+)
+
+// MarkNoStart creates the no-start marker in a datadir, with a reason for the operator. It leaves an existing marker
+// unchanged.
+func MarkNoStart(datadir, reason string) (err error) {
+	defer wrapError(&err, "write the datadir's marker file")
+
+	return asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
+		f, err := dir.Create(MarkerName, 0o640)
+		if errors.Is(err, fs.ErrExist) {
+			return dir.Sync()
+		}
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+
+		// On a full disk the marker may stay empty. Only its presence matters.
+		if _, err := f.WriteString(reason + "\n"); err != nil && !errors.Is(err, unix.ENOSPC) {
+			return err
+		}
+		return errors.Join(f.Sync(), dir.Sync())
+	})
+}
+
+// UnmarkNoStart removes the no-start marker, whatever its file type. A missing marker is not an error.
+func UnmarkNoStart(datadir string) (err error) {
+	defer wrapError(&err, "remove the datadir's marker file")
+
+	return asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
+		return errors.Join(dir.Remove(MarkerName), dir.Sync())
+	})
+}
+
+// MarkedNoStart reports whether a datadir contains the no-start marker, and returns the reason in it. Any entry with
+// the marker's name counts, even an unreadable one.
+func MarkedNoStart(datadir string) (marked bool, reason string, err error) {
+	defer wrapError(&err, "check for the marker file")
+
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) error {
+		_, statErr := dir.Stat(MarkerName)
+		if errors.Is(statErr, fs.ErrNotExist) {
+			return nil
+		}
+
+		marked = statErr == nil
+		reason = "the marker file cannot be read"
+		if text, err := dir.Read(MarkerName, MaxSmallFileBytes); err == nil {
+			reason = strings.TrimSuffix(string(text), "\n")
+		}
+		return statErr
+	})
+	return marked, reason, err
+}
+
+// WriteRepairMarker creates or replaces the repair marker in a datadir.
+func WriteRepairMarker(datadir string, text []byte) (err error) {
+	defer wrapError(&err, "write the row repair record")
+	return withResolvedDir(datadir, func(dir *asuser.Dir) error { return dir.Write(RepairMarkerName, text, 0o640) })
+}
+
+// ReadRepairMarker returns the content of a datadir's repair marker, or nil if there is none.
+func ReadRepairMarker(datadir string) (text []byte, err error) {
+	defer wrapError(&err, "read the row repair record")
+
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) (err error) {
+		text, err = dir.Read(RepairMarkerName, MaxSmallFileBytes)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+	return text, err
+}
+
+// RemoveRepairMarker removes a datadir's repair marker. A missing marker is not an error.
+func RemoveRepairMarker(datadir string) (err error) {
+	defer wrapError(&err, "remove the row repair record")
+
+	return withResolvedDir(datadir, func(dir *asuser.Dir) error {
+		return errors.Join(dir.Remove(RepairMarkerName), dir.Sync())
+	})
+}
+
+// RemoveRepairMarkerBefore removes the repair marker if it was last written before decidedAt, the time of an
+// operator's decision about the data. It reports whether it removed the marker.
+func RemoveRepairMarkerBefore(datadir string, decidedAt time.Time) (removed bool, err error) {
+	defer wrapError(&err, "clear the row repair record")
+
+	err = withResolvedDir(datadir, func(dir *asuser.Dir) error {
+		marker, err := dir.Stat(RepairMarkerName)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return errors.Join(err, dir.Sync())
+		}
+		if !time.Unix(marker.Mtim.Unix()).Before(decidedAt) {
+			return nil
+		}
+
+		err = dir.Remove(RepairMarkerName)
+		removed = err == nil
+		return errors.Join(err, dir.Sync())
+	})
+	return removed, err
+}
