@@ -17,104 +17,135 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// ManagedDir is a directory that the server looks in and that cannot be exchanged: one elsewhere, with
-// logs, redo or undo, maybe beside files of others, or the datadir where that is a mount point.
-// The server's own entries are moved between it and its area's new/ and old/<rebuild id>/, all
-// on one file system. The area is two levels deep, so that a server that reads one level of its
-// directories sees nothing.
+// ManagedDir is a directory of the server that cannot be exchanged as a whole. It is either a datadir that is a mount
+// point, or an external directory for logs, redo, undo or tablespaces, which may also hold unrelated files.
+//
+// A swap moves the server's entries one by one between the directory and the staging area inside it. New entries come
+// from .resilver/new, and old ones go to .resilver/old/<rebuild id>, all on one file system. These are two levels
+// down, so that a server that scans one level of subdirectories does not find them.
 type ManagedDir struct {
-	Dir          datadir.Ref `json:"dir"`
-	Patterns     []string    `json:"own"`             // regular expressions for the names of the server's entries, a directory's with a slash
-	IsDatadir    bool        `json:"whole,omitempty"` // it is the datadir, and all of its entries are the server's
-	UID          uint32      `json:"uid"`             // whom its entries belong to
-	GID          uint32      `json:"gid"`
-	SELinuxLabel string      `json:"label"`
-	// HasTablespaces says that tablespaces at paths of their own lie here, or will:
-	// Files are the names of the old ones, exactly.
-	HasTablespaces bool     `json:"scattered,omitempty"`
-	Files          []string `json:"files,omitempty"`
+	Dir datadir.Ref `json:"dir"`
+	// Patterns are regular expressions for the names of the server's entries. A directory's name ends in a slash.
+	Patterns []string `json:"own"`
+	// IsDatadir is true for the datadir itself, whose entries belong to the server without matching a pattern.
+	IsDatadir bool `json:"whole,omitempty"`
+
+	// UID, GID and SELinuxLabel are those of the server's entries.
+	UID          uint32 `json:"uid"`
+	GID          uint32 `json:"gid"`
+	SELinuxLabel string `json:"label"`
+
+	// HasTablespaces is true if the directory holds external tablespaces before or after the swap.
+	HasTablespaces bool `json:"scattered,omitempty"`
+	// Files are the exact names of the old server's tablespaces in the directory.
+	Files []string `json:"files,omitempty"`
 }
 
-// WholeDatadir is the datadir as a Part. Its area is the staging area.
-func WholeDatadir(p datadir.StagingArea) ManagedDir {
-	return ManagedDir{Dir: p.Live.Ref, IsDatadir: true, UID: p.Live.UID, GID: p.Live.GID, SELinuxLabel: p.Live.SELinuxLabel}
+// WholeDatadir returns the live datadir as a ManagedDir. The staging area must be inside the datadir.
+func WholeDatadir(staging datadir.StagingArea) ManagedDir {
+	return ManagedDir{
+		Dir:          staging.Live.Ref,
+		IsDatadir:    true,
+		UID:          staging.Live.UID,
+		GID:          staging.Live.GID,
+		SELinuxLabel: staging.Live.SELinuxLabel,
+	}
 }
 
-// ByEntry is the datadir where it is moved entry by entry, nil where it is
-// exchanged at once.
-func ByEntry(parts []ManagedDir) *ManagedDir {
-	if len(parts) > 0 && parts[0].IsDatadir {
-		return &parts[0]
+// ByEntry returns the element of dirs that is the datadir, which is then swapped entry by entry. It returns nil if
+// the datadir is not among dirs, and is therefore exchanged atomically.
+func ByEntry(dirs []ManagedDir) *ManagedDir {
+	if len(dirs) > 0 && dirs[0].IsDatadir {
+		return &dirs[0]
 	}
 	return nil
 }
 
-// Find looks at a directory outside the datadir of p in which the
-// entries that match own are the server's, and touches nothing. It fails with
-// a *datadir.LayoutError where they could not be told or moved.
-func Find(p datadir.StagingArea, path string, own []string) (ManagedDir, error) {
-	part := ManagedDir{Patterns: own, UID: p.Live.UID, GID: p.Live.GID}
-	path, err := filepath.EvalSymlinks(path)
-	if err == nil {
-		part.Dir, err = datadir.RefOf(path)
+// Find inspects a directory outside the datadir, in which the entries that match patterns belong to the server. It
+// changes nothing on disk. It returns a *datadir.LayoutError if those entries cannot be identified or moved.
+func Find(staging datadir.StagingArea, path string, patterns []string) (_ ManagedDir, err error) {
+	defer func() { err = datadir.WrapLayoutError(err) }()
+
+	managed := ManagedDir{Patterns: patterns, UID: staging.Live.UID, GID: staging.Live.GID}
+	resolved, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return managed, err
 	}
-	if err == nil {
-		err = checkLocation(p, part.Dir)
+	if managed.Dir, err = datadir.RefOf(resolved); err != nil {
+		return managed, err
 	}
-	if err == nil {
-		err = part.inspect()
+	if err := checkLocation(staging, managed.Dir); err != nil {
+		return managed, err
 	}
-	return part, datadir.WrapLayoutError(err)
+
+	err = managed.inspect()
+	return managed, err
 }
 
-// checkLocation says why a directory cannot be one of its own.
-func checkLocation(p datadir.StagingArea, dir datadir.Ref) error {
+// checkLocation returns an error if dir cannot be an external directory, because it is part of the datadir or of a
+// staging area.
+func checkLocation(staging datadir.StagingArea, dir datadir.Ref) error {
 	switch {
-	case dir.Same(p.Live.Ref):
-		return fmt.Errorf("%s is another path to the datadir %s", dir.Path, p.Live.Path)
-	case datadir.Within(dir.Path, p.Live.Path):
+	case dir.Same(staging.Live.Ref):
+		return fmt.Errorf("%s is another path to the datadir %s", dir.Path, staging.Live.Path)
+	case datadir.Within(dir.Path, staging.Live.Path):
 		return fmt.Errorf("%s is a subdirectory of the datadir that a clone would not contain", dir.Path)
-	case datadir.Within(dir.Path, p.Root):
-		return fmt.Errorf("%s is in the staging area %s", dir.Path, p.Root)
+	case datadir.Within(dir.Path, staging.Root):
+		return fmt.Errorf("%s is in the staging area %s", dir.Path, staging.Root)
 	case strings.Contains(dir.Path+"/", "/"+datadir.NameExternalArea+"/"):
 		return fmt.Errorf("%s is inside a directory reserved for resilver", dir.Path)
 	}
 	return nil
 }
 
-// inspect looks whether the server's entries can be moved to the area and back,
-// and learns whom they belong to.
-func (p *ManagedDir) inspect() error {
-	return p.Dir.With(func(dir *asuser.Dir) error {
+// inspect checks that the server's entries can be moved to the staging area and back. It sets m's owner and SELinux
+// label from the first such entry. If there is none, it takes the label from the directory.
+func (m *ManagedDir) inspect() error {
+	return m.Dir.With(func(dir *asuser.Dir) error {
 		if err := checkWritable(dir); err != nil {
 			return err
 		}
-		names, err := p.listServerEntries(dir)
+		names, err := m.listServerEntries(dir)
 		if err != nil {
 			return err
 		}
-		for _, name := range names {
-			switch e, err := dir.Stat(name); {
-			case err != nil: // a live server: entries come and go
-			case e.IsLink():
-				return fmt.Errorf("%s is a symbolic link", dir.Join(name))
-			case !e.IsDir() && !e.IsFile():
-				return fmt.Errorf("%s is neither a file nor a directory", dir.Join(name))
-			case e.Dev != dir.Dev:
-				return fmt.Errorf("%s is not on the same file system as %s", dir.Join(name), dir.Path)
-			}
+		if err := checkMovable(dir, names); err != nil {
+			return err
 		}
-		owner, err := dir.OwnerOf(".")
-		p.SELinuxLabel = owner.SELinuxLabel
+
+		dirOwner, err := dir.OwnerOf(".")
+		m.SELinuxLabel = dirOwner.SELinuxLabel
 		if len(names) > 0 {
 			if owner, err := dir.OwnerOf(names[0]); err == nil {
-				p.UID, p.GID, p.SELinuxLabel = owner.UID, owner.GID, owner.SELinuxLabel
+				m.UID, m.GID, m.SELinuxLabel = owner.UID, owner.GID, owner.SELinuxLabel
 			}
 		}
-		return errors.Join(err, datadir.CheckArea(dir, datadir.NameExternalArea, p.Dir, p.UID))
+
+		return errors.Join(err, datadir.CheckArea(dir, datadir.NameExternalArea, m.Dir, m.UID))
 	})
 }
 
+// checkMovable returns an error unless each named entry is a regular file or a directory on dir's file system.
+func checkMovable(dir *asuser.Dir, names []string) error {
+	for _, name := range names {
+		entry, err := dir.Stat(name)
+		if err != nil {
+			continue // a running server may have deleted it
+		}
+
+		switch {
+		case entry.IsLink():
+			return fmt.Errorf("%s is a symbolic link", dir.Join(name))
+		case !entry.IsDir() && !entry.IsFile():
+			return fmt.Errorf("%s is neither a file nor a directory", dir.Join(name))
+		case entry.Dev != dir.Dev:
+			return fmt.Errorf("%s is not on the same file system as %s", dir.Join(name), dir.Path)
+		}
+	}
+	return nil
+}
+
+// checkWritable returns an error unless dir is writable by this process but not by all users.
 func checkWritable(dir *asuser.Dir) error {
 	switch {
 	case dir.Mode&0o002 != 0:
@@ -125,284 +156,276 @@ func checkWritable(dir *asuser.Dir) error {
 	return nil
 }
 
-func (p ManagedDir) owner() asuser.Owner {
-	return asuser.Owner{UID: p.UID, GID: p.GID, SELinuxLabel: p.SELinuxLabel}
+func (m ManagedDir) owner() asuser.Owner {
+	return asuser.Owner{UID: m.UID, GID: m.GID, SELinuxLabel: m.SELinuxLabel}
 }
 
-// Owns says that a file of that name is the server's in this directory.
-func (p ManagedDir) Owns(name string) bool { return p.serverEntryMatcher()(name) }
+// Owns reports whether a file with this name in the directory belongs to the server.
+func (m ManagedDir) Owns(name string) bool { return m.serverEntryMatcher()(name) }
 
-// serverEntryMatcher matches the name of an entry of the server's, a directory's with a slash.
+// serverEntryMatcher returns a function that reports whether an entry belongs to the server. Pass it the name of a
+// directory with a trailing slash.
 //
-// Of a datadir that is all but what a server makes nothing of: hidden names, which are the
-// area's, the file system's or the operator's, what the file system has found, and the marker,
-// which must be there as long as anything is moved.
-func (p ManagedDir) serverEntryMatcher() func(name string) bool {
-	own, err := regexp.Compile("^(?:" + strings.Join(p.Patterns, "|") + ")$")
-	files := map[string]bool{}
-	for _, name := range p.Files {
-		files[name] = true
+// In a datadir every entry belongs to the server, except those that the server ignores. These are hidden names (of
+// the staging area, the file system or the operator), lost+found, and the no-start marker, which must stay in place
+// throughout the swap.
+func (m ManagedDir) serverEntryMatcher() func(name string) bool {
+	pattern, compileErr := regexp.Compile("^(?:" + strings.Join(m.Patterns, "|") + ")$")
+	isTablespace := map[string]bool{}
+	for _, name := range m.Files {
+		isTablespace[name] = true
 	}
+
 	return func(name string) bool {
-		switch bare := strings.TrimSuffix(name, "/"); {
-		case bare == datadir.NameExternalArea:
+		base := strings.TrimSuffix(name, "/")
+		switch {
+		case base == datadir.NameExternalArea:
 			return false
-		case p.IsDatadir:
-			return !strings.HasPrefix(bare, ".") && bare != "lost+found" && bare != datadir.MarkerName
+		case m.IsDatadir:
+			return !strings.HasPrefix(base, ".") && base != "lost+found" && base != datadir.MarkerName
 		}
-		return files[name] || err == nil && own.MatchString(name)
+		return isTablespace[name] || compileErr == nil && pattern.MatchString(name)
 	}
 }
 
-// listServerEntries are the names of the server's entries in a directory. A schema may have the name of a
-// file of InnoDB's.
-func (p ManagedDir) listServerEntries(dir *asuser.Dir) ([]string, error) {
-	owns := p.serverEntryMatcher()
-	names, err := dir.Names()
-	return slices.DeleteFunc(names, func(name string) bool {
-		file, directory := owns(name), owns(name+"/")
-		if file == directory {
-			return !file
+// listServerEntries returns the names of the entries in dir that belong to the server. It also checks their type,
+// because a schema's directory may have the name of an InnoDB file.
+func (m ManagedDir) listServerEntries(dir *asuser.Dir) ([]string, error) {
+	isServerEntry := m.serverEntryMatcher()
+	isUnrelated := func(name string) bool {
+		matchesAsFile := isServerEntry(name)
+		matchesAsDir := isServerEntry(name + "/")
+		if matchesAsFile == matchesAsDir {
+			return !matchesAsFile // the type makes no difference
 		}
-		e, _ := dir.Stat(name)
-		return e.IsDir() && file || e.IsFile() && directory
-	}), err
+
+		entry, _ := dir.Stat(name)
+		hasWrongType := entry.IsDir() && matchesAsFile || entry.IsFile() && matchesAsDir
+		return hasWrongType
+	}
+
+	names, err := dir.Names()
+	return slices.DeleteFunc(names, isUnrelated), err
 }
 
-// planMoves are those of the server's entries from one directory to another.
-func (p ManagedDir) planMoves(stage Stage, from, to string) (out []Rename, err error) {
-	err = asuser.With(from, func(dir *asuser.Dir) error {
-		names, err := p.listServerEntries(dir)
+// planMoves returns a Rename from fromDir to toDir for each of the server's entries in fromDir.
+func (m ManagedDir) planMoves(stage Stage, fromDir, toDir string) (renames []Rename, err error) {
+	err = asuser.With(fromDir, func(dir *asuser.Dir) error {
+		names, err := m.listServerEntries(dir)
 		for _, name := range names {
-			e, gone := dir.Stat(name)
-			out, err = append(out, Rename{Stage: stage, From: dir.Join(name), To: filepath.Join(to, name), Ino: e.Ino}), errors.Join(err, gone)
+			entry, statErr := dir.Stat(name)
+			err = errors.Join(err, statErr)
+			renames = append(renames, Rename{
+				Stage: stage,
+				From:  dir.Join(name),
+				To:    filepath.Join(toDir, name),
+				Ino:   entry.Ino,
+			})
 		}
 		return err
 	})
-	return out, err
+	return renames, err
 }
 
-// planIncomingMoves are the moves of the new entries that wait in a directory. Data in quarantine may
-// have had none here.
-func (p ManagedDir) planIncomingMoves(waiting string) ([]Rename, error) {
-	if p.IsDatadir {
-		return p.planMoves(StageData, waiting, p.Dir.Path)
+// planIncomingMoves returns the renames that move the new entries from incomingDir into the directory.
+func (m ManagedDir) planIncomingMoves(incomingDir string) ([]Rename, error) {
+	if m.IsDatadir {
+		return m.planMoves(StageData, incomingDir, m.Dir.Path)
 	}
-	if _, err := os.Lstat(waiting); errors.Is(err, fs.ErrNotExist) && len(p.Patterns) == 0 {
+
+	// In a rollback, the quarantined data may have had no files in a directory that holds only tablespaces.
+	if _, err := os.Lstat(incomingDir); errors.Is(err, fs.ErrNotExist) && len(m.Patterns) == 0 {
 		return nil, nil
 	}
-	if p.HasTablespaces {
-		p.Patterns = append(slices.Clip(p.Patterns), `.+\.ibd`)
+	if m.HasTablespaces {
+		m.Patterns = append(slices.Clip(m.Patterns), `.+\.ibd`)
 	}
-	return p.planMoves(StageIn, waiting, p.Dir.Path)
+	return m.planMoves(StageIn, incomingDir, m.Dir.Path)
 }
 
-// QuarantineDir is where the old entries of a rebuild are kept.
-func (p ManagedDir) QuarantineDir(id string) string {
-	return filepath.Join(p.Dir.Path, datadir.NameExternalArea, datadir.NameOld, id)
+// QuarantineDir returns the directory that keeps the entries which rebuild id has replaced.
+func (m ManagedDir) QuarantineDir(id string) string {
+	return filepath.Join(m.Dir.Path, datadir.NameExternalArea, datadir.NameOld, id)
 }
 
-// IncomingDir is where new entries wait: on the shelf of that rebuild, or without one in new/.
-func (p ManagedDir) IncomingDir(from string) string {
-	if from != "" {
-		return p.QuarantineDir(from)
+// IncomingDir returns the directory that holds the new entries before the swap. That is the quarantine directory of
+// rebuild restoredID in a rollback, and new/ in the staging area if restoredID is empty.
+func (m ManagedDir) IncomingDir(restoredID string) string {
+	if restoredID != "" {
+		return m.QuarantineDir(restoredID)
 	}
-	return filepath.Join(p.Dir.Path, datadir.NameExternalArea, datadir.NameNew)
+	return filepath.Join(m.Dir.Path, datadir.NameExternalArea, datadir.NameNew)
 }
 
-// ensureStagingDir makes a directory in the area, and those above it, for the server's user alone.
-func (p ManagedDir) ensureStagingDir(names ...string) (datadir.Ref, error) {
-	at := p.Dir
-	for _, name := range append([]string{datadir.NameExternalArea}, names...) {
-		err := at.With(func(parent *asuser.Dir) error {
-			dir, err := parent.Ensure(name, 0o700, p.owner())
-			if err == nil {
-				at = datadir.RefOfDir(dir)
-				dir.Close()
+// ensureStagingDir creates the directory with these path components in the staging area, including any missing
+// parents. Only the server's user can access them.
+func (m ManagedDir) ensureStagingDir(components ...string) (datadir.Ref, error) {
+	current := m.Dir
+	for _, name := range append([]string{datadir.NameExternalArea}, components...) {
+		err := current.With(func(parent *asuser.Dir) error {
+			dir, err := parent.Ensure(name, 0o700, m.owner())
+			if err != nil {
+				return err
 			}
-			return err
+			current = datadir.RefOfDir(dir)
+			dir.Close()
+			return nil
 		})
 		if err != nil {
-			return at, err
+			return current, err
 		}
 	}
-	return at, nil
+	return current, nil
 }
 
-// setAsidePath is a free place for an entry that belongs to neither data.
-func (p ManagedDir) setAsidePath(id, name string) (string, error) {
-	for n, shelf := 2, "found-"+id; ; n, shelf = n+1, fmt.Sprintf("found-%s-%d", id, n) {
-		if _, err := os.Lstat(filepath.Join(p.QuarantineDir(shelf), name)); err != nil {
-			dir, err := p.ensureStagingDir(datadir.NameOld, shelf)
-			return filepath.Join(dir.Path, name), err
+// setAsidePath returns an unused path for an entry that belongs to neither the old nor the new data, and creates its
+// parent. That is old/found-<id> in the staging area, or old/found-<id>-2 and so on if name is taken there.
+func (m ManagedDir) setAsidePath(id, name string) (string, error) {
+	dirName := "found-" + id
+	for next := 2; ; next++ {
+		if _, err := os.Lstat(filepath.Join(m.QuarantineDir(dirName), name)); err != nil {
+			break
 		}
+		dirName = fmt.Sprintf("found-%s-%d", id, next)
 	}
+
+	dir, err := m.ensureStagingDir(datadir.NameOld, dirName)
+	return filepath.Join(dir.Path, name), err
 }
 
-// Prepare makes the area and proves that what lies in the directory can be
-// moved to it. What is in new/, which no journal knows, is set aside
-// to old/found-<id>, because a state directory may have been lost in the
-// middle of a swap; for a whole datadir the rebuild does that with any staging area.
-func (p ManagedDir) Prepare(id string) error {
-	old, err := p.ensureStagingDir(datadir.NameOld)
-	if err == nil {
-		err = datadir.VerifyMove(p.Dir.Path, old.Path)
-	}
-	if err == nil && !p.IsDatadir {
-		err = asuser.With(filepath.Dir(old.Path), func(area *asuser.Dir) error {
-			err := area.RemoveEmpty(datadir.NameNew)
-			if errors.Is(err, fs.ErrExist) {
-				err = old.With(func(old *asuser.Dir) error {
-					return errors.Join(area.Rename(datadir.NameNew, old, "found-"+id), old.Sync())
-				})
-			}
-			return err
-		})
-	}
-	if err == nil && !p.IsDatadir {
-		_, err = p.ensureStagingDir(datadir.NameNew)
-	}
-	if err != nil {
-		return fmt.Errorf("prepare %s: %w", p.Dir.Path, err)
+// Prepare creates the directory's staging area for rebuild id, and tests that entries can be moved into it.
+//
+// If new/ holds files, no journal accounts for them. Prepare moves them to old/found-<id> rather than deleting them,
+// because the state directory may have been lost in the middle of a swap. For the datadir, the rebuild does that
+// itself, as it does for any staging area.
+func (m ManagedDir) Prepare(id string) error {
+	if err := m.prepareStagingArea(id); err != nil {
+		return fmt.Errorf("prepare %s: %w", m.Dir.Path, err)
 	}
 	return nil
 }
 
-// StageFrom takes what belongs into the directory out of a flat copy and puts it into the area's
-// new/, owned like the server's entries there are: by a rename on the same file system, else
-// copied, with keep(size of that file system) bytes left free. What is left in the copy is the
-// datadir's.
-func (p ManagedDir) StageFrom(flat datadir.Ref, keep func(total int64) int64) error {
-	if p.IsDatadir {
+// prepareStagingArea creates old/ and, in an external directory, an empty new/. See Prepare.
+func (m ManagedDir) prepareStagingArea(id string) error {
+	quarantineRef, err := m.ensureStagingDir(datadir.NameOld)
+	if err != nil {
+		return err
+	}
+	if err := datadir.VerifyMove(m.Dir.Path, quarantineRef.Path); err != nil {
+		return err
+	}
+	if m.IsDatadir {
 		return nil
 	}
-	p.Files = nil
-	return p.stageEntries(flat, keep)
-}
 
-func (p ManagedDir) stageEntries(copied datadir.Ref, keep func(total int64) int64) error {
-	err := copied.With(func(from *asuser.Dir) error {
-		names, err := p.listServerEntries(from)
-		if err == nil && from.Dev != p.Dir.Dev {
-			err = datadir.CheckSpace(from, names, p.Dir.Path, keep)
-		}
-		if err != nil || len(names) == 0 {
+	err = asuser.With(filepath.Dir(quarantineRef.Path), func(staging *asuser.Dir) error {
+		err := staging.RemoveEmpty(datadir.NameNew)
+		if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		return asuser.With(p.IncomingDir(""), func(to *asuser.Dir) error {
+
+		// new/ is not empty, so set it aside.
+		return quarantineRef.With(func(quarantine *asuser.Dir) error {
+			return errors.Join(staging.Rename(datadir.NameNew, quarantine, "found-"+id), quarantine.Sync())
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	_, err = m.ensureStagingDir(datadir.NameNew)
+	return err
+}
+
+// StageFrom moves the entries that belong in this directory out of a clone, which arrives with all its files in one
+// directory, into new/ in this directory's staging area. Whatever remains in the clone belongs in the datadir. If the
+// entries must be copied to another file system, minFree(size of that file system) bytes must remain free.
+func (m ManagedDir) StageFrom(clone datadir.Ref, minFree func(total int64) int64) error {
+	if m.IsDatadir {
+		return nil
+	}
+	m.Files = nil // tablespaces are staged separately
+	return m.stageEntries(clone, minFree)
+}
+
+// stageEntries moves the server's entries from source to new/ in the staging area, and gives them m's owner.
+func (m ManagedDir) stageEntries(source datadir.Ref, minFree func(total int64) int64) error {
+	err := source.With(func(from *asuser.Dir) error {
+		names, err := m.listServerEntries(from)
+		if err != nil {
+			return err
+		}
+		if from.Dev != m.Dir.Dev {
+			if err := datadir.CheckSpace(from, names, m.Dir.Path, minFree); err != nil {
+				return err
+			}
+		}
+		if len(names) == 0 {
+			return nil
+		}
+
+		return asuser.With(m.IncomingDir(""), func(to *asuser.Dir) error {
 			for _, name := range names {
 				if err := moveOrCopy(from, to, name); err != nil {
 					return err
 				}
 			}
-			return errors.Join(to.ChownTree(context.Background(), p.owner(), names...), to.SyncAll(), from.Sync())
+			return errors.Join(to.ChownTree(context.Background(), m.owner(), names...), to.SyncAll(), from.Sync())
 		})
 	})
 	if err != nil {
-		return fmt.Errorf("stage the clone's files for %s: %w", p.Dir.Path, err)
+		return fmt.Errorf("stage the clone's files for %s: %w", m.Dir.Path, err)
 	}
 	return nil
 }
 
-// moveOrCopy renames an entry, or copies it to another file system.
+// moveOrCopy renames an entry into another directory. Across file systems, it copies the entry and deletes the original.
 func moveOrCopy(from, to *asuser.Dir, name string) error {
 	err := from.Rename(name, to, name)
 	if !errors.Is(err, unix.EXDEV) {
 		return err
 	}
+
 	if err := from.Copy(context.Background(), name, asuser.CopyOptions{To: to, As: name, Sync: true}); err != nil {
 		return err
 	}
 	return from.Remove(name)
 }
 
-// cleanStagingArea empties the area's new/ where a copy was there, and removes a shelf that is empty. The
-// new/ of a whole datadir is the copy, which is discarded by its own name.
-func (p ManagedDir) cleanStagingArea(copied bool, shelf string) error {
-	err := p.Dir.Verify()
-	if err != nil {
-		return fmt.Errorf("clear the staging area in %s: %w", p.Dir.Path, err)
+// cleanStagingArea deletes the contents of new/ if hasClone is true, and removes the quarantine directory of
+// quarantineID if that is empty. It leaves the new/ of a datadir alone: that is the clone itself, which the caller
+// discards by its Ref.
+func (m ManagedDir) cleanStagingArea(hasClone bool, quarantineID string) error {
+	if err := m.Dir.Verify(); err != nil {
+		return fmt.Errorf("clear the staging area in %s: %w", m.Dir.Path, err)
 	}
-	if copied && !p.IsDatadir {
-		err = asuser.With(p.IncomingDir(""), datadir.RemoveContents)
+
+	var err error
+	if hasClone && !m.IsDatadir {
+		err = asuser.With(m.IncomingDir(""), datadir.RemoveContents)
 	}
-	if shelf != "" && (err == nil || errors.Is(err, fs.ErrNotExist)) {
-		err = asuser.With(p.QuarantineDir(""), func(old *asuser.Dir) error { return errors.Join(old.RemoveEmpty(shelf), old.Sync()) })
+	if quarantineID != "" && (err == nil || errors.Is(err, fs.ErrNotExist)) {
+		err = asuser.With(m.QuarantineDir(""), func(quarantine *asuser.Dir) error {
+			return errors.Join(quarantine.RemoveEmpty(quarantineID), quarantine.Sync())
+		})
 	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) { // nothing was ever put there, or something is
+
+	// It is not an error if nothing was ever staged, or if the quarantine directory is not empty.
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
 		return nil
 	}
 	return err
 }
 
-// Bytes sums up datadir.ReclaimableSize or datadir.CopySize of the server's entries.
-func (p ManagedDir) Bytes(by func(asuser.Info) int64) (sum int64, err error) {
-	err = p.Dir.With(func(dir *asuser.Dir) error {
-		names, err := p.listServerEntries(dir)
-		if err == nil {
-			sum, err = datadir.Measure(dir, names, by)
+// Bytes returns the total size of the server's entries. sizeOf is datadir.ReclaimableSize or datadir.CopySize.
+func (m ManagedDir) Bytes(sizeOf func(asuser.Info) int64) (sum int64, err error) {
+	err = m.Dir.With(func(dir *asuser.Dir) error {
+		names, err := m.listServerEntries(dir)
+		if err != nil {
+			return err
 		}
+		sum, err = datadir.Measure(dir, names, sizeOf)
 		return err
 	})
 	return sum, err
-}
-
-// ForRollback is the swap by which data in quarantine go live again, in the place of those of a
-// server with these parts and tablespaces. It touches nothing, and fails with a
-// *datadir.LayoutError where not all of them are there and known.
-func ForRollback(p datadir.StagingArea, k datadir.Quarantined, parts []ManagedDir, tablespaces []string) (s Swap, err error) {
-	s = Swap{Live: p.Live.Ref, Copy: k.Ref, From: k.ID}
-	for _, part := range parts {
-		if !part.IsDatadir && !slices.ContainsFunc(k.ExternalQuarantines, func(shelf datadir.Ref) bool { return shelf.Path == part.QuarantineDir(k.ID) }) {
-			return s, datadir.WrapLayoutError(fmt.Errorf("old datadir %s has no files in %s", k.ID, part.Dir.Path))
-		}
-	}
-	for _, shelf := range k.ExternalQuarantines {
-		part := ManagedDir{Dir: datadir.Ref{Path: filepath.Join(shelf.Path, "../../..")}, UID: p.Live.UID}
-		if i := slices.IndexFunc(parts, func(known ManagedDir) bool { return known.Dir.Path == part.Dir.Path }); i >= 0 {
-			part = parts[i]
-		}
-		more, err := part.quarantinedTablespaces(shelf, k.ID)
-		if err != nil {
-			return s, datadir.WrapLayoutError(fmt.Errorf("check the files of old datadir %s in %s: %w", k.ID, part.Dir.Path, err))
-		}
-		s.Tablespaces = append(s.Tablespaces, more...)
-	}
-	for _, path := range k.Tablespaces {
-		if !slices.Contains(s.Tablespaces, path) {
-			return s, datadir.WrapLayoutError(fmt.Errorf("tablespace %s of old datadir %s is missing", path, k.ID))
-		}
-	}
-	if s.Dirs, err = AddTablespaceDirs(p, parts, tablespaces, s.Tablespaces); err != nil {
-		return s, err
-	}
-	for _, home := range s.systemTablespaceDirs()[:2] {
-		if err := datadir.CheckSystemTablespace(home); err != nil {
-			return s, err
-		}
-	}
-	return s, nil
-}
-
-// quarantinedTablespaces are the paths of the tablespaces on a shelf, all of whose other entries must be the
-// server's in this directory.
-func (p ManagedDir) quarantinedTablespaces(shelf datadir.Ref, id string) (tablespaces []string, err error) {
-	if shelf, err = datadir.FindExternalQuarantine(shelf, id, p.UID); err != nil {
-		return nil, err
-	}
-	owns := p.serverEntryMatcher()
-	err = shelf.With(func(dir *asuser.Dir) error {
-		names, err := dir.Names()
-		for _, name := range names {
-			switch {
-			case owns(name), owns(name + "/"):
-			case strings.HasSuffix(name, tablespaceSuffix):
-				tablespaces = append(tablespaces, filepath.Join(p.Dir.Path, name))
-			default:
-				return fmt.Errorf("mysqld's current configuration does not expect %s in that directory", name)
-			}
-		}
-		return err
-	})
-	return tablespaces, err
 }

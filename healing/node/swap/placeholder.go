@@ -11,72 +11,97 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// placeholderText is the whole system tablespace of a placeholder. InnoDB makes
-// no new one where there is one, and refuses a file of that size, or with no
-// redo log: a server that is started past every guard does not come up empty
-// (tried on 9.7.4 and 10.11.18).
+// placeholderText is the whole content of a placeholder's system tablespace. InnoDB does not create a system
+// tablespace if the file exists, and rejects one of this size or without a redo log. So even a server that is started
+// despite all safeguards does not come up with an empty database (tested on 9.7.4 and 10.11.18).
 const placeholderText = "resilver: there are no data here, see " + datadir.MarkerName + "\n"
 
-// Placeholder makes what stands where wiped data were, in the place of a copy: the marker with
-// its reason, the files of preserve, a directory mysql, by which scripts that make a new datadir
-// where there is none are kept from it, and a system tablespace that is none.
-func Placeholder(p datadir.StagingArea, parts []ManagedDir, reason string, preserve []string) (ref datadir.Ref, err error) {
-	err = asuser.With(p.Root, func(area *asuser.Dir) error {
-		dir, err := area.Mkdir(datadir.NameNew, 0o700, p.Live.Owner)
+// Placeholder creates the datadir that a wipe swaps in instead of a clone, and stages it like a clone. It contains:
+//   - the no-start marker, with reason
+//   - the files of the live datadir that match preserve
+//   - an empty directory mysql, so that scripts which initialise a missing datadir leave it alone
+//   - an invalid system tablespace; see placeholderText
+func Placeholder(staging datadir.StagingArea, dirs []ManagedDir, reason string, preserve []string) (ref datadir.Ref, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("create the placeholder datadir: %w", err)
+		}
+	}()
+
+	err = asuser.With(staging.Root, func(root *asuser.Dir) error {
+		dir, err := root.Mkdir(datadir.NameNew, 0o700, staging.Live.Owner)
 		if err != nil {
 			return err
 		}
 		defer dir.Close()
 		ref = datadir.RefOfDir(dir)
-		schema, err := dir.Mkdir("mysql", 0o750, p.Live.Owner)
+
+		schema, err := dir.Mkdir("mysql", 0o750, staging.Live.Owner)
 		schema.Close()
-		return errors.Join(err, dir.Write(datadir.SystemTablespace, []byte(placeholderText), 0o640), datadir.MarkNoStart(dir.Path, reason))
+		return errors.Join(
+			err,
+			dir.Write(datadir.SystemTablespace, []byte(placeholderText), 0o640),
+			datadir.MarkNoStart(dir.Path, reason),
+		)
 	})
-	if err == nil {
-		err = datadir.ApplyOwnership(context.Background(), ref, p.Live, preserve)
-	}
-	for i := 0; err == nil && i < len(parts); i++ {
-		err = parts[i].StageFrom(ref, func(int64) int64 { return 0 }) // room is what the wipe is for
-	}
 	if err != nil {
-		return ref, fmt.Errorf("create the placeholder datadir: %w", err)
+		return ref, err
+	}
+	if err := datadir.ApplyOwnership(context.Background(), ref, staging.Live, preserve); err != nil {
+		return ref, err
+	}
+
+	// The purpose of a wipe is to free space, so it must not require any to be free.
+	noMinFree := func(int64) int64 { return 0 }
+	for _, dir := range dirs {
+		if err := dir.StageFrom(ref, noMinFree); err != nil {
+			return ref, err
+		}
 	}
 	return ref, nil
 }
 
-// IsPlaceholder says that the system tablespace in a directory is that of a placeholder, which no
-// server has ever run on: there are no data. The error is fs.ErrNotExist where there is none.
-func IsPlaceholder(home string) (is bool, err error) {
-	if home, err = filepath.EvalSymlinks(home); err != nil {
+// IsPlaceholder reports whether the system tablespace in dataHome is that of a placeholder. No server can have run on
+// a placeholder, so it holds no data. The error is fs.ErrNotExist if there is no system tablespace.
+func IsPlaceholder(dataHome string) (isPlaceholder bool, err error) {
+	if dataHome, err = filepath.EvalSymlinks(dataHome); err != nil {
 		return false, err
 	}
-	err = asuser.With(home, func(dir *asuser.Dir) error {
-		system, err := dir.Stat(datadir.SystemTablespace)
-		if err != nil || !system.IsFile() || system.Size != int64(len(placeholderText)) {
+
+	err = asuser.With(dataHome, func(dir *asuser.Dir) error {
+		info, err := dir.Stat(datadir.SystemTablespace)
+		if err != nil || !info.IsFile() || info.Size != int64(len(placeholderText)) {
 			return err
 		}
+
 		text, err := dir.Read(datadir.SystemTablespace, datadir.MaxSmallFileBytes)
-		is = string(text) == placeholderText
+		isPlaceholder = string(text) == placeholderText
 		return err
 	})
-	return is, err
+	return isPlaceholder, err
 }
 
-// DropPlaceholder removes the placeholder that a copy has replaced. What is none, whatever the
-// journal says, is kept like any old data.
-func (s *Swap) DropPlaceholder(p datadir.StagingArea) error {
-	homes := s.systemTablespaceDirs()
-	is, err := IsPlaceholder(homes[len(homes)-1])
+// DropPlaceholder deletes the placeholder that the swap has replaced. If the replaced datadir turns out not to be a
+// placeholder, it is quarantined like any old datadir, whatever the journal says.
+func (s *Swap) DropPlaceholder(staging datadir.StagingArea) error {
+	tablespaceDirs := s.systemTablespaceDirs()
+	replacedDir := tablespaceDirs[len(tablespaceDirs)-1]
+
+	isPlaceholder, err := IsPlaceholder(replacedDir)
+	// The system tablespace is missing if an earlier attempt has begun to delete or to quarantine the files.
+	isMissing := errors.Is(err, fs.ErrNotExist)
 	switch {
-	case is, errors.Is(err, fs.ErrNotExist) && !mayBeQuarantined(p, s.ID): // an earlier try has begun
-		return s.Discard(p)
-	case err == nil, errors.Is(err, fs.ErrNotExist):
-		return s.Quarantine(p, nil)
+	case isPlaceholder, isMissing && !mayBeQuarantined(staging, s.ID):
+		return s.Discard(staging)
+	case err == nil, isMissing:
+		return s.Quarantine(staging, nil)
 	}
 	return err
 }
 
-func mayBeQuarantined(p datadir.StagingArea, id string) bool {
-	all, err := p.Quarantined()
+// mayBeQuarantined reports whether the newest quarantined datadir is that of rebuild id. It also returns true if the
+// quarantine cannot be listed.
+func mayBeQuarantined(staging datadir.StagingArea, id string) bool {
+	all, err := staging.Quarantined()
 	return err != nil || len(all) > 0 && all[0].ID == id
 }

@@ -10,143 +10,163 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// RenamePlan is all that a swap does, and how far that is known to have come.
+// RenamePlan lists all renames of a swap. It is stored in the rebuild's journal.
 type RenamePlan struct {
 	Renames []Rename `json:"renames,omitempty"`
-	// Completed says that all of them are done. It is noted before mysqld starts, which replaces
-	// some of its files, as binlog.index: their inodes tell nothing from then on.
+	// Completed is true once all renames are applied. It must be journaled before mysqld starts, because mysqld
+	// replaces some of its files, such as binlog.index. From then on, their inodes no longer show the progress.
 	Completed bool `json:"placed,omitempty"`
 }
 
-// Stage is when a rename has its turn. Each is on disk before the next one begins, so that old
-// logs never lie beside new data, whichever file system loses its last writes.
+// Stage is a group of renames. Each stage is synced to disk before the next one begins, so that old logs are never
+// combined with new data, whichever file system loses its last writes in a crash.
 type Stage string
 
-// The stages, in their order.
+// These are the stages, in the order in which they are applied.
 const (
-	StageOut  Stage = "out"  // an old entry leaves
-	StageData Stage = "data" // the datadir is exchanged, or an entry of it comes
-	StageIn   Stage = "in"   // an entry comes into a directory elsewhere
+	StageOut  Stage = "out"  // moves the old entries of managed directories to quarantine
+	StageData Stage = "data" // exchanges the datadir, or moves its new entries in
+	StageIn   Stage = "in"   // moves the new entries into external directories
 )
 
-// Rename moves an entry to another place on its file system.
+// Rename moves a file or directory within its file system, or exchanges two.
 type Rename struct {
-	Stage       Stage  `json:"stage"`
-	From        string `json:"from"`
-	To          string `json:"to"`
-	Ino         uint64 `json:"ino"`           // of what moves
-	ExchangeIno uint64 `json:"for,omitempty"` // of what comes back in the same step; 0: nothing does
+	Stage Stage  `json:"stage"`
+	From  string `json:"from"`
+	To    string `json:"to"`
+	Ino   uint64 `json:"ino"` // of the entry that moves to To
+	// ExchangeIno is the inode of the entry that atomically moves the other way, or 0 for a plain rename.
+	ExchangeIno uint64 `json:"for,omitempty"`
 }
 
-// displacesOldData says that old data leave their place by it.
+// displacesOldData reports whether the rename moves old data away from its live path.
 func (r Rename) displacesOldData() bool { return r.Stage == StageOut || r.ExchangeIno != 0 }
 
-// installsNewData says that new data take their place by it.
+// installsNewData reports whether the rename moves new data to its live path.
 func (r Rename) installsNewData() bool { return r.Stage != StageOut }
 
+// reversed returns the rename that undoes r.
 func (r Rename) reversed() Rename {
 	r.From, r.To = r.To, r.From
 	return r
 }
 
-// Begun says that some of the old data are not in their place.
-func (l RenamePlan) Begun() (bool, error) { return l.anyApplied(Rename.displacesOldData) }
+// Begun reports whether any of the old data has been moved away from its live path.
+func (p RenamePlan) Begun() (bool, error) { return p.anyApplied(Rename.displacesOldData) }
 
-// anyApplied says that one of these renames is done.
-func (l RenamePlan) anyApplied(which func(Rename) bool) (bool, error) {
-	open := dirCache{}
-	defer open.close()
-	for _, r := range l.Renames {
-		if !which(r) {
+// anyApplied reports whether any rename that matches filter has been applied, judging by the inode at its target.
+func (p RenamePlan) anyApplied(filter func(Rename) bool) (bool, error) {
+	dirs := dirCache{}
+	defer dirs.close()
+
+	for _, r := range p.Renames {
+		if !filter(r) {
 			continue
 		}
-		switch there, err := open.inode(r.To); {
-		case err != nil || there == r.Ino:
-			return err == nil, err
-		case r.ExchangeIno != 0 && there != r.ExchangeIno:
+
+		targetIno, err := dirs.inode(r.To)
+		switch {
+		case err != nil:
+			return false, err
+		case targetIno == r.Ino:
+			return true, nil
+		case r.ExchangeIno != 0 && targetIno != r.ExchangeIno:
 			return false, fmt.Errorf("%w: %s is neither the old datadir nor the new one", datadir.ErrDirReplaced, r.To)
 		}
 	}
 	return false, nil
 }
 
-// syncDirs puts all directories of the list on disk.
-func (l RenamePlan) syncDirs() error {
-	open := dirCache{}
-	defer open.close()
-	for _, r := range l.Renames {
-		_, noFrom := open.inode(r.From)
-		if _, noTo := open.inode(r.To); noFrom != nil || noTo != nil {
-			return errors.Join(noFrom, noTo)
-		}
-	}
-	return open.sync()
-}
+// syncDirs syncs the source and target directories of all renames to disk.
+func (p RenamePlan) syncDirs() error {
+	dirs := dirCache{}
+	defer dirs.close()
 
-// applyRenames does what is left of some renames, and puts them on disk. It calls between
-// from one to the next.
-func applyRenames(renames []Rename, between func()) error {
-	open := dirCache{}
-	defer open.close()
-	for i, r := range renames {
-		if i > 0 {
-			between()
-		}
-		if err := open.apply(r); err != nil {
+	for _, r := range p.Renames {
+		// Looking up an inode adds its directory to the cache.
+		_, fromErr := dirs.inode(r.From)
+		_, toErr := dirs.inode(r.To)
+		if err := errors.Join(fromErr, toErr); err != nil {
 			return err
 		}
 	}
-	return open.sync()
+	return dirs.sync()
 }
 
-// dirCache are directories by their paths, opened once.
+// applyRenames applies those of the renames that are not applied yet, and syncs their directories. It calls failpoint
+// between any two renames, for crash tests.
+func applyRenames(renames []Rename, failpoint func()) error {
+	dirs := dirCache{}
+	defer dirs.close()
+
+	for i, r := range renames {
+		if i > 0 {
+			failpoint()
+		}
+		if err := dirs.apply(r); err != nil {
+			return err
+		}
+	}
+	return dirs.sync()
+}
+
+// dirCache holds open directories by path, so that each is opened and synced only once.
 type dirCache map[string]*asuser.Dir
 
-// apply does a rename unless it is done. It replaces nothing.
-func (d dirCache) apply(r Rename) error {
-	here, noFrom := d.inode(r.From)
-	there, noTo := d.inode(r.To)
-	from, to := d[filepath.Dir(r.From)], d[filepath.Dir(r.To)]
-	switch err := errors.Join(noFrom, noTo); {
-	case err != nil || there == r.Ino:
+// apply performs a rename, unless the inodes show that it is already applied. It never overwrites an entry.
+func (c dirCache) apply(r Rename) error {
+	sourceIno, fromErr := c.inode(r.From)
+	targetIno, toErr := c.inode(r.To)
+	if err := errors.Join(fromErr, toErr); err != nil {
 		return err
-	case here != r.Ino || to == nil:
+	}
+
+	fromDir := c[filepath.Dir(r.From)]
+	toDir := c[filepath.Dir(r.To)]
+	switch {
+	case targetIno == r.Ino:
+		return nil // already applied
+	case sourceIno != r.Ino || toDir == nil:
 		return fmt.Errorf("%w: inode %d is neither at %s nor at %s", datadir.ErrDirReplaced, r.Ino, r.From, r.To)
-	case there != r.ExchangeIno:
+	case targetIno != r.ExchangeIno:
 		return fmt.Errorf("%s was created unexpectedly and blocks the swap", r.To)
 	case r.ExchangeIno != 0:
-		return from.Exchange(filepath.Base(r.From), to, filepath.Base(r.To))
+		return fromDir.Exchange(filepath.Base(r.From), toDir, filepath.Base(r.To))
 	}
-	return from.Rename(filepath.Base(r.From), to, filepath.Base(r.To))
+	return fromDir.Rename(filepath.Base(r.From), toDir, filepath.Base(r.To))
 }
 
-// inode is that of what has a path, 0 for nothing.
-func (d dirCache) inode(path string) (uint64, error) {
-	var err error
-	dir := d[filepath.Dir(path)]
-	if dir == nil {
-		dir, err = asuser.Open(filepath.Dir(path))
+// inode returns the inode at path, or 0 if path does not exist. It adds the parent directory to the cache if that exists.
+func (c dirCache) inode(path string) (uint64, error) {
+	parent := c[filepath.Dir(path)]
+	if parent == nil {
+		var err error
+		parent, err = asuser.Open(filepath.Dir(path))
+		if errors.Is(err, fs.ErrNotExist) {
+			return 0, nil
+		}
+		if err != nil {
+			return 0, err
+		}
+		c[parent.Path] = parent
 	}
-	var entry asuser.Info
-	if err == nil {
-		d[dir.Path] = dir
-		entry, err = dir.Stat(filepath.Base(path))
-	}
+
+	entry, err := parent.Stat(filepath.Base(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
 	return entry.Ino, err
 }
 
-func (d dirCache) sync() (err error) {
-	for _, dir := range d {
+func (c dirCache) sync() (err error) {
+	for _, dir := range c {
 		err = errors.Join(err, dir.Sync())
 	}
 	return err
 }
 
-func (d dirCache) close() {
-	for _, dir := range d {
+func (c dirCache) close() {
+	for _, dir := range c {
 		dir.Close()
 	}
 }

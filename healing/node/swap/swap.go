@@ -10,28 +10,43 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// Swap is the data in service, and those that take their place.
+// Swap describes the replacement of a server's live files by new ones.
 type Swap struct {
-	ID   string      // of the rebuild, under which the old entries are kept
-	Live datadir.Ref // the datadir in service before the swap
-	Copy datadir.Ref // what goes live
-	From string      // the id under which that lies in quarantine; empty: it is in the areas' new/
+	ID   string      // of the rebuild; the old files are quarantined under this id
+	Live datadir.Ref // the live datadir before the swap
+	Copy datadir.Ref // the new datadir: a clone, a quarantined datadir or a placeholder
+	// From is the id of the quarantined datadir that a rollback restores. It is empty if the new files are in new/ in
+	// the staging areas.
+	From string
 	Dirs []ManagedDir
-	// Tablespaces are those at paths of their own that must come with it: MySQL starts without.
+	// Tablespaces are the paths of the external tablespaces that the new files must include. MySQL would start even if
+	// one were missing.
 	Tablespaces []string
 
 	RenamePlan
-	SavePlan  func(RenamePlan) error // has the journal take the list
-	Failpoint func(point string)     // is told how far it is, for crash tests
+	SavePlan  func(RenamePlan) error // writes the plan to the journal
+	Failpoint func(point string)     // is called at each step, for crash tests
 }
 
-func (s *Swap) setPlan(l RenamePlan) error {
-	s.RenamePlan = l
-	return s.SavePlan(l)
+// setPlan replaces the plan and writes it to the journal.
+func (s *Swap) setPlan(plan RenamePlan) error {
+	s.RenamePlan = plan
+	return s.SavePlan(plan)
 }
 
-// Apply puts the new data in the place of the old ones, or does what is left of that. No
-// server may run on either: see Lock.
+// applyOrder lists the stages in the order of Apply, with the names of their failpoints.
+var applyOrder = []struct {
+	stage           Stage
+	failpointDuring string
+	failpointAfter  string
+}{
+	{StageOut, "moving-out", "moved-out"},
+	{StageData, "moving-data", "exchanged"},
+	{StageIn, "moving-in", "moved-in"},
+}
+
+// Apply replaces the old files with the new ones, or completes an interrupted attempt. No server may be running on
+// either set of files; see Lock.
 func (s *Swap) Apply() error {
 	if s.Completed {
 		return nil
@@ -39,16 +54,18 @@ func (s *Swap) Apply() error {
 	if _, err := s.ensureQuarantineDirs(); err != nil {
 		return err
 	}
+
 	if s.Renames == nil {
 		renames, err := s.planRenames()
-		if err == nil {
-			err = s.setPlan(RenamePlan{Renames: renames})
-		}
 		if err != nil {
 			return err
 		}
+		if err := s.setPlan(RenamePlan{Renames: renames}); err != nil {
+			return err
+		}
 	}
-	// No server may boot on what there is in between, whichever directory is the datadir.
+
+	// No server may start on a partly swapped set of files, so mark each directory that is or becomes the datadir.
 	if err := s.markNoStart(s.Live); err != nil {
 		return err
 	}
@@ -57,19 +74,18 @@ func (s *Swap) Apply() error {
 			return err
 		}
 	}
-	for _, turn := range []struct {
-		stage       Stage
-		amid, after string
-	}{{StageOut, "moving-out", "moved-out"}, {StageData, "moving-data", "exchanged"}, {StageIn, "moving-in", "moved-in"}} {
-		renames := slices.DeleteFunc(slices.Clone(s.Renames), func(r Rename) bool { return r.Stage != turn.stage })
-		if err := applyRenames(renames, func() { s.Failpoint(turn.amid) }); err != nil {
+
+	for _, step := range applyOrder {
+		renames := slices.DeleteFunc(slices.Clone(s.Renames), func(r Rename) bool { return r.Stage != step.stage })
+		if err := applyRenames(renames, func() { s.Failpoint(step.failpointDuring) }); err != nil {
 			return err
 		}
 		if err := s.checkOnlyNewEntries(); err != nil {
 			return err
 		}
-		s.Failpoint(turn.after)
+		s.Failpoint(step.failpointAfter)
 	}
+
 	return s.setPlan(RenamePlan{Renames: s.Renames, Completed: true})
 }
 
@@ -77,267 +93,218 @@ func (s *Swap) markNoStart(dir datadir.Ref) error {
 	return datadir.MarkNoStart(dir.Path, "rebuild "+s.ID)
 }
 
-// planRenames lists the renames, once the old server has ended.
+// planRenames lists all renames of the swap, in order. The old server must have stopped.
 func (s *Swap) planRenames() ([]Rename, error) {
-	var out, data, in []Rename
-	for _, p := range s.Dirs {
-		old, err := p.planMoves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
+	var outStage, dataStage, inStage []Rename
+	for _, dir := range s.Dirs {
+		outgoing, err := dir.planMoves(StageOut, dir.Dir.Path, dir.QuarantineDir(s.ID))
 		if err != nil {
 			return nil, err
 		}
-		fresh, err := p.planIncomingMoves(p.IncomingDir(s.From))
+		incoming, err := dir.planIncomingMoves(dir.IncomingDir(s.From))
 		if err != nil {
 			return nil, err
 		}
-		if out = append(out, old...); p.IsDatadir {
-			data = fresh
+
+		outStage = append(outStage, outgoing...)
+		if dir.IsDatadir {
+			dataStage = incoming
 		} else {
-			in = append(in, fresh...)
+			inStage = append(inStage, incoming...)
 		}
 	}
+
 	if err := errors.Join(s.Copy.Verify(), s.Live.Verify()); err != nil {
 		return nil, err
 	}
 	if ByEntry(s.Dirs) == nil {
-		data = []Rename{{Stage: StageData, From: s.Copy.Path, To: s.Live.Path, Ino: s.Copy.Ino, ExchangeIno: s.Live.Ino}}
+		dataStage = []Rename{{
+			Stage:       StageData,
+			From:        s.Copy.Path,
+			To:          s.Live.Path,
+			Ino:         s.Copy.Ino,
+			ExchangeIno: s.Live.Ino,
+		}}
 	}
-	comes := map[string]bool{}
-	for _, r := range in {
-		comes[r.To] = true
+
+	if err := s.checkIncludesTablespaces(inStage); err != nil {
+		return nil, err
 	}
-	for _, path := range s.Tablespaces {
-		if at, err := locateTablespace(path); err != nil || !comes[filepath.Join(at.dir, at.name)] {
-			return nil, errors.Join(fmt.Errorf("tablespace %s is not among the new files", path), err)
-		}
-	}
-	return slices.Concat(systemTablespaceLast(out), systemTablespaceFirst(data), systemTablespaceFirst(in)), nil
+	return slices.Concat(systemTablespaceLast(outStage), systemTablespaceFirst(dataStage), systemTablespaceFirst(inStage)), nil
 }
 
-// PlanBytes is at least what the list will take in a journal, where no more entries are to come.
-func (s *Swap) PlanBytes() (sum int, err error) {
-	const beside = 160 // the two paths of a rename
-	for _, p := range s.Dirs {
-		old, unlisted := p.planMoves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
-		fresh, _ := p.planIncomingMoves(p.IncomingDir(s.From)) // a placeholder is not there yet
-		for _, r := range slices.Concat(old, fresh) {
-			sum += len(r.From) + len(r.To) + beside
+// checkIncludesTablespaces returns an error unless each of s.Tablespaces is the target of one of the renames.
+func (s *Swap) checkIncludesTablespaces(renames []Rename) error {
+	isTarget := map[string]bool{}
+	for _, r := range renames {
+		isTarget[r.To] = true
+	}
+
+	for _, path := range s.Tablespaces {
+		file, err := locateTablespace(path)
+		if err != nil || !isTarget[filepath.Join(file.dir, file.name)] {
+			return errors.Join(fmt.Errorf("tablespace %s is not among the new files", path), err)
 		}
-		if !errors.Is(unlisted, fs.ErrNotExist) { // a live server's entries come and go
-			err = errors.Join(err, unlisted)
+	}
+	return nil
+}
+
+// PlanBytes returns an upper bound for the size of the plan in the journal, provided that no more entries are created.
+func (s *Swap) PlanBytes() (sum int, err error) {
+	const overheadPerRename = 160 // bytes in addition to its two paths
+
+	for _, dir := range s.Dirs {
+		outgoing, listErr := dir.planMoves(StageOut, dir.Dir.Path, dir.QuarantineDir(s.ID))
+		incoming, _ := dir.planIncomingMoves(dir.IncomingDir(s.From)) // a placeholder does not exist yet
+		for _, r := range slices.Concat(outgoing, incoming) {
+			sum += len(r.From) + len(r.To) + overheadPerRename
+		}
+
+		if !errors.Is(listErr, fs.ErrNotExist) { // a running server may delete an entry at any time
+			err = errors.Join(err, listErr)
 		}
 	}
 	return sum, err
 }
 
-// systemTablespaceLast has the system tablespace leave last: a server locks it before it touches anything
-// else, and so must meet it, with its lock, as long as anything of the same data is there.
+// systemTablespaceLast reorders renames in place so that the system tablespace moves last. A server locks that file
+// before it touches any other, so the file, with our lock on it, must stay for as long as any of its data does.
 func systemTablespaceLast(renames []Rename) []Rename {
 	renames = systemTablespaceFirst(renames)
 	slices.Reverse(renames)
 	return renames
 }
 
-// systemTablespaceFirst has it come first.
+// systemTablespaceFirst reorders renames in place so that the system tablespace moves first. A server that is started
+// during the swap then runs into the lock on that file before it finds any other.
 func systemTablespaceFirst(renames []Rename) []Rename {
-	if i := slices.IndexFunc(renames, func(r Rename) bool { return filepath.Base(r.To) == datadir.SystemTablespace }); i > 0 {
+	i := slices.IndexFunc(renames, func(r Rename) bool { return filepath.Base(r.To) == datadir.SystemTablespace })
+	if i > 0 {
 		renames[0], renames[i] = renames[i], renames[0]
 	}
 	return renames
 }
 
-// liveEntry is a file or directory at its place.
+// liveEntry identifies a file or directory by its inode and by the path at which the server looks for it.
 type liveEntry struct {
 	path string
 	ino  uint64
 }
 
-// plannedEntries are the old entries and the new ones, where the server looks for them.
-func (s *Swap) plannedEntries() (old, fresh map[liveEntry]bool) {
-	old, fresh = map[liveEntry]bool{}, map[liveEntry]bool{}
+// plannedEntries returns the sets of entries that the plan moves out (oldEntries) and in (newEntries).
+func (s *Swap) plannedEntries() (oldEntries, newEntries map[liveEntry]bool) {
+	oldEntries = map[liveEntry]bool{}
+	newEntries = map[liveEntry]bool{}
 	for _, r := range s.Renames {
 		if r.installsNewData() {
-			fresh[liveEntry{r.To, r.Ino}] = true
+			newEntries[liveEntry{r.To, r.Ino}] = true
 		} else {
-			old[liveEntry{r.From, r.Ino}] = true
+			oldEntries[liveEntry{r.From, r.Ino}] = true
 		}
 	}
-	return old, fresh
+	return oldEntries, newEntries
 }
 
-// checkOnlyNewEntries fails where a directory has an entry of the server's that is not a new one, as a server
-// leaves that was started by hand.
+// checkOnlyNewEntries returns an error if a managed directory holds a server file that the plan did not move in. A
+// server that is started manually during the swap creates such files.
 func (s *Swap) checkOnlyNewEntries() error {
-	_, fresh := s.plannedEntries()
-	for _, p := range s.Dirs {
-		there, err := p.planMoves(StageOut, p.Dir.Path, p.Dir.Path)
+	_, newEntries := s.plannedEntries()
+	for _, dir := range s.Dirs {
+		// These renames are never applied. They only list the paths and inodes of the entries.
+		present, err := dir.planMoves(StageOut, dir.Dir.Path, dir.Dir.Path)
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(there, func(r Rename) bool { return !fresh[liveEntry{r.From, r.Ino}] }); i >= 0 {
-			return fmt.Errorf("%s was created unexpectedly", there[i].From)
+
+		for _, r := range present {
+			if !newEntries[liveEntry{r.From, r.Ino}] {
+				return fmt.Errorf("%s was created unexpectedly", r.From)
+			}
 		}
 	}
 	return nil
 }
 
-// Begun says that some of the old data are not in their place. It fails where a directory is
-// another one than it was, as one that is not mounted: nothing can be told there.
+// Begun reports whether any of the old data has been moved away from its live path. It returns an error if a managed
+// directory has been replaced, for example because its file system is not mounted, as the answer is then unknown.
 func (s *Swap) Begun() (bool, error) {
-	for _, p := range s.Dirs {
-		if err := p.Dir.Verify(); err != nil && s.Renames != nil {
+	for _, dir := range s.Dirs {
+		if err := dir.Dir.Verify(); err != nil && s.Renames != nil {
 			return false, err
 		}
 	}
 	return s.RenamePlan.Begun()
 }
 
-// Done says that new data are in the place of the old ones. That may be some of them only, where
-// somebody has taken a server on them into use.
+// Done reports whether new data has replaced the old. It also returns true if only some of the new files are in
+// place, because an operator may have put a server on them into service.
 func (s *Swap) Done() (bool, error) {
 	if s.Completed {
 		return true, nil
 	}
-	if begun, err := s.Begun(); !begun {
+
+	begun, err := s.Begun()
+	if !begun {
 		return false, err
 	}
 	return s.anyApplied(Rename.installsNewData)
 }
 
-// Revert undoes Forward, as far as that has come, once the new server has ended. It ends with no
-// list in the journal, and only then may the old server start: what that makes must never be
-// taken for the new one's.
-func (s *Swap) Revert() error {
-	if s.Renames == nil {
-		return nil
-	}
-	begun, err := s.Begun()
-	if begun {
-		err = s.reverseRenames()
-	} else if err == nil {
-		err = s.syncDirs() // an earlier process may have died before it could
-	}
-	if err != nil {
-		return err
-	}
-	return s.setPlan(RenamePlan{})
-}
-
-// reverseRenames takes all that is new away before anything old is back.
-func (s *Swap) reverseRenames() error {
-	between := func() { s.Failpoint("moving-back") }
-	if err := s.markNoStart(s.Live); err != nil {
-		return err
-	}
-	away, err := s.planEvictions()
-	if err == nil {
-		err = applyRenames(away, between)
-	}
-	if err == nil && s.Completed {
-		err = s.setPlan(RenamePlan{Renames: s.Renames})
-	}
-	for _, stage := range []Stage{StageData, StageOut} {
-		var home []Rename
-		for _, r := range slices.Backward(s.Renames) {
-			if r.Stage == stage && r.displacesOldData() {
-				home = append(home, r.reversed())
-			}
-		}
-		if err == nil {
-			between()
-			err = applyRenames(home, between)
-		}
-	}
-	return err
-}
-
-// planEvictions lists the way out for each entry of the server's that is not old. What the list has
-// brought goes back to where it came from, and with it what the new server has made since. What
-// another one has left is set aside: it belongs to neither data.
-func (s *Swap) planEvictions() (away []Rename, err error) {
-	old, fresh := s.plannedEntries()
-	open := dirCache{}
-	defer open.close()
-	for _, p := range s.Dirs {
-		owns, brought := p.serverEntryMatcher(), p
-		brought.Files = slices.Clone(p.Files)
-		for e := range fresh { // new tablespaces have other names than the old ones
-			if p.HasTablespaces && filepath.Dir(e.path) == p.Dir.Path {
-				brought.Files = append(brought.Files, filepath.Base(e.path))
-			}
-		}
-		there, err := brought.planMoves(StageOut, p.Dir.Path, p.IncomingDir(s.From))
-		if err != nil {
-			return nil, err
-		}
-		for _, r := range there {
-			at := liveEntry{r.From, r.Ino}
-			taken, err := open.inode(r.To)
-			switch {
-			case err != nil:
-				return nil, err
-			case old[at]:
-				continue
-			case (fresh[at] || s.Completed) && taken == 0 && open[filepath.Dir(r.To)] != nil:
-			case !owns(filepath.Base(r.From)) && !owns(filepath.Base(r.From)+"/") && !s.Completed:
-				continue // somebody else's, where a tablespace was to come
-			default:
-				if r.To, err = p.setAsidePath(s.ID, filepath.Base(r.From)); err != nil {
-					return nil, err
-				}
-			}
-			away = append(away, r)
-		}
-	}
-	return systemTablespaceLast(away), nil
-}
-
-// DataHomeDir is the directory in which the server finds its system tablespace.
+// DataHomeDir returns the directory in which the server looks for its system tablespace.
 func (s *Swap) DataHomeDir() string { return s.systemTablespaceDirs()[0] }
 
-// systemTablespaceDirs are where the system tablespace is in service, where the new one waits, and where the
-// old one is put. A whole datadir has nothing that another directory has.
+// systemTablespaceDirs returns the directories that can hold a system tablespace during the swap. The first is the
+// live one, the second holds the new file before the swap, and the last holds the old file after it. If the datadir
+// is exchanged with the file in it, the second is also the last.
 func (s *Swap) systemTablespaceDirs() []string {
-	for _, p := range slices.Backward(s.Dirs) {
-		if p.Owns(datadir.SystemTablespace) {
-			return []string{p.Dir.Path, p.IncomingDir(s.From), p.QuarantineDir(s.ID)}
+	// The datadir comes first in s.Dirs and claims every name, so an external directory must take precedence.
+	for _, dir := range slices.Backward(s.Dirs) {
+		if dir.Owns(datadir.SystemTablespace) {
+			return []string{dir.Dir.Path, dir.IncomingDir(s.From), dir.QuarantineDir(s.ID)}
 		}
 	}
 	return []string{s.Live.Path, s.Copy.Path}
 }
 
-// Locks keep any mysqld from opening the old or the new data, wherever the swap
-// brings them. They are those on the system tablespaces, by inode.
+// Locks prevent any mysqld from opening the old or the new data, wherever the swap moves it. The map holds the unlock
+// function of each system tablespace by its inode.
 type Locks map[uint64]func() error
 
-// Lock locks the old and the new data, and what a server that was started by hand has left.
+// Lock locks the old and the new system tablespace, and also a third one that a manually started server has created.
+// It fails if it finds fewer than two.
 func (s *Swap) Lock() (Locks, error) {
-	all := Locks{}
-	for _, home := range s.systemTablespaceDirs() {
-		ino, err := systemTablespaceInode(home)
-		if ino != 0 {
-			var unlock func() error
-			if unlock, err = datadir.LockSystemTablespace(home); err == nil {
-				all[ino] = unlock
-			}
-		}
+	locks := Locks{}
+	for _, dir := range s.systemTablespaceDirs() {
+		ino, err := systemTablespaceInode(dir)
 		if err != nil {
-			return nil, errors.Join(err, all.Release())
+			return nil, errors.Join(err, locks.Release())
 		}
+		if ino == 0 {
+			continue
+		}
+
+		unlock, err := datadir.LockSystemTablespace(dir)
+		if err != nil {
+			return nil, errors.Join(err, locks.Release())
+		}
+		locks[ino] = unlock
 	}
-	if len(all) < 2 {
-		return nil, errors.Join(fmt.Errorf("lock both system tablespaces: found %d in %q", len(all), s.systemTablespaceDirs()), all.Release())
+
+	if len(locks) < 2 {
+		err := fmt.Errorf("lock both system tablespaces: found %d in %q", len(locks), s.systemTablespaceDirs())
+		return nil, errors.Join(err, locks.Release())
 	}
-	return all, nil
+	return locks, nil
 }
 
-// systemTablespaceInode is the inode of the system tablespace in a directory, 0 for none.
-func systemTablespaceInode(home string) (uint64, error) {
-	open := dirCache{}
-	defer open.close()
-	return open.inode(filepath.Join(home, datadir.SystemTablespace))
+// systemTablespaceInode returns the inode of the system tablespace in dir, or 0 if there is none.
+func systemTablespaceInode(dir string) (uint64, error) {
+	dirs := dirCache{}
+	defer dirs.close()
+	return dirs.inode(filepath.Join(dir, datadir.SystemTablespace))
 }
 
-// Release lets go of all.
+// Release releases all locks.
 func (l Locks) Release() (err error) {
 	for ino, unlock := range l {
 		err = errors.Join(err, unlock())
@@ -346,89 +313,106 @@ func (l Locks) Release() (err error) {
 	return err
 }
 
-// ReleaseIn lets go of the data that are to be started on, in that home. A
-// server that was started past every guard, and waits for the other lock with
-// that file open, must not get it now: it would go on with the rest of what is
-// live.
-func (l Locks) ReleaseIn(home string) error {
-	live, err := systemTablespaceInode(home)
-	if unlock := l[live]; unlock != nil {
-		delete(l, live)
+// ReleaseIn releases only the lock on the system tablespace in dataHome, so that mysqld can start on it. The other
+// lock must stay. A server that was started despite all safeguards may have that other file open and be waiting for
+// its lock. It would then combine that file with the rest of the live data.
+func (l Locks) ReleaseIn(dataHome string) error {
+	ino, err := systemTablespaceInode(dataHome)
+	if unlock := l[ino]; unlock != nil {
+		delete(l, ino)
 		return unlock()
 	}
 	return err
 }
 
-// ensureQuarantineDirs are where the old entries go; they are made where they are missing.
-func (s *Swap) ensureQuarantineDirs() (all []datadir.Ref, err error) {
-	for _, p := range s.Dirs {
-		shelf, err := p.ensureStagingDir(datadir.NameOld, s.ID)
+// ensureQuarantineDirs returns, for each managed directory, the directory that receives its old entries. It creates
+// those that are missing.
+func (s *Swap) ensureQuarantineDirs() (quarantines []datadir.Ref, err error) {
+	for _, dir := range s.Dirs {
+		quarantine, err := dir.ensureStagingDir(datadir.NameOld, s.ID)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, shelf)
+		quarantines = append(quarantines, quarantine)
 	}
-	return all, nil
+	return quarantines, nil
 }
 
-// Quarantine keeps the data that a swap has displaced, with what their server was.
-func (s *Swap) Quarantine(p datadir.StagingArea, served *datadir.ServerState) error {
-	shelves, err := s.ensureQuarantineDirs()
+// Quarantine keeps the files that the swap has replaced, together with the final state of their server. It then
+// cleans up the staging areas.
+func (s *Swap) Quarantine(staging datadir.StagingArea, serverState *datadir.ServerState) error {
+	quarantines, err := s.ensureQuarantineDirs()
 	if err != nil {
 		return err
 	}
-	old := s.Live.At(s.Copy.Path)
-	if ByEntry(s.Dirs) != nil {
-		old, shelves = shelves[0], shelves[1:]
+
+	req := datadir.QuarantineRequest{
+		ID:                  s.ID,
+		Old:                 s.Live.At(s.Copy.Path), // where the exchange has put it
+		ExternalQuarantines: quarantines,
+		ServerState:         serverState,
+		RestoredID:          s.From,
 	}
-	leaving := datadir.QuarantineRequest{ID: s.ID, Old: old, ExternalQuarantines: shelves, ServerState: served, RestoredID: s.From}
-	for _, part := range s.Dirs {
-		for _, name := range part.Files {
-			leaving.Tablespaces = append(leaving.Tablespaces, filepath.Join(part.Dir.Path, name))
+	if ByEntry(s.Dirs) != nil {
+		// There was no exchange. The datadir's entries were moved to the first quarantine directory.
+		req.Old = quarantines[0]
+		req.ExternalQuarantines = quarantines[1:]
+	}
+	for _, dir := range s.Dirs {
+		for _, name := range dir.Files {
+			req.Tablespaces = append(req.Tablespaces, filepath.Join(dir.Dir.Path, name))
 		}
 	}
-	if _, err := p.Quarantine(leaving); err != nil {
+
+	if _, err := staging.Quarantine(req); err != nil {
 		return err
 	}
-	return s.cleanUp(p, s.From)
+	return s.cleanUp(staging, s.From)
 }
 
-// Discard removes them instead.
-func (s *Swap) Discard(p datadir.StagingArea) error {
-	for _, part := range s.Dirs {
-		shelf, err := datadir.RefOf(part.QuarantineDir(s.ID))
+// Discard deletes the files that the swap has replaced, instead of quarantining them. It then cleans up the staging
+// areas.
+func (s *Swap) Discard(staging datadir.StagingArea) error {
+	for _, dir := range s.Dirs {
+		quarantine, err := datadir.RefOf(dir.QuarantineDir(s.ID))
 		if err == nil {
-			err = datadir.DiscardExternalQuarantine(shelf, s.ID, part.UID)
+			err = datadir.DiscardExternalQuarantine(quarantine, s.ID, dir.UID)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
+
 	if ByEntry(s.Dirs) == nil {
-		if err := p.Discard(s.Live.At(s.Copy.Path)); err != nil {
+		if err := staging.Discard(s.Live.At(s.Copy.Path)); err != nil {
 			return err
 		}
 	}
-	return s.cleanUp(p, s.ID)
+	return s.cleanUp(staging, s.ID)
 }
 
-// cleanUp removes what is left where the new data came from.
-func (s *Swap) cleanUp(p datadir.StagingArea, shelf string) error {
+// cleanUp removes what a completed swap has left where the new files came from, and the empty quarantine directories
+// of quarantineID.
+func (s *Swap) cleanUp(staging datadir.StagingArea, quarantineID string) error {
+	// A clone whose entries were moved out one by one leaves its directory behind.
 	if ByEntry(s.Dirs) != nil && s.From == "" {
-		if err := p.Discard(s.Copy); err != nil {
+		if err := staging.Discard(s.Copy); err != nil {
 			return err
 		}
 	}
-	return s.cleanStagingAreas(shelf)
+	return s.cleanStagingAreas(quarantineID)
 }
 
-// Abandon removes what there is elsewhere of a copy that does not go live. Data in quarantine
-// stay there.
+// Abandon deletes the files that were staged in external directories for a clone that will not go live. If the swap
+// is a rollback, the quarantined files stay.
 func (s *Swap) Abandon() error { return s.cleanStagingAreas(s.ID) }
 
-func (s *Swap) cleanStagingAreas(shelf string) (err error) {
-	for _, p := range s.Dirs {
-		err = errors.Join(err, p.cleanStagingArea(s.From == "", shelf))
+// cleanStagingAreas deletes the staged files of a clone in all external directories, and removes the quarantine
+// directories of quarantineID that are empty.
+func (s *Swap) cleanStagingAreas(quarantineID string) (err error) {
+	hasClone := s.From == ""
+	for _, dir := range s.Dirs {
+		err = errors.Join(err, dir.cleanStagingArea(hasClone, quarantineID))
 	}
 	return err
 }

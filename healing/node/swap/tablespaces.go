@@ -14,94 +14,121 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
+// External tablespaces (DATA DIRECTORY, general tablespaces) are stored outside the datadir, and those of a clone
+// need exactly the donor's paths. MySQL's CLONE writes them to these paths itself, so a temporary mysqld runs with
+// each directory's staging area mounted over the directory. A MariaDB backup stores them with the other tables,
+// together with a link file that names the path.
+
 const tablespaceSuffix = ".ibd"
 
-// AddTablespaceDirs adds to the parts the directories of tablespaces at paths of their own:
-// own are the live server's, wanted those that new data will put at the very
-// same paths. It touches nothing. A directory that only wanted needs may be
-// missing, and is left out then; see MakeDirs. It fails with a
-// *datadir.LayoutError where they could not be told or moved, and where a file that is
-// not the server's is where a new one must go.
-func AddTablespaceDirs(p datadir.StagingArea, parts []ManagedDir, own, wanted []string) (_ []ManagedDir, err error) {
+// AddTablespaceDirs returns dirs plus the directories of external tablespaces. live holds the paths of the live
+// server's tablespaces, and incoming those that the new data needs. It changes nothing on disk. A missing directory
+// that only incoming tablespaces need is left out; MakeDirs creates it.
+//
+// It returns a *datadir.LayoutError if the tablespaces cannot be identified or moved, or if an unrelated file
+// occupies the path of an incoming one.
+func AddTablespaceDirs(staging datadir.StagingArea, dirs []ManagedDir, live, incoming []string) (_ []ManagedDir, err error) {
 	defer func() { err = datadir.WrapLayoutError(err) }()
-	parts = slices.Clone(parts)
-	for _, path := range slices.Concat(own, wanted) {
-		at, err := locateTablespace(path)
-		if err == nil && (datadir.Within(filepath.Dir(p.Live.Path), at.dir) || datadir.Within(p.Root, at.dir)) { // a private server could not be kept from it
-			err = fmt.Errorf("%s contains both external tablespaces and the datadir %s", at.dir, p.Live.Path)
-		}
-		if err == nil && !at.dirExists && !slices.Contains(own, path) {
-			err = withParentOfMissingDir(p, at, func(*asuser.Dir) error { return nil })
-		}
+
+	dirs = slices.Clone(dirs)
+	for _, path := range slices.Concat(live, incoming) {
+		file, err := locateTablespace(path)
 		if err != nil {
 			return nil, err
 		}
-		if !at.dirExists || slices.ContainsFunc(parts, at.isIn) {
+		// A temporary mysqld must be kept out of this directory, which is impossible if it needs a path below it.
+		if datadir.Within(filepath.Dir(staging.Live.Path), file.dir) || datadir.Within(staging.Root, file.dir) {
+			return nil, fmt.Errorf("%s contains both external tablespaces and the datadir %s", file.dir, staging.Live.Path)
+		}
+		if !file.dirExists && !slices.Contains(live, path) {
+			if err := checkCanCreateDir(staging, file); err != nil {
+				return nil, err
+			}
+		}
+		if !file.dirExists || slices.ContainsFunc(dirs, file.isIn) {
 			continue
 		}
-		part, err := Find(p, at.dir, nil)
+
+		found, err := Find(staging, file.dir, nil)
 		if err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(parts, func(known ManagedDir) bool { return known.Dir.Same(part.Dir) })
+		i := slices.IndexFunc(dirs, func(known ManagedDir) bool { return known.Dir.Same(found.Dir) })
 		if i < 0 {
-			i, parts = len(parts), append(parts, part)
+			i = len(dirs)
+			dirs = append(dirs, found)
 		}
-		parts[i].HasTablespaces = true
+		dirs[i].HasTablespaces = true
 	}
-	if parts, err = ClaimTablespaces(parts, own, wanted); err != nil {
+
+	if dirs, err = ClaimTablespaces(dirs, live, incoming); err != nil {
 		return nil, err
 	}
-	for i := range parts {
-		if parts[i].HasTablespaces { // once more: now its files are known
-			err = errors.Join(err, parts[i].inspect())
+
+	// Inspect the directories again, now that it is known which of their files are the server's.
+	for i := range dirs {
+		if dirs[i].HasTablespaces {
+			err = errors.Join(err, dirs[i].inspect())
 		}
 	}
-	return parts, err
+	return dirs, err
 }
 
-// ClaimTablespaces notes which files in the directories are tablespaces of the live
-// server's, and none else, and fails with a *datadir.LayoutError where one of them is
-// in no directory that is known, or where another's file is where a new one must go.
-func ClaimTablespaces(parts []ManagedDir, own, wanted []string) (_ []ManagedDir, err error) {
+// ClaimTablespaces returns a copy of dirs in which Files lists exactly the live server's tablespaces. It returns a
+// *datadir.LayoutError if a live tablespace is in none of the directories, or if an unrelated file occupies the path
+// of an incoming tablespace.
+func ClaimTablespaces(dirs []ManagedDir, live, incoming []string) (_ []ManagedDir, err error) {
 	defer func() { err = datadir.WrapLayoutError(err) }()
-	parts = slices.Clone(parts)
-	for i := range parts {
-		parts[i].Files = nil
+
+	dirs = slices.Clone(dirs)
+	for i := range dirs {
+		dirs[i].Files = nil
 	}
-	for n, path := range slices.Concat(own, wanted) {
-		at, err := locateTablespace(path)
-		i := slices.IndexFunc(parts, at.isIn)
-		switch {
-		case err != nil:
+
+	for position, path := range slices.Concat(live, incoming) {
+		file, err := locateTablespace(path)
+		if err != nil {
 			return nil, err
-		case i >= 0 && slices.Contains(parts[i].Files, at.name):
-		case n >= len(own):
-			if _, err := os.Lstat(filepath.Join(at.dir, at.name)); !errors.Is(err, fs.ErrNotExist) {
+		}
+		i := slices.IndexFunc(dirs, file.isIn)
+		if i >= 0 && slices.Contains(dirs[i].Files, file.name) {
+			continue // already claimed as a live tablespace
+		}
+
+		isIncoming := position >= len(live)
+		switch {
+		case isIncoming:
+			if _, err := os.Lstat(filepath.Join(file.dir, file.name)); !errors.Is(err, fs.ErrNotExist) {
 				return nil, fmt.Errorf("%s already exists and is not a tablespace of the live server, but the new data needs that path", path)
 			}
-		case !at.dirExists:
+		case !file.dirExists:
 			return nil, fmt.Errorf("the directory of tablespace %s is missing: check that it is mounted", path)
 		case i < 0:
 			return nil, fmt.Errorf("tablespace %s has appeared in a new external directory", path)
 		default:
-			parts[i].Files = append(parts[i].Files, at.name)
+			dirs[i].Files = append(dirs[i].Files, file.name)
 		}
 	}
-	return parts, nil
+	return dirs, nil
 }
 
-// MakeDirs makes the directories that the wanted tablespaces lack, as MySQL makes that of a schema.
-func MakeDirs(p datadir.StagingArea, wanted []string) error {
-	for _, path := range wanted {
-		at, err := locateTablespace(path)
-		if err == nil && !at.dirExists {
-			err = withParentOfMissingDir(p, at, func(parent *asuser.Dir) error {
-				dir, err := parent.Mkdir(filepath.Base(at.dir), 0o750, p.Live.Owner)
-				dir.Close()
-				return err
-			})
+// MakeDirs creates the missing directories of the incoming tablespaces, in the way that MySQL creates a schema's
+// directory. Any error is a *datadir.LayoutError.
+func MakeDirs(staging datadir.StagingArea, incoming []string) error {
+	for _, path := range incoming {
+		file, err := locateTablespace(path)
+		if err != nil {
+			return datadir.WrapLayoutError(err)
 		}
+		if file.dirExists {
+			continue
+		}
+
+		err = withParentOfMissingDir(staging, file, func(parent *asuser.Dir) error {
+			dir, err := parent.Mkdir(filepath.Base(file.dir), 0o750, staging.Live.Owner)
+			dir.Close()
+			return err
+		})
 		if err != nil {
 			return datadir.WrapLayoutError(err)
 		}
@@ -109,139 +136,171 @@ func MakeDirs(p datadir.StagingArea, wanted []string) error {
 	return nil
 }
 
-// withParentOfMissingDir has something done in the parent of a missing directory, where that could be made.
-func withParentOfMissingDir(p datadir.StagingArea, at tablespaceFile, do func(parent *asuser.Dir) error) error {
-	parent, err := filepath.EvalSymlinks(filepath.Dir(at.dir))
-	if err == nil {
-		err = checkLocation(p, datadir.Ref{Path: filepath.Join(parent, filepath.Base(at.dir))})
-	}
-	if err == nil {
-		err = asuser.With(parent, checkWritable)
-	}
-	if err == nil {
-		err = asuser.With(parent, do)
-	}
+// checkCanCreateDir returns an error if MakeDirs would refuse to create the missing directory of a tablespace.
+func checkCanCreateDir(staging datadir.StagingArea, file tablespaceFile) error {
+	return withParentOfMissingDir(staging, file, func(*asuser.Dir) error { return nil })
+}
+
+// withParentOfMissingDir checks that the missing directory of a tablespace may be created, and then calls do with its
+// parent.
+func withParentOfMissingDir(staging datadir.StagingArea, file tablespaceFile, do func(parent *asuser.Dir) error) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("cannot create the directory for tablespace %s: %w", filepath.Join(file.dir, file.name), err)
+		}
+	}()
+
+	parent, err := filepath.EvalSymlinks(filepath.Dir(file.dir))
 	if err != nil {
-		return fmt.Errorf("cannot create the directory for tablespace %s: %w", filepath.Join(at.dir, at.name), err)
+		return err
 	}
-	return nil
+	if err := checkLocation(staging, datadir.Ref{Path: filepath.Join(parent, filepath.Base(file.dir))}); err != nil {
+		return err
+	}
+	if err := asuser.With(parent, checkWritable); err != nil {
+		return err
+	}
+	return asuser.With(parent, do)
 }
 
-// tablespaceFile is a tablespace's file: links in the path of its directory are
-// resolved.
+// tablespaceFile is the location of an external tablespace.
 type tablespaceFile struct {
-	dir, name string
-	dirExists bool // its directory
+	dir       string // with symbolic links resolved, if it exists
+	name      string
+	dirExists bool
 }
 
-func (l tablespaceFile) isIn(p ManagedDir) bool { return p.HasTablespaces && p.Dir.Path == l.dir }
+// isIn reports whether dir is the managed tablespace directory of the file.
+func (f tablespaceFile) isIn(dir ManagedDir) bool { return dir.HasTablespaces && dir.Dir.Path == f.dir }
 
-// locateTablespace wants a path that a tablespace can have: undo has names of other
-// kinds, and a relative path is another one in the copy.
+// locateTablespace resolves the path of an external tablespace. It accepts only absolute paths of .ibd files. Undo
+// tablespaces have other names, and a relative path would mean another location in the clone.
 func locateTablespace(path string) (tablespaceFile, error) {
 	if datadir.CheckPath(path) != nil || !strings.HasSuffix(path, tablespaceSuffix) {
 		return tablespaceFile{}, fmt.Errorf("cannot swap the external tablespace or table %s: only InnoDB .ibd files at absolute paths are supported", path)
 	}
-	real, err := filepath.EvalSymlinks(filepath.Dir(path))
+
+	resolvedDir, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return tablespaceFile{dir: filepath.Dir(path), name: filepath.Base(path)}, nil
 	}
-	return tablespaceFile{dir: real, name: filepath.Base(path), dirExists: true}, err
+	return tablespaceFile{dir: resolvedDir, name: filepath.Base(path), dirExists: true}, err
 }
 
-// Adopt takes the tablespaces that a private server has put into the area's
-// new/ for the copy's. Nothing else may be there, but for empty directories,
-// on which other areas were mounted.
-func (p ManagedDir) Adopt(tablespaces []string) error {
-	var files []string
+// Adopt accepts the files that a temporary mysqld has written to new/ in the staging area as the clone's tablespaces,
+// and gives them the server's owner. It fails if new/ holds anything that is not in tablespaces. Empty directories
+// are the exception, and are removed: the staging areas of nested directories were mounted on them.
+func (m ManagedDir) Adopt(tablespaces []string) error {
+	var expected []string
 	for _, path := range tablespaces {
-		if at, err := locateTablespace(path); err != nil {
+		file, err := locateTablespace(path)
+		if err != nil {
 			return err
-		} else if at.isIn(p) {
-			files = append(files, at.name)
+		}
+		if file.isIn(m) {
+			expected = append(expected, file.name)
 		}
 	}
-	return asuser.With(p.IncomingDir(""), func(dir *asuser.Dir) error {
+
+	return asuser.With(m.IncomingDir(""), func(dir *asuser.Dir) error {
 		names, err := dir.Names()
 		for _, name := range names {
-			if !slices.Contains(files, name) && dir.RemoveEmpty(name) != nil {
+			if slices.Contains(expected, name) {
+				continue
+			}
+			if dir.RemoveEmpty(name) != nil {
 				return fmt.Errorf("%s in %s is not a tablespace of the clone", name, dir.Path)
 			}
 		}
-		return errors.Join(err, dir.ChownTree(context.Background(), p.owner(), files...), dir.SyncAll())
+		return errors.Join(err, dir.ChownTree(context.Background(), m.owner(), expected...), dir.SyncAll())
 	})
 }
 
-// TablespaceLink is a file of MariaDB's in a schema's directory of a copy: it names the
-// place of a tablespace that has one of its own, and the copy has that
-// tablespace beside it.
+// TablespaceLink is a MariaDB link file (.isl) in a clone. It names the path of an external tablespace. Until
+// StageTarget is called, the tablespace itself is stored next to the link file.
 type TablespaceLink struct {
-	Schema datadir.Ref
-	Target string // absolute path of the tablespace
+	Schema datadir.Ref // the schema's directory in the clone, which holds the link file
+	Target string      // the absolute path of the tablespace
 }
 
-// Links of a copy. Hidden, a private server takes the tablespaces beside them
-// for where they are; shown, where they name.
+// A link file is hidden by changing its suffix. mysqld then uses the tablespace next to it, not the one that it names.
 const (
 	linkSuffix       = ".isl"
 	hiddenLinkSuffix = ".isl.resilver"
 )
 
-// HideLinks hides those links, and returns them.
-func HideLinks(flat datadir.Ref) (links []TablespaceLink, err error) {
-	err = flat.With(func(top *asuser.Dir) error {
-		names, err := top.Names()
+// HideLinks hides all link files in a clone and returns them. A temporary mysqld on the clone then opens the clone's
+// tablespaces instead of the live ones.
+func HideLinks(clone datadir.Ref) (links []TablespaceLink, err error) {
+	err = clone.With(func(root *asuser.Dir) error {
+		names, err := root.Names()
+		if err != nil {
+			return err
+		}
+
 		for _, name := range names {
-			if schema, _ := top.Stat(name); err == nil && schema.IsDir() {
-				err = asuser.With(top.Join(name), func(dir *asuser.Dir) error { return hideSchemaLinks(dir, &links) })
+			if entry, _ := root.Stat(name); !entry.IsDir() {
+				continue
+			}
+			err := asuser.With(root.Join(name), func(schema *asuser.Dir) error { return hideSchemaLinks(schema, &links) })
+			if err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	})
 	return links, err
 }
 
+// hideSchemaLinks validates and hides the link files in one schema's directory, and appends them to *links.
 func hideSchemaLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 	names, err := schema.Names()
 	for _, name := range names {
-		table, is := strings.CutSuffix(name, linkSuffix)
-		if !is {
+		table, isLink := strings.CutSuffix(name, linkSuffix)
+		if !isLink {
 			continue
 		}
+
 		text, err := schema.Read(name, datadir.MaxSmallFileBytes)
 		if err != nil {
 			return err
 		}
-		l := TablespaceLink{datadir.RefOfDir(schema), strings.TrimSpace(string(text))}
-		if datadir.CheckPath(l.Target) != nil || filepath.Base(l.Target) != table+tablespaceSuffix {
-			return fmt.Errorf("%s points to %q, which is not a valid path for its tablespace", schema.Join(name), l.Target)
+		link := TablespaceLink{Schema: datadir.RefOfDir(schema), Target: strings.TrimSpace(string(text))}
+		if datadir.CheckPath(link.Target) != nil || filepath.Base(link.Target) != table+tablespaceSuffix {
+			return fmt.Errorf("%s points to %q, which is not a valid path for its tablespace", schema.Join(name), link.Target)
 		}
+
 		if err := schema.Rename(name, schema, table+hiddenLinkSuffix); err != nil {
 			return err
 		}
-		*links = append(*links, l)
+		*links = append(*links, link)
 	}
 	return err
 }
 
-// StageTarget takes the tablespace out of the copy, to the area of the directory that the link names,
-// as Take does, and puts the link back.
-func (l TablespaceLink) StageTarget(parts []ManagedDir, keep func(total int64) int64) error {
-	at, err := locateTablespace(l.Target)
-	i := slices.IndexFunc(parts, at.isIn)
+// StageTarget moves the tablespace out of the clone into the staging area of the directory that the link names, as
+// [ManagedDir.StageFrom] does for other files. It then restores the link file that HideLinks has hidden.
+func (l TablespaceLink) StageTarget(dirs []ManagedDir, minFree func(total int64) int64) error {
+	file, err := locateTablespace(l.Target)
+	i := slices.IndexFunc(dirs, file.isIn)
 	if err != nil || i < 0 {
 		return errors.Join(fmt.Errorf("the clone has an external tablespace %s that did not exist when the rebuild began", l.Target), err)
 	}
-	part, table := parts[i], strings.TrimSuffix(at.name, tablespaceSuffix)
-	part.Patterns, part.Files = nil, []string{at.name}
-	return l.Schema.With(func(dir *asuser.Dir) error {
-		_, err := dir.Stat(at.name)
-		if err == nil {
-			err = part.stageEntries(l.Schema, keep)
-		}
-		if err != nil {
+
+	// Narrow a copy of the directory's description to this one file.
+	target := dirs[i]
+	target.Patterns = nil
+	target.Files = []string{file.name}
+
+	return l.Schema.With(func(schema *asuser.Dir) error {
+		if _, err := schema.Stat(file.name); err != nil {
 			return err
 		}
-		return dir.Rename(table+hiddenLinkSuffix, dir, table+linkSuffix)
+		if err := target.stageEntries(l.Schema, minFree); err != nil {
+			return err
+		}
+
+		table := strings.TrimSuffix(file.name, tablespaceSuffix)
+		return schema.Rename(table+hiddenLinkSuffix, schema, table+linkSuffix)
 	})
 }
