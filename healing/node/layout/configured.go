@@ -12,96 +12,112 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// ConfiguredEntries are the entries inside the datadir that the server's options name and that
-// a copy would lack, as datadir.ApplyOwnership takes them: directories for logs and
-// temporary files, certificates, keys. Paths are the live server's variables, and
-// options what its option files say now, which the next start goes by. written
-// tells of a variable that the server only writes there.
-func ConfiguredEntries(live string, paths map[string]string, options []string, written func(variable string) bool) []string {
-	found := map[string]bool{}
-	look := func(variable, value string, known bool) {
-		if variable == "ignore_db_dirs" { // which are no schemas, and maybe resilver's
-			return
+// ConfiguredEntries returns the entries in the datadir that the server's configuration refers to and that a clone
+// would lack, such as certificates, keys, and directories for logs and temporary files. The result is a list of
+// preserve patterns for datadir.ApplyOwnership.
+//
+// paths holds the running server's variables, and options the current content of its option files, which applies at
+// the next start. isOutputPath reports whether the server only writes to the path in a variable.
+func ConfiguredEntries(liveDatadir string, paths map[string]string, options []string, isOutputPath func(variable string) bool) []string {
+	patterns := map[string]bool{}
+	isSeparator := func(r rune) bool { return strings.ContainsRune(":;,", r) }
+	addPatterns := func(variable, value string, isPathVariable bool) {
+		if variable == "ignore_db_dirs" {
+			return // these directories are not schemas, and may include resilver's staging area
 		}
-		for _, part := range strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(":;,", r) }) {
-			if rel := relativeToDatadir(live, paths["datadir"], part, known); rel != "" {
-				for _, entry := range preservePatterns(live, rel, written(variable)) {
-					found[entry] = true
-				}
+		for _, path := range strings.FieldsFunc(value, isSeparator) {
+			relative := relativeToDatadir(liveDatadir, paths["datadir"], path, isPathVariable)
+			if relative == "" {
+				continue
+			}
+			for _, pattern := range preservePatterns(liveDatadir, relative, isOutputPath(variable)) {
+				patterns[pattern] = true
 			}
 		}
 	}
+
 	for variable, value := range paths {
-		look(variable, value, true)
+		addPatterns(variable, value, true)
 	}
 	for _, option := range options {
-		name, value, _ := strings.Cut(strings.TrimPrefix(option, "--"), "=")
-		variable := strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_")
-		_, known := paths[variable]
-		look(variable, value, known)
+		variable, value := splitOption(option)
+		_, isPathVariable := paths[variable]
+		addPatterns(variable, value, isPathVariable)
 	}
-	return slices.Sorted(maps.Keys(found))
+	return slices.Sorted(maps.Keys(patterns))
 }
 
-// relativeToDatadir is a path relative to the datadir, empty where it does not lead into it. A
-// relative one counts only of a variable that is known to be a path.
-func relativeToDatadir(live, named, path string, known bool) string {
+// splitOption converts an option such as --loose-log-error=x to the name of its variable, log_error, and its value.
+func splitOption(option string) (variable, value string) {
+	name, value, _ := strings.Cut(strings.TrimPrefix(option, "--"), "=")
+	return strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_"), value
+}
+
+// relativeToDatadir returns path relative to the datadir, or "" if it is not below the datadir. It tries both the
+// datadir's resolved path and the one that the server reports. A relative value counts only if its variable is known
+// to hold a path. Names that begin with # also yield "", because the server creates those itself.
+func relativeToDatadir(liveDatadir, reportedDatadir, path string, isPathVariable bool) string {
 	if !filepath.IsAbs(path) {
-		if !known {
+		if !isPathVariable {
 			return ""
 		}
-		path = filepath.Join(live, path)
+		path = filepath.Join(liveDatadir, path)
 	}
-	for _, root := range []string{live, filepath.Clean(named)} {
-		rel, err := filepath.Rel(root, path)
-		// The server makes what begins with # itself.
-		if err == nil && rel != "." && rel != ".." && !strings.HasPrefix(rel, "../") && !strings.HasPrefix(rel, "#") {
-			return rel
+
+	for _, root := range []string{liveDatadir, filepath.Clean(reportedDatadir)} {
+		relative, err := filepath.Rel(root, path)
+		isBelowRoot := err == nil && relative != "." && relative != ".." && !strings.HasPrefix(relative, "../")
+		if isBelowRoot && !strings.HasPrefix(relative, "#") {
+			return relative
 		}
 	}
 	return ""
 }
 
-// preservePatterns are what a copy needs of one: the directory to write to, or a file, or
-// all files of a directory.
-func preservePatterns(live, rel string, written bool) []string {
-	info, err := os.Lstat(filepath.Join(live, rel))
+// preservePatterns returns the patterns that give a clone what it needs for a configured path, which is relative to
+// the datadir. For a path that the server only writes to, that is an empty directory. For any other path, it is the
+// file, or the directory with all its files.
+func preservePatterns(liveDatadir, relative string, isOutput bool) []string {
+	info, err := os.Lstat(filepath.Join(liveDatadir, relative))
 	isDir := err == nil && info.IsDir()
+
 	switch {
-	case isDir && written:
-		return []string{rel + "/"}
+	case isDir && isOutput:
+		return []string{relative + "/"}
 	case isDir:
-		return []string{rel + "/", rel + "/*"}
-	case written && strings.ContainsRune(rel, '/'):
-		return []string{filepath.Dir(rel) + "/"}
-	case written, err != nil, info.Mode()&os.ModeSocket != 0:
+		return []string{relative + "/", relative + "/*"}
+	case isOutput && strings.ContainsRune(relative, '/'):
+		return []string{filepath.Dir(relative) + "/"}
+	case isOutput, err != nil, info.Mode()&os.ModeSocket != 0:
 		return nil
 	}
-	return []string{filepath.Join(filepath.Dir(rel), quote.Glob(filepath.Base(rel)))}
+	return []string{filepath.Join(filepath.Dir(relative), quote.Glob(filepath.Base(relative)))}
 }
 
-// uncheckableDirs are directories that look otherwise from within the sidecar's unit
-// (PrivateTmp=, ProtectHome=), or that only the server's unit makes at its start.
+// uncheckableDirs may have other contents for the sidecar than for mysqld. The sidecar's systemd unit hides some of
+// them (PrivateTmp=, ProtectHome=). In the others, mysqld's unit creates directories only when it starts.
 var uncheckableDirs = []string{"/tmp/", "/var/tmp/", "/home/", "/root/", "/run/", "/var/run/"}
 
-// CheckConfiguredDirs names an option that was changed in the option files since the server was
-// started, and sends it to a directory outside the datadir that is not there: the
-// next start would fail, though a rehearsal, which writes elsewhere, would not. It
-// is a *datadir.LayoutError.
-func CheckConfiguredDirs(live string, paths map[string]string, options []string, written func(variable string) bool) error {
+// CheckConfiguredDirs returns a *datadir.LayoutError if an option has been changed since the server started, and now
+// makes it write to a missing directory outside the datadir. The next start would fail. The test start of a clone
+// does not detect that, because it writes elsewhere. The arguments are those of ConfiguredEntries.
+func CheckConfiguredDirs(liveDatadir string, paths map[string]string, options []string, isOutputPath func(variable string) bool) error {
 	for _, option := range options {
-		name, value, _ := strings.Cut(strings.TrimPrefix(option, "--"), "=")
-		variable := strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_")
-		now, known := paths[variable]
-		if !known || value == now || !written(variable) || !filepath.IsAbs(value) || relativeToDatadir(live, paths["datadir"], value, true) != "" {
+		variable, value := splitOption(option)
+		runningValue, isPathVariable := paths[variable]
+		if !isPathVariable || value == runningValue || !isOutputPath(variable) {
 			continue
 		}
+		if !filepath.IsAbs(value) || relativeToDatadir(liveDatadir, paths["datadir"], value, true) != "" {
+			continue
+		}
+
 		for dir := range strings.SplitSeq(value, ":") {
-			if slices.ContainsFunc(uncheckableDirs, func(top string) bool { return strings.HasPrefix(dir+"/", top) }) {
+			if slices.ContainsFunc(uncheckableDirs, func(prefix string) bool { return strings.HasPrefix(dir+"/", prefix) }) {
 				continue
 			}
 			if !strings.HasSuffix(variable, "dir") {
-				dir = filepath.Dir(dir)
+				dir = filepath.Dir(dir) // the variable names a file
 			}
 			if _, err := os.Stat(dir); err != nil {
 				return &datadir.LayoutError{Reason: fmt.Sprintf("the option files set %s, but %s does not exist, so mysqld would not start: create the directory or correct the option", option, dir)}

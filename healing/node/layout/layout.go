@@ -14,205 +14,314 @@ import (
 	"resilver/watchdog/state"
 )
 
-// fileKind is a kind of the server's files that may lie outside the datadir.
+// fileKind is a kind of server file that may be stored outside the datadir, such as redo logs.
 type fileKind struct {
-	variable string
-	dir      string   // empty, or relative to the datadir, or anywhere
-	patterns []string // names of entries that are the server's, as swap.ManagedDir has them
-	inClone  bool     // a copy brings them along, more than a few bytes
+	variable string   // the server variable that sets the directory
+	dir      string   // absolute, relative to the datadir, or empty for the datadir itself
+	patterns []string // match the names of the files; see swap.ManagedDir.Patterns
+	inClone  bool     // a clone contains such files, with more than a few bytes
 }
 
-// logNumberPattern is how log files are numbered.
+// logNumberPattern matches the sequence number at the end of the name of a binary log or relay log.
 const logNumberPattern = `\.\d{6,}`
 
-// fileKinds are those of a server, by its variables. The old entries of each go
-// with the old datadir, also where a copy brings none.
+// fileKinds returns the kinds of file that the server may store outside the datadir. The old files of every kind are
+// quarantined with the old datadir, even if a clone has no files of that kind.
 func fileKinds(paths map[string]string, channel string) []fileKind {
-	home, doublewrite := paths["innodb_data_home_dir"], paths["innodb_doublewrite_dir"]
-	if doublewrite == "" {
-		doublewrite = home // by the manual; 9.7.4 leaves them in the datadir
+	dataHome := paths["innodb_data_home_dir"]
+	// The manual gives this default, although 9.7.4 leaves the doublewrite files in the datadir.
+	doublewriteDir := cmp.Or(paths["innodb_doublewrite_dir"], dataHome)
+
+	kinds := []fileKind{
+		{
+			variable: "innodb_data_home_dir",
+			dir:      dataHome,
+			patterns: dataHomePatterns(paths),
+			inClone:  true,
+		},
+		{
+			variable: "innodb_log_group_home_dir",
+			dir:      paths["innodb_log_group_home_dir"],
+			patterns: []string{`#innodb_redo/`, `ib_logfile\d+`},
+			inClone:  true,
+		},
+		{
+			variable: "innodb_undo_directory",
+			dir:      paths["innodb_undo_directory"],
+			patterns: []string{`undo_?\d{3}`, `undo_\d+_trunc\.log`, `.+\.ibu`},
+			inClone:  true,
+		},
+		{
+			variable: "innodb_doublewrite_dir",
+			dir:      doublewriteDir,
+			patterns: []string{`#ib_\d+_\d+\.b?dblwr`},
+		},
+		{
+			variable: "aria_log_dir_path",
+			dir:      paths["aria_log_dir_path"],
+			patterns: []string{`aria_log_control`, `aria_log\.\d{8}`},
+			inClone:  true,
+		},
 	}
-	out := []fileKind{
-		{"innodb_data_home_dir", home, dataHomePatterns(paths), true},
-		{"innodb_log_group_home_dir", paths["innodb_log_group_home_dir"], []string{`#innodb_redo/`, `ib_logfile\d+`}, true},
-		{"innodb_undo_directory", paths["innodb_undo_directory"], []string{`undo_?\d{3}`, `undo_\d+_trunc\.log`, `.+\.ibu`}, true},
-		{"innodb_doublewrite_dir", doublewrite, []string{`#ib_\d+_\d+\.b?dblwr`}, false},
-		{"aria_log_dir_path", paths["aria_log_dir_path"], []string{`aria_log_control`, `aria_log\.\d{8}`}, true},
-	}
-	out = append(out, logFileKinds("log_bin", paths, "")...)
-	out = append(out, logFileKinds("relay_log", paths, "")...)
+
+	kinds = append(kinds, logFileKinds("log_bin", paths, "")...)
+	kinds = append(kinds, logFileKinds("relay_log", paths, "")...)
 	if channel != "" {
-		out = append(out, logFileKinds("relay_log", paths, "-"+channel)...)
+		kinds = append(kinds, logFileKinds("relay_log", paths, "-"+channel)...)
 	}
-	return out
+	return kinds
 }
 
-// dataHomePatterns are what lies in innodb_data_home_dir: the system and the
-// temporary tablespace, and the dump of the buffer pool, which is written under
-// another name first.
+// dataHomePatterns returns patterns for the files in innodb_data_home_dir. These are the system tablespace, the
+// temporary tablespace, and the buffer pool dump, which the server first writes with the suffix .incomplete.
 func dataHomePatterns(paths map[string]string) []string {
-	out := []string{`ib_buffer_pool`, `ib_buffer_pool\.incomplete`}
-	if name := filepath.Clean(paths["innodb_buffer_pool_filename"]); name != "ib_buffer_pool" && !strings.HasPrefix(name, ".") && !strings.ContainsRune(name, '/') {
-		out = append(out, regexp.QuoteMeta(name), regexp.QuoteMeta(name+".incomplete"))
+	patterns := []string{`ib_buffer_pool`, `ib_buffer_pool\.incomplete`}
+	dump := filepath.Clean(paths["innodb_buffer_pool_filename"])
+	if dump != "ib_buffer_pool" && !strings.HasPrefix(dump, ".") && !strings.ContainsRune(dump, '/') {
+		patterns = append(patterns, regexp.QuoteMeta(dump), regexp.QuoteMeta(dump+".incomplete"))
 	}
-	for _, name := range append(dataFileNames(paths["innodb_data_file_path"]), dataFileNames(paths["innodb_temp_data_file_path"])...) {
+
+	systemFiles := dataFileNames(paths["innodb_data_file_path"])
+	temporaryFiles := dataFileNames(paths["innodb_temp_data_file_path"])
+	for _, name := range append(systemFiles, temporaryFiles...) {
 		if !strings.ContainsRune(name, '/') {
-			out = append(out, regexp.QuoteMeta(name))
+			patterns = append(patterns, regexp.QuoteMeta(name))
 		}
 	}
-	return out
+	return patterns
 }
 
-// dataFileNames are the names in a list such as ibdata1:50M;ibdata2:50M:autoextend.
+// dataFileNames returns the file names in a list such as ibdata1:50M;ibdata2:50M:autoextend.
 func dataFileNames(list string) []string {
-	var out []string
+	var names []string
 	for file := range strings.SplitSeq(list, ";") {
 		if name, _, _ := strings.Cut(file, ":"); name != "" {
-			out = append(out, name)
+			names = append(names, name)
 		}
 	}
-	return out
+	return names
 }
 
-// logFileKinds are the files of a binary or relay log and of its index. Of MariaDB's
-// binary log .state holds the GTID state, and from 11.4 on .idx of each file
-// where its GTIDs are; .~rec~ and .index_crash_safe exist for moments.
-func logFileKinds(kind string, paths map[string]string, suffix string) []fileKind {
-	base, index := paths[kind+"_basename"], paths[kind+"_index"]
-	if base == "" {
+// logFileKinds returns the kinds for the files of a log and for its index, or nil if the log is disabled. logType is
+// "log_bin" or "relay_log". channelSuffix is what a named replication channel adds to the file names.
+//
+// MariaDB keeps the GTID state of its binary log in .state and, since 11.4, a GTID index of each file in .idx. The
+// files .~rec~ and .index_crash_safe exist only briefly.
+func logFileKinds(logType string, paths map[string]string, channelSuffix string) []fileKind {
+	basename := paths[logType+"_basename"]
+	if basename == "" {
 		return nil
 	}
-	if index == "" {
-		index = base + ".index"
-	}
-	name := regexp.QuoteMeta(filepath.Base(base) + suffix)
-	ext := filepath.Ext(index)
-	stem := regexp.QuoteMeta(strings.TrimSuffix(filepath.Base(index), ext) + suffix)
+	index := cmp.Or(paths[logType+"_index"], basename+".index")
+
+	logStem := regexp.QuoteMeta(filepath.Base(basename) + channelSuffix)
+	indexExt := filepath.Ext(index)
+	indexStem := regexp.QuoteMeta(strings.TrimSuffix(filepath.Base(index), indexExt) + channelSuffix)
 	return []fileKind{
-		{kind + "_basename", filepath.Dir(base), []string{name + logNumberPattern + `(\.idx)?`, name + `\.state`}, false},
-		{kind + "_index", filepath.Dir(index), []string{stem + regexp.QuoteMeta(ext), stem + `\.~rec~`, stem + `\.index_crash_safe`}, false},
+		{
+			variable: logType + "_basename",
+			dir:      filepath.Dir(basename),
+			patterns: []string{logStem + logNumberPattern + `(\.idx)?`, logStem + `\.state`},
+		},
+		{
+			variable: logType + "_index",
+			dir:      filepath.Dir(index),
+			patterns: []string{indexStem + regexp.QuoteMeta(indexExt), indexStem + `\.~rec~`, indexStem + `\.index_crash_safe`},
+		},
 	}
 }
 
-// ChangedPath names a place of the data or the logs that is another now, empty for
-// none.
-func ChangedPath(was, now map[string]string) string {
-	for _, name := range []string{"innodb_data_home_dir", "innodb_data_file_path", "innodb_log_group_home_dir", "innodb_undo_directory", "innodb_doublewrite_dir",
-		"aria_log_dir_path", "log_bin_basename", "log_bin_index", "relay_log_basename", "relay_log_index", "relay_log_info_file"} {
-		if was[name] != now[name] {
-			return fmt.Sprintf("%s is now %q (was %q)", name, now[name], was[name])
+// ChangedPath describes the first variable for the location of data or logs that differs between before and now. It
+// returns "" if none does.
+func ChangedPath(before, now map[string]string) string {
+	for _, variable := range []string{
+		"innodb_data_home_dir", "innodb_data_file_path", "innodb_log_group_home_dir", "innodb_undo_directory",
+		"innodb_doublewrite_dir", "aria_log_dir_path", "log_bin_basename", "log_bin_index", "relay_log_basename",
+		"relay_log_index", "relay_log_info_file",
+	} {
+		if before[variable] != now[variable] {
+			return fmt.Sprintf("%s is now %q (was %q)", variable, now[variable], before[variable])
 		}
 	}
 	return ""
 }
 
-// CheckSupported refuses a server that has elsewhere what must lie in its datadir, or a
-// system tablespace that cannot be told.
-// MariaDB does not tell its master_info_file, so one that lies elsewhere is not noticed.
-func CheckSupported(live string, paths map[string]string) error {
-	const info, list = "relay_log_info_file", "innodb_data_file_path"
-	if !isSameDir(absolutePath(live, filepath.Dir(paths[info])), live) {
-		return &datadir.LayoutError{Reason: fmt.Sprintf("%s is stored outside the datadir, at %s", info, paths[info])}
+// CheckSupported returns a *datadir.LayoutError if the server stores its relay_log_info_file outside the datadir, or
+// if its system tablespace cannot be identified. MariaDB does not report its master_info_file, so one outside the
+// datadir goes unnoticed.
+func CheckSupported(liveDatadir string, paths map[string]string) error {
+	const infoFile = "relay_log_info_file"
+	if !isSameDir(absolutePath(liveDatadir, filepath.Dir(paths[infoFile])), liveDatadir) {
+		return &datadir.LayoutError{Reason: fmt.Sprintf("%s is stored outside the datadir, at %s", infoFile, paths[infoFile])}
 	}
-	for i, name := range dataFileNames(paths[list]) {
+
+	const dataFiles = "innodb_data_file_path"
+	for i, name := range dataFileNames(paths[dataFiles]) {
 		if i == 0 && name != datadir.SystemTablespace || strings.ContainsRune(name, '/') {
-			return &datadir.LayoutError{Reason: fmt.Sprintf("%s is %s: the first file must be %s, and no file name may include a directory", list, paths[list], datadir.SystemTablespace)}
+			return &datadir.LayoutError{Reason: fmt.Sprintf("%s is %s: the first file must be %s, and no file name may include a directory",
+				dataFiles, paths[dataFiles], datadir.SystemTablespace)}
 		}
 	}
-	return datadir.CheckSystemTablespace(service.DataHomeDir(live, paths))
+
+	return datadir.CheckSystemTablespace(service.DataHomeDir(liveDatadir, paths))
 }
 
-// plainChannelName is a channel's name that file names hold as it is.
-var plainChannelName = regexp.MustCompile(`^[a-z0-9_]*$`)
+// CheckTablespaceDirs returns a *datadir.LayoutError unless every tablespace is in a directory that MySQL scans for
+// tablespaces. Otherwise neither the clone nor later replicated statements could use it. MariaDB has no such list of
+// directories.
+func CheckTablespaceDirs(flavor string, paths map[string]string, tablespaces []string) error {
+	if flavor != "mysql" {
+		return nil
+	}
 
-// ExternalDirs finds the directories outside the datadir that hold some of the
-// server's data or logs; the datadir comes first where it is moved like them.
-// What cannot be told apart or moved is a *datadir.LayoutError.
-func ExternalDirs(p datadir.StagingArea, paths map[string]string, channel string) ([]swap.ManagedDir, error) {
-	if err := CheckSupported(p.Live.Path, paths); err != nil {
-		return nil, err
-	}
-	var out []swap.ManagedDir
-	if p.Inside() {
-		if err := checkStagingAreaIgnored(paths); err != nil {
-			return nil, err
+	scannedDirs := append(strings.Split(paths["innodb_directories"], ";"), paths["innodb_undo_directory"], paths["innodb_data_home_dir"])
+	for _, path := range tablespaces {
+		containsPath := func(dir string) bool {
+			dir = strings.Trim(strings.TrimSpace(dir), `"'`)
+			return filepath.IsAbs(dir) && strings.HasPrefix(path, strings.TrimSuffix(filepath.Clean(dir), "/")+"/")
 		}
-		out = append(out, swap.WholeDatadir(p))
-	}
-	for _, r := range fileKinds(paths, channel) {
-		dir := absolutePath(p.Live.Path, r.dir)
-		if isSameDir(dir, p.Live.Path) {
-			continue
+		if !slices.ContainsFunc(scannedDirs, containsPath) {
+			return &datadir.LayoutError{Reason: fmt.Sprintf("%s is outside the directories in the recipient's innodb_directories", path)}
 		}
-		if !plainChannelName.MatchString(channel) {
-			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s points outside the datadir, to %s, where resilver cannot identify the files of replication channel %q", r.variable, dir, channel)}
-		}
-		o, err := swap.Find(p, dir, r.patterns)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", r.variable, err)
-		}
-		if out, err = mergeDir(out, o); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
-}
-
-// checkStagingAreaIgnored wants MariaDB to take no directory of resilver's in its datadir for a
-// schema: mariadb-upgrade fails at one, and a backup carries it along. MySQL
-// has no such variable, and takes no hidden directory for anything.
-func checkStagingAreaIgnored(paths map[string]string) error {
-	const variable = "ignore_db_dirs"
-	names, is := paths[variable]
-	if is && !slices.Contains(strings.Split(names, ","), datadir.NameExternalArea) {
-		return &datadir.LayoutError{Reason: fmt.Sprintf("the datadir is a mount point, so clones are staged in its subdirectory %s, which mysqld would treat as a schema: add %s=%s to the option file and restart mysqld", datadir.NameExternalArea, variable, datadir.NameExternalArea)}
 	}
 	return nil
 }
 
-// mergeDir adds a directory, or what is the server's in one that is known.
-func mergeDir(all []swap.ManagedDir, o swap.ManagedDir) ([]swap.ManagedDir, error) {
-	for i := range all {
-		switch known := all[i].Dir; {
-		case known == o.Dir:
-			all[i].Patterns = append(all[i].Patterns, o.Patterns...)
-			return all, nil
-		case known.Same(o.Dir):
-			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s and %s are the same directory", known.Path, o.Dir.Path)}
+// plainChannelName matches the channel names that the server puts into file names unchanged.
+var plainChannelName = regexp.MustCompile(`^[a-z0-9_]*$`)
+
+// ExternalDirs returns the directories outside the datadir that hold some of the server's data or logs. If the
+// datadir is a mount point, it is swapped in the same way, and is the first element. ExternalDirs returns a
+// *datadir.LayoutError if the server's files cannot be identified or moved.
+func ExternalDirs(staging datadir.StagingArea, paths map[string]string, channel string) ([]swap.ManagedDir, error) {
+	if err := CheckSupported(staging.Live.Path, paths); err != nil {
+		return nil, err
+	}
+
+	var dirs []swap.ManagedDir
+	if staging.Inside() {
+		if err := checkStagingAreaIgnored(paths); err != nil {
+			return nil, err
+		}
+		dirs = append(dirs, swap.WholeDatadir(staging))
+	}
+
+	for _, kind := range fileKinds(paths, channel) {
+		path := absolutePath(staging.Live.Path, kind.dir)
+		if isSameDir(path, staging.Live.Path) {
+			continue
+		}
+		if !plainChannelName.MatchString(channel) {
+			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s points outside the datadir, to %s, where resilver cannot identify the files of replication channel %q",
+				kind.variable, path, channel)}
+		}
+
+		dir, err := swap.Find(staging, path, kind.patterns)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", kind.variable, err)
+		}
+		if dirs, err = mergeDir(dirs, dir); err != nil {
+			return nil, err
 		}
 	}
-	return append(all, o), nil
+	return dirs, nil
 }
 
-// absolutePath makes a path of the server's absolute.
-func absolutePath(live, path string) string {
+// checkStagingAreaIgnored returns a *datadir.LayoutError if MariaDB would treat a staging area inside its datadir as
+// a schema. mariadb-upgrade would fail on it, and backups would include it. MySQL has no ignore_db_dirs, and ignores
+// all hidden directories.
+func checkStagingAreaIgnored(paths map[string]string) error {
+	const variable = "ignore_db_dirs"
+	ignored, hasVariable := paths[variable]
+	if hasVariable && !slices.Contains(strings.Split(ignored, ","), datadir.NameExternalArea) {
+		return &datadir.LayoutError{Reason: fmt.Sprintf("the datadir is a mount point, so clones are staged in its subdirectory %s, which mysqld would treat as a schema: add %s=%s to the option file and restart mysqld",
+			datadir.NameExternalArea, variable, datadir.NameExternalArea)}
+	}
+	return nil
+}
+
+// mergeDir appends added to dirs. If dirs already has that directory, it only adds the patterns to it. It refuses a
+// directory that dirs has under another path.
+func mergeDir(dirs []swap.ManagedDir, added swap.ManagedDir) ([]swap.ManagedDir, error) {
+	for i := range dirs {
+		known := dirs[i].Dir
+		switch {
+		case known == added.Dir:
+			dirs[i].Patterns = append(dirs[i].Patterns, added.Patterns...)
+			return dirs, nil
+		case known.Same(added.Dir):
+			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s and %s are the same directory", known.Path, added.Dir.Path)}
+		}
+	}
+	return append(dirs, added), nil
+}
+
+// absolutePath cleans the value of a path variable, and resolves a relative one against the datadir.
+func absolutePath(liveDatadir, path string) string {
 	if !filepath.IsAbs(path) {
-		path = filepath.Join(live, path)
+		path = filepath.Join(liveDatadir, path)
 	}
 	return filepath.Clean(path)
 }
 
-// isSameDir says whether both paths lead to one directory, links or not.
+// isSameDir reports whether both paths exist, and are equal after resolving symbolic links.
 func isSameDir(a, b string) bool {
-	realA, errA := filepath.EvalSymlinks(a)
-	realB, errB := filepath.EvalSymlinks(b)
-	return errA == nil && errB == nil && realA == realB
+	resolvedA, errA := filepath.EvalSymlinks(a)
+	resolvedB, errB := filepath.EvalSymlinks(b)
+	return errA == nil && errB == nil && resolvedA == resolvedB
 }
 
-// ChannelOf is the channel that the server replicates through.
+// ChannelOf returns the name of the server's replication channel, or "" for the default channel or none.
 func ChannelOf(obs state.Observation) string {
-	if src := obs.Source(); src != nil {
-		return src.Channel
+	if source := obs.Source(); source != nil {
+		return source.Channel
 	}
 	return ""
 }
 
-// ExternalBinlogDir is the directory of the binary logs where that is not the datadir, and the
-// name of their index.
-func ExternalBinlogDir(p datadir.StagingArea, paths map[string]string) (dir, index string) {
-	base := paths["log_bin_basename"]
-	if base == "" || isSameDir(filepath.Dir(base), p.Live.Path) {
+// ExternalBinlogDir returns the directory of the binary logs and the file name of their index. Both are empty if the
+// binary logs are in the datadir or disabled.
+func ExternalBinlogDir(staging datadir.StagingArea, paths map[string]string) (dir, index string) {
+	basename := paths["log_bin_basename"]
+	if basename == "" || isSameDir(filepath.Dir(basename), staging.Live.Path) {
 		return "", ""
 	}
-	return filepath.Dir(base), filepath.Base(cmp.Or(paths["log_bin_index"], base+".index"))
+	return filepath.Dir(basename), filepath.Base(cmp.Or(paths["log_bin_index"], basename+".index"))
+}
+
+// SpaceRequirement is the free space that a clone needs in a directory on another file system than the datadir's.
+type SpaceRequirement struct {
+	Dir   datadir.Ref
+	Bytes int64
+}
+
+// SpaceRequirements estimates the space that a clone needs on other file systems than the datadir's, where old and
+// new files will exist side by side. The donor does not report the size of its files, so the estimate is the size of
+// the local ones. The space is checked again before any file is copied there.
+func SpaceRequirements(staging datadir.StagingArea, paths map[string]string, channel string) ([]SpaceRequirement, error) {
+	var requirements []SpaceRequirement
+	for _, kind := range fileKinds(paths, channel) {
+		path := absolutePath(staging.Live.Path, kind.dir)
+		if !kind.inClone || isSameDir(path, staging.Live.Path) {
+			continue
+		}
+
+		dir, err := swap.Find(staging, path, kind.patterns)
+		if err != nil {
+			return nil, err
+		}
+		if requirements, err = AddSpaceRequirement(requirements, staging, dir); err != nil {
+			return nil, err
+		}
+	}
+	return requirements, nil
+}
+
+// AddSpaceRequirement appends the size of the server's files in dir, unless dir is on the datadir's file system.
+func AddSpaceRequirement(requirements []SpaceRequirement, staging datadir.StagingArea, dir swap.ManagedDir) ([]SpaceRequirement, error) {
+	if dir.Dir.Dev == staging.Live.Dev {
+		return requirements, nil
+	}
+	size, err := dir.Bytes(datadir.CopySize)
+	return append(requirements, SpaceRequirement{dir.Dir, size}), err
 }
