@@ -6,22 +6,26 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// ApplyProgress tells a large transaction from a stalled SQL thread.
+// ApplyProgress distinguishes an applier (SQL thread) that is working on a large transaction from one that has stalled.
 type ApplyProgress struct {
-	AdvancedAt time.Time
+	AdvancedAt time.Time // when the applier last made progress
 
-	executed string
-	rows     uint64
+	executed string // the executed GTID set at the last progress
+	rows     uint64 // the most rows that the current transaction has modified
 }
 
-// Update takes a sample. A statement that changes no rows counts for as long as the process is working.
-func (p *ApplyProgress) Update(executed string, work mysql.ApplierWork, processWorks bool, now time.Time) {
-	// The count falls and rises again when a transaction is retried, so only a new maximum is progress.
+// Update takes a sample of the applier's work, and sets AdvancedAt to now if it has made progress. A statement that
+// modifies no rows, such as ALTER TABLE, counts as progress for as long as the mysqld process is busy.
+func (p *ApplyProgress) Update(executed string, work mysql.ApplierWork, processIsBusy bool, now time.Time) {
+	// The row count falls and rises again when a transaction is retried, so only a new maximum is progress.
 	committed := executed != p.executed
 	if committed || work.RowsModified > p.rows {
-		p.executed, p.rows, p.AdvancedAt = executed, work.RowsModified, now
+		p.executed = executed
+		p.rows = work.RowsModified
+		p.AdvancedAt = now
 	}
-	if work.RunsStatement && processWorks {
+
+	if work.RunsStatement && processIsBusy {
 		p.AdvancedAt = now
 	}
 }

@@ -5,49 +5,64 @@ import (
 	"time"
 )
 
-// asyncProbe asks what may never be answered, such as a network file system whose server is
-// gone: no deadline ends that. One goroutine at a time does; it ends with its question,
-// and nobody waits for it longer than for patience.
-type asyncProbe[T any] struct {
-	mu              sync.Mutex
-	startedAt       time.Time     // of the last question
-	done            chan struct{} // closed with its answer; nil: none was asked
-	result          T
-	resultStartedAt time.Time // when the question was put that got answers; zero: none
-}
-
+// asyncProbeWait is the longest that a caller of asyncProbe.poll waits for a running check.
 const asyncProbeWait = 300 * time.Millisecond
 
-// poll returns the last answer, zero for none to a question that was put after since, and
-// for how long the present one is open. It is put again where the last is older than every.
-func (g *asyncProbe[T]) poll(since time.Time, every time.Duration, look func() T) (got T, open time.Duration) {
-	g.mu.Lock()
-	if g.done == nil || isClosed(g.done) && (g.startedAt.Before(since) || time.Since(g.startedAt) >= every) {
-		began, ended := time.Now(), make(chan struct{})
-		g.startedAt, g.done = began, ended
-		go func() {
-			answer := look()
-			g.mu.Lock()
-			g.result, g.resultStartedAt = answer, began
-			g.mu.Unlock()
-			close(ended)
-		}()
+// asyncProbe runs a check that may block forever and cannot be cancelled, such as a system call on a network file
+// system whose server is down. The check runs in a goroutine, and at most one runs at a time.
+type asyncProbe[T any] struct {
+	mu              sync.Mutex
+	startedAt       time.Time     // of the latest check
+	done            chan struct{} // closed when the latest check returns; nil before the first check
+	result          T             // of the last check that has returned
+	resultStartedAt time.Time     // when that check started; zero if none has returned
+}
+
+// poll returns the latest result of check, or the zero value if that check started before notBefore. If a check is
+// still running after asyncProbeWait, pendingFor is how long it has been running.
+//
+// Unless a check is running, poll first starts one if the last started before notBefore or at least interval ago.
+func (p *asyncProbe[T]) poll(notBefore time.Time, interval time.Duration, check func() T) (result T, pendingFor time.Duration) {
+	p.mu.Lock()
+	isStale := p.startedAt.Before(notBefore) || time.Since(p.startedAt) >= interval
+	if p.done == nil || isClosed(p.done) && isStale {
+		p.startLocked(check)
 	}
-	ended := g.done
-	g.mu.Unlock()
+	done := p.done
+	p.mu.Unlock()
+
 	select {
-	case <-ended:
+	case <-done:
 	case <-time.After(asyncProbeWait):
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !isClosed(g.done) {
-		open = time.Since(g.startedAt)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !isClosed(p.done) {
+		pendingFor = time.Since(p.startedAt)
 	}
-	if !g.resultStartedAt.IsZero() && !g.resultStartedAt.Before(since) {
-		got = g.result
+	if !p.resultStartedAt.IsZero() && !p.resultStartedAt.Before(notBefore) {
+		result = p.result
 	}
-	return got, open
+	return result, pendingFor
+}
+
+// startLocked runs check in a goroutine that stores the result. The caller holds p.mu.
+func (p *asyncProbe[T]) startLocked(check func() T) {
+	startedAt := time.Now()
+	done := make(chan struct{})
+	p.startedAt = startedAt
+	p.done = done
+
+	go func() {
+		result := check()
+
+		p.mu.Lock()
+		p.result = result
+		p.resultStartedAt = startedAt
+		p.mu.Unlock()
+		close(done)
+	}()
 }
 
 func isClosed(c chan struct{}) bool {

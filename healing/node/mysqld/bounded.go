@@ -27,8 +27,9 @@ type BoundedInstance struct {
 	process        statedir.Reader[checkResult[proc.Identity]]
 }
 
-// HoldForRole takes the hold [ForRole], or restores it if its file was deleted. A hold that was saved before needs no
-// disk. Otherwise it may return [statedir.ErrTimeout], and the change is made when the disk returns.
+// HoldForRole makes mysqld start read-only with the hold [ForRole], or restores that hold if its file was deleted. If
+// the hold was saved before, it succeeds even while the disk hangs. Otherwise it may return [statedir.ErrTimeout], and
+// the change is made once the disk responds again.
 func (b *BoundedInstance) HoldForRole() error {
 	if b.ReadOnlyStart.isSaved(ForRole, true) {
 		deleted, err := b.holdDeleted.Read(statedir.ShortTimeout, func() bool {
@@ -75,12 +76,14 @@ func (b *BoundedInstance) BinlogEnd() (string, error) {
 	})
 }
 
+// checkResult holds both results of a check, so that a statedir.Reader can return them.
 type checkResult[T any] struct {
 	value T
 	err   error
 }
 
-// runWithTimeout returns the result of check, and never an earlier one.
+// runWithTimeout runs check through reader, and waits for at most inspectTimeout. After a timeout it returns an error,
+// never the result of an earlier check.
 func runWithTimeout[T any](reader *statedir.Reader[checkResult[T]], check func() (T, error)) (T, error) {
 	result, err := reader.Read(inspectTimeout, func() checkResult[T] {
 		value, err := check()

@@ -13,41 +13,47 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// CrashFile is the file of state_dir in which a CrashDetector keeps its findings.
+// CrashFile is the file in state_dir in which a CrashDetector stores its findings.
 const CrashFile = "crash.json"
 
-// Crash is a crash that the server's durability settings may have made lose committed rows. Its
-// GTIDs do not show that: the binary log can name transactions that the tables lack, and vice versa.
+// Crash is a crash in which the server may have lost committed rows, because of its durability settings. Its GTIDs do
+// not reveal such a loss: the binary log can contain transactions that the tables lack, and vice versa.
 type Crash struct {
-	DataID      string      `json:"data"`    // see LastSeen.DataID: a rebuild ends the matter, a rollback brings it back
-	DetectedAt  state.Stamp `json:"noticed"` // only a comparison that began later verifies the data
-	Setting     string      `json:"setting"` // as sync_binlog=0
-	HostCrashed bool        `json:"host"`    // the host went down too, so the binary log may be short
-	// Verified says that the rows equal those of a sound node, or that there is none to compare with.
+	// DataID identifies the affected data; see LastSeen.DataID. So the crash no longer applies after a rebuild, and
+	// applies again after a rollback.
+	DataID string `json:"data"`
+	// DetectedAt is when the crash was detected. Only a comparison that began later can verify the data.
+	DetectedAt state.Stamp `json:"noticed"`
+	// Setting is the unsafe setting, for example sync_binlog=0.
+	Setting string `json:"setting"`
+	// HostCrashed is true if the host went down too, so that the end of the binary log may be missing.
+	HostCrashed bool `json:"host"`
+	// Verified is true if the rows equal those of a healthy node, or if there is no node to compare with.
 	Verified bool `json:"verified"`
-	// PossibleLoss says that the server has taken writes since, and that no operator has acknowledged it.
+	// PossibleLoss is true if the server has accepted writes since the crash, and no operator has acknowledged that.
 	PossibleLoss bool `json:"possible_loss"`
 }
 
-// checkedRun is the run of the server that was checked last.
+// checkedRun describes a run of the server, from one start to the next, that the CrashDetector has checked.
 type checkedRun struct {
 	DataID     string      `json:"data"`
 	Started    state.Stamp `json:"started"`
 	BootID     string      `json:"boot"` // the kernel's boot id
-	Log        string      `json:"log"`  // the newest binary log then, see binlog.Logs.Newest
+	Log        string      `json:"log"`  // the newest binary log at the time of the check; see binlog.Logs.Newest
 	Durability Durability  `json:"flushes"`
 }
 
+// crashRecord is the content of CrashFile.
 type crashRecord struct {
-	Run   checkedRun `json:"run"`
+	Run   checkedRun `json:"run"` // the run that was checked last
 	Crash Crash      `json:"crash,omitzero"`
-	// Intact says that the server was seen writable, and has since had neither another datadir nor a Crash.
+	// Intact is true if the server was seen writable, and since then has had no Crash and has kept its data.
 	Intact bool `json:"intact,omitempty"`
-	// Recent holds when the last crashes of any kind were detected, the newest first.
+	// Recent holds the times at which the last crashes of any kind were detected, newest first.
 	Recent [3]state.Stamp `json:"recent,omitzero"`
 }
 
-// CrashDetector checks each start of the server for a crash before it that may have cost rows.
+// CrashDetector checks after each start of the server whether a crash preceded it that may have lost rows.
 type CrashDetector struct {
 	path     string
 	server   Server
@@ -55,14 +61,14 @@ type CrashDetector struct {
 	log      *slog.Logger
 	writes   statedir.Queue
 
-	checking sync.Mutex // held across questions to the server; mu is not
+	checking sync.Mutex // serialises Check; unlike mu, it is held during queries to the server
 	mu       sync.Mutex
 	record   crashRecord
 }
 
-// NewCrashDetector goes on from what an earlier process has stored.
-func NewCrashDetector(stateDir string, server Server, known LastSeenReader, log *slog.Logger) *CrashDetector {
-	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, lastSeen: known, log: log}
+// NewCrashDetector returns a CrashDetector that starts from the findings stored in stateDir, if they are readable.
+func NewCrashDetector(stateDir string, server Server, lastSeen LastSeenReader, log *slog.Logger) *CrashDetector {
+	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, lastSeen: lastSeen, log: log}
 	if _, err := statedir.Load(d.path, &d.record); err != nil {
 		log.Warn("cannot read the record of earlier mysqld crashes; ignoring it", "error", err)
 		d.record = crashRecord{}
@@ -70,8 +76,8 @@ func NewCrashDetector(stateDir string, server Server, known LastSeenReader, log 
 	return d
 }
 
-// Check examines the run in which the server was observed, unless that was done before. An error
-// means that the server did not answer: nothing is known about this run yet.
+// Check determines, once for each run of the server, whether a crash preceded that run. An error means that the server
+// did not answer, so nothing is known about this run yet.
 func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error {
 	if !obs.Reachable {
 		return nil
@@ -94,55 +100,66 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	if err != nil {
 		return err
 	}
-	flushes, err := readDurability(ctx, d.server)
+	durability, err := readDurability(ctx, d.server)
 	if err != nil {
 		return err
 	}
 	logs := binlog.LogsOf(obs.Datadir, paths, "log_bin", false)
-	run := checkedRun{Started: state.StampOf(obs.StartedAt), BootID: proc.BootID(), Durability: *flushes}
+	run := checkedRun{Started: state.StampOf(obs.StartedAt), BootID: proc.BootID(), Durability: *durability}
 	run.DataID = (&LastSeen{Datadir: obs.Datadir, Paths: paths}).DataID()
-	run.Log, _ = logs.Newest() // without binary logs there is none
+	run.Log, _ = logs.Newest() // empty if binary logging is off
 
 	setting := unsafeSetting(previous, run, obs.LogBin)
 	sameData := previous.DataID != "" && previous.DataID == run.DataID
-	unclean := sameData && d.crashedSince(ctx, logs, previous, obs)
-	crashed := setting != "" && unclean
+	crashed := sameData && d.crashedSince(ctx, logs, previous, obs)
+	mayHaveLostRows := setting != "" && crashed
+
 	d.update(func(r *crashRecord) {
 		r.Run = run
-		if unclean && obs.LogBin { // without binary logs every restart looks like a crash
+		if crashed && obs.LogBin { // without binary logs every restart looks like a crash
 			copy(r.Recent[1:], r.Recent[:])
 			r.Recent[0] = state.StampOf(time.Now())
 		}
-		r.Intact = r.Intact && !crashed && run.DataID != "" && run.DataID == previous.DataID
-		if crashed {
-			unacknowledged := r.Crash.DataID == run.DataID && r.Crash.PossibleLoss
-			r.Crash = Crash{DataID: run.DataID, DetectedAt: state.StampOf(time.Now()), Setting: setting, HostCrashed: previous.BootID != run.BootID, PossibleLoss: unacknowledged}
+		r.Intact = r.Intact && !mayHaveLostRows && sameData
+		if mayHaveLostRows {
+			r.Crash = Crash{
+				DataID:      run.DataID,
+				DetectedAt:  state.StampOf(time.Now()),
+				Setting:     setting,
+				HostCrashed: previous.BootID != run.BootID,
+				// An unacknowledged loss from an earlier crash of the same data carries over.
+				PossibleLoss: r.Crash.DataID == run.DataID && r.Crash.PossibleLoss,
+			}
 		}
 	})
-	if crashed {
+
+	if mayHaveLostRows {
 		d.log.Warn("mysqld crashed and may have lost committed rows; its data is not trusted until verified", "setting", setting)
 	}
 	return nil
 }
 
-// unsafeSetting is the setting by which a crash between two runs could have lost rows; empty if
-// there is none. Runs in between that nobody observed were configured like the later one.
+// unsafeSetting returns the setting through which a crash between two runs could have lost rows, or "" if there is
+// none. It checks both runs, because any unobserved runs in between were configured like the later one.
 func unsafeSetting(previous, run checkedRun, logBin bool) string {
 	if previous.DataID == "" || previous.DataID != run.DataID {
 		return ""
 	}
-	for _, flushes := range []Durability{previous.Durability, run.Durability} {
+
+	hostCrashed := previous.BootID != run.BootID
+	for _, durability := range []Durability{previous.Durability, run.Durability} {
 		if !logBin {
-			flushes.SyncBinlog = 1
+			durability.SyncBinlog = 1 // the setting has no effect without a binary log
 		}
-		if setting := flushes.lossySetting(previous.BootID != run.BootID); setting != "" {
+		if setting := durability.lossySetting(hostCrashed); setting != "" {
 			return setting
 		}
 	}
 	return ""
 }
 
-// crashedSince assumes a crash unless the binary logs show a clean shutdown.
+// crashedSince reports whether the server has crashed since the previous run was checked. It assumes a crash unless
+// the binary logs show a clean shutdown.
 func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, previous checkedRun, obs state.Observation) bool {
 	if !obs.LogBin {
 		return true
@@ -154,7 +171,8 @@ func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, prev
 	return crashed || err != nil
 }
 
-// refreshDurability takes up a SET GLOBAL, which the Keeper reads periodically.
+// refreshDurability updates the recorded durability settings of the current run, which SET GLOBAL may have changed. It
+// takes them from the Recorder, which reads them periodically.
 func (d *CrashDetector) refreshDurability(obs state.Observation) {
 	last, err := d.lastSeen.LastSeen()
 	if err == nil && last.Durability != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
@@ -162,7 +180,7 @@ func (d *CrashDetector) refreshDurability(obs state.Observation) {
 	}
 }
 
-// Crash returns the last such crash of the live data; false if they had none.
+// Crash returns the last crash in which the live data may have lost rows, and whether there was one.
 func (d *CrashDetector) Crash() (Crash, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -184,14 +202,14 @@ func (d *CrashDetector) CrashesSince(t time.Time) (n int) {
 	return n
 }
 
-// Intact says that the server is known to have everything that it had when it was last writable.
+// Intact reports whether the server is known to have all the data that it had when it was last writable.
 func (d *CrashDetector) Intact() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.record.Intact
 }
 
-// Resolve stores what has become of a crash, unless a later one has replaced it.
+// Resolve stores the updated state of a crash, such as Verified, unless a later crash has replaced it.
 func (d *CrashDetector) Resolve(crash Crash) {
 	d.update(func(r *crashRecord) {
 		if r.Crash.DetectedAt.Equal(crash.DetectedAt.Time) {
@@ -200,7 +218,8 @@ func (d *CrashDetector) Resolve(crash Crash) {
 	})
 }
 
-// update changes the record. It counts for this process even if the disk is full or hung.
+// update applies change to the record, and saves the record if it differs. The change takes effect in memory even if
+// the disk is full or hangs.
 func (d *CrashDetector) update(change func(*crashRecord)) {
 	d.mu.Lock()
 	before := d.record

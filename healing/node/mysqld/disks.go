@@ -15,48 +15,55 @@ import (
 )
 
 const (
-	// minFreeBytes is what a server may need at once, and so what counts as full: on a small
-	// file system a hundredth.
+	// minFreeBytes is how much space a server may need at once. A file system with less counts as full. On a small
+	// file system, the threshold is 1% of its size instead.
 	minFreeBytes = 64 << 20
-	// unresponsiveAfter is how long a file system may take to say how much is free.
+	// unresponsiveAfter is how long a file system may take to report its free space.
 	unresponsiveAfter = 3 * time.Second
 )
 
 // writtenDir is a directory that the server writes to.
-type writtenDir struct{ path, contents string }
+type writtenDir struct {
+	path     string
+	contents string // describes what the server stores there, for messages
+}
 
 const (
 	contentsRelayLogs      = "relay logs"
 	contentsTemporaryFiles = "temporary files"
 )
 
-// writtenDirs are the directories in which the server that was last seen writes.
+// writtenDirs returns the directories that the server writes to, according to its last known state. A directory
+// appears once for each kind of contents.
 func writtenDirs(last *LastSeen) []writtenDir {
 	if last.Datadir == "" {
 		return nil
 	}
-	out := []writtenDir{{last.Datadir, "the datadir"}}
-	add := func(path, holds string) {
+
+	dirs := []writtenDir{{last.Datadir, "the datadir"}}
+	add := func(path, contents string) {
 		if path == "" {
 			return
 		}
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(last.Datadir, path)
 		}
-		out = append(out, writtenDir{filepath.Clean(path), holds})
+		dirs = append(dirs, writtenDir{filepath.Clean(path), contents})
 	}
-	for _, v := range []struct{ name, holds string }{{"relay_log_basename", contentsRelayLogs}, {"log_bin_basename", "binary logs"}} {
-		if base := last.Paths[v.name]; base != "" {
-			add(filepath.Dir(base), v.holds)
-		}
+
+	if basename := last.Paths["relay_log_basename"]; basename != "" {
+		add(filepath.Dir(basename), contentsRelayLogs)
 	}
-	for _, v := range []struct{ name, holds string }{{"innodb_log_group_home_dir", "redo logs"}, {"innodb_undo_directory", "undo logs"}, {"innodb_data_home_dir", "the system tablespace"}} {
-		add(last.Paths[v.name], v.holds)
+	if basename := last.Paths["log_bin_basename"]; basename != "" {
+		add(filepath.Dir(basename), "binary logs")
 	}
+	add(last.Paths["innodb_log_group_home_dir"], "redo logs")
+	add(last.Paths["innodb_undo_directory"], "undo logs")
+	add(last.Paths["innodb_data_home_dir"], "the system tablespace")
 	for dir := range strings.SplitSeq(last.Paths["tmpdir"], ":") {
 		add(dir, contentsTemporaryFiles)
 	}
-	return out
+	return dirs
 }
 
 // CommitDirectories returns the directories without which the server cannot commit.
@@ -69,56 +76,67 @@ func (l *LastSeen) CommitDirectories() (dirs []string) {
 	return dirs
 }
 
-// diskMonitor looks at the file systems of a server.
+// diskMonitor checks the file systems that a server writes to, without blocking on one that hangs.
 type diskMonitor struct {
 	mu     sync.Mutex
-	probes map[string]*asyncProbe[diskCheck]
+	probes map[string]*asyncProbe[diskCheck] // by directory
 }
 
-// diskCheck is one directory's file system.
+// diskCheck is the result of checking the file system of one directory.
 type diskCheck struct {
-	fileSystemID string
+	fileSystemID string // the device number, or the directory's path if the file system does not respond
 	disk         state.Disk
 	unhealthy    bool
 }
 
-// unhealthyDisks are the file systems that the server cannot write to, or that do not answer. One
-// that is not there tells nothing.
-func (d *diskMonitor) unhealthyDisks(places []writtenDir) []state.Disk {
-	got := make([]diskCheck, len(places))
-	var all sync.WaitGroup
-	for i, p := range places {
-		ask := d.probeFor(p.path)
-		all.Go(func() {
-			var open time.Duration
-			got[i], open = ask.poll(time.Now().Add(-unresponsiveAfter), asyncProbeWait, func() diskCheck { return checkDisk(p.path) })
-			if open >= unresponsiveAfter {
-				got[i] = diskCheck{fileSystemID: p.path, unhealthy: true, disk: state.Disk{Path: p.path, Unresponsive: true}}
-			}
-		})
-	}
-	all.Wait()
-	var out []state.Disk
-	at := map[string]int{}
-	for i, f := range got {
-		if !f.unhealthy {
+// unhealthyDisks returns the file systems of dirs that the server cannot write to, or that do not respond. Several
+// directories on one file system yield one result. Missing directories are ignored.
+func (d *diskMonitor) unhealthyDisks(dirs []writtenDir) []state.Disk {
+	var disks []state.Disk
+	indexByID := map[string]int{}
+	for i, check := range d.checkAll(dirs) {
+		if !check.unhealthy {
 			continue
 		}
-		n, known := at[f.fileSystemID]
-		if !known {
-			n, at[f.fileSystemID] = len(out), len(out)
-			out = append(out, f.disk)
+
+		index, seen := indexByID[check.fileSystemID]
+		if !seen {
+			index = len(disks)
+			indexByID[check.fileSystemID] = index
+			disks = append(disks, check.disk)
 		}
-		if holds := places[i].contents; !slices.Contains(out[n].Contents, holds) {
-			out[n].Contents = append(out[n].Contents, holds)
+		if contents := dirs[i].contents; !slices.Contains(disks[index].Contents, contents) {
+			disks[index].Contents = append(disks[index].Contents, contents)
 		}
 	}
-	return out
+	return disks
 }
 
+// checkAll checks the file systems of all dirs in parallel, and returns the results in the same order.
+func (d *diskMonitor) checkAll(dirs []writtenDir) []diskCheck {
+	checks := make([]diskCheck, len(dirs))
+	var wg sync.WaitGroup
+	for i, dir := range dirs {
+		probe := d.probeFor(dir.path)
+		wg.Go(func() {
+			notBefore := time.Now().Add(-unresponsiveAfter)
+			check, pendingFor := probe.poll(notBefore, asyncProbeWait, func() diskCheck { return checkDisk(dir.path) })
+			if pendingFor >= unresponsiveAfter {
+				check = diskCheck{fileSystemID: dir.path, disk: state.Disk{Path: dir.path, Unresponsive: true}, unhealthy: true}
+			}
+			checks[i] = check
+		})
+	}
+
+	wg.Wait()
+	return checks
+}
+
+// probeFor returns the probe of a directory, and creates it on first use.
 func (d *diskMonitor) probeFor(path string) *asyncProbe[diskCheck] {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.probes == nil {
 		d.probes = map[string]*asyncProbe[diskCheck]{}
 	}
@@ -128,33 +146,43 @@ func (d *diskMonitor) probeFor(path string) *asyncProbe[diskCheck] {
 	return d.probes[path]
 }
 
-// checkDisk asks a file system, which may take for ever.
+// checkDisk determines whether the file system of path is full, out of inodes or read-only. It returns the zero value
+// if it cannot tell. It blocks for as long as the file system hangs.
 func checkDisk(path string) diskCheck {
 	var fs unix.Statfs_t
-	var st unix.Statx_t
-	if unix.Statfs(path, &fs) != nil || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &st) != nil || fs.Blocks == 0 {
+	if unix.Statfs(path, &fs) != nil {
 		return diskCheck{}
 	}
-	unit := int64(fs.Frsize)
-	d := state.Disk{Path: path, Free: int64(fs.Bavail) * unit, Size: int64(fs.Blocks) * unit}
-	full := d.Free < min(minFreeBytes, d.Size/100)
-	d.NoInodes = !full && fs.Files > 0 && fs.Ffree == 0
-	d.ReadOnly = st.Mask&unix.STATX_MNT_ID != 0 && isReadOnlyMount(st.Mnt_id)
-	return diskCheck{fileSystemID: strconv.Itoa(int(st.Dev_major)) + ":" + strconv.Itoa(int(st.Dev_minor)), disk: d, unhealthy: full || d.NoInodes || d.ReadOnly}
+	var stat unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &stat) != nil || fs.Blocks == 0 {
+		return diskCheck{}
+	}
+
+	blockSize := int64(fs.Frsize)
+	disk := state.Disk{Path: path, Free: int64(fs.Bavail) * blockSize, Size: int64(fs.Blocks) * blockSize}
+	isFull := disk.Free < min(minFreeBytes, disk.Size/100)
+	disk.NoInodes = !isFull && fs.Files > 0 && fs.Ffree == 0
+	disk.ReadOnly = stat.Mask&unix.STATX_MNT_ID != 0 && isReadOnlyMount(stat.Mnt_id)
+
+	return diskCheck{
+		fileSystemID: strconv.Itoa(int(stat.Dev_major)) + ":" + strconv.Itoa(int(stat.Dev_minor)),
+		disk:         disk,
+		unhealthy:    isFull || disk.NoInodes || disk.ReadOnly,
+	}
 }
 
-// isReadOnlyMount goes by the file system itself: one that is writable may be mounted read-only
-// in the namespace that systemd has made for this process (ProtectSystem=).
-func isReadOnlyMount(mount uint64) bool {
+// isReadOnlyMount reports whether the file system behind a mount is read-only. It ignores the mount's own flag,
+// because systemd may have mounted a writable file system read-only for this process (ProtectSystem=).
+func isReadOnlyMount(mountID uint64) bool {
 	mounts, err := proc.Mounts()
-	return err == nil && hasReadOnlyOption(mounts, strconv.FormatUint(mount, 10))
+	return err == nil && hasReadOnlyOption(mounts, strconv.FormatUint(mountID, 10))
 }
 
-// hasReadOnlyOption checks the options of a mount's file system. After an error, ext4 shows ro or
-// emergency_ro there.
-func hasReadOnlyOption(mounts []proc.Mount, id string) bool {
+// hasReadOnlyOption reports whether the file system options of the mount with this id say that it is read-only. After
+// an error, ext4 shows ro or emergency_ro there.
+func hasReadOnlyOption(mounts []proc.Mount, mountID string) bool {
 	for _, mount := range mounts {
-		if mount.ID == id {
+		if mount.ID == mountID {
 			return slices.Contains(mount.FSOptions, "ro") || slices.Contains(mount.FSOptions, "emergency_ro")
 		}
 	}

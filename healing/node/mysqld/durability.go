@@ -11,68 +11,84 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Durability is what a server does at a commit, so that a crash does not lose it.
+// Durability holds the settings that determine whether a commit survives a crash.
 type Durability struct {
 	SyncBinlog          int `json:"sync_binlog"`
 	FlushLogAtTrxCommit int `json:"innodb_flush_log_at_trx_commit"`
 }
 
-// PreviousRun is a run of the server that is over.
+// PreviousRun describes the mysqld process that ran before the current one.
 type PreviousRun struct {
-	LastSeen   state.Stamp `json:"seen"` // when it last answered
+	LastSeen   state.Stamp `json:"seen"` // when it last answered a probe
 	Durability *Durability `json:"flushes"`
 }
 
-func readDurability(ctx context.Context, s Server) (*Durability, error) {
-	const binlog, tables = "sync_binlog", "innodb_flush_log_at_trx_commit"
-	set, err := s.Variables(ctx, binlog, tables)
+// readDurability queries the durability settings of a running server.
+func readDurability(ctx context.Context, server Server) (*Durability, error) {
+	const syncBinlog, flushLog = "sync_binlog", "innodb_flush_log_at_trx_commit"
+	values, err := server.Variables(ctx, syncBinlog, flushLog)
 	if err != nil {
 		return nil, err
 	}
-	f := &Durability{}
-	if f.SyncBinlog, err = strconv.Atoi(set[binlog]); err == nil {
-		f.FlushLogAtTrxCommit, err = strconv.Atoi(set[tables])
+
+	durability := &Durability{}
+	if durability.SyncBinlog, err = strconv.Atoi(values[syncBinlog]); err != nil {
+		return durability, err
 	}
-	return f, err
+	durability.FlushLogAtTrxCommit, err = strconv.Atoi(values[flushLog])
+	return durability, err
 }
 
-// lossySetting says in words what a crash may have cost, empty for nothing. What was written, and
-// not synced, is lost with the machine alone.
-func (f *Durability) lossySetting(machine bool) string {
+// lossySetting returns the setting, as name=value, through which a crash may lose commits, or "" if there is none.
+// Data that was written but not synced is lost only if the host crashes, not just mysqld.
+func (d *Durability) lossySetting(hostCrashed bool) string {
 	switch {
-	case f.FlushLogAtTrxCommit == 0, machine && f.FlushLogAtTrxCommit == 2:
-		return fmt.Sprintf("innodb_flush_log_at_trx_commit=%d", f.FlushLogAtTrxCommit)
-	case machine && f.SyncBinlog != 1:
-		return fmt.Sprintf("sync_binlog=%d", f.SyncBinlog)
+	case d.FlushLogAtTrxCommit == 0, hostCrashed && d.FlushLogAtTrxCommit == 2:
+		return fmt.Sprintf("innodb_flush_log_at_trx_commit=%d", d.FlushLogAtTrxCommit)
+	case hostCrashed && d.SyncBinlog != 1:
+		return fmt.Sprintf("sync_binlog=%d", d.SyncBinlog)
 	}
 	return ""
 }
 
-// CrashRisk says why the tables of a server may lack what its logs name, or have more, where it
-// was started again after a crash; empty where its settings did not let that happen.
-func (l *LastSeen) CrashRisk(again time.Time) string {
-	flushes, machine := l.Durability, true
-	if b := l.PreviousRun; b != nil && b.Durability != nil {
-		if again.Sub(l.Observation.StartedAt).Abs() < 2*startPrecision { // it was that run
-			flushes, machine = b.Durability, b.LastSeen.Before(hostBootTime())
-		} else if flushes != nil && b.Durability.lossySetting(true) != "" { // it was an earlier one, set as either of them
-			flushes = b.Durability
+// CrashRisk is for a server that crashed and was started again at restartedAt. It returns why the server's tables may
+// have fewer or more transactions than its binary logs, or "" if its durability settings rule that out.
+func (l *LastSeen) CrashRisk(restartedAt time.Time) string {
+	durability := l.Durability
+	hostCrashed := true // unless we know better
+
+	if previous := l.PreviousRun; previous != nil && previous.Durability != nil {
+		previousRunCrashed := restartedAt.Sub(l.Observation.StartedAt).Abs() < 2*startPrecision
+		if previousRunCrashed {
+			durability = previous.Durability
+			hostCrashed = previous.LastSeen.Before(hostBootTime())
+		} else if durability != nil && previous.Durability.lossySetting(true) != "" {
+			// An earlier run crashed. It may have had the settings of either known run, so assume the unsafe ones.
+			durability = previous.Durability
 		}
 	}
-	if flushes == nil {
+
+	if durability == nil {
 		return "mysqld crashed, and it is unknown whether its commits were synced to disk"
 	}
-	if why := flushes.lossySetting(machine); why != "" {
-		return "mysqld crashed and may have lost committed transactions because of " + why
+	if setting := durability.lossySetting(hostCrashed); setting != "" {
+		return "mysqld crashed and may have lost committed transactions because of " + setting
 	}
 	return ""
 }
 
-// hostBootTime is when the machine was started.
+// MayHaveLostRows reports whether the server that started at startedAt may lack rows, assuming that a crash preceded
+// that start.
+func (m *Instance) MayHaveLostRows(startedAt time.Time) bool {
+	last, err := m.LastSeenReader.LastSeen()
+	return err != nil || last.CrashRisk(startedAt) != ""
+}
+
+// hostBootTime returns when the host was booted, or the current time if that is unknown.
 func hostBootTime() time.Time {
-	var up unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &up); err != nil {
+	var uptime unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime); err != nil {
 		return time.Now()
 	}
-	return time.Now().Add(-time.Duration(up.Nano()))
+	return time.Now().Add(-time.Duration(uptime.Nano()))
 }

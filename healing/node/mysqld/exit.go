@@ -10,18 +10,20 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// ExitTimeout is how long a mysqld that its manager has just started again
-// may take to die, once nothing starts it any more.
+// ExitTimeout is how long to wait, after restarts were disabled, for the exit of a crashing mysqld that the service
+// manager has just restarted.
 const ExitTimeout = 30 * time.Second
 
 const exitPollInterval = 200 * time.Millisecond
 
-// AwaitExit returns nil once it is proven that no server runs on the
-// datadir: its manager says so, and neither lock nor socket nor pid file knows
-// of one. A server that answers is an error, and so is one that goes on running
-// without.
-func (m *Instance) AwaitExit(ctx context.Context, last *LastSeen, patience time.Duration) error {
-	return retry.Until(ctx, patience, exitPollInterval, func() (bool, error) {
+// errReachableAgain means that a server that was down answers queries again.
+var errReachableAgain = errors.New("mysqld is reachable again")
+
+// AwaitExit waits until it is certain that no server runs on the datadir. The service manager must say so, and no
+// process may hold the datadir's lock, the socket or the pid file. AwaitExit returns an error at once if the server
+// answers queries, and after timeout if it keeps running without answering.
+func (m *Instance) AwaitExit(ctx context.Context, last *LastSeen, timeout time.Duration) error {
+	return retry.Until(ctx, timeout, exitPollInterval, func() (bool, error) {
 		err := m.checkStopped(ctx, last)
 		return err == nil || errors.Is(err, errReachableAgain), err
 	})
@@ -37,36 +39,42 @@ func (m *Instance) Exited(ctx context.Context) bool {
 	return last.Process.PID != 0 && last.Process.Exited() || m.checkNoProcess(ctx, &last) == nil
 }
 
-// errReachableAgain is a server that was dead and answers again.
-var errReachableAgain = errors.New("mysqld is reachable again")
-
+// checkStopped returns nil if mysqld is running neither under the service manager nor outside it.
 func (m *Instance) checkStopped(ctx context.Context, last *LastSeen) error {
 	status, err := m.Service.Status(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot tell whether mysqld is running: the service manager is unreachable: %w", err)
 	}
-	if status.Running {
-		if obs := m.Server.Observe(ctx); obs.Reachable {
-			return errReachableAgain
-		}
-		return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Crashes)
+	if !status.Running {
+		return m.checkNoProcess(ctx, last)
 	}
-	return m.checkNoProcess(ctx, last)
+
+	if obs := m.Server.Observe(ctx); obs.Reachable {
+		return errReachableAgain
+	}
+	return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Crashes)
 }
 
 // checkNoProcess returns nil if no process holds the datadir's lock, the socket or the pid file.
 func (m *Instance) checkNoProcess(ctx context.Context, last *LastSeen) error {
-	id := service.ProcessLocator{Datadir: last.Datadir, Home: service.DataHomeDir(last.Datadir, last.Paths), Socket: m.Socket, PIDFile: last.Paths["pid_file"]}
+	locator := service.ProcessLocator{
+		Datadir: last.Datadir,
+		Home:    service.DataHomeDir(last.Datadir, last.Paths),
+		Socket:  m.Socket,
+		PIDFile: last.Paths["pid_file"],
+	}
 	if errors.Is(service.MayConnect(ctx, m.Service), service.ErrWouldSocketActivate) {
-		id.Socket = "" // the manager listens there, and no server
+		locator.Socket = "" // the service manager listens on the socket, not mysqld
 	}
-	p, err := m.Machine.Find(ctx, id)
-	if err == nil {
-		pid := p.PID
-		return errors.Join(fmt.Errorf("mysqld is running as process %d, outside the service manager", pid), p.Close())
+
+	process, err := m.Machine.Find(ctx, locator)
+	if errors.Is(err, service.ErrNotRunning) {
+		return nil
 	}
-	if !errors.Is(err, service.ErrNotRunning) {
+	if err != nil {
 		return err
 	}
-	return nil
+
+	err = fmt.Errorf("mysqld is running as process %d, outside the service manager", process.PID)
+	return errors.Join(err, process.Close())
 }

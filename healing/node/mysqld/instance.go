@@ -3,32 +3,38 @@ package mysqld
 import (
 	"context"
 	"log/slog"
+	"os"
 
 	"resilver/healing/node/service"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
 )
 
-// Instance is this node's server, running or dead.
+// Instance is this node's mysqld, whether it is running or down.
 type Instance struct {
 	StateDir       string
-	Socket         string // its unix socket
+	Socket         string // the path of mysqld's Unix socket
 	Server         Server
 	Machine        Machine
-	Service        service.Service // its manager
-	LastSeenReader LastSeenReader  // what is known of it once it is dead
+	Service        service.Service // the service manager
+	LastSeenReader LastSeenReader  // supplies the last known state, for when mysqld is down
 	Logger         *slog.Logger
 	// ReadOnlyStart is shared by all copies of this Instance. It may be nil if there is only one caller.
 	ReadOnlyStart *ReadOnlyStart
 }
 
-// Identify finds the live server's process beyond doubt.
+// Identify finds the live server's process from its datadir, socket and pid file, and fails if there is any doubt.
+// The caller must close the result.
 func (m *Instance) Identify(ctx context.Context, obs state.Observation, pidFile string, paths map[string]string) (*service.Process, error) {
-	return m.Machine.Find(ctx, service.ProcessLocator{Datadir: obs.Datadir, Home: service.DataHomeDir(obs.Datadir, paths), Socket: m.Socket, PIDFile: pidFile})
+	return m.Machine.Find(ctx, service.ProcessLocator{
+		Datadir: obs.Datadir,
+		Home:    service.DataHomeDir(obs.Datadir, paths),
+		Socket:  m.Socket,
+		PIDFile: pidFile,
+	})
 }
 
-// Find identifies the live server's process, with the pid file that the server
-// names.
+// Find is like Identify, but queries the server for its paths and pid file.
 func (m *Instance) Find(ctx context.Context, obs state.Observation) (*service.Process, error) {
 	paths, err := m.Server.Paths(ctx)
 	if err != nil {
@@ -37,33 +43,89 @@ func (m *Instance) Find(ctx context.Context, obs state.Observation) (*service.Pr
 	return m.Identify(ctx, obs, paths["pid_file"], paths)
 }
 
-// Arguments are the options on the live server's command line.
+// Arguments returns the options on the live server's command line.
 func (m *Instance) Arguments(ctx context.Context, obs state.Observation) ([]string, error) {
-	p, err := m.Find(ctx, obs)
+	process, err := m.Find(ctx, obs)
 	if err != nil {
 		return nil, err
 	}
-	defer p.Close()
-	program, err := p.CommandLine()
-	return program.Args, err
+	defer process.Close()
+
+	command, err := process.CommandLine()
+	return command.Args, err
 }
 
-// PID is the live server's process number.
+// PID returns the live server's process id.
 func (m *Instance) PID(ctx context.Context, obs state.Observation) (int, error) {
-	p, err := m.Find(ctx, obs)
+	process, err := m.Find(ctx, obs)
 	if err != nil {
 		return 0, err
 	}
-	defer p.Close()
-	return p.PID, nil
+	defer process.Close()
+	return process.PID, nil
 }
 
-// Process is the live server's.
+// Process returns the identity of the live server's process.
 func (m *Instance) Process(ctx context.Context, obs state.Observation) (proc.Identity, error) {
-	p, err := m.Find(ctx, obs)
+	process, err := m.Find(ctx, obs)
 	if err != nil {
 		return proc.Identity{}, err
 	}
-	defer p.Close()
-	return p.Identity(), nil
+	defer process.Close()
+	return process.Identity(), nil
+}
+
+// OtherNetwork reports whether the server is in another network namespace than this process, or whether that is
+// unknown. Its source may then accept a login from the server that it refuses from the sidecar. For a server that is
+// down, the answer comes from its last known state.
+func (m *Instance) OtherNetwork(ctx context.Context, obs state.Observation, isDown bool) bool {
+	if isDown {
+		last, err := m.LastSeen()
+		return err != nil || !last.SameNetNamespace
+	}
+
+	pid, err := m.PID(ctx, obs)
+	return err != nil || !sharesNetNamespace(pid)
+}
+
+// sharesNetNamespace reports whether a process is in this process's network namespace. Reading /proc/PID/ns/net would
+// need CAP_SYS_PTRACE, so it compares /proc/PID/net/dev. All users may access that file, and there is one per
+// namespace (tested on Linux 6.18).
+func sharesNetNamespace(pid int) bool {
+	theirs, err := os.Stat(proc.Path(pid, "net/dev"))
+	if err != nil {
+		return false
+	}
+	ours, err := os.Stat("/proc/self/net/dev")
+	return err == nil && os.SameFile(theirs, ours)
+}
+
+// operatorDetector is a service manager that can tell whether an operator is working on mysqld, for example has
+// stopped it on purpose.
+type operatorDetector interface {
+	OperatorActive(ctx context.Context) (active bool, reason string, err error)
+}
+
+// DetectsOperator reports whether the service manager can tell that an operator has stopped mysqld.
+func (m *Instance) DetectsOperator() bool {
+	_, ok := m.Service.(operatorDetector)
+	return ok
+}
+
+// ServiceBlocker returns why the service manager's state forbids a rebuild, or "". Either an operator is working on
+// mysqld, or nothing would prevent mysqld from starting in the middle of a swap. Checks that the service manager does
+// not support are skipped.
+func (m *Instance) ServiceBlocker(ctx context.Context) (string, error) {
+	if detector, ok := m.Service.(operatorDetector); ok {
+		if active, reason, err := detector.OperatorActive(ctx); err != nil || active {
+			return "an operator is working on mysqld: " + reason, err
+		}
+	}
+
+	if checker, ok := m.Service.(interface{ Check(context.Context) error }); ok {
+		if err := checker.Check(ctx); err != nil {
+			return err.Error(), nil
+		}
+	}
+	return "", nil
 }

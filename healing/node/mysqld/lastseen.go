@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/service"
 	"resilver/watchdog/model"
@@ -17,7 +19,173 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// CheckComplete says what of a dead server is not known.
+// LastSeen is the server's state when it last answered a probe. Once the server is down, a rebuild has nothing else
+// to rely on. It is stored in last.json, and contains no secrets.
+type LastSeen struct {
+	Datadir string `json:"datadir"`
+	Inode   uint64 `json:"inode"` // of the datadir
+	// Observation is the result of the last successful probe. Its GTID sets are a lower bound, because the server kept
+	// running afterwards; see Instance.GTIDsFromLogs.
+	Observation state.Observation `json:"observation"`
+	Role        state.Role        `json:"role"`
+	// ReadOnlySince is the time since which every probe has found the server read-only, with no gap longer than a few
+	// probe intervals. It is zero if the last probe found the server writable.
+	ReadOnlySince state.Stamp `json:"read_only_since"`
+
+	// The following details are read less often than the observation. They are zero until that has succeeded.
+
+	Paths       map[string]string   `json:"paths"` // the server variables that hold paths
+	CommandLine service.CommandLine `json:"program"`
+	// Source is the configuration of the server's only replication channel, without the password.
+	Source *mysql.SourceConfig `json:"source"`
+	// Process is zero in files of earlier releases.
+	Process proc.Identity `json:"process,omitzero"`
+	// TLS holds the TLS settings of the last known Source. They are kept when a promotion removes the source, because
+	// the server needs them again to rejoin as a replica.
+	TLS *model.SourceTLS `json:"tls,omitempty"`
+	// SameNetNamespace is true if the server ran in this sidecar's network namespace. It is false if that is unknown,
+	// as in files of earlier releases.
+	SameNetNamespace bool `json:"our_network"`
+	// StartsWritableReason is why the next start would not be read-only, or empty if it would be.
+	StartsWritableReason string `json:"opens"`
+	// Extensions are the unreplicated entries of the mysql schema, such as plugins, without their secrets. The field
+	// is absent if the account may not read them, and in files of earlier releases.
+	Extensions mysql.Extensions `json:"own,omitempty"`
+	// ReadAt is when the details were read. It is zero if they have not been read since the server started.
+	ReadAt state.Stamp `json:"read_at"`
+	// Durability holds the settings of the current run, or nil if they are unknown.
+	Durability *Durability `json:"flushes,omitempty"`
+	// PreviousRun is nil if nothing is known about the run before the current one.
+	PreviousRun *PreviousRun `json:"before,omitempty"`
+	// ExternalTablespaces are the paths of tablespaces outside the datadir, or nil if they were never read. The query
+	// is slow, so it has its own interval and timestamp.
+	ExternalTablespaces   []string    `json:"scattered"`
+	ExternalTablespacesAt state.Stamp `json:"scattered_at"`
+
+	Wiped bool `json:"-"` // the server's data has been wiped since
+}
+
+// LastSeenReader supplies the last known state of this node's server.
+type LastSeenReader interface{ LastSeen() (LastSeen, error) }
+
+func lastSeenPath(stateDir string) string { return filepath.Join(stateDir, "last.json") }
+
+// Save replaces the stored state with l.
+func (l *LastSeen) Save(stateDir string) error {
+	return statedir.Store(lastSeenPath(stateDir), l)
+}
+
+// LoadLastSeen returns the stored state, or the zero LastSeen if there is none.
+func LoadLastSeen(stateDir string) (LastSeen, error) {
+	var last LastSeen
+	if _, err := statedir.Load(lastSeenPath(stateDir), &last); err != nil {
+		return LastSeen{}, fmt.Errorf("read mysqld's last known state: %w", err)
+	}
+
+	mysql.FillDefaultPaths(last.Paths) // if mysqld is down, the file may still be that of an earlier release
+	return last, nil
+}
+
+// startPrecision is how far two readings of the same start time may differ. The start time is derived from an uptime
+// in whole seconds.
+const startPrecision = 3 * time.Second
+
+// update records the result of a successful probe. If more than maxProbeGap has passed since the previous one, the
+// server does not count as having been continuously read-only.
+func (l *LastSeen) update(obs state.Observation, role state.Role, datadirInode uint64, maxProbeGap time.Duration) {
+	switch {
+	case !obs.ReadOnly:
+		l.ReadOnlySince = state.Stamp{}
+	case l.ReadOnlySince.IsZero() || obs.At.Sub(l.Observation.At) > maxProbeGap:
+		l.ReadOnlySince = state.StampOf(obs.At)
+	}
+
+	isSameServer := obs.ServerUUID == l.Observation.ServerUUID
+	if isSameServer && obs.StartedAt.Sub(l.Observation.StartedAt).Abs() < startPrecision {
+		obs.StartedAt = l.Observation.StartedAt
+	} else {
+		// The server was restarted or replaced, so its details must be read again.
+		l.PreviousRun = nil
+		if isSameServer {
+			l.PreviousRun = &PreviousRun{LastSeen: state.StampOf(l.Observation.At), Durability: l.Durability}
+		}
+		l.ReadAt = state.Stamp{}
+		l.ExternalTablespacesAt = state.Stamp{}
+		l.Process = proc.Identity{}
+		l.Durability = nil
+	}
+
+	l.Datadir = filepath.Clean(obs.Datadir)
+	l.Inode = datadirInode
+	l.Observation = obs
+	l.Role = role
+}
+
+// stableFingerprint returns a string that changes whenever l must be saved at once. It leaves out the fields that
+// change with every transaction or every probe.
+func (l LastSeen) stableFingerprint() string {
+	l.ReadAt = state.Stamp{}
+
+	obs := &l.Observation
+	obs.At = time.Time{}
+	obs.Executed, obs.Purged, obs.Replicated = "", "", ""
+	obs.SemiSync = state.SemiSync{}
+	obs.Bytes = 0
+
+	sources := make([]state.SourceStatus, len(obs.Sources))
+	for i, source := range obs.Sources {
+		sources[i] = state.SourceStatus{
+			Channel:      source.Channel,
+			Host:         source.Host,
+			Port:         source.Port,
+			User:         source.User,
+			UUID:         source.UUID,
+			Delay:        source.Delay,
+			AutoPosition: source.AutoPosition,
+			Filters:      source.Filters,
+		}
+	}
+	obs.Sources = sources
+
+	return fingerprint(l)
+}
+
+// gtidFingerprint returns a string that changes whenever the server has executed or received a transaction.
+func (l LastSeen) gtidFingerprint() string {
+	gtids := []string{l.Observation.Executed}
+	for _, source := range l.Observation.Sources {
+		gtids = append(gtids, source.Retrieved, source.Applier.GTID)
+	}
+	return fingerprint(gtids)
+}
+
+// fingerprint returns v as JSON, to be compared with an earlier result.
+func fingerprint(v any) string {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err.Error()
+	}
+	return string(data)
+}
+
+// sourceIsCurrent reports whether l.Source, which is read only now and then, matches the channel in the last
+// observation.
+func (l *LastSeen) sourceIsCurrent() bool {
+	observed := l.Observation.Source()
+	stored := l.Source
+	if observed == nil || stored == nil {
+		return observed == nil && stored == nil
+	}
+
+	return stored.Channel == observed.Channel &&
+		stored.Host == observed.Host &&
+		stored.Port == observed.Port &&
+		stored.User == observed.User &&
+		time.Duration(stored.Delay)*time.Second == observed.Delay
+}
+
+// CheckComplete returns an error unless l has everything that is needed to rebuild a server that is down, and still
+// describes the datadir on disk.
 func (l *LastSeen) CheckComplete() error {
 	switch {
 	case l.Datadir == "":
@@ -25,6 +193,7 @@ func (l *LastSeen) CheckComplete() error {
 	case l.ReadAt.IsZero():
 		return errors.New("resilver has not read mysqld's command line and paths since mysqld last started")
 	}
+
 	dir, err := datadir.Inspect(l.Datadir)
 	if err != nil {
 		return err
@@ -35,6 +204,7 @@ func (l *LastSeen) CheckComplete() error {
 	if err := datadir.CheckSystemTablespace(service.DataHomeDir(l.Datadir, l.Paths)); err != nil {
 		return err
 	}
+
 	if l.Observation.Flavor == "mysql" {
 		if _, err := os.Lstat(filepath.Join(l.Datadir, "auto.cnf")); err != nil {
 			return fmt.Errorf("the clone would get a different server_uuid: %w", err)
@@ -43,160 +213,43 @@ func (l *LastSeen) CheckComplete() error {
 	return nil
 }
 
-// IneligibleReason is what forbids to rebuild a server unseen.
+// IneligibleReason returns why the server must not be rebuilt while it is down, or "" if it may be.
 func (l *LastSeen) IneligibleReason() string {
-	o := &l.Observation
+	obs := &l.Observation
 	switch {
-	case o.Writable():
+	case obs.Writable():
 		return "it was writable when last seen, so it may have been the primary"
 	case l.Role == state.RolePrimary:
 		return "it was the primary when it was last seen"
-	case o.Source() != nil && !l.sourceIsCurrent():
+	case obs.Source() != nil && !l.sourceIsCurrent():
 		return "its replication settings had changed when it was last seen, and resilver has not read the new ones"
 	}
 	return ""
 }
 
-// minReadOnlyDuration is how long a server must have been seen read-only to be
-// believed to have been so until its end.
+// minReadOnlyDuration is how long a server must have been observed read-only for resilver to assume that it stayed
+// read-only until it went down.
 const minReadOnlyDuration = time.Minute
 
-// wasContinuouslyReadOnly says that every look for long enough found it read-only.
+// wasContinuouslyReadOnly reports whether all probes in the last minReadOnlyDuration found the server read-only.
 func (l *LastSeen) wasContinuouslyReadOnly() bool {
 	return !l.ReadOnlySince.IsZero() && l.Observation.At.Sub(l.ReadOnlySince.Time) >= minReadOnlyDuration
 }
 
-// LastSeen is what the sidecar knew of its server when it last answered: all there
-// is to go by once it is dead. It holds no secret.
-type LastSeen struct {
-	Datadir string `json:"datadir"`
-	Inode   uint64 `json:"inode"` // of the datadir
-	// Observation is the last one. Its sets are a lower bound: the server went
-	// on after it, and its logs tell how far.
-	Observation state.Observation `json:"observation"`
-	Role        state.Role        `json:"role"`
-	// ReadOnlySince is since when every look found the server read-only, with
-	// no longer pause between two of them than a few probes; absent: it was
-	// writable at the last one.
-	ReadOnlySince state.Stamp `json:"read_only_since"`
-
-	// Read more rarely than the observation; absent where that did not succeed.
-	Paths       map[string]string   `json:"paths"`   // variables that name places on disk
-	CommandLine service.CommandLine `json:"program"` // how it was run
-	Source      *mysql.SourceConfig `json:"source"`  // of its one channel, without the password
-	// Process is zero in files of earlier releases.
-	Process proc.Identity `json:"process,omitzero"`
-	// TLS is that of Source, and stays when the server has none any more: a promotion
-	// takes it away, and the server wants it again as a former primary.
-	TLS *model.SourceTLS `json:"tls,omitempty"`
-	// SameNetNamespace says that the server ran in this sidecar's network namespace;
-	// false where it did not, or where that is not known, as in files of older
-	// versions.
-	SameNetNamespace bool `json:"our_network"`
-	// StartsWritableReason is why the next start would not be read-only, empty for nothing.
-	StartsWritableReason string `json:"opens"`
-	// Extensions are what schema mysql says of it alone, without what is secret; absent
-	// where the account may not read it, and in files of older versions.
-	Extensions mysql.Extensions `json:"own,omitempty"`
-	ReadAt     state.Stamp      `json:"read_at"` // when these were read; absent: never
-	// Durability is how this run flushes, and PreviousRun the run before it; nil: not known.
-	Durability  *Durability  `json:"flushes,omitempty"`
-	PreviousRun *PreviousRun `json:"before,omitempty"`
-	// ExternalTablespaces are tablespaces at paths of their own, a slow question; nil
-	// where they were never read.
-	ExternalTablespaces   []string    `json:"scattered"`
-	ExternalTablespacesAt state.Stamp `json:"scattered_at"`
-
-	Wiped bool `json:"-"` // it was wiped, and holds nothing
-}
-
-// LastSeenReader is what was last known of this node's server.
-type LastSeenReader interface{ LastSeen() (LastSeen, error) }
-
-func lastSeenPath(stateDir string) string { return filepath.Join(stateDir, "last.json") }
-
-// Save replaces what was kept.
-func (l *LastSeen) Save(stateDir string) error {
-	return statedir.Store(lastSeenPath(stateDir), l)
-}
-
-// LoadLastSeen returns what was last known, the zero Last where nothing is.
-func LoadLastSeen(stateDir string) (LastSeen, error) {
-	var l LastSeen
-	if _, err := statedir.Load(lastSeenPath(stateDir), &l); err != nil {
-		return LastSeen{}, fmt.Errorf("read mysqld's last known state: %w", err)
+// DataID identifies the data that is now in the datadir, by the inode and the creation time of the system tablespace.
+// It changes when the data is replaced. It returns "" if the file cannot be examined.
+func (l *LastSeen) DataID() string {
+	path := filepath.Join(service.DataHomeDir(l.Datadir, l.Paths), "ibdata1")
+	var stat unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &stat); err != nil {
+		return ""
 	}
-	mysql.FillDefaultPaths(l.Paths) // a dead server's may have been kept by an older version
-	return l, nil
+	return fmt.Sprintf("%d:%d", stat.Ino, stat.Btime.Sec)
 }
 
-// update takes a look at the server in; pause is the longest between two looks
-// that still counts as without interruption.
-func (l *LastSeen) update(obs state.Observation, role state.Role, inode uint64, pause time.Duration) {
-	switch {
-	case !obs.ReadOnly:
-		l.ReadOnlySince = state.Stamp{}
-	case l.ReadOnlySince.IsZero() || obs.At.Sub(l.Observation.At) > pause:
-		l.ReadOnlySince = state.StampOf(obs.At)
-	}
-	if obs.ServerUUID == l.Observation.ServerUUID && obs.StartedAt.Sub(l.Observation.StartedAt).Abs() < startPrecision {
-		obs.StartedAt = l.Observation.StartedAt
-	} else { // another start of the server, or another server
-		l.ReadAt, l.ExternalTablespacesAt = state.Stamp{}, state.Stamp{}
-		l.Process = proc.Identity{}
-		l.PreviousRun = &PreviousRun{state.StampOf(l.Observation.At), l.Durability}
-		if l.Durability = nil; obs.ServerUUID != l.Observation.ServerUUID {
-			l.PreviousRun = nil
-		}
-	}
-	l.Datadir, l.Inode, l.Observation, l.Role = filepath.Clean(obs.Datadir), inode, obs, role
-}
-
-// startPrecision is how far apart two readings of one server's start may be:
-// it is told by an uptime in whole seconds.
-const startPrecision = 3 * time.Second
-
-// stableFingerprint is what of it is written down as soon as it changes: all but what
-// moves with every transaction and every look.
-func (l LastSeen) stableFingerprint() string {
-	o := &l.Observation
-	o.At, o.Executed, o.Purged, o.Replicated, o.SemiSync, o.Bytes = time.Time{}, "", "", "", state.SemiSync{}, 0
-	sources := make([]state.SourceStatus, len(o.Sources))
-	for i, src := range o.Sources {
-		sources[i] = state.SourceStatus{Channel: src.Channel, Host: src.Host, Port: src.Port, User: src.User, UUID: src.UUID,
-			Delay: src.Delay, AutoPosition: src.AutoPosition, Filters: src.Filters}
-	}
-	o.Sources, l.ReadAt = sources, state.Stamp{}
-	return fingerprint(l)
-}
-
-// gtidFingerprint is what moves with transactions.
-func (l LastSeen) gtidFingerprint() string {
-	moving := []string{l.Observation.Executed}
-	for _, src := range l.Observation.Sources {
-		moving = append(moving, src.Retrieved, src.Applier.GTID)
-	}
-	return fingerprint(moving)
-}
-
-func fingerprint(v any) string {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err.Error()
-	}
-	return string(b)
-}
-
-// Tablespaces at paths of their own (DATA DIRECTORY, general tablespaces) lie
-// in directories elsewhere, and a copy's want the donor's very paths. MySQL's
-// CLONE puts them there itself: the private servers find the areas of these
-// directories in their place. In a backup of MariaDB's they lie beside the
-// others, with a link that names the place.
-
-// errTablespacesUnknown is a dead server whose tablespaces are not known.
 var errTablespacesUnknown = errors.New("resilver did not check for external tablespaces while mysqld was running")
 
-// KnownExternalTablespaces are its tablespaces at paths of their own, if they were read.
+// KnownExternalTablespaces returns l.ExternalTablespaces, or an error if they were never read.
 func (l *LastSeen) KnownExternalTablespaces() ([]string, error) {
 	if l.ExternalTablespaces == nil {
 		return nil, errTablespacesUnknown
@@ -204,7 +257,7 @@ func (l *LastSeen) KnownExternalTablespaces() ([]string, error) {
 	return l.ExternalTablespaces, nil
 }
 
-// KnownExtensions is what schema mysql said of it alone, if that was read.
+// KnownExtensions returns l.Extensions, or an error if they were never read.
 func (l *LastSeen) KnownExtensions() (mysql.Extensions, error) {
 	if l.Extensions == nil {
 		return nil, errors.New("mysqld is down, and resilver did not read its tables while it was running")

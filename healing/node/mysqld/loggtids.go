@@ -10,35 +10,34 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
-// LogsTimeout is how long reading the logs of a dead server may take: one file has at most
-// 1 GiB by default.
+// LogsTimeout limits the time for reading the logs of a server that is down. By default, one log file has at most 1 GiB.
 const LogsTimeout = 2 * time.Minute
 
-// GTIDsFromLogs is what a dead server has executed, and all that it holds: the sets
-// as they were last seen, completed from its logs. What its logs do not tell
-// was not written where it was read-only all the time.
-func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed, held string, err error) {
+// GTIDsFromLogs returns two GTID sets of a server that is down: what it has executed, and what it has executed or
+// received. It starts from the last known sets, and adds what the binary logs and relay logs contain.
+//
+// If the server does not log all transactions, it must have been continuously read-only, which rules out local
+// writes. Otherwise GTIDsFromLogs returns an error.
+func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed, executedOrReceived string, err error) {
 	if last.Wiped {
 		return "", "", nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, LogsTimeout, fmt.Errorf("timed out after %s", LogsTimeout))
 	defer cancel()
-	seen, o := last.Observation, last.Observation
-	executed = seen.Executed
-	if o.LogBin {
-		since, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).GTIDs(ctx, o.Flavor)
-		if err == nil {
-			executed, err = gtidset.Union(executed, since)
-		}
-		if err != nil {
+
+	obs := last.Observation
+	if obs.LogBin {
+		binaryLogs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
+		if obs.Executed, err = addLoggedGTIDs(ctx, obs.Executed, binaryLogs, obs.Flavor); err != nil {
 			return "", "", fmt.Errorf("read the transactions executed since mysqld was last seen: %w", err)
 		}
 	}
-	if all := o.LogBin && o.LogUpdates; !all && !last.wasContinuouslyReadOnly() {
+	logsEverything := obs.LogBin && obs.LogUpdates
+	if !logsEverything && !last.wasContinuouslyReadOnly() {
 		return "", "", errors.New("cannot determine what mysqld executed since it was last seen: it does not write all transactions to a binary log, and was not observed to be continuously read-only")
 	}
-	seen.Executed = executed
-	if held, err = seen.ExecutedAndReceived(); err != nil {
+
+	if executedOrReceived, err = obs.ExecutedAndReceived(); err != nil {
 		return "", "", err
 	}
 	channels, err := binlog.Channels(binlog.LogsOf(last.Datadir, last.Paths, "relay_log", true))
@@ -48,14 +47,20 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed,
 	if len(channels) == 0 {
 		return "", "", errors.New("read the received transactions: the relay logs are missing")
 	}
-	for _, channel := range channels {
-		received, err := channel.GTIDs(ctx, o.Flavor)
-		if err == nil {
-			held, err = gtidset.Union(held, received)
-		}
-		if err != nil {
+	for _, relayLogs := range channels {
+		if executedOrReceived, err = addLoggedGTIDs(ctx, executedOrReceived, relayLogs, obs.Flavor); err != nil {
 			return "", "", fmt.Errorf("read the received transactions: %w", err)
 		}
 	}
-	return executed, held, nil
+
+	return obs.Executed, executedOrReceived, nil
+}
+
+// addLoggedGTIDs returns the union of a GTID set and the GTIDs in logs.
+func addLoggedGTIDs(ctx context.Context, set string, logs binlog.Logs, flavor string) (string, error) {
+	logged, err := logs.GTIDs(ctx, flavor)
+	if err != nil {
+		return "", err
+	}
+	return gtidset.Union(set, logged)
 }

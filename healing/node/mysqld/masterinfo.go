@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// Lines of MariaDB's master.info, counted from the first, which is their number
-// (write_master_info in sql/rpl_mi.cc; tried on 10.11 and 11.8).
+// These are zero-based line numbers in MariaDB's master.info, whose first line holds the number of lines. See
+// write_master_info in sql/rpl_mi.cc (tested on 10.11 and 11.8).
 const (
 	masterInfoHostLine = 3 + iota
 	masterInfoUserLine
@@ -23,30 +23,40 @@ const (
 	masterInfoMinLines
 )
 
-// maxMasterInfoBytes bounds what is read of the file, in bytes.
+// maxMasterInfoBytes limits how much of master.info is read.
 const maxMasterInfoBytes = 64 << 10
 
-// withMasterInfoPassword adds the password that MariaDB has stored for its source. It shows
-// it to no account, but has it in a file of the datadir, also once it is dead. A
-// file that tells of another source is an old one; it, and one that cannot be
-// read, tell nothing, and mysql.replication is asked.
-func withMasterInfoPassword(datadir string, c mysql.SourceConfig) mysql.SourceConfig {
-	if !c.Password.IsZero() || datadir == "" {
-		return c
+// withMasterInfoPassword returns source with the replication password from MariaDB's master.info. MariaDB does not
+// reveal that password through SQL, but the file is readable even while the server is down.
+//
+// It returns source unchanged if that has a password, or if the file is unreadable or is outdated and describes
+// another source. Without a password, resilver falls back on the mysql.replication setting.
+func withMasterInfoPassword(datadir string, source mysql.SourceConfig) mysql.SourceConfig {
+	if !source.Password.IsZero() || datadir == "" {
+		return source
 	}
+
 	name := "master.info"
-	if c.Channel != "" {
-		name = "master-" + strings.ToLower(c.Channel) + ".info"
+	if source.Channel != "" {
+		name = "master-" + strings.ToLower(source.Channel) + ".info"
 	}
 	text, err := safefile.ReadFile(filepath.Join(datadir, name), maxMasterInfoBytes)
-	line := strings.Split(string(text), "\n")
-	if err == nil && len(line) >= masterInfoMinLines && line[masterInfoHostLine] == c.Host && line[masterInfoUserLine] == c.User && line[masterInfoPortLine] == strconv.Itoa(c.Port) {
-		c.Password = secret.New(line[masterInfoPasswordLine])
+	lines := strings.Split(string(text), "\n")
+	if err != nil || len(lines) < masterInfoMinLines {
+		return source
 	}
-	return c
+
+	isSameSource := lines[masterInfoHostLine] == source.Host &&
+		lines[masterInfoUserLine] == source.User &&
+		lines[masterInfoPortLine] == strconv.Itoa(source.Port)
+	if isSameSource {
+		source.Password = secret.New(lines[masterInfoPasswordLine])
+	}
+	return source
 }
 
-// ReplicaStart reads from MariaDB's options and master.info whether replication should have started with it.
+// ReplicaStart determines from MariaDB's options and master.info whether replication should have started automatically
+// when the server started.
 func (m *Instance) ReplicaStart(ctx context.Context, obs state.Observation) (mysql.ReplicaStart, error) {
 	skippedBy, err := m.startOptionOrigins(ctx, obs, skipsReplicaStart)
 	if err != nil {
@@ -55,6 +65,7 @@ func (m *Instance) ReplicaStart(ctx context.Context, obs state.Observation) (mys
 	return mysql.ReplicaStart{Automatic: len(skippedBy) == 0, SourceDamaged: isMasterInfoDamaged(obs.Datadir)}, nil
 }
 
+// skipsReplicaStart reports whether the options enable skip-slave-start.
 func skipsReplicaStart(options []string) bool {
 	// Here "skip" is part of the name. ParseOptions would take it for a negation, and drop the value.
 	renamed := make([]string, len(options))
@@ -64,7 +75,8 @@ func skipsReplicaStart(options []string) bool {
 	return sandbox.ParseOptions(renamed)["no_slave_start"] == "ON"
 }
 
-// isMasterInfoDamaged is false for a missing file, which is what RESET SLAVE ALL leaves.
+// isMasterInfoDamaged reports whether master.info is truncated. A missing file is not damaged, because RESET SLAVE ALL
+// deletes it.
 func isMasterInfoDamaged(datadir string) bool {
 	text, err := safefile.ReadFile(filepath.Join(datadir, "master.info"), maxMasterInfoBytes)
 	return err == nil && !strings.Contains(string(text), "\nEND_MARKER")

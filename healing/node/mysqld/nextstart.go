@@ -4,15 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/service"
 	"resilver/watchdog/state"
 )
 
-// ReadOnlyAtStart says what has the live server come up read-only the next time: lines of
-// option files, as FILE:LINE, or other places that hold options; empty for nothing.
+// ReadOnlyAtStart returns the places that make the live server start read-only next time, such as lines of option
+// files (FILE:LINE). It returns nil if the server would start writable.
 func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
 	return m.startOptionOrigins(ctx, obs, sandbox.ReadOnly)
 }
@@ -20,16 +19,18 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 // CanStartReadOnly reports whether mysqld would start read-only after HoldReadOnlyStart, through
 // either its service manager or its own options.
 func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
-	var added []string
+	var extraArgs []string
 	status, err := m.Service.Status(ctx)
 	if (err == nil || errors.Is(err, service.ErrHostShuttingDown)) && status.SupportsReadOnlyStart {
-		added = []string{"--read_only=ON"}
+		extraArgs = []string{"--read_only=ON"}
 	}
-	by, err := m.startOptionOrigins(ctx, obs, sandbox.ReadOnly, added...)
-	return len(by) > 0, err
+
+	origins, err := m.startOptionOrigins(ctx, obs, sandbox.ReadOnly, extraArgs...)
+	return len(origins) > 0, err
 }
 
-// SemiSyncAtStart returns the places that enable a side of semi-sync at the next start.
+// SemiSyncAtStart returns the places, such as lines of option files, that enable semi-sync as a source or as a replica
+// at the next start.
 func (m *Instance) SemiSyncAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
 	return m.startOptionOrigins(ctx, obs, enablesSemiSync)
 }
@@ -42,41 +43,39 @@ func enablesSemiSync(options []string) bool {
 	})
 }
 
-// startOptionOrigins returns nothing unless the options of the next start match, and otherwise the places that make
-// them match. added is appended to the command line.
+// startOptionOrigins returns [StartOptions.Origins] for the live server's next start, with extraArgs appended to its
+// command line.
 func (m *Instance) startOptionOrigins(
-	ctx context.Context, obs state.Observation, matches func(options []string) bool, added ...string,
+	ctx context.Context, obs state.Observation, matches func(options []string) bool, extraArgs ...string,
 ) ([]string, error) {
 	options, err := m.startOptions(ctx, obs)
 	if err != nil {
 		return nil, err
 	}
-	options.Args = slices.Concat(options.Args, added)
+	options.Args = slices.Concat(options.Args, extraArgs)
 	return options.Origins(matches), nil
 }
 
-// Origins returns nothing unless the options match, and otherwise the places that make them match.
-func (o StartOptions) Origins(matches func(options []string) bool) (out []string) {
+// Origins tells an operator where a setting comes from. If the effective options satisfy matches, it returns the
+// places that contribute to that: mysqld-auto.cnf, the command line, or lines of option files. Otherwise it returns
+// nil.
+func (o StartOptions) Origins(matches func(options []string) bool) (origins []string) {
 	if !matches(o.All()) {
 		return nil
 	}
+
 	if matches(o.Persisted) {
-		out = append(out, "mysqld-auto.cnf (SET PERSIST)")
+		origins = append(origins, "mysqld-auto.cnf (SET PERSIST)")
 	}
 	if matches(o.Args) {
-		out = append(out, "mysqld's command line")
+		origins = append(origins, "mysqld's command line")
 	}
 	if matches(o.Files) {
-		out = append(out, sandbox.MatchingLines(o.Args, matches)...)
+		origins = append(origins, sandbox.MatchingLines(o.Args, matches)...)
 	}
-	if len(out) == 0 {
-		out = []string{"an option file"}
-	}
-	return out
-}
 
-// MayHaveLostRows says that the server which was started then may lack rows, if it had crashed before.
-func (m *Instance) MayHaveLostRows(started time.Time) bool {
-	last, err := m.LastSeenReader.LastSeen()
-	return err != nil || last.CrashRisk(started) != ""
+	if len(origins) == 0 {
+		origins = []string{"an option file"}
+	}
+	return origins
 }

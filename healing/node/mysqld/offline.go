@@ -10,45 +10,47 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// OfflineMarker is written down where a rebuild has failed on a new server that
-// runs: the copy stays in service, closed by resilver, and the next rebuild
-// must not take that for how its owner wants it.
+// OfflineMarker is saved when a rebuild fails while mysqld is already running on the clone. The clone stays live, but
+// resilver keeps it read-only and in offline_mode. The marker holds the original settings, so that the next rebuild
+// does not mistake resilver's for the operator's.
 type OfflineMarker struct {
-	Rebuild     string          `json:"rebuild"`
-	Datadir     datadir.Ref     `json:"datadir"`      // the copy's
-	OfflineMode bool            `json:"offline_mode"` // as it was before
-	Persisted   mysql.Persisted `json:"persisted"`    // of the closing variables, before
-	// MovedBy is the last rebuild that has changed Datadir: a wipe, to its placeholder, or a
-	// rollback that has moved the copy's entries to another directory.
+	Rebuild     string          `json:"rebuild"`      // the id of the failed rebuild
+	Datadir     datadir.Ref     `json:"datadir"`      // the clone
+	OfflineMode bool            `json:"offline_mode"` // the value before the rebuild
+	Persisted   mysql.Persisted `json:"persisted"`    // the persisted read-only and offline settings before the rebuild
+	// MovedBy is the id of the last rebuild that has updated Datadir. A wipe points it to the placeholder, and a
+	// rollback to the directory to which it has moved the clone's entries.
 	MovedBy string `json:"moved_by,omitempty"`
 }
 
-// OfflineMarkerPath is where that is written down.
+// OfflineMarkerPath returns the path of the file that stores the OfflineMarker.
 func OfflineMarkerPath(stateDir string) string { return filepath.Join(stateDir, "closed.json") }
 
-// ReadOfflineMarker reads the note of the server on that datadir, nil for none.
+// ReadOfflineMarker returns the stored marker, or nil if there is none or if it is about another datadir than live.
 func ReadOfflineMarker(stateDir string, live datadir.Ref) (*OfflineMarker, error) {
-	note := new(OfflineMarker)
-	there, err := statedir.Load(OfflineMarkerPath(stateDir), note)
+	marker := new(OfflineMarker)
+	exists, err := statedir.Load(OfflineMarkerPath(stateDir), marker)
 	if err != nil {
 		return nil, fmt.Errorf("read the saved read-only and offline_mode settings: %w", err)
 	}
-	if !there || note.Datadir.Path != live.Path || note.Datadir.Ino != live.Ino {
+
+	if !exists || marker.Datadir.Path != live.Path || marker.Datadir.Ino != live.Ino {
 		return nil, nil
 	}
-	return note, nil
+	return marker, nil
 }
 
-// resolveDatadir is the datadir that the server's own @@datadir leads to.
-func resolveDatadir(dir string) (datadir.Ref, error) {
-	real, err := filepath.EvalSymlinks(filepath.Clean(dir))
+// resolveDatadir returns the Ref for a value of @@datadir, which may contain symbolic links.
+func resolveDatadir(path string) (datadir.Ref, error) {
+	resolved, err := filepath.EvalSymlinks(filepath.Clean(path))
 	if err != nil {
 		return datadir.Ref{}, err
 	}
-	return datadir.RefOf(real)
+	return datadir.RefOf(resolved)
 }
 
-// RestoreClientAccess lets clients in again where a rebuild that failed has left the server closed to them.
+// RestoreClientAccess restores the original settings of a server that a failed rebuild has left in offline_mode, and
+// removes the OfflineMarker. It does nothing if there is no marker.
 func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil {
@@ -58,11 +60,12 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	note, err := ReadOfflineMarker(m.StateDir, live)
-	if err != nil || note == nil {
+	marker, err := ReadOfflineMarker(m.StateDir, live)
+	if err != nil || marker == nil {
 		return err
 	}
-	if err := m.Server.BringOnline(ctx, note.Persisted, note.OfflineMode); err != nil {
+
+	if err := m.Server.BringOnline(ctx, marker.Persisted, marker.OfflineMode); err != nil {
 		return err
 	}
 	if err := m.ReleaseReadOnlyStart(ForRebuild); err != nil {
@@ -71,20 +74,20 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	return statedir.Remove(OfflineMarkerPath(m.StateDir))
 }
 
-// LeftOfflineBy is the id of the rebuild that failed and left the server on this
-// datadir closed to clients; empty for none. A note that cannot be read is one
-// all the same.
-func (m *Instance) LeftOfflineBy(dir string) string {
-	live, err := resolveDatadir(dir)
+// LeftOfflineBy returns the id of the failed rebuild that has left the server on this datadir in offline_mode, or ""
+// if there is none. An unreadable marker still counts, and yields a description of the error instead of an id.
+func (m *Instance) LeftOfflineBy(datadirPath string) string {
+	live, err := resolveDatadir(datadirPath)
 	if err != nil {
 		return ""
 	}
-	note, err := ReadOfflineMarker(m.StateDir, live)
+
+	marker, err := ReadOfflineMarker(m.StateDir, live)
 	switch {
 	case err != nil:
 		return fmt.Sprintf("(unknown id: %v)", err)
-	case note == nil:
+	case marker == nil:
 		return ""
 	}
-	return note.Rebuild
+	return marker.Rebuild
 }

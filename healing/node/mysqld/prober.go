@@ -10,39 +10,40 @@ import (
 )
 
 const (
-	// serviceStatusInterval is how often the manager of a dead server is asked, and its log read.
+	// serviceStatusInterval is how often the service manager and the error log are consulted while mysqld is down.
 	serviceStatusInterval = 5 * time.Second
 	serviceStatusTimeout  = 10 * time.Second
-	// primaryDiskInterval is how often the disks of a primary are looked at.
+	// primaryDiskInterval is how often a primary's disks are checked.
 	primaryDiskInterval = 10 * time.Second
 )
 
-// Prober looks at the server, and where that tells too little, at what surrounds it. A
-// replica that is well costs nothing more.
+// Prober probes the server. If the result does not explain the server's state, it also checks the disks and the
+// service manager. A healthy replica needs none of these extra checks.
 type Prober struct {
 	instance     Instance
 	disks        diskMonitor
 	serviceProbe asyncProbe[*state.ServiceStatus]
 
-	mu            sync.Mutex
-	lastReachable time.Time // when the server last answered
-	// Around is what was last seen of a primary's disks, and looked when.
-	primaryHost      *state.HostStatus
-	primaryCheckedAt time.Time
+	mu               sync.Mutex
+	lastReachable    time.Time         // when the server last answered
+	primaryHost      *state.HostStatus // the cached result of primaryHostStatus
+	primaryCheckedAt time.Time         // when primaryHost was determined
 }
 
-// NewProber makes the one prober of an instance.
-func NewProber(of Instance) *Prober { return &Prober{instance: of} }
+// NewProber returns a Prober. There should be only one for each instance.
+func NewProber(instance Instance) *Prober { return &Prober{instance: instance} }
 
-// Observe is the server's own, with its surroundings where these may tell more.
+// Observe probes the server, and adds the state of its disks and its service manager if the result calls for that.
 func (p *Prober) Observe(ctx context.Context) state.Observation {
 	obs := p.instance.Server.Observe(ctx)
+
 	p.mu.Lock()
 	if obs.Reachable {
 		p.lastReachable = obs.At
 	}
-	well := p.lastReachable
+	lastReachable := p.lastReachable
 	p.mu.Unlock()
+
 	if !obs.NeedsHostStatus() {
 		return obs
 	}
@@ -50,48 +51,67 @@ func (p *Prober) Observe(ctx context.Context) state.Observation {
 		obs.Host = p.primaryHostStatus()
 		return obs
 	}
-	last, _ := p.instance.LastSeenReader.LastSeen() // nothing known: no place to look at
+
+	last, _ := p.instance.LastSeenReader.LastSeen() // without it, there are just no directories to check
 	obs.Host = &state.HostStatus{Disks: p.disks.unhealthyDisks(writtenDirs(&last))}
 	if obs.Failure == state.FailureDown {
-		// The probe's own time may be over, and a manager that hangs must not take the loop's.
+		// The probe's deadline may have passed already. The query runs in the background, so that a hung service
+		// manager does not delay the watchdog loop.
 		ctx := context.WithoutCancel(ctx)
-		obs.Host.Service, _ = p.serviceProbe.poll(well, serviceStatusInterval, func() *state.ServiceStatus { return p.serviceStatus(ctx, &last) })
+		obs.Host.Service, _ = p.serviceProbe.poll(lastReachable, serviceStatusInterval, func() *state.ServiceStatus {
+			return p.serviceStatus(ctx, &last)
+		})
 	}
 	return obs
 }
 
-// primaryHostStatus looks at the disks of a primary now and then: nothing else shows that they are full.
+// primaryHostStatus returns the state of a primary's disks, and checks them at most every primaryDiskInterval. On a
+// primary, nothing else reveals a full disk.
 func (p *Prober) primaryHostStatus() *state.HostStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if time.Since(p.primaryCheckedAt) >= primaryDiskInterval {
 		last, _ := p.instance.LastSeenReader.LastSeen()
-		p.primaryHost, p.primaryCheckedAt = &state.HostStatus{Disks: p.disks.unhealthyDisks(writtenDirs(&last))}, time.Now()
+		p.primaryHost = &state.HostStatus{Disks: p.disks.unhealthyDisks(writtenDirs(&last))}
+		p.primaryCheckedAt = time.Now()
 	}
 	return p.primaryHost
 }
 
-// serviceStatus asks the manager of a dead server; nil where it does not answer.
+// serviceStatus finds out from the service manager and the error log why mysqld is down. It returns nil if the service
+// manager does not answer.
 func (p *Prober) serviceStatus(ctx context.Context, last *LastSeen) *state.ServiceStatus {
 	ctx, cancel := context.WithTimeout(ctx, serviceStatusTimeout)
 	defer cancel()
-	st, err := p.instance.Service.Status(ctx)
+
+	status, err := p.instance.Service.Status(ctx)
 	if err != nil {
 		return nil
 	}
-	m := &state.ServiceStatus{PID: st.PID, Held: st.StartInhibited, StartRefusal: st.StartRefusal, OutOfMemory: st.OutOfMemory, Crashes: st.Crashes, LastExit: st.LastExit}
-	if tells, ok := p.instance.Service.(operatorDetector); ok && !st.Running {
-		if at, why, err := tells.OperatorActive(ctx); err == nil && at {
-			m.ShutdownReason = why
+	result := &state.ServiceStatus{
+		PID:          status.PID,
+		Held:         status.StartInhibited,
+		StartRefusal: status.StartRefusal,
+		OutOfMemory:  status.OutOfMemory,
+		Crashes:      status.Crashes,
+		LastExit:     status.LastExit,
+	}
+	if detector, ok := p.instance.Service.(operatorDetector); ok && !status.Running {
+		if active, reason, err := detector.OperatorActive(ctx); err == nil && active {
+			result.ShutdownReason = reason
 		}
 	}
 
 	// A killed server logs nothing, so any error in its log is about something else.
-	if m.ShutdownReason == "" && !m.Held && !st.Killed() && last.Datadir != "" {
+	if result.ShutdownReason == "" && !result.Held && !status.Killed() && last.Datadir != "" {
 		log := p.instance.logSinceLastStart(ctx, last.Datadir, last.Paths["log_error"], last.Observation.At)
-		if m.LoggedErrors = sandbox.Errors(log); m.Crashes <= 1 { // it may have run for months, with errors of their own
-			m.LoggedErrors = sandbox.LastError(log)
+		if result.Crashes <= 1 {
+			// The server may have run for months, and logged unrelated errors in that time.
+			result.LoggedErrors = sandbox.LastError(log)
+		} else {
+			result.LoggedErrors = sandbox.Errors(log)
 		}
 	}
-	return m
+	return result
 }

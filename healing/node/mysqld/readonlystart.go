@@ -63,6 +63,7 @@ func (m *Instance) HoldsReadOnlyStart(hold ReadOnlyHold) bool {
 	return holds[hold]
 }
 
+// setReadOnlyHold takes or releases a hold, and waits for at most timeout until the change is on disk.
 func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Duration) error {
 	owner := cmp.Or(m.ReadOnlyStart, &ReadOnlyStart{})
 	path := service.ReadOnlyEnvPath(m.StateDir)
@@ -75,6 +76,7 @@ func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Du
 	return err
 }
 
+// request records in memory that a hold is to be taken or released. The next save writes it to the file.
 func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -98,7 +100,8 @@ func (r *ReadOnlyStart) isSaved(hold ReadOnlyHold, held bool) bool {
 // errListNotSaved means that mysqld starts read-only as required, but that the file lists the wrong holds.
 var errListNotSaved = errors.New("cannot update the list of holds")
 
-// save applies all requests to the file.
+// save applies all requested holds and releases to the file at path. If the write fails, but the file exists and was
+// to remain, the error is errListNotSaved.
 func (r *ReadOnlyStart) save(path string) error {
 	before, err := readHolds(path)
 	if err != nil {
@@ -122,6 +125,7 @@ func (r *ReadOnlyStart) save(path string) error {
 		return err
 	}
 
+	// A request that has changed during the write is not saved yet.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(requested, func(hold ReadOnlyHold, held bool) bool { return r.requested[hold] != held })
@@ -129,6 +133,7 @@ func (r *ReadOnlyStart) save(path string) error {
 	return nil
 }
 
+// readHolds returns the holds that are listed in the file that makes mysqld start read-only. A missing file has none.
 func readHolds(path string) (map[ReadOnlyHold]bool, error) {
 	holds := map[ReadOnlyHold]bool{}
 	text, err := os.ReadFile(path)
@@ -151,6 +156,8 @@ func readHolds(path string) (map[ReadOnlyHold]bool, error) {
 	return holds, nil
 }
 
+// writeHolds writes the file that makes mysqld start read-only, with a list of the holds. Without holds it removes the
+// file.
 func writeHolds(path string, holds map[ReadOnlyHold]bool) error {
 	if len(holds) == 0 {
 		return statedir.Remove(path)

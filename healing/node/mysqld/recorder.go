@@ -14,39 +14,41 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// How often things are read and written. Sets move with every transaction, so
-// they are written at a pace of their own; the logs tell the rest.
 const (
+	// gtidSaveInterval is how often the state is saved if only the GTID sets have changed. They change with every
+	// transaction, and whatever is not saved can be recovered from the server's logs.
 	gtidSaveInterval = 5 * time.Second
-	idleSaveInterval = time.Minute // where nothing has changed
-	detailsInterval  = 30 * time.Second
-	detailsTimeout   = 20 * time.Second // for reading all of them
-	// tablespacesInterval is longer: the question takes long where there are many tables.
+	// idleSaveInterval is how often the state is saved if nothing has changed.
+	idleSaveInterval = time.Minute
+	// detailsInterval is how often the details that a probe does not return are read.
+	detailsInterval = 30 * time.Second
+	// detailsTimeout limits the time for reading all details.
+	detailsTimeout = 20 * time.Second
+	// tablespacesInterval is how often external tablespaces are listed. That query is slow if there are many tables.
 	tablespacesInterval = 5 * time.Minute
 )
 
-// RecorderOptions is what a Keeper needs.
+// RecorderOptions are the dependencies of a Recorder. All are required.
 type RecorderOptions struct {
 	StateDir string
 	Server   Server
 	Machine  Machine
 	Socket   string
-	// MaxProbeGap is the longest time between two looks at the server that still
-	// counts as without interruption.
+	// MaxProbeGap is the longest time between two probes that still counts as continuous observation.
 	MaxProbeGap time.Duration
 	Logger      *slog.Logger
 }
 
-// Recorder keeps what is known of this node's server, in memory and in
-// state_dir/last.json, for the time when it is dead.
+// Recorder maintains the last known state of this node's server, in memory and in state_dir/last.json, for the time
+// when the server is down.
 type Recorder struct {
 	opts    RecorderOptions
-	wake    chan struct{}
+	wake    chan struct{} // tells Run that there is a new observation
 	datadir statedir.Reader[datadirInode]
 
 	mu      sync.Mutex
 	last    LastSeen
-	loadErr error // why what an earlier process kept is lost
+	loadErr error // why last.json could not be read; the first observation clears it
 }
 
 // datadirInode is the inode of a datadir, or 0 if that cannot be determined.
@@ -55,41 +57,44 @@ type datadirInode struct {
 	inode uint64
 }
 
-// NewRecorder begins with what an earlier process kept. A file that cannot be
-// read is as good as none: nothing is known then until the server answers.
-func NewRecorder(o RecorderOptions) (*Recorder, error) {
+// NewRecorder returns a Recorder that starts from the stored state. If that is unreadable, nothing is known until the
+// server answers a probe.
+func NewRecorder(opts RecorderOptions) (*Recorder, error) {
 	switch {
-	case o.StateDir == "" || o.Socket == "":
-		return nil, errors.New("keeper: state directory and socket are needed")
-	case o.Server == nil || o.Machine == nil || o.Logger == nil:
-		return nil, errors.New("keeper: a required dependency is missing")
-	case o.MaxProbeGap <= 0:
-		return nil, errors.New("keeper: the pause must be positive")
+	case opts.StateDir == "" || opts.Socket == "":
+		return nil, errors.New("recorder: StateDir and Socket are required")
+	case opts.Server == nil || opts.Machine == nil || opts.Logger == nil:
+		return nil, errors.New("recorder: a required dependency is missing")
+	case opts.MaxProbeGap <= 0:
+		return nil, errors.New("recorder: MaxProbeGap must be positive")
 	}
-	k := &Recorder{opts: o, wake: make(chan struct{}, 1)}
-	if k.last, k.loadErr = LoadLastSeen(o.StateDir); k.loadErr != nil {
-		o.Logger.Warn("cannot read mysqld's last known state", "error", k.loadErr)
+
+	r := &Recorder{opts: opts, wake: make(chan struct{}, 1)}
+	r.last, r.loadErr = LoadLastSeen(opts.StateDir)
+	if r.loadErr != nil {
+		opts.Logger.Warn("cannot read mysqld's last known state", "error", r.loadErr)
 	}
-	return k, nil
+	return r, nil
 }
 
-// Notify takes in an observation in which the server answered. It waits
-// only briefly for a hung disk.
-func (k *Recorder) Notify(obs state.Observation, role state.Role) {
-	inode := k.inodeOf(obs.Datadir)
-	k.mu.Lock()
-	k.last.update(obs, role, inode, k.opts.MaxProbeGap)
-	k.loadErr = nil
-	k.mu.Unlock()
+// Notify records an observation in which the server answered, and wakes Run. It waits only briefly for a hung disk.
+func (r *Recorder) Notify(obs state.Observation, role state.Role) {
+	inode := r.inodeOf(obs.Datadir)
+
+	r.mu.Lock()
+	r.last.update(obs, role, inode, r.opts.MaxProbeGap)
+	r.loadErr = nil
+	r.mu.Unlock()
+
 	select {
-	case k.wake <- struct{}{}:
+	case r.wake <- struct{}{}:
 	default:
 	}
 }
 
 // inodeOf returns the inode of the datadir, the last known one if its disk hangs, or 0.
-func (k *Recorder) inodeOf(dir string) uint64 {
-	found := k.datadir.Latest(func() datadirInode {
+func (r *Recorder) inodeOf(dir string) uint64 {
+	found := r.datadir.Latest(func() datadirInode {
 		ref, err := resolveDatadir(dir)
 		if err != nil {
 			return datadirInode{}
@@ -102,126 +107,154 @@ func (k *Recorder) inodeOf(dir string) uint64 {
 	return found.inode
 }
 
-// LastSeen is what is known; its Datadir is empty where nothing is.
-func (k *Recorder) LastSeen() (LastSeen, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.last, k.loadErr
+// LastSeen returns the last known state. Its Datadir is empty if nothing is known.
+func (r *Recorder) LastSeen() (LastSeen, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.last, r.loadErr
 }
 
-// Run reads what an observation does not hold, and writes everything down,
-// until ctx ends.
-func (k *Recorder) Run(ctx context.Context) error {
-	var steady, sets string
-	var written time.Time
+// Run reads the server's details and saves the state after each Notify, if either is due, until ctx is cancelled.
+func (r *Recorder) Run(ctx context.Context) error {
+	var savedStable, savedGTIDs string // fingerprints of what is on disk
+	var savedAt time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-k.wake:
+		case <-r.wake:
 		}
-		k.refreshDetails(ctx)
-		now, _ := k.LastSeen()
-		since := time.Since(written)
-		if now.stableFingerprint() == steady && (now.gtidFingerprint() == sets || since < gtidSaveInterval) && since < idleSaveInterval {
+		r.refreshDetails(ctx)
+
+		current, _ := r.LastSeen()
+		sinceSave := time.Since(savedAt)
+		needsSave := current.stableFingerprint() != savedStable ||
+			current.gtidFingerprint() != savedGTIDs && sinceSave >= gtidSaveInterval ||
+			sinceSave >= idleSaveInterval
+		if !needsSave {
 			continue
 		}
-		if err := now.Save(k.opts.StateDir); err != nil {
-			k.opts.Logger.Warn("cannot save mysqld's last known state", "error", err)
+
+		if err := current.Save(r.opts.StateDir); err != nil {
+			r.opts.Logger.Warn("cannot save mysqld's last known state", "error", err)
 			continue
 		}
-		steady, sets, written = now.stableFingerprint(), now.gtidFingerprint(), time.Now()
+		savedStable = current.stableFingerprint()
+		savedGTIDs = current.gtidFingerprint()
+		savedAt = time.Now()
 	}
 }
 
-// refreshDetails reads paths, program and source configuration, from time to time and
-// whenever the server was started or its source is another. What was read
-// before stands where that fails: the server may have died just now.
-func (k *Recorder) refreshDetails(ctx context.Context) {
-	was, _ := k.LastSeen()
-	if time.Since(was.ReadAt.Time) < detailsInterval && was.sourceIsCurrent() {
+// refreshDetails reads what a probe does not return, such as paths, the command line and the source configuration. It
+// does so every detailsInterval, and after the server was restarted or repointed. If reading fails, the earlier
+// values stay, because the server may just have gone down.
+func (r *Recorder) refreshDetails(ctx context.Context) {
+	before, _ := r.LastSeen()
+	if time.Since(before.ReadAt.Time) < detailsInterval && before.sourceIsCurrent() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, detailsTimeout)
 	defer cancel()
-	now, err := k.readDetails(ctx, was)
+	details, err := r.readDetails(ctx, before)
 	if err != nil {
-		k.opts.Logger.Debug("cannot read mysqld's configuration details", "error", err)
+		r.opts.Logger.Debug("cannot read mysqld's configuration details", "error", err)
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	// A look may have found another start of the server meanwhile.
-	if k.last.Observation.StartedAt.Equal(was.Observation.StartedAt) {
-		k.last.Paths, k.last.CommandLine, k.last.Source, k.last.StartsWritableReason, k.last.ReadAt = now.Paths, now.CommandLine, now.Source, now.StartsWritableReason, now.ReadAt
-		k.last.SameNetNamespace, k.last.Extensions, k.last.Durability = now.SameNetNamespace, now.Extensions, now.Durability
-		k.last.ExternalTablespaces, k.last.ExternalTablespacesAt = now.ExternalTablespaces, now.ExternalTablespacesAt
-		k.last.Process = now.Process
-		if now.Source != nil {
-			k.last.TLS = &now.Source.SourceTLS
-		}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.last.Observation.StartedAt.Equal(before.Observation.StartedAt) {
+		return // a probe has detected a restart in the meantime
+	}
+
+	r.last.Paths = details.Paths
+	r.last.CommandLine = details.CommandLine
+	r.last.Source = details.Source
+	r.last.StartsWritableReason = details.StartsWritableReason
+	r.last.ReadAt = details.ReadAt
+	r.last.SameNetNamespace = details.SameNetNamespace
+	r.last.Extensions = details.Extensions
+	r.last.Durability = details.Durability
+	r.last.ExternalTablespaces = details.ExternalTablespaces
+	r.last.ExternalTablespacesAt = details.ExternalTablespacesAt
+	r.last.Process = details.Process
+	if details.Source != nil {
+		r.last.TLS = &details.Source.SourceTLS
 	}
 }
 
-// sourceIsCurrent says that the source configuration that was read is that of the
-// channel which was seen last.
-func (l *LastSeen) sourceIsCurrent() bool {
-	src, kept := l.Observation.Source(), l.Source
-	if src == nil || kept == nil {
-		return src == nil && kept == nil
+// readDetails returns a LastSeen in which only the details are set, freshly read from the server and its process. It
+// takes the external tablespaces from before if they are recent enough.
+func (r *Recorder) readDetails(ctx context.Context, before LastSeen) (details LastSeen, err error) {
+	server := r.opts.Server
+	if details.Paths, err = server.Paths(ctx); err != nil {
+		return LastSeen{}, err
 	}
-	return kept.Channel == src.Channel && kept.Host == src.Host && kept.Port == src.Port && kept.User == src.User &&
-		time.Duration(kept.Delay)*time.Second == src.Delay
-}
 
-func (k *Recorder) readDetails(ctx context.Context, was LastSeen) (LastSeen, error) {
-	out := LastSeen{}
-	paths, err := k.opts.Server.Paths(ctx)
+	process, err := r.opts.Machine.Find(ctx, service.ProcessLocator{
+		Datadir: before.Datadir,
+		Home:    service.DataHomeDir(before.Datadir, details.Paths),
+		Socket:  r.opts.Socket,
+		PIDFile: details.Paths["pid_file"],
+	})
 	if err != nil {
-		return out, err
+		return LastSeen{}, err
 	}
-	p, err := k.opts.Machine.Find(ctx, service.ProcessLocator{Datadir: was.Datadir, Home: service.DataHomeDir(was.Datadir, paths), Socket: k.opts.Socket, PIDFile: paths["pid_file"]})
-	if err != nil {
-		return out, err
+	defer process.Close()
+	if details.CommandLine, err = process.CommandLine(); err != nil {
+		return LastSeen{}, err
 	}
-	defer p.Close()
-	program, err := p.CommandLine()
-	if err != nil {
-		return out, err
+	details.Process = process.Identity()
+	details.SameNetNamespace = sharesNetNamespace(process.PID)
+
+	if details.Durability, err = readDurability(ctx, server); err != nil {
+		return LastSeen{}, err
 	}
-	out.Process = p.Identity()
-	out.SameNetNamespace = sharesNetNamespace(p.PID)
-	if out.Durability, err = readDurability(ctx, k.opts.Server); err != nil {
-		return out, err
+	if details.StartsWritableReason, err = server.StartsReadOnly(ctx); err != nil {
+		return LastSeen{}, err
 	}
-	opens, err := k.opts.Server.StartsReadOnly(ctx)
-	if err != nil {
-		return out, err
-	}
-	own, err := k.opts.Server.Extensions(ctx)
+	extensions, err := server.Extensions(ctx)
 	if err != nil && !errors.Is(err, mysql.ErrDenied) {
-		return out, err
+		return LastSeen{}, err
 	}
-	out.Extensions = own.WithoutSecrets()
-	source, err := k.opts.Server.SourceConfig(ctx)
-	switch {
-	case errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
-	case err != nil:
-		return out, err
-	default:
-		if err := saveSourceAccount(k.opts.StateDir, source); err != nil {
-			k.opts.Logger.Warn("cannot save the replication account; if this node is promoted, a former primary may need mysql.replication to rejoin", "error", err)
+	details.Extensions = extensions.WithoutSecrets()
+	if details.Source, err = r.readSource(ctx); err != nil {
+		return LastSeen{}, err
+	}
+
+	details.ExternalTablespaces = before.ExternalTablespaces
+	details.ExternalTablespacesAt = before.ExternalTablespacesAt
+	if time.Since(before.ExternalTablespacesAt.Time) >= tablespacesInterval {
+		tablespaces, err := server.ExternalTablespaces(ctx)
+		if err != nil {
+			return LastSeen{}, err
 		}
-		source.Password = secret.Secret{} // as after a restart: what a dead server has stored cannot be read
-		out.Source = &source
+		details.ExternalTablespaces = append([]string{}, tablespaces...) // nil would mean "never read"
+		details.ExternalTablespacesAt = state.StampOf(time.Now())
 	}
-	out.ExternalTablespaces, out.ExternalTablespacesAt = was.ExternalTablespaces, was.ExternalTablespacesAt
-	if time.Since(was.ExternalTablespacesAt.Time) >= tablespacesInterval {
-		if out.ExternalTablespaces, err = k.opts.Server.ExternalTablespaces(ctx); err != nil {
-			return out, err
-		}
-		out.ExternalTablespaces, out.ExternalTablespacesAt = append([]string{}, out.ExternalTablespaces...), state.StampOf(time.Now())
+
+	details.ReadAt = state.StampOf(time.Now())
+	return details, nil
+}
+
+// readSource returns the server's replication settings without the password, and saves the account in a separate
+// file. It returns nil if the server does not have exactly one channel whose settings can be queried.
+func (r *Recorder) readSource(ctx context.Context) (*mysql.SourceConfig, error) {
+	source, err := r.opts.Server.SourceConfig(ctx)
+	if errors.Is(err, mysql.ErrNotReplica) || errors.Is(err, mysql.ErrMultiSource) || errors.Is(err, mysql.ErrSourceInFile) {
+		return nil, nil
 	}
-	out.Paths, out.CommandLine, out.StartsWritableReason, out.ReadAt = paths, program, opens, state.StampOf(time.Now())
-	return out, nil
+	if err != nil {
+		return nil, err
+	}
+
+	if err := saveSourceAccount(r.opts.StateDir, source); err != nil {
+		r.opts.Logger.Warn("cannot save the replication account; if this node is promoted, a former primary may need mysql.replication to rejoin", "error", err)
+	}
+
+	// Keep no more in memory than would be known after a restart of the sidecar, when the password that a stopped
+	// server has stored cannot be read.
+	source.Password = secret.Secret{}
+	return &source, nil
 }

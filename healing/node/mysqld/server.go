@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Server is what a rebuild asks of the live server.
+// Server is the set of operations that a rebuild performs on the live server. [mysql.Server] documents most of them.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
 	Paths(ctx context.Context) (map[string]string, error)
@@ -19,7 +19,7 @@ type Server interface {
 	Objects(ctx context.Context) ([]mysql.Object, error)
 	Extensions(ctx context.Context) (mysql.Extensions, error)
 	UserObjects(ctx context.Context, accounts []string) ([]mysql.Object, error)
-	Definition(ctx context.Context, o mysql.Object) (string, error)
+	Definition(ctx context.Context, object mysql.Object) (string, error)
 
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	Blockers(ctx context.Context) ([]mysql.Blocker, error)
@@ -31,9 +31,9 @@ type Server interface {
 	RestoreSettings(ctx context.Context, settings []mysql.Setting) (lost []string, err error)
 
 	SourceConfig(ctx context.Context) (mysql.SourceConfig, error)
-	// TryLogin logs in at the source, from here.
+	// TryLogin tests a login at the source, from this process.
 	TryLogin(ctx context.Context, source mysql.SourceConfig) error
-	// OffersTLS says whether the source does, by a login like that.
+	// OffersTLS reports whether the source supports TLS, by trying such a login.
 	OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error)
 	ApplierWork(ctx context.Context) (mysql.ApplierWork, error)
 	InjectEmptyTransactions(ctx context.Context, set string) error
@@ -41,82 +41,84 @@ type Server interface {
 	StartReplica(ctx context.Context) error
 	Reconnect(ctx context.Context) error
 
-	// RepairBlocker says in words why rows cannot be repaired here; empty: they can.
+	// RepairBlocker returns why rows cannot be repaired on this server, or "" if they can.
 	RepairBlocker(ctx context.Context) (string, error)
-	// AlreadyHasRows says that the failed transaction meets only what it would leave behind.
+	// AlreadyHasRows reports whether the rows are already as the applier's failed transaction would leave them.
 	AlreadyHasRows(ctx context.Context) (bool, error)
 	Repairer
 	Flashbacker
 }
 
-// Flashbacker is what a server that is to follow another one is asked for; see mysql.Server.
+// Flashbacker is the set of operations that roll back errant transactions, so that a server can rejoin as a replica.
+// See [mysql.Server].
 type Flashbacker interface {
 	BinlogClosedCleanly(ctx context.Context, log string) (bool, error)
 	UndoBlocker(ctx context.Context, tables []mysql.ChangedTable) (string, error)
-	Undo(ctx context.Context, log, executed string, changes []rowlog.Change, again bool) error
-	GTIDsBeforeErrant(ctx context.Context, executed, own string, at rowlog.Position) (string, error)
+	Undo(ctx context.Context, log, executed string, changes []rowlog.Change, isRetry bool) error
+	GTIDsBeforeErrant(ctx context.Context, executed, errant string, at rowlog.Position) (string, error)
 	ResetGTIDExecuted(ctx context.Context, executed, set string) error
-	// SetReadOnly leaves a server open that a statement has opened, unless told that it was.
-	SetReadOnly(ctx context.Context, opened bool) error
-	PersistOfflineLive(ctx context.Context, note func(before mysql.Persisted) error) error
+	// SetReadOnly leaves a server writable that was made so with SET GLOBAL, unless force is true.
+	SetReadOnly(ctx context.Context, force bool) error
+	PersistOfflineLive(ctx context.Context, save func(before mysql.Persisted) error) error
 	ResetSource(ctx context.Context) error
 }
 
-// Repairer is what a repair of rows asks of the live server; see mysql.Server.
+// Repairer is the set of operations that a row repair performs on the live server. See [mysql.Server].
 type Repairer interface {
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	RestoreRows(ctx context.Context, ahead int, record func(done mysql.RestoredRows, text string) error) (mysql.RestoredRows, error)
 	InsertMissingRows(ctx context.Context, want []model.Chunk, record func(rows mysql.RepairCounts, text string) error) (mysql.RepairCounts, error)
 	ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
-	RepairRows(ctx context.Context, position string, want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(rows mysql.RepairCounts, text string) error) (mysql.RepairCounts, error)
+	RepairRows(ctx context.Context, position string, want []model.Chunk, extraRows mysql.ExtraRowPolicy, record func(rows mysql.RepairCounts, text string) error) (mysql.RepairCounts, error)
 	RestoreSuperReadOnly(ctx context.Context) error
 	Tracer
 }
 
-// Tracer finds rows again whose table was renamed, exchanged or rebuilt; see mysql.Server.
+// Tracer finds the table that holds some rows after their table was renamed, exchanged or rebuilt. See [mysql.Server].
 type Tracer interface {
 	TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error)
-	FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error)
+	FindTrackedTables(ctx context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, err error)
 }
 
-// WriteBlock is a server that no client can write to until Release, or its end.
+// WriteBlock prevents all clients from writing to a server, until Release is called or the server exits.
 type WriteBlock interface {
 	Check(ctx context.Context) error
 	Release()
 }
 
-// LiveServer is a running server as a Server.
+// LiveServer implements Server for a running mysqld.
 type LiveServer struct{ *mysql.Server }
 
-// TakeOffline closes the server; see mysql.Server.
+// TakeOffline calls [mysql.Server.TakeOffline], and returns its lock as a WriteBlock.
 func (l LiveServer) TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error) {
-	c, err := l.Server.TakeOffline(ctx, before)
+	lock, err := l.Server.TakeOffline(ctx, before)
 	if err != nil {
 		return nil, err
 	}
-	return c, nil
+	return lock, nil
 }
 
-// SourceConfig reads the configuration of the one channel, with the password that
-// the server has stored, wherever it keeps it.
+// SourceConfig returns the settings of the server's only replication channel, including the stored password. If SQL
+// does not reveal the password, it is read from master.info.
 func (l LiveServer) SourceConfig(ctx context.Context) (mysql.SourceConfig, error) {
-	c, err := l.Server.SourceConfig(ctx)
-	if err != nil || !c.Password.IsZero() {
-		return c, err
+	source, err := l.Server.SourceConfig(ctx)
+	if err != nil || !source.Password.IsZero() {
+		return source, err
 	}
+
 	paths, err := l.Paths(ctx)
 	if err != nil {
-		return c, err
+		return source, err
 	}
-	return withMasterInfoPassword(paths["datadir"], c), nil
+	return withMasterInfoPassword(paths["datadir"], source), nil
 }
 
-// TryLogin logs in at the source; see mysql.TryLogin.
+// TryLogin tests a login at the source; see [mysql.TryLogin].
 func (LiveServer) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	return mysql.TryLogin(ctx, source)
 }
 
-// OffersTLS asks the source; see mysql.OffersTLS.
+// OffersTLS reports whether the source supports TLS; see [mysql.OffersTLS].
 func (LiveServer) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
 	return mysql.OffersTLS(ctx, source)
 }

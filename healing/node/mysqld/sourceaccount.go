@@ -13,8 +13,13 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// sourceAccount is the content of the file at sourceAccountPath. A promotion removes the account
-// from the server, and the former primary, which never had one, needs it to rejoin.
+// PasswordPath returns the file in which a rebuild saves the replication password after the test start, in case
+// another sidecar process has to resume it. The file is separate from the journal, only the sidecar can read it, and
+// it is deleted when the rebuild ends.
+func PasswordPath(stateDir string) string { return filepath.Join(stateDir, "attach.secret") }
+
+// sourceAccount is the replication account, as stored in the file at sourceAccountPath. A promotion removes the
+// account from this server's settings, but the former primary, which never had one, needs it to rejoin.
 type sourceAccount struct {
 	User     string `json:"user"`
 	Password string `json:"password"` //nolint:gosec // the file has mode 0600
@@ -36,8 +41,8 @@ func saveSourceAccount(stateDir string, source mysql.SourceConfig) error {
 	return statedir.Store(sourceAccountPath(stateDir), sourceAccount{source.User, source.Password.Reveal()})
 }
 
-// SavedSourceAccount is the account with which this node's server last replicated; the zero Login if
-// none was saved.
+// SavedSourceAccount returns the account with which this node's server last replicated, or the zero Login if none was
+// saved.
 func SavedSourceAccount(stateDir string) (mysql.Login, error) {
 	path := sourceAccountPath(stateDir)
 	content, err := safefile.ReadConfigFile(path)
@@ -47,6 +52,7 @@ func SavedSourceAccount(stateDir string) (mysql.Login, error) {
 	if err != nil {
 		return mysql.Login{}, err
 	}
+
 	var account sourceAccount
 	if json.Unmarshal(content, &account) != nil { // its error may quote the password
 		return mysql.Login{}, fmt.Errorf("%s is damaged", path)

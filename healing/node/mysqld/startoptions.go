@@ -29,7 +29,8 @@ func ReadStartOptions(ctx context.Context, machine Machine, command sandbox.Comm
 	}
 
 	options := StartOptions{Files: files, Args: command.Args}
-	if dir.Path == "" || slices.Contains(command.Args, "--no-defaults") || options.Values()["persisted_globals_load"] == "OFF" {
+	ignoresPersisted := slices.Contains(command.Args, "--no-defaults") || options.Values()["persisted_globals_load"] == "OFF"
+	if dir.Path == "" || ignoresPersisted {
 		return options, nil
 	}
 
@@ -75,8 +76,8 @@ var neededSettings = []model.LostSetting{
 	{Name: "sync_binlog", Wanted: "1", Effect: "a power failure could lose its last commits"},
 }
 
-// LostSettings returns the settings that the live server has, and that its next start would undo: because only SET
-// GLOBAL has set them, or because an option has changed since.
+// LostSettings returns the needed settings that the live server has, but would lose at its next start. That happens if
+// only SET GLOBAL has set them, or if an option has been changed since the last start.
 func (m *Instance) LostSettings(ctx context.Context, obs state.Observation) ([]model.LostSetting, error) {
 	options, err := m.startOptions(ctx, obs)
 	if err != nil {
@@ -92,7 +93,8 @@ func (m *Instance) LostSettings(ctx context.Context, obs state.Observation) ([]m
 // LostSettings returns the needed settings that a server with these variables would lose by starting with o.
 func (o StartOptions) LostSettings(obs state.Observation, variables map[string]string) (lost []model.LostSetting) {
 	running := map[string]bool{"log_bin": obs.LogBin, "log_slave_updates": obs.LogBin && obs.LogUpdates}
-	values, defaults := o.Values(), Defaults(obs)
+	values := o.Values()
+	defaults := Defaults(obs)
 	persisted := sandbox.ParseOptions(o.Persisted)
 
 	for _, setting := range neededSettings {
@@ -101,8 +103,8 @@ func (o StartOptions) LostSettings(obs state.Observation, variables map[string]s
 			continue // any other value is the name of the log
 		}
 
-		hasIt := running[setting.Name] || strings.EqualFold(variables[setting.Name], setting.Wanted)
-		if hasIt && !strings.EqualFold(next, sandbox.ParseValue(setting.Wanted)) {
+		isInEffect := running[setting.Name] || strings.EqualFold(variables[setting.Name], setting.Wanted)
+		if isInEffect && !strings.EqualFold(next, sandbox.ParseValue(setting.Wanted)) {
 			setting.Next = next
 			setting.Persisted = persisted[setting.Name] != ""
 			lost = append(lost, setting)
@@ -136,5 +138,11 @@ func (m *Instance) commandLine(ctx context.Context, obs state.Observation) (sand
 	if err != nil {
 		return sandbox.CommandLine{}, datadir.Ref{}, err
 	}
-	return sandbox.CommandLine{Prefix: program.Prefix, Args: program.Args, UID: dir.UID, GID: dir.GID}, dir.Ref, nil
+
+	return sandbox.CommandLine{
+		Prefix: program.Prefix,
+		Args:   program.Args,
+		UID:    dir.UID,
+		GID:    dir.GID,
+	}, dir.Ref, nil
 }

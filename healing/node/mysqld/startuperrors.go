@@ -10,42 +10,51 @@ import (
 	"resilver/healing/node/service"
 )
 
-// StartupErrors is why a server that was started since then did not come up, in its own
-// words: the errors that it logged after its last start. They are in the file of
-// log_error, or where its manager has put its standard error; empty where neither
-// can be read. Of a server that has ended the last line counts where none is an error;
-// one that is still starting has only come that far.
-func (m *Instance) StartupErrors(ctx context.Context, datadir, logError string, since time.Time, ended bool) string {
+// StartupErrors returns the errors that mysqld has logged since its last start, to explain why it did not come up. It
+// returns "" if the log cannot be read. logError is the value of log_error, and since is a time before that start.
+//
+// If mysqld has exited without logging an error, the result is the last line of its log. If it is still starting,
+// that line only shows its progress, and is not returned.
+func (m *Instance) StartupErrors(ctx context.Context, datadir, logError string, since time.Time, exited bool) string {
 	log := m.logSinceLastStart(ctx, datadir, logError, since)
-	if ended {
+	if exited {
 		return sandbox.FailureSummary(log)
 	}
 	return sandbox.Errors(log)
 }
 
-// logSinceLastStart is what it has logged since its last start, as far as that is at hand.
+// logTailer is a service manager that captures mysqld's standard error.
+type logTailer interface {
+	LogTail(ctx context.Context, since time.Time) string
+}
+
+// logSinceLastStart returns the end of what mysqld has logged since its last start, or "" if that is not available.
+// It reads the file in logError, or asks the service manager if mysqld logs to standard error.
 func (m *Instance) logSinceLastStart(ctx context.Context, datadir, logError string, since time.Time) string {
-	if logError != "" && logError != "stderr" && logError != "/dev/stderr" { // which here is ours
+	// Opening /dev/stderr here would yield the sidecar's standard error, not mysqld's.
+	logsToFile := logError != "" && logError != "stderr" && logError != "/dev/stderr"
+	if logsToFile {
 		if !filepath.IsAbs(logError) {
 			logError = filepath.Join(datadir, logError)
 		}
 		return afterLastStart(service.Tail(logError))
 	}
-	if manager, ok := m.Service.(interface {
-		LogTail(ctx context.Context, since time.Time) string
-	}); ok {
-		return afterLastStart(manager.LogTail(ctx, since))
+
+	if tailer, ok := m.Service.(logTailer); ok {
+		return afterLastStart(tailer.LogTail(ctx, since))
 	}
 	return ""
 }
 
-// startupLinePattern is the line that each start of a server begins with.
+// startupLinePattern matches the line that mysqld logs at the beginning of each start.
 var startupLinePattern = regexp.MustCompile(`(?i)start(?:ing|ed)\b.* as process \d+`)
 
-// afterLastStart is what of a log comes after its last start.
+// afterLastStart returns the part of an error log after the last startup line, or all of it if there is no such line.
 func afterLastStart(log string) string {
-	if all := startupLinePattern.FindAllStringIndex(log, -1); len(all) > 0 {
-		log = log[all[len(all)-1][1]:]
+	matches := startupLinePattern.FindAllStringIndex(log, -1)
+	if len(matches) == 0 {
+		return log
 	}
-	return log
+	endOfLastMatch := matches[len(matches)-1][1]
+	return log[endOfLastMatch:]
 }

@@ -25,16 +25,21 @@ type OptionSource interface {
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 }
 
-// ValidateOptions checks the options of a command line for a running server. If it returns the name of an option, that
-// one is valid, but mysqld could not check those after it.
+// ValidateOptions has mysqld check the options of a command line, with the plugins of the running server. A non-empty
+// stoppedAt names an option that is valid, but after which mysqld could not check any further.
 func ValidateOptions(ctx context.Context, server OptionSource, command sandbox.CommandLine, flavor string) (stoppedAt string, err error) {
 	extensions, pluginsErr := server.Extensions(ctx)
 	err = sandbox.ValidateOptions(ctx, command, flavor, extensions.PluginLoadOptions())
 
+	rejected, isOptionError := errors.AsType[*sandbox.OptionError](err)
+	if !isOptionError || !rejected.Unknown {
+		return "", err
+	}
+
 	// The validation loads no components, whose variables have a dot, and no plugins if the account may not list them.
-	// The live server then has the last word.
-	rejected, ok := errors.AsType[*sandbox.OptionError](err)
-	if !ok || !rejected.Unknown || pluginsErr == nil && !strings.Contains(rejected.Name, ".") {
+	// So such an option is accepted if the running server has a variable of that name.
+	mayNotBeLoaded := pluginsErr != nil || strings.Contains(rejected.Name, ".")
+	if !mayNotBeLoaded {
 		return "", err
 	}
 	if known, _ := server.Variables(ctx, rejected.Name); len(known) == 0 {

@@ -10,33 +10,37 @@ import (
 
 func verifiedSeriesPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
 
-// VerifiedSeries are the series of servers on which a copy was rehearsed on this node.
+// VerifiedSeries returns the release series of mysqld for which a clone has been test-started successfully on this node.
 func (m *Instance) VerifiedSeries() model.VerifiedSeries {
-	var p model.VerifiedSeries
-	if _, err := statedir.Load(verifiedSeriesPath(m.StateDir), &p); err != nil {
+	var verified model.VerifiedSeries
+	if _, err := statedir.Load(verifiedSeriesPath(m.StateDir), &verified); err != nil {
 		m.Logger.Warn("cannot read earlier drill results; the next drill will replace them", "error", err)
 	}
-	return p
+	return verified
 }
 
-// MarkSeriesVerified notes that the rebuild of that id has shown it for the server that runs. What the
-// tests run on needs no proof.
-func (m *Instance) MarkSeriesVerified(id string) {
+// MarkSeriesVerified records that a rebuild has test-started a clone with the running server's release series. It
+// keeps an earlier record of that series. A series that resilver's own tests cover needs no record.
+func (m *Instance) MarkSeriesVerified(rebuildID string) {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Observation.Flavor == "" {
 		m.Logger.Warn("cannot record the successful test-start: the server's release series is unknown", "error", err)
 		return
 	}
+
 	flavor, version := last.Observation.Flavor, last.Observation.VersionNumber
-	name, p := series.Name(flavor, version), m.VerifiedSeries()
-	if tested, _ := series.SupportOf(flavor, version); tested || p[name] != "" {
+	name := series.Name(flavor, version)
+	verified := m.VerifiedSeries()
+	tested, _ := series.SupportOf(flavor, version)
+	if tested || verified[name] != "" {
 		return
 	}
-	if p == nil {
-		p = model.VerifiedSeries{}
+
+	if verified == nil {
+		verified = model.VerifiedSeries{}
 	}
-	p[name] = id
-	if err := statedir.Store(verifiedSeriesPath(m.StateDir), p); err != nil {
+	verified[name] = rebuildID
+	if err := statedir.Store(verifiedSeriesPath(m.StateDir), verified); err != nil {
 		m.Logger.Warn("cannot save the drill result; the drill must be repeated", "error", err)
 	}
 }

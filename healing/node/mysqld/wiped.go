@@ -15,98 +15,106 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// WipeMarker is what the next rebuild of a node without data goes by: what its
-// server was. It counts only while that very placeholder is in the datadir's place.
-// Where state_dir is lost, too, only the marker is left, and an operator has to make the replica anew.
+// WipeMarker holds the state that a wiped node's server had before the wipe, for the next rebuild. It is valid only
+// while the placeholder that it names is the live datadir. If state_dir is lost as well, only the no-start marker in
+// the placeholder remains, and an operator has to set the replica up from scratch.
 type WipeMarker struct {
 	model.Wiped
-	Placeholder datadir.Ref `json:"husk"` // at the path of the datadir
+	Placeholder datadir.Ref `json:"husk"` // has the path of the datadir
 	LastSeen    LastSeen    `json:"last"`
 }
 
-// WipeMarkerPath is where that is written down.
+// WipeMarkerPath returns the path of the file that stores the WipeMarker.
 func WipeMarkerPath(stateDir string) string { return filepath.Join(stateDir, "wiped.json") }
 
-// ReadWipeMarker reads the note of the placeholder that is live, nil where there are data.
+// ReadWipeMarker returns the stored marker if its placeholder is still the live datadir, and nil otherwise.
 func ReadWipeMarker(stateDir string) (*WipeMarker, error) {
-	note := new(WipeMarker)
-	if there, err := statedir.Load(WipeMarkerPath(stateDir), note); err != nil || !there {
+	marker := new(WipeMarker)
+	if exists, err := statedir.Load(WipeMarkerPath(stateDir), marker); err != nil || !exists {
 		return nil, err
 	}
-	live, err := datadir.RefOf(note.Placeholder.Path)
+
+	live, err := datadir.RefOf(marker.Placeholder.Path)
 	if err != nil {
 		return nil, fmt.Errorf("inspect the wiped datadir: %w", err)
 	}
-	if live.Ino != note.Placeholder.Ino { // the device may have another number after a reboot
+	if live.Ino != marker.Placeholder.Ino { // the device number is not compared, because a reboot may change it
 		return nil, nil
 	}
-	is, err := swap.IsPlaceholder(service.DataHomeDir(live.Path, note.LastSeen.Paths))
-	if errors.Is(err, fs.ErrNotExist) { // in the middle of a swap
+
+	isPlaceholder, err := swap.IsPlaceholder(service.DataHomeDir(live.Path, marker.LastSeen.Paths))
+	if errors.Is(err, fs.ErrNotExist) { // a swap is in progress
 		return nil, nil
 	}
-	if err != nil || !is {
+	if err != nil || !isPlaceholder {
 		return nil, err
 	}
-	note.Placeholder = live
-	return note, nil
+
+	marker.Placeholder = live
+	return marker, nil
 }
 
-// RemoveWipeMarkerIfStale removes the note once the node has data. Where there is no system tablespace at all
-// its volume may not be mounted yet; and a note that cannot be read is kept for who looks.
+// RemoveWipeMarkerIfStale removes the wipe marker if the node has data again, and reports whether a marker remains.
 func RemoveWipeMarkerIfStale(stateDir string) (kept bool, err error) {
-	var note WipeMarker
-	there, err := statedir.Load(WipeMarkerPath(stateDir), &note)
-	if !there {
+	var marker WipeMarker
+	exists, err := statedir.Load(WipeMarkerPath(stateDir), &marker)
+	if !exists {
 		return false, nil
 	}
-	bare := true
-	if err == nil {
-		bare, err = swap.IsPlaceholder(service.DataHomeDir(note.Placeholder.Path, note.LastSeen.Paths))
+	if err != nil {
+		return true, nil //nolint:nilerr // an unreadable marker is kept for the operator to examine
 	}
-	if bare || err != nil {
-		return true, nil //nolint:nilerr // see above
+
+	isPlaceholder, err := swap.IsPlaceholder(service.DataHomeDir(marker.Placeholder.Path, marker.LastSeen.Paths))
+	if isPlaceholder || err != nil {
+		return true, nil //nolint:nilerr // if the system tablespace is missing, its volume may not be mounted yet
 	}
 	return false, statedir.Remove(WipeMarkerPath(stateDir))
 }
 
-// Wiped is who removed this node's data, nil where there are data, or where
-// that cannot be told.
+// Wiped returns the record of the wipe that has removed this node's data. It returns nil if the node has data, or if
+// that cannot be determined.
 func (m *Instance) Wiped() *model.Wiped {
-	note, err := ReadWipeMarker(m.StateDir)
+	marker, err := ReadWipeMarker(m.StateDir)
 	if err != nil {
 		m.Logger.Warn("cannot determine whether this node was wiped", "error", err)
-	}
-	if err != nil || note == nil {
 		return nil
 	}
-	return &note.Wiped
+	if marker == nil {
+		return nil
+	}
+	return &marker.Wiped
 }
 
-// LastSeen is what was last known of the server, with the password for its source
-// where its files tell it; of one that was wiped, with the password that was kept.
+// LastSeen returns the server's last known state, with the replication password if that is available on disk. For a
+// wiped node, it returns the state and the password that the wipe has saved.
 func (m *Instance) LastSeen() (LastSeen, error) {
-	note, err := ReadWipeMarker(m.StateDir)
+	marker, err := ReadWipeMarker(m.StateDir)
 	if err != nil {
 		return LastSeen{}, err
 	}
-	if note == nil {
+	if marker == nil {
 		return m.lastSeenWithPassword()
 	}
-	last := note.LastSeen
+
+	last := marker.LastSeen
 	last.Wiped = true
-	if b, err := os.ReadFile(PasswordPath(m.StateDir)); err == nil && last.Source != nil {
+	password, err := os.ReadFile(PasswordPath(m.StateDir))
+	if err == nil && last.Source != nil {
 		source := *last.Source
-		source.Password = secret.New(string(b))
+		source.Password = secret.New(string(password))
 		last.Source = &source
 	}
 	return last, nil
 }
 
+// lastSeenWithPassword returns the last known state. For MariaDB, it adds the replication password from master.info.
 func (m *Instance) lastSeenWithPassword() (LastSeen, error) {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Source == nil || last.Observation.Flavor != "mariadb" {
 		return last, err
 	}
+
 	source := withMasterInfoPassword(last.Datadir, *last.Source)
 	last.Source = &source
 	return last, nil
