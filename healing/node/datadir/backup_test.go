@@ -13,29 +13,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUpBackup is a staged copy and a directory for backups, on the same file system
-// or another.
-func setUpBackup(t *testing.T, elsewhere bool) (StagingArea, BackupOptions) {
+// setUpBackup creates a staged clone and a directory for backups, on the same file system or on another one.
+func setUpBackup(t *testing.T, otherFileSystem bool) (StagingArea, BackupOptions) {
 	t.Helper()
-	p, base := setUp(t)
-	newDatadir(t, p.Path(NameNew), "new")
-	if elsewhere {
+	staging, base := setUp(t)
+	newDatadir(t, staging.Path(NameNew), "new")
+	if otherFileSystem {
 		var err error
 		if base, err = os.MkdirTemp("/dev/shm", "resilver-test-"); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = os.RemoveAll(base) })
 	}
-	into := filepath.Join(base, "backups")
-	must(t, os.Mkdir(into, 0o755))
-	ref, err := ResolveBackupDir(into, []string{base})
+	backupDir := filepath.Join(base, "backups")
+	must(t, os.Mkdir(backupDir, 0o755))
+	ref, err := ResolveBackupDir(backupDir, []string{base})
 	must(t, err)
-	copied := mustRef(t, p.Path(NameNew))
-	if (ref.Dev != copied.Dev) != elsewhere {
+	clone := mustRef(t, staging.Path(NameNew))
+	if (ref.Dev != clone.Dev) != otherFileSystem {
 		t.Fatal("/dev/shm is on the same file system as the temporary directory: the copy is not tried")
 	}
-	return p, BackupOptions{Dir: ref, ID: "r1", Copy: copied, Exclude: []string{"auto.cnf", "*.pem", "d?"}, MinFree: func(int64) int64 { return 0 },
-		Manifest: func([]File) ([]byte, error) { return []byte("{}"), nil }, Failpoint: func(string) {}}
+
+	return staging, BackupOptions{
+		Dir:       ref,
+		ID:        "r1",
+		Copy:      clone,
+		Exclude:   []string{"auto.cnf", "*.pem", "d?"},
+		MinFree:   func(int64) int64 { return 0 },
+		Manifest:  func([]File) ([]byte, error) { return []byte("{}"), nil },
+		Failpoint: func(string) {},
+	}
 }
 
 func TestSaveBackupWritesDataAndManifest(t *testing.T) {
@@ -69,7 +76,7 @@ func TestSaveBackupWritesDataAndManifest(t *testing.T) {
 			t.Error("the live datadir has changed")
 		}
 		must(t, p.Discard(k.Copy))
-		must(t, RemovePartialBackup(k.Dir, k.ID)) // nothing is left to drop, and what is kept stays
+		must(t, RemovePartialBackup(k.Dir, k.ID)) // must not remove the completed backup
 		if !exists(filepath.Join(path, "manifest.json")) {
 			t.Error("the backup is gone")
 		}
@@ -81,8 +88,7 @@ func TestSaveBackupWritesDataAndManifest(t *testing.T) {
 	}
 }
 
-// TestFailedBackupLeavesNothingAfterCleanup: whatever ends it leaves no backup of that name, and
-// nothing that RemovePartialBackup does not remove.
+// Whatever makes SaveBackup fail, no backup gets the final name, and RemovePartialBackup removes all that is left.
 func TestFailedBackupLeavesNothingAfterCleanup(t *testing.T) {
 	gone := errors.New("no manifest")
 	for name, spoil := range map[string]func(*testing.T, *BackupOptions) context.Context{
@@ -95,11 +101,11 @@ func TestFailedBackupLeavesNothingAfterCleanup(t *testing.T) {
 			cancel()
 			return ctx
 		},
-		"a link in it": func(t *testing.T, k *BackupOptions) context.Context {
+		"symbolic link in the clone": func(t *testing.T, k *BackupOptions) context.Context {
 			must(t, os.Symlink("/etc/passwd", filepath.Join(k.Copy.Path, "zz")))
 			return t.Context()
 		},
-		"a pipe in it": func(t *testing.T, k *BackupOptions) context.Context {
+		"FIFO in the clone": func(t *testing.T, k *BackupOptions) context.Context {
 			must(t, mkfifo(filepath.Join(k.Copy.Path, "zz")))
 			return t.Context()
 		},
@@ -154,7 +160,7 @@ func TestSaveBackupRefusesUnsuitableDestination(t *testing.T) {
 	}
 }
 
-// TestSaveBackupRefusesLiveDatadir, by whatever name it is asked to.
+// SaveBackup refuses the live datadir even under the path of the staged clone.
 func TestSaveBackupRefusesLiveDatadir(t *testing.T) {
 	p, k := setUpBackup(t, false)
 	live := snapshot(t, p.Live.Path)

@@ -22,8 +22,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// datadirOwner returns a user that is not the tests' own where they run as root, so
-// that ownership is really exercised.
+// datadirOwner returns the owner of the tests' datadirs. If the tests run as root, that is another user, so that
+// ownership is really tested.
 func datadirOwner() (uid, gid int) {
 	if os.Geteuid() == 0 && os.Getenv(mountVariable) != "user" {
 		return 1, 1
@@ -31,7 +31,7 @@ func datadirOwner() (uid, gid int) {
 	return os.Geteuid(), os.Getegid()
 }
 
-// otherUser returns a third user, where that is possible.
+// otherUser returns a third user if the tests run as root, and the current user otherwise.
 func otherUser() (uid, gid int) {
 	if os.Geteuid() == 0 {
 		return 7, 7
@@ -57,12 +57,13 @@ func writeFile(t testingT, path, text string) {
 	must(t, os.WriteFile(path, []byte(text), 0o640))
 }
 
-// newDatadir makes what looks like a datadir, owned by owner().
+// newDatadir creates a minimal datadir that belongs to datadirOwner. Each of its files contains tag.
 func newDatadir(t testingT, path, tag string) {
 	t.Helper()
 	writeFile(t, filepath.Join(path, "ibdata1"), tag)
 	writeFile(t, filepath.Join(path, "mysql.ibd"), tag)
 	writeFile(t, filepath.Join(path, "db", "t.ibd"), tag)
+
 	uid, gid := datadirOwner()
 	must(t, filepath.WalkDir(path, func(p string, _ fs.DirEntry, err error) error {
 		if err != nil {
@@ -73,11 +74,10 @@ func newDatadir(t testingT, path, tag string) {
 	must(t, os.Chmod(path, 0o750))
 }
 
-// noRaceExitDelay has a child that was built with the race detector end without its
-// second of waiting.
+// noRaceExitDelay stops a child process that was built with the race detector from sleeping for a second at exit.
 const noRaceExitDelay = "GORACE=atexit_sleep_ms=0"
 
-// setUp makes a live datadir and its prepared place in a directory of its own.
+// setUp creates a live datadir and its staging area in a temporary directory, and also returns that directory.
 func setUp(t *testing.T) (StagingArea, string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
@@ -86,17 +86,18 @@ func setUp(t *testing.T) (StagingArea, string) {
 	return setUpIn(t, base), base
 }
 
+// setUpIn creates the live datadir base/mysql and its staging area.
 func setUpIn(t *testing.T, base string) StagingArea {
 	t.Helper()
-	d := filepath.Join(base, "mysql")
-	newDatadir(t, d, "old")
-	p, err := StagingAreaFor(d, "")
+	live := filepath.Join(base, "mysql")
+	newDatadir(t, live, "old")
+	staging, err := StagingAreaFor(live, "")
 	must(t, err)
-	must(t, p.Prepare())
-	return p
+	must(t, staging.Prepare())
+	return staging
 }
 
-// snapshot describes a tree: every path with type, owner, mode and content.
+// snapshot returns a listing of a tree, with the type, mode, owner and content of every path.
 func snapshot(t testingT, root string) string {
 	t.Helper()
 	var b strings.Builder
@@ -108,6 +109,7 @@ func snapshot(t testingT, root string) string {
 		if err := unix.Lstat(path, &st); err != nil {
 			return err
 		}
+
 		rel, _ := filepath.Rel(root, path)
 		fmt.Fprintf(&b, "%s %o %d:%d", rel, st.Mode, st.Uid, st.Gid)
 		switch {
@@ -139,6 +141,7 @@ func mustRef(t testingT, path string) Ref {
 	return ref
 }
 
+// wantError fails the test unless the message of err contains text.
 func wantError(t testingT, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
@@ -146,7 +149,7 @@ func wantError(t testingT, err error, text string) {
 	}
 }
 
-// exchangeDatadirs has the copy in new and the live datadir change places, and returns the old one.
+// exchangeDatadirs swaps the staged clone with the live datadir, and returns the Ref of the old datadir.
 func exchangeDatadirs(t testingT, p StagingArea) Ref {
 	t.Helper()
 	must(t, unix.Renameat2(unix.AT_FDCWD, p.Live.Path, unix.AT_FDCWD, p.Path(NameNew), unix.RENAME_EXCHANGE))

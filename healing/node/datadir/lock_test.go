@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockVariable makes the test binary a child that locks that datadir.
+// lockVariable is the environment variable that makes the test binary run holdLock on the datadir that it names.
 const lockVariable = "RESILVER_TEST_LOCK"
 
-// holdLock is a child that takes the lock as InnoDB does, says so, and waits
-// for the end of its input.
+// holdLock runs in a child process. It locks ibdata1 as InnoDB does, prints "locked", and exits when its standard
+// input is closed. It exits with status 3 if it cannot get the lock.
 func holdLock(datadir string) {
 	f, err := os.OpenFile(filepath.Join(datadir, "ibdata1"), os.O_RDWR, 0)
 	if err == nil {
@@ -69,8 +69,7 @@ func TestInUseErrorNamesLockHolder(t *testing.T) {
 	}
 }
 
-// TestLockPreventsServerStart: the lock refuses another process's lock as InnoDB
-// takes it, survives looking at the file here, and an exchange.
+// The lock blocks a process that locks as InnoDB does. It survives reading the file in this process, and a swap.
 func TestLockPreventsServerStart(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
@@ -103,7 +102,7 @@ func TestLockPreventsServerStart(t *testing.T) {
 	}
 }
 
-// lockStatus asks holder of a datadir by path.
+// lockStatus calls lockHolder for the datadir at a path.
 func lockStatus(datadir string) (held bool, pid int, err error) {
 	err = withResolvedDir(datadir, func(dir *asuser.Dir) error {
 		pid, held, err = lockHolder(dir)

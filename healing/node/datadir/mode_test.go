@@ -11,8 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestVerifyModeFailsWithoutSetgidCapability: a set-group-ID datadir is refused before anything is copied
-// by a process that cannot make another one like it.
+// A process that cannot create a set-group-ID directory refuses such a datadir before it clones anything.
 func TestVerifyModeFailsWithoutSetgidCapability(t *testing.T) {
 	p, base := setUp(t)
 	must(t, unix.Chmod(p.Live.Path, 0o2750))
@@ -22,7 +21,7 @@ func TestVerifyModeFailsWithoutSetgidCapability(t *testing.T) {
 	if os.Geteuid() == 0 {
 		refused := make(chan error)
 		go func() {
-			runtime.LockOSThread() // for good: the thread ends with the goroutine
+			runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 			if err := dropCapability(unix.CAP_FSETID); err != nil {
 				refused <- err
 				return
@@ -40,7 +39,7 @@ func TestVerifyModeFailsWithoutSetgidCapability(t *testing.T) {
 	}
 }
 
-// dropCapability takes one from this thread.
+// dropCapability removes a capability from the current thread's effective set.
 func dropCapability(c uint) error {
 	head := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var sets [2]unix.CapUserData

@@ -13,12 +13,12 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// mountVariable says to a test that it runs in a mount namespace of its own,
-// and whether it is "root" there or a "user" that was made it.
+// mountVariable is the environment variable that tells a test that it runs in its own mount namespace. Its value is
+// "root", or "user" for an ordinary user who is mapped to root.
 const mountVariable = "RESILVER_TEST_MOUNTS"
 
-// inMountNamespace runs the test that calls it once more, in a process that may mount
-// what it likes, and says in which of the two it is.
+// inMountNamespace reports whether the test runs in its own mount namespace. If not, it runs the test again in a child
+// process that does, and returns false.
 func inMountNamespace(t *testing.T) bool {
 	t.Helper()
 	testtier.Integration(t)
@@ -42,8 +42,8 @@ func inMountNamespace(t *testing.T) bool {
 	return false
 }
 
-// baseForMounts is a directory that is removed once this process is gone, and
-// what it has mounted with it.
+// baseForMounts creates a directory for mount points. The parent test removes it after this process, and with it the
+// mounts, have gone.
 func baseForMounts(t *testing.T) string {
 	t.Helper()
 	base, err := os.MkdirTemp("", "")
@@ -54,14 +54,14 @@ func baseForMounts(t *testing.T) string {
 	return base
 }
 
-// mountTmpfs puts a new file system at a path until the test ends.
+// mountTmpfs mounts a new file system at path, until the process exits.
 func mountTmpfs(t testingT, path string) {
 	t.Helper()
 	must(t, os.MkdirAll(path, 0o755))
 	must(t, unix.Mount("tmpfs", path, "tmpfs", 0, "mode=0750,size=64m"))
 }
 
-// newMountedDatadir makes a datadir that is a mount point, with a copy in its area.
+// newMountedDatadir creates a datadir that is a mount point, with a clone in its staging area.
 func newMountedDatadir(t testingT, d string) StagingArea {
 	t.Helper()
 	mountTmpfs(t, d)
@@ -78,8 +78,7 @@ func newMountedDatadir(t testingT, d string) StagingArea {
 	return p
 }
 
-// TestMountPointLayoutsAreAcceptedOrRefused: what is a mount point, and what is refused, on
-// real mounts.
+// This test uses real mounts.
 func TestMountPointLayoutsAreAcceptedOrRefused(t *testing.T) {
 	if !inMountNamespace(t) {
 		return
@@ -116,8 +115,7 @@ func TestMountPointLayoutsAreAcceptedOrRefused(t *testing.T) {
 			t.Errorf("%s: its own area by name: %v", name, err)
 		}
 	}
-	// A bound directory is on the device of its neighbours, and yet nothing
-	// goes from one to the other.
+	// A bind mount has the same device as its neighbours, but files still cannot be renamed between them.
 	must(t, os.Mkdir(at("beside"), 0o755))
 	if err := VerifyMove(at("bound"), at("beside")); err == nil {
 		t.Error("something was moved across a mount")
@@ -134,7 +132,7 @@ func TestMountPointLayoutsAreAcceptedOrRefused(t *testing.T) {
 		wantError(t, err, c.text)
 		var place *LayoutError
 		if !errors.As(err, &place) {
-			t.Errorf("%s: %v is not a *PlaceError", c.datadir, err)
+			t.Errorf("%s: %v is not a *LayoutError", c.datadir, err)
 		}
 	}
 }

@@ -11,9 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestApplyOwnershipChownsWholeTree: X19 and R29, everything in the copy, its top
-// directory included, has the live datadir's owner, and the live one keeps
-// its own.
+// Everything in the clone, including its top directory, gets the live datadir's owner. The live datadir is unchanged.
 func TestApplyOwnershipChownsWholeTree(t *testing.T) {
 	p, _ := setUp(t)
 	must(t, os.Chmod(p.Live.Path, 0o711))
@@ -41,11 +39,11 @@ func TestApplyOwnershipChownsWholeTree(t *testing.T) {
 		}
 	}
 	if after := snapshot(t, p.Live.Path); after != liveBefore {
-		t.Errorf("R29: the live datadir changed:\n%s", after)
+		t.Errorf("the live datadir changed:\n%s", after)
 	}
 }
 
-// countdownContext is a context that ends once it has been looked at so often.
+// countdownContext is a context that counts as cancelled after checksLeft calls of Err.
 type countdownContext struct {
 	context.Context
 	checksLeft *int
@@ -54,14 +52,15 @@ type countdownContext struct {
 var errCancelled = errors.New("the lease is over")
 
 func (c countdownContext) Err() error {
-	if *c.checksLeft--; *c.checksLeft < 0 {
+	*c.checksLeft--
+	if *c.checksLeft < 0 {
 		return errCancelled
 	}
 	return nil
 }
 
-// TestApplyOwnershipStopsWhenCancelled: wherever in the tree it is, nothing more is given
-// away, and what was left half given is finished by the next call.
+// Wherever in the tree the cancellation comes, no further entry changes its owner, and the next call completes the
+// work.
 func TestApplyOwnershipStopsWhenCancelled(t *testing.T) {
 	p, _ := setUp(t)
 	staged := p.Path(NameNew)
@@ -170,7 +169,7 @@ func TestApplyOwnershipRefusesUnsafeFiles(t *testing.T) {
 		"preserved pipe": {func(t *testing.T, p StagingArea, _ string) {
 			must(t, unix.Mkfifo(filepath.Join(p.Live.Path, "ca.pem"), 0o600))
 		}, []string{"*.pem"}, "not a regular file"},
-		"preserved data": {func(t *testing.T, p StagingArea, _ string) {
+		"preserved file is too large": {func(t *testing.T, p StagingArea, _ string) {
 			must(t, os.Truncate(filepath.Join(p.Live.Path, "ibdata1"), MaxSmallFileBytes+1))
 		}, []string{"ibdata*"}, "exceeds the size limit"},
 		"path as pattern": {func(*testing.T, StagingArea, string) {}, []string{"../*"}, "invalid file name pattern"},
@@ -183,7 +182,7 @@ func TestApplyOwnershipRefusesUnsafeFiles(t *testing.T) {
 			writeFile(t, victim, "precious")
 			before := snapshot(t, victim)
 			c.plant(t, p, victim)
-			// What it would refuse of the live datadir can be known before.
+			// CanPreserve reports the problems in the live datadir in advance.
 			live := snapshot(t, p.Live.Path)
 			if early := CanPreserve(p.Live, c.preserve); c.preserve == nil {
 				must(t, early)
@@ -206,8 +205,7 @@ func TestApplyOwnershipRefusesLiveDatadir(t *testing.T) {
 	wantError(t, ApplyOwnership(t.Context(), p.Live.Ref, p.Live, nil), "live datadir")
 }
 
-// TestApplyOwnershipCopiesSELinuxLabel writes a label where the kernel lets us; elsewhere it
-// sees that its absence is no error.
+// If the kernel does not allow setting a label, this test checks that a missing label is not an error.
 func TestApplyOwnershipCopiesSELinuxLabel(t *testing.T) {
 	p, _ := setUp(t)
 	const label = "system_u:object_r:mysqld_db_t:s0"
@@ -231,9 +229,8 @@ func TestApplyOwnershipCopiesSELinuxLabel(t *testing.T) {
 	}
 }
 
-// TestApplyOwnershipPreservesSubdirectories: files of directories inside the datadir come along, and
-// directories to write to are made, each with owner and mode; nothing else of them
-// is copied, and no link is followed.
+// Preserved files in subdirectories are copied, and output directories are created, each with its owner and mode.
+// Nothing else in those directories is copied, and no link is followed.
 func TestApplyOwnershipPreservesSubdirectories(t *testing.T) {
 	p, base := setUp(t)
 	live, staged := p.Live.Path, p.Path(NameNew)

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// quarantineLiveDatadir puts the live datadir into quarantine, as a rebuild does.
-func quarantineLiveDatadir(t *testing.T, p StagingArea, id string, served *ServerState, begin time.Time) Quarantined {
+// quarantineLiveDatadir replaces and quarantines the live datadir as a rebuild does, backdated to begin.
+func quarantineLiveDatadir(t *testing.T, p StagingArea, id string, serverState *ServerState, begin time.Time) Quarantined {
 	t.Helper()
 	newDatadir(t, p.Path(NameNew), id)
-	_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchangeDatadirs(t, p), ServerState: served})
+	_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchangeDatadirs(t, p), ServerState: serverState})
 	must(t, err)
 	setQuarantinedSince(t, p, id, begin)
 	kept, err := p.Quarantined()
@@ -21,12 +21,11 @@ func quarantineLiveDatadir(t *testing.T, p StagingArea, id string, served *Serve
 	return kept[0]
 }
 
-// TestMarkForDeletionRefusesDatadirThatMayBeNeeded: whatever speaks against it, the newest old datadir
-// stays as it is, and so do all others.
+// After each refusal, Prune keeps the newest old datadir and all others.
 func TestMarkForDeletionRefusesDatadirThatMayBeNeeded(t *testing.T) {
 	now := time.Now()
 	day := 24 * time.Hour
-	judged := func(only string) *ServerState {
+	checked := func(only string) *ServerState {
 		return &ServerState{Executed: "a:1-9", UniqueDataChecked: true, UniqueData: only}
 	}
 	for name, c := range map[string]struct {
@@ -35,17 +34,17 @@ func TestMarkForDeletionRefusesDatadirThatMayBeNeeded(t *testing.T) {
 		spoil  func(p StagingArea, k *Quarantined)
 		why    string
 	}{
-		"too young":            {judged(""), day - time.Minute, nil, ", less than"},
-		"from the future":      {judged(""), -time.Hour, nil, ", less than"},
-		"local objects":        {judged("objects that existed on no other node: a.b"), 9 * day, nil, "only copy of some data: objects that existed on no other node: a.b"},
-		"of a dead server":     {nil, 9 * day, nil, "only copy"},
-		"by an older resilver": {&ServerState{Executed: "a:1-9"}, 9 * day, nil, "only copy"},
-		"not the newest":       {judged(""), 9 * day, func(_ StagingArea, k *Quarantined) { k.ID = "r1" }, "not the newest"},
-		"another directory now": {judged(""), 9 * day, func(p StagingArea, k *Quarantined) {
+		"too young":                       {checked(""), day - time.Minute, nil, ", less than"},
+		"from the future":                 {checked(""), -time.Hour, nil, ", less than"},
+		"local objects":                   {checked("objects that existed on no other node: a.b"), 9 * day, nil, "only copy of some data: objects that existed on no other node: a.b"},
+		"server was down":                 {nil, 9 * day, nil, "only copy"},
+		"quarantined by an older release": {&ServerState{Executed: "a:1-9"}, 9 * day, nil, "only copy"},
+		"not the newest":                  {checked(""), 9 * day, func(_ StagingArea, k *Quarantined) { k.ID = "r1" }, "not the newest"},
+		"directory was replaced": {checked(""), 9 * day, func(p StagingArea, k *Quarantined) {
 			must(t, os.Rename(k.Ref.Path, p.Path("old/saved")))
 			newDatadir(t, k.Ref.Path, "the operator's")
 		}, "not the newest"},
-		"with an archive": {judged(""), 9 * day, func(p StagingArea, k *Quarantined) {
+		"with an archive": {checked(""), 9 * day, func(p StagingArea, k *Quarantined) {
 			a, err := p.Archive(k.ID)
 			must(t, err)
 			shelf := openDir(t, p.Path(NameOld))
@@ -55,7 +54,7 @@ func TestMarkForDeletionRefusesDatadirThatMayBeNeeded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, _ := setUp(t)
-			quarantineLiveDatadir(t, p, "r1", judged(""), now.Add(-20*day))
+			quarantineLiveDatadir(t, p, "r1", checked(""), now.Add(-20*day))
 			k := quarantineLiveDatadir(t, p, "r2", c.served, now.Add(-c.age))
 			if c.spoil != nil {
 				c.spoil(p, &k)
@@ -74,15 +73,15 @@ func TestMarkForDeletionRefusesDatadirThatMayBeNeeded(t *testing.T) {
 	}
 }
 
-// TestPruneDeletesMarkedDatadir: and only that one, also where the process dies between
-// the two, or in the middle; the one before it is the newest then.
+// Prune deletes only the marked datadir, even if a crash has interrupted an earlier deletion. The one before it then
+// counts as the newest.
 func TestPruneDeletesMarkedDatadir(t *testing.T) {
 	p, _ := setUp(t)
 	now, day := time.Now(), 24*time.Hour
 	quarantineLiveDatadir(t, p, "r1", &ServerState{UniqueDataChecked: true}, now.Add(-20*day))
 	k := quarantineLiveDatadir(t, p, "r2", &ServerState{UniqueDataChecked: true}, now.Add(-2*day))
 	must(t, p.MarkForDeletion(k, now, day))
-	must(t, os.Remove(filepath.Join(k.Ref.Path, "ibdata1"))) // it died after that
+	must(t, os.Remove(filepath.Join(k.Ref.Path, "ibdata1"))) // a deletion that a crash has interrupted
 	removed, err := p.Prune(Limits{Now: now, Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || removed[0].ID != "r2" || exists(k.Ref.Path) || exists(k.Ref.Path+".json") || !exists(p.Path("old/r1/ibdata1")) {
@@ -90,7 +89,7 @@ func TestPruneDeletesMarkedDatadir(t *testing.T) {
 	}
 }
 
-// TestMetadataOfOlderReleaseImpliesUniqueData opens, and is no reason to remove anything.
+// An older release's metadata is readable, but does not justify deleting the newest datadir.
 func TestMetadataOfOlderReleaseImpliesUniqueData(t *testing.T) {
 	p, _ := setUp(t)
 	k := quarantineLiveDatadir(t, p, "r1", nil, time.Now())
@@ -102,7 +101,7 @@ func TestMetadataOfOlderReleaseImpliesUniqueData(t *testing.T) {
 	}
 }
 
-// TestMetadataOwnedByRootIsReadable: earlier releases wrote it, and mysqld's user may not read it.
+// Earlier releases wrote the metadata as root, so that mysqld's user may not read it.
 func TestMetadataOwnedByRootIsReadable(t *testing.T) {
 	p, _ := setUp(t)
 	k := quarantineLiveDatadir(t, p, "r1", nil, time.Now())

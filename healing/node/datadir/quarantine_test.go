@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setQuarantinedSince has a datadir be in quarantine from another time on.
+// setQuarantinedSince changes the time in the metadata of an old datadir.
 func setQuarantinedSince(t *testing.T, p StagingArea, id string, begin time.Time) {
 	t.Helper()
-	shelf := openDir(t, p.Path(NameOld))
-	k, err := readMetadata(shelf, id)
+	quarantine := openDir(t, p.Path(NameOld))
+	k, err := readMetadata(quarantine, id)
 	must(t, err)
 	k.Since = begin.UTC().Truncate(time.Millisecond)
-	must(t, writeMetadata(shelf, k))
+	must(t, writeMetadata(quarantine, k))
 }
 
 func TestQuarantineAndPrune(t *testing.T) {
@@ -41,7 +41,7 @@ func TestQuarantineAndPrune(t *testing.T) {
 	if _, err := p.Quarantine(QuarantineRequest{ID: "../x", Old: p.Live.Ref}); err == nil {
 		t.Error("an id with a path was accepted")
 	}
-	must(t, os.Mkdir(p.Path("old/by-hand"), 0o750)) // nothing of ours
+	must(t, os.Mkdir(p.Path("old/by-hand"), 0o750)) // not created by resilver
 	kept, err := p.Quarantined()
 	must(t, err)
 	if len(kept) != 3 || kept[0].ID != "r3" || kept[2].ID != "r1" {
@@ -72,7 +72,7 @@ func TestQuarantineAndPrune(t *testing.T) {
 	}
 }
 
-// TestPruneRefusesReplacedDirectory: a label only speaks for its inode.
+// A metadata file applies only to the inode that it names.
 func TestPruneRefusesReplacedDirectory(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
@@ -91,8 +91,8 @@ func TestPruneRefusesReplacedDirectory(t *testing.T) {
 	}
 }
 
-// TestArchiveIsDeletedWithItsDatadir: it is labelled with the old datadir, goes
-// after it and never before, and is removed where the datadir stays.
+// An archive is listed in its datadir's metadata, and is deleted after that datadir, never before. It can be discarded
+// if the datadir is not replaced after all.
 func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	p, base := setUp(t)
 	keep := func(id string) Archive {
@@ -133,7 +133,7 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	if len(kept) != 2 || kept[1].Archive == nil || !kept[1].Archive.Same(a.Ref) || kept[1].Note == "" || kept[0].Archive != nil {
 		t.Fatalf("kept %+v", kept)
 	}
-	// A datadir that cannot go keeps its archive.
+	// A datadir that cannot be deleted keeps its archive.
 	must(t, os.Rename(p.Path("old/r1"), p.Path("old/saved")))
 	must(t, os.Mkdir(p.Path("old/r1"), 0o750))
 	if err := p.deleteQuarantined(kept[1]); err == nil || !exists(a.Ref.Path) {
@@ -146,18 +146,18 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	if len(removed) != 1 || exists(a.Ref.Path) || exists(p.Path("old/r1")) || exists(p.Path("old/r1.json")) || !exists(filepath.Join(base, "outside")) {
 		t.Errorf("removed %+v", removed)
 	}
-	// The operator took the datadir away; what is left stays.
+	// If the operator has removed the datadir, its archive and metadata stay.
 	left := keep("r2")
-	shelf := openDir(t, p.Path(NameOld))
+	quarantine := openDir(t, p.Path(NameOld))
 	gone := Quarantined{ID: "r2", Ref: kept[0].Ref, Since: begin, Archive: &left.Ref}
-	must(t, writeMetadata(shelf, gone))
+	must(t, writeMetadata(quarantine, gone))
 	must(t, p.Discard(kept[0].Ref))
 	removed, err = p.Prune(Limits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 0 || !exists(left.Ref.Path) || !exists(p.Path("old/r2.json")) {
 		t.Errorf("what the operator left was removed: %+v", removed)
 	}
-	// The process died when the datadir was gone, and its archive was not.
+	// The process crashed after deleting the datadir, but before deleting its archive.
 	must(t, p.markDeleting(gone))
 	removed, err = p.Prune(Limits{Now: begin, Retention: time.Hour})
 	must(t, err)
@@ -172,8 +172,7 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	}
 }
 
-// TestArchiveStaysInQuarantineAfterRollback: what was archived of a datadir goes to the one
-// that lies in its place.
+// The archive of the restored datadir passes to the datadir that takes its place in quarantine.
 func TestArchiveStaysInQuarantineAfterRollback(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
@@ -212,7 +211,7 @@ func TestPermanentArchiveOutlastsItsDatadir(t *testing.T) {
 		setQuarantinedSince(t, p, id, begin.Add(time.Duration(i)*time.Hour))
 	}
 
-	for range 2 { // the second time, the archive has no label
+	for range 2 { // the second time, the archive has no metadata
 		_, err := p.Prune(Limits{Now: begin.AddDate(10, 0, 0), Retention: time.Hour})
 		must(t, err)
 	}

@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestDiscardRemovesOnlyTheReferencedStagingDir: X3 and X4, nothing is removed but the
-// directory of the area that is named by its inode.
+// Discard deletes nothing but a directory of the staging area whose path, device and inode all match.
 func TestDiscardRemovesOnlyTheReferencedStagingDir(t *testing.T) {
 	p, base := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
@@ -19,18 +18,18 @@ func TestDiscardRemovesOnlyTheReferencedStagingDir(t *testing.T) {
 	staged, scratch := mustRef(t, p.Path(NameNew)), mustRef(t, p.Path(NameScratch))
 	before := snapshot(t, base)
 	for name, ref := range map[string]Ref{
-		"nothing":           {},
-		"no inode":          {Path: staged.Path},
-		"another inode":     {Path: staged.Path, Dev: staged.Dev, Ino: scratch.Ino},
-		"another device":    {Path: staged.Path, Dev: staged.Dev + 1, Ino: staged.Ino},
-		"the area":          mustRef(t, p.Root),
-		"old itself":        mustRef(t, p.Path(NameOld)),
-		"the live datadir":  p.Live.Ref,
-		"outside":           mustRef(t, filepath.Join(base, "other")),
-		"the parent":        mustRef(t, base),
-		"below":             mustRef(t, filepath.Join(staged.Path, "db")),
-		"around the corner": {Path: p.Root + "/old/../new", Dev: staged.Dev, Ino: staged.Ino},
-		"live by area name": {Path: staged.Path, Dev: p.Live.Dev, Ino: p.Live.Ino},
+		"zero Ref":                          {},
+		"no inode":                          {Path: staged.Path},
+		"another inode":                     {Path: staged.Path, Dev: staged.Dev, Ino: scratch.Ino},
+		"another device":                    {Path: staged.Path, Dev: staged.Dev + 1, Ino: staged.Ino},
+		"the staging area":                  mustRef(t, p.Root),
+		"the quarantine itself":             mustRef(t, p.Path(NameOld)),
+		"the live datadir":                  p.Live.Ref,
+		"outside":                           mustRef(t, filepath.Join(base, "other")),
+		"the parent":                        mustRef(t, base),
+		"a subdirectory":                    mustRef(t, filepath.Join(staged.Path, "db")),
+		"a path with ..":                    {Path: p.Root + "/old/../new", Dev: staged.Dev, Ino: staged.Ino},
+		"the live inode at the staged path": {Path: staged.Path, Dev: p.Live.Dev, Ino: p.Live.Ino},
 	} {
 		if err := p.Discard(ref); err == nil {
 			t.Errorf("%s: discarded", name)
@@ -61,7 +60,7 @@ func TestDiscardFollowsNoLink(t *testing.T) {
 	must(t, unix.Mkfifo(filepath.Join(p.Path(NameNew), "pipe"), 0o600))
 	staged := mustRef(t, p.Path(NameNew))
 	must(t, p.Discard(staged))
-	// The area's own directory exchanged for a link.
+	// Replace the staged directory itself with a link.
 	must(t, os.Symlink(victim, p.Path(NameNew)))
 	if err := p.Discard(Ref{Path: p.Path(NameNew), Dev: staged.Dev, Ino: mustRef(t, victim).Ino}); err == nil {
 		t.Error("discarded through a link")
@@ -85,8 +84,7 @@ func TestDiscardRefusesDatadirInUse(t *testing.T) {
 	must(t, p.Discard(ref))
 }
 
-// TestDiscardExternalQuarantineRefusesOtherDirs: only the shelf that the label names, by inode
-// and by its place, goes with an old datadir.
+// An external quarantine is deleted only if its path, inode and owner match the metadata.
 func TestDiscardExternalQuarantineRefusesOtherDirs(t *testing.T) {
 	_, base := setUp(t)
 	shelf := filepath.Join(base, "ext", NameExternalArea, NameOld, "r1")
@@ -99,7 +97,7 @@ func TestDiscardExternalQuarantineRefusesOtherDirs(t *testing.T) {
 	}{
 		{ref, "r2", owner}, {ref, "..", owner}, {mustRef(t, filepath.Join(base, "ext")), "r1", owner},
 		{Ref{Path: ref.Path, Dev: ref.Dev, Ino: ref.Ino + 1}, "r1", owner},
-		{ref, "r1", owner + 1}, // a label that another user has written
+		{ref, "r1", owner + 1}, // metadata that another user has written
 	} {
 		if err := DiscardExternalQuarantine(wrong.ref, wrong.id, wrong.owner); err == nil {
 			t.Errorf("%+v was discarded", wrong)

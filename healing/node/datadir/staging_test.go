@@ -26,8 +26,7 @@ func TestInspectReadsTheDatadir(t *testing.T) {
 	}
 }
 
-// TestDatadirIsIdentifiedByInode: X2, the directory that is worked on is the one
-// that was inspected, by device and inode, whatever path led to it.
+// Operations apply to the directory that was inspected, by device and inode, whichever path led to it.
 func TestDatadirIsIdentifiedByInode(t *testing.T) {
 	p, base := setUp(t)
 	must(t, os.Symlink(base, base+"-link"))
@@ -49,15 +48,15 @@ func TestInspectRefusesInvalidPaths(t *testing.T) {
 	must(t, os.MkdirAll(filepath.Join(base, "empty"), 0o755))
 	writeFile(t, filepath.Join(base, "half", "ibdata1"), "x")
 	for name, c := range map[string]struct{ path, text string }{
-		"empty":      {"", "empty"},
-		"relative":   {"mysql", "not an absolute path"},
-		"root":       {"/", "root directory"},
-		"slashes":    {"//", "root directory"},
-		"unclean":    {base + "/../" + filepath.Base(base) + "/mysql", "not a clean path"},
-		"missing":    {filepath.Join(base, "no"), "no such file"},
-		"file":       {filepath.Join(base, "half", "ibdata1"), "not a directory"},
-		"no datadir": {filepath.Join(base, "empty"), "does not look like a datadir"},
-		"half":       {filepath.Join(base, "half"), "does not look like a datadir"},
+		"empty":           {"", "empty"},
+		"relative":        {"mysql", "not an absolute path"},
+		"root":            {"/", "root directory"},
+		"slashes":         {"//", "root directory"},
+		"unclean":         {base + "/../" + filepath.Base(base) + "/mysql", "not a clean path"},
+		"missing":         {filepath.Join(base, "no"), "no such file"},
+		"file":            {filepath.Join(base, "half", "ibdata1"), "not a directory"},
+		"no datadir":      {filepath.Join(base, "empty"), "does not look like a datadir"},
+		"no mysql schema": {filepath.Join(base, "half"), "does not look like a datadir"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Inspect(c.path)
@@ -66,7 +65,7 @@ func TestInspectRefusesInvalidPaths(t *testing.T) {
 	}
 }
 
-// TestStagingAreaForRefusesUnsupportedLayouts: P32 and its relatives, guard staging-place.
+// The safety check staging-place shows these errors.
 func TestStagingAreaForRefusesUnsupportedLayouts(t *testing.T) {
 	p, base := setUp(t)
 	d := p.Live.Path
@@ -79,22 +78,22 @@ func TestStagingAreaForRefusesUnsupportedLayouts(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(base, "open"), 0o777))
 	must(t, os.Chmod(filepath.Join(base, "open"), 0o777))
 	for name, c := range map[string]struct{ datadir, staging, text string }{
-		"linked schema":     {filepath.Join(base, "linked"), "", "big in the datadir"},
-		"other file system": {d, other, "not on the same file system"},
-		"inside":            {d, filepath.Join(d, ".stage"), "inside the datadir"},
-		"itself":            {d, d, "inside the datadir"},
-		"around":            {d, base, "is inside"},
-		"relative":          {d, "stage", "not an absolute path"},
-		"a file":            {d, filepath.Join(base, "plain"), "not a directory"},
-		"for every user":    {d, filepath.Join(base, "open"), "world-writable"},
-		"no parent":         {d, filepath.Join(base, "no", "stage"), "no such file"},
+		"linked schema":         {filepath.Join(base, "linked"), "", "big in the datadir"},
+		"other file system":     {d, other, "not on the same file system"},
+		"inside the datadir":    {d, filepath.Join(d, ".stage"), "inside the datadir"},
+		"the datadir itself":    {d, d, "inside the datadir"},
+		"parent of the datadir": {d, base, "is inside"},
+		"relative":              {d, "stage", "not an absolute path"},
+		"a file":                {d, filepath.Join(base, "plain"), "not a directory"},
+		"world-writable":        {d, filepath.Join(base, "open"), "world-writable"},
+		"no parent":             {d, filepath.Join(base, "no", "stage"), "no such file"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := StagingAreaFor(c.datadir, c.staging)
 			wantError(t, err, c.text)
 			var place *LayoutError
 			if !errors.As(err, &place) {
-				t.Fatalf("%v is not a *PlaceError", err)
+				t.Fatalf("%v is not a *LayoutError", err)
 			}
 		})
 	}
@@ -134,7 +133,7 @@ func TestPrepareCreatesAreaWithDatadirOwner(t *testing.T) {
 			t.Errorf("%s has owner %d:%d, mode %o", p.Path(name), st.Uid, st.Gid, st.Mode)
 		}
 	}
-	// A making that was interrupted is mended.
+	// Prepare completes a directory whose creation was interrupted.
 	must(t, os.Chown(p.Path(NameOld), os.Geteuid(), os.Getegid()))
 	must(t, os.Chmod(p.Path(NameOld), 0o700))
 	must(t, p.Prepare())
@@ -179,7 +178,7 @@ func TestAdoptAcceptsOnlyStagingDirsBeforeSwap(t *testing.T) {
 	if adopted != made {
 		t.Fatalf("adopted %v, made %v", adopted, made)
 	}
-	// After the exchange the old data is at new: it is not to be adopted.
+	// After the exchange the old data is in new/, and must not be adopted.
 	newDatadir(t, p.Path(NameNew), "new")
 	exchangeDatadirs(t, p)
 	if _, err := p.Adopt(NameNew, p.Live.Ref); !errors.Is(err, ErrDirReplaced) {
@@ -201,7 +200,7 @@ func TestVerifyExchangeNeedsSameMount(t *testing.T) {
 	wantError(t, err, "not on the same mount")
 	var place *LayoutError
 	if !errors.As(err, &place) {
-		t.Fatalf("%v is not a *PlaceError", err)
+		t.Fatalf("%v is not a *LayoutError", err)
 	}
 }
 
@@ -266,7 +265,7 @@ func TestNoStartMarkerIsSetAndRemoved(t *testing.T) {
 	}
 }
 
-// TestPrepareDoesNotChownDirOfOtherUser: in a staging_dir such as /srv, somebody's directory old stays theirs.
+// In a shared staging_dir such as /srv, another user's directory named old keeps its owner.
 func TestPrepareDoesNotChownDirOfOtherUser(t *testing.T) {
 	p, base := setUp(t)
 	srv := filepath.Join(base, "srv")
@@ -275,7 +274,7 @@ func TestPrepareDoesNotChownDirOfOtherUser(t *testing.T) {
 		theirs = filepath.Join(srv, NameTestStart)
 	}
 	must(t, os.MkdirAll(theirs, 0o700))
-	p, err := StagingAreaFor(p.Live.Path, srv) // empty, as one whose making was interrupted
+	p, err := StagingAreaFor(p.Live.Path, srv) // the directory is still empty, as if its creation was interrupted
 	must(t, err)
 	writeFile(t, filepath.Join(theirs, "keys"), "root's")
 	before := snapshot(t, theirs)

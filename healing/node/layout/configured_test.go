@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// isOutputPath stands for what sandbox.IsOutputPath knows.
+// isOutputPath is a stand-in for sandbox.IsOutputPath.
 func isOutputPath(variable string) bool {
 	return slices.Contains([]string{"tmpdir", "log_error", "slow_query_log_file", "innodb_data_file_path", "innodb_temp_tablespaces_dir", "socket"}, variable)
 }
 
-// TestConfiguredEntriesFindsPathsInsideDatadir: what options name inside the datadir is found, whether the running
-// server or only its option files say it; what a copy has anyhow is not.
+// Paths are found both in the running server's variables and in its option files. Files that a clone has anyway are
+// left out.
 func TestConfiguredEntriesFindsPathsInsideDatadir(t *testing.T) {
 	live := t.TempDir()
 	for _, dir := range []string{"tmp", "log", "tls", "certs", "keys", "mysql", ".resilver", "#innodb_temp"} {
@@ -47,17 +47,16 @@ func TestConfiguredEntriesFindsPathsInsideDatadir(t *testing.T) {
 	}
 }
 
-// TestCheckConfiguredDirsReportsMissingDir: a rehearsal writes elsewhere than the option files say, so that only
-// this tells of a directory that is missing.
+// A test start does not write where the option files say, so only this check detects a missing directory.
 func TestCheckConfiguredDirsReportsMissingDir(t *testing.T) {
 	live := t.TempDir()
 	paths := map[string]string{"datadir": live, "tmpdir": "/var/lib/tmp", "log_error": "/none/now/error.log", "socket": "/run/mysqld/mysqld.sock", "ssl_ca": ""}
 	for option, missing := range map[string]string{
 		"--tmpdir=/none": "/none", "--log-error=/none/at/all/error.log": "/none/at/all", "--log_error=/usr/error.log": "", "--tmpdir=/usr:/none": "/none",
 		"--tmpdir=" + live + "/tmp": "", "--ssl-ca=/none/ca.pem": "", "--log-error=error.log": "", "--skip-networking": "",
-		"--log-error=/none/now/error.log": "", // the running server has it
-		"--socket=/run/gone/mysqld.sock":  "", // which its unit makes
-		"--tmpdir=/tmp/none":              "", // not to be seen from a unit of its own
+		"--log-error=/none/now/error.log": "", // unchanged since the server started
+		"--socket=/run/gone/mysqld.sock":  "", // mysqld's unit creates the directory
+		"--tmpdir=/tmp/none":              "", // not visible from the sidecar's unit
 	} {
 		err := CheckConfiguredDirs(live, paths, []string{option}, isOutputPath)
 		if (err == nil) != (missing == "") || err != nil && !strings.Contains(err.Error(), missing) {

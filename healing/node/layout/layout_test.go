@@ -11,21 +11,23 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// setUpDatadir makes a datadir and directories beside it.
+// setUpDatadir creates a datadir and the given directories in a temporary directory, and also returns that directory.
 func setUpDatadir(t *testing.T, dirs ...string) (datadir.StagingArea, string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
-	for _, dir := range append(dirs, "mysql/mysql") {
-		if err == nil {
-			err = os.MkdirAll(filepath.Join(base, dir), 0o755)
-		}
-	}
-	if err == nil {
-		err = os.WriteFile(filepath.Join(base, "mysql", "ibdata1"), nil, 0o600)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	for _, dir := range append(dirs, "mysql/mysql") {
+		if err := os.MkdirAll(filepath.Join(base, dir), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.WriteFile(filepath.Join(base, "mysql", "ibdata1"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
 	p, err := datadir.StagingAreaFor(filepath.Join(base, "mysql"), "")
 	if err != nil {
 		t.Fatal(err)
@@ -88,14 +90,14 @@ func TestExternalDirsRefusesUnsupportedLayouts(t *testing.T) {
 	p, base := setUpDatadir(t, "logs", "mysql/sub", "mysql.resilver/old")
 	at := func(path string) string { return filepath.Join(base, path) }
 	for name, c := range map[string]struct{ variable, path, channel string }{
-		"no ibdata1":         {"innodb_data_home_dir", at("logs"), ""},
-		"another name":       {"innodb_data_file_path", "sys1:12M;ibdata1:12M:autoextend", ""},
-		"a path of its own":  {"innodb_data_file_path", "ibdata1:12M;more/ibdata2:12M:autoextend", ""},
-		"relay log's state":  {"relay_log_info_file", at("logs/relay-log.info"), ""},
-		"inside the datadir": {"log_bin_basename", at("mysql/sub/binlog"), ""},
-		"staging area":       {"relay_log_basename", at("mysql.resilver/old/relay"), ""},
-		"missing":            {"innodb_undo_directory", at("none"), ""},
-		"odd channel":        {"relay_log_basename", at("logs/relay"), "Odd channel"},
+		"no ibdata1":                     {"innodb_data_home_dir", at("logs"), ""},
+		"first data file is not ibdata1": {"innodb_data_file_path", "sys1:12M;ibdata1:12M:autoextend", ""},
+		"data file in a subdirectory":    {"innodb_data_file_path", "ibdata1:12M;more/ibdata2:12M:autoextend", ""},
+		"external relay_log_info_file":   {"relay_log_info_file", at("logs/relay-log.info"), ""},
+		"inside the datadir":             {"log_bin_basename", at("mysql/sub/binlog"), ""},
+		"staging area":                   {"relay_log_basename", at("mysql.resilver/old/relay"), ""},
+		"missing":                        {"innodb_undo_directory", at("none"), ""},
+		"unsupported channel name":       {"relay_log_basename", at("logs/relay"), "Odd channel"},
 	} {
 		_, err := ExternalDirs(p, map[string]string{c.variable: c.path}, c.channel)
 		var place *datadir.LayoutError
@@ -105,7 +107,7 @@ func TestExternalDirsRefusesUnsupportedLayouts(t *testing.T) {
 	}
 }
 
-// TestExternalBinlogDirResolvesSymlinks: by a link they may lie in the datadir after all.
+// Binary logs whose path leads through a link into the datadir are not external.
 func TestExternalBinlogDirResolvesSymlinks(t *testing.T) {
 	p, base := setUpDatadir(t)
 	link := filepath.Join(base, "link")
@@ -121,5 +123,26 @@ func TestExternalBinlogDirResolvesSymlinks(t *testing.T) {
 		if dir, name := ExternalBinlogDir(p, map[string]string{"log_bin_basename": c.logs, "log_bin_index": c.index}); dir != c.dir || name != c.name {
 			t.Errorf("%s %s: %q %q", c.logs, c.index, dir, name)
 		}
+	}
+}
+
+// mariadb-upgrade fails on an unknown directory in the datadir, so MariaDB must be configured to ignore it. MySQL has
+// no such option, and needs none.
+func TestMariaDBMustIgnoreStagingAreaInDatadir(t *testing.T) {
+	p, _ := setUpDatadir(t)
+	inside := datadir.StagingAreaInside(p.Live)
+	for names, fits := range map[string]bool{"": false, "lost+found": false, ".resilver": true, "lost+found,.resilver": true, "x.resilver": false} {
+		paths := map[string]string{"aria_log_dir_path": "./", "ignore_db_dirs": names}
+		_, err := ExternalDirs(inside, paths, "")
+		var place *datadir.LayoutError
+		if fits != (err == nil) || !fits && !errors.As(err, &place) {
+			t.Errorf("ignore_db_dirs=%s: %v", names, err)
+		}
+		if _, err := ExternalDirs(p, paths, ""); err != nil {
+			t.Errorf("where nothing is put into the datadir: %v", err)
+		}
+	}
+	if _, err := ExternalDirs(inside, map[string]string{}, ""); err != nil {
+		t.Errorf("on MySQL: %v", err)
 	}
 }

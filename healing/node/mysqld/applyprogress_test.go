@@ -10,11 +10,11 @@ import (
 func TestApplyProgressAdvancesOnlyWithNewWork(t *testing.T) {
 	var p ApplyProgress
 	for i, step := range []struct {
-		what         string
-		executed     string
-		work         mysql.ApplierWork
-		processWorks bool
-		advances     bool
+		what          string
+		executed      string
+		work          mysql.ApplierWork
+		processIsBusy bool
+		advances      bool
 	}{
 		{"a commit", "0-1-1", mysql.ApplierWork{}, false, true},
 		{"more rows", "0-1-1", mysql.ApplierWork{RowsModified: 9}, false, true},
@@ -27,7 +27,7 @@ func TestApplyProgressAdvancesOnlyWithNewWork(t *testing.T) {
 		{"ALTER TABLE on a hung disk", "0-1-2", mysql.ApplierWork{RunsStatement: true}, false, false},
 	} {
 		now := time.Unix(int64(i), 0)
-		p.Update(step.executed, step.work, step.processWorks, now)
+		p.Update(step.executed, step.work, step.processIsBusy, now)
 		if advanced := p.AdvancedAt.Equal(now); advanced != step.advances {
 			t.Errorf("%s: advanced is %t", step.what, advanced)
 		}

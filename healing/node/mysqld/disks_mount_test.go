@@ -14,15 +14,15 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestFullOrReadOnlyFileSystemIsUnhealthy looks at a real one: with room, full, without an inode and
-// read-only. Two of the server's directories on it are one finding.
+// This test checks a real file system that has space, is full, is out of inodes, and is read-only. Two of the server's
+// directories on it yield one result.
 func TestFullOrReadOnlyFileSystemIsUnhealthy(t *testing.T) {
 	testtier.Integration(t)
-	if os.Geteuid() != 0 { // in a user namespace everybody may mount
-		alone := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFullOrReadOnlyFileSystemIsUnhealthy$") //nolint:gosec // this very test
-		alone.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
+	if os.Geteuid() != 0 { // in a user namespace any user may mount
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFullOrReadOnlyFileSystemIsUnhealthy$") //nolint:gosec // this very test
+		child.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
 			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}}
-		if out, err := alone.CombinedOutput(); err != nil {
+		if out, err := child.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		return
@@ -46,16 +46,16 @@ func TestFullOrReadOnlyFileSystemIsUnhealthy(t *testing.T) {
 	}
 	must(os.Mkdir(relay, 0o755))
 	var d diskMonitor
-	look := func() []state.Disk {
-		d = diskMonitor{} // an answer counts for a moment
+	check := func() []state.Disk {
+		d = diskMonitor{} // discard the cached results
 		return d.unhealthyDisks([]writtenDir{{dir, "the datadir"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
 	}
-	if got := look(); len(got) != 0 {
+	if got := check(); len(got) != 0 {
 		t.Errorf("with room: %+v", got)
 	}
 
 	must(os.WriteFile(filler, make([]byte, size), 0o600))
-	if got := look(); len(got) != 1 || got[0].Free != 0 || got[0].Size != size || got[0].NoInodes || !slices.Equal(got[0].Contents, []string{"the datadir", "relay logs"}) {
+	if got := check(); len(got) != 1 || got[0].Free != 0 || got[0].Size != size || got[0].NoInodes || !slices.Equal(got[0].Contents, []string{"the datadir", "relay logs"}) {
 		t.Errorf("full: %+v", got)
 	}
 	must(os.Remove(filler))
@@ -66,14 +66,14 @@ func TestFullOrReadOnlyFileSystemIsUnhealthy(t *testing.T) {
 			must(f.Close())
 		}
 	}
-	if got := look(); len(got) != 1 || !got[0].NoInodes {
+	if got := check(); len(got) != 1 || !got[0].NoInodes {
 		t.Errorf("without an inode: %+v", got)
 	}
 	must(os.RemoveAll(relay))
 	must(os.Mkdir(relay, 0o755))
 
 	must(syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
-	if got := look(); len(got) != 1 || !got[0].ReadOnly {
+	if got := check(); len(got) != 1 || !got[0].ReadOnly {
 		t.Errorf("read-only: %+v", got)
 	}
 }

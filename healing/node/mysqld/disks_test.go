@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// TestWrittenDirsResolvesRelativePathsAndLists: relative paths lie in the datadir, and tmpdir is a list.
+// Relative paths are relative to the datadir, and tmpdir is a list.
 func TestWrittenDirsResolvesRelativePathsAndLists(t *testing.T) {
 	last := LastSeen{Datadir: "/d", Paths: map[string]string{"relay_log_basename": "/relay/r", "log_bin_basename": "", "innodb_undo_directory": "./", "tmpdir": "/t1:/t2"}}
 	want := []writtenDir{{"/d", "the datadir"}, {"/relay", "relay logs"}, {"/d", "undo logs"}, {"/t1", "temporary files"}, {"/t2", "temporary files"}}
@@ -21,7 +21,7 @@ func TestWrittenDirsResolvesRelativePathsAndLists(t *testing.T) {
 	}
 }
 
-// TestReadOnlyIsJudgedByFileSystemOptions: what counts is the file system, not how it is mounted here.
+// The options of the mount in this namespace do not count.
 func TestReadOnlyIsJudgedByFileSystemOptions(t *testing.T) {
 	const table = "36 35 8:1 / /srv ro,relatime shared:1 - ext4 /dev/sda1 rw,errors=remount-ro\n" +
 		"37 35 8:2 / /data rw,relatime - ext4 /dev/sda2 ro,errors=remount-ro\n" +
@@ -37,8 +37,7 @@ func TestReadOnlyIsJudgedByFileSystemOptions(t *testing.T) {
 	}
 }
 
-// TestAsyncProbeDoesNotBlockOnHungCheck: one question at a time is open, nobody waits for its answer, and
-// an answer from before is none.
+// Only one check runs at a time, callers wait for it only briefly, and an outdated result is not returned.
 func TestAsyncProbeDoesNotBlockOnHungCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g asyncProbe[int]
@@ -52,7 +51,7 @@ func TestAsyncProbeDoesNotBlockOnHungCheck(t *testing.T) {
 				t.Fatalf("after %s: %d, open for %s", time.Since(began), got, open)
 			}
 		}
-		synctest.Wait() // until the question stands
+		synctest.Wait() // until the check blocks
 		if took := time.Since(began); asked != 1 || took != 20*asyncProbeWait {
 			t.Errorf("asked %d times in %s", asked, took)
 		}

@@ -7,8 +7,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestCrashRiskDependsOnDurabilityAndHostCrash: what was written and not synced is lost with the machine alone, and
-// what is not known counts as lost.
+// Data that was written but not synced is lost only if the host crashes. Unknown settings count as a loss.
 func TestCrashRiskDependsOnDurabilityAndHostCrash(t *testing.T) {
 	safe, mariaDefault, never := &Durability{1, 1}, &Durability{0, 1}, &Durability{1, 0}
 	again := time.Now().Add(-time.Second)
@@ -17,14 +16,14 @@ func TestCrashRiskDependsOnDurabilityAndHostCrash(t *testing.T) {
 		last LastSeen
 		lost bool
 	}{
-		"all is synced, the machine died":       {LastSeen{PreviousRun: &PreviousRun{down, safe}}, false},
-		"the machine died":                      {LastSeen{PreviousRun: &PreviousRun{down, mariaDefault}}, true},
-		"mysqld alone died":                     {LastSeen{PreviousRun: &PreviousRun{up, mariaDefault}}, false},
-		"mysqld alone died, and does not write": {LastSeen{PreviousRun: &PreviousRun{up, never}}, true},
-		"nothing is known":                      {LastSeen{}, true},
-		"by what it does now":                   {LastSeen{Durability: safe}, false},
-		"set otherwise since":                   {LastSeen{Durability: safe, PreviousRun: &PreviousRun{down, mariaDefault}}, true},
-		"the crash was an earlier one":          {LastSeen{Durability: mariaDefault, PreviousRun: &PreviousRun{up, mariaDefault}, Observation: state.Observation{StartedAt: again.Add(time.Hour)}}, true},
+		"host crash, everything synced":       {LastSeen{PreviousRun: &PreviousRun{down, safe}}, false},
+		"host crash, unsynced binary log":     {LastSeen{PreviousRun: &PreviousRun{down, mariaDefault}}, true},
+		"mysqld crash, unsynced binary log":   {LastSeen{PreviousRun: &PreviousRun{up, mariaDefault}}, false},
+		"mysqld crash, unwritten redo log":    {LastSeen{PreviousRun: &PreviousRun{up, never}}, true},
+		"nothing is known":                    {LastSeen{}, true},
+		"only the current settings are known": {LastSeen{Durability: safe}, false},
+		"settings changed since the crash":    {LastSeen{Durability: safe, PreviousRun: &PreviousRun{down, mariaDefault}}, true},
+		"crash before the previous run":       {LastSeen{Durability: mariaDefault, PreviousRun: &PreviousRun{up, mariaDefault}, Observation: state.Observation{StartedAt: again.Add(time.Hour)}}, true},
 	} {
 		if c.last.Observation.StartedAt.IsZero() {
 			c.last.Observation.StartedAt = again

@@ -1,6 +1,7 @@
 package mysqld
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,9 +17,19 @@ import (
 var firstProbeAt = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 
 func replicaObservation(at time.Time) state.Observation {
-	return state.Observation{At: at, Reachable: true, Flavor: "mysql", ServerUUID: "u", Datadir: "/d/", StartedAt: firstProbeAt.Add(-time.Hour),
-		ReadOnly: true, LogBin: true, LogUpdates: true, Executed: modeltest.GTIDs("u:1"),
-		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: modeltest.GTIDs("s:1")}}}
+	return state.Observation{
+		At:         at,
+		Reachable:  true,
+		Flavor:     "mysql",
+		ServerUUID: "u",
+		Datadir:    "/d/",
+		StartedAt:  firstProbeAt.Add(-time.Hour),
+		ReadOnly:   true,
+		LogBin:     true,
+		LogUpdates: true,
+		Executed:   modeltest.GTIDs("u:1"),
+		Sources:    []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: modeltest.GTIDs("s:1")}},
+	}
 }
 
 func TestReadOnlySinceResetsAfterProbeGapOrWritable(t *testing.T) {
@@ -46,7 +57,7 @@ func TestReadOnlySinceResetsAfterProbeGapOrWritable(t *testing.T) {
 	if !l.wasContinuouslyReadOnly() {
 		t.Error("a minute is not long")
 	}
-	see(9*time.Second, false) // nobody looked for too long
+	see(9*time.Second, false) // longer than the allowed gap
 	since(at)
 	if l.wasContinuouslyReadOnly() {
 		t.Error("it was interrupted")
@@ -57,26 +68,26 @@ func TestReadOnlySinceResetsAfterProbeGapOrWritable(t *testing.T) {
 	since(at)
 }
 
-// TestFingerprintsSeparateGTIDsFromOtherChanges: the sets alone move with each transaction; everything
-// else that a rebuild rests on is written as soon as it changes.
+// Only the GTID sets change with each transaction. Everything else that a rebuild relies on is saved as soon as it
+// changes.
 func TestFingerprintsSeparateGTIDsFromOtherChanges(t *testing.T) {
 	var was LastSeen
 	was.update(replicaObservation(firstProbeAt), state.RoleReplica, 1, time.Minute)
 	for name, c := range map[string]struct {
 		change       func(*state.Observation)
-		steady, sets bool // it is another
+		steady, sets bool // whether each fingerprint changes
 	}{
-		"time":       {func(*state.Observation) {}, false, false},
-		"executed":   {func(o *state.Observation) { o.Executed = modeltest.GTIDs("u:1-2") }, false, true},
-		"received":   {func(o *state.Observation) { o.Sources[0].Retrieved = modeltest.GTIDs("s:1-2") }, false, true},
-		"start read": {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Second) }, false, false},
-		"started":    {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Minute) }, true, false},
-		"promoted":   {func(o *state.Observation) { o.Sources = nil }, true, true},
-		"opened":     {func(o *state.Observation) { o.ReadOnly = false }, true, false},
-		"repointed":  {func(o *state.Observation) { o.Sources[0].Host = "10.0.0.2" }, true, false},
-		"delayed":    {func(o *state.Observation) { o.Sources[0].Delay = time.Hour }, true, false},
-		"filtered":   {func(o *state.Observation) { o.Sources[0].Filters = "db=a" }, true, false},
-		"grouped":    {func(o *state.Observation) { o.GroupMember = true }, true, false},
+		"time":                        {func(*state.Observation) {}, false, false},
+		"executed":                    {func(o *state.Observation) { o.Executed = modeltest.GTIDs("u:1-2") }, false, true},
+		"received":                    {func(o *state.Observation) { o.Sources[0].Retrieved = modeltest.GTIDs("s:1-2") }, false, true},
+		"start time read imprecisely": {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Second) }, false, false},
+		"restarted":                   {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Minute) }, true, false},
+		"promoted":                    {func(o *state.Observation) { o.Sources = nil }, true, true},
+		"made writable":               {func(o *state.Observation) { o.ReadOnly = false }, true, false},
+		"repointed":                   {func(o *state.Observation) { o.Sources[0].Host = "10.0.0.2" }, true, false},
+		"delayed":                     {func(o *state.Observation) { o.Sources[0].Delay = time.Hour }, true, false},
+		"filtered":                    {func(o *state.Observation) { o.Sources[0].Filters = "db=a" }, true, false},
+		"joined Group Replication":    {func(o *state.Observation) { o.GroupMember = true }, true, false},
 	} {
 		now, obs := was, replicaObservation(firstProbeAt.Add(time.Second))
 		c.change(&obs)
@@ -110,19 +121,19 @@ func TestInvariant13LastSeenFileHoldsNoSecret(t *testing.T) {
 	}
 }
 
-// TestGTIDsFromLogsNeedsCompleteLogsOrReadOnly: what is in no log was not written only where nobody could write.
+// Unlogged transactions can be ruled out only if the server was read-only.
 func TestGTIDsFromLogsNeedsCompleteLogsOrReadOnly(t *testing.T) {
 	received := "7583e806-e72e-11f1-8eee-02fc00000001:17-20" // in the relay logs
 	for name, c := range map[string]struct {
 		spoil func(t *testing.T, l *LastSeen)
 		err   string
 	}{
-		"all is in its logs": {func(*testing.T, *LastSeen) {}, ""},
-		"no binary log, never opened": {func(_ *testing.T, l *LastSeen) {
+		"complete logs": {func(*testing.T, *LastSeen) {}, ""},
+		"no binary log, long read-only": {func(_ *testing.T, l *LastSeen) {
 			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(firstProbeAt.Add(-time.Hour))
 		}, ""},
 		"no binary log": {func(_ *testing.T, l *LastSeen) { l.Observation.LogBin = false }, "does not write all transactions to a binary log"},
-		"no binary log, opened lately": {func(_ *testing.T, l *LastSeen) {
+		"no binary log, recently writable": {func(_ *testing.T, l *LastSeen) {
 			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(firstProbeAt.Add(-time.Second))
 		}, "does not write all transactions to a binary log"},
 		"only its own writes are logged": {func(_ *testing.T, l *LastSeen) { l.Observation.LogUpdates = false }, "does not write all transactions to a binary log"},
@@ -161,5 +172,14 @@ func TestGTIDsFromLogsNeedsCompleteLogsOrReadOnly(t *testing.T) {
 		if c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) {
 			t.Errorf("%s: executed %q, held %q, %v, want an error with %q", name, executed, held, err, c.err)
 		}
+	}
+}
+
+func TestUnreadTablespacesDifferFromNone(t *testing.T) {
+	if _, err := (&LastSeen{}).KnownExternalTablespaces(); !errors.Is(err, errTablespacesUnknown) {
+		t.Errorf("got %v", err)
+	}
+	if own, err := (&LastSeen{ExternalTablespaces: []string{}}).KnownExternalTablespaces(); err != nil || len(own) > 0 {
+		t.Errorf("got %v, %v", own, err)
 	}
 }

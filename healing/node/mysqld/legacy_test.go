@@ -7,7 +7,7 @@ import (
 	"resilver/healing/rebuild/journal/journaltest"
 )
 
-// TestStateFilesOfReleasesRoundTrip: whatever a released sidecar wrote is read, whole.
+// Every field that a released sidecar has written must still be read.
 func TestStateFilesOfReleasesRoundTrip(t *testing.T) {
 	journaltest.AssertRoundTrip(t, "testdata/last.json", new(mysqld.LastSeen))
 	journaltest.AssertRoundTrip(t, "testdata/closed.json", new(mysqld.OfflineMarker))

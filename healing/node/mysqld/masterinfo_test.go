@@ -9,8 +9,7 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// TestMasterInfoPasswordIsUsedOnlyForSameSource: the password in MariaDB's own file is taken for the source that
-// the server names, and for no other.
+// The host, port, user and connection name of the source must match the file.
 func TestMasterInfoPasswordIsUsedOnlyForSameSource(t *testing.T) {
 	const file = "33\nbinlog.000002\n344\n10.0.0.1\nrepl\nse cret'\"\n3306\n60\n0\n\n\n"
 	stored := mysql.SourceConfig{Host: "10.0.0.1", Port: 3306, User: "repl"}
@@ -23,11 +22,11 @@ func TestMasterInfoPasswordIsUsedOnlyForSameSource(t *testing.T) {
 		source     mysql.SourceConfig
 		want       string
 	}{
-		"its own":            {"master.info", file, stored, "se cret'\""},
+		"same source":        {"master.info", file, stored, "se cret'\""},
 		"a named connection": {"master-east_1.info", file, named, "se cret'\""},
 		"another source":     {"master.info", file, other, ""},
 		"another connection": {"master.info", file, named, ""},
-		"cut short":          {"master.info", "33\nbinlog.000002\n344\n10.0.0.1\nrepl\nse", stored, ""},
+		"truncated":          {"master.info", "33\nbinlog.000002\n344\n10.0.0.1\nrepl\nse", stored, ""},
 		"no file":            {"other.info", file, stored, ""},
 	} {
 		dir := t.TempDir()
@@ -40,7 +39,7 @@ func TestMasterInfoPasswordIsUsedOnlyForSameSource(t *testing.T) {
 	}
 }
 
-// TestMasterInfoMustBeRegularFile: mysqld's user can put anything there.
+// mysqld's user can put any kind of file at that path.
 func TestMasterInfoMustBeRegularFile(t *testing.T) {
 	stored := mysql.SourceConfig{Host: "10.0.0.1", Port: 3306, User: "repl"}
 	dir := t.TempDir()

@@ -9,8 +9,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestOtherNetNamespaceIsDetected: a login from another network than the server's own tells
-// nothing of the server's.
+// A login from another network namespace does not show whether the server itself could log in.
 func TestOtherNetNamespaceIsDetected(t *testing.T) {
 	testtier.Integration(t)
 	if !sharesNetNamespace(os.Getpid()) || sharesNetNamespace(1<<30) {

@@ -14,11 +14,11 @@ func TestReadOnlyAtStart(t *testing.T) {
 		persisted   []string
 		want        []string
 	}{
-		"nothing":                  {nil, []string{"--port=1"}, nil, nil},
-		"a file":                   {[]string{"--read_only=ON"}, []string{"--defaults-file=/none"}, nil, []string{"an option file"}},
-		"a file, and opened again": {[]string{"--read_only=ON"}, nil, []string{"--read_only=OFF"}, nil},
-		"the command line":         {nil, []string{"--super-read-only"}, nil, []string{"mysqld's command line"}},
-		"persisted":                {nil, nil, []string{"--super_read_only=ON"}, []string{"mysqld-auto.cnf (SET PERSIST)"}},
+		"nothing":                           {nil, []string{"--port=1"}, nil, nil},
+		"a file":                            {[]string{"--read_only=ON"}, []string{"--defaults-file=/none"}, nil, []string{"an option file"}},
+		"a file, overridden by SET PERSIST": {[]string{"--read_only=ON"}, nil, []string{"--read_only=OFF"}, nil},
+		"the command line":                  {nil, []string{"--super-read-only"}, nil, []string{"mysqld's command line"}},
+		"persisted":                         {nil, nil, []string{"--super_read_only=ON"}, []string{"mysqld-auto.cnf (SET PERSIST)"}},
 	} {
 		if got := (StartOptions{c.files, c.args, c.persisted}).Origins(sandbox.ReadOnly); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A note that cannot be read is not taken for none.
+// An unreadable marker must not be mistaken for a missing one.
 func TestDamagedOfflineMarkerStillCounts(t *testing.T) {
 	state, live := t.TempDir(), t.TempDir()
 	m := &Instance{StateDir: state}

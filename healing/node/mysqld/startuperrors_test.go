@@ -11,6 +11,7 @@ import (
 	"resilver/healing/node/service"
 )
 
+// loggingService is a service manager that has captured log from mysqld's standard error.
 type loggingService struct {
 	service.Service
 	log string
@@ -18,7 +19,7 @@ type loggingService struct {
 
 func (s loggingService) LogTail(context.Context, time.Time) string { return s.log }
 
-// TestStartupErrorsComeFromLastStart: what a server said after its last start counts, wherever it logs.
+// The result is the same whether mysqld logs to a file or to standard error.
 func TestStartupErrorsComeFromLastStart(t *testing.T) {
 	const log = `2026-01-02 03:04:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11
 2026-01-02 03:04:05 0 [ERROR] an old story
@@ -36,11 +37,11 @@ func TestStartupErrorsComeFromLastStart(t *testing.T) {
 		file string
 		want string
 	}{
-		"a file":         {Instance{}, "./x.err", want},
-		"standard error": {Instance{Service: loggingService{log: log}}, "stderr", want},
-		"no file":        {Instance{Service: loggingService{log: log}}, "", want},
-		"nobody tells":   {Instance{}, "", ""},
-		"it is gone":     {Instance{}, "y.err", ""},
+		"a file":              {Instance{}, "./x.err", want},
+		"standard error":      {Instance{Service: loggingService{log: log}}, "stderr", want},
+		"log_error is empty":  {Instance{Service: loggingService{log: log}}, "", want},
+		"no log is available": {Instance{}, "", ""},
+		"missing file":        {Instance{}, "y.err", ""},
 	} {
 		for _, ended := range []bool{true, false} {
 			if got := c.m.StartupErrors(t.Context(), dir, c.file, time.Now(), ended); got != c.want {
@@ -50,7 +51,7 @@ func TestStartupErrorsComeFromLastStart(t *testing.T) {
 	}
 }
 
-// TestStartupErrorsIgnoreWarningWhileStarting: a warning is no reason why it is not up yet.
+// A warning does not explain why a server is not up yet.
 func TestStartupErrorsIgnoreWarningWhileStarting(t *testing.T) {
 	const warning = "2026-01-02 03:05:06 0 [Warning] You need to use --log-bin to make --expire-logs-days work."
 	m := Instance{Service: loggingService{log: "2026-01-02 03:05:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11\n" + warning + "\n\n"}}
@@ -62,8 +63,7 @@ func TestStartupErrorsIgnoreWarningWhileStarting(t *testing.T) {
 	}
 }
 
-// TestLastErrorSkipsAbortingAndOlderErrors: that a server aborts is no reason, and what it logged before is none
-// of its end.
+// Neither the final "Aborting" nor an error from long before explains why a server has exited.
 func TestLastErrorSkipsAbortingAndOlderErrors(t *testing.T) {
 	const log = "[ERROR] [MY-1] [Server] months ago\n[Warning] full\n[ERROR] [MY-2] [InnoDB] torn page\n[Note] bye\n[ERROR] [MY-3] [Server] Aborting\n"
 	if got := sandbox.LastError(log); got != "MY-2 torn page" {

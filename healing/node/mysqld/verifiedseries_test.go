@@ -10,14 +10,14 @@ import (
 	"resilver/watchdog/state"
 )
 
+// fixedLastSeen is a LastSeenReader that always returns this observation.
 type fixedLastSeen state.Observation
 
 func (s fixedLastSeen) LastSeen() (LastSeen, error) {
 	return LastSeen{Observation: state.Observation(s)}, nil
 }
 
-// TestFirstVerificationOfSeriesIsKept: what was shown is kept for its series, with the first that has shown it; a
-// file that cannot be read proves nothing.
+// Each release series is recorded with the first rebuild that verified it. An unreadable file verifies nothing.
 func TestFirstVerificationOfSeriesIsKept(t *testing.T) {
 	m := Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
 	for _, c := range []struct {

@@ -20,8 +20,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// datadirOwner returns a user that is not the tests' own where they run as root, so
-// that ownership is really exercised.
+// datadirOwner returns the owner of the tests' datadirs. If the tests run as root, that is another user, so that
+// ownership is really tested.
 func datadirOwner() (uid, gid int) {
 	if os.Geteuid() == 0 {
 		return 1, 1
@@ -29,7 +29,7 @@ func datadirOwner() (uid, gid int) {
 	return os.Geteuid(), os.Getegid()
 }
 
-// otherUser returns a third user, where that is possible.
+// otherUser returns a third user if the tests run as root, and the current user otherwise.
 func otherUser() (uid, gid int) {
 	if os.Geteuid() == 0 {
 		return 7, 7
@@ -55,12 +55,13 @@ func writeFile(t testingT, path, text string) {
 	must(t, os.WriteFile(path, []byte(text), 0o640))
 }
 
-// newDatadir makes what looks like a datadir, owned by owner().
+// newDatadir creates a minimal datadir that belongs to datadirOwner. Each of its files contains tag.
 func newDatadir(t testingT, path, tag string) {
 	t.Helper()
 	writeFile(t, filepath.Join(path, "ibdata1"), tag)
 	writeFile(t, filepath.Join(path, "mysql.ibd"), tag)
 	writeFile(t, filepath.Join(path, "db", "t.ibd"), tag)
+
 	uid, gid := datadirOwner()
 	must(t, filepath.WalkDir(path, func(p string, _ fs.DirEntry, err error) error {
 		if err != nil {
@@ -71,7 +72,7 @@ func newDatadir(t testingT, path, tag string) {
 	must(t, os.Chmod(path, 0o750))
 }
 
-// tempDirInMemory makes a directory, where it can be one whose many trees cost no disk.
+// tempDirInMemory creates a temporary directory, in /dev/shm if possible, for tests that create many trees.
 func tempDirInMemory(t *testing.T) string {
 	t.Helper()
 	parent := "/dev/shm"
@@ -87,7 +88,7 @@ func tempDirInMemory(t *testing.T) string {
 	return base
 }
 
-// setUp makes a live datadir and its prepared place in a directory of its own.
+// setUp creates a live datadir and its staging area in a temporary directory, and also returns that directory.
 func setUp(t *testing.T) (datadir.StagingArea, string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
@@ -96,17 +97,18 @@ func setUp(t *testing.T) (datadir.StagingArea, string) {
 	return setUpIn(t, base), base
 }
 
+// setUpIn creates the live datadir base/mysql and its staging area.
 func setUpIn(t *testing.T, base string) datadir.StagingArea {
 	t.Helper()
-	d := filepath.Join(base, "mysql")
-	newDatadir(t, d, "old")
-	p, err := datadir.StagingAreaFor(d, "")
+	live := filepath.Join(base, "mysql")
+	newDatadir(t, live, "old")
+	staging, err := datadir.StagingAreaFor(live, "")
 	must(t, err)
-	must(t, p.Prepare())
-	return p
+	must(t, staging.Prepare())
+	return staging
 }
 
-// snapshot describes a tree: every path with type, owner, mode and content.
+// snapshot returns a listing of a tree, with the type, mode, owner and content of every path.
 func snapshot(t testingT, root string) string {
 	t.Helper()
 	var b strings.Builder
@@ -118,6 +120,7 @@ func snapshot(t testingT, root string) string {
 		if err := unix.Lstat(path, &st); err != nil {
 			return err
 		}
+
 		rel, _ := filepath.Rel(root, path)
 		fmt.Fprintf(&b, "%s %o %d:%d", rel, st.Mode, st.Uid, st.Gid)
 		switch {
@@ -149,6 +152,7 @@ func mustRef(t testingT, path string) datadir.Ref {
 	return ref
 }
 
+// wantError fails the test unless the message of err contains text.
 func wantError(t testingT, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
@@ -158,6 +162,7 @@ func wantError(t testingT, err error, text string) {
 
 func noReserve(int64) int64 { return 0 }
 
+// assertUnchanged fails the test if the snapshot of the tree victim differs from before.
 func assertUnchanged(t testingT, victim, before string) {
 	t.Helper()
 	if after := snapshot(t, victim); after != before {
@@ -165,14 +170,20 @@ func assertUnchanged(t testingT, victim, before string) {
 	}
 }
 
-// newSwap is the swap of the live datadir for the copy in new, as rebuild r1, with a journal that
-// nobody reads.
-func newSwap(t testingT, p datadir.StagingArea, parts ...ManagedDir) *Swap {
+// newSwap returns the Swap of rebuild r1 that replaces the live datadir with the staged clone. Its plan is not saved.
+func newSwap(t testingT, staging datadir.StagingArea, dirs ...ManagedDir) *Swap {
 	t.Helper()
-	return &Swap{ID: "r1", Live: p.Live.Ref, Copy: mustRef(t, p.Path(datadir.NameNew)), Dirs: parts, SavePlan: func(RenamePlan) error { return nil }, Failpoint: func(string) {}}
+	return &Swap{
+		ID:        "r1",
+		Live:      staging.Live.Ref,
+		Copy:      mustRef(t, staging.Path(datadir.NameNew)),
+		Dirs:      dirs,
+		SavePlan:  func(RenamePlan) error { return nil },
+		Failpoint: func(string) {},
+	}
 }
 
-// seed chooses among too many cases.
+// seed returns RESILVER_SEED, which selects the cases to run in tests that have too many.
 func seed() int {
 	n, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
 	return n

@@ -18,9 +18,13 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// canary is a tree of another user's. Its names are those that the attacked
-// code uses, so that code that is led into it finds what it looks for.
-type canary struct{ dir, file, before string }
+// canary is another user's directory tree, which must never change. It has the file names that the code under test
+// uses, so that code which follows a link into it finds what it is looking for.
+type canary struct {
+	dir    string
+	file   string // one file in dir
+	before string // a snapshot, for later comparison
+}
 
 var canaryNames = []string{"secret", "ibdata1", "mysql.ibd", "auto.cnf", datadir.MarkerName, "t.ibd", "bin.1", "bin.index", "r1.json", "manifest.json",
 	"db/t.ibd", "new/ibdata1", "new/bin.1", "old/r1/ibdata1", "old/r1.json", "old/r1.archive/manifest.json", "rehearse/x", "#redo/1", "scratch/x", ".resilver/old/r1/bin.1", "r1/ibdata1"}
@@ -40,8 +44,8 @@ func newCanary(t testingT, base string) *canary {
 	return c
 }
 
-// snapshot describes the tree bit for bit: what changes an owner or a mode changes
-// the time of the last change too.
+// snapshot returns a listing of the tree that includes inodes and timestamps, so that even a chown or chmod to the
+// same value shows.
 func (c *canary) snapshot(t testingT) string {
 	t.Helper()
 	var b strings.Builder
@@ -49,7 +53,7 @@ func (c *canary) snapshot(t testingT) string {
 	must(t, filepath.WalkDir(c.dir, func(path string, _ os.DirEntry, err error) error {
 		var st unix.Stat_t
 		err = errors.Join(err, unix.Lstat(path, &st))
-		if path == c.file { // it may be given names, and lose them, as it may be read
+		if path == c.file { // the tests add and remove hard links to this file
 			st.Nlink, st.Ctim = 0, unix.Timespec{}
 		}
 		if err == nil {
@@ -60,7 +64,7 @@ func (c *canary) snapshot(t testingT) string {
 	return b.String()
 }
 
-// plantFuncs are what mysqld's user could put at a name.
+// plantFuncs create the kinds of entry that mysqld's user could put at a path.
 var plantFuncs = map[string]func(c *canary, path string) error{
 	"link to a directory": func(c *canary, path string) error { return os.Symlink(c.dir, path) },
 	"link to a file":      func(c *canary, path string) error { return os.Symlink(c.file, path) },
@@ -68,16 +72,16 @@ var plantFuncs = map[string]func(c *canary, path string) error{
 		to, err := filepath.Rel(filepath.Dir(path), c.dir)
 		return errors.Join(err, os.Symlink(to, path))
 	},
-	"second name": func(c *canary, path string) error { return os.Link(c.file, path) },
-	"pipe":        func(_ *canary, path string) error { return unix.Mkfifo(path, 0o666) },
+	"hard link": func(c *canary, path string) error { return os.Link(c.file, path) },
+	"pipe":      func(_ *canary, path string) error { return unix.Mkfifo(path, 0o666) },
 	"socket": func(_ *canary, path string) error {
 		return unix.Mknod(path, unix.S_IFSOCK|0o666, 0)
 	},
 	"link to a device": func(_ *canary, path string) error { return os.Symlink("/dev/zero", path) },
 }
 
-// plant puts something at a path, and what was there out of the way, as a user
-// can who may write to the directory.
+// plant creates an entry of the given kind at path, after renaming any existing one. Any user who can write to the
+// directory could do that.
 func plant(t testingT, c *canary, kind, path string) {
 	t.Helper()
 	if exists(path) {
@@ -91,54 +95,58 @@ func plant(t testingT, c *canary, kind, path string) {
 	}
 	must(t, plantFuncs[kind](c, path))
 	uid, gid := datadirOwner()
-	if kind != "second name" {
+	if kind != "hard link" {
 		must(t, os.Lchown(path, uid, gid))
 	}
 }
 
-// rebuildStepCount is how many steps it has.
+// rebuildStepCount is the number of steps that rebuildSteps returns.
 const rebuildStepCount = 19
 
-// rebuildSteps is everything that a rebuild does to a datadir, its copy and directories
-// elsewhere, step by step; each is tried whatever became of the others.
+// rebuildSteps creates a clone and an external directory in base, and returns all file operations of a rebuild as
+// steps. Each step can run even if earlier ones have failed.
 func rebuildSteps(t testingT, base string) []func() error {
 	live := filepath.Join(base, "mysql")
-	p, err := datadir.StagingAreaFor(live, "")
+	staging, err := datadir.StagingAreaFor(live, "")
 	must(t, err)
 	ext := filepath.Join(base, "ext")
 	for _, name := range []string{"bin.1", "bin.index", "#redo/1"} {
 		writeFile(t, filepath.Join(ext, name), "old")
-		writeFile(t, p.Path(filepath.Join(datadir.NameNew, name)), "new")
+		writeFile(t, staging.Path(filepath.Join(datadir.NameNew, name)), "new")
 	}
 	uid, gid := datadirOwner()
-	for _, path := range []string{ext, p.Root, filepath.Join(ext, "bin.1"), filepath.Join(ext, "bin.index"), filepath.Join(ext, "#redo"), filepath.Join(ext, "#redo", "1")} {
+	for _, path := range []string{ext, staging.Root, filepath.Join(ext, "bin.1"), filepath.Join(ext, "bin.index"), filepath.Join(ext, "#redo"), filepath.Join(ext, "#redo", "1")} {
 		must(t, os.Lchown(path, uid, gid))
 	}
-	writeFile(t, p.Path(filepath.Join(datadir.NameScratch, "x")), "scratch")
-	newDatadir(t, p.Path(datadir.NameNew), "new")
-	o, err := Find(p, ext, serverPatterns)
+	writeFile(t, staging.Path(filepath.Join(datadir.NameScratch, "x")), "scratch")
+	newDatadir(t, staging.Path(datadir.NameNew), "new")
+
+	external, err := Find(staging, ext, serverPatterns)
 	must(t, err)
-	s := newSwap(t, p, o)
+	s := newSwap(t, staging, external)
 	staged := s.Copy
 	discard := func(name string) error {
-		ref, err := p.Find(name)
-		return errors.Join(err, p.Discard(ref))
+		ref, err := staging.Find(name)
+		return errors.Join(err, staging.Discard(ref))
 	}
+
 	return []func() error{
-		p.Prepare,
-		func() error { return errors.Join(p.VerifyExchange(), p.VerifyMode(), o.Prepare("r1")) },
+		staging.Prepare,
+		func() error {
+			return errors.Join(staging.VerifyExchange(), staging.VerifyMode(), external.Prepare("r1"))
+		},
 		func() error { return discard(datadir.NameScratch) },
 		func() error {
-			return datadir.ApplyOwnership(context.Background(), staged, p.Live, []string{"auto.cnf"})
+			return datadir.ApplyOwnership(context.Background(), staged, staging.Live, []string{"auto.cnf"})
 		},
 		func() error {
 			return datadir.EditFile(staged, "bin.index", func(b []byte) []byte { return append(b, '\n') })
 		},
-		func() error { return o.StageFrom(staged, noReserve) },
+		func() error { return external.StageFrom(staged, noReserve) },
 		func() error { _, err := HideLinks(staged); return err },
 		func() error { return datadir.Sync(staged.Path) },
 		func() error {
-			a, err := p.Archive("r1")
+			a, err := staging.Archive("r1")
 			return errors.Join(err, a.Create("bin.1", func(f *os.File) error { _, err := f.WriteString("x"); return err }), a.Replace("manifest.json", []byte("{}")))
 		},
 		func() error {
@@ -152,10 +160,10 @@ func rebuildSteps(t testingT, base string) []func() error {
 		func() error { return errors.Join(datadir.UnmarkNoStart(live), datadir.SyncFiles(live, "*.info")) },
 		s.Revert,
 		s.Apply,
-		func() error { return s.Quarantine(p, nil) },
+		func() error { return s.Quarantine(staging, nil) },
 		func() error { return discard(datadir.NameOld + "/r1") },
-		func() error { _, err := p.Prune(datadir.Limits{Now: time.Now().Add(time.Hour)}); return err },
-		func() error { return errors.Join(s.Abandon(), s.Discard(p), p.DiscardArchive("r1")) },
+		func() error { _, err := staging.Prune(datadir.Limits{Now: time.Now().Add(time.Hour)}); return err },
+		func() error { return errors.Join(s.Abandon(), s.Discard(staging), staging.DiscardArchive("r1")) },
 	}
 }
 
@@ -166,7 +174,7 @@ func unlockIfLocked(unlock func() error) error {
 	return unlock()
 }
 
-// plantedPaths are the names that the code makes, opens, gives away or removes.
+// plantedPaths are the paths that the code under test creates, opens, chowns or removes.
 var plantedPaths = []string{
 	"mysql.resilver", "mysql.resilver/rehearse", "mysql.resilver/old", "mysql.resilver/scratch", "mysql.resilver/new",
 	"mysql.resilver/old/r1", "mysql.resilver/old/r1.json", "mysql.resilver/old/r1.archive", "mysql.resilver/old/r1.archive/manifest.json", "mysql.resilver/old/r1.archive/bin.1",
@@ -175,21 +183,22 @@ var plantedPaths = []string{
 	"ext", "ext/.resilver", "ext/.resilver/new", "ext/.resilver/old", "ext/.resilver/old/r1", "ext/.resilver/new/bin.1", "ext/bin.1", "ext/#redo", "ext/.resilver/old/found-r1",
 }
 
-// TestPlantedLinksAreNotFollowed: whatever mysqld's user puts at a name in the
-// datadir, in the staging area or in a directory elsewhere, and at whatever
-// moment, nothing outside of them is changed, and nothing waits for it.
+// Whatever mysqld's user puts into the datadir, the staging area or an external directory, and at whichever step, the
+// rebuild changes nothing outside those directories and does not hang.
 func TestPlantedLinksAreNotFollowed(t *testing.T) {
 	testtier.Integration(t)
 	kinds := slices.Sorted(maps.Keys(plantFuncs))
 	first := seed() % len(kinds)
 	t.Logf("begins with a %s", kinds[first])
 	for i, name := range plantedPaths {
-		for when := range rebuildStepCount { // something at each name and moment, and so each kind at each name three times
+		for when := range rebuildStepCount { // every path at every step, which tries each kind about three times per path
 			rebuildWithPlantedFile(t, name, kinds[(first+i+when)%len(kinds)], when)
 		}
 	}
 }
 
+// rebuildWithPlantedFile runs all rebuild steps, plants an entry at name before the step with index when, and checks
+// that the canary is unchanged.
 func rebuildWithPlantedFile(t *testing.T, name, kind string, when int) {
 	t.Helper()
 	base := tempDirInMemory(t)
@@ -201,9 +210,10 @@ func rebuildWithPlantedFile(t *testing.T, name, kind string, when int) {
 	if len(steps) != rebuildStepCount {
 		t.Fatalf("there are %d steps", len(steps))
 	}
-	did := make(chan struct{})
+
+	finished := make(chan struct{})
 	go func() {
-		defer close(did)
+		defer close(finished)
 		for i, step := range steps {
 			if i == when {
 				plant(t, c, kind, filepath.Join(base, name))
@@ -213,25 +223,26 @@ func rebuildWithPlantedFile(t *testing.T, name, kind string, when int) {
 		}
 	}()
 	select {
-	case <-did:
+	case <-finished:
 	case <-time.After(30 * time.Second):
 		t.Fatalf("%s as a %s before step %d: it waits", name, kind, when)
 	}
+
 	if now := c.snapshot(t); now != c.before {
 		t.Errorf("%s as a %s before step %d: the canary was\n%s\nand is\n%s", name, kind, when, c.before, now)
 	}
 }
 
-// TestRowsAreNotWrittenToPlantedFile: whatever stands at the name of a file of rows is not
-// written to, given away, read or waited for. What is written anew takes its place.
+// An entry that is planted at the path of a file of rows is not written, chowned or read, and does not block. A
+// function that creates its file from scratch replaces the entry.
 func TestRowsAreNotWrittenToPlantedFile(t *testing.T) {
 	for kind := range plantFuncs {
 		p, base := setUp(t)
 		c := newCanary(t, base)
 		for what, u := range map[string]struct {
-			folder string
-			anew   bool
-			do     func(id string) error
+			folder   string
+			replaces bool
+			do       func(id string) error
 		}{
 			"replaced":  {datadir.NameRepairs, false, func(id string) error { return addRows(p.OpenReplacedRows(id)) }},
 			"only-here": {datadir.NameExtraRows, true, func(id string) error { return addRows(p.CreateExtraRows(id)) }},
@@ -241,8 +252,8 @@ func TestRowsAreNotWrittenToPlantedFile(t *testing.T) {
 			path := filepath.Join(p.Path(u.folder), what+".sql")
 			plant(t, c, kind, path)
 			c.before = c.snapshot(t)
-			strange := kind != "second name" || os.Geteuid() == 0 // else the canary is the owner's own
-			if text, err := p.ReadDifferingRows(path); err == nil && strange {
+			isForeign := kind != "hard link" || os.Geteuid() == 0 // without root, the canary belongs to the datadir's owner
+			if text, err := p.ReadDifferingRows(path); err == nil && isForeign {
 				t.Errorf("%s: %q was read", kind, text)
 			}
 			err := u.do(what)
@@ -250,16 +261,17 @@ func TestRowsAreNotWrittenToPlantedFile(t *testing.T) {
 				t.Errorf("%s, %s: the canary was\n%s\nand is\n%s", what, kind, c.before, now)
 			}
 			text, unread := p.ReadDifferingRows(path)
-			if u.anew && (err != nil || text != "x") {
+			if u.replaces && (err != nil || text != "x") {
 				t.Errorf("%s, %s: %v; it has %q, %v", what, kind, err, text, unread)
 			}
-			if !u.anew && strange && (err == nil || !strings.Contains(err.Error(), "move it away")) {
+			if !u.replaces && isForeign && (err == nil || !strings.Contains(err.Error(), "move it away")) {
 				t.Errorf("%s, %s: %v", what, kind, err)
 			}
 		}
 	}
 }
 
+// addRows appends "x" to a file that has just been opened, and closes it.
 func addRows(f *os.File, err error) error {
 	if err != nil {
 		return err

@@ -10,9 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestConcurrentlyExchangedLinksAreNotFollowed: while a rebuild does all that it does, mysqld's
-// user exchanges a directory for a link to another user's and back, as fast as
-// the kernel can.
+// During a whole rebuild, mysqld's user keeps exchanging a path with a link to another user's directory, as fast as
+// the kernel allows.
 func TestConcurrentlyExchangedLinksAreNotFollowed(t *testing.T) {
 	for _, name := range []string{
 		"mysql", "mysql/db", "mysql.resilver", "mysql.resilver/new", "mysql.resilver/new/db", "mysql.resilver/new/#redo", "mysql.resilver/new/ibdata1",
@@ -32,7 +31,8 @@ func TestConcurrentlyExchangedLinksAreNotFollowed(t *testing.T) {
 	}
 }
 
-// rebuildWhileExchanging is one way through, and how many exchanges it stood.
+// rebuildWhileExchanging runs all rebuild steps while a goroutine keeps exchanging name with a link to the canary. It
+// checks that the canary is unchanged, and returns the number of exchanges.
 func rebuildWhileExchanging(t *testing.T, name string) (swaps int) {
 	t.Helper()
 	base := tempDirInMemory(t)
@@ -41,6 +41,7 @@ func rebuildWhileExchanging(t *testing.T, name string) (swaps int) {
 	c := newCanary(t, base)
 	steps := rebuildSteps(t, base)
 	before := c.snapshot(t)
+
 	var ended atomic.Bool
 	var done sync.WaitGroup
 	done.Go(func() {
@@ -54,11 +55,13 @@ func rebuildWhileExchanging(t *testing.T, name string) (swaps int) {
 			}
 		}
 	})
+
 	for _, step := range steps {
 		_ = step()
 	}
 	ended.Store(true)
 	done.Wait()
+
 	if now := c.snapshot(t); now != before {
 		t.Errorf("the canary was\n%s\nand is\n%s", before, now)
 	}

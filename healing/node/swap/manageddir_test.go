@@ -13,21 +13,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// serverPatterns are the server's in the directories of these tests.
+// serverPatterns match the server's entries in the external directories of these tests.
 var serverPatterns = []string{`bin\.\d+`, `bin\.index`, `#redo/`}
 
-// stageExternalDir makes a directory outside a datadir, with old entries in it and
-// new ones in the copy, and places the latter.
-func stageExternalDir(t testingT, p datadir.StagingArea, dir string) ManagedDir {
+// stageExternalDir prepares dir as an external directory, and stages the clone's entries for it.
+func stageExternalDir(t testingT, staging datadir.StagingArea, dir string) ManagedDir {
 	t.Helper()
-	o, err := Find(p, dir, serverPatterns)
+	external, err := Find(staging, dir, serverPatterns)
 	must(t, err)
-	must(t, o.Prepare("r0"))
-	must(t, o.StageFrom(mustRef(t, p.Path(datadir.NameNew)), noReserve))
-	return o
+	must(t, external.Prepare("r0"))
+	must(t, external.StageFrom(mustRef(t, staging.Path(datadir.NameNew)), noReserve))
+	return external
 }
 
-// snapshotWithoutStaging describes a directory without resilver's own area.
+// snapshotWithoutStaging returns a snapshot of the contents of dir, without its staging area.
 func snapshotWithoutStaging(t testingT, dir string) string {
 	t.Helper()
 	var out []string
@@ -39,6 +38,7 @@ func snapshotWithoutStaging(t testingT, dir string) string {
 	return strings.Join(out, "")
 }
 
+// sameLines reports whether a and b have the same lines, in any order.
 func sameLines(a, b string) bool {
 	count := map[string]int{}
 	for line := range strings.Lines(a) {
@@ -55,8 +55,7 @@ func sameLines(a, b string) bool {
 	return true
 }
 
-// TestStageFromCopiesAcrossFileSystems: what belongs elsewhere is copied where it
-// cannot be renamed, and gone from the flat copy.
+// Entries that cannot be renamed into the external directory are copied there, and removed from the clone.
 func TestStageFromCopiesAcrossFileSystems(t *testing.T) {
 	p, _ := setUp(t)
 	ext, err := os.MkdirTemp("/dev/shm", "resilver-test-")
@@ -99,8 +98,7 @@ func TestStageFromCopiesAcrossFileSystems(t *testing.T) {
 	}
 }
 
-// TestUnsuitableExternalDirIsRefused: what cannot be told apart or moved is refused before
-// anything is touched.
+// A directory whose entries cannot be identified or moved is refused before anything changes on disk.
 func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 	for name, spoil := range map[string]func(t *testing.T, p datadir.StagingArea, ext string) string{
 		"missing": func(_ *testing.T, _ datadir.StagingArea, ext string) string { return ext + "/none" },
@@ -108,13 +106,13 @@ func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 			writeFile(t, filepath.Join(ext, "f"), "")
 			return filepath.Join(ext, "f")
 		},
-		"inside":  func(_ *testing.T, p datadir.StagingArea, _ string) string { return filepath.Join(p.Live.Path, "db") },
-		"staging": func(_ *testing.T, p datadir.StagingArea, _ string) string { return p.Path(datadir.NameOld) },
-		"area": func(t *testing.T, _ datadir.StagingArea, ext string) string {
+		"inside the datadir":      func(_ *testing.T, p datadir.StagingArea, _ string) string { return filepath.Join(p.Live.Path, "db") },
+		"inside the staging area": func(_ *testing.T, p datadir.StagingArea, _ string) string { return p.Path(datadir.NameOld) },
+		"a reserved directory": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, os.Mkdir(filepath.Join(ext, datadir.NameExternalArea), 0o700))
 			return filepath.Join(ext, datadir.NameExternalArea)
 		},
-		"open to all": func(t *testing.T, _ datadir.StagingArea, ext string) string {
+		"world-writable": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, os.Chmod(ext, 0o777))
 			return ext
 		},
@@ -126,11 +124,11 @@ func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 			must(t, unix.Mkfifo(filepath.Join(ext, "bin.1"), 0o600))
 			return ext
 		},
-		"linked area": func(t *testing.T, _ datadir.StagingArea, ext string) string {
+		"staging area is a link": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, os.Symlink("/tmp", filepath.Join(ext, datadir.NameExternalArea)))
 			return ext
 		},
-		"area open to all": func(t *testing.T, _ datadir.StagingArea, ext string) string {
+		"world-writable staging area": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, os.Mkdir(filepath.Join(ext, datadir.NameExternalArea), 0o700))
 			must(t, os.Chmod(filepath.Join(ext, datadir.NameExternalArea), 0o777))
 			return ext
@@ -154,8 +152,7 @@ func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 	}
 }
 
-// TestLinksInExternalDirAreNotFollowed: a link planted in the area, or in an entry's
-// place, is never followed.
+// The links are planted in the staging area, and in place of a server file.
 func TestLinksInExternalDirAreNotFollowed(t *testing.T) {
 	p, base := setUp(t)
 	ext, victim := filepath.Join(base, "ext"), filepath.Join(base, "victim")
@@ -175,7 +172,7 @@ func TestLinksInExternalDirAreNotFollowed(t *testing.T) {
 		must(t, os.Remove(at))
 		must(t, os.Rename(at+".away", at))
 	}
-	// The entry is another than the one listed.
+	// Replace an entry after the plan has recorded its inode.
 	s.Renames, _ = s.planRenames()
 	must(t, os.Rename(filepath.Join(ext, "bin.1"), filepath.Join(ext, "saved")))
 	must(t, os.Symlink(filepath.Join(victim, "bin.1"), filepath.Join(ext, "bin.1")))
@@ -185,8 +182,7 @@ func TestLinksInExternalDirAreNotFollowed(t *testing.T) {
 	assertUnchanged(t, victim, precious)
 }
 
-// TestEntryWithMatchingNameButWrongTypeIsNotMoved: a schema's directory may have the name of a log, and a
-// file that of the redo directory; neither is the server's.
+// A schema's directory may have the name of a log, and a file that of the redo directory. Neither must be moved.
 func TestEntryWithMatchingNameButWrongTypeIsNotMoved(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
@@ -205,7 +201,7 @@ func TestEntryWithMatchingNameButWrongTypeIsNotMoved(t *testing.T) {
 	}
 }
 
-// TestPrepareSetsAsideUnknownFiles: what no journal knows is never removed.
+// Files that no journal accounts for are never deleted.
 func TestPrepareSetsAsideUnknownFiles(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")

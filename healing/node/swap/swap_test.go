@@ -16,38 +16,52 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// layout is where a server has its files.
-type layout struct{ mountPoint, externalLogs, externalDataHome, externalTablespaces bool }
+// layout says where a server stores its files.
+type layout struct {
+	mountPoint          bool // the datadir is a mount point
+	externalLogs        bool
+	externalDataHome    bool // the system tablespace is outside the datadir
+	externalTablespaces bool
+}
 
-// layouts are all that there are; the system tablespace lies elsewhere only where logs do.
+// layouts returns the layouts to test. The system tablespace is external only if the logs are.
 func layouts() (all []layout) {
-	for _, mount := range []bool{false, true} {
-		all = append(all, layout{mountPoint: mount}, layout{mountPoint: mount, externalLogs: true}, layout{mountPoint: mount, externalLogs: true, externalDataHome: true}, layout{mountPoint: mount, externalTablespaces: true})
+	for _, mountPoint := range []bool{false, true} {
+		all = append(all,
+			layout{mountPoint: mountPoint},
+			layout{mountPoint: mountPoint, externalLogs: true},
+			layout{mountPoint: mountPoint, externalLogs: true, externalDataHome: true},
+			layout{mountPoint: mountPoint, externalTablespaces: true},
+		)
 	}
 	return all
 }
 
-// node is a server's files, each of which says whose it is, and its journal.
+// node holds a server's files and its journal. The content of each file names the data set that it belongs to, such
+// as "old" or "new".
 type node struct {
 	t            *testing.T
 	base         string
 	staging      datadir.StagingArea
 	dirs         []ManagedDir
 	journal      []byte
-	atCrashPoint func() // at every point
+	atCrashPoint func() // is called at each failpoint, and before and after each write to the journal
 }
 
+// foreign is the content of files that do not belong to the server.
 const foreign = "foreign"
 
-// newNode has old data in service, and a copy beside them. That a datadir is mounted does not
-// matter once its place is known.
+// newNode creates a node with live old data and a staged clone. It mounts nothing, because a mount point only
+// determines the location of the staging area.
 func newNode(t *testing.T, l layout) *node {
 	n := &node{t: t, base: tempDirInMemory(t)}
 	live := n.path("mysql")
 	newDatadir(t, live, "old")
 	dir, err := datadir.Inspect(live)
 	must(t, err)
-	if n.staging = (datadir.StagingArea{Live: dir, Root: live + ".resilver"}); l.mountPoint {
+
+	n.staging = datadir.StagingArea{Live: dir, Root: live + ".resilver"}
+	if l.mountPoint {
 		n.staging = datadir.StagingAreaInside(dir)
 		n.dirs = []ManagedDir{WholeDatadir(n.staging)}
 		n.replaceFile("mysql/lost+found/1", foreign)
@@ -58,6 +72,7 @@ func newNode(t *testing.T, l layout) *node {
 	for _, name := range []string{"bin.index", "bin.2"} {
 		n.replaceFile(filepath.Join(strings.TrimPrefix(n.staging.Path(datadir.NameNew), n.base), name), "new")
 	}
+
 	logs := "mysql"
 	if l.externalLogs {
 		logs = "logs"
@@ -65,42 +80,45 @@ func newNode(t *testing.T, l layout) *node {
 	}
 	n.replaceFile(logs+"/bin.index", "old")
 	n.replaceFile(logs+"/bin.1", "old")
-	own := serverPatterns
+	patterns := serverPatterns
 	if l.externalDataHome {
-		own = append([]string{"ibdata1"}, own...)
+		patterns = append([]string{"ibdata1"}, patterns...)
 		must(t, os.Rename(n.path("mysql/ibdata1"), n.path("logs/ibdata1")))
 	}
 	if l.externalLogs {
-		part, err := Find(n.staging, n.path("logs"), own)
+		managed, err := Find(n.staging, n.path("logs"), patterns)
 		must(t, err)
-		n.dirs = append(n.dirs, part)
+		n.dirs = append(n.dirs, managed)
 	}
-	var wanted []string
+
+	var incoming []string
 	if l.externalTablespaces {
 		n.replaceFile("far/a/both.ibd", "old")
 		n.replaceFile("far/a/theirs.ibd", foreign)
 		n.replaceFile("far/b/gone.ibd", "old")
-		wanted = []string{n.path("far/a/both.ibd"), n.path("far/a/fresh.ibd"), n.path("far/c/made.ibd")}
-		must(t, MakeDirs(n.staging, wanted))
-		n.dirs, err = AddTablespaceDirs(n.staging, n.dirs, n.tablespaces(), wanted)
+		incoming = []string{n.path("far/a/both.ibd"), n.path("far/a/fresh.ibd"), n.path("far/c/made.ibd")}
+		must(t, MakeDirs(n.staging, incoming))
+		n.dirs, err = AddTablespaceDirs(n.staging, n.dirs, n.tablespaces(), incoming)
 		must(t, err)
 	}
-	for _, part := range n.dirs {
-		must(t, part.Prepare("r1"))
-		must(t, part.StageFrom(mustRef(t, n.staging.Path(datadir.NameNew)), noReserve))
+
+	for _, managed := range n.dirs {
+		must(t, managed.Prepare("r1"))
+		must(t, managed.StageFrom(mustRef(t, n.staging.Path(datadir.NameNew)), noReserve))
 	}
-	for _, path := range wanted {
+	for _, path := range incoming {
 		n.replaceFile(filepath.Join(strings.TrimPrefix(filepath.Dir(path), n.base), ".resilver/new", filepath.Base(path)), "new")
 	}
+
 	s := newSwap(t, n.staging, n.dirs...)
-	s.Tablespaces = wanted
+	s.Tablespaces = incoming
 	n.saveJournal(s)
 	return n
 }
 
 func (n *node) path(path string) string { return filepath.Join(n.base, path) }
 
-// replaceFile replaces a file as a server does, which gives it another inode.
+// replaceFile creates or replaces a file through a rename, as a server does, so that it gets a new inode.
 func (n *node) replaceFile(path, text string) {
 	writeFile(n.t, n.path(path)+"~", text)
 	must(n.t, os.Rename(n.path(path)+"~", n.path(path)))
@@ -110,7 +128,7 @@ func (n *node) replaceFile(path, text string) {
 	}
 }
 
-// journaledSwap is what a journal has of a swap.
+// journaledSwap holds the fields of a Swap that a journal stores.
 type journaledSwap struct {
 	ID, From    string
 	Live, Copy  datadir.Ref
@@ -125,7 +143,7 @@ func (n *node) saveJournal(s *Swap) {
 	must(n.t, err)
 }
 
-// loadSwap is what the next process finds.
+// loadSwap restores the Swap from the journal, as a new process would.
 func (n *node) loadSwap() *Swap {
 	var w journaledSwap
 	must(n.t, json.Unmarshal(n.journal, &w))
@@ -140,52 +158,63 @@ func (n *node) loadSwap() *Swap {
 	return s
 }
 
+// crash is the panic value that simulates the death of the process.
 type crash struct{}
 
-// runUntilCrash goes a way under the locks, and dies at its nth point; false: it came to its end before.
-func (n *node) runUntilCrash(point int, way func(*Swap) error) (died bool) {
+// runUntilCrash runs operation while holding the locks, and simulates a crash at the crash point with this number, or
+// never for 0. It returns false if operation has finished before that point.
+func (n *node) runUntilCrash(point int, operation func(*Swap) error) (crashed bool) {
 	n.t.Helper()
 	n.atCrashPoint = func() {
-		if n.assertNotMixed(); point == 1 {
+		n.assertNotMixed()
+		if point == 1 {
 			panic(crash{})
 		}
 		point--
 	}
 	defer func() {
-		if r := recover(); r != nil && r != (crash{}) {
+		r := recover()
+		if r != nil && r != (crash{}) {
 			panic(r)
-		} else if r != nil {
-			died = true
 		}
+		crashed = r != nil
 	}()
+
 	locks, err := n.loadSwap().Lock()
 	must(n.t, err)
 	defer func() { must(n.t, locks.Release()) }()
 	must(n.t, datadir.MarkNoStart(n.staging.Live.Path, "closed"))
-	must(n.t, way(n.loadSwap()))
+	must(n.t, operation(n.loadSwap()))
 	return false
 }
 
-// files are the texts of all files by their paths: those where the server looks, or the others.
+// files returns the contents of files by path: of the live files, or of those in staging areas if live is false. It
+// omits markers and metadata.
 func (n *node) files(live bool) map[string]string {
 	out := map[string]string{}
 	must(n.t, filepath.WalkDir(n.base, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() && d.Name() != datadir.MarkerName && filepath.Ext(path) != ".json" && strings.Contains(path, ".resilver") != live {
-			var text []byte
-			text, err = os.ReadFile(path)
-			out[strings.TrimPrefix(path, n.base+"/")] = string(text)
+		if err != nil || d.IsDir() || d.Name() == datadir.MarkerName || filepath.Ext(path) == ".json" {
+			return err
 		}
+		isLive := !strings.Contains(path, ".resilver")
+		if isLive != live {
+			return nil
+		}
+
+		text, err := os.ReadFile(path)
+		out[strings.TrimPrefix(path, n.base+"/")] = string(text)
 		return err
 	}))
 	return out
 }
 
-// liveDataSets are the data that have files where the server looks.
+// liveDataSets returns the names of the data sets that have live files.
 func (n *node) liveDataSets() []string {
 	all := slices.DeleteFunc(slices.Sorted(maps.Values(n.files(true))), func(text string) bool { return text == foreign || text == "by hand" })
 	return slices.Compact(all)
 }
 
+// tablespaces returns the paths of the live external tablespaces.
 func (n *node) tablespaces() (out []string) {
 	for path, text := range n.files(true) {
 		if strings.HasPrefix(path, "far/") && text != foreign {
@@ -195,8 +224,8 @@ func (n *node) tablespaces() (out []string) {
 	return out
 }
 
-// assertNotMixed holds at every point: no file of one set lies beside one of the other, and nothing lies
-// in the datadir without the marker.
+// assertNotMixed checks what must hold at every point of a swap: the live files belong to at most one data set, and
+// the datadir has the no-start marker.
 func (n *node) assertNotMixed() {
 	n.t.Helper()
 	if len(n.liveDataSets()) > 1 || !exists(filepath.Join(n.staging.Live.Path, datadir.MarkerName)) {
@@ -204,14 +233,19 @@ func (n *node) assertNotMixed() {
 	}
 }
 
-// simulateServerRun is a server that starts on the data in place.
+// simulateServerRun creates and replaces files as a server would that runs on the live data.
 func (n *node) simulateServerRun(l layout) {
-	logs, is := map[bool]string{false: "mysql", true: "logs"}[l.externalLogs], n.liveDataSets()[0]
-	for _, path := range []string{logs + "/bin.index", logs + "/bin.77", "mysql/ibtmp1"} {
-		n.replaceFile(path, is)
+	logs := "mysql"
+	if l.externalLogs {
+		logs = "logs"
 	}
-	for _, path := range n.tablespaces() { // as by TRUNCATE
-		n.replaceFile(strings.TrimPrefix(path, n.base), is)
+	dataSet := n.liveDataSets()[0]
+
+	for _, path := range []string{logs + "/bin.index", logs + "/bin.77", "mysql/ibtmp1"} {
+		n.replaceFile(path, dataSet)
+	}
+	for _, path := range n.tablespaces() { // as TRUNCATE does
+		n.replaceFile(strings.TrimPrefix(path, n.base), dataSet)
 	}
 }
 
@@ -222,7 +256,7 @@ func (n *node) assertLiveFiles(what string, files map[string]string) {
 	}
 }
 
-// countFiles is how many files of a set there are, in service and elsewhere.
+// countFiles returns how many files a data set has, whether live or not.
 func (n *node) countFiles(set string) (sum int) {
 	for _, text := range slices.Concat(slices.Collect(maps.Values(n.files(true))), slices.Collect(maps.Values(n.files(false)))) {
 		if text == set {
@@ -232,7 +266,7 @@ func (n *node) countFiles(set string) (sum int) {
 	return sum
 }
 
-// completeSwap has the copy in service, and the old data in quarantine.
+// completeSwap applies the swap and quarantines the old data. It quarantines twice, as after a crash.
 func (n *node) completeSwap() {
 	n.runUntilCrash(0, (*Swap).Apply)
 	for range 2 {
@@ -241,7 +275,7 @@ func (n *node) completeSwap() {
 	n.staging.Live.Ref = mustRef(n.t, n.staging.Live.Path)
 }
 
-// prepareRollback begins the swap for the data in quarantine.
+// prepareRollback journals the swap that restores the quarantined data.
 func (n *node) prepareRollback(id string) {
 	kept, err := n.staging.Quarantined()
 	must(n.t, err)
@@ -258,7 +292,8 @@ func (n *node) prepareRollback(id string) {
 	n.saveJournal(&s)
 }
 
-// prepareWipe begins the swap for a placeholder, as with no room for a copy.
+// prepareWipe discards the clone, and journals a swap for a placeholder instead, as when there is no space for a
+// clone.
 func (n *node) prepareWipe() {
 	s := n.loadSwap()
 	must(n.t, errors.Join(n.staging.Discard(s.Copy), s.Abandon()))
@@ -269,19 +304,20 @@ func (n *node) prepareWipe() {
 	n.saveJournal(s)
 }
 
-// operations bring a node to where its swap begins.
+// operations bring a new node to the start of each kind of swap.
 var operations = map[string]func(*node){
 	"rebuild":  func(*node) {},
 	"rollback": func(n *node) { n.completeSwap(); n.prepareRollback("r2") },
 	"wipe":     (*node).prepareWipe,
 }
 
-func forEachSwap(t *testing.T, test func(t *testing.T, l layout, order string, fresh func() *node)) {
+// forEachSwap runs test in parallel for every combination of layout and operation.
+func forEachSwap(t *testing.T, test func(t *testing.T, l layout, operation string, newPreparedNode func() *node)) {
 	for _, l := range layouts() {
-		for order, prepare := range operations {
-			t.Run(fmt.Sprintf("%s %+v", order, l), func(t *testing.T) {
+		for operation, prepare := range operations {
+			t.Run(fmt.Sprintf("%s %+v", operation, l), func(t *testing.T) {
 				t.Parallel()
-				test(t, l, order, func() *node {
+				test(t, l, operation, func() *node {
 					n := newNode(t, l)
 					prepare(n)
 					return n
@@ -291,26 +327,26 @@ func forEachSwap(t *testing.T, test func(t *testing.T, l layout, order string, f
 	}
 }
 
-// TestInvariant5ApplyResumesAfterAnyCrash: cut off between any two renames, or on either side of a note,
-// the next process ends with exactly the new files in service, and all old ones beside them.
+// After a crash between any two renames, or before or after a write to the journal, the next process makes exactly the
+// new files live and keeps all old ones.
 func TestInvariant5ApplyResumesAfterAnyCrash(t *testing.T) {
 	testtier.Integration(t)
-	forEachSwap(t, func(t *testing.T, l layout, order string, fresh func() *node) {
-		whole := fresh()
+	forEachSwap(t, func(t *testing.T, l layout, operation string, newPreparedNode func() *node) {
+		whole := newPreparedNode()
 		was, files := whole.liveDataSets()[0], len(whole.files(true))+len(whole.files(false))
 		whole.runUntilCrash(0, (*Swap).Apply)
 		if sets := whole.liveDataSets(); len(sets) != 1 || sets[0] == was {
 			t.Fatalf("in service: %v", whole.files(true))
 		}
 		for point, died := 1, true; died; point++ {
-			n := fresh()
+			n := newPreparedNode()
 			died = n.runUntilCrash(point, (*Swap).Apply)
 			n.runUntilCrash(0, (*Swap).Apply)
 			n.assertLiveFiles(fmt.Sprint("point ", point), whole.files(true))
 			if done, err := n.loadSwap().Done(); !done || len(n.files(true))+len(n.files(false)) != files {
 				t.Fatalf("point %d: done %t, %v, beside it %v", point, done, err, n.files(false))
 			}
-			if !died && order != "wipe" {
+			if !died && operation != "wipe" {
 				n.simulateServerRun(l)
 				ran := n.files(true)
 				n.runUntilCrash(0, (*Swap).Apply)
@@ -320,24 +356,23 @@ func TestInvariant5ApplyResumesAfterAnyCrash(t *testing.T) {
 	})
 }
 
-// TestInvariant5RevertRestoresOldFilesAfterAnyCrash: the way back from any point, also after the new server has run,
-// and cut off anywhere itself, ends with exactly the old files in service and none of the new
-// ones lost. What the old server makes then stays.
+// Revert makes exactly the old files live, and loses none of the new ones. That holds from any point of Apply, after
+// the new server has run, and if Revert itself crashes. Files that the old server creates afterwards stay.
 func TestInvariant5RevertRestoresOldFilesAfterAnyCrash(t *testing.T) {
 	testtier.Integration(t)
-	forEachSwap(t, func(t *testing.T, l layout, order string, fresh func() *node) {
+	forEachSwap(t, func(t *testing.T, l layout, operation string, newPreparedNode func() *node) {
 		for point, stopped := 1, true; stopped; point++ {
-			n := fresh()
+			n := newPreparedNode()
 			was := n.files(true)
-			// From the end each point of the way back, from the middle every twentieth.
+			// After a complete Apply, try every crash point of Revert. After an interrupted one, try every twentieth.
 			for back, died := 1, true; died; back++ {
 				if back > 1 && stopped && (back+point+seed())%20 != 0 {
 					continue
 				}
-				if stopped = n.runUntilCrash(point, (*Swap).Apply); !stopped && order != "wipe" {
+				if stopped = n.runUntilCrash(point, (*Swap).Apply); !stopped && operation != "wipe" {
 					n.simulateServerRun(l)
 				}
-				other := map[string]string{"rebuild": "new", "rollback": "old", "wipe": placeholderText}[order]
+				other := map[string]string{"rebuild": "new", "rollback": "old", "wipe": placeholderText}[operation]
 				files := n.countFiles(other)
 				died = n.runUntilCrash(back, (*Swap).Revert)
 				n.runUntilCrash(0, (*Swap).Revert)
@@ -355,8 +390,7 @@ func TestInvariant5RevertRestoresOldFilesAfterAnyCrash(t *testing.T) {
 	})
 }
 
-// TestRepeatedRevertKeepsFilesOfRestartedOldServer: all is back, the process dies before the journal says so, and
-// somebody starts the server by hand.
+// All files are back, but the process crashes before it records that, and an operator starts the server manually.
 func TestRepeatedRevertKeepsFilesOfRestartedOldServer(t *testing.T) {
 	for _, l := range layouts() {
 		n := newNode(t, l)
@@ -371,14 +405,14 @@ func TestRepeatedRevertKeepsFilesOfRestartedOldServer(t *testing.T) {
 	}
 }
 
-// TestRevertSetsAsideFilesOfManuallyStartedServer: what a server leaves that was started by hand in the middle of a swap
-// stops that, and gets neither beside the old data nor among those in quarantine.
+// A server that is started manually during a swap leaves files that stop the swap. They end up neither with the old
+// data nor with the quarantined data.
 func TestRevertSetsAsideFilesOfManuallyStartedServer(t *testing.T) {
-	forEachSwap(t, func(t *testing.T, l layout, _ string, fresh func() *node) {
+	forEachSwap(t, func(t *testing.T, l layout, _ string, newPreparedNode func() *node) {
 		if !l.mountPoint && !l.externalLogs {
 			return
 		}
-		n := fresh()
+		n := newPreparedNode()
 		was, beside := n.files(true), n.files(false)
 		for point := 1; len(n.liveDataSets()) > 0 && l.mountPoint || exists(n.path("logs/bin.index")); point++ {
 			n.runUntilCrash(point, (*Swap).Apply)
@@ -401,7 +435,7 @@ func TestRevertSetsAsideFilesOfManuallyStartedServer(t *testing.T) {
 	})
 }
 
-// TestRepeatedRollbacksAlternateDataSets: a second rollback goes forward again, and pruning leaves nothing of the other data.
+// A second rollback makes the clone live again, and pruning leaves nothing of the other data.
 func TestRepeatedRollbacksAlternateDataSets(t *testing.T) {
 	for _, l := range layouts() {
 		n := newNode(t, l)
@@ -424,8 +458,7 @@ func TestRepeatedRollbacksAlternateDataSets(t *testing.T) {
 	}
 }
 
-// TestRollbackRefusesIncompleteQuarantine: data in quarantine of which something is missing, or that the server
-// would not find, do not go live.
+// Quarantined data does not go live if a file is missing, or if the server would not find it.
 func TestRollbackRefusesIncompleteQuarantine(t *testing.T) {
 	for text, spoil := range map[string]func(n *node){
 		"no such file":                          func(n *node) { must(t, os.RemoveAll(n.path("far/b/.resilver/old/r1"))) },
@@ -453,8 +486,8 @@ func TestRollbackRefusesIncompleteQuarantine(t *testing.T) {
 	}
 }
 
-// TestInvariant5WipeLeavesAPlaceholder: on every layout nothing is left of the data, all that is
-// somebody else's is, and the copy that comes next leaves nothing of the placeholder.
+// In every layout, a wipe deletes all of the server's data and no unrelated file. The next clone leaves nothing of the
+// placeholder.
 func TestInvariant5WipeLeavesAPlaceholder(t *testing.T) {
 	for _, l := range layouts() {
 		n := newNode(t, l)
@@ -488,7 +521,7 @@ func TestInvariant5WipeLeavesAPlaceholder(t *testing.T) {
 	}
 }
 
-// TestDropPlaceholderQuarantinesRealData: whatever the journal says, they are kept.
+// Real data is kept even if the journal calls it a placeholder.
 func TestDropPlaceholderQuarantinesRealData(t *testing.T) {
 	for _, l := range layouts() {
 		n := newNode(t, l)
@@ -503,8 +536,7 @@ func TestDropPlaceholderQuarantinesRealData(t *testing.T) {
 	}
 }
 
-// TestSystemTablespaceLeavesLastAndArrivesFirst: it leaves the datadir last and comes first, forward and back, so
-// that a server which finds anything there meets its lock.
+// During both Apply and Revert, a server that finds any file in the datadir must also run into the lock.
 func TestSystemTablespaceLeavesLastAndArrivesFirst(t *testing.T) {
 	n := newNode(t, layout{mountPoint: true})
 	n.atCrashPoint = func() {
@@ -517,8 +549,8 @@ func TestSystemTablespaceLeavesLastAndArrivesFirst(t *testing.T) {
 	must(t, errors.Join(n.loadSwap().Apply(), n.loadSwap().Revert(), locks.Release()))
 }
 
-// TestDirOwnedByRootIsSwappedAndDiscarded: a directory that root has made in a datadir, which mysqld's user can
-// neither move nor empty, holds up no swap and no pruning.
+// mysqld's user can neither move nor empty a directory that root has created in the datadir. That must not block a
+// swap or a deletion.
 func TestDirOwnedByRootIsSwappedAndDiscarded(t *testing.T) {
 	n := newNode(t, layout{mountPoint: true})
 	writeFile(t, n.path("mysql/dump/all.sql"), "old")

@@ -11,13 +11,14 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// tablespaceFixture is a datadir with tablespaces at paths of their own, beside files of
-// others, and a copy of which a private server has put its own into the covers.
+// tablespaceFixture is a datadir with external tablespaces next to unrelated files, and a clone whose tablespaces are
+// already staged, as a temporary mysqld would leave them.
 type tablespaceFixture struct {
-	staging      datadir.StagingArea
-	ext          string
-	live, wanted []string
-	dirs         []ManagedDir
+	staging  datadir.StagingArea
+	ext      string   // the parent of all tablespace directories
+	live     []string // the paths of the live server's tablespaces
+	incoming []string // the paths of the clone's tablespaces
+	dirs     []ManagedDir
 }
 
 func newTablespaceFixture(t *testing.T) *tablespaceFixture {
@@ -35,30 +36,32 @@ func newTablespaceFixture(t *testing.T) *tablespaceFixture {
 		f.live = append(f.live, filepath.Join(f.ext, name))
 	}
 	for _, name := range []string{"g.ibd", "lab/far.ibd", "lab/fresh.ibd", "made/x.ibd"} {
-		f.wanted = append(f.wanted, filepath.Join(f.ext, name))
+		f.incoming = append(f.incoming, filepath.Join(f.ext, name))
 	}
+
 	newDatadir(t, p.Path(datadir.NameNew), "new")
-	must(t, MakeDirs(p, f.wanted))
+	must(t, MakeDirs(p, f.incoming))
 	var err error
-	f.dirs, err = AddTablespaceDirs(p, nil, f.live, f.wanted)
+	f.dirs, err = AddTablespaceDirs(p, nil, f.live, f.incoming)
 	must(t, err)
 	if len(f.dirs) != 3 {
 		t.Fatalf("directories: %+v", f.dirs)
 	}
-	for _, o := range f.dirs {
-		must(t, o.Prepare("r0"))
-		for _, path := range f.wanted {
-			if filepath.Dir(path) == o.Dir.Path {
-				writeFile(t, filepath.Join(o.IncomingDir(""), filepath.Base(path)), "new "+filepath.Base(path))
+
+	for _, dir := range f.dirs {
+		must(t, dir.Prepare("r0"))
+		for _, path := range f.incoming {
+			if filepath.Dir(path) == dir.Dir.Path {
+				writeFile(t, filepath.Join(dir.IncomingDir(""), filepath.Base(path)), "new "+filepath.Base(path))
 			}
 		}
-		must(t, os.MkdirAll(filepath.Join(o.IncomingDir(""), "lab"), 0o755)) // a cover was mounted there
-		must(t, o.Adopt(f.wanted))
+		must(t, os.MkdirAll(filepath.Join(dir.IncomingDir(""), "lab"), 0o755)) // a nested directory's staging area was mounted here
+		must(t, dir.Adopt(f.incoming))
 	}
 	return f
 }
 
-// listFiles are the files in the directories, without resilver's areas.
+// listFiles returns the path and content of each file in the tablespace directories, without their staging areas.
 func (f *tablespaceFixture) listFiles(t *testing.T) string {
 	t.Helper()
 	var out []string
@@ -77,33 +80,33 @@ const (
 	filesAfterSwap  = "g.ibd new g.ibd\nlab/far.ibd new far.ibd\nlab/far.ibdx foreign\nlab/foreign.ibd foreign\nlab/fresh.ibd new fresh.ibd\nmade/x.ibd new x.ibd\nnotes foreign"
 )
 
-// TestUnsupportedTablespacePathsAreRefused: what cannot be told, moved or covered is refused
-// before anything is touched.
+// A tablespace that cannot be identified, moved or hidden from a temporary mysqld is refused before anything changes
+// on disk.
 func TestUnsupportedTablespacePathsAreRefused(t *testing.T) {
 	for name, c := range map[string]struct {
 		spoil       func(t *testing.T, p datadir.StagingArea, ext string)
 		own, wanted string // below base
 		text        string
 	}{
-		"another's file": {wanted: "ext/lab/foreign.ibd", text: "already exists"},
+		"unrelated file at the path": {wanted: "ext/lab/foreign.ibd", text: "already exists"},
 		"a link in the way": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
 		}, "", "ext/lab/x.ibd", "already exists"},
-		"own is a link": {func(t *testing.T, _ datadir.StagingArea, ext string) {
+		"live tablespace is a link": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
 		}, "ext/lab/x.ibd", "", "symbolic link"},
-		"undo":               {own: "ext/uu.ibu", text: "only InnoDB .ibd files"},
-		"no parent":          {wanted: "none/lab/x.ibd", text: "cannot create the directory"},
-		"in the datadir":     {wanted: "mysql/sub/x.ibd", text: "subdirectory of the datadir"},
-		"in the area":        {wanted: "mysql.resilver/sub/x.ibd", text: "staging area"},
-		"above the datadir":  {wanted: "x.ibd", text: "contains both external tablespaces and the datadir"},
-		"beside the datadir": {own: "mysql/x.ibd", text: "another path to the datadir"},
-		"open to all": {func(t *testing.T, _ datadir.StagingArea, ext string) {
+		"undo":                      {own: "ext/uu.ibu", text: "only InnoDB .ibd files"},
+		"no parent":                 {wanted: "none/lab/x.ibd", text: "cannot create the directory"},
+		"in the datadir":            {wanted: "mysql/sub/x.ibd", text: "subdirectory of the datadir"},
+		"in the staging area":       {wanted: "mysql.resilver/sub/x.ibd", text: "staging area"},
+		"above the datadir":         {wanted: "x.ibd", text: "contains both external tablespaces and the datadir"},
+		"at the top of the datadir": {own: "mysql/x.ibd", text: "another path to the datadir"},
+		"world-writable directory": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.Chmod(filepath.Join(ext, "lab"), 0o777))
 		}, "", "ext/lab/x.ibd", "world-writable"},
-		"parent open to all": {func(t *testing.T, _ datadir.StagingArea, ext string) { must(t, os.Chmod(ext, 0o1777)) },
+		"world-writable parent": {func(t *testing.T, _ datadir.StagingArea, ext string) { must(t, os.Chmod(ext, 0o1777)) },
 			"", "ext/other/x.ibd", "world-writable"},
-		"a dangling directory": {func(t *testing.T, _ datadir.StagingArea, ext string) {
+		"a file in place of the directory": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.WriteFile(filepath.Join(ext, "other"), nil, 0o644))
 		}, "", "ext/other/x.ibd", "not a directory"},
 	} {
@@ -140,7 +143,7 @@ func TestUnsupportedTablespacePathsAreRefused(t *testing.T) {
 	}
 }
 
-// TestClaimTablespacesTracksCreatedAndDropped: tablespaces come and go between the copy and the stop.
+// Tablespaces may be created and dropped between cloning and stopping the server.
 func TestClaimTablespacesTracksCreatedAndDropped(t *testing.T) {
 	f := newTablespaceFixture(t)
 	var claimed []ManagedDir
@@ -148,24 +151,23 @@ func TestClaimTablespacesTracksCreatedAndDropped(t *testing.T) {
 		claimed, err = ClaimTablespaces(f.dirs, own, wanted)
 		return err
 	}
-	must(t, claim(f.live[:1], f.wanted[:1]))
-	wantError(t, claim(f.live[:1], f.wanted), "lab/far.ibd already exists") // dropped there, and now another's
+	must(t, claim(f.live[:1], f.incoming[:1]))
+	wantError(t, claim(f.live[:1], f.incoming), "lab/far.ibd already exists") // it is no longer a live tablespace, so the file counts as unrelated
 	elsewhere := filepath.Join(f.ext, "new", "t.ibd")
 	writeFile(t, elsewhere, "live")
-	wantError(t, claim(append(f.live, elsewhere), f.wanted), "has appeared")
-	wantError(t, claim(append([]string{filepath.Join(f.ext, "gone", "t.ibd")}, f.live...), f.wanted), "check that it is mounted")
+	wantError(t, claim(append(f.live, elsewhere), f.incoming), "has appeared")
+	wantError(t, claim(append([]string{filepath.Join(f.ext, "gone", "t.ibd")}, f.live...), f.incoming), "check that it is mounted")
 	created := filepath.Join(f.ext, "lab", "fresh.ibd")
 	writeFile(t, created, "live")
-	wantError(t, claim(f.live, f.wanted), "fresh.ibd already exists")
-	must(t, claim(append(f.live, created), f.wanted))
+	wantError(t, claim(f.live, f.incoming), "fresh.ibd already exists")
+	must(t, claim(append(f.live, created), f.incoming))
 	must(t, newSwap(t, f.staging, claimed...).Apply())
 	if got := f.listFiles(t); !sameLines(got+"\n", filesAfterSwap+"\nnew/t.ibd live\n") {
 		t.Errorf("got\n%s", got)
 	}
 }
 
-// TestForeignFileAtTablespacePathStopsSwap: a file of another's that appears at a path of the
-// copy's is neither moved nor replaced.
+// An unrelated file that appears at the path of one of the clone's tablespaces is neither moved nor replaced.
 func TestForeignFileAtTablespacePathStopsSwap(t *testing.T) {
 	f := newTablespaceFixture(t)
 	s := newSwap(t, f.staging, f.dirs...)
@@ -179,8 +181,7 @@ func TestForeignFileAtTablespacePathStopsSwap(t *testing.T) {
 	}
 }
 
-// TestAdoptRefusesForeignFiles: only the copy's own tablespaces are taken up, and
-// no link is one.
+// Adopt accepts only the clone's own tablespaces, and no symbolic links.
 func TestAdoptRefusesForeignFiles(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
@@ -200,8 +201,8 @@ func TestAdoptRefusesForeignFiles(t *testing.T) {
 	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "is a symbolic link")
 }
 
-// TestLinkedTablespaceIsStagedAtItsTarget: a flat copy's tablespaces are taken to where their links name,
-// and another schema's of the same name is left.
+// A tablespace is moved out of the clone to the directory that its link file names. A table with the same name in
+// another schema stays.
 func TestLinkedTablespaceIsStagedAtItsTarget(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
@@ -241,11 +242,11 @@ func TestLinkedTablespaceIsStagedAtItsTarget(t *testing.T) {
 	}
 }
 
-// TestMissingTablespaceStopsSwap: MySQL would start without it.
+// The swap must check this, because MySQL would start without the tablespace.
 func TestMissingTablespaceStopsSwap(t *testing.T) {
 	f := newTablespaceFixture(t)
 	s := newSwap(t, f.staging, f.dirs...)
-	s.Tablespaces = f.wanted
+	s.Tablespaces = f.incoming
 	must(t, os.Remove(filepath.Join(f.dirs[0].IncomingDir(""), "g.ibd")))
 	if wantError(t, s.Apply(), "g.ibd is not among the new files"); f.listFiles(t) != filesBeforeSwap {
 		t.Errorf("got\n%s", f.listFiles(t))
