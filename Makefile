@@ -231,12 +231,12 @@ cures: build cc lab ## check that the commands that status suggests fix their co
 
 .PHONY: upgrade
 upgrade: cc lab ## upgrade real clusters from earlier releases to this tree; needs the git history
-	@.ci/gotest upgrade -race -tags proof -timeout 30m -parallel 4 -run '^TestUpgrade(UnderRebuilds|OfWhatWasStored)$$' $(e2e)
+	@.ci/gotest upgrade -race -tags proof -timeout 30m -parallel 4 -run '^TestUpgrade(UnderRebuilds|OpensStoredState)$$' $(e2e)
 
 .PHONY: switches
 switches: lab ## run 100 switchovers under writes, and kill each process at each step; ENGINES=mariadb selects an engine
 	@SHOW='write downtime|check: ' \
-		.ci/gotest switches -tags proof -timeout 30m -parallel 4 -run '^TestSwitches/$(ENGINES)' $(e2e)
+		.ci/gotest switches -tags proof -timeout 30m -parallel 4 -run '^TestRepeatedAndInterruptedSwitchovers/$(ENGINES)' $(e2e)
 
 .PHONY: failovers
 failovers: disks networks clients lab ## test failover with kills, partitions, hangs and full disks: eight clusters for MINUTES=10 each, three at a time; accepts SEED=7, ENGINES=mariadb and MANAGED=1 (all with policy.semi_sync)
@@ -290,7 +290,7 @@ chaos: disks build cc lab ## inject kills and power loss into real rebuilds for 
 hiccups: networks cc lab ## check that MINUTES=10 of brief partitions, restarts and locks cause no needless rebuild; accepts SEED=7, FAILOVER=auto (and no failover) and SATURATE=1 (keeps all cores busy)
 	@SHOW='^ +[0-9.]+ s  db|for nothing' RESILVER_HICCUPS_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
 		RESILVER_HICCUPS_FAILOVER='$(FAILOVER)' RESILVER_HICCUPS_SATURATE='$(SATURATE)' \
-		.ci/gotest hiccups -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^TestHiccups$$' $(e2e)
+		.ci/gotest hiccups -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^TestTransientFaultsCauseNoRebuild$$' $(e2e)
 
 .PHONY: divergence
 divergence: cc lab ## change rows directly on replicas for MINUTES=10, and check that they are repaired; accepts SEED=7

@@ -29,8 +29,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// bare starts servers that replicate, without sidecars.
-func bare(t *testing.T, engine string, nodes int) *lab.Cluster {
+// upWithoutSidecars starts replicating servers without sidecars.
+func upWithoutSidecars(t *testing.T, engine string, nodes int) *lab.Cluster {
 	t.Helper()
 	testtier.Integration(t)
 	dir, err := lab.NewDir("bare")
@@ -49,8 +49,7 @@ func bare(t *testing.T, engine string, nodes int) *lab.Cluster {
 	return c
 }
 
-// connected is a lab's server, as its root.
-func connected(t *testing.T, n *lab.Node) *mysql.Server {
+func connectAsRoot(t *testing.T, n *lab.Node) *mysql.Server {
 	t.Helper()
 	s, err := mysql.Open(mysql.Options{Socket: n.Socket, User: rootOf(t, n), Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
@@ -68,28 +67,27 @@ func rootOf(t *testing.T, n *lab.Node) string {
 	return u.Username
 }
 
-// errantCase is a replica, db2, and what stands for the primary, db3: a server
-// that lacks what is to be found in db2's logs.
+// errantCase has a replica, db2, with errant transactions. db3 lacks them, and stands in for the primary.
 type errantCase struct {
 	*testing.T
 	c             *lab.Cluster
 	db1, db2, db3 *lab.Node
 	own, other    *mysql.Server
 	paths         map[string]string
-	place         datadir.StagingArea
-	kept          string // what was archived so far
+	stagingArea   datadir.StagingArea
+	archivedGTIDs string
 }
 
 func newErrantCase(t *testing.T, engine string) *errantCase {
-	c := bare(t, engine, 3)
+	c := upWithoutSidecars(t, engine, 3)
 	e := &errantCase{T: t, c: c, db1: c.Node(1), db2: c.Node(2), db3: c.Node(3)}
-	e.own, e.other = connected(t, e.db2), connected(t, e.db3)
+	e.own, e.other = connectAsRoot(t, e.db2), connectAsRoot(t, e.db3)
 	var err error
 	e.paths, err = e.own.Paths(t.Context())
 	must(t, err)
-	e.place, err = datadir.StagingAreaFor(e.db2.Datadir, "")
+	e.stagingArea, err = datadir.StagingAreaFor(e.db2.Datadir, "")
 	must(t, err)
-	err = e.place.Prepare()
+	err = e.stagingArea.Prepare()
 	must(t, err)
 	gtids, err := e.db1.Executed(t.Context())
 	must(t, err)
@@ -101,8 +99,8 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 	return e
 }
 
-// trail is that of db2, with self as what it is.
-func (e *errantCase) trail(self state.Observation) (*archive.Finder, string) {
+// finderFor returns a Finder for db2's logs that treats self as db2's state.
+func (e *errantCase) finderFor(self state.Observation) (*archive.Finder, string) {
 	e.Helper()
 	primary := e.other.Observe(e.Context())
 	if !primary.Reachable {
@@ -112,7 +110,7 @@ func (e *errantCase) trail(self state.Observation) (*archive.Finder, string) {
 	must(e.T, err)
 	set, err := state.ErrantGTIDs(held, self.ServerID, primary)
 	must(e.T, err)
-	set, err = gtidset.Subtract(set, e.kept)
+	set, err = gtidset.Subtract(set, e.archivedGTIDs)
 	must(e.T, err)
 	memory, err := e.other.MemoryTables(e.Context())
 	must(e.T, err)
@@ -126,22 +124,21 @@ func (e *errantCase) trail(self state.Observation) (*archive.Finder, string) {
 		}}, set
 }
 
-func (e *errantCase) live() (*archive.Finder, string) {
+func (e *errantCase) liveFinder() (*archive.Finder, string) {
 	e.Helper()
 	self := e.own.Observe(e.Context())
 	if !self.Reachable {
 		e.Fatal(self.Err)
 	}
-	return e.trail(self)
+	return e.finderFor(self)
 }
 
-// archived archives set, and replays the archive into db3, each transaction
-// under its own id where the engine can.
-func (e *errantCase) archived(id string, t *archive.Finder, set string) archive.Manifest {
+// archiveAndReplay archives set and replays it into db3, with the original GTIDs if the engine allows that.
+func (e *errantCase) archiveAndReplay(id string, t *archive.Finder, set string) archive.Manifest {
 	e.Helper()
-	found, err := t.Find(e.Context(), set, e.kept)
+	found, err := t.Find(e.Context(), set, e.archivedGTIDs)
 	must(e.T, err)
-	dir, err := e.place.Archive(id)
+	dir, err := e.stagingArea.Archive(id)
 	must(e.T, err)
 	m, err := found.Save(dir, archive.Manifest{Rebuild: id, Node: "db2"})
 	must(e.T, err)
@@ -155,14 +152,14 @@ func (e *errantCase) archived(id string, t *archive.Finder, set string) archive.
 			e.Errorf("%s: it is not the file of the manifest", f.Name)
 		}
 	}
-	replay(e.T, dir.Ref.Path, e.db3, len(m.Replay)-1)
-	e.kept, err = gtidset.Union(e.kept, m.GTIDs)
+	replayArchive(e.T, dir.Ref.Path, e.db3, len(m.Replay)-1)
+	e.archivedGTIDs, err = gtidset.Union(e.archivedGTIDs, m.GTIDs)
 	must(e.T, err)
 	e.Logf("%s: %s, %d transactions in %d files", id, m.GTIDs, m.Transactions, len(m.Files))
 	return m
 }
 
-// rows are those of every table of the schemas that the case writes to.
+// rows returns the rows of every table in the schemas that the case writes to.
 func (e *errantCase) rows(n *lab.Node) string {
 	e.Helper()
 	out := ""
@@ -176,28 +173,27 @@ func (e *errantCase) rows(n *lab.Node) string {
 	return out
 }
 
-func (e *errantCase) same(want, have string) {
+func (e *errantCase) requireSameRows(want, have string) {
 	e.Helper()
 	if want != have {
 		e.Errorf("replayed it is\n%s\nwant\n%s", have, want)
 	}
 }
 
-// TestArchive: what only a replica has is archived from its relay logs, from
-// its binary logs while it runs, and once it is dead; replayed into another
-// server it gives the same rows. Logs that are damaged, encrypted, purged or
-// cut off give none.
+// TestArchive archives a replica's errant transactions from its relay logs, and from its binary logs while it runs and
+// once it is dead. Replaying them into another server must give the same rows. Damaged, encrypted, purged or truncated
+// logs must give no archive.
 func TestArchive(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		e := newErrantCase(t, engine)
-		e.receivedOnly()
-		e.executed()
-		e.dead()
+		e.fromRelayLogs()
+		e.fromRunningServer()
+		e.fromDeadServer()
 	})
 }
 
-// receivedOnly: db2 has received what db3 never will.
-func (e *errantCase) receivedOnly() {
+// fromRelayLogs lets db2 receive transactions that db3 never will.
+func (e *errantCase) fromRelayLogs() {
 	ctx := e.Context()
 	must(e.T, e.db2.SQL(ctx, map[string]string{lab.MySQL: "STOP REPLICA SQL_THREAD", lab.MariaDB: "STOP SLAVE SQL_THREAD"}[e.db2.Engine()]))
 	must(e.T, e.db1.SQL(ctx, "CREATE DATABASE mine", "CREATE TABLE mine.t (id INT PRIMARY KEY, body BLOB)", "INSERT INTO mine.t VALUES (1, 'received'), (2, x'00ff0a27')",
@@ -210,20 +206,19 @@ func (e *errantCase) receivedOnly() {
 	gtids, err = e.db1.Executed(ctx)
 	must(e.T, err)
 	must(e.T, e.db2.WaitReceived(ctx, gtids))
-	t, set := e.live()
-	m := e.archived("received", t, set)
+	t, set := e.liveFinder()
+	m := e.archiveAndReplay("received", t, set)
 	if m.Transactions != 5 {
 		e.Errorf("%d transactions were received, want 5", m.Transactions)
 	}
-	e.same(e.rows(e.db1), e.rows(e.db3))
+	e.requireSameRows(e.rows(e.db1), e.rows(e.db3))
 	must(e.T, e.db2.SQL(ctx, map[string]string{lab.MySQL: "START REPLICA SQL_THREAD", lab.MariaDB: "START SLAVE SQL_THREAD"}[e.db2.Engine()]))
 	must(e.T, e.db2.WaitExecuted(ctx, gtids, time.Minute))
 	must(e.T, e.db2.SQL(ctx, "STOP REPLICA"))
 }
 
-// stray are transactions of db2's own, of every kind that ends in a way of its
-// own in a log.
-func (e *errantCase) stray(from int) []string {
+// errantStatements returns one transaction for each way in which a transaction can end in a binary log.
+func (e *errantCase) errantStatements(from int) []string {
 	list := []string{
 		fmt.Sprintf("CREATE TABLE mine.t%d (id INT PRIMARY KEY, note VARCHAR(64)) ENGINE=InnoDB", from),
 		fmt.Sprintf("INSERT INTO mine.t%d VALUES (1, 'BEGIN'), (2, 'COMMIT')", from),
@@ -246,25 +241,25 @@ func (e *errantCase) stray(from int) []string {
 	return list
 }
 
-func (e *errantCase) executed() {
-	must(e.T, e.db2.SQL(e.Context(), e.stray(10)...))
-	t, set := e.live()
-	e.refusesSpoiled(t, set)
-	e.archived("executed", t, set)
-	e.same(e.rows(e.db2), e.rows(e.db3))
+func (e *errantCase) fromRunningServer() {
+	must(e.T, e.db2.SQL(e.Context(), e.errantStatements(10)...))
+	t, set := e.liveFinder()
+	e.requireDamagedLogsRefused(t, set)
+	e.archiveAndReplay("executed", t, set)
+	e.requireSameRows(e.rows(e.db2), e.rows(e.db3))
 }
 
-func (e *errantCase) dead() {
-	must(e.T, e.db2.SQL(e.Context(), e.stray(20)...))
+func (e *errantCase) fromDeadServer() {
+	must(e.T, e.db2.SQL(e.Context(), e.errantStatements(20)...))
 	self, want := e.own.Observe(e.Context()), e.rows(e.db2)
 	must(e.T, e.db2.Kill(e.Context(), lab.Mysqld))
-	t, set := e.trail(self)
-	e.archived("dead", t, set)
-	e.same(want, e.rows(e.db3))
+	t, set := e.finderFor(self)
+	e.archiveAndReplay("dead", t, set)
+	e.requireSameRows(want, e.rows(e.db3))
 }
 
-// refusesSpoiled: of copies of the logs.
-func (e *errantCase) refusesSpoiled(t *archive.Finder, set string) {
+// requireDamagedLogsRefused damages copies of the logs.
+func (e *errantCase) requireDamagedLogsRefused(t *archive.Finder, set string) {
 	first := func(t *archive.Finder) string { return logFiles(e.T, t)[0] }
 	last := func(t *archive.Finder) string { files := logFiles(e.T, t); return files[len(files)-1] }
 	for name, c := range map[string]struct {
@@ -287,12 +282,12 @@ func (e *errantCase) refusesSpoiled(t *archive.Finder, set string) {
 		}, true},
 		"not logged": {func(t *archive.Finder) { t.Self.LogBin = false }, true},
 	} {
-		spoiled := e.copied(t)
-		if _, err := spoiled.Find(e.Context(), set, e.kept); err != nil {
+		spoiled := e.finderForCopiedLogs(t)
+		if _, err := spoiled.Find(e.Context(), set, e.archivedGTIDs); err != nil {
 			e.Errorf("as they are: %v", err)
 		}
 		c.spoil(spoiled)
-		_, err := spoiled.Find(e.Context(), set, e.kept)
+		_, err := spoiled.Find(e.Context(), set, e.archivedGTIDs)
 		var never *archive.NotArchivableError
 		if err == nil || errors.As(err, &never) != c.never {
 			e.Errorf("%s: %v", name, err)
@@ -301,8 +296,8 @@ func (e *errantCase) refusesSpoiled(t *archive.Finder, set string) {
 	}
 }
 
-// copied is the trail in a copy of the logs.
-func (e *errantCase) copied(t *archive.Finder) *archive.Finder {
+// finderForCopiedLogs returns a Finder for a copy of the logs.
+func (e *errantCase) finderForCopiedLogs(t *archive.Finder) *archive.Finder {
 	dir, err := os.MkdirTemp(e.c.Dir, "copy-")
 	must(e.T, err)
 	must(e.T, os.Chmod(dir, 0o755))
@@ -365,8 +360,8 @@ func size(t *testing.T, path string) int64 {
 	return info.Size()
 }
 
-// replay runs one of the archive's own commands for another server.
-func replay(t *testing.T, archive string, into *lab.Node, which int) {
+// replayArchive runs one of the archive's own replay commands against another server.
+func replayArchive(t *testing.T, archive string, into *lab.Node, which int) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(archive, "manifest.json"))
 	must(t, err)

@@ -34,7 +34,7 @@ func certificatesExpire(t *testing.T, engine string, arbiter bool) {
 	r.issueCertificates(20*24*time.Hour, last)
 	for _, n := range members {
 		r.statusSays(n, "DEGRADED", "the certificate of "+last.Name+" expires in 19 days", "resilver setup --cluster lab --renew")
-		if _, out := resilver(t, n, "doctor"); !strings.Contains(out, "WARN  certificates: the certificate of "+last.Name) {
+		if _, out := runResilver(t, n, "doctor"); !strings.Contains(out, "WARN  certificates: the certificate of "+last.Name) {
 			t.Errorf("doctor on %s does not warn:\n%s", n.Name, out)
 		}
 	}
@@ -50,13 +50,13 @@ func certificatesExpire(t *testing.T, engine string, arbiter bool) {
 	r.awaitCommits(false)
 
 	must(t, r.db1.Die())
-	r.restart()
+	r.startStoppedPrograms()
 	r.statusSays(r.db1, "NO WRITES", "have expired", "resilver setup --cluster lab --renew", "resilver open --no-majority")
 	r.statusSays(last, "NO WRITES", "have expired", "resilver setup --cluster lab --renew")
-	if code, out := resilver(t, r.db1, "doctor"); code != 1 || !strings.Contains(out, "FAIL  certificates: the certificate of db1 expired") {
+	if code, out := runResilver(t, r.db1, "doctor"); code != 1 || !strings.Contains(out, "FAIL  certificates: the certificate of db1 expired") {
 		t.Errorf("doctor: exit code %d:\n%s", code, out)
 	}
-	if code, out := resilver(t, r.db1, "open"); code != 3 || isOpen(r.ctx, r.db1) {
+	if code, out := runResilver(t, r.db1, "open"); code != 3 || isWritable(r.ctx, r.db1) {
 		t.Fatalf("open without quorum: exit code %d: %s", code, out)
 	}
 
@@ -69,7 +69,7 @@ func certificatesExpire(t *testing.T, engine string, arbiter bool) {
 
 	// New files are enough: no sidecar is restarted.
 	r.issueCertificates(365*24*time.Hour, members...)
-	r.whole()
+	r.awaitHealthyCluster()
 	r.awaitLease(r.db1)
 	r.awaitProtected()
 	for _, n := range members {
@@ -79,7 +79,7 @@ func certificatesExpire(t *testing.T, engine string, arbiter bool) {
 
 	r.clients.Stop()
 	r.checkRows(r.db1, outcome{})
-	equal(t, r.Cluster)
+	requireEqualData(t, r.Cluster)
 }
 
 // TestFormerPrimaryWithExpiredCertificate returns after a failover, of which Raft cannot tell it. It must not be made
@@ -95,7 +95,7 @@ func TestFormerPrimaryWithExpiredCertificate(t *testing.T) {
 
 	// Gossip is all that db1 can go by, and must show the promotion even after a restart of that sidecar.
 	must(t, primary.StopSidecar(r.ctx))
-	r.restart()
+	r.startStoppedPrograms()
 	for _, n := range r.Members() {
 		r.statusSays(n, "the certificate of db1 has expired")
 	}
@@ -106,8 +106,8 @@ func TestFormerPrimaryWithExpiredCertificate(t *testing.T) {
 	}))
 	r.pause(5 * time.Second)
 
-	code, out := resilver(t, r.db1, "open", "--no-majority")
-	if code != 3 || isOpen(r.ctx, r.db1) {
+	code, out := runResilver(t, r.db1, "open", "--no-majority")
+	if code != 3 || isWritable(r.ctx, r.db1) {
 		t.Fatalf("open --no-majority beside %s: exit code %d: %s", primary.Name, code, out)
 	}
 	t.Log(out)

@@ -34,7 +34,7 @@ func startSlowClone(t *testing.T, engine, command string, dataMB int, leaseTTL s
 		"lease.ttl": leaseTTL, "donor.max_rate": fmt.Sprintf("%dMiB", dataMB/20), "donor.primary": "never",
 	}})
 	s := &slowClone{T: t, cluster: c, primary: c.Node(1), recipient: c.Node(2), donor: c.Node(3), followed: make(chan followResult, 1)}
-	s.stopLoad = underLoad(t, c)
+	s.stopLoad = startLoad(t, c)
 
 	go func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -75,10 +75,10 @@ func (s *slowClone) awaitHealed() []model.Record {
 		s.Fatalf("it exited with status %d", result.code)
 	}
 
-	all := healedAlone(s.T, s.recipient, 0)
+	all := awaitHealedUnattended(s.T, s.recipient, 0)
 	s.stopLoad()
-	equal(s.T, s.cluster)
-	oneAtATime(s.T, s.recipient)
+	requireEqualData(s.T, s.cluster)
+	requireNoOverlappingRebuilds(s.T, s.recipient)
 	return all
 }
 
@@ -109,7 +109,7 @@ func TestCloneSurvivesPartition(t *testing.T) {
 		}
 
 		all := s.awaitHealed()
-		atOnce(t, s.cluster, all)
+		requireHealedByFirstClone(t, s.cluster, all)
 		metrics, err := scrape(t.Context(), s.donor)
 		must(t, err)
 		ratio := metrics["resilver_donated_bytes_total"] / float64(all[0].Bytes)
@@ -157,7 +157,7 @@ func TestInterruptedCloneCanBeCancelled(t *testing.T) {
 	if result := <-s.followed; result.code == 0 || !strings.Contains(result.output, "db3 became unreachable") {
 		t.Errorf("rebuild --follow exited with status %d:\n%s", result.code, result.output)
 	}
-	together(t, s.cluster)
+	awaitMembership(t, s.cluster)
 	time.Sleep(20 * time.Second) // longer than the interval between retries
 	if all, err := s.recipient.History(t.Context()); err != nil || len(all) != 1 {
 		t.Errorf("the history has %d entries, want only the cancelled clone: %v", len(all), err)

@@ -21,22 +21,21 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestCures brings conditions about, reads their cures in the status of another node, runs the
-// commands as they stand there, and sees each condition end. The sidecars only observe: nothing
-// else would end it.
+// TestCures causes conditions, reads their fixes from another node's status, runs the commands exactly as shown, and
+// waits for each condition to clear. The sidecars only observe, so nothing else could clear it.
 func TestCures(t *testing.T) {
 	t.Parallel()
 	var cured sync.Map
-	scenes := map[string]func(nodeUnderRepair){"threads": curesOfThreads, "copies": curesByCopies, "data": curesOfData, "roles": curesOfRoles, "failover": curesAfterFailover}
+	scenes := map[string]func(nodeUnderRepair){"threads": fixesForThreads, "clones": fixesByClone, "data": fixesForData, "roles": fixesForRoles, "failover": fixesAfterFailover}
 	ran := 0
-	t.Run("of", func(t *testing.T) {
+	t.Run("fixes", func(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(scenes)) {
 			t.Run(name, func(t *testing.T) {
 				ran++
 				onEngines(t, func(t *testing.T, engine string) {
 					c := upOn(t, engine, map[string]string{"policy.cooldown": "0s", "policy.errant_confirm": "0s", "verify.census": "2s", "repair.max_rows": "1000"})
 					must(t, c.WaitRecorded(t.Context(), c.Node(1), time.Minute))
-					cli(t, c.Node(1), 0, "mode", "observe")
+					requireExitCode(t, c.Node(1), 0, "mode", "observe")
 					scenes[name](nodeUnderRepair{t, c, c.Node(2), &cured})
 				})
 			})
@@ -49,7 +48,7 @@ func TestCures(t *testing.T) {
 	}
 }
 
-// nodeUnderRepair is a node that is cured.
+// nodeUnderRepair is the node whose conditions are caused and fixed.
 type nodeUnderRepair struct {
 	t     *testing.T
 	c     *lab.Cluster
@@ -66,21 +65,21 @@ func (p nodeUnderRepair) sql(statements ...string) {
 	must(p.t, p.n.SQL(p.t.Context(), statements...))
 }
 
-// alone runs statements behind replication's back.
-func (p nodeUnderRepair) alone(statements ...string) {
+// sqlUnlogged runs statements without binary logging.
+func (p nodeUnderRepair) sqlUnlogged(statements ...string) {
 	p.t.Helper()
 	must(p.t, p.n.Alone(p.t.Context(), statements...))
 }
 
-// written has the primary write, and waits for all.
-func (p nodeUnderRepair) written(statements ...string) {
+// writeOnPrimary runs statements on the primary, and waits for the replicas.
+func (p nodeUnderRepair) writeOnPrimary(statements ...string) {
 	p.t.Helper()
 	p.on(p.c.Node(1)).sql(statements...)
-	caughtUp(p.t, p.c)
+	awaitReplicasCaughtUp(p.t, p.c)
 }
 
-// cures are those of its conditions and its outlook, as another node has them on the wire.
-func (p nodeUnderRepair) cures(ctx context.Context) (map[state.ID]string, error) {
+// fixes returns the fixes for the node's conditions and outlook, as another node's API reports them.
+func (p nodeUnderRepair) fixes(ctx context.Context) (map[state.ID]string, error) {
 	var status struct {
 		Nodes []struct {
 			Name                string
@@ -102,20 +101,20 @@ func (p nodeUnderRepair) cures(ctx context.Context) (map[state.ID]string, error)
 	return cures, err
 }
 
-// until waits for something to hold of its cures.
-func (p nodeUnderRepair) until(what string, holds func(map[state.ID]string) bool) {
+// awaitFixes waits until the node's fixes satisfy holds.
+func (p nodeUnderRepair) awaitFixes(what string, holds func(map[state.ID]string) bool) {
 	p.t.Helper()
 	must(p.t, lab.WaitFor(p.t.Context(), 90*time.Second, p.n.Name+" "+what, func(ctx context.Context) (bool, string) {
-		cures, err := p.cures(ctx)
+		cures, err := p.fixes(ctx)
 		return err == nil && holds(cures), fmt.Sprint(cures, err)
 	}))
 }
 
-// in waits until it is in a condition whose cure has a command that begins so, and returns that.
-func (p nodeUnderRepair) in(id state.ID, begins string) (command string) {
+// awaitCommand waits for a condition whose fix has a command with this prefix, and returns the command.
+func (p nodeUnderRepair) awaitCommand(id state.ID, begins string) (command string) {
 	p.t.Helper()
-	p.until(fmt.Sprintf("to be %s, and be told %s", id, begins), func(cures map[state.ID]string) bool {
-		return slices.ContainsFunc(commands.FindAllStringSubmatch(cures[id], -1), func(m []string) bool {
+	p.awaitFixes(fmt.Sprintf("to be %s, and be told %s", id, begins), func(cures map[state.ID]string) bool {
+		return slices.ContainsFunc(advisedCommandPattern.FindAllStringSubmatch(cures[id], -1), func(m []string) bool {
 			command = m[1]
 			return strings.HasPrefix(command, begins)
 		})
@@ -123,42 +122,42 @@ func (p nodeUnderRepair) in(id state.ID, begins string) (command string) {
 	return command
 }
 
-// over waits for the end of a condition whose cure was run.
-func (p nodeUnderRepair) over(id state.ID) {
+// awaitCleared waits until the condition has cleared.
+func (p nodeUnderRepair) awaitCleared(id state.ID) {
 	p.t.Helper()
-	p.until(fmt.Sprintf("to be %s no more", id), func(cures map[state.ID]string) bool { _, is := cures[id]; return !is })
+	p.awaitFixes(fmt.Sprintf("to be %s no more", id), func(cures map[state.ID]string) bool { _, is := cures[id]; return !is })
 	p.cured.Store(id, true)
 }
 
-// cure runs those commands of a condition's cure that begin so, and waits for its end.
-func (p nodeUnderRepair) cure(id state.ID, begin ...string) {
+// applyFix runs the commands of a condition's fix that have these prefixes, and waits until it has cleared.
+func (p nodeUnderRepair) applyFix(id state.ID, begin ...string) {
 	p.t.Helper()
 	var all []string
 	for _, begins := range begin {
-		all = append(all, p.in(id, begins))
+		all = append(all, p.awaitCommand(id, begins))
 	}
 	for _, command := range all {
 		p.t.Logf("%s of %s: %s", id, p.n.Name, command)
 		p.run(command)
 	}
-	p.over(id)
+	p.awaitCleared(id)
 }
 
-// both cures two conditions that come together, and have one command.
-func (p nodeUnderRepair) both(one, other state.ID, begins string) {
+// applySharedFix fixes two conditions that occur together and have the same command.
+func (p nodeUnderRepair) applySharedFix(one, other state.ID, begins string) {
 	p.t.Helper()
-	if a, b := p.in(one, begins), p.in(other, begins); a != b {
+	if a, b := p.awaitCommand(one, begins), p.awaitCommand(other, begins); a != b {
 		p.t.Errorf("%s is told %s, and %s", p.n.Name, a, b)
 	}
-	p.cure(one, begins)
-	p.over(other)
+	p.applyFix(one, begins)
+	p.awaitCleared(other)
 }
 
 func (p nodeUnderRepair) run(command string) {
 	p.t.Helper()
 	switch program, args, _ := strings.Cut(command, " "); program {
 	case "resilver":
-		if code, said := resilver(p.t, p.n, strings.Fields(args)...); code != 0 {
+		if code, said := runResilver(p.t, p.n, strings.Fields(args)...); code != 0 {
 			p.t.Fatalf("%s: exit code %d: %s", command, code, said)
 		}
 	case "rm", "chown":
@@ -172,8 +171,8 @@ func (p nodeUnderRepair) run(command string) {
 	}
 }
 
-// well waits until it replicates, has no reason, and no rebuild is under way.
-func (p nodeUnderRepair) well() {
+// awaitHealthy waits until the node replicates, reports no problem, and is not being rebuilt.
+func (p nodeUnderRepair) awaitHealthy() {
 	p.t.Helper()
 	must(p.t, lab.WaitFor(p.t.Context(), 2*time.Minute, p.n.Name+" to be well", func(ctx context.Context) (bool, string) {
 		if primary, err := p.c.Primary(ctx); err == nil { // what it applies proves sooner than time that it is
@@ -188,22 +187,21 @@ func (p nodeUnderRepair) well() {
 	}))
 }
 
-// fault is one of the lab's, with what ends it.
-func (p nodeUnderRepair) fault(name string, id state.ID, begin ...string) {
+// injectAndFix injects one of the lab's faults, and applies its fix.
+func (p nodeUnderRepair) injectAndFix(name string, id state.ID, begin ...string) {
 	p.t.Helper()
-	breakIt(p.t, p.c, p.n, name)
-	p.cure(id, begin...)
-	p.well()
+	injectFault(p.t, p.c, p.n, name)
+	p.applyFix(id, begin...)
+	p.awaitHealthy()
 }
 
-// restart starts its sidecar anew.
-func (p nodeUnderRepair) restart() {
+func (p nodeUnderRepair) restartSidecar() {
 	p.t.Helper()
 	must(p.t, errors.Join(p.n.StopSidecar(p.t.Context()), p.n.StartSidecar()))
-	together(p.t, p.c)
+	awaitMembership(p.t, p.c)
 }
 
-// detach takes it off its source, as orchestrator does.
+// detach detaches the node from its source, as orchestrator does.
 func (p nodeUnderRepair) detach() {
 	p.t.Helper()
 	change := "CHANGE MASTER TO MASTER_HOST="
@@ -213,55 +211,55 @@ func (p nodeUnderRepair) detach() {
 	p.sql("STOP REPLICA", change+"'//"+p.c.Node(1).Address+"'")
 }
 
-func curesOfThreads(p nodeUnderRepair) {
+func fixesForThreads(p nodeUnderRepair) {
 	if p.mysql() { // which only a server tells that nobody has stopped since its start
-		breakIt(p.t, p.c, p.n, "relay-index-missing")
-		p.cure(state.NotStarted, "STOP")
-		p.well()
+		injectFault(p.t, p.c, p.n, "relay-index-missing")
+		p.applyFix(state.NotStarted, "STOP")
+		p.awaitHealthy()
 		p.sql("SET GLOBAL offline_mode=ON")
-		p.cure(state.Offline, "SET")
+		p.applyFix(state.Offline, "SET")
 	}
-	p.fault("threads-stopped", state.ThreadsStopped, "START")
-	p.fault("receiver-stopped", state.ReceiverStopped, "START")
-	p.fault("applier-stopped", state.ApplierStopped, "START")
-	p.fault("worker-killed", state.ApplierKilled, "START")
-	p.fault("lock-wait", state.LockWait, "START") // its client is gone
-	p.fault("relay-log-damaged", state.RelayLog, "STOP")
+	p.injectAndFix("threads-stopped", state.ThreadsStopped, "START")
+	p.injectAndFix("receiver-stopped", state.ReceiverStopped, "START")
+	p.injectAndFix("applier-stopped", state.ApplierStopped, "START")
+	p.injectAndFix("worker-killed", state.ApplierKilled, "START")
+	p.injectAndFix("lock-wait", state.LockWait, "START") // its client is gone
+	p.injectAndFix("relay-log-damaged", state.RelayLog, "STOP")
 
-	breakIt(p.t, p.c, p.n, "server-id-equal")
-	p.in(state.Configuration, "START")
+	injectFault(p.t, p.c, p.n, "server-id-equal")
+	p.awaitCommand(state.Configuration, "START")
 	p.sql("SET GLOBAL server_id=2")
-	p.cure(state.Configuration, "START")
-	p.well()
+	p.applyFix(state.Configuration, "START")
+	p.awaitHealthy()
 
 	if !p.mysql() {
 		must(p.t, os.Chown(filepath.Join(p.n.Datadir, "lab"), 0, 0)) // of which MySQL only says "generic error"
 		p.on(p.c.Node(1)).sql("CREATE TABLE lab.owned (id INT PRIMARY KEY)")
-		p.cure(state.Ownership, "chown", "START")
-		p.well()
+		p.applyFix(state.Ownership, "chown", "START")
+		p.awaitHealthy()
 
 		// Without the name of the connection, the statement would do nothing.
 		source, err := p.n.Replica(p.t.Context())
 		must(p.t, err)
-		p.written("CREATE USER named IDENTIFIED BY 'named'", "GRANT REPLICATION SLAVE ON *.* TO named")
+		p.writeOnPrimary("CREATE USER named IDENTIFIED BY 'named'", "GRANT REPLICATION SLAVE ON *.* TO named")
 		p.sql("STOP REPLICA", "RESET REPLICA ALL", fmt.Sprintf("CHANGE MASTER 'other' TO MASTER_HOST='%s', MASTER_USER='named', MASTER_PASSWORD='named', MASTER_USE_GTID=slave_pos", source["Source_Host"]))
-		p.cure(state.ThreadsStopped, "START")
-		p.well()
+		p.applyFix(state.ThreadsStopped, "START")
+		p.awaitHealthy()
 		return
 	}
-	breakIt(p.t, p.c, p.n, "worker-killed")
-	p.cure(state.RecoveryBlocked, "resilver mode")
-	p.well()
+	injectFault(p.t, p.c, p.n, "worker-killed")
+	p.applyFix(state.RecoveryBlocked, "resilver mode")
+	p.awaitHealthy()
 }
 
-func curesByCopies(p nodeUnderRepair) {
+func fixesByClone(p nodeUnderRepair) {
 	// MySQL keeps the password for its source where nobody reads it once it is dead.
 	must(p.t, p.n.Set(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(p.c.Dir, "repl.password")}))
-	p.restart()
+	p.restartSidecar()
 	must(p.t, os.Truncate(filepath.Join(p.n.Datadir, "ibdata1"), 100))
 	must(p.t, p.n.Kill(p.t.Context(), lab.Mysqld))
-	p.cure(state.ServerCrashed, "resilver rebuild")
-	p.well()
+	p.applyFix(state.ServerCrashed, "resilver rebuild")
+	p.awaitHealthy()
 
 	faults := map[state.ID]string{
 		state.RowMissing: "row-missing", state.DuplicateKey: "duplicate-key", state.ExtraRow: "child-extra", state.TableMissing: "table-missing",
@@ -269,123 +267,123 @@ func curesByCopies(p nodeUnderRepair) {
 		state.AccountMismatch: "user-exists", state.Purged: "purged", state.SourceBinlogCorrupt: "source-log-damaged",
 	}
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
-		p.fault(faults[id], id, "resilver rebuild")
+		p.injectAndFix(faults[id], id, "resilver rebuild")
 	}
 	if !p.mysql() { // where guard engines refuses the copy, for the table of MyISAM that the last two take
-		p.fault("positions-missing", state.PositionTable, "resilver rebuild")
-		p.fault("other-outcome", state.ResultMismatch, "resilver rebuild")
-		breakIt(p.t, p.c, p.n, "events-lost")
-		p.on(p.c.Node(3)).in(state.LostEvents, "resilver rebuild")
-		p.on(p.c.Node(1)).run(p.in(state.LostEvents, "FLUSH"))
-		p.cure(state.LostEvents, "resilver rebuild")
-		p.well()
+		p.injectAndFix("positions-missing", state.PositionTable, "resilver rebuild")
+		p.injectAndFix("other-outcome", state.ResultMismatch, "resilver rebuild")
+		injectFault(p.t, p.c, p.n, "events-lost")
+		p.on(p.c.Node(3)).awaitCommand(state.LostEvents, "resilver rebuild")
+		p.on(p.c.Node(1)).run(p.awaitCommand(state.LostEvents, "FLUSH"))
+		p.applyFix(state.LostEvents, "resilver rebuild")
+		p.awaitHealthy()
 	}
 }
 
-func curesOfData(p nodeUnderRepair) {
-	p.written("CREATE TABLE lab.items (id INT PRIMARY KEY, n INT, KEY by_n (n))", "INSERT INTO lab.items VALUES (1, 1), (2, 2)")
-	p.alone("ALTER TABLE lab.items DROP INDEX by_n")
-	p.restart() // after a slow look, the census rests for minutes
-	p.cure(state.ObjectsMissing, "resilver rebuild")
-	p.well()
+func fixesForData(p nodeUnderRepair) {
+	p.writeOnPrimary("CREATE TABLE lab.items (id INT PRIMARY KEY, n INT, KEY by_n (n))", "INSERT INTO lab.items VALUES (1, 1), (2, 2)")
+	p.sqlUnlogged("ALTER TABLE lab.items DROP INDEX by_n")
+	p.restartSidecar() // after a slow look, the census rests for minutes
+	p.applyFix(state.ObjectsMissing, "resilver rebuild")
+	p.awaitHealthy()
 
 	p.sql(onReplica(p.n, "INSERT INTO lab.items VALUES (7, 7)")...)
 	if p.mysql() {
-		p.cure(state.ErrantTransactions, "resilver rejoin")
+		p.applyFix(state.ErrantTransactions, "resilver rejoin")
 	} else {
 		p.on(p.c.Node(1)).sql("INSERT INTO lab.items VALUES (8, 8)", "INSERT INTO lab.items VALUES (9, 9)")
-		p.cure(state.StoppedByErrant, "resilver rejoin")
+		p.applyFix(state.StoppedByErrant, "resilver rejoin")
 	}
-	p.well()
+	p.awaitHealthy()
 
 	must(p.t, os.WriteFile(filepath.Join(p.n.Datadir, datadir.RepairMarkerName), []byte(`{"version":1}`), 0o644))
-	p.cure(state.RepairUnfinished, "rm")
-	p.well()
+	p.applyFix(state.RepairUnfinished, "rm")
+	p.awaitHealthy()
 
-	p.alone("DELETE FROM lab.items WHERE id=1")
-	resilver(p.t, p.n, "scan", "lab.items")
-	p.cure(state.RowsDiffer, "resilver mode", "resilver scan lab")
-	p.well()
-	p.alone("INSERT INTO lab.items VALUES (3, 3)")
-	resilver(p.t, p.n, "scan", "lab.items")
-	p.cure(state.RowsExtra, "resilver scan --remove")
-	p.well()
+	p.sqlUnlogged("DELETE FROM lab.items WHERE id=1")
+	runResilver(p.t, p.n, "scan", "lab.items")
+	p.applyFix(state.RowsDiffer, "resilver mode", "resilver scan lab")
+	p.awaitHealthy()
+	p.sqlUnlogged("INSERT INTO lab.items VALUES (3, 3)")
+	runResilver(p.t, p.n, "scan", "lab.items")
+	p.applyFix(state.RowsExtra, "resilver scan --remove")
+	p.awaitHealthy()
 
-	cli(p.t, p.n, 0, "pause", "--reason", "racks")
-	p.fault("table-missing", state.RebuildBlocked, "resilver resume")
-	cli(p.t, p.n, 0, "pause", "--reason", "racks")
+	requireExitCode(p.t, p.n, 0, "pause", "--reason", "racks")
+	p.injectAndFix("table-missing", state.RebuildBlocked, "resilver resume")
+	requireExitCode(p.t, p.n, 0, "pause", "--reason", "racks")
 	p.detach()
-	p.cure(state.RejoinBlocked, "resilver resume")
-	p.well()
+	p.applyFix(state.RejoinBlocked, "resilver resume")
+	p.awaitHealthy()
 
-	time.Sleep(2 * setsSeen) // until every sidecar remembers what the primary has, which none of them tells
+	time.Sleep(2 * gtidSampleInterval) // until every sidecar remembers what the primary has, which none of them tells
 	must(p.t, p.c.Node(1).ResetLogs(p.t.Context()))
-	write(p.t, p.c.Node(1), 300)
-	p.cure(state.HistoryLost, "resilver accept")
-	p.well()
+	insertRows(p.t, p.c.Node(1), 300)
+	p.applyFix(state.HistoryLost, "resilver accept")
+	p.awaitHealthy()
 }
 
-func curesOfRoles(p nodeUnderRepair) {
+func fixesForRoles(p nodeUnderRepair) {
 	db1, db2, db3 := p.c.Node(1), p.c.Node(2), p.c.Node(3)
 	p.on(db1).sql("SET GLOBAL read_only=ON")
-	p.on(db1).cure(state.PrimaryReadOnly, "resilver open")
+	p.on(db1).applyFix(state.PrimaryReadOnly, "resilver open")
 
 	p.sql("STOP REPLICA", "RESET REPLICA ALL")
-	p.both(state.NoSource, state.Unattached, "resilver rejoin")
-	p.well()
+	p.applySharedFix(state.NoSource, state.Unattached, "resilver rejoin")
+	p.awaitHealthy()
 
 	p.sql("STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF")
-	p.cure(state.SecondWriter, "SET")
-	p.cure(state.Unattached, "resilver rejoin")
-	p.well()
+	p.applyFix(state.SecondWriter, "SET")
+	p.applyFix(state.Unattached, "resilver rejoin")
+	p.awaitHealthy()
 
 	p.detach()
-	p.cure(state.Detached, "resilver rejoin")
-	p.well()
+	p.applyFix(state.Detached, "resilver rejoin")
+	p.awaitHealthy()
 
-	caughtUp(p.t, p.c)
+	awaitReplicasCaughtUp(p.t, p.c)
 	p.on(db1).sql("SET GLOBAL read_only=ON")
 	p.sql("STOP REPLICA", "SET GLOBAL read_only=OFF")
 	must(p.t, db3.Attach(p.t.Context(), db2))
 	must(p.t, db1.Attach(p.t.Context(), db2))
-	p.cure(state.LeftoverSource, "RESET")
+	p.applyFix(state.LeftoverSource, "RESET")
 }
 
-func curesAfterFailover(p nodeUnderRepair) {
+func fixesAfterFailover(p nodeUnderRepair) {
 	db1, db2, db3 := p.c.Node(1), p.c.Node(2), p.c.Node(3)
 	succeed := func(old, next *lab.Node, others ...*lab.Node) {
-		caughtUp(p.t, p.c)
-		hostDies(p.t, old)
-		takeOver(p.t, next, others...)
+		awaitReplicasCaughtUp(p.t, p.c)
+		killAllPrograms(p.t, old)
+		promoteLikeFailoverTool(p.t, next, others...)
 		must(p.t, p.c.WaitRecorded(p.t.Context(), next, time.Minute))
 	}
 	succeed(db1, db2)
-	p.on(db3).cure(state.Orphaned, "resilver rejoin")
-	p.on(db3).well()
+	p.on(db3).applyFix(state.Orphaned, "resilver rejoin")
+	p.on(db3).awaitHealthy()
 
-	comesBack(p.t, db1)
-	p.on(db1).in(state.RestartedWritable, "SET")
+	bootHost(p.t, db1)
+	p.on(db1).awaitCommand(state.RestartedWritable, "SET")
 	must(p.t, db3.Attach(p.t.Context(), db1))
-	p.on(db3).cure(state.OtherSource, "resilver rejoin")
-	p.on(db1).cure(state.RestartedWritable, "SET")
+	p.on(db3).applyFix(state.OtherSource, "resilver rejoin")
+	p.on(db1).applyFix(state.RestartedWritable, "SET")
 
 	must(p.t, db3.Attach(p.t.Context(), db1))
-	p.on(db3).cure(state.SourceDemoted, "resilver rejoin")
-	p.on(db1).cure(state.FormerPrimary, "resilver rejoin")
-	p.on(db1).well()
+	p.on(db3).applyFix(state.SourceDemoted, "resilver rejoin")
+	p.on(db1).applyFix(state.FormerPrimary, "resilver rejoin")
+	p.on(db1).awaitHealthy()
 
 	if p.mysql() { // whose source does not refuse a replica for what follows
 		return
 	}
 	// The next primary lacks what the other replica has got.
-	caughtUp(p.t, p.c)
+	awaitReplicasCaughtUp(p.t, p.c)
 	p.on(db1).sql("STOP REPLICA IO_THREAD")
 	p.sql("INSERT INTO lab.faults (note) VALUES ('not on db1')")
-	follows(p.t, db3, db2)
-	hostDies(p.t, db2)
-	takeOver(p.t, db1, db3)
-	comesBack(p.t, db2)
+	awaitCaughtUpWith(p.t, db3, db2)
+	killAllPrograms(p.t, db2)
+	promoteLikeFailoverTool(p.t, db1, db3)
+	bootHost(p.t, db2)
 	// If db2 was the Raft leader, the promotion is recorded only after an election.
 	must(p.t, p.c.WaitRecorded(p.t.Context(), db1, time.Minute))
-	p.on(db3).both(state.AheadOfSource, state.AheadOfPrimary, "resilver rejoin")
+	p.on(db3).applySharedFix(state.AheadOfSource, state.AheadOfPrimary, "resilver rejoin")
 }

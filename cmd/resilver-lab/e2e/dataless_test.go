@@ -90,13 +90,13 @@ func purgeBinaryLogs(t *testing.T, n *lab.Node) {
 	}))
 }
 
-// TestDatalessNeverNamesData: other nodes skip the GTIDs of a verdict, so it must never name a
-// transaction with data, whatever happens to the binary logs while the sidecar is not running.
+// TestDatalessNeverNamesData changes the binary logs in various ways while the sidecar is down. Other nodes skip the
+// GTIDs that count as dataless, so these must never include a transaction with data.
 func TestDatalessNeverNamesData(t *testing.T) {
 	const row = "INSERT INTO lab.faults (note) VALUES ('only here')"
 	onEngines(t, func(t *testing.T, engine string) {
 		d := &datalessCase{errantCase: newErrantCase(t, engine), stateDir: t.TempDir()}
-		d.primary = connected(t, d.db1).Observe(t.Context())
+		d.primary = connectAsRoot(t, d.db1).Observe(t.Context())
 		must(t, d.db2.WaitExecuted(t.Context(), d.primary.Executed, time.Minute))
 		d.write("STOP REPLICA")
 
@@ -171,7 +171,7 @@ func TestDatalessNeverNamesData(t *testing.T) {
 // TestDebianUpgradeIsDataless uses the statements as a real server logs them, with random salts.
 func TestDebianUpgradeIsDataless(t *testing.T) {
 	d := &datalessCase{errantCase: newErrantCase(t, lab.MySQL), stateDir: t.TempDir()}
-	d.primary = connected(t, d.db1).Observe(t.Context())
+	d.primary = connectAsRoot(t, d.db1).Observe(t.Context())
 	d.write("SET sql_log_bin = 0", "CREATE USER "+debianAccount, "CREATE USER 'app'@'%'")
 
 	const passwords = 40

@@ -26,10 +26,10 @@ func TestDataLossStaysInView(t *testing.T) {
 			r.failOverLosing(250)
 			r.statusSays(r.db3, "DEGRADED", "LOST DATA", "Failover db1 -> db", "write downtime", "DATA LOSS: at least")
 
-			r.restart()
+			r.startStoppedPrograms()
 			r.statusSays(r.db3, "DATA LOSS: 250 transactions", "db1 has not rejoined", "blocked by safety check errant", "Fix: run `resilver rejoin` on db1")
 			page := "http://" + r.db3.HTTPAddress() + "/"
-			shown(t, page, `class="bad">DEGRADED`, "DATA LOSS: 250 transactions", `class="outcome loss-confirmed"`, "<code>resilver ack --data-loss</code>")
+			requirePageShows(t, page, `class="bad">DEGRADED`, "DATA LOSS: 250 transactions", `class="outcome loss-confirmed"`, "<code>resilver ack --data-loss</code>")
 			if engine == lab.MariaDB {
 				pictures := cmp.Or(os.Getenv("RESILVER_SCREENSHOTS"), t.TempDir())
 				chromium(t, page, "--window-size=1100,1120", "--screenshot="+filepath.Join(pictures, "page-failover.png"))
@@ -50,7 +50,7 @@ func TestDataLossStaysInView(t *testing.T) {
 	}
 }
 
-// TestDataLossIsCountedUnattended: the count must not miss a former primary that rejoins at once.
+// TestDataLossIsCountedUnattended checks that the count includes a former primary that rejoins at once.
 func TestDataLossIsCountedUnattended(t *testing.T) {
 	t.Parallel()
 	for _, engine := range lab.Engines() {
@@ -63,14 +63,15 @@ func TestDataLossIsCountedUnattended(t *testing.T) {
 				r.failOverLosing(lost)
 				r.statusSays(r.db3, "DEGRADED", "DATA LOSS")
 
-				r.restart()
+				r.startStoppedPrograms()
 				r.statusSays(r.db3, want...)
 			})
 		}
 	}
 }
 
-// TestDataLossIsNotRuledOutWithoutEvidence: the former primary has nothing extra, but may have lost it.
+// TestDataLossIsNotRuledOutWithoutEvidence uses a former primary that has no extra transactions, but may have lost
+// some.
 func TestDataLossIsNotRuledOutWithoutEvidence(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -88,7 +89,7 @@ func TestDataLossIsNotRuledOutWithoutEvidence(t *testing.T) {
 				must(t, os.Remove(filepath.Join(r.db1.StateDir(), mysqld.CrashFile)))
 			}
 
-			r.restart()
+			r.startStoppedPrograms()
 			r.statusSays(r.db3, "DEGRADED", "POSSIBLE DATA LOSS", "db1 may have lost some in its crash")
 		})
 	}
@@ -98,7 +99,7 @@ func TestDataLossIsNotRuledOutWithoutEvidence(t *testing.T) {
 func (r *incidentRun) failOverLosing(transactions int) {
 	r.clients.Stop()
 	r.sql(r.db1, "CREATE DATABASE sales", "CREATE TABLE sales.orders (id INT PRIMARY KEY)")
-	equal(r.t, r.Cluster)
+	requireEqualData(r.t, r.Cluster)
 	insert := func(n *lab.Node, first, count int) {
 		for id := range count {
 			r.sql(n, fmt.Sprintf("INSERT INTO sales.orders VALUES (%d)", first+id))
@@ -124,7 +125,7 @@ func (r *incidentRun) statusSays(n *lab.Node, texts ...string) {
 	r.t.Helper()
 	var out string
 	must(r.t, lab.Poll(r.ctx, 2*time.Minute, time.Second, "status on "+n.Name, func(context.Context) (bool, string) {
-		_, out = resilver(r.t, n, "status")
+		_, out = runResilver(r.t, n, "status")
 		for _, text := range texts {
 			if !strings.Contains(out, text) {
 				return false, fmt.Sprintf("%q is missing from:\n%s", text, out)

@@ -10,14 +10,13 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// randomTable is a table whose first column, w, has the number of the write that a row is
-// from.
+// randomTable is a table whose first column, w, has the number of the write that produced the row.
 type randomTable struct {
-	name    string // quoted
-	create  string
-	columns []randomColumn // without w, and without generated ones
-	rows    int            // to begin with
-	apart   string         // a clause that has a copy of it in one partition; empty: it cannot be
+	name            string // quoted
+	create          string
+	columns         []randomColumn // without w, and without generated ones
+	rows            int            // the initial number
+	partitionClause string         // puts a copy of it into one partition; empty if that is impossible
 }
 
 type randomColumn struct {
@@ -26,27 +25,26 @@ type randomColumn struct {
 	null bool
 }
 
-// hashes are engines that have unique keys of whole texts.
-var hashes = map[string]int{lab.MariaDB: 1}
+// hashedUniqueKeys is 1 for engines that support unique keys over whole TEXT values.
+var hashedUniqueKeys = map[string]int{lab.MariaDB: 1}
 
-// moved are statements that have the table's rows in another one, or in new files, and leave it
-// to be written to.
-func (t *randomTable) moved(r *rand.Rand) []string {
+// moveRows returns statements that move the table's rows to another table or to new files, and leave the table
+// writable.
+func (t *randomTable) moveRows(r *rand.Rand) []string {
 	if n := r.IntN(3); n == 0 {
 		return []string{"ALTER TABLE " + t.name + " FORCE, ALGORITHM = COPY"} // without a refusal for what is written meanwhile
-	} else if n == 1 || t.apart == "" {
-		return []string{"CREATE TABLE " + t.beside("new") + " LIKE " + t.name, "RENAME TABLE " + t.name + " TO " + t.beside("old") + ", " + t.beside("new") + " TO " + t.name}
+	} else if n == 1 || t.partitionClause == "" {
+		return []string{"CREATE TABLE " + t.siblingName("new") + " LIKE " + t.name, "RENAME TABLE " + t.name + " TO " + t.siblingName("old") + ", " + t.siblingName("new") + " TO " + t.name}
 	}
-	return []string{"CREATE TABLE " + t.beside("old") + " LIKE " + t.name, "ALTER TABLE " + t.beside("old") + t.apart, "ALTER TABLE " + t.beside("old") + " EXCHANGE PARTITION p0 WITH TABLE " + t.name}
+	return []string{"CREATE TABLE " + t.siblingName("old") + " LIKE " + t.name, "ALTER TABLE " + t.siblingName("old") + t.partitionClause, "ALTER TABLE " + t.siblingName("old") + " EXCHANGE PARTITION p0 WITH TABLE " + t.name}
 }
 
-// beside is the name of another table with rows of this one.
-func (t *randomTable) beside(what string) string {
+// siblingName returns the name of another table for this table's rows.
+func (t *randomTable) siblingName(what string) string {
 	return strings.TrimSuffix(t.name, "`") + " " + what + "`"
 }
 
-// newTable makes one up.
-func newTable(r *rand.Rand, engine, schema string, i int) *randomTable {
+func newRandomTable(r *rand.Rand, engine, schema string, i int) *randomTable {
 	t := &randomTable{name: fmt.Sprintf("`%s`.`t%d%s`", schema, i, []string{"", ".x y", " é"}[r.IntN(3)]), rows: 20 + r.IntN(1500)}
 	definitions, key := []string{"w BIGINT UNSIGNED NOT NULL"}, []string(nil)
 	add := func(name string, of columnType, null bool) {
@@ -85,15 +83,15 @@ func newTable(r *rand.Rand, engine, schema string, i int) *randomTable {
 	case t.columns[len(key)].name == "u":
 		definitions = append(definitions, "UNIQUE KEY (u)")
 	case r.IntN(4) == 0: // on MariaDB with a hidden column where it is all of the text
-		t.columns = append(t.columns, randomColumn{"x", columnType{"TEXT", text(western, 12)}, true})
-		definitions = append(definitions, "x TEXT CHARACTER SET latin1", []string{"UNIQUE KEY (x(5))", "UNIQUE KEY (x)"}[r.IntN(2)*hashes[engine]])
+		t.columns = append(t.columns, randomColumn{"x", columnType{"TEXT", randomText(western, 12)}, true})
+		definitions = append(definitions, "x TEXT CHARACTER SET latin1", []string{"UNIQUE KEY (x(5))", "UNIQUE KEY (x)"}[r.IntN(2)*hashedUniqueKeys[engine]])
 	case strings.Contains(strings.Join(definitions, " "), "GEOMETRY"):
 	case r.IntN(3) == 0: // a unique key would have to have all of it
 		definitions[len(definitions)-1] += ") PARTITION BY KEY (" + strings.Join(key, ", ") + ") PARTITIONS 3"
 		t.create = "CREATE TABLE " + t.name + " (" + strings.Join(definitions, ", ")
 		return t
 	default:
-		t.apart = " PARTITION BY KEY (" + strings.Join(key, ", ") + ") PARTITIONS 1"
+		t.partitionClause = " PARTITION BY KEY (" + strings.Join(key, ", ") + ") PARTITIONS 1"
 	}
 	t.create = "CREATE TABLE " + t.name + " (" + strings.Join(definitions, ", ") + ")"
 	return t
@@ -106,7 +104,7 @@ func (c *randomColumn) literal(r *rand.Rand) string {
 	return c.value(r)
 }
 
-// insert puts some random rows in; one that is there already is left out.
+// insert returns a statement that inserts random rows and ignores duplicates.
 func (t *randomTable) insert(r *rand.Rand, write uint64, rows int) string {
 	names := []string{"w"}
 	for _, c := range t.columns {
@@ -127,7 +125,7 @@ func (t *randomTable) insert(r *rand.Rand, write uint64, rows int) string {
 	return verb + " INTO " + t.name + " (" + strings.Join(names, ", ") + ") VALUES " + strings.Join(all, ", ")
 }
 
-// update changes a column of some rows, the key's as well; write 0 leaves w as it is.
+// update returns a statement that changes a column, possibly of the key, in some rows. Write 0 leaves w unchanged.
 func (t *randomTable) update(r *rand.Rand, write uint64) string {
 	c := t.columns[r.IntN(len(t.columns))]
 	set := c.name + " = " + c.literal(r)
@@ -141,7 +139,7 @@ func (t *randomTable) remove(r *rand.Rand) string {
 	return fmt.Sprintf("DELETE FROM %s ORDER BY RAND() LIMIT %d", t.name, 1+r.IntN(4))
 }
 
-// change is any of these.
+// change returns a random insert, update or delete.
 func (t *randomTable) change(r *rand.Rand, write uint64) string {
 	switch r.IntN(5) {
 	case 0:
@@ -152,8 +150,8 @@ func (t *randomTable) change(r *rand.Rand, write uint64) string {
 	return t.insert(r, write, 1+r.IntN(3))
 }
 
-// damage is what happens to a replica alone: a change that looks as if from a write that
-// the primary never made, one that leaves no trace in w, or a unique value in another row.
+// damage returns changes for one replica: a write that the primary never made, a change that leaves w alone, or a
+// unique value that moves to another row.
 func (t *randomTable) damage(r *rand.Rand) []string {
 	switch r.IntN(4) {
 	case 0:
@@ -162,11 +160,11 @@ func (t *randomTable) damage(r *rand.Rand) []string {
 		return []string{"SET @u = (SELECT u FROM " + t.name + " WHERE u IS NOT NULL ORDER BY RAND() LIMIT 1)", "DELETE FROM " + t.name + " WHERE u = @u",
 			"UPDATE " + t.name + " SET u = @u ORDER BY RAND() LIMIT 1"}
 	}
-	return []string{t.change(r, foreign+r.Uint64N(1000))}
+	return []string{t.change(r, firstForeignWrite+r.Uint64N(1000))}
 }
 
-// exactly selects all rows, to the last bit of each value.
-func (t *randomTable) exactly() string {
+// selectExact returns a query for all rows that shows every bit of each value.
+func (t *randomTable) selectExact() string {
 	list := []string{"w"}
 	if !strings.Contains(t.create, "PRIMARY KEY") {
 		list = append(list, "my_row_id")

@@ -11,20 +11,19 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// columnType is a type of columns, and random literals of it.
+// columnType is a column type with a generator of random literals.
 type columnType struct {
 	definition string
 	value      func(r *rand.Rand) string
 }
 
-// What texts are made of: letters that collations hold equal and others do not, and what
-// has to be quoted.
+// Random texts consist of letters that some collations treat as equal, and of characters that need quoting.
 var (
 	western = strings.Split("a|A|b|B|ä|Ä|ß|é|ÿ|z|0|9|'|\\|;|%| |\n|\t|-", "|")
 	world   = append(slices.Clone(western), "😀", "ı", "İ", "e\u0301", "ж", "漢", "\u200b", "\x00", "ſ")
 )
 
-func text(letters []string, most int) func(*rand.Rand) string {
+func randomText(letters []string, most int) func(*rand.Rand) string {
 	return func(r *rand.Rand) string {
 		var b strings.Builder
 		for range r.IntN(most + 1) {
@@ -34,7 +33,7 @@ func text(letters []string, most int) func(*rand.Rand) string {
 	}
 }
 
-func bytesOf(least, most int) func(*rand.Rand) string {
+func randomBytes(least, most int) func(*rand.Rand) string {
 	return func(r *rand.Rand) string {
 		b := make([]byte, least+r.IntN(most-least+1))
 		for i := range b {
@@ -44,8 +43,8 @@ func bytesOf(least, most int) func(*rand.Rand) string {
 	}
 }
 
-// between is mostly a number of that range, and sometimes one of the others.
-func between(low, high int, others ...string) func(*rand.Rand) string {
+// numberBetween generates mostly numbers in the range, and sometimes one of the other values.
+func numberBetween(low, high int, others ...string) func(*rand.Rand) string {
 	return func(r *rand.Rand) string {
 		if len(others) > 0 && r.IntN(12) == 0 {
 			return others[r.IntN(len(others))]
@@ -58,55 +57,55 @@ func oneOf(all ...string) func(*rand.Rand) string {
 	return func(r *rand.Rand) string { return all[r.IntN(len(all))] }
 }
 
-func moment(form string) func(*rand.Rand) string {
+func randomTimestamp(form string) func(*rand.Rand) string {
 	return func(r *rand.Rand) string {
 		return fmt.Sprintf(form, 1971+r.IntN(60), 1+r.IntN(12), 1+r.IntN(28), r.IntN(24), r.IntN(60), r.IntN(60), r.IntN(1e6))
 	}
 }
 
-func day(r *rand.Rand) string {
+func randomDate(r *rand.Rand) string {
 	return fmt.Sprintf("'%04d-%02d-%02d'", 1000+r.IntN(9000), 1+r.IntN(12), 1+r.IntN(28))
 }
 
-func hours(r *rand.Rand) string {
+func randomTime(r *rand.Rand) string {
 	return fmt.Sprintf("'%s%d:%02d:%02d.%03d'", []string{"", "-"}[r.IntN(2)], r.IntN(838), r.IntN(60), r.IntN(60), r.IntN(1000))
 }
 
-// keyTypes are those of primary keys.
+// keyTypes returns the column types for primary keys.
 func keyTypes(engine string) []columnType {
-	at := moment("'%04d-%02d-%02d %02d:%02d:%02d.%06d'")
+	at := randomTimestamp("'%04d-%02d-%02d %02d:%02d:%02d.%06d'")
 	out := []columnType{
-		{"INT", between(-3000, 3000, "-2147483648", "2147483647")},
-		{"SMALLINT UNSIGNED", between(0, 65535)},
-		{"BIGINT", between(-9000, 9000, "-9223372036854775808", "9223372036854775807")},
-		{"BIGINT UNSIGNED", between(0, 9000, "18446744073709551615", "9223372036854775808")},
+		{"INT", numberBetween(-3000, 3000, "-2147483648", "2147483647")},
+		{"SMALLINT UNSIGNED", numberBetween(0, 65535)},
+		{"BIGINT", numberBetween(-9000, 9000, "-9223372036854775808", "9223372036854775807")},
+		{"BIGINT UNSIGNED", numberBetween(0, 9000, "18446744073709551615", "9223372036854775808")},
 		{"DECIMAL(30,5)", func(r *rand.Rand) string { return fmt.Sprintf("%d.%05d", r.IntN(600)-300, r.IntN(100000)) }},
-		{"VARCHAR(12) CHARACTER SET latin1", text(western, 8)},
-		{"VARCHAR(12) CHARACTER SET latin1 COLLATE latin1_german2_ci", text(western, 8)},
-		{"VARCHAR(12) CHARACTER SET latin1 COLLATE latin1_bin", text(western, 8)},
-		{"CHAR(12) CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci", text(world, 8)},
-		{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci", text(world, 8)},
-		{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", text(world, 8)},
-		{"VARCHAR(20) CHARACTER SET utf16 COLLATE utf16_unicode_ci", text(world, 8)},
-		{"CHAR(20) CHARACTER SET utf16", text(world, 8)},
-		{"VARBINARY(12)", bytesOf(0, 12)},
-		{"BINARY(6)", bytesOf(1, 6)},
-		{"DATE", day},
+		{"VARCHAR(12) CHARACTER SET latin1", randomText(western, 8)},
+		{"VARCHAR(12) CHARACTER SET latin1 COLLATE latin1_german2_ci", randomText(western, 8)},
+		{"VARCHAR(12) CHARACTER SET latin1 COLLATE latin1_bin", randomText(western, 8)},
+		{"CHAR(12) CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci", randomText(world, 8)},
+		{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci", randomText(world, 8)},
+		{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", randomText(world, 8)},
+		{"VARCHAR(20) CHARACTER SET utf16 COLLATE utf16_unicode_ci", randomText(world, 8)},
+		{"CHAR(20) CHARACTER SET utf16", randomText(world, 8)},
+		{"VARBINARY(12)", randomBytes(0, 12)},
+		{"BINARY(6)", randomBytes(1, 6)},
+		{"DATE", randomDate},
 		{"DATETIME(6)", at},
 		{"TIMESTAMP(3)", at},
-		{"TIME(3)", hours},
-		{"ENUM('z, it''s'," + members(60) + ")", between(1, 61)},
-		{"SET('a','b','c','D','e','f','g','h','i')", between(0, 511)},
-		{"BIT(20)", between(0, 9000)},
+		{"TIME(3)", randomTime},
+		{"ENUM('z, it''s'," + enumMembers(60) + ")", numberBetween(1, 61)},
+		{"SET('a','b','c','D','e','f','g','h','i')", numberBetween(0, 511)},
+		{"BIT(20)", numberBetween(0, 9000)},
 		{"FLOAT", func(r *rand.Rand) string { return fmt.Sprint(float32(r.NormFloat64() * 1000)) }},
 		{"DOUBLE", func(r *rand.Rand) string { return fmt.Sprint(r.NormFloat64() * 1e10) }},
 	}
 	if engine == lab.MySQL {
-		return append(out, columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_ai_ci", text(world, 8)},
-			columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_as_cs", text(world, 8)})
+		return append(out, columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_ai_ci", randomText(world, 8)},
+			columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_as_cs", randomText(world, 8)})
 	}
-	return append(out, columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_520_nopad_ci", text(world, 8)},
-		columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin", text(world, 8)},
+	return append(out, columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_520_nopad_ci", randomText(world, 8)},
+		columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin", randomText(world, 8)},
 		columnType{"UUID", func(r *rand.Rand) string {
 			return fmt.Sprintf("'%08x-%04x-%x%03x-%04x-%012x'", r.Uint32(), r.IntN(1<<16), r.IntN(16), r.IntN(1<<12), r.IntN(1<<16), r.Uint64N(1<<48))
 		}},
@@ -116,26 +115,26 @@ func keyTypes(engine string) []columnType {
 		}})
 }
 
-// valueTypes are those of other columns.
+// valueTypes returns the types for the other columns.
 func valueTypes(engine string) []columnType {
 	out := append(keyTypes(engine), []columnType{
-		{"TINYINT", between(-128, 127)},
-		{"INT(9) ZEROFILL", between(0, 99999)},
+		{"TINYINT", numberBetween(-128, 127)},
+		{"INT(9) ZEROFILL", numberBetween(0, 99999)},
 		{"FLOAT", oneOf("0.1", "-0e0", "3.4028234e38", "1e-45", "16777217", "1.17549435e-38")},
 		{"DOUBLE", oneOf("0.1", "-0e0", "1.7976931348623157e308", "5e-324", "-1e-300", "1e15", "1e16", "123456789012345678")},
-		{"BIT(9)", between(0, 511)},
+		{"BIT(9)", numberBetween(0, 511)},
 		{"BIT(64)", oneOf("0", "1", "18446744073709551615", "18446744073709551614", "9223372036854775809")},
-		{"ENUM('','a','B','ä','it''s')", between(0, 5)},
-		{"SET('a','b','c','D')", between(0, 15)},
-		{"SET(" + members(64) + ")", oneOf("0", "1", "3", "9223372036854775809", "9223372036854775808", "9007199254740993", "18446744073709551615")},
-		{"YEAR", between(1901, 2155, "0")},
+		{"ENUM('','a','B','ä','it''s')", numberBetween(0, 5)},
+		{"SET('a','b','c','D')", numberBetween(0, 15)},
+		{"SET(" + enumMembers(64) + ")", oneOf("0", "1", "3", "9223372036854775809", "9223372036854775808", "9007199254740993", "18446744073709551615")},
+		{"YEAR", numberBetween(1901, 2155, "0")},
 		{"DATETIME", oneOf("'0000-00-00'", "'2024-00-10'", "'2024-02-29 23:59:59'", "'9999-12-31 23:59:59'")},
-		{"TEXT CHARACTER SET latin1", text(western, 300)},
-		{"LONGTEXT CHARACTER SET utf8mb4", text(world, 2000)},
-		{"TEXT CHARACTER SET utf16", text(world, 60)},
-		{"VARCHAR(30) CHARACTER SET cp1251", text([]string{"ж", "Я", "a", "'", "\\"}, 20)},
-		{"VARCHAR(30) CHARACTER SET sjis", text([]string{"表", "ソ", "a", "'", "ｱ"}, 20)},
-		{"BLOB", bytesOf(0, 500)},
+		{"TEXT CHARACTER SET latin1", randomText(western, 300)},
+		{"LONGTEXT CHARACTER SET utf8mb4", randomText(world, 2000)},
+		{"TEXT CHARACTER SET utf16", randomText(world, 60)},
+		{"VARCHAR(30) CHARACTER SET cp1251", randomText([]string{"ж", "Я", "a", "'", "\\"}, 20)},
+		{"VARCHAR(30) CHARACTER SET sjis", randomText([]string{"表", "ソ", "a", "'", "ｱ"}, 20)},
+		{"BLOB", randomBytes(0, 500)},
 		{"GEOMETRY", oneOf("ST_GeomFromText('POINT(1 2.5)')", "ST_GeomFromText('LINESTRING(0 0,1 1,2 0.1)', 4326)", "ST_GeomFromText('GEOMETRYCOLLECTION EMPTY')")},
 		{"JSON", oneOf(`'{"b": [1, 2.50, null], "a": "é\\n"}'`, `'[]'`, `'"x"'`, `'{"n": 1e3, "m": 18446744073709551615, "k": -0.0}'`, "JSON_OBJECT('t', 1.5, 'u', 'ж')")},
 	}...)
@@ -152,7 +151,7 @@ func valueTypes(engine string) []columnType {
 		columnType{"INET6", oneOf("'::1'", "'2001:db8::ff00:42:8329'", "'::ffff:192.0.2.1'")})
 }
 
-func members(n int) string {
+func enumMembers(n int) string {
 	out := make([]string, 0, n)
 	for i := range n {
 		out = append(out, fmt.Sprintf("'m%d'", i))

@@ -14,12 +14,12 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// writer changes random tables at the primary, and remembers the number of each write
-// that was committed, or may have been.
-type writer struct {
-	primary *lab.Node
-	tables  []*randomTable
-	moved   []*randomTable // what their rows are in since
+// randomWriter changes random tables on the primary, and remembers the number of each write that may have been
+// committed.
+type randomWriter struct {
+	primary  *lab.Node
+	tables   []*randomTable
+	siblings []*randomTable // the tables to which rows have been moved
 
 	mu      sync.Mutex
 	last    uint64
@@ -28,21 +28,21 @@ type writer struct {
 	refused error // the last one
 }
 
-// freely is what sessions write with: values that a strict one refuses are among them.
-const freely = "SET SESSION sql_mode = '', time_zone = '+00:00'"
+// lenientSession allows the values that strict SQL mode refuses.
+const lenientSession = "SET SESSION sql_mode = '', time_zone = '+00:00'"
 
-// generates has tables get a primary key that have none.
-var generates = map[string]string{lab.MySQL: ", sql_generate_invisible_primary_key = ON"}
+// generatedKeySetting gives tables without a primary key an invisible one.
+var generatedKeySetting = map[string]string{lab.MySQL: ", sql_generate_invisible_primary_key = ON"}
 
-func (w *writer) next() uint64 {
+func (w *randomWriter) next() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.last++
 	return w.last
 }
 
-// commit makes one transaction of changes, each of which is told its number.
-func (w *writer) commit(ctx context.Context, conn *sql.Conn, tables []*randomTable, statement func(t *randomTable, write uint64) string) error {
+// commit runs one transaction with a numbered statement for each table.
+func (w *randomWriter) commit(ctx context.Context, conn *sql.Conn, tables []*randomTable, statement func(t *randomTable, write uint64) string) error {
 	tx, err := conn.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -66,10 +66,10 @@ func (w *writer) commit(ctx context.Context, conn *sql.Conn, tables []*randomTab
 	return tx.Commit()
 }
 
-// fill makes the tables.
-func (w *writer) fill(ctx context.Context, r *rand.Rand) error {
+// fill creates and populates the tables.
+func (w *randomWriter) fill(ctx context.Context, r *rand.Rand) error {
 	return w.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		if _, err := conn.ExecContext(ctx, freely+generates[w.primary.Engine()]); err != nil {
+		if _, err := conn.ExecContext(ctx, lenientSession+generatedKeySetting[w.primary.Engine()]); err != nil {
 			return err
 		}
 		for _, t := range w.tables {
@@ -86,10 +86,10 @@ func (w *writer) fill(ctx context.Context, r *rand.Rand) error {
 	})
 }
 
-// run writes until its context ends. A refused write is none.
-func (w *writer) run(ctx context.Context, r *rand.Rand) error {
+// run writes until ctx is cancelled. It ignores writes that the server refuses.
+func (w *randomWriter) run(ctx context.Context, r *rand.Rand) error {
 	err := w.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		if _, err := conn.ExecContext(ctx, freely); err != nil {
+		if _, err := conn.ExecContext(ctx, lenientSession); err != nil {
 			return err
 		}
 		for ctx.Err() == nil {
@@ -110,8 +110,8 @@ func (w *writer) run(ctx context.Context, r *rand.Rand) error {
 	return err
 }
 
-// start runs it beside the test until stop, which says what was wrong.
-func (w *writer) start(ctx context.Context, r *rand.Rand) (stop func() error) {
+// start writes in the background until stop is called, which returns the writer's error.
+func (w *randomWriter) start(ctx context.Context, r *rand.Rand) (stop func() error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
 	done := make(chan error, 1)
 	go func() { done <- w.run(ctx, r) }()

@@ -18,7 +18,7 @@ import (
 // This file has the faults that `make failovers` and `make soak` share. Each may hit a node that already has another.
 
 // injector injects a fault into a node, and returns the function that lifts it. Processes that it has killed are
-// started by [failoverLab.restart].
+// started by [failoverLab.startStoppedPrograms].
 type injector func(f *failoverLab, n *lab.Node) (lift func())
 
 type injectedFault struct {
@@ -31,21 +31,21 @@ type injectedFault struct {
 // fatalFaults cause a failover if they last on the primary.
 var fatalFaults = []injectedFault{
 	{name: "host-dead", inject: killHost},
-	{name: "isolated", inject: changesNetwork((*lab.Cluster).CutOff)},
+	{name: "isolated", inject: networkFault((*lab.Cluster).CutOff)},
 	{name: "outbound-dropped", inject: dropOutbound},
 	{name: "inbound-dropped", inject: dropInbound},
 	{name: "host-frozen", inject: freezeHost},
-	{name: "mysqld-frozen", inject: freezes(lab.Mysqld), needsServer: true},
+	{name: "mysqld-frozen", inject: freezeFault(lab.Mysqld), needsServer: true},
 }
 
 // partialFaults need not cause a failover.
 var partialFaults = []injectedFault{
-	{name: "mysqld-killed", inject: kills(lab.Mysqld), needsServer: true},
-	{name: "sidecar-killed", inject: kills(lab.Sidecar)},
-	{name: "sidecar-frozen", inject: freezes(lab.Sidecar)},
-	{name: "supervisor-frozen", inject: freezes(lab.Supervisor), needsServer: true},
+	{name: "mysqld-killed", inject: killFault(lab.Mysqld), needsServer: true},
+	{name: "sidecar-killed", inject: killFault(lab.Sidecar)},
+	{name: "sidecar-frozen", inject: freezeFault(lab.Sidecar)},
+	{name: "supervisor-frozen", inject: freezeFault(lab.Supervisor), needsServer: true},
 	{name: "link-cut", inject: cutOneLink},
-	{name: "disk-full", inject: fills, onDisk: true},
+	{name: "disk-full", inject: fillHostDisk, onDisk: true},
 }
 
 func killHost(f *failoverLab, n *lab.Node) func() {
@@ -53,14 +53,14 @@ func killHost(f *failoverLab, n *lab.Node) func() {
 	return func() {}
 }
 
-func kills(p lab.Program) injector {
+func killFault(p lab.Program) injector {
 	return func(f *failoverLab, n *lab.Node) func() {
 		_ = n.Kill(f.t.Context(), p) // another fault may have killed it
 		return func() {}
 	}
 }
 
-func freezes(programs ...lab.Program) injector {
+func freezeFault(programs ...lab.Program) injector {
 	return func(_ *failoverLab, n *lab.Node) func() {
 		var pids []int
 		for _, p := range programs {
@@ -84,14 +84,14 @@ func freezeHost(f *failoverLab, n *lab.Node) func() {
 	}
 
 	mayStayWritable(time.Hour)
-	thaw := freezes(lab.Sidecar, lab.Supervisor, lab.Mysqld)(f, n)
+	thaw := freezeFault(lab.Sidecar, lab.Supervisor, lab.Mysqld)(f, n)
 	return func() {
 		thaw()
 		mayStayWritable(3 * time.Second) // to notice the expired lease on a busy machine
 	}
 }
 
-func changesNetwork(change func(*lab.Cluster, context.Context, *lab.Node) error) injector {
+func networkFault(change func(*lab.Cluster, context.Context, *lab.Node) error) injector {
 	return func(f *failoverLab, n *lab.Node) func() {
 		must(f.t, change(f.Cluster, f.t.Context(), n))
 		return f.liftNetworkFaults
@@ -124,8 +124,8 @@ func cutOneLink(f *failoverLab, n *lab.Node) func() {
 	return f.liftNetworkFaults
 }
 
-// fills fills the node's own disk.
-func fills(f *failoverLab, n *lab.Node) func() {
+// fillHostDisk fills the node's own disk.
+func fillHostDisk(f *failoverLab, n *lab.Node) func() {
 	filler, err := os.CreateTemp(filepath.Dir(n.StateDir()), "filler")
 	if err != nil { // it is already full
 		return func() {}

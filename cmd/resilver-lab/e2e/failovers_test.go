@@ -28,25 +28,25 @@ var (
 	failoverMinutes  = flag.Float64("failovers.minutes", 1, "how long each run of TestFailovers strikes")
 )
 
-// failoverLab is a lab on hosts whose primary is failed over, under a client of HAProxy.
+// failoverLab is a cluster on separate hosts with automatic failover, and a client that writes through HAProxy.
 type failoverLab struct {
 	*lab.Cluster
 	t        *testing.T
 	client   *lab.Load
-	semiSync bool // hand-made
+	semiSync bool // configured manually
 	managed  state.SemiSyncMode
 
 	mu          sync.Mutex
 	frozenUntil map[*lab.Node]time.Time // a frozen host cannot fence itself
 	archives    map[string]bool
-	told        map[string]model.Record // failovers
+	failovers   map[string]model.Record
 }
 
 // failoverSetup is a kind of cluster.
 type failoverSetup struct {
 	engine   string
 	nodes    int
-	semiSync bool // hand-made
+	semiSync bool // configured manually
 	managed  state.SemiSyncMode
 }
 
@@ -58,9 +58,9 @@ func (k failoverSetup) String() string {
 	return fmt.Sprintf("%s-%d-%s", k.engine, k.nodes, replication)
 }
 
-// newFailing returns one without a cluster yet.
-func newFailing(t *testing.T, semiSync bool) *failoverLab {
-	return &failoverLab{t: t, semiSync: semiSync, frozenUntil: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]model.Record{}}
+// newFailoverLab returns a failoverLab that has no cluster yet.
+func newFailoverLab(t *testing.T, semiSync bool) *failoverLab {
+	return &failoverLab{t: t, semiSync: semiSync, frozenUntil: map[*lab.Node]time.Time{}, archives: map[string]bool{}, failovers: map[string]model.Record{}}
 }
 
 // unattendedPolicy lets a cluster recover without an operator, however often it fails.
@@ -72,9 +72,9 @@ func unattendedPolicy() map[string]string {
 	}
 }
 
-func upToFail(t *testing.T, k failoverSetup) *failoverLab {
+func upFailoverLab(t *testing.T, k failoverSetup) *failoverLab {
 	t.Helper()
-	f, ctx, is := newFailing(t, k.semiSync), t.Context(), semiSyncs[k.engine]
+	f, ctx, is := newFailoverLab(t, k.semiSync), t.Context(), semiSyncs[k.engine]
 	o := lab.Options{Engine: k.engine, Nodes: k.nodes, Hosts: true, DataMB: 1, PoolMB: 32, Set: unattendedPolicy()}
 	if k.semiSync {
 		o.Mysqld = is.lines
@@ -91,11 +91,11 @@ func upToFail(t *testing.T, k failoverSetup) *failoverLab {
 		must(t, n.OwnDisk(ctx, 8<<10))
 	}
 	must(t, f.Start(ctx))
-	f.whole()
+	f.awaitHealthyCluster()
 	if k.semiSync {
 		must(t, db1.SQL(ctx, "SET GLOBAL "+is.source+"_timeout=3600000", "SET GLOBAL "+is.source+"_wait_point=AFTER_SYNC", "SET GLOBAL "+is.source+"_enabled=ON"))
 	}
-	if code, said := resilver(t, db1, "config", "set", "policy.failover=auto"); code != 0 {
+	if code, said := runResilver(t, db1, "config", "set", "policy.failover=auto"); code != 0 {
 		t.Fatal(said)
 	}
 	balancer, stop, err := f.StartBalancer(ctx)
@@ -115,7 +115,7 @@ func (f *failoverLab) watchSplitBrain(ctx context.Context, interval time.Duratio
 	isWritable := func(n *lab.Node) bool {
 		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		defer cancel()
-		return isOpen(ctx, n)
+		return isWritable(ctx, n)
 	}
 
 	for lab.Pause(ctx, interval) == nil {
@@ -131,13 +131,13 @@ func (f *failoverLab) watchSplitBrain(ctx context.Context, interval time.Duratio
 	}
 }
 
-// whole waits until all nodes are healthy below one primary, and notes what the history has.
-func (f *failoverLab) whole() *lab.Node {
+// awaitHealthyCluster waits until all nodes are healthy under one primary, and records the history.
+func (f *failoverLab) awaitHealthyCluster() *lab.Node {
 	f.t.Helper()
-	return f.wholeWithin(5 * time.Minute)
+	return f.awaitHealthyClusterWithin(5 * time.Minute)
 }
 
-func (f *failoverLab) wholeWithin(limit time.Duration) (primary *lab.Node) {
+func (f *failoverLab) awaitHealthyClusterWithin(limit time.Duration) (primary *lab.Node) {
 	f.t.Helper()
 	must(f.t, lab.Poll(f.t.Context(), limit, 500*time.Millisecond, "a whole cluster", func(ctx context.Context) (bool, string) {
 		var err error
@@ -161,16 +161,16 @@ func (f *failoverLab) wholeWithin(limit time.Duration) (primary *lab.Node) {
 			f.archives[r.Archive.Path] = true
 		}
 		if r.Failover != nil {
-			f.told[r.ID] = r
+			f.failovers[r.ID] = r
 		}
 	}
 	return primary
 }
 
-// leased waits until the cluster is whole, takes writes, and would fail its primary over.
-func (f *failoverLab) leased() *lab.Node {
+// awaitFailoverReady waits until the cluster is healthy, accepts writes, and could fail over.
+func (f *failoverLab) awaitFailoverReady() *lab.Node {
 	f.t.Helper()
-	primary := f.whole()
+	primary := f.awaitHealthyCluster()
 	must(f.t, lab.WaitFor(f.t.Context(), time.Minute, "the primary's lease", func(ctx context.Context) (bool, string) {
 		status, err := primary.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil, fmt.Sprintf("%+v, %v", status, err)
@@ -184,8 +184,8 @@ func (f *failoverLab) leased() *lab.Node {
 	return primary
 }
 
-// restart starts what is not running, as service managers would.
-func (f *failoverLab) restart() {
+// startStoppedPrograms starts whatever is not running, as service managers would.
+func (f *failoverLab) startStoppedPrograms() {
 	for _, n := range f.Members() {
 		must(f.t, n.StartSidecar())
 		if !n.IsArbiter() && n.PID(lab.Supervisor) == 0 {
@@ -201,7 +201,7 @@ func (f *failoverLab) runRounds(seed uint64, duration time.Duration) {
 	faults := slices.Concat(fatalFaults, partialFaults)
 
 	for began, round := time.Now(), 1; time.Since(began) < duration && !f.t.Failed(); round++ {
-		primary := f.leased()
+		primary := f.awaitFailoverReady()
 		first := pickOne(random, faults)
 		second := pickOne(random, faults)
 		other := pickOne(random, f.Nodes)
@@ -222,16 +222,17 @@ func (f *failoverLab) runRounds(seed uint64, duration time.Duration) {
 
 		liftSecond()
 		liftFirst()
-		f.restart()
+		f.startStoppedPrograms()
 	}
 }
 
 func pickOne[T any](random *rand.Rand, from []T) T { return from[random.IntN(len(from))] }
 
-// lostNothing wants equal tables, and each acknowledged row there; or, without semi-sync, in an archive.
-func (f *failoverLab) lostNothing() {
+// requireNothingLost requires equal tables with every acknowledged row. Without semi-sync, a row may be in an archive
+// instead.
+func (f *failoverLab) requireNothingLost() {
 	f.t.Helper()
-	f.leased()
+	f.awaitFailoverReady()
 	result, err := f.client.Stop()
 	must(f.t, err)
 	archived := 0
@@ -239,10 +240,10 @@ func (f *failoverLab) lostNothing() {
 		archived, err = f.ForgetArchived(f.t.Context(), slices.Collect(maps.Keys(f.archives)))
 		must(f.t, err)
 	}
-	equal(f.t, f.Cluster)
+	requireEqualData(f.t, f.Cluster)
 	var downtimes []string
-	for _, id := range slices.Sorted(maps.Keys(f.told)) {
-		downtimes = append(downtimes, strconv.FormatFloat(*f.told[id].OutageSeconds, 'f', 1, 64))
+	for _, id := range slices.Sorted(maps.Keys(f.failovers)) {
+		downtimes = append(downtimes, strconv.FormatFloat(*f.failovers[id].OutageSeconds, 'f', 1, 64))
 	}
 	f.t.Logf("%s: %d failovers, write downtime %s s; %d rows acknowledged, %d of them only in archives", f.t.Name(), len(downtimes), strings.Join(downtimes, " "), result.Acknowledged, archived)
 }
@@ -276,15 +277,15 @@ func failoverSetups() (setups []failoverSetup) {
 	return setups
 }
 
-// TestFailovers is `make failovers`.
+// TestFailovers runs `make failovers`: rounds of overlapping faults, without split brain or lost rows.
 func TestFailovers(t *testing.T) {
 	t.Parallel()
 	for i, k := range failoverSetups() {
 		t.Run(k.String(), func(t *testing.T) {
 			t.Parallel()
-			f := upToFail(t, k)
+			f := upFailoverLab(t, k)
 			f.runRounds(seedOfRun()+uint64(i), time.Duration(*failoverMinutes*float64(time.Minute)))
-			f.lostNothing()
+			f.requireNothingLost()
 		})
 	}
 }

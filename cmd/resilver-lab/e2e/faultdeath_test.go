@@ -80,7 +80,7 @@ func (r *incidentRun) fixUntilCommitsResume() (primary *lab.Node, fixes []string
 		fixes = append(fixes, fix[0])
 		switch {
 		case fix[1] != "":
-			r.restart()
+			r.startStoppedPrograms()
 		case fix[2] == "resilver rejoin" && strings.Contains(said.fix, fix[0]+" on db2"):
 			fixes = append(fixes, r.rejoinOrReleaseCommits(said.fix)...)
 		default:
@@ -93,7 +93,7 @@ func (r *incidentRun) fixUntilCommitsResume() (primary *lab.Node, fixes []string
 // for that case: it runs the last resort, which it returns, and the rejoin must then be accepted.
 func (r *incidentRun) rejoinOrReleaseCommits(advice string) (furtherFixes []string) {
 	r.t.Helper()
-	code, out := resilver(r.t, r.db2, "rejoin")
+	code, out := runResilver(r.t, r.db2, "rejoin")
 	if code == 0 {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (r *incidentRun) rejoinOrReleaseCommits(advice string) (furtherFixes []stri
 	lastResort := offered[len(offered)-1]
 	r.runAdvice(advice, lastResort[2])
 	must(r.t, lab.Poll(r.ctx, fixPatience, time.Second, "the rejoin to be accepted", func(context.Context) (bool, string) {
-		code, out := resilver(r.t, r.db2, "rejoin")
+		code, out := runResilver(r.t, r.db2, "rejoin")
 		return code == 0, out
 	}))
 	return []string{lastResort[0]}

@@ -18,27 +18,25 @@ import (
 	"resilver/watchdog/state"
 )
 
-// expectedVerdict is what a fault of the lab is to be taken for.
+// expectedVerdict is how the sidecar must diagnose one of the lab's faults.
 type expectedVerdict struct {
 	Reason string       `json:"reason"`
 	Cure   state.Remedy `json:"cure"`
-	// Planned is the cure once the sidecar has asked the others, where one look at its own server
-	// says another.
+	// Planned is the remedy after the sidecar has asked its peers, if that differs from the local diagnosis.
 	Planned state.Remedy `json:"planned"`
-	// Heals is the reason under which a mild cure ends it, with nobody's help; empty where
-	// the cause stays, or a copy would be due.
+	// Heals is the reason under which a mild remedy fixes the fault automatically. It is empty if the cause
+	// persists or a clone is needed.
 	Heals string `json:"heals"`
-	// Refused is the guard that refuses a copy which would be for nothing.
+	// Refused is the guard that refuses a clone that would not help.
 	Refused string `json:"refused"`
 }
 
-// fewestFaults is how many the lab must know for each engine.
-const fewestFaults = 40
+// minFaults is the least number of faults that the lab must have for each engine.
+const minFaults = 40
 
-// TestFaults brings about every fault of the lab on one replica of each engine, one
-// after the other. Its sidecar must find the reason and the cure, and try the mild ones
-// by itself; what needs a copy or an operator is repaired by the lab, as copies have
-// proofs of their own.
+// TestFaults injects each of the lab's faults in turn on one replica per engine. The sidecar must report the reason and
+// the fix, and apply the mild remedies automatically. The lab itself repairs faults that need a clone or an operator,
+// because clones have their own tests.
 func TestFaults(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "watchdog", "state", "testdata", "faults.json"))
 	must(t, err)
@@ -63,14 +61,14 @@ func TestFaults(t *testing.T) {
 				t.Errorf("%s: faults.json does not say what it is", f.Name)
 				continue
 			}
-			if !t.Run(f.Name, func(t *testing.T) { fault(t, c, n, f.Name, want) }) {
+			if !t.Run(f.Name, func(t *testing.T) { checkFault(t, c, n, f.Name, want) }) {
 				must(t, c.Resume(t.Context(), n))
-				wellAgain(t, n)
+				awaitHealthyStatus(t, n)
 			}
 			done++
 		}
-		if done < fewestFaults {
-			t.Errorf("%d faults, want %d", done, fewestFaults)
+		if done < minFaults {
+			t.Errorf("%d faults, want %d", done, minFaults)
 		}
 		if rs, err := n.History(t.Context()); err != nil || len(rs) > 0 {
 			t.Errorf("rebuilt: %+v, %v", rs, err)
@@ -78,11 +76,11 @@ func TestFaults(t *testing.T) {
 	})
 }
 
-// fault brings one about and sees to it that the replica is well afterwards.
-func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want expectedVerdict) {
+// checkFault injects one fault, and ensures that the replica is healthy afterwards.
+func checkFault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want expectedVerdict) {
 	began := time.Now()
 	if want.Heals != "" {
-		wellAgain(t, n) // what is healed is this one alone
+		awaitHealthyStatus(t, n) // what is healed is this one alone
 	}
 	before, err := n.Cures(t.Context())
 	must(t, err)

@@ -54,7 +54,7 @@ func (c *proxiedCluster) awaitPromotion(former *lab.Node) (promoted *lab.Node) {
 	c.t.Helper()
 	must(c.t, lab.WaitFor(c.ctx, time.Minute, "a new primary", func(ctx context.Context) (bool, string) {
 		for _, n := range c.Nodes {
-			if n != former && isOpen(ctx, n) {
+			if n != former && isWritable(ctx, n) {
 				promoted = n
 			}
 		}

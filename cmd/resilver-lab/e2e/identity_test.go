@@ -15,13 +15,13 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// identity is what a rebuild must leave as it was.
+// identity is what a rebuild must not change.
 type identity struct {
 	uuid, serverID, source string // MariaDB has no uuid
-	attempts               string // of the receiver; MariaDB does not tell
+	attempts               string // the I/O thread's retry count; MariaDB does not report it
 	uid, gid               uint32
 	mode                   os.FileMode
-	data                   uint64 // of the data, see dataOf
+	data                   uint64 // see dataIdentity
 }
 
 func identityOf(t *testing.T, n *lab.Node) identity {
@@ -44,19 +44,18 @@ func identityOf(t *testing.T, n *lab.Node) identity {
 	must(t, err)
 	st := info.Sys().(*syscall.Stat_t)
 	id.uid, id.gid, id.mode = st.Uid, st.Gid, info.Mode()
-	id.data = dataOf(t, n)
+	id.data = dataIdentity(t, n)
 	return id
 }
 
-// dataOf is the identity of a node's data on disk: of the schema mysql, which
-// comes and goes with them in every layout.
-func dataOf(t *testing.T, n *lab.Node) uint64 {
+// dataIdentity identifies a node's data on disk by the mysql schema, which is swapped with the data in every layout.
+func dataIdentity(t *testing.T, n *lab.Node) uint64 {
 	t.Helper()
 	return identityOfDir(t, filepath.Join(n.Datadir, "mysql"))
 }
 
-// unchanged checks that the rebuilt node is who it was, on another directory.
-func (id identity) unchanged(t *testing.T, n *lab.Node) {
+// requirePreserved checks that the rebuilt node has kept its identity, on a new directory.
+func (id identity) requirePreserved(t *testing.T, n *lab.Node) {
 	t.Helper()
 	now := identityOf(t, n)
 	if now.data == id.data {
@@ -71,22 +70,22 @@ func (id identity) unchanged(t *testing.T, n *lab.Node) {
 	}
 	real, err := filepath.EvalSymlinks(n.Datadir)
 	must(t, err)
-	owned(t, real, id.uid, id.gid)
+	requireOwner(t, real, id.uid, id.gid)
 	if _, err := os.Stat(filepath.Join(n.Datadir, "resilver.no-start")); err == nil {
 		t.Errorf("%s: the start guard's marker is still there", n.Name)
 	}
 }
 
-// untouched checks that nothing at all has become of the node's datadir.
-func (id identity) untouched(t *testing.T, n *lab.Node) {
+// requireUntouched checks that the node's datadir has not been replaced or changed.
+func (id identity) requireUntouched(t *testing.T, n *lab.Node) {
 	t.Helper()
 	if now := identityOf(t, n); now.data != id.data || now.uuid != id.uuid {
 		t.Errorf("%s: its data were replaced", n.Name)
 	}
 }
 
-// owned checks each file below dir.
-func owned(t *testing.T, dir string, uid, gid uint32) {
+// requireOwner checks the owner of each file below dir.
+func requireOwner(t *testing.T, dir string, uid, gid uint32) {
 	t.Helper()
 	must(t, filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		if err != nil {
@@ -106,36 +105,35 @@ func owned(t *testing.T, dir string, uid, gid uint32) {
 	}))
 }
 
-// wholeFiles are some that every datadir of the engine has.
-var wholeFiles = map[string][]string{
+// essentialFiles are files that every datadir of the engine has.
+var essentialFiles = map[string][]string{
 	lab.MySQL:   {"ibdata1", "mysql.ibd", "auto.cnf"},
 	lab.MariaDB: {"ibdata1", "aria_log_control", "mysql/global_priv.MAD", "mysql/gtid_slave_pos.ibd", "*_upgrade_info"},
 }
 
-// anyFile says whether a file of such a name is there.
-func anyFile(t *testing.T, pattern string) bool {
+// anyFileMatches reports whether a file matches the pattern.
+func anyFileMatches(t *testing.T, pattern string) bool {
 	t.Helper()
 	found, err := filepath.Glob(pattern)
 	must(t, err)
 	return len(found) > 0
 }
 
-// quarantined checks that the old datadir is kept whole: by its inode, with a
-// system tablespace in it.
-func quarantined(t *testing.T, n *lab.Node, id identity, rebuild string) {
+// requireQuarantined checks that the old datadir is kept, by its inode and its system tablespace.
+func requireQuarantined(t *testing.T, n *lab.Node, id identity, rebuild string) {
 	t.Helper()
-	area := areaOf(t, n)
+	area := stagingArea(t, n)
 	old := filepath.Join(area, "old", rebuild)
 	if ino := identityOfDir(t, filepath.Join(old, "mysql")); ino != id.data {
 		t.Errorf("mysql in %s is directory %d, the old one was %d", old, ino, id.data)
 	}
-	for _, name := range wholeFiles[n.Engine()] {
-		there := anyFile(t, filepath.Join(old, name)) || anyFile(t, filepath.Join(n.InnoDBDir(), ".resilver", "old", rebuild, name))
+	for _, name := range essentialFiles[n.Engine()] {
+		there := anyFileMatches(t, filepath.Join(old, name)) || anyFileMatches(t, filepath.Join(n.InnoDBDir(), ".resilver", "old", rebuild, name))
 		if !there {
 			t.Errorf("the old datadir is not whole: there is no %s", name)
 		}
 	}
-	if n.Engine() == lab.MariaDB && !anyFile(t, filepath.Join(n.Datadir, "*_upgrade_info")) { // R28
+	if n.Engine() == lab.MariaDB && !anyFileMatches(t, filepath.Join(n.Datadir, "*_upgrade_info")) { // Debian's start script would upgrade without it
 		t.Error("Debian would run an upgrade beside the new server")
 	}
 	if _, err := os.Stat(filepath.Join(area, "new")); err == nil {
@@ -143,9 +141,8 @@ func quarantined(t *testing.T, n *lab.Node, id identity, rebuild string) {
 	}
 }
 
-// areaOf is the staging area beside a node's datadir, behind links, or in one
-// that is a mount point.
-func areaOf(t *testing.T, n *lab.Node) string {
+// stagingArea returns the staging area beside a node's resolved datadir, or inside it if that is a mount point.
+func stagingArea(t *testing.T, n *lab.Node) string {
 	t.Helper()
 	real, err := filepath.EvalSymlinks(n.Datadir)
 	must(t, err)
@@ -155,15 +152,14 @@ func areaOf(t *testing.T, n *lab.Node) string {
 	return real + ".resilver"
 }
 
-// neverWritable polls read_only, as a proxy would, until stop is called: no
-// poll that is answered may see a writable server. Where the data were replaced
-// meanwhile, the new server must have answered too.
-func neverWritable(t *testing.T, n *lab.Node) (stop func()) {
+// watchNeverWritable polls read_only as a proxy would, until stop is called. The server must never be writable. If the
+// data was replaced meanwhile, the new server must have answered too.
+func watchNeverWritable(t *testing.T, n *lab.Node) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var done sync.WaitGroup
 	var byOld, byNew, open int
-	before := dataOf(t, n)
+	before := dataIdentity(t, n)
 	done.Go(func() {
 		tick := time.NewTicker(5 * time.Millisecond)
 		defer tick.Stop()
@@ -201,7 +197,7 @@ func neverWritable(t *testing.T, n *lab.Node) (stop func()) {
 			if open > 0 {
 				t.Errorf("%s: %d of %d polls saw read_only=0", n.Name, open, byOld+byNew)
 			}
-			if replaced := dataOf(t, n) != before; byOld < least || replaced && byNew < least {
+			if replaced := dataIdentity(t, n) != before; byOld < least || replaced && byNew < least {
 				t.Errorf("%s: too few polls were answered for a proof", n.Name)
 			}
 		})
@@ -217,8 +213,7 @@ func identityOfDir(t *testing.T, dir string) uint64 {
 	return id
 }
 
-// identityAt is inode and birth in one: the inode of what was removed is given
-// out again.
+// identityAt combines inode number and birth time, because inode numbers are reused.
 func identityAt(path string) (uint64, error) {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &st); err != nil {

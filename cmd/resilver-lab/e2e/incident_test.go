@@ -181,7 +181,7 @@ func (c incident) run(t *testing.T, engine string) {
 	if err := r.clients.Commits().OneWriter(); err != nil && !c.want.twoWriters {
 		t.Error(err)
 	}
-	equal(t, r.Cluster)
+	requireEqualData(t, r.Cluster)
 	t.Logf("%s: %d rows acknowledged, %d missing, write downtime %.1f s", t.Name(), len(r.clients.Commits()), missing, downtime.Seconds())
 }
 
@@ -216,7 +216,7 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	options := c.labOptions(engine)
 	policy := options.Set
 
-	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context(), loopback: c.loopback}
+	r := &incidentRun{failoverLab: newFailoverLab(t, c.semiSync), ctx: t.Context(), loopback: c.loopback}
 	r.managed = c.managed
 	r.Cluster = upWith(t, options)
 	r.db1, r.db2 = r.Node(1), r.Node(2)
@@ -232,7 +232,7 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 		}
 		must(t, r.Start(r.ctx))
 	}
-	r.whole()
+	r.awaitHealthyCluster()
 	if c.semiSync {
 		must(t, r.db1.SQL(r.ctx, "SET GLOBAL "+semiSyncs[engine].source+"_enabled=ON"))
 	}
@@ -271,7 +271,7 @@ func (r *incidentRun) restoreCluster() *lab.Node {
 	if !r.loopback {
 		must(r.t, r.RestoreNetwork(r.ctx))
 	}
-	r.restart()
+	r.startStoppedPrograms()
 
 	ctx, cancel := context.WithCancel(r.ctx)
 	var operator sync.WaitGroup
@@ -286,7 +286,7 @@ func (r *incidentRun) restoreCluster() *lab.Node {
 	})
 
 	r.awaitVerified()
-	return r.wholeWithin(recoveryLimit)
+	return r.awaitHealthyClusterWithin(recoveryLimit)
 }
 
 // rejoinIfAdvised decides about errant transactions, which the default policy.errant leaves to an operator.
@@ -332,7 +332,7 @@ func (r *incidentRun) sql(n *lab.Node, statements ...string) {
 // command runs resilver on a node, requires success, and returns the output.
 func (r *incidentRun) command(n *lab.Node, args ...string) string {
 	r.t.Helper()
-	code, out := resilver(r.t, n, args...)
+	code, out := runResilver(r.t, n, args...)
 	if code != 0 {
 		r.t.Fatalf("resilver %s on %s: exit code %d: %s", strings.Join(args, " "), n.Name, code, out)
 	}

@@ -53,20 +53,20 @@ var arbiterHealingIncidents = []incident{
 }
 
 func onlyReplicaIsRepaired(r *incidentRun) {
-	breakIt(r.t, r.Cluster, r.db2, "row-missing")
-	repaired(r.t, r.db2, 1)
+	injectFault(r.t, r.Cluster, r.db2, "row-missing")
+	awaitRepair(r.t, r.db2, 1)
 }
 
 // onlyReplicaIsRebuilt has db1 purge binary logs that db2 needs. Commits wait until db1 stops counting on db2.
 func onlyReplicaIsRebuilt(r *incidentRun) {
-	breakIt(r.t, r.Cluster, r.db2, "purged")
+	injectFault(r.t, r.Cluster, r.db2, "purged")
 	r.awaitSemiSyncOn(r.db1, admin.SemiSyncUnprotected)
 	r.requireCloneOfThePrimary()
 }
 
 func (r *incidentRun) requireCloneOfThePrimary() {
 	r.t.Helper()
-	record := healed(r.t, r.db2, 1)
+	record := awaitHealed(r.t, r.db2, 1)
 	if record.Donor != r.db1.Name || record.Method == model.MethodRepair {
 		r.t.Errorf("db2 was healed by %s from %s, want a clone of db1", record.Method, record.Donor)
 	}

@@ -108,12 +108,12 @@ func allMachinesAreSeparatedAndRejoined(r *incidentRun) {
 
 	r.pause(time.Second) // for acknowledgements that were already sent
 	r.requireNoCommits(separation - time.Second)
-	if isOpen(r.ctx, r.db1) || isOpen(r.ctx, r.db2) {
+	if isWritable(r.ctx, r.db1) || isWritable(r.ctx, r.db2) {
 		r.t.Error("a server is writable without quorum")
 	}
 
 	must(r.t, r.RestoreNetwork(r.ctx))
-	r.restart() // fencing kills MariaDB
+	r.startStoppedPrograms() // fencing kills MariaDB
 }
 
 func arbiterLeads(r *incidentRun) { r.makeRaftLeader(r.Arbiter) }
@@ -130,7 +130,7 @@ func (r *incidentRun) makeRaftLeader(want *lab.Node) {
 	for range maxElections {
 		leader := r.awaitRaftLeader(r.Members())
 		if leader == want {
-			r.whole()
+			r.awaitHealthyCluster()
 			if r.managed != "" {
 				r.awaitFullProtection()
 			}

@@ -93,7 +93,7 @@ var arbiterLossIncidents = []incident{
 }
 
 func arbiterFreezesAndContinues(r *incidentRun) {
-	resume := freezes(lab.Sidecar)(r.failoverLab, r.Arbiter)
+	resume := freezeFault(lab.Sidecar)(r.failoverLab, r.Arbiter)
 	defer resume()
 	continuesProtected(r)
 }
@@ -109,7 +109,7 @@ func eachMachineLosesPower(r *incidentRun) {
 			continuesProtected(r)
 		}
 
-		r.restart()
+		r.startStoppedPrograms()
 		r.awaitVerified()
 		r.awaitFullProtection()
 	}
@@ -126,9 +126,9 @@ func unprotectedPrimaryDiesAndReturns(r *incidentRun) {
 	must(r.t, r.db2.Start(r.ctx))
 	r.requireNoFailover("semi-sync did not protect")
 	r.requireNoCommits(10 * time.Second)
-	statusSays(r.t, r.Arbiter, "semi-sync did not protect")
+	awaitStatusText(r.t, r.Arbiter, "semi-sync did not protect")
 
-	r.restart()
+	r.startStoppedPrograms()
 }
 
 // allSidecarsStop leaves the primary with only its fence process, which must not fence it.
@@ -139,7 +139,7 @@ func allSidecarsStop(r *incidentRun) {
 	r.pause(failoverWindow)
 	r.awaitCommits(false)
 
-	r.restart()
+	r.startStoppedPrograms()
 	r.awaitFullProtection()
 }
 
@@ -147,7 +147,7 @@ func allSidecarsStop(r *incidentRun) {
 func arbiterIsRemovedAndAdded(r *incidentRun) {
 	must(r.t, r.Arbiter.StopSidecar(r.ctx))
 	must(r.t, lab.Poll(r.ctx, time.Minute, time.Second, "the arbiter to be removed", func(context.Context) (bool, string) {
-		code, out := resilver(r.t, r.db1, "node", "remove", r.Arbiter.Name, "--dir", r.t.TempDir())
+		code, out := runResilver(r.t, r.db1, "node", "remove", r.Arbiter.Name, "--dir", r.t.TempDir())
 		return code == 0, out // it is refused while the arbiter still appears to be alive
 	}))
 	r.pause(10 * time.Second)
@@ -167,7 +167,7 @@ func TestFailoverAfterRemovingAnArbiter(t *testing.T) {
 	r.awaitFullProtection()
 
 	remove := []string{"node", "remove", "--force", r.Arbiter.Name}
-	if code, out := resilver(t, r.db1, "node", "remove", r.Arbiter.Name); code != 3 || !strings.Contains(out, strings.Join(remove, " ")) {
+	if code, out := runResilver(t, r.db1, "node", "remove", r.Arbiter.Name); code != 3 || !strings.Contains(out, strings.Join(remove, " ")) {
 		t.Fatalf("removing a live arbiter: exit code %d: %s", code, out)
 	}
 	r.command(r.db1, append(remove, "--dir", t.TempDir())...)

@@ -54,7 +54,7 @@ var crashIncidents = []incident{
 		event: func(r *incidentRun) {
 			r.powerCut(r.db1)
 			r.awaitCondition(r.db1, state.PrimaryBehind)
-			if code, out := resilver(r.t, r.db1, "open"); code == 0 {
+			if code, out := runResilver(r.t, r.db1, "open"); code == 0 {
 				r.t.Fatalf("resilver open discards what db2 has received: %s", out)
 			}
 			r.sql(r.db3, "START REPLICA IO_THREAD")
@@ -77,7 +77,7 @@ var crashIncidents = []incident{
 		policy: noFailover,
 		event:  primaryIsKilled,
 		want:   outcome{downtime: restartDowntime, mayLose: true},
-		after:  soundReplicaKeepsItsRows,
+		after:  intactReplicaKeepsItsRows,
 	},
 	{
 		name:   "crash-possible-loss-but-nothing-lost",
@@ -130,7 +130,7 @@ var crashIncidents = []incident{
 		before: func(r *incidentRun) { r.crashAndRestart(r.db3) },
 		event: func(r *incidentRun) {
 			must(r.t, lab.Poll(r.ctx, recoveryLimit, time.Second, "the switchover to db3", func(context.Context) (bool, string) {
-				code, out := resilver(r.t, r.db2, "switch", "db3")
+				code, out := runResilver(r.t, r.db2, "switch", "db3")
 				return code == 0, out
 			}))
 		},
@@ -197,9 +197,9 @@ func (r *incidentRun) awaitCondition(n *lab.Node, id state.ID) {
 	}))
 }
 
-// soundReplicaKeepsItsRows: the crashed primary serves with a warning, the rows that it lost stay on
-// the replicas, and the command in `status` brings them back.
-func soundReplicaKeepsItsRows(r *incidentRun) {
+// intactReplicaKeepsItsRows checks that the crashed primary serves with a warning, that the rows that it lost stay on
+// the replicas, and that the command in `status` restores them.
+func intactReplicaKeepsItsRows(r *incidentRun) {
 	r.awaitCondition(r.db1, state.CrashPossibleLoss)
 	r.awaitCondition(r.db2, state.CrashDispute)
 

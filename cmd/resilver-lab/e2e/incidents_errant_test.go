@@ -34,7 +34,7 @@ var errantIncidents = []incident{
 			r.pause(3 * time.Second)
 			purgeBinaryLogs(r.t, r.db2)
 			purgeBinaryLogs(r.t, r.db3)
-			if _, plan := resilver(r.t, r.db3, "plan"); strings.Contains(plan, "purged") || !strings.Contains(plan, "nothing to do") {
+			if _, plan := runResilver(r.t, r.db3, "plan"); strings.Contains(plan, "purged") || !strings.Contains(plan, "nothing to do") {
 				r.t.Errorf("after the purge, plan reports the errant GTID:\n%s", plan)
 			}
 		},
@@ -108,7 +108,7 @@ func primaryDiesUnpaused(r *incidentRun) {
 // resumePrimary may have to wait for a new Raft leader.
 func resumePrimary(r *incidentRun) {
 	must(r.t, lab.WaitFor(r.ctx, 10*time.Second, "the pause to end", func(context.Context) (bool, string) {
-		code, out := resilver(r.t, r.db2, "resume", "--node", r.db1.Name)
+		code, out := runResilver(r.t, r.db2, "resume", "--node", r.db1.Name)
 		return code == 0, out
 	}))
 }

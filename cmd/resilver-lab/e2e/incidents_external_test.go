@@ -94,17 +94,17 @@ func (f *feed) end(primary *lab.Node) {
 	} else {
 		f.sql(primary, "STOP REPLICA", "RESET REPLICA ALL")
 	}
-	statusSays(f.t, f.db2, "HEALTHY")
+	awaitStatusText(f.t, f.db2, "HEALTHY")
 }
 
 func healAndRestartWithFeed(r *incidentRun) {
 	f := startFeed(r)
-	breakIt(r.t, r.Cluster, r.db2, "row-missing")
-	repaired(r.t, r.db2, 1)
+	injectFault(r.t, r.Cluster, r.db2, "row-missing")
+	awaitRepair(r.t, r.db2, 1)
 
 	r.command(r.db3, "rebuild", "--from", "db1", "--follow")
 	f.writeAndAwait(r.db3)
-	statusSays(r.t, r.db2, "will not move to a new primary")
+	awaitStatusText(r.t, r.db2, "will not move to a new primary")
 	r.requireRefusal("that channel would not move", "switch")
 
 	r.addOptions(r.db1, "skip_slave_start=ON")
@@ -124,8 +124,8 @@ func failOverWithFeed(r *incidentRun) {
 	must(r.t, r.db1.StartServer(r.ctx))
 	f.writeAndAwait(r.db1)
 	must(r.t, r.db1.StartSidecar())
-	statusSays(r.t, primary, "outside the cluster, up to binlog.000001:")
-	checked(r.t, r.db1, "/replica", http.StatusServiceUnavailable, "")
+	awaitStatusText(r.t, primary, "outside the cluster, up to binlog.000001:")
+	awaitHealthCheck(r.t, r.db1, "/replica", http.StatusServiceUnavailable, "")
 
 	r.awaitCondition(r.db1, state.ErrantTransactions)
 	r.t.Log(r.command(r.db1, "rejoin", "--follow"))

@@ -102,7 +102,7 @@ func losePacketsWithBareQuorum(r *incidentRun) {
 // startStoppedReceivers undoes an operator's STOP, which resilver leaves alone.
 func startStoppedReceivers(r *incidentRun) {
 	for _, n := range []*lab.Node{r.db2, r.db3} {
-		if !isOpen(r.ctx, n) {
+		if !isWritable(r.ctx, n) {
 			r.sql(n, "START REPLICA IO_THREAD")
 		}
 	}

@@ -49,9 +49,9 @@ func createUnloggedSchema(r *incidentRun) {
 	r.addOptions(r.db1, "binlog_do_db=lab", "binlog_do_db=mysql")
 	must(r.t, r.db1.StopServer(r.ctx))
 	must(r.t, r.db1.StartServer(r.ctx))
-	r.whole()
+	r.awaitHealthyCluster()
 	r.command(r.db2, "switch", "db1")
-	r.whole()
+	r.awaitHealthyCluster()
 	r.awaitLease(r.db1)
 	r.awaitProtected()
 
@@ -145,7 +145,7 @@ func execWithQueryTimeout(ctx context.Context, pool *sql.DB, statement string) e
 
 func requireCorrectedReport(r *incidentRun) {
 	must(r.t, r.RestoreNetwork(r.ctx))
-	r.restart()
+	r.startStoppedPrograms()
 	r.statusSays(r.db2, "DATA LOSS: ", "KILL QUERY", "`resilver rejoin` on db1")
 	r.wantLossless(false)
 
@@ -154,7 +154,7 @@ func requireCorrectedReport(r *incidentRun) {
 		r.t.Fatalf("the rows were rolled back despite policy.errant: %s are left, %v", rows, err)
 	}
 
-	_, advice := resilver(r.t, r.db1, "doctor")
+	_, advice := runResilver(r.t, r.db1, "doctor")
 	r.t.Log(advice)
 	if strings.Contains(advice, "not empty") {
 		r.t.Error("doctor wants the former primary to be empty")

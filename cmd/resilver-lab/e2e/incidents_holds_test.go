@@ -47,16 +47,16 @@ func maintainFormerPrimary(r *incidentRun) {
 	r.addOptions(r.db1, "loose-super_read_only=OFF", "read_only=OFF")
 
 	for _, operation := range [][]string{{"drill", "--follow"}, {"rebuild", "--follow"}, {"restart", "db1"}} {
-		r.whole()
+		r.awaitHealthyCluster()
 		r.awaitRestartable(r.db1)
 		r.command(r.db1, operation...)
-		r.whole()
+		r.awaitHealthyCluster()
 
 		// The sidecar would hide a writable start.
 		must(r.t, r.db1.StopSidecar(r.ctx))
 		must(r.t, r.db1.StopServer(r.ctx))
 		must(r.t, r.db1.StartServer(r.ctx))
-		if isOpen(r.ctx, r.db1) {
+		if isWritable(r.ctx, r.db1) {
 			r.t.Fatalf("db1 starts writable after a %s", operation[0])
 		}
 		must(r.t, r.db1.StartSidecar())
@@ -83,9 +83,9 @@ func primaryDiesDuringScan(r *incidentRun) {
 		defer close(scanned)
 		_, _, _, _ = r.db2.Resilver(r.ctx, "scan", "lab.faults")
 	}()
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 	r.requireApplier(r.db2, "No")
-	statusSays(r.t, r.db3, "held for a scan")
+	awaitStatusText(r.t, r.db3, "held for a scan")
 
 	primaryDies(r)
 	r.awaitCommits(true)
@@ -102,7 +102,7 @@ func primaryDiesDuringRowRepair(r *incidentRun) {
 	r.replicateTestRow()
 	must(r.t, r.db2.Alone(r.ctx, "DELETE FROM lab.faults WHERE id = 900000"))
 	r.sql(r.db1, "UPDATE lab.faults SET note = 'updated' WHERE id = 900000")
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 
 	// Otherwise db2's relay log could have the only copy of a commit, which rightly blocks the failover.
 	r.clients.Suspend(func() {
@@ -128,21 +128,21 @@ func primaryDiesDuringRowRepair(r *incidentRun) {
 func primaryDiesWithFullStateDirs(r *incidentRun) {
 	var disks []string
 	for _, n := range r.Nodes[1:] {
-		disk := smallDisk(r.t, "128m")
+		disk := mountSmallDisk(r.t, "128m")
 		disks = append(disks, disk)
 		must(r.t, n.StopSidecar(r.ctx))
 		must(r.t, n.StopServer(r.ctx))
-		moveTo(r.t, n.StateDir(), disk)
-		moveTo(r.t, filepath.Join(n.StateDir(), "raft"), smallDisk(r.t, "128m"))
+		moveToDisk(r.t, n.StateDir(), disk)
+		moveToDisk(r.t, filepath.Join(n.StateDir(), "raft"), mountSmallDisk(r.t, "128m"))
 		must(r.t, n.Start(r.ctx))
-		r.whole()
+		r.awaitHealthyCluster()
 		r.pause(5 * time.Second) // a replica that has just restarted cannot show what it had acknowledged
 		r.awaitProtected()
 	}
 
 	r.began = time.Now()
 	for _, disk := range disks {
-		defer fill(r.t, disk, 0)()
+		defer fillDisk(r.t, disk, 0)()
 	}
 	primaryDies(r)
 	r.awaitCommits(true)
@@ -153,7 +153,7 @@ func primaryDiesWithFullStateDirs(r *incidentRun) {
 func (r *incidentRun) awaitReplicationBetweenSurvivors() {
 	r.t.Helper()
 	replica := r.db2
-	if isOpen(r.ctx, r.db2) {
+	if isWritable(r.ctx, r.db2) {
 		replica = r.db3
 	}
 	must(r.t, replica.WaitReplicating(r.ctx, 30*time.Second))

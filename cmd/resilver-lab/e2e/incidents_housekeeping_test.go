@@ -24,12 +24,12 @@ var housekeepingIncidents = []incident{
 		policy:  quickHealing,
 		before:  deleteOldestBinaryLogs,
 		event: func(r *incidentRun) {
-			breakIt(r.t, r.Cluster, r.db2, "row-missing")
-			healed(r.t, r.db2, 1)
+			injectFault(r.t, r.Cluster, r.db2, "row-missing")
+			awaitHealed(r.t, r.db2, 1)
 			r.command(r.db2, "rebuild", "--follow")
 			r.awaitProtected()
 
-			statusSays(r.t, r.db3, "would be promoted without data loss")
+			awaitStatusText(r.t, r.db3, "would be promoted without data loss")
 			primaryIsIsolated(r)
 		},
 		want: outcome{newPrimary: true, downtime: failoverDowntime},
@@ -45,9 +45,9 @@ var housekeepingIncidents = []incident{
 
 			if r.Engine() == lab.MariaDB {
 				r.awaitCondition(r.db1, state.BinlogsDeleted)
-				statusSays(r.t, r.db2, "run `PURGE BINARY LOGS TO 'binlog.000002'` on db1")
+				awaitStatusText(r.t, r.db2, "run `PURGE BINARY LOGS TO 'binlog.000002'` on db1")
 				r.sql(r.db1, "PURGE BINARY LOGS TO 'binlog.000002'")
-				statusSays(r.t, r.db2, "the primary db1 is writable; db2 has a warning")
+				awaitStatusText(r.t, r.db2, "the primary db1 is writable; db2 has a warning")
 			}
 		},
 		want: outcome{downtime: failoverDowntime},
@@ -59,9 +59,9 @@ var housekeepingIncidents = []incident{
 			must(r.t, os.Remove(r.db1.Socket))
 			r.awaitCondition(r.db1, state.SocketDeleted)
 			r.pause(65 * time.Second) // the sidecar replaces its sessions every minute
-			checked(r.t, r.db1, "/primary", http.StatusOK, "")
+			awaitHealthCheck(r.t, r.db1, "/primary", http.StatusOK, "")
 
-			statusSays(r.t, r.db2, "run `resilver restart` on db1")
+			awaitStatusText(r.t, r.db2, "run `resilver restart` on db1")
 			r.command(r.db1, "restart")
 		},
 		want: outcome{newPrimary: true, downtime: noStall},
@@ -93,7 +93,7 @@ func deleteOldestBinaryLogs(r *incidentRun) {
 // healWithCautiousDefaults sets the defaults on the running servers, and for the temporary ones of a rebuild. It removes
 // them at the end, because the lab's own checks cannot work with them.
 func healWithCautiousDefaults(r *incidentRun) {
-	breakIt(r.t, r.Cluster, r.db2, "row-missing")
+	injectFault(r.t, r.Cluster, r.db2, "row-missing")
 
 	const cautious = "SET GLOBAL sql_safe_updates = 1, GLOBAL sql_select_limit = 1, GLOBAL max_join_size = 1000, GLOBAL wait_timeout = 2"
 	const usual = "SET GLOBAL sql_safe_updates = 0, GLOBAL sql_select_limit = DEFAULT, GLOBAL max_join_size = DEFAULT, GLOBAL wait_timeout = DEFAULT"
@@ -105,12 +105,12 @@ func healWithCautiousDefaults(r *incidentRun) {
 	must(r.t, r.db2.Kill(r.ctx, lab.Sidecar)) // for new sessions
 	must(r.t, r.db2.StartSidecar())
 
-	if repair := healed(r.t, r.db2, 1); !repair.CopiesNothing() {
+	if repair := awaitHealed(r.t, r.db2, 1); !repair.CopiesNothing() {
 		r.t.Errorf("db2 was cloned for one row: %+v", repair)
 	}
 	if r.Engine() == lab.MariaDB {
 		const fix = "SET GLOBAL sql_select_limit=1000"
-		if code, out := resilver(r.t, r.db2, "rebuild"); code == 0 || !strings.Contains(out, fix) {
+		if code, out := runResilver(r.t, r.db2, "rebuild"); code == 0 || !strings.Contains(out, fix) {
 			r.t.Fatalf("a clone that would crash mariadb-backup: exit code %d: %s", code, out)
 		}
 		r.sql(r.db1, fix)

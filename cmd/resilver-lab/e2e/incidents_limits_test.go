@@ -56,14 +56,14 @@ var limitIncidents = []incident{
 func failOverWithBothLeases(r *incidentRun) {
 	gate := r.gateAt(r.db2, "repair.restored")
 	r.loseRowDuringClone(r.db1)
-	reached(r.t, gate)
-	statusSays(r.t, r.db1, "repair lease: db2")
+	awaitGateReached(r.t, gate)
+	awaitStatusText(r.t, r.db1, "repair lease: db2")
 
 	primaryDies(r)
 	must(r.t, r.db2.Kill(r.ctx, lab.Sidecar))
 	must(r.t, r.db2.StartSidecar())
 	r.awaitCommits(true)
-	statusSays(r.t, r.db2, "rebuild lease: free")
+	awaitStatusText(r.t, r.db2, "rebuild lease: free")
 }
 
 func repairFuturePrimary(r *incidentRun) {
@@ -71,7 +71,7 @@ func repairFuturePrimary(r *incidentRun) {
 	r.command(r.db1, "switch", "db2")
 	r.awaitFullProtection()
 	r.loseTestRow(r.db1, r.db2)
-	repaired(r.t, r.db1, 1)
+	awaitRepair(r.t, r.db1, 1)
 	r.awaitFullProtection()
 	r.command(r.db2, "switch", "db1")
 	r.awaitLease(r.db1)
@@ -90,26 +90,26 @@ func (r *incidentRun) loseTestRow(replica, primary *lab.Node) {
 func (r *incidentRun) loseRowDuringClone(donor *lab.Node) {
 	r.replicateTestRow()
 	r.command(r.db3, "rebuild", "--from", donor.Name)
-	inStep(r.t, r.db3, state.StepStage, time.Minute)
+	awaitStep(r.t, r.db3, state.StepStage, time.Minute)
 	r.loseTestRow(r.db2, r.db1)
 }
 
 func repairBesideClone(r *incidentRun) {
 	gate := r.gateAt(r.db2, "repair.restored")
 	r.loseRowDuringClone(r.db1)
-	reached(r.t, gate)
-	statusSays(r.t, r.db1, "repair lease: db2")
+	awaitGateReached(r.t, gate)
+	awaitStatusText(r.t, r.db1, "repair lease: db2")
 	must(r.t, os.WriteFile(gate, nil, 0o644))
 
-	repaired(r.t, r.db2, 1)
-	inStep(r.t, r.db3, state.StepStage, time.Second)
+	awaitRepair(r.t, r.db2, 1)
+	awaitStep(r.t, r.db3, state.StepStage, time.Second)
 	r.command(r.db3, "cancel")
 }
 
 func repairDonor(r *incidentRun) {
 	r.loseRowDuringClone(r.db2)
 	r.requireUncharged(r.db3, "db2 needs a row repair")
-	repaired(r.t, r.db2, 1)
+	awaitRepair(r.t, r.db2, 1)
 }
 
 // failRepairBesideClone loses more rows than repair.max_rows allows.
@@ -118,15 +118,15 @@ func failRepairBesideClone(r *incidentRun) {
 	r.sql(r.db1, "INSERT INTO lab.faults (id, note) VALUES (900001, 'right'), (900002, 'right')")
 	r.replicateTestRow()
 	r.command(r.db3, "rebuild", "--from", "db1")
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 
 	must(r.t, r.db2.Alone(r.ctx, "DELETE FROM lab.faults WHERE id >= 900000"))
 	r.sql(r.db1, "UPDATE lab.faults SET note = 'updated' WHERE id >= 900000")
 	r.requireUncharged(r.db2, "a clone needs the rebuild lease")
 
 	must(r.t, os.WriteFile(gate, nil, 0o644))
-	healed(r.t, r.db3, 1)
-	if record := healed(r.t, r.db2, 2); record.CopiesNothing() {
+	awaitHealed(r.t, r.db3, 1)
+	if record := awaitHealed(r.t, r.db2, 2); record.CopiesNothing() {
 		r.t.Errorf("db2 was healed by %s, want a clone", record.Method)
 	}
 }
@@ -134,7 +134,7 @@ func failRepairBesideClone(r *incidentRun) {
 // requireUncharged waits until the node's first rebuild is cancelled for the given reason.
 func (r *incidentRun) requireUncharged(n *lab.Node, reason string) {
 	r.t.Helper()
-	record := ended(r.t, n, 1, time.Minute)
+	record := awaitRebuildEnd(r.t, n, 1, time.Minute)
 	if record.Outcome != model.Cancelled || !record.NotAttempted || !strings.Contains(record.Error, reason) {
 		r.t.Fatalf("the rebuild of %s is %s, uncharged: %t: %s", n.Name, record.Outcome, record.NotAttempted, record.Error)
 	}

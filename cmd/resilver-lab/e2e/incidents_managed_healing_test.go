@@ -34,7 +34,7 @@ var managedHealingIncidents = []incident{
 		before:  onlyDB2Acknowledges,
 		event: func(r *incidentRun) {
 			const fix = "resilver config set policy.semi_sync=auto"
-			code, out := resilver(r.t, r.db2, "rebuild", "--from", "db1", "--override", "semi-sync")
+			code, out := runResilver(r.t, r.db2, "rebuild", "--from", "db1", "--override", "semi-sync")
 			if code == 0 || !strings.Contains(out, "`"+fix+"`") {
 				r.t.Fatalf("rebuild: exit code %d: %s", code, out)
 			}
@@ -91,7 +91,7 @@ func onlyDB2Acknowledges(r *incidentRun) {
 
 func (r *incidentRun) awaitMode(mode state.SemiSyncMode) {
 	r.t.Helper()
-	statusSays(r.t, r.db2, "semi-sync: "+string(mode)+";")
+	awaitStatusText(r.t, r.db2, "semi-sync: "+string(mode)+";")
 }
 
 // repairTheOnlyAcknowledger has a scan repair a row, for which MariaDB stops both replication threads. db3 replicates
@@ -110,7 +110,7 @@ func repairTheOnlyAcknowledger(r *incidentRun) {
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, "the row", hasRow))
 	must(r.t, r.db2.Alone(r.ctx, "UPDATE lab.faults SET note = 'wrong' WHERE id = 900000"))
 
-	_, out := resilver(r.t, r.db2, "scan", "lab.faults")
+	_, out := runResilver(r.t, r.db2, "scan", "lab.faults")
 	r.t.Log(out)
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, "the repair", hasRow))
 	r.awaitAcknowledgers(1)
@@ -137,8 +137,8 @@ func primaryDiesWithWaitingDDL(r *incidentRun) {
 // requireUnattendedRejoin brings db1 back, and checks that its waiting commits are reported and kept.
 func (r *incidentRun) requireUnattendedRejoin(byFlashback bool) {
 	must(r.t, r.RestoreNetwork(r.ctx))
-	r.restart()
-	r.wholeWithin(recoveryLimit)
+	r.startStoppedPrograms()
+	r.awaitHealthyClusterWithin(recoveryLimit)
 
 	history, err := r.db1.History(r.ctx)
 	must(r.t, err)
@@ -184,7 +184,7 @@ func writeBetweenTwoFencings(r *incidentRun) {
 
 // requireRejoinByAnOperator checks that db1 keeps the row of laterInsert, whose commit did succeed.
 func (r *incidentRun) requireRejoinByAnOperator() {
-	statusSays(r.t, r.db2, "`resilver rejoin` on db1")
+	awaitStatusText(r.t, r.db2, "`resilver rejoin` on db1")
 	r.pause(10 * time.Second)
 	if note, err := r.db1.Value(r.ctx, "SELECT note FROM lab.faults WHERE id = 900000"); note != "later" {
 		r.t.Fatalf("the row was rolled back without an operator: %q, %v", note, err)

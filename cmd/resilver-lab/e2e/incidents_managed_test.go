@@ -117,7 +117,7 @@ var managedIncidents = []incident{
 			primaryDies(r)
 			must(r.t, r.db3.Kill(r.ctx, lab.Supervisor))
 			r.requireNoFailover("only on the primary and on db3")
-			r.restart()
+			r.startStoppedPrograms()
 		},
 		want:  outcome{downtime: 2 * time.Minute},
 		after: startStoppedReceivers,
@@ -154,13 +154,13 @@ var managedIncidents = []incident{
 		name:   "managed-mode-change",
 		async:  true,
 		mysqld: []string{"sync_binlog=1"},
-		event:  changeOverUnderWrites,
+		event:  changeModesUnderWrites,
 		want:   outcome{downtime: noStall},
 	},
 	{
 		name:     "managed-mode-change-from-manual",
 		semiSync: true,
-		event:    changeOverFromHandMade,
+		event:    changeFromManualSemiSync,
 		want:     outcome{downtime: noStall},
 	},
 	{
@@ -203,8 +203,8 @@ func allReplicasStopAndReturn(r *incidentRun) {
 	if r.managed == state.SemiSyncAuto {
 		r.awaitSemiSync("unprotected")
 		r.awaitCommits(false)
-		statusSays(r.t, r.db1, "writes are not protected by semi-sync")
-		checked(r.t, r.db1, "/metrics", 200, `resilver_semi_sync_guaranteed_copies{cluster="lab",mode="auto"} 0`)
+		awaitStatusText(r.t, r.db1, "writes are not protected by semi-sync")
+		awaitHealthCheck(r.t, r.db1, "/metrics", 200, `resilver_semi_sync_guaranteed_copies{cluster="lab",mode="auto"} 0`)
 		r.pause(4 * time.Second) // shorter states are not events
 		if events := r.command(r.db1, "events"); !strings.Contains(events, "writes are UNPROTECTED") {
 			r.t.Errorf("the events are:\n%s", events)
@@ -218,7 +218,7 @@ func allReplicasStopAndReturn(r *incidentRun) {
 		r.requireNoCommits(12 * time.Second)
 	}
 
-	r.restart()
+	r.startStoppedPrograms()
 	r.awaitProtected()
 	r.awaitCommits(false)
 	if r.db1.PID(lab.Mysqld) != pid {
@@ -236,7 +236,7 @@ func logsRotateWhileCommitsWait(r *incidentRun) {
 	go func() { rotated <- r.db1.SQL(r.ctx, "FLUSH BINARY LOGS") }()
 	r.pause(time.Second)
 
-	r.restart()
+	r.startStoppedPrograms()
 	r.awaitCommits(false)
 	r.t.Logf("FLUSH BINARY LOGS: %v", <-rotated) // fencing may have disconnected it
 }
@@ -255,8 +255,8 @@ func semiSyncTimesOut(r *incidentRun) {
 	startStoppedReceivers(r)
 }
 
-// changeOverUnderWrites goes from asynchronous replication through both modes and back.
-func changeOverUnderWrites(r *incidentRun) {
+// changeModesUnderWrites goes from asynchronous replication through both modes and back.
+func changeModesUnderWrites(r *incidentRun) {
 	for _, mode := range []string{"strict", "auto"} {
 		r.command(r.db2, "config", "set", "policy.semi_sync="+mode)
 		r.awaitProtected()
@@ -279,13 +279,13 @@ func changeOverUnderWrites(r *incidentRun) {
 	r.awaitVariable(r.db2, semiSyncs[r.Engine()].replica, "0")
 }
 
-// changeOverFromHandMade follows doctor's advice. No commit may go without a replica meanwhile.
-func changeOverFromHandMade(r *incidentRun) {
+// changeFromManualSemiSync follows doctor's advice. No commit may go without a replica meanwhile.
+func changeFromManualSemiSync(r *incidentRun) {
 	option := semiSyncs[r.Engine()].replica
 	r.command(r.db2, "config", "set", "policy.semi_sync=auto")
 	r.awaitReadiness(func(f *state.Readiness) bool { return strings.Contains(f.Reason, "not in effect") })
 
-	_, advice := resilver(r.t, r.db2, "doctor")
+	_, advice := runResilver(r.t, r.db2, "doctor")
 	for _, n := range r.Nodes {
 		if !strings.Contains(advice, n.OptionFile()) {
 			r.t.Errorf("doctor does not name %s:\n%s", n.OptionFile(), advice)
@@ -326,7 +326,7 @@ func (r *incidentRun) requireNoFailover(reason string) {
 	}))
 
 	r.pause(6 * time.Second)
-	if slices.ContainsFunc(r.Nodes[1:], func(n *lab.Node) bool { return isOpen(r.ctx, n) }) {
+	if slices.ContainsFunc(r.Nodes[1:], func(n *lab.Node) bool { return isWritable(r.ctx, n) }) {
 		r.t.Fatal("a replica was promoted")
 	}
 }

@@ -36,7 +36,7 @@ var promotionIncidents = []incident{
 		after: func(r *incidentRun) {
 			r.requireApplier(r.db2, "No")
 			r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.Contains(f.Reason, "no lossless failover") })
-			checked(r.t, r.db3, "/metrics", 200, `resilver_failover_ready{cluster="lab"} 0`)
+			awaitHealthCheck(r.t, r.db3, "/metrics", 200, `resilver_failover_ready{cluster="lab"} 0`)
 			r.sql(r.db2, startApplier)
 		},
 	},
@@ -59,7 +59,7 @@ var promotionIncidents = []incident{
 		event: func(r *incidentRun) {
 			primaryStallsAndDies(r)
 			r.awaitPromotionWithoutAcknowledger(r.db3)
-			r.restart() // db2 cannot acknowledge, but db1 does once it has rejoined
+			r.startStoppedPrograms() // db2 cannot acknowledge, but db1 does once it has rejoined
 		},
 		want:  outcome{newPrimary: true, downtime: time.Minute},
 		after: rejoinReplicaThatWasAhead,
@@ -74,7 +74,7 @@ var promotionIncidents = []incident{
 			primaryStallsAndDies(r)
 			must(r.t, r.db2.StartSidecar())
 			r.awaitPromotionWithoutAcknowledger(r.db3)
-			r.restart()
+			r.startStoppedPrograms()
 		},
 		want:  outcome{newPrimary: true, downtime: time.Minute},
 		after: rejoinReplicaThatWasAhead,
@@ -95,7 +95,7 @@ var promotionIncidents = []incident{
 				}
 				return state.State{Conditions: self.Conditions}.Has(state.AheadOfSource), fmt.Sprint(self.Conditions)
 			}))
-			r.restart()
+			r.startStoppedPrograms()
 		},
 		want: outcome{downtime: time.Minute},
 		after: func(r *incidentRun) {
@@ -138,13 +138,13 @@ var promotionIncidents = []incident{
 		name:     "promotion-candidate-dies",
 		semiSync: true,
 		before:   func(r *incidentRun) { r.sql(r.db2, stopApplier) },
-		event:    secondDeath,
+		event:    newPrimaryDiesToo,
 		want:     outcome{newPrimary: true, downtime: 2 * time.Minute},
 	},
 	{
 		name:     "promotion-read-lock",
 		semiSync: true,
-		event:    lockedReplicaAndDeath(readLock),
+		event:    primaryDiesBesideLockedReplica(readLock),
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
@@ -152,20 +152,20 @@ var promotionIncidents = []incident{
 		engines:  []string{lab.MariaDB}, // MySQL's is parallel by default
 		semiSync: true,
 		mysqld:   []string{"slave_parallel_threads=4"},
-		event:    lockedReplicaAndDeath(readLock),
+		event:    primaryDiesBesideLockedReplica(readLock),
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
 		name:     "promotion-backup-lock",
 		engines:  []string{lab.MySQL},
 		semiSync: true,
-		event:    lockedReplicaAndDeath("LOCK INSTANCE FOR BACKUP"),
+		event:    primaryDiesBesideLockedReplica("LOCK INSTANCE FOR BACKUP"),
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
 		name:     "promotion-table-lock", // only the lack of progress shows it
 		semiSync: true,
-		event:    lockedReplicaAndDeath("LOCK TABLES lab.writes READ"),
+		event:    primaryDiesBesideLockedReplica("LOCK TABLES lab.writes READ"),
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
@@ -209,7 +209,7 @@ var promotionIncidents = []incident{
 		before: func(r *incidentRun) {
 			r.configure(r.db3, "node.priority", "10")
 			r.awaitReadiness(func(f *state.Readiness) bool { return f.Lossless && slices.Equal(f.Candidates, []string{"db3"}) })
-			checked(r.t, r.db1, "/metrics", 200, `resilver_failover_candidate{cluster="lab",node="db3"} 1`)
+			awaitHealthCheck(r.t, r.db1, "/metrics", 200, `resilver_failover_candidate{cluster="lab",node="db3"} 1`)
 		},
 		event: primaryDies,
 		want:  outcome{newPrimary: true, downtime: promptDowntime},
@@ -296,8 +296,8 @@ func (r *incidentRun) hold(n *lab.Node, statement string) (release func() error)
 	return release
 }
 
-// lockedReplicaAndDeath requires commits on db3 while the lock is held, and that its holder survives.
-func lockedReplicaAndDeath(lock string) func(*incidentRun) {
+// primaryDiesBesideLockedReplica requires commits on db3 while the lock is held, and that its holder survives.
+func primaryDiesBesideLockedReplica(lock string) func(*incidentRun) {
 	return func(r *incidentRun) {
 		release := r.hold(r.db2, lock)
 		r.pause(2 * time.Second)
@@ -310,8 +310,8 @@ func lockedReplicaAndDeath(lock string) func(*incidentRun) {
 
 func switchoverBesideABackup(r *incidentRun) {
 	release := r.hold(r.db2, map[string]string{lab.MySQL: "LOCK INSTANCE FOR BACKUP", lab.MariaDB: readLock}[r.Engine()])
-	checked(r.t, r.db2, "/candidate?lag=5m", 503, "holds a lock")
-	if code, out := resilver(r.t, r.db3, "switch", "db2"); code == 0 || !strings.Contains(out, "holds a lock") {
+	awaitHealthCheck(r.t, r.db2, "/candidate?lag=5m", 503, "holds a lock")
+	if code, out := runResilver(r.t, r.db3, "switch", "db2"); code == 0 || !strings.Contains(out, "holds a lock") {
 		r.t.Fatalf("switch db2: exit code %d: %s", code, out)
 	}
 	if gap := r.clients.Commits().LongestGap(r.began); gap > 2*time.Second {
@@ -327,9 +327,9 @@ func switchoverBesideABackup(r *incidentRun) {
 	must(r.t, release())
 }
 
-// secondDeath kills the new primary while only a replica with a stopped applier acknowledges its
+// newPrimaryDiesToo kills the new primary while only a replica with a stopped applier acknowledges its
 // commits, which are then nowhere but in that replica's relay log.
-func secondDeath(r *incidentRun) {
+func newPrimaryDiesToo(r *incidentRun) {
 	primaryStallsAndDies(r)
 	r.awaitCommits(true)
 	r.requirePrimary(r.db3)
@@ -340,7 +340,7 @@ func secondDeath(r *incidentRun) {
 	var fix string
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, "status to name the stopped applier", func(ctx context.Context) (bool, string) {
 		said := r.writesStatus(ctx)
-		code, out := resilver(r.t, r.db2, "switch", "--plan")
+		code, out := runResilver(r.t, r.db2, "switch", "--plan")
 		fix = out
 		return code == 0 && strings.Contains(said.fix, "`resilver switch`") && strings.Contains(out, "`"+startApplier+"` on db2"), fmt.Sprint(said, out)
 	}))
@@ -349,7 +349,7 @@ func secondDeath(r *incidentRun) {
 	r.requirePrimary(r.db2)
 	r.checkRows(r.db2, outcome{})
 
-	r.restart() // for an acknowledger
+	r.startStoppedPrograms() // for an acknowledger
 }
 
 func errantDataOnTheOnlyCandidate(r *incidentRun) {
@@ -396,14 +396,14 @@ func (r *incidentRun) awaitPromotionWithoutAcknowledger(n *lab.Node) {
 
 	began := time.Now()
 	must(r.t, lab.WaitFor(r.ctx, failoverDowntime+acknowledgerWait, n.Name+" to be promoted", func(ctx context.Context) (bool, string) {
-		return isOpen(ctx, n), fmt.Sprintf("status says %+v", r.writesStatus(ctx))
+		return isWritable(ctx, n), fmt.Sprintf("status says %+v", r.writesStatus(ctx))
 	}))
 	r.t.Logf("%s was promoted after %.1f s", n.Name, time.Since(began).Seconds())
 }
 
 func (r *incidentRun) requirePrimary(n *lab.Node) {
 	r.t.Helper()
-	if !isOpen(r.ctx, n) {
+	if !isWritable(r.ctx, n) {
 		r.t.Fatalf("%s is not writable: %s", n.Name, statusText(r.ctx, r.Cluster))
 	}
 }

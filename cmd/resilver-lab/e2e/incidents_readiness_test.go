@@ -83,7 +83,7 @@ func passwordIsChangedAndRestored(r *incidentRun) {
 
 	r.sql(r.db1, "ALTER USER repl@'%' IDENTIFIED BY '"+replicationPassword(r.t, r.Cluster)+"'")
 	r.pause(2 * time.Second)
-	resilver(r.t, r.db2, "doctor") // it may have other findings
+	runResilver(r.t, r.db2, "doctor") // it may have other findings
 	r.awaitLoginForecast(ready)
 }
 

@@ -113,7 +113,7 @@ func (r *incidentRun) serverPIDs() map[*lab.Node]int {
 // restartFails runs `resilver restart` on db1, and requires an exit code and texts in its output.
 func (r *incidentRun) restartFails(args string, wantCode int, texts ...string) string {
 	r.t.Helper()
-	code, out := resilver(r.t, r.db1, append([]string{"restart"}, strings.Fields(args)...)...)
+	code, out := runResilver(r.t, r.db1, append([]string{"restart"}, strings.Fields(args)...)...)
 	for _, text := range texts {
 		if code != wantCode || !strings.Contains(out, text) {
 			r.t.Fatalf("restart %s: exit code %d, want %d and %q in:\n%s", args, code, wantCode, text, out)
@@ -269,7 +269,7 @@ func (r *incidentRun) awaitRestartChecks(target string) {
 func (r *incidentRun) gateAt(n *lab.Node, point string) (gate string) {
 	r.t.Helper()
 	gate = filepath.Join(r.t.TempDir(), "go-on")
-	restartWith(r.t, n, point+"=wait:"+gate)
+	restartWithFailpoint(r.t, n, point+"=wait:"+gate)
 	n.Env()
 	r.awaitRestartable(n)
 	return gate
@@ -281,7 +281,7 @@ func cancelRestart(r *incidentRun) {
 	gate := r.gateAt(r.db2, "restart.drained")
 	r.awaitRestartChecks("--all")
 	cli, out := r.startRestart("--all")
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 	r.command(r.db2, "cancel")
 	must(r.t, os.WriteFile(gate, nil, 0o644))
 
@@ -297,7 +297,7 @@ func cancelRestart(r *incidentRun) {
 func cancelDuringStart(r *incidentRun) {
 	gate := r.gateAt(r.db2, "restart.started")
 	cli, out := r.startRestart("db2")
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute)) // so that the new process id is known
 	must(r.t, r.db2.Signal(lab.Mysqld, syscall.SIGSTOP))
 	r.command(r.db2, "cancel")
@@ -321,7 +321,7 @@ func interruptRestarts(r *incidentRun) {
 	before := r.db2.PID(lab.Mysqld)
 	r.awaitRestartChecks("--all")
 	cli, out := r.startRestart("--all")
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 	response, err := httpGet(r.ctx, r.db2, "/replica")
 	must(r.t, err)
 	must(r.t, response.Body.Close())
@@ -368,7 +368,7 @@ func interruptCommandRestarts(r *incidentRun) {
 		gate := r.gateAt(r.db2, c.point)
 		before := r.db2.PID(lab.Mysqld)
 		cli, out := r.startRestart("db2")
-		reached(r.t, gate)
+		awaitGateReached(r.t, gate)
 		must(r.t, r.db2.Kill(r.ctx, lab.Sidecar))
 		must(r.t, r.db2.StartSidecar())
 
@@ -427,7 +427,7 @@ func failOverAmidRestart(r *incidentRun) {
 	must(r.t, err)
 	_, err = client.BeginRestart(r.ctx, model.RestartRequest{})
 	must(r.t, err)
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 
 	primaryDies(r)
 	r.awaitCommits(true)
@@ -438,13 +438,14 @@ func failOverAmidRestart(r *incidentRun) {
 	}))
 }
 
-// failOverWithStoppedReceiver: the restart has stopped db2's I/O thread, and the next primary needs db2 to acknowledge.
+// failOverWithStoppedReceiver lets the primary die after the restart has stopped db2's I/O thread. The next primary
+// needs db2 to acknowledge commits.
 func failOverWithStoppedReceiver(r *incidentRun) {
 	defer r.watchServers(r.db2)()
 	r.command(r.db1, "pause", "--node", "db2", "--reason", "so that db3 is promoted")
 	gate := r.gateAt(r.db2, "restart.prepared")
 	cli, _ := r.startRestart("db2")
-	reached(r.t, gate)
+	awaitGateReached(r.t, gate)
 
 	primaryDies(r)
 	r.pause(7 * time.Second) // the failover begins after one lease TTL

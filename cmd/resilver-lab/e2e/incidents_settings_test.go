@@ -57,22 +57,22 @@ var settingsIncidents = []incident{
 // rebuildWhileIdle rebuilds db3 while nothing is written.
 func rebuildWhileIdle(r *incidentRun) {
 	r.clients.Stop()
-	r.pause(2 * setsSeen)
+	r.pause(2 * gtidSampleInterval)
 	r.command(r.db3, "rebuild", "--follow")
-	healed(r.t, r.db3, 1)
-	r.pause(setsSeen)
+	awaitHealed(r.t, r.db3, 1)
+	r.pause(gtidSampleInterval)
 }
 
 // resetPrimaryLogs makes db1 reuse its GTIDs until it is ahead of the replicas again. Both must
 // notice, and are rebuilt once the operator has accepted db1's history.
 func resetPrimaryLogs(r *incidentRun) {
 	must(r.t, r.db1.ResetLogs(r.ctx))
-	write(r.t, r.db1, len(r.clients.Commits())+300)
-	says(r.t, r.db1, r.db2, state.HistoryLost, "logs were reset")
-	says(r.t, r.db1, r.db3, state.HistoryLost, "logs were reset")
+	insertRows(r.t, r.db1, len(r.clients.Commits())+300)
+	awaitReportedReason(r.t, r.db1, r.db2, state.HistoryLost, "logs were reset")
+	awaitReportedReason(r.t, r.db1, r.db3, state.HistoryLost, "logs were reset")
 	r.command(r.db3, "accept", "db1")
-	healed(r.t, r.db2, 1)
-	healed(r.t, r.db3, 2)
+	awaitHealed(r.t, r.db2, 1)
+	awaitHealed(r.t, r.db3, 2)
 
 	r.startClients(defaultClients)
 }
@@ -106,7 +106,7 @@ const losslessPromise = "no acknowledged write is lost"
 // doctorSays requires these texts in the output of `doctor --all` on db3, and returns the output.
 func (r *incidentRun) doctorSays(texts ...string) string {
 	r.t.Helper()
-	_, out := resilver(r.t, r.db3, "doctor", "--all")
+	_, out := runResilver(r.t, r.db3, "doctor", "--all")
 	out = strings.Join(strings.Fields(out), " ")
 	for _, text := range texts {
 		if !strings.Contains(out, text) {

@@ -33,7 +33,7 @@ var shutdownIncidents = []incident{
 			gate := r.gateAt(r.db2, string(state.StepTestStart)+".begin")
 			r.awaitProtected()
 			r.command(r.db2, "drill")
-			reached(r.t, gate)
+			awaitGateReached(r.t, gate)
 			stopPrimary(r)
 			must(r.t, os.WriteFile(gate, nil, 0o644))
 		},
@@ -46,7 +46,7 @@ var shutdownIncidents = []incident{
 			gate := r.gateAt(r.db2, string(state.StepPrepare)+".begin")
 			r.awaitProtected()
 			r.command(r.db2, "rebuild", "--from", "db3")
-			reached(r.t, gate)
+			awaitGateReached(r.t, gate)
 			self, err := r.db2.Self(r.ctx)
 			must(r.t, err)
 

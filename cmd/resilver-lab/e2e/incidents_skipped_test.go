@@ -21,7 +21,7 @@ var skipIncidents = []incident{
 		policy:  map[string]string{"policy.broken_for": "5s"},
 		event: func(r *incidentRun) {
 			skipTransactions(r)
-			if rebuild := healed(r.t, r.db2, 1); rebuild.Cause.Reason != state.TransactionsSkipped {
+			if rebuild := awaitHealed(r.t, r.db2, 1); rebuild.Cause.Reason != state.TransactionsSkipped {
 				r.t.Errorf("db2 was rebuilt for %+v", rebuild.Cause)
 			}
 		},
@@ -36,7 +36,7 @@ var skipIncidents = []incident{
 			// The I/O thread drops these events, and fetches them when it reconnects to leave semi-sync.
 			r.sql(r.db2, "SET GLOBAL server_id=1", "DO SLEEP(1)", "SET GLOBAL server_id=2")
 			r.awaitCondition(r.db2, state.TransactionsSkipped)
-			healed(r.t, r.db2, 1)
+			awaitHealed(r.t, r.db2, 1)
 		},
 		want: outcome{downtime: failoverDowntime},
 	},
@@ -63,7 +63,7 @@ var skipIncidents = []incident{
 			failOverWithoutDB2(r)
 
 			// db2 has also applied commits that db3 lacks. Rolling those back would not restore the skipped ones.
-			if rebuild := healed(r.t, r.db2, 1); rebuild.Bytes == 0 {
+			if rebuild := awaitHealed(r.t, r.db2, 1); rebuild.Bytes == 0 {
 				r.t.Errorf("db2 was healed without a clone: %+v", rebuild)
 			}
 		},
@@ -81,8 +81,8 @@ var skipIncidents = []incident{
 			})
 
 			primaryDies(r)
-			statusSays(r.t, r.db2, "automatic failover is blocked: no replica is eligible (db2: replication has skipped transactions")
-			r.restart()
+			awaitStatusText(r.t, r.db2, "automatic failover is blocked: no replica is eligible (db2: replication has skipped transactions")
+			r.startStoppedPrograms()
 		},
 		want: outcome{downtime: time.Minute},
 	},
@@ -92,7 +92,7 @@ var skipIncidents = []incident{
 		clients: 2,
 		mysqld:  []string{"replica_preserve_commit_order=OFF", "replica_checkpoint_group=100000"},
 		policy:  map[string]string{"policy.broken_for": "5s"},
-		event:   workerIsOvertaken,
+		event:   blockOneWorker,
 		want:    outcome{downtime: failoverDowntime},
 	},
 }
@@ -106,8 +106,8 @@ func skipTransactions(r *incidentRun) {
 	r.awaitCondition(r.db2, state.TransactionsSkipped)
 }
 
-// workerIsOvertaken blocks one of db2's workers, while the others commit later transactions.
-func workerIsOvertaken(r *incidentRun) {
+// blockOneWorker blocks one of db2's workers, while the others commit later transactions.
+func blockOneWorker(r *incidentRun) {
 	must(r.t, r.db2.Session(r.ctx, func(ctx context.Context, conn *sql.Conn) error {
 		must(r.t, execAll(ctx, conn, "LOCK TABLES lab.faults READ"))
 		position := insertTestRow(r.t, r.db1, 9000)

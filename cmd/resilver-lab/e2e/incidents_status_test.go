@@ -47,7 +47,7 @@ var statusIncidents = []incident{
 	},
 	{
 		name:  "status-replica-behind-a-stopped-source",
-		event: replicaFollowsADeadEnd,
+		event: replicaBehindBrokenSource,
 		want:  outcome{downtime: degradeDowntime},
 	},
 }
@@ -67,11 +67,11 @@ func (r *incidentRun) followWritesAdvice(command string) {
 
 func primarySidecarStaysDead(r *incidentRun) {
 	must(r.t, r.db1.Kill(r.ctx, lab.Sidecar))
-	statusSays(r.t, r.db2, "db1 is unreachable")
+	awaitStatusText(r.t, r.db2, "db1 is unreachable")
 	r.holdState()
 
-	checked(r.t, r.db2, "/replica", http.StatusOK, "")
-	checked(r.t, r.db3, "/replica", http.StatusOK, "")
+	awaitHealthCheck(r.t, r.db2, "/replica", http.StatusOK, "")
+	awaitHealthCheck(r.t, r.db3, "/replica", http.StatusOK, "")
 }
 
 // socketFileIsDeleted also restarts the sidecar, whose open connections would go on working.
@@ -90,7 +90,7 @@ func primaryRestartsWhileProbesFail(r *incidentRun) {
 	runUnlogged(r, r.db1, true, account+"LOCK")
 	r.crashAndRestart(r.db1)
 	r.holdState()
-	checked(r.t, r.db1, "/primary", http.StatusServiceUnavailable, "no health check has succeeded")
+	awaitHealthCheck(r.t, r.db1, "/primary", http.StatusServiceUnavailable, "no health check has succeeded")
 
 	// Changing super_read_only counts as an operator's decision, so the server is restarted once more.
 	must(r.t, r.db1.Kill(r.ctx, lab.Sidecar))
@@ -117,15 +117,15 @@ func roleMovesBySQL(r *incidentRun) {
 	r.followWritesAdvice("resilver accept --role-only db2")
 }
 
-// replicaFollowsADeadEnd leaves db2 connected to db3, which dials a wrong port of the primary.
-func replicaFollowsADeadEnd(r *incidentRun) {
+// replicaBehindBrokenSource leaves db2 connected to db3, which dials a wrong port of the primary.
+func replicaBehindBrokenSource(r *incidentRun) {
 	wrongPort := map[string]string{lab.MySQL: "CHANGE REPLICATION SOURCE TO SOURCE_PORT=3399", lab.MariaDB: "CHANGE MASTER TO MASTER_PORT=3399"}
 	must(r.t, r.db2.Attach(r.ctx, r.db3))
 	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute))
 	r.pause(time.Second)
 	r.sql(r.db3, "STOP REPLICA", wrongPort[r.Engine()], "START REPLICA")
 
-	checked(r.t, r.db2, "/replica", http.StatusServiceUnavailable, "behind")
+	awaitHealthCheck(r.t, r.db2, "/replica", http.StatusServiceUnavailable, "behind")
 	r.awaitCondition(r.db2, state.NotReceiving)
 	r.awaitCommits(false)
 

@@ -34,7 +34,7 @@ var unfitReplicaIncidents = []incident{
 		clients: unfitClients,
 		policy:  map[string]string{"policy.broken_for": "70s"},
 		event: func(r *incidentRun) {
-			breakIt(r.t, r.Cluster, r.db2, "row-missing")
+			injectFault(r.t, r.Cluster, r.db2, "row-missing")
 			r.awaitAcknowledgers(1)
 			failOverWithoutDB2(r)
 		},
@@ -52,13 +52,13 @@ var unfitReplicaIncidents = []incident{
 		clients:  unfitClients,
 		ownDisks: true,
 		event: func(r *incidentRun) {
-			free := fill(r.t, filepath.Dir(r.db2.StateDir()), 0)
+			free := fillDisk(r.t, filepath.Dir(r.db2.StateDir()), 0)
 			r.awaitAcknowledgers(1)
 			free()
-			r.wholeWithin(recoveryLimit)
+			r.awaitHealthyClusterWithin(recoveryLimit)
 			r.awaitProtected()
 
-			defer fill(r.t, filepath.Dir(r.db2.StateDir()), 0)()
+			defer fillDisk(r.t, filepath.Dir(r.db2.StateDir()), 0)()
 			r.awaitAcknowledgers(1)
 			failOverWithoutDB2(r)
 		},
@@ -74,7 +74,7 @@ var unfitReplicaIncidents = []incident{
 
 // failOverWithoutDB2 lets the last commits reach only db2, and requires a lossless failover to db3.
 func failOverWithoutDB2(r *incidentRun) {
-	statusSays(r.t, r.db3, "ready, db3 would be promoted without data loss")
+	awaitStatusText(r.t, r.db3, "ready, db3 would be promoted without data loss")
 	must(r.t, r.Cut(r.ctx, r.db1, r.db3))
 	r.pause(2 * time.Second)
 	primaryDies(r)
@@ -97,7 +97,7 @@ func failOverBesideADump(r *incidentRun) {
 		r.awaitAcknowledgers(1)
 
 		failOverWithoutDB2(r)
-		statusSays(r.t, r.db3, "each commit waits for 1 of db2")
+		awaitStatusText(r.t, r.db3, "each commit waits for 1 of db2")
 		return execAll(ctx, dump, "SELECT COUNT(*) FROM lab.faults", "COMMIT") // the dump was not disturbed
 	}))
 }
@@ -110,8 +110,8 @@ func stoppedApplierLeavesAndReturns(r *incidentRun) {
 	r.awaitCommits(false)
 	r.requireApplier(r.db2, "No")
 
-	r.restart()
-	statusSays(r.t, r.db1, "each commit waits for 1 of db3")
+	r.startStoppedPrograms()
+	awaitStatusText(r.t, r.db1, "each commit waits for 1 of db3")
 	r.awaitAcknowledgers(1)
 	r.requireApplier(r.db2, "No")
 	r.sql(r.db2, startApplier)

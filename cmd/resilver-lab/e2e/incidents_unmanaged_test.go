@@ -21,8 +21,8 @@ var unmanagedIncidents = []incident{
 		event: func(r *incidentRun) {
 			reporting := r.removeLastSidecar()
 			r.attachUnmanaged(reporting, r.db2)
-			breakIt(r.t, r.Cluster, r.db2, "row-missing")
-			repaired(r.t, r.db2, 1)
+			injectFault(r.t, r.Cluster, r.db2, "row-missing")
+			awaitRepair(r.t, r.db2, 1)
 			r.rejoinWithUnmanaged(reporting, true, "INSERT INTO lab.faults (id, note) VALUES (900000, 'errant')")
 		},
 		want: outcome{newPrimary: true, downtime: failoverDowntime},
@@ -66,7 +66,7 @@ func (r *incidentRun) rejoinWithUnmanaged(reporting *lab.Node, byFlashback bool,
 	r.pause(8 * time.Second) // the lease takes it up
 	r.awaitProtected()
 	for _, args := range [][]string{{"doctor"}, {"switch", "--plan"}} {
-		if _, out := resilver(r.t, r.db1, args...); !strings.Contains(out, "server_id 4") {
+		if _, out := runResilver(r.t, r.db1, args...); !strings.Contains(out, "server_id 4") {
 			r.t.Errorf("%s does not name the replica: %s", args[0], out)
 		}
 	}
@@ -76,8 +76,8 @@ func (r *incidentRun) rejoinWithUnmanaged(reporting *lab.Node, byFlashback bool,
 	r.began = time.Now()
 	primaryDies(r)
 	primary := r.awaitCommits(true)
-	statusSays(r.t, primary, "without a sidecar: server_id 4")
-	_, status := resilver(r.t, primary, "status")
+	awaitStatusText(r.t, primary, "without a sidecar: server_id 4")
+	_, status := runResilver(r.t, primary, "status")
 
 	must(r.t, r.db1.StartServer(r.ctx))
 	if r.Engine() == lab.MySQL {
@@ -88,7 +88,7 @@ func (r *incidentRun) rejoinWithUnmanaged(reporting *lab.Node, byFlashback bool,
 	r.sql(reporting, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD")
 	must(r.t, r.db1.StartSidecar())
 	must(r.t, r.db1.WaitReplicating(r.ctx, 2*time.Minute))
-	if rejoin := healed(r.t, r.db1, 1); (rejoin.Method == model.MethodFlashback) != byFlashback {
+	if rejoin := awaitHealed(r.t, r.db1, 1); (rejoin.Method == model.MethodFlashback) != byFlashback {
 		r.t.Errorf("db1 has rejoined by %s", rejoin.Method)
 	}
 

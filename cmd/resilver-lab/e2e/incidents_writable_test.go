@@ -93,12 +93,12 @@ func replicaIsMadeWritable(r *incidentRun) {
 		}
 		return fix != "", fmt.Sprintf("%+v, %v", status.Nodes, err)
 	}))
-	statusSays(r.t, r.db1, "it is a replica, but it is writable")
+	awaitStatusText(r.t, r.db1, "it is a replica, but it is writable")
 	r.pause(4 * time.Second)
 	if is, _ := isReadOnly(r.ctx); is {
 		r.t.Fatal("db2 was set read-only during a pause")
 	}
-	r.sql(r.db2, commands.FindStringSubmatch(fix)[1])
+	r.sql(r.db2, advisedCommandPattern.FindStringSubmatch(fix)[1])
 	must(r.t, lab.WaitFor(r.ctx, time.Second, "the advised command to work", isReadOnly))
 
 	r.command(r.db1, "resume")
@@ -116,8 +116,8 @@ func replicaIsMadeWritable(r *incidentRun) {
 func isolateAndWatchStatus(r *incidentRun) {
 	watch := func(d time.Duration) (status string) {
 		for end := time.Now().Add(d); time.Now().Before(end); r.pause(300 * time.Millisecond) {
-			_, status = resilver(r.t, r.db1, "status")
-			_, plan := resilver(r.t, r.db1, "plan")
+			_, status = runResilver(r.t, r.db1, "status")
+			_, plan := runResilver(r.t, r.db1, "plan")
 			if said := status + plan; strings.Contains(said, "read_only=OFF") || strings.Contains(said, "NO NODE TAKES WRITES") {
 				r.t.Fatalf("the isolated primary says:\n%s", said)
 			}
@@ -141,7 +141,7 @@ func useDefaultConnectRetry(r *incidentRun) {
 			change = "CHANGE MASTER TO MASTER_CONNECT_RETRY=60"
 		}
 		r.sql(n, "STOP REPLICA", change, "START REPLICA")
-		r.whole()
+		r.awaitHealthyCluster()
 	}
 }
 

@@ -66,22 +66,22 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// logWriter shows what the lab says as it goes.
+// logWriter copies the lab's progress to the test log.
 type logWriter struct{ t *testing.T }
 
 func (w logWriter) Write(p []byte) (int, error) {
-	w.t.Logf("%s %s", time.Now().Format("15:04:05"), trim(p))
+	w.t.Logf("%s %s", time.Now().Format("15:04:05"), trimNewlines(p))
 	return len(p), nil
 }
 
-func trim(p []byte) string {
+func trimNewlines(p []byte) string {
 	for len(p) > 0 && p[len(p)-1] == '\n' {
 		p = p[:len(p)-1]
 	}
 	return string(p)
 }
 
-// onEngines runs a proof on each engine, side by side.
+// onEngines runs a test on each engine in parallel.
 func onEngines(t *testing.T, proof func(t *testing.T, engine string)) {
 	testtier.Integration(t)
 	t.Parallel()
@@ -93,21 +93,20 @@ func onEngines(t *testing.T, proof func(t *testing.T, engine string)) {
 	}
 }
 
-// up starts a lab of three MySQL nodes that ends with the test.
+// up starts a cluster of three MySQL nodes, which is removed when the test ends.
 func up(t *testing.T, set map[string]string) *lab.Cluster {
 	t.Helper()
 	return upOn(t, lab.MySQL, set)
 }
 
-// upOn does so on an engine.
+// upOn is like up for the given engine.
 func upOn(t *testing.T, engine string, set map[string]string) *lab.Cluster {
 	t.Helper()
 	return upWith(t, lab.Options{Engine: engine, Set: set})
 }
 
-// onReplica are statements around one that a person runs on a replica, with a
-// trace in its binary log: MariaDB's read_only does not hold back who may
-// do everything.
+// onReplica wraps statements so that an operator can run them on a replica, with binary logging. MariaDB needs nothing
+// extra, because its read_only does not apply to administrators.
 func onReplica(n *lab.Node, statements ...string) []string {
 	if n.Engine() == lab.MariaDB {
 		return statements
@@ -115,10 +114,10 @@ func onReplica(n *lab.Node, statements ...string) []string {
 	return append(append([]string{"SET GLOBAL super_read_only=0"}, statements...), "SET GLOBAL super_read_only=1")
 }
 
-// brokenFor is the threshold of the labs here, shorter than it is by hand.
+// brokenFor is policy.broken_for in these tests, shorter than the lab's default.
 const brokenFor = 2 * time.Second
 
-// upWith does so with more of the lab's options.
+// upWith is like up with all of the lab's options.
 func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 	t.Helper()
 	testtier.Integration(t)
@@ -156,7 +155,7 @@ func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 	}
 	t.Logf("servers: %s", c.Version())
 	t.Cleanup(func() {
-		noRaces(t, c)
+		requireNoRaces(t, c)
 		if t.Failed() {
 			showLogs(t, c)
 		}
@@ -175,8 +174,8 @@ func logsOf(n *lab.Node) []string {
 	return slices.Compact([]string{n.SidecarLog(), n.SuperviseLog(), n.ErrorLog})
 }
 
-// noRaces checks that the race detector has found nothing in the sidecars and supervisors.
-func noRaces(t *testing.T, c *lab.Cluster) {
+// requireNoRaces checks that the race detector has found nothing in the sidecars and supervisors.
+func requireNoRaces(t *testing.T, c *lab.Cluster) {
 	for _, n := range c.Members() {
 		paths := []string{n.SidecarLog()}
 		if !n.IsArbiter() {
@@ -219,15 +218,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// breakIt injects a fault by name.
-func breakIt(t *testing.T, c *lab.Cluster, n *lab.Node, fault string) {
+// injectFault injects a fault by name.
+func injectFault(t *testing.T, c *lab.Cluster, n *lab.Node, fault string) {
 	t.Helper()
 	must(t, c.Break(t.Context(), n, fault))
 	t.Logf("%s: %s", n.Name, fault)
 }
 
-// records are the rebuilds of a node that have ended, newest first.
-func records(ctx context.Context, via *lab.Node, node string) ([]model.Record, error) {
+// endedRebuilds returns a node's finished rebuilds, newest first.
+func endedRebuilds(ctx context.Context, via *lab.Node, node string) ([]model.Record, error) {
 	all, err := via.History(ctx)
 	if err != nil {
 		return nil, err
@@ -241,17 +240,17 @@ func records(ctx context.Context, via *lab.Node, node string) ([]model.Record, e
 	return out, nil
 }
 
-// ended waits for the n-th ended rebuild of a node and returns the newest.
-func ended(t *testing.T, node *lab.Node, n int, within time.Duration) model.Record {
+// awaitRebuildEnd waits until n rebuilds of a node have ended, and returns the newest.
+func awaitRebuildEnd(t *testing.T, node *lab.Node, n int, within time.Duration) model.Record {
 	t.Helper()
 	var last model.Record
 	must(t, lab.WaitFor(t.Context(), within, fmt.Sprintf("rebuild %d of %s to end", n, node.Name), func(ctx context.Context) (bool, string) {
-		rs, err := records(ctx, node, node.Name)
+		rs, err := endedRebuilds(ctx, node, node.Name)
 		if err != nil {
 			return false, err.Error()
 		}
 		if len(rs) < n {
-			return false, fmt.Sprintf("%d ended; %s", len(rs), present(ctx, node))
+			return false, fmt.Sprintf("%d ended; %s", len(rs), describeNode(ctx, node))
 		}
 		last = rs[0]
 		return true, ""
@@ -259,8 +258,8 @@ func ended(t *testing.T, node *lab.Node, n int, within time.Duration) model.Reco
 	return last
 }
 
-// present says in one line where a node stands.
-func present(ctx context.Context, node *lab.Node) string {
+// describeNode returns a node's state in one line.
+func describeNode(ctx context.Context, node *lab.Node) string {
 	self, err := node.Self(ctx)
 	if err != nil {
 		return err.Error()
@@ -272,22 +271,22 @@ func present(ctx context.Context, node *lab.Node) string {
 	return s
 }
 
-// healed waits for the n-th rebuild of a node to have healed it.
-func healed(t *testing.T, node *lab.Node, n int) model.Record {
+// awaitHealed waits for the node's n-th rebuild, which must have healed it.
+func awaitHealed(t *testing.T, node *lab.Node, n int) model.Record {
 	t.Helper()
-	r := ended(t, node, n, 3*time.Minute)
+	r := awaitRebuildEnd(t, node, n, 3*time.Minute)
 	if r.Outcome != model.Healed {
 		t.Fatalf("%s: outcome %s: %s", node.Name, r.Outcome, r.Error)
 	}
-	t.Logf("%s healed from %s in %.1f s, away %.2f s", node.Name, r.Donor, r.Ended.Sub(r.Started.Time).Seconds(), outage(r))
+	t.Logf("%s healed from %s in %.1f s, away %.2f s", node.Name, r.Donor, r.Ended.Sub(r.Started.Time).Seconds(), outageSeconds(r))
 	must(t, node.WaitReplicating(t.Context(), time.Minute))
-	wellAgain(t, node)
+	awaitHealthyStatus(t, node)
 	return r
 }
 
-// wellAgain waits until a node's own sidecar finds it healthy: for a probe or
-// two after a heal it says only that the threads run again.
-func wellAgain(t *testing.T, n *lab.Node) {
+// awaitHealthyStatus waits until a node's own sidecar reports it healthy. For a probe or two after a rebuild, it
+// reports only that the threads are running.
+func awaitHealthyStatus(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to be found healthy", func(ctx context.Context) (bool, string) {
 		s, err := n.Status(ctx)
@@ -307,15 +306,15 @@ func foundHealthy(n *lab.Node, s *admin.Status) (bool, string) {
 	return true, ""
 }
 
-func outage(r model.Record) float64 {
+func outageSeconds(r model.Record) float64 {
 	if r.OutageSeconds == nil {
 		return -1
 	}
 	return *r.OutageSeconds
 }
 
-// equal checks that every node holds the same, and every acknowledged row.
-func equal(t *testing.T, c *lab.Cluster) {
+// requireEqualData checks that all nodes have the same data, including every acknowledged row.
+func requireEqualData(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	res, err := c.Check(t.Context(), 2*time.Minute)
 	must(t, err)
@@ -325,8 +324,8 @@ func equal(t *testing.T, c *lab.Cluster) {
 	t.Logf("check: %s", res)
 }
 
-// underLoad writes steadily until the test stops it.
-func underLoad(t *testing.T, c *lab.Cluster) (stop func()) {
+// startLoad writes steadily until stop is called or the test ends.
+func startLoad(t *testing.T, c *lab.Cluster) (stop func()) {
 	t.Helper()
 	load, err := c.StartLoad(t.Context(), 50)
 	must(t, err)
@@ -347,9 +346,8 @@ func underLoad(t *testing.T, c *lab.Cluster) (stop func()) {
 	return stop
 }
 
-// together waits until every sidecar knows a leader and every node's role,
-// whatever state the replicas are in.
-func together(t *testing.T, c *lab.Cluster) {
+// awaitMembership waits until every sidecar knows a leader and every node's role, whatever the state of the replicas.
+func awaitMembership(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, "the sidecars to find each other", func(ctx context.Context) (bool, string) {
 		for _, n := range c.Nodes {

@@ -30,8 +30,8 @@ const maintenancePassword = "Zq7hostXw2Lk9Tb4"
 func maintenanceLogin(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"policy.mode": "observe"})
 	primary, n := c.Node(1), c.Node(2)
-	configureAccount(t, c, n)
-	restart(t, c, n)
+	configureReplicationAccount(t, c, n)
+	restartSidecar(t, c, n)
 	if found := maintenanceFindings(t, n); len(found) > 0 {
 		t.Errorf("without a debian.cnf: %+v", found)
 	}
@@ -41,9 +41,9 @@ func maintenanceLogin(t *testing.T, engine string) {
 	rebuilds := 0
 	rebuild := func(args ...string) model.Record {
 		t.Helper()
-		cli(t, n, 0, append([]string{"rebuild", "--override", "cooldown", "--override", "budget-node", "--override", "budget-cluster"}, args...)...)
+		requireExitCode(t, n, 0, append([]string{"rebuild", "--override", "cooldown", "--override", "budget-node", "--override", "budget-cluster"}, args...)...)
 		rebuilds++
-		return healed(t, n, rebuilds)
+		return awaitHealed(t, n, rebuilds)
 	}
 	keepsLogin := func(args ...string) {
 		t.Helper()
@@ -62,15 +62,15 @@ func maintenanceLogin(t *testing.T, engine string) {
 	keepsLogin("--wipe-first")
 
 	t.Log("db2 is dead")
-	known(t, n)
-	ruin(t, n)
+	awaitServerFactsSaved(t, n)
+	damageAndKill(t, n)
 	awaitDeadServerPlan(t, n)
 	keepsLogin()
 
 	t.Log("db2 is empty except for the package's account")
 	must(t, n.Empty(t.Context()))
 	must(t, n.Alone(t.Context(), "CREATE USER "+debianAccount))
-	provisionable(t, n)
+	awaitProvisionable(t, n)
 	keepsLogin("--provision")
 
 	t.Log("the login cannot be kept, and the server validates passwords")
@@ -92,7 +92,7 @@ func maintenanceLogin(t *testing.T, engine string) {
 		}
 	}
 	must(t, primary.SQL(t.Context(), "DROP USER "+debianAccount)) // the comparison includes accounts
-	equal(t, c)
+	requireEqualData(t, c)
 }
 
 func awaitReplicas(t *testing.T, c *lab.Cluster) {
@@ -107,7 +107,7 @@ func awaitReplicas(t *testing.T, c *lab.Cluster) {
 // awaitDeadServerPlan waits until only the lack of an operator's command, and the rate limits, block a rebuild.
 func awaitDeadServerPlan(t *testing.T, n *lab.Node) {
 	t.Helper()
-	diagnosed(t, n, state.ClassUnreachable)
+	awaitClass(t, n, state.ClassUnreachable)
 	must(t, lab.WaitFor(t.Context(), time.Minute, "mysqld to be found dead", func(ctx context.Context) (bool, string) {
 		plan, err := n.Plan(ctx)
 		blocking := slices.DeleteFunc(model.Failing(plan.Guards), func(g model.Guard) bool {

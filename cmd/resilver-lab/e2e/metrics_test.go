@@ -19,8 +19,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// samples are values by metric and labels, without the label of the cluster,
-// such as resilver_guard_failing{guard="lease"}.
+// samples maps series to their values. The cluster label is left out, as in resilver_guard_failing{guard="lease"}.
 type samples map[string]float64
 
 // httpGet requests a path from a node's sidecar, also if the node has its own network namespace.
@@ -77,8 +76,8 @@ func scrape(ctx context.Context, n *lab.Node) (samples, error) {
 	return out, nil
 }
 
-// shows waits until a metric of a node has a value.
-func shows(t *testing.T, n *lab.Node, metric string, want float64) samples {
+// awaitMetric waits until a node's metric has the value.
+func awaitMetric(t *testing.T, n *lab.Node, metric string, want float64) samples {
 	t.Helper()
 	var seen samples
 	must(t, lab.WaitFor(t.Context(), time.Minute, fmt.Sprintf("%s of %s to be %g", metric, n.Name, want), func(ctx context.Context) (bool, string) {
@@ -92,9 +91,8 @@ func shows(t *testing.T, n *lab.Node, metric string, want float64) samples {
 	return seen
 }
 
-// measured holds the metrics of a node against the only rebuild that it had,
-// as history has it.
-func measured(t *testing.T, c *lab.Cluster, n *lab.Node) {
+// checkMetricsMatchHistory compares a node's metrics with the record of its only rebuild.
+func checkMetricsMatchHistory(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
 	var history []model.Record
 	must(t, n.Ask(t.Context(), &history, "history"))
@@ -102,8 +100,8 @@ func measured(t *testing.T, c *lab.Cluster, n *lab.Node) {
 		t.Fatalf("history: %+v", history)
 	}
 	r := history[0]
-	shows(t, n, `resilver_rebuilds_total{outcome="healed"}`, 1)
-	m := shows(t, n, `resilver_diagnosis{class="healthy"}`, 1)
+	awaitMetric(t, n, `resilver_rebuilds_total{outcome="healed"}`, 1)
+	m := awaitMetric(t, n, `resilver_diagnosis{class="healthy"}`, 1)
 	is := func(metric string, want float64) {
 		t.Helper()
 		if v, ok := m[metric]; !ok || math.Abs(v-want) > 1e-6 {

@@ -32,7 +32,7 @@ func TestDoctorNamesAnExpiringAccount(t *testing.T) {
 
 			_, statement, _ := strings.Cut(found[0].Hint, ": ")
 			must(t, primary.SQL(t.Context(), strings.TrimSuffix(statement, ";")))
-			equal(t, c)
+			requireEqualData(t, c)
 			if found := expiryFindings(t, replica); len(found) > 0 {
 				t.Errorf("after %s: %+v", statement, found)
 			}

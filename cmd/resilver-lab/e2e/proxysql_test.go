@@ -401,7 +401,7 @@ func (l *proxyLab) awaitHealthy(t *testing.T) {
 	primary, replicas := l.primary(t), l.replicas(t)
 	must(t, primary.WaitLossless(t.Context(), 3*time.Minute))
 	for _, replica := range replicas {
-		wellAgain(t, replica)
+		awaitHealthyStatus(t, replica)
 	}
 	l.awaitOnline(t, lab.WriterHostgroup, primary.Name)
 	l.awaitOnline(t, lab.ReaderHostgroup, replicas[0].Name, replicas[1].Name)

@@ -22,8 +22,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// observed is a line of the record: what a replica said of a fault.
-type observed struct {
+// observedFault is one line of the recording: what a replica reported for a fault.
+type observedFault struct {
 	Fault    string         `json:"fault"`
 	Engine   string         `json:"engine"`
 	Version  string         `json:"version"`
@@ -40,20 +40,17 @@ type observedThread struct {
 	GTID    string       `json:"gtid"`
 }
 
-// telling are the faults that are recorded in other languages too: one of each
-// kind of text.
-var telling = []string{"row-missing", "duplicate-key", "parent-missing", "table-missing", "column-type", "user-exists",
+// translatedFaults are also recorded in other languages, one for each kind of message.
+var translatedFaults = []string{"row-missing", "duplicate-key", "parent-missing", "table-missing", "column-type", "user-exists",
 	"user-missing-grant", "routine-missing", "lock-wait", "applier-killed", "wrong-password", "source-unreachable",
 	"right-revoked", "purged", "relay-log-damaged", "relay-log-missing", "server-id-equal", "errant-transaction", "events-lost"}
 
-// parallel are the faults that show themselves otherwise where MariaDB applies
-// in parallel. They are recorded with "-parallel" behind their names.
-var parallel = []string{"row-missing", "applier-killed", "worker-killed", "errant-transaction"}
+// parallelApplierFaults look different if MariaDB applies in parallel. They are recorded with the suffix "-parallel".
+var parallelApplierFaults = []string{"row-missing", "applier-killed", "worker-killed", "errant-transaction"}
 
-// TestRecordFaults is no proof: it brings about every fault of the lab, and
-// appends to the file that RESILVER_OBSERVED names what the product sees of
-// each. With that, tests of the diagnosis have the words of real servers.
-// Run it with -tags proof,record.
+// TestRecordFaults is a tool, not a test. It injects each of the lab's faults, and appends what resilver observes to
+// the file that RESILVER_OBSERVED names. The tests of the diagnosis use these messages of real servers. Run it with
+// -tags proof,record.
 func TestRecordFaults(t *testing.T) {
 	path := os.Getenv("RESILVER_OBSERVED")
 	if path == "" {
@@ -66,23 +63,23 @@ func TestRecordFaults(t *testing.T) {
 		{lab.MySQL, "", "en_US", nil},
 		{lab.MariaDB, "10.11", "en_US", nil},
 		{lab.MariaDB, "11.8", "en_US", nil},
-		{lab.MySQL, "", "de_DE", telling},
-		{lab.MariaDB, "10.11", "de_DE", telling},
-		{lab.MySQL, "", "ja_JP", telling[:6]},
-		{lab.MariaDB, "10.11", "fr_FR", telling[:6]},
-		{lab.MariaDB, "11.8", "en_US", parallel},
+		{lab.MySQL, "", "de_DE", translatedFaults},
+		{lab.MariaDB, "10.11", "de_DE", translatedFaults},
+		{lab.MySQL, "", "ja_JP", translatedFaults[:6]},
+		{lab.MariaDB, "10.11", "fr_FR", translatedFaults[:6]},
+		{lab.MariaDB, "11.8", "en_US", parallelApplierFaults},
 	} {
 		options, as := []string{"lc_messages=" + run.locale, "sync_binlog=0", "innodb_flush_log_at_trx_commit=0"}, ""
-		if slices.Equal(run.faults, parallel) {
+		if slices.Equal(run.faults, parallelApplierFaults) {
 			options, as = append(options, "slave_parallel_threads=4"), "-parallel"
 		}
 		t.Run(run.engine+run.server+"-"+run.locale+as, func(t *testing.T) {
-			c := bareUp(t, lab.Options{Engine: run.engine, Server: run.server, Nodes: 2, Mysqld: options})
+			c := upForRecording(t, lab.Options{Engine: run.engine, Server: run.server, Nodes: 2, Mysqld: options})
 			for _, f := range lab.Faults() {
 				if f.Only != "" && f.Only != run.engine || run.faults != nil && !slices.Contains(run.faults, f.Name) {
 					continue
 				}
-				line, err := record(t.Context(), c, f.Name)
+				line, err := recordFault(t.Context(), c, f.Name)
 				if err != nil {
 					t.Errorf("%s: %v", f.Name, err)
 				} else {
@@ -95,8 +92,8 @@ func TestRecordFaults(t *testing.T) {
 	}
 }
 
-// bareUp starts servers without sidecars, that end with the test.
-func bareUp(t *testing.T, o lab.Options) *lab.Cluster {
+// upForRecording starts servers without sidecars, which are removed when the test ends.
+func upForRecording(t *testing.T, o lab.Options) *lab.Cluster {
 	t.Helper()
 	dir, err := lab.NewDir("record")
 	must(t, err)
@@ -110,8 +107,8 @@ func bareUp(t *testing.T, o lab.Options) *lab.Cluster {
 	return c
 }
 
-// record brings a fault about and looks at the replica as a sidecar does.
-func record(ctx context.Context, c *lab.Cluster, fault string) (*observed, error) {
+// recordFault injects a fault, and probes the replica as a sidecar does.
+func recordFault(ctx context.Context, c *lab.Cluster, fault string) (*observedFault, error) {
 	n := c.Node(2)
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -134,18 +131,18 @@ func record(ctx context.Context, c *lab.Cluster, fault string) (*observed, error
 		return nil, fmt.Errorf("it sees no source: %s", o.Err)
 	}
 	plain := func(s state.ThreadStatus) observedThread {
-		return observedThread{s.Running, s.State, s.Errno, plainly(c, s.Message), plainly(c, s.GTID)}
+		return observedThread{s.Running, s.State, s.Errno, anonymize(c, s.Message), anonymize(c, s.GTID)}
 	}
 	version, _, _ := strings.Cut(o.Version, "-") // without the distribution's
-	return &observed{Fault: fault, Engine: n.Engine(), Version: version,
+	return &observedFault{Fault: fault, Engine: n.Engine(), Version: version,
 		Receiver: plain(source.Receiver), Applier: plain(source.Applier)}, nil
 }
 
-// anyUUID is a server's: it is another in each lab, and has the machine's address.
+// anyUUID matches a server_uuid, which differs in each lab and contains the machine's hardware address.
 var anyUUID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
-// plainly has no path and no address of this machine.
-func plainly(c *lab.Cluster, text string) string {
+// anonymize removes this machine's paths and addresses from text.
+func anonymize(c *lab.Cluster, text string) string {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "-"
@@ -154,7 +151,7 @@ func plainly(c *lab.Cluster, text string) string {
 		"127.0.0.1", "10.0.0.2", host+"-relay-bin", "db2-relay-bin").Replace(anyUUID.ReplaceAllString(text, "00000000-0000-0000-0000-000000000001"))
 }
 
-func appendLine(path string, line *observed) error {
+func appendLine(path string, line *observedFault) error {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)

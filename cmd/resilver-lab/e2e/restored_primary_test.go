@@ -21,21 +21,21 @@ func TestPrimaryOnOldData(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		r := startWithBackup(t, engine)
 		r.command(r.db1, "switch", "db2")
-		r.whole()
+		r.awaitHealthyCluster()
 		r.awaitProtected()
 		r.sql(r.db2, "INSERT INTO lab.kept VALUES (2)")
 		r.command(r.db2, "switch", "db1")
-		r.whole()
+		r.awaitHealthyCluster()
 		r.awaitProtected()
 
 		r.whileStopped(r.restoreBackup)
 		r.awaitBehind()
-		r.pause(2 * setsSeen)
+		r.pause(2 * gtidSampleInterval)
 		r.awaitBehind()
 
 		r.command(r.db2, "resume")
-		r.requireKeptRows(r.wholeWithin(recoveryLimit), "2")
-		equal(t, r.Cluster)
+		r.requireKeptRows(r.awaitHealthyClusterWithin(recoveryLimit), "2")
+		requireEqualData(t, r.Cluster)
 	})
 }
 
@@ -53,9 +53,9 @@ func TestAcceptedRestore(t *testing.T) {
 			must(t, r.db3.StopServer(r.ctx))
 			r.acceptRestore("db2: 1 transaction", "db3 could not be compared")
 			r.command(r.db2, "resume")
-			healed(t, r.db2, 1)
-			write(t, r.db1, 5)
-			r.restart()
+			awaitHealed(t, r.db2, 1)
+			insertRows(t, r.db1, 5)
+			r.startStoppedPrograms()
 			r.requireRestoreSurvives()
 		})
 	})
@@ -68,17 +68,17 @@ func TestAcceptedRestore(t *testing.T) {
 				r.restoreBackup()
 				must(t, os.RemoveAll(filepath.Join(r.db1.Datadir, "auto.cnf"))) // as in a backup of MySQL
 			})
-			r.pause(2 * setsSeen)
+			r.pause(2 * gtidSampleInterval)
 			r.sql(r.db1, "SET GLOBAL read_only=OFF")
 
 			r.command(r.db2, "accept", "--role-only", "db1")
-			r.pause(setsSeen)
+			r.pause(gtidSampleInterval)
 			if status := statusText(r.ctx, r.Cluster); strings.Contains(status, string(state.DiscardedHistory)) {
 				t.Fatalf("--role-only has discarded transactions: %s", status)
 			}
 
 			r.acceptRestore("db2: 1 transaction", "db3: 1 transaction")
-			says(t, r.db1, r.db3, state.DiscardedHistory, "")
+			awaitReportedReason(t, r.db1, r.db3, state.DiscardedHistory, "")
 			r.command(r.db2, "resume")
 			r.requireRestoreSurvives()
 		})
@@ -91,12 +91,12 @@ func startWithBackup(t *testing.T, engine string) *incidentRun {
 	r := incident{managed: "auto", clients: 1, policy: noLimits}.start(t, engine)
 	r.clients.Stop()
 	r.sql(r.db1, "CREATE TABLE lab.kept (id INT PRIMARY KEY)", "INSERT INTO lab.kept VALUES (1)")
-	caughtUp(t, r.Cluster)
+	awaitReplicasCaughtUp(t, r.Cluster)
 
 	r.whileStopped(func() {
 		must(t, exec.CommandContext(r.ctx, "cp", "-a", r.db1.Datadir, r.db1.Datadir+".backup").Run())
 	})
-	r.whole()
+	r.awaitHealthyCluster()
 	r.command(r.db1, "resume")
 	r.awaitProtected()
 	return r
@@ -107,12 +107,12 @@ func (r *incidentRun) whileStopped(do func()) {
 	r.command(r.db1, "pause", "--reason", "restore")
 	must(r.t, r.Stop(r.ctx))
 	do()
-	r.restart()
+	r.startStoppedPrograms()
 }
 
 func (r *incidentRun) dropTable() {
 	r.sql(r.db1, "DROP TABLE lab.kept")
-	caughtUp(r.t, r.Cluster)
+	awaitReplicasCaughtUp(r.t, r.Cluster)
 }
 
 // restoreBackup also removes what the sidecars last saw of the primary, which is saved only periodically.
@@ -143,17 +143,17 @@ func (r *incidentRun) acceptRestore(listed ...string) {
 			r.t.Errorf("accept does not list %q", want)
 		}
 	}
-	says(r.t, r.db1, r.db2, state.DiscardedHistory, "")
+	awaitReportedReason(r.t, r.db1, r.db2, state.DiscardedHistory, "")
 }
 
 // requireRestoreSurvives waits for both replicas to be rebuilt, and then fails the primary.
 func (r *incidentRun) requireRestoreSurvives() {
 	for _, n := range r.Nodes[1:] {
-		if rebuild := healed(r.t, n, 1); rebuild.Cause.Reason != state.DiscardedHistory {
+		if rebuild := awaitHealed(r.t, n, 1); rebuild.Cause.Reason != state.DiscardedHistory {
 			r.t.Errorf("%s was rebuilt for %v", n.Name, rebuild.Cause)
 		}
 	}
-	r.whole()
+	r.awaitHealthyCluster()
 	r.awaitProtected()
 	r.awaitLease(r.db1)
 

@@ -18,9 +18,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestHeal takes one cluster of each server through what resilver is for: its
-// primary is never rebuilt, a broken replica heals itself, and so does one
-// whose sidecar dies in the worst moment.
+// TestHeal shows resilver's main job on one cluster per server: the primary is never rebuilt, and a broken replica
+// heals automatically, even if its sidecar dies at the worst moment.
 func TestHeal(t *testing.T) {
 	testtier.Integration(t)
 	t.Parallel()
@@ -29,52 +28,52 @@ func TestHeal(t *testing.T) {
 			t.Parallel()
 			says := map[string]string{lab.MySQL: "log_error_verbosity=3", lab.MariaDB: "log_warnings=4"}[server.engine]
 			c := upWith(t, lab.Options{Engine: server.engine, Server: server.series, Mysqld: []string{says}, Set: map[string]string{"policy.systemic_window": "3s"}})
-			refusal(t, c)
-			examined(t, c)
-			heal(t, c)
-			quietGuest(t, c)
-			accountsDiffer(t, c)         // which leaves refused logins in the logs
-			if server.series != "11.8" { // in no way of its own there
-				killedInSwap(t, c)
+			checkRefusals(t, c)
+			checkDoctor(t, c)
+			checkAutomaticHeal(t, c)
+			requireCleanErrorLogs(t, c)
+			checkDoctorFindsDifferingAccounts(t, c) // which leaves refused logins in the logs
+			if server.series != "11.8" {            // in no way of its own there
+				checkSidecarKilledAfterSwap(t, c)
 			}
 		})
 	}
 }
 
-// heal: a replica that lacks a row heals itself under steady writes, and is
-// afterwards who it was before. Its metrics say what its history says.
-func heal(t *testing.T, c *lab.Cluster) {
+// checkAutomaticHeal checks that a replica that lacks a row heals under writes and keeps its identity, and that its
+// metrics match its history.
+func checkAutomaticHeal(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	n := c.Node(2)
-	logs := logsInside(t, n)
+	logs := logIntoDatadirSubdirectory(t, n)
 	before := identityOf(t, n)
-	stopLoad := underLoad(t, c)
-	stopPolls := neverWritable(t, n)
-	leaveSource(t, c)
+	stopLoad := startLoad(t, c)
+	stopPolls := watchNeverWritable(t, n)
+	configureLeftoverSource(t, c)
 	kept := setAtRunTime(t, n)
-	breakIt(t, c, n, "row-missing")
+	injectFault(t, c, n, "row-missing")
 
-	r := healed(t, n, 1)
+	r := awaitHealed(t, n, 1)
 	kept(r)
 	stopPolls()
 	stopLoad()
 	if st, err := os.Stat(logs); err != nil || !st.IsDir() {
 		t.Errorf("the new datadir has no directory for the logs: %v", err)
 	}
-	before.unchanged(t, n)
-	quarantined(t, n, before, r.ID)
+	before.requirePreserved(t, n)
+	requireQuarantined(t, n, before, r.ID)
 	if r.Cause.Class != state.ClassDivergent || r.Cause.Reason != "row-missing" || r.Trigger != "auto" {
 		t.Errorf("cause %+v, trigger %s", r.Cause, r.Trigger)
 	}
 	if len(r.Steps) < 11 || len(r.Guards) == 0 {
 		t.Errorf("the history explains too little: %d steps, %d guards", len(r.Steps), len(r.Guards))
 	}
-	equal(t, c)
-	measured(t, c, n)
+	requireEqualData(t, c)
+	checkMetricsMatchHistory(t, c, n)
 }
 
-// leaveSource configures a source on the primary, as a failover by hand leaves it.
-func leaveSource(t *testing.T, c *lab.Cluster) {
+// configureLeftoverSource configures a source on the primary, as a manual failover leaves it.
+func configureLeftoverSource(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	change := map[string]string{
 		lab.MySQL:   "CHANGE REPLICATION SOURCE TO SOURCE_HOST='%s', SOURCE_PORT=3306, SOURCE_USER='repl'",
@@ -83,8 +82,8 @@ func leaveSource(t *testing.T, c *lab.Cluster) {
 	must(t, c.Node(1).SQL(t.Context(), fmt.Sprintf(change, c.Node(2).Address)))
 }
 
-// setAtRunTime sets a variable of replication, and returns a look at what the
-// rebuilt server has of it: the variable itself, and the names of the others.
+// setAtRunTime sets a replication variable, and returns a function that checks the rebuilt server for that variable and
+// for the names of the others.
 func setAtRunTime(t *testing.T, n *lab.Node) func(model.Record) {
 	t.Helper()
 	name := map[string]string{lab.MySQL: "replica_max_allowed_packet", lab.MariaDB: "slave_max_allowed_packet"}[n.Engine()]
@@ -100,9 +99,9 @@ func setAtRunTime(t *testing.T, n *lab.Node) func(model.Record) {
 	}
 }
 
-// logsInside has the server write a log in a directory inside its datadir, of which
-// a copy knows nothing, and returns that directory.
-func logsInside(t *testing.T, n *lab.Node) string {
+// logIntoDatadirSubdirectory lets the server write a log to a directory inside its datadir, which a clone lacks, and
+// returns that directory.
+func logIntoDatadirSubdirectory(t *testing.T, n *lab.Node) string {
 	t.Helper()
 	dir := filepath.Join(n.Datadir, "logs")
 	st, err := os.Stat(n.Datadir)
@@ -113,11 +112,9 @@ func logsInside(t *testing.T, n *lab.Node) string {
 	return dir
 }
 
-// quietGuest: the sidecars have left nothing in the servers' error logs, the
-// donor's among them. An account that has logged in and just goes is named there. At
-// this verbosity MariaDB also tells of each statement that was killed, and one that a
-// slow machine does not end in time has to be.
-func quietGuest(t *testing.T, c *lab.Cluster) {
+// requireCleanErrorLogs checks that the sidecars have caused no line in any server's error log, such as the one for an
+// aborted connection. It tolerates MariaDB's lines about killed statements, which a slow machine makes necessary.
+func requireCleanErrorLogs(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		b, err := os.ReadFile(n.ErrorLog)
@@ -130,13 +127,12 @@ func quietGuest(t *testing.T, c *lab.Cluster) {
 	}
 }
 
-// refusal: a person's rebuild of the primary is refused with exit code 3
-// and the guard, and nothing happens to it; overriding a guard that nobody may
-// override is a mistake of usage, and nothing happens either. A replica is
-// refused by the other engine's method.
-func refusal(t *testing.T, c *lab.Cluster) {
+// checkRefusals checks that a manual rebuild of the primary is refused with exit code 3 and the guard's name, and that
+// overriding that guard is a usage error. Neither changes anything. A replica is refused with the other engine's clone
+// method.
+func checkRefusals(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	before := statOf(t, c.Node(1))
+	before := datadirIdentity(t, c.Node(1))
 	for _, r := range []struct {
 		args []string
 		code int
@@ -163,45 +159,44 @@ func refusal(t *testing.T, c *lab.Cluster) {
 	if len(rs) != 0 {
 		t.Errorf("history has %d rebuilds, want none", len(rs))
 	}
-	if now := statOf(t, c.Node(1)); now != before {
+	if now := datadirIdentity(t, c.Node(1)); now != before {
 		t.Errorf("the primary's datadir changed: %v, was %v", now, before)
 	}
 }
 
-// killedInSwap: a sidecar that dies by SIGKILL right after the exchange,
-// with the replica away, heals it when it is started again.
-func killedInSwap(t *testing.T, c *lab.Cluster) {
+// checkSidecarKilledAfterSwap kills the sidecar right after the swap, while the replica is down. The next sidecar must
+// heal it.
+func checkSidecarKilledAfterSwap(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	n := c.Node(3)
 	before := identityOf(t, n)
-	stopLoad := underLoad(t, c)
-	stopPolls := neverWritable(t, n) // by whichever sidecar it is healed
-	restartWith(t, n, "swap.exchanged=kill")
-	breakIt(t, c, n, "row-missing")
-	died(t, n)
-	notRunning(t, n)
+	stopLoad := startLoad(t, c)
+	stopPolls := watchNeverWritable(t, n) // by whichever sidecar it is healed
+	restartWithFailpoint(t, n, "swap.exchanged=kill")
+	injectFault(t, c, n, "row-missing")
+	awaitSidecarExit(t, n)
+	requireKeptDown(t, n)
 	// Nor does a person start it, by the way that is there for one.
 	stdout, stderr, code, err := n.Resilver(t.Context(), "supervise", "--start", "--config", n.Config, "-o", "json")
 	must(t, err)
 	if code != 3 || !strings.Contains(stderr, "is keeping mysqld stopped") || !strings.Contains(stdout, `"code": "refused"`) {
 		t.Errorf("supervise --start in mid-swap: exit code %d: %s%s", code, stderr, stdout)
 	}
-	notRunning(t, n)
+	requireKeptDown(t, n)
 
 	n.Env()
 	must(t, n.StartSidecar())
-	r := healed(t, n, 1)
+	r := awaitHealed(t, n, 1)
 	stopPolls()
 	stopLoad()
-	before.unchanged(t, n)
-	quarantined(t, n, before, r.ID)
-	equal(t, c)
-	shutDownAndStarted(t, n)
+	before.requirePreserved(t, n)
+	requireQuarantined(t, n, before, r.ID)
+	requireEqualData(t, c)
+	checkStartAfterShutdown(t, n)
 }
 
-// shutDownAndStarted: what was shut down by SHUTDOWN is started again by its
-// supervisor where it is asked to.
-func shutDownAndStarted(t *testing.T, n *lab.Node) {
+// checkStartAfterShutdown checks that the supervisor starts a server on request after SHUTDOWN.
+func checkStartAfterShutdown(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, n.SQL(t.Context(), "SHUTDOWN"))
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, n.Name+"'s mysqld to end", func(context.Context) (bool, string) {
@@ -220,30 +215,30 @@ func shutDownAndStarted(t *testing.T, n *lab.Node) {
 	must(t, n.WaitReplicating(t.Context(), time.Minute))
 }
 
-// statOf is the identity of a datadir on disk.
-func statOf(t *testing.T, n *lab.Node) uint64 {
+// datadirIdentity identifies a datadir on disk.
+func datadirIdentity(t *testing.T, n *lab.Node) uint64 {
 	t.Helper()
 	return identityOfDir(t, n.Datadir)
 }
 
-// restartWith starts a node's sidecar anew with a failpoint.
-func restartWith(t *testing.T, n *lab.Node, failpoint string) {
+// restartWithFailpoint restarts a node's sidecar with a failpoint.
+func restartWithFailpoint(t *testing.T, n *lab.Node, failpoint string) {
 	t.Helper()
 	must(t, n.StopSidecar(t.Context()))
 	n.Env("RESILVER_FAILPOINT=" + failpoint)
 	must(t, n.StartSidecar())
 }
 
-// died waits until a node's sidecar is gone.
-func died(t *testing.T, n *lab.Node) {
+// awaitSidecarExit waits until a node's sidecar is gone.
+func awaitSidecarExit(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, n.Name+"'s sidecar to die", func(ctx context.Context) (bool, string) {
-		return n.PID(lab.Sidecar) == 0, present(ctx, n)
+		return n.PID(lab.Sidecar) == 0, describeNode(ctx, n)
 	}))
 }
 
-// notRunning checks that the start guard keeps mysqld down.
-func notRunning(t *testing.T, n *lab.Node) {
+// requireKeptDown checks that the start guard keeps mysqld down.
+func requireKeptDown(t *testing.T, n *lab.Node) {
 	t.Helper()
 	deadline := time.Now().Add(3 * time.Second)
 	for time.Now().Before(deadline) {

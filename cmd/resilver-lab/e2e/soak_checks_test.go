@@ -80,7 +80,7 @@ func (r *soakRound) verify(primary *lab.Node) {
 	r.checkRows(primary, outcome{})
 	must(r.t, primary.CheckTransfers(r.ctx))
 	must(r.t, r.clients.Commits().OneWriter())
-	equal(r.t, r.Cluster)
+	requireEqualData(r.t, r.Cluster)
 
 	r.claims.mu.Lock() // its watchers are still running
 	defer r.claims.mu.Unlock()

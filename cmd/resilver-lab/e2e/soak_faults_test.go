@@ -11,10 +11,10 @@ import (
 var soakFaults = []injectedFault{
 	{name: "power-loss", inject: cutHostPower, onDisk: true},
 	{name: "cpu-saturated", inject: saturateHost},
-	{name: "supervisor-killed", inject: kills(lab.Supervisor), needsServer: true},
-	{name: "packet-loss", inject: changesNetwork((*lab.Cluster).LosePackets)},
-	{name: "peer-port-blocked", inject: changesNetwork((*lab.Cluster).BlockPeerPort)},
-	{name: "sql-port-blocked-for-nodes", inject: changesNetwork((*lab.Cluster).BlockSQLPortForNodes), needsServer: true},
+	{name: "supervisor-killed", inject: killFault(lab.Supervisor), needsServer: true},
+	{name: "packet-loss", inject: networkFault((*lab.Cluster).LosePackets)},
+	{name: "peer-port-blocked", inject: networkFault((*lab.Cluster).BlockPeerPort)},
+	{name: "sql-port-blocked-for-nodes", inject: networkFault((*lab.Cluster).BlockSQLPortForNodes), needsServer: true},
 	{name: "sql-port-blocked-for-one", inject: blockSQLPortForOne, needsServer: true},
 	{name: "disk-failed", inject: failHostDisk, onDisk: true},
 	{name: "disk-slow", inject: throttleHostDisk, needsServer: true, onDisk: true},
@@ -22,7 +22,7 @@ var soakFaults = []injectedFault{
 
 // stallFaults cause a failover only after policy.failover_after_stall.
 var stallFaults = []injectedFault{
-	{name: "sql-port-blocked", inject: changesNetwork((*lab.Cluster).BlockSQLPort), needsServer: true},
+	{name: "sql-port-blocked", inject: networkFault((*lab.Cluster).BlockSQLPort), needsServer: true},
 	{name: "disk-hung", inject: freezeHostDisk, onDisk: true},
 }
 

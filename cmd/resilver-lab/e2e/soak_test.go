@@ -73,7 +73,7 @@ type soakCluster struct {
 // startServers returns a protected cluster without clients, in which each node has its own disk.
 func (c soakCell) startServers(t *testing.T) *incidentRun {
 	setup := incident{arbiter: c.hasArbiter(), managed: state.SemiSyncAuto, policy: map[string]string{"policy.broken_for": "5s"}}
-	r := &incidentRun{failoverLab: newFailing(t, false), ctx: t.Context()}
+	r := &incidentRun{failoverLab: newFailoverLab(t, false), ctx: t.Context()}
 	r.Cluster = upWith(t, setup.labOptions(c.engine))
 	r.db1, r.db2 = r.Node(1), r.Node(2)
 	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
@@ -177,7 +177,7 @@ func (r *soakRound) startProcesses() {
 	for _, n := range r.Members() {
 		must(r.t, n.StartSidecar())
 	}
-	r.restart()
+	r.startStoppedPrograms()
 }
 
 // awaitRecovery waits until the cluster is writable, protected and ready for a failover, and returns its primary.
@@ -201,5 +201,5 @@ func (r *soakRound) awaitRecovery() *lab.Node {
 	}))
 
 	r.awaitCommits(false)
-	return r.wholeWithin(time.Minute)
+	return r.awaitHealthyClusterWithin(time.Minute)
 }

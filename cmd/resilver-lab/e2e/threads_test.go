@@ -18,7 +18,7 @@ import (
 // TestThreadOwnerOnRealServers checks what the simulation assumes about UNTIL conditions and relay logs.
 func TestThreadOwnerOnRealServers(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
-		c := bare(t, engine, 3)
+		c := upWithoutSidecars(t, engine, 3)
 		interruptedHoldLeavesNoUntil(t, c.Node(1), c.Node(2))
 		holdKeepsTheRelayLog(t, c.Node(1), c.Node(3))
 	})
@@ -47,7 +47,7 @@ func insertTestRow(t *testing.T, primary *lab.Node, id int) (position string) {
 // interruptedHoldLeavesNoUntil ends a hold while the replica is on its way to a position.
 func interruptedHoldLeavesNoUntil(t *testing.T, primary, replica *lab.Node) {
 	ctx := t.Context()
-	owner := threadstest.Owner(connected(t, replica), t.TempDir())
+	owner := threadstest.Owner(connectAsRoot(t, replica), t.TempDir())
 	hold, err := owner.Take(threads.Scan)
 	must(t, err)
 	must(t, hold.ApplyUntil(ctx, "", insertTestRow(t, primary, 900001), time.Minute))
@@ -71,7 +71,7 @@ func interruptedHoldLeavesNoUntil(t *testing.T, primary, replica *lab.Node) {
 // holdKeepsTheRelayLog pauses a replica whose relay log has the only copy of a row.
 func holdKeepsTheRelayLog(t *testing.T, primary, replica *lab.Node) {
 	ctx := t.Context()
-	hold, err := threadstest.Owner(connected(t, replica), t.TempDir()).Take(threads.Scan)
+	hold, err := threadstest.Owner(connectAsRoot(t, replica), t.TempDir()).Take(threads.Scan)
 	must(t, err)
 
 	var last string

@@ -16,7 +16,7 @@ import (
 // failover, while clients write. The upgrade itself causes no failover. Switchover and failover work in both
 // directions between the releases and after the upgrade, and no acknowledged row is lost.
 func TestUpgradeWithArbiter(t *testing.T) {
-	previous := released(t, previousRelease)
+	previous := buildRelease(t, previousRelease)
 	onEngines(t, func(t *testing.T, engine string) {
 		incident{
 			binary:  previous,
@@ -33,8 +33,8 @@ func TestUpgradeWithArbiter(t *testing.T) {
 // upgradeEachMember upgrades the replica, the arbiter and the primary. It ends with db1 as the primary.
 func upgradeEachMember(r *incidentRun) {
 	// Otherwise the option files would hide a lost read-only start.
-	optionless(r.t, r.db1)
-	optionless(r.t, r.db2)
+	removeReadOnlyOptions(r.t, r.db1)
+	removeReadOnlyOptions(r.t, r.db2)
 
 	r.t.Log("the previous release demotes db1, which is then upgraded")
 	r.switchOverProtected(r.db2)
@@ -66,7 +66,7 @@ func (r *incidentRun) upgradeSidecar(n *lab.Node) {
 	unprotected := r.unprotectedCommits(primary)
 	began := time.Now()
 
-	update(r.t, n, binary)
+	restartWithBinary(r.t, n, binary)
 	for end := time.Now().Add(failoverWindow); time.Now().Before(end); r.pause(200 * time.Millisecond) {
 		if facts := readServerFacts(r.ctx, primary); !facts.writable || !facts.semiSync {
 			r.t.Fatalf("after the upgrade of %s, %s is not a writable semi-sync primary: %+v", n.Name, primary.Name, facts)
@@ -140,7 +140,7 @@ func (r *incidentRun) failOverAndRejoin(primary, replica *lab.Node) {
 // requireProtectedPrimary waits until a failover would be lossless, and requires that this node is the primary.
 func (r *incidentRun) requireProtectedPrimary(n *lab.Node) {
 	r.t.Helper()
-	r.whole()
+	r.awaitHealthyCluster()
 	r.awaitFullProtection()
 	r.requireCommitsOn(n)
 }

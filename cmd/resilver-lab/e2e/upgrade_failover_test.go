@@ -17,7 +17,7 @@ const previousRelease = "d50a8769"
 // clients write. Switchover, failover and rebuild work between the two releases, the stored state
 // survives, and no acknowledged row is lost.
 func TestUpgradeWithFailover(t *testing.T) {
-	previous := released(t, previousRelease)
+	previous := buildRelease(t, previousRelease)
 	onEngines(t, func(t *testing.T, engine string) {
 		incident{
 			binary:   previous,
@@ -36,11 +36,11 @@ func TestUpgradeWithFailover(t *testing.T) {
 // to it and back.
 func upgradeOneReplica(r *incidentRun) {
 	r.command(r.db1, "config", "set", "scan.max_rate=77MiB")
-	update(r.t, r.db2, binary)
-	r.whole()
+	restartWithBinary(r.t, r.db2, binary)
+	r.awaitHealthyCluster()
 
-	breakIt(r.t, r.Cluster, r.db2, "row-missing")
-	healed(r.t, r.db2, 1)
+	injectFault(r.t, r.Cluster, r.db2, "row-missing")
+	awaitHealed(r.t, r.db2, 1)
 
 	r.switchOver(r.db2)
 	r.switchOver(r.db1)
@@ -49,18 +49,18 @@ func upgradeOneReplica(r *incidentRun) {
 
 // finishUpgrade lets the former primary rejoin, and upgrades the remaining nodes.
 func finishUpgrade(r *incidentRun) {
-	r.restart()
-	primary := r.whole()
-	stored := allHave(r.t, r.Cluster, nil)
+	r.startStoppedPrograms()
+	primary := r.awaitHealthyCluster()
+	stored := awaitSameConsensusState(r.t, r.Cluster, nil)
 
 	for _, n := range []*lab.Node{r.db3, r.db1} {
-		update(r.t, n, binary)
-		r.whole()
+		restartWithBinary(r.t, n, binary)
+		r.awaitHealthyCluster()
 	}
 
 	r.requirePrimary(primary)
 	r.awaitLease(primary)
-	allHave(r.t, r.Cluster, stored)
+	awaitSameConsensusState(r.t, r.Cluster, stored)
 	if out := r.command(r.db3, "config", "scan.max_rate"); !strings.Contains(out, "77MiB") {
 		r.t.Errorf("the cluster-wide setting was lost: %s", out)
 	}
@@ -69,9 +69,9 @@ func finishUpgrade(r *incidentRun) {
 // switchOver makes the node the primary, and waits until it holds the primary's lease.
 func (r *incidentRun) switchOver(to *lab.Node) {
 	r.t.Helper()
-	r.whole()
+	r.awaitHealthyCluster()
 	r.command(to, "switch", to.Name)
-	r.whole()
+	r.awaitHealthyCluster()
 	r.requirePrimary(to)
 	r.awaitLease(to)
 }

@@ -20,8 +20,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// released builds resilver as it was at a commit.
-func released(t *testing.T, commit string) string {
+// buildRelease builds resilver at a commit.
+func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	dir := filepath.Join(filepath.Dir(binary), commit)
 	program := filepath.Join(dir, "resilver")
@@ -34,16 +34,16 @@ func released(t *testing.T, commit string) string {
 	return program
 }
 
-// update restarts a sidecar as another program.
-func update(t *testing.T, n *lab.Node, program string) {
+// restartWithBinary restarts a sidecar with another binary.
+func restartWithBinary(t *testing.T, n *lab.Node, program string) {
 	t.Helper()
 	must(t, n.StopSidecar(t.Context()))
 	n.Install(program)
 	must(t, n.StartSidecar())
 }
 
-// renewSupervisor: one of an earlier release cannot read the journal, and would start no server
-// after the swap. So no rebuild begins until it is restarted.
+// renewSupervisor checks that no rebuild begins until an earlier release's supervisor is restarted. It cannot read the
+// journal, and would not start the server after the swap.
 func renewSupervisor(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to refuse", func(ctx context.Context) (bool, string) {
@@ -57,8 +57,8 @@ func renewSupervisor(t *testing.T, n *lab.Node) {
 	must(t, n.StartServer(t.Context()))
 }
 
-// statusSays waits until a node's own program prints that.
-func statusSays(t *testing.T, n *lab.Node, want string) {
+// awaitStatusText waits until `status`, run with the node's own binary, prints the text.
+func awaitStatusText(t *testing.T, n *lab.Node, want string) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to say "+want, func(ctx context.Context) (bool, string) {
 		out, said, _, err := n.Resilver(ctx, "status")
@@ -70,8 +70,8 @@ func statusSays(t *testing.T, n *lab.Node, want string) {
 	}))
 }
 
-// takesWrites: a load balancer is told so.
-func takesWrites(t *testing.T, n *lab.Node) {
+// requirePrimaryEndpoint checks that the node tells load balancers that it accepts writes.
+func requirePrimaryEndpoint(t *testing.T, n *lab.Node) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.HTTPAddress()+"/primary", nil)
 	must(t, err)
@@ -82,7 +82,7 @@ func takesWrites(t *testing.T, n *lab.Node) {
 	}
 }
 
-// consensusState is what a node has of the group's.
+// consensusState is a node's copy of the Raft state.
 type consensusState struct {
 	History []string
 	Lease   struct {
@@ -92,7 +92,7 @@ type consensusState struct {
 	}
 }
 
-func agreedAt(ctx context.Context, n *lab.Node) (a consensusState, err error) {
+func readConsensusState(ctx context.Context, n *lab.Node) (a consensusState, err error) {
 	history, err := n.History(ctx)
 	if err != nil {
 		return a, err
@@ -103,25 +103,25 @@ func agreedAt(ctx context.Context, n *lab.Node) (a consensusState, err error) {
 	return a, n.Ask(ctx, &a.Lease, "lease")
 }
 
-// allHave waits until all nodes have what the first one has now, and returns that.
-func allHave(t *testing.T, c *lab.Cluster, want *consensusState) *consensusState {
+// awaitSameConsensusState waits until all nodes have the state that the first one has now, and returns it.
+func awaitSameConsensusState(t *testing.T, c *lab.Cluster, want *consensusState) *consensusState {
 	t.Helper()
 	if want == nil {
-		a, err := agreedAt(t.Context(), c.Node(2))
+		a, err := readConsensusState(t.Context(), c.Node(2))
 		must(t, err)
 		want = &a
 	}
 	for _, n := range c.Nodes {
 		must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to have what was agreed on", func(ctx context.Context) (bool, string) {
-			got, err := agreedAt(ctx, n)
+			got, err := readConsensusState(ctx, n)
 			return err == nil && reflect.DeepEqual(&got, want), fmt.Sprintf("%+v, %v; want %+v", got, err, want)
 		}))
 	}
 	return want
 }
 
-// hasChangedOver reads the sidecars' logs.
-func hasChangedOver(t *testing.T, c *lab.Cluster) bool {
+// hasMigratedFormat reports whether the sidecars have logged the migration of the Raft format.
+func hasMigratedFormat(t *testing.T, c *lab.Cluster) bool {
 	t.Helper()
 	return slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
 		log, err := os.ReadFile(n.SidecarLog())
@@ -130,94 +130,94 @@ func hasChangedOver(t *testing.T, c *lab.Cluster) bool {
 	})
 }
 
-func awaitChangeOver(t *testing.T, c *lab.Cluster) {
+func awaitFormatMigration(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	must(t, lab.WaitFor(t.Context(), time.Minute, "the change-over", func(context.Context) (bool, string) { return hasChangedOver(t, c), "no sidecar has logged it" }))
+	must(t, lab.WaitFor(t.Context(), time.Minute, "the change-over", func(context.Context) (bool, string) { return hasMigratedFormat(t, c), "no sidecar has logged it" }))
 }
 
-// TestUpgradeUnderRebuilds: a group of 9dedbcf is updated node by node, each time while another
-// copies. One goes back before the change-over, which comes in the middle of a
-// rebuild; after it the primary's does, and a replica's.
+// TestUpgradeUnderRebuilds upgrades a cluster of release 9dedbcf node by node, each while another one clones. One node
+// is downgraded before the Raft format is migrated, which happens during a rebuild. Afterwards the primary and a
+// replica are downgraded.
 func TestUpgradeUnderRebuilds(t *testing.T) {
-	before := released(t, "9dedbcf")
+	before := buildRelease(t, "9dedbcf")
 	onEngines(t, func(t *testing.T, engine string) {
 		c := upWith(t, lab.Options{Engine: engine, Binary: before, Set: map[string]string{"policy.cooldown": "1s", "donor.max_rate": "4MiB"}})
-		stopLoad := underLoad(t, c)
+		stopLoad := startLoad(t, c)
 		db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
-		cli(t, db1, 0, "pause", "--node", "db1", "--reason", "racks")
-		cli(t, db1, 0, "config", "set", "scan.max_rate=77MiB")
+		requireExitCode(t, db1, 0, "pause", "--node", "db1", "--reason", "racks")
+		requireExitCode(t, db1, 0, "config", "set", "scan.max_rate=77MiB")
 		count := map[*lab.Node]int{}
 		rebuild := func(n, from *lab.Node, meanwhile func()) {
 			t.Helper()
-			together(t, c)
+			awaitMembership(t, c)
 			must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to begin", func(ctx context.Context) (bool, string) {
 				out, said, code, err := n.Resilver(ctx, "rebuild", "--from", from.Name)
 				return err == nil && code == 0, out + said
 			}))
-			copying(t, n)
+			awaitCloneProgress(t, n)
 			meanwhile()
 			if self, err := n.Self(t.Context()); err != nil || self.Rebuild == nil {
 				t.Fatalf("the rebuild has ended too soon to show anything: %v", err)
 			}
 			count[n]++
-			healed(t, n, count[n])
-			allHave(t, c, nil)
+			awaitHealed(t, n, count[n])
+			awaitSameConsensusState(t, c, nil)
 		}
-		rebuild(db2, db3, func() { update(t, db1, binary) })
-		rebuild(db3, db1, func() { update(t, db2, binary) })
-		statusSays(t, db2, "waiting for db3: start or upgrade")
+		rebuild(db2, db3, func() { restartWithBinary(t, db1, binary) })
+		rebuild(db3, db1, func() { restartWithBinary(t, db2, binary) })
+		awaitStatusText(t, db2, "waiting for db3: start or upgrade")
 		renewSupervisor(t, db2)
-		rebuild(db2, db3, func() { update(t, db1, before) })
-		statusSays(t, db2, "waiting for db1, db3")
-		rebuild(db3, db2, func() { update(t, db1, binary) })
-		if hasChangedOver(t, c) {
+		rebuild(db2, db3, func() { restartWithBinary(t, db1, before) })
+		awaitStatusText(t, db2, "waiting for db1, db3")
+		rebuild(db3, db2, func() { restartWithBinary(t, db1, binary) })
+		if hasMigratedFormat(t, c) {
 			t.Fatal("changed over without db3")
 		}
 		rebuild(db2, db1, func() {
-			update(t, db3, binary)
-			awaitChangeOver(t, c)
+			restartWithBinary(t, db3, binary)
+			awaitFormatMigration(t, c)
 		})
 
 		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
-		update(t, db1, before)
-		statusSays(t, db1, "no leader of the group answers; nothing can be rebuilt; reached: db2, db3") // the older release's wording
-		statusSays(t, db2, strings.Replace(says, "db3", "db1", 1))
-		takesWrites(t, db1)
-		update(t, db1, binary)
-		update(t, db3, before)
-		statusSays(t, db2, says)
-		if code, said := resilver(t, db3, "pause", "--reason", "racks"); code == 0 || !strings.Contains(said, says) {
+		restartWithBinary(t, db1, before)
+		awaitStatusText(t, db1, "no leader of the group answers; nothing can be rebuilt; reached: db2, db3") // the older release's wording
+		awaitStatusText(t, db2, strings.Replace(says, "db3", "db1", 1))
+		requirePrimaryEndpoint(t, db1)
+		restartWithBinary(t, db1, binary)
+		restartWithBinary(t, db3, before)
+		awaitStatusText(t, db2, says)
+		if code, said := runResilver(t, db3, "pause", "--reason", "racks"); code == 0 || !strings.Contains(said, says) {
 			t.Errorf("a pause there: %d, %s", code, said)
 		}
-		if code, said := resilver(t, db3, "rebuild"); code == 0 || !strings.Contains(said, "lease") {
+		if code, said := runResilver(t, db3, "rebuild"); code == 0 || !strings.Contains(said, "lease") {
 			t.Errorf("a rebuild there: %d, %s", code, said)
 		}
-		breakIt(t, c, db2, "row-missing")
-		if count[db2]++; healed(t, db2, count[db2]).Donor != db1.Name {
+		injectFault(t, c, db2, "row-missing")
+		if count[db2]++; awaitHealed(t, db2, count[db2]).Donor != db1.Name {
 			t.Error("not copied from the one donor that is left")
 		}
-		update(t, db3, binary)
+		restartWithBinary(t, db3, binary)
 		renewSupervisor(t, db3)
 		rebuild(db3, db2, func() {})
 
-		if a := allHave(t, c, nil); len(a.History) != 7 || len(a.Lease.Pauses) != 1 || a.Lease.Breaker.Open {
+		if a := awaitSameConsensusState(t, c, nil); len(a.History) != 7 || len(a.Lease.Pauses) != 1 || a.Lease.Breaker.Open {
 			t.Errorf("%+v", a)
 		}
-		if _, out := resilver(t, db3, "config", "scan.max_rate"); !strings.Contains(out, "77MiB") {
+		if _, out := runResilver(t, db3, "config", "scan.max_rate"); !strings.Contains(out, "77MiB") {
 			t.Errorf("what was set for all nodes: %s", out)
 		}
 		must(t, c.WaitRecorded(t.Context(), db1, time.Minute))
-		oneAtATime(t, db3)
+		requireNoOverlappingRebuilds(t, db3)
 		stopLoad()
-		equal(t, c)
+		requireEqualData(t, c)
 	})
 }
 
-// laterKeys are those of the lab's configuration that the first releases do not know.
+// laterKeys matches the keys in the lab's configuration that the first releases do not know.
 var laterKeys = regexp.MustCompile(`(?m)^(scan|repair):\n( .*\n)*|^ +former_primary:.*\n`)
 
-// TestUpgradeOfWhatWasStored: all sidecars of a release are stopped, and this one starts on their files.
-func TestUpgradeOfWhatWasStored(t *testing.T) {
+// TestUpgradeOpensStoredState stops all sidecars of an earlier release, and starts this release on their files.
+func TestUpgradeOpensStoredState(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []string{"6f51567", "04993f3"} {
 		t.Run(commit, func(t *testing.T) {
@@ -228,7 +228,7 @@ func TestUpgradeOfWhatWasStored(t *testing.T) {
 					n.Install(next)
 				}
 			}
-			stopAll(released(t, commit))
+			stopAll(buildRelease(t, commit))
 			for _, n := range c.Nodes {
 				must(t, os.RemoveAll(filepath.Join(n.StateDir(), "raft")))
 				must(t, os.Truncate(n.SidecarLog(), 0))
@@ -237,19 +237,19 @@ func TestUpgradeOfWhatWasStored(t *testing.T) {
 				must(t, os.WriteFile(n.Config, laterKeys.ReplaceAll(conf, nil), 0o644))
 				must(t, n.StartSidecar())
 			}
-			breakIt(t, c, c.Node(2), "row-missing")
-			healed(t, c.Node(2), 1)
-			cli(t, c.Node(2), 0, "pause", "--node", "db1", "--reason", "racks")
-			stored := allHave(t, c, nil)
+			injectFault(t, c, c.Node(2), "row-missing")
+			awaitHealed(t, c.Node(2), 1)
+			requireExitCode(t, c.Node(2), 0, "pause", "--node", "db1", "--reason", "racks")
+			stored := awaitSameConsensusState(t, c, nil)
 			stopAll(binary)
 			for _, n := range c.Nodes {
 				must(t, n.StartSidecar())
 			}
-			awaitChangeOver(t, c)
-			allHave(t, c, stored)
-			breakIt(t, c, c.Node(2), "row-missing")
-			healed(t, c.Node(2), 2)
-			equal(t, c)
+			awaitFormatMigration(t, c)
+			awaitSameConsensusState(t, c, stored)
+			injectFault(t, c, c.Node(2), "row-missing")
+			awaitHealed(t, c.Node(2), 2)
+			requireEqualData(t, c)
 		})
 	}
 }

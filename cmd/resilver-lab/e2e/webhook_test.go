@@ -36,30 +36,30 @@ func TestWebhook(t *testing.T) {
 	hook := startWebhookReceiver(r, r.db1, r.db2)
 
 	t.Log(r.command(r.db1, "webhook", "test"))
-	if code, out := resilver(t, r.db3, "webhook", "test"); code != 2 || !strings.Contains(out, "notify.webhook_file") {
+	if code, out := runResilver(t, r.db3, "webhook", "test"); code != 2 || !strings.Contains(out, "notify.webhook_file") {
 		t.Errorf("without a webhook: exit code %d: %s", code, out)
 	}
 
 	r.breakWithPrivateValue(r.db3)
-	healed(t, r.db3, 1)
+	awaitHealed(t, r.db3, 1)
 	hook.await(notify.KindHealed, 1)
 
-	r.whole()
+	r.awaitHealthyCluster()
 	r.command(r.db1, "switch", "db2")
 	hook.await(notify.KindSwitchover, 1)
 
 	// The request for the next switchover hangs while the new primary dies.
-	r.whole()
+	r.awaitHealthyCluster()
 	r.awaitProtected()
 	hook.hanging.Store(true)
-	if code, out := resilver(t, r.db2, "webhook", "test"); code != 1 || !strings.Contains(out, "did not respond") || strings.Contains(out, webhookToken) {
+	if code, out := runResilver(t, r.db2, "webhook", "test"); code != 1 || !strings.Contains(out, "did not respond") || strings.Contains(out, webhookToken) {
 		t.Errorf("with a hanging receiver: exit code %d: %s", code, out)
 	}
-	if _, out := resilver(t, r.db2, "doctor"); !strings.Contains(out, "the last webhook request failed") {
+	if _, out := runResilver(t, r.db2, "doctor"); !strings.Contains(out, "the last webhook request failed") {
 		t.Errorf("doctor does not report the failure: %s", out)
 	}
 	r.command(r.db2, "switch", "db1")
-	r.whole()
+	r.awaitHealthyCluster()
 	r.awaitLease(r.db1)
 	r.awaitProtected()
 	hook.awaitHangingRequest()
@@ -83,16 +83,16 @@ func TestWebhook(t *testing.T) {
 	hook.await(notify.KindFailover, 1)
 
 	// db1 returns with an outdated queue and history, and must repeat none of it.
-	r.restart()
+	r.startStoppedPrograms()
 	r.awaitVerified()
-	r.whole()
+	r.awaitHealthyCluster()
 	r.pause(15 * time.Second)
 
 	r.clients.Stop()
 	must(t, r.db1.StopSidecar(r.ctx))
 	must(t, r.db3.StopSidecar(r.ctx))
 	hook.await(notify.KindNoQuorum, 1)
-	r.restart()
+	r.startStoppedPrograms()
 	hook.await(notify.KindNoQuorum, 2)
 	r.pause(10 * time.Second)
 
@@ -153,7 +153,7 @@ func (r *incidentRun) checkURLIsHidden() {
 		must(r.t, err)
 		shown := string(log)
 		for _, command := range []string{"status -o json", "doctor -o json", "doctor --report", "events", "config"} {
-			_, out := resilver(r.t, n, strings.Fields(command)...)
+			_, out := runResilver(r.t, n, strings.Fields(command)...)
 			shown += out
 		}
 		if strings.Contains(shown, webhookToken) {
@@ -184,7 +184,7 @@ func startWebhookReceiver(r *incidentRun, senders ...*lab.Node) *webhookReceiver
 		must(r.t, n.Set(map[string]string{"notify.webhook_file": file}))
 		must(r.t, n.StopSidecar(r.ctx))
 		must(r.t, n.StartSidecar())
-		r.whole()
+		r.awaitHealthyCluster()
 	}
 	r.awaitLease(r.db1)
 	return hook

@@ -34,10 +34,10 @@ func TestArbiterMariaDB(t *testing.T) {
 
 func arbiterClusterStarts(c *cluster) {
 	c.t.Log("two servers and an arbiter start from empty volumes")
-	c.protected("db1")
+	c.awaitProtected("db1")
 	c.sql("db1", "CREATE DATABASE IF NOT EXISTS shop", "CREATE TABLE "+table+" (id INT PRIMARY KEY AUTO_INCREMENT, n INT)")
-	c.writes("db1")
-	c.says(arbiter, "doctor", "nothing to fix")
+	c.requireWriteReplicates("db1")
+	c.awaitOutput(arbiter, "doctor", "nothing to fix")
 }
 
 func arbiterHoldsNoPassword(c *cluster) {
@@ -67,7 +67,7 @@ func arbiterHoldsNoPassword(c *cluster) {
 func primaryIsKilled(c *cluster) {
 	c.t.Log("the primary's container is killed under writes")
 	acknowledged := c.writeUntilKilled("db1")
-	c.says("db2", "status", "the primary db2 is writable")
+	c.awaitOutput("db2", "status", "the primary db2 is writable")
 	c.sql("db2", "INSERT INTO "+table+" (n) VALUES (0)")
 
 	rows, err := ledger.ParseRows(c.sql("db2", "SELECT id FROM "+table+" WHERE n=1"))
@@ -82,11 +82,11 @@ func primaryIsKilled(c *cluster) {
 	// Rolling back an unacknowledged commit waits for policy.broken_for, so crash recovery gets its own deadline.
 	c.compose("start", "db1")
 	c.eventually("db1 has recovered from the crash", func() error {
-		_, err := c.ask("db1", "SELECT 1")
+		_, err := c.trySQL("db1", "SELECT 1")
 		return err
 	})
-	c.protected("db2")
-	c.writes("db2")
+	c.awaitProtected("db2")
+	c.requireWriteReplicates("db2")
 }
 
 func secretIsRotatedWithArbiter(c *cluster) {
@@ -94,15 +94,15 @@ func secretIsRotatedWithArbiter(c *cluster) {
 	oldAccount := c.sql("db2", account)
 	c.stopsArbiter()
 	c.write("secrets/cluster", madeSecret+"\nnew: "+nextSecret+"\n")
-	c.says("db2", "secret end", "the arbiter arbiter does not respond")
+	c.awaitOutput("db2", "secret end", "the arbiter arbiter does not respond")
 	c.compose("start", arbiter)
-	c.says("db2", "secret end", "the arbiter arbiter has no credential for the new secret")
+	c.awaitOutput("db2", "secret end", "the arbiter arbiter has no credential for the new secret")
 
 	c.t.Log("the secret is rotated while db1 is down, so that the quorum depends on the arbiter")
-	c.says(arbiter, "status -o json", `"quorum": true`)
-	c.stops("db1")
+	c.awaitOutput(arbiter, "status -o json", `"quorum": true`)
+	c.requireCleanStop("db1")
 	c.issueCredential("exec", "-T", "db2")
-	c.says("db2", "status", "a new secret is valid, and the old one is not revoked yet")
+	c.awaitOutput("db2", "status", "a new secret is valid, and the old one is not revoked yet")
 	if said, err := c.resilver("db2", "secret", "end"); err != nil {
 		c.t.Fatalf("secret end: %v\n%s", err, said)
 	}
@@ -112,14 +112,14 @@ func secretIsRotatedWithArbiter(c *cluster) {
 
 	c.write("secrets/cluster", nextSecret+"\n")
 	c.compose("start", "db1")
-	c.protected("db2")
+	c.awaitProtected("db2")
 
 	c.t.Log("the arbiter restarts with its credential for both secrets, after the gossip key has changed")
 	c.stopsArbiter()
-	c.says("db2", "status", "DEGRADED")
+	c.awaitOutput("db2", "status", "DEGRADED")
 	c.compose("start", arbiter)
-	c.protected("db2")
-	c.writes("db2")
+	c.awaitProtected("db2")
+	c.requireWriteReplicates("db2")
 }
 
 func arbiterIsRemovedAndAdded(c *cluster) {
@@ -136,14 +136,14 @@ func arbiterIsRemovedAndAdded(c *cluster) {
 	c.docker("volume", "rm", c.project+"_arbiter-state")
 
 	c.compose("up", "--detach", arbiter)
-	c.logged(c.container(arbiter), "the credential of arbiter is refused by")
+	c.awaitLog(c.container(arbiter), "the credential of arbiter is refused by")
 	if health := c.health(arbiter); health == "healthy" {
 		c.t.Error("the removed arbiter is healthy")
 	}
 
 	c.issueCredential("exec", "-T", "db2")
-	c.protected("db2")
-	c.writes("db2")
+	c.awaitProtected("db2")
+	c.requireWriteReplicates("db2")
 }
 
 // issueCredential runs `resilver secret arbiter` with the given Compose command, as the manual says.
@@ -161,10 +161,10 @@ func (c *cluster) issueCredential(how ...string) {
 	c.write("secrets/arbiter", string(credential))
 }
 
-// protected waits until all three members report a healthy cluster that can fail over without data loss.
-func (c *cluster) protected(primary string) {
+// awaitProtected waits until all three members report a healthy cluster that can fail over without data loss.
+func (c *cluster) awaitProtected(primary string) {
 	c.t.Helper()
-	c.healthy(primary)
+	c.awaitHealthy(primary)
 	c.eventually("the cluster is healthy and failover is ready", func() error {
 		if health := c.health(arbiter); health != "healthy" {
 			return fmt.Errorf("the arbiter's container is %s", health)

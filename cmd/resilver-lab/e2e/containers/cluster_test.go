@@ -20,17 +20,17 @@ import (
 
 const deploy = "../../../../deploy"
 
-// patience is for two cores that run three servers, and copy one of them.
-const patience = 3 * time.Minute
+// waitTimeout allows for three servers and a clone on two cores.
+const waitTimeout = 3 * time.Minute
 
 const (
 	appPassword = "of-the-application"
 	madeSecret  = "9f1c64e07b2a85d3c6e49a10f7b83d52e8a6c1947d05b3fe2c89a47160dbe35f"
 )
 
-// quicker is what a user would put beside compose.yaml to have faults healed sooner, an
-// account for an application, and a socket in a directory that is not the server's.
-const quicker = `services:
+// composeOverride is a user's override file. It heals faults sooner, creates an application account, and puts the
+// socket outside the server's directories.
+const composeOverride = `services:
   db1: &quicker {environment: {RESILVER_POLICY_BROKEN_FOR: 5s, RESILVER_POLICY_COOLDOWN: 1s, RESILVER_POLICY_BUDGET_CLUSTER_PER_HOUR: 20,
     RESILVER_REBUILD_STAGING_DIR: null, MYSQL_USER: app, MYSQL_PASSWORD: ` + appPassword + `}}
   db2: *quicker
@@ -44,9 +44,9 @@ var ordinaryVolumes = strings.NewReplacer(
 	"db1: &quicker {", "db1: {volumes: ['db1:/var/lib/mysql'], tmpfs: ['/run/mysqld:mode=1777,uid=999,gid=999'], <<: &quicker {",
 	appPassword+"}}", appPassword+"}}}",
 	"db2: *quicker", "db2: {<<: *quicker, volumes: ['./data:/var/lib/mysql', './state:/var/lib/resilver']}",
-).Replace(quicker)
+).Replace(composeOverride)
 
-// cluster is a project of compose, in a directory of its own.
+// cluster is a Compose project in its own directory.
 type cluster struct {
 	t        *testing.T
 	dir      string
@@ -58,7 +58,7 @@ type cluster struct {
 	environ  []string
 }
 
-// engine is what differs between the servers' images.
+// engine holds what differs between the servers' images.
 type engine struct {
 	system   string // of testmachine.Image
 	client   string
@@ -96,7 +96,7 @@ CMD ["mysqld"]
 func up(t *testing.T, name, secret string) *cluster {
 	t.Helper()
 	c := newCluster(t, name, secret, "compose.yaml", "db1", "db2", "db3")
-	override := quicker
+	override := composeOverride
 	if c.engine.ordinary {
 		override = ordinaryVolumes
 		c.hostDirectory("data", 0o777)
@@ -155,8 +155,8 @@ func newCluster(t *testing.T, name, secret, composeFile string, dataNodes ...str
 
 func tag(name string) string { return fmt.Sprintf("resilver-test-%s:%d", name, os.Getpid()) }
 
-// build makes the base of a system that has the server in it, and the image of that. The system's
-// packages have made a datadir, which no node must take for its own.
+// build builds a base image with the server, and resilver's image from that. The base contains its package's datadir,
+// which no node may use.
 func (c *cluster) build(name, system string) {
 	c.t.Helper()
 	c.write("base/Dockerfile", "FROM "+system+"\n"+c.engine.recipe+"USER mysql\n") // as some vendors' images end
@@ -223,7 +223,7 @@ func (c *cluster) logs() {
 	}
 }
 
-// container is the id of a node's container, empty where it has none.
+// container returns the id of a node's container, or "" if it has none.
 func (c *cluster) container(node string) string {
 	c.t.Helper()
 	return c.docker("ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+c.project, "--filter", "label=com.docker.compose.service="+node)
@@ -235,7 +235,7 @@ func (c *cluster) health(node string) string {
 	return c.docker("inspect", "--format", "{{.State.Health.Status}}", c.container(node))
 }
 
-// docker runs a command of docker, and returns what it printed.
+// docker runs a docker command and returns its output.
 func (c *cluster) docker(args ...string) string {
 	c.t.Helper()
 	out, err := exec.CommandContext(c.t.Context(), "docker", args...).CombinedOutput()
@@ -245,8 +245,8 @@ func (c *cluster) docker(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// ask has a node's server carry out statements as its root, over the socket.
-func (c *cluster) ask(node string, statements ...string) (string, error) {
+// trySQL runs statements as the server's root, over the socket.
+func (c *cluster) trySQL(node string, statements ...string) (string, error) {
 	cmd := exec.CommandContext(c.t.Context(), "docker", "exec", "--interactive", "--env", "MYSQL_PWD="+c.password, c.container(node),
 		c.engine.client, "--user=root", "--batch", "--skip-column-names")
 	cmd.Stdin = strings.NewReader(strings.Join(statements, ";\n") + ";\n")
@@ -259,18 +259,18 @@ func (c *cluster) ask(node string, statements ...string) (string, error) {
 
 func (c *cluster) sql(node string, statements ...string) string {
 	c.t.Helper()
-	out, err := c.ask(node, statements...)
+	out, err := c.trySQL(node, statements...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	return out
 }
 
-// eventually waits for what a user waits for.
+// eventually retries until the function succeeds.
 func (c *cluster) eventually(what string, ask func() error) {
 	c.t.Helper()
 	began := time.Now()
-	err := retry.Until(c.t.Context(), patience, time.Second, func() (bool, error) {
+	err := retry.Until(c.t.Context(), waitTimeout, time.Second, func() (bool, error) {
 		err := ask()
 		return err == nil, err
 	})

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// fakeDocker prints how it is to build, and has the containers that $CONTAINERS names.
+// fakeDocker prints its build arguments, and lists the containers in $CONTAINERS.
 const fakeDocker = `#!/bin/sh
 case $1 in
 build) echo "$@" ;;
@@ -17,8 +17,8 @@ ps) printf %s "$CONTAINERS" ;;
 esac
 `
 
-// TestProjectKeepsItsName: volumes are found by that, so that a clone which has run must never
-// get another.
+// TestProjectKeepsItsName checks that a checkout that has run never gets another project name, because volumes are
+// named after it.
 func TestProjectKeepsItsName(t *testing.T) {
 	script, err := filepath.Abs("../../../../deploy/container/image.sh")
 	if err != nil {

@@ -24,36 +24,36 @@ const (
 	account = "SELECT HEX(authentication_string) FROM mysql.user WHERE user='resilver_replica'"
 )
 
-func TestSecretMariaDB(t *testing.T) { secrets(t, "mariadb") }
+func TestSecretMariaDB(t *testing.T) { runSecretLifeCycle(t, "mariadb") }
 
-func TestSecretMySQL(t *testing.T) { secrets(t, "mysql") }
+func TestSecretMySQL(t *testing.T) { runSecretLifeCycle(t, "mysql") }
 
-// secrets is the life of a cluster's secret. Each part begins where the one before has ended.
-func secrets(t *testing.T, engine string) {
+// runSecretLifeCycle changes a cluster's secret in several ways. Each part continues from the previous one.
+func runSecretLifeCycle(t *testing.T, engine string) {
 	c := up(t, engine, simpleSecret)
-	for _, part := range []func(*cluster){simpleIsRefused, simpleGoesOn, changedWhileItRuns, primaryWithAnother, accountIsAltered} {
+	for _, part := range []func(*cluster){weakSecretIsRefused, existingWeakSecretKeepsWorking, secretIsRotatedOnline, primaryHasAnotherSecret, accountIsAltered} {
 		if part(c); t.Failed() {
 			return
 		}
 	}
 }
 
-func simpleIsRefused(c *cluster) {
+func weakSecretIsRefused(c *cluster) {
 	c.t.Log("no cluster is begun with a simple secret")
-	c.says("db1", "status", "Raft leader (unrelated to the primary): db")
+	c.awaitOutput("db1", "status", "Raft leader (unrelated to the primary): db")
 	for _, node := range []string{"db1", "db2", "db3"} {
-		c.logged(c.container(node), "cannot create a new cluster with the secret in /run/secrets/cluster")
+		c.awaitLog(c.container(node), "cannot create a new cluster with the secret in /run/secrets/cluster")
 	}
-	c.says("db1", "status", "replace it with the output of `openssl rand -hex 32`, and restart all nodes")
+	c.awaitOutput("db1", "status", "replace it with the output of `openssl rand -hex 32`, and restart all nodes")
 	if made := c.docker("exec", c.container("db1"), "ls", "/var/lib/mysql"); made != "" {
 		c.t.Errorf("data were made: %s", made)
 	}
 	c.restartAll(madeSecret)
 	c.sql("db1", "CREATE DATABASE IF NOT EXISTS shop", "CREATE TABLE "+table+" (id INT PRIMARY KEY AUTO_INCREMENT, n INT)")
-	c.writes("db1")
+	c.requireWriteReplicates("db1")
 }
 
-func simpleGoesOn(c *cluster) {
+func existingWeakSecretKeepsWorking(c *cluster) {
 	c.t.Log("a cluster that has a simple secret goes on, and is told")
 	before := c.sql("db1", account)
 	c.restartAll(simpleSecret)
@@ -63,20 +63,20 @@ func simpleGoesOn(c *cluster) {
 		}
 		return nil
 	})
-	c.writes("db1")
+	c.requireWriteReplicates("db1")
 	for _, command := range []string{"status", "doctor"} {
-		c.says("db2", command, "anyone who can connect to a node could guess it")
+		c.awaitOutput("db2", command, "anyone who can connect to a node could guess it")
 	}
 }
 
-func changedWhileItRuns(c *cluster) {
+func secretIsRotatedOnline(c *cluster) {
 	c.t.Log("the secret is changed under writes, while db3 is off")
 	if said, _ := c.resilver("db1", "node", "remove", "--force", "db4"); !strings.Contains(said, "NOT revoked yet") {
 		c.t.Errorf("node remove says %s", said)
 	}
-	c.stops("db3")
+	c.requireCleanStop("db3")
 	for _, node := range []string{"db1", "db2"} { // db3 may have led, and a primary with a lease does not
-		c.says(node, "status", "Raft leader (unrelated to the primary): db2")
+		c.awaitOutput(node, "status", "Raft leader (unrelated to the primary): db2")
 	}
 	gossipKey := ""
 	c.eventually("the removal has changed the gossip key, to one that the removed node could fetch", func() (err error) {
@@ -91,9 +91,9 @@ func changedWhileItRuns(c *cluster) {
 		c.t.Fatal(err)
 	}
 	started := c.docker("inspect", "--format", "{{.State.StartedAt}}", c.container("db1"), c.container("db2"))
-	served := c.serves("db1", "db2")
+	served := c.watchAvailability("db1", "db2")
 	c.write("secrets/cluster", simpleSecret+"\nnew: "+nextSecret+"\n")
-	c.says("db2", "status", "a new secret is valid, and the old one is not revoked yet")
+	c.awaitOutput("db2", "status", "a new secret is valid, and the old one is not revoked yet")
 	began := time.Now()
 	said, err := c.resilver("db2", "secret", "end")
 	c.t.Logf("after %s: %s", time.Since(began).Round(time.Second), said)
@@ -117,10 +117,10 @@ func changedWhileItRuns(c *cluster) {
 	removed := c.docker("run", "--detach", "--network", c.project+"_default", "--hostname", "db4", "--env", "RESILVER_SECRET="+simpleSecret,
 		"--env", "RESILVER_CLUSTER_NAME=orders", "--env", "RESILVER_CLUSTER_JOIN=db1:7373,db2:7373,db3:7373", c.image)
 	defer c.docker("rm", "--force", "--volumes", removed)
-	c.logged(removed, "the secret of db4, in RESILVER_SECRET, differs from that of db1, db2")
+	c.awaitLog(removed, "the secret of db4, in RESILVER_SECRET, differs from that of db1, db2")
 	c.write("secrets/cluster", nextSecret+"\n")
 	c.compose("start", "db3")
-	c.writes("db1")
+	c.requireWriteReplicates("db1")
 	if said, _ := c.resilver("db1", "node", "list"); strings.Contains(said, "has joined again") {
 		c.t.Errorf("the removed node has joined:\n%s", said)
 	}
@@ -132,10 +132,10 @@ func changedWhileItRuns(c *cluster) {
 	})
 }
 
-func primaryWithAnother(c *cluster) {
+func primaryHasAnotherSecret(c *cluster) {
 	c.t.Log("the primary is restarted with another secret")
 	c.docker("exec", c.container("db2"), "resilver", "config", "set", "policy.failover_after=10m") // it is to stay that
-	c.says("db2", "status", "failover: after 600 s")
+	c.awaitOutput("db2", "status", "failover: after 600 s")
 	accounts := "SELECT user, host, HEX(authentication_string) FROM mysql.user ORDER BY 1, 2"
 	before, file := c.sql("db1", accounts), filepath.Join(c.dir, "secrets/cluster")
 	if err := os.Rename(file, file+".kept"); err != nil { // which the others have mounted
@@ -143,16 +143,16 @@ func primaryWithAnother(c *cluster) {
 	}
 	c.write("secrets/cluster", madeSecret)
 	c.compose("restart", "db1")
-	c.logged(c.container("db1"), "the secret of db1, in /run/secrets/cluster, differs from that of db2, db3")
-	c.says("db1", "status", "differs from that of db2, db3")
-	c.says("db3", "status", "db1 has a different secret and is excluded from the cluster")
-	c.says("db1", "status", "resilver open --no-majority")
+	c.awaitLog(c.container("db1"), "the secret of db1, in /run/secrets/cluster, differs from that of db2, db3")
+	c.awaitOutput("db1", "status", "differs from that of db2, db3")
+	c.awaitOutput("db3", "status", "db1 has a different secret and is excluded from the cluster")
+	c.awaitOutput("db1", "status", "resilver open --no-majority")
 	c.docker("exec", c.container("db1"), "resilver", "open", "--no-majority")
 	c.eventually("db1 takes writes", func() error {
-		_, err := c.ask("db1", "INSERT INTO "+table+" (n) VALUES (0)")
+		_, err := c.trySQL("db1", "INSERT INTO "+table+" (n) VALUES (0)")
 		return err
 	})
-	if c.equal("db1"); c.sql("db1", accounts) != before {
+	if c.awaitEqualRows("db1"); c.sql("db1", accounts) != before {
 		c.t.Error("an account was changed")
 	}
 	if err := os.Rename(file+".kept", file); err != nil {
@@ -164,7 +164,7 @@ func accountIsAltered(c *cluster) {
 	c.t.Log("the replication account is altered at the primary, which is restarted, and lost")
 	c.sql("db1", "ALTER USER resilver_replica IDENTIFIED BY 'Of-an-operator-1'")
 	c.compose("restart", "db1")
-	c.writes("db1")
+	c.requireWriteReplicates("db1")
 	c.sql("db2", append(c.engine.open, "SET sql_log_bin=0", "ALTER USER resilver_replica IDENTIFIED BY 'Of-an-operator-2'", c.engine.close)...)
 	password := c.docker("exec", c.container("db1"), "cat", "/run/resilver/keys/replication.password")
 	c.eventually("the account is the same on all nodes", func() error {
@@ -175,30 +175,30 @@ func accountIsAltered(c *cluster) {
 		}
 		return nil
 	})
-	c.says("db3", "doctor --all", "replication-account")
-	c.says("db3", "doctor", "nothing to fix")
-	c.stops("db1")
+	c.awaitOutput("db3", "doctor --all", "replication-account")
+	c.awaitOutput("db3", "doctor", "nothing to fix")
+	c.requireCleanStop("db1")
 	c.sql("db2", c.engine.promote...)
 	c.docker("exec", c.container("db2"), "resilver", "accept", "--role-only", "db2")
 	c.compose("start", "db1")
-	c.writes("db2")
+	c.requireWriteReplicates("db2")
 }
 
-// restartAll is the way of old to another secret.
+// restartAll changes the secret by restarting all nodes with the new one.
 func (c *cluster) restartAll(secret string) {
 	c.t.Helper()
 	c.compose("stop")
 	c.write("secrets/cluster", secret+"\n")
 	c.compose("start")
-	c.healthy("db1")
+	c.awaitHealthy("db1")
 }
 
-// writes waits until all are healthy, and have a row that the primary is given then.
-func (c *cluster) writes(primary string) {
+// requireWriteReplicates waits until all nodes are healthy, and have a new row from the primary.
+func (c *cluster) requireWriteReplicates(primary string) {
 	c.t.Helper()
-	c.healthy(primary)
+	c.awaitHealthy(primary)
 	c.sql(primary, "INSERT INTO "+table+" (n) VALUES (0)")
-	c.equal(primary)
+	c.awaitEqualRows(primary)
 }
 
 func (c *cluster) resilver(node string, args ...string) (string, error) {
@@ -206,8 +206,8 @@ func (c *cluster) resilver(node string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// says waits until a command on a node prints a text.
-func (c *cluster) says(node, command, text string) {
+// awaitOutput waits until a command on a node prints a text.
+func (c *cluster) awaitOutput(node, command, text string) {
 	c.t.Helper()
 	c.eventually(node+" says "+text, func() error {
 		if said, _ := c.resilver(node, strings.Fields(command)...); !strings.Contains(said, text) {
@@ -217,8 +217,8 @@ func (c *cluster) says(node, command, text string) {
 	})
 }
 
-// logged waits until the log of a container has a text.
-func (c *cluster) logged(container, text string) {
+// awaitLog waits until the log of a container has a text.
+func (c *cluster) awaitLog(container, text string) {
 	c.t.Helper()
 	c.eventually("the log says "+text, func() error {
 		if !strings.Contains(c.docker("logs", container), text) {
@@ -233,26 +233,25 @@ func (c *cluster) gossipKey(node string) string {
 	return c.docker("exec", c.container(node), "sh", "-c", `cat "$(resilver node key)"`)
 }
 
-// asReplica is a statement by the replication account, from one node at the server of another.
+// asReplica returns a command that runs a statement with the replication account, from one node on another's server.
 func (c *cluster) asReplica(from, at, password, statement string) *exec.Cmd {
 	return exec.CommandContext(c.t.Context(), "docker", "exec", "--env", "MYSQL_PWD="+password, c.container(from),
 		c.engine.client, "--host="+at, "--user=resilver_replica", "--skip-reconnect", "--execute", statement)
 }
 
-// serves writes at the primary again and again, until the function that it returns is called. Each
-// row must be taken, and soon be at the replica; both sidecars must have a majority all the time,
-// and the primary be the one for balancers.
-func (c *cluster) serves(primary, replica string) (end func()) {
+// watchAvailability writes to the primary until the returned function is called. Every row must be accepted and soon
+// reach the replica, both sidecars must keep their quorum, and the primary must pass its health check.
+func (c *cluster) watchAvailability(primary, replica string) (end func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var runs sync.WaitGroup
 	runs.Go(func() {
 		rounds, longest := 0, time.Duration(0)
 		for ; retry.Wait(ctx, 100*time.Millisecond) == nil; rounds++ {
-			id, err := c.ask(primary, "INSERT INTO "+table+" (n) VALUES (1)", "SELECT LAST_INSERT_ID()")
+			id, err := c.trySQL(primary, "INSERT INTO "+table+" (n) VALUES (1)", "SELECT LAST_INSERT_ID()")
 			written := time.Now()
 			if err == nil {
 				err = retry.Until(c.t.Context(), stopLimit, 50*time.Millisecond, func() (bool, error) {
-					if got, err := c.ask(replica, "SELECT id FROM "+table+" WHERE id="+id); got != id {
+					if got, err := c.trySQL(replica, "SELECT id FROM "+table+" WHERE id="+id); got != id {
 						return false, errors.Join(errors.New("the replica stands still"), err)
 					}
 					return true, nil

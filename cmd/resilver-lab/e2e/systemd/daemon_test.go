@@ -19,9 +19,9 @@ mysql: {service: {kind: systemd, unit: mariadb.service}}
 donor: {os_user: nobody}
 `
 
-// daemon: `resilver run` is ready in its unit, feeds the watchdog, holds the
-// state directory for itself, and stops when it is told to.
-func daemon(m *machine) {
+// checkDaemon checks that `resilver run` reports readiness, notifies the watchdog, locks the state directory, and stops
+// on request.
+func checkDaemon(m *machine) {
 	m.sh("mkdir -p /etc/resilver && resilver certs init --cluster one --dir /etc/resilver && resilver certs issue --cluster one --dir /etc/resilver --node db1 --host 127.0.0.1")
 	m.must(m.Write(m.t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
 	// The time of the watchdog is shorter than what probe.interval allows.
@@ -34,7 +34,7 @@ func daemon(m *machine) {
 	}
 	m.sh("resilver status")
 	pid := m.show(unit, "MainPID")
-	m.stays("resilver.service", "active", time.Second)
+	m.requireStaysIn("resilver.service", "active", time.Second)
 	// A hang is noticed and cured.
 	m.sh("kill -STOP $(systemctl show --value --property MainPID resilver.service)")
 	m.wait("the watchdog bit", func() bool { return m.show("resilver.service", "NRestarts") == "1" })

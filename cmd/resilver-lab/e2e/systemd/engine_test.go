@@ -4,20 +4,20 @@ package systemd
 
 import "fmt"
 
-// engine is what differs between the servers that machines have.
+// engine holds what differs between the database servers of the machines.
 type engine struct {
 	unit, client, admin string
-	// file is an option file that counts more than those of its package.
+	// file is an option file that overrides those of the package.
 	file string
-	// options are those without which it does not replicate, by its server_id.
+	// options returns the options that replication needs, for a server_id.
 	options string
 	// follow makes it a replica of an address, with a password.
 	follow string
-	// byPosition makes it follow without GTIDs.
+	// byPosition makes it replicate without GTIDs.
 	byPosition string
 	// open lets an administrator write to a replica.
 	open []string
-	// bulk fills a table with so many rows of 1000 bytes.
+	// bulk fills a table with the given number of rows of 1000 bytes.
 	bulk []string
 	// position is where the primary is, and reached waits until a replica is there.
 	position, reached string
@@ -50,7 +50,7 @@ var (
 	}
 )
 
-// sql runs statements on the machine as its root.
+// sql runs statements as the server's root.
 func (m *machine) sql(text string) string {
 	m.t.Helper()
 	return m.sh(fmt.Sprintf("%s --batch --skip-column-names -e %q", m.engine.client, text))

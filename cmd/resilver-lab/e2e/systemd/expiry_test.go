@@ -63,7 +63,7 @@ func (p *procedures) setCAValidity(validity time.Duration) {
 	p.must(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
 }
 
-// recoversFromExpiredPasswords: `resilver install` makes accounts usable that a password policy has expired.
+// recoversFromExpiredPasswords checks that `resilver install` makes accounts usable that a password policy has expired.
 func (p *procedures) recoversFromExpiredPasswords() {
 	p.t.Helper()
 	host := p.db1.sql("SELECT Host FROM mysql.user WHERE User='resilver_replica'")

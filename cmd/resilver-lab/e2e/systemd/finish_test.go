@@ -14,17 +14,17 @@ import (
 	"resilver/watchdog/state"
 )
 
-// half brings the machine to where a rebuild stands at a step: two datadirs
-// that say which they are, the marker, and a journal. The server is ended.
-func (m *machine) half(step state.Step, done bool) {
+// fakeInterruptedRebuild creates the state of a rebuild at a step: two labelled datadirs, the marker and a journal. It
+// stops the server.
+func (m *machine) fakeInterruptedRebuild(step state.Step, done bool) {
 	m.t.Helper()
 	m.sql("CREATE DATABASE IF NOT EXISTS t; CREATE OR REPLACE TABLE t.w (w TEXT) ENGINE=InnoDB; INSERT INTO t.w VALUES ('copy')")
-	m.drives("shutdown")
+	m.runDriver("shutdown")
 	m.sh(fmt.Sprintf("rm -rf %[1]s && install -d -o mysql -g mysql %[1]s && cp -a %[2]s %[1]s/new", staging, live))
-	m.drives("start")
-	m.answers()
+	m.runDriver("start")
+	m.awaitServer()
 	m.sql("UPDATE t.w SET w = 'old'")
-	m.drives("kill")
+	m.runDriver("kill")
 	m.mark(live)
 	j := journal.Journal{Version: 1, Step: step, Done: done, CopyInfo: journal.CopyInfo{Staged: m.ref(staging + "/new"), Record: model.Record{ID: "r1", Node: "db1", Started: state.StampOf(time.Now())}, OldServer: journal.OldServer{Live: m.ref(live)}}}
 	j.DatadirInfo = datadir.Dir{Ref: j.Live}
@@ -58,89 +58,88 @@ func (m *machine) journal() journal.Journal {
 	return j
 }
 
-// settled ends the rebuild of half.
-func (m *machine) settled() {
+// removeFakeRebuild cleans up after fakeInterruptedRebuild.
+func (m *machine) removeFakeRebuild() {
 	m.t.Helper()
 	m.sh(fmt.Sprintf("rm -rf %s/journal.json %s %s/%s", stateDir, staging, live, datadir.MarkerName))
 }
 
-// reboots: the power goes away between `stop` and `swap`, and the server comes
-// up by itself on the finished new data (B4, P33). TestHeal cuts it elsewhere.
-func reboots(m *machine) {
-	m.half(state.StepStop, true)
+// checkRebootDuringSwap cuts the power between `stop` and `swap`. The server must start automatically on the new data.
+// TestHeal cuts the power at other points.
+func checkRebootDuringSwap(m *machine) {
+	m.fakeInterruptedRebuild(state.StepStop, true)
 	m.sh("sync")
 	m.must(m.Cut(m.t.Context()))
 	m.must(m.Boot(m.t.Context()))
-	m.answers()
+	m.awaitServer()
 	if got := m.sql("SELECT w FROM t.w"); got != "copy" {
 		m.t.Errorf("the server came up with the %s data", got)
 	}
 	if j := m.journal(); j.Step != state.StepStart || j.Done {
 		m.t.Errorf("the journal stands in %s", j.Step)
 	}
-	m.settled()
+	m.removeFakeRebuild()
 	m.finishBeforeStart()
 	m.finishFails()
 }
 
-// finishBeforeStart: without a reboot, too, a start completes the swap where
-// no sidecar is there to do it, and leaves it to one that is.
+// finishBeforeStart checks that starting mysqld completes the swap if no sidecar runs, also without a reboot, and
+// leaves it to a sidecar that does.
 func (m *machine) finishBeforeStart() {
-	m.half(state.StepSwap, false)
+	m.fakeInterruptedRebuild(state.StepSwap, false)
 	m.sh("systemd-run --unit=sidecar driver lock")
 	m.wait("the sidecar has its lock", func() bool { _, code := m.try("flock -n " + stateDir + "/lock true"); return code != 0 })
 	if out, code := m.try("systemctl start " + unit); code == 0 || !strings.Contains(out, "dependency") {
 		m.t.Errorf("started beside the sidecar that swaps: %d %s", code, out)
 	}
-	if r := m.drive("start"); r.Error == "" || m.show(unit, "ActiveState") == "active" {
+	if r := m.tryDriver("start"); r.Error == "" || m.show(unit, "ActiveState") == "active" {
 		m.t.Errorf("our own start: %q", r.Error)
 	}
 	if got := m.journal(); got.Step != state.StepSwap {
 		m.t.Errorf("the journal stands in %s", got.Step)
 	}
 	m.sh("systemctl stop sidecar; systemctl start " + unit)
-	m.answers()
+	m.awaitServer()
 	if got := m.sql("SELECT w FROM t.w"); got != "copy" {
 		m.t.Errorf("the server came up with the %s data", got)
 	}
-	m.settled()
+	m.removeFakeRebuild()
 }
 
-// finishFails: with the copy gone nothing is started.
+// finishFails checks that mysqld does not start if the clone is missing.
 func (m *machine) finishFails() {
-	m.half(state.StepSwap, false)
+	m.fakeInterruptedRebuild(state.StepSwap, false)
 	m.sh("mv " + staging + " " + staging + ".gone")
 	if _, code := m.try("systemctl start " + unit); code == 0 {
 		m.t.Error("started although the swap cannot be finished")
 	}
-	m.stays(unit, down, time.Second)
-	m.settled()
-	m.drives("start")
-	m.answers()
+	m.requireStaysIn(unit, stoppedStates, time.Second)
+	m.removeFakeRebuild()
+	m.runDriver("start")
+	m.awaitServer()
 }
 
-// guardRefuses: ExecCondition makes a refused start look like a success; only
-// the unit's state tells (R26).
-func guardRefuses(m *machine) {
+// checkStartGuardRefusal reads the unit's state, because ExecCondition makes a refused start look like a success.
+func checkStartGuardRefusal(m *machine) {
 	// finish would complete the swap: here it is not installed.
 	m.sh("systemctl disable resilver-finish.service")
 	defer m.sh("systemctl enable resilver-finish.service")
-	m.half(state.StepSwap, false)
+	m.fakeInterruptedRebuild(state.StepSwap, false)
 	out, code := m.try("systemctl start " + unit)
 	if code != 0 {
 		m.t.Errorf("systemctl start: %d %s", code, out)
 	}
-	r := m.drive("start")
+	r := m.tryDriver("start")
 	if !r.Refused {
 		m.t.Errorf("our own start: %q", r.Error)
 	}
-	if st := m.drives("status").Status; st.Running || st.StartRefusal == "" || st.GaveUp {
+	if st := m.runDriver("status").Status; st.Running || st.StartRefusal == "" || st.GaveUp {
 		m.t.Errorf("refused, the server is %+v", st)
 	}
 	if got := m.show(unit, "ActiveState"); got != "inactive" {
 		m.t.Errorf("the unit is %s", got)
 	}
-	if r := m.drives("person"); r.Person != "" {
+	if r := m.runDriver("person"); r.Person != "" {
 		m.t.Errorf("our own guard is taken for a person: %s", r.Person)
 	}
 	if out := m.sh("journalctl --no-pager --unit " + unit + " --lines 20"); !strings.Contains(out, "mysqld must not start until the sidecar has finished it") {
@@ -153,12 +152,12 @@ func guardRefuses(m *machine) {
 			m.t.Errorf("a client is not refused: %d %s", code, out)
 		}
 	}
-	m.settled()
-	m.drives("start")
-	m.answers()
+	m.removeFakeRebuild()
+	m.runDriver("start")
+	m.awaitServer()
 	if got := m.show("mariadb.socket", "ActiveState"); got != "active" {
 		m.t.Errorf("the socket is %s", got)
 	}
 	m.sh("systemctl stop mariadb.socket mariadb.service; systemctl start " + unit)
-	m.answers()
+	m.awaitServer()
 }

@@ -21,9 +21,9 @@ func (f *fleet) startLoad() *ledger.Writer {
 	return l
 }
 
-// equal stops the writes for a moment and compares every table of the
-// application by checksum; every acknowledged row is on every node.
-func (f *fleet) equal(l *ledger.Writer) {
+// requireEqualData pauses the writes, and compares the application's tables by checksum. Every acknowledged row must be
+// on every node.
+func (f *fleet) requireEqualData(l *ledger.Writer) {
 	f.t.Helper()
 	ctx := f.t.Context()
 	lock, err := f.db[0].Conn(ctx)

@@ -11,8 +11,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-// nodeStatus and the others are what `resilver` prints as JSON, as far as it
-// is looked at here.
+// These types are the parts of resilver's JSON output that the tests read.
 type (
 	nodeStatus   struct{ Name, Role, Health string }
 	statusResult struct {
@@ -25,8 +24,8 @@ type (
 	}
 )
 
-// ask reads what a command of the sidecar prints; false where it does not answer.
-func ask[T any](m *machine, command string) (T, bool) {
+// queryJSON decodes the output of a resilver command. It returns false if the sidecar does not respond.
+func queryJSON[T any](m *machine, command string) (T, bool) {
 	m.t.Helper()
 	var r T
 	out, code := m.try("resilver " + command + " -o json 2>/dev/null")
@@ -39,14 +38,14 @@ func ask[T any](m *machine, command string) (T, bool) {
 
 func status(m *machine) statusResult {
 	m.t.Helper()
-	s, _ := ask[statusResult](m, "status")
+	s, _ := queryJSON[statusResult](m, "status")
 	return s
 }
 
-// records are the ended rebuilds of a node, newest first.
-func records(m *machine) []model.Record {
+// endedRebuilds returns a node's finished rebuilds, newest first.
+func endedRebuilds(m *machine) []model.Record {
 	m.t.Helper()
-	all, _ := ask[[]model.Record](m, "history")
+	all, _ := queryJSON[[]model.Record](m, "history")
 	var out []model.Record
 	for _, r := range all {
 		if r.Node == m.name && !r.Ended.IsZero() && !r.CopyPending {
@@ -56,13 +55,12 @@ func records(m *machine) []model.Record {
 	return out
 }
 
-// refused waits until the plan has a guard, any where none is named, that fails
-// for a reason.
-func refused(m *machine, guard, reason string) {
+// awaitRefusal waits until a guard in the plan fails for this reason. An empty name matches any guard.
+func awaitRefusal(m *machine, guard, reason string) {
 	m.t.Helper()
 	var last planResult
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		if p, ok := ask[planResult](m, "plan"); ok {
+		if p, ok := queryJSON[planResult](m, "plan"); ok {
 			last = p
 		}
 		for _, g := range last.Guards {
@@ -74,12 +72,12 @@ func refused(m *machine, guard, reason string) {
 	m.t.Fatalf("guard %s does not refuse for %q: %+v", guard, reason, last)
 }
 
-// healed waits until the newest rebuild of a node has healed it; earlier ones
-// since may have been cancelled, not failed.
-func (f *fleet) healed(m *machine, before int) model.Record {
+// awaitHealed waits until the node's newest rebuild has healed it. Other new rebuilds may have been cancelled, but must
+// not have failed.
+func (f *fleet) awaitHealed(m *machine, before int) model.Record {
 	m.t.Helper()
 	for deadline := time.Now().Add(4 * time.Minute); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
-		all := records(m)
+		all := endedRebuilds(m)
 		if len(all) <= before {
 			continue
 		}
@@ -94,14 +92,13 @@ func (f *fleet) healed(m *machine, before int) model.Record {
 			return r
 		}
 	}
-	p, _ := ask[planResult](m, "plan")
-	m.t.Fatalf("%s has not healed within 4 minutes: %+v; its plan: %+v", m.name, records(m), p)
+	p, _ := queryJSON[planResult](m, "plan")
+	m.t.Fatalf("%s has not healed within 4 minutes: %+v; its plan: %+v", m.name, endedRebuilds(m), p)
 	return model.Record{}
 }
 
-// breaks makes a row of a replica go missing behind replication's back, and
-// waits until its applier has stopped over it.
-func (f *fleet) breaks(node int) {
+// breakReplica deletes a row directly on a replica, and waits until its applier has stopped on that.
+func (f *fleet) breakReplica(node int) {
 	f.t.Helper()
 	m := f.nodes[node]
 	result, err := f.db[0].ExecContext(f.t.Context(), "INSERT INTO app.faults (note) VALUES ('new')")
@@ -132,16 +129,16 @@ func (f *fleet) breaks(node int) {
 	})
 }
 
-// copying waits until a copy is under way on a machine.
-func (m *machine) copying() {
+// awaitCloning waits until a clone is in progress.
+func (m *machine) awaitCloning() {
 	m.t.Helper()
 	m.sh(`for i in $(seq 1200); do
 if grep -q '"step": *"stage"' ` + stateDir + `/journal.json 2>/dev/null && test $(du -s --block-size=1M ` + m.staging + `/new | cut -f1) -gt 1; then exit; fi
 sleep 0.05; done; echo no copy is made; exit 1`)
 }
 
-// tools are the processes of a copy that run on a machine.
-func (m *machine) tools() string {
+// cloneProcesses lists the running processes that belong to a clone.
+func (m *machine) cloneProcesses() string {
 	m.t.Helper()
 	out := m.sh(`ps -e -o comm= -o args= | grep -E '^(mbstream|mariadb-backup|mariabackup)|mysql\.resilver/' | grep -v grep || true`)
 	return out

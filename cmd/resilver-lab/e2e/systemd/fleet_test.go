@@ -22,24 +22,24 @@ import (
 	"resilver/config/quote"
 )
 
-// fleet is a primary, db1, and two replicas: stock machines that replicate, to
-// which resilver comes as docs/install.md and deploy/systemd say.
+// fleet is a primary, db1, and two replicas on stock machines, on which resilver is installed as docs/install.md and
+// deploy/systemd describe.
 type fleet struct {
 	t      *testing.T
 	suite  string // the release of Debian
 	engine engine
 	net    *testmachine.Network
 	nodes  []*machine
-	db     []*sql.DB // their servers, over the network, as somebody who may do all
+	db     []*sql.DB // network connections with all privileges
 	names  []string
-	pass   string // of every account with a password here
-	// authority is where setup was run, by the programs in bin.
+	pass   string // the password of every account
+	// authority is the CA directory that setup created; bin has the binaries.
 	authority, bin string
 }
 
-// quick is what is quicker here than by default, and the donor's limit, which
-// makes a copy last a few seconds. A row that is lost is to cost one.
-var quick = map[string]any{
+// fastSettings shorten the policy's delays, throttle the donor so that a clone lasts a few seconds, and make a lost row
+// cause a clone.
+var fastSettings = map[string]any{
 	"lease": map[string]any{"ttl": "20s"},
 	"policy": map[string]any{"mode": "heal", "broken_for": "3s", "cooldown": "1s", "systemic_window": "10s", "errant_confirm": "2s",
 		"budget": map[string]any{"node_per_day": 100, "cluster_per_hour": 100}},
@@ -48,7 +48,7 @@ var quick = map[string]any{
 	"log":    map[string]any{"level": "debug"},
 }
 
-// newFleet is one that replicates, and knows nothing of resilver.
+// newFleet returns a fleet that replicates, without resilver.
 func newFleet(t *testing.T, suite string, e engine) *fleet {
 	t.Helper()
 	image, err := testmachine.Image(t.Context(), suite, t.Logf)
@@ -56,7 +56,7 @@ func newFleet(t *testing.T, suite string, e engine) *fleet {
 		t.Fatal(err)
 	}
 	f := &fleet{t: t, suite: suite, engine: e, names: []string{"db1", "db2", "db3"}, pass: rand.Text()}
-	if f.net, err = testmachine.NewNetwork(t.Context(), slices.Concat(f.names, later)...); err != nil {
+	if f.net, err = testmachine.NewNetwork(t.Context(), slices.Concat(f.names, spareMachines)...); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -78,22 +78,22 @@ func newFleet(t *testing.T, suite string, e engine) *fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.servers()
+	f.configureServers()
 	f.replicate()
 	return f
 }
 
-// byHand installs resilver as the manual tells those who do it by hand.
-func (f *fleet) byHand() {
-	t, bin := f.t, programs(f.t)
+// installManually follows the manual's steps for a manual installation.
+func (f *fleet) installManually() {
+	t, bin := f.t, buildPrograms(f.t)
 	t.Helper()
 	for _, m := range f.nodes {
-		m.supply(bin)
+		m.copyPrograms(bin)
 	}
-	r := readRecipe(t)
-	f.options(r)
-	f.accounts(r)
-	ca := f.certificates(r, bin)
+	r := readManualCommands(t)
+	f.addServerOptions(r)
+	f.createAccounts(r)
+	ca := f.createCertificates(r, bin)
 	for i := range f.nodes {
 		f.configure(r, i, ca)
 	}
@@ -101,21 +101,20 @@ func (f *fleet) byHand() {
 		m.sh("cd /root/systemd && " + r.block(t, "install -Dm644"))
 		m.sh(r.block(t, "enable --now"))
 	}
-	f.together()
+	f.awaitMembership()
 }
 
-func (f *fleet) in(t *testing.T) *fleet {
+func (f *fleet) forSubtest(t *testing.T) *fleet {
 	g := *f
 	g.t, g.nodes = t, nil
 	for _, m := range f.nodes {
-		g.nodes = append(g.nodes, m.in(t))
+		g.nodes = append(g.nodes, m.forSubtest(t))
 	}
 	return &g
 }
 
-// servers sets up what every server needs that others replicate from, with a
-// binary log by a name of its own.
-func (f *fleet) servers() {
+// configureServers sets the options that a replication source needs, including a name for its binary log.
+func (f *fleet) configureServers() {
 	f.t.Helper()
 	for i, m := range f.nodes {
 		options := fmt.Sprintf(f.engine.options, i+1)
@@ -123,7 +122,7 @@ func (f *fleet) servers() {
 			options += "log_bin=mysql-bin\n"
 		}
 		if i == 1 && f.suite == "trixie" {
-			options += m.moves("/srv/my data/50%h $$ it's")
+			options += m.moveDatadir("/srv/my data/50%h $$ it's")
 		}
 		m.must(m.Write(f.t.Context(), f.engine.file, "644", options))
 		db, err := sql.Open("mysql", fmt.Sprintf("tester:%s@tcp(%s:3306)/?timeout=2s&readTimeout=2m", f.pass, f.net.Address(m.name)))
@@ -134,9 +133,8 @@ func (f *fleet) servers() {
 	f.restart(f.nodes)
 }
 
-// moves moves the datadir of a server to another directory, and returns the option that
-// says so.
-func (m *machine) moves(to string) (option string) {
+// moveDatadir moves the server's datadir, and returns the option that names the new one.
+func (m *machine) moveDatadir(to string) (option string) {
 	m.t.Helper()
 	from := m.live
 	m.live, m.staging = quote.Shell(to+"/mysql"), quote.Shell(to+"/mysql.resilver")
@@ -144,7 +142,7 @@ func (m *machine) moves(to string) (option string) {
 	return "datadir=" + to + "/mysql\n"
 }
 
-// restart restarts servers, all at once: each takes seconds.
+// restart restarts servers in parallel, because each takes seconds.
 func (f *fleet) restart(nodes []*machine) {
 	f.t.Helper()
 	var all errgroup.Group
@@ -153,12 +151,12 @@ func (f *fleet) restart(nodes []*machine) {
 	}
 	f.must(all.Wait())
 	for _, m := range nodes {
-		m.answers()
+		m.awaitServer()
 	}
 }
 
-// certificates are made on the machine that runs the test.
-func (f *fleet) certificates(r recipe, bin string) (ca string) {
+// createCertificates runs on the test's own host.
+func (f *fleet) createCertificates(r manualCommands, bin string) (ca string) {
 	f.t.Helper()
 	dir := f.t.TempDir()
 	for line := range strings.Lines(r.block(f.t, "--cluster orders --dir ca --node")) {
@@ -167,7 +165,7 @@ func (f *fleet) certificates(r recipe, bin string) (ca string) {
 			names = f.names
 		}
 		for _, name := range names {
-			cmd := exec.CommandContext(f.t.Context(), "sh", "-ec", f.mine(line, name)) //nolint:gosec // the manual's own line
+			cmd := exec.CommandContext(f.t.Context(), "sh", "-ec", f.substituteNode(line, name)) //nolint:gosec // the manual's own line
 			cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
 			if out, err := cmd.CombinedOutput(); err != nil {
 				f.t.Fatalf("%s: %v\n%s", line, err, out)
@@ -177,37 +175,37 @@ func (f *fleet) certificates(r recipe, bin string) (ca string) {
 	return filepath.Join(dir, "ca")
 }
 
-// mine puts a node's name and address where the manual has those of db2.
-func (f *fleet) mine(text, name string) string {
+// substituteNode replaces db2's name and address in text from the manual with those of a node.
+func (f *fleet) substituteNode(text, name string) string {
 	return strings.NewReplacer("db2.example.net", name+".example.net", "--node db2", "--node "+name, "name: db2", "name: "+name,
 		"/db2.", "/"+name+".", "10.0.0.2", f.net.Address(name)).Replace(text)
 }
 
-func (f *fleet) configure(r recipe, i int, ca string) {
+func (f *fleet) configure(r manualCommands, i int, ca string) {
 	f.t.Helper()
 	m := f.nodes[i]
 	m.sh(r.block(f.t, "useradd"))
 	for _, from := range []string{filepath.Join(ca, m.name) + "/.", filepath.Join(ca, "gossip.key")} {
 		m.must(m.Copy(f.t.Context(), from, "/etc/resilver/"))
 	}
-	f.set(m, quick, r)
+	f.set(m, fastSettings, r)
 	if out := m.sh("resilver check-config /etc/resilver/resilver.yaml 2>&1"); out != "/etc/resilver/resilver.yaml: ok" {
 		f.t.Errorf("the manual's configuration: %s", out)
 	}
 }
 
 // set writes the manual's configuration with changes.
-func (f *fleet) set(m *machine, changes map[string]any, r recipe) {
+func (f *fleet) set(m *machine, changes map[string]any, r manualCommands) {
 	f.t.Helper()
 	conf := map[string]any{}
-	m.must(yaml.Unmarshal([]byte(f.mine(r.block(f.t, "advertise:"), m.name)), &conf))
+	m.must(yaml.Unmarshal([]byte(f.substituteNode(r.block(f.t, "advertise:"), m.name)), &conf))
 	merge(conf, changes)
 	text, err := yaml.Marshal(conf)
 	m.must(err)
 	m.must(m.Write(f.t.Context(), "/etc/resilver/resilver.yaml", "644", string(text)))
 }
 
-// merge lays one YAML mapping over another.
+// merge merges one YAML mapping into another.
 func merge(into, more map[string]any) {
 	for key, value := range more {
 		under, ok := into[key].(map[string]any)
@@ -221,7 +219,7 @@ func merge(into, more map[string]any) {
 	}
 }
 
-// replicate makes data, and lets the replicas follow.
+// replicate creates data, and attaches the replicas.
 func (f *fleet) replicate() {
 	f.t.Helper()
 	primary := f.nodes[0]
@@ -240,9 +238,9 @@ func (f *fleet) replicate() {
 	}
 }
 
-// options adds what the manual asks for to servers that replicate already, the
-// replicas first; nobody stops over it.
-func (f *fleet) options(r recipe) {
+// addServerOptions adds the manual's options to servers that already replicate, the replicas first. Replication must
+// keep running.
+func (f *fleet) addServerOptions(r manualCommands) {
 	f.t.Helper()
 	for i, m := range f.nodes {
 		options := r.block(f.t, "[mariadbd]")
@@ -261,8 +259,8 @@ func (f *fleet) options(r recipe) {
 	}
 }
 
-// accounts makes those of resilver, with one password on every node.
-func (f *fleet) accounts(r recipe) {
+// createAccounts creates resilver's accounts, with the same password on every node.
+func (f *fleet) createAccounts(r manualCommands) {
 	f.t.Helper()
 	primary := f.nodes[0]
 	out := primary.sh(r.block(f.t, "resilver grants --flavor mariadb"))
@@ -290,8 +288,8 @@ func (f *fleet) exec(node int, statements ...string) {
 	}
 }
 
-// together waits until each sidecar knows a leader and everybody's role.
-func (f *fleet) together() {
+// awaitMembership waits until each sidecar knows a leader and every node's role.
+func (f *fleet) awaitMembership() {
 	f.t.Helper()
 	for _, m := range f.nodes {
 		m.wait("the sidecars know each other", func() bool {

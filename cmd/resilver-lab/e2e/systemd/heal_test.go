@@ -13,40 +13,40 @@ import (
 	"resilver/watchdog/state"
 )
 
-// part is one of those that a fleet goes through, each with the load on it.
-type part struct {
+// fleetStep is one stage that a fleet goes through under load.
+type fleetStep struct {
 	name string
 	test func(*fleet, *ledger.Writer)
 }
 
-// TestHeal goes the way of a user who installs by hand, on stock machines under a
-// steady load, and a replica breaks again and again, and heals whatever else happens.
+// TestHeal installs resilver manually on stock machines under steady load. A replica breaks repeatedly, and must heal
+// despite other failures.
 func TestHeal(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "bookworm", mariadb)
-	f.byHand()
+	f.installManually()
 	l := f.startLoad()
-	for _, part := range []part{
-		{"StoppedServerSleeps", sleeps},
-		{"R28NoUpgradeBesideTheNewServer", healsAsShipped},
-		{"PersonAtWorkThenClientsOnTheSocket", personThenSocket},
-		{"SidecarEndsInMidCopy", sidecarEnds},
-		{"PowerCutInStopAndBeforeTheExchange", cutBeforeTheExchange},
-		{"ShutDownAfterTheExchange", shutDown},
-		{"PowerCutAfterTheExchange", cutAfterTheExchange},
+	for _, part := range []fleetStep{
+		{"StoppedServerStaysDown", stoppedServerStaysDown},
+		{"NoDebianUpgradeAfterSwap", healsAsShipped},
+		{"OperatorAtWorkThenSocketClients", operatorThenSocketClients},
+		{"SidecarInterruptedDuringClone", interruptSidecarDuringClone},
+		{"PowerCutBeforeSwap", powerCutBeforeSwap},
+		{"ShutDownAfterSwap", shutDownAfterSwap},
+		{"PowerCutAfterSwap", powerCutAfterSwap},
 		{"DeadServer", deadServer},
-		{"TakenOffTheNode", takenOff},
+		{"ManualUninstall", uninstallManually},
 	} {
-		if !t.Run(part.name, func(t *testing.T) { part.test(f.in(t), l) }) {
+		if !t.Run(part.name, func(t *testing.T) { part.test(f.forSubtest(t), l) }) {
 			return
 		}
 	}
 }
 
-// whole is what every heal must leave behind.
-func (f *fleet) whole(m *machine, r model.Record, old string, l *ledger.Writer) {
+// checkAfterHeal checks the state that every heal must leave.
+func (f *fleet) checkAfterHeal(m *machine, r model.Record, old string, l *ledger.Writer) {
 	m.t.Helper()
-	m.settles()
+	m.awaitSettled()
 	for property, want := range map[string]string{"ActiveState": "active", "Result": "success", "NRestarts": "0"} {
 		if got := m.show(m.engine.unit, property); got != want {
 			m.t.Errorf("after the heal %s of %s is %s", property, m.engine.unit, got)
@@ -68,47 +68,46 @@ func (f *fleet) whole(m *machine, r model.Record, old string, l *ledger.Writer) 
 	if got := m.sh("stat -c '%U:%G %a' " + m.live); got != m.sh("stat -c '%U:%G %a' "+m.staging+"/old/"+r.ID) {
 		m.t.Errorf("the datadir is %s", got)
 	}
-	if out := m.tools(); out != "" {
+	if out := m.cloneProcesses(); out != "" {
 		m.t.Errorf("still running: %s", out)
 	}
 	if got := m.sql("SELECT @@read_only"); got != "1" {
 		m.t.Error("the replica is writable")
 	}
-	f.equal(l)
+	f.requireEqualData(l)
 }
 
-// settles waits until the sidecar has nothing left to do for a rebuild.
-func (m *machine) settles() {
+// awaitSettled waits until the sidecar has finished cleaning up after a rebuild.
+func (m *machine) awaitSettled() {
 	m.t.Helper()
 	m.wait("the rebuild has ended", func() bool { _, code := m.try("test -e " + stateDir + "/journal.json"); return code == 1 })
 }
 
 func (m *machine) inode() string { m.t.Helper(); return m.sh("stat -c %i " + m.live) }
 
-// sleeps: a server that somebody has stopped stays down beside its sidecar,
-// although Debian 12 has its socket active.
-func sleeps(f *fleet, _ *ledger.Writer) {
+// stoppedServerStaysDown checks that the sidecar does not start a server that an operator has stopped, although Debian
+// 12 activates it by socket.
+func stoppedServerStaysDown(f *fleet, _ *ledger.Writer) {
 	m := f.nodes[1]
 	m.sh("systemctl stop " + m.engine.unit)
 	if got := m.show("mariadb.socket", "ActiveState"); got != "active" && f.suite == "bookworm" {
 		m.t.Errorf("the socket is %s: this could not be noticed", got)
 	}
-	refused(m, "", "was stopped")
-	m.stays(m.engine.unit, down, 5*time.Second)
+	awaitRefusal(m, "", "was stopped")
+	m.requireStaysIn(m.engine.unit, stoppedStates, 5*time.Second)
 	m.sh("systemctl start " + m.engine.unit)
-	m.answers()
-	f.together()
+	m.awaitServer()
+	f.awaitMembership()
 }
 
-// deadServer: one whose system tablespace was overwritten does not come up, and
-// is rebuilt when an operator says so.
+// deadServer overwrites the system tablespace so that mysqld cannot start, and rebuilds the node manually.
 func deadServer(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
-	old, began := m.inode(), len(records(m))
+	old, began := m.inode(), len(endedRebuilds(m))
 	m.sh("dd if=/dev/urandom of=" + m.live + "/ibdata1 bs=1M count=4 conv=notrunc 2>&1; kill -9 $(systemctl show --value --property MainPID " + m.engine.unit + ")")
 	// Where the socket is active, systemd starts it again and again.
 	m.wait("its sidecar has noticed", func() bool {
-		p, _ := ask[planResult](m, "plan")
+		p, _ := queryJSON[planResult](m, "plan")
 		return p.Diagnosis.Class == string(state.ClassUnreachable)
 	})
 	// While it does so, nobody can tell whether the server is dead, and a rebuild is refused.
@@ -117,41 +116,41 @@ func deadServer(f *fleet, l *ledger.Writer) {
 		m.t.Log(out)
 		return code == 0
 	})
-	r := f.healed(m, began)
+	r := f.awaitHealed(m, began)
 	if r.Trigger != state.TriggerManual || r.Cause.Class != state.ClassUnreachable {
 		m.t.Errorf("healed by %s, for %+v", r.Trigger, r.Cause)
 	}
-	f.whole(m, r, old, l)
+	f.checkAfterHeal(m, r, old, l)
 }
 
-// takenOff: resilver is taken off a node as the manual says, and neither the
-// server nor its replication notices; the server can be restarted, too.
-func takenOff(f *fleet, l *ledger.Writer) {
+// uninstallManually removes resilver as the manual describes. The server and its replication are unaffected, and it can
+// be restarted.
+func uninstallManually(f *fleet, l *ledger.Writer) {
 	m := f.nodes[2]
 	pid := m.show(unit, "MainPID")
-	m.sh(readRecipe(f.t).block(f.t, "rm /usr/bin/resilver"))
+	m.sh(readManualCommands(f.t).block(f.t, "rm /usr/bin/resilver"))
 	if got := m.show(unit, "MainPID"); got != pid {
 		m.t.Errorf("the server is process %s, it was %s", got, pid)
 	}
-	f.equal(l)
+	f.requireEqualData(l)
 	m.sh("systemctl restart " + unit)
-	m.answers()
-	f.equal(l)
+	m.awaitServer()
+	f.requireEqualData(l)
 }
 
-// healsAsShipped: every file is as deploy/systemd has it. Debian's start script
-// runs an upgrade beside a server whose datadir does not say that it had one.
+// healsAsShipped heals with the unmodified files of deploy/systemd. Debian's start script would run an upgrade if the
+// datadir did not record the last one.
 func healsAsShipped(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	m.sh("rm " + m.live + "/m*_upgrade_info && systemctl restart " + unit)
-	if !m.upgraded() {
+	if !m.ranDebianUpgrade() {
 		m.t.Error("no upgrade was seen where there should be one: this could not be noticed")
 	}
-	m.confined()
-	old, began := m.inode(), len(records(m))
-	f.breaks(1)
-	r := f.healed(m, began)
-	if m.upgraded() {
+	m.requireUnitLimits()
+	old, began := m.inode(), len(endedRebuilds(m))
+	f.breakReplica(1)
+	r := f.awaitHealed(m, began)
+	if m.ranDebianUpgrade() {
 		m.t.Error("Debian's start script has run an upgrade beside the new server")
 	}
 	if r.Trigger != "auto" || r.Method != "mariabackup" || r.Cause.Reason != "row-missing" {
@@ -161,17 +160,17 @@ func healsAsShipped(f *fleet, l *ledger.Writer) {
 		m.t.Errorf("the kernel did not seal the private servers:\n%s", out)
 	}
 	m.sh("ls " + m.live + "/debian-*.flag")
-	f.whole(m, r, old, l)
+	f.checkAfterHeal(m, r, old, l)
 	if got := m.show("resilver.service", "NRestarts"); got != "0" {
 		m.t.Errorf("the sidecar was restarted %s times", got)
 	}
 }
 
-// upgraded says whether Debian's start script has run an upgrade on the server
-// since its start: only that checks tables here.
-func (m *machine) upgraded() bool {
+// ranDebianUpgrade reports whether Debian's start script has run an upgrade since the server started. Nothing else
+// checks tables here.
+func (m *machine) ranDebianUpgrade() bool {
 	m.t.Helper()
-	m.answers()
+	m.awaitServer()
 	m.wait("the start script has ended", func() bool {
 		out := m.sh(`journalctl --no-pager --identifier=/etc/mysql/debian-start --since="$(systemctl show --timestamp=us --value --property ExecMainStartTimestamp ` + unit + `)"`)
 		_, code := m.try("pgrep --full /etc/mysql/debian-star[t]")
@@ -180,8 +179,8 @@ func (m *machine) upgraded() bool {
 	return m.sql("SHOW GLOBAL STATUS LIKE 'Com_check'") != "Com_check\t0"
 }
 
-// confined: the limits that the unit's file states are those of the process.
-func (m *machine) confined() {
+// requireUnitLimits checks that the process has the limits that its unit file sets.
+func (m *machine) requireUnitLimits() {
 	m.t.Helper()
 	if got := m.show("resilver.service", "DropInPaths"); got != "" {
 		m.t.Errorf("the unit is not as shipped: %s", got)

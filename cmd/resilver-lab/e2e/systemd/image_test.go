@@ -8,8 +8,7 @@ import (
 	"resilver/cmd/resilver-lab/testmachine"
 )
 
-// TestImages makes what the machines start from, or finds it made: `make images`
-// runs it alone, ahead of time.
+// TestImages builds the machines' images unless they exist. `make images` runs it ahead of time.
 func TestImages(t *testing.T) {
 	for _, suite := range []string{"bookworm", "trixie", "mysql"} {
 		t.Run(suite, func(t *testing.T) {

@@ -33,7 +33,7 @@ type machine struct {
 	t      *testing.T
 	name   string
 	engine engine
-	// live is the datadir, and staging what resilver has beside it, as a shell reads them.
+	// live is the datadir, and staging the staging area, both quoted for a shell.
 	live, staging string
 }
 
@@ -47,9 +47,8 @@ type result struct {
 	Seconds float64
 }
 
-// programs builds resilver and the driver, without what ties a program to
-// this machine's libraries.
-func programs(t *testing.T) (dir string) {
+// buildPrograms builds resilver and the driver as static binaries.
+func buildPrograms(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	for name, pkg := range map[string]string{"resilver": "resilver/cmd/resilver", "driver": "resilver/cmd/resilver-lab/e2e/systemd/driver"} {
@@ -74,7 +73,7 @@ func newMachine(t *testing.T) *machine {
 		t.Fatal(err)
 	}
 	m := machineOf(t, b, "db1", mariadb)
-	m.supply(programs(t))
+	m.copyPrograms(buildPrograms(t))
 	for _, command := range unitCommands(t) {
 		if strings.HasPrefix(command, "install ") {
 			m.sh("cd /root/systemd && " + command)
@@ -84,7 +83,7 @@ func newMachine(t *testing.T) *machine {
 	return m
 }
 
-// machineOf takes a machine for the time of the test.
+// machineOf wraps a test machine for the duration of the test.
 func machineOf(t *testing.T, b *testmachine.Machine, name string, e engine) *machine {
 	t.Helper()
 	m := &machine{Machine: b, t: t, name: name, engine: e, live: live, staging: staging}
@@ -102,9 +101,8 @@ func machineOf(t *testing.T, b *testmachine.Machine, name string, e engine) *mac
 	return m
 }
 
-// supply copies to the machine what a user would who installs by hand: the programs
-// and deploy/systemd.
-func (m *machine) supply(bin string) {
+// copyPrograms copies what a manual installation needs to the machine: the binaries and deploy/systemd.
+func (m *machine) copyPrograms(bin string) {
 	m.t.Helper()
 	for from, to := range map[string]string{filepath.Join(bin, "resilver"): "/usr/bin/resilver", filepath.Join(bin, "driver"): "/usr/bin/driver", deploy: "/root/systemd"} {
 		m.must(m.Copy(m.t.Context(), from, to))
@@ -118,8 +116,8 @@ func (m *machine) must(err error) {
 	}
 }
 
-// in is the same machine for a test within the test.
-func (m *machine) in(t *testing.T) *machine {
+// forSubtest returns the same machine for a subtest.
+func (m *machine) forSubtest(t *testing.T) *machine {
 	same := *m
 	same.t = t
 	return &same
@@ -144,9 +142,8 @@ func (m *machine) try(line string) (out string, code int) {
 	return strings.TrimSpace(out[:i]), code
 }
 
-// drive lets the driver do some words, one after the other; it stops at the
-// first that fails.
-func (m *machine) drive(words ...string) result {
+// tryDriver runs the driver's commands in order, up to the first that fails.
+func (m *machine) tryDriver(words ...string) result {
 	m.t.Helper()
 	out, err := m.Run(m.t.Context(), "sh", "-c", "driver "+strings.Join(words, " ")+" 2>/run/driver.log || cat /run/driver.log")
 	m.must(err)
@@ -157,10 +154,10 @@ func (m *machine) drive(words ...string) result {
 	return r
 }
 
-// drives is drive where nothing may fail.
-func (m *machine) drives(words ...string) result {
+// runDriver is like tryDriver, but requires success.
+func (m *machine) runDriver(words ...string) result {
 	m.t.Helper()
-	r := m.drive(words...)
+	r := m.tryDriver(words...)
 	if r.Error != "" {
 		m.t.Fatalf("driver %v: %s", words, r.Error)
 	}
@@ -173,8 +170,8 @@ func (m *machine) show(unit, properties string) string {
 	return strings.ReplaceAll(m.sh(fmt.Sprintf("systemctl show --value --property %s %s", properties, unit)), "\n", " ")
 }
 
-// answers waits until the server answers and its unit has come up.
-func (m *machine) answers() {
+// awaitServer waits until the server responds and its unit is active.
+func (m *machine) awaitServer() {
 	m.t.Helper()
 	m.wait("the server answers", func() bool {
 		_, code := m.try(m.engine.admin + " ping")
@@ -191,13 +188,12 @@ func (m *machine) wait(what string, ok func() bool) {
 	}
 }
 
-// down are the states of a unit that was ended: a server that dies of the
-// stop's SIGTERM before it can handle it has ended well.
-const down = "inactive failed"
+// stoppedStates are the states of a stopped unit. "failed" is included, because SIGTERM may kill a server that does not
+// handle it yet.
+const stoppedStates = "inactive failed"
 
-// stays fails where the unit leaves the states within a time that is longer
-// than its RestartSec.
-func (m *machine) stays(unit, states string, d time.Duration) {
+// requireStaysIn fails if the unit leaves these states within d, which must exceed its RestartSec.
+func (m *machine) requireStaysIn(unit, states string, d time.Duration) {
 	m.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if got := m.show(unit, "ActiveState"); !slices.Contains(strings.Fields(states), got) {
@@ -206,9 +202,8 @@ func (m *machine) stays(unit, states string, d time.Duration) {
 	}
 }
 
-// reload replaces the drop-in of the test for the server's unit; an empty one
-// removes it.
-func (m *machine) reload(dropIn string) {
+// setServerDropIn replaces the test's drop-in for the server's unit. Empty text removes it.
+func (m *machine) setServerDropIn(dropIn string) {
 	m.t.Helper()
 	const path = "/etc/systemd/system/mariadb.service.d/test.conf"
 	if dropIn == "" {

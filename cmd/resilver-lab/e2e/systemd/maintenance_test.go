@@ -143,7 +143,8 @@ func (m *maintenance) rollingRestart() {
 	m.settle()
 }
 
-// socketActivatedRestart: the sidecar does not normally connect to a stopping server that has a socket unit.
+// socketActivatedRestart restarts a server that has a socket unit. The sidecar does not normally connect to such a
+// server while it stops.
 func (m *maintenance) socketActivatedRestart() {
 	m.t.Helper()
 	m.replica.sh("systemctl stop mariadb.service; systemctl start mariadb.socket mariadb.service")
@@ -153,7 +154,7 @@ func (m *maintenance) socketActivatedRestart() {
 	m.handsOver("systemctl restart with mariadb.socket", m.systemctl("restart"), nothing)
 }
 
-// stopsWithoutSwitchover: a paused primary keeps its role, and a cluster that is shut down at once recovers.
+// stopsWithoutSwitchover checks that a paused primary keeps its role, and a cluster that is shut down at once recovers.
 func (m *maintenance) stopsWithoutSwitchover() {
 	m.t.Helper()
 	paused := m.primary

@@ -13,8 +13,8 @@ import (
 	"resilver/cmd/resilver-lab/testmachine"
 )
 
-// pack makes the packages of this machine's architecture as a user does.
-func pack(t *testing.T, version string) (deb, rpm string) {
+// buildPackages builds the packages for this machine's architecture, as a user does.
+func buildPackages(t *testing.T, version string) (deb, rpm string) {
 	t.Helper()
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), "make", "-C", "../../../..", "packages", "VERSION="+version, "ARCHS=amd64", "DIST="+dir).CombinedOutput(); err != nil {
@@ -30,8 +30,8 @@ func pack(t *testing.T, version string) (deb, rpm string) {
 	return deb, rpm
 }
 
-// packaged are the files that a package brings for the machine to run.
-var packaged = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service", "/usr/lib/systemd/system/resilver-fence.service", "/usr/lib/systemd/system/resilver-proxysql.service"}
+// packagedFiles are the executable files and units that a package installs.
+var packagedFiles = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service", "/usr/lib/systemd/system/resilver-fence.service", "/usr/lib/systemd/system/resilver-proxysql.service"}
 
 // documentation samples the manual, man pages and completions of both package formats.
 var documentation = []string{
@@ -46,13 +46,13 @@ var documentation = []string{
 	"/usr/share/fish/vendor_completions.d/resilver.fish",
 }
 
-// TestPackage: installing one touches no server and starts nothing; a newer one
-// is taken up by the sidecar itself; one goes only where resilver lets it.
+// TestPackage checks that installing the package touches no server and starts nothing, that a running sidecar switches
+// to an upgraded binary, and that removal needs resilver's consent.
 func TestPackage(t *testing.T) {
 	t.Parallel()
-	first, rpm := pack(t, "v1.2.0")
-	next, _ := pack(t, "v1.2.0-12-gabc1234")
-	t.Run("RPM", func(t *testing.T) { rpmHolds(t, rpm) })
+	first, rpm := buildPackages(t, "v1.2.0")
+	next, _ := buildPackages(t, "v1.2.0-12-gabc1234")
+	t.Run("RPM", func(t *testing.T) { checkRPMContents(t, rpm) })
 	image, err := testmachine.Image(t.Context(), "bookworm", t.Logf)
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestPackage(t *testing.T) {
 	const server = "systemctl show --property MainPID,NRestarts,DropInPaths,NeedDaemonReload mariadb.service mariadb.socket; find /etc/mysql /etc/systemd ! -type d | xargs ls -ld"
 	before := m.sh(server)
 	m.sh("dpkg --install /root/first.deb")
-	m.sh("ls " + strings.Join(packaged, " ") + " /usr/share/doc/resilver/resilver.example.yaml /usr/share/doc/resilver/prometheus/resilver.rules.yml /usr/share/doc/resilver/grafana/resilver.json /usr/share/doc/resilver/NOTICES")
+	m.sh("ls " + strings.Join(packagedFiles, " ") + " /usr/share/doc/resilver/resilver.example.yaml /usr/share/doc/resilver/prometheus/resilver.rules.yml /usr/share/doc/resilver/grafana/resilver.json /usr/share/doc/resilver/NOTICES")
 	m.sh("ls -L /usr/share/zsh/vendor-completions/_resilver " + strings.Join(documentation, " "))
 	m.sh("zgrep -i switchover /usr/share/man/man1/resilver-switch.1.gz")
 	m.sh("bash -c '. /usr/share/bash-completion/completions/resilver && complete -p resilver'")
@@ -99,20 +99,20 @@ func TestPackage(t *testing.T) {
 	if after := m.sh(server); after != before {
 		t.Errorf("the server was\n%s\nand is\n%s", before, after)
 	}
-	removed(m)
+	checkPackageRemoval(m)
 }
 
-// removed: the program takes away what holds the server to it before it goes, and
-// stays where a rebuild is not finished.
-func removed(m *machine) {
+// checkPackageRemoval checks that removal first takes away mysqld's dependency on resilver, and is refused during a
+// rebuild.
+func checkPackageRemoval(m *machine) {
 	m.must(m.Copy(m.t.Context(), deploy+"/mysql.service.d", "/etc/systemd/system/"))
 	m.sh("systemctl enable --now resilver.service; touch /var/lib/resilver/journal.json")
 	if out, code := m.try("dpkg --remove resilver"); code == 0 || !strings.Contains(out, "has an unfinished rebuild") {
 		m.t.Errorf("removed in the middle of a rebuild: %s", out)
 	}
-	m.sh("ls " + strings.Join(packaged, " "))
+	m.sh("ls " + strings.Join(packagedFiles, " "))
 	m.sh("rm /var/lib/resilver/journal.json; dpkg --remove resilver")
-	for _, path := range slices.Concat(packaged, documentation) {
+	for _, path := range slices.Concat(packagedFiles, documentation) {
 		if _, code := m.try("ls " + path); code == 0 {
 			m.t.Errorf("%s is still there", path)
 		}
@@ -121,7 +121,7 @@ func removed(m *machine) {
 		m.t.Errorf("the sidecar is %s", got)
 	}
 	m.sh("ls /etc/resilver/resilver.yaml /var/lib/resilver && systemctl restart " + unit)
-	m.answers()
+	m.awaitServer()
 	m.sh("dpkg --purge resilver")
 	m.sh("rm -r /etc/resilver/ca.key /etc/resilver/db1 && rmdir /etc/resilver") // the authority that was made there stays
 	if left := m.sh("find /etc/resilver " + stateDir + " 2>/dev/null || true"); left != "" {
@@ -129,8 +129,8 @@ func removed(m *machine) {
 	}
 }
 
-// rpmHolds looks into a package that this system cannot install.
-func rpmHolds(t *testing.T, path string) {
+// checkRPMContents inspects the rpm, which this system cannot install.
+func checkRPMContents(t *testing.T, path string) {
 	ask := func(args ...string) string {
 		out, err := exec.CommandContext(t.Context(), "rpm", append([]string{"--query", "--package", path}, args...)...).Output()
 		if err != nil {
@@ -142,7 +142,7 @@ func rpmHolds(t *testing.T, path string) {
 		t.Errorf("it is %s", got)
 	}
 	files, scripts := ask("--list"), ask("--scripts")
-	for _, want := range slices.Concat(packaged, documentation, []string{"/usr/share/zsh/site-functions/_resilver"}) {
+	for _, want := range slices.Concat(packagedFiles, documentation, []string{"/usr/share/zsh/site-functions/_resilver"}) {
 		if !strings.Contains(files, want+"\n") {
 			t.Errorf("it lacks %s:\n%s", want, files)
 		}

@@ -200,7 +200,7 @@ func (s *site) rebuildsAndFailsOver() {
 	s.checkNoLoss(w)
 }
 
-// readsStatusAsUser: a reader needs no group of root's to reach the admin socket.
+// readsStatusAsUser checks that a reader needs no group of root's to reach the admin socket.
 func (s *site) readsStatusAsUser(m *machine) {
 	s.t.Helper()
 	const status = "sudo -u admin resilver status"
@@ -215,7 +215,7 @@ func (s *site) readsStatusAsUser(m *machine) {
 	})
 }
 
-// noticesLostSettings: doctor and restart go by the values of the next start.
+// noticesLostSettings checks that doctor and restart go by the values of the next start.
 func (s *site) noticesLostSettings(m *machine) {
 	s.t.Helper()
 	s.awaitProtection()
@@ -238,7 +238,7 @@ func TestFailedRestartMariaDB(t *testing.T) {
 	survivesFailedRestart(s)
 }
 
-// survivesFailedRestart: another program has the port on db1's external address, which no check can foresee. db2 is
+// survivesFailedRestart lets another program take the port on db1's external address, which no check can foresee. db2 is
 // empty although root's password has left a GTID there.
 func survivesFailedRestart(s *site) {
 	s.arb.sh("systemctl disable --now " + s.engine.unit + " 2>&1")

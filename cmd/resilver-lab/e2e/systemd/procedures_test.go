@@ -30,7 +30,7 @@ type procedures struct {
 	newAddress string // for db1
 }
 
-// followProcedures: none of them causes a failover or loses an acknowledged row. Each builds on the CA directory that
+// followProcedures checks that no procedure causes a failover or loses an acknowledged row. Each builds on the CA directory that
 // the previous one has left.
 func followProcedures(s *site) {
 	s.arb.sh("systemctl disable --now " + s.engine.unit + " 2>&1") // it would only take CPU time
@@ -148,7 +148,7 @@ func (p *procedures) replacesLostCA() {
 	}
 }
 
-// changesReplicationPassword: the primary is a former replica, which has stored the old password, and is not the first
+// changesReplicationPassword uses a primary that is a former replica, has stored the old password, and is not the first
 // node in the list. The switchover afterwards needs the new password on both servers.
 func (p *procedures) changesReplicationPassword() {
 	p.t.Helper()

@@ -10,8 +10,7 @@ import (
 	"resilver/healing/node/service"
 )
 
-// TestSystemd runs one machine through everything; each part leaves the server
-// running.
+// TestSystemd runs all single-machine checks on one machine. Each leaves the server running.
 func TestSystemd(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
@@ -19,31 +18,31 @@ func TestSystemd(t *testing.T) {
 		name string
 		test func(*machine)
 	}{
-		{"Units", units},
-		{"StartsClosed", startsClosed},
-		{"SocketUnit", socketUnit},
-		{"R18KillStaysDownAndNeverMeetsTheStartLimit", killStaysDown},
-		{"Dependents", dependents},
-		{"Shutdown", shutdown},
-		{"Hold", hold},
-		{"OtherProcess", otherProcess},
-		{"Deaths", deaths},
-		{"R26GuardRefuses", guardRefuses},
-		{"Person", person},
-		{"R27Sandbox", sandbox},
-		{"Daemon", daemon},
-		{"RebootInMidSwap", reboots},
+		{"Units", checkUnitFiles},
+		{"StartsReadOnly", checkReadOnlyStart},
+		{"SocketUnit", checkSocketUnit},
+		{"KilledServerStaysDown", checkKilledServerStaysDown},
+		{"Dependents", checkDependentUnits},
+		{"Shutdown", checkShutdown},
+		{"Hold", checkHold},
+		{"OtherProcess", checkOtherUnitsServer},
+		{"ExitReports", checkExitReports},
+		{"StartGuardRefuses", checkStartGuardRefusal},
+		{"OperatorActivity", checkOperatorActivity},
+		{"UnitSandbox", checkUnitSandbox},
+		{"Daemon", checkDaemon},
+		{"RebootDuringSwap", checkRebootDuringSwap},
 	} {
-		if !t.Run(part.name, func(t *testing.T) { part.test(m.in(t)) }) {
+		if !t.Run(part.name, func(t *testing.T) { part.test(m.forSubtest(t)) }) {
 			return
 		}
 	}
 }
 
-// units: the files of deploy/systemd are clean, and in force under the names
-// that the distribution's unit has.
-func units(m *machine) {
-	if r := m.drive("check"); !strings.Contains(r.Error, "start guard") || !strings.Contains(r.Error, "resilver-finish.service") {
+// checkUnitFiles checks that the files of deploy/systemd are valid, and apply under the names of the distribution's
+// unit.
+func checkUnitFiles(m *machine) {
+	if r := m.tryDriver("check"); !strings.Contains(r.Error, "start guard") || !strings.Contains(r.Error, "resilver-finish.service") {
 		m.t.Errorf("nothing is in force yet, and the check says %q", r.Error)
 	}
 	for _, command := range unitCommands(m.t) {
@@ -55,7 +54,7 @@ func units(m *machine) {
 	if out, code := m.try("systemd-analyze verify --man=no resilver.service resilver-finish.service mysql.service"); code != 0 || out != "" {
 		m.t.Errorf("systemd-analyze verify: %d\n%s", code, out)
 	}
-	m.drives("check")
+	m.runDriver("check")
 	for _, name := range []string{"resilver.service", "resilver-finish.service"} {
 		out := m.sh("systemd-analyze security --no-pager " + name + " | tail -1")
 		_, figure, _ := strings.Cut(out, name+": ")
@@ -65,16 +64,16 @@ func units(m *machine) {
 		}
 	}
 	m.sh("systemctl restart " + unit)
-	m.answers()
-	if st := m.drives("status").Status; !st.Running || st.PID == 0 || st.Crashes != 0 || st.StartRefusal != "" || st.StartInhibited || st.GaveUp {
+	m.awaitServer()
+	if st := m.runDriver("status").Status; !st.Running || st.PID == 0 || st.Crashes != 0 || st.StartRefusal != "" || st.StartInhibited || st.GaveUp {
 		m.t.Errorf("a healthy server is %+v", st)
 	}
 }
 
-// startsClosed: the distribution's unit starts a server closed to writers while a rebuild
-// wants that, and by its option files afterwards.
-func startsClosed(m *machine) {
-	if !m.drives("status").Status.SupportsReadOnlyStart {
+// checkReadOnlyStart checks that the distribution's unit starts the server read-only while a rebuild requires that, and
+// by its option files afterwards.
+func checkReadOnlyStart(m *machine) {
+	if !m.runDriver("status").Status.SupportsReadOnlyStart {
 		m.t.Error("the unit is not known to start the server closed")
 	}
 	file := service.ReadOnlyEnvPath(stateDir)
@@ -83,76 +82,74 @@ func startsClosed(m *machine) {
 		{"rm " + file, "0"},
 	} {
 		m.sh(c.command + " && systemctl reset-failed " + unit + " && systemctl restart " + unit)
-		m.answers()
+		m.awaitServer()
 		if got := m.sql("SELECT @@read_only"); got != c.readOnly {
 			m.t.Errorf("read_only is %s after %s", got, c.command)
 		}
 	}
 }
 
-// socketUnit: with the socket active, the server that was ended would be back
-// with the next client (R26).
-func socketUnit(m *machine) {
+// checkSocketUnit checks that the active socket does not restart a stopped server for the next client.
+func checkSocketUnit(m *machine) {
 	m.sh("systemctl stop mariadb.service && systemctl start mariadb.socket mariadb.service")
-	m.answers()
+	m.awaitServer()
 	pid := m.show(unit, "MainPID")
-	m.drives("kill")
+	m.runDriver("kill")
 	if got := m.show("mariadb.socket", "ActiveState"); got != "inactive" {
 		m.t.Errorf("the socket is %s", got)
 	}
 	if _, code := m.try("mariadb-admin ping"); code == 0 {
 		m.t.Error("a client reached a server")
 	}
-	m.stays(unit, down, time.Second)
-	if st := m.drives("status").Status; !st.StartInhibited || st.Running {
+	m.requireStaysIn(unit, stoppedStates, time.Second)
+	if st := m.runDriver("status").Status; !st.StartInhibited || st.Running {
 		m.t.Errorf("the ended server is %+v", st)
 	}
 	// The hold and what was stopped with it outlive the process that did it:
 	// every word is a process of its own here.
-	m.drives("start")
-	m.answers()
+	m.runDriver("start")
+	m.awaitServer()
 	if got := m.show("mariadb.socket", "ActiveState"); got != "active" {
 		m.t.Errorf("the socket is %s after the start", got)
 	}
 	if got := m.show(unit, "MainPID"); got == pid || got == "0" {
 		m.t.Errorf("the process is %s, it was %s", got, pid)
 	}
-	if st := m.drives("status").Status; st.StartInhibited {
+	if st := m.runDriver("status").Status; st.StartInhibited {
 		m.t.Error("still held")
 	}
 	m.sh("systemctl disable --now mariadb.socket; systemctl restart " + unit)
-	m.answers()
+	m.awaitServer()
 }
 
-// killStaysDown: whatever Restart= says, a killed server stays down, and
-// starting it again as often as one likes never meets the start limit.
-func killStaysDown(m *machine) {
-	m.reload("[Unit]\nStartLimitIntervalSec=1h\nStartLimitBurst=5\n[Service]\nRestart=always\nRestartSec=0\n")
-	m.drives("kill")
-	m.stays(unit, down, 2*time.Second)
+// checkKilledServerStaysDown checks that a killed server stays down regardless of Restart=, and that repeated starts
+// never hit the start limit.
+func checkKilledServerStaysDown(m *machine) {
+	m.setServerDropIn("[Unit]\nStartLimitIntervalSec=1h\nStartLimitBurst=5\n[Service]\nRestart=always\nRestartSec=0\n")
+	m.runDriver("kill")
+	m.requireStaysIn(unit, stoppedStates, 2*time.Second)
 	begun := time.Now()
 	const rounds = 9
 	for range rounds {
-		m.drives("start", "kill")
+		m.runDriver("start", "kill")
 	}
 	took := time.Since(begun)
-	m.stays(unit, down, time.Second)
-	m.drives("start")
-	m.answers()
-	kill := m.drives("kill")
-	start := m.drives("start")
+	m.requireStaysIn(unit, stoppedStates, time.Second)
+	m.runDriver("start")
+	m.awaitServer()
+	kill := m.runDriver("kill")
+	start := m.runDriver("start")
 	m.t.Logf("%d rounds in %s; kill %.0f ms, start %.0f ms", rounds, took.Round(time.Millisecond), kill.Seconds*1000, start.Seconds*1000)
-	m.answers()
+	m.awaitServer()
 	if got := m.show(unit, "NRestarts"); got != "0" {
 		m.t.Errorf("systemd restarted it %s times", got)
 	}
-	m.reload("")
+	m.setServerDropIn("")
 }
 
-// dependents: units that need the server's are stopped with it, and run again
-// with it, whoever starts it; one that did not run does not. A sidecar that
-// would be stopped with it says so beforehand.
-func dependents(m *machine) {
+// checkDependentUnits checks that running units that require the server's are stopped and started with it, whoever
+// starts it, and that stopped ones stay stopped. A sidecar that would be stopped with it reports that in advance.
+func checkDependentUnits(m *machine) {
 	const service = "\n[Service]\nExecStart=/bin/sleep infinity\n"
 	for name, needs := range map[string]string{
 		"bound": "BindsTo=" + unit + "\nAfter=" + unit, "requires": "Requires=" + unit, "part": "PartOf=" + unit,
@@ -161,14 +158,14 @@ func dependents(m *machine) {
 		m.must(m.Write(m.t.Context(), "/etc/systemd/system/"+name+".service", "644", "[Unit]\n"+needs+service))
 	}
 	m.sh("systemctl daemon-reload && systemctl start bound requires part further")
-	m.drives("kill")
-	m.stays(unit, down, time.Second)
+	m.runDriver("kill")
+	m.requireStaysIn(unit, stoppedStates, time.Second)
 	running := func(name string) bool { return m.show(name+".service", "ActiveState") == "active" }
 	for _, name := range []string{"bound", "requires", "part", "further"} {
 		m.wait(name+" to be stopped", func() bool { return m.show(name+".service", "ActiveState") == "inactive" })
 	}
-	m.drives("start")
-	m.answers()
+	m.runDriver("start")
+	m.awaitServer()
 	for _, name := range []string{"bound", "requires", "part", "further"} {
 		m.wait(name+" to run again", func() bool { return running(name) })
 	}
@@ -182,39 +179,39 @@ func dependents(m *machine) {
 	m.sh("systemctl daemon-reload")
 }
 
-func shutdown(m *machine) {
-	m.drives("shutdown")
+func checkShutdown(m *machine) {
+	m.runDriver("shutdown")
 	if got := m.show(unit, "ActiveState --property Result"); got != "inactive success" && got != "success inactive" {
 		m.t.Errorf("after a shutdown the unit is %s", got)
 	}
-	if r := m.drives("person"); r.Person != "" {
+	if r := m.runDriver("person"); r.Person != "" {
 		m.t.Errorf("our own stop is taken for a person's: %s", r.Person)
 	}
 	// Nothing runs: ending what is gone is no error, and changes nothing.
-	m.drives("start", "status")
-	m.answers()
+	m.runDriver("start", "status")
+	m.awaitServer()
 }
 
-// hold: a restart that is pending is ended, a running server is left alone.
-func hold(m *machine) {
-	m.drives("hold")
-	m.stays(unit, "active", 500*time.Millisecond)
+// checkHold checks that a hold cancels a pending restart, and leaves a running server alone.
+func checkHold(m *machine) {
+	m.runDriver("hold")
+	m.requireStaysIn(unit, "active", 500*time.Millisecond)
 	m.sh("kill -9 $(systemctl show --value --property MainPID " + unit + ")")
 	m.wait("a restart is pending", func() bool { return m.show(unit, "SubState") == "auto-restart" })
-	m.drives("hold")
+	m.runDriver("hold")
 	if got := m.show(unit, "ActiveState"); got != "inactive" && got != "failed" {
 		m.t.Errorf("held while it waited for its restart, the unit is %s", got)
 	}
-	m.drives("start")
-	m.answers()
+	m.runDriver("start")
+	m.awaitServer()
 }
 
-// otherProcess: a server of another unit is not ended by this one's service.
-func otherProcess(m *machine) {
+// checkOtherUnitsServer checks that the service does not stop a server that belongs to another unit.
+func checkOtherUnitsServer(m *machine) {
 	m.sh("cp -a " + live + " /var/lib/other && install -d -o mysql /run/other")
 	m.sh("systemd-run --unit=other --uid=mysql mariadbd --no-defaults --datadir=/var/lib/other --socket=/run/other/s --pid-file=/run/other/pid --skip-networking")
 	m.wait("the other server answers", func() bool { _, code := m.try("mariadb-admin -S /run/other/s ping"); return code == 0 })
-	r := m.drive("-datadir", "/var/lib/other", "-socket", "/run/other/s", "-pid-file", "/run/other/pid", "kill")
+	r := m.tryDriver("-datadir", "/var/lib/other", "-socket", "/run/other/s", "-pid-file", "/run/other/pid", "kill")
 	if !r.Other {
 		m.t.Errorf("got %q", r.Error)
 	}
@@ -224,37 +221,37 @@ func otherProcess(m *machine) {
 	m.sh("systemctl stop other; rm -r /var/lib/other")
 }
 
-// deaths: what the unit went through is told in the words of a Service.
-func deaths(m *machine) {
+// checkExitReports checks how the Service reports the unit's exits and restarts.
+func checkExitReports(m *machine) {
 	m.sh("kill -9 $(systemctl show --value --property MainPID " + unit + ")")
 	m.wait("a restart is pending", func() bool { return m.show(unit, "SubState") == "auto-restart" })
-	if st := m.drives("status").Status; st.Running || st.Crashes != 1 || st.GaveUp || st.LastExit != "signal: killed" {
+	if st := m.runDriver("status").Status; st.Running || st.Crashes != 1 || st.GaveUp || st.LastExit != "signal: killed" {
 		m.t.Errorf("before the restart: %+v", st)
 	}
 	m.wait("it was restarted", func() bool { return m.show(unit, "ActiveState") == "active" })
-	if st := m.drives("status").Status; !st.Running || st.Crashes != 1 || st.GaveUp {
+	if st := m.runDriver("status").Status; !st.Running || st.Crashes != 1 || st.GaveUp {
 		m.t.Errorf("after the restart: %+v", st)
 	}
 	m.must(m.Write(m.t.Context(), "/etc/mysql/mariadb.conf.d/99-test.cnf", "644", "[mariadbd]\nno_such_option=1\n"))
-	m.drives("kill")
-	m.drive("start") // the process exists for a moment, which may be missed
+	m.runDriver("kill")
+	m.tryDriver("start") // the process exists for a moment, which may be missed
 	m.wait("it gave up", func() bool { return m.show(unit, "ActiveState") == "failed" })
-	if st := m.drives("status").Status; st.Running || !st.GaveUp || st.Crashes != 1 || !strings.HasPrefix(st.LastExit, "exit status ") {
+	if st := m.runDriver("status").Status; st.Running || !st.GaveUp || st.Crashes != 1 || !strings.HasPrefix(st.LastExit, "exit status ") {
 		m.t.Errorf("with an option that it does not know: %+v", st)
 	}
 	m.sh("rm /etc/mysql/mariadb.conf.d/99-test.cnf")
-	m.drives("start")
-	m.answers()
-	if st := m.drives("status").Status; st.Crashes != 0 || st.GaveUp {
+	m.runDriver("start")
+	m.awaitServer()
+	if st := m.runDriver("status").Status; st.Crashes != 0 || st.GaveUp {
 		m.t.Errorf("well again: %+v", st)
 	}
 }
 
-// person: a masked unit, a clean stop and an upgrade are somebody at work.
-func person(m *machine) {
+// checkOperatorActivity checks that a masked unit, a clean stop and a package upgrade count as an operator at work.
+func checkOperatorActivity(m *machine) {
 	says := func(want string) {
 		m.t.Helper()
-		if r := m.drives("person"); want == "" && r.Person != "" || !strings.Contains(r.Person, want) {
+		if r := m.runDriver("person"); want == "" && r.Person != "" || !strings.Contains(r.Person, want) {
 			m.t.Errorf("it says %q, want %q", r.Person, want)
 		}
 	}
@@ -263,7 +260,7 @@ func person(m *machine) {
 	says("was stopped")
 	m.sh("systemctl mask " + unit)
 	says("masked")
-	if r := m.drive("start"); r.Error == "" {
+	if r := m.tryDriver("start"); r.Error == "" {
 		m.t.Error("a masked unit was started")
 	}
 	m.sh("systemctl unmask " + unit)
@@ -271,16 +268,16 @@ func person(m *machine) {
 	m.must(m.Write(m.t.Context(), "/etc/systemd/system/mariadb.service.d/new.conf", "644", "[Service]\nNice=0\n"))
 	says("changed on disk")
 	m.sh("rm /etc/systemd/system/mariadb.service.d/new.conf; systemctl daemon-reload; systemctl start " + unit)
-	m.answers()
+	m.awaitServer()
 	says("")
-	done := m.installs()
+	done := m.startPackageInstall()
 	says("a package manager is running")
 	done()
 	says("")
 }
 
-// installs begins to install a package, which goes on until done.
-func (m *machine) installs() (done func()) {
+// startPackageInstall starts a package installation that lasts until done is called.
+func (m *machine) startPackageInstall() (done func()) {
 	m.t.Helper()
 	m.sh(`mkdir -p /root/p/DEBIAN; cd /root/p
 printf 'Package: slow\nVersion: 1\nArchitecture: all\nMaintainer: a test\nDescription: installs as long as it is let\n' > DEBIAN/control
@@ -294,9 +291,8 @@ chmod 755 DEBIAN/postinst; dpkg-deb --build /root/p /root/slow.deb; systemd-run 
 	}
 }
 
-// sandbox: all of it works under the limits of resilver.service, the exchange
-// of directories among it.
-func sandbox(m *machine) {
+// checkUnitSandbox repeats the operations, including the swap, under the restrictions of resilver.service.
+func checkUnitSandbox(m *machine) {
 	const dropIn = "/etc/systemd/system/resilver.service.d/test.conf"
 	m.must(m.Write(m.t.Context(), dropIn, "644", "[Unit]\nConditionPathExists=\n[Service]\nType=oneshot\nRestart=no\nWatchdogSec=0\nExecStart=\n"+
 		"ExecStart=/usr/bin/driver check prove status kill status start status\nStandardOutput=truncate:/run/driver.json\n"))
@@ -310,5 +306,5 @@ func sandbox(m *machine) {
 		m.t.Errorf("the process is %s, it was %s", got, pid)
 	}
 	m.sh("rm -r /etc/systemd/system/resilver.service.d && systemctl daemon-reload")
-	m.answers()
+	m.awaitServer()
 }

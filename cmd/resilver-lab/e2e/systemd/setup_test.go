@@ -17,59 +17,57 @@ import (
 	"resilver/cmd/resilver-lab/ledger"
 )
 
-// way is how resilver comes to three machines whose servers only replicate.
-type way struct {
+// installMethod is one way to install resilver on three machines whose servers already replicate.
+type installMethod struct {
 	suite  string
 	engine engine
-	// bring brings the program, and returns what it is called there.
+	// bring installs the binary, and returns its path on the nodes.
 	bring func(*fleet) string
-	// upgrade is the command that brings the next version, v1.2.1.
+	// upgrade is the command that installs the next version, v1.2.1.
 	upgrade string
-	remove  string // the command that takes it off again
-	first   []part
-	more    []part
-	last    []part // once it is taken off a node
+	remove  string // the command that removes it
+	first   []fleetStep
+	more    []fleetStep
+	last    []fleetStep // after the uninstallation
 }
 
-// TestSetupBookworm: the program is copied beside its bundle, and a package replaces
-// it later.
+// TestSetupBookworm copies the binary along with its bundle, and later replaces it with a package.
 func TestSetupBookworm(t *testing.T) {
-	fromNothing(t, way{suite: "bookworm", engine: mariadb, bring: byCopy, upgrade: "dpkg --install /root/next.deb", remove: "dpkg --remove resilver", first: []part{{"Fence", fence}, {"ComeAndGo", comeAndGo}}})
+	installAndUninstall(t, installMethod{suite: "bookworm", engine: mariadb, bring: installByCopy, upgrade: "dpkg --install /root/next.deb", remove: "dpkg --remove resilver", first: []fleetStep{{"Fence", checkFenceUnit}, {"AddAndReplaceNodes", addAndReplaceNodes}}})
 }
 
-// TestSetupTrixie: a package brings it, and db2 has its data where systemd and a shell
-// would read something else into the path.
+// TestSetupTrixie installs a package. db2's datadir has characters that are special to systemd and to a shell.
 func TestSetupTrixie(t *testing.T) {
-	fromNothing(t, way{suite: "trixie", engine: mariadb, bring: byPackage, upgrade: "dpkg --install /root/next.deb", remove: "dpkg --remove resilver", more: []part{
-		{"StoppedServerSleeps", sleeps},
+	installAndUninstall(t, installMethod{suite: "trixie", engine: mariadb, bring: installByPackage, upgrade: "dpkg --install /root/next.deb", remove: "dpkg --remove resilver", more: []fleetStep{
+		{"StoppedServerStaysDown", stoppedServerStaysDown},
 		{"DeadServer", deadServer},
-		{"NewAuthority", newAuthority},
+		{"ReplaceCA", replaceCA},
 	}})
 }
 
-// TestSetupMySQL: it is built from a clone that is gone afterwards.
+// TestSetupMySQL installs from a git clone, which is then deleted.
 func TestSetupMySQL(t *testing.T) {
-	fromNothing(t, way{suite: "mysql", engine: mysql, bring: byMake, upgrade: "mv /root/next /usr/local/bin/resilver", remove: "resilver uninstall", more: []part{{"StockServerJoins", stockJoins}, {"StoppedServerSleeps", sleeps}}, last: []part{{"MySQL80", mysql80}}})
+	installAndUninstall(t, installMethod{suite: "mysql", engine: mysql, bring: installByMake, upgrade: "mv /root/next /usr/local/bin/resilver", remove: "resilver uninstall", more: []fleetStep{{"StockServerJoins", addStockServer}, {"StoppedServerStaysDown", stoppedServerStaysDown}}, last: []fleetStep{{"MySQL80", healAsMySQL80}}})
 }
 
-// fromNothing goes to a protected cluster in a few commands, and back again.
-func fromNothing(t *testing.T, w way) {
+// installAndUninstall reaches a protected cluster in a few commands, and removes resilver again.
+func installAndUninstall(t *testing.T, w installMethod) {
 	t.Parallel()
 	f := newFleet(t, w.suite, w.engine)
 	f.setup(w.bring(f))
 	l := f.startLoad()
-	ends := []part{
-		{"UpgradeInMidCopy", func(f *fleet, l *ledger.Writer) { f.upgradeInMidCopy(l, w.upgrade) }},
+	ends := []fleetStep{
+		{"UpgradeDuringClone", func(f *fleet, l *ledger.Writer) { f.upgradeDuringClone(l, w.upgrade) }},
 		{"Uninstall", func(f *fleet, l *ledger.Writer) { f.uninstall(l, w.remove) }},
 	}
-	for _, part := range slices.Concat(w.first, []part{{"RepairedRow", repairedRow}, {"LostRow", lostRow}, {"Reboot", reboot}}, w.more, ends, w.last) {
-		if !t.Run(part.name, func(t *testing.T) { part.test(f.in(t), l) }) {
+	for _, part := range slices.Concat(w.first, []fleetStep{{"RepairedRow", repairedRow}, {"LostRow", lostRow}, {"Reboot", reboot}}, w.more, ends, w.last) {
+		if !t.Run(part.name, func(t *testing.T) { part.test(f.forSubtest(t), l) }) {
 			return
 		}
 	}
 }
 
-// send copies a file of this machine to all nodes.
+// send copies a local file to all nodes.
 func (f *fleet) send(from, to string) {
 	f.t.Helper()
 	for _, m := range f.nodes {
@@ -77,17 +75,17 @@ func (f *fleet) send(from, to string) {
 	}
 }
 
-// byCopy leaves the program in root's home.
-func byCopy(f *fleet) string {
-	f.send(filepath.Join(programs(f.t), "resilver"), "/root/resilver")
-	next, _ := pack(f.t, "v1.2.1")
+// installByCopy puts the binary into root's home directory.
+func installByCopy(f *fleet) string {
+	f.send(filepath.Join(buildPrograms(f.t), "resilver"), "/root/resilver")
+	next, _ := buildPackages(f.t, "v1.2.1")
 	f.send(next, "/root/next.deb")
 	return "./resilver"
 }
 
-func byPackage(f *fleet) string {
-	first, _ := pack(f.t, "v1.2.0")
-	next, _ := pack(f.t, "v1.2.1")
+func installByPackage(f *fleet) string {
+	first, _ := buildPackages(f.t, "v1.2.0")
+	next, _ := buildPackages(f.t, "v1.2.1")
 	f.send(first, "/root/first.deb")
 	f.send(next, "/root/next.deb")
 	for _, m := range f.nodes {
@@ -96,8 +94,8 @@ func byPackage(f *fleet) string {
 	return "resilver"
 }
 
-// byMake clones the repository, installs from there, and removes the clone.
-func byMake(f *fleet) string {
+// installByMake clones the repository, installs from there, and removes the clone.
+func installByMake(f *fleet) string {
 	f.t.Helper()
 	clone, stage, next := f.t.TempDir(), f.t.TempDir(), f.t.TempDir()
 	for _, argv := range [][]string{
@@ -115,10 +113,10 @@ func byMake(f *fleet) string {
 	return "/usr/local/bin/resilver"
 }
 
-// setup is what the README says: one command anywhere, and one on each node.
+// setup follows the README: one command on any host, and one on each node.
 func (f *fleet) setup(program string) {
 	f.t.Helper()
-	bin, dir := programs(f.t), f.t.TempDir()
+	bin, dir := buildPrograms(f.t), f.t.TempDir()
 	f.bin, f.authority = bin, dir
 	began := time.Now()
 	cmd := exec.CommandContext(f.t.Context(), filepath.Join(bin, "resilver"), "setup", "--cluster", "orders") //nolint:gosec // built here
@@ -132,10 +130,10 @@ func (f *fleet) setup(program string) {
 	for _, m := range f.nodes {
 		m.must(m.Copy(f.t.Context(), filepath.Join(dir, m.name+".bundle"), "/root/"))
 	}
-	f.refuses(program, dir)
+	f.checkBadInputRefused(program, dir)
 	for i, m := range f.nodes {
 		if i == len(f.nodes)-1 {
-			f.refusesSecondPrimary(m, program)
+			f.checkSecondPrimaryRefused(m, program)
 		}
 		install := "cd /root && " + program + " install " + m.name + ".bundle --restart"
 		planned := m.sh(install + " --dry-run")
@@ -146,7 +144,7 @@ func (f *fleet) setup(program string) {
 				f.t.Errorf("%s: --dry-run said %q, which was not done:\n%s", m.name, line, out)
 			}
 		}
-		m.answers()
+		m.awaitServer()
 	}
 	f.t.Logf("%d commands, no question, %.0f s", 1+2*len(f.nodes), time.Since(began).Seconds())
 	for _, m := range f.nodes {
@@ -154,16 +152,16 @@ func (f *fleet) setup(program string) {
 			f.t.Errorf("%s, once more: %s", m.name, out)
 		}
 	}
-	f.settings()
+	f.checkClusterSettings()
 	for _, m := range f.nodes {
-		f.quicken(m)
+		f.applyFastSettings(m)
 		m.sh("systemctl reload resilver")
 	}
-	f.together()
+	f.awaitMembership()
 }
 
-// refuses: bad input is named before anything is changed.
-func (f *fleet) refuses(program, dir string) {
+// checkBadInputRefused checks that bad input is reported before anything is changed.
+func (f *fleet) checkBadInputRefused(program, dir string) {
 	f.t.Helper()
 	m := f.nodes[1]
 	before := m.sh("ls -lR /etc | md5sum")
@@ -182,15 +180,15 @@ func (f *fleet) refuses(program, dir string) {
 		}
 	}
 	m.sh("rm /root/db3.bundle /root/cut.bundle")
-	f.refusesPositions(m, program)
+	f.checkFilePositionRefused(m, program)
 	if m.sh("ls -lR /etc | md5sum") != before {
 		f.t.Error("something was changed")
 	}
 }
 
-// refusesPositions: a replica that follows by file and position is refused, and what
-// is printed then ends that.
-func (f *fleet) refusesPositions(m *machine, program string) {
+// checkFilePositionRefused checks that a replica that replicates by file and position is refused, and that the advice
+// fixes that.
+func (f *fleet) checkFilePositionRefused(m *machine, program string) {
 	f.t.Helper()
 	m.sql(f.engine.byPosition)
 	out, code := m.try("cd /root && " + program + " install db2.bundle")
@@ -201,9 +199,9 @@ func (f *fleet) refusesPositions(m *machine, program string) {
 	m.sql(cure)
 }
 
-// refusesSecondPrimary: once the primary's sidecar has opened its server, one that follows
-// nobody is in everybody's way.
-func (f *fleet) refusesSecondPrimary(m *machine, program string) {
+// checkSecondPrimaryRefused checks that a server without a source is refused once the primary's sidecar has made its
+// own server writable.
+func (f *fleet) checkSecondPrimaryRefused(m *machine, program string) {
 	f.t.Helper()
 	primary := f.nodes[0]
 	primary.wait("the primary is open", func() bool { return primary.sql("SELECT @@read_only + 0") == "0" })
@@ -214,11 +212,11 @@ func (f *fleet) refusesSecondPrimary(m *machine, program string) {
 	m.sql(fmt.Sprintf(f.engine.follow, f.net.Address("db1"), f.pass))
 }
 
-// quicken shortens the times of the policy, once the file is read anew.
-func (f *fleet) quicken(m *machine) { f.alter(m, quick) }
+// applyFastSettings shortens the policy's delays from the next reload on.
+func (f *fleet) applyFastSettings(m *machine) { f.changeConfig(m, fastSettings) }
 
-// alter changes a node's configuration, for the next start of the sidecar.
-func (f *fleet) alter(m *machine, more map[string]any) {
+// changeConfig changes a node's configuration for the next start of the sidecar.
+func (f *fleet) changeConfig(m *machine, more map[string]any) {
 	f.t.Helper()
 	const path = "/etc/resilver/resilver.yaml"
 	conf := map[string]any{}
@@ -232,44 +230,45 @@ func (f *fleet) alter(m *machine, more map[string]any) {
 
 func lostRow(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
-	old, began := m.inode(), len(records(m))
-	f.breaks(1)
-	f.whole(m, f.healed(m, began), old, l)
+	old, began := m.inode(), len(endedRebuilds(m))
+	f.breakReplica(1)
+	f.checkAfterHeal(m, f.awaitHealed(m, began), old, l)
 }
 
-// repairedRow: the account that install has made may replace single rows.
+// repairedRow checks that the account that `install` created may repair rows.
 func repairedRow(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	for _, most := range []int{100, 0} {
-		known := len(records(m))
-		f.alter(m, map[string]any{"repair": map[string]any{"max_rows": most}})
+		known := len(endedRebuilds(m))
+		f.changeConfig(m, map[string]any{"repair": map[string]any{"max_rows": most}})
 		m.sh("systemctl restart resilver")
-		f.together()
-		m.wait("it knows the history again", func() bool { return len(records(m)) == known })
+		f.awaitMembership()
+		m.wait("it knows the history again", func() bool { return len(endedRebuilds(m)) == known })
 		if most == 0 {
 			break
 		}
-		pid, began := m.show(m.engine.unit, "MainPID"), len(records(m))
-		f.breaks(1)
-		if r := f.healed(m, began); r.Method != "repair" || m.show(m.engine.unit, "MainPID") != pid {
+		pid, began := m.show(m.engine.unit, "MainPID"), len(endedRebuilds(m))
+		f.breakReplica(1)
+		if r := f.awaitHealed(m, began); r.Method != "repair" || m.show(m.engine.unit, "MainPID") != pid {
 			f.t.Errorf("healed by %s: %+v", r.Method, r.Repaired)
 		}
-		f.equal(l)
+		f.requireEqualData(l)
 	}
 }
 
-// reboot: server and sidecar come up by themselves.
+// reboot checks that the server and the sidecar start automatically.
 func reboot(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
-	known := len(records(m))
-	m.cut()
-	f.together()
-	m.wait("it knows the history again", func() bool { return len(records(m)) == known })
-	f.equal(l)
+	known := len(endedRebuilds(m))
+	m.powerCycle()
+	f.awaitMembership()
+	m.wait("it knows the history again", func() bool { return len(endedRebuilds(m)) == known })
+	f.requireEqualData(l)
 }
 
-// fence: within the limits of its unit it closes a primary that has neither its sidecar nor a majority.
-func fence(f *fleet, l *ledger.Writer) {
+// checkFenceUnit checks that the fence process, under the restrictions of its unit, sets a primary read-only that has
+// neither its sidecar nor a quorum.
+func checkFenceUnit(f *fleet, l *ledger.Writer) {
 	primary := f.nodes[0]
 	says := func(leased bool) {
 		primary.wait("the primary's lease is as policy has it", func() bool {
@@ -292,23 +291,23 @@ func fence(f *fleet, l *ledger.Writer) {
 	primary.wait("the fence has closed it", func() bool { return primary.sql("SELECT @@read_only + 0") == "1" })
 	others("CONT")
 	primary.sh("systemctl start resilver")
-	f.together()
+	f.awaitMembership()
 	primary.sh("resilver config unset policy.failover && resilver resume")
 	says(false)
-	f.equal(l)
+	f.requireEqualData(l)
 }
 
-// upgradeInMidCopy: the copy under way goes on to its end, and then every sidecar
-// changes to the new program. A load balancer that asks for the primary notices nothing.
-func (f *fleet) upgradeInMidCopy(l *ledger.Writer, command string) {
-	m, refusals := f.nodes[1], f.nodes[0].balanced()
-	old, began := m.inode(), len(records(m))
-	f.breaks(1)
-	m.copying()
+// upgradeDuringClone checks that the running clone completes, and that every sidecar then switches to the new binary. A
+// load balancer's health checks must not fail.
+func (f *fleet) upgradeDuringClone(l *ledger.Writer, command string) {
+	m, refusals := f.nodes[1], f.nodes[0].pollLikeLoadBalancer()
+	old, began := m.inode(), len(endedRebuilds(m))
+	f.breakReplica(1)
+	m.awaitCloning()
 	for _, n := range f.nodes {
 		n.sh(command)
 	}
-	f.whole(m, f.healed(m, began), old, l)
+	f.checkAfterHeal(m, f.awaitHealed(m, began), old, l)
 	for _, n := range f.nodes {
 		n.wait(n.name+" runs the new program", func() bool {
 			out, _ := n.try("journalctl --no-pager --unit resilver.service | grep -c 'msg=watching.*version=v1.2.1'")
@@ -318,17 +317,16 @@ func (f *fleet) upgradeInMidCopy(l *ledger.Writer, command string) {
 	if said := refusals(); said != "" {
 		f.t.Errorf("load balancers took the primary out: %s", said)
 	}
-	f.together()
-	m.wait("it knows the history again", func() bool { return len(records(m)) > began })
-	if n := len(records(m)) - began; n != 1 {
+	f.awaitMembership()
+	m.wait("it knows the history again", func() bool { return len(endedRebuilds(m)) > began })
+	if n := len(endedRebuilds(m)) - began; n != 1 {
 		f.t.Errorf("it took %d rebuilds: an upgrade cost a copy", n)
 	}
 }
 
-// balanced asks a node ten times a second whether it is the primary, as a load balancer
-// does, which waits for an answer but not for somebody to listen. It returns what ends
-// that and tells of each other answer than yes.
-func (m *machine) balanced() (refusals func() string) {
+// pollLikeLoadBalancer asks ten times a second whether the node is the primary. Like a load balancer, it waits for a
+// response, but does not retry a refused connection. The returned function stops it, and reports every failed check.
+func (m *machine) pollLikeLoadBalancer() (refusals func() string) {
 	m.t.Helper()
 	m.sh(`cat > /root/balancer <<'END'
 while [ ! -e /root/enough ]; do
@@ -341,8 +339,8 @@ rm -f /root/enough /root/refusals; nohup bash /root/balancer >/dev/null 2>&1 &`)
 	return func() string { return m.sh("touch /root/enough; sleep 0.5; cat /root/refusals 2>/dev/null || true") }
 }
 
-// uninstall: neither the server nor its replication notices, and it can be
-// restarted; what stays is named.
+// uninstall checks that the server and its replication are unaffected, that it can be restarted, and that the remaining
+// files are listed.
 func (f *fleet) uninstall(l *ledger.Writer, command string) {
 	m := f.nodes[1]
 	pid := m.show(m.engine.unit, "MainPID")
@@ -355,20 +353,20 @@ func (f *fleet) uninstall(l *ledger.Writer, command string) {
 	if got := m.show(m.engine.unit, "MainPID"); got != pid {
 		f.t.Errorf("the server is process %s, it was %s", got, pid)
 	}
-	f.dropsAccounts(m, out)
-	f.equal(l)
+	f.checkDropAccounts(m, out)
+	f.requireEqualData(l)
 	m.sh("systemctl restart " + m.engine.unit)
-	m.answers()
-	f.equal(l)
+	m.awaitServer()
+	f.requireEqualData(l)
 	m.sh("! grep 'already exists' /var/log/mysql/error.log 2>/dev/null") // of a plugin that is loaded twice
 	if out := m.sh("systemctl list-units 'resilver*' --no-legend; ls /etc/systemd/system/*.d/resilver.conf /etc/systemd/system/resilver* 2>/dev/null || true"); out != "" {
 		f.t.Errorf("left behind: %s", out)
 	}
 }
 
-// dropsAccounts runs the line that uninstall has printed, twice: resilver's accounts go and no
-// others, the replica stays closed, and has no transaction of its own.
-func (f *fleet) dropsAccounts(m *machine, printed string) {
+// checkDropAccounts runs the command that uninstall has printed, twice. Only resilver's accounts may be dropped, and
+// the replica must stay read-only and without errant transactions.
+func (f *fleet) checkDropAccounts(m *machine, printed string) {
 	f.t.Helper()
 	line := regexp.MustCompile(`(?m)^  ` + m.engine.client + ` .*$`).FindString(printed)
 	rest := "SELECT user, host FROM mysql.user WHERE user NOT LIKE 'resilver%' ORDER BY 1, 2; SHOW GLOBAL VARIABLES LIKE '%read_only'; " + m.engine.own

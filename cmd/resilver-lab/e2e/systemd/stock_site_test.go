@@ -37,7 +37,7 @@ type site struct {
 
 func newSite(t *testing.T, suite string, e engine, missingSyscalls ...string) *site {
 	t.Helper()
-	s := &site{t: t, engine: e, bin: programs(t), dir: t.TempDir()}
+	s := &site{t: t, engine: e, bin: buildPrograms(t), dir: t.TempDir()}
 	var err error
 	s.image, err = testmachine.SSHImage(t.Context(), suite, t.Logf)
 	s.must(err)
@@ -86,7 +86,7 @@ func (s *site) start(name string) *machine {
 	started, err := s.net.Start(s.t.Context(), s.image, name)
 	s.must(err)
 	m := machineOf(s.t, started, name, s.engine)
-	m.answers()
+	m.awaitServer()
 
 	key, err := os.ReadFile(filepath.Join(s.bin, "key.pub"))
 	s.must(err)
@@ -174,8 +174,8 @@ func (s *site) install(m *machine, flags string) (out string, code int) {
 	return out, code
 }
 
-// installs is install where it must succeed, and print want.
-func (s *site) installs(m *machine, flags, want string) {
+// mustInstall runs install, and requires success and want in the output.
+func (s *site) mustInstall(m *machine, flags, want string) {
 	s.t.Helper()
 	if out, code := s.install(m, flags); code != 0 || !strings.Contains(out, want) {
 		s.t.Fatalf("install on %s: exit code %d, want 0 and %q", m.name, code, want)
@@ -186,7 +186,7 @@ func (s *site) installs(m *machine, flags, want string) {
 func (s *site) await(m *machine, what string, ok func(admin.Status) bool) admin.Status {
 	s.t.Helper()
 	for deadline := time.Now().Add(4 * time.Minute); time.Now().Before(deadline); time.Sleep(500 * time.Millisecond) {
-		if status, answered := ask[admin.Status](m, "status"); answered && ok(status) {
+		if status, answered := queryJSON[admin.Status](m, "status"); answered && ok(status) {
 			return status
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 var overSSH = []string{"--ssh"}
 
-// TestStockMariaDB: the arbiter's host has no database server, and the cluster has a virtual IP.
+// TestStockMariaDB uses an arbiter's host without a database server, and a virtual IP.
 func TestStockMariaDB(t *testing.T) {
 	s := newSite(t, "bookworm", mariadb)
 	s.virtualIP = s.net.Address("vip")
@@ -28,7 +28,7 @@ func TestStockMariaDB(t *testing.T) {
 	s.formsAndSurvives()
 }
 
-// TestStockMySQL: the arbiter's host runs an unrelated mysqld, which resilver must leave alone.
+// TestStockMySQL uses an arbiter's host with an unrelated mysqld, which resilver must leave alone.
 func TestStockMySQL(t *testing.T) {
 	s := newSite(t, "mysql", mysql)
 	const fingerprint = "ls -lR /etc/mysql | md5sum; mysql -Ne 'SELECT COUNT(*), @@read_only FROM mysql.user'"
@@ -40,7 +40,7 @@ func TestStockMySQL(t *testing.T) {
 	}
 }
 
-// refusesWithAllProblems: one run lists the problems of all nodes, and changes none of them.
+// refusesWithAllProblems checks that one run lists the problems of all nodes, and changes none of them.
 func (s *site) refusesWithAllProblems() {
 	s.t.Helper()
 	s.db1.sql("CREATE DATABASE old")
@@ -60,7 +60,7 @@ func (s *site) refusesWithAllProblems() {
 	s.arb.sh("mv /root/sudoers " + sudoers)
 }
 
-// formsAndSurvives: one command gives a cluster that heals its replica, and survives the loss of each machine.
+// formsAndSurvives checks that one command gives a cluster that heals its replica, and survives the loss of each machine.
 func (s *site) formsAndSurvives() {
 	s.t.Helper()
 	s.setup(0, overSSH, "db1 is the primary", "db2 replicates", "cluster orders is ready")
@@ -89,7 +89,7 @@ func (s *site) formsAndSurvives() {
 	s.checkNoLoss(w)
 }
 
-// addsArbiter: a new arbiter is added to the running cluster.
+// addsArbiter checks that a new arbiter is added to the running cluster.
 func (s *site) addsArbiter() {
 	s.t.Helper()
 	s.await(s.db1, "two nodes are told to add an arbiter", func(status admin.Status) bool {
@@ -104,7 +104,7 @@ func (s *site) addsArbiter() {
 	s.awaitProtection()
 }
 
-// checkArbiterHost: the arbiter has no database password, runs one unit, and can be installed again without a bundle.
+// checkArbiterHost checks that the arbiter has no database password, runs one unit, and can be installed again without a bundle.
 func (s *site) checkArbiterHost() {
 	s.t.Helper()
 	if got := strings.Fields(s.arb.sh("ls /etc/resilver")); strings.Join(got, " ") != "arb.crt arb.key ca.crt gossip.key resilver.yaml" {
@@ -128,7 +128,7 @@ func (s *site) uninstallsArbiter() {
 	}
 }
 
-// healsReplica: a row that is missing on the replica stops replication, and resilver restores it.
+// healsReplica checks that a row that is missing on the replica stops replication, and resilver restores it.
 func (s *site) healsReplica(primary, replica *machine) {
 	s.t.Helper()
 	primary.sh("resilver config set policy.broken_for=3s")
@@ -150,7 +150,7 @@ func (s *site) healsReplica(primary, replica *machine) {
 	s.awaitProtection()
 }
 
-// TestExistingPairMariaDB: a primary and a replica that an operator has set up get an arbiter and automatic failover.
+// TestExistingPairMariaDB checks that a primary and a replica that an operator has set up get an arbiter and automatic failover.
 func TestExistingPairMariaDB(t *testing.T) {
 	s := newSite(t, "bookworm", mariadb)
 	for i, m := range []*machine{s.db1, s.db2} {
@@ -182,21 +182,21 @@ func TestStockBundlesMariaDB(t *testing.T) { bundlesInAnyOrder(newSite(t, "bookw
 
 func TestStockBundlesMySQL(t *testing.T) { bundlesInAnyOrder(newSite(t, "mysql", mysql)) }
 
-// bundlesInAnyOrder: the first primary holds data from before it had GTIDs. No installation waits for another, and no
+// bundlesInAnyOrder uses a first primary with data from before it had GTIDs. No installation waits for another, and no
 // bundle overwrites data or creates a second primary.
 func bundlesInAnyOrder(s *site) {
 	s.db1.sql("CREATE DATABASE shop; CREATE TABLE shop.t (id INT PRIMARY KEY); INSERT INTO shop.t VALUES (1)")
 	s.setup(0, nil, "in any order")
 
-	s.installs(s.db2, "", "provided that db2 is still empty")
+	s.mustInstall(s.db2, "", "provided that db2 is still empty")
 	s.writeOnReplica(s.db2, "CREATE DATABASE precious; CREATE TABLE precious.t (id INT PRIMARY KEY); INSERT INTO precious.t VALUES (7)")
 
-	s.installs(s.db1, "", "install --restart")
+	s.mustInstall(s.db1, "", "install --restart")
 	if got := s.db1.sql("SELECT @@read_only"); got != "0" {
 		s.t.Fatal("db1 holds data, and was set read-only without --restart")
 	}
 	s.db1.sh("resilver install --restart --no-doctor")
-	s.installs(s.arb, "--no-doctor", "arbiter")
+	s.mustInstall(s.arb, "--no-doctor", "arbiter")
 	s.db1.sh("resilver wait")
 
 	s.keepsLateData()
@@ -220,7 +220,7 @@ func (s *site) writeOnReplica(m *machine, statements string) {
 	m.sql("SET sql_log_bin=0; " + statements)
 }
 
-// keepsLateData: db2 got data after its installation. It is provisioned only once that has been dropped.
+// keepsLateData gives db2 data after its installation. It is provisioned only once that has been dropped.
 func (s *site) keepsLateData() {
 	s.t.Helper()
 	if out, code := s.db2.try("resilver wait --timeout 15s"); code == 0 || !strings.Contains(out, "not empty") {
@@ -235,14 +235,14 @@ func (s *site) keepsLateData() {
 	s.writeOnReplica(s.db2, "DROP DATABASE precious")
 }
 
-// reinstallsWipedFirstPrimary: db1 is replaced by a stock machine while db2 is the primary. Its old bundle still names
+// reinstallsWipedFirstPrimary replaces db1 with a stock machine while db2 is the primary. Its old bundle still names
 // it the first primary, but makes it a replica.
 func (s *site) reinstallsWipedFirstPrimary() {
 	s.t.Helper()
 	s.must(s.db1.Cut(s.t.Context())) // a stopped container releases its address
 	s.db1 = s.start("db1")
 
-	s.installs(s.db1, "", "provided that db1 is still empty")
+	s.mustInstall(s.db1, "", "provided that db1 is still empty")
 	s.db1.sh("resilver wait")
 
 	// MariaDB 10.11 returns 0 for @@read_only if the same statement has an aggregate.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// servesVirtualIP: the sandboxed units keep the address on the primary, and setup can remove it and add it again.
+// servesVirtualIP checks that the sandboxed units keep the address on the primary, and setup can remove it and add it again.
 func (s *site) servesVirtualIP(w *writer) {
 	s.t.Helper()
 	began := time.Now()
@@ -105,7 +105,7 @@ func (s *site) keepsVirtualIPWithoutSidecar(w *writer, primary *machine) {
 	primary.sh("systemctl start resilver")
 }
 
-// restoresFenceDropIn: doctor notices a missing drop-in, and the command that it names fixes that.
+// restoresFenceDropIn checks that doctor notices a missing drop-in, and the command that it names fixes that.
 func (s *site) restoresFenceDropIn(m *machine) {
 	s.t.Helper()
 	const warning = "resilver-fence.service lacks CAP_NET_ADMIN"
