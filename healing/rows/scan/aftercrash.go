@@ -25,8 +25,8 @@ const (
 
 // requestAfterCrash has all tables compared that were not compared since a crash.
 func (s *Scanner) requestAfterCrash() {
-	crash := s.o.AfterCrash()
-	if s.off() != "" {
+	crash := s.opts.AfterCrash()
+	if s.disabledReason() != "" {
 		return
 	}
 	s.mu.Lock()
@@ -34,7 +34,7 @@ func (s *Scanner) requestAfterCrash() {
 
 	released := s.crash.PrimaryUnverified && !crash.PrimaryUnverified // what was held back can be repaired now
 	ownCrash := !crash.Since.IsZero() && !crash.PrimaryUnverified
-	for _, d := range s.is.Differences {
+	for _, d := range s.stored.Differences {
 		if released || ownCrash && d.Transient && time.Since(d.CheckedAt.Time) > crashRepairRetry {
 			d.CheckedAt = state.Stamp{}
 		}
@@ -42,14 +42,14 @@ func (s *Scanner) requestAfterCrash() {
 	known := crash.Since.Equal(s.crash.Since)
 	s.crash = crash
 
-	pending := slices.ContainsFunc(s.asked, func(r *request) bool { return r.afterCrash })
-	if crash.Since.IsZero() || known && (pending || time.Since(s.crashAsked) < crashRetry) {
+	pending := slices.ContainsFunc(s.requests, func(r *request) bool { return r.afterCrash })
+	if crash.Since.IsZero() || known && (pending || time.Since(s.crashRequestedAt) < crashRetry) {
 		return
 	}
-	s.crashAsked = time.Now()
-	s.asked = append(s.asked, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
-	for key := range s.is.Repaired { // a row that the crash has lost again has no writer of its own
-		delete(s.is.Repaired, key)
+	s.crashRequestedAt = time.Now()
+	s.requests = append(s.requests, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
+	for key := range s.stored.Repaired { // a row that the crash has lost again has no writer of its own
+		delete(s.stored.Repaired, key)
 	}
 }
 
@@ -60,18 +60,18 @@ func (s *Scanner) EqualSince() time.Time {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	comparable := slices.ContainsFunc(s.is.Tables, func(t *tableState) bool { return t.SkipReason == "" })
-	if comparable || len(s.is.Differences) > 0 {
+	comparable := slices.ContainsFunc(s.stored.Tables, func(t *tableState) bool { return t.SkipReason == "" })
+	if comparable || len(s.stored.Differences) > 0 {
 		return time.Time{}
 	}
-	return s.heard // the primary has listed nothing that could differ
+	return s.listedAt // the primary has listed nothing that could differ
 }
 
 // Unrepairable says that rows were found to differ which a repair in place will not set right.
 func (s *Scanner) Unrepairable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.is.DataID == s.o.DataID() && slices.ContainsFunc(s.is.Differences, func(d *difference) bool {
+	return s.stored.DataID == s.opts.DataID() && slices.ContainsFunc(s.stored.Differences, func(d *difference) bool {
 		return !d.CheckedAt.IsZero() && d.Reason != "" && !d.Transient
 	})
 }

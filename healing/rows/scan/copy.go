@@ -34,9 +34,9 @@ type Copy struct {
 // CompareCopy holds a copy's rows against the primary's. It ends at the first that differ, with a
 // *DiffersError; nothing is noted or repaired, and the primary gets no rests beyond a comparison's own.
 func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (model.ChecksumSummary, error) {
-	set := s.o.Settings()
+	set := s.opts.Settings()
 	var c *compare.Comparison
-	o := s.comparing(set, of.Primary, compare.Options{
+	o := s.compareOptions(set, of.Primary, compare.Options{
 		Exclude: set.Exclude, Checksums: of.Server.ChecksumChunks,
 		SyncTo: func(ctx context.Context, position string) error {
 			return of.Server.ReplicateUntil(ctx, of.Channel, position, set.StallTimeout)
@@ -50,20 +50,20 @@ func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (model.ChecksumSumma
 		},
 	})
 	if o.Mode, o.Timeout = of.Mode, set.StallTimeout; of.Replaces {
-		o.Lags = func() map[string]float64 { return s.o.Cluster.View().Lags(s.o.Node, s.o.MaxReportAge) }
+		o.Lags = func() map[string]float64 { return s.opts.Cluster.View().Lags(s.opts.Node, s.opts.MaxReportAge) }
 	}
 	c = compare.New(o)
 	tables, err := c.Tables(ctx)
 	if err == nil && of.Sample > 0 {
-		err = of.sample(ctx, c, tables)
+		err = of.compareSample(ctx, c, tables)
 	} else if err == nil {
-		err = full(ctx, c, tables)
+		err = compareAllTables(ctx, c, tables)
 	}
 	return c.Compared(), err
 }
 
-// full goes through all tables, and then through those made meanwhile.
-func full(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
+// compareAllTables goes through all tables, and then through those made meanwhile.
+func compareAllTables(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
 	const times = 3
 	done := map[model.TableName]bool{}
 	for range times {
@@ -88,16 +88,16 @@ func full(ctx context.Context, c *compare.Comparison, tables []model.TableSize) 
 	return nil
 }
 
-// chunksAtOnce is how many of the large tables are picked between two looks at the time.
-const chunksAtOnce = 200
+// samplesPerRound is how many of the large tables are picked between two looks at the time.
+const samplesPerRound = 200
 
-// smallTable is read as a whole where others are read in part, in bytes.
-const smallTable = 1 << 20
+// smallTableBytes is read as a whole where others are read in part, in bytes.
+const smallTableBytes = 1 << 20
 
-// sample goes through the tables that come first, and then, for a
+// compareSample goes through the tables that come first, and then, for a
 // while, through single chunks: one of each other table, in no order,
 // and more of the large ones.
-func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
+func (of *Copy) compareSample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
 	var first, once []model.TableRange
 	total := int64(0)
 	for _, t := range tables {
@@ -106,7 +106,7 @@ func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []mode
 			first = append(first, model.TableRange{TableName: t.TableName})
 			continue
 		}
-		once = append(once, model.TableRange{TableName: t.TableName, Random: t.Bytes > smallTable})
+		once = append(once, model.TableRange{TableName: t.TableName, Random: t.Bytes > smallTableBytes})
 	}
 	if err := c.CompareRanges(ctx, first, time.Time{}); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []mode
 		return err
 	}
 	for total > 0 && time.Now().Before(until) {
-		if more := weighted(tables, total); len(more) == 0 {
+		if more := pickWeightedChunks(tables, total); len(more) == 0 {
 			return nil // all were read as a whole
 		} else if err := c.CompareRanges(ctx, more, until); err != nil {
 			return err
@@ -126,14 +126,14 @@ func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []mode
 	return nil
 }
 
-// weighted picks tables that were read in part, large ones more often.
-func weighted(tables []model.TableSize, total int64) []model.TableRange {
+// pickWeightedChunks picks tables that were read in part, large ones more often.
+func pickWeightedChunks(tables []model.TableSize, total int64) []model.TableRange {
 	var out []model.TableRange
-	for range chunksAtOnce {
+	for range samplesPerRound {
 		at := rand.Int64N(total) //nolint:gosec // a sample, no secret
 		for _, t := range tables {
 			if at -= t.Bytes; at < 0 {
-				if t.Bytes > smallTable {
+				if t.Bytes > smallTableBytes {
 					out = append(out, model.TableRange{TableName: t.TableName, Random: true})
 				}
 				break

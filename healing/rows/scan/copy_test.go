@@ -42,8 +42,8 @@ func (nobody) View() state.View { return state.View{} }
 // TestExcludedTablesOfACopy: they may differ between donor and primary, and are not compared. The
 // primary is asked without a lease, which a copy may outlive.
 func TestExcludedTablesOfACopy(t *testing.T) {
-	s := &Scanner{o: Options{Cluster: nobody{}, Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{Exclude: []string{"percona"}, StallTimeout: time.Minute} }}}
-	s.o.FetchChecksums = func(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
+	s := &Scanner{opts: Options{Cluster: nobody{}, Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{Exclude: []string{"percona"}, StallTimeout: time.Minute} }}}
+	s.opts.FetchChecksums = func(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
 		if node != "db1" || !order.ListTables || order.Token != 0 {
 			t.Errorf("%s is asked for %+v", node, order)
 		}

@@ -38,7 +38,7 @@ type difference struct {
 	// OtherReplicasDiffer says that other replicas do not have the primary's rows either.
 	OtherReplicasDiffer bool `json:"alike"`
 
-	removes string // the operator who wants rows removed that only this replica has
+	removeExtraBy string // the operator who wants rows removed that only this replica has
 }
 
 const (
@@ -49,23 +49,23 @@ const (
 // How soon rows are looked at again that were repaired, that wait for something, that an
 // operator has to decide on, and that only this replica has: an archive, perhaps.
 const (
-	mendedAgain = time.Minute
-	soonAgain   = 2 * time.Minute
-	openAgain   = 10 * time.Minute
-	onlyAgain   = 6 * time.Hour
+	recheckRepaired   = time.Minute
+	recheckTransient  = 2 * time.Minute
+	recheckUnrepaired = 10 * time.Minute
+	recheckExtraRows  = 6 * time.Hour
 )
 
-func (d *difference) traced() []model.TrackedTable {
+func (d *difference) trackedTables() []model.TrackedTable {
 	return []model.TrackedTable{{TableName: d.TableName, IDs: d.IDs, MaxTableID: d.Newest}}
 }
 
-// stays says that rows are not the primary's now, as far as is known.
-func (d *difference) stays() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
+// unresolved says that rows are not the primary's now, as far as is known.
+func (d *difference) unresolved() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
 
 // postpone schedules another examination after one that showed nothing. A difference whose rows were never counted
 // needs a reason, or it would look resolved.
 func (d *difference) postpone(reason string) {
-	if d.stays() && d.Reason == "" {
+	if d.unresolved() && d.Reason == "" {
 		d.Reason, d.Hint = reason, hintCheckAgain
 	}
 	d.Transient = true
@@ -73,39 +73,39 @@ func (d *difference) postpone(reason string) {
 
 const hintCheckAgain = "wait for resilver to check again"
 
-// conditions are what a node is in for rows that differ, the gravest last.
-var conditions = []state.ID{state.RowsExtra, state.RowsDifferOnSeveral, state.RowsDiffer}
+// conditionsBySeverity are what a node is in for rows that differ, the gravest last.
+var conditionsBySeverity = []state.ID{state.RowsExtra, state.RowsDifferOnSeveral, state.RowsDiffer}
 
-func (d *difference) gravity() int {
+func (d *difference) severity() int {
 	id := state.RowsDiffer
 	if d.Missing+d.Changed == 0 && !d.Truncated && d.Extra > 0 {
 		id = state.RowsExtra
 	} else if d.OtherReplicasDiffer {
 		id = state.RowsDifferOnSeveral
 	}
-	return slices.Index(conditions, id)
+	return slices.Index(conditionsBySeverity, id)
 }
 
 // due says that the rows are to be looked at.
 func (d *difference) due(now time.Time) bool {
-	pause := openAgain
+	pause := recheckUnrepaired
 	switch {
 	case d.Transient:
-		pause = soonAgain
+		pause = recheckTransient
 	case !d.RepairedAt.IsZero():
-		pause = mendedAgain
+		pause = recheckRepaired
 	case d.Missing+d.Changed == 0 && d.Extra > 0:
-		pause = onlyAgain
+		pause = recheckExtraRows
 	}
-	return now.Sub(d.CheckedAt.Time) >= pause || ahead(d.CheckedAt)
+	return now.Sub(d.CheckedAt.Time) >= pause || inFuture(d.CheckedAt)
 }
 
-// found takes up ranges that differed at the first look.
-func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []compare.Difference) error {
+// recordDifferences takes up ranges that differed at the first look.
+func (s *Scanner) recordDifferences(ctx context.Context, c *compare.Comparison, found []compare.Difference) error {
 	odd := map[model.TableName]bool{}
 	found = slices.DeleteFunc(found, func(d compare.Difference) bool { // one range tells it of the whole table
 		again := odd[d.Primary.TableName]
-		odd[d.Primary.TableName] = again || otherTable(&d)
+		odd[d.Primary.TableName] = again || definitionDiffers(&d)
 		return again
 	})
 	sure, busy, err := c.Pinpoint(ctx, found)
@@ -114,19 +114,19 @@ func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []comp
 	}
 	var traced []model.TrackedTable
 	if len(sure) > 0 {
-		if traced, err = s.o.Server.TrackTables(ctx, tablesOf(sure)); err != nil {
+		if traced, err = s.opts.Server.TrackTables(ctx, tablesOf(sure)); err != nil {
 			return err
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range busy {
-		if t := s.is.find(w.TableName); t != nil {
-			t.partly = writtenTo
+		if t := s.stored.find(w.TableName); t != nil {
+			t.incompleteReason = reasonBusy
 		}
 	}
 	for i := range sure {
-		s.is.note(&sure[i], traced)
+		s.stored.addDifference(&sure[i], traced)
 	}
 	return nil
 }
@@ -140,20 +140,20 @@ func tablesOf(found []compare.Difference) (out []model.TableName) {
 	return out
 }
 
-// otherTable says that this replica does not have the table, or with other columns.
-func otherTable(d *compare.Difference) bool {
+// definitionDiffers says that this replica does not have the table, or with other columns.
+func definitionDiffers(d *compare.Difference) bool {
 	return d.Local.Rows == -1 || d.Local.ColumnSignature != d.Primary.ColumnSignature
 }
 
-// note adds a range to what differs.
-func (s *persistentState) note(found *compare.Difference, traced []model.TrackedTable) {
+// addDifference adds a range to what differs.
+func (s *persistentState) addDifference(found *compare.Difference, traced []model.TrackedTable) {
 	name := found.Primary.TableName
 	t := s.find(name)
 	if t == nil { // dropped since
 		return
 	}
-	if otherTable(found) { // the census tells it
-		t.other = true
+	if definitionDiffers(found) { // the census tells it
+		t.definitionDiffers = true
 		return
 	}
 	i := slices.IndexFunc(s.Differences, func(d *difference) bool { return d.TableName == name })
@@ -174,19 +174,19 @@ func (s *persistentState) note(found *compare.Difference, traced []model.Tracked
 	}
 }
 
-// pending are the differences that are to be judged now.
-func (s *Scanner) pending() (out []*difference) {
+// dueDifferences are the differences that are to be judged now.
+func (s *Scanner) dueDifferences() (out []*difference) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	first, _ := s.unprovenTables() // which are compared before
-	for _, d := range s.is.Differences {
+	first, _ := s.unverifiedTablesLocked() // which are compared before
+	for _, d := range s.stored.Differences {
 		if !d.due(now) || slices.ContainsFunc(first, func(t *tableState) bool { return t.TableName == d.TableName }) {
 			continue
 		}
-		for _, r := range s.asked {
-			if r.removes && r.names(d.TableName) {
-				d.removes = r.by
+		for _, r := range s.requests {
+			if r.removeExtra && r.covers(d.TableName) {
+				d.removeExtraBy = r.by
 			}
 		}
 		out = append(out, d)
@@ -194,24 +194,24 @@ func (s *Scanner) pending() (out []*difference) {
 	return out
 }
 
-// judge looks at rows that differ, and repairs those that may be.
-func (s *Scanner) judge(ctx context.Context, primary string) error {
+// examineDifferences looks at rows that differ, and repairs those that may be.
+func (s *Scanner) examineDifferences(ctx context.Context, primary string) error {
 	var failed error
-	for _, d := range s.pending() {
+	for _, d := range s.dueDifferences() {
 		now, err := s.examine(ctx, primary, *d)
 		affectsAllTables := failed != nil || ctx.Err() != nil || errors.Is(err, model.ErrNotPrimary) || errors.Is(err, compare.ErrRebuilt)
 		if err != nil && affectsAllTables {
 			return err
 		}
 		if failed = err; err != nil {
-			s.o.Logger.Warn("cannot examine the differing rows", "table", d.String(), "error", err)
+			s.opts.Logger.Warn("cannot examine the differing rows", "table", d.String(), "error", err)
 			now.postpone("cannot examine the rows: " + state.OneLine(err.Error()))
 		}
 		s.mu.Lock()
 		if now == nil {
-			s.is.Differences = slices.DeleteFunc(s.is.Differences, func(o *difference) bool { return o == d })
+			s.stored.Differences = slices.DeleteFunc(s.stored.Differences, func(o *difference) bool { return o == d })
 		} else {
-			now.CheckedAt, now.removes = state.StampOf(time.Now()), ""
+			now.CheckedAt, now.removeExtraBy = state.StampOf(time.Now()), ""
 			*d = *now
 		}
 		s.mu.Unlock()
@@ -222,8 +222,8 @@ func (s *Scanner) judge(ctx context.Context, primary string) error {
 	return failed
 }
 
-// idOf tells a row from all others.
-func idOf(t model.TableName, key model.Key) string {
+// rowID tells a row from all others.
+func rowID(t model.TableName, key model.Key) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", t.Schema, t.Table, key))
 	return hex.EncodeToString(sum[:8])
 }

@@ -28,12 +28,12 @@ func saveUnexaminedDifference(t *testing.T, m *fakeCluster) {
 	cancel()
 	synctest.Wait()
 
-	if len(s.is.Differences) != 1 {
-		t.Fatalf("differences: %+v", s.is.Differences)
+	if len(s.stored.Differences) != 1 {
+		t.Fatalf("differences: %+v", s.stored.Differences)
 	}
-	d := s.is.Differences[0]
+	d := s.stored.Differences[0]
 	d.TableDiff, d.CheckedAt = model.TableDiff{TableName: d.TableName, Since: d.Since}, state.Stamp{}
-	for _, table := range s.is.Tables {
+	for _, table := range s.stored.Tables {
 		table.VerifiedAt, table.Began, table.After = state.StampOf(time.Now()), state.Stamp{}, nil
 	}
 	if err := s.save(); err != nil {
@@ -51,7 +51,7 @@ func TestDifferenceStaysWhileItCannotBeExamined(t *testing.T) {
 	}{
 		"a query fails": {
 			func(*fakeCluster) error { return errors.New("lock wait timeout") },
-			soonAgain + time.Minute,
+			recheckTransient + time.Minute,
 		},
 		"a row repair of another table runs": {
 			func(*fakeCluster) error { return compare.ErrRebuilt },
@@ -59,7 +59,7 @@ func TestDifferenceStaysWhileItCannotBeExamined(t *testing.T) {
 		},
 		"the row changes during every check": {
 			func(m *fakeCluster) error { m.nodes["db2"][still][7]++; return nil },
-			soonAgain + time.Minute,
+			recheckTransient + time.Minute,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -129,14 +129,14 @@ func TestExcludedIsAskedFor(t *testing.T) {
 // TestExcludedBeforeAStart: a later process goes by the settings that it finds.
 func TestExcludedBeforeAStart(t *testing.T) {
 	is := &persistentState{Repaired: map[string]repairedRow{}}
-	is.exclude([]string{"s.still"})
-	is.listed([]model.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
+	is.setExclude([]string{"s.still"})
+	is.setTables([]model.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
 	for _, c := range []struct {
 		exclude []string
 		tables  int
 	}{{[]string{"s.still"}, 1}, {nil, 2}, {[]string{}, 2}, {[]string{"s"}, 0}, {[]string{"percona"}, 2}} {
-		if is.exclude(c.exclude); len(is.Tables) != c.tables || len(is.leftOut()) != 2-c.tables {
-			t.Errorf("%q: %+v, left out %+v", c.exclude, is.Tables, is.leftOut())
+		if is.setExclude(c.exclude); len(is.Tables) != c.tables || len(is.skippedTables()) != 2-c.tables {
+			t.Errorf("%q: %+v, left out %+v", c.exclude, is.Tables, is.skippedTables())
 		}
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// maxNamed is how many tables history names.
-const maxNamed = 20
+// maxNamedTables is how many tables history names.
+const maxNamedTables = 20
 
-// keepFor bounds what a heal waits for.
-const keepFor = 3 * time.Minute
+// saveExtraRowsTimeout bounds what a heal waits for.
+const saveExtraRowsTimeout = 3 * time.Minute
 
 // ExtraRowsOptions is what Keep must know of a rebuild.
 type ExtraRowsOptions struct {
@@ -36,8 +36,8 @@ type ExtraRowsOptions struct {
 func (s *Scanner) SaveExtraRows(ctx context.Context, o ExtraRowsOptions) (*model.ExtraRows, error) {
 	var differ []difference
 	s.mu.Lock()
-	if s.is.DataID == s.o.DataID() {
-		for _, d := range s.is.Differences {
+	if s.stored.DataID == s.opts.DataID() {
+		for _, d := range s.stored.Differences {
 			if d.Extra > 0 || d.Truncated || d.CheckedAt.IsZero() {
 				differ = append(differ, *d)
 			}
@@ -47,58 +47,58 @@ func (s *Scanner) SaveExtraRows(ctx context.Context, o ExtraRowsOptions) (*model
 	if len(differ) == 0 {
 		return nil, nil //nolint:nilnil // there are none
 	}
-	place, err := s.place()
+	place, err := s.stagingArea()
 	if err != nil {
 		return nil, err
 	}
-	limited, end := context.WithTimeoutCause(ctx, keepFor, fmt.Errorf("read timed out after %s", keepFor))
+	limited, end := context.WithTimeoutCause(ctx, saveExtraRowsTimeout, fmt.Errorf("read timed out after %s", saveExtraRowsTimeout))
 	defer end()
-	k := extraRowsWriter{s: s, place: place, o: o}
+	k := extraRowsWriter{scanner: s, area: place, opts: o}
 	for i := range differ {
-		d, before := &differ[i], k.out.Rows
+		d, before := &differ[i], k.result.Rows
 		if o.ServerReachable {
-			err = k.read(limited, d)
+			err = k.saveFromServer(limited, d)
 		} else {
-			err = k.copyFound(d)
+			err = k.saveFromDiffFile(d)
 		}
-		if err != nil && k.out.UnsavedReason == "" {
-			k.out.UnsavedReason = d.TableName.String() + ": " + errors.Join(err, context.Cause(limited)).Error()
+		if err != nil && k.result.UnsavedReason == "" {
+			k.result.UnsavedReason = d.TableName.String() + ": " + errors.Join(err, context.Cause(limited)).Error()
 		}
-		if k.out.Rows > before && len(k.out.Tables) < maxNamed {
-			k.out.Tables = append(k.out.Tables, d.TableName.String())
+		if k.result.Rows > before && len(k.result.Tables) < maxNamedTables {
+			k.result.Tables = append(k.result.Tables, d.TableName.String())
 		}
 	}
-	if err := errors.Join(k.close(), context.Cause(ctx)); err != nil || k.out.Rows == 0 && k.out.UnsavedReason == "" {
+	if err := errors.Join(k.close(), context.Cause(ctx)); err != nil || k.result.Rows == 0 && k.result.UnsavedReason == "" {
 		return nil, err
 	}
-	return &k.out, nil
+	return &k.result, nil
 }
 
 // extraRowsWriter writes one file.
 type extraRowsWriter struct {
-	s     *Scanner
-	place datadir.StagingArea
-	o     ExtraRowsOptions
-	file  *os.File
-	bytes int64
-	out   model.ExtraRows
+	scanner *Scanner
+	area    datadir.StagingArea
+	opts    ExtraRowsOptions
+	file    *os.File
+	bytes   int64
+	result  model.ExtraRows
 }
 
-// read asks the primary which rows of the ranges it has by now, whatever the replica has applied.
+// saveFromServer asks the primary which rows of the ranges it has by now, whatever the replica has applied.
 // What it has behind the last row here is none of them.
-func (k *extraRowsWriter) read(ctx context.Context, d *difference) error {
-	names, newer, err := k.s.o.Server.FindTrackedTables(ctx, d.traced())
+func (k *extraRowsWriter) saveFromServer(ctx context.Context, d *difference) error {
+	names, newer, err := k.scanner.opts.Server.FindTrackedTables(ctx, d.trackedTables())
 	for _, name := range append(names, newer...) {
 		if err == nil {
-			err = k.table(ctx, d, name)
+			err = k.saveTable(ctx, d, name)
 		}
 	}
 	return err
 }
 
-// table is the one that has the rows now.
-func (k *extraRowsWriter) table(ctx context.Context, d *difference, name model.TableName) error {
-	last, err := k.s.o.Server.LastKey(ctx, name)
+// saveTable is the one that has the rows now.
+func (k *extraRowsWriter) saveTable(ctx context.Context, d *difference, name model.TableName) error {
+	last, err := k.scanner.opts.Server.LastKey(ctx, name)
 	if err != nil || last == nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (k *extraRowsWriter) table(ctx context.Context, d *difference, name model.T
 			ranges[i].Upto = last
 		}
 	}
-	o := k.s.comparing(k.s.o.Settings(), k.o.Primary, compare.Options{AllowAhead: true, Checksums: k.s.o.Server.ChecksumChunks, SyncTo: func(context.Context, string) error { return nil }})
+	o := k.scanner.compareOptions(k.scanner.opts.Settings(), k.opts.Primary, compare.Options{AllowAhead: true, Checksums: k.scanner.opts.Server.ChecksumChunks, SyncTo: func(context.Context, string) error { return nil }})
 	o.Lags = func() map[string]float64 { return nil } // this node's own would never end
 	c := compare.New(o)
 	found, _, err := c.CompareInChunks(ctx, ranges, 200)
@@ -135,7 +135,7 @@ func (k *extraRowsWriter) table(ctx context.Context, d *difference, name model.T
 		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
 			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
 		}
-		if err := k.s.o.Server.DumpExtraRows(ctx, batch.Chunks, k.write); err != nil {
+		if err := k.scanner.opts.Server.DumpExtraRows(ctx, batch.Chunks, k.write); err != nil {
 			return err
 		}
 		left, parted = left[batch.RangesDone:], false
@@ -143,10 +143,10 @@ func (k *extraRowsWriter) table(ctx context.Context, d *difference, name model.T
 	return nil
 }
 
-// copyFound takes over what was written down when the rows were found.
-func (k *extraRowsWriter) copyFound(d *difference) error {
+// saveFromDiffFile takes over what was written down when the rows were found.
+func (k *extraRowsWriter) saveFromDiffFile(d *difference) error {
 	if d.Listed > 0 {
-		text, err := k.place.ReadDifferingRows(d.File)
+		text, err := k.area.ReadDifferingRows(d.File)
 		if err == nil {
 			err = k.write(d.Listed, text)
 		}
@@ -160,24 +160,24 @@ func (k *extraRowsWriter) copyFound(d *difference) error {
 	return nil
 }
 
-// roomFor is how many bytes are written before it is asked for room again.
-const roomFor = 16 << 20
+// spaceCheckBytes is how many bytes are written before it is asked for room again.
+const spaceCheckBytes = 16 << 20
 
 func (k *extraRowsWriter) write(rows int, text string) (err error) {
 	if k.file == nil {
-		if k.file, err = k.place.CreateExtraRows(k.o.Rebuild); err != nil {
+		if k.file, err = k.area.CreateExtraRows(k.opts.Rebuild); err != nil {
 			return err
 		}
-		k.out.File = k.file.Name()
+		k.result.File = k.file.Name()
 		text = mysql.ExtraRowsHeader + text
 	}
-	if after := k.bytes + int64(len(text)); k.bytes == 0 || after/roomFor > k.bytes/roomFor {
-		if err := k.o.CheckSpace(max(after, roomFor)); err != nil {
+	if after := k.bytes + int64(len(text)); k.bytes == 0 || after/spaceCheckBytes > k.bytes/spaceCheckBytes {
+		if err := k.opts.CheckSpace(max(after, spaceCheckBytes)); err != nil {
 			return err
 		}
 	}
 	k.bytes += int64(len(text))
-	k.out.Rows += rows
+	k.result.Rows += rows
 	_, err = k.file.WriteString(text)
 	return err
 }

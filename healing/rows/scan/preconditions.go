@@ -22,59 +22,59 @@ const (
 // the last probe may be from before replication was configured, which is no reason to refuse an operator's scan.
 func (s *Scanner) awaitProbe(ctx context.Context) {
 	_ = retry.Until(ctx, probeWait, probePollInterval, func() (bool, error) {
-		role := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge)
-		obs := s.o.LastObservation()
-		knownReplica := role.Primary != "" && obs.Source() != nil && s.o.DataID() != ""
+		role := state.RoleOf(s.opts.Cluster.View(), s.opts.Node, s.opts.MaxReportAge)
+		obs := s.opts.LastObservation()
+		knownReplica := role.Primary != "" && obs.Source() != nil && s.opts.DataID() != ""
 		return knownReplica || role.Role == state.RolePrimary, nil
 	})
 }
 
-// off says why this node's rows are not compared, for as long as it is as it is; empty: they
+// disabledReason says why this node's rows are not compared, for as long as it is as it is; empty: they
 // are, if anything asks for it.
-func (s *Scanner) off() string {
-	obs := s.o.LastObservation()
+func (s *Scanner) disabledReason() string {
+	obs := s.opts.LastObservation()
 	switch is := state.FromObservation(obs); {
-	case state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge).Role == state.RolePrimary:
-		return s.o.Node + " is the primary; only replicas are scanned"
+	case state.RoleOf(s.opts.Cluster.View(), s.opts.Node, s.opts.MaxReportAge).Role == state.RolePrimary:
+		return s.opts.Node + " is the primary; only replicas are scanned"
 	case !obs.Reachable:
-		return "mysqld on " + s.o.Node + " does not respond"
+		return "mysqld on " + s.opts.Node + " does not respond"
 	case obs.Source() == nil:
-		return s.o.Node + " is not a replica with exactly one source"
+		return s.opts.Node + " is not a replica with exactly one source"
 	case is.Has(state.Filtered):
-		return s.o.Node + " has replication filters, so it is expected to differ from the primary"
+		return s.opts.Node + " has replication filters, so it is expected to differ from the primary"
 	case is.Has(state.Delayed):
-		return s.o.Node + " is a delayed replica, so it is expected to differ from the primary"
+		return s.opts.Node + " is a delayed replica, so it is expected to differ from the primary"
 	}
 	return ""
 }
 
-// primary is whom to compare with now, empty for nobody; an error says what it waits for.
-func (s *Scanner) primary() (string, error) {
-	if s.off() != "" {
+// currentPrimary is whom to compare with now, empty for nobody; an error says what it waits for.
+func (s *Scanner) currentPrimary() (string, error) {
+	if s.disabledReason() != "" {
 		return "", nil
 	}
-	role := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge)
+	role := state.RoleOf(s.opts.Cluster.View(), s.opts.Node, s.opts.MaxReportAge)
 	if role.Role != state.RoleReplica || role.Primary == "" {
 		return "", errors.New("the primary is not known")
 	}
-	if !state.FromObservation(s.o.LastObservation()).Replicates() {
-		return "", errors.New(s.o.Node + " is not replicating")
+	if !state.FromObservation(s.opts.LastObservation()).Replicates() {
+		return "", errors.New(s.opts.Node + " is not replicating")
 	}
-	if s.o.DataID() == "" {
-		return "", errors.New("the datadir of " + s.o.Node + " has not been identified yet")
+	if s.opts.DataID() == "" {
+		return "", errors.New("the datadir of " + s.opts.Node + " has not been identified yet")
 	}
-	return role.Primary, s.disturbs()
+	return role.Primary, s.checkConflicts()
 }
 
-// disturbs is what a comparison would be in the way of.
-func (s *Scanner) disturbs() error {
-	if !s.o.Idle() {
+// checkConflicts is what a comparison would be in the way of.
+func (s *Scanner) checkConflicts() error {
+	if !s.opts.Idle() {
 		return compare.ErrRebuilt
 	}
-	if l := s.o.Leases.State().ActiveLease(); l != nil && !s.urgent() && !s.repairsBesideRebuild() {
+	if l := s.opts.Leases.State().ActiveLease(); l != nil && !s.urgent() && !s.repairsBesideRebuild() {
 		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", l.Holder, l.Trigger)
 	}
-	if d := repair.DataCondition(s.o.Datadir()); d != nil && d.ID == state.RepairUnfinished {
+	if d := repair.DataCondition(s.opts.Datadir()); d != nil && d.ID == state.RepairUnfinished {
 		return errors.New(d.Detail())
 	}
 	return nil
@@ -83,12 +83,12 @@ func (s *Scanner) disturbs() error {
 // repairsBesideRebuild reports whether known differences are due for a repair that need not wait for another node's
 // rebuild. Routine comparisons do wait.
 func (s *Scanner) repairsBesideRebuild() bool {
-	cluster := s.o.Leases.State()
-	if cluster.ActiveLease() == nil || cluster.RepairLeaseBlocker(s.o.Node) != "" {
+	cluster := s.opts.Leases.State()
+	if cluster.ActiveLease() == nil || cluster.RepairLeaseBlocker(s.opts.Node) != "" {
 		return false
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.is.Differences, func(d *difference) bool { return d.due(time.Now()) })
+	return slices.ContainsFunc(s.stored.Differences, func(d *difference) bool { return d.due(time.Now()) })
 }

@@ -6,51 +6,51 @@ import (
 	"resilver/healing/rows/repair"
 )
 
-// todo returns the tables to compare next. They all have the same priority, so that the most urgent work finishes
+// nextTables returns the tables to compare next. They all have the same priority, so that the most urgent work finishes
 // without waiting for other tables. From highest to lowest:
 //  1. tables that a row repair has changed;
 //  2. tables that an operator has named;
 //  3. all tables, after a crash or at an operator's request;
 //  4. tables that are due by scan.every.
-func (s *Scanner) todo() []*tableState {
-	every := s.o.Settings().Interval
+func (s *Scanner) nextTables() []*tableState {
+	every := s.opts.Settings().Interval
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = slices.DeleteFunc(s.asked, func(r *request) bool { return r.listed && len(r.left) == 0 && !s.postponed(r) })
+	s.requests = slices.DeleteFunc(s.requests, func(r *request) bool { return r.listed && len(r.remaining) == 0 && !s.awaitsExaminationLocked(r) })
 	s.stopped = false
-	for _, r := range s.asked {
+	for _, r := range s.requests {
 		r.begun = r.listed
 	}
 
-	_, repaired := s.unprovenTables()
-	named, unnamed := s.requestedTables(repaired)
+	_, repaired := s.unverifiedTablesLocked()
+	named, unnamed := s.requestedTablesLocked(repaired)
 	tiers := [][]*tableState{repaired, named, unnamed}
 	if len(repaired)+len(named)+len(unnamed) == 0 && every > 0 {
-		tiers = [][]*tableState{s.is.due(dueBefore(every))}
+		tiers = [][]*tableState{s.stored.dueTables(dueBefore(every))}
 	}
 
 	all := slices.Concat(tiers...)
-	if len(all) == 0 || s.now.todo <= 0 {
-		s.now = progress{todo: len(all)}
+	if len(all) == 0 || s.progress.tablesLeft <= 0 {
+		s.progress = progress{tablesLeft: len(all)}
 		for _, t := range all {
-			s.now.bytes += t.Bytes
+			s.progress.totalBytes += t.Bytes
 		}
 	}
 	for _, tier := range tiers {
 		if len(tier) > 0 {
-			return tier[:min(len(tier), maxTodo)]
+			return tier[:min(len(tier), maxTablesPerComparison)]
 		}
 	}
 	return nil
 }
 
-// requestedTables returns the tables that requests still wait for, apart from those in except. It needs the lock.
-func (s *Scanner) requestedTables(except []*tableState) (named, unnamed []*tableState) {
-	for _, t := range s.is.Tables {
-		wantedBy := func(r *request) bool { return r.left[t.TableName] }
+// requestedTablesLocked returns the tables that requests still wait for, apart from those in except. It needs the lock.
+func (s *Scanner) requestedTablesLocked(except []*tableState) (named, unnamed []*tableState) {
+	for _, t := range s.stored.Tables {
+		wantedBy := func(r *request) bool { return r.remaining[t.TableName] }
 		switch {
-		case !slices.ContainsFunc(s.asked, wantedBy) || slices.Contains(except, t):
-		case slices.ContainsFunc(s.asked, func(r *request) bool { return len(r.tables) > 0 && wantedBy(r) }):
+		case !slices.ContainsFunc(s.requests, wantedBy) || slices.Contains(except, t):
+		case slices.ContainsFunc(s.requests, func(r *request) bool { return len(r.tables) > 0 && wantedBy(r) }):
 			named = append(named, t)
 		default:
 			unnamed = append(unnamed, t)
@@ -63,23 +63,23 @@ func (s *Scanner) requestedTables(except []*tableState) (named, unnamed []*table
 func (s *Scanner) urgent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.unproven != nil || slices.ContainsFunc(s.asked, func(r *request) bool { return r.afterCrash })
+	return s.unverified != nil || slices.ContainsFunc(s.requests, func(r *request) bool { return r.afterCrash })
 }
 
 // urgentWorkBlocked reports whether urgent work waits for a precondition, such as running replication.
 // It queries no server.
 func (s *Scanner) urgentWorkBlocked() bool {
-	_, err := s.primary()
+	_, err := s.currentPrimary()
 	return err != nil && s.urgent()
 }
 
 // urgentWorkArrived reports whether a crash or a finished row repair has happened that look has not seen yet.
 func (s *Scanner) urgentWorkArrived() bool {
-	dir := s.o.Datadir()
-	if dir == "" || !s.o.Idle() || s.off() != "" {
+	dir := s.opts.Datadir()
+	if dir == "" || !s.opts.Idle() || s.disabledReason() != "" {
 		return false
 	}
-	crash := s.o.AfterCrash()
+	crash := s.opts.AfterCrash()
 	repaired, err := repair.LoadUnverified(dir)
 
 	s.mu.Lock()
@@ -88,14 +88,14 @@ func (s *Scanner) urgentWorkArrived() bool {
 		return true
 	}
 	// The next look reports the error.
-	return err == nil && repaired != nil && (s.unproven == nil || repaired.At.After(s.unproven.At.Time))
+	return err == nil && repaired != nil && (s.unverified == nil || repaired.At.After(s.unverified.At.Time))
 }
 
 // needRepair reports whether one of the tables has differences that were not examined yet.
 func (s *Scanner) needRepair(tables []*tableState) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.is.Differences, func(d *difference) bool {
-		return d.CheckedAt.IsZero() && slices.Contains(tables, s.is.find(d.TableName))
+	return slices.ContainsFunc(s.stored.Differences, func(d *difference) bool {
+		return d.CheckedAt.IsZero() && slices.Contains(tables, s.stored.find(d.TableName))
 	})
 }

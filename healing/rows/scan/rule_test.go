@@ -270,7 +270,7 @@ func TestRemoveAfterARepair(t *testing.T) {
 		later()
 		m.change(func(here comparetest.Rows) {
 			if _, is := here[100]; is {
-				t.Errorf("the row is there: %+v", s.is.Differences[0])
+				t.Errorf("the row is there: %+v", s.stored.Differences[0])
 			}
 		})
 		if is := s.Status(); is.Requested != 0 {
@@ -281,7 +281,7 @@ func TestRemoveAfterARepair(t *testing.T) {
 
 // TestNoProofWithoutTheTable: rows in another kind of table, or in none, are not the primary's.
 func TestNoProofWithoutTheTable(t *testing.T) {
-	for name, c := range map[string]struct{ node, says string }{"not here": {"db2", otherColumns}, "not at the primary": {"db1", "the primary has no table"}} {
+	for name, c := range map[string]struct{ node, says string }{"not here": {"db2", reasonDefinitionDiffers}, "not at the primary": {"db1", "the primary has no table"}} {
 		t.Run(name, func(t *testing.T) {
 			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				rows := comparetest.Rows(nil)

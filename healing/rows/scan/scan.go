@@ -74,37 +74,37 @@ type Options struct {
 
 // Scanner compares this node's rows with the primary's.
 type Scanner struct {
-	o Options
+	opts Options
 
-	mu    sync.Mutex
-	is    *persistentState
-	asked []*request // by operators, the oldest first
-	// unproven is what a repair has left to be compared, nil for nothing.
-	unproven *repair.Unverified
-	// newer are those of its tables that only may have its rows, and local are tables of this
+	mu       sync.Mutex
+	stored   *persistentState
+	requests []*request // by operators, the oldest first
+	// unverified is what a repair has left to be compared, nil for nothing.
+	unverified *repair.Unverified
+	// newerTables are those of its tables that only may have its rows, and local are tables of this
 	// replica alone.
-	newer, local []model.TableName
+	newerTables, localOnlyTables []model.TableName
 	// stopped says that an operator wants what he has asked for to end.
-	stopped bool
-	now     progress
-	pace    readRate
-	why     string    // it does not go on
-	saved   time.Time // by the comparison alone
-	saving  sync.Mutex
-	listMu  sync.Mutex    // keeps Begin and Run from listing the tables twice for one request
-	heard   time.Time     // when the primary's tables were last listed
-	wake    chan struct{} // an operator waits
+	stopped    bool
+	progress   progress
+	readRate   readRate
+	waitReason string    // it does not go on
+	savedAt    time.Time // by the comparison alone
+	saveMu     sync.Mutex
+	listMu     sync.Mutex    // keeps Begin and Run from listing the tables twice for one request
+	listedAt   time.Time     // when the primary's tables were last listed
+	wake       chan struct{} // an operator waits
 
-	crash      AfterCrash // as it was last taken up,
-	crashAsked time.Time  // and when a comparison was last requested for it
+	crash            AfterCrash // as it was last taken up,
+	crashRequestedAt time.Time  // and when a comparison was last requested for it
 }
 
 // progress is that of the tables which are being compared.
 type progress struct {
-	todo  int
-	table string
-	bytes int64
-	done  int64
+	tablesLeft int
+	table      string
+	totalBytes int64
+	doneBytes  int64
 }
 
 // New begins with what an earlier process kept.
@@ -119,25 +119,25 @@ func New(o Options) (*Scanner, error) {
 	if o.AfterCrash == nil {
 		o.AfterCrash = func() AfterCrash { return AfterCrash{} }
 	}
-	is, err := load(o.StateDir)
+	is, err := loadState(o.StateDir)
 	if err != nil {
 		o.Logger.Warn("cannot read the saved scan state; restarting the scan from the beginning", "error", err)
 	}
-	return &Scanner{o: o, is: is, wake: make(chan struct{}, 1)}, nil
+	return &Scanner{opts: o, stored: is, wake: make(chan struct{}, 1)}, nil
 }
 
 const (
-	lookPace  = time.Second
-	againPace = 5 * time.Second // where it could not go on
-	saveEvery = 20 * time.Second
-	// maxTodo is the most tables in one comparison. Requests are prefetched and shared only within a comparison.
-	maxTodo = 5000
-	// absentAgain is before the primary is asked again for a table that it did not have.
-	absentAgain = 10 * time.Second
+	passInterval  = time.Second
+	retryInterval = 5 * time.Second // where it could not go on
+	saveInterval  = 20 * time.Second
+	// maxTablesPerComparison is the most tables in one comparison. Requests are prefetched and shared only within a comparison.
+	maxTablesPerComparison = 5000
+	// missingTableRetry is before the primary is asked again for a table that it did not have.
+	missingTableRetry = 10 * time.Second
 )
 
-// listing is how often the primary is asked which tables there are.
-func listing(every time.Duration) time.Duration {
+// listInterval is how often the primary is asked which tables there are.
+func listInterval(every time.Duration) time.Duration {
 	if every == 0 {
 		return time.Hour
 	}
@@ -146,42 +146,42 @@ func listing(every time.Duration) time.Duration {
 
 // Run compares until ctx ends.
 func (s *Scanner) Run(ctx context.Context) error {
-	for pause := lookPace; s.wait(ctx, pause); {
-		err := s.look(ctx)
+	for pause := passInterval; s.wait(ctx, pause); {
+		err := s.runPass(ctx)
 		s.mu.Lock()
 		why := ""
-		if pause = lookPace; err != nil && ctx.Err() == nil {
-			pause, why = againPace, err.Error()
+		if pause = passInterval; err != nil && ctx.Err() == nil {
+			pause, why = retryInterval, err.Error()
 		}
-		if quote.Changed(&s.why, why) && why != "" {
-			s.o.Logger.Info("scan postponed", "reason", why)
+		if quote.Changed(&s.waitReason, why) && why != "" {
+			s.opts.Logger.Info("scan postponed", "reason", why)
 		}
 		s.mu.Unlock()
 	}
 	return s.save()
 }
 
-// place is where the live server's files are, and what is kept of them.
-func (s *Scanner) place() (datadir.StagingArea, error) {
-	dir := s.o.Datadir()
+// stagingArea is where the live server's files are, and what is kept of them.
+func (s *Scanner) stagingArea() (datadir.StagingArea, error) {
+	dir := s.opts.Datadir()
 	if dir == "" {
 		return datadir.StagingArea{}, errors.New("the server's datadir is not known yet")
 	}
-	return datadir.StagingAreaFor(dir, s.o.StagingDir)
+	return datadir.StagingAreaFor(dir, s.opts.StagingDir)
 }
 
 // wait pauses until the next look, or until an operator or urgent work needs one. It returns false if ctx has ended.
 func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
-	wasBlocked := pause > lookPace && s.urgentWorkBlocked()
-	for left := pause; left > 0; left -= lookPace {
+	wasBlocked := pause > passInterval && s.urgentWorkBlocked()
+	for left := pause; left > 0; left -= passInterval {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-s.wake:
 			return true
-		case <-time.After(retry.UntilNextTick(lookPace)):
+		case <-time.After(retry.UntilNextTick(passInterval)):
 		}
-		if left > lookPace && (s.urgentWorkArrived() || wasBlocked && !s.urgentWorkBlocked()) {
+		if left > passInterval && (s.urgentWorkArrived() || wasBlocked && !s.urgentWorkBlocked()) {
 			break
 		}
 	}
@@ -196,49 +196,49 @@ func (s *Scanner) wakeUp() {
 	}
 }
 
-// look does what is due: tables to be compared, or rows that differ.
-func (s *Scanner) look(ctx context.Context) error {
+// runPass does what is due: tables to be compared, or rows that differ.
+func (s *Scanner) runPass(ctx context.Context) error {
 	if err := s.finishInterruptedRepair(ctx); err != nil {
 		return err
 	}
-	if err := s.repaired(ctx); err != nil {
+	if err := s.loadUnverified(ctx); err != nil {
 		return err
 	}
-	s.begin()
+	s.discardStaleState()
 	s.requestAfterCrash()
-	if !s.wanted() {
+	if !s.hasWork() {
 		return nil
 	}
-	if err := s.conclude(ctx); err != nil {
+	if err := s.releaseOrphanedLease(ctx); err != nil {
 		return err
 	}
-	primary, err := s.primary()
-	if err == nil && primary == "" && s.unproven != nil {
-		err = errors.New(s.off())
+	primary, err := s.currentPrimary()
+	if err == nil && primary == "" && s.unverified != nil {
+		err = errors.New(s.disabledReason())
 	}
 	if err != nil || primary == "" {
 		return err
 	}
 	if !s.urgent() && s.repairsBesideRebuild() {
-		return s.judge(ctx, primary)
+		return s.examineDifferences(ctx, primary)
 	}
-	if err := s.list(ctx, primary); err != nil {
+	if err := s.refreshTableList(ctx, primary); err != nil {
 		return err
 	}
-	if err := s.localTables(ctx, primary); err != nil {
+	if err := s.findLocalOnlyTables(ctx, primary); err != nil {
 		return err
 	}
-	if err := s.settle(ctx); err != nil {
+	if err := s.finishVerification(ctx); err != nil {
 		return err
 	}
-	for todo := s.todo(); len(todo) > 0; todo = s.todo() {
-		if err := s.compare(ctx, primary, todo); err != nil {
+	for todo := s.nextTables(); len(todo) > 0; todo = s.nextTables() {
+		if err := s.compareTables(ctx, primary, todo); err != nil {
 			return err
 		}
-		if err := s.settle(ctx); err != nil {
+		if err := s.finishVerification(ctx); err != nil {
 			return err
 		}
-		if err := s.judge(ctx, primary); err != nil || s.unproven != nil { // which is read anew before the next round
+		if err := s.examineDifferences(ctx, primary); err != nil || s.unverified != nil { // which is read anew before the next round
 			return err
 		}
 		if s.urgentWorkArrived() {
@@ -246,44 +246,44 @@ func (s *Scanner) look(ctx context.Context) error {
 			return nil
 		}
 	}
-	return s.judge(ctx, primary)
+	return s.examineDifferences(ctx, primary)
 }
 
-// begin forgets what was found in other data, and in tables that are excluded by now.
-func (s *Scanner) begin() {
-	data, set := s.o.DataID(), s.o.Settings()
+// discardStaleState forgets what was found in other data, and in tables that are excluded by now.
+func (s *Scanner) discardStaleState() {
+	data, set := s.opts.DataID(), s.opts.Settings()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if data != "" && s.is.DataID != data {
-		s.is, s.heard = &persistentState{Version: stateVersion, DataID: data, Since: state.StampOf(time.Now()), Repaired: map[string]repairedRow{}}, time.Time{}
+	if data != "" && s.stored.DataID != data {
+		s.stored, s.listedAt = &persistentState{Version: stateVersion, DataID: data, Since: state.StampOf(time.Now()), Repaired: map[string]repairedRow{}}, time.Time{}
 	}
-	s.exclude(set)
+	s.applyExcludeLocked(set)
 }
 
-// exclude has verify.exclude count as it is now, and says whether it has changed; with the lock.
-func (s *Scanner) exclude(set Settings) bool {
-	if !s.is.exclude(set.Exclude) {
+// applyExcludeLocked has verify.exclude count as it is now, and says whether it has changed; with the lock.
+func (s *Scanner) applyExcludeLocked(set Settings) bool {
+	if !s.stored.setExclude(set.Exclude) {
 		return false
 	}
-	for _, r := range s.asked {
-		maps.DeleteFunc(r.left, func(t model.TableName, _ bool) bool { return t.ExcludedBy(set.Exclude) != "" })
+	for _, r := range s.requests {
+		maps.DeleteFunc(r.remaining, func(t model.TableName, _ bool) bool { return t.ExcludedBy(set.Exclude) != "" })
 	}
 	return true
 }
 
-// list asks the primary which tables there are, now and then, and for each request.
-func (s *Scanner) list(ctx context.Context, primary string) error {
+// refreshTableList asks the primary which tables there are, now and then, and for each request.
+func (s *Scanner) refreshTableList(ctx context.Context, primary string) error {
 	s.listMu.Lock()
 	defer s.listMu.Unlock()
 
 	s.mu.Lock()
-	known := time.Since(s.heard) < listing(s.o.Settings().Interval)
-	if _, waiting := s.unprovenTables(); len(waiting) > 0 && s.listedAll(s.unproven.Tables) {
+	known := time.Since(s.listedAt) < listInterval(s.opts.Settings().Interval)
+	if _, waiting := s.unverifiedTablesLocked(); len(waiting) > 0 && s.listedAllLocked(s.unverified.Tables) {
 		known = true // listing many tables takes seconds, during which the node is no candidate
-	} else if s.unproven != nil {
-		known = known && s.heard.After(s.unproven.At.Time) && !(s.absent(s.unproven.Tables) && time.Since(s.heard) > absentAgain)
+	} else if s.unverified != nil {
+		known = known && s.listedAt.After(s.unverified.At.Time) && !(s.anyUnlistedLocked(s.unverified.Tables) && time.Since(s.listedAt) > missingTableRetry)
 	}
-	asked := slices.Clone(s.asked) // a later one may be about a table that was made meanwhile
+	asked := slices.Clone(s.requests) // a later one may be about a table that was made meanwhile
 	for _, r := range asked {
 		known = known && r.listed
 	}
@@ -291,15 +291,15 @@ func (s *Scanner) list(ctx context.Context, primary string) error {
 	if known {
 		return nil
 	}
-	all, err := s.o.FetchChecksums(ctx, primary, model.ChecksumRequest{ListTables: true, Urgent: s.urgent()})
+	all, err := s.opts.FetchChecksums(ctx, primary, model.ChecksumRequest{ListTables: true, Urgent: s.urgent()})
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
-	s.is.listed(all.Tables, all.Skipped)
-	s.heard, s.local = time.Now(), nil
+	s.stored.setTables(all.Tables, all.Skipped)
+	s.listedAt, s.localOnlyTables = time.Now(), nil
 	for _, r := range asked {
-		r.take(s.is)
+		r.resolveTables(s.stored)
 	}
 	s.mu.Unlock()
 	return s.save()
@@ -307,14 +307,14 @@ func (s *Scanner) list(ctx context.Context, primary string) error {
 
 // save keeps the state. The disk may take its time: others read it meanwhile.
 func (s *Scanner) save() error {
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	s.saved = time.Now()
+	s.saveMu.Lock()
+	defer s.saveMu.Unlock()
+	s.savedAt = time.Now()
 	s.mu.Lock()
-	text, err := json.Marshal(s.is)
+	text, err := json.Marshal(s.stored)
 	s.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	return statedir.Save(filepath.Join(s.o.StateDir, fileName), text)
+	return statedir.Save(filepath.Join(s.opts.StateDir, fileName), text)
 }

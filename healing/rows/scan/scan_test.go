@@ -180,7 +180,7 @@ func TestScanGoesOn(t *testing.T) {
 		before := s.Status()
 		cancel()
 		synctest.Wait()
-		s.is.ApplierStopped, m.stopped = true, true
+		s.stored.ApplierStopped, m.stopped = true, true
 		if err := s.save(); err != nil {
 			t.Fatal(err)
 		}

@@ -53,13 +53,13 @@ type tableState struct {
 	// SkipReason is why it cannot be compared, by its last comparison.
 	SkipReason string `json:"left,omitempty"`
 	// Failed is why it could not be compared, and DeferredSince since when it is left alone for that.
-	Failed        string      `json:"failed,omitempty"`
-	DeferredSince state.Stamp `json:"aside"`
-	fails         int         // in a row
-	// partly is why the comparison that is under way, or the last one, says nothing of some rows.
-	partly string
-	// other says that this replica does not have it, or with other columns.
-	other bool
+	Failed              string      `json:"failed,omitempty"`
+	DeferredSince       state.Stamp `json:"aside"`
+	consecutiveFailures int         // in a row
+	// incompleteReason is why the comparison that is under way, or the last one, says nothing of some rows.
+	incompleteReason string
+	// definitionDiffers says that this replica does not have it, or with other columns.
+	definitionDiffers bool
 }
 
 // repairedRow is when a row was repaired.
@@ -68,7 +68,7 @@ type repairedRow struct {
 	At    state.Stamp     `json:"at"`
 }
 
-func load(stateDir string) (*persistentState, error) {
+func loadState(stateDir string) (*persistentState, error) {
 	s := new(persistentState)
 	there, err := statedir.Load(filepath.Join(stateDir, fileName), s)
 	if err != nil || !there || s.Version != stateVersion {
@@ -82,8 +82,8 @@ func load(stateDir string) (*persistentState, error) {
 	return s, err
 }
 
-// listed takes up which tables there are. Those that are new are to be compared first.
-func (s *persistentState) listed(now []model.TableSize, leftOut []model.SkippedTable) {
+// setTables takes up which tables there are. Those that are new are to be compared first.
+func (s *persistentState) setTables(now []model.TableSize, leftOut []model.SkippedTable) {
 	s.Tables, s.Excluded = nil, nil
 	for _, is := range now {
 		if is.ExcludedBy(s.Exclude) != "" {
@@ -106,9 +106,9 @@ func (s *persistentState) listed(now []model.TableSize, leftOut []model.SkippedT
 	}
 }
 
-// exclude has what an operator names now left out, with all that was found there, and compares
+// setExclude has what an operator names now left out, with all that was found there, and compares
 // what he names no longer anew. It says whether he has named something else before.
-func (s *persistentState) exclude(patterns []string) bool {
+func (s *persistentState) setExclude(patterns []string) bool {
 	if slices.Equal(s.Exclude, patterns) {
 		return false
 	}
@@ -118,12 +118,12 @@ func (s *persistentState) exclude(patterns []string) bool {
 	}
 	all = append(all, s.Excluded...)
 	s.Exclude = patterns
-	s.listed(all, s.Skipped)
+	s.setTables(all, s.Skipped)
 	return true
 }
 
-// leftOut are the tables that are not compared.
-func (s *persistentState) leftOut() []model.SkippedTable {
+// skippedTables are the tables that are not compared.
+func (s *persistentState) skippedTables() []model.SkippedTable {
 	out := slices.Clone(s.Skipped)
 	for _, t := range s.Excluded {
 		out = append(out, t.Exclusion(t.ExcludedBy(s.Exclude)))
@@ -141,22 +141,22 @@ func (s *persistentState) index() {
 // find returns a table's state, or nil.
 func (s *persistentState) find(name model.TableName) *tableState { return s.byName[name] }
 
-// asideFor is how long a table is left alone that could not be compared.
-const asideFor = time.Hour
+// failedTableDelay is how long a table is left alone that could not be compared.
+const failedTableDelay = time.Hour
 
 func (t *tableState) due(since time.Time) bool {
-	return (t.VerifiedAt.Before(since) || ahead(t.VerifiedAt)) && (time.Since(t.DeferredSince.Time) > asideFor || ahead(t.DeferredSince))
+	return (t.VerifiedAt.Before(since) || inFuture(t.VerifiedAt)) && (time.Since(t.DeferredSince.Time) > failedTableDelay || inFuture(t.DeferredSince))
 }
 
-// ahead says that a clock was put back since: such a time says nothing.
-func ahead(s state.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
+// inFuture says that a clock was put back since: such a time says nothing.
+func inFuture(s state.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
 
 func (s *persistentState) anyDue(since time.Time) bool {
 	return slices.ContainsFunc(s.Tables, func(t *tableState) bool { return t.due(since) })
 }
 
-// due are tables that were not compared since a time, the oldest first.
-func (s *persistentState) due(since time.Time) (out []*tableState) {
+// dueTables are tables that were not compared since a time, the oldest first.
+func (s *persistentState) dueTables(since time.Time) (out []*tableState) {
 	for _, t := range s.Tables {
 		if t.due(since) {
 			out = append(out, t)

@@ -11,24 +11,24 @@ import (
 )
 
 // Status is how far the comparison is, and what it has found.
-func (s *Scanner) Status() model.ScanStatus { return s.status(s.off()) }
+func (s *Scanner) Status() model.ScanStatus { return s.status(s.disabledReason()) }
 
 func (s *Scanner) status(off string) model.ScanStatus {
-	set := s.o.Settings()
+	set := s.opts.Settings()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := model.ScanStatus{DisabledReason: off, WaitReason: s.why, Skipped: s.is.leftOut(), Diffs: []model.TableDiff{}, Repaired: []model.TableDiff{}, Failed: []model.SkippedTable{}}
-	for _, r := range s.asked {
-		out.Requested += max(1, len(r.left))
+	out := model.ScanStatus{DisabledReason: off, WaitReason: s.waitReason, Skipped: s.stored.skippedTables(), Diffs: []model.TableDiff{}, Repaired: []model.TableDiff{}, Failed: []model.SkippedTable{}}
+	for _, r := range s.requests {
+		out.Requested += max(1, len(r.remaining))
 	}
-	if s.now.todo > 0 {
-		out.Todo, out.Bytes, out.Done, out.Table = s.now.todo, s.now.bytes, min(s.now.done, s.now.bytes), s.now.table
+	if s.progress.tablesLeft > 0 {
+		out.Todo, out.Bytes, out.Done, out.Table = s.progress.tablesLeft, s.progress.totalBytes, min(s.progress.doneBytes, s.progress.totalBytes), s.progress.table
 	}
-	if s.is.DataID != s.o.DataID() {
+	if s.stored.DataID != s.opts.DataID() {
 		return out
 	}
 	var oldest *tableState
-	for _, t := range s.is.Tables {
+	for _, t := range s.stored.Tables {
 		if t.SkipReason != "" {
 			out.Skipped = append(out.Skipped, model.SkippedTable{Table: t.String(), Reason: t.SkipReason})
 			continue
@@ -43,9 +43,9 @@ func (s *Scanner) status(off string) model.ScanStatus {
 	}
 	if oldest != nil {
 		out.VerifiedAt, out.Oldest = oldest.VerifiedAt, oldest.String()
-		out.Overdue = off == "" && set.Interval > 0 && time.Since(cmp.Or(oldest.VerifiedAt.Time, s.is.Since.Time)) > set.Interval
+		out.Overdue = off == "" && set.Interval > 0 && time.Since(cmp.Or(oldest.VerifiedAt.Time, s.stored.Since.Time)) > set.Interval
 	}
-	for _, d := range s.is.Differences {
+	for _, d := range s.stored.Differences {
 		if d.CheckedAt.IsZero() {
 			out.Requested++
 		}
@@ -54,7 +54,7 @@ func (s *Scanner) status(off string) model.ScanStatus {
 			was.RowDiff, was.File = d.RepairedRows, d.RepairedRowsFile
 			out.Repaired = append(out.Repaired, was)
 		}
-		if d.stays() {
+		if d.unresolved() {
 			out.Diffs = append(out.Diffs, d.TableDiff)
 		}
 	}
@@ -76,15 +76,15 @@ func (s *Scanner) VerifiedSince() state.Stamp {
 func (s *Scanner) DataCondition() *state.Condition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.is.DataID != s.o.DataID() {
+	if s.stored.DataID != s.opts.DataID() {
 		return nil
 	}
-	left := slices.DeleteFunc(slices.Clone(s.is.Differences), func(d *difference) bool { return !d.stays() })
+	left := slices.DeleteFunc(slices.Clone(s.stored.Differences), func(d *difference) bool { return !d.unresolved() })
 	if len(left) == 0 {
 		return nil
 	}
-	gravest := slices.MaxFunc(left, func(a, b *difference) int { return cmp.Compare(a.gravity(), b.gravity()) })
-	d := &state.Condition{ID: conditions[gravest.gravity()], Since: gravest.Since, CustomHint: gravest.Hint, Quoted: gravest.TableDiff.String()}
+	gravest := slices.MaxFunc(left, func(a, b *difference) int { return cmp.Compare(a.severity(), b.severity()) })
+	d := &state.Condition{ID: conditionsBySeverity[gravest.severity()], Since: gravest.Since, CustomHint: gravest.Hint, Quoted: gravest.TableDiff.String()}
 	if gravest.Reason != "" {
 		d.Quoted += "; " + gravest.Reason
 	}

@@ -23,26 +23,26 @@ func TestPace(t *testing.T) {
 		"bounded":            {[]int64{400}, 20 * mb, true, 18 * time.Second, false},
 		"one slow batch":     {[]int64{400, 240}, 0, true, 0, false},
 		"slower":             {[]int64{400, 100, 100}, 0, true, time.Second / 2, false},
-		"much slower":        {[]int64{400, 10, 10, 10, 10}, 0, true, alone, true},
+		"much slower":        {[]int64{400, 10, 10, 10, 10}, 0, true, overloadPause, true},
 		"faster than before": {[]int64{100, 400}, 0, true, 0, false},
 	} {
 		var p readRate
 		var rest time.Duration
 		var busy bool
 		for _, speed := range c.speeds {
-			rest, busy = p.after(model.Checksums{Seconds: 1, Bytes: speed * mb}, c.maxRate, c.hurry)
+			rest, busy = p.pauseAfter(model.Checksums{Seconds: 1, Bytes: speed * mb}, c.maxRate, c.hurry)
 		}
 		if busy != c.busy || rest < c.rest || rest > c.rest+time.Second {
 			t.Errorf("%s: it rests for %s, busy: %t", name, rest, busy)
 		}
 	}
 	var p readRate
-	p.after(model.Checksums{Seconds: 1, Bytes: 400 * mb}, 0, true)
-	if _, busy := p.after(model.Checksums{Seconds: 0.1, Bytes: mb}, 0, true); busy {
+	p.pauseAfter(model.Checksums{Seconds: 1, Bytes: 400 * mb}, 0, true)
+	if _, busy := p.pauseAfter(model.Checksums{Seconds: 0.1, Bytes: mb}, 0, true); busy {
 		t.Error("a small table says that the primary is slow")
 	}
 	for range 10 {
-		if rest, busy := p.after(model.Checksums{Seconds: 0.5, Bytes: 500 * 16384, Chunks: make([]model.Chunk, 500)}, 0, true); busy || rest > 0 {
+		if rest, busy := p.pauseAfter(model.Checksums{Seconds: 0.5, Bytes: 500 * 16384, Chunks: make([]model.Chunk, 500)}, 0, true); busy || rest > 0 {
 			t.Fatalf("after many small tables it rests for %s, busy: %t", rest, busy)
 		}
 	}
