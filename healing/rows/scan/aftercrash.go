@@ -7,70 +7,75 @@ import (
 	"resilver/watchdog/state"
 )
 
-// AfterCrash is what a crash of this node's server, or of the primary's, asks of the comparison.
+// AfterCrash tells the scanner about a crash of this node's server or of the primary.
 type AfterCrash struct {
-	// Since is when the crash became known here; zero if there is none. Every table has to be
-	// compared after that, whatever scan.every is.
+	// Since is when this node learned of the crash, or zero if there is none. Every table must be compared after that
+	// time, regardless of scan.every.
 	Since time.Time
-	// PrimaryUnverified says that the primary may be the one that lacks rows: nothing is repaired from it.
+	// PrimaryUnverified means that the primary may be the one that lost rows, so nothing is repaired from it.
 	PrimaryUnverified bool
 }
 
 const (
-	// crashRetry is the pause before tables are tried again that could not be compared after a crash.
+	// crashRetry is the pause before retrying tables that could not be compared after a crash.
 	crashRetry = time.Minute
-	// crashRepairRetry is the pause before a repair that had to wait: the node is no candidate meanwhile.
+	// crashRepairRetry is the pause before retrying a postponed repair. It is short because the node cannot be
+	// promoted meanwhile.
 	crashRepairRetry = 10 * time.Second
 )
 
-// requestAfterCrash has all tables compared that were not compared since a crash.
+// requestAfterCrash requests a comparison of all tables that have not been compared since a crash.
 func (s *Scanner) requestAfterCrash() {
 	crash := s.opts.AfterCrash()
 	if s.disabledReason() != "" {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	released := s.crash.PrimaryUnverified && !crash.PrimaryUnverified // what was held back can be repaired now
+	primaryVerifiedNow := s.crash.PrimaryUnverified && !crash.PrimaryUnverified // postponed repairs can proceed
 	ownCrash := !crash.Since.IsZero() && !crash.PrimaryUnverified
 	for _, d := range s.stored.Differences {
-		if released || ownCrash && d.Transient && time.Since(d.CheckedAt.Time) > crashRepairRetry {
+		if primaryVerifiedNow || ownCrash && d.Transient && time.Since(d.CheckedAt.Time) > crashRepairRetry {
 			d.CheckedAt = state.Stamp{}
 		}
 	}
-	known := crash.Since.Equal(s.crash.Since)
-	s.crash = crash
 
+	sameCrash := crash.Since.Equal(s.crash.Since)
+	s.crash = crash
 	pending := slices.ContainsFunc(s.requests, func(r *request) bool { return r.afterCrash })
-	if crash.Since.IsZero() || known && (pending || time.Since(s.crashRequestedAt) < crashRetry) {
+	if crash.Since.IsZero() || sameCrash && (pending || time.Since(s.crashRequestedAt) < crashRetry) {
 		return
 	}
+
 	s.crashRequestedAt = time.Now()
 	s.requests = append(s.requests, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
-	for key := range s.stored.Repaired { // a row that the crash has lost again has no writer of its own
-		delete(s.stored.Repaired, key)
-	}
+	// If a repaired row differs again now, the crash explains that, and it does not point to a local writer.
+	clear(s.stored.Repaired)
 }
 
-// EqualSince returns when the comparison began that found all rows equal; zero if there was none.
+// EqualSince returns the start of the last comparison that found all rows equal, or zero if there was none.
 func (s *Scanner) EqualSince() time.Time {
-	if proven := s.VerifiedSince(); !proven.IsZero() {
-		return proven.Time
+	if verified := s.VerifiedSince(); !verified.IsZero() {
+		return verified.Time
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	comparable := slices.ContainsFunc(s.stored.Tables, func(t *tableState) bool { return t.SkipReason == "" })
-	if comparable || len(s.stored.Differences) > 0 {
+
+	anyComparable := slices.ContainsFunc(s.stored.Tables, func(t *tableState) bool { return t.SkipReason == "" })
+	if anyComparable || len(s.stored.Differences) > 0 {
 		return time.Time{}
 	}
-	return s.listedAt // the primary has listed nothing that could differ
+	return s.listedAt // the primary has no table that could differ
 }
 
-// Unrepairable says that rows were found to differ which a repair in place will not set right.
+// Unrepairable reports whether a known difference cannot be fixed by row repair.
 func (s *Scanner) Unrepairable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return s.stored.DataID == s.opts.DataID() && slices.ContainsFunc(s.stored.Differences, func(d *difference) bool {
 		return !d.CheckedAt.IsZero() && d.Reason != "" && !d.Transient
 	})

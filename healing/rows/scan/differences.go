@@ -14,31 +14,31 @@ import (
 	"resilver/watchdog/state"
 )
 
-// difference is what of a table is not the primary's.
+// difference records the rows of one table that differ from the primary's.
 type difference struct {
 	model.TableDiff
-	// Ranges have the rows, a few each; of more than maxRanges the rest is not kept.
+	// Ranges contain the differing rows, a few each. At most maxRanges are kept.
 	Ranges           []model.TableRange `json:"ranges"`
-	CheckedAt        state.Stamp        `json:"looked"` // when they were last judged; absent: not yet
-	Transient        bool               `json:"soon"`   // what keeps them from being repaired passes by itself
-	RepairedAt       state.Stamp        `json:"mended"` // when they were repaired; absent: they were not
-	RepairedRows     model.RowDiff      `json:"was"`    // repaired then,
-	RepairedRowsFile string             `json:"was_in"` // and kept in this file
+	CheckedAt        state.Stamp        `json:"looked"` // the last examination; zero if one is due
+	Transient        bool               `json:"soon"`   // the obstacle to a repair will clear without an operator
+	RepairedAt       state.Stamp        `json:"mended"` // zero unless the last examination repaired rows
+	RepairedRows     model.RowDiff      `json:"was"`
+	RepairedRowsFile string             `json:"was_in"` // has the old versions of RepairedRows
 
-	// Pass is the comparison that has found them: the next one finds them anew. Tries is how often
-	// their repair has failed since.
-	Pass  state.Stamp `json:"pass"`
-	Tries int         `json:"tries"`
+	// Pass is the start of the comparison that found the rows. The next comparison replaces Ranges.
+	Pass state.Stamp `json:"pass"`
+	// Tries counts the failed repairs since that comparison.
+	Tries int `json:"tries"`
 
-	// IDs and Newest are what the rows are found by when their table has another name; see traced.
+	// IDs and Newest find the table again after a rename; see model.TrackedTable.
 	IDs    []uint64 `json:"ids"`
 	Newest uint64   `json:"newest"`
-	// Listed is how many of the surplus rows File gives to the primary.
+	// Listed is the number of extra rows for which File has statements to run on the primary.
 	Listed int `json:"listed"`
-	// OtherReplicasDiffer says that other replicas do not have the primary's rows either.
+	// OtherReplicasDiffer means that the same rows also differ on other replicas.
 	OtherReplicasDiffer bool `json:"alike"`
 
-	removeExtraBy string // the operator who wants rows removed that only this replica has
+	removeExtraBy string // the operator who has asked to delete the extra rows, if any
 }
 
 const (
@@ -46,20 +46,19 @@ const (
 	maxTries  = 3
 )
 
-// How soon rows are looked at again that were repaired, that wait for something, that an
-// operator has to decide on, and that only this replica has: an archive, perhaps.
+// The intervals at which a known difference is examined again.
 const (
 	recheckRepaired   = time.Minute
 	recheckTransient  = 2 * time.Minute
-	recheckUnrepaired = 10 * time.Minute
-	recheckExtraRows  = 6 * time.Hour
+	recheckUnrepaired = 10 * time.Minute // it waits for an operator
+	recheckExtraRows  = 6 * time.Hour    // they may be intentional, such as an archive
 )
 
 func (d *difference) trackedTables() []model.TrackedTable {
 	return []model.TrackedTable{{TableName: d.TableName, IDs: d.IDs, MaxTableID: d.Newest}}
 }
 
-// unresolved says that rows are not the primary's now, as far as is known.
+// unresolved reports whether the rows still differ, or have not been examined yet.
 func (d *difference) unresolved() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
 
 // postpone schedules another examination after one that showed nothing. A difference whose rows were never counted
@@ -73,9 +72,10 @@ func (d *difference) postpone(reason string) {
 
 const hintCheckAgain = "wait for resilver to check again"
 
-// conditionsBySeverity are what a node is in for rows that differ, the gravest last.
+// conditionsBySeverity are the conditions that a difference can cause, the most severe last.
 var conditionsBySeverity = []state.ID{state.RowsExtra, state.RowsDifferOnSeveral, state.RowsDiffer}
 
+// severity returns an index into conditionsBySeverity.
 func (d *difference) severity() int {
 	id := state.RowsDiffer
 	if d.Missing+d.Changed == 0 && !d.Truncated && d.Extra > 0 {
@@ -86,47 +86,51 @@ func (d *difference) severity() int {
 	return slices.Index(conditionsBySeverity, id)
 }
 
-// due says that the rows are to be looked at.
+// due reports whether it is time to examine the rows again.
 func (d *difference) due(now time.Time) bool {
-	pause := recheckUnrepaired
+	interval := recheckUnrepaired
 	switch {
 	case d.Transient:
-		pause = recheckTransient
+		interval = recheckTransient
 	case !d.RepairedAt.IsZero():
-		pause = recheckRepaired
+		interval = recheckRepaired
 	case d.Missing+d.Changed == 0 && d.Extra > 0:
-		pause = recheckExtraRows
+		interval = recheckExtraRows
 	}
-	return now.Sub(d.CheckedAt.Time) >= pause || inFuture(d.CheckedAt)
+	return now.Sub(d.CheckedAt.Time) >= interval || inFuture(d.CheckedAt)
 }
 
-// recordDifferences takes up ranges that differed at the first look.
+// recordDifferences rechecks chunks whose checksums differed once, and stores the ranges that really differ.
 func (s *Scanner) recordDifferences(ctx context.Context, c *compare.Comparison, found []compare.Difference) error {
-	odd := map[model.TableName]bool{}
-	found = slices.DeleteFunc(found, func(d compare.Difference) bool { // one range tells it of the whole table
-		again := odd[d.Primary.TableName]
-		odd[d.Primary.TableName] = again || definitionDiffers(&d)
-		return again
+	// One chunk is enough to show that a table's definition differs.
+	mismatched := map[model.TableName]bool{}
+	found = slices.DeleteFunc(found, func(d compare.Difference) bool {
+		known := mismatched[d.Primary.TableName]
+		mismatched[d.Primary.TableName] = known || definitionDiffers(&d)
+		return known
 	})
-	sure, busy, err := c.Pinpoint(ctx, found)
+
+	confirmed, busy, err := c.Pinpoint(ctx, found)
 	if err != nil {
 		return err
 	}
-	var traced []model.TrackedTable
-	if len(sure) > 0 {
-		if traced, err = s.opts.Server.TrackTables(ctx, tablesOf(sure)); err != nil {
+	var tracked []model.TrackedTable
+	if len(confirmed) > 0 {
+		if tracked, err = s.opts.Server.TrackTables(ctx, tablesOf(confirmed)); err != nil {
 			return err
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, w := range busy {
-		if t := s.stored.find(w.TableName); t != nil {
+
+	for _, r := range busy {
+		if t := s.stored.find(r.TableName); t != nil {
 			t.incompleteReason = reasonBusy
 		}
 	}
-	for i := range sure {
-		s.stored.addDifference(&sure[i], traced)
+	for i := range confirmed {
+		s.stored.addDifference(&confirmed[i], tracked)
 	}
 	return nil
 }
@@ -140,48 +144,64 @@ func tablesOf(found []compare.Difference) (out []model.TableName) {
 	return out
 }
 
-// definitionDiffers says that this replica does not have the table, or with other columns.
+// definitionDiffers reports whether this replica lacks the table, or has it with other columns.
 func definitionDiffers(d *compare.Difference) bool {
 	return d.Local.Rows == -1 || d.Local.ColumnSignature != d.Primary.ColumnSignature
 }
 
-// addDifference adds a range to what differs.
-func (s *persistentState) addDifference(found *compare.Difference, traced []model.TrackedTable) {
+// addDifference adds a range to its table's difference, and makes that due for an examination.
+func (s *persistentState) addDifference(found *compare.Difference, tracked []model.TrackedTable) {
 	name := found.Primary.TableName
-	t := s.find(name)
-	if t == nil { // dropped since
+	table := s.find(name)
+	if table == nil { // it has been dropped
 		return
 	}
-	if definitionDiffers(found) { // the census tells it
-		t.definitionDiffers = true
+	if definitionDiffers(found) { // the schema check reports that
+		table.definitionDiffers = true
 		return
 	}
-	i := slices.IndexFunc(s.Differences, func(d *difference) bool { return d.TableName == name })
-	if i < 0 {
-		i = len(s.Differences)
-		s.Differences = append(s.Differences, &difference{TableDiff: model.TableDiff{TableName: name, Since: state.StampOf(time.Now()), AlsoOn: []string{}}})
+
+	d := s.differenceFor(name)
+	if i := slices.IndexFunc(tracked, func(t model.TrackedTable) bool { return t.TableName == name }); i >= 0 {
+		d.IDs = tracked[i].IDs
+		d.Newest = tracked[i].MaxTableID
 	}
-	d := s.Differences[i]
-	if i := slices.IndexFunc(traced, func(t model.TrackedTable) bool { return t.TableName == name }); i >= 0 {
-		d.IDs, d.Newest = traced[i].IDs, traced[i].MaxTableID
+
+	if !d.Pass.Equal(table.Began.Time) {
+		d.Pass = table.Began
+		d.Ranges = nil
+		d.Truncated = false
+		d.Tries = 0
 	}
-	if !d.Pass.Equal(t.Began.Time) {
-		d.Pass, d.Ranges, d.Truncated, d.Tries = t.Began, nil, false, 0
-	}
-	d.CheckedAt, d.Truncated = state.Stamp{}, d.Truncated || len(d.Ranges) == maxRanges
+
+	d.CheckedAt = state.Stamp{}
+	d.Truncated = d.Truncated || len(d.Ranges) == maxRanges
 	if len(d.Ranges) < maxRanges {
 		d.Ranges = append(d.Ranges, found.Range())
 	}
 }
 
-// dueDifferences are the differences that are to be judged now.
-func (s *Scanner) dueDifferences() (out []*difference) {
+// differenceFor returns a table's difference, and creates it if there is none.
+func (s *persistentState) differenceFor(name model.TableName) *difference {
+	if i := slices.IndexFunc(s.Differences, func(d *difference) bool { return d.TableName == name }); i >= 0 {
+		return s.Differences[i]
+	}
+
+	d := &difference{TableDiff: model.TableDiff{TableName: name, Since: state.StampOf(time.Now()), AlsoOn: []string{}}}
+	s.Differences = append(s.Differences, d)
+	return d
+}
+
+// dueDifferences returns the differences to examine now. Those of tables that must first be compared after a repair
+// are left out.
+func (s *Scanner) dueDifferences() (due []*difference) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
-	first, _ := s.unverifiedTablesLocked() // which are compared before
+	unverified, _ := s.unverifiedTablesLocked()
 	for _, d := range s.stored.Differences {
-		if !d.due(now) || slices.ContainsFunc(first, func(t *tableState) bool { return t.TableName == d.TableName }) {
+		if !d.due(now) || slices.ContainsFunc(unverified, func(t *tableState) bool { return t.TableName == d.TableName }) {
 			continue
 		}
 		for _, r := range s.requests {
@@ -189,40 +209,52 @@ func (s *Scanner) dueDifferences() (out []*difference) {
 				d.removeExtraBy = r.by
 			}
 		}
-		out = append(out, d)
+		due = append(due, d)
 	}
-	return out
+	return due
 }
 
-// examineDifferences looks at rows that differ, and repairs those that may be.
+// examineDifferences examines the differences that are due, and repairs those that it may. An error in one table does
+// not stop the others, but two errors in a row do.
 func (s *Scanner) examineDifferences(ctx context.Context, primary string) error {
-	var failed error
+	var lastErr error
 	for _, d := range s.dueDifferences() {
-		now, err := s.examine(ctx, primary, *d)
-		affectsAllTables := failed != nil || ctx.Err() != nil || errors.Is(err, model.ErrNotPrimary) || errors.Is(err, compare.ErrRebuilt)
+		updated, err := s.examine(ctx, primary, *d)
+		affectsAllTables := lastErr != nil || ctx.Err() != nil ||
+			errors.Is(err, model.ErrNotPrimary) || errors.Is(err, compare.ErrRebuilt)
 		if err != nil && affectsAllTables {
 			return err
 		}
-		if failed = err; err != nil {
+
+		lastErr = err
+		if err != nil {
 			s.opts.Logger.Warn("cannot examine the differing rows", "table", d.String(), "error", err)
-			now.postpone("cannot examine the rows: " + state.OneLine(err.Error()))
+			updated.postpone("cannot examine the rows: " + state.OneLine(err.Error()))
 		}
-		s.mu.Lock()
-		if now == nil {
-			s.stored.Differences = slices.DeleteFunc(s.stored.Differences, func(o *difference) bool { return o == d })
-		} else {
-			now.CheckedAt, now.removeExtraBy = state.StampOf(time.Now()), ""
-			*d = *now
-		}
-		s.mu.Unlock()
+
+		s.updateDifference(d, updated)
 		if err := s.save(); err != nil {
 			return err
 		}
 	}
-	return failed
+	return lastErr
 }
 
-// rowID tells a row from all others.
+// updateDifference stores the result of an examination. A nil result removes the difference.
+func (s *Scanner) updateDifference(d, updated *difference) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if updated == nil {
+		s.stored.Differences = slices.DeleteFunc(s.stored.Differences, func(other *difference) bool { return other == d })
+		return
+	}
+	updated.CheckedAt = state.StampOf(time.Now())
+	updated.removeExtraBy = ""
+	*d = *updated
+}
+
+// rowID returns a short hash that identifies a row.
 func rowID(t model.TableName, key model.Key) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", t.Schema, t.Table, key))
 	return hex.EncodeToString(sum[:8])

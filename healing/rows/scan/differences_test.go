@@ -17,7 +17,7 @@ import (
 func saveUnexaminedDifference(t *testing.T, m *fakeCluster) {
 	t.Helper()
 	m.set.Interval, m.set.AutoRepair = 24*time.Hour, false
-	m.nodes["db2"][still][7] = 5000
+	m.nodes["db2"][idleTable][7] = 5000
 
 	ctx, cancel := context.WithCancel(t.Context())
 	s := m.start(ctx)
@@ -58,13 +58,13 @@ func TestDifferenceStaysWhileItCannotBeExamined(t *testing.T) {
 			time.Minute,
 		},
 		"the row changes during every check": {
-			func(m *fakeCluster) error { m.nodes["db2"][still][7]++; return nil },
+			func(m *fakeCluster) error { m.nodes["db2"][idleTable][7]++; return nil },
 			recheckTransient + time.Minute,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := newModel(t, 1)
+				m := newFakeCluster(t, 1)
 				saveUnexaminedDifference(t, m)
 				m.beforeChecksum = func() error { return c.disturb(m) }
 				ctx, cancel := context.WithCancel(t.Context())
@@ -82,7 +82,7 @@ func TestDifferenceStaysWhileItCannotBeExamined(t *testing.T) {
 				m.change(func(comparetest.Rows) { m.beforeChecksum = nil })
 				time.Sleep(c.repairedWithin)
 				synctest.Wait()
-				m.equal()
+				m.requireEqual()
 				if condition := s.DataCondition(); condition != nil {
 					t.Errorf("after the repair: %+v", condition)
 				}

@@ -4,7 +4,7 @@
 //
 // Package healing/rows/compare finds the ranges that differ, and healing/rows/repair writes the rows under the
 // rebuild lease. Start with scan.go. priority.go chooses the next tables, state.go stores findings and progress in
-// state_dir/scan.json, and copy.go runs the same comparison on a copy during its test start.
+// state_dir/scan.json, and clone.go runs the same comparison on a clone during its test-start.
 //
 // It may import only healing/{rows,node}, watchdog and config packages.
 package scan

@@ -12,248 +12,312 @@ import (
 	"resilver/watchdog/state"
 )
 
-// diffAnalysis is what is known of rows that differ, as of now.
+// diffAnalysis is the result of reading a table's differing rows on this replica and on the primary.
 type diffAnalysis struct {
-	node               string // named in advice, which is also shown on other hosts
-	rows               model.RowDiff
-	ranges             []diffRange
-	statements         string      // both versions, as statements
-	alsoOn             []string    // other replicas that differ from it there
-	inconclusiveReason string      // why it is not known whether others do
-	unreadableReason   string      // the rows could not be read
-	lastRepairedAt     state.Stamp // when one of them was repaired before
-	settings           Settings
-	// primaryUnverified says that the primary has crashed, and may be the one whose rows are wrong.
-	primaryUnverified bool
+	node     string // named in advice, which is also shown on other hosts
+	settings Settings
+
+	rows       model.RowDiff
+	ranges     []diffRange
+	statements string   // both versions of the rows, as SQL
+	alsoOn     []string // other replicas on which the same rows differ
+
+	inconclusiveReason string      // why it is not known whether a repair would be right
+	unreadableReason   string      // why the rows could not be read
+	lastRepairedAt     state.Stamp // the latest earlier repair of one of these rows
+	primaryUnverified  bool        // the primary has crashed, and may be the one whose rows are wrong
 }
 
-// diffRange is a range that differs.
+// diffRange is a key range with differing rows.
 type diffRange struct {
 	model.TableRange
 	rows   model.RowDiff
-	shared bool // another replica does not have the primary's rows there either
+	shared bool // another replica also differs from the primary in these rows
 }
 
-// wrong says that rows are missing, or have other values.
-func (p *diffRange) wrong() bool { return p.rows.Missing+p.rows.Changed > 0 }
+// hasMissingOrChanged reports whether a difference is more than extra rows.
+func hasMissingOrChanged(rows model.RowDiff) bool { return rows.Missing+rows.Changed > 0 }
 
-// sum adds up the parts that others have alike, or the rest.
-func (e *diffAnalysis) sum(alike bool) (out model.RowDiff) {
-	for _, p := range e.ranges {
-		if p.shared == alike {
-			out = out.Add(p.rows)
+// sum adds up either the ranges that are shared with other replicas, or those that differ only on this one.
+func (a *diffAnalysis) sum(shared bool) (total model.RowDiff) {
+	for _, r := range a.ranges {
+		if r.shared == shared {
+			total = total.Add(r.rows)
 		}
 	}
-	return out
+	return total
 }
 
-// examine looks at the rows of a table that differed, and repairs them where that is right. What
-// is left of the difference is returned, nil where there is none any more.
+// examine rechecks a table's differing rows, and repairs them if that is safe. It returns what remains of the
+// difference, or nil if nothing does.
 func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*difference, error) {
-	set := s.opts.Settings()
-	if d.ExcludedBy(set.Exclude) != "" {
+	settings := s.opts.Settings()
+	if d.ExcludedBy(settings.Exclude) != "" {
 		return nil, nil
 	}
-	c := compare.New(s.compareOptions(set, primary, compare.Options{}))
+
+	c := compare.New(s.compareOptions(settings, primary, compare.Options{}))
 	found, busy, err := c.Recheck(ctx, d.Ranges)
-	if errors.Is(err, model.ErrPrimaryKeyChanged) { // altered since: they are looked for anew
+	switch {
+	case errors.Is(err, model.ErrPrimaryKeyChanged): // the ranges no longer apply, so the table is compared again
 		return s.closeDifference(ctx, &d, true)
-	}
-	if err != nil {
+	case err != nil:
 		return &d, err
-	}
-	if len(found) == 0 && len(busy) > 0 {
+	case len(found) == 0 && len(busy) > 0:
 		d.postpone(reasonBusy)
 		return &d, nil
-	}
-	if len(found) == 0 {
+	case len(found) == 0:
 		s.opts.Logger.Info("rows match the primary", "table", d.String(), "again", !d.RepairedAt.IsZero())
 		return s.closeDifference(ctx, &d, false)
 	}
+
 	d.Ranges = compare.Ranges(found)
-	now, err := s.examineConfirmed(ctx, primary, c, d)
-	if len(busy) > 0 && err == nil { // of which nothing can be said yet
-		if now == nil {
-			now, d.Ranges = &d, nil
-		}
-		if now.Ranges, now.Transient = append(now.Ranges, busy...), true; now.Reason == "" {
-			now.Reason, now.Hint = reasonBusy, hintCheckAgain
-		}
+	remaining, err := s.examineConfirmed(ctx, primary, c, d)
+	if len(busy) == 0 || err != nil {
+		return remaining, err
 	}
-	return now, err
+
+	// The busy ranges are still undecided, whatever has become of the others.
+	if remaining == nil {
+		d.Ranges = nil
+		remaining = &d
+	}
+	remaining.Ranges = append(remaining.Ranges, busy...)
+	remaining.Transient = true
+	if remaining.Reason == "" {
+		remaining.Reason, remaining.Hint = reasonBusy, hintCheckAgain
+	}
+	return remaining, nil
 }
 
 const reasonBusy = "the rows were being modified during every check"
 
-// examineConfirmed judges ranges that do differ.
+// examineConfirmed reads the rows of ranges that are known to differ, consults the other replicas, and then repairs
+// the rows or explains why not.
 func (s *Scanner) examineConfirmed(ctx context.Context, primary string, c *compare.Comparison, d difference) (*difference, error) {
-	if len(d.Ranges) <= maxRangesToSplit { // another replica may have others of the same range otherwise
+	// Split the ranges into single rows, because another replica may differ in other rows of the same range.
+	if len(d.Ranges) <= maxRangesToSplit {
 		found, _, err := c.CompareInChunks(ctx, d.Ranges, 1)
 		if err != nil {
 			return &d, err
 		}
 		d.Ranges = compare.Ranges(found)
 	}
-	e := diffAnalysis{node: s.opts.Node, settings: s.opts.Settings(), primaryUnverified: s.opts.AfterCrash().PrimaryUnverified}
-	if err := s.readRows(ctx, c, &d, &e); err != nil {
+
+	a := diffAnalysis{
+		node:              s.opts.Node,
+		settings:          s.opts.Settings(),
+		primaryUnverified: s.opts.AfterCrash().PrimaryUnverified,
+	}
+	if err := s.readRows(ctx, c, &d, &a); err != nil {
 		return &d, err
 	}
-	if !e.rows.Any() && e.inconclusiveReason == "" { // they were written meanwhile
+	if !a.rows.Any() && a.inconclusiveReason == "" { // replication has overwritten the rows meanwhile
 		return s.closeDifference(ctx, &d, false)
 	}
-	if e.inconclusiveReason == "" && e.rows.Missing+e.rows.Changed > 0 {
+
+	if a.inconclusiveReason == "" && hasMissingOrChanged(a.rows) {
 		var err error
-		if e.alsoOn, e.inconclusiveReason, err = s.compareOtherReplicas(ctx, primary, e.ranges); err != nil {
+		a.alsoOn, a.inconclusiveReason, err = s.compareOtherReplicas(ctx, primary, a.ranges)
+		if err != nil {
 			return &d, err
 		}
 	}
-	return s.repairOrExplain(ctx, primary, &d, &e)
+	return s.repairOrExplain(ctx, primary, &d, &a)
 }
 
-// maxRangesToSplit is how many ranges are parted into single rows.
+// maxRangesToSplit is the most ranges that are split into single rows.
 const maxRangesToSplit = 100
 
-// maxStatementBytes bounds what is written down of rows that differ, in bytes.
+// maxStatementBytes limits the SQL text that is saved for a table's differing rows.
 const maxStatementBytes = 64 << 20
 
-// readRows has the rows of both sides.
-func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *difference, e *diffAnalysis) error {
-	parted := false
-	for left := d.Ranges; len(left) > 0; {
-		batch, err := c.Fetch(ctx, left)
-		if errors.Is(err, model.ErrChunkTooLarge) && !parted { // of the first range: row by row
-			found, _, err := c.CompareInChunks(ctx, left[:1], 1)
-			if err != nil {
+// readRows fetches the primary's rows for a difference, compares them with the local ones, and fills in a.
+func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *difference, a *diffAnalysis) error {
+	justSplit := false
+	for remaining := d.Ranges; len(remaining) > 0; {
+		batch, err := c.Fetch(ctx, remaining)
+		if errors.Is(err, model.ErrChunkTooLarge) && !justSplit {
+			if remaining, err = splitFirstRange(ctx, c, remaining); err != nil {
 				return err
 			}
-			left, parted = append(compare.Ranges(found), left[1:]...), true
+			justSplit = true
 			continue
 		}
 		if errors.Is(err, model.ErrChunkTooLarge) || errors.Is(err, model.ErrRowsNotRepairable) {
-			e.unreadableReason = err.Error()
+			a.unreadableReason = err.Error()
 			break
 		}
 		if errors.Is(err, model.ErrTokenStale) {
-			e.inconclusiveReason = "the primary's sidecar runs an older release that cannot send rows"
+			a.inconclusiveReason = "the primary's sidecar runs an older release that cannot send rows"
 			break
 		}
 		if err != nil {
 			return err
 		}
-		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
-			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
+		if err := checkRangesDone(batch, remaining); err != nil {
+			return err
 		}
-		parted = false
-		rows, text, err := s.opts.Server.DiffRows(ctx, batch.Chunks)
+		justSplit = false
+
+		rows, statements, err := s.opts.Server.DiffRows(ctx, batch.Chunks)
 		if err != nil {
-			e.unreadableReason = err.Error()
+			a.unreadableReason = err.Error()
 			break
 		}
-		e.add(batch.Chunks, rows)
-		e.statements += text
-		if left = left[batch.RangesDone:]; (e.exceedsMaxRows(d) || len(e.statements) > maxStatementBytes) && len(left) > 0 {
-			e.rows.Truncated = true
+		a.add(batch.Chunks, rows)
+		a.statements += statements
+
+		remaining = remaining[batch.RangesDone:]
+		overLimit := a.exceedsMaxRows(d) || len(a.statements) > maxStatementBytes
+		if overLimit && len(remaining) > 0 {
+			a.rows.Truncated = true
 			break
 		}
 	}
-	e.rows.Truncated = e.rows.Truncated || d.Truncated || e.unreadableReason != ""
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, key := range e.rows.Keys {
-		if m, there := s.stored.Repaired[rowID(d.TableName, key)]; there && m.At.After(e.lastRepairedAt.Time) {
-			e.lastRepairedAt = m.At
-		}
+
+	a.rows.Truncated = a.rows.Truncated || d.Truncated || a.unreadableReason != ""
+	a.lastRepairedAt = s.lastRepairOf(d.TableName, a.rows.Keys)
+	return nil
+}
+
+// splitFirstRange replaces the first range, whose rows do not fit into one response, with its differing single rows.
+func splitFirstRange(ctx context.Context, c *compare.Comparison, ranges []model.TableRange) ([]model.TableRange, error) {
+	found, _, err := c.CompareInChunks(ctx, ranges[:1], 1)
+	if err != nil {
+		return nil, err
+	}
+	return append(compare.Ranges(found), ranges[1:]...), nil
+}
+
+// checkRangesDone rejects a response that makes no progress, or answers more than was requested.
+func checkRangesDone(batch model.Checksums, requested []model.TableRange) error {
+	if batch.RangesDone == 0 || batch.RangesDone > len(requested) {
+		return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(requested))
 	}
 	return nil
 }
 
+// lastRepairOf returns when any of these rows was last repaired, or zero if none was.
+func (s *Scanner) lastRepairOf(table model.TableName, keys []model.Key) (last state.Stamp) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, key := range keys {
+		if row, ok := s.stored.Repaired[rowID(table, key)]; ok && row.At.After(last.Time) {
+			last = row.At
+		}
+	}
+	return last
+}
+
 // deleteAdvice tells the operator how to remove extra rows without creating errant transactions.
-func (e *diffAnalysis) deleteAdvice() string {
-	return "keep them, or delete them manually on " + e.node + " after SET sql_log_bin = 0"
+func (a *diffAnalysis) deleteAdvice() string {
+	return "keep them, or delete them manually on " + a.node + " after SET sql_log_bin = 0"
 }
 
-// add takes up how rows of ranges differ.
-func (e *diffAnalysis) add(chunks []model.Chunk, rows []model.RowDiff) {
-	for i, r := range rows {
-		c, keys := &chunks[i], append(e.rows.Keys, r.Keys...)
-		e.rows = e.rows.Add(r)
-		e.rows.Keys = keys
-		e.ranges = append(e.ranges, diffRange{TableRange: model.TableRange{TableName: c.TableName, After: c.After, Upto: c.Upto, SingleChunk: true}, rows: r})
+// add records the differing rows of each chunk.
+func (a *diffAnalysis) add(chunks []model.Chunk, rows []model.RowDiff) {
+	for i, diff := range rows {
+		keys := append(a.rows.Keys, diff.Keys...)
+		a.rows = a.rows.Add(diff)
+		a.rows.Keys = keys
+
+		chunk := &chunks[i]
+		keyRange := model.TableRange{TableName: chunk.TableName, After: chunk.After, Upto: chunk.Upto, SingleChunk: true}
+		a.ranges = append(a.ranges, diffRange{TableRange: keyRange, rows: diff})
 	}
 }
 
-// extraRowsAdvice says what becomes of rows that only this replica has.
-func (e *diffAnalysis) extraRowsAdvice(d *difference) (why, cure string) {
-	if cure = e.deleteAdvice(); !e.rows.Exceeds(e.settings.MaxRows) {
-		cure = "run `resilver scan --remove-surplus " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to delete them"
+// extraRowsAdvice explains why rows that only this replica has are kept, and what the operator can do.
+func (a *diffAnalysis) extraRowsAdvice(d *difference) (reason, fix string) {
+	fix = a.deleteAdvice()
+	if !a.rows.Exceeds(a.settings.MaxRows) {
+		fix = "run `resilver scan --remove-surplus " + quote.Shell(d.TableName.String()) + "` on " + a.node + " to delete them"
 	}
-	if d.Listed > 0 && e.rows.Unsaved == 0 {
-		cure = "to keep them on all nodes, take the statements in " + d.File + " on " + e.node + " and run them on the primary; or " + cure
+	if d.Listed > 0 && a.rows.Unsaved == 0 {
+		fix = "to keep them on all nodes, take the statements in " + d.File + " on " + a.node + " and run them on the primary; or " + fix
 	}
-	return "the primary lacks these rows, which may be intentional", cure
+	return "the primary lacks these rows, which may be intentional", fix
 }
 
-// exceedsMaxRows says that these are more rows than are changed; those that stay do not count.
-func (e *diffAnalysis) exceedsMaxRows(d *difference) bool {
-	rows := e.sum(false)
-	if rows.Truncated = e.rows.Truncated; d.removeExtraBy == "" {
+// exceedsMaxRows reports whether a repair would change more than repair.max_rows. Rows that it would keep do not count.
+func (a *diffAnalysis) exceedsMaxRows(d *difference) bool {
+	rows := a.sum(false)
+	rows.Truncated = a.rows.Truncated
+	if d.removeExtraBy == "" {
 		rows.Extra = 0
 	}
-	return rows.Exceeds(e.settings.MaxRows)
+	return rows.Exceeds(a.settings.MaxRows)
 }
 
 // rebuildAdvice is the fix for differences that row repair cannot handle.
-func (e *diffAnalysis) rebuildAdvice() string {
-	return "run `resilver rebuild` on " + e.node + " to clone all data again"
+func (a *diffAnalysis) rebuildAdvice() string {
+	return "run `resilver rebuild` on " + a.node + " to clone all data again"
 }
 
-// sharedAdvice says why rows stay that other replicas do not have as the primary either.
-func (e *diffAnalysis) sharedAdvice() (why, cure string) {
-	return "the same rows also differ from the primary on " + strings.Join(e.alsoOn, ", ") + ", so the primary may be wrong",
-		"correct the rows on the primary or, if the primary is right, " + e.rebuildAdvice()
+// sharedAdvice explains why rows that also differ on other replicas are not repaired, and what the operator can do.
+func (a *diffAnalysis) sharedAdvice() (reason, fix string) {
+	return "the same rows also differ from the primary on " + strings.Join(a.alsoOn, ", ") + ", so the primary may be wrong",
+		"correct the rows on the primary or, if the primary is right, " + a.rebuildAdvice()
 }
 
-// repairObstacle says why rows are not repaired by themselves, and what ends that; empty: they are.
-// Soon: it passes.
-func (e *diffAnalysis) repairObstacle(d *difference) (why, cure string, soon bool) {
-	mine := e.sum(false)
+// repairObstacle returns why the rows must not be repaired now, and how to fix that. reason is empty if they may be.
+// transient means that the obstacle can clear soon.
+func (a *diffAnalysis) repairObstacle(d *difference) (reason, fix string, transient bool) {
+	unshared := a.sum(false)
+	removeExtra := d.removeExtraBy != ""
+	onlyExtra := !hasMissingOrChanged(a.rows) && a.unreadableReason == ""
+	scanCommand := "`resilver scan " + quote.Shell(d.TableName.String()) + "` on " + a.node
+
 	switch {
-	case e.primaryUnverified:
-		return "the primary crashed and may be the one that lost rows", "run `resilver status` to see the commands for choosing which node's rows to keep", true
-	case d.removeExtraBy != "" && e.rows.Missing+e.rows.Changed == 0 && e.unreadableReason == "" && !e.exceedsMaxRows(d): // whatever others have
+	case a.primaryUnverified:
+		return "the primary crashed and may be the one that lost rows",
+			"run `resilver status` to see the commands for choosing which node's rows to keep", true
+
+	case removeExtra && onlyExtra && !a.exceedsMaxRows(d): // regardless of what other replicas have
 		return "", "", false
-	case d.removeExtraBy == "" && e.rows.Missing+e.rows.Changed == 0 && e.unreadableReason == "" && e.inconclusiveReason == "":
-		why, cure = e.extraRowsAdvice(d)
-		return why, cure, false
-	case len(e.alsoOn) > 0 && mine.Missing+mine.Changed == 0 && (d.removeExtraBy == "" || mine.Extra == 0):
-		why, cure = e.sharedAdvice()
-		return why, cure, false
-	case e.unreadableReason != "":
-		return "row repair is not possible: " + e.unreadableReason, e.rebuildAdvice(), false
-	case e.exceedsMaxRows(d):
-		return fmt.Sprintf("the differing rows are too many or too scattered for row repair (repair.max_rows: %d)", e.settings.MaxRows), e.rebuildAdvice(), false
-	case !e.lastRepairedAt.IsZero() && d.removeExtraBy == "":
-		return fmt.Sprintf("the rows were repaired at %s and differ again: something is writing to %s", e.lastRepairedAt, e.node), "stop those writes, then run `resilver scan " + quote.Shell(d.TableName.String()) + "` on " + e.node, false
-	case e.inconclusiveReason != "":
-		return e.inconclusiveReason, "wait for resilver to check again; if a node is permanently gone, run `resilver node remove`", true
-	case d.removeExtraBy != "":
-		return "", "", false
-	case !e.settings.AutoRepair:
-		return "policy.mode is observe", "run `resilver mode heal`, then run `resilver scan " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to repair the rows immediately", false
+
+	case !removeExtra && onlyExtra && a.inconclusiveReason == "":
+		reason, fix = a.extraRowsAdvice(d)
+		return reason, fix, false
+
+	case len(a.alsoOn) > 0 && !hasMissingOrChanged(unshared) && (!removeExtra || unshared.Extra == 0):
+		reason, fix = a.sharedAdvice()
+		return reason, fix, false
+
+	case a.unreadableReason != "":
+		return "row repair is not possible: " + a.unreadableReason, a.rebuildAdvice(), false
+
+	case a.exceedsMaxRows(d):
+		return fmt.Sprintf("the differing rows are too many or too scattered for row repair (repair.max_rows: %d)", a.settings.MaxRows),
+			a.rebuildAdvice(), false
+
+	case !a.lastRepairedAt.IsZero() && !removeExtra:
+		return fmt.Sprintf("the rows were repaired at %s and differ again: something is writing to %s", a.lastRepairedAt, a.node),
+			"stop those writes, then run " + scanCommand, false
+
+	case a.inconclusiveReason != "":
+		return a.inconclusiveReason, "wait for resilver to check again; if a node is permanently gone, run `resilver node remove`", true
+
+	case !removeExtra && !a.settings.AutoRepair:
+		return "policy.mode is observe", "run `resilver mode heal`, then run " + scanCommand + " to repair the rows immediately", false
 	}
 	return "", "", false
 }
 
-// remainingAfterRepair is what stays after a repair, and why.
-func (e *diffAnalysis) remainingAfterRepair(d *difference) (rows model.RowDiff, why, cure string) {
-	rows = e.sum(true)
+// remainingAfterRepair returns the rows that a repair leaves as they are, with the reason and the advice.
+func (a *diffAnalysis) remainingAfterRepair(d *difference) (rows model.RowDiff, reason, fix string) {
+	rows = a.sum(true)
 	if rows.Any() {
-		why, cure = e.sharedAdvice()
+		reason, fix = a.sharedAdvice()
 	}
+
 	if d.removeExtraBy == "" {
-		if rows.Extra = e.rows.Extra; why == "" && rows.Extra > 0 {
-			why, cure = e.extraRowsAdvice(d)
+		rows.Extra = a.rows.Extra
+		if reason == "" && rows.Extra > 0 {
+			reason, fix = a.extraRowsAdvice(d)
 		}
 	}
-	return rows, why, cure
+	return rows, reason, fix
 }

@@ -14,17 +14,17 @@ import (
 	"resilver/watchdog/state"
 )
 
-var excluded = model.SkippedTable{Table: still.String(), Reason: "matches the verify.exclude pattern s.st*"}
+var excluded = model.SkippedTable{Table: idleTable.String(), Reason: "matches the verify.exclude pattern s.st*"}
 
-// setExclude is an operator's change of verify.exclude while the sidecar runs.
+// setExclude changes verify.exclude while the sidecar runs.
 func (m *fakeCluster) setExclude(patterns ...string) {
 	m.change(func(comparetest.Rows) { m.set.Exclude = patterns })
 }
 
-// TestExcludedTables: whatever differs there stays as it is, and is neither told nor a reason,
-// whether it was excluded before or after; nor does anything wait for them after a repair. Once
-// they count again they are compared as others are.
-func TestExcludedTables(t *testing.T) {
+// TestExcludedTablesAreIgnored checks that their differences are neither repaired nor reported, whether they were
+// excluded before or after being found, and that nothing waits for them after a repair. Once they are included again,
+// they are compared like any other.
+func TestExcludedTablesAreIgnored(t *testing.T) {
 	for name, c := range map[string]struct {
 		every    time.Duration
 		repaired bool
@@ -38,7 +38,7 @@ func TestExcludedTables(t *testing.T) {
 		"after one, found before":       {every: 10 * time.Minute, repaired: true, known: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+			withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				m.change(func(here comparetest.Rows) {
 					here[7], here[100], m.set.Interval, m.set.AutoRepair = 5000, 1, c.every, false
 					delete(here, 8)
@@ -46,9 +46,9 @@ func TestExcludedTables(t *testing.T) {
 						m.set.Exclude = []string{"percona", "s.st*"}
 					}
 				})
-				before := maps.Clone(m.nodes["db2"][still])
+				before := maps.Clone(m.nodes["db2"][idleTable])
 				if c.known {
-					later()
+					letScansRun()
 					if d := s.DataCondition(); d == nil || d.ID != state.RowsDiffer {
 						t.Fatalf("nothing was found: %+v", d)
 					}
@@ -59,10 +59,10 @@ func TestExcludedTables(t *testing.T) {
 						m.dark = "db1"
 					}
 					if c.repaired {
-						m.noteRepair()
+						m.writeRepairMarker()
 					}
 				})
-				later()
+				letScansRun()
 				is := s.Status()
 				if !slices.Equal(is.Skipped, []model.SkippedTable{excluded}) || len(is.Diffs)+len(is.Failed)+len(is.Repaired) > 0 || is.Tables != 1 || s.DataCondition() != nil {
 					t.Errorf("%+v, %+v", is, s.DataCondition())
@@ -70,34 +70,33 @@ func TestExcludedTables(t *testing.T) {
 				if d := s.UnverifiedRepairs(filepath.Join(m.dir, "data")); d != nil {
 					t.Errorf("it is still to be compared: %+v", d)
 				}
-				if !maps.Equal(before, m.nodes["db2"][still]) || len(m.history) > 0 {
+				if !maps.Equal(before, m.nodes["db2"][idleTable]) || len(m.history) > 0 {
 					t.Errorf("rows were changed: %+v", m.history)
 				}
 				m.change(func(comparetest.Rows) { m.set.Interval, m.set.Exclude, m.dark = 10*time.Minute, nil, "" })
-				later()
-				m.equal(100)
+				letScansRun()
+				m.requireEqual(100)
 			})
 		})
 	}
 }
 
-// TestExcludedMeanwhile: a difference that is about to be repaired is let go of.
-func TestExcludedMeanwhile(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+func TestExclusionCancelsPendingRepair(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(here comparetest.Rows) { here[7], m.set.Interval, m.set.Exclude = 5000, 0, []string{"s"} })
-		d := difference{TableDiff: model.TableDiff{TableName: still}, Ranges: []model.TableRange{{TableName: still, SingleChunk: true}}}
-		if left, err := s.examine(t.Context(), "db1", d); left != nil || err != nil || m.nodes["db2"][still][7] != 5000 {
+		d := difference{TableDiff: model.TableDiff{TableName: idleTable}, Ranges: []model.TableRange{{TableName: idleTable, SingleChunk: true}}}
+		if left, err := s.examine(t.Context(), "db1", d); left != nil || err != nil || m.nodes["db2"][idleTable][7] != 5000 {
 			t.Errorf("%+v, %v", left, err)
 		}
 	})
 }
 
-// TestExcludedIsAskedFor: by its name it is refused, with the way out, and among all others it is
-// passed over; who waits for it while it is excluded waits no longer.
-func TestExcludedIsAskedFor(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+// TestRequestForExcludedTable checks that naming the table is refused with advice, that a scan of all tables skips it,
+// and that a request stops waiting for a table that becomes excluded.
+func TestRequestForExcludedTable(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.setExclude("s.st*")
-		err := s.Begin(t.Context(), []model.TableName{hot, still}, true, "ana")
+		err := s.Begin(t.Context(), []model.TableName{hotTable, idleTable}, true, "ana")
 		if no, is := err.(*Refusal); !is || no.Reason != "cannot scan s.still: matches the verify.exclude pattern s.st*" || !strings.Contains(no.Hint, "resilver config verify.exclude") { //nolint:errorlint // by its contract
 			t.Errorf("%v", err)
 		}
@@ -107,30 +106,29 @@ func TestExcludedIsAskedFor(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if is := s.Status(); is.Requested != 0 || m.nodes["db2"][still][7] != 5000 {
+		if is := s.Status(); is.Requested != 0 || m.nodes["db2"][idleTable][7] != 5000 {
 			t.Errorf("%+v", is)
 		}
 		m.setExclude()
 		m.change(func(comparetest.Rows) { m.dark = "db1" })
 		time.Sleep(10 * time.Second)
 		m.change(func(comparetest.Rows) { m.dark = "" })
-		if err := s.Begin(t.Context(), []model.TableName{still}, true, "ana"); err != nil {
+		if err := s.Begin(t.Context(), []model.TableName{idleTable}, true, "ana"); err != nil {
 			t.Fatal(err)
 		}
 		m.setExclude("s")
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if is := s.Status(); is.Requested != 0 || len(is.Skipped) != 2 || m.nodes["db2"][still][7] != 5000 {
+		if is := s.Status(); is.Requested != 0 || len(is.Skipped) != 2 || m.nodes["db2"][idleTable][7] != 5000 {
 			t.Errorf("%+v", is)
 		}
 	})
 }
 
-// TestExcludedBeforeAStart: a later process goes by the settings that it finds.
-func TestExcludedBeforeAStart(t *testing.T) {
+func TestExclusionAppliesAfterRestart(t *testing.T) {
 	is := &persistentState{Repaired: map[string]repairedRow{}}
 	is.setExclude([]string{"s.still"})
-	is.setTables([]model.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
+	is.setTables([]model.TableSize{{TableName: idleTable, Bytes: 7}, {TableName: hotTable, Bytes: 8}}, nil)
 	for _, c := range []struct {
 		exclude []string
 		tables  int

@@ -14,67 +14,81 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// maxNamedTables is how many tables history names.
+// maxNamedTables is the most table names in a history record.
 const maxNamedTables = 20
 
-// saveExtraRowsTimeout bounds what a heal waits for.
+// saveExtraRowsTimeout limits how long saving extra rows may delay a rebuild.
 const saveExtraRowsTimeout = 3 * time.Minute
 
-// ExtraRowsOptions is what Keep must know of a rebuild.
+// ExtraRowsOptions describes the rebuild for which [Scanner.SaveExtraRows] is called.
 type ExtraRowsOptions struct {
-	Rebuild, Primary string
-	ServerReachable  bool // the server does
-	// CheckSpace is asked before so many bytes are written in all; an error ends it.
+	Rebuild         string
+	Primary         string
+	ServerReachable bool
+	// CheckSpace is called before the file grows to the given size. An error stops the writing.
 	CheckSpace func(bytes int64) error
 }
 
-// SaveExtraRows writes down the rows that comparisons have found on this replica and not at the primary,
-// before a rebuild copies over them; nil where there are none. Of a server that does not answer
-// they are those that were written down when they were found. What cannot be read is said, and
-// holds up no heal.
-// Those of tables that are not compared, as by verify.exclude, stay in the old datadir alone.
-func (s *Scanner) SaveExtraRows(ctx context.Context, o ExtraRowsOptions) (*model.ExtraRows, error) {
-	var differ []difference
-	s.mu.Lock()
-	if s.stored.DataID == s.opts.DataID() {
-		for _, d := range s.stored.Differences {
-			if d.Extra > 0 || d.Truncated || d.CheckedAt.IsZero() {
-				differ = append(differ, *d)
-			}
-		}
-	}
-	s.mu.Unlock()
-	if len(differ) == 0 {
+// SaveExtraRows writes the rows that scans have found only on this replica to a file, before a rebuild replaces them.
+// It returns nil if there are none. For an unreachable server, it uses the rows that were saved when they were found.
+//
+// Rows that cannot be read are reported in the result, and do not block the rebuild. Extra rows in tables that are not
+// scanned, such as those in verify.exclude, remain only in the old datadir.
+func (s *Scanner) SaveExtraRows(ctx context.Context, opts ExtraRowsOptions) (*model.ExtraRows, error) {
+	differences := s.differencesWithExtraRows()
+	if len(differences) == 0 {
 		return nil, nil //nolint:nilnil // there are none
 	}
-	place, err := s.stagingArea()
+	area, err := s.stagingArea()
 	if err != nil {
 		return nil, err
 	}
-	limited, end := context.WithTimeoutCause(ctx, saveExtraRowsTimeout, fmt.Errorf("read timed out after %s", saveExtraRowsTimeout))
-	defer end()
-	k := extraRowsWriter{scanner: s, area: place, opts: o}
-	for i := range differ {
-		d, before := &differ[i], k.result.Rows
-		if o.ServerReachable {
-			err = k.saveFromServer(limited, d)
+
+	readCtx, cancel := context.WithTimeoutCause(ctx, saveExtraRowsTimeout, fmt.Errorf("read timed out after %s", saveExtraRowsTimeout))
+	defer cancel()
+
+	w := extraRowsWriter{scanner: s, area: area, opts: opts}
+	for i := range differences {
+		d := &differences[i]
+		rowsBefore := w.result.Rows
+		if opts.ServerReachable {
+			err = w.saveFromServer(readCtx, d)
 		} else {
-			err = k.saveFromDiffFile(d)
+			err = w.saveFromDiffFile(d)
 		}
-		if err != nil && k.result.UnsavedReason == "" {
-			k.result.UnsavedReason = d.TableName.String() + ": " + errors.Join(err, context.Cause(limited)).Error()
+
+		if err != nil && w.result.UnsavedReason == "" {
+			w.result.UnsavedReason = d.TableName.String() + ": " + errors.Join(err, context.Cause(readCtx)).Error()
 		}
-		if k.result.Rows > before && len(k.result.Tables) < maxNamedTables {
-			k.result.Tables = append(k.result.Tables, d.TableName.String())
+		if w.result.Rows > rowsBefore && len(w.result.Tables) < maxNamedTables {
+			w.result.Tables = append(w.result.Tables, d.TableName.String())
 		}
 	}
-	if err := errors.Join(k.close(), context.Cause(ctx)); err != nil || k.result.Rows == 0 && k.result.UnsavedReason == "" {
+
+	err = errors.Join(w.close(), context.Cause(ctx))
+	if err != nil || w.result.Rows == 0 && w.result.UnsavedReason == "" {
 		return nil, err
 	}
-	return &k.result, nil
+	return &w.result, nil
 }
 
-// extraRowsWriter writes one file.
+// differencesWithExtraRows returns copies of the differences that have, or may have, rows that the primary lacks.
+func (s *Scanner) differencesWithExtraRows() (found []difference) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.stored.DataID != s.opts.DataID() {
+		return nil
+	}
+	for _, d := range s.stored.Differences {
+		if d.Extra > 0 || d.Truncated || d.CheckedAt.IsZero() {
+			found = append(found, *d)
+		}
+	}
+	return found
+}
+
+// extraRowsWriter writes the extra rows of all tables to one file.
 type extraRowsWriter struct {
 	scanner *Scanner
 	area    datadir.StagingArea
@@ -84,107 +98,129 @@ type extraRowsWriter struct {
 	result  model.ExtraRows
 }
 
-// saveFromServer asks the primary which rows of the ranges it has by now, whatever the replica has applied.
-// What it has behind the last row here is none of them.
-func (k *extraRowsWriter) saveFromServer(ctx context.Context, d *difference) error {
-	names, newer, err := k.scanner.opts.Server.FindTrackedTables(ctx, d.trackedTables())
-	for _, name := range append(names, newer...) {
-		if err == nil {
-			err = k.saveTable(ctx, d, name)
-		}
-	}
-	return err
-}
-
-// saveTable is the one that has the rows now.
-func (k *extraRowsWriter) saveTable(ctx context.Context, d *difference, name model.TableName) error {
-	last, err := k.scanner.opts.Server.LastKey(ctx, name)
-	if err != nil || last == nil {
+// saveFromServer saves a difference's extra rows from every table that may contain them now.
+func (w *extraRowsWriter) saveFromServer(ctx context.Context, d *difference) error {
+	names, newer, err := w.scanner.opts.Server.FindTrackedTables(ctx, d.trackedTables())
+	if err != nil {
 		return err
 	}
+
+	for _, name := range append(names, newer...) {
+		if err := w.saveTable(ctx, d, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saveTable saves the rows of one table that the primary does not have now, however far this replica is behind.
+func (w *extraRowsWriter) saveTable(ctx context.Context, d *difference, name model.TableName) error {
+	server := w.scanner.opts.Server
+	lastKey, err := server.LastKey(ctx, name)
+	if err != nil || lastKey == nil {
+		return err
+	}
+
 	ranges := slices.Clone(d.Ranges)
 	if d.Truncated || name != d.TableName {
 		ranges = []model.TableRange{{TableName: name}}
 	}
 	for i := range ranges {
 		if ranges[i].Upto == nil {
-			ranges[i].Upto = last
+			ranges[i].Upto = lastKey // the primary's later rows do not matter
 		}
 	}
-	o := k.scanner.compareOptions(k.scanner.opts.Settings(), k.opts.Primary, compare.Options{AllowAhead: true, Checksums: k.scanner.opts.Server.ChecksumChunks, SyncTo: func(context.Context, string) error { return nil }})
-	o.Lags = func() map[string]float64 { return nil } // this node's own would never end
-	c := compare.New(o)
+
+	opts := w.scanner.compareOptions(w.scanner.opts.Settings(), w.opts.Primary, compare.Options{
+		AllowAhead: true,
+		Checksums:  server.ChecksumChunks,
+		SyncTo:     func(context.Context, string) error { return nil },
+	})
+	opts.Lags = func() map[string]float64 { return nil } // this node is broken, so its own lag would never shrink
+	c := compare.New(opts)
+
 	found, _, err := c.CompareInChunks(ctx, ranges, 200)
 	if err != nil {
 		return err
 	}
-	parted := false
-	for left := compare.Ranges(found); len(left) > 0; {
-		batch, err := c.Fetch(ctx, left)
-		if errors.Is(err, model.ErrChunkTooLarge) && !parted {
-			fine, _, err := c.CompareInChunks(ctx, left[:1], 1)
-			if err != nil {
+	return w.saveRanges(ctx, c, compare.Ranges(found))
+}
+
+// saveRanges fetches the primary's rows in the ranges, and saves the local rows that are not among them.
+func (w *extraRowsWriter) saveRanges(ctx context.Context, c *compare.Comparison, ranges []model.TableRange) error {
+	justSplit := false
+	for len(ranges) > 0 {
+		batch, err := c.Fetch(ctx, ranges)
+		if errors.Is(err, model.ErrChunkTooLarge) && !justSplit {
+			if ranges, err = splitFirstRange(ctx, c, ranges); err != nil {
 				return err
 			}
-			left, parted = slices.Concat(compare.Ranges(fine), left[1:]), true
+			justSplit = true
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
-			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
-		}
-		if err := k.scanner.opts.Server.DumpExtraRows(ctx, batch.Chunks, k.write); err != nil {
+		if err := checkRangesDone(batch, ranges); err != nil {
 			return err
 		}
-		left, parted = left[batch.RangesDone:], false
+
+		if err := w.scanner.opts.Server.DumpExtraRows(ctx, batch.Chunks, w.write); err != nil {
+			return err
+		}
+		ranges = ranges[batch.RangesDone:]
+		justSplit = false
 	}
 	return nil
 }
 
-// saveFromDiffFile takes over what was written down when the rows were found.
-func (k *extraRowsWriter) saveFromDiffFile(d *difference) error {
+// saveFromDiffFile copies the statements that were saved when the rows were found. It fails if those are incomplete.
+func (w *extraRowsWriter) saveFromDiffFile(d *difference) error {
 	if d.Listed > 0 {
-		text, err := k.area.ReadDifferingRows(d.File)
-		if err == nil {
-			err = k.write(d.Listed, text)
-		}
+		statements, err := w.area.ReadDifferingRows(d.File)
 		if err != nil {
 			return err
 		}
+		if err := w.write(d.Listed, statements); err != nil {
+			return err
+		}
 	}
+
 	if d.Listed < d.Extra || d.Truncated || d.CheckedAt.IsZero() {
 		return errors.New("mysqld is unreachable")
 	}
 	return nil
 }
 
-// spaceCheckBytes is how many bytes are written before it is asked for room again.
+// spaceCheckBytes is how much is written between two checks of the free space.
 const spaceCheckBytes = 16 << 20
 
-func (k *extraRowsWriter) write(rows int, text string) (err error) {
-	if k.file == nil {
-		if k.file, err = k.area.CreateExtraRows(k.opts.Rebuild); err != nil {
+// write appends statements to the file, which it creates on the first call.
+func (w *extraRowsWriter) write(rows int, statements string) (err error) {
+	if w.file == nil {
+		if w.file, err = w.area.CreateExtraRows(w.opts.Rebuild); err != nil {
 			return err
 		}
-		k.result.File = k.file.Name()
-		text = mysql.ExtraRowsHeader + text
+		w.result.File = w.file.Name()
+		statements = mysql.ExtraRowsHeader + statements
 	}
-	if after := k.bytes + int64(len(text)); k.bytes == 0 || after/spaceCheckBytes > k.bytes/spaceCheckBytes {
-		if err := k.opts.CheckSpace(max(after, spaceCheckBytes)); err != nil {
+
+	newSize := w.bytes + int64(len(statements))
+	if w.bytes == 0 || newSize/spaceCheckBytes > w.bytes/spaceCheckBytes {
+		if err := w.opts.CheckSpace(max(newSize, spaceCheckBytes)); err != nil {
 			return err
 		}
 	}
-	k.bytes += int64(len(text))
-	k.result.Rows += rows
-	_, err = k.file.WriteString(text)
+
+	w.bytes = newSize
+	w.result.Rows += rows
+	_, err = w.file.WriteString(statements)
 	return err
 }
 
-func (k *extraRowsWriter) close() error {
-	if k.file == nil {
+func (w *extraRowsWriter) close() error {
+	if w.file == nil {
 		return nil
 	}
-	return errors.Join(k.file.Sync(), k.file.Close())
+	return errors.Join(w.file.Sync(), w.file.Close())
 }

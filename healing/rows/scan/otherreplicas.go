@@ -12,127 +12,150 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// otherReplicaAttempts is how often another replica is asked: it may be behind, or ahead.
+// otherReplicaAttempts is how often another replica is compared with the primary. It may be behind or ahead each time.
 const otherReplicaAttempts = 8
 
 // rangesPerRequest is how many ranges are read on one node before the other node reads them.
 const rangesPerRequest = 200
 
-// compareOtherReplicas finds out which other replicas do not have the primary's rows either that are missing or
-// others here, and marks their parts; if that is not known of one, it says why.
-func (s *Scanner) compareOtherReplicas(ctx context.Context, primary string, parts []diffRange) (also []string, dark string, err error) {
-	var ranges []model.TableRange
-	for _, p := range parts {
-		if p.wrong() {
-			ranges = append(ranges, p.TableRange)
+// compareOtherReplicas returns the other replicas that also differ from the primary in the rows that are missing or
+// changed on this one, and marks those ranges as shared. If that is unknown for a replica, it also returns the reason.
+func (s *Scanner) compareOtherReplicas(ctx context.Context, primary string, ranges []diffRange) (alsoOn []string, inconclusiveReason string, err error) {
+	var toRepair []model.TableRange
+	for _, r := range ranges {
+		if hasMissingOrChanged(r.rows) {
+			toRepair = append(toRepair, r.TableRange)
 		}
 	}
+
 	view := s.opts.Cluster.View()
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
 		if name == primary || name == s.opts.Node {
 			continue
 		}
-		left, err := s.rangesDifferingOn(ctx, primary, name, ranges)
-		alike := false
-		if err == nil && len(left) > 0 { // perhaps only in rows that are its own
-			alike, err = s.markSharedDifferences(ctx, primary, name, left, parts)
+
+		differing, err := s.rangesDifferingOn(ctx, primary, name, toRepair)
+		shared := false
+		if err == nil && len(differing) > 0 { // the cause may be only that replica's own extra rows
+			shared, err = s.markSharedDifferences(ctx, primary, name, differing, ranges)
 		}
-		switch other := view.StateOf(name, primary, s.opts.MaxReportAge); {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return nil, "", err
-		case errors.Is(err, errNoTable): // it says nothing of the rows
+		}
+		if errors.Is(err, errNoTable) { // that replica is no evidence either way
+			continue
+		}
+
+		other := view.StateOf(name, primary, s.opts.MaxReportAge)
+		switch {
 		case err != nil:
-			dark = fmt.Sprintf("cannot determine whether the rows on %s match the primary: %s", name, err)
-		case alike && !other.CaughtUp():
-			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because of its state: %s", name, other.Cause().Message())
-		case alike && other.Lag.Behind > s.opts.Settings().MaxLag: // on purpose, too
-			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because it is %.0f s behind", name, other.Lag.Behind.Seconds())
-		case alike:
-			also = append(also, name)
+			inconclusiveReason = fmt.Sprintf("cannot determine whether the rows on %s match the primary: %s", name, err)
+		case shared && !other.CaughtUp():
+			inconclusiveReason = fmt.Sprintf("the rows on %s also differ from the primary, possibly because of its state: %s", name, other.Cause().Message())
+		case shared && other.Lag.Behind > s.opts.Settings().MaxLag: // this includes a delayed replica
+			inconclusiveReason = fmt.Sprintf("the rows on %s also differ from the primary, possibly because it is %.0f s behind", name, other.Lag.Behind.Seconds())
+		case shared:
+			alsoOn = append(alsoOn, name)
 		}
 	}
-	return also, dark, nil
+	return alsoOn, inconclusiveReason, nil
 }
 
-// rangesDifferingOn asks primary and node for the same ranges until they are the same, and returns those
-// that are not. One of an older release has sums of its own kind.
-func (s *Scanner) rangesDifferingOn(ctx context.Context, primary, node string, left []model.TableRange) ([]model.TableRange, error) {
-	for try := range otherReplicaAttempts {
-		if err := retry.Wait(ctx, time.Duration(try)*200*time.Millisecond); err != nil {
+// rangesDifferingOn compares ranges between another node and the primary repeatedly, and returns those that never
+// matched.
+func (s *Scanner) rangesDifferingOn(ctx context.Context, primary, node string, ranges []model.TableRange) ([]model.TableRange, error) {
+	for attempt := range otherReplicaAttempts {
+		if err := retry.Wait(ctx, time.Duration(attempt)*200*time.Millisecond); err != nil {
 			return nil, err
 		}
-		var differ []model.TableRange
-		for ; len(left) > 0; left = left[min(rangesPerRequest, len(left)):] {
-			some := left[:min(rangesPerRequest, len(left))]
-			here, err := s.fetchChunks(ctx, node, model.ChecksumRequest{Hash: model.HashCRC}, some)
+
+		var differing []model.TableRange
+		for batch := range slices.Chunk(ranges, rangesPerRequest) {
+			onNode, err := s.fetchChunks(ctx, node, model.ChecksumRequest{Hash: model.HashCRC}, batch)
 			if err != nil {
 				return nil, err
 			}
-			there, err := s.fetchChunks(ctx, primary, model.ChecksumRequest{Hash: here[0].Hash, RequirePrimary: true}, some)
+			// A node of an older release answers with its own kind of hash.
+			onPrimary, err := s.fetchChunks(ctx, primary, model.ChecksumRequest{Hash: onNode[0].Hash, RequirePrimary: true}, batch)
 			if err != nil {
 				return nil, err
 			}
-			for i := range some {
-				if !there[i].Equal(here[i]) {
-					differ = append(differ, some[i])
+			for i := range batch {
+				if !onPrimary[i].Equal(onNode[i]) {
+					differing = append(differing, batch[i])
 				}
 			}
 		}
-		if left = differ; len(left) == 0 {
+
+		if len(differing) == 0 {
 			return nil, nil
 		}
+		ranges = differing
 	}
-	return left, nil
+	return ranges, nil
 }
 
-// markSharedDifferences marks the parts of ranges of whose rows a node lacks some, too. Where they are too
-// large to be sent, ranges that differ are taken for that.
-func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node string, ranges []model.TableRange, parts []diffRange) (any bool, err error) {
-	have, large := map[string]map[string]bool{}, false
+// markSharedDifferences marks the local ranges in which node lacks some of the same rows of the primary, and reports
+// whether there are any. differing are the ranges whose checksums differ on node. If their rows cannot be sent, all of
+// them count as shared.
+func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node string, differing []model.TableRange, local []diffRange) (bool, error) {
+	rowsOn := map[string]map[string]bool{}
+	rowsUnavailable := false
 	for _, name := range []string{primary, node} {
-		chunks, err := s.fetchChunks(ctx, name, model.ChecksumRequest{WithRows: true, Hash: model.HashCRC, RequirePrimary: name == primary}, ranges)
-		if large = errors.Is(err, model.ErrChunkTooLarge) || errors.Is(err, model.ErrRowsNotRepairable); large {
+		request := model.ChecksumRequest{WithRows: true, Hash: model.HashCRC, RequirePrimary: name == primary}
+		chunks, err := s.fetchChunks(ctx, name, request, differing)
+		if errors.Is(err, model.ErrChunkTooLarge) || errors.Is(err, model.ErrRowsNotRepairable) {
+			rowsUnavailable = true
 			break
 		}
 		if err != nil {
 			return false, err
 		}
-		have[name] = map[string]bool{}
-		for _, c := range chunks {
-			for _, row := range c.Data {
-				have[name][row.String()] = true
+
+		rowsOn[name] = map[string]bool{}
+		for _, chunk := range chunks {
+			for _, row := range chunk.Data {
+				rowsOn[name][row.String()] = true
 			}
 		}
 	}
-	for i := range parts {
-		p := &parts[i]
-		same := func(w model.TableRange) bool { return slices.Equal(w.After, p.After) && slices.Equal(w.Upto, p.Upto) }
-		lacks := func(r model.Row) bool { return have[primary][r.String()] && !have[node][r.String()] }
-		if slices.ContainsFunc(ranges, same) && (large || slices.ContainsFunc(p.rows.Rows, lacks)) {
-			p.shared, any = true, true
+
+	nodeLacks := func(row model.Row) bool { return rowsOn[primary][row.String()] && !rowsOn[node][row.String()] }
+	anyShared := false
+	for i := range local {
+		r := &local[i]
+		sameKeys := func(other model.TableRange) bool {
+			return slices.Equal(other.After, r.After) && slices.Equal(other.Upto, r.Upto)
+		}
+		if slices.ContainsFunc(differing, sameKeys) && (rowsUnavailable || slices.ContainsFunc(r.rows.Rows, nodeLacks)) {
+			r.shared = true
+			anyShared = true
 		}
 	}
-	return any, nil
+	return anyShared, nil
 }
 
-// errNoTable means that a node does not have the table, as one with replication filters.
+// errNoTable means that a node does not have the table, for example because of replication filters.
 var errNoTable = errors.New("the table does not exist")
 
-// fetchChunks are those of ranges at a node, one each.
-func (s *Scanner) fetchChunks(ctx context.Context, node string, order model.ChecksumRequest, ranges []model.TableRange) (out []model.Chunk, err error) {
+// fetchChunks returns exactly one chunk from a node for each range.
+func (s *Scanner) fetchChunks(ctx context.Context, node string, request model.ChecksumRequest, ranges []model.TableRange) ([]model.Chunk, error) {
 	for i := range ranges {
 		ranges[i].SingleChunk = true
 	}
-	for len(out) < len(ranges) {
-		order.Ranges, order.AllowLaterPosition = ranges[len(out):], true
-		is, err := s.opts.FetchChecksums(ctx, node, order)
+	request.AllowLaterPosition = true
+
+	var chunks []model.Chunk
+	for len(chunks) < len(ranges) {
+		request.Ranges = ranges[len(chunks):]
+		response, err := s.opts.FetchChecksums(ctx, node, request)
 		if err != nil {
 			return nil, err
 		}
-		if is.RangesDone == 0 || is.RangesDone > len(ranges)-len(out) || len(is.Chunks) != is.RangesDone {
+		if response.RangesDone == 0 || response.RangesDone > len(request.Ranges) || len(response.Chunks) != response.RangesDone {
 			return nil, errNoTable
 		}
-		out = append(out, is.Chunks...)
+		chunks = append(chunks, response.Chunks...)
 	}
-	return out, nil
+	return chunks, nil
 }

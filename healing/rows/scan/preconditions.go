@@ -18,42 +18,49 @@ const (
 	probePollInterval = 100 * time.Millisecond
 )
 
+// role returns this node's role and its primary, as gossip shows them.
+func (s *Scanner) role() state.RoleVerdict {
+	return state.RoleOf(s.opts.Cluster.View(), s.opts.Node, s.opts.MaxReportAge)
+}
+
 // awaitProbe waits briefly until the node's role, source and datadir are known. Right after a rebuild or a switchover,
 // the last probe may be from before replication was configured, which is no reason to refuse an operator's scan.
 func (s *Scanner) awaitProbe(ctx context.Context) {
 	_ = retry.Until(ctx, probeWait, probePollInterval, func() (bool, error) {
-		role := state.RoleOf(s.opts.Cluster.View(), s.opts.Node, s.opts.MaxReportAge)
+		role := s.role()
 		obs := s.opts.LastObservation()
 		knownReplica := role.Primary != "" && obs.Source() != nil && s.opts.DataID() != ""
 		return knownReplica || role.Role == state.RolePrimary, nil
 	})
 }
 
-// disabledReason says why this node's rows are not compared, for as long as it is as it is; empty: they
-// are, if anything asks for it.
+// disabledReason returns why this node cannot be scanned in its current state, or "" if it can.
 func (s *Scanner) disabledReason() string {
 	obs := s.opts.LastObservation()
-	switch is := state.FromObservation(obs); {
-	case state.RoleOf(s.opts.Cluster.View(), s.opts.Node, s.opts.MaxReportAge).Role == state.RolePrimary:
+	observed := state.FromObservation(obs)
+
+	switch {
+	case s.role().Role == state.RolePrimary:
 		return s.opts.Node + " is the primary; only replicas are scanned"
 	case !obs.Reachable:
 		return "mysqld on " + s.opts.Node + " does not respond"
 	case obs.Source() == nil:
 		return s.opts.Node + " is not a replica with exactly one source"
-	case is.Has(state.Filtered):
+	case observed.Has(state.Filtered):
 		return s.opts.Node + " has replication filters, so it is expected to differ from the primary"
-	case is.Has(state.Delayed):
+	case observed.Has(state.Delayed):
 		return s.opts.Node + " is a delayed replica, so it is expected to differ from the primary"
 	}
 	return ""
 }
 
-// currentPrimary is whom to compare with now, empty for nobody; an error says what it waits for.
+// currentPrimary returns the node to compare with, or "" if scans are disabled. An error means that the scan must wait.
 func (s *Scanner) currentPrimary() (string, error) {
 	if s.disabledReason() != "" {
 		return "", nil
 	}
-	role := state.RoleOf(s.opts.Cluster.View(), s.opts.Node, s.opts.MaxReportAge)
+
+	role := s.role()
 	if role.Role != state.RoleReplica || role.Primary == "" {
 		return "", errors.New("the primary is not known")
 	}
@@ -66,16 +73,16 @@ func (s *Scanner) currentPrimary() (string, error) {
 	return role.Primary, s.checkConflicts()
 }
 
-// checkConflicts is what a comparison would be in the way of.
+// checkConflicts returns an error if a scan would interfere with a rebuild, or if an earlier repair is unfinished.
 func (s *Scanner) checkConflicts() error {
 	if !s.opts.Idle() {
 		return compare.ErrRebuilt
 	}
-	if l := s.opts.Leases.State().ActiveLease(); l != nil && !s.urgent() && !s.repairsBesideRebuild() {
-		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", l.Holder, l.Trigger)
+	if lease := s.opts.Leases.State().ActiveLease(); lease != nil && !s.urgent() && !s.repairsBesideRebuild() {
+		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", lease.Holder, lease.Trigger)
 	}
-	if d := repair.DataCondition(s.opts.Datadir()); d != nil && d.ID == state.RepairUnfinished {
-		return errors.New(d.Detail())
+	if condition := repair.DataCondition(s.opts.Datadir()); condition != nil && condition.ID == state.RepairUnfinished {
+		return errors.New(condition.Detail())
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 
 // A rebuild can configure replication and finish between two probes.
 func TestManualScanWaitsForTheNextProbe(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(comparetest.Rows) { m.noSource = true })
 		var refusal *Refusal
 		if err := s.Begin(t.Context(), nil, false, "ann"); !errors.As(err, &refusal) {

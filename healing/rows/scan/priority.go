@@ -13,9 +13,11 @@ import (
 //  3. all tables, after a crash or at an operator's request;
 //  4. tables that are due by scan.every.
 func (s *Scanner) nextTables() []*tableState {
-	every := s.opts.Settings().Interval
+	interval := s.opts.Settings().Interval
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.requests = slices.DeleteFunc(s.requests, func(r *request) bool { return r.listed && len(r.remaining) == 0 && !s.awaitsExaminationLocked(r) })
 	s.stopped = false
 	for _, r := range s.requests {
@@ -25,8 +27,8 @@ func (s *Scanner) nextTables() []*tableState {
 	_, repaired := s.unverifiedTablesLocked()
 	named, unnamed := s.requestedTablesLocked(repaired)
 	tiers := [][]*tableState{repaired, named, unnamed}
-	if len(repaired)+len(named)+len(unnamed) == 0 && every > 0 {
-		tiers = [][]*tableState{s.stored.dueTables(dueBefore(every))}
+	if len(repaired)+len(named)+len(unnamed) == 0 && interval > 0 {
+		tiers = [][]*tableState{s.stored.dueTables(dueBefore(interval))}
 	}
 
 	all := slices.Concat(tiers...)
@@ -44,15 +46,17 @@ func (s *Scanner) nextTables() []*tableState {
 	return nil
 }
 
-// requestedTablesLocked returns the tables that requests still wait for, apart from those in except. It needs the lock.
+// requestedTablesLocked returns the tables that requests still wait for, apart from those in except.
 func (s *Scanner) requestedTablesLocked(except []*tableState) (named, unnamed []*tableState) {
 	for _, t := range s.stored.Tables {
 		wantedBy := func(r *request) bool { return r.remaining[t.TableName] }
-		switch {
-		case !slices.ContainsFunc(s.requests, wantedBy) || slices.Contains(except, t):
-		case slices.ContainsFunc(s.requests, func(r *request) bool { return len(r.tables) > 0 && wantedBy(r) }):
+		if !slices.ContainsFunc(s.requests, wantedBy) || slices.Contains(except, t) {
+			continue
+		}
+
+		if slices.ContainsFunc(s.requests, func(r *request) bool { return len(r.tables) > 0 && wantedBy(r) }) {
 			named = append(named, t)
-		default:
+		} else {
 			unnamed = append(unnamed, t)
 		}
 	}
@@ -73,7 +77,7 @@ func (s *Scanner) urgentWorkBlocked() bool {
 	return err != nil && s.urgent()
 }
 
-// urgentWorkArrived reports whether a crash or a finished row repair has happened that look has not seen yet.
+// urgentWorkArrived reports whether a crash or a finished row repair has happened that runPass has not seen yet.
 func (s *Scanner) urgentWorkArrived() bool {
 	dir := s.opts.Datadir()
 	if dir == "" || !s.opts.Idle() || s.disabledReason() != "" {
@@ -87,7 +91,7 @@ func (s *Scanner) urgentWorkArrived() bool {
 	if !crash.Since.IsZero() && !crash.Since.Equal(s.crash.Since) {
 		return true
 	}
-	// The next look reports the error.
+	// The next pass reports the error.
 	return err == nil && repaired != nil && (s.unverified == nil || repaired.At.After(s.unverified.At.Time))
 }
 

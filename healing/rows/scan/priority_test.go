@@ -13,10 +13,10 @@ import (
 
 const manyTables = 1500
 
-// duringLongScan runs f while a routine scan is under way that takes several more minutes. The table still is last.
+// duringLongScan runs f while a routine scan is under way that takes several more minutes. idleTable is last.
 func duringLongScan(t *testing.T, f func(t *testing.T, m *fakeCluster, s *Scanner)) {
 	t.Helper()
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(comparetest.Rows) {
 			m.set.Interval = 24 * time.Hour
 			for _, tables := range m.nodes {
@@ -53,7 +53,7 @@ func wantScanUnfinished(t *testing.T, s *Scanner) {
 func TestRepairedTableOvertakesScan(t *testing.T) {
 	duringLongScan(t, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		lists := locked(m, &m.lists)
-		m.change(func(comparetest.Rows) { m.noteRepair() })
+		m.change(func(comparetest.Rows) { m.writeRepairMarker() })
 		pause(3 * time.Second)
 
 		if d := s.UnverifiedRepairs(filepath.Join(m.dir, "data")); d != nil {
@@ -64,7 +64,7 @@ func TestRepairedTableOvertakesScan(t *testing.T) {
 		}
 		wantScanUnfinished(t, s)
 
-		later()
+		letScansRun()
 		if s.VerifiedSince().IsZero() {
 			t.Errorf("the routine scan did not continue: %+v", s.Status())
 		}
@@ -73,11 +73,11 @@ func TestRepairedTableOvertakesScan(t *testing.T) {
 
 // A repair can finish between two probes, so the scanner first sees a replica that is still broken.
 func TestRepairedTableIsScannedOnceReplicationRuns(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		datadir := filepath.Join(m.dir, "data")
 		m.change(func(comparetest.Rows) {
 			m.broken = true
-			m.noteRepair()
+			m.writeRepairMarker()
 		})
 		pause(1500 * time.Millisecond)
 		if s.UnverifiedRepairs(datadir) == nil {

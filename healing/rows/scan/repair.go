@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"resilver/config/quote"
@@ -18,142 +19,189 @@ import (
 	"resilver/watchdog/state"
 )
 
-// unlimitedBudget is a budget that no repair of rows meets: it takes none.
+// unlimitedBudget is used for the lease of a row repair, which does not count against the rebuild budgets.
 const unlimitedBudget = 1 << 30
 
-// repairTimeout bounds a repair: the applier stands meanwhile.
+// repairTimeout limits a repair, because the applier is stopped meanwhile.
 const repairTimeout = time.Minute
 
-// repairOrExplain repairs rows, or says why not; nil: nothing is left of the difference.
-func (s *Scanner) repairOrExplain(ctx context.Context, primary string, d *difference, e *diffAnalysis) (*difference, error) {
-	d.RowDiff, d.AlsoOn, d.RepairedAt = e.rows, append([]string{}, e.alsoOn...), state.Stamp{}
-	mine := e.sum(false)
-	d.RepairedRows, d.OtherReplicasDiffer = model.RowDiff{}, len(e.alsoOn) > 0 && mine.Missing+mine.Changed == 0 && !e.rows.Truncated
-	why, cure := d.Reason, d.Hint
-	if d.Extra > 0 { // they stay, unless an operator wants them removed
-		if err := s.writeDiffFile(d, e.statements); err != nil {
+// repairOrExplain repairs the analysed rows, or records in d why it does not. It returns d.
+func (s *Scanner) repairOrExplain(ctx context.Context, primary string, d *difference, a *diffAnalysis) (*difference, error) {
+	previousReason, previousHint := d.Reason, d.Hint
+	d.RowDiff = a.rows
+	d.AlsoOn = append([]string{}, a.alsoOn...)
+	d.RepairedAt = state.Stamp{}
+	d.RepairedRows = model.RowDiff{}
+	d.OtherReplicasDiffer = len(a.alsoOn) > 0 && !hasMissingOrChanged(a.sum(false)) && !a.rows.Truncated
+
+	if d.Extra > 0 { // extra rows survive a repair, unless an operator asks to delete them
+		if err := s.writeDiffFile(d, a.statements); err != nil {
 			return d, err
 		}
-		d.Listed = d.Extra - e.rows.Unsaved
+		d.Listed = d.Extra - a.rows.Unsaved
 	}
-	if d.Reason, d.Hint, d.Transient = e.repairObstacle(d); d.Reason == "" && d.removeExtraBy == "" && d.Tries >= maxTries {
-		d.Reason, d.Hint = why, cure
+
+	d.Reason, d.Hint, d.Transient = a.repairObstacle(d)
+	if d.Reason == "" && d.removeExtraBy == "" && d.Tries >= maxTries {
+		d.Reason, d.Hint = previousReason, previousHint
 	}
-	var no *model.Refusal
 	if d.Reason == "" {
-		done, err := s.repairUnderLease(ctx, primary, d, e)
-		switch {
-		case errors.As(err, &no):
-			d.Reason, d.Hint, d.Transient = "cannot acquire the rebuild lease: "+no.Reason, "wait for resilver to retry", true
-		case errors.Is(err, model.ErrLastAcknowledger):
-			d.Reason, d.Hint, d.Transient = errAcknowledges.Error(), model.LastAcknowledgerFix, true
-		case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges),
-			errors.Is(err, threads.ErrHeld), errors.Is(err, threads.ErrRelayLog), errors.Is(err, threads.ErrStoppedByOperator):
-			d.Reason, d.Hint, d.Transient = err.Error(), "wait for resilver to retry", true
-		case errors.Is(err, mysql.ErrExtraRowConflict):
-			d.Reason, d.Tries = mysql.ErrExtraRowConflict.Error(), maxTries
-			_, d.Hint = e.extraRowsAdvice(d)
-		case err != nil:
-			d.Reason, d.Hint, d.Tries = "row repair failed: "+err.Error(), e.rebuildAdvice(), d.Tries+1
-			if d.removeExtraBy != "" && e.rows.Missing+e.rows.Changed == 0 { // deleting fixes only extra rows
-				d.Hint = e.deleteAdvice()
-			}
-		default:
-			if d.removeExtraBy == "" {
-				s.rememberRepairedRows(d, e)
-			}
-			d.RepairedAt = state.StampOf(time.Now())
-			if d.RepairedRows = e.sum(false); d.removeExtraBy == "" {
-				d.RepairedRows.Extra = 0
-			}
-			d.RowDiff, d.Reason, d.Hint = e.remainingAfterRepair(d)
-			if d.RepairedRowsFile, d.OtherReplicasDiffer = done.File, len(e.alsoOn) > 0; d.Extra == 0 {
-				d.File = done.File
-			}
+		summary, err := s.repairUnderLease(ctx, primary, d, a)
+		if err == nil {
+			s.recordRepair(d, a, summary.File)
 			return d, nil
 		}
+		d.recordRepairError(a, err)
 	}
+
 	var err error
 	if d.Extra == 0 {
-		err = s.writeDiffFile(d, e.statements)
+		err = s.writeDiffFile(d, a.statements)
 	}
-	if quote.Changed(&why, d.Reason) {
+	if quote.Changed(&previousReason, d.Reason) {
 		s.opts.Logger.Warn("rows differ from the primary", "table", d.String(), "reason", d.Reason, "file", d.File)
 	}
 	return d, err
 }
 
-// rememberRepairedRows remembers which rows were repaired.
-func (s *Scanner) rememberRepairedRows(d *difference, e *diffAnalysis) {
-	const most = 10_000
+// recordRepair updates d after a successful repair, which has saved the old rows in file.
+func (s *Scanner) recordRepair(d *difference, a *diffAnalysis, file string) {
+	d.RepairedRows = a.sum(false)
+	if d.removeExtraBy == "" {
+		s.rememberRepairedRows(d, a)
+		d.RepairedRows.Extra = 0
+	}
+	d.RepairedAt = state.StampOf(time.Now())
+	d.RepairedRowsFile = file
+
+	d.RowDiff, d.Reason, d.Hint = a.remainingAfterRepair(d)
+	d.OtherReplicasDiffer = len(a.alsoOn) > 0
+	if d.Extra == 0 {
+		d.File = file
+	}
+}
+
+// recordRepairError sets the reason and the advice for a failed repair. Only errors that will not clear without an
+// operator count as a try.
+func (d *difference) recordRepairError(a *diffAnalysis, err error) {
+	const waitForRetry = "wait for resilver to retry"
+
+	var refusal *model.Refusal
+	switch {
+	case errors.As(err, &refusal):
+		d.Reason, d.Hint = "cannot acquire the rebuild lease: "+refusal.Reason, waitForRetry
+		d.Transient = true
+
+	case errors.Is(err, model.ErrLastAcknowledger):
+		d.Reason, d.Hint = errAcknowledges.Error(), model.LastAcknowledgerFix
+		d.Transient = true
+
+	case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges),
+		errors.Is(err, threads.ErrHeld), errors.Is(err, threads.ErrRelayLog), errors.Is(err, threads.ErrStoppedByOperator):
+		d.Reason, d.Hint = err.Error(), waitForRetry
+		d.Transient = true
+
+	case errors.Is(err, mysql.ErrExtraRowConflict):
+		d.Reason = mysql.ErrExtraRowConflict.Error()
+		_, d.Hint = a.extraRowsAdvice(d)
+		d.Tries = maxTries
+
+	default:
+		d.Reason, d.Hint = "row repair failed: "+err.Error(), a.rebuildAdvice()
+		if d.removeExtraBy != "" && !hasMissingOrChanged(a.rows) { // deleting fixes only extra rows
+			d.Hint = a.deleteAdvice()
+		}
+		d.Tries++
+	}
+}
+
+// rememberRepairedRows records the keys of repaired rows, so that a row that differs again reveals a local writer. It
+// also expires old entries.
+func (s *Scanner) rememberRepairedRows(d *difference, a *diffAnalysis) {
+	const maxRemembered = 10_000
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, m := range s.stored.Repaired {
-		if time.Since(m.At.Time) > max(4*e.settings.Interval, 30*24*time.Hour) {
-			delete(s.stored.Repaired, key)
-		}
-	}
+
+	maxAge := max(4*a.settings.Interval, 30*24*time.Hour)
+	maps.DeleteFunc(s.stored.Repaired, func(_ string, row repairedRow) bool { return time.Since(row.At.Time) > maxAge })
+
 	var keys []model.Key
-	for _, p := range e.ranges {
-		if !p.shared {
-			keys = append(keys, p.rows.Keys...)
+	for _, r := range a.ranges {
+		if !r.shared {
+			keys = append(keys, r.rows.Keys...)
 		}
 	}
-	for _, key := range keys[:min(len(keys), most)] {
-		if len(s.stored.Repaired) < most {
+	for _, key := range keys[:min(len(keys), maxRemembered)] {
+		if len(s.stored.Repaired) < maxRemembered {
 			s.stored.Repaired[rowID(d.TableName, key)] = repairedRow{d.TableName, state.StampOf(time.Now())}
 		}
 	}
 }
 
-// writeDiffFile writes both versions of rows that stay as they are into a file.
-func (s *Scanner) writeDiffFile(d *difference, text string) error {
-	place, err := s.stagingArea()
-	if err != nil || text == "" {
+// writeDiffFile saves both versions of the differing rows for the operator, and sets d.File.
+func (s *Scanner) writeDiffFile(d *difference, statements string) error {
+	area, err := s.stagingArea()
+	if err != nil || statements == "" {
 		return err
 	}
-	d.File, err = place.WriteDifferingRows("scan-"+rowID(d.TableName, nil), mysql.RowDiffHeader+text)
+	d.File, err = area.WriteDifferingRows("scan-"+rowID(d.TableName, nil), mysql.RowDiffHeader+statements)
 	return err
 }
 
-// repairUnderLease gives the rows the primary's values, under the lease.
-func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *difference, e *diffAnalysis) (done model.RepairSummary, err error) {
-	place, err := s.stagingArea()
-	if err == nil {
-		err = s.checkCommitsContinue(ctx, primary)
-	}
+// repairUnderLease acquires the lease, replaces the rows with the primary's, and records the repair in the history.
+func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *difference, a *diffAnalysis) (summary model.RepairSummary, err error) {
+	area, err := s.stagingArea()
 	if err != nil {
-		return done, err
+		return summary, err
 	}
+	if err := s.checkCommitsContinue(ctx, primary); err != nil {
+		return summary, err
+	}
+
 	id := model.NewID(time.Now())
-	lease, err := s.opts.Leases.Acquire(ctx, model.LeaseRequest{ID: id, Donor: primary, Method: model.MethodRepair, Trigger: state.TriggerScan, Repair: true,
-		By: cmp.Or(d.removeExtraBy, "resilver"), Budget: model.Budget{NodePerDay: unlimitedBudget, ClusterPerHour: unlimitedBudget}, Cause: state.State{Since: d.Since}.With(state.Condition{ID: state.RowsDiffer}).Cause()})
+	lease, err := s.opts.Leases.Acquire(ctx, model.LeaseRequest{
+		ID:      id,
+		Donor:   primary,
+		Method:  model.MethodRepair,
+		Trigger: state.TriggerScan,
+		Repair:  true,
+		By:      cmp.Or(d.removeExtraBy, "resilver"),
+		Budget:  model.Budget{NodePerDay: unlimitedBudget, ClusterPerHour: unlimitedBudget},
+		Cause:   state.State{Since: d.Since}.With(state.Condition{ID: state.RowsDiffer}).Cause(),
+	})
 	if err != nil {
-		return done, err
+		return summary, err
 	}
 
 	rejoin, err := s.leaveSemiSync(ctx)
 	if err == nil {
 		defer rejoin()
-		done, err = s.replaceRows(ctx, primary, id, place, lease, d, e)
+		summary, err = s.replaceRows(ctx, primary, id, area, lease, d, a)
 	}
-	rec := model.Record{Outcome: model.Passed, Method: model.MethodRepair, Repaired: &done, NotAttempted: true}
-	if err != nil && !(errors.Is(err, mysql.ErrExtraRowConflict) && done.Added > 0) { // what can be said of the rest, the list says
-		rec.Outcome, rec.Error = model.Cancelled, err.Error()
+
+	// A repair that wrote some rows before it met a conflict counts as done. The difference reports the rest.
+	partlyDone := errors.Is(err, mysql.ErrExtraRowConflict) && summary.Added > 0
+	record := model.Record{Outcome: model.Passed, Method: model.MethodRepair, Repaired: &summary, NotAttempted: true}
+	if err != nil && !partlyDone {
+		record.Outcome = model.Cancelled
+		record.Error = err.Error()
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), repairTimeout)
 	defer cancel()
-	if failed := lease.Release(ctx, rec); failed != nil {
-		s.opts.Logger.Warn("cannot release the rebuild lease", "error", failed)
+	if releaseErr := lease.Release(ctx, record); releaseErr != nil {
+		s.opts.Logger.Warn("cannot release the rebuild lease", "error", releaseErr)
 	}
+
 	if err == nil {
-		s.opts.Logger.Info("rows repaired", "table", d.String(), "removed", done.Removed, "written", done.Added, "file", done.File)
+		s.opts.Logger.Info("rows repaired", "table", d.String(), "removed", summary.Removed, "written", summary.Added, "file", summary.File)
 	}
-	return done, err
+	return summary, err
 }
 
 // replaceRows writes the primary's rows under a hold on the replication threads. A failover cancels it.
-func (s *Scanner) replaceRows(ctx context.Context, primary, id string, place datadir.StagingArea, lease model.Lease, d *difference, e *diffAnalysis) (model.RepairSummary, error) {
+func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area datadir.StagingArea, lease model.Lease, d *difference, a *diffAnalysis) (model.RepairSummary, error) {
 	hold, err := s.opts.Threads.Take(threads.Scan)
 	if err != nil {
 		return model.RepairSummary{}, err
@@ -163,47 +211,62 @@ func (s *Scanner) replaceRows(ctx context.Context, primary, id string, place dat
 		return model.RepairSummary{}, err
 	}
 
-	held, cancel := hold.Bind(lease.Context())
-	defer cancel(nil)
-	limited, end := context.WithTimeout(held, repairTimeout)
-	defer end()
-	stop := context.AfterFunc(ctx, end)
+	// The repair ends with the hold, the lease, the timeout or ctx.
+	holdCtx, unbind := hold.Bind(lease.Context())
+	defer unbind(nil)
+	repairCtx, cancel := context.WithTimeout(holdCtx, repairTimeout)
+	defer cancel()
+	stop := context.AfterFunc(ctx, cancel)
 	defer stop()
-	done, err := repair.Replace(limited, repair.Options{
-		Rebuild: id, Since: d.Since, StagingArea: place, Channel: layout.ChannelOf(s.opts.LastObservation()), Server: s.opts.Server, MaxRows: e.settings.MaxRows, ExtraRows: mysql.ExtraRowPolicy(d.removeExtraBy != ""), StallTimeout: maxStall,
-		Compare: func(o compare.Options) *compare.Comparison {
-			o = s.compareOptions(e.settings, primary, o)
-			ask := o.QueryPrimary
-			o.QueryPrimary = func(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
-				order.ClusterID, order.Token = lease.ClusterID(), lease.Token()
-				return ask(ctx, order)
-			}
-			return compare.New(o)
-		},
-		ApplyUntil: hold.ApplyUntil, ResumeReplication: hold.Resume, Logger: s.opts.Logger, Failpoint: s.opts.Failpoint,
-	}, e.rangesToRepair())
-	done.From = primary
+
+	compareUnderLease := func(opts compare.Options) *compare.Comparison {
+		opts = s.compareOptions(a.settings, primary, opts)
+		query := opts.QueryPrimary
+		opts.QueryPrimary = func(ctx context.Context, request model.ChecksumRequest) (model.Checksums, error) {
+			request.ClusterID = lease.ClusterID()
+			request.Token = lease.Token()
+			return query(ctx, request)
+		}
+		return compare.New(opts)
+	}
+
+	summary, err := repair.Replace(repairCtx, repair.Options{
+		Rebuild:           id,
+		Since:             d.Since,
+		StagingArea:       area,
+		Channel:           layout.ChannelOf(s.opts.LastObservation()),
+		Server:            s.opts.Server,
+		MaxRows:           a.settings.MaxRows,
+		ExtraRows:         mysql.ExtraRowPolicy(d.removeExtraBy != ""),
+		StallTimeout:      maxStall,
+		Compare:           compareUnderLease,
+		ApplyUntil:        hold.ApplyUntil,
+		ResumeReplication: hold.Resume,
+		Logger:            s.opts.Logger,
+		Failpoint:         s.opts.Failpoint,
+	}, a.rangesToRepair())
+	summary.From = primary
 	if err != nil {
 		err = cmp.Or(hold.Err(), err)
 	}
-	return done, errors.Join(err, s.cleanUp(context.WithoutCancel(ctx), place))
+	return summary, errors.Join(err, s.cleanUp(context.WithoutCancel(ctx), area))
 }
 
-func (s *Scanner) cleanUp(ctx context.Context, place datadir.StagingArea) error {
-	if err := repair.CleanUp(ctx, s.opts.Server, place.Live.Path, s.opts.Logger); err != nil {
+func (s *Scanner) cleanUp(ctx context.Context, area datadir.StagingArea) error {
+	if err := repair.CleanUp(ctx, s.opts.Server, area.Live.Path, s.opts.Logger); err != nil {
 		return fmt.Errorf("clean up after row repair: %w", err)
 	}
 	return s.saveRepairing(false)
 }
 
-// rangesToRepair are the ranges that are given the primary's rows.
-func (e *diffAnalysis) rangesToRepair() (out []model.TableRange) {
-	for _, p := range e.ranges {
-		if !p.shared {
-			out = append(out, p.TableRange)
+// rangesToRepair returns the ranges that differ only on this replica.
+func (a *diffAnalysis) rangesToRepair() (ranges []model.TableRange) {
+	for _, r := range a.ranges {
+		if !r.shared {
+			ranges = append(ranges, r.TableRange)
 		}
 	}
-	return out
+	return ranges
 }
 
 // errAcknowledges means that the primary's commits would wait for this replica.
@@ -252,13 +315,19 @@ func (s *Scanner) saveRepairing(repairing bool) error {
 	return s.save()
 }
 
-// releaseOrphanedLease ends a lease under which an earlier process of this sidecar has died.
+// releaseOrphanedLease releases the lease of a row repair during which an earlier sidecar process died.
 func (s *Scanner) releaseOrphanedLease(ctx context.Context) error {
-	l := s.opts.Leases.State().LeaseOf(s.opts.Node)
-	if l == nil || l.Trigger != state.TriggerScan {
+	lease := s.opts.Leases.State().LeaseOf(s.opts.Node)
+	if lease == nil || lease.Trigger != state.TriggerScan {
 		return nil
 	}
-	return s.opts.Leases.ReleaseByToken(ctx, l.Token, model.Record{ID: l.ID, Outcome: model.Cancelled, NotAttempted: true, Error: "the sidecar exited during the row repair; the rows will be checked again"})
+
+	return s.opts.Leases.ReleaseByToken(ctx, lease.Token, model.Record{
+		ID:           lease.ID,
+		Outcome:      model.Cancelled,
+		NotAttempted: true,
+		Error:        "the sidecar exited during the row repair; the rows will be checked again",
+	})
 }
 
 // finishInterruptedRepair cleans up after a row repair during which an earlier process died.
@@ -270,7 +339,7 @@ func (s *Scanner) finishInterruptedRepair(ctx context.Context) error {
 		return nil
 	}
 
-	place, err := s.stagingArea()
+	area, err := s.stagingArea()
 	if err != nil {
 		return err
 	}
@@ -281,5 +350,5 @@ func (s *Scanner) finishInterruptedRepair(ctx context.Context) error {
 	if applierStopped {
 		s.opts.Threads.Import(threads.Scan, threads.Both)
 	}
-	return s.cleanUp(ctx, place)
+	return s.cleanUp(ctx, area)
 }

@@ -22,18 +22,18 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Settings are what an operator has configured; they may change at any time.
+// Settings are the configurable parameters of a scan. They may change at any time.
 type Settings struct {
-	Interval     time.Duration // in which each table is compared once; 0: only when it is asked for
-	MaxRate      int64         // bytes of tables in a second; 0: no bound
-	MaxLag       time.Duration // of replicas, beyond which it waits
+	Interval     time.Duration // each table is compared once per interval; 0 means only on request
+	MaxRate      int64         // table bytes per second; 0 means unlimited
+	MaxLag       time.Duration // the scan pauses while a replica lags more
 	StallTimeout time.Duration // without progress
-	MaxRows      int           // that are repaired
-	AutoRepair   bool          // rows are repaired, and not only reported
-	Exclude      []string      // tables that are not compared: model.TableName.ExcludedBy
+	MaxRows      int           // the most rows in one repair
+	AutoRepair   bool          // repair rows instead of only reporting them
+	Exclude      []string      // patterns for model.TableName.ExcludedBy
 }
 
-// Server is what is asked of this node's server; see mysql.Server.
+// Server is the part of [mysql.Server] that a Scanner uses.
 type Server interface {
 	mysqld.Repairer
 	Executed(ctx context.Context) (string, error)
@@ -41,33 +41,33 @@ type Server interface {
 	DiffRows(ctx context.Context, want []model.Chunk) ([]model.RowDiff, string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	LastKey(ctx context.Context, t model.TableName) (model.Key, error)
-	DumpExtraRows(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error
+	DumpExtraRows(ctx context.Context, onPrimary []model.Chunk, write func(rows int, text string) error) error
 }
 
-// Options is what a Scanner needs.
+// Options configures a [Scanner].
 type Options struct {
 	Node            string
 	StateDir        string
 	Settings        func() Settings
-	DataID          func() string            // tells this node's data from those that a rebuild brings
-	Datadir         func() string            // of the live server; empty: not known
-	StagingDir      string                   // rebuild.staging_dir
-	Idle            func() bool              // this node is not being rebuilt
-	LastObservation func() state.Observation // the last look at this node's server
+	DataID          func() string // changes when a rebuild replaces the data
+	Datadir         func() string // the live server's; empty while unknown
+	StagingDir      string        // rebuild.staging_dir
+	Idle            func() bool   // this node is not being rebuilt
+	LastObservation func() state.Observation
 	MaxReportAge    time.Duration
 	Cluster         model.Cluster
 	Leases          model.Leases
 	Server          Server
 	Threads         *threads.Owner
-	// FetchChecksums asks a node for sums of its rows, or for the rows.
-	FetchChecksums func(ctx context.Context, node string, order model.ChecksumRequest) (model.Checksums, error)
-	// State asks a node for its present state.
+	// FetchChecksums requests checksums or rows from a node.
+	FetchChecksums func(ctx context.Context, node string, request model.ChecksumRequest) (model.Checksums, error)
+	// State requests a node's current state.
 	State func(ctx context.Context, node string) (model.PeerState, error)
-	// AfterCrash is what crashes ask of the comparison now; it may be nil.
+	// AfterCrash returns the crash that calls for a full comparison, if any. It may be nil.
 	AfterCrash func() AfterCrash
 	// LeaveSemiSync is required if semi-sync may be managed.
 	LeaveSemiSync model.LeaveSemiSync
-	// Failpoint is called at named points of a repair, for crash tests; it may be nil.
+	// Failpoint is called at named points of a repair, for crash tests. It may be nil.
 	Failpoint func(point string)
 	Logger    *slog.Logger
 }
@@ -75,31 +75,31 @@ type Options struct {
 // Scanner compares this node's rows with the primary's.
 type Scanner struct {
 	opts Options
+	wake chan struct{} // ends the pause between two passes
 
-	mu       sync.Mutex
-	stored   *persistentState
-	requests []*request // by operators, the oldest first
-	// unverified is what a repair has left to be compared, nil for nothing.
-	unverified *repair.Unverified
-	// newerTables are those of its tables that only may have its rows, and local are tables of this
-	// replica alone.
-	newerTables, localOnlyTables []model.TableName
-	// stopped says that an operator wants what he has asked for to end.
-	stopped    bool
+	listMu sync.Mutex // keeps Begin and Run from listing the tables twice for one request
+
+	saveMu  sync.Mutex
+	savedAt time.Time
+
+	mu         sync.Mutex
+	stored     *persistentState
+	listedAt   time.Time  // when the primary's tables were last listed
+	requests   []*request // oldest first
+	stopped    bool       // an operator has cancelled the running scan
 	progress   progress
 	readRate   readRate
-	waitReason string    // it does not go on
-	savedAt    time.Time // by the comparison alone
-	saveMu     sync.Mutex
-	listMu     sync.Mutex    // keeps Begin and Run from listing the tables twice for one request
-	listedAt   time.Time     // when the primary's tables were last listed
-	wake       chan struct{} // an operator waits
+	waitReason string // why the scan cannot continue now
 
-	crash            AfterCrash // as it was last taken up,
-	crashRequestedAt time.Time  // and when a comparison was last requested for it
+	unverified      *repair.Unverified // the tables that a repair has left to be compared, if any
+	newerTables     []model.TableName  // those of them that were created later, and only may hold the repaired rows
+	localOnlyTables []model.TableName  // those of newerTables that the primary does not have
+
+	crash            AfterCrash // the last result of Options.AfterCrash
+	crashRequestedAt time.Time  // when a comparison was last requested for it
 }
 
-// progress is that of the tables which are being compared.
+// progress describes the running comparison for `status`.
 type progress struct {
 	tablesLeft int
 	table      string
@@ -107,61 +107,68 @@ type progress struct {
 	doneBytes  int64
 }
 
-// New begins with what an earlier process kept.
-func New(o Options) (*Scanner, error) {
-	if o.Node == "" || o.StateDir == "" || o.Settings == nil || o.DataID == nil || o.Datadir == nil || o.Idle == nil || o.LastObservation == nil || o.Cluster == nil ||
-		o.Leases == nil || o.Server == nil || o.Threads == nil || o.FetchChecksums == nil || o.State == nil || o.Logger == nil {
+// New returns a Scanner that continues from the state that an earlier process has saved.
+func New(opts Options) (*Scanner, error) {
+	if opts.Node == "" || opts.StateDir == "" || opts.Settings == nil || opts.DataID == nil || opts.Datadir == nil ||
+		opts.Idle == nil || opts.LastObservation == nil || opts.Cluster == nil || opts.Leases == nil || opts.Server == nil ||
+		opts.Threads == nil || opts.FetchChecksums == nil || opts.State == nil || opts.Logger == nil {
 		return nil, errors.New("scan: a required dependency is missing")
 	}
-	if o.Failpoint == nil {
-		o.Failpoint = func(string) {}
+	if opts.Failpoint == nil {
+		opts.Failpoint = func(string) {}
 	}
-	if o.AfterCrash == nil {
-		o.AfterCrash = func() AfterCrash { return AfterCrash{} }
+	if opts.AfterCrash == nil {
+		opts.AfterCrash = func() AfterCrash { return AfterCrash{} }
 	}
-	is, err := loadState(o.StateDir)
+
+	stored, err := loadState(opts.StateDir)
 	if err != nil {
-		o.Logger.Warn("cannot read the saved scan state; restarting the scan from the beginning", "error", err)
+		opts.Logger.Warn("cannot read the saved scan state; restarting the scan from the beginning", "error", err)
 	}
-	return &Scanner{opts: o, stored: is, wake: make(chan struct{}, 1)}, nil
+	return &Scanner{opts: opts, stored: stored, wake: make(chan struct{}, 1)}, nil
 }
 
 const (
 	passInterval  = time.Second
-	retryInterval = 5 * time.Second // where it could not go on
+	retryInterval = 5 * time.Second // after a pass that could not continue
 	saveInterval  = 20 * time.Second
-	// maxTablesPerComparison is the most tables in one comparison. Requests are prefetched and shared only within a comparison.
+	// maxTablesPerComparison is large because requests are prefetched and shared only within one comparison.
 	maxTablesPerComparison = 5000
-	// missingTableRetry is before the primary is asked again for a table that it did not have.
+	// missingTableRetry is the pause before the tables are listed again if the primary lacked a repaired one.
 	missingTableRetry = 10 * time.Second
 )
 
-// listInterval is how often the primary is asked which tables there are.
-func listInterval(every time.Duration) time.Duration {
-	if every == 0 {
+// listInterval returns how often to list the primary's tables, for a value of scan.every.
+func listInterval(scanInterval time.Duration) time.Duration {
+	if scanInterval == 0 {
 		return time.Hour
 	}
-	return min(time.Hour, every/10)
+	return min(time.Hour, scanInterval/10)
 }
 
-// Run compares until ctx ends.
+// Run scans until ctx is cancelled, and then saves its state.
 func (s *Scanner) Run(ctx context.Context) error {
-	for pause := passInterval; s.wait(ctx, pause); {
+	pause := passInterval
+	for s.wait(ctx, pause) {
 		err := s.runPass(ctx)
-		s.mu.Lock()
-		why := ""
-		if pause = passInterval; err != nil && ctx.Err() == nil {
-			pause, why = retryInterval, err.Error()
+
+		pause = passInterval
+		reason := ""
+		if err != nil && ctx.Err() == nil {
+			pause = retryInterval
+			reason = err.Error()
 		}
-		if quote.Changed(&s.waitReason, why) && why != "" {
-			s.opts.Logger.Info("scan postponed", "reason", why)
+
+		s.mu.Lock()
+		if quote.Changed(&s.waitReason, reason) && reason != "" {
+			s.opts.Logger.Info("scan postponed", "reason", reason)
 		}
 		s.mu.Unlock()
 	}
 	return s.save()
 }
 
-// stagingArea is where the live server's files are, and what is kept of them.
+// stagingArea returns the live datadir's staging area, in which replaced and differing rows are saved.
 func (s *Scanner) stagingArea() (datadir.StagingArea, error) {
 	dir := s.opts.Datadir()
 	if dir == "" {
@@ -170,7 +177,7 @@ func (s *Scanner) stagingArea() (datadir.StagingArea, error) {
 	return datadir.StagingAreaFor(dir, s.opts.StagingDir)
 }
 
-// wait pauses until the next look, or until an operator or urgent work needs one. It returns false if ctx has ended.
+// wait pauses until the next pass, or until an operator or urgent work needs one. It returns false if ctx has ended.
 func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
 	wasBlocked := pause > passInterval && s.urgentWorkBlocked()
 	for left := pause; left > 0; left -= passInterval {
@@ -196,7 +203,7 @@ func (s *Scanner) wakeUp() {
 	}
 }
 
-// runPass does what is due: tables to be compared, or rows that differ.
+// runPass compares the tables that are due, and examines the known differences.
 func (s *Scanner) runPass(ctx context.Context) error {
 	if err := s.finishInterruptedRepair(ctx); err != nil {
 		return err
@@ -209,6 +216,7 @@ func (s *Scanner) runPass(ctx context.Context) error {
 	if !s.hasWork() {
 		return nil
 	}
+
 	if err := s.releaseOrphanedLease(ctx); err != nil {
 		return err
 	}
@@ -222,6 +230,7 @@ func (s *Scanner) runPass(ctx context.Context) error {
 	if !s.urgent() && s.repairsBesideRebuild() {
 		return s.examineDifferences(ctx, primary)
 	}
+
 	if err := s.refreshTableList(ctx, primary); err != nil {
 		return err
 	}
@@ -231,15 +240,24 @@ func (s *Scanner) runPass(ctx context.Context) error {
 	if err := s.finishVerification(ctx); err != nil {
 		return err
 	}
-	for todo := s.nextTables(); len(todo) > 0; todo = s.nextTables() {
-		if err := s.compareTables(ctx, primary, todo); err != nil {
+	return s.scanDueTables(ctx, primary)
+}
+
+// scanDueTables compares tables in order of priority, and examines the differences after each group.
+func (s *Scanner) scanDueTables(ctx context.Context, primary string) error {
+	for tables := s.nextTables(); len(tables) > 0; tables = s.nextTables() {
+		if err := s.compareTables(ctx, primary, tables); err != nil {
 			return err
 		}
 		if err := s.finishVerification(ctx); err != nil {
 			return err
 		}
-		if err := s.examineDifferences(ctx, primary); err != nil || s.unverified != nil { // which is read anew before the next round
+		if err := s.examineDifferences(ctx, primary); err != nil {
 			return err
+		}
+
+		if s.unverified != nil { // the next pass reads the repair marker again
+			return nil
 		}
 		if s.urgentWorkArrived() {
 			s.wakeUp()
@@ -249,72 +267,96 @@ func (s *Scanner) runPass(ctx context.Context) error {
 	return s.examineDifferences(ctx, primary)
 }
 
-// discardStaleState forgets what was found in other data, and in tables that are excluded by now.
+// discardStaleState forgets the results for data that a rebuild has replaced, and applies verify.exclude.
 func (s *Scanner) discardStaleState() {
-	data, set := s.opts.DataID(), s.opts.Settings()
+	dataID := s.opts.DataID()
+	settings := s.opts.Settings()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if data != "" && s.stored.DataID != data {
-		s.stored, s.listedAt = &persistentState{Version: stateVersion, DataID: data, Since: state.StampOf(time.Now()), Repaired: map[string]repairedRow{}}, time.Time{}
+
+	if dataID != "" && s.stored.DataID != dataID {
+		s.stored = &persistentState{
+			Version:  stateVersion,
+			DataID:   dataID,
+			Since:    state.StampOf(time.Now()),
+			Repaired: map[string]repairedRow{},
+		}
+		s.listedAt = time.Time{}
 	}
-	s.applyExcludeLocked(set)
+	s.applyExcludeLocked(settings)
 }
 
-// applyExcludeLocked has verify.exclude count as it is now, and says whether it has changed; with the lock.
-func (s *Scanner) applyExcludeLocked(set Settings) bool {
-	if !s.stored.setExclude(set.Exclude) {
+// applyExcludeLocked applies the current verify.exclude to the table list and the requests, and reports whether it has
+// changed.
+func (s *Scanner) applyExcludeLocked(settings Settings) bool {
+	if !s.stored.setExclude(settings.Exclude) {
 		return false
 	}
 	for _, r := range s.requests {
-		maps.DeleteFunc(r.remaining, func(t model.TableName, _ bool) bool { return t.ExcludedBy(set.Exclude) != "" })
+		maps.DeleteFunc(r.remaining, func(t model.TableName, _ bool) bool { return t.ExcludedBy(settings.Exclude) != "" })
 	}
 	return true
 }
 
-// refreshTableList asks the primary which tables there are, now and then, and for each request.
+// refreshTableList fetches the primary's table list if the stored one is out of date, or if there is a new request.
 func (s *Scanner) refreshTableList(ctx context.Context, primary string) error {
 	s.listMu.Lock()
 	defer s.listMu.Unlock()
 
 	s.mu.Lock()
-	known := time.Since(s.listedAt) < listInterval(s.opts.Settings().Interval)
-	if _, waiting := s.unverifiedTablesLocked(); len(waiting) > 0 && s.listedAllLocked(s.unverified.Tables) {
-		known = true // listing many tables takes seconds, during which the node is no candidate
-	} else if s.unverified != nil {
-		known = known && s.listedAt.After(s.unverified.At.Time) && !(s.anyUnlistedLocked(s.unverified.Tables) && time.Since(s.listedAt) > missingTableRetry)
-	}
-	asked := slices.Clone(s.requests) // a later one may be about a table that was made meanwhile
-	for _, r := range asked {
-		known = known && r.listed
+	current := s.tableListIsCurrentLocked()
+	requests := slices.Clone(s.requests) // a later request may name a table that is newer than this list
+	for _, r := range requests {
+		current = current && r.listed
 	}
 	s.mu.Unlock()
-	if known {
+	if current {
 		return nil
 	}
-	all, err := s.opts.FetchChecksums(ctx, primary, model.ChecksumRequest{ListTables: true, Urgent: s.urgent()})
+
+	listing, err := s.opts.FetchChecksums(ctx, primary, model.ChecksumRequest{ListTables: true, Urgent: s.urgent()})
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
-	s.stored.setTables(all.Tables, all.Skipped)
-	s.listedAt, s.localOnlyTables = time.Now(), nil
-	for _, r := range asked {
+	s.stored.setTables(listing.Tables, listing.Skipped)
+	s.listedAt = time.Now()
+	s.localOnlyTables = nil
+	for _, r := range requests {
 		r.resolveTables(s.stored)
 	}
 	s.mu.Unlock()
 	return s.save()
 }
 
-// save keeps the state. The disk may take its time: others read it meanwhile.
+func (s *Scanner) tableListIsCurrentLocked() bool {
+	recent := time.Since(s.listedAt) < listInterval(s.opts.Settings().Interval)
+	if s.unverified == nil {
+		return recent
+	}
+
+	// Listing many tables takes seconds, during which a repaired node could not be promoted.
+	if _, due := s.unverifiedTablesLocked(); len(due) > 0 && s.listedAllLocked(s.unverified.Tables) {
+		return true
+	}
+
+	retryMissing := s.anyUnlistedLocked(s.unverified.Tables) && time.Since(s.listedAt) > missingTableRetry
+	return recent && s.listedAt.After(s.unverified.At.Time) && !retryMissing
+}
+
+// save writes the state to disk. It does not hold mu during the write, so that a slow disk does not block `status`.
 func (s *Scanner) save() error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
 	s.savedAt = time.Now()
+
 	s.mu.Lock()
-	text, err := json.Marshal(s.stored)
+	data, err := json.Marshal(s.stored)
 	s.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	return statedir.Save(filepath.Join(s.opts.StateDir, fileName), text)
+	return statedir.Save(filepath.Join(s.opts.StateDir, fileName), data)
 }

@@ -16,11 +16,11 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// scanned has a case run beside the steady writes of the model.
-func scanned(t *testing.T, seed uint64, f func(t *testing.T, m *fakeCluster, s *Scanner)) {
+// withScanner runs a test case while the fake cluster writes steadily.
+func withScanner(t *testing.T, seed uint64, f func(t *testing.T, m *fakeCluster, s *Scanner)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		m := newModel(t, seed)
+		m := newFakeCluster(t, seed)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
@@ -28,36 +28,35 @@ func scanned(t *testing.T, seed uint64, f func(t *testing.T, m *fakeCluster, s *
 	})
 }
 
-// later is long enough for each table to be compared several times.
-func later() { time.Sleep(20 * time.Minute); synctest.Wait() }
+// letScansRun waits long enough for each table to be compared several times.
+func letScansRun() { time.Sleep(20 * time.Minute); synctest.Wait() }
 
-// change is made to the model, whose db2 has these rows.
+// change calls f with db2's rows, under the lock.
 func (m *fakeCluster) change(f func(here comparetest.Rows)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	f(m.nodes["db2"][still])
+	f(m.nodes["db2"][idleTable])
 }
 
-// equal: db2 has the rows of the primary, and those that only it has.
-func (m *fakeCluster) equal(surplus ...int) {
+// requireEqual checks that db2 has the primary's rows, plus the given extra rows.
+func (m *fakeCluster) requireEqual(surplus ...int) {
 	m.t.Helper()
-	want := maps.Clone(m.nodes["db1"][still])
+	want := maps.Clone(m.nodes["db1"][idleTable])
 	for _, key := range surplus {
-		want[key] = m.nodes["db2"][still][key]
+		want[key] = m.nodes["db2"][idleTable][key]
 	}
-	if here := m.nodes["db2"][still]; !maps.Equal(here, want) {
+	if here := m.nodes["db2"][idleTable]; !maps.Equal(here, want) {
 		m.t.Errorf("%v, want %v", here, want)
 	}
 }
 
-// TestDifferencesAreRepaired: whatever rows this replica alone has otherwise get the
-// primary's values, rows that only it has stay until an operator wants them removed, and rows
-// that are written to all the time never count.
+// TestDifferencesAreRepaired checks that rows that differ only on this replica get the primary's values, that extra
+// rows stay until an operator removes them, and that hot rows are never reported.
 func TestDifferencesAreRepaired(t *testing.T) {
 	testtier.Integration(t)
 	for seed := range uint64(15) {
-		scanned(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
-			later()
+		withScanner(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
+			letScansRun()
 			if is := s.Status(); is.VerifiedAt.IsZero() || is.Overdue || len(is.Diffs)+len(is.Repaired)+len(m.history) > 0 || s.DataCondition() != nil {
 				t.Fatalf("seed %d: nothing differs: %+v", seed, is)
 			}
@@ -72,8 +71,8 @@ func TestDifferencesAreRepaired(t *testing.T) {
 				}
 				here[100], here[101] = 1, 2
 			})
-			later()
-			m.equal(100, 101)
+			letScansRun()
+			m.requireEqual(100, 101)
 			is := s.Status()
 			if len(is.Diffs) != 1 || is.Diffs[0].Extra != 2 || is.Diffs[0].Missing+is.Diffs[0].Changed != 0 || !strings.Contains(is.Diffs[0].Hint, "--remove-surplus s.still") {
 				t.Fatalf("seed %d: rows that only it has: %+v", seed, is.Diffs)
@@ -82,13 +81,13 @@ func TestDifferencesAreRepaired(t *testing.T) {
 				t.Errorf("seed %d: it goes on serving, and gives no copies: %+v", seed, d)
 			}
 			m.change(func(here comparetest.Rows) { here[102] = 3 })
-			if err := s.Begin(t.Context(), []model.TableName{still}, true, "ana"); err != nil {
+			if err := s.Begin(t.Context(), []model.TableName{idleTable}, true, "ana"); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			m.equal()
-			later()
+			m.requireEqual()
+			letScansRun()
 			if s.DataCondition() != nil || m.stopped || len(m.history) != 2 {
 				t.Errorf("seed %d: afterwards: %+v, %+v", seed, s.DataCondition(), m.history)
 			}
@@ -96,29 +95,29 @@ func TestDifferencesAreRepaired(t *testing.T) {
 	}
 }
 
-// TestDifferencesThatStay: each says why, and nothing is changed.
-func TestDifferencesThatStay(t *testing.T) {
+// TestUnrepairedDifferencesGiveAReason also checks that no row is changed.
+func TestUnrepairedDifferencesGiveAReason(t *testing.T) {
 	for name, c := range map[string]struct {
 		do   func(m *fakeCluster)
 		want string
 	}{
-		"another replica has the same": {func(m *fakeCluster) { m.nodes["db3"][still][7] = 5001 }, "also differ from the primary on db3"},
+		"another replica has the same": {func(m *fakeCluster) { m.nodes["db3"][idleTable][7] = 5001 }, "also differ from the primary on db3"},
 		"another one does not answer":  {func(m *fakeCluster) { m.dark = "db3" }, "db3 does not answer"},
 		"nothing is repaired here":     {func(m *fakeCluster) { m.set.AutoRepair = false }, "observe"},
 		"there are too many": {func(m *fakeCluster) {
 			m.set.MaxRows = 3
 			for key := range 10 {
-				delete(m.nodes["db2"][still], key+20)
+				delete(m.nodes["db2"][idleTable], key+20)
 			}
 		}, "repair.max_rows"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+			withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				m.change(func(here comparetest.Rows) { here[7] = 5000; c.do(m) })
-				before := maps.Clone(m.nodes["db2"][still])
-				later()
+				before := maps.Clone(m.nodes["db2"][idleTable])
+				letScansRun()
 				is := s.Status()
-				if len(is.Diffs) != 1 || !strings.Contains(is.Diffs[0].Reason, c.want) || is.Diffs[0].Hint == "" || !maps.Equal(before, m.nodes["db2"][still]) || len(m.history) > 0 {
+				if len(is.Diffs) != 1 || !strings.Contains(is.Diffs[0].Reason, c.want) || is.Diffs[0].Hint == "" || !maps.Equal(before, m.nodes["db2"][idleTable]) || len(m.history) > 0 {
 					t.Fatalf("%+v, %+v", is.Diffs, m.history)
 				}
 				if text, err := os.ReadFile(is.Diffs[0].File); err != nil || !strings.Contains(string(text), "-- rows") {
@@ -129,13 +128,13 @@ func TestDifferencesThatStay(t *testing.T) {
 	}
 }
 
-// TestSurplusEverywhere: who archives on all replicas has other rows repaired all the same, and
-// can have the archive removed from each.
-func TestSurplusEverywhere(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
-		m.change(func(here comparetest.Rows) { here[100], m.nodes["db3"][still][100] = 1, 1; delete(here, 7) })
-		later()
-		m.equal(100)
+// TestExtraRowsOnAllReplicas checks that an archive that all replicas keep does not block the repair of other rows, and
+// can be removed from each.
+func TestExtraRowsOnAllReplicas(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		m.change(func(here comparetest.Rows) { here[100], m.nodes["db3"][idleTable][100] = 1, 1; delete(here, 7) })
+		letScansRun()
+		m.requireEqual(100)
 		if is := s.Status(); len(is.Diffs) != 1 || is.Diffs[0].Extra != 1 {
 			t.Errorf("%+v", is.Diffs)
 		}
@@ -144,39 +143,38 @@ func TestSurplusEverywhere(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		m.equal()
+		m.requireEqual()
 	})
 }
 
-// TestSomethingWritesHere: rows that differ again after their repair are left alone, until an
-// operator asks for their table.
-func TestSomethingWritesHere(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+// TestRowsThatDifferAgainAreNotRepaired checks that they are left alone until an operator scans their table.
+func TestRowsThatDifferAgainAreNotRepaired(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		for range 3 {
 			m.change(func(here comparetest.Rows) { here[7] = 5000 })
-			later()
+			letScansRun()
 		}
 		is := s.Status()
 		if len(is.Diffs) != 1 || !strings.Contains(is.Diffs[0].Reason, "differ again") || len(m.history) != 1 {
 			t.Fatalf("%+v, %+v", is.Diffs, m.history)
 		}
-		if err := s.Begin(t.Context(), []model.TableName{still}, false, "ana"); err != nil {
+		if err := s.Begin(t.Context(), []model.TableName{idleTable}, false, "ana"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		m.equal()
+		m.requireEqual()
 	})
 }
 
-// TestScanGoesOn: a later process goes on where the last one was, has an applier go on that was
-// left standing, and begins anew with other data.
-func TestScanGoesOn(t *testing.T) {
+// TestScanResumesAfterRestart checks that a new process continues from the saved position, restarts an applier that was
+// left stopped, and starts from scratch on new data.
+func TestScanResumesAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newModel(t, 1)
+		m := newFakeCluster(t, 1)
 		ctx, cancel := context.WithCancel(t.Context())
 		s := m.start(ctx)
-		later()
+		letScansRun()
 		before := s.Status()
 		cancel()
 		synctest.Wait()
@@ -203,11 +201,11 @@ func TestScanGoesOn(t *testing.T) {
 	})
 }
 
-// TestTablesThatCannotBeCompared: they are named, and never taken for equal.
+// TestTablesThatCannotBeCompared checks that they are reported, and never count as equal.
 func TestTablesThatCannotBeCompared(t *testing.T) {
 	for name, mute := range map[string]func(*fakeCluster){"the primary says nothing of it": func(m *fakeCluster) { m.silent = true }, "it cannot be read": func(m *fakeCluster) { m.unread = true }} {
-		scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
-			later()
+		withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+			letScansRun()
 			m.change(func(comparetest.Rows) { mute(m) })
 			if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
 				t.Fatal(err)
@@ -215,16 +213,15 @@ func TestTablesThatCannotBeCompared(t *testing.T) {
 			time.Sleep(5 * time.Minute)
 			synctest.Wait()
 			is := s.Status()
-			if not := append(is.Skipped, is.Failed...); is.Requested != 0 || len(not) != 1 || not[0].Table != still.String() {
+			if not := append(is.Skipped, is.Failed...); is.Requested != 0 || len(not) != 1 || not[0].Table != idleTable.String() {
 				t.Errorf("%s: %+v", name, is)
 			}
 		})
 	}
 }
 
-// TestWhatIsAskedFor: an unknown table is refused with its reason.
-func TestWhatIsAskedFor(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, _ *fakeCluster, s *Scanner) {
+func TestUnknownTableIsRefused(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, _ *fakeCluster, s *Scanner) {
 		err := s.Begin(t.Context(), []model.TableName{{Schema: "s", Table: "nope"}}, false, "ana")
 		if no, is := errors.AsType[*Refusal](err); !is || !strings.Contains(no.Reason, "no such table") || no.Hint == "" || s.Status().Requested != 0 {
 			t.Errorf("%v", err)
@@ -232,11 +229,11 @@ func TestWhatIsAskedFor(t *testing.T) {
 	})
 }
 
-// TestCaseOfNames: it matters where it does to the server, and the refusal names the table then.
-func TestCaseOfNames(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+// TestTableNameCaseFollowsServer also checks that a refusal suggests the right spelling.
+func TestTableNameCaseFollowsServer(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		asked := []model.TableName{{Schema: "S", Table: "Still"}}
-		if no, is := errors.AsType[*Refusal](s.Begin(t.Context(), asked, true, "ana")); !is || no.Hint != "did you mean "+still.String()+"?" {
+		if no, is := errors.AsType[*Refusal](s.Begin(t.Context(), asked, true, "ana")); !is || no.Hint != "did you mean "+idleTable.String()+"?" {
 			t.Errorf("where case matters: %+v", no)
 		}
 		m.change(func(comparetest.Rows) { m.anyCase = true })

@@ -15,22 +15,21 @@ const (
 	fileName     = "scan.json"
 )
 
-// persistentState is what a later process goes on from.
+// persistentState is the content of scan.json, from which a restarted sidecar continues.
 type persistentState struct {
 	Version int                  `json:"version"`
-	DataID  string               `json:"data"`   // that were compared: a rebuild brings others
-	Since   state.Stamp          `json:"since"`  // when they were first looked at
+	DataID  string               `json:"data"`   // the data that these results are for
+	Since   state.Stamp          `json:"since"`  // when that data was first seen
 	Tables  []*tableState        `json:"tables"` // in the primary's order
 	Skipped []model.SkippedTable `json:"left_out"`
-	// Exclude is what an operator has named last, and Excluded are the tables that it keeps from
-	// being compared; they are not among Tables.
+	// Exclude is the last value of verify.exclude. Excluded are the tables that it matches, which are not in Tables.
 	Exclude     []string          `json:"exclude"`
 	Excluded    []model.TableSize `json:"excluded"`
 	Differences []*difference     `json:"differ"`
-	// Repaired are rows that were repaired: one that differs again has a writer of its own.
+	// Repaired has the repaired rows by rowID. If one differs again, something is writing to this replica.
 	Repaired map[string]repairedRow `json:"mended"`
-	// Unverified are the tables that have the rows now which a repair has left to be compared, and
-	// Moved is since when.
+	// Unverified are the current names of the tables that a repair has left to be compared. Moved is when these names
+	// last changed.
 	Unverified []model.TableName `json:"unproven"`
 	Moved      state.Stamp       `json:"moved"`
 	// Repairing is set while a row repair may have turned super_read_only off.
@@ -41,25 +40,24 @@ type persistentState struct {
 	byName map[model.TableName]*tableState // index of Tables
 }
 
-// tableState is how far the comparison of one came.
+// tableState is the progress of one table's comparison.
 type tableState struct {
 	model.TableName
 	Bytes int64 `json:"bytes"`
-	// VerifiedAt is when the last comparison from end to end began; absent: there was none.
+	// VerifiedAt is the start of the last complete comparison, or zero if there was none.
 	VerifiedAt state.Stamp `json:"proven"`
-	// Began and After are of the one that is under way.
+	// Began is the start of the running comparison, and After the last key that it has reached.
 	Began state.Stamp `json:"began"`
 	After model.Key   `json:"after"`
-	// SkipReason is why it cannot be compared, by its last comparison.
+	// SkipReason is why the last comparison skipped the table.
 	SkipReason string `json:"left,omitempty"`
-	// Failed is why it could not be compared, and DeferredSince since when it is left alone for that.
-	Failed              string      `json:"failed,omitempty"`
-	DeferredSince       state.Stamp `json:"aside"`
-	consecutiveFailures int         // in a row
-	// incompleteReason is why the comparison that is under way, or the last one, says nothing of some rows.
-	incompleteReason string
-	// definitionDiffers says that this replica does not have it, or with other columns.
-	definitionDiffers bool
+	// Failed is why the table could not be compared, and DeferredSince when it was postponed for that.
+	Failed        string      `json:"failed,omitempty"`
+	DeferredSince state.Stamp `json:"aside"`
+
+	consecutiveFailures int
+	incompleteReason    string // why the running or the last comparison is inconclusive for some rows
+	definitionDiffers   bool   // this replica lacks the table, or has it with other columns
 }
 
 // repairedRow is when a row was repaired.
@@ -68,12 +66,14 @@ type repairedRow struct {
 	At    state.Stamp     `json:"at"`
 }
 
+// loadState always returns a usable state. Without a valid file it starts from scratch, which only costs time.
 func loadState(stateDir string) (*persistentState, error) {
 	s := new(persistentState)
-	there, err := statedir.Load(filepath.Join(stateDir, fileName), s)
-	if err != nil || !there || s.Version != stateVersion {
-		s = new(persistentState) // it begins anew, which costs time alone
+	exists, err := statedir.Load(filepath.Join(stateDir, fileName), s)
+	if err != nil || !exists || s.Version != stateVersion {
+		s = new(persistentState)
 	}
+
 	s.Version = stateVersion
 	if s.Repaired == nil {
 		s.Repaired = map[string]repairedRow{}
@@ -82,53 +82,57 @@ func loadState(stateDir string) (*persistentState, error) {
 	return s, err
 }
 
-// setTables takes up which tables there are. Those that are new are to be compared first.
-func (s *persistentState) setTables(now []model.TableSize, leftOut []model.SkippedTable) {
+// setTables replaces the table list, and keeps the progress of known tables. New tables will be compared first.
+func (s *persistentState) setTables(listed []model.TableSize, skipped []model.SkippedTable) {
 	s.Tables, s.Excluded = nil, nil
-	for _, is := range now {
-		if is.ExcludedBy(s.Exclude) != "" {
-			s.Excluded = append(s.Excluded, is)
+	for _, table := range listed {
+		if table.ExcludedBy(s.Exclude) != "" {
+			s.Excluded = append(s.Excluded, table)
 			continue
 		}
-		t := s.find(is.TableName)
+
+		t := s.find(table.TableName)
 		if t == nil {
-			t = &tableState{TableName: is.TableName}
+			t = &tableState{TableName: table.TableName}
 		}
-		t.Bytes = is.Bytes
+		t.Bytes = table.Bytes
 		s.Tables = append(s.Tables, t)
 	}
-	s.Skipped = leftOut
+	s.Skipped = skipped
 	s.index()
+
 	for _, d := range s.Differences {
-		if s.find(d.TableName) == nil { // its rows may be in another one now
+		if s.find(d.TableName) == nil { // its rows may be in another table now
 			d.CheckedAt = state.Stamp{}
 		}
 	}
 }
 
-// setExclude has what an operator names now left out, with all that was found there, and compares
-// what he names no longer anew. It says whether he has named something else before.
+// setExclude applies new exclude patterns, and reports whether they have changed. Newly excluded tables lose their
+// results, and those that are no longer excluded are compared from scratch.
 func (s *persistentState) setExclude(patterns []string) bool {
 	if slices.Equal(s.Exclude, patterns) {
 		return false
 	}
+
 	var all []model.TableSize
 	for _, t := range s.Tables {
 		all = append(all, model.TableSize{TableName: t.TableName, Bytes: t.Bytes})
 	}
 	all = append(all, s.Excluded...)
+
 	s.Exclude = patterns
 	s.setTables(all, s.Skipped)
 	return true
 }
 
-// skippedTables are the tables that are not compared.
+// skippedTables returns the tables that the primary skips or that are excluded, with the reasons.
 func (s *persistentState) skippedTables() []model.SkippedTable {
-	out := slices.Clone(s.Skipped)
+	skipped := slices.Clone(s.Skipped)
 	for _, t := range s.Excluded {
-		out = append(out, t.Exclusion(t.ExcludedBy(s.Exclude)))
+		skipped = append(skipped, t.Exclusion(t.ExcludedBy(s.Exclude)))
 	}
-	return out
+	return skipped
 }
 
 func (s *persistentState) index() {
@@ -141,27 +145,30 @@ func (s *persistentState) index() {
 // find returns a table's state, or nil.
 func (s *persistentState) find(name model.TableName) *tableState { return s.byName[name] }
 
-// failedTableDelay is how long a table is left alone that could not be compared.
+// failedTableDelay is how long a table that could not be compared is postponed.
 const failedTableDelay = time.Hour
 
+// due reports whether the table was last compared before since, and is not postponed.
 func (t *tableState) due(since time.Time) bool {
-	return (t.VerifiedAt.Before(since) || inFuture(t.VerifiedAt)) && (time.Since(t.DeferredSince.Time) > failedTableDelay || inFuture(t.DeferredSince))
+	stale := t.VerifiedAt.Before(since) || inFuture(t.VerifiedAt)
+	retryAllowed := time.Since(t.DeferredSince.Time) > failedTableDelay || inFuture(t.DeferredSince)
+	return stale && retryAllowed
 }
 
-// inFuture says that a clock was put back since: such a time says nothing.
+// inFuture reports whether the clock has been set back since a timestamp was taken, which makes it meaningless.
 func inFuture(s state.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
 
 func (s *persistentState) anyDue(since time.Time) bool {
 	return slices.ContainsFunc(s.Tables, func(t *tableState) bool { return t.due(since) })
 }
 
-// dueTables are tables that were not compared since a time, the oldest first.
-func (s *persistentState) dueTables(since time.Time) (out []*tableState) {
+// dueTables returns the tables that have not been compared since the given time, the longest ago first.
+func (s *persistentState) dueTables(since time.Time) (due []*tableState) {
 	for _, t := range s.Tables {
 		if t.due(since) {
-			out = append(out, t)
+			due = append(due, t)
 		}
 	}
-	slices.SortStableFunc(out, func(a, b *tableState) int { return a.VerifiedAt.Compare(b.VerifiedAt.Time) })
-	return out
+	slices.SortStableFunc(due, func(a, b *tableState) int { return a.VerifiedAt.Compare(b.VerifiedAt.Time) })
+	return due
 }

@@ -10,86 +10,119 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Status is how far the comparison is, and what it has found.
+// Status returns the scan's progress and findings.
 func (s *Scanner) Status() model.ScanStatus { return s.status(s.disabledReason()) }
 
-func (s *Scanner) status(off string) model.ScanStatus {
-	set := s.opts.Settings()
+func (s *Scanner) status(disabledReason string) model.ScanStatus {
+	interval := s.opts.Settings().Interval
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := model.ScanStatus{DisabledReason: off, WaitReason: s.waitReason, Skipped: s.stored.skippedTables(), Diffs: []model.TableDiff{}, Repaired: []model.TableDiff{}, Failed: []model.SkippedTable{}}
+
+	status := model.ScanStatus{
+		DisabledReason: disabledReason,
+		WaitReason:     s.waitReason,
+		Skipped:        s.stored.skippedTables(),
+		Diffs:          []model.TableDiff{},
+		Repaired:       []model.TableDiff{},
+		Failed:         []model.SkippedTable{},
+	}
 	for _, r := range s.requests {
-		out.Requested += max(1, len(r.remaining))
+		status.Requested += max(1, len(r.remaining))
 	}
 	if s.progress.tablesLeft > 0 {
-		out.Todo, out.Bytes, out.Done, out.Table = s.progress.tablesLeft, s.progress.totalBytes, min(s.progress.doneBytes, s.progress.totalBytes), s.progress.table
+		status.Todo = s.progress.tablesLeft
+		status.Bytes = s.progress.totalBytes
+		status.Done = min(s.progress.doneBytes, s.progress.totalBytes)
+		status.Table = s.progress.table
 	}
 	if s.stored.DataID != s.opts.DataID() {
-		return out
+		return status
 	}
-	var oldest *tableState
-	for _, t := range s.stored.Tables {
+
+	if oldest := s.stored.reportTables(&status); oldest != nil {
+		status.VerifiedAt = oldest.VerifiedAt
+		status.Oldest = oldest.String()
+		age := time.Since(cmp.Or(oldest.VerifiedAt.Time, s.stored.Since.Time))
+		status.Overdue = disabledReason == "" && interval > 0 && age > interval
+	}
+	s.stored.reportDifferences(&status)
+	return status
+}
+
+// reportTables adds the tables to a status, and returns the comparable one that was verified the longest ago, if any.
+func (s *persistentState) reportTables(status *model.ScanStatus) (oldest *tableState) {
+	for _, t := range s.Tables {
 		if t.SkipReason != "" {
-			out.Skipped = append(out.Skipped, model.SkippedTable{Table: t.String(), Reason: t.SkipReason})
+			status.Skipped = append(status.Skipped, model.SkippedTable{Table: t.String(), Reason: t.SkipReason})
 			continue
 		}
 		if t.Failed != "" {
-			out.Failed = append(out.Failed, model.SkippedTable{Table: t.String(), Reason: t.Failed})
+			status.Failed = append(status.Failed, model.SkippedTable{Table: t.String(), Reason: t.Failed})
 		}
-		out.Tables++
+
+		status.Tables++
 		if oldest == nil || t.VerifiedAt.Before(oldest.VerifiedAt.Time) {
 			oldest = t
 		}
 	}
-	if oldest != nil {
-		out.VerifiedAt, out.Oldest = oldest.VerifiedAt, oldest.String()
-		out.Overdue = off == "" && set.Interval > 0 && time.Since(cmp.Or(oldest.VerifiedAt.Time, s.stored.Since.Time)) > set.Interval
-	}
-	for _, d := range s.stored.Differences {
+	return oldest
+}
+
+// reportDifferences adds the repaired and the unresolved differences to a status.
+func (s *persistentState) reportDifferences(status *model.ScanStatus) {
+	for _, d := range s.Differences {
 		if d.CheckedAt.IsZero() {
-			out.Requested++
+			status.Requested++
 		}
 		if d.RepairedRows.Any() {
-			was := d.TableDiff
-			was.RowDiff, was.File = d.RepairedRows, d.RepairedRowsFile
-			out.Repaired = append(out.Repaired, was)
+			repaired := d.TableDiff
+			repaired.RowDiff = d.RepairedRows
+			repaired.File = d.RepairedRowsFile
+			status.Repaired = append(status.Repaired, repaired)
 		}
 		if d.unresolved() {
-			out.Diffs = append(out.Diffs, d.TableDiff)
+			status.Diffs = append(status.Diffs, d.TableDiff)
 		}
 	}
-	return out
 }
 
-// VerifiedSince is since when all rows are known to be the primary's; absent: they are not.
+// VerifiedSince returns the time since which every table has been found equal to the primary's. It is zero if one has
+// not, or if rows differ.
 func (s *Scanner) VerifiedSince() state.Stamp {
-	is := s.status("")
-	if len(is.Diffs) > 0 {
+	status := s.status("")
+	if len(status.Diffs) > 0 {
 		return state.Stamp{}
 	}
-	return is.VerifiedAt
+	return status.VerifiedAt
 }
 
-// DataCondition is what was found to differ, nil for nothing. The replica goes on serving: other
-// replicas may be no better. It does not ask for the last look at the server, which waits for
-// the answer.
+// DataCondition returns the condition for the most severe unresolved difference, or nil. The replica keeps serving,
+// because other replicas may be no better. The probe waits for this method, so it must not call LastObservation.
 func (s *Scanner) DataCondition() *state.Condition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.stored.DataID != s.opts.DataID() {
 		return nil
 	}
-	left := slices.DeleteFunc(slices.Clone(s.stored.Differences), func(d *difference) bool { return !d.unresolved() })
-	if len(left) == 0 {
+	unresolved := slices.DeleteFunc(slices.Clone(s.stored.Differences), func(d *difference) bool { return !d.unresolved() })
+	if len(unresolved) == 0 {
 		return nil
 	}
-	gravest := slices.MaxFunc(left, func(a, b *difference) int { return cmp.Compare(a.severity(), b.severity()) })
-	d := &state.Condition{ID: conditionsBySeverity[gravest.severity()], Since: gravest.Since, CustomHint: gravest.Hint, Quoted: gravest.TableDiff.String()}
-	if gravest.Reason != "" {
-		d.Quoted += "; " + gravest.Reason
+
+	worst := slices.MaxFunc(unresolved, func(a, b *difference) int { return cmp.Compare(a.severity(), b.severity()) })
+	condition := &state.Condition{
+		ID:         conditionsBySeverity[worst.severity()],
+		Since:      worst.Since,
+		CustomHint: worst.Hint,
+		Quoted:     worst.TableDiff.String(),
 	}
-	if more := len(left) - 1; more > 0 {
-		d.Quoted += fmt.Sprintf("; and in %d more tables", more)
+	if worst.Reason != "" {
+		condition.Quoted += "; " + worst.Reason
 	}
-	return d
+	if more := len(unresolved) - 1; more > 0 {
+		condition.Quoted += fmt.Sprintf("; and in %d more tables", more)
+	}
+	return condition
 }

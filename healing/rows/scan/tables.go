@@ -13,127 +13,169 @@ import (
 	"resilver/watchdog/state"
 )
 
-// compareTables goes along tables, and notes which ranges differ.
-func (s *Scanner) compareTables(ctx context.Context, primary string, todo []*tableState) error {
-	set := s.opts.Settings()
-	if todo[0].consecutiveFailures > 0 { // alone, so that its error is known to be its own
-		todo = todo[:1]
+// compareTables compares tables from where their comparisons last stopped, and records the ranges that differ.
+func (s *Scanner) compareTables(ctx context.Context, primary string, tables []*tableState) error {
+	settings := s.opts.Settings()
+	if tables[0].consecutiveFailures > 0 { // compare it alone, so that an error is known to be its own
+		tables = tables[:1]
 	}
-	walks := make([]model.TableRange, len(todo))
-	s.mu.Lock()
-	for i, t := range todo {
-		if t.After == nil {
-			t.Began, t.incompleteReason = state.StampOf(time.Now()), ""
-		}
-		walks[i] = model.TableRange{TableName: t.TableName, After: t.After}
-	}
-	s.mu.Unlock()
+	ranges := s.startTables(tables)
+
 	var c *compare.Comparison
-	c = compare.New(s.compareOptions(set, primary, compare.Options{
-		Since: s.latestStart(todo), Prefetch: s.inHurry(set.Interval),
-		OnDifference: func(ctx context.Context, found []compare.Difference) error { return s.recordDifferences(ctx, c, found) },
-		OnProgress: func(ctx context.Context, left []model.TableRange, batch model.Checksums) error {
-			err := s.saveProgress(todo, left, batch)
-			if done := len(todo) - len(left); err == nil && s.needRepair(todo[done-batch.RangesDone:done]) {
-				err = errPreempted
+	c = compare.New(s.compareOptions(settings, primary, compare.Options{
+		Since:    s.latestStart(tables),
+		Prefetch: s.inHurry(settings.Interval),
+		OnDifference: func(ctx context.Context, found []compare.Difference) error {
+			return s.recordDifferences(ctx, c, found)
+		},
+		OnProgress: func(ctx context.Context, remaining []model.TableRange, batch model.Checksums) error {
+			if err := s.afterBatch(ctx, primary, tables, remaining, batch); err != nil {
+				return &interruption{err}
 			}
-			if err == nil {
-				err = s.pauseAfterBatch(ctx, primary, batch)
-			}
-			if err != nil {
-				err = &interruption{err}
-			}
-			return err
+			return nil
 		},
 	}))
-	err := c.CompareRanges(ctx, walks, time.Time{})
-	_, interrupted := errors.AsType[*interruption](err)
-	_, heldUp := errors.AsType[*compare.BlockedError](err)
-	switch {
-	case errors.Is(err, errPreempted):
+
+	err := c.CompareRanges(ctx, ranges, time.Time{})
+	if err == nil || errors.Is(err, errPreempted) {
 		return nil
-	case err == nil || interrupted || heldUp || errors.Is(err, model.ErrNotPrimary) || errors.Is(err, mysql.ErrDenied) || ctx.Err() != nil:
-		return err
 	}
-	return s.recordFailure(todo, err)
+
+	_, interrupted := errors.AsType[*interruption](err)
+	_, blocked := errors.AsType[*compare.BlockedError](err)
+	if interrupted || blocked || errors.Is(err, model.ErrNotPrimary) || errors.Is(err, mysql.ErrDenied) || ctx.Err() != nil {
+		return err // no table is at fault
+	}
+	return s.recordFailure(tables, err)
 }
 
-// maxConsecutiveFailures is how often a table is tried in a row. Sessions that began before a right was given
-// do not have it, at the primary either.
-const maxConsecutiveFailures = 4
-
-// recordFailure notes a table that was not compared. After some times in a row it is left alone for a
-// while, so that it does not keep others from being compared.
-func (s *Scanner) recordFailure(todo []*tableState, err error) error {
+// startTables returns the range that is left of each table, and records the start of each new comparison.
+func (s *Scanner) startTables(tables []*tableState) []model.TableRange {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := slices.IndexFunc(todo, func(t *tableState) bool { return !t.Began.IsZero() })
-	if at < 0 {
+
+	ranges := make([]model.TableRange, len(tables))
+	for i, t := range tables {
+		if t.After == nil {
+			t.Began = state.StampOf(time.Now())
+			t.incompleteReason = ""
+		}
+		ranges[i] = model.TableRange{TableName: t.TableName, After: t.After}
+	}
+	return ranges
+}
+
+// afterBatch records the progress and throttles the comparison. It returns errPreempted if a table that has just been
+// finished needs a repair.
+func (s *Scanner) afterBatch(ctx context.Context, primary string, tables []*tableState, remaining []model.TableRange, batch model.Checksums) error {
+	if err := s.saveProgress(tables, remaining, batch); err != nil {
 		return err
 	}
-	t := todo[at]
-	if errors.Is(err, model.ErrPrimaryKeyChanged) { // it was altered: from its beginning
-		t.After = nil
+
+	done := len(tables) - len(remaining)
+	if s.needRepair(tables[done-batch.RangesDone : done]) {
+		return errPreempted
 	}
-	if t.consecutiveFailures++; t.consecutiveFailures < maxConsecutiveFailures {
+	return s.pauseAfterBatch(ctx, primary, batch)
+}
+
+// maxConsecutiveFailures is how often a table is tried in a row. A retry can succeed on a new session, because sessions
+// on either server keep the privileges that they started with.
+const maxConsecutiveFailures = 4
+
+// recordFailure attributes an error to the first unfinished table. After several failures in a row, it postpones that
+// table and returns nil, so that the other tables are still compared.
+func (s *Scanner) recordFailure(tables []*tableState, err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	i := slices.IndexFunc(tables, func(t *tableState) bool { return !t.Began.IsZero() })
+	if i < 0 {
 		return err
 	}
+	t := tables[i]
+	if errors.Is(err, model.ErrPrimaryKeyChanged) {
+		t.After = nil // start from the beginning
+	}
+	t.consecutiveFailures++
+	if t.consecutiveFailures < maxConsecutiveFailures {
+		return err
+	}
+
 	s.opts.Logger.Warn("cannot scan a table", "table", t.String(), "error", err)
-	t.consecutiveFailures, t.Failed, t.DeferredSince = 0, err.Error(), state.StampOf(time.Now())
+	t.consecutiveFailures = 0
+	t.Failed = err.Error()
+	t.DeferredSince = state.StampOf(time.Now())
 	for _, r := range s.requests {
 		delete(r.remaining, t.TableName)
 	}
 	return nil
 }
 
-// latestStart is when the last of these comparisons began: what the primary has read for others from
-// then on is as good.
-func (s *Scanner) latestStart(todo []*tableState) time.Time {
+// latestStart returns when the last of the tables' comparisons began. Checksums that the primary has computed for other
+// replicas since then can be reused.
+func (s *Scanner) latestStart(tables []*tableState) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.MaxFunc(todo, func(a, b *tableState) int { return a.Began.Compare(b.Began.Time) }).Began.Time
+	return slices.MaxFunc(tables, func(a, b *tableState) int { return a.Began.Compare(b.Began.Time) }).Began.Time
 }
 
 // errPreempted interrupts a comparison for more urgent work. The comparison continues later from where it stopped.
 var errPreempted = errors.New("other work is more urgent")
 
-// compareOptions are the options of all comparisons with the primary.
-func (s *Scanner) compareOptions(set Settings, primary string, o compare.Options) compare.Options {
-	o.Primary, o.Mode, o.MaxLag, o.Timeout, o.Logger = primary, state.TriggerScan, set.MaxLag, min(set.StallTimeout, maxStall), s.opts.Logger
-	o.QueryPrimary = func(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
-		order.RequirePrimary, order.Urgent = true, s.urgent()
-		return s.opts.FetchChecksums(ctx, primary, order)
+// compareOptions completes opts with what all comparisons with the primary share. Without opts.SyncTo, the comparison
+// reads the live server while its applier runs.
+func (s *Scanner) compareOptions(settings Settings, primary string, opts compare.Options) compare.Options {
+	opts.Primary = primary
+	opts.Mode = state.TriggerScan
+	opts.MaxLag = settings.MaxLag
+	opts.Timeout = min(settings.StallTimeout, maxStall)
+	opts.Logger = s.opts.Logger
+	opts.Lags = func() map[string]float64 { return s.opts.Cluster.View().Lags("", s.opts.MaxReportAge) }
+	opts.QueryPrimary = func(ctx context.Context, request model.ChecksumRequest) (model.Checksums, error) {
+		request.RequirePrimary = true
+		request.Urgent = s.urgent()
+		return s.opts.FetchChecksums(ctx, primary, request)
 	}
-	if o.SyncTo == nil { // the applier runs
-		o.AllowAhead, o.SyncTo = true, compare.LiveReplica{Server: s.opts.Server, Idle: s.opts.Idle, StallTimeout: func() time.Duration { return maxStall }}.WaitForPosition
-		o.Checksums, o.Sample = s.opts.Server.ChecksumChunks, s.opts.Server.SampleChunks
+
+	if opts.SyncTo == nil {
+		live := compare.LiveReplica{Server: s.opts.Server, Idle: s.opts.Idle, StallTimeout: func() time.Duration { return maxStall }}
+		opts.AllowAhead = true
+		opts.SyncTo = live.WaitForPosition
+		opts.Checksums = s.opts.Server.ChecksumChunks
+		opts.Sample = s.opts.Server.SampleChunks
 	}
-	o.Lags = func() map[string]float64 { return s.opts.Cluster.View().Lags("", s.opts.MaxReportAge) }
-	return o
+	return opts
 }
 
-// maxStall is how long it waits within a table before it lets go of it for a while.
+// maxStall is how long a comparison waits without progress before it gives up for now.
 const maxStall = 30 * time.Second
 
-// saveProgress notes how far the comparison came; an error ends it.
-func (s *Scanner) saveProgress(todo []*tableState, left []model.TableRange, batch model.Checksums) error {
-	if s.recordProgress(todo, left, batch); time.Since(s.savedAt) < saveInterval {
+// saveProgress records a batch, and writes the state to disk at most once per saveInterval.
+func (s *Scanner) saveProgress(tables []*tableState, remaining []model.TableRange, batch model.Checksums) error {
+	s.recordProgress(tables, remaining, batch)
+	if time.Since(s.savedAt) < saveInterval {
 		return nil
 	}
 	return s.save()
 }
 
-func (s *Scanner) recordProgress(todo []*tableState, left []model.TableRange, batch model.Checksums) {
+// recordProgress finishes the tables that come before the remaining ranges, and records the position in the next one.
+func (s *Scanner) recordProgress(tables []*tableState, remaining []model.TableRange, batch model.Checksums) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := len(todo) - len(left)
-	for _, t := range todo[:at] {
+
+	done := len(tables) - len(remaining)
+	for _, t := range tables[:done] {
 		if !t.Began.IsZero() {
 			s.finishTableLocked(t, &batch)
 		}
 	}
-	if s.progress.doneBytes += batch.Bytes; len(left) > 0 {
-		todo[at].After, s.progress.table = left[0].After, left[0].String()
+
+	s.progress.doneBytes += batch.Bytes
+	if len(remaining) > 0 {
+		tables[done].After = remaining[0].After
+		s.progress.table = remaining[0].String()
 	}
 }
 
@@ -142,42 +184,62 @@ const (
 	reasonDefinitionDiffers = "the table is missing on the replica, or its columns differ from the primary's"
 )
 
-// finishTableLocked ends the comparison of a table. One whose end the primary has not read is not equal
-// for that: it was dropped, or is left out.
-func (s *Scanner) finishTableLocked(t *tableState, last *model.Checksums) {
+// finishTableLocked records the end of a table's comparison. A table whose last chunk the primary has not read, because
+// it was dropped or skipped, does not count as equal.
+func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 	for _, d := range s.stored.Differences {
-		if d.TableName == t.TableName && !d.Pass.Equal(t.Began.Time) { // it was not found again
+		if d.TableName == t.TableName && !d.Pass.Equal(t.Began.Time) { // this comparison has not found it again
 			d.CheckedAt = state.Stamp{}
 		}
 	}
-	t.VerifiedAt, t.Began, t.After, t.SkipReason = t.Began, state.Stamp{}, nil, reasonNotFinished
-	if slices.ContainsFunc(last.Chunks, func(c model.Chunk) bool { return c.TableName == t.TableName && c.Upto == nil }) {
-		t.SkipReason = ""
-	}
-	if t.definitionDiffers {
-		t.SkipReason, t.definitionDiffers = reasonDefinitionDiffers, false
-	}
-	unread := t.SkipReason != ""
-	for _, o := range last.Skipped {
-		if o.Table == t.String() {
-			t.SkipReason, unread = o.Reason, false
+
+	skipReason, unexpected := t.skipReasonAfter(lastBatch)
+	t.SkipReason = skipReason
+	t.VerifiedAt = t.Began
+	t.Began = state.Stamp{}
+	t.After = nil
+	t.Failed = ""
+	t.DeferredSince = state.Stamp{}
+	t.consecutiveFailures = 0
+	t.definitionDiffers = false
+
+	// A repaired table is verified only if all its rows have been compared.
+	if s.unverified != nil && slices.Contains(s.unverified.Tables, t.TableName) {
+		if unexpected { // the table may have been dropped or replaced
+			t.incompleteReason = skipReason
+			s.listedAt = time.Time{}
 		}
-	}
-	t.consecutiveFailures, t.Failed, t.DeferredSince = 0, "", state.Stamp{}
-	if s.unverified != nil && slices.Contains(s.unverified.Tables, t.TableName) { // whose rows are all to be compared
-		if unread { // it may be gone, or another one by now
-			t.incompleteReason, s.listedAt = t.SkipReason, time.Time{}
-		}
-		if t.Failed = t.incompleteReason; t.Failed != "" {
+		t.Failed = t.incompleteReason
+		if t.Failed != "" {
 			t.DeferredSince = state.StampOf(time.Now())
 		}
-		// The repair may have removed rows that were repaired before, and only those are left alone.
-		maps.DeleteFunc(s.stored.Repaired, func(_ string, m repairedRow) bool { return m.Table == t.TableName })
+		// That repair may have removed rows that a scan had repaired, which must not block repairing them again.
+		maps.DeleteFunc(s.stored.Repaired, func(_ string, row repairedRow) bool { return row.Table == t.TableName })
 	}
+
 	s.progress.tablesLeft--
 	for _, r := range s.requests {
 		if !t.VerifiedAt.Before(r.at.Time) {
 			delete(r.remaining, t.TableName)
 		}
 	}
+}
+
+// skipReasonAfter returns why a finished table was not compared to its end, or "" if it was. unexpected is false if
+// the primary itself reported skipping it.
+func (t *tableState) skipReasonAfter(lastBatch *model.Checksums) (reason string, unexpected bool) {
+	for _, skipped := range slices.Backward(lastBatch.Skipped) {
+		if skipped.Table == t.String() {
+			return skipped.Reason, false
+		}
+	}
+	if t.definitionDiffers {
+		return reasonDefinitionDiffers, true
+	}
+
+	isLastChunk := func(c model.Chunk) bool { return c.TableName == t.TableName && c.Upto == nil }
+	if !slices.ContainsFunc(lastBatch.Chunks, isLastChunk) {
+		return reasonNotFinished, true
+	}
+	return "", false
 }

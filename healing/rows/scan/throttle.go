@@ -10,93 +10,115 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// The primary reads for one part in so many of the time, unless somebody waits for it.
+// dutyCycleDivisor makes the primary read for a tenth of the time, unless the scan is in a hurry.
 const dutyCycleDivisor = 10
 
-// Where the primary takes so many times as long for the same as at its best, others are slowed
-// down as well: it gets longer rests, and then is left alone for a while.
+// A primary that reads much slower than at its best is also slow for its clients. The scan then lengthens its pauses,
+// and finally waits for overloadPause. The slowdowns are factors.
 const (
 	slowdownToBackOff = 2.0
 	slowdownToPause   = 6.0
 	overloadPause     = 20 * time.Second
 )
 
-// minRateSeconds is for how many seconds it must have read for their number to say something.
+// minRateSeconds is the shortest read from which a rate is computed.
 const minRateSeconds = 0.2
 
 // minRateChunkBytes is the least average chunk size at which the read rate reflects the primary's load. Small
 // tables and small chunks are slow per byte on an idle server too.
 const minRateChunkBytes = 256 << 10
 
-// readRate is how fast the primary reads, in bytes a second.
+// readRate tracks how fast the primary reads, in bytes per second.
 type readRate struct {
-	best, current float64
+	best    float64
+	current float64
 }
 
-// pauseAfter is how long it rests after a batch, beside what a comparison does by itself: for half as
-// long as the primary has read.
-func (p *readRate) pauseAfter(batch model.Checksums, maxRate int64, hurry bool) (rest time.Duration, busy bool) {
-	usual := float64(dutyCycleDivisor - 1)
+// pauseAfter returns how long to pause after a batch, and whether the primary is overloaded. The comparison itself
+// already pauses for half of the read time, which is subtracted.
+func (r *readRate) pauseAfter(batch model.Checksums, maxRate int64, hurry bool) (pause time.Duration, overloaded bool) {
+	pausePerSecondRead := float64(dutyCycleDivisor - 1)
 	if hurry {
-		usual = 0.5
+		pausePerSecondRead = 0.5
 	}
-	seconds := batch.Seconds * usual
+	seconds := batch.Seconds * pausePerSecondRead
+
 	if batch.Seconds >= minRateSeconds && batch.Bytes >= max(1, int64(len(batch.Chunks))*minRateChunkBytes) {
-		speed := float64(batch.Bytes) / batch.Seconds
-		if p.current == 0 {
-			p.current = speed
-		}
-		p.current = (p.current + speed) / 2   // a single batch may have met with anything
-		p.best = max(p.current, p.best*0.999) // what is slower for good becomes usual
-		switch times := p.best / p.current; {
-		case times >= slowdownToPause:
+		slowdown := r.update(float64(batch.Bytes) / batch.Seconds)
+		if slowdown >= slowdownToPause {
 			return overloadPause, true
-		case times >= slowdownToBackOff:
-			seconds *= times
+		}
+		if slowdown >= slowdownToBackOff {
+			seconds *= slowdown
 		}
 	}
+
 	if maxRate > 0 {
 		seconds = max(seconds, float64(batch.Bytes)/float64(maxRate)-batch.Seconds)
 	}
 	return time.Duration((seconds - batch.Seconds/2) * float64(time.Second)), false
 }
 
-// errPrimaryChanged ends a comparison whose primary is another server now.
+// update adds a measurement, and returns how many times slower than at its best the primary now reads.
+func (r *readRate) update(bytesPerSecond float64) (slowdown float64) {
+	if r.current == 0 {
+		r.current = bytesPerSecond
+	}
+	r.current = (r.current + bytesPerSecond) / 2 // smooth out a single unusual batch
+	r.best = max(r.current, r.best*0.999)        // a lasting slowdown becomes the new normal
+	return r.best / r.current
+}
+
+// errPrimaryChanged interrupts a comparison after a switchover or failover.
 var errPrimaryChanged = errors.New("the primary has changed")
 
-// interruption ends a comparison for a reason that is not its table's.
+// interruption wraps an error that stops a comparison, but is not caused by the table that is being compared.
 type interruption struct{ error }
 
 func (i *interruption) Unwrap() error { return i.error }
 
-// pauseAfterBatch waits after a batch, and for what must not be disturbed; an error ends the comparison.
+// pauseAfterBatch throttles the comparison. It returns an error as soon as the comparison must stop or yield.
 func (s *Scanner) pauseAfterBatch(ctx context.Context, primary string, batch model.Checksums) error {
-	set := s.opts.Settings()
+	settings := s.opts.Settings()
 	s.mu.Lock()
-	pause, busy := s.readRate.pauseAfter(batch, set.MaxRate, s.inHurryLocked(set.Interval))
+	pause, overloaded := s.readRate.pauseAfter(batch, settings.MaxRate, s.inHurryLocked(settings.Interval))
 	s.waitReason = ""
-	if busy {
+	if overloaded {
 		s.waitReason = fmt.Sprintf("reads on the primary %s are several times slower than before", primary)
 	}
 	s.mu.Unlock()
-	for end := time.Now().Add(pause); ; {
-		now, err := s.currentPrimary()
-		set = s.opts.Settings()
-		s.mu.Lock()
-		asked := s.applyExcludeLocked(set) || s.shouldInterruptLocked(set.Interval)
-		s.mu.Unlock()
-		switch {
-		case err == nil && (asked || s.urgentWorkArrived()):
-			err = errPreempted
-		case err == nil && now != primary:
-			err = errPrimaryChanged
+
+	end := time.Now().Add(pause)
+	for {
+		if err := s.checkMayContinue(primary); err != nil {
+			return err
 		}
 		left := time.Until(end)
-		if err != nil || left <= 0 {
-			return err
+		if left <= 0 {
+			return nil
 		}
 		if err := retry.Wait(ctx, min(left, time.Second)); err != nil {
 			return err
 		}
 	}
+}
+
+// checkMayContinue returns why a running comparison with primary must stop, or nil.
+func (s *Scanner) checkMayContinue(primary string) error {
+	current, err := s.currentPrimary()
+
+	settings := s.opts.Settings()
+	s.mu.Lock()
+	interrupt := s.applyExcludeLocked(settings) || s.shouldInterruptLocked(settings.Interval)
+	s.mu.Unlock()
+
+	switch {
+	case err != nil:
+		return err
+	case interrupt || s.urgentWorkArrived():
+		return errPreempted
+	case current != primary:
+		return errPrimaryChanged
+	}
+	return nil
 }

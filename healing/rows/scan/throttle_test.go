@@ -7,9 +7,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestPace: the primary reads for a tenth of the time, for two thirds of it where somebody waits, for
-// less the slower it gets, and not at all while it is much slower than it was.
-func TestPace(t *testing.T) {
+// TestPauseAdaptsToPrimaryLoad checks that the primary reads for a tenth of the time, for two thirds of it in a hurry,
+// less as it slows down, and not at all while it is much slower than before.
+func TestPauseAdaptsToPrimaryLoad(t *testing.T) {
 	const mb = 1 << 20
 	for name, c := range map[string]struct {
 		speeds  []int64 // MB in a second, of batches of one second

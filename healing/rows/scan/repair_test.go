@@ -19,19 +19,18 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestOneRule: whatever rows are missing, others or too many, on this replica, on the other one
-// or on both, and at the primary: what this replica alone lacks or has otherwise is given the
-// primary's, and every other row is as it was. So it is after a repair, too, where nothing else
-// is compared by itself.
-func TestOneRule(t *testing.T) {
+// TestOnlyThisReplicasMissingAndChangedRowsAreRepaired creates random missing, changed and extra rows on either
+// replica, on both, and on the primary. All other rows must stay as they are. The same holds after a row repair if
+// routine scans are off.
+func TestOnlyThisReplicasMissingAndChangedRowsAreRepaired(t *testing.T) {
 	testtier.Integration(t)
 	for seed := range uint64(20) {
 		repaired := seed%2 == 0
-		scanned(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		withScanner(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
 			if repaired {
 				m.set.Interval = 0
 			} else {
-				later()
+				letScansRun()
 			}
 			defer func() {
 				if t.Failed() {
@@ -46,16 +45,16 @@ func TestOneRule(t *testing.T) {
 					}
 				}
 				for node := range m.nodes {
-					was[node] = maps.Clone(m.nodes[node][still])
+					was[node] = maps.Clone(m.nodes[node][idleTable])
 				}
 				if repaired {
-					m.noteRepair()
+					m.writeRepairMarker()
 				}
 			})
-			later()
+			letScansRun()
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			here := m.nodes["db2"][still]
+			here := m.nodes["db2"][idleTable]
 			for key := range 200 {
 				at1, is1 := was["db1"][key]
 				at2, is2 := was["db2"][key]
@@ -69,7 +68,7 @@ func TestOneRule(t *testing.T) {
 					t.Errorf("seed %d: row %d is %d (%t), want %d (%t); it was %d (%t), at the primary %d (%t), on db3 %d (%t)", seed, key, now, is, want, wantIs, at2, is2, at1, is1, at3, is3)
 				}
 			}
-			if !maps.Equal(was["db1"], m.nodes["db1"][still]) || !maps.Equal(was["db3"], m.nodes["db3"][still]) {
+			if !maps.Equal(was["db1"], m.nodes["db1"][idleTable]) || !maps.Equal(was["db3"], m.nodes["db3"][idleTable]) {
 				t.Errorf("seed %d: another node's rows were changed", seed)
 			}
 		})
@@ -84,7 +83,7 @@ func (m *fakeCluster) damage(node string) {
 		nodes = []string{"db2", "db3"}
 	}
 	for _, name := range nodes {
-		switch rows := m.nodes[name][still]; kind {
+		switch rows := m.nodes[name][idleTable]; kind {
 		case 0:
 			delete(rows, key)
 		case 1:
@@ -97,67 +96,66 @@ func (m *fakeCluster) damage(node string) {
 	}
 }
 
-// noteRepair leaves the note of a repair that has just ended.
-func (m *fakeCluster) noteRepair() {
+// writeRepairMarker leaves the marker of a repair that has just ended.
+func (m *fakeCluster) writeRepairMarker() {
 	text := `{"version":2,"rebuild":"r1","since":"` + state.StampOf(time.Now()).String() + `","tables":[{"schema":"s","table":"still"}]}`
 	if err := datadir.WriteRepairMarker(filepath.Join(m.dir, "data"), []byte(text)); err != nil {
 		m.t.Error(err)
 	}
 }
 
-// TestRepairedTablesAreProven: until they were compared, the node is in doubt; other nodes hold
-// the lease meanwhile.
-func TestRepairedTablesAreProven(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+// TestRepairedTablesAreVerified checks that the node counts as unverified until they have been compared, even while
+// other nodes hold the lease.
+func TestRepairedTablesAreVerified(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		dir := filepath.Join(m.dir, "data")
 		m.change(func(here comparetest.Rows) {
 			m.set.Interval, m.dark, m.holding = 0, "db1", &model.LeaseInfo{Holder: "db3"}
 			here[100] = 1
-			m.noteRepair()
+			m.writeRepairMarker()
 		})
-		later()
+		letScansRun()
 		if d := s.UnverifiedRepairs(dir); d == nil || d.ID != state.RowsUnverified || !strings.Contains(d.Detail(), "db1 does not answer") {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(comparetest.Rows) { m.dark = "" })
-		later()
+		letScansRun()
 		if d, is := s.UnverifiedRepairs(dir), s.Status(); d != nil || len(is.Diffs) != 1 || is.Diffs[0].Extra != 1 {
 			t.Errorf("%+v, %+v", d, is.Diffs)
 		}
 		if d := s.DataCondition(); d == nil || d.ID != state.RowsExtra {
 			t.Errorf("%+v", d)
 		}
-		m.change(func(here comparetest.Rows) { m.holding = nil; delete(here, 7); delete(m.nodes["db3"][still], 7) })
+		m.change(func(here comparetest.Rows) { m.holding = nil; delete(here, 7); delete(m.nodes["db3"][idleTable], 7) })
 		if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
 			t.Fatal(err)
 		}
-		later()
+		letScansRun()
 		if d := s.DataCondition(); d == nil || d.ID != state.RowsDifferOnSeveral {
 			t.Errorf("%+v", d)
 		}
 	})
 }
 
-// TestNoteOfALaterTime: a clock that was put back since does not keep tables in doubt.
-func TestNoteOfALaterTime(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+// TestMarkerFromTheFutureIsVerified checks that a clock that was set back does not keep tables unverified.
+func TestMarkerFromTheFutureIsVerified(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		dir := filepath.Join(m.dir, "data")
 		at := state.StampOf(time.Now().Add(time.Hour)).String()
 		if err := datadir.WriteRepairMarker(dir, []byte(`{"version":2,"rebuild":"r1","since":"`+at+`","at":"`+at+`","tables":[{"schema":"s","table":"still"}]}`)); err != nil {
 			t.Fatal(err)
 		}
-		later()
+		letScansRun()
 		if d := s.UnverifiedRepairs(dir); d != nil {
 			t.Errorf("%+v", d)
 		}
 	})
 }
 
-// TestKeepBeforeACopy: the rows that only this replica has are written down, and no others.
-func TestKeepBeforeACopy(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+func TestSaveExtraRowsSavesOnlyExtraRows(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(here comparetest.Rows) { here[7], here[100], here[101] = 5000, 1, 2; delete(here, 8) })
-		later()
+		letScansRun()
 		room := func(int64) error { return nil }
 		full := func(int64) error { return errors.New("no room") }
 		if kept, err := s.SaveExtraRows(t.Context(), ExtraRowsOptions{Rebuild: "r0", Primary: "db1", ServerReachable: true, CheckSpace: full}); err != nil || kept == nil || !strings.Contains(kept.UnsavedReason, "no room") {
@@ -176,39 +174,39 @@ func TestKeepBeforeACopy(t *testing.T) {
 		if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
 			t.Fatal(err)
 		}
-		later()
+		letScansRun()
 		if kept, err := s.SaveExtraRows(t.Context(), ExtraRowsOptions{Rebuild: "r2", Primary: "db1", ServerReachable: true, CheckSpace: room}); kept != nil || err != nil {
 			t.Errorf("there is nothing: %+v, %v", kept, err)
 		}
 	})
 }
 
-// TestRowsAreFollowed: what a repair or a comparison has left to be done is done where the rows are
-// now, whatever has become of their table.
-func TestRowsAreFollowed(t *testing.T) {
+// TestPendingWorkFollowsRenamedTables checks that repairs and comparisons find the rows, whatever has happened to their
+// table.
+func TestPendingWorkFollowsRenamedTables(t *testing.T) {
 	old, other := model.TableName{Schema: "s", Table: "old"}, model.TableName{Schema: "archive", Table: "still_2026"}
 	for name, c := range map[string]struct {
 		ids   comparetest.IDs // afterwards
 		where model.TableName
 	}{
-		"renamed":              {comparetest.IDs{old: 5, hot: 6}, old},
-		"rotated":              {comparetest.IDs{old: 5, hot: 6, still: 7}, old},
-		"rebuilt":              {comparetest.IDs{still: 7, hot: 6}, still},
-		"renamed, and rebuilt": {comparetest.IDs{still: 7, hot: 6, other: 8}, other},
-		"dropped":              {comparetest.IDs{hot: 6}, model.TableName{}},
-		"dropped, and others":  {comparetest.IDs{hot: 6, {Schema: "s", Table: "only_here"}: 9}, model.TableName{}},
+		"renamed":              {comparetest.IDs{old: 5, hotTable: 6}, old},
+		"rotated":              {comparetest.IDs{old: 5, hotTable: 6, idleTable: 7}, old},
+		"rebuilt":              {comparetest.IDs{idleTable: 7, hotTable: 6}, idleTable},
+		"renamed, and rebuilt": {comparetest.IDs{idleTable: 7, hotTable: 6, other: 8}, other},
+		"dropped":              {comparetest.IDs{hotTable: 6}, model.TableName{}},
+		"dropped, and others":  {comparetest.IDs{hotTable: 6, {Schema: "s", Table: "only_here"}: 9}, model.TableName{}},
 	} {
 		for _, repaired := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, repaired %t", name, repaired), func(t *testing.T) {
-				scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+				withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 					dir := filepath.Join(m.dir, "data")
 					alter := func() {
 						m.ids = c.ids
 						for _, tables := range m.nodes {
-							rows := tables[still]
-							delete(tables, still)
-							if _, is := c.ids[still]; is {
-								tables[still] = comparetest.Rows{}
+							rows := tables[idleTable]
+							delete(tables, idleTable)
+							if _, is := c.ids[idleTable]; is {
+								tables[idleTable] = comparetest.Rows{}
 							}
 							if c.where.Table != "" {
 								tables[c.where] = rows
@@ -216,10 +214,10 @@ func TestRowsAreFollowed(t *testing.T) {
 						}
 					}
 					m.change(func(here comparetest.Rows) {
-						m.ids, m.set.Interval, m.set.AutoRepair = comparetest.IDs{still: 5, hot: 6}, 0, false
+						m.ids, m.set.Interval, m.set.AutoRepair = comparetest.IDs{idleTable: 5, hotTable: 6}, 0, false
 						delete(here, 7)
 						if repaired {
-							if traced, err := m.ids.TrackTables(t.Context(), []model.TableName{still}); err != nil || repair.MarkUnverified(dir, traced) != nil {
+							if traced, err := m.ids.TrackTables(t.Context(), []model.TableName{idleTable}); err != nil || repair.MarkUnverified(dir, traced) != nil {
 								t.Error(err)
 							}
 							alter()
@@ -229,13 +227,13 @@ func TestRowsAreFollowed(t *testing.T) {
 						if err := s.Begin(t.Context(), nil, false, "ana"); err != nil {
 							t.Fatal(err)
 						}
-						later()
-						if is := s.Status(); len(is.Diffs) != 1 || is.Diffs[0].TableName != still {
+						letScansRun()
+						if is := s.Status(); len(is.Diffs) != 1 || is.Diffs[0].TableName != idleTable {
 							t.Fatalf("%+v", is)
 						}
 						m.change(func(comparetest.Rows) { alter() })
 					}
-					later()
+					letScansRun()
 					want := []model.TableName{}
 					if c.where.Table != "" {
 						want = append(want, c.where)
@@ -253,21 +251,21 @@ func TestRowsAreFollowed(t *testing.T) {
 	}
 }
 
-// TestRemoveAfterARepair: an operator's word holds for a table of a repair, and waits for no
-// other one, which the primary may never have.
-func TestRemoveAfterARepair(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+// TestRemoveExtraRowsAfterRepair checks that the request applies to a repaired table, and does not wait for another
+// table that the primary may never have.
+func TestRemoveExtraRowsAfterRepair(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		gone := model.TableName{Schema: "s", Table: "gone"}
 		m.change(func(here comparetest.Rows) {
 			here[100] = 1
-			if err := repair.MarkUnverified(filepath.Join(m.dir, "data"), []model.TrackedTable{{TableName: still}, {TableName: gone}}); err != nil {
+			if err := repair.MarkUnverified(filepath.Join(m.dir, "data"), []model.TrackedTable{{TableName: idleTable}, {TableName: gone}}); err != nil {
 				t.Error(err)
 			}
 		})
 		if err := s.Begin(t.Context(), nil, true, "ana"); err != nil {
 			t.Fatal(err)
 		}
-		later()
+		letScansRun()
 		m.change(func(here comparetest.Rows) {
 			if _, is := here[100]; is {
 				t.Errorf("the row is there: %+v", s.stored.Differences[0])
@@ -279,23 +277,22 @@ func TestRemoveAfterARepair(t *testing.T) {
 	})
 }
 
-// TestNoProofWithoutTheTable: rows in another kind of table, or in none, are not the primary's.
-func TestNoProofWithoutTheTable(t *testing.T) {
+func TestMissingOrAlteredTableStaysUnverified(t *testing.T) {
 	for name, c := range map[string]struct{ node, says string }{"not here": {"db2", reasonDefinitionDiffers}, "not at the primary": {"db1", "the primary has no table"}} {
 		t.Run(name, func(t *testing.T) {
-			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+			withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				rows := comparetest.Rows(nil)
 				m.change(func(comparetest.Rows) {
-					rows = m.nodes[c.node][still]
-					delete(m.nodes[c.node], still)
-					m.noteRepair()
+					rows = m.nodes[c.node][idleTable]
+					delete(m.nodes[c.node], idleTable)
+					m.writeRepairMarker()
 				})
-				later()
+				letScansRun()
 				if d := s.UnverifiedRepairs(filepath.Join(m.dir, "data")); d == nil || !strings.Contains(d.Detail(), c.says) {
 					t.Errorf("%+v", d)
 				}
-				m.change(func(comparetest.Rows) { m.nodes[c.node][still] = rows })
-				later()
+				m.change(func(comparetest.Rows) { m.nodes[c.node][idleTable] = rows })
+				letScansRun()
 				if d := s.UnverifiedRepairs(filepath.Join(m.dir, "data")); d != nil {
 					t.Errorf("%+v", d)
 				}
@@ -305,12 +302,12 @@ func TestNoProofWithoutTheTable(t *testing.T) {
 }
 
 func TestKnownDifferenceIsRepairedBesideARebuild(t *testing.T) {
-	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.change(func(here comparetest.Rows) {
 			m.dark = "db3" // so that the repair is postponed
 			delete(here, 7)
 		})
-		later()
+		letScansRun()
 		if s.DataCondition() == nil {
 			t.Fatal("no difference is pending")
 		}
@@ -319,7 +316,7 @@ func TestKnownDifferenceIsRepairedBesideARebuild(t *testing.T) {
 			m.dark = ""
 			m.rebuild = &model.LeaseInfo{Holder: "db4", Donor: "db1", Trigger: state.TriggerAuto}
 		})
-		later()
+		letScansRun()
 		if d := s.DataCondition(); d != nil || len(locked(m, &m.history)) != 1 {
 			t.Errorf("the rows were not repaired: %+v", d)
 		}

@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestDifferenceInWords(t *testing.T) {
+func TestDiffersErrorMessage(t *testing.T) {
 	there := model.Chunk{TableName: model.TableName{Schema: "shop", Table: "orders"}, After: model.Key{"10", "0x6162"}, Upto: model.Key{"20", "0xFF"}, Rows: 9, Sum: "123", ColumnSignature: "s"}
 	for _, c := range []struct {
 		here model.Chunk
@@ -34,15 +34,15 @@ func TestDifferenceInWords(t *testing.T) {
 	}
 }
 
-// nobody is a cluster without replicas.
-type nobody struct{ model.Cluster }
+// emptyCluster is a cluster without replicas.
+type emptyCluster struct{ model.Cluster }
 
-func (nobody) View() state.View { return state.View{} }
+func (emptyCluster) View() state.View { return state.View{} }
 
-// TestExcludedTablesOfACopy: they may differ between donor and primary, and are not compared. The
-// primary is asked without a lease, which a copy may outlive.
-func TestExcludedTablesOfACopy(t *testing.T) {
-	s := &Scanner{opts: Options{Cluster: nobody{}, Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{Exclude: []string{"percona"}, StallTimeout: time.Minute} }}}
+// TestCloneComparisonSkipsExcludedTables also checks that the primary is queried without a lease, because a clone may
+// outlive its lease.
+func TestCloneComparisonSkipsExcludedTables(t *testing.T) {
+	s := &Scanner{opts: Options{Cluster: emptyCluster{}, Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{Exclude: []string{"percona"}, StallTimeout: time.Minute} }}}
 	s.opts.FetchChecksums = func(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
 		if node != "db1" || !order.ListTables || order.Token != 0 {
 			t.Errorf("%s is asked for %+v", node, order)

@@ -25,10 +25,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// still is a table that nobody writes to, and hot one whose rows change all the time.
+// idleTable is never written to, and hotTable is one whose rows change all the time.
 var (
-	still = model.TableName{Schema: "s", Table: "still"}
-	hot   = model.TableName{Schema: "s", Table: "hot"}
+	idleTable = model.TableName{Schema: "s", Table: "still"}
+	hotTable  = model.TableName{Schema: "s", Table: "hot"}
 )
 
 // fakeCluster is a primary, db1, and its replicas db2 and db3. The Scanner is db2's.
@@ -62,7 +62,7 @@ type fakeCluster struct {
 	lists, urgentRequests int // received by any node
 }
 
-func newModel(t *testing.T, seed uint64) *fakeCluster {
+func newFakeCluster(t *testing.T, seed uint64) *fakeCluster {
 	m := &fakeCluster{t: t, r: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]comparetest.Tables{}, dir: t.TempDir(), data: "d1", //nolint:gosec // cases to try, no secret
 		set: Settings{Interval: 10 * time.Minute, MaxLag: time.Minute, StallTimeout: time.Minute, MaxRows: 100, AutoRepair: true}}
 	if err := os.MkdirAll(filepath.Join(m.dir, "data", "mysql"), 0o700); err != nil {
@@ -73,18 +73,18 @@ func newModel(t *testing.T, seed uint64) *fakeCluster {
 		rows[key+1] = m.r.IntN(1000)
 	}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		m.nodes[name] = comparetest.Tables{still: maps.Clone(rows), hot: comparetest.Rows{1: 0, 2: 0}}
+		m.nodes[name] = comparetest.Tables{idleTable: maps.Clone(rows), hotTable: comparetest.Rows{1: 0, 2: 0}}
 	}
 	return m
 }
 
-// start is that of a sidecar; one ends with its context.
+// start runs a new Scanner, as a restarted sidecar would, until ctx is cancelled.
 func (m *fakeCluster) start(ctx context.Context) *Scanner {
 	owner := threadstest.Owner(replicaThreads{fakeCluster: m}, m.dir)
 	go func() { _ = owner.Run(ctx) }()
 	s, err := New(Options{Node: "db2", Threads: owner, StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
 		Datadir:         func() string { return filepath.Join(m.dir, "data") },
-		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.ask, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler),
+		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.fetchChecksums, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler),
 		AfterCrash: func() AfterCrash { return locked(m, &m.crash) }})
 	if err != nil {
 		m.t.Fatal(err)
@@ -99,19 +99,18 @@ func locked[T any](m *fakeCluster, value *T) T {
 	return *value
 }
 
-// write changes a hot row, which replicas have at once: what the primary answered before is
-// another one.
+// write changes a hot row on all nodes at once, so that the primary's previous response is out of date.
 func (m *fakeCluster) write() {
 	m.position++
 	key := 1 + m.r.IntN(2)
 	for name, t := range m.nodes {
 		if name != "db2" || !m.stopped {
-			t[hot][key] = m.position
+			t[hotTable][key] = m.position
 		}
 	}
 }
 
-func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
+func (m *fakeCluster) fetchChecksums(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if order.RequirePrimary && node != "db1" {
@@ -129,14 +128,14 @@ func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumRe
 	if m.r.IntN(3) > 0 {
 		m.write()
 	}
-	if i := slices.IndexFunc(order.Ranges, func(w model.TableRange) bool { return m.unread && w.TableName == still }); i == 0 {
+	if i := slices.IndexFunc(order.Ranges, func(w model.TableRange) bool { return m.unread && w.TableName == idleTable }); i == 0 {
 		return model.Checksums{}, errors.New("the table is marked as crashed")
 	} else if i > 0 {
 		order.Ranges = order.Ranges[:i]
 	}
 	out := m.nodes[node].Answer(order, 20, func() bool { return m.r.IntN(9) == 0 })
 	if m.silent {
-		out.Chunks = slices.DeleteFunc(out.Chunks, func(c model.Chunk) bool { return c.TableName == still })
+		out.Chunks = slices.DeleteFunc(out.Chunks, func(c model.Chunk) bool { return c.TableName == idleTable })
 	}
 	out.Position, out.Seconds, out.Bytes = modeltest.Position(m.position), 0.1, 1000
 	return out, nil
@@ -152,7 +151,7 @@ func (m *fakeCluster) View() state.View {
 
 func (m *fakeCluster) Publish(state.Report) {}
 
-// What is asked of db2's server.
+// The following methods implement Server for db2.
 
 func (m *fakeCluster) Observe(context.Context) state.Observation {
 	m.mu.Lock()
@@ -207,7 +206,7 @@ func (m *fakeCluster) LastKey(_ context.Context, t model.TableName) (model.Key, 
 	return model.Key{strconv.Itoa(keys[len(keys)-1])}, nil
 }
 
-// DumpExtraRows: a statement for each row.
+// DumpExtraRows writes one statement per row.
 func (m *fakeCluster) DumpExtraRows(_ context.Context, there []model.Chunk, write func(int, string) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -257,7 +256,7 @@ func (r replicaThreads) Observe(context.Context) state.Observation {
 	return threadstest.Replica(threads.Set{Receiver: true, Applier: !locked(r.fakeCluster, &r.stopped)})
 }
 
-// ApplyUntil: at first the replica is ahead.
+// ApplyUntil finds the replica ahead of the position on its first call.
 func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -269,7 +268,7 @@ func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.D
 	if position != modeltest.Position(m.position) {
 		m.t.Errorf("it is sent to %s, the primary is at %d", position, m.position)
 	}
-	m.nodes["db2"][hot] = maps.Clone(m.nodes["db1"][hot])
+	m.nodes["db2"][hotTable] = maps.Clone(m.nodes["db1"][hotTable])
 	return nil
 }
 
@@ -286,11 +285,11 @@ func (m *fakeCluster) StartApplier(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stopped = false
-	m.nodes["db2"][hot] = maps.Clone(m.nodes["db1"][hot])
+	m.nodes["db2"][hotTable] = maps.Clone(m.nodes["db1"][hotTable])
 	return nil
 }
 
-// The lease, which db2 alone takes here.
+// The following methods implement model.Leases. Only db2 acquires the lease.
 
 func (m *fakeCluster) State() model.ConsensusState {
 	m.mu.Lock()
@@ -311,17 +310,17 @@ func (m *fakeCluster) Acquire(_ context.Context, req model.LeaseRequest) (model.
 	return m.lease(), nil
 }
 
-type held struct {
+type fakeLease struct {
 	model.Lease
 	m *fakeCluster
 }
 
-func (m *fakeCluster) lease() model.Lease { return held{m: m} }
+func (m *fakeCluster) lease() model.Lease { return fakeLease{m: m} }
 
-func (h held) Token() uint64            { return 1 }
-func (h held) ClusterID() string        { return "c" }
-func (h held) Context() context.Context { return h.m.t.Context() }
-func (h held) Release(_ context.Context, rec model.Record) error {
+func (h fakeLease) Token() uint64            { return 1 }
+func (h fakeLease) ClusterID() string        { return "c" }
+func (h fakeLease) Context() context.Context { return h.m.t.Context() }
+func (h fakeLease) Release(_ context.Context, rec model.Record) error {
 	h.m.mu.Lock()
 	defer h.m.mu.Unlock()
 	h.m.holding, h.m.history = nil, append(h.m.history, rec)

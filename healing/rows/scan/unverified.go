@@ -1,0 +1,244 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"resilver/healing/rows/compare"
+	"resilver/healing/rows/repair"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// unverifiedRetry is the pause before retrying a repaired table that could not be compared.
+const unverifiedRetry = time.Minute
+
+// loadUnverified reads which tables a row repair has left to be compared, under their current names. They take
+// priority over all others, regardless of scan.every.
+func (s *Scanner) loadUnverified(ctx context.Context) error {
+	dir := s.opts.Datadir()
+	if dir == "" || !s.opts.Idle() { // a repair that is running may still add tables
+		return nil
+	}
+	unverified, err := repair.LoadUnverified(dir)
+	if err != nil {
+		return err
+	}
+
+	if unverified != nil && s.role().Role == state.RolePrimary { // a primary's rows are authoritative
+		err = unverified.MarkCompared()
+		unverified = nil
+	}
+
+	var found, newer []model.TableName
+	if unverified != nil {
+		if found, newer, err = s.opts.Server.FindTrackedTables(ctx, unverified.Traced); err != nil {
+			return err
+		}
+		unverified.Tables = slices.Concat(found, newer)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.newerTables = newer
+	s.unverified = unverified
+	if unverified == nil {
+		s.stored.Unverified = nil
+		return err
+	}
+
+	// After a rename, the rows may be in a table that has already been compared, so comparisons start again.
+	if !slices.Equal(s.stored.Unverified, found) {
+		s.stored.Unverified = found
+		s.stored.Moved = state.StampOf(time.Now())
+	}
+	if s.stored.Moved.After(unverified.At.Time) {
+		unverified.At = s.stored.Moved
+	}
+	return nil
+}
+
+// unverifiedTablesLocked returns the repaired tables that have not been compared since, and those of them that are due
+// now. A table that the primary does not list stays unverified, because the primary may already have renamed it.
+func (s *Scanner) unverifiedTablesLocked() (all, due []*tableState) {
+	if s.unverified == nil {
+		return nil, nil
+	}
+
+	for _, name := range s.unverified.Tables {
+		skipped := slices.ContainsFunc(s.stored.Skipped, func(t model.SkippedTable) bool { return t.Table == name.String() })
+		if skipped || name.ExcludedBy(s.stored.Exclude) != "" || slices.Contains(s.localOnlyTables, name) {
+			continue
+		}
+
+		t := s.stored.find(name)
+		if t == nil {
+			all = append(all, &tableState{TableName: name, Failed: "the primary has no table " + name.String(), definitionDiffers: true})
+			continue
+		}
+		if !t.VerifiedAt.Before(s.unverified.At.Time) && !inFuture(t.VerifiedAt) && t.Failed == "" {
+			continue
+		}
+
+		if t.Began.Before(s.unverified.At.Time) {
+			t.After = nil // a comparison from before the repair must start again
+		}
+		all = append(all, t)
+		if time.Since(t.DeferredSince.Time) > unverifiedRetry || inFuture(t.DeferredSince) {
+			due = append(due, t)
+		}
+	}
+	return all, due
+}
+
+// anyUnlistedLocked reports whether the primary's last table list lacks any of these tables, apart from those that are
+// known to exist only on this replica.
+func (s *Scanner) anyUnlistedLocked(tables []model.TableName) bool {
+	return slices.ContainsFunc(tables, func(t model.TableName) bool {
+		return s.stored.find(t) == nil && !slices.Contains(s.localOnlyTables, t)
+	})
+}
+
+// listedAllLocked reports whether the primary's last table list is still valid and has all these tables.
+func (s *Scanner) listedAllLocked(tables []model.TableName) bool {
+	return !s.listedAt.IsZero() && !slices.ContainsFunc(tables, func(t model.TableName) bool { return s.stored.find(t) == nil })
+}
+
+// findLocalOnlyTables determines which of newerTables exist only on this replica, and therefore need no comparison. A
+// table is local if the primary does not list it after it was seen here, and it still exists here once this replica has
+// applied everything that the primary had by then.
+func (s *Scanner) findLocalOnlyTables(ctx context.Context, primary string) error {
+	var candidates []model.TableName
+	s.mu.Lock()
+	for _, t := range s.newerTables {
+		if s.unverified != nil && s.anyUnlistedLocked([]model.TableName{t}) {
+			candidates = append(candidates, t)
+			s.listedAt = time.Time{}
+		}
+	}
+	s.mu.Unlock()
+	if len(candidates) == 0 {
+		return nil
+	}
+
+	if err := s.refreshTableList(ctx, primary); err != nil {
+		return err
+	}
+	if err := s.catchUp(ctx, primary); err != nil {
+		return err
+	}
+	if err := s.loadUnverified(ctx); err != nil {
+		return err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, t := range candidates {
+		if slices.Contains(s.newerTables, t) && s.stored.find(t) == nil {
+			s.localOnlyTables = append(s.localOnlyTables, t)
+		}
+	}
+	return nil
+}
+
+// catchUp waits until this replica has applied the primary's current position.
+func (s *Scanner) catchUp(ctx context.Context, primary string) error {
+	opts := s.compareOptions(s.opts.Settings(), primary, compare.Options{})
+	response, err := opts.QueryPrimary(ctx, model.ChecksumRequest{AllowLaterPosition: true}) // no ranges, only the position
+	if err != nil {
+		return err
+	}
+	return opts.SyncTo(ctx, response.Position)
+}
+
+// finishVerification removes the repair marker once all its tables have been compared. Any rows that still differ are
+// then in the list of differences.
+func (s *Scanner) finishVerification(ctx context.Context) error {
+	if err := s.loadUnverified(ctx); err != nil { // a table may have been renamed since its comparison
+		return err
+	}
+
+	s.mu.Lock()
+	remaining, _ := s.unverifiedTablesLocked()
+	unverified := s.unverified
+	s.mu.Unlock()
+	if unverified == nil || len(remaining) > 0 {
+		return nil
+	}
+	if !s.opts.Idle() {
+		return errors.New("another row repair is in progress")
+	}
+
+	if err := s.save(); err != nil { // the differences must be on disk before the marker is removed
+		return err
+	}
+	if err := unverified.MarkCompared(); err != nil {
+		return err
+	}
+	s.opts.Logger.Info("finished scanning the repaired tables", "tables", len(unverified.Tables))
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unverified = nil
+	return nil
+}
+
+// closeDifference handles a difference whose ranges no longer differ or apply, and returns nil if it can be dropped. If
+// the table was renamed or rebuilt, the tables that may hold its rows now are first marked for a comparison, as after a
+// repair. keyChanged includes the table of the same name.
+func (s *Scanner) closeDifference(ctx context.Context, d *difference, keyChanged bool) (*difference, error) {
+	names, newer, err := s.opts.Server.FindTrackedTables(ctx, d.trackedTables())
+	if err != nil {
+		return d, err
+	}
+
+	names = append(names, newer...)
+	if !keyChanged {
+		untracked := len(d.IDs) == 0 // an older release has recorded it
+		names = slices.DeleteFunc(names, func(name model.TableName) bool { return name == d.TableName || untracked })
+	}
+	if len(names) == 0 {
+		return nil, nil //nolint:nilnil // the difference is resolved
+	}
+
+	if !s.opts.Idle() {
+		return d, compare.ErrRebuilt
+	}
+	s.opts.Logger.Info("the differing rows may have moved to another table", "table", d.String())
+	if err := repair.MarkUnverified(s.opts.Datadir(), d.trackedTables()); err != nil {
+		return d, err
+	}
+	return nil, nil //nolint:nilnil // the comparison will find the rows again
+}
+
+// UnverifiedRepairs returns the condition for repaired tables in a datadir that have not been compared yet, including
+// what blocks the comparison. It returns nil if there are none.
+func (s *Scanner) UnverifiedRepairs(dir string) *state.Condition {
+	condition := repair.DataCondition(dir)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if condition == nil || condition.ID != state.RowsUnverified {
+		return condition
+	}
+
+	reason := s.waitReason
+	tables, due := s.unverifiedTablesLocked()
+	if reason == "" && len(tables) > len(due) {
+		firstFailed := slices.IndexFunc(tables, func(t *tableState) bool { return t.Failed != "" })
+		blocked := tables[max(firstFailed, 0)]
+		reason = blocked.Failed
+		if blocked.definitionDiffers {
+			condition.ID = state.RowsUnverifiable
+		}
+	}
+	if reason != "" {
+		condition.Quoted += "; the scan is blocked: " + reason
+	}
+	return condition
+}
