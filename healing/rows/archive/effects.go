@@ -12,15 +12,15 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
-// mostNames bounds what is told of very many transactions.
-const mostNames = 50
+// maxDescriptions bounds what is told of very many transactions.
+const maxDescriptions = 50
 
 // Effects are what these transactions do, all together: harmless only where each
 // of them is.
 func (f *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error) {
 	all := binlog.Effect{Dataless: true}
 	var idle []string // what the harmless ones do, of interest only where there are no others
-	for _, t := range f.list {
+	for _, t := range f.transactions {
 		d, err := f.effectOf(ctx, t)
 		if err != nil {
 			return binlog.Effect{}, err
@@ -31,7 +31,7 @@ func (f *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error)
 			to = &idle
 		}
 		for _, what := range d.Descriptions {
-			if len(*to) < mostNames && !slices.Contains(*to, what) {
+			if len(*to) < maxDescriptions && !slices.Contains(*to, what) {
 				*to = append(*to, what)
 			}
 		}
@@ -44,19 +44,19 @@ func (f *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error)
 }
 
 func (f *ErrantTransactions) effectOf(ctx context.Context, t binlog.Transaction) (binlog.Effect, error) {
-	effect, err := binlog.Describe(t, f.trail.Self.ServerID)
+	effect, err := binlog.Describe(t, f.finder.Self.ServerID)
 	if err == nil && effect.Dataless && len(effect.Emptied) > 0 {
-		effect.Dataless, err = f.trail.forgets(ctx, effect.Emptied)
+		effect.Dataless, err = f.finder.allVolatile(ctx, effect.Emptied)
 	}
 	return effect, err
 }
 
-// forgets says that no rows of these tables were to last, here and at the primary: a table is
+// allVolatile says that no rows of these tables were to last, here and at the primary: a table is
 // of engine MEMORY, which a restart empties, so that servers log it themselves when they find
 // it so; or it is gone. A dead server and an older release do not tell, and then they count as
 // data.
-func (t *Finder) forgets(ctx context.Context, tables []binlog.Table) (bool, error) {
-	if t.lasts == nil {
+func (t *Finder) allVolatile(ctx context.Context, tables []binlog.Table) (bool, error) {
+	if t.durable == nil {
 		here, err := t.Objects(ctx)
 		var there []string
 		if err == nil {
@@ -68,10 +68,10 @@ func (t *Finder) forgets(ctx context.Context, tables []binlog.Table) (bool, erro
 		if err != nil {
 			return false, err
 		}
-		t.lasts = map[string]bool{}
+		t.durable = map[string]bool{}
 		add := func(key string, lasts bool) {
 			key = strings.ToLower(key) // lower_case_table_names
-			t.lasts[key] = t.lasts[key] || lasts
+			t.durable[key] = t.durable[key] || lasts
 		}
 		for _, o := range here {
 			add(o.Key(), o.Engine != "MEMORY")
@@ -82,16 +82,16 @@ func (t *Finder) forgets(ctx context.Context, tables []binlog.Table) (bool, erro
 	}
 	return !slices.ContainsFunc(tables, func(table binlog.Table) bool {
 		name := model.TableName(table).String()
-		lasts, known := t.lasts[strings.ToLower("table "+name)]
-		return lasts || !known && (!plain.MatchString(name) || ofServer.MatchString(name))
+		lasts, known := t.durable[strings.ToLower("table "+name)]
+		return lasts || !known && (!plainName.MatchString(name) || systemTable.MatchString(name))
 	}), nil
 }
 
 // Only of a plain name it is certain that it would be found: a log has others as the client
 // wrote them, in its character set. The server's own tables are in no list.
 var (
-	plain    = regexp.MustCompile(`^[\w$.-]+$`)
-	ofServer = regexp.MustCompile(`(?i)^(mysql|sys|performance_schema|information_schema)\.`)
+	plainName   = regexp.MustCompile(`^[\w$.-]+$`)
+	systemTable = regexp.MustCompile(`(?i)^(mysql|sys|performance_schema|information_schema)\.`)
 )
 
 // CheckFullyLogged is an *NotArchivableError where the logs may not have all that these

@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
-// TestWhichTablesForget: what is in MEMORY on both servers, or gone. Who does not tell must not
-// keep transactions from being archived.
-func TestWhichTablesForget(t *testing.T) {
+// TestOnlyMemoryOrDroppedTablesAreVolatile also checks that a server that cannot list its tables does not block the
+// archive.
+func TestOnlyMemoryOrDroppedTablesAreVolatile(t *testing.T) {
 	here := []mysql.Object{{Kind: "schema", Schema: "shop"}, {Kind: "table", Schema: "shop", Name: "m", Engine: "MEMORY"}, {Kind: "table", Schema: "shop", Name: "kept", Engine: "MEMORY"},
 		{Kind: "table", Schema: "shop", Name: "Orders", Engine: "InnoDB"}, {Kind: "table", Schema: "shop", Name: "bücher", Engine: "MEMORY"}, {Kind: "table", Schema: "shop", Name: "here", Engine: "MEMORY"}}
 	there := []string{"schema shop", "table shop.m", "table shop.kept", "table shop.Orders", "table shop.bücher", "table shop.there", "table shop.there_too"}
@@ -45,7 +45,7 @@ func TestWhichTablesForget(t *testing.T) {
 	} {
 		trail := &Finder{Objects: func(context.Context) ([]mysql.Object, error) { return here, c.err },
 			PrimaryObjects: func(context.Context) ([]string, error) { return there, c.remote }, PrimaryContents: model.Contents{MemoryTables: memory}}
-		forgets, err := trail.forgets(t.Context(), []binlog.Table{c.table})
+		forgets, err := trail.allVolatile(t.Context(), []binlog.Table{c.table})
 		if forgets != c.forgets || (err != nil) != c.fails {
 			t.Errorf("%q, %v, %v: %t, %v", c.table, c.err, c.remote, forgets, err)
 		}

@@ -28,7 +28,7 @@ type Finder struct {
 	PrimaryObjects  func(ctx context.Context) ([]string, error)
 	PrimaryContents model.Contents
 
-	lasts map[string]bool // whether a restart keeps their rows, here or there; once it was asked
+	durable map[string]bool // whether a restart keeps their rows, here or there; once it was asked
 }
 
 // NotArchivableError is why what only a node has cannot be archived, now or later.
@@ -38,17 +38,17 @@ func (e *NotArchivableError) Error() string { return e.Reason }
 
 // ErrantTransactions are the transactions of a set, each one whole in the server's logs.
 type ErrantTransactions struct {
-	trail *Finder
-	set   string
-	list  []binlog.Transaction
+	finder       *Finder
+	set          string
+	transactions []binlog.Transaction
 }
 
 // Count are how many they are.
-func (f *ErrantTransactions) Count() int { return len(f.list) }
+func (f *ErrantTransactions) Count() int { return len(f.transactions) }
 
 // Bytes are how long their events are.
 func (f *ErrantTransactions) Bytes() (n int64) {
-	for _, t := range f.list {
+	for _, t := range f.transactions {
 		for _, p := range t.Events {
 			n += p.Length
 		}
@@ -76,32 +76,32 @@ func (t *Finder) Find(ctx context.Context, set, kept string) (*ErrantTransaction
 	if q.Match, err = binlog.SetMatcher(t.Self.Flavor, set, known); err != nil {
 		return nil, err
 	}
-	list, err := t.executed(ctx, q)
+	list, err := t.findInBinaryLogs(ctx, q)
 	if err != nil {
-		return nil, definite(err)
+		return nil, markPermanent(err)
 	}
-	left, err := t.without(set, list)
+	left, err := t.notInList(set, list)
 	if err == nil && left != "" {
-		list, err = t.received(ctx, q, list)
+		list, err = t.addFromRelayLogs(ctx, q, list)
 	}
 	if err == nil {
-		err = t.noneMissing(set, known, list)
+		err = t.checkComplete(set, known, list)
 	}
 	if err != nil {
-		return nil, definite(err)
+		return nil, markPermanent(err)
 	}
 	return &ErrantTransactions{t, set, list}, nil
 }
 
-// definite tells what asking again does not cure.
-func definite(err error) error {
+// markPermanent tells what asking again does not cure.
+func markPermanent(err error) error {
 	if errors.Is(err, rowlog.ErrEncrypted) {
 		return &NotArchivableError{err.Error()}
 	}
 	return err
 }
 
-func (t *Finder) executed(ctx context.Context, q binlog.Query) ([]binlog.Transaction, error) {
+func (t *Finder) findInBinaryLogs(ctx context.Context, q binlog.Query) ([]binlog.Transaction, error) {
 	if !t.Self.LogBin {
 		return nil, nil
 	}
@@ -115,8 +115,8 @@ func (t *Finder) executed(ctx context.Context, q binlog.Query) ([]binlog.Transac
 	return list, nil
 }
 
-// received adds what is in the relay logs alone.
-func (t *Finder) received(ctx context.Context, q binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
+// addFromRelayLogs adds what is in the relay logs alone.
+func (t *Finder) addFromRelayLogs(ctx context.Context, q binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
 	channels, err := binlog.Channels(binlog.LogsOf(t.Datadir, t.Paths, "relay_log", true))
 	if err != nil {
 		return nil, fmt.Errorf("read the relay logs: %w", err)
@@ -139,12 +139,12 @@ func (t *Finder) received(ctx context.Context, q binlog.Query, list []binlog.Tra
 	return list, nil
 }
 
-// noneMissing proves that nothing of set is missing. On MariaDB a number stands for
+// checkComplete proves that nothing of set is missing. On MariaDB a number stands for
 // all before it of the same writer. What this server wrote itself is all in its
 // binary logs, from the file on that begins before it; what came from others
 // must be there number by number.
-func (t *Finder) noneMissing(set, known string, list []binlog.Transaction) error {
-	left, err := t.without(set, list)
+func (t *Finder) checkComplete(set, known string, list []binlog.Transaction) error {
+	left, err := t.notInList(set, list)
 	if err != nil {
 		return err
 	}
@@ -171,8 +171,8 @@ func (t *Finder) noneMissing(set, known string, list []binlog.Transaction) error
 	return nil
 }
 
-// without is what of set is not in a list.
-func (t *Finder) without(set string, list []binlog.Transaction) (string, error) {
+// notInList is what of set is not in a list.
+func (t *Finder) notInList(set string, list []binlog.Transaction) (string, error) {
 	have, err := binlog.SetOf(t.Self.Flavor, list)
 	if err != nil {
 		return "", err
@@ -193,8 +193,8 @@ func CheckGTIDReuse(set, copied string, self state.Observation) error {
 
 // Last returns the last of the transactions; ok is false if there are none.
 func (f *ErrantTransactions) Last() (last binlog.Transaction, ok bool) {
-	if len(f.list) == 0 {
+	if len(f.transactions) == 0 {
 		return last, false
 	}
-	return f.list[len(f.list)-1], true
+	return f.transactions[len(f.transactions)-1], true
 }

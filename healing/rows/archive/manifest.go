@@ -43,8 +43,8 @@ type File struct {
 	SkipReason string `json:"not_replayed,omitempty"`
 }
 
-// selfMade is said of transactions that a server may have written by itself.
-const selfMade = "maintenance statements, and statements that only empty or drop an object; the server may have logged these automatically"
+// reasonAutomatic is said of transactions that a server may have written by itself.
+const reasonAutomatic = "maintenance statements, and statements that only empty or drop an object; the server may have logged these automatically"
 
 // FileRange is where in the server's own logs events were.
 type FileRange struct {
@@ -53,23 +53,23 @@ type FileRange struct {
 	To   int64  `json:"to"`
 }
 
-// numbering has sed leave out the lines by which MariaDB's tool keeps a transaction's number.
+// dropGTIDLines has sed leave out the lines by which MariaDB's tool keeps a transaction's number.
 // It takes whole lines, as a statement may have a text with part of one.
-const numbering = `\,^/[*]M?!100001 SET @@session[.](gtid_seq_no|server_id)=[0-9]+[*]//[*]![*]/;$,d`
+const dropGTIDLines = `\,^/[*]M?!100001 SET @@session[.](gtid_seq_no|server_id)=[0-9]+[*]//[*]![*]/;$,d`
 
-// replayed are the commands that replay an archive, run in its directory. The
+// replayCommands are the commands that replay an archive, run in its directory. The
 // first makes new transactions of it, as for the primary; the second, on MySQL,
 // keeps their ids. The tool is run for each file: only at its end it leaves the
 // last id. MariaDB's cannot keep them: a table that is created with its rows
 // takes two. What a server may have written by itself is in none.
-func replayed(m Manifest) []string {
+func replayCommands(m Manifest) []string {
 	each, same := []string{}, []string{}
 	for _, f := range m.Files {
 		if f.SkipReason != "" {
 			continue
 		}
 		if m.Flavor == "mariadb" {
-			each = append(each, "mariadb-binlog --loose-skip-gtid-strict-mode "+f.Name+" | sed -E '"+numbering+"'")
+			each = append(each, "mariadb-binlog --loose-skip-gtid-strict-mode "+f.Name+" | sed -E '"+dropGTIDLines+"'")
 			continue
 		}
 		each, same = append(each, "mysqlbinlog --skip-gtids "+f.Name), append(same, "mysqlbinlog "+f.Name)
@@ -78,11 +78,11 @@ func replayed(m Manifest) []string {
 		return each
 	}
 	if m.Flavor == "mariadb" {
-		return []string{piped(each, "mariadb --binary-mode")}
+		return []string{pipeInto(each, "mariadb --binary-mode")}
 	}
-	return []string{piped(each, "mysql --binary-mode"), piped(same, "mysql --binary-mode")}
+	return []string{pipeInto(each, "mysql --binary-mode"), pipeInto(same, "mysql --binary-mode")}
 }
 
-func piped(list []string, into string) string {
+func pipeInto(list []string, into string) string {
 	return "{ " + strings.Join(list, " && ") + "; } | " + into
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestReplaysStatementsWhole: of what MariaDB's tool prints only its own lines are left out. A
-// statement that lacked one of its lines could run its texts.
-func TestReplaysStatementsWhole(t *testing.T) {
+// TestReplayKeepsStatementsIntact checks that only the lines that MariaDB's tool adds are removed. A statement that
+// lost one of its own lines could execute its string literals.
+func TestReplayKeepsStatementsIntact(t *testing.T) {
 	const statement = "CREATE TABLE a (id INT) COMMENT 'x\n@@session.server_id=' ENGINE=InnoDB COMMENT '\n/*!*/;\nDROP DATABASE shop\n/*!*/;\n'\n/*!*/;\n"
 	const own = "/*M!100001 SET @@session.gtid_seq_no=5*//*!*/;\n/*!100001 SET @@session.server_id=1*//*!*/;\n"
 	dir := t.TempDir()
@@ -19,7 +19,7 @@ func TestReplaysStatementsWhole(t *testing.T) {
 		}
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	out, err := exec.Command("sh", "-c", replayed(Manifest{Flavor: "mariadb", Files: []File{{Name: "f"}}})[0]).Output()
+	out, err := exec.Command("sh", "-c", replayCommands(Manifest{Flavor: "mariadb", Files: []File{{Name: "f"}}})[0]).Output()
 	if err != nil || string(out) != statement {
 		t.Errorf("%v: %s", err, out)
 	}

@@ -21,15 +21,15 @@ import (
 // anew: m with them added to what it had. It is proven by reading the files
 // back: they hold exactly the set that was looked for, or it is an error.
 func (f *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, error) {
-	self := f.trail.Self
+	self := f.finder.Self
 	m.Files = append([]File{}, m.Files...)
 	have := ""
-	parts, err := f.parts()
+	parts, err := f.segments()
 	if err != nil {
 		return m, err
 	}
 	for _, part := range parts {
-		file, err := f.keep(dir, fmt.Sprintf("%02d-%s", len(m.Files)+1, filepath.Base(part.list[0].Events[0].File)), part)
+		file, err := f.writeSegment(dir, fmt.Sprintf("%02d-%s", len(m.Files)+1, filepath.Base(part.transactions[0].Events[0].File)), part)
 		if err == nil {
 			have, err = gtidset.Union(have, file.GTIDs)
 		}
@@ -38,7 +38,7 @@ func (f *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, er
 		}
 		m.Files, m.Transactions, m.Bytes = append(m.Files, file), m.Transactions+file.Transactions, m.Bytes+file.Bytes
 	}
-	err = equal(f.set, have)
+	err = checkSameSet(f.set, have)
 	if err != nil {
 		return m, fmt.Errorf("the archive does not match the errant transactions: %w", err)
 	}
@@ -52,7 +52,7 @@ func (f *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, er
 func (m Manifest) Save(dir datadir.Archive, self state.Observation) (Manifest, error) {
 	m.Version, m.Time = 1, state.StampOf(time.Now())
 	m.Flavor, m.ServerVersion, m.ServerUUID, m.ServerID = self.Flavor, self.Version, self.ServerUUID, self.ServerID
-	m.Files, m.Replay = append([]File{}, m.Files...), replayed(m)
+	m.Files, m.Replay = append([]File{}, m.Files...), replayCommands(m)
 	text, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return m, err
@@ -62,19 +62,19 @@ func (m Manifest) Save(dir datadir.Archive, self state.Observation) (Manifest, e
 
 // logSegment is what becomes one log of an archive.
 type logSegment struct {
-	list     []binlog.Transaction
-	unplayed string // see File
+	transactions []binlog.Transaction
+	skipReason   string // see File
 }
 
-// parts divides what was found by its format, and keeps apart what makes nothing:
+// segments divides what was found by its format, and keeps apart what makes nothing:
 // replayed, a TRUNCATE that a server has written for a table which its restart had
 // emptied would empty the primary's.
-func (f *ErrantTransactions) parts() ([]logSegment, error) {
+func (f *ErrantTransactions) segments() ([]logSegment, error) {
 	var out []logSegment
-	for _, list := range byFormat(f.list) {
-		data, rest := logSegment{}, logSegment{unplayed: selfMade}
+	for _, list := range groupByFormat(f.transactions) {
+		data, rest := logSegment{}, logSegment{skipReason: reasonAutomatic}
 		for _, t := range list {
-			d, err := binlog.Describe(t, f.trail.Self.ServerID)
+			d, err := binlog.Describe(t, f.finder.Self.ServerID)
 			if err != nil {
 				return nil, err
 			}
@@ -82,16 +82,16 @@ func (f *ErrantTransactions) parts() ([]logSegment, error) {
 			if d.OnlyRemoves {
 				to = &rest
 			}
-			to.list = append(to.list, t)
+			to.transactions = append(to.transactions, t)
 		}
 		out = append(out, data, rest)
 	}
-	return slices.DeleteFunc(out, func(p logSegment) bool { return len(p.list) == 0 }), nil
+	return slices.DeleteFunc(out, func(p logSegment) bool { return len(p.transactions) == 0 }), nil
 }
 
-// byFormat puts together what came from one file in one format: a format in the
+// groupByFormat puts together what came from one file in one format: a format in the
 // middle of a file would not end the transaction before it, for the tool.
-func byFormat(list []binlog.Transaction) [][]binlog.Transaction {
+func groupByFormat(list []binlog.Transaction) [][]binlog.Transaction {
 	var out [][]binlog.Transaction
 	for i, t := range list {
 		if i == 0 || t.Format != list[i-1].Format {
@@ -102,9 +102,9 @@ func byFormat(list []binlog.Transaction) [][]binlog.Transaction {
 	return out
 }
 
-// keep writes one log of an archive and reads it back.
-func (f *ErrantTransactions) keep(a datadir.Archive, name string, p logSegment) (File, error) {
-	out, list := File{Name: name, SkipReason: p.unplayed}, p.list
+// writeSegment writes one log of an archive and reads it back.
+func (f *ErrantTransactions) writeSegment(a datadir.Archive, name string, p logSegment) (File, error) {
+	out, list := File{Name: name, SkipReason: p.skipReason}, p.transactions
 	sum := sha256.New()
 	err := a.Create(name, func(w *os.File) error {
 		if err := binlog.Extract(io.MultiWriter(w, sum), list); err != nil {
@@ -118,16 +118,16 @@ func (f *ErrantTransactions) keep(a datadir.Archive, name string, p logSegment) 
 		return out, err
 	}
 	out.SHA256 = hex.EncodeToString(sum.Sum(nil))
-	want, err := binlog.SetOf(f.trail.Self.Flavor, list)
+	want, err := binlog.SetOf(f.finder.Self.Flavor, list)
 	if err != nil {
 		return out, err
 	}
-	out.GTIDs, out.Transactions, err = binlog.Check(f.trail.Self.Flavor, filepath.Join(a.Ref.Path, name))
+	out.GTIDs, out.Transactions, err = binlog.Check(f.finder.Self.Flavor, filepath.Join(a.Ref.Path, name))
 	if err == nil && out.Transactions != len(list) {
 		err = fmt.Errorf("it contains %d transactions, expected %d", out.Transactions, len(list))
 	}
 	if err == nil {
-		err = equal(want, out.GTIDs)
+		err = checkSameSet(want, out.GTIDs)
 	}
 	if err != nil {
 		return out, fmt.Errorf("read %s back from the archive: %w", name, err)
@@ -144,8 +144,8 @@ func (f *ErrantTransactions) keep(a datadir.Archive, name string, p logSegment) 
 	return out, nil
 }
 
-// equal says that two sets are the same.
-func equal(want, have string) error {
+// checkSameSet says that two sets are the same.
+func checkSameSet(want, have string) error {
 	missing, err := gtidset.Subtract(want, have)
 	if err != nil {
 		return err

@@ -17,28 +17,28 @@ type Undo struct {
 	From    rowlog.Position // where the first of the transactions begins; behind it are no others
 }
 
-// mostUndone is how many bytes of rows are taken back at once.
-const mostUndone = 256 << 20
+// maxUndoBytes is how many bytes of rows are taken back at once.
+const maxUndoBytes = 256 << 20
 
 // Undo reads what takes the found transactions back: they must be the last that this server
 // has executed, and have changed rows alone, which its logs have in full. An *NotArchivableError
 // says why that is not so.
 func (f *ErrantTransactions) Undo(ctx context.Context) (Undo, error) {
-	r := undoBuilder{begins: map[string]rowlog.Position{}, idle: map[string]bool{}}
-	for _, t := range f.list {
-		d, err := binlog.Describe(t, f.trail.Self.ServerID)
+	r := undoBuilder{errantStarts: map[string]rowlog.Position{}, dataless: map[string]bool{}}
+	for _, t := range f.transactions {
+		d, err := binlog.Describe(t, f.finder.Self.ServerID)
 		if err == nil && d.Dataless && len(d.Emptied) > 0 {
-			d.Dataless, err = f.trail.forgets(ctx, d.Emptied)
+			d.Dataless, err = f.finder.allVolatile(ctx, d.Emptied)
 		}
 		if err != nil {
 			return Undo{}, err
 		}
-		r.begins[t.GTID], r.idle[t.GTID] = rowlog.Position{File: t.Events[0].File, Offset: t.Events[0].Offset}, d.Dataless
+		r.errantStarts[t.GTID], r.dataless[t.GTID] = rowlog.Position{File: t.Events[0].File, Offset: t.Events[0].Offset}, d.Dataless
 	}
-	if len(f.list) == 0 {
+	if len(f.transactions) == 0 {
 		return Undo{}, &NotArchivableError{"the errant transactions are not in the logs"}
 	}
-	err := rowlog.Read(r.begins[f.list[0].GTID], func(t *rowlog.Transaction) (bool, error) { return true, r.add(t) })
+	err := rowlog.Read(r.errantStarts[f.transactions[0].GTID], func(t *rowlog.Transaction) (bool, error) { return true, r.add(t) })
 	if err == nil && r.From.File == "" {
 		err = &NotArchivableError{"other transactions were committed after the errant ones"}
 	}
@@ -73,17 +73,17 @@ func (u *Undo) Rows() (out []string) {
 // undoBuilder puts an Undo together.
 type undoBuilder struct {
 	Undo
-	begins map[string]rowlog.Position // of what exists only here
-	idle   map[string]bool            // and what of that is without data
-	bytes  int
-	begun  string // the first with data
+	errantStarts map[string]rowlog.Position // of what exists only here
+	dataless     map[string]bool            // and what of that is without data
+	bytes        int
+	lastWithData string // the first with data
 }
 
 func (r *undoBuilder) add(t *rowlog.Transaction) error {
-	at, own := r.begins[t.GTID]
+	at, own := r.errantStarts[t.GTID]
 	switch {
-	case !own && r.begun != "":
-		return &NotArchivableError{fmt.Sprintf("%s was committed after %s and may depend on it", orUnnamed(t.GTID), r.begun)}
+	case !own && r.lastWithData != "":
+		return &NotArchivableError{fmt.Sprintf("%s was committed after %s and may depend on it", orUnnamed(t.GTID), r.lastWithData)}
 	case !own:
 		r.From = rowlog.Position{}
 		return nil
@@ -91,10 +91,10 @@ func (r *undoBuilder) add(t *rowlog.Transaction) error {
 	if r.From.File == "" {
 		r.From = at
 	}
-	if r.idle[t.GTID] {
+	if r.dataless[t.GTID] {
 		return nil
 	}
-	r.begun = t.GTID
+	r.lastWithData = t.GTID
 	why := ""
 	switch {
 	case t.TruncatedReason != "":
@@ -108,8 +108,8 @@ func (r *undoBuilder) add(t *rowlog.Transaction) error {
 	for _, c := range t.Changes {
 		r.bytes += c.Size()
 	}
-	if r.bytes > mostUndone {
-		return &NotArchivableError{fmt.Sprintf("the errant transactions changed more than %d MB of rows", mostUndone>>20)}
+	if r.bytes > maxUndoBytes {
+		return &NotArchivableError{fmt.Sprintf("the errant transactions changed more than %d MB of rows", maxUndoBytes>>20)}
 	}
 	r.Changes = append(r.Changes, t.Changes...)
 	return nil

@@ -53,23 +53,23 @@ type Options struct {
 
 // Comparison compares ranges of tables with the primary's.
 type Comparison struct {
-	o          Options
-	window     window
-	timeouts   int              // index into fewerRows, raised when the primary cannot read a chunk in time
-	maxRows    int              // per chunk; 0 for no limit
-	took       time.Duration    // of the last response, without failed attempts
-	next       time.Time        // earliest time of the next request
-	prefetched *primaryResponse // nil if the next request was not sent yet
-	lag        map[string]float64
-	seen       map[model.TableName]bool // compared so far
-	out        model.ChecksumSummary
-	listed     bool // Tables was called before
+	opts             Options
+	window           window
+	timeouts         int              // index into chunkRowLimits, raised when the primary cannot read a chunk in time
+	maxRows          int              // per chunk; 0 for no limit
+	lastResponseTime time.Duration    // of the last response, without failed attempts
+	nextRequestAt    time.Time        // earliest time of the next request
+	prefetched       *primaryResponse // nil if the next request was not sent yet
+	initialLag       map[string]float64
+	seen             map[model.TableName]bool // compared so far
+	summary          model.ChecksumSummary
+	listed           bool // Tables was called before
 }
 
 // New begins a comparison.
 func New(o Options) *Comparison {
-	return &Comparison{o: o, lag: o.Lags(), window: newWindow(o.AllowAhead), seen: map[model.TableName]bool{},
-		out: model.ChecksumSummary{Mode: o.Mode, Primary: o.Primary}}
+	return &Comparison{opts: o, initialLag: o.Lags(), window: newWindow(o.AllowAhead), seen: map[model.TableName]bool{},
+		summary: model.ChecksumSummary{Mode: o.Mode, Primary: o.Primary}}
 }
 
 // InconclusiveError says nothing of the data: they were not compared.
@@ -93,20 +93,20 @@ func (d *Difference) Range() model.TableRange {
 
 // Compared is what was compared so far.
 func (c *Comparison) Compared() model.ChecksumSummary {
-	c.out.Tables = len(c.seen)
-	return c.out
+	c.summary.Tables = len(c.seen)
+	return c.summary
 }
 
 // Tables lists what can be compared.
 // The list is the primary's: a table that only this server has is not looked at.
 func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
-	all, err := c.ask(ctx, model.ChecksumRequest{ListTables: true})
+	all, err := c.query(ctx, model.ChecksumRequest{ListTables: true})
 	if err != nil {
 		return nil, &InconclusiveError{err}
 	}
 	var tables []model.TableSize
 	for _, t := range all.Tables {
-		if by := t.ExcludedBy(c.o.Exclude); by != "" {
+		if by := t.ExcludedBy(c.opts.Exclude); by != "" {
 			all.Skipped = append(all.Skipped, t.Exclusion(by))
 		} else {
 			tables = append(tables, t)
@@ -114,7 +114,7 @@ func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
 	}
 	for _, o := range all.Skipped {
 		if !c.listed {
-			c.out.Skip(o)
+			c.summary.Skip(o)
 		}
 	}
 	c.listed = true
@@ -124,7 +124,7 @@ func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
 // Fetch asks the primary for rows, as of one position, for as many of the walks as one
 // answer holds.
 func (c *Comparison) Fetch(ctx context.Context, walks []model.TableRange) (model.Checksums, error) {
-	out, err := c.ask(ctx, model.ChecksumRequest{Ranges: walks[:min(len(walks), maxRanges)], WithRows: true, Hash: model.HashCRC})
+	out, err := c.query(ctx, model.ChecksumRequest{Ranges: walks[:min(len(walks), maxRanges)], WithRows: true, Hash: model.HashCRC})
 	if err != nil {
 		return out, &InconclusiveError{err}
 	}
@@ -140,7 +140,7 @@ func (c *Comparison) CompareRanges(ctx context.Context, ranges []model.TableRang
 		// response stale, and lets this replica fall behind another one that shares the primary's responses.
 		r := round{left: ranges, began: time.Now()}
 		err := c.advance(ctx, &r)
-		for err == nil && len(r.left) > 0 && !r.full() && c.o.AllowAhead && inTime() {
+		for err == nil && len(r.left) > 0 && !r.full() && c.opts.AllowAhead && inTime() {
 			err = c.advance(ctx, &r)
 		}
 
@@ -194,14 +194,14 @@ func (r *round) add(batch model.Checksums, differ []Difference) {
 // report passes a round to the callbacks.
 func (c *Comparison) report(ctx context.Context, r *round) error {
 	if len(r.differ) > 0 {
-		if err := c.o.OnDifference(ctx, r.differ); err != nil {
+		if err := c.opts.OnDifference(ctx, r.differ); err != nil {
 			return err
 		}
 	}
-	if c.o.OnProgress == nil {
+	if c.opts.OnProgress == nil {
 		return nil
 	}
-	return c.o.OnProgress(ctx, r.left, r.read)
+	return c.opts.OnProgress(ctx, r.left, r.read)
 }
 
 // advance compares one more snapshot and adds it to the round. It retries until Options.Timeout.
@@ -210,58 +210,58 @@ func (c *Comparison) advance(ctx context.Context, r *round) error {
 		return err
 	}
 	for began := time.Now(); ; {
-		batch, differ, err := c.batch(ctx, r.left[:min(len(r.left), maxRanges)])
+		batch, differ, err := c.compareBatch(ctx, r.left[:min(len(r.left), maxRanges)])
 		switch {
 		case err == nil && (batch.RangesDone > 0 || len(batch.Chunks) > 0):
 			r.add(batch, differ)
-			r.left = c.count(r.left, batch)
+			r.left = c.finishBatch(r.left, batch)
 			return nil
-		case err == nil && time.Since(began) > c.o.Timeout:
-			return &InconclusiveError{fmt.Errorf("the scan made no progress for %s", c.o.Timeout)}
+		case err == nil && time.Since(began) > c.opts.Timeout:
+			return &InconclusiveError{fmt.Errorf("the scan made no progress for %s", c.opts.Timeout)}
 		case err == nil:
 			continue
-		case !passing(err) || time.Since(began) >= c.o.Timeout:
+		case !isTransient(err) || time.Since(began) >= c.opts.Timeout:
 			return err
 		}
-		c.o.Logger.Warn("cannot compare a batch of rows", "error", err)
+		c.opts.Logger.Warn("cannot compare a batch of rows", "error", err)
 		if err := retry.Wait(ctx, retryPause); err != nil {
 			return err
 		}
 	}
 }
 
-// count adds a batch to the summary, and returns the ranges that are left.
-func (c *Comparison) count(ranges []model.TableRange, batch model.Checksums) []model.TableRange {
+// finishBatch adds a batch to the summary, and returns the ranges that are left.
+func (c *Comparison) finishBatch(ranges []model.TableRange, batch model.Checksums) []model.TableRange {
 	for _, o := range batch.Skipped {
-		c.out.Skip(o)
+		c.summary.Skip(o)
 	}
 	for _, chunk := range batch.Chunks {
 		c.seen[chunk.TableName] = true
-		c.out.Chunks++
-		c.out.Rows += max(0, chunk.Rows)
+		c.summary.Chunks++
+		c.summary.Rows += max(0, chunk.Rows)
 	}
-	c.out.Position = gtids.Abbreviate(batch.Position)
-	c.grow(batch)
-	return beyond(ranges, &batch)
+	c.summary.Position = gtids.Abbreviate(batch.Position)
+	c.relaxRowLimit(batch)
+	return remainingRanges(ranges, &batch)
 }
 
-// batch requests the chunks of one snapshot, brings the local server to its position and reads the same chunks there.
-func (c *Comparison) batch(ctx context.Context, ranges []model.TableRange) (model.Checksums, []Difference, error) {
-	response := c.answer(ctx, ranges)
+// compareBatch requests the chunks of one snapshot, brings the local server to its position and reads the same chunks there.
+func (c *Comparison) compareBatch(ctx context.Context, ranges []model.TableRange) (model.Checksums, []Difference, error) {
+	response := c.nextResponse(ctx, ranges)
 	batch, err := response.sums, response.err
 	if err != nil {
 		return batch, nil, &InconclusiveError{err}
 	}
 	if batch.RangesDone > len(ranges) {
-		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.o.Primary, batch.RangesDone, len(ranges))
+		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.opts.Primary, batch.RangesDone, len(ranges))
 	}
 	var own []model.Chunk
-	finishPrefetch := c.prefetch(ctx, beyond(ranges, &batch))
-	if err = c.o.SyncTo(ctx, batch.Position); err == nil {
-		own, err = c.o.Checksums(ctx, batch.Chunks)
+	finishPrefetch := c.prefetch(ctx, remainingRanges(ranges, &batch))
+	if err = c.opts.SyncTo(ctx, batch.Position); err == nil {
+		own, err = c.opts.Checksums(ctx, batch.Chunks)
 	}
 	finishPrefetch(err == nil)
-	if silent(err) {
+	if isUnresponsive(err) {
 		err = &InconclusiveError{err}
 	}
 	if err != nil {
@@ -277,13 +277,13 @@ func (c *Comparison) batch(ctx context.Context, ranges []model.TableRange) (mode
 	return batch, differ, nil
 }
 
-// silent says that this server did not answer in time, or did not get on: that says
+// isUnresponsive says that this server did not answer in time, or did not get on: that says
 // nothing against it.
-func silent(err error) bool {
+func isUnresponsive(err error) bool {
 	return errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrStalled)
 }
 
-// passing says that a later batch may not meet with the same.
-func passing(err error) bool {
+// isTransient says that a later batch may not meet with the same.
+func isTransient(err error) bool {
 	return errors.Is(err, mysql.ErrPosition) || errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown)
 }

@@ -16,17 +16,17 @@ import (
 const (
 	maxSampledRows = 2000        // a larger range takes longer to read than one of its states lasts
 	maxSampleTime  = time.Second // sampling keeps one of the replica's cores busy
-	hotLooks       = 5
+	hotAttempts    = 5
 )
 
 // dismissHot removes the ranges that differed only because they are hot. It does not pause between reads, and leaves
 // ranges that do not change to the caller.
 func (c *Comparison) dismissHot(ctx context.Context, found []Difference) ([]Difference, error) {
-	if c.o.Sample == nil {
+	if c.opts.Sample == nil {
 		return found, nil
 	}
-	for range hotLooks {
-		again, err := c.lookWhileSampling(ctx, found)
+	for range hotAttempts {
+		again, err := c.compareWhileSampling(ctx, found)
 		unchanged := slices.EqualFunc(found, again, func(a, b Difference) bool { return a.Primary.Equal(b.Primary) && a.Local.Equal(b.Local) })
 		if err != nil || unchanged {
 			return again, err
@@ -38,7 +38,7 @@ func (c *Comparison) dismissHot(ctx context.Context, found []Difference) ([]Diff
 
 // sampleKey identifies one state of one range.
 type sampleKey struct {
-	place     string
+	rangeID   string
 	rows      int64
 	sum       string
 	signature string
@@ -48,18 +48,18 @@ func sampleKeyOf(place string, c model.Chunk) sampleKey {
 	return sampleKey{place, c.Rows, c.Sum, c.ColumnSignature}
 }
 
-// lookWhileSampling compares ranges again, and returns those in which the primary's checksum matches neither the
+// compareWhileSampling compares ranges again, and returns those in which the primary's checksum matches neither the
 // local one nor a sample.
-func (c *Comparison) lookWhileSampling(ctx context.Context, found []Difference) ([]Difference, error) {
+func (c *Comparison) compareWhileSampling(ctx context.Context, found []Difference) ([]Difference, error) {
 	var chunks []model.Chunk
 	var places []string
 	for i := range found {
 		if d := &found[i]; d.Local.Rows >= 0 && d.Local.Rows <= maxSampledRows {
-			chunks, places = append(chunks, d.Primary), append(places, d.place())
+			chunks, places = append(chunks, d.Primary), append(places, d.rangeID())
 		}
 	}
-	if c.o.Sample == nil || len(chunks) == 0 {
-		return c.look(ctx, Ranges(found))
+	if c.opts.Sample == nil || len(chunks) == 0 {
+		return c.compareOnce(ctx, Ranges(found))
 	}
 
 	samples := map[sampleKey]bool{}
@@ -68,7 +68,7 @@ func (c *Comparison) lookWhileSampling(ctx context.Context, found []Difference) 
 	go func() {
 		defer close(ended)
 		deadline := time.Now().Add(maxSampleTime)
-		err := c.o.Sample(ctx, chunks, func(i int, sample model.Chunk) bool {
+		err := c.opts.Sample(ctx, chunks, func(i int, sample model.Chunk) bool {
 			if len(samples) == 0 {
 				close(started)
 			}
@@ -76,7 +76,7 @@ func (c *Comparison) lookWhileSampling(ctx context.Context, found []Difference) 
 			return !stop.Load() && time.Now().Before(deadline)
 		})
 		if err != nil { // the ordinary read reports an error that persists
-			c.o.Logger.Debug("cannot sample ranges", "error", err)
+			c.opts.Logger.Debug("cannot sample ranges", "error", err)
 		}
 	}()
 
@@ -84,8 +84,8 @@ func (c *Comparison) lookWhileSampling(ctx context.Context, found []Difference) 
 	case <-started:
 	case <-ended:
 	}
-	again, err := c.look(ctx, Ranges(found))
+	again, err := c.compareOnce(ctx, Ranges(found))
 	stop.Store(true)
 	<-ended
-	return slices.DeleteFunc(again, func(d Difference) bool { return samples[sampleKeyOf(d.place(), d.Primary)] }), err
+	return slices.DeleteFunc(again, func(d Difference) bool { return samples[sampleKeyOf(d.rangeID(), d.Primary)] }), err
 }

@@ -16,46 +16,46 @@ type primaryResponse struct {
 	step int // of the window that was requested
 }
 
-// answer returns the prefetched response, or else sends the request. It leaves the primary idle for at least a third
+// nextResponse returns the prefetched response, or else sends the request. It leaves the primary idle for at least a third
 // of the time, or a fifth with Options.Prefetch.
-func (c *Comparison) answer(ctx context.Context, ranges []model.TableRange) primaryResponse {
+func (c *Comparison) nextResponse(ctx context.Context, ranges []model.TableRange) primaryResponse {
 	if response := c.prefetched; response != nil {
 		c.prefetched = nil
 		return *response
 	}
-	if err := retry.Wait(ctx, time.Until(c.next)); err != nil {
+	if err := retry.Wait(ctx, time.Until(c.nextRequestAt)); err != nil {
 		return primaryResponse{err: err}
 	}
-	sums, err := c.ask(ctx, model.ChecksumRequest{Ranges: ranges, Hash: model.HashCRC, MaxAgeSeconds: c.maxAge().Seconds(),
-		MaxSeconds: c.window.span().Seconds(), MaxRows: c.window.rows(), AllowLaterPosition: c.o.AllowAhead})
+	sums, err := c.query(ctx, model.ChecksumRequest{Ranges: ranges, Hash: model.HashCRC, MaxAgeSeconds: c.maxAge().Seconds(),
+		MaxSeconds: c.window.span().Seconds(), MaxRows: c.window.rows(), AllowLaterPosition: c.opts.AllowAhead})
 	if sums.Seconds == 0 { // an older release does not report it
-		sums.Seconds = c.took.Seconds()
+		sums.Seconds = c.lastResponseTime.Seconds()
 	}
-	rest := c.took / 2
-	if c.o.Prefetch {
+	rest := c.lastResponseTime / 2
+	if c.opts.Prefetch {
 		rest /= 2
 	}
-	c.next = time.Now().Add(rest)
+	c.nextRequestAt = time.Now().Add(rest)
 	return primaryResponse{sums, err, c.window.step}
 }
 
 // maxAge is how old the checksums may be that the primary has computed for another replica.
 func (c *Comparison) maxAge() time.Duration {
-	if c.o.Since.IsZero() {
+	if c.opts.Since.IsZero() {
 		return 0
 	}
-	return min(time.Since(c.o.Since), c.window.maxAge())
+	return min(time.Since(c.opts.Since), c.window.maxAge())
 }
 
 // prefetch sends the next request in the background if Options.Prefetch is set. The returned function waits for the
 // response, and keeps it or cancels the request.
 func (c *Comparison) prefetch(ctx context.Context, left []model.TableRange) (finish func(keep bool)) {
-	if !c.o.Prefetch || len(left) == 0 {
+	if !c.opts.Prefetch || len(left) == 0 {
 		return func(bool) {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan primaryResponse, 1)
-	go func() { done <- c.answer(ctx, left) }()
+	go func() { done <- c.nextResponse(ctx, left) }()
 	return func(keep bool) {
 		if !keep {
 			cancel()
@@ -67,9 +67,9 @@ func (c *Comparison) prefetch(ctx context.Context, left []model.TableRange) (fin
 	}
 }
 
-// beyond are the walks that are left after an answer. The first goes on behind its own chunks:
+// remainingRanges are the walks that are left after an answer. The first goes on behind its own chunks:
 // those of the walks before it may be of the same table.
-func beyond(walks []model.TableRange, batch *model.Checksums) []model.TableRange {
+func remainingRanges(walks []model.TableRange, batch *model.Checksums) []model.TableRange {
 	left := slices.Clone(walks[batch.RangesDone:])
 	for _, chunk := range batch.Chunks {
 		if len(left) > 0 && !left[0].Random && left[0].TableName == chunk.TableName && slices.Equal(left[0].After, chunk.After) {

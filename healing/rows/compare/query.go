@@ -11,28 +11,28 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// fewerRows are successive limits on the rows of a chunk, for tables that are slow to read. 0 is no limit.
-var fewerRows = []int{0, 1000, 100, 10, 1}
+// chunkRowLimits are successive limits on the rows of a chunk, for tables that are slow to read. 0 is no limit.
+var chunkRowLimits = []int{0, 1000, 100, 10, 1}
 
-// growAt is how many chunks along one table a batch has, in seconds, where the
+// chunksToRelaxLimit is how many chunks along one table a batch has, in seconds, where the
 // next larger ones are read in time as well.
-const growAt = 20
+const chunksToRelaxLimit = 20
 
-// ask asks the primary until it answers. What it cannot read in time it is
+// query asks the primary until it answers. What it cannot read in time it is
 // asked for in smaller chunks; any other error says nothing about them.
-func (c *Comparison) ask(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
-	deadline := time.Now().Add(c.o.Timeout)
+func (c *Comparison) query(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
+	deadline := time.Now().Add(c.opts.Timeout)
 	for wanted := order.MaxRows; ; {
-		order.MaxRows = tightest(wanted, fewerRows[c.timeouts], c.maxRows)
+		order.MaxRows = tightest(wanted, chunkRowLimits[c.timeouts], c.maxRows)
 		began := time.Now()
-		out, err := c.o.QueryPrimary(ctx, order)
-		c.took = time.Since(began)
-		if err == nil || final(err) || time.Now().After(deadline) {
+		out, err := c.opts.QueryPrimary(ctx, order)
+		c.lastResponseTime = time.Since(began)
+		if err == nil || isPermanent(err) || time.Now().After(deadline) {
 			return out, err
 		}
-		c.o.Logger.Debug("checksum request failed", "error", err, "rows", order.MaxRows)
+		c.opts.Logger.Debug("checksum request failed", "error", err, "rows", order.MaxRows)
 		if errors.Is(err, model.ErrChunkTimeout) && len(order.Ranges) > 0 && !order.Ranges[0].SingleChunk {
-			c.timeouts = min(c.timeouts+1, len(fewerRows)-1)
+			c.timeouts = min(c.timeouts+1, len(chunkRowLimits)-1)
 		}
 		if err := retry.Wait(ctx, time.Second); err != nil {
 			return out, err
@@ -50,19 +50,19 @@ func tightest(limits ...int) (lowest int) {
 	return lowest
 }
 
-// final says that the same question gets the same answer.
-func final(err error) bool {
+// isPermanent says that the same question gets the same answer.
+func isPermanent(err error) bool {
 	return slices.ContainsFunc([]error{model.ErrTokenStale, model.ErrChunkTooLarge, model.ErrPrimaryKeyChanged, model.ErrRowsNotRepairable, model.ErrNotPrimary},
 		func(is error) bool { return errors.Is(err, is) })
 }
 
-// grow goes back to larger chunks: at once where the table that was slow is
+// relaxRowLimit goes back to larger chunks: at once where the table that was slow is
 // through, and along it bit by bit, since it may have been a slow spell only.
-func (c *Comparison) grow(batch model.Checksums) {
+func (c *Comparison) relaxRowLimit(batch model.Checksums) {
 	switch {
 	case batch.RangesDone > 0:
 		c.timeouts = 0
-	case len(batch.Chunks) >= growAt:
+	case len(batch.Chunks) >= chunksToRelaxLimit:
 		c.timeouts = max(c.timeouts-1, 0)
 	}
 }
@@ -79,18 +79,18 @@ func (c *Comparison) throttle(ctx context.Context) error {
 	began, said := time.Now(), false
 	for {
 		who := ""
-		for name, behind := range c.o.Lags() {
-			if behind > c.o.MaxLag.Seconds() && (c.o.AllowAhead || behind > c.lag[name]) {
+		for name, behind := range c.opts.Lags() {
+			if behind > c.opts.MaxLag.Seconds() && (c.opts.AllowAhead || behind > c.initialLag[name]) {
 				who = fmt.Sprintf("%s is %.0f s behind", name, behind)
 			}
 		}
 		switch {
 		case who == "":
 			return nil
-		case time.Since(began) > c.o.Timeout:
-			return &InconclusiveError{&BlockedError{fmt.Errorf("%s, for %s", who, c.o.Timeout)}}
+		case time.Since(began) > c.opts.Timeout:
+			return &InconclusiveError{&BlockedError{fmt.Errorf("%s, for %s", who, c.opts.Timeout)}}
 		case !said:
-			c.o.Logger.Info("scan paused", "reason", who)
+			c.opts.Logger.Info("scan paused", "reason", who)
 			said = true
 		}
 		if err := retry.Wait(ctx, time.Second); err != nil {

@@ -122,7 +122,7 @@ func (b *busyTable) scan(t *testing.T) (differ []Difference, busy []model.TableR
 			differ, busy = append(differ, confirmed...), append(busy, unknown...)
 			return err
 		}})
-	if err := c.CompareRanges(t.Context(), []model.TableRange{tableWalk("a")}, time.Time{}); err != nil {
+	if err := c.CompareRanges(t.Context(), []model.TableRange{wholeTable("a")}, time.Time{}); err != nil {
 		t.Fatal(err)
 	}
 	return differ, busy, time.Since(b.began)

@@ -86,7 +86,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	if t.Current() != known { // the logs were reset meanwhile, so the earlier part is void
 		return nil
 	}
-	t.o.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.AbbreviateList(what))
+	t.opts.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.AbbreviateList(what))
 	t.compared = now
 	return t.store(next)
 }
@@ -104,13 +104,13 @@ func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
 // outdated set is safe: it only makes more transactions look errant.
 func (t *Tracker) primaryState(ctx context.Context, view state.View) (model.PeerState, error) {
 	node := view.Primary.Node
-	answer, err := t.ask(ctx, node)
+	answer, err := t.peerState(ctx, node)
 	if err == nil && answer.Observation.Reachable {
 		answer.Report.Node = node
 		return answer, nil
 	}
 	var last model.PeerState
-	last.Observation.Executed, err = gtidset.Union(t.o.LastPrimaryGTIDs(), view.Nodes[node].Executed)
+	last.Observation.Executed, err = gtidset.Union(t.opts.LastPrimaryGTIDs(), view.Nodes[node].Executed)
 	if err == nil && last.Observation.Executed == "" {
 		err = errors.New("the GTID set of the primary " + node + " is not known")
 	}
@@ -131,7 +131,7 @@ var errHasData = errors.New("errant transactions change data")
 func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, what []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mysqld.LogsTimeout)
 	defer cancel()
-	last, err := t.o.LastSeen()
+	last, err := t.opts.LastSeen()
 	if err != nil {
 		return v, nil, err
 	}
@@ -149,12 +149,12 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 		return v, nil, err
 	}
 	trail := archive.Finder{Datadir: last.Datadir, Paths: last.Paths, Self: obs, Primary: reference, PrimaryAtDetection: reference,
-		Objects: t.o.Server.Objects, PrimaryContents: primary.Contents,
+		Objects: t.opts.Server.Objects, PrimaryContents: primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) {
 			if !primary.Observation.Reachable {
 				return nil, errors.New("cannot check whether an emptied table is a MEMORY table: the primary is unreachable")
 			}
-			return t.o.Peers.Objects(ctx, primary.Report.Node)
+			return t.opts.Peers.Objects(ctx, primary.Report.Node)
 		}}
 	found, err := trail.Find(ctx, d.unchecked, d.checked)
 	if err != nil {

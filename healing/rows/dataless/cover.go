@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// coverLimit bounds how long one attempt can delay a switchover. The next one continues a large set.
-	coverLimit = 3 * time.Second
+	// coverTimeout bounds how long one attempt can delay a switchover. The next one continues a large set.
+	coverTimeout = 3 * time.Second
 	// coverRetry is the pause after an attempt that failed or was not possible.
 	coverRetry = 5 * time.Second
 )
@@ -27,7 +27,7 @@ func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, vie
 		return nil
 	}
 	var errs []error
-	for _, node := range t.toCover(obs, view, view.Names()...) {
+	for _, node := range t.nodesToCover(obs, view, view.Names()...) {
 		errs = append(errs, t.cover(ctx, node, func(_ context.Context, now, _ state.Observation) (bool, error) {
 			return t.isWritablePrimary(now), nil
 		}))
@@ -36,8 +36,8 @@ func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, vie
 }
 
 func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
-	record := t.o.View().Primary
-	return record != nil && record.Node == t.o.Node && record.ServerUUID == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
+	record := t.opts.View().Primary
+	return record != nil && record.Node == t.opts.Node && record.ServerUUID == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
 }
 
 // coverOnReplica covers the GTIDs without data that the primary wrote while it was a replica.
@@ -46,7 +46,7 @@ func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 // rejoins. An empty transaction behind errant ones would prevent their rollback, and one in the
 // binary log after a crash would hide that crash.
 func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
-	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.toCover(obs, view, view.Primary.Node)) == 0 {
+	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.nodesToCover(obs, view, view.Primary.Node)) == 0 {
 		return nil
 	}
 	return t.cover(ctx, view.Primary.Node, func(ctx context.Context, now, primary state.Observation) (bool, error) {
@@ -66,17 +66,17 @@ func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, vie
 	})
 }
 
-// toCover selects the nodes that, by gossip, have GTIDs without data that this server lacks.
-func (t *Tracker) toCover(obs state.Observation, view state.View, nodes ...string) (selected []string) {
+// nodesToCover selects the nodes that, by gossip, have GTIDs without data that this server lacks.
+func (t *Tracker) nodesToCover(obs state.Observation, view state.View, nodes ...string) (selected []string) {
 	if obs.Flavor != "mysql" || time.Now().Before(t.nextCover) {
 		return nil
 	}
 	for _, name := range nodes {
 		n := view.Nodes[name]
-		if name == t.o.Node || !n.Alive || n.Progress != nil || n.Dataless == "" || state.ContainsGTID(obs.Executed, n.Dataless) {
+		if name == t.opts.Node || !n.Alive || n.Progress != nil || n.Dataless == "" || state.ContainsGTID(obs.Executed, n.Dataless) {
 			continue
 		}
-		if t.o.MayChange(t.o.Node) && t.o.MayChange(name) {
+		if t.opts.MayChange(t.opts.Node) && t.opts.MayChange(name) {
 			selected = append(selected, name)
 		}
 	}
@@ -85,7 +85,7 @@ func (t *Tracker) toCover(obs state.Observation, view state.View, nodes ...strin
 
 // cover asks a node for its verdict, and covers those GTIDs here if allowed agrees at the last moment.
 func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx context.Context, here, there state.Observation) (bool, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, coverLimit)
+	ctx, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()
 	covered := false
 	defer func() {
@@ -94,7 +94,7 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 		}
 	}()
 
-	answer, err := t.ask(ctx, node)
+	answer, err := t.peerState(ctx, node)
 	if err != nil {
 		return fmt.Errorf("ask %s for its errant GTIDs that change no data: %w", node, err)
 	}
@@ -102,19 +102,19 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 	if set == "" || !there.Reachable || !state.AllWrittenBy(set, there.ServerUUID) || !state.ContainsGTID(there.Executed, set) {
 		return nil
 	}
-	return t.o.Exclusively(ctx, func(ctx context.Context) error {
-		here := t.o.Server.Observe(ctx)
-		if !here.Reachable || here.ServerUUID == there.ServerUUID || t.o.Busy() {
+	return t.opts.Exclusively(ctx, func(ctx context.Context) error {
+		here := t.opts.Server.Observe(ctx)
+		if !here.Reachable || here.ServerUUID == there.ServerUUID || t.opts.Busy() {
 			return nil
 		}
 		if ok, err := allowed(ctx, here, there); err != nil || !ok {
 			return err
 		}
-		if err := t.o.Server.InjectEmptyTransactions(ctx, set); err != nil {
+		if err := t.opts.Server.InjectEmptyTransactions(ctx, set); err != nil {
 			return err
 		}
 		covered = true
-		t.o.Logger.Info("injected empty transactions for errant GTIDs that change no data", "written_by", node, "gtids", set)
+		t.opts.Logger.Info("injected empty transactions for errant GTIDs that change no data", "written_by", node, "gtids", set)
 		return nil
 	})
 }

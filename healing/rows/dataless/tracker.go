@@ -57,7 +57,7 @@ type Options struct {
 
 // Tracker finds and covers errant GTIDs without data.
 type Tracker struct {
-	o        Options
+	opts     Options
 	observed chan state.Observation
 
 	mu        sync.Mutex
@@ -72,12 +72,12 @@ type Tracker struct {
 	nextRetire   time.Time
 }
 
-// askLimit bounds a request to another sidecar, which may be dead.
-const askLimit = time.Second
+// peerTimeout bounds a request to another sidecar, which may be dead.
+const peerTimeout = time.Second
 
 // New loads the stored verdict.
 func New(o Options) *Tracker {
-	t := &Tracker{o: o, observed: make(chan state.Observation, 1)}
+	t := &Tracker{opts: o, observed: make(chan state.Observation, 1)}
 	t.load()
 	return t
 }
@@ -100,7 +100,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 			return nil
 		case obs := <-t.observed:
 			if err := t.Step(ctx, obs); err != nil && ctx.Err() == nil && quote.Changed(&logged, err.Error()) {
-				t.o.Logger.Info("could not check errant GTIDs or inject empty transactions for them; will retry", "error", err)
+				t.opts.Logger.Info("could not check errant GTIDs or inject empty transactions for them; will retry", "error", err)
 			}
 		}
 	}
@@ -108,14 +108,14 @@ func (t *Tracker) Run(ctx context.Context) error {
 
 // Step works on one observation. It must not be called while Run runs.
 func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
-	view := t.o.View()
-	if !obs.Reachable || view.Primary == nil || t.o.Busy() {
+	view := t.opts.View()
+	if !obs.Reachable || view.Primary == nil || t.opts.Busy() {
 		return nil
 	}
-	if err := t.maintain(ctx, obs, view); err != nil {
+	if err := t.revalidate(ctx, obs, view); err != nil {
 		return err
 	}
-	if view.Primary.Node == t.o.Node {
+	if view.Primary.Node == t.opts.Node {
 		return t.coverOnPrimary(ctx, obs, view)
 	}
 	if err := t.classify(ctx, obs, view); err != nil {
@@ -124,9 +124,9 @@ func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
 	return t.coverOnReplica(ctx, obs, view)
 }
 
-// ask requests another node's current state.
-func (t *Tracker) ask(ctx context.Context, node string) (model.PeerState, error) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+// peerState requests another node's current state.
+func (t *Tracker) peerState(ctx context.Context, node string) (model.PeerState, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	return t.o.Peers.State(ctx, node)
+	return t.opts.Peers.State(ctx, node)
 }

@@ -23,11 +23,11 @@ type verdict struct {
 	Log        string             `json:"log"`    // the newest binary log at the last check
 }
 
-func (t *Tracker) path() string { return filepath.Join(t.o.StateDir, "dataless.json") }
+func (t *Tracker) path() string { return filepath.Join(t.opts.StateDir, "dataless.json") }
 
 func (t *Tracker) load() {
 	if _, err := statedir.Load(t.path(), &t.verdict); err != nil {
-		t.o.Logger.Warn("could not read which errant GTIDs have no data; they will be checked again", "error", err)
+		t.opts.Logger.Warn("could not read which errant GTIDs have no data; they will be checked again", "error", err)
 		t.verdict = verdict{}
 	}
 }
@@ -56,11 +56,11 @@ func (t *Tracker) Current() model.DatalessGTIDs {
 	if v.GTIDs == "" {
 		return model.DatalessGTIDs{}
 	}
-	last, err := t.o.LastSeen()
+	last, err := t.opts.LastSeen()
 	if err != nil {
 		return model.DatalessGTIDs{}
 	}
-	if applies, err := v.applies(&last, t.watching()); err != nil || !applies {
+	if applies, err := v.applies(&last, t.checkedRecently()); err != nil || !applies {
 		return model.DatalessGTIDs{}
 	}
 	return v.DatalessGTIDs
@@ -70,11 +70,11 @@ func logsOf(last *mysqld.LastSeen) binlog.Logs {
 	return binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
 }
 
-// watching reports whether this process has checked the verdict within the last few probes.
-func (t *Tracker) watching() bool {
+// checkedRecently reports whether this process has checked the verdict within the last few probes.
+func (t *Tracker) checkedRecently() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(t.checkedAt) < t.o.MaxReportAge
+	return time.Since(t.checkedAt) < t.opts.MaxReportAge
 }
 
 // applies reports whether the GTIDs still name the transactions that were classified.
@@ -98,13 +98,13 @@ func (v *verdict) applies(last *mysqld.LastSeen, watching bool) (bool, error) {
 	return err == nil && state.ContainsGTID(head, v.Last.GTID), err
 }
 
-// maintain drops a verdict that no longer applies or that nobody needs, and notes new binary logs.
-func (t *Tracker) maintain(ctx context.Context, obs state.Observation, view state.View) error {
+// revalidate drops a verdict that no longer applies or that nobody needs, and notes new binary logs.
+func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view state.View) error {
 	v := t.stored()
 	if v.GTIDs == "" {
 		return nil
 	}
-	last, err := t.o.LastSeen()
+	last, err := t.opts.LastSeen()
 	if err != nil {
 		return err
 	}
@@ -112,12 +112,12 @@ func (t *Tracker) maintain(ctx context.Context, obs state.Observation, view stat
 	if err != nil {
 		return err
 	}
-	applies, err := v.applies(&last, t.watching())
+	applies, err := v.applies(&last, t.checkedRecently())
 	switch {
 	case err != nil:
 		return err
 	case !applies || obs.ServerUUID != v.ServerUUID:
-		t.o.Logger.Info("cleared the list of errant GTIDs that change no data, because the datadir or the binary logs were replaced", "gtids", v.GTIDs)
+		t.opts.Logger.Info("cleared the list of errant GTIDs that change no data, because the datadir or the binary logs were replaced", "gtids", v.GTIDs)
 		t.compared = comparison{}
 		return t.store(verdict{})
 	case t.everyMemberHas(ctx, v.GTIDs, view):
@@ -133,24 +133,24 @@ func (t *Tracker) maintain(ctx context.Context, obs state.Observation, view stat
 	return nil
 }
 
-// retireEvery is how often the members are asked whether a verdict is still needed.
-const retireEvery = 30 * time.Second
+// retireInterval is how often the members are asked whether a verdict is still needed.
+const retireInterval = 30 * time.Second
 
 func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.View) bool {
 	if time.Now().Before(t.nextRetire) {
 		return false
 	}
-	t.nextRetire = time.Now().Add(retireEvery)
-	members := t.o.Members()
+	t.nextRetire = time.Now().Add(retireInterval)
+	members := t.opts.Members()
 	for _, name := range members {
-		if name == t.o.Node {
+		if name == t.opts.Node {
 			continue
 		}
 		// Gossip leaves out a long set.
 		if n := view.Nodes[name]; !n.Alive || n.Progress != nil || n.Executed != "" && !state.ContainsGTID(n.Executed, set) {
 			return false
 		}
-		answer, err := t.ask(ctx, name)
+		answer, err := t.peerState(ctx, name)
 		if err != nil {
 			return false
 		}

@@ -19,11 +19,11 @@ import (
 // Versions of the note. With the first, releases went past transactions that could not be
 // applied: what these data lack no log tells any more.
 const (
-	notePassed  = 1
-	noteVersion = 2
+	markerVersionSkipped = 1
+	markerVersion        = 2
 )
 
-const restoreLimit = time.Minute
+const restoreTimeout = time.Minute
 
 // marker is in the datadir from before the first row is written until the tables of the
 // fault were compared with the primary's. It goes where the data go.
@@ -39,8 +39,8 @@ type marker struct {
 	Scan bool `json:"scan,omitempty"`
 }
 
-// noted reads the note of a datadir, nil where there is none.
-func noted(dir string) (*marker, error) {
+// readMarker reads the note of a datadir, nil where there is none.
+func readMarker(dir string) (*marker, error) {
 	text, err := datadir.ReadRepairMarker(dir)
 	if err != nil || text == nil {
 		return nil, err
@@ -49,8 +49,8 @@ func noted(dir string) (*marker, error) {
 	if err := json.Unmarshal(text, n); err != nil {
 		return nil, fmt.Errorf("read the row repair record: %w", err)
 	}
-	if n.Version != noteVersion && n.Version != notePassed {
-		return nil, fmt.Errorf("the row repair record has version %d, but this release reads version %d", n.Version, noteVersion)
+	if n.Version != markerVersion && n.Version != markerVersionSkipped {
+		return nil, fmt.Errorf("the row repair record has version %d, but this release reads version %d", n.Version, markerVersion)
 	}
 	if n.Scan {
 		n.Scan, n.Tables = false, nil
@@ -59,7 +59,7 @@ func noted(dir string) (*marker, error) {
 }
 
 func (n *marker) save(dir string) error {
-	n.Version = noteVersion
+	n.Version = markerVersion
 	text, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -73,14 +73,14 @@ type Unverified struct {
 	Traced []model.TrackedTable
 	Tables []model.TableName // that have these rows now, or may have, by whoever has asked the server
 	At     state.Stamp       // a comparison that began before that proves nothing
-	note   marker
+	marker marker
 	dir    string
 }
 
 // LoadUnverified are the unproven tables of a datadir, nil for none.
 func LoadUnverified(dir string) (*Unverified, error) {
-	n, err := noted(dir)
-	if err != nil || n == nil || n.Version == notePassed {
+	n, err := readMarker(dir)
+	if err != nil || n == nil || n.Version == markerVersionSkipped {
 		return nil, err
 	}
 	if n.At.IsZero() {
@@ -92,17 +92,17 @@ func LoadUnverified(dir string) (*Unverified, error) {
 			return nil, err
 		}
 	}
-	return &Unverified{Traced: n.Tables, At: n.At, note: *n, dir: dir}, nil
+	return &Unverified{Traced: n.Tables, At: n.At, marker: *n, dir: dir}, nil
 }
 
-// errAnew means that rows were repaired once more meanwhile.
-var errAnew = errors.New("another row repair ran in the meantime")
+// errRepairedAgain means that rows were repaired once more meanwhile.
+var errRepairedAgain = errors.New("another row repair ran in the meantime")
 
 // MarkCompared forgets the tables: what differs of them is known elsewhere.
 func (u *Unverified) MarkCompared() error {
-	now, err := noted(u.dir)
-	if err == nil && (now == nil || now.Rebuild != u.note.Rebuild || !slices.Equal(namesOf(now.Tables), namesOf(u.Traced))) {
-		err = errAnew
+	now, err := readMarker(u.dir)
+	if err == nil && (now == nil || now.Rebuild != u.marker.Rebuild || !slices.Equal(namesOf(now.Tables), namesOf(u.Traced))) {
+		err = errRepairedAgain
 	}
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (u *Unverified) MarkCompared() error {
 
 // MarkUnverified has tables compared whose rows are in doubt for another reason.
 func MarkUnverified(dir string, tables []model.TrackedTable) error {
-	n, err := noted(dir)
+	n, err := readMarker(dir)
 	if err != nil {
 		return err
 	}
@@ -137,11 +137,11 @@ func (n *marker) add(tables []model.TrackedTable) {
 // a repair were not compared yet. An older release may have left rows out, and a note that
 // cannot be read may say that.
 func DataCondition(dir string) *state.Condition {
-	n, err := noted(dir)
+	n, err := readMarker(dir)
 	switch {
 	case err == nil && n == nil:
 		return nil
-	case err != nil || n.Version == notePassed:
+	case err != nil || n.Version == markerVersionSkipped:
 		d := &state.Condition{ID: state.RepairUnfinished, Path: filepath.Join(dir, datadir.RepairMarkerName)}
 		if err != nil {
 			d.Quoted = "cannot determine which rows were repaired: " + err.Error()
@@ -165,9 +165,9 @@ func namesOf[T fmt.Stringer](tables []T) (out []string) {
 // RestoreSuperReadOnly undoes what a repair that died may have left set. A server that does not answer
 // has lost it by its end.
 func RestoreSuperReadOnly(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) {
-	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
-	left, err := noted(dir)
+	left, err := readMarker(dir)
 	if err == nil && left != nil && left.SuperReadOnly {
 		err = server.RestoreSuperReadOnly(ctx)
 	}

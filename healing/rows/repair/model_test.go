@@ -22,10 +22,10 @@ import (
 // rows of the model have values that are unique.
 type rows = comparetest.Rows
 
-// change is what a transaction does to one row; zero: there is none before, or after.
+// change is what a transaction does to one row. A zero key means that there is no row before, or after.
 type change struct{ fromKey, from, toKey, to int }
 
-// fakeCluster is a primary that writes on, and its replica.
+// fakeCluster is a primary that keeps writing, and its replica.
 type fakeCluster struct {
 	mysqld.Repairer
 	r       *rand.Rand
@@ -44,7 +44,7 @@ type fakeCluster struct {
 
 var errRow = errors.New("a row is missing, or there already")
 
-// write has the primary do some transactions.
+// write commits n transactions on the primary.
 func (m *fakeCluster) write(n int) {
 	for range n {
 		key, value := 1+m.r.IntN(60), len(m.log)+1000
@@ -62,12 +62,12 @@ func (m *fakeCluster) write(n int) {
 			}
 		}
 		m.log = append(m.log, c)
-		_ = c.on(m.there)
+		_ = c.applyTo(m.there)
 	}
 }
 
-// inWay are the rows that have what is unique in the new one.
-func (c change) inWay(t rows) (keys []int) {
+// conflictingKeys returns the rows that have a unique value of the new row.
+func (c change) conflictingKeys(t rows) (keys []int) {
 	for key, value := range t {
 		if c.toKey != 0 && key != c.fromKey && (key == c.toKey || value == c.to) {
 			keys = append(keys, key)
@@ -76,9 +76,9 @@ func (c change) inWay(t rows) (keys []int) {
 	return keys
 }
 
-// on applies a change, strictly.
-func (c change) on(t rows) error {
-	if _, is := t[c.fromKey]; c.fromKey != 0 && !is || len(c.inWay(t)) > 0 {
+// applyTo applies the change in strict mode.
+func (c change) applyTo(t rows) error {
+	if _, is := t[c.fromKey]; c.fromKey != 0 && !is || len(c.conflictingKeys(t)) > 0 {
 		return errRow
 	}
 	delete(t, c.fromKey)
@@ -90,19 +90,19 @@ func (c change) on(t rows) error {
 
 func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.Duration) error {
 	for _, until, _ := gtidset.Cut(position); m.applied < int(until); m.applied++ {
-		if err := m.log[m.applied].on(m.here); err != nil {
+		if err := m.log[m.applied].applyTo(m.here); err != nil {
 			return &mysql.ApplierError{Reason: err.Error()}
 		}
 	}
 	return nil
 }
 
-// RestoreRows: the row before the change is there, and what the row after it has is nowhere else.
+// RestoreRows ensures that the change's old row exists, and that no other row has the new row's unique values.
 func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.RestoredRows, string) error) (done mysql.RestoredRows, err error) {
 	if m.started && m.r.IntN(4) == 0 {
 		return done, mysql.ErrPosition
 	}
-	if m.applied == len(m.log) || m.log[m.applied].on(maps.Clone(m.here)) == nil {
+	if m.applied == len(m.log) || m.log[m.applied].applyTo(maps.Clone(m.here)) == nil {
 		return done, mysql.ErrApplierRunning
 	}
 	c := m.log[m.applied]
@@ -118,12 +118,12 @@ func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.Re
 		delete(m.here, key)
 		m.kept[change{fromKey: key, from: value}] = true
 		if done.Removed++; key != c.fromKey && key != c.toKey {
-			done.Displaced = append(done.Displaced, m.alone(key))
+			done.Displaced = append(done.Displaced, m.singleRowRange(key))
 		}
 	}
 	switch {
 	case missing && m.partly:
-		done.Missing = []model.TableRange{m.alone(c.fromKey)}
+		done.Missing = []model.TableRange{m.singleRowRange(c.fromKey)}
 	case missing:
 		m.here[c.fromKey] = c.from
 		done.Added++
@@ -131,8 +131,8 @@ func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.Re
 	return done, record(done, "x")
 }
 
-// alone is the range that ends with a key, and holds none of the other rows here.
-func (m *fakeCluster) alone(key int) model.TableRange {
+// singleRowRange returns the range that ends with key and contains no other local row.
+func (m *fakeCluster) singleRowRange(key int) model.TableRange {
 	w := model.TableRange{TableName: theTable, SingleChunk: true, Upto: model.Key{strconv.Itoa(key)}}
 	if before := m.here.In(nil, model.Key{strconv.Itoa(key - 1)}); len(before) > 0 {
 		w.After = model.Key{strconv.Itoa(before[len(before)-1])}
@@ -147,7 +147,7 @@ func (m *fakeCluster) InsertMissingRows(_ context.Context, want []model.Chunk, r
 		}
 		row := c.Data[len(c.Data)-1]
 		key, value := comparetest.Row(row)
-		if change := (change{toKey: key, to: value}); change.on(m.here) != nil {
+		if change := (change{toKey: key, to: value}); change.applyTo(m.here) != nil {
 			return done, errRow
 		}
 		done.Added++
@@ -163,7 +163,7 @@ func (m *fakeCluster) AccessState(context.Context) (mysql.AccessState, error) {
 	return mysql.AccessState{ReadOnly: true, SuperReadOnly: true}, nil
 }
 
-// Observe is a look while the applier runs.
+// Observe reports a running applier.
 func (m *fakeCluster) Observe(ctx context.Context) state.Observation {
 	m.write(m.r.IntN(3))
 	_ = m.ApplyUntil(ctx, "", modeltest.Position(len(m.log)), 0)
@@ -174,8 +174,8 @@ func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([
 	return comparetest.Tables{theTable: m.here}.Sums(chunks), nil
 }
 
-// ask is answered by the primary, in chunks of a few rows, which writes on meanwhile.
-func (m *fakeCluster) ask(_ context.Context, order model.ChecksumRequest) (model.Checksums, error) {
+// queryPrimary answers in chunks of a few rows, while the primary keeps writing.
+func (m *fakeCluster) queryPrimary(_ context.Context, order model.ChecksumRequest) (model.Checksums, error) {
 	m.write(m.r.IntN(6))
 	out := model.Checksums{Position: modeltest.Position(len(m.log))}
 	if m.r.IntN(5) == 0 && m.late != len(m.log) { // as on MySQL: the last transaction is in the snapshot, and comes into the set a moment later
@@ -217,6 +217,6 @@ func (m *fakeCluster) RepairRows(_ context.Context, _ string, want []model.Chunk
 }
 
 func (m *fakeCluster) compare(o compare.Options) *compare.Comparison {
-	o.QueryPrimary, o.Lags = m.ask, func() map[string]float64 { return nil }
+	o.QueryPrimary, o.Lags = m.queryPrimary, func() map[string]float64 { return nil }
 	return compare.New(o)
 }

@@ -26,12 +26,12 @@ const (
 // How much of the logs behind a failed transaction is looked into, in bytes of rows: little
 // at first, since it may have been the only one.
 const (
-	aheadFirst = 128 << 10
-	aheadMost  = 64 << 20
+	initialLookahead = 128 << 10
+	maxLookahead     = 64 << 20
 )
 
-// maxNamed is how many tables history names.
-const maxNamed = 20
+// maxNamedTables is how many tables history names.
+const maxNamedTables = 20
 
 // Options is what a Repair needs.
 type Options struct {
@@ -62,59 +62,59 @@ type Options struct {
 
 // Repair is one repair of this node's rows.
 type Repair struct {
-	o       Options
-	note    *marker
-	touched []model.TableName
-	c       *compare.Comparison
-	out     model.RepairSummary
-	bytes   int64 // of rows that the primary sent
+	opts       Options
+	marker     *marker
+	touched    []model.TableName
+	comparison *compare.Comparison
+	summary    model.RepairSummary
+	bytes      int64 // of rows that the primary sent
 
 	stops int
-	// inTheWay is why some ranges stay as they are.
-	inTheWay error
+	// conflict is why some ranges stay as they are.
+	conflict error
 }
 
 // New prepares a repair.
 func New(o Options) *Repair {
-	r := &Repair{o: o, note: &marker{Rebuild: o.Rebuild, Since: o.Since}}
-	r.c = o.Compare(compare.Options{Mode: "repair", SyncTo: r.follow, Checksums: o.Server.ChecksumChunks, Timeout: o.StallTimeout,
+	r := &Repair{opts: o, marker: &marker{Rebuild: o.Rebuild, Since: o.Since}}
+	r.comparison = o.Compare(compare.Options{Mode: "repair", SyncTo: r.applyUntil, Checksums: o.Server.ChecksumChunks, Timeout: o.StallTimeout,
 		Lags: func() map[string]float64 { return nil }}) // a few ranges spare nobody
 	return r
 }
 
 // Progress is what was repaired, and how many bytes of rows were sent, so far.
 func (r *Repair) Progress() (model.RepairSummary, int64) {
-	r.out.Tables = namesOf(r.touched[:min(len(r.touched), maxNamed)])
-	return r.out, r.bytes
+	r.summary.Tables = namesOf(r.touched[:min(len(r.touched), maxNamedTables)])
+	return r.summary, r.bytes
 }
 
 // Run has the replica get over all that it stops at, and replicate. Wherever it ends, the
 // replica has lost nothing but rows that stand in the file. Rows that no transaction has met
 // are left as they are: what of them differs is for the comparison to say.
 func (r *Repair) Run(ctx context.Context) error {
-	if err := r.begin(ctx); err != nil {
+	if err := r.writeMarker(ctx); err != nil {
 		return err
 	}
 	for range maxTries {
-		doubtful, err := r.serve(ctx)
+		doubtful, err := r.fixUntilReplicating(ctx)
 		if err != nil || len(doubtful) == 0 {
 			return err
 		}
-		if err := r.complete(ctx, doubtful); err != nil {
+		if err := r.replaceUncertainRows(ctx, doubtful); err != nil {
 			return err
 		}
 	}
-	_, err := r.serve(ctx)
+	_, err := r.fixUntilReplicating(ctx)
 	return err
 }
 
-// complete gives rows that the log has in part, or that were removed for what is unique in
+// replaceUncertainRows gives rows that the log has in part, or that were removed for what is unique in
 // another one, the primary's values as of one position. What does not come of it, the
 // comparison finds.
-func (r *Repair) complete(ctx context.Context, ranges []model.TableRange) error {
+func (r *Repair) replaceUncertainRows(ctx context.Context, ranges []model.TableRange) error {
 	var err error
-	if r.o.BeforePause != nil {
-		err = r.o.BeforePause(ctx)
+	if r.opts.BeforePause != nil {
+		err = r.opts.BeforePause(ctx)
 	}
 	if err == nil {
 		err = r.replaceAndHalt(ctx, ranges)
@@ -124,34 +124,34 @@ func (r *Repair) complete(ctx context.Context, ranges []model.TableRange) error 
 		if ctx.Err() != nil {
 			return err
 		}
-		r.o.Logger.Info("leaving the remaining rows to the scan", "reason", err)
+		r.opts.Logger.Info("leaving the remaining rows to the scan", "reason", err)
 	}
 	return nil
 }
 
-// begin notes what must be undone if this process dies.
-func (r *Repair) begin(ctx context.Context) error {
-	left, err := noted(r.o.StagingArea.Live.Path)
+// writeMarker notes what must be undone if this process dies.
+func (r *Repair) writeMarker(ctx context.Context) error {
+	left, err := readMarker(r.opts.StagingArea.Live.Path)
 	if err != nil {
 		return err
 	}
-	if left != nil && left.Version == notePassed {
+	if left != nil && left.Version == markerVersionSkipped {
 		return errors.New("a row repair by an older release skipped rows")
 	}
 	if left != nil {
-		r.note.Tables = left.Tables
+		r.marker.Tables = left.Tables
 	}
-	open, err := r.o.Server.AccessState(ctx)
+	open, err := r.opts.Server.AccessState(ctx)
 	if err != nil {
 		return err
 	}
-	r.note.SuperReadOnly, r.note.At = open.SuperReadOnly || left != nil && left.SuperReadOnly, state.StampOf(time.Now())
-	return r.note.save(r.o.StagingArea.Live.Path)
+	r.marker.SuperReadOnly, r.marker.At = open.SuperReadOnly || left != nil && left.SuperReadOnly, state.StampOf(time.Now())
+	return r.marker.save(r.opts.StagingArea.Live.Path)
 }
 
-// doubt adds tables to those that are to be compared.
-func (r *Repair) doubt(ctx context.Context, tables []model.TableName) error {
-	traced, err := r.o.Server.TrackTables(ctx, tables)
+// markUnverified adds tables to those that are to be compared.
+func (r *Repair) markUnverified(ctx context.Context, tables []model.TableName) error {
+	traced, err := r.opts.Server.TrackTables(ctx, tables)
 	if err != nil {
 		return err
 	}
@@ -160,16 +160,16 @@ func (r *Repair) doubt(ctx context.Context, tables []model.TableName) error {
 			r.touched = append(r.touched, t)
 		}
 	}
-	r.note.add(traced)
-	return r.note.save(r.o.StagingArea.Live.Path)
+	r.marker.add(traced)
+	return r.marker.save(r.opts.StagingArea.Live.Path)
 }
 
-// serve has replication go on, past one stop after the other, and returns which rows may
+// fixUntilReplicating has replication go on, past one stop after the other, and returns which rows may
 // be others than the primary's all the same.
-func (r *Repair) serve(ctx context.Context) (doubtful []model.TableRange, err error) {
+func (r *Repair) fixUntilReplicating(ctx context.Context) (doubtful []model.TableRange, err error) {
 	for last := ""; ; {
-		if r.o.MayFix != nil {
-			if err := r.o.MayFix(ctx); err != nil {
+		if r.opts.MayFix != nil {
+			if err := r.opts.MayFix(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -184,14 +184,14 @@ func (r *Repair) serve(ctx context.Context) (doubtful []model.TableRange, err er
 			if last, r.stops = done.GTID, r.stops+1; r.stops > maxStops {
 				return nil, fmt.Errorf("the SQL thread stopped more than %d times", maxStops)
 			}
-			r.out.Removed, r.out.Added = r.out.Removed+done.Removed, r.out.Added+done.Added
-			if err := r.fetch(ctx, done.Missing); err != nil {
+			r.summary.Removed, r.summary.Added = r.summary.Removed+done.Removed, r.summary.Added+done.Added
+			if err := r.insertFromPrimary(ctx, done.Missing); err != nil {
 				return nil, err
 			}
 			doubtful = append(doubtful, slices.Concat(done.Displaced, done.Missing)...)
 		}
-		r.o.Failpoint("repair.restored")
-		err = r.o.ResumeReplication(ctx)
+		r.opts.Failpoint("repair.restored")
+		err = r.opts.ResumeReplication(ctx)
 		if _, failed := errors.AsType[*mysql.ApplierError](err); !failed {
 			return doubtful, err
 		}
@@ -202,40 +202,40 @@ func (r *Repair) serve(ctx context.Context) (doubtful []model.TableRange, err er
 // also be on a row that is only looked into ahead.
 func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 	record := func(done mysql.RestoredRows, text string) error {
-		return errors.Join(r.doubt(ctx, done.Tables), r.keep(done.RepairCounts, text))
+		return errors.Join(r.markUnverified(ctx, done.Tables), r.saveOldRows(done.RepairCounts, text))
 	}
-	ahead := min(aheadFirst<<min(4*r.stops, 20), aheadMost)
-	if r.o.MayFix != nil {
+	ahead := min(initialLookahead<<min(4*r.stops, 20), maxLookahead)
+	if r.opts.MayFix != nil {
 		ahead = 0
 	}
 	for began := time.Now(); ; ahead = 0 {
-		done, err := r.o.Server.RestoreRows(ctx, ahead, record)
-		if !mysql.IsTransient(err) || time.Since(began) > r.o.StallTimeout {
+		done, err := r.opts.Server.RestoreRows(ctx, ahead, record)
+		if !mysql.IsTransient(err) || time.Since(began) > r.opts.StallTimeout {
 			return done, err
 		}
-		r.o.Logger.Info("cannot restore rows yet; will retry", "reason", err)
+		r.opts.Logger.Info("cannot restore rows yet; will retry", "reason", err)
 		if err := retry.Wait(ctx, time.Second); err != nil {
 			return done, err
 		}
 	}
 }
 
-// fetch writes rows that the log does not have in full as the primary has them now: they
+// insertFromPrimary writes rows that the log does not have in full as the primary has them now: they
 // are the same once the replica is there, and are compared then.
-func (r *Repair) fetch(ctx context.Context, wanted []model.TableRange) error {
+func (r *Repair) insertFromPrimary(ctx context.Context, wanted []model.TableRange) error {
 	for len(wanted) > 0 {
-		batch, err := r.c.Fetch(ctx, wanted)
+		batch, err := r.comparison.Fetch(ctx, wanted)
 		if err != nil {
 			return err
 		}
 		if batch.RangesDone == 0 || batch.RangesDone > len(wanted) {
 			return errors.New("the primary did not return the rows that have only partial images in the log")
 		}
-		done, err := r.o.Server.InsertMissingRows(ctx, batch.Chunks, r.keep)
+		done, err := r.opts.Server.InsertMissingRows(ctx, batch.Chunks, r.saveOldRows)
 		if err != nil {
 			return err
 		}
-		r.out.Added += done.Added
+		r.summary.Added += done.Added
 		wanted = wanted[batch.RangesDone:]
 	}
 	return nil

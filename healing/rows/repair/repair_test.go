@@ -24,12 +24,12 @@ import (
 
 var theTable = model.TableName{Schema: "s", Table: "t"}
 
-// broken is a replica that differs in some rows, and has stopped at one of them.
-func broken(seed uint64) *fakeCluster {
+// newBrokenReplica returns a replica that differs in some rows, and has stopped at one of them.
+func newBrokenReplica(seed uint64) *fakeCluster {
 	m := &fakeCluster{r: rand.New(rand.NewPCG(seed, 0)), there: rows{}, here: rows{}, kept: map[change]bool{}}
 	m.write(100)
 	for _, c := range m.log {
-		_ = c.on(m.here)
+		_ = c.applyTo(m.here)
 	}
 	m.applied = len(m.log)
 	for range 1 + m.r.IntN(10) {
@@ -79,7 +79,7 @@ func (m *fakeCluster) options(place datadir.StagingArea, most int) Options {
 	}
 }
 
-func place(t *testing.T) string {
+func tempDatadir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "mysql")
 	if err := os.MkdirAll(filepath.Join(dir, "mysql"), 0o750); err != nil {
@@ -88,28 +88,28 @@ func place(t *testing.T) string {
 	return dir
 }
 
-// TestRepairTouchesWhatFails: whatever rows differ, and whatever is written meanwhile, a replica
-// goes on without an error in the end. Rows that no transaction has met are as they were, and
-// what went for one is in the file.
-func TestRepairTouchesWhatFails(t *testing.T) { touchesWhatFails(t, 60, func(*fakeCluster) {}) }
+// TestRepairChangesOnlyRowsThatTransactionsNeed checks that the replica ends up replicating, whatever rows differ and
+// whatever is written meanwhile. Other rows stay as they are, and replaced ones are saved.
+func TestRepairChangesOnlyRowsThatTransactionsNeed(t *testing.T) {
+	checkOnlyNeededRowsChange(t, 60, func(*fakeCluster) {})
+}
 
-// TestRepairOfLargeRows: they are sent one by one where an answer holds no more.
+// TestRepairOfLargeRows checks that rows are sent one by one if a response holds no more.
 func TestRepairOfLargeRows(t *testing.T) {
-	touchesWhatFails(t, 20, func(m *fakeCluster) { m.large = true })
+	checkOnlyNeededRowsChange(t, 20, func(m *fakeCluster) { m.large = true })
 }
 
-// TestStartedMeanwhile: an operator's START REPLICA costs no copy.
-func TestStartedMeanwhile(t *testing.T) {
-	touchesWhatFails(t, 20, func(m *fakeCluster) { m.started = true })
+func TestStartReplicaDuringRepairCausesNoClone(t *testing.T) {
+	checkOnlyNeededRowsChange(t, 20, func(m *fakeCluster) { m.started = true })
 }
 
-func touchesWhatFails(t *testing.T, times int, with func(*fakeCluster)) {
-	dir := place(t)
+func checkOnlyNeededRowsChange(t *testing.T, times int, with func(*fakeCluster)) {
+	dir := tempDatadir(t)
 	seed, _ := strconv.ParseUint(os.Getenv("RESILVER_SEED"), 10, 64)
 	ended, stayed := 0, 0
 	for n := range uint64(times) {
 		synctest.Test(t, func(t *testing.T) {
-			m := broken(seed*1000 + n)
+			m := newBrokenReplica(seed*1000 + n)
 			with(m)
 			had := maps.Clone(m.here)
 			changed := 0
@@ -127,7 +127,7 @@ func touchesWhatFails(t *testing.T, times int, with func(*fakeCluster)) {
 			}
 			for key, value := range had {
 				switch now := m.here[key]; {
-				case m.met(key, value):
+				case m.touched(key, value):
 					if value < 1000 && now != value && !m.kept[change{fromKey: key, from: value}] && !m.overwritten(key) {
 						t.Fatalf("seed %d, %d: the row %d=%d is gone, and in no file", seed, n, key, value)
 					}
@@ -151,24 +151,22 @@ func touchesWhatFails(t *testing.T, times int, with func(*fakeCluster)) {
 	}
 }
 
-// overwritten says that the primary has changed or removed the row of that key since, which
-// any replica applies.
+// overwritten reports whether the primary has since changed or deleted the row.
 func (m *fakeCluster) overwritten(key int) bool {
 	return slices.ContainsFunc(m.log[100:], func(c change) bool { return c.fromKey == key })
 }
 
-// met says that a transaction since has to do with a row, by its key or by what is unique in it.
-func (m *fakeCluster) met(key, value int) bool {
+// touched reports whether a later transaction involves the row, by its key or a unique value.
+func (m *fakeCluster) touched(key, value int) bool {
 	return slices.ContainsFunc(m.log[100:], func(c change) bool {
 		return key == c.fromKey || key == c.toKey || value == c.from || value == c.to
 	})
 }
 
-// TestTooMuchDiffers: then no more is replaced, and a copy follows.
-func TestTooMuchDiffers(t *testing.T) {
-	dir := place(t)
+func TestRepairStopsAtMaxRows(t *testing.T) {
+	dir := tempDatadir(t)
 	synctest.Test(t, func(t *testing.T) {
-		m := broken(1)
+		m := newBrokenReplica(1)
 		clear(m.here)
 		r, err := m.repair(t, dir, 3)
 		if done, _ := r.Progress(); err == nil || !strings.Contains(err.Error(), "repair.max_rows") || done.Removed+done.Added > 4 {
@@ -177,10 +175,9 @@ func TestTooMuchDiffers(t *testing.T) {
 	})
 }
 
-// TestOlderNotes: what an older release has left out is copied. What cannot be read is no
-// reason to trust the data.
-func TestOlderNotes(t *testing.T) {
-	dir := place(t)
+// TestOldOrUnreadableMarkerRequiresClone covers the marker of a release that skipped rows.
+func TestOldOrUnreadableMarkerRequiresClone(t *testing.T) {
+	dir := tempDatadir(t)
 	for _, text := range []string{`{"version":1,"rebuild":"r","tables":[{"schema":"s","table":"t"}],"made":["x"],"passing":false}`, "{", `{"version":9}`} {
 		if err := datadir.WriteRepairMarker(dir, []byte(text)); err != nil {
 			t.Fatal(err)
@@ -190,16 +187,15 @@ func TestOlderNotes(t *testing.T) {
 			t.Errorf("%s: %+v", text, d)
 		}
 		synctest.Test(t, func(t *testing.T) {
-			if _, err := broken(1).repair(t, dir, 1000); err == nil {
+			if _, err := newBrokenReplica(1).repair(t, dir, 1000); err == nil {
 				t.Errorf("%s: it is repaired", text)
 			}
 		})
 	}
 }
 
-// TestBrokenAnswers: a primary that says nothing of a table, or sends another range than it
-// was asked for, has no row changed here.
-func TestBrokenAnswers(t *testing.T) {
+// TestInvalidResponseChangesNoRow lets the primary omit a table, or send a range that was not requested.
+func TestInvalidResponseChangesNoRow(t *testing.T) {
 	silent := func(order model.ChecksumRequest, as model.Checksums) model.Checksums {
 		as.RangesDone = len(order.Ranges)
 		return as
@@ -211,9 +207,9 @@ func TestBrokenAnswers(t *testing.T) {
 		return silent(order, as)
 	}
 	for name, answers := range map[string]func(model.ChecksumRequest, model.Checksums) model.Checksums{"silent": silent, "stray": stray} {
-		dir := place(t)
+		dir := tempDatadir(t)
 		synctest.Test(t, func(t *testing.T) {
-			m := broken(2)
+			m := newBrokenReplica(2)
 			m.answers = answers
 			place, err := datadir.StagingAreaFor(dir, "")
 			if err != nil {
@@ -227,10 +223,9 @@ func TestBrokenAnswers(t *testing.T) {
 	}
 }
 
-// TestNewerNoteStays: a repair that comes and goes while the tables of an earlier one are
-// compared has others to be compared.
-func TestNewerNoteStays(t *testing.T) {
-	dir := place(t)
+// TestNewerMarkerIsKept runs a second repair while the tables of the first are compared.
+func TestNewerMarkerIsKept(t *testing.T) {
+	dir := tempDatadir(t)
 	first := marker{Rebuild: "r1", Tables: []model.TrackedTable{{TableName: theTable}}}
 	if err := first.save(dir); err != nil {
 		t.Fatal(err)
@@ -254,9 +249,8 @@ func TestNewerNoteStays(t *testing.T) {
 	}
 }
 
-// TestNotesOfAReleaseBefore: what it found to differ is compared again.
-func TestNotesOfAReleaseBefore(t *testing.T) {
-	dir := place(t)
+func TestEarlierReleasesMarkerIsVerified(t *testing.T) {
+	dir := tempDatadir(t)
 	text := `{"version":2,"rebuild":"r","since":"2026-12-01T00:00:00.000Z","tables":[{"schema":"s","table":"t"}],"differ":[{"schema":"s","table":"t","after":null,"single":true,"upto":["7"],"random":false}],"super_read_only":true}`
 	if err := datadir.WriteRepairMarker(dir, []byte(text)); err != nil {
 		t.Fatal(err)
@@ -267,27 +261,26 @@ func TestNotesOfAReleaseBefore(t *testing.T) {
 	}
 }
 
-// turns is a server on which a row is in the way of one in another range until it is removed.
-type turns struct {
+// conflictingServer has a row that blocks a row in another range until it is removed.
+type conflictingServer struct {
 	*fakeCluster
 	calls int
 }
 
-func (t *turns) RepairRows(context.Context, string, []model.Chunk, mysql.ExtraRowPolicy, func(mysql.RepairCounts, string) error) (mysql.RepairCounts, error) {
+func (t *conflictingServer) RepairRows(context.Context, string, []model.Chunk, mysql.ExtraRowPolicy, func(mysql.RepairCounts, string) error) (mysql.RepairCounts, error) {
 	t.calls++
 	return map[int]mysql.RepairCounts{1: {Removed: 1}, 2: {Added: 1}}[t.calls], nil
 }
 
-// TestReplaceInTurns: ranges are asked for again until nothing changes any more.
-func TestReplaceInTurns(t *testing.T) {
-	place, err := datadir.StagingAreaFor(place(t), "")
+func TestReplaceRepeatsUntilNothingChanges(t *testing.T) {
+	place, err := datadir.StagingAreaFor(tempDatadir(t), "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		m := broken(3)
+		m := newBrokenReplica(3)
 		m.here, m.applied = maps.Clone(m.there), len(m.log)
-		o, server := m.options(place, 1000), &turns{fakeCluster: m}
+		o, server := m.options(place, 1000), &conflictingServer{fakeCluster: m}
 		o.Server, o.ExtraRows = server, mysql.RemoveExtra
 		if done, err := Replace(t.Context(), o, []model.TableRange{{TableName: theTable, SingleChunk: true}}); err != nil || done.Removed != 1 || done.Added != 1 || server.calls != 3 {
 			t.Errorf("%+v, %v, after %d calls", done, err, server.calls)

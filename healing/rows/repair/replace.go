@@ -11,18 +11,18 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// maxParted is how often ranges are parted into single rows: others may be written to them
+// maxSplits is how often ranges are parted into single rows: others may be written to them
 // before they are sent.
-const maxParted = 3
+const maxSplits = 3
 
 // replace gives ranges the primary's rows: one by one where they are so large that an
 // answer does not hold those of a range.
 func (r *Repair) replace(ctx context.Context, ranges []model.TableRange) error {
 	for left, parted := ranges, 0; len(left) > 0; {
-		batch, err := r.c.Fetch(ctx, left)
-		if errors.Is(err, model.ErrChunkTooLarge) && parted < maxParted {
+		batch, err := r.comparison.Fetch(ctx, left)
+		if errors.Is(err, model.ErrChunkTooLarge) && parted < maxSplits {
 			parted++
-			if left, err = r.parts(ctx, left); err == nil {
+			if left, err = r.splitIntoRows(ctx, left); err == nil {
 				continue
 			}
 		}
@@ -44,55 +44,55 @@ func (r *Repair) replace(ctx context.Context, ranges []model.TableRange) error {
 		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
 			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
 		}
-		if err := r.follow(ctx, batch.Position); err != nil {
+		if err := r.applyUntil(ctx, batch.Position); err != nil {
 			return err
 		}
-		r.o.Failpoint("repair.mending")
-		done, err := r.o.Server.RepairRows(ctx, batch.Position, batch.Chunks, r.o.ExtraRows, r.keep)
+		r.opts.Failpoint("repair.mending")
+		done, err := r.opts.Server.RepairRows(ctx, batch.Position, batch.Chunks, r.opts.ExtraRows, r.saveOldRows)
 		if errors.Is(err, mysql.ErrExtraRowConflict) {
-			r.inTheWay, err = err, nil
+			r.conflict, err = err, nil
 		}
 		if err != nil {
 			return err
 		}
-		r.o.Failpoint("repair.mended")
-		r.out.Removed, r.out.Added = r.out.Removed+done.Removed, r.out.Added+done.Added
+		r.opts.Failpoint("repair.mended")
+		r.summary.Removed, r.summary.Added = r.summary.Removed+done.Removed, r.summary.Added+done.Added
 		left, parted = left[batch.RangesDone:], 0
 	}
 	return nil
 }
 
-// parts returns the single rows of ranges that differ.
-func (r *Repair) parts(ctx context.Context, ranges []model.TableRange) ([]model.TableRange, error) {
-	found, _, err := r.c.CompareInChunks(ctx, ranges, 1)
-	if err == nil && len(found) > r.o.MaxRows {
-		err = r.tooMuch()
+// splitIntoRows returns the single rows of ranges that differ.
+func (r *Repair) splitIntoRows(ctx context.Context, ranges []model.TableRange) ([]model.TableRange, error) {
+	found, _, err := r.comparison.CompareInChunks(ctx, ranges, 1)
+	if err == nil && len(found) > r.opts.MaxRows {
+		err = r.errTooManyRows()
 	}
 	return compare.Ranges(found), err
 }
 
-func (r *Repair) tooMuch() error {
-	return fmt.Errorf("more than %d rows differ (repair.max_rows)", r.o.MaxRows)
+func (r *Repair) errTooManyRows() error {
+	return fmt.Errorf("more than %d rows differ (repair.max_rows)", r.opts.MaxRows)
 }
 
-// follow has the replica stand at a position.
-func (r *Repair) follow(ctx context.Context, position string) error {
-	return r.o.ApplyUntil(ctx, r.o.Channel, position, r.o.StallTimeout)
+// applyUntil has the replica stand at a position.
+func (r *Repair) applyUntil(ctx context.Context, position string) error {
+	return r.opts.ApplyUntil(ctx, r.opts.Channel, position, r.opts.StallTimeout)
 }
 
-// keep writes down what is about to be replaced, where that is not too much.
-func (r *Repair) keep(rows mysql.RepairCounts, text string) error {
-	if max(r.out.Removed+rows.Removed, r.out.Added+rows.Added) > r.o.MaxRows {
-		return r.tooMuch()
+// saveOldRows writes down what is about to be replaced, where that is not too much.
+func (r *Repair) saveOldRows(rows mysql.RepairCounts, text string) error {
+	if max(r.summary.Removed+rows.Removed, r.summary.Added+rows.Added) > r.opts.MaxRows {
+		return r.errTooManyRows()
 	}
 	if text == "" {
 		return nil
 	}
-	f, err := r.o.StagingArea.OpenReplacedRows(r.o.Rebuild)
+	f, err := r.opts.StagingArea.OpenReplacedRows(r.opts.Rebuild)
 	if err != nil {
 		return err
 	}
-	r.out.File = f.Name()
+	r.summary.File = f.Name()
 	if st, failed := f.Stat(); failed == nil && st.Size() == 0 {
 		text = mysql.RepairLogHeader + text
 	}

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// maxEscapes is how often a replica may be ahead of the primary's answer: at first it always is.
-const maxEscapes = 5
+// maxReplaceAttempts is how often a replica may be ahead of the primary's answer: at first it always is.
+const maxReplaceAttempts = 5
 
 // Replace gives ranges of a replica that serves the primary's rows, as of one position, in one
 // transaction for each answer of the primary. It stops the SQL thread briefly. Call [CleanUp] afterwards,
@@ -24,48 +24,48 @@ func Replace(ctx context.Context, o Options, ranges []model.TableRange) (model.R
 			r.touched = append(r.touched, w.TableName)
 		}
 	}
-	left, err := noted(dir)
-	if err == nil && left != nil && left.Version == notePassed {
+	left, err := readMarker(dir)
+	if err == nil && left != nil && left.Version == markerVersionSkipped {
 		err = errors.New("a row repair by an older release skipped rows")
 	}
 	if err != nil {
-		return r.out, err
+		return r.summary, err
 	}
 	open, err := o.Server.AccessState(ctx)
 	if err != nil {
-		return r.out, err
+		return r.summary, err
 	}
 	if left != nil { // with tables of a repair that are not compared yet
-		r.note = left
+		r.marker = left
 	}
-	r.note.SuperReadOnly = r.note.SuperReadOnly || open.SuperReadOnly
-	if err := r.note.save(dir); err != nil {
-		return r.out, err
+	r.marker.SuperReadOnly = r.marker.SuperReadOnly || open.SuperReadOnly
+	if err := r.marker.save(dir); err != nil {
+		return r.summary, err
 	}
-	for left := ranges; len(left) > 0 && err == nil; left = left[min(atOnce, len(left)):] {
-		err = r.some(ctx, left[:min(atOnce, len(left))])
+	for left := ranges; len(left) > 0 && err == nil; left = left[min(rangesPerPause, len(left)):] {
+		err = r.replaceAndResume(ctx, left[:min(rangesPerPause, len(left))])
 	}
 	done, _ := r.Progress()
-	return done, errors.Join(err, r.inTheWay)
+	return done, errors.Join(err, r.conflict)
 }
 
-// atOnce is how many ranges are replaced while the applier stands.
-const atOnce = 200
+// rangesPerPause is how many ranges are replaced while the applier stands.
+const rangesPerPause = 200
 
-// some replaces ranges, and has the applier go on.
-func (r *Repair) some(ctx context.Context, ranges []model.TableRange) error {
-	return errors.Join(r.replaceAndHalt(ctx, ranges), r.o.ResumeReplication(context.WithoutCancel(ctx)))
+// replaceAndResume replaces ranges, and has the applier go on.
+func (r *Repair) replaceAndResume(ctx context.Context, ranges []model.TableRange) error {
+	return errors.Join(r.replaceAndHalt(ctx, ranges), r.opts.ResumeReplication(context.WithoutCancel(ctx)))
 }
 
 // replaceAndHalt replaces ranges of a replica that may be ahead of the primary's answer at first. It
 // stands afterwards.
 func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) (err error) {
-	for left := maxEscapes; left > 0; left-- {
-		done := r.out.Removed + r.out.Added
+	for left := maxReplaceAttempts; left > 0; left-- {
+		done := r.summary.Removed + r.summary.Added
 		if err = r.replace(ctx, ranges); errors.Is(err, mysql.ErrPosition) {
 			continue
 		}
-		if err != nil || r.o.ExtraRows == mysql.KeepExtra || r.out.Removed+r.out.Added == done {
+		if err != nil || r.opts.ExtraRows == mysql.KeepExtra || r.summary.Removed+r.summary.Added == done {
 			break // else one that is gone now may have been in the way of others
 		}
 	}
@@ -75,7 +75,7 @@ func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) 
 // CleanUp restores what [Replace] has changed besides rows and threads. An earlier process may have called it.
 func CleanUp(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) error {
 	RestoreSuperReadOnly(ctx, server, dir, log)
-	if left, err := noted(dir); err != nil || left != nil && (len(left.Tables) > 0 || left.Version == notePassed) {
+	if left, err := readMarker(dir); err != nil || left != nil && (len(left.Tables) > 0 || left.Version == markerVersionSkipped) {
 		return err
 	}
 	return datadir.RemoveRepairMarker(dir)

@@ -32,11 +32,11 @@ type Options struct {
 // all schemas, tables, indexes and routines that the primary has: what was
 // dropped here alone makes no error until the primary writes to it.
 type Checker struct {
-	o Options
+	opts Options
 
 	mu      sync.Mutex
 	missing []string
-	data    string // that lack it
+	dataID  string // that lack it
 	primary string
 	since   state.Stamp
 }
@@ -46,26 +46,26 @@ func New(o Options) (*Checker, error) {
 	if o.Node == "" || o.Interval == nil || o.PrimaryOnly == nil || o.DataID == nil || o.Server == nil || o.Cluster == nil || o.Peers == nil || o.LastObservation == nil || o.Logger == nil {
 		return nil, errors.New("schema check: a required dependency is missing")
 	}
-	return &Checker{o: o}, nil
+	return &Checker{opts: o}, nil
 }
 
-// lookPatience is how long this node may take to have what the primary had.
-const lookPatience = 30 * time.Second
+// catchUpTimeout is how long this node may take to have what the primary had.
+const catchUpTimeout = 30 * time.Second
 
-// censusShare is how much of its time a server may be asked at most: one part in
+// dutyCycleDivisor is how much of its time a server may be asked at most: one part in
 // so many.
-const censusShare = 200
+const dutyCycleDivisor = 200
 
-// settingPace is how soon another Every counts.
-const settingPace = time.Minute
+// settingsPollInterval is how soon another Every counts.
+const settingsPollInterval = time.Minute
 
 // Run looks until ctx ends; the nodes of a cluster at different times.
 func (c *Checker) Run(ctx context.Context) error {
 	last, took, part := time.Now(), time.Duration(0), rand.Float64()
 	for {
-		left := settingPace
-		if every := c.o.Interval(); every > 0 {
-			left = min(left, max(time.Duration(part*float64(every)), censusShare*took)-time.Since(last))
+		left := settingsPollInterval
+		if every := c.opts.Interval(); every > 0 {
+			left = min(left, max(time.Duration(part*float64(every)), dutyCycleDivisor*took)-time.Since(last))
 		}
 		if left > 0 {
 			if retry.Wait(ctx, left) != nil {
@@ -74,36 +74,36 @@ func (c *Checker) Run(ctx context.Context) error {
 			continue
 		}
 		last = time.Now()
-		if err := c.look(ctx); err != nil && ctx.Err() == nil {
-			c.o.Logger.Debug("skipped the schema check against the primary", "error", err)
+		if err := c.check(ctx); err != nil && ctx.Err() == nil {
+			c.opts.Logger.Debug("skipped the schema check against the primary", "error", err)
 		}
 		took, part = time.Since(last), 0.9+rand.Float64()/5
 	}
 }
 
-func (c *Checker) look(ctx context.Context) error {
-	obs := c.o.LastObservation()
+func (c *Checker) check(ctx context.Context) error {
+	obs := c.opts.LastObservation()
 	src := obs.Source()
-	role := state.RoleOf(c.o.Cluster.View(), c.o.Node, c.o.MaxReportAge)
+	role := state.RoleOf(c.opts.Cluster.View(), c.opts.Node, c.opts.MaxReportAge)
 	switch {
 	case role.Role == state.RolePrimary, src != nil && (src.Filters != "" || src.Delay > 0):
-		c.found("", "", nil) // no node is there to measure it by, or it lacks things on purpose
+		c.record("", "", nil) // no node is there to measure it by, or it lacks things on purpose
 		return nil
 	case role.Role != state.RoleReplica, src == nil,
 		src.Receiver.Running != state.ThreadRunning, src.Applier.Running != state.ThreadRunning:
 		return nil // it cannot be told now, and what was found stands
 	}
-	data := c.o.DataID()
+	data := c.opts.DataID()
 	primary := func(ctx context.Context) (model.SchemaSnapshot, error) {
-		is, err := c.o.Peers.Structure(ctx, role.Primary)
-		return is.Without(c.o.PrimaryOnly()), err
+		is, err := c.opts.Peers.Structure(ctx, role.Primary)
+		return is.Without(c.opts.PrimaryOnly()), err
 	}
 	first, err := primary(ctx)
 	if err != nil {
 		return err
 	}
-	l := Comparison{Timeout: lookPatience, Primary: primary, Replica: c.o.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
-		obs := c.o.Server.Observe(ctx)
+	l := Comparison{Timeout: catchUpTimeout, Primary: primary, Replica: c.opts.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
+		obs := c.opts.Server.Observe(ctx)
 		if !obs.Reachable {
 			return obs, errors.New(obs.Err)
 		}
@@ -113,25 +113,25 @@ func (c *Checker) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.found(data, role.Primary, missing)
+	c.record(data, role.Primary, missing)
 	return nil
 }
 
-func (c *Checker) found(data, primary string, missing []string) {
+func (c *Checker) record(data, primary string, missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(missing) > 0 && len(c.missing) == 0 {
 		c.since = state.StampOf(time.Now())
-		c.o.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", model.AbbreviateList(missing))
+		c.opts.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", model.AbbreviateList(missing))
 	}
-	c.missing, c.data, c.primary = missing, data, primary
+	c.missing, c.dataID, c.primary = missing, data, primary
 }
 
 // DataCondition is what the last look found missing, nil for nothing.
 func (c *Checker) DataCondition() *state.Condition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.missing) == 0 || c.data != c.o.DataID() {
+	if len(c.missing) == 0 || c.dataID != c.opts.DataID() {
 		return nil
 	}
 	return &state.Condition{ID: state.ObjectsMissing, Since: c.since, Node: c.primary, Quoted: model.AbbreviateList(c.missing)}

@@ -8,14 +8,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// alone is the view of a node that sees nobody.
-type alone struct{ model.Cluster }
+// isolatedCluster is the view of a node that sees no other.
+type isolatedCluster struct{ model.Cluster }
 
-func (alone) View() state.View { return state.View{Self: "db1"} }
+func (isolatedCluster) View() state.View { return state.View{Self: "db1"} }
 
-// What a look found missing stands while nobody can look again: a primary that
-// is silent for a moment makes no donor of a node that lacks a table.
-func TestMissingLastsWhileNothingIsKnown(t *testing.T) {
+// TestMissingObjectsStayReportedWithoutPrimary checks that an unreachable primary does not make a node that lacks a
+// table a donor.
+func TestMissingObjectsStayReportedWithoutPrimary(t *testing.T) {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
 	stopped := state.ThreadStatus{Running: state.ThreadStopped}
 	for _, c := range []struct {
@@ -28,10 +28,10 @@ func TestMissingLastsWhileNothingIsKnown(t *testing.T) {
 		{"its server does not answer", nil, true},
 		{"it is filtered", []state.SourceStatus{{Receiver: running, Applier: running, Filters: "shop"}}, false},
 	} {
-		census := &Checker{o: Options{Node: "db2", Cluster: alone{}, DataID: func() string { return "d1" }, Logger: slog.New(slog.DiscardHandler),
+		census := &Checker{opts: Options{Node: "db2", Cluster: isolatedCluster{}, DataID: func() string { return "d1" }, Logger: slog.New(slog.DiscardHandler),
 			LastObservation: func() state.Observation { return state.Observation{Sources: c.source} }}}
-		census.found("d1", "db1", []string{"table shop.orders is missing"})
-		if err := census.look(t.Context()); err != nil {
+		census.record("d1", "db1", []string{"table shop.orders is missing"})
+		if err := census.check(t.Context()); err != nil {
 			t.Error(err)
 		}
 		if got := census.DataCondition() != nil; got != c.doubted {

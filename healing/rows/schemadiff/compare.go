@@ -23,20 +23,20 @@ type Comparison struct {
 // A lack is believed once so many looks in a row, with pauses, have found the
 // same: a table can be made again between two looks, exactly as it was.
 const (
-	looks     = 5
-	lookPause = time.Second
+	checksToConfirm = 5
+	checkPause      = time.Second
 )
 
 // Missing is what the replica lacks of what the primary had in a first look and
 // has still.
 func (l *Comparison) Missing(ctx context.Context, first model.SchemaSnapshot) (missing []string, err error) {
-	for i := range looks {
+	for i := range checksToConfirm {
 		if i > 0 {
-			if err := retry.Wait(ctx, lookPause); err != nil {
+			if err := retry.Wait(ctx, checkPause); err != nil {
 				return nil, err
 			}
 		}
-		if err := l.caughtUp(ctx, first); err != nil {
+		if err := l.awaitCaughtUp(ctx, first); err != nil {
 			return nil, err
 		}
 		there, err := l.Replica(ctx)
@@ -58,8 +58,8 @@ func (l *Comparison) Missing(ctx context.Context, first model.SchemaSnapshot) (m
 	return missing, nil
 }
 
-// caughtUp waits until the replica has all that the primary had executed.
-func (l *Comparison) caughtUp(ctx context.Context, first model.SchemaSnapshot) error {
+// awaitCaughtUp waits until the replica has all that the primary had executed.
+func (l *Comparison) awaitCaughtUp(ctx context.Context, first model.SchemaSnapshot) error {
 	return retry.Until(ctx, l.Timeout, 250*time.Millisecond, func() (bool, error) {
 		replica, err := l.Observe(ctx)
 		if err != nil {

@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A replica is caught between a DROP and a CREATE in every look, each time of
-// another table: it lacks nothing. One table that is never there is missing.
-func TestOnlyALackThatLastsCounts(t *testing.T) {
+// TestOnlyPersistentlyMissingObjectsCount catches a replica between a DROP and a CREATE in every check, each time for
+// another table. Only a table that is never there counts as missing.
+func TestOnlyPersistentlyMissingObjectsCount(t *testing.T) {
 	table := func(name string) model.SchemaObject {
 		return model.SchemaObject{Kind: "table", Schema: "shop", Name: name}
 	}

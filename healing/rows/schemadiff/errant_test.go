@@ -14,14 +14,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// follower is db2's view of a cluster whose primary changes.
-type follower struct {
+// changingCluster is db2's view of a cluster whose primary changes.
+type changingCluster struct {
 	model.Cluster
 	mu      sync.Mutex // over all that a test changes while it is looked at
 	primary string
 }
 
-func (f *follower) View() state.View {
+func (f *changingCluster) View() state.View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
@@ -35,11 +35,11 @@ func (f *follower) View() state.View {
 	return v
 }
 
-// TestStraysAreLookedForRarely: once a replica follows another server, and then as seldom
-// as its tables are compared; while there are some, often enough to see them go.
-func TestStraysAreLookedForRarely(t *testing.T) {
+// TestErrantCheckFrequency expects a check after a change of source, then at the configured interval, and more often
+// while there are errant transactions.
+func TestErrantCheckFrequency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cluster, looks := &follower{primary: "db1"}, 0
+		cluster, looks := &changingCluster{primary: "db1"}, 0
 		var has model.ErrantTransactions
 		var fails error
 		running := state.ThreadStatus{Running: state.ThreadRunning}
@@ -94,8 +94,8 @@ func TestLocalWriteIsCheckedAtOnce(t *testing.T) {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
 	obs := state.Observation{ServerUUID: modeltest.UUID("db2"), Sources: []state.SourceStatus{{Receiver: running, Applier: running}}}
 	checks := 0
-	detector := ErrantDetector{o: ErrantDetectorOptions{
-		Node: "db2", MaxReportAge: time.Minute, Cluster: &follower{primary: "db1"},
+	detector := ErrantDetector{opts: ErrantDetectorOptions{
+		Node: "db2", MaxReportAge: time.Minute, Cluster: &changingCluster{primary: "db1"},
 		Interval:        func() time.Duration { return time.Hour },
 		DataID:          func() string { return "data" },
 		RejoinTarget:    func() string { return "" },
@@ -111,7 +111,7 @@ func TestLocalWriteIsCheckedAtOnce(t *testing.T) {
 		checks   int
 	}{{"db1:1-5", 1}, {"db1:1-9", 1}, {"db1:1-9,db2:1", 2}, {"db1:1-12,db2:1", 2}} {
 		obs.Executed = modeltest.GTIDs(step.executed)
-		if err := detector.look(t.Context()); err != nil || checks != step.checks {
+		if err := detector.check(t.Context()); err != nil || checks != step.checks {
 			t.Errorf("at %s: %d checks, want %d: %v", step.executed, checks, step.checks, err)
 		}
 	}
