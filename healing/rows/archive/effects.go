@@ -12,92 +12,115 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
-// maxDescriptions bounds what is told of very many transactions.
+// maxDescriptions limits the description of very many transactions.
 const maxDescriptions = 50
 
-// Effects are what these transactions do, all together: harmless only where each
-// of them is.
-func (f *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error) {
-	all := binlog.Effect{Dataless: true}
-	var idle []string // what the harmless ones do, of interest only where there are no others
-	for _, t := range f.transactions {
-		d, err := f.effectOf(ctx, t)
+// Effects summarises what the transactions do. The result is dataless only if each of them is, and describes the
+// dataless ones only in that case.
+func (e *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error) {
+	total := binlog.Effect{Dataless: true}
+	var datalessDescriptions []string
+	for _, t := range e.transactions {
+		effect, err := e.effectOf(ctx, t)
 		if err != nil {
 			return binlog.Effect{}, err
 		}
-		all.Partial = all.Partial || d.Partial
-		to := &all.Descriptions
-		if d.Dataless {
-			to = &idle
+
+		total.Partial = total.Partial || effect.Partial
+		total.Dataless = total.Dataless && effect.Dataless
+		if effect.Dataless {
+			datalessDescriptions = addDescriptions(datalessDescriptions, effect.Descriptions)
+		} else {
+			total.Descriptions = addDescriptions(total.Descriptions, effect.Descriptions)
 		}
-		for _, what := range d.Descriptions {
-			if len(*to) < maxDescriptions && !slices.Contains(*to, what) {
-				*to = append(*to, what)
-			}
-		}
-		all.Dataless = all.Dataless && d.Dataless
 	}
-	if all.Dataless {
-		all.Descriptions = idle
+
+	if total.Dataless {
+		total.Descriptions = datalessDescriptions
 	}
-	return all, nil
+	return total, nil
 }
 
-func (f *ErrantTransactions) effectOf(ctx context.Context, t binlog.Transaction) (binlog.Effect, error) {
-	effect, err := binlog.Describe(t, f.finder.Self.ServerID)
+// addDescriptions appends the descriptions that are new, up to maxDescriptions.
+func addDescriptions(list, more []string) []string {
+	for _, description := range more {
+		if len(list) < maxDescriptions && !slices.Contains(list, description) {
+			list = append(list, description)
+		}
+	}
+	return list
+}
+
+// effectOf describes one transaction. One that empties tables is dataless only if all of them are volatile.
+func (e *ErrantTransactions) effectOf(ctx context.Context, t binlog.Transaction) (binlog.Effect, error) {
+	effect, err := binlog.Describe(t, e.finder.Self.ServerID)
 	if err == nil && effect.Dataless && len(effect.Emptied) > 0 {
-		effect.Dataless, err = f.finder.allVolatile(ctx, effect.Emptied)
+		effect.Dataless, err = e.finder.allVolatile(ctx, effect.Emptied)
 	}
 	return effect, err
 }
 
-// allVolatile says that no rows of these tables were to last, here and at the primary: a table is
-// of engine MEMORY, which a restart empties, so that servers log it themselves when they find
-// it so; or it is gone. A dead server and an older release do not tell, and then they count as
-// data.
-func (t *Finder) allVolatile(ctx context.Context, tables []binlog.Table) (bool, error) {
-	if t.durable == nil {
-		here, err := t.Objects(ctx)
-		var there []string
-		if err == nil {
-			there, err = t.PrimaryObjects(ctx)
-		}
+// allVolatile reports whether each table is a MEMORY table or does not exist, both here and on the primary. A restart
+// empties MEMORY tables, and the server then logs that automatically. If a dead server or an older release cannot list
+// its tables, they count as holding data.
+func (f *Finder) allVolatile(ctx context.Context, tables []binlog.Table) (bool, error) {
+	if f.durable == nil {
+		err := f.loadDurableTables(ctx)
 		if errors.Is(err, mysql.ErrDown) || errors.Is(err, model.ErrOlderRelease) {
 			return false, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		t.durable = map[string]bool{}
-		add := func(key string, lasts bool) {
-			key = strings.ToLower(key) // lower_case_table_names
-			t.durable[key] = t.durable[key] || lasts
-		}
-		for _, o := range here {
-			add(o.Key(), o.Engine != "MEMORY")
-		}
-		for _, key := range there {
-			add(key, !slices.ContainsFunc(t.PrimaryContents.MemoryTables, func(m model.TableName) bool { return key == "table "+m.String() }))
+	}
+
+	for _, table := range tables {
+		name := model.TableName(table).String()
+		durable, listed := f.durable[strings.ToLower("table "+name)]
+		mayBeUnlisted := !plainName.MatchString(name) || systemTable.MatchString(name)
+		if durable || !listed && mayBeUnlisted {
+			return false, nil
 		}
 	}
-	return !slices.ContainsFunc(tables, func(table binlog.Table) bool {
-		name := model.TableName(table).String()
-		lasts, known := t.durable[strings.ToLower("table "+name)]
-		return lasts || !known && (!plainName.MatchString(name) || systemTable.MatchString(name))
-	}), nil
+	return true, nil
 }
 
-// Only of a plain name it is certain that it would be found: a log has others as the client
-// wrote them, in its character set. The server's own tables are in no list.
+func (f *Finder) loadDurableTables(ctx context.Context) error {
+	local, err := f.Objects(ctx)
+	if err != nil {
+		return err
+	}
+	onPrimary, err := f.PrimaryObjects(ctx)
+	if err != nil {
+		return err
+	}
+
+	f.durable = map[string]bool{}
+	add := func(key string, durable bool) {
+		key = strings.ToLower(key) // lower_case_table_names may be set
+		f.durable[key] = f.durable[key] || durable
+	}
+	for _, object := range local {
+		add(object.Key(), object.Engine != "MEMORY")
+	}
+	for _, key := range onPrimary {
+		inMemory := slices.ContainsFunc(f.PrimaryContents.MemoryTables, func(t model.TableName) bool { return key == "table "+t.String() })
+		add(key, !inMemory)
+	}
+	return nil
+}
+
+// A table that is not listed may still exist. The binary log has names with special characters in the client's
+// character set, so they may not match, and system tables are never listed.
 var (
 	plainName   = regexp.MustCompile(`^[\w$.-]+$`)
 	systemTable = regexp.MustCompile(`(?i)^(mysql|sys|performance_schema|information_schema)\.`)
 )
 
-// CheckFullyLogged is an *NotArchivableError where the logs may not have all that these
-// transactions did: replayed, they would bring less.
-func CheckFullyLogged(d binlog.Effect) error {
-	if d.Partial {
+// CheckFullyLogged returns a *NotArchivableError if binary log filters may have omitted some of the transactions'
+// changes, so that a replay would be incomplete.
+func CheckFullyLogged(effect binlog.Effect) error {
+	if effect.Partial {
 		return &NotArchivableError{"binlog_ignore_db or binlog_do_db may have kept rows out of the binary logs; such rows exist only in the datadir"}
 	}
 	return nil

@@ -15,85 +15,95 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Finder is where a server's transactions can be found.
+// Finder locates transactions in a server's binary and relay logs.
 type Finder struct {
-	Datadir            string
-	Paths              map[string]string // the variables that name places on disk
-	Self               state.Observation // with all that it has executed
-	Primary            state.Observation
-	PrimaryAtDetection state.Observation // the primary when they were found: it may have written past their numbers since
-	// Objects lists what was made by SQL here, and PrimaryObjects by its names what the primary
-	// has. Of these PrimaryContents says which are in MEMORY.
-	Objects         func(ctx context.Context) ([]mysql.Object, error)
-	PrimaryObjects  func(ctx context.Context) ([]string, error)
+	Datadir string
+	Paths   map[string]string // the server variables that hold paths
+	Self    state.Observation // must include the executed GTIDs
+	Primary state.Observation
+	// PrimaryAtDetection is the primary when the errant transactions were detected. It may have passed their sequence
+	// numbers since.
+	PrimaryAtDetection state.Observation
+	// Objects lists this server's schema objects and accounts, and PrimaryObjects the keys of the primary's.
+	Objects        func(ctx context.Context) ([]mysql.Object, error)
+	PrimaryObjects func(ctx context.Context) ([]string, error)
+	// PrimaryContents tells which of the primary's tables use the MEMORY engine.
 	PrimaryContents model.Contents
 
-	durable map[string]bool // whether a restart keeps their rows, here or there; once it was asked
+	durable map[string]bool // by object key: it survives a restart on either server; loaded on first use
 }
 
-// NotArchivableError is why what only a node has cannot be archived, now or later.
+// NotArchivableError means that errant transactions cannot be archived, and that a retry will not help.
 type NotArchivableError struct{ Reason string }
 
 func (e *NotArchivableError) Error() string { return e.Reason }
 
-// ErrantTransactions are the transactions of a set, each one whole in the server's logs.
+// ErrantTransactions are the transactions of a GTID set, each of which is complete in the server's logs.
 type ErrantTransactions struct {
 	finder       *Finder
 	set          string
 	transactions []binlog.Transaction
 }
 
-// Count are how many they are.
-func (f *ErrantTransactions) Count() int { return len(f.transactions) }
+// Count returns the number of transactions.
+func (e *ErrantTransactions) Count() int { return len(e.transactions) }
 
-// Bytes are how long their events are.
-func (f *ErrantTransactions) Bytes() (n int64) {
-	for _, t := range f.transactions {
-		for _, p := range t.Events {
-			n += p.Length
+// Bytes returns the total size of the transactions' events.
+func (e *ErrantTransactions) Bytes() (total int64) {
+	for _, t := range e.transactions {
+		for _, event := range t.Events {
+			total += event.Length
 		}
 	}
-	return n
+	return total
 }
 
-// Find finds, in a server's own logs, the transactions of set, which the
-// primary lacks; kept are those that are archived already. An answer is all of
-// them: what was executed comes from the binary logs, which are read back to a
-// file that begins before all of set, and what was only received from the
-// relay logs. An *NotArchivableError does not pass by asking again.
-func (t *Finder) Find(ctx context.Context, set, kept string) (*ErrantTransactions, error) {
-	known, err := gtidset.Union(t.PrimaryAtDetection.Executed, kept)
+// Find locates all transactions of an errant GTID set, or fails. archived are GTIDs that need not be found again.
+//
+// Executed transactions come from the binary logs, which are read back to a file that begins before the whole set.
+// Those that were only received come from the relay logs. A *NotArchivableError is permanent.
+func (f *Finder) Find(ctx context.Context, set, archived string) (*ErrantTransactions, error) {
+	known, err := gtidset.Union(f.PrimaryAtDetection.Executed, archived)
 	if err != nil {
 		return nil, err
 	}
-	q := binlog.Query{NoneBefore: func(head string) (bool, error) {
-		before, err := state.ErrantGTIDs(head, t.Self.ServerID, t.PrimaryAtDetection)
+
+	query := binlog.Query{NoneBefore: func(earlierGTIDs string) (bool, error) {
+		errant, err := state.ErrantGTIDs(earlierGTIDs, f.Self.ServerID, f.PrimaryAtDetection)
 		if err == nil {
-			before, err = gtidset.Subtract(before, kept)
+			errant, err = gtidset.Subtract(errant, archived)
 		}
-		return before == "", err
+		return errant == "", err
 	}}
-	if q.Match, err = binlog.SetMatcher(t.Self.Flavor, set, known); err != nil {
+	if query.Match, err = binlog.SetMatcher(f.Self.Flavor, set, known); err != nil {
 		return nil, err
 	}
-	list, err := t.findInBinaryLogs(ctx, q)
+
+	found, err := f.search(ctx, query, set)
 	if err != nil {
 		return nil, markPermanent(err)
 	}
-	left, err := t.notInList(set, list)
-	if err == nil && left != "" {
-		list, err = t.addFromRelayLogs(ctx, q, list)
-	}
-	if err == nil {
-		err = t.checkComplete(set, known, list)
-	}
-	if err != nil {
+	if err := f.checkComplete(set, known, found); err != nil {
 		return nil, markPermanent(err)
 	}
-	return &ErrantTransactions{t, set, list}, nil
+	return &ErrantTransactions{f, set, found}, nil
 }
 
-// markPermanent tells what asking again does not cure.
+// search reads the binary logs, and also the relay logs if part of set is still missing.
+func (f *Finder) search(ctx context.Context, query binlog.Query, set string) ([]binlog.Transaction, error) {
+	found, err := f.findInBinaryLogs(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+
+	missing, err := f.notInList(set, found)
+	if err != nil || missing == "" {
+		return found, err
+	}
+	return f.addFromRelayLogs(ctx, query, found)
+}
+
+// markPermanent turns an error that a retry cannot fix into a *NotArchivableError.
 func markPermanent(err error) error {
 	if errors.Is(err, rowlog.ErrEncrypted) {
 		return &NotArchivableError{err.Error()}
@@ -101,69 +111,76 @@ func markPermanent(err error) error {
 	return err
 }
 
-func (t *Finder) findInBinaryLogs(ctx context.Context, q binlog.Query) ([]binlog.Transaction, error) {
-	if !t.Self.LogBin {
+func (f *Finder) findInBinaryLogs(ctx context.Context, query binlog.Query) ([]binlog.Transaction, error) {
+	if !f.Self.LogBin {
 		return nil, nil
 	}
-	list, settled, err := binlog.LogsOf(t.Datadir, t.Paths, "log_bin", false).Find(ctx, q)
+
+	found, reachedStart, err := binlog.LogsOf(f.Datadir, f.Paths, "log_bin", false).Find(ctx, query)
 	if err != nil {
 		return nil, fmt.Errorf("read the binary logs: %w", err)
 	}
-	if !settled {
+	if !reachedStart {
 		return nil, &NotArchivableError{"the binary logs do not go back far enough: the earliest of these transactions were purged"}
 	}
-	return list, nil
+	return found, nil
 }
 
-// addFromRelayLogs adds what is in the relay logs alone.
-func (t *Finder) addFromRelayLogs(ctx context.Context, q binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
-	channels, err := binlog.Channels(binlog.LogsOf(t.Datadir, t.Paths, "relay_log", true))
+// addFromRelayLogs appends the matching transactions that are only in the relay logs.
+func (f *Finder) addFromRelayLogs(ctx context.Context, query binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
+	channels, err := binlog.Channels(binlog.LogsOf(f.Datadir, f.Paths, "relay_log", true))
 	if err != nil {
 		return nil, fmt.Errorf("read the relay logs: %w", err)
 	}
+
 	have := map[string]bool{}
-	for _, tx := range list {
-		have[tx.GTID] = true
+	for _, t := range list {
+		have[t.GTID] = true
 	}
+
 	for _, channel := range channels {
-		found, _, err := channel.Find(ctx, q)
+		found, _, err := channel.Find(ctx, query)
 		if err != nil {
 			return nil, fmt.Errorf("read the relay logs: %w", err)
 		}
-		for _, tx := range found {
-			if !have[tx.GTID] {
-				have[tx.GTID], list = true, append(list, tx)
+		for _, t := range found {
+			if !have[t.GTID] {
+				have[t.GTID] = true
+				list = append(list, t)
 			}
 		}
 	}
 	return list, nil
 }
 
-// checkComplete proves that nothing of set is missing. On MariaDB a number stands for
-// all before it of the same writer. What this server wrote itself is all in its
-// binary logs, from the file on that begins before it; what came from others
-// must be there number by number.
-func (t *Finder) checkComplete(set, known string, list []binlog.Transaction) error {
-	left, err := t.notInList(set, list)
+// checkComplete verifies that list has every transaction of set.
+//
+// A MariaDB GTID stands for all earlier ones of the same server, so finding it is not enough. This server's own
+// transactions are all in its binary logs, which have been read from before the first. Those of other servers must be
+// present without a gap.
+func (f *Finder) checkComplete(set, known string, list []binlog.Transaction) error {
+	missing, err := f.notInList(set, list)
 	if err != nil {
 		return err
 	}
-	if left != "" {
-		return &NotArchivableError{"missing or incomplete in the binary and relay logs: " + left}
+	if missing != "" {
+		return &NotArchivableError{"missing or incomplete in the binary and relay logs: " + missing}
 	}
-	if t.Self.Flavor != "mariadb" {
+	if f.Self.Flavor != "mariadb" {
 		return nil
 	}
-	executed, err := binlog.SetMatcher(t.Self.Flavor, t.Self.Executed, "")
+
+	executed, err := binlog.SetMatcher(f.Self.Flavor, f.Self.Executed, "")
 	if err != nil {
 		return err
 	}
 	foreign := slices.DeleteFunc(strings.Split(set, ","), func(gtid string) bool {
-		return strings.Contains(gtid, fmt.Sprintf("-%d-", t.Self.ServerID)) && executed(gtid)
+		return strings.Contains(gtid, fmt.Sprintf("-%d-", f.Self.ServerID)) && executed(gtid)
 	})
+
 	logged := ""
-	if t.Self.LogBin && t.Self.LogUpdates {
-		logged = t.Self.Replicated
+	if f.Self.LogBin && f.Self.LogUpdates {
+		logged = f.Self.Replicated
 	}
 	if err := binlog.Contiguous(strings.Join(foreign, ","), known, logged, list); err != nil {
 		return &NotArchivableError{err.Error()}
@@ -171,30 +188,30 @@ func (t *Finder) checkComplete(set, known string, list []binlog.Transaction) err
 	return nil
 }
 
-// notInList is what of set is not in a list.
-func (t *Finder) notInList(set string, list []binlog.Transaction) (string, error) {
-	have, err := binlog.SetOf(t.Self.Flavor, list)
+// notInList returns the GTIDs of set that no transaction in list has.
+func (f *Finder) notInList(set string, list []binlog.Transaction) (string, error) {
+	have, err := binlog.SetOf(f.Self.Flavor, list)
 	if err != nil {
 		return "", err
 	}
 	return gtidset.Subtract(set, have)
 }
 
-// CheckGTIDReuse refuses to archive a set whose numbers the rebuilt server, with a
-// copy that has executed copied, could give to other transactions. On MySQL
-// nothing is refused: it gets another server_uuid, see mysql.ReusableGTIDs.
-func CheckGTIDReuse(set, copied string, self state.Observation) error {
-	again, err := mysql.ReusableGTIDs(set, copied, self)
-	if err == nil && again != "" && self.Flavor == "mariadb" {
-		err = &NotArchivableError{fmt.Sprintf("the rebuilt server would reuse GTIDs %s, because the primary has not reached those sequence numbers", again)}
+// CheckGTIDReuse refuses to archive GTIDs that the rebuilt server could assign to other transactions. cloneGTIDs is
+// what its clone has executed. It never refuses on MySQL, where the server gets a new server_uuid instead; see
+// mysql.ReusableGTIDs.
+func CheckGTIDReuse(set, cloneGTIDs string, self state.Observation) error {
+	reusable, err := mysql.ReusableGTIDs(set, cloneGTIDs, self)
+	if err == nil && reusable != "" && self.Flavor == "mariadb" {
+		err = &NotArchivableError{fmt.Sprintf("the rebuilt server would reuse GTIDs %s, because the primary has not reached those sequence numbers", reusable)}
 	}
 	return err
 }
 
 // Last returns the last of the transactions; ok is false if there are none.
-func (f *ErrantTransactions) Last() (last binlog.Transaction, ok bool) {
-	if len(f.transactions) == 0 {
+func (e *ErrantTransactions) Last() (last binlog.Transaction, ok bool) {
+	if len(e.transactions) == 0 {
 		return last, false
 	}
-	return f.transactions[len(f.transactions)-1], true
+	return e.transactions[len(e.transactions)-1], true
 }

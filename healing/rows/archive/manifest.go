@@ -6,7 +6,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Manifest says what an archive holds.
+// Manifest describes the content of an archive.
 type Manifest struct {
 	Version       int         `json:"version"`
 	Rebuild       string      `json:"rebuild"`
@@ -23,15 +23,14 @@ type Manifest struct {
 	Replay        []string    `json:"replay"`
 	// Unacknowledged means that no client received an OK for these transactions.
 	Unacknowledged bool `json:"unacknowledged,omitempty"`
-	// Objects were made by SQL on this node alone; how is in objects.sql. Their
-	// rows are in the old datadir.
+	// Objects exist only on this node. objects.sql has their definitions, and the old datadir their rows.
 	Objects []string `json:"objects,omitempty"`
 }
 
-// ManifestName is its file.
+// ManifestName is the manifest's file name within an archive.
 const ManifestName = "manifest.json"
 
-// File is one log of an archive.
+// File is one binary log in an archive.
 type File struct {
 	Name         string      `json:"name"`
 	GTIDs        string      `json:"gtids"`
@@ -39,50 +38,52 @@ type File struct {
 	Bytes        int64       `json:"bytes"`
 	SHA256       string      `json:"sha256"`
 	Sources      []FileRange `json:"sources"`
-	// SkipReason is why the commands leave it out; empty: they do not.
+	// SkipReason, if set, is why the replay commands leave this file out.
 	SkipReason string `json:"not_replayed,omitempty"`
 }
 
-// reasonAutomatic is said of transactions that a server may have written by itself.
+// reasonAutomatic is the File.SkipReason of transactions that the server may have logged without a client.
 const reasonAutomatic = "maintenance statements, and statements that only empty or drop an object; the server may have logged these automatically"
 
-// FileRange is where in the server's own logs events were.
+// FileRange is a byte range in one of the server's own logs.
 type FileRange struct {
 	File string `json:"file"`
 	From int64  `json:"from"`
 	To   int64  `json:"to"`
 }
 
-// dropGTIDLines has sed leave out the lines by which MariaDB's tool keeps a transaction's number.
-// It takes whole lines, as a statement may have a text with part of one.
+// dropGTIDLines is a sed script that deletes the lines with which mariadb-binlog preserves a transaction's GTID. It
+// matches whole lines, because a string literal in a statement may contain part of one.
 const dropGTIDLines = `\,^/[*]M?!100001 SET @@session[.](gtid_seq_no|server_id)=[0-9]+[*]//[*]![*]/;$,d`
 
-// replayCommands are the commands that replay an archive, run in its directory. The
-// first makes new transactions of it, as for the primary; the second, on MySQL,
-// keeps their ids. The tool is run for each file: only at its end it leaves the
-// last id. MariaDB's cannot keep them: a table that is created with its rows
-// takes two. What a server may have written by itself is in none.
+// replayCommands returns the shell commands that replay an archive from its directory, without its skipped files. The
+// first creates new transactions, for use on the primary. On MySQL, a second one preserves the GTIDs. MariaDB cannot
+// do that, because replaying CREATE TABLE ... SELECT takes two GTIDs.
+//
+// The tool runs once per file, because it resets the session's GTID only at the end of its input.
 func replayCommands(m Manifest) []string {
-	each, same := []string{}, []string{}
-	for _, f := range m.Files {
-		if f.SkipReason != "" {
+	var withNewGTIDs, withSameGTIDs []string
+	for _, file := range m.Files {
+		if file.SkipReason != "" {
 			continue
 		}
 		if m.Flavor == "mariadb" {
-			each = append(each, "mariadb-binlog --loose-skip-gtid-strict-mode "+f.Name+" | sed -E '"+dropGTIDLines+"'")
-			continue
+			withNewGTIDs = append(withNewGTIDs, "mariadb-binlog --loose-skip-gtid-strict-mode "+file.Name+" | sed -E '"+dropGTIDLines+"'")
+		} else {
+			withNewGTIDs = append(withNewGTIDs, "mysqlbinlog --skip-gtids "+file.Name)
+			withSameGTIDs = append(withSameGTIDs, "mysqlbinlog "+file.Name)
 		}
-		each, same = append(each, "mysqlbinlog --skip-gtids "+f.Name), append(same, "mysqlbinlog "+f.Name)
 	}
-	if len(each) == 0 {
-		return each
+
+	switch {
+	case len(withNewGTIDs) == 0:
+		return []string{}
+	case m.Flavor == "mariadb":
+		return []string{pipeInto(withNewGTIDs, "mariadb --binary-mode")}
 	}
-	if m.Flavor == "mariadb" {
-		return []string{pipeInto(each, "mariadb --binary-mode")}
-	}
-	return []string{pipeInto(each, "mysql --binary-mode"), pipeInto(same, "mysql --binary-mode")}
+	return []string{pipeInto(withNewGTIDs, "mysql --binary-mode"), pipeInto(withSameGTIDs, "mysql --binary-mode")}
 }
 
-func pipeInto(list []string, into string) string {
-	return "{ " + strings.Join(list, " && ") + "; } | " + into
+func pipeInto(commands []string, client string) string {
+	return "{ " + strings.Join(commands, " && ") + "; } | " + client
 }

@@ -17,142 +17,169 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Save writes them as logs that the engine's tool replays, and the manifest
-// anew: m with them added to what it had. It is proven by reading the files
-// back: they hold exactly the set that was looked for, or it is an error.
-func (f *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, error) {
-	self := f.finder.Self
+// Save writes the transactions as binary logs that the engine's tool can replay, and saves m with these files added. It
+// reads the files back, and fails unless they contain exactly the errant set.
+func (e *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, error) {
 	m.Files = append([]File{}, m.Files...)
-	have := ""
-	parts, err := f.segments()
+	segments, err := e.segments()
 	if err != nil {
 		return m, err
 	}
-	for _, part := range parts {
-		file, err := f.writeSegment(dir, fmt.Sprintf("%02d-%s", len(m.Files)+1, filepath.Base(part.transactions[0].Events[0].File)), part)
-		if err == nil {
-			have, err = gtidset.Union(have, file.GTIDs)
-		}
+
+	saved := ""
+	for _, segment := range segments {
+		name := fmt.Sprintf("%02d-%s", len(m.Files)+1, filepath.Base(segment.transactions[0].Events[0].File))
+		file, err := e.writeSegment(dir, name, segment)
 		if err != nil {
 			return m, err
 		}
-		m.Files, m.Transactions, m.Bytes = append(m.Files, file), m.Transactions+file.Transactions, m.Bytes+file.Bytes
+		if saved, err = gtidset.Union(saved, file.GTIDs); err != nil {
+			return m, err
+		}
+
+		m.Files = append(m.Files, file)
+		m.Transactions += file.Transactions
+		m.Bytes += file.Bytes
 	}
-	err = checkSameSet(f.set, have)
-	if err != nil {
+
+	if err := checkSameSet(e.set, saved); err != nil {
 		return m, fmt.Errorf("the archive does not match the errant transactions: %w", err)
 	}
-	if m.GTIDs, err = gtidset.Union(m.GTIDs, have); err != nil {
+	if m.GTIDs, err = gtidset.Union(m.GTIDs, saved); err != nil {
 		return m, err
 	}
-	return m.Save(dir, self)
+	return m.Save(dir, e.finder.Self)
 }
 
-// Save writes the manifest anew, of that server.
+// Save completes the manifest with the server's identity and the replay commands, and replaces its file.
 func (m Manifest) Save(dir datadir.Archive, self state.Observation) (Manifest, error) {
-	m.Version, m.Time = 1, state.StampOf(time.Now())
-	m.Flavor, m.ServerVersion, m.ServerUUID, m.ServerID = self.Flavor, self.Version, self.ServerUUID, self.ServerID
-	m.Files, m.Replay = append([]File{}, m.Files...), replayCommands(m)
-	text, err := json.MarshalIndent(m, "", "  ")
+	m.Version = 1
+	m.Time = state.StampOf(time.Now())
+	m.Flavor = self.Flavor
+	m.ServerVersion = self.Version
+	m.ServerUUID = self.ServerUUID
+	m.ServerID = self.ServerID
+	m.Files = append([]File{}, m.Files...)
+	m.Replay = replayCommands(m)
+
+	data, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return m, err
 	}
-	return m, dir.Replace(ManifestName, append(text, '\n'))
+	return m, dir.Replace(ManifestName, append(data, '\n'))
 }
 
-// logSegment is what becomes one log of an archive.
+// logSegment is the content of one archive file.
 type logSegment struct {
 	transactions []binlog.Transaction
-	skipReason   string // see File
+	skipReason   string // see File.SkipReason
 }
 
-// segments divides what was found by its format, and keeps apart what makes nothing:
-// replayed, a TRUNCATE that a server has written for a table which its restart had
-// emptied would empty the primary's.
-func (f *ErrantTransactions) segments() ([]logSegment, error) {
-	var out []logSegment
-	for _, list := range groupByFormat(f.transactions) {
-		data, rest := logSegment{}, logSegment{skipReason: reasonAutomatic}
-		for _, t := range list {
-			d, err := binlog.Describe(t, f.finder.Self.ServerID)
+// segments divides the transactions into archive files. Those that only remove something get their own files, which are
+// not replayed: a TRUNCATE that a restarted server has logged for its MEMORY table would empty the primary's.
+func (e *ErrantTransactions) segments() ([]logSegment, error) {
+	var segments []logSegment
+	for _, group := range groupByFormat(e.transactions) {
+		replayed := logSegment{}
+		skipped := logSegment{skipReason: reasonAutomatic}
+		for _, t := range group {
+			effect, err := binlog.Describe(t, e.finder.Self.ServerID)
 			if err != nil {
 				return nil, err
 			}
-			to := &data
-			if d.OnlyRemoves {
-				to = &rest
+			if effect.OnlyRemoves {
+				skipped.transactions = append(skipped.transactions, t)
+			} else {
+				replayed.transactions = append(replayed.transactions, t)
 			}
-			to.transactions = append(to.transactions, t)
 		}
-		out = append(out, data, rest)
+		segments = append(segments, replayed, skipped)
 	}
-	return slices.DeleteFunc(out, func(p logSegment) bool { return len(p.transactions) == 0 }), nil
+	return slices.DeleteFunc(segments, func(s logSegment) bool { return len(s.transactions) == 0 }), nil
 }
 
-// groupByFormat puts together what came from one file in one format: a format in the
-// middle of a file would not end the transaction before it, for the tool.
+// groupByFormat groups consecutive transactions that share a format description event. The replay tool does not end the
+// previous transaction at such an event in the middle of a file, so each group needs its own file.
 func groupByFormat(list []binlog.Transaction) [][]binlog.Transaction {
-	var out [][]binlog.Transaction
+	var groups [][]binlog.Transaction
 	for i, t := range list {
 		if i == 0 || t.Format != list[i-1].Format {
-			out = append(out, nil)
+			groups = append(groups, nil)
 		}
-		out[len(out)-1] = append(out[len(out)-1], t)
+		last := len(groups) - 1
+		groups[last] = append(groups[last], t)
 	}
-	return out
+	return groups
 }
 
-// writeSegment writes one log of an archive and reads it back.
-func (f *ErrantTransactions) writeSegment(a datadir.Archive, name string, p logSegment) (File, error) {
-	out, list := File{Name: name, SkipReason: p.skipReason}, p.transactions
-	sum := sha256.New()
-	err := a.Create(name, func(w *os.File) error {
-		if err := binlog.Extract(io.MultiWriter(w, sum), list); err != nil {
+// writeSegment writes one archive file, and reads it back to verify its GTIDs.
+func (e *ErrantTransactions) writeSegment(dir datadir.Archive, name string, segment logSegment) (File, error) {
+	file := File{Name: name, SkipReason: segment.skipReason}
+	hash := sha256.New()
+	err := dir.Create(name, func(w *os.File) error {
+		if err := binlog.Extract(io.MultiWriter(w, hash), segment.transactions); err != nil {
 			return err
 		}
 		info, err := w.Stat()
-		out.Bytes = info.Size()
-		return err
+		if err != nil {
+			return err
+		}
+		file.Bytes = info.Size()
+		return nil
 	})
 	if err != nil {
-		return out, err
+		return file, err
 	}
-	out.SHA256 = hex.EncodeToString(sum.Sum(nil))
-	want, err := binlog.SetOf(f.finder.Self.Flavor, list)
+	file.SHA256 = hex.EncodeToString(hash.Sum(nil))
+
+	flavor := e.finder.Self.Flavor
+	want, err := binlog.SetOf(flavor, segment.transactions)
 	if err != nil {
-		return out, err
+		return file, err
 	}
-	out.GTIDs, out.Transactions, err = binlog.Check(f.finder.Self.Flavor, filepath.Join(a.Ref.Path, name))
-	if err == nil && out.Transactions != len(list) {
-		err = fmt.Errorf("it contains %d transactions, expected %d", out.Transactions, len(list))
+	file.GTIDs, file.Transactions, err = binlog.Check(flavor, filepath.Join(dir.Ref.Path, name))
+	if err == nil && file.Transactions != len(segment.transactions) {
+		err = fmt.Errorf("it contains %d transactions, expected %d", file.Transactions, len(segment.transactions))
 	}
 	if err == nil {
-		err = checkSameSet(want, out.GTIDs)
+		err = checkSameSet(want, file.GTIDs)
 	}
 	if err != nil {
-		return out, fmt.Errorf("read %s back from the archive: %w", name, err)
+		return file, fmt.Errorf("read %s back from the archive: %w", name, err)
 	}
-	for _, tx := range list {
-		for _, p := range tx.Events {
-			if last := len(out.Sources) - 1; last >= 0 && out.Sources[last].File == p.File && out.Sources[last].To == p.Offset {
-				out.Sources[last].To += p.Length
-				continue
-			}
-			out.Sources = append(out.Sources, FileRange{p.File, p.Offset, p.Offset + p.Length})
-		}
-	}
-	return out, nil
+
+	file.Sources = sourceRanges(segment.transactions)
+	return file, nil
 }
 
-// checkSameSet says that two sets are the same.
+// sourceRanges returns the byte ranges of the transactions' events, with adjacent ones merged.
+func sourceRanges(list []binlog.Transaction) (ranges []FileRange) {
+	for _, t := range list {
+		for _, event := range t.Events {
+			last := len(ranges) - 1
+			if last >= 0 && ranges[last].File == event.File && ranges[last].To == event.Offset {
+				ranges[last].To += event.Length
+			} else {
+				ranges = append(ranges, FileRange{event.File, event.Offset, event.Offset + event.Length})
+			}
+		}
+	}
+	return ranges
+}
+
+// checkSameSet returns an error that lists the differences between two GTID sets, if there are any.
 func checkSameSet(want, have string) error {
 	missing, err := gtidset.Subtract(want, have)
 	if err != nil {
 		return err
 	}
-	more, err := gtidset.Subtract(have, want)
-	if err == nil && (missing != "" || more != "") {
-		err = fmt.Errorf("missing %q, unexpected %q", missing, more)
+	unexpected, err := gtidset.Subtract(have, want)
+	if err != nil {
+		return err
 	}
-	return err
+
+	if missing != "" || unexpected != "" {
+		return fmt.Errorf("missing %q, unexpected %q", missing, unexpected)
+	}
+	return nil
 }

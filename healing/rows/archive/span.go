@@ -12,14 +12,14 @@ const maxSpanTransactions = 20_000
 
 // Span returns when the transactions that change data were written. It is zero if there are none, or too many to be the
 // commits that a failed primary left waiting.
-func (f *ErrantTransactions) Span(ctx context.Context) (span state.WriteSpan, err error) {
-	if len(f.transactions) > maxSpanTransactions {
+func (e *ErrantTransactions) Span(ctx context.Context) (span state.WriteSpan, err error) {
+	if len(e.transactions) > maxSpanTransactions {
 		return span, nil
 	}
 
 	var withData []binlog.Transaction
-	for _, t := range f.transactions {
-		effect, err := f.effectOf(ctx, t)
+	for _, t := range e.transactions {
+		effect, err := e.effectOf(ctx, t)
 		if err != nil {
 			return state.WriteSpan{}, err
 		}
@@ -46,6 +46,6 @@ func (f *ErrantTransactions) Span(ctx context.Context) (span state.WriteSpan, er
 	if span.ShutdownAt, err = binlog.ShutdownAfter(withData[len(withData)-1]); err != nil {
 		return state.WriteSpan{}, err
 	}
-	span.GTIDs, err = binlog.SetOf(f.finder.Self.Flavor, withData)
+	span.GTIDs, err = binlog.SetOf(e.finder.Self.Flavor, withData)
 	return span, err
 }

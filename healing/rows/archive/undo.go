@@ -7,114 +7,116 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// Undo is what takes transactions back that exist only here.
+// Undo is the input for a flashback of errant transactions.
 type Undo struct {
-	Changes []rowlog.Change // of rows, as they were made
-	From    rowlog.Position // where the first of the transactions begins; behind it are no others
+	Changes []rowlog.Change // the row changes in their original order
+	From    rowlog.Position // the start of the first transaction; only errant ones follow it
 }
 
-// maxUndoBytes is how many bytes of rows are taken back at once.
+// maxUndoBytes limits the row changes of one flashback.
 const maxUndoBytes = 256 << 20
 
-// Undo reads what takes the found transactions back: they must be the last that this server
-// has executed, and have changed rows alone, which its logs have in full. An *NotArchivableError
-// says why that is not so.
-func (f *ErrantTransactions) Undo(ctx context.Context) (Undo, error) {
-	r := undoBuilder{errantStarts: map[string]rowlog.Position{}, dataless: map[string]bool{}}
-	for _, t := range f.transactions {
-		d, err := binlog.Describe(t, f.finder.Self.ServerID)
-		if err == nil && d.Dataless && len(d.Emptied) > 0 {
-			d.Dataless, err = f.finder.allVolatile(ctx, d.Emptied)
-		}
+// Undo reads the row changes that a flashback must reverse. The transactions must be the last that this server has
+// executed, and consist only of row changes with full images. Otherwise it returns a *NotArchivableError.
+func (e *ErrantTransactions) Undo(ctx context.Context) (Undo, error) {
+	if len(e.transactions) == 0 {
+		return Undo{}, &NotArchivableError{"the errant transactions are not in the logs"}
+	}
+
+	b := undoBuilder{errantStarts: map[string]rowlog.Position{}, dataless: map[string]bool{}}
+	for _, t := range e.transactions {
+		effect, err := e.effectOf(ctx, t)
 		if err != nil {
 			return Undo{}, err
 		}
-		r.errantStarts[t.GTID], r.dataless[t.GTID] = rowlog.Position{File: t.Events[0].File, Offset: t.Events[0].Offset}, d.Dataless
+		b.errantStarts[t.GTID] = rowlog.Position{File: t.Events[0].File, Offset: t.Events[0].Offset}
+		b.dataless[t.GTID] = effect.Dataless
 	}
-	if len(f.transactions) == 0 {
-		return Undo{}, &NotArchivableError{"the errant transactions are not in the logs"}
-	}
-	err := rowlog.Read(r.errantStarts[f.transactions[0].GTID], func(t *rowlog.Transaction) (bool, error) { return true, r.add(t) })
-	if err == nil && r.From.File == "" {
+
+	start := b.errantStarts[e.transactions[0].GTID]
+	err := rowlog.Read(start, func(t *rowlog.Transaction) (bool, error) { return true, b.add(t) })
+	if err == nil && b.From.File == "" {
 		err = &NotArchivableError{"other transactions were committed after the errant ones"}
 	}
-	return r.Undo, err
+	return b.Undo, err
 }
 
-// Tables are those whose rows they have changed, as the logs have these.
-func (u *Undo) Tables() (out []mysql.ChangedTable) {
-	for _, c := range u.Changes {
-		name := model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}
-		i := slices.IndexFunc(out, func(t mysql.ChangedTable) bool { return t.TableName == name })
+// Tables returns the changed tables, with their definitions as the binary log has them.
+func (u *Undo) Tables() (tables []mysql.ChangedTable) {
+	for _, change := range u.Changes {
+		name := model.TableName{Schema: change.Table().Schema, Table: change.Table().Name}
+		i := slices.IndexFunc(tables, func(t mysql.ChangedTable) bool { return t.TableName == name })
 		if i < 0 {
-			i, out = len(out), append(out, mysql.ChangedTable{TableName: name, Cascades: true})
+			i = len(tables)
+			tables = append(tables, mysql.ChangedTable{TableName: name, Cascades: true})
 		}
-		out[i].Add(c)
+		tables[i].Add(change)
 	}
-	return out
+	return tables
 }
 
-// Rows says in words how many rows of each table they have changed.
-func (u *Undo) Rows() (out []string) {
+// Rows describes the changes of each table, as in "3 rows in shop.orders".
+func (u *Undo) Rows() (descriptions []string) {
 	count := map[model.TableName]int{}
-	for _, c := range u.Changes {
-		count[model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}]++
+	for _, change := range u.Changes {
+		count[model.TableName{Schema: change.Table().Schema, Table: change.Table().Name}]++
 	}
+
 	for _, t := range u.Tables() {
-		out = append(out, fmt.Sprintf("%s in %s", model.FormatRowCount(count[t.TableName]), t))
+		descriptions = append(descriptions, fmt.Sprintf("%s in %s", model.FormatRowCount(count[t.TableName]), t))
 	}
-	return out
+	return descriptions
 }
 
-// undoBuilder puts an Undo together.
+// undoBuilder collects an Undo while the binary log is read.
 type undoBuilder struct {
 	Undo
-	errantStarts map[string]rowlog.Position // of what exists only here
-	dataless     map[string]bool            // and what of that is without data
+	errantStarts map[string]rowlog.Position // by GTID
+	dataless     map[string]bool            // by GTID
 	bytes        int
-	lastWithData string // the first with data
+	lastWithData string // the latest errant GTID so far that changes data
 }
 
-func (r *undoBuilder) add(t *rowlog.Transaction) error {
-	at, own := r.errantStarts[t.GTID]
-	switch {
-	case !own && r.lastWithData != "":
-		return &NotArchivableError{fmt.Sprintf("%s was committed after %s and may depend on it", orUnnamed(t.GTID), r.lastWithData)}
-	case !own:
-		r.From = rowlog.Position{}
+// add processes the next transaction of the binary log, errant or not.
+func (b *undoBuilder) add(t *rowlog.Transaction) error {
+	start, errant := b.errantStarts[t.GTID]
+	if !errant {
+		if b.lastWithData != "" {
+			return &NotArchivableError{fmt.Sprintf("%s was committed after %s and may depend on it", orUnnamed(t.GTID), b.lastWithData)}
+		}
+		b.From = rowlog.Position{}
 		return nil
 	}
-	if r.From.File == "" {
-		r.From = at
+
+	if b.From.File == "" {
+		b.From = start
 	}
-	if r.dataless[t.GTID] {
+	if b.dataless[t.GTID] {
 		return nil
 	}
-	r.lastWithData = t.GTID
-	why := ""
-	switch {
-	case t.TruncatedReason != "":
-		why = "contains more than plain row changes: " + t.TruncatedReason
-	case t.Prepared:
-		why = "is part of an XA transaction"
+
+	b.lastWithData = t.GTID
+	if t.TruncatedReason != "" {
+		return &NotArchivableError{t.GTID + " contains more than plain row changes: " + t.TruncatedReason}
 	}
-	if why != "" {
-		return &NotArchivableError{t.GTID + " " + why}
+	if t.Prepared {
+		return &NotArchivableError{t.GTID + " is part of an XA transaction"}
 	}
-	for _, c := range t.Changes {
-		r.bytes += c.Size()
+
+	for _, change := range t.Changes {
+		b.bytes += change.Size()
 	}
-	if r.bytes > maxUndoBytes {
+	if b.bytes > maxUndoBytes {
 		return &NotArchivableError{fmt.Sprintf("the errant transactions changed more than %d MB of rows", maxUndoBytes>>20)}
 	}
-	r.Changes = append(r.Changes, t.Changes...)
+	b.Changes = append(b.Changes, t.Changes...)
 	return nil
 }
 
+// orUnnamed returns gtid, or a description if it is empty, as it is for a tagged GTID.
 func orUnnamed(gtid string) string {
 	if gtid == "" {
 		return "a transaction with a tagged GTID"

@@ -66,69 +66,76 @@ type Comparison struct {
 	listed           bool // Tables was called before
 }
 
-// New begins a comparison.
-func New(o Options) *Comparison {
-	return &Comparison{opts: o, initialLag: o.Lags(), window: newWindow(o.AllowAhead), seen: map[model.TableName]bool{},
-		summary: model.ChecksumSummary{Mode: o.Mode, Primary: o.Primary}}
+// New returns a Comparison that has not read anything yet.
+func New(opts Options) *Comparison {
+	return &Comparison{
+		opts:       opts,
+		initialLag: opts.Lags(),
+		window:     newWindow(opts.AllowAhead),
+		seen:       map[model.TableName]bool{},
+		summary:    model.ChecksumSummary{Mode: opts.Mode, Primary: opts.Primary},
+	}
 }
 
-// InconclusiveError says nothing of the data: they were not compared.
+// InconclusiveError means that the rows could not be compared. It is no evidence of a difference.
 type InconclusiveError struct{ Err error }
 
 func (e *InconclusiveError) Error() string { return e.Err.Error() }
 
-// Unwrap is what kept it from being told.
+// Unwrap returns the cause.
 func (e *InconclusiveError) Unwrap() error { return e.Err }
 
-// Difference is a chunk that is not the same.
+// Difference is a chunk whose checksums differ between the primary and the local server.
 type Difference struct {
 	Primary, Local model.Chunk
 	Position       string
 }
 
-// Range is the range of the difference, in one chunk.
+// Range returns the chunk's key range, to be read as a single chunk.
 func (d *Difference) Range() model.TableRange {
 	return model.TableRange{TableName: d.Primary.TableName, After: d.Primary.After, Upto: d.Primary.Upto, SingleChunk: true}
 }
 
-// Compared is what was compared so far.
+// Compared returns a summary of what has been compared so far.
 func (c *Comparison) Compared() model.ChecksumSummary {
 	c.summary.Tables = len(c.seen)
 	return c.summary
 }
 
-// Tables lists what can be compared.
-// The list is the primary's: a table that only this server has is not looked at.
+// Tables lists the primary's tables that can be compared and are not excluded. Tables that only the local server has
+// are ignored.
 func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
-	all, err := c.query(ctx, model.ChecksumRequest{ListTables: true})
+	listing, err := c.query(ctx, model.ChecksumRequest{ListTables: true})
 	if err != nil {
 		return nil, &InconclusiveError{err}
 	}
+
 	var tables []model.TableSize
-	for _, t := range all.Tables {
-		if by := t.ExcludedBy(c.opts.Exclude); by != "" {
-			all.Skipped = append(all.Skipped, t.Exclusion(by))
+	for _, t := range listing.Tables {
+		if pattern := t.ExcludedBy(c.opts.Exclude); pattern != "" {
+			listing.Skipped = append(listing.Skipped, t.Exclusion(pattern))
 		} else {
 			tables = append(tables, t)
 		}
 	}
-	for _, o := range all.Skipped {
-		if !c.listed {
-			c.summary.Skip(o)
+
+	if !c.listed {
+		for _, skipped := range listing.Skipped {
+			c.summary.Skip(skipped)
 		}
+		c.listed = true
 	}
-	c.listed = true
 	return tables, nil
 }
 
-// Fetch asks the primary for rows, as of one position, for as many of the walks as one
-// answer holds.
-func (c *Comparison) Fetch(ctx context.Context, walks []model.TableRange) (model.Checksums, error) {
-	out, err := c.query(ctx, model.ChecksumRequest{Ranges: walks[:min(len(walks), maxRanges)], WithRows: true, Hash: model.HashCRC})
+// Fetch returns the primary's rows, from one snapshot, for as many of the ranges as fit into one response.
+func (c *Comparison) Fetch(ctx context.Context, ranges []model.TableRange) (model.Checksums, error) {
+	request := model.ChecksumRequest{Ranges: ranges[:min(len(ranges), maxRanges)], WithRows: true, Hash: model.HashCRC}
+	response, err := c.query(ctx, request)
 	if err != nil {
-		return out, &InconclusiveError{err}
+		return response, &InconclusiveError{err}
 	}
-	return out, nil
+	return response, nil
 }
 
 // CompareRanges compares ranges in order, until all are done or, if until is not zero, that time has passed.
@@ -209,7 +216,9 @@ func (c *Comparison) advance(ctx context.Context, r *round) error {
 	if err := c.throttle(ctx); err != nil {
 		return err
 	}
-	for began := time.Now(); ; {
+
+	began := time.Now()
+	for {
 		batch, differ, err := c.compareBatch(ctx, r.left[:min(len(r.left), maxRanges)])
 		switch {
 		case err == nil && (batch.RangesDone > 0 || len(batch.Chunks) > 0):
@@ -223,6 +232,7 @@ func (c *Comparison) advance(ctx context.Context, r *round) error {
 		case !isTransient(err) || time.Since(began) >= c.opts.Timeout:
 			return err
 		}
+
 		c.opts.Logger.Warn("cannot compare a batch of rows", "error", err)
 		if err := retry.Wait(ctx, retryPause); err != nil {
 			return err
@@ -232,8 +242,8 @@ func (c *Comparison) advance(ctx context.Context, r *round) error {
 
 // finishBatch adds a batch to the summary, and returns the ranges that are left.
 func (c *Comparison) finishBatch(ranges []model.TableRange, batch model.Checksums) []model.TableRange {
-	for _, o := range batch.Skipped {
-		c.summary.Skip(o)
+	for _, skipped := range batch.Skipped {
+		c.summary.Skip(skipped)
 	}
 	for _, chunk := range batch.Chunks {
 		c.seen[chunk.TableName] = true
@@ -241,24 +251,28 @@ func (c *Comparison) finishBatch(ranges []model.TableRange, batch model.Checksum
 		c.summary.Rows += max(0, chunk.Rows)
 	}
 	c.summary.Position = gtids.Abbreviate(batch.Position)
+
 	c.relaxRowLimit(batch)
 	return remainingRanges(ranges, &batch)
 }
 
-// compareBatch requests the chunks of one snapshot, brings the local server to its position and reads the same chunks there.
+// compareBatch requests the chunks of one snapshot, brings the local server to its position, and reads the same chunks
+// there.
 func (c *Comparison) compareBatch(ctx context.Context, ranges []model.TableRange) (model.Checksums, []Difference, error) {
 	response := c.nextResponse(ctx, ranges)
-	batch, err := response.sums, response.err
-	if err != nil {
-		return batch, nil, &InconclusiveError{err}
+	batch := response.sums
+	if response.err != nil {
+		return batch, nil, &InconclusiveError{response.err}
 	}
 	if batch.RangesDone > len(ranges) {
 		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.opts.Primary, batch.RangesDone, len(ranges))
 	}
-	var own []model.Chunk
+
 	finishPrefetch := c.prefetch(ctx, remainingRanges(ranges, &batch))
-	if err = c.opts.SyncTo(ctx, batch.Position); err == nil {
-		own, err = c.opts.Checksums(ctx, batch.Chunks)
+	var local []model.Chunk
+	err := c.opts.SyncTo(ctx, batch.Position)
+	if err == nil {
+		local, err = c.opts.Checksums(ctx, batch.Chunks)
 	}
 	finishPrefetch(err == nil)
 	if isUnresponsive(err) {
@@ -267,23 +281,23 @@ func (c *Comparison) compareBatch(ctx context.Context, ranges []model.TableRange
 	if err != nil {
 		return batch, nil, err
 	}
+
 	var differ []Difference
-	for i, there := range batch.Chunks {
-		if !there.Equal(own[i]) {
-			differ = append(differ, Difference{there, own[i], batch.Position})
+	for i, onPrimary := range batch.Chunks {
+		if !onPrimary.Equal(local[i]) {
+			differ = append(differ, Difference{onPrimary, local[i], batch.Position})
 		}
 	}
 	c.window.observe(response.step, &batch, len(differ))
 	return batch, differ, nil
 }
 
-// isUnresponsive says that this server did not answer in time, or did not get on: that says
-// nothing against it.
+// isUnresponsive reports whether the local server timed out, was down or stalled. That is no evidence against its data.
 func isUnresponsive(err error) bool {
 	return errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrStalled)
 }
 
-// isTransient says that a later batch may not meet with the same.
+// isTransient reports whether a later batch may succeed after this error.
 func isTransient(err error) bool {
 	return errors.Is(err, mysql.ErrPosition) || errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown)
 }

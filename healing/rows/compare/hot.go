@@ -44,18 +44,19 @@ type sampleKey struct {
 	signature string
 }
 
-func sampleKeyOf(place string, c model.Chunk) sampleKey {
-	return sampleKey{place, c.Rows, c.Sum, c.ColumnSignature}
+func sampleKeyOf(rangeID string, c model.Chunk) sampleKey {
+	return sampleKey{rangeID, c.Rows, c.Sum, c.ColumnSignature}
 }
 
 // compareWhileSampling compares ranges again, and returns those in which the primary's checksum matches neither the
 // local one nor a sample.
 func (c *Comparison) compareWhileSampling(ctx context.Context, found []Difference) ([]Difference, error) {
 	var chunks []model.Chunk
-	var places []string
+	var rangeIDs []string
 	for i := range found {
 		if d := &found[i]; d.Local.Rows >= 0 && d.Local.Rows <= maxSampledRows {
-			chunks, places = append(chunks, d.Primary), append(places, d.rangeID())
+			chunks = append(chunks, d.Primary)
+			rangeIDs = append(rangeIDs, d.rangeID())
 		}
 	}
 	if c.opts.Sample == nil || len(chunks) == 0 {
@@ -72,7 +73,7 @@ func (c *Comparison) compareWhileSampling(ctx context.Context, found []Differenc
 			if len(samples) == 0 {
 				close(started)
 			}
-			samples[sampleKeyOf(places[i], sample)] = true
+			samples[sampleKeyOf(rangeIDs[i], sample)] = true
 			return !stop.Load() && time.Now().Before(deadline)
 		})
 		if err != nil { // the ordinary read reports an error that persists
@@ -87,5 +88,6 @@ func (c *Comparison) compareWhileSampling(ctx context.Context, found []Differenc
 	again, err := c.compareOnce(ctx, Ranges(found))
 	stop.Store(true)
 	<-ended
+
 	return slices.DeleteFunc(again, func(d Difference) bool { return samples[sampleKeyOf(d.rangeID(), d.Primary)] }), err
 }

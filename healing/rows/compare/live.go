@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// ErrRebuilt means that the server's data are about to be others.
+// ErrRebuilt means that the server's data is about to be replaced.
 var ErrRebuilt = errors.New("the node is being rebuilt")
 
 // LiveReplica is a replica that is compared while it serves, and its applier runs.
@@ -26,13 +26,15 @@ type LiveReplica struct {
 // that the replica applies beyond the position makes a chunk differ.
 func (l LiveReplica) WaitForPosition(ctx context.Context, position string) error {
 	stall := l.StallTimeout()
-	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, 10*time.Millisecond) {
+	began := time.Now()
+	for pause := time.Millisecond; ; pause = min(2*pause, 10*time.Millisecond) {
 		if executed, err := l.Server.Executed(ctx); err == nil { // a server that does not respond is waited for
 			left, err := gtidset.Subtract(position, executed)
 			if err != nil || left == "" {
 				return err
 			}
 		}
+
 		switch {
 		case !l.Idle():
 			return &BlockedError{ErrRebuilt}

@@ -9,22 +9,20 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// A range that differs may have been written to between the look at the primary and the one
-// here, and on MySQL a snapshot may be a transaction ahead of its position. It does differ
-// where so many looks in a row found the same on either side, with pauses in between that
-// grow by so much.
+// A range can differ once because it was written between the reads on the two servers, and on MySQL because a snapshot
+// can be one transaction ahead of its position. A difference is confirmed when readsToConfirm consecutive reads give the
+// same checksums on each side. The pause between the reads grows by confirmPauseStep.
 const (
 	readsToConfirm   = 4
 	maxConfirmReads  = 20
 	confirmPauseStep = 100 * time.Millisecond
 )
 
-// maxRangesToSplit is how many ranges are parted into smaller ones: where more differ, the rows that
-// do hardly lie apart.
+// maxRangesToSplit is the most ranges that are split further. If more differ, the rows are unlikely to be far apart.
 const maxRangesToSplit = 500
 
-// Pinpoint returns the small ranges that do differ within those that were found to, and those
-// that were written to at each look, of which nothing can be said.
+// Pinpoint narrows chunks that differed once down to small ranges that really differ. busy are the ranges that were
+// written during every read, and remain undecided.
 func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []model.TableRange, err error) {
 	if found, err = c.recheckWhileShrinking(ctx, found); err != nil {
 		return nil, nil, err
@@ -35,109 +33,129 @@ func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ [
 	if found, err = c.dismissHot(ctx, found); err != nil {
 		return nil, nil, err
 	}
-	differ, left, err := c.confirm(ctx, found)
-	if err != nil || len(left) == 0 || len(left) > maxRangesToSplit {
-		return differ, Ranges(left), err
+
+	differ, undecided, err := c.confirm(ctx, found)
+	if err != nil || len(undecided) == 0 || len(undecided) > maxRangesToSplit {
+		return differ, Ranges(undecided), err
 	}
-	if left, _, err = c.CompareInChunks(ctx, Ranges(left), 1); err != nil { // a single row has quiet moments
+
+	// Even in a busy range, each single row is idle at times.
+	if undecided, _, err = c.CompareInChunks(ctx, Ranges(undecided), 1); err != nil {
 		return nil, nil, err
 	}
-	more, left, err := c.confirm(ctx, left)
-	return append(differ, more...), Ranges(left), err
+	more, undecided, err := c.confirm(ctx, undecided)
+	return append(differ, more...), Ranges(undecided), err
 }
 
-// narrow looks for small ranges within those that differ. Where most of the smallest differ
-// too, rows lie side by side that do, and those would be many.
+// narrow splits differing ranges into chunks of 200 rows, and then of 10. If most of the small chunks differ too, the
+// rows are adjacent, and it returns the larger chunks, which are far fewer.
 func (c *Comparison) narrow(ctx context.Context, found []Difference) ([]Difference, error) {
-	found, _, err := c.CompareInChunks(ctx, Ranges(found), 200)
-	if err != nil || len(found) > maxRangesToSplit {
-		return found, err
+	coarse, _, err := c.CompareInChunks(ctx, Ranges(found), 200)
+	if err != nil || len(coarse) > maxRangesToSplit {
+		return coarse, err
 	}
-	finest, looked, err := c.CompareInChunks(ctx, Ranges(found), 10)
-	if 2*len(finest) > looked {
-		return found, err
+
+	fine, compared, err := c.CompareInChunks(ctx, Ranges(coarse), 10)
+	if 2*len(fine) > compared {
+		return coarse, err
 	}
-	return finest, err
+	return fine, err
 }
 
-// recheckWhileShrinking reads ranges again as they are, for as long as that leaves fewer: where a client writes
-// all over a table, something in most of them has changed between two looks, and in few of
-// those between the next two.
+// recheckWhileShrinking compares the ranges again for as long as each round clears over a quarter of them. If clients
+// write all over a table, many ranges differ once, but few of those differ twice.
 func (c *Comparison) recheckWhileShrinking(ctx context.Context, found []Difference) ([]Difference, error) {
-	for before := 2 * len(found); len(found) > 0 && 4*len(found) < 3*before; {
-		before = len(found)
-		var err error
-		if found, err = c.compareOnce(ctx, Ranges(found)); err != nil {
+	for len(found) > 0 {
+		again, err := c.compareOnce(ctx, Ranges(found))
+		if err != nil {
 			return nil, err
 		}
+		if 4*len(again) >= 3*len(found) {
+			return again, nil
+		}
+		found = again
 	}
 	return found, nil
 }
 
-// Recheck is Pinpoint for ranges that were found to differ some time ago.
-func (c *Comparison) Recheck(ctx context.Context, walks []model.TableRange) (differ []Difference, busy []model.TableRange, err error) {
-	found, err := c.compareOnce(ctx, walks)
+// Recheck is like [Comparison.Pinpoint], for ranges that were found to differ some time ago.
+func (c *Comparison) Recheck(ctx context.Context, ranges []model.TableRange) (differ []Difference, busy []model.TableRange, err error) {
+	found, err := c.compareOnce(ctx, ranges)
 	if err != nil {
 		return nil, nil, err
 	}
 	return c.Pinpoint(ctx, found)
 }
 
-// confirm looks again and again at the same ranges.
-func (c *Comparison) confirm(ctx context.Context, found []Difference) (differ, left []Difference, err error) {
-	alike, last := map[string]int{}, map[string]Difference{} // looks in a row, and the last
+// confirm compares ranges repeatedly. It drops those that match, and separates those whose checksums stay the same from
+// those that keep changing.
+func (c *Comparison) confirm(ctx context.Context, found []Difference) (confirmed, undecided []Difference, err error) {
+	unchangedReads := map[string]int{}
+	previous := map[string]Difference{}
 	for i := range found {
-		last[found[i].rangeID()] = found[i]
+		previous[found[i].rangeID()] = found[i]
 	}
-	for try := 1; try < maxConfirmReads && len(found) > 0; try++ {
-		if err := retry.Wait(ctx, time.Duration(min(try, 10))*confirmPauseStep); err != nil {
+
+	for read := 1; read < maxConfirmReads && len(found) > 0; read++ {
+		if err := retry.Wait(ctx, time.Duration(min(read, 10))*confirmPauseStep); err != nil {
 			return nil, nil, err
 		}
 		again, err := c.compareWhileSampling(ctx, found)
 		if err != nil {
 			return nil, nil, err
 		}
+
 		found = found[:0]
 		for _, d := range again {
-			place := d.rangeID()
-			if was := last[place]; d.Primary.Equal(was.Primary) && d.Local.Equal(was.Local) { // nobody has written
-				alike[place]++
+			id := d.rangeID()
+			if d.Primary.Equal(previous[id].Primary) && d.Local.Equal(previous[id].Local) {
+				unchangedReads[id]++
 			} else {
-				alike[place] = 0
+				unchangedReads[id] = 0
 			}
-			if last[place] = d; alike[place] < readsToConfirm-1 {
+			previous[id] = d
+
+			if unchangedReads[id] < readsToConfirm-1 {
 				found = append(found, d)
 			} else {
-				differ = append(differ, d)
+				confirmed = append(confirmed, d)
 			}
 		}
 	}
-	return differ, found, nil
+	return confirmed, found, nil
 }
 
-// compareOnce is Parts for ranges as they are.
-func (c *Comparison) compareOnce(ctx context.Context, walks []model.TableRange) ([]Difference, error) {
-	out, _, err := c.CompareInChunks(ctx, walks, 0)
-	return out, err
+// compareOnce compares ranges without splitting them, and returns those that differ.
+func (c *Comparison) compareOnce(ctx context.Context, ranges []model.TableRange) ([]Difference, error) {
+	differ, _, err := c.CompareInChunks(ctx, ranges, 0)
+	return differ, err
 }
 
-// CompareInChunks compares ranges once, in parts of so many rows at most, or 0: as they are. It returns
-// those that differ, and how many there are.
-func (c *Comparison) CompareInChunks(ctx context.Context, walks []model.TableRange, rows int) (out []Difference, looked int, err error) {
-	walks = slices.Clone(walks)
-	for i := range walks {
-		walks[i].SingleChunk = walks[i].SingleChunk && rows == 0
+// CompareInChunks compares ranges once, in chunks of at most maxRows rows, or unsplit if that is 0. It returns the
+// chunks that differ, and the number that it has compared. It does not call the callbacks in Options.
+func (c *Comparison) CompareInChunks(ctx context.Context, ranges []model.TableRange, maxRows int) (differ []Difference, compared int, err error) {
+	ranges = slices.Clone(ranges)
+	for i := range ranges {
+		ranges[i].SingleChunk = ranges[i].SingleChunk && maxRows == 0
 	}
-	o := c.opts
-	o.OnProgress, o.Since, o.Prefetch = nil, time.Time{}, false
-	o.OnDifference = func(_ context.Context, some []Difference) error { out = append(out, some...); return nil }
-	one := New(o)
-	one.maxRows, one.window.step = rows, c.window.step
-	err = one.CompareRanges(ctx, walks, time.Time{})
-	return out, one.summary.Chunks, err
+
+	opts := c.opts
+	opts.OnProgress = nil
+	opts.Since = time.Time{}
+	opts.Prefetch = false
+	opts.OnDifference = func(_ context.Context, found []Difference) error {
+		differ = append(differ, found...)
+		return nil
+	}
+
+	nested := New(opts)
+	nested.maxRows = maxRows
+	nested.window.step = c.window.step
+	err = nested.CompareRanges(ctx, ranges, time.Time{})
+	return differ, nested.summary.Chunks, err
 }
 
-// rangeID tells the range from all others.
+// rangeID returns a map key for the difference's table and key range.
 func (d *Difference) rangeID() string {
 	return d.Primary.String() + "\x00" + keyText(d.Primary.After) + "\x00" + keyText(d.Primary.Upto)
 }
@@ -149,7 +167,7 @@ func keyText(k model.Key) (out string) {
 	return out
 }
 
-// Ranges are the ranges of differences.
+// Ranges returns the key ranges of differences.
 func Ranges(found []Difference) (out []model.TableRange) {
 	for i := range found {
 		out = append(out, found[i].Range())

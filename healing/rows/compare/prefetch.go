@@ -16,8 +16,8 @@ type primaryResponse struct {
 	step int // of the window that was requested
 }
 
-// nextResponse returns the prefetched response, or else sends the request. It leaves the primary idle for at least a third
-// of the time, or a fifth with Options.Prefetch.
+// nextResponse returns the prefetched response, or else sends the request. It leaves the primary idle for at least a
+// third of the time, or a fifth with Options.Prefetch.
 func (c *Comparison) nextResponse(ctx context.Context, ranges []model.TableRange) primaryResponse {
 	if response := c.prefetched; response != nil {
 		c.prefetched = nil
@@ -26,16 +26,24 @@ func (c *Comparison) nextResponse(ctx context.Context, ranges []model.TableRange
 	if err := retry.Wait(ctx, time.Until(c.nextRequestAt)); err != nil {
 		return primaryResponse{err: err}
 	}
-	sums, err := c.query(ctx, model.ChecksumRequest{Ranges: ranges, Hash: model.HashCRC, MaxAgeSeconds: c.maxAge().Seconds(),
-		MaxSeconds: c.window.span().Seconds(), MaxRows: c.window.rows(), AllowLaterPosition: c.opts.AllowAhead})
+
+	sums, err := c.query(ctx, model.ChecksumRequest{
+		Ranges:             ranges,
+		Hash:               model.HashCRC,
+		MaxAgeSeconds:      c.maxAge().Seconds(),
+		MaxSeconds:         c.window.span().Seconds(),
+		MaxRows:            c.window.rows(),
+		AllowLaterPosition: c.opts.AllowAhead,
+	})
 	if sums.Seconds == 0 { // an older release does not report it
 		sums.Seconds = c.lastResponseTime.Seconds()
 	}
-	rest := c.lastResponseTime / 2
+
+	pause := c.lastResponseTime / 2
 	if c.opts.Prefetch {
-		rest /= 2
+		pause /= 2
 	}
-	c.nextRequestAt = time.Now().Add(rest)
+	c.nextRequestAt = time.Now().Add(pause)
 	return primaryResponse{sums, err, c.window.step}
 }
 
@@ -67,14 +75,19 @@ func (c *Comparison) prefetch(ctx context.Context, left []model.TableRange) (fin
 	}
 }
 
-// remainingRanges are the walks that are left after an answer. The first goes on behind its own chunks:
-// those of the walks before it may be of the same table.
-func remainingRanges(walks []model.TableRange, batch *model.Checksums) []model.TableRange {
-	left := slices.Clone(walks[batch.RangesDone:])
+// remainingRanges returns the ranges that a response has not finished. The first continues after its last chunk. Only
+// chunks that continue that range count, because finished ranges may belong to the same table.
+func remainingRanges(ranges []model.TableRange, batch *model.Checksums) []model.TableRange {
+	remaining := slices.Clone(ranges[batch.RangesDone:])
+	if len(remaining) == 0 || remaining[0].Random {
+		return remaining
+	}
+
+	first := &remaining[0]
 	for _, chunk := range batch.Chunks {
-		if len(left) > 0 && !left[0].Random && left[0].TableName == chunk.TableName && slices.Equal(left[0].After, chunk.After) {
-			left[0].After = chunk.Upto
+		if first.TableName == chunk.TableName && slices.Equal(first.After, chunk.After) {
+			first.After = chunk.Upto
 		}
 	}
-	return left
+	return remaining
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"resilver/watchdog/model"
@@ -14,28 +13,29 @@ import (
 // chunkRowLimits are successive limits on the rows of a chunk, for tables that are slow to read. 0 is no limit.
 var chunkRowLimits = []int{0, 1000, 100, 10, 1}
 
-// chunksToRelaxLimit is how many chunks along one table a batch has, in seconds, where the
-// next larger ones are read in time as well.
+// chunksToRelaxLimit is the number of chunks in one response which shows that larger chunks would also be read in time.
 const chunksToRelaxLimit = 20
 
-// query asks the primary until it answers. What it cannot read in time it is
-// asked for in smaller chunks; any other error says nothing about them.
-func (c *Comparison) query(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
+// query sends a request to the primary, and retries until Options.Timeout. After a chunk timeout, and no other error,
+// it asks for smaller chunks.
+func (c *Comparison) query(ctx context.Context, request model.ChecksumRequest) (model.Checksums, error) {
 	deadline := time.Now().Add(c.opts.Timeout)
-	for wanted := order.MaxRows; ; {
-		order.MaxRows = tightest(wanted, chunkRowLimits[c.timeouts], c.maxRows)
+	requestedRows := request.MaxRows
+	for {
+		request.MaxRows = tightest(requestedRows, chunkRowLimits[c.timeouts], c.maxRows)
 		began := time.Now()
-		out, err := c.opts.QueryPrimary(ctx, order)
+		response, err := c.opts.QueryPrimary(ctx, request)
 		c.lastResponseTime = time.Since(began)
 		if err == nil || isPermanent(err) || time.Now().After(deadline) {
-			return out, err
+			return response, err
 		}
-		c.opts.Logger.Debug("checksum request failed", "error", err, "rows", order.MaxRows)
-		if errors.Is(err, model.ErrChunkTimeout) && len(order.Ranges) > 0 && !order.Ranges[0].SingleChunk {
+
+		c.opts.Logger.Debug("checksum request failed", "error", err, "rows", request.MaxRows)
+		if errors.Is(err, model.ErrChunkTimeout) && len(request.Ranges) > 0 && !request.Ranges[0].SingleChunk {
 			c.timeouts = min(c.timeouts+1, len(chunkRowLimits)-1)
 		}
 		if err := retry.Wait(ctx, time.Second); err != nil {
-			return out, err
+			return response, err
 		}
 	}
 }
@@ -50,14 +50,15 @@ func tightest(limits ...int) (lowest int) {
 	return lowest
 }
 
-// isPermanent says that the same question gets the same answer.
+// isPermanent reports whether repeating the request would give the same error.
 func isPermanent(err error) bool {
-	return slices.ContainsFunc([]error{model.ErrTokenStale, model.ErrChunkTooLarge, model.ErrPrimaryKeyChanged, model.ErrRowsNotRepairable, model.ErrNotPrimary},
-		func(is error) bool { return errors.Is(err, is) })
+	return errors.Is(err, model.ErrTokenStale) || errors.Is(err, model.ErrChunkTooLarge) ||
+		errors.Is(err, model.ErrPrimaryKeyChanged) || errors.Is(err, model.ErrRowsNotRepairable) ||
+		errors.Is(err, model.ErrNotPrimary)
 }
 
-// relaxRowLimit goes back to larger chunks: at once where the table that was slow is
-// through, and along it bit by bit, since it may have been a slow spell only.
+// relaxRowLimit returns to larger chunks after timeouts: at once when the slow table is finished, and step by step
+// within it, because the slowness may have been temporary.
 func (c *Comparison) relaxRowLimit(batch model.Checksums) {
 	switch {
 	case batch.RangesDone > 0:
@@ -67,31 +68,34 @@ func (c *Comparison) relaxRowLimit(batch model.Checksums) {
 	}
 }
 
-// BlockedError is why a comparison does not go on, and has nothing to do with its table.
+// BlockedError means that a comparison cannot continue for a reason that is unrelated to its table.
 type BlockedError struct{ error }
 
-// Unwrap is the reason.
+// Unwrap returns the cause.
 func (e *BlockedError) Unwrap() error { return e.error }
 
-// throttle waits while a replica is further behind than it may be; for a copy only where that
-// was less when the comparison began.
+// throttle waits while a replica lags by more than Options.MaxLag. When a clone is compared, only lag that has grown
+// since the comparison began counts.
 func (c *Comparison) throttle(ctx context.Context) error {
-	began, said := time.Now(), false
+	began := time.Now()
+	logged := false
 	for {
-		who := ""
-		for name, behind := range c.opts.Lags() {
-			if behind > c.opts.MaxLag.Seconds() && (c.opts.AllowAhead || behind > c.initialLag[name]) {
-				who = fmt.Sprintf("%s is %.0f s behind", name, behind)
+		reason := ""
+		for name, lag := range c.opts.Lags() {
+			if lag > c.opts.MaxLag.Seconds() && (c.opts.AllowAhead || lag > c.initialLag[name]) {
+				reason = fmt.Sprintf("%s is %.0f s behind", name, lag)
 			}
 		}
-		switch {
-		case who == "":
+		if reason == "" {
 			return nil
-		case time.Since(began) > c.opts.Timeout:
-			return &InconclusiveError{&BlockedError{fmt.Errorf("%s, for %s", who, c.opts.Timeout)}}
-		case !said:
-			c.opts.Logger.Info("scan paused", "reason", who)
-			said = true
+		}
+		if time.Since(began) > c.opts.Timeout {
+			return &InconclusiveError{&BlockedError{fmt.Errorf("%s, for %s", reason, c.opts.Timeout)}}
+		}
+
+		if !logged {
+			c.opts.Logger.Info("scan paused", "reason", reason)
+			logged = true
 		}
 		if err := retry.Wait(ctx, time.Second); err != nil {
 			return err

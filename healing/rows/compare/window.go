@@ -64,13 +64,14 @@ func (w *window) maxAge() time.Duration {
 	return max(w.span(), 150*time.Millisecond)
 }
 
-// observe adapts the window to a batch that was requested at step, and of which differ chunks differed.
+// observe adapts the window to the number of differing chunks in a batch that was requested at the given step.
 func (w *window) observe(step int, batch *model.Checksums, differ int) {
 	w.sawWrites = w.sawWrites || differ > 0
 	if step != w.step { // prefetched before the last move
 		return
 	}
-	w.chunks, w.differ = w.chunks+len(batch.Chunks), w.differ+differ
+	w.chunks += len(batch.Chunks)
+	w.differ += differ
 
 	switch {
 	case !w.live: // both servers are at the same position, so the window cannot cause a difference

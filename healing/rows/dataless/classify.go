@@ -83,15 +83,16 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	} else if next.GTIDs, err = gtidset.Union(known.GTIDs, unchecked); err != nil {
 		return err
 	}
-	if t.Current() != known { // the logs were reset meanwhile, so the earlier part is void
+	if t.Current() != known { // the logs were reset meanwhile, so the earlier GTIDs no longer apply
 		return nil
 	}
+
 	t.opts.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.AbbreviateList(what))
 	t.compared = now
 	return t.store(next)
 }
 
-// stillRejected reports whether another attempt would be too early. It goes by gossip alone.
+// stillRejected reports whether another attempt would be too early. It uses only gossip.
 func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
 	if !time.Now().Before(t.rejected.until) {
 		return false
@@ -100,7 +101,7 @@ func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
 	return onPrimary == "" || state.ContainsGTID(t.rejected.shared, onPrimary)
 }
 
-// primaryState asks the primary. If that is dead, the result has only its last known GTID set. An
+// primaryState requests the primary's state. If it is dead, the result has only its last known GTID set. An
 // outdated set is safe: it only makes more transactions look errant.
 func (t *Tracker) primaryState(ctx context.Context, view state.View) (model.PeerState, error) {
 	node := view.Primary.Node
@@ -109,6 +110,7 @@ func (t *Tracker) primaryState(ctx context.Context, view state.View) (model.Peer
 		answer.Report.Node = node
 		return answer, nil
 	}
+
 	var last model.PeerState
 	last.Observation.Executed, err = gtidset.Union(t.opts.LastPrimaryGTIDs(), view.Nodes[node].Executed)
 	if err == nil && last.Observation.Executed == "" {
@@ -131,11 +133,14 @@ var errHasData = errors.New("errant transactions change data")
 func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, what []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mysqld.LogsTimeout)
 	defer cancel()
+
 	last, err := t.opts.LastSeen()
 	if err != nil {
 		return v, nil, err
 	}
-	if v.DataID, v.ServerUUID = last.DataID(), obs.ServerUUID; v.DataID == "" || last.Observation.ServerUUID != v.ServerUUID {
+	v.DataID = last.DataID()
+	v.ServerUUID = obs.ServerUUID
+	if v.DataID == "" || last.Observation.ServerUUID != v.ServerUUID {
 		return v, nil, errors.New("mysqld's file paths have not been read yet")
 	}
 	if v.Log, err = logsOf(&last).Newest(); err != nil {
@@ -148,18 +153,27 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 	if reference.Executed, err = gtidset.Union(foreign, d.shared); err != nil {
 		return v, nil, err
 	}
-	trail := archive.Finder{Datadir: last.Datadir, Paths: last.Paths, Self: obs, Primary: reference, PrimaryAtDetection: reference,
-		Objects: t.opts.Server.Objects, PrimaryContents: primary.Contents,
+
+	finder := archive.Finder{
+		Datadir:            last.Datadir,
+		Paths:              last.Paths,
+		Self:               obs,
+		Primary:            reference,
+		PrimaryAtDetection: reference,
+		Objects:            t.opts.Server.Objects,
+		PrimaryContents:    primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) {
 			if !primary.Observation.Reachable {
 				return nil, errors.New("cannot check whether an emptied table is a MEMORY table: the primary is unreachable")
 			}
 			return t.opts.Peers.Objects(ctx, primary.Report.Node)
-		}}
-	found, err := trail.Find(ctx, d.unchecked, d.checked)
+		},
+	}
+	found, err := finder.Find(ctx, d.unchecked, d.checked)
 	if err != nil {
 		return v, nil, err
 	}
+
 	newest, ok := found.Last()
 	if !ok {
 		return v, nil, errors.New("the binary logs do not contain " + d.unchecked)
@@ -167,6 +181,7 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 	if v.Last, err = binlog.FingerprintOf(newest); err != nil { // first, so that it cannot be of a later transaction
 		return v, nil, err
 	}
+
 	effect, err := found.Effects(ctx)
 	if err == nil && !effect.Dataless {
 		err = errHasData
@@ -178,18 +193,20 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 func splitByWriter(set, server string) (own, foreign string) {
 	var owned, others []string
 	for part := range strings.SplitSeq(set, ",") {
-		switch part = strings.TrimSpace(part); {
-		case part == "":
-		case state.AllWrittenBy(part, server):
+		part = strings.TrimSpace(part)
+		if part == "" {
+			continue
+		}
+		if state.AllWrittenBy(part, server) {
 			owned = append(owned, part)
-		default:
+		} else {
 			others = append(others, part)
 		}
 	}
 	return strings.Join(owned, ","), strings.Join(others, ",")
 }
 
-// sameDomains returns the GTIDs of a MariaDB set in whose domains another set has one.
+// sameDomains filters a MariaDB GTID set down to the domains that occur in other.
 func sameDomains(set, other string) string {
 	domains := map[string]bool{}
 	for gtid := range gtidset.Intervals(other) {

@@ -17,7 +17,7 @@ const (
 	coverRetry = 5 * time.Second
 )
 
-// coverOnPrimary covers the other nodes' GTIDs without data. The empty transactions replicate, so
+// coverOnPrimary injects empty transactions for the other nodes' dataless GTIDs. These replicate, so
 // no node will ever request the originals.
 func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, view state.View) error {
 	// Under load some commits always wait for a moment. They are stuck if none is acknowledged.
@@ -26,6 +26,7 @@ func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, vie
 	if stuck || !t.isWritablePrimary(obs) {
 		return nil
 	}
+
 	var errs []error
 	for _, node := range t.nodesToCover(obs, view, view.Names()...) {
 		errs = append(errs, t.cover(ctx, node, func(_ context.Context, now, _ state.Observation) (bool, error) {
@@ -40,7 +41,7 @@ func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 	return record != nil && record.Node == t.opts.Node && record.ServerUUID == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
 }
 
-// coverOnReplica covers the GTIDs without data that the primary wrote while it was a replica.
+// coverOnReplica injects empty transactions for the dataless GTIDs that the primary wrote while it was a replica.
 //
 // A server without a source, or with errant transactions, is left alone: it covers them as it
 // rejoins. An empty transaction behind errant ones would prevent their rollback, and one in the
@@ -66,7 +67,7 @@ func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, vie
 	})
 }
 
-// nodesToCover selects the nodes that, by gossip, have GTIDs without data that this server lacks.
+// nodesToCover selects the nodes that, according to gossip, have dataless GTIDs that this server lacks.
 func (t *Tracker) nodesToCover(obs state.Observation, view state.View, nodes ...string) (selected []string) {
 	if obs.Flavor != "mysql" || time.Now().Before(t.nextCover) {
 		return nil
@@ -83,7 +84,8 @@ func (t *Tracker) nodesToCover(obs state.Observation, view state.View, nodes ...
 	return selected
 }
 
-// cover asks a node for its verdict, and covers those GTIDs here if allowed agrees at the last moment.
+// cover fetches a node's dataless errant GTIDs, and injects empty transactions for them on this server. allowed is
+// called right before that, with both servers' current state.
 func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx context.Context, here, there state.Observation) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()
@@ -98,10 +100,12 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 	if err != nil {
 		return fmt.Errorf("ask %s for its errant GTIDs that change no data: %w", node, err)
 	}
-	set, there := answer.Dataless.GTIDs, answer.Observation
+	set := answer.Dataless.GTIDs
+	there := answer.Observation
 	if set == "" || !there.Reachable || !state.AllWrittenBy(set, there.ServerUUID) || !state.ContainsGTID(there.Executed, set) {
 		return nil
 	}
+
 	return t.opts.Exclusively(ctx, func(ctx context.Context) error {
 		here := t.opts.Server.Observe(ctx)
 		if !here.Reachable || here.ServerUUID == there.ServerUUID || t.opts.Busy() {

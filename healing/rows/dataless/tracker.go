@@ -2,8 +2,8 @@
 // blocking a failover or breaking replication later.
 //
 // Each sidecar classifies the GTIDs that its own server wrote (classify.go), and stores the verdict for as long as
-// those GTIDs identify the same transactions (verdict.go). On MySQL the other nodes then cover them with empty
-// transactions (cover.go). Start with tracker.go.
+// those GTIDs identify the same transactions (verdict.go). On MySQL the other nodes then cover them, that is,
+// inject empty transactions with the same GTIDs (cover.go). Start with tracker.go.
 //
 // It may import only healing/{rows,node}, watchdog and config packages.
 package dataless
@@ -76,22 +76,22 @@ type Tracker struct {
 const peerTimeout = time.Second
 
 // New loads the stored verdict.
-func New(o Options) *Tracker {
-	t := &Tracker{opts: o, observed: make(chan state.Observation, 1)}
+func New(opts Options) *Tracker {
+	t := &Tracker{opts: opts, observed: make(chan state.Observation, 1)}
 	t.load()
 	return t
 }
 
-// Notify passes on the result of a probe, and never blocks. It is for one goroutine.
+// Notify passes on the result of a probe, and never blocks. Only one goroutine may call it.
 func (t *Tracker) Notify(obs state.Observation) {
 	select {
-	case <-t.observed: // Run has not come to it, and it is outdated
+	case <-t.observed: // drop an outdated one that Run has not taken yet
 	default:
 	}
 	t.observed <- obs
 }
 
-// Run works on each observation until ctx ends.
+// Run processes each observation until ctx is cancelled.
 func (t *Tracker) Run(ctx context.Context) error {
 	logged := ""
 	for {
@@ -106,7 +106,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// Step works on one observation. It must not be called while Run runs.
+// Step classifies and covers GTIDs for one observation. It must not be called concurrently with Run.
 func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
 	view := t.opts.View()
 	if !obs.Reachable || view.Primary == nil || t.opts.Busy() {

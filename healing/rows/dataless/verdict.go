@@ -13,7 +13,8 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// verdict is the content of dataless.json. Other nodes skip its GTIDs, so it must be dropped before
+// verdict lists the errant GTIDs that change no data, and is stored in dataless.json.
+// Other nodes skip its GTIDs, so it must be dropped before
 // the server can give one of them to another transaction. The other fields detect that.
 type verdict struct {
 	model.DatalessGTIDs
@@ -38,11 +39,13 @@ func (t *Tracker) stored() verdict {
 	return t.verdict
 }
 
-// store replaces the verdict. It takes effect even if the disk is full.
+// store replaces the list of dataless GTIDs in memory and on disk. It takes effect even if the disk is full.
 func (t *Tracker) store(v verdict) error {
 	t.mu.Lock()
-	t.verdict, t.checkedAt = v, time.Now()
+	t.verdict = v
+	t.checkedAt = time.Now()
 	t.mu.Unlock()
+
 	if v.GTIDs == "" {
 		return statedir.Remove(t.path())
 	}
@@ -56,6 +59,7 @@ func (t *Tracker) Current() model.DatalessGTIDs {
 	if v.GTIDs == "" {
 		return model.DatalessGTIDs{}
 	}
+
 	last, err := t.opts.LastSeen()
 	if err != nil {
 		return model.DatalessGTIDs{}
@@ -78,7 +82,7 @@ func (t *Tracker) checkedRecently() bool {
 }
 
 // applies reports whether the GTIDs still name the transactions that were classified.
-func (v *verdict) applies(last *mysqld.LastSeen, watching bool) (bool, error) {
+func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, error) {
 	logs := logsOf(last)
 	if _, err := logs.Newest(); err != nil { // the files are not known, or not readable
 		return false, err
@@ -86,24 +90,27 @@ func (v *verdict) applies(last *mysqld.LastSeen, watching bool) (bool, error) {
 	if last.DataID() != v.DataID || last.Observation.ServerUUID != v.ServerUUID || logs.ResetSince(v.Log) {
 		return false, nil
 	}
+
 	matches, purged, err := logs.Matches(v.Last)
 	if !purged {
 		return matches, err
 	}
-	if !watching && !logs.ContinuesFrom(v.Log) { // they may have been reset, refilled and purged since
+	if !checkedRecently && !logs.ContinuesFrom(v.Log) { // they may have been reset, refilled and purged since
 		return false, nil
 	}
+
 	// A reset to a higher file number removes the file, too. Only a purge leaves its GTIDs in the head of the logs.
 	head, err := logs.Purged()
 	return err == nil && state.ContainsGTID(head, v.Last.GTID), err
 }
 
-// revalidate drops a verdict that no longer applies or that nobody needs, and notes new binary logs.
+// revalidate drops a verdict that no longer applies or that no node needs any more, and records the newest binary log.
 func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view state.View) error {
 	v := t.stored()
 	if v.GTIDs == "" {
 		return nil
 	}
+
 	last, err := t.opts.LastSeen()
 	if err != nil {
 		return err
@@ -112,6 +119,7 @@ func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view st
 	if err != nil {
 		return err
 	}
+
 	applies, err := v.applies(&last, t.checkedRecently())
 	switch {
 	case err != nil:
@@ -127,6 +135,7 @@ func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view st
 		v.Log = newest
 		return t.store(v)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.checkedAt = time.Now()
@@ -136,20 +145,24 @@ func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view st
 // retireInterval is how often the members are asked whether a verdict is still needed.
 const retireInterval = 30 * time.Second
 
+// everyMemberHas reports whether all other members have executed set. It returns false without asking if it has asked
+// within retireInterval.
 func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.View) bool {
 	if time.Now().Before(t.nextRetire) {
 		return false
 	}
 	t.nextRetire = time.Now().Add(retireInterval)
+
 	members := t.opts.Members()
 	for _, name := range members {
 		if name == t.opts.Node {
 			continue
 		}
-		// Gossip leaves out a long set.
+		// Gossip omits a long GTID set, so an empty one is no evidence.
 		if n := view.Nodes[name]; !n.Alive || n.Progress != nil || n.Executed != "" && !state.ContainsGTID(n.Executed, set) {
 			return false
 		}
+
 		answer, err := t.peerState(ctx, name)
 		if err != nil {
 			return false

@@ -16,8 +16,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Versions of the note. With the first, releases went past transactions that could not be
-// applied: what these data lack no log tells any more.
+// Versions of the marker. Releases that wrote version 1 skipped transactions that could not be applied, so no log
+// shows which rows such a datadir lacks.
 const (
 	markerVersionSkipped = 1
 	markerVersion        = 2
@@ -25,132 +25,153 @@ const (
 
 const restoreTimeout = time.Minute
 
-// marker is in the datadir from before the first row is written until the tables of the
-// fault were compared with the primary's. It goes where the data go.
+// marker is a file in the datadir, so that it moves with the data. It exists from before a repair writes its first row
+// until the affected tables have been compared with the primary's.
 type marker struct {
-	Version int                  `json:"version"`
-	Rebuild string               `json:"rebuild"`
-	Since   state.Stamp          `json:"since"`
-	At      state.Stamp          `json:"at"`     // when such rows were last written; absent: an older release does not say
-	Tables  []model.TrackedTable `json:"tables"` // still to be compared; none: what is written is as the primary has it
-	// SuperReadOnly says that the variable was on before.
+	Version int         `json:"version"`
+	Rebuild string      `json:"rebuild"`
+	Since   state.Stamp `json:"since"`
+	// At is when rows were last repaired. Older releases do not set it.
+	At state.Stamp `json:"at"`
+	// Tables still have to be compared. It is empty if only the primary's own rows were written.
+	Tables []model.TrackedTable `json:"tables"`
+	// SuperReadOnly means that super_read_only was on before the repair.
 	SuperReadOnly bool `json:"super_read_only"`
-	// Scan is of an older release, and says that Tables are not to be compared.
+	// Scan is set by an older release, and means that Tables need no comparison.
 	Scan bool `json:"scan,omitempty"`
 }
 
-// readMarker reads the note of a datadir, nil where there is none.
+// readMarker returns a datadir's marker, or nil if it has none.
 func readMarker(dir string) (*marker, error) {
-	text, err := datadir.ReadRepairMarker(dir)
-	if err != nil || text == nil {
+	data, err := datadir.ReadRepairMarker(dir)
+	if err != nil || data == nil {
 		return nil, err
 	}
-	n := new(marker)
-	if err := json.Unmarshal(text, n); err != nil {
+
+	m := new(marker)
+	if err := json.Unmarshal(data, m); err != nil {
 		return nil, fmt.Errorf("read the row repair record: %w", err)
 	}
-	if n.Version != markerVersion && n.Version != markerVersionSkipped {
-		return nil, fmt.Errorf("the row repair record has version %d, but this release reads version %d", n.Version, markerVersion)
+	if m.Version != markerVersion && m.Version != markerVersionSkipped {
+		return nil, fmt.Errorf("the row repair record has version %d, but this release reads version %d", m.Version, markerVersion)
 	}
-	if n.Scan {
-		n.Scan, n.Tables = false, nil
+
+	if m.Scan {
+		m.Scan = false
+		m.Tables = nil
 	}
-	return n, nil
+	return m, nil
 }
 
-func (n *marker) save(dir string) error {
-	n.Version = markerVersion
-	text, err := json.Marshal(n)
+// readRepairableMarker is like readMarker, but fails if only a clone can fix the data.
+func readRepairableMarker(dir string) (*marker, error) {
+	m, err := readMarker(dir)
+	if m != nil && m.Version == markerVersionSkipped {
+		return nil, errors.New("a row repair by an older release skipped rows")
+	}
+	return m, err
+}
+
+func (m *marker) save(dir string) error {
+	m.Version = markerVersion
+	data, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}
-	return datadir.WriteRepairMarker(dir, text)
+	return datadir.WriteRepairMarker(dir, data)
 }
 
-// Unverified are tables whose rows a repair has changed, or whose rows the failed transaction
-// changes, and that were not compared with the primary's since.
+// Unverified lists the tables that a repair or its failed transactions have changed, and that have not been compared
+// with the primary's since.
 type Unverified struct {
 	Traced []model.TrackedTable
-	Tables []model.TableName // that have these rows now, or may have, by whoever has asked the server
-	At     state.Stamp       // a comparison that began before that proves nothing
+	// Tables is for the caller to fill in with the tables that may hold those rows now.
+	Tables []model.TableName
+	// At is the time after which a comparison must have begun to count.
+	At state.Stamp
+
 	marker marker
 	dir    string
 }
 
-// LoadUnverified are the unproven tables of a datadir, nil for none.
+// LoadUnverified reads the unverified tables from a datadir's marker. It returns nil if there is none, or if a
+// comparison cannot verify the data.
 func LoadUnverified(dir string) (*Unverified, error) {
-	n, err := readMarker(dir)
-	if err != nil || n == nil || n.Version == markerVersionSkipped {
+	m, err := readMarker(dir)
+	if err != nil || m == nil || m.Version == markerVersionSkipped {
 		return nil, err
 	}
-	if n.At.IsZero() {
-		n.At = n.Since
+
+	if m.At.IsZero() {
+		m.At = m.Since
 	}
-	if now := time.Now(); n.At.After(now.Add(time.Minute)) { // a clock was put back since
-		n.At = state.StampOf(now)
-		if err := n.save(dir); err != nil {
+	if now := time.Now(); m.At.After(now.Add(time.Minute)) { // the clock has been set back
+		m.At = state.StampOf(now)
+		if err := m.save(dir); err != nil {
 			return nil, err
 		}
 	}
-	return &Unverified{Traced: n.Tables, At: n.At, marker: *n, dir: dir}, nil
+	return &Unverified{Traced: m.Tables, At: m.At, marker: *m, dir: dir}, nil
 }
 
-// errRepairedAgain means that rows were repaired once more meanwhile.
 var errRepairedAgain = errors.New("another row repair ran in the meantime")
 
-// MarkCompared forgets the tables: what differs of them is known elsewhere.
+// MarkCompared removes the marker, unless another repair has changed it. The caller must have saved any differences.
 func (u *Unverified) MarkCompared() error {
-	now, err := readMarker(u.dir)
-	if err == nil && (now == nil || now.Rebuild != u.marker.Rebuild || !slices.Equal(namesOf(now.Tables), namesOf(u.Traced))) {
-		err = errRepairedAgain
-	}
+	current, err := readMarker(u.dir)
 	if err != nil {
 		return err
+	}
+	if current == nil || current.Rebuild != u.marker.Rebuild || !slices.Equal(namesOf(current.Tables), namesOf(u.Traced)) {
+		return errRepairedAgain
 	}
 	return datadir.RemoveRepairMarker(u.dir)
 }
 
-// MarkUnverified has tables compared whose rows are in doubt for another reason.
+// MarkUnverified adds tables to a datadir's marker, so that they are compared as if they had been repaired.
 func MarkUnverified(dir string, tables []model.TrackedTable) error {
-	n, err := readMarker(dir)
+	m, err := readMarker(dir)
 	if err != nil {
 		return err
 	}
-	if now := state.StampOf(time.Now()); n == nil {
-		n = &marker{Since: now, At: now}
+	if m == nil {
+		now := state.StampOf(time.Now())
+		m = &marker{Since: now, At: now}
 	}
-	n.add(tables)
-	return n.save(dir)
+
+	m.add(tables)
+	return m.save(dir)
 }
 
-// add takes up tables that are not there yet.
-func (n *marker) add(tables []model.TrackedTable) {
+// add appends the tables that are not listed yet, and updates At.
+func (m *marker) add(tables []model.TrackedTable) {
 	for _, t := range tables {
-		if !slices.ContainsFunc(n.Tables, func(o model.TrackedTable) bool { return o.TableName == t.TableName && slices.Equal(o.IDs, t.IDs) }) {
-			n.Tables = append(n.Tables, t)
+		sameTable := func(other model.TrackedTable) bool {
+			return other.TableName == t.TableName && slices.Equal(other.IDs, t.IDs)
+		}
+		if !slices.ContainsFunc(m.Tables, sameTable) {
+			m.Tables = append(m.Tables, t)
 		}
 	}
-	n.At = state.StampOf(time.Now())
+	m.At = state.StampOf(time.Now())
 }
 
-// DataCondition is why the data of a server may not be the primary's, nil for nothing: the tables of
-// a repair were not compared yet. An older release may have left rows out, and a note that
-// cannot be read may say that.
+// DataCondition returns the condition that a datadir's marker implies, or nil. Repaired tables are unverified until they
+// have been compared. The repair counts as unfinished if an older release skipped rows, or if the marker is unreadable
+// and might say so.
 func DataCondition(dir string) *state.Condition {
-	n, err := readMarker(dir)
+	m, err := readMarker(dir)
+	path := filepath.Join(dir, datadir.RepairMarkerName)
+
 	switch {
-	case err == nil && n == nil:
+	case err != nil:
+		return &state.Condition{ID: state.RepairUnfinished, Path: path, Quoted: "cannot determine which rows were repaired: " + err.Error()}
+	case m == nil:
 		return nil
-	case err != nil || n.Version == markerVersionSkipped:
-		d := &state.Condition{ID: state.RepairUnfinished, Path: filepath.Join(dir, datadir.RepairMarkerName)}
-		if err != nil {
-			d.Quoted = "cannot determine which rows were repaired: " + err.Error()
-		} else {
-			d.Since, d.Quoted = n.Since, model.AbbreviateList(namesOf(n.Tables))
-		}
-		return d
-	case len(n.Tables) > 0:
-		return &state.Condition{ID: state.RowsUnverified, Since: n.Since, Quoted: model.AbbreviateList(namesOf(n.Tables))}
+	case m.Version == markerVersionSkipped:
+		return &state.Condition{ID: state.RepairUnfinished, Path: path, Since: m.Since, Quoted: model.AbbreviateList(namesOf(m.Tables))}
+	case len(m.Tables) > 0:
+		return &state.Condition{ID: state.RowsUnverified, Since: m.Since, Quoted: model.AbbreviateList(namesOf(m.Tables))}
 	}
 	return nil
 }
@@ -162,13 +183,14 @@ func namesOf[T fmt.Stringer](tables []T) (out []string) {
 	return out
 }
 
-// RestoreSuperReadOnly undoes what a repair that died may have left set. A server that does not answer
-// has lost it by its end.
+// RestoreSuperReadOnly turns super_read_only back on if an interrupted repair may have left it off. It only logs an
+// error, because a server that has stopped has lost the change anyway.
 func RestoreSuperReadOnly(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
-	left, err := readMarker(dir)
-	if err == nil && left != nil && left.SuperReadOnly {
+
+	m, err := readMarker(dir)
+	if err == nil && m != nil && m.SuperReadOnly {
 		err = server.RestoreSuperReadOnly(ctx)
 	}
 	if err != nil {

@@ -17,44 +17,44 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Bounds after which a copy is better.
 const (
-	maxStops = 2000 // of the applier
-	maxTries = 3    // for rows that the log has in part: the comparison finds what is left
+	// maxStops is the number of applier errors beyond which a clone is the better remedy.
+	maxStops = 2000
+	// maxTries limits the rounds for rows that the relay log has only in part. The scan finds what is left.
+	maxTries = 3
 )
 
-// How much of the logs behind a failed transaction is looked into, in bytes of rows: little
-// at first, since it may have been the only one.
+// The bytes of row events that are read beyond a failed transaction. The lookahead starts small, because that
+// transaction may be the only one that fails.
 const (
 	initialLookahead = 128 << 10
 	maxLookahead     = 64 << 20
 )
 
-// maxNamedTables is how many tables history names.
+// maxNamedTables is the most table names in a history record.
 const maxNamedTables = 20
 
-// Options is what a Repair needs.
+// Options configures a [Repair].
 type Options struct {
 	Rebuild     string
 	Since       state.Stamp // when the fault began
 	StagingArea datadir.StagingArea
 	Channel     string
 	Server      mysqld.Repairer
-	// Compare begins a comparison with the primary.
+	// Compare creates a comparison with the primary.
 	Compare      func(compare.Options) *compare.Comparison
-	MaxRows      int // that may be removed, or written
+	MaxRows      int // the most rows to remove, and the most to write
 	ExtraRows    mysql.ExtraRowPolicy
 	StallTimeout time.Duration // without progress of the replica
-	// MayFix is asked before each stop is got over, where not all may be: an error ends it. Nil: all
-	// may.
+	// MayFix, if set, is called before each applier error is fixed. An error ends the repair.
 	MayFix func(context.Context) error
 	// BeforePause, if set, is called before [Repair.Run] stops replication at a position. After an error, the rows
 	// that need this are left to the scan.
 	BeforePause func(context.Context) error
 	// ApplyUntil stops replication at a position; see threads.Hold.
 	ApplyUntil func(ctx context.Context, channel, position string, stall time.Duration) error
-	// ResumeReplication has replication go on, and sees that it does. An *mysql.ApplierError means
-	// that it has stopped again.
+	// ResumeReplication starts replication and checks that it runs. A *mysql.ApplierError means that it has stopped
+	// again.
 	ResumeReplication func(context.Context) error
 	Failpoint         func(point string)
 	Logger            *slog.Logger
@@ -64,43 +64,47 @@ type Options struct {
 type Repair struct {
 	opts       Options
 	marker     *marker
-	touched    []model.TableName
 	comparison *compare.Comparison
-	summary    model.RepairSummary
-	bytes      int64 // of rows that the primary sent
 
-	stops int
-	// conflict is why some ranges stay as they are.
-	conflict error
+	touched  []model.TableName
+	summary  model.RepairSummary
+	bytes    int64 // of rows that the primary has sent
+	stops    int   // applier errors so far
+	conflict error // an extra row has kept some ranges from being repaired
 }
 
 // New prepares a repair.
-func New(o Options) *Repair {
-	r := &Repair{opts: o, marker: &marker{Rebuild: o.Rebuild, Since: o.Since}}
-	r.comparison = o.Compare(compare.Options{Mode: "repair", SyncTo: r.applyUntil, Checksums: o.Server.ChecksumChunks, Timeout: o.StallTimeout,
-		Lags: func() map[string]float64 { return nil }}) // a few ranges spare nobody
+func New(opts Options) *Repair {
+	r := &Repair{opts: opts, marker: &marker{Rebuild: opts.Rebuild, Since: opts.Since}}
+	r.comparison = opts.Compare(compare.Options{
+		Mode:      "repair",
+		SyncTo:    r.applyUntil,
+		Checksums: opts.Server.ChecksumChunks,
+		Timeout:   opts.StallTimeout,
+		Lags:      func() map[string]float64 { return nil }, // a few ranges need no throttling
+	})
 	return r
 }
 
-// Progress is what was repaired, and how many bytes of rows were sent, so far.
+// Progress returns what has been repaired so far, and the bytes of rows that the primary has sent.
 func (r *Repair) Progress() (model.RepairSummary, int64) {
 	r.summary.Tables = namesOf(r.touched[:min(len(r.touched), maxNamedTables)])
 	return r.summary, r.bytes
 }
 
-// Run has the replica get over all that it stops at, and replicate. Wherever it ends, the
-// replica has lost nothing but rows that stand in the file. Rows that no transaction has met
-// are left as they are: what of them differs is for the comparison to say.
+// Run fixes one applier error after another until the replica replicates. Every row is saved to a file before it is
+// replaced, so nothing is lost if Run is interrupted. Rows that no transaction touches are left to the scan.
 func (r *Repair) Run(ctx context.Context) error {
 	if err := r.writeMarker(ctx); err != nil {
 		return err
 	}
+
 	for range maxTries {
-		doubtful, err := r.fixUntilReplicating(ctx)
-		if err != nil || len(doubtful) == 0 {
+		uncertain, err := r.fixUntilReplicating(ctx)
+		if err != nil || len(uncertain) == 0 {
 			return err
 		}
-		if err := r.replaceUncertainRows(ctx, doubtful); err != nil {
+		if err := r.replaceUncertainRows(ctx, uncertain); err != nil {
 			return err
 		}
 	}
@@ -108,9 +112,9 @@ func (r *Repair) Run(ctx context.Context) error {
 	return err
 }
 
-// replaceUncertainRows gives rows that the log has in part, or that were removed for what is unique in
-// another one, the primary's values as of one position. What does not come of it, the
-// comparison finds.
+// replaceUncertainRows overwrites rows with the primary's values at one position. These are rows with partial images in
+// the relay log, or rows that were removed because of a duplicate unique value. If that fails, they are left to the
+// scan.
 func (r *Repair) replaceUncertainRows(ctx context.Context, ranges []model.TableRange) error {
 	var err error
 	if r.opts.BeforePause != nil {
@@ -129,114 +133,137 @@ func (r *Repair) replaceUncertainRows(ctx context.Context, ranges []model.TableR
 	return nil
 }
 
-// writeMarker notes what must be undone if this process dies.
+// writeMarker records what must be restored if this process dies. It keeps the content of an earlier marker.
 func (r *Repair) writeMarker(ctx context.Context) error {
-	left, err := readMarker(r.opts.StagingArea.Live.Path)
+	dir := r.opts.StagingArea.Live.Path
+	previous, err := readRepairableMarker(dir)
 	if err != nil {
 		return err
 	}
-	if left != nil && left.Version == markerVersionSkipped {
-		return errors.New("a row repair by an older release skipped rows")
+	if previous != nil {
+		r.marker.Tables = previous.Tables
 	}
-	if left != nil {
-		r.marker.Tables = left.Tables
-	}
-	open, err := r.opts.Server.AccessState(ctx)
+
+	access, err := r.opts.Server.AccessState(ctx)
 	if err != nil {
 		return err
 	}
-	r.marker.SuperReadOnly, r.marker.At = open.SuperReadOnly || left != nil && left.SuperReadOnly, state.StampOf(time.Now())
-	return r.marker.save(r.opts.StagingArea.Live.Path)
+	r.marker.SuperReadOnly = access.SuperReadOnly || previous != nil && previous.SuperReadOnly
+	r.marker.At = state.StampOf(time.Now())
+	return r.marker.save(dir)
 }
 
-// markUnverified adds tables to those that are to be compared.
+// markUnverified adds tables to the marker, so that the scan compares them.
 func (r *Repair) markUnverified(ctx context.Context, tables []model.TableName) error {
-	traced, err := r.opts.Server.TrackTables(ctx, tables)
+	tracked, err := r.opts.Server.TrackTables(ctx, tables)
 	if err != nil {
 		return err
 	}
+
 	for _, t := range tables {
 		if !slices.Contains(r.touched, t) {
 			r.touched = append(r.touched, t)
 		}
 	}
-	r.marker.add(traced)
+	r.marker.add(tracked)
 	return r.marker.save(r.opts.StagingArea.Live.Path)
 }
 
-// fixUntilReplicating has replication go on, past one stop after the other, and returns which rows may
-// be others than the primary's all the same.
-func (r *Repair) fixUntilReplicating(ctx context.Context) (doubtful []model.TableRange, err error) {
-	for last := ""; ; {
+// fixUntilReplicating restores the rows for each failed transaction, until replication keeps running. It returns the
+// rows that may still differ from the primary's.
+func (r *Repair) fixUntilReplicating(ctx context.Context) (uncertain []model.TableRange, err error) {
+	lastGTID := ""
+	for {
 		if r.opts.MayFix != nil {
 			if err := r.opts.MayFix(ctx); err != nil {
 				return nil, err
 			}
 		}
-		done, err := r.restoreRows(ctx)
+
+		restored, err := r.restoreRows(ctx)
 		if err != nil && !errors.Is(err, mysql.ErrApplierRunning) {
 			return nil, err
 		}
 		if err == nil {
-			if done.GTID == last && done.RepairCounts == (mysql.RepairCounts{}) && len(done.Missing) == 0 {
-				return nil, fmt.Errorf("cannot apply %s, although no rows are missing or conflicting", last)
-			}
-			if last, r.stops = done.GTID, r.stops+1; r.stops > maxStops {
-				return nil, fmt.Errorf("the SQL thread stopped more than %d times", maxStops)
-			}
-			r.summary.Removed, r.summary.Added = r.summary.Removed+done.Removed, r.summary.Added+done.Added
-			if err := r.insertFromPrimary(ctx, done.Missing); err != nil {
+			if err := r.countStop(restored, lastGTID); err != nil {
 				return nil, err
 			}
-			doubtful = append(doubtful, slices.Concat(done.Displaced, done.Missing)...)
+			lastGTID = restored.GTID
+
+			if err := r.insertFromPrimary(ctx, restored.Missing); err != nil {
+				return nil, err
+			}
+			uncertain = slices.Concat(uncertain, restored.Displaced, restored.Missing)
 		}
+
 		r.opts.Failpoint("repair.restored")
 		err = r.opts.ResumeReplication(ctx)
-		if _, failed := errors.AsType[*mysql.ApplierError](err); !failed {
-			return doubtful, err
+		if _, stoppedAgain := errors.AsType[*mysql.ApplierError](err); !stoppedAgain {
+			return uncertain, err
 		}
 	}
 }
 
-// restoreRows tries again where somebody holds a lock, or has started replication. A lock may
-// also be on a row that is only looked into ahead.
+// countStop adds the rows for one applier error to the summary. It fails if the repair is not making progress.
+func (r *Repair) countStop(restored mysql.RestoredRows, lastGTID string) error {
+	if restored.GTID == lastGTID && restored.RepairCounts == (mysql.RepairCounts{}) && len(restored.Missing) == 0 {
+		return fmt.Errorf("cannot apply %s, although no rows are missing or conflicting", lastGTID)
+	}
+
+	r.stops++
+	if r.stops > maxStops {
+		return fmt.Errorf("the SQL thread stopped more than %d times", maxStops)
+	}
+
+	r.summary.Removed += restored.Removed
+	r.summary.Added += restored.Added
+	return nil
+}
+
+// restoreRows restores the rows that the failed transaction expects. It retries transient errors, such as a lock wait.
+// Retries use no lookahead, because the locked row may belong to a later transaction.
 func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
-	record := func(done mysql.RestoredRows, text string) error {
-		return errors.Join(r.markUnverified(ctx, done.Tables), r.saveOldRows(done.RepairCounts, text))
+	record := func(restored mysql.RestoredRows, statements string) error {
+		return errors.Join(r.markUnverified(ctx, restored.Tables), r.saveOldRows(restored.RepairCounts, statements))
 	}
-	ahead := min(initialLookahead<<min(4*r.stops, 20), maxLookahead)
+	lookahead := min(initialLookahead<<min(4*r.stops, 20), maxLookahead)
 	if r.opts.MayFix != nil {
-		ahead = 0
+		lookahead = 0
 	}
-	for began := time.Now(); ; ahead = 0 {
-		done, err := r.opts.Server.RestoreRows(ctx, ahead, record)
+
+	began := time.Now()
+	for {
+		restored, err := r.opts.Server.RestoreRows(ctx, lookahead, record)
 		if !mysql.IsTransient(err) || time.Since(began) > r.opts.StallTimeout {
-			return done, err
+			return restored, err
 		}
+
 		r.opts.Logger.Info("cannot restore rows yet; will retry", "reason", err)
 		if err := retry.Wait(ctx, time.Second); err != nil {
-			return done, err
+			return restored, err
 		}
+		lookahead = 0
 	}
 }
 
-// insertFromPrimary writes rows that the log does not have in full as the primary has them now: they
-// are the same once the replica is there, and are compared then.
-func (r *Repair) insertFromPrimary(ctx context.Context, wanted []model.TableRange) error {
-	for len(wanted) > 0 {
-		batch, err := r.comparison.Fetch(ctx, wanted)
+// insertFromPrimary inserts the primary's current version of rows whose images in the relay log are incomplete. They
+// are correct once the replica has caught up, and are compared then.
+func (r *Repair) insertFromPrimary(ctx context.Context, ranges []model.TableRange) error {
+	for len(ranges) > 0 {
+		batch, err := r.comparison.Fetch(ctx, ranges)
 		if err != nil {
 			return err
 		}
-		if batch.RangesDone == 0 || batch.RangesDone > len(wanted) {
+		if batch.RangesDone == 0 || batch.RangesDone > len(ranges) {
 			return errors.New("the primary did not return the rows that have only partial images in the log")
 		}
-		done, err := r.opts.Server.InsertMissingRows(ctx, batch.Chunks, r.saveOldRows)
+
+		counts, err := r.opts.Server.InsertMissingRows(ctx, batch.Chunks, r.saveOldRows)
 		if err != nil {
 			return err
 		}
-		r.summary.Added += done.Added
-		wanted = wanted[batch.RangesDone:]
+		r.summary.Added += counts.Added
+		ranges = ranges[batch.RangesDone:]
 	}
 	return nil
 }

@@ -11,58 +11,83 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// maxSplits is how often ranges are parted into single rows: others may be written to them
-// before they are sent.
+// maxSplits is how often in a row ranges are split into single rows. Clients may insert more rows into them before they
+// are fetched.
 const maxSplits = 3
 
-// replace gives ranges the primary's rows: one by one where they are so large that an
-// answer does not hold those of a range.
+// replace overwrites ranges with the primary's rows. It falls back to single rows if a range does not fit into one
+// response.
 func (r *Repair) replace(ctx context.Context, ranges []model.TableRange) error {
-	for left, parted := ranges, 0; len(left) > 0; {
-		batch, err := r.comparison.Fetch(ctx, left)
-		if errors.Is(err, model.ErrChunkTooLarge) && parted < maxSplits {
-			parted++
-			if left, err = r.splitIntoRows(ctx, left); err == nil {
-				continue
+	splits := 0
+	for len(ranges) > 0 {
+		batch, err := r.comparison.Fetch(ctx, ranges)
+		if errors.Is(err, model.ErrChunkTooLarge) && splits < maxSplits {
+			splits++
+			if ranges, err = r.splitIntoRows(ctx, ranges); err != nil {
+				return err
 			}
+			continue
 		}
 		if err != nil {
 			return err
 		}
-		for _, c := range batch.Chunks {
-			r.bytes += int64(c.Size())
-			if c.Rows > 0 && len(c.Data) == 0 {
-				return fmt.Errorf("fetch rows from the primary: %w", model.ErrOlderRelease)
-			}
-			asked := func(w model.TableRange) bool {
-				return w.TableName == c.TableName && slices.Equal(w.After, c.After) && slices.Equal(w.Upto, c.Upto)
-			}
-			if !slices.ContainsFunc(left, asked) {
-				return fmt.Errorf("the primary sent rows of %s that were not requested", c.TableName)
-			}
-		}
-		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
-			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
-		}
-		if err := r.applyUntil(ctx, batch.Position); err != nil {
+
+		if err := r.checkResponse(batch, ranges); err != nil {
 			return err
 		}
-		r.opts.Failpoint("repair.mending")
-		done, err := r.opts.Server.RepairRows(ctx, batch.Position, batch.Chunks, r.opts.ExtraRows, r.saveOldRows)
-		if errors.Is(err, mysql.ErrExtraRowConflict) {
-			r.conflict, err = err, nil
-		}
-		if err != nil {
+		if err := r.writeBatch(ctx, batch); err != nil {
 			return err
 		}
-		r.opts.Failpoint("repair.mended")
-		r.summary.Removed, r.summary.Added = r.summary.Removed+done.Removed, r.summary.Added+done.Added
-		left, parted = left[batch.RangesDone:], 0
+		ranges = ranges[batch.RangesDone:]
+		splits = 0
 	}
 	return nil
 }
 
-// splitIntoRows returns the single rows of ranges that differ.
+// checkResponse counts a response's bytes, and verifies that it has rows for the requested ranges and no others.
+func (r *Repair) checkResponse(batch model.Checksums, requested []model.TableRange) error {
+	for _, chunk := range batch.Chunks {
+		r.bytes += int64(chunk.Size())
+		if chunk.Rows > 0 && len(chunk.Data) == 0 {
+			return fmt.Errorf("fetch rows from the primary: %w", model.ErrOlderRelease)
+		}
+
+		sameRange := func(want model.TableRange) bool {
+			return want.TableName == chunk.TableName && slices.Equal(want.After, chunk.After) && slices.Equal(want.Upto, chunk.Upto)
+		}
+		if !slices.ContainsFunc(requested, sameRange) {
+			return fmt.Errorf("the primary sent rows of %s that were not requested", chunk.TableName)
+		}
+	}
+
+	if batch.RangesDone == 0 || batch.RangesDone > len(requested) {
+		return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(requested))
+	}
+	return nil
+}
+
+// writeBatch stops the replica at the response's position, and writes its rows. A conflict with an extra row is only
+// recorded, so that the other ranges are still repaired.
+func (r *Repair) writeBatch(ctx context.Context, batch model.Checksums) error {
+	if err := r.applyUntil(ctx, batch.Position); err != nil {
+		return err
+	}
+
+	r.opts.Failpoint("repair.mending")
+	counts, err := r.opts.Server.RepairRows(ctx, batch.Position, batch.Chunks, r.opts.ExtraRows, r.saveOldRows)
+	if errors.Is(err, mysql.ErrExtraRowConflict) {
+		r.conflict = err
+	} else if err != nil {
+		return err
+	}
+	r.opts.Failpoint("repair.mended")
+
+	r.summary.Removed += counts.Removed
+	r.summary.Added += counts.Added
+	return nil
+}
+
+// splitIntoRows returns the single rows that differ within the ranges.
 func (r *Repair) splitIntoRows(ctx context.Context, ranges []model.TableRange) ([]model.TableRange, error) {
 	found, _, err := r.comparison.CompareInChunks(ctx, ranges, 1)
 	if err == nil && len(found) > r.opts.MaxRows {
@@ -75,27 +100,30 @@ func (r *Repair) errTooManyRows() error {
 	return fmt.Errorf("more than %d rows differ (repair.max_rows)", r.opts.MaxRows)
 }
 
-// applyUntil has the replica stand at a position.
+// applyUntil stops the replica at a position.
 func (r *Repair) applyUntil(ctx context.Context, position string) error {
 	return r.opts.ApplyUntil(ctx, r.opts.Channel, position, r.opts.StallTimeout)
 }
 
-// saveOldRows writes down what is about to be replaced, where that is not too much.
-func (r *Repair) saveOldRows(rows mysql.RepairCounts, text string) error {
-	if max(r.summary.Removed+rows.Removed, r.summary.Added+rows.Added) > r.opts.MaxRows {
+// saveOldRows appends the rows that are about to be replaced to the repair's file, and syncs it. It fails if the repair
+// would exceed repair.max_rows.
+func (r *Repair) saveOldRows(counts mysql.RepairCounts, statements string) error {
+	if max(r.summary.Removed+counts.Removed, r.summary.Added+counts.Added) > r.opts.MaxRows {
 		return r.errTooManyRows()
 	}
-	if text == "" {
+	if statements == "" {
 		return nil
 	}
-	f, err := r.opts.StagingArea.OpenReplacedRows(r.opts.Rebuild)
+
+	file, err := r.opts.StagingArea.OpenReplacedRows(r.opts.Rebuild)
 	if err != nil {
 		return err
 	}
-	r.summary.File = f.Name()
-	if st, failed := f.Stat(); failed == nil && st.Size() == 0 {
-		text = mysql.RepairLogHeader + text
+	r.summary.File = file.Name()
+	if info, err := file.Stat(); err == nil && info.Size() == 0 {
+		statements = mysql.RepairLogHeader + statements
 	}
-	_, err = f.WriteString(text)
-	return errors.Join(err, f.Sync(), f.Close())
+
+	_, err = file.WriteString(statements)
+	return errors.Join(err, file.Sync(), file.Close())
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
@@ -11,72 +12,79 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// maxReplaceAttempts is how often a replica may be ahead of the primary's answer: at first it always is.
+// maxReplaceAttempts allows for a replica that is ahead of the primary's response, as a running one is at first.
 const maxReplaceAttempts = 5
 
-// Replace gives ranges of a replica that serves the primary's rows, as of one position, in one
-// transaction for each answer of the primary. It stops the SQL thread briefly. Call [CleanUp] afterwards,
-// whatever the result.
-func Replace(ctx context.Context, o Options, ranges []model.TableRange) (model.RepairSummary, error) {
-	r, dir := New(o), o.StagingArea.Live.Path
-	for _, w := range ranges {
-		if n := len(r.touched); n == 0 || r.touched[n-1] != w.TableName {
-			r.touched = append(r.touched, w.TableName)
-		}
+// Replace overwrites ranges on a serving replica with the primary's rows. Each response of the primary is written in one
+// transaction, while the SQL thread is briefly stopped at its position. Call [CleanUp] afterwards, whatever the result.
+func Replace(ctx context.Context, opts Options, ranges []model.TableRange) (model.RepairSummary, error) {
+	r := New(opts)
+	for _, keyRange := range ranges {
+		r.touched = append(r.touched, keyRange.TableName)
 	}
-	left, err := readMarker(dir)
-	if err == nil && left != nil && left.Version == markerVersionSkipped {
-		err = errors.New("a row repair by an older release skipped rows")
-	}
+	r.touched = slices.Compact(r.touched)
+
+	dir := opts.StagingArea.Live.Path
+	previous, err := readRepairableMarker(dir)
 	if err != nil {
 		return r.summary, err
 	}
-	open, err := o.Server.AccessState(ctx)
+	access, err := opts.Server.AccessState(ctx)
 	if err != nil {
 		return r.summary, err
 	}
-	if left != nil { // with tables of a repair that are not compared yet
-		r.marker = left
+	if previous != nil { // it may list tables that have not been compared yet
+		r.marker = previous
 	}
-	r.marker.SuperReadOnly = r.marker.SuperReadOnly || open.SuperReadOnly
+	r.marker.SuperReadOnly = r.marker.SuperReadOnly || access.SuperReadOnly
 	if err := r.marker.save(dir); err != nil {
 		return r.summary, err
 	}
-	for left := ranges; len(left) > 0 && err == nil; left = left[min(rangesPerPause, len(left)):] {
-		err = r.replaceAndResume(ctx, left[:min(rangesPerPause, len(left))])
+
+	for batch := range slices.Chunk(ranges, rangesPerPause) {
+		if err = r.replaceAndResume(ctx, batch); err != nil {
+			break
+		}
 	}
-	done, _ := r.Progress()
-	return done, errors.Join(err, r.conflict)
+	summary, _ := r.Progress()
+	return summary, errors.Join(err, r.conflict)
 }
 
-// rangesPerPause is how many ranges are replaced while the applier stands.
+// rangesPerPause is how many ranges are replaced each time that the applier is stopped.
 const rangesPerPause = 200
 
-// replaceAndResume replaces ranges, and has the applier go on.
+// replaceAndResume replaces ranges, and then restarts the applier even if that has failed.
 func (r *Repair) replaceAndResume(ctx context.Context, ranges []model.TableRange) error {
 	return errors.Join(r.replaceAndHalt(ctx, ranges), r.opts.ResumeReplication(context.WithoutCancel(ctx)))
 }
 
-// replaceAndHalt replaces ranges of a replica that may be ahead of the primary's answer at first. It
-// stands afterwards.
+// replaceAndHalt replaces ranges, and leaves the applier stopped. It retries if the replica was ahead of the primary's
+// response. When it removes extra rows, it repeats until nothing changes, because a removed row may have blocked others.
 func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) (err error) {
-	for left := maxReplaceAttempts; left > 0; left-- {
-		done := r.summary.Removed + r.summary.Added
-		if err = r.replace(ctx, ranges); errors.Is(err, mysql.ErrPosition) {
+	for range maxReplaceAttempts {
+		changedBefore := r.summary.Removed + r.summary.Added
+		err = r.replace(ctx, ranges)
+		if errors.Is(err, mysql.ErrPosition) {
 			continue
 		}
-		if err != nil || r.opts.ExtraRows == mysql.KeepExtra || r.summary.Removed+r.summary.Added == done {
-			break // else one that is gone now may have been in the way of others
+		if err != nil || r.opts.ExtraRows == mysql.KeepExtra || r.summary.Removed+r.summary.Added == changedBefore {
+			break
 		}
 	}
 	return err
 }
 
-// CleanUp restores what [Replace] has changed besides rows and threads. An earlier process may have called it.
+// CleanUp restores super_read_only after [Replace], and removes the marker unless it is still needed. It also works
+// after an earlier process has died during Replace.
 func CleanUp(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) error {
 	RestoreSuperReadOnly(ctx, server, dir, log)
-	if left, err := readMarker(dir); err != nil || left != nil && (len(left.Tables) > 0 || left.Version == markerVersionSkipped) {
+
+	m, err := readMarker(dir)
+	if err != nil {
 		return err
+	}
+	if m != nil && (len(m.Tables) > 0 || m.Version == markerVersionSkipped) {
+		return nil
 	}
 	return datadir.RemoveRepairMarker(dir)
 }

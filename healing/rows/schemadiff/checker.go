@@ -14,120 +14,142 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Options is what a Census needs.
+// Options configures a [Checker].
 type Options struct {
 	Node            string
-	Interval        func() time.Duration // between two looks, about; 0: none is taken
+	Interval        func() time.Duration // the approximate time between two checks; 0 disables them
 	MaxReportAge    time.Duration
-	PrimaryOnly     func() []string // schemas and tables that only the primary has, on purpose
-	DataID          func() string   // tells this node's data from those that a rebuild brings
+	PrimaryOnly     func() []string // schemas and tables that intentionally exist only on the primary
+	DataID          func() string   // changes when a rebuild replaces the data
 	Server          *mysql.Server
 	Cluster         model.Cluster
 	Peers           model.Peers
-	LastObservation func() state.Observation // the last look at this node's server
+	LastObservation func() state.Observation
 	Logger          *slog.Logger
 }
 
-// Checker looks now and then whether this node's server, while it replicates, has
-// all schemas, tables, indexes and routines that the primary has: what was
-// dropped here alone makes no error until the primary writes to it.
+// Checker periodically checks that this replica has all of the primary's schemas, tables, indexes and routines. An
+// object that was dropped only here causes no replication error until the primary writes to it.
 type Checker struct {
 	opts Options
 
 	mu      sync.Mutex
 	missing []string
-	dataID  string // that lack it
+	dataID  string // the data that lacks them
 	primary string
 	since   state.Stamp
 }
 
-// New checks the options.
-func New(o Options) (*Checker, error) {
-	if o.Node == "" || o.Interval == nil || o.PrimaryOnly == nil || o.DataID == nil || o.Server == nil || o.Cluster == nil || o.Peers == nil || o.LastObservation == nil || o.Logger == nil {
+// New returns a Checker, or an error if an option is missing.
+func New(opts Options) (*Checker, error) {
+	if opts.Node == "" || opts.Interval == nil || opts.PrimaryOnly == nil || opts.DataID == nil || opts.Server == nil ||
+		opts.Cluster == nil || opts.Peers == nil || opts.LastObservation == nil || opts.Logger == nil {
 		return nil, errors.New("schema check: a required dependency is missing")
 	}
-	return &Checker{opts: o}, nil
+	return &Checker{opts: opts}, nil
 }
 
-// catchUpTimeout is how long this node may take to have what the primary had.
+// catchUpTimeout is how long this node may take to reach the position of the primary's snapshot.
 const catchUpTimeout = 30 * time.Second
 
-// dutyCycleDivisor is how much of its time a server may be asked at most: one part in
-// so many.
+// dutyCycleDivisor limits the checks to 1/200 of the time.
 const dutyCycleDivisor = 200
 
-// settingsPollInterval is how soon another Every counts.
+// settingsPollInterval is how soon a changed interval takes effect.
 const settingsPollInterval = time.Minute
 
-// Run looks until ctx ends; the nodes of a cluster at different times.
+// Run checks the schema periodically until ctx is cancelled. A random offset keeps the nodes from checking at once.
 func (c *Checker) Run(ctx context.Context) error {
-	last, took, part := time.Now(), time.Duration(0), rand.Float64()
+	lastStart := time.Now()
+	var lastDuration time.Duration
+	jitter := rand.Float64()
+
 	for {
-		left := settingsPollInterval
-		if every := c.opts.Interval(); every > 0 {
-			left = min(left, max(time.Duration(part*float64(every)), dutyCycleDivisor*took)-time.Since(last))
+		wait := settingsPollInterval
+		if interval := c.opts.Interval(); interval > 0 {
+			period := max(time.Duration(jitter*float64(interval)), dutyCycleDivisor*lastDuration)
+			wait = min(wait, period-time.Since(lastStart))
 		}
-		if left > 0 {
-			if retry.Wait(ctx, left) != nil {
+		if wait > 0 {
+			if retry.Wait(ctx, wait) != nil {
 				return nil
 			}
 			continue
 		}
-		last = time.Now()
+
+		lastStart = time.Now()
 		if err := c.check(ctx); err != nil && ctx.Err() == nil {
 			c.opts.Logger.Debug("skipped the schema check against the primary", "error", err)
 		}
-		took, part = time.Since(last), 0.9+rand.Float64()/5
+		lastDuration = time.Since(lastStart)
+		jitter = 0.9 + rand.Float64()/5
 	}
 }
 
+// check compares the schema with the primary's once. If the node is not replicating, the last result stays.
 func (c *Checker) check(ctx context.Context) error {
 	obs := c.opts.LastObservation()
-	src := obs.Source()
+	source := obs.Source()
 	role := state.RoleOf(c.opts.Cluster.View(), c.opts.Node, c.opts.MaxReportAge)
-	switch {
-	case role.Role == state.RolePrimary, src != nil && (src.Filters != "" || src.Delay > 0):
-		c.record("", "", nil) // no node is there to measure it by, or it lacks things on purpose
+
+	expectedToDiffer := source != nil && (source.Filters != "" || source.Delay > 0)
+	if role.Role == state.RolePrimary || expectedToDiffer {
+		c.record("", "", nil)
 		return nil
-	case role.Role != state.RoleReplica, src == nil,
-		src.Receiver.Running != state.ThreadRunning, src.Applier.Running != state.ThreadRunning:
-		return nil // it cannot be told now, and what was found stands
 	}
-	data := c.opts.DataID()
-	primary := func(ctx context.Context) (model.SchemaSnapshot, error) {
-		is, err := c.opts.Peers.Structure(ctx, role.Primary)
-		return is.Without(c.opts.PrimaryOnly()), err
+	if role.Role != state.RoleReplica || source == nil ||
+		source.Receiver.Running != state.ThreadRunning || source.Applier.Running != state.ThreadRunning {
+		return nil
 	}
-	first, err := primary(ctx)
+
+	dataID := c.opts.DataID()
+	comparison := Comparison{
+		Timeout: catchUpTimeout,
+		Primary: func(ctx context.Context) (model.SchemaSnapshot, error) {
+			snapshot, err := c.opts.Peers.Structure(ctx, role.Primary)
+			return snapshot.Without(c.opts.PrimaryOnly()), err
+		},
+		Replica: c.opts.Server.Structure,
+		Observe: c.observe,
+	}
+	first, err := comparison.Primary(ctx)
 	if err != nil {
 		return err
 	}
-	l := Comparison{Timeout: catchUpTimeout, Primary: primary, Replica: c.opts.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
-		obs := c.opts.Server.Observe(ctx)
-		if !obs.Reachable {
-			return obs, errors.New(obs.Err)
-		}
-		return obs, nil
-	}}
-	missing, err := l.Missing(ctx, first)
+	missing, err := comparison.Missing(ctx, first)
 	if err != nil {
 		return err
 	}
-	c.record(data, role.Primary, missing)
+
+	c.record(dataID, role.Primary, missing)
 	return nil
 }
 
-func (c *Checker) record(data, primary string, missing []string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(missing) > 0 && len(c.missing) == 0 {
-		c.since = state.StampOf(time.Now())
-		c.opts.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", model.AbbreviateList(missing))
+// observe probes the local server, and fails if it is unreachable.
+func (c *Checker) observe(ctx context.Context) (state.Observation, error) {
+	obs := c.opts.Server.Observe(ctx)
+	if !obs.Reachable {
+		return obs, errors.New(obs.Err)
 	}
-	c.missing, c.dataID, c.primary = missing, data, primary
+	return obs, nil
 }
 
-// DataCondition is what the last look found missing, nil for nothing.
+// record stores the result of a check, and logs a warning when objects first go missing.
+func (c *Checker) record(dataID, primary string, missing []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if len(missing) > 0 && len(c.missing) == 0 {
+		c.since = state.StampOf(time.Now())
+		c.opts.Logger.Warn("schema check: objects on the primary are missing or different on this node",
+			"primary", primary, "missing", model.AbbreviateList(missing))
+	}
+	c.missing = missing
+	c.dataID = dataID
+	c.primary = primary
+}
+
+// DataCondition returns the condition for the objects that the last check found missing, or nil.
 func (c *Checker) DataCondition() *state.Condition {
 	c.mu.Lock()
 	defer c.mu.Unlock()

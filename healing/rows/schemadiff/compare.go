@@ -12,60 +12,65 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Comparison holds a running replica against the primary.
+// Comparison compares a running replica's schema with the primary's.
 type Comparison struct {
-	Timeout time.Duration // for the replica to have what the primary had
+	Timeout time.Duration // for the replica to reach the position of the primary's snapshot
 	Primary func(context.Context) (model.SchemaSnapshot, error)
 	Replica func(context.Context) (model.SchemaSnapshot, error)
-	Observe func(context.Context) (state.Observation, error) // the replica
+	Observe func(context.Context) (state.Observation, error) // probes the replica
 }
 
-// A lack is believed once so many looks in a row, with pauses, have found the
-// same: a table can be made again between two looks, exactly as it was.
+// An object counts as missing only if several checks in a row agree, because a table can be dropped and recreated with
+// the same definition between two snapshots.
 const (
 	checksToConfirm = 5
 	checkPause      = time.Second
 )
 
-// Missing is what the replica lacks of what the primary had in a first look and
-// has still.
-func (l *Comparison) Missing(ctx context.Context, first model.SchemaSnapshot) (missing []string, err error) {
+// Missing returns the objects that the replica persistently lacks, of those that are in the primary's snapshot and stay
+// unchanged there.
+func (c *Comparison) Missing(ctx context.Context, snapshot model.SchemaSnapshot) (missing []string, err error) {
 	for i := range checksToConfirm {
 		if i > 0 {
 			if err := retry.Wait(ctx, checkPause); err != nil {
 				return nil, err
 			}
 		}
-		if err := l.awaitCaughtUp(ctx, first); err != nil {
+		if err := c.awaitCaughtUp(ctx, snapshot); err != nil {
 			return nil, err
 		}
-		there, err := l.Replica(ctx)
-		if err != nil || len(first.Missing(there)) == 0 {
+
+		replica, err := c.Replica(ctx)
+		if err != nil || len(snapshot.Missing(replica)) == 0 {
 			return nil, err
 		}
-		later, err := l.Primary(ctx)
+		later, err := c.Primary(ctx)
 		if err != nil {
 			return nil, err
 		}
-		now := first.Stable(later).Missing(there)
+
+		missingNow := snapshot.Stable(later).Missing(replica)
 		if i > 0 {
-			now = slices.DeleteFunc(now, func(what string) bool { return !slices.Contains(missing, what) })
+			missingNow = slices.DeleteFunc(missingNow, func(object string) bool { return !slices.Contains(missing, object) })
 		}
-		if missing, first = now, later; len(missing) == 0 {
+		if len(missingNow) == 0 {
 			return nil, nil
 		}
+		missing = missingNow
+		snapshot = later
 	}
 	return missing, nil
 }
 
-// awaitCaughtUp waits until the replica has all that the primary had executed.
-func (l *Comparison) awaitCaughtUp(ctx context.Context, first model.SchemaSnapshot) error {
-	return retry.Until(ctx, l.Timeout, 250*time.Millisecond, func() (bool, error) {
-		replica, err := l.Observe(ctx)
+// awaitCaughtUp waits until the replica has executed all GTIDs of the primary's snapshot.
+func (c *Comparison) awaitCaughtUp(ctx context.Context, snapshot model.SchemaSnapshot) error {
+	return retry.Until(ctx, c.Timeout, 250*time.Millisecond, func() (bool, error) {
+		replica, err := c.Observe(ctx)
 		if err != nil {
 			return false, err
 		}
-		behind, err := state.ErrantGTIDs(first.Executed, first.ServerID, replica)
+
+		behind, err := state.ErrantGTIDs(snapshot.Executed, snapshot.ServerID, replica)
 		if err == nil && behind != "" {
 			err = fmt.Errorf("the replica is behind the primary and lacks %s", gtids.Abbreviate(behind))
 		}

@@ -43,93 +43,107 @@ type ErrantDetector struct {
 // topologyKey identifies a server's data and source.
 type topologyKey struct{ data, source, primary string }
 
-// NewErrantDetector checks the options.
-func NewErrantDetector(o ErrantDetectorOptions) (*ErrantDetector, error) {
-	if o.Node == "" || o.Interval == nil || o.DataID == nil || o.Cluster == nil || o.LastObservation == nil || o.RejoinTarget == nil || o.Find == nil || o.Logger == nil {
+// NewErrantDetector returns an ErrantDetector, or an error if an option is missing.
+func NewErrantDetector(opts ErrantDetectorOptions) (*ErrantDetector, error) {
+	if opts.Node == "" || opts.Interval == nil || opts.DataID == nil || opts.Cluster == nil || opts.LastObservation == nil || opts.RejoinTarget == nil || opts.Find == nil || opts.Logger == nil {
 		return nil, errors.New("errant transaction check: a required dependency is missing")
 	}
-	return &ErrantDetector{opts: o}, nil
+	return &ErrantDetector{opts: opts}, nil
 }
 
 const (
-	topologyPollInterval  = 5 * time.Second // between looks at whom it follows, which cost nothing
-	errantRecheckInterval = time.Minute     // until what was found, or was not to be known, is asked again
+	topologyPollInterval  = 5 * time.Second // reading the node's source costs nothing
+	errantRecheckInterval = time.Minute     // after errant transactions were found, or the check failed
 )
 
-// Run looks until ctx ends.
-func (s *ErrantDetector) Run(ctx context.Context) error {
+// Run checks for errant transactions until ctx is cancelled.
+func (d *ErrantDetector) Run(ctx context.Context) error {
 	for retry.Wait(ctx, topologyPollInterval) == nil {
-		if err := s.check(ctx); err != nil && ctx.Err() == nil {
-			s.opts.Logger.Debug("cannot check for errant transactions", "error", err)
+		if err := d.check(ctx); err != nil && ctx.Err() == nil {
+			d.opts.Logger.Debug("cannot check for errant transactions", "error", err)
 		}
 	}
 	return nil
 }
 
-func (s *ErrantDetector) check(ctx context.Context) error {
-	view, obs := s.opts.Cluster.View(), s.opts.LastObservation()
-	role, src := state.RoleOf(view, s.opts.Node, s.opts.MaxReportAge), obs.Source()
+// check looks for errant transactions if the source has changed, the replica has written, or a check is due.
+func (d *ErrantDetector) check(ctx context.Context) error {
+	view := d.opts.Cluster.View()
+	obs := d.opts.LastObservation()
+	role := state.RoleOf(view, d.opts.Node, d.opts.MaxReportAge)
 	if role.Role == state.RolePrimary {
-		s.record(topologyKey{}, model.ErrantTransactions{})
-		s.checkedTopology = topologyKey{}
+		d.Reset()
+		d.checkedTopology = topologyKey{}
 		return nil
 	}
-	at := topologyKey{s.opts.DataID(), "", s.opts.RejoinTarget()}
-	if at.primary == "" {
-		if role.Role != state.RoleReplica || src == nil || src.Receiver.Running != state.ThreadRunning || src.Applier.Running != state.ThreadRunning {
-			return nil // it cannot be told now, and what was found stands
+
+	topology := topologyKey{data: d.opts.DataID(), primary: d.opts.RejoinTarget()}
+	if topology.primary == "" {
+		source := obs.Source()
+		if role.Role != state.RoleReplica || source == nil ||
+			source.Receiver.Running != state.ThreadRunning || source.Applier.Running != state.ThreadRunning {
+			return nil // the last result stays
 		}
-		at.source, at.primary = src.UUID+" "+src.Address(), role.Primary
+		topology.source = source.UUID + " " + source.Address()
+		topology.primary = role.Primary
 	}
-	s.mu.Lock()
-	known := s.found
-	s.mu.Unlock()
+
+	d.mu.Lock()
+	known := d.found
+	d.mu.Unlock()
 
 	ownGTIDs := state.WrittenOn(obs.Executed, obs.ServerUUID)
-	firstWrite := ownGTIDs != s.ownGTIDs && known.GTIDs == ""
-	due := !s.nextCheck.IsZero() && !time.Now().Before(s.nextCheck)
-	if at == s.checkedTopology && !due && !firstWrite {
+	firstWrite := ownGTIDs != d.ownGTIDs && known.GTIDs == ""
+	due := !d.nextCheck.IsZero() && !time.Now().Before(d.nextCheck)
+	if topology == d.checkedTopology && !due && !firstWrite {
 		return nil
 	}
 
-	s.ownGTIDs = ownGTIDs
-	if at != s.checkedTopology {
+	d.ownGTIDs = ownGTIDs
+	if topology != d.checkedTopology {
 		known = model.ErrantTransactions{}
 	}
-	found, err := s.opts.Find(ctx, view, known)
-	s.checkedTopology, s.nextCheck = at, time.Time{}
+	found, err := d.opts.Find(ctx, view, known)
+	d.checkedTopology = topology
+
+	d.nextCheck = time.Time{}
 	if err != nil || found.GTIDs != "" {
-		s.nextCheck = time.Now().Add(errantRecheckInterval)
-	} else if every := s.opts.Interval(); every > 0 {
-		s.nextCheck = time.Now().Add(every)
+		d.nextCheck = time.Now().Add(errantRecheckInterval)
+	} else if interval := d.opts.Interval(); interval > 0 {
+		d.nextCheck = time.Now().Add(interval)
 	}
+
 	if err == nil {
-		s.record(at, found)
+		d.record(topology, found)
 	}
 	return err
 }
 
-func (s *ErrantDetector) record(at topologyKey, found model.ErrantTransactions) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if found.GTIDs != s.found.GTIDs {
-		s.since = state.StampOf(time.Now())
+// record stores the result of a check, and logs a warning for new errant transactions that change data.
+func (d *ErrantDetector) record(topology topologyKey, found model.ErrantTransactions) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if found.GTIDs != d.found.GTIDs {
+		d.since = state.StampOf(time.Now())
+		if found.DataCondition(topology.primary, d.since) != nil {
+			d.opts.Logger.Warn("this node has errant transactions", "primary", topology.primary, "gtids", found.GTIDs, "what", found.Changes)
+		}
 	}
-	if found.GTIDs != s.found.GTIDs && found.DataCondition(at.primary, s.since) != nil {
-		s.opts.Logger.Warn("this node has errant transactions", "primary", at.primary, "gtids", found.GTIDs, "what", found.Changes)
-	}
-	s.found, s.foundTopology = found, at
+	d.found = found
+	d.foundTopology = topology
 }
 
-// Reset is for a server that a rebuild has made another one: it is looked at again.
-func (s *ErrantDetector) Reset() { s.record(topologyKey{}, model.ErrantTransactions{}) }
+// Reset forgets the last result. Call it after a rebuild has changed the server's data.
+func (d *ErrantDetector) Reset() { d.record(topologyKey{}, model.ErrantTransactions{}) }
 
-// DataCondition is what the last look found, nil for nothing, or nothing with data.
-func (s *ErrantDetector) DataCondition() *state.Condition {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.foundTopology.data != s.opts.DataID() {
+// DataCondition returns the condition for the errant transactions that the last check found. It is nil if there are
+// none, or if they change no data.
+func (d *ErrantDetector) DataCondition() *state.Condition {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.foundTopology.data != d.opts.DataID() {
 		return nil
 	}
-	return s.found.DataCondition(s.foundTopology.primary, s.since)
+	return d.found.DataCondition(d.foundTopology.primary, d.since)
 }

@@ -8,38 +8,46 @@ import (
 	"resilver/watchdog/model"
 )
 
-// IDs are those of a server's tables; nil: it has none, and its tables keep their names.
+// IDs maps a server's tables to their InnoDB ids. If it is nil, tables are identified only by name.
 type IDs map[model.TableName]uint64
 
-// TrackTables is that of a mysql.Server.
-func (n IDs) TrackTables(_ context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
-	out := make([]model.TrackedTable, len(tables))
-	for i, t := range tables {
-		if out[i].TableName = t; n[t] > 0 {
-			out[i].IDs, out[i].MaxTableID = []uint64{n[t]}, slices.Max(slices.Collect(maps.Values(n)))
+// TrackTables imitates mysql.Server.TrackTables.
+func (ids IDs) TrackTables(_ context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
+	tracked := make([]model.TrackedTable, len(tables))
+	for i, name := range tables {
+		tracked[i].TableName = name
+		if ids[name] > 0 {
+			tracked[i].IDs = []uint64{ids[name]}
+			tracked[i].MaxTableID = slices.Max(slices.Collect(maps.Values(ids)))
 		}
 	}
-	return out, nil
+	return tracked, nil
 }
 
-// FindTrackedTables is that of a mysql.Server.
-func (n IDs) FindTrackedTables(_ context.Context, traced []model.TrackedTable) (found, newer []model.TableName, _ error) {
-	for _, t := range traced {
+// FindTrackedTables imitates mysql.Server.FindTrackedTables.
+func (ids IDs) FindTrackedTables(_ context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, _ error) {
+	for _, t := range tracked {
 		if len(t.IDs) == 0 {
 			found = append(found, t.TableName)
 			continue
 		}
-		lost := true
-		for name, id := range n {
+
+		idExists := false
+		for name, id := range ids {
 			if id == t.IDs[0] {
-				found, lost = append(found, name), false
+				found = append(found, name)
+				idExists = true
 			}
 		}
-		if _, there := n[t.TableName]; lost && there {
+		if idExists {
+			continue
+		}
+
+		if _, nameExists := ids[t.TableName]; nameExists {
 			found = append(found, t.TableName)
 		}
-		for name, id := range n {
-			if lost && id > t.MaxTableID && name != t.TableName {
+		for name, id := range ids {
+			if id > t.MaxTableID && name != t.TableName {
 				newer = append(newer, name)
 			}
 		}

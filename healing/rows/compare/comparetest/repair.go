@@ -5,54 +5,58 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Hold says how the rows of each range differ from an answer's, as mysql.Server.DiffRows does.
-func (ts Tables) Hold(want []model.Chunk) (out []model.RowDiff) {
-	for _, c := range want {
-		t, d := ts[c.TableName], model.RowDiff{}
-		for _, r := range c.Data {
-			key, value := Row(r)
-			here, is := t[key]
+// Hold compares the local rows with those of each chunk, like mysql.Server.DiffRows.
+func (ts Tables) Hold(want []model.Chunk) (diffs []model.RowDiff) {
+	for _, chunk := range want {
+		table := ts[chunk.TableName]
+		var diff model.RowDiff
+		for _, row := range chunk.Data {
+			key, value := Row(row)
+			local, exists := table[key]
 			switch {
-			case !is:
-				d.Missing++
-			case here != value:
-				d.Changed++
+			case !exists:
+				diff.Missing++
+			case local != value:
+				diff.Changed++
 			default:
 				continue
 			}
-			d.Keys, d.Rows = append(d.Keys, keyOf(key)), append(d.Rows, r)
+			diff.Keys = append(diff.Keys, keyOf(key))
+			diff.Rows = append(diff.Rows, row)
 		}
-		d.Extra = len(t.In(c.After, c.Upto)) - len(c.Data) + d.Missing
-		out = append(out, d)
+
+		diff.Extra = len(table.In(chunk.After, chunk.Upto)) - len(chunk.Data) + diff.Missing
+		diffs = append(diffs, diff)
 	}
-	return out
+	return diffs
 }
 
-// Repair gives ranges the rows of an answer once it is recorded how many change, as
-// mysql.Server.RepairRows does.
-func (ts Tables) Repair(want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (done mysql.RepairCounts, err error) {
-	for _, d := range ts.Hold(want) {
-		if done.Added, done.Removed = done.Added+d.Missing+d.Changed, done.Removed+d.Changed; surplus == mysql.RemoveExtra {
-			done.Removed += d.Extra
+// Repair passes the number of changes to record, and then writes the chunks' rows, like mysql.Server.RepairRows.
+func (ts Tables) Repair(want []model.Chunk, extra mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (counts mysql.RepairCounts, err error) {
+	for _, diff := range ts.Hold(want) {
+		counts.Added += diff.Missing + diff.Changed
+		counts.Removed += diff.Changed
+		if extra == mysql.RemoveExtra {
+			counts.Removed += diff.Extra
 		}
 	}
-	if done != (mysql.RepairCounts{}) {
-		err = record(done, "-- rows\n")
+	if counts != (mysql.RepairCounts{}) {
+		if err := record(counts, "-- rows\n"); err != nil {
+			return counts, err
+		}
 	}
-	if err != nil {
-		return done, err
-	}
-	for _, c := range want {
-		t := ts[c.TableName]
-		for _, key := range t.In(c.After, c.Upto) {
-			if surplus == mysql.RemoveExtra {
-				delete(t, key)
+
+	for _, chunk := range want {
+		table := ts[chunk.TableName]
+		if extra == mysql.RemoveExtra {
+			for _, key := range table.In(chunk.After, chunk.Upto) {
+				delete(table, key)
 			}
 		}
-		for _, r := range c.Data {
-			key, value := Row(r)
-			t[key] = value
+		for _, row := range chunk.Data {
+			key, value := Row(row)
+			table[key] = value
 		}
 	}
-	return done, nil
+	return counts, nil
 }

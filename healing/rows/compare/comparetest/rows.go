@@ -12,12 +12,12 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Rows is a table: values by their keys, which are positive.
+// Rows is a table that maps positive integer keys to values.
 type Rows map[int]int
 
 func keyOf(key int) model.Key { return model.Key{strconv.Itoa(key)} }
 
-// In are the keys of a range, in order.
+// In returns the sorted keys in the range (after, upto].
 func (t Rows) In(after, upto model.Key) []int {
 	bound := func(k model.Key, none int) int {
 		if k == nil {
@@ -30,7 +30,7 @@ func (t Rows) In(after, upto model.Key) []int {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(k int) bool { return k <= low || k > high })
 }
 
-// Chunk is what a range comes to, and has the rows themselves where they are wanted.
+// Chunk returns the checksum of a range, and with data also its rows.
 func (t Rows) Chunk(name model.TableName, after, upto model.Key, data bool) model.Chunk {
 	c := model.Chunk{TableName: name, After: after, Upto: upto}
 	for _, k := range t.In(after, upto) {
@@ -43,59 +43,66 @@ func (t Rows) Chunk(name model.TableName, after, upto model.Key, data bool) mode
 	return c
 }
 
-// Row is the key and the value of one that a Chunk has.
+// Row decodes a row of a Chunk.
 func Row(r model.Row) (key, value int) {
 	key, _ = strconv.Atoi(*r[0])
 	value, _ = strconv.Atoi(*r[1])
 	return key, value
 }
 
-// Tables are those of a server.
+// Tables are the tables of one server.
 type Tables map[model.TableName]Rows
 
-// Sums are those of the same ranges here, as mysql.Server.ChecksumChunks has them.
-func (ts Tables) Sums(chunks []model.Chunk) (out []model.Chunk) {
-	for _, c := range chunks {
-		own := ts[c.TableName].Chunk(c.TableName, c.After, c.Upto, false)
-		if _, there := ts[c.TableName]; !there {
+// Sums returns the local checksums of the chunks' ranges, like mysql.Server.ChecksumChunks.
+func (ts Tables) Sums(chunks []model.Chunk) (local []model.Chunk) {
+	for _, chunk := range chunks {
+		table, exists := ts[chunk.TableName]
+		own := table.Chunk(chunk.TableName, chunk.After, chunk.Upto, false)
+		if !exists {
 			own.Rows = -1
 		}
-		out = append(out, own)
+		local = append(local, own)
 	}
-	return out
+	return local
 }
 
-// Answer goes along the walks of an order in chunks of so many rows, and stops before the end
-// where stops says so.
-func (ts Tables) Answer(order model.ChecksumRequest, most int, stops func() bool) (out model.Checksums) {
-	if order.MaxRows > 0 {
-		most = min(most, order.MaxRows)
+// Answer responds to a request as a primary would, in chunks of at most maxRows rows. It ends the response early
+// whenever shouldStop returns true.
+func (ts Tables) Answer(request model.ChecksumRequest, maxRows int, shouldStop func() bool) (response model.Checksums) {
+	if request.MaxRows > 0 {
+		maxRows = min(maxRows, request.MaxRows)
 	}
-	if order.ListTables {
+	if request.ListTables {
 		for name := range ts {
-			out.Tables = append(out.Tables, model.TableSize{TableName: name})
+			response.Tables = append(response.Tables, model.TableSize{TableName: name})
 		}
-		slices.SortFunc(out.Tables, func(a, b model.TableSize) int { return strings.Compare(a.String(), b.String()) })
+		slices.SortFunc(response.Tables, func(a, b model.TableSize) int { return strings.Compare(a.String(), b.String()) })
 	}
-	for _, w := range order.Ranges {
-		t, there := ts[w.TableName]
-		for after := w.After; there; {
-			keys, upto := t.In(after, w.Upto), w.Upto
-			last := w.SingleChunk || len(keys) < most
-			if !last {
-				upto = keyOf(keys[most-1])
+
+	for _, r := range request.Ranges {
+		table, exists := ts[r.TableName]
+		for after := r.After; exists; {
+			keys := table.In(after, r.Upto)
+			upto := r.Upto
+			isLast := r.SingleChunk || len(keys) < maxRows
+			if !isLast {
+				upto = keyOf(keys[maxRows-1])
 			}
-			out.Chunks = append(out.Chunks, t.Chunk(w.TableName, after, upto, order.WithRows))
-			if after = upto; last {
+			response.Chunks = append(response.Chunks, table.Chunk(r.TableName, after, upto, request.WithRows))
+
+			if isLast {
 				break
 			}
-			if stops() {
-				return out
+			if shouldStop() {
+				return response
 			}
+			after = upto
 		}
-		if out.RangesDone++; stops() {
-			return out
+
+		response.RangesDone++
+		if shouldStop() {
+			return response
 		}
 	}
-	return out
+	return response
 }
