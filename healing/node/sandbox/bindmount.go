@@ -18,9 +18,9 @@ import (
 // one, which finds another in its place: what it writes to Over lands in From.
 type BindMount struct{ Target, Source string }
 
-// directories is the option by which MySQL takes what lies in covers for its
+// innodbDirectoriesOption is the option by which MySQL takes what lies in covers for its
 // own: CLONE writes to no directory that it was not told of.
-func directories(covers []BindMount) []string {
+func innodbDirectoriesOption(covers []BindMount) []string {
 	if len(covers) == 0 {
 		return nil
 	}
@@ -28,26 +28,26 @@ func directories(covers []BindMount) []string {
 	for _, c := range covers {
 		over = append(over, c.Target)
 	}
-	return []string{option("innodb_directories", strings.Join(over, ";"))}
+	return []string{formatOption("innodb_directories", strings.Join(over, ";"))}
 }
 
 // CheckBindMount reports whether temporary servers can get a mount namespace, which needs CAP_SYS_ADMIN.
 func CheckBindMount() error {
-	checkCover.Do(func() {
-		checkCoverErr = proc.OnDisposableThread(func() error { return enclose(nil, nil) })
+	checkBindMountOnce.Do(func() {
+		checkBindMountErr = proc.OnDisposableThread(func() error { return enterMountNamespace(nil, nil) })
 	})
-	return checkCoverErr
+	return checkBindMountErr
 }
 
 var (
-	checkCover    sync.Once
-	checkCoverErr error
+	checkBindMountOnce sync.Once
+	checkBindMountErr  error
 )
 
-// enclose puts the calling thread, and what it starts, into a mount namespace
+// enterMountNamespace puts the calling thread, and what it starts, into a mount namespace
 // in which each cover is in its place, and nothing can be written to but
 // covers and the writable directories. The thread must never be used again.
-func enclose(covers []BindMount, writable []string) error {
+func enterMountNamespace(covers []BindMount, writable []string) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("create a mount namespace (requires CAP_SYS_ADMIN): %w", err)
 	}
@@ -64,7 +64,7 @@ func enclose(covers []BindMount, writable []string) error {
 	slices.SortFunc(all, func(a, b BindMount) int { return strings.Compare(a.Target, b.Target) })
 	from := make([]*os.File, len(all)) // before any of them is covered
 	for i, c := range all {
-		f, err := openPath(c.Source)
+		f, err := openDirNoFollow(c.Source)
 		if err != nil {
 			return err
 		}
@@ -72,17 +72,17 @@ func enclose(covers []BindMount, writable []string) error {
 		from[i] = f
 	}
 	for i, c := range all {
-		if err := place(c, from[i]); err != nil {
+		if err := mountWritable(c, from[i]); err != nil {
 			return fmt.Errorf("bind-mount over %s: %w", c.Target, err)
 		}
 	}
 	return nil
 }
 
-// place mounts one. Under a cover that is in its place already the directory
+// mountWritable mounts one. Under a cover that is in its place already the directory
 // to be covered is missing, and made.
-func place(c BindMount, from *os.File) error {
-	over, err := ensurePath(c.Target)
+func mountWritable(c BindMount, from *os.File) error {
+	over, err := openOrCreateDir(c.Target)
 	if err != nil {
 		return err
 	}
@@ -93,14 +93,14 @@ func place(c BindMount, from *os.File) error {
 	return setReadOnly(c.Target, false)
 }
 
-// ensurePath opens a directory, and makes it where it is missing: one that every
+// openOrCreateDir opens a directory, and makes it where it is missing: one that every
 // user can walk through.
-func ensurePath(path string) (*os.File, error) {
-	dir, err := openPath(path)
+func openOrCreateDir(path string) (*os.File, error) {
+	dir, err := openDirNoFollow(path)
 	if !errors.Is(err, unix.ENOENT) {
 		return dir, err
 	}
-	parent, err := ensurePath(filepath.Dir(path))
+	parent, err := openOrCreateDir(filepath.Dir(path))
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func ensurePath(path string) (*os.File, error) {
 	if err := unix.Mkdirat(int(parent.Fd()), filepath.Base(path), 0o755); err != nil {
 		return nil, err
 	}
-	if dir, err = openPath(path); err != nil {
+	if dir, err = openDirNoFollow(path); err != nil {
 		return nil, err
 	}
 	if err := os.Chmod(proc.FDPath(dir.Fd()), 0o755); err != nil { // what may be in its place by now is not changed
@@ -118,9 +118,9 @@ func ensurePath(path string) (*os.File, error) {
 	return dir, nil
 }
 
-// openPath opens a directory for its place alone, and follows no link. It goes by
+// openDirNoFollow opens a directory for its place alone, and follows no link. It goes by
 // steps, because a unit with RestrictSUIDSGID= has no openat2(2).
-func openPath(path string) (*os.File, error) {
+func openDirNoFollow(path string) (*os.File, error) {
 	fd, err := unix.Open("/", unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	for name := range strings.SplitSeq(strings.TrimPrefix(filepath.Clean(path), "/"), "/") {
 		if err != nil || name == "" {

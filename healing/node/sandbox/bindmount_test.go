@@ -13,12 +13,12 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// shellIn runs a script on a thread with covers.
-func shellIn(t *testing.T, covers []BindMount, writable []string, script string) string {
+// runInMountNamespace runs a script on a thread with covers.
+func runInMountNamespace(t *testing.T, covers []BindMount, writable []string, script string) string {
 	t.Helper()
 	var out []byte
 	err := proc.OnDisposableThread(func() error {
-		if err := enclose(covers, writable); err != nil {
+		if err := enterMountNamespace(covers, writable); err != nil {
 			return err
 		}
 		out, _ = exec.Command("sh", "-c", script).CombinedOutput()
@@ -30,11 +30,11 @@ func shellIn(t *testing.T, covers []BindMount, writable []string, script string)
 	return string(out)
 }
 
-// TestInvariant16Covers: what a private server writes to a covered directory
+// TestInvariant16BindMountsRedirectWrites: what a private server writes to a covered directory
 // lands in the cover, it can write nowhere else, and no other process sees any of
 // that; covers may lie in each other, and a link is not followed. Without the
 // right to do so, none is promised.
-func TestInvariant16Covers(t *testing.T) {
+func TestInvariant16BindMountsRedirectWrites(t *testing.T) {
 	t.Run("current kernel", checkBindMounts)
 	t.Run("kernel without mount_setattr", func(t *testing.T) {
 		mountSetattr = func(int, string, uint, *unix.MountAttr) error { return unix.ENOSYS }
@@ -67,7 +67,7 @@ func checkBindMounts(t *testing.T) {
 		}
 	}
 	covers := []BindMount{{path("ext/lab"), path("b/new")}, {path("ext"), path("a/new")}}
-	out := shellIn(t, covers, []string{path("area")}, "cd "+base+`
+	out := runInMountNamespace(t, covers, []string{path("area")}, "cd "+base+`
 		cat ext/g.ibd ext/lab/far.ibd; echo new > ext/g.ibd; echo new > ext/lab/far.ibd; echo new > area/x
 		echo bad > victim/precious; echo bad > stray; rm victim/precious; mkdir `+path("ext/deep/er")+` -p`)
 	if n := strings.Count(out, "No such file"); n != 2 {
@@ -89,7 +89,7 @@ func checkBindMounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []BindMount{{path("link"), path("a/new")}, {path("ext"), path("link")}, {path("victim"), path("none")}} {
-		if err := proc.OnDisposableThread(func() error { return enclose([]BindMount{c}, nil) }); err == nil {
+		if err := proc.OnDisposableThread(func() error { return enterMountNamespace([]BindMount{c}, nil) }); err == nil {
 			t.Errorf("%+v was mounted", c)
 		}
 	}

@@ -27,7 +27,7 @@ type CommandLine struct {
 	UID, GID uint32
 }
 
-func (p CommandLine) check() error {
+func (p CommandLine) validate() error {
 	switch {
 	case len(p.Prefix) == 0:
 		return errors.New("no mysqld binary given")
@@ -56,24 +56,24 @@ func (p CommandLine) command(ctx context.Context, options ...[]string) *exec.Cmd
 // Owner is whose the files of a private server are.
 func (p CommandLine) Owner() asuser.Owner { return asuser.Owner{UID: p.UID, GID: p.GID} }
 
-// dropped are options of the live command line that a private server must not
+// droppedOptions are options of the live command line that a private server must not
 // have, and cannot be told otherwise by a later option. True: the option
 // takes a value.
-var dropped = map[string]bool{
+var droppedOptions = map[string]bool{
 	"daemonize": false, "initialize": false, "initialize-insecure": false, "init-file": true,
 	"user": true, "chroot": true, "core-file": false, "coredumper": false, "console": false, "gdb": false,
 	"tc-heuristic-recover": true, "no-monitor": false, "debug-gdb": false,
 }
 
-// short are the one-letter forms of dropped options.
-var short = map[string]string{"-D": "daemonize", "-I": "initialize", "-u": "user", "-r": "chroot"}
+// shortOptionNames are the one-letter forms of dropped options.
+var shortOptionNames = map[string]string{"-D": "daemonize", "-I": "initialize", "-u": "user", "-r": "chroot"}
 
-// sealable returns the live options without the dropped ones.
-func sealable(args []string) []string {
+// withoutDroppedOptions returns the live options without the dropped ones.
+func withoutDroppedOptions(args []string) []string {
 	var out []string
 	for i := 0; i < len(args); i++ {
 		name, value := optionName(args[i])
-		takes, drop := dropped[name]
+		takes, drop := droppedOptions[name]
 		if !drop {
 			out = append(out, args[i])
 			continue
@@ -89,7 +89,7 @@ func sealable(args []string) []string {
 // the same word.
 func optionName(arg string) (string, bool) {
 	if len(arg) >= 2 && arg[0] == '-' && arg[1] != '-' {
-		return short[arg[:2]], len(arg) > 2
+		return shortOptionNames[arg[:2]], len(arg) > 2
 	}
 	name, _, value := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 	return strings.TrimPrefix(strings.ReplaceAll(name, "_", "-"), "loose-"), value

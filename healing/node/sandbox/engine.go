@@ -10,42 +10,42 @@ import (
 // option in it was tried on MySQL 9.7.4 or MariaDB 10.11.
 type engine struct {
 	flavor string // mysql or mariadb
-	// writes lists the variables that name a place the server writes to, with
+	// outputPaths lists the variables that name a place the server writes to, with
 	// what a private one gets instead: D, W, T and S stand for its datadir,
 	// its work directory, its directory for temporary files and its socket.
 	// Paths below the datadir are relative, as the server resolves them: an
 	// absolute path of the staging directory must not be stored in the data.
-	writes map[string]string
-	// plugins are the same of plugins that a server may have or not.
-	plugins map[string]string
-	// moved are other names under which the server shows the paths in writes.
-	moved map[string]bool
-	// reads are the variables whose paths the server only reads: kept as they
-	// are; readPrefixes are families of them.
-	reads        map[string]bool
-	readPrefixes []string
-	// logs are the options for the binary log of a rehearsal.
-	logs func(paths map[string]string, p WritablePaths) []string
-	// sealed are what every private server gets, and rehearsal what makes a
+	outputPaths map[string]string
+	// pluginOutputPaths are the same of plugins that a server may have or not.
+	pluginOutputPaths map[string]string
+	// outputPathAliases are other names under which the server shows the paths in writes.
+	outputPathAliases map[string]bool
+	// inputPaths are the variables whose paths the server only reads: kept as they
+	// are; inputPathPrefixes are families of them.
+	inputPaths        map[string]bool
+	inputPathPrefixes []string
+	// binlogOptions are the options for the binary log of a rehearsal.
+	binlogOptions func(paths map[string]string, p WritablePaths) []string
+	// isolationOptions are what every private server gets, and rehearsal what makes a
 	// rehearsal small and quick.
-	sealed, rehearsal func() []string
-	// outward are the options of a rehearsal that replicates.
-	outward []string
-	// prepared says, by the end of a log, that the server does not boot for
+	isolationOptions, testStartOptions func() []string
+	// replicaOptions are the options of a rehearsal that replicates.
+	replicaOptions []string
+	// failedOnPrepared says, by the end of a log, that the server does not boot for
 	// transactions that were prepared and neither committed nor rolled back;
 	// nil: that does not happen.
-	prepared func(log string) bool
-	// restores says that the GTID state is not in the copy: it is always set
+	failedOnPrepared func(log string) bool
+	// alwaysRestoresGTIDs says that the GTID state is not in the copy: it is always set
 	// to what was reported with the backup.
-	restores bool
-	// byFilesAlone says that nothing in its datadir can have the server
+	alwaysRestoresGTIDs bool
+	// lacksPersistedReadOnly says that nothing in its datadir can have the server
 	// start closed to writers.
-	byFilesAlone bool
+	lacksPersistedReadOnly bool
 }
 
-// engineOf knows a server by its variables: two that MariaDB alone has. The first is
+// detectEngine knows a server by its variables: two that MariaDB alone has. The first is
 // none of its variables before 10.6.13 and 10.11.3.
-func engineOf(paths map[string]string) *engine {
+func detectEngine(paths map[string]string) *engine {
 	for _, name := range []string{"aria_log_dir_path", "ignore_db_dirs"} {
 		if _, ok := paths[name]; ok {
 			return &mariaDB
@@ -54,13 +54,13 @@ func engineOf(paths map[string]string) *engine {
 	return &mySQL
 }
 
-func (e *engine) known(name string) bool {
-	_, sealed := e.writes[name]
-	_, plugin := e.plugins[name]
-	if sealed || plugin || e.moved[name] || e.reads[name] {
+func (e *engine) knowsVariable(name string) bool {
+	_, sealed := e.outputPaths[name]
+	_, plugin := e.pluginOutputPaths[name]
+	if sealed || plugin || e.outputPathAliases[name] || e.inputPaths[name] {
 		return true
 	}
-	for _, prefix := range e.readPrefixes {
+	for _, prefix := range e.inputPathPrefixes {
 		if strings.HasPrefix(name, prefix) {
 			return true
 		}
@@ -68,24 +68,24 @@ func (e *engine) known(name string) bool {
 	return false
 }
 
-// writingWords are in the names of options of places that a server only writes to.
-var writingWords = []string{"log", "pid", "socket", "tmpdir"}
+// outputPathWords are in the names of options of places that a server only writes to.
+var outputPathWords = []string{"log", "pid", "socket", "tmpdir"}
 
 // IsOutputPath says that the server only writes to what a variable names: a new datadir
 // needs the place, and nothing that is in it. Of what is not known here it says
 // no.
 func IsOutputPath(paths map[string]string, variable string) bool {
-	e := engineOf(paths)
-	_, sealed := e.writes[variable]
-	_, plugin := e.plugins[variable]
-	return variable != "init_file" && (sealed || plugin || e.moved[variable]) || variable == "secure_file_priv" ||
+	e := detectEngine(paths)
+	_, sealed := e.outputPaths[variable]
+	_, plugin := e.pluginOutputPaths[variable]
+	return variable != "init_file" && (sealed || plugin || e.outputPathAliases[variable]) || variable == "secure_file_priv" ||
 		strings.HasPrefix(variable, "innodb_") || strings.HasPrefix(variable, "aria_") ||
-		slices.ContainsFunc(strings.Split(variable, "_"), func(w string) bool { return slices.Contains(writingWords, w) })
+		slices.ContainsFunc(strings.Split(variable, "_"), func(w string) bool { return slices.Contains(outputPathWords, w) })
 }
 
 var mySQL = engine{
 	flavor: "mysql",
-	writes: map[string]string{
+	outputPaths: map[string]string{
 		"datadir":                      "D",
 		"socket":                       "S",
 		"pid_file":                     "W/mysqld.pid",
@@ -110,26 +110,26 @@ var mySQL = engine{
 		"innodb_buffer_pool_filename":  "ib_buffer_pool",
 		"init_file":                    "/dev/null", // an empty value is an error (MY-010119); this file holds no SQL
 	},
-	plugins: map[string]string{"audit_log_file": "W/audit.log"}, // Percona's, and MySQL Enterprise's
-	moved:   map[string]bool{"log_bin_basename": true, "relay_log_basename": true, "slave_load_tmpdir": true},
-	reads: map[string]bool{
+	pluginOutputPaths: map[string]string{"audit_log_file": "W/audit.log"}, // Percona's, and MySQL Enterprise's
+	outputPathAliases: map[string]bool{"log_bin_basename": true, "relay_log_basename": true, "slave_load_tmpdir": true},
+	inputPaths: map[string]bool{
 		"basedir": true, "plugin_dir": true, "lc_messages_dir": true, "character_sets_dir": true,
 		"secure_file_priv": true, "ft_stopword_file": true, "mecab_rc_file": true,
 		"validate_password.dictionary_file": true, "validate_password_dictionary_file": true,
 	},
 	// Keys, certificates, and plugins that a private server does not start.
-	readPrefixes: []string{"ssl_", "admin_ssl_", "tls_", "admin_tls_", "caching_sha2_password_",
+	inputPathPrefixes: []string{"ssl_", "admin_ssl_", "tls_", "admin_tls_", "caching_sha2_password_",
 		"sha256_password_", "authentication_", "mysqlx_", "group_replication_recovery_", "percona_telemetry."},
-	logs:   func(map[string]string, WritablePaths) []string { return nil },
-	sealed: sealedOptions,
-	rehearsal: func() []string {
-		return append([]string{"--persisted-globals-load=OFF"}, rehearsalOptions()...)
+	binlogOptions:    func(map[string]string, WritablePaths) []string { return nil },
+	isolationOptions: mySQLIsolationOptions,
+	testStartOptions: func() []string {
+		return append([]string{"--persisted-globals-load=OFF"}, mySQLTestStartOptions()...)
 	},
 }
 
 var mariaDB = engine{
 	flavor: "mariadb",
-	writes: map[string]string{
+	outputPaths: map[string]string{
 		"datadir":                     "D",
 		"socket":                      "S",
 		"pid_file":                    "W/mysqld.pid",
@@ -151,30 +151,30 @@ var mariaDB = engine{
 		"aria_log_dir_path":           "D", // ./ is taken for the directory the server was started in
 		"init_file":                   "/dev/null",
 	},
-	plugins: map[string]string{"server_audit_file_path": "W/audit.log", "sql_error_log_filename": "W/sql_errors.log"},
-	moved:   map[string]bool{"log_bin_basename": true, "log_bin_index": true, "relay_log_basename": true, "log_slow_query_file": true, "binlog_directory": true},
-	reads: map[string]bool{
+	pluginOutputPaths: map[string]string{"server_audit_file_path": "W/audit.log", "sql_error_log_filename": "W/sql_errors.log"},
+	outputPathAliases: map[string]bool{"log_bin_basename": true, "log_bin_index": true, "relay_log_basename": true, "log_slow_query_file": true, "binlog_directory": true},
+	inputPaths: map[string]bool{
 		"basedir": true, "plugin_dir": true, "lc_messages_dir": true, "character_sets_dir": true,
 		"secure_file_priv": true, "ft_stopword_file": true, "ignore_db_dirs": true, "connect_class_path": true,
 	},
-	readPrefixes: []string{"ssl_", "tls_", "wsrep_", "file_key_management_", "hashicorp_key_management_", "cracklib_", "gssapi_", "caching_sha2_password_"},
-	logs:         mariaLogs,
-	sealed:       mariaSealed,
-	rehearsal:    mariaRehearsal,
+	inputPathPrefixes: []string{"ssl_", "tls_", "wsrep_", "file_key_management_", "hashicorp_key_management_", "cracklib_", "gssapi_", "caching_sha2_password_"},
+	binlogOptions:     mariaDBBinlogOptions,
+	isolationOptions:  mariaDBIsolationOptions,
+	testStartOptions:  mariaDBTestStartOptions,
 	// Without links DATA DIRECTORY is passed over: a table that the source makes
 	// now is made in the copy. MySQL refuses directories that it does not know.
-	outward:      []string{"--skip-symbolic-links"},
-	prepared:     preparedText.MatchString,
-	restores:     true,
-	byFilesAlone: true,
+	replicaOptions:         []string{"--skip-symbolic-links"},
+	failedOnPrepared:       preparedTransactionsError.MatchString,
+	alwaysRestoresGTIDs:    true,
+	lacksPersistedReadOnly: true,
 }
 
-// mariaLogs are the options for the binary log of a rehearsal: with it goes
+// mariaDBBinlogOptions are the options for the binary log of a rehearsal: with it goes
 // gtid_binlog_state, without which a replica below the rebuilt server would be
 // refused. It is written into the copy under the live one's name, by a path
 // relative to it, so that it is the first of the rebuilt server's, wherever
 // that has its own.
-func mariaLogs(paths map[string]string, _ WritablePaths) []string {
+func mariaDBBinlogOptions(paths map[string]string, _ WritablePaths) []string {
 	base := paths["log_bin_basename"]
 	if base == "" {
 		return []string{"--skip-log-bin"}

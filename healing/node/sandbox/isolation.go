@@ -15,10 +15,10 @@ type WritablePaths struct {
 	Socket  string // its socket, in Work unless that path would be too long
 }
 
-// tmp is where its temporary files go.
-func (p WritablePaths) tmp() string { return filepath.Join(p.Work, "tmp") }
+// tmpDir is where its temporary files go.
+func (p WritablePaths) tmpDir() string { return filepath.Join(p.Work, "tmp") }
 
-func (p WritablePaths) log() string { return filepath.Join(p.Work, "mysqld.err") }
+func (p WritablePaths) errorLog() string { return filepath.Join(p.Work, "mysqld.err") }
 
 // PathError is a path of the live server that a private one might write to;
 // it is what guard staging-place shows.
@@ -28,39 +28,39 @@ func (e *PathError) Error() string {
 	return fmt.Sprintf("option %s is %s: the test-start of a clone could write to this path of the live mysqld, because no kernel sandbox is available (Landlock, Linux 5.19); set the option to a relative path inside the datadir and restart mysqld", e.Variable, e.Value)
 }
 
-// placeWords are in the names of options that are places on disk. Others may
+// pathWords are in the names of options that are places on disk. Others may
 // hold what looks like a path, and is text: version_comment, or the subject of
 // a certificate.
-var placeWords = []string{"basename", "datadir", "dir", "directories", "directory", "dirs", "file", "filename", "files", "home", "path", "paths", "socket", "tmpdir"}
+var pathWords = []string{"basename", "datadir", "dir", "directories", "directory", "dirs", "file", "filename", "files", "home", "path", "paths", "socket", "tmpdir"}
 
-// namesPlace says that a variable is a place on disk, by its name.
-func namesPlace(variable string) bool {
+// isPathVariable says that a variable is a place on disk, by its name.
+func isPathVariable(variable string) bool {
 	words := strings.FieldsFunc(variable, func(r rune) bool { return r == '_' || r == '.' })
-	return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(placeWords, w) })
+	return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(pathWords, w) })
 }
 
-// required must be known: a list of variables without them is not a server's.
-var required = []string{"datadir", "socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"}
+// requiredVariables must be known: a list of variables without them is not a server's.
+var requiredVariables = []string{"datadir", "socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"}
 
 // IsolationArgs returns the options that point every path mysqld writes to into p. Paths
 // are the live server's own variables that name places on disk (mysql.Paths).
 func IsolationArgs(paths map[string]string, p WritablePaths) ([]string, error) {
-	e := engineOf(paths)
-	for _, name := range required {
+	e := detectEngine(paths)
+	for _, name := range requiredVariables {
 		if _, ok := paths[name]; !ok {
 			return nil, fmt.Errorf("isolate the temporary mysqld: variable %s of the live server is unknown", name)
 		}
 	}
 	var out []string
-	for _, name := range slices.Sorted(maps.Keys(e.writes)) {
-		out = append(out, option(name, p.resolve(e.writes[name])))
+	for _, name := range slices.Sorted(maps.Keys(e.outputPaths)) {
+		out = append(out, formatOption(name, p.resolve(e.outputPaths[name])))
 	}
-	for _, name := range slices.Sorted(maps.Keys(e.plugins)) {
+	for _, name := range slices.Sorted(maps.Keys(e.pluginOutputPaths)) {
 		if _, there := paths[name]; there {
-			out = append(out, option("loose_"+name, p.resolve(e.plugins[name])))
+			out = append(out, formatOption("loose_"+name, p.resolve(e.pluginOutputPaths[name])))
 		}
 	}
-	return append(out, e.logs(paths, p)...), nil
+	return append(out, e.binlogOptions(paths, p)...), nil
 }
 
 // CheckIsolation says whether a private server could be kept from writing to the live
@@ -73,15 +73,15 @@ func CheckIsolation(paths map[string]string) error {
 	if CheckConfined() == nil {
 		return nil
 	}
-	return unmoved(paths)
+	return checkUnknownPaths(paths)
 }
 
-// unmoved is a *PathError of a variable that is not known here, is a place by its
+// checkUnknownPaths is a *PathError of a variable that is not known here, is a place by its
 // name, and holds an absolute path.
-func unmoved(paths map[string]string) error {
-	e := engineOf(paths)
+func checkUnknownPaths(paths map[string]string) error {
+	e := detectEngine(paths)
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
-		if value := paths[name]; namesPlace(name) && absolute(value) && !e.known(name) {
+		if value := paths[name]; isPathVariable(name) && containsAbsolutePath(value) && !e.knowsVariable(name) {
 			return fmt.Errorf("isolate the temporary mysqld: %w", &PathError{name, value})
 		}
 	}
@@ -95,22 +95,22 @@ func (p WritablePaths) resolve(place string) string {
 	case "S":
 		return p.Socket
 	case "T":
-		return p.tmp()
+		return p.tmpDir()
 	case "W":
 		return filepath.Join(p.Work, rest)
 	}
 	return place
 }
 
-// option writes a variable as an option.
-func option(name, value string) string {
+// formatOption writes a variable as an option.
+func formatOption(name, value string) string {
 	return "--" + strings.ReplaceAll(name, "_", "-") + "=" + value
 }
 
-// absolute says that a value is an absolute path, or a list that holds one:
+// containsAbsolutePath says that a value is an absolute path, or a list that holds one:
 // tmpdir is separated by colons, innodb_directories by semicolons,
 // innodb_redo_log_archive_dirs labels its directories.
-func absolute(value string) bool {
+func containsAbsolutePath(value string) bool {
 	parts := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(":;, ", r) })
 	return slices.ContainsFunc(parts, filepath.IsAbs)
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var somewhere = WritablePaths{Datadir: "/var/lib/mysql.resilver/new", Work: "/var/lib/mysql.resilver/rehearse/rehearsal", Socket: "/tmp/r/mysqld.sock"}
+var exampleWritablePaths = WritablePaths{Datadir: "/var/lib/mysql.resilver/new", Work: "/var/lib/mysql.resilver/rehearse/rehearsal", Socket: "/tmp/r/mysqld.sock"}
 
 // livePaths is what a server with everything outside its datadir shows.
 func livePaths() map[string]string {
@@ -31,19 +31,19 @@ func livePaths() map[string]string {
 	}
 }
 
-func TestSealMovesEveryPath(t *testing.T) {
-	got, err := IsolationArgs(livePaths(), somewhere)
+func TestIsolationRedirectsEveryMySQLPath(t *testing.T) {
+	got, err := IsolationArgs(livePaths(), exampleWritablePaths)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"--datadir=/var/lib/mysql.resilver/new", "--socket=/tmp/r/mysqld.sock", "--log-bin=" + somewhere.Work + "/binlog",
-		"--log-bin-index=" + somewhere.Work + "/binlog.index", "--relay-log=" + somewhere.Work + "/relay",
-		"--relay-log-index=" + somewhere.Work + "/relay.index", "--innodb-log-group-home-dir=./", "--innodb-undo-directory=./",
+		"--datadir=/var/lib/mysql.resilver/new", "--socket=/tmp/r/mysqld.sock", "--log-bin=" + exampleWritablePaths.Work + "/binlog",
+		"--log-bin-index=" + exampleWritablePaths.Work + "/binlog.index", "--relay-log=" + exampleWritablePaths.Work + "/relay",
+		"--relay-log-index=" + exampleWritablePaths.Work + "/relay.index", "--innodb-log-group-home-dir=./", "--innodb-undo-directory=./",
 		"--innodb-data-home-dir=./", "--innodb-doublewrite-dir=./", "--innodb-directories=", "--innodb-redo-log-archive-dirs=",
-		"--tmpdir=" + somewhere.Work + "/tmp", "--innodb-tmpdir=" + somewhere.Work + "/tmp", "--init-file=/dev/null",
-		"--pid-file=" + somewhere.Work + "/mysqld.pid", "--log-error=" + somewhere.Work + "/mysqld.err",
-		"--general-log-file=" + somewhere.Work + "/general.log", "--slow-query-log-file=" + somewhere.Work + "/slow.log",
+		"--tmpdir=" + exampleWritablePaths.Work + "/tmp", "--innodb-tmpdir=" + exampleWritablePaths.Work + "/tmp", "--init-file=/dev/null",
+		"--pid-file=" + exampleWritablePaths.Work + "/mysqld.pid", "--log-error=" + exampleWritablePaths.Work + "/mysqld.err",
+		"--general-log-file=" + exampleWritablePaths.Work + "/general.log", "--slow-query-log-file=" + exampleWritablePaths.Work + "/slow.log",
 	} {
 		if !slices.Contains(got, want) {
 			t.Errorf("%s is missing in %v", want, got)
@@ -57,8 +57,8 @@ func TestSealMovesEveryPath(t *testing.T) {
 	}
 }
 
-// TestSealRefusesUnknownPaths, where the kernel does not seal.
-func TestSealRefusesUnknownPaths(t *testing.T) {
+// TestIsolationRefusesUnknownPathsWithoutLandlock, where the kernel does not seal.
+func TestIsolationRefusesUnknownPathsWithoutLandlock(t *testing.T) {
 	for name, value := range map[string]string{
 		"keyring_file_data": "/var/lib/mysql-keyring/k", "some_dirs": "a;/b", "plugin.file": "x:/y",
 		"listed_files": "a, /b", "innodb_data_file_path": "/disk/ibdata1:12M:autoextend", "url_path": "file:///etc/x",
@@ -66,7 +66,7 @@ func TestSealRefusesUnknownPaths(t *testing.T) {
 		paths := livePaths()
 		paths[name] = value
 		var unknown *PathError
-		if err := unmoved(paths); !errors.As(err, &unknown) || unknown.Variable != name {
+		if err := checkUnknownPaths(paths); !errors.As(err, &unknown) || unknown.Variable != name {
 			t.Errorf("%s=%s: got %v", name, value, err)
 		}
 		if err := CheckIsolation(paths); (err == nil) != (CheckConfined() == nil) {
@@ -75,15 +75,15 @@ func TestSealRefusesUnknownPaths(t *testing.T) {
 	}
 	paths := livePaths()
 	maps.Copy(paths, map[string]string{"ratio": "1/2", "innodb_ft_aux_table": "d/t"})
-	if err := unmoved(paths); err != nil {
+	if err := checkUnknownPaths(paths); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestSealOfEveryVariable: each variable of the supported servers that holds
+// TestIsolationAcceptsEveryKnownTextVariable: each variable of the supported servers that holds
 // text is taken for a place that it writes to, or not; what an operator or the
 // builder of a package writes into the others refuses nothing.
-func TestSealOfEveryVariable(t *testing.T) {
+func TestIsolationAcceptsEveryKnownTextVariable(t *testing.T) {
 	for file, of := range map[string]func() map[string]string{"mysql": livePaths, "mariadb": mariaPaths} {
 		text, err := os.ReadFile("testdata/" + file + ".variables")
 		if err != nil {
@@ -97,8 +97,8 @@ func TestSealOfEveryVariable(t *testing.T) {
 				continue
 			}
 			paths[name] = "see https://example.org/x or /usr/share/doc"
-			options, err := IsolationArgs(paths, somewhere)
-			if err := errors.Join(err, unmoved(paths)); err != nil {
+			options, err := IsolationArgs(paths, exampleWritablePaths)
+			if err := errors.Join(err, checkUnknownPaths(paths)); err != nil {
 				refused = append(refused, name)
 			} else if slices.ContainsFunc(options, func(o string) bool { return strings.Contains(o, "/usr/share/doc") }) {
 				t.Errorf("%s is handed on", name)
@@ -110,12 +110,12 @@ func TestSealOfEveryVariable(t *testing.T) {
 	}
 }
 
-func TestSealWantsARealServersPaths(t *testing.T) {
+func TestIsolationNeedsTheRequiredVariables(t *testing.T) {
 	for _, of := range []func() map[string]string{livePaths, mariaPaths} {
-		for _, name := range required {
+		for _, name := range requiredVariables {
 			paths := of()
 			delete(paths, name)
-			if _, err := IsolationArgs(paths, somewhere); err == nil {
+			if _, err := IsolationArgs(paths, exampleWritablePaths); err == nil {
 				t.Errorf("%s is missing, and it is sealed", name)
 			}
 		}
@@ -125,8 +125,8 @@ func TestSealWantsARealServersPaths(t *testing.T) {
 	}
 }
 
-func TestSealableDropsWhatMustNotRun(t *testing.T) {
-	got := sealable([]string{"--defaults-file=/etc/my.cnf", "--daemonize", "--user=mysql", "--user", "mysql", "-u", "mysql", "-umysql",
+func TestUnsafeLiveOptionsAreDropped(t *testing.T) {
+	got := withoutDroppedOptions([]string{"--defaults-file=/etc/my.cnf", "--daemonize", "--user=mysql", "--user", "mysql", "-u", "mysql", "-umysql",
 		"--init_file=/x", "--init-file", "/y", "--loose-init-file=/z", "--initialize-insecure", "--datadir=/var/lib/mysql", "-D",
 		"--chroot=/c", "-h", "/var/lib/mysql", "--core-file", "--port=3306"})
 	want := []string{"--defaults-file=/etc/my.cnf", "--datadir=/var/lib/mysql", "-h", "/var/lib/mysql", "--port=3306"}

@@ -2,8 +2,8 @@ package sandbox
 
 import "regexp"
 
-// mariaSealed are what every private MariaDB gets, as sealedOptions for MySQL.
-func mariaSealed() []string {
+// mariaDBIsolationOptions are what every private MariaDB gets, as mySQLIsolationOptions for MySQL.
+func mariaDBIsolationOptions() []string {
 	return []string{
 		"--skip-networking", "--event-scheduler=OFF", "--skip-slave-start", "--init-connect=", "--log-tc=tc.log",
 		"--innodb-read-only=OFF", "--loose-binlog-directory=",
@@ -16,15 +16,15 @@ func mariaSealed() []string {
 	}
 }
 
-// mariaRehearsal makes the rehearsal small. No option but the pool's size
+// mariaDBTestStartOptions makes the rehearsal small. No option but the pool's size
 // changed its time (10.11).
-func mariaRehearsal() []string {
+func mariaDBTestStartOptions() []string {
 	return []string{
 		"--key-buffer-size=16384", "--aria-pagecache-buffer-size=8388608",
 		"--innodb-doublewrite=OFF", "--performance-schema=OFF", "--max-connections=20",
 	}
 }
 
-// preparedText is what MariaDB says where transactions were left prepared
+// preparedTransactionsError is what MariaDB says where transactions were left prepared
 // (MDEV-36025: every copy of a replica with the optimistic parallel applier).
-var preparedText = regexp.MustCompile(`Found \d+ prepared transactions!.*--tc-heuristic-recover`)
+var preparedTransactionsError = regexp.MustCompile(`Found \d+ prepared transactions!.*--tc-heuristic-recover`)

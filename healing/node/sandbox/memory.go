@@ -26,11 +26,11 @@ func MemoryRequired(flavor string) int64 {
 // cgroupHierarchy is a hierarchy of control groups, by what its files of memory are called: the second
 // version has one for all, the first one of its own.
 type cgroupHierarchy struct {
-	dir, limit, usage string
-	cache             []string // of files, which goes when its room is needed
+	dir, limitFile, usageFile string
+	cacheStats                []string // of files, which goes when its room is needed
 }
 
-var hierarchies = []cgroupHierarchy{
+var cgroupHierarchies = []cgroupHierarchy{
 	{"sys/fs/cgroup", "memory.max", "memory.current", []string{"active_file", "inactive_file"}},
 	{"sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", []string{"total_active_file", "total_inactive_file"}},
 }
@@ -38,9 +38,9 @@ var hierarchies = []cgroupHierarchy{
 // MemoryAvailable is how much more memory this process and its children may take before the kernel
 // kills one of them, by the limits of their control groups, and the smallest of these limits.
 // Both are 0 where there is none, as on a machine of its own.
-func MemoryAvailable() (left, limit int64, err error) { return memoryLeft(os.DirFS("/")) }
+func MemoryAvailable() (left, limit int64, err error) { return cgroupMemoryLeft(os.DirFS("/")) }
 
-func memoryLeft(root fs.FS) (left, limit int64, err error) {
+func cgroupMemoryLeft(root fs.FS) (left, limit int64, err error) {
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, 0, nil // a kernel without them
@@ -54,10 +54,10 @@ func memoryLeft(root fs.FS) (left, limit int64, err error) {
 		if len(parts) != 3 || parts[1] != "" && parts[1] != "memory" {
 			continue
 		}
-		h := hierarchies[min(len(parts[1]), 1)]
+		h := cgroupHierarchies[min(len(parts[1]), 1)]
 		// In a container the path may be that of the machine outside, which is not here.
 		for at := filepath.Clean("/" + parts[2]); ; at = path.Dir(at) {
-			most, free, err := h.read(root, path.Join(h.dir, at))
+			most, free, err := h.readMemory(root, path.Join(h.dir, at))
 			if err != nil {
 				return 0, 0, err
 			}
@@ -73,28 +73,28 @@ func memoryLeft(root fs.FS) (left, limit int64, err error) {
 	return max(left, 0), limit, nil
 }
 
-// unlimited is what the first version says of a group without a limit, or more.
-const unlimited = 1 << 60
+// cgroupV1Unlimited is what the first version says of a group without a limit, or more.
+const cgroupV1Unlimited = 1 << 60
 
-// read is a group's limit, and what is left of it.
-func (h cgroupHierarchy) read(root fs.FS, dir string) (limit, free int64, err error) {
-	text, err := fs.ReadFile(root, path.Join(dir, h.limit))
+// readMemory is a group's limit, and what is left of it.
+func (h cgroupHierarchy) readMemory(root fs.FS, dir string) (limit, free int64, err error) {
+	text, err := fs.ReadFile(root, path.Join(dir, h.limitFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && strings.TrimSpace(string(text)) == "max" {
 		return math.MaxInt64, math.MaxInt64, nil
 	}
-	limit, err = number(text, err)
-	if err == nil && limit >= unlimited {
+	limit, err = parseNumber(text, err)
+	if err == nil && limit >= cgroupV1Unlimited {
 		return math.MaxInt64, math.MaxInt64, nil
 	}
-	usage, usageErr := number(fs.ReadFile(root, path.Join(dir, h.usage)))
+	usage, usageErr := parseNumber(fs.ReadFile(root, path.Join(dir, h.usageFile)))
 	stat, statErr := fs.ReadFile(root, path.Join(dir, "memory.stat"))
 	if err := errors.Join(err, usageErr, statErr); err != nil {
 		return 0, 0, fmt.Errorf("read the memory limit in %s: %w", dir, err)
 	}
 	free = limit - usage
 	for line := range strings.Lines(string(stat)) {
-		if name, value, _ := strings.Cut(line, " "); slices.Contains(h.cache, name) {
-			cache, err := number([]byte(value), nil)
+		if name, value, _ := strings.Cut(line, " "); slices.Contains(h.cacheStats, name) {
+			cache, err := parseNumber([]byte(value), nil)
 			if err != nil {
 				return 0, 0, err
 			}
@@ -104,7 +104,7 @@ func (h cgroupHierarchy) read(root fs.FS, dir string) (limit, free int64, err er
 	return limit, free, nil
 }
 
-func number(text []byte, err error) (int64, error) {
+func parseNumber(text []byte, err error) (int64, error) {
 	if err != nil {
 		return 0, err
 	}

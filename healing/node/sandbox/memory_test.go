@@ -6,7 +6,7 @@ import (
 	"testing/fstest"
 )
 
-func TestMemoryLeft(t *testing.T) {
+func TestAvailableMemoryRespectsCgroupLimits(t *testing.T) {
 	const mb = "000000"
 	for name, c := range map[string]struct {
 		files       map[string]string
@@ -28,13 +28,13 @@ func TestMemoryLeft(t *testing.T) {
 		for path, text := range c.files {
 			root[path] = &fstest.MapFile{Data: []byte(text)}
 		}
-		left, limit, err := memoryLeft(root)
+		left, limit, err := cgroupMemoryLeft(root)
 		if err != nil || left != c.left*1e6 || limit != c.limit*1e6 {
 			t.Errorf("%s: %d of %d, %v", name, left, limit, err)
 		}
 	}
 	root := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("7")}}
-	if _, _, err := memoryLeft(root); err == nil || !strings.Contains(err.Error(), "memory limit") {
+	if _, _, err := cgroupMemoryLeft(root); err == nil || !strings.Contains(err.Error(), "memory limit") {
 		t.Errorf("a usage that is not known: %v", err)
 	}
 }

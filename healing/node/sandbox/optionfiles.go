@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// argumentsText is what both engines print before the arguments.
-const argumentsText = "would have been started with the following arguments:"
+// printDefaultsHeader is what both engines print before the arguments.
+const printDefaultsHeader = "would have been started with the following arguments:"
 
 // OptionFiles are the options that option files give to the server, as the
 // program itself says them. It touches nothing: --print-defaults ends it, and
@@ -24,7 +24,7 @@ func OptionFiles(ctx context.Context, p CommandLine) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for its option files: %w", p.Prefix[len(p.Prefix)-1], err)
 	}
-	_, options, found := strings.Cut(string(out), argumentsText)
+	_, options, found := strings.Cut(string(out), printDefaultsHeader)
 	if !found {
 		return nil, fmt.Errorf("ask %s for its option files: its output lists no options", p.Prefix[len(p.Prefix)-1])
 	}
@@ -46,8 +46,8 @@ func ReadOnly(options []string) bool {
 // CumulativeOptions are options of which every one counts, not only the last.
 var CumulativeOptions = []string{"plugin_load_add", "ignore_db_dirs"}
 
-// synonyms are other names of options.
-var synonyms = map[string]string{"log_replica_updates": "log_slave_updates"}
+// optionSynonyms are other names of options.
+var optionSynonyms = map[string]string{"log_replica_updates": "log_slave_updates"}
 
 // ParseOptions reads options as a server has them, by one name each, with ON and OFF for what
 // is true or not; the last one counts, and of those that add up, all. On a command line a
@@ -72,7 +72,7 @@ func ParseOptions(options []string) map[string]string {
 			}
 		}
 		value = ParseValue(value)
-		if same, is := synonyms[name]; is {
+		if same, is := optionSynonyms[name]; is {
 			name = same
 		}
 		if slices.Contains(CumulativeOptions, name) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestReadOnly(t *testing.T) {
+func TestLastReadOnlyOptionWins(t *testing.T) {
 	for options, want := range map[string]bool{
 		"":                              false,
 		"--port=1":                      false,
@@ -29,16 +29,16 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-// TestOptionFiles asks the real programs of both engines. Behind --no-defaults
+// TestOptionFilesAreReadByTheServerBinary asks the real programs of both engines. Behind --no-defaults
 // they take --print-defaults for nothing and start (tried with 9.7.4), so they
 // are not run then.
-func TestOptionFiles(t *testing.T) {
+func TestOptionFilesAreReadByTheServerBinary(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "my.cnf")
 	if err := os.WriteFile(file, []byte("[mysqld]\nsuper_read_only\nport = 1\n[mysqld]\ntmpdir=/srv/my data - it's/50%h $$/tmp\nread-only=ON\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	mysql := mysqld(t)
-	maria, _ := mariaBin(t)
+	mysql := findMysqld(t)
+	maria, _ := findMariaDB(t)
 	for _, program := range []string{mysql, filepath.Join(maria, "mariadbd")} {
 		p := CommandLine{Prefix: []string{program}, Args: []string{"--defaults-file=" + file, "--datadir=/nowhere"}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 		options, err := OptionFiles(t.Context(), p)
@@ -56,8 +56,8 @@ func TestOptionFiles(t *testing.T) {
 	}
 }
 
-// TestGiven: on a command line a value may follow its option as a word of its own.
-func TestGiven(t *testing.T) {
+// TestOptionValueMayBeASeparateArgument: on a command line a value may follow its option as a word of its own.
+func TestOptionValueMayBeASeparateArgument(t *testing.T) {
 	got := ParseOptions([]string{"/usr/sbin/mysqld", "--datadir", "/data", "--read-only", "--port=3307", "--user", "mysql", "--plugin-load-add", "a.so", "--plugin-load-add=b.so"})
 	for name, want := range map[string]string{"datadir": "/data", "read_only": "ON", "port": "3307", "user": "mysql", "plugin_load_add": ";a.so;b.so"} {
 		if got[name] != want {

@@ -28,25 +28,25 @@ func RootOptionFiles(args []string) (files []string, suffix string) {
 	return files, suffix
 }
 
-// group is that of a server in an option file, without its suffix.
-var group = regexp.MustCompile(`^\[(server|mysqld|mariadbd?)(-[0-9.]+)?\]$`)
+// serverGroupHeader is that of a server in an option file, without its suffix.
+var serverGroupHeader = regexp.MustCompile(`^\[(server|mysqld|mariadbd?)(-[0-9.]+)?\]$`)
 
-// deepest is how many option files may include each other.
-const deepest = 8
+// maxIncludeDepth is how many option files may include each other.
+const maxIncludeDepth = 8
 
 // MatchingLines returns the lines, as FILE:LINE, that a server with this command line reads from its option files and
 // that match on their own. Unreadable files are skipped.
 func MatchingLines(args []string, matches func(options []string) bool) (out []string) {
 	files, suffix := RootOptionFiles(args)
 	for _, file := range files {
-		out = append(out, matchingLines(file, suffix, matches, 0)...)
+		out = append(out, matchingLinesInFile(file, suffix, matches, 0)...)
 	}
 	return out
 }
 
-func matchingLines(file, suffix string, matches func([]string) bool, depth int) (out []string) {
+func matchingLinesInFile(file, suffix string, matches func([]string) bool, depth int) (out []string) {
 	text, err := safefile.ReadConfigFile(file)
-	if err != nil || depth > deepest {
+	if err != nil || depth > maxIncludeDepth {
 		return nil
 	}
 	ours := false
@@ -55,20 +55,20 @@ func matchingLines(file, suffix string, matches func([]string) bool, depth int) 
 		switch word := strings.Fields(line); {
 		case strings.HasPrefix(line, "["):
 			own, suffixed := strings.CutSuffix(line, suffix+"]")
-			ours = group.MatchString(line) || suffixed && group.MatchString(own+"]")
+			ours = serverGroupHeader.MatchString(line) || suffixed && serverGroupHeader.MatchString(own+"]")
 		case len(word) == 2 && strings.HasPrefix(line, "!include"):
-			for _, other := range included(file, word[0], word[1]) {
-				out = append(out, matchingLines(other, suffix, matches, depth+1)...)
+			for _, other := range includedFiles(file, word[0], word[1]) {
+				out = append(out, matchingLinesInFile(other, suffix, matches, depth+1)...)
 			}
-		case ours && matches([]string{asOption(line)}):
+		case ours && matches([]string{lineToOption(line)}):
 			out = append(out, fmt.Sprintf("%s:%d", file, i+1))
 		}
 	}
 	return out
 }
 
-// included are the files that a line of an option file includes.
-func included(file, how, path string) []string {
+// includedFiles are the files that a line of an option file includes.
+func includedFiles(file, how, path string) []string {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(filepath.Dir(file), path)
 	}
@@ -79,8 +79,8 @@ func included(file, how, path string) []string {
 	return files
 }
 
-// asOption is a line of an option file as on a command line.
-func asOption(line string) string {
+// lineToOption is a line of an option file as on a command line.
+func lineToOption(line string) string {
 	line, _, _ = strings.Cut(line, "#")
 	name, value, given := strings.Cut(line, "=")
 	if name = "--" + strings.TrimSpace(name); !given {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestReadOnlyLines(t *testing.T) {
+func TestMatchingLinesFollowsIncludesAndGroups(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "conf.d"), 0o755); err != nil {
 		t.Fatal(err)

@@ -14,10 +14,10 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-const recordName = "process.json"
+const processRecordName = "process.json"
 
-// maxRecord bounds it, in bytes.
-const maxRecord = 64 << 10
+// maxProcessRecordBytes bounds it, in bytes.
+const maxProcessRecordBytes = 64 << 10
 
 // processRecord is the record of a private server.
 type processRecord struct {
@@ -25,18 +25,18 @@ type processRecord struct {
 	Datadir string `json:"datadir"`
 }
 
-// record writes down which process was started, for KillOrphans.
-func (w *workDir) record(pid int) error {
+// writeProcessRecord writes down which process was started, for KillOrphans.
+func (w *workDir) writeProcessRecord(pid int) error {
 	born, err := proc.RecordOf(pid)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(processRecord{Record: born, Datadir: w.place.Datadir})
+	b, err := json.Marshal(processRecord{Record: born, Datadir: w.paths.Datadir})
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
-	_ = w.root.Remove(recordName)
-	f, err := w.root.Create(recordName, 0o600)
+	_ = w.root.Remove(processRecordName)
+	f, err := w.root.Create(processRecordName, 0o600)
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
@@ -47,8 +47,8 @@ func (w *workDir) record(pid int) error {
 	return nil
 }
 
-// forget removes the record of a process that is gone.
-func (w *workDir) forget() { _ = w.root.Remove(recordName) }
+// removeProcessRecord removes the record of a process that is gone.
+func (w *workDir) removeProcessRecord() { _ = w.root.Remove(processRecordName) }
 
 // KillOrphans kills the private servers of the staging area that an earlier
 // process started and could not take with it. Only a process is killed that
@@ -57,18 +57,18 @@ func (w *workDir) forget() { _ = w.root.Remove(recordName) }
 // that one may still run, and that nothing of the area may be removed.
 func KillOrphans(area string) (int, error) {
 	ended := 0
-	err := eachWork(area, func(role string, dir *asuser.Dir) error {
-		f, _, err := dir.OpenAny(recordName, os.O_RDONLY) // that of an earlier release is root's
+	err := forEachWorkDir(area, func(role string, dir *asuser.Dir) error {
+		f, _, err := dir.OpenAny(processRecordName, os.O_RDONLY) // that of an earlier release is root's
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		var record []byte
 		if err == nil {
-			record, err = safefile.ReadAll(f, maxRecord)
+			record, err = safefile.ReadAll(f, maxProcessRecordBytes)
 		}
 		killed := false
 		if err == nil {
-			killed, err = endOrphan(area, record)
+			killed, err = killOrphan(area, record)
 		}
 		if err != nil {
 			return fmt.Errorf("kill the orphaned temporary mysqld (%s): %w", role, err)
@@ -76,13 +76,13 @@ func KillOrphans(area string) (int, error) {
 		if killed {
 			ended++
 		}
-		_ = dir.Remove(recordName)
+		_ = dir.Remove(processRecordName)
 		return nil
 	})
 	return ended, err
 }
 
-func endOrphan(area string, record []byte) (bool, error) {
+func killOrphan(area string, record []byte) (bool, error) {
 	var b processRecord
 	// The file belongs to mysqld's user: it is a claim to be checked. One cut
 	// by a crash names no process.
@@ -95,7 +95,7 @@ func endOrphan(area string, record []byte) (bool, error) {
 	}
 	defer handle.Close()
 
-	if err := worksIn(b.PID, area, b.Datadir); err != nil {
+	if err := checkWorkingDir(b.PID, area, b.Datadir); err != nil {
 		// One that is dying has no directory any more, but its last threads
 		// may still write.
 		if stat, statErr := proc.ReadStat(b.PID); stat.Dying() || proc.IsGone(statErr) {
@@ -106,9 +106,9 @@ func endOrphan(area string, record []byte) (bool, error) {
 	return true, handle.KillAndWait()
 }
 
-// worksIn checks that a process has the datadir, which must be directly in
+// checkWorkingDir checks that a process has the datadir, which must be directly in
 // the area, as its working directory: mysqld changes into its datadir.
-func worksIn(pid int, area, datadir string) error {
+func checkWorkingDir(pid int, area, datadir string) error {
 	if filepath.Dir(datadir) != filepath.Clean(area) {
 		return fmt.Errorf("process %d: the recorded datadir %s is not in %s", pid, datadir, area)
 	}
@@ -116,7 +116,7 @@ func worksIn(pid int, area, datadir string) error {
 	if err != nil {
 		return fmt.Errorf("process %d: %w", pid, err)
 	}
-	cwd, err := workdir(pid)
+	cwd, err := statWorkingDir(pid)
 	if err != nil {
 		return fmt.Errorf("process %d: %w", pid, err)
 	}
@@ -126,10 +126,10 @@ func worksIn(pid int, area, datadir string) error {
 	return nil
 }
 
-// workdir is the working directory of a process. That of another user's is
+// statWorkingDir is the working directory of a process. That of another user's is
 // shown to CAP_SYS_PTRACE only, which a container's root and resilver.service
 // lack, or to that user: then it is looked at with that user's ids.
-func workdir(pid int) (info fs.FileInfo, err error) {
+func statWorkingDir(pid int) (info fs.FileInfo, err error) {
 	process := proc.Path(pid, "")
 	info, err = os.Stat(process + "/cwd")
 	if !errors.Is(err, fs.ErrPermission) {

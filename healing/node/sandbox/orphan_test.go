@@ -17,7 +17,7 @@ const withoutPtraceEnv = "RESILVER_TEST_WITHOUT_PTRACE"
 
 // A container's root, and that of resilver.service, lacks CAP_SYS_PTRACE. It
 // still sees where a server of mysqld's user works.
-func TestWorkdirNeedsNoPtrace(t *testing.T) {
+func TestWorkingDirIsReadableWithoutPtrace(t *testing.T) {
 	root := os.Geteuid() == 0
 	if root && os.Getenv(withoutPtraceEnv) == "" {
 		runtime.LockOSThread() // for good: only children of this thread do without
@@ -48,7 +48,7 @@ func TestWorkdirNeedsNoPtrace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if cwd, err := workdir(pid); err != nil || !os.SameFile(cwd, want) {
+	if cwd, err := statWorkingDir(pid); err != nil || !os.SameFile(cwd, want) {
 		t.Errorf("it works in %v, %v, want %s", cwd, err, cmd.Dir)
 	}
 }

@@ -64,11 +64,11 @@ func SpareMemory(live LiveMemory) (int64, error) {
 	if limit > 0 {
 		available = min(available, left)
 	}
-	return spareOf(available, live.BufferPool, residentMemory(live.PID)), nil
+	return computeSpareMemory(available, live.BufferPool, residentMemory(live.PID)), nil
 }
 
-// spareOf divides the available memory, given the live server's buffer pool and what that server already occupies.
-func spareOf(available, livePool, liveResident int64) int64 {
+// computeSpareMemory divides the available memory, given the live server's buffer pool and what that server already occupies.
+func computeSpareMemory(available, livePool, liveResident int64) int64 {
 	available -= MemoryRequired("mysql") // the larger of the engines' overheads
 	if livePool == 0 {
 		return max(available/8, 0) // the live server may start, with a pool of any size

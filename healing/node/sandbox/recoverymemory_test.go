@@ -45,16 +45,16 @@ func TestRecoveryMemoryFollowsTheRedoLog(t *testing.T) {
 func TestSpareMemoryLeavesRoomForTheLiveServer(t *testing.T) {
 	const total, pool = 64 * gib, 48 * gib
 	for resident := int64(0); resident <= pool+pool/10; resident += gib {
-		spare := spareOf(total-resident, pool, resident)
+		spare := computeSpareMemory(total-resident, pool, resident)
 		if spare < 4*gib || spare+MemoryRequired("mysql")+pool+pool/10 > total {
 			t.Errorf("with %d GiB resident, %d MiB are spare", resident/gib, spare/mib)
 		}
 	}
 
-	if spare := spareOf(8*gib, 16*gib, gib); spare != 0 {
+	if spare := computeSpareMemory(8*gib, 16*gib, gib); spare != 0 {
 		t.Errorf("an overcommitted host has %d bytes spare", spare)
 	}
-	if spare := spareOf(total, 0, 0); spare == 0 || spare > total/8 {
+	if spare := computeSpareMemory(total, 0, 0); spare == 0 || spare > total/8 {
 		t.Errorf("beside a server that is down, %d bytes are spare", spare)
 	}
 }

@@ -39,7 +39,7 @@ type Options struct {
 	Logger      *slog.Logger
 }
 
-func (o *Options) check() error {
+func (o *Options) validate() error {
 	switch {
 	case !filepath.IsAbs(o.StagingArea):
 		return fmt.Errorf("staging area %q is not an absolute path", o.StagingArea)
@@ -48,16 +48,16 @@ func (o *Options) check() error {
 	case o.Logger == nil:
 		return errors.New("no logger")
 	}
-	return o.CommandLine.check()
+	return o.CommandLine.validate()
 }
 
-// libraries are the paths that a server without option files must be told to
+// installDirVariables are the paths that a server without option files must be told to
 // find its messages, character sets and plugins.
-var libraries = []string{"basedir", "plugin_dir", "lc_messages_dir", "character_sets_dir"}
+var installDirVariables = []string{"basedir", "plugin_dir", "lc_messages_dir", "character_sets_dir"}
 
-// pageSize is the one setting of a scratch server that its datadir is made
+// pageSizeVariable is the one setting of a scratch server that its datadir is made
 // with; 16384 is the server's default.
-const pageSize = "innodb_page_size"
+const pageSizeVariable = "innodb_page_size"
 
 // StartScratch boots an empty server with the clone plugin, as root@localhost
 // without a password on its socket. It reads no option file, and its datadir
@@ -65,7 +65,7 @@ const pageSize = "innodb_page_size"
 // donor. None is started that CheckScratch refuses. The server is ended by the
 // caller, not by ctx.
 func StartScratch(ctx context.Context, o Options, settings map[string]string) (*Server, error) {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
 	version, err := VersionOf(ctx, o.CommandLine)
@@ -79,51 +79,51 @@ func StartScratch(ctx context.Context, o Options, settings map[string]string) (*
 	if err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	from, err := template(ctx, area, o, version, settings[pageSize])
+	from, err := ensureTemplate(ctx, area, o, version, settings[pageSizeVariable])
 	if err == nil {
-		err = area.Remove(nameScratch)
+		err = area.Remove(scratchDirName)
 	}
 	if err == nil {
-		err = area.Copy(ctx, from, asuser.CopyOptions{To: area, As: nameScratch})
+		err = area.Copy(ctx, from, asuser.CopyOptions{To: area, As: scratchDirName})
 	}
 	if err != nil {
 		defer area.Close()
-		return nil, errors.Join(fmt.Errorf("temporary mysqld for CLONE: %w", err), area.Remove(nameScratch))
+		return nil, errors.Join(fmt.Errorf("temporary mysqld for CLONE: %w", err), area.Remove(scratchDirName))
 	}
 	remove := func() {
 		defer area.Close()
-		if err := area.Remove(nameScratch); err != nil {
+		if err := area.Remove(scratchDirName); err != nil {
 			o.Logger.Warn("cannot remove the temporary mysqld's datadir", "error", err)
 		}
 	}
-	w, err := openWork(o.StagingArea, roleScratch, filepath.Join(o.StagingArea, nameScratch), o.CommandLine)
+	w, err := openWorkDir(o.StagingArea, roleScratch, filepath.Join(o.StagingArea, scratchDirName), o.CommandLine)
 	if err != nil {
 		remove()
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	argv := o.CommandLine.argv(o.bare(w.place), scratchOptions(), directories(o.BindMounts), asOptions(settings))
-	return boot(ctx, launchSpec{role: roleScratch, work: w, argv: argv, stall: o.BootTimeout,
-		logger: o.Logger, after: remove, covers: o.BindMounts})
+	argv := o.CommandLine.argv(o.noDefaultsOptions(w.paths), scratchOptions(), innodbDirectoriesOption(o.BindMounts), formatOptions(settings))
+	return startAndWait(ctx, launchSpec{role: roleScratch, work: w, argv: argv, stallTimeout: o.BootTimeout,
+		logger: o.Logger, afterExit: remove, bindMounts: o.BindMounts})
 }
 
-// bare are the options of a server without option files.
-func (o *Options) bare(p WritablePaths) []string {
+// noDefaultsOptions are the options of a server without option files.
+func (o *Options) noDefaultsOptions(p WritablePaths) []string {
 	out := []string{"--no-defaults"}
-	for _, name := range libraries {
+	for _, name := range installDirVariables {
 		if v := o.Paths[name]; v != "" {
-			out = append(out, option(name, v))
+			out = append(out, formatOption(name, v))
 		}
 	}
 	for _, name := range []string{"datadir", "socket", "pid_file", "log_error", "tmpdir"} {
-		out = append(out, option(name, p.resolve(mySQL.writes[name])))
+		out = append(out, formatOption(name, p.resolve(mySQL.outputPaths[name])))
 	}
-	return append(append(out, "--persisted-globals-load=OFF"), sealedOptions()...)
+	return append(append(out, "--persisted-globals-load=OFF"), mySQLIsolationOptions()...)
 }
 
-func asOptions(settings map[string]string) []string {
+func formatOptions(settings map[string]string) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		out = append(out, option(name, settings[name]))
+		out = append(out, formatOption(name, settings[name]))
 	}
 	return out
 }

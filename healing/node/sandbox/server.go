@@ -19,38 +19,38 @@ const readyInterval = 50 * time.Millisecond
 // Server is a running private mysqld. It dies with this process.
 type Server struct {
 	launchSpec
-	child *proc.Child
-	out   *tailBuffer
+	child  *proc.Child
+	output *tailBuffer
 
-	err  error  // how it ended; read after it is gone
-	last string // the end of its log; read after it is gone
+	exitErr  error  // how it ended; read after it is gone
+	finalLog string // the end of its log; read after it is gone
 }
 
 // launchSpec is what a private server is started with.
 type launchSpec struct {
-	role   string
-	work   *workDir
-	argv   []string
-	stall  time.Duration // without progress, while it starts or shuts down
-	logger *slog.Logger
-	after  func() // what is to be cleaned up once it is gone, may be nil
-	covers []BindMount
+	role         string
+	work         *workDir
+	argv         []string
+	stallTimeout time.Duration // without progress, while it starts or shuts down
+	logger       *slog.Logger
+	afterExit    func() // what is to be cleaned up once it is gone, may be nil
+	bindMounts   []BindMount
 }
 
-// run starts a private mysqld and returns once the process exists. The caller
+// startProcess starts a private mysqld and returns once the process exists. The caller
 // ends it.
-func run(l launchSpec) (*Server, error) {
-	s := &Server{launchSpec: l, out: &tailBuffer{}}
+func startProcess(l launchSpec) (*Server, error) {
+	s := &Server{launchSpec: l, output: &tailBuffer{}}
 	cmd := exec.Command(l.argv[0], l.argv[1:]...)
 	cmd.Dir = "/"
-	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "TMPDIR=" + l.work.place.tmp()}
-	cmd.Stdout, cmd.Stderr = s.out, s.out
+	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "TMPDIR=" + l.work.paths.tmpDir()}
+	cmd.Stdout, cmd.Stderr = s.output, s.output
 	cmd.WaitDelay = proc.PipeGrace
 
 	child, err := proc.Start(cmd, proc.ChildOptions{
-		Credential:    l.work.prog.credential(),
-		PrepareThread: s.seal,
-		OnStart:       s.work.record,
+		Credential:    l.work.commandLine.credential(),
+		PrepareThread: s.isolateThread,
+		OnStart:       s.work.writeProcessRecord,
 		OnExit:        s.onExit,
 	})
 	if err != nil {
@@ -69,46 +69,46 @@ func run(l launchSpec) (*Server, error) {
 }
 
 func (s *Server) onExit(err error) {
-	s.err = err
-	s.last = s.readLog()
-	s.work.forget()
+	s.exitErr = err
+	s.finalLog = s.readLogTail()
+	s.work.removeProcessRecord()
 	s.cleanUp()
 }
 
 func (s *Server) cleanUp() {
 	s.work.close()
-	if s.after != nil {
-		s.after()
+	if s.afterExit != nil {
+		s.afterExit()
 	}
 }
 
-// seal keeps the calling thread, and the server that it starts, from writing
+// isolateThread keeps the calling thread, and the server that it starts, from writing
 // elsewhere than to covers and the writable directories.
-func (s *Server) seal() error {
-	writable := s.work.writable()
+func (s *Server) isolateThread() error {
+	writable := s.work.writableDirs()
 	// What a scratch server writes where is up to the donor, and to none of its options.
-	if len(s.covers) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckBindMount() == nil {
-		if err := enclose(s.covers, writable); err != nil {
+	if len(s.bindMounts) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckBindMount() == nil {
+		if err := enterMountNamespace(s.bindMounts, writable); err != nil {
 			return err
 		}
 	}
 	if CheckConfined() != nil {
 		return nil // Seal and CheckScratch have refused what options cannot keep away
 	}
-	for _, c := range s.covers {
+	for _, c := range s.bindMounts {
 		writable = append(writable, c.Target)
 	}
-	return confine(writable)
+	return restrictWrites(writable)
 }
 
-// watch returns a context that ends if the server stalls in the activity.
-func (s *Server) watch(ctx context.Context, activity string) (_ context.Context, stop func()) {
-	return stall.Watch(ctx, stall.Options{Activity: activity, PID: stall.Process(s.child.PID), Timeout: s.stall})
+// watchForStall returns a context that ends if the server stalls in the activity.
+func (s *Server) watchForStall(ctx context.Context, activity string) (_ context.Context, stop func()) {
+	return stall.Watch(ctx, stall.Options{Activity: activity, PID: stall.Process(s.child.PID), Timeout: s.stallTimeout})
 }
 
-// ready waits until the server greets on its socket. Crash recovery comes first, and may take hours.
-func (s *Server) ready(ctx context.Context) error {
-	ctx, stop := s.watch(ctx, "startup and recovery")
+// waitUntilReady waits until the server greets on its socket. Crash recovery comes first, and may take hours.
+func (s *Server) waitUntilReady(ctx context.Context) error {
+	ctx, stop := s.watchForStall(ctx, "startup and recovery")
 	defer stop()
 
 	tick := time.NewTicker(readyInterval)
@@ -116,12 +116,12 @@ func (s *Server) ready(ctx context.Context) error {
 	for {
 		select {
 		case <-s.child.Done:
-			return s.fault("boot")
+			return s.exitError("boot")
 		case <-ctx.Done():
-			err := s.faultOf("boot", context.Cause(ctx))
+			err := s.newError("boot", context.Cause(ctx))
 			return errors.Join(err, s.Kill())
 		case <-tick.C:
-			if ProbeSocket(ctx, s.work.place.Socket) {
+			if ProbeSocket(ctx, s.work.paths.Socket) {
 				return nil
 			}
 		}
@@ -129,7 +129,7 @@ func (s *Server) ready(ctx context.Context) error {
 }
 
 // Socket is the path of its unix socket.
-func (s *Server) Socket() string { return s.work.place.Socket }
+func (s *Server) Socket() string { return s.work.paths.Socket }
 
 // Done is closed once the process is gone.
 func (s *Server) Done() <-chan struct{} { return s.child.Done }
@@ -138,15 +138,15 @@ func (s *Server) Done() <-chan struct{} { return s.child.Done }
 // status 0.
 func (s *Server) Wait() error {
 	<-s.child.Done
-	if s.err != nil {
-		return s.fault("run")
+	if s.exitErr != nil {
+		return s.exitError("run")
 	}
 	return nil
 }
 
-// during runs do for as long as the server runs. Where it ended that is the
+// whileRunning runs do for as long as the server runs. Where it ended that is the
 // error, whatever do makes of it.
-func (s *Server) during(ctx context.Context, do func(context.Context) error) error {
+func (s *Server) whileRunning(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -155,13 +155,13 @@ func (s *Server) during(ctx context.Context, do func(context.Context) error) err
 		select {
 		case <-ctx.Done():
 		case <-s.child.Done:
-			cancel(s.fault("run"))
+			cancel(s.exitError("run"))
 		}
 	})
 	err := do(ctx)
 	select {
 	case <-s.child.Done:
-		return s.fault("run")
+		return s.exitError("run")
 	default:
 		return err
 	}
@@ -171,17 +171,17 @@ func (s *Server) during(ctx context.Context, do func(context.Context) error) err
 // ends with a status other than 0, that is an error, and the process is gone
 // all the same.
 func (s *Server) Shutdown(ctx context.Context) error {
-	ctx, stop := s.watch(ctx, "shutdown")
+	ctx, stop := s.watchForStall(ctx, "shutdown")
 	defer stop()
 
 	s.child.Signal(syscall.SIGTERM)
 	select {
 	case <-s.child.Done:
 	case <-ctx.Done():
-		return errors.Join(s.faultOf("shut down", context.Cause(ctx)), s.Kill())
+		return errors.Join(s.newError("shut down", context.Cause(ctx)), s.Kill())
 	}
-	if s.err != nil {
-		return s.fault("shut down")
+	if s.exitErr != nil {
+		return s.exitError("shut down")
 	}
 	return nil
 }
@@ -203,31 +203,31 @@ func (p CommandLine) credential() *syscall.Credential {
 	return &syscall.Credential{Uid: p.UID, Gid: p.GID}
 }
 
-// boot starts a server and waits until it answers.
-func boot(ctx context.Context, l launchSpec) (*Server, error) {
-	s, err := run(l)
+// startAndWait starts a server and waits until it answers.
+func startAndWait(ctx context.Context, l launchSpec) (*Server, error) {
+	s, err := startProcess(l)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.ready(ctx); err != nil {
+	if err := s.waitUntilReady(ctx); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// once starts a server that ends by itself, and waits until it has.
-func once(ctx context.Context, l launchSpec, action string) (*Server, error) {
-	s, err := run(l)
+// runUntilExit starts a server that ends by itself, and waits until it has.
+func runUntilExit(ctx context.Context, l launchSpec, action string) (*Server, error) {
+	s, err := startProcess(l)
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop := s.watch(ctx, "startup and recovery")
+	ctx, stop := s.watchForStall(ctx, "startup and recovery")
 	defer stop()
 
 	select {
 	case <-s.Done():
 		return s, nil
 	case <-ctx.Done():
-		return nil, errors.Join(s.faultOf(action, context.Cause(ctx)), s.Kill())
+		return nil, errors.Join(s.newError(action, context.Cause(ctx)), s.Kill())
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 func background() context.Context { return context.Background() }
 
-func TestScratchLivesAndLeavesNothing(t *testing.T) {
+func TestScratchStartsAfterACrashAndCleansUp(t *testing.T) {
 	o := newArea(t, "")
 	// A crash has left half a template, a scratch datadir, and a socket with
 	// the lock of a process that lives (R17).
@@ -39,8 +39,8 @@ func TestScratchLivesAndLeavesNothing(t *testing.T) {
 	if err := os.WriteFile(work+"/mysqld.sock.lock", []byte(strconv.Itoa(os.Getpid())), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s := scratch(t, o)
-	db, err := asRoot(t)(s.Socket())
+	s := mustStartScratch(t, o)
+	db, err := connectAsRoot(t)(s.Socket())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestScratchLivesAndLeavesNothing(t *testing.T) {
 	if err := s.Kill(); err != nil {
 		t.Error(err)
 	}
-	for _, name := range []string{"scratch", "rehearse/scratch/" + recordName} {
+	for _, name := range []string{"scratch", "rehearse/scratch/" + processRecordName} {
 		if _, err := os.Lstat(filepath.Join(o.StagingArea, name)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s is left: %v", name, err)
 		}
@@ -74,7 +74,7 @@ func TestScratchLivesAndLeavesNothing(t *testing.T) {
 
 func TestLongPathGetsAShortSocket(t *testing.T) {
 	o := withTemplate(t, newArea(t, strings.Repeat("long-directory-name/", 6)+"data.resilver"))
-	s := scratch(t, o)
+	s := mustStartScratch(t, o)
 	if len(s.Socket()) > maxSocketPath {
 		t.Fatalf("socket path %s", s.Socket())
 	}
@@ -92,8 +92,8 @@ func TestLongPathGetsAShortSocket(t *testing.T) {
 
 func TestServerDiesWithItsSidecar(t *testing.T) {
 	o := withTemplate(t, newArea(t, ""))
-	sidecar, pid := heldScratch(t, o)
-	if !alive(pid) {
+	sidecar, pid := startScratchHolder(t, o)
+	if !isAlive(pid) {
 		t.Fatal("no server")
 	}
 	if err := sidecar.Process.Kill(); err != nil {
@@ -103,22 +103,22 @@ func TestServerDiesWithItsSidecar(t *testing.T) {
 		t.Error("the sidecar ended well")
 	}
 	// Its record is left. The server is dying at most: it is waited for.
-	eventually(t, 10*time.Second, "server dying", func() bool { return !alive(pid) })
+	eventually(t, 10*time.Second, "server dying", func() bool { return !isAlive(pid) })
 	if n, err := KillOrphans(o.StagingArea); n != 0 || err != nil {
 		t.Errorf("orphans: %d, %v", n, err)
 	}
-	scratch(t, o)
+	mustStartScratch(t, o)
 }
 
 // A mysqld with file capabilities outlives its parent. Here it is one whose
 // parent is another process.
-func TestEndOrphans(t *testing.T) {
+func TestKillOrphansKillsOnlyTheRecordedServer(t *testing.T) {
 	o := withTemplate(t, newArea(t, ""))
 	if n, err := KillOrphans(filepath.Join(o.StagingArea, "none")); n != 0 || err != nil {
 		t.Errorf("no area: %d, %v", n, err)
 	}
-	_, pid := heldScratch(t, o)
-	record := filepath.Join(o.StagingArea, "rehearse", "scratch", recordName)
+	_, pid := startScratchHolder(t, o)
+	record := filepath.Join(o.StagingArea, "rehearse", "scratch", processRecordName)
 	true_, err := os.ReadFile(record)
 	if err != nil {
 		t.Fatal(err)
@@ -161,40 +161,40 @@ func TestEndOrphans(t *testing.T) {
 			t.Errorf("%s: %d, %v", name, n, err)
 		}
 	}
-	if !alive(pid) || !alive(victim.Process.Pid) {
+	if !isAlive(pid) || !isAlive(victim.Process.Pid) {
 		t.Fatal("the wrong process was killed")
 	}
 	forge(func(*processRecord) {})
 	if n, err := KillOrphans(o.StagingArea); n != 1 || err != nil {
 		t.Errorf("the orphan: %d, %v", n, err)
 	}
-	eventually(t, 10*time.Second, "orphan gone", func() bool { return !alive(pid) })
+	eventually(t, 10*time.Second, "orphan gone", func() bool { return !isAlive(pid) })
 	if _, err := os.Lstat(record); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the record is left: %v", err)
 	}
 }
 
-// stub is a program in mysqld's place.
-func stub(t *testing.T, o Options, script string) launchSpec {
+// stubServer is a program in mysqld's place.
+func stubServer(t *testing.T, o Options, script string) launchSpec {
 	t.Helper()
 	path := filepath.Join(o.StagingArea, "stub")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	w, err := openWork(o.StagingArea, roleScratch, filepath.Join(o.StagingArea, "scratch"), o.CommandLine)
+	w, err := openWorkDir(o.StagingArea, roleScratch, filepath.Join(o.StagingArea, "scratch"), o.CommandLine)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return launchSpec{role: roleScratch, work: w, argv: []string{path}, stall: 500 * time.Millisecond, logger: o.Logger}
+	return launchSpec{role: roleScratch, work: w, argv: []string{path}, stallTimeout: 500 * time.Millisecond, logger: o.Logger}
 }
 
-// TestGrandchildrenDie is trap P37: what a program leaves behind holds its
+// TestGrandchildrenDieWithTheServer is trap P37: what a program leaves behind holds its
 // output open, and must neither be waited for nor live on.
-func TestGrandchildrenDie(t *testing.T) {
+func TestGrandchildrenDieWithTheServer(t *testing.T) {
 	o := newArea(t, "")
 	pidFile := filepath.Join(o.StagingArea, "grandchild")
 	began := time.Now()
-	_, err := boot(t.Context(), stub(t, o, "sleep 300 & echo $! > "+pidFile+"; echo '[ERROR] [MY-000001] [Server] no such thing'; exit 3\n"))
+	_, err := startAndWait(t.Context(), stubServer(t, o, "sleep 300 & echo $! > "+pidFile+"; echo '[ERROR] [MY-000001] [Server] no such thing'; exit 3\n"))
 	var fault *ServerError
 	if !errors.As(err, &fault) || fault.Reason != "MY-000001 no such thing" || !strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("got %v", err)
@@ -210,19 +210,19 @@ func TestGrandchildrenDie(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 5*time.Second, "grandchild gone", func() bool { return !alive(pid) })
+	eventually(t, 5*time.Second, "grandchild gone", func() bool { return !isAlive(pid) })
 }
 
 func TestInvariant14BootHasADeadline(t *testing.T) {
 	o := newArea(t, "")
-	_, err := boot(t.Context(), stub(t, o, "exec sleep 300\n"))
+	_, err := startAndWait(t.Context(), stubServer(t, o, "exec sleep 300\n"))
 	if err == nil || !strings.Contains(err.Error(), "made no progress for 500ms") {
 		t.Errorf("got %v", err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	lost := errors.New("lease lost")
 	cancel(lost)
-	if _, err = boot(ctx, stub(t, o, "exec sleep 300\n")); !errors.Is(err, lost) {
+	if _, err = startAndWait(ctx, stubServer(t, o, "exec sleep 300\n")); !errors.Is(err, lost) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -230,7 +230,7 @@ func TestInvariant14BootHasADeadline(t *testing.T) {
 func TestShutdownThatHangsEndsInAKill(t *testing.T) {
 	o := newArea(t, "")
 	deaf := filepath.Join(o.StagingArea, "deaf")
-	s, err := run(stub(t, o, "trap '' TERM; echo > "+deaf+"; while :; do sleep 1; done\n"))
+	s, err := startProcess(stubServer(t, o, "trap '' TERM; echo > "+deaf+"; while :; do sleep 1; done\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,7 +240,7 @@ func TestShutdownThatHangsEndsInAKill(t *testing.T) {
 	if err := s.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
-	if alive(s.child.PID) {
+	if isAlive(s.child.PID) {
 		t.Error("it lives")
 	}
 	if err := s.Wait(); err == nil {
@@ -248,11 +248,11 @@ func TestShutdownThatHangsEndsInAKill(t *testing.T) {
 	}
 }
 
-func TestNoProgram(t *testing.T) {
+func TestMissingBinaryAndInvalidOptionsAreRejected(t *testing.T) {
 	o := newArea(t, "")
-	l := stub(t, o, "")
+	l := stubServer(t, o, "")
 	l.argv = []string{filepath.Join(o.StagingArea, "missing")}
-	if _, err := boot(t.Context(), l); !errors.Is(err, os.ErrNotExist) {
+	if _, err := startAndWait(t.Context(), l); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}
 	for _, bad := range []Options{{}, {StagingArea: "relative"}, {StagingArea: o.StagingArea, BootTimeout: 1}, {StagingArea: o.StagingArea, BootTimeout: 1, Logger: o.Logger},
@@ -263,15 +263,15 @@ func TestNoProgram(t *testing.T) {
 	}
 }
 
-// TestWorkFollowsNoLink: the area belongs to mysqld's user, and root works in
+// TestSymlinkedWorkDirIsRefused: the area belongs to mysqld's user, and root works in
 // it.
-func TestWorkFollowsNoLink(t *testing.T) {
+func TestSymlinkedWorkDirIsRefused(t *testing.T) {
 	o := newArea(t, "")
 	out := t.TempDir()
 	if err := os.Symlink(out, filepath.Join(o.StagingArea, "rehearse")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openWork(o.StagingArea, roleScratch, o.StagingArea, o.CommandLine); err == nil {
+	if _, err := openWorkDir(o.StagingArea, roleScratch, o.StagingArea, o.CommandLine); err == nil {
 		t.Error("a link in place of the work directory is followed")
 	}
 	if entries, err := os.ReadDir(out); err != nil || len(entries) != 0 {
@@ -279,7 +279,7 @@ func TestWorkFollowsNoLink(t *testing.T) {
 	}
 }
 
-func TestGreets(t *testing.T) {
+func TestProbeSocketNeedsAGreeting(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", path)
 	if err != nil {

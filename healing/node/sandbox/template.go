@@ -15,14 +15,14 @@ import (
 
 const versionTimeout = 20 * time.Second
 
-// versionText is what mysqld --version says: "… Ver 9.7.4-2 for Linux on …".
-var versionText = regexp.MustCompile(`Ver ([0-9A-Za-z.+-]+)`)
+// versionPattern is what mysqld --version says: "… Ver 9.7.4-2 for Linux on …".
+var versionPattern = regexp.MustCompile(`Ver ([0-9A-Za-z.+-]+)`)
 
-// template returns the name of the initialised datadir that scratch servers
+// ensureTemplate returns the name of the initialised datadir that scratch servers
 // begin with, and makes it where it is missing: under another name first, so
 // that a crash leaves no half template.
-func template(ctx context.Context, area *asuser.Dir, o Options, version, page string) (string, error) {
-	name := nameTemplate + version
+func ensureTemplate(ctx context.Context, area *asuser.Dir, o Options, version, page string) (string, error) {
+	name := templatePrefix + version
 	if page != "" {
 		name += "-" + page
 	}
@@ -37,43 +37,43 @@ func template(ctx context.Context, area *asuser.Dir, o Options, version, page st
 	if err := area.Remove(half); err != nil {
 		return "", fmt.Errorf("create a template datadir: %w", err)
 	}
-	if err := initialize(ctx, half, o, page); err != nil {
+	if err := initializeDatadir(ctx, half, o, page); err != nil {
 		return "", errors.Join(err, area.Remove(half))
 	}
 	if err := area.Rename(half, area, name); err != nil {
 		return "", fmt.Errorf("create a template datadir: %w", err)
 	}
-	if err := dropTemplates(area, version); err != nil {
+	if err := removeOtherTemplates(area, version); err != nil {
 		o.Logger.Warn("cannot remove template datadirs of other versions", "error", err)
 	}
 	return name, nil
 }
 
-// dropTemplates removes the templates of all versions but this one: the server
+// removeOtherTemplates removes the templates of all versions but this one: the server
 // was upgraded, and nothing begins with them any more.
-func dropTemplates(area *asuser.Dir, version string) error {
-	ours := regexp.MustCompile("^" + regexp.QuoteMeta(nameTemplate+version) + "(-(4096|8192|16384|32768|65536))?$")
+func removeOtherTemplates(area *asuser.Dir, version string) error {
+	ours := regexp.MustCompile("^" + regexp.QuoteMeta(templatePrefix+version) + "(-(4096|8192|16384|32768|65536))?$")
 	names, err := area.Names()
 	for _, name := range names {
-		if strings.HasPrefix(name, nameTemplate) && !ours.MatchString(name) {
+		if strings.HasPrefix(name, templatePrefix) && !ours.MatchString(name) {
 			err = errors.Join(err, area.Remove(name))
 		}
 	}
 	return err
 }
 
-// initialize makes a new datadir; root@localhost has no password in it.
-func initialize(ctx context.Context, name string, o Options, page string) error {
-	w, err := openWork(o.StagingArea, roleTemplate, filepath.Join(o.StagingArea, name), o.CommandLine)
+// initializeDatadir makes a new datadir; root@localhost has no password in it.
+func initializeDatadir(ctx context.Context, name string, o Options, page string) error {
+	w, err := openWorkDir(o.StagingArea, roleTemplate, filepath.Join(o.StagingArea, name), o.CommandLine)
 	if err != nil {
 		return fmt.Errorf("create a template datadir: %w", err)
 	}
 	// The redo log is most of a new datadir, and is copied each time.
 	options := []string{"--initialize-insecure", "--performance-schema=OFF", "--innodb-redo-log-capacity=8M"}
 	if page != "" {
-		options = append(options, option(pageSize, page))
+		options = append(options, formatOption(pageSizeVariable, page))
 	}
-	s, err := once(ctx, launchSpec{role: roleTemplate, work: w, argv: o.CommandLine.argv(o.bare(w.place), options), stall: o.BootTimeout, logger: o.Logger}, "initialise")
+	s, err := runUntilExit(ctx, launchSpec{role: roleTemplate, work: w, argv: o.CommandLine.argv(o.noDefaultsOptions(w.paths), options), stallTimeout: o.BootTimeout, logger: o.Logger}, "initialise")
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func VersionOf(ctx context.Context, p CommandLine) (string, error) {
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("ask %s for its version: %w: %s", p.Prefix[len(p.Prefix)-1], err, FailureSummary(out.String()))
 	}
-	m := versionText.FindStringSubmatch(out.String())
+	m := versionPattern.FindStringSubmatch(out.String())
 	if m == nil {
 		return "", fmt.Errorf("ask %s for its version: unexpected output %q", p.Prefix[len(p.Prefix)-1], FailureSummary(out.String()))
 	}

@@ -29,8 +29,8 @@ done
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept := []string{"new", "old", nameTemplate + version + "-4096"}
-	gone := []string{nameTemplate + "8.4.0", nameTemplate + "8.4.0-16384", nameTemplate + "8.4.0.half", nameTemplate + version + "-5", nameTemplate + version + "9"}
+	kept := []string{"new", "old", templatePrefix + version + "-4096"}
+	gone := []string{templatePrefix + "8.4.0", templatePrefix + "8.4.0-16384", templatePrefix + "8.4.0.half", templatePrefix + version + "-5", templatePrefix + version + "9"}
 	for _, name := range slices.Concat(kept, gone) {
 		if err := os.MkdirAll(filepath.Join(o.StagingArea, name, "mysql"), 0o750); err != nil {
 			t.Fatal(err)
@@ -41,7 +41,7 @@ done
 		t.Fatal(err)
 	}
 	defer area.Close()
-	made, err := template(t.Context(), area, o, version, "")
+	made, err := ensureTemplate(t.Context(), area, o, version, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func TestStart(ctx context.Context, o TestStartOptions) (TestStartResult, error)
 	if err != nil {
 		return TestStartResult{}, err
 	}
-	out, err := o.dress(ctx, s)
+	out, err := o.prepareClone(ctx, s)
 	if err != nil {
 		return TestStartResult{}, errors.Join(err, s.Kill())
 	}
@@ -86,8 +86,8 @@ func TestStart(ctx context.Context, o TestStartOptions) (TestStartResult, error)
 	return out, nil
 }
 
-// dress does to the booted copy what must be done before it is trusted.
-func (o *TestStartOptions) dress(ctx context.Context, s *Server) (TestStartResult, error) {
+// prepareClone does to the booted copy what must be done before it is trusted.
+func (o *TestStartOptions) prepareClone(ctx context.Context, s *Server) (TestStartResult, error) {
 	db, err := o.Connect(s.Socket())
 	if err != nil {
 		return TestStartResult{}, fmt.Errorf("connect to the clone: %w", err)
@@ -100,32 +100,32 @@ func (o *TestStartOptions) dress(ctx context.Context, s *Server) (TestStartResul
 	if err != nil {
 		return TestStartResult{}, err
 	}
-	if err := o.startsClosed(ctx, db); err != nil {
+	if err := o.checkStartsReadOnly(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
-	if err := o.detach(ctx, db); err != nil {
+	if err := o.resetReplication(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
 	var out TestStartResult
-	out.Kept, out.Foreign = o.owned(ctx, db)
-	if out.ExternalTablespaces, err = o.tables(ctx, db); err != nil {
+	out.Kept, out.Foreign = o.checkExtensions(ctx, db)
+	if out.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
 	if out.Events, err = db.DisableEvents(ctx); err != nil {
 		return TestStartResult{}, err
 	}
-	if executed, out.GTIDsRestored, err = o.gtids(ctx, db, executed); err != nil {
+	if executed, out.GTIDsRestored, err = o.restoreGTIDs(ctx, db, executed); err != nil {
 		return TestStartResult{}, err
 	}
 	if out.Persisted, err = db.PersistOffline(ctx); err != nil {
 		return TestStartResult{}, err
 	}
-	out.Executed, err = unchanged(ctx, db, executed)
+	out.Executed, err = checkGTIDsUnchanged(ctx, db, executed)
 	if err == nil && o.CheckSchema != nil {
-		err = s.during(ctx, func(ctx context.Context) error { return o.CheckSchema(ctx, db) })
+		err = s.whileRunning(ctx, func(ctx context.Context) error { return o.CheckSchema(ctx, db) })
 	}
 	if err == nil && o.Compare != nil {
-		err = o.compare(ctx, s, db, &out)
+		err = o.compareWithPrimary(ctx, s, db, &out)
 	}
 	if err == nil && !o.Maintenance.IsZero() {
 		out.MaintenanceErr = db.CheckMaintenanceLogin(ctx, o.Maintenance)
@@ -133,12 +133,12 @@ func (o *TestStartOptions) dress(ctx context.Context, s *Server) (TestStartResul
 	return out, err
 }
 
-// compare does once more what has to be done to a copy that has replicated.
-func (o *TestStartOptions) compare(ctx context.Context, s *Server, db *mysql.Server, out *TestStartResult) error {
-	if err := s.during(ctx, func(ctx context.Context) error { return o.Compare(ctx, db) }); err != nil {
+// compareWithPrimary does once more what has to be done to a copy that has replicated.
+func (o *TestStartOptions) compareWithPrimary(ctx context.Context, s *Server, db *mysql.Server, out *TestStartResult) error {
+	if err := s.whileRunning(ctx, func(ctx context.Context) error { return o.Compare(ctx, db) }); err != nil {
 		return err
 	}
-	if err := o.detach(ctx, db); err != nil {
+	if err := o.resetReplication(ctx, db); err != nil {
 		return err
 	}
 	more, err := db.DisableEvents(ctx)
@@ -146,7 +146,7 @@ func (o *TestStartOptions) compare(ctx context.Context, s *Server, db *mysql.Ser
 		return err
 	}
 	out.Events += more
-	if out.ExternalTablespaces, err = o.tables(ctx, db); err != nil {
+	if out.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
 		return err
 	}
 	before := out.Executed
@@ -160,10 +160,10 @@ func (o *TestStartOptions) compare(ctx context.Context, s *Server, db *mysql.Ser
 	return err
 }
 
-// tables looks into the copy for tables that it has brought over empty, and for
+// checkTables looks into the copy for tables that it has brought over empty, and for
 // tablespaces outside it, which can be in covers only: what the donor and the
 // primary held was asked before it was taken.
-func (o *TestStartOptions) tables(ctx context.Context, db *mysql.Server) (scattered []string, err error) {
+func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (scattered []string, err error) {
 	held, err := db.Contents(ctx)
 	if err == nil && len(held.Engines) > 0 && !o.AnyEngine {
 		err = fmt.Errorf("non-InnoDB tables were cloned without their rows: %s: convert them to InnoDB, or pass --override engines", strings.Join(held.Engines, ", "))
@@ -180,11 +180,11 @@ func (o *TestStartOptions) tables(ctx context.Context, db *mysql.Server) (scatte
 	return held.ExternalTablespaces, nil
 }
 
-// gtids restores the GTID state where that is needed, and returns the set that
+// restoreGTIDs restores the GTID state where that is needed, and returns the set that
 // the copy has then.
-func (o *TestStartOptions) gtids(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
-	if engineOf(o.Paths).restores {
-		set, err = o.position(executed)
+func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
+	if detectEngine(o.Paths).alwaysRestoresGTIDs {
+		set, err = o.mariaDBGTIDState(executed)
 		restored = true
 	} else {
 		set = o.Reported
@@ -200,9 +200,9 @@ func (o *TestStartOptions) gtids(ctx context.Context, db *mysql.Server, executed
 	return set, true, err
 }
 
-// position is the set that a copy of MariaDB gets: its position, and what of
+// mariaDBGTIDState is the set that a copy of MariaDB gets: its position, and what of
 // the donor's history lies before that.
-func (o *TestStartOptions) position(executed string) (string, error) {
+func (o *TestStartOptions) mariaDBGTIDState(executed string) (string, error) {
 	sets := GTIDSets{Executed: executed, Reported: o.Reported, Replicated: o.Replicated, Donor: o.DonorExecuted}
 	at, err := PositionRule(sets)
 	if err != nil {
@@ -214,11 +214,11 @@ func (o *TestStartOptions) position(executed string) (string, error) {
 	return gtidset.At(o.DonorExecuted, at)
 }
 
-// startsClosed wants the option files, as they are now, to say that the copy
+// checkStartsReadOnly wants the option files, as they are now, to say that the copy
 // comes up closed to writers, where nothing else can. The live server only
 // knows what they said when it was started.
-func (o *TestStartOptions) startsClosed(ctx context.Context, db *mysql.Server) error {
-	if !engineOf(o.Paths).byFilesAlone || o.ReadOnlyByManager {
+func (o *TestStartOptions) checkStartsReadOnly(ctx context.Context, db *mysql.Server) error {
+	if !detectEngine(o.Paths).lacksPersistedReadOnly || o.ReadOnlyByManager {
 		return nil
 	}
 	why, err := db.StartsReadOnly(ctx)
@@ -231,8 +231,8 @@ func (o *TestStartOptions) startsClosed(ctx context.Context, db *mysql.Server) e
 	return nil
 }
 
-// detach removes what the donor's copy knows of its own source.
-func (o *TestStartOptions) detach(ctx context.Context, db *mysql.Server) error {
+// resetReplication removes what the donor's copy knows of its own source.
+func (o *TestStartOptions) resetReplication(ctx context.Context, db *mysql.Server) error {
 	if err := db.ResetSource(ctx); err != nil {
 		return err
 	}
@@ -246,9 +246,9 @@ func (o *TestStartOptions) detach(ctx context.Context, db *mysql.Server) error {
 	return err
 }
 
-// unchanged reads the copy's set again: nothing that was done may have made a
+// checkGTIDsUnchanged reads the copy's set again: nothing that was done may have made a
 // transaction of its own.
-func unchanged(ctx context.Context, db *mysql.Server, want string) (string, error) {
+func checkGTIDsUnchanged(ctx context.Context, db *mysql.Server, want string) (string, error) {
 	now, err := db.Executed(ctx)
 	if err != nil {
 		return "", err

@@ -9,5 +9,5 @@ func (o *Options) maintenanceScript() string {
 	if o.Maintenance.IsZero() {
 		return ""
 	}
-	return strings.Join(o.Maintenance.Statements(engineOf(o.Paths).flavor), ";\n") + ";\n"
+	return strings.Join(o.Maintenance.Statements(detectEngine(o.Paths).flavor), ";\n") + ";\n"
 }

@@ -18,7 +18,7 @@ const maintenanceAccount = "'debian-sys-maint'@'localhost'"
 
 func TestMaintenancePasswordReplacesTheDonors(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, c maintenanceCase) {
-		c.options.Extensions = statements(t, c.options, c.root, "CREATE USER "+maintenanceAccount+" IDENTIFIED BY 'of the donor'",
+		c.options.Extensions = execInClone(t, c.options, c.root, "CREATE USER "+maintenanceAccount+" IDENTIFIED BY 'of the donor'",
 			"GRANT RELOAD ON *.* TO "+maintenanceAccount, "ALTER USER "+maintenanceAccount+" PASSWORD EXPIRE", c.installValidation)
 		c.options.CommandLine.Args = append(c.options.CommandLine.Args, "--loose-password-history=3", "--loose-password-require-current=ON",
 			"--autocommit=0", "--sql-mode=ANSI,NO_BACKSLASH_ESCAPES")
@@ -46,7 +46,7 @@ func TestMaintenancePasswordReplacesTheDonors(t *testing.T) {
 
 func TestDeniedMaintenanceLoginDoesNotFailTheTestStart(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, c maintenanceCase) {
-		statements(t, c.options, c.root, "CREATE USER "+maintenanceAccount+" ACCOUNT LOCK")
+		execInClone(t, c.options, c.root, "CREATE USER "+maintenanceAccount+" ACCOUNT LOCK")
 		if err := c.testStart(t).MaintenanceErr; !errors.Is(err, mysql.ErrDenied) {
 			t.Errorf("a locked account: %v", err)
 		}

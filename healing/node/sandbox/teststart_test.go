@@ -21,9 +21,9 @@ const (
 	uuidB = "bbbbbbbb-0000-0000-0000-000000000002"
 )
 
-// staged makes a staged copy of a new datadir, and the live server's option
+// stageMySQLClone makes a staged copy of a new datadir, and the live server's option
 // file with every path somewhere in live.
-func staged(t *testing.T) (o TestStartOptions, live string) {
+func stageMySQLClone(t *testing.T) (o TestStartOptions, live string) {
 	t.Helper()
 	options := withTemplate(t, newArea(t, ""))
 	live = filepath.Join(filepath.Dir(options.StagingArea), filepath.Base(options.StagingArea)+"-live")
@@ -90,7 +90,7 @@ secure-file-priv=
 		t.Fatal(err)
 	}
 	options.CommandLine.Args = []string{"--defaults-file=" + live + "/my.cnf", "--daemonize", "--init-file=" + live + "/init.sql"}
-	o = TestStartOptions{Options: options, Datadir: filepath.Join(options.StagingArea, "new"), Connect: asRoot(t)}
+	o = TestStartOptions{Options: options, Datadir: filepath.Join(options.StagingArea, "new"), Connect: connectAsRoot(t)}
 	templates, err := filepath.Glob(options.StagingArea + "/template-*")
 	if err != nil || len(templates) != 1 {
 		t.Fatalf("templates: %v, %v", templates, err)
@@ -101,17 +101,17 @@ secure-file-priv=
 	return o, live
 }
 
-// TestInvariant16RehearsalTouchesNothingLive: booted with option files in which every
+// TestInvariant16TestStartTouchesNoLiveFile: booted with option files in which every
 // path is the live server's, it opens none of them (R1, invariant 16).
-func TestInvariant16RehearsalTouchesNothingLive(t *testing.T) {
-	o, live := staged(t)
-	before := listing(t, live)
+func TestInvariant16TestStartTouchesNoLiveFile(t *testing.T) {
+	o, live := stageMySQLClone(t)
+	before := listFiles(t, live)
 	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Kill() })
-	db, err := asRoot(t)(s.Socket())
+	db, err := connectAsRoot(t)(s.Socket())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func TestInvariant16RehearsalTouchesNothingLive(t *testing.T) {
 	if err := db.SetGTIDExecuted(t.Context(), uuidA+":1-3"); err != nil {
 		t.Error(err)
 	}
-	if n := listening(t, s.child.PID); n != 0 {
+	if n := countTCPListeners(t, s.child.PID); n != 0 {
 		t.Errorf("it listens on %d TCP sockets", n)
 	}
 	if err := db.Disconnect(); err != nil {
@@ -147,7 +147,7 @@ func TestInvariant16RehearsalTouchesNothingLive(t *testing.T) {
 	if err := s.Shutdown(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if now := listing(t, live); !slices.Equal(now, before) {
+	if now := listFiles(t, live); !slices.Equal(now, before) {
 		t.Errorf("live files changed:\n%v\n%v", before, now)
 	}
 	for _, name := range []string{"from_init_file", "binlog.index", "binlog.000001"} {
@@ -157,8 +157,8 @@ func TestInvariant16RehearsalTouchesNothingLive(t *testing.T) {
 	}
 }
 
-// listing is every file of a directory with size and time.
-func listing(t *testing.T, dir string) []string {
+// listFiles is every file of a directory with size and time.
+func listFiles(t *testing.T, dir string) []string {
 	t.Helper()
 	var out []string
 	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
@@ -189,8 +189,8 @@ func openFiles(t *testing.T, pid int) []string {
 	return out
 }
 
-// listening counts the process's own listening TCP sockets.
-func listening(t *testing.T, pid int) int {
+// countTCPListeners counts the process's own listening TCP sockets.
+func countTCPListeners(t *testing.T, pid int) int {
 	t.Helper()
 	own := openFiles(t, pid)
 	n := 0
@@ -208,9 +208,9 @@ func listening(t *testing.T, pid int) int {
 	return n
 }
 
-// TestRehearse follows one copy through the cases of the GTID rule.
-func TestRehearse(t *testing.T) {
-	o, _ := staged(t)
+// TestMySQLCloneGTIDsAreCheckedAndRestored follows one copy through the cases of the GTID rule.
+func TestMySQLCloneGTIDsAreCheckedAndRestored(t *testing.T) {
+	o, _ := stageMySQLClone(t)
 	rehearse := func(reported, donor string) (TestStartResult, error) {
 		o.Reported, o.DonorExecuted = reported, donor
 		return TestStart(t.Context(), o)
@@ -239,8 +239,8 @@ func TestRehearse(t *testing.T) {
 	}
 }
 
-func TestRehearseSaysWhyItFails(t *testing.T) {
-	o, _ := staged(t)
+func TestFailedTestStartReportsItsCause(t *testing.T) {
+	o, _ := stageMySQLClone(t)
 	// The account is not in the copy.
 	o.Connect = func(socket string) (*mysql.Server, error) {
 		return mysql.Open(mysql.Options{Socket: socket, User: "resilver", Timeout: 5 * time.Second, Logger: o.Logger})

@@ -26,30 +26,30 @@ const probeTimeout = 30 * time.Second
 // that, whatever owner and mode say, and so would it the copy. The program ends
 // before it looks at any data: it is told of directories that are not there.
 func TryWrite(ctx context.Context, o Options) error {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
-	w, err := openWork(o.StagingArea, roleProbe, "", o.CommandLine)
+	w, err := openWorkDir(o.StagingArea, roleProbe, "", o.CommandLine)
 	if err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
 	defer func() {
 		w.close()
-		_ = asuser.With(filepath.Join(o.StagingArea, nameWork), func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
+		_ = asuser.With(filepath.Join(o.StagingArea, workDirName), func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
 	}()
-	dir := w.place.Work
+	dir := w.paths.Work
 	args := []string{"--no-defaults"}
-	for _, name := range libraries {
+	for _, name := range installDirVariables {
 		if v := o.Paths[name]; v != "" {
-			args = append(args, option(name, v))
+			args = append(args, formatOption(name, v))
 		}
 	}
 	none := filepath.Join(dir, "none")
-	args = append(args, option("datadir", dir), option("log_error", w.place.log()), option("tmpdir", none), "--performance-schema=OFF", "--skip-networking")
-	if engineOf(o.Paths) == &mariaDB {
+	args = append(args, formatOption("datadir", dir), formatOption("log_error", w.paths.errorLog()), formatOption("tmpdir", none), "--performance-schema=OFF", "--skip-networking")
+	if detectEngine(o.Paths) == &mariaDB {
 		args = append(args, "--skip-innodb")
 	} else {
-		args = append(args, option("secure_file_priv", none)) // looked at before InnoDB is
+		args = append(args, formatOption("secure_file_priv", none)) // looked at before InnoDB is
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -61,7 +61,7 @@ func TryWrite(ctx context.Context, o Options) error {
 	case err != nil && !errors.As(err, &status):
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
-	if _, err := w.root.Stat(filepath.Base(w.place.log())); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := w.root.Stat(filepath.Base(w.paths.errorLog())); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for line := range strings.Lines(string(out)) {

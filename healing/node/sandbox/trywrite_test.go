@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// TestTryWrite: the programs of both engines write where they may, leave nothing,
+// TestTryWriteDetectsDeniedAccess: the programs of both engines write where they may, leave nothing,
 // and are believed where they may not.
-func TestTryWrite(t *testing.T) {
-	mine := mysqld(t)
-	maria, base := mariaBin(t)
+func TestTryWriteDetectsDeniedAccess(t *testing.T) {
+	mine := findMysqld(t)
+	maria, base := findMariaDB(t)
 	for flavor, bin := range map[string]string{"mysql": mine, "mariadb": filepath.Join(maria, "mariadbd")} {
 		o := newArea(t, "data.resilver")
 		o.CommandLine.Prefix = []string{bin}
@@ -23,7 +23,7 @@ func TestTryWrite(t *testing.T) {
 		if err := TryWrite(t.Context(), o); err != nil {
 			t.Errorf("%s: %v", flavor, err)
 		}
-		if left, err := os.ReadDir(o.StagingArea + "/" + nameWork); err != nil || len(left) != 0 {
+		if left, err := os.ReadDir(o.StagingArea + "/" + workDirName); err != nil || len(left) != 0 {
 			t.Errorf("%s leaves %v, %v", flavor, left, err)
 		}
 		if os.Geteuid() != 0 {
@@ -35,7 +35,7 @@ func TestTryWrite(t *testing.T) {
 		if err := os.Chown(o.StagingArea, 0, 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.RemoveAll(o.StagingArea + "/" + nameWork); err != nil {
+		if err := os.RemoveAll(o.StagingArea + "/" + workDirName); err != nil {
 			t.Fatal(err)
 		}
 		var denied *DeniedError
@@ -45,9 +45,9 @@ func TestTryWrite(t *testing.T) {
 	}
 }
 
-// TestTryWriteTakesNothingForDenied: a program that ends for a reason of its own
+// TestTryWriteDoesNotMistakeOtherFailuresForDenial: a program that ends for a reason of its own
 // says nothing about the place, and one that cannot be started is an error.
-func TestTryWriteTakesNothingForDenied(t *testing.T) {
+func TestTryWriteDoesNotMistakeOtherFailuresForDenial(t *testing.T) {
 	o := newArea(t, "data.resilver")
 	o.CommandLine.Prefix = []string{"/bin/false"}
 	if err := TryWrite(t.Context(), o); err != nil {

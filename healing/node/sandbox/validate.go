@@ -43,7 +43,7 @@ var (
 // This finds syntax errors, unknown options and malformed values. It does not find what fails only in a real start,
 // such as a missing directory, a port that is in use or a lack of memory.
 func ValidateOptions(ctx context.Context, p CommandLine, flavor string, plugins []string) error {
-	if err := p.check(); err != nil {
+	if err := p.validate(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
@@ -53,7 +53,7 @@ func ValidateOptions(ctx context.Context, p CommandLine, flavor string, plugins 
 	if flavor == "mariadb" {
 		mode = []string{"--help", "--verbose"}
 	}
-	cmd := p.command(ctx, sealable(p.Args), plugins, mode, []string{"--skip-log-error", "--datadir=" + noDatadir})
+	cmd := p.command(ctx, withoutDroppedOptions(p.Args), plugins, mode, []string{"--skip-log-error", "--datadir=" + noDatadir})
 	log := &tailBuffer{}
 	cmd.Stderr = log
 
@@ -79,7 +79,7 @@ func forbidWrites() error {
 	if CheckConfined() != nil {
 		return nil //nolint:nilerr // the options alone keep mysqld away from the live files
 	}
-	return confine(nil)
+	return restrictWrites(nil)
 }
 
 func validationError(log string, exitErr error) error {

@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// TestSweep: what a server that was killed has left goes, with the relay logs of
+// TestCleanWorkDirsRemovesOnlyServerFiles: what a server that was killed has left goes, with the relay logs of
 // its channels; its log, what no server makes, and all that a link leads to
 // stay, and everything while a server may still run.
-func TestSweep(t *testing.T) {
+func TestCleanWorkDirsRemovesOnlyServerFiles(t *testing.T) {
 	area := t.TempDir()
-	dir := filepath.Join(area, nameWork, roleRehearsal)
+	dir := filepath.Join(area, workDirName, roleTestStart)
 	old := filepath.Join(area, "old", "r1")
 	check := func(err error) {
 		t.Helper()
@@ -23,11 +23,11 @@ func TestSweep(t *testing.T) {
 	check(os.MkdirAll(filepath.Join(dir, "tmp", "#innodb_temp"), 0o700))
 	check(os.MkdirAll(old, 0o700))
 	for _, name := range []string{"relay.index", "relay.000001", "relay-orders.000017", "relay-orders.index", "master-orders.info", "relay-log-orders.info",
-		"master.info", "multi-master.info", "relay-log.info", "binlog.000001", "mysqld.err", "notes.txt", recordName} {
+		"master.info", "multi-master.info", "relay-log.info", "binlog.000001", "mysqld.err", "notes.txt", processRecordName} {
 		check(os.WriteFile(filepath.Join(dir, name), nil, 0o600))
 	}
 	check(os.WriteFile(filepath.Join(old, "relay.000001"), nil, 0o600))
-	check(os.Symlink(filepath.Join("..", "old", "r1"), filepath.Join(area, nameWork, roleScratch)))
+	check(os.Symlink(filepath.Join("..", "old", "r1"), filepath.Join(area, workDirName, roleScratch)))
 	names := func(dir string) (out []string) {
 		entries, err := os.ReadDir(dir)
 		check(err)
@@ -39,11 +39,11 @@ func TestSweep(t *testing.T) {
 	if err := CleanWorkDirs(area); err == nil || len(names(dir)) != 14 {
 		t.Errorf("beside a server that may run: %v, %v", err, names(dir))
 	}
-	check(os.Remove(filepath.Join(dir, recordName)))
+	check(os.Remove(filepath.Join(dir, processRecordName)))
 	if err := CleanWorkDirs(area); err == nil || len(names(old)) != 1 {
 		t.Errorf("through a link: %v, %v", err, names(old))
 	}
-	check(os.Remove(filepath.Join(area, nameWork, roleScratch)))
+	check(os.Remove(filepath.Join(area, workDirName, roleScratch)))
 	check(CleanWorkDirs(area))
 	if got := names(dir); !slices.Equal(got, []string{"mysqld.err", "notes.txt"}) {
 		t.Errorf("left: %v", got)

@@ -40,15 +40,15 @@ type CommandOptions struct {
 // kill and the manager's stop it may start mysqld again, which the start guard
 // and the lock on the datadir keep from doing harm.
 type Command struct {
-	o     CommandOptions
-	forks sync.Mutex // see spared
+	opts  CommandOptions
+	oomMu sync.Mutex // see spared
 }
 
 const (
-	statusNotRunning = 3
-	maxOutput        = 16 << 10
-	pipeDelay        = 500 * time.Millisecond // for grandchildren that keep the output open
-	statusPause      = 100 * time.Millisecond
+	statusNotRunning   = 3
+	maxOutput          = 16 << 10
+	pipeDelay          = 500 * time.Millisecond // for grandchildren that keep the output open
+	statusPollInterval = 100 * time.Millisecond
 )
 
 // NewCommand checks the options.
@@ -64,12 +64,12 @@ func NewCommand(o CommandOptions) (*Command, error) {
 	if o.Logger == nil {
 		return nil, errors.New("configure the service manager: no logger")
 	}
-	return &Command{o: o}, nil
+	return &Command{opts: o}, nil
 }
 
 // Status asks the manager.
 func (c *Command) Status(ctx context.Context) (Status, error) {
-	err := c.run(ctx, "status", c.o.Status, c.o.Timeout)
+	err := c.run(ctx, "status", c.opts.Status, c.opts.Timeout)
 	var exit *exec.ExitError
 	switch {
 	case err == nil:
@@ -87,19 +87,19 @@ func (c *Command) InhibitStart(ctx context.Context) error {
 	if err != nil || st.Running {
 		return err
 	}
-	return c.run(ctx, "stop", c.o.Stop, c.o.StopTimeout)
+	return c.run(ctx, "stop", c.opts.Stop, c.opts.StopTimeout)
 }
 
 // Stop kills p, if that is how, and then lets the manager stop the service, so
 // that it knows. It fails where the manager says afterwards that mysqld runs.
 func (c *Command) Stop(ctx context.Context, p *Process, how StopMode) error {
 	if how == Kill {
-		if err := p.end(Kill); err != nil {
+		if err := p.sendStopSignal(Kill); err != nil {
 			return fmt.Errorf("stop mysqld: %w", err)
 		}
 	}
-	err := watchShutdown(ctx, p, c.o.StopTimeout, func(ctx context.Context) error {
-		if err := c.run(ctx, "stop", c.o.Stop, endTimeout); err != nil {
+	err := watchShutdown(ctx, p, c.opts.StopTimeout, func(ctx context.Context) error {
+		if err := c.run(ctx, "stop", c.opts.Stop, maxWaitTimeout); err != nil {
 			return err
 		}
 		return p.WaitForExit(ctx)
@@ -127,12 +127,12 @@ func (c *Command) Start(ctx context.Context) error {
 	if st, err := c.Status(ctx); err == nil && st.Running {
 		return nil
 	}
-	if err := c.start(ctx); err != nil {
+	if err := c.runStartCommand(ctx); err != nil {
 		return fmt.Errorf("start mysqld: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
-	tick := time.NewTicker(statusPause)
+	tick := time.NewTicker(statusPollInterval)
 	defer tick.Stop()
 	for {
 		st, err := c.Status(ctx)
@@ -147,14 +147,14 @@ func (c *Command) Start(ctx context.Context) error {
 	}
 }
 
-// start runs the start command. Many wait until mysqld has recovered, and killing one may kill mysqld.
-func (c *Command) start(ctx context.Context) error {
-	if c.o.ServerPID == nil {
-		return c.run(ctx, "start", c.o.Start, c.o.Timeout)
+// runStartCommand runs the start command. Many wait until mysqld has recovered, and killing one may kill mysqld.
+func (c *Command) runStartCommand(ctx context.Context) error {
+	if c.opts.ServerPID == nil {
+		return c.run(ctx, "start", c.opts.Start, c.opts.Timeout)
 	}
 
-	opts := stall.Options{Activity: "startup and recovery", PID: c.o.ServerPID, Timeout: max(c.o.Timeout, c.o.StartTimeout)}
-	return stall.Run(ctx, opts, func(ctx context.Context) error { return c.run(ctx, "start", c.o.Start, endTimeout) })
+	opts := stall.Options{Activity: "startup and recovery", PID: c.opts.ServerPID, Timeout: max(c.opts.Timeout, c.opts.StartTimeout)}
+	return stall.Run(ctx, opts, func(ctx context.Context) error { return c.run(ctx, "start", c.opts.Start, maxWaitTimeout) })
 }
 
 // run runs one of the three. What it leaves running in the background after it succeeded is meant
@@ -162,11 +162,11 @@ func (c *Command) start(ctx context.Context) error {
 func (c *Command) run(ctx context.Context, name string, argv []string, timeout time.Duration) error {
 	start := func(cmd *exec.Cmd) error { return cmd.Start() }
 	if name == "start" {
-		start = func(cmd *exec.Cmd) error { return c.spared(cmd.Start) }
+		start = func(cmd *exec.Cmd) error { return c.withNormalOOMScore(cmd.Start) }
 	}
 	begun := time.Now()
-	err := runBounded(ctx, argv, nil, timeout, start)
-	c.o.Logger.Debug("service command", "name", name, "program", filepath.Base(argv[0]),
+	err := runWithTimeout(ctx, argv, nil, timeout, start)
+	c.opts.Logger.Debug("service command", "name", name, "program", filepath.Base(argv[0]),
 		"took", time.Since(begun).Round(time.Millisecond), "error", err)
 	if err != nil {
 		return fmt.Errorf("%s command %w", name, err)
@@ -178,10 +178,10 @@ func (c *Command) run(ctx context.Context, name string, argv []string, timeout t
 // group of its own that is killed at the deadline and with this process. Its error has the last
 // line that it wrote.
 func Run(ctx context.Context, argv, env []string, timeout time.Duration) error {
-	return runBounded(ctx, argv, env, timeout, (*exec.Cmd).Start)
+	return runWithTimeout(ctx, argv, env, timeout, (*exec.Cmd).Start)
 }
 
-func runBounded(ctx context.Context, argv, env []string, timeout time.Duration, start func(*exec.Cmd) error) error {
+func runWithTimeout(ctx context.Context, argv, env []string, timeout time.Duration, start func(*exec.Cmd) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 

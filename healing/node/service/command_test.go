@@ -80,7 +80,7 @@ func newCommand(t *testing.T, s *server) (*Command, string) {
 	t.Helper()
 	dir := t.TempDir()
 	call := func(verb string) []string {
-		return append([]string{filepath.Join(base, "mysqld"), "as-manager", verb, dir}, s.command...)
+		return append([]string{filepath.Join(sharedDir, "mysqld"), "as-manager", verb, dir}, s.command...)
 	}
 	c, err := NewCommand(CommandOptions{
 		Start: call("start"), Stop: call("stop"), Status: call("status"),
@@ -100,9 +100,9 @@ func newCommand(t *testing.T, s *server) (*Command, string) {
 		}
 	}()
 	t.Cleanup(func() {
-		if pid := managedPID(dir); pid != 0 && alive(pid) {
+		if pid := managedPID(dir); pid != 0 && isAlive(pid) {
 			_ = unix.Kill(pid, unix.SIGKILL)
-			waitFor(t, "the server to go", func() bool { return !alive(pid) })
+			waitFor(t, "the server to go", func() bool { return !isAlive(pid) })
 		}
 		cancel()
 		<-done
@@ -116,7 +116,7 @@ func managedPID(dir string) int {
 	return pid
 }
 
-func TestCommandEndsAndStarts(t *testing.T) {
+func TestCommandStopsAndStartsTheServer(t *testing.T) {
 	for _, how := range []StopMode{Kill, Shutdown} {
 		t.Run(string(how), func(t *testing.T) {
 			s := newServer(t)
@@ -138,25 +138,25 @@ func TestCommandEndsAndStarts(t *testing.T) {
 			must(t, os.Remove(filepath.Join(dir, "stopped")))
 			p := s.find(t)
 			must(t, c.InhibitStart(t.Context()))
-			if exists(filepath.Join(dir, "stopped")) || !alive(p.PID) {
+			if exists(filepath.Join(dir, "stopped")) || !isAlive(p.PID) {
 				t.Fatal("the hold stopped a running server")
 			}
 			must(t, c.Stop(t.Context(), p, how))
 			if !exists(filepath.Join(dir, "stopped")) {
 				t.Error("the manager does not know")
 			}
-			if alive(p.PID) || exists(s.id.Socket) || exists(s.id.Socket+".lock") {
+			if isAlive(p.PID) || exists(s.locator.Socket) || exists(s.locator.Socket+".lock") {
 				t.Error("something is left")
 			}
 			must(t, c.Start(t.Context()))
-			if pid := managedPID(dir); pid == p.PID || !alive(pid) {
+			if pid := managedPID(dir); pid == p.PID || !isAlive(pid) {
 				t.Errorf("process %d", pid)
 			}
 		})
 	}
 }
 
-func TestCommandFailures(t *testing.T) {
+func TestCommandReportsManagerFailures(t *testing.T) {
 	s := newServer(t)
 	c, dir := newCommand(t, s)
 	mode := func(verb, what string) {
@@ -174,27 +174,27 @@ func TestCommandFailures(t *testing.T) {
 	}
 	mode("status", "")
 	mode("start", "nothing") // R26: success that starts nothing
-	c.o.Timeout = 1500 * time.Millisecond
+	c.opts.Timeout = 1500 * time.Millisecond
 	wantError(t, c.Start(t.Context()), context.DeadlineExceeded, "is not running")
-	c.o.Timeout = 10 * time.Second
+	c.opts.Timeout = 10 * time.Second
 	mode("start", "")
 	must(t, c.Start(t.Context()))
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
 	mode("stop", "fail")
 	wantError(t, c.Stop(t.Context(), p, Shutdown), nil, "unit is masked")
-	if !alive(p.PID) {
+	if !isAlive(p.PID) {
 		t.Error("a shutdown that failed ended the server")
 	}
 }
 
-// TestP37CommandAndItsChildrenEndAtTheDeadline: P37, the group is killed, and
+// TestCommandAndItsChildrenAreKilledAtTheDeadline: P37, the group is killed, and
 // a grandchild is not waited for.
-func TestP37CommandAndItsChildrenEndAtTheDeadline(t *testing.T) {
+func TestCommandAndItsChildrenAreKilledAtTheDeadline(t *testing.T) {
 	s := newServer(t)
 	c, dir := newCommand(t, s)
 	must(t, os.WriteFile(filepath.Join(dir, "mode-status"), []byte("hang"), 0o600))
-	c.o.Timeout = time.Second
+	c.opts.Timeout = time.Second
 	begun := time.Now()
 	_, err := c.Status(t.Context())
 	if !errors.Is(err, context.DeadlineExceeded) {
@@ -209,7 +209,7 @@ func TestP37CommandAndItsChildrenEndAtTheDeadline(t *testing.T) {
 	must(t, err)
 	waitFor(t, "the grandchild to die", func() bool {
 		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil)
-		return !alive(pid)
+		return !isAlive(pid)
 	})
 }
 
@@ -248,11 +248,11 @@ func TestStartCommandRunsWhileTheServerMakesProgress(t *testing.T) {
 	defer func() { _ = recovery.Kill() }()
 
 	c, _ := newCommand(t, newServer(t))
-	c.o.Start = []string{"/bin/sleep", "2"}
-	c.o.Timeout = 500 * time.Millisecond
-	c.o.ServerPID = stall.Process(recovery.PID)
-	must(t, c.start(t.Context()))
+	c.opts.Start = []string{"/bin/sleep", "2"}
+	c.opts.Timeout = 500 * time.Millisecond
+	c.opts.ServerPID = stall.Process(recovery.PID)
+	must(t, c.runStartCommand(t.Context()))
 
 	recovery.Signal(unix.SIGSTOP)
-	wantError(t, c.start(t.Context()), stall.ErrStalled, "made no progress")
+	wantError(t, c.runStartCommand(t.Context()), stall.ErrStalled, "made no progress")
 }

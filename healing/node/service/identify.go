@@ -47,9 +47,9 @@ func DataHomeDir(datadir string, variables map[string]string) string {
 
 // pidEvidence is one trace: the process it names, none, or why it cannot tell.
 type pidEvidence struct {
-	name    pidSource
-	pid     int // 0: none
-	unknown error
+	source pidSource
+	pid    int // 0: none
+	err    error
 }
 
 // FindProcess identifies the running server. At least two of pid file, socket
@@ -60,7 +60,7 @@ func FindProcess(ctx context.Context, id ProcessLocator) (*Process, error) {
 	if id.Datadir == "" || id.Socket == "" && id.PIDFile == "" {
 		return nil, errors.New("find mysqld: the datadir and either the socket or the pid file are required")
 	}
-	pid, err := identify(ctx, id)
+	pid, err := identifyPID(ctx, id)
 	if err != nil {
 		return nil, fmt.Errorf("find mysqld: %w", err)
 	}
@@ -69,7 +69,7 @@ func FindProcess(ctx context.Context, id ProcessLocator) (*Process, error) {
 		return nil, fmt.Errorf("find mysqld: %w: %w", ErrAmbiguousProcess, err)
 	}
 	// Once more, now that the pidfd holds the process and not just its number.
-	if again, err := identify(ctx, id); err != nil || again != pid {
+	if again, err := identifyPID(ctx, id); err != nil || again != pid {
 		_ = p.Close()
 		return nil, fmt.Errorf("find mysqld: %w: the process changed during the check", ErrAmbiguousProcess)
 	}
@@ -79,28 +79,28 @@ func FindProcess(ctx context.Context, id ProcessLocator) (*Process, error) {
 	return p, nil
 }
 
-func identify(ctx context.Context, id ProcessLocator) (int, error) {
-	pid, err := lockHolder(cmp.Or(id.Home, id.Datadir))
+func identifyPID(ctx context.Context, id ProcessLocator) (int, error) {
+	pid, err := findTablespaceLockHolder(cmp.Or(id.Home, id.Datadir))
 	all := []pidEvidence{{"lock on the datadir", pid, err}}
 	if id.Socket != "" {
-		pid, err := listener(ctx, id)
+		pid, err := findSocketListener(ctx, id)
 		all = append(all, pidEvidence{"socket", pid, err})
 	}
 	if id.PIDFile != "" {
 		pid, err := readPIDFile(id.PIDFile)
-		all = append(all, pidEvidence{pidFileName, pid, err})
+		all = append(all, pidEvidence{sourcePIDFile, pid, err})
 	}
-	return agree(all, func(pid int) bool { return worksIn(pid, id.Datadir) })
+	return agreedPID(all, func(pid int) bool { return mayHaveWorkingDir(pid, id.Datadir) })
 }
 
-// agree is the verdict over the witnesses. A pid file that outlived its server
+// agreedPID is the verdict over the witnesses. A pid file that outlived its server
 // may name an unrelated process: when no other trace shows a server, it is
 // believed only if that process works in the datadir.
-func agree(all []pidEvidence, worksIn func(pid int) bool) (int, error) {
+func agreedPID(all []pidEvidence, worksIn func(pid int) bool) (int, error) {
 	var named, unknown []pidEvidence
 	for _, w := range all {
 		switch {
-		case w.unknown != nil:
+		case w.err != nil:
 			unknown = append(unknown, w)
 		case w.pid != 0:
 			named = append(named, w)
@@ -109,17 +109,17 @@ func agree(all []pidEvidence, worksIn func(pid int) bool) (int, error) {
 	for i := 1; i < len(named); i++ {
 		if named[i].pid != named[0].pid {
 			return 0, fmt.Errorf("%w: the %s points to process %d, but the %s points to process %d", ErrAmbiguousProcess,
-				named[0].name, named[0].pid, named[i].name, named[i].pid)
+				named[0].source, named[0].pid, named[i].source, named[i].pid)
 		}
 	}
 	if len(named) >= 2 {
 		return named[0].pid, nil
 	}
 	if len(unknown) > 0 {
-		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrAmbiguousProcess, unknown[0].name, unknown[0].unknown)
+		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrAmbiguousProcess, unknown[0].source, unknown[0].err)
 	}
-	if len(named) == 1 && (named[0].name != pidFileName || worksIn(named[0].pid)) {
-		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrAmbiguousProcess, named[0].name, named[0].pid)
+	if len(named) == 1 && (named[0].source != sourcePIDFile || worksIn(named[0].pid)) {
+		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrAmbiguousProcess, named[0].source, named[0].pid)
 	}
 	return 0, ErrNotRunning
 }
@@ -127,11 +127,11 @@ func agree(all []pidEvidence, worksIn func(pid int) bool) (int, error) {
 // pidSource says which of them it is.
 type pidSource string
 
-const pidFileName pidSource = "pid file"
+const sourcePIDFile pidSource = "pid file"
 
 // readPIDFile is the process that a pid file names, if it lives.
 func readPIDFile(path string) (int, error) {
-	data, err := safefile.ReadFile(path, maxPID)
+	data, err := safefile.ReadFile(path, maxPIDFileBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -150,15 +150,15 @@ func readPIDFile(path string) (int, error) {
 	return pid, nil
 }
 
-// maxPID bounds a file that holds a process id, in bytes.
-const maxPID = 32
+// maxPIDFileBytes bounds a file that holds a process id, in bytes.
+const maxPIDFileBytes = 32
 
-// listener is who called listen(2) on the socket. One that must not be
+// findSocketListener is who called listen(2) on the socket. One that must not be
 // connected to has no server behind it.
-func listener(ctx context.Context, id ProcessLocator) (int, error) {
+func findSocketListener(ctx context.Context, id ProcessLocator) (int, error) {
 	ask := id.Listener
 	if ask == nil {
-		ask = func(ctx context.Context) (int, error) { return accepts(ctx, id.Socket) }
+		ask = func(ctx context.Context) (int, error) { return socketPeerPID(ctx, id.Socket) }
 	}
 	pid, err := ask(ctx)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, ErrWouldSocketActivate) {
@@ -167,11 +167,11 @@ func listener(ctx context.Context, id ProcessLocator) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return visible(pid)
+	return checkListenerPID(pid)
 }
 
-// accepts connects to a socket only to ask who listens.
-func accepts(ctx context.Context, socket string) (int, error) {
+// socketPeerPID connects to a socket only to ask who listens.
+func socketPeerPID(ctx context.Context, socket string) (int, error) {
 	conn, err := dialSocket(ctx, socket)
 	if err != nil {
 		return 0, err
@@ -184,21 +184,21 @@ func accepts(ctx context.Context, socket string) (int, error) {
 	return int(server.Pid), nil
 }
 
-// visible refuses what the kernel says of a process of another namespace, and of
+// checkListenerPID refuses what the kernel says of a process of another namespace, and of
 // a socket that was not opened by its server.
-func visible(pid int) (int, error) {
+func checkListenerPID(pid int) (int, error) {
 	switch {
 	case pid <= 0:
 		return 0, errors.New("its process is not visible to the sidecar")
-	case pid == 1 && !isServer(1):
+	case pid == 1 && !isMysqld(1):
 		return 0, errors.New("the service manager opened it for the server (socket activation)")
 	}
 	return pid, nil
 }
 
-// isServer says whether process pid is a mysqld by its command line, as process
+// isMysqld says whether process pid is a mysqld by its command line, as process
 // 1 of a container may be.
-func isServer(pid int) bool {
+func isMysqld(pid int) bool {
 	args, err := proc.Args(pid)
 	if err == nil {
 		_, err = SplitCommandLine(args)
@@ -219,23 +219,23 @@ func dialSocket(ctx context.Context, path string) (*net.UnixConn, error) {
 // LockHolder returns the process that has opened the system tablespace in home, or 0 if there is none or it is unknown.
 // It finds a mysqld that is still recovering, but is not enough evidence to signal one.
 func LockHolder(home string) int {
-	pid, _ := lockHolder(home)
+	pid, _ := findTablespaceLockHolder(home)
 	return pid
 }
 
-// lockHolder asks who holds InnoDB's lock on the system tablespace.
-func lockHolder(home string) (int, error) {
+// findTablespaceLockHolder asks who holds InnoDB's lock on the system tablespace.
+func findTablespaceLockHolder(home string) (int, error) {
 	path := filepath.Join(home, "ibdata1")
-	pid, held, err := lockOn(path)
+	pid, held, err := readFileLock(path)
 	if held && pid <= 0 {
 		err = fmt.Errorf("the process that locks %s is not visible to the sidecar", path)
 	}
 	return pid, err
 }
 
-// lockOn asks who holds a lock on a file, which may be missing; pid is 0 where
+// readFileLock asks who holds a lock on a file, which may be missing; pid is 0 where
 // that process cannot be seen from here.
-func lockOn(path string) (pid int, held bool, err error) {
+func readFileLock(path string) (pid int, held bool, err error) {
 	f, err := safefile.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, false, nil
@@ -251,9 +251,9 @@ func lockOn(path string) (pid int, held bool, err error) {
 	return max(0, int(lock.Pid)), lock.Type != unix.F_UNLCK, nil
 }
 
-// worksIn says whether the working directory of process pid is the datadir,
+// mayHaveWorkingDir says whether the working directory of process pid is the datadir,
 // which mysqld makes it. Where that cannot be read, it says yes.
-func worksIn(pid int, datadir string) bool {
+func mayHaveWorkingDir(pid int, datadir string) bool {
 	cwd, err := os.Stat(proc.Path(pid, "cwd"))
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
@@ -267,12 +267,12 @@ func worksIn(pid int, datadir string) bool {
 // datadir, or work in it, and no other process may hold the lock. Home is as
 // Identify has it.
 func FindBooting(pid int, datadir, home string) (*Process, error) {
-	switch holder, err := lockHolder(home); {
+	switch holder, err := findTablespaceLockHolder(home); {
 	case err != nil:
 		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w", ErrAmbiguousProcess, err)
 	case holder != 0 && holder != pid:
 		return nil, fmt.Errorf("find mysqld: %w: process %d locks the datadir, but the service manager reports process %d", ErrAmbiguousProcess, holder, pid)
-	case holder == 0 && !worksIn(pid, datadir):
+	case holder == 0 && !mayHaveWorkingDir(pid, datadir):
 		return nil, fmt.Errorf("find mysqld: %w: the working directory of process %d is not %s", ErrAmbiguousProcess, pid, datadir)
 	}
 	p, err := openProcess(pid)

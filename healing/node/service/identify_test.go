@@ -19,13 +19,13 @@ import (
 
 func isError(err, kind error) bool { return errors.Is(err, kind) }
 
-// TestX5WitnessesMustAgree: X5, at least two witnesses name the process and
+// TestPIDSourcesMustAgree: X5, at least two witnesses name the process and
 // none another one.
-func TestX5WitnessesMustAgree(t *testing.T) {
+func TestPIDSourcesMustAgree(t *testing.T) {
 	blind := errors.New("no right")
-	lock := func(pid int) pidEvidence { return pidEvidence{name: "lock on the datadir", pid: pid} }
-	socket := func(pid int) pidEvidence { return pidEvidence{name: "socket", pid: pid} }
-	file := func(pid int) pidEvidence { return pidEvidence{name: pidFileName, pid: pid} }
+	lock := func(pid int) pidEvidence { return pidEvidence{source: "lock on the datadir", pid: pid} }
+	socket := func(pid int) pidEvidence { return pidEvidence{source: "socket", pid: pid} }
+	file := func(pid int) pidEvidence { return pidEvidence{source: sourcePIDFile, pid: pid} }
 	for name, c := range map[string]struct {
 		all     []pidEvidence
 		foreign bool // the process of the pid file works elsewhere
@@ -36,7 +36,7 @@ func TestX5WitnessesMustAgree(t *testing.T) {
 		"socket and lock":              {all: []pidEvidence{lock(7), socket(7), file(0)}, pid: 7},
 		"socket and pid file":          {all: []pidEvidence{lock(0), socket(7), file(7)}, pid: 7},
 		"shutting down":                {all: []pidEvidence{lock(7), socket(0), file(7)}, pid: 7},
-		"third cannot tell":            {all: []pidEvidence{lock(7), {name: "socket", unknown: blind}, file(7)}, pid: 7},
+		"third cannot tell":            {all: []pidEvidence{lock(7), {source: "socket", err: blind}, file(7)}, pid: 7},
 		"pid file of another":          {all: []pidEvidence{lock(7), socket(7), file(8)}, kind: ErrAmbiguousProcess},
 		"socket of another":            {all: []pidEvidence{lock(7), socket(8)}, kind: ErrAmbiguousProcess},
 		"all differ":                   {all: []pidEvidence{lock(7), socket(8), file(9)}, kind: ErrAmbiguousProcess},
@@ -45,12 +45,12 @@ func TestX5WitnessesMustAgree(t *testing.T) {
 		"only the pid file":            {all: []pidEvidence{lock(0), socket(0), file(7)}, kind: ErrAmbiguousProcess},
 		"pid file outlived its server": {all: []pidEvidence{lock(0), socket(0), file(7)}, foreign: true, kind: ErrNotRunning},
 		"no server":                    {all: []pidEvidence{lock(0), socket(0), file(0)}, kind: ErrNotRunning},
-		"no server, one cannot tell":   {all: []pidEvidence{{name: "lock on the datadir", unknown: blind}, socket(0)}, kind: ErrAmbiguousProcess},
-		"one, one cannot tell":         {all: []pidEvidence{{name: "lock on the datadir", unknown: blind}, socket(7)}, kind: ErrAmbiguousProcess},
+		"no server, one cannot tell":   {all: []pidEvidence{{source: "lock on the datadir", err: blind}, socket(0)}, kind: ErrAmbiguousProcess},
+		"one, one cannot tell":         {all: []pidEvidence{{source: "lock on the datadir", err: blind}, socket(7)}, kind: ErrAmbiguousProcess},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // in either order
-				pid, err := agree(c.all, func(int) bool { return !c.foreign })
+				pid, err := agreedPID(c.all, func(int) bool { return !c.foreign })
 				if pid != c.pid || !errors.Is(err, c.kind) || (c.kind == nil) != (err == nil) {
 					t.Fatalf("verdict %d, %v", pid, err)
 				}
@@ -60,17 +60,17 @@ func TestX5WitnessesMustAgree(t *testing.T) {
 	}
 }
 
-func TestFindProcess(t *testing.T) {
+func TestFindProcessIdentifiesOnlyTheRightServer(t *testing.T) {
 	s := newServer(t)
-	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrNotRunning) {
+	if _, err := FindProcess(t.Context(), s.locator); !errors.Is(err, ErrNotRunning) {
 		t.Fatalf("before the start: %v", err)
 	}
 	cmd := s.run(t)
 	p := s.find(t)
-	if p.PID != cmd.Process.Pid || !slices.Equal(p.Args, s.command) || !slices.Equal(p.Sockets, []string{s.id.Socket}) {
+	if p.PID != cmd.Process.Pid || !slices.Equal(p.Args, s.command) || !slices.Equal(p.Sockets, []string{s.locator.Socket}) {
 		t.Fatalf("found %+v", p)
 	}
-	if os.Geteuid() == 0 && (p.UID != daemon || p.GID != daemon) {
+	if os.Geteuid() == 0 && (p.UID != daemonUID || p.GID != daemonUID) {
 		t.Errorf("it runs as %d:%d", p.UID, p.GID)
 	}
 	program, err := p.CommandLine()
@@ -82,22 +82,22 @@ func TestFindProcess(t *testing.T) {
 	other := newServer(t)
 	other.run(t)
 	for name, id := range map[string]ProcessLocator{
-		"socket":   {Datadir: s.datadir, Socket: other.id.Socket, PIDFile: s.id.PIDFile},
-		"pid file": {Datadir: s.datadir, Socket: s.id.Socket, PIDFile: other.id.PIDFile},
-		"datadir":  {Datadir: other.datadir, Socket: s.id.Socket, PIDFile: s.id.PIDFile},
+		"socket":   {Datadir: s.datadir, Socket: other.locator.Socket, PIDFile: s.locator.PIDFile},
+		"pid file": {Datadir: s.datadir, Socket: s.locator.Socket, PIDFile: other.locator.PIDFile},
+		"datadir":  {Datadir: other.datadir, Socket: s.locator.Socket, PIDFile: s.locator.PIDFile},
 	} {
 		if p, err := FindProcess(t.Context(), id); !errors.Is(err, ErrAmbiguousProcess) {
 			t.Errorf("wrong %s: %v, %v", name, p, err)
 		}
 	}
-	must(t, os.WriteFile(s.id.PIDFile, []byte("soon\n"), 0o644))
+	must(t, os.WriteFile(s.locator.PIDFile, []byte("soon\n"), 0o644))
 	two := s.find(t) // the other two are enough
 	if two.PID != p.PID {
 		t.Errorf("found %d", two.PID)
 	}
 	for name, id := range map[string]ProcessLocator{
 		"empty":        {},
-		"no datadir":   {Socket: s.id.Socket, PIDFile: s.id.PIDFile},
+		"no datadir":   {Socket: s.locator.Socket, PIDFile: s.locator.PIDFile},
 		"only datadir": {Datadir: s.datadir},
 	} {
 		if _, err := FindProcess(t.Context(), id); err == nil {
@@ -106,9 +106,9 @@ func TestFindProcess(t *testing.T) {
 	}
 }
 
-// TestFindProcessByItsHome: the lock is looked for where the system tablespace
+// TestFindProcessChecksTheLockInDataHomeDir: the lock is looked for where the system tablespace
 // lies; without it socket or pid file alone would be no proof.
-func TestFindProcessByItsHome(t *testing.T) {
+func TestFindProcessChecksTheLockInDataHomeDir(t *testing.T) {
 	s := newServer(t)
 	home := filepath.Join(filepath.Dir(s.datadir), "home")
 	space := filepath.Join(s.datadir, "ibdata1")
@@ -118,8 +118,8 @@ func TestFindProcessByItsHome(t *testing.T) {
 	cmd := s.run(t)
 	must(t, os.Remove(space))
 	for _, id := range []ProcessLocator{
-		{Datadir: s.datadir, Home: home, Socket: s.id.Socket},
-		{Datadir: s.datadir, Home: home, PIDFile: s.id.PIDFile},
+		{Datadir: s.datadir, Home: home, Socket: s.locator.Socket},
+		{Datadir: s.datadir, Home: home, PIDFile: s.locator.PIDFile},
 	} {
 		p, err := FindProcess(t.Context(), id)
 		must(t, err)
@@ -142,30 +142,30 @@ func TestFindProcessByItsHome(t *testing.T) {
 	}
 }
 
-// TestFindProcessAfterAReboot: a pid file that is left over names an unrelated
+// TestFindProcessIgnoresStaleFilesAfterAReboot: a pid file that is left over names an unrelated
 // process; a left-over socket names none.
-func TestFindProcessAfterAReboot(t *testing.T) {
+func TestFindProcessIgnoresStaleFilesAfterAReboot(t *testing.T) {
 	s := newServer(t)
-	must(t, os.WriteFile(s.id.PIDFile, []byte(strconv.Itoa(os.Getpid())), 0o644))
-	lis, err := net.ListenUnix("unix", &net.UnixAddr{Name: s.id.Socket, Net: "unix"})
+	must(t, os.WriteFile(s.locator.PIDFile, []byte(strconv.Itoa(os.Getpid())), 0o644))
+	lis, err := net.ListenUnix("unix", &net.UnixAddr{Name: s.locator.Socket, Net: "unix"})
 	must(t, err)
 	lis.SetUnlinkOnClose(false)
 	must(t, lis.Close())
-	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrNotRunning) {
+	if _, err := FindProcess(t.Context(), s.locator); !errors.Is(err, ErrNotRunning) {
 		t.Fatalf("left-over traces: %v", err)
 	}
-	must(t, os.WriteFile(s.id.PIDFile, []byte("1\n"), 0o644))
-	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrAmbiguousProcess) {
+	must(t, os.WriteFile(s.locator.PIDFile, []byte("1\n"), 0o644))
+	if _, err := FindProcess(t.Context(), s.locator); !errors.Is(err, ErrAmbiguousProcess) {
 		t.Fatalf("a pid file that holds 1: %v", err)
 	}
 }
 
-// TestR17ZombieIsNotGone: R17, a process is gone when it is reaped.
-func TestR17ZombieIsNotGone(t *testing.T) {
+// TestWaitForExitWaitsUntilReaped: R17, a process is gone when it is reaped.
+func TestWaitForExitWaitsUntilReaped(t *testing.T) {
 	s := newServer(t)
 	cmd := s.run(t)
 	p := s.find(t)
-	must(t, p.end(Kill))
+	must(t, p.sendStopSignal(Kill))
 	waitFor(t, "the process to end", func() bool {
 		stat, err := proc.ReadStat(p.PID)
 		return err == nil && stat.State == 'Z'
@@ -175,10 +175,10 @@ func TestR17ZombieIsNotGone(t *testing.T) {
 	wantError(t, p.WaitForExit(short), context.DeadlineExceeded, "its parent "+strconv.Itoa(os.Getpid())+" has not reaped it")
 	_ = cmd.Wait()
 	must(t, p.WaitForExit(t.Context()))
-	must(t, p.end(Kill)) // ended already is fine, and hits no other process
+	must(t, p.sendStopSignal(Kill)) // ended already is fine, and hits no other process
 }
 
-func TestGoneHasADeadline(t *testing.T) {
+func TestWaitForExitHonoursItsDeadline(t *testing.T) {
 	s := newServer(t)
 	s.run(t)
 	p := s.find(t)
@@ -187,7 +187,7 @@ func TestGoneHasADeadline(t *testing.T) {
 	wantError(t, p.WaitForExit(short), context.DeadlineExceeded, "to exit")
 }
 
-func TestSplitProgram(t *testing.T) {
+func TestCommandLineIsSplitAfterTheServerBinary(t *testing.T) {
 	for name, c := range map[string]struct {
 		args   []string
 		prefix int
@@ -214,9 +214,9 @@ func TestSplitProgram(t *testing.T) {
 	}
 }
 
-// TestR17SocketsAreRemoved: only what the dead server left, and only if no
+// TestOnlyStaleSocketsAreRemoved: only what the dead server left, and only if no
 // process uses it.
-func TestR17SocketsAreRemoved(t *testing.T) {
+func TestOnlyStaleSocketsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "m.sock")
 	lis, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
@@ -251,16 +251,16 @@ func TestR17SocketsAreRemoved(t *testing.T) {
 // socket whose manager would start a server for a connection gets none.
 func TestFindProcessWithoutConnecting(t *testing.T) {
 	s := newServer(t)
-	must(t, os.WriteFile(s.id.PIDFile, []byte(strconv.Itoa(os.Getpid())), 0o644))
-	lis, err := net.ListenUnix("unix", &net.UnixAddr{Name: s.id.Socket, Net: "unix"})
+	must(t, os.WriteFile(s.locator.PIDFile, []byte(strconv.Itoa(os.Getpid())), 0o644))
+	lis, err := net.ListenUnix("unix", &net.UnixAddr{Name: s.locator.Socket, Net: "unix"})
 	must(t, err)
 	defer lis.Close()
-	s.id.Listener = func(context.Context) (int, error) { return os.Getpid(), nil }
-	p, err := FindProcess(t.Context(), s.id)
+	s.locator.Listener = func(context.Context) (int, error) { return os.Getpid(), nil }
+	p, err := FindProcess(t.Context(), s.locator)
 	must(t, err)
 	must(t, p.Close())
-	s.id.Listener = func(context.Context) (int, error) { return 0, fmt.Errorf("connect: %w", ErrWouldSocketActivate) }
-	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrNotRunning) {
+	s.locator.Listener = func(context.Context) (int, error) { return 0, fmt.Errorf("connect: %w", ErrWouldSocketActivate) }
+	if _, err := FindProcess(t.Context(), s.locator); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("a server that sleeps: %v", err)
 	}
 	must(t, lis.SetDeadline(time.Now()))

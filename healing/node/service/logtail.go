@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	lastWords    = 64 << 10 // bytes of a log's end that are read
+	logTailBytes = 64 << 10 // bytes of a log's end that are read
 	journalLines = "200"
 )
 
@@ -22,7 +22,7 @@ func Tail(path string) string {
 	if err != nil {
 		return ""
 	}
-	return safefile.Tail(f, lastWords)
+	return safefile.Tail(f, logTailBytes)
 }
 
 // LogTail is the end of what mysqld wrote to its standard error, where that is a
@@ -37,9 +37,9 @@ func (s Supervised) LogTail(ctx context.Context, _ time.Time) string {
 
 // LogTail is what the journal has of the unit since then: its last lines.
 func (s *Systemd) LogTail(ctx context.Context, since time.Time) string {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "journalctl", "--unit="+s.o.Unit, fmt.Sprintf("--since=@%d", since.Unix()), "--lines="+journalLines, "--output=cat", "--no-pager", "--quiet")
+	cmd := exec.CommandContext(ctx, "journalctl", "--unit="+s.opts.Unit, fmt.Sprintf("--since=@%d", since.Unix()), "--lines="+journalLines, "--output=cat", "--no-pager", "--quiet")
 	cmd.WaitDelay = pipeDelay
 	out, err := cmd.Output()
 	if err != nil {
@@ -48,8 +48,8 @@ func (s *Systemd) LogTail(ctx context.Context, since time.Time) string {
 	return string(out)
 }
 
-// fileBehind is the regular file that is written to through f, empty for none.
-func fileBehind(f *os.File) string {
+// regularFilePath is the regular file that is written to through f, empty for none.
+func regularFilePath(f *os.File) string {
 	if f == nil {
 		return ""
 	}

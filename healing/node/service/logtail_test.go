@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestTailWaitsForNobody: a dead server has left the pipe that it logged to, and the
+// TestTailDoesNotBlockOnAFIFO: a dead server has left the pipe that it logged to, and the
 // way back must not wait for another.
-func TestTailWaitsForNobody(t *testing.T) {
+func TestTailDoesNotBlockOnAFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "error.log")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)

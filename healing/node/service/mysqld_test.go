@@ -40,7 +40,7 @@ func mysqldProgram(t *testing.T) (program string, options []string) {
 func newMySQL(t *testing.T) *server {
 	t.Helper()
 	program, options := mysqldProgram(t)
-	dir, err := os.MkdirTemp(base, "my")
+	dir, err := os.MkdirTemp(sharedDir, "my")
 	must(t, err)
 	must(t, os.Chmod(dir, 0o755))
 	run := filepath.Join(dir, "run")
@@ -48,10 +48,10 @@ func newMySQL(t *testing.T) *server {
 	for _, path := range []string{s.datadir, run} {
 		must(t, os.Mkdir(path, 0o750))
 		if os.Geteuid() == 0 {
-			must(t, os.Chown(path, daemon, daemon))
+			must(t, os.Chown(path, daemonUID, daemonUID))
 		}
 	}
-	s.id = ProcessLocator{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
+	s.locator = ProcessLocator{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
 	log := filepath.Join(run, "error.log")
 	s.command = append([]string{program, "--no-defaults", "--datadir=" + s.datadir}, options...)
 	if os.Geteuid() == 0 {
@@ -69,7 +69,7 @@ func newMySQL(t *testing.T) *server {
 		text, _ := os.ReadFile(log)
 		t.Fatalf("initialize: %v\n%s%s", err, out, text)
 	}
-	s.command = append(s.command, "--skip-networking", "--skip-log-bin", "--socket="+s.id.Socket, "--pid-file="+s.id.PIDFile)
+	s.command = append(s.command, "--skip-networking", "--skip-log-bin", "--socket="+s.locator.Socket, "--pid-file="+s.locator.PIDFile)
 	t.Cleanup(func() {
 		if t.Failed() {
 			text, _ := os.ReadFile(log)
@@ -83,7 +83,7 @@ func newMySQL(t *testing.T) *server {
 func (s *server) open(t *testing.T) *sql.DB {
 	t.Helper()
 	c := mysql.NewConfig()
-	c.User, c.Net, c.Addr, c.Logger = "root", "unix", s.id.Socket, &mysql.NopLogger{}
+	c.User, c.Net, c.Addr, c.Logger = "root", "unix", s.locator.Socket, &mysql.NopLogger{}
 	connector, err := mysql.NewConnector(c)
 	must(t, err)
 	db := sql.OpenDB(connector)
@@ -92,9 +92,9 @@ func (s *server) open(t *testing.T) *sql.DB {
 	return db
 }
 
-// answers waits until the server does. It leaves no connection, for whose end a
+// waitUntilAnswering waits until the server does. It leaves no connection, for whose end a
 // shutdown would wait two seconds.
-func (s *server) answers(t *testing.T) {
+func (s *server) waitUntilAnswering(t *testing.T) {
 	t.Helper()
 	must(t, s.open(t).Close())
 }
@@ -103,12 +103,12 @@ func (s *server) answers(t *testing.T) {
 // and a lock, and under a manager's commands, one after the other.
 func TestRealMySQL(t *testing.T) {
 	s := newMySQL(t)
-	t.Run("supervised", func(t *testing.T) { realSupervised(t, s) })
-	t.Run("locked", func(t *testing.T) { realLocked(t, s) })
-	t.Run("commanded", func(t *testing.T) { realCommanded(t, s) })
+	t.Run("supervised", func(t *testing.T) { checkRealUnderSupervisor(t, s) })
+	t.Run("locked", func(t *testing.T) { checkRealWithLockedDatadir(t, s) })
+	t.Run("commanded", func(t *testing.T) { checkRealUnderCommands(t, s) })
 }
 
-func realSupervised(t *testing.T, s *server) {
+func checkRealUnderSupervisor(t *testing.T, s *server) {
 	v := supervise(t, s.command, nil)
 	db := s.open(t)
 	var version string
@@ -128,7 +128,7 @@ func realSupervised(t *testing.T, s *server) {
 	if base := filepath.Base(program.Prefix[len(program.Prefix)-1]); base != "mysqld" || program.Args[0] != "--no-defaults" {
 		t.Fatalf("program %+v", program)
 	}
-	if os.Geteuid() == 0 && p.UID != daemon {
+	if os.Geteuid() == 0 && p.UID != daemonUID {
 		t.Fatalf("it runs as %d", p.UID)
 	}
 
@@ -139,7 +139,7 @@ func realSupervised(t *testing.T, s *server) {
 	if st := v.status(t); st.Crashes != 0 || st.LastExit != "exit status 16" {
 		t.Fatalf("after RESTART: %+v", st)
 	}
-	s.answers(t)
+	s.waitUntilAnswering(t)
 
 	// R17: killed, reaped, its socket gone, and the next one boots at once.
 	p = s.find(t)
@@ -151,7 +151,7 @@ func realSupervised(t *testing.T, s *server) {
 	wantError(t, v.Start(t.Context()), ErrRefused, "a rebuild is under way")
 	v.guard.refuse.Store(false)
 	must(t, v.Start(t.Context()))
-	s.answers(t)
+	s.waitUntilAnswering(t)
 
 	p = s.find(t)
 	must(t, v.stop())
@@ -161,9 +161,9 @@ func realSupervised(t *testing.T, s *server) {
 	}
 }
 
-// realLocked starts a server on a locked and marked datadir: it does not boot
+// checkRealWithLockedDatadir starts a server on a locked and marked datadir: it does not boot
 // before the lock is gone.
-func realLocked(t *testing.T, s *server) {
+func checkRealWithLockedDatadir(t *testing.T, s *server) {
 	d, err := datadir.Inspect(s.datadir)
 	must(t, err)
 	must(t, datadir.MarkNoStart(d.Path, "a test"))
@@ -177,25 +177,25 @@ func realLocked(t *testing.T, s *server) {
 	must(t, v.Stop(t.Context(), p, Kill))
 	must(t, unlock())
 	must(t, v.Start(t.Context()))
-	s.answers(t)
+	s.waitUntilAnswering(t)
 	must(t, datadir.UnmarkNoStart(d.Path))
 	must(t, v.Stop(t.Context(), s.find(t), Kill)) // a clean end takes seconds, and was seen above
 	must(t, v.stop())
 
 	// The supervisor's own death.
 	pid := killSupervisor(t, s)
-	waitFor(t, "mysqld to die with its supervisor", func() bool { reapOrphans(); return !alive(pid) })
+	waitFor(t, "mysqld to die with its supervisor", func() bool { reapOrphans(); return !isAlive(pid) })
 }
 
-func realCommanded(t *testing.T, s *server) {
+func checkRealUnderCommands(t *testing.T, s *server) {
 	c, dir := newCommand(t, s)
 	must(t, c.Start(t.Context()))
-	s.answers(t)
+	s.waitUntilAnswering(t)
 	p := s.find(t)
 	must(t, c.Stop(t.Context(), p, Kill))
 	s.checkGone(t, p)
 	must(t, c.Start(t.Context()))
-	s.answers(t)
+	s.waitUntilAnswering(t)
 	if pid := managedPID(dir); pid == p.PID || pid != s.pid() {
 		t.Fatalf("runs as %d, pid file %d", pid, s.pid())
 	}
@@ -205,17 +205,17 @@ func realCommanded(t *testing.T, s *server) {
 }
 
 func (s *server) errorLog() string {
-	text, _ := os.ReadFile(filepath.Join(filepath.Dir(s.id.Socket), "error.log"))
+	text, _ := os.ReadFile(filepath.Join(filepath.Dir(s.locator.Socket), "error.log"))
 	return string(text)
 }
 
 // checkGone wants no trace of a process that was ended.
 func (s *server) checkGone(t *testing.T, p *Process) {
 	t.Helper()
-	if alive(p.PID) || exists(s.id.Socket) || exists(s.id.Socket+".lock") {
+	if isAlive(p.PID) || exists(s.locator.Socket) || exists(s.locator.Socket+".lock") {
 		t.Fatal("something is left")
 	}
-	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrNotRunning) {
+	if _, err := FindProcess(t.Context(), s.locator); !errors.Is(err, ErrNotRunning) {
 		t.Fatalf("after the end: %v", err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func oomOf(t *testing.T, pid int) int {
+func readOOMScoreAdj(t *testing.T, pid int) int {
 	t.Helper()
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/oom_score_adj")
 	must(t, err)
@@ -19,17 +19,17 @@ func oomOf(t *testing.T, pid int) int {
 // TestOOMScoreIsNotInherited: the kernel ends the sidecar and its helpers first, but not a
 // server that its start command has forked.
 func TestOOMScoreIsNotInherited(t *testing.T) {
-	before := oomOf(t, os.Getpid())
+	before := readOOMScoreAdj(t, os.Getpid())
 	must(t, RaiseOOMScore())
-	t.Cleanup(func() { must(t, setOOM(max(before, 0))) })
+	t.Cleanup(func() { must(t, setOOMScoreAdj(max(before, 0))) })
 	s := newServer(t)
 	c, _ := newCommand(t, s)
 	must(t, c.Start(t.Context()))
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
-	if got := oomOf(t, s.pid()); got > max(before, 0) {
+	if got := readOOMScoreAdj(t, s.pid()); got > max(before, 0) {
 		t.Errorf("the server has %d, and the sidecar began with %d", got, before)
 	}
-	if got := oomOf(t, newServer(t).run(t).Process.Pid); got != oomFirst {
+	if got := readOOMScoreAdj(t, newServer(t).run(t).Process.Pid); got != maxOOMScoreAdj {
 		t.Errorf("a helper that is started afterwards has %d", got)
 	}
 }

@@ -41,14 +41,14 @@ func openProcess(pid int) (*Process, error) {
 		return nil, err
 	}
 	p := &Process{PID: pid, handle: handle}
-	if err := p.read(); err != nil {
+	if err := p.readProcInfo(); err != nil {
 		_ = p.Close()
 		return nil, fmt.Errorf("read process %d: %w", pid, err)
 	}
 	return p, nil
 }
 
-func (p *Process) read() error {
+func (p *Process) readProcInfo() error {
 	stat, err := proc.ReadStat(p.PID)
 	if err != nil {
 		return err
@@ -83,8 +83,8 @@ func SplitCommandLine(args []string) (CommandLine, error) {
 	return CommandLine{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
 }
 
-// end sends the signal of how; a process that has ended already is fine.
-func (p *Process) end(how StopMode) error {
+// sendStopSignal sends the signal of how; a process that has ended already is fine.
+func (p *Process) sendStopSignal(how StopMode) error {
 	sig := unix.SIGTERM
 	if how == Kill {
 		sig = unix.SIGKILL

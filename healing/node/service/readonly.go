@@ -31,23 +31,23 @@ func ReadOnlyStartEnabled(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// takesOptions says that what is added to a command line reaches the server: that is a word of
+// passesOptionsToServer says that what is added to a command line reaches the server: that is a word of
 // it, and not within a script, which may pass on nothing.
-func takesOptions(command []string) bool {
+func passesOptionsToServer(command []string) bool {
 	program, err := SplitCommandLine(command)
 	return err == nil && !slices.Contains(program.Prefix, "-c") && !strings.ContainsAny(program.Prefix[len(program.Prefix)-1], " \t\n")
 }
 
-// closesBy says that the unit reads that file after all others, and hands it to the server.
-func (u unit) closesBy(path string) bool {
+// supportsReadOnlyStart says that the unit reads that file after all others, and hands it to the server.
+func (u unit) supportsReadOnlyStart(path string) bool {
 	uses := func(word string) bool {
 		return strings.Contains(word, "$"+readOnlyVariable)
 	}
-	return u.lastEnvironment == path && slices.ContainsFunc(slices.Concat(u.starts...), uses)
+	return u.lastEnvFile == path && slices.ContainsFunc(slices.Concat(u.execStarts...), uses)
 }
 
-// lastEnvironmentOf reads the last out of a list of files, each with whether it may be missing.
-func lastEnvironmentOf(p map[string]any) (path string) {
+// lastEnvironmentFile reads the last out of a list of files, each with whether it may be missing.
+func lastEnvironmentFile(p map[string]any) (path string) {
 	list, _ := p["EnvironmentFiles"].([][]any)
 	for _, file := range list {
 		if len(file) > 0 {

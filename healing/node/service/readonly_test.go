@@ -2,8 +2,8 @@ package service
 
 import "testing"
 
-// TestScriptsCloseNothing: a supervisor is not counted on to close a server that a script starts.
-func TestScriptsCloseNothing(t *testing.T) {
+// TestReadOnlyStartIsUnsupportedThroughAScript: a supervisor is not counted on to close a server that a script starts.
+func TestReadOnlyStartIsUnsupportedThroughAScript(t *testing.T) {
 	for _, c := range []struct {
 		command []string
 		closes  bool
@@ -15,7 +15,7 @@ func TestScriptsCloseNothing(t *testing.T) {
 		{[]string{"/bin/sh", "-c", "mariadbd"}, false},
 		{[]string{"/usr/local/bin/start-database"}, false},
 	} {
-		s := &Supervisor{o: SupervisorOptions{Command: c.command, ReadOnlyEnvFile: ReadOnlyEnvPath(t.TempDir())}}
+		s := &Supervisor{opts: SupervisorOptions{Command: c.command, ReadOnlyEnvFile: ReadOnlyEnvPath(t.TempDir())}}
 		if got := s.status().SupportsReadOnlyStart; got != c.closes {
 			t.Errorf("%q: closes: %t", c.command, got)
 		}

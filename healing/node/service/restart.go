@@ -31,44 +31,44 @@ func (s Supervised) Restart(ctx context.Context, p *Process) error {
 
 	req := stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: Shutdown}
 	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error {
-		_, err := s.call(ctx, endTimeout, "restart mysqld", http.MethodPost, "restart", req)
+		_, err := s.call(ctx, maxWaitTimeout, "restart mysqld", http.MethodPost, "restart", req)
 		return err
 	})
 }
 
-// restart shuts the child down if it is the process that the caller identified. [Supervisor.reap] starts the next one.
+// restart shuts the child down if it is the process that the caller identified. [Supervisor.handleExit] starts the next one.
 func (s *Supervisor) restart(r stopRequest) error {
 	switch {
-	case s.child == nil || r.PID != s.child.pid || r.StartTicks != s.child.ticks:
+	case s.child == nil || r.PID != s.child.pid || r.StartTicks != s.child.startTicks:
 		return fmt.Errorf("%w: asked to restart process %d, which the supervisor is not running", ErrOtherProcess, r.PID)
-	case s.want == wantHeld:
+	case s.desired == wantHeld:
 		return fmt.Errorf("%w: the sidecar is keeping mysqld stopped; see `resilver status`", ErrRefused)
 	}
 
-	s.o.Logger.Info("restarting mysqld", "pid", s.child.pid)
-	if err := s.child.end(Shutdown); err != nil {
+	s.opts.Logger.Info("restarting mysqld", "pid", s.child.pid)
+	if err := s.child.sendStopSignal(Shutdown); err != nil {
 		return err
 	}
 	s.restarting = true
 	return nil
 }
 
-// reap handles the child's exit. It completes a restart, unless a later request keeps mysqld stopped.
-func (s *Supervisor) reap(ctx context.Context, exit childExit) {
-	restarting := s.restarting && s.want == wantRun
+// handleExit handles the child's exit. It completes a restart, unless a later request keeps mysqld stopped.
+func (s *Supervisor) handleExit(ctx context.Context, exit childExit) {
+	restarting := s.restarting && s.desired == wantRun
 	s.restarting = false
 	if !restarting {
-		s.died(exit)
+		s.recordExit(exit)
 		return
 	}
 
-	s.o.Logger.Info("mysqld exited for a restart", "pid", s.child.pid, "exit", exit.text)
-	s.child, s.lastExit, s.deaths = nil, exit.text, 0
+	s.opts.Logger.Info("mysqld exited for a restart", "pid", s.child.pid, "exit", exit.text)
+	s.child, s.lastExit, s.crashes = nil, exit.text, 0
 	err := s.start(ctx)
-	for _, caller := range s.ended {
+	for _, caller := range s.exitWaiters {
 		caller <- reply{status: s.status(), err: err}
 	}
-	s.ended = nil
+	s.exitWaiters = nil
 }
 
 // Restart implements [Restarter] with one restart job, as `systemctl restart` does.
@@ -77,11 +77,11 @@ func (s *Systemd) Restart(ctx context.Context, p *Process) error {
 }
 
 func (s *Systemd) restart(ctx context.Context, p *Process) error {
-	return withSystemd(ctx, endTimeout, "restart mysqld", func(ctx context.Context, c *dbus.Conn) error {
-		if err := s.owns(ctx, c, p); err != nil {
+	return withSystemd(ctx, maxWaitTimeout, "restart mysqld", func(ctx context.Context, c *dbus.Conn) error {
+		if err := s.checkOwnsProcess(ctx, c, p); err != nil {
 			return err
 		}
-		before, err := unitOf(ctx, c, s.o.Unit)
+		before, err := queryUnit(ctx, c, s.opts.Unit)
 		if err != nil {
 			return err
 		}
@@ -94,6 +94,6 @@ func (s *Systemd) restart(ctx context.Context, p *Process) error {
 		if _, err := c.RestartUnitContext(ctx, before.id, "replace", ended); err != nil {
 			return err
 		}
-		return awaitStart(ctx, c, before, ended, func(u unit) bool { return u.lastPID != 0 && u.begun > before.begun })
+		return awaitStart(ctx, c, before, ended, func(u unit) bool { return u.lastPID != 0 && u.lastStart > before.lastStart })
 	})
 }

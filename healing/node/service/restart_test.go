@@ -10,7 +10,7 @@ func TestSupervisorRestartsOnRequest(t *testing.T) {
 
 	must(t, v.Restart(t.Context(), old))
 	status := v.status(t)
-	if alive(old.PID) || !status.Running || status.PID == old.PID || status.Crashes != 0 || status.LastExit != "exit status 0" {
+	if isAlive(old.PID) || !status.Running || status.PID == old.PID || status.Crashes != 0 || status.LastExit != "exit status 0" {
 		t.Fatalf("status %+v", status)
 	}
 
@@ -29,7 +29,7 @@ func TestSupervisorDoesNotRestartAHeldServer(t *testing.T) {
 
 	must(t, v.InhibitStart(t.Context()))
 	wantError(t, v.Restart(t.Context(), running), ErrRefused, "keeping mysqld stopped")
-	if !alive(running.PID) {
+	if !isAlive(running.PID) {
 		t.Error("the server was stopped, although it could not be started again")
 	}
 }

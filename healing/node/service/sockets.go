@@ -66,10 +66,10 @@ func removeSocket(ctx context.Context, path string, pid int) error {
 // removeSocketLock removes the lock file that mysqld keeps beside its socket,
 // if it holds this pid.
 func removeSocketLock(path string, pid int) error {
-	if info, err := os.Lstat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > maxPID) {
+	if info, err := os.Lstat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > maxPIDFileBytes) {
 		return nil // no server has written it
 	}
-	text, err := safefile.ReadFile(path, maxPID)
+	text, err := safefile.ReadFile(path, maxPIDFileBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

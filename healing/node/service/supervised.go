@@ -16,13 +16,13 @@ type Supervised struct{ Socket string }
 
 // The longest that each call takes, whatever the caller's deadline.
 const (
-	askTimeout = 30 * time.Second
-	endTimeout = 24 * time.Hour // for a server that keeps working but ignores the shutdown; see watchShutdown
+	requestTimeout = 30 * time.Second
+	maxWaitTimeout = 24 * time.Hour // for a server that keeps working but ignores the shutdown; see watchShutdown
 )
 
 // Status asks the supervisor.
 func (s Supervised) Status(ctx context.Context) (Status, error) {
-	return s.call(ctx, askTimeout, "query the supervisor", http.MethodGet, "status", nil)
+	return s.call(ctx, requestTimeout, "query the supervisor", http.MethodGet, "status", nil)
 }
 
 // OperatorActive says whether the operator has shut mysqld down.
@@ -41,7 +41,7 @@ func (s Supervised) OperatorActive(ctx context.Context) (at bool, reason string,
 
 // InhibitStart tells the supervisor not to start mysqld.
 func (s Supervised) InhibitStart(ctx context.Context) error {
-	_, err := s.call(ctx, askTimeout, "block mysqld restarts", http.MethodPost, "hold", nil)
+	_, err := s.call(ctx, requestTimeout, "block mysqld restarts", http.MethodPost, "hold", nil)
 	return err
 }
 
@@ -52,7 +52,7 @@ func (s Supervised) Stop(ctx context.Context, p *Process, how StopMode) error {
 }
 
 func (s Supervised) stop(ctx context.Context, p *Process, how StopMode) error {
-	if _, err := s.call(ctx, endTimeout, "stop mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: how}); err != nil {
+	if _, err := s.call(ctx, maxWaitTimeout, "stop mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: how}); err != nil {
 		return err
 	}
 	if err := p.WaitForExit(ctx); err != nil {
@@ -67,28 +67,28 @@ func (s Supervised) stop(ctx context.Context, p *Process, how StopMode) error {
 // Start lifts the hold. A start guard that refuses gives ErrRefused; the
 // supervisor then goes on asking it, and starts mysqld once it agrees.
 func (s Supervised) Start(ctx context.Context) error {
-	_, err := s.call(ctx, askTimeout, "start mysqld", http.MethodPost, "start", nil)
+	_, err := s.call(ctx, requestTimeout, "start mysqld", http.MethodPost, "start", nil)
 	return err
 }
 
 // StartByOperator starts a mysqld that was shut down, at the operator's request; one that
 // runs is let be. One that the sidecar holds is not started: ErrRefused.
 func (s Supervised) StartByOperator(ctx context.Context) (Status, error) {
-	return s.call(ctx, askTimeout, "start mysqld", http.MethodPost, "wake", nil)
+	return s.call(ctx, requestTimeout, "start mysqld", http.MethodPost, "wake", nil)
 }
 
 // call asks for op. An error says what was to be done.
 func (s Supervised) call(ctx context.Context, timeout time.Duration, what, method, op string, in any) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	st, err := s.exchange(ctx, method, op, in)
+	st, err := s.roundTrip(ctx, method, op, in)
 	if err != nil {
 		return Status{}, fmt.Errorf("%s: %w", what, err)
 	}
 	return st, nil
 }
 
-func (s Supervised) exchange(ctx context.Context, method, op string, in any) (Status, error) {
+func (s Supervised) roundTrip(ctx context.Context, method, op string, in any) (Status, error) {
 	code, data, err := unixhttp.Ask(ctx, s.Socket, method, "/v1/"+op, in)
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -96,7 +96,7 @@ func (s Supervised) exchange(ctx context.Context, method, op string, in any) (St
 	case err != nil:
 		return Status{}, fmt.Errorf("%w: %w; check that `resilver supervise` is running with the same state_dir", ErrUnreachable, err)
 	case code != http.StatusOK:
-		return Status{}, wireFailure(code, data)
+		return Status{}, decodeErrorResponse(code, data)
 	}
 	var st Status
 	if err := json.Unmarshal(data, &st); err != nil {
@@ -115,8 +115,8 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.kind }
 
-func wireFailure(code int, data []byte) error {
-	var w wireError
+func decodeErrorResponse(code int, data []byte) error {
+	var w errorResponse
 	if err := json.Unmarshal(data, &w); err != nil || w.Error == "" {
 		return fmt.Errorf("the supervisor answered with HTTP status %d", code)
 	}

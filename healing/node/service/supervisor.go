@@ -42,23 +42,23 @@ type SupervisorOptions struct {
 // kernel: no mysqld is ever left without a manager, or started without asking
 // the start guard. InnoDB recovers from that like from any crash.
 type Supervisor struct {
-	o        SupervisorOptions
+	opts     SupervisorOptions
 	requests chan request
 	closed   chan struct{} // closed when the loop no longer takes requests
 
 	// Times that tests shorten.
-	quick, backoffMin, backoffMax, refusedPause time.Duration
+	stableUptime, backoffMin, backoffMax, guardRetryInterval time.Duration
 
 	// Owned by the loop.
-	child      *child
-	want       desiredState
-	deaths     int
-	lastExit   string
-	refused    string
-	stopping   bool         // asked to end the child
-	restarting bool         // asked to restart the child
-	ended      []chan reply // answered when the child is reaped
-	again      *time.Timer  // the next attempt to start
+	child        *child
+	desired      desiredState
+	crashes      int
+	lastExit     string
+	guardRefusal string
+	stopping     bool         // asked to end the child
+	restarting   bool         // asked to restart the child
+	exitWaiters  []chan reply // answered when the child is reaped
+	startTimer   *time.Timer  // the next attempt to start
 }
 
 // desiredState is what the loop is to do about a child that does not run.
@@ -72,9 +72,9 @@ const (
 
 // request is one call of the API, reply its answer.
 type request struct {
-	op    string // status | hold | stop | start | restart | wake
-	stop  stopRequest
-	reply chan reply
+	op     string // status | hold | stop | start | restart | wake
+	target stopRequest
+	reply  chan reply
 }
 
 type reply struct {
@@ -94,7 +94,7 @@ const (
 	killTimeout  = 30 * time.Second // for the kernel to end a killed process
 )
 
-var errEnding = errors.New("the supervisor is shutting down")
+var errSupervisorStopping = errors.New("the supervisor is shutting down")
 
 // NewSupervisor checks the options; Run does the work.
 func NewSupervisor(o SupervisorOptions) (*Supervisor, error) {
@@ -111,8 +111,8 @@ func NewSupervisor(o SupervisorOptions) (*Supervisor, error) {
 		return nil, errors.New("create supervisor: no logger")
 	}
 	return &Supervisor{
-		o: o, requests: make(chan request), closed: make(chan struct{}), want: wantRun,
-		quick: time.Minute, backoffMin: time.Second, backoffMax: 30 * time.Second, refusedPause: time.Second,
+		opts: o, requests: make(chan request), closed: make(chan struct{}), desired: wantRun,
+		stableUptime: time.Minute, backoffMin: time.Second, backoffMax: 30 * time.Second, guardRetryInterval: time.Second,
 	}, nil
 }
 
@@ -128,7 +128,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	served := make(chan error, 1)
 	go func() {
 		defer cancel() // without its API the supervisor is of no use
-		served <- api.server.Serve(api.lis)
+		served <- api.server.Serve(api.listener)
 	}()
 	err = s.loop(ctx)
 	close(s.closed)
@@ -141,8 +141,8 @@ func (s *Supervisor) Run(ctx context.Context) error {
 
 // loop owns the child and all state.
 func (s *Supervisor) loop(ctx context.Context) error {
-	s.again = time.NewTimer(0)
-	defer s.again.Stop()
+	s.startTimer = time.NewTimer(0)
+	defer s.startTimer.Stop()
 	for {
 		var done chan childExit
 		if s.child != nil {
@@ -152,11 +152,11 @@ func (s *Supervisor) loop(ctx context.Context) error {
 		case <-ctx.Done():
 			return s.shutdown(ctx)
 		case r := <-s.requests:
-			s.handle(ctx, r)
+			s.handleRequest(ctx, r)
 		case d := <-done:
-			s.reap(ctx, d)
-		case <-s.again.C:
-			if s.want == wantRun && s.child == nil {
+			s.handleExit(ctx, d)
+		case <-s.startTimer.C:
+			if s.desired == wantRun && s.child == nil {
 				_ = s.start(ctx) // logged, counted, and tried again
 			}
 		}

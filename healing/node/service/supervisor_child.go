@@ -20,19 +20,19 @@ const exitRestart = 16
 
 // child is a mysqld of which this process is the parent.
 type child struct {
-	pid     int
-	ticks   uint64
-	process *os.Process
-	started time.Time
-	done    chan childExit // receives once, when the child is reaped
+	pid        int
+	startTicks uint64
+	process    *os.Process
+	started    time.Time
+	done       chan childExit // receives once, when the child is reaped
 }
 
 // childExit is how a child ended.
 type childExit struct {
-	text    string // exit status 1, signal: killed
-	clean   bool   // exit status 0
-	restart bool   // exit status 16
-	lived   time.Duration
+	text         string // exit status 1, signal: killed
+	clean        bool   // exit status 0
+	wantsRestart bool   // exit status 16
+	uptime       time.Duration
 }
 
 // spawn starts mysqld so that it dies with this process. The user is set here, because mysqld's own
@@ -45,7 +45,7 @@ func spawn(o *SupervisorOptions) (*child, error) {
 	cmd.Env = append(append([]string{}, o.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
 	cmd.Stdout, cmd.Stderr = o.Stdout, o.Stderr
 	if o.Stdin != nil {
-		in, err := filledPipe(o.Stdin(), o.Credential)
+		in, err := newFilledPipe(o.Stdin(), o.Credential)
 		if err != nil {
 			return nil, fmt.Errorf("start mysqld: write its input: %w", err)
 		}
@@ -59,11 +59,11 @@ func spawn(o *SupervisorOptions) (*child, error) {
 		OnStart: func(pid int) error {
 			stat, err := proc.ReadStat(pid)
 			c.pid = pid
-			c.ticks = stat.StartTicks
+			c.startTicks = stat.StartTicks
 			c.process = cmd.Process
 			return err
 		},
-		OnExit: func(error) { c.done <- c.exitOf(cmd.ProcessState) },
+		OnExit: func(error) { c.done <- c.describeExit(cmd.ProcessState) },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start mysqld: %w", err)
@@ -71,9 +71,9 @@ func spawn(o *SupervisorOptions) (*child, error) {
 	return c, nil
 }
 
-// filledPipe returns a pipe with text in it, and its end. It is the reader's, as
+// newFilledPipe returns a pipe with text in it, and its end. It is the reader's, as
 // only its owner can open it by a name.
-func filledPipe(text string, reader *syscall.Credential) (*os.File, error) {
+func newFilledPipe(text string, reader *syscall.Credential) (*os.File, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -90,16 +90,16 @@ func filledPipe(text string, reader *syscall.Credential) (*os.File, error) {
 	return r, nil
 }
 
-func (c *child) exitOf(state *os.ProcessState) childExit {
+func (c *child) describeExit(state *os.ProcessState) childExit {
 	return childExit{
-		text:    state.String(),
-		clean:   state.ExitCode() == 0,
-		restart: state.ExitCode() == exitRestart,
-		lived:   time.Since(c.started),
+		text:         state.String(),
+		clean:        state.ExitCode() == 0,
+		wantsRestart: state.ExitCode() == exitRestart,
+		uptime:       time.Since(c.started),
 	}
 }
 
-func (c *child) end(how StopMode) error {
+func (c *child) sendStopSignal(how StopMode) error {
 	sig := syscall.SIGTERM
 	if how == Kill {
 		sig = syscall.SIGKILL

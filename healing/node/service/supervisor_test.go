@@ -19,40 +19,40 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guard is a start guard that a test switches.
-type guard struct {
+// fakeGuard is a start guard that a test switches.
+type fakeGuard struct {
 	refuse atomic.Bool
-	asked  atomic.Int64
+	calls  atomic.Int64
 }
 
-func (g *guard) ask(context.Context) error {
-	g.asked.Add(1)
+func (g *fakeGuard) check(context.Context) error {
+	g.calls.Add(1)
 	if g.refuse.Load() {
 		return errors.New("a rebuild is under way")
 	}
 	return nil
 }
 
-// supervision is a supervisor that runs in this process.
-type supervision struct {
+// testSupervisor is a supervisor that runs in this process.
+type testSupervisor struct {
 	Supervised
-	guard guard
+	guard fakeGuard
 	stop  func() error // ends it and returns what Run returned
 }
 
-func supervise(t *testing.T, command []string, prepare func(*supervision, *Supervisor)) *supervision {
+func supervise(t *testing.T, command []string, prepare func(*testSupervisor, *Supervisor)) *testSupervisor {
 	t.Helper()
 	cred, err := RunAs(command)
 	must(t, err)
-	v := &supervision{Supervised: Supervised{Socket: filepath.Join(t.TempDir(), "supervise.sock")}}
+	v := &testSupervisor{Supervised: Supervised{Socket: filepath.Join(t.TempDir(), "supervise.sock")}}
 	s, err := NewSupervisor(SupervisorOptions{
-		Command: command, Credential: cred, Socket: v.Socket, Guard: v.guard.ask,
+		Command: command, Credential: cred, Socket: v.Socket, Guard: v.guard.check,
 		Env:    []string{"PATH=/usr/bin:/bin"},
 		Stdout: os.Stdout, Stderr: os.Stderr, StopTimeout: 30 * time.Second,
 		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
 	must(t, err)
-	s.backoffMin, s.backoffMax, s.refusedPause = 20*time.Millisecond, 80*time.Millisecond, 20*time.Millisecond
+	s.backoffMin, s.backoffMax, s.guardRetryInterval = 20*time.Millisecond, 80*time.Millisecond, 20*time.Millisecond
 	if prepare != nil {
 		prepare(v, s)
 	}
@@ -77,16 +77,16 @@ func supervise(t *testing.T, command []string, prepare func(*supervision, *Super
 	return v
 }
 
-func (v *supervision) status(t *testing.T) Status {
+func (v *testSupervisor) status(t *testing.T) Status {
 	t.Helper()
 	st, err := v.Status(t.Context())
 	must(t, err)
 	return st
 }
 
-// TestSupervisorEndsAndStarts is the way of a rebuild: found, ended by force,
+// TestSupervisorStopsAndStartsTheServer is the way of a rebuild: found, ended by force,
 // held, started again.
-func TestSupervisorEndsAndStarts(t *testing.T) {
+func TestSupervisorStopsAndStartsTheServer(t *testing.T) {
 	for _, how := range []StopMode{Kill, Shutdown} {
 		t.Run(string(how), func(t *testing.T) {
 			s := newServer(t)
@@ -97,18 +97,18 @@ func TestSupervisorEndsAndStarts(t *testing.T) {
 				t.Fatalf("status %+v", st)
 			}
 			must(t, v.Stop(t.Context(), p, how))
-			if alive(p.PID) || exists(s.id.Socket) || exists(s.id.Socket+".lock") {
+			if isAlive(p.PID) || exists(s.locator.Socket) || exists(s.locator.Socket+".lock") {
 				t.Fatal("End returned, but something is left")
 			}
 			if st := v.status(t); st.Running || !st.StartInhibited || st.PID != 0 || st.LastExit == "" || st.Crashes != 0 {
 				t.Fatalf("status %+v", st)
 			}
-			if _, err := FindProcess(t.Context(), s.id); how == Shutdown && !errors.Is(err, ErrNotRunning) {
+			if _, err := FindProcess(t.Context(), s.locator); how == Shutdown && !errors.Is(err, ErrNotRunning) {
 				t.Fatalf("after the end: %v", err)
 			}
 			must(t, v.Start(t.Context()))
 			st := v.status(t)
-			if !st.Running || st.StartInhibited || st.PID == p.PID || !alive(st.PID) {
+			if !st.Running || st.StartInhibited || st.PID == p.PID || !isAlive(st.PID) {
 				t.Fatalf("status %+v", st)
 			}
 			must(t, v.Start(t.Context())) // running already
@@ -125,9 +125,9 @@ func TestSupervisorEndsAndStarts(t *testing.T) {
 	}
 }
 
-// TestX5EndHitsOnlyTheProcessAsked: another process than the supervisor's
+// TestStopRefusesAnotherProcess: another process than the supervisor's
 // child is left alone, and so is the child.
-func TestX5EndHitsOnlyTheProcessAsked(t *testing.T) {
+func TestStopRefusesAnotherProcess(t *testing.T) {
 	s, other := newServer(t), newServer(t)
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
@@ -137,14 +137,14 @@ func TestX5EndHitsOnlyTheProcessAsked(t *testing.T) {
 	early := s.find(t)
 	early.StartTicks-- // a process that had this number before
 	wantError(t, v.Stop(t.Context(), early, Kill), ErrOtherProcess, "")
-	if st := v.status(t); !st.Running || st.StartInhibited || st.PID != s.pid() || !alive(cmd.Process.Pid) {
+	if st := v.status(t); !st.Running || st.StartInhibited || st.PID != s.pid() || !isAlive(cmd.Process.Pid) {
 		t.Fatalf("status %+v", st)
 	}
 }
 
-// TestP33HeldServerIsNotRestarted: P33, neither a crash nor time starts a held
+// TestHeldServerIsNotRestarted: P33, neither a crash nor time starts a held
 // server; and a hold alone ends nothing.
-func TestP33HeldServerIsNotRestarted(t *testing.T) {
+func TestHeldServerIsNotRestarted(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
@@ -153,11 +153,11 @@ func TestP33HeldServerIsNotRestarted(t *testing.T) {
 	if st := v.status(t); !st.Running || !st.StartInhibited {
 		t.Fatalf("status %+v", st)
 	}
-	must(t, p.end(Kill)) // by another process
+	must(t, p.sendStopSignal(Kill)) // by another process
 	waitFor(t, "its end to be seen", func() bool { return !v.status(t).Running })
-	asked := v.guard.asked.Load()
+	asked := v.guard.calls.Load()
 	time.Sleep(200 * time.Millisecond) // ten times the longest pause before a start
-	if st := v.status(t); st.Running || !st.StartInhibited || s.starts() != 1 || v.guard.asked.Load() != asked {
+	if st := v.status(t); st.Running || !st.StartInhibited || s.starts() != 1 || v.guard.calls.Load() != asked {
 		t.Fatalf("status %+v after %d starts", st, s.starts())
 	}
 	_, err := v.StartByOperator(t.Context())
@@ -172,13 +172,13 @@ func TestP33HeldServerIsNotRestarted(t *testing.T) {
 	}
 }
 
-// TestWake: what the operator shut down stays down until the operator starts it.
-func TestWake(t *testing.T) {
+// TestOperatorStartsAServerThatWasShutDown: what the operator shut down stays down until the operator starts it.
+func TestOperatorStartsAServerThatWasShutDown(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
-	must(t, p.end(Shutdown)) // by the operator
+	must(t, p.sendStopSignal(Shutdown)) // by the operator
 	waitFor(t, "its end to be seen", func() bool { return !v.status(t).Running })
 	v.guard.refuse.Store(true)
 	_, err := v.StartByOperator(t.Context())
@@ -193,12 +193,12 @@ func TestWake(t *testing.T) {
 	}
 }
 
-// TestX8GuardIsAskedBeforeEveryStart: X8, no start without the guard: not the
+// TestGuardIsAskedBeforeEveryStart: X8, no start without the guard: not the
 // first, not after a crash, not on request.
-func TestX8GuardIsAskedBeforeEveryStart(t *testing.T) {
+func TestGuardIsAskedBeforeEveryStart(t *testing.T) {
 	s := newServer(t)
-	v := supervise(t, s.command, func(v *supervision, _ *Supervisor) { v.guard.refuse.Store(true) })
-	waitFor(t, "the guard to be asked again", func() bool { return v.guard.asked.Load() >= 3 })
+	v := supervise(t, s.command, func(v *testSupervisor, _ *Supervisor) { v.guard.refuse.Store(true) })
+	waitFor(t, "the guard to be asked again", func() bool { return v.guard.calls.Load() >= 3 })
 	if st := v.status(t); st.Running || st.StartRefusal != "a rebuild is under way" || s.starts() != 0 {
 		t.Fatalf("status %+v", st)
 	}
@@ -207,9 +207,9 @@ func TestX8GuardIsAskedBeforeEveryStart(t *testing.T) {
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
 	v.guard.refuse.Store(true)
-	asked := v.guard.asked.Load()
-	must(t, p.end(Kill))
-	waitFor(t, "the guard to be asked again", func() bool { return v.guard.asked.Load() >= asked+3 })
+	asked := v.guard.calls.Load()
+	must(t, p.sendStopSignal(Kill))
+	waitFor(t, "the guard to be asked again", func() bool { return v.guard.calls.Load() >= asked+3 })
 	if st := v.status(t); st.Running || st.StartRefusal == "" || s.starts() != 1 {
 		t.Fatalf("status %+v", st)
 	}
@@ -229,7 +229,7 @@ func TestSupervisorRestartsAfterACrash(t *testing.T) {
 		t.Fatalf("status %+v after %d starts", st, s.starts())
 	}
 	p := s.find(t)
-	must(t, p.end(Kill))
+	must(t, p.sendStopSignal(Kill))
 	waitFor(t, "a restart", func() bool { st := v.status(t); return st.Running && st.PID != p.PID })
 	if st := v.status(t); st.Crashes != 4 || st.LastExit != "signal: killed" {
 		t.Fatalf("status %+v", st)
@@ -240,21 +240,21 @@ func TestSupervisorRestartsAfterACrash(t *testing.T) {
 	}
 }
 
-func TestBackOff(t *testing.T) {
-	s := &Supervisor{quick: time.Minute, backoffMin: time.Second, backoffMax: 30 * time.Second}
+func TestRestartDelayDoublesUpToALimit(t *testing.T) {
+	s := &Supervisor{stableUptime: time.Minute, backoffMin: time.Second, backoffMax: 30 * time.Second}
 	for i, want := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
-		if got := s.countDeath(time.Second); got != want*time.Second {
+		if got := s.countCrash(time.Second); got != want*time.Second {
 			t.Errorf("pause %d is %v", i, got)
 		}
 	}
 	for range 100 {
-		s.countDeath(0)
+		s.countCrash(0)
 	}
-	if got := s.countDeath(0); got != 30*time.Second {
+	if got := s.countCrash(0); got != 30*time.Second {
 		t.Errorf("pause is %v", got)
 	}
-	if got := s.countDeath(time.Hour); got != time.Second || s.deaths != 1 {
-		t.Errorf("after a long life the pause is %v, deaths %d", got, s.deaths)
+	if got := s.countCrash(time.Hour); got != time.Second || s.crashes != 1 {
+		t.Errorf("after a long life the pause is %v, deaths %d", got, s.crashes)
 	}
 }
 
@@ -263,7 +263,7 @@ func TestBackOff(t *testing.T) {
 func TestExitStatus16StartsAgain(t *testing.T) {
 	s := newServer(t)
 	s.plan(t, "exit 16", "serve")
-	v := supervise(t, s.command, func(_ *supervision, s *Supervisor) { s.backoffMin, s.backoffMax = time.Hour, time.Hour })
+	v := supervise(t, s.command, func(_ *testSupervisor, s *Supervisor) { s.backoffMin, s.backoffMax = time.Hour, time.Hour })
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	if st := v.status(t); st.Crashes != 0 || st.LastExit != "exit status 16" {
 		t.Fatalf("status %+v", st)
@@ -277,7 +277,7 @@ func TestCleanShutdownStaysDown(t *testing.T) {
 	if at, why, err := v.OperatorActive(t.Context()); at || err != nil {
 		t.Fatalf("while it runs: an operator is at work: %s, %v", why, err)
 	}
-	must(t, s.find(t).end(Shutdown))
+	must(t, s.find(t).sendStopSignal(Shutdown))
 	waitFor(t, "its end", func() bool { return !v.status(t).Running })
 	time.Sleep(200 * time.Millisecond) // longer than any pause before a start
 	if st := v.status(t); st.Running || st.StartInhibited || st.Crashes != 0 || s.starts() != 1 {
@@ -301,13 +301,13 @@ func TestSupervisorThatCannotStartTriesAgain(t *testing.T) {
 	wantError(t, v.Start(t.Context()), nil, "no such file")
 }
 
-func TestSupervisorEndsWithItsServer(t *testing.T) {
+func TestStoppingSupervisorShutsItsServerDown(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	pid := s.pid()
 	must(t, v.stop())
-	if alive(pid) || exists(s.id.PIDFile) || exists(v.Socket) {
+	if isAlive(pid) || exists(s.locator.PIDFile) || exists(v.Socket) {
 		t.Fatal("the server was not shut down cleanly, or the socket is left")
 	}
 	if _, err := v.Status(t.Context()); err == nil {
@@ -318,7 +318,7 @@ func TestSupervisorEndsWithItsServer(t *testing.T) {
 func TestShutdownThatMakesProgressIsNotKilled(t *testing.T) {
 	const flush = 2 * time.Second
 	s := newServer(t, "--flush="+flush.String())
-	v := supervise(t, s.command, func(_ *supervision, s *Supervisor) { s.o.StopTimeout = flush / 4 })
+	v := supervise(t, s.command, func(_ *testSupervisor, s *Supervisor) { s.opts.StopTimeout = flush / 4 })
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 
 	began := time.Now()
@@ -328,9 +328,9 @@ func TestShutdownThatMakesProgressIsNotKilled(t *testing.T) {
 	}
 }
 
-func TestDeafServerIsKilledAtTheDeadline(t *testing.T) {
+func TestServerThatIgnoresSIGTERMIsKilledAtTheDeadline(t *testing.T) {
 	s := newServer(t, "--deaf")
-	v := supervise(t, s.command, func(_ *supervision, s *Supervisor) { s.o.StopTimeout = 100 * time.Millisecond })
+	v := supervise(t, s.command, func(_ *testSupervisor, s *Supervisor) { s.opts.StopTimeout = 100 * time.Millisecond })
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -341,12 +341,12 @@ func TestDeafServerIsKilledAtTheDeadline(t *testing.T) {
 	}
 	wantError(t, v.Start(t.Context()), nil, "being stopped")
 	must(t, v.stop())
-	if alive(p.PID) {
+	if isAlive(p.PID) {
 		t.Fatal("still there")
 	}
 }
 
-func TestImpatientShutdownThenKill(t *testing.T) {
+func TestKillWorksAfterAShutdownTimedOut(t *testing.T) {
 	s := newServer(t, "--deaf")
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
@@ -357,7 +357,7 @@ func TestImpatientShutdownThenKill(t *testing.T) {
 		t.Fatal("a deaf server shut down")
 	}
 	must(t, v.Stop(t.Context(), p, Kill))
-	if alive(p.PID) || !v.status(t).StartInhibited {
+	if isAlive(p.PID) || !v.status(t).StartInhibited {
 		t.Fatal("still there, or not held")
 	}
 }
@@ -375,7 +375,7 @@ func TestStartAfterCancelledStop(t *testing.T) {
 	}
 }
 
-func TestSupervisorSocketIsABoundary(t *testing.T) {
+func TestSupervisorSocketIsPrivateAndExclusive(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
 	var st unix.Stat_t
@@ -384,7 +384,7 @@ func TestSupervisorSocketIsABoundary(t *testing.T) {
 		t.Fatalf("the socket has mode %o", st.Mode)
 	}
 	second, err := NewSupervisor(SupervisorOptions{
-		Command: s.command, Socket: v.Socket, Guard: v.guard.ask, StopTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
+		Command: s.command, Socket: v.Socket, Guard: v.guard.check, StopTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
 	})
 	must(t, err)
 	wantError(t, second.Run(t.Context()), nil, "another supervisor is running")
@@ -396,8 +396,8 @@ func TestSupervisorSocketIsABoundary(t *testing.T) {
 	for dir := filepath.Dir(v.Socket); dir != os.TempDir() && dir != "/"; dir = filepath.Dir(dir) {
 		must(t, os.Chmod(dir, 0o755))
 	}
-	caller := exec.Command(filepath.Join(base, "mysqld"), "as-caller", v.Socket)
-	caller.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: daemon, Gid: daemon}}
+	caller := exec.Command(filepath.Join(sharedDir, "mysqld"), "as-caller", v.Socket)
+	caller.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: daemonUID, Gid: daemonUID}}
 	if line := readLine(t, caller); !strings.Contains(line, "only root") {
 		t.Fatalf("another user was answered: %s", line)
 	}
@@ -408,28 +408,28 @@ func TestSupervisorSocketIsABoundary(t *testing.T) {
 func TestKilledSupervisorTakesItsServerAlong(t *testing.T) {
 	s := newServer(t)
 	pid := killSupervisor(t, s)
-	waitFor(t, "the server to die with its supervisor", func() bool { reapOrphans(); return !alive(pid) })
+	waitFor(t, "the server to die with its supervisor", func() bool { reapOrphans(); return !isAlive(pid) })
 }
 
-func TestSupervisorEndsOnSIGTERM(t *testing.T) {
+func TestSupervisorExitsOnSIGTERM(t *testing.T) {
 	s := newServer(t)
 	cmd := startSupervisor(t, s)
 	pid := s.pid()
 	must(t, cmd.Process.Signal(unix.SIGTERM))
 	must(t, cmd.Wait())
-	if alive(pid) || exists(s.id.PIDFile) {
+	if isAlive(pid) || exists(s.locator.PIDFile) {
 		t.Fatal("the server was not shut down")
 	}
 }
 
-// TestLeftOverServerIsNotEnded: a process that is not the supervisor's child
+// TestSupervisorWithoutChildStopsNoOtherServer: a process that is not the supervisor's child
 // must not be ended, also while there is no child.
-func TestLeftOverServerIsNotEnded(t *testing.T) {
+func TestSupervisorWithoutChildStopsNoOtherServer(t *testing.T) {
 	s := newServer(t)
 	cmd := s.run(t)
-	v := supervise(t, s.command, func(v *supervision, _ *Supervisor) { v.guard.refuse.Store(true) })
+	v := supervise(t, s.command, func(v *testSupervisor, _ *Supervisor) { v.guard.refuse.Store(true) })
 	wantError(t, v.Stop(t.Context(), s.find(t), Kill), ErrOtherProcess, "the supervisor is not running mysqld")
-	if !alive(cmd.Process.Pid) || v.status(t).StartInhibited {
+	if !isAlive(cmd.Process.Pid) || v.status(t).StartInhibited {
 		t.Fatal("ended or held")
 	}
 }
@@ -448,7 +448,7 @@ func killSupervisor(t *testing.T, s *server) int {
 // startSupervisor runs a supervisor of its own, with its server.
 func startSupervisor(t *testing.T, s *server) *exec.Cmd {
 	t.Helper()
-	cmd := exec.Command(filepath.Join(base, "mysqld"), append([]string{"as-supervisor", filepath.Join(t.TempDir(), "s.sock")}, s.command...)...)
+	cmd := exec.Command(filepath.Join(sharedDir, "mysqld"), append([]string{"as-supervisor", filepath.Join(t.TempDir(), "s.sock")}, s.command...)...)
 	cmd.Stderr = os.Stderr
 	must(t, cmd.Start())
 	t.Cleanup(func() {
@@ -475,7 +475,7 @@ func reapOrphans() {
 }
 
 func TestNewSupervisorChecksItsOptions(t *testing.T) {
-	good := SupervisorOptions{Command: []string{"/x"}, Socket: "/s", Guard: (&guard{}).ask, StopTimeout: 1, Logger: slog.New(slog.DiscardHandler)}
+	good := SupervisorOptions{Command: []string{"/x"}, Socket: "/s", Guard: (&fakeGuard{}).check, StopTimeout: 1, Logger: slog.New(slog.DiscardHandler)}
 	for name, spoil := range map[string]func(*SupervisorOptions){
 		"no command": func(o *SupervisorOptions) { o.Command = nil },
 		"relative":   func(o *SupervisorOptions) { o.Command = []string{"mysqld"} },
@@ -492,7 +492,7 @@ func TestNewSupervisorChecksItsOptions(t *testing.T) {
 	}
 }
 
-func TestRunAs(t *testing.T) {
+func TestRunAsUsesTheLastUserOption(t *testing.T) {
 	for want, words := range map[string][]string{
 		"":       {"mysqld", "--port=1"},
 		"daemon": {"mysqld", "--user=mysql", "--user", "daemon"},
@@ -505,7 +505,7 @@ func TestRunAs(t *testing.T) {
 	}
 	cred, err := RunAs([]string{"mysqld", "--user=daemon"})
 	must(t, err)
-	if os.Geteuid() == 0 && (cred == nil || cred.Uid != daemon || cred.Gid != daemon) {
+	if os.Geteuid() == 0 && (cred == nil || cred.Uid != daemonUID || cred.Gid != daemonUID) {
 		t.Errorf("credential %+v", cred)
 	}
 	if os.Geteuid() != 0 {

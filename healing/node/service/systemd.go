@@ -34,34 +34,34 @@ type SystemdOptions struct {
 // that would start the unit again on the first connection, which are stopped
 // with it.
 type Systemd struct {
-	o          SystemdOptions
-	last       atomic.Pointer[unit] // as mayConnect read it last
+	opts       SystemdOptions
+	lastUnit   atomic.Pointer[unit] // as mayConnect read it last
 	stopDelays atomic.Int32         // callers of AllowConnectionsDuringStop that are not done
 }
 
 const (
 	// startTimeout is how long a unit may take until the process exists: what
 	// it requires, and its ExecStartPre, come first.
-	startTimeout = 2 * time.Minute
-	jobPause     = 20 * time.Millisecond
-	// stopMode keeps others from taking the job back by starting the unit
+	startTimeout    = 2 * time.Minute
+	jobPollInterval = 20 * time.Millisecond
+	// stopJobMode keeps others from taking the job back by starting the unit
 	// while it is being stopped.
-	stopMode = "replace-irreversibly"
+	stopJobMode = "replace-irreversibly"
 )
 
-var unitRule = regexp.MustCompile(`^[A-Za-z0-9:_.@\\-]+\.service$`)
+var serviceNamePattern = regexp.MustCompile(`^[A-Za-z0-9:_.@\\-]+\.service$`)
 
 // NewSystemd checks the options; it does not ask systemd.
 func NewSystemd(o SystemdOptions) (*Systemd, error) {
 	switch {
-	case !unitRule.MatchString(o.Unit):
+	case !serviceNamePattern.MatchString(o.Unit):
 		return nil, fmt.Errorf("configure the service manager: %q is not the name of a service unit", o.Unit)
 	case !filepath.IsAbs(o.HoldFile):
 		return nil, errors.New("configure the service manager: the hold file's path is not absolute")
 	case o.Logger == nil:
 		return nil, errors.New("configure the service manager: no logger")
 	}
-	return &Systemd{o: o}, nil
+	return &Systemd{opts: o}, nil
 }
 
 // withSystemd runs do on a connection to systemd that lives for this call only. An
@@ -82,29 +82,29 @@ func withSystemd(ctx context.Context, timeout time.Duration, what string, do fun
 
 // Status asks systemd.
 func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
-	err = withSystemd(ctx, askTimeout, "query systemd", func(ctx context.Context, c *dbus.Conn) error {
+	err = withSystemd(ctx, requestTimeout, "query systemd", func(ctx context.Context, c *dbus.Conn) error {
 		state, err := c.SystemStateContext(ctx)
 		if err != nil {
 			return err
 		}
-		u, err := unitOf(ctx, c, s.o.Unit)
-		st.SupportsReadOnlyStart = u.closesBy(ReadOnlyEnvPath(filepath.Dir(s.o.HoldFile)))
+		u, err := queryUnit(ctx, c, s.opts.Unit)
+		st.SupportsReadOnlyStart = u.supportsReadOnlyStart(ReadOnlyEnvPath(filepath.Dir(s.opts.HoldFile)))
 		if state.Value.Value() == "stopping" {
 			return ErrHostShuttingDown
 		}
 		if err != nil {
 			return err
 		}
-		held, err := StartInhibited(s.o.HoldFile)
+		held, err := StartInhibited(s.opts.HoldFile)
 		if err != nil {
 			return err
 		}
-		clock, err := monotonic()
+		clock, err := monotonicNow()
 		if err != nil {
 			return err
 		}
 		st = u.status(clock)
-		st.StartInhibited, st.SupportsReadOnlyStart = held, u.closesBy(ReadOnlyEnvPath(filepath.Dir(s.o.HoldFile)))
+		st.StartInhibited, st.SupportsReadOnlyStart = held, u.supportsReadOnlyStart(ReadOnlyEnvPath(filepath.Dir(s.opts.HoldFile)))
 		return nil
 	})
 	return st, err
@@ -113,9 +113,9 @@ func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
 // InhibitStart writes the hold file, stops the sockets that would start the server,
 // and ends a restart that is pending. A running server is left to End.
 func (s *Systemd) InhibitStart(ctx context.Context) error {
-	return withSystemd(ctx, askTimeout, "block mysqld restarts", func(ctx context.Context, c *dbus.Conn) error {
+	return withSystemd(ctx, requestTimeout, "block mysqld restarts", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := s.hold(ctx, c)
-		if err != nil || u.pid != 0 || u.down() {
+		if err != nil || u.pid != 0 || u.isDown() {
 			return err
 		}
 		// Between two starts, or on the way to the first: no server yet.
@@ -130,23 +130,23 @@ func (s *Systemd) InhibitStart(ctx context.Context) error {
 // hold returns the unit as it was found after everything that could start it
 // was shut off.
 func (s *Systemd) hold(ctx context.Context, c *dbus.Conn) (unit, error) {
-	u, err := unitOf(ctx, c, s.o.Unit)
+	u, err := queryUnit(ctx, c, s.opts.Unit)
 	if err != nil {
 		return u, err
 	}
-	active, err := activeOf(ctx, c, u.triggers)
+	active, err := filterActiveUnits(ctx, c, u.triggers)
 	if err != nil {
 		return u, err
 	}
-	dependents, err := dependentsOf(ctx, c, u)
+	dependents, err := findActiveDependents(ctx, c, u)
 	if err != nil {
 		return u, err
 	}
-	if err := writeHold(s.o.HoldFile, active, dependents); err != nil {
+	if err := writeHoldFile(s.opts.HoldFile, active, dependents); err != nil {
 		return u, err
 	}
 	for _, name := range active {
-		s.o.Logger.Info("stopping a unit that could start mysqld", "unit", name)
+		s.opts.Logger.Info("stopping a unit that could start mysqld", "unit", name)
 		wait, err := stopUnit(ctx, c, name)
 		if err == nil {
 			err = wait(ctx)
@@ -155,7 +155,7 @@ func (s *Systemd) hold(ctx context.Context, c *dbus.Conn) (unit, error) {
 			return u, err
 		}
 	}
-	return unitOf(ctx, c, s.o.Unit)
+	return queryUnit(ctx, c, s.opts.Unit)
 }
 
 // Stop ends p, if the unit runs it. To kill, it asks for the stop first and
@@ -166,8 +166,8 @@ func (s *Systemd) Stop(ctx context.Context, p *Process, how StopMode) error {
 }
 
 func (s *Systemd) stop(ctx context.Context, p *Process, how StopMode) error {
-	return withSystemd(ctx, endTimeout, "stop mysqld", func(ctx context.Context, c *dbus.Conn) error {
-		if err := s.owns(ctx, c, p); err != nil {
+	return withSystemd(ctx, maxWaitTimeout, "stop mysqld", func(ctx context.Context, c *dbus.Conn) error {
+		if err := s.checkOwnsProcess(ctx, c, p); err != nil {
 			return err
 		}
 		u, err := s.hold(ctx, c)
@@ -175,7 +175,7 @@ func (s *Systemd) stop(ctx context.Context, p *Process, how StopMode) error {
 			return err
 		}
 		// Once more: from here on nothing starts another one.
-		if err := s.owns(ctx, c, p); err != nil {
+		if err := s.checkOwnsProcess(ctx, c, p); err != nil {
 			return err
 		}
 		wait, err := stopUnit(ctx, c, u.id)
@@ -184,9 +184,9 @@ func (s *Systemd) stop(ctx context.Context, p *Process, how StopMode) error {
 		}
 		if how == Kill {
 			if err := c.KillUnitWithTarget(ctx, u.id, dbus.All, int32(unix.SIGKILL)); err != nil {
-				s.o.Logger.Debug("cannot kill all processes of the unit", "unit", u.id, "error", err)
+				s.opts.Logger.Debug("cannot kill all processes of the unit", "unit", u.id, "error", err)
 			}
-			if err := p.end(Kill); err != nil {
+			if err := p.sendStopSignal(Kill); err != nil {
 				return err
 			}
 		}
@@ -196,20 +196,20 @@ func (s *Systemd) stop(ctx context.Context, p *Process, how StopMode) error {
 		if err := p.WaitForExit(ctx); err != nil {
 			return err
 		}
-		if u, err = unitOf(ctx, c, u.id); err != nil {
+		if u, err = queryUnit(ctx, c, u.id); err != nil {
 			return err
 		}
-		if u.pid != 0 || !u.down() {
+		if u.pid != 0 || !u.isDown() {
 			return fmt.Errorf("process %d exited, but %s is %s", p.PID, u.id, u)
 		}
 		return p.removeSockets(ctx)
 	})
 }
 
-// owns says that p is a process of the unit, or has ended and the unit runs
+// checkOwnsProcess says that p is a process of the unit, or has ended and the unit runs
 // no other.
-func (s *Systemd) owns(ctx context.Context, c *dbus.Conn, p *Process) error {
-	u, err := unitOf(ctx, c, s.o.Unit)
+func (s *Systemd) checkOwnsProcess(ctx context.Context, c *dbus.Conn, p *Process) error {
+	u, err := queryUnit(ctx, c, s.opts.Unit)
 	if err != nil {
 		return err
 	}

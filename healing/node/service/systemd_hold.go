@@ -28,12 +28,12 @@ type holdFile struct {
 // earlier boot of the machine does not: the sidecar that wrote it is gone, and the
 // journal says what is left to be done.
 func StartInhibited(path string) (bool, error) {
-	h, err := readHold(path)
+	h, err := readHoldFile(path)
 	return h != nil && h.Held, err
 }
 
-// readHold returns nil where there is none of this boot.
-func readHold(path string) (*holdFile, error) {
+// readHoldFile returns nil where there is none of this boot.
+func readHoldFile(path string) (*holdFile, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -52,21 +52,23 @@ func readHold(path string) (*holdFile, error) {
 	return h, nil
 }
 
-// writeHold holds; what an earlier hold of this boot has stopped stays in it.
-func writeHold(path string, stopped, dependents []string) error {
+// writeHoldFile holds; what an earlier hold of this boot has stopped stays in it.
+func writeHoldFile(path string, stopped, dependents []string) error {
 	boot, err := bootID()
 	if err != nil {
 		return err
 	}
 	h := holdFile{Boot: boot, Held: true, Stopped: stopped, Dependents: dependents}
-	if old, err := readHold(path); err == nil && old != nil {
+	if old, err := readHoldFile(path); err == nil && old != nil {
 		h.Stopped, h.Dependents = slices.Concat(stopped, old.Stopped), slices.Concat(dependents, old.Dependents)
 	}
-	h.Stopped, h.Dependents = sorted(h.Stopped), sorted(h.Dependents)
+	h.Stopped, h.Dependents = sortedUnique(h.Stopped), sortedUnique(h.Dependents)
 	return h.save(path)
 }
 
-func sorted(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+func sortedUnique(names []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
 
 func (h holdFile) save(path string) error {
 	data, err := json.Marshal(h)
@@ -82,14 +84,14 @@ func (h holdFile) save(path string) error {
 // AllowStart lets mysqld be started by others, too: a swap was completed without
 // the sidecar that held it. No hold is fine.
 func AllowStart(path string) error {
-	_, err := released(path)
+	_, err := releaseHoldFile(path)
 	return err
 }
 
-// released releases the hold and says what is still to be started. That stays
-// written down until liftHold.
-func released(path string) (holdFile, error) {
-	h, err := readHold(path)
+// releaseHoldFile releases the hold and says what is still to be started. That stays
+// written down until removeHoldFile.
+func releaseHoldFile(path string) (holdFile, error) {
+	h, err := readHoldFile(path)
 	if err != nil || h == nil {
 		return holdFile{}, err
 	}
@@ -97,9 +99,9 @@ func released(path string) (holdFile, error) {
 	return *h, h.save(path)
 }
 
-// dependentsStarted takes note that these need no start any more.
-func dependentsStarted(path string) error {
-	h, err := readHold(path)
+// clearHoldDependents takes note that these need no start any more.
+func clearHoldDependents(path string) error {
+	h, err := readHoldFile(path)
 	if err != nil || h == nil || len(h.Dependents) == 0 {
 		return err
 	}
@@ -107,8 +109,8 @@ func dependentsStarted(path string) error {
 	return h.save(path)
 }
 
-// liftHold removes the hold: nothing is left to be started.
-func liftHold(path string) error {
+// removeHoldFile removes the hold: nothing is left to be started.
+func removeHoldFile(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the hold file: %w", err)
 	}

@@ -16,48 +16,48 @@ var packageLocks = []string{"/var/lib/dpkg/lock", "/var/lib/dpkg/lock-frontend",
 // and what shows it: then resilver leaves it alone. What resilver holds itself
 // does not count.
 func (s *Systemd) OperatorActive(ctx context.Context) (at bool, reason string, err error) {
-	err = withSystemd(ctx, askTimeout, "check for operator activity", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := unitOf(ctx, c, s.o.Unit)
+	err = withSystemd(ctx, requestTimeout, "check for operator activity", func(ctx context.Context, c *dbus.Conn) error {
+		u, err := queryUnit(ctx, c, s.opts.Unit)
 		if err != nil {
 			return err
 		}
-		held, err := StartInhibited(s.o.HoldFile)
+		held, err := StartInhibited(s.opts.HoldFile)
 		if err != nil {
 			return err
 		}
-		if reason = u.operator(held); reason == "" {
-			reason, err = packagesChange(packageLocks)
+		if reason = u.operatorActivity(held); reason == "" {
+			reason, err = packageManagerActivity(packageLocks)
 		}
 		return err
 	})
 	return reason != "", reason, err
 }
 
-// operator is what the unit itself shows of an operator at work on it.
-func (u unit) operator(held bool) string {
+// operatorActivity is what the unit itself shows of an operator at work on it.
+func (u unit) operatorActivity(held bool) string {
 	switch {
-	case u.load == loadMasked, strings.HasPrefix(u.file, loadMasked): // seen from an alias only the second
+	case u.loadState == loadMasked, strings.HasPrefix(u.fileState, loadMasked): // seen from an alias only the second
 		return u.id + " is masked"
-	case held || u.running() && u.active != stateDeactivating || u.active == stateActivating:
+	case held || u.isRunning() && u.activeState != stateDeactivating || u.activeState == stateActivating:
 		return ""
-	case u.stale:
+	case u.needsReload:
 		return u.id + " has changed on disk since systemd loaded it, possibly in an upgrade"
-	case u.active == stateDeactivating:
+	case u.activeState == stateDeactivating:
 		return u.id + " is being stopped"
-	case u.active == stateInactive && u.result == resultSuccess && u.job:
+	case u.activeState == stateInactive && u.result == resultSuccess && u.hasJob:
 		return ""
-	case u.active == stateInactive && u.result == resultSuccess && u.up:
+	case u.activeState == stateInactive && u.result == resultSuccess && u.wasActive:
 		return u.id + " was stopped"
-	case u.active == stateInactive && u.result == resultSuccess:
+	case u.activeState == stateInactive && u.result == resultSuccess:
 		return u.id + " has not been started since boot"
 	}
 	return ""
 }
 
-// packagesChange says which package manager holds its lock.
-func packagesChange(locks []string) (string, error) {
+// packageManagerActivity says which package manager holds its lock.
+func packageManagerActivity(locks []string) (string, error) {
 	for _, path := range locks {
-		pid, held, err := lockOn(path)
+		pid, held, err := readFileLock(path)
 		if err != nil {
 			return "", err
 		}

@@ -32,22 +32,22 @@ const mayConnectTimeout = 300 * time.Millisecond
 func (s *Systemd) mayConnect(ctx context.Context) error {
 	asleep := false
 	err := withSystemd(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := unitOf(ctx, c, s.o.Unit)
+		u, err := queryUnit(ctx, c, s.opts.Unit)
 		if err != nil {
 			return err
 		}
-		s.last.Store(&u)
-		if !u.ends() || s.stopIsDelayed(&u) {
+		s.lastUnit.Store(&u)
+		if !u.isDownOrStopping() || s.stopIsDelayed(&u) {
 			return nil
 		}
-		sockets, err := activeOf(ctx, c, u.triggers)
+		sockets, err := filterActiveUnits(ctx, c, u.triggers)
 		asleep = len(sockets) > 0 || u.hidesSockets()
 		return err
 	})
 	if err != nil {
-		last := s.last.Load()
-		asleep = last.asleep() && !s.stopIsDelayed(last)
-		s.o.Logger.Debug("cannot determine whether a connection would start mysqld", "believed", asleep, "error", err)
+		last := s.lastUnit.Load()
+		asleep = last.mayBeSocketActivated() && !s.stopIsDelayed(last)
+		s.opts.Logger.Debug("cannot determine whether a connection would start mysqld", "believed", asleep, "error", err)
 	}
 	if asleep {
 		return ErrWouldSocketActivate
@@ -65,18 +65,18 @@ func (s *Systemd) AllowConnectionsDuringStop() (done func()) {
 // stopIsDelayed reports whether mysqld still runs because ExecStop waits for this process. systemd also runs ExecStop
 // after mysqld has exited.
 func (s *Systemd) stopIsDelayed(u *unit) bool {
-	return s.stopDelays.Load() > 0 && u.sub == subStop && u.pid != 0
+	return s.stopDelays.Load() > 0 && u.subState == subStop && u.pid != 0
 }
 
-// ends says that no server accepts a connection, or soon none will.
-func (u unit) ends() bool { return u.down() || u.active == stateDeactivating }
+// isDownOrStopping says that no server accepts a connection, or soon none will.
+func (u unit) isDownOrStopping() bool { return u.isDown() || u.activeState == stateDeactivating }
 
 // hidesSockets: a masked unit does not say which sockets start it once it is
 // unmasked, and while that is done systemd calls it one in error.
-func (u unit) hidesSockets() bool { return u.load == loadMasked || u.load == loadError }
+func (u unit) hidesSockets() bool { return u.loadState == loadMasked || u.loadState == loadError }
 
-// asleep is what is believed where systemd does not say more: the unit had ended,
+// mayBeSocketActivated is what is believed where systemd does not say more: the unit had ended,
 // or its process is gone.
-func (u *unit) asleep() bool {
-	return u != nil && (len(u.triggers) > 0 || u.hidesSockets()) && (u.ends() || u.pid != 0 && errors.Is(unix.Kill(u.pid, 0), unix.ESRCH))
+func (u *unit) mayBeSocketActivated() bool {
+	return u != nil && (len(u.triggers) > 0 || u.hidesSockets()) && (u.isDownOrStopping() || u.pid != 0 && errors.Is(unix.Kill(u.pid, 0), unix.ESRCH))
 }

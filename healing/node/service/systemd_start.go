@@ -15,28 +15,28 @@ import (
 // refused succeeds; that is ErrRefused.
 func (s *Systemd) Start(ctx context.Context) error {
 	return withSystemd(ctx, startTimeout, "start mysqld", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := unitOf(ctx, c, s.o.Unit)
+		u, err := queryUnit(ctx, c, s.opts.Unit)
 		if err != nil {
 			return err
 		}
-		held, err := released(s.o.HoldFile)
+		held, err := releaseHoldFile(s.opts.HoldFile)
 		if err != nil {
 			return err
 		}
-		if u.running() && u.active != stateDeactivating {
+		if u.isRunning() && u.activeState != stateDeactivating {
 			// No socket can be started beside it: they wait for its next start.
 			s.startDependents(ctx, c, held.Dependents)
-			return dependentsStarted(s.o.HoldFile)
+			return clearHoldDependents(s.opts.HoldFile)
 		}
-		if u.load != loadLoaded {
-			return fmt.Errorf("%s is %s", u.id, u.load)
+		if u.loadState != loadLoaded {
+			return fmt.Errorf("%s is %s", u.id, u.loadState)
 		}
 		s.startTriggers(ctx, c, u, held.Stopped)
 		if err := startUnit(ctx, c, u); err != nil {
 			return err
 		}
 		s.startDependents(ctx, c, held.Dependents)
-		return liftHold(s.o.HoldFile)
+		return removeHoldFile(s.opts.HoldFile)
 	})
 }
 
@@ -47,10 +47,10 @@ func (s *Systemd) startTriggers(ctx context.Context, c *dbus.Conn, u unit, stopp
 	names := append(slices.Clone(u.triggers), stopped...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		t, err := unitOf(ctx, c, name)
+		t, err := queryUnit(ctx, c, name)
 		// Connections that met a refusing guard make a socket fail for good.
-		tired := err == nil && t.active == stateFailed && t.result == resultStartLimit
-		if err == nil && !tired && !contains(stopped, t.names) {
+		tired := err == nil && t.activeState == stateFailed && t.result == resultStartLimit
+		if err == nil && !tired && !containsAny(stopped, t.names) {
 			continue
 		}
 		if err == nil {
@@ -59,11 +59,11 @@ func (s *Systemd) startTriggers(ctx context.Context, c *dbus.Conn, u unit, stopp
 		if err == nil {
 			ended := make(chan string, 1)
 			if _, err = c.StartUnitContext(ctx, t.id, "replace", ended); err == nil {
-				_, err = waitJob(ctx, c, t.id, ended)
+				_, err = waitForJob(ctx, c, t.id, ended)
 			}
 		}
 		if err != nil {
-			s.o.Logger.Warn("cannot restart a unit that activates mysqld", "unit", name, "error", err)
+			s.opts.Logger.Warn("cannot restart a unit that activates mysqld", "unit", name, "error", err)
 		}
 	}
 }
@@ -80,17 +80,17 @@ func startUnit(ctx context.Context, c *dbus.Conn, before unit) error {
 		return err
 	}
 	return awaitStart(ctx, c, before, ended, func(u unit) bool {
-		return u.running() && u.active != stateDeactivating || u.lastPID != 0 && u.begun > before.begun
+		return u.isRunning() && u.activeState != stateDeactivating || u.lastPID != 0 && u.lastStart > before.lastStart
 	})
 }
 
 // awaitStart waits until the unit has started. It fails if the job, whose result arrives on ended, finishes first.
 func awaitStart(ctx context.Context, c *dbus.Conn, before unit, ended <-chan string, started func(unit) bool) error {
-	tick := time.NewTicker(jobPause)
+	tick := time.NewTicker(jobPollInterval)
 	defer tick.Stop()
 	result := ""
 	for {
-		u, err := unitOf(ctx, c, before.id)
+		u, err := queryUnit(ctx, c, before.id)
 		if err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func awaitStart(ctx context.Context, c *dbus.Conn, before unit, ended <-chan str
 		case started(u):
 			return nil
 		case result != "":
-			return u.notStarted(result)
+			return u.startError(result)
 		}
 		select {
 		case <-ctx.Done():

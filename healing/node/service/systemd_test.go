@@ -15,7 +15,7 @@ import (
 
 // The properties are as systemd 252 gives them for mariadb.service; the rest
 // is proved on a real one by cmd/resilver-lab/e2e/systemd.
-func TestSystemdStatus(t *testing.T) {
+func TestUnitPropertiesMapToStatus(t *testing.T) {
 	const now = time.Hour
 	second := uint64(time.Second / time.Microsecond)
 	for name, c := range map[string]struct {
@@ -47,15 +47,15 @@ func TestSystemdStatus(t *testing.T) {
 			Status{LastExit: "exit status 0"}},
 	} {
 		c.want.Managed = "systemd"
-		if got := readUnit(c.p).status(now); got != c.want {
+		if got := parseUnit(c.p).status(now); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
 }
 
-// TestAsleepUnasked: while systemd does not answer, a server that has ended since
+// TestSocketActivationIsInferredFromLastUnitState: while systemd does not answer, a server that has ended since
 // is not woken by a connection, and one that runs is asked.
-func TestAsleepUnasked(t *testing.T) {
+func TestSocketActivationIsInferredFromLastUnitState(t *testing.T) {
 	gone := exec.Command("true")
 	if err := gone.Run(); err != nil {
 		t.Fatal(err)
@@ -66,22 +66,22 @@ func TestAsleepUnasked(t *testing.T) {
 		want bool
 	}{
 		"never asked":        {nil, false},
-		"runs":               {&unit{active: stateActive, pid: os.Getpid(), triggers: sockets}, false},
-		"ended since":        {&unit{active: stateActive, pid: gone.Process.Pid, triggers: sockets}, true},
-		"was ending":         {&unit{active: stateDeactivating, pid: os.Getpid(), triggers: sockets}, true},
-		"was down":           {&unit{active: stateInactive, triggers: sockets}, true},
-		"nothing starts it":  {&unit{active: stateActive, pid: gone.Process.Pid}, false},
-		"was masked":         {&unit{active: stateInactive, load: loadMasked}, true},
-		"is being unmasked":  {&unit{active: stateInactive, load: loadError}, true},
-		"has no process yet": {&unit{active: stateActivating, triggers: sockets}, false},
+		"runs":               {&unit{activeState: stateActive, pid: os.Getpid(), triggers: sockets}, false},
+		"ended since":        {&unit{activeState: stateActive, pid: gone.Process.Pid, triggers: sockets}, true},
+		"was ending":         {&unit{activeState: stateDeactivating, pid: os.Getpid(), triggers: sockets}, true},
+		"was down":           {&unit{activeState: stateInactive, triggers: sockets}, true},
+		"nothing starts it":  {&unit{activeState: stateActive, pid: gone.Process.Pid}, false},
+		"was masked":         {&unit{activeState: stateInactive, loadState: loadMasked}, true},
+		"is being unmasked":  {&unit{activeState: stateInactive, loadState: loadError}, true},
+		"has no process yet": {&unit{activeState: stateActivating, triggers: sockets}, false},
 	} {
-		if got := c.last.asleep(); got != c.want {
+		if got := c.last.mayBeSocketActivated(); got != c.want {
 			t.Errorf("%s: asleep %t", name, got)
 		}
 	}
 }
 
-func TestSystemdPerson(t *testing.T) {
+func TestUnitStateShowsOperatorActivity(t *testing.T) {
 	stopped := map[string]any{"Id": "x.service", "LoadState": "loaded", "ActiveState": "inactive", "Result": "success", "ActiveEnterTimestampMonotonic": uint64(5)}
 	with := func(more map[string]any) map[string]any {
 		out := map[string]any{}
@@ -109,16 +109,16 @@ func TestSystemdPerson(t *testing.T) {
 		"refused":              {with(map[string]any{"Result": "exec-condition"}), false, ""},
 		"died":                 {with(map[string]any{"ActiveState": "failed", "Result": "signal"}), false, ""},
 	} {
-		if got := readUnit(c.p).operator(c.held); c.want == "" && got != "" || !strings.Contains(got, c.want) {
+		if got := parseUnit(c.p).operatorActivity(c.held); c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s: it says %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestSystemdCheck(t *testing.T) {
+func TestUnitNeedsStartGuardAndFinishUnit(t *testing.T) {
 	p := map[string]any{"LoadState": "loaded", "Requires": []string{"sysinit.target", FinishUnit},
 		"ExecCondition": [][]any{{"/usr/bin/resilver", []string{"/usr/bin/resilver", "start-guard"}, false}}}
-	if err := readUnit(p).check(); err != nil {
+	if err := parseUnit(p).checkSetup(); err != nil {
 		t.Error(err)
 	}
 	for datadir, want := range map[string]string{"--datadir=/srv/my data": "", "--datadir /srv/my\\data": "", "--datadir /srv/my data": "\"data\" is parsed as a separate argument"} {
@@ -127,21 +127,21 @@ func TestSystemdCheck(t *testing.T) {
 			argv = []string{"/usr/bin/resilver", "start-guard", datadir}
 		}
 		p["ExecCondition"] = [][]any{{"/usr/bin/resilver", argv, false}}
-		if err := readUnit(p).check(); (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := parseUnit(p).checkSetup(); (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", argv, err)
 		}
 	}
 	delete(p, "ExecCondition")
 	p["Requires"] = []string{"sysinit.target"}
-	if err := readUnit(p).check(); err == nil || !strings.Contains(err.Error(), "start guard") || !strings.Contains(err.Error(), FinishUnit) {
+	if err := parseUnit(p).checkSetup(); err == nil || !strings.Contains(err.Error(), "start guard") || !strings.Contains(err.Error(), FinishUnit) {
 		t.Errorf("nothing is installed: %v", err)
 	}
-	if err := readUnit(map[string]any{"LoadState": "not-found"}).check(); err == nil || !strings.Contains(err.Error(), "not-found") {
+	if err := parseUnit(map[string]any{"LoadState": "not-found"}).checkSetup(); err == nil || !strings.Contains(err.Error(), "not-found") {
 		t.Errorf("no such unit: %v", err)
 	}
 }
 
-func TestInsists(t *testing.T) {
+func TestSocketWithoutFlushPendingKeepsConnections(t *testing.T) {
 	for name, c := range map[string]struct {
 		p    map[string]any
 		want bool
@@ -152,13 +152,13 @@ func TestInsists(t *testing.T) {
 		"an old systemd":  {map[string]any{"ActiveState": "active"}, true},
 		"no such sockets": {map[string]any{"ActiveState": "inactive", "LoadState": "not-found"}, false},
 	} {
-		if got := insists(c.p); got != c.want {
+		if got := keepsPendingConnections(c.p); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
 }
 
-func TestPackageManagerAtWork(t *testing.T) {
+func TestPackageManagerIsDetectedByItsLock(t *testing.T) {
 	lock := filepath.Join(t.TempDir(), "lock")
 	locks := []string{filepath.Join(t.TempDir(), "none"), lock}
 	f, err := os.Create(lock)
@@ -166,19 +166,19 @@ func TestPackageManagerAtWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if got, err := packagesChange(locks); got != "" || err != nil {
+	if got, err := packageManagerActivity(locks); got != "" || err != nil {
 		t.Errorf("no package manager: %q, %v", got, err)
 	}
 	if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := packagesChange(locks); !strings.Contains(got, lock) || err != nil {
+	if got, err := packageManagerActivity(locks); !strings.Contains(got, lock) || err != nil {
 		t.Errorf("at work: %q, %v", got, err)
 	}
 }
 
-// TestHold: a hold outlives the process that made it, but not the machine.
-func TestHold(t *testing.T) {
+// TestHoldFileSurvivesTheSidecarButNotAReboot: a hold outlives the process that made it, but not the machine.
+func TestHoldFileSurvivesTheSidecarButNotAReboot(t *testing.T) {
 	path := HoldPath(t.TempDir())
 	held := func(want bool) {
 		t.Helper()
@@ -194,26 +194,26 @@ func TestHold(t *testing.T) {
 	}
 	held(false)
 	must(AllowStart(path))
-	must(writeHold(path, []string{"a.socket"}, []string{"x.service"}))
-	must(writeHold(path, []string{"b.socket", "a.socket"}, nil))
+	must(writeHoldFile(path, []string{"a.socket"}, []string{"x.service"}))
+	must(writeHoldFile(path, []string{"b.socket", "a.socket"}, nil))
 	held(true)
 	for range 2 { // the first may be killed before it has started them
-		got, err := released(path)
+		got, err := releaseHoldFile(path)
 		if !slices.Equal(got.Stopped, []string{"a.socket", "b.socket"}) || !slices.Equal(got.Dependents, []string{"x.service"}) || err != nil {
 			t.Errorf("to be started again: %+v, %v", got, err)
 		}
 		held(false)
 	}
-	must(dependentsStarted(path))
-	if got, err := released(path); len(got.Stopped) != 2 || len(got.Dependents) != 0 || err != nil {
+	must(clearHoldDependents(path))
+	if got, err := releaseHoldFile(path); len(got.Stopped) != 2 || len(got.Dependents) != 0 || err != nil {
 		t.Errorf("to be started again: %+v, %v", got, err)
 	}
-	must(liftHold(path))
-	must(liftHold(path))
+	must(removeHoldFile(path))
+	must(removeHoldFile(path))
 	held(false)
 	must(holdFile{Boot: "another", Held: true, Stopped: []string{"a.socket"}}.save(path))
 	held(false)
-	if got, err := released(path); len(got.Stopped) != 0 || err != nil {
+	if got, err := releaseHoldFile(path); len(got.Stopped) != 0 || err != nil {
 		t.Errorf("of another boot: %+v, %v", got, err)
 	}
 	must(os.WriteFile(path, []byte("{"), 0o600))
@@ -222,7 +222,7 @@ func TestHold(t *testing.T) {
 	}
 }
 
-func TestSystemdOptions(t *testing.T) {
+func TestNewSystemdChecksItsOptions(t *testing.T) {
 	good := SystemdOptions{Unit: "mysql@main.service", HoldFile: "/x", Logger: slog.New(slog.DiscardHandler)}
 	if _, err := NewSystemd(good); err != nil {
 		t.Error(err)
@@ -239,9 +239,9 @@ func TestSystemdOptions(t *testing.T) {
 	}
 }
 
-// TestSystemdAbsent: where there is no systemd everything is an error, and
+// TestEveryCallFailsWithoutSystemd: where there is no systemd everything is an error, and
 // nothing hangs.
-func TestSystemdAbsent(t *testing.T) {
+func TestEveryCallFailsWithoutSystemd(t *testing.T) {
 	if _, err := os.Stat("/run/systemd/private"); err == nil {
 		t.Log("systemd runs here; its absence is tried elsewhere")
 		return

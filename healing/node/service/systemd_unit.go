@@ -38,66 +38,66 @@ const (
 	resultStartLimit    = "service-start-limit-hit"
 )
 
-// quickDeath is the life below which a death counts.
-const quickDeath = time.Minute
+// stableUptime is the life below which a death counts.
+const stableUptime = time.Minute
 
 // unit is what systemd says of one unit.
 type unit struct {
-	id       string // the name of which the others are aliases
-	names    []string
-	load     string
-	file     string // UnitFileState
-	active   string
-	sub      string
-	result   string
-	triggers []string // what starts it: sockets
-	bound    []string // what systemd stops with it
-	stale    bool     // its files have changed since they were read
-	job      bool     // one is pending
+	id          string // the name of which the others are aliases
+	names       []string
+	loadState   string
+	fileState   string // UnitFileState
+	activeState string
+	subState    string
+	result      string
+	triggers    []string // what starts it: sockets
+	dependents  []string // what systemd stops with it
+	needsReload bool     // its files have changed since they were read
+	hasJob      bool     // one is pending
 
-	pid      int // 0: none
-	lastPID  int
-	restarts int           // automatic ones, since it was started
-	code     int32         // how the last process ended, as waitid(2) says it
-	exit     int32         // with which exit code or signal
-	begun    time.Duration // of the last process, by the monotonic clock
-	up       bool          // it has been active since the machine started
-	requires []string
-	guards   [][]string // ExecCondition
+	pid            int // 0: none
+	lastPID        int
+	restarts       int           // automatic ones, since it was started
+	exitKind       int32         // how the last process ended, as waitid(2) says it
+	exitStatus     int32         // with which exit code or signal
+	lastStart      time.Duration // of the last process, by the monotonic clock
+	wasActive      bool          // it has been active since the machine started
+	requires       []string
+	execConditions [][]string // ExecCondition
 
-	starts          [][]string // ExecStart
-	lastEnvironment string     // of its EnvironmentFiles
+	execStarts  [][]string // ExecStart
+	lastEnvFile string     // of its EnvironmentFiles
 }
 
-func unitOf(ctx context.Context, c *dbus.Conn, name string) (unit, error) {
+func queryUnit(ctx context.Context, c *dbus.Conn, name string) (unit, error) {
 	p, err := c.GetAllPropertiesContext(ctx, name)
 	if err != nil {
 		return unit{}, fmt.Errorf("read %s: %w", name, err)
 	}
-	return readUnit(p), nil
+	return parseUnit(p), nil
 }
 
-func readUnit(p map[string]any) unit {
+func parseUnit(p map[string]any) unit {
 	return unit{
-		id: get[string](p, "Id"), names: get[[]string](p, "Names"), load: get[string](p, "LoadState"), file: get[string](p, "UnitFileState"),
-		active: get[string](p, "ActiveState"), sub: get[string](p, "SubState"), result: get[string](p, "Result"),
-		triggers: get[[]string](p, "TriggeredBy"), bound: boundOf(p), stale: get[bool](p, "NeedDaemonReload"), job: jobOf(p),
-		pid: int(get[uint32](p, "MainPID")), lastPID: int(get[uint32](p, "ExecMainPID")), restarts: int(get[uint32](p, "NRestarts")),
-		code: get[int32](p, "ExecMainCode"), exit: get[int32](p, "ExecMainStatus"),
-		begun:    time.Duration(get[uint64](p, "ExecMainStartTimestampMonotonic")) * time.Microsecond,
-		up:       get[uint64](p, "ActiveEnterTimestampMonotonic") != 0,
-		requires: get[[]string](p, "Requires"), guards: commandsOf(p, "ExecCondition"),
-		starts: commandsOf(p, "ExecStart"), lastEnvironment: lastEnvironmentOf(p),
+		id: property[string](p, "Id"), names: property[[]string](p, "Names"), loadState: property[string](p, "LoadState"), fileState: property[string](p, "UnitFileState"),
+		activeState: property[string](p, "ActiveState"), subState: property[string](p, "SubState"), result: property[string](p, "Result"),
+		triggers: property[[]string](p, "TriggeredBy"), dependents: stopDependents(p), needsReload: property[bool](p, "NeedDaemonReload"), hasJob: hasPendingJob(p),
+		pid: int(property[uint32](p, "MainPID")), lastPID: int(property[uint32](p, "ExecMainPID")), restarts: int(property[uint32](p, "NRestarts")),
+		exitKind: property[int32](p, "ExecMainCode"), exitStatus: property[int32](p, "ExecMainStatus"),
+		lastStart: time.Duration(property[uint64](p, "ExecMainStartTimestampMonotonic")) * time.Microsecond,
+		wasActive: property[uint64](p, "ActiveEnterTimestampMonotonic") != 0,
+		requires:  property[[]string](p, "Requires"), execConditions: commandLines(p, "ExecCondition"),
+		execStarts: commandLines(p, "ExecStart"), lastEnvFile: lastEnvironmentFile(p),
 	}
 }
 
-func get[T any](p map[string]any, name string) T {
+func property[T any](p map[string]any, name string) T {
 	v, _ := p[name].(T)
 	return v
 }
 
-// jobOf reads the pair of a job's number and path.
-func jobOf(p map[string]any) bool {
+// hasPendingJob reads the pair of a job's number and path.
+func hasPendingJob(p map[string]any) bool {
 	pair, _ := p["Job"].([]any)
 	if len(pair) == 0 {
 		return false
@@ -106,8 +106,8 @@ func jobOf(p map[string]any) bool {
 	return id != 0
 }
 
-// commandsOf reads the argument lists out of a list of commands.
-func commandsOf(p map[string]any, name string) [][]string {
+// commandLines reads the argument lists out of a list of commands.
+func commandLines(p map[string]any, name string) [][]string {
 	var out [][]string
 	list, _ := p[name].([][]any)
 	for _, command := range list {
@@ -121,29 +121,29 @@ func commandsOf(p map[string]any, name string) [][]string {
 }
 
 func (u unit) String() string {
-	text := u.active + "/" + u.sub
+	text := u.activeState + "/" + u.subState
 	if u.result != "" && u.result != resultSuccess {
 		text += " (" + u.result + ")"
 	}
-	if u.load != loadLoaded {
-		text = u.load + ", " + text
+	if u.loadState != loadLoaded {
+		text = u.loadState + ", " + text
 	}
 	return text
 }
 
-// running says that the server's process exists: as the main process, or, in
+// isRunning says that the server's process exists: as the main process, or, in
 // a unit that waits for it to go into the background, not known as such yet.
-func (u unit) running() bool {
-	return u.pid != 0 || u.active == stateActivating && u.sub == subStart
+func (u unit) isRunning() bool {
+	return u.pid != 0 || u.activeState == stateActivating && u.subState == subStart
 }
 
-// down says that nothing of the unit runs, and nothing will by itself.
-func (u unit) down() bool {
-	return (u.active == stateInactive || u.active == stateFailed) && u.pid == 0
+// isDown says that nothing of the unit runs, and nothing will by itself.
+func (u unit) isDown() bool {
+	return (u.activeState == stateInactive || u.activeState == stateFailed) && u.pid == 0
 }
 
-func (u unit) refused() string {
-	if u.active == stateInactive && u.result == resultExecCondition {
+func (u unit) startRefusal() string {
+	if u.activeState == stateInactive && u.result == resultExecCondition {
 		return "an ExecCondition of " + u.id + " prevents it from starting: see `resilver start-guard`"
 	}
 	return ""
@@ -152,19 +152,19 @@ func (u unit) refused() string {
 // status is the unit in the words of a Service, at a time of the monotonic
 // clock.
 func (u unit) status(now time.Duration) Status {
-	st := Status{Managed: "systemd", Running: u.running(), PID: u.pid, StartRefusal: u.refused(),
-		Crashes: u.restarts, GaveUp: u.active == stateFailed && !u.job}
-	if u.active == stateFailed || u.sub == subAutoRestart {
+	st := Status{Managed: "systemd", Running: u.isRunning(), PID: u.pid, StartRefusal: u.startRefusal(),
+		Crashes: u.restarts, GaveUp: u.activeState == stateFailed && !u.hasJob}
+	if u.activeState == stateFailed || u.subState == subAutoRestart {
 		st.Crashes++
 	}
 	st.OutOfMemory = u.pid == 0 && u.result == resultOutOfMemory
-	if u.pid != 0 && now-u.begun >= quickDeath {
+	if u.pid != 0 && now-u.lastStart >= stableUptime {
 		st.Crashes = 0
 	}
-	if u.code != 0 {
-		st.LastExit = exitText(u.code, u.exit)
+	if u.exitKind != 0 {
+		st.LastExit = exitText(u.exitKind, u.exitStatus)
 	}
-	if u.active == stateFailed && u.result != resultSuccess {
+	if u.activeState == stateFailed && u.result != resultSuccess {
 		if st.LastExit != "" {
 			st.LastExit += ", "
 		}
@@ -187,45 +187,45 @@ func exitText(code, status int32) string {
 	return fmt.Sprintf("exited with code %d", code)
 }
 
-// notStarted is why there is no process although the start job has ended.
-func (u unit) notStarted(job string) error {
+// startError is why there is no process although the start job has ended.
+func (u unit) startError(job string) error {
 	switch {
-	case u.refused() != "":
-		return fmt.Errorf("%w: %s", ErrRefused, u.refused())
+	case u.startRefusal() != "":
+		return fmt.Errorf("%w: %s", ErrRefused, u.startRefusal())
 	case job == "dependency":
 		return fmt.Errorf("a dependency of %s failed to start: see `systemctl list-dependencies --failed %s`", u.id, quote.Shell(u.id))
-	case u.code != 0 && u.active == stateFailed:
-		return fmt.Errorf("%s is %s: %s", u.id, u, exitText(u.code, u.exit))
+	case u.exitKind != 0 && u.activeState == stateFailed:
+		return fmt.Errorf("%s is %s: %s", u.id, u, exitText(u.exitKind, u.exitStatus))
 	}
 	return fmt.Errorf("the start job of %s finished with result %s, and the unit is %s", u.id, job, u)
 }
 
-// activeOf returns those of the units that are active or about to be.
-func activeOf(ctx context.Context, c *dbus.Conn, names []string) ([]string, error) {
+// filterActiveUnits returns those of the units that are active or about to be.
+func filterActiveUnits(ctx context.Context, c *dbus.Conn, names []string) ([]string, error) {
 	var out []string
 	for _, name := range names {
-		u, err := unitOf(ctx, c, name)
+		u, err := queryUnit(ctx, c, name)
 		if err != nil {
 			return nil, err
 		}
-		if u.goes() {
+		if u.isActiveOrStarting() {
 			out = append(out, u.id)
 		}
 	}
 	return out, nil
 }
 
-// goes says that it is active or about to be.
-func (u unit) goes() bool {
-	return u.active == stateActive || u.active == stateActivating || u.active == stateReloading
+// isActiveOrStarting says that it is active or about to be.
+func (u unit) isActiveOrStarting() bool {
+	return u.activeState == stateActive || u.activeState == stateActivating || u.activeState == stateReloading
 }
 
-func contains(list, any []string) bool {
+func containsAny(list, any []string) bool {
 	return slices.ContainsFunc(any, func(s string) bool { return slices.Contains(list, s) })
 }
 
-// monotonic is the clock of systemd's timestamps.
-func monotonic() (time.Duration, error) {
+// monotonicNow is the clock of systemd's timestamps.
+func monotonicNow() (time.Duration, error) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
 		return 0, fmt.Errorf("read the clock: %w", err)
@@ -235,12 +235,12 @@ func monotonic() (time.Duration, error) {
 
 // Check says what the unit lacks to be driven safely: nil where nothing.
 func (s *Systemd) Check(ctx context.Context) error {
-	return withSystemd(ctx, askTimeout, "inspect "+s.o.Unit, func(ctx context.Context, c *dbus.Conn) error {
-		u, err := unitOf(ctx, c, s.o.Unit)
+	return withSystemd(ctx, requestTimeout, "inspect "+s.opts.Unit, func(ctx context.Context, c *dbus.Conn) error {
+		u, err := queryUnit(ctx, c, s.opts.Unit)
 		if err != nil {
 			return err
 		}
-		return errors.Join(u.check(), outlivesServer(ctx, c, u))
+		return errors.Join(u.checkSetup(), checkSidecarSurvivesStop(ctx, c, u))
 	})
 }
 
@@ -269,15 +269,15 @@ func UnitProblems(err error) (out []UnitProblem) {
 // FinishUnit completes a swap before the server's unit starts.
 const FinishUnit = "resilver-finish.service"
 
-func (u unit) check() error {
-	if u.load != loadLoaded {
-		return fmt.Errorf("the unit cannot be started: its load state is %s", u.load)
+func (u unit) checkSetup() error {
+	if u.loadState != loadLoaded {
+		return fmt.Errorf("the unit cannot be started: its load state is %s", u.loadState)
 	}
 	var errs []error
-	i := slices.IndexFunc(u.guards, func(argv []string) bool { return slices.Contains(argv, guardCommand) })
+	i := slices.IndexFunc(u.execConditions, func(argv []string) bool { return slices.Contains(argv, guardCommand) })
 	if i < 0 {
 		errs = append(errs, UnitProblem{"the unit has no start guard", "install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"})
-	} else if word := stray(u.guards[i]); word != "" {
+	} else if word := strayGuardArgument(u.execConditions[i]); word != "" {
 		errs = append(errs, UnitProblem{fmt.Sprintf("the unit's start guard gets an incomplete datadir path, because %q is parsed as a separate argument", word), "run `resilver install`, or quote the path in the drop-in (ExecCondition)"})
 	}
 	if !slices.Contains(u.requires, FinishUnit) {
@@ -289,9 +289,9 @@ func (u unit) check() error {
 // guardCommand is the command of resilver that the unit asks.
 const guardCommand = "start-guard"
 
-// stray is a word that no flag of the start guard takes, each of which has a value: the
+// strayGuardArgument is a word that no flag of the start guard takes, each of which has a value: the
 // rest of a path that was not quoted.
-func stray(argv []string) string {
+func strayGuardArgument(argv []string) string {
 	for i := slices.Index(argv, guardCommand) + 1; i < len(argv); i++ {
 		switch flag := argv[i]; {
 		case !strings.HasPrefix(flag, "-"):

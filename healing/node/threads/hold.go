@@ -23,7 +23,7 @@ type Hold struct {
 	cancel context.CancelCauseFunc
 }
 
-func (h *Hold) preemptible() bool { return !h.seized && !rulesOf[h.holder].protected }
+func (h *Hold) isPreemptible() bool { return !h.seized && !holderRules[h.holder].protected }
 
 // Err returns why the hold has ended, or nil. After a pre-emption that is [ErrHeld].
 func (h *Hold) Err() error { return context.Cause(h.ctx) }
@@ -39,21 +39,21 @@ func (h *Hold) Bind(ctx context.Context) (context.Context, context.CancelCauseFu
 }
 
 // WillStop records threads that must be started when the hold ends. Call it before anything but the owner stops them.
-func (h *Hold) WillStop(threads Set) error { return h.record(Record{Stopped: threads}) }
+func (h *Hold) WillStop(threads Set) error { return h.saveRecord(Record{Stopped: threads}) }
 
 // WillChangeSource records a source change. The record stays until [Owner.Forget].
 func (h *Hold) WillChangeSource(change SourceChange) error {
-	return h.record(Record{SourceChange: change})
+	return h.saveRecord(Record{SourceChange: change})
 }
 
-func (h *Hold) record(more Record) error {
+func (h *Hold) saveRecord(more Record) error {
 	if err := h.Err(); err != nil {
 		return err
 	}
 
 	more.Primary = h.primary
 	add := func(r Records) { r.add(h.holder, more) }
-	if h.seized || !rulesOf[h.holder].needsRecord {
+	if h.seized || !holderRules[h.holder].needsRecord {
 		h.owner.update(add)
 		return nil
 	}
@@ -87,8 +87,8 @@ func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) e
 		o.mu.Lock()
 		o.interrupt = cancel
 		o.mu.Unlock()
-		if o.reserved(h.primary) {
-			return heldFor(RoleChange)
+		if o.isReceiverReserved(h.primary) {
+			return heldError(RoleChange)
 		}
 		return statements(ctx)
 	})
@@ -101,7 +101,7 @@ func (h *Hold) StopReceiver(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return err
-		case !started(obs).Receiver:
+		case !startedThreads(obs).Receiver:
 			return nil
 		case MustKeepReceiving(obs):
 			return ErrRelayLog
@@ -125,7 +125,7 @@ func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stall t
 
 	// The record is saved outside Do, so that a failover does not wait for the disk.
 	stopsBoth := obs.Flavor == "mariadb"
-	if err := h.record(Record{Stopped: Set{Receiver: stopsBoth, Applier: true}}); err != nil {
+	if err := h.saveRecord(Record{Stopped: Set{Receiver: stopsBoth, Applier: true}}); err != nil {
 		return err
 	}
 
@@ -151,7 +151,7 @@ func (h *Hold) Release(ctx context.Context) error {
 	h.cancel(errReleased)
 	defer h.owner.deactivate(h)
 
-	if rulesOf[h.holder].finishesItself {
+	if holderRules[h.holder].finishesItself {
 		return nil
 	}
 	return h.Resume(ctx)
@@ -173,7 +173,7 @@ func (o *Owner) Cycle(ctx context.Context, holder Holder, statements func(contex
 	if err != nil {
 		return err
 	}
-	if err := h.WillStop(started(obs)); err != nil {
+	if err := h.WillStop(startedThreads(obs)); err != nil {
 		return err
 	}
 	if err := h.Do(ctx, statements); err != nil {
@@ -196,12 +196,12 @@ func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, between func
 	defer stopWaiting()
 
 	return o.exclusively(waiting, func() error {
-		primary := o.primary()
-		if o.reserved(primary) {
-			return heldFor(RoleChange)
+		primary := o.primaryNode()
+		if o.isReceiverReserved(primary) {
+			return heldError(RoleChange)
 		}
 		obs, err := o.observe(ctx)
-		if err != nil || obs.Source() == nil || !running(obs.Source()).Receiver {
+		if err != nil || obs.Source() == nil || !runningThreads(obs.Source()).Receiver {
 			return err
 		}
 		if MustKeepReceiving(obs) {
@@ -223,7 +223,7 @@ func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, between func
 		if between != nil {
 			err = between(ctx)
 		}
-		return errors.Join(err, unlessNotReleased(o.startRecorded(ctx, holder)))
+		return errors.Join(err, ignoreNotReleased(o.startRecorded(ctx, holder)))
 	})
 }
 
@@ -232,7 +232,7 @@ func (o *Owner) FinishRestart(ctx context.Context, holder Holder) error {
 	return o.resume(ctx, holder, nil)
 }
 
-func unlessNotReleased(err error) error {
+func ignoreNotReleased(err error) error {
 	if errors.Is(err, errNotReleased) {
 		return nil
 	}

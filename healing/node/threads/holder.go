@@ -39,7 +39,7 @@ type rules struct {
 	brief bool
 }
 
-var rulesOf = map[Holder]rules{
+var holderRules = map[Holder]rules{
 	RoleChange: {finishesItself: true, keepsRelayLog: true},
 	Repoint:    {finishesItself: true, needsRecord: true},
 	Rebuild:    {protected: true, retriesApplier: true},
@@ -65,18 +65,18 @@ func (s Set) without(other Set) Set {
 	return Set{Receiver: s.Receiver && !other.Receiver, Applier: s.Applier && !other.Applier}
 }
 
-func (s Set) empty() bool { return s == Set{} }
+func (s Set) isEmpty() bool { return s == Set{} }
 
-// started returns the threads that run or have stopped with an error. Someone has stopped the others on purpose.
-func started(obs *state.Observation) Set {
+// startedThreads returns the threads that run or have stopped with an error. Someone has stopped the others on purpose.
+func startedThreads(obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil {
 		return Set{}
 	}
-	return running(src).union(Set{Receiver: src.Receiver.Errno != 0, Applier: src.Applier.Errno != 0})
+	return runningThreads(src).union(Set{Receiver: src.Receiver.Errno != 0, Applier: src.Applier.Errno != 0})
 }
 
-func running(src *state.SourceStatus) Set {
+func runningThreads(src *state.SourceStatus) Set {
 	return Set{
 		Receiver: src.Receiver.Running != state.ThreadStopped,
 		Applier:  src.Applier.Running != state.ThreadStopped,

@@ -26,7 +26,7 @@ const (
 // ErrHeld means that another holder has the threads, or has taken them away.
 var ErrHeld = errors.New("resilver holds the replication threads")
 
-func heldFor(holder Holder) error { return fmt.Errorf("%w for a %s", ErrHeld, holder) }
+func heldError(holder Holder) error { return fmt.Errorf("%w for a %s", ErrHeld, holder) }
 
 // Server is the live server; see mysql.Server.
 type Server interface {
@@ -72,7 +72,7 @@ func New(opts Options) *Owner {
 		opts:       opts,
 		statements: make(chan struct{}, 1),
 		interrupt:  func(error) {},
-		records:    load(opts.Store, opts.Logger),
+		records:    loadRecords(opts.Store, opts.Logger),
 	}
 }
 
@@ -82,8 +82,8 @@ func (o *Owner) Wait() { o.writes.Wait() }
 // Take returns a hold. It fails with [ErrHeld] if another one is active, or if a role change has reserved the receiver.
 func (o *Owner) Take(holder Holder) (*Hold, error) {
 	h := o.newHold(holder)
-	if o.reserved(h.primary) {
-		return nil, heldFor(RoleChange)
+	if o.isReceiverReserved(h.primary) {
+		return nil, heldError(RoleChange)
 	}
 	if err := o.activate(h); err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (o *Owner) Adopt(holder Holder, stopped Set) *Hold {
 
 // Import adds a record without an active hold, such as one for threads that an earlier release has left stopped.
 func (o *Owner) Import(holder Holder, stopped Set) {
-	record := Record{Stopped: stopped, Primary: o.primary()}
+	record := Record{Stopped: stopped, Primary: o.primaryNode()}
 	o.update(func(r Records) { r.add(holder, record) })
 }
 
@@ -130,12 +130,12 @@ func WhileHeld(ctx context.Context, try func() error) error {
 }
 
 func (o *Owner) newHold(holder Holder) *Hold {
-	h := &Hold{owner: o, holder: holder, primary: o.primary()}
+	h := &Hold{owner: o, holder: holder, primary: o.primaryNode()}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	return h
 }
 
-func (o *Owner) primary() string {
+func (o *Owner) primaryNode() string {
 	if record := o.opts.Primary(); record != nil {
 		return record.Node
 	}
@@ -147,7 +147,7 @@ func (o *Owner) activate(h *Hold) error {
 	defer o.mu.Unlock()
 
 	if o.active != nil {
-		return heldFor(o.active.holder)
+		return heldError(o.active.holder)
 	}
 	o.active = h
 	return nil
@@ -170,10 +170,10 @@ func (o *Owner) activeHold() *Hold {
 
 // preempt ends h, which may be nil, if its rules allow that, and starts the threads of all holds that have ended.
 func (o *Owner) preempt(ctx context.Context, h *Hold, by Holder) {
-	if h != nil && h.preemptible() {
+	if h != nil && h.isPreemptible() {
 		o.opts.Logger.Warn("pre-empting a hold on the replication threads", "holder", h.holder, "for", by)
-		h.cancel(heldFor(by))
-		if rulesOf[h.holder].pausesApplier {
+		h.cancel(heldError(by))
+		if holderRules[h.holder].pausesApplier {
 			_ = retry.Until(ctx, yieldTimeout, pollInterval, func() (bool, error) { return o.activeHold() != h, nil })
 		}
 		o.deactivate(h)
@@ -236,13 +236,13 @@ func (o *Owner) Stopped() (stopped Set) {
 }
 
 // Wanted returns the observed server's threads that no operator has stopped.
-func (o *Owner) Wanted(obs *state.Observation) Set { return started(obs).union(o.Stopped()) }
+func (o *Owner) Wanted(obs *state.Observation) Set { return startedThreads(obs).union(o.Stopped()) }
 
 // Busy reports whether threads are stopped for a moment, in which case probe results must be ignored.
 func (o *Owner) Busy() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.reconnecting || o.active != nil && rulesOf[o.active.holder].brief
+	return o.reconnecting || o.active != nil && holderRules[o.active.holder].brief
 }
 
 // Holders returns who holds each thread, for `resilver status`.
@@ -255,7 +255,7 @@ func (o *Owner) Holders() (holders state.ThreadHolders) {
 
 	for _, holder := range order {
 		held := records[holder].Stopped
-		if held.empty() {
+		if held.isEmpty() {
 			held = Both
 		}
 		if held.Receiver {

@@ -162,7 +162,7 @@ func (r *replica) beginFailover() {
 func (r *replica) take(holder threads.Holder) *threads.Hold {
 	r.t.Helper()
 	hold, err := r.owner.Take(holder)
-	r.returns(err, nil)
+	r.wantError(err, nil)
 	return hold
 }
 
@@ -170,15 +170,15 @@ func (r *replica) pause(hold *threads.Hold) error {
 	return hold.ApplyUntil(r.t.Context(), "", "0-1-1", time.Minute)
 }
 
-func (r *replica) returns(err, want error) {
+func (r *replica) wantError(err, want error) {
 	r.t.Helper()
 	if !errors.Is(err, want) {
 		r.t.Fatalf("got %v, want %v", err, want)
 	}
 }
 
-// settlesWith gives the owner time to act, and checks which threads run and that no relay log was lost.
-func (r *replica) settlesWith(want threads.Set) {
+// wantEventuallyRunning gives the owner time to act, and checks which threads run and that no relay log was lost.
+func (r *replica) wantEventuallyRunning(want threads.Set) {
 	r.t.Helper()
 	time.Sleep(10 * time.Second)
 
@@ -189,7 +189,7 @@ func (r *replica) settlesWith(want threads.Set) {
 	}
 }
 
-func (r *replica) holdsNothing() {
+func (r *replica) wantNoHolds() {
 	r.t.Helper()
 	files, err := os.ReadDir(r.dir)
 	if held := r.owner.Holders().Describe(); held != "" || len(files) > 0 || err != nil {
@@ -199,21 +199,21 @@ func (r *replica) holdsNothing() {
 
 func TestHoldSurvivesACrashOnlyToStartItsThreads(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		r.returns(r.pause(r.take(threads.Scan)), nil)
-		r.settlesWith(threads.Set{})
+		r.wantError(r.pause(r.take(threads.Scan)), nil)
+		r.wantEventuallyRunning(threads.Set{})
 		if held := r.owner.Holders().Describe(); held != "replication threads held for a scan" || !r.owner.Busy() {
 			t.Errorf("held: %q, busy: %t", held, r.owner.Busy())
 		}
 		_, err := r.owner.Take(threads.Restart)
-		r.returns(err, threads.ErrHeld)
+		r.wantError(err, threads.ErrHeld)
 
 		r.restartSidecar()
-		r.settlesWith(threads.Both)
-		r.holdsNothing()
+		r.wantEventuallyRunning(threads.Both)
+		r.wantNoHolds()
 
 		r.set(func() { r.running = onlyReceiver }) // an operator
 		r.restartSidecar()
-		r.settlesWith(onlyReceiver)
+		r.wantEventuallyRunning(onlyReceiver)
 	})
 }
 
@@ -222,25 +222,25 @@ func TestOperatorsStopIsRespected(t *testing.T) {
 		withReplica(t, func(r *replica) {
 			r.set(func() { r.running = running })
 			hold := r.take(threads.Scan)
-			r.returns(r.pause(hold), threads.ErrStoppedByOperator)
-			r.returns(hold.Release(r.t.Context()), nil)
-			r.returns(r.owner.RestartReceiver(r.t.Context(), threads.Reconnect, nil), nil)
+			r.wantError(r.pause(hold), threads.ErrStoppedByOperator)
+			r.wantError(hold.Release(r.t.Context()), nil)
+			r.wantError(r.owner.RestartReceiver(r.t.Context(), threads.Reconnect, nil), nil)
 
 			stopAndFail := func(ctx context.Context) error { return errors.Join(r.StopReplica(ctx), os.ErrClosed) }
-			r.returns(r.owner.Cycle(r.t.Context(), threads.Password, stopAndFail), os.ErrClosed)
-			r.settlesWith(running)
-			r.holdsNothing()
+			r.wantError(r.owner.Cycle(r.t.Context(), threads.Password, stopAndFail), os.ErrClosed)
+			r.wantEventuallyRunning(running)
+			r.wantNoHolds()
 		})
 	}
 }
 
 func TestPromotedServerStaysStopped(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		r.returns(r.pause(r.take(threads.Repair)), nil)
+		r.wantError(r.pause(r.take(threads.Repair)), nil)
 		r.set(func() { r.writable = true })
 		r.restartSidecar()
-		r.settlesWith(threads.Set{})
-		r.holdsNothing()
+		r.wantEventuallyRunning(threads.Set{})
+		r.wantNoHolds()
 	})
 }
 
@@ -249,9 +249,9 @@ func TestRelayLogIsAppliedBeforeBothThreadsStop(t *testing.T) {
 		withReplica(t, func(r *replica) {
 			r.set(func() { r.received, r.blocked = 50, blocked })
 			hold := r.take(threads.Scan)
-			r.returns(r.pause(hold), want)
-			r.returns(hold.Release(r.t.Context()), nil)
-			r.settlesWith(threads.Both)
+			r.wantError(r.pause(hold), want)
+			r.wantError(hold.Release(r.t.Context()), nil)
+			r.wantEventuallyRunning(threads.Both)
 		})
 	}
 }
@@ -259,15 +259,15 @@ func TestRelayLogIsAppliedBeforeBothThreadsStop(t *testing.T) {
 func TestUnappliedRelayLogWaitsForItsSource(t *testing.T) {
 	withReplica(t, func(r *replica) {
 		r.set(func() { r.running, r.received, r.sourceErr = onlyReceiver, 50, os.ErrDeadlineExceeded })
-		r.returns(r.owner.RestartReceiver(r.t.Context(), threads.Reconnect, nil), threads.ErrRelayLog)
-		r.settlesWith(onlyReceiver)
+		r.wantError(r.owner.RestartReceiver(r.t.Context(), threads.Reconnect, nil), threads.ErrRelayLog)
+		r.wantEventuallyRunning(onlyReceiver)
 
 		r.set(func() { r.running = threads.Set{} })
 		r.owner.Import(threads.Password, threads.Both)
-		r.settlesWith(threads.Set{})
+		r.wantEventuallyRunning(threads.Set{})
 
 		r.set(func() { r.sourceErr, r.discarded = nil, -49 }) // the source sends those again
-		r.settlesWith(threads.Both)
+		r.wantEventuallyRunning(threads.Both)
 	})
 }
 
@@ -281,50 +281,50 @@ func TestFailoverTakesTheReceiver(t *testing.T) {
 			time.Sleep(time.Second)
 
 			r.beginFailover()
-			r.returns(r.owner.StopForFailover(ctx), nil)
-			r.returns(<-waited, threads.ErrHeld)
-			r.returns(hold.Err(), preempted)
-			r.returns(hold.Do(ctx, r.Reconnect), threads.ErrHeld)
-			r.returns(r.owner.RestartReceiver(ctx, threads.SemiSync, nil), threads.ErrHeld)
+			r.wantError(r.owner.StopForFailover(ctx), nil)
+			r.wantError(<-waited, threads.ErrHeld)
+			r.wantError(hold.Err(), preempted)
+			r.wantError(hold.Do(ctx, r.Reconnect), threads.ErrHeld)
+			r.wantError(r.owner.RestartReceiver(ctx, threads.SemiSync, nil), threads.ErrHeld)
 			if preempted == nil {
-				r.returns(r.owner.StopForPromotion(ctx), threads.ErrHeld)
+				r.wantError(r.owner.StopForPromotion(ctx), threads.ErrHeld)
 			}
-			r.returns(hold.Release(ctx), nil)
-			r.settlesWith(onlyApplier)
+			r.wantError(hold.Release(ctx), nil)
+			r.wantEventuallyRunning(onlyApplier)
 
 			// The receiver stays reserved until the server is repointed.
 			r.set(func() { r.record = state.PrimaryRecord{Node: "db3"} })
 			r.restartSidecar()
 			_, err := r.owner.Take(threads.Remedy)
-			r.returns(err, threads.ErrHeld)
-			r.settlesWith(onlyApplier)
+			r.wantError(err, threads.ErrHeld)
+			r.wantEventuallyRunning(onlyApplier)
 		})
 	}
 }
 
 func TestHoldThatMissedAFailoverLeavesTheReceiverToIt(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		r.returns(r.take(threads.Restart).StopReceiver(r.t.Context()), nil)
+		r.wantError(r.take(threads.Restart).StopReceiver(r.t.Context()), nil)
 		r.set(func() { r.record.Node = "db3" })
 		r.restartSidecar()
-		r.settlesWith(onlyApplier)
+		r.wantEventuallyRunning(onlyApplier)
 		if !r.owner.HeldForRoleChange() {
 			t.Error("nobody will repoint the server")
 		}
 	})
 }
 
-func TestRepairGoesOnAfterAnAbortedFailover(t *testing.T) {
+func TestRepairContinuesAfterAnAbortedFailover(t *testing.T) {
 	withReplica(t, func(r *replica) {
 		hold := r.take(threads.Repair)
 		r.beginFailover()
-		r.returns(r.owner.StopForFailover(r.t.Context()), nil)
+		r.wantError(r.owner.StopForFailover(r.t.Context()), nil)
 
 		r.set(func() { r.record.RoleChange = &state.RoleChange{Stage: state.StageDone, AbortReason: "db1 is back"} })
-		r.settlesWith(threads.Both)
-		r.returns(r.pause(hold), nil)
-		r.returns(hold.Release(r.t.Context()), nil)
-		r.holdsNothing()
+		r.wantEventuallyRunning(threads.Both)
+		r.wantError(r.pause(hold), nil)
+		r.wantError(hold.Release(r.t.Context()), nil)
+		r.wantNoHolds()
 	})
 }
 
@@ -332,16 +332,16 @@ func TestFailoverNeedsNoDisk(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Minute} {
 		withReplica(t, func(r *replica) {
 			ctx := r.t.Context()
-			r.returns(r.pause(r.take(threads.Scan)), nil)
+			r.wantError(r.pause(r.take(threads.Scan)), nil)
 			r.set(func() { r.diskErr, r.diskDelay = syscall.ENOSPC, delay })
 			began := time.Now()
 
 			r.beginFailover()
-			r.returns(r.owner.StopForFailover(ctx), nil)
+			r.wantError(r.owner.StopForFailover(ctx), nil)
 			hold, err := r.owner.Seize(ctx, threads.Repoint)
-			r.returns(err, nil)
-			r.returns(errors.Join(hold.WillChangeSource(threads.SourceChange{Primary: "db3"}), hold.Release(ctx)), nil)
-			r.returns(r.owner.StopForPromotion(ctx), nil)
+			r.wantError(err, nil)
+			r.wantError(errors.Join(hold.WillChangeSource(threads.SourceChange{Primary: "db3"}), hold.Release(ctx)), nil)
+			r.wantError(r.owner.StopForPromotion(ctx), nil)
 			if took := time.Since(began); took > 4*time.Second {
 				t.Errorf("it took %s", took)
 			}
@@ -359,12 +359,12 @@ func TestFailoverNeedsNoDisk(t *testing.T) {
 func TestScanStopsNothingWithoutItsRecord(t *testing.T) {
 	withReplica(t, func(r *replica) {
 		r.set(func() { r.diskErr = syscall.ENOSPC })
-		r.returns(r.pause(r.take(threads.Scan)), syscall.ENOSPC)
-		r.settlesWith(threads.Both)
+		r.wantError(r.pause(r.take(threads.Scan)), syscall.ENOSPC)
+		r.wantEventuallyRunning(threads.Both)
 	})
 }
 
-func TestFilesOfEarlierReleases(t *testing.T) {
+func TestFilesOfEarlierReleasesAreImported(t *testing.T) {
 	withReplica(t, func(r *replica) {
 		r.set(func() { r.running = threads.Set{} })
 		for name, text := range map[string]string{
@@ -372,10 +372,10 @@ func TestFilesOfEarlierReleases(t *testing.T) {
 			"follow.json":          `{"primary": "db3", "repoint": {"leave_applier_stopped": true}}`,
 			threads.StateFile:      `{"scan": {"stop`, // damaged
 		} {
-			r.returns(os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600), nil)
+			r.wantError(os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600), nil)
 		}
 		r.restartSidecar()
-		r.settlesWith(onlyReceiver)
+		r.wantEventuallyRunning(onlyReceiver)
 
 		r.restartSidecar()
 		record, _ := r.owner.Record(threads.Repoint)
@@ -383,6 +383,6 @@ func TestFilesOfEarlierReleases(t *testing.T) {
 			t.Errorf("the source change is %+v", change)
 		}
 		r.owner.Forget(threads.Repoint)
-		r.holdsNothing()
+		r.wantNoHolds()
 	})
 }

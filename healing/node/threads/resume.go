@@ -51,7 +51,7 @@ func (o *Owner) Run(ctx context.Context) error {
 
 func (o *Owner) resumeEnded(ctx context.Context) (err error) {
 	for _, holder := range slices.Sorted(maps.Keys(o.snapshot())) {
-		if !rulesOf[holder].finishesItself {
+		if !holderRules[holder].finishesItself {
 			err = errors.Join(err, o.resume(ctx, holder, nil))
 		}
 	}
@@ -60,21 +60,21 @@ func (o *Owner) resumeEnded(ctx context.Context) (err error) {
 
 // resume starts the threads in a holder's record, unless an active hold other than caller needs them left alone.
 func (o *Owner) resume(ctx context.Context, holder Holder, caller *Hold) error {
-	if !o.resumable(holder, caller) {
+	if !o.canResume(holder, caller) {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
 	return o.exclusively(ctx, func() error {
-		if !o.resumable(holder, caller) {
+		if !o.canResume(holder, caller) {
 			return nil
 		}
 		return o.startRecorded(ctx, holder)
 	})
 }
 
-func (o *Owner) resumable(holder Holder, caller *Hold) bool {
+func (o *Owner) canResume(holder Holder, caller *Hold) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -83,12 +83,12 @@ func (o *Owner) resumable(holder Holder, caller *Hold) bool {
 		return exists
 	}
 	overlaps := record.Stopped.without(o.records[o.active.holder].Stopped) != record.Stopped
-	return exists && !overlaps && o.active.preemptible() && o.active.holder != holder
+	return exists && !overlaps && o.active.isPreemptible() && o.active.holder != holder
 }
 
 // startRecorded starts the threads in a holder's record, and removes the record. The caller runs exclusively.
 func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
-	if record, _ := o.Record(holder); record.Primary != "" && o.primary() == "" {
+	if record, _ := o.Record(holder); record.Primary != "" && o.primaryNode() == "" {
 		return errors.New("the primary is not known yet")
 	}
 	obs, err := o.removeUntil(ctx, holder)
@@ -97,10 +97,10 @@ func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 	}
 	record, _ := o.Record(holder)
 
-	start := toStart(record, rulesOf[holder], obs)
+	start := threadsToStart(record, holderRules[holder], obs)
 	active := o.activeHold()
 	seized := active != nil && active.seized && active.holder == holder
-	if start.Receiver && !seized && o.reserved(record.Primary) {
+	if start.Receiver && !seized && o.isReceiverReserved(record.Primary) {
 		o.recordRoleChange(record.Primary, obs)
 		start.Receiver = false
 	}
@@ -112,8 +112,8 @@ func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 	return nil
 }
 
-// toStart returns the recorded threads that are still stopped, and may be started.
-func toStart(record Record, holder rules, obs *state.Observation) Set {
+// threadsToStart returns the recorded threads that are still stopped, and may be started.
+func threadsToStart(record Record, holder rules, obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil || obs.Writable() && src.BothStopped() { // it has been promoted
 		return Set{}
@@ -121,15 +121,15 @@ func toStart(record Record, holder rules, obs *state.Observation) Set {
 
 	// Stopping an applier to remove its UNTIL condition can leave an error too.
 	failed := src.Applier.Errno != 0 && !holder.retriesApplier && !record.Until
-	return record.Stopped.without(running(src)).without(Set{Applier: failed || obs.Writable()})
+	return record.Stopped.without(runningThreads(src)).without(Set{Applier: failed || obs.Writable()})
 }
 
 // start starts the applier first, which keeps MariaDB's relay log if the receiver is running.
 func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *state.Observation) error {
-	if threads.empty() {
+	if threads.isEmpty() {
 		return nil
 	}
-	if MustKeepReceiving(obs) && obs.Source().BothStopped() && !relayLogApplied(obs) {
+	if MustKeepReceiving(obs) && obs.Source().BothStopped() && !isRelayLogApplied(obs) {
 		if err := o.checkMayDiscard(ctx, holder); err != nil {
 			return err
 		}
@@ -155,14 +155,14 @@ func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observat
 	}
 
 	src := obs.Source()
-	runs := running(src)
+	runs := runningThreads(src)
 	mariadb := obs.Flavor == "mariadb"
 	switch {
-	case mariadb && runs == Set{Receiver: true} && relayLogApplied(obs): // its receiver has the condition too
+	case mariadb && runs == Set{Receiver: true} && isRelayLogApplied(obs): // its receiver has the condition too
 		err = o.opts.Server.StopReceiver(ctx)
 	case !runs.Applier:
 		return obs, nil
-	case !mariadb && src.Receiver.Running == state.ThreadRunning && !o.reserved(record.Primary):
+	case !mariadb && src.Receiver.Running == state.ThreadRunning && !o.isReceiverReserved(record.Primary):
 		err = o.opts.Server.StopApplier(ctx) // commits may be waiting for the receiver
 	default:
 		err = o.stopBoth(ctx, holder, obs)
@@ -175,7 +175,7 @@ func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observat
 
 // stopBoth stops the receiver first, so that MySQL does not wait for the rest of a transaction from a dead source.
 func (o *Owner) stopBoth(ctx context.Context, holder Holder, obs *state.Observation) (err error) {
-	o.update(func(r Records) { r.add(holder, Record{Stopped: running(obs.Source())}) })
+	o.update(func(r Records) { r.add(holder, Record{Stopped: runningThreads(obs.Source())}) })
 
 	if obs.Flavor == "mariadb" {
 		err = o.prepareStopOfBoth(ctx, holder, relayLogTimeout)
@@ -197,12 +197,12 @@ func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout ti
 			return true, err
 		}
 
-		switch runs := running(obs.Source()); {
+		switch runs := runningThreads(obs.Source()); {
 		case runs == Both:
 			if err := o.opts.Server.StopReceiver(ctx); err != nil {
 				return true, err
 			}
-		case !runs.Receiver && relayLogApplied(obs):
+		case !runs.Receiver && isRelayLogApplied(obs):
 			return true, nil
 		case !runs.Applier:
 			return true, o.checkMayDiscard(ctx, holder)
@@ -211,14 +211,14 @@ func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout ti
 	})
 }
 
-func relayLogApplied(obs *state.Observation) bool {
+func isRelayLogApplied(obs *state.Observation) bool {
 	unapplied, err := state.ErrantGTIDs(obs.Source().Retrieved, 0, *obs)
 	return err == nil && unapplied == ""
 }
 
 // checkMayDiscard returns nil if an unapplied relay log may be discarded for this holder.
 func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
-	if rulesOf[holder].keepsRelayLog || o.reserved("") {
+	if holderRules[holder].keepsRelayLog || o.isReceiverReserved("") {
 		return ErrRelayLog
 	}
 

@@ -7,9 +7,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// reserved reports whether only a role change may start the receiver, because it would connect to a primary that is
+// isReceiverReserved reports whether only a role change may start the receiver, because it would connect to a primary that is
 // being replaced or has been. since is the primary under which the caller took its hold, if any.
-func (o *Owner) reserved(since string) bool {
+func (o *Owner) isReceiverReserved(since string) bool {
 	record := o.opts.Primary()
 	if record == nil {
 		return false
@@ -48,7 +48,7 @@ func (o *Owner) ApplierStoppedByOperator(obs *state.Observation) bool {
 // replica's applier is stopped.
 func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 	h := o.activeHold()
-	if h == nil || !rulesOf[h.holder].pausesApplier {
+	if h == nil || !holderRules[h.holder].pausesApplier {
 		return false
 	}
 	o.preempt(ctx, h, RoleChange)
@@ -59,7 +59,7 @@ func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 // It also does so beside a hold that cannot be pre-empted.
 func (o *Owner) StopForFailover(ctx context.Context) error {
 	o.mu.Lock()
-	o.interrupt(heldFor(RoleChange))
+	o.interrupt(heldError(RoleChange))
 	o.mu.Unlock()
 	o.preempt(ctx, o.activeHold(), RoleChange)
 
@@ -69,7 +69,7 @@ func (o *Owner) StopForFailover(ctx context.Context) error {
 			return err
 		}
 
-		o.recordRoleChange(o.primary(), obs)
+		o.recordRoleChange(o.primaryNode(), obs)
 		if !CanStopReceiver(obs) {
 			return nil
 		}
@@ -86,7 +86,7 @@ func (o *Owner) StopForPromotion(ctx context.Context) error {
 			return err
 		}
 
-		o.recordRoleChange(o.primary(), obs)
+		o.recordRoleChange(o.primaryNode(), obs)
 		o.keepOnlyRoleChange()
 		return o.opts.Server.StopReplica(ctx)
 	})
@@ -120,7 +120,7 @@ func (o *Owner) AbandonRoleChange(ctx context.Context) error {
 // resumeAfterAbort ends the hold of a failover that the primary has survived, if the source is unchanged. Package role
 // cannot do that during a row repair or a clone, and commits may be waiting for this replica.
 func (o *Owner) resumeAfterAbort(ctx context.Context) error {
-	if o.survivingPrimary() == "" {
+	if o.survivingPrimaryUUID() == "" {
 		return nil
 	}
 
@@ -128,7 +128,7 @@ func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	defer cancel()
 	return o.exclusively(ctx, func() error {
 		obs, err := o.observe(ctx)
-		server := o.survivingPrimary()
+		server := o.survivingPrimaryUUID()
 		if err != nil || server == "" || obs.Source() == nil || obs.Source().UUID != server {
 			return err
 		}
@@ -136,9 +136,9 @@ func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	})
 }
 
-// survivingPrimary returns the primary's server UUID if a hold of its aborted failover is left, and no other holder has
+// survivingPrimaryUUID returns the primary's server UUID if a hold of its aborted failover is left, and no other holder has
 // stopped a thread. Otherwise it returns "".
-func (o *Owner) survivingPrimary() string {
+func (o *Owner) survivingPrimaryUUID() string {
 	records := o.snapshot()
 	if _, held := records[RoleChange]; !held || len(records) > 1 {
 		return ""
@@ -148,7 +148,7 @@ func (o *Owner) survivingPrimary() string {
 	}
 
 	primary := o.opts.Primary()
-	if primary.Stage() != state.StageDone || primary.RoleChange.AbortReason == "" || o.reserved("") {
+	if primary.Stage() != state.StageDone || primary.RoleChange.AbortReason == "" || o.isReceiverReserved("") {
 		return ""
 	}
 	return primary.ServerUUID

@@ -99,7 +99,7 @@ func (d StateDir) Save(records Records) (err error) {
 	return errors.Join(statedir.Remove(d.path(legacyRepointFile)), statedir.Remove(d.path(legacyPasswordFile)))
 }
 
-func load(store Store, log *slog.Logger) Records {
+func loadRecords(store Store, log *slog.Logger) Records {
 	saved, err := store.Load()
 	if err != nil {
 		log.Warn("cannot read which replication threads resilver had stopped; check `resilver status` for stopped threads", "error", err)

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	tailBytes   = 16 << 10
-	greetBudget = time.Second
-	maxReasons  = 3
+	tailBytes       = 16 << 10
+	greetingTimeout = time.Second
+	maxErrorLines   = 3
 )
 
 // ServerError is a private server that did not do what it was started for, with
@@ -41,33 +41,33 @@ func (f *ServerError) Error() string {
 
 func (f *ServerError) Unwrap() error { return f.Err }
 
-// fault is how an ended server failed.
-func (s *Server) fault(action string) error {
-	err := s.err
+// exitError is how an ended server failed.
+func (s *Server) exitError(action string) error {
+	err := s.exitErr
 	if err == nil {
 		err = fmt.Errorf("it exited unexpectedly")
 	}
-	return s.faultOf(action, err)
+	return s.newError(action, err)
 }
 
-func (s *Server) faultOf(action string, err error) error {
-	text := s.log()
-	return &ServerError{Role: s.role, Action: action, Reason: FailureSummary(text), Tail: text, Log: s.work.place.log(), Err: err}
+func (s *Server) newError(action string, err error) error {
+	text := s.logTail()
+	return &ServerError{Role: s.role, Action: action, Reason: FailureSummary(text), Tail: text, Log: s.work.paths.errorLog(), Err: err}
 }
 
-// log is the end of what the server wrote so far.
-func (s *Server) log() string {
+// logTail is the end of what the server wrote so far.
+func (s *Server) logTail() string {
 	select {
 	case <-s.child.Done:
-		return s.last
+		return s.finalLog
 	default:
-		return s.readLog()
+		return s.readLogTail()
 	}
 }
 
-// readLog is the end of its log, its standard error first.
-func (s *Server) readLog() string {
-	text := s.out.String()
+// readLogTail is the end of its log, its standard error first.
+func (s *Server) readLogTail() string {
+	text := s.output.String()
 	f, err := s.work.root.Open("mysqld.err")
 	if err != nil {
 		return text
@@ -93,7 +93,7 @@ func FailureSummary(text string) string {
 func Errors(text string) string {
 	var out []string
 	for _, m := range errorLine.FindAllStringSubmatch(text, -1) {
-		if said := strings.TrimSpace(m[2]); said != "Aborting" && len(out) < maxReasons {
+		if said := strings.TrimSpace(m[2]); said != "Aborting" && len(out) < maxErrorLines {
 			out = append(out, strings.TrimSpace(m[1]+" "+said))
 		}
 	}
@@ -116,16 +116,16 @@ func LastError(text string) string {
 
 // tailBuffer keeps the last bytes written to it.
 type tailBuffer struct {
-	mu sync.Mutex
-	b  []byte
+	mu  sync.Mutex
+	buf []byte
 }
 
 func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.b = append(t.b, p...)
-	if over := len(t.b) - tailBytes; over > 0 {
-		t.b = bytes.Clone(t.b[over:])
+	t.buf = append(t.buf, p...)
+	if over := len(t.buf) - tailBytes; over > 0 {
+		t.buf = bytes.Clone(t.buf[over:])
 	}
 	return len(p), nil
 }
@@ -133,13 +133,13 @@ func (t *tailBuffer) Write(p []byte) (int, error) {
 func (t *tailBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return string(t.b)
+	return string(t.buf)
 }
 
 // ProbeSocket says that a server takes sessions on the socket: it sends the first
 // packet of the protocol, which begins with version 10 after its header.
 func ProbeSocket(ctx context.Context, socket string) bool {
-	ctx, cancel := context.WithTimeout(ctx, greetBudget)
+	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	if err != nil {

@@ -1,9 +1,9 @@
 package sandbox
 
-// sealedOptions are what every private MySQL gets, whatever its option files
+// mySQLIsolationOptions are what every private MySQL gets, whatever its option files
 // say: it listens on its socket alone, starts nothing by itself, and is
 // small. Tried on MySQL 9.7.4.
-func sealedOptions() []string {
+func mySQLIsolationOptions() []string {
 	return []string{
 		"--skip-networking", "--loose-mysqlx=OFF",
 		"--event-scheduler=OFF", "--skip-replica-start", "--init-connect=", "--skip-log-bin",
@@ -22,9 +22,9 @@ func sealedOptions() []string {
 	}
 }
 
-// rehearsalOptions make the rehearsal small and quick. Doublewrite is off: a
+// mySQLTestStartOptions make the rehearsal small and quick. Doublewrite is off: a
 // rehearsal that crashes is thrown away.
-func rehearsalOptions() []string {
+func mySQLTestStartOptions() []string {
 	return []string{
 		"--innodb-buffer-pool-chunk-size=134217728",
 		"--innodb-buffer-pool-instances=1", "--key-buffer-size=8", "--innodb-doublewrite=OFF",

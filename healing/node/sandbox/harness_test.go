@@ -30,7 +30,7 @@ const holdCommand = "hold-scratch"
 
 func TestMain(m *testing.M) {
 	if len(os.Args) == 4 && os.Args[1] == holdCommand {
-		os.Exit(hold(os.Args[2], os.Args[3]))
+		os.Exit(runScratchHolder(os.Args[2], os.Args[3]))
 	}
 	code := m.Run()
 	if sharedTemplate != "" {
@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 // sharedTemplate is the area whose template the tests share.
 var sharedTemplate string
 
-func hold(area, bin string) int {
+func runScratchHolder(area, bin string) int {
 	o, err := optionsFor(area, bin)
 	if err == nil {
 		var s *Server
@@ -62,9 +62,9 @@ func hold(area, bin string) int {
 	return 1
 }
 
-// mysqld finds a real server on PATH or among those that the project fetches.
+// findMysqld finds a real server on PATH or among those that the project fetches.
 // There is no test without one.
-func mysqld(t *testing.T) string {
+func findMysqld(t *testing.T) string {
 	t.Helper()
 	root := testtier.ServerDir(t, "mysql")
 	fetched := filepath.Join(root, "bin", "mysqld")
@@ -115,7 +115,7 @@ func libraryPaths(bin string) map[string]string {
 // newArea makes a staging area that the servers' user owns.
 func newArea(t *testing.T, under string) Options {
 	t.Helper()
-	bin := mysqld(t)
+	bin := findMysqld(t)
 	dir, err := os.MkdirTemp("/tmp", "private-test-")
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func withTemplate(t *testing.T, o Options) Options {
 	if err != nil {
 		t.Fatal(err)
 	}
-	name, err := template(t.Context(), area, o, version, "")
+	name, err := ensureTemplate(t.Context(), area, o, version, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func withTemplate(t *testing.T, o Options) Options {
 	return o
 }
 
-func scratch(t *testing.T, o Options) *Server {
+func mustStartScratch(t *testing.T, o Options) *Server {
 	t.Helper()
 	s, err := StartScratch(t.Context(), o, nil)
 	if err != nil {
@@ -188,16 +188,16 @@ func scratch(t *testing.T, o Options) *Server {
 	return s
 }
 
-// asRoot opens root's account, which has no password in a new datadir.
-func asRoot(t *testing.T) func(socket string) (*mysql.Server, error) {
+// connectAsRoot opens root's account, which has no password in a new datadir.
+func connectAsRoot(t *testing.T) func(socket string) (*mysql.Server, error) {
 	return func(socket string) (*mysql.Server, error) {
 		return mysql.Open(mysql.Options{Socket: socket, User: "root", Timeout: 10 * time.Second,
 			Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	}
 }
 
-// alive says whether a process exists and is no zombie.
-func alive(pid int) bool {
+// isAlive says whether a process exists and is no zombie.
+func isAlive(pid int) bool {
 	stat, err := proc.ReadStat(pid)
 	return err == nil && !stat.Dying()
 }
@@ -213,15 +213,15 @@ func eventually(t *testing.T, limit time.Duration, what string, check func() boo
 	}
 }
 
-// heldScratch starts another process that holds a scratch server in area, and
+// startScratchHolder starts another process that holds a scratch server in area, and
 // returns it with the server's number.
-func heldScratch(t *testing.T, o Options) (*exec.Cmd, int) {
+func startScratchHolder(t *testing.T, o Options) (*exec.Cmd, int) {
 	t.Helper()
-	return heldScratchAs(t, o, syscall.SysProcAttr{})
+	return startScratchHolderAs(t, o, syscall.SysProcAttr{})
 }
 
-// heldScratchAs starts that process as another user, or in other namespaces.
-func heldScratchAs(t *testing.T, o Options, as syscall.SysProcAttr) (*exec.Cmd, int) {
+// startScratchHolderAs starts that process as another user, or in other namespaces.
+func startScratchHolderAs(t *testing.T, o Options, as syscall.SysProcAttr) (*exec.Cmd, int) {
 	t.Helper()
 	cmd := exec.Command("/proc/self/exe", holdCommand, o.StagingArea, o.CommandLine.Prefix[0]) // its directory is ours alone
 	as.Setpgid, as.Pdeathsig = true, syscall.SIGKILL

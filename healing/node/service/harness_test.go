@@ -23,31 +23,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// base is a directory that every user may enter, with a copy of the test
+// sharedDir is a directory that every user may enter, with a copy of the test
 // binary in it under the name of mysqld: children run as another user.
-var base string
+var sharedDir string
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "as-server":
-			quit(fakeServer(os.Args[2:]))
+			exitImmediately(fakeServer(os.Args[2:]))
 		case "as-supervisor":
-			quit(fakeSupervisor(os.Args[2:]))
+			exitImmediately(fakeSupervisor(os.Args[2:]))
 		case "as-manager":
-			quit(fakeManager(os.Args[2:]))
+			exitImmediately(fakeManager(os.Args[2:]))
 		case "as-caller":
 			_, err := Supervised{Socket: os.Args[2]}.Status(context.Background())
 			fmt.Println(err)
-			quit(0)
+			exitImmediately(0)
 		}
 	}
 	var err error
-	if base, err = os.MkdirTemp("", "rsv"); err == nil {
-		err = os.Chmod(base, 0o755)
+	if sharedDir, err = os.MkdirTemp("", "rsv"); err == nil {
+		err = os.Chmod(sharedDir, 0o755)
 	}
 	if err == nil {
-		err = copyProgram(filepath.Join(base, "mysqld"))
+		err = copyProgram(filepath.Join(sharedDir, "mysqld"))
 	}
 	// Orphans of the tests come to us and not to a process 1 that may not reap.
 	if err == nil {
@@ -58,14 +58,14 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(base)
+		_ = os.RemoveAll(sharedDir)
 		os.Exit(code)
 	}))
 }
 
-// quit ends a child at once: at an ordinary exit the race detector waits for a
+// exitImmediately ends a child at once: at an ordinary exit the race detector waits for a
 // second.
-func quit(code int) {
+func exitImmediately(code int) {
 	_, _, _ = unix.RawSyscall(unix.SYS_EXIT_GROUP, uintptr(code), 0, 0)
 }
 
@@ -175,17 +175,17 @@ func fakeSupervisor(args []string) int {
 
 // server is where one fake or real mysqld lives.
 type server struct {
-	id      ProcessLocator
+	locator ProcessLocator
 	datadir string
 	command []string
 }
 
-// daemon is the user that servers run as where the tests run as root.
-const daemon = 1
+// daemonUID is the user that servers run as where the tests run as root.
+const daemonUID = 1
 
 func newServer(t *testing.T, extra ...string) *server {
 	t.Helper()
-	dir, err := os.MkdirTemp(base, "s")
+	dir, err := os.MkdirTemp(sharedDir, "s")
 	must(t, err)
 	s := &server{datadir: filepath.Join(dir, "data")}
 	must(t, os.Mkdir(s.datadir, 0o750))
@@ -195,12 +195,12 @@ func newServer(t *testing.T, extra ...string) *server {
 	must(t, os.Chmod(dir, 0o755))
 	if os.Geteuid() == 0 {
 		for _, path := range []string{s.datadir, filepath.Join(s.datadir, "ibdata1"), run} {
-			must(t, os.Chown(path, daemon, daemon))
+			must(t, os.Chown(path, daemonUID, daemonUID))
 		}
 	}
-	s.id = ProcessLocator{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
-	s.command = append([]string{filepath.Join(base, "mysqld"), "as-server", "--datadir=" + s.datadir,
-		"--socket=" + s.id.Socket, "--pid-file=" + s.id.PIDFile, "--user=daemon"}, extra...)
+	s.locator = ProcessLocator{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
+	s.command = append([]string{filepath.Join(sharedDir, "mysqld"), "as-server", "--datadir=" + s.datadir,
+		"--socket=" + s.locator.Socket, "--pid-file=" + s.locator.PIDFile, "--user=daemon"}, extra...)
 	return s
 }
 
@@ -209,7 +209,7 @@ func (s *server) plan(t *testing.T, lines ...string) {
 	path := filepath.Join(s.datadir, "plan")
 	must(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 	if os.Geteuid() == 0 {
-		must(t, os.Chown(path, daemon, daemon))
+		must(t, os.Chown(path, daemonUID, daemonUID))
 	}
 }
 
@@ -237,14 +237,14 @@ func (s *server) run(t *testing.T) *exec.Cmd {
 }
 
 func (s *server) pid() int {
-	data, _ := os.ReadFile(s.id.PIDFile)
+	data, _ := os.ReadFile(s.locator.PIDFile)
 	n, _ := strconv.Atoi(strings.TrimSpace(string(data)))
 	return n
 }
 
 func (s *server) find(t *testing.T) *Process {
 	t.Helper()
-	p, err := FindProcess(t.Context(), s.id)
+	p, err := FindProcess(t.Context(), s.locator)
 	must(t, err)
 	t.Cleanup(func() { _ = p.Close() })
 	return p
@@ -274,7 +274,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-func alive(pid int) bool {
+func isAlive(pid int) bool {
 	_, err := proc.ReadStat(pid)
 	return err == nil
 }

@@ -19,9 +19,9 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestInvariant16Confined: a confined process changes what lies in its own
+// TestInvariant16LandlockRestrictsWrites: a confined process changes what lies in its own
 // directories, and nothing else on disk, though it may read it.
-func TestInvariant16Confined(t *testing.T) {
+func TestInvariant16LandlockRestrictsWrites(t *testing.T) {
 	testtier.Integration(t)
 	if err := CheckConfined(); err != nil {
 		t.Fatal(err) // the kernels that this is tested on have it
@@ -35,10 +35,10 @@ func TestInvariant16Confined(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(base, "live", "precious"), []byte("live"), 0o666); err != nil {
 		t.Fatal(err)
 	}
-	before := listing(t, filepath.Join(base, "live"))
+	before := listFiles(t, filepath.Join(base, "live"))
 	var out []byte
 	err := proc.OnDisposableThread(func() error {
-		if err := confine([]string{filepath.Join(base, "area")}); err != nil {
+		if err := restrictWrites([]string{filepath.Join(base, "area")}); err != nil {
 			return err
 		}
 		out, _ = exec.Command("sh", "-c", "cd "+base+`
@@ -53,7 +53,7 @@ func TestInvariant16Confined(t *testing.T) {
 	if !strings.HasPrefix(string(out), "fine\n") {
 		t.Errorf("it cannot work in its own directory: %s", out)
 	}
-	if now := listing(t, filepath.Join(base, "live")); !slices.Equal(now, before) {
+	if now := listFiles(t, filepath.Join(base, "live")); !slices.Equal(now, before) {
 		t.Errorf("it changed %v into %v", before, now)
 	}
 	if text, err := os.ReadFile(filepath.Join(base, "live", "precious")); err != nil || string(text) != "live" {
@@ -67,19 +67,19 @@ func TestInvariant16Confined(t *testing.T) {
 	}
 }
 
-// TestInvariant16UnheardOfOption: an option that no list here has, and that names
+// TestInvariant16KernelBlocksUnknownPathOption: an option that no list here has, and that names
 // a path of the live server, refuses nothing. A server that writes there is
 // stopped by the kernel, and says so.
-func TestInvariant16UnheardOfOption(t *testing.T) {
-	o, live := staged(t)
+func TestInvariant16KernelBlocksUnknownPathOption(t *testing.T) {
+	o, live := stageMySQLClone(t)
 	o.Paths = maps.Clone(o.Paths)
 	o.Paths["keyring_of_tomorrow_file"] = live + "/keyring"
-	known := mySQL.writes
-	defer func() { mySQL.writes = known }()
+	known := mySQL.outputPaths
+	defer func() { mySQL.outputPaths = known }()
 	for _, c := range []struct{ variable, says string }{{"", ""}, {"pid_file", "mysqld.pid"}, {"innodb_undo_directory", "Filename"}} {
-		mySQL.writes = maps.Clone(known)
-		delete(mySQL.writes, c.variable) // its line in the option files names a live path
-		before := listing(t, live)
+		mySQL.outputPaths = maps.Clone(known)
+		delete(mySQL.outputPaths, c.variable) // its line in the option files names a live path
+		before := listFiles(t, live)
 		s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
 		if err == nil {
 			err = s.Shutdown(t.Context())
@@ -87,22 +87,22 @@ func TestInvariant16UnheardOfOption(t *testing.T) {
 		if c.says == "" && err != nil || c.says != "" && (err == nil || !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("without %q in the list: %v", c.variable, err)
 		}
-		if now := listing(t, live); !slices.Equal(now, before) {
+		if now := listFiles(t, live); !slices.Equal(now, before) {
 			t.Errorf("without %q in the list live files changed:\n%v\n%v", c.variable, before, now)
 		}
 	}
 }
 
-// triesOutside has a scratch server write where its user may, beside the staging area: by
+// checkCannotWriteOutside has a scratch server write where its user may, beside the staging area: by
 // CLONE itself, which makes directories and tablespaces there, and into a file that is there.
-func triesOutside(t *testing.T, o Options) {
+func checkCannotWriteOutside(t *testing.T, o Options) {
 	t.Helper()
 	live := filepath.Dir(o.StagingArea)
 	precious := filepath.Join(live, "precious.log")
 	if err := errors.Join(os.WriteFile(precious, []byte("live"), 0o600), os.Chown(precious, int(o.CommandLine.UID), int(o.CommandLine.GID))); err != nil {
 		t.Fatal(err)
 	}
-	db, err := sql.Open("mysql", "root@unix("+filepath.Join(o.StagingArea, nameWork, roleScratch, "mysqld.sock")+")/")
+	db, err := sql.Open("mysql", "root@unix("+filepath.Join(o.StagingArea, workDirName, roleScratch, "mysqld.sock")+")/")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,9 +127,9 @@ func triesOutside(t *testing.T, o Options) {
 	}
 }
 
-// TestInvariant16ScratchOfAnOrdinaryUser: a sidecar that runs as mysqld's own user, who owns
+// TestInvariant16ScratchIsConfinedWithoutRoot: a sidecar that runs as mysqld's own user, who owns
 // the live files, confines its scratch server as root does; in a user namespace, too.
-func TestInvariant16ScratchOfAnOrdinaryUser(t *testing.T) {
+func TestInvariant16ScratchIsConfinedWithoutRoot(t *testing.T) {
 	for _, name := range []string{"plain", "in a user namespace"} {
 		t.Run(name, func(t *testing.T) {
 			o := withTemplate(t, newArea(t, "area"))
@@ -144,34 +144,34 @@ func TestInvariant16ScratchOfAnOrdinaryUser(t *testing.T) {
 					t.Fatalf("the tests need user namespaces: %v", err)
 				}
 			}
-			holder, _ := heldScratchAs(t, o, as)
+			holder, _ := startScratchHolderAs(t, o, as)
 			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", holder.Process.Pid))
 			if err != nil || !strings.Contains(string(status), "CapEff:\t0000000000000000") {
 				t.Fatalf("the sidecar is no ordinary user: %v\n%s", err, status)
 			}
-			triesOutside(t, o)
+			checkCannotWriteOutside(t, o)
 		})
 	}
 }
 
-// TestInvariant16ScratchWithoutLandlock: a mount namespace serves in its place. Without
+// TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock: a mount namespace serves in its place. Without
 // either, no scratch server is started whose CLONE may write anywhere.
-func TestInvariant16ScratchWithoutLandlock(t *testing.T) {
+func TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock(t *testing.T) {
 	o := withTemplate(t, newArea(t, "area"))
 	confined, covered := CheckConfined(), CheckBindMount()
-	defer func() { checkConfinedErr, checkCoverErr = confined, covered }()
-	checkConfinedErr = ErrNoConfinement
+	defer func() { checkLandlockErr, checkBindMountErr = confined, covered }()
+	checkLandlockErr = ErrNoConfinement
 	if covered == nil {
 		if err := CheckScratch(80043); err != nil {
 			t.Error(err)
 		}
-		s := scratch(t, o)
-		triesOutside(t, o)
+		s := mustStartScratch(t, o)
+		checkCannotWriteOutside(t, o)
 		if err := s.Kill(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	checkCoverErr = syscall.EPERM
+	checkBindMountErr = syscall.EPERM
 	if err := CheckScratch(90704); err != nil {
 		t.Error(err)
 	}

@@ -20,22 +20,22 @@ type UnitState struct {
 // StateOf asks systemd for a unit; an error is a machine without systemd, mostly.
 func StateOf(ctx context.Context, name string) (UnitState, error) {
 	var u unit
-	err := withSystemd(ctx, askTimeout, "inspect "+name, func(ctx context.Context, c *dbus.Conn) (err error) {
-		u, err = unitOf(ctx, c, name)
+	err := withSystemd(ctx, requestTimeout, "inspect "+name, func(ctx context.Context, c *dbus.Conn) (err error) {
+		u, err = queryUnit(ctx, c, name)
 		return err
 	})
 	if err != nil {
 		return UnitState{}, err
 	}
-	failed := u.active == stateFailed || u.sub == subAutoRestart
-	return UnitState{Known: u.load == loadLoaded, Active: u.goes() && !failed, Failed: failed, Stopped: u.down(), Enabled: u.file == "enabled", Text: u.String()}, nil
+	failed := u.activeState == stateFailed || u.subState == subAutoRestart
+	return UnitState{Known: u.loadState == loadLoaded, Active: u.isActiveOrStarting() && !failed, Failed: failed, Stopped: u.isDown(), Enabled: u.fileState == "enabled", Text: u.String()}, nil
 }
 
 // RestartLoopSockets are the active sockets that would start a server that cannot boot for
 // ever: for a connection that waited when it died, and that systemd keeps.
 func (s *Systemd) RestartLoopSockets(ctx context.Context) (out []string, err error) {
-	err = withSystemd(ctx, askTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := unitOf(ctx, c, s.o.Unit)
+	err = withSystemd(ctx, requestTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
+		u, err := queryUnit(ctx, c, s.opts.Unit)
 		if err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func (s *Systemd) RestartLoopSockets(ctx context.Context) (out []string, err err
 			if err != nil {
 				return fmt.Errorf("read %s: %w", name, err)
 			}
-			if insists(p) {
+			if keepsPendingConnections(p) {
 				out = append(out, name)
 			}
 		}
@@ -53,8 +53,8 @@ func (s *Systemd) RestartLoopSockets(ctx context.Context) (out []string, err err
 	return out, err
 }
 
-// insists goes by FlushPending=, which systemd has since 247 (systemd.socket(5)).
-func insists(p map[string]any) bool {
-	u, flushes := readUnit(p), get[bool](p, "FlushPending")
-	return u.goes() && !flushes
+// keepsPendingConnections goes by FlushPending=, which systemd has since 247 (systemd.socket(5)).
+func keepsPendingConnections(p map[string]any) bool {
+	u, flushes := parseUnit(p), property[bool](p, "FlushPending")
+	return u.isActiveOrStarting() && !flushes
 }

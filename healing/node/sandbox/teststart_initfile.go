@@ -8,18 +8,18 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// nameOwn is the init_file of a rehearsal that gets tables of its own.
-const nameOwn = "own.sql"
+// initFileName is the init_file of a rehearsal that gets tables of its own.
+const initFileName = "own.sql"
 
-// owning are the options by which a rehearsal gets what schema mysql says of the
+// writeInitFile are the options by which a rehearsal gets what schema mysql says of the
 // live server alone (Options.Extensions). The server itself writes it, right after it
 // has come up: no account needs a right for that. Plugins are loaded before,
 // as a server without them ends at option files that set their variables.
-func (o *Options) owning(w *workDir) ([]string, error) {
+func (o *Options) writeInitFile(w *workDir) ([]string, error) {
 	if len(o.Extensions) == 0 && o.Maintenance.IsZero() {
 		return nil, nil
 	}
-	f, err := w.root.Create(nameOwn, 0o600)
+	f, err := w.root.Create(initFileName, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
@@ -28,12 +28,12 @@ func (o *Options) owning(w *workDir) ([]string, error) {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
-	return append(o.Extensions.PluginLoadOptions(), "--init-file="+w.place.Work+"/"+nameOwn), nil
+	return append(o.Extensions.PluginLoadOptions(), "--init-file="+w.paths.Work+"/"+initFileName), nil
 }
 
-// owned says what of it the copy has. Where that cannot be read it has nothing,
+// checkExtensions says what of it the copy has. Where that cannot be read it has nothing,
 // which is no reason to do without the copy.
-func (o *Options) owned(ctx context.Context, db *mysql.Server) (kept, foreign []string) {
+func (o *Options) checkExtensions(ctx context.Context, db *mysql.Server) (kept, foreign []string) {
 	if len(o.Extensions) == 0 {
 		return nil, nil
 	}

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writing are the rights to change files that Landlock knows, by the version of
+// landlockWriteRights are the rights to change files that Landlock knows, by the version of
 // its interface that brought them.
-var writing = []struct {
+var landlockWriteRights = []struct {
 	since  int
 	rights uint64
 }{
@@ -25,8 +25,8 @@ var writing = []struct {
 	{3, unix.LANDLOCK_ACCESS_FS_TRUNCATE},
 }
 
-// fileRights are those of them that a file can have, and not only a directory.
-const fileRights = unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_TRUNCATE
+// landlockFileRights are those of them that a file can have, and not only a directory.
+const landlockFileRights = unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_TRUNCATE
 
 // ErrNoConfinement is the error of CheckConfined where the kernel has no
 // Landlock that serves.
@@ -36,17 +36,17 @@ var ErrNoConfinement = errors.New("the temporary mysqld is isolated only by its 
 // outside of the staging area. That needs Linux 5.19 with Landlock, and a
 // sandbox that allows its calls.
 func CheckConfined() error {
-	checkConfined.Do(func() { checkConfinedErr = proc.OnDisposableThread(func() error { return confine(nil) }) })
-	return checkConfinedErr
+	checkLandlockOnce.Do(func() { checkLandlockErr = proc.OnDisposableThread(func() error { return restrictWrites(nil) }) })
+	return checkLandlockErr
 }
 
-// refusesPaths is the first version whose CLONE is known to refuse a tablespace in a
+// firstVersionWithSafeClone is the first version whose CLONE is known to refuse a tablespace in a
 // directory that the server was not told of (9.7.4: error 1525). That of 8.0.43 writes
 // it at the donor's absolute path, where the live server may have its own.
-const refusesPaths = 90700
+const firstVersionWithSafeClone = 90700
 
 // NeedsKernelSandbox reports whether CLONE in a MySQL version, such as 80043, may write outside the staging area.
-func NeedsKernelSandbox(version int) bool { return version < refusesPaths }
+func NeedsKernelSandbox(version int) bool { return version < firstVersionWithSafeClone }
 
 // CheckScratch says whether a scratch server of a version, such as 80043, is kept
 // from writing outside of the staging area: by itself, or by the kernel.
@@ -63,13 +63,13 @@ func CheckScratch(version int) error {
 var ErrUnconfined = errors.New("no kernel sandbox is available to prevent that")
 
 var (
-	checkConfined    sync.Once
-	checkConfinedErr error
+	checkLandlockOnce sync.Once
+	checkLandlockErr  error
 )
 
-// confine lets the calling thread, and what it starts, change nothing on disk but
+// restrictWrites lets the calling thread, and what it starts, change nothing on disk but
 // what lies in these directories. The thread must never be used again.
-func confine(writable []string) error {
+func restrictWrites(writable []string) error {
 	version, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION)
 	if errno != 0 {
 		return fmt.Errorf("%w: query the Landlock version: %w", ErrNoConfinement, errno)
@@ -78,7 +78,7 @@ func confine(writable []string) error {
 		return fmt.Errorf("%w: Landlock version %d blocks operations that mysqld needs", ErrNoConfinement, version)
 	}
 	rules := uint64(0)
-	for _, w := range writing {
+	for _, w := range landlockWriteRights {
 		if w.since <= int(version) {
 			rules |= w.rights
 		}
@@ -92,9 +92,9 @@ func confine(writable []string) error {
 	set := os.NewFile(fd, "landlock")
 	defer func() { _ = set.Close() }()
 	for _, path := range writable {
-		dir, err := openPath(path)
+		dir, err := openDirNoFollow(path)
 		if err == nil {
-			err = allow(set, dir, rules)
+			err = addLandlockRule(set, dir, rules)
 		}
 		if err != nil {
 			return err
@@ -102,7 +102,7 @@ func confine(writable []string) error {
 	}
 	null, err := os.OpenFile(os.DevNull, unix.O_PATH, 0)
 	if err == nil {
-		err = allow(set, null, rules&fileRights)
+		err = addLandlockRule(set, null, rules&landlockFileRights)
 	}
 	if err != nil {
 		return err
@@ -117,8 +117,8 @@ func confine(writable []string) error {
 	return nil
 }
 
-// allow adds a rule for what is at and below an open file, and closes it.
-func allow(set, at *os.File, rights uint64) error {
+// addLandlockRule adds a rule for what is at and below an open file, and closes it.
+func addLandlockRule(set, at *os.File, rights uint64) error {
 	defer func() { _ = at.Close() }()
 	rule := unix.LandlockPathBeneathAttr{Allowed_access: rights, Parent_fd: int32(at.Fd())}
 	if _, _, errno := unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE, set.Fd(), unix.LANDLOCK_RULE_PATH_BENEATH, uintptr(unsafe.Pointer(&rule)), 0, 0, 0); errno != 0 {

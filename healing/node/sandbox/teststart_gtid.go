@@ -45,7 +45,7 @@ func GTIDRule(s GTIDSets) (bool, error) {
 	if s.Donor == "" {
 		return false, errors.New("GTID check: the donor's GTID set is unknown")
 	}
-	return false, withinDonor("the clone has executed", s.Executed, s.Donor)
+	return false, checkDonorHas("the clone has executed", s.Executed, s.Donor)
 }
 
 // PositionRule is the position that a copy of MariaDB is at: the one reported
@@ -65,29 +65,29 @@ func PositionRule(s GTIDSets) (string, error) {
 	case s.Donor == "":
 		return "", errors.New("GTID check: the donor's GTID set is unknown")
 	}
-	if err := withinDonor("the backup reported", s.Reported, s.Donor); err != nil {
+	if err := checkDonorHas("the backup reported", s.Reported, s.Donor); err != nil {
 		return "", err
 	}
-	reported, err := lastOfDomains(s.Reported)
+	reported, err := lastSequenceByDomain(s.Reported)
 	if err != nil {
 		return "", err
 	}
-	executed, err := lastOfDomains(s.Executed)
+	executed, err := lastSequenceByDomain(s.Executed)
 	switch {
 	case err != nil:
 		return "", err
-	case s.Replicated && !holds(executed, reported):
+	case s.Replicated && !hasReached(executed, reported):
 		return "", fmt.Errorf("GTID check: the clone has executed %s, which is behind the reported %s", s.Executed, s.Reported)
-	case holds(reported, executed):
+	case hasReached(reported, executed):
 		return s.Reported, nil
 	case !s.Replicated:
 		return "", fmt.Errorf("GTID check: the clone has executed %s, which is not within the reported %s", s.Executed, s.Reported)
 	}
-	return s.Executed, withinDonor("the clone has executed", s.Executed, s.Donor)
+	return s.Executed, checkDonorHas("the clone has executed", s.Executed, s.Donor)
 }
 
-// withinDonor wants a set to be part of what the donor has executed.
-func withinDonor(what, set, donor string) error {
+// checkDonorHas wants a set to be part of what the donor has executed.
+func checkDonorHas(what, set, donor string) error {
 	known, err := gtidset.Subset(set, donor)
 	if err != nil {
 		return fmt.Errorf("GTID check: %w", err)
@@ -98,8 +98,8 @@ func withinDonor(what, set, donor string) error {
 	return nil
 }
 
-// holds says that in no domain is b ahead of a.
-func holds(a, b map[uint32]uint64) bool {
+// hasReached says that in no domain is b ahead of a.
+func hasReached(a, b map[uint32]uint64) bool {
 	for domain, n := range b {
 		if at, ok := a[domain]; !ok || n > at {
 			return false
@@ -108,9 +108,9 @@ func holds(a, b map[uint32]uint64) bool {
 	return true
 }
 
-// lastOfDomains is the largest sequence number of each domain in a list of
+// lastSequenceByDomain is the largest sequence number of each domain in a list of
 // domain-server-sequence.
-func lastOfDomains(set string) (map[uint32]uint64, error) {
+func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 	list, ok := gtidset.ParseMariaDB(set)
 	if !ok {
 		return nil, fmt.Errorf("GTID check: %q is not a position", set)

@@ -21,10 +21,12 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func self() CommandLine { return CommandLine{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())} }
+func currentUser() CommandLine {
+	return CommandLine{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
+}
 
-// inTime fails where something waits for what mysqld's user has put there.
-func inTime(t *testing.T, do func() error) error {
+// withoutBlocking fails where something waits for what mysqld's user has put there.
+func withoutBlocking(t *testing.T, do func() error) error {
 	t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- do() }()
@@ -37,19 +39,19 @@ func inTime(t *testing.T, do func() error) error {
 	}
 }
 
-// TestAreaBehindALink: where mysqld's user has put a link in the place of the
+// TestSymlinkedStagingAreaIsRefused: where mysqld's user has put a link in the place of the
 // staging area, or of what it lies in, nothing is made, given away or removed
 // where that leads.
-func TestAreaBehindALink(t *testing.T) {
+func TestSymlinkedStagingAreaIsRefused(t *testing.T) {
 	base := t.TempDir()
 	canary := filepath.Join(base, "canary")
-	for _, name := range []string{nameScratch, nameTemplate + "1.0", filepath.Join(nameWork, roleScratch, "tmp")} {
+	for _, name := range []string{scratchDirName, templatePrefix + "1.0", filepath.Join(workDirName, roleScratch, "tmp")} {
 		check(t, os.MkdirAll(filepath.Join(canary, "area", name), 0o700))
 	}
 	check(t, os.Symlink("canary/area", filepath.Join(base, "last")))
 	check(t, os.Symlink("canary", filepath.Join(base, "first")))
 	for _, area := range []string{filepath.Join(base, "last"), filepath.Join(base, "first", "area")} {
-		if w, err := openWork(area, roleScratch, "", self()); err == nil {
+		if w, err := openWorkDir(area, roleScratch, "", currentUser()); err == nil {
 			w.close()
 			t.Errorf("%s was worked in", area)
 		}
@@ -60,16 +62,16 @@ func TestAreaBehindALink(t *testing.T) {
 			t.Errorf("%s was looked into", area)
 		}
 	}
-	if _, err := os.Stat(filepath.Join(canary, "area", nameWork, roleScratch, "tmp")); err != nil {
+	if _, err := os.Stat(filepath.Join(canary, "area", workDirName, roleScratch, "tmp")); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestFIFOsHoldNothingUp: one in the place of the staging area, of a directory or a
+// TestFIFOsDoNotBlock: one in the place of the staging area, of a directory or a
 // file in it, or of an option file, is not waited for.
-func TestFIFOsHoldNothingUp(t *testing.T) {
-	work := filepath.Join("area", nameWork, roleScratch)
-	for _, name := range []string{"area", filepath.Dir(work), work, filepath.Join(work, recordName)} {
+func TestFIFOsDoNotBlock(t *testing.T) {
+	work := filepath.Join("area", workDirName, roleScratch)
+	for _, name := range []string{"area", filepath.Dir(work), work, filepath.Join(work, processRecordName)} {
 		base := t.TempDir()
 		area, fifo := filepath.Join(base, "area"), filepath.Join(base, name)
 		check(t, os.MkdirAll(filepath.Dir(fifo), 0o700))
@@ -78,7 +80,7 @@ func TestFIFOsHoldNothingUp(t *testing.T) {
 			"swept":       func() error { return CleanWorkDirs(area) },
 			"looked into": func() error { _, err := KillOrphans(area); return err },
 		} {
-			if inTime(t, do) == nil {
+			if withoutBlocking(t, do) == nil {
 				t.Errorf("with a FIFO at %s it was %s", name, what)
 			}
 		}
@@ -88,15 +90,15 @@ func TestFIFOsHoldNothingUp(t *testing.T) {
 	check(t, os.WriteFile(file, []byte("!include fifo\n!include /dev/zero\n[mysqld]\nread_only\n"), 0o600))
 	check(t, unix.Mkfifo(filepath.Join(dir, "fifo"), 0o600))
 	var lines []string
-	check(t, inTime(t, func() error { lines = MatchingLines([]string{"--defaults-file=" + file}, ReadOnly); return nil }))
+	check(t, withoutBlocking(t, func() error { lines = MatchingLines([]string{"--defaults-file=" + file}, ReadOnly); return nil }))
 	if len(lines) != 1 || lines[0] != file+":4" {
 		t.Errorf("the option files say %q", lines)
 	}
 }
 
-// TestEndOrphansKillsNobodyElse: the record is mysqld's user's to write. It may
+// TestKillOrphansSparesUnrelatedProcesses: the record is mysqld's user's to write. It may
 // name any process, and a link to where that works for the server's datadir.
-func TestEndOrphansKillsNobodyElse(t *testing.T) {
+func TestKillOrphansSparesUnrelatedProcesses(t *testing.T) {
 	area, elsewhere := t.TempDir(), t.TempDir()
 	cmd := exec.Command("sleep", "1000")
 	cmd.Dir = elsewhere
@@ -105,8 +107,8 @@ func TestEndOrphansKillsNobodyElse(t *testing.T) {
 	born, err := proc.RecordOf(cmd.Process.Pid)
 	check(t, err)
 	check(t, os.Symlink(elsewhere, filepath.Join(area, "x")))
-	check(t, os.MkdirAll(filepath.Join(area, nameWork, roleScratch), 0o700))
-	record := filepath.Join(area, nameWork, roleScratch, recordName)
+	check(t, os.MkdirAll(filepath.Join(area, workDirName, roleScratch), 0o700))
+	record := filepath.Join(area, workDirName, roleScratch, processRecordName)
 	for _, datadir := range []string{filepath.Join(area, "x"), elsewhere, area + "/../" + filepath.Base(elsewhere)} {
 		b, err := json.Marshal(processRecord{Record: born, Datadir: datadir})
 		check(t, err)
@@ -120,7 +122,7 @@ func TestEndOrphansKillsNobodyElse(t *testing.T) {
 	}
 	check(t, os.Remove(record))
 	check(t, unix.Mkfifo(record, 0o600))
-	if err := inTime(t, func() error { _, err := KillOrphans(area); return err }); err == nil {
+	if err := withoutBlocking(t, func() error { _, err := KillOrphans(area); return err }); err == nil {
 		t.Error("a pipe was read as a record")
 	}
 }

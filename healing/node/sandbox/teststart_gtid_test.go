@@ -7,7 +7,7 @@ import (
 	"resilver/watchdog/model/modeltest"
 )
 
-func TestGTIDRule(t *testing.T) {
+func TestMySQLCloneGTIDsAreAcceptedRestoredOrRejected(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		sets    GTIDSets
@@ -36,7 +36,7 @@ func TestGTIDRule(t *testing.T) {
 	}
 }
 
-func TestReasons(t *testing.T) {
+func TestFailureSummaryQuotesErrorsOrLastLine(t *testing.T) {
 	const log = `2026-01-01T00:00:00.000000Z 0 [System] [MY-010116] [Server] mysqld starting
 2026-01-01T00:00:00.000000Z 1 [ERROR] [MY-012271] [InnoDB] The innodb_system data file 'ibdata1' must be writable
 2026-01-01T00:00:00.000000Z 0 [ERROR] [MY-010020] [Server] Data Dictionary initialization failed.

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestPlantedPIDFile: mysqld's user may put anything in the place of the pid
+// TestPIDFileMustBeARegularFile: mysqld's user may put anything in the place of the pid
 // file. It is not waited for, read without end or believed.
-func TestPlantedPIDFile(t *testing.T) {
+func TestPIDFileMustBeARegularFile(t *testing.T) {
 	dir := t.TempDir()
 	real := filepath.Join(dir, "real")
 	if err := os.WriteFile(real, []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil {
@@ -35,11 +35,11 @@ func TestPlantedPIDFile(t *testing.T) {
 		done := make(chan pidEvidence, 1)
 		go func() {
 			pid, err := readPIDFile(path)
-			done <- pidEvidence{pidFileName, pid, err}
+			done <- pidEvidence{sourcePIDFile, pid, err}
 		}()
 		select {
 		case w := <-done:
-			if w.unknown == nil || w.pid != 0 {
+			if w.err == nil || w.pid != 0 {
 				t.Errorf("%s: %+v", kind, w)
 			}
 		case <-time.After(20 * time.Second):
@@ -48,9 +48,9 @@ func TestPlantedPIDFile(t *testing.T) {
 	}
 }
 
-// TestPlantedSocket: only the socket of a server that is gone is removed, and
+// TestRemoveSocketFollowsNoSymlink: only the socket of a server that is gone is removed, and
 // its lock, and no link in its place leads anywhere.
-func TestPlantedSocket(t *testing.T) {
+func TestRemoveSocketFollowsNoSymlink(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	theirs := filepath.Join(elsewhere, "s")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: theirs})

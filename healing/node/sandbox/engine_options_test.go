@@ -9,12 +9,12 @@ import (
 	"resilver/watchdog/series"
 )
 
-// TestOptionsAreKnown: every series has the options that private servers get, or would
+// TestEveryReleaseSeriesKnowsTheOptions: every series has the options that private servers get, or would
 // not start; those with loose before them are no matter.
-func TestOptionsAreKnown(t *testing.T) {
+func TestEveryReleaseSeriesKnowsTheOptions(t *testing.T) {
 	for flavor, options := range map[string][]string{
-		"mysql":   slices.Concat(sealedOptions(), rehearsalOptions(), scratchOptions(), slices.Collect(maps.Keys(mySQL.writes))),
-		"mariadb": slices.Concat(mariaSealed(), mariaRehearsal(), mariaDB.outward, slices.Collect(maps.Keys(mariaDB.writes))),
+		"mysql":   slices.Concat(mySQLIsolationOptions(), mySQLTestStartOptions(), scratchOptions(), slices.Collect(maps.Keys(mySQL.outputPaths))),
+		"mariadb": slices.Concat(mariaDBIsolationOptions(), mariaDBTestStartOptions(), mariaDB.replicaOptions, slices.Collect(maps.Keys(mariaDB.outputPaths))),
 	} {
 		for _, o := range options {
 			name, _, _ := strings.Cut(strings.TrimPrefix(strings.ReplaceAll(o, "_", "-"), "--"), "=")

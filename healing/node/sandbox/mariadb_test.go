@@ -38,17 +38,17 @@ func mariaPaths() map[string]string {
 	}
 }
 
-func TestSealMariaDB(t *testing.T) {
-	got, err := IsolationArgs(mariaPaths(), somewhere)
+func TestIsolationRedirectsEveryMariaDBPath(t *testing.T) {
+	got, err := IsolationArgs(mariaPaths(), exampleWritablePaths)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"--datadir=" + somewhere.Datadir, "--aria-log-dir-path=" + somewhere.Datadir, "--socket=/tmp/r/mysqld.sock",
-		"--log-bin=db1-bin", "--log-bin-index=other.index", "--relay-log=" + somewhere.Work + "/relay",
-		"--relay-log-info-file=" + somewhere.Work + "/relay-log.info", "--master-info-file=" + somewhere.Work + "/master.info",
+		"--datadir=" + exampleWritablePaths.Datadir, "--aria-log-dir-path=" + exampleWritablePaths.Datadir, "--socket=/tmp/r/mysqld.sock",
+		"--log-bin=db1-bin", "--log-bin-index=other.index", "--relay-log=" + exampleWritablePaths.Work + "/relay",
+		"--relay-log-info-file=" + exampleWritablePaths.Work + "/relay-log.info", "--master-info-file=" + exampleWritablePaths.Work + "/master.info",
 		"--innodb-log-group-home-dir=./", "--innodb-undo-directory=./", "--innodb-data-home-dir=./", "--init-file=/dev/null",
-		"--tmpdir=" + somewhere.Work + "/tmp", "--slave-load-tmpdir=" + somewhere.Work + "/tmp", "--log-error=" + somewhere.Work + "/mysqld.err",
+		"--tmpdir=" + exampleWritablePaths.Work + "/tmp", "--slave-load-tmpdir=" + exampleWritablePaths.Work + "/tmp", "--log-error=" + exampleWritablePaths.Work + "/mysqld.err",
 	} {
 		if !slices.Contains(got, want) {
 			t.Errorf("%s is missing in %v", want, got)
@@ -63,7 +63,7 @@ func TestSealMariaDB(t *testing.T) {
 	for base, want := range map[string]string{"": "--skip-log-bin", "/logs/binlog": "--log-bin=binlog"} {
 		paths := mariaPaths()
 		paths["log_bin_basename"] = base
-		if got, err := IsolationArgs(paths, somewhere); err != nil || !slices.Contains(got, want) {
+		if got, err := IsolationArgs(paths, exampleWritablePaths); err != nil || !slices.Contains(got, want) {
 			t.Errorf("log_bin at %q: no %s in %v, %v", base, want, got, err)
 		}
 	}
@@ -71,13 +71,13 @@ func TestSealMariaDB(t *testing.T) {
 		paths := mariaPaths()
 		paths[name] = value
 		var unknown *PathError
-		if err := unmoved(paths); !errors.As(err, &unknown) || unknown.Variable != name {
+		if err := checkUnknownPaths(paths); !errors.As(err, &unknown) || unknown.Variable != name {
 			t.Errorf("%s=%s: got %v", name, value, err)
 		}
 	}
 }
 
-func TestPositionRule(t *testing.T) {
+func TestMariaDBClonePositionIsChosenOrRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		executed, reported, donor string
 		primary, replica          string // the position, or what a refusal says, of a copy of either
@@ -108,8 +108,8 @@ func TestPositionRule(t *testing.T) {
 	}
 }
 
-// maria is a MariaDB of the tests.
-type maria struct {
+// mariaDBServer is a MariaDB of the tests.
+type mariaDBServer struct {
 	t                       *testing.T
 	bin, base, data, socket string
 	owner                   CommandLine
@@ -118,9 +118,9 @@ type maria struct {
 	db                      *sql.DB
 }
 
-// mariaBin finds real servers on PATH or among those that the project fetches.
+// findMariaDB finds real servers on PATH or among those that the project fetches.
 // There is no test without them.
-func mariaBin(t *testing.T) (bin, base string) {
+func findMariaDB(t *testing.T) (bin, base string) {
 	t.Helper()
 	root := testtier.ServerDir(t, "mariadb")
 	if _, err := os.Stat(filepath.Join(root, "bin", "mariadbd")); err == nil {
@@ -155,7 +155,7 @@ func mariaTemplate(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bin, _ := mariaBin(t)
+	bin, _ := findMariaDB(t)
 	args := []string{"--no-defaults", "--datadir=" + dir + "/data", "--tmpdir=" + dir + "/data", "--skip-test-db", "--skip-name-resolve",
 		"--auth-root-authentication-method=socket", "--auth-root-socket-user=" + whoami(t)}
 	if os.Geteuid() == 0 {
@@ -174,12 +174,12 @@ func mariaTemplate(t *testing.T) string {
 	return dir + "/data"
 }
 
-// stagedMaria makes a staged copy of a new MariaDB datadir, and the live
+// stageMariaDBClone makes a staged copy of a new MariaDB datadir, and the live
 // server's option file with every path somewhere in live.
-func stagedMaria(t *testing.T) (o TestStartOptions, live string) {
+func stageMariaDBClone(t *testing.T) (o TestStartOptions, live string) {
 	t.Helper()
 	options := newArea(t, "")
-	bin, base := mariaBin(t)
+	bin, base := findMariaDB(t)
 	options.CommandLine.Prefix = []string{filepath.Join(bin, "mariadbd")}
 	live = options.StagingArea + "-live"
 	t.Cleanup(func() { _ = os.RemoveAll(live) })
@@ -253,10 +253,10 @@ server_audit_file_path=LIVE/logs/audit.log
 }
 
 // bootMaria boots a datadir as an ordinary server would, on a socket only.
-func bootMaria(t *testing.T, o Options, datadir string, options ...string) *maria {
+func bootMaria(t *testing.T, o Options, datadir string, options ...string) *mariaDBServer {
 	t.Helper()
-	bin, base := mariaBin(t)
-	m := &maria{t: t, bin: bin, base: base, data: datadir, socket: filepath.Join(o.StagingArea, "t.sock"), owner: o.CommandLine}
+	bin, base := findMariaDB(t)
+	m := &mariaDBServer{t: t, bin: bin, base: base, data: datadir, socket: filepath.Join(o.StagingArea, "t.sock"), owner: o.CommandLine}
 	m.args = append([]string{"--no-defaults", "--basedir=" + base, "--datadir=" + datadir, "--socket=" + m.socket, "--pid-file=" + o.StagingArea + "/t.pid",
 		"--log-error=" + o.StagingArea + "/t.err", "--tmpdir=" + o.StagingArea, "--skip-networking", "--innodb-buffer-pool-size=32M", "--server-id=7", "--gtid-strict-mode=ON"}, options...)
 	m.cmd = exec.Command(filepath.Join(bin, "mariadbd"), m.args...)
@@ -281,7 +281,7 @@ func bootMaria(t *testing.T, o Options, datadir string, options ...string) *mari
 	return m
 }
 
-func (m *maria) kill() {
+func (m *mariaDBServer) kill() {
 	if m.cmd == nil {
 		return
 	}
@@ -291,7 +291,7 @@ func (m *maria) kill() {
 	m.cmd = nil
 }
 
-func (m *maria) shutdown() {
+func (m *mariaDBServer) shutdown() {
 	m.t.Helper()
 	_ = m.db.Close()
 	_ = m.cmd.Process.Signal(syscall.SIGTERM)
@@ -301,7 +301,7 @@ func (m *maria) shutdown() {
 	m.cmd = nil
 }
 
-func (m *maria) exec(statements ...string) {
+func (m *mariaDBServer) exec(statements ...string) {
 	m.t.Helper()
 	for _, s := range statements {
 		if _, err := m.db.Exec(s); err != nil {
@@ -310,7 +310,7 @@ func (m *maria) exec(statements ...string) {
 	}
 }
 
-func (m *maria) read(query string) string {
+func (m *mariaDBServer) read(query string) string {
 	m.t.Helper()
 	var v sql.NullString
 	if err := m.db.QueryRow(query).Scan(&v); err != nil {
@@ -319,16 +319,16 @@ func (m *maria) read(query string) string {
 	return v.String
 }
 
-// TestRehearseMariaDB: sealed against every path of the live server (R1,
+// TestMariaDBCloneIsIsolatedAndPrepared: sealed against every path of the live server (R1,
 // invariant 16), with the position that was reported in both places (R25), and
 // the primary's events disabled (R2).
-func TestRehearseMariaDB(t *testing.T) {
-	o, live := stagedMaria(t)
+func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
+	o, live := stageMariaDBClone(t)
 	donor := bootMaria(t, o.Options, o.Datadir)
 	donor.exec("CREATE DATABASE t", "CREATE TABLE t.a (i INT PRIMARY KEY)", "INSERT INTO t.a VALUES (1)",
 		"CREATE EVENT t.e ON SCHEDULE EVERY 1 SECOND DO INSERT INTO t.a VALUES (NULL)")
 	donor.shutdown()
-	before := listing(t, live)
+	before := listFiles(t, live)
 	o.Reported, o.DonorExecuted = "0-1-40", "0-1-50,0-3-9,0-4-45"
 	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
 	if err != nil {
@@ -340,7 +340,7 @@ func TestRehearseMariaDB(t *testing.T) {
 			t.Errorf("it has %s open", fd)
 		}
 	}
-	if n := listening(t, s.child.PID); n != 0 {
+	if n := countTCPListeners(t, s.child.PID); n != 0 {
 		t.Errorf("it listens on %d TCP sockets", n)
 	}
 	if err := s.Shutdown(t.Context()); err != nil {
@@ -353,7 +353,7 @@ func TestRehearseMariaDB(t *testing.T) {
 	if got.Executed != "0-1-40,0-3-9" || !got.GTIDsRestored || got.Events != 1 {
 		t.Errorf("%+v", got)
 	}
-	if now := listing(t, live); !slices.Equal(now, before) {
+	if now := listFiles(t, live); !slices.Equal(now, before) {
 		t.Errorf("live files changed:\n%v\n%v", before, now)
 	}
 	index, err := os.ReadFile(filepath.Join(o.Datadir, "other.index"))
@@ -392,11 +392,11 @@ func TestRehearseMariaDB(t *testing.T) {
 	}
 }
 
-// TestTrapR21PreparedTransactions: a copy that has transactions which were
+// TestPreparedTransactionsAreRolledBack: a copy that has transactions which were
 // prepared only, and does not boot for them, is rolled back once (MDEV-36025).
 // A commit that waits between the two for a semi-synchronous replica makes one.
-func TestTrapR21PreparedTransactions(t *testing.T) {
-	o, _ := stagedMaria(t)
+func TestPreparedTransactionsAreRolledBack(t *testing.T) {
+	o, _ := stageMariaDBClone(t)
 	donor := bootMaria(t, o.Options, o.Datadir, "--log-bin=db1-bin", "--rpl-semi-sync-master-enabled=ON",
 		"--rpl-semi-sync-master-wait-point=AFTER_SYNC", "--rpl-semi-sync-master-timeout=10")
 	donor.exec("CREATE DATABASE t", "CREATE TABLE t.a (i INT PRIMARY KEY)", "INSERT INTO t.a VALUES (1)",
@@ -421,13 +421,13 @@ func TestTrapR21PreparedTransactions(t *testing.T) {
 		}
 	}
 	// Without the cure it does not boot.
-	l, err := o.rehearsalLaunch(engineOf(o.Paths), o.Datadir)
+	l, err := o.testStartSpec(detectEngine(o.Paths), o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = boot(t.Context(), l)
+	_, err = startAndWait(t.Context(), l)
 	var fault *ServerError
-	if !errors.As(err, &fault) || !preparedText.MatchString(fault.Tail) {
+	if !errors.As(err, &fault) || !preparedTransactionsError.MatchString(fault.Tail) {
 		t.Fatalf("it boots, or fails for something else: %v", err)
 	}
 	t.Log(err)

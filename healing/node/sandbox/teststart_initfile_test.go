@@ -10,18 +10,18 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// instance is what belongs to one server: how it is made there, and how a copy is
+// extensionsCase is what belongs to one server: how it is made there, and how a copy is
 // made that has it not, and others in its place.
-type instance struct {
-	user        string
-	options     string // that a server without the plugin does not boot with
-	here, there []string
-	kept        []string // in words
-	functions   int      // of libraries, with those that are the donor's alone
+type extensionsCase struct {
+	user                        string
+	options                     string // that a server without the plugin does not boot with
+	installLocal, installDonors []string
+	kept                        []string // in words
+	functions                   int      // of libraries, with those that are the donor's alone
 }
 
-// statements boots the copy as it is, and runs them in it.
-func statements(t *testing.T, o TestStartOptions, user string, list ...string) mysql.Extensions {
+// execInClone boots the copy as it is, and runs them in it.
+func execInClone(t *testing.T, o TestStartOptions, user string, list ...string) mysql.Extensions {
 	t.Helper()
 	o.Extensions = nil
 	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
@@ -58,11 +58,11 @@ func statements(t *testing.T, o TestStartOptions, user string, list ...string) m
 	return own
 }
 
-// keepsItsOwn has a copy with a donor's plugins become one with this node's.
-func keepsItsOwn(t *testing.T, o TestStartOptions, live string, x instance) {
+// checkKeepsLocalExtensions has a copy with a donor's plugins become one with this node's.
+func checkKeepsLocalExtensions(t *testing.T, o TestStartOptions, live string, x extensionsCase) {
 	t.Helper()
-	own := statements(t, o, x.user, x.here...)
-	statements(t, o, x.user, x.there...)
+	own := execInClone(t, o, x.user, x.installLocal...)
+	execInClone(t, o, x.user, x.installDonors...)
 	f, err := os.OpenFile(filepath.Join(live, "my.cnf"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -81,23 +81,23 @@ func keepsItsOwn(t *testing.T, o TestStartOptions, live string, x instance) {
 	if !slices.Equal(got.Kept, x.kept) || len(got.Foreign) > 0 {
 		t.Errorf("kept %q, not %q", got.Kept, got.Foreign)
 	}
-	if left, err := filepath.Glob(filepath.Join(o.StagingArea, nameWork, "*", nameOwn)); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(filepath.Join(o.StagingArea, workDirName, "*", initFileName)); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
 	// The next boot is the live server's.
-	now := statements(t, o, x.user, "SELECT 1")
+	now := execInClone(t, o, x.user, "SELECT 1")
 	if _, foreign := own.Compare(now); len(foreign) > 0 || len(now["func"]) != x.functions {
 		t.Errorf("%v differ: %v, want %v and %d functions", foreign, now, own, x.functions)
 	}
 }
 
-func TestRehearseKeepsItsOwn(t *testing.T) {
-	o, live := staged(t)
+func TestMySQLCloneGetsLocalExtensions(t *testing.T) {
+	o, live := stageMySQLClone(t)
 	o.Reported = uuidA + ":1-4"
-	keepsItsOwn(t, o, live, instance{
+	checkKeepsLocalExtensions(t, o, live, extensionsCase{
 		user:    "root",
 		options: "rpl-semi-sync-replica-enabled=ON\nloose-validate_password.policy=LOW\n",
-		here: []string{
+		installLocal: []string{
 			"INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'",
 			"INSTALL PLUGIN auth_socket SONAME 'auth_socket.so'",
 			"INSTALL COMPONENT 'file://component_validate_password'",
@@ -106,7 +106,7 @@ func TestRehearseKeepsItsOwn(t *testing.T) {
 			"DO asynchronous_connection_failover_add_source('', '127.0.1.9', 3306, '', 50)",
 			`CREATE SERVER far FOREIGN DATA WRAPPER mysql OPTIONS (USER 'u', PASSWORD 'it''s \\ a "secret"', HOST '127.0.0.1')`,
 		},
-		there: []string{
+		installDonors: []string{
 			"DROP FUNCTION service_get_read_locks", "CREATE FUNCTION service_release_locks RETURNS INTEGER SONAME 'locking_service.so'",
 			"UNINSTALL PLUGIN rpl_semi_sync_replica", "UNINSTALL COMPONENT 'file://component_validate_password'",
 			"DELETE FROM mysql.plugin WHERE name = 'gone'", "DROP SERVER far",
@@ -120,19 +120,19 @@ func TestRehearseKeepsItsOwn(t *testing.T) {
 	})
 }
 
-func TestRehearseMariaDBKeepsItsOwn(t *testing.T) {
-	o, live := stagedMaria(t)
+func TestMariaDBCloneGetsLocalExtensions(t *testing.T) {
+	o, live := stageMariaDBClone(t)
 	o.Reported, o.DonorExecuted = "0-1-1", "0-1-1"
-	keepsItsOwn(t, o, live, instance{
+	checkKeepsLocalExtensions(t, o, live, extensionsCase{
 		user:    whoami(t),
 		options: "simple_password_check_minimal_length=9\n",
-		here: []string{
+		installLocal: []string{
 			"INSTALL SONAME 'simple_password_check'", "INSTALL SONAME 'locales'", "CREATE FUNCTION ed25519_password RETURNS STRING SONAME 'auth_ed25519.so'",
 			"INSERT INTO mysql.plugin VALUES ('gone', 'no_such_library.so')",
 			`CREATE SERVER far FOREIGN DATA WRAPPER mysql OPTIONS (USER 'u', PASSWORD 'it''s \\ a "secret"', HOST '127.0.0.1')`,
 		},
-		there:     []string{"DROP FUNCTION ed25519_password", "UNINSTALL SONAME 'simple_password_check'", "DELETE FROM mysql.plugin WHERE name = 'gone'", "DROP SERVER far", "INSTALL SONAME 'query_response_time'"},
-		kept:      []string{"foreign server far", "function ed25519_password", "plugin LOCALES", "plugin gone", "plugin simple_password_check"},
-		functions: 1,
+		installDonors: []string{"DROP FUNCTION ed25519_password", "UNINSTALL SONAME 'simple_password_check'", "DELETE FROM mysql.plugin WHERE name = 'gone'", "DROP SERVER far", "INSTALL SONAME 'query_response_time'"},
+		kept:          []string{"foreign server far", "function ed25519_password", "plugin LOCALES", "plugin gone", "plugin simple_password_check"},
+		functions:     1,
 	})
 }
