@@ -9,29 +9,32 @@ import (
 	"strings"
 	"sync"
 
-	"resilver/watchdog/sys/proc"
-
 	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/proc"
 )
 
-// BindMount hides a directory of the live server's tablespaces from a private
-// one, which finds another in its place: what it writes to Over lands in From.
-type BindMount struct{ Target, Source string }
-
-// innodbDirectoriesOption is the option by which MySQL takes what lies in covers for its
-// own: CLONE writes to no directory that it was not told of.
-func innodbDirectoriesOption(covers []BindMount) []string {
-	if len(covers) == 0 {
-		return nil
-	}
-	var over []string
-	for _, c := range covers {
-		over = append(over, c.Target)
-	}
-	return []string{formatOption("innodb_directories", strings.Join(over, ";"))}
+// BindMount hides a directory that holds tablespaces of the live server from a temporary mysqld.
+type BindMount struct {
+	Target string // the live directory, at which the temporary mysqld sees Source
+	Source string // the directory that receives the writes
 }
 
-// CheckBindMount reports whether temporary servers can get a mount namespace, which needs CAP_SYS_ADMIN.
+// innodbDirectoriesOption returns the option that lets MySQL use tablespaces in the targets of the bind mounts. CLONE
+// does not write to a directory that is missing from innodb_directories.
+func innodbDirectoriesOption(mounts []BindMount) []string {
+	if len(mounts) == 0 {
+		return nil
+	}
+
+	var targets []string
+	for _, mount := range mounts {
+		targets = append(targets, mount.Target)
+	}
+	return []string{formatOption("innodb_directories", strings.Join(targets, ";"))}
+}
+
+// CheckBindMount returns nil if a temporary mysqld can get a mount namespace, which needs CAP_SYS_ADMIN.
 func CheckBindMount() error {
 	checkBindMountOnce.Do(func() {
 		checkBindMountErr = proc.OnDisposableThread(func() error { return enterMountNamespace(nil, nil) })
@@ -44,10 +47,9 @@ var (
 	checkBindMountErr  error
 )
 
-// enterMountNamespace puts the calling thread, and what it starts, into a mount namespace
-// in which each cover is in its place, and nothing can be written to but
-// covers and the writable directories. The thread must never be used again.
-func enterMountNamespace(covers []BindMount, writable []string) error {
+// enterMountNamespace moves the calling thread, and the processes that it starts, into a new mount namespace. Only the
+// bind mounts and writableDirs are writable there. The thread must never be reused.
+func enterMountNamespace(bindMounts []BindMount, writableDirs []string) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("create a mount namespace (requires CAP_SYS_ADMIN): %w", err)
 	}
@@ -57,49 +59,55 @@ func enterMountNamespace(covers []BindMount, writable []string) error {
 	if err := setReadOnly("/", true); err != nil {
 		return err
 	}
-	all := slices.Clone(covers)
-	for _, dir := range writable {
-		all = append(all, BindMount{Target: dir, Source: dir})
+
+	mounts := slices.Clone(bindMounts)
+	for _, dir := range writableDirs {
+		mounts = append(mounts, BindMount{Target: dir, Source: dir})
 	}
-	slices.SortFunc(all, func(a, b BindMount) int { return strings.Compare(a.Target, b.Target) })
-	from := make([]*os.File, len(all)) // before any of them is covered
-	for i, c := range all {
-		f, err := openDirNoFollow(c.Source)
+	slices.SortFunc(mounts, func(a, b BindMount) int { return strings.Compare(a.Target, b.Target) })
+
+	// All sources are opened first, because a mount may hide another mount's source.
+	sources := make([]*os.File, len(mounts))
+	for i, mount := range mounts {
+		source, err := openDirNoFollow(mount.Source)
 		if err != nil {
 			return err
 		}
-		defer f.Close()
-		from[i] = f
+		defer source.Close()
+		sources[i] = source
 	}
-	for i, c := range all {
-		if err := mountWritable(c, from[i]); err != nil {
-			return fmt.Errorf("bind-mount over %s: %w", c.Target, err)
+
+	for i, mount := range mounts {
+		if err := mountWritable(mount, sources[i]); err != nil {
+			return fmt.Errorf("bind-mount over %s: %w", mount.Target, err)
 		}
 	}
 	return nil
 }
 
-// mountWritable mounts one. Under a cover that is in its place already the directory
-// to be covered is missing, and made.
-func mountWritable(c BindMount, from *os.File) error {
-	over, err := openOrCreateDir(c.Target)
+// mountWritable bind-mounts the open directory source at mount.Target, and makes it writable. It creates the target,
+// which is missing if it is inside an earlier bind mount.
+func mountWritable(mount BindMount, source *os.File) error {
+	target, err := openOrCreateDir(mount.Target)
 	if err != nil {
 		return err
 	}
-	defer over.Close()
-	if err := unix.Mount(proc.FDPath(from.Fd()), proc.FDPath(over.Fd()), "", unix.MS_BIND, ""); err != nil {
+	defer target.Close()
+
+	if err := unix.Mount(proc.FDPath(source.Fd()), proc.FDPath(target.Fd()), "", unix.MS_BIND, ""); err != nil {
 		return err
 	}
-	return setReadOnly(c.Target, false)
+	return setReadOnly(mount.Target, false)
 }
 
-// openOrCreateDir opens a directory, and makes it where it is missing: one that every
-// user can walk through.
+// openOrCreateDir opens a directory like [openDirNoFollow]. It creates the directory and its parents if they are
+// missing, with a mode that lets every user traverse them.
 func openOrCreateDir(path string) (*os.File, error) {
 	dir, err := openDirNoFollow(path)
 	if !errors.Is(err, unix.ENOENT) {
 		return dir, err
 	}
+
 	parent, err := openOrCreateDir(filepath.Dir(path))
 	if err != nil {
 		return nil, err
@@ -108,27 +116,30 @@ func openOrCreateDir(path string) (*os.File, error) {
 	if err := unix.Mkdirat(int(parent.Fd()), filepath.Base(path), 0o755); err != nil {
 		return nil, err
 	}
-	if dir, err = openDirNoFollow(path); err != nil {
+
+	dir, err = openDirNoFollow(path)
+	if err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(proc.FDPath(dir.Fd()), 0o755); err != nil { // what may be in its place by now is not changed
+	// The mode is set through the descriptor, because the path may have been replaced in the meantime.
+	if err := os.Chmod(proc.FDPath(dir.Fd()), 0o755); err != nil {
 		_ = dir.Close()
 		return nil, err
 	}
 	return dir, nil
 }
 
-// openDirNoFollow opens a directory for its place alone, and follows no link. It goes by
-// steps, because a unit with RestrictSUIDSGID= has no openat2(2).
+// openDirNoFollow opens a directory with O_PATH, and follows no symlink in its path. It opens one component at a time,
+// because openat2(2) is not available in a unit with RestrictSUIDSGID=.
 func openDirNoFollow(path string) (*os.File, error) {
 	fd, err := unix.Open("/", unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	for name := range strings.SplitSeq(strings.TrimPrefix(filepath.Clean(path), "/"), "/") {
 		if err != nil || name == "" {
 			break
 		}
-		above := fd
-		fd, err = unix.Openat(above, name, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-		_ = unix.Close(above)
+		parent := fd
+		fd, err = unix.Openat(parent, name, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		_ = unix.Close(parent)
 	}
 	if err != nil {
 		return nil, &os.PathError{Op: "open directory", Path: path, Err: err}
@@ -139,16 +150,20 @@ func openDirNoFollow(path string) (*os.File, error) {
 // mountSetattr is replaced in tests, to imitate an old kernel.
 var mountSetattr = unix.MountSetattr
 
-// setReadOnly changes the mounts at and below a path, or lets one be written to.
-func setReadOnly(path string, on bool) error {
-	attr, flags := unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}, uint(0)
-	if on {
-		attr, flags = unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}, unix.AT_RECURSIVE
+// setReadOnly makes all mounts at and below path read-only. If readOnly is false, it makes only the mount at path
+// writable.
+func setReadOnly(path string, readOnly bool) error {
+	attr := unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}
+	flags := uint(0)
+	if readOnly {
+		attr = unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}
+		flags = unix.AT_RECURSIVE
 	}
 
 	err := mountSetattr(unix.AT_FDCWD, path, flags, &attr)
-	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) { // an old systemd's filter answers EPERM
-		err = remount(path, on)
+	// The system call filter of an old systemd returns EPERM.
+	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
+		err = remount(path, readOnly)
 	}
 	if err != nil {
 		return fmt.Errorf("set write access in the mount namespace: %w", err)
@@ -186,9 +201,10 @@ func remount(path string, readOnly bool) error {
 			flags |= keptMountFlags[option]
 		}
 
-		// These errors mean that another mount hides this one, so no path leads to it.
 		err := unix.Mount("", mount.Point, "", flags, "")
-		if hidden := below && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL)); err != nil && !hidden {
+		// These errors mean that another mount hides this one, so no path leads to it.
+		hidden := below && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL))
+		if err != nil && !hidden {
 			return fmt.Errorf("remount %s: %w", mount.Point, err)
 		}
 	}

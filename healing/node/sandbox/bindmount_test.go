@@ -13,12 +13,12 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// runInMountNamespace runs a script on a thread with covers.
-func runInMountNamespace(t *testing.T, covers []BindMount, writable []string, script string) string {
+// runInMountNamespace runs a shell script in a mount namespace with the bind mounts, and returns its output.
+func runInMountNamespace(t *testing.T, mounts []BindMount, writable []string, script string) string {
 	t.Helper()
 	var out []byte
 	err := proc.OnDisposableThread(func() error {
-		if err := enterMountNamespace(covers, writable); err != nil {
+		if err := enterMountNamespace(mounts, writable); err != nil {
 			return err
 		}
 		out, _ = exec.Command("sh", "-c", script).CombinedOutput()
@@ -30,10 +30,9 @@ func runInMountNamespace(t *testing.T, covers []BindMount, writable []string, sc
 	return string(out)
 }
 
-// TestInvariant16BindMountsRedirectWrites: what a private server writes to a covered directory
-// lands in the cover, it can write nowhere else, and no other process sees any of
-// that; covers may lie in each other, and a link is not followed. Without the
-// right to do so, none is promised.
+// TestInvariant16BindMountsRedirectWrites checks that writes to a bind mount's target go to its source, that all other
+// paths are read-only, and that other processes do not see the mounts. Mounts may be nested, and symlinks are not
+// followed. Without root, CheckBindMount must fail.
 func TestInvariant16BindMountsRedirectWrites(t *testing.T) {
 	t.Run("current kernel", checkBindMounts)
 	t.Run("kernel without mount_setattr", func(t *testing.T) {
@@ -47,7 +46,7 @@ func checkBindMounts(t *testing.T) {
 	testtier.Integration(t)
 	if os.Geteuid() != 0 {
 		if CheckBindMount() == nil {
-			t.Fatal("covers without root")
+			t.Fatal("bind mounts without root")
 		}
 		return
 	}
@@ -66,8 +65,8 @@ func checkBindMounts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	covers := []BindMount{{path("ext/lab"), path("b/new")}, {path("ext"), path("a/new")}}
-	out := runInMountNamespace(t, covers, []string{path("area")}, "cd "+base+`
+	bindMounts := []BindMount{{path("ext/lab"), path("b/new")}, {path("ext"), path("a/new")}}
+	out := runInMountNamespace(t, bindMounts, []string{path("area")}, "cd "+base+`
 		cat ext/g.ibd ext/lab/far.ibd; echo new > ext/g.ibd; echo new > ext/lab/far.ibd; echo new > area/x
 		echo bad > victim/precious; echo bad > stray; rm victim/precious; mkdir `+path("ext/deep/er")+` -p`)
 	if n := strings.Count(out, "No such file"); n != 2 {
@@ -94,6 +93,6 @@ func checkBindMounts(t *testing.T) {
 		}
 	}
 	if mounts, err := os.ReadFile("/proc/self/mountinfo"); err != nil || strings.Contains(string(mounts), base) {
-		t.Errorf("a cover is mounted for all: %v", err)
+		t.Errorf("other processes see a bind mount: %v", err)
 	}
 }

@@ -9,88 +9,109 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"resilver/watchdog/sys/asuser"
 	"resilver/watchdog/sys/proc"
 )
 
-// CommandLine is how the live mysqld is run: what is before its options, its
-// options as on its command line, and whom it runs as.
+// CommandLine describes how the live mysqld is run.
 type CommandLine struct {
-	// Prefix is everything up to and including mysqld: usually one word, more
-	// where a loader runs it.
+	// Prefix is the command up to and including the mysqld binary. It has more than one word if a loader runs mysqld.
 	Prefix []string
-	// Args are its options. Those that name option files come first, as
-	// mysqld wants them.
+	// Args are the server's options. Those that name option files come first, as mysqld requires.
 	Args []string
-	// UID and GID are the datadir's owner.
+	// UID and GID identify the datadir's owner, as whom mysqld runs.
 	UID, GID uint32
 }
 
-func (p CommandLine) validate() error {
+func (c CommandLine) validate() error {
 	switch {
-	case len(p.Prefix) == 0:
+	case len(c.Prefix) == 0:
 		return errors.New("no mysqld binary given")
-	case !filepath.IsAbs(p.Prefix[0]):
-		return fmt.Errorf("binary %q is not an absolute path", p.Prefix[0])
-	case os.Geteuid() != 0 && uint32(os.Geteuid()) != p.UID:
-		return fmt.Errorf("only root or uid %d can run a temporary mysqld", p.UID)
+	case !filepath.IsAbs(c.Prefix[0]):
+		return fmt.Errorf("binary %q is not an absolute path", c.Prefix[0])
+	case os.Geteuid() != 0 && uint32(os.Geteuid()) != c.UID:
+		return fmt.Errorf("only root or uid %d can run a temporary mysqld", c.UID)
 	}
 	return nil
 }
 
-// argv is the whole command line; later options win over earlier ones.
-func (p CommandLine) argv(options ...[]string) []string {
-	return slices.Concat(append([][]string{p.Prefix}, options...)...)
+// binary returns the path of mysqld itself, without any loader.
+func (c CommandLine) binary() string { return c.Prefix[len(c.Prefix)-1] }
+
+// argv returns c.Prefix followed by the given options, without c.Args. mysqld lets later options override earlier ones.
+func (c CommandLine) argv(options ...[]string) []string {
+	return slices.Concat(append([][]string{c.Prefix}, options...)...)
 }
 
-// command runs the program for an answer; ctx bounds it.
-func (p CommandLine) command(ctx context.Context, options ...[]string) *exec.Cmd {
-	cmd := proc.Command(ctx, p.argv(options...))
+// command prepares a short run of the mysqld binary, such as with --version. Cancelling ctx kills the process.
+func (c CommandLine) command(ctx context.Context, options ...[]string) *exec.Cmd {
+	cmd := proc.Command(ctx, c.argv(options...))
 	cmd.Dir = "/"
 	cmd.Env = []string{"LC_ALL=C"}
-	cmd.SysProcAttr.Credential = p.credential()
+	cmd.SysProcAttr.Credential = c.credential()
 	return cmd
 }
 
-// Owner is whose the files of a private server are.
-func (p CommandLine) Owner() asuser.Owner { return asuser.Owner{UID: p.UID, GID: p.GID} }
-
-// droppedOptions are options of the live command line that a private server must not
-// have, and cannot be told otherwise by a later option. True: the option
-// takes a value.
-var droppedOptions = map[string]bool{
-	"daemonize": false, "initialize": false, "initialize-insecure": false, "init-file": true,
-	"user": true, "chroot": true, "core-file": false, "coredumper": false, "console": false, "gdb": false,
-	"tc-heuristic-recover": true, "no-monitor": false, "debug-gdb": false,
+// credential returns the user and group to run mysqld as, without supplementary groups. It returns nil if this process
+// is not root.
+func (c CommandLine) credential() *syscall.Credential {
+	if syscall.Geteuid() != 0 {
+		return nil // validate has checked that this process already runs as that user
+	}
+	return &syscall.Credential{Uid: c.UID, Gid: c.GID}
 }
 
-// shortOptionNames are the one-letter forms of dropped options.
+// Owner returns the owner that the files of a temporary mysqld must have.
+func (c CommandLine) Owner() asuser.Owner { return asuser.Owner{UID: c.UID, GID: c.GID} }
+
+// droppedOptions are the options of the live command line that a temporary mysqld must not get, and that a later option
+// cannot override. The map value is true if the option takes a value.
+var droppedOptions = map[string]bool{
+	"chroot":               true,
+	"console":              false,
+	"core-file":            false,
+	"coredumper":           false,
+	"daemonize":            false,
+	"debug-gdb":            false,
+	"gdb":                  false,
+	"init-file":            true,
+	"initialize":           false,
+	"initialize-insecure":  false,
+	"no-monitor":           false,
+	"tc-heuristic-recover": true,
+	"user":                 true,
+}
+
+// shortOptionNames maps the one-letter forms of [droppedOptions] to their long names.
 var shortOptionNames = map[string]string{"-D": "daemonize", "-I": "initialize", "-u": "user", "-r": "chroot"}
 
-// withoutDroppedOptions returns the live options without the dropped ones.
+// withoutDroppedOptions returns args without [droppedOptions] and their values.
 func withoutDroppedOptions(args []string) []string {
-	var out []string
+	var kept []string
 	for i := 0; i < len(args); i++ {
-		name, value := optionName(args[i])
-		takes, drop := droppedOptions[name]
+		name, hasInlineValue := optionName(args[i])
+		takesValue, drop := droppedOptions[name]
 		if !drop {
-			out = append(out, args[i])
+			kept = append(kept, args[i])
 			continue
 		}
-		if takes && !value && i+1 < len(args) {
-			i++ // its value is the next word
+		if takesValue && !hasInlineValue && i+1 < len(args) {
+			i++ // the next argument is the value
 		}
 	}
-	return out
+	return kept
 }
 
-// optionName is the option's name in one form, and whether its value is in
-// the same word.
-func optionName(arg string) (string, bool) {
-	if len(arg) >= 2 && arg[0] == '-' && arg[1] != '-' {
+// optionName returns the long name of the option in arg, with hyphens and without "loose-", and whether arg also
+// contains its value.
+func optionName(arg string) (name string, hasInlineValue bool) {
+	isShortOption := len(arg) >= 2 && arg[0] == '-' && arg[1] != '-'
+	if isShortOption {
 		return shortOptionNames[arg[:2]], len(arg) > 2
 	}
-	name, _, value := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
-	return strings.TrimPrefix(strings.ReplaceAll(name, "_", "-"), "loose-"), value
+
+	name, _, hasInlineValue = strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+	return strings.TrimPrefix(strings.ReplaceAll(name, "_", "-"), "loose-"), hasInlineValue
 }

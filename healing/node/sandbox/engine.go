@@ -6,45 +6,45 @@ import (
 	"strings"
 )
 
-// engine is what differs between MySQL and MariaDB in a private server. Every
-// option in it was tried on MySQL 9.7.4 or MariaDB 10.11.
+// engine holds what differs between a temporary MySQL and a temporary MariaDB. Every option in it was tested on MySQL
+// 9.7.4 or MariaDB 10.11.
 type engine struct {
 	flavor string // mysql or mariadb
-	// outputPaths lists the variables that name a place the server writes to, with
-	// what a private one gets instead: D, W, T and S stand for its datadir,
-	// its work directory, its directory for temporary files and its socket.
-	// Paths below the datadir are relative, as the server resolves them: an
-	// absolute path of the staging directory must not be stored in the data.
+
+	// outputPaths maps each variable that names a path to which the server writes to its value in a temporary mysqld.
+	// [WritablePaths.resolve] expands the placeholders, such as $WORK. Paths inside the datadir are relative, because
+	// the staging area's absolute path must not be stored in the data.
 	outputPaths map[string]string
-	// pluginOutputPaths are the same of plugins that a server may have or not.
+	// pluginOutputPaths is like outputPaths, for plugins that a server may lack.
 	pluginOutputPaths map[string]string
-	// outputPathAliases are other names under which the server shows the paths in writes.
+	// outputPathAliases are other variables in which the server reports the paths of outputPaths.
 	outputPathAliases map[string]bool
-	// inputPaths are the variables whose paths the server only reads: kept as they
-	// are; inputPathPrefixes are families of them.
-	inputPaths        map[string]bool
+	// inputPaths are the variables whose paths the server only reads. They keep their live values.
+	inputPaths map[string]bool
+	// inputPathPrefixes are the name prefixes of more such variables.
 	inputPathPrefixes []string
-	// binlogOptions are the options for the binary log of a rehearsal.
+
+	// binlogOptions returns the binary log options of a test-start.
 	binlogOptions func(paths map[string]string, p WritablePaths) []string
-	// isolationOptions are what every private server gets, and rehearsal what makes a
-	// rehearsal small and quick.
-	isolationOptions, testStartOptions func() []string
-	// replicaOptions are the options of a rehearsal that replicates.
+	// isolationOptions returns the options that every temporary mysqld gets.
+	isolationOptions func() []string
+	// testStartOptions returns the options that make a test-start small and fast.
+	testStartOptions func() []string
+	// replicaOptions are added to a test-start that replicates.
 	replicaOptions []string
-	// failedOnPrepared says, by the end of a log, that the server does not boot for
-	// transactions that were prepared and neither committed nor rolled back;
-	// nil: that does not happen.
+
+	// failedOnPrepared reports whether the end of an error log shows that prepared transactions, neither committed nor
+	// rolled back, keep the server from starting. It is nil if the engine does not have this problem.
 	failedOnPrepared func(log string) bool
-	// alwaysRestoresGTIDs says that the GTID state is not in the copy: it is always set
-	// to what was reported with the backup.
+	// alwaysRestoresGTIDs is set if a clone does not contain the GTID state, so that it must be set from the position
+	// that the backup reported.
 	alwaysRestoresGTIDs bool
-	// lacksPersistedReadOnly says that nothing in its datadir can have the server
-	// start closed to writers.
+	// lacksPersistedReadOnly is set if nothing in the datadir can make the server start read-only.
 	lacksPersistedReadOnly bool
 }
 
-// detectEngine knows a server by its variables: two that MariaDB alone has. The first is
-// none of its variables before 10.6.13 and 10.11.3.
+// detectEngine recognises MariaDB by either of two variables that MySQL lacks. MariaDB has the first only since 10.6.13
+// and 10.11.3.
 func detectEngine(paths map[string]string) *engine {
 	for _, name := range []string{"aria_log_dir_path", "ignore_db_dirs"} {
 		if _, ok := paths[name]; ok {
@@ -54,70 +54,74 @@ func detectEngine(paths map[string]string) *engine {
 	return &mySQL
 }
 
+// knowsVariable reports whether the variable is listed as a path that the server writes to or only reads.
 func (e *engine) knowsVariable(name string) bool {
-	_, sealed := e.outputPaths[name]
-	_, plugin := e.pluginOutputPaths[name]
-	if sealed || plugin || e.outputPathAliases[name] || e.inputPaths[name] {
+	if e.writesTo(name) || e.inputPaths[name] {
 		return true
 	}
-	for _, prefix := range e.inputPathPrefixes {
-		if strings.HasPrefix(name, prefix) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(e.inputPathPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// outputPathWords are in the names of options of places that a server only writes to.
+// writesTo reports whether the variable is listed as a path that the server or a plugin writes to.
+func (e *engine) writesTo(variable string) bool {
+	_, byServer := e.outputPaths[variable]
+	_, byPlugin := e.pluginOutputPaths[variable]
+	return byServer || byPlugin || e.outputPathAliases[variable]
+}
+
+// outputPathWords occur in the names of variables whose paths a server only writes to.
 var outputPathWords = []string{"log", "pid", "socket", "tmpdir"}
 
-// IsOutputPath says that the server only writes to what a variable names: a new datadir
-// needs the place, and nothing that is in it. Of what is not known here it says
-// no.
+// IsOutputPath reports whether the server only writes to the path that a variable names. A new datadir then needs that
+// location, but none of its contents. paths are the live server's path variables. The result is false for a variable
+// that is not recognised.
 func IsOutputPath(paths map[string]string, variable string) bool {
-	e := detectEngine(paths)
-	_, sealed := e.outputPaths[variable]
-	_, plugin := e.pluginOutputPaths[variable]
-	return variable != "init_file" && (sealed || plugin || e.outputPathAliases[variable]) || variable == "secure_file_priv" ||
-		strings.HasPrefix(variable, "innodb_") || strings.HasPrefix(variable, "aria_") ||
-		slices.ContainsFunc(strings.Split(variable, "_"), func(w string) bool { return slices.Contains(outputPathWords, w) })
+	if variable != "init_file" && detectEngine(paths).writesTo(variable) {
+		return true
+	}
+	if variable == "secure_file_priv" || strings.HasPrefix(variable, "innodb_") || strings.HasPrefix(variable, "aria_") {
+		return true
+	}
+
+	words := strings.Split(variable, "_")
+	return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(outputPathWords, word) })
 }
 
 var mySQL = engine{
 	flavor: "mysql",
 	outputPaths: map[string]string{
-		"datadir":                      "D",
-		"socket":                       "S",
-		"pid_file":                     "W/mysqld.pid",
-		"log_error":                    "W/mysqld.err",
-		"general_log_file":             "W/general.log",
-		"slow_query_log_file":          "W/slow.log",
-		"log_bin":                      "W/binlog",
-		"log_bin_index":                "W/binlog.index",
-		"relay_log":                    "W/relay",
-		"relay_log_index":              "W/relay.index",
-		"tmpdir":                       "T",
-		"replica_load_tmpdir":          "T",
-		"innodb_tmpdir":                "T",
-		"innodb_temp_tablespaces_dir":  "T", // ./ would leave files in the copy, and ./#innodb_temp/ is refused
+		"datadir":                      "$DATADIR",
+		"socket":                       "$SOCKET",
+		"pid_file":                     "$WORK/mysqld.pid",
+		"log_error":                    "$WORK/mysqld.err",
+		"general_log_file":             "$WORK/general.log",
+		"slow_query_log_file":          "$WORK/slow.log",
+		"log_bin":                      "$WORK/binlog",
+		"log_bin_index":                "$WORK/binlog.index",
+		"relay_log":                    "$WORK/relay",
+		"relay_log_index":              "$WORK/relay.index",
+		"tmpdir":                       "$TMPDIR",
+		"replica_load_tmpdir":          "$TMPDIR",
+		"innodb_tmpdir":                "$TMPDIR",
+		"innodb_temp_tablespaces_dir":  "$TMPDIR", // ./ would leave files in the clone, and ./#innodb_temp/ is refused
 		"innodb_temp_data_file_path":   "ibtmp1:12M:autoextend",
 		"innodb_data_home_dir":         "./",
 		"innodb_log_group_home_dir":    "./",
 		"innodb_undo_directory":        "./",
 		"innodb_doublewrite_dir":       "./",
-		"innodb_directories":           "", // scanned for tablespaces: those of the live server must not be found
+		"innodb_directories":           "", // the server must not find the live server's tablespaces
 		"innodb_redo_log_archive_dirs": "",
 		"innodb_buffer_pool_filename":  "ib_buffer_pool",
-		"init_file":                    "/dev/null", // an empty value is an error (MY-010119); this file holds no SQL
+		"init_file":                    "/dev/null", // an empty value is an error (MY-010119); /dev/null contains no SQL
 	},
-	pluginOutputPaths: map[string]string{"audit_log_file": "W/audit.log"}, // Percona's, and MySQL Enterprise's
+	pluginOutputPaths: map[string]string{"audit_log_file": "$WORK/audit.log"}, // Percona Server and MySQL Enterprise
 	outputPathAliases: map[string]bool{"log_bin_basename": true, "relay_log_basename": true, "slave_load_tmpdir": true},
 	inputPaths: map[string]bool{
 		"basedir": true, "plugin_dir": true, "lc_messages_dir": true, "character_sets_dir": true,
 		"secure_file_priv": true, "ft_stopword_file": true, "mecab_rc_file": true,
 		"validate_password.dictionary_file": true, "validate_password_dictionary_file": true,
 	},
-	// Keys, certificates, and plugins that a private server does not start.
+	// These variables name keys and certificates, or belong to plugins that a temporary mysqld does not start.
 	inputPathPrefixes: []string{"ssl_", "admin_ssl_", "tls_", "admin_tls_", "caching_sha2_password_",
 		"sha256_password_", "authentication_", "mysqlx_", "group_replication_recovery_", "percona_telemetry."},
 	binlogOptions:    func(map[string]string, WritablePaths) []string { return nil },
@@ -130,58 +134,67 @@ var mySQL = engine{
 var mariaDB = engine{
 	flavor: "mariadb",
 	outputPaths: map[string]string{
-		"datadir":                     "D",
-		"socket":                      "S",
-		"pid_file":                    "W/mysqld.pid",
-		"log_error":                   "W/mysqld.err",
-		"general_log_file":            "W/general.log",
-		"slow_query_log_file":         "W/slow.log",
-		"relay_log":                   "W/relay",
-		"relay_log_index":             "W/relay.index",
-		"relay_log_info_file":         "W/relay-log.info",
-		"master_info_file":            "W/master.info",
-		"tmpdir":                      "T",
-		"slave_load_tmpdir":           "T",
-		"innodb_tmpdir":               "T",
+		"datadir":                     "$DATADIR",
+		"socket":                      "$SOCKET",
+		"pid_file":                    "$WORK/mysqld.pid",
+		"log_error":                   "$WORK/mysqld.err",
+		"general_log_file":            "$WORK/general.log",
+		"slow_query_log_file":         "$WORK/slow.log",
+		"relay_log":                   "$WORK/relay",
+		"relay_log_index":             "$WORK/relay.index",
+		"relay_log_info_file":         "$WORK/relay-log.info",
+		"master_info_file":            "$WORK/master.info",
+		"tmpdir":                      "$TMPDIR",
+		"slave_load_tmpdir":           "$TMPDIR",
+		"innodb_tmpdir":               "$TMPDIR",
 		"innodb_temp_data_file_path":  "ibtmp1:12M:autoextend",
 		"innodb_data_home_dir":        "./",
 		"innodb_log_group_home_dir":   "./",
 		"innodb_undo_directory":       "./",
 		"innodb_buffer_pool_filename": "ib_buffer_pool",
-		"aria_log_dir_path":           "D", // ./ is taken for the directory the server was started in
+		"aria_log_dir_path":           "$DATADIR", // ./ would mean the directory in which the server was started
 		"init_file":                   "/dev/null",
 	},
-	pluginOutputPaths: map[string]string{"server_audit_file_path": "W/audit.log", "sql_error_log_filename": "W/sql_errors.log"},
-	outputPathAliases: map[string]bool{"log_bin_basename": true, "log_bin_index": true, "relay_log_basename": true, "log_slow_query_file": true, "binlog_directory": true},
+	pluginOutputPaths: map[string]string{
+		"server_audit_file_path": "$WORK/audit.log",
+		"sql_error_log_filename": "$WORK/sql_errors.log",
+	},
+	outputPathAliases: map[string]bool{
+		"log_bin_basename": true, "log_bin_index": true, "relay_log_basename": true,
+		"log_slow_query_file": true, "binlog_directory": true,
+	},
 	inputPaths: map[string]bool{
 		"basedir": true, "plugin_dir": true, "lc_messages_dir": true, "character_sets_dir": true,
 		"secure_file_priv": true, "ft_stopword_file": true, "ignore_db_dirs": true, "connect_class_path": true,
 	},
-	inputPathPrefixes: []string{"ssl_", "tls_", "wsrep_", "file_key_management_", "hashicorp_key_management_", "cracklib_", "gssapi_", "caching_sha2_password_"},
-	binlogOptions:     mariaDBBinlogOptions,
-	isolationOptions:  mariaDBIsolationOptions,
-	testStartOptions:  mariaDBTestStartOptions,
-	// Without links DATA DIRECTORY is passed over: a table that the source makes
-	// now is made in the copy. MySQL refuses directories that it does not know.
+	inputPathPrefixes: []string{
+		"ssl_", "tls_", "wsrep_", "file_key_management_", "hashicorp_key_management_", "cracklib_", "gssapi_",
+		"caching_sha2_password_",
+	},
+	binlogOptions:    mariaDBBinlogOptions,
+	isolationOptions: mariaDBIsolationOptions,
+	testStartOptions: mariaDBTestStartOptions,
+	// Without symlinks MariaDB ignores DATA DIRECTORY, so a table that the source creates meanwhile is stored in the
+	// clone. MySQL needs no such option, because it refuses directories that it does not know.
 	replicaOptions:         []string{"--skip-symbolic-links"},
 	failedOnPrepared:       preparedTransactionsError.MatchString,
 	alwaysRestoresGTIDs:    true,
 	lacksPersistedReadOnly: true,
 }
 
-// mariaDBBinlogOptions are the options for the binary log of a rehearsal: with it goes
-// gtid_binlog_state, without which a replica below the rebuilt server would be
-// refused. It is written into the copy under the live one's name, by a path
-// relative to it, so that it is the first of the rebuilt server's, wherever
-// that has its own.
+// mariaDBBinlogOptions returns the binary log options for a test-start of MariaDB. The binary log stores
+// gtid_binlog_state, without which the rebuilt server would refuse its own replicas. The log is written into the clone,
+// by a relative path and under the live log's name. So it becomes the rebuilt server's first binary log, in whichever
+// directory that server keeps its logs.
 func mariaDBBinlogOptions(paths map[string]string, _ WritablePaths) []string {
-	base := paths["log_bin_basename"]
-	if base == "" {
+	basename := paths["log_bin_basename"]
+	if basename == "" {
 		return []string{"--skip-log-bin"}
 	}
-	index := filepath.Base(base) + ".index"
-	if named := paths["log_bin_index"]; named != "" {
-		index = filepath.Base(named)
+
+	index := filepath.Base(basename) + ".index"
+	if liveIndex := paths["log_bin_index"]; liveIndex != "" {
+		index = filepath.Base(liveIndex)
 	}
-	return []string{"--log-bin=" + filepath.Base(base), "--log-bin-index=" + index}
+	return []string{"--log-bin=" + filepath.Base(basename), "--log-bin-index=" + index}
 }

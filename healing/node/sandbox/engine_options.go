@@ -1,8 +1,11 @@
 package sandbox
 
-// mySQLIsolationOptions are what every private MySQL gets, whatever its option files
-// say: it listens on its socket alone, starts nothing by itself, and is
-// small. Tried on MySQL 9.7.4.
+import (
+	"regexp"
+)
+
+// mySQLIsolationOptions returns the options that every temporary MySQL gets, whatever its option files say. With them it
+// listens only on its socket, starts no replication or events, and uses little memory. They were tested on MySQL 9.7.4.
 func mySQLIsolationOptions() []string {
 	return []string{
 		"--skip-networking", "--loose-mysqlx=OFF",
@@ -10,7 +13,7 @@ func mySQLIsolationOptions() []string {
 		"--daemonize=OFF", "--initialize=OFF", "--initialize-insecure=OFF", "--log-tc=tc.log",
 		"--read-only=OFF", "--super-read-only=OFF", "--offline-mode=OFF", "--innodb-read-only=OFF",
 		"--loose-rpl-semi-sync-source-enabled=OFF", "--loose-rpl-semi-sync-replica-enabled=OFF",
-		"--loose-rpl-semi-sync-master-enabled=OFF", "--loose-rpl-semi-sync-slave-enabled=OFF", // to 8.4
+		"--loose-rpl-semi-sync-master-enabled=OFF", "--loose-rpl-semi-sync-slave-enabled=OFF", // up to MySQL 8.4
 		"--loose-group-replication-start-on-boot=OFF",
 		"--general-log=OFF", "--slow-query-log=OFF", "--log-output=FILE",
 		"--log-error-services=log_filter_internal; log_sink_internal", "--log-error-suppression-list=",
@@ -22,21 +25,22 @@ func mySQLIsolationOptions() []string {
 	}
 }
 
-// mySQLTestStartOptions make the rehearsal small and quick. Doublewrite is off: a
-// rehearsal that crashes is thrown away.
+// mySQLTestStartOptions returns the options that make a test-start small and fast. The doublewrite buffer is off,
+// because a clone that crashes during its test-start is discarded.
 func mySQLTestStartOptions() []string {
 	return []string{
 		"--innodb-buffer-pool-chunk-size=134217728",
 		"--innodb-buffer-pool-instances=1", "--key-buffer-size=8", "--innodb-doublewrite=OFF",
 		"--performance-schema=OFF", "--max-connections=20",
-		"--gtid-mode=ON", "--enforce-gtid-consistency=ON", // the live server's may be persisted, and are OFF by default before 9
+		// The live server may have these only as persisted variables, and they default to OFF before MySQL 9.
+		"--gtid-mode=ON", "--enforce-gtid-consistency=ON",
 	}
 }
 
-// scratchOptions are the smallest server that can clone: 160 MB and 0.7 s to
-// boot, with the performance schema's clone tables and nothing else of it.
+// scratchOptions returns the options of the smallest server that can run CLONE. It needs 160 MB and starts in 0.7 s. Of
+// the performance schema, only the clone tables are enabled.
 func scratchOptions() []string {
-	out := []string{
+	options := []string{
 		"--plugin-load-add=mysql_clone.so", "--secure-file-priv=NULL",
 		"--innodb-buffer-pool-size=5M", "--innodb-log-buffer-size=1M", "--innodb-redo-log-capacity=8M",
 		"--innodb-doublewrite=OFF", "--innodb-read-io-threads=1", "--innodb-write-io-threads=1",
@@ -56,7 +60,34 @@ func scratchOptions() []string {
 		"max-rwlock-instances", "max-socket-instances", "max-table-handles", "max-table-instances",
 		"max-table-lock-stat", "session-connect-attrs-size",
 	} {
-		out = append(out, "--performance-schema-"+name+"=0")
+		options = append(options, "--performance-schema-"+name+"=0")
 	}
-	return append(out, "--performance-schema-max-file-handles=64", "--performance-schema-max-thread-instances=64")
+	return append(options, "--performance-schema-max-file-handles=64", "--performance-schema-max-thread-instances=64")
 }
+
+// mariaDBIsolationOptions is MariaDB's counterpart of [mySQLIsolationOptions].
+func mariaDBIsolationOptions() []string {
+	return []string{
+		"--skip-networking", "--event-scheduler=OFF", "--skip-slave-start", "--init-connect=", "--log-tc=tc.log",
+		"--innodb-read-only=OFF", "--loose-binlog-directory=",
+		"--loose-rpl-semi-sync-master-enabled=OFF", "--loose-rpl-semi-sync-slave-enabled=OFF",
+		"--loose-wsrep-on=OFF", "--loose-wsrep-provider=none", "--loose-feedback=OFF", "--loose-server-audit-logging=OFF",
+		"--general-log=OFF", "--slow-query-log=OFF", "--log-output=FILE",
+		"--large-pages=OFF", "--memlock=OFF",
+		"--innodb-buffer-pool-load-at-startup=OFF", "--innodb-buffer-pool-dump-at-shutdown=OFF",
+		"--innodb-fast-shutdown=1", "--innodb-force-recovery=0",
+	}
+}
+
+// mariaDBTestStartOptions returns the options that make a test-start use little memory. On MariaDB 10.11, only the
+// buffer pool size affected its duration.
+func mariaDBTestStartOptions() []string {
+	return []string{
+		"--key-buffer-size=16384", "--aria-pagecache-buffer-size=8388608",
+		"--innodb-doublewrite=OFF", "--performance-schema=OFF", "--max-connections=20",
+	}
+}
+
+// preparedTransactionsError matches MariaDB's error about transactions that were left prepared. Any clone of a replica
+// with the optimistic parallel applier is affected (MDEV-36025).
+var preparedTransactionsError = regexp.MustCompile(`Found \d+ prepared transactions!.*--tc-heuristic-recover`)

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/series"
 )
 
-// TestEveryReleaseSeriesKnowsTheOptions: every series has the options that private servers get, or would
-// not start; those with loose before them are no matter.
+// TestEveryReleaseSeriesKnowsTheOptions matters because an unknown option keeps a temporary mysqld from starting,
+// unless it has the loose prefix.
 func TestEveryReleaseSeriesKnowsTheOptions(t *testing.T) {
 	for flavor, options := range map[string][]string{
 		"mysql":   slices.Concat(mySQLIsolationOptions(), mySQLTestStartOptions(), scratchOptions(), slices.Collect(maps.Keys(mySQL.outputPaths))),

@@ -24,8 +24,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// holdCommand makes the test binary boot a scratch server and wait to be
-// killed: a sidecar that dies.
+// holdCommand makes the test binary act as a sidecar that starts a scratch server and waits to be killed.
 const holdCommand = "hold-scratch"
 
 func TestMain(m *testing.M) {
@@ -46,7 +45,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// sharedTemplate is the area whose template the tests share.
+// sharedTemplate is the directory with the template datadir that the tests share.
 var sharedTemplate string
 
 func runScratchHolder(area, bin string) int {
@@ -62,8 +61,7 @@ func runScratchHolder(area, bin string) int {
 	return 1
 }
 
-// findMysqld finds a real server on PATH or among those that the project fetches.
-// There is no test without one.
+// findMysqld returns the mysqld that the project has fetched, or the one on PATH. It fails the test if there is none.
 func findMysqld(t *testing.T) string {
 	t.Helper()
 	root := testtier.ServerDir(t, "mysql")
@@ -78,8 +76,8 @@ func findMysqld(t *testing.T) string {
 	return found
 }
 
-// optionsFor are the options of private servers in area; they run as daemon
-// where we are root.
+// optionsFor returns the options for temporary servers in a staging area. If the tests run as root, the servers run as
+// daemon.
 func optionsFor(area, bin string) (Options, error) {
 	p := CommandLine{Prefix: []string{bin}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 	if os.Geteuid() == 0 {
@@ -99,8 +97,8 @@ func optionsFor(area, bin string) (Options, error) {
 		Logger: slog.New(slog.DiscardHandler)}, nil
 }
 
-// libraryPaths are where a fetched server finds its files; an installed one
-// knows.
+// libraryPaths returns the installation directories of a fetched server. They are empty for an installed server, which
+// knows its own.
 func libraryPaths(bin string) map[string]string {
 	root := filepath.Join(filepath.Dir(bin), "..", "root", "usr")
 	out := map[string]string{"basedir": "", "lc_messages_dir": "", "character_sets_dir": "", "plugin_dir": ""}
@@ -112,7 +110,7 @@ func libraryPaths(bin string) map[string]string {
 	return out
 }
 
-// newArea makes a staging area that the servers' user owns.
+// newArea creates a staging area that belongs to mysqld's user.
 func newArea(t *testing.T, under string) Options {
 	t.Helper()
 	bin := findMysqld(t)
@@ -138,7 +136,7 @@ func newArea(t *testing.T, under string) Options {
 	return o
 }
 
-// withTemplate gives an area the template that an earlier test made.
+// withTemplate gives the staging area a template datadir, which is initialised only once for all tests.
 func withTemplate(t *testing.T, o Options) Options {
 	t.Helper()
 	if sharedTemplate != "" {
@@ -188,7 +186,7 @@ func mustStartScratch(t *testing.T, o Options) *Server {
 	return s
 }
 
-// connectAsRoot opens root's account, which has no password in a new datadir.
+// connectAsRoot returns a function that logs in as root, which has no password in a new datadir.
 func connectAsRoot(t *testing.T) func(socket string) (*mysql.Server, error) {
 	return func(socket string) (*mysql.Server, error) {
 		return mysql.Open(mysql.Options{Socket: socket, User: "root", Timeout: 10 * time.Second,
@@ -196,7 +194,7 @@ func connectAsRoot(t *testing.T) func(socket string) (*mysql.Server, error) {
 	}
 }
 
-// isAlive says whether a process exists and is no zombie.
+// isAlive reports whether a process exists and is not a zombie.
 func isAlive(pid int) bool {
 	stat, err := proc.ReadStat(pid)
 	return err == nil && !stat.Dying()
@@ -213,17 +211,16 @@ func eventually(t *testing.T, limit time.Duration, what string, check func() boo
 	}
 }
 
-// startScratchHolder starts another process that holds a scratch server in area, and
-// returns it with the server's number.
+// startScratchHolder starts another process that runs a scratch server. It returns that process and the server's pid.
 func startScratchHolder(t *testing.T, o Options) (*exec.Cmd, int) {
 	t.Helper()
 	return startScratchHolderAs(t, o, syscall.SysProcAttr{})
 }
 
-// startScratchHolderAs starts that process as another user, or in other namespaces.
+// startScratchHolderAs is startScratchHolder with another user or other namespaces.
 func startScratchHolderAs(t *testing.T, o Options, as syscall.SysProcAttr) (*exec.Cmd, int) {
 	t.Helper()
-	cmd := exec.Command("/proc/self/exe", holdCommand, o.StagingArea, o.CommandLine.Prefix[0]) // its directory is ours alone
+	cmd := exec.Command("/proc/self/exe", holdCommand, o.StagingArea, o.CommandLine.Prefix[0]) // other users cannot enter the test binary's directory
 	as.Setpgid, as.Pdeathsig = true, syscall.SIGKILL
 	cmd.SysProcAttr = &as
 	out, err := cmd.StdoutPipe()

@@ -8,66 +8,69 @@ import (
 	"strings"
 )
 
-// WritablePaths is where a sealed server may write, and nowhere else.
+// WritablePaths are the only paths to which a temporary mysqld may write.
 type WritablePaths struct {
-	Datadir string // its data
-	Work    string // its log, pid file and temporary files
-	Socket  string // its socket, in Work unless that path would be too long
+	Datadir string
+	Work    string // the directory for the error log, the pid file and temporary files
+	Socket  string // inside Work, unless that path would be too long
 }
 
-// tmpDir is where its temporary files go.
 func (p WritablePaths) tmpDir() string { return filepath.Join(p.Work, "tmp") }
 
 func (p WritablePaths) errorLog() string { return filepath.Join(p.Work, "mysqld.err") }
 
-// PathError is a path of the live server that a private one might write to;
-// it is what guard staging-place shows.
+// PathError names a path of the live server to which a temporary mysqld might write. The safety check staging-place
+// shows it.
 type PathError struct{ Variable, Value string }
 
 func (e *PathError) Error() string {
 	return fmt.Sprintf("option %s is %s: the test-start of a clone could write to this path of the live mysqld, because no kernel sandbox is available (Landlock, Linux 5.19); set the option to a relative path inside the datadir and restart mysqld", e.Variable, e.Value)
 }
 
-// pathWords are in the names of options that are places on disk. Others may
-// hold what looks like a path, and is text: version_comment, or the subject of
-// a certificate.
-var pathWords = []string{"basename", "datadir", "dir", "directories", "directory", "dirs", "file", "filename", "files", "home", "path", "paths", "socket", "tmpdir"}
+// pathWords occur in the names of variables that are file system paths. Other variables may hold text that only looks
+// like a path, such as version_comment or the subject of a certificate.
+var pathWords = []string{
+	"basename", "datadir", "dir", "directories", "directory", "dirs", "file", "filename", "files", "home", "path",
+	"paths", "socket", "tmpdir",
+}
 
-// isPathVariable says that a variable is a place on disk, by its name.
+// isPathVariable reports whether a variable's name suggests that it is a file system path.
 func isPathVariable(variable string) bool {
 	words := strings.FieldsFunc(variable, func(r rune) bool { return r == '_' || r == '.' })
 	return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(pathWords, w) })
 }
 
-// requiredVariables must be known: a list of variables without them is not a server's.
+// requiredVariables exist in every server. A list of path variables that lacks one is incomplete.
 var requiredVariables = []string{"datadir", "socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"}
 
-// IsolationArgs returns the options that point every path mysqld writes to into p. Paths
-// are the live server's own variables that name places on disk (mysql.Paths).
-func IsolationArgs(paths map[string]string, p WritablePaths) ([]string, error) {
-	e := detectEngine(paths)
+// IsolationArgs returns the options that redirect every path to which mysqld writes into writable. paths are the live
+// server's path variables (mysql.Paths).
+func IsolationArgs(paths map[string]string, writable WritablePaths) ([]string, error) {
+	engine := detectEngine(paths)
 	for _, name := range requiredVariables {
 		if _, ok := paths[name]; !ok {
 			return nil, fmt.Errorf("isolate the temporary mysqld: variable %s of the live server is unknown", name)
 		}
 	}
-	var out []string
-	for _, name := range slices.Sorted(maps.Keys(e.outputPaths)) {
-		out = append(out, formatOption(name, p.resolve(e.outputPaths[name])))
+
+	var args []string
+	for _, name := range slices.Sorted(maps.Keys(engine.outputPaths)) {
+		args = append(args, formatOption(name, writable.resolve(engine.outputPaths[name])))
 	}
-	for _, name := range slices.Sorted(maps.Keys(e.pluginOutputPaths)) {
-		if _, there := paths[name]; there {
-			out = append(out, formatOption("loose_"+name, p.resolve(e.pluginOutputPaths[name])))
+	for _, name := range slices.Sorted(maps.Keys(engine.pluginOutputPaths)) {
+		if _, hasPlugin := paths[name]; hasPlugin {
+			args = append(args, formatOption("loose_"+name, writable.resolve(engine.pluginOutputPaths[name])))
 		}
 	}
-	return append(out, e.binlogOptions(paths, p)...), nil
+	return append(args, engine.binlogOptions(paths, writable)...), nil
 }
 
-// CheckIsolation says whether a private server could be kept from writing to the live
-// server's paths. The kernel does that, whatever they are; where it cannot, each
-// of them must be one that Seal moves.
+// CheckIsolation returns nil if a temporary mysqld can be kept from writing to the live server's paths. Landlock does
+// that for any path. Without Landlock, every absolute path must be one that [IsolationArgs] redirects or that the server
+// only reads.
 func CheckIsolation(paths map[string]string) error {
-	if _, err := IsolationArgs(paths, WritablePaths{Datadir: "/datadir", Work: "/rehearse", Socket: "/rehearse/mysqld.sock"}); err != nil {
+	example := WritablePaths{Datadir: "/datadir", Work: "/rehearse", Socket: "/rehearse/mysqld.sock"}
+	if _, err := IsolationArgs(paths, example); err != nil {
 		return err
 	}
 	if CheckConfined() == nil {
@@ -76,40 +79,42 @@ func CheckIsolation(paths map[string]string) error {
 	return checkUnknownPaths(paths)
 }
 
-// checkUnknownPaths is a *PathError of a variable that is not known here, is a place by its
-// name, and holds an absolute path.
+// checkUnknownPaths returns a [PathError] for the first path variable that holds an absolute path and that this package
+// does not know.
 func checkUnknownPaths(paths map[string]string) error {
-	e := detectEngine(paths)
+	engine := detectEngine(paths)
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
-		if value := paths[name]; isPathVariable(name) && containsAbsolutePath(value) && !e.knowsVariable(name) {
+		value := paths[name]
+		if isPathVariable(name) && containsAbsolutePath(value) && !engine.knowsVariable(name) {
 			return fmt.Errorf("isolate the temporary mysqld: %w", &PathError{name, value})
 		}
 	}
 	return nil
 }
 
-func (p WritablePaths) resolve(place string) string {
-	switch head, rest, _ := strings.Cut(place, "/"); head {
-	case "D":
+// resolve expands the placeholder at the start of a value of engine.outputPaths. It returns other values unchanged.
+func (p WritablePaths) resolve(value string) string {
+	placeholder, rest, _ := strings.Cut(value, "/")
+	switch placeholder {
+	case "$DATADIR":
 		return p.Datadir
-	case "S":
+	case "$SOCKET":
 		return p.Socket
-	case "T":
+	case "$TMPDIR":
 		return p.tmpDir()
-	case "W":
+	case "$WORK":
 		return filepath.Join(p.Work, rest)
 	}
-	return place
+	return value
 }
 
-// formatOption writes a variable as an option.
+// formatOption returns the command-line option that sets a server variable.
 func formatOption(name, value string) string {
 	return "--" + strings.ReplaceAll(name, "_", "-") + "=" + value
 }
 
-// containsAbsolutePath says that a value is an absolute path, or a list that holds one:
-// tmpdir is separated by colons, innodb_directories by semicolons,
-// innodb_redo_log_archive_dirs labels its directories.
+// containsAbsolutePath reports whether value is an absolute path, or a list that contains one. Colons separate the
+// entries of tmpdir, semicolons those of innodb_directories, and innodb_redo_log_archive_dirs has label:path entries.
 func containsAbsolutePath(value string) bool {
 	parts := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(":;, ", r) })
 	return slices.ContainsFunc(parts, filepath.IsAbs)

@@ -11,7 +11,7 @@ import (
 
 var exampleWritablePaths = WritablePaths{Datadir: "/var/lib/mysql.resilver/new", Work: "/var/lib/mysql.resilver/rehearse/rehearsal", Socket: "/tmp/r/mysqld.sock"}
 
-// livePaths is what a server with everything outside its datadir shows.
+// livePaths returns the path variables of a MySQL server that keeps everything outside its datadir.
 func livePaths() map[string]string {
 	return map[string]string{
 		"basedir": "/usr/", "plugin_dir": "/usr/lib/mysql/plugin/", "character_sets_dir": "/usr/share/mysql/charsets/",
@@ -57,7 +57,6 @@ func TestIsolationRedirectsEveryMySQLPath(t *testing.T) {
 	}
 }
 
-// TestIsolationRefusesUnknownPathsWithoutLandlock, where the kernel does not seal.
 func TestIsolationRefusesUnknownPathsWithoutLandlock(t *testing.T) {
 	for name, value := range map[string]string{
 		"keyring_file_data": "/var/lib/mysql-keyring/k", "some_dirs": "a;/b", "plugin.file": "x:/y",
@@ -80,9 +79,9 @@ func TestIsolationRefusesUnknownPathsWithoutLandlock(t *testing.T) {
 	}
 }
 
-// TestIsolationAcceptsEveryKnownTextVariable: each variable of the supported servers that holds
-// text is taken for a place that it writes to, or not; what an operator or the
-// builder of a package writes into the others refuses nothing.
+// TestIsolationAcceptsEveryKnownTextVariable puts text that looks like a path, as an operator or packager might, into
+// each other text variable of the supported servers. That must neither fail the isolation check nor appear in the
+// options.
 func TestIsolationAcceptsEveryKnownTextVariable(t *testing.T) {
 	for file, of := range map[string]func() map[string]string{"mysql": livePaths, "mariadb": mariaPaths} {
 		text, err := os.ReadFile("testdata/" + file + ".variables")

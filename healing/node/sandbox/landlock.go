@@ -7,49 +7,49 @@ import (
 	"sync"
 	"unsafe"
 
-	"resilver/watchdog/sys/proc"
-
 	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/proc"
 )
 
-// landlockWriteRights are the rights to change files that Landlock knows, by the version of
-// its interface that brought them.
+// landlockWriteRights lists Landlock's access rights that change files, by the ABI version that introduced them.
 var landlockWriteRights = []struct {
 	since  int
 	rights uint64
 }{
 	{1, unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_REMOVE_DIR | unix.LANDLOCK_ACCESS_FS_REMOVE_FILE |
-		unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_DIR | unix.LANDLOCK_ACCESS_FS_MAKE_REG | unix.LANDLOCK_ACCESS_FS_MAKE_SOCK |
-		unix.LANDLOCK_ACCESS_FS_MAKE_FIFO | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK | unix.LANDLOCK_ACCESS_FS_MAKE_SYM},
+		unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_DIR | unix.LANDLOCK_ACCESS_FS_MAKE_REG |
+		unix.LANDLOCK_ACCESS_FS_MAKE_SOCK | unix.LANDLOCK_ACCESS_FS_MAKE_FIFO | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK |
+		unix.LANDLOCK_ACCESS_FS_MAKE_SYM},
 	{2, unix.LANDLOCK_ACCESS_FS_REFER}, // renames between directories, which version 1 forbids everywhere
 	{3, unix.LANDLOCK_ACCESS_FS_TRUNCATE},
 }
 
-// landlockFileRights are those of them that a file can have, and not only a directory.
+// landlockFileRights are the write rights that can be granted on a file. The others apply only to directories.
 const landlockFileRights = unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_TRUNCATE
 
-// ErrNoConfinement is the error of CheckConfined where the kernel has no
-// Landlock that serves.
+// ErrNoConfinement means that the kernel offers no usable version of Landlock.
 var ErrNoConfinement = errors.New("the temporary mysqld is isolated only by its options (a kernel sandbox requires Linux 5.19 or later and a sidecar unit that allows Landlock)")
 
-// CheckConfined says whether the kernel can keep private servers from writing
-// outside of the staging area. That needs Linux 5.19 with Landlock, and a
-// sandbox that allows its calls.
+// CheckConfined returns nil if Landlock can keep a temporary mysqld from writing outside the staging area. That needs
+// Linux 5.19, and a unit or container that allows the Landlock system calls.
 func CheckConfined() error {
-	checkLandlockOnce.Do(func() { checkLandlockErr = proc.OnDisposableThread(func() error { return restrictWrites(nil) }) })
+	checkLandlockOnce.Do(func() {
+		checkLandlockErr = proc.OnDisposableThread(func() error { return restrictWrites(nil) })
+	})
 	return checkLandlockErr
 }
 
-// firstVersionWithSafeClone is the first version whose CLONE is known to refuse a tablespace in a
-// directory that the server was not told of (9.7.4: error 1525). That of 8.0.43 writes
-// it at the donor's absolute path, where the live server may have its own.
+// firstVersionWithSafeClone is the first MySQL version whose CLONE is known to refuse a tablespace outside the server's
+// known directories (error 1525 in 9.7.4). MySQL 8.0.43 writes such a tablespace to the donor's absolute path, where the
+// live server may have its own.
 const firstVersionWithSafeClone = 90700
 
 // NeedsKernelSandbox reports whether CLONE in a MySQL version, such as 80043, may write outside the staging area.
 func NeedsKernelSandbox(version int) bool { return version < firstVersionWithSafeClone }
 
-// CheckScratch says whether a scratch server of a version, such as 80043, is kept
-// from writing outside of the staging area: by itself, or by the kernel.
+// CheckScratch returns nil if a scratch server of a MySQL version, such as 80043, cannot write outside the staging area.
+// Either that version's CLONE is safe, or Landlock or a mount namespace is available.
 func CheckScratch(version int) error {
 	if !NeedsKernelSandbox(version) || CheckConfined() == nil || CheckBindMount() == nil {
 		return nil
@@ -59,7 +59,7 @@ func CheckScratch(version int) error {
 		"or give the sidecar CAP_SYS_ADMIN for a mount namespace (with systemd, run `sudo resilver install --grant-sys-admin`); or set up the xtrabackup method (docs/rebuild.md)", ErrUnconfined)
 }
 
-// ErrUnconfined is the error of CheckScratch.
+// ErrUnconfined means that a scratch server needs a kernel sandbox, and none is available; see [CheckScratch].
 var ErrUnconfined = errors.New("no kernel sandbox is available to prevent that")
 
 var (
@@ -67,62 +67,85 @@ var (
 	checkLandlockErr  error
 )
 
-// restrictWrites lets the calling thread, and what it starts, change nothing on disk but
-// what lies in these directories. The thread must never be used again.
-func restrictWrites(writable []string) error {
-	version, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION)
-	if errno != 0 {
-		return fmt.Errorf("%w: query the Landlock version: %w", ErrNoConfinement, errno)
-	}
-	if version < 2 {
-		return fmt.Errorf("%w: Landlock version %d blocks operations that mysqld needs", ErrNoConfinement, version)
-	}
-	rules := uint64(0)
-	for _, w := range landlockWriteRights {
-		if w.since <= int(version) {
-			rules |= w.rights
-		}
-	}
-	// Only the first field, which every version has.
-	attr := unix.LandlockRulesetAttr{Handled_access_fs: rules}
-	fd, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr.Handled_access_fs), 0)
-	if errno != 0 {
-		return fmt.Errorf("create a Landlock ruleset: %w", errno)
-	}
-	set := os.NewFile(fd, "landlock")
-	defer func() { _ = set.Close() }()
-	for _, path := range writable {
-		dir, err := openDirNoFollow(path)
-		if err == nil {
-			err = addLandlockRule(set, dir, rules)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	null, err := os.OpenFile(os.DevNull, unix.O_PATH, 0)
-	if err == nil {
-		err = addLandlockRule(set, null, rules&landlockFileRights)
-	}
+// restrictWrites uses Landlock to keep the calling thread, and the processes that it starts, from changing any file
+// outside writableDirs. The thread must never be reused.
+func restrictWrites(writableDirs []string) error {
+	rights, err := supportedWriteRights()
 	if err != nil {
 		return err
 	}
-	// Without it only a thread that may do everything can restrict itself.
+
+	// Only the first field is passed, because every Landlock version has it.
+	attr := unix.LandlockRulesetAttr{Handled_access_fs: rights}
+	fd, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET,
+		uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr.Handled_access_fs), 0)
+	if errno != 0 {
+		return fmt.Errorf("create a Landlock ruleset: %w", errno)
+	}
+	ruleset := os.NewFile(fd, "landlock")
+	defer func() { _ = ruleset.Close() }()
+
+	if err := allowWrites(ruleset, writableDirs, rights); err != nil {
+		return err
+	}
+
+	// Landlock requires no_new_privs of an unprivileged thread.
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}
-	if _, _, errno := unix.Syscall(unix.SYS_LANDLOCK_RESTRICT_SELF, set.Fd(), 0, 0); errno != 0 {
+	if _, _, errno := unix.Syscall(unix.SYS_LANDLOCK_RESTRICT_SELF, ruleset.Fd(), 0, 0); errno != 0 {
 		return fmt.Errorf("apply the Landlock ruleset: %w", errno)
 	}
 	return nil
 }
 
-// addLandlockRule adds a rule for what is at and below an open file, and closes it.
-func addLandlockRule(set, at *os.File, rights uint64) error {
-	defer func() { _ = at.Close() }()
-	rule := unix.LandlockPathBeneathAttr{Allowed_access: rights, Parent_fd: int32(at.Fd())}
-	if _, _, errno := unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE, set.Fd(), unix.LANDLOCK_RULE_PATH_BENEATH, uintptr(unsafe.Pointer(&rule)), 0, 0, 0); errno != 0 {
-		return fmt.Errorf("allow the temporary mysqld to write in %s: %w", at.Name(), errno)
+// supportedWriteRights returns the write rights that this kernel's Landlock can restrict, or [ErrNoConfinement].
+func supportedWriteRights() (uint64, error) {
+	version, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION)
+	if errno != 0 {
+		return 0, fmt.Errorf("%w: query the Landlock version: %w", ErrNoConfinement, errno)
+	}
+	if version < 2 {
+		return 0, fmt.Errorf("%w: Landlock version %d blocks operations that mysqld needs", ErrNoConfinement, version)
+	}
+
+	rights := uint64(0)
+	for _, group := range landlockWriteRights {
+		if group.since <= int(version) {
+			rights |= group.rights
+		}
+	}
+	return rights, nil
+}
+
+// allowWrites adds rules to a Landlock ruleset that grant rights in dirs, and allow writing to /dev/null.
+func allowWrites(ruleset *os.File, dirs []string, rights uint64) error {
+	for _, path := range dirs {
+		dir, err := openDirNoFollow(path)
+		if err != nil {
+			return err
+		}
+		if err := addLandlockRule(ruleset, dir, rights); err != nil {
+			return err
+		}
+	}
+
+	devNull, err := os.OpenFile(os.DevNull, unix.O_PATH, 0)
+	if err != nil {
+		return err
+	}
+	return addLandlockRule(ruleset, devNull, rights&landlockFileRights)
+}
+
+// addLandlockRule grants rights on an open file or directory, and on everything below it. It closes file.
+func addLandlockRule(ruleset, file *os.File, rights uint64) error {
+	defer func() { _ = file.Close() }()
+
+	rule := unix.LandlockPathBeneathAttr{Allowed_access: rights, Parent_fd: int32(file.Fd())}
+	_, _, errno := unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE,
+		ruleset.Fd(), unix.LANDLOCK_RULE_PATH_BENEATH, uintptr(unsafe.Pointer(&rule)), 0, 0, 0)
+	if errno != 0 {
+		return fmt.Errorf("allow the temporary mysqld to write in %s: %w", file.Name(), errno)
 	}
 	return nil
 }

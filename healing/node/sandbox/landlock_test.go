@@ -19,8 +19,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestInvariant16LandlockRestrictsWrites: a confined process changes what lies in its own
-// directories, and nothing else on disk, though it may read it.
+// TestInvariant16LandlockRestrictsWrites checks that a restricted process can change files in its own directories, and
+// can only read all others.
 func TestInvariant16LandlockRestrictsWrites(t *testing.T) {
 	testtier.Integration(t)
 	if err := CheckConfined(); err != nil {
@@ -67,9 +67,8 @@ func TestInvariant16LandlockRestrictsWrites(t *testing.T) {
 	}
 }
 
-// TestInvariant16KernelBlocksUnknownPathOption: an option that no list here has, and that names
-// a path of the live server, refuses nothing. A server that writes there is
-// stopped by the kernel, and says so.
+// TestInvariant16KernelBlocksUnknownPathOption checks that an unknown option with a live path does not prevent a
+// test-start. If the server tries to write there, the kernel blocks it, and the error names the path.
 func TestInvariant16KernelBlocksUnknownPathOption(t *testing.T) {
 	o, live := stageMySQLClone(t)
 	o.Paths = maps.Clone(o.Paths)
@@ -93,8 +92,8 @@ func TestInvariant16KernelBlocksUnknownPathOption(t *testing.T) {
 	}
 }
 
-// checkCannotWriteOutside has a scratch server write where its user may, beside the staging area: by
-// CLONE itself, which makes directories and tablespaces there, and into a file that is there.
+// checkCannotWriteOutside makes a scratch server try to write outside the staging area, to paths that its user owns. It
+// tries CLONE, which creates directories and tablespaces, and logging to an existing file.
 func checkCannotWriteOutside(t *testing.T, o Options) {
 	t.Helper()
 	live := filepath.Dir(o.StagingArea)
@@ -127,8 +126,8 @@ func checkCannotWriteOutside(t *testing.T, o Options) {
 	}
 }
 
-// TestInvariant16ScratchIsConfinedWithoutRoot: a sidecar that runs as mysqld's own user, who owns
-// the live files, confines its scratch server as root does; in a user namespace, too.
+// TestInvariant16ScratchIsConfinedWithoutRoot runs the sidecar as mysqld's user, which owns the live files, with and
+// without a user namespace.
 func TestInvariant16ScratchIsConfinedWithoutRoot(t *testing.T) {
 	for _, name := range []string{"plain", "in a user namespace"} {
 		t.Run(name, func(t *testing.T) {
@@ -154,8 +153,8 @@ func TestInvariant16ScratchIsConfinedWithoutRoot(t *testing.T) {
 	}
 }
 
-// TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock: a mount namespace serves in its place. Without
-// either, no scratch server is started whose CLONE may write anywhere.
+// TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock checks that a mount namespace replaces Landlock. Without
+// either, a scratch server whose CLONE may write anywhere is not started.
 func TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock(t *testing.T) {
 	o := withTemplate(t, newArea(t, "area"))
 	confined, covered := CheckConfined(), CheckBindMount()

@@ -21,7 +21,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// mariaPaths is what a MariaDB with everything outside its datadir shows.
+// mariaPaths returns the path variables of a MariaDB server that keeps everything outside its datadir.
 func mariaPaths() map[string]string {
 	return map[string]string{
 		"aria_log_dir_path": "/var/lib/mysql/", "basedir": "/usr", "plugin_dir": "/usr/lib/mysql/plugin/", "character_sets_dir": "/usr/share/mysql/charsets/",
@@ -80,24 +80,24 @@ func TestIsolationRedirectsEveryMariaDBPath(t *testing.T) {
 func TestMariaDBClonePositionIsChosenOrRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		executed, reported, donor string
-		primary, replica          string // the position, or what a refusal says, of a copy of either
+		primary, replica          string // the expected position or error for a clone of a primary and of a replica
 	}{
-		"as reported":             {"0-1-40", "0-1-40", "0-1-50", "0-1-40", "0-1-40"},
-		"empty table":             {"", "0-1-40", "0-1-50", "0-1-40", "behind the reported"},
-		"a table of older days":   {"0-3-9", "0-1-40", "0-1-50,0-3-9", "0-1-40", "behind the reported"},
-		"two domains":             {"0-1-40,1-2-3", "0-1-40,1-2-3", "0-1-50,1-2-3", "0-1-40,1-2-3", "0-1-40,1-2-3"},
-		"nothing reported":        {"0-1-40", "", "0-1-50", "reported no position", "reported no position"},
-		"donor not read":          {"", "0-1-40", "", "is unknown", "is unknown"},
-		"more than the donor":     {"", "0-1-60", "0-1-50", "more than the donor's", "more than the donor's"},
-		"the table is ahead":      {"0-1-41", "0-1-40", "0-1-50", "not within", "0-1-41"},
-		"ahead in one of two":     {"0-1-41,1-2-3", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "0-1-41,1-2-3"},
-		"a domain more":           {"0-1-40,1-2-3", "0-1-40", "0-1-50,1-2-3", "not within", "0-1-40,1-2-3"},
-		"ahead of the donor":      {"0-1-51", "0-1-40", "0-1-50", "not within", "more than the donor's"},
-		"ahead by a stranger":     {"0-7-41", "0-1-40", "0-1-50", "not within", "more than the donor's"},
-		"ahead and behind":        {"0-1-41,1-2-2", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "behind the reported"},
-		"ahead, a domain less":    {"0-1-41", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "behind the reported"},
-		"not a position":          {"nonsense", "0-1-40", "0-1-50", "not a position", "not a position"},
-		"not a position reported": {"", "0-1-40x", "0-1-50", "not a GTID set", "not a GTID set"},
+		"as reported":                     {"0-1-40", "0-1-40", "0-1-50", "0-1-40", "0-1-40"},
+		"empty table":                     {"", "0-1-40", "0-1-50", "0-1-40", "behind the reported"},
+		"an outdated table":               {"0-3-9", "0-1-40", "0-1-50,0-3-9", "0-1-40", "behind the reported"},
+		"two domains":                     {"0-1-40,1-2-3", "0-1-40,1-2-3", "0-1-50,1-2-3", "0-1-40,1-2-3", "0-1-40,1-2-3"},
+		"nothing reported":                {"0-1-40", "", "0-1-50", "reported no position", "reported no position"},
+		"donor not read":                  {"", "0-1-40", "", "is unknown", "is unknown"},
+		"more than the donor":             {"", "0-1-60", "0-1-50", "more than the donor's", "more than the donor's"},
+		"the table is ahead":              {"0-1-41", "0-1-40", "0-1-50", "not within", "0-1-41"},
+		"ahead in one of two":             {"0-1-41,1-2-3", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "0-1-41,1-2-3"},
+		"an extra domain":                 {"0-1-40,1-2-3", "0-1-40", "0-1-50,1-2-3", "not within", "0-1-40,1-2-3"},
+		"ahead of the donor":              {"0-1-51", "0-1-40", "0-1-50", "not within", "more than the donor's"},
+		"ahead with an unknown server id": {"0-7-41", "0-1-40", "0-1-50", "not within", "more than the donor's"},
+		"ahead and behind":                {"0-1-41,1-2-2", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "behind the reported"},
+		"ahead, but a domain is missing":  {"0-1-41", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "behind the reported"},
+		"not a position":                  {"nonsense", "0-1-40", "0-1-50", "not a position", "not a position"},
+		"not a position reported":         {"", "0-1-40x", "0-1-50", "not a GTID set", "not a GTID set"},
 	} {
 		for replicated, want := range map[bool]string{false: c.primary, true: c.replica} {
 			got, err := PositionRule(GTIDSets{Executed: c.executed, Reported: c.reported, Replicated: replicated, Donor: c.donor})
@@ -108,7 +108,7 @@ func TestMariaDBClonePositionIsChosenOrRejected(t *testing.T) {
 	}
 }
 
-// mariaDBServer is a MariaDB of the tests.
+// mariaDBServer is a MariaDB that a test runs directly, without isolation.
 type mariaDBServer struct {
 	t                       *testing.T
 	bin, base, data, socket string
@@ -118,8 +118,8 @@ type mariaDBServer struct {
 	db                      *sql.DB
 }
 
-// findMariaDB finds real servers on PATH or among those that the project fetches.
-// There is no test without them.
+// findMariaDB returns the binary and base directories of the MariaDB that the project has fetched, or of the one on
+// PATH. It fails the test if there is none.
 func findMariaDB(t *testing.T) (bin, base string) {
 	t.Helper()
 	root := testtier.ServerDir(t, "mariadb")
@@ -142,8 +142,7 @@ func whoami(t *testing.T) string {
 	return u.Username
 }
 
-// mariaInitialised is a new datadir of MariaDB that the tests of this run begin
-// with.
+// mariaInitialised is the directory with the initialised MariaDB datadir that the tests share.
 var mariaInitialised string
 
 func mariaTemplate(t *testing.T) string {
@@ -174,8 +173,8 @@ func mariaTemplate(t *testing.T) string {
 	return dir + "/data"
 }
 
-// stageMariaDBClone makes a staged copy of a new MariaDB datadir, and the live
-// server's option file with every path somewhere in live.
+// stageMariaDBClone stages a new MariaDB datadir as a clone. It also writes an option file in which every path is
+// inside the directory live.
 func stageMariaDBClone(t *testing.T) (o TestStartOptions, live string) {
 	t.Helper()
 	options := newArea(t, "")
@@ -252,7 +251,7 @@ server_audit_file_path=LIVE/logs/audit.log
 	return o, live
 }
 
-// bootMaria boots a datadir as an ordinary server would, on a socket only.
+// bootMaria starts an ordinary MariaDB on a datadir. It listens only on a socket.
 func bootMaria(t *testing.T, o Options, datadir string, options ...string) *mariaDBServer {
 	t.Helper()
 	bin, base := findMariaDB(t)
@@ -319,9 +318,8 @@ func (m *mariaDBServer) read(query string) string {
 	return v.String
 }
 
-// TestMariaDBCloneIsIsolatedAndPrepared: sealed against every path of the live server (R1,
-// invariant 16), with the position that was reported in both places (R25), and
-// the primary's events disabled (R2).
+// TestMariaDBCloneIsIsolatedAndPrepared checks that a test-start touches no path of the live server (invariant 16),
+// stores the reported position in both gtid_slave_pos and gtid_binlog_state, and disables the primary's events.
 func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 	o, live := stageMariaDBClone(t)
 	donor := bootMaria(t, o.Options, o.Datadir)
@@ -360,7 +358,7 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 	if err != nil || !strings.HasPrefix(string(index), "./db1-bin.0") || strings.Count(string(index), "\n") != 1 {
 		t.Errorf("index %q, %v", index, err)
 	}
-	// As the live server will be: its own log continues where the copy begins.
+	// Started like the live server, it continues the binary log from the clone's position.
 	final := bootMaria(t, o.Options, o.Datadir, "--log-bin="+o.Datadir+"/db1-bin", "--log-bin-index="+o.Datadir+"/other.index", "--event-scheduler=ON")
 	if pos, state := final.read("SELECT @@gtid_slave_pos"), final.read("SELECT @@gtid_binlog_state"); pos != "0-1-40" || !strings.Contains(state, "0-1-40") || !strings.Contains(state, "0-3-9") {
 		t.Errorf("gtid_slave_pos %q, gtid_binlog_state %q", pos, state)
@@ -369,7 +367,7 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 		t.Errorf("%s rows", n)
 	}
 	final.shutdown()
-	// A replica's table may be ahead of what the tool heard.
+	// A replica's table may be ahead of what the backup tool reported.
 	o.Reported, o.Replicated = "0-1-39", true
 	if got, err := TestStart(t.Context(), o); err != nil || got.Executed != "0-1-40,0-3-9" {
 		t.Errorf("ahead of what was reported: %+v, %v", got, err)
@@ -378,7 +376,7 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 	if _, err := TestStart(t.Context(), o); err == nil || !strings.Contains(err.Error(), "not within") {
 		t.Errorf("ahead of what a primary reported: %v", err)
 	}
-	// The option file was changed since the live server was started (R4).
+	// The option file was changed since the live server was started.
 	text, err := os.ReadFile(live + "/my.cnf")
 	if err != nil {
 		t.Fatal(err)
@@ -392,9 +390,8 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 	}
 }
 
-// TestPreparedTransactionsAreRolledBack: a copy that has transactions which were
-// prepared only, and does not boot for them, is rolled back once (MDEV-36025).
-// A commit that waits between the two for a semi-synchronous replica makes one.
+// TestPreparedTransactionsAreRolledBack uses a clone that does not start because of a prepared transaction
+// (MDEV-36025). It creates one by killing a server whose commit waits for a semi-sync replica.
 func TestPreparedTransactionsAreRolledBack(t *testing.T) {
 	o, _ := stageMariaDBClone(t)
 	donor := bootMaria(t, o.Options, o.Datadir, "--log-bin=db1-bin", "--rpl-semi-sync-master-enabled=ON",
@@ -420,7 +417,7 @@ func TestPreparedTransactionsAreRolledBack(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Without the cure it does not boot.
+	// Without the rollback, the clone does not start.
 	l, err := o.testStartSpec(detectEngine(o.Paths), o.Datadir)
 	if err != nil {
 		t.Fatal(err)

@@ -11,11 +11,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
-// MemoryRequired is the memory that a private server needs beside the live one, in bytes: that of a
-// rehearsal with the smallest buffer pool, 128 MiB. MySQL 9.7 took 240 MB
-// before anything was in that pool.
+// MemoryRequired returns how many bytes a temporary mysqld needs in addition to the live server. That is the need of a
+// test-start with the smallest buffer pool, 128 MiB. MySQL 9.7 used 240 MB while that pool was still empty.
 func MemoryRequired(flavor string) int64 {
 	if flavor == "mysql" {
 		return 400 << 20
@@ -23,90 +24,231 @@ func MemoryRequired(flavor string) int64 {
 	return 200 << 20
 }
 
-// cgroupHierarchy is a hierarchy of control groups, by what its files of memory are called: the second
-// version has one for all, the first one of its own.
+// cgroupHierarchy names the memory files of one version of control groups. Version 2 has a single hierarchy for all
+// controllers, and version 1 has a separate one for memory.
 type cgroupHierarchy struct {
-	dir, limitFile, usageFile string
-	cacheStats                []string // of files, which goes when its room is needed
+	dir        string
+	limitFile  string
+	usageFile  string
+	cacheStats []string // the entries of memory.stat that count page cache, which the kernel can reclaim
 }
 
-var cgroupHierarchies = []cgroupHierarchy{
-	{"sys/fs/cgroup", "memory.max", "memory.current", []string{"active_file", "inactive_file"}},
-	{"sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", []string{"total_active_file", "total_inactive_file"}},
-}
+var (
+	cgroupV2 = cgroupHierarchy{
+		dir:        "sys/fs/cgroup",
+		limitFile:  "memory.max",
+		usageFile:  "memory.current",
+		cacheStats: []string{"active_file", "inactive_file"},
+	}
+	cgroupV1 = cgroupHierarchy{
+		dir:        "sys/fs/cgroup/memory",
+		limitFile:  "memory.limit_in_bytes",
+		usageFile:  "memory.usage_in_bytes",
+		cacheStats: []string{"total_active_file", "total_inactive_file"},
+	}
+)
 
-// MemoryAvailable is how much more memory this process and its children may take before the kernel
-// kills one of them, by the limits of their control groups, and the smallest of these limits.
-// Both are 0 where there is none, as on a machine of its own.
+// MemoryAvailable returns how many more bytes this process and its children can use before they hit a limit of their
+// control groups, and the kernel kills one of them. limit is the smallest of those limits. Both results are 0 if there is
+// no limit, which is usual outside containers.
 func MemoryAvailable() (left, limit int64, err error) { return cgroupMemoryLeft(os.DirFS("/")) }
 
+// cgroupMemoryLeft implements [MemoryAvailable] on the given root file system.
 func cgroupMemoryLeft(root fs.FS) (left, limit int64, err error) {
-	text, err := fs.ReadFile(root, "proc/self/cgroup")
+	cgroups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, 0, nil // a kernel without them
+		return 0, 0, nil // the kernel has no control groups
 	}
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the control groups of this process: %w", err)
 	}
+
 	left, limit = math.MaxInt64, math.MaxInt64
-	for line := range strings.Lines(string(text)) {
-		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(parts) != 3 || parts[1] != "" && parts[1] != "memory" {
+	for line := range strings.Lines(string(cgroups)) {
+		hierarchy, group, ok := parseMemoryCgroup(line)
+		if !ok {
 			continue
 		}
-		h := cgroupHierarchies[min(len(parts[1]), 1)]
-		// In a container the path may be that of the machine outside, which is not here.
-		for at := filepath.Clean("/" + parts[2]); ; at = path.Dir(at) {
-			most, free, err := h.readMemory(root, path.Join(h.dir, at))
+
+		// Every ancestor's limit applies. In a container, the path may be the host's, and not exist here.
+		for ; ; group = path.Dir(group) {
+			groupLimit, groupFree, err := hierarchy.readMemory(root, path.Join(hierarchy.dir, group))
 			if err != nil {
 				return 0, 0, err
 			}
-			left, limit = min(left, free), min(limit, most)
-			if at == "/" {
+			left = min(left, groupFree)
+			limit = min(limit, groupLimit)
+			if group == "/" {
 				break
 			}
 		}
 	}
+
 	if limit == math.MaxInt64 {
 		return 0, 0, nil
 	}
 	return max(left, 0), limit, nil
 }
 
-// cgroupV1Unlimited is what the first version says of a group without a limit, or more.
+// parseMemoryCgroup parses an ID:CONTROLLERS:PATH line of /proc/self/cgroup. ok is false unless that group can limit
+// memory.
+func parseMemoryCgroup(line string) (hierarchy cgroupHierarchy, group string, ok bool) {
+	fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+	if len(fields) != 3 {
+		return cgroupHierarchy{}, "", false
+	}
+
+	group = filepath.Clean("/" + fields[2])
+	switch fields[1] {
+	case "":
+		return cgroupV2, group, true
+	case "memory":
+		return cgroupV1, group, true
+	}
+	return cgroupHierarchy{}, "", false
+}
+
+// cgroupV1Unlimited is a lower bound of the limit that cgroup version 1 reports for a group without one.
 const cgroupV1Unlimited = 1 << 60
 
-// readMemory is a group's limit, and what is left of it.
+// readMemory returns the memory limit of the control group in dir, and how much of it is unused or reclaimable. Both are
+// math.MaxInt64 if the group has no limit or does not exist.
 func (h cgroupHierarchy) readMemory(root fs.FS, dir string) (limit, free int64, err error) {
-	text, err := fs.ReadFile(root, path.Join(dir, h.limitFile))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && strings.TrimSpace(string(text)) == "max" {
+	limitText, err := fs.ReadFile(root, path.Join(dir, h.limitFile))
+	if errors.Is(err, fs.ErrNotExist) || err == nil && strings.TrimSpace(string(limitText)) == "max" {
 		return math.MaxInt64, math.MaxInt64, nil
 	}
-	limit, err = parseNumber(text, err)
-	if err == nil && limit >= cgroupV1Unlimited {
+	limit, limitErr := parseNumber(limitText, err)
+	if limitErr == nil && limit >= cgroupV1Unlimited {
 		return math.MaxInt64, math.MaxInt64, nil
 	}
+
 	usage, usageErr := parseNumber(fs.ReadFile(root, path.Join(dir, h.usageFile)))
-	stat, statErr := fs.ReadFile(root, path.Join(dir, "memory.stat"))
-	if err := errors.Join(err, usageErr, statErr); err != nil {
+	stats, statsErr := fs.ReadFile(root, path.Join(dir, "memory.stat"))
+	if err := errors.Join(limitErr, usageErr, statsErr); err != nil {
 		return 0, 0, fmt.Errorf("read the memory limit in %s: %w", dir, err)
 	}
+
 	free = limit - usage
-	for line := range strings.Lines(string(stat)) {
-		if name, value, _ := strings.Cut(line, " "); slices.Contains(h.cacheStats, name) {
-			cache, err := parseNumber([]byte(value), nil)
-			if err != nil {
-				return 0, 0, err
-			}
-			free += cache
+	for line := range strings.Lines(string(stats)) {
+		name, value, _ := strings.Cut(line, " ")
+		if !slices.Contains(h.cacheStats, name) {
+			continue
 		}
+		cached, err := parseNumber([]byte(value), nil)
+		if err != nil {
+			return 0, 0, err
+		}
+		free += cached
 	}
 	return limit, free, nil
 }
 
+// parseNumber parses the result of reading a file that holds one integer. It passes a read error through.
 func parseNumber(text []byte, err error) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
 	return strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+}
+
+const (
+	// poolChunk is the smallest buffer pool for recovery. MySQL rounds any other size up to a multiple of it.
+	poolChunk = 128 << 20
+	// maxRecoveryPool stays below the 1000 chunks that MySQL recommends at most.
+	maxRecoveryPool = 64 << 30
+	// poolPerRedoByte allows for redo records being much smaller than the pages that they change. A pool that is
+	// larger than needed only takes longer to initialise.
+	poolPerRedoByte = 32
+)
+
+// redoFiles matches the redo log in a clone that CLONE, mariadb-backup or XtraBackup has made.
+var redoFiles = []string{"#innodb_redo/*", "ib_logfile*", "xtrabackup_logfile"}
+
+// RecoveryMemory returns the size of the buffer pool with which to apply the redo log of the clone in dir. It is at
+// least 128 MiB. spare, which may be nil, is called only if more would help; see [SpareMemory].
+func RecoveryMemory(dir string, spare func() int64) int64 {
+	wanted := min(redoBytes(os.DirFS(dir))*poolPerRedoByte, maxRecoveryPool)
+	if wanted < 2*poolChunk || spare == nil {
+		return poolChunk
+	}
+	return max(min(wanted, spare())/poolChunk, 1) * poolChunk
+}
+
+// redoBytes returns the total size of the redo log files in a clone.
+func redoBytes(dir fs.FS) (total int64) {
+	for _, pattern := range redoFiles {
+		names, _ := fs.Glob(dir, pattern)
+		for _, name := range names {
+			if info, err := fs.Lstat(dir, name); err == nil {
+				total += min(info.Size(), maxRecoveryPool)
+			}
+		}
+	}
+	return total
+}
+
+// LiveMemory describes the live mysqld, beside which recovery runs.
+type LiveMemory struct {
+	BufferPool int64 // innodb_buffer_pool_size; 0 if unknown
+	PID        int   // 0 if unknown
+}
+
+// SpareMemory returns how large a buffer pool fits into the host and this process's control groups, even if the live
+// server fills its own meanwhile.
+func SpareMemory(live LiveMemory) (int64, error) {
+	available, err := hostMemoryAvailable()
+	if err != nil {
+		return 0, fmt.Errorf("read the available memory: %w", err)
+	}
+	left, limit, err := MemoryAvailable()
+	if err != nil {
+		return 0, err
+	}
+	if limit > 0 {
+		available = min(available, left)
+	}
+	return computeSpareMemory(available, live.BufferPool, residentMemory(live.PID)), nil
+}
+
+// computeSpareMemory returns how much of the available memory recovery may use, given the live server's buffer pool size
+// and the memory that the live server already occupies.
+func computeSpareMemory(available, livePool, liveResident int64) int64 {
+	available -= MemoryRequired("mysql") // the larger of the engines' overheads
+	if livePool == 0 {
+		return max(available/8, 0) // the live server may start, with a pool of any size
+	}
+
+	// The live server needs about a tenth more than its pool. Half of the rest stays free for its sessions and for
+	// the page cache.
+	growth := max(livePool+livePool/10-liveResident, 0)
+	return max((available-growth)/2, 0)
+}
+
+func hostMemoryAvailable() (int64, error) {
+	procFS, err := procfs.NewDefaultFS()
+	if err != nil {
+		return 0, err
+	}
+	info, err := procFS.Meminfo()
+	if err != nil {
+		return 0, err
+	}
+	if info.MemAvailableBytes == nil {
+		return 0, errors.New("/proc/meminfo has no MemAvailable")
+	}
+	return int64(*info.MemAvailableBytes), nil
+}
+
+// residentMemory returns the anonymous memory of a process that is in RAM, or 0 if it is unknown.
+func residentMemory(pid int) int64 {
+	process, err := procfs.NewProc(pid)
+	if err != nil {
+		return 0
+	}
+	status, err := process.NewStatus()
+	if err != nil {
+		return 0
+	}
+	return int64(status.RssAnon)
 }

@@ -19,10 +19,10 @@ func TestAvailableMemoryRespectsCgroupLimits(t *testing.T) {
 		"a unit in a slice that is smaller": {map[string]string{"proc/self/cgroup": "0::/a/b\n",
 			"sys/fs/cgroup/a/b/memory.max": "900" + mb, "sys/fs/cgroup/a/b/memory.current": "100" + mb, "sys/fs/cgroup/a/b/memory.stat": "",
 			"sys/fs/cgroup/a/memory.max": "500" + mb, "sys/fs/cgroup/a/memory.current": "510" + mb, "sys/fs/cgroup/a/memory.stat": ""}, 0, 500},
-		"the first version, by a path that is not here": {map[string]string{"proc/self/cgroup": "4:memory:/docker/abc\n1:cpu:/docker/abc\n0::/docker/abc\n",
+		"cgroup v1 with the host's path": {map[string]string{"proc/self/cgroup": "4:memory:/docker/abc\n1:cpu:/docker/abc\n0::/docker/abc\n",
 			"sys/fs/cgroup/memory/memory.limit_in_bytes": "700" + mb, "sys/fs/cgroup/memory/memory.usage_in_bytes": "300" + mb,
 			"sys/fs/cgroup/memory/memory.stat": "inactive_file 1\ntotal_inactive_file 100" + mb}, 500, 700},
-		"the first version, without a limit": {map[string]string{"proc/self/cgroup": "4:memory:/\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712"}, 0, 0},
+		"cgroup v1 without a limit": {map[string]string{"proc/self/cgroup": "4:memory:/\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712"}, 0, 0},
 	} {
 		root := fstest.MapFS{}
 		for path, text := range c.files {

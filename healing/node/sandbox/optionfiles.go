@@ -3,84 +3,101 @@ package sandbox
 import (
 	"context"
 	"fmt"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+
+	"resilver/watchdog/sys/safefile"
 )
 
-// printDefaultsHeader is what both engines print before the arguments.
+// printDefaultsHeader precedes the options in the output of --print-defaults, in both MySQL and MariaDB.
 const printDefaultsHeader = "would have been started with the following arguments:"
 
-// OptionFiles are the options that option files give to the server, as the
-// program itself says them. It touches nothing: --print-defaults ends it, and
-// where it were not understood --help would.
-func OptionFiles(ctx context.Context, p CommandLine) ([]string, error) {
-	if slices.Contains(p.Args, "--no-defaults") {
+// OptionFiles asks the mysqld binary which options its option files contain. No server is started: mysqld exits after
+// --print-defaults, or after --help if it does not understand the former.
+func OptionFiles(ctx context.Context, commandLine CommandLine) ([]string, error) {
+	if slices.Contains(commandLine.Args, "--no-defaults") {
 		return nil, nil
 	}
-	first := slices.DeleteFunc(slices.Clone(p.Args), func(arg string) bool { return !strings.HasPrefix(arg, "--defaults-") })
+	defaultsArgs := slices.DeleteFunc(slices.Clone(commandLine.Args), func(arg string) bool {
+		return !strings.HasPrefix(arg, "--defaults-")
+	})
+
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
-	out, err := p.command(ctx, first, []string{"--print-defaults", "--help"}).Output()
+	output, err := commandLine.command(ctx, defaultsArgs, []string{"--print-defaults", "--help"}).Output()
 	if err != nil {
-		return nil, fmt.Errorf("ask %s for its option files: %w", p.Prefix[len(p.Prefix)-1], err)
+		return nil, fmt.Errorf("ask %s for its option files: %w", commandLine.binary(), err)
 	}
-	_, options, found := strings.Cut(string(out), printDefaultsHeader)
+	_, printed, found := strings.Cut(string(output), printDefaultsHeader)
 	if !found {
-		return nil, fmt.Errorf("ask %s for its option files: its output lists no options", p.Prefix[len(p.Prefix)-1])
+		return nil, fmt.Errorf("ask %s for its option files: its output lists no options", commandLine.binary())
 	}
-	list := strings.Split(" "+strings.TrimSpace(options), " --")[1:] // values may have blanks in them
-	for i, option := range list {
-		list[i] = "--" + strings.TrimSpace(option)
+
+	options := strings.Split(" "+strings.TrimSpace(printed), " --")[1:] // values may contain spaces
+	for i, option := range options {
+		options[i] = "--" + strings.TrimSpace(option)
 	}
-	return list, nil
+	return options, nil
 }
 
-// ReadOnly says whether a server with these options comes up closed to
-// ordinary writers.
-// MariaDB 12's read_only=NO_LOCK counts as open.
+// ReadOnly reports whether a server with these options starts with read_only or super_read_only ON. MariaDB 12's
+// read_only=NO_LOCK counts as writable.
 func ReadOnly(options []string) bool {
-	has := ParseOptions(options)
-	return has["read_only"] == "ON" || has["super_read_only"] == "ON"
+	values := ParseOptions(options)
+	return values["read_only"] == "ON" || values["super_read_only"] == "ON"
 }
 
-// CumulativeOptions are options of which every one counts, not only the last.
+// CumulativeOptions are the options whose values add up if they are repeated. For all others, the last value wins.
 var CumulativeOptions = []string{"plugin_load_add", "ignore_db_dirs"}
 
-// optionSynonyms are other names of options.
+// optionSynonyms maps alternative option names to the name that [ParseOptions] uses.
 var optionSynonyms = map[string]string{"log_replica_updates": "log_slave_updates"}
 
-// ParseOptions reads options as a server has them, by one name each, with ON and OFF for what
-// is true or not; the last one counts, and of those that add up, all. On a command line a
-// value may be a word of its own.
+// ParseOptions returns the value that a server would use for each option, by its canonical name. Boolean values become ON
+// or OFF. The last value wins, except for [CumulativeOptions], whose values are each preceded by a semicolon. As on a
+// command line, a value may be a separate argument.
 func ParseOptions(options []string) map[string]string {
-	out := map[string]string{}
-	for i, text := range options {
-		name, value, valued := strings.Cut(strings.TrimLeft(text, "-"), "=")
-		if !strings.HasPrefix(text, "-") && i > 0 && strings.HasPrefix(options[i-1], "--") {
-			continue // what the one before is set to
+	values := map[string]string{}
+	for i, arg := range options {
+		isValueOfPrevious := !strings.HasPrefix(arg, "-") && i > 0 && strings.HasPrefix(options[i-1], "--")
+		if isValueOfPrevious {
+			continue
 		}
-		if !valued && strings.HasPrefix(text, "--") && i+1 < len(options) && !strings.HasPrefix(options[i+1], "-") {
-			value, valued = options[i+1], true
-		}
-		name = strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(name), "-", "_"), "loose_")
-		if !valued {
+
+		name, value, hasInlineValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+		if !hasInlineValue {
 			value = "ON"
-		}
-		for _, prefix := range []string{"skip_", "disable_"} {
-			if rest, off := strings.CutPrefix(name, prefix); off {
-				name, value = rest, "OFF"
+			if strings.HasPrefix(arg, "--") && i+1 < len(options) && !strings.HasPrefix(options[i+1], "-") {
+				value = options[i+1]
 			}
 		}
-		value = ParseValue(value)
-		if same, is := optionSynonyms[name]; is {
-			name = same
-		}
+
+		name, value = canonicalOption(name, value)
 		if slices.Contains(CumulativeOptions, name) {
-			value = out[name] + ";" + value
+			value = values[name] + ";" + value
 		}
-		out[name] = value
+		values[name] = value
 	}
-	return out
+	return values
+}
+
+// canonicalOption reduces the spellings of an option to one. For example, loose-skip-read-only becomes read_only with
+// the value OFF.
+func canonicalOption(name, value string) (canonicalName, canonicalValue string) {
+	name = strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(name), "-", "_"), "loose_")
+	for _, prefix := range []string{"skip_", "disable_"} {
+		if rest, negated := strings.CutPrefix(name, prefix); negated {
+			name = rest
+			value = "OFF"
+		}
+	}
+
+	if synonym, ok := optionSynonyms[name]; ok {
+		name = synonym
+	}
+	return name, ParseValue(value)
 }
 
 // ParseValue returns ON or OFF for the ways to write true and false, and any other value unchanged.
@@ -92,4 +109,89 @@ func ParseValue(value string) string {
 		return "OFF"
 	}
 	return value
+}
+
+// RootOptionFiles returns the top-level option files that a server with these arguments reads, and its
+// --defaults-group-suffix.
+func RootOptionFiles(args []string) (files []string, suffix string) {
+	files = []string{"/etc/my.cnf", "/etc/mysql/my.cnf", "/usr/etc/my.cnf"}
+	for _, arg := range args {
+		name, value, _ := strings.Cut(arg, "=")
+		switch name {
+		case "--defaults-file":
+			files = []string{value}
+		case "--defaults-extra-file":
+			files = append(slices.Clone(files), value)
+		case "--defaults-group-suffix":
+			suffix = value
+		}
+	}
+	return files, suffix
+}
+
+// serverGroupHeader matches the header of an option group that mysqld reads, without a group suffix.
+var serverGroupHeader = regexp.MustCompile(`^\[(server|mysqld|mariadbd?)(-[0-9.]+)?\]$`)
+
+// maxIncludeDepth limits how deeply !include directives are followed.
+const maxIncludeDepth = 8
+
+// MatchingLines returns the location, as FILE:LINE, of each option file line that a server with these arguments reads
+// and for which matches returns true. matches gets one option at a time. Unreadable files are skipped.
+func MatchingLines(args []string, matches func(options []string) bool) (locations []string) {
+	files, groupSuffix := RootOptionFiles(args)
+	for _, file := range files {
+		locations = append(locations, matchingLinesInFile(file, groupSuffix, matches, 0)...)
+	}
+	return locations
+}
+
+// matchingLinesInFile is [MatchingLines] for one option file and the files that it includes.
+func matchingLinesInFile(file, groupSuffix string, matches func([]string) bool, depth int) (locations []string) {
+	text, err := safefile.ReadConfigFile(file)
+	if err != nil || depth > maxIncludeDepth {
+		return nil
+	}
+
+	inServerGroup := false
+	for i, line := range strings.Split(string(text), "\n") {
+		line = strings.TrimSpace(line)
+		words := strings.Fields(line)
+
+		switch {
+		case strings.HasPrefix(line, "["):
+			unsuffixed, hasSuffix := strings.CutSuffix(line, groupSuffix+"]")
+			inServerGroup = serverGroupHeader.MatchString(line) || hasSuffix && serverGroupHeader.MatchString(unsuffixed+"]")
+		case len(words) == 2 && strings.HasPrefix(line, "!include"):
+			for _, included := range includedFiles(file, words[0], words[1]) {
+				locations = append(locations, matchingLinesInFile(included, groupSuffix, matches, depth+1)...)
+			}
+		case inServerGroup && matches([]string{lineToOption(line)}):
+			locations = append(locations, fmt.Sprintf("%s:%d", file, i+1))
+		}
+	}
+	return locations
+}
+
+// includedFiles returns the files that an !include or !includedir directive in optionFile refers to.
+func includedFiles(optionFile, directive, path string) []string {
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(filepath.Dir(optionFile), path)
+	}
+	if directive != "!includedir" {
+		return []string{path}
+	}
+	files, _ := filepath.Glob(filepath.Join(path, "*.cnf")) // sorted, as servers read them
+	return files
+}
+
+// lineToOption converts a line of an option file to the equivalent command-line option.
+func lineToOption(line string) string {
+	line, _, _ = strings.Cut(line, "#")
+	name, value, hasValue := strings.Cut(line, "=")
+
+	option := "--" + strings.TrimSpace(name)
+	if !hasValue {
+		return option
+	}
+	return option + "=" + strings.Trim(strings.TrimSpace(value), `'"`)
 }

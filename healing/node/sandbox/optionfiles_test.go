@@ -29,9 +29,8 @@ func TestLastReadOnlyOptionWins(t *testing.T) {
 	}
 }
 
-// TestOptionFilesAreReadByTheServerBinary asks the real programs of both engines. Behind --no-defaults
-// they take --print-defaults for nothing and start (tried with 9.7.4), so they
-// are not run then.
+// TestOptionFilesAreReadByTheServerBinary uses the real binaries of both engines. They must not be run with
+// --no-defaults, because they then ignore --print-defaults and start (seen with MySQL 9.7.4).
 func TestOptionFilesAreReadByTheServerBinary(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "my.cnf")
 	if err := os.WriteFile(file, []byte("[mysqld]\nsuper_read_only\nport = 1\n[mysqld]\ntmpdir=/srv/my data - it's/50%h $$/tmp\nread-only=ON\n"), 0o644); err != nil {
@@ -56,7 +55,6 @@ func TestOptionFilesAreReadByTheServerBinary(t *testing.T) {
 	}
 }
 
-// TestOptionValueMayBeASeparateArgument: on a command line a value may follow its option as a word of its own.
 func TestOptionValueMayBeASeparateArgument(t *testing.T) {
 	got := ParseOptions([]string{"/usr/sbin/mysqld", "--datadir", "/data", "--read-only", "--port=3307", "--user", "mysql", "--plugin-load-add", "a.so", "--plugin-load-add=b.so"})
 	for name, want := range map[string]string{"datadir": "/data", "read_only": "ON", "port": "3307", "user": "mysql", "plugin_load_add": ";a.so;b.so"} {

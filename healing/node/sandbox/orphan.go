@@ -16,89 +16,90 @@ import (
 
 const processRecordName = "process.json"
 
-// maxProcessRecordBytes bounds it, in bytes.
 const maxProcessRecordBytes = 64 << 10
 
-// processRecord is the record of a private server.
+// processRecord identifies a running temporary mysqld. It is stored in the server's work directory.
 type processRecord struct {
 	proc.Record
 	Datadir string `json:"datadir"`
 }
 
-// writeProcessRecord writes down which process was started, for KillOrphans.
+// writeProcessRecord saves the identity of the process that was started, so that [KillOrphans] can find it.
 func (w *workDir) writeProcessRecord(pid int) error {
-	born, err := proc.RecordOf(pid)
+	process, err := proc.RecordOf(pid)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(processRecord{Record: born, Datadir: w.paths.Datadir})
+	data, err := json.Marshal(processRecord{Record: process, Datadir: w.paths.Datadir})
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
+
 	_ = w.root.Remove(processRecordName)
-	f, err := w.root.Create(processRecordName, 0o600)
+	file, err := w.root.Create(processRecordName, 0o600)
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
-	_, err = f.Write(b)
-	if err := errors.Join(err, f.Close()); err != nil {
+	_, err = file.Write(data)
+	if err := errors.Join(err, file.Close()); err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
 	return nil
 }
 
-// removeProcessRecord removes the record of a process that is gone.
+// removeProcessRecord removes the record of a process that has exited.
 func (w *workDir) removeProcessRecord() { _ = w.root.Remove(processRecordName) }
 
-// KillOrphans kills the private servers of the staging area that an earlier
-// process started and could not take with it. Only a process is killed that
-// is the recorded one, by its time of birth, and works in the recorded
-// datadir inside the area. It returns how many there were; an error means
-// that one may still run, and that nothing of the area may be removed.
-func KillOrphans(area string) (int, error) {
-	ended := 0
-	err := forEachWorkDir(area, func(role string, dir *asuser.Dir) error {
-		f, _, err := dir.OpenAny(processRecordName, os.O_RDONLY) // that of an earlier release is root's
+// KillOrphans kills the temporary servers in a staging area that have outlived an earlier sidecar, and returns their
+// number. It kills a process only if its start time matches the record, and its working directory is the recorded
+// datadir inside the staging area. After an error a server may still be running, so nothing in the staging area may be
+// removed.
+func KillOrphans(stagingArea string) (int, error) {
+	count := 0
+	err := forEachWorkDir(stagingArea, func(role string, dir *asuser.Dir) error {
+		file, _, err := dir.OpenAny(processRecordName, os.O_RDONLY) // root owns the record of an earlier release
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		var record []byte
-		if err == nil {
-			record, err = safefile.ReadAll(f, maxProcessRecordBytes)
-		}
 		killed := false
 		if err == nil {
-			killed, err = killOrphan(area, record)
+			killed, err = killOrphan(stagingArea, file)
 		}
 		if err != nil {
 			return fmt.Errorf("kill the orphaned temporary mysqld (%s): %w", role, err)
 		}
+
 		if killed {
-			ended++
+			count++
 		}
 		_ = dir.Remove(processRecordName)
 		return nil
 	})
-	return ended, err
+	return count, err
 }
 
-func killOrphan(area string, record []byte) (bool, error) {
-	var b processRecord
-	// The file belongs to mysqld's user: it is a claim to be checked. One cut
-	// by a crash names no process.
-	if json.Unmarshal(record, &b) != nil {
-		return false, nil
+// killOrphan kills the process that recordFile describes, if it is still running, and waits until it has exited. The
+// record is verified first, because mysqld's user can write anything into it.
+func killOrphan(stagingArea string, recordFile *os.File) (killed bool, err error) {
+	data, err := safefile.ReadAll(recordFile, maxProcessRecordBytes)
+	if err != nil {
+		return false, err
 	}
-	handle, found, err := b.Identity().Find()
+	var record processRecord
+	if json.Unmarshal(data, &record) != nil {
+		return false, nil // a record that a crash has truncated names no process
+	}
+
+	handle, found, err := record.Identity().Find()
 	if !found {
 		return false, err
 	}
 	defer handle.Close()
 
-	if err := checkWorkingDir(b.PID, area, b.Datadir); err != nil {
-		// One that is dying has no directory any more, but its last threads
-		// may still write.
-		if stat, statErr := proc.ReadStat(b.PID); stat.Dying() || proc.IsGone(statErr) {
+	if err := checkWorkingDir(record.PID, stagingArea, record.Datadir); err != nil {
+		// An exiting process no longer has a working directory, but its last threads may still write.
+		stat, statErr := proc.ReadStat(record.PID)
+		if stat.Dying() || proc.IsGone(statErr) {
 			return false, handle.WaitForDying()
 		}
 		return false, err
@@ -106,13 +107,14 @@ func killOrphan(area string, record []byte) (bool, error) {
 	return true, handle.KillAndWait()
 }
 
-// checkWorkingDir checks that a process has the datadir, which must be directly in
-// the area, as its working directory: mysqld changes into its datadir.
-func checkWorkingDir(pid int, area, datadir string) error {
-	if filepath.Dir(datadir) != filepath.Clean(area) {
-		return fmt.Errorf("process %d: the recorded datadir %s is not in %s", pid, datadir, area)
+// checkWorkingDir fails unless datadir is directly inside the staging area and is the working directory of the process.
+// mysqld changes into its datadir when it starts.
+func checkWorkingDir(pid int, stagingArea, datadir string) error {
+	if filepath.Dir(datadir) != filepath.Clean(stagingArea) {
+		return fmt.Errorf("process %d: the recorded datadir %s is not in %s", pid, datadir, stagingArea)
 	}
-	want, err := os.Lstat(datadir) // a link could lead to any directory
+
+	want, err := os.Lstat(datadir) // a symlink could lead to any directory
 	if err != nil {
 		return fmt.Errorf("process %d: %w", pid, err)
 	}
@@ -126,25 +128,27 @@ func checkWorkingDir(pid int, area, datadir string) error {
 	return nil
 }
 
-// statWorkingDir is the working directory of a process. That of another user's is
-// shown to CAP_SYS_PTRACE only, which a container's root and resilver.service
-// lack, or to that user: then it is looked at with that user's ids.
+// statWorkingDir returns the file information of a process's working directory. Reading that for another user's process
+// needs CAP_SYS_PTRACE, which root lacks in a container and in resilver.service. In that case it retries as the user
+// that owns the process.
 func statWorkingDir(pid int) (info fs.FileInfo, err error) {
-	process := proc.Path(pid, "")
-	info, err = os.Stat(process + "/cwd")
+	procDir := proc.Path(pid, "")
+	info, err = os.Stat(procDir + "/cwd")
 	if !errors.Is(err, fs.ErrPermission) {
 		return info, err
 	}
-	owner, ownerErr := os.Stat(process)
-	if ownerErr != nil {
-		return nil, ownerErr
+
+	procInfo, procErr := os.Stat(procDir)
+	if procErr != nil {
+		return nil, procErr
 	}
-	stat, ok := owner.Sys().(*syscall.Stat_t)
+	owner, ok := procInfo.Sys().(*syscall.Stat_t)
 	if !ok {
 		return nil, err
 	}
-	err = asuser.As(stat.Uid, stat.Gid, func() error {
-		info, err = os.Stat(process + "/cwd")
+
+	err = asuser.As(owner.Uid, owner.Gid, func() error {
+		info, err = os.Stat(procDir + "/cwd")
 		return err
 	})
 	return info, err

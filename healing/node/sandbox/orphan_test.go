@@ -15,12 +15,12 @@ import (
 
 const withoutPtraceEnv = "RESILVER_TEST_WITHOUT_PTRACE"
 
-// A container's root, and that of resilver.service, lacks CAP_SYS_PTRACE. It
-// still sees where a server of mysqld's user works.
+// TestWorkingDirIsReadableWithoutPtrace matters because root lacks CAP_SYS_PTRACE in a container and in
+// resilver.service.
 func TestWorkingDirIsReadableWithoutPtrace(t *testing.T) {
 	root := os.Geteuid() == 0
 	if root && os.Getenv(withoutPtraceEnv) == "" {
-		runtime.LockOSThread() // for good: only children of this thread do without
+		runtime.LockOSThread() // never unlocked, so that only children of this thread lose the capability
 		if err := unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_PTRACE, 0, 0, 0); err != nil {
 			t.Fatal(err)
 		}

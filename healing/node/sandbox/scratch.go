@@ -4,126 +4,186 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"maps"
+	"io/fs"
 	"path/filepath"
-	"slices"
+	"regexp"
+	"strings"
 	"time"
 
-	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/asuser"
 )
 
-// Options of every private server.
-type Options struct {
-	// CommandLine is how the live server is run.
-	CommandLine CommandLine
-	// Paths are the variables of the live server that name places on disk
-	// (mysql.Paths).
-	Paths map[string]string
-	// StagingArea is the staging area beside the live datadir.
-	StagingArea string
-	// BindMounts are in the place of live directories for the server.
-	BindMounts []BindMount
-	// ReplicaServerID, where it is not 0, lets a rehearsal replicate from elsewhere, as
-	// the server of that id, which no other server has.
-	ReplicaServerID uint32
-	// Extensions, where it is set, is what a rehearsal writes into schema mysql of the copy.
-	Extensions mysql.Extensions
-	// Maintenance, if set, is the host's maintenance login, which a test-start writes into the clone.
-	Maintenance mysql.MaintenanceLogin
-	// BootTimeout is how long a server may make no progress while it starts or shuts down.
-	BootTimeout time.Duration
-	// SpareMemory, if set, lets a test-start use a larger buffer pool for crash recovery; see [RecoveryMemory].
-	SpareMemory func() int64
-	Logger      *slog.Logger
-}
-
-func (o *Options) validate() error {
-	switch {
-	case !filepath.IsAbs(o.StagingArea):
-		return fmt.Errorf("staging area %q is not an absolute path", o.StagingArea)
-	case o.BootTimeout <= 0:
-		return errors.New("boot timeout must be positive")
-	case o.Logger == nil:
-		return errors.New("no logger")
-	}
-	return o.CommandLine.validate()
-}
-
-// installDirVariables are the paths that a server without option files must be told to
-// find its messages, character sets and plugins.
-var installDirVariables = []string{"basedir", "plugin_dir", "lc_messages_dir", "character_sets_dir"}
-
-// pageSizeVariable is the one setting of a scratch server that its datadir is made
-// with; 16384 is the server's default.
+// pageSizeVariable is the only setting of a scratch server that is fixed when its datadir is initialised. The server's
+// default is 16384.
 const pageSizeVariable = "innodb_page_size"
 
-// StartScratch boots an empty server with the clone plugin, as root@localhost
-// without a password on its socket. It reads no option file, and its datadir
-// is gone when it is. Settings are variables that it must share with the
-// donor. None is started that CheckScratch refuses. The server is ended by the
-// caller, not by ctx.
-func StartScratch(ctx context.Context, o Options, settings map[string]string) (*Server, error) {
-	if err := o.validate(); err != nil {
+// StartScratch starts an empty MySQL server with the clone plugin. root@localhost can log in on its socket without a
+// password. The server reads no option file, and its datadir is removed when it exits. settings are the variables that
+// must match the donor's.
+//
+// StartScratch fails if [CheckScratch] does. The caller must stop the server; cancelling ctx afterwards does not.
+func StartScratch(ctx context.Context, opts Options, settings map[string]string) (*Server, error) {
+	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	version, err := VersionOf(ctx, o.CommandLine)
-	if err == nil {
-		err = CheckScratch(VersionNumber(version))
-	}
+	version, err := VersionOf(ctx, opts.CommandLine)
 	if err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	area, err := asuser.Open(o.StagingArea)
+	if err := CheckScratch(VersionNumber(version)); err != nil {
+		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
+	}
+
+	area, err := asuser.Open(opts.StagingArea)
 	if err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	from, err := ensureTemplate(ctx, area, o, version, settings[pageSizeVariable])
-	if err == nil {
-		err = area.Remove(scratchDirName)
-	}
-	if err == nil {
-		err = area.Copy(ctx, from, asuser.CopyOptions{To: area, As: scratchDirName})
-	}
-	if err != nil {
+	if err := createScratchDatadir(ctx, area, opts, version, settings[pageSizeVariable]); err != nil {
 		defer area.Close()
 		return nil, errors.Join(fmt.Errorf("temporary mysqld for CLONE: %w", err), area.Remove(scratchDirName))
 	}
-	remove := func() {
+	removeDatadir := func() {
 		defer area.Close()
 		if err := area.Remove(scratchDirName); err != nil {
-			o.Logger.Warn("cannot remove the temporary mysqld's datadir", "error", err)
+			opts.Logger.Warn("cannot remove the temporary mysqld's datadir", "error", err)
 		}
 	}
-	w, err := openWorkDir(o.StagingArea, roleScratch, filepath.Join(o.StagingArea, scratchDirName), o.CommandLine)
+
+	datadir := filepath.Join(opts.StagingArea, scratchDirName)
+	work, err := openWorkDir(opts.StagingArea, roleScratch, datadir, opts.CommandLine)
 	if err != nil {
-		remove()
+		removeDatadir()
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	argv := o.CommandLine.argv(o.noDefaultsOptions(w.paths), scratchOptions(), innodbDirectoriesOption(o.BindMounts), formatOptions(settings))
-	return startAndWait(ctx, launchSpec{role: roleScratch, work: w, argv: argv, stallTimeout: o.BootTimeout,
-		logger: o.Logger, afterExit: remove, bindMounts: o.BindMounts})
+
+	argv := opts.CommandLine.argv(opts.noDefaultsOptions(work.paths), scratchOptions(),
+		innodbDirectoriesOption(opts.BindMounts), formatOptions(settings))
+	return startAndWait(ctx, launchSpec{
+		role:         roleScratch,
+		work:         work,
+		argv:         argv,
+		stallTimeout: opts.BootTimeout,
+		logger:       opts.Logger,
+		afterExit:    removeDatadir,
+		bindMounts:   opts.BindMounts,
+	})
 }
 
-// noDefaultsOptions are the options of a server without option files.
-func (o *Options) noDefaultsOptions(p WritablePaths) []string {
-	out := []string{"--no-defaults"}
-	for _, name := range installDirVariables {
-		if v := o.Paths[name]; v != "" {
-			out = append(out, formatOption(name, v))
+// createScratchDatadir replaces the scratch server's datadir in the staging area with a copy of the template.
+func createScratchDatadir(ctx context.Context, area *asuser.Dir, opts Options, version, pageSize string) error {
+	template, err := ensureTemplate(ctx, area, opts, version, pageSize)
+	if err != nil {
+		return err
+	}
+	if err := area.Remove(scratchDirName); err != nil {
+		return err
+	}
+	return area.Copy(ctx, template, asuser.CopyOptions{To: area, As: scratchDirName})
+}
+
+const versionTimeout = 20 * time.Second
+
+// versionPattern finds the version in the output of mysqld --version: "… Ver 9.7.4-2 for Linux on …".
+var versionPattern = regexp.MustCompile(`Ver ([0-9A-Za-z.+-]+)`)
+
+// ensureTemplate returns the name of the template, the initialised datadir from which scratch servers are copied. It
+// creates a missing template under a temporary name, so that a crash leaves no incomplete one.
+func ensureTemplate(ctx context.Context, area *asuser.Dir, opts Options, version, pageSize string) (string, error) {
+	name := templatePrefix + version
+	if pageSize != "" {
+		name += "-" + pageSize
+	}
+	info, err := area.Stat(name)
+	if err == nil && info.IsDir() {
+		return name, nil
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("create a template datadir: %w", err)
+	}
+
+	tempName := name + ".half"
+	if err := area.Remove(tempName); err != nil {
+		return "", fmt.Errorf("create a template datadir: %w", err)
+	}
+	if err := initializeDatadir(ctx, tempName, opts, pageSize); err != nil {
+		return "", errors.Join(err, area.Remove(tempName))
+	}
+	if err := area.Rename(tempName, area, name); err != nil {
+		return "", fmt.Errorf("create a template datadir: %w", err)
+	}
+
+	if err := removeOtherTemplates(area, version); err != nil {
+		opts.Logger.Warn("cannot remove template datadirs of other versions", "error", err)
+	}
+	return name, nil
+}
+
+// removeOtherTemplates removes the template datadirs of all other MySQL versions, which are unused after an upgrade.
+func removeOtherTemplates(area *asuser.Dir, version string) error {
+	current := regexp.MustCompile("^" + regexp.QuoteMeta(templatePrefix+version) + "(-(4096|8192|16384|32768|65536))?$")
+
+	names, err := area.Names()
+	for _, name := range names {
+		if strings.HasPrefix(name, templatePrefix) && !current.MatchString(name) {
+			err = errors.Join(err, area.Remove(name))
 		}
 	}
-	for _, name := range []string{"datadir", "socket", "pid_file", "log_error", "tmpdir"} {
-		out = append(out, formatOption(name, p.resolve(mySQL.outputPaths[name])))
-	}
-	return append(append(out, "--persisted-globals-load=OFF"), mySQLIsolationOptions()...)
+	return err
 }
 
-func formatOptions(settings map[string]string) []string {
-	var out []string
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		out = append(out, formatOption(name, settings[name]))
+// initializeDatadir creates a datadir of this name in the staging area. root@localhost has no password in it.
+func initializeDatadir(ctx context.Context, name string, opts Options, pageSize string) error {
+	work, err := openWorkDir(opts.StagingArea, roleTemplate, filepath.Join(opts.StagingArea, name), opts.CommandLine)
+	if err != nil {
+		return fmt.Errorf("create a template datadir: %w", err)
 	}
-	return out
+
+	// The redo log is kept small, because it makes up most of a new datadir and is copied for every scratch server.
+	options := []string{"--initialize-insecure", "--performance-schema=OFF", "--innodb-redo-log-capacity=8M"}
+	if pageSize != "" {
+		options = append(options, formatOption(pageSizeVariable, pageSize))
+	}
+	spec := launchSpec{
+		role:         roleTemplate,
+		work:         work,
+		argv:         opts.CommandLine.argv(opts.noDefaultsOptions(work.paths), options),
+		stallTimeout: opts.BootTimeout,
+		logger:       opts.Logger,
+	}
+
+	server, err := runUntilExit(ctx, spec, "initialise")
+	if err != nil {
+		return err
+	}
+	return server.Wait()
+}
+
+// VersionOf runs mysqld --version. The binary on disk is what the next start runs, and may differ from the live server.
+func VersionOf(ctx context.Context, commandLine CommandLine) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
+
+	cmd := commandLine.command(ctx, []string{"--no-defaults", "--version"})
+	output := &tailBuffer{}
+	cmd.Stdout, cmd.Stderr = output, output
+	if err := cmd.Run(); err != nil {
+		return "", fmt.Errorf("ask %s for its version: %w: %s", commandLine.binary(), err, FailureSummary(output.String()))
+	}
+
+	match := versionPattern.FindStringSubmatch(output.String())
+	if match == nil {
+		return "", fmt.Errorf("ask %s for its version: unexpected output %q",
+			commandLine.binary(), FailureSummary(output.String()))
+	}
+	return match[1], nil
+}
+
+// VersionNumber converts a version such as 8.0.43-1 to 80043. It returns 0, which is older than any release, if it
+// cannot parse the version.
+func VersionNumber(version string) int {
+	var major, minor, patch int
+	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
+		return 0
+	}
+	return major*10000 + minor*100 + patch
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"net"
 	"os/exec"
 	"sync"
 	"syscall"
@@ -16,54 +18,59 @@ import (
 
 const readyInterval = 50 * time.Millisecond
 
-// Server is a running private mysqld. It dies with this process.
+// Server is a running temporary mysqld. It dies with this process.
 type Server struct {
 	launchSpec
 	child  *proc.Child
-	output *tailBuffer
+	output *tailBuffer // standard output and error
 
-	exitErr  error  // how it ended; read after it is gone
-	finalLog string // the end of its log; read after it is gone
+	// These fields may be read only after the process has exited.
+	exitErr  error
+	finalLog string // the end of the log
 }
 
-// launchSpec is what a private server is started with.
+// launchSpec describes how to start a temporary mysqld.
 type launchSpec struct {
 	role         string
 	work         *workDir
 	argv         []string
-	stallTimeout time.Duration // without progress, while it starts or shuts down
+	stallTimeout time.Duration // how long startup or shutdown may make no progress
 	logger       *slog.Logger
-	afterExit    func() // what is to be cleaned up once it is gone, may be nil
+	afterExit    func() // cleans up after the process has exited; may be nil
 	bindMounts   []BindMount
 }
 
-// startProcess starts a private mysqld and returns once the process exists. The caller
-// ends it.
-func startProcess(l launchSpec) (*Server, error) {
-	s := &Server{launchSpec: l, output: &tailBuffer{}}
-	cmd := exec.Command(l.argv[0], l.argv[1:]...)
+// startProcess starts a temporary mysqld, and does not wait until it accepts connections. The caller must stop it.
+func startProcess(spec launchSpec) (*Server, error) {
+	s := &Server{launchSpec: spec, output: &tailBuffer{}}
+
+	cmd := exec.Command(spec.argv[0], spec.argv[1:]...)
 	cmd.Dir = "/"
-	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "TMPDIR=" + l.work.paths.tmpDir()}
+	cmd.Env = []string{
+		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"LC_ALL=C",
+		"TMPDIR=" + spec.work.paths.tmpDir(),
+	}
 	cmd.Stdout, cmd.Stderr = s.output, s.output
 	cmd.WaitDelay = proc.PipeGrace
 
 	child, err := proc.Start(cmd, proc.ChildOptions{
-		Credential:    l.work.commandLine.credential(),
+		Credential:    spec.work.commandLine.credential(),
 		PrepareThread: s.isolateThread,
 		OnStart:       s.work.writeProcessRecord,
 		OnExit:        s.onExit,
 	})
 	if err != nil {
 		if cmd.Process == nil {
-			s.cleanUp() // otherwise onExit does
+			s.cleanUp() // if a process was started, onExit cleans up
 		}
-		return nil, fmt.Errorf("start the temporary mysqld (%s): %w", l.role, err)
+		return nil, fmt.Errorf("start the temporary mysqld (%s): %w", spec.role, err)
 	}
 	s.child = child
 
-	l.logger.Info("temporary mysqld started", "server", l.role, "pid", s.child.PID, "confined", CheckConfined() == nil)
+	spec.logger.Info("temporary mysqld started", "server", spec.role, "pid", s.child.PID, "confined", CheckConfined() == nil)
 	if err := CheckConfined(); err != nil {
-		l.logger.Warn("the temporary mysqld runs without a kernel sandbox", "error", err)
+		spec.logger.Warn("the temporary mysqld runs without a kernel sandbox", "error", err)
 	}
 	return s, nil
 }
@@ -82,31 +89,37 @@ func (s *Server) cleanUp() {
 	}
 }
 
-// isolateThread keeps the calling thread, and the server that it starts, from writing
-// elsewhere than to covers and the writable directories.
+// isolateThread keeps the calling thread, and the server that it starts, from writing outside the bind mounts and the
+// server's own directories. It uses a mount namespace, Landlock or both.
 func (s *Server) isolateThread() error {
-	writable := s.work.writableDirs()
-	// What a scratch server writes where is up to the donor, and to none of its options.
-	if len(s.bindMounts) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckBindMount() == nil {
-		if err := enterMountNamespace(s.bindMounts, writable); err != nil {
+	writableDirs := s.work.writableDirs()
+
+	// The donor decides where CLONE writes, so options cannot restrict a scratch server. Without Landlock, it gets a mount
+	// namespace instead.
+	needsNamespace := len(s.bindMounts) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckBindMount() == nil
+	if needsNamespace {
+		if err := enterMountNamespace(s.bindMounts, writableDirs); err != nil {
 			return err
 		}
 	}
+
 	if CheckConfined() != nil {
-		return nil // Seal and CheckScratch have refused what options cannot keep away
+		return nil // CheckIsolation and CheckScratch have refused any server that options alone cannot isolate
 	}
-	for _, c := range s.bindMounts {
-		writable = append(writable, c.Target)
+	for _, mount := range s.bindMounts {
+		writableDirs = append(writableDirs, mount.Target)
 	}
-	return restrictWrites(writable)
+	return restrictWrites(writableDirs)
 }
 
-// watchForStall returns a context that ends if the server stalls in the activity.
+// watchForStall returns a context that is cancelled if the server makes no progress. activity names the work in the
+// error.
 func (s *Server) watchForStall(ctx context.Context, activity string) (_ context.Context, stop func()) {
 	return stall.Watch(ctx, stall.Options{Activity: activity, PID: stall.Process(s.child.PID), Timeout: s.stallTimeout})
 }
 
-// waitUntilReady waits until the server greets on its socket. Crash recovery comes first, and may take hours.
+// waitUntilReady waits until the server accepts connections on its socket. Crash recovery comes first, and may take
+// hours. It kills the server if that stalls or ctx is cancelled.
 func (s *Server) waitUntilReady(ctx context.Context) error {
 	ctx, stop := s.watchForStall(ctx, "startup and recovery")
 	defer stop()
@@ -128,14 +141,33 @@ func (s *Server) waitUntilReady(ctx context.Context) error {
 	}
 }
 
-// Socket is the path of its unix socket.
+// ProbeSocket reports whether a mysqld accepts connections on a Unix socket. Such a server sends a handshake packet.
+func ProbeSocket(ctx context.Context, socket string) bool {
+	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
+	defer cancel()
+
+	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }()
+	deadline, _ := ctx.Deadline()
+	_ = conn.SetReadDeadline(deadline)
+
+	// The packet has a 4-byte header, followed by the protocol version.
+	const protocolVersion = 10
+	var packet [5]byte
+	_, err = io.ReadFull(conn, packet[:])
+	return err == nil && packet[4] == protocolVersion
+}
+
+// Socket returns the path of the server's Unix socket.
 func (s *Server) Socket() string { return s.work.paths.Socket }
 
-// Done is closed once the process is gone.
+// Done returns a channel that is closed once the process has exited.
 func (s *Server) Done() <-chan struct{} { return s.child.Done }
 
-// Wait waits until the process is gone and says how it ended: nil for exit
-// status 0.
+// Wait waits until the process has exited. It returns a [ServerError] unless the exit status is 0.
 func (s *Server) Wait() error {
 	<-s.child.Done
 	if s.exitErr != nil {
@@ -144,21 +176,23 @@ func (s *Server) Wait() error {
 	return nil
 }
 
-// whileRunning runs do for as long as the server runs. Where it ended that is the
-// error, whatever do makes of it.
-func (s *Server) whileRunning(ctx context.Context, do func(context.Context) error) error {
+// whileRunning calls fn with a context that is cancelled if the server exits. If the server has exited, whileRunning
+// returns that error instead of fn's result.
+func (s *Server) whileRunning(ctx context.Context, fn func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watch sync.WaitGroup
-	defer watch.Wait()
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
 	defer cancel(nil)
-	watch.Go(func() {
+
+	watcher.Go(func() {
 		select {
 		case <-ctx.Done():
 		case <-s.child.Done:
 			cancel(s.exitError("run"))
 		}
 	})
-	err := do(ctx)
+
+	err := fn(ctx)
 	select {
 	case <-s.child.Done:
 		return s.exitError("run")
@@ -167,9 +201,8 @@ func (s *Server) whileRunning(ctx context.Context, do func(context.Context) erro
 	}
 }
 
-// Shutdown ends the server cleanly. If it stalls, has not ended when ctx does, or
-// ends with a status other than 0, that is an error, and the process is gone
-// all the same.
+// Shutdown stops the server cleanly. If the shutdown stalls or ctx is cancelled, it kills the server and returns an
+// error. An exit status other than 0 is an error too.
 func (s *Server) Shutdown(ctx context.Context) error {
 	ctx, stop := s.watchForStall(ctx, "shutdown")
 	defer stop()
@@ -186,8 +219,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// Kill ends the server at once, and returns when it is gone. It may be called
-// at any time, and more than once.
+// Kill kills the server, and waits until it has exited. It may be called at any time, and more than once.
 func (s *Server) Kill() error {
 	if err := s.child.Kill(); err != nil {
 		return fmt.Errorf("kill the temporary mysqld (%s): %w", s.role, err)
@@ -195,39 +227,32 @@ func (s *Server) Kill() error {
 	return nil
 }
 
-// credential is whom the process runs as; without supplementary groups.
-func (p CommandLine) credential() *syscall.Credential {
-	if syscall.Geteuid() != 0 {
-		return nil // check has seen that we are that user
-	}
-	return &syscall.Credential{Uid: p.UID, Gid: p.GID}
-}
-
-// startAndWait starts a server and waits until it answers.
-func startAndWait(ctx context.Context, l launchSpec) (*Server, error) {
-	s, err := startProcess(l)
+// startAndWait starts a temporary mysqld, and waits until it accepts connections.
+func startAndWait(ctx context.Context, spec launchSpec) (*Server, error) {
+	server, err := startProcess(spec)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.waitUntilReady(ctx); err != nil {
+	if err := server.waitUntilReady(ctx); err != nil {
 		return nil, err
 	}
-	return s, nil
+	return server, nil
 }
 
-// runUntilExit starts a server that ends by itself, and waits until it has.
-func runUntilExit(ctx context.Context, l launchSpec, action string) (*Server, error) {
-	s, err := startProcess(l)
+// runUntilExit starts a mysqld that exits after one task, and waits for that. The caller checks the exit status. If the
+// server stalls or ctx is cancelled, the server is killed, and action names the task in the error.
+func runUntilExit(ctx context.Context, spec launchSpec, action string) (*Server, error) {
+	server, err := startProcess(spec)
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop := s.watchForStall(ctx, "startup and recovery")
+	ctx, stop := server.watchForStall(ctx, "startup and recovery")
 	defer stop()
 
 	select {
-	case <-s.Done():
-		return s, nil
+	case <-server.Done():
+		return server, nil
 	case <-ctx.Done():
-		return nil, errors.Join(s.newError(action, context.Cause(ctx)), s.Kill())
+		return nil, errors.Join(server.newError(action, context.Cause(ctx)), server.Kill())
 	}
 }

@@ -22,8 +22,8 @@ func background() context.Context { return context.Background() }
 
 func TestScratchStartsAfterACrashAndCleansUp(t *testing.T) {
 	o := newArea(t, "")
-	// A crash has left half a template, a scratch datadir, and a socket with
-	// the lock of a process that lives (R17).
+	// A crash has left an incomplete template, a scratch datadir, and a socket lock file with the pid of a running
+	// process.
 	withTemplate(t, o)
 	work := filepath.Join(o.StagingArea, "rehearse", "scratch")
 	for _, dir := range []string{filepath.Join(o.StagingArea, "template-1.half"), filepath.Join(o.StagingArea, "scratch"), work} {
@@ -102,7 +102,7 @@ func TestServerDiesWithItsSidecar(t *testing.T) {
 	if err := sidecar.Wait(); err == nil {
 		t.Error("the sidecar ended well")
 	}
-	// Its record is left. The server is dying at most: it is waited for.
+	// The process record is left behind, and the server may still be exiting.
 	eventually(t, 10*time.Second, "server dying", func() bool { return !isAlive(pid) })
 	if n, err := KillOrphans(o.StagingArea); n != 0 || err != nil {
 		t.Errorf("orphans: %d, %v", n, err)
@@ -110,8 +110,8 @@ func TestServerDiesWithItsSidecar(t *testing.T) {
 	mustStartScratch(t, o)
 }
 
-// A mysqld with file capabilities outlives its parent. Here it is one whose
-// parent is another process.
+// TestKillOrphansKillsOnlyTheRecordedServer imitates a mysqld that has outlived its sidecar, as one with file
+// capabilities does, with a server that another process has started.
 func TestKillOrphansKillsOnlyTheRecordedServer(t *testing.T) {
 	o := withTemplate(t, newArea(t, ""))
 	if n, err := KillOrphans(filepath.Join(o.StagingArea, "none")); n != 0 || err != nil {
@@ -119,13 +119,13 @@ func TestKillOrphansKillsOnlyTheRecordedServer(t *testing.T) {
 	}
 	_, pid := startScratchHolder(t, o)
 	record := filepath.Join(o.StagingArea, "rehearse", "scratch", processRecordName)
-	true_, err := os.ReadFile(record)
+	genuine, err := os.ReadFile(record)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var b processRecord
-	if err := json.Unmarshal(true_, &b); err != nil || b.PID != pid {
-		t.Fatalf("record %s, %v", true_, err)
+	if err := json.Unmarshal(genuine, &b); err != nil || b.PID != pid {
+		t.Fatalf("record %s, %v", genuine, err)
 	}
 	forge := func(change func(*processRecord)) {
 		f := b
@@ -135,7 +135,7 @@ func TestKillOrphansKillsOnlyTheRecordedServer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Whoever could write the record cannot have another process killed.
+	// A forged record must not get another process killed.
 	victim := exec.Command("sleep", "60")
 	if err := victim.Start(); err != nil {
 		t.Fatal(err)
@@ -154,7 +154,7 @@ func TestKillOrphansKillsOnlyTheRecordedServer(t *testing.T) {
 		t.Errorf("a datadir elsewhere: %d, %v", n, err)
 	}
 	for name, change := range map[string]func(*processRecord){
-		"another birth": func(f *processRecord) { f.Start = "1" }, "another boot": func(f *processRecord) { f.Boot = "x" }, "init": func(f *processRecord) { f.PID = 1 },
+		"another start time": func(f *processRecord) { f.Start = "1" }, "another boot": func(f *processRecord) { f.Boot = "x" }, "init": func(f *processRecord) { f.PID = 1 },
 	} {
 		forge(change)
 		if n, err := KillOrphans(o.StagingArea); n != 0 || err != nil {
@@ -174,7 +174,7 @@ func TestKillOrphansKillsOnlyTheRecordedServer(t *testing.T) {
 	}
 }
 
-// stubServer is a program in mysqld's place.
+// stubServer returns a launchSpec that runs a shell script instead of mysqld.
 func stubServer(t *testing.T, o Options, script string) launchSpec {
 	t.Helper()
 	path := filepath.Join(o.StagingArea, "stub")
@@ -188,8 +188,8 @@ func stubServer(t *testing.T, o Options, script string) launchSpec {
 	return launchSpec{role: roleScratch, work: w, argv: []string{path}, stallTimeout: 500 * time.Millisecond, logger: o.Logger}
 }
 
-// TestGrandchildrenDieWithTheServer is trap P37: what a program leaves behind holds its
-// output open, and must neither be waited for nor live on.
+// TestGrandchildrenDieWithTheServer leaves a background process that keeps the server's output open. It must be killed,
+// and must not be waited for.
 func TestGrandchildrenDieWithTheServer(t *testing.T) {
 	o := newArea(t, "")
 	pidFile := filepath.Join(o.StagingArea, "grandchild")
@@ -234,7 +234,7 @@ func TestShutdownThatHangsEndsInAKill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 10*time.Second, "deaf to SIGTERM", func() bool { _, err := os.Stat(deaf); return err == nil })
+	eventually(t, 10*time.Second, "SIGTERM is ignored", func() bool { _, err := os.Stat(deaf); return err == nil })
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if err := s.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
@@ -263,8 +263,7 @@ func TestMissingBinaryAndInvalidOptionsAreRejected(t *testing.T) {
 	}
 }
 
-// TestSymlinkedWorkDirIsRefused: the area belongs to mysqld's user, and root works in
-// it.
+// TestSymlinkedWorkDirIsRefused matters because root works in the staging area, which mysqld's user owns.
 func TestSymlinkedWorkDirIsRefused(t *testing.T) {
 	o := newArea(t, "")
 	out := t.TempDir()

@@ -2,10 +2,7 @@ package sandbox
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
-	"net"
 	"regexp"
 	"strings"
 	"sync"
@@ -20,28 +17,27 @@ const (
 	maxErrorLines   = 3
 )
 
-// ServerError is a private server that did not do what it was started for, with
-// what it said itself.
+// ServerError is the failure of a temporary mysqld, with what it logged.
 type ServerError struct {
-	Role   string // scratch, rehearsal or template
-	Action string // boot, run or shut down
-	Reason string // its own [ERROR] lines, the first ones, in one line
+	Role   string // scratch, rehearsal (a test-start) or template
+	Action string // what failed, such as boot, run or shut down
+	Reason string // the first [ERROR] lines of its log, joined into one
 	Tail   string // the end of its log
 	Log    string // the log's path
 	Err    error
 }
 
-func (f *ServerError) Error() string {
-	text := fmt.Sprintf("%s the temporary mysqld (%s): %v", f.Action, f.Role, f.Err)
-	if f.Reason != "" {
-		text += ": " + f.Reason
+func (e *ServerError) Error() string {
+	text := fmt.Sprintf("%s the temporary mysqld (%s): %v", e.Action, e.Role, e.Err)
+	if e.Reason != "" {
+		text += ": " + e.Reason
 	}
-	return text + " (log: " + f.Log + ")"
+	return text + " (log: " + e.Log + ")"
 }
 
-func (f *ServerError) Unwrap() error { return f.Err }
+func (e *ServerError) Unwrap() error { return e.Err }
 
-// exitError is how an ended server failed.
+// exitError returns a [ServerError] for a server that has exited during action.
 func (s *Server) exitError(action string) error {
 	err := s.exitErr
 	if err == nil {
@@ -50,12 +46,20 @@ func (s *Server) exitError(action string) error {
 	return s.newError(action, err)
 }
 
+// newError wraps err in a [ServerError] that includes the end of the server's log.
 func (s *Server) newError(action string, err error) error {
-	text := s.logTail()
-	return &ServerError{Role: s.role, Action: action, Reason: FailureSummary(text), Tail: text, Log: s.work.paths.errorLog(), Err: err}
+	tail := s.logTail()
+	return &ServerError{
+		Role:   s.role,
+		Action: action,
+		Reason: FailureSummary(tail),
+		Tail:   tail,
+		Log:    s.work.paths.errorLog(),
+		Err:    err,
+	}
 }
 
-// logTail is the end of what the server wrote so far.
+// logTail returns the end of the server's log, whether the server is running or has exited.
 func (s *Server) logTail() string {
 	select {
 	case <-s.child.Done:
@@ -65,7 +69,7 @@ func (s *Server) logTail() string {
 	}
 }
 
-// readLogTail is the end of its log, its standard error first.
+// readLogTail returns the end of the server's standard output and error, followed by the end of its error log.
 func (s *Server) readLogTail() string {
 	text := s.output.String()
 	f, err := s.work.root.Open("mysqld.err")
@@ -75,42 +79,42 @@ func (s *Server) readLogTail() string {
 	return text + safefile.Tail(f, tailBytes)
 }
 
-// errorLine is an [ERROR] line of mysqld's log: what follows the time, the
-// thread and the label.
+// errorLine matches an [ERROR] line of mysqld's log. It captures the error code, if any, and the message.
 var errorLine = regexp.MustCompile(`\[ERROR\] (?:\[(MY-\d+)\] )?(?:\[\w+\] )?(.*)`)
 
-// FailureSummary are the first [ERROR] lines of a log, joined; the last line where
-// there is none.
-func FailureSummary(text string) string {
-	if said := Errors(text); said != "" {
-		return said
+// FailureSummary returns the first [ERROR] lines of a mysqld log, joined. If there are none, it returns the last line.
+func FailureSummary(log string) string {
+	if summary := Errors(log); summary != "" {
+		return summary
 	}
-	text = strings.TrimSpace(text)
-	return strings.TrimSpace(text[strings.LastIndex(text, "\n")+1:])
+	log = strings.TrimSpace(log)
+	return strings.TrimSpace(log[strings.LastIndex(log, "\n")+1:])
 }
 
-// Errors are the first [ERROR] lines of a log, joined.
-func Errors(text string) string {
-	var out []string
-	for _, m := range errorLine.FindAllStringSubmatch(text, -1) {
-		if said := strings.TrimSpace(m[2]); said != "Aborting" && len(out) < maxErrorLines {
-			out = append(out, strings.TrimSpace(m[1]+" "+said))
+// Errors returns the first [ERROR] lines of a mysqld log, joined into one line. It leaves out "Aborting".
+func Errors(log string) string {
+	var lines []string
+	for _, match := range errorLine.FindAllStringSubmatch(log, -1) {
+		code := match[1]
+		message := strings.TrimSpace(match[2])
+		if message != "Aborting" && len(lines) < maxErrorLines {
+			lines = append(lines, strings.TrimSpace(code+" "+message))
 		}
 	}
-	return strings.Join(out, "; ")
+	return strings.Join(lines, "; ")
 }
 
-// LastError is the last [ERROR] line of a log that tells something, empty for none.
-func LastError(text string) string {
+// LastError returns the last [ERROR] line of a mysqld log other than "Aborting", or "" if there is none.
+func LastError(log string) string {
 	for {
-		i := strings.LastIndex(text, "[ERROR]")
+		i := strings.LastIndex(log, "[ERROR]")
 		if i < 0 {
 			return ""
 		}
-		if said := Errors(text[i:]); said != "" {
-			return said
+		if line := Errors(log[i:]); line != "" {
+			return line
 		}
-		text = text[:i]
+		log = log[:i]
 	}
 }
 
@@ -123,9 +127,10 @@ type tailBuffer struct {
 func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.buf = append(t.buf, p...)
-	if over := len(t.buf) - tailBytes; over > 0 {
-		t.buf = bytes.Clone(t.buf[over:])
+	if excess := len(t.buf) - tailBytes; excess > 0 {
+		t.buf = bytes.Clone(t.buf[excess:])
 	}
 	return len(p), nil
 }
@@ -134,21 +139,4 @@ func (t *tailBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.buf)
-}
-
-// ProbeSocket says that a server takes sessions on the socket: it sends the first
-// packet of the protocol, which begins with version 10 after its header.
-func ProbeSocket(ctx context.Context, socket string) bool {
-	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
-	defer cancel()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = conn.Close() }()
-	deadline, _ := ctx.Deadline()
-	_ = conn.SetReadDeadline(deadline)
-	var head [5]byte
-	_, err = io.ReadFull(conn, head[:])
-	return err == nil && head[4] == 10
 }

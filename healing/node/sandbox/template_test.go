@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// TestTemplateReplacesThoseOfOtherVersions: making the template of the server
-// that runs now removes what servers before an upgrade left, and nothing else.
+// TestTemplateReplacesThoseOfOtherVersions checks that creating a template removes those of other versions, and nothing
+// else.
 func TestTemplateReplacesThoseOfOtherVersions(t *testing.T) {
 	o := newArea(t, "")
 	program := filepath.Join(o.StagingArea, "mysqld") // the real one makes those of the other tests

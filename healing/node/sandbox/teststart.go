@@ -15,84 +15,81 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// TestStartOptions is a staged copy and what it is held against.
+// TestStartOptions describes a clone and the checks that it must pass.
 type TestStartOptions struct {
 	Options
-	// Datadir is the staged copy, directly in Area, its owner already right.
+	// Datadir is the clone. It must be directly inside StagingArea, and belong to mysqld's user.
 	Datadir string
-	// Connect opens this node's own account at the socket of a private server.
+	// Connect logs in to a temporary mysqld with the sidecar's account.
 	Connect func(socket string) (*mysql.Server, error)
-	// Reported is the GTID set reported with the backup, empty for CLONE; a
-	// copy of MariaDB is nothing without it.
+	// Reported is the GTID set that the backup tool reported. It is empty for CLONE, and required for MariaDB.
 	Reported string
-	// Replicated says that the donor is a replica, and Reported its place in
-	// the source's history.
+	// Replicated is set if the donor is a replica. Reported is then its position in its source's history.
 	Replicated bool
-	// DonorExecuted is what the donor had executed, read after the copy ended.
+	// DonorExecuted is what the donor had executed after the clone was taken.
 	DonorExecuted string
-	// Compare, where it is set, holds the copy against the primary's data, and
-	// may have it replicate to that end (Outward). What the copy has executed is
-	// more then.
+	// Compare, if set, compares the clone's data with the primary's. It may let the clone replicate for that (see
+	// [Options.ReplicaServerID]), which adds to the clone's GTID set.
 	Compare func(ctx context.Context, db *mysql.Server) error
-	// CheckSchema holds what was made by SQL in the copy against the primary; nil: it is not compared.
+	// CheckSchema, if set, compares the clone's schema objects with the primary's.
 	CheckSchema func(ctx context.Context, db *mysql.Server) error
-	// AnyEngine lets tables pass that the copy has brought over empty.
+	// AnyEngine accepts non-InnoDB tables, which were cloned without their rows.
 	AnyEngine bool
-	// ReadOnlyByManager says that the copy will be started closed to writers, whatever
-	// its option files say.
+	// ReadOnlyByManager is set if the service manager will start the clone read-only, whatever the option files say.
 	ReadOnlyByManager bool
 }
 
-// TestStartResult is a copy that passed.
+// TestStartResult describes a clone that has passed its test-start.
 type TestStartResult struct {
-	Executed      string // its GTID set, as the rebuilt server will have it
-	GTIDsRestored bool   // that set had to be restored from the reported one
-	Events        int    // events of the primary that were enabled
-	// ExternalTablespaces are the tablespaces that lie in the covers, by the paths that
-	// the server has for them.
+	// Executed is the GTID set that the rebuilt server will have.
+	Executed string
+	// GTIDsRestored is set if that set had to be restored from the reported one.
+	GTIDsRestored bool
+	// Events is the number of the primary's scheduled events that were enabled in the clone, and are now disabled.
+	Events int
+	// ExternalTablespaces are the tablespaces inside the bind mounts, by the paths at which the server sees them.
 	ExternalTablespaces []string
-	// Persisted is what mysqld-auto.cnf said before the copy was closed.
+	// Persisted is what mysqld-auto.cnf contained before the clone was configured to start read-only.
 	Persisted mysql.Persisted
-	// Kept is what of Extensions the copy has now, and Foreign are the tables of schema
-	// mysql that do not say it.
-	Kept, Foreign []string
+	// Kept lists the entries of Options.Extensions that the clone now has.
+	Kept []string
+	// Foreign lists the tables of the mysql schema that still differ from Options.Extensions.
+	Foreign []string
 	// MaintenanceErr is why Options.Maintenance cannot log in to the clone. It does not fail the test-start.
 	MaintenanceErr error
 }
 
-// TestStart boots the staged copy sealed and makes it fit to be the live one:
-// nothing of the donor's replication is left in it, its GTID state is right,
-// the primary's events are disabled, it will start closed, and this node's own
-// account can log in. It is shut down cleanly and on disk afterwards. After an
-// error the copy is of no use; no process of it is left.
-func TestStart(ctx context.Context, o TestStartOptions) (TestStartResult, error) {
-	if o.Connect == nil {
+// TestStart starts a clone in isolation, validates it, and prepares it to become the live datadir. On success, the
+// sidecar's account can log in, the donor's replication settings are gone, the GTID state is correct, the primary's events
+// are disabled, and the server will start read-only. The clone has then been shut down cleanly and synced to disk.
+//
+// After an error the clone must be discarded. No process is left running.
+func TestStart(ctx context.Context, opts TestStartOptions) (TestStartResult, error) {
+	if opts.Connect == nil {
 		return TestStartResult{}, errors.New("test-start: Connect is required")
 	}
-	s, err := StartOnCopy(ctx, o.Options, o.Datadir)
+
+	server, err := StartOnCopy(ctx, opts.Options, opts.Datadir)
 	if err != nil {
 		return TestStartResult{}, err
 	}
-	out, err := o.prepareClone(ctx, s)
+	result, err := opts.prepareAndVerify(ctx, server)
 	if err != nil {
-		return TestStartResult{}, errors.Join(err, s.Kill())
+		return TestStartResult{}, errors.Join(err, server.Kill())
 	}
-	if err := s.Shutdown(ctx); err != nil {
+
+	if err := server.Shutdown(ctx); err != nil {
 		return TestStartResult{}, err
 	}
-	if err := syncFS(o.Datadir); err != nil {
+	if err := syncFS(opts.Datadir); err != nil {
 		return TestStartResult{}, err
 	}
-	return out, nil
+	return result, nil
 }
 
-// prepareClone does to the booted copy what must be done before it is trusted.
-func (o *TestStartOptions) prepareClone(ctx context.Context, s *Server) (TestStartResult, error) {
-	db, err := o.Connect(s.Socket())
-	if err != nil {
-		return TestStartResult{}, fmt.Errorf("connect to the clone: %w", err)
-	}
-	defer func() { _ = db.Disconnect() }()
+// prepareClone removes the donor's settings from the running clone, corrects its GTID state, and configures it to start
+// read-only.
+func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (TestStartResult, error) {
 	executed, err := db.Executed(ctx)
 	if errors.Is(err, mysql.ErrDenied) {
 		return TestStartResult{}, fmt.Errorf("the sidecar cannot log in to the clone, which has the donor's accounts: %w", err)
@@ -100,138 +97,137 @@ func (o *TestStartOptions) prepareClone(ctx context.Context, s *Server) (TestSta
 	if err != nil {
 		return TestStartResult{}, err
 	}
+
 	if err := o.checkStartsReadOnly(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
 	if err := o.resetReplication(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
-	var out TestStartResult
-	out.Kept, out.Foreign = o.checkExtensions(ctx, db)
-	if out.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
+
+	var result TestStartResult
+	result.Kept, result.Foreign = o.checkExtensions(ctx, db)
+	if result.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
-	if out.Events, err = db.DisableEvents(ctx); err != nil {
+
+	if result.Events, err = db.DisableEvents(ctx); err != nil {
 		return TestStartResult{}, err
 	}
-	if executed, out.GTIDsRestored, err = o.restoreGTIDs(ctx, db, executed); err != nil {
+	if executed, result.GTIDsRestored, err = o.restoreGTIDs(ctx, db, executed); err != nil {
 		return TestStartResult{}, err
 	}
-	if out.Persisted, err = db.PersistOffline(ctx); err != nil {
+	if result.Persisted, err = db.PersistOffline(ctx); err != nil {
 		return TestStartResult{}, err
 	}
-	out.Executed, err = checkGTIDsUnchanged(ctx, db, executed)
-	if err == nil && o.CheckSchema != nil {
-		err = s.whileRunning(ctx, func(ctx context.Context) error { return o.CheckSchema(ctx, db) })
-	}
-	if err == nil && o.Compare != nil {
-		err = o.compareWithPrimary(ctx, s, db, &out)
-	}
-	if err == nil && !o.Maintenance.IsZero() {
-		out.MaintenanceErr = db.CheckMaintenanceLogin(ctx, o.Maintenance)
-	}
-	return out, err
+
+	result.Executed, err = checkGTIDsUnchanged(ctx, db, executed)
+	return result, err
 }
 
-// compareWithPrimary does once more what has to be done to a copy that has replicated.
-func (o *TestStartOptions) compareWithPrimary(ctx context.Context, s *Server, db *mysql.Server, out *TestStartResult) error {
-	if err := s.whileRunning(ctx, func(ctx context.Context) error { return o.Compare(ctx, db) }); err != nil {
+// prepareAndVerify connects to the running clone, prepares it, and runs the optional checks.
+func (o *TestStartOptions) prepareAndVerify(ctx context.Context, server *Server) (TestStartResult, error) {
+	db, err := o.Connect(server.Socket())
+	if err != nil {
+		return TestStartResult{}, fmt.Errorf("connect to the clone: %w", err)
+	}
+	defer func() { _ = db.Disconnect() }()
+
+	result, err := o.prepareClone(ctx, db)
+	if err != nil {
+		return TestStartResult{}, err
+	}
+
+	if o.CheckSchema != nil {
+		err := server.whileRunning(ctx, func(ctx context.Context) error { return o.CheckSchema(ctx, db) })
+		if err != nil {
+			return TestStartResult{}, err
+		}
+	}
+	if o.Compare != nil {
+		if err := o.compareWithPrimary(ctx, server, db, &result); err != nil {
+			return TestStartResult{}, err
+		}
+	}
+	if !o.Maintenance.IsZero() {
+		result.MaintenanceErr = db.CheckMaintenanceLogin(ctx, o.Maintenance)
+	}
+	return result, nil
+}
+
+// compareWithPrimary runs o.Compare. The clone may replicate meanwhile, so it then repeats the preparation steps that
+// replication can undo, and updates result.
+func (o *TestStartOptions) compareWithPrimary(ctx context.Context, server *Server, db *mysql.Server, result *TestStartResult) error {
+	if err := server.whileRunning(ctx, func(ctx context.Context) error { return o.Compare(ctx, db) }); err != nil {
 		return err
 	}
+
 	if err := o.resetReplication(ctx, db); err != nil {
 		return err
 	}
-	more, err := db.DisableEvents(ctx)
+	disabled, err := db.DisableEvents(ctx)
 	if err != nil {
 		return err
 	}
-	out.Events += more
-	if out.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
+	result.Events += disabled
+	if result.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
 		return err
 	}
-	before := out.Executed
-	if out.Executed, err = db.Executed(ctx); err != nil {
+
+	executedBefore := result.Executed
+	if result.Executed, err = db.Executed(ctx); err != nil {
 		return err
 	}
-	lost, err := gtidset.Subtract(before, out.Executed)
-	if err == nil && lost != "" {
-		err = fmt.Errorf("the clone lost GTIDs %s during the checksum comparison", lost)
-	}
-	return err
-}
-
-// checkTables looks into the copy for tables that it has brought over empty, and for
-// tablespaces outside it, which can be in covers only: what the donor and the
-// primary held was asked before it was taken.
-func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (scattered []string, err error) {
-	held, err := db.Contents(ctx)
-	if err == nil && len(held.Engines) > 0 && !o.AnyEngine {
-		err = fmt.Errorf("non-InnoDB tables were cloned without their rows: %s: convert them to InnoDB, or pass --override engines", strings.Join(held.Engines, ", "))
-	}
-	if err != nil {
-		return nil, err
-	}
-	for _, path := range held.ExternalTablespaces {
-		dir, err := filepath.EvalSymlinks(filepath.Dir(path))
-		if err != nil || !slices.ContainsFunc(o.BindMounts, func(c BindMount) bool { return dir == c.Target }) {
-			return nil, fmt.Errorf("the clone has an external tablespace that did not exist when the rebuild began: %s", path)
-		}
-	}
-	return held.ExternalTablespaces, nil
-}
-
-// restoreGTIDs restores the GTID state where that is needed, and returns the set that
-// the copy has then.
-func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
-	if detectEngine(o.Paths).alwaysRestoresGTIDs {
-		set, err = o.mariaDBGTIDState(executed)
-		restored = true
-	} else {
-		set = o.Reported
-		restored, err = GTIDRule(GTIDSets{Executed: executed, Reported: o.Reported, Donor: o.DonorExecuted})
-	}
-	if err != nil || !restored {
-		return executed, false, err
-	}
-	if err := db.SetGTIDExecuted(ctx, set); err != nil {
-		return "", false, err
-	}
-	set, err = db.Executed(ctx)
-	return set, true, err
-}
-
-// mariaDBGTIDState is the set that a copy of MariaDB gets: its position, and what of
-// the donor's history lies before that.
-func (o *TestStartOptions) mariaDBGTIDState(executed string) (string, error) {
-	sets := GTIDSets{Executed: executed, Reported: o.Reported, Replicated: o.Replicated, Donor: o.DonorExecuted}
-	at, err := PositionRule(sets)
-	if err != nil {
-		return "", err
-	}
-	if at != o.Reported {
-		o.Logger.Info("the clone is ahead of the position that the backup reported", "position", at, "reported", o.Reported)
-	}
-	return gtidset.At(o.DonorExecuted, at)
-}
-
-// checkStartsReadOnly wants the option files, as they are now, to say that the copy
-// comes up closed to writers, where nothing else can. The live server only
-// knows what they said when it was started.
-func (o *TestStartOptions) checkStartsReadOnly(ctx context.Context, db *mysql.Server) error {
-	if !detectEngine(o.Paths).lacksPersistedReadOnly || o.ReadOnlyByManager {
-		return nil
-	}
-	why, err := db.StartsReadOnly(ctx)
+	lost, err := gtidset.Subtract(executedBefore, result.Executed)
 	if err != nil {
 		return err
 	}
-	if why != "" {
-		return fmt.Errorf("the clone would start writable: %s", why)
+	if lost != "" {
+		return fmt.Errorf("the clone lost GTIDs %s during the checksum comparison", lost)
 	}
 	return nil
 }
 
-// resetReplication removes what the donor's copy knows of its own source.
+// checkTables returns the clone's tablespaces outside its datadir, and fails unless all are in a bind mount. It also fails
+// if tables were cloned without their rows. The donor and the primary were checked for both before the clone was taken,
+// but may have changed since.
+func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (externalTablespaces []string, err error) {
+	contents, err := db.Contents(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(contents.Engines) > 0 && !o.AnyEngine {
+		return nil, fmt.Errorf("non-InnoDB tables were cloned without their rows: %s: convert them to InnoDB, or pass --override engines",
+			strings.Join(contents.Engines, ", "))
+	}
+
+	for _, path := range contents.ExternalTablespaces {
+		dir, err := filepath.EvalSymlinks(filepath.Dir(path))
+		if err != nil || !slices.ContainsFunc(o.BindMounts, func(mount BindMount) bool { return dir == mount.Target }) {
+			return nil, fmt.Errorf("the clone has an external tablespace that did not exist when the rebuild began: %s", path)
+		}
+	}
+	return contents.ExternalTablespaces, nil
+}
+
+// checkStartsReadOnly fails if only the option files could make the clone start read-only, and they do not. It asks the
+// clone, because the live server knows only what the files contained when it was started.
+func (o *TestStartOptions) checkStartsReadOnly(ctx context.Context, db *mysql.Server) error {
+	if !detectEngine(o.Paths).lacksPersistedReadOnly || o.ReadOnlyByManager {
+		return nil
+	}
+
+	whyWritable, err := db.StartsReadOnly(ctx)
+	if err != nil {
+		return err
+	}
+	if whyWritable != "" {
+		return fmt.Errorf("the clone would start writable: %s", whyWritable)
+	}
+	return nil
+}
+
+// resetReplication removes the clone's replication settings, and verifies that they are gone.
 func (o *TestStartOptions) resetReplication(ctx context.Context, db *mysql.Server) error {
 	if err := db.ResetSource(ctx); err != nil {
 		return err
@@ -246,25 +242,7 @@ func (o *TestStartOptions) resetReplication(ctx context.Context, db *mysql.Serve
 	return err
 }
 
-// checkGTIDsUnchanged reads the copy's set again: nothing that was done may have made a
-// transaction of its own.
-func checkGTIDsUnchanged(ctx context.Context, db *mysql.Server, want string) (string, error) {
-	now, err := db.Executed(ctx)
-	if err != nil {
-		return "", err
-	}
-	same, err := gtidset.Equal(now, want)
-	if err != nil {
-		return "", err
-	}
-	if !same {
-		return "", fmt.Errorf("the clone's gtid_executed changed during the test-start from %s to %s", want, now)
-	}
-	return now, nil
-}
-
-// syncFS writes the file system of dir to disk: the files that CLONE or a
-// backup tool made were never synced.
+// syncFS flushes the file system that contains dir. The files that CLONE or a backup tool wrote have not been synced.
 func syncFS(dir string) error {
 	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 	if err != nil {

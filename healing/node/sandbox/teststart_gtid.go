@@ -1,115 +1,127 @@
 package sandbox
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/mysql"
 )
 
-// GTIDSets are what the GTID rule weighs.
+// GTIDSets are the sets that are compared to validate the GTID state of a clone.
 type GTIDSets struct {
-	Executed string // in the copy, as booted
-	Reported string // with the backup; empty: the method reports none
-	// Replicated says that the donor of a copy of MariaDB is a replica, and
-	// Reported what it had applied of its source.
+	// Executed is what the clone has executed when it starts.
+	Executed string
+	// Reported is the set that the backup tool reported. It is empty if the clone method reports none.
+	Reported string
+	// Replicated is set if a MariaDB donor is a replica. Reported is then what it had applied from its source.
 	Replicated bool
-	Donor      string // what the donor had executed, read after the copy ended
+	// Donor is what the donor had executed after the clone was taken.
+	Donor string
 }
 
-// GTIDRule says whether the copy's GTID state must be restored to the set
-// reported with the backup (true), or is right as it is (false). An error
-// means that the copy is not one of the donor's past.
-func GTIDRule(s GTIDSets) (bool, error) {
-	if s.Executed == "" && s.Reported == "" {
+// GTIDRule reports whether the GTID state of a MySQL clone must be set to the set that the backup reported. An error
+// means that the clone cannot be shown to be a past state of the donor.
+func GTIDRule(sets GTIDSets) (bool, error) {
+	if sets.Executed == "" && sets.Reported == "" {
 		return false, errors.New("GTID check: the clone's GTID set is empty")
 	}
-	if s.Reported != "" {
-		below, err := gtidset.Subset(s.Executed, s.Reported)
+
+	if sets.Reported != "" {
+		withinReported, err := gtidset.Subset(sets.Executed, sets.Reported)
 		if err != nil {
 			return false, fmt.Errorf("GTID check: %w", err)
 		}
-		above, err := gtidset.Subset(s.Reported, s.Executed)
+		hasAllReported, err := gtidset.Subset(sets.Reported, sets.Executed)
 		if err != nil {
 			return false, fmt.Errorf("GTID check: %w", err)
 		}
+
 		switch {
-		case below && above:
+		case withinReported && hasAllReported:
 			return false, nil
-		case below:
+		case withinReported:
 			return true, nil
-		case !above:
-			return false, fmt.Errorf("GTID check: the clone has executed %s, but the backup reported %s: neither set contains the other", s.Executed, s.Reported)
+		case !hasAllReported:
+			return false, fmt.Errorf("GTID check: the clone has executed %s, but the backup reported %s: neither set contains the other",
+				sets.Executed, sets.Reported)
 		}
 	}
-	if s.Donor == "" {
+
+	// The clone has more than was reported, so the donor must have all of it.
+	if sets.Donor == "" {
 		return false, errors.New("GTID check: the donor's GTID set is unknown")
 	}
-	return false, checkDonorHas("the clone has executed", s.Executed, s.Donor)
+	return false, checkDonorHas("the clone has executed", sets.Executed, sets.Donor)
 }
 
-// PositionRule is the position that a copy of MariaDB is at: the one reported
-// with it, if the donor has executed it, and nothing in the copy is behind it
-// in its domain. What a primary's copy says of its position is of no use: the
-// table is empty or old.
+// PositionRule returns the GTID position of a MariaDB clone. That is normally the position that the backup reported,
+// which the donor must have executed. sets.Executed comes from the clone's gtid_slave_pos table.
 //
-// A replica's table is written by the very transactions that the copy holds,
-// and the tool asks the server's memory, which follows a moment after a commit
-// that it waited for (seen on 10.11 under load: one transaction behind). There
-// the table counts where it is ahead, as far as the donor has it; a table that
-// is behind is that of a copy which lacks transactions.
-func PositionRule(s GTIDSets) (string, error) {
+// In a clone of a primary, that table is empty or out of date. It only must not be ahead of the reported position.
+//
+// In a clone of a replica, the table is written by the same transactions as the data. The backup tool reads the position
+// from the server's memory instead, which is updated a moment after the commit (under load, MariaDB 10.11 was seen one
+// transaction behind). So a table that is ahead is authoritative, provided the donor has executed that much. A table
+// that is behind means that the clone lacks transactions.
+func PositionRule(sets GTIDSets) (string, error) {
 	switch {
-	case s.Reported == "":
+	case sets.Reported == "":
 		return "", errors.New("GTID check: the backup reported no position")
-	case s.Donor == "":
+	case sets.Donor == "":
 		return "", errors.New("GTID check: the donor's GTID set is unknown")
 	}
-	if err := checkDonorHas("the backup reported", s.Reported, s.Donor); err != nil {
+	if err := checkDonorHas("the backup reported", sets.Reported, sets.Donor); err != nil {
 		return "", err
 	}
-	reported, err := lastSequenceByDomain(s.Reported)
+
+	reported, err := lastSequenceByDomain(sets.Reported)
 	if err != nil {
 		return "", err
 	}
-	executed, err := lastSequenceByDomain(s.Executed)
-	switch {
-	case err != nil:
+	executed, err := lastSequenceByDomain(sets.Executed)
+	if err != nil {
 		return "", err
-	case s.Replicated && !hasReached(executed, reported):
-		return "", fmt.Errorf("GTID check: the clone has executed %s, which is behind the reported %s", s.Executed, s.Reported)
-	case hasReached(reported, executed):
-		return s.Reported, nil
-	case !s.Replicated:
-		return "", fmt.Errorf("GTID check: the clone has executed %s, which is not within the reported %s", s.Executed, s.Reported)
 	}
-	return s.Executed, checkDonorHas("the clone has executed", s.Executed, s.Donor)
+
+	switch {
+	case sets.Replicated && !hasReached(executed, reported):
+		return "", fmt.Errorf("GTID check: the clone has executed %s, which is behind the reported %s",
+			sets.Executed, sets.Reported)
+	case hasReached(reported, executed):
+		return sets.Reported, nil
+	case !sets.Replicated:
+		return "", fmt.Errorf("GTID check: the clone has executed %s, which is not within the reported %s",
+			sets.Executed, sets.Reported)
+	}
+	return sets.Executed, checkDonorHas("the clone has executed", sets.Executed, sets.Donor)
 }
 
-// checkDonorHas wants a set to be part of what the donor has executed.
-func checkDonorHas(what, set, donor string) error {
-	known, err := gtidset.Subset(set, donor)
+// checkDonorHas fails unless set is a subset of the donor's executed GTIDs. description introduces set in the error.
+func checkDonorHas(description, set, donorExecuted string) error {
+	isSubset, err := gtidset.Subset(set, donorExecuted)
 	if err != nil {
 		return fmt.Errorf("GTID check: %w", err)
 	}
-	if !known {
-		return fmt.Errorf("GTID check: %s %s, which is more than the donor's %s", what, set, donor)
+	if !isSubset {
+		return fmt.Errorf("GTID check: %s %s, which is more than the donor's %s", description, set, donorExecuted)
 	}
 	return nil
 }
 
-// hasReached says that in no domain is b ahead of a.
-func hasReached(a, b map[uint32]uint64) bool {
-	for domain, n := range b {
-		if at, ok := a[domain]; !ok || n > at {
+// hasReached reports whether position is at or beyond target in each of target's replication domains. Both map domain
+// ids to sequence numbers.
+func hasReached(position, target map[uint32]uint64) bool {
+	for domain, wanted := range target {
+		if reached, ok := position[domain]; !ok || wanted > reached {
 			return false
 		}
 	}
 	return true
 }
 
-// lastSequenceByDomain is the largest sequence number of each domain in a list of
-// domain-server-sequence.
+// lastSequenceByDomain returns the highest sequence number of each replication domain in a list of MariaDB GTIDs.
 func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 	list, ok := gtidset.ParseMariaDB(set)
 	if !ok {
@@ -121,4 +133,63 @@ func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 		last[gtid.Domain] = max(last[gtid.Domain], gtid.Sequence)
 	}
 	return last, nil
+}
+
+// restoreGTIDs validates the clone's executed GTID set, and corrects it if necessary. It returns the resulting set, and
+// whether it was changed.
+func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
+	wanted := o.Reported
+	needsRestore := true
+	if detectEngine(o.Paths).alwaysRestoresGTIDs {
+		wanted, err = o.mariaDBGTIDState(executed)
+	} else {
+		needsRestore, err = GTIDRule(GTIDSets{Executed: executed, Reported: o.Reported, Donor: o.DonorExecuted})
+	}
+	if err != nil || !needsRestore {
+		return executed, false, err
+	}
+
+	if err := db.SetGTIDExecuted(ctx, wanted); err != nil {
+		return "", false, err
+	}
+	set, err = db.Executed(ctx)
+	return set, true, err
+}
+
+// mariaDBGTIDState returns the GTID state that a MariaDB clone must get: its position, and the donor's GTIDs that
+// precede that position.
+func (o *TestStartOptions) mariaDBGTIDState(executed string) (string, error) {
+	position, err := PositionRule(GTIDSets{
+		Executed:   executed,
+		Reported:   o.Reported,
+		Replicated: o.Replicated,
+		Donor:      o.DonorExecuted,
+	})
+	if err != nil {
+		return "", err
+	}
+
+	if position != o.Reported {
+		o.Logger.Info("the clone is ahead of the position that the backup reported",
+			"position", position, "reported", o.Reported)
+	}
+	return gtidset.At(o.DonorExecuted, position)
+}
+
+// checkGTIDsUnchanged returns the clone's executed GTID set, and fails unless it equals want. Preparing the clone must
+// not create errant transactions.
+func checkGTIDsUnchanged(ctx context.Context, db *mysql.Server, want string) (string, error) {
+	executed, err := db.Executed(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	equal, err := gtidset.Equal(executed, want)
+	if err != nil {
+		return "", err
+	}
+	if !equal {
+		return "", fmt.Errorf("the clone's gtid_executed changed during the test-start from %s to %s", want, executed)
+	}
+	return executed, nil
 }

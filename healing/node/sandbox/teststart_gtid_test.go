@@ -25,7 +25,7 @@ func TestMySQLCloneGTIDsAreAcceptedRestoredOrRejected(t *testing.T) {
 		{"more than reported, donor has it", GTIDSets{Executed: modeltest.GTIDs("u:1-3"), Reported: modeltest.GTIDs("u:1-2"), Donor: modeltest.GTIDs("u:1-4")}, false, ""},
 		{"more than reported, donor lacks it", GTIDSets{Executed: modeltest.GTIDs("u:1-2:24"), Reported: modeltest.GTIDs("u:1-2"), Donor: modeltest.GTIDs("u:1-4")}, false, "more than the donor's"},
 		{"more than reported, donor not read", GTIDSets{Executed: modeltest.GTIDs("u:1-3"), Reported: modeltest.GTIDs("u:1-2")}, false, "is unknown"},
-		{"apart", GTIDSets{Executed: modeltest.GTIDs("u:1:24"), Reported: modeltest.GTIDs("u:1-2"), Donor: modeltest.GTIDs("u:1-2:24")}, false, "neither"},
+		{"diverged from reported", GTIDSets{Executed: modeltest.GTIDs("u:1:24"), Reported: modeltest.GTIDs("u:1-2"), Donor: modeltest.GTIDs("u:1-2:24")}, false, "neither"},
 		{"malformed", GTIDSets{Executed: modeltest.GTIDs("u:1"), Reported: "?", Donor: modeltest.GTIDs("u:1-2")}, false, "not a GTID set"},
 		{"donor malformed", GTIDSets{Executed: modeltest.GTIDs("u:1"), Donor: "?"}, false, "not a GTID set"},
 	} {

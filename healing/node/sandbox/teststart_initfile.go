@@ -4,42 +4,57 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"resilver/watchdog/mysql"
 )
 
-// initFileName is the init_file of a rehearsal that gets tables of its own.
+// initFileName is the init_file with which a test-start writes this node's extensions and maintenance login into the
+// clone.
 const initFileName = "own.sql"
 
-// writeInitFile are the options by which a rehearsal gets what schema mysql says of the
-// live server alone (Options.Extensions). The server itself writes it, right after it
-// has come up: no account needs a right for that. Plugins are loaded before,
-// as a server without them ends at option files that set their variables.
-func (o *Options) writeInitFile(w *workDir) ([]string, error) {
+// writeInitFile writes the SQL script that gives the clone [Options.Extensions] and [Options.Maintenance], and returns
+// the mysqld options that run it. The server runs an init file itself during startup, so no account needs privileges for
+// these changes. The options also load the plugins first, because mysqld exits if an option file sets a variable of a
+// plugin that is not loaded.
+func (o *Options) writeInitFile(work *workDir) ([]string, error) {
 	if len(o.Extensions) == 0 && o.Maintenance.IsZero() {
 		return nil, nil
 	}
-	f, err := w.root.Create(initFileName, 0o600)
+
+	file, err := work.root.Create(initFileName, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
 	// The option files may turn autocommit off, which would leave these changes in an open transaction.
-	_, err = f.WriteString("SET SESSION autocommit = 1;\n" + o.Extensions.Script() + o.maintenanceScript())
-	if err = errors.Join(err, f.Close()); err != nil {
+	_, err = file.WriteString("SET SESSION autocommit = 1;\n" + o.Extensions.Script() + o.maintenanceScript())
+	if err := errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
-	return append(o.Extensions.PluginLoadOptions(), "--init-file="+w.paths.Work+"/"+initFileName), nil
+
+	return append(o.Extensions.PluginLoadOptions(), "--init-file="+work.paths.Work+"/"+initFileName), nil
 }
 
-// checkExtensions says what of it the copy has. Where that cannot be read it has nothing,
-// which is no reason to do without the copy.
-func (o *Options) checkExtensions(ctx context.Context, db *mysql.Server) (kept, foreign []string) {
+// checkExtensions returns which of [Options.Extensions] the clone now has, and the tables of the mysql schema in which
+// it still differs. If they cannot be read, the clone counts as having none, which is no reason to discard it.
+func (o *Options) checkExtensions(ctx context.Context, db *mysql.Server) (kept, differingTables []string) {
 	if len(o.Extensions) == 0 {
 		return nil, nil
 	}
-	now, err := db.Extensions(ctx)
+
+	inClone, err := db.Extensions(ctx)
 	if err != nil {
 		o.Logger.Warn("cannot read the clone's plugins", "error", err)
 	}
-	return o.Extensions.Compare(now)
+	return o.Extensions.Compare(inClone)
+}
+
+// maintenanceScript returns the part of the init file that sets the host's maintenance login. mysqld runs that file
+// with all privileges, so the sidecar's account needs none to manage accounts. This part comes last, because mysqld
+// skips the rest of the file after an error.
+func (o *Options) maintenanceScript() string {
+	if o.Maintenance.IsZero() {
+		return ""
+	}
+	return strings.Join(o.Maintenance.Statements(detectEngine(o.Paths).flavor), ";\n") + ";\n"
 }

@@ -10,17 +10,17 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// extensionsCase is what belongs to one server: how it is made there, and how a copy is
-// made that has it not, and others in its place.
+// extensionsCase describes the plugins and similar entries of this node and of a donor.
 type extensionsCase struct {
-	user                        string
-	options                     string // that a server without the plugin does not boot with
-	installLocal, installDonors []string
-	kept                        []string // in words
-	functions                   int      // of libraries, with those that are the donor's alone
+	user          string
+	options       string   // option file lines that keep a server without the plugins from starting
+	installLocal  []string // statements that create this node's extensions
+	installDonors []string // statements that replace them with the donor's
+	kept          []string // the expected TestStartResult.Kept
+	functions     int      // the expected number of loadable functions, including those that only the donor has
 }
 
-// execInClone boots the copy as it is, and runs them in it.
+// execInClone starts the clone unchanged, runs the statements in it, and returns its extensions afterwards.
 func execInClone(t *testing.T, o TestStartOptions, user string, list ...string) mysql.Extensions {
 	t.Helper()
 	o.Extensions = nil
@@ -58,16 +58,16 @@ func execInClone(t *testing.T, o TestStartOptions, user string, list ...string) 
 	return own
 }
 
-// checkKeepsLocalExtensions has a copy with a donor's plugins become one with this node's.
-func checkKeepsLocalExtensions(t *testing.T, o TestStartOptions, live string, x extensionsCase) {
+// checkKeepsLocalExtensions checks that a test-start replaces the donor's extensions in a clone with this node's.
+func checkKeepsLocalExtensions(t *testing.T, o TestStartOptions, live string, c extensionsCase) {
 	t.Helper()
-	own := execInClone(t, o, x.user, x.installLocal...)
-	execInClone(t, o, x.user, x.installDonors...)
+	own := execInClone(t, o, c.user, c.installLocal...)
+	execInClone(t, o, c.user, c.installDonors...)
 	f, err := os.OpenFile(filepath.Join(live, "my.cnf"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteString(x.options); err != nil {
+	if _, err := f.WriteString(c.options); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Close(); err != nil {
@@ -78,16 +78,16 @@ func checkKeepsLocalExtensions(t *testing.T, o TestStartOptions, live string, x 
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(got.Kept, x.kept) || len(got.Foreign) > 0 {
+	if !slices.Equal(got.Kept, c.kept) || len(got.Foreign) > 0 {
 		t.Errorf("kept %q, not %q", got.Kept, got.Foreign)
 	}
 	if left, err := filepath.Glob(filepath.Join(o.StagingArea, workDirName, "*", initFileName)); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
 	// The next boot is the live server's.
-	now := execInClone(t, o, x.user, "SELECT 1")
-	if _, foreign := own.Compare(now); len(foreign) > 0 || len(now["func"]) != x.functions {
-		t.Errorf("%v differ: %v, want %v and %d functions", foreign, now, own, x.functions)
+	now := execInClone(t, o, c.user, "SELECT 1")
+	if _, foreign := own.Compare(now); len(foreign) > 0 || len(now["func"]) != c.functions {
+		t.Errorf("%v differ: %v, want %v and %d functions", foreign, now, own, c.functions)
 	}
 }
 

@@ -11,104 +11,146 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// StartOnCopy boots the staged copy sealed: with the live server's own option
-// files and options, and overrides derived from its variables that let it
-// write nowhere but in the copy and its work directory. datadir must be
-// directly in the staging area. The server is ended by the caller, not by ctx.
+// StartOnCopy starts a temporary mysqld on a clone, which must be directly inside the staging area. The server gets the
+// live server's option files and options, with overrides that let it write only to the clone and its work directory. The
+// caller must stop the server; cancelling ctx afterwards does not.
 //
-// A copy of MariaDB that does not boot for prepared transactions is first
-// started once to roll them back: they come again by replication.
-func StartOnCopy(ctx context.Context, o Options, datadir string) (*Server, error) {
-	if err := o.validate(); err != nil {
+// If the clone does not start with this node's plugins, it is started with the donor's. If prepared transactions keep a
+// MariaDB clone from starting, they are rolled back first; replication will deliver them again.
+func StartOnCopy(ctx context.Context, opts Options, datadir string) (*Server, error) {
+	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
-	if filepath.Dir(datadir) != filepath.Clean(o.StagingArea) {
-		return nil, fmt.Errorf("test-start: %s is not in the staging area %s", datadir, o.StagingArea)
+	if filepath.Dir(datadir) != filepath.Clean(opts.StagingArea) {
+		return nil, fmt.Errorf("test-start: %s is not in the staging area %s", datadir, opts.StagingArea)
 	}
-	s, err := o.startWithRecovery(ctx, datadir)
-	var fault *ServerError
-	if len(o.Extensions) == 0 || ctx.Err() != nil || !errors.As(err, &fault) || errors.Is(err, stall.ErrStalled) {
-		return s, err
+
+	server, err := opts.startWithRecovery(ctx, datadir)
+	_, serverFailed := errors.AsType[*ServerError](err)
+	pluginsMayBeCause := len(opts.Extensions) > 0 && ctx.Err() == nil && serverFailed && !errors.Is(err, stall.ErrStalled)
+	if !pluginsMayBeCause {
+		return server, err
 	}
-	o.Logger.Warn("the clone does not start with this node's plugins; retrying with the donor's", "error", err)
-	o.Extensions = nil
-	if s, again := o.startWithRecovery(ctx, datadir); again == nil {
-		return s, nil
+
+	opts.Logger.Warn("the clone does not start with this node's plugins; retrying with the donor's", "error", err)
+	opts.Extensions = nil
+	server, retryErr := opts.startWithRecovery(ctx, datadir)
+	if retryErr != nil {
+		return nil, err // the first failure is reported
 	}
-	return nil, err
+	return server, nil
 }
 
-// startWithRecovery boots the copy, once more where it has prepared transactions.
+// startWithRecovery starts the clone. If that fails because of prepared transactions, it rolls them back and tries again.
 func (o *Options) startWithRecovery(ctx context.Context, datadir string) (*Server, error) {
-	e := detectEngine(o.Paths)
-	s, err := o.startClone(ctx, e, datadir)
-	var fault *ServerError
-	if e.failedOnPrepared == nil || !errors.As(err, &fault) || !e.failedOnPrepared(fault.Tail) {
-		return s, err
+	engine := detectEngine(o.Paths)
+	server, err := o.startClone(ctx, engine, datadir)
+	var failure *ServerError
+	if engine.failedOnPrepared == nil || !errors.As(err, &failure) || !engine.failedOnPrepared(failure.Tail) {
+		return server, err
 	}
-	o.Logger.Warn("rolling back prepared transactions in the clone", "said", fault.Reason)
-	if err := o.rollBackPrepared(ctx, e, datadir); err != nil {
+
+	o.Logger.Warn("rolling back prepared transactions in the clone", "said", failure.Reason)
+	if err := o.rollBackPrepared(ctx, engine, datadir); err != nil {
 		return nil, err
 	}
-	return o.startClone(ctx, e, datadir)
+	return o.startClone(ctx, engine, datadir)
 }
 
-func (o *Options) startClone(ctx context.Context, e *engine, datadir string) (*Server, error) {
-	l, err := o.testStartSpec(e, datadir, o.replicaOptions(e)...)
+// startClone makes one attempt to start a temporary mysqld on the clone.
+func (o *Options) startClone(ctx context.Context, engine *engine, datadir string) (*Server, error) {
+	spec, err := o.testStartSpec(engine, datadir, o.replicaOptions(engine)...)
 	if err != nil {
 		return nil, err
 	}
-	return startAndWait(ctx, l)
+	return startAndWait(ctx, spec)
 }
 
-func (o *Options) testStartSpec(e *engine, datadir string, more ...string) (launchSpec, error) {
-	w, err := openWorkDir(o.StagingArea, roleTestStart, datadir, o.CommandLine)
+// testStartSpec prepares the work directory of a test-start, and returns how to launch the server.
+func (o *Options) testStartSpec(engine *engine, datadir string, extraOptions ...string) (launchSpec, error) {
+	work, err := openWorkDir(o.StagingArea, roleTestStart, datadir, o.CommandLine)
 	if err != nil {
 		return launchSpec{}, fmt.Errorf("test-start: %w", err)
 	}
-	err = CheckIsolation(o.Paths)
-	var overrides []string
-	if err == nil {
-		overrides, err = IsolationArgs(o.Paths, w.paths)
-	}
-	var own []string
-	if err == nil {
-		own, err = o.writeInitFile(w)
-	}
+	argv, err := o.testStartArgv(engine, work, extraOptions)
 	if err != nil {
-		w.close()
+		work.close()
 		return launchSpec{}, err
 	}
-	pool := []string{"--innodb-buffer-pool-size=" + strconv.FormatInt(RecoveryMemory(datadir, o.SpareMemory), 10)}
-	argv := o.CommandLine.argv(withoutDroppedOptions(o.CommandLine.Args), overrides, own, e.isolationOptions(), e.testStartOptions(), pool, innodbDirectoriesOption(o.BindMounts), more)
-	return launchSpec{role: roleTestStart, work: w, argv: argv, stallTimeout: o.BootTimeout, logger: o.Logger, bindMounts: o.BindMounts}, nil
+
+	return launchSpec{
+		role:         roleTestStart,
+		work:         work,
+		argv:         argv,
+		stallTimeout: o.BootTimeout,
+		logger:       o.Logger,
+		bindMounts:   o.BindMounts,
+	}, nil
 }
 
-// replicaOptions are the options of a rehearsal that replicates. Its source knows it
-// by no name, and need not keep more for it than some relay logs hold. What it
-// applied is on disk once it was shut down; before that, it is nothing.
-func (o *Options) replicaOptions(e *engine) []string {
+// testStartArgv writes the init file, and returns the command line of a test-start: the live server's options, followed
+// by those that override them.
+func (o *Options) testStartArgv(engine *engine, work *workDir, extraOptions []string) ([]string, error) {
+	if err := CheckIsolation(o.Paths); err != nil {
+		return nil, err
+	}
+	pathOverrides, err := IsolationArgs(o.Paths, work.paths)
+	if err != nil {
+		return nil, err
+	}
+	initFileOptions, err := o.writeInitFile(work)
+	if err != nil {
+		return nil, err
+	}
+
+	poolSize := RecoveryMemory(work.paths.Datadir, o.SpareMemory)
+	return o.CommandLine.argv(
+		withoutDroppedOptions(o.CommandLine.Args),
+		pathOverrides,
+		initFileOptions,
+		engine.isolationOptions(),
+		engine.testStartOptions(),
+		[]string{"--innodb-buffer-pool-size=" + strconv.FormatInt(poolSize, 10)},
+		innodbDirectoriesOption(o.BindMounts),
+		extraOptions,
+	), nil
+}
+
+// replicaOptions returns the options of a test-start that replicates, or nil if it does not. Such a server reports no host
+// name to its source, and limits its relay logs to 1 GiB. It does not sync commits, because the clone is used only after a
+// clean shutdown.
+func (o *Options) replicaOptions(engine *engine) []string {
 	if o.ReplicaServerID == 0 {
 		return nil
 	}
-	return append([]string{"--server-id=" + strconv.FormatUint(uint64(o.ReplicaServerID), 10), "--report-host=", "--relay-log-space-limit=1073741824",
-		"--innodb-flush-log-at-trx-commit=0", "--sync-binlog=0"}, e.replicaOptions...)
+
+	options := []string{
+		"--server-id=" + strconv.FormatUint(uint64(o.ReplicaServerID), 10),
+		"--report-host=",
+		"--relay-log-space-limit=1073741824",
+		"--innodb-flush-log-at-trx-commit=0",
+		"--sync-binlog=0",
+	}
+	return append(options, engine.replicaOptions...)
 }
 
-// rollbackDoneText is how a server says that it has done what it was started for
-// with tc-heuristic-recover. It ends with a status other than 0.
+// rollbackDoneText is in the log once --tc-heuristic-recover has succeeded. The exit status is not 0 even then.
 const rollbackDoneText = "without --tc-heuristic-recover"
 
-// rollBackPrepared starts the server once for that alone.
-func (o *Options) rollBackPrepared(ctx context.Context, e *engine, datadir string) error {
-	l, err := o.testStartSpec(e, datadir, "--tc-heuristic-recover=ROLLBACK")
+// rollBackPrepared runs MariaDB on the clone only to roll back its prepared transactions.
+func (o *Options) rollBackPrepared(ctx context.Context, engine *engine, datadir string) error {
+	spec, err := o.testStartSpec(engine, datadir, "--tc-heuristic-recover=ROLLBACK")
 	if err != nil {
 		return err
 	}
+
 	const action = "roll back prepared transactions in"
-	s, err := runUntilExit(ctx, l, action)
-	if err == nil && !strings.Contains(s.finalLog, rollbackDoneText) {
-		err = s.exitError(action)
+	server, err := runUntilExit(ctx, spec, action)
+	if err != nil {
+		return err
 	}
-	return err
+	if !strings.Contains(server.finalLog, rollbackDoneText) {
+		return server.exitError(action)
+	}
+	return nil
 }

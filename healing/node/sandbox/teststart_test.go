@@ -21,8 +21,8 @@ const (
 	uuidB = "bbbbbbbb-0000-0000-0000-000000000002"
 )
 
-// stageMySQLClone makes a staged copy of a new datadir, and the live server's option
-// file with every path somewhere in live.
+// stageMySQLClone stages a new MySQL datadir as a clone. It also writes an option file in which every path is inside
+// the directory live.
 func stageMySQLClone(t *testing.T) (o TestStartOptions, live string) {
 	t.Helper()
 	options := withTemplate(t, newArea(t, ""))
@@ -101,8 +101,8 @@ secure-file-priv=
 	return o, live
 }
 
-// TestInvariant16TestStartTouchesNoLiveFile: booted with option files in which every
-// path is the live server's, it opens none of them (R1, invariant 16).
+// TestInvariant16TestStartTouchesNoLiveFile starts a clone with option files in which every path belongs to the live
+// server, and checks that none is opened.
 func TestInvariant16TestStartTouchesNoLiveFile(t *testing.T) {
 	o, live := stageMySQLClone(t)
 	before := listFiles(t, live)
@@ -157,7 +157,7 @@ func TestInvariant16TestStartTouchesNoLiveFile(t *testing.T) {
 	}
 }
 
-// listFiles is every file of a directory with size and time.
+// listFiles returns the path, size and modification time of every file below dir.
 func listFiles(t *testing.T, dir string) []string {
 	t.Helper()
 	var out []string
@@ -208,30 +208,29 @@ func countTCPListeners(t *testing.T, pid int) int {
 	return n
 }
 
-// TestMySQLCloneGTIDsAreCheckedAndRestored follows one copy through the cases of the GTID rule.
+// TestMySQLCloneGTIDsAreCheckedAndRestored test-starts one clone with several reported and donor GTID sets.
 func TestMySQLCloneGTIDsAreCheckedAndRestored(t *testing.T) {
 	o, _ := stageMySQLClone(t)
-	rehearse := func(reported, donor string) (TestStartResult, error) {
+	testStart := func(reported, donor string) (TestStartResult, error) {
 		o.Reported, o.DonorExecuted = reported, donor
 		return TestStart(t.Context(), o)
 	}
-	got, err := rehearse(uuidA+":1-40,"+uuidB+":x:1-2", "")
+	got, err := testStart(uuidA+":1-40,"+uuidB+":x:1-2", "")
 	if err != nil || !got.GTIDsRestored || !strings.Contains(got.Executed, uuidA+":1-40") || !strings.Contains(got.Executed, "x:1-2") {
 		t.Fatalf("less than reported: %+v, %v", got, err)
 	}
 	if v, ok := got.Persisted["super_read_only"]; v != nil || !ok {
 		t.Errorf("persisted before: %v", got.Persisted)
 	}
-	// Closed by mysqld-auto.cnf, and yet the next rehearsal can write: it does
-	// not load that file.
-	got, err = rehearse("", got.Executed)
+	// mysqld-auto.cnf now makes the clone read-only. The next test-start can still write, because it does not load that file.
+	got, err = testStart("", got.Executed)
 	if err != nil || got.GTIDsRestored {
 		t.Fatalf("as the donor: %+v, %v", got, err)
 	}
 	if v := got.Persisted["super_read_only"]; v == nil || *v != "ON" {
 		t.Errorf("persisted before: %v", got.Persisted)
 	}
-	if _, err := rehearse("", uuidA+":1-39"); err == nil || !strings.Contains(err.Error(), "more than the donor's") {
+	if _, err := testStart("", uuidA+":1-39"); err == nil || !strings.Contains(err.Error(), "more than the donor's") {
 		t.Errorf("more than the donor: %v", err)
 	}
 	if n, err := KillOrphans(o.StagingArea); n != 0 || err != nil {
@@ -248,7 +247,7 @@ func TestFailedTestStartReportsItsCause(t *testing.T) {
 	if _, err := TestStart(t.Context(), o); !errors.Is(err, mysql.ErrDenied) || !strings.Contains(err.Error(), "account") {
 		t.Errorf("no account: %v", err)
 	}
-	// Files of another user (X19): only root can make such a copy.
+	// The clone has a file of another user. Only root can set that up.
 	if os.Geteuid() == 0 {
 		if err := os.Chown(filepath.Join(o.Datadir, "ibdata1"), 0, 0); err != nil {
 			t.Fatal(err)

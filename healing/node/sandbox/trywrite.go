@@ -15,64 +15,71 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// roleProbe is a server that is started to end at once.
+// roleProbe is the role of the mysqld that [TryWrite] runs, which exits immediately.
 const roleProbe = "probe"
 
-// probeTimeout is how long that may take; it takes a second or less.
+// probeTimeout limits that run, which normally takes a second or less.
 const probeTimeout = 30 * time.Second
 
-// TryWrite has the server's own program write a log in the staging area. A
-// profile of AppArmor or SELinux that knows the datadir alone keeps it from
-// that, whatever owner and mode say, and so would it the copy. The program ends
-// before it looks at any data: it is told of directories that are not there.
-func TryWrite(ctx context.Context, o Options) error {
-	if err := o.validate(); err != nil {
+// TryWrite checks that the mysqld binary can write to the staging area, by letting it create an error log there. An
+// AppArmor or SELinux profile that allows only the datadir prevents that regardless of owner and mode, and would break a
+// test-start too. It returns a [DeniedError] in that case.
+func TryWrite(ctx context.Context, opts Options) error {
+	if err := opts.validate(); err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
-	w, err := openWorkDir(o.StagingArea, roleProbe, "", o.CommandLine)
+	work, err := openWorkDir(opts.StagingArea, roleProbe, "", opts.CommandLine)
 	if err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
 	defer func() {
-		w.close()
-		_ = asuser.With(filepath.Join(o.StagingArea, workDirName), func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
+		work.close()
+		parent := filepath.Join(opts.StagingArea, workDirName)
+		_ = asuser.With(parent, func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
 	}()
-	dir := w.paths.Work
-	args := []string{"--no-defaults"}
-	for _, name := range installDirVariables {
-		if v := o.Paths[name]; v != "" {
-			args = append(args, formatOption(name, v))
-		}
-	}
-	none := filepath.Join(dir, "none")
-	args = append(args, formatOption("datadir", dir), formatOption("log_error", w.paths.errorLog()), formatOption("tmpdir", none), "--performance-schema=OFF", "--skip-networking")
-	if detectEngine(o.Paths) == &mariaDB {
-		args = append(args, "--skip-innodb")
-	} else {
-		args = append(args, formatOption("secure_file_priv", none)) // looked at before InnoDB is
-	}
+
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	out, err := o.CommandLine.command(ctx, args).CombinedOutput()
-	var status *exec.ExitError
+	output, err := opts.CommandLine.command(ctx, opts.writeProbeOptions(work.paths)).CombinedOutput()
+	var exitErr *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("test mysqld's write access: %w", context.Cause(ctx))
-	case err != nil && !errors.As(err, &status):
+	case err != nil && !errors.As(err, &exitErr):
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
-	if _, err := w.root.Stat(filepath.Base(w.paths.errorLog())); !errors.Is(err, fs.ErrNotExist) {
-		return err
+
+	if _, err := work.root.Stat(filepath.Base(work.paths.errorLog())); !errors.Is(err, fs.ErrNotExist) {
+		return err // nil if mysqld has created the log
 	}
-	for line := range strings.Lines(string(out)) {
-		if strings.Contains(line, dir) && strings.Contains(line, "Permission denied") {
-			return &DeniedError{Area: o.StagingArea, Binary: o.CommandLine.Prefix[len(o.CommandLine.Prefix)-1], Output: strings.TrimSpace(line)}
+	for line := range strings.Lines(string(output)) {
+		if strings.Contains(line, work.paths.Work) && strings.Contains(line, "Permission denied") {
+			return &DeniedError{Area: opts.StagingArea, Binary: opts.CommandLine.binary(), Output: strings.TrimSpace(line)}
 		}
 	}
-	// It ended for something else, as a server would that lacks one of these
-	// options. Nothing is known then, and the rehearsal will tell.
-	o.Logger.Warn("cannot determine whether mysqld can write to the staging area", "said", lastLine(out))
+
+	// mysqld exited for another reason, such as an option that it does not know. The test-start will show whether it can
+	// write.
+	opts.Logger.Warn("cannot determine whether mysqld can write to the staging area", "said", lastLine(output))
 	return nil
+}
+
+// writeProbeOptions returns options with which mysqld opens its error log, and then exits before it reads any data,
+// because they name a directory that does not exist.
+func (o *Options) writeProbeOptions(paths WritablePaths) []string {
+	missingDir := filepath.Join(paths.Work, "none")
+	options := append(o.minimalOptions(),
+		formatOption("datadir", paths.Work),
+		formatOption("log_error", paths.errorLog()),
+		formatOption("tmpdir", missingDir),
+		"--performance-schema=OFF",
+		"--skip-networking",
+	)
+
+	if detectEngine(o.Paths) == &mariaDB {
+		return append(options, "--skip-innodb")
+	}
+	return append(options, formatOption("secure_file_priv", missingDir)) // MySQL checks it before it starts InnoDB
 }
 
 func lastLine(out []byte) string {
@@ -80,8 +87,12 @@ func lastLine(out []byte) string {
 	return text[strings.LastIndexByte(text, '\n')+1:]
 }
 
-// DeniedError is a staging area that mysqld may not write to.
-type DeniedError struct{ Area, Binary, Output string }
+// DeniedError means that mysqld is not permitted to write to the staging area.
+type DeniedError struct {
+	Area   string // the staging area
+	Binary string
+	Output string // the line in which mysqld reported the denial
+}
 
 func (e *DeniedError) Error() string {
 	return fmt.Sprintf("%s cannot write to %s (%s); if AppArmor confines it, run `sudo resilver install`, or add the following rule to /etc/apparmor.d/local/%s and run `systemctl reload apparmor`: %s rwk,",

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestTryWriteDetectsDeniedAccess: the programs of both engines write where they may, leave nothing,
-// and are believed where they may not.
+// TestTryWriteDetectsDeniedAccess checks for both engines that TryWrite succeeds and leaves nothing behind if mysqld
+// may write, and returns a DeniedError if it may not.
 func TestTryWriteDetectsDeniedAccess(t *testing.T) {
 	mine := findMysqld(t)
 	maria, base := findMariaDB(t)
@@ -29,7 +29,7 @@ func TestTryWriteDetectsDeniedAccess(t *testing.T) {
 		if os.Geteuid() != 0 {
 			continue
 		}
-		// Another user than the area's owner stands for a profile that denies it.
+		// Running as a user who does not own the staging area imitates a profile that denies access.
 		o.CommandLine.Prefix = []string{"/usr/bin/setpriv", "--reuid=65534", "--clear-groups", bin}
 		o.CommandLine.UID, o.CommandLine.GID = 0, 0
 		if err := os.Chown(o.StagingArea, 0, 0); err != nil {
@@ -45,8 +45,8 @@ func TestTryWriteDetectsDeniedAccess(t *testing.T) {
 	}
 }
 
-// TestTryWriteDoesNotMistakeOtherFailuresForDenial: a program that ends for a reason of its own
-// says nothing about the place, and one that cannot be started is an error.
+// TestTryWriteDoesNotMistakeOtherFailuresForDenial checks that an unrelated exit is no error, and that a missing binary
+// is an error but not a DeniedError.
 func TestTryWriteDoesNotMistakeOtherFailuresForDenial(t *testing.T) {
 	o := newArea(t, "data.resilver")
 	o.CommandLine.Prefix = []string{"/bin/false"}

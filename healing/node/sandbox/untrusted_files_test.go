@@ -25,7 +25,7 @@ func currentUser() CommandLine {
 	return CommandLine{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
 }
 
-// withoutBlocking fails where something waits for what mysqld's user has put there.
+// withoutBlocking returns the result of do, and fails the test if do blocks, for example on a FIFO.
 func withoutBlocking(t *testing.T, do func() error) error {
 	t.Helper()
 	done := make(chan error, 1)
@@ -39,9 +39,8 @@ func withoutBlocking(t *testing.T, do func() error) error {
 	}
 }
 
-// TestSymlinkedStagingAreaIsRefused: where mysqld's user has put a link in the place of the
-// staging area, or of what it lies in, nothing is made, given away or removed
-// where that leads.
+// TestSymlinkedStagingAreaIsRefused replaces the staging area, or its parent, with a symlink, as mysqld's user could.
+// Nothing behind the symlink may be created, changed or removed.
 func TestSymlinkedStagingAreaIsRefused(t *testing.T) {
 	base := t.TempDir()
 	canary := filepath.Join(base, "canary")
@@ -67,8 +66,8 @@ func TestSymlinkedStagingAreaIsRefused(t *testing.T) {
 	}
 }
 
-// TestFIFOsDoNotBlock: one in the place of the staging area, of a directory or a
-// file in it, or of an option file, is not waited for.
+// TestFIFOsDoNotBlock puts a FIFO in the place of the staging area, of a directory or file in it, and of an option
+// file.
 func TestFIFOsDoNotBlock(t *testing.T) {
 	work := filepath.Join("area", workDirName, roleScratch)
 	for _, name := range []string{"area", filepath.Dir(work), work, filepath.Join(work, processRecordName)} {
@@ -96,8 +95,8 @@ func TestFIFOsDoNotBlock(t *testing.T) {
 	}
 }
 
-// TestKillOrphansSparesUnrelatedProcesses: the record is mysqld's user's to write. It may
-// name any process, and a link to where that works for the server's datadir.
+// TestKillOrphansSparesUnrelatedProcesses forges the process record, which mysqld's user can write. The record names
+// another process, and a datadir that leads to that process's working directory.
 func TestKillOrphansSparesUnrelatedProcesses(t *testing.T) {
 	area, elsewhere := t.TempDir(), t.TempDir()
 	cmd := exec.Command("sleep", "1000")

@@ -42,8 +42,8 @@ var (
 //
 // This finds syntax errors, unknown options and malformed values. It does not find what fails only in a real start,
 // such as a missing directory, a port that is in use or a lack of memory.
-func ValidateOptions(ctx context.Context, p CommandLine, flavor string, plugins []string) error {
-	if err := p.validate(); err != nil {
+func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string, plugins []string) error {
+	if err := commandLine.validate(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
@@ -53,13 +53,14 @@ func ValidateOptions(ctx context.Context, p CommandLine, flavor string, plugins 
 	if flavor == "mariadb" {
 		mode = []string{"--help", "--verbose"}
 	}
-	cmd := p.command(ctx, withoutDroppedOptions(p.Args), plugins, mode, []string{"--skip-log-error", "--datadir=" + noDatadir})
+	cmd := commandLine.command(ctx, withoutDroppedOptions(commandLine.Args), plugins, mode,
+		[]string{"--skip-log-error", "--datadir=" + noDatadir})
 	log := &tailBuffer{}
 	cmd.Stderr = log
 
 	var exitErr error
 	child, err := proc.Start(cmd, proc.ChildOptions{
-		Credential:    p.credential(),
+		Credential:    commandLine.credential(),
 		PrepareThread: forbidWrites,
 		OnExit:        func(err error) { exitErr = err },
 	})
@@ -82,18 +83,20 @@ func forbidWrites() error {
 	return restrictWrites(nil)
 }
 
+// validationError derives the result of [ValidateOptions] from mysqld's log and exit status. The error contains no
+// option values.
 func validationError(log string, exitErr error) error {
-	name := func(match []string) string { return strings.ReplaceAll(match[1], "-", "_") }
+	nameIn := func(match []string) string { return strings.ReplaceAll(match[1], "-", "_") }
 
 	// MariaDB exits with status 0 after an invalid value for a plugin, even if that is InnoDB.
 	if match := invalidValue.FindStringSubmatch(log); match != nil {
-		return &OptionError{Name: name(match)}
+		return &OptionError{Name: nameIn(match)}
 	}
 	if _, exited := errors.AsType[*exec.ExitError](exitErr); !exited {
 		return exitErr
 	}
 	if match := unknownOption.FindStringSubmatch(log); match != nil {
-		return &OptionError{Name: name(match), Unknown: true}
+		return &OptionError{Name: nameIn(match), Unknown: true}
 	}
 
 	// A plugin that both an option file and mysql.plugin load is reported, but does no harm.
@@ -107,5 +110,5 @@ func validationError(log string, exitErr error) error {
 	return fmt.Errorf("mysqld rejects its options: %w", exitErr)
 }
 
-// quotedText reaches from the first opening quote of a line to its end, and so covers any value.
+// quotedText matches from the first opening quote of a line to its end, and so includes any option value.
 var quotedText = regexp.MustCompile(`[ =:(]['"].*`)

@@ -18,7 +18,7 @@ const (
 	templatePrefix = "template-"
 )
 
-// Roles of a private server; each has a directory of its name in rehearse.
+// The roles of a temporary mysqld. Each has a work directory of that name under workDirName.
 const (
 	roleScratch   = "scratch"
 	roleTestStart = "rehearsal"
@@ -27,48 +27,49 @@ const (
 
 var roles = []string{roleScratch, roleTestStart, roleTemplate}
 
-// maxSocketPath is sun_path without its final zero, unix(7).
+// maxSocketPath is the length of sun_path without its terminating NUL; see unix(7).
 const maxSocketPath = 107
 
-// workDir is the directory of one private server. Everything in the staging area
-// belongs to mysqld's user, who may have put anything there: it is reached
-// by watchdog/sys/asuser only.
+// workDir is the directory for the logs, socket and temporary files of one temporary mysqld. mysqld's user owns the
+// staging area and may have put anything there, so it is accessed only through package asuser.
 type workDir struct {
-	area        string
+	area        string // the staging area
 	paths       WritablePaths
-	root        *asuser.Dir // place.Work
-	socketDir   string      // a directory made for the socket alone, empty where Work serves
+	root        *asuser.Dir // paths.Work, opened
+	socketDir   string      // a separate directory for the socket, if its path in paths.Work would be too long
 	commandLine CommandLine
 }
 
-// openWorkDir makes the directory area/rehearse/role where it is missing, and
-// removes what an earlier server of this role left in it.
-func openWorkDir(area, role, datadir string, prog CommandLine) (*workDir, error) {
-	root, err := asuser.Open(area)
-	for _, d := range []struct {
-		name string
-		mode uint32
-	}{{workDirName, 0o750}, {role, 0o700}} {
-		if err == nil {
-			defer root.Close()
-			root, err = root.Ensure(d.name, d.mode, prog.Owner())
-		}
-	}
+// openWorkDir creates the work directory of a role if it is missing, and removes what an earlier server left in it.
+func openWorkDir(stagingArea, role, datadir string, commandLine CommandLine) (*workDir, error) {
+	area, err := asuser.Open(stagingArea)
 	if err != nil {
 		return nil, fmt.Errorf("open the work directory: %w", err)
 	}
-	w := &workDir{area: area, root: root, commandLine: prog}
-	w.paths = WritablePaths{Datadir: datadir, Work: filepath.Join(area, workDirName, role)}
-	if err := w.prepare(); err != nil {
-		w.close()
+	defer area.Close()
+
+	parent, err := area.Ensure(workDirName, 0o750, commandLine.Owner())
+	if err != nil {
+		return nil, fmt.Errorf("open the work directory: %w", err)
+	}
+	defer parent.Close()
+
+	root, err := parent.Ensure(role, 0o700, commandLine.Owner())
+	if err != nil {
+		return nil, fmt.Errorf("open the work directory: %w", err)
+	}
+
+	work := &workDir{area: stagingArea, root: root, commandLine: commandLine}
+	work.paths = WritablePaths{Datadir: datadir, Work: filepath.Join(stagingArea, workDirName, role)}
+	if err := work.prepare(); err != nil {
+		work.close()
 		return nil, err
 	}
-	return w, nil
+	return work, nil
 }
 
-// prepare empties the directory and settles where the socket goes. A socket
-// and its lock that a killed server left would make the next one abort, as
-// would some of its relay logs.
+// prepare removes the files of an earlier server, creates the tmpdir, and chooses the socket's path. The socket, its lock
+// file or some relay logs of a killed server would make the next one abort.
 func (w *workDir) prepare() error {
 	if err := removeMatching(w.root, append(slices.Clone(serverFilePatterns), "mysqld.err")); err != nil {
 		return err
@@ -78,68 +79,80 @@ func (w *workDir) prepare() error {
 		return err
 	}
 	tmp.Close()
+
 	w.paths.Socket = filepath.Join(w.paths.Work, "mysqld.sock")
 	if len(w.paths.Socket) <= maxSocketPath {
 		return nil
 	}
-	short, err := os.MkdirTemp("/tmp", "resilver-")
+
+	socketDir, err := os.MkdirTemp("/tmp", "resilver-")
 	if err != nil {
 		return fmt.Errorf("create a directory for the socket: %w", err)
 	}
-	w.socketDir = short
-	w.paths.Socket = filepath.Join(short, "mysqld.sock")
-	if err := os.Lchown(short, int(w.commandLine.UID), int(w.commandLine.GID)); err != nil {
+	w.socketDir = socketDir
+	w.paths.Socket = filepath.Join(socketDir, "mysqld.sock")
+	if err := os.Lchown(socketDir, int(w.commandLine.UID), int(w.commandLine.GID)); err != nil {
 		return fmt.Errorf("create a directory for the socket: %w", err)
 	}
 	return nil
 }
 
-// serverFilePatterns are the names that a server gives to what it makes in its work
-// directory, but for the log and the record of the process: of a channel, or of
-// a connection of MariaDB's, they have its name in them.
+// serverFilePatterns match the files in a work directory, except the error log and the process record. The files of a
+// replication channel, or of a named MariaDB connection, contain its name.
 var serverFilePatterns = []string{"tmp", "mysqld.sock", "mysqld.sock.lock", "mysqld.pid", "general.log", "slow.log", "binlog.*",
 	"relay.*", "relay-*", "master.info", "master-*.info", "multi-master.info", initFileName}
 
-// removeMatching removes what has one of these names.
+// removeMatching removes the entries of dir whose names match one of the glob patterns. It stops at the first error.
 func removeMatching(dir *asuser.Dir, patterns []string) error {
 	names, err := dir.Names()
+	if err != nil {
+		return err
+	}
+
 	for _, name := range names {
-		if err == nil && slices.ContainsFunc(patterns, func(pattern string) bool { is, _ := filepath.Match(pattern, name); return is }) {
-			err = dir.Remove(name)
+		matches := slices.ContainsFunc(patterns, func(pattern string) bool {
+			matched, _ := filepath.Match(pattern, name)
+			return matched
+		})
+		if !matches {
+			continue
+		}
+		if err := dir.Remove(name); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
-// forEachWorkDir does something in the work directories that there are.
-func forEachWorkDir(area string, do func(role string, dir *asuser.Dir) error) (all error) {
+// forEachWorkDir calls fn for each work directory that exists in the staging area, and joins the errors.
+func forEachWorkDir(stagingArea string, fn func(role string, dir *asuser.Dir) error) (errs error) {
 	for _, role := range roles {
-		dir, err := asuser.Open(filepath.Join(area, workDirName, role))
+		dir, err := asuser.Open(filepath.Join(stagingArea, workDirName, role))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err == nil {
-			err = do(role, dir)
+			err = fn(role, dir)
 			dir.Close()
 		}
-		all = errors.Join(all, err)
+		errs = errors.Join(errs, err)
 	}
-	return all
+	return errs
 }
 
-// CleanWorkDirs removes what private servers that are gone (KillOrphans) have left in
-// their work directories, relay logs first of all. The logs stay for
-// the operator.
-func CleanWorkDirs(area string) error {
-	return forEachWorkDir(area, func(_ string, dir *asuser.Dir) error {
+// CleanWorkDirs removes the files, above all relay logs, that temporary servers have left in their work directories. It
+// keeps the error logs for the operator. Call [KillOrphans] first: a directory with a process record is not cleaned.
+func CleanWorkDirs(stagingArea string) error {
+	return forEachWorkDir(stagingArea, func(_ string, dir *asuser.Dir) error {
 		if _, err := dir.Stat(processRecordName); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("empty the work directory: the temporary mysqld in %s may still be running", dir.Path), err)
+			inUse := fmt.Errorf("empty the work directory: the temporary mysqld in %s may still be running", dir.Path)
+			return errors.Join(inUse, err)
 		}
 		return removeMatching(dir, serverFilePatterns)
 	})
 }
 
-// close lets go of the directory. The log stays for the operator.
+// close closes the directory, and removes the init file and the socket directory. The error log stays for the operator.
 func (w *workDir) close() {
 	_ = w.root.Remove(initFileName) // it may hold passwords
 	w.root.Close()
@@ -148,7 +161,7 @@ func (w *workDir) close() {
 	}
 }
 
-// writableDirs are the directories that the server may write to.
+// writableDirs returns the directories to which the server may write.
 func (w *workDir) writableDirs() []string {
 	if w.socketDir == "" {
 		return []string{w.area}

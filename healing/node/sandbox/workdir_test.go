@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestCleanWorkDirsRemovesOnlyServerFiles: what a server that was killed has left goes, with the relay logs of
-// its channels; its log, what no server makes, and all that a link leads to
-// stay, and everything while a server may still run.
+// TestCleanWorkDirsRemovesOnlyServerFiles checks that a killed server's files are removed, including the relay logs of
+// its channels. Its error log, unknown files and the targets of symlinks stay. Nothing is removed while a server may be
+// running.
 func TestCleanWorkDirsRemovesOnlyServerFiles(t *testing.T) {
 	area := t.TempDir()
 	dir := filepath.Join(area, workDirName, roleTestStart)
