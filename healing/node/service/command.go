@@ -16,17 +16,18 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// CommandOptions make a Command. Each command is a list of arguments whose
-// first word is an absolute path; no shell is involved.
+// CommandOptions configures a [Command]. Each command is an argument list that begins with an absolute path. No shell is
+// involved.
 type CommandOptions struct {
 	Start []string
-	// Stop must return when mysqld is down, and keep it down.
+	// Stop must return once mysqld is down, and keep it down.
 	Stop []string
-	// Status ends with 0 where mysqld runs and with 3 where it does not, as
-	// init scripts (LSB) and systemctl is-active do; all else is unknown.
+	// Status must exit with 0 if mysqld is running and with 3 if it is not, like LSB init scripts and systemctl is-active.
+	// Any other exit status means that the state is unknown.
 	Status []string
-	// StopTimeout bounds Stop, Timeout the others. For Start and Stop they count from mysqld's last progress.
-	Timeout     time.Duration
+	// Timeout limits Status and Start. For Start, it counts from mysqld's last progress.
+	Timeout time.Duration
+	// StopTimeout limits Stop, and counts from mysqld's last progress.
 	StopTimeout time.Duration
 	// StartTimeout replaces Timeout for Start, if it is longer.
 	StartTimeout time.Duration
@@ -35,39 +36,39 @@ type CommandOptions struct {
 	Logger    *slog.Logger
 }
 
-// Command drives a foreign manager of mysqld by its commands. Such a manager
-// cannot be told to leave a running server alone once it dies; between the
-// kill and the manager's stop it may start mysqld again, which the start guard
-// and the lock on the datadir keep from doing harm.
+// Command is a [Service] that controls any service manager through configured commands. Such a manager cannot be told in
+// advance not to restart mysqld, so it may do so between a kill and the stop command. The start guard and the datadir lock
+// make that harmless.
 type Command struct {
 	opts  CommandOptions
-	oomMu sync.Mutex // see spared
+	oomMu sync.Mutex // serialises withNormalOOMScore
 }
 
 const (
-	statusNotRunning   = 3
-	maxOutput          = 16 << 10
-	pipeDelay          = 500 * time.Millisecond // for grandchildren that keep the output open
+	statusNotRunning = 3 // the exit status of the status command
+	maxOutput        = 16 << 10
+	// pipeDelay limits the wait for a command's output, which its children may keep open after it has exited.
+	pipeDelay          = 500 * time.Millisecond
 	statusPollInterval = 100 * time.Millisecond
 )
 
-// NewCommand checks the options.
-func NewCommand(o CommandOptions) (*Command, error) {
-	for name, argv := range map[string][]string{"start": o.Start, "stop": o.Stop, "status": o.Status} {
+// NewCommand validates the options. It runs no command.
+func NewCommand(opts CommandOptions) (*Command, error) {
+	for name, argv := range map[string][]string{"start": opts.Start, "stop": opts.Stop, "status": opts.Status} {
 		if err := checkCommand(argv); err != nil {
 			return nil, fmt.Errorf("configure the service manager: %s: %w", name, err)
 		}
 	}
-	if o.Timeout <= 0 || o.StopTimeout <= 0 {
+	if opts.Timeout <= 0 || opts.StopTimeout <= 0 {
 		return nil, errors.New("configure the service manager: timeouts must be positive")
 	}
-	if o.Logger == nil {
+	if opts.Logger == nil {
 		return nil, errors.New("configure the service manager: no logger")
 	}
-	return &Command{opts: o}, nil
+	return &Command{opts: opts}, nil
 }
 
-// Status asks the manager.
+// Status implements [Service] with the status command.
 func (c *Command) Status(ctx context.Context) (Status, error) {
 	err := c.run(ctx, "status", c.opts.Status, c.opts.Timeout)
 	var exit *exec.ExitError
@@ -80,24 +81,25 @@ func (c *Command) Status(ctx context.Context) (Status, error) {
 	return Status{}, fmt.Errorf("query the service manager: %w", err)
 }
 
-// InhibitStart stops the service where the manager does not run mysqld now, so that it
-// gives up restarting it. A running server is left to End.
+// InhibitStart runs the stop command if mysqld is down, so that the manager stops trying to restart it. It does nothing if
+// mysqld is running.
 func (c *Command) InhibitStart(ctx context.Context) error {
-	st, err := c.Status(ctx)
-	if err != nil || st.Running {
+	status, err := c.Status(ctx)
+	if err != nil || status.Running {
 		return err
 	}
 	return c.run(ctx, "stop", c.opts.Stop, c.opts.StopTimeout)
 }
 
-// Stop kills p, if that is how, and then lets the manager stop the service, so
-// that it knows. It fails where the manager says afterwards that mysqld runs.
-func (c *Command) Stop(ctx context.Context, p *Process, how StopMode) error {
-	if how == Kill {
+// Stop runs the stop command, and waits until p has exited. In mode [Kill] it kills p first, and the command only informs
+// the manager. It fails if the manager still reports a running mysqld afterwards.
+func (c *Command) Stop(ctx context.Context, p *Process, mode StopMode) error {
+	if mode == Kill {
 		if err := p.sendStopSignal(Kill); err != nil {
 			return fmt.Errorf("stop mysqld: %w", err)
 		}
 	}
+
 	err := watchShutdown(ctx, p, c.opts.StopTimeout, func(ctx context.Context) error {
 		if err := c.run(ctx, "stop", c.opts.Stop, maxWaitTimeout); err != nil {
 			return err
@@ -107,36 +109,40 @@ func (c *Command) Stop(ctx context.Context, p *Process, how StopMode) error {
 	if err != nil {
 		return fmt.Errorf("stop mysqld: %w", err)
 	}
-	st, err := c.Status(ctx)
+
+	status, err := c.Status(ctx)
 	if err != nil {
 		return fmt.Errorf("stop mysqld: %w", err)
 	}
-	if st.Running {
+	if status.Running {
 		return fmt.Errorf("stop mysqld: process %d exited, but the service manager is running another mysqld", p.PID)
 	}
+
 	if err := p.removeSockets(ctx); err != nil {
 		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	return nil
 }
 
-// Start has the manager start mysqld and waits until it says that it runs: a
-// start that a condition refuses can return success (systemctl does). One that
-// runs is not started: many start commands fail then.
+// Start runs the start command, and waits until the manager reports that mysqld is running. The command alone proves
+// nothing: systemctl, for example, succeeds even if a condition blocks the start. Start does nothing if mysqld is already
+// running, because many start commands fail then.
 func (c *Command) Start(ctx context.Context) error {
-	if st, err := c.Status(ctx); err == nil && st.Running {
+	if status, err := c.Status(ctx); err == nil && status.Running {
 		return nil
 	}
 	if err := c.runStartCommand(ctx); err != nil {
 		return fmt.Errorf("start mysqld: %w", err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
 	tick := time.NewTicker(statusPollInterval)
 	defer tick.Stop()
+
 	for {
-		st, err := c.Status(ctx)
-		if err == nil && st.Running {
+		status, err := c.Status(ctx)
+		if err == nil && status.Running {
 			return nil
 		}
 		select {
@@ -147,40 +153,46 @@ func (c *Command) Start(ctx context.Context) error {
 	}
 }
 
-// runStartCommand runs the start command. Many wait until mysqld has recovered, and killing one may kill mysqld.
+// runStartCommand lets the start command run for as long as mysqld makes progress, if it can find mysqld. Many such
+// commands wait until crash recovery has finished, and killing the command may kill mysqld.
 func (c *Command) runStartCommand(ctx context.Context) error {
 	if c.opts.ServerPID == nil {
 		return c.run(ctx, "start", c.opts.Start, c.opts.Timeout)
 	}
 
-	opts := stall.Options{Activity: "startup and recovery", PID: c.opts.ServerPID, Timeout: max(c.opts.Timeout, c.opts.StartTimeout)}
-	return stall.Run(ctx, opts, func(ctx context.Context) error { return c.run(ctx, "start", c.opts.Start, maxWaitTimeout) })
+	watch := stall.Options{
+		Activity: "startup and recovery",
+		PID:      c.opts.ServerPID,
+		Timeout:  max(c.opts.Timeout, c.opts.StartTimeout),
+	}
+	return stall.Run(ctx, watch, func(ctx context.Context) error { return c.run(ctx, "start", c.opts.Start, maxWaitTimeout) })
 }
 
-// run runs one of the three. What it leaves running in the background after it succeeded is meant
-// to stay: that is mysqld.
+// run runs the start, stop or status command. A background process that a successful command leaves behind is not killed,
+// because that is mysqld.
 func (c *Command) run(ctx context.Context, name string, argv []string, timeout time.Duration) error {
 	start := func(cmd *exec.Cmd) error { return cmd.Start() }
 	if name == "start" {
 		start = func(cmd *exec.Cmd) error { return c.withNormalOOMScore(cmd.Start) }
 	}
-	begun := time.Now()
+
+	startedAt := time.Now()
 	err := runWithTimeout(ctx, argv, nil, timeout, start)
 	c.opts.Logger.Debug("service command", "name", name, "program", filepath.Base(argv[0]),
-		"took", time.Since(begun).Round(time.Millisecond), "error", err)
+		"took", time.Since(startedAt).Round(time.Millisecond), "error", err)
 	if err != nil {
 		return fmt.Errorf("%s command %w", name, err)
 	}
 	return nil
 }
 
-// Run runs an operator's program with a deadline, and a minimal environment beside env, in a process
-// group of its own that is killed at the deadline and with this process. Its error has the last
-// line that it wrote.
+// Run runs a program that the operator has configured, with env added to a minimal environment. The program gets its own
+// process group, which is killed at the timeout or if this process dies. An error includes the last line of its output.
 func Run(ctx context.Context, argv, env []string, timeout time.Duration) error {
 	return runWithTimeout(ctx, argv, env, timeout, (*exec.Cmd).Start)
 }
 
+// runWithTimeout is [Run] with a function that starts the process.
 func runWithTimeout(ctx context.Context, argv, env []string, timeout time.Duration, start func(*exec.Cmd) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -189,17 +201,19 @@ func runWithTimeout(ctx context.Context, argv, env []string, timeout time.Durati
 	cmd.Env = append([]string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}, env...)
 	cmd.Dir = "/"
 	cmd.WaitDelay = pipeDelay
-	var out tailBuffer
-	cmd.Stdout, cmd.Stderr = &out, &out
+	var output tailBuffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 
 	err := proc.Run(cmd, start)
-	if err == nil || errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil { // it has left a server that holds its output
+	// ErrWaitDelay means that the command has succeeded, and has left a server running that keeps its output open.
+	if err == nil || errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil {
 		return nil
 	}
+
 	if ctx.Err() != nil {
 		err = errors.Join(err, ctx.Err())
 	}
-	if line := out.lastLine(); line != "" {
+	if line := output.lastLine(); line != "" {
 		return fmt.Errorf("%s: %w: %s", argv[0], err, line)
 	}
 	return fmt.Errorf("%s: %w", argv[0], err)
@@ -208,23 +222,23 @@ func runWithTimeout(ctx context.Context, argv, env []string, timeout time.Durati
 // tailBuffer keeps the end of a command's output.
 type tailBuffer struct{ buf []byte }
 
-func (c *tailBuffer) Write(p []byte) (int, error) {
-	c.buf = append(c.buf, p...)
-	if over := len(c.buf) - maxOutput; over > 0 {
-		c.buf = append(c.buf[:0], c.buf[over:]...)
+func (t *tailBuffer) Write(p []byte) (int, error) {
+	t.buf = append(t.buf, p...)
+	if excess := len(t.buf) - maxOutput; excess > 0 {
+		t.buf = append(t.buf[:0], t.buf[excess:]...)
 	}
 	return len(p), nil
 }
 
-func (c *tailBuffer) lastLine() string {
-	text := strings.TrimSpace(string(bytes.ToValidUTF8(c.buf, []byte("?"))))
+func (t *tailBuffer) lastLine() string {
+	text := strings.TrimSpace(string(bytes.ToValidUTF8(t.buf, []byte("?"))))
 	if i := strings.LastIndexByte(text, '\n'); i >= 0 {
 		text = text[i+1:]
 	}
 	return text
 }
 
-// checkCommand wants an absolute path and its arguments.
+// checkCommand fails unless argv begins with an absolute path.
 func checkCommand(argv []string) error {
 	if len(argv) == 0 || argv[0] == "" {
 		return errors.New("the command is empty")

@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fakeManager is a service manager as a program: VERB DIR COMMAND…. What is in
-// the file DIR/mode changes its behaviour.
+// fakeManager is a service manager that runs as a program, with the arguments VERB DIR COMMAND…. The file DIR/mode-VERB
+// can make it hang, fail or do nothing.
 func fakeManager(args []string) int {
 	verb, dir, command := args[0], args[1], args[2:]
 	mode, _ := os.ReadFile(filepath.Join(dir, "mode-"+verb))
@@ -87,7 +87,7 @@ func newCommand(t *testing.T, s *server) (*Command, string) {
 		Timeout: 10 * time.Second, StopTimeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler),
 	})
 	must(t, err)
-	// The servers become orphans and come to us.
+	// The servers become orphans, which this process adopts and must reap.
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -133,7 +133,7 @@ func TestCommandStopsAndStartsTheServer(t *testing.T) {
 			must(t, c.Start(t.Context()))
 			waitFor(t, "the server", func() bool { return s.pid() != 0 })
 			must(t, os.WriteFile(filepath.Join(dir, "mode-start"), []byte("fail"), 0o600))
-			must(t, c.Start(t.Context())) // one that runs is not started
+			must(t, c.Start(t.Context())) // a running server is not started again
 			must(t, os.Remove(filepath.Join(dir, "mode-start")))
 			must(t, os.Remove(filepath.Join(dir, "stopped")))
 			p := s.find(t)
@@ -173,7 +173,7 @@ func TestCommandReportsManagerFailures(t *testing.T) {
 		t.Error("held without knowing")
 	}
 	mode("status", "")
-	mode("start", "nothing") // R26: success that starts nothing
+	mode("start", "nothing") // the command succeeds without starting anything
 	c.opts.Timeout = 1500 * time.Millisecond
 	wantError(t, c.Start(t.Context()), context.DeadlineExceeded, "is not running")
 	c.opts.Timeout = 10 * time.Second
@@ -188,8 +188,8 @@ func TestCommandReportsManagerFailures(t *testing.T) {
 	}
 }
 
-// TestCommandAndItsChildrenAreKilledAtTheDeadline: P37, the group is killed, and
-// a grandchild is not waited for.
+// TestCommandAndItsChildrenAreKilledAtTheDeadline checks that the whole process group is killed, and that a grandchild
+// is not waited for.
 func TestCommandAndItsChildrenAreKilledAtTheDeadline(t *testing.T) {
 	s := newServer(t)
 	c, dir := newCommand(t, s)

@@ -7,6 +7,8 @@
 //   - [Systemd] controls systemd over D-Bus.
 //   - [Command] controls any other manager through configured commands.
 //
+// The start guard is a check that runs before each start of mysqld, and blocks it while a rebuild makes that unsafe.
+//
 // If [Command] is not enough for another manager, implement [Service] and construct it in
 // cmd/internal/sidecar/build.go.
 //

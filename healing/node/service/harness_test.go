@@ -23,8 +23,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sharedDir is a directory that every user may enter, with a copy of the test
-// binary in it under the name of mysqld: children run as another user.
+// sharedDir is a directory that every user can enter, because child processes run as another user. It contains a copy
+// of the test binary named mysqld.
 var sharedDir string
 
 func TestMain(m *testing.M) {
@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 	if err == nil {
 		err = copyProgram(filepath.Join(sharedDir, "mysqld"))
 	}
-	// Orphans of the tests come to us and not to a process 1 that may not reap.
+	// This process adopts the orphans of the tests, because process 1 may not reap them.
 	if err == nil {
 		err = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 	}
@@ -63,8 +63,7 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// exitImmediately ends a child at once: at an ordinary exit the race detector waits for a
-// second.
+// exitImmediately exits a child process without the one-second delay that the race detector adds to an ordinary exit.
 func exitImmediately(code int) {
 	_, _, _ = unix.RawSyscall(unix.SYS_EXIT_GROUP, uintptr(code), 0, 0)
 }
@@ -81,15 +80,14 @@ func copyProgram(to string) error {
 	return os.WriteFile(to, data, 0o755)
 }
 
-// fakeServer leaves the traces of a mysqld: lock, working directory, socket
-// with its lock file, pid file. The first line of the file "plan" in its
-// datadir says what this start does: "exit N", or "serve".
+// fakeServer imitates what identifies a mysqld: the datadir lock, the working directory, the socket with its lock file,
+// and the pid file. Each start consumes one line of the file "plan" in the datadir: "exit N" or "serve".
 func fakeServer(args []string) int {
 	f := flag.NewFlagSet("server", flag.ExitOnError)
 	datadir := f.String("datadir", "", "")
 	socket := f.String("socket", "", "")
 	pidFile := f.String("pid-file", "", "")
-	deaf := f.Bool("deaf", false, "")
+	ignoreSIGTERM := f.Bool("ignore-sigterm", false, "")
 	flush := f.Duration("flush", 0, "") // how long its shutdown writes
 	_ = f.String("user", "", "")
 	_ = f.Parse(args)
@@ -118,7 +116,7 @@ func fakeServer(args []string) int {
 	}
 	var lis net.Listener
 	if err == nil {
-		_ = os.Remove(*socket) // that of one that was killed, as mysqld does
+		_ = os.Remove(*socket) // like mysqld, it removes the socket of a killed server
 		lis, err = net.Listen("unix", *socket)
 	}
 	pid := []byte(strconv.Itoa(os.Getpid()) + "\n")
@@ -126,13 +124,13 @@ func fakeServer(args []string) int {
 		err = os.WriteFile(*socket+".lock", pid, 0o600)
 	}
 	stop := make(chan os.Signal, 1)
-	if *deaf {
+	if *ignoreSIGTERM {
 		signal.Ignore(unix.SIGTERM)
 	} else {
 		signal.Notify(stop, unix.SIGTERM)
 	}
 	if err == nil {
-		err = os.WriteFile(*pidFile, pid, 0o644) // last: from now on it can be found
+		err = os.WriteFile(*pidFile, pid, 0o644) // written last, because tests wait for it
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -149,7 +147,7 @@ func fakeServer(args []string) int {
 	return 0
 }
 
-// fakeSupervisor is `resilver supervise`: a socket, then mysqld's command.
+// fakeSupervisor imitates `resilver supervise`. Its arguments are a socket, followed by mysqld's command.
 func fakeSupervisor(args []string) int {
 	cred, err := RunAs(args[1:])
 	if err != nil {
@@ -173,14 +171,14 @@ func fakeSupervisor(args []string) int {
 	return 0
 }
 
-// server is where one fake or real mysqld lives.
+// server holds the paths and the command of one fake or real mysqld.
 type server struct {
 	locator ProcessLocator
 	datadir string
 	command []string
 }
 
-// daemonUID is the user that servers run as where the tests run as root.
+// daemonUID is the user that servers run as if the tests run as root.
 const daemonUID = 1
 
 func newServer(t *testing.T, extra ...string) *server {

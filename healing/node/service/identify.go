@@ -20,23 +20,23 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// dialTimeout bounds the question who listens on a socket.
+// dialTimeout limits a connection attempt that checks which process listens on a socket.
 const dialTimeout = 2 * time.Second
 
-// ProcessLocator says where a server leaves its traces. Datadir must be given, and
-// at least one of the others.
+// ProcessLocator names the files by which a running mysqld is identified. Datadir is required, and so is at least one of
+// Socket and PIDFile.
 type ProcessLocator struct {
 	Datadir string
-	Home    string // where the system tablespace lies, innodb_data_home_dir; empty: in Datadir
+	// Home is the directory of the system tablespace (innodb_data_home_dir). It defaults to Datadir.
+	Home    string
 	Socket  string
 	PIDFile string
-	// Listener says which process listens on the socket. Without one the socket is
-	// connected to, which a server writes into its error log, and which starts one
-	// that its manager listens for.
+	// Listener, if set, returns the process that listens on Socket. Otherwise a new connection is made to find that out,
+	// which mysqld reports in its error log, and which starts a socket-activated server.
 	Listener func(context.Context) (int, error)
 }
 
-// DataHomeDir is the Home of a server on that datadir with these variables.
+// DataHomeDir returns the directory of the system tablespace, given a server's datadir and variables.
 func DataHomeDir(datadir string, variables map[string]string) string {
 	home := variables["innodb_data_home_dir"]
 	if !filepath.IsAbs(home) {
@@ -45,91 +45,97 @@ func DataHomeDir(datadir string, variables map[string]string) string {
 	return filepath.Clean(home)
 }
 
-// pidEvidence is one trace: the process it names, none, or why it cannot tell.
+// pidEvidence is what one source, such as the pid file, shows about mysqld's process.
 type pidEvidence struct {
 	source pidSource
-	pid    int // 0: none
-	err    error
+	pid    int   // 0 if the source shows no process
+	err    error // set if the source cannot be read
 }
 
-// FindProcess identifies the running server. At least two of pid file, socket
-// and lock on the datadir must name the same process and none another one;
-// ErrNotRunning means that all say that there is no server, everything else is
-// ErrAmbiguousProcess with the reason.
-func FindProcess(ctx context.Context, id ProcessLocator) (*Process, error) {
-	if id.Datadir == "" || id.Socket == "" && id.PIDFile == "" {
+// FindProcess identifies the running mysqld. At least two of the pid file, the socket and the datadir lock must name the
+// same process, and none may name another. It fails with [ErrNotRunning] if all show that there is no server, and with
+// [ErrAmbiguousProcess] in any other case.
+func FindProcess(ctx context.Context, locator ProcessLocator) (*Process, error) {
+	if locator.Datadir == "" || locator.Socket == "" && locator.PIDFile == "" {
 		return nil, errors.New("find mysqld: the datadir and either the socket or the pid file are required")
 	}
-	pid, err := identifyPID(ctx, id)
+
+	pid, err := identifyPID(ctx, locator)
 	if err != nil {
 		return nil, fmt.Errorf("find mysqld: %w", err)
 	}
-	p, err := openProcess(pid)
+	process, err := openProcess(pid)
 	if err != nil {
 		return nil, fmt.Errorf("find mysqld: %w: %w", ErrAmbiguousProcess, err)
 	}
-	// Once more, now that the pidfd holds the process and not just its number.
-	if again, err := identifyPID(ctx, id); err != nil || again != pid {
-		_ = p.Close()
+
+	// The pid may have been reused before the pidfd was opened, so the check is repeated.
+	if pidNow, err := identifyPID(ctx, locator); err != nil || pidNow != pid {
+		_ = process.Close()
 		return nil, fmt.Errorf("find mysqld: %w: the process changed during the check", ErrAmbiguousProcess)
 	}
-	if id.Socket != "" {
-		p.Sockets = []string{id.Socket}
+
+	if locator.Socket != "" {
+		process.Sockets = []string{locator.Socket}
 	}
-	return p, nil
+	return process, nil
 }
 
-func identifyPID(ctx context.Context, id ProcessLocator) (int, error) {
-	pid, err := findTablespaceLockHolder(cmp.Or(id.Home, id.Datadir))
-	all := []pidEvidence{{"lock on the datadir", pid, err}}
-	if id.Socket != "" {
-		pid, err := findSocketListener(ctx, id)
-		all = append(all, pidEvidence{"socket", pid, err})
+// identifyPID reads mysqld's pid from the datadir lock, the socket and the pid file, and returns it if they agree.
+func identifyPID(ctx context.Context, locator ProcessLocator) (int, error) {
+	pid, err := findTablespaceLockHolder(cmp.Or(locator.Home, locator.Datadir))
+	evidence := []pidEvidence{{"lock on the datadir", pid, err}}
+	if locator.Socket != "" {
+		pid, err := findSocketListener(ctx, locator)
+		evidence = append(evidence, pidEvidence{"socket", pid, err})
 	}
-	if id.PIDFile != "" {
-		pid, err := readPIDFile(id.PIDFile)
-		all = append(all, pidEvidence{sourcePIDFile, pid, err})
+	if locator.PIDFile != "" {
+		pid, err := readPIDFile(locator.PIDFile)
+		evidence = append(evidence, pidEvidence{sourcePIDFile, pid, err})
 	}
-	return agreedPID(all, func(pid int) bool { return mayHaveWorkingDir(pid, id.Datadir) })
+
+	return agreedPID(evidence, func(pid int) bool { return mayHaveWorkingDir(pid, locator.Datadir) })
 }
 
-// agreedPID is the verdict over the witnesses. A pid file that outlived its server
-// may name an unrelated process: when no other trace shows a server, it is
-// believed only if that process works in the datadir.
-func agreedPID(all []pidEvidence, worksIn func(pid int) bool) (int, error) {
-	var named, unknown []pidEvidence
-	for _, w := range all {
+// agreedPID returns the pid that at least two sources name and none contradicts. A stale pid file may name an unrelated
+// process. So if no other source shows a server, the pid file is ignored unless that process runs in the datadir.
+func agreedPID(evidence []pidEvidence, runsInDatadir func(pid int) bool) (int, error) {
+	var found, unreadable []pidEvidence
+	for _, item := range evidence {
 		switch {
-		case w.err != nil:
-			unknown = append(unknown, w)
-		case w.pid != 0:
-			named = append(named, w)
+		case item.err != nil:
+			unreadable = append(unreadable, item)
+		case item.pid != 0:
+			found = append(found, item)
 		}
 	}
-	for i := 1; i < len(named); i++ {
-		if named[i].pid != named[0].pid {
+
+	for i := 1; i < len(found); i++ {
+		if found[i].pid != found[0].pid {
 			return 0, fmt.Errorf("%w: the %s points to process %d, but the %s points to process %d", ErrAmbiguousProcess,
-				named[0].source, named[0].pid, named[i].source, named[i].pid)
+				found[0].source, found[0].pid, found[i].source, found[i].pid)
 		}
 	}
-	if len(named) >= 2 {
-		return named[0].pid, nil
+	if len(found) >= 2 {
+		return found[0].pid, nil
 	}
-	if len(unknown) > 0 {
-		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrAmbiguousProcess, unknown[0].source, unknown[0].err)
+
+	if len(unreadable) > 0 {
+		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrAmbiguousProcess,
+			unreadable[0].source, unreadable[0].err)
 	}
-	if len(named) == 1 && (named[0].source != sourcePIDFile || worksIn(named[0].pid)) {
-		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrAmbiguousProcess, named[0].source, named[0].pid)
+	if len(found) == 1 && (found[0].source != sourcePIDFile || runsInDatadir(found[0].pid)) {
+		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrAmbiguousProcess, found[0].source, found[0].pid)
 	}
 	return 0, ErrNotRunning
 }
 
-// pidSource says which of them it is.
+// pidSource names a source of mysqld's pid in error messages.
 type pidSource string
 
 const sourcePIDFile pidSource = "pid file"
 
-// readPIDFile is the process that a pid file names, if it lives.
+// readPIDFile returns the pid in a pid file, or 0 if the file or that process does not exist.
 func readPIDFile(path string) (int, error) {
 	data, err := safefile.ReadFile(path, maxPIDFileBytes)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -142,25 +148,29 @@ func readPIDFile(path string) (int, error) {
 	if err != nil || pid <= 1 {
 		return 0, fmt.Errorf("%s contains no process id", path)
 	}
-	if _, err := proc.ReadStat(pid); proc.IsGone(err) {
+
+	_, err = proc.ReadStat(pid)
+	if proc.IsGone(err) {
 		return 0, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return 0, err
 	}
 	return pid, nil
 }
 
-// maxPIDFileBytes bounds a file that holds a process id, in bytes.
+// maxPIDFileBytes limits the size of a file that holds a process id.
 const maxPIDFileBytes = 32
 
-// findSocketListener is who called listen(2) on the socket. One that must not be
-// connected to has no server behind it.
-func findSocketListener(ctx context.Context, id ProcessLocator) (int, error) {
-	ask := id.Listener
-	if ask == nil {
-		ask = func(ctx context.Context) (int, error) { return socketPeerPID(ctx, id.Socket) }
+// findSocketListener returns the process that has called listen(2) on mysqld's socket, or 0 if there is none. A socket
+// that only waits to activate mysqld counts as having none.
+func findSocketListener(ctx context.Context, locator ProcessLocator) (int, error) {
+	listenerPID := locator.Listener
+	if listenerPID == nil {
+		listenerPID = func(ctx context.Context) (int, error) { return socketPeerPID(ctx, locator.Socket) }
 	}
-	pid, err := ask(ctx)
+
+	pid, err := listenerPID(ctx)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, ErrWouldSocketActivate) {
 		return 0, nil
 	}
@@ -170,7 +180,7 @@ func findSocketListener(ctx context.Context, id ProcessLocator) (int, error) {
 	return checkListenerPID(pid)
 }
 
-// socketPeerPID connects to a socket only to ask who listens.
+// socketPeerPID connects to a Unix socket, and returns the listener's pid from the peer credentials.
 func socketPeerPID(ctx context.Context, socket string) (int, error) {
 	conn, err := dialSocket(ctx, socket)
 	if err != nil {
@@ -184,8 +194,8 @@ func socketPeerPID(ctx context.Context, socket string) (int, error) {
 	return int(server.Pid), nil
 }
 
-// checkListenerPID refuses what the kernel says of a process of another namespace, and of
-// a socket that was not opened by its server.
+// checkListenerPID returns the pid of a socket's listener, unless it cannot identify mysqld. That is the case if the
+// process is in another pid namespace, or if the service manager has opened the socket.
 func checkListenerPID(pid int) (int, error) {
 	switch {
 	case pid <= 0:
@@ -196,13 +206,13 @@ func checkListenerPID(pid int) (int, error) {
 	return pid, nil
 }
 
-// isMysqld says whether process pid is a mysqld by its command line, as process
-// 1 of a container may be.
+// isMysqld reports whether the command line of a process names mysqld or mariadbd. In a container, that may be process 1.
 func isMysqld(pid int) bool {
 	args, err := proc.Args(pid)
-	if err == nil {
-		_, err = SplitCommandLine(args)
+	if err != nil {
+		return false
 	}
+	_, err = SplitCommandLine(args)
 	return err == nil
 }
 
@@ -223,7 +233,8 @@ func LockHolder(home string) int {
 	return pid
 }
 
-// findTablespaceLockHolder asks who holds InnoDB's lock on the system tablespace.
+// findTablespaceLockHolder returns the process that holds InnoDB's lock on the system tablespace in home, or 0 if it is
+// not locked.
 func findTablespaceLockHolder(home string) (int, error) {
 	path := filepath.Join(home, "ibdata1")
 	pid, held, err := readFileLock(path)
@@ -233,26 +244,27 @@ func findTablespaceLockHolder(home string) (int, error) {
 	return pid, err
 }
 
-// readFileLock asks who holds a lock on a file, which may be missing; pid is 0 where
-// that process cannot be seen from here.
+// readFileLock reports whether a file has a POSIX lock, and which process holds it. pid is 0 if that process is not
+// visible to the sidecar. A missing file counts as unlocked.
 func readFileLock(path string) (pid int, held bool, err error) {
-	f, err := safefile.Open(path)
+	file, err := safefile.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, false, nil
 	}
 	if err != nil {
 		return 0, false, err
 	}
-	defer f.Close()
+	defer file.Close()
+
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
-	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil {
+	if err := unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock); err != nil {
 		return 0, false, fmt.Errorf("read the lock on %s: %w", path, err)
 	}
 	return max(0, int(lock.Pid)), lock.Type != unix.F_UNLCK, nil
 }
 
-// mayHaveWorkingDir says whether the working directory of process pid is the datadir,
-// which mysqld makes it. Where that cannot be read, it says yes.
+// mayHaveWorkingDir reports whether datadir is the working directory of a process, as it is for mysqld. It also returns
+// true if the process exists but that cannot be determined.
 func mayHaveWorkingDir(pid int, datadir string) bool {
 	cwd, err := os.Stat(proc.Path(pid, "cwd"))
 	if err != nil {
@@ -262,22 +274,26 @@ func mayHaveWorkingDir(pid int, datadir string) bool {
 	return err != nil || os.SameFile(cwd, dir)
 }
 
-// FindBooting takes the manager's word for which process is the server where
-// it has neither socket nor pid file yet: its child must hold the lock on the
-// datadir, or work in it, and no other process may hold the lock. Home is as
-// Identify has it.
+// FindBooting opens the process that the service manager reports as mysqld, for a server that has no socket or pid file
+// yet. That process must hold the datadir lock. If no process holds the lock, its working directory must be the datadir.
+// home is the directory of the system tablespace.
 func FindBooting(pid int, datadir, home string) (*Process, error) {
-	switch holder, err := findTablespaceLockHolder(home); {
+	holder, err := findTablespaceLockHolder(home)
+	switch {
 	case err != nil:
-		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w", ErrAmbiguousProcess, err)
+		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w",
+			ErrAmbiguousProcess, err)
 	case holder != 0 && holder != pid:
-		return nil, fmt.Errorf("find mysqld: %w: process %d locks the datadir, but the service manager reports process %d", ErrAmbiguousProcess, holder, pid)
+		return nil, fmt.Errorf("find mysqld: %w: process %d locks the datadir, but the service manager reports process %d",
+			ErrAmbiguousProcess, holder, pid)
 	case holder == 0 && !mayHaveWorkingDir(pid, datadir):
-		return nil, fmt.Errorf("find mysqld: %w: the working directory of process %d is not %s", ErrAmbiguousProcess, pid, datadir)
+		return nil, fmt.Errorf("find mysqld: %w: the working directory of process %d is not %s",
+			ErrAmbiguousProcess, pid, datadir)
 	}
-	p, err := openProcess(pid)
+
+	process, err := openProcess(pid)
 	if err != nil {
 		return nil, fmt.Errorf("find mysqld: %w: %w", ErrAmbiguousProcess, err)
 	}
-	return p, nil
+	return process, nil
 }

@@ -19,10 +19,9 @@ import (
 
 func isError(err, kind error) bool { return errors.Is(err, kind) }
 
-// TestPIDSourcesMustAgree: X5, at least two witnesses name the process and
-// none another one.
+// TestPIDSourcesMustAgree checks that at least two sources must name the process, and none may name another.
 func TestPIDSourcesMustAgree(t *testing.T) {
-	blind := errors.New("no right")
+	unreadable := errors.New("permission denied")
 	lock := func(pid int) pidEvidence { return pidEvidence{source: "lock on the datadir", pid: pid} }
 	socket := func(pid int) pidEvidence { return pidEvidence{source: "socket", pid: pid} }
 	file := func(pid int) pidEvidence { return pidEvidence{source: sourcePIDFile, pid: pid} }
@@ -36,7 +35,7 @@ func TestPIDSourcesMustAgree(t *testing.T) {
 		"socket and lock":              {all: []pidEvidence{lock(7), socket(7), file(0)}, pid: 7},
 		"socket and pid file":          {all: []pidEvidence{lock(0), socket(7), file(7)}, pid: 7},
 		"shutting down":                {all: []pidEvidence{lock(7), socket(0), file(7)}, pid: 7},
-		"third cannot tell":            {all: []pidEvidence{lock(7), {source: "socket", err: blind}, file(7)}, pid: 7},
+		"third is unreadable":          {all: []pidEvidence{lock(7), {source: "socket", err: unreadable}, file(7)}, pid: 7},
 		"pid file of another":          {all: []pidEvidence{lock(7), socket(7), file(8)}, kind: ErrAmbiguousProcess},
 		"socket of another":            {all: []pidEvidence{lock(7), socket(8)}, kind: ErrAmbiguousProcess},
 		"all differ":                   {all: []pidEvidence{lock(7), socket(8), file(9)}, kind: ErrAmbiguousProcess},
@@ -45,8 +44,8 @@ func TestPIDSourcesMustAgree(t *testing.T) {
 		"only the pid file":            {all: []pidEvidence{lock(0), socket(0), file(7)}, kind: ErrAmbiguousProcess},
 		"pid file outlived its server": {all: []pidEvidence{lock(0), socket(0), file(7)}, foreign: true, kind: ErrNotRunning},
 		"no server":                    {all: []pidEvidence{lock(0), socket(0), file(0)}, kind: ErrNotRunning},
-		"no server, one cannot tell":   {all: []pidEvidence{{source: "lock on the datadir", err: blind}, socket(0)}, kind: ErrAmbiguousProcess},
-		"one, one cannot tell":         {all: []pidEvidence{{source: "lock on the datadir", err: blind}, socket(7)}, kind: ErrAmbiguousProcess},
+		"no server, one is unreadable": {all: []pidEvidence{{source: "lock on the datadir", err: unreadable}, socket(0)}, kind: ErrAmbiguousProcess},
+		"one, one is unreadable":       {all: []pidEvidence{{source: "lock on the datadir", err: unreadable}, socket(7)}, kind: ErrAmbiguousProcess},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // in either order
@@ -78,7 +77,7 @@ func TestFindProcessIdentifiesOnlyTheRightServer(t *testing.T) {
 	if !slices.Equal(program.Prefix, s.command[:1]) || !slices.Equal(program.Args, s.command[1:]) {
 		t.Errorf("program %+v", program)
 	}
-	// A similar server, one trace of which is mistaken for ours.
+	// Each locator mixes in one path of a similar server.
 	other := newServer(t)
 	other.run(t)
 	for name, id := range map[string]ProcessLocator{
@@ -106,15 +105,15 @@ func TestFindProcessIdentifiesOnlyTheRightServer(t *testing.T) {
 	}
 }
 
-// TestFindProcessChecksTheLockInDataHomeDir: the lock is looked for where the system tablespace
-// lies; without it socket or pid file alone would be no proof.
+// TestFindProcessChecksTheLockInDataHomeDir matters because the socket or the pid file alone does not identify a
+// server.
 func TestFindProcessChecksTheLockInDataHomeDir(t *testing.T) {
 	s := newServer(t)
 	home := filepath.Join(filepath.Dir(s.datadir), "home")
 	space := filepath.Join(s.datadir, "ibdata1")
 	must(t, os.Mkdir(home, 0o755))
 	must(t, os.Rename(space, filepath.Join(home, "ibdata1")))
-	must(t, os.Symlink(filepath.Join(home, "ibdata1"), space)) // the way there for the fake server
+	must(t, os.Symlink(filepath.Join(home, "ibdata1"), space)) // the fake server opens it in the datadir
 	cmd := s.run(t)
 	must(t, os.Remove(space))
 	for _, id := range []ProcessLocator{
@@ -142,8 +141,8 @@ func TestFindProcessChecksTheLockInDataHomeDir(t *testing.T) {
 	}
 }
 
-// TestFindProcessIgnoresStaleFilesAfterAReboot: a pid file that is left over names an unrelated
-// process; a left-over socket names none.
+// TestFindProcessIgnoresStaleFilesAfterAReboot uses a stale pid file that names an unrelated process, and a socket
+// without a listener.
 func TestFindProcessIgnoresStaleFilesAfterAReboot(t *testing.T) {
 	s := newServer(t)
 	must(t, os.WriteFile(s.locator.PIDFile, []byte(strconv.Itoa(os.Getpid())), 0o644))
@@ -160,7 +159,6 @@ func TestFindProcessIgnoresStaleFilesAfterAReboot(t *testing.T) {
 	}
 }
 
-// TestWaitForExitWaitsUntilReaped: R17, a process is gone when it is reaped.
 func TestWaitForExitWaitsUntilReaped(t *testing.T) {
 	s := newServer(t)
 	cmd := s.run(t)
@@ -175,7 +173,7 @@ func TestWaitForExitWaitsUntilReaped(t *testing.T) {
 	wantError(t, p.WaitForExit(short), context.DeadlineExceeded, "its parent "+strconv.Itoa(os.Getpid())+" has not reaped it")
 	_ = cmd.Wait()
 	must(t, p.WaitForExit(t.Context()))
-	must(t, p.sendStopSignal(Kill)) // ended already is fine, and hits no other process
+	must(t, p.sendStopSignal(Kill)) // signalling an exited process is no error, and reaches no other process
 }
 
 func TestWaitForExitHonoursItsDeadline(t *testing.T) {
@@ -214,8 +212,7 @@ func TestCommandLineIsSplitAfterTheServerBinary(t *testing.T) {
 	}
 }
 
-// TestOnlyStaleSocketsAreRemoved: only what the dead server left, and only if no
-// process uses it.
+// TestOnlyStaleSocketsAreRemoved checks that a socket in use, and another server's lock file, are kept.
 func TestOnlyStaleSocketsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "m.sock")
@@ -247,8 +244,8 @@ func TestOnlyStaleSocketsAreRemoved(t *testing.T) {
 	must(t, p.removeSockets(t.Context()))
 }
 
-// TestFindProcessWithoutConnecting: who listens is asked of a session, and a
-// socket whose manager would start a server for a connection gets none.
+// TestFindProcessWithoutConnecting checks that ProcessLocator.Listener replaces the connection, which could start a
+// socket-activated server.
 func TestFindProcessWithoutConnecting(t *testing.T) {
 	s := newServer(t)
 	must(t, os.WriteFile(s.locator.PIDFile, []byte(strconv.Itoa(os.Getpid())), 0o644))

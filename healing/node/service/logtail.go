@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	logTailBytes = 64 << 10 // bytes of a log's end that are read
+	logTailBytes = 64 << 10
 	journalLines = "200"
 )
 
-// Tail is the end of a log file, empty where it cannot be read.
+// Tail returns the end of a log file, or "" if it cannot be read.
 func Tail(path string) string {
 	f, err := safefile.OpenFollowingLinks(path)
 	if err != nil {
@@ -25,30 +25,31 @@ func Tail(path string) string {
 	return safefile.Tail(f, logTailBytes)
 }
 
-// LogTail is the end of what mysqld wrote to its standard error, where that is a
-// file.
+// LogTail returns the end of mysqld's standard error, or "" unless that goes to a file.
 func (s Supervised) LogTail(ctx context.Context, _ time.Time) string {
-	st, err := s.Status(ctx)
-	if err != nil || st.Log == "" {
+	status, err := s.Status(ctx)
+	if err != nil || status.Log == "" {
 		return ""
 	}
-	return Tail(st.Log)
+	return Tail(status.Log)
 }
 
-// LogTail is what the journal has of the unit since then: its last lines.
+// LogTail returns the last lines that the unit has written to the systemd journal since the given time.
 func (s *Systemd) LogTail(ctx context.Context, since time.Time) string {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "journalctl", "--unit="+s.opts.Unit, fmt.Sprintf("--since=@%d", since.Unix()), "--lines="+journalLines, "--output=cat", "--no-pager", "--quiet")
+
+	cmd := exec.CommandContext(ctx, "journalctl", "--unit="+s.opts.Unit, fmt.Sprintf("--since=@%d", since.Unix()),
+		"--lines="+journalLines, "--output=cat", "--no-pager", "--quiet")
 	cmd.WaitDelay = pipeDelay
-	out, err := cmd.Output()
+	output, err := cmd.Output()
 	if err != nil {
 		return ""
 	}
-	return string(out)
+	return string(output)
 }
 
-// regularFilePath is the regular file that is written to through f, empty for none.
+// regularFilePath returns the path of the open file f, or "" if f is nil or not a regular file.
 func regularFilePath(f *os.File) string {
 	if f == nil {
 		return ""

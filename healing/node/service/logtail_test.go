@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// TestTailDoesNotBlockOnAFIFO: a dead server has left the pipe that it logged to, and the
-// way back must not wait for another.
+// TestTailDoesNotBlockOnAFIFO uses a FIFO to which a dead server has logged. A rollback must not wait for a new writer.
 func TestTailDoesNotBlockOnAFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "error.log")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {

@@ -18,8 +18,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// mysqldProgram finds a real server: the one that the project fetched, or the
-// machine's. There is always one, or the tests fail.
+// mysqldProgram returns the mysqld that the project has fetched, or the one on PATH. It fails the test if there is
+// none.
 func mysqldProgram(t *testing.T) (program string, options []string) {
 	t.Helper()
 	root := testtier.ServerDir(t, "mysql")
@@ -92,15 +92,15 @@ func (s *server) open(t *testing.T) *sql.DB {
 	return db
 }
 
-// waitUntilAnswering waits until the server does. It leaves no connection, for whose end a
-// shutdown would wait two seconds.
+// waitUntilAnswering waits until the server accepts connections. It closes its connection, which would delay a shutdown
+// by two seconds.
 func (s *server) waitUntilAnswering(t *testing.T) {
 	t.Helper()
 	must(t, s.open(t).Close())
 }
 
-// TestRealMySQL has one real server under the supervisor, under the supervisor
-// and a lock, and under a manager's commands, one after the other.
+// TestRealMySQL runs one real server under a supervisor, then with a locked datadir, and then under a manager's
+// commands.
 func TestRealMySQL(t *testing.T) {
 	s := newMySQL(t)
 	t.Run("supervised", func(t *testing.T) { checkRealUnderSupervisor(t, s) })
@@ -132,7 +132,7 @@ func checkRealUnderSupervisor(t *testing.T, s *server) {
 		t.Fatalf("it runs as %d", p.UID)
 	}
 
-	// RESTART is refused where mysqld does not know its supervisor.
+	// mysqld refuses RESTART unless it knows that it has a supervisor.
 	_, err = db.ExecContext(t.Context(), "RESTART")
 	must(t, err)
 	waitFor(t, "a new process", func() bool { st := v.status(t); return st.Running && st.PID != p.PID })
@@ -141,7 +141,7 @@ func checkRealUnderSupervisor(t *testing.T, s *server) {
 	}
 	s.waitUntilAnswering(t)
 
-	// R17: killed, reaped, its socket gone, and the next one boots at once.
+	// After a kill, the process is reaped and its socket is removed, so the next one starts immediately.
 	p = s.find(t)
 	begun := time.Now()
 	must(t, v.Stop(t.Context(), p, Kill))
@@ -161,8 +161,8 @@ func checkRealUnderSupervisor(t *testing.T, s *server) {
 	}
 }
 
-// checkRealWithLockedDatadir starts a server on a locked and marked datadir: it does not boot
-// before the lock is gone.
+// checkRealWithLockedDatadir checks that a server does not start on a locked and marked datadir until the lock is
+// released.
 func checkRealWithLockedDatadir(t *testing.T, s *server) {
 	d, err := datadir.Inspect(s.datadir)
 	must(t, err)
@@ -179,7 +179,7 @@ func checkRealWithLockedDatadir(t *testing.T, s *server) {
 	must(t, v.Start(t.Context()))
 	s.waitUntilAnswering(t)
 	must(t, datadir.UnmarkNoStart(d.Path))
-	must(t, v.Stop(t.Context(), s.find(t), Kill)) // a clean end takes seconds, and was seen above
+	must(t, v.Stop(t.Context(), s.find(t), Kill)) // a clean shutdown takes seconds, and is tested above
 	must(t, v.stop())
 
 	// The supervisor's own death.
@@ -209,7 +209,7 @@ func (s *server) errorLog() string {
 	return string(text)
 }
 
-// checkGone wants no trace of a process that was ended.
+// checkGone fails the test if the stopped process, its socket or the socket's lock file still exists.
 func (s *server) checkGone(t *testing.T, p *Process) {
 	t.Helper()
 	if isAlive(p.PID) || exists(s.locator.Socket) || exists(s.locator.Socket+".lock") {

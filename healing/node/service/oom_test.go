@@ -16,8 +16,8 @@ func readOOMScoreAdj(t *testing.T, pid int) int {
 	return value
 }
 
-// TestOOMScoreIsNotInherited: the kernel ends the sidecar and its helpers first, but not a
-// server that its start command has forked.
+// TestOOMScoreIsNotInherited checks that the sidecar's helpers inherit its raised OOM score, but a server that the
+// start command forks does not.
 func TestOOMScoreIsNotInherited(t *testing.T) {
 	before := readOOMScoreAdj(t, os.Getpid())
 	must(t, RaiseOOMScore())

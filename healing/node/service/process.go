@@ -4,37 +4,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
-	"resilver/watchdog/sys/proc"
-
 	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/safefile"
 )
 
-// Process is one process that cannot be mistaken for another: it holds a
-// pidfd. Close it after use.
+// Process is a handle on one process. It holds a pidfd, so it never refers to a later process with the same pid. Close it
+// after use.
 type Process struct {
 	PID        int
 	StartTicks uint64 // start time since boot in clock ticks (proc(5), stat)
 	Args       []string
 	UID, GID   uint32 // effective
-	// Sockets are the paths that it listens on; End removes what it leaves of
-	// them.
+	// Sockets are the Unix sockets on which the process listens. [Service.Stop] removes them if it leaves them behind.
 	Sockets []string
 
 	handle proc.Handle
 }
 
-// CommandLine is a command line cut after the word that names the server.
+// CommandLine is mysqld's command line, split after the server binary.
 type CommandLine struct {
-	Prefix []string `json:"prefix"` // through mysqld or mariadbd, with a loader before it where there is one
+	Prefix []string `json:"prefix"` // up to and including mysqld or mariadbd, which a loader may precede
 	Args   []string `json:"args"`
 }
 
-// openProcess opens process pid. What is read from /proc is its own, because
-// the pidfd is opened first and still leads to a process afterwards.
+// openProcess opens a pidfd, and reads the process's details from /proc. They cannot belong to another process, because
+// the pidfd is opened first and is checked again afterwards.
 func openProcess(pid int) (*Process, error) {
 	handle, err := proc.Open(pid)
 	if err != nil {
@@ -63,38 +67,38 @@ func (p *Process) readProcInfo() error {
 	return p.handle.CheckExists()
 }
 
-// Close releases the pidfd and leaves the process alone.
+// Close releases the pidfd. It does not affect the process.
 func (p *Process) Close() error { return p.handle.Close() }
 
-// CommandLine cuts the command line after the server's own word.
+// CommandLine returns the process's command line; see [SplitCommandLine].
 func (p *Process) CommandLine() (CommandLine, error) { return SplitCommandLine(p.Args) }
 
-// SplitCommandLine cuts a command line after the first word whose base name is
-// mysqld or mariadbd.
+// SplitCommandLine splits a command line after the first word whose base name is mysqld or mariadbd. It leaves out the
+// option with which resilver makes a single start read-only.
 func SplitCommandLine(args []string) (CommandLine, error) {
-	i := slices.IndexFunc(args, func(word string) bool {
+	binary := slices.IndexFunc(args, func(word string) bool {
 		base := filepath.Base(word)
 		return base == "mysqld" || base == "mariadbd"
 	})
-	if i < 0 {
+	if binary < 0 {
 		return CommandLine{}, errors.New("find the server binary: the command line contains neither mysqld nor mariadbd")
 	}
-	own := slices.DeleteFunc(slices.Clone(args[i+1:]), func(word string) bool { return word == readOnlyOption }) // which was for that start alone
-	return CommandLine{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
+
+	options := slices.DeleteFunc(slices.Clone(args[binary+1:]), func(word string) bool { return word == readOnlyOption })
+	return CommandLine{Prefix: slices.Clone(args[:binary+1]), Args: options}, nil
 }
 
-// sendStopSignal sends the signal of how; a process that has ended already is fine.
-func (p *Process) sendStopSignal(how StopMode) error {
+// sendStopSignal sends SIGTERM or SIGKILL. It is no error if the process has already exited.
+func (p *Process) sendStopSignal(mode StopMode) error {
 	sig := unix.SIGTERM
-	if how == Kill {
+	if mode == Kill {
 		sig = unix.SIGKILL
 	}
 	return p.handle.Signal(sig)
 }
 
-// WaitForExit waits until the process has ended and its parent has reaped it. While
-// it is a zombie, its pid is taken, and a new mysqld aborts when it finds that
-// pid in a socket's lock file.
+// WaitForExit waits until the process has exited and its parent has reaped it. A zombie still has its pid, and a new
+// mysqld aborts if it finds that pid in a socket's lock file.
 func (p *Process) WaitForExit(ctx context.Context) error {
 	if err := p.handle.Wait(ctx); err != nil {
 		return err
@@ -121,4 +125,82 @@ func (p *Process) WaitForExit(ctx context.Context) error {
 // Identity returns what distinguishes the process from a later one with the same PID.
 func (p *Process) Identity() proc.Identity {
 	return proc.Identity{BootID: proc.BootID(), PID: p.PID, StartTicks: p.StartTicks}
+}
+
+// removeSockets removes the sockets of an exited server, and their lock files. A new mysqld would abort if the pid in a
+// lock file has been reused.
+func (p *Process) removeSockets(ctx context.Context) error {
+	var errs []error
+	for _, path := range p.Sockets {
+		if err := removeSocket(ctx, path, p.PID); err != nil {
+			errs = append(errs, fmt.Errorf("remove socket %s of process %d: %w", path, p.PID, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// removeSocket removes a socket on which no process listens, and its lock file if that contains pid.
+func removeSocket(ctx context.Context, path string, pid int) error {
+	// All steps go through the directory's descriptor, because the directory could be replaced between them.
+	dir, err := os.OpenFile(filepath.Dir(path), os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	path = proc.FDPath(dir.Fd()) + "/" + filepath.Base(path)
+
+	if err := removeStaleSocket(ctx, path); err != nil {
+		return err
+	}
+	return removeSocketLock(path+".lock", pid)
+}
+
+// removeStaleSocket removes path if it exists. It fails if path is not a socket, or if a process listens on it.
+func removeStaleSocket(ctx context.Context, path string) error {
+	info, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if info.Mode().Type() != fs.ModeSocket {
+		return errors.New("it is not a socket")
+	}
+
+	conn, err := dialSocket(ctx, path)
+	if err == nil {
+		_ = conn.Close()
+		return errors.New("a process is listening on it")
+	}
+	if !errors.Is(err, unix.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// removeSocketLock removes the lock file that mysqld keeps next to its socket, if the file contains pid.
+func removeSocketLock(path string, pid int) error {
+	if info, err := os.Lstat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > maxPIDFileBytes) {
+		return nil // mysqld has not written this file
+	}
+
+	text, err := safefile.ReadFile(path, maxPIDFileBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if strings.TrimSpace(string(text)) != strconv.Itoa(pid) {
+		return nil
+	}
+	return os.Remove(path)
 }

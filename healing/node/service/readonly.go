@@ -15,41 +15,48 @@ const (
 	// readOnlyOption is appended to the command line. Its unusual spelling distinguishes it from the
 	// operator's own options.
 	readOnlyOption = "--loose-read_only=TRUE"
-	// readOnlyVariable is what MariaDB's own unit puts at the end of that line. It is Galera's,
-	// and so empty here; MYSQLD_OPTS may hold an operator's options.
+	// readOnlyVariable is the environment variable that MariaDB's own unit appends to the command line. Only Galera uses
+	// it, so it is free here. MYSQLD_OPTS is not, because it may hold an operator's options.
 	readOnlyVariable = "_WSREP_NEW_CLUSTER"
-	// ReadOnlyEnv is what that file holds: to systemd it is an EnvironmentFile.
+	// ReadOnlyEnv is the content of the file at ReadOnlyEnvPath, which systemd reads as an EnvironmentFile.
 	ReadOnlyEnv = readOnlyVariable + "=" + readOnlyOption + "\n"
 )
 
-// ReadOnlyEnvPath is where that file is.
+// ReadOnlyEnvPath returns the path of the file whose existence makes the service manager start mysqld read-only.
 func ReadOnlyEnvPath(stateDir string) string { return filepath.Join(stateDir, "starts-closed.env") }
 
-// ReadOnlyStartEnabled says that the file is there, or may be. There is none without a path.
+// ReadOnlyStartEnabled reports whether the file at path, from [ReadOnlyEnvPath], exists. It also returns true if that
+// cannot be determined, and false if path is empty.
 func ReadOnlyStartEnabled(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// passesOptionsToServer says that what is added to a command line reaches the server: that is a word of
-// it, and not within a script, which may pass on nothing.
+// passesOptionsToServer reports whether an option that is appended to command reaches mysqld. That requires mysqld to be
+// an argument of its own. A shell script may not pass the option on.
 func passesOptionsToServer(command []string) bool {
-	program, err := SplitCommandLine(command)
-	return err == nil && !slices.Contains(program.Prefix, "-c") && !strings.ContainsAny(program.Prefix[len(program.Prefix)-1], " \t\n")
-}
-
-// supportsReadOnlyStart says that the unit reads that file after all others, and hands it to the server.
-func (u unit) supportsReadOnlyStart(path string) bool {
-	uses := func(word string) bool {
-		return strings.Contains(word, "$"+readOnlyVariable)
+	commandLine, err := SplitCommandLine(command)
+	if err != nil {
+		return false
 	}
-	return u.lastEnvFile == path && slices.ContainsFunc(slices.Concat(u.execStarts...), uses)
+
+	binary := commandLine.Prefix[len(commandLine.Prefix)-1]
+	isShellScript := slices.Contains(commandLine.Prefix, "-c") || strings.ContainsAny(binary, " \t\n")
+	return !isShellScript
 }
 
-// lastEnvironmentFile reads the last out of a list of files, each with whether it may be missing.
-func lastEnvironmentFile(p map[string]any) (path string) {
-	list, _ := p["EnvironmentFiles"].([][]any)
-	for _, file := range list {
+// supportsReadOnlyStart reports whether envFile is the unit's last EnvironmentFile, and ExecStart passes the variable that
+// it sets to mysqld.
+func (u unit) supportsReadOnlyStart(envFile string) bool {
+	usesVariable := func(word string) bool { return strings.Contains(word, "$"+readOnlyVariable) }
+	return u.lastEnvFile == envFile && slices.ContainsFunc(slices.Concat(u.execStarts...), usesVariable)
+}
+
+// lastEnvironmentFile returns the path of a unit's last EnvironmentFile, or "". systemd reports each as a pair of the path
+// and whether it is optional.
+func lastEnvironmentFile(properties map[string]any) (path string) {
+	files, _ := properties["EnvironmentFiles"].([][]any)
+	for _, file := range files {
 		if len(file) > 0 {
 			path, _ = file[0].(string)
 		}

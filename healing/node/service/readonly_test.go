@@ -2,7 +2,6 @@ package service
 
 import "testing"
 
-// TestReadOnlyStartIsUnsupportedThroughAScript: a supervisor is not counted on to close a server that a script starts.
 func TestReadOnlyStartIsUnsupportedThroughAScript(t *testing.T) {
 	for _, c := range []struct {
 		command []string

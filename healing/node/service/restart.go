@@ -36,11 +36,12 @@ func (s Supervised) Restart(ctx context.Context, p *Process) error {
 	})
 }
 
-// restart shuts the child down if it is the process that the caller identified. [Supervisor.handleExit] starts the next one.
-func (s *Supervisor) restart(r stopRequest) error {
+// restart shuts the child down if it is the process that the caller identified. [Supervisor.handleExit] starts the next
+// one.
+func (s *Supervisor) restart(target stopRequest) error {
 	switch {
-	case s.child == nil || r.PID != s.child.pid || r.StartTicks != s.child.startTicks:
-		return fmt.Errorf("%w: asked to restart process %d, which the supervisor is not running", ErrOtherProcess, r.PID)
+	case s.child == nil || target.PID != s.child.pid || target.StartTicks != s.child.startTicks:
+		return fmt.Errorf("%w: asked to restart process %d, which the supervisor is not running", ErrOtherProcess, target.PID)
 	case s.desired == wantHeld:
 		return fmt.Errorf("%w: the sidecar is keeping mysqld stopped; see `resilver status`", ErrRefused)
 	}
@@ -53,7 +54,7 @@ func (s *Supervisor) restart(r stopRequest) error {
 	return nil
 }
 
-// handleExit handles the child's exit. It completes a restart, unless a later request keeps mysqld stopped.
+// handleExit handles the exit of the child. It completes a requested restart, unless a later request keeps mysqld stopped.
 func (s *Supervisor) handleExit(ctx context.Context, exit childExit) {
 	restarting := s.restarting && s.desired == wantRun
 	s.restarting = false
@@ -63,10 +64,13 @@ func (s *Supervisor) handleExit(ctx context.Context, exit childExit) {
 	}
 
 	s.opts.Logger.Info("mysqld exited for a restart", "pid", s.child.pid, "exit", exit.text)
-	s.child, s.lastExit, s.crashes = nil, exit.text, 0
+	s.child = nil
+	s.lastExit = exit.text
+	s.crashes = 0
+
 	err := s.start(ctx)
-	for _, caller := range s.exitWaiters {
-		caller <- reply{status: s.status(), err: err}
+	for _, waiter := range s.exitWaiters {
+		waiter <- reply{status: s.status(), err: err}
 	}
 	s.exitWaiters = nil
 }
@@ -77,23 +81,23 @@ func (s *Systemd) Restart(ctx context.Context, p *Process) error {
 }
 
 func (s *Systemd) restart(ctx context.Context, p *Process) error {
-	return withSystemd(ctx, maxWaitTimeout, "restart mysqld", func(ctx context.Context, c *dbus.Conn) error {
-		if err := s.checkOwnsProcess(ctx, c, p); err != nil {
+	return withSystemd(ctx, maxWaitTimeout, "restart mysqld", func(ctx context.Context, conn *dbus.Conn) error {
+		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {
 			return err
 		}
-		before, err := queryUnit(ctx, c, s.opts.Unit)
+		before, err := queryUnit(ctx, conn, s.opts.Unit)
 		if err != nil {
 			return err
 		}
 		// A unit that has reached its start limit would stop and not start.
-		if err := resetFailed(ctx, c, before.id); err != nil {
+		if err := resetFailed(ctx, conn, before.id); err != nil {
 			return err
 		}
 
-		ended := make(chan string, 1)
-		if _, err := c.RestartUnitContext(ctx, before.id, "replace", ended); err != nil {
+		jobDone := make(chan string, 1)
+		if _, err := conn.RestartUnitContext(ctx, before.id, "replace", jobDone); err != nil {
 			return err
 		}
-		return awaitStart(ctx, c, before, ended, func(u unit) bool { return u.lastPID != 0 && u.lastStart > before.lastStart })
+		return awaitStart(ctx, conn, before, jobDone, func(now unit) bool { return now.hasStartedSince(before) })
 	})
 }

@@ -11,29 +11,23 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// Supervised is the mysqld of a Supervisor, reached through its socket.
+// Supervised is a [Service] that controls mysqld through the Unix socket of a [Supervisor].
 type Supervised struct{ Socket string }
 
-// The longest that each call takes, whatever the caller's deadline.
-const (
-	requestTimeout = 30 * time.Second
-	maxWaitTimeout = 24 * time.Hour // for a server that keeps working but ignores the shutdown; see watchShutdown
-)
-
-// Status asks the supervisor.
+// Status implements [Service].
 func (s Supervised) Status(ctx context.Context) (Status, error) {
 	return s.call(ctx, requestTimeout, "query the supervisor", http.MethodGet, "status", nil)
 }
 
-// OperatorActive says whether the operator has shut mysqld down.
-func (s Supervised) OperatorActive(ctx context.Context) (at bool, reason string, err error) {
-	st, err := s.Status(ctx)
+// OperatorActive reports whether an operator has shut mysqld down, with a reason to show.
+func (s Supervised) OperatorActive(ctx context.Context) (active bool, reason string, err error) {
+	status, err := s.Status(ctx)
 	switch {
 	case err != nil:
 		return false, "", err
-	case st.StoppedByOperator == nil && !st.Running:
+	case status.StoppedByOperator == nil && !status.Running:
 		return false, "", errors.New("the supervisor is older than the sidecar and cannot tell whether an operator shut mysqld down: restart the supervisor")
-	case st.StoppedByOperator == nil || !*st.StoppedByOperator:
+	case status.StoppedByOperator == nil || !*status.StoppedByOperator:
 		return false, "", nil
 	}
 	return true, "it was shut down and has not been restarted", nil
@@ -45,16 +39,17 @@ func (s Supervised) InhibitStart(ctx context.Context) error {
 	return err
 }
 
-// Stop has the supervisor end its child, if that is p, and waits until it is
-// gone.
-func (s Supervised) Stop(ctx context.Context, p *Process, how StopMode) error {
-	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, how) })
+// Stop asks the supervisor to stop its child if that is p, and waits until p has exited.
+func (s Supervised) Stop(ctx context.Context, p *Process, mode StopMode) error {
+	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, mode) })
 }
 
-func (s Supervised) stop(ctx context.Context, p *Process, how StopMode) error {
-	if _, err := s.call(ctx, maxWaitTimeout, "stop mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: how}); err != nil {
+func (s Supervised) stop(ctx context.Context, p *Process, mode StopMode) error {
+	req := stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: mode}
+	if _, err := s.call(ctx, maxWaitTimeout, "stop mysqld", http.MethodPost, "stop", req); err != nil {
 		return err
 	}
+
 	if err := p.WaitForExit(ctx); err != nil {
 		return fmt.Errorf("stop mysqld: %w", err)
 	}
@@ -64,49 +59,51 @@ func (s Supervised) stop(ctx context.Context, p *Process, how StopMode) error {
 	return nil
 }
 
-// Start lifts the hold. A start guard that refuses gives ErrRefused; the
-// supervisor then goes on asking it, and starts mysqld once it agrees.
+// Start implements [Service]. It fails with [ErrRefused] if the start guard refuses. The supervisor then keeps asking the
+// guard, and starts mysqld once it agrees.
 func (s Supervised) Start(ctx context.Context) error {
 	_, err := s.call(ctx, requestTimeout, "start mysqld", http.MethodPost, "start", nil)
 	return err
 }
 
-// StartByOperator starts a mysqld that was shut down, at the operator's request; one that
-// runs is let be. One that the sidecar holds is not started: ErrRefused.
+// StartByOperator starts mysqld on an operator's command, unless it is running. It fails with [ErrRefused] while the
+// sidecar is keeping mysqld stopped.
 func (s Supervised) StartByOperator(ctx context.Context) (Status, error) {
 	return s.call(ctx, requestTimeout, "start mysqld", http.MethodPost, "wake", nil)
 }
 
-// call asks for op. An error says what was to be done.
-func (s Supervised) call(ctx context.Context, timeout time.Duration, what, method, op string, in any) (Status, error) {
+// call sends a request for op to the supervisor, and returns the resulting status. Errors are prefixed with action.
+func (s Supervised) call(ctx context.Context, timeout time.Duration, action, method, op string, body any) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	st, err := s.roundTrip(ctx, method, op, in)
+
+	status, err := s.roundTrip(ctx, method, op, body)
 	if err != nil {
-		return Status{}, fmt.Errorf("%s: %w", what, err)
+		return Status{}, fmt.Errorf("%s: %w", action, err)
 	}
-	return st, nil
+	return status, nil
 }
 
-func (s Supervised) roundTrip(ctx context.Context, method, op string, in any) (Status, error) {
-	code, data, err := unixhttp.Ask(ctx, s.Socket, method, "/v1/"+op, in)
+func (s Supervised) roundTrip(ctx context.Context, method, op string, body any) (Status, error) {
+	code, response, err := unixhttp.Ask(ctx, s.Socket, method, "/v1/"+op, body)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return Status{}, err
 	case err != nil:
 		return Status{}, fmt.Errorf("%w: %w; check that `resilver supervise` is running with the same state_dir", ErrUnreachable, err)
 	case code != http.StatusOK:
-		return Status{}, decodeErrorResponse(code, data)
+		return Status{}, decodeErrorResponse(code, response)
 	}
-	var st Status
-	if err := json.Unmarshal(data, &st); err != nil {
+
+	var status Status
+	if err := json.Unmarshal(response, &status); err != nil {
 		return Status{}, fmt.Errorf("read the supervisor's answer: %w", err)
 	}
-	st.Outdated = !st.SupportsRenamePlan
-	return st, nil
+	status.Outdated = !status.SupportsRenamePlan
+	return status, nil
 }
 
-// remoteError is an error that crossed the socket, with its kind.
+// remoteError is an error message from the supervisor. It wraps kind, so that errors.Is works across the socket.
 type remoteError struct {
 	text string
 	kind error
@@ -115,16 +112,18 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.kind }
 
-func decodeErrorResponse(code int, data []byte) error {
-	var w errorResponse
-	if err := json.Unmarshal(data, &w); err != nil || w.Error == "" {
-		return fmt.Errorf("the supervisor answered with HTTP status %d", code)
+// decodeErrorResponse converts a failed response of the supervisor to an error.
+func decodeErrorResponse(httpStatus int, body []byte) error {
+	var response errorResponse
+	if err := json.Unmarshal(body, &response); err != nil || response.Error == "" {
+		return fmt.Errorf("the supervisor answered with HTTP status %d", httpStatus)
 	}
-	switch w.Code {
+
+	switch response.Code {
 	case "refused":
-		return &remoteError{text: w.Error, kind: ErrRefused}
+		return &remoteError{text: response.Error, kind: ErrRefused}
 	case "other-process":
-		return &remoteError{text: w.Error, kind: ErrOtherProcess}
+		return &remoteError{text: response.Error, kind: ErrOtherProcess}
 	}
-	return errors.New(w.Error)
+	return errors.New(response.Error)
 }

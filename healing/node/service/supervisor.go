@@ -11,69 +11,76 @@ import (
 	"time"
 )
 
-// SupervisorOptions make a Supervisor.
+// SupervisorOptions configures a [Supervisor].
 type SupervisorOptions struct {
-	Command         []string            // mysqld by its absolute path, and its arguments; it must not detach itself
-	Env             []string            // of mysqld; MYSQLD_PARENT_PID is added, so that RESTART works
-	Credential      *syscall.Credential // of mysqld, see RunAs; nil: as this process
-	Socket          string              // path of the API's unix socket
-	ReadOnlyEnvFile string              // ReadOnlyEnvPath; empty: mysqld is never started closed
-	// Guard is asked before every start and has ten seconds. An error refuses:
-	// it is asked again every second, and nothing is started.
+	// Command is mysqld's absolute path and its arguments. mysqld must not daemonize.
+	Command []string
+	// Env is mysqld's environment. MYSQLD_PARENT_PID is added, so that the RESTART statement works.
+	Env []string
+	// Credential is the user that mysqld runs as; see [RunAs]. If it is nil, that is the supervisor's user.
+	Credential *syscall.Credential
+	// Socket is the path of the API's Unix socket.
+	Socket string
+	// ReadOnlyEnvFile is from [ReadOnlyEnvPath]. If it is empty, the supervisor never forces a read-only start.
+	ReadOnlyEnvFile string
+	// Guard is the start guard. It is called before every start, with a timeout of ten seconds. While it returns an error,
+	// mysqld is not started, and Guard is called again every second.
 	Guard func(context.Context) error
-	// Stdin is called after Guard for what mysqld can read once, also as /dev/stdin, and
-	// nobody after it. It must fit into a pipe. nil: nothing.
+	// Stdin, if set, is called after Guard and returns mysqld's standard input, which must fit into a pipe. The text can be
+	// read only once, also through /dev/stdin.
 	Stdin func() string
-	// BeforeStop is called before mysqld is shut down because the supervisor ends. It must
-	// return within a few seconds, and may be nil.
-	BeforeStop  func()
-	Stdout      *os.File // of mysqld; nil: nowhere
-	Stderr      *os.File
-	StopTimeout time.Duration // how long mysqld's shutdown may stall before it is killed, when the supervisor ends
+	// BeforeStop, if set, is called before an exiting supervisor shuts mysqld down. It must return within a few seconds.
+	BeforeStop func()
+	// Stdout and Stderr receive mysqld's output. nil discards it.
+	Stdout *os.File
+	Stderr *os.File
+	// StopTimeout is how long an exiting supervisor lets mysqld's shutdown stall before it kills mysqld.
+	StopTimeout time.Duration
 	Logger      *slog.Logger
 }
 
-// Supervisor owns one mysqld as its child: it starts it, restarts it when it
-// dies or asks for it (exit status 16), and ends it when asked to. A mysqld
-// that another process shut down cleanly stays down until Start. It
-// outlives the sidecar, which talks to it through Supervised.
+// Supervisor runs one mysqld as its child. It restarts mysqld after a crash or a RESTART statement, and stops it on
+// request. A mysqld that another process has shut down cleanly stays down until a start request. The supervisor outlives
+// the sidecar, which controls it through [Supervised].
 //
-// When the supervisor itself is killed, its mysqld is killed with it by the
-// kernel: no mysqld is ever left without a manager, or started without asking
-// the start guard. InnoDB recovers from that like from any crash.
+// If the supervisor is killed, the kernel kills mysqld too. So mysqld never runs without a manager, and never starts
+// without the start guard's consent. InnoDB recovers from that as from any crash.
 type Supervisor struct {
 	opts     SupervisorOptions
 	requests chan request
 	closed   chan struct{} // closed when the loop no longer takes requests
 
-	// Times that tests shorten.
-	stableUptime, backoffMin, backoffMax, guardRetryInterval time.Duration
+	// Tests shorten these durations.
+	stableUptime       time.Duration // how long mysqld must run to reset the crash count
+	backoffMin         time.Duration
+	backoffMax         time.Duration
+	guardRetryInterval time.Duration
 
-	// Owned by the loop.
-	child        *child
+	// Only the loop's goroutine uses these fields.
+	child        *child // nil if mysqld is not running
 	desired      desiredState
 	crashes      int
 	lastExit     string
 	guardRefusal string
-	stopping     bool         // asked to end the child
-	restarting   bool         // asked to restart the child
-	exitWaiters  []chan reply // answered when the child is reaped
-	startTimer   *time.Timer  // the next attempt to start
+	stopping     bool         // a stop request is in progress
+	restarting   bool         // a restart request is in progress
+	exitWaiters  []chan reply // the requests to answer once the child is reaped
+	startTimer   *time.Timer  // fires for the next start attempt
 }
 
-// desiredState is what the loop is to do about a child that does not run.
+// desiredState tells the loop whether to start mysqld when it is not running.
 type desiredState string
 
 const (
 	wantRun  desiredState = "run"
-	wantHeld desiredState = "held" // by a request
-	wantDown desiredState = "down" // it shut down without a request: the operator did it
+	wantHeld desiredState = "held" // the sidecar has requested a hold
+	wantDown desiredState = "down" // mysqld shut down cleanly without a request, so an operator did it
 )
 
-// request is one call of the API, reply its answer.
+// request is an API call that the loop handles.
 type request struct {
-	op     string // status | hold | stop | start | restart | wake
-	target stopRequest
+	op     string      // status, hold, stop, start, restart or wake (a start by an operator)
+	target stopRequest // only for stop and restart
 	reply  chan reply
 }
 
@@ -82,7 +89,7 @@ type reply struct {
 	err    error
 }
 
-// stopRequest names the process to be ended as the caller identified it.
+// stopRequest identifies the process that the caller wants to stop.
 type stopRequest struct {
 	PID        int      `json:"pid"`
 	StartTicks uint64   `json:"ticks"`
@@ -91,74 +98,61 @@ type stopRequest struct {
 
 const (
 	guardTimeout = 10 * time.Second
-	killTimeout  = 30 * time.Second // for the kernel to end a killed process
+	killTimeout  = 30 * time.Second // how long a process may take to exit after SIGKILL
 )
 
 var errSupervisorStopping = errors.New("the supervisor is shutting down")
 
-// NewSupervisor checks the options; Run does the work.
-func NewSupervisor(o SupervisorOptions) (*Supervisor, error) {
+// NewSupervisor validates the options. [Supervisor.Run] starts mysqld.
+func NewSupervisor(opts SupervisorOptions) (*Supervisor, error) {
+	if err := checkCommand(opts.Command); err != nil {
+		return nil, fmt.Errorf("create supervisor: %w", err)
+	}
 	switch {
-	case checkCommand(o.Command) != nil:
-		return nil, fmt.Errorf("create supervisor: %w", checkCommand(o.Command))
-	case o.Socket == "":
+	case opts.Socket == "":
 		return nil, errors.New("create supervisor: no socket")
-	case o.Guard == nil:
+	case opts.Guard == nil:
 		return nil, errors.New("create supervisor: no start guard")
-	case o.StopTimeout <= 0:
+	case opts.StopTimeout <= 0:
 		return nil, errors.New("create supervisor: the stop timeout must be positive")
-	case o.Logger == nil:
+	case opts.Logger == nil:
 		return nil, errors.New("create supervisor: no logger")
 	}
+
 	return &Supervisor{
-		opts: o, requests: make(chan request), closed: make(chan struct{}), desired: wantRun,
-		stableUptime: time.Minute, backoffMin: time.Second, backoffMax: 30 * time.Second, guardRetryInterval: time.Second,
+		opts:               opts,
+		requests:           make(chan request),
+		closed:             make(chan struct{}),
+		desired:            wantRun,
+		stableUptime:       time.Minute,
+		backoffMin:         time.Second,
+		backoffMax:         30 * time.Second,
+		guardRetryInterval: time.Second,
 	}, nil
 }
 
-// Run serves the API and keeps mysqld running until ctx ends; then it shuts
-// mysqld down, waits until it is reaped, and returns nil. It runs once.
+// Run serves the API and keeps mysqld running until ctx is cancelled. It then shuts mysqld down, waits until it is reaped,
+// and returns nil. Run may be called only once.
 func (s *Supervisor) Run(ctx context.Context) error {
 	api, err := s.listen()
 	if err != nil {
 		return fmt.Errorf("supervise: %w", err)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	served := make(chan error, 1)
 	go func() {
-		defer cancel() // without its API the supervisor is of no use
+		defer cancel() // the supervisor is useless without its API
 		served <- api.server.Serve(api.listener)
 	}()
+
 	err = s.loop(ctx)
+
 	close(s.closed)
 	api.close()
 	if serveErr := <-served; !errors.Is(serveErr, http.ErrServerClosed) {
 		err = errors.Join(err, fmt.Errorf("supervise: serve: %w", serveErr))
 	}
 	return err
-}
-
-// loop owns the child and all state.
-func (s *Supervisor) loop(ctx context.Context) error {
-	s.startTimer = time.NewTimer(0)
-	defer s.startTimer.Stop()
-	for {
-		var done chan childExit
-		if s.child != nil {
-			done = s.child.done
-		}
-		select {
-		case <-ctx.Done():
-			return s.shutdown(ctx)
-		case r := <-s.requests:
-			s.handleRequest(ctx, r)
-		case d := <-done:
-			s.handleExit(ctx, d)
-		case <-s.startTimer.C:
-			if s.desired == wantRun && s.child == nil {
-				_ = s.start(ctx) // logged, counted, and tried again
-			}
-		}
-	}
 }

@@ -15,9 +15,7 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// apiServer is the supervisor's HTTP server on its unix socket: GET /v1/status,
-// POST /v1/hold, /v1/stop, /v1/start, /v1/restart and /v1/wake. Only root and the supervisor's own
-// user may talk to it.
+// apiServer is the supervisor's HTTP server on its Unix socket. Only root and the supervisor's own user may use it.
 type apiServer struct {
 	socketPath string
 	lock       *os.File
@@ -25,14 +23,14 @@ type apiServer struct {
 	server     *http.Server
 }
 
-// errorResponse is the body of an answer other than 200.
+// errorResponse is the body of a response with a status other than 200.
 type errorResponse struct {
 	Code  string `json:"code"` // refused | other-process | invalid | denied | failed
 	Error string `json:"error"`
 }
 
-// listen binds the socket, for root and this user alone. A lock beside it keeps a
-// second supervisor out.
+// listen creates the API's socket, which only root and the supervisor's user can open. A lock file next to it excludes a
+// second supervisor.
 func (s *Supervisor) listen() (*apiServer, error) {
 	lock, err := os.OpenFile(s.opts.Socket+".lock", os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -42,28 +40,32 @@ func (s *Supervisor) listen() (*apiServer, error) {
 		_ = lock.Close()
 		return nil, fmt.Errorf("lock %s: another supervisor is running: %w", lock.Name(), err)
 	}
-	lis, err := unixhttp.Listen(s.opts.Socket, 0o600)
+
+	listener, err := unixhttp.Listen(s.opts.Socket, 0o600)
 	if err != nil {
 		_ = lock.Close()
 		return nil, err
 	}
-	return &apiServer{socketPath: s.opts.Socket, lock: lock, listener: lis, server: &http.Server{
+
+	server := &http.Server{
 		Handler:           s.handler(),
-		ReadHeaderTimeout: 5 * time.Second, // no ReadTimeout: it would end a long stop
+		ReadHeaderTimeout: 5 * time.Second, // a ReadTimeout would cancel a long stop request
 		IdleTimeout:       10 * time.Second,
 		MaxHeaderBytes:    8 << 10,
 		ConnContext:       unixhttp.WithPeer,
-	}}, nil
+	}
+	return &apiServer{socketPath: s.opts.Socket, lock: lock, listener: listener, server: server}, nil
 }
 
-// close lets answers under way go out for a moment, and removes the socket.
-// The lock file stays: a removed one could be locked twice.
+// close gives pending responses a moment to be sent, and removes the socket. It keeps the lock file, because otherwise two
+// supervisors could each lock a different file of that name.
 func (a *apiServer) close() {
 	unixhttp.Stop(a.server, 2*time.Second)
 	_ = os.Remove(a.socketPath)
 	_ = a.lock.Close()
 }
 
+// handler returns the API's routes, behind a check of the caller's uid.
 func (s *Supervisor) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/status", s.route("status"))
@@ -72,13 +74,17 @@ func (s *Supervisor) handler() http.Handler {
 	mux.HandleFunc("POST /v1/wake", s.route("wake"))
 	mux.HandleFunc("POST /v1/stop", s.route("stop"))
 	mux.HandleFunc("POST /v1/restart", s.route("restart"))
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, known := unixhttp.PeerOf(r.Context())
-		if !known || caller.Uid != 0 && caller.Uid != uint32(os.Geteuid()) {
+		authorized := known && (caller.Uid == 0 || caller.Uid == uint32(os.Geteuid()))
+		if !authorized {
 			s.opts.Logger.Warn("rejected a request from an unauthorized user", "uid", caller.Uid, "path", r.URL.Path)
-			unixhttp.WriteJSON(w, http.StatusForbidden, errorResponse{Code: "denied", Error: "only root and the supervisor's own user may send requests"})
+			unixhttp.WriteJSON(w, http.StatusForbidden,
+				errorResponse{Code: "denied", Error: "only root and the supervisor's own user may send requests"})
 			return
 		}
+
 		if r.Method != http.MethodGet {
 			s.opts.Logger.Info("request", "path", r.URL.Path, "uid", caller.Uid)
 		}
@@ -86,44 +92,48 @@ func (s *Supervisor) handler() http.Handler {
 	})
 }
 
+// route returns the HTTP handler that passes a request for op to the supervisor's loop, and writes the reply.
 func (s *Supervisor) route(op string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		req := request{op: op, reply: make(chan reply, 1)}
 		if op == "stop" || op == "restart" {
-			in := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4<<10))
-			in.DisallowUnknownFields()
-			if err := in.Decode(&req.target); err != nil || req.target.Mode != Kill && req.target.Mode != Shutdown {
+			decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4<<10))
+			decoder.DisallowUnknownFields()
+			err := decoder.Decode(&req.target)
+			if err != nil || req.target.Mode != Kill && req.target.Mode != Shutdown {
 				unixhttp.WriteJSON(w, http.StatusBadRequest, errorResponse{Code: "invalid", Error: "invalid stop request"})
 				return
 			}
 		}
-		out := s.submit(r.Context(), req)
+
+		result := s.submit(r.Context(), req)
 		switch {
-		case out.err == nil:
-			unixhttp.WriteJSON(w, http.StatusOK, out.status)
-		case errors.Is(out.err, ErrRefused):
-			unixhttp.WriteJSON(w, http.StatusConflict, errorResponse{Code: "refused", Error: out.err.Error()})
-		case errors.Is(out.err, ErrOtherProcess):
-			unixhttp.WriteJSON(w, http.StatusConflict, errorResponse{Code: "other-process", Error: out.err.Error()})
+		case result.err == nil:
+			unixhttp.WriteJSON(w, http.StatusOK, result.status)
+		case errors.Is(result.err, ErrRefused):
+			unixhttp.WriteJSON(w, http.StatusConflict, errorResponse{Code: "refused", Error: result.err.Error()})
+		case errors.Is(result.err, ErrOtherProcess):
+			unixhttp.WriteJSON(w, http.StatusConflict, errorResponse{Code: "other-process", Error: result.err.Error()})
 		default:
-			unixhttp.WriteJSON(w, http.StatusInternalServerError, errorResponse{Code: "failed", Error: out.err.Error()})
+			unixhttp.WriteJSON(w, http.StatusInternalServerError, errorResponse{Code: "failed", Error: result.err.Error()})
 		}
 	}
 }
 
-// submit hands a request to the loop. What was begun goes on when the caller
-// leaves.
-func (s *Supervisor) submit(ctx context.Context, r request) reply {
+// submit passes a request to the supervisor's loop, and waits for the reply. Once the loop has accepted the request, it
+// completes it even if ctx is cancelled.
+func (s *Supervisor) submit(ctx context.Context, req request) reply {
 	select {
-	case s.requests <- r:
+	case s.requests <- req:
 	case <-s.closed:
 		return reply{err: errSupervisorStopping}
 	case <-ctx.Done():
 		return reply{err: ctx.Err()}
 	}
+
 	select {
-	case out := <-r.reply:
-		return out
+	case result := <-req.reply:
+		return result
 	case <-ctx.Done():
 		return reply{err: ctx.Err()}
 	}

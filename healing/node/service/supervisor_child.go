@@ -14,11 +14,10 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// exitRestart is the status with which mysqld ends after RESTART; it wants to
-// be started again.
+// exitRestart is the exit status with which mysqld asks to be started again after a RESTART statement.
 const exitRestart = 16
 
-// child is a mysqld of which this process is the parent.
+// child is the mysqld process that the supervisor has started.
 type child struct {
 	pid        int
 	startTicks uint64
@@ -27,35 +26,36 @@ type child struct {
 	done       chan childExit // receives once, when the child is reaped
 }
 
-// childExit is how a child ended.
+// childExit describes how the child exited.
 type childExit struct {
-	text         string // exit status 1, signal: killed
+	text         string // such as "exit status 1" or "signal: killed"
 	clean        bool   // exit status 0
 	wantsRestart bool   // exit status 16
 	uptime       time.Duration
 }
 
-// spawn starts mysqld so that it dies with this process. The user is set here, because mysqld's own
-// --user would undo that.
-func spawn(o *SupervisorOptions) (*child, error) {
-	cmd := exec.Command(o.Command[0], o.Command[1:]...)
-	if ReadOnlyStartEnabled(o.ReadOnlyEnvFile) {
+// spawn starts mysqld with a parent-death signal, so that it dies with this process. spawn also sets the user, because
+// the kernel would clear that signal if mysqld changed its user for --user.
+func spawn(opts *SupervisorOptions) (*child, error) {
+	cmd := exec.Command(opts.Command[0], opts.Command[1:]...)
+	if ReadOnlyStartEnabled(opts.ReadOnlyEnvFile) {
 		cmd.Args = append(cmd.Args, readOnlyOption)
 	}
-	cmd.Env = append(append([]string{}, o.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
-	cmd.Stdout, cmd.Stderr = o.Stdout, o.Stderr
-	if o.Stdin != nil {
-		in, err := newFilledPipe(o.Stdin(), o.Credential)
+	cmd.Env = append(append([]string{}, opts.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
+	cmd.Stdout, cmd.Stderr = opts.Stdout, opts.Stderr
+
+	if opts.Stdin != nil {
+		stdin, err := newFilledPipe(opts.Stdin(), opts.Credential)
 		if err != nil {
 			return nil, fmt.Errorf("start mysqld: write its input: %w", err)
 		}
-		defer func() { _ = in.Close() }()
-		cmd.Stdin = in
+		defer func() { _ = stdin.Close() }()
+		cmd.Stdin = stdin
 	}
 
 	c := &child{started: time.Now(), done: make(chan childExit, 1)}
 	_, err := proc.Start(cmd, proc.ChildOptions{
-		Credential: o.Credential,
+		Credential: opts.Credential,
 		OnStart: func(pid int) error {
 			stat, err := proc.ReadStat(pid)
 			c.pid = pid
@@ -71,23 +71,27 @@ func spawn(o *SupervisorOptions) (*child, error) {
 	return c, nil
 }
 
-// newFilledPipe returns a pipe with text in it, and its end. It is the reader's, as
-// only its owner can open it by a name.
-func newFilledPipe(text string, reader *syscall.Credential) (*os.File, error) {
-	r, w, err := os.Pipe()
+// newFilledPipe returns the read end of a pipe that yields text and then EOF. The pipe is given to owner, if that is not
+// nil, because only a pipe's owner can open it by a name such as /dev/stdin.
+func newFilledPipe(text string, owner *syscall.Credential) (*os.File, error) {
+	reader, writer, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	if reader != nil {
-		err = r.Chown(int(reader.Uid), int(reader.Gid))
+
+	if owner != nil {
+		err = reader.Chown(int(owner.Uid), int(owner.Gid))
 	}
-	if err = errors.Join(err, w.SetWriteDeadline(time.Now().Add(guardTimeout))); err == nil {
-		_, err = w.WriteString(text)
+	err = errors.Join(err, writer.SetWriteDeadline(time.Now().Add(guardTimeout)))
+	if err == nil {
+		_, err = writer.WriteString(text)
 	}
-	if err = errors.Join(err, w.Close()); err != nil {
-		return nil, errors.Join(err, r.Close())
+
+	err = errors.Join(err, writer.Close())
+	if err != nil {
+		return nil, errors.Join(err, reader.Close())
 	}
-	return r, nil
+	return reader, nil
 }
 
 func (c *child) describeExit(state *os.ProcessState) childExit {
@@ -99,9 +103,9 @@ func (c *child) describeExit(state *os.ProcessState) childExit {
 	}
 }
 
-func (c *child) sendStopSignal(how StopMode) error {
+func (c *child) sendStopSignal(mode StopMode) error {
 	sig := syscall.SIGTERM
-	if how == Kill {
+	if mode == Kill {
 		sig = syscall.SIGKILL
 	}
 	if err := c.process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -110,45 +114,54 @@ func (c *child) sendStopSignal(how StopMode) error {
 	return nil
 }
 
-// RunAs returns the credential that mysqld's own option --user asks for, nil
-// where this process is not root or the command line names no user. The child
-// then begins with it: it cannot change its user later without losing its tie
-// to the supervisor. Log files that mysqld opens must be writable by it.
+// RunAs returns the credential of the user in mysqld's --user option. It returns nil if this process is not root, or if
+// the command names no user or root. mysqld must be started as that user, because changing the user later would clear its
+// parent-death signal. So its log files must be writable by that user.
 func RunAs(command []string) (*syscall.Credential, error) {
 	name := userOption(command)
 	if name == "" || os.Geteuid() != 0 {
 		return nil, nil
 	}
-	u, err := user.Lookup(name)
-	if err != nil {
-		byID, idErr := user.LookupId(name)
-		if idErr != nil {
-			return nil, fmt.Errorf("find the user to run mysqld as: %w", err)
-		}
-		u = byID
-	}
-	uid, err := strconv.ParseUint(u.Uid, 10, 32)
+
+	account, err := lookUpUser(name)
 	if err != nil {
 		return nil, fmt.Errorf("find the user to run mysqld as: %w", err)
 	}
-	gid, err := strconv.ParseUint(u.Gid, 10, 32)
+	uid, err := strconv.ParseUint(account.Uid, 10, 32)
+	if err != nil {
+		return nil, fmt.Errorf("find the user to run mysqld as: %w", err)
+	}
+	gid, err := strconv.ParseUint(account.Gid, 10, 32)
 	if err != nil {
 		return nil, fmt.Errorf("find the user to run mysqld as: %w", err)
 	}
 	if uid == 0 {
 		return nil, nil
 	}
-	cred := &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	groups, err := u.GroupIds()
+
+	credential := &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+	groups, err := account.GroupIds()
 	if err != nil {
 		return nil, fmt.Errorf("find the groups of %s: %w", name, err)
 	}
-	for _, g := range groups {
-		if n, err := strconv.ParseUint(g, 10, 32); err == nil {
-			cred.Groups = append(cred.Groups, uint32(n))
+	for _, group := range groups {
+		if id, err := strconv.ParseUint(group, 10, 32); err == nil {
+			credential.Groups = append(credential.Groups, uint32(id))
 		}
 	}
-	return cred, nil
+	return credential, nil
+}
+
+// lookUpUser finds a user by name, or else by numeric id. If both fail, it returns the error of the lookup by name.
+func lookUpUser(nameOrID string) (*user.User, error) {
+	byName, err := user.Lookup(nameOrID)
+	if err == nil {
+		return byName, nil
+	}
+	if byID, idErr := user.LookupId(nameOrID); idErr == nil {
+		return byID, nil
+	}
+	return nil, err
 }
 
 // userOption returns the value of the last --user or -u of a command line.

@@ -11,11 +11,10 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// start asks the guard and starts mysqld. After an error the next attempt is
-// planned.
+// start starts mysqld if the start guard allows it. After an error it schedules the next attempt.
 func (s *Supervisor) start(ctx context.Context) error {
-	guarded, cancel := context.WithTimeout(ctx, guardTimeout)
-	err := s.opts.Guard(guarded)
+	guardCtx, cancel := context.WithTimeout(ctx, guardTimeout)
+	err := s.opts.Guard(guardCtx)
 	cancel()
 	if err != nil {
 		if quote.Changed(&s.guardRefusal, err.Error()) {
@@ -25,46 +24,55 @@ func (s *Supervisor) start(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	s.guardRefusal = ""
-	if s.child, err = spawn(&s.opts); err != nil {
+
+	s.child, err = spawn(&s.opts)
+	if err != nil {
 		s.lastExit = err.Error()
-		pause := s.countCrash(0)
-		s.opts.Logger.Error("mysqld failed to start", "error", err, "deaths", s.crashes, "again_in", pause)
-		s.startTimer.Reset(pause)
+		delay := s.countCrash(0)
+		s.opts.Logger.Error("mysqld failed to start", "error", err, "deaths", s.crashes, "again_in", delay)
+		s.startTimer.Reset(delay)
 		return err
 	}
+
 	s.opts.Logger.Info("mysqld started", "pid", s.child.pid)
 	return nil
 }
 
-// recordExit takes note of a child that has been reaped and plans the next start.
-func (s *Supervisor) recordExit(d childExit) {
+// recordExit records that the child has been reaped, and answers the requests that wait for that. It schedules the next
+// start if mysqld has crashed or asked for a restart.
+func (s *Supervisor) recordExit(exit childExit) {
 	pid := s.child.pid
-	s.child, s.lastExit = nil, d.text
-	for _, c := range s.exitWaiters {
-		c <- reply{status: s.status()}
+	s.child = nil
+	s.lastExit = exit.text
+
+	for _, waiter := range s.exitWaiters {
+		waiter <- reply{status: s.status()}
 	}
-	wasAsked := s.stopping
-	s.exitWaiters, s.stopping = nil, false
-	attrs := []any{"pid", pid, "exit", d.text, "lived", d.uptime.Round(time.Millisecond)}
+	s.exitWaiters = nil
+	wasRequested := s.stopping
+	s.stopping = false
+
+	attrs := []any{"pid", pid, "exit", exit.text, "lived", exit.uptime.Round(time.Millisecond)}
 	switch {
-	case wasAsked || s.desired == wantHeld:
+	case wasRequested || s.desired == wantHeld:
 		s.opts.Logger.Info("mysqld exited; restarts are blocked", attrs...)
-	case d.wantsRestart:
+	case exit.wantsRestart:
 		s.opts.Logger.Info("mysqld exited and requested a restart", attrs...)
 		s.startTimer.Reset(0)
-	case d.clean:
+	case exit.clean:
 		s.desired = wantDown
 		s.opts.Logger.Info("mysqld was shut down and will not be restarted automatically", attrs...)
 	default:
-		pause := s.countCrash(d.uptime)
-		s.opts.Logger.Error("mysqld died", append(attrs, "deaths", s.crashes, "again_in", pause)...)
-		s.startTimer.Reset(pause)
+		delay := s.countCrash(exit.uptime)
+		s.opts.Logger.Error("mysqld died", append(attrs, "deaths", s.crashes, "again_in", delay)...)
+		s.startTimer.Reset(delay)
 	}
 }
 
-// countCrash counts quick deaths and returns the pause before the next start.
-func (s *Supervisor) countCrash(lived time.Duration) time.Duration {
-	if lived >= s.stableUptime {
+// countCrash counts a crash, and returns the delay before the next start. The delay doubles with each consecutive crash.
+// The count starts again if mysqld had run for stableUptime.
+func (s *Supervisor) countCrash(uptime time.Duration) time.Duration {
+	if uptime >= s.stableUptime {
 		s.crashes = 0
 	}
 	s.crashes++
@@ -72,95 +80,122 @@ func (s *Supervisor) countCrash(lived time.Duration) time.Duration {
 }
 
 func (s *Supervisor) status() Status {
-	left := s.desired == wantDown
-	st := Status{Managed: "supervise", SupportsRenamePlan: true, SupportsRestart: true, StartInhibited: s.desired == wantHeld, StoppedByOperator: &left, SupportsReadOnlyStart: s.opts.ReadOnlyEnvFile != "" && passesOptionsToServer(s.opts.Command), StartRefusal: s.guardRefusal, Crashes: s.crashes, LastExit: s.lastExit, Log: regularFilePath(s.opts.Stderr)}
+	stoppedByOperator := s.desired == wantDown
+	status := Status{
+		Managed:               "supervise",
+		SupportsRenamePlan:    true,
+		SupportsRestart:       true,
+		StartInhibited:        s.desired == wantHeld,
+		StoppedByOperator:     &stoppedByOperator,
+		SupportsReadOnlyStart: s.opts.ReadOnlyEnvFile != "" && passesOptionsToServer(s.opts.Command),
+		StartRefusal:          s.guardRefusal,
+		Crashes:               s.crashes,
+		LastExit:              s.lastExit,
+		Log:                   regularFilePath(s.opts.Stderr),
+	}
+
 	if s.child != nil {
-		st.Running, st.PID = true, s.child.pid
+		status.Running = true
+		status.PID = s.child.pid
 		if time.Since(s.child.started) >= s.stableUptime {
-			st.Crashes = 0
+			status.Crashes = 0
 		}
 	}
-	return st
+	return status
 }
 
-// handleRequest answers one request, or leaves it to died.
-func (s *Supervisor) handleRequest(ctx context.Context, r request) {
+// handleRequest executes an API request and replies to it. A stop or restart that has signalled the child is answered only
+// once the child has exited.
+func (s *Supervisor) handleRequest(ctx context.Context, req request) {
 	var err error
-	switch r.op {
+	waitsForExit := false
+
+	switch req.op {
 	case "hold":
 		s.hold()
 	case "stop":
-		if err = s.stop(r.target); err == nil && s.child != nil {
-			s.exitWaiters = append(s.exitWaiters, r.reply)
-			return
-		}
+		err = s.stop(req.target)
+		waitsForExit = err == nil && s.child != nil
 	case "restart":
-		if err = s.restart(r.target); err == nil {
-			s.exitWaiters = append(s.exitWaiters, r.reply)
-			return
-		}
+		err = s.restart(req.target)
+		waitsForExit = err == nil
 	case "start":
 		err = s.releaseHold(ctx)
 	case "wake":
-		if s.desired == wantHeld {
-			err = fmt.Errorf("%w: the sidecar is keeping mysqld stopped; see `resilver status`", ErrRefused)
-			break
-		}
-		if s.child == nil {
-			err = s.releaseHold(ctx)
-		}
+		err = s.startForOperator(ctx)
 	}
-	r.reply <- reply{status: s.status(), err: err}
+
+	if waitsForExit {
+		s.exitWaiters = append(s.exitWaiters, req.reply)
+		return
+	}
+	req.reply <- reply{status: s.status(), err: err}
 }
 
+// startForOperator starts mysqld unless it is running. An operator cannot override the sidecar's hold.
+func (s *Supervisor) startForOperator(ctx context.Context) error {
+	if s.desired == wantHeld {
+		return fmt.Errorf("%w: the sidecar is keeping mysqld stopped; see `resilver status`", ErrRefused)
+	}
+	if s.child != nil {
+		return nil
+	}
+	return s.releaseHold(ctx)
+}
+
+// hold keeps the supervisor from starting mysqld until [Supervisor.releaseHold].
 func (s *Supervisor) hold() {
 	if s.desired != wantHeld {
 		s.opts.Logger.Info("mysqld restarts are blocked at the sidecar's request")
 	}
-	s.desired, s.guardRefusal = wantHeld, ""
+	s.desired = wantHeld
+	s.guardRefusal = ""
 }
 
-// stop holds and ends the child, if it is the process that the caller
-// identified. A child that has not been reaped keeps its pid, so the number is
-// enough, and the start time guards against a caller that looked long ago.
-// Without a child it only holds, unless that process still exists: then it is
-// another manager's.
-func (s *Supervisor) stop(r stopRequest) error {
+// stop blocks restarts and signals the child, if that is the target process. A child keeps its pid until it is reaped, so
+// signalling by pid is safe. The start time is compared because the caller may have identified its process long ago.
+//
+// If there is no child, stop only blocks restarts. It fails if the target still exists, because another service manager
+// must then be running it.
+func (s *Supervisor) stop(target stopRequest) error {
 	if s.child == nil {
-		if stat, err := proc.ReadStat(r.PID); err == nil && stat.StartTicks == r.StartTicks {
-			return fmt.Errorf("%w: asked to stop process %d, but the supervisor is not running mysqld", ErrOtherProcess, r.PID)
+		if stat, err := proc.ReadStat(target.PID); err == nil && stat.StartTicks == target.StartTicks {
+			return fmt.Errorf("%w: asked to stop process %d, but the supervisor is not running mysqld", ErrOtherProcess, target.PID)
 		}
 		s.hold()
 		return nil
 	}
-	if r.PID != s.child.pid || r.StartTicks != s.child.startTicks {
-		return fmt.Errorf("%w: asked to stop process %d, but mysqld is process %d", ErrOtherProcess, r.PID, s.child.pid)
+	if target.PID != s.child.pid || target.StartTicks != s.child.startTicks {
+		return fmt.Errorf("%w: asked to stop process %d, but mysqld is process %d", ErrOtherProcess, target.PID, s.child.pid)
 	}
+
 	s.hold()
 	s.stopping = true
-	s.opts.Logger.Info("stopping mysqld", "pid", s.child.pid, "how", string(r.Mode))
-	return s.child.sendStopSignal(r.Mode)
+	s.opts.Logger.Info("stopping mysqld", "pid", s.child.pid, "how", string(target.Mode))
+	return s.child.sendStopSignal(target.Mode)
 }
 
-// releaseHold lifts the hold and starts mysqld where it does not run.
+// releaseHold allows restarts again, and starts mysqld unless it is running.
 func (s *Supervisor) releaseHold(ctx context.Context) error {
 	if s.stopping {
 		return errors.New("start mysqld: it is still being stopped")
 	}
-	s.desired, s.crashes = wantRun, 0
+
+	s.desired = wantRun
+	s.crashes = 0
 	if s.child != nil {
 		return nil
 	}
 	return s.start(ctx)
 }
 
-// shutdown ends the child for good. Requests are answered meanwhile, but only
-// status is served.
+// shutdown shuts mysqld down because the supervisor is exiting.
 func (s *Supervisor) shutdown(ctx context.Context) error {
 	s.desired = wantDown
 	if s.child == nil {
 		return nil
 	}
+
 	if s.opts.BeforeStop != nil {
 		s.opts.BeforeStop()
 	}
@@ -168,7 +203,12 @@ func (s *Supervisor) shutdown(ctx context.Context) error {
 	if err := s.child.sendStopSignal(Shutdown); err != nil {
 		return fmt.Errorf("supervise: %w", err)
 	}
+	return s.waitForShutdown(ctx)
+}
 
+// waitForShutdown waits until the child has exited, and kills it if its shutdown stalls. Meanwhile it serves status
+// requests, and rejects all others. It ignores the cancellation of ctx.
+func (s *Supervisor) waitForShutdown(ctx context.Context) error {
 	ctx, stop := stall.Watch(context.WithoutCancel(ctx), stall.Options{
 		Activity: "shutdown",
 		PID:      stall.Process(s.child.pid),
@@ -180,15 +220,15 @@ func (s *Supervisor) shutdown(ctx context.Context) error {
 	var killDeadline <-chan time.Time
 	for {
 		select {
-		case r := <-s.requests:
-			out := reply{status: s.status()}
-			if r.op != "status" {
-				out.err = errSupervisorStopping
+		case req := <-s.requests:
+			result := reply{status: s.status()}
+			if req.op != "status" {
+				result.err = errSupervisorStopping
 			}
-			r.reply <- out
-		case d := <-s.child.done:
+			req.reply <- result
+		case exit := <-s.child.done:
 			s.stopping = true
-			s.recordExit(d)
+			s.recordExit(exit)
 			return nil
 		case <-killDeadline:
 			return fmt.Errorf("supervise: process %d did not exit after it was killed", s.child.pid)
@@ -199,6 +239,33 @@ func (s *Supervisor) shutdown(ctx context.Context) error {
 			}
 			stalled = nil
 			killDeadline = time.After(killTimeout)
+		}
+	}
+}
+
+// loop handles API requests, the child's exit and scheduled starts until ctx is cancelled. It is the only goroutine that
+// changes the supervisor's state.
+func (s *Supervisor) loop(ctx context.Context) error {
+	s.startTimer = time.NewTimer(0)
+	defer s.startTimer.Stop()
+
+	for {
+		var childDone chan childExit
+		if s.child != nil {
+			childDone = s.child.done
+		}
+
+		select {
+		case <-ctx.Done():
+			return s.shutdown(ctx)
+		case req := <-s.requests:
+			s.handleRequest(ctx, req)
+		case exit := <-childDone:
+			s.handleExit(ctx, exit)
+		case <-s.startTimer.C:
+			if s.desired == wantRun && s.child == nil {
+				_ = s.start(ctx) // start logs the error and schedules another attempt
+			}
 		}
 	}
 }

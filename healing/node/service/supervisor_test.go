@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fakeGuard is a start guard that a test switches.
+// fakeGuard is a start guard that refuses when the test tells it to.
 type fakeGuard struct {
 	refuse atomic.Bool
 	calls  atomic.Int64
@@ -37,7 +37,7 @@ func (g *fakeGuard) check(context.Context) error {
 type testSupervisor struct {
 	Supervised
 	guard fakeGuard
-	stop  func() error // ends it and returns what Run returned
+	stop  func() error // stops the supervisor, and returns the result of Run
 }
 
 func supervise(t *testing.T, command []string, prepare func(*testSupervisor, *Supervisor)) *testSupervisor {
@@ -84,8 +84,8 @@ func (v *testSupervisor) status(t *testing.T) Status {
 	return st
 }
 
-// TestSupervisorStopsAndStartsTheServer is the way of a rebuild: found, ended by force,
-// held, started again.
+// TestSupervisorStopsAndStartsTheServer follows the steps of a rebuild: find the server, stop it, keep it stopped, and
+// start it again.
 func TestSupervisorStopsAndStartsTheServer(t *testing.T) {
 	for _, how := range []StopMode{Kill, Shutdown} {
 		t.Run(string(how), func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestSupervisorStopsAndStartsTheServer(t *testing.T) {
 			}
 			must(t, v.Stop(t.Context(), p, how))
 			if isAlive(p.PID) || exists(s.locator.Socket) || exists(s.locator.Socket+".lock") {
-				t.Fatal("End returned, but something is left")
+				t.Fatal("Stop returned, but something is left")
 			}
 			if st := v.status(t); st.Running || !st.StartInhibited || st.PID != 0 || st.LastExit == "" || st.Crashes != 0 {
 				t.Fatalf("status %+v", st)
@@ -125,8 +125,7 @@ func TestSupervisorStopsAndStartsTheServer(t *testing.T) {
 	}
 }
 
-// TestStopRefusesAnotherProcess: another process than the supervisor's
-// child is left alone, and so is the child.
+// TestStopRefusesAnotherProcess checks that neither the other process nor the supervisor's child is stopped.
 func TestStopRefusesAnotherProcess(t *testing.T) {
 	s, other := newServer(t), newServer(t)
 	v := supervise(t, s.command, nil)
@@ -135,15 +134,15 @@ func TestStopRefusesAnotherProcess(t *testing.T) {
 	err := v.Stop(t.Context(), other.find(t), Kill)
 	wantError(t, err, ErrOtherProcess, "asked to stop process "+strconv.Itoa(cmd.Process.Pid))
 	early := s.find(t)
-	early.StartTicks-- // a process that had this number before
+	early.StartTicks-- // an earlier process with the same pid
 	wantError(t, v.Stop(t.Context(), early, Kill), ErrOtherProcess, "")
 	if st := v.status(t); !st.Running || st.StartInhibited || st.PID != s.pid() || !isAlive(cmd.Process.Pid) {
 		t.Fatalf("status %+v", st)
 	}
 }
 
-// TestHeldServerIsNotRestarted: P33, neither a crash nor time starts a held
-// server; and a hold alone ends nothing.
+// TestHeldServerIsNotRestarted also checks that a hold alone does not stop the server, and that an operator cannot
+// release it.
 func TestHeldServerIsNotRestarted(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
@@ -165,14 +164,13 @@ func TestHeldServerIsNotRestarted(t *testing.T) {
 	if st := v.status(t); st.Running || !st.StartInhibited {
 		t.Fatalf("the operator lifted the hold: %+v", st)
 	}
-	must(t, v.Stop(t.Context(), p, Kill)) // ended already
+	must(t, v.Stop(t.Context(), p, Kill)) // it has already exited
 	must(t, v.Start(t.Context()))
 	if st := v.status(t); !st.Running || st.StartInhibited {
 		t.Fatalf("status %+v", st)
 	}
 }
 
-// TestOperatorStartsAServerThatWasShutDown: what the operator shut down stays down until the operator starts it.
 func TestOperatorStartsAServerThatWasShutDown(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
@@ -193,8 +191,7 @@ func TestOperatorStartsAServerThatWasShutDown(t *testing.T) {
 	}
 }
 
-// TestGuardIsAskedBeforeEveryStart: X8, no start without the guard: not the
-// first, not after a crash, not on request.
+// TestGuardIsAskedBeforeEveryStart covers the first start, a start after a crash, and a start on request.
 func TestGuardIsAskedBeforeEveryStart(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, func(v *testSupervisor, _ *Supervisor) { v.guard.refuse.Store(true) })
@@ -234,7 +231,7 @@ func TestSupervisorRestartsAfterACrash(t *testing.T) {
 	if st := v.status(t); st.Crashes != 4 || st.LastExit != "signal: killed" {
 		t.Fatalf("status %+v", st)
 	}
-	must(t, v.Start(t.Context())) // begins to count anew
+	must(t, v.Start(t.Context())) // resets the crash count
 	if st := v.status(t); st.Crashes != 0 {
 		t.Fatalf("status %+v", st)
 	}
@@ -258,8 +255,8 @@ func TestRestartDelayDoublesUpToALimit(t *testing.T) {
 	}
 }
 
-// TestExitStatus16StartsAgain: RESTART ends mysqld with 16, at once and
-// without a count.
+// TestExitStatus16StartsAgain checks that the restart after a RESTART statement is immediate, and does not count as a
+// crash.
 func TestExitStatus16StartsAgain(t *testing.T) {
 	s := newServer(t)
 	s.plan(t, "exit 16", "serve")
@@ -329,7 +326,7 @@ func TestShutdownThatMakesProgressIsNotKilled(t *testing.T) {
 }
 
 func TestServerThatIgnoresSIGTERMIsKilledAtTheDeadline(t *testing.T) {
-	s := newServer(t, "--deaf")
+	s := newServer(t, "--ignore-sigterm")
 	v := supervise(t, s.command, func(_ *testSupervisor, s *Supervisor) { s.opts.StopTimeout = 100 * time.Millisecond })
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
@@ -347,14 +344,14 @@ func TestServerThatIgnoresSIGTERMIsKilledAtTheDeadline(t *testing.T) {
 }
 
 func TestKillWorksAfterAShutdownTimedOut(t *testing.T) {
-	s := newServer(t, "--deaf")
+	s := newServer(t, "--ignore-sigterm")
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := v.Stop(short, p, Shutdown); err == nil {
-		t.Fatal("a deaf server shut down")
+		t.Fatal("a server that ignores SIGTERM shut down")
 	}
 	must(t, v.Stop(t.Context(), p, Kill))
 	if isAlive(p.PID) || !v.status(t).StartInhibited {
@@ -362,7 +359,7 @@ func TestKillWorksAfterAShutdownTimedOut(t *testing.T) {
 	}
 }
 
-// TestStartAfterCancelledStop lifts the hold of a server that was never ended.
+// TestStartAfterCancelledStop releases the hold on a server that was never stopped.
 func TestStartAfterCancelledStop(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
@@ -403,8 +400,8 @@ func TestSupervisorSocketIsPrivateAndExclusive(t *testing.T) {
 	}
 }
 
-// TestKilledSupervisorTakesItsServerAlong: no server is left without a
-// manager, even though it runs as another user.
+// TestKilledSupervisorTakesItsServerAlong checks that no server is left without a manager, even if it runs as another
+// user.
 func TestKilledSupervisorTakesItsServerAlong(t *testing.T) {
 	s := newServer(t)
 	pid := killSupervisor(t, s)
@@ -422,8 +419,6 @@ func TestSupervisorExitsOnSIGTERM(t *testing.T) {
 	}
 }
 
-// TestSupervisorWithoutChildStopsNoOtherServer: a process that is not the supervisor's child
-// must not be ended, also while there is no child.
 func TestSupervisorWithoutChildStopsNoOtherServer(t *testing.T) {
 	s := newServer(t)
 	cmd := s.run(t)
@@ -434,8 +429,7 @@ func TestSupervisorWithoutChildStopsNoOtherServer(t *testing.T) {
 	}
 }
 
-// killSupervisor runs a supervisor of its own for s, kills it once the server
-// runs, and returns the server's pid.
+// killSupervisor runs a supervisor process for s, kills it once the server is running, and returns the server's pid.
 func killSupervisor(t *testing.T, s *server) int {
 	t.Helper()
 	cmd := startSupervisor(t, s)
@@ -445,7 +439,7 @@ func killSupervisor(t *testing.T, s *server) int {
 	return pid
 }
 
-// startSupervisor runs a supervisor of its own, with its server.
+// startSupervisor runs a supervisor in a separate process, and waits until its server is running.
 func startSupervisor(t *testing.T, s *server) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(filepath.Join(sharedDir, "mysqld"), append([]string{"as-supervisor", filepath.Join(t.TempDir(), "s.sock")}, s.command...)...)
@@ -459,8 +453,7 @@ func startSupervisor(t *testing.T, s *server) *exec.Cmd {
 	return cmd
 }
 
-// reapOrphans collects the orphans that came to the test process. No other
-// child of it has ended unreaped where this is called.
+// reapOrphans reaps the orphans that the test process has adopted. The caller must have no other unreaped child.
 func reapOrphans() {
 	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {

@@ -14,221 +14,230 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SystemdOptions make a Systemd.
+// SystemdOptions configures a [Systemd].
 type SystemdOptions struct {
-	// Unit is the server's service, by its name or an alias of it, as
-	// mysql.service.
+	// Unit is the name or an alias of mysqld's service unit, such as mysql.service.
 	Unit string
-	// HoldFile says, to the start guard too, that mysqld is not to be started;
-	// see StartInhibited. It lies in the state directory.
+	// HoldFile is the file in the state directory that tells the start guard not to let mysqld start; see [StartInhibited].
 	HoldFile string
 	Logger   *slog.Logger
 }
 
-// Systemd is a mysqld that is a unit of the system's service manager. It needs
-// the right to stop and start units, which root has.
+// Systemd is a [Service] for a mysqld that runs as a systemd unit. It needs the privilege to stop and start units, which
+// root has.
 //
-// systemd cannot be told to leave a unit alone, so three things keep a held
-// server down: a stop job that is pending while the process dies (no restart
-// follows), the hold file that the unit's start guard reads, and the sockets
-// that would start the unit again on the first connection, which are stopped
-// with it.
+// systemd cannot be told to leave a unit stopped, so three measures keep a held server down:
+//   - A stop job is pending while the process dies, which prevents an automatic restart.
+//   - The unit's start guard reads the hold file.
+//   - The socket units that would start mysqld on the first connection are stopped too.
 type Systemd struct {
 	opts       SystemdOptions
-	lastUnit   atomic.Pointer[unit] // as mayConnect read it last
+	lastUnit   atomic.Pointer[unit] // the unit's state when mayConnect last read it
 	stopDelays atomic.Int32         // callers of AllowConnectionsDuringStop that are not done
 }
 
 const (
-	// startTimeout is how long a unit may take until the process exists: what
-	// it requires, and its ExecStartPre, come first.
+	// startTimeout is how long a unit may take until its process exists. Its dependencies and ExecStartPre run first.
 	startTimeout    = 2 * time.Minute
 	jobPollInterval = 20 * time.Millisecond
-	// stopJobMode keeps others from taking the job back by starting the unit
-	// while it is being stopped.
+	// stopJobMode keeps a start of the unit from cancelling a pending stop job.
 	stopJobMode = "replace-irreversibly"
 )
 
 var serviceNamePattern = regexp.MustCompile(`^[A-Za-z0-9:_.@\\-]+\.service$`)
 
-// NewSystemd checks the options; it does not ask systemd.
-func NewSystemd(o SystemdOptions) (*Systemd, error) {
+// NewSystemd validates the options. It does not contact systemd.
+func NewSystemd(opts SystemdOptions) (*Systemd, error) {
 	switch {
-	case !serviceNamePattern.MatchString(o.Unit):
-		return nil, fmt.Errorf("configure the service manager: %q is not the name of a service unit", o.Unit)
-	case !filepath.IsAbs(o.HoldFile):
+	case !serviceNamePattern.MatchString(opts.Unit):
+		return nil, fmt.Errorf("configure the service manager: %q is not the name of a service unit", opts.Unit)
+	case !filepath.IsAbs(opts.HoldFile):
 		return nil, errors.New("configure the service manager: the hold file's path is not absolute")
-	case o.Logger == nil:
+	case opts.Logger == nil:
 		return nil, errors.New("configure the service manager: no logger")
 	}
-	return &Systemd{opts: o}, nil
+	return &Systemd{opts: opts}, nil
 }
 
-// withSystemd runs do on a connection to systemd that lives for this call only. An
-// error says what was to be done.
-func withSystemd(ctx context.Context, timeout time.Duration, what string, do func(context.Context, *dbus.Conn) error) error {
+// withSystemd calls fn with a new D-Bus connection to systemd, and closes it afterwards. Errors are prefixed with action.
+func withSystemd(ctx context.Context, timeout time.Duration, action string, fn func(context.Context, *dbus.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c, err := dbus.NewWithContext(ctx)
+
+	conn, err := dbus.NewWithContext(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: connect to systemd: %w", what, err)
+		return fmt.Errorf("%s: connect to systemd: %w", action, err)
 	}
-	defer c.Close()
-	if err := do(ctx, c); err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+	defer conn.Close()
+
+	if err := fn(ctx, conn); err != nil {
+		return fmt.Errorf("%s: %w", action, err)
 	}
 	return nil
 }
 
-// Status asks systemd.
-func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
-	err = withSystemd(ctx, requestTimeout, "query systemd", func(ctx context.Context, c *dbus.Conn) error {
-		state, err := c.SystemStateContext(ctx)
+// Status implements [Service].
+func (s *Systemd) Status(ctx context.Context) (status Status, err error) {
+	err = withSystemd(ctx, requestTimeout, "query systemd", func(ctx context.Context, conn *dbus.Conn) error {
+		systemState, err := conn.SystemStateContext(ctx)
 		if err != nil {
 			return err
 		}
-		u, err := queryUnit(ctx, c, s.opts.Unit)
-		st.SupportsReadOnlyStart = u.supportsReadOnlyStart(ReadOnlyEnvPath(filepath.Dir(s.opts.HoldFile)))
-		if state.Value.Value() == "stopping" {
+
+		// A host shutdown takes precedence over a failed query, and its caller still needs SupportsReadOnlyStart.
+		unit, err := queryUnit(ctx, conn, s.opts.Unit)
+		supportsReadOnlyStart := unit.supportsReadOnlyStart(ReadOnlyEnvPath(filepath.Dir(s.opts.HoldFile)))
+		status.SupportsReadOnlyStart = supportsReadOnlyStart
+		if systemState.Value.Value() == "stopping" {
 			return ErrHostShuttingDown
 		}
 		if err != nil {
 			return err
 		}
+
 		held, err := StartInhibited(s.opts.HoldFile)
 		if err != nil {
 			return err
 		}
-		clock, err := monotonicNow()
+		now, err := monotonicNow()
 		if err != nil {
 			return err
 		}
-		st = u.status(clock)
-		st.StartInhibited, st.SupportsReadOnlyStart = held, u.supportsReadOnlyStart(ReadOnlyEnvPath(filepath.Dir(s.opts.HoldFile)))
+
+		status = unit.status(now)
+		status.StartInhibited = held
+		status.SupportsReadOnlyStart = supportsReadOnlyStart
 		return nil
 	})
-	return st, err
+	return status, err
 }
 
-// InhibitStart writes the hold file, stops the sockets that would start the server,
-// and ends a restart that is pending. A running server is left to End.
+// InhibitStart writes the hold file, stops the socket units that could start mysqld, and cancels a pending start. It does
+// not stop a running server.
 func (s *Systemd) InhibitStart(ctx context.Context) error {
-	return withSystemd(ctx, requestTimeout, "block mysqld restarts", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := s.hold(ctx, c)
-		if err != nil || u.pid != 0 || u.isDown() {
+	return withSystemd(ctx, requestTimeout, "block mysqld restarts", func(ctx context.Context, conn *dbus.Conn) error {
+		unit, err := s.hold(ctx, conn)
+		if err != nil || unit.pid != 0 || unit.isDown() {
 			return err
 		}
-		// Between two starts, or on the way to the first: no server yet.
-		wait, err := stopUnit(ctx, c, u.id)
-		if err != nil {
-			return err
-		}
-		return wait(ctx)
+
+		// The unit has no process yet, but is starting or waits for an automatic restart.
+		return stopUnitAndWait(ctx, conn, unit.id)
 	})
 }
 
-// hold returns the unit as it was found after everything that could start it
-// was shut off.
-func (s *Systemd) hold(ctx context.Context, c *dbus.Conn) (unit, error) {
-	u, err := queryUnit(ctx, c, s.opts.Unit)
+// hold writes the hold file, and stops the socket units that could start mysqld. It returns the state of mysqld's unit
+// afterwards.
+func (s *Systemd) hold(ctx context.Context, conn *dbus.Conn) (unit, error) {
+	server, err := queryUnit(ctx, conn, s.opts.Unit)
 	if err != nil {
-		return u, err
+		return server, err
 	}
-	active, err := filterActiveUnits(ctx, c, u.triggers)
+	sockets, err := filterActiveUnits(ctx, conn, server.triggers)
 	if err != nil {
-		return u, err
+		return server, err
 	}
-	dependents, err := findActiveDependents(ctx, c, u)
+	dependents, err := findActiveDependents(ctx, conn, server)
 	if err != nil {
-		return u, err
+		return server, err
 	}
-	if err := writeHoldFile(s.opts.HoldFile, active, dependents); err != nil {
-		return u, err
+
+	if err := writeHoldFile(s.opts.HoldFile, sockets, dependents); err != nil {
+		return server, err
 	}
-	for _, name := range active {
+	for _, name := range sockets {
 		s.opts.Logger.Info("stopping a unit that could start mysqld", "unit", name)
-		wait, err := stopUnit(ctx, c, name)
-		if err == nil {
-			err = wait(ctx)
-		}
-		if err != nil {
-			return u, err
+		if err := stopUnitAndWait(ctx, conn, name); err != nil {
+			return server, err
 		}
 	}
-	return queryUnit(ctx, c, s.opts.Unit)
+
+	return queryUnit(ctx, conn, s.opts.Unit)
 }
 
-// Stop ends p, if the unit runs it. To kill, it asks for the stop first and
-// does not wait for it: while that job is pending no restart follows, whatever
-// Restart= says; the kill then makes it short.
-func (s *Systemd) Stop(ctx context.Context, p *Process, how StopMode) error {
-	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, how) })
+// Stop implements [Service]. It fails with [ErrOtherProcess] unless p belongs to the unit.
+func (s *Systemd) Stop(ctx context.Context, p *Process, mode StopMode) error {
+	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, mode) })
 }
 
-func (s *Systemd) stop(ctx context.Context, p *Process, how StopMode) error {
-	return withSystemd(ctx, maxWaitTimeout, "stop mysqld", func(ctx context.Context, c *dbus.Conn) error {
-		if err := s.checkOwnsProcess(ctx, c, p); err != nil {
+func (s *Systemd) stop(ctx context.Context, p *Process, mode StopMode) error {
+	return withSystemd(ctx, maxWaitTimeout, "stop mysqld", func(ctx context.Context, conn *dbus.Conn) error {
+		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {
 			return err
 		}
-		u, err := s.hold(ctx, c)
+		unit, err := s.hold(ctx, conn)
 		if err != nil {
 			return err
 		}
-		// Once more: from here on nothing starts another one.
-		if err := s.checkOwnsProcess(ctx, c, p); err != nil {
+		// The check is repeated, because only now can no other mysqld be started.
+		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {
 			return err
 		}
-		wait, err := stopUnit(ctx, c, u.id)
+
+		if err := s.stopProcess(ctx, conn, unit.id, p, mode); err != nil {
+			return err
+		}
+
+		unit, err = queryUnit(ctx, conn, unit.id)
 		if err != nil {
 			return err
 		}
-		if how == Kill {
-			if err := c.KillUnitWithTarget(ctx, u.id, dbus.All, int32(unix.SIGKILL)); err != nil {
-				s.opts.Logger.Debug("cannot kill all processes of the unit", "unit", u.id, "error", err)
-			}
-			if err := p.sendStopSignal(Kill); err != nil {
-				return err
-			}
-		}
-		if err := wait(ctx); err != nil {
-			return err
-		}
-		if err := p.WaitForExit(ctx); err != nil {
-			return err
-		}
-		if u, err = queryUnit(ctx, c, u.id); err != nil {
-			return err
-		}
-		if u.pid != 0 || !u.isDown() {
-			return fmt.Errorf("process %d exited, but %s is %s", p.PID, u.id, u)
+		if unit.pid != 0 || !unit.isDown() {
+			return fmt.Errorf("process %d exited, but %s is %s", p.PID, unit.id, unit)
 		}
 		return p.removeSockets(ctx)
 	})
 }
 
-// checkOwnsProcess says that p is a process of the unit, or has ended and the unit runs
-// no other.
-func (s *Systemd) checkOwnsProcess(ctx context.Context, c *dbus.Conn, p *Process) error {
-	u, err := queryUnit(ctx, c, s.opts.Unit)
+// stopProcess stops the unit, and waits until p has been reaped. In mode [Kill], it queues the stop job before it kills p,
+// because systemd does not restart a unit while that job is pending, whatever Restart= says.
+func (s *Systemd) stopProcess(ctx context.Context, conn *dbus.Conn, unitName string, p *Process, mode StopMode) error {
+	waitForStop, err := stopUnit(ctx, conn, unitName)
 	if err != nil {
 		return err
 	}
+
+	if mode == Kill {
+		if err := conn.KillUnitWithTarget(ctx, unitName, dbus.All, int32(unix.SIGKILL)); err != nil {
+			s.opts.Logger.Debug("cannot kill all processes of the unit", "unit", unitName, "error", err)
+		}
+		if err := p.sendStopSignal(Kill); err != nil {
+			return err
+		}
+	}
+
+	if err := waitForStop(ctx); err != nil {
+		return err
+	}
+	return p.WaitForExit(ctx)
+}
+
+// checkOwnsProcess returns nil if p belongs to mysqld's unit, or if p has exited and the unit runs no other process.
+func (s *Systemd) checkOwnsProcess(ctx context.Context, conn *dbus.Conn, p *Process) error {
+	unit, err := queryUnit(ctx, conn, s.opts.Unit)
+	if err != nil {
+		return err
+	}
+
 	if err := p.handle.CheckExists(); errors.Is(err, unix.ESRCH) {
-		if u.pid != 0 && u.pid != p.PID {
-			return fmt.Errorf("%w: asked to stop process %d, but %s runs process %d", ErrOtherProcess, p.PID, u.id, u.pid)
+		if unit.pid != 0 && unit.pid != p.PID {
+			return fmt.Errorf("%w: asked to stop process %d, but %s runs process %d", ErrOtherProcess, p.PID, unit.id, unit.pid)
 		}
 		return nil
 	}
-	if u.pid == p.PID {
+	if unit.pid == p.PID {
 		return nil
 	}
-	// Not the main process: that may be a script around mysqld.
-	name, err := c.GetUnitNameByPID(ctx, uint32(p.PID))
+
+	// The unit's main process may be a wrapper script that runs mysqld.
+	owner, err := conn.GetUnitNameByPID(ctx, uint32(p.PID))
 	if err != nil {
-		return fmt.Errorf("%w: asked to stop process %d, but %s runs process %d: %w", ErrOtherProcess, p.PID, u.id, u.pid, err)
+		return fmt.Errorf("%w: asked to stop process %d, but %s runs process %d: %w",
+			ErrOtherProcess, p.PID, unit.id, unit.pid, err)
 	}
-	if name != u.id {
-		return fmt.Errorf("%w: asked to stop process %d, which belongs to %s and not to %s", ErrOtherProcess, p.PID, name, u.id)
+	if owner != unit.id {
+		return fmt.Errorf("%w: asked to stop process %d, which belongs to %s and not to %s",
+			ErrOtherProcess, p.PID, owner, unit.id)
 	}
 	return nil
 }

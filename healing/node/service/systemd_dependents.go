@@ -9,46 +9,50 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// Other units may need the server's (Requires=, BindsTo=, PartOf=). systemd
-// stops them with it, and starts none of them again.
+// Other units may depend on mysqld's unit (Requires=, BindsTo=, PartOf=). systemd stops them together with it, but does
+// not start them again, so resilver does.
 
-// stopDependents reads those reverse dependencies along which a stop goes on
-// (systemd.unit(5)).
-func stopDependents(p map[string]any) []string {
-	var out []string
+// stopDependents returns, from a unit's properties, the units that systemd stops together with it; see systemd.unit(5).
+func stopDependents(properties map[string]any) []string {
+	var dependents []string
 	for _, name := range []string{"RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"} {
-		out = append(out, property[[]string](p, name)...)
+		dependents = append(dependents, property[[]string](properties, name)...)
 	}
-	return out
+	return dependents
 }
 
-// findActiveDependents are the units that a stop of u would stop, too, whatever lies
-// between. A target is none: who starts it starts what it wants.
-func findActiveDependents(ctx context.Context, c *dbus.Conn, u unit) ([]string, error) {
-	var out []string
-	seen := append([]string{u.id}, u.triggers...)
-	for next := slices.Clone(u.dependents); len(next) > 0; next = next[1:] {
-		if slices.Contains(seen, next[0]) || strings.HasSuffix(next[0], ".target") {
+// findActiveDependents returns the active units that systemd would stop together with server, directly or indirectly. It
+// leaves out targets, because starting a target again would also start every unit that the target wants.
+func findActiveDependents(ctx context.Context, conn *dbus.Conn, server unit) ([]string, error) {
+	var active []string
+	seen := append([]string{server.id}, server.triggers...)
+	queue := slices.Clone(server.dependents)
+
+	for len(queue) > 0 {
+		name := queue[0]
+		queue = queue[1:]
+		if slices.Contains(seen, name) || strings.HasSuffix(name, ".target") {
 			continue
 		}
-		seen = append(seen, next[0])
-		d, err := queryUnit(ctx, c, next[0])
+		seen = append(seen, name)
+
+		dependent, err := queryUnit(ctx, conn, name)
 		if err != nil {
 			return nil, err
 		}
-		if d.isActiveOrStarting() {
-			out = append(out, d.id)
-			next = append(next, d.dependents...)
+		if dependent.isActiveOrStarting() {
+			active = append(active, dependent.id)
+			queue = append(queue, dependent.dependents...)
 		}
 	}
-	return out, nil
+	return active, nil
 }
 
-// startDependents asks for the units that were stopped with the server, and
-// does not wait: those that are ordered after it start once it answers.
-func (s *Systemd) startDependents(ctx context.Context, c *dbus.Conn, names []string) {
+// startDependents queues a start of the units that were stopped together with mysqld. It does not wait, because those
+// that are ordered after mysqld start only once it is ready.
+func (s *Systemd) startDependents(ctx context.Context, conn *dbus.Conn, names []string) {
 	for _, name := range names {
-		if _, err := c.StartUnitContext(ctx, name, "replace", nil); err != nil {
+		if _, err := conn.StartUnitContext(ctx, name, "replace", nil); err != nil {
 			s.opts.Logger.Warn("cannot restart a unit that was stopped with mysqld", "unit", name, "error", err)
 			continue
 		}
@@ -56,15 +60,22 @@ func (s *Systemd) startDependents(ctx context.Context, c *dbus.Conn, names []str
 	}
 }
 
-// checkSidecarSurvivesStop says that the sidecar is not stopped with the server.
-func checkSidecarSurvivesStop(ctx context.Context, c *dbus.Conn, u unit) error {
-	own, err := c.GetUnitNameByPID(ctx, uint32(os.Getpid()))
+// checkSidecarSurvivesStop returns a [UnitProblem] if systemd would stop the sidecar together with mysqld's unit.
+func checkSidecarSurvivesStop(ctx context.Context, conn *dbus.Conn, server unit) error {
+	sidecarUnit, err := conn.GetUnitNameByPID(ctx, uint32(os.Getpid()))
 	if err != nil {
-		return nil //nolint:nilerr // no unit's process
+		return nil //nolint:nilerr // this process does not belong to a unit
 	}
-	bound, err := findActiveDependents(ctx, c, u)
-	if err == nil && slices.Contains(bound, own) {
-		err = UnitProblem{"systemd would stop " + own + " together with mysqld during a rebuild", "remove the Requires=, BindsTo= or PartOf= dependency between the two units"}
+
+	dependents, err := findActiveDependents(ctx, conn, server)
+	if err != nil {
+		return err
 	}
-	return err
+	if slices.Contains(dependents, sidecarUnit) {
+		return UnitProblem{
+			Message: "systemd would stop " + sidecarUnit + " together with mysqld during a rebuild",
+			Hint:    "remove the Requires=, BindsTo= or PartOf= dependency between the two units",
+		}
+	}
+	return nil
 }

@@ -9,30 +9,31 @@ import (
 	"path/filepath"
 	"slices"
 
-	"resilver/watchdog/sys/proc"
-
 	"github.com/google/renameio/v2"
+
+	"resilver/watchdog/sys/proc"
 )
 
-// holdFile is what a hold file says: which boot of the machine it is of, and
-// what has to be started again with the server.
+// holdFile records that mysqld must not be started, and which units must be started again with it.
 type holdFile struct {
-	Boot    string   `json:"boot"`
-	Held    bool     `json:"held"`    // false: released, and what was stopped waits for Start
-	Stopped []string `json:"stopped"` // sockets, to be started before the server
-	// Dependents are what systemd stops with the server, to be started after it.
+	// Boot identifies the boot of the host during which the file was written.
+	Boot string `json:"boot"`
+	// Held is false once the hold is released. The file then only lists the units that Start has yet to start.
+	Held bool `json:"held"`
+	// Stopped are the socket units that must be started before mysqld.
+	Stopped []string `json:"stopped"`
+	// Dependents are the units that systemd stops together with mysqld, and that must be started after it.
 	Dependents []string `json:"dependents"`
 }
 
-// StartInhibited says whether a hold file keeps mysqld from being started. One of an
-// earlier boot of the machine does not: the sidecar that wrote it is gone, and the
-// journal says what is left to be done.
+// StartInhibited reports whether the hold file at path keeps mysqld from starting. A file from before the last reboot does
+// not: the sidecar that wrote it is gone, and the rebuild journal records what remains to be done.
 func StartInhibited(path string) (bool, error) {
-	h, err := readHoldFile(path)
-	return h != nil && h.Held, err
+	hold, err := readHoldFile(path)
+	return hold != nil && hold.Held, err
 }
 
-// readHoldFile returns nil where there is none of this boot.
+// readHoldFile returns nil if the file does not exist or was written before the last reboot.
 func readHoldFile(path string) (*holdFile, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -41,29 +42,37 @@ func readHoldFile(path string) (*holdFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the hold file: %w", err)
 	}
-	h := new(holdFile)
-	if err := json.Unmarshal(data, h); err != nil {
+	hold := new(holdFile)
+	if err := json.Unmarshal(data, hold); err != nil {
 		return nil, fmt.Errorf("read the hold file %s: %w", path, err)
 	}
+
 	boot, err := bootID()
-	if err != nil || h.Boot != boot {
+	if err != nil || hold.Boot != boot {
 		return nil, err
 	}
-	return h, nil
+	return hold, nil
 }
 
-// writeHoldFile holds; what an earlier hold of this boot has stopped stays in it.
-func writeHoldFile(path string, stopped, dependents []string) error {
+// writeHoldFile keeps mysqld from starting, and records the units to start again later. It keeps the units that an earlier
+// hold has recorded since the last reboot.
+func writeHoldFile(path string, sockets, dependents []string) error {
 	boot, err := bootID()
 	if err != nil {
 		return err
 	}
-	h := holdFile{Boot: boot, Held: true, Stopped: stopped, Dependents: dependents}
-	if old, err := readHoldFile(path); err == nil && old != nil {
-		h.Stopped, h.Dependents = slices.Concat(stopped, old.Stopped), slices.Concat(dependents, old.Dependents)
+	if earlier, err := readHoldFile(path); err == nil && earlier != nil {
+		sockets = slices.Concat(sockets, earlier.Stopped)
+		dependents = slices.Concat(dependents, earlier.Dependents)
 	}
-	h.Stopped, h.Dependents = sortedUnique(h.Stopped), sortedUnique(h.Dependents)
-	return h.save(path)
+
+	hold := holdFile{
+		Boot:       boot,
+		Held:       true,
+		Stopped:    sortedUnique(sockets),
+		Dependents: sortedUnique(dependents),
+	}
+	return hold.save(path)
 }
 
 func sortedUnique(names []string) []string {
@@ -81,35 +90,35 @@ func (h holdFile) save(path string) error {
 	return nil
 }
 
-// AllowStart lets mysqld be started by others, too: a swap was completed without
-// the sidecar that held it. No hold is fine.
+// AllowStart releases the hold in the file at path, if there is one, so that anything may start mysqld. It is for a swap
+// that was completed without the sidecar that set the hold.
 func AllowStart(path string) error {
 	_, err := releaseHoldFile(path)
 	return err
 }
 
-// releaseHoldFile releases the hold and says what is still to be started. That stays
-// written down until removeHoldFile.
+// releaseHoldFile lets mysqld start again, and returns the units that remain to be started. They stay in the file until
+// [removeHoldFile].
 func releaseHoldFile(path string) (holdFile, error) {
-	h, err := readHoldFile(path)
-	if err != nil || h == nil {
+	hold, err := readHoldFile(path)
+	if err != nil || hold == nil {
 		return holdFile{}, err
 	}
-	h.Held = false
-	return *h, h.save(path)
+	hold.Held = false
+	return *hold, hold.save(path)
 }
 
-// clearHoldDependents takes note that these need no start any more.
+// clearHoldDependents records in the hold file that mysqld's dependent units have been started again.
 func clearHoldDependents(path string) error {
-	h, err := readHoldFile(path)
-	if err != nil || h == nil || len(h.Dependents) == 0 {
+	hold, err := readHoldFile(path)
+	if err != nil || hold == nil || len(hold.Dependents) == 0 {
 		return err
 	}
-	h.Dependents = nil
-	return h.save(path)
+	hold.Dependents = nil
+	return hold.save(path)
 }
 
-// removeHoldFile removes the hold: nothing is left to be started.
+// removeHoldFile removes the hold file, if it exists. Call it once all units in it have been started.
 func removeHoldFile(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the hold file: %w", err)
@@ -117,15 +126,15 @@ func removeHoldFile(path string) error {
 	return nil
 }
 
-// bootID names this boot of the machine, or of the container with a process 1
-// of its own.
+// bootID identifies the current boot of the host. It includes the start time of process 1, so that it also changes when a
+// container restarts.
 func bootID() (string, error) {
-	first, err := proc.ReadStat(1)
+	initProcess, err := proc.ReadStat(1)
 	if err != nil {
 		return "", fmt.Errorf("read the boot id: %w", err)
 	}
-	return fmt.Sprintf("%s-%d", proc.BootID(), first.StartTicks), nil
+	return fmt.Sprintf("%s-%d", proc.BootID(), initProcess.StartTicks), nil
 }
 
-// HoldPath is the hold file in a state directory.
+// HoldPath returns the path of the hold file in a state directory.
 func HoldPath(stateDir string) string { return filepath.Join(stateDir, "hold.json") }

@@ -8,16 +8,19 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// packageLocks are held by package managers while they work: dpkg and apt
-// (dpkg(1)), rpm.
-var packageLocks = []string{"/var/lib/dpkg/lock", "/var/lib/dpkg/lock-frontend", "/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"}
+// packageLocks are the files that dpkg, apt and rpm lock while they run; see dpkg(1).
+var packageLocks = []string{
+	"/var/lib/dpkg/lock",
+	"/var/lib/dpkg/lock-frontend",
+	"/var/lib/rpm/.rpm.lock",
+	"/usr/lib/sysimage/rpm/.rpm.lock",
+}
 
-// OperatorActive says whether an operator or a package manager is at work on the server,
-// and what shows it: then resilver leaves it alone. What resilver holds itself
-// does not count.
-func (s *Systemd) OperatorActive(ctx context.Context) (at bool, reason string, err error) {
-	err = withSystemd(ctx, requestTimeout, "check for operator activity", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := queryUnit(ctx, c, s.opts.Unit)
+// OperatorActive reports whether an operator or a package manager is working on the server, with a reason to show.
+// resilver then leaves the server alone. A stop under resilver's own hold does not count.
+func (s *Systemd) OperatorActive(ctx context.Context) (active bool, reason string, err error) {
+	err = withSystemd(ctx, requestTimeout, "check for operator activity", func(ctx context.Context, conn *dbus.Conn) error {
+		unit, err := queryUnit(ctx, conn, s.opts.Unit)
 		if err != nil {
 			return err
 		}
@@ -25,7 +28,9 @@ func (s *Systemd) OperatorActive(ctx context.Context) (at bool, reason string, e
 		if err != nil {
 			return err
 		}
-		if reason = u.operatorActivity(held); reason == "" {
+
+		reason = unit.operatorActivity(held)
+		if reason == "" {
 			reason, err = packageManagerActivity(packageLocks)
 		}
 		return err
@@ -33,28 +38,33 @@ func (s *Systemd) OperatorActive(ctx context.Context) (at bool, reason string, e
 	return reason != "", reason, err
 }
 
-// operatorActivity is what the unit itself shows of an operator at work on it.
+// operatorActivity describes the sign of an operator's work in the unit's state, or returns "" if there is none. held is
+// true if resilver itself keeps the unit stopped.
 func (u unit) operatorActivity(held bool) string {
+	// If the unit is queried by an alias, only the file state shows that it is masked.
+	masked := u.loadState == loadMasked || strings.HasPrefix(u.fileState, loadMasked)
+	stoppedCleanly := u.activeState == stateInactive && u.result == resultSuccess
+
 	switch {
-	case u.loadState == loadMasked, strings.HasPrefix(u.fileState, loadMasked): // seen from an alias only the second
+	case masked:
 		return u.id + " is masked"
-	case held || u.isRunning() && u.activeState != stateDeactivating || u.activeState == stateActivating:
+	case held || u.isRunningAndNotStopping() || u.activeState == stateActivating:
 		return ""
 	case u.needsReload:
 		return u.id + " has changed on disk since systemd loaded it, possibly in an upgrade"
 	case u.activeState == stateDeactivating:
 		return u.id + " is being stopped"
-	case u.activeState == stateInactive && u.result == resultSuccess && u.hasJob:
-		return ""
-	case u.activeState == stateInactive && u.result == resultSuccess && u.wasActive:
+	case stoppedCleanly && u.hasJob:
+		return "" // it is about to be started
+	case stoppedCleanly && u.wasActive:
 		return u.id + " was stopped"
-	case u.activeState == stateInactive && u.result == resultSuccess:
+	case stoppedCleanly:
 		return u.id + " has not been started since boot"
 	}
 	return ""
 }
 
-// packageManagerActivity says which package manager holds its lock.
+// packageManagerActivity describes the first of the lock files that a process holds, or returns "" if all are free.
 func packageManagerActivity(locks []string) (string, error) {
 	for _, path := range locks {
 		pid, held, err := readFileLock(path)

@@ -3,53 +3,54 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/dbus"
 	"golang.org/x/sys/unix"
 )
 
-// ErrWouldSocketActivate is a server that is down, and that a connection would start.
+// ErrWouldSocketActivate means that mysqld is down, and that a connection to its socket would make systemd start it.
 var ErrWouldSocketActivate = errors.New("mysqld is stopped, and connecting to its socket would start it (socket activation)")
 
-// MayConnect returns ErrWouldSocketActivate where a connection to the server's socket would
-// start a server that the operator has stopped. Only systemd listens for one.
-func MayConnect(ctx context.Context, s Service) error {
-	if m, ok := s.(*Systemd); ok {
-		return m.mayConnect(ctx)
+// MayConnect returns [ErrWouldSocketActivate] if a connection to mysqld's socket would start a server that an operator has
+// stopped. Only systemd has socket activation.
+func MayConnect(ctx context.Context, manager Service) error {
+	if systemd, ok := manager.(*Systemd); ok {
+		return systemd.mayConnect(ctx)
 	}
 	return nil
 }
 
-// mayConnectTimeout is short: a server that answers must not seem to hang because
-// systemd does.
+// mayConnectTimeout is short, so that a hung systemd does not make a healthy mysqld appear hung.
 const mayConnectTimeout = 300 * time.Millisecond
 
-// mayConnect looks for an active socket unit (Debian enables mariadb.socket). A
-// connection to a server that is about to end would start it again, too: the server
-// accepts it no more, and systemd finds it waiting. Where systemd does not
-// answer, as while it reads its units anew, what it said last must do.
+// mayConnect returns [ErrWouldSocketActivate] if mysqld is down or stopping and has an active socket unit, such as Debian's
+// mariadb.socket. A stopping server no longer accepts connections, so systemd would find one waiting and start mysqld
+// again. If systemd does not answer, as during a daemon-reload, the unit's last known state decides.
 func (s *Systemd) mayConnect(ctx context.Context) error {
-	asleep := false
-	err := withSystemd(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := queryUnit(ctx, c, s.opts.Unit)
+	wouldActivate := false
+	err := withSystemd(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, conn *dbus.Conn) error {
+		unit, err := queryUnit(ctx, conn, s.opts.Unit)
 		if err != nil {
 			return err
 		}
-		s.lastUnit.Store(&u)
-		if !u.isDownOrStopping() || s.stopIsDelayed(&u) {
+		s.lastUnit.Store(&unit)
+		if !unit.isDownOrStopping() || s.stopIsDelayed(&unit) {
 			return nil
 		}
-		sockets, err := filterActiveUnits(ctx, c, u.triggers)
-		asleep = len(sockets) > 0 || u.hidesSockets()
+
+		sockets, err := filterActiveUnits(ctx, conn, unit.triggers)
+		wouldActivate = len(sockets) > 0 || unit.hidesSockets()
 		return err
 	})
 	if err != nil {
 		last := s.lastUnit.Load()
-		asleep = last.mayBeSocketActivated() && !s.stopIsDelayed(last)
-		s.opts.Logger.Debug("cannot determine whether a connection would start mysqld", "believed", asleep, "error", err)
+		wouldActivate = last.mayBeSocketActivated() && !s.stopIsDelayed(last)
+		s.opts.Logger.Debug("cannot determine whether a connection would start mysqld", "believed", wouldActivate, "error", err)
 	}
-	if asleep {
+
+	if wouldActivate {
 		return ErrWouldSocketActivate
 	}
 	return nil
@@ -68,15 +69,51 @@ func (s *Systemd) stopIsDelayed(u *unit) bool {
 	return s.stopDelays.Load() > 0 && u.subState == subStop && u.pid != 0
 }
 
-// isDownOrStopping says that no server accepts a connection, or soon none will.
+// isDownOrStopping reports whether mysqld accepts no connections, or soon will not.
 func (u unit) isDownOrStopping() bool { return u.isDown() || u.activeState == stateDeactivating }
 
-// hidesSockets: a masked unit does not say which sockets start it once it is
-// unmasked, and while that is done systemd calls it one in error.
+// hidesSockets reports whether the unit may have socket units that systemd does not list. That is the case while the unit
+// is masked, and while it is being unmasked, when its load state is "error".
 func (u unit) hidesSockets() bool { return u.loadState == loadMasked || u.loadState == loadError }
 
-// mayBeSocketActivated is what is believed where systemd does not say more: the unit had ended,
-// or its process is gone.
+// mayBeSocketActivated estimates from an outdated unit state, which may be nil, whether a connection would start mysqld.
+// That is assumed if the unit may have sockets, and it was down or stopping or its process has exited since.
 func (u *unit) mayBeSocketActivated() bool {
-	return u != nil && (len(u.triggers) > 0 || u.hidesSockets()) && (u.isDownOrStopping() || u.pid != 0 && errors.Is(unix.Kill(u.pid, 0), unix.ESRCH))
+	if u == nil {
+		return false
+	}
+	mayHaveSockets := len(u.triggers) > 0 || u.hidesSockets()
+	if !mayHaveSockets {
+		return false
+	}
+	return u.isDownOrStopping() || u.pid != 0 && errors.Is(unix.Kill(u.pid, 0), unix.ESRCH)
+}
+
+// RestartLoopSockets returns the active socket units that would endlessly restart a mysqld that fails during startup.
+// systemd keeps a connection that was waiting when mysqld died, and starts mysqld again for it.
+func (s *Systemd) RestartLoopSockets(ctx context.Context) (sockets []string, err error) {
+	err = withSystemd(ctx, requestTimeout, "list socket units", func(ctx context.Context, conn *dbus.Conn) error {
+		unit, err := queryUnit(ctx, conn, s.opts.Unit)
+		if err != nil {
+			return err
+		}
+
+		for _, name := range unit.triggers {
+			properties, err := conn.GetAllPropertiesContext(ctx, name)
+			if err != nil {
+				return fmt.Errorf("read %s: %w", name, err)
+			}
+			if keepsPendingConnections(properties) {
+				sockets = append(sockets, name)
+			}
+		}
+		return nil
+	})
+	return sockets, err
+}
+
+// keepsPendingConnections reports whether a socket unit is active and lacks FlushPending=, which exists since systemd 247;
+// see systemd.socket(5).
+func keepsPendingConnections(properties map[string]any) bool {
+	return parseUnit(properties).isActiveOrStarting() && !property[bool](properties, "FlushPending")
 }

@@ -9,101 +9,111 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// Start lifts the hold, starts the sockets that were stopped with the server,
-// the server, and the units that systemd stopped with it. Whether it came is
-// read from the unit, because the job of a start that the guard (ExecCondition)
-// refused succeeds; that is ErrRefused.
+// Start releases the hold. It then starts the socket units that were stopped with mysqld, mysqld itself, and its dependent
+// units. It fails with [ErrRefused] if the start guard (ExecCondition) refuses. The start job succeeds even then, so the
+// outcome is read from the unit's state.
 func (s *Systemd) Start(ctx context.Context) error {
-	return withSystemd(ctx, startTimeout, "start mysqld", func(ctx context.Context, c *dbus.Conn) error {
-		u, err := queryUnit(ctx, c, s.opts.Unit)
+	return withSystemd(ctx, startTimeout, "start mysqld", func(ctx context.Context, conn *dbus.Conn) error {
+		unit, err := queryUnit(ctx, conn, s.opts.Unit)
 		if err != nil {
 			return err
 		}
-		held, err := releaseHoldFile(s.opts.HoldFile)
+		hold, err := releaseHoldFile(s.opts.HoldFile)
 		if err != nil {
 			return err
 		}
-		if u.isRunning() && u.activeState != stateDeactivating {
-			// No socket can be started beside it: they wait for its next start.
-			s.startDependents(ctx, c, held.Dependents)
+
+		if unit.isRunningAndNotStopping() {
+			// A socket unit cannot be started while its service runs, so the sockets stay in the file for the next start.
+			s.startDependents(ctx, conn, hold.Dependents)
 			return clearHoldDependents(s.opts.HoldFile)
 		}
-		if u.loadState != loadLoaded {
-			return fmt.Errorf("%s is %s", u.id, u.loadState)
+		if unit.loadState != loadLoaded {
+			return fmt.Errorf("%s is %s", unit.id, unit.loadState)
 		}
-		s.startTriggers(ctx, c, u, held.Stopped)
-		if err := startUnit(ctx, c, u); err != nil {
+
+		s.startTriggers(ctx, conn, unit, hold.Stopped)
+		if err := startUnit(ctx, conn, unit); err != nil {
 			return err
 		}
-		s.startDependents(ctx, c, held.Dependents)
+		s.startDependents(ctx, conn, hold.Dependents)
 		return removeHoldFile(s.opts.HoldFile)
 	})
 }
 
-// startTriggers starts the sockets before the server: systemd does not start a
-// socket whose service runs. The server comes without them, too. Once stopped,
-// one that is not enabled is forgotten, and no longer among the unit's own.
-func (s *Systemd) startTriggers(ctx context.Context, c *dbus.Conn, u unit, stopped []string) {
-	names := append(slices.Clone(u.triggers), stopped...)
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		t, err := queryUnit(ctx, c, name)
-		// Connections that met a refusing guard make a socket fail for good.
-		tired := err == nil && t.activeState == stateFailed && t.result == resultStartLimit
-		if err == nil && !tired && !containsAny(stopped, t.names) {
-			continue
-		}
-		if err == nil {
-			err = resetFailed(ctx, c, t.id)
-		}
-		if err == nil {
-			ended := make(chan string, 1)
-			if _, err = c.StartUnitContext(ctx, t.id, "replace", ended); err == nil {
-				_, err = waitForJob(ctx, c, t.id, ended)
-			}
-		}
-		if err != nil {
+// startTriggers starts mysqld's socket units again. It must run before mysqld starts, because systemd does not start a
+// socket whose service is running. Failures are only logged, because mysqld works without these units.
+func (s *Systemd) startTriggers(ctx context.Context, conn *dbus.Conn, server unit, stoppedByHold []string) {
+	// systemd no longer lists a stopped socket among the triggers unless it is enabled.
+	for _, name := range sortedUnique(slices.Concat(server.triggers, stoppedByHold)) {
+		if err := startSocketIfNeeded(ctx, conn, name, stoppedByHold); err != nil {
 			s.opts.Logger.Warn("cannot restart a unit that activates mysqld", "unit", name, "error", err)
 		}
 	}
 }
 
-// startUnit returns when the process exists.
-func startUnit(ctx context.Context, c *dbus.Conn, before unit) error {
-	// A unit that was killed is failed, and one that was started often has met
-	// its limit: this forgets both.
-	if err := resetFailed(ctx, c, before.id); err != nil {
+// startSocketIfNeeded starts a socket unit if resilver has stopped it, or if it has hit the start limit. The latter happens
+// if clients connect while the start guard refuses, and leaves the socket failed permanently.
+func startSocketIfNeeded(ctx context.Context, conn *dbus.Conn, name string, stoppedByHold []string) error {
+	socket, err := queryUnit(ctx, conn, name)
+	if err != nil {
 		return err
 	}
-	ended := make(chan string, 1)
-	if _, err := c.StartUnitContext(ctx, before.id, "replace", ended); err != nil {
+	hitStartLimit := socket.activeState == stateFailed && socket.result == resultStartLimit
+	if !hitStartLimit && !containsAny(stoppedByHold, socket.names) {
+		return nil
+	}
+
+	if err := resetFailed(ctx, conn, socket.id); err != nil {
 		return err
 	}
-	return awaitStart(ctx, c, before, ended, func(u unit) bool {
-		return u.isRunning() && u.activeState != stateDeactivating || u.lastPID != 0 && u.lastStart > before.lastStart
+	jobDone := make(chan string, 1)
+	if _, err := conn.StartUnitContext(ctx, socket.id, "replace", jobDone); err != nil {
+		return err
+	}
+	_, err = waitForJob(ctx, conn, socket.id, jobDone)
+	return err
+}
+
+// startUnit starts the unit whose current state is before, and returns once its process exists.
+func startUnit(ctx context.Context, conn *dbus.Conn, before unit) error {
+	// The unit is in the failed state after a kill, and may have reached its start limit.
+	if err := resetFailed(ctx, conn, before.id); err != nil {
+		return err
+	}
+
+	jobDone := make(chan string, 1)
+	if _, err := conn.StartUnitContext(ctx, before.id, "replace", jobDone); err != nil {
+		return err
+	}
+	return awaitStart(ctx, conn, before, jobDone, func(now unit) bool {
+		return now.isRunningAndNotStopping() || now.hasStartedSince(before)
 	})
 }
 
-// awaitStart waits until the unit has started. It fails if the job, whose result arrives on ended, finishes first.
-func awaitStart(ctx context.Context, c *dbus.Conn, before unit, ended <-chan string, started func(unit) bool) error {
+// awaitStart polls the unit until hasStarted returns true. It fails if the job, whose result arrives on jobDone, finishes
+// without that.
+func awaitStart(ctx context.Context, conn *dbus.Conn, before unit, jobDone <-chan string, hasStarted func(unit) bool) error {
 	tick := time.NewTicker(jobPollInterval)
 	defer tick.Stop()
-	result := ""
+
+	jobResult := ""
 	for {
-		u, err := queryUnit(ctx, c, before.id)
+		now, err := queryUnit(ctx, conn, before.id)
 		if err != nil {
 			return err
 		}
 		switch {
-		case started(u):
+		case hasStarted(now):
 			return nil
-		case result != "":
-			return u.startError(result)
+		case jobResult != "":
+			return now.startError(jobResult)
 		}
+
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s is %s: %w", u.id, u, ctx.Err())
-		case result = <-ended:
+			return fmt.Errorf("%s is %s: %w", now.id, now, ctx.Err())
+		case jobResult = <-jobDone:
 		case <-tick.C:
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The properties are as systemd 252 gives them for mariadb.service; the rest
-// is proved on a real one by cmd/resilver-lab/e2e/systemd.
+// TestUnitPropertiesMapToStatus uses the properties that systemd 252 reports for mariadb.service. The tests in
+// cmd/resilver-lab/e2e/systemd use a real systemd.
 func TestUnitPropertiesMapToStatus(t *testing.T) {
 	const now = time.Hour
 	second := uint64(time.Second / time.Microsecond)
@@ -35,7 +35,7 @@ func TestUnitPropertiesMapToStatus(t *testing.T) {
 			"NRestarts": uint32(2), "ExecMainStartTimestampMonotonic": 3500 * second}, Status{Running: true, PID: 7}},
 		"gave up": {map[string]any{"ActiveState": "failed", "SubState": "failed", "Result": "exit-code", "ExecMainCode": int32(1), "ExecMainStatus": int32(7)},
 			Status{Crashes: 1, LastExit: "exit status 7, exit-code", GaveUp: true}},
-		"too often": {map[string]any{"ActiveState": "failed", "SubState": "failed", "Result": "start-limit-hit", "NRestarts": uint32(5)},
+		"start limit reached": {map[string]any{"ActiveState": "failed", "SubState": "failed", "Result": "start-limit-hit", "NRestarts": uint32(5)},
 			Status{Crashes: 6, LastExit: "start-limit-hit", GaveUp: true}},
 		"killed by the kernel": {map[string]any{"ActiveState": "activating", "SubState": "auto-restart", "Result": "oom-kill", "ExecMainCode": int32(2), "ExecMainStatus": int32(9)},
 			Status{Crashes: 1, LastExit: "signal: killed", OutOfMemory: true}},
@@ -53,8 +53,8 @@ func TestUnitPropertiesMapToStatus(t *testing.T) {
 	}
 }
 
-// TestSocketActivationIsInferredFromLastUnitState: while systemd does not answer, a server that has ended since
-// is not woken by a connection, and one that runs is asked.
+// TestSocketActivationIsInferredFromLastUnitState covers a systemd that does not answer. Connecting must be refused if
+// the server has exited since, and allowed if it is running.
 func TestSocketActivationIsInferredFromLastUnitState(t *testing.T) {
 	gone := exec.Command("true")
 	if err := gone.Run(); err != nil {
@@ -67,8 +67,8 @@ func TestSocketActivationIsInferredFromLastUnitState(t *testing.T) {
 	}{
 		"never asked":        {nil, false},
 		"runs":               {&unit{activeState: stateActive, pid: os.Getpid(), triggers: sockets}, false},
-		"ended since":        {&unit{activeState: stateActive, pid: gone.Process.Pid, triggers: sockets}, true},
-		"was ending":         {&unit{activeState: stateDeactivating, pid: os.Getpid(), triggers: sockets}, true},
+		"exited since":       {&unit{activeState: stateActive, pid: gone.Process.Pid, triggers: sockets}, true},
+		"was stopping":       {&unit{activeState: stateDeactivating, pid: os.Getpid(), triggers: sockets}, true},
 		"was down":           {&unit{activeState: stateInactive, triggers: sockets}, true},
 		"nothing starts it":  {&unit{activeState: stateActive, pid: gone.Process.Pid}, false},
 		"was masked":         {&unit{activeState: stateInactive, loadState: loadMasked}, true},
@@ -98,7 +98,7 @@ func TestUnitStateShowsOperatorActivity(t *testing.T) {
 		want string
 	}{
 		"stopped":              {stopped, false, "was stopped"},
-		"stopped by us":        {stopped, true, ""},
+		"stopped by resilver":  {stopped, true, ""},
 		"never started":        {with(map[string]any{"ActiveEnterTimestampMonotonic": uint64(0)}), false, "has not been started"},
 		"about to be started":  {with(map[string]any{"Job": []any{uint32(1), "/job/1"}}), false, ""},
 		"being stopped":        {with(map[string]any{"ActiveState": "deactivating", "MainPID": uint32(7)}), false, "is being stopped"},
@@ -146,11 +146,11 @@ func TestSocketWithoutFlushPendingKeepsConnections(t *testing.T) {
 		p    map[string]any
 		want bool
 	}{
-		"Debian 12":       {map[string]any{"ActiveState": "active", "FlushPending": false}, true},
-		"with our file":   {map[string]any{"ActiveState": "active", "FlushPending": true}, false},
-		"not active":      {map[string]any{"ActiveState": "inactive", "FlushPending": false}, false},
-		"an old systemd":  {map[string]any{"ActiveState": "active"}, true},
-		"no such sockets": {map[string]any{"ActiveState": "inactive", "LoadState": "not-found"}, false},
+		"Debian 12":        {map[string]any{"ActiveState": "active", "FlushPending": false}, true},
+		"with the drop-in": {map[string]any{"ActiveState": "active", "FlushPending": true}, false},
+		"not active":       {map[string]any{"ActiveState": "inactive", "FlushPending": false}, false},
+		"an old systemd":   {map[string]any{"ActiveState": "active"}, true},
+		"no such sockets":  {map[string]any{"ActiveState": "inactive", "LoadState": "not-found"}, false},
 	} {
 		if got := keepsPendingConnections(c.p); got != c.want {
 			t.Errorf("%s: %t", name, got)
@@ -177,7 +177,6 @@ func TestPackageManagerIsDetectedByItsLock(t *testing.T) {
 	}
 }
 
-// TestHoldFileSurvivesTheSidecarButNotAReboot: a hold outlives the process that made it, but not the machine.
 func TestHoldFileSurvivesTheSidecarButNotAReboot(t *testing.T) {
 	path := HoldPath(t.TempDir())
 	held := func(want bool) {
@@ -239,8 +238,7 @@ func TestNewSystemdChecksItsOptions(t *testing.T) {
 	}
 }
 
-// TestEveryCallFailsWithoutSystemd: where there is no systemd everything is an error, and
-// nothing hangs.
+// TestEveryCallFailsWithoutSystemd also checks that no call hangs.
 func TestEveryCallFailsWithoutSystemd(t *testing.T) {
 	if _, err := os.Stat("/run/systemd/private"); err == nil {
 		t.Log("systemd runs here; its absence is tried elsewhere")
@@ -252,11 +250,11 @@ func TestEveryCallFailsWithoutSystemd(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, do := range map[string]func() error{
-		"status": func() error { _, err := s.Status(t.Context()); return err },
-		"person": func() error { _, _, err := s.OperatorActive(t.Context()); return err },
-		"hold":   func() error { return s.InhibitStart(t.Context()) },
-		"start":  func() error { return s.Start(t.Context()) },
-		"check":  func() error { return s.Check(t.Context()) },
+		"status":   func() error { _, err := s.Status(t.Context()); return err },
+		"operator": func() error { _, _, err := s.OperatorActive(t.Context()); return err },
+		"hold":     func() error { return s.InhibitStart(t.Context()) },
+		"start":    func() error { return s.Start(t.Context()) },
+		"check":    func() error { return s.Check(t.Context()) },
 	} {
 		if err := do(); err == nil || !strings.Contains(err.Error(), "connect to systemd") {
 			t.Errorf("%s: %v", name, err)

@@ -2,10 +2,8 @@ package service
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -15,7 +13,7 @@ import (
 	"resilver/config/quote"
 )
 
-// Values of the properties that are branched on (org.freedesktop.systemd1(5)).
+// The values of unit properties that this package tests for; see org.freedesktop.systemd1(5).
 const (
 	loadLoaded = "loaded"
 	loadMasked = "masked"
@@ -38,86 +36,102 @@ const (
 	resultStartLimit    = "service-start-limit-hit"
 )
 
-// stableUptime is the life below which a death counts.
+// stableUptime is how long mysqld must run before its earlier crashes no longer count.
 const stableUptime = time.Minute
 
-// unit is what systemd says of one unit.
+// unit is a snapshot of the properties of a systemd unit.
 type unit struct {
-	id          string // the name of which the others are aliases
-	names       []string
+	id          string   // the primary name
+	names       []string // the primary name and all aliases
 	loadState   string
 	fileState   string // UnitFileState
 	activeState string
 	subState    string
 	result      string
-	triggers    []string // what starts it: sockets
-	dependents  []string // what systemd stops with it
-	needsReload bool     // its files have changed since they were read
-	hasJob      bool     // one is pending
+	triggers    []string // the socket units that start it
+	dependents  []string // the units that systemd stops together with it
+	needsReload bool     // its files have changed since systemd read them
+	hasJob      bool     // a job is pending
 
-	pid            int // 0: none
-	lastPID        int
-	restarts       int           // automatic ones, since it was started
-	exitKind       int32         // how the last process ended, as waitid(2) says it
-	exitStatus     int32         // with which exit code or signal
-	lastStart      time.Duration // of the last process, by the monotonic clock
-	wasActive      bool          // it has been active since the machine started
+	pid        int           // the main process, or 0 if there is none
+	lastPID    int           // the current or last main process
+	restarts   int           // the number of automatic restarts since it was started
+	exitKind   int32         // how the last process exited: a CLD_* code of waitid(2), or 0
+	exitStatus int32         // that process's exit status or signal
+	lastStart  time.Duration // when the last process started, on the monotonic clock
+	wasActive  bool          // it has been active since the host booted
+
 	requires       []string
-	execConditions [][]string // ExecCondition
-
-	execStarts  [][]string // ExecStart
-	lastEnvFile string     // of its EnvironmentFiles
+	execConditions [][]string
+	execStarts     [][]string
+	lastEnvFile    string // the last EnvironmentFile
 }
 
-func queryUnit(ctx context.Context, c *dbus.Conn, name string) (unit, error) {
-	p, err := c.GetAllPropertiesContext(ctx, name)
+// queryUnit reads the current state of a unit from systemd.
+func queryUnit(ctx context.Context, conn *dbus.Conn, name string) (unit, error) {
+	properties, err := conn.GetAllPropertiesContext(ctx, name)
 	if err != nil {
 		return unit{}, fmt.Errorf("read %s: %w", name, err)
 	}
-	return parseUnit(p), nil
+	return parseUnit(properties), nil
 }
 
-func parseUnit(p map[string]any) unit {
+// parseUnit converts the D-Bus properties of a unit.
+func parseUnit(properties map[string]any) unit {
 	return unit{
-		id: property[string](p, "Id"), names: property[[]string](p, "Names"), loadState: property[string](p, "LoadState"), fileState: property[string](p, "UnitFileState"),
-		activeState: property[string](p, "ActiveState"), subState: property[string](p, "SubState"), result: property[string](p, "Result"),
-		triggers: property[[]string](p, "TriggeredBy"), dependents: stopDependents(p), needsReload: property[bool](p, "NeedDaemonReload"), hasJob: hasPendingJob(p),
-		pid: int(property[uint32](p, "MainPID")), lastPID: int(property[uint32](p, "ExecMainPID")), restarts: int(property[uint32](p, "NRestarts")),
-		exitKind: property[int32](p, "ExecMainCode"), exitStatus: property[int32](p, "ExecMainStatus"),
-		lastStart: time.Duration(property[uint64](p, "ExecMainStartTimestampMonotonic")) * time.Microsecond,
-		wasActive: property[uint64](p, "ActiveEnterTimestampMonotonic") != 0,
-		requires:  property[[]string](p, "Requires"), execConditions: commandLines(p, "ExecCondition"),
-		execStarts: commandLines(p, "ExecStart"), lastEnvFile: lastEnvironmentFile(p),
+		id:             property[string](properties, "Id"),
+		names:          property[[]string](properties, "Names"),
+		loadState:      property[string](properties, "LoadState"),
+		fileState:      property[string](properties, "UnitFileState"),
+		activeState:    property[string](properties, "ActiveState"),
+		subState:       property[string](properties, "SubState"),
+		result:         property[string](properties, "Result"),
+		triggers:       property[[]string](properties, "TriggeredBy"),
+		dependents:     stopDependents(properties),
+		needsReload:    property[bool](properties, "NeedDaemonReload"),
+		hasJob:         hasPendingJob(properties),
+		pid:            int(property[uint32](properties, "MainPID")),
+		lastPID:        int(property[uint32](properties, "ExecMainPID")),
+		restarts:       int(property[uint32](properties, "NRestarts")),
+		exitKind:       property[int32](properties, "ExecMainCode"),
+		exitStatus:     property[int32](properties, "ExecMainStatus"),
+		lastStart:      time.Duration(property[uint64](properties, "ExecMainStartTimestampMonotonic")) * time.Microsecond,
+		wasActive:      property[uint64](properties, "ActiveEnterTimestampMonotonic") != 0,
+		requires:       property[[]string](properties, "Requires"),
+		execConditions: commandLines(properties, "ExecCondition"),
+		execStarts:     commandLines(properties, "ExecStart"),
+		lastEnvFile:    lastEnvironmentFile(properties),
 	}
 }
 
-func property[T any](p map[string]any, name string) T {
-	v, _ := p[name].(T)
-	return v
+// property returns a D-Bus property, or the zero value if it is missing or has another type.
+func property[T any](properties map[string]any, name string) T {
+	value, _ := properties[name].(T)
+	return value
 }
 
-// hasPendingJob reads the pair of a job's number and path.
-func hasPendingJob(p map[string]any) bool {
-	pair, _ := p["Job"].([]any)
-	if len(pair) == 0 {
+// hasPendingJob reports whether a unit has a job. The property Job is a pair of the job's id and object path.
+func hasPendingJob(properties map[string]any) bool {
+	job, _ := properties["Job"].([]any)
+	if len(job) == 0 {
 		return false
 	}
-	id, _ := pair[0].(uint32)
+	id, _ := job[0].(uint32)
 	return id != 0
 }
 
-// commandLines reads the argument lists out of a list of commands.
-func commandLines(p map[string]any, name string) [][]string {
-	var out [][]string
-	list, _ := p[name].([][]any)
-	for _, command := range list {
+// commandLines returns the argument lists in a unit property such as ExecStart. They are the second field of each entry.
+func commandLines(properties map[string]any, name string) [][]string {
+	var lines [][]string
+	commands, _ := properties[name].([][]any)
+	for _, command := range commands {
 		if len(command) > 1 {
 			if argv, ok := command[1].([]string); ok {
-				out = append(out, argv)
+				lines = append(lines, argv)
 			}
 		}
 	}
-	return out
+	return lines
 }
 
 func (u unit) String() string {
@@ -131,17 +145,27 @@ func (u unit) String() string {
 	return text
 }
 
-// isRunning says that the server's process exists: as the main process, or, in
-// a unit that waits for it to go into the background, not known as such yet.
+// isRunning reports whether mysqld's process exists. A unit that waits for mysqld to daemonize has no main pid yet.
 func (u unit) isRunning() bool {
 	return u.pid != 0 || u.activeState == stateActivating && u.subState == subStart
 }
 
-// isDown says that nothing of the unit runs, and nothing will by itself.
+func (u unit) isRunningAndNotStopping() bool {
+	return u.isRunning() && u.activeState != stateDeactivating
+}
+
+// hasStartedSince reports whether the unit has started a new process since its earlier state was read.
+func (u unit) hasStartedSince(earlier unit) bool {
+	return u.lastPID != 0 && u.lastStart > earlier.lastStart
+}
+
+// isDown reports whether the unit has no process, and systemd will not restart it automatically.
 func (u unit) isDown() bool {
 	return (u.activeState == stateInactive || u.activeState == stateFailed) && u.pid == 0
 }
 
+// startRefusal returns a message if an ExecCondition, such as the start guard, has blocked the last start. Otherwise it
+// returns "".
 func (u unit) startRefusal() string {
 	if u.activeState == stateInactive && u.result == resultExecCondition {
 		return "an ExecCondition of " + u.id + " prevents it from starting: see `resilver start-guard`"
@@ -149,31 +173,39 @@ func (u unit) startRefusal() string {
 	return ""
 }
 
-// status is the unit in the words of a Service, at a time of the monotonic
-// clock.
+// status converts the unit's state to a [Status]. now is the current time on the monotonic clock.
 func (u unit) status(now time.Duration) Status {
-	st := Status{Managed: "systemd", Running: u.isRunning(), PID: u.pid, StartRefusal: u.startRefusal(),
-		Crashes: u.restarts, GaveUp: u.activeState == stateFailed && !u.hasJob}
-	if u.activeState == stateFailed || u.subState == subAutoRestart {
-		st.Crashes++
+	failed := u.activeState == stateFailed
+	status := Status{
+		Managed:      "systemd",
+		Running:      u.isRunning(),
+		PID:          u.pid,
+		StartRefusal: u.startRefusal(),
+		Crashes:      u.restarts,
+		GaveUp:       failed && !u.hasJob,
+		OutOfMemory:  u.pid == 0 && u.result == resultOutOfMemory,
 	}
-	st.OutOfMemory = u.pid == 0 && u.result == resultOutOfMemory
+
+	if failed || u.subState == subAutoRestart {
+		status.Crashes++ // no restart has followed the last crash yet
+	}
 	if u.pid != 0 && now-u.lastStart >= stableUptime {
-		st.Crashes = 0
+		status.Crashes = 0
 	}
+
 	if u.exitKind != 0 {
-		st.LastExit = exitText(u.exitKind, u.exitStatus)
+		status.LastExit = exitText(u.exitKind, u.exitStatus)
 	}
-	if u.activeState == stateFailed && u.result != resultSuccess {
-		if st.LastExit != "" {
-			st.LastExit += ", "
+	if failed && u.result != resultSuccess {
+		if status.LastExit != "" {
+			status.LastExit += ", "
 		}
-		st.LastExit += u.result
+		status.LastExit += u.result
 	}
-	return st
+	return status
 }
 
-// exitText writes what waitid(2) says as Go does.
+// exitText formats a CLD_* code and status from waitid(2) in the same way as [os.ProcessState.String].
 func exitText(code, status int32) string {
 	const exited, killed, dumped = 1, 2, 3 // CLD_*
 	switch code {
@@ -187,118 +219,47 @@ func exitText(code, status int32) string {
 	return fmt.Sprintf("exited with code %d", code)
 }
 
-// startError is why there is no process although the start job has ended.
-func (u unit) startError(job string) error {
+// startError explains why the unit has no process although its start job has finished with jobResult.
+func (u unit) startError(jobResult string) error {
 	switch {
 	case u.startRefusal() != "":
 		return fmt.Errorf("%w: %s", ErrRefused, u.startRefusal())
-	case job == "dependency":
+	case jobResult == "dependency":
 		return fmt.Errorf("a dependency of %s failed to start: see `systemctl list-dependencies --failed %s`", u.id, quote.Shell(u.id))
 	case u.exitKind != 0 && u.activeState == stateFailed:
 		return fmt.Errorf("%s is %s: %s", u.id, u, exitText(u.exitKind, u.exitStatus))
 	}
-	return fmt.Errorf("the start job of %s finished with result %s, and the unit is %s", u.id, job, u)
+	return fmt.Errorf("the start job of %s finished with result %s, and the unit is %s", u.id, jobResult, u)
 }
 
-// filterActiveUnits returns those of the units that are active or about to be.
-func filterActiveUnits(ctx context.Context, c *dbus.Conn, names []string) ([]string, error) {
-	var out []string
+// filterActiveUnits returns the primary names of those units that are active or starting.
+func filterActiveUnits(ctx context.Context, conn *dbus.Conn, names []string) ([]string, error) {
+	var active []string
 	for _, name := range names {
-		u, err := queryUnit(ctx, c, name)
+		unit, err := queryUnit(ctx, conn, name)
 		if err != nil {
 			return nil, err
 		}
-		if u.isActiveOrStarting() {
-			out = append(out, u.id)
+		if unit.isActiveOrStarting() {
+			active = append(active, unit.id)
 		}
 	}
-	return out, nil
+	return active, nil
 }
 
-// isActiveOrStarting says that it is active or about to be.
 func (u unit) isActiveOrStarting() bool {
 	return u.activeState == stateActive || u.activeState == stateActivating || u.activeState == stateReloading
 }
 
-func containsAny(list, any []string) bool {
-	return slices.ContainsFunc(any, func(s string) bool { return slices.Contains(list, s) })
+func containsAny(list, candidates []string) bool {
+	return slices.ContainsFunc(candidates, func(candidate string) bool { return slices.Contains(list, candidate) })
 }
 
-// monotonicNow is the clock of systemd's timestamps.
+// monotonicNow reads CLOCK_MONOTONIC, the clock of systemd's timestamps.
 func monotonicNow() (time.Duration, error) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
 		return 0, fmt.Errorf("read the clock: %w", err)
 	}
 	return time.Duration(ts.Nano()), nil
-}
-
-// Check says what the unit lacks to be driven safely: nil where nothing.
-func (s *Systemd) Check(ctx context.Context) error {
-	return withSystemd(ctx, requestTimeout, "inspect "+s.opts.Unit, func(ctx context.Context, c *dbus.Conn) error {
-		u, err := queryUnit(ctx, c, s.opts.Unit)
-		if err != nil {
-			return err
-		}
-		return errors.Join(u.checkSetup(), checkSidecarSurvivesStop(ctx, c, u))
-	})
-}
-
-// UnitProblem is one thing that Check has found, and what ends it.
-type UnitProblem struct{ Message, Hint string }
-
-func (l UnitProblem) Error() string { return l.Message + ": " + l.Hint }
-
-// UnitProblems are those in an error of Check; another error is one without a cure.
-func UnitProblems(err error) (out []UnitProblem) {
-	var joined interface{ Unwrap() []error }
-	switch lack, is := errors.AsType[UnitProblem](err); {
-	case err == nil:
-	case is && errors.As(err, &joined):
-		for _, one := range joined.Unwrap() {
-			out = append(out, UnitProblems(one)...)
-		}
-	case is:
-		return []UnitProblem{lack}
-	default:
-		return []UnitProblem{{Message: err.Error()}}
-	}
-	return out
-}
-
-// FinishUnit completes a swap before the server's unit starts.
-const FinishUnit = "resilver-finish.service"
-
-func (u unit) checkSetup() error {
-	if u.loadState != loadLoaded {
-		return fmt.Errorf("the unit cannot be started: its load state is %s", u.loadState)
-	}
-	var errs []error
-	i := slices.IndexFunc(u.execConditions, func(argv []string) bool { return slices.Contains(argv, guardCommand) })
-	if i < 0 {
-		errs = append(errs, UnitProblem{"the unit has no start guard", "install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"})
-	} else if word := strayGuardArgument(u.execConditions[i]); word != "" {
-		errs = append(errs, UnitProblem{fmt.Sprintf("the unit's start guard gets an incomplete datadir path, because %q is parsed as a separate argument", word), "run `resilver install`, or quote the path in the drop-in (ExecCondition)"})
-	}
-	if !slices.Contains(u.requires, FinishUnit) {
-		errs = append(errs, UnitProblem{"the unit does not require " + FinishUnit + ", which completes a swap after a reboot", "run `systemctl enable " + FinishUnit + "`"})
-	}
-	return errors.Join(errs...)
-}
-
-// guardCommand is the command of resilver that the unit asks.
-const guardCommand = "start-guard"
-
-// strayGuardArgument is a word that no flag of the start guard takes, each of which has a value: the
-// rest of a path that was not quoted.
-func strayGuardArgument(argv []string) string {
-	for i := slices.Index(argv, guardCommand) + 1; i < len(argv); i++ {
-		switch flag := argv[i]; {
-		case !strings.HasPrefix(flag, "-"):
-			return flag
-		case !strings.Contains(flag, "="):
-			i++
-		}
-	}
-	return ""
 }

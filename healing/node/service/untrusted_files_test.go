@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestPIDFileMustBeARegularFile: mysqld's user may put anything in the place of the pid
-// file. It is not waited for, read without end or believed.
+// TestPIDFileMustBeARegularFile replaces the pid file with other kinds of files, as mysqld's user could. Reading them
+// must fail, and must not block.
 func TestPIDFileMustBeARegularFile(t *testing.T) {
 	dir := t.TempDir()
 	real := filepath.Join(dir, "real")
@@ -48,8 +48,6 @@ func TestPIDFileMustBeARegularFile(t *testing.T) {
 	}
 }
 
-// TestRemoveSocketFollowsNoSymlink: only the socket of a server that is gone is removed, and
-// its lock, and no link in its place leads anywhere.
 func TestRemoveSocketFollowsNoSymlink(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	theirs := filepath.Join(elsewhere, "s")
