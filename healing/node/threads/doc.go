@@ -1,5 +1,5 @@
-// Package threads owns the replication threads of the live server. Whoever stops or starts them does so under a named
-// hold. The receiver is the I/O thread, and the applier is the SQL thread.
+// Package threads owns the replication threads of the live server. Any code that stops or starts them does so under a
+// named hold. The receiver is the I/O thread, and the applier is the SQL thread.
 //
 // # Holds
 //
@@ -18,7 +18,7 @@
 // A failover waits at most a second for a write, and goes on if its record cannot be saved. Fencing does not use this
 // package.
 //
-// # Traps
+// # Pitfalls
 //
 //   - MariaDB discards the relay log when a thread starts while both are stopped. That log may have the only other copy
 //     of acknowledged commits. So the owner lets the applier finish the log before it stops both threads, and otherwise

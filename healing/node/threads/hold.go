@@ -17,7 +17,7 @@ type Hold struct {
 	owner   *Owner
 	holder  Holder
 	primary string // the recorded primary when the hold was taken
-	seized  bool
+	seized  bool   // taken with Owner.Seize
 
 	ctx    context.Context //nolint:containedctx // it is the lifetime of the hold
 	cancel context.CancelCauseFunc
@@ -46,13 +46,15 @@ func (h *Hold) WillChangeSource(change SourceChange) error {
 	return h.saveRecord(Record{SourceChange: change})
 }
 
-func (h *Hold) saveRecord(more Record) error {
+// saveRecord merges addition into the holder's record. A failed write is an error only for a holder that needs its
+// record on disk, and never for a seized hold.
+func (h *Hold) saveRecord(addition Record) error {
 	if err := h.Err(); err != nil {
 		return err
 	}
 
-	more.Primary = h.primary
-	add := func(r Records) { r.add(h.holder, more) }
+	addition.Primary = h.primary
+	add := func(r Records) { r.add(h.holder, addition) }
 	if h.seized || !holderRules[h.holder].needsRecord {
 		h.owner.update(add)
 		return nil
@@ -83,7 +85,8 @@ func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) e
 			return statements(ctx)
 		}
 
-		// In this order, a failover either cancels the statements or is seen by the check.
+		// The cancel function is registered before the check, so that a failover either cancels the statements or is
+		// seen by the check.
 		o.mu.Lock()
 		o.interrupt = cancel
 		o.mu.Unlock()
@@ -113,7 +116,7 @@ func (h *Hold) StopReceiver(ctx context.Context) error {
 }
 
 // ApplyUntil replicates exactly to a position, and leaves the applier stopped there; see mysql.Server.
-func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stall time.Duration) error {
+func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
 	o := h.owner
 	obs, err := o.observe(ctx)
 	if err != nil {
@@ -131,12 +134,12 @@ func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stall t
 
 	return h.Do(ctx, func(ctx context.Context) error {
 		if stopsBoth {
-			if err := o.prepareStopOfBoth(ctx, h.holder, stall); err != nil {
+			if err := o.prepareStopOfBoth(ctx, h.holder, stallTimeout); err != nil {
 				return err
 			}
 		}
 		o.update(func(r Records) { r.add(h.holder, Record{Until: true}) })
-		return o.opts.Server.ApplyUntil(ctx, channel, position, stall)
+		return o.opts.Server.ApplyUntil(ctx, channel, position, stallTimeout)
 	})
 }
 
@@ -157,7 +160,7 @@ func (h *Hold) Release(ctx context.Context) error {
 	return h.Resume(ctx)
 }
 
-// Close is Release for a holder that leaves a failed start to the owner.
+// Close is [Hold.Release] without the error. If the threads cannot be started, the owner keeps trying.
 func (h *Hold) Close(ctx context.Context) { _ = h.Release(ctx) }
 
 // Cycle runs statements that stop the threads and start them again, under a hold of their own. If they fail or the
@@ -184,18 +187,18 @@ func (o *Owner) Cycle(ctx context.Context, holder Holder, statements func(contex
 	return nil
 }
 
-// RestartReceiver stops a running receiver, calls between if it is not nil, and starts the receiver again. It may run
-// beside the active hold, because commits may be waiting for this replica. Cancelling ctx does not interrupt it.
+// RestartReceiver stops a running receiver, calls whileStopped if it is not nil, and starts the receiver again. It may run
+// during another hold, because commits may be waiting for this replica. Cancelling ctx does not interrupt it.
 //
 // If the start would discard a relay log that managed semi-sync relies on, the receiver stays stopped, and the owner
 // starts it later.
-func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, between func(context.Context) error) error {
+func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, whileStopped func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
-	waiting, stopWaiting := context.WithTimeoutCause(ctx, yieldTimeout, ErrHeld)
+	waitCtx, stopWaiting := context.WithTimeoutCause(ctx, yieldTimeout, ErrHeld)
 	defer stopWaiting()
 
-	return o.exclusively(waiting, func() error {
+	return o.exclusively(waitCtx, func() error {
 		primary := o.primaryNode()
 		if o.isReceiverReserved(primary) {
 			return heldError(RoleChange)
@@ -220,8 +223,8 @@ func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, between func
 			return err
 		}
 
-		if between != nil {
-			err = between(ctx)
+		if whileStopped != nil {
+			err = whileStopped(ctx)
 		}
 		return errors.Join(err, ignoreNotReleased(o.startRecorded(ctx, holder)))
 	})

@@ -21,7 +21,7 @@ const (
 	External   Holder = "change of the external source"
 )
 
-// rules say how the owner treats a holder.
+// rules define how the owner treats a holder.
 type rules struct {
 	// protected holds are never pre-empted, because the server's data is being changed.
 	protected bool
@@ -67,7 +67,8 @@ func (s Set) without(other Set) Set {
 
 func (s Set) isEmpty() bool { return s == Set{} }
 
-// startedThreads returns the threads that run or have stopped with an error. Someone has stopped the others on purpose.
+// startedThreads returns the threads that are running or have stopped with an error. The others were stopped on
+// purpose.
 func startedThreads(obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil {

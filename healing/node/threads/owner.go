@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// yieldTimeout is how long a pre-empted scan or backup gets to end before its applier is started.
+	// yieldTimeout is how long a pre-empted scan or backup gets to release its hold before its applier is started.
 	yieldTimeout = 2 * time.Second
 	// heldTimeout is how long a caller waits for another holder.
 	heldTimeout  = 5 * time.Second
@@ -135,6 +135,7 @@ func (o *Owner) newHold(holder Holder) *Hold {
 	return h
 }
 
+// primaryNode returns the name of the recorded primary, or "" if none is known.
 func (o *Owner) primaryNode() string {
 	if record := o.opts.Primary(); record != nil {
 		return record.Node
@@ -169,10 +170,10 @@ func (o *Owner) activeHold() *Hold {
 }
 
 // preempt ends h, which may be nil, if its rules allow that, and starts the threads of all holds that have ended.
-func (o *Owner) preempt(ctx context.Context, h *Hold, by Holder) {
+func (o *Owner) preempt(ctx context.Context, h *Hold, newHolder Holder) {
 	if h != nil && h.isPreemptible() {
-		o.opts.Logger.Warn("pre-empting a hold on the replication threads", "holder", h.holder, "for", by)
-		h.cancel(heldError(by))
+		o.opts.Logger.Warn("pre-empting a hold on the replication threads", "holder", h.holder, "for", newHolder)
+		h.cancel(heldError(newHolder))
 		if holderRules[h.holder].pausesApplier {
 			_ = retry.Until(ctx, yieldTimeout, pollInterval, func() (bool, error) { return o.activeHold() != h, nil })
 		}
@@ -182,15 +183,15 @@ func (o *Owner) preempt(ctx context.Context, h *Hold, by Holder) {
 	_ = o.resumeEnded(ctx) // Run tries again, and logs the error
 }
 
-// exclusively runs do while nobody else changes the threads. ctx limits only the wait.
-func (o *Owner) exclusively(ctx context.Context, do func() error) error {
+// exclusively calls fn while no other goroutine changes the threads. ctx limits only the wait for that.
+func (o *Owner) exclusively(ctx context.Context, fn func() error) error {
 	select {
 	case o.statements <- struct{}{}:
 		defer func() { <-o.statements }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	return do()
+	return fn()
 }
 
 func (o *Owner) observe(ctx context.Context) (*state.Observation, error) {
@@ -245,7 +246,7 @@ func (o *Owner) Busy() bool {
 	return o.reconnecting || o.active != nil && holderRules[o.active.holder].brief
 }
 
-// Holders returns who holds each thread, for `resilver status`.
+// Holders returns the holder of each thread, for `resilver status`.
 func (o *Owner) Holders() (holders state.ThreadHolders) {
 	records := o.snapshot()
 	order := slices.Sorted(maps.Keys(records))

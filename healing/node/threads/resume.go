@@ -49,6 +49,7 @@ func (o *Owner) Run(ctx context.Context) error {
 	return nil
 }
 
+// resumeEnded starts the threads that finished holds have left stopped, except for holders that do that themselves.
 func (o *Owner) resumeEnded(ctx context.Context) (err error) {
 	for _, holder := range slices.Sorted(maps.Keys(o.snapshot())) {
 		if !holderRules[holder].finishesItself {
@@ -74,6 +75,8 @@ func (o *Owner) resume(ctx context.Context, holder Holder, caller *Hold) error {
 	})
 }
 
+// canResume reports whether holder has a record whose threads may be started now. An active hold other than caller
+// prevents that if it has stopped the same threads, cannot be pre-empted, or belongs to the same holder.
 func (o *Owner) canResume(holder Holder, caller *Hold) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -86,7 +89,8 @@ func (o *Owner) canResume(holder Holder, caller *Hold) bool {
 	return exists && !overlaps && o.active.isPreemptible() && o.active.holder != holder
 }
 
-// startRecorded starts the threads in a holder's record, and removes the record. The caller runs exclusively.
+// startRecorded starts the threads in a holder's record, and removes the record. Call it inside
+// [Owner.exclusively].
 func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 	if record, _ := o.Record(holder); record.Primary != "" && o.primaryNode() == "" {
 		return errors.New("the primary is not known yet")
@@ -113,18 +117,18 @@ func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 }
 
 // threadsToStart returns the recorded threads that are still stopped, and may be started.
-func threadsToStart(record Record, holder rules, obs *state.Observation) Set {
+func threadsToStart(record Record, rules rules, obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil || obs.Writable() && src.BothStopped() { // it has been promoted
 		return Set{}
 	}
 
 	// Stopping an applier to remove its UNTIL condition can leave an error too.
-	failed := src.Applier.Errno != 0 && !holder.retriesApplier && !record.Until
-	return record.Stopped.without(runningThreads(src)).without(Set{Applier: failed || obs.Writable()})
+	applierFailed := src.Applier.Errno != 0 && !rules.retriesApplier && !record.Until
+	return record.Stopped.without(runningThreads(src)).without(Set{Applier: applierFailed || obs.Writable()})
 }
 
-// start starts the applier first, which keeps MariaDB's relay log if the receiver is running.
+// start starts the given threads. The applier starts first, which keeps MariaDB's relay log if the receiver is running.
 func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *state.Observation) error {
 	if threads.isEmpty() {
 		return nil
@@ -155,12 +159,12 @@ func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observat
 	}
 
 	src := obs.Source()
-	runs := runningThreads(src)
+	running := runningThreads(src)
 	mariadb := obs.Flavor == "mariadb"
 	switch {
-	case mariadb && runs == Set{Receiver: true} && isRelayLogApplied(obs): // its receiver has the condition too
+	case mariadb && running == Set{Receiver: true} && isRelayLogApplied(obs): // its receiver has the condition too
 		err = o.opts.Server.StopReceiver(ctx)
-	case !runs.Applier:
+	case !running.Applier:
 		return obs, nil
 	case !mariadb && src.Receiver.Running == state.ThreadRunning && !o.isReceiverReserved(record.Primary):
 		err = o.opts.Server.StopApplier(ctx) // commits may be waiting for the receiver
@@ -173,7 +177,8 @@ func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observat
 	return o.observe(ctx)
 }
 
-// stopBoth stops the receiver first, so that MySQL does not wait for the rest of a transaction from a dead source.
+// stopBoth stops both threads. The receiver stops first, so that MySQL does not wait for the rest of a transaction from a
+// dead source.
 func (o *Owner) stopBoth(ctx context.Context, holder Holder, obs *state.Observation) (err error) {
 	o.update(func(r Records) { r.add(holder, Record{Stopped: runningThreads(obs.Source())}) })
 
@@ -197,14 +202,15 @@ func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout ti
 			return true, err
 		}
 
-		switch runs := runningThreads(obs.Source()); {
-		case runs == Both:
+		running := runningThreads(obs.Source())
+		switch {
+		case running == Both:
 			if err := o.opts.Server.StopReceiver(ctx); err != nil {
 				return true, err
 			}
-		case !runs.Receiver && isRelayLogApplied(obs):
+		case !running.Receiver && isRelayLogApplied(obs):
 			return true, nil
-		case !runs.Applier:
+		case !running.Applier:
 			return true, o.checkMayDiscard(ctx, holder)
 		}
 		return false, ErrRelayLog

@@ -8,15 +8,15 @@ import (
 )
 
 // isReceiverReserved reports whether only a role change may start the receiver, because it would connect to a primary that is
-// being replaced or has been. since is the primary under which the caller took its hold, if any.
-func (o *Owner) isReceiverReserved(since string) bool {
+// being replaced or has been. primaryAtHold is the primary when the caller took its hold, or "".
+func (o *Owner) isReceiverReserved(primaryAtHold string) bool {
 	record := o.opts.Primary()
 	if record == nil {
 		return false
 	}
 
 	replaced := func(primary string) bool { return primary != "" && primary != record.Node }
-	if record.Stage() == state.StageLeaseExpiring || replaced(since) {
+	if record.Stage() == state.StageLeaseExpiring || replaced(primaryAtHold) {
 		return true
 	}
 	roleChange, held := o.Record(RoleChange)
@@ -56,7 +56,7 @@ func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 }
 
 // StopForFailover stops the receiver, so that the replica acknowledges no more commits, if [CanStopReceiver].
-// It also does so beside a hold that cannot be pre-empted.
+// It also does so during a hold that cannot be pre-empted.
 func (o *Owner) StopForFailover(ctx context.Context) error {
 	o.mu.Lock()
 	o.interrupt(heldError(RoleChange))
@@ -92,7 +92,7 @@ func (o *Owner) StopForPromotion(ctx context.Context) error {
 	})
 }
 
-// Force runs statements under a hold from [Owner.Seize]. What they stop stays stopped.
+// Force runs statements under a hold from [Owner.Seize]. Threads that they stop stay stopped.
 func (o *Owner) Force(ctx context.Context, holder Holder, statements func(context.Context) error) error {
 	h, err := o.Seize(ctx, holder)
 	if err != nil {
@@ -128,8 +128,8 @@ func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	defer cancel()
 	return o.exclusively(ctx, func() error {
 		obs, err := o.observe(ctx)
-		server := o.survivingPrimaryUUID()
-		if err != nil || server == "" || obs.Source() == nil || obs.Source().UUID != server {
+		primaryUUID := o.survivingPrimaryUUID()
+		if err != nil || primaryUUID == "" || obs.Source() == nil || obs.Source().UUID != primaryUUID {
 			return err
 		}
 		return o.startRecorded(ctx, RoleChange)

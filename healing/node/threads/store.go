@@ -110,10 +110,11 @@ func loadRecords(store Store, log *slog.Logger) Records {
 	return records
 }
 
-// update changes the records under o.mu, and saves them. If that fails, the change holds for this process, and
+// update changes the records under o.mu, and saves them. If that fails, the change still applies in this process, and
 // [Owner.Run] saves it later.
 func (o *Owner) update(change func(Records)) { _ = o.updateWithin(saveTimeout, change) }
 
+// updateWithin is [Owner.update] with a timeout for the write, and returns the write's error.
 func (o *Owner) updateWithin(timeout time.Duration, change func(Records)) error {
 	o.mu.Lock()
 	before := maps.Clone(o.records)
@@ -144,16 +145,16 @@ func (o *Owner) snapshot() Records {
 	return maps.Clone(o.records)
 }
 
-// add merges more into the holder's record. An existing record keeps its primary.
-func (r Records) add(holder Holder, more Record) {
+// add merges addition into the holder's record. An existing record keeps its primary.
+func (r Records) add(holder Holder, addition Record) {
 	record, exists := r[holder]
 	if !exists {
-		record.Primary = more.Primary
+		record.Primary = addition.Primary
 	}
-	if more.SourceChange.Primary != "" {
-		record.SourceChange = more.SourceChange
+	if addition.SourceChange.Primary != "" {
+		record.SourceChange = addition.SourceChange
 	}
-	record.Stopped = record.Stopped.union(more.Stopped)
-	record.Until = record.Until || more.Until
+	record.Stopped = record.Stopped.union(addition.Stopped)
+	record.Until = record.Until || addition.Until
 	r[holder] = record
 }
