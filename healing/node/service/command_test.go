@@ -33,7 +33,8 @@ func fakeManager(args []string) int {
 			return 99
 		}
 		_ = os.WriteFile(filepath.Join(dir, "grandchild"), []byte(strconv.Itoa(child.Process.Pid)), 0o600)
-		select {}
+		time.Sleep(time.Hour) // without cgo, the runtime would abort an empty select as a deadlock
+		return 96
 	case "fail":
 		fmt.Println("first line")
 		fmt.Println("unit is masked")

@@ -125,7 +125,8 @@ func fakeServer(args []string) int {
 	}
 	stop := make(chan os.Signal, 1)
 	if *ignoreSIGTERM {
-		signal.Ignore(unix.SIGTERM)
+		// With signal.Ignore, a build without cgo would abort the wait below as a deadlock.
+		signal.Notify(make(chan os.Signal, 1), unix.SIGTERM)
 	} else {
 		signal.Notify(stop, unix.SIGTERM)
 	}
