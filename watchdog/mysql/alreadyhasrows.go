@@ -15,7 +15,7 @@ import (
 // leave behind: rows to add that are here already, with the same values, and rows to remove that
 // are gone. JSON is not held against the log, which has it in a form of its own.
 func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
-	return in(ctx, s, func(ss *session) (bool, error) {
+	return inSession(ctx, s, func(ss *session) (bool, error) {
 		r := restoreTx{ss: ss}
 		if err := r.read(ctx, 0); errors.Is(err, ErrNotRowError) {
 			return false, nil
@@ -24,7 +24,7 @@ func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 		}
 		for _, st := range r.states {
 			for changes := range slices.Chunk(st.changes, atOnce) {
-				if fits, err := st.fit(ctx, ss, changes); err != nil || !fits {
+				if fits, err := st.changesAreCompatible(ctx, ss, changes); err != nil || !fits {
 					return false, err
 				}
 			}
@@ -33,9 +33,9 @@ func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	})
 }
 
-// fit says that rows which are changed are here, and that those with something unique of a new
+// changesAreCompatible says that rows which are changed are here, and that those with something unique of a new
 // one are that very row, or the one that is changed to it. One that is to be removed may be gone.
-func (st *rowState) fit(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
+func (st *rowState) changesAreCompatible(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
 	var parts []string
 	for _, c := range changes {
 		if c.After == nil {
@@ -51,7 +51,7 @@ func (st *rowState) fit(ctx context.Context, ss *session, changes []rowlog.Chang
 			parts = append(parts, fmt.Sprintf("(SELECT COUNT(*) > 0 AS fits FROM %s WHERE %s)", st.name(), fits))
 		} else {
 			var err error
-			if fits, err = st.whole(c.After); err != nil {
+			if fits, err = st.matchAllColumns(c.After); err != nil {
 				return false, err
 			}
 		}
@@ -68,19 +68,19 @@ func (st *rowState) fit(ctx context.Context, ss *session, changes []rowlog.Chang
 	if len(parts) == 0 {
 		return true, nil
 	}
-	rows, err := ss.queryWithin(ctx, copyLimit, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
+	rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
 	if err != nil {
 		return false, err
 	}
 	return !slices.ContainsFunc(rows, func(r *row) bool { return !r.yes("fits") }), rows.err()
 }
 
-// whole is a condition for all values of a row.
-func (st *rowState) whole(image *rowlog.Image) (string, error) {
+// matchAllColumns is a condition for all values of a row.
+func (st *rowState) matchAllColumns(image *rowlog.Image) (string, error) {
 	var all []string
 	for at, c := range st.all {
 		text, there, err := image.Text(at, c.unsigned)
-		if errors.Is(err, rowlog.ErrNoKey) && c.kind == jsonValue {
+		if errors.Is(err, rowlog.ErrNoKey) && c.kind == kindJSON {
 			continue
 		}
 		if err != nil || !there {
@@ -95,7 +95,7 @@ func (st *rowState) whole(image *rowlog.Image) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if strings.HasPrefix(*text, "0x") && c.kind != wordValue { // else equal by a collation would do
+		if strings.HasPrefix(*text, "0x") && c.kind != kindUUIDOrInet { // else equal by a collation would do
 			name, value = "HEX("+name+")", "'"+strings.TrimPrefix(c.padded(*text), "0x")+"'"
 		}
 		all = append(all, name+" <=> "+value)

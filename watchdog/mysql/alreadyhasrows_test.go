@@ -9,15 +9,15 @@ import (
 
 func TestAlreadyHasRows(t *testing.T) {
 	testtier.Integration(t)
-	already(t, &lab.pair)
+	testAlreadyHasRows(t, &lab.pair)
 }
 
-func TestMariaDBAlreadyHasRows(t *testing.T) { already(t, mariaPair(t)) }
+func TestMariaDBAlreadyHasRows(t *testing.T) { testAlreadyHasRows(t, mariaPair(t)) }
 
-// already: what the primary comes to is told from what makes the replica another one.
-func already(t *testing.T, p *pair) {
+// testAlreadyHasRows: what the primary comes to is told from what makes the replica another one.
+func testAlreadyHasRows(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp")
+	p.source.mustExec(t, "CREATE DATABASE cmp")
 	const all = "(1, _utf8mb4'Ä ', 0.1, -1.5, '2026-01-02 03:04:05.678', 'ein Text', X'00FF', 'b', 'x', NULL)"
 	for _, c := range []struct {
 		name           string
@@ -34,26 +34,26 @@ func already(t *testing.T, p *pair) {
 		{"a row that is gone", []string{"DELETE FROM cmp.t WHERE id = 9"}, []string{"DELETE FROM cmp.t WHERE id = 9"}, state.RowMissing, true},
 		{"a row that is changed, and gone here", []string{"DELETE FROM cmp.t WHERE id = 9"}, []string{"UPDATE cmp.t SET f = 2 WHERE id = 9"}, state.RowMissing, false},
 	} {
-		p.source.must(t, "DROP DATABASE cmp", "CREATE DATABASE cmp",
+		p.source.mustExec(t, "DROP DATABASE cmp", "CREATE DATABASE cmp",
 			"CREATE TABLE cmp.t (id INT PRIMARY KEY, name VARCHAR(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci, f FLOAT, d DECIMAL(9,2), at TIMESTAMP(3) NULL, txt TEXT, raw BLOB, e ENUM('a','b'), u VARCHAR(9) UNIQUE, n INT)",
 			"INSERT INTO cmp.t VALUES (9, '9', 9, 9, NULL, NULL, NULL, 'a', '9', 9)")
-		p.healthy(t)
+		p.waitHealthy(t)
 		p.behind(t, c.behind...)
-		p.source.must(t, c.source...)
-		p.diagnosed(t, state.ClassDivergent, c.reason)
+		p.source.mustExec(t, c.source...)
+		p.waitForDiagnosis(t, state.ClassDivergent, c.reason)
 		if is, err := replica.AlreadyHasRows(t.Context()); err != nil || is != c.want {
 			t.Errorf("%s: %t, %v", c.name, is, err)
 		}
 		p.restored(t, replica)
 		p.same(t, "cmp")
 	}
-	if p.replica.maria {
-		p.source.must(t, "CREATE TABLE cmp.w (id UUID PRIMARY KEY, i INET6 UNIQUE)")
-		p.healthy(t)
+	if p.replica.isMariaDB {
+		p.source.mustExec(t, "CREATE TABLE cmp.w (id UUID PRIMARY KEY, i INET6 UNIQUE)")
+		p.waitHealthy(t)
 		const row = "INSERT INTO cmp.w VALUES ('123e4567-e89b-12d3-a456-426655440000', '::ffff:192.0.2.1')"
 		p.behind(t, row)
-		p.source.must(t, row)
-		p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
+		p.source.mustExec(t, row)
+		p.waitForDiagnosis(t, state.ClassDivergent, state.DuplicateKey)
 		if is, err := replica.AlreadyHasRows(t.Context()); err != nil || !is {
 			t.Errorf("a row with an address and a uuid: %t, %v", is, err)
 		}

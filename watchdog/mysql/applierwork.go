@@ -13,7 +13,7 @@ type ApplierWork struct {
 // ApplierWork reads the work in progress of the replication threads. Like [Server.ClientTransactions], it sees no change
 // if it is called more often than every 100 ms.
 func (s *Server) ApplierWork(ctx context.Context) (ApplierWork, error) {
-	return in(ctx, s, func(ss *session) (work ApplierWork, err error) {
+	return inSession(ctx, s, func(ss *session) (work ApplierWork, err error) {
 		sessions, err := ss.processList(ctx)
 		if err != nil {
 			return work, err

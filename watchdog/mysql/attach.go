@@ -12,12 +12,12 @@ import (
 // ResetSource removes every source configuration, relay logs included. A
 // server without one is left as it is.
 func (s *Server) ResetSource(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error { return ss.version.resetSource(ctx, ss) })
+	return s.withSession(ctx, func(ss *session) error { return ss.version.resetSource(ctx, ss) })
 }
 
-// halfReceived are MySQL's coordinators that have applied all but a transaction whose source has gone in
+// coordinatorsAwaitingPartialTransaction are MySQL's coordinators that have applied all but a transaction whose source has gone in
 // the middle of it.
-const halfReceived = `SELECT t.PROCESSLIST_ID AS id FROM performance_schema.replication_applier_status_by_coordinator AS c
+const coordinatorsAwaitingPartialTransaction = `SELECT t.PROCESSLIST_ID AS id FROM performance_schema.replication_applier_status_by_coordinator AS c
 	JOIN performance_schema.replication_connection_status AS r ON r.CHANNEL_NAME = c.CHANNEL_NAME
 	JOIN performance_schema.threads AS t ON t.THREAD_ID = c.THREAD_ID
 	WHERE r.SERVICE_STATE <> 'ON' AND c.PROCESSING_TRANSACTION <> '' AND GTID_SUBSET(r.RECEIVED_TRANSACTION_SET, @@GLOBAL.gtid_executed)`
@@ -28,7 +28,7 @@ func (ss *session) stopReplica(ctx context.Context) error {
 	if ss.version.flavor == flavorMySQL {
 		// Until it has ended: STOP would have it wait all the same, as it does where this fails.
 		_ = retry.Until(ctx, clientGracePeriod, positionPollInterval/5, func() (bool, error) {
-			rows, err := ss.query(ctx, "look for a partially received transaction", halfReceived)
+			rows, err := ss.query(ctx, "look for a partially received transaction", coordinatorsAwaitingPartialTransaction)
 			for _, r := range rows {
 				err = errors.Join(err, ss.exec(ctx, changeTimeout, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")))
 			}
@@ -49,8 +49,8 @@ func (mySQL) resetSource(ctx context.Context, ss *session) error {
 // configuration there was is gone. Positions are by GTID. That the threads
 // were started says nothing of whether they keep running: observe.
 func (s *Server) Attach(ctx context.Context, c SourceConfig) error {
-	return s.inTurn(ctx, c, func(ss *session, c SourceConfig) error {
-		if err := ss.configure(ctx, c); err != nil {
+	return s.attachWithFallbackLogins(ctx, c, func(ss *session, c SourceConfig) error {
+		if err := ss.configureSource(ctx, c); err != nil {
 			return err
 		}
 		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, c.Channel)
@@ -60,11 +60,11 @@ func (s *Server) Attach(ctx context.Context, c SourceConfig) error {
 // ReplicateFrom is Attach for the live server, which goes on from all that it has executed: where it
 // has written itself, MariaDB's gtid_slave_pos is old. It must be closed.
 func (s *Server) ReplicateFrom(ctx context.Context, c SourceConfig) error {
-	return s.inTurn(ctx, c, func(ss *session, c SourceConfig) error {
+	return s.attachWithFallbackLogins(ctx, c, func(ss *session, c SourceConfig) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
 		}
-		if err := ss.configure(ctx, c); err != nil {
+		if err := ss.configureSource(ctx, c); err != nil {
 			return err
 		}
 		if ss.version.flavor == flavorMariaDB {
@@ -79,15 +79,15 @@ func (s *Server) ReplicateFrom(ctx context.Context, c SourceConfig) error {
 // errnoMasterInfo is ER_MASTER_INFO: the server cannot load a connection's metadata.
 const errnoMasterInfo = 1201
 
-// configure does all of Attach but to start anything.
-func (ss *session) configure(ctx context.Context, c SourceConfig) error {
+// configureSource does all of Attach but to start anything.
+func (ss *session) configureSource(ctx context.Context, c SourceConfig) error {
 	if c.Host == "" || c.Port <= 0 || c.User == "" {
 		return errors.New("configure replication: host, port and user are required")
 	}
 	d := ss.version
-	text, args, err := d.changeSource(c)
+	text, args, err := d.changeSourceSQL(c)
 	if err != nil {
-		return named("attach", err)
+		return wrapError("attach", err)
 	}
 	if err := d.resetSource(ctx, ss); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (ss *session) configure(ctx context.Context, c SourceConfig) error {
 		if errno(err) == 1064 { // its text quotes a part of the statement, perhaps half a password
 			return errors.New("change replication source: syntax error (error 1064)")
 		}
-		return scrub(err, c.Password)
+		return redactPassword(err, c.Password)
 	}
 	return ss.setFilters(ctx, c.Channel, c.Filters)
 }
@@ -113,85 +113,95 @@ func (ss *session) configure(ctx context.Context, c SourceConfig) error {
 // are placeholders, which the driver quotes on this side: a server cannot
 // prepare these statements.
 type changeSourceOptions struct {
-	set  []string
-	args []any
+	assignments []string
+	args        []any
 }
 
 func (o *changeSourceOptions) add(option string, value any) {
-	o.set, o.args = append(o.set, option+" = ?"), append(o.args, value)
+	o.assignments, o.args = append(o.assignments, option+" = ?"), append(o.args, value)
 }
 
-// text leaves out what is empty.
-func (o *changeSourceOptions) text(option, value string) {
+// addIfSet leaves out what is empty.
+func (o *changeSourceOptions) addIfSet(option, value string) {
 	if value != "" {
 		o.add(option, value)
 	}
 }
 
-func (o *changeSourceOptions) word(option, value string) { o.set = append(o.set, option+" = "+value) }
-
-func (o *changeSourceOptions) flag(option string, on bool) {
-	o.word(option, map[bool]string{true: "1", false: "0"}[on])
+func (o *changeSourceOptions) addVerbatim(option, value string) {
+	o.assignments = append(o.assignments, option+" = "+value)
 }
 
-// seconds writes a decimal as the server keeps it.
-func (o *changeSourceOptions) seconds(option, value string) {
+func (o *changeSourceOptions) addBool(option string, on bool) {
+	o.addVerbatim(option, map[bool]string{true: "1", false: "0"}[on])
+}
+
+// addSeconds writes a decimal as the server keeps it.
+func (o *changeSourceOptions) addSeconds(option, value string) {
 	if f, err := strconv.ParseFloat(value, 64); err == nil {
-		o.word(option, strconv.FormatFloat(f, 'f', 3, 64))
+		o.addVerbatim(option, strconv.FormatFloat(f, 'f', 3, 64))
 	}
 }
 
-func (d mySQL) changeSource(c SourceConfig) (string, []any, error) {
+func (d mySQL) changeSourceSQL(c SourceConfig) (string, []any, error) {
 	var o changeSourceOptions
 	o.add("SOURCE_HOST", c.Host)
 	o.add("SOURCE_PORT", c.Port)
 	o.add("SOURCE_USER", c.User)
 	o.add("SOURCE_PASSWORD", c.Password.Reveal())
-	o.flag("SOURCE_AUTO_POSITION", true)
+	o.addBool("SOURCE_AUTO_POSITION", true)
 	o.add("SOURCE_CONNECT_RETRY", c.ConnectRetry)
 	o.add("SOURCE_RETRY_COUNT", c.RetryCount)
-	o.seconds("SOURCE_HEARTBEAT_PERIOD", c.Heartbeat)
+	o.addSeconds("SOURCE_HEARTBEAT_PERIOD", c.Heartbeat)
 	o.add("SOURCE_DELAY", c.Delay)
-	o.text("SOURCE_BIND", c.Bind)
-	o.text("NETWORK_NAMESPACE", c.NetworkNamespace)
-	o.flag("SOURCE_SSL", c.TLS)
-	o.flag("SOURCE_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
-	o.text("SOURCE_SSL_CA", c.TLSCA)
-	o.text("SOURCE_SSL_CAPATH", c.TLSCAPath)
-	o.text("SOURCE_SSL_CERT", c.TLSCert)
-	o.text("SOURCE_SSL_KEY", c.TLSKey)
-	o.text("SOURCE_SSL_CIPHER", c.TLSCipher)
-	o.text("SOURCE_SSL_CRL", c.TLSCRL)
-	o.text("SOURCE_SSL_CRLPATH", c.TLSCRLPath)
-	o.text("SOURCE_TLS_VERSION", c.TLSVersion)
+	o.addIfSet("SOURCE_BIND", c.Bind)
+	o.addIfSet("NETWORK_NAMESPACE", c.NetworkNamespace)
+	o.addBool("SOURCE_SSL", c.TLS)
+	o.addBool("SOURCE_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
+	o.addIfSet("SOURCE_SSL_CA", c.TLSCA)
+	o.addIfSet("SOURCE_SSL_CAPATH", c.TLSCAPath)
+	o.addIfSet("SOURCE_SSL_CERT", c.TLSCert)
+	o.addIfSet("SOURCE_SSL_KEY", c.TLSKey)
+	o.addIfSet("SOURCE_SSL_CIPHER", c.TLSCipher)
+	o.addIfSet("SOURCE_SSL_CRL", c.TLSCRL)
+	o.addIfSet("SOURCE_SSL_CRLPATH", c.TLSCRLPath)
+	o.addIfSet("SOURCE_TLS_VERSION", c.TLSVersion)
 	if c.TLSCiphersuites != nil {
 		o.add("SOURCE_TLS_CIPHERSUITES", *c.TLSCiphersuites)
 	}
-	o.flag("GET_SOURCE_PUBLIC_KEY", c.GetSourcePublicKey)
-	o.text("SOURCE_PUBLIC_KEY_PATH", c.PublicKeyPath)
-	o.text("SOURCE_COMPRESSION_ALGORITHMS", c.Compression)
+	o.addBool("GET_SOURCE_PUBLIC_KEY", c.GetSourcePublicKey)
+	o.addIfSet("SOURCE_PUBLIC_KEY_PATH", c.PublicKeyPath)
+	o.addIfSet("SOURCE_COMPRESSION_ALGORITHMS", c.Compression)
 	if c.ZstdLevel > 0 {
 		o.add("SOURCE_ZSTD_COMPRESSION_LEVEL", c.ZstdLevel)
 	}
-	o.flag("SOURCE_CONNECTION_AUTO_FAILOVER", c.AutoFailover)
+	o.addBool("SOURCE_CONNECTION_AUTO_FAILOVER", c.AutoFailover)
 	if c.GTIDOnly {
-		o.flag("GTID_ONLY", true)
+		o.addBool("GTID_ONLY", true)
 	}
 	if c.PrivilegeUser != "" {
-		o.set = append(o.set, "PRIVILEGE_CHECKS_USER = ?@?")
+		o.assignments = append(o.assignments, "PRIVILEGE_CHECKS_USER = ?@?")
 		o.args = append(o.args, c.PrivilegeUser, c.PrivilegeHost)
 	}
-	o.flag("REQUIRE_ROW_FORMAT", c.RowFormatOnly)
+	o.addBool("REQUIRE_ROW_FORMAT", c.RowFormatOnly)
 	switch c.PrimaryKeyCheck {
 	case "STREAM", "ON", "OFF", "GENERATE":
-		o.word("REQUIRE_TABLE_PRIMARY_KEY_CHECK", c.PrimaryKeyCheck)
+		o.addVerbatim("REQUIRE_TABLE_PRIMARY_KEY_CHECK", c.PrimaryKeyCheck)
 	}
 	switch c.AnonymousGTIDs {
 	case "":
 	case "OFF", "LOCAL":
-		o.word("ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS", c.AnonymousGTIDs)
+		o.addVerbatim("ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS", c.AnonymousGTIDs)
 	default:
 		o.add("ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS", c.AnonymousGTIDs)
 	}
-	return "CHANGE REPLICATION SOURCE TO " + strings.Join(o.set, ", ") + " FOR CHANNEL ?", append(o.args, c.Channel), nil
+	return "CHANGE REPLICATION SOURCE TO " + strings.Join(o.assignments, ", ") + " FOR CHANNEL ?", append(o.args, c.Channel), nil
+}
+
+// StartExternal starts a primary's replication from outside the cluster. The other methods that start replication
+// refuse a writable server.
+func (s *Server) StartExternal(ctx context.Context) error {
+	return s.withSession(ctx, func(ss *session) error {
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startReplica)
+	})
 }

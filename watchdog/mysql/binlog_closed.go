@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// encryptionHeader is what an encrypted log of MySQL's has before its first position.
-	encryptionHeader = 512
-	// errNoEvent is the answer to SHOW BINLOG EVENTS from a position at which none begins.
-	errNoEvent = 1220
+	// encryptionHeaderBytes is what an encrypted log of MySQL's has before its first position.
+	encryptionHeaderBytes = 512
+	// errnoNoEventAtPosition is the answer to SHOW BINLOG EVENTS from a position at which none begins.
+	errnoNoEventAtPosition = 1220
 )
 
 // BinlogClosedCleanly is rowlog.ClosedCleanly for an encrypted binary log of MySQL's, by its name. The server is
 // asked for an event at the few positions at which one that closes a log can begin, because
 // reading up to there may take minutes. A log to which it has no key is an error.
 func (s *Server) BinlogClosedCleanly(ctx context.Context, log string) (bool, error) {
-	return in(ctx, s, func(ss *session) (bool, error) {
+	return inSession(ctx, s, func(ss *session) (bool, error) {
 		const what = "read the end of a binary log"
 		logs, err := ss.query(ctx, "list binary logs", "SHOW BINARY LOGS")
 		if err != nil {
@@ -29,7 +29,7 @@ func (s *Server) BinlogClosedCleanly(ctx context.Context, log string) (bool, err
 		if i < 0 {
 			return false, fmt.Errorf("%s: the server has no %s", what, log)
 		}
-		end := logs[i].int("File_size") - encryptionHeader
+		end := logs[i].int("File_size") - encryptionHeaderBytes
 		if err := logs.err(); err != nil {
 			return false, err
 		}
@@ -38,7 +38,7 @@ func (s *Server) BinlogClosedCleanly(ctx context.Context, log string) (bool, err
 		}
 		for _, length := range slices.Concat(rowlog.FinalEventLengths(log, true), rowlog.FinalEventLengths(log, false)) {
 			events, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? FROM ? LIMIT 1", log, end-length)
-			if err != nil && errno(err) != errNoEvent {
+			if err != nil && errno(err) != errnoNoEventAtPosition {
 				return false, err
 			}
 			for _, e := range events {

@@ -14,14 +14,14 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestClosedEncryptedLogs: a log that was open when the server died is told from one that it
+// TestCleanlyClosedEncryptedBinlogIsRecognised: a log that was open when the server died is told from one that it
 // has closed, though no event can be read here.
-func TestClosedEncryptedLogs(t *testing.T) {
+func TestCleanlyClosedEncryptedBinlogIsRecognised(t *testing.T) {
 	testtier.Integration(t)
-	for engine, encrypting := range map[string]func(*testing.T) *node{"MySQL": withKeyring, "MariaDB": withKeyFile} {
+	for engine, encrypting := range map[string]func(*testing.T) *node{"MySQL": encryptingMySQL, "MariaDB": encryptingMariaDB} {
 		t.Run(engine, func(t *testing.T) {
 			n := encrypting(t)
-			base := n.value(t, "SELECT @@GLOBAL.log_bin_basename")
+			base := n.queryValue(t, "SELECT @@GLOBAL.log_bin_basename")
 			want := map[string]bool{}
 			ends := func(closed bool, how func()) {
 				logs, err := filepath.Glob(base + ".[0-9]*[0-9]")
@@ -29,7 +29,7 @@ func TestClosedEncryptedLogs(t *testing.T) {
 					t.Fatal(logs, err)
 				}
 				want[logs[len(logs)-1]] = closed
-				n.must(t, fmt.Sprintf("CREATE DATABASE d%d", len(want)))
+				n.mustExec(t, fmt.Sprintf("CREATE DATABASE d%d", len(want)))
 				how()
 			}
 			again := func(end func()) func() {
@@ -40,19 +40,19 @@ func TestClosedEncryptedLogs(t *testing.T) {
 					}
 				}
 			}
-			ends(true, func() { n.must(t, "FLUSH BINARY LOGS") })
+			ends(true, func() { n.mustExec(t, "FLUSH BINARY LOGS") })
 			ends(true, again(n.stop))
-			ends(false, again(n.end))
-			ends(true, func() { n.must(t, "SET GLOBAL binlog_checksum = NONE") })
-			ends(true, func() { n.must(t, "FLUSH BINARY LOGS") })
+			ends(false, again(n.killProcess))
+			ends(true, func() { n.mustExec(t, "SET GLOBAL binlog_checksum = NONE") })
+			ends(true, func() { n.mustExec(t, "FLUSH BINARY LOGS") })
 			ends(false, func() {})
 			for path, want := range want {
 				if err := rowlog.Origins(path, func(rowlog.Origin) bool { return true }); !errors.Is(err, rowlog.ErrEncrypted) {
 					t.Errorf("%s is not encrypted: %v", path, err)
 				}
 				closed, err := rowlog.ClosedCleanly(path)
-				if !n.maria && errors.Is(err, rowlog.ErrEncrypted) {
-					closed, err = n.own.BinlogClosedCleanly(t.Context(), filepath.Base(path))
+				if !n.isMariaDB && errors.Is(err, rowlog.ErrEncrypted) {
+					closed, err = n.server.BinlogClosedCleanly(t.Context(), filepath.Base(path))
 				}
 				if err != nil || closed != want {
 					t.Errorf("%s: closed %t, %v", path, closed, err)
@@ -62,26 +62,26 @@ func TestClosedEncryptedLogs(t *testing.T) {
 	}
 }
 
-// withKeyFile is a MariaDB that encrypts its binary logs.
-func withKeyFile(t *testing.T) *node {
+// encryptingMariaDB is a MariaDB that encrypts its binary logs.
+func encryptingMariaDB(t *testing.T) *node {
 	t.Helper()
 	keys := filepath.Join(lab.dir, "keys")
 	if err := os.WriteFile(keys, []byte("1;"+strings.Repeat("5a", 32)+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	n := mariaNode(t, "encrypts", 9, "plugin_load_add=file_key_management", "file_key_management_filename="+keys, "encrypt_binlog=ON")
-	if err := errors.Join(n.fill(), n.start()); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
 	return n
 }
 
-// withKeyring is such a MySQL. A keyring is named by files beside the program and beside the
+// encryptingMySQL is such a MySQL. A keyring is named by files beside the program and beside the
 // component, and so both are reached by links in the server's own directory.
-func withKeyring(t *testing.T) *node {
+func encryptingMySQL(t *testing.T) *node {
 	t.Helper()
 	n := ownServer(t, "encrypts")
-	plugins := n.value(t, "SELECT @@GLOBAL.plugin_dir")
+	plugins := n.queryValue(t, "SELECT @@GLOBAL.plugin_dir")
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.cmd.Process.Pid))
 	argv := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
 	program := slices.IndexFunc(argv, func(word string) bool { return filepath.Base(word) == "mysqld" })
@@ -97,7 +97,7 @@ func withKeyring(t *testing.T) *node {
 	}
 	argv[program] = n.dir + "/mysqld"
 	argv = append(argv, "--plugin-dir="+n.dir, "--binlog-encryption=ON")
-	n.program = func(...string) (*exec.Cmd, error) { return owned(exec.Command(argv[0], argv[1:]...)), nil }
+	n.program = func(...string) (*exec.Cmd, error) { return asServerUser(exec.Command(argv[0], argv[1:]...)), nil }
 	if err := errors.Join(err, n.start()); err != nil {
 		t.Fatal(err)
 	}

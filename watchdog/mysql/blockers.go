@@ -20,13 +20,13 @@ type Blocker struct {
 	Activity string        `json:"Doing"` // the kind of statement or lock, and nothing of its text
 	Age      time.Duration // of a lock: at least
 
-	lock  string // by which a lock is known again; empty: it only runs a statement
-	stays bool   // closing does not end it, or it is a backup
+	lockKey       string // by which a lock is known again; empty: it only runs a statement
+	needsOperator bool   // closing does not end it, or it is a backup
 }
 
 func (h Blocker) String() string {
 	more := ""
-	if h.lock != "" {
+	if h.lockKey != "" {
 		more = " or more"
 	}
 	return fmt.Sprintf("%s: %s, for %s%s", h.Session, h.Activity, h.Age.Round(time.Second), more)
@@ -38,10 +38,10 @@ func (h Blocker) String() string {
 // scheduler are never among them. What this server does not show, or not to
 // this account, is left out: that would last.
 func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
-	w := blockerTracker{s: s}
+	w := blockerTracker{server: s}
 	for began := time.Now(); ; {
-		list, err := w.look(ctx)
-		if w.blind(err) {
+		list, err := w.poll(ctx)
+		if w.isQueryRefused(err) {
 			return nil, nil
 		}
 		if err != nil {
@@ -50,15 +50,15 @@ func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
 		var out []Blocker
 		held := false
 		for _, h := range list {
-			if h.stays && h.Age >= longRunningAge {
+			if h.needsOperator && h.Age >= longRunningAge {
 				out = append(out, h)
 			}
-			held = held || h.stays && h.lock != ""
+			held = held || h.needsOperator && h.lockKey != ""
 		}
 		if len(out) > 0 || !held || time.Since(began) > 2*longRunningAge {
 			return out, nil
 		}
-		if err := w.pause(ctx, 500*time.Millisecond); err != nil {
+		if err := w.sleep(ctx, 500*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("monitor lock holders: %w", err)
 		}
 	}
@@ -66,50 +66,50 @@ func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
 
 // blockerTracker is one look after the other.
 type blockerTracker struct {
-	s     *Server
-	since map[string]time.Time // locks, by when they were first seen
+	server    *Server
+	firstSeen map[string]time.Time // locks, by when they were first seen
 }
 
-// look lists all that is in the way, with a session of its own.
-func (w *blockerTracker) look(ctx context.Context) ([]Blocker, error) {
+// poll lists all that is in the way, with a session of its own.
+func (w *blockerTracker) poll(ctx context.Context) ([]Blocker, error) {
 	now := time.Now()
-	list, err := in(ctx, w.s, func(ss *session) ([]Blocker, error) { return ss.version.blockers(ctx, ss) })
+	list, err := inSession(ctx, w.server, func(ss *session) ([]Blocker, error) { return ss.version.listBlockers(ctx, ss) })
 	seen := map[string]time.Time{}
 	for i, h := range list {
-		if h.lock != "" {
-			seen[h.lock] = cmp.Or(w.since[h.lock], now)
-			list[i].Age = max(h.Age, time.Since(seen[h.lock]))
+		if h.lockKey != "" {
+			seen[h.lockKey] = cmp.Or(w.firstSeen[h.lockKey], now)
+			list[i].Age = max(h.Age, time.Since(seen[h.lockKey]))
 		}
 	}
-	w.since = seen
+	w.firstSeen = seen
 	return list, err
 }
 
-// blind says that the server refused the question itself.
-func (w *blockerTracker) blind(err error) bool {
+// isQueryRefused says that the server refused the question itself.
+func (w *blockerTracker) isQueryRefused(err error) bool {
 	if errno(err) == 0 && !errors.Is(err, ErrDenied) || errors.Is(err, ErrDown) {
 		return false
 	}
-	w.s.o.Logger.Debug("could not list blocking sessions", "error", err)
+	w.server.o.Logger.Debug("could not list blocking sessions", "error", err)
 	return true
 }
 
-func (w *blockerTracker) pause(ctx context.Context, d time.Duration) error {
+func (w *blockerTracker) sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
-		return w.s.classify(context.Cause(ctx))
+		return w.server.classify(context.Cause(ctx))
 	case <-time.After(d):
 		return nil
 	}
 }
 
-// mysqlBlockers are all sessions of clients that have a table open, keep
+// mysqlBlockersQuery are all sessions of clients that have a table open, keep
 // writers out, or hold a lock for backups. One that waits for a flush, or for
 // the global read lock, is a victim. `remains` are the accounts that offline_mode
 // may leave alone: those with CONNECTION_ADMIN or SUPER, also by a role or as a
 // proxy. Which roles a session has taken, and of which host its account is, cannot
 // be told, so that accounts go by their names.
-const mysqlBlockers = `WITH RECURSIVE remains (name) AS (
+const mysqlBlockersQuery = `WITH RECURSIVE remains (name) AS (
 		SELECT CAST(User AS CHAR(96)) COLLATE utf8mb4_bin FROM mysql.user WHERE Super_priv = 'Y'
 		UNION SELECT USER FROM mysql.global_grants WHERE PRIV = 'CONNECTION_ADMIN'
 		UNION SELECT lower_one FROM remains JOIN (SELECT FROM_USER AS upper_one, TO_USER AS lower_one FROM mysql.role_edges
@@ -129,21 +129,21 @@ const mysqlBlockers = `WITH RECURSIVE remains (name) AS (
 	GROUP BY t.PROCESSLIST_ID, t.PROCESSLIST_USER, t.PROCESSLIST_HOST, t.PROCESSLIST_TIME, t.PROCESSLIST_COMMAND
 	ORDER BY seconds DESC`
 
-func (mySQL) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
-	rows, err := ss.query(ctx, "list blocking sessions", mysqlBlockers)
+func (mySQL) listBlockers(ctx context.Context, ss *session) ([]Blocker, error) {
+	rows, err := ss.query(ctx, "list blocking sessions", mysqlBlockersQuery)
 	if err != nil {
 		return nil, err
 	}
 	var out []Blocker
 	for _, r := range rows {
-		h := Blocker{ID: r.unsigned("id"), Age: time.Duration(r.int("seconds")) * time.Second, stays: r.yes("stays")}
+		h := Blocker{ID: r.unsigned("id"), Age: time.Duration(r.int("seconds")) * time.Second, needsOperator: r.yes("stays")}
 		h.Session = fmt.Sprintf("session %d (%s@%s)", h.ID, r.text("user"), r.text("host"))
 		sleeps := r.text("command") == "Sleep"
 		switch {
 		case r.yes("backup"):
-			h.Activity, h.lock, h.stays = "a backup lock", strconv.FormatUint(h.ID, 10), true
+			h.Activity, h.lockKey, h.needsOperator = "a backup lock", strconv.FormatUint(h.ID, 10), true
 		case r.yes("locks"):
-			h.Activity, h.lock = "locked tables", strconv.FormatUint(h.ID, 10)
+			h.Activity, h.lockKey = "locked tables", strconv.FormatUint(h.ID, 10)
 		case sleeps: // in a transaction: its tables are not open
 			continue
 		default:

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// begun runs statements in a session of db's and leaves the last one running;
+// startStatements runs statements in a session of db's and leaves the last one running;
 // the session's number, and how the last one ended.
-func (n *node) begun(t *testing.T, db *sql.DB, statements ...string) (id uint64, ended <-chan error) {
+func (n *node) startStatements(t *testing.T, db *sql.DB, statements ...string) (id uint64, ended <-chan error) {
 	t.Helper()
 	conn, err := db.Conn(t.Context())
 	if err != nil {
@@ -38,19 +38,19 @@ func (n *node) begun(t *testing.T, db *sql.DB, statements ...string) (id uint64,
 	return id, done
 }
 
-// aged waits until the statements that sleep have lasted for long enough to be in
+// waitUntilLongRunning waits until the statements that sleep have lasted for long enough to be in
 // the way.
-func (n *node) aged(t *testing.T) {
+func (n *node) waitUntilLongRunning(t *testing.T) {
 	t.Helper()
-	until(t, "the statements to last", func() bool {
-		return n.value(t, fmt.Sprintf("SELECT COUNT(*) > 0 AND MIN(PROCESSLIST_TIME) >= %d FROM performance_schema.threads WHERE PROCESSLIST_STATE = 'User sleep'", int(longRunningAge.Seconds()))) == "1"
+	waitFor(t, "the statements to last", func() bool {
+		return n.queryValue(t, fmt.Sprintf("SELECT COUNT(*) > 0 AND MIN(PROCESSLIST_TIME) >= %d FROM performance_schema.threads WHERE PROCESSLIST_STATE = 'User sleep'", int(longRunningAge.Seconds()))) == "1"
 	})
 }
 
-// as are sessions of an account without a password.
-func (n *node) as(t *testing.T, account string) *sql.DB {
+// connectAs are sessions of an account without a password.
+func (n *node) connectAs(t *testing.T, account string) *sql.DB {
 	t.Helper()
-	db, err := n.sessions(account)
+	db, err := n.openAs(account)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,8 +58,8 @@ func (n *node) as(t *testing.T, account string) *sql.DB {
 	return db
 }
 
-// answers says that a plain SELECT does so at once.
-func (n *node) answers(t *testing.T) {
+// requirePromptSelect says that a plain SELECT does so at once.
+func (n *node) requirePromptSelect(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -72,19 +72,19 @@ func (n *node) answers(t *testing.T) {
 
 // What lasts and would survive the closing is named; what is short, harmless, or
 // would be ended, is not.
-func TestBlockers(t *testing.T) {
-	healthy(t)
-	lab.source.must(t, "CREATE USER plain@localhost", "CREATE USER keeper@localhost", "CREATE ROLE keeps", "GRANT CONNECTION_ADMIN ON *.* TO keeps", "GRANT keeps TO keeper@localhost",
+func TestBlockersListsLongSessionsThatSurviveOfflineMode(t *testing.T) {
+	waitHealthy(t)
+	lab.source.mustExec(t, "CREATE USER plain@localhost", "CREATE USER keeper@localhost", "CREATE ROLE keeps", "GRANT CONNECTION_ADMIN ON *.* TO keeps", "GRANT keeps TO keeper@localhost",
 		"GRANT SELECT, LOCK TABLES ON t.* TO plain@localhost, keeper@localhost", "GRANT BACKUP_ADMIN ON *.* TO plain@localhost")
-	healthy(t)
-	t.Run("sessions", blockers)
-	lab.source.must(t, "DROP USER plain@localhost, keeper@localhost", "DROP ROLE keeps")
-	healthy(t)
+	waitHealthy(t)
+	t.Run("sessions", testBlockingSessions)
+	lab.source.mustExec(t, "DROP USER plain@localhost, keeper@localhost", "DROP ROLE keeps")
+	waitHealthy(t)
 }
 
-func blockers(t *testing.T) {
+func testBlockingSessions(t *testing.T) {
 	n := lab.replica
-	plain, keeper := n.as(t, "plain"), n.as(t, "keeper")
+	plain, keeper := n.connectAs(t, "plain"), n.connectAs(t, "keeper")
 	want := map[uint64]string{}
 	for _, c := range []struct {
 		db         *sql.DB
@@ -101,12 +101,12 @@ func blockers(t *testing.T) {
 		{n.root, []string{"DO SLEEP(60)"}, ""},
 		{n.root, []string{"BEGIN", "SELECT * FROM t.a", "DO 1"}, ""},
 	} {
-		if id, _ := n.begun(t, c.db, c.statements...); c.want != "" {
+		if id, _ := n.startStatements(t, c.db, c.statements...); c.want != "" {
 			want[id] = c.want
 		}
 	}
-	n.aged(t)
-	list, err := n.own.Blockers(t.Context())
+	n.waitUntilLongRunning(t)
+	list, err := n.server.Blockers(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,58 +122,58 @@ func blockers(t *testing.T) {
 }
 
 // A short statement is no blocker, nor is a short lock.
-func TestShortStatementsDoNotHinder(t *testing.T) {
-	healthy(t)
-	lab.replica.begun(t, lab.replica.root, "SELECT SLEEP(3) FROM t.a LIMIT 1")
-	lab.replica.begun(t, lab.replica.root, "LOCK TABLES t.a READ", "DO SLEEP(1)", "UNLOCK TABLES")
-	if list, err := lab.replica.own.Blockers(t.Context()); err != nil || len(list) > 0 {
+func TestShortStatementsAreNotBlockers(t *testing.T) {
+	waitHealthy(t)
+	lab.replica.startStatements(t, lab.replica.root, "SELECT SLEEP(3) FROM t.a LIMIT 1")
+	lab.replica.startStatements(t, lab.replica.root, "LOCK TABLES t.a READ", "DO SLEEP(1)", "UNLOCK TABLES")
+	if list, err := lab.replica.server.Blockers(t.Context()); err != nil || len(list) > 0 {
 		t.Errorf("%v, %v", list, err)
 	}
 }
 
 // Closing that was given up leaves no reader waiting behind a flush.
-func TestCloseToClientsGivesUpBeforeTheLock(t *testing.T) {
-	healthy(t)
+func TestTakeOfflineGivesUpBeforeRequestingTheLock(t *testing.T) {
+	waitHealthy(t)
 	n := lab.replica
-	id, ended := n.begun(t, n.root, "SELECT SLEEP(20) FROM t.a LIMIT 1")
-	n.aged(t)
-	before, err := n.own.AccessState(t.Context())
+	id, ended := n.startStatements(t, n.root, "SELECT SLEEP(20) FROM t.a LIMIT 1")
+	n.waitUntilLongRunning(t)
+	before, err := n.server.AccessState(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	c, err := n.own.TakeOffline(t.Context(), before)
+	c, err := n.server.TakeOffline(t.Context(), before)
 	if err == nil {
 		_ = c.Undo(t.Context())
 	}
 	if err == nil || !strings.Contains(err.Error(), "a statement (SELECT)") || time.Since(began) > 3*time.Second {
 		t.Errorf("after %s: %v", time.Since(began), err)
 	}
-	n.answers(t)
+	n.requirePromptSelect(t)
 	select {
 	case err := <-ended:
 		t.Errorf("the statement was ended: %v", err)
 	default:
 	}
-	n.must(t, fmt.Sprintf("KILL %d", id))
-	healthy(t)
+	n.mustExec(t, fmt.Sprintf("KILL %d", id))
+	waitHealthy(t)
 }
 
 // What begins between the last look and the lock is ended, and the lock is had.
-func TestLateStatementsAreEnded(t *testing.T) {
-	healthy(t)
+func TestLateBlockersAreKilled(t *testing.T) {
+	waitHealthy(t)
 	n, ctx := lab.replica, t.Context()
-	lock, err := n.own.session(ctx)
+	lock, err := n.server.session(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, query := n.begun(t, n.root, "SELECT SLEEP(30) FROM t.a LIMIT 1")
-	n.begun(t, n.root, "LOCK TABLES t.a READ", "DO 1")
-	until(t, "both to be in the way", func() bool {
-		list, err := in(ctx, n.own, func(ss *session) ([]Blocker, error) { return ss.version.blockers(ctx, ss) })
+	_, query := n.startStatements(t, n.root, "SELECT SLEEP(30) FROM t.a LIMIT 1")
+	n.startStatements(t, n.root, "LOCK TABLES t.a READ", "DO 1")
+	waitFor(t, "both to be in the way", func() bool {
+		list, err := inSession(ctx, n.server, func(ss *session) ([]Blocker, error) { return ss.version.listBlockers(ctx, ss) })
 		return err == nil && len(list) == 2
 	})
-	c := &OfflineLock{server: n.own, session: lock}
+	c := &OfflineLock{server: n.server, session: lock}
 	began := time.Now()
 	if err := c.lockKillingBlockers(ctx); err != nil {
 		t.Error(err)
@@ -184,7 +184,7 @@ func TestLateStatementsAreEnded(t *testing.T) {
 	if err := <-query; err != nil && errno(err) != 1317 { // ER_QUERY_INTERRUPTED; SLEEP may just end
 		t.Errorf("its session was ended, not the statement: %v", err)
 	}
-	n.answers(t)
+	n.requirePromptSelect(t)
 	c.Release()
-	healthy(t)
+	waitHealthy(t)
 }

@@ -17,18 +17,18 @@ const DefaultBufferPoolFilename = "ib_buffer_pool"
 // StartBufferPoolDump has the server write its buffer pool dump in the background. The server renames the new file
 // over the old one when it is complete. MariaDB requires SUPER.
 func (s *Server) StartBufferPoolDump(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, slowLimit, "dump the buffer pool", "SET GLOBAL innodb_buffer_pool_dump_now = ON")
 	})
 }
 
-// loadingBufferPool reports whether a server is loading a buffer pool dump. status is Innodb_buffer_pool_load_status,
+// isLoadingBufferPool reports whether a server is loading a buffer pool dump. status is Innodb_buffer_pool_load_status,
 // and incomplete is MariaDB's Innodb_buffer_pool_load_incomplete.
 //
 // MySQL has only the text, because its stage events are not collected by default. MariaDB's flag needs the text too:
 // it is still off while the server counts the file's lines, and stays on after an aborted load. The texts are never
 // translated. An unknown one does not count as loading.
-func loadingBufferPool(status string, incomplete bool) bool {
+func isLoadingBufferPool(status string, incomplete bool) bool {
 	if strings.HasPrefix(status, "Loading buffer pool") || strings.HasPrefix(status, "Loaded ") {
 		return true
 	}

@@ -18,7 +18,7 @@ func TestLoadingBufferPool(t *testing.T) {
 		{"a text of a later version", false, false},
 		{"a text of a later version", true, true},
 	} {
-		if got := loadingBufferPool(c.status, c.incomplete); got != c.want {
+		if got := isLoadingBufferPool(c.status, c.incomplete); got != c.want {
 			t.Errorf("loadingBufferPool(%q, %t) = %t", c.status, c.incomplete, got)
 		}
 	}

@@ -14,13 +14,13 @@ func TestCascadesAhead(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY)",
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY)",
 		"CREATE TABLE cmp.u (id INT PRIMARY KEY, p INT, v INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE SET NULL ON UPDATE CASCADE)",
 		"INSERT INTO cmp.t VALUES (1), (2), (3)", "INSERT INTO cmp.u VALUES (1, 1, 1), (2, 2, 2), (3, 3, 3)")
-	p.healthy(t)
+	p.waitHealthy(t)
 	p.behind(t, "DELETE FROM cmp.u")
-	p.source.must(t, "UPDATE cmp.u SET v = 4 WHERE id = 1", "DELETE FROM cmp.t WHERE id = 2", "UPDATE cmp.t SET id = 33 WHERE id = 3", "UPDATE cmp.u SET v = 5")
-	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+	p.source.mustExec(t, "UPDATE cmp.u SET v = 4 WHERE id = 1", "DELETE FROM cmp.t WHERE id = 2", "UPDATE cmp.t SET id = 33 WHERE id = 3", "UPDATE cmp.u SET v = 5")
+	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	first, err := replica.RestoreRows(t.Context(), 32<<10, func(RestoredRows, string) error { return nil })
 	if err := errors.Join(err, replica.StartApplier(t.Context())); err != nil {
 		t.Fatal(err)

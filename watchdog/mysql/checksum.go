@@ -17,20 +17,20 @@ import (
 // knows the executed set of, and reads in it for a while only, so that the
 // server need not keep old rows for long.
 const (
-	walkFor     = time.Second     // no chunk is begun later in a snapshot
-	chunkLimit  = 8 * time.Second // of one chunk at the primary
-	copyLimit   = 2 * time.Minute // of one chunk in a copy, whose server is small
-	tinyRows    = 200             // the most rows of a range that costs about as much as the statements that read it
-	packetLeast = 1 << 20         // of max_allowed_packet: a row's columns, the long ones hashed, are put together
+	maxSnapshotAge    = time.Second     // no chunk is begun later in a snapshot
+	chunkTimeout      = 8 * time.Second // of one chunk at the primary
+	localChunkTimeout = 2 * time.Minute // of one chunk in a copy, whose server is small
+	tinyRangeRows     = 200             // the most rows of a range that costs about as much as the statements that read it
+	minAllowedPacket  = 1 << 20         // of max_allowed_packet: a row's columns, the long ones hashed, are put together
 )
 
 // errNoTable is a table that is not there, or no base table.
 var errNoTable = errors.New("no such table")
 
-// mayCompare refuses a session that would not see everything, or not in full.
-func (ss *session) mayCompare(ctx context.Context) error {
+// checkCanCompare refuses a session that would not see everything, or not in full.
+func (ss *session) checkCanCompare(ctx context.Context) error {
 	for _, right := range []string{"SELECT", "REFERENCES"} {
-		if err := ss.mustHold(ctx, right); err != nil {
+		if err := ss.requirePrivilege(ctx, right); err != nil {
 			return fmt.Errorf("compare tables: %w; `resilver grants` prints the required GRANT statements", err)
 		}
 	}
@@ -38,8 +38,8 @@ func (ss *session) mayCompare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if n := r.int("n"); r.err() == nil && n < packetLeast {
-		return fmt.Errorf("compare tables: max_allowed_packet is %d, too small for the rows; set it to at least %d", n, packetLeast)
+	if n := r.int("n"); r.err() == nil && n < minAllowedPacket {
+		return fmt.Errorf("compare tables: max_allowed_packet is %d, too small for the rows; set it to at least %d", n, minAllowedPacket)
 	}
 	return r.err()
 }
@@ -55,7 +55,7 @@ func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (
 		return out, err
 	}
 	defer ss.disconnect() // which also ends the snapshot
-	if err := ss.mayCompare(ctx); err != nil {
+	if err := ss.checkCanCompare(ctx); err != nil {
 		return out, err
 	}
 	if request.RequirePrimary {
@@ -65,7 +65,7 @@ func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (
 	}
 	if request.AllowLaterPosition {
 		if err = ss.beginSnapshot(ctx); err == nil {
-			out.Position, err = ss.version.reached(ctx, ss)
+			out.Position, err = ss.version.positionCoveringSnapshot(ctx, ss)
 		}
 	} else {
 		out.Position, err = ss.snapshot(ctx)
@@ -85,11 +85,11 @@ func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (
 
 // checksumRanges appends the chunks of the requested ranges to out.
 func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumRequest, out *model.Checksums) error {
-	span := walkFor
+	span := maxSnapshotAge
 	if request.MaxSeconds > 0 {
 		span = min(span, time.Duration(request.MaxSeconds*float64(time.Second)))
 	}
-	deadline, limit := time.Now().Add(span), time.Now().Add(walkFor)
+	deadline, limit := time.Now().Add(span), time.Now().Add(maxSnapshotAge)
 
 	hash := request.Hash
 	if hash != model.HashCRC && hash != model.HashLegacy { // a later release asks, and it also knows the first hash
@@ -115,9 +115,9 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 		l, err := layouts.read(ctx, r.TableName, upcoming)
 		finished, chunksBefore := false, len(out.Chunks)
 		if err == nil {
-			finished, err = ss.walk(ctx, l, r, request, deadline, out)
+			finished, err = ss.checksumRange(ctx, l, r, request, deadline, out)
 		}
-		if missing(err) { // dropped since
+		if isNoSuchTable(err) { // dropped since
 			finished, err = true, nil
 		}
 		if err != nil && ctx.Err() == nil && (i > 0 || len(out.Chunks) > 0) {
@@ -130,34 +130,34 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 
 		// A short snapshot keeps chunks from being read twice. For tiny tables that costs less than reading the
 		// remaining layouts again, so their time does not count.
-		if added := out.Chunks[chunksBefore:]; len(added) == 1 && added[0].Rows <= tinyRows {
+		if added := out.Chunks[chunksBefore:]; len(added) == 1 && added[0].Rows <= tinyRangeRows {
 			deadline = deadline.Add(time.Since(started))
 		}
 	}
 	return nil
 }
 
-// missing says that a table has gone (ER_NO_SUCH_TABLE).
-func missing(err error) bool { return errors.Is(err, errNoTable) || errno(err) == 1146 }
+// isNoSuchTable says that a table has gone (ER_NO_SUCH_TABLE).
+func isNoSuchTable(err error) bool { return errors.Is(err, errNoTable) || errno(err) == 1146 }
 
-// walk reads a range chunk by chunk until its end or the deadline, and reports whether it reached the end.
-func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange, order model.ChecksumRequest, deadline time.Time, out *model.Checksums) (through bool, err error) {
+// checksumRange reads a range chunk by chunk until its end or the deadline, and reports whether it reached the end.
+func (ss *session) checksumRange(ctx context.Context, l *tableLayout, w model.TableRange, order model.ChecksumRequest, deadline time.Time, out *model.Checksums) (through bool, err error) {
 	if order.WithRows {
 		if err := l.writable(); err != nil {
 			return false, fmt.Errorf("%w: %w", model.ErrRowsNotRepairable, err)
 		}
 	}
 	if order.MaxRows > 0 {
-		l.rows = min(l.rows, order.MaxRows)
+		l.chunkRows = min(l.chunkRows, order.MaxRows)
 	}
 	if len(l.key) == 0 {
 		if w.After != nil || w.Upto != nil {
 			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, model.ErrPrimaryKeyChanged)
 		}
-		size, err := ss.dataLength(ctx, l.TableName)
-		large := size > wholeBytes
+		size, err := ss.readDataLength(ctx, l.TableName)
+		large := size > maxKeylessTableBytes
 		if err == nil && large {
-			out.Skipped = append(out.Skipped, model.SkippedTable{Table: w.String(), Reason: noKey})
+			out.Skipped = append(out.Skipped, model.SkippedTable{Table: w.String(), Reason: reasonNoUsableKey})
 		}
 		if err != nil || large {
 			return err == nil, err
@@ -166,14 +166,14 @@ func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange,
 	}
 	after := w.After
 	if w.Random {
-		if after, err = ss.somewhere(ctx, l); err != nil {
+		if after, err = ss.randomChunkStart(ctx, l); err != nil {
 			return false, err
 		}
 	}
 	for {
 		var upto model.Key
 		if !w.SingleChunk {
-			if upto, err = ss.nth(ctx, l, after, w.Upto); err != nil {
+			if upto, err = ss.findChunkEnd(ctx, l, after, w.Upto); err != nil {
 				return false, err
 			}
 		}
@@ -181,14 +181,14 @@ func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange,
 		if last {
 			upto = w.Upto
 		}
-		c, err := ss.sum(ctx, chunkLimit, l, after, upto)
+		c, err := ss.checksumChunk(ctx, chunkTimeout, l, after, upto)
 		if err == nil && order.WithRows {
-			c.Data, err = ss.data(ctx, chunkLimit, l, after, upto)
+			c.Data, err = ss.data(ctx, chunkTimeout, l, after, upto)
 		}
 		if err != nil {
 			return false, err
 		}
-		out.Chunks, out.Bytes = append(out.Chunks, c), out.Bytes+c.Rows*int64(l.length)
+		out.Chunks, out.Bytes = append(out.Chunks, c), out.Bytes+c.Rows*int64(l.avgRowBytes)
 		if last || w.Random {
 			return true, nil
 		}
@@ -199,34 +199,34 @@ func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange,
 	}
 }
 
-// nth is the key of the last row of the chunk after a key, nil where there are
+// findChunkEnd is the key of the last row of the chunk after a key, nil where there are
 // not so many rows until the last one.
-func (ss *session) nth(ctx context.Context, l *tableLayout, after, last model.Key) (model.Key, error) {
-	from, err := l.where(after, last)
+func (ss *session) findChunkEnd(ctx context.Context, l *tableLayout, after, last model.Key) (model.Key, error) {
+	from, err := l.fromRangeClause(after, last)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := ss.within(ctx, chunkLimit, "find the end of a chunk of "+l.String(),
-		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keys(), from, l.ascending(), l.rows-1))
+	rows, err := ss.within(ctx, chunkTimeout, "find the end of a chunk of "+l.String(),
+		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keySelectList(), from, l.ascendingOrder(), l.chunkRows-1))
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	return l.keyOf(rows[0])
+	return l.scanKey(rows[0])
 }
 
-// sum computes the checksum of one chunk in the session's transaction.
-func (ss *session) sum(ctx context.Context, limit time.Duration, l *tableLayout, after, upto model.Key) (model.Chunk, error) {
-	return l.sum(after, upto, func(what, text string) (resultSet, error) { return ss.within(ctx, limit, what, text) })
+// checksumChunk computes the checksum of one chunk in the session's transaction.
+func (ss *session) checksumChunk(ctx context.Context, limit time.Duration, l *tableLayout, after, upto model.Key) (model.Chunk, error) {
+	return l.checksum(after, upto, func(what, text string) (resultSet, error) { return ss.within(ctx, limit, what, text) })
 }
 
-// sum adds up the row hashes of a range. Unlike with XOR, two changes of the same kind do not cancel each other.
-func (l *tableLayout) sum(after, upto model.Key, query func(what, text string) (resultSet, error)) (model.Chunk, error) {
-	c := model.Chunk{TableName: l.TableName, After: after, Upto: upto, ColumnSignature: l.shape, Hash: l.hash}
-	from, err := l.where(after, upto)
+// checksum adds up the row hashes of a range. Unlike with XOR, two changes of the same kind do not cancel each other.
+func (l *tableLayout) checksum(after, upto model.Key, query func(what, text string) (resultSet, error)) (model.Chunk, error) {
+	c := model.Chunk{TableName: l.TableName, After: after, Upto: upto, ColumnSignature: l.columnSignature, Hash: l.hash}
+	from, err := l.fromRangeClause(after, upto)
 	if err != nil {
 		return c, err
 	}
-	rows, err := query("read a chunk of "+l.String(), "SELECT COUNT(*) AS n, COALESCE(SUM("+l.hashed+"), 0) AS total"+from)
+	rows, err := query("read a chunk of "+l.String(), "SELECT COUNT(*) AS n, COALESCE(SUM("+l.rowHashExpr+"), 0) AS total"+from)
 	if err != nil {
 		return c, err
 	}
@@ -234,19 +234,19 @@ func (l *tableLayout) sum(after, upto model.Key, query func(what, text string) (
 	return c, rows[0].err()
 }
 
-// somewhere is a key, or the first part of one, to begin a random chunk after:
+// randomChunkStart is a key, or the first part of one, to begin a random chunk after:
 // of numbers any between the first and the last; of other keys that of one of
 // the first rows or of the last ones. Nil: the beginning.
-func (ss *session) somewhere(ctx context.Context, l *tableLayout) (model.Key, error) {
+func (ss *session) randomChunkStart(ctx context.Context, l *tableLayout) (model.Key, error) {
 	if len(l.key) == 0 {
 		return nil, nil
 	}
 	first := quote.Identifier(l.key[0].name)
-	if l.key[0].kind != wholeNumber {
-		return ss.end(ctx, l)
+	if l.key[0].kind != kindExactNumber {
+		return ss.firstOrLastChunkStart(ctx, l)
 	}
-	rows, err := ss.within(ctx, chunkLimit, "find the key range of "+l.String(),
-		fmt.Sprintf("SELECT CAST(MIN(%s) AS CHAR) AS low, CAST(MAX(%s) AS CHAR) AS high%s", first, first, l.from()))
+	rows, err := ss.within(ctx, chunkTimeout, "find the key range of "+l.String(),
+		fmt.Sprintf("SELECT CAST(MIN(%s) AS CHAR) AS low, CAST(MAX(%s) AS CHAR) AS high%s", first, first, l.fromClause()))
 	if err != nil {
 		return nil, err
 	}
@@ -267,16 +267,16 @@ func integerPart(text string) string {
 	return before
 }
 
-// end begins at the first rows or, as often, at the last.
-func (ss *session) end(ctx context.Context, l *tableLayout) (model.Key, error) {
+// firstOrLastChunkStart begins at the first rows or, as often, at the last.
+func (ss *session) firstOrLastChunkStart(ctx context.Context, l *tableLayout) (model.Key, error) {
 	if rand.IntN(2) == 0 { //nolint:gosec // a sample, no secret
 		return nil, nil
 	}
-	descending := l.list(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })
-	rows, err := ss.within(ctx, chunkLimit, "find the last rows of "+l.String(),
-		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keys(), l.from(), descending, l.rows))
+	descending := l.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })
+	rows, err := ss.within(ctx, chunkTimeout, "find the last rows of "+l.String(),
+		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keySelectList(), l.fromClause(), descending, l.chunkRows))
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	return l.keyOf(rows[0])
+	return l.scanKey(rows[0])
 }

@@ -41,7 +41,7 @@ func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming
 	}
 
 	// Only the server knows whether a name in another case is the same table, so a batch cannot prove absence.
-	l, err := r.ss.layoutOf(ctx, table, r.hash)
+	l, err := r.ss.readLayout(ctx, table, r.hash)
 	r.layouts[table] = l
 	return l, err
 }
@@ -61,34 +61,34 @@ func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []
 		return nil
 	}
 
-	definitions, err := r.ss.tableDefinitions(ctx, r.hash, schema, names)
+	definitions, err := r.ss.readTableDefinitions(ctx, r.hash, schema, names)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
 		table := model.TableName{Schema: schema, Table: name}
-		if r.layouts[table], err = definitions[name].layout(table, r.hash); err != nil {
+		if r.layouts[table], err = definitions[name].buildLayout(table, r.hash); err != nil {
 			r.layouts[table] = nil // read tries it alone, so that its error does not affect the others
 		}
 	}
 	return nil
 }
 
-// layoutAfter is layoutOf for consecutive ranges: it reuses the last layout if the table is the same.
-func (ss *session) layoutAfter(ctx context.Context, last *tableLayout, t model.TableName, hash string) (*tableLayout, error) {
+// reuseOrReadLayout is readLayout for consecutive ranges: it reuses the last layout if the table is the same.
+func (ss *session) reuseOrReadLayout(ctx context.Context, last *tableLayout, t model.TableName, hash string) (*tableLayout, error) {
 	if last != nil && last.TableName == t && last.hash == hash {
 		return last, nil
 	}
-	return ss.layoutOf(ctx, t, hash)
+	return ss.readLayout(ctx, t, hash)
 }
 
-// layoutOf reads one table's layout for the given hash function. It returns errNoTable if there is no such base table.
-func (ss *session) layoutOf(ctx context.Context, t model.TableName, hash string) (*tableLayout, error) {
-	definitions, err := ss.tableDefinitions(ctx, hash, t.Schema, []string{t.Table})
+// readLayout reads one table's layout for the given hash function. It returns errNoTable if there is no such base table.
+func (ss *session) readLayout(ctx context.Context, t model.TableName, hash string) (*tableLayout, error) {
+	definitions, err := ss.readTableDefinitions(ctx, hash, t.Schema, []string{t.Table})
 	if err != nil {
 		return nil, err
 	}
-	return definitions[t.Table].layout(t, hash)
+	return definitions[t.Table].buildLayout(t, hash)
 }
 
 // tableDefinition holds a table's rows from information_schema.
@@ -98,11 +98,11 @@ type tableDefinition struct {
 	key     resultSet
 }
 
-// tableDefinitions reads the definitions of tables in one schema, by name.
+// readTableDefinitions reads the definitions of tables in one schema, by name.
 //
 // The three views are not joined. MariaDB ignores the ON clause of an outer join when it fills such a view, and would
 // open every table on the server.
-func (ss *session) tableDefinitions(ctx context.Context, hash, schema string, names []string) (map[string]tableDefinition, error) {
+func (ss *session) readTableDefinitions(ctx context.Context, hash, schema string, names []string) (map[string]tableDefinition, error) {
 	if err := ss.showGeneratedKeys(ctx, hash); err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (ss *session) tableDefinitions(ctx context.Context, hash, schema string, na
 			` AND INDEX_NAME = 'PRIMARY'`,
 		func(d *tableDefinition, r *row) { d.key = append(d.key, r) },
 	}} {
-		rows, err := ss.queryWithin(ctx, max(ss.s.o.Timeout, chunkLimit), "read table definitions", view.query, args...)
+		rows, err := ss.queryWithin(ctx, max(ss.s.o.Timeout, chunkTimeout), "read table definitions", view.query, args...)
 		if err != nil {
 			return nil, err
 		}
@@ -163,30 +163,30 @@ func (ss *session) showGeneratedKeys(ctx context.Context, hash string) error {
 	return ss.exec(ctx, changeTimeout, "set the visibility of generated primary keys", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
 }
 
-// layout derives the key, the row hash and the column signature. Peers compare the last two, so they must not change.
-func (d tableDefinition) layout(t model.TableName, hash string) (*tableLayout, error) {
+// buildLayout derives the key, the row hash and the column signature. Peers compare the last two, so they must not change.
+func (d tableDefinition) buildLayout(t model.TableName, hash string) (*tableLayout, error) {
 	if d.table == nil || len(d.columns) == 0 {
 		return nil, errNoTable
 	}
-	l := &tableLayout{TableName: t, hash: hash, rows: defaultRows}
+	l := &tableLayout{TableName: t, hash: hash, chunkRows: defaultChunkRows}
 	if n := d.table.int("length"); n > 0 {
-		l.rows, l.length = min(max(chunkBytes/n, minRows), maxRows), n
+		l.chunkRows, l.avgRowBytes = min(max(chunkBytes/n, minChunkRows), maxChunkRows), n
 	}
 	slices.SortFunc(d.columns, func(a, b *row) int { return a.int("position") - b.int("position") })
 
 	var slow, fast, signature []string
 	keyColumns, keyUsable := map[int]column{}, true
 	for _, r := range d.columns {
-		c := columnOf(r.text("name"), r.text("kind"), r.text("type"), r.text("charset"))
+		c := newColumn(r.text("name"), r.text("kind"), r.text("type"), r.text("charset"))
 		place := ""
 		if i := slices.IndexFunc(d.key, func(k *row) bool { return k.text("name") == c.name }); i >= 0 {
 			part := d.key[i]
-			keyUsable = keyUsable && c.ordered(hash) && part.null("part") && charsetName.MatchString(c.charset)
+			keyUsable = keyUsable && c.isUsableAsKey(hash) && part.null("part") && charsetPattern.MatchString(c.charset)
 			keyColumns[part.int("place")], place = c, part.text("place")
 		}
 		signature = append(signature, fmt.Sprintf("%q %q %q %s", c.name, r.text("type"), c.charset, place))
 		if !r.yes("computed") { // a virtual column stores nothing
-			slow, fast = append(slow, expression(c.name, r.text("kind"))), append(fast, c.parts(r.yes("nullable"))...)
+			slow, fast = append(slow, sha256HashInput(c.name, r.text("kind"))), append(fast, c.hashInputs(r.yes("nullable"))...)
 		}
 		if !r.yes("made") {
 			l.columns = append(l.columns, c)
@@ -200,11 +200,11 @@ func (d tableDefinition) layout(t model.TableName, hash string) (*tableLayout, e
 	}
 
 	sum := sha256.Sum256([]byte(strings.Join(signature, "\n")))
-	l.shape = hex.EncodeToString(sum[:8])
+	l.columnSignature = hex.EncodeToString(sum[:8])
 	// With a single CRC32, the sum of two rows that swapped a value would often stay the same.
-	l.hashed = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(fast, ", ") + ")))"
+	l.rowHashExpr = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(fast, ", ") + ")))"
 	if hash == "" {
-		l.hashed = "CAST(CONV(LEFT(SHA2(CONCAT(" + strings.Join(slow, ", ") + "), 256), 16), 16, 10) AS UNSIGNED)"
+		l.rowHashExpr = "CAST(CONV(LEFT(SHA2(CONCAT(" + strings.Join(slow, ", ") + "), 256), 16), 16, 10) AS UNSIGNED)"
 	}
 	return l, slices.Concat(resultSet{d.table}, d.columns, d.key).err()
 }

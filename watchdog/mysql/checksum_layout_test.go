@@ -9,12 +9,12 @@ import (
 	"resilver/watchdog/model"
 )
 
-// manyTables checks that small tables share their metadata queries, and that sharing changes no layout.
-func manyTables(t *testing.T, p *pair, source *Server) {
+// checkBatchedLayouts checks that small tables share their metadata queries, and that sharing changes no layout.
+func checkBatchedLayouts(t *testing.T, p *pair, source *Server) {
 	t.Helper()
 	table := func(name string) model.TableName { return model.TableName{Schema: "cmp", Table: name} }
 	var tables []model.TableName
-	for _, r := range everywhere() {
+	for _, r := range allTableRanges() {
 		tables = append(tables, r.TableName)
 	}
 	statements := []string{"CREATE TABLE cmp.INTS (other_case INT PRIMARY KEY)", "CREATE VIEW cmp.a_view AS SELECT 1 AS v",
@@ -23,7 +23,7 @@ func manyTables(t *testing.T, p *pair, source *Server) {
 		tables = append(tables, table(fmt.Sprintf("small_%d", i)))
 		statements = append(statements, fmt.Sprintf("CREATE TABLE cmp.small_%d (c%d INT, k INT PRIMARY KEY)", i, i))
 	}
-	p.source.must(t, statements...)
+	p.source.mustExec(t, statements...)
 	tables = append(tables, table("INTS"))
 
 	listed, _, err := source.ComparableTables(t.Context())
@@ -64,14 +64,14 @@ func manyTables(t *testing.T, p *pair, source *Server) {
 		t.Errorf("the layouts of %d tables took %d statements", len(tables), n)
 	}
 	for _, name := range absent {
-		if _, err := reader.read(t.Context(), name, nil); !missing(err) {
+		if _, err := reader.read(t.Context(), name, nil); !isNoSuchTable(err) {
 			t.Errorf("%s is no base table, but reading its layout returned %v", name, err)
 		}
 	}
 
 	for i, name := range tables {
 		before := counter("Created_tmp_tables")
-		alone, err := ss.layoutOf(t.Context(), name, model.HashCRC)
+		alone, err := ss.readLayout(t.Context(), name, model.HashCRC)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,18 +79,18 @@ func manyTables(t *testing.T, p *pair, source *Server) {
 		if n := counter("Created_tmp_tables") - before; n > 5 {
 			t.Fatalf("the layout of %s took %d temporary tables", name, n)
 		}
-		alone.rows, alone.length = together[i].rows, together[i].length // statistics change in the background
+		alone.chunkRows, alone.avgRowBytes = together[i].chunkRows, together[i].avgRowBytes // statistics change in the background
 		if !reflect.DeepEqual(alone, together[i]) {
 			t.Errorf("layout of %s: %+v alone, %+v in a batch", name, alone, together[i])
 		}
 	}
 }
 
-// sampling checks that samples follow commits, and that tables with other columns are skipped.
-func sampling(t *testing.T, p *pair, source *Server) {
+// checkSampling checks that samples follow commits, and that tables with other columns are skipped.
+func checkSampling(t *testing.T, p *pair, source *Server) {
 	t.Helper()
 	enums := []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "enums"}}}
-	first := ask(t, source, enums, 0).Chunks[0]
+	first := requestChecksums(t, source, enums, 0).Chunks[0]
 	altered := first
 	altered.ColumnSignature = "other columns"
 
@@ -100,11 +100,11 @@ func sampling(t *testing.T, p *pair, source *Server) {
 			t.Errorf("sampled chunk %d", index)
 		}
 		if samples = append(samples, sample); len(samples) == 1 {
-			p.source.must(t, "UPDATE cmp.enums SET v = v + 1")
+			p.source.mustExec(t, "UPDATE cmp.enums SET v = v + 1")
 		}
 		return len(samples) < 2
 	})
-	if second := ask(t, source, enums, 0).Chunks[0]; err != nil || len(samples) != 2 || !samples[0].Equal(first) || !samples[1].Equal(second) || first.Equal(second) {
+	if second := requestChecksums(t, source, enums, 0).Chunks[0]; err != nil || len(samples) != 2 || !samples[0].Equal(first) || !samples[1].Equal(second) || first.Equal(second) {
 		t.Errorf("samples %+v, want %+v and %+v; %v", samples, first, second, err)
 	}
 	if err := source.SampleChunks(t.Context(), []model.Chunk{altered}, func(int, model.Chunk) bool { return true }); err != nil {

@@ -19,8 +19,8 @@ func (s *Server) ComparableTables(ctx context.Context) ([]model.TableSize, []mod
 
 	var tables []model.TableSize
 	var skipped []model.SkippedTable
-	err := s.with(ctx, func(ss *session) error {
-		if err := ss.mayCompare(ctx); err != nil {
+	err := s.withSession(ctx, func(ss *session) error {
+		if err := ss.checkCanCompare(ctx); err != nil {
 			return err
 		}
 		err := ss.each(ctx, slowLimit, "list tables to compare", query, func(r *row) {
@@ -72,7 +72,7 @@ func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) 
 	for i := range tables {
 		size, known := sizes[tables[i].TableName]
 		if !known && time.Now().Before(deadline) {
-			if size, err = ss.dataLength(ctx, tables[i].TableName); err != nil {
+			if size, err = ss.readDataLength(ctx, tables[i].TableName); err != nil {
 				return err
 			}
 		}
@@ -81,8 +81,8 @@ func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) 
 	return nil
 }
 
-// dataLength is the approximate size of a table's rows, or zero if there is no such table.
-func (ss *session) dataLength(ctx context.Context, t model.TableName) (int64, error) {
+// readDataLength is the approximate size of a table's rows, or zero if there is no such table.
+func (ss *session) readDataLength(ctx context.Context, t model.TableName) (int64, error) {
 	r, err := ss.one(ctx, "read the size of a table",
 		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
 	if err != nil {

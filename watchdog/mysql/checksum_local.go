@@ -14,7 +14,7 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 		return nil, err
 	}
 	defer ss.disconnect()
-	if err := ss.mayCompare(ctx); err != nil {
+	if err := ss.checkCanCompare(ctx); err != nil {
 		return nil, err
 	}
 	if err := ss.beginSnapshot(ctx); err != nil {
@@ -23,7 +23,7 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 	if err := ss.keepSavepoint(ctx); err != nil {
 		return nil, err
 	}
-	layouts, err := ss.layoutsOfChunks(ctx, chunks)
+	layouts, err := ss.readChunkLayouts(ctx, chunks)
 	if err != nil {
 		return nil, err
 	}
@@ -33,10 +33,10 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 		own := model.Chunk{TableName: c.TableName, After: c.After, Upto: c.Upto, Rows: -1}
 		switch {
 		case l == nil: // no such table
-		case l.shape != c.ColumnSignature:
-			own.Rows, own.ColumnSignature = 0, l.shape // another table altogether, and perhaps without that key
+		case l.columnSignature != c.ColumnSignature:
+			own.Rows, own.ColumnSignature = 0, l.columnSignature // another table altogether, and perhaps without that key
 		default:
-			if own, err = ss.ownSum(ctx, l, c); err != nil {
+			if own, err = ss.checksumLocalChunk(ctx, l, c); err != nil {
 				return nil, err
 			}
 		}
@@ -54,19 +54,19 @@ func (s *Server) SampleChunks(ctx context.Context, chunks []model.Chunk, record 
 		return err
 	}
 	defer ss.disconnect() // reading layouts changes a session variable
-	layouts, err := ss.layoutsOfChunks(ctx, chunks)
+	layouts, err := ss.readChunkLayouts(ctx, chunks)
 	if err != nil {
 		return err
 	}
 
-	query := func(what, text string) (resultSet, error) { return ss.queryWithin(ctx, chunkLimit, what, text) }
+	query := func(what, text string) (resultSet, error) { return ss.queryWithin(ctx, chunkTimeout, what, text) }
 	for sampled := true; sampled; {
 		sampled = false
 		for i, c := range chunks {
-			if layouts[i] == nil || layouts[i].shape != c.ColumnSignature {
+			if layouts[i] == nil || layouts[i].columnSignature != c.ColumnSignature {
 				continue
 			}
-			sample, err := layouts[i].sum(c.After, c.Upto, query)
+			sample, err := layouts[i].checksum(c.After, c.Upto, query)
 			if err != nil || !record(i, sample) {
 				return err
 			}
@@ -76,8 +76,8 @@ func (s *Server) SampleChunks(ctx context.Context, chunks []model.Chunk, record 
 	return nil
 }
 
-// layoutsOfChunks returns the layout of each chunk's table, or nil if this server lacks the table.
-func (ss *session) layoutsOfChunks(ctx context.Context, chunks []model.Chunk) ([]*tableLayout, error) {
+// readChunkLayouts returns the layout of each chunk's table, or nil if this server lacks the table.
+func (ss *session) readChunkLayouts(ctx context.Context, chunks []model.Chunk) ([]*tableLayout, error) {
 	tables := make([]model.TableName, len(chunks))
 	for i, c := range chunks {
 		tables[i] = c.TableName
@@ -90,39 +90,39 @@ func (ss *session) layoutsOfChunks(ctx context.Context, chunks []model.Chunk) ([
 			reader = ss.newLayoutReader(c.Hash)
 		}
 		var err error
-		if layouts[i], err = reader.read(ctx, c.TableName, tables[i:]); err != nil && !missing(err) {
+		if layouts[i], err = reader.read(ctx, c.TableName, tables[i:]); err != nil && !isNoSuchTable(err) {
 			return nil, err
 		}
 	}
 	return layouts, nil
 }
 
-// manyRows are so many more than the primary has in a range that they are not read.
-const manyRows = 100_000
+// maxExtraRows are so many more than the primary has in a range that they are not read.
+const maxExtraRows = 100_000
 
-// ownSum is the sum of the same range here. At the ends of a table a replica may have whatever
+// checksumLocalChunk is the sum of the same range here. At the ends of a table a replica may have whatever
 // was ever deleted at the primary alone: an archive.
-func (ss *session) ownSum(ctx context.Context, l *tableLayout, c model.Chunk) (model.Chunk, error) {
+func (ss *session) checksumLocalChunk(ctx context.Context, l *tableLayout, c model.Chunk) (model.Chunk, error) {
 	if len(l.key) > 0 && (c.After == nil || c.Upto == nil) {
-		n, err := ss.countTo(ctx, l, c, int(c.Rows)+manyRows)
+		n, err := ss.countRowsUpTo(ctx, l, c, int(c.Rows)+maxExtraRows)
 		if err != nil {
 			return c, err
 		}
-		if n == int(c.Rows)+manyRows {
+		if n == int(c.Rows)+maxExtraRows {
 			c.Rows, c.Sum = model.TooManyRows, ""
 			return c, nil
 		}
 	}
-	return ss.sum(ctx, copyLimit, l, c.After, c.Upto)
+	return ss.checksumChunk(ctx, localChunkTimeout, l, c.After, c.Upto)
 }
 
-// countTo counts the rows of a range, up to most.
-func (ss *session) countTo(ctx context.Context, l *tableLayout, c model.Chunk, most int) (int, error) {
-	from, err := l.where(c.After, c.Upto)
+// countRowsUpTo counts the rows of a range, up to most.
+func (ss *session) countRowsUpTo(ctx context.Context, l *tableLayout, c model.Chunk, most int) (int, error) {
+	from, err := l.fromRangeClause(c.After, c.Upto)
 	if err != nil {
 		return 0, err
 	}
-	rows, err := ss.within(ctx, copyLimit, "count rows of "+l.String(), fmt.Sprintf("SELECT COUNT(*) AS n FROM (SELECT 1%s LIMIT %d) AS counted", from, most))
+	rows, err := ss.within(ctx, localChunkTimeout, "count rows of "+l.String(), fmt.Sprintf("SELECT COUNT(*) AS n FROM (SELECT 1%s LIMIT %d) AS counted", from, most))
 	if err != nil {
 		return 0, err
 	}

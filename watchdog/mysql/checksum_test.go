@@ -19,13 +19,13 @@ import (
 
 func TestChecksums(t *testing.T) {
 	testtier.Integration(t)
-	checksums(t, &lab.pair)
+	testChecksums(t, &lab.pair)
 }
 
-func TestMariaDBChecksums(t *testing.T) { checksums(t, mariaPair(t)) }
+func TestMariaDBChecksums(t *testing.T) { testChecksums(t, mariaPair(t)) }
 
-// compared are tables with every kind of column and of key.
-var compared = map[string]string{
+// comparedTables are tables with every kind of column and of key.
+var comparedTables = map[string]string{
 	"ints":    "a INT, b INT UNSIGNED, v INT, f FLOAT, d DOUBLE, PRIMARY KEY (b, a)",
 	"texts":   "k VARCHAR(20) CHARACTER SET latin1 COLLATE latin1_swedish_ci, v INT, t LONGTEXT, PRIMARY KEY (k)",
 	"wide":    "k VARCHAR(20) CHARACTER SET utf16, d DATE, v INT, n VARCHAR(20) NULL, PRIMARY KEY (d, k)",
@@ -37,9 +37,9 @@ var compared = map[string]string{
 	"kinds":   "e ENUM('z', 'a', 'it''s, m'), s SET('p', 'q'), b BIT(9), f FLOAT, d DOUBLE, v INT, PRIMARY KEY (e, s, b, f, d)",
 }
 
-func fillCompared(t *testing.T, p *pair) {
+func createComparedTables(t *testing.T, p *pair) {
 	list := []string{"CREATE DATABASE cmp", "USE cmp"}
-	for name, columns := range compared {
+	for name, columns := range comparedTables {
 		list = append(list, "CREATE TABLE "+name+" ("+columns+")")
 	}
 	for i := range 60 {
@@ -53,43 +53,43 @@ func fillCompared(t *testing.T, p *pair) {
 			fmt.Sprintf("INSERT INTO kinds VALUES (%d, %d, %d, %d.1, -%d.7, 0)", 1+i%3, i%4, i%5, i%2, i),
 			fmt.Sprintf("INSERT INTO keyless VALUES (%d, 'a')", i%3))
 	}
-	p.source.must(t, append(list, "INSERT INTO enums VALUES ('z', 1), ('a', 2), ('m', 3)")...)
+	p.source.mustExec(t, append(list, "INSERT INTO enums VALUES ('z', 1), ('a', 2), ('m', 3)")...)
 }
 
-// everywhere are walks through all of them.
-func everywhere() []model.TableRange {
+// allTableRanges are walks through all of them.
+func allTableRanges() []model.TableRange {
 	var out []model.TableRange
-	for name := range compared {
+	for name := range comparedTables {
 		out = append(out, model.TableRange{TableName: model.TableName{Schema: "cmp", Table: name}})
 	}
 	return out
 }
 
-func checksums(t *testing.T, p *pair) {
-	source, private := comparePair(t, p)
-	silences(t, p, source, private)
-	writes := writing(t, p)
+func testChecksums(t *testing.T, p *pair) {
+	source, private := setUpComparison(t, p)
+	checkFrozenClone(t, p, source, private)
+	writes := startWriters(t, p)
 	// Each batch is of a later position, and read while more is written; a
 	// difference counts when it is there at five.
 	const rounds = 4
 	before, again := "", 0
 	for i := range rounds {
-		writes.goOn(t)
-		batch := ask(t, source, everywhere(), 7)
+		writes.waitForWrite(t)
+		batch := requestChecksums(t, source, allTableRanges(), 7)
 		if (batch.RangesDone == 0 || len(batch.Chunks) < 5) && !ranOutOfTime(batch) {
-			t.Fatalf("round %d: %d of %d walks, %d chunks", i, batch.RangesDone, len(compared), len(batch.Chunks))
+			t.Fatalf("round %d: %d of %d walks, %d chunks", i, batch.RangesDone, len(comparedTables), len(batch.Chunks))
 		}
 		if batch.Position == before {
 			t.Fatalf("round %d: nothing was written since %s", i, before)
 		}
 		before = batch.Position
-		differ := writes.pausedFor(func() []model.Chunk { return differing(t, private, batch) })
+		differ := writes.whilePaused(func() []model.Chunk { return differingChunks(t, private, batch) })
 		for range 4 {
 			if len(differ) > 0 {
 				again++
-				writes.goOn(t)
-				batch := ask(t, source, exactly(differ), 0)
-				differ = writes.pausedFor(func() []model.Chunk { return differing(t, private, batch) })
+				writes.waitForWrite(t)
+				batch := requestChecksums(t, source, rangesOfChunks(differ), 0)
+				differ = writes.whilePaused(func() []model.Chunk { return differingChunks(t, private, batch) })
 			}
 		}
 		if len(differ) > 0 {
@@ -99,22 +99,22 @@ func checksums(t *testing.T, p *pair) {
 	writes.stop()
 	t.Logf("%d rounds under %d transactions; %d times something was asked again", rounds, writes.done.Load(), again)
 	for _, hash := range []string{"", model.HashLegacy} {
-		older, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: everywhere(), Hash: hash})
-		if differ := differing(t, private, older); err != nil || len(differ) > 0 || older.Chunks[0].Hash != hash {
+		older, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: allTableRanges(), Hash: hash})
+		if differ := differingChunks(t, private, older); err != nil || len(differ) > 0 || older.Chunks[0].Hash != hash {
 			t.Errorf("as a node of an older release asks, by %q: %+v, %v", hash, differ, err)
 		}
 	}
-	planted(t, p, source, private)
-	randomChunks(t, source, private)
-	refusedKeys(t, source)
-	exchanged(t, p, source)
-	sampling(t, p, source)
-	manyTables(t, p, source)
+	checkPlantedDifferences(t, p, source, private)
+	checkRandomChunks(t, source, private)
+	checkInvalidKeysAreRefused(t, source)
+	checkSwappedValuesChangeSum(t, p, source)
+	checkSampling(t, p, source)
+	checkBatchedLayouts(t, p, source)
 }
 
-// comparePair is the source, and a private server on a copy of its replica
+// setUpComparison is the source, and a private server on a copy of its replica
 // that is ready to follow it.
-func comparePair(t *testing.T, p *pair) (source, private *Server) {
+func setUpComparison(t *testing.T, p *pair) (source, private *Server) {
 	t.Helper()
 	maria, flavor := p != &lab.pair, "mysql"
 	me, err := user.Current()
@@ -123,38 +123,38 @@ func comparePair(t *testing.T, p *pair) (source, private *Server) {
 	}
 	o := GrantsOptions{Flavor: flavor, Version: p.source.version, Account: AccountSidecar, Name: "compares", OSUser: me.Username, Checksum: true}
 	if maria {
-		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(ownPassword)
+		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(sidecarPassword)
 	}
 	statements, err := Grants(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	own := Options{User: "compares", Password: o.Password}
-	p.source.must(t, statements...)
-	fillCompared(t, p)
+	p.source.mustExec(t, statements...)
+	createComparedTables(t, p)
 	t.Cleanup(func() { // the test's context has ended
 		if err := execAll(p.source.root, "DROP DATABASE cmp", "DROP USER compares@localhost"); err != nil {
 			t.Error(err)
 		}
 	})
-	p.healthy(t)
-	config, err := p.replica.own.SourceConfig(t.Context())
+	p.waitHealthy(t)
+	config, err := p.replica.server.SourceConfig(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	config.Password = pw(replPassword)
 
 	p.replica.stop()
-	n, err := newPrivate(p)
+	n, err := newCloneOfReplica(p)
 	if err := errors.Join(err, p.replica.start()); err != nil {
 		t.Fatal(err)
 	}
 	if maria {
-		p.replica.must(t, "SET GLOBAL read_only=ON")
+		p.replica.mustExec(t, "SET GLOBAL read_only=ON")
 	} else {
-		p.replica.must(t, "SET GLOBAL super_read_only=ON")
+		p.replica.mustExec(t, "SET GLOBAL super_read_only=ON")
 	}
-	t.Cleanup(n.kill)
+	t.Cleanup(n.killAndDisconnect)
 	quiet := map[bool][]string{false: {"--skip-replica-start", "--skip-log-bin", "--performance-schema=OFF", "--super-read-only=OFF"}, true: {"--skip-slave-start", "--sync-binlog=0", "--innodb-flush-log-at-trx-commit=0"}}[maria]
 	if err := n.start(append([]string{"--skip-networking", "--server-id=77"}, quiet...)...); err != nil {
 		t.Fatal(err)
@@ -163,27 +163,27 @@ func comparePair(t *testing.T, p *pair) (source, private *Server) {
 	source = open(t, own)
 	own.Socket = n.socket
 	private = open(t, own)
-	if err := p.source.own.ReplicateUntil(t.Context(), "", "0-1-1", time.Second); !errors.Is(err, ErrNotSandbox) {
+	if err := p.source.server.ReplicateUntil(t.Context(), "", "0-1-1", time.Second); !errors.Is(err, ErrNotSandbox) {
 		t.Errorf("a server on the network was to follow: %v", err)
 	}
-	if _, err := p.source.own.Checksums(t.Context(), model.ChecksumRequest{}); !errors.Is(err, ErrDenied) {
+	if _, err := p.source.server.Checksums(t.Context(), model.ChecksumRequest{}); !errors.Is(err, ErrDenied) {
 		t.Errorf("an account without SELECT compares: %v", err)
 	}
 	if err := private.ConfigureSource(t.Context(), config); err != nil {
 		t.Fatal(err)
 	}
-	plantedAt = n
+	comparedClone = n
 	return source, private
 }
 
-// silences: a copy that does not answer for a while still follows; one that does
+// checkFrozenClone: a copy that does not answer for a while still follows; one that does
 // not for too long has stalled. To be sent twice does no harm.
-func silences(t *testing.T, p *pair, source, private *Server) {
+func checkFrozenClone(t *testing.T, p *pair, source, private *Server) {
 	impatient := open(t, Options{User: private.o.User, Password: private.o.Password, Socket: private.o.Socket, Timeout: 200 * time.Millisecond})
-	p.source.must(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
-	position := ask(t, source, nil, 0).Position
+	p.source.mustExec(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
+	position := requestChecksums(t, source, nil, 0).Position
 	done := make(chan error, 1)
-	freeze(t, plantedAt, func() {
+	freeze(t, comparedClone, func() {
 		if err := impatient.ReplicateUntil(t.Context(), "", position, 500*time.Millisecond); !errors.Is(err, ErrStalled) {
 			t.Errorf("it does not answer at all: %v", err)
 		}
@@ -198,8 +198,8 @@ func silences(t *testing.T, p *pair, source, private *Server) {
 	if err := <-done; err != nil {
 		t.Errorf("after a silence: %v", err)
 	}
-	p.source.must(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
-	f := catchUp{s: private, position: ask(t, source, nil, 0).Position}
+	p.source.mustExec(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
+	f := catchUp{s: private, position: requestChecksums(t, source, nil, 0).Position}
 	defer f.leave()
 	var err error
 	if f.ss, err = private.session(t.Context()); err != nil {
@@ -215,10 +215,10 @@ func silences(t *testing.T, p *pair, source, private *Server) {
 	}
 }
 
-// plantedAt is the private server of the test that runs.
-var plantedAt *node
+// comparedClone is the private server of the test that runs.
+var comparedClone *node
 
-func newPrivate(p *pair) (*node, error) {
+func newCloneOfReplica(p *pair) (*node, error) {
 	var n *node
 	var err error
 	if p == &lab.pair {
@@ -240,21 +240,21 @@ type writers struct {
 	stop  func()
 }
 
-// pausedFor does something while no client writes: a copy has only to catch up.
-func (w *writers) pausedFor(do func() []model.Chunk) []model.Chunk {
+// whilePaused does something while no client writes: a copy has only to catch up.
+func (w *writers) whilePaused(do func() []model.Chunk) []model.Chunk {
 	w.pause.Lock()
 	defer w.pause.Unlock()
 	w.seen = w.done.Load()
 	return do()
 }
 
-// goOn waits until something was written since the last pause.
-func (w *writers) goOn(t *testing.T) {
+// waitForWrite waits until something was written since the last pause.
+func (w *writers) waitForWrite(t *testing.T) {
 	t.Helper()
-	until(t, "a client to write", func() bool { return w.done.Load() > w.seen })
+	waitFor(t, "a client to write", func() bool { return w.done.Load() > w.seen })
 }
 
-func writing(t *testing.T, p *pair) *writers {
+func startWriters(t *testing.T, p *pair) *writers {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wait sync.WaitGroup
 	w := &writers{}
@@ -270,7 +270,7 @@ func writing(t *testing.T, p *pair) *writers {
 			defer pace.Stop()
 			for ctx.Err() == nil {
 				<-pace.C
-				if err := w.change(ctx, p.source.root, changes); err != nil && ctx.Err() == nil && errno(err) != 1213 && errno(err) != 1205 {
+				if err := w.runTransaction(ctx, p.source.root, changes); err != nil && ctx.Err() == nil && errno(err) != 1213 && errno(err) != 1205 {
 					t.Errorf("write: %v", err)
 					return
 				}
@@ -282,8 +282,8 @@ func writing(t *testing.T, p *pair) *writers {
 	return w
 }
 
-// change is one transaction.
-func (w *writers) change(ctx context.Context, on *sql.DB, changes []string) error {
+// runTransaction is one transaction.
+func (w *writers) runTransaction(ctx context.Context, on *sql.DB, changes []string) error {
 	w.pause.RLock()
 	defer w.pause.RUnlock()
 	tx, err := on.BeginTx(ctx, nil)
@@ -303,7 +303,7 @@ func (w *writers) change(ctx context.Context, on *sql.DB, changes []string) erro
 	return nil
 }
 
-func ask(t *testing.T, s *Server, walks []model.TableRange, rows int) model.Checksums {
+func requestChecksums(t *testing.T, s *Server, walks []model.TableRange, rows int) model.Checksums {
 	t.Helper()
 	batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: walks, MaxRows: rows, Hash: model.HashCRC})
 	if err != nil {
@@ -313,17 +313,17 @@ func ask(t *testing.T, s *Server, walks []model.TableRange, rows int) model.Chec
 }
 
 // ranOutOfTime says that a snapshot has reached its time limit, as on a busy machine.
-func ranOutOfTime(batch model.Checksums) bool { return batch.Seconds >= walkFor.Seconds() }
+func ranOutOfTime(batch model.Checksums) bool { return batch.Seconds >= maxSnapshotAge.Seconds() }
 
-// askAll continues in further snapshots until all walks have ended. Nothing may be written meanwhile.
-func askAll(t *testing.T, s *Server, walks []model.TableRange, rows int) (all model.Checksums) {
+// requestAllChecksums continues in further snapshots until all walks have ended. Nothing may be written meanwhile.
+func requestAllChecksums(t *testing.T, s *Server, walks []model.TableRange, rows int) (all model.Checksums) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for left := slices.Clone(walks); len(left) > 0; {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d tables are still unread after a minute", len(left))
 		}
-		batch := ask(t, s, left, rows)
+		batch := requestChecksums(t, s, left, rows)
 		all.Position = batch.Position
 		all.Chunks = append(all.Chunks, batch.Chunks...)
 		all.RangesDone += batch.RangesDone
@@ -341,9 +341,9 @@ func askAll(t *testing.T, s *Server, walks []model.TableRange, rows int) (all mo
 	return all
 }
 
-// differing has the copy follow to the batch's position, and are its chunks
+// differingChunks has the copy follow to the batch's position, and are its chunks
 // that are not the same there.
-func differing(t *testing.T, private *Server, batch model.Checksums) []model.Chunk {
+func differingChunks(t *testing.T, private *Server, batch model.Checksums) []model.Chunk {
 	t.Helper()
 	if err := private.ReplicateUntil(t.Context(), "", batch.Position, 30*time.Second); err != nil {
 		t.Fatal(err)
@@ -361,7 +361,7 @@ func differing(t *testing.T, private *Server, batch model.Checksums) []model.Chu
 	return out
 }
 
-func exactly(chunks []model.Chunk) []model.TableRange {
+func rangesOfChunks(chunks []model.Chunk) []model.TableRange {
 	var out []model.TableRange
 	for _, c := range chunks {
 		out = append(out, model.TableRange{TableName: c.TableName, After: c.After, Upto: c.Upto, SingleChunk: true})

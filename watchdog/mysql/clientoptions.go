@@ -36,11 +36,11 @@ func ReadClientOptions(path string) (ClientOptions, error) {
 
 		switch strings.TrimSpace(name) {
 		case "user":
-			options.User = optionValue(value)
+			options.User = unquoteOptionValue(value)
 		case "password":
-			options.Password = secret.New(optionValue(value))
+			options.Password = secret.New(unquoteOptionValue(value))
 		case "socket":
-			options.Socket = optionValue(value)
+			options.Socket = unquoteOptionValue(value)
 		}
 	}
 	return options, nil
@@ -66,8 +66,8 @@ func withoutOptionComment(line string) string {
 
 var optionEscapes = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\'`, `'`, `\n`, "\n", `\t`, "\t", `\r`, "\r", `\b`, "\b", `\s`, " ")
 
-// optionValue removes the quotes around a value and resolves its escape sequences.
-func optionValue(text string) string {
+// unquoteOptionValue removes the quotes around a value and resolves its escape sequences.
+func unquoteOptionValue(text string) string {
 	text = strings.TrimSpace(text)
 	if last := len(text) - 1; last > 0 && (text[0] == '\'' || text[0] == '"') && text[last] == text[0] {
 		text = text[1:last]

@@ -23,18 +23,18 @@ func rootNode(t *testing.T, name string, id int) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.Disconnect(); err != nil {
+	if err := n.server.Disconnect(); err != nil {
 		t.Fatal(err)
 	}
-	if n.own, err = Open(Options{Socket: n.socket, User: "root", Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	if n.server, err = Open(Options{Socket: n.socket, User: "root", Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.kill)
+	t.Cleanup(n.killAndDisconnect)
 	return n
 }
 
-// scratch is an empty private server, as a copy is made with.
-func scratch(t *testing.T, name string, extra ...string) *node {
+// startScratchServer is an empty private server, as a copy is made with.
+func startScratchServer(t *testing.T, name string, extra ...string) *node {
 	t.Helper()
 	n := rootNode(t, name, 3)
 	if err := copyTree(filepath.Join(lab.dir, "template"), n.datadir); err != nil {
@@ -46,45 +46,45 @@ func scratch(t *testing.T, name string, extra ...string) *node {
 	return n
 }
 
-// TestCopyRehearsedAndAttached goes the way of a rebuild with the accounts of
+// TestCloneIsTestStartedAndAttached goes the way of a rebuild with the accounts of
 // Grants: clone through a relay to the donor's socket, rehearse in a private
 // server, start closed, attach, open. The donor is the source, so that its
 // events come along enabled.
-func TestCopyRehearsedAndAttached(t *testing.T) {
-	healthy(t)
+func TestCloneIsTestStartedAndAttached(t *testing.T) {
+	waitHealthy(t)
 	ctx := t.Context()
-	events(t)
-	empty := scratch(t, "scratch")
+	createEvents(t)
+	empty := startScratchServer(t, "scratch")
 	copied := rootNode(t, "copy", 4)
-	order := CloneRequest{Host: "127.0.0.1", Port: relay(t, lab.source.socket), User: "resilver_clone", Dir: copied.datadir}
-	if err := empty.own.Clone(ctx, order); err != nil {
+	order := CloneRequest{Host: "127.0.0.1", Port: forwardTCPToSocket(t, lab.source.socket), User: "resilver_clone", Dir: copied.datadir}
+	if err := empty.server.Clone(ctx, order); err != nil {
 		t.Fatal(err)
 	}
-	if done, total, err := empty.own.CloneProgress(ctx); err != nil || done < 10<<20 || total < done {
+	if done, total, err := empty.server.CloneProgress(ctx); err != nil || done < 10<<20 || total < done {
 		t.Errorf("progress %d of %d, %v", done, total, err)
 	}
-	if err := empty.own.Clone(ctx, order); err == nil || errno(err) != 1007 {
+	if err := empty.server.Clone(ctx, order); err == nil || errno(err) != 1007 {
 		t.Errorf("cloned into a directory that exists: %v", err)
 	}
-	before := rehearse(t, copied)
-	startClosed(t, copied)
-	open := attachCopy(t, copied)
+	before := testStartClone(t, copied)
+	startOffline(t, copied)
+	open := attachClone(t, copied)
 	if err := open.BringOnline(ctx, before, false); err != nil {
 		t.Fatal(err)
 	}
 	if now, err := open.AccessState(ctx); err != nil || !now.SuperReadOnly || now.OfflineMode {
 		t.Errorf("opened: %+v, %v", now, err)
 	}
-	got := copied.value(t, `SELECT GROUP_CONCAT(CONCAT(VARIABLE_NAME, '=', VARIABLE_VALUE) ORDER BY 1) FROM performance_schema.persisted_variables`)
+	got := copied.queryValue(t, `SELECT GROUP_CONCAT(CONCAT(VARIABLE_NAME, '=', VARIABLE_VALUE) ORDER BY 1) FROM performance_schema.persisted_variables`)
 	if got != "max_connections=77,read_only=OFF" {
 		t.Errorf("persisted afterwards: %s", got)
 	}
 }
 
-// events makes events of an account of power, of a plain one, and of one that
+// createEvents makes events of an account of power, of a plain one, and of one that
 // is gone, one of them with a time zone and sql_mode of its own.
-func events(t *testing.T) {
-	lab.source.must(t, "DROP DATABASE IF EXISTS ev", "DROP DATABASE IF EXISTS `ev – ж`", "CREATE DATABASE `ev – ж`", "DROP USER IF EXISTS plain@'%', gone@'%'", "CREATE DATABASE ev", "CREATE USER plain@'%'", "GRANT ALL ON ev.* TO plain@'%'", "CREATE USER gone@'%'",
+func createEvents(t *testing.T) {
+	lab.source.mustExec(t, "DROP DATABASE IF EXISTS ev", "DROP DATABASE IF EXISTS `ev – ж`", "CREATE DATABASE `ev – ж`", "DROP USER IF EXISTS plain@'%', gone@'%'", "CREATE DATABASE ev", "CREATE USER plain@'%'", "GRANT ALL ON ev.* TO plain@'%'", "CREATE USER gone@'%'",
 		"CREATE EVENT ev.a ON SCHEDULE EVERY 1 DAY DO INSERT INTO t.a VALUES (9000, 'an event ran')",
 		"SET SESSION time_zone='+05:00', sql_mode='ANSI_QUOTES'",
 		"CREATE DEFINER=plain@'%' EVENT ev.b ON SCHEDULE EVERY 1 HOUR STARTS '2030-01-01 00:00:00' COMMENT 'x' DO SELECT 1",
@@ -94,16 +94,16 @@ func events(t *testing.T) {
 		"CREATE DEFINER=gone@'%' EVENT ev.`c``d` ON SCHEDULE AT '2035-01-01 00:00:00' ON COMPLETION PRESERVE DO SELECT 2",
 		"CREATE DEFINER='o''b@c'@localhost EVENT ev.e ON SCHEDULE EVERY 1 DAY DO SELECT 3",
 		"CREATE EVENT ev.off ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 4", "DROP USER gone@'%'")
-	healthy(t)
+	waitHealthy(t)
 }
 
-func rehearse(t *testing.T, n *node) Persisted {
+func testStartClone(t *testing.T, n *node) Persisted {
 	t.Helper()
 	if err := n.start("--skip-networking", "--skip-replica-start", "--persisted-globals-load=OFF", "--event-scheduler=OFF"); err != nil {
 		t.Fatal(err)
 	}
 	defer n.stop()
-	n.must(t, "SET PERSIST_ONLY max_connections=77", "SET PERSIST_ONLY read_only=OFF")
+	n.mustExec(t, "SET PERSIST_ONLY max_connections=77", "SET PERSIST_ONLY read_only=OFF")
 	s, ctx := open(t, Options{Socket: n.socket, User: "resilver"}), t.Context()
 	if err := s.ResetSource(ctx); err != nil {
 		t.Error(err)
@@ -112,23 +112,23 @@ func rehearse(t *testing.T, n *node) Persisted {
 	if err != nil || want == "" {
 		t.Fatal(want, err)
 	}
-	for _, set := range []string{want + "," + strangers(), want} {
+	for _, set := range []string{want + "," + foreignGTIDs(), want} {
 		if err := s.SetGTIDExecuted(ctx, set); err != nil {
 			t.Fatal(err)
 		}
 		got, err := s.Executed(ctx)
-		if err != nil || !contains(t, got, set) || !contains(t, set, got) {
+		if err != nil || !isGTIDSubset(t, got, set) || !isGTIDSubset(t, set, got) {
 			t.Errorf("restored %s, got %s, %v", set, got, err)
 		}
 	}
-	described := n.value(t, describeEvents)
+	described := n.queryValue(t, describeEvents)
 	if count, err := s.DisableEvents(ctx); err != nil || count != 6 {
 		t.Errorf("disabled %d events, wanted 6: %v", count, err)
 	}
 	if count, err := s.DisableEvents(ctx); err != nil || count != 0 {
 		t.Errorf("disabled %d events the second time: %v", count, err)
 	}
-	if now := n.value(t, describeEvents); now != described {
+	if now := n.queryValue(t, describeEvents); now != described {
 		t.Errorf("the events were\n%s and are\n%s", described, now)
 	}
 	before, err := s.PersistOffline(ctx)
@@ -139,7 +139,7 @@ func rehearse(t *testing.T, n *node) Persisted {
 	if !reflect.DeepEqual(before, Persisted{"read_only": &off, "super_read_only": nil, "offline_mode": nil}) {
 		t.Errorf("persisted before: %v", before)
 	}
-	if got, err := s.Executed(ctx); err != nil || !contains(t, got, want) {
+	if got, err := s.Executed(ctx); err != nil || !isGTIDSubset(t, got, want) {
 		t.Errorf("the rehearsal made transactions: %s, was %s, %v", got, want, err)
 	}
 	return before
@@ -149,9 +149,9 @@ const describeEvents = `SELECT GROUP_CONCAT(CONCAT_WS('|', EVENT_SCHEMA, EVENT_N
 	STARTS, ENDS, INTERVAL_VALUE, INTERVAL_FIELD, EXECUTE_AT, ON_COMPLETION, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION, ORIGINATOR, EVENT_COMMENT) ORDER BY EVENT_NAME SEPARATOR '\n')
 	FROM information_schema.EVENTS`
 
-// startClosed starts the copy as the live server would be: it must come up
+// startOffline starts the copy as the live server would be: it must come up
 // closed to every account but ours.
-func startClosed(t *testing.T, n *node) {
+func startOffline(t *testing.T, n *node) {
 	t.Helper()
 	if err := n.start(); err != nil {
 		t.Fatal(err)
@@ -161,22 +161,22 @@ func startClosed(t *testing.T, n *node) {
 	if !obs.SuperReadOnly || !obs.OfflineMode || len(obs.Sources) != 0 {
 		t.Errorf("started: %+v", obs)
 	}
-	if p, err := protection(t.Context(), s); err != nil || p.Source != "PERSISTED" || !strings.HasSuffix(p.Path, "mysqld-auto.cnf") || p.ByOptionFile() {
+	if p, err := readReadOnlySetting(t.Context(), s); err != nil || p.Source != "PERSISTED" || !strings.HasSuffix(p.Path, "mysqld-auto.cnf") || p.ByOptionFile() {
 		t.Errorf("%+v, %v", p, err)
 	}
 	client := open(t, Options{Socket: n.socket, User: "plain"})
 	if _, err := client.Executed(t.Context()); errno(err) != 3032 && !errors.Is(err, ErrDenied) {
 		t.Errorf("a client came in: %v", err)
 	}
-	if n := n.value(t, "SELECT @@max_connections"); n != "77" {
+	if n := n.queryValue(t, "SELECT @@max_connections"); n != "77" {
 		t.Errorf("other persisted settings are lost: max_connections %s", n)
 	}
 }
 
-func attachCopy(t *testing.T, n *node) *Server {
+func attachClone(t *testing.T, n *node) *Server {
 	t.Helper()
 	s, ctx := open(t, Options{Socket: n.socket, User: "resilver"}), t.Context()
-	c, err := lab.replica.own.SourceConfig(ctx)
+	c, err := lab.replica.server.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,23 +184,23 @@ func attachCopy(t *testing.T, n *node) *Server {
 		t.Fatal(err)
 	}
 	id := time.Now().UnixMilli() % 1e9
-	lab.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
-	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
+	lab.source.mustExec(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
+	waitFor(t, "the copy to replicate", func() bool { return n.queryValue(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
 	obs := s.Observe(ctx)
 	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
-	want, err := lab.source.own.Executed(ctx)
-	if err != nil || !contains(t, obs.Executed, want) {
+	want, err := lab.source.server.Executed(ctx)
+	if err != nil || !isGTIDSubset(t, obs.Executed, want) {
 		t.Errorf("the copy has transactions of its own: %s, source %s, %v", obs.Executed, want, err)
 	}
 	return s
 }
 
 // A clone whose line stands still ends soon after its context.
-func TestCloneEndsWithItsContext(t *testing.T) {
+func TestCloneStopsWhenCancelled(t *testing.T) {
 	testtier.Integration(t)
-	empty := scratch(t, "scratch2")
+	empty := startScratchServer(t, "scratch2")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -216,10 +216,10 @@ func TestCloneEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- empty.own.Clone(ctx, CloneRequest{Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port, User: "resilver_clone", Dir: filepath.Join(empty.dir, "new")})
+		ended <- empty.server.Clone(ctx, CloneRequest{Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port, User: "resilver_clone", Dir: filepath.Join(empty.dir, "new")})
 	}()
 	defer func() { _ = (<-accepted).Close() }()
-	until(t, "the clone to begin", func() bool {
+	waitFor(t, "the clone to begin", func() bool {
 		return len(accepted) == 1
 	})
 	cancel(lost)
@@ -232,19 +232,19 @@ func TestCloneEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestMayHoldAndMissingForDonor(t *testing.T) {
-	healthy(t)
-	s, ctx := lab.replica.own, t.Context()
+func TestContentsAndMissingForDonor(t *testing.T) {
+	waitHealthy(t)
+	s, ctx := lab.replica.server, t.Context()
 	c, err := s.Contents(ctx)
 	if err != nil || len(c.Encrypted) != 0 || len(c.Engines) != 0 {
 		t.Errorf("%+v, %v", c, err)
 	}
-	lab.source.must(t, "CREATE TABLE t.my (id INT PRIMARY KEY) ENGINE=MyISAM")
-	healthy(t)
+	lab.source.mustExec(t, "CREATE TABLE t.my (id INT PRIMARY KEY) ENGINE=MyISAM")
+	waitHealthy(t)
 	if c, err = s.Contents(ctx); err != nil || len(c.Engines) != 1 || c.Engines[0] != "t.my (MyISAM)" {
 		t.Errorf("%+v, %v", c, err)
 	}
-	lab.source.must(t, "DROP TABLE t.my")
+	lab.source.mustExec(t, "DROP TABLE t.my")
 	if missing, err := s.MissingForDonor(ctx, "resilver_clone"); err != nil || len(missing) != 0 {
 		t.Errorf("%v, %v", missing, err)
 	}
@@ -254,18 +254,18 @@ func TestMayHoldAndMissingForDonor(t *testing.T) {
 		}
 	}
 	// An account that cannot see the tables must not find that there are none.
-	lab.source.must(t, "CREATE USER blind@localhost", "GRANT SYSTEM_VARIABLES_ADMIN, PROCESS ON *.* TO blind@localhost")
-	healthy(t)
+	lab.source.mustExec(t, "CREATE USER blind@localhost", "GRANT SYSTEM_VARIABLES_ADMIN, PROCESS ON *.* TO blind@localhost")
+	waitHealthy(t)
 	blind := open(t, Options{Socket: lab.replica.socket, User: "blind"})
 	if _, err := blind.Contents(ctx); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v", err)
 	}
-	lab.source.must(t, "DROP USER blind@localhost")
+	lab.source.mustExec(t, "DROP USER blind@localhost")
 }
 
-func TestPathsAndProtection(t *testing.T) {
+func TestPathsAndReadOnlySetting(t *testing.T) {
 	testtier.Integration(t)
-	s, ctx := lab.replica.own, t.Context()
+	s, ctx := lab.replica.server, t.Context()
 	paths, err := s.Paths(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -277,8 +277,8 @@ func TestPathsAndProtection(t *testing.T) {
 			t.Errorf("%s: %q, wanted %q", name, got, want)
 		}
 	}
-	noPathIsMissing(t, lab.replica, paths)
-	p, err := protection(ctx, s)
+	requireAllPathVariables(t, lab.replica, paths)
+	p, err := readReadOnlySetting(ctx, s)
 	if err != nil || !p.On || p.Source != "DYNAMIC" || p.ByOptionFile() {
 		t.Errorf("set at run time: %+v, %v", p, err)
 	}
@@ -289,8 +289,8 @@ func TestPathsAndProtection(t *testing.T) {
 	}
 }
 
-// noPathIsMissing wants every variable that holds a path among the paths.
-func noPathIsMissing(t *testing.T, n *node, paths map[string]string) {
+// requireAllPathVariables wants every variable that holds a path among the paths.
+func requireAllPathVariables(t *testing.T, n *node, paths map[string]string) {
 	t.Helper()
 	rows, err := n.root.QueryContext(t.Context(), "SHOW GLOBAL VARIABLES")
 	if err != nil {

@@ -29,7 +29,7 @@ var commitStates = map[string][]string{
 
 // WaitingCommits returns how many client sessions are committing now, or are blocked by a lock that stops all writes.
 func (s *Server) WaitingCommits(ctx context.Context) (int, error) {
-	return in(ctx, s.urgent(), func(ss *session) (waiting int, err error) {
+	return inSession(ctx, s.urgent(), func(ss *session) (waiting int, err error) {
 		list, err := ss.processList(ctx)
 		for _, p := range list {
 			inState := func(prefix string) bool { return strings.HasPrefix(p.state, prefix) }
@@ -44,7 +44,7 @@ func (s *Server) WaitingCommits(ctx context.Context) (int, error) {
 // CommittedPosition returns a GTID position that includes every commit for which a client has received an OK. Unlike
 // [Server.Position], it omits the commits that MariaDB has only begun to write, if the server can tell them apart.
 func (s *Server) CommittedPosition(ctx context.Context) (string, error) {
-	position, err := in(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
+	position, err := inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
 	if err != nil {
 		s.o.Logger.Debug("cannot read the position of the completed commits", "error", err)
 		return s.Position(ctx)
@@ -57,7 +57,7 @@ var errBinlogUnreadable = errors.New("the binary log cannot be read")
 // BinlogWriteFailed reports whether the server has given up a write to its binary log. MySQL then exits. MariaDB fails
 // those commits, but keeps their GTIDs and a position beyond the end of the file.
 func (s *Server) BinlogWriteFailed(ctx context.Context) bool {
-	_, err := in(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
+	_, err := inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
 	return errors.Is(err, errBinlogUnreadable) || errors.Is(err, ErrDown)
 }
 
@@ -90,7 +90,7 @@ func (ss *session) engineCommittedPosition(ctx context.Context) (string, error) 
 		return "", err
 	}
 	if len(rows) != 1 || rows[0].null("answer") {
-		return "", named(what, errBinlogUnreadable)
+		return "", wrapError(what, errBinlogUnreadable)
 	}
 	return rows[0].gtids("answer"), rows.err()
 }
@@ -105,7 +105,7 @@ var errStillWritable = errors.New("clients may still be able to commit")
 // blocks new writers, so it is enough that all earlier clients are disconnected. The statement waits for 30 s,
 // and the caller must kill mysqld before then.
 func (s *Server) FinalPosition(ctx context.Context) (string, error) {
-	readOnly, err := in(ctx, s.urgent(), func(ss *session) (bool, error) {
+	readOnly, err := inSession(ctx, s.urgent(), func(ss *session) (bool, error) {
 		access, err := ss.version.accessVariables(ctx, ss)
 		if err != nil || access.ReadOnly {
 			return access.ReadOnly, err
@@ -153,10 +153,10 @@ func (ss *session) disconnectBehindFence(ctx context.Context) error {
 
 // SourceIsReadOnly logs in at a source as [TryLogin] does, and returns its read_only setting. That needs no privilege.
 func SourceIsReadOnly(ctx context.Context, c SourceConfig) (readOnly bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 
-	_, err = login(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
+	_, err = logInToSource(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
 		rows, err := q.QueryContext(ctx, "SELECT CONCAT(@@GLOBAL.read_only) AS read_only", nil)
 		if err != nil {
 			return err
@@ -172,7 +172,7 @@ func SourceIsReadOnly(ctx context.Context, c SourceConfig) (readOnly bool, err e
 		return nil
 	})
 	if err != nil {
-		return false, fmt.Errorf("read read_only on %s: %w", c.Host, scrub(err, c.Password))
+		return false, fmt.Errorf("read read_only on %s: %w", c.Host, redactPassword(err, c.Password))
 	}
 	return readOnly, nil
 }

@@ -24,14 +24,14 @@ import (
 // idle cluster costs otherwise.
 type socketConn struct {
 	*net.UnixConn
-	untie    func() bool
-	listener int // the process that listened when it was made; 0: not to be seen from here
-	ended    atomic.Bool
+	stopAutoClose func() bool
+	listenerPID   int // the process that listened when it was made; 0: not to be seen from here
+	closed        atomic.Bool
 }
 
 func (l *socketConn) Close() error {
-	l.ended.Store(true)
-	l.untie()
+	l.closed.Store(true)
+	l.stopAutoClose()
 	return l.UnixConn.Close()
 }
 
@@ -47,12 +47,12 @@ func (s *Server) dial(ctx context.Context) (*socketConn, error) {
 		return nil, err
 	}
 	socket := conn.(*net.UnixConn) // a dialler of unix sockets makes no other
-	l := &socketConn{UnixConn: socket, untie: context.AfterFunc(s.life, func() { _ = socket.Close() })}
+	l := &socketConn{UnixConn: socket, stopAutoClose: context.AfterFunc(s.life, func() { _ = socket.Close() })}
 	if peer, err := unixhttp.Peer(socket); err == nil {
-		l.listener = int(peer.Pid)
+		l.listenerPID = int(peer.Pid)
 	}
 	if s.o.VerifyPID != nil {
-		if err := s.o.VerifyPID(l.listener); err != nil {
+		if err := s.o.VerifyPID(l.listenerPID); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
 	}
@@ -64,18 +64,18 @@ var disguise func(driver.Conn) driver.Conn
 
 // connector makes the driver's connections, and knows the line beneath each.
 type connector struct {
-	s    *Server
-	conf *mysql.Config
+	server *Server
+	conf   *mysql.Config
 }
 
 func (connector) Driver() driver.Driver { return mysql.MySQLDriver{} }
 
-// wrongPassword is ER_ACCESS_DENIED_ERROR.
-const wrongPassword = 1045
+// errnoAccessDenied is ER_ACCESS_DENIED_ERROR.
+const errnoAccessDenied = 1045
 
 func (c connector) Connect(ctx context.Context) (conn driver.Conn, err error) {
-	for _, password := range c.s.passwords() {
-		if conn, err = c.logIn(ctx, password); errno(err) != wrongPassword {
+	for _, password := range c.server.passwords() {
+		if conn, err = c.logIn(ctx, password); errno(err) != errnoAccessDenied {
 			break
 		}
 	}
@@ -87,7 +87,7 @@ func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Co
 	conf := c.conf.Clone()
 	conf.Passwd = password.Reveal()
 	conf.DialFunc = func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
-		if l, err = c.s.dial(ctx); err != nil {
+		if l, err = c.server.dial(ctx); err != nil {
 			return nil, err
 		}
 		return l, nil
@@ -103,16 +103,16 @@ func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Co
 	if disguise != nil {
 		conn = disguise(conn)
 	}
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
-	maps.DeleteFunc(c.s.identified, func(_ any, known connIdentity) bool { return known.line.ended.Load() })
-	c.s.identified[conn] = connIdentity{line: l}
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	maps.DeleteFunc(c.server.identified, func(_ any, known connIdentity) bool { return known.socket.closed.Load() })
+	c.server.identified[conn] = connIdentity{socket: l}
 	return conn, nil
 }
 
 // connIdentity is what never changes in the life of a connection.
 type connIdentity struct {
-	line    *socketConn
+	socket  *socketConn
 	id      uint64 // CONNECTION_ID(); 0: not asked yet
 	version version
 }
@@ -123,9 +123,9 @@ type connIdentity struct {
 // error log, and is for a server that answers no session. It is 0 where that process
 // cannot be seen from here.
 func (s *Server) ListenerPID(ctx context.Context) (int, error) {
-	pid, err := in(ctx, s, func(ss *session) (int, error) {
+	pid, err := inSession(ctx, s, func(ss *session) (int, error) {
 		_, err := ss.query(ctx, "ping mysqld", "SELECT 1")
-		return ss.line.listener, err
+		return ss.socket.listenerPID, err
 	})
 	if err == nil {
 		return pid, nil
@@ -134,7 +134,7 @@ func (s *Server) ListenerPID(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return l.listener, l.Close()
+	return l.listenerPID, l.Close()
 }
 
 // identify asks a connection which one it is, and of what server: once, for as
@@ -162,8 +162,8 @@ func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, er
 	if err := configureSession(ctx, conn, known.version); err != nil {
 		return connIdentity{}, err
 	}
-	if series.Has(known.version.flavor, known.version.number, series.Variable, logEngine) {
-		if err := refuseLogsIn(ctx, conn, logEngine); err != nil {
+	if series.Has(known.version.flavor, known.version.number, series.Variable, binlogEngineVariable) {
+		if err := checkBinlogIsFileBased(ctx, conn, binlogEngineVariable); err != nil {
 			return connIdentity{}, err
 		}
 	}
@@ -173,12 +173,12 @@ func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, er
 	return known, nil
 }
 
-// logEngine is the variable by which MariaDB keeps its binary log inside an engine: then
+// binlogEngineVariable is the variable by which MariaDB keeps its binary log inside an engine: then
 // there is no index of its files, no position in them, and no BINLOG_GTID_POS.
-const logEngine = "binlog_storage_engine"
+const binlogEngineVariable = "binlog_storage_engine"
 
-// refuseLogsIn refuses a server whose binary log an engine keeps.
-func refuseLogsIn(ctx context.Context, conn *sql.Conn, variable string) error {
+// checkBinlogIsFileBased refuses a server whose binary log an engine keeps.
+func checkBinlogIsFileBased(ctx context.Context, conn *sql.Conn, variable string) error {
 	var engine string
 	err := conn.QueryRowContext(ctx, `SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES
 		WHERE VARIABLE_NAME = ? AND VARIABLE_VALUE <> '' AND @@GLOBAL.log_bin`, strings.ToUpper(variable)).Scan(&engine)

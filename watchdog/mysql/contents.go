@@ -25,16 +25,16 @@ type Contents struct {
 // Contents reads the contents. Needs PROCESS and REFERENCES on *.*: without
 // the latter information_schema would hide the tables.
 func (s *Server) Contents(ctx context.Context) (Contents, error) {
-	return in(ctx, s, func(ss *session) (c Contents, err error) {
-		if err := ss.mustHold(ctx, "REFERENCES"); err != nil {
+	return inSession(ctx, s, func(ss *session) (c Contents, err error) {
+		if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil {
 			return c, fmt.Errorf("list tables: %w", err)
 		}
 		w := ss.version.syntax()
-		if c.Encrypted, err = ss.names(ctx, "list encrypted tablespaces", w.encrypted); err != nil {
+		if c.Encrypted, err = ss.queryNames(ctx, "list encrypted tablespaces", w.listEncrypted); err != nil {
 			return c, err
 		}
-		if c.Engines, err = ss.names(ctx, "list tables of other engines",
-			"SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME, ' (', ENGINE, ')') AS name FROM information_schema.TABLES WHERE "+w.notCopied+
+		if c.Engines, err = ss.queryNames(ctx, "list tables of other engines",
+			"SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME, ' (', ENGINE, ')') AS name FROM information_schema.TABLES WHERE "+w.notClonedCondition+
 				" AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1 LIMIT 10"); err != nil {
 			return c, err
 		}
@@ -47,8 +47,8 @@ func (s *Server) Contents(ctx context.Context) (Contents, error) {
 // never nil. Needs REFERENCES on *.*, as Contents does.
 func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 	const what = "list tables of engine MEMORY"
-	return in(ctx, s, func(ss *session) ([]model.TableName, error) {
-		if err := ss.mustHold(ctx, "REFERENCES"); err != nil {
+	return inSession(ctx, s, func(ss *session) ([]model.TableName, error) {
+		if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil {
 			return nil, fmt.Errorf("%s: %w", what, err)
 		}
 		rows, err := ss.queryWithin(ctx, slowLimit, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
@@ -64,8 +64,8 @@ func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 	})
 }
 
-// names reads a list of one column "name".
-func (ss *session) names(ctx context.Context, what, text string) ([]string, error) {
+// queryNames reads a list of one column "name".
+func (ss *session) queryNames(ctx context.Context, what, text string) ([]string, error) {
 	rows, err := ss.queryWithin(ctx, slowLimit, what, text)
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (ss *session) names(ctx context.Context, what, text string) ([]string, erro
 // kind, as undo and the system tablespace may have one. A copy would put them,
 // or look for them, at the very same paths. Needs PROCESS.
 func (s *Server) ExternalTablespaces(ctx context.Context) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) { return ss.externalTablespaces(ctx) })
+	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.externalTablespaces(ctx) })
 }
 
 func (ss *session) externalTablespaces(ctx context.Context) ([]string, error) {
@@ -90,7 +90,7 @@ func (ss *session) externalTablespaces(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := ss.beyondHomes(ctx, ss.version.syntax().elsewhere)
+	out, err := ss.listPathsOutsideHomeDirs(ctx, ss.version.syntax().listOutsideDatadir)
 	if err != nil {
 		return nil, err
 	}
@@ -151,9 +151,9 @@ func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, e
 	return out, nil
 }
 
-// beyondHomes lists paths, but for those of undo, and of the system and the
+// listPathsOutsideHomeDirs lists paths, but for those of undo, and of the system and the
 // temporary tablespace, in the directory for it.
-func (ss *session) beyondHomes(ctx context.Context, text string) ([]string, error) {
+func (ss *session) listPathsOutsideHomeDirs(ctx context.Context, text string) ([]string, error) {
 	const what = "list external tablespaces"
 	dirs, err := ss.one(ctx, what, "SELECT @@global.innodb_undo_directory AS undo_dir, IFNULL(@@global.innodb_data_home_dir, '') AS home_dir")
 	if err != nil {
@@ -181,7 +181,7 @@ func (ss *session) beyondHomes(ctx context.Context, text string) ([]string, erro
 func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	const what = "read the size of the data"
 	const definitionBytes = 4096 // a table's .frm file, as in the dialect's query
-	return in(ctx, s, func(ss *session) (int64, error) {
+	return inSession(ctx, s, func(ss *session) (int64, error) {
 		unopened, err := ss.unopenedTablespaceFiles(ctx)
 		if err != nil {
 			return 0, err
@@ -210,7 +210,7 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 // path in it. Relative ones are relative to datadir. What a server without
 // such options does not say is filled in, see FillDefaultPaths.
 func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
-	return in(ctx, s.urgent(), func(ss *session) (map[string]string, error) {
+	return inSession(ctx, s.urgent(), func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read path variables", "SHOW GLOBAL VARIABLES")
 		if err != nil {
 			return nil, err
@@ -218,7 +218,7 @@ func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
 		out := map[string]string{}
 		for _, r := range rows {
 			name, value := r.text("Variable_name"), r.text("Value")
-			if slices.Contains(ss.version.syntax().paths, name) || hasAbsolutePath(value) {
+			if slices.Contains(ss.version.syntax().pathVariables, name) || hasAbsolutePath(value) {
 				out[name] = value
 			}
 		}

@@ -19,72 +19,72 @@ import (
 type dialect interface {
 	syntax() *sqlSyntax
 	sessionSettings() string
-	logStatus() string // asks for the end of the binary log
+	binlogStatusQuery() string // asks for the end of the binary log
 	// observers read all that an observation holds beside the version, one after
 	// the other; observeSources is one of them.
 	observers() []observer
 	observeSources(ctx context.Context, ss *session, obs *state.Observation) error
 
-	executed(ctx context.Context, ss *session) (string, error)
-	// reached is a position that has all that a session sees.
-	reached(ctx context.Context, ss *session) (string, error)
-	// lost is what no binary log of the server holds any more, loggedBefore what
+	executedGTIDs(ctx context.Context, ss *session) (string, error)
+	// positionCoveringSnapshot is a position that has all that a session sees.
+	positionCoveringSnapshot(ctx context.Context, ss *session) (string, error)
+	// purgedGTIDs is what no binary log of the server holds any more, gtidsBeforeLog what
 	// came before one of them; reaches says that a replica with that set needs
 	// nothing of it.
-	lost(ctx context.Context, ss *session) (string, error)
-	loggedBefore(ctx context.Context, ss *session, log string) (string, error)
-	reaches(set, past string) (bool, error)
-	// before is what a server that has executed a set had executed before its own
+	purgedGTIDs(ctx context.Context, ss *session) (string, error)
+	gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error)
+	hasReached(set, past string) (bool, error)
+	// gtidsBeforeErrant is what a server that has executed a set had executed before its own
 	// transactions, the first of which its logs have at a place.
-	before(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error)
-	// wholeSet refuses a text that is not a whole set of this flavour.
-	wholeSet(set string) error
-	// setExecuted makes set the executed set of a private server, logs and all,
+	gtidsBeforeErrant(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error)
+	// validateGTIDSet refuses a text that is not a whole set of this flavour.
+	validateGTIDSet(set string) error
+	// setExecutedGTIDs makes set the executed set of a private server, logs and all,
 	// and returns what that must be now.
-	setExecuted(ctx context.Context, ss *session, set string) (string, error)
+	setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error)
 
 	// accessVariables reads every field of AccessState except ReceiverRunning.
 	accessVariables(ctx context.Context, ss *session) (AccessState, error)
 	// setOffline keeps writers and clients out, as far as variables and kills can.
 	setOffline(ctx context.Context, ss *session, before AccessState) error
 	isOffline(now AccessState) bool
-	// blockers are all sessions that the global read lock would wait for now, and
+	// listBlockers are all sessions that the global read lock would wait for now, and
 	// backups; takeLock is the last step of TakeOffline.
-	blockers(ctx context.Context, ss *session) ([]Blocker, error)
+	listBlockers(ctx context.Context, ss *session) ([]Blocker, error)
 	takeLock(ctx context.Context, c *OfflineLock) error
 	// restoreAccessStatements lift the restrictions that before did not have.
 	restoreAccessStatements(before AccessState) []statement
 
-	// startsReadOnly is the obstacle to a next start that is read-only.
-	startsReadOnly(ctx context.Context, ss *session) (string, error)
+	// whyNotReadOnlyAtStart is the obstacle to a next start that is read-only.
+	whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error)
 	// persistOffline passes the previous values to save before it changes anything.
 	persistOffline(ctx context.Context, ss *session, save func(Persisted) error) (Persisted, error)
 	bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error
 
 	sourceConfig(ctx context.Context, ss *session) (SourceConfig, error)
 	resetSource(ctx context.Context, ss *session) error
-	changeSource(c SourceConfig) (string, []any, error)
-	filters(ctx context.Context, ss *session, channel string) ([]Filter, error)
+	changeSourceSQL(c SourceConfig) (string, []any, error)
+	readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error)
 	// snapshot begins a snapshot and returns its executed set; errBusy: try again.
 	snapshot(ctx context.Context, ss *session) (string, error)
-	// follow are the statements that have a replica stop at a position of its
-	// source, atPosition says whether it is there; halt stops it wherever it is.
-	follow(channel, position string) []statement
-	atPosition(ctx context.Context, ss *session, position string) (bool, error)
-	// escaped says that a replica has applied what comes after a position.
-	escaped(ctx context.Context, ss *session, position string) (bool, error)
-	halt(channel string) statement
-	// failed tells the transaction at which the applier has stopped from others, gtid
+	// startUntilStatements are the statements that have a replica stop at a position of its
+	// source, isAtPosition says whether it is there; halt stops it wherever it is.
+	startUntilStatements(channel, position string) []statement
+	isAtPosition(ctx context.Context, ss *session, position string) (bool, error)
+	// isPastPosition says that a replica has applied what comes after a position.
+	isPastPosition(ctx context.Context, ss *session, position string) (bool, error)
+	stopReplicationStatement(channel string) statement
+	// identifyFailedTransaction tells the transaction at which the applier has stopped from others, gtid
 	// being what the observation says; including is the position with a list of them,
 	// where all before them is applied.
-	failed(ctx context.Context, ss *session, gtid string, f *applierFailure) error
-	// setFilter sets one filter of a stopped channel; an empty rule removes it.
-	setFilter(channel string, f Filter) (statement, error)
+	identifyFailedTransaction(ctx context.Context, ss *session, gtid string, f *applierFailure) error
+	// setFilterStatement sets one filter of a stopped channel; an empty rule removes it.
+	setFilterStatement(channel string, f Filter) (statement, error)
 
 	disableEvents(ctx context.Context, ss *session) (int, error)
-	leftToSource() string // the status of an event on a replica
-	// initial says that an account is one of those that an initialised server has.
-	initial(user, host, hostname string) bool
+	disableOnReplicaClause() string // the status of an event on a replica
+	// isBuiltInAccount says that an account is one of those that an initialised server has.
+	isBuiltInAccount(user, host, hostname string) bool
 	missingForDonor(ctx context.Context, ss *session, account string) ([]string, error)
 }
 
@@ -97,32 +97,32 @@ type sqlSyntax struct {
 	stopReplica, startReplica   string // of all channels
 	startChannel                string // of one, a placeholder
 	discardRelayLogs            string // of one, a placeholder; its source is asked by GTID again
-	delayAgain                  string // of one, seconds and name; empty where the delay stays by itself
-	status                      string // of all channels
+	restoreDelay                string // of one, seconds and name; empty where the delay stays by itself
+	replicaStatus               string // of all channels
 
-	readOnlySetting  string // see ReadOnlySetting
-	readOnlySetBySQL string // an expression: a statement has set read_only since the server's start
-	readOnlyVariable string // the variable that keeps writers out
-	lockFirst        string // a lock to take before setting that variable; empty if none is needed
-	sessions         string // the table of all sessions
-	events           string // those that are enabled, or those that are not: a placeholder
-	setAtRunTime     string // variables that a statement has set, and no file
+	readOnlySetting      string // see ReadOnlySetting
+	readOnlySetBySQL     string // an expression: a statement has set read_only since the server's start
+	readOnlyVariable     string // the variable that keeps writers out
+	lockBeforeReadOnly   string // a lock to take before setting that variable; empty if none is needed
+	processListTable     string // the table of all sessions
+	listEvents           string // those that are enabled, or those that are not: a placeholder
+	listRuntimeVariables string // variables that a statement has set, and no file
 
-	dataBytes string // the size of InnoDB's files
-	encrypted string // tablespaces, and settings that encrypt logs
-	notCopied string // which tables a copy brings over empty or not at all
-	elsewhere string // tablespaces outside the datadir
-	tableIDs  string // the table with InnoDB's ids
+	dataBytes          string // the size of InnoDB's files
+	listEncrypted      string // tablespaces, and settings that encrypt logs
+	notClonedCondition string // which tables a copy brings over empty or not at all
+	listOutsideDatadir string // tablespaces outside the datadir
+	innodbTablesView   string // the table with InnoDB's ids
 
-	repairs     []string // rights that a repair of rows needs
-	sees        []string // rights without which lists of objects are cut short in silence
-	objects     string   // beyond commonObjects
-	definitions string   // beyond commonDefinitions
-	ownTables   string   // of an initialised server, beyond commonTables
+	repairPrivileges  []string // rights that a repair of rows needs
+	listingPrivileges []string // rights without which lists of objects are cut short in silence
+	extraObjects      string   // beyond commonObjects
+	extraDefinitions  string   // beyond commonDefinitions
+	extraSystemTables string   // of an initialised server, beyond commonTables
 
-	own []string // tables of schema mysql that Extensions have
+	extensionTables []string // tables of schema mysql that Extensions have
 
-	paths []string // variables that name a place on disk also where their value is empty or relative to the datadir
+	pathVariables []string // variables that name a place on disk also where their value is empty or relative to the datadir
 }
 
 // statement is one statement that changes something, and what it does.
@@ -141,8 +141,8 @@ func (ss *session) run(ctx context.Context, limit time.Duration, list ...stateme
 	return nil
 }
 
-// in runs a question to the server in a session of its own.
-func in[T any](ctx context.Context, s *Server, ask func(ss *session) (T, error)) (T, error) {
+// inSession runs a question to the server in a session of its own.
+func inSession[T any](ctx context.Context, s *Server, ask func(ss *session) (T, error)) (T, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		var none T
@@ -152,21 +152,21 @@ func in[T any](ctx context.Context, s *Server, ask func(ss *session) (T, error))
 	return ask(ss)
 }
 
-// inPrivate is in for a private server. One that other machines could reach is
+// inSandboxSession is in for a private server. One that other machines could reach is
 // refused: what follows would be wrong on the live one.
-func inPrivate[T any](ctx context.Context, s *Server, what string, ask func(ss *session) (T, error)) (T, error) {
-	return in(ctx, s, func(ss *session) (T, error) {
-		if err := ss.mustBePrivate(ctx); err != nil {
+func inSandboxSession[T any](ctx context.Context, s *Server, what string, ask func(ss *session) (T, error)) (T, error) {
+	return inSession(ctx, s, func(ss *session) (T, error) {
+		if err := ss.requireSandbox(ctx); err != nil {
 			var none T
-			return none, named(what, err)
+			return none, wrapError(what, err)
 		}
 		return ask(ss)
 	})
 }
 
-// with is in for what has no answer.
-func (s *Server) with(ctx context.Context, act func(ss *session) error) error {
-	_, err := in(ctx, s, func(ss *session) (struct{}, error) { return struct{}{}, act(ss) })
+// withSession is in for what has no answer.
+func (s *Server) withSession(ctx context.Context, act func(ss *session) error) error {
+	_, err := inSession(ctx, s, func(ss *session) (struct{}, error) { return struct{}{}, act(ss) })
 	return err
 }
 

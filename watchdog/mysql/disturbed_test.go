@@ -22,8 +22,8 @@ func TestMariaDBRepairDisturbed(t *testing.T) { repairDisturbed(t, mariaPair(t))
 func repairDisturbed(t *testing.T, p *pair) {
 	source, replica := repairer(t, p)
 	table := model.TableName{Schema: "cmp", Table: "d"}
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.d (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.d VALUES (1, 1), (2, 1), (3, 1)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.d (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.d VALUES (1, 1), (2, 1), (3, 1)")
+	p.waitHealthy(t)
 	p.behind(t, "UPDATE cmp.d SET v = 0")
 	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: table}}, WithRows: true})
 	if err != nil {
@@ -47,38 +47,38 @@ func repairDisturbed(t *testing.T, p *pair) {
 		_, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, func(RepairCounts, string) error { return nil })
 		ended <- err
 	}()
-	until(t, "rows to be waited for", func() bool {
+	waitFor(t, "rows to be waited for", func() bool {
 		goesOn()
-		return p.replica.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DELETE FROM `cmp`%'") == "1"
+		return p.replica.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DELETE FROM `cmp`%'") == "1"
 	})
-	p.source.must(t, "UPDATE cmp.d SET v = 7 WHERE id = 3")
+	p.source.mustExec(t, "UPDATE cmp.d SET v = 7 WHERE id = 3")
 	if err := replica.StartReplica(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "a newer row", func() bool { return p.replica.value(t, "SELECT v FROM cmp.d WHERE id = 3") == "7" })
+	waitFor(t, "a newer row", func() bool { return p.replica.queryValue(t, "SELECT v FROM cmp.d WHERE id = 3") == "7" })
 	release()
 	if err := <-ended; !errors.Is(err, ErrPosition) {
 		t.Errorf("older rows are written over newer ones: %v", err)
 	}
-	if v := p.replica.value(t, "SELECT v FROM cmp.d WHERE id = 3"); v != "7" {
+	if v := p.replica.queryValue(t, "SELECT v FROM cmp.d WHERE id = 3"); v != "7" {
 		t.Errorf("the newer row is %s", v)
 	}
 
 	release = p.replica.holds(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
-	p.source.must(t, "UPDATE cmp.d SET v = 8 WHERE id = 1")
+	p.source.mustExec(t, "UPDATE cmp.d SET v = 8 WHERE id = 1")
 	position, err := source.Executed(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	go func() { ended <- replica.ApplyUntil(t.Context(), "", position, 30*time.Second) }()
-	until(t, "the applier to wait", func() bool {
+	waitFor(t, "the applier to wait", func() bool {
 		goesOn()
 		time.Sleep(150 * time.Millisecond) // asked more often, InnoDB answers with what it said before
-		return p.replica.value(t, "SELECT COUNT(*) FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'") == "1"
+		return p.replica.queryValue(t, "SELECT COUNT(*) FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'") == "1"
 	})
-	p.replica.end()
+	p.replica.killProcess()
 	release()
-	if err := p.replica.start(map[bool]string{true: "--read-only=ON", false: "--super-read-only=ON"}[p.replica.maria]); err != nil {
+	if err := p.replica.start(map[bool]string{true: "--read-only=ON", false: "--super-read-only=ON"}[p.replica.isMariaDB]); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-ended; err != nil && !errors.Is(err, ErrPosition) {
@@ -87,12 +87,12 @@ func repairDisturbed(t *testing.T, p *pair) {
 	if err := replica.StartReplica(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 	runs := catchUp{s: replica, position: batch.Position, live: true, sent: true} // and somebody has started it since
 	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrPosition) {
 		t.Errorf("it is past the position, and runs: %v", err)
 	}
-	if obs := p.replica.own.Observe(t.Context()); obs.Source().Applier.Running != state.ThreadStopped {
+	if obs := p.replica.server.Observe(t.Context()); obs.Source().Applier.Running != state.ThreadStopped {
 		t.Error("it would stop later on, by itself")
 	}
 	if err := replica.StartReplica(t.Context()); err != nil {
@@ -103,8 +103,8 @@ func repairDisturbed(t *testing.T, p *pair) {
 // holds locks rows until it is released.
 func (n *node) holds(t *testing.T, query string) (release func()) {
 	t.Helper()
-	if !n.maria {
-		n.must(t, "SET GLOBAL super_read_only = OFF")
+	if !n.isMariaDB {
+		n.mustExec(t, "SET GLOBAL super_read_only = OFF")
 	}
 	tx, err := n.root.Begin()
 	if err == nil {
@@ -113,8 +113,8 @@ func (n *node) holds(t *testing.T, query string) (release func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !n.maria {
-		n.must(t, "SET GLOBAL super_read_only = ON")
+	if !n.isMariaDB {
+		n.mustExec(t, "SET GLOBAL super_read_only = ON")
 	}
 	release = func() { _ = tx.Rollback() }
 	t.Cleanup(release) // or later tests would wait for a lock that nobody knows of

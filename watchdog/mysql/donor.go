@@ -10,7 +10,7 @@ import (
 // MariaDB; nothing means that it can be. Whether the account maps to the right
 // system user shows only when it logs in.
 func (s *Server) MissingForDonor(ctx context.Context, account string) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) { return ss.version.missingForDonor(ctx, ss, account) })
+	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.version.missingForDonor(ctx, ss, account) })
 }
 
 func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
@@ -44,10 +44,10 @@ func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) (
 	return missing, r.err()
 }
 
-// backupRights are what mariadb-backup --slave-info needs, by the bit that
+// backupPrivilegeBits are what mariadb-backup --slave-info needs, by the bit that
 // stands for each in mysql.global_priv (privilege.h, the same since 10.5). Of
 // the last two the tool finds out only after it has copied everything (tried).
-var backupRights = []struct {
+var backupPrivilegeBits = []struct {
 	name string
 	bit  uint
 }{{"RELOAD", 6}, {"PROCESS", 8}, {"BINLOG MONITOR", 20}, {"SLAVE MONITOR", 38}}
@@ -66,7 +66,7 @@ func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string)
 		missing = append(missing, fmt.Sprintf("the account %s@localhost is not identified by unix_socket", account))
 	}
 	access := rows[0].unsigned("access")
-	for _, r := range backupRights {
+	for _, r := range backupPrivilegeBits {
 		if access&(1<<r.bit) == 0 {
 			missing = append(missing, fmt.Sprintf("the account %s@localhost lacks %s", account, r.name))
 		}
@@ -75,7 +75,7 @@ func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string)
 		return nil, rows[0].err()
 	}
 
-	limits, err := ss.lowRowLimits(ctx)
+	limits, err := ss.describeLowRowLimits(ctx)
 	return append(missing, limits...), err
 }
 
@@ -83,8 +83,8 @@ func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string)
 // has no option to change its session's variables.
 const backupMinRows = 1000
 
-// lowRowLimits describes the server's defaults that are below backupMinRows.
-func (ss *session) lowRowLimits(ctx context.Context) (found []string, err error) {
+// describeLowRowLimits describes the server's defaults that are below backupMinRows.
+func (ss *session) describeLowRowLimits(ctx context.Context) (found []string, err error) {
 	r, err := ss.one(ctx, "read the row limits",
 		"SELECT @@GLOBAL.sql_select_limit AS sql_select_limit, @@GLOBAL.max_join_size AS max_join_size")
 	if err != nil {

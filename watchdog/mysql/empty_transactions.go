@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// coverLimit bounds each statement of InjectEmptyTransactions. An empty transaction does not wait for the global
+// emptyTransactionTimeout bounds each statement of InjectEmptyTransactions. An empty transaction does not wait for the global
 // read lock, but it does for a stalled disk, or for an applier that owns the same GTID.
-const coverLimit = 2 * time.Second
+const emptyTransactionTimeout = 2 * time.Second
 
 // ErrNoSemiSyncReplica means that a commit would wait for a semi-sync acknowledgement.
 var ErrNoSemiSyncReplica = errors.New("a commit would wait for a semi-sync acknowledgement")
@@ -24,7 +24,7 @@ func (s *Server) InjectEmptyTransactions(ctx context.Context, set string) error 
 	if oneLine(set) == "" {
 		return nil
 	}
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {
 			return nil
 		}
@@ -37,7 +37,7 @@ func (s *Server) InjectEmptyTransactions(ctx context.Context, set string) error 
 		}
 
 		defer ss.disconnect() // no other statement may inherit sql_log_bin or gtid_next
-		if err := ss.exec(ctx, coverLimit, "enable the binary log", "SET SESSION sql_log_bin = 1"); err != nil {
+		if err := ss.exec(ctx, emptyTransactionTimeout, "enable the binary log", "SET SESSION sql_log_bin = 1"); err != nil {
 			return err
 		}
 		return eachGTID(missing, func(gtid string) error { return ss.commitEmpty(ctx, gtid) })
@@ -46,12 +46,12 @@ func (s *Server) InjectEmptyTransactions(ctx context.Context, set string) error 
 
 // notExecuted returns the part of a MySQL GTID set that the server lacks.
 func (ss *session) notExecuted(ctx context.Context, set string) (string, error) {
-	executed, err := ss.version.executed(ctx, ss)
+	executed, err := ss.version.executedGTIDs(ctx, ss)
 	if err != nil {
 		return "", err
 	}
-	if err := ss.version.wholeSet(oneLine(set)); err != nil {
-		return "", named("cover GTIDs", err)
+	if err := ss.version.validateGTIDSet(oneLine(set)); err != nil {
+		return "", wrapError("cover GTIDs", err)
 	}
 	return gtidset.Subtract(set, executed)
 }
@@ -75,7 +75,7 @@ func (ss *session) mustCommitPromptly(ctx context.Context) error {
 
 func (ss *session) commitEmpty(ctx context.Context, gtid string) error {
 	what := "commit an empty transaction as " + gtid
-	return ss.run(ctx, coverLimit,
+	return ss.run(ctx, emptyTransactionTimeout,
 		statement{what, "SET SESSION gtid_next = ?", []any{gtid}},
 		statement{what: what, text: "BEGIN"},
 		statement{what: what, text: "COMMIT"})

@@ -8,39 +8,39 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestCoverGTIDs(t *testing.T) {
+func TestInjectEmptyTransactions(t *testing.T) {
 	testtier.Integration(t)
 	const uuid = "cccccccc-0000-0000-0000-000000000001"
-	healthy(t)
+	waitHealthy(t)
 	set := uuid + ":1-3:7"
-	if lab.replica.tags() {
+	if lab.replica.supportsGTIDTags() {
 		set += ":nightly:2"
 	}
 	// The source covers them last, so that the other tests find no errant GTIDs.
 	for _, n := range []*node{lab.replica, lab.replica, lab.source} {
-		if err := n.own.InjectEmptyTransactions(t.Context(), set); err != nil {
+		if err := n.server.InjectEmptyTransactions(t.Context(), set); err != nil {
 			t.Fatal(err)
 		}
-		obs := n.own.Observe(t.Context())
-		if !contains(t, set, obs.Executed) || contains(t, uuid+":4", obs.Executed) {
+		obs := n.server.Observe(t.Context())
+		if !isGTIDSubset(t, set, obs.Executed) || isGTIDSubset(t, uuid+":4", obs.Executed) {
 			t.Errorf("gtid_executed is %s after covering %s", obs.Executed, set)
 		}
-		if contains(t, uuid+":1", obs.Purged) {
+		if isGTIDSubset(t, uuid+":1", obs.Purged) {
 			t.Errorf("the empty transactions are not in the binary log: gtid_purged is %s", obs.Purged)
 		}
 	}
-	if obs := healthy(t); !obs.SuperReadOnly {
+	if obs := waitHealthy(t); !obs.SuperReadOnly {
 		t.Error("the replica is not super_read_only")
 	}
-	if err := lab.replica.own.InjectEmptyTransactions(t.Context(), uuid); err == nil {
+	if err := lab.replica.server.InjectEmptyTransactions(t.Context(), uuid); err == nil {
 		t.Error("a truncated set was accepted")
 	}
 }
 
-func TestCoverGTIDsDoesNotWaitForABackup(t *testing.T) {
+func TestInjectEmptyTransactionsDoesNotWaitForABackup(t *testing.T) {
 	testtier.Integration(t)
 	const gtid = "cccccccc-0000-0000-0000-000000000002:1"
-	healthy(t)
+	waitHealthy(t)
 	backup, err := lab.replica.root.Conn(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -51,10 +51,10 @@ func TestCoverGTIDsDoesNotWaitForABackup(t *testing.T) {
 	}
 
 	began := time.Now()
-	err = lab.replica.own.InjectEmptyTransactions(t.Context(), gtid)
+	err = lab.replica.server.InjectEmptyTransactions(t.Context(), gtid)
 	took := time.Since(began)
 	t.Logf("under the lock: %v after %s", err, took)
-	if took > coverLimit+time.Second {
+	if took > emptyTransactionTimeout+time.Second {
 		t.Errorf("it waited for %s", took)
 	}
 
@@ -62,7 +62,7 @@ func TestCoverGTIDsDoesNotWaitForABackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range []*node{lab.replica, lab.source} {
-		if err := n.own.InjectEmptyTransactions(t.Context(), gtid); err != nil {
+		if err := n.server.InjectEmptyTransactions(t.Context(), gtid); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -63,15 +63,15 @@ func (s *Server) classify(err error) error {
 	case errors.Is(err, ErrStatementTimeout), errors.Is(err, ErrDown), errors.Is(err, ErrDenied), errors.Is(err, ErrTooManyConnections):
 		return err
 	case slices.Contains(expiredErrnos, number):
-		return fmt.Errorf("%w: the password of the account %s has expired: %w", ErrDenied, s.o.User, s.scrub(err))
+		return fmt.Errorf("%w: the password of the account %s has expired: %w", ErrDenied, s.o.User, s.redactPasswords(err))
 	case slices.Contains(deniedErrnos, number):
-		return fmt.Errorf("%w: %w", ErrDenied, s.scrub(err))
+		return fmt.Errorf("%w: %w", ErrDenied, s.redactPasswords(err))
 	case number == 1040: // ER_CON_COUNT_ERROR
-		return fmt.Errorf("%w: %w", ErrTooManyConnections, s.scrub(err))
+		return fmt.Errorf("%w: %w", ErrTooManyConnections, s.redactPasswords(err))
 	case number == 1053: // ER_SERVER_SHUTDOWN
-		return fmt.Errorf("%w: %w", ErrDown, s.scrub(err))
+		return fmt.Errorf("%w: %w", ErrDown, s.redactPasswords(err))
 	case number != 0:
-		return s.scrub(err)
+		return s.redactPasswords(err)
 	case s.life.Err() != nil:
 		return fmt.Errorf("%w: disconnected", ErrDown)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
@@ -90,11 +90,11 @@ func (s *Server) classify(err error) error {
 		errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("%w: connection lost", ErrDown)
 	}
-	return s.scrub(err)
+	return s.redactPasswords(err)
 }
 
-// named puts what was done before an error, and leaves nil alone.
-func named(what string, err error) error {
+// wrapError puts what was done before an error, and leaves nil alone.
+func wrapError(what string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -109,8 +109,8 @@ func errno(err error) uint16 {
 	return 0
 }
 
-// troubleOf puts a failed observation into one of the watchdog's words.
-func troubleOf(err error) state.ProbeFailure {
+// probeFailureOf puts a failed observation into one of the watchdog's words.
+func probeFailureOf(err error) state.ProbeFailure {
 	switch {
 	case err == nil:
 		return state.FailureNone
@@ -128,17 +128,17 @@ func troubleOf(err error) state.ProbeFailure {
 	return state.FailureOther
 }
 
-// scrub takes all passwords of the Server's own account out of an error.
-func (s *Server) scrub(err error) error {
+// redactPasswords takes all passwords of the Server's own account out of an error.
+func (s *Server) redactPasswords(err error) error {
 	for _, password := range s.passwords() {
-		err = scrub(err, password)
+		err = redactPassword(err, password)
 	}
 	return err
 }
 
-// scrub takes a password out of an error: a server quotes the statement it
+// redactPassword takes a password out of an error: a server quotes the statement it
 // could not parse. The server's number stays readable.
-func scrub(err error, password secret.Secret) error {
+func redactPassword(err error, password secret.Secret) error {
 	p := password.Reveal()
 	if p == "" || err == nil || !strings.Contains(err.Error(), p) {
 		return err

@@ -18,15 +18,15 @@ import (
 // would run, also under read_only, and make transactions of their own. Their
 // definers are kept.
 func (s *Server) DisableEvents(ctx context.Context) (int, error) {
-	return inPrivate(ctx, s, "disable events", func(ss *session) (int, error) { return ss.version.disableEvents(ctx, ss) })
+	return inSandboxSession(ctx, s, "disable events", func(ss *session) (int, error) { return ss.version.disableEvents(ctx, ss) })
 }
 
 func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 	// Without EVENT the list would be empty instead of refused.
-	if err := ss.mustHold(ctx, "EVENT"); err != nil {
+	if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
 		return 0, fmt.Errorf("disable events: %w", err)
 	}
-	enabled, err := ss.enabledEvents(ctx)
+	enabled, err := ss.listEnabledEvents(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -38,14 +38,14 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 		return 0, err
 	}
 	for _, r := range enabled {
-		if err := errors.Join(ss.alterEvent(ctx, r, d.leftToSource(), true), r.err()); err != nil {
+		if err := errors.Join(ss.alterEvent(ctx, r, d.disableOnReplicaClause(), true), r.err()); err != nil {
 			return 0, err
 		}
 	}
 	if err := ss.exec(ctx, changeTimeout, "restore server_id", "SET GLOBAL server_id = ?", id.unsigned("id")); err != nil {
 		return 0, err
 	}
-	left, err := ss.enabledEvents(ctx)
+	left, err := ss.listEnabledEvents(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -55,9 +55,11 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 	return len(enabled), nil
 }
 
-func (d mySQL) leftToSource() string { return d.say("DISABLE ON REPLICA", "DISABLE ON SLAVE") }
+func (d mySQL) disableOnReplicaClause() string {
+	return d.firstSupported("DISABLE ON REPLICA", "DISABLE ON SLAVE")
+}
 
-func (mariaDB) leftToSource() string { return "DISABLE ON SLAVE" }
+func (mariaDB) disableOnReplicaClause() string { return "DISABLE ON SLAVE" }
 
 // alterEvent gives an event a status as its author would. Servers store with it the character
 // set, the collations and the server_id of who alters it last (seen on 9.7 and 10.11); the text of
@@ -100,33 +102,35 @@ func (ss *session) alterEvent(ctx context.Context, r *row, status string, privat
 	return errors.Join(ss.exec(ctx, changeTimeout, what, asked.text("text")), asked.err())
 }
 
-func (ss *session) enabledEvents(ctx context.Context) (resultSet, error) { return ss.events(ctx, true) }
+func (ss *session) listEnabledEvents(ctx context.Context) (resultSet, error) {
+	return ss.listEvents(ctx, true)
+}
 
-// events are those that are enabled, or the others.
-func (ss *session) events(ctx context.Context, enabled bool) (resultSet, error) {
-	return ss.query(ctx, "list events", ss.version.syntax().events, enabled)
+// listEvents are those that are enabled, or the others.
+func (ss *session) listEvents(ctx context.Context, enabled bool) (resultSet, error) {
+	return ss.query(ctx, "list events", ss.version.syntax().listEvents, enabled)
 }
 
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
 
 func (ss *session) readEventSettings(ctx context.Context, d *model.PrimarySettings) error {
 	if ss.version.flavor == flavorMySQL { // whose list would be empty
-		if err := ss.mustHold(ctx, "EVENT"); err != nil {
+		if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
 			return fmt.Errorf("list events: %w", err)
 		}
-	} else if lacks, err := ss.lacking(ctx, []grant{eventGrant}); err != nil {
+	} else if lacks, err := ss.missingGrantStatements(ctx, []grant{eventGrant}); err != nil {
 		return err
 	} else if len(lacks) > 0 {
 		d.MissingGrant = lacks[0]
 	}
-	rows, err := ss.enabledEvents(ctx)
+	rows, err := ss.listEnabledEvents(ctx)
 	for _, r := range rows {
 		d.Events = append(d.Events, eventOf(r))
 	}
 	if err = errors.Join(err, rows.err()); err != nil {
 		return err
 	}
-	on, err := ss.scalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
+	on, err := ss.queryScalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
 	if d.Scheduler = isYes(on); err != nil || d.Scheduler {
 		return err
 	}
@@ -142,7 +146,7 @@ func (ss *session) schedulerFix(ctx context.Context, setting string) (string, er
 	if ss.version.flavor != flavorMariaDB {
 		return "", nil
 	}
-	lacks, err := ss.lacking(ctx, []grant{schedulerGrant})
+	lacks, err := ss.missingGrantStatements(ctx, []grant{schedulerGrant})
 	if err != nil || len(lacks) == 0 {
 		return "", err
 	}
@@ -151,8 +155,8 @@ func (ss *session) schedulerFix(ctx context.Context, setting string) (string, er
 
 // StartScheduler turns the event scheduler on until the server's next start.
 func (s *Server) StartScheduler(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
-		on, err := ss.scalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
+	return s.withSession(ctx, func(ss *session) error {
+		on, err := ss.queryScalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
 		if err != nil || isYes(on) {
 			return err
 		}
@@ -166,12 +170,12 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, run
 	if len(events) == 0 {
 		return nil
 	}
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		defer ss.disconnect()
-		rows, err := ss.events(ctx, !run)
+		rows, err := ss.listEvents(ctx, !run)
 		status := "ENABLE"
 		if !run {
-			status = ss.version.leftToSource()
+			status = ss.version.disableOnReplicaClause()
 		}
 		for _, r := range rows {
 			if slices.Contains(events, eventOf(r)) {

@@ -14,12 +14,12 @@ type BinlogFilters struct{ Do, Ignore []string }
 
 // BinlogFilters reads the filters. That takes the binary log's mutex, so callers should keep the result.
 func (s *Server) BinlogFilters(ctx context.Context) (BinlogFilters, error) {
-	return in(ctx, s, func(ss *session) (BinlogFilters, error) { return ss.binlogFilters(ctx) })
+	return inSession(ctx, s, func(ss *session) (BinlogFilters, error) { return ss.binlogFilters(ctx) })
 }
 
 func (ss *session) binlogFilters(ctx context.Context) (BinlogFilters, error) {
 	var filters BinlogFilters
-	rows, err := ss.queryBinlog(ctx, "read the binary log filters", ss.version.logStatus())
+	rows, err := ss.queryBinlog(ctx, "read the binary log filters", ss.version.binlogStatusQuery())
 	for _, r := range rows { // none without a binary log
 		filters.Do = schemasOf(r.text("Binlog_Do_DB"))
 		filters.Ignore = schemasOf(r.text("Binlog_Ignore_DB"))
@@ -62,7 +62,7 @@ const bypassingRoutines = `WITH RECURSIVE definers AS (
 
 // Exceptions finds the writes on this server that semi-sync and read_only do not protect.
 func (s *Server) Exceptions(ctx context.Context, filters BinlogFilters) (state.Exceptions, error) {
-	return in(ctx, s, func(ss *session) (state.Exceptions, error) {
+	return inSession(ctx, s, func(ss *session) (state.Exceptions, error) {
 		var schemas, routines []string
 		var err error
 		if len(filters.Do) > 0 {

@@ -22,18 +22,18 @@ type ExtensionRow map[string]string
 
 // The tables of Extensions.
 const (
-	ownPlugins    = "plugin"
-	ownComponents = "component" // MySQL's
-	ownFunctions  = "func"      // CREATE FUNCTION … SONAME
-	ownServers    = "servers"
-	ownFailover   = "replication_asynchronous_connection_failover" // MySQL's
+	pluginTable          = "plugin"
+	componentTable       = "component" // MySQL's
+	functionTable        = "func"      // CREATE FUNCTION … SONAME
+	serversTable         = "servers"
+	failoverSourcesTable = "replication_asynchronous_connection_failover" // MySQL's
 )
 
 // Extensions reads that. What of it is a secret is for nothing that lasts; see Lasting.
 func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
-	return in(ctx, s, func(ss *session) (Extensions, error) {
+	return inSession(ctx, s, func(ss *session) (Extensions, error) {
 		own := Extensions{}
-		for _, table := range ss.version.syntax().own {
+		for _, table := range ss.version.syntax().extensionTables {
 			rows, err := ss.query(ctx, "read mysql."+table, "SELECT * FROM mysql."+table)
 			if err != nil {
 				return nil, err
@@ -56,7 +56,7 @@ func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
 // WithoutSecrets is what of it may be kept in a file: foreign servers have passwords.
 func (o Extensions) WithoutSecrets() Extensions {
 	out := maps.Clone(o)
-	delete(out, ownServers)
+	delete(out, serversTable)
 	return out
 }
 
@@ -67,7 +67,7 @@ func (o Extensions) Script() string {
 	b.WriteString("SET SESSION sql_log_bin = 0;\n")
 	for _, table := range slices.Sorted(maps.Keys(o)) {
 		insert := "INSERT INTO"
-		if table == ownFunctions {
+		if table == functionTable {
 			insert = "INSERT IGNORE INTO" // beside the primary's
 		} else {
 			fmt.Fprintf(&b, "DELETE FROM mysql.%s;\n", quote.Identifier(table))
@@ -87,21 +87,21 @@ func (o Extensions) Script() string {
 // loads the same plugins: its option files may set their variables.
 func (o Extensions) PluginLoadOptions() []string {
 	var out []string
-	for _, r := range o[ownPlugins] {
+	for _, r := range o[pluginTable] {
 		out = append(out, "--plugin-load-add="+r["name"]+"="+r["dl"])
 	}
 	return out
 }
 
-// kinds are what the rows of a table are, and the column that names each.
-var kinds = map[string][2]string{ownPlugins: {"plugin", "name"}, ownComponents: {"component", "component_urn"}, ownFunctions: {"function", "name"}, ownServers: {"foreign server", "Server_name"}, ownFailover: {"failover source", "Host"}}
+// extensionLabels are what the rows of a table are, and the column that names each.
+var extensionLabels = map[string][2]string{pluginTable: {"plugin", "name"}, componentTable: {"component", "component_urn"}, functionTable: {"function", "name"}, serversTable: {"foreign server", "Server_name"}, failoverSourcesTable: {"failover source", "Host"}}
 
 // Compare holds it against what a copy says now: kept are the rows of the tables that
 // say the same, in words, and foreign the other tables. Functions may be more.
 func (o Extensions) Compare(now Extensions) (kept, foreign []string) {
 	for _, table := range slices.Sorted(maps.Keys(o)) {
-		was, is := said(o[table]), said(now[table])
-		if table == ownFunctions {
+		was, is := sortedRowTexts(o[table]), sortedRowTexts(now[table])
+		if table == functionTable {
 			is = slices.DeleteFunc(is, func(row string) bool { return !slices.Contains(was, row) })
 		}
 		if !slices.Equal(was, is) {
@@ -109,14 +109,14 @@ func (o Extensions) Compare(now Extensions) (kept, foreign []string) {
 			continue
 		}
 		for _, r := range o[table] {
-			kept = append(kept, kinds[table][0]+" "+r[kinds[table][1]])
+			kept = append(kept, extensionLabels[table][0]+" "+r[extensionLabels[table][1]])
 		}
 	}
 	return slices.Sorted(slices.Values(kept)), foreign
 }
 
-// said are rows in an order of their own.
-func said(rows []ExtensionRow) []string {
+// sortedRowTexts are rows in an order of their own.
+func sortedRowTexts(rows []ExtensionRow) []string {
 	var out []string
 	for _, r := range rows {
 		out = append(out, fmt.Sprint(r)) // its columns are in order

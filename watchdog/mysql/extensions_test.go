@@ -7,25 +7,25 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// unlogged says of statements that change schema mysql whether they come to a
+// checkExtensionsAreUnreplicated says of statements that change schema mysql whether they come to a
 // replica: Extensions holds exactly what does not.
-func unlogged(t *testing.T, n *node, list map[string]bool) {
+func checkExtensionsAreUnreplicated(t *testing.T, n *node, list map[string]bool) {
 	t.Helper()
 	for statement, alone := range list {
-		before, err := n.own.Executed(t.Context())
+		before, err := n.server.Executed(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, err := n.own.Extensions(t.Context())
+		own, err := n.server.Extensions(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.must(t, "SET SESSION sql_log_bin = 1", statement)
-		after, err := n.own.Executed(t.Context())
+		n.mustExec(t, "SET SESSION sql_log_bin = 1", statement)
+		after, err := n.server.Executed(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		now, err := n.own.Extensions(t.Context())
+		now, err := n.server.Extensions(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,13 +35,13 @@ func unlogged(t *testing.T, n *node, list map[string]bool) {
 	}
 }
 
-func TestOwnIsWhatIsNotReplicated(t *testing.T) {
+func TestExtensionsAreWhatIsNotReplicated(t *testing.T) {
 	testtier.Integration(t)
 	n := rootNode(t, "own", 3)
 	if err := errors.Join(copyTree(lab.dir+"/template", n.datadir), n.start("--skip-networking")); err != nil {
 		t.Fatal(err)
 	}
-	unlogged(t, n, map[string]bool{
+	checkExtensionsAreUnreplicated(t, n, map[string]bool{
 		"CREATE FUNCTION service_get_read_locks RETURNS INTEGER SONAME 'locking_service.so'":              false,
 		"INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'":                               true,
 		"INSTALL COMPONENT 'file://component_validate_password'":                                          true,
@@ -50,12 +50,12 @@ func TestOwnIsWhatIsNotReplicated(t *testing.T) {
 	})
 }
 
-func TestMariaDBOwnIsWhatIsNotReplicated(t *testing.T) {
+func TestMariaDBExtensionsAreWhatIsNotReplicated(t *testing.T) {
 	n := mariaNode(t, "own", 3, "skip_networking=ON")
-	if err := errors.Join(n.fill(), n.start()); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
-	unlogged(t, n, map[string]bool{
+	checkExtensionsAreUnreplicated(t, n, map[string]bool{
 		"CREATE FUNCTION ed25519_password RETURNS STRING SONAME 'auth_ed25519.so'":                        false,
 		"INSTALL SONAME 'simple_password_check'":                                                          true,
 		"CREATE SERVER far FOREIGN DATA WRAPPER mysql OPTIONS (USER 'u', PASSWORD 'p', HOST '127.0.0.1')": true,

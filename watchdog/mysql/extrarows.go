@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// onlyAtOnce is how many rows are read at a time of those that may be here alone.
-const onlyAtOnce = 1000
+// extraRowsPageSize is how many rows are read at a time of those that may be here alone.
+const extraRowsPageSize = 1000
 
 // DumpExtraRows hands write the rows of ranges whose keys the primary's answer does not have, as
 // statements that give them to it, a few at a time. Nothing is changed.
@@ -26,13 +26,13 @@ func (s *Server) DumpExtraRows(ctx context.Context, there []model.Chunk, write f
 	}
 	var l *tableLayout
 	for _, c := range there {
-		if l, err = ss.layoutAfter(ctx, l, c.TableName, c.Hash); err != nil {
+		if l, err = ss.reuseOrReadLayout(ctx, l, c.TableName, c.Hash); err != nil {
 			return err
 		}
-		if l.shape != c.ColumnSignature {
+		if l.columnSignature != c.ColumnSignature {
 			return fmt.Errorf("%s has different columns on the primary", c.TableName)
 		}
-		if err := ss.onlyIn(ctx, l, c, write); err != nil {
+		if err := ss.dumpExtraRowsOfChunk(ctx, l, c, write); err != nil {
 			return fmt.Errorf("read the extra rows of %s: %w", c.TableName, err)
 		}
 	}
@@ -41,8 +41,8 @@ func (s *Server) DumpExtraRows(ctx context.Context, there []model.Chunk, write f
 
 // LastKey is that of the last row of a table, nil where it has none.
 func (s *Server) LastKey(ctx context.Context, t model.TableName) (model.Key, error) {
-	return in(ctx, s, func(ss *session) (model.Key, error) {
-		l, err := ss.layoutOf(ctx, t, model.HashCRC)
+	return inSession(ctx, s, func(ss *session) (model.Key, error) {
+		l, err := ss.readLayout(ctx, t, model.HashCRC)
 		if err == nil {
 			err = l.writable()
 		}
@@ -50,33 +50,33 @@ func (s *Server) LastKey(ctx context.Context, t model.TableName) (model.Key, err
 			return nil, err
 		}
 		rows, err := ss.query(ctx, "find the last row of "+l.String(),
-			"SELECT "+l.keys()+l.from()+" ORDER BY "+l.list(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
+			"SELECT "+l.keySelectList()+l.fromClause()+" ORDER BY "+l.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
 		if err != nil || len(rows) == 0 {
 			return nil, err
 		}
-		return l.keyOf(rows[0])
+		return l.scanKey(rows[0])
 	})
 }
 
-// onlyIn goes along a range by the replica's own keys.
-func (ss *session) onlyIn(ctx context.Context, l *tableLayout, c model.Chunk, write func(int, string) error) error {
+// dumpExtraRowsOfChunk goes along a range by the replica's own keys.
+func (ss *session) dumpExtraRowsOfChunk(ctx context.Context, l *tableLayout, c model.Chunk, write func(int, string) error) error {
 	there := map[string]bool{}
 	for _, row := range c.Data {
 		there[fmt.Sprintf("%q", l.keyFrom(row))] = true
 	}
 	paged := *l
-	paged.rows = min(l.rows, onlyAtOnce)
+	paged.chunkRows = min(l.chunkRows, extraRowsPageSize)
 	for after, last := c.After, false; !last; {
-		upto, err := ss.nth(ctx, &paged, after, c.Upto)
+		upto, err := ss.findChunkEnd(ctx, &paged, after, c.Upto)
 		if err != nil {
 			return err
 		}
 		if last = upto == nil; last {
 			upto = c.Upto
 		}
-		rows, err := ss.data(ctx, copyLimit, l, after, upto)
-		if errors.Is(err, model.ErrChunkTooLarge) && paged.rows > 1 {
-			paged.rows, last = (paged.rows+9)/10, false
+		rows, err := ss.data(ctx, localChunkTimeout, l, after, upto)
+		if errors.Is(err, model.ErrChunkTooLarge) && paged.chunkRows > 1 {
+			paged.chunkRows, last = (paged.chunkRows+9)/10, false
 			continue
 		}
 		if err != nil {

@@ -77,62 +77,62 @@ var mysqlFaults = []fault{
 
 func TestApplierFaults(t *testing.T) {
 	testtier.Integration(t)
-	lab.applierFaults(t, mysqlFaults)
+	lab.testApplierFaults(t, mysqlFaults)
 }
 
-// applierFaults injects one fault after the other, those of both engines first.
-func (p *pair) applierFaults(t *testing.T, own []fault) {
-	p.healthy(t)
-	p.source.must(t, "DROP TABLE IF EXISTS t.f, t.g, t.h, t.d1, t.c, t.p, t.p2, t.q", "DROP DATABASE IF EXISTS u",
+// testApplierFaults injects one fault after the other, those of both engines first.
+func (p *pair) testApplierFaults(t *testing.T, own []fault) {
+	p.waitHealthy(t)
+	p.source.mustExec(t, "DROP TABLE IF EXISTS t.f, t.g, t.h, t.d1, t.c, t.p, t.p2, t.q", "DROP DATABASE IF EXISTS u",
 		"DROP DATABASE IF EXISTS n", "DROP USER IF EXISTS u1",
 		"CREATE TABLE t.f (id INT PRIMARY KEY, v VARCHAR(100))", "INSERT INTO t.f VALUES (1,'x'),(2,'x'),(3,'x')",
 		"CREATE TABLE t.g (id INT PRIMARY KEY, v INT)", "INSERT INTO t.g VALUES (1,1)", "CREATE TABLE t.h (id INT PRIMARY KEY, v VARCHAR(100))",
 		"CREATE TABLE t.d1 (id INT PRIMARY KEY)", "CREATE TABLE t.p (id INT PRIMARY KEY)", "INSERT INTO t.p VALUES (1)",
 		"CREATE TABLE t.c (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES t.p (id))",
 		"CREATE TABLE t.p2 (id INT PRIMARY KEY)", "INSERT INTO t.p2 VALUES (1)", "CREATE DATABASE u")
-	p.healthy(t)
+	p.waitHealthy(t)
 	for _, f := range slices.Concat(applierFaults, own) {
 		t.Run(f.name, func(t *testing.T) {
-			p.replica.locally(t, f.replica...)
-			before, err := p.source.own.Executed(t.Context())
+			p.replica.execUnlogged(t, f.replica...)
+			before, err := p.source.server.Executed(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.source.must(t, f.source...)
-			last, err := p.source.own.Executed(t.Context())
+			p.source.mustExec(t, f.source...)
+			last, err := p.source.server.Executed(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			d := p.diagnosed(t, f.class, f.reason)
+			d := p.waitForDiagnosis(t, f.class, f.reason)
 			if d.Errno != f.errno || d.Thread != "applier" {
 				t.Errorf("evidence %+v, want errno %d", d, f.errno)
 			}
-			if d.GTID == "" || !p.contains(t, d.GTID, last) || p.contains(t, d.GTID, before) {
+			if d.GTID == "" || !p.isGTIDSubset(t, d.GTID, last) || p.isGTIDSubset(t, d.GTID, before) {
 				t.Errorf("gtid %q is not between %s and %s", d.GTID, before, last)
 			}
 			// START only repeats it.
-			p.replica.must(t, "STOP REPLICA", "START REPLICA")
-			p.diagnosed(t, f.class, f.reason)
-			p.replica.locally(t, f.heal...)
-			p.replica.must(t, "START REPLICA")
-			p.healthy(t)
+			p.replica.mustExec(t, "STOP REPLICA", "START REPLICA")
+			p.waitForDiagnosis(t, f.class, f.reason)
+			p.replica.execUnlogged(t, f.heal...)
+			p.replica.mustExec(t, "START REPLICA")
+			p.waitHealthy(t)
 		})
 	}
 }
 
-// diagnosed waits for a diagnosis.
-func diagnosed(t *testing.T, class state.Class, reason state.ID) state.Condition {
+// waitForDiagnosis waits for a diagnosis.
+func waitForDiagnosis(t *testing.T, class state.Class, reason state.ID) state.Condition {
 	t.Helper()
-	return lab.diagnosed(t, class, reason)
+	return lab.waitForDiagnosis(t, class, reason)
 }
 
-func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state.Condition {
+func (p *pair) waitForDiagnosis(t *testing.T, class state.Class, reason state.ID) state.Condition {
 	t.Helper()
 	var s state.State
 	var m state.Memory
 	deadline := time.Now().Add(30 * time.Second)
 	for {
-		in := state.Inputs{Current: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: time.Minute}}
+		in := state.Inputs{Current: p.replica.server.Observe(t.Context()), Limits: state.Limits{MaxLag: time.Minute}}
 		s, m = state.Assess(m, in, time.Now())
 		d := state.Diagnose("db2", s, nil)
 		if d.Class == class && d.Reason == reason {
@@ -147,16 +147,16 @@ func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state
 
 func TestLockWaitIsNotDivergence(t *testing.T) {
 	testtier.Integration(t)
-	lab.lockWait(t, "replica_transaction_retries")
+	lab.testLockWait(t, "replica_transaction_retries")
 }
 
-// lockWait has a session of the replica hold a row for longer than the
+// testLockWait has a session of the replica hold a row for longer than the
 // applier waits and tries again; retries is the variable for that.
-func (p *pair) lockWait(t *testing.T, retries string) {
-	p.healthy(t)
-	p.replica.must(t, "SET GLOBAL innodb_lock_wait_timeout=1", "SET GLOBAL "+retries+"=0", "STOP REPLICA", "START REPLICA")
-	if !p.replica.maria {
-		p.replica.must(t, "SET GLOBAL super_read_only=OFF")
+func (p *pair) testLockWait(t *testing.T, retries string) {
+	p.waitHealthy(t)
+	p.replica.mustExec(t, "SET GLOBAL innodb_lock_wait_timeout=1", "SET GLOBAL "+retries+"=0", "STOP REPLICA", "START REPLICA")
+	if !p.replica.isMariaDB {
+		p.replica.mustExec(t, "SET GLOBAL super_read_only=OFF")
 	}
 	tx, err := p.replica.root.Begin()
 	if err != nil {
@@ -165,70 +165,70 @@ func (p *pair) lockWait(t *testing.T, retries string) {
 	if _, err := tx.Exec("SELECT * FROM t.a WHERE id=1 FOR UPDATE"); err != nil {
 		t.Fatal(err)
 	}
-	p.source.must(t, "UPDATE t.a SET v=UUID() WHERE id=1")
-	if d := p.diagnosed(t, state.ClassTransient, state.LockWait); d.Errno != 1205 {
+	p.source.mustExec(t, "UPDATE t.a SET v=UUID() WHERE id=1")
+	if d := p.waitForDiagnosis(t, state.ClassTransient, state.LockWait); d.Errno != 1205 {
 		t.Errorf("%+v", d)
 	}
 	if err := tx.Rollback(); err != nil {
 		t.Fatal(err)
 	}
-	if !p.replica.maria {
-		p.replica.must(t, "SET GLOBAL super_read_only=ON")
+	if !p.replica.isMariaDB {
+		p.replica.mustExec(t, "SET GLOBAL super_read_only=ON")
 	}
-	p.replica.must(t, "SET GLOBAL innodb_lock_wait_timeout=50", "SET GLOBAL "+retries+"=10", "STOP REPLICA", "START REPLICA")
-	p.healthy(t)
+	p.replica.mustExec(t, "SET GLOBAL innodb_lock_wait_timeout=50", "SET GLOBAL "+retries+"=10", "STOP REPLICA", "START REPLICA")
+	p.waitHealthy(t)
 }
 
 func TestStoppedThreads(t *testing.T) {
 	testtier.Integration(t)
-	lab.stoppedThreads(t, "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", state.ApplierKilled)
+	lab.testStoppedThreads(t, "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", state.ApplierKilled)
 }
 
-// stoppedThreads stops the threads in every way; applier asks for the id of
+// testStoppedThreads stops the threads in every way; applier asks for the id of
 // that thread, killed is the reason once it was killed.
-func (p *pair) stoppedThreads(t *testing.T, applier string, killed state.ID) {
-	p.healthy(t)
-	s, ctx := p.replica.own, t.Context()
-	p.replica.must(t, "STOP REPLICA IO_THREAD")
-	p.diagnosed(t, state.ClassStopped, state.ReceiverStopped)
-	p.replica.must(t, "STOP REPLICA")
-	p.diagnosed(t, state.ClassStopped, state.ThreadsStopped)
-	p.replica.must(t, "START REPLICA IO_THREAD")
-	p.diagnosed(t, state.ClassStopped, state.ApplierStopped)
+func (p *pair) testStoppedThreads(t *testing.T, applier string, killed state.ID) {
+	p.waitHealthy(t)
+	s, ctx := p.replica.server, t.Context()
+	p.replica.mustExec(t, "STOP REPLICA IO_THREAD")
+	p.waitForDiagnosis(t, state.ClassStopped, state.ReceiverStopped)
+	p.replica.mustExec(t, "STOP REPLICA")
+	p.waitForDiagnosis(t, state.ClassStopped, state.ThreadsStopped)
+	p.replica.mustExec(t, "START REPLICA IO_THREAD")
+	p.waitForDiagnosis(t, state.ClassStopped, state.ApplierStopped)
 	for range 2 {
 		if err := s.StartReplica(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p.healthy(t)
-	p.replica.must(t, "KILL "+p.replica.value(t, applier))
-	p.diagnosed(t, state.ClassStopped, killed)
+	p.waitHealthy(t)
+	p.replica.mustExec(t, "KILL "+p.replica.queryValue(t, applier))
+	p.waitForDiagnosis(t, state.ClassStopped, killed)
 	if err := s.StartReplica(ctx); err != nil {
 		t.Fatal(err)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 }
 
-// TestPromotedStaysStopped: a server that is made writable while its threads are to be
+// TestPromotedServerDoesNotRestartReplication: a server that is made writable while its threads are to be
 // restarted follows nobody.
-func TestPromotedStaysStopped(t *testing.T) {
-	healthy(t)
-	lab.replica.must(t, "SET GLOBAL read_only=OFF")
-	err := lab.replica.own.RestartReplica(t.Context())
-	receiver := lab.replica.own.Observe(t.Context()).Sources[0].Receiver.Running
-	lab.replica.must(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
+func TestPromotedServerDoesNotRestartReplication(t *testing.T) {
+	waitHealthy(t)
+	lab.replica.mustExec(t, "SET GLOBAL read_only=OFF")
+	err := lab.replica.server.RestartReplica(t.Context())
+	receiver := lab.replica.server.Observe(t.Context()).Sources[0].Receiver.Running
+	lab.replica.mustExec(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
 	if !errors.Is(err, errPromoted) || receiver != state.ThreadStopped {
 		t.Errorf("%v, receiver %s", err, receiver)
 	}
-	healthy(t)
+	waitHealthy(t)
 }
 
 // A failover that begins between the stop and the start needs the I/O thread stopped.
 func TestInterruptedRefetchStartsNothing(t *testing.T) {
-	healthy(t)
+	waitHealthy(t)
 	for _, checkErr := range []error{nil, ErrDown} {
 		ctx, cancel := context.WithCancel(t.Context())
-		err := lab.replica.own.Refetch(ctx, "", func(context.Context) error {
+		err := lab.replica.server.Refetch(ctx, "", func(context.Context) error {
 			if checkErr == nil {
 				cancel()
 			}
@@ -236,129 +236,129 @@ func TestInterruptedRefetchStartsNothing(t *testing.T) {
 		})
 		cancel()
 
-		source := lab.replica.own.Observe(t.Context()).Sources[0]
-		lab.replica.must(t, "START REPLICA")
+		source := lab.replica.server.Observe(t.Context()).Sources[0]
+		lab.replica.mustExec(t, "START REPLICA")
 		if err == nil || !source.BothStopped() {
 			t.Errorf("%v, %+v", err, source)
 		}
-		healthy(t)
+		waitHealthy(t)
 	}
 }
 
 func TestWrongPassword(t *testing.T) {
 	testtier.Integration(t)
-	lab.wrongPassword(t, 13120, func() {
+	lab.testRefusedAccount(t, 13120, func() {
 		// After its retries MySQL gives up; the fault is the same.
-		until(t, "the receiver to give up", func() bool {
-			obs := lab.replica.own.Observe(t.Context())
+		waitFor(t, "the receiver to give up", func() bool {
+			obs := lab.replica.server.Observe(t.Context())
 			return obs.Reachable && obs.Sources[0].Receiver.Running == state.ThreadStopped
 		})
-		lab.diagnosed(t, state.ClassCredential, state.AccessDenied)
+		lab.waitForDiagnosis(t, state.ClassCredential, state.AccessDenied)
 	})
 }
 
-// wrongPassword takes everything from the account that it needs; noRight is
+// testRefusedAccount takes everything from the account that it needs; noRight is
 // the server's number for a missing privilege.
-func (p *pair) wrongPassword(t *testing.T, noRight int, then func()) {
-	p.healthy(t)
-	again := func() { p.replica.must(t, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD") }
-	p.source.must(t, "ALTER USER repl@'%' IDENTIFIED BY 'other'")
+func (p *pair) testRefusedAccount(t *testing.T, noRight int, then func()) {
+	p.waitHealthy(t)
+	again := func() { p.replica.mustExec(t, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD") }
+	p.source.mustExec(t, "ALTER USER repl@'%' IDENTIFIED BY 'other'")
 	again()
-	d := p.diagnosed(t, state.ClassCredential, state.AccessDenied)
+	d := p.waitForDiagnosis(t, state.ClassCredential, state.AccessDenied)
 	if d.Errno != 1045 || strings.Contains(fmt.Sprint(d), replPassword) {
 		t.Errorf("%+v", d)
 	}
 	then()
-	p.source.must(t, "ALTER USER repl@'%' IDENTIFIED BY "+quote.Literal(replPassword), "ALTER USER repl@'%' ACCOUNT LOCK")
+	p.source.mustExec(t, "ALTER USER repl@'%' IDENTIFIED BY "+quote.Literal(replPassword), "ALTER USER repl@'%' ACCOUNT LOCK")
 	again()
-	p.diagnosed(t, state.ClassCredential, state.AccountLocked)
-	p.source.must(t, "ALTER USER repl@'%' ACCOUNT UNLOCK", "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'")
+	p.waitForDiagnosis(t, state.ClassCredential, state.AccountLocked)
+	p.source.mustExec(t, "ALTER USER repl@'%' ACCOUNT UNLOCK", "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'")
 	again()
-	if d := p.diagnosed(t, state.ClassCredential, state.AccessDenied); d.Errno != noRight && d.Errno != 1045 {
+	if d := p.waitForDiagnosis(t, state.ClassCredential, state.AccessDenied); d.Errno != noRight && d.Errno != 1045 {
 		t.Errorf("%+v", d)
 	}
-	p.source.must(t, "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
+	p.source.mustExec(t, "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
 	again()
-	p.healthy(t)
+	p.waitHealthy(t)
 }
 
-func TestSourceDown(t *testing.T) {
-	healthy(t)
-	lab.source.end()
-	if d := diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Thread != "receiver" {
+func TestUnreachableSourceIsDiagnosed(t *testing.T) {
+	waitHealthy(t)
+	lab.source.killProcess()
+	if d := waitForDiagnosis(t, state.ClassTransient, state.SourceUnreachable); d.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
-	if obs := lab.source.own.Observe(t.Context()); obs.Failure != state.FailureDown {
+	if obs := lab.source.server.Observe(t.Context()); obs.Failure != state.FailureDown {
 		t.Errorf("the source itself: %q, %s", obs.Failure, obs.Err)
 	}
-	until(t, "the receiver to give up", func() bool {
-		obs := lab.replica.own.Observe(t.Context())
+	waitFor(t, "the receiver to give up", func() bool {
+		obs := lab.replica.server.Observe(t.Context())
 		return obs.Reachable && obs.Sources[0].Receiver.Running == state.ThreadStopped
 	})
-	diagnosed(t, state.ClassTransient, state.SourceUnreachable)
+	waitForDiagnosis(t, state.ClassTransient, state.SourceUnreachable)
 	if err := lab.source.start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := lab.replica.own.StartReplica(t.Context()); err != nil {
+	if err := lab.replica.server.StartReplica(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	healthy(t)
+	waitHealthy(t)
 }
 
-func TestPurged(t *testing.T) {
-	healthy(t)
-	lab.replica.must(t, "STOP REPLICA")
-	before, err := lab.source.own.Executed(t.Context())
+func TestPurgedBinlogsAreDiagnosed(t *testing.T) {
+	waitHealthy(t)
+	lab.replica.mustExec(t, "STOP REPLICA")
+	before, err := lab.source.server.Executed(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	row := fmt.Sprintf("INSERT INTO t.a VALUES (%d,'purged')", time.Now().Unix())
-	lab.source.must(t, row, "FLUSH BINARY LOGS")
-	after, err := lab.source.own.Executed(t.Context())
+	lab.source.mustExec(t, row, "FLUSH BINARY LOGS")
+	after, err := lab.source.server.Executed(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	lab.source.must(t, "PURGE BINARY LOGS TO '"+lab.source.value(t, "SELECT LOCAL->>'$.binary_log_file' FROM performance_schema.log_status")+"'")
-	lab.replica.must(t, "START REPLICA")
-	if d := diagnosed(t, state.ClassPurged, state.Purged); d.Errno != 13114 || d.Thread != "receiver" {
+	lab.source.mustExec(t, "PURGE BINARY LOGS TO '"+lab.source.queryValue(t, "SELECT LOCAL->>'$.binary_log_file' FROM performance_schema.log_status")+"'")
+	lab.replica.mustExec(t, "START REPLICA")
+	if d := waitForDiagnosis(t, state.ClassPurged, state.Purged); d.Errno != 13114 || d.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
-	if purged := lab.source.own.Observe(t.Context()).Purged; !lab.contains(t, after, purged) {
+	if purged := lab.source.server.Observe(t.Context()).Purged; !lab.isGTIDSubset(t, after, purged) {
 		t.Errorf("purged %q", purged)
 	}
 	missing, err := gtidset.Subtract(after, before)
 	if err != nil || !gtidset.IsSingleMySQL(missing) {
 		t.Fatal(missing, err)
 	}
-	lab.replica.must(t, "SET GLOBAL super_read_only=OFF", "SET GTID_NEXT='"+missing+"'", row,
+	lab.replica.mustExec(t, "SET GLOBAL super_read_only=OFF", "SET GTID_NEXT='"+missing+"'", row,
 		"SET GTID_NEXT=AUTOMATIC", "SET GLOBAL super_read_only=ON", "START REPLICA")
-	healthy(t)
+	waitHealthy(t)
 }
 
 func TestMoreGTIDsThanTheSource(t *testing.T) {
-	healthy(t)
+	waitHealthy(t)
 	// A transaction of the source that the source has not made yet.
-	ahead := fmt.Sprintf("SET GTID_NEXT='%s:%d'", lab.source.value(t, "SELECT @@server_uuid"), time.Now().UnixNano())
-	lab.replica.must(t, "STOP REPLICA", "SET GLOBAL super_read_only=OFF", ahead, "BEGIN", "COMMIT",
+	ahead := fmt.Sprintf("SET GTID_NEXT='%s:%d'", lab.source.queryValue(t, "SELECT @@server_uuid"), time.Now().UnixNano())
+	lab.replica.mustExec(t, "STOP REPLICA", "SET GLOBAL super_read_only=OFF", ahead, "BEGIN", "COMMIT",
 		"SET GTID_NEXT=AUTOMATIC", "SET GLOBAL super_read_only=ON", "START REPLICA")
-	if d := diagnosed(t, state.ClassUnknown, state.AheadOfSource); d.Errno != 13114 {
+	if d := waitForDiagnosis(t, state.ClassUnknown, state.AheadOfSource); d.Errno != 13114 {
 		t.Errorf("%+v", d)
 	}
-	lab.source.must(t, ahead, "BEGIN", "COMMIT", "SET GTID_NEXT=AUTOMATIC")
-	lab.replica.must(t, "START REPLICA")
-	healthy(t)
+	lab.source.mustExec(t, ahead, "BEGIN", "COMMIT", "SET GTID_NEXT=AUTOMATIC")
+	lab.replica.mustExec(t, "START REPLICA")
+	waitHealthy(t)
 }
 
 // A server that stands still is not down: its statements hang, the answer is
 // unknown, and however often it is asked no sessions pile up in it.
 func TestObserveOfAFrozenServer(t *testing.T) {
-	healthy(t)
+	waitHealthy(t)
 	s := open(t, Options{Socket: lab.replica.socket, User: "resilver", Timeout: 300 * time.Millisecond})
 	if obs := s.Observe(t.Context()); !obs.Reachable {
 		t.Fatal(obs.Err)
 	}
 	const connected = "SELECT VARIABLE_VALUE FROM performance_schema.global_status WHERE VARIABLE_NAME='Connections'"
-	began, err := strconv.Atoi(lab.replica.value(t, connected))
+	began, err := strconv.Atoi(lab.replica.queryValue(t, connected))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -376,10 +376,10 @@ func TestObserveOfAFrozenServer(t *testing.T) {
 			}
 		}
 	})
-	until(t, "the thawed server to answer", func() bool { obs := s.Observe(t.Context()); return obs.Reachable })
+	waitFor(t, "the thawed server to answer", func() bool { obs := s.Observe(t.Context()); return obs.Reachable })
 	// The pool's places, one that kills, and the observations since.
-	if n, err := strconv.Atoi(lab.replica.value(t, connected)); err != nil || n > began+maxSessions+4 {
+	if n, err := strconv.Atoi(lab.replica.queryValue(t, connected)); err != nil || n > began+maxSessions+4 {
 		t.Errorf("%d connections were made while it stood still", n-began)
 	}
-	healthy(t)
+	waitHealthy(t)
 }

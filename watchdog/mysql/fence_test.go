@@ -15,30 +15,30 @@ import (
 func semiSyncMariaDB(t *testing.T) *node {
 	t.Helper()
 	n := mariaNode(t, "fence", 9)
-	if err := errors.Join(n.fill(), n.start()); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
-	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "INSERT INTO t.a VALUES (0)",
+	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "INSERT INTO t.a VALUES (0)",
 		"CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost", "FLUSH BINARY LOGS",
 		"SET GLOBAL rpl_semi_sync_master_wait_point = AFTER_SYNC, GLOBAL rpl_semi_sync_master_timeout = 3600000, GLOBAL rpl_semi_sync_master_enabled = ON")
-	t.Cleanup(n.kill)
+	t.Cleanup(n.killAndDisconnect)
 	return n
 }
 
-// write starts concurrent inserts, and counts those that receive an OK.
-func write(t *testing.T, n *node, writers int) *atomic.Int32 {
+// startInserts starts concurrent inserts, and counts those that receive an OK.
+func startInserts(t *testing.T, n *node, writers int) *atomic.Int32 {
 	t.Helper()
 	acknowledged := new(atomic.Int32)
 	for i := range writers {
-		db := n.as(t, "app")
+		db := n.connectAs(t, "app")
 		go func() {
 			if _, err := db.ExecContext(t.Context(), fmt.Sprintf("INSERT INTO t.a VALUES (%d)", i+1)); err == nil {
 				acknowledged.Add(1)
 			}
 		}()
 	}
-	until(t, "all writers are in their commit", func() bool {
-		return n.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'INSERT%'") == fmt.Sprint(writers)
+	waitFor(t, "all writers are in their commit", func() bool {
+		return n.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'INSERT%'") == fmt.Sprint(writers)
 	})
 	time.Sleep(200 * time.Millisecond)
 	return acknowledged
@@ -48,26 +48,26 @@ func fenceWithin(t *testing.T, n *node) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	return n.own.Fence(ctx)
+	return n.server.Fence(ctx)
 }
 
 func TestMariaDBWithWaitingCommits(t *testing.T) {
 	testtier.Integration(t)
 	n, ctx := semiSyncMariaDB(t), t.Context()
-	acknowledged := write(t, n, 8)
+	acknowledged := startInserts(t, n, 8)
 	for range maxSessions + 1 {
-		if _, err := n.own.Structure(ctx); !errors.Is(err, ErrCommitsWait) {
+		if _, err := n.server.Structure(ctx); !errors.Is(err, ErrCommitsWait) {
 			t.Fatalf("Structure: %v", err)
 		}
-		if obs := n.own.Observe(ctx); !obs.Reachable || obs.SemiSync.Waiting == 0 {
+		if obs := n.server.Observe(ctx); !obs.Reachable || obs.SemiSync.Waiting == 0 {
 			t.Fatalf("Observe: %+v", obs)
 		}
 	}
-	if _, err := n.own.PrimarySettings(ctx); err != nil {
+	if _, err := n.server.PrimarySettings(ctx); err != nil {
 		t.Errorf("Duties: %v", err)
 	}
-	shutdown := n.own.PrepareShutdown(ctx, func() error { return errors.New("MariaDB cannot be drained") })
-	for name, err := range map[string]error{"Fence": fenceWithin(t, n), "CloseToWriters": n.own.SetReadOnly(ctx, true), "PrepareShutdown": shutdown} {
+	shutdown := n.server.PrepareShutdown(ctx, func() error { return errors.New("MariaDB cannot be drained") })
+	for name, err := range map[string]error{"Fence": fenceWithin(t, n), "CloseToWriters": n.server.SetReadOnly(ctx, true), "PrepareShutdown": shutdown} {
 		if !errors.Is(err, ErrCommitsWait) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -80,12 +80,12 @@ func TestMariaDBWithWaitingCommits(t *testing.T) {
 func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
 	testtier.Integration(t)
 	n := semiSyncMariaDB(t)
-	app, ended := n.as(t, "app"), make(chan error, 1)
+	app, ended := n.connectAs(t, "app"), make(chan error, 1)
 	go func() { _, err := app.ExecContext(t.Context(), "UPDATE t.a SET id = 1 + SLEEP(60)"); ended <- err }()
-	until(t, "the statement runs", func() bool {
-		return n.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'") == "1"
+	waitFor(t, "the statement runs", func() bool {
+		return n.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'") == "1"
 	})
-	if err := fenceWithin(t, n); err != nil || n.value(t, "SELECT @@GLOBAL.read_only") != "1" {
+	if err := fenceWithin(t, n); err != nil || n.queryValue(t, "SELECT @@GLOBAL.read_only") != "1" {
 		t.Fatalf("the server is not read-only: %v", err)
 	}
 	if <-ended == nil {
@@ -97,7 +97,7 @@ func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
 func semiSyncMySQL(t *testing.T, name string) *node {
 	t.Helper()
 	n := ownServer(t, name)
-	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost",
+	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost",
 		"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
 		"SET GLOBAL rpl_semi_sync_source_timeout = 3600000", "SET GLOBAL rpl_semi_sync_source_enabled = ON")
 	return n
@@ -108,15 +108,15 @@ func semiSyncMySQL(t *testing.T, name string) *node {
 func TestShutdownWithWaitingCommits(t *testing.T) {
 	testtier.Integration(t)
 	n := semiSyncMySQL(t, "shutdown")
-	n.must(t, "SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 2") // with 1, a shutdown ends the wait itself
-	acknowledged := write(t, n, 8)
+	n.mustExec(t, "SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 2") // with 1, a shutdown ends the wait itself
+	acknowledged := startInserts(t, n, 8)
 
 	drained := false
-	err := n.own.PrepareShutdown(t.Context(), func() error { drained = true; return nil })
+	err := n.server.PrepareShutdown(t.Context(), func() error { drained = true; return nil })
 	if err != nil || !drained {
 		t.Fatalf("drained: %t, %v", drained, err)
 	}
-	if obs := n.own.Observe(t.Context()); !obs.SuperReadOnly || !obs.OfflineMode {
+	if obs := n.server.Observe(t.Context()); !obs.SuperReadOnly || !obs.OfflineMode {
 		t.Errorf("an administrator can write: %+v", obs)
 	}
 
@@ -133,8 +133,8 @@ func TestShutdownWithWaitingCommits(t *testing.T) {
 func TestFenceWithWaitingCommits(t *testing.T) {
 	testtier.Integration(t)
 	n := semiSyncMySQL(t, "fence")
-	acknowledged := write(t, n, 8)
-	if err := fenceWithin(t, n); err != nil || n.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
+	acknowledged := startInserts(t, n, 8)
+	if err := fenceWithin(t, n); err != nil || n.queryValue(t, "SELECT @@GLOBAL.super_read_only") != "1" {
 		t.Fatalf("the server is not read-only: %v", err)
 	}
 	if got := acknowledged.Load(); got > 0 {
@@ -147,16 +147,16 @@ func TestFenceWithWaitingCommits(t *testing.T) {
 func TestPendingSuperReadOnlyIsWritable(t *testing.T) {
 	testtier.Integration(t)
 	n := semiSyncMySQL(t, "pending")
-	t.Cleanup(n.kill)
-	write(t, n, 1)
+	t.Cleanup(n.killAndDisconnect)
+	startInserts(t, n, 1)
 
 	ctx, cancel := context.WithCancel(t.Context())
-	root, ended := n.as(t, "root"), make(chan struct{})
+	root, ended := n.connectAs(t, "root"), make(chan struct{})
 	go func() { _, _ = root.ExecContext(ctx, "SET GLOBAL super_read_only = ON"); close(ended) }()
 	defer func() { cancel(); <-ended }()
-	until(t, "the statement waits", func() bool { return n.value(t, "SELECT @@GLOBAL.super_read_only") == "1" })
+	waitFor(t, "the statement waits", func() bool { return n.queryValue(t, "SELECT @@GLOBAL.super_read_only") == "1" })
 
-	if obs := n.own.Observe(t.Context()); !obs.Writable() {
+	if obs := n.server.Observe(t.Context()); !obs.Writable() {
 		t.Errorf("the server does not count as writable: %+v", obs)
 	}
 }

@@ -16,16 +16,16 @@ type Filter struct {
 	Rule string `json:"rule"`
 }
 
-// filters reads the filters that were set by statement; one that was emptied
+// readFilters reads the filters that were set by statement; one that was emptied
 // counts as none.
-func (mySQL) filters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
-	return ss.filters(ctx, `SELECT FILTER_NAME AS name, FILTER_RULE AS rule
+func (mySQL) readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
+	return ss.queryFilters(ctx, `SELECT FILTER_NAME AS name, FILTER_RULE AS rule
 		FROM performance_schema.replication_applier_filters
 		WHERE CHANNEL_NAME = ? AND FILTER_RULE <> '' AND CONFIGURED_BY LIKE 'CHANGE\\_REPLICATION\\_FILTER%' ORDER BY 1`, channel)
 }
 
-// filters reads a list of names and rules.
-func (ss *session) filters(ctx context.Context, text string, args ...any) ([]Filter, error) {
+// queryFilters reads a list of names and rules.
+func (ss *session) queryFilters(ctx context.Context, text string, args ...any) ([]Filter, error) {
 	rows, err := ss.query(ctx, "read replication filters", text, args...)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (ss *session) filters(ctx context.Context, text string, args ...any) ([]Fil
 // are read back, because a name with a comma in it would not survive the way
 // the server writes rules.
 func (ss *session) setFilters(ctx context.Context, channel string, want []Filter) error {
-	old, err := ss.version.filters(ctx, ss, channel)
+	old, err := ss.version.readFilters(ctx, ss, channel)
 	if err != nil {
 		return err
 	}
@@ -53,9 +53,9 @@ func (ss *session) setFilters(ctx context.Context, channel string, want []Filter
 		}
 	}
 	for _, f := range append(set, want...) {
-		st, err := ss.version.setFilter(channel, f)
+		st, err := ss.version.setFilterStatement(channel, f)
 		if err != nil {
-			return named("set replication filter", err)
+			return wrapError("set replication filter", err)
 		}
 		if st.text == "" { // it was set with the source
 			continue
@@ -64,7 +64,7 @@ func (ss *session) setFilters(ctx context.Context, channel string, want []Filter
 			return err
 		}
 	}
-	got, err := ss.version.filters(ctx, ss, channel)
+	got, err := ss.version.readFilters(ctx, ss, channel)
 	if err != nil {
 		return err
 	}
@@ -74,14 +74,14 @@ func (ss *session) setFilters(ctx context.Context, channel string, want []Filter
 	return nil
 }
 
-func (mySQL) setFilter(channel string, f Filter) (statement, error) {
-	rule, err := filterRule(f)
+func (mySQL) setFilterStatement(channel string, f Filter) (statement, error) {
+	rule, err := formatFilterRule(f)
 	text := "CHANGE REPLICATION FILTER " + f.Name + " = (" + rule + ") FOR CHANNEL ?"
 	return statement{"set replication filter", text, []any{channel}}, err
 }
 
-// filterRule writes a rule as the statement wants it.
-func filterRule(f Filter) (string, error) {
+// formatFilterRule writes a rule as the statement wants it.
+func formatFilterRule(f Filter) (string, error) {
 	list, sep := f.Rule, ","
 	var write func(one string) (string, bool)
 	switch f.Name {

@@ -65,7 +65,7 @@ func Grants(o GrantsOptions) ([]string, error) {
 		if o.OSUser != "" {
 			by = " IDENTIFIED WITH auth_socket AS " + quote.Literal(o.OSUser)
 		}
-		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(sidecarGrants), pluginGrant), AccountClone: {{"BACKUP_ADMIN", "*.*"}}}[o.Account]
+		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(mysqlSidecarGrants), pluginGrant), AccountClone: {{"BACKUP_ADMIN", "*.*"}}}[o.Account]
 	case flavorMariaDB:
 		if o.OSUser != "" && o.OSUser != o.Name {
 			return nil, fmt.Errorf("grants: on MariaDB, the account for system user %q must have the same name, not %q", o.OSUser, o.Name)
@@ -73,7 +73,7 @@ func Grants(o GrantsOptions) ([]string, error) {
 		if o.OSUser != "" {
 			by = " IDENTIFIED VIA unix_socket"
 		}
-		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(mariadbGrants), eventGrant, schedulerGrant), AccountBackup: backupGrants}[o.Account]
+		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(mariadbSidecarGrants), eventGrant, schedulerGrant), AccountBackup: backupGrants}[o.Account]
 	default:
 		return nil, fmt.Errorf("grants: unknown flavor %q", o.Flavor)
 	}
@@ -87,9 +87,9 @@ func Grants(o GrantsOptions) ([]string, error) {
 		rights = append(rights, repairGrants[o.Flavor])
 	}
 	if o.ManageAccounts && o.Account == AccountSidecar {
-		rights = append(slices.Clone(rights), keepGrants[o.Flavor])
+		rights = append(slices.Clone(rights), manageAccountsGrants[o.Flavor])
 	}
-	rights = ofSeries(rights, o.Flavor, o.Version)
+	rights = supportedGrants(rights, o.Flavor, o.Version)
 	by += neverExpires
 	out := []string{"CREATE USER IF NOT EXISTS " + who + by}
 	if o.OSUser == "" {
@@ -101,8 +101,8 @@ func Grants(o GrantsOptions) ([]string, error) {
 	return out, nil
 }
 
-// ofSeries leaves out the privileges that the server's series does not know.
-func ofSeries(rights []grant, flavor string, version int) []grant {
+// supportedGrants leaves out the privileges that the server's series does not know.
+func supportedGrants(rights []grant, flavor string, version int) []grant {
 	if version == 0 {
 		version = slices.Max(series.Versions(flavor))
 	}
@@ -118,9 +118,9 @@ func ofSeries(rights []grant, flavor string, version int) []grant {
 	return out
 }
 
-// sidecarGrants are the rights of the sidecar's account on MySQL, and what for. No
+// mysqlSidecarGrants are the rights of the sidecar's account on MySQL, and what for. No
 // series has all of them.
-var sidecarGrants = []grant{
+var mysqlSidecarGrants = []grant{
 	// SHOW REPLICA STATUS; SHOW REPLICAS.
 	{"REPLICATION CLIENT, REPLICATION SLAVE", "*.*"},
 	// RESET REPLICA ALL, RESET BINARY LOGS AND GTIDS, FLUSH TABLES WITH READ
@@ -156,12 +156,12 @@ var eventGrant = grant{"EVENT, SET USER", "*.*"}
 // narrower privilege for that. An installation without it only lacks this.
 var schedulerGrant = grant{"SUPER", "*.*"}
 
-// keepGrants are for making the replication account: one gives only a right that one has.
+// manageAccountsGrants are for making the replication account: one gives only a right that one has.
 // MariaDB has none but SUPER for strict_password_validation.
-var keepGrants = map[string]grant{flavorMySQL: {"CREATE USER, GRANT OPTION", "*.*"}, flavorMariaDB: {"CREATE USER, GRANT OPTION, REPLICATION SLAVE, SUPER", "*.*"}}
+var manageAccountsGrants = map[string]grant{flavorMySQL: {"CREATE USER, GRANT OPTION", "*.*"}, flavorMariaDB: {"CREATE USER, GRANT OPTION, REPLICATION SLAVE, SUPER", "*.*"}}
 
-// mariadbGrants are those on MariaDB.
-var mariadbGrants = []grant{
+// mariadbSidecarGrants are those on MariaDB.
+var mariadbSidecarGrants = []grant{
 	// SHOW ALL SLAVES STATUS; SHOW BINARY LOGS.
 	{"SLAVE MONITOR, BINLOG MONITOR", "*.*"},
 	// RESET SLAVE ALL, RESET MASTER, FLUSH TABLES WITH READ LOCK; InnoDB's

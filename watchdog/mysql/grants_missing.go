@@ -13,10 +13,10 @@ import (
 // lacks of Grants, one for each place that rights are given on; checksum is that
 // of GrantsOptions. What a partial revoke takes away is missing, too.
 func (s *Server) MissingGrants(ctx context.Context, checksum, repair bool) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) {
-		want := sidecarGrants
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
+		want := mysqlSidecarGrants
 		if ss.version.flavor == flavorMariaDB {
-			want = mariadbGrants
+			want = mariadbSidecarGrants
 		}
 		if checksum || repair {
 			want = append(slices.Clone(want), checksumGrant)
@@ -24,12 +24,12 @@ func (s *Server) MissingGrants(ctx context.Context, checksum, repair bool) ([]st
 		if repair {
 			want = append(want, repairGrants[ss.version.flavor])
 		}
-		return ss.lacking(ctx, want)
+		return ss.missingGrantStatements(ctx, want)
 	})
 }
 
-// lacking are the statements that give this account what it lacks of these rights.
-func (ss *session) lacking(ctx context.Context, want []grant) ([]string, error) {
+// missingGrantStatements are the statements that give this account what it lacks of these rights.
+func (ss *session) missingGrantStatements(ctx context.Context, want []grant) ([]string, error) {
 	rows, err := ss.query(ctx, "read own grants", "SHOW GRANTS")
 	if err != nil {
 		return nil, err
@@ -40,12 +40,12 @@ func (ss *session) lacking(ctx context.Context, want []grant) ([]string, error) 
 			lines = append(lines, cell.String)
 		}
 	}
-	return lacking(ofSeries(want, ss.version.flavor, ss.version.number), lines, quote.Literal(ss.s.o.User)+"@'localhost'"), nil
+	return grantStatementsToAdd(supportedGrants(want, ss.version.flavor, ss.version.number), lines, quote.Literal(ss.s.o.User)+"@'localhost'"), nil
 }
 
-// lacking are the statements that would add what the lines of SHOW GRANTS do not
+// grantStatementsToAdd are the statements that would add what the lines of SHOW GRANTS do not
 // have of what is wanted.
-func lacking(want []grant, lines []string, who string) (out []string) {
+func grantStatementsToAdd(want []grant, lines []string, who string) (out []string) {
 	for _, line := range lines {
 		if rest, revoked := strings.CutPrefix(line, "REVOKE "); revoked {
 			rights, _, _ := strings.Cut(rest, " FROM ")
@@ -56,7 +56,7 @@ func lacking(want []grant, lines []string, who string) (out []string) {
 	missing := map[string][]string{}
 	for _, g := range want {
 		for right := range strings.SplitSeq(g.privileges, ", ") {
-			if slices.ContainsFunc(lines, func(line string) bool { return gives(line, right, g.on) }) {
+			if slices.ContainsFunc(lines, func(line string) bool { return grantsPrivilegeOn(line, right, g.on) }) {
 				continue
 			}
 			if missing[g.on] == nil {
@@ -71,25 +71,25 @@ func lacking(want []grant, lines []string, who string) (out []string) {
 	return out
 }
 
-// gives says that a line of SHOW GRANTS gives a right on a place, such as
+// grantsPrivilegeOn says that a line of SHOW GRANTS gives a right on a place, such as
 // mysql.event: there, on its schema, or everywhere.
-func gives(line, right, on string) bool {
-	if holds(line, right) {
+func grantsPrivilegeOn(line, right, on string) bool {
+	if grantsGlobalPrivilege(line, right) {
 		return true
 	}
 	schema, _, _ := strings.Cut(on, ".")
 	for _, place := range []string{on, schema + ".*"} {
 		given := strings.Replace(strings.ReplaceAll(line, "`", ""), " ON "+place+" TO ", " ON *.* TO ", 1)
-		if place != "*.*" && !strings.Contains(line, " ON *.* TO ") && holds(given, right) {
+		if place != "*.*" && !strings.Contains(line, " ON *.* TO ") && grantsGlobalPrivilege(given, right) {
 			return true
 		}
 	}
 	return false
 }
 
-// mustHold refuses unless the account holds the privilege globally, with no
+// requirePrivilege refuses unless the account holds the privilege globally, with no
 // schema taken out: information_schema hides the rest without a word.
-func (ss *session) mustHold(ctx context.Context, privilege string) error {
+func (ss *session) requirePrivilege(ctx context.Context, privilege string) error {
 	rows, err := ss.query(ctx, "read own grants", "SHOW GRANTS")
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func (ss *session) mustHold(ctx context.Context, privilege string) error {
 	held, revoked := false, false
 	for _, r := range rows {
 		for _, cell := range r.cells {
-			held = held || holds(cell.String, privilege)
+			held = held || grantsGlobalPrivilege(cell.String, privilege)
 			revoked = revoked || strings.HasPrefix(cell.String, "REVOKE ")
 		}
 	}
@@ -107,18 +107,18 @@ func (ss *session) mustHold(ctx context.Context, privilege string) error {
 	return nil
 }
 
-// mustSeeAll refuses an account that would be shown a part of the objects.
-func (ss *session) mustSeeAll(ctx context.Context, what string) error {
-	for _, right := range ss.version.syntax().sees {
-		if err := ss.mustHold(ctx, right); err != nil {
+// requireListingPrivileges refuses an account that would be shown a part of the objects.
+func (ss *session) requireListingPrivileges(ctx context.Context, what string) error {
+	for _, right := range ss.version.syntax().listingPrivileges {
+		if err := ss.requirePrivilege(ctx, right); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
 	}
 	return nil
 }
 
-// holds says that a line of SHOW GRANTS gives a privilege on *.*.
-func holds(line, privilege string) bool {
+// grantsGlobalPrivilege says that a line of SHOW GRANTS gives a privilege on *.*.
+func grantsGlobalPrivilege(line, privilege string) bool {
 	list, isGrant := strings.CutPrefix(line, "GRANT ")
 	list, _, global := strings.Cut(list, " ON *.* TO ")
 	rights := strings.Split(strings.ReplaceAll(list, ", ", ","), ",")

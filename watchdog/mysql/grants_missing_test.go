@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLacking(t *testing.T) {
+func TestGrantStatementsToAdd(t *testing.T) {
 	want := []grant{{"RELOAD, PROCESS", "*.*"}, {"SELECT", "mysql.*"}, {"UPDATE", "mysql.event"}}
 	const who = "'r'@'localhost'"
 	all := []string{"GRANT RELOAD, PROCESS ON *.* TO `r`@`localhost`", "GRANT SELECT ON `mysql`.* TO `r`@`localhost`", "GRANT UPDATE ON `mysql`.`event` TO `r`@`localhost`"}
@@ -19,7 +19,7 @@ func TestLacking(t *testing.T) {
 		"another schema": {append([]string{"GRANT SELECT ON `mysqlx`.* TO `r`@`localhost`"}, all[0], all[2]), []string{"GRANT SELECT ON mysql.* TO " + who}},
 		"revoked":        {append([]string{"REVOKE SELECT ON `mysql`.* FROM `r`@`localhost`"}, all...), []string{"GRANT SELECT ON `mysql`.* TO " + who}},
 	} {
-		if got := lacking(want, c.lines, who); !slices.Equal(got, c.want) {
+		if got := grantStatementsToAdd(want, c.lines, who); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

@@ -12,15 +12,15 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// chore is something that the sidecar's account must be able to do, tried on a
+// operation is something that the sidecar's account must be able to do, tried on a
 // private server where nothing can be spoiled.
-type chore struct {
+type operation struct {
 	name string
 	do   func(context.Context, *Server) error
 }
 
-// firstChores and lastChore are those of both engines.
-var firstChores = []chore{
+// firstOperations and lastOperation are those of both engines.
+var firstOperations = []operation{
 	{"observe", func(ctx context.Context, s *Server) error {
 		if obs := s.Observe(ctx); !obs.Reachable {
 			return fmt.Errorf("%w: %s", ErrDenied, obs.Err)
@@ -31,12 +31,12 @@ var firstChores = []chore{
 	{"donor", func(ctx context.Context, s *Server) error { _, err := s.MissingForDonor(ctx, "x"); return err }},
 	{"retention", func(ctx context.Context, s *Server) error {
 		_, _, err := s.BinlogPurgeTime(ctx, "")
-		_, also := in(ctx, s, func(ss *session) (string, error) {
+		_, also := inSession(ctx, s, func(ss *session) (string, error) {
 			logs, err := ss.query(ctx, "list binary logs", "SHOW BINARY LOGS")
 			if err != nil {
 				return "", err
 			}
-			return ss.version.loggedBefore(ctx, ss, logs[len(logs)-1].text("Log_name"))
+			return ss.version.gtidsBeforeLog(ctx, ss, logs[len(logs)-1].text("Log_name"))
 		})
 		return errors.Join(err, also)
 	}},
@@ -50,7 +50,7 @@ var firstChores = []chore{
 		return errors.Join(s.StartReplica(ctx), s.Reconnect(ctx), begun(s.RestartReplica(ctx)), begun(s.Refetch(ctx, "", func(context.Context) error { return nil })))
 	}},
 	{"close", func(ctx context.Context, s *Server) error {
-		c, err := closeNow(ctx, s)
+		c, err := takeOfflineNow(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -58,7 +58,7 @@ var firstChores = []chore{
 	}},
 }
 
-func closeNow(ctx context.Context, s *Server) (*OfflineLock, error) {
+func takeOfflineNow(ctx context.Context, s *Server) (*OfflineLock, error) {
 	before, err := s.AccessState(ctx)
 	if err != nil {
 		return nil, err
@@ -70,9 +70,9 @@ func closeNow(ctx context.Context, s *Server) (*OfflineLock, error) {
 	return c, err
 }
 
-// openAgain lets clients into a server that has come up closed.
-func openAgain(ctx context.Context, s *Server, p Persisted) error {
-	c, err := closeNow(ctx, s)
+// takeOfflineAndBringOnline lets clients into a server that has come up closed.
+func takeOfflineAndBringOnline(ctx context.Context, s *Server, p Persisted) error {
+	c, err := takeOfflineNow(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -80,9 +80,9 @@ func openAgain(ctx context.Context, s *Server, p Persisted) error {
 	return s.BringOnline(ctx, p, false)
 }
 
-var lastChore = chore{"read-only off", func(ctx context.Context, s *Server) error { return s.RestoreAccess(ctx, AccessState{}) }}
+var lastOperation = operation{"read-only off", func(ctx context.Context, s *Server) error { return s.RestoreAccess(ctx, AccessState{}) }}
 
-var mysqlChores = []chore{
+var mysqlOperations = []operation{
 	{"contents", func(ctx context.Context, s *Server) error { _, err := s.Contents(ctx); return err }},
 	{"objects", func(ctx context.Context, s *Server) error {
 		list, err := s.Objects(ctx)
@@ -93,7 +93,7 @@ var mysqlChores = []chore{
 		}
 		return err
 	}},
-	{"protection", func(ctx context.Context, s *Server) error { _, err := protection(ctx, s); return err }},
+	{"protection", func(ctx context.Context, s *Server) error { _, err := readReadOnlySetting(ctx, s); return err }},
 	{"source", func(ctx context.Context, s *Server) error {
 		c, err := s.SourceConfig(ctx)
 		if err != nil {
@@ -102,29 +102,29 @@ var mysqlChores = []chore{
 		return s.Attach(ctx, c)
 	}},
 	{"gtids", func(ctx context.Context, s *Server) error {
-		return errors.Join(stopReplica(ctx, s), s.SetGTIDExecuted(ctx, strangers()))
+		return errors.Join(stopReplica(ctx, s), s.SetGTIDExecuted(ctx, foreignGTIDs()))
 	}},
 	{"events", func(ctx context.Context, s *Server) error { _, err := s.DisableEvents(ctx); return err }},
 	{"clients", func(ctx context.Context, s *Server) error {
-		return s.with(ctx, func(ss *session) error { return ss.disconnectClients(ctx) })
+		return s.withSession(ctx, func(ss *session) error { return ss.disconnectClients(ctx) })
 	}},
 	{"persist", func(ctx context.Context, s *Server) error {
 		p, err := s.PersistOffline(ctx)
 		if err != nil {
 			return err
 		}
-		return openAgain(ctx, s, p)
+		return takeOfflineAndBringOnline(ctx, s, p)
 	}},
 }
 
-// protection is what StartsReadOnly asks where nothing else closes the server.
-func protection(ctx context.Context, s *Server) (ReadOnlySetting, error) {
-	return in(ctx, s, func(ss *session) (ReadOnlySetting, error) { return ss.readOnlySetting(ctx) })
+// readReadOnlySetting is what StartsReadOnly asks where nothing else closes the server.
+func readReadOnlySetting(ctx context.Context, s *Server) (ReadOnlySetting, error) {
+	return inSession(ctx, s, func(ss *session) (ReadOnlySetting, error) { return ss.readOnlySetting(ctx) })
 }
 
 // stopReplica stops by the account of s, as Attach does.
 func stopReplica(ctx context.Context, s *Server) error {
-	_, err := in(ctx, s, func(ss *session) (struct{}, error) {
+	_, err := inSession(ctx, s, func(ss *session) (struct{}, error) {
 		return struct{}{}, ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
 	})
 	return err
@@ -133,32 +133,32 @@ func stopReplica(ctx context.Context, s *Server) error {
 // The grants are enough for everything, and none of them can be left out.
 func TestEveryGrantIsNeeded(t *testing.T) {
 	testtier.Integration(t)
-	n := scratch(t, "grants", "--event-scheduler=OFF", "--skip-replica-start")
-	n.must(t, "CREATE DATABASE t", "CREATE USER gone@localhost", "CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=1, SOURCE_USER='x', SOURCE_AUTO_POSITION=1",
+	n := startScratchServer(t, "grants", "--event-scheduler=OFF", "--skip-replica-start")
+	n.mustExec(t, "CREATE DATABASE t", "CREATE USER gone@localhost", "CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=1, SOURCE_USER='x', SOURCE_AUTO_POSITION=1",
 		"CREATE DEFINER=gone@localhost EVENT t.e1 ON SCHEDULE EVERY 1 DAY DO SELECT 1", "CREATE EVENT t.e2 ON SCHEDULE EVERY 1 DAY DO SELECT 1",
 		"DROP USER gone@localhost", "CREATE TABLE t.a (id INT)", "CREATE TRIGGER t.r BEFORE INSERT ON t.a FOR EACH ROW SET NEW.id=1", "CREATE PROCEDURE t.p() SELECT 1")
-	everyGrantIsNeeded(t, n, ofSeries(sidecarGrants, flavorMySQL, n.version), mysqlChores, func() {
-		n.must(t, "SET GLOBAL offline_mode=OFF", "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF", "ALTER EVENT t.e2 ENABLE",
+	testEveryGrantIsNeeded(t, n, supportedGrants(mysqlSidecarGrants, flavorMySQL, n.version), mysqlOperations, func() {
+		n.mustExec(t, "SET GLOBAL offline_mode=OFF", "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF", "ALTER EVENT t.e2 ENABLE",
 			"ALTER DEFINER=gone@localhost EVENT t.e1 ENABLE")
 	})
 }
 
-// everyGrantIsNeeded does all chores with all grants, and with all but one;
+// testEveryGrantIsNeeded does all chores with all grants, and with all but one;
 // anew makes the server what it was before.
-func everyGrantIsNeeded(t *testing.T, n *node, grants []grant, own []chore, anew func()) {
+func testEveryGrantIsNeeded(t *testing.T, n *node, grants []grant, own []operation, anew func()) {
 	denied := func(leave string) (out []string) {
 		anew()
-		n.must(t, "DROP USER IF EXISTS lean@localhost", "CREATE USER lean@localhost IDENTIFIED BY 'x'")
+		n.mustExec(t, "DROP USER IF EXISTS lean@localhost", "CREATE USER lean@localhost IDENTIFIED BY 'x'")
 		for _, g := range grants {
-			for _, right := range privileges(g.privileges) {
+			for _, right := range splitPrivileges(g.privileges) {
 				if right+" ON "+g.on != leave {
-					n.must(t, "GRANT "+right+" ON "+g.on+" TO lean@localhost")
+					n.mustExec(t, "GRANT "+right+" ON "+g.on+" TO lean@localhost")
 				}
 			}
 		}
 		s := open(t, Options{Socket: n.socket, User: "lean", Password: pw("x"), Timeout: 5 * time.Second})
 		defer func() { _ = s.Disconnect() }()
-		for _, c := range slices.Concat(firstChores, own, []chore{lastChore}) {
+		for _, c := range slices.Concat(firstOperations, own, []operation{lastOperation}) {
 			switch err := c.do(t.Context(), s); {
 			case errors.Is(err, ErrDenied), errno(err) == 1095: // ER_KILL_DENIED_ERROR
 				out = append(out, c.name)
@@ -172,7 +172,7 @@ func everyGrantIsNeeded(t *testing.T, n *node, grants []grant, own []chore, anew
 		t.Fatalf("with all grants, denied: %v", failing)
 	}
 	for _, g := range grants {
-		for _, right := range privileges(g.privileges) {
+		for _, right := range splitPrivileges(g.privileges) {
 			if failing := denied(right + " ON " + g.on); len(failing) == 0 {
 				t.Errorf("%s ON %s is not needed", right, g.on)
 			} else {
@@ -182,8 +182,8 @@ func everyGrantIsNeeded(t *testing.T, n *node, grants []grant, own []chore, anew
 	}
 }
 
-// privileges splits a list; one of columns is one.
-func privileges(list string) []string {
+// splitPrivileges splits a list; one of columns is one.
+func splitPrivileges(list string) []string {
 	if strings.Contains(list, "(") {
 		return []string{list}
 	}

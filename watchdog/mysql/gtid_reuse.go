@@ -20,18 +20,18 @@ func ReusableGTIDs(set, copied string, self state.Observation) (string, error) {
 		return reusableOnMariaDB(set, copied, self.ServerID)
 	}
 	set = oneLine(set)
-	if err := (mySQL{}).wholeSet(set); err != nil {
+	if err := (mySQL{}).validateGTIDSet(set); err != nil {
 		return "", err
 	}
 	return state.WrittenOn(set, self.ServerUUID), nil
 }
 
 func reusableOnMariaDB(set, copied string, serverID uint32) (string, error) {
-	lacking, err := parseGTIDs(set)
+	lacking, err := parseMariaDBGTIDs(set)
 	if err != nil {
 		return "", err
 	}
-	clone, err := parseGTIDs(copied)
+	clone, err := parseMariaDBGTIDs(copied)
 	if err != nil {
 		return "", err
 	}
@@ -50,11 +50,11 @@ func reusableOnMariaDB(set, copied string, serverID uint32) (string, error) {
 // Reissuable. In its own domain a number that is set by hand could be given twice, so there
 // it has to write on; in any other it never would.
 func AdvanceSequenceHint(set string, primary state.Observation) (string, error) {
-	own, err := parseGTIDs(set)
+	own, err := parseMariaDBGTIDs(set)
 	if err != nil {
 		return "", err
 	}
-	has, err := parseGTIDs(primary.Executed)
+	has, err := parseMariaDBGTIDs(primary.Executed)
 	if err != nil {
 		return "", err
 	}
@@ -63,9 +63,9 @@ func AdvanceSequenceHint(set string, primary state.Observation) (string, error) 
 	for _, gtid := range own.MariaDB() {
 		// An older sidecar does not tell the domain: any may be the primary's that it has transactions in.
 		if until, _ := has.LastInDomain(gtid.Domain); primary.Domain == fmt.Sprint(gtid.Domain) || primary.Domain == "" && until > 0 {
-			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", gtid.Sequence-until, gtid.Domain, loggedNothing)
+			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", gtid.Sequence-until, gtid.Domain, noOpLoggedStatement)
 		} else { // in one SET, gtid_strict_mode would hold the number against the domain before
-			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", gtid.Domain, gtid.Sequence, loggedNothing))
+			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", gtid.Domain, gtid.Sequence, noOpLoggedStatement))
 		}
 	}
 	if len(ways) == 0 {
@@ -78,5 +78,5 @@ func AdvanceSequenceHint(set string, primary state.Observation) (string, error) 
 	return way, nil
 }
 
-// loggedNothing gets a GTID, and changes neither data nor counters.
-const loggedNothing = "FLUSH QUERY CACHE"
+// noOpLoggedStatement gets a GTID, and changes neither data nor counters.
+const noOpLoggedStatement = "FLUSH QUERY CACHE"

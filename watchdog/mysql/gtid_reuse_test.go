@@ -7,7 +7,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestReissuable(t *testing.T) {
+func TestReusableGTIDs(t *testing.T) {
 	const own, other = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "7583e806-e72e-11f1-8eee-02fc00000001"
 	mysql := state.Observation{Flavor: flavorMySQL, ServerUUID: own}
 	mariadb := state.Observation{Flavor: flavorMariaDB, ServerID: 2}
@@ -36,9 +36,9 @@ func TestReissuable(t *testing.T) {
 	}
 }
 
-// TestWayPast: only in the primary's own domain does it pass by itself, and there no number is
+// TestAdvanceSequenceHint: only in the primary's own domain does it pass by itself, and there no number is
 // set by hand.
-func TestWayPast(t *testing.T) {
+func TestAdvanceSequenceHint(t *testing.T) {
 	for name, c := range map[string]struct{ set, executed, domain, says, never string }{
 		"the primary's domain":  {"0-2-12", "0-1-9", "0", "clears automatically once the primary has written 3 more transaction(s) in domain 0", "gtid_seq_no"},
 		"a domain of its own":   {"99-2-2", "0-1-9", "0", "gtid_domain_id=99; SET gtid_seq_no=2;", "clears"},

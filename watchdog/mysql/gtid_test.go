@@ -16,10 +16,10 @@ import (
 
 func pw(text string) secret.Secret { return secret.New(text) }
 
-// strangers are transactions of no server here; some have a tag, where there are such.
-func strangers() string {
+// foreignGTIDs are transactions of no server here; some have a tag, where there are such.
+func foreignGTIDs() string {
 	const set = "11111111-1111-1111-1111-111111111111:1-5"
-	if lab.source.tags() {
+	if lab.source.supportsGTIDTags() {
 		return set + ":tag:1-3"
 	}
 	return set
@@ -61,11 +61,11 @@ func randomGTIDs(random *rand.Rand, tagged bool) string {
 func TestGTIDArithmeticMatchesTheServer(t *testing.T) {
 	testtier.Integration(t)
 	random := rand.New(rand.NewPCG(1, 2))
-	tagged := lab.source.tags()
+	tagged := lab.source.supportsGTIDTags()
 	t.Logf("tagged GTIDs: %t", tagged)
 
 	ask := func(function, a, b string) string {
-		return oneLine(lab.source.value(t, fmt.Sprintf("SELECT %s('%s', '%s')", function, a, b)))
+		return oneLine(lab.source.queryValue(t, fmt.Sprintf("SELECT %s('%s', '%s')", function, a, b)))
 	}
 
 	for range 1000 {
@@ -97,20 +97,20 @@ func TestGTIDArithmeticMatchesTheServer(t *testing.T) {
 }
 
 func TestGTIDSetsOfServers(t *testing.T) {
-	healthy(t)
+	waitHealthy(t)
 	ctx := t.Context()
-	executed, err := lab.source.own.Executed(ctx)
+	executed, err := lab.source.server.Executed(ctx)
 	if err != nil || executed == "" {
 		t.Fatal(executed, err)
 	}
-	if got := sourceOf(t, lab.replica.own).Retrieved; got == "" || !contains(t, got, executed) {
+	if got := sourceOf(t, lab.replica.server).Retrieved; got == "" || !isGTIDSubset(t, got, executed) {
 		t.Error(got)
 	}
 	// On a server that others can reach, nothing is reset.
-	if err := lab.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not a temporary mysqld") {
+	if err := lab.replica.server.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not a temporary mysqld") {
 		t.Error(err)
 	}
-	if err := lab.replica.own.SetGTIDExecuted(ctx, " \n"); err == nil {
+	if err := lab.replica.server.SetGTIDExecuted(ctx, " \n"); err == nil {
 		t.Error("an empty set was restored")
 	}
 }

@@ -37,7 +37,7 @@ func PluginOptions(plugins []string) []string {
 // plugin. On a replica of MySQL super_read_only is off for that moment, read_only
 // stays on. It needs an administrator's account.
 func (s *Server) Install(ctx context.Context, e Installation) error {
-	return s.with(ctx, func(ss *session) (err error) {
+	return s.withSession(ctx, func(ss *session) (err error) {
 		var list []statement
 		for _, name := range e.Plugins {
 			// From the next start on an option loads it; a server that has it in its
@@ -58,13 +58,13 @@ func (s *Server) Install(ctx context.Context, e Installation) error {
 		for _, account := range e.NeverExpire {
 			list = append(list, statement{what: "turn off password expiry for " + account.String(), text: account.NeverExpireSQL()})
 		}
-		reopen, err := ss.openForRoot(ctx)
+		reopen, err := ss.suspendSuperReadOnly(ctx)
 		if err != nil {
 			return err
 		}
 		for _, st := range list {
 			if err := ss.identifies(ctx, st.what, st.text); err != nil {
-				return errors.Join(withoutPasswords(err, e.Accounts), reopen())
+				return errors.Join(redactAccountPasswords(err, e.Accounts), reopen())
 			}
 		}
 		if err := reopen(); err != nil {
@@ -79,16 +79,16 @@ func (s *Server) Install(ctx context.Context, e Installation) error {
 	})
 }
 
-func withoutPasswords(err error, accounts []GrantsOptions) error {
+func redactAccountPasswords(err error, accounts []GrantsOptions) error {
 	for _, o := range accounts {
-		err = scrub(err, o.Password)
+		err = redactPassword(err, o.Password)
 	}
 	return err
 }
 
-// openForRoot lets an administrator write to a read-only server; close ends that.
+// suspendSuperReadOnly lets an administrator write to a read-only server; close ends that.
 // A server that was made writable meanwhile stays so.
-func (ss *session) openForRoot(ctx context.Context) (reopen func() error, err error) {
+func (ss *session) suspendSuperReadOnly(ctx context.Context) (reopen func() error, err error) {
 	before, err := ss.version.accessVariables(ctx, ss)
 	if err != nil || !before.SuperReadOnly || ss.version.flavor != flavorMySQL {
 		return func() error { return nil }, err
@@ -107,7 +107,7 @@ func (ss *session) openForRoot(ctx context.Context) (reopen func() error, err er
 
 // Variables returns the global variables of these names that the server has.
 func (s *Server) Variables(ctx context.Context, names ...string) (map[string]string, error) {
-	return in(ctx, s, func(ss *session) (map[string]string, error) {
+	return inSession(ctx, s, func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read variables", "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
 		if err != nil {
 			return nil, err
@@ -122,12 +122,12 @@ func (s *Server) Variables(ctx context.Context, names ...string) (map[string]str
 
 // CheckAdminPrivileges says why this account cannot make others.
 func (s *Server) CheckAdminPrivileges(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error { return ss.mustHold(ctx, "CREATE USER") })
+	return s.withSession(ctx, func(ss *session) error { return ss.requirePrivilege(ctx, "CREATE USER") })
 }
 
 // InactivePlugins are those of Installation that MySQL has not loaded; MariaDB needs none.
 func (s *Server) InactivePlugins(ctx context.Context) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		if ss.version.flavor != flavorMySQL {
 			return nil, nil
 		}

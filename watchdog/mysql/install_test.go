@@ -10,19 +10,19 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestInstall: an administrator makes accounts in one server alone, also where nobody
+// TestInstallCreatesAccountsOnAReadOnlyReplica: an administrator makes accounts in one server alone, also where nobody
 // may write, and it is as closed afterwards as it was.
-func TestInstall(t *testing.T) {
+func TestInstallCreatesAccountsOnAReadOnlyReplica(t *testing.T) {
 	testtier.Integration(t)
 	n := lab.replica
-	healthy(t) // what other tests have left is applied
+	waitHealthy(t) // what other tests have left is applied
 	ctx := t.Context()
 	root, err := Open(Options{Socket: n.socket, User: "root", Timeout: 5 * time.Second, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = root.Disconnect() })
-	n.must(t, "SET GLOBAL super_read_only=ON")
+	n.mustExec(t, "SET GLOBAL super_read_only=ON")
 	before, err := root.Executed(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -44,5 +44,5 @@ func TestInstall(t *testing.T) {
 	if err != nil || slices.Contains(missing, "auth_socket") {
 		t.Errorf("inactive plugins: %v, %v", missing, err)
 	}
-	n.locally(t, "DROP USER equipped@localhost")
+	n.execUnlogged(t, "DROP USER equipped@localhost")
 }

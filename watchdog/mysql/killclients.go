@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// errNoSuchThread is ER_NO_SUCH_THREAD: the session to kill has already ended.
-const errNoSuchThread = 1094
+// errnoNoSuchThread is ER_NO_SUCH_THREAD: the session to kill has already ended.
+const errnoNoSuchThread = 1094
 
 // whereClientSessions selects all sessions except those of resilver's account, replication and the server itself.
 const whereClientSessions = `WHERE ID <> CONNECTION_ID() AND USER NOT IN (SUBSTRING_INDEX(USER(), '@', 1), 'system user', 'event_scheduler', 'unauthenticated user')
@@ -43,7 +43,7 @@ func (ss *session) killClientsWhere(ctx context.Context, matches func(processInf
 			continue
 		}
 		err := ss.exec(ctx, changeTimeout, "kill a client session", "KILL CONNECTION ?", p.id)
-		if err != nil && errno(err) != errNoSuchThread {
+		if err != nil && errno(err) != errnoNoSuchThread {
 			return nil, err
 		}
 		ids = append(ids, p.id)

@@ -36,18 +36,18 @@ type node struct {
 	port                 int
 	args                 []string
 	program              func(args ...string) (*exec.Cmd, error)
-	maria                bool
+	isMariaDB            bool
 	version              int // as it says once it has started
 	cmd                  *exec.Cmd
 	done                 chan struct{}
 	root                 *sql.DB // as root, writing binary logs
-	own                  *Server // as the sidecar's account
+	server               *Server // as the sidecar's account
 }
 
 // pair is a source and its replica.
 type pair struct {
 	source, replica *node
-	broken          string // the test after which the replica did not come back
+	brokenBy        string // the test after which the replica did not come back
 }
 
 // lab is the one pair of MySQL that all tests share, and where it lies.
@@ -58,7 +58,7 @@ var lab struct {
 }
 
 func TestMain(m *testing.M) {
-	code := run(m)
+	code := runTests(m)
 	if code == 0 {
 		if err := goleak.Find(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -68,7 +68,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func run(m *testing.M) int {
+func runTests(m *testing.M) int {
 	flag.Parse()
 	if testing.Short() {
 		return m.Run()
@@ -86,7 +86,7 @@ func run(m *testing.M) int {
 func tearDown() {
 	for _, n := range []*node{lab.replica, lab.source, maria.replica, maria.source} {
 		if n != nil {
-			n.kill()
+			n.killAndDisconnect()
 		}
 	}
 	_ = os.RemoveAll(lab.dir)
@@ -129,11 +129,11 @@ func setUp() error {
 			return err
 		}
 	}
-	return replicate()
+	return setUpMySQLReplication()
 }
 
-// replicate makes the accounts on the source and attaches the replica.
-func replicate() error {
+// setUpMySQLReplication makes the accounts on the source and attaches the replica.
+func setUpMySQLReplication() error {
 	me, err := user.Current()
 	if err != nil {
 		return err
@@ -183,7 +183,7 @@ const replPassword = `p'a"ss\word ?; -- x`
 // newNode prepares a server of its own directory and account.
 func newNode(name string, id int, extra ...string) (*node, error) {
 	n := &node{dir: filepath.Join(lab.dir, name), program: mysqld}
-	if err := n.place(); err != nil {
+	if err := n.allocateDirAndPort(); err != nil {
 		return nil, err
 	}
 	// Not --no-defaults: that would leave mysqld-auto.cnf unread too.
@@ -201,8 +201,8 @@ func newNode(name string, id int, extra ...string) (*node, error) {
 	return n, n.open(Options{User: "resilver"})
 }
 
-// place gives the node a directory and a port of its own.
-func (n *node) place() error {
+// allocateDirAndPort gives the node a directory and a port of its own.
+func (n *node) allocateDirAndPort() error {
 	n.datadir, n.socket = filepath.Join(n.dir, "data"), filepath.Join(n.dir, "s.sock")
 	if err := os.MkdirAll(n.dir, 0o755); err != nil {
 		return err
@@ -222,28 +222,28 @@ func (n *node) place() error {
 
 // open prepares sessions as root, and as the sidecar's account.
 func (n *node) open(o Options) (err error) {
-	if n.root, err = n.sessions("root"); err != nil {
+	if n.root, err = n.openAs("root"); err != nil {
 		return err
 	}
 	o.Socket, o.Timeout, o.Logger = n.socket, 5*time.Second, slog.New(slog.DiscardHandler)
-	n.own, err = Open(o)
+	n.server, err = Open(o)
 	return err
 }
 
-// sessions are those of an account without a password.
-func (n *node) sessions(account string) (*sql.DB, error) {
+// openAs are those of an account without a password.
+func (n *node) openAs(account string) (*sql.DB, error) {
 	conf := mysql.NewConfig()
 	conf.User, conf.Net, conf.Addr = account, "unix", n.socket
 	return seriestest.Open(conf)
 }
 
-// tags says that the GTIDs of a MySQL can have tags.
-func (n *node) tags() bool { return seriestest.Tags(flavorMySQL, n.version) }
+// supportsGTIDTags says that the GTIDs of a MySQL can have tags.
+func (n *node) supportsGTIDTags() bool { return seriestest.Tags(flavorMySQL, n.version) }
 
 // logsCascades says that what foreign keys change is in the server's binary log.
 func (n *node) logsCascades(t *testing.T) bool {
 	t.Helper()
-	return !n.maria && n.value(t, `SELECT COUNT(*) FROM performance_schema.global_variables
+	return !n.isMariaDB && n.queryValue(t, `SELECT COUNT(*) FROM performance_schema.global_variables
 		WHERE VARIABLE_NAME = 'innodb_native_foreign_keys' AND VARIABLE_VALUE = 'OFF'`) == "1"
 }
 
@@ -282,22 +282,22 @@ func (n *node) stop() {
 	select {
 	case <-n.done:
 	case <-time.After(30 * time.Second):
-		n.end()
+		n.killProcess()
 	}
 }
 
-// end kills the process.
-func (n *node) end() {
+// killProcess kills the process.
+func (n *node) killProcess() {
 	if n.cmd != nil {
 		_ = n.cmd.Process.Kill()
 		<-n.done
 	}
 }
 
-// kill ends the process and our sessions.
-func (n *node) kill() {
-	n.end()
-	_ = n.own.Disconnect()
+// killAndDisconnect ends the process and our sessions.
+func (n *node) killAndDisconnect() {
+	n.killProcess()
+	_ = n.server.Disconnect()
 	_ = n.root.Close()
 }
 
@@ -319,11 +319,11 @@ func mysqld(args ...string) (*exec.Cmd, error) {
 		args = append(args, "--lc-messages-dir="+root+"/usr/share/mysql", "--character-sets-dir="+root+"/usr/share/mysql/charsets",
 			"--plugin-dir="+root+"/usr/lib/mysql/plugin")
 	}
-	return owned(exec.Command(path, append(args, "--secure-file-priv=", "--mysqlx=OFF")...)), nil
+	return asServerUser(exec.Command(path, append(args, "--secure-file-priv=", "--mysqlx=OFF")...)), nil
 }
 
-// owned has a command run as the servers do, and die with us.
-func owned(cmd *exec.Cmd) *exec.Cmd {
+// asServerUser has a command run as the servers do, and die with us.
+func asServerUser(cmd *exec.Cmd) *exec.Cmd {
 	cmd.Dir = lab.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: lab.owner}
 	cmd.WaitDelay = time.Second
@@ -346,8 +346,8 @@ func copyTree(from, to string) error {
 	})
 }
 
-// must runs statements as root.
-func (n *node) must(t *testing.T, statements ...string) {
+// mustExec runs statements as root.
+func (n *node) mustExec(t *testing.T, statements ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -363,18 +363,18 @@ func (n *node) must(t *testing.T, statements ...string) {
 	}
 }
 
-// locally changes the replica alone.
-func (n *node) locally(t *testing.T, statements ...string) {
+// execUnlogged changes the replica alone.
+func (n *node) execUnlogged(t *testing.T, statements ...string) {
 	t.Helper()
-	if n.maria { // root writes under read_only
-		n.must(t, append(append([]string{"SET SESSION sql_log_bin=0"}, statements...), "SET SESSION sql_log_bin=1")...)
+	if n.isMariaDB { // root writes under read_only
+		n.mustExec(t, append(append([]string{"SET SESSION sql_log_bin=0"}, statements...), "SET SESSION sql_log_bin=1")...)
 		return
 	}
 	all := append([]string{"SET GLOBAL super_read_only=OFF", "SET SESSION sql_log_bin=0"}, statements...)
-	n.must(t, append(all, "SET SESSION sql_log_bin=1", "SET GLOBAL super_read_only=ON")...)
+	n.mustExec(t, append(all, "SET SESSION sql_log_bin=1", "SET GLOBAL super_read_only=ON")...)
 }
 
-func (n *node) value(t *testing.T, query string) string {
+func (n *node) queryValue(t *testing.T, query string) string {
 	t.Helper()
 	var v sql.NullString
 	if err := n.root.QueryRowContext(t.Context(), query).Scan(&v); err != nil {
@@ -383,8 +383,8 @@ func (n *node) value(t *testing.T, query string) string {
 	return v.String
 }
 
-// until polls a condition with a deadline.
-func until(t *testing.T, what string, ok func() bool) {
+// waitFor polls a condition with a deadline.
+func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
 	for !ok() {
@@ -395,39 +395,39 @@ func until(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// healthy waits until the replica has applied all that the source has.
-func healthy(t *testing.T) state.Observation {
+// waitHealthy waits until the replica has applied all that the source has.
+func waitHealthy(t *testing.T) state.Observation {
 	t.Helper()
 	testtier.Integration(t)
-	return lab.healthy(t)
+	return lab.waitHealthy(t)
 }
 
-func (p *pair) healthy(t *testing.T) state.Observation {
+func (p *pair) waitHealthy(t *testing.T) state.Observation {
 	t.Helper()
-	if p.broken != "" {
-		t.Fatalf("%s left the replica broken", p.broken)
+	if p.brokenBy != "" {
+		t.Fatalf("%s left the replica broken", p.brokenBy)
 	}
-	p.broken = t.Name()
+	p.brokenBy = t.Name()
 	var obs state.Observation
-	until(t, "the replica to catch up", func() bool {
-		want, err := p.source.own.Executed(t.Context())
+	waitFor(t, "the replica to catch up", func() bool {
+		want, err := p.source.server.Executed(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		obs = p.replica.own.Observe(t.Context())
+		obs = p.replica.server.Observe(t.Context())
 		return obs.Reachable && len(obs.Sources) == 1 && obs.Sources[0].Receiver.Running == state.ThreadRunning &&
-			obs.Sources[0].Applier.Running == state.ThreadRunning && p.contains(t, want, obs.Executed)
+			obs.Sources[0].Applier.Running == state.ThreadRunning && p.isGTIDSubset(t, want, obs.Executed)
 	})
-	p.broken = ""
+	p.brokenBy = ""
 	return obs
 }
 
-func contains(t *testing.T, part, whole string) bool {
+func isGTIDSubset(t *testing.T, part, whole string) bool {
 	t.Helper()
-	return lab.contains(t, part, whole)
+	return lab.isGTIDSubset(t, part, whole)
 }
 
-func (p *pair) contains(t *testing.T, part, whole string) bool {
+func (p *pair) isGTIDSubset(t *testing.T, part, whole string) bool {
 	t.Helper()
 	ok, err := gtidset.Subset(part, whole)
 	if err != nil {
@@ -436,9 +436,9 @@ func (p *pair) contains(t *testing.T, part, whole string) bool {
 	return ok
 }
 
-// relay lets TCP clients of this process reach a unix socket, as a tunnel
+// forwardTCPToSocket lets TCP clients of this process reach a unix socket, as a tunnel
 // does; it ends with the test.
-func relay(t *testing.T, socket string) int {
+func forwardTCPToSocket(t *testing.T, socket string) int {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -31,15 +31,15 @@ var (
 	ErrLoginUntested = errors.New("only mysqld itself can test this login")
 )
 
-// loginLimit bounds one attempt to log in, all in all.
-const loginLimit = 3 * time.Second
+// loginTimeout bounds one attempt to log in, all in all.
+const loginTimeout = 3 * time.Second
 
-// refusals are the numbers by which a source refuses an account for a reason
+// permanentRefusalErrnos are the numbers by which a source refuses an account for a reason
 // that lasts (the servers' error references): password or TLS 1045, no login
 // by password 1698, a host without account 1130 or blocked 1129, expired 1820
 // and 1862, locked 3118, after failed logins 3955, and on MariaDB 4151, and
 // TLS required of every client 3159.
-var refusals = []uint16{1045, 1129, 1130, 1698, 1820, 1862, 3118, 3159, 3955, 4151}
+var permanentRefusalErrnos = []uint16{1045, 1129, 1130, 1698, 1820, 1862, 3118, 3159, 3955, 4151}
 
 // TryLogin logs in at the source that c names as a replica attached with c
 // would, over TCP and with its TLS options, and asks whether the account has
@@ -53,11 +53,11 @@ var refusals = []uint16{1045, 1129, 1130, 1698, 1820, 1862, 3118, 3159, 3955, 41
 // c.PublicKeyPath, which is not read here). Any other error says that the source is
 // out of reach, or slow. A few seconds at most.
 func TryLogin(ctx context.Context, c SourceConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	_, err := login(ctx, c, false, mayReplicate)
+	_, err := logInToSource(ctx, c, false, checkMayReplicate)
 	switch deadline, _ := ctx.Deadline(); {
-	case slices.Contains(refusals, errno(err)):
+	case slices.Contains(permanentRefusalErrnos, errno(err)):
 		err = fmt.Errorf("%w: %w", ErrLoginRefused, err)
 	case err == nil, errors.Is(err, ErrLoginRefused), IsUnreachable(err), errors.Is(err, context.Canceled):
 	case time.Now().After(deadline): // of which the driver may say that the connection is invalid
@@ -66,14 +66,14 @@ func TryLogin(ctx context.Context, c SourceConfig) error {
 		err = fmt.Errorf("%w: %w", ErrLoginUntested, err)
 	}
 	if err != nil {
-		return fmt.Errorf("log in to %s as %s: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), c.User, scrub(err, c.Password))
+		return fmt.Errorf("log in to %s as %s: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), c.User, redactPassword(err, c.Password))
 	}
 	return nil
 }
 
-// passing are the numbers by which a source refuses everybody for a while: it has no
+// temporaryRefusalErrnos are the numbers by which a source refuses everybody for a while: it has no
 // room (1040, 1203, 1226), is shutting down (1053) or in offline_mode (3032).
-var passing = []uint16{1040, 1053, 1203, 1226, 3032}
+var temporaryRefusalErrnos = []uint16{1040, 1053, 1203, 1226, 3032}
 
 // IsUnreachable says of an error of TryLogin that nothing answers there, or not now: no
 // replica would get through either.
@@ -81,12 +81,12 @@ func IsUnreachable(err error) bool {
 	op, dialled := errors.AsType[*net.OpError](err)
 	dialled = dialled && op.Op != "remote error" && op.Op != "local error" // alerts of TLS, which are answers
 	_, named := errors.AsType[*net.DNSError](err)
-	return dialled || named || errors.Is(err, context.DeadlineExceeded) || slices.Contains(passing, errno(err))
+	return dialled || named || errors.Is(err, context.DeadlineExceeded) || slices.Contains(temporaryRefusalErrnos, errno(err))
 }
 
 // ServerResponded says of an error that the server itself has given it, and so is there.
 func ServerResponded(err error) bool {
-	return err == nil || errno(err) != 0 || errors.Is(err, ErrLoginRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin)
+	return err == nil || errno(err) != 0 || errors.Is(err, ErrLoginRefused) || errors.Is(err, errPasswordWithheld) || errors.Is(err, mysql.ErrUnknownPlugin)
 }
 
 // LoginRejected says of an error that repeating the login is pointless, and may lock the account or block this host.
@@ -111,18 +111,18 @@ func ProbeTCP(ctx context.Context, address string) error {
 // one that could not be tried does not.
 func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
 	c.TLS = true
-	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	offers, err := login(ctx, c, true, mayReplicate)
+	offers, err := logInToSource(ctx, c, true, checkMayReplicate)
 	if ServerResponded(err) {
 		return offers, nil
 	}
-	return false, fmt.Errorf("check whether %s offers TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))
+	return false, fmt.Errorf("check whether %s offers TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), redactPassword(err, c.Password))
 }
 
-// login has ask put its questions, and says whether it was over TLS. Where plaintext will
+// logInToSource has ask put its questions, and says whether it was over TLS. Where plaintext will
 // do, a source without TLS is logged in at all the same.
-func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context.Context, driver.QueryerContext) error) (overTLS bool, err error) {
+func logInToSource(ctx context.Context, c SourceConfig, plaintext bool, ask func(context.Context, driver.QueryerContext) error) (overTLS bool, err error) {
 	var raw net.Conn
 	defer func() { // the driver trusts the lengths in what it reads, and the kind of a key
 		if p := recover(); p != nil {
@@ -138,17 +138,17 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 	conf := mysql.NewConfig()
 	conf.Net, conf.Addr = "tcp", net.JoinHostPort(c.Host, strconv.Itoa(c.Port))
 	conf.User, conf.Passwd = c.User, c.Password.Reveal()
-	conf.Timeout, conf.ReadTimeout, conf.WriteTimeout = loginLimit, loginLimit, loginLimit
+	conf.Timeout, conf.ReadTimeout, conf.WriteTimeout = loginTimeout, loginTimeout, loginTimeout
 	conf.Logger = &mysql.NopLogger{}
 	conf.ConnectionAttributes = "program_name:resilver"
-	if conf.TLS, err = c.tls(); err != nil {
+	if conf.TLS, err = c.tlsConfig(); err != nil {
 		return false, err
 	}
 	conf.AllowFallbackToPlaintext = plaintext
 	var plain *noPublicKeyConn
 	var below *unverifiedTLSConn
 	if c.TLS && c.TLSVerify && c.TLSCA == "" {
-		below, conf.TLS = &unverifiedTLSConn{conf: conf.TLS, plaintext: plaintext}, nil
+		below, conf.TLS = &unverifiedTLSConn{conf: conf.TLS, allowPlaintext: plaintext}, nil
 	}
 	dialer := net.Dialer{FallbackDelay: -1} // addresses in their order, as the server tries them
 	if c.Bind != "" {
@@ -177,21 +177,21 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 		return false, err
 	}
 	conn, err := connector.Connect(ctx)
-	overTLS = c.TLS && (plain == nil || plain.tls || below != nil && below.secured)
+	overTLS = c.TLS && (plain == nil || plain.tlsRequested || below != nil && below.tlsStarted)
 	if err != nil {
 		switch {
-		case plain == nil || !plain.held:
+		case plain == nil || !plain.packetBlocked:
 			return overTLS, err
-		case plain.wanted && !overTLS && c.PublicKeyPath == "":
+		case plain.publicKeyRequested && !overTLS && c.PublicKeyPath == "":
 			return false, fmt.Errorf("%w: the password is wrong, or caching_sha2_password requires TLS or GET_SOURCE_PUBLIC_KEY", ErrLoginRefused)
 		}
-		return overTLS, errKeyless
+		return overTLS, errPasswordWithheld
 	}
 	if plain != nil {
-		plain.in = true
+		plain.passThrough = true
 	}
 	defer func() { _ = conn.Close() }()
-	if below != nil && !plaintext && below.offered&clientMySQL != 0 {
+	if below != nil && !plaintext && below.serverCapabilities&clientMySQL != 0 {
 		return overTLS, errors.New("certificate verification is on for a MySQL source, but no CA is configured")
 	}
 	q, ok := conn.(driver.QueryerContext)
@@ -201,10 +201,10 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 	return overTLS, ask(ctx, q)
 }
 
-// tls is what the server's client would use: with a CA the chain is verified,
+// tlsConfig is what the server's client would use: with a CA the chain is verified,
 // with SOURCE_SSL_VERIFY_SERVER_CERT the name too; nil without TLS. What a server
 // verifies without a CA is left to it: see unverified.
-func (c SourceConfig) tls() (*tls.Config, error) {
+func (c SourceConfig) tlsConfig() (*tls.Config, error) {
 	if !c.TLS {
 		return nil, nil
 	}
@@ -262,8 +262,8 @@ func verifyChain(s tls.ConnectionState, roots *x509.CertPool) error {
 	return err
 }
 
-// mayReplicate asks for the account's own grants, for which no right is needed.
-func mayReplicate(ctx context.Context, q driver.QueryerContext) error {
+// checkMayReplicate asks for the account's own grants, for which no right is needed.
+func checkMayReplicate(ctx context.Context, q driver.QueryerContext) error {
 	rows, err := q.QueryContext(ctx, "SHOW GRANTS", nil)
 	if err != nil {
 		return fmt.Errorf("read grants: %w", err)
@@ -273,7 +273,7 @@ func mayReplicate(ctx context.Context, q driver.QueryerContext) error {
 	for cells := make([]driver.Value, len(rows.Columns())); ; {
 		switch err := rows.Next(cells); {
 		case errors.Is(err, io.EOF):
-			return judgeGrants(grants)
+			return checkReplicationGrant(grants)
 		case err != nil:
 			return fmt.Errorf("read grants: %w", err)
 		}
@@ -285,11 +285,11 @@ func mayReplicate(ctx context.Context, q driver.QueryerContext) error {
 
 var grantLine = regexp.MustCompile(`^GRANT .+ ON .+ TO `)
 
-// judgeGrants refuses an account that lacks REPLICATION SLAVE beyond doubt:
+// checkReplicationGrant refuses an account that lacks REPLICATION SLAVE beyond doubt:
 // one with a role may have it by that.
-func judgeGrants(grants []string) error {
+func checkReplicationGrant(grants []string) error {
 	for _, line := range grants {
-		if !grantLine.MatchString(line) || holds(line, "REPLICATION SLAVE") {
+		if !grantLine.MatchString(line) || grantsGlobalPrivilege(line, "REPLICATION SLAVE") {
 			return nil
 		}
 	}

@@ -22,9 +22,9 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// login tries an account; says is what a refusal must say, "" for a success,
+// checkLogin tries an account; says is what a refusal must say, "" for a success,
 // "?" for an attempt that tells nothing, and "server" for one that is left to it.
-func (p *pair) login(t *testing.T, name string, c SourceConfig, says string) {
+func (p *pair) checkLogin(t *testing.T, name string, c SourceConfig, says string) {
 	t.Helper()
 	err := TryLogin(t.Context(), c)
 	t.Logf("%s: %v", name, err)
@@ -53,109 +53,109 @@ func (p *pair) login(t *testing.T, name string, c SourceConfig, says string) {
 }
 
 func TestTryLogin(t *testing.T) {
-	healthy(t)
+	waitHealthy(t)
 	// Another account's login fills the source's cache; this one's is cold.
-	lab.source.must(t, "CREATE USER cold@'%' IDENTIFIED BY 'cold-pw'", "GRANT REPLICATION SLAVE ON *.* TO cold@'%'")
-	defer lab.source.must(t, "DROP USER cold@'%'")
+	lab.source.mustExec(t, "CREATE USER cold@'%' IDENTIFIED BY 'cold-pw'", "GRANT REPLICATION SLAVE ON *.* TO cold@'%'")
+	defer lab.source.mustExec(t, "DROP USER cold@'%'")
 	c := SourceConfig{Host: "127.0.0.1", Port: lab.source.port, User: "cold", Password: pw("cold-pw")}
 	for i := range 12 { // a third of the unknown accounts is asked for sha256_password
 		if err := TryLogin(t.Context(), SourceConfig{Host: c.Host, Port: c.Port, User: fmt.Sprint("nobody", i)}); !errors.Is(err, ErrLoginRefused) {
 			t.Errorf("nobody, as at a knock: %v", err)
 		}
 	}
-	lab.login(t, "cold cache, neither TLS nor key", c, "requires TLS or GET_SOURCE_PUBLIC_KEY")
+	lab.checkLogin(t, "cold cache, neither TLS nor key", c, "requires TLS or GET_SOURCE_PUBLIC_KEY")
 	c.PublicKeyPath = "/nowhere/key.pem"
-	lab.login(t, "a key that the server has", c, "?")
+	lab.checkLogin(t, "a key that the server has", c, "?")
 	c.PublicKeyPath, c.GetSourcePublicKey = "", true
-	lab.login(t, "with the key", c, "")
+	lab.checkLogin(t, "with the key", c, "")
 	c.GetSourcePublicKey = false
-	lab.login(t, "warm cache", c, "")
+	lab.checkLogin(t, "warm cache", c, "")
 	c.Password = pw("not-this")
-	lab.login(t, "warm cache, wrong password", c, "the password is wrong")
-	lab.tryLogin(t, "expired")
-	lab.source.must(t, "CREATE ROLE r", "GRANT REPLICATION SLAVE ON *.* TO r", "REVOKE REPLICATION SLAVE ON *.* FROM cold@'%'", "GRANT r TO cold@'%'")
-	defer lab.source.must(t, "DROP ROLE r")
+	lab.checkLogin(t, "warm cache, wrong password", c, "the password is wrong")
+	lab.testTryLogin(t, "expired")
+	lab.source.mustExec(t, "CREATE ROLE r", "GRANT REPLICATION SLAVE ON *.* TO r", "REVOKE REPLICATION SLAVE ON *.* FROM cold@'%'", "GRANT r TO cold@'%'")
+	defer lab.source.mustExec(t, "DROP ROLE r")
 	c.Password = pw("cold-pw")
-	lab.login(t, "perhaps by a role", c, "")
+	lab.checkLogin(t, "perhaps by a role", c, "")
 
 	files := certificates(t)
-	ca, cert, key := lab.source.value(t, "SELECT @@ssl_ca"), lab.source.value(t, "SELECT @@ssl_cert"), lab.source.value(t, "SELECT @@ssl_key")
-	lab.source.must(t, "SET GLOBAL ssl_ca="+quote.Literal(files.ca), "SET GLOBAL ssl_cert="+quote.Literal(files.cert), "SET GLOBAL ssl_key="+quote.Literal(files.key), "ALTER INSTANCE RELOAD TLS")
-	c, err := lab.replica.own.SourceConfig(t.Context())
+	ca, cert, key := lab.source.queryValue(t, "SELECT @@ssl_ca"), lab.source.queryValue(t, "SELECT @@ssl_cert"), lab.source.queryValue(t, "SELECT @@ssl_key")
+	lab.source.mustExec(t, "SET GLOBAL ssl_ca="+quote.Literal(files.ca), "SET GLOBAL ssl_cert="+quote.Literal(files.cert), "SET GLOBAL ssl_key="+quote.Literal(files.key), "ALTER INSTANCE RELOAD TLS")
+	c, err := lab.replica.server.SourceConfig(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	lab.overTLS(t, lab.source, c, files)
-	lab.source.must(t, "SET GLOBAL ssl_ca="+quote.Literal(ca), "SET GLOBAL ssl_cert="+quote.Literal(cert), "SET GLOBAL ssl_key="+quote.Literal(key), "ALTER INSTANCE RELOAD TLS")
-	healthy(t)
+	lab.testLoginOverTLS(t, lab.source, c, files)
+	lab.source.mustExec(t, "SET GLOBAL ssl_ca="+quote.Literal(ca), "SET GLOBAL ssl_cert="+quote.Literal(cert), "SET GLOBAL ssl_key="+quote.Literal(key), "ALTER INSTANCE RELOAD TLS")
+	waitHealthy(t)
 }
 
 func TestMariaDBTryLogin(t *testing.T) {
 	p := mariaPair(t)
-	p.tryLogin(t, "SET PASSWORD")
-	p.source.must(t, "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'", "GRANT REPLICATION SLAVE ON *.* TO PUBLIC")
+	p.testTryLogin(t, "SET PASSWORD")
+	p.source.mustExec(t, "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'", "GRANT REPLICATION SLAVE ON *.* TO PUBLIC")
 	c := SourceConfig{Host: "127.0.0.1", Port: p.source.port, User: "repl", Password: pw(replPassword)}
-	p.login(t, "by PUBLIC", c, "")
+	p.checkLogin(t, "by PUBLIC", c, "")
 	c.TLS = true
 	c.TLSVerify = true
 	if offers, err := OffersTLS(t.Context(), c); err != nil {
 		t.Error(err)
 	} else if !offers { // before 11.4
-		p.login(t, "TLS configured, the source has none", c, "server")
+		p.checkLogin(t, "TLS configured, the source has none", c, "server")
 	}
 	c.TLSVerify = false
-	p.source.must(t, "REVOKE REPLICATION SLAVE ON *.* FROM PUBLIC", "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
-	p.healthy(t)
+	p.source.mustExec(t, "REVOKE REPLICATION SLAVE ON *.* FROM PUBLIC", "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
+	p.waitHealthy(t)
 
 	files := certificates(t)
 	n := mariaNode(t, "tls", 7, "ssl_ca="+files.ca, "ssl_cert="+files.cert, "ssl_key="+files.key)
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	n.must(t, "CREATE USER repl@'%' IDENTIFIED BY "+quote.Literal(replPassword), "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
-	p.overTLS(t, n, c, files)
+	n.mustExec(t, "CREATE USER repl@'%' IDENTIFIED BY "+quote.Literal(replPassword), "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
+	p.testLoginOverTLS(t, n, c, files)
 }
 
-// tryLogin does to the account whatever an operator might; expired is how the
+// testTryLogin does to the account whatever an operator might; expired is how the
 // source words that.
-func (p *pair) tryLogin(t *testing.T, expired string) {
-	p.healthy(t)
-	c, err := p.replica.own.SourceConfig(t.Context())
+func (p *pair) testTryLogin(t *testing.T, expired string) {
+	p.waitHealthy(t)
+	c, err := p.replica.server.SourceConfig(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.Password = pw(replPassword)
 	set := "ALTER USER repl@'%' IDENTIFIED BY " + quote.Literal(replPassword)
-	p.login(t, "as the replica does", c, "")
+	p.checkLogin(t, "as the replica does", c, "")
 	wrong := c
 	wrong.Password = pw("another one")
-	p.login(t, "wrong password", wrong, "1045")
+	p.checkLogin(t, "wrong password", wrong, "1045")
 	wrong.User = "nobody"
-	p.login(t, "no such user", wrong, "1045")
-	p.source.must(t, "ALTER USER repl@'%' ACCOUNT LOCK")
-	p.login(t, "locked", c, "locked")
-	p.source.must(t, "ALTER USER repl@'%' ACCOUNT UNLOCK", "ALTER USER repl@'%' PASSWORD EXPIRE")
-	p.login(t, "expired", c, expired)
-	p.source.must(t, set, "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'", "GRANT SELECT ON t.* TO repl@'%'")
-	p.login(t, "without the right", c, "REPLICATION SLAVE")
-	p.source.must(t, "REVOKE SELECT ON t.* FROM repl@'%'", "GRANT ALL ON *.* TO repl@'%'")
-	p.login(t, "all rights", c, "")
-	p.source.must(t, "REVOKE ALL ON *.* FROM repl@'%'", "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
-	p.source.must(t, "RENAME USER repl@'%' TO repl@'192.0.2.1'")
-	p.login(t, "from another host only", c, "refuses")
-	p.source.must(t, "RENAME USER repl@'192.0.2.1' TO repl@'%'")
-	p.unreachable(t, c)
-	p.inTurn(t, c)
-	p.healthy(t)
+	p.checkLogin(t, "no such user", wrong, "1045")
+	p.source.mustExec(t, "ALTER USER repl@'%' ACCOUNT LOCK")
+	p.checkLogin(t, "locked", c, "locked")
+	p.source.mustExec(t, "ALTER USER repl@'%' ACCOUNT UNLOCK", "ALTER USER repl@'%' PASSWORD EXPIRE")
+	p.checkLogin(t, "expired", c, expired)
+	p.source.mustExec(t, set, "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'", "GRANT SELECT ON t.* TO repl@'%'")
+	p.checkLogin(t, "without the right", c, "REPLICATION SLAVE")
+	p.source.mustExec(t, "REVOKE SELECT ON t.* FROM repl@'%'", "GRANT ALL ON *.* TO repl@'%'")
+	p.checkLogin(t, "all rights", c, "")
+	p.source.mustExec(t, "REVOKE ALL ON *.* FROM repl@'%'", "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
+	p.source.mustExec(t, "RENAME USER repl@'%' TO repl@'192.0.2.1'")
+	p.checkLogin(t, "from another host only", c, "refuses")
+	p.source.mustExec(t, "RENAME USER repl@'192.0.2.1' TO repl@'%'")
+	p.testUnreachableSource(t, c)
+	p.testFallbackLogins(t, c)
+	p.waitHealthy(t)
 }
 
-// inTurn: the server keeps the first of several accounts that the source lets in, and
+// testFallbackLogins: the server keeps the first of several accounts that the source lets in, and
 // where there is none, its own.
-func (p *pair) inTurn(t *testing.T, good SourceConfig) {
-	s, ctx := p.replica.own, t.Context()
+func (p *pair) testFallbackLogins(t *testing.T, good SourceConfig) {
+	s, ctx := p.replica.server, t.Context()
 	c := good
 	c.User, c.FallbackLogins = "nobody", []Login{{"repl", pw("another one")}}
 	attached := func(user string, want error) {
@@ -172,8 +172,8 @@ func (p *pair) inTurn(t *testing.T, good SourceConfig) {
 	attached("repl", nil)
 }
 
-// unreachable: what does not answer says nothing, and costs seconds at most.
-func (p *pair) unreachable(t *testing.T, c SourceConfig) {
+// testUnreachableSource: what does not answer says nothing, and costs seconds at most.
+func (p *pair) testUnreachableSource(t *testing.T, c SourceConfig) {
 	closed, err := net.Listen("tcp", testport.Address(t))
 	if err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func (p *pair) unreachable(t *testing.T, c SourceConfig) {
 	if err := TryLogin(t.Context(), silent); !IsUnreachable(err) || errors.Is(err, ErrLoginUntested) {
 		t.Errorf("accepts and is silent: %v", err)
 	}
-	if took := time.Since(began); took > 2*loginLimit {
+	if took := time.Since(began); took > 2*loginTimeout {
 		t.Errorf("that took %s", took)
 	}
 	if err := closed.Close(); err != nil {
@@ -206,7 +206,7 @@ func (p *pair) unreachable(t *testing.T, c SourceConfig) {
 	} {
 		c := c
 		change(&c)
-		p.login(t, name, c, "?")
+		p.checkLogin(t, name, c, "?")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -215,51 +215,51 @@ func (p *pair) unreachable(t *testing.T, c SourceConfig) {
 	}
 }
 
-// overTLS logs in at a source with a certificate of its own CA.
-func (p *pair) overTLS(t *testing.T, at *node, c SourceConfig, files tlsFiles) {
+// testLoginOverTLS logs in at a source with a certificate of its own CA.
+func (p *pair) testLoginOverTLS(t *testing.T, at *node, c SourceConfig, files tlsFiles) {
 	c.Port, c.TLS = at.port, false
 	for _, require := range []string{"NONE", "SSL"} {
-		at.must(t, "ALTER USER repl@'%' REQUIRE "+require)
+		at.mustExec(t, "ALTER USER repl@'%' REQUIRE "+require)
 		says := ""
 		if require == "SSL" {
 			says = "1045"
 		}
-		p.login(t, "REQUIRE "+require+", without TLS", c, says)
+		p.checkLogin(t, "REQUIRE "+require+", without TLS", c, says)
 		with := c
 		with.TLS = true
-		p.login(t, "REQUIRE "+require+", TLS", with, "")
+		p.checkLogin(t, "REQUIRE "+require+", TLS", with, "")
 		with.TLSCA = files.ca
-		p.login(t, "REQUIRE "+require+", its CA", with, "")
+		p.checkLogin(t, "REQUIRE "+require+", its CA", with, "")
 		with.TLSVerify = true
-		p.login(t, "REQUIRE "+require+", verified", with, "")
+		p.checkLogin(t, "REQUIRE "+require+", verified", with, "")
 		wrong := with
 		wrong.Password = pw("another one")
-		p.login(t, "REQUIRE "+require+", wrong password", wrong, "1045")
+		p.checkLogin(t, "REQUIRE "+require+", wrong password", wrong, "1045")
 		for _, with.TLSVersion = range []string{"TLSv1.2", "TLSv1.3", "TLSv1.2,TLSv1.3"} {
-			p.login(t, "REQUIRE "+require+", "+with.TLSVersion, with, "")
+			p.checkLogin(t, "REQUIRE "+require+", "+with.TLSVersion, with, "")
 		}
 		with.TLSCA, wrong.TLSCA = "", ""
-		if at.maria { // which verifies without a CA from 11.4 on
-			p.login(t, "REQUIRE "+require+", verified by the password", with, "")
-			p.login(t, "REQUIRE "+require+", verified by a wrong password", wrong, "1045")
+		if at.isMariaDB { // which verifies without a CA from 11.4 on
+			p.checkLogin(t, "REQUIRE "+require+", verified by the password", with, "")
+			p.checkLogin(t, "REQUIRE "+require+", verified by a wrong password", wrong, "1045")
 		} else {
-			p.login(t, "REQUIRE "+require+", verified by nothing", with, "server")
+			p.checkLogin(t, "REQUIRE "+require+", verified by nothing", with, "server")
 		}
 		if offers, err := OffersTLS(t.Context(), with); err != nil || !offers {
 			t.Errorf("REQUIRE %s: offers TLS: %t, %v", require, offers, err)
 		}
-		with.TLSCA, with.TLSVerify = files.stranger, false
-		p.login(t, "REQUIRE "+require+", another CA", with, "server")
+		with.TLSCA, with.TLSVerify = files.otherCA, false
+		p.checkLogin(t, "REQUIRE "+require+", another CA", with, "server")
 	}
 	c.TLS = true
-	at.must(t, "ALTER USER repl@'%' REQUIRE X509")
-	p.login(t, "a certificate is wanted", c, "1045")
+	at.mustExec(t, "ALTER USER repl@'%' REQUIRE X509")
+	p.checkLogin(t, "a certificate is wanted", c, "1045")
 	c.TLSCert, c.TLSKey = files.cert, files.key
-	p.login(t, "a certificate", c, "")
-	at.must(t, "ALTER USER repl@'%' REQUIRE NONE")
+	p.checkLogin(t, "a certificate", c, "")
+	at.mustExec(t, "ALTER USER repl@'%' REQUIRE NONE")
 }
 
-type tlsFiles struct{ ca, cert, key, stranger string }
+type tlsFiles struct{ ca, cert, key, otherCA string }
 
 // certificates makes a CA, a certificate of it for 127.0.0.1, and another CA.
 func certificates(t *testing.T) (f tlsFiles) {

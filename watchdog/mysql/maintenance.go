@@ -118,7 +118,7 @@ func cachingSHA2Hash(password secret.Secret) string {
 }
 
 // loginDeniedErrnos mean a wrong password or plugin, an expired password or a locked account.
-var loginDeniedErrnos = []uint16{wrongPassword, 1524, 1698, 1820, 1862, 3118, 3955, 4151}
+var loginDeniedErrnos = []uint16{errnoAccessDenied, 1524, 1698, 1820, 1862, 3118, 3955, 4151}
 
 // CheckMaintenanceLogin logs in over the socket. The error is [ErrDenied] only if the server refused the account.
 func (s *Server) CheckMaintenanceLogin(ctx context.Context, login MaintenanceLogin) error {

@@ -20,22 +20,22 @@ func TestMariaDBQueriesDoNotOpenEveryTable(t *testing.T) {
 	for i := range tables {
 		statements = append(statements, fmt.Sprintf("CREATE TABLE many.t%d (id INT PRIMARY KEY) ENGINE=InnoDB", i))
 	}
-	n.must(t, statements...)
+	n.mustExec(t, statements...)
 
 	ctx, one := t.Context(), model.TableName{Schema: "many", Table: "t0"}
 	for name, query := range map[string]func() error{
-		"Contents":     func() error { _, err := n.own.Contents(ctx); return err },
-		"DataBytes":    func() error { _, err := n.own.DataBytes(ctx); return err },
-		"MemoryTables": func() error { _, err := n.own.MemoryTables(ctx); return err },
-		"Objects":      func() error { _, err := n.own.Objects(ctx); return err },
-		"Structure":    func() error { _, err := n.own.Structure(ctx); return err },
-		"UndoBlocker":  func() error { _, err := n.own.UndoBlocker(ctx, []ChangedTable{{TableName: one}}); return err },
+		"Contents":     func() error { _, err := n.server.Contents(ctx); return err },
+		"DataBytes":    func() error { _, err := n.server.DataBytes(ctx); return err },
+		"MemoryTables": func() error { _, err := n.server.MemoryTables(ctx); return err },
+		"Objects":      func() error { _, err := n.server.Objects(ctx); return err },
+		"Structure":    func() error { _, err := n.server.Structure(ctx); return err },
+		"UndoBlocker":  func() error { _, err := n.server.UndoBlocker(ctx, []ChangedTable{{TableName: one}}); return err },
 		"FindTrackedTables": func() error {
-			_, _, err := n.own.FindTrackedTables(ctx, []model.TrackedTable{{TableName: one}})
+			_, _, err := n.server.FindTrackedTables(ctx, []model.TrackedTable{{TableName: one}})
 			return err
 		},
 	} {
-		n.must(t, "FLUSH LOCAL TABLES")
+		n.mustExec(t, "FLUSH LOCAL TABLES")
 		before := n.openedTables(t)
 		if err := query(); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -46,19 +46,19 @@ func TestMariaDBQueriesDoNotOpenEveryTable(t *testing.T) {
 	}
 
 	// Tables of other engines still count.
-	empty, err := n.own.DataBytes(ctx)
+	empty, err := n.server.DataBytes(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.must(t, "INSERT INTO many.other SELECT 'x' FROM many.seq_1_to_10000")
-	if filled, err := n.own.DataBytes(ctx); err != nil || filled-empty < 10000*200 {
+	n.mustExec(t, "INSERT INTO many.other SELECT 'x' FROM many.seq_1_to_10000")
+	if filled, err := n.server.DataBytes(ctx); err != nil || filled-empty < 10000*200 {
 		t.Errorf("%d bytes before the insert, %d after it; %v", empty, filled, err)
 	}
 }
 
 func (n *node) openedTables(t *testing.T) int {
 	t.Helper()
-	count, err := strconv.Atoi(n.value(t, "SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'OPENED_TABLES'"))
+	count, err := strconv.Atoi(n.queryValue(t, "SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'OPENED_TABLES'"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,13 +70,13 @@ func TestMariaDBFindsCascadingForeignKeys(t *testing.T) {
 	testtier.Integration(t)
 	n := emptyMariaDB(t)
 	cascading := []string{"ON DELETE CASCADE", "ON DELETE SET NULL", "ON UPDATE CASCADE", "ON UPDATE SET NULL"}
-	n.must(t, "CREATE DATABASE `fk-ä`", "CREATE DATABASE children")
+	n.mustExec(t, "CREATE DATABASE `fk-ä`", "CREATE DATABASE children")
 	for i, rule := range slices.Concat(cascading, []string{"", "ON DELETE NO ACTION ON UPDATE NO ACTION", "ON DELETE RESTRICT"}) {
 		parent := model.TableName{Schema: "fk-ä", Table: fmt.Sprintf("P €.#/%d", i)}
 		quoted := "`" + parent.Schema + "`.`" + parent.Table + "`"
-		n.must(t, "CREATE TABLE "+quoted+" (id INT PRIMARY KEY)",
+		n.mustExec(t, "CREATE TABLE "+quoted+" (id INT PRIMARY KEY)",
 			fmt.Sprintf("CREATE TABLE children.c%d (p INT, FOREIGN KEY (p) REFERENCES %s (id) %s)", i, quoted, rule))
-		why, err := n.own.UndoBlocker(t.Context(), []ChangedTable{{TableName: parent}})
+		why, err := n.server.UndoBlocker(t.Context(), []ChangedTable{{TableName: parent}})
 		if err != nil || (why != "") != slices.Contains(cascading, rule) {
 			t.Errorf("%q: %q, %v", rule, why, err)
 		}
@@ -85,7 +85,7 @@ func TestMariaDBFindsCascadingForeignKeys(t *testing.T) {
 
 func TestProbeDoesNotWaitForBusySessions(t *testing.T) {
 	testtier.Integration(t)
-	s := open(t, lab.source.own.o)
+	s := open(t, lab.source.server.o)
 	for range maxSessions {
 		ss, err := s.session(t.Context())
 		if err != nil {

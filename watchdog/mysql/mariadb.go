@@ -5,8 +5,8 @@ import "resilver/watchdog/series"
 // mariaDB is the dialect of MariaDB from 10.6 on.
 type mariaDB struct{ number int }
 
-// where is a word of the syntax where the server's series knows it, and else empty.
-func (d mariaDB) where(word string) string {
+// keywordIfSupported is a word of the syntax where the server's series knows it, and else empty.
+func (d mariaDB) keywordIfSupported(word string) string {
 	if series.Has(flavorMariaDB, d.number, series.Syntax, word) {
 		return word
 	}
@@ -15,68 +15,68 @@ func (d mariaDB) where(word string) string {
 
 func (mariaDB) syntax() *sqlSyntax { return &mariadbSyntax }
 
-func (mariaDB) logStatus() string { return "SHOW MASTER STATUS" }
+func (mariaDB) binlogStatusQuery() string { return "SHOW MASTER STATUS" }
 
 var mariadbSyntax = sqlSyntax{
-	setAtRunTime: "SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS value FROM information_schema.SYSTEM_VARIABLES WHERE GLOBAL_VALUE_ORIGIN = 'SQL'",
-	events: `SELECT db, name, definer, character_set_client AS charset, collation_connection AS collation, db_collation
+	listRuntimeVariables: "SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS value FROM information_schema.SYSTEM_VARIABLES WHERE GLOBAL_VALUE_ORIGIN = 'SQL'",
+	listEvents: `SELECT db, name, definer, character_set_client AS charset, collation_connection AS collation, db_collation
 		FROM mysql.event WHERE (status = 'ENABLED') = ? ORDER BY 1, 2`,
 	stopReceiver: "STOP ALL SLAVES IO_THREAD", startReceiver: "START ALL SLAVES IO_THREAD",
 	stopReplica: "STOP ALL SLAVES", startReplica: "START ALL SLAVES",
 	// Before 10.10 RESET SLAVE makes a replica go by positions, from the source's first log
 	// on, and check no certificate.
-	startChannel: "START SLAVE ?", discardRelayLogs: "CHANGE MASTER ? TO MASTER_USE_GTID=slave_pos", status: "SHOW ALL SLAVES STATUS",
+	startChannel: "START SLAVE ?", discardRelayLogs: "CHANGE MASTER ? TO MASTER_USE_GTID=slave_pos", replicaStatus: "SHOW ALL SLAVES STATUS",
 
 	readOnlySetBySQL: `EXISTS (SELECT 1 FROM information_schema.SYSTEM_VARIABLES
 		WHERE VARIABLE_NAME = 'READ_ONLY' AND GLOBAL_VALUE_ORIGIN = 'SQL')`,
 	// A SET GLOBAL that is given up leaves the server as open as it was, but counts as a
 	// statement that has opened it (tried on 10.11). With the lock it waits for nothing.
-	readOnlyVariable: "read_only", lockFirst: "FLUSH TABLES WITH READ LOCK", sessions: "information_schema.PROCESSLIST",
+	readOnlyVariable: "read_only", lockBeforeReadOnly: "FLUSH TABLES WITH READ LOCK", processListTable: "information_schema.PROCESSLIST",
 	readOnlySetting: `SELECT GLOBAL_VALUE AS value, GLOBAL_VALUE_ORIGIN AS source, GLOBAL_VALUE_PATH AS path
 		FROM information_schema.SYSTEM_VARIABLES WHERE VARIABLE_NAME = 'READ_ONLY'`,
 
 	// Each table has a definition beside it, of a block on most file systems.
 	dataBytes: `SELECT CAST(COALESCE(SUM(FILE_SIZE + 4096), 0) AS SIGNED) AS size
 		FROM information_schema.INNODB_SYS_TABLESPACES WHERE NAME <> 'innodb_temporary'`,
-	encrypted: `(SELECT NAME AS name
+	listEncrypted: `(SELECT NAME AS name
 			FROM information_schema.INNODB_TABLESPACES_ENCRYPTION WHERE ENCRYPTION_SCHEME <> 0 OR CURRENT_KEY_VERSION <> 0 LIMIT 10)
 		UNION ALL SELECT LOWER(VARIABLE_NAME) FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_VALUE = 'ON'
 			AND VARIABLE_NAME IN ('INNODB_ENCRYPT_LOG', 'ARIA_ENCRYPT_TABLES', 'ENCRYPT_BINLOG')`,
 	// The engines named come over whole (mariadb-backup's manual), or hold nothing
 	// of their own here. Tables in MEMORY come over empty; what others keep,
 	// CONNECT or RocksDB, is passed over or not tried.
-	notCopied: `TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW') AND ENGINE NOT IN (` +
+	notClonedCondition: `TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW') AND ENGINE NOT IN (` +
 		`'InnoDB', 'Aria', 'MyISAM', 'MRG_MyISAM', 'CSV', 'ARCHIVE', 'BLACKHOLE', 'FEDERATED', 'SEQUENCE')`,
-	tableIDs: "information_schema.INNODB_SYS_TABLES",
+	innodbTablesView: "information_schema.INNODB_SYS_TABLES",
 	// This query and dataBytes miss unopened tablespaces; see mariadb_tablespaces.go.
-	elsewhere: `SELECT FILENAME AS name, NAME LIKE 'innodb\_undo%' AS of_undo,
+	listOutsideDatadir: `SELECT FILENAME AS name, NAME LIKE 'innodb\_undo%' AS of_undo,
 			NAME IN ('innodb_system', 'innodb_temporary') AS of_system FROM information_schema.INNODB_SYS_TABLESPACES
 		WHERE FILENAME LIKE '/%' OR FILENAME LIKE '../%'`,
 
-	own: []string{ownPlugins, ownFunctions, ownServers},
+	extensionTables: []string{pluginTable, functionTable, serversTable},
 
-	repairs: []string{"SELECT", "REFERENCES", "INSERT", "DELETE", "BINLOG REPLAY"},
-	sees:    []string{"PROCESS", "REFERENCES", "TRIGGER"},
-	objects: `UNION ALL SELECT LOWER(type), db, name, '' FROM mysql.proc
+	repairPrivileges:  []string{"SELECT", "REFERENCES", "INSERT", "DELETE", "BINLOG REPLAY"},
+	listingPrivileges: []string{"PROCESS", "REFERENCES", "TRIGGER"},
+	extraObjects: `UNION ALL SELECT LOWER(type), db, name, '' FROM mysql.proc
 		UNION ALL SELECT 'event', db, name, '' FROM mysql.event
 		UNION ALL SELECT 'account', User, Host, '' FROM mysql.global_priv`,
 	// The server opens every table to answer for some columns, such as an index's
 	// COLLATION, and for TABLE_CONSTRAINTS: that would take ten times as long. So
 	// CHECK constraints are not read, and foreign keys as InnoDB knows them.
-	definitions: `UNION ALL SELECT 'index', TABLE_SCHEMA, TABLE_NAME, INDEX_NAME,
+	extraDefinitions: `UNION ALL SELECT 'index', TABLE_SCHEMA, TABLE_NAME, INDEX_NAME,
 			SUM(CRC32(CONCAT_WS('|', SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, NON_UNIQUE)))
 			FROM information_schema.STATISTICS GROUP BY TABLE_SCHEMA, TABLE_NAME, INDEX_NAME
 		UNION ALL SELECT 'constraint', SUBSTRING_INDEX(FOR_NAME, '/', 1), SUBSTRING_INDEX(FOR_NAME, '/', -1), SUBSTRING_INDEX(ID, '/', -1), REF_NAME
 			FROM information_schema.INNODB_SYS_FOREIGN
 		UNION ALL SELECT LOWER(type), db, '', name, CRC32(CONCAT_WS('|', param_list, returns, body)) FROM mysql.proc
 		UNION ALL SELECT 'event', db, '', name, CRC32(body) FROM mysql.event`,
-	ownTables: `mysql.column_stats mysql.event mysql.global_priv mysql.gtid_slave_pos mysql.index_stats
+	extraSystemTables: `mysql.column_stats mysql.event mysql.global_priv mysql.gtid_slave_pos mysql.index_stats
 		mysql.proc mysql.roles_mapping mysql.table_stats mysql.transaction_registry
 		mysql.spider_link_failed_log mysql.spider_link_mon_servers mysql.spider_table_crd
 		mysql.spider_table_position_for_recovery mysql.spider_table_sts mysql.spider_tables
 		mysql.spider_xa mysql.spider_xa_failed_log mysql.spider_xa_member`,
 
-	paths: []string{ // (MariaDB 10.11, SHOW VARIABLES.)
+	pathVariables: []string{ // (MariaDB 10.11, SHOW VARIABLES.)
 		"aria_log_dir_path", "basedir", "character_sets_dir", "datadir", "general_log_file", "init_file",
 		"ignore_db_dirs", "innodb_data_file_path", "innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_temp_data_file_path",
 		"innodb_tmpdir", "innodb_undo_directory", "lc_messages_dir", "log_bin_basename", "log_bin_index", "log_error",

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-const errNoSuchEvent = 1539
+const errnoNoSuchEvent = 1539
 
 // BackupState is the state of a MariaDB server that matters while mariadb-backup copies it.
 type BackupState struct {
@@ -17,7 +17,7 @@ type BackupState struct {
 
 // BackupState reads the state. It changes nothing and waits for no lock.
 func (s *Server) BackupState(ctx context.Context) (BackupState, error) {
-	return in(ctx, s, func(ss *session) (BackupState, error) {
+	return inSession(ctx, s, func(ss *session) (BackupState, error) {
 		if ss.version.flavor != flavorMariaDB {
 			return BackupState{}, fmt.Errorf("read the backup state: %w: %s has no backup stages", ErrVersion, ss.version.flavor)
 		}
@@ -44,7 +44,7 @@ func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error
 	}
 	err = ss.exec(ctx, changeTimeout, "check whether DDL is blocked", "ALTER EVENT `mysql`.`resilver_no_such_event` DISABLE")
 	state.BlocksDDL = errno(err) == errLockWaitTimeout
-	if err != nil && !state.BlocksDDL && errno(err) != errNoSuchEvent {
+	if err != nil && !state.BlocksDDL && errno(err) != errnoNoSuchEvent {
 		return BackupState{}, err // such as a missing EVENT privilege, which says nothing about the lock
 	}
 	return state, nil

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// blockers are backups alone: closing ends the sessions of clients, whatever
+// listBlockers are backups alone: closing ends the sessions of clients, whatever
 // they do, and the global read lock does not wait for readers here. No table of
 // the server names the locks of backups, as performance_schema is off by default;
 // but what a backup keeps others from shows that there is one. Both attempts
 // change nothing, and wait for nothing.
-func (mariaDB) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
+func (mariaDB) listBlockers(ctx context.Context, ss *session) ([]Blocker, error) {
 	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, HOST AS host FROM information_schema.PROCESSLIST "+whereClientSessions+" ORDER BY TIME DESC")
 	if err != nil || len(rows) == 0 {
 		return nil, err
@@ -30,16 +30,16 @@ func (mariaDB) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
 	if len(names) > 5 {
 		h.Session += ", …"
 	}
-	h.Activity, err = ss.backupLock(ctx)
-	h.lock, h.stays = "backup", true
+	h.Activity, err = ss.describeBackupLock(ctx)
+	h.lockKey, h.needsOperator = "backup", true
 	if err = errors.Join(err, rows.err()); err != nil || h.Activity == "" {
 		return nil, err
 	}
 	return []Blocker{h}, nil
 }
 
-// backupLock is the lock that a backup holds, as far as it can be told.
-func (ss *session) backupLock(ctx context.Context) (string, error) {
+// describeBackupLock is the lock that a backup holds, as far as it can be told.
+func (ss *session) describeBackupLock(ctx context.Context) (string, error) {
 	if err := ss.failOnLockWait(ctx); err != nil {
 		return "", err
 	}

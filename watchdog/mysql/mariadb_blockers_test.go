@@ -9,7 +9,7 @@ import (
 // and the look leaves nothing behind.
 func TestMariaDBBlockers(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
+	p.waitHealthy(t)
 	n := p.replica
 	for _, c := range []struct {
 		statements []string
@@ -21,9 +21,9 @@ func TestMariaDBBlockers(t *testing.T) {
 		{[]string{"LOCK TABLES t.a READ", "DO 1"}, ""},
 	} {
 		t.Run(c.statements[0], func(t *testing.T) {
-			n.begun(t, n.root, c.statements...)
+			n.startStatements(t, n.root, c.statements...)
 			began := time.Now()
-			list, err := n.own.Blockers(t.Context())
+			list, err := n.server.Blockers(t.Context())
 			if err != nil || (len(list) > 0) != (c.want != "") || len(list) > 0 && list[0].Activity != c.want {
 				t.Errorf("%v, %v", list, err)
 			}

@@ -8,9 +8,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestMariaDBTidiedDomains: a domain that the primary itself wrote and has
+// TestMariaDBDeletedDomainsAreNotErrant: a domain that the primary itself wrote and has
 // forgotten is not errant on its replicas; all else that it lacks is.
-func TestMariaDBTidiedDomains(t *testing.T) {
+func TestMariaDBDeletedDomainsAreNotErrant(t *testing.T) {
 	for name, c := range map[string]struct {
 		set, primary string
 		writer       uint32 // the primary's server_id
@@ -34,17 +34,17 @@ func TestMariaDBTidiedDomains(t *testing.T) {
 	}
 }
 
-// TestMariaDBDomainTidiedAway has a source forget a domain. Its replica goes on,
+// TestMariaDBReplicatesAfterADomainIsDeleted has a source forget a domain. Its replica goes on,
 // and so does a copy of the source, which has never heard of the domain.
-func TestMariaDBDomainTidiedAway(t *testing.T) {
+func TestMariaDBReplicatesAfterADomainIsDeleted(t *testing.T) {
 	p := mariaPair(t)
 	ctx := t.Context()
-	p.source.must(t, "SET SESSION gtid_domain_id=7", "REPLACE INTO t.a VALUES (7301, 'in a domain of its own')", "SET SESSION gtid_domain_id=0",
+	p.source.mustExec(t, "SET SESSION gtid_domain_id=7", "REPLACE INTO t.a VALUES (7301, 'in a domain of its own')", "SET SESSION gtid_domain_id=0",
 		"REPLACE INTO t.a VALUES (7302, 'in the usual one')")
-	p.healthy(t)
-	until(t, "the domain to arrive", func() bool { return strings.Contains(p.replica.own.Observe(ctx).Executed, "7-1-1") })
-	p.source.must(t, "FLUSH BINARY LOGS", "FLUSH BINARY LOGS")
-	until(t, "the logs with the domain to go", func() bool {
+	p.waitHealthy(t)
+	waitFor(t, "the domain to arrive", func() bool { return strings.Contains(p.replica.server.Observe(ctx).Executed, "7-1-1") })
+	p.source.mustExec(t, "FLUSH BINARY LOGS", "FLUSH BINARY LOGS")
+	waitFor(t, "the logs with the domain to go", func() bool {
 		logs, err := p.source.root.Query("SHOW BINARY LOGS")
 		if err != nil {
 			t.Fatal(err)
@@ -61,14 +61,14 @@ func TestMariaDBDomainTidiedAway(t *testing.T) {
 		if err := logs.Err(); err != nil {
 			t.Fatal(err)
 		}
-		p.source.must(t, "PURGE BINARY LOGS TO "+quote.Literal(names[len(names)-1]))
+		p.source.mustExec(t, "PURGE BINARY LOGS TO "+quote.Literal(names[len(names)-1]))
 		_, err = p.source.root.Exec("FLUSH BINARY LOGS DELETE_DOMAIN_ID=(7)")
 		return err == nil
 	})
-	p.replica.must(t, "STOP SLAVE", "START SLAVE")
-	p.source.must(t, "REPLACE INTO t.a VALUES (7303, 'later')")
-	until(t, "the replica to go on", func() bool { return p.replica.value(t, "SELECT COUNT(*) FROM t.a WHERE id=7303") == "1" })
-	source, replica := p.source.own.Observe(ctx), p.replica.own.Observe(ctx)
+	p.replica.mustExec(t, "STOP SLAVE", "START SLAVE")
+	p.source.mustExec(t, "REPLACE INTO t.a VALUES (7303, 'later')")
+	waitFor(t, "the replica to go on", func() bool { return p.replica.queryValue(t, "SELECT COUNT(*) FROM t.a WHERE id=7303") == "1" })
+	source, replica := p.source.server.Observe(ctx), p.replica.server.Observe(ctx)
 	if strings.Contains(source.Executed, "7-1-1") || strings.Contains(source.Purged, "7-1-1") || !strings.Contains(replica.Executed, "7-1-1") {
 		t.Errorf("the source has %s and purged %s, the replica has %s", source.Executed, source.Purged, replica.Executed)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var mariaChores = []chore{
+var mariaOperations = []operation{
 	{"contents", func(ctx context.Context, s *Server) error {
 		c, err := s.Contents(ctx)
 		if err == nil && len(c.Engines) != 1 {
@@ -41,7 +41,7 @@ var mariaChores = []chore{
 		return errors.Join(stopReplica(ctx, s), s.SetGTIDExecuted(ctx, "0-1-5,0-2-9"))
 	}},
 	{"events under read_only", func(ctx context.Context, s *Server) error {
-		err := openAgain(ctx, s, Persisted{})
+		err := takeOfflineAndBringOnline(ctx, s, Persisted{})
 		if err != nil {
 			return err
 		}
@@ -55,16 +55,16 @@ var mariaChores = []chore{
 // The grants are enough for everything, and none of them can be left out.
 func TestMariaDBEveryGrantIsNeeded(t *testing.T) {
 	n := mariaNode(t, "grants", 3, "skip_networking=ON", "skip_slave_start=ON")
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.m (id INT) ENGINE=MEMORY", "CREATE EVENT t.e ON SCHEDULE EVERY 1 DAY DO SELECT 1", "CREATE USER client@localhost",
+	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.m (id INT) ENGINE=MEMORY", "CREATE EVENT t.e ON SCHEDULE EVERY 1 DAY DO SELECT 1", "CREATE USER client@localhost",
 		"CREATE TRIGGER t.r BEFORE INSERT ON t.m FOR EACH ROW SET NEW.id=1", "CREATE PROCEDURE t.p() SELECT 1")
-	everyGrantIsNeeded(t, n, mariadbGrants, mariaChores, func() {
-		n.must(t, "STOP ALL SLAVES", "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=1, MASTER_USER='x'", "SET GLOBAL read_only=OFF", "SET GLOBAL replicate_do_db=''", "ALTER EVENT t.e ENABLE")
+	testEveryGrantIsNeeded(t, n, mariadbSidecarGrants, mariaOperations, func() {
+		n.mustExec(t, "STOP ALL SLAVES", "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=1, MASTER_USER='x'", "SET GLOBAL read_only=OFF", "SET GLOBAL replicate_do_db=''", "ALTER EVENT t.e ENABLE")
 		// A client whose session must be ended.
 		idle, err := n.root.Conn(t.Context())
 		if err != nil {
@@ -94,13 +94,13 @@ func TestMariaDBGrants(t *testing.T) {
 
 func TestMariaDBMissingForDonor(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
-	s, ctx := p.replica.own, t.Context()
+	p.waitHealthy(t)
+	s, ctx := p.replica.server, t.Context()
 	if missing, err := s.MissingForDonor(ctx, "daemon"); err != nil || len(missing) != 0 {
 		t.Errorf("%v, %v", missing, err)
 	}
-	p.source.must(t, "CREATE USER half@localhost IDENTIFIED VIA mysql_native_password OR unix_socket", "GRANT RELOAD, PROCESS ON *.* TO half@localhost")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE USER half@localhost IDENTIFIED VIA mysql_native_password OR unix_socket", "GRANT RELOAD, PROCESS ON *.* TO half@localhost")
+	p.waitHealthy(t)
 	for account, want := range map[string]string{"nobody": "nobody@localhost does not exist", "half": "lacks BINLOG MONITOR|lacks SLAVE MONITOR",
 		"resilver": "is not identified by unix_socket"} {
 		missing, err := s.MissingForDonor(ctx, account)
@@ -111,24 +111,24 @@ func TestMariaDBMissingForDonor(t *testing.T) {
 			}
 		}
 	}
-	p.source.must(t, "DROP USER half@localhost")
-	p.healthy(t)
+	p.source.mustExec(t, "DROP USER half@localhost")
+	p.waitHealthy(t)
 }
 
-func TestMariaDBMayHold(t *testing.T) {
+func TestMariaDBContents(t *testing.T) {
 	mariaPair(t)
 	keys := filepath.Join(lab.dir, "keys")
 	if err := os.WriteFile(keys, []byte("1;"+strings.Repeat("0123456789abcdef", 2)+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	n := mariaNode(t, "holds", 3, "skip_networking=ON", "plugin_load_add=file_key_management", "file_key_management_filename="+keys)
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	s, ctx := n.own, t.Context()
+	s, ctx := n.server, t.Context()
 	c, err := s.Contents(ctx)
 	if err != nil || len(c.Encrypted) != 0 || len(c.Engines) != 0 {
 		t.Errorf("%+v, %v", c, err)
@@ -137,7 +137,7 @@ func TestMariaDBMayHold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.m (id INT) ENGINE=MEMORY", "CREATE TABLE t.my (id INT) ENGINE=MyISAM", "CREATE TABLE t.ar (v BLOB) ENGINE=Aria",
+	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.m (id INT) ENGINE=MEMORY", "CREATE TABLE t.my (id INT) ENGINE=MyISAM", "CREATE TABLE t.ar (v BLOB) ENGINE=Aria",
 		"CREATE TABLE t.v (id INT) WITH SYSTEM VERSIONING", "CREATE SEQUENCE t.s", "CREATE VIEW t.w AS SELECT * FROM t.v",
 		"CREATE TABLE t.secret (id INT) ENCRYPTED=YES", "INSERT INTO t.ar SELECT REPEAT('x', 60000) FROM t.seq_1_to_100", "FLUSH TABLES")
 	c, err = s.Contents(ctx)
@@ -151,12 +151,12 @@ func TestMariaDBMayHold(t *testing.T) {
 	if len(c.ExternalTablespaces) != 0 {
 		t.Errorf("scattered %v", c.ExternalTablespaces)
 	}
-	n.must(t, "CREATE TABLE t.far (id INT) DATA DIRECTORY='"+far+"'", "CREATE TABLE t.fara (id INT) ENGINE=Aria DATA DIRECTORY='"+far+"'")
+	n.mustExec(t, "CREATE TABLE t.far (id INT) DATA DIRECTORY='"+far+"'", "CREATE TABLE t.fara (id INT) ENGINE=Aria DATA DIRECTORY='"+far+"'")
 	if got, err := s.ExternalTablespaces(ctx); err != nil || !slices.Equal(got, []string{far + "/t/far.ibd", "t.fara"}) {
 		t.Errorf("scattered %v, %v", got, err)
 	}
 	// An account that cannot see the tables must not find that there are none.
-	n.must(t, "CREATE USER blind@localhost", "GRANT BINLOG ADMIN, PROCESS ON *.* TO blind@localhost")
+	n.mustExec(t, "CREATE USER blind@localhost", "GRANT BINLOG ADMIN, PROCESS ON *.* TO blind@localhost")
 	blind := open(t, Options{Socket: n.socket, User: "blind"})
 	if _, err := blind.Contents(ctx); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v", err)
@@ -165,7 +165,7 @@ func TestMariaDBMayHold(t *testing.T) {
 
 func TestMariaDBPaths(t *testing.T) {
 	p := mariaPair(t)
-	s, ctx := p.replica.own, t.Context()
+	s, ctx := p.replica.server, t.Context()
 	paths, err := s.Paths(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +178,7 @@ func TestMariaDBPaths(t *testing.T) {
 			t.Errorf("%s: %q, wanted %q", name, got, want)
 		}
 	}
-	noPathIsMissing(t, p.replica, paths)
+	requireAllPathVariables(t, p.replica, paths)
 	for _, pattern := range []string{paths["relay_log_index"], paths["relay_log_basename"] + ".0*"} {
 		if found, err := filepath.Glob(pattern); err != nil || len(found) == 0 {
 			t.Errorf("its relay logs are not at %s: %v", pattern, err)

@@ -9,46 +9,46 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// parseGTIDs parses a set that must be MariaDB's.
-func parseGTIDs(text string) (gtidset.Set, error) {
+// parseMariaDBGTIDs parses a set that must be MariaDB's.
+func parseMariaDBGTIDs(text string) (gtidset.Set, error) {
 	if gtidset.IsMySQL(text) {
 		return gtidset.Set{}, fmt.Errorf("%q is not a MariaDB GTID set", text)
 	}
 	return gtidset.Parse(text)
 }
 
-func (mariaDB) wholeSet(set string) error {
-	_, err := parseGTIDs(set)
+func (mariaDB) validateGTIDSet(set string) error {
+	_, err := parseMariaDBGTIDs(set)
 	return err
 }
 
-// set is the column as a set of MariaDB's, empty where it is none.
-func (r *row) set(name string) gtidset.Set {
-	g, err := parseGTIDs(r.text(name))
+// mariadbGTIDs is the column as a set of MariaDB's, empty where it is none.
+func (r *row) mariadbGTIDs(name string) gtidset.Set {
+	g, err := parseMariaDBGTIDs(r.text(name))
 	if err != nil {
 		r.fail(fmt.Errorf("column %s: %w", name, err))
 	}
 	return g
 }
 
-// executed combines gtid_binlog_state, which lists every server that wrote, with gtid_slave_pos, which also
+// executedGTIDs combines gtid_binlog_state, which lists every server that wrote, with gtid_slave_pos, which also
 // counts what was replicated without being logged.
-func (mariaDB) executed(ctx context.Context, ss *session) (string, error) {
+func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.one(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos")
 	if err != nil {
 		return "", err
 	}
-	return r.set("state").Union(r.set("pos")).String(), r.err()
+	return r.mariadbGTIDs("state").Union(r.mariadbGTIDs("pos")).String(), r.err()
 }
 
-// purged is the position at the head of the oldest binary log, and what was
+// computePurged is the position at the head of the oldest binary log, and what was
 // replicated and never logged here. The oldest log may still begin with domains
 // that were tidied away since (DELETE_DOMAIN_ID); no replica needs them (tried).
-func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated gtidset.Set, logs bool) (string, error) {
+func (d mariaDB) computePurged(ctx context.Context, ss *session, logged, replicated gtidset.Set, logs bool) (string, error) {
 	purged := replicated.Subtract(logged)
 	if logs {
-		head, err := d.head(ctx, ss)
+		head, err := d.positionBeforeOldestLog(ctx, ss)
 		if err != nil {
 			return "", err
 		}
@@ -57,25 +57,25 @@ func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated gti
 	return purged.String(), nil
 }
 
-// fileNotFound is the error for a binary log that is in the index, but not on disk (EE_FILENOTFOUND).
-const fileNotFound = 29
+// errnoFileNotFound is the error for a binary log that is in the index, but not on disk (EE_FILENOTFOUND).
+const errnoFileNotFound = 29
 
-// head returns the position before the oldest binary log that a replica can use. That is the first in the index, unless a
+// positionBeforeOldestLog returns the position before the oldest binary log that a replica can use. That is the first in the index, unless a
 // clean-up job has deleted files behind the server's back.
 //
 // SHOW BINARY LOGS is a last resort, because it would hang behind commits that wait for a semi-sync ACK.
-func (mariaDB) head(ctx context.Context, ss *session) (gtidset.Set, error) {
+func (mariaDB) positionBeforeOldestLog(ctx context.Context, ss *session) (gtidset.Set, error) {
 	position, err := ss.positionBefore(ctx, "")
 	if err == nil {
 		ss.s.oldestLog.Store(nil)
 	}
-	if errno(err) != fileNotFound {
+	if errno(err) != errnoFileNotFound {
 		return position, err
 	}
 
 	if log := ss.s.oldestLog.Load(); log != nil {
 		position, err = ss.positionBefore(ctx, *log)
-		if errno(err) != fileNotFound && !errors.Is(err, errNoPosition) {
+		if errno(err) != errnoFileNotFound && !errors.Is(err, errNoPosition) {
 			return position, err
 		}
 	}
@@ -100,10 +100,10 @@ func (ss *session) positionBefore(ctx context.Context, log string) (gtidset.Set,
 			return gtidset.Set{}, err
 		}
 		if !r.null("pos") {
-			return r.set("pos"), r.err()
+			return r.mariadbGTIDs("pos"), r.err()
 		}
 	}
-	return gtidset.Set{}, named(what, errNoPosition)
+	return gtidset.Set{}, wrapError(what, errNoPosition)
 }
 
 // logAfterMissingOnes returns the binary log that follows the last missing one. The server lists those with size 0.
@@ -126,11 +126,11 @@ func (ss *session) logAfterMissingOnes(ctx context.Context) (string, error) {
 	return oldest, logs.err()
 }
 
-// setExecuted sets both halves of the set. With gtid_slave_pos alone a replica
+// setExecutedGTIDs sets both halves of the set. With gtid_slave_pos alone a replica
 // below this server, exactly at the position, is refused later (tried). A
 // server without a binary log has no other half: there it is the position.
-func (mariaDB) setExecuted(ctx context.Context, ss *session, set string) (string, error) {
-	g, err := parseGTIDs(set)
+func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
+	g, err := parseMariaDBGTIDs(set)
 	if err != nil {
 		return "", err
 	}

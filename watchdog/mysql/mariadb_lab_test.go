@@ -22,9 +22,9 @@ var maria struct {
 	pair
 }
 
-// ownPassword is the sidecar's own, since unix_socket would want an account of
+// sidecarPassword is the sidecar's own, since unix_socket would want an account of
 // the name of the user who runs these tests.
-const ownPassword = "own-secret"
+const sidecarPassword = "own-secret"
 
 func mariaPair(t *testing.T) *pair {
 	t.Helper()
@@ -45,7 +45,7 @@ func setUpMaria() error {
 		if *n, err = newMaria(fmt.Sprintf("maria%d", id), id); err != nil {
 			return err
 		}
-		if err := (*n).fill(); err != nil {
+		if err := (*n).initMariaDBDatadir(); err != nil {
 			return err
 		}
 		if err := (*n).start(); err != nil {
@@ -55,11 +55,13 @@ func setUpMaria() error {
 	return mariaReplicate()
 }
 
-// fill gives the node an empty datadir.
-func (n *node) fill() error { return copyTree(filepath.Join(lab.dir, "maria-template"), n.datadir) }
+// initMariaDBDatadir gives the node an empty datadir.
+func (n *node) initMariaDBDatadir() error {
+	return copyTree(filepath.Join(lab.dir, "maria-template"), n.datadir)
+}
 
 func mariaReplicate() error {
-	o := GrantsOptions{Flavor: "mariadb", Account: AccountSidecar, Name: "resilver", Password: pw(ownPassword)}
+	o := GrantsOptions{Flavor: "mariadb", Account: AccountSidecar, Name: "resilver", Password: pw(sidecarPassword)}
 	statements, err := Grants(o)
 	if err != nil {
 		return err
@@ -76,7 +78,7 @@ func mariaReplicate() error {
 		return err
 	}
 	// What the replica made itself so far is nothing that the source lacks.
-	if err := execAll(maria.replica.root, "RESET MASTER", mariaSource(maria.source), "START SLAVE", "SET GLOBAL read_only=ON"); err != nil {
+	if err := execAll(maria.replica.root, "RESET MASTER", mariaChangeMasterSQL(maria.source), "START SLAVE", "SET GLOBAL read_only=ON"); err != nil {
 		return err
 	}
 	var pos string
@@ -90,7 +92,7 @@ func mariaReplicate() error {
 	return nil
 }
 
-func mariaSource(n *node) string {
+func mariaChangeMasterSQL(n *node) string {
 	return fmt.Sprintf(`CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=%d, MASTER_USER='repl', MASTER_PASSWORD=%s,
 		MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, MASTER_SSL_VERIFY_SERVER_CERT=0`, n.port, quote.Literal(replPassword))
 }
@@ -108,8 +110,8 @@ func execAll(db *sql.DB, statements ...string) error {
 // such. It syncs its redo log, or each RESET MASTER would take two seconds. Its
 // relay logs have the server's own name, as on machines where nobody chose one.
 func newMaria(name string, id int, lines ...string) (*node, error) {
-	n := &node{dir: filepath.Join(lab.dir, name), program: mariadbd, maria: true}
-	if err := n.place(); err != nil {
+	n := &node{dir: filepath.Join(lab.dir, name), program: mariadbd, isMariaDB: true}
+	if err := n.allocateDirAndPort(); err != nil {
 		return nil, err
 	}
 	text := fmt.Sprintf("[mariadbd]\ndatadir=%s\nsocket=%s\ntmpdir=%s\npid_file=%s\nlog_error=%s\nport=%d\nserver_id=%d\n"+
@@ -123,7 +125,7 @@ func newMaria(name string, id int, lines ...string) (*node, error) {
 		return nil, err
 	}
 	n.args = []string{"--defaults-file=" + options}
-	return n, n.open(Options{User: "resilver", Password: pw(ownPassword)})
+	return n, n.open(Options{User: "resilver", Password: pw(sidecarPassword)})
 }
 
 // mariaNode is a server of this test that is spoken to as root.
@@ -134,7 +136,7 @@ func mariaNode(t *testing.T, name string, id int, lines ...string) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.Disconnect(); err != nil {
+	if err := n.server.Disconnect(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.root.Close(); err != nil {
@@ -143,7 +145,7 @@ func mariaNode(t *testing.T, name string, id int, lines ...string) *node {
 	if err := n.open(Options{User: "root"}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.kill)
+	t.Cleanup(n.killAndDisconnect)
 	return n
 }
 
@@ -167,7 +169,7 @@ func mariadbd(args ...string) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	return owned(exec.Command(path, append(args, own...)...)), nil
+	return asServerUser(exec.Command(path, append(args, own...)...)), nil
 }
 
 // mariaInstall makes an empty datadir. The script of an unpacked tree knows
@@ -177,6 +179,6 @@ func mariaInstall(datadir string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return owned(exec.Command(path, "--no-defaults", "--datadir="+datadir, "--tmpdir="+datadir, "--skip-test-db", "--skip-name-resolve",
+	return asServerUser(exec.Command(path, "--no-defaults", "--datadir="+datadir, "--tmpdir="+datadir, "--skip-test-db", "--skip-name-resolve",
 		"--auth-root-authentication-method=normal")).CombinedOutput()
 }

@@ -16,16 +16,16 @@ type ReplicaStart struct {
 	SourceDamaged bool // master.info exists, but is incomplete
 }
 
-// metadataUnloaded reports whether MariaDB failed to initialise a connection. Otherwise it has a relay log, which is
+// isMetadataUnloaded reports whether MariaDB failed to initialise a connection. Otherwise it has a relay log, which is
 // never empty.
-func metadataUnloaded(status *row) bool {
+func isMetadataUnloaded(status *row) bool {
 	src := sourceStatus(status)
 	return src.BothStopped() && status.text("Relay_Log_Space") == "0"
 }
 
 // observeFailedStart tells damaged metadata from replication that an operator has stopped or removed.
 func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.Observation, status resultSet) error {
-	suspect := len(status) == 0 || len(status) == 1 && metadataUnloaded(status[0])
+	suspect := len(status) == 0 || len(status) == 1 && isMetadataUnloaded(status[0])
 	if !suspect || !obs.ReadOnly || ss.s.o.ReplicaStart == nil {
 		return nil
 	}
@@ -55,17 +55,17 @@ func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.O
 // resetMetadata discards the relay logs of a connection that MariaDB could not load, and refuses to change. RESET SLAVE
 // keeps the account and gtid_slave_pos, but not every setting.
 func (ss *session) resetMetadata(ctx context.Context, status *row) error {
-	c, err := mariadbConnection(status)
+	c, err := parseMariaDBSourceConfig(status)
 	if err != nil {
 		return err
 	}
 
 	var o changeSourceOptions
-	o.word("MASTER_USE_GTID", "slave_pos")
+	o.addVerbatim("MASTER_USE_GTID", "slave_pos")
 	o.add("MASTER_DELAY", c.Delay)
-	o.seconds("MASTER_HEARTBEAT_PERIOD", c.Heartbeat)
-	o.flag("MASTER_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
+	o.addSeconds("MASTER_HEARTBEAT_PERIOD", c.Heartbeat)
+	o.addBool("MASTER_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
 	return ss.run(ctx, slowLimit,
 		statement{"reset replica", "RESET SLAVE ?", []any{c.Channel}},
-		statement{"restore the replication settings", "CHANGE MASTER ? TO " + strings.Join(o.set, ", "), append([]any{c.Channel}, o.args...)})
+		statement{"restore the replication settings", "CHANGE MASTER ? TO " + strings.Join(o.assignments, ", "), append([]any{c.Channel}, o.args...)})
 }

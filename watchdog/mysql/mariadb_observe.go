@@ -11,12 +11,12 @@ import (
 	"resilver/watchdog/state"
 )
 
-// identity stands in for the server_uuid that MariaDB does not have. Within a
+// mariadbIdentity stands in for the server_uuid that MariaDB does not have. Within a
 // cluster server_id must be unique in any case, a replica knows that of its
 // source and a source those of its replicas, so that it serves to find one by
 // the other. But an operator can change it at run time, and a copy has none of its
 // own: it comes from the option file.
-func identity(serverID int) string {
+func mariadbIdentity(serverID int) string {
 	if serverID == 0 {
 		return ""
 	}
@@ -60,7 +60,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	origin := ss.s.origin
 	r, originErr := origin.query(ctx, ss, what, mariadbServerQuery(mariadbSyntax.readOnlySetBySQL))
 	err := originErr
-	if mayDoWithout(originErr) {
+	if canProbeWithoutOrigin(originErr) {
 		r, err = ss.one(ctx, what, mariadbServerQuery("FALSE"))
 	}
 	if err != nil {
@@ -68,7 +68,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	}
 
 	id := r.int("server_id")
-	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(id), identity(id), r.text("datadir")
+	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(id), mariadbIdentity(id), r.text("datadir")
 	obs.Address, obs.GroupMember, obs.Domain = address(r), r.yes("galera"), r.text("own_domain")
 	obs.BindAddress = r.text("bind_address")
 	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
@@ -81,8 +81,8 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 		SourceVariable: "rpl_semi_sync_master_enabled", ReplicaVariable: "rpl_semi_sync_slave_enabled"}
 	obs.SemiSync.Unacknowledged = r.int("unacknowledged")
 	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
-	obs.LoadingBufferPool = loadingBufferPool(r.text("load_status"), r.yes("load_incomplete"))
-	logged, replicated := r.set("state"), r.set("pos")
+	obs.LoadingBufferPool = isLoadingBufferPool(r.text("load_status"), r.yes("load_incomplete"))
+	logged, replicated := r.mariadbGTIDs("state"), r.mariadbGTIDs("pos")
 	if r.null("uptime") {
 		r.fail(errors.New("no uptime in the result"))
 	}
@@ -102,7 +102,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.MadeReadOnly = byStatement && obs.ReadOnly
 
 	obs.Executed, obs.Replicated = logged.Union(replicated).String(), replicated.String()
-	obs.Purged, err = d.purged(ctx, ss, logged, replicated, obs.LogBin)
+	obs.Purged, err = d.computePurged(ctx, ss, logged, replicated, obs.LogBin)
 	if log := ss.s.oldestLog.Load(); log != nil && err == nil && obs.LogBin {
 		obs.OldestUsableLog = *log
 	}
@@ -119,23 +119,23 @@ func (d mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Obs
 	for _, r := range rows {
 		src := sourceStatus(r)
 		src.AutoPosition, src.Filters = r.text("Using_Gtid") != "No", mariadbFilterLine(r)
-		src.UUID = ss.s.proven.identity(src.Channel+"|"+src.Address(), r.int("Source_Server_Id"), connected(&src, r.text("Source_Log_File")))
-		received, applied := r.set("Gtid_IO_Pos"), r.set("Gtid_Replica_Pos")
+		src.UUID = ss.s.proven.identity(src.Channel+"|"+src.Address(), r.int("Source_Server_Id"), hasContactedSource(&src, r.text("Source_Log_File")))
+		received, applied := r.mariadbGTIDs("Gtid_IO_Pos"), r.mariadbGTIDs("Gtid_Replica_Pos")
 		src.Retrieved = received.String()
 		if src.Applier.Errno != 0 {
-			src.Applier.GTID = next(applied, received)
+			src.Applier.GTID = nextGTIDToApply(applied, received)
 		}
 		obs.Sources = append(obs.Sources, src)
 	}
 	return errors.Join(d.observeFailedStart(ctx, ss, obs, rows), rows.err())
 }
 
-// connected says that the receiver has spoken with its present source: it
+// hasContactedSource says that the receiver has spoken with its present source: it
 // reads from it, or was told by it why not. "Yes" comes after it has asked the
 // source for its server_id. An error outlives CHANGE MASTER, and so proves
 // something only where that cannot have been since: it needs both threads
 // stopped, and takes the name of the source's log away.
-func connected(src *state.SourceStatus, log string) bool {
+func hasContactedSource(src *state.SourceStatus, log string) bool {
 	switch src.Receiver.Errno {
 	case 1236, 1593, 1595, 1597:
 		return log != "" || src.Applier.Running == state.ThreadRunning
@@ -148,9 +148,9 @@ func connected(src *state.SourceStatus, log string) bool {
 // after it was told to use another (tried on 10.11), so that the number counts
 // only once the receiver has been connected since.
 type verifiedSource struct {
-	mu     sync.Mutex
-	source string // connection and address
-	id     int    // server_id
+	mu       sync.Mutex
+	source   string // connection and address
+	serverID int    // server_id
 }
 
 // identity is that of the source, empty where that is not proven.
@@ -158,18 +158,18 @@ func (p *verifiedSource) identity(source string, id int, connected bool) string 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if connected {
-		p.source, p.id = source, id
+		p.source, p.serverID = source, id
 	}
-	if p.source != source || p.id != id {
+	if p.source != source || p.serverID != id {
 		return ""
 	}
-	return identity(id)
+	return mariadbIdentity(id)
 }
 
-// next is the transaction that the applier stands at, which MariaDB does not
+// nextGTIDToApply is the transaction that the applier stands at, which MariaDB does not
 // name: the one after what it has applied, where only one domain has more and
 // the same server wrote on. Empty where that is not so.
-func next(applied, received gtidset.Set) string {
+func nextGTIDToApply(applied, received gtidset.Set) string {
 	ahead := received.Subtract(applied).MariaDB()
 	if len(ahead) != 1 {
 		return ""
@@ -202,7 +202,7 @@ func (mariaDB) observeAttached(ctx context.Context, ss *session, obs *state.Obse
 	}
 	for _, r := range rows {
 		id := r.int("Server_id")
-		addAttached(obs, identity(id), id, r.text("Host"))
+		addAttached(obs, mariadbIdentity(id), id, r.text("Host"))
 	}
 	return rows.err()
 }

@@ -13,7 +13,7 @@ import (
 
 func TestMariaDBObserve(t *testing.T) {
 	p := mariaPair(t)
-	obs := p.healthy(t)
+	obs := p.waitHealthy(t)
 	fmt.Printf("server: mariadb %s\n", obs.Version)
 	src := obs.Source()
 	if src == nil || src.Host != "127.0.0.1" || src.Port != p.source.port || src.User != "repl" || !src.AutoPosition {
@@ -34,22 +34,22 @@ func TestMariaDBObserve(t *testing.T) {
 	if strings.TrimSuffix(obs.Datadir, "/") != p.replica.datadir || time.Since(obs.StartedAt) > 10*time.Minute || obs.Replicated == "" {
 		t.Errorf("datadir %s, started %s, replicated %s", obs.Datadir, obs.StartedAt, obs.Replicated)
 	}
-	primary := p.source.own.Observe(t.Context())
+	primary := p.source.server.Observe(t.Context())
 	if !primary.Writable() || len(primary.Sources) != 0 || len(primary.Attached) != 1 || primary.Attached[0] != obs.ServerUUID {
 		t.Errorf("primary: %+v", primary)
 	}
 	if src.UUID != primary.ServerUUID || primary.SemiSync.On || primary.SemiSync.RequiredAcks != 1 || primary.Replicated != "" {
 		t.Errorf("source uuid %s, semi-sync %+v", src.UUID, primary.SemiSync)
 	}
-	if n, err := p.source.own.DataBytes(t.Context()); err != nil || n < 10<<20 {
+	if n, err := p.source.server.DataBytes(t.Context()); err != nil || n < 10<<20 {
 		t.Errorf("data: %d bytes, %v", n, err)
 	}
 	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
-	p.replica.own.Observe(t.Context()) // in a session that has begun
+	p.replica.server.Observe(t.Context()) // in a session that has begun
 	before := mariaQuestions(t, p.replica)
-	p.replica.own.Observe(t.Context())
+	p.replica.server.Observe(t.Context())
 	if n := mariaQuestions(t, p.replica) - before - 1; n > 5 {
 		t.Errorf("observing takes %d statements, want at most 5", n)
 	}
@@ -57,7 +57,7 @@ func TestMariaDBObserve(t *testing.T) {
 
 func mariaQuestions(t *testing.T, n *node) int {
 	t.Helper()
-	count, err := strconv.Atoi(n.value(t, "SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME='QUESTIONS'"))
+	count, err := strconv.Atoi(n.queryValue(t, "SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME='QUESTIONS'"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,64 +66,64 @@ func mariaQuestions(t *testing.T, n *node) int {
 
 func TestMariaDBSemiSync(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
-	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_enabled=ON")
-	p.replica.must(t, "SET GLOBAL rpl_semi_sync_slave_enabled=ON", "STOP SLAVE IO_THREAD", "START SLAVE IO_THREAD")
-	until(t, "the replica to acknowledge", func() bool {
-		return p.source.own.Observe(t.Context()).SemiSync == state.SemiSync{On: true, Clients: 1, RequiredAcks: 1,
+	p.waitHealthy(t)
+	p.source.mustExec(t, "SET GLOBAL rpl_semi_sync_master_enabled=ON")
+	p.replica.mustExec(t, "SET GLOBAL rpl_semi_sync_slave_enabled=ON", "STOP SLAVE IO_THREAD", "START SLAVE IO_THREAD")
+	waitFor(t, "the replica to acknowledge", func() bool {
+		return p.source.server.Observe(t.Context()).SemiSync == state.SemiSync{On: true, Clients: 1, RequiredAcks: 1,
 			SourceVariable: "rpl_semi_sync_master_enabled", ReplicaVariable: "rpl_semi_sync_slave_enabled"} &&
-			p.replica.own.Observe(t.Context()).SemiSync.Replica
+			p.replica.server.Observe(t.Context()).SemiSync.Replica
 	})
-	p.replica.must(t, "STOP SLAVE IO_THREAD", "SET GLOBAL rpl_semi_sync_slave_enabled=ON") // as a receiver that failed
-	if p.replica.own.Observe(t.Context()).SemiSync.Replica {
+	p.replica.mustExec(t, "STOP SLAVE IO_THREAD", "SET GLOBAL rpl_semi_sync_slave_enabled=ON") // as a receiver that failed
+	if p.replica.server.Observe(t.Context()).SemiSync.Replica {
 		t.Error("a replica whose receiver is stopped acknowledges")
 	}
-	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_timeout=100", "INSERT INTO t.a VALUES (4711, 'alone')")
-	if s := p.source.own.Observe(t.Context()).SemiSync; !s.On || !s.FellBackToAsync {
+	p.source.mustExec(t, "SET GLOBAL rpl_semi_sync_master_timeout=100", "INSERT INTO t.a VALUES (4711, 'alone')")
+	if s := p.source.server.Observe(t.Context()).SemiSync; !s.On || !s.FellBackToAsync {
 		t.Errorf("the source goes on alone, and says %+v", s)
 	}
-	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_enabled=OFF", "SET GLOBAL rpl_semi_sync_master_timeout=DEFAULT")
-	p.replica.must(t, "SET GLOBAL rpl_semi_sync_slave_enabled=OFF", "STOP SLAVE IO_THREAD", "START SLAVE IO_THREAD")
-	p.healthy(t)
+	p.source.mustExec(t, "SET GLOBAL rpl_semi_sync_master_enabled=OFF", "SET GLOBAL rpl_semi_sync_master_timeout=DEFAULT")
+	p.replica.mustExec(t, "SET GLOBAL rpl_semi_sync_slave_enabled=OFF", "STOP SLAVE IO_THREAD", "START SLAVE IO_THREAD")
+	p.waitHealthy(t)
 }
 
 // The server goes on showing the server_id of its last source after it was
 // told to use another; that must not name the wrong node.
-func TestMariaDBNamesItsSourceOnlyWhereProven(t *testing.T) {
+func TestMariaDBReportsOnlyAVerifiedSourceID(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
-	p.replica.must(t, "STOP SLAVE")
-	pos := p.replica.value(t, "SELECT @@GLOBAL.gtid_slave_pos")
-	if src := sourceOf(t, p.replica.own); src.UUID != "server-id:1" {
+	p.waitHealthy(t)
+	p.replica.mustExec(t, "STOP SLAVE")
+	pos := p.replica.queryValue(t, "SELECT @@GLOBAL.gtid_slave_pos")
+	if src := sourceOf(t, p.replica.server); src.UUID != "server-id:1" {
 		t.Errorf("stopped: %q", src.UUID)
 	}
-	p.replica.must(t, "CHANGE MASTER TO MASTER_PORT=1", "START SLAVE")
+	p.replica.mustExec(t, "CHANGE MASTER TO MASTER_PORT=1", "START SLAVE")
 	for range 3 {
-		if src := sourceOf(t, p.replica.own); src.UUID != "" {
+		if src := sourceOf(t, p.replica.server); src.UUID != "" {
 			t.Errorf("told to use another: %q", src.UUID)
 		}
 	}
 	// Nor does an error of the last source, which is still shown too.
-	p.replica.must(t, "STOP SLAVE", mariaSource(p.source), "SET GLOBAL gtid_slave_pos='0-1-5000000'", "START SLAVE")
-	p.diagnosed(t, state.ClassUnknown, state.AheadOfSource)
-	refused := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(ownPassword)})
+	p.replica.mustExec(t, "STOP SLAVE", mariaChangeMasterSQL(p.source), "SET GLOBAL gtid_slave_pos='0-1-5000000'", "START SLAVE")
+	p.waitForDiagnosis(t, state.ClassUnknown, state.AheadOfSource)
+	refused := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
 	if src := sourceOf(t, refused); src.UUID != "server-id:1" {
 		t.Errorf("refused by it: %q", src.UUID)
 	}
-	p.replica.must(t, "STOP SLAVE", "CHANGE MASTER TO MASTER_PORT=1")
-	for _, s := range []*Server{p.replica.own, refused} {
+	p.replica.mustExec(t, "STOP SLAVE", "CHANGE MASTER TO MASTER_PORT=1")
+	for _, s := range []*Server{p.replica.server, refused} {
 		if src := sourceOf(t, s); src.UUID != "" || src.Receiver.Errno != 1236 {
 			t.Errorf("refused, then told to use another: %+v", src)
 		}
 	}
-	p.replica.must(t, "SET GLOBAL gtid_slave_pos="+quote.Literal(pos), mariaSource(p.source))
-	again := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(ownPassword)})
+	p.replica.mustExec(t, "SET GLOBAL gtid_slave_pos="+quote.Literal(pos), mariaChangeMasterSQL(p.source))
+	again := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
 	if src := sourceOf(t, again); src.UUID != "" {
 		t.Errorf("never seen connected: %q", src.UUID)
 	}
-	p.replica.must(t, "START SLAVE")
-	p.healthy(t)
-	if src := sourceOf(t, p.replica.own); src.UUID != "server-id:1" {
+	p.replica.mustExec(t, "START SLAVE")
+	p.waitHealthy(t)
+	if src := sourceOf(t, p.replica.server); src.UUID != "server-id:1" {
 		t.Errorf("connected: %q", src.UUID)
 	}
 }
@@ -140,28 +140,28 @@ func sourceOf(t *testing.T, s *Server) state.SourceStatus {
 // An account that may not see something must not read it as absent.
 func TestMariaDBObserveWithoutPrivileges(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
+	p.waitHealthy(t)
 	all := []string{"BINLOG ADMIN", "SLAVE MONITOR", "REPLICATION MASTER ADMIN"}
 	for i := range all {
 		name := fmt.Sprintf("poor%d@localhost", i)
-		p.source.must(t, "CREATE USER "+name+" IDENTIFIED BY 'x'")
+		p.source.mustExec(t, "CREATE USER "+name+" IDENTIFIED BY 'x'")
 		for j, right := range all {
 			if j != i {
-				p.source.must(t, "GRANT "+right+" ON *.* TO "+name)
+				p.source.mustExec(t, "GRANT "+right+" ON *.* TO "+name)
 			}
 		}
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 	for i, right := range all {
 		s := open(t, Options{Socket: p.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
 		if obs := s.Observe(t.Context()); obs.Reachable || obs.Failure != state.FailureDenied || !strings.Contains(obs.Err, right) {
 			t.Errorf("without %s: reachable %v, trouble %q, %s", right, obs.Reachable, obs.Failure, obs.Err)
 		}
 	}
-	p.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
+	p.source.mustExec(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
 	s := open(t, Options{Socket: p.replica.socket, User: "nobody", Password: pw("hidden-secret")})
 	if obs := s.Observe(t.Context()); obs.Failure != state.FailureDenied || strings.Contains(obs.Err, "hidden-secret") {
 		t.Errorf("no account: %q, %s", obs.Failure, obs.Err)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 }

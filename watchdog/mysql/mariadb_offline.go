@@ -40,7 +40,7 @@ func (mariaDB) restoreAccessStatements(before AccessState) []statement {
 	return []statement{{what: "restore read_only", text: "SET GLOBAL read_only = OFF"}}
 }
 
-func (mariaDB) startsReadOnly(ctx context.Context, ss *session) (string, error) {
+func (mariaDB) whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error) {
 	p, err := ss.readOnlySetting(ctx)
 	if err != nil || p.ByOptionFile() {
 		return "", err

@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestMariaDBCloseToClients(t *testing.T) {
+func TestMariaDBTakeOfflineDisconnectsClients(t *testing.T) {
 	p := mariaPair(t)
 	client, err := p.replica.root.Conn(t.Context())
 	if err != nil {
@@ -41,30 +41,30 @@ func TestMariaDBCloseToClients(t *testing.T) {
 }
 
 // Here read_only never held a promoter anyway.
-func TestMariaDBPromotedWhileClosed(t *testing.T) {
+func TestMariaDBPromotedWhileOffline(t *testing.T) {
 	p := mariaPair(t)
 	p.promotedWhileClosed(t)
-	p.replica.must(t, "SET GLOBAL read_only=ON", "START REPLICA")
-	p.healthy(t)
+	p.replica.mustExec(t, "SET GLOBAL read_only=ON", "START REPLICA")
+	p.waitHealthy(t)
 }
 
-func TestMariaDBPromotedBeforeClosing(t *testing.T) {
+func TestMariaDBPromotedBeforeTakeOffline(t *testing.T) {
 	p := mariaPair(t)
 	p.promotedBeforeClosing(t)
-	p.replica.must(t, "SET GLOBAL read_only=ON", "START REPLICA")
-	p.healthy(t)
+	p.replica.mustExec(t, "SET GLOBAL read_only=ON", "START REPLICA")
+	p.waitHealthy(t)
 }
 
 // Something holds the server up: closing gives up, and all is as before. A
 // writable server that was closed is opened again.
-func TestMariaDBCloseToClientsHangs(t *testing.T) {
+func TestMariaDBBlockedTakeOfflineIsUndone(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
-	s := p.replica.own
-	p.replica.must(t, "SET GLOBAL read_only=OFF")
+	p.waitHealthy(t)
+	s := p.replica.server
+	p.replica.mustExec(t, "SET GLOBAL read_only=OFF")
 	// A session of our own account is not ended, so that it can be in the way.
-	p.replica.locally(t, "GRANT LOCK TABLES, SELECT ON t.* TO resilver@localhost")
-	holder := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(ownPassword)})
+	p.replica.execUnlogged(t, "GRANT LOCK TABLES, SELECT ON t.* TO resilver@localhost")
+	holder := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
 	conn, err := holder.db.Conn(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -95,9 +95,9 @@ func TestMariaDBCloseToClientsHangs(t *testing.T) {
 	if now, err := s.AccessState(t.Context()); err != nil || now.ReadOnly {
 		t.Errorf("%+v, %v", now, err)
 	}
-	p.replica.locally(t, "REVOKE LOCK TABLES, SELECT ON t.* FROM resilver@localhost")
-	p.replica.must(t, "SET GLOBAL read_only=ON", "START SLAVE")
-	p.healthy(t)
+	p.replica.execUnlogged(t, "REVOKE LOCK TABLES, SELECT ON t.* FROM resilver@localhost")
+	p.replica.mustExec(t, "SET GLOBAL read_only=ON", "START SLAVE")
+	p.waitHealthy(t)
 }
 
 // What the option files say is known until a statement says something.
@@ -114,45 +114,45 @@ func TestMariaDBStartsReadOnly(t *testing.T) {
 		{"read_only=ON", []string{"SET GLOBAL read_only=ON"}, "no option file sets read_only=ON; add that line under [mariadbd]"},
 	} {
 		n := mariaNode(t, "reads", 3, c.line, "skip_networking=ON")
-		if err := n.fill(); err != nil {
+		if err := n.initMariaDBDatadir(); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.start(); err != nil {
 			t.Fatal(err)
 		}
-		n.must(t, append(c.set, "DO 1")...)
-		if got, err := n.own.StartsReadOnly(t.Context()); err != nil || got != c.want {
+		n.mustExec(t, append(c.set, "DO 1")...)
+		if got, err := n.server.StartsReadOnly(t.Context()); err != nil || got != c.want {
 			t.Errorf("%q, then %v: %q, %v", c.line, c.set, got, err)
 		}
 		if c.line == "read_only=ON" && c.set == nil {
-			mariaStaysKnown(t, n)
+			checkReadOnlyOriginSurvivesOffline(t, n)
 		}
-		n.end()
+		n.killProcess()
 	}
 }
 
-// mariaStaysKnown closes the server and opens it: the server still knows that
+// checkReadOnlyOriginSurvivesOffline closes the server and opens it: the server still knows that
 // its option file says read_only, or the next rebuild would be refused.
-func mariaStaysKnown(t *testing.T, n *node) {
+func checkReadOnlyOriginSurvivesOffline(t *testing.T, n *node) {
 	ctx := t.Context()
-	before, err := n.own.AccessState(ctx)
+	before, err := n.server.AccessState(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := n.own.TakeOffline(ctx, before)
+	c, err := n.server.TakeOffline(ctx, before)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Undo(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.BringOnline(ctx, Persisted{}, false); err != nil {
+	if err := n.server.BringOnline(ctx, Persisted{}, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.BringOnline(ctx, Persisted{"read_only": nil}, false); err == nil {
+	if err := n.server.BringOnline(ctx, Persisted{"read_only": nil}, false); err == nil {
 		t.Error("what MariaDB cannot persist was taken for restored")
 	}
-	p, err := protection(ctx, n.own)
+	p, err := readReadOnlySetting(ctx, n.server)
 	if err != nil || !p.ByOptionFile() || p.Path == "" {
 		t.Errorf("%+v, %v", p, err)
 	}

@@ -56,11 +56,11 @@ func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
 // query runs a statement that reads the table, and returns its only row.
 func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text string) (*row, error) {
 	wait := originWait
-	if !o.remembers() { // there is nothing to fall back on
+	if !o.hasLastResult() { // there is nothing to fall back on
 		wait = ss.s.o.Timeout
 	}
 	if ss.lost || !o.acquire(wait) {
-		return nil, named(what, errOriginBusy)
+		return nil, wrapError(what, errOriginBusy)
 	}
 
 	release := sync.OnceFunc(func() { <-o.slot })
@@ -79,10 +79,10 @@ func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text stri
 	return rows.only(what)
 }
 
-// mayDoWithout reports whether the probe should be repeated without the table after this error.
-func mayDoWithout(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
+// canProbeWithoutOrigin reports whether the probe should be repeated without the table after this error.
+func canProbeWithoutOrigin(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
 
-func (o *readOnlyOrigin) remembers() bool {
+func (o *readOnlyOrigin) hasLastResult() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return !o.startedAt.IsZero()

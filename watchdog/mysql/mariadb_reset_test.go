@@ -15,30 +15,30 @@ func TestMariaDBReplicatesAfterInterruptedReset(t *testing.T) {
 	source := mariaNode(t, "reset-source", 31)
 	replica := mariaNode(t, "reset-replica", 32, "read_only=ON")
 	for _, n := range []*node{source, replica} {
-		if err := n.fill(); err != nil {
+		if err := n.initMariaDBDatadir(); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	source.must(t, "CREATE USER reset@'127.0.0.1' IDENTIFIED BY 'reset'", "GRANT REPLICATION SLAVE ON *.* TO reset@'127.0.0.1'",
+	source.mustExec(t, "CREATE USER reset@'127.0.0.1' IDENTIFIED BY 'reset'", "GRANT REPLICATION SLAVE ON *.* TO reset@'127.0.0.1'",
 		"CREATE DATABASE reset_test", "CREATE TABLE reset_test.a (id SERIAL)")
 	server := open(t, Options{Socket: replica.socket, User: "root"})
 
 	replicate := func(t *testing.T, channel string) {
 		t.Helper()
-		source.must(t, "INSERT INTO reset_test.a VALUES ()")
+		source.mustExec(t, "INSERT INTO reset_test.a VALUES ()")
 		config := SourceConfig{Channel: channel, Host: "127.0.0.1", Port: source.port, User: "reset", Password: pw("reset"), ConnectRetry: 1}
 		if err := server.ReplicateFrom(t.Context(), config); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "the replica to catch up", func() bool {
+		waitFor(t, "the replica to catch up", func() bool {
 			return sourceOf(t, server).Applier.Running == state.ThreadRunning &&
-				replica.value(t, "SELECT @@gtid_slave_pos") == source.value(t, "SELECT @@gtid_binlog_pos")
+				replica.queryValue(t, "SELECT @@gtid_slave_pos") == source.queryValue(t, "SELECT @@gtid_binlog_pos")
 		})
 		const rows = "SELECT GROUP_CONCAT(id ORDER BY id) FROM reset_test.a"
-		if got, want := replica.value(t, rows), source.value(t, rows); got != want {
+		if got, want := replica.queryValue(t, rows), source.queryValue(t, rows); got != want {
 			t.Errorf("the replica has rows %s, want %s", got, want)
 		}
 	}
@@ -63,7 +63,7 @@ func TestMariaDBReplicatesAfterInterruptedReset(t *testing.T) {
 // interruptReset restarts a replica as if it had been killed before RESET SLAVE ALL deleted these files.
 func interruptReset(t *testing.T, n *node, server *Server, remaining []string) {
 	t.Helper()
-	n.must(t, "STOP ALL SLAVES")
+	n.mustExec(t, "STOP ALL SLAVES")
 	for _, name := range remaining {
 		path := filepath.Join(n.datadir, name)
 		if out, err := exec.CommandContext(t.Context(), "cp", "-p", path, path+".saved").CombinedOutput(); err != nil {
@@ -84,5 +84,5 @@ func interruptReset(t *testing.T, n *node, server *Server, remaining []string) {
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the server to be reachable", func() bool { return server.Observe(t.Context()).Reachable })
+	waitFor(t, "the server to be reachable", func() bool { return server.Observe(t.Context()).Reachable })
 }

@@ -9,17 +9,17 @@ import (
 // that has an event larger than max_allowed_packet.
 func TestMariaDBSnapshotPastLargeEvents(t *testing.T) {
 	p := mariaPair(t)
-	before, err := in(t.Context(), p.source.own, func(ss *session) (string, error) {
-		return ss.scalar(t.Context(), "read max_allowed_packet", "SELECT @@GLOBAL.max_allowed_packet AS answer")
+	before, err := inSession(t.Context(), p.source.server, func(ss *session) (string, error) {
+		return ss.queryScalar(t.Context(), "read max_allowed_packet", "SELECT @@GLOBAL.max_allowed_packet AS answer")
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.source.must(t, "CREATE DATABASE big", "CREATE TABLE big.t (id INT PRIMARY KEY, n INT, b LONGBLOB)",
+	p.source.mustExec(t, "CREATE DATABASE big", "CREATE TABLE big.t (id INT PRIMARY KEY, n INT, b LONGBLOB)",
 		"INSERT INTO big.t VALUES (1, 1, REPEAT('x', 700000))", "UPDATE big.t SET n = 2", // has the row twice
 		"SET GLOBAL max_allowed_packet = 1048576")
-	defer p.source.must(t, "SET GLOBAL max_allowed_packet = "+before, "DROP DATABASE big", "FLUSH BINARY LOGS")
-	ss, err := p.source.own.session(t.Context())
+	defer p.source.mustExec(t, "SET GLOBAL max_allowed_packet = "+before, "DROP DATABASE big", "FLUSH BINARY LOGS")
+	ss, err := p.source.server.session(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestMariaDBSnapshotPastLargeEvents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, err := ss.scalar(context.WithoutCancel(t.Context()), "read gtid_binlog_pos", "SELECT @@GLOBAL.gtid_binlog_pos AS answer")
+	want, err := ss.queryScalar(context.WithoutCancel(t.Context()), "read gtid_binlog_pos", "SELECT @@GLOBAL.gtid_binlog_pos AS answer")
 	if err != nil || got != want {
 		t.Errorf("the snapshot is of %q, the log ends at %q, %v", got, want, err)
 	}

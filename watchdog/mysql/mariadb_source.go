@@ -19,16 +19,16 @@ func (d mariaDB) sourceConfig(ctx context.Context, ss *session) (SourceConfig, e
 	if err != nil {
 		return SourceConfig{}, err
 	}
-	c, err := mariadbConnection(r)
+	c, err := parseMariaDBSourceConfig(r)
 	if err != nil {
 		return SourceConfig{}, err
 	}
-	c.Filters, err = d.filters(ctx, ss, c.Channel)
+	c.Filters, err = d.readFilters(ctx, ss, c.Channel)
 	return c, err
 }
 
-// mariadbConnection reads a row of the status.
-func mariadbConnection(r *row) (SourceConfig, error) {
+// parseMariaDBSourceConfig reads a row of the status.
+func parseMariaDBSourceConfig(r *row) (SourceConfig, error) {
 	c := SourceConfig{
 		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"),
 		AutoPosition: r.text("Using_Gtid") != "No", ConnectRetry: r.int("Connect_Retry"),
@@ -41,13 +41,13 @@ func mariadbConnection(r *row) (SourceConfig, error) {
 	}
 	if _, ok := r.cells["Source_Retry_Count"]; ok { // since 12.0
 		// To the server 0 is without end, and here that the number is not known.
-		c.RetryCount = int(min(cmp.Or(r.unsigned("Source_Retry_Count"), endless), endless))
+		c.RetryCount = int(min(cmp.Or(r.unsigned("Source_Retry_Count"), unlimitedRetries), unlimitedRetries))
 	}
 	return c, r.err()
 }
 
-// endless are as many attempts to connect as nobody lives to see.
-const endless = math.MaxInt32
+// unlimitedRetries are as many attempts to connect as nobody lives to see.
+const unlimitedRetries = math.MaxInt32
 
 func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 	if err := ss.execStop(ctx, stopLimit, "stop replica", d.syntax().stopReplica); err != nil {
@@ -69,23 +69,23 @@ func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 	return nil
 }
 
-// changeSource is always by gtid_slave_pos: current_pos, which a server may
+// changeSourceSQL is always by gtid_slave_pos: current_pos, which a server may
 // have been told to use, also counts transactions of its own.
-func (d mariaDB) changeSource(c SourceConfig) (string, []any, error) {
+func (d mariaDB) changeSourceSQL(c SourceConfig) (string, []any, error) {
 	var o changeSourceOptions
 	o.add("MASTER_HOST", c.Host)
 	o.add("MASTER_PORT", c.Port)
 	o.add("MASTER_USER", c.User)
 	o.add("MASTER_PASSWORD", c.Password.Reveal())
-	o.word("MASTER_USE_GTID", "slave_pos")
+	o.addVerbatim("MASTER_USE_GTID", "slave_pos")
 	o.add("MASTER_CONNECT_RETRY", c.ConnectRetry)
-	if option := d.where("MASTER_RETRY_COUNT"); option != "" && c.RetryCount > 0 {
+	if option := d.keywordIfSupported("MASTER_RETRY_COUNT"); option != "" && c.RetryCount > 0 {
 		o.add(option, c.RetryCount)
 	}
-	o.seconds("MASTER_HEARTBEAT_PERIOD", c.Heartbeat)
+	o.addSeconds("MASTER_HEARTBEAT_PERIOD", c.Heartbeat)
 	o.add("MASTER_DELAY", c.Delay)
-	o.flag("MASTER_SSL", c.TLS)
-	o.flag("MASTER_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
+	o.addBool("MASTER_SSL", c.TLS)
+	o.addBool("MASTER_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
 	// Empty ones too: RESET SLAVE ALL leaves these standing (tried on 10.11).
 	o.add("MASTER_SSL_CA", c.TLSCA)
 	o.add("MASTER_SSL_CAPATH", c.TLSCAPath)
@@ -98,12 +98,12 @@ func (d mariaDB) changeSource(c SourceConfig) (string, []any, error) {
 		if !slices.Contains(idFilters, f.Name) {
 			continue
 		}
-		if !idList.MatchString(f.Rule) {
+		if !idListPattern.MatchString(f.Rule) {
 			return "", nil, fmt.Errorf("rule %q of %s cannot be read", f.Rule, f.Name)
 		}
-		o.word(f.Name, "("+f.Rule+")")
+		o.addVerbatim(f.Name, "("+f.Rule+")")
 	}
-	return "CHANGE MASTER ? TO " + strings.Join(o.set, ", "), append([]any{c.Channel}, o.args...), nil
+	return "CHANGE MASTER ? TO " + strings.Join(o.assignments, ", "), append([]any{c.Channel}, o.args...), nil
 }
 
 // Filters of MariaDB: variables of the server, and lists of numbers that
@@ -111,15 +111,15 @@ func (d mariaDB) changeSource(c SourceConfig) (string, []any, error) {
 var (
 	variableFilters = []string{"REPLICATE_DO_DB", "REPLICATE_IGNORE_DB", "REPLICATE_DO_TABLE", "REPLICATE_IGNORE_TABLE",
 		"REPLICATE_WILD_DO_TABLE", "REPLICATE_WILD_IGNORE_TABLE", "REPLICATE_REWRITE_DB"}
-	idFilters = []string{"IGNORE_SERVER_IDS", "DO_DOMAIN_IDS", "IGNORE_DOMAIN_IDS"}
-	idColumns = []string{"Replicate_Ignore_Server_Ids", "Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids"} // of the status
-	idList    = regexp.MustCompile(`^[0-9]+( *, *[0-9]+)*$`)
+	idFilters     = []string{"IGNORE_SERVER_IDS", "DO_DOMAIN_IDS", "IGNORE_DOMAIN_IDS"}
+	idColumns     = []string{"Replicate_Ignore_Server_Ids", "Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids"} // of the status
+	idListPattern = regexp.MustCompile(`^[0-9]+( *, *[0-9]+)*$`)
 )
 
-// filters reads the lists and the variables that were set by a statement. The
+// readFilters reads the lists and the variables that were set by a statement. The
 // server tells that apart for the connection without a name only; another one
 // that filters by variables cannot be set up again, and is refused.
-func (d mariaDB) filters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
+func (d mariaDB) readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
 	rows, err := ss.status(ctx)
 	if err != nil {
 		return nil, err
@@ -141,13 +141,13 @@ func (d mariaDB) filters(ctx context.Context, ss *session, channel string) ([]Fi
 	if channel != "" || rows.err() != nil {
 		return out, rows.err()
 	}
-	set, err := ss.filters(ctx, `SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS rule FROM information_schema.SYSTEM_VARIABLES
+	set, err := ss.queryFilters(ctx, `SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS rule FROM information_schema.SYSTEM_VARIABLES
 		WHERE VARIABLE_NAME IN ('`+strings.Join(variableFilters, "', '")+`') AND GLOBAL_VALUE_ORIGIN = 'SQL' AND GLOBAL_VALUE <> '' ORDER BY 1`)
 	return append(out, set...), err
 }
 
-// setFilter leaves the lists to changeSource.
-func (mariaDB) setFilter(_ string, f Filter) (statement, error) {
+// setFilterStatement leaves the lists to changeSourceSQL.
+func (mariaDB) setFilterStatement(_ string, f Filter) (statement, error) {
 	switch {
 	case slices.Contains(idFilters, f.Name):
 		return statement{}, nil

@@ -15,8 +15,8 @@ import (
 
 func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
-	s, ctx := p.replica.own, t.Context()
+	p.waitHealthy(t)
+	s, ctx := p.replica.server, t.Context()
 	c, err := s.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -30,13 +30,13 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 		if err := s.ResetSource(ctx); err != nil {
 			t.Fatal(err)
 		}
-		p.replica.must(t, "CHANGE MASTER "+quote.Literal(name)+" TO MASTER_HOST='127.0.0.1', MASTER_PORT="+fmt.Sprint(p.source.port)+`, MASTER_USER='x', MASTER_PASSWORD='y',
+		p.replica.mustExec(t, "CHANGE MASTER "+quote.Literal(name)+" TO MASTER_HOST='127.0.0.1', MASTER_PORT="+fmt.Sprint(p.source.port)+`, MASTER_USER='x', MASTER_PASSWORD='y',
 			MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=7, MASTER_DELAY=1, MASTER_HEARTBEAT_PERIOD=7.5, MASTER_SSL=1, MASTER_SSL_VERIFY_SERVER_CERT=0,
 			MASTER_SSL_CA='/ca', MASTER_SSL_CAPATH='/capath', MASTER_SSL_CERT='/cert', MASTER_SSL_KEY='/key', MASTER_SSL_CIPHER='AES', MASTER_SSL_CRL='/crl',
 			MASTER_SSL_CRLPATH='/crlpath', IGNORE_SERVER_IDS=(8,9), IGNORE_DOMAIN_IDS=(5,6)`)
 		filters := 2
 		if name == "" {
-			p.replica.must(t, "SET GLOBAL replicate_ignore_db='we``ird,x'", `SET GLOBAL replicate_wild_ignore_table='q\\_%.t%'`)
+			p.replica.mustExec(t, "SET GLOBAL replicate_ignore_db='we``ird,x'", `SET GLOBAL replicate_wild_ignore_table='q\\_%.t%'`)
 			filters = 4
 		}
 		want, err := s.SourceConfig(ctx)
@@ -53,7 +53,7 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.replica.must(t, "SET GLOBAL replicate_ignore_db=''", "SET GLOBAL replicate_wild_ignore_table=''", "SET GLOBAL replicate_do_db='left over'")
+		p.replica.mustExec(t, "SET GLOBAL replicate_ignore_db=''", "SET GLOBAL replicate_wild_ignore_table=''", "SET GLOBAL replicate_do_db='left over'")
 		if err := s.ResetSource(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 			t.Errorf("resetting twice: %v", err)
 		}
 		if name != "" {
-			p.replica.must(t, "SET GLOBAL replicate_do_db=''")
+			p.replica.mustExec(t, "SET GLOBAL replicate_do_db=''")
 		}
 		var read SourceConfig
 		if err := json.Unmarshal(text, &read); err != nil {
@@ -91,13 +91,13 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, c) {
 		t.Errorf("attached as\n%+v, wanted\n%+v: %v", got, c, err)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 }
 
 func TestMariaDBAttachRefusesAndNeverShowsThePassword(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
-	s, ctx := p.replica.own, t.Context()
+	p.waitHealthy(t)
+	s, ctx := p.replica.server, t.Context()
 	good, err := s.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -119,15 +119,15 @@ func TestMariaDBAttachRefusesAndNeverShowsThePassword(t *testing.T) {
 	if err := s.Attach(ctx, good); err != nil {
 		t.Fatal(err)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 	// More than one connection is nothing that could be set up again.
-	p.replica.must(t, "CHANGE MASTER 'second' TO MASTER_HOST='127.0.0.1', MASTER_PORT=1, MASTER_USER='x'")
+	p.replica.mustExec(t, "CHANGE MASTER 'second' TO MASTER_HOST='127.0.0.1', MASTER_PORT=1, MASTER_USER='x'")
 	if _, err := s.SourceConfig(ctx); !errors.Is(err, ErrMultiSource) {
 		t.Errorf("two sources: %v", err)
 	}
 	if obs := s.Observe(ctx); len(obs.Sources) != 2 {
 		t.Errorf("two sources: %+v", obs.Sources)
 	}
-	p.replica.must(t, "RESET SLAVE 'second' ALL")
-	p.healthy(t)
+	p.replica.mustExec(t, "RESET SLAVE 'second' ALL")
+	p.waitHealthy(t)
 }

@@ -14,7 +14,7 @@ import (
 // restartCold restarts the server so that it opens no user table, as after a crash or a rebuild.
 func (n *node) restartCold(t *testing.T) {
 	t.Helper()
-	n.must(t, "SET GLOBAL innodb_fast_shutdown = 0") // or purge would open tables at the next start
+	n.mustExec(t, "SET GLOBAL innodb_fast_shutdown = 0") // or purge would open tables at the next start
 	n.stop()
 	if err := n.start("--innodb-buffer-pool-load-at-startup=OFF"); err != nil {
 		t.Fatal(err)
@@ -39,13 +39,13 @@ func TestMariaDBFindsUnopenedTablespaces(t *testing.T) {
 	for i := range tables {
 		statements = append(statements, fmt.Sprintf("CREATE TABLE `s-ä`.t%d (id INT PRIMARY KEY)", i))
 	}
-	n.must(t, statements...)
+	n.mustExec(t, statements...)
 
 	want, err := filepath.Glob(filepath.Join(far, "*", "*.ibd"))
 	if err != nil || len(want) < 4 {
 		t.Fatalf("external files: %v, %v", want, err)
 	}
-	wantBytes, err := n.own.DataBytes(t.Context())
+	wantBytes, err := n.server.DataBytes(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,14 +53,14 @@ func TestMariaDBFindsUnopenedTablespaces(t *testing.T) {
 	n.restartCold(t)
 	before := n.openedTables(t)
 
-	got, err := n.own.ExternalTablespaces(t.Context())
+	got, err := n.server.ExternalTablespaces(t.Context())
 	if slices.Sort(got); err != nil || !slices.Equal(got, want) {
 		t.Errorf("external tablespaces %q, %v; want %q", got, err, want)
 	}
-	if bytes, err := n.own.DataBytes(t.Context()); err != nil || bytes < wantBytes*99/100 || bytes > wantBytes*101/100 {
+	if bytes, err := n.server.DataBytes(t.Context()); err != nil || bytes < wantBytes*99/100 || bytes > wantBytes*101/100 {
 		t.Errorf("%d bytes, %v; before the restart there were %d", bytes, err, wantBytes)
 	}
-	if _, err := n.own.Contents(t.Context()); err != nil {
+	if _, err := n.server.Contents(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if opened := n.openedTables(t) - before; opened >= tables {
@@ -76,16 +76,16 @@ func TestMariaDBListsEncryptedTablesAfterRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := mariaNode(t, "unopened", 3, "skip_networking=ON", "plugin_load_add=file_key_management", "file_key_management_filename="+keys)
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
-	started(t, n).must(t, "CREATE DATABASE `s-ä`", "CREATE TABLE `s-ä`.plain (id INT)",
+	started(t, n).mustExec(t, "CREATE DATABASE `s-ä`", "CREATE TABLE `s-ä`.plain (id INT)",
 		"CREATE TABLE `s-ä`.`t.#1` (id INT) ENCRYPTED=YES",
 		"CREATE TABLE `s-ä`.parts (id INT) ENCRYPTED=YES PARTITION BY HASH (id) PARTITIONS 2")
 
 	n.restartCold(t)
 
-	if c, err := n.own.Contents(t.Context()); err != nil || len(c.Encrypted) != 3 {
+	if c, err := n.server.Contents(t.Context()); err != nil || len(c.Encrypted) != 3 {
 		t.Errorf("encrypted tablespaces %q, %v; want one table and two partitions", c.Encrypted, err)
 	}
 }

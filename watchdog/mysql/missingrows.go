@@ -24,20 +24,20 @@ func (s *Server) InsertMissingRows(ctx context.Context, want []model.Chunk, reco
 	if err == nil {
 		err = ss.unlogged(ctx, nil, func(ctx context.Context) error { return m.all(ctx, m.add) })
 	}
-	return m.RepairCounts, named("add rows", err)
+	return m.RepairCounts, wrapError("add rows", err)
 }
 
 // last takes in the rows that are to be added.
 func (m *repairTx) last(ctx context.Context, want []model.Chunk) error {
 	for _, c := range want {
-		l, err := m.ss.layoutOf(ctx, c.TableName, c.Hash)
+		l, err := m.ss.readLayout(ctx, c.TableName, c.Hash)
 		if err != nil {
 			return err
 		}
 		if err := m.ss.mustTakeSQL(ctx, l); err != nil {
 			return err
 		}
-		if l.shape != c.ColumnSignature || len(c.Data) == 0 || !slices.Equal(l.keyFrom(c.Data[len(c.Data)-1]), c.Upto) {
+		if l.columnSignature != c.ColumnSignature || len(c.Data) == 0 || !slices.Equal(l.keyFrom(c.Data[len(c.Data)-1]), c.Upto) {
 			return fmt.Errorf("a partially logged row of %s no longer exists on the primary", c.TableName)
 		}
 		ch := rangeDiff{tableLayout: l, chunk: c, new: c.Data[len(c.Data)-1:]}

@@ -20,13 +20,13 @@ func TestMariaDBFill(t *testing.T) { partOfRow(t, mariaPair(t)) }
 
 func partOfRow(t *testing.T, p *pair) {
 	source, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, a INT, b VARCHAR(9), d DOUBLE)", "INSERT INTO cmp.t VALUES (1, 1, 'x', 0.1), (5, 5, 'y', 1e-300), (9, 9, 'z', 3)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, a INT, b VARCHAR(9), d DOUBLE)", "INSERT INTO cmp.t VALUES (1, 1, 'x', 0.1), (5, 5, 'y', 1e-300), (9, 9, 'z', 3)")
+	p.waitHealthy(t)
 	p.behind(t, "DELETE FROM cmp.t WHERE id IN (5, 9)")
-	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE id = 5", "UPDATE cmp.t SET b = 'now' WHERE id = 5", "UPDATE cmp.t SET a = 7 WHERE id = 9",
+	p.source.mustExec(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE id = 5", "UPDATE cmp.t SET b = 'now' WHERE id = 5", "UPDATE cmp.t SET a = 7 WHERE id = 9",
 		"DELETE FROM cmp.t WHERE id = 9", "SET SESSION binlog_row_image = FULL")
 	for _, gone := range []bool{false, true} {
-		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+		p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 		kept := ""
 		keep := func(_ RepairCounts, text string) error { kept += text; return nil }
 		done, err := replica.RestoreRows(t.Context(), 0, func(_ RestoredRows, text string) error { return keep(RepairCounts{}, text) })
@@ -58,12 +58,12 @@ func partOfRow(t *testing.T, p *pair) {
 func TestMariaDBFillByWord(t *testing.T) {
 	p := mariaPair(t)
 	source, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (u UUID, i INET6, a INT, b INT, PRIMARY KEY (u, i))",
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (u UUID, i INET6, a INT, b INT, PRIMARY KEY (u, i))",
 		"INSERT INTO cmp.t VALUES ('123e4567-e89b-12d3-a456-426655440000', '::ffff:192.0.2.1', 1, 1), ('123e4567-e89b-12d3-a456-426655440000', '::1', 1, 1)")
-	p.healthy(t)
+	p.waitHealthy(t)
 	p.behind(t, "DELETE FROM cmp.t WHERE i <> '::1'")
-	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE i <> '::1'", "SET SESSION binlog_row_image = FULL")
-	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+	p.source.mustExec(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE i <> '::1'", "SET SESSION binlog_row_image = FULL")
+	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil })
 	if err != nil || len(done.Missing) != 1 {
 		t.Fatalf("%+v, %v", done, err)

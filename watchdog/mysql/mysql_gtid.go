@@ -10,21 +10,21 @@ import (
 	"resilver/watchdog/state"
 )
 
-// wholeSet refuses a set that was cut off. The server would read a source
+// validateGTIDSet refuses a set that was cut off. The server would read a source
 // without a number as nothing (seen on 9.7), and nothing is part of any set.
-func (mySQL) wholeSet(set string) error {
+func (mySQL) validateGTIDSet(set string) error {
 	if set != "" && !gtidset.ValidMySQL(set) {
 		return fmt.Errorf("%q is not a gtid set", set)
 	}
 	return nil
 }
 
-func (mySQL) executed(ctx context.Context, ss *session) (string, error) {
-	return ss.scalar(ctx, "read gtid_executed", "SELECT @@GLOBAL.gtid_executed AS answer")
+func (mySQL) executedGTIDs(ctx context.Context, ss *session) (string, error) {
+	return ss.queryScalar(ctx, "read gtid_executed", "SELECT @@GLOBAL.gtid_executed AS answer")
 }
 
-func (d mySQL) setExecuted(ctx context.Context, ss *session, set string) (string, error) {
-	if err := ss.exec(ctx, slowLimit, "reset binary logs and gtids", d.say("RESET BINARY LOGS AND GTIDS", "RESET MASTER")); err != nil {
+func (d mySQL) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
+	if err := ss.exec(ctx, slowLimit, "reset binary logs and gtids", d.firstSupported("RESET BINARY LOGS AND GTIDS", "RESET MASTER")); err != nil {
 		return "", err
 	}
 	return set, ss.exec(ctx, slowLimit, "set gtid_purged", "SET GLOBAL gtid_purged = ?", set)
@@ -41,14 +41,14 @@ func (mySQL) observePending(ctx context.Context, ss *session, obs *state.Observa
 	if err != nil {
 		return err
 	}
-	obs.SemiSync.Pending, err = ss.scalar(ctx, "read the GTIDs of waiting commits",
-		"SELECT GTID_SUBTRACT(CONCAT_WS(',', @@GLOBAL.gtid_executed, ?), ?) AS answer", ownedBy(obs.ServerUUID, owned), obs.Executed)
+	obs.SemiSync.Pending, err = ss.queryScalar(ctx, "read the GTIDs of waiting commits",
+		"SELECT GTID_SUBTRACT(CONCAT_WS(',', @@GLOBAL.gtid_executed, ?), ?) AS answer", ownedGTIDsOf(obs.ServerUUID, owned), obs.Executed)
 	return err
 }
 
 // gtidOwned returns gtid_owned with a comma between the UUIDs.
 func (ss *session) gtidOwned(ctx context.Context) (string, error) {
-	owned, err := ss.scalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
+	owned, err := ss.queryScalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
 	return separateUUIDs(owned), err
 }
 
@@ -62,9 +62,9 @@ func separateUUIDs(owned string) string {
 // ownerThread follows each number in gtid_owned, as in "uuid:7#41:8#42".
 var ownerThread = regexp.MustCompile(`#\d+`)
 
-// ownedBy converts gtid_owned to a GTID set with one server's UUID. Other UUIDs belong to appliers or
+// ownedGTIDsOf converts gtid_owned to a GTID set with one server's UUID. Other UUIDs belong to appliers or
 // to sessions that have set gtid_next, and those transactions may still be rolled back.
-func ownedBy(uuid, owned string) string {
+func ownedGTIDsOf(uuid, owned string) string {
 	var own []string
 	for part := range strings.SplitSeq(ownerThread.ReplaceAllString(owned, ""), ",") {
 		if part = strings.TrimSpace(part); strings.HasPrefix(part, uuid+":") {

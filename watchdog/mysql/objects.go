@@ -41,12 +41,12 @@ func (o Object) String() string {
 // there are many tables.
 func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 	const what = "list objects"
-	return in(ctx, s, func(ss *session) ([]Object, error) {
-		if err := ss.mustSeeAll(ctx, what); err != nil {
+	return inSession(ctx, s, func(ss *session) ([]Object, error) {
+		if err := ss.requireListingPrivileges(ctx, what); err != nil {
 			return nil, err
 		}
 		out := []Object{}
-		err := ss.each(ctx, slowLimit, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().objects+
+		err := ss.each(ctx, slowLimit, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().extraObjects+
 			") AS o WHERE kind = 'account' OR db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2, 3",
 			func(r *row) {
 				out = append(out, Object{r.text("kind"), r.text("db"), r.text("name"), r.text("engine")})
@@ -67,7 +67,7 @@ const commonObjects = `SELECT 'schema' AS kind, SCHEMA_NAME AS db, '' AS name, '
 // Definition is how an object was made, as a part of an SQL file that makes it again; of an
 // account with the hash of its password: it is nothing for a log.
 func (s *Server) Definition(ctx context.Context, o Object) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
 		const begin = "SET NAMES utf8mb4, sql_mode = "
 		if o.Kind == "account" {
 			text, err := ss.account(ctx, o)

@@ -25,15 +25,15 @@ var made = []struct{ key, statement, definition string }{
 
 func listsObjects(t *testing.T, n *node) {
 	t.Helper()
-	before, err := n.own.Objects(t.Context())
+	before, err := n.server.Objects(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range made {
-		n.must(t, m.statement)
+		n.mustExec(t, m.statement)
 	}
-	n.must(t, "GRANT SELECT ON shop.* TO walter@'10.%'")
-	after, err := n.own.Objects(t.Context())
+	n.mustExec(t, "GRANT SELECT ON shop.* TO walter@'10.%'")
+	after, err := n.server.Objects(t.Context())
 	if err != nil || len(after) != len(before)+len(made) {
 		t.Errorf("%d objects, then %d, %v", len(before), len(after), err)
 	}
@@ -43,14 +43,14 @@ func listsObjects(t *testing.T, n *node) {
 			t.Errorf("%s is not listed", m.key)
 			continue
 		}
-		text, err := n.own.Definition(t.Context(), after[i])
+		text, err := n.server.Definition(t.Context(), after[i])
 		t.Logf("%s: %q, %v", after[i], text, err)
 		if m.definition == "" && err != nil && !errors.Is(err, ErrDenied) || m.definition != "" && (err != nil || !strings.Contains(text, m.definition)) {
 			t.Errorf("%s is %q, %v", m.key, text, err)
 		}
 	}
 	// An account that cannot see them must not find that there are none.
-	n.must(t, "CREATE USER blind@localhost", "GRANT SELECT ON mysql.* TO blind@localhost")
+	n.mustExec(t, "CREATE USER blind@localhost", "GRANT SELECT ON mysql.* TO blind@localhost")
 	blind := open(t, Options{Socket: n.socket, User: "blind"})
 	if list, err := blind.Objects(t.Context()); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v, %v", list, err)
@@ -59,17 +59,17 @@ func listsObjects(t *testing.T, n *node) {
 
 func TestObjects(t *testing.T) {
 	testtier.Integration(t)
-	n := scratch(t, "objects", "--event-scheduler=OFF")
+	n := startScratchServer(t, "objects", "--event-scheduler=OFF")
 	listsObjects(t, n)
 	structured(t, n)
 }
 
 func TestMariaDBObjects(t *testing.T) {
 	n := mariaNode(t, "objects", 3, "skip_networking=ON")
-	if err := errors.Join(n.fill(), n.start()); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
-	n.must(t, "CREATE DATABASE seen", "CREATE SEQUENCE seen.s")
+	n.mustExec(t, "CREATE DATABASE seen", "CREATE SEQUENCE seen.s")
 	listsObjects(t, n)
 	structured(t, n)
 }

@@ -22,7 +22,7 @@ func (s *Server) Observe(ctx context.Context) state.Observation {
 		return state.Observation{
 			At:      obs.At,
 			Err:     strings.Join(strings.Fields(err.Error()), " "),
-			Failure: troubleOf(err),
+			Failure: probeFailureOf(err),
 			Partial: state.PartialObservation{ReadOnly: obs.ReadOnly, SocketCreatedAt: s.socketCreatedAt()},
 		}
 	}
@@ -174,7 +174,7 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 		return errors.Join(rows.err(), fmt.Errorf("read status: uptime %q is not a number", values["uptime"]))
 	}
 	obs.StartedAt = obs.At.Add(-time.Duration(up) * time.Second).Truncate(time.Second)
-	obs.LoadingBufferPool = loadingBufferPool(values["innodb_buffer_pool_load_status"], false)
+	obs.LoadingBufferPool = isLoadingBufferPool(values["innodb_buffer_pool_load_status"], false)
 	obs.GroupMember = values["members"] != "0"
 	number := func(name string) int { n, _ := strconv.Atoi(values[name]); return n }
 	obs.Connections, obs.MaxConnections = number("threads_connected"), number("most")

@@ -16,7 +16,7 @@ var statusNames = strings.NewReplacer("Master", "Source", "Slave", "Replica", "C
 
 // status reads the status of all channels.
 func (ss *session) status(ctx context.Context) (resultSet, error) {
-	rows, err := ss.query(ctx, "read replica status", ss.version.syntax().status)
+	rows, err := ss.query(ctx, "read replica status", ss.version.syntax().replicaStatus)
 	for _, r := range rows {
 		for name, cell := range r.cells {
 			r.cells[statusNames.Replace(name)] = cell

@@ -11,7 +11,7 @@ import (
 )
 
 func TestObserve(t *testing.T) {
-	obs := healthy(t)
+	obs := waitHealthy(t)
 	fmt.Printf("server: mysql %s\n", obs.Version)
 	src := obs.Source()
 	if src == nil || src.Host != "127.0.0.1" || src.Port != lab.source.port || src.User != "repl" || !src.AutoPosition {
@@ -32,14 +32,14 @@ func TestObserve(t *testing.T) {
 	if strings.TrimSuffix(obs.Datadir, "/") != lab.replica.datadir || time.Since(obs.StartedAt) > 10*time.Minute {
 		t.Errorf("datadir %s, started %s", obs.Datadir, obs.StartedAt)
 	}
-	primary := lab.source.own.Observe(t.Context())
+	primary := lab.source.server.Observe(t.Context())
 	if !primary.Writable() || len(primary.Sources) != 0 || len(primary.Attached) != 1 || primary.Attached[0] != obs.ServerUUID {
 		t.Errorf("primary: %+v", primary)
 	}
 	if src.UUID != primary.ServerUUID || primary.SemiSync != (state.SemiSync{}) {
 		t.Errorf("source uuid %s, semi-sync %+v", src.UUID, primary.SemiSync)
 	}
-	if n, err := lab.source.own.DataBytes(t.Context()); err != nil || n < 10<<20 {
+	if n, err := lab.source.server.DataBytes(t.Context()); err != nil || n < 10<<20 {
 		t.Errorf("data: %d bytes, %v", n, err)
 	}
 	if n := statements(t); n > 6 {
@@ -50,34 +50,34 @@ func TestObserve(t *testing.T) {
 // statements counts what one observation asks the server.
 func statements(t *testing.T) int {
 	count := func() (n int) {
-		_, err := fmt.Sscan(lab.replica.value(t, `SELECT VARIABLE_VALUE FROM performance_schema.global_status WHERE VARIABLE_NAME='Questions'`), &n)
+		_, err := fmt.Sscan(lab.replica.queryValue(t, `SELECT VARIABLE_VALUE FROM performance_schema.global_status WHERE VARIABLE_NAME='Questions'`), &n)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return n
 	}
 	before := count()
-	lab.replica.own.Observe(t.Context())
+	lab.replica.server.Observe(t.Context())
 	return count() - before - 1
 }
 
 // An account that may not see something must not read it as absent.
 func TestObserveWithoutPrivileges(t *testing.T) {
-	healthy(t)
+	waitHealthy(t)
 	all := []string{"SYSTEM_VARIABLES_ADMIN", "REPLICATION CLIENT", "REPLICATION SLAVE"}
 	for i := range all {
 		name := fmt.Sprintf("poor%d", i)
-		lab.source.must(t, "CREATE USER "+name+"@localhost IDENTIFIED BY 'x'")
+		lab.source.mustExec(t, "CREATE USER "+name+"@localhost IDENTIFIED BY 'x'")
 		for j, p := range all {
 			if j != i {
-				lab.source.must(t, "GRANT "+p+" ON *.* TO "+name+"@localhost")
+				lab.source.mustExec(t, "GRANT "+p+" ON *.* TO "+name+"@localhost")
 			}
 		}
 		if i != 0 {
-			lab.source.must(t, "GRANT SELECT ON performance_schema.* TO "+name+"@localhost")
+			lab.source.mustExec(t, "GRANT SELECT ON performance_schema.* TO "+name+"@localhost")
 		}
 	}
-	healthy(t)
+	waitHealthy(t)
 	for i, want := range []string{"sql_log_bin|SYSTEM_VARIABLES_ADMIN", "REPLICATION CLIENT", "REPLICATION SLAVE"} {
 		s := open(t, Options{Socket: lab.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
 		obs := s.Observe(t.Context())
@@ -91,7 +91,7 @@ func TestObserveWithoutPrivileges(t *testing.T) {
 			t.Errorf("without %s: class %s", all[i], d.Class)
 		}
 	}
-	lab.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
+	lab.source.mustExec(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
 	s := open(t, Options{Socket: lab.replica.socket, User: "nobody", Password: pw("hidden-secret")})
 	obs := s.Observe(t.Context())
 	if obs.Failure != state.FailureDenied || strings.Contains(obs.Err, "hidden-secret") {

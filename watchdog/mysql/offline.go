@@ -18,7 +18,7 @@ type AccessState struct {
 // AccessState reads the current settings. Save them durably before [Server.TakeOffline], because the server stays
 // offline if this process dies.
 func (s *Server) AccessState(ctx context.Context) (AccessState, error) {
-	return in(ctx, s, func(ss *session) (AccessState, error) { return ss.accessState(ctx) })
+	return inSession(ctx, s, func(ss *session) (AccessState, error) { return ss.accessState(ctx) })
 }
 
 func (ss *session) accessState(ctx context.Context) (AccessState, error) {
@@ -143,7 +143,7 @@ func (mySQL) restoreAccessStatements(before AccessState) []statement {
 
 // wasPromoted reports whether the server is writable or has no replication source.
 func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
-	return in(ctx, s, func(ss *session) (bool, error) {
+	return inSession(ctx, s, func(ss *session) (bool, error) {
 		now, err := ss.accessState(ctx)
 		if err != nil {
 			return false, err
@@ -157,7 +157,7 @@ func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 // a moment ago may still be blocking it.
 func (s *Server) retryOnTimeout(ctx context.Context, act func(*session) error) error {
 	for {
-		err := s.with(ctx, act)
+		err := s.withSession(ctx, act)
 		if err == nil || !errors.Is(err, ErrStatementTimeout) {
 			return err
 		}
@@ -173,7 +173,7 @@ func (s *Server) retryOnTimeout(ctx context.Context, act func(*session) error) e
 // shutdown, which takes MySQL 9.7 eight seconds longer with replicas connected. MariaDB has no such delay and is
 // left unchanged.
 func (s *Server) SetOfflineMode(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {
 			return nil
 		}

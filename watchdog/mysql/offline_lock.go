@@ -50,11 +50,11 @@ func (l *OfflineLock) lockKillingBlockers(ctx context.Context) error {
 // waitForOldBlockers waits briefly for the sessions that offline_mode has killed, and for short statements in the
 // sessions that it spares. It fails at once if a spared session's statement or lock is long-running.
 func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
-	tracker := blockerTracker{s: l.server}
+	tracker := blockerTracker{server: l.server}
 	start := time.Now()
 	for {
-		blockers, err := tracker.look(ctx)
-		if tracker.blind(err) {
+		blockers, err := tracker.poll(ctx)
+		if tracker.isQueryRefused(err) {
 			return nil // the server refuses to list blockers
 		}
 		if err != nil {
@@ -68,7 +68,7 @@ func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
 			if startedLater {
 				continue
 			}
-			unlikelyToEnd := blocker.stays && blocker.Age >= longRunningAge
+			unlikelyToEnd := blocker.needsOperator && blocker.Age >= longRunningAge
 			if unlikelyToEnd || waited >= longRunningAge {
 				return fmt.Errorf("the global read lock would have to wait for %s", blocker)
 			}
@@ -78,7 +78,7 @@ func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
 			return nil
 		}
 
-		if err := tracker.pause(ctx, 50*time.Millisecond); err != nil {
+		if err := tracker.sleep(ctx, 50*time.Millisecond); err != nil {
 			return fmt.Errorf("wait for %s: %w", remaining, err)
 		}
 	}
@@ -87,17 +87,17 @@ func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
 // killBlockers kills the statements and sessions that block the global read lock. It only logs failures.
 func (l *OfflineLock) killBlockers(ctx context.Context) {
 	log := l.server.o.Logger
-	err := l.server.with(ctx, func(ss *session) error {
-		list, err := ss.version.blockers(ctx, ss)
+	err := l.server.withSession(ctx, func(ss *session) error {
+		list, err := ss.version.listBlockers(ctx, ss)
 		for _, blocker := range list {
 			kill := "KILL QUERY ?"
-			if blocker.lock != "" {
+			if blocker.lockKey != "" {
 				kill = "KILL CONNECTION ?" // the lock belongs to the session, not to a statement
 			}
 			log.Info("killing a statement or session that started while mysqld was being taken offline",
 				"session", blocker.Session, "doing", blocker.Activity)
 			killErr := ss.exec(ctx, changeTimeout, "kill a blocking statement", kill, blocker.ID)
-			if errno(killErr) != errNoSuchThread {
+			if errno(killErr) != errnoNoSuchThread {
 				err = errors.Join(err, killErr)
 			}
 		}

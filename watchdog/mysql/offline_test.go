@@ -14,10 +14,10 @@ import (
 func TestCloseToClients(t *testing.T) {
 	testtier.Integration(t)
 	lab.closeAndUndo(t, func() {
-		if obs := lab.replica.own.Observe(t.Context()); !obs.OfflineMode {
+		if obs := lab.replica.server.Observe(t.Context()); !obs.OfflineMode {
 			t.Errorf("closed, but: %+v", obs)
 		}
-		if _, err := lab.replica.own.Executed(t.Context()); err != nil {
+		if _, err := lab.replica.server.Executed(t.Context()); err != nil {
 			t.Errorf("we ourselves are shut out: %v", err)
 		}
 	})
@@ -25,13 +25,13 @@ func TestCloseToClients(t *testing.T) {
 
 // closeAndUndo closes the replica, looks, and opens it as it was.
 func (p *pair) closeAndUndo(t *testing.T, look func()) {
-	p.healthy(t)
-	s, ctx := p.replica.own, t.Context()
+	p.waitHealthy(t)
+	s, ctx := p.replica.server, t.Context()
 	before, c := p.closed(t)
 	if err := c.Check(ctx); err != nil {
 		t.Error(err)
 	}
-	p.source.must(t, "REPLACE INTO t.a VALUES (2000,'while closed')")
+	p.source.mustExec(t, "REPLACE INTO t.a VALUES (2000,'while closed')")
 	if obs := s.Observe(ctx); !obs.Reachable || !obs.ReadOnly || obs.Sources[0].Receiver.Running != state.ThreadStopped {
 		t.Errorf("closed, but: %+v", obs)
 	}
@@ -42,7 +42,7 @@ func (p *pair) closeAndUndo(t *testing.T, look func()) {
 	if after, err := s.AccessState(ctx); err != nil || after != before {
 		t.Errorf("%+v, wanted %+v, %v", after, before, err)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 }
 
 // A promoter with every privilege opens a closed server: even so its write
@@ -50,14 +50,14 @@ func (p *pair) closeAndUndo(t *testing.T, look func()) {
 func TestPromotedWhileClosed(t *testing.T) {
 	testtier.Integration(t)
 	lab.promotedWhileClosed(t)
-	lab.replica.must(t, "START REPLICA")
-	healthy(t)
+	lab.replica.mustExec(t, "START REPLICA")
+	waitHealthy(t)
 }
 
 // promotedWhileClosed leaves the replica writable, its threads stopped.
 func (p *pair) promotedWhileClosed(t *testing.T) {
-	p.healthy(t)
-	s, ctx := p.replica.own, t.Context()
+	p.waitHealthy(t)
+	s, ctx := p.replica.server, t.Context()
 	_, c := p.closed(t)
 	promoter := promote(t, p.replica)
 	if err := c.Check(ctx); err == nil {
@@ -77,7 +77,7 @@ func (p *pair) promotedWhileClosed(t *testing.T) {
 	if after, err := s.AccessState(ctx); err != nil || after != (AccessState{}) {
 		t.Errorf("%+v, %v; wanted it open and its receiver left alone", after, err)
 	}
-	p.replica.locally(t, "DELETE FROM t.a WHERE id=3000")
+	p.replica.execUnlogged(t, "DELETE FROM t.a WHERE id=3000")
 }
 
 // A server that was promoted since it was looked at stays as open as its promoter
@@ -85,18 +85,18 @@ func (p *pair) promotedWhileClosed(t *testing.T) {
 func TestPromotedBeforeClosing(t *testing.T) {
 	testtier.Integration(t)
 	lab.promotedBeforeClosing(t)
-	lab.replica.must(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
-	healthy(t)
+	lab.replica.mustExec(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
+	waitHealthy(t)
 }
 
 func (p *pair) promotedBeforeClosing(t *testing.T) {
-	p.healthy(t)
-	s, ctx := p.replica.own, t.Context()
+	p.waitHealthy(t)
+	s, ctx := p.replica.server, t.Context()
 	before, err := s.AccessState(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.replica.must(t, "SET GLOBAL read_only=OFF")
+	p.replica.mustExec(t, "SET GLOBAL read_only=OFF")
 	if _, err := s.TakeOffline(ctx, before); err == nil {
 		t.Error("it was closed")
 	}
@@ -110,11 +110,11 @@ func (p *pair) promotedBeforeClosing(t *testing.T) {
 
 func (p *pair) closed(t *testing.T) (AccessState, *OfflineLock) {
 	t.Helper()
-	before, err := p.replica.own.AccessState(t.Context())
-	if err != nil || !before.ReadOnly || !before.SuperReadOnly && !p.replica.maria || before.OfflineMode || !before.ReceiverRunning {
+	before, err := p.replica.server.AccessState(t.Context())
+	if err != nil || !before.ReadOnly || !before.SuperReadOnly && !p.replica.isMariaDB || before.OfflineMode || !before.ReceiverRunning {
 		t.Fatalf("%+v, %v", before, err)
 	}
-	c, err := p.replica.own.TakeOffline(t.Context(), before)
+	c, err := p.replica.server.TakeOffline(t.Context(), before)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,14 +145,14 @@ func promote(t *testing.T, n *node) <-chan error {
 
 // Something holds the server up: closing gives up, and all is as before.
 func TestCloseToClientsHangs(t *testing.T) {
-	healthy(t)
-	s := lab.replica.own
+	waitHealthy(t)
+	s := lab.replica.server
 	for name, hold := range map[string][]string{
 		"table lock":       {"LOCK TABLES t.a WRITE"},
 		"global read lock": {"FLUSH TABLES WITH READ LOCK"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			lab.replica.must(t, "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF")
+			lab.replica.mustExec(t, "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF")
 			conn, err := lab.replica.root.Conn(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -167,13 +167,13 @@ func TestCloseToClientsHangs(t *testing.T) {
 				t.Fatal(before, err)
 			}
 			lab.closeInVain(t, conn, before)
-			if n := lab.replica.value(t, `SELECT GROUP_CONCAT(CONCAT_WS('|', PROCESSLIST_ID, PROCESSLIST_TIME, PROCESSLIST_STATE, PROCESSLIST_INFO)) FROM performance_schema.threads
+			if n := lab.replica.queryValue(t, `SELECT GROUP_CONCAT(CONCAT_WS('|', PROCESSLIST_ID, PROCESSLIST_TIME, PROCESSLIST_STATE, PROCESSLIST_INFO)) FROM performance_schema.threads
 				WHERE NAME='thread/sql/one_connection' AND PROCESSLIST_USER='resilver' AND PROCESSLIST_COMMAND='Query'
 				AND IFNULL(PROCESSLIST_STATE, '') NOT IN ('freeing items', 'cleaning up')`); n != "" { // which come after the answer
 				t.Errorf("statements of ours are still running: %s", n)
 			}
-			lab.replica.must(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
-			healthy(t)
+			lab.replica.mustExec(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
+			waitHealthy(t)
 		})
 	}
 }
@@ -181,7 +181,7 @@ func TestCloseToClientsHangs(t *testing.T) {
 // closeInVain closes a server that conn holds up, and lets that go.
 func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before AccessState) {
 	t.Helper()
-	s := p.replica.own
+	s := p.replica.server
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	start := time.Now()
@@ -206,8 +206,8 @@ func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before AccessState) {
 // A server frozen while closing: the error comes in time, and nothing stays
 // behind once it thaws and is reopened.
 func TestCloseToClientsOfAFrozenServer(t *testing.T) {
-	healthy(t)
-	s := lab.replica.own
+	waitHealthy(t)
+	s := lab.replica.server
 	before, err := s.AccessState(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -226,5 +226,5 @@ func TestCloseToClientsOfAFrozenServer(t *testing.T) {
 	if err != nil || after != before {
 		t.Errorf("%+v, wanted %+v, %v", after, before, err)
 	}
-	healthy(t)
+	waitHealthy(t)
 }

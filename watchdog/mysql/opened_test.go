@@ -15,37 +15,37 @@ func TestWhoOpenedTheServer(t *testing.T) {
 	testtier.Integration(t)
 	n := ownServer(t, "opened")
 	n.opened(t, "since its start", true, false)
-	n.must(t, "SET GLOBAL super_read_only=ON")
+	n.mustExec(t, "SET GLOBAL super_read_only=ON")
 	n.opened(t, "closed", false, false)
-	n.must(t, "SET GLOBAL super_read_only=OFF")
+	n.mustExec(t, "SET GLOBAL super_read_only=OFF")
 	n.opened(t, "half open", false, false)
-	n.must(t, "SET GLOBAL read_only=OFF")
+	n.mustExec(t, "SET GLOBAL read_only=OFF")
 	n.opened(t, "by a statement", true, true)
-	n.must(t, "SET PERSIST read_only=OFF")
+	n.mustExec(t, "SET PERSIST read_only=OFF")
 	n.again(t)
 	n.opened(t, "persisted, and started again", true, false)
 	n.again(t, "--read-only=ON")
-	n.must(t, "SET GLOBAL read_only=OFF")
+	n.mustExec(t, "SET GLOBAL read_only=OFF")
 	n.opened(t, "against its options", true, true)
 }
 
 func TestWhoOpenedMariaDB(t *testing.T) {
 	n := mariaNode(t, "opened", 7)
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
 	n.opened(t, "since its start", true, false)
-	n.must(t, "SET GLOBAL read_only=ON")
+	n.mustExec(t, "SET GLOBAL read_only=ON")
 	n.opened(t, "closed", false, false)
-	n.must(t, "SET GLOBAL read_only=OFF")
+	n.mustExec(t, "SET GLOBAL read_only=OFF")
 	n.opened(t, "by a statement", true, true)
 	n.again(t)
 	n.opened(t, "started again", true, false)
 	n.again(t, "--read-only=ON")
-	n.must(t, "SET GLOBAL read_only=OFF")
+	n.mustExec(t, "SET GLOBAL read_only=OFF")
 	n.opened(t, "against its options", true, true)
 }
 
@@ -61,7 +61,7 @@ func (n *node) again(t *testing.T, extra ...string) {
 func (n *node) opened(t *testing.T, when string, writable, opened bool) {
 	t.Helper()
 	var obs state.Observation
-	until(t, "an answer", func() bool { obs = n.own.Observe(t.Context()); return obs.Reachable })
+	waitFor(t, "an answer", func() bool { obs = n.server.Observe(t.Context()); return obs.Reachable })
 	if obs.Writable() != writable || obs.MadeWritable != opened {
 		t.Errorf("%s: writable %t, opened %t", when, obs.Writable(), obs.MadeWritable)
 	}
@@ -74,13 +74,13 @@ func ownServer(t *testing.T, name string) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(n.own.Disconnect(), n.root.Close()); err != nil {
+	if err := errors.Join(n.server.Disconnect(), n.root.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.open(Options{User: "root"}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.kill)
+	t.Cleanup(n.killAndDisconnect)
 	if err := copyTree(filepath.Join(lab.dir, "template"), n.datadir); err != nil {
 		t.Fatal(err)
 	}

@@ -12,19 +12,19 @@ import (
 // servers say that it was made at the same time.
 func TestOrigins(t *testing.T) {
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
-		p.healthy(t)
+		p.waitHealthy(t)
 		logs := [2]string{}
 		for i, n := range []*node{p.source, p.replica} {
-			n.must(t, "FLUSH BINARY LOGS")
+			n.mustExec(t, "FLUSH BINARY LOGS")
 			logs[i] = newestLog(t, n)
 		}
-		p.source.must(t, "CREATE TABLE t.o (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(100), ts TIMESTAMP DEFAULT NOW())",
+		p.source.mustExec(t, "CREATE TABLE t.o (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(100), ts TIMESTAMP DEFAULT NOW())",
 			"BEGIN", "DO SLEEP(1.1)", "INSERT INTO t.o (v) VALUES ('a')", "DO SLEEP(1.1)", "INSERT INTO t.o (v) VALUES ('b')", "DO SLEEP(1.1)", "COMMIT",
 			"SET timestamp=1000000000", "INSERT INTO t.o (v) VALUES ('c')", "SET timestamp=DEFAULT",
 			"SET SESSION binlog_format=STATEMENT", "SET @v='d'", "INSERT INTO t.o (v) VALUES (@v)", "UPDATE t.o SET v='e' WHERE id=1", "SET SESSION binlog_format=ROW",
 			"XA START 'x'", "INSERT INTO t.o (v) VALUES ('f')", "XA END 'x'", "XA PREPARE 'x'", "XA COMMIT 'x'",
 			"ANALYZE TABLE t.o", "DROP TABLE t.o")
-		p.healthy(t)
+		p.waitHealthy(t)
 		of := func(path string) (all []rowlog.Origin) {
 			if err := rowlog.Origins(path, func(o rowlog.Origin) bool { all = append(all, o); return true }); err != nil {
 				t.Error(err)

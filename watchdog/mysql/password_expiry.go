@@ -41,7 +41,7 @@ const mariadbLifetimes = `SELECT User AS name, Host AS host, IFNULL(JSON_VALUE(P
 
 // PasswordExpiries returns the accounts with these user names, at any host, whose passwords can expire.
 func (s *Server) PasswordExpiries(ctx context.Context, users ...string) ([]PasswordExpiry, error) {
-	return in(ctx, s, func(ss *session) ([]PasswordExpiry, error) {
+	return inSession(ctx, s, func(ss *session) ([]PasswordExpiry, error) {
 		text := mysqlLifetimes
 		if ss.version.flavor == flavorMariaDB {
 			text = mariadbLifetimes

@@ -17,9 +17,9 @@ func onBothPairs(t *testing.T, test func(t *testing.T, p *pair, flavor string)) 
 	testtier.Integration(t)
 	for flavor, p := range map[string]*pair{flavorMySQL: &lab.pair, flavorMariaDB: mariaPair(t)} {
 		t.Run(flavor, func(t *testing.T) {
-			p.healthy(t)
+			p.waitHealthy(t)
 			test(t, p, flavor)
-			p.healthy(t)
+			p.waitHealthy(t)
 		})
 	}
 }
@@ -39,10 +39,10 @@ func (n *node) loginAs(t *testing.T, user string, password secret.Secret) *Serve
 func (n *node) agePasswords(t *testing.T) {
 	t.Helper()
 	backdate := "UPDATE mysql.user SET password_last_changed = FROM_UNIXTIME(1577880000) WHERE User LIKE 'aged%'"
-	if n.maria {
+	if n.isMariaDB {
 		backdate = "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.password_last_changed', 1577880000) WHERE User LIKE 'aged%'"
 	}
-	n.locally(t, "ALTER USER root@localhost PASSWORD EXPIRE NEVER", backdate, "FLUSH PRIVILEGES", "SET GLOBAL default_password_lifetime = 90")
+	n.execUnlogged(t, "ALTER USER root@localhost PASSWORD EXPIRE NEVER", backdate, "FLUSH PRIVILEGES", "SET GLOBAL default_password_lifetime = 90")
 	t.Cleanup(func() { _, _ = n.root.Exec("SET GLOBAL default_password_lifetime = 0") })
 }
 
@@ -54,8 +54,8 @@ func TestOwnAccountsNeverExpire(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.source.must(t, sidecar...)
-		defer p.source.must(t, "DROP USER IF EXISTS aged@localhost, aged_host@'10.%', aged_container@'%'")
+		p.source.mustExec(t, sidecar...)
+		defer p.source.mustExec(t, "DROP USER IF EXISTS aged@localhost, aged_host@'10.%', aged_container@'%'")
 
 		for _, password := range []secret.Secret{password, pw("second")} {
 			if err := root.CreateReplicationAccounts(ctx, "aged_host", password, []string{"10.%"}); err != nil {
@@ -69,10 +69,10 @@ func TestOwnAccountsNeverExpire(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		p.healthy(t)
+		p.waitHealthy(t)
 		p.replica.agePasswords(t)
 		for _, n := range []*node{p.source, p.replica} {
-			if found, err := n.own.PasswordExpiries(ctx, "aged", "aged_host", "aged_container"); len(found) > 0 || err != nil {
+			if found, err := n.server.PasswordExpiries(ctx, "aged", "aged_host", "aged_container"); len(found) > 0 || err != nil {
 				t.Errorf("can expire: %v, %v", found, err)
 			}
 		}
@@ -88,34 +88,34 @@ func TestExpiredPasswordIsReportedAndFixed(t *testing.T) {
 		root := n.loginAs(t, "root", secret.Secret{})
 		account := GrantsOptions{Flavor: flavor, Account: AccountSidecar, Name: "aged", Password: pw("old")}
 		install := func(e Installation) {
-			before := p.healthy(t)
+			before := p.waitHealthy(t)
 			if err := root.Install(ctx, e); err != nil {
 				t.Fatal(err)
 			}
-			if after := p.healthy(t); after.Executed != before.Executed || after.Writable() {
+			if after := p.waitHealthy(t); after.Executed != before.Executed || after.Writable() {
 				t.Errorf("install changed the GTIDs from %s to %s, or left the replica writable", before.Executed, after.Executed)
 			}
 		}
 		install(Installation{Accounts: []GrantsOptions{account}})
-		defer n.locally(t, "DROP USER aged@localhost")
+		defer n.execUnlogged(t, "DROP USER aged@localhost")
 		if err := p.source.loginAs(t, "root", secret.Secret{}).Install(ctx, Installation{Accounts: []GrantsOptions{account}}); err != nil {
 			t.Fatal(err)
 		}
-		defer p.source.must(t, "SET sql_log_bin = 0", "DROP USER aged@localhost", "SET sql_log_bin = 1")
+		defer p.source.mustExec(t, "SET sql_log_bin = 0", "DROP USER aged@localhost", "SET sql_log_bin = 1")
 
 		fixes := map[string]func(PasswordExpiry){
 			"install recreates it": func(PasswordExpiry) { install(Installation{Accounts: []GrantsOptions{account}}) },
 			"install exempts it":   func(e PasswordExpiry) { install(Installation{NeverExpire: []PasswordExpiry{e}}) },
-			"doctor's statement":   func(e PasswordExpiry) { p.source.must(t, e.NeverExpireSQL()); p.healthy(t) },
+			"doctor's statement":   func(e PasswordExpiry) { p.source.mustExec(t, e.NeverExpireSQL()); p.waitHealthy(t) },
 		}
 		for name, fix := range fixes {
-			n.locally(t, "SET GLOBAL default_password_lifetime = 0", "ALTER USER aged@localhost PASSWORD EXPIRE DEFAULT")
-			if found, err := n.own.PasswordExpiries(ctx, "aged"); err != nil || len(found) != 1 || !found[0].At.IsZero() {
+			n.execUnlogged(t, "SET GLOBAL default_password_lifetime = 0", "ALTER USER aged@localhost PASSWORD EXPIRE DEFAULT")
+			if found, err := n.server.PasswordExpiries(ctx, "aged"); err != nil || len(found) != 1 || !found[0].At.IsZero() {
 				t.Fatalf("without a policy: %v, %v", found, err)
 			}
 
 			n.agePasswords(t)
-			found, err := n.own.PasswordExpiries(ctx, "aged")
+			found, err := n.server.PasswordExpiries(ctx, "aged")
 			if err != nil || len(found) != 1 || found[0].At.Format(time.DateOnly) != "2020-03-31" {
 				t.Fatalf("with a policy: %#v, %v", found, err)
 			}

@@ -106,7 +106,7 @@ type ReplicationAccount struct {
 
 // ReplicationAccount reads it, with one statement.
 func (s *Server) ReplicationAccount(ctx context.Context, user string) (ReplicationAccount, error) {
-	return in(ctx, s, func(ss *session) (ReplicationAccount, error) {
+	return inSession(ctx, s, func(ss *session) (ReplicationAccount, error) {
 		rows, err := ss.query(ctx, "read the replication account", `SELECT plugin, authentication_string AS hash, password_expired AS expired,
 			Repl_slave_priv AS replicates, ssl_type AS tls FROM mysql.user WHERE User = ? AND Host = '%'`, user)
 		if err != nil || len(rows) == 0 {
@@ -122,7 +122,7 @@ func (s *Server) ReplicationAccount(ctx context.Context, user string) (Replicati
 // server in offline_mode. And to one that has to get another: it has expired, or takes none.
 var (
 	pastPassword = []uint16{3118, 3032}
-	notPassword  = []uint16{wrongPassword, 1862, 1698}
+	notPassword  = []uint16{errnoAccessDenied, 1862, 1698}
 )
 
 // HasPassword says whether that is the account's password. Where MySQL keeps it in an unusual
@@ -131,7 +131,7 @@ func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password
 	if !a.Exists || a.expired {
 		return false, nil
 	}
-	flavor, err := in(ctx, s, func(ss *session) (string, error) { return ss.version.flavor, nil })
+	flavor, err := inSession(ctx, s, func(ss *session) (string, error) { return ss.version.flavor, nil })
 	if err != nil || flavor == flavorMariaDB {
 		return a.plugin == "mysql_native_password" && a.hash.Reveal() == nativeHash(password), err
 	}
@@ -155,7 +155,7 @@ func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password
 	case slices.Contains(notPassword, errno(err)):
 		return false, nil
 	}
-	return false, named("log in as "+a.User, scrub(s.classify(err), password))
+	return false, wrapError("log in as "+a.User, redactPassword(s.classify(err), password))
 }
 
 // WriteReplicationAccount runs CreateReplicationAccountSQL through the binary log. It refuses a server
@@ -197,12 +197,12 @@ func writeReplicationAccount(flavor, user string, password secret.Secret, run fu
 	if flavor != flavorMariaDB && errno(err) == notValidPassword {
 		err = runAll(CreateReplicationAccountByHashSQL(user, password))
 	}
-	return scrub(err, password)
+	return redactPassword(err, password)
 }
 
 // WriteReplicationAccountLocally is WriteReplicationAccount without the binary log, so it waits for no replica.
 func (s *Server) WriteReplicationAccountLocally(ctx context.Context, user string, password secret.Secret) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		return writeReplicationAccount(ss.version.flavor, user, password, func(text string) error {
 			return ss.identifies(ctx, "write the account "+user, text)
 		})
@@ -211,9 +211,9 @@ func (s *Server) WriteReplicationAccountLocally(ctx context.Context, user string
 
 // SetOwnPassword changes that of the Server's own account, in this server alone.
 func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		text := "ALTER USER " + quote.Literal(s.o.User) + "@'localhost'" + IdentifiedClause(ss.version.flavor, password) + neverExpires
-		return scrub(ss.identifies(ctx, "change the password of the sidecar's account", text), password)
+		return redactPassword(ss.identifies(ctx, "change the password of the sidecar's account", text), password)
 	})
 }
 
@@ -225,21 +225,21 @@ func (ss *session) identifies(ctx context.Context, what, text string) error {
 	if ss.version.flavor != flavorMariaDB || !slices.Contains(refusals, errno(err)) {
 		return err
 	}
-	strict, unknown := ss.scalar(ctx, "read strict_password_validation", "SELECT @@GLOBAL.strict_password_validation AS answer")
+	strict, unknown := ss.queryScalar(ctx, "read strict_password_validation", "SELECT @@GLOBAL.strict_password_validation AS answer")
 	if unknown != nil || !isYes(strict) { // it is refused for something else
 		return errors.Join(err, unknown)
 	}
 	err = ss.run(ctx, changeTimeout, statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
 	ctx = context.WithoutCancel(ctx)
-	return errors.Join(err, ss.s.with(ctx, func(ss *session) error {
+	return errors.Join(err, ss.s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, changeTimeout, "restore strict_password_validation", "SET GLOBAL strict_password_validation = ON")
 	}))
 }
 
 // SessionsOf are the ids of the sessions that are logged in by that name, those of replicas too.
 func (s *Server) SessionsOf(ctx context.Context, user string) ([]uint64, error) {
-	return in(ctx, s, func(ss *session) ([]uint64, error) {
-		rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().sessions+" WHERE USER = ?", user)
+	return inSession(ctx, s, func(ss *session) ([]uint64, error) {
+		rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().processListTable+" WHERE USER = ?", user)
 		if err != nil {
 			return nil, err
 		}
@@ -254,7 +254,7 @@ func (s *Server) SessionsOf(ctx context.Context, user string) ([]uint64, error) 
 // KillSessions kills them; one that has gone by itself is fine.
 func (s *Server) KillSessions(ctx context.Context, ids []uint64) error {
 	const noSuchThread = 1094
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		for _, id := range ids {
 			if err := ss.exec(ctx, changeTimeout, "kill a session", "KILL CONNECTION ?", id); err != nil && errno(err) != noSuchThread {
 				return err

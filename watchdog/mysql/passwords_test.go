@@ -14,37 +14,37 @@ func TestHasPassword(t *testing.T) {
 	password := secret.New("it's kept")
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
 		n, flavor := p.replica, flavorMySQL
-		if n.maria {
+		if n.isMariaDB {
 			flavor = flavorMariaDB
 		}
 		check := func(when string, want bool) {
 			t.Helper()
-			a, err := n.own.ReplicationAccount(t.Context(), "kept")
+			a, err := n.server.ReplicationAccount(t.Context(), "kept")
 			if err != nil {
 				t.Fatal(err)
 			}
 			for tried, want := range map[secret.Secret]bool{password: want, secret.New("another"): false} {
-				if has, err := n.own.HasPassword(t.Context(), a, tried); has != want || err != nil {
+				if has, err := n.server.HasPassword(t.Context(), a, tried); has != want || err != nil {
 					t.Errorf("%s, %s: has %q: %t, %v", flavor, when, tried.Reveal(), has, err)
 				}
 			}
 		}
 		check("missing", false)
-		n.locally(t, CreateReplicationAccountSQL(flavor, "kept", password)...)
+		n.execUnlogged(t, CreateReplicationAccountSQL(flavor, "kept", password)...)
 		check("made", true)
-		if !n.maria {
-			n.must(t, "SET GLOBAL offline_mode = ON")
+		if !n.isMariaDB {
+			n.mustExec(t, "SET GLOBAL offline_mode = ON")
 			check("offline", true)
-			n.must(t, "SET GLOBAL offline_mode = OFF")
+			n.mustExec(t, "SET GLOBAL offline_mode = OFF")
 		}
-		n.locally(t, "ALTER USER kept ACCOUNT LOCK")
+		n.execUnlogged(t, "ALTER USER kept ACCOUNT LOCK")
 		check("locked", true)
-		n.locally(t, "ALTER USER kept ACCOUNT UNLOCK", "ALTER USER kept PASSWORD EXPIRE")
+		n.execUnlogged(t, "ALTER USER kept ACCOUNT UNLOCK", "ALTER USER kept PASSWORD EXPIRE")
 		check("expired", false)
-		n.locally(t, CreateReplicationAccountSQL(flavor, "kept", password)...)
+		n.execUnlogged(t, CreateReplicationAccountSQL(flavor, "kept", password)...)
 		check("made again", true)
-		n.locally(t, "DROP USER kept")
-		if err := n.own.WriteReplicationAccount(t.Context(), "kept", password); err == nil || errno(err) != 0 {
+		n.execUnlogged(t, "DROP USER kept")
+		if err := n.server.WriteReplicationAccount(t.Context(), "kept", password); err == nil || errno(err) != 0 {
 			t.Errorf("%s: a replica was told to write the account: %v", flavor, err)
 		}
 	}

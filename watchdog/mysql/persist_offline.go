@@ -20,7 +20,7 @@ type Persisted map[string]*string
 //
 // It does nothing on MariaDB, where only option files can make a server start read-only: see [Server.StartsReadOnly].
 func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
-	return inPrivate(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
+	return inSandboxSession(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
 		return ss.version.persistOffline(ctx, ss, func(Persisted) error { return nil })
 	})
 }
@@ -28,7 +28,7 @@ func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
 // PersistOfflineLive is [Server.PersistOffline] for the live server. It passes the previous values to save before
 // it changes anything.
 func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persisted) error) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		_, err := ss.version.persistOffline(ctx, ss, save)
 		return err
 	})
@@ -87,7 +87,7 @@ func (ss *session) persisted(ctx context.Context) (map[string]string, error) {
 // ResetPersistedWritable undoes SET PERSIST read_only=OFF and super_read_only=OFF for the next
 // start, and returns the variables that it has reset. The running values stay. For MySQL only.
 func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
-	return in(ctx, s, func(ss *session) (reset []string, err error) {
+	return inSession(ctx, s, func(ss *session) (reset []string, err error) {
 		all, err := ss.persisted(ctx)
 		if err != nil {
 			return nil, err
@@ -109,7 +109,7 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 // [Server.PersistOffline]. super_read_only is on afterwards, whatever was persisted. Nothing changes on MariaDB.
 // If the server has been made writable, BringOnline leaves it writable and returns an error.
 func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline bool) error {
-	return s.with(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
+	return s.withSession(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
 }
 
 func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error {
@@ -185,12 +185,12 @@ func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error)
 // sets the variable. MariaDB depends on its option files alone. After SET GLOBAL the server no longer reports what
 // those specify, so the caller must read them before it relies on the reason.
 func (s *Server) StartsReadOnly(ctx context.Context) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) { return ss.version.startsReadOnly(ctx, ss) })
+	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.whyNotReadOnlyAtStart(ctx, ss) })
 }
 
-// startsReadOnly first checks whether the server loads mysqld-auto.cnf at startup. A server run with --no-defaults
+// whyNotReadOnlyAtStart first checks whether the server loads mysqld-auto.cnf at startup. A server run with --no-defaults
 // never does (MySQL 9.7 manual, "Persisted System Variables").
-func (mySQL) startsReadOnly(ctx context.Context, ss *session) (string, error) {
+func (mySQL) whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.one(ctx, "read persisted_globals_load", "SELECT @@GLOBAL.persisted_globals_load AS loads")
 	if err != nil {
 		return "", err

@@ -19,8 +19,8 @@ func TestMariaDBPreparedGone(t *testing.T) { mariaPair(t).preparedGone(t) }
 
 // leaves runs statements here alone, in a session that goes without ending what it began.
 func (n *node) leaves(t *testing.T, statements ...string) {
-	if !n.maria {
-		n.locally(t, statements...)
+	if !n.isMariaDB {
+		n.execUnlogged(t, statements...)
 		return
 	}
 	conn, err := n.root.Conn(t.Context())
@@ -31,8 +31,8 @@ func (n *node) leaves(t *testing.T, statements ...string) {
 	if err := conn.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&session); err != nil {
 		t.Fatal(err)
 	}
-	defer until(t, "the session to end, which holds what it has prepared", func() bool {
-		return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM information_schema.processlist WHERE id=%d", session)) == "0"
+	defer waitFor(t, "the session to end, which holds what it has prepared", func() bool {
+		return n.queryValue(t, fmt.Sprintf("SELECT COUNT(*) FROM information_schema.processlist WHERE id=%d", session)) == "0"
 	})
 	defer discard(conn)
 	for _, s := range append([]string{"SET SESSION sql_log_bin=0"}, statements...) {
@@ -43,16 +43,16 @@ func (n *node) leaves(t *testing.T, statements ...string) {
 }
 
 func (p *pair) preparedGone(t *testing.T) {
-	p.source.must(t, "DROP TABLE IF EXISTS t.xa", "CREATE TABLE t.xa (id INT PRIMARY KEY)")
+	p.source.mustExec(t, "DROP TABLE IF EXISTS t.xa", "CREATE TABLE t.xa (id INT PRIMARY KEY)")
 	prepare := []string{"XA START 'gone'", "INSERT INTO t.xa VALUES (1)", "XA END 'gone'", "XA PREPARE 'gone'"}
-	p.source.must(t, prepare...)
-	p.healthy(t)
-	p.replica.locally(t, "XA ROLLBACK 'gone'")
-	p.source.must(t, "XA COMMIT 'gone'")
-	if d := p.diagnosed(t, state.ClassDivergent, state.ResultMismatch); d.Errno != 1397 {
+	p.source.mustExec(t, prepare...)
+	p.waitHealthy(t)
+	p.replica.execUnlogged(t, "XA ROLLBACK 'gone'")
+	p.source.mustExec(t, "XA COMMIT 'gone'")
+	if d := p.waitForDiagnosis(t, state.ClassDivergent, state.ResultMismatch); d.Errno != 1397 {
 		t.Errorf("%+v", d)
 	}
 	p.replica.leaves(t, prepare...)
-	p.replica.must(t, "START REPLICA")
-	p.healthy(t)
+	p.replica.mustExec(t, "START REPLICA")
+	p.waitHealthy(t)
 }

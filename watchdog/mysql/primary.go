@@ -19,7 +19,7 @@ import (
 // PrimarySettings reads what matters when the primary role moves: semi-sync settings, scheduled events and, on
 // MariaDB, the connected accounts that bypass read_only.
 func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, error) {
-	return in(ctx, s, func(ss *session) (model.PrimarySettings, error) {
+	return inSession(ctx, s, func(ss *session) (model.PrimarySettings, error) {
 		settings, err := ss.inheritedSettings(ctx)
 		if err == nil && ss.version.flavor == flavorMariaDB {
 			err = ss.readOnlyBypassers(ctx, &settings)
@@ -31,7 +31,7 @@ func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, er
 // InheritedSettings is [Server.PrimarySettings] without the connected accounts. MariaDB cannot list those while its
 // disk is full or hangs, and a failover does not need them.
 func (s *Server) InheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
-	return in(ctx, s.urgent(), func(ss *session) (model.PrimarySettings, error) { return ss.inheritedSettings(ctx) })
+	return inSession(ctx, s.urgent(), func(ss *session) (model.PrimarySettings, error) { return ss.inheritedSettings(ctx) })
 }
 
 func (ss *session) inheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
@@ -42,26 +42,26 @@ func (ss *session) inheritedSettings(ctx context.Context) (model.PrimarySettings
 
 // Position returns the GTID position of everything that the server has committed, for [Server.WaitForPosition].
 func (s *Server) Position(ctx context.Context) (string, error) {
-	return in(ctx, s.urgent(), func(ss *session) (string, error) { return ss.position(ctx) })
+	return inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.position(ctx) })
 }
 
 func (ss *session) position(ctx context.Context) (string, error) {
 	if ss.version.flavor == flavorMariaDB {
 		// MariaDB's executed set can contain server ids that a cloned replica has never seen.
-		return ss.version.reached(ctx, ss)
+		return ss.version.positionCoveringSnapshot(ctx, ss)
 	}
-	return ss.version.executed(ctx, ss)
+	return ss.version.executedGTIDs(ctx, ss)
 }
 
 // WaitForPosition waits until the server has executed another server's position. After the timeout it returns an
 // error that lists the missing GTIDs. It polls, because MariaDB's own wait function counts only transactions that
 // arrived through replication.
 func (s *Server) WaitForPosition(ctx context.Context, position string, timeout time.Duration) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		start := time.Now()
 		delay := time.Millisecond
 		for {
-			executed, err := ss.version.executed(ctx, ss)
+			executed, err := ss.version.executedGTIDs(ctx, ss)
 			if err != nil {
 				return err
 			}
@@ -81,14 +81,14 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, timeout t
 
 // StopReceiver stops the I/O thread. The appliers keep running, which preserves the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		return ss.stopReceiver(ctx, slowLimit)
 	})
 }
 
 // StopReplica stops both threads of all channels.
 func (s *Server) StopReplica(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error { return ss.stopReplica(ctx) })
+	return s.withSession(ctx, func(ss *session) error { return ss.stopReplica(ctx) })
 }
 
 // SetWritable turns off read_only, and with it super_read_only. If semiSync is not nil, it first enables semi-sync
@@ -97,7 +97,7 @@ func (s *Server) StopReplica(ctx context.Context) error {
 // authorize is called just before the change and can veto it. All steps share one session, which a restart of
 // mysqld would end, so the authorization never applies to a later process.
 func (s *Server) SetWritable(ctx context.Context, semiSync map[string]string, authorize func() error) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		if semiSync != nil {
 			if err := ss.enableSemiSyncSource(ctx, semiSync); err != nil {
 				return err
@@ -118,7 +118,7 @@ var (
 
 // DetectFailoverTools lists the connected accounts and the schemas that suggest another tool may promote servers.
 func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		var found []string
 		search := func(kind, query string, prefixes []string) error {
 			rows, err := ss.query(ctx, "look for failover tools", query)
@@ -131,7 +131,7 @@ func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
 			return errors.Join(err, rows.err())
 		}
 
-		accountsQuery := "SELECT DISTINCT USER AS name FROM " + ss.version.syntax().sessions + " " + whereClientSessions
+		accountsQuery := "SELECT DISTINCT USER AS name FROM " + ss.version.syntax().processListTable + " " + whereClientSessions
 		accountsErr := search("account", accountsQuery, toolAccounts)
 		schemasErr := search("schema", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA", toolSchemas)
 		return found, errors.Join(accountsErr, schemasErr)
@@ -188,7 +188,7 @@ const errLockWaitTimeout = 1205
 
 // PromotionLock returns the lock that would block this server's promotion now, if there is one.
 func (s *Server) PromotionLock(ctx context.Context) (model.Lock, error) {
-	return in(ctx, s, func(ss *session) (model.Lock, error) {
+	return inSession(ctx, s, func(ss *session) (model.Lock, error) {
 		if ss.version.flavor == flavorMariaDB {
 			return ss.probeGlobalReadLock(ctx)
 		}

@@ -19,30 +19,30 @@ func TestMariaDBResigns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	check(errors.Join(n.fill(), n.start()))
-	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE ROLE jobs", "CREATE USER app@localhost", "GRANT ALL ON *.* TO app@localhost",
+	check(errors.Join(n.initMariaDBDatadir(), n.start()))
+	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE ROLE jobs", "CREATE USER app@localhost", "GRANT ALL ON *.* TO app@localhost",
 		"CREATE DEFINER=jobs EVENT t.of_role ON SCHEDULE EVERY 1 DAY DO SELECT 1", "CREATE DEFINER=app@localhost EVENT t.of_app ON SCHEDULE EVERY 1 DAY DO SELECT 1",
 		"CREATE EVENT t.off ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 1")
 	const events = "SELECT GROUP_CONCAT(name, ' ', definer, ' ', status, ' ', character_set_client, ' ', @@gtid_binlog_pos ORDER BY name) FROM mysql.event"
-	before := n.value(t, events)
-	duties, err := n.own.PrimarySettings(ctx)
+	before := n.queryValue(t, events)
+	duties, err := n.server.PrimarySettings(ctx)
 	if err != nil || duties.MissingGrant != "" || !slices.Equal(duties.Events, []state.Event{{Schema: "t", Name: "of_app"}, {Schema: "t", Name: "of_role"}}) {
 		t.Fatalf("%+v, %v", duties, err)
 	}
-	check(n.own.SetEventsEnabled(ctx, duties.Events, false))
-	if now, err := n.own.PrimarySettings(ctx); err != nil || len(now.Events) > 0 {
+	check(n.server.SetEventsEnabled(ctx, duties.Events, false))
+	if now, err := n.server.PrimarySettings(ctx); err != nil || len(now.Events) > 0 {
 		t.Errorf("%+v, %v", now, err)
 	}
-	check(n.own.SetEventsEnabled(ctx, duties.Events, true))
-	if after := n.value(t, events); after != before {
+	check(n.server.SetEventsEnabled(ctx, duties.Events, true))
+	if after := n.queryValue(t, events); after != before {
 		t.Errorf("they were %s, and are %s", before, after)
 	}
 
-	closed, err := n.own.Demote(ctx)
+	closed, err := n.server.Demote(ctx)
 	check(err)
 	position, err := closed.Position(ctx)
 	check(err)
-	app, err := n.as(t, "app").Conn(ctx)
+	app, err := n.connectAs(t, "app").Conn(ctx)
 	check(err)
 	defer app.Close()
 	wrote := make(chan error, 1)
@@ -52,11 +52,11 @@ func TestMariaDBResigns(t *testing.T) {
 	if err := <-wrote; err == nil {
 		t.Error("a row was acknowledged")
 	}
-	if now, err := n.own.Position(ctx); now != position || err != nil || !n.own.Observe(ctx).MadeReadOnly {
+	if now, err := n.server.Position(ctx); now != position || err != nil || !n.server.Observe(ctx).MadeReadOnly {
 		t.Errorf("it was at %s, and is at %s, %v", position, now, err)
 	}
-	check(n.own.WaitForPosition(ctx, position, time.Second))
-	if n.own.WaitForPosition(ctx, "0-8-1000", 0) == nil {
+	check(n.server.WaitForPosition(ctx, position, time.Second))
+	if n.server.WaitForPosition(ctx, "0-8-1000", 0) == nil {
 		t.Error("it has what nobody wrote")
 	}
 }

@@ -12,17 +12,17 @@ import (
 // error log, however much that says: a connection that ends without a goodbye
 // does, and one that ends before a login even by default.
 func TestQuietGuest(t *testing.T) {
-	healthy(t)
-	lab.source.must(t, "SET GLOBAL log_error_verbosity = 3")
-	defer lab.source.must(t, "SET GLOBAL log_error_verbosity = DEFAULT")
+	waitHealthy(t)
+	lab.source.mustExec(t, "SET GLOBAL log_error_verbosity = 3")
+	defer lab.source.mustExec(t, "SET GLOBAL log_error_verbosity = DEFAULT")
 	lab.source.quiet(t, Options{User: "resilver"}, true)
 }
 
 func TestMariaDBQuietGuest(t *testing.T) {
 	p := mariaPair(t)
-	p.source.must(t, "SET GLOBAL log_warnings = 4")
-	defer p.source.must(t, "SET GLOBAL log_warnings = DEFAULT")
-	p.source.quiet(t, Options{User: "resilver", Password: pw(ownPassword)}, false)
+	p.source.mustExec(t, "SET GLOBAL log_warnings = 4")
+	defer p.source.mustExec(t, "SET GLOBAL log_warnings = DEFAULT")
+	p.source.quiet(t, Options{User: "resilver", Password: pw(sidecarPassword)}, false)
 }
 
 func (n *node) quiet(t *testing.T, o Options, offersTLS bool) {
@@ -59,7 +59,7 @@ func (n *node) quiet(t *testing.T, o Options, offersTLS bool) {
 	if offers, err := OffersTLS(t.Context(), c); err != nil || offers != offersTLS {
 		t.Errorf("offers TLS: %v, %v", offers, err)
 	}
-	n.must(t, "FLUSH ERROR LOGS")
+	n.mustExec(t, "FLUSH ERROR LOGS")
 	after, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)

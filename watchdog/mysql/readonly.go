@@ -46,13 +46,13 @@ var errMadeWritable = errors.New("mysqld was made writable with SET GLOBAL in th
 // A server that was made writable with SET GLOBAL stays writable, because someone is promoting it. A caller that
 // already knows about that statement passes force to set it read-only anyway.
 func (s *Server) SetReadOnly(ctx context.Context, force bool) error {
-	err := s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, clientGracePeriod, force) })
+	err := s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, clientGracePeriod, force) })
 	if !errors.Is(err, ErrStatementTimeout) {
 		return err
 	}
 
 	// A client's statement or lock blocks the change. That client would be disconnected afterwards anyway.
-	err = s.with(ctx, func(ss *session) error {
+	err = s.withSession(ctx, func(ss *session) error {
 		if !force {
 			if err := ss.checkNotMadeWritable(ctx); err != nil {
 				return err
@@ -64,15 +64,15 @@ func (s *Server) SetReadOnly(ctx context.Context, force bool) error {
 		return err
 	}
 
-	return s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, changeTimeout, force) })
+	return s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, changeTimeout, force) })
 }
 
 // setReadOnly makes one attempt to set the server read-only and disconnect its clients.
 func (ss *session) setReadOnly(ctx context.Context, timeout time.Duration, force bool) error {
 	syntax := ss.version.syntax()
-	if syntax.lockFirst != "" {
+	if syntax.lockBeforeReadOnly != "" {
 		defer ss.disconnect() // releases the lock
-		if err := ss.exec(ctx, timeout, "take the global read lock", syntax.lockFirst); err != nil {
+		if err := ss.exec(ctx, timeout, "take the global read lock", syntax.lockBeforeReadOnly); err != nil {
 			return err
 		}
 	}
@@ -140,8 +140,8 @@ func (ss *session) demote(ctx context.Context) error {
 	}
 
 	syntax := ss.version.syntax()
-	if syntax.lockFirst != "" {
-		if err := ss.exec(ctx, clientGracePeriod, "take the global read lock", syntax.lockFirst); err != nil {
+	if syntax.lockBeforeReadOnly != "" {
+		if err := ss.exec(ctx, clientGracePeriod, "take the global read lock", syntax.lockBeforeReadOnly); err != nil {
 			return err
 		}
 	}
@@ -152,8 +152,8 @@ func (ss *session) demote(ctx context.Context) error {
 
 // describeOldestStatement returns a suffix for a timeout error that names the longest-running client statement.
 func (s *Server) describeOldestStatement(ctx context.Context) string {
-	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the timeout is reported even without this detail
-		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.syntax().sessions+" "+whereClientSessions+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
+	rows, _ := inSession(ctx, s, func(ss *session) (resultSet, error) { // the timeout is reported even without this detail
+		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.syntax().processListTable+" "+whereClientSessions+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
 	})
 	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
 	if len(rows) == 0 {
@@ -196,7 +196,7 @@ func (p demotedPrimary) donorSessions() func(processInfo) bool {
 // Release closes the session and so releases its lock. It first disconnects the clients that wait for a lock, because
 // this one may be all that blocks their writes.
 func (p demotedPrimary) Release(ctx context.Context) {
-	if p.ss.version.syntax().lockFirst != "" {
+	if p.ss.version.syntax().lockBeforeReadOnly != "" {
 		isDonor := p.donorSessions()
 		mayWrite := func(client processInfo) bool { return client.isBlocked() && !isDonor(client) }
 		if _, err := p.ss.killClientsWhere(ctx, mayWrite); err != nil {
@@ -239,7 +239,7 @@ func (s *Server) fence(ctx context.Context) error {
 		done <- setter.exec(context.WithoutCancel(ctx), slowLimit, "set the primary read-only", query)
 	}()
 
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		for {
 			select {
 			case err := <-done:
@@ -262,12 +262,12 @@ const fenceLockTimeout = 400 * time.Millisecond
 // why. No such lock is granted while a commit waits for an ACK, and the result is then [ErrCommitsWait].
 func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	for {
-		err := s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, fenceLockTimeout, true) })
+		err := s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, fenceLockTimeout, true) })
 		if !errors.Is(err, ErrStatementTimeout) || ctx.Err() != nil {
 			return err
 		}
 
-		err = s.with(ctx, func(ss *session) error { return ss.disconnectBlockingClients(ctx, fenceLockTimeout) })
+		err = s.withSession(ctx, func(ss *session) error { return ss.disconnectBlockingClients(ctx, fenceLockTimeout) })
 		if err != nil && !errors.Is(err, ErrStatementTimeout) {
 			return err
 		}

@@ -15,7 +15,7 @@ func TestCloseToWriters(t *testing.T) {
 
 func TestMariaDBCloseToWriters(t *testing.T) {
 	n := mariaNode(t, "former", 7)
-	if err := errors.Join(n.fill(), n.start()); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
 	n.closesToWriters(t, "read_only")
@@ -25,9 +25,9 @@ func TestMariaDBCloseToWriters(t *testing.T) {
 // none that a statement has opened or closed.
 func (n *node) closesToWriters(t *testing.T, variable string) {
 	ctx := t.Context()
-	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE TABLE t.b (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost")
+	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE TABLE t.b (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost")
 	for _, work := range [][]string{{"START TRANSACTION", "INSERT INTO t.a VALUES (1)"}, {"LOCK TABLES t.b WRITE", "INSERT INTO t.b VALUES (1)"}} {
-		app, err := n.as(t, "app").Conn(ctx)
+		app, err := n.connectAs(t, "app").Conn(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,20 +38,20 @@ func (n *node) closesToWriters(t *testing.T, variable string) {
 			}
 		}
 	}
-	if err := n.own.SetReadOnly(ctx, false); err != nil {
+	if err := n.server.SetReadOnly(ctx, false); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.value(t, "SELECT @@GLOBAL.read_only + @@GLOBAL."+variable); got != "2" {
+	if got := n.queryValue(t, "SELECT @@GLOBAL.read_only + @@GLOBAL."+variable); got != "2" {
 		t.Errorf("it is not closed: %s", got)
 	}
-	if left := n.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'"); left != "0" {
+	if left := n.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'"); left != "0" {
 		t.Errorf("%s clients go on", left)
 	}
-	if err := n.own.SetReadOnly(ctx, false); err != nil || n.value(t, "SELECT @@GLOBAL.read_only") != "1" {
+	if err := n.server.SetReadOnly(ctx, false); err != nil || n.queryValue(t, "SELECT @@GLOBAL.read_only") != "1" {
 		t.Errorf("closed again, it is open: %v", err)
 	}
-	n.must(t, "SET GLOBAL read_only=OFF")
-	if err := n.own.SetReadOnly(ctx, false); !errors.Is(err, errMadeWritable) || n.value(t, "SELECT @@GLOBAL.read_only") != "0" {
+	n.mustExec(t, "SET GLOBAL read_only=OFF")
+	if err := n.server.SetReadOnly(ctx, false); !errors.Is(err, errMadeWritable) || n.queryValue(t, "SELECT @@GLOBAL.read_only") != "0" {
 		t.Errorf("a server that is promoted was closed: %v", err)
 	}
 }
@@ -59,13 +59,13 @@ func (n *node) closesToWriters(t *testing.T, variable string) {
 // TestReplicasStayAttached: ending the sessions of clients leaves replication alone.
 func TestReplicasStayAttached(t *testing.T) {
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
-		p.healthy(t)
+		p.waitHealthy(t)
 		const dump = "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'"
-		before := p.source.value(t, dump)
-		if err := p.source.own.with(t.Context(), func(ss *session) error { return ss.disconnectClients(t.Context()) }); err != nil {
+		before := p.source.queryValue(t, dump)
+		if err := p.source.server.withSession(t.Context(), func(ss *session) error { return ss.disconnectClients(t.Context()) }); err != nil {
 			t.Fatal(err)
 		}
-		if after := p.source.value(t, dump); after != before || before == "" {
+		if after := p.source.queryValue(t, dump); after != before || before == "" {
 			t.Errorf("the replica's session was %s and is %s", before, after)
 		}
 	}

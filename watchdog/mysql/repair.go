@@ -53,7 +53,7 @@ func (s *Server) RepairRows(ctx context.Context, position string, want []model.C
 	if err == nil && m.inTheWay != nil {
 		err = fmt.Errorf("%w: %w", ErrExtraRowConflict, m.inTheWay)
 	}
-	return m.RepairCounts, named("repair rows", err)
+	return m.RepairCounts, wrapError("repair rows", err)
 }
 
 // DiffRows says how the rows of each range differ from the primary's, with both as statements.
@@ -66,7 +66,7 @@ func (s *Server) DiffRows(ctx context.Context, want []model.Chunk) (rows []model
 	defer ss.disconnect()
 	m := repairTx{ss: ss, want: want, surplus: KeepExtra, looks: true}
 	if err := m.compare(ctx); err != nil {
-		return rows, "", named("compare rows", err)
+		return rows, "", wrapError("compare rows", err)
 	}
 	rows = make([]model.RowDiff, len(m.changes))
 	for i := range m.changes {
@@ -108,10 +108,10 @@ func (m *repairTx) compare(ctx context.Context) error {
 	var l *tableLayout
 	for _, c := range m.want {
 		var err error
-		if l, err = m.ss.layoutAfter(ctx, l, c.TableName, c.Hash); err != nil {
+		if l, err = m.ss.reuseOrReadLayout(ctx, l, c.TableName, c.Hash); err != nil {
 			return err
 		}
-		if l.shape != c.ColumnSignature {
+		if l.columnSignature != c.ColumnSignature {
 			return fmt.Errorf("%s has different columns on the primary", c.TableName)
 		}
 		own, more, err := m.own(ctx, l, c)
@@ -142,12 +142,12 @@ const (
 func (m *repairTx) own(ctx context.Context, l *tableLayout, c model.Chunk) (rows []model.Row, more int, err error) {
 	n := 0
 	if m.surplus == KeepExtra && len(l.key) > 0 && len(c.Data) <= manyKeys {
-		if n, err = m.ss.countTo(ctx, l, c, len(c.Data)+manyRows); err != nil {
+		if n, err = m.ss.countRowsUpTo(ctx, l, c, len(c.Data)+maxExtraRows); err != nil {
 			return nil, 0, err
 		}
 	}
 	if n <= len(c.Data)+fewSurplus {
-		rows, err = m.ss.data(ctx, copyLimit, l, c.After, c.Upto)
+		rows, err = m.ss.data(ctx, localChunkTimeout, l, c.After, c.Upto)
 		return rows, 0, err
 	}
 	keys := make([]string, len(c.Data))
@@ -157,7 +157,7 @@ func (m *repairTx) own(ctx context.Context, l *tableLayout, c model.Chunk) (rows
 		}
 	}
 	if len(keys) > 0 {
-		rows, err = m.ss.rowsOf(ctx, copyLimit, l, l.from()+" WHERE "+strings.Join(keys, " OR "))
+		rows, err = m.ss.rowsOf(ctx, localChunkTimeout, l, l.fromClause()+" WHERE "+strings.Join(keys, " OR "))
 	}
 	return rows, n - len(rows), err
 }

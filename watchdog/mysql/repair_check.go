@@ -14,7 +14,7 @@ import (
 // RepairBlocker says in words why this account cannot repair rows here, or not those at which
 // the applier has stopped; empty: it can, as far as is known.
 func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
 		if why, err := ss.mayNotWrite(ctx); why != "" || err != nil {
 			return why, err
 		}
@@ -31,8 +31,8 @@ func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
 // rights, or an event would always write too.
 func (ss *session) mayNotWrite(ctx context.Context) (string, error) {
 	var lacks []string
-	for _, right := range ss.version.syntax().repairs {
-		err := ss.mustHold(ctx, right)
+	for _, right := range ss.version.syntax().repairPrivileges {
+		err := ss.requirePrivilege(ctx, right)
 		if errors.Is(err, ErrDenied) {
 			lacks = append(lacks, right)
 		} else if err != nil {
@@ -48,19 +48,19 @@ func (ss *session) mayNotWrite(ctx context.Context) (string, error) {
 
 // hinders says in words why the rows of a table cannot be repaired; empty: they can.
 func (ss *session) hinders(ctx context.Context, t model.TableName) (string, error) {
-	l, err := ss.layoutOf(ctx, t, model.HashCRC)
+	l, err := ss.readLayout(ctx, t, model.HashCRC)
 	if errors.Is(err, errNoTable) {
-		kind, err := ss.scalar(ctx, "read the type of a table",
+		kind, err := ss.queryScalar(ctx, "read the type of a table",
 			"SELECT COALESCE(MAX(REPLACE(LOWER(TABLE_TYPE), ' ', '-')), 'missing') AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
 		return fmt.Sprintf("%s cannot be compared: %s", t, kind), err
 	}
 	if err != nil {
-		return "", named(t.String(), err)
+		return "", wrapError(t.String(), err)
 	}
 	if err := l.writable(); err != nil {
 		return err.Error(), nil
 	}
-	n, err := ss.scalar(ctx, "read the engine of a table",
+	n, err := ss.queryScalar(ctx, "read the engine of a table",
 		"SELECT COUNT(*) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND ENGINE = 'InnoDB'", t.Schema, t.Table)
 	if err == nil && n == "0" {
 		return t.String() + " is not an InnoDB table", nil

@@ -14,13 +14,13 @@ func TestMendKeepsSurplus(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
 	source, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20), (3, 30), (4, 40)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20), (3, 30), (4, 40)")
+	p.waitHealthy(t)
 	// A transaction of its own, which the source gets to know at the end.
-	p.replica.must(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "DROP TABLE IF EXISTS nowhere.t", "SET SESSION sql_log_bin = 0", "SET GLOBAL super_read_only = ON")
+	p.replica.mustExec(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "DROP TABLE IF EXISTS nowhere.t", "SET SESSION sql_log_bin = 0", "SET GLOBAL super_read_only = ON")
 	defer func() {
-		id := p.replica.value(t, "SELECT @@GLOBAL.server_uuid")
-		p.source.must(t, "SET gtid_next = '"+id+":1'", "BEGIN", "COMMIT", "SET gtid_next = 'AUTOMATIC'")
+		id := p.replica.queryValue(t, "SELECT @@GLOBAL.server_uuid")
+		p.source.mustExec(t, "SET gtid_next = '"+id+":1'", "BEGIN", "COMMIT", "SET gtid_next = 'AUTOMATIC'")
 	}()
 	p.behind(t, "DELETE FROM cmp.u WHERE id IN (1, 4)", "UPDATE cmp.u SET u = 0 WHERE id = 2", "INSERT INTO cmp.u VALUES (9, 10)")
 	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, WithRows: true, MaxRows: 1})
@@ -39,7 +39,7 @@ func TestMendKeepsSurplus(t *testing.T) {
 	if done, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, KeepExtra, nothing); !errors.Is(err, ErrExtraRowConflict) || done != (RepairCounts{Removed: 1, Added: 2}) {
 		t.Errorf("%+v, %v", done, err)
 	}
-	if have := p.replica.value(t, "SELECT GROUP_CONCAT(id, ':', u ORDER BY id) FROM cmp.u"); have != "2:20,3:30,4:40,9:10" {
+	if have := p.replica.queryValue(t, "SELECT GROUP_CONCAT(id, ':', u ORDER BY id) FROM cmp.u"); have != "2:20,3:30,4:40,9:10" {
 		t.Errorf("the replica has %s", have)
 	}
 	if done, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, nothing); err != nil || done.Removed != 1 {

@@ -86,7 +86,7 @@ func (l *tableLayout) names() string {
 func (l *tableLayout) faithful(rows []model.Row) error {
 	for _, row := range rows {
 		for i, v := range row {
-			if v != nil && i < len(l.columns) && l.columns[i].kind == jsonValue && strings.HasPrefix(*v, beyondText) {
+			if v != nil && i < len(l.columns) && l.columns[i].kind == kindJSON && strings.HasPrefix(*v, lossyJSONPrefix) {
 				return fmt.Errorf("%s has JSON in %s with dates, binary values or decimals, which cannot be copied exactly as text", l.TableName, l.columns[i].name)
 			}
 		}

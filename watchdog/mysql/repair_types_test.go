@@ -56,7 +56,7 @@ func TestMariaDBMendHardValues(t *testing.T) { mendsHardValues(t, mariaPair(t), 
 // last bit.
 func mendsHardValues(t *testing.T, p *pair, flavor string) {
 	source, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp")
+	p.source.mustExec(t, "CREATE DATABASE cmp")
 	var names []string
 	for i, h := range hard {
 		if h.only != "" && h.only != flavor {
@@ -67,9 +67,9 @@ func mendsHardValues(t *testing.T, p *pair, flavor string) {
 		names = append(names, name)
 		statements := []string{"SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE " + name + " (id INT AUTO_INCREMENT PRIMARY KEY, v " + h.definition + ")"}
 		statements = append(statements, "INSERT INTO "+name+" (v) VALUES ("+strings.Join(values(h.values), "), (")+")")
-		p.source.must(t, statements...)
+		p.source.mustExec(t, statements...)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 	for i, name := range names {
 		if name == "" {
 			continue
@@ -97,10 +97,10 @@ func TestMendRefusesJSON(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
 	source, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.doc (id INT PRIMARY KEY, v JSON)")
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.doc (id INT PRIMARY KEY, v JSON)")
 	for i, v := range untextual {
-		p.source.must(t, "DELETE FROM cmp.doc", fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
-		p.healthy(t)
+		p.source.mustExec(t, "DELETE FROM cmp.doc", fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
+		p.waitHealthy(t)
 		order := model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "doc"}}}, WithRows: true}
 		batch, err := source.Checksums(t.Context(), order)
 		if err != nil {
@@ -124,8 +124,8 @@ func TestMendInTurns(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
 	source, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20)")
+	p.waitHealthy(t)
 	p.behind(t, "UPDATE cmp.u SET u = 0 WHERE id = 1", "UPDATE cmp.u SET u = 10 WHERE id = 2", "UPDATE cmp.u SET u = 20 WHERE id = 1")
 	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, WithRows: true, MaxRows: 1})
 	if err != nil || len(batch.Chunks) < 2 {

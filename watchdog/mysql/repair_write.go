@@ -48,7 +48,7 @@ func (ss *session) unlogged(ctx context.Context, more []statement, change func(c
 	if err := ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
-	reopen, err := ss.openForRoot(ctx)
+	reopen, err := ss.suspendSuperReadOnly(ctx)
 	if err != nil {
 		return err
 	}
@@ -57,9 +57,9 @@ func (ss *session) unlogged(ctx context.Context, more []statement, change func(c
 		return err
 	}
 	if err := change(ctx); err != nil {
-		return errors.Join(err, ss.exec(context.WithoutCancel(ctx), copyLimit, "roll back", "ROLLBACK"))
+		return errors.Join(err, ss.exec(context.WithoutCancel(ctx), localChunkTimeout, "roll back", "ROLLBACK"))
 	}
-	return ss.exec(ctx, copyLimit, "commit", "COMMIT")
+	return ss.exec(ctx, localChunkTimeout, "commit", "COMMIT")
 }
 
 // stillAtPosition is asked once all rows are locked: until then somebody may have started
@@ -68,7 +68,7 @@ func (m *repairTx) stillAtPosition(ctx context.Context) error {
 	if err := m.ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
-	there, err := m.ss.version.atPosition(ctx, m.ss, m.position)
+	there, err := m.ss.version.isAtPosition(ctx, m.ss, m.position)
 	if err == nil && !there {
 		err = fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
 	}
@@ -88,7 +88,7 @@ func (m *repairTx) replace(ctx context.Context) error {
 	err := m.all(ctx, m.add)
 	if errno(err) == 1062 { // ER_DUP_ENTRY
 		m.Added = 0
-		return m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
+		return m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
 	}
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (m *repairTx) fitting(ctx context.Context) error {
 		if len(fits) == len(m.changes) {
 			return m.all(ctx, m.equal)
 		}
-		if err := m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
+		if err := m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
 			return err
 		}
 		m.changes, m.RepairCounts = fits, RepairCounts{}
@@ -132,7 +132,7 @@ func (m *repairTx) tryAll(ctx context.Context) (fits []rangeDiff, err error) {
 		err := m.add(ctx, ch)
 		if errno(err) == 1062 {
 			m.inTheWay = err
-			err = m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT ranges")
+			err = m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT ranges")
 		} else if err == nil {
 			fits = append(fits, ch)
 		}
@@ -169,7 +169,7 @@ func (m *repairTx) equal(ctx context.Context, ch rangeDiff) error {
 		}
 		return err
 	}
-	own, err := m.ss.sum(ctx, copyLimit, ch.tableLayout, ch.chunk.After, ch.chunk.Upto)
+	own, err := m.ss.checksumChunk(ctx, localChunkTimeout, ch.tableLayout, ch.chunk.After, ch.chunk.Upto)
 	if err == nil && !own.Equal(ch.chunk) {
 		err = fmt.Errorf("%w: %s", ErrRowsStillDiffer, ch.TableName)
 	}
@@ -191,7 +191,7 @@ func (m *repairTx) each(ctx context.Context, what, begin, between string, rows [
 		if len(text) < writeBytes && i < len(rows)-1 {
 			continue
 		}
-		if err := m.ss.exec(ctx, copyLimit, what, begin+text); err != nil {
+		if err := m.ss.exec(ctx, localChunkTimeout, what, begin+text); err != nil {
 			return err
 		}
 		text = ""

@@ -15,13 +15,13 @@ func repairer(t *testing.T, p *pair) (source, replica *Server) {
 	}
 	o := GrantsOptions{Flavor: "mysql", Version: p.source.version, Account: AccountSidecar, Name: "repairs", OSUser: me.Username, Repair: true}
 	if p != &lab.pair {
-		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(ownPassword)
+		o.Flavor, o.OSUser, o.Password = "mariadb", "", pw(sidecarPassword)
 	}
 	statements, err := Grants(o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.source.must(t, statements...)
+	p.source.mustExec(t, statements...)
 	t.Cleanup(func() {
 		if err := execAll(p.source.root, "DROP DATABASE cmp", "DROP USER repairs@localhost"); err != nil {
 			t.Error(err)
@@ -34,8 +34,8 @@ func repairer(t *testing.T, p *pair) (source, replica *Server) {
 func (p *pair) behind(t *testing.T, statements ...string) {
 	t.Helper()
 	begin, end := []string{"SET SESSION sql_log_bin = 0, sql_mode = ''"}, []string(nil)
-	if !p.replica.maria {
+	if !p.replica.isMariaDB {
 		begin, end = append(begin, "SET GLOBAL super_read_only = OFF"), []string{"SET GLOBAL super_read_only = ON"}
 	}
-	p.replica.must(t, slices.Concat(begin, statements, end)...)
+	p.replica.mustExec(t, slices.Concat(begin, statements, end)...)
 }

@@ -20,7 +20,7 @@ const positionPollInterval = 50 * time.Millisecond
 // ConfigureSource configures a private server to replicate as c says, and starts
 // nothing.
 func (s *Server) ConfigureSource(ctx context.Context, c SourceConfig) error {
-	_, err := inPrivate(ctx, s, "replicate to a position", func(ss *session) (struct{}, error) { return struct{}{}, ss.configure(ctx, c) })
+	_, err := inSandboxSession(ctx, s, "replicate to a position", func(ss *session) (struct{}, error) { return struct{}{}, ss.configureSource(ctx, c) })
 	return err
 }
 
@@ -96,14 +96,14 @@ func (f *catchUp) look(ctx context.Context) (there bool, seen string, err error)
 	stopped, seen, err := f.ss.progress(ctx)
 	if err == nil && !stopped && f.live { // it may run on for ever, as after a restart, or by an operator's START
 		var escaped bool
-		if escaped, err = d.escaped(ctx, f.ss, f.position); escaped {
+		if escaped, err = d.isPastPosition(ctx, f.ss, f.position); escaped {
 			err = ErrPosition
 		}
 	}
 	if err != nil || !stopped {
 		return false, seen, err
 	}
-	if there, err = d.atPosition(ctx, f.ss, f.position); err == nil && !there {
+	if there, err = d.isAtPosition(ctx, f.ss, f.position); err == nil && !there {
 		err = ErrPosition
 	}
 	return there, seen, err
@@ -116,18 +116,18 @@ func (f *catchUp) send(ctx context.Context) (there bool, err error) {
 	if f.live {
 		err = f.halt(ctx)
 	} else {
-		err = f.ss.mustBePrivate(ctx)
+		err = f.ss.requireSandbox(ctx)
 	}
 	if err != nil {
 		return false, fmt.Errorf("replicate to a position: %w", err)
 	}
-	if err := d.wholeSet(f.position); err != nil || f.position == "" {
+	if err := d.validateGTIDSet(f.position); err != nil || f.position == "" {
 		return false, errors.Join(fmt.Errorf("replicate to a position: %q is not a valid position", f.position), err)
 	}
-	if there, err = d.atPosition(ctx, f.ss, f.position); err != nil || there {
+	if there, err = d.isAtPosition(ctx, f.ss, f.position); err != nil || there {
 		return there, err
 	}
-	err = f.ss.run(ctx, slowLimit, d.follow(f.channel, f.position)...)
+	err = f.ss.run(ctx, slowLimit, d.startUntilStatements(f.channel, f.position)...)
 	if errno(err) == 1254 { // ER_SLAVE_WAS_RUNNING, an error on MariaDB alone
 		err = nil
 	}
@@ -140,7 +140,7 @@ func (f *catchUp) halt(ctx context.Context) error {
 	if err := f.ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
-	stop := f.ss.version.halt(f.channel)
+	stop := f.ss.version.stopReplicationStatement(f.channel)
 	return f.ss.execStop(ctx, stopLimit, stop.what, stop.text, stop.args...)
 }
 
@@ -186,7 +186,7 @@ func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err
 	if len(obs.Sources) != 1 {
 		return false, "", fmt.Errorf("replicate to a position: %d channels", len(obs.Sources))
 	}
-	executed, err := ss.version.executed(ctx, ss)
+	executed, err := ss.version.executedGTIDs(ctx, ss)
 	if err != nil {
 		return false, "", err
 	}
@@ -203,23 +203,23 @@ func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err
 	return stopped, seen, nil
 }
 
-// follow starts the receiver once, and lets it run ahead.
+// startUntilStatements starts the receiver once, and lets it run ahead.
 // MySQL 8.0 applies by a single thread under UNTIL SQL_AFTER_GTIDS, which takes longer behind a busy source.
-func (d mySQL) follow(channel, position string) []statement {
+func (d mySQL) startUntilStatements(channel, position string) []statement {
 	return []statement{
 		{"start the I/O thread", "START REPLICA IO_THREAD FOR CHANNEL ?", []any{channel}},
 		{"start the SQL thread", "START REPLICA SQL_THREAD UNTIL SQL_AFTER_GTIDS = ? FOR CHANNEL ?", []any{position, channel}},
 	}
 }
 
-// halt is for a receiver that runs on.
-func (mySQL) halt(channel string) statement {
+// stopReplicationStatement is for a receiver that runs on.
+func (mySQL) stopReplicationStatement(channel string) statement {
 	return statement{"stop the SQL thread", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
 }
 
-// atPosition leaves out what the server has committed by itself, which its source does not send.
-func (d mySQL) atPosition(ctx context.Context, ss *session, position string) (bool, error) {
-	executed, err := d.executed(ctx, ss)
+// isAtPosition leaves out what the server has committed by itself, which its source does not send.
+func (d mySQL) isAtPosition(ctx context.Context, ss *session, position string) (bool, error) {
+	executed, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
 		return false, err
 	}
@@ -227,12 +227,12 @@ func (d mySQL) atPosition(ctx context.Context, ss *session, position string) (bo
 	if err != nil || !there {
 		return false, err
 	}
-	escaped, err := d.escaped(ctx, ss, position)
+	escaped, err := d.isPastPosition(ctx, ss, position)
 	return !escaped, err
 }
 
-func (d mySQL) escaped(ctx context.Context, ss *session, position string) (bool, error) {
-	executed, err := d.executed(ctx, ss)
+func (d mySQL) isPastPosition(ctx context.Context, ss *session, position string) (bool, error) {
+	executed, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
 		return false, err
 	}
@@ -245,20 +245,20 @@ func (d mySQL) escaped(ctx context.Context, ss *session, position string) (bool,
 	return !within, errors.Join(err, self.err())
 }
 
-// follow: the source stops sending at the position, so both threads are
+// startUntilStatements: the source stops sending at the position, so both threads are
 // started each time.
-func (mariaDB) follow(channel, position string) []statement {
+func (mariaDB) startUntilStatements(channel, position string) []statement {
 	return []statement{{"start replica", "START SLAVE ? UNTIL master_gtid_pos = ?", []any{channel, position}}}
 }
 
-func (mariaDB) halt(channel string) statement {
+func (mariaDB) stopReplicationStatement(channel string) statement {
 	return statement{"stop replica", "STOP SLAVE ?", []any{channel}}
 }
 
-// atPosition: in each domain of the position gtid_slave_pos is there. A domain
+// isAtPosition: in each domain of the position gtid_slave_pos is there. A domain
 // that the source has no log of is not written to any more.
-func (mariaDB) atPosition(ctx context.Context, ss *session, position string) (bool, error) {
-	want, err := parseGTIDs(position)
+func (mariaDB) isAtPosition(ctx context.Context, ss *session, position string) (bool, error) {
+	want, err := parseMariaDBGTIDs(position)
 	if err != nil {
 		return false, err
 	}
@@ -267,7 +267,7 @@ func (mariaDB) atPosition(ctx context.Context, ss *session, position string) (bo
 		return false, err
 	}
 
-	have := r.set("answer")
+	have := r.mariadbGTIDs("answer")
 	for _, gtid := range want.MariaDB() {
 		if last, _ := have.LastOf(gtid.Domain, gtid.ServerID); last != gtid.Sequence {
 			return false, r.err()
@@ -276,8 +276,8 @@ func (mariaDB) atPosition(ctx context.Context, ss *session, position string) (bo
 	return true, r.err()
 }
 
-func (mariaDB) escaped(ctx context.Context, ss *session, position string) (bool, error) {
-	want, err := parseGTIDs(position)
+func (mariaDB) isPastPosition(ctx context.Context, ss *session, position string) (bool, error) {
+	want, err := parseMariaDBGTIDs(position)
 	if err != nil {
 		return false, err
 	}
@@ -285,7 +285,7 @@ func (mariaDB) escaped(ctx context.Context, ss *session, position string) (bool,
 	if err != nil {
 		return false, err
 	}
-	have := r.set("answer")
+	have := r.mariadbGTIDs("answer")
 	for _, gtid := range want.MariaDB() {
 		upto, _ := want.LastInDomain(gtid.Domain)
 		if n, _ := have.LastInDomain(gtid.Domain); n > upto {

@@ -12,7 +12,7 @@ import (
 
 // ReplicationHosts returns the host parts of the accounts with this user name that may replicate.
 func (s *Server) ReplicationHosts(ctx context.Context, user string) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		rows, err := ss.query(ctx, "read the replication account",
 			"SELECT Host AS name FROM mysql.user WHERE User = ? AND Repl_slave_priv = 'Y' ORDER BY 1", user)
 		if err != nil {
@@ -37,7 +37,7 @@ func (s *Server) CreateReplicationAccounts(ctx context.Context, user string, pas
 	}
 	defer ss.disconnect() // no other caller may get a session that writes to the binary log
 
-	restore, err := ss.openForRoot(ctx)
+	restore, err := ss.suspendSuperReadOnly(ctx)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (s *Server) CreateReplicationAccounts(ctx context.Context, user string, pas
 		statements = append(statements, "GRANT REPLICATION SLAVE ON *.* TO "+account)
 		for _, text := range statements {
 			if err := ss.identifies(ctx, "create the account "+user+"@"+host, text); err != nil {
-				return scrub(err, password)
+				return redactPassword(err, password)
 			}
 		}
 	}

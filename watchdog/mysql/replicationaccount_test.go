@@ -10,27 +10,27 @@ import (
 func TestReplicationAccountIsLoggedDespiteBinlogDoDB(t *testing.T) {
 	testtier.Integration(t)
 	n := mariaNode(t, "filtered", 81, "binlog_do_db=absent", "binlog_do_db=app")
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	started(t, n)
 
 	create := func() error {
-		return n.own.CreateReplicationAccounts(t.Context(), "first", pw("secret"), []string{"%"})
+		return n.server.CreateReplicationAccounts(t.Context(), "first", pw("secret"), []string{"%"})
 	}
-	write := func() error { return n.own.WriteReplicationAccount(t.Context(), "second", pw("secret")) }
+	write := func() error { return n.server.WriteReplicationAccount(t.Context(), "second", pw("secret")) }
 
 	if err := create(); err == nil || !strings.Contains(err.Error(), "CREATE DATABASE `absent`") {
 		t.Errorf("no schema is logged, but the result is %v", err)
 	}
 
-	n.locally(t, "CREATE DATABASE app")
+	n.execUnlogged(t, "CREATE DATABASE app")
 	for name, change := range map[string]func() error{"create": create, "write": write} {
-		before := n.value(t, "SELECT @@GLOBAL.gtid_binlog_pos")
+		before := n.queryValue(t, "SELECT @@GLOBAL.gtid_binlog_pos")
 		if err := change(); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if n.value(t, "SELECT @@GLOBAL.gtid_binlog_pos") == before {
+		if n.queryValue(t, "SELECT @@GLOBAL.gtid_binlog_pos") == before {
 			t.Errorf("%s: the account did not reach the binary log", name)
 		}
 	}

@@ -23,7 +23,7 @@ type RepointOptions struct {
 // Repoint gives a read-only replica another source, also while a backup holds a lock on it. The relay
 // log may be discarded: the caller must know that the new source has everything in it.
 func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) error {
-	return s.inTurn(ctx, c, func(ss *session, c SourceConfig) error {
+	return s.attachWithFallbackLogins(ctx, c, func(ss *session, c SourceConfig) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) 
 		case ss.version.flavor == flavorMariaDB:
 			err = ss.repointMariaDB(ctx, c, o)
 		case o.CheckApplied != nil:
-			err = ss.configure(ctx, c)
+			err = ss.configureSource(ctx, c)
 		default:
 			err = ss.repointMySQL(ctx, c)
 		}
@@ -77,7 +77,7 @@ func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
 		return err
 	}
 	if sourceStatus(status).Applier.Errno != 0 || !status.yes("Auto_Position") {
-		return ss.configure(ctx, c)
+		return ss.configureSource(ctx, c)
 	}
 
 	if err := ss.stopReceiver(ctx, slowLimit); err != nil {
@@ -86,7 +86,7 @@ func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
 	err = ss.exec(ctx, slowLimit, "change replication source",
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = ?, SOURCE_PORT = ?, SOURCE_USER = ?, SOURCE_PASSWORD = ? FOR CHANNEL ?",
 		c.Host, c.Port, c.User, c.Password.Reveal(), c.Channel)
-	return scrub(err, c.Password)
+	return redactPassword(err, c.Password)
 }
 
 // repointMariaDB has to stop both threads. It writes the position only if that changes, because the
@@ -95,7 +95,7 @@ func (ss *session) repointMariaDB(ctx context.Context, c SourceConfig, o Repoint
 	if err := ss.stopDespiteLocks(ctx); err != nil {
 		return err
 	}
-	if err := ss.configure(ctx, c); err != nil || o.HasErrant {
+	if err := ss.configureSource(ctx, c); err != nil || o.HasErrant {
 		return err
 	}
 
@@ -103,7 +103,7 @@ func (ss *session) repointMariaDB(ctx context.Context, c SourceConfig, o Repoint
 	if err != nil {
 		return err
 	}
-	if r.set("replicated").String() == r.set("executed").String() {
+	if r.mariadbGTIDs("replicated").String() == r.mariadbGTIDs("executed").String() {
 		return r.err()
 	}
 	return ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
@@ -116,7 +116,7 @@ func (ss *session) blockedAppliers(ctx context.Context) (resultSet, error) {
 		isApplier = "COMMAND IN ('Slave_SQL', 'Slave_worker')"
 	}
 
-	return ss.query(ctx, "look for a blocked SQL thread", `SELECT ID AS id FROM `+ss.version.syntax().sessions+` WHERE `+isApplier+`
+	return ss.query(ctx, "look for a blocked SQL thread", `SELECT ID AS id FROM `+ss.version.syntax().processListTable+` WHERE `+isApplier+`
 		AND (STATE LIKE 'Waiting for % lock' OR STATE = 'Waiting for table flush'
 			OR ID IN (SELECT trx_mysql_thread_id FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'))`)
 }
@@ -124,7 +124,7 @@ func (ss *session) blockedAppliers(ctx context.Context) (resultSet, error) {
 // ApplierWaitsForLock reports whether the SQL thread or one of its workers is waiting for a lock. A DDL statement that
 // merely takes long is not.
 func (s *Server) ApplierWaitsForLock(ctx context.Context) (bool, error) {
-	return in(ctx, s, func(ss *session) (bool, error) {
+	return inSession(ctx, s, func(ss *session) (bool, error) {
 		blocked, err := ss.blockedAppliers(ctx)
 		return len(blocked) > 0, err
 	})
@@ -138,7 +138,7 @@ func (ss *session) stopDespiteLocks(ctx context.Context) error {
 }
 
 func (s *Server) killBlockedAppliers(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		rows, err := ss.blockedAppliers(ctx)
 		if err != nil {
 			return err

@@ -9,8 +9,8 @@ import (
 // The caller of Repoint has seen a stopped applier. An operator may have started it since.
 func TestRepointKeepsTheAppliersState(t *testing.T) {
 	for _, p := range []*pair{mariaPair(t), &lab.pair} {
-		p.healthy(t)
-		server := p.replica.own
+		p.waitHealthy(t)
+		server := p.replica.server
 		source, err := server.SourceConfig(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -24,7 +24,7 @@ func TestRepointKeepsTheAppliersState(t *testing.T) {
 			{"START REPLICA SQL_THREAD", state.ThreadRunning},
 			{"STOP REPLICA SQL_THREAD", state.ThreadStopped},
 		} {
-			p.replica.must(t, step.operator)
+			p.replica.mustExec(t, step.operator)
 			if err := server.Repoint(t.Context(), source, RepointOptions{LeaveApplierStopped: true}); err != nil {
 				t.Fatal(err)
 			}
@@ -33,7 +33,7 @@ func TestRepointKeepsTheAppliersState(t *testing.T) {
 			}
 		}
 
-		p.replica.must(t, "START REPLICA")
-		p.healthy(t)
+		p.replica.mustExec(t, "START REPLICA")
+		p.waitHealthy(t)
 	}
 }

@@ -41,7 +41,7 @@ func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done Re
 			err = r.write(ctx)
 		}
 		if all || errno(err) != duplicate {
-			return r.RestoredRows, named("restore rows", err)
+			return r.RestoredRows, wrapError("restore rows", err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (ss *session) stateOf(ctx context.Context, t model.TableName) (*rowState, e
 	if why, err := ss.hinders(ctx, t); why != "" || err != nil {
 		return nil, errors.Join(err, asError(why))
 	}
-	l, err := ss.layoutOf(ctx, t, model.HashCRC)
+	l, err := ss.readLayout(ctx, t, model.HashCRC)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (ss *session) stateOf(ctx context.Context, t model.TableName) (*rowState, e
 		return nil, err
 	}
 	for _, r := range columns {
-		st.all = append(st.all, columnInfo{columnOf(r.text("name"), r.text("kind"), r.text("type"), r.text("charset")), r.text("type"), r.yes("is_unsigned"), r.int("octets"), r.yes("made")})
+		st.all = append(st.all, columnInfo{newColumn(r.text("name"), r.text("kind"), r.text("type"), r.text("charset")), r.text("type"), r.yes("is_unsigned"), r.int("octets"), r.yes("made")})
 	}
 	keys, err := ss.query(ctx, "read the unique keys of a table", `SELECT INDEX_NAME AS name, COALESCE(COLUMN_NAME, '') AS part_of, COALESCE(SUB_PART, 0) AS part, INDEX_TYPE = 'HASH' AS hashed
 		FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND NON_UNIQUE = 0
@@ -90,7 +90,7 @@ func (ss *session) stateOf(ctx context.Context, t model.TableName) (*rowState, e
 	if len(st.unique) == 0 || st.unique[0].name != "PRIMARY" {
 		return nil, fmt.Errorf("%s has no primary key", t)
 	}
-	cascades, err := ss.scalar(ctx, "read the foreign keys of a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
+	cascades, err := ss.queryScalar(ctx, "read the foreign keys of a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
 		WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ? AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, t.Schema, t.Table)
 	st.follows = cascades != "0"
 	return st, errors.Join(err, columns.err(), keys.err())

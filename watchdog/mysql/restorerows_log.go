@@ -76,14 +76,14 @@ func (ss *session) failure(ctx context.Context) (f applierFailure, err error) {
 	if err := errors.Join(rows.err(), paths.err()); err != nil {
 		return f, err
 	}
-	if f.executed, err = ss.version.executed(ctx, ss); err != nil {
+	if f.executed, err = ss.version.executedGTIDs(ctx, ss); err != nil {
 		return f, err
 	}
-	return f, ss.version.failed(ctx, ss, src.Applier.GTID, &f)
+	return f, ss.version.identifyFailedTransaction(ctx, ss, src.Applier.GTID, &f)
 }
 
-// failed: the server names the transaction.
-func (mySQL) failed(_ context.Context, _ *session, gtid string, f *applierFailure) error {
+// identifyFailedTransaction: the server names the transaction.
+func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, gtid string, f *applierFailure) error {
 	if gtid == "" {
 		return errors.New("the server does not report which transaction failed")
 	}
@@ -92,13 +92,13 @@ func (mySQL) failed(_ context.Context, _ *session, gtid string, f *applierFailur
 	return nil
 }
 
-// failed: it is the first one that is not applied.
-func (mariaDB) failed(ctx context.Context, ss *session, _ string, f *applierFailure) error {
+// identifyFailedTransaction: it is the first one that is not applied.
+func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ string, f *applierFailure) error {
 	r, err := ss.one(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {
 		return err
 	}
-	position := r.set("answer")
+	position := r.mariadbGTIDs("answer")
 	f.done = func(g string) bool {
 		list, _ := gtidset.ParseMariaDB(g)
 		if len(list) != 1 {
@@ -158,7 +158,7 @@ func (f *applierFailure) still(ctx context.Context, ss *session) error {
 	if err := ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
-	now, err := ss.version.executed(ctx, ss)
+	now, err := ss.version.executedGTIDs(ctx, ss)
 	if err == nil && now != f.executed {
 		err = fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
 	}

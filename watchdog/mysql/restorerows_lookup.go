@@ -22,7 +22,7 @@ func (st *rowState) missing(ctx context.Context, ss *session) (out []expectedRow
 		for i, e := range some {
 			parts = append(parts, fmt.Sprintf("(SELECT %d AS n FROM %s WHERE %s FOR UPDATE)", i, st.name(), e.condition))
 		}
-		rows, err := ss.queryWithin(ctx, copyLimit, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
+		rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
 		if err != nil {
 			return nil, err
 		}
@@ -65,14 +65,14 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 	}
 	seen := map[string]bool{}
 	for k, key := range st.unique {
-		// No index finds a row by such a key: five million short rows take a second, and copyLimit bounds it.
+		// No index finds a row by such a key: five million short rows take a second, and localChunkTimeout bounds it.
 		if key.hashed && !all {
 			continue
 		}
 		for left := ways[k]; len(left) > 0; left = left[min(atOnce, len(left)):] {
 			from := " FROM " + st.name() + " FORCE INDEX (" + quote.Identifier(key.name) + ") WHERE (" + strings.Join(left[:min(atOnce, len(left))], ") OR (") + ")"
 			if key.hashed {
-				keys, err := ss.queryWithin(ctx, copyLimit, "look for rows of "+st.String(), "SELECT "+st.keys()+from)
+				keys, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), "SELECT "+st.keySelectList()+from)
 				if err != nil {
 					return nil, nil, err
 				}
@@ -80,14 +80,14 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 					return nil, nil, err
 				}
 			}
-			locked, err := ss.queryWithin(ctx, copyLimit, "lock rows of "+st.String(), "SELECT 1 AS n"+from+" FOR UPDATE")
+			locked, err := ss.queryWithin(ctx, localChunkTimeout, "lock rows of "+st.String(), "SELECT 1 AS n"+from+" FOR UPDATE")
 			if err != nil {
 				return nil, nil, err
 			}
 			if len(locked) == 0 {
 				continue
 			}
-			rows, err := ss.rowsOf(ctx, copyLimit, st.tableLayout, from)
+			rows, err := ss.rowsOf(ctx, localChunkTimeout, st.tableLayout, from)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -115,7 +115,7 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 func (st *rowState) exactly(keys resultSet) (from string, err error) {
 	all := []string{"FALSE"}
 	for _, r := range keys {
-		key, err := st.keyOf(r)
+		key, err := st.scanKey(r)
 		if err != nil {
 			return "", err
 		}
@@ -125,7 +125,7 @@ func (st *rowState) exactly(keys resultSet) (from string, err error) {
 		}
 		all = append(all, is)
 	}
-	return st.from() + " WHERE (" + strings.Join(all, " OR ") + ")", nil
+	return st.fromClause() + " WHERE (" + strings.Join(all, " OR ") + ")", nil
 }
 
 // keyIn is the key of a row of the log.
@@ -137,9 +137,9 @@ func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image)
 			return nil, err
 		}
 		value := c.padded(*text)
-		if c.kind == wordValue { // of which it has the bytes
+		if c.kind == kindUUIDOrInet { // of which it has the bytes
 			if value, err = c.literal(value); err == nil {
-				value, err = ss.scalar(ctx, "convert a value to text", "SELECT CAST(CAST("+value+" AS "+c.definition+") AS CHAR) AS answer")
+				value, err = ss.queryScalar(ctx, "convert a value to text", "SELECT CAST(CAST("+value+" AS "+c.definition+") AS CHAR) AS answer")
 			}
 			if err != nil {
 				return nil, err
@@ -153,15 +153,15 @@ func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image)
 // alone is the range that ends with a key, and holds none of the other rows here.
 func (st *rowState) alone(ctx context.Context, ss *session, key model.Key) (model.TableRange, error) {
 	walk := model.TableRange{TableName: st.TableName, SingleChunk: true, Upto: key}
-	before, err := st.bound("<", key)
+	before, err := st.boundCondition("<", key)
 	if err != nil {
 		return walk, err
 	}
-	rows, err := ss.queryWithin(ctx, copyLimit, "look for the preceding row", "SELECT "+st.keys()+st.from()+" WHERE "+before+
-		" ORDER BY "+st.list(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
+	rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for the preceding row", "SELECT "+st.keySelectList()+st.fromClause()+" WHERE "+before+
+		" ORDER BY "+st.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
 	if err != nil || len(rows) == 0 {
 		return walk, err
 	}
-	walk.After, err = st.keyOf(rows[0])
+	walk.After, err = st.scanKey(rows[0])
 	return walk, err
 }

@@ -13,17 +13,17 @@ import (
 func TestRestoreBesideTagged(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	if !p.source.tags() {
+	if !p.source.supportsGTIDTags() {
 		t.Skip("this series has no tags")
 	}
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1), (2, 2)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1), (2, 2)")
+	p.waitHealthy(t)
 	p.behind(t, "DELETE FROM cmp.t WHERE id = 1")
 	const insert = "INSERT INTO cmp.t VALUES (50, 50)"
-	p.source.must(t, "UPDATE cmp.t SET v = 9 WHERE id = 1", "SET gtid_next = 'AUTOMATIC:abc'", insert, "SET gtid_next = 'AUTOMATIC'")
-	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
-	p.replica.must(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "SET gtid_next = '"+p.source.value(t, "SELECT @@GLOBAL.server_uuid")+":abc:1'",
+	p.source.mustExec(t, "UPDATE cmp.t SET v = 9 WHERE id = 1", "SET gtid_next = 'AUTOMATIC:abc'", insert, "SET gtid_next = 'AUTOMATIC'")
+	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
+	p.replica.mustExec(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "SET gtid_next = '"+p.source.queryValue(t, "SELECT @@GLOBAL.server_uuid")+":abc:1'",
 		"BEGIN", insert, "COMMIT", "SET gtid_next = 'AUTOMATIC'", "SET GLOBAL super_read_only = ON") // as a faster worker does
 	if done, kept := p.restored(t, replica); done != (RepairCounts{Added: 1}) {
 		t.Errorf("%+v\n%s", done, kept)
@@ -42,21 +42,21 @@ func TestMariaDBRestoreOfPromoted(t *testing.T) { restoresPromoted(t, mariaPair(
 
 func restoresPromoted(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
+	p.waitHealthy(t)
 	p.behind(t, "DELETE FROM cmp.t")
-	p.source.must(t, "UPDATE cmp.t SET v = 2")
-	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
-	p.replica.must(t, "SET GLOBAL read_only = OFF")
+	p.source.mustExec(t, "UPDATE cmp.t SET v = 2")
+	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
+	p.replica.mustExec(t, "SET GLOBAL read_only = OFF")
 	if _, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); !errors.Is(err, errPromoted) {
 		t.Errorf("rows are written: %v", err)
 	}
 	if err := replica.StartApplier(t.Context()); !errors.Is(err, errPromoted) {
 		t.Errorf("it replicates: %v", err)
 	}
-	p.replica.must(t, "SET GLOBAL read_only = ON")
-	if !p.replica.maria {
-		p.replica.must(t, "SET GLOBAL super_read_only = ON")
+	p.replica.mustExec(t, "SET GLOBAL read_only = ON")
+	if !p.replica.isMariaDB {
+		p.replica.mustExec(t, "SET GLOBAL super_read_only = ON")
 	}
 	p.restored(t, replica)
 	p.same(t, "cmp")

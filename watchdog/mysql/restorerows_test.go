@@ -104,16 +104,16 @@ func TestMariaDBRestore(t *testing.T) { restores(t, mariaPair(t), flavorMariaDB)
 // has the primary's rows then. What only it had is kept.
 func restores(t *testing.T, p *pair, flavor string) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp")
+	p.source.mustExec(t, "CREATE DATABASE cmp")
 	for _, f := range rowFaults {
 		if f.only != "" && f.only != flavor {
 			continue
 		}
 		t.Run(f.name, func(t *testing.T) {
-			p.source.must(t, slices.Concat([]string{"DROP DATABASE cmp", "CREATE DATABASE cmp"}, f.made, []string{"SET SESSION time_zone = DEFAULT"})...)
-			p.healthy(t)
+			p.source.mustExec(t, slices.Concat([]string{"DROP DATABASE cmp", "CREATE DATABASE cmp"}, f.made, []string{"SET SESSION time_zone = DEFAULT"})...)
+			p.waitHealthy(t)
 			p.behind(t, f.behind...)
-			p.source.must(t, f.source...)
+			p.source.mustExec(t, f.source...)
 			done, kept := p.restored(t, replica)
 			if done.Removed != f.removed || done.Added != f.added || !strings.Contains(kept, f.kept) {
 				t.Errorf("%+v, want %d removed and %d added, and %q in\n%s", done, f.removed, f.added, f.kept, kept)
@@ -126,15 +126,15 @@ func restores(t *testing.T, p *pair, flavor string) {
 // restored has the replica get over all that it stops at.
 func (p *pair) restored(t *testing.T, replica *Server) (all RepairCounts, kept string) {
 	t.Helper()
-	want, err := p.source.own.Executed(t.Context())
+	want, err := p.source.server.Executed(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the replica to catch up", func() bool {
-		obs := p.replica.own.Observe(t.Context())
+	waitFor(t, "the replica to catch up", func() bool {
+		obs := p.replica.server.Observe(t.Context())
 		src := obs.Source()
 		if src == nil || src.Applier.Running != state.ThreadStopped || src.Applier.Errno == 0 {
-			return p.contains(t, want, obs.Executed)
+			return p.isGTIDSubset(t, want, obs.Executed)
 		}
 		done, err := replica.RestoreRows(t.Context(), 32<<10, func(_ RestoredRows, text string) error { kept += text; return nil })
 		if err == nil {
@@ -153,8 +153,8 @@ func (p *pair) restored(t *testing.T, replica *Server) (all RepairCounts, kept s
 // same: every table of a schema has the same rows on both.
 func (p *pair) same(t *testing.T, schema string) {
 	t.Helper()
-	p.healthy(t)
-	for _, table := range strings.Fields(p.source.value(t, "SELECT GROUP_CONCAT(TABLE_NAME SEPARATOR ' ') FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA = '"+schema+"'")) {
+	p.waitHealthy(t)
+	for _, table := range strings.Fields(p.source.queryValue(t, "SELECT GROUP_CONCAT(TABLE_NAME SEPARATOR ' ') FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA = '"+schema+"'")) {
 		if want, have := p.source.checksum(t, schema+"."+table), p.replica.checksum(t, schema+"."+table); want != have {
 			t.Errorf("%s: checksum %s, want %s", table, have, want)
 		}

@@ -21,7 +21,7 @@ func TestMariaDBRestoreHardValues(t *testing.T) {
 
 func restoresHardValues(t *testing.T, p *pair, flavor string) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp")
+	p.source.mustExec(t, "CREATE DATABASE cmp")
 	rows := 0
 	for i, h := range hard {
 		if h.only != "" && h.only != flavor {
@@ -30,11 +30,11 @@ func restoresHardValues(t *testing.T, p *pair, flavor string) {
 		name := fmt.Sprintf("cmp.h%d", i)
 		list := values(h.values)
 		rows += len(list)
-		p.source.must(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT PRIMARY KEY, v "+h.definition+")",
+		p.source.mustExec(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT PRIMARY KEY, v "+h.definition+")",
 			"INSERT INTO "+name+" (v) VALUES ("+strings.Join(list, "), (")+")")
-		p.healthy(t)
+		p.waitHealthy(t)
 		p.behind(t, "DELETE FROM "+name)
-		p.source.must(t, "UPDATE "+name+" SET id = id + 100 ORDER BY id DESC")
+		p.source.mustExec(t, "UPDATE "+name+" SET id = id + 100 ORDER BY id DESC")
 		if done, _ := p.restored(t, replica); done.Added != len(list) || done.Removed > 0 {
 			t.Errorf("%s: %+v of %d rows", h.definition, done, len(list))
 		}
@@ -66,22 +66,22 @@ func TestMariaDBRestoreKeys(t *testing.T) { restoresKeys(t, mariaPair(t)) }
 
 func restoresKeys(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp")
+	p.source.mustExec(t, "CREATE DATABASE cmp")
 	var lost, written []string
 	for i, k := range keyed {
-		if i < 3 && !p.replica.maria {
+		if i < 3 && !p.replica.isMariaDB {
 			continue
 		}
 		for j, keys := range []string{"PRIMARY KEY (id), UNIQUE (v)", "UNIQUE (id), PRIMARY KEY (v)"} {
 			name := fmt.Sprintf("cmp.k%d_%d", i, j)
-			p.source.must(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT, v "+strings.TrimSuffix(k.definition, " NULL")+" NOT NULL, w INT, "+keys+")",
+			p.source.mustExec(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT, v "+strings.TrimSuffix(k.definition, " NULL")+" NOT NULL, w INT, "+keys+")",
 				"INSERT INTO "+name+" (v) VALUES ("+strings.Join(values(k.values), "), (")+")")
 			lost, written = append(lost, "DELETE FROM "+name+" WHERE id = 2"), append(written, "UPDATE "+name+" SET w = 1")
 		}
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 	p.behind(t, lost...)
-	p.source.must(t, written...)
+	p.source.mustExec(t, written...)
 	if done, kept := p.restored(t, replica); done.Added != len(lost) || done.Removed > 0 {
 		t.Errorf("of %d tables: %+v\n%s", len(lost), done, kept)
 	}
@@ -95,12 +95,12 @@ func TestRestoreGeneratedKey(t *testing.T) {
 	p := &lab.pair
 	_, replica := repairer(t, p)
 	const shows = "SET GLOBAL show_gipk_in_create_table_and_information_schema = "
-	p.replica.must(t, shows+"OFF")
-	defer p.replica.must(t, shows+"ON")
-	p.source.must(t, "CREATE DATABASE cmp", "SET SESSION sql_generate_invisible_primary_key = ON", "CREATE TABLE cmp.t (v INT)", "SET SESSION sql_generate_invisible_primary_key = OFF", "INSERT INTO cmp.t VALUES (1), (2)")
-	p.healthy(t)
+	p.replica.mustExec(t, shows+"OFF")
+	defer p.replica.mustExec(t, shows+"ON")
+	p.source.mustExec(t, "CREATE DATABASE cmp", "SET SESSION sql_generate_invisible_primary_key = ON", "CREATE TABLE cmp.t (v INT)", "SET SESSION sql_generate_invisible_primary_key = OFF", "INSERT INTO cmp.t VALUES (1), (2)")
+	p.waitHealthy(t)
 	p.behind(t, "DELETE FROM cmp.t WHERE my_row_id = 1")
-	p.source.must(t, "UPDATE cmp.t SET v = 3 WHERE v = 1")
+	p.source.mustExec(t, "UPDATE cmp.t SET v = 3 WHERE v = 1")
 	if done, kept := p.restored(t, replica); done != (RepairCounts{Added: 1}) {
 		t.Errorf("%+v\n%s", done, kept)
 	}

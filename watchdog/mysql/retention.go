@@ -20,18 +20,18 @@ import (
 // The time is the earliest: a server purges when it begins a new log, and keeps
 // what a connected replica reads.
 func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
-	err = s.with(ctx, func(ss *session) error {
+	err = s.withSession(ctx, func(ss *session) error {
 		until, kept, err = ss.keepsUntil(ctx, oneLine(executed))
-		return named("determine binary log retention", err)
+		return wrapError("determine binary log retention", err)
 	})
 	return until, kept, err
 }
 
 func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
-	if err := ss.version.wholeSet(executed); err != nil {
+	if err := ss.version.validateGTIDSet(executed); err != nil {
 		return until, 0, err
 	}
-	gone, err := ss.version.lost(ctx, ss)
+	gone, err := ss.version.purgedGTIDs(ctx, ss)
 	if err != nil {
 		return until, 0, err
 	}
@@ -39,7 +39,7 @@ func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.
 	if err != nil {
 		return until, 0, err
 	}
-	if has, err := ss.version.reaches(executed, gone); err != nil || !has {
+	if has, err := ss.version.hasReached(executed, gone); err != nil || !has {
 		return time.Unix(0, 0), rule.age, err
 	}
 	if !rule.any() {
@@ -64,10 +64,10 @@ func (ss *session) firstNeeded(ctx context.Context, logs resultSet, executed str
 		if failed != nil {
 			return true
 		}
-		before, err := ss.version.loggedBefore(ctx, ss, logs[i+1].text("Log_name"))
+		before, err := ss.version.gtidsBeforeLog(ctx, ss, logs[i+1].text("Log_name"))
 		has := false
 		if err == nil {
-			has, err = ss.version.reaches(executed, before)
+			has, err = ss.version.hasReached(executed, before)
 		}
 		failed = err
 		return !has
@@ -171,20 +171,20 @@ func fills(limit, size, written uint64, in time.Duration) (full, all time.Durati
 	return takes(max(float64(limit)-float64(size), 0)), takes(float64(limit)), true
 }
 
-func (d mariaDB) lost(ctx context.Context, ss *session) (string, error) {
+func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.one(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos, @@GLOBAL.log_bin AS log_bin")
 	if err != nil {
 		return "", err
 	}
-	logged, replicated, logs := r.set("state"), r.set("pos"), r.yes("log_bin")
+	logged, replicated, logs := r.mariadbGTIDs("state"), r.mariadbGTIDs("pos"), r.yes("log_bin")
 	if r.err() != nil {
 		return "", r.err()
 	}
-	return d.purged(ctx, ss, logged, replicated, logs)
+	return d.computePurged(ctx, ss, logged, replicated, logs)
 }
 
-func (mariaDB) loggedBefore(ctx context.Context, ss *session, log string) (string, error) {
+func (mariaDB) gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error) {
 	const what = "read the position before a binary log"
 	r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos, @@GLOBAL.gtid_binlog_state AS state", log)
 	if err != nil {
@@ -193,18 +193,18 @@ func (mariaDB) loggedBefore(ctx context.Context, ss *session, log string) (strin
 	if r.null("pos") {
 		return "", fmt.Errorf("%s: the server returned NULL", what)
 	}
-	before, logged := r.set("pos"), r.set("state")
+	before, logged := r.mariadbGTIDs("pos"), r.mariadbGTIDs("state")
 	return before.InDomainsOf(logged).String(), r.err() // a domain may have been deleted since: see purged
 }
 
-// reaches goes by domain, as the server does: who wrote its last transaction does
+// hasReached goes by domain, as the server does: who wrote its last transaction does
 // not matter to where a replica goes on.
-func (mariaDB) reaches(set, past string) (bool, error) {
-	has, err := parseGTIDs(set)
+func (mariaDB) hasReached(set, past string) (bool, error) {
+	has, err := parseMariaDBGTIDs(set)
 	if err != nil {
 		return false, err
 	}
-	wants, err := parseGTIDs(past)
+	wants, err := parseMariaDBGTIDs(past)
 	if err != nil {
 		return false, err
 	}
@@ -216,12 +216,12 @@ func (mariaDB) reaches(set, past string) (bool, error) {
 	return true, nil
 }
 
-func (mySQL) lost(ctx context.Context, ss *session) (string, error) {
-	return ss.scalar(ctx, "read gtid_purged", "SELECT @@GLOBAL.gtid_purged AS answer")
+func (mySQL) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
+	return ss.queryScalar(ctx, "read gtid_purged", "SELECT @@GLOBAL.gtid_purged AS answer")
 }
 
-// loggedBefore is in the second event of each log.
-func (mySQL) loggedBefore(ctx context.Context, ss *session, log string) (string, error) {
+// gtidsBeforeLog is in the second event of each log.
+func (mySQL) gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error) {
 	const what = "read the previous GTIDs of a binary log"
 	rows, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? LIMIT 2", log)
 	if err != nil {
@@ -235,6 +235,6 @@ func (mySQL) loggedBefore(ctx context.Context, ss *session, log string) (string,
 	return "", fmt.Errorf("%s: not found in %s", what, log)
 }
 
-func (mySQL) reaches(set, past string) (bool, error) {
+func (mySQL) hasReached(set, past string) (bool, error) {
 	return gtidset.Subset(past, set)
 }

@@ -14,15 +14,15 @@ import (
 // goes by its own age.
 func TestKeepsUntil(t *testing.T) {
 	testtier.Integration(t)
-	n := scratch(t, "keeps", "--binlog-expire-logs-seconds=3600")
+	n := startScratchServer(t, "keeps", "--binlog-expire-logs-seconds=3600")
 	old := keepsUntil(t, n, "gtid_executed")
-	n.must(t, "SET GLOBAL binlog_expire_logs_auto_purge=OFF")
+	n.mustExec(t, "SET GLOBAL binlog_expire_logs_auto_purge=OFF")
 	neverPurges(t, n, old, "with automatic purging off")
 }
 
 func TestMariaDBKeepsUntil(t *testing.T) {
 	n := mariaNode(t, "keeps", 3, "skip_networking=ON", "binlog_expire_logs_seconds=3600")
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
@@ -35,13 +35,13 @@ func TestMariaDBKeepsUntil(t *testing.T) {
 // returns the set of a replica that lacks the last three.
 func keepsUntil(t *testing.T, n *node, position string) string {
 	t.Helper()
-	n.must(t, "CREATE DATABASE keeps", "FLUSH BINARY LOGS")
-	sets := []string{n.value(t, "SELECT @@GLOBAL."+position)}
+	n.mustExec(t, "CREATE DATABASE keeps", "FLUSH BINARY LOGS")
+	sets := []string{n.queryValue(t, "SELECT @@GLOBAL."+position)}
 	for i := range 4 {
-		n.must(t, fmt.Sprintf("CREATE TABLE keeps.t%d (id INT)", i))
-		sets = append(sets, n.value(t, "SELECT @@GLOBAL."+position))
+		n.mustExec(t, fmt.Sprintf("CREATE TABLE keeps.t%d (id INT)", i))
+		sets = append(sets, n.queryValue(t, "SELECT @@GLOBAL."+position))
 		if i < 3 {
-			n.must(t, "FLUSH BINARY LOGS")
+			n.mustExec(t, "FLUSH BINARY LOGS")
 		}
 	}
 	logs, err := filepath.Glob(filepath.Join(n.datadir, "binlog.0*"))
@@ -57,21 +57,21 @@ func keepsUntil(t *testing.T, n *node, position string) string {
 		}
 	}
 	for i, want := range []time.Time{now.Add(20 * time.Minute), now.Add(30 * time.Minute), now.Add(40 * time.Minute), {}, {}} {
-		got, kept, err := n.own.BinlogPurgeTime(t.Context(), sets[i])
+		got, kept, err := n.server.BinlogPurgeTime(t.Context(), sets[i])
 		if err != nil || !got.Equal(want) || !want.IsZero() && kept != time.Hour {
 			t.Errorf("with %d of four: until %s of %s, %v; want %s", i, got, kept, err, want)
 		}
 	}
-	n.must(t, "PURGE BINARY LOGS TO '"+filepath.Base(logs[1])+"'")
+	n.mustExec(t, "PURGE BINARY LOGS TO '"+filepath.Base(logs[1])+"'")
 	for i, want := range []time.Time{time.Unix(0, 0), now.Add(30 * time.Minute)} {
-		if got, _, err := n.own.BinlogPurgeTime(t.Context(), sets[i]); err != nil || !got.Equal(want) {
+		if got, _, err := n.server.BinlogPurgeTime(t.Context(), sets[i]); err != nil || !got.Equal(want) {
 			t.Errorf("after a purge, with %d of four: until %s, %v; want %s", i, got, err, want)
 		}
 	}
-	n.must(t, "SET GLOBAL binlog_expire_logs_seconds=0")
+	n.mustExec(t, "SET GLOBAL binlog_expire_logs_seconds=0")
 	neverPurges(t, n, sets[1], "without an age")
-	n.must(t, "SET GLOBAL binlog_expire_logs_seconds=3600")
-	if _, _, err := n.own.BinlogPurgeTime(t.Context(), "half a set:"); err == nil {
+	n.mustExec(t, "SET GLOBAL binlog_expire_logs_seconds=3600")
+	if _, _, err := n.server.BinlogPurgeTime(t.Context(), "half a set:"); err == nil {
 		t.Error("half a set was taken")
 	}
 	return sets[1]
@@ -80,7 +80,7 @@ func keepsUntil(t *testing.T, n *node, position string) string {
 // neverPurges: nothing threatens a replica with that set.
 func neverPurges(t *testing.T, n *node, set, when string) {
 	t.Helper()
-	got, _, err := n.own.BinlogPurgeTime(t.Context(), set)
+	got, _, err := n.server.BinlogPurgeTime(t.Context(), set)
 	if err != nil || !got.IsZero() {
 		t.Errorf("%s: until %s, %v", when, got, err)
 	}

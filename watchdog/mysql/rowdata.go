@@ -23,7 +23,7 @@ func (l *tableLayout) writable() error {
 		return fmt.Errorf("%s has no primary key usable for chunking", l.TableName)
 	}
 	for _, c := range l.columns {
-		if c.kind == unknownKind {
+		if c.kind == kindUnknown {
 			return fmt.Errorf("%s has a column %s of an unsupported type", l.TableName, c.name)
 		}
 	}
@@ -35,7 +35,7 @@ func (ss *session) data(ctx context.Context, limit time.Duration, l *tableLayout
 	if err := l.writable(); err != nil {
 		return nil, err
 	}
-	from, err := l.where(after, upto)
+	from, err := l.fromRangeClause(after, upto)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (ss *session) data(ctx context.Context, limit time.Duration, l *tableLayout
 func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *tableLayout, from string) ([]model.Row, error) {
 	var reads, lengths []string
 	for i, c := range l.columns {
-		reads = append(reads, fmt.Sprintf("%s AS c%d", c.reads(), i))
+		reads = append(reads, fmt.Sprintf("%s AS c%d", c.selectExpr(), i))
 		lengths = append(lengths, "COALESCE(LENGTH("+quote.Identifier(c.name)+"), 0)")
 	}
 	what := "read rows of " + l.String()
@@ -57,7 +57,7 @@ func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *tableLayo
 	if n := size[0].int("size"); 2*n > dataMost || size.err() != nil { // as digits they take twice the room
 		return nil, fmt.Errorf("%s: %w: %d bytes", what, model.ErrChunkTooLarge, n)
 	}
-	rows, err := ss.within(ctx, limit, what, "SELECT "+strings.Join(reads, ", ")+from+" ORDER BY "+l.ascending())
+	rows, err := ss.within(ctx, limit, what, "SELECT "+strings.Join(reads, ", ")+from+" ORDER BY "+l.ascendingOrder())
 	if err != nil {
 		return nil, err
 	}

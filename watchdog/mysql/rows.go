@@ -126,7 +126,7 @@ func (r *row) stamp(name string) time.Time {
 }
 
 // err is what was wrong with the columns read so far.
-func (r *row) err() error { return named(r.what, r.bad) }
+func (r *row) err() error { return wrapError(r.what, r.bad) }
 
 // err is what was wrong with the columns read so far, of the first such row.
 func (a resultSet) err() error {

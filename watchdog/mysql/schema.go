@@ -19,9 +19,9 @@ const structureLimit = 100 * time.Second
 // Not read, and so never compared: how views are defined, partitions, table options, and accounts.
 func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 	const what = "read the schema definitions"
-	return in(ctx, s, func(ss *session) (model.SchemaSnapshot, error) {
+	return inSession(ctx, s, func(ss *session) (model.SchemaSnapshot, error) {
 		out := model.SchemaSnapshot{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Hashes: map[model.SchemaObject]string{}}
-		if err := ss.mustSeeAll(ctx, what); err != nil {
+		if err := ss.requireListingPrivileges(ctx, what); err != nil {
 			return out, err
 		}
 		hashes, err := ss.definitionHashes(ctx, what)
@@ -34,14 +34,14 @@ func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 			return out, err
 		}
 		out.ServerID = uint32(id.unsigned("id"))
-		status, err := ss.queryBinlog(ctx, what, ss.version.logStatus())
+		status, err := ss.queryBinlog(ctx, what, ss.version.binlogStatusQuery())
 		if err != nil {
 			return out, err
 		}
 		for _, r := range status { // none without a binary log
 			out.BinlogDoDB, out.BinlogIgnoreDB = schemasOf(r.text("Binlog_Do_DB")), schemasOf(r.text("Binlog_Ignore_DB"))
 		}
-		out.Executed, err = ss.version.executed(ctx, ss)
+		out.Executed, err = ss.version.executedGTIDs(ctx, ss)
 		return out, errors.Join(err, id.err(), status.err())
 	})
 }
@@ -49,7 +49,7 @@ func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 // definitionHashes reads the value of [model.SchemaSnapshot.Hashes].
 func (ss *session) definitionHashes(ctx context.Context, what string) (map[model.SchemaObject]string, error) {
 	hashes := map[model.SchemaObject]string{}
-	definitions := "SELECT kind, db, tab, name, hash FROM (" + commonDefinitions + ss.version.syntax().definitions +
+	definitions := "SELECT kind, db, tab, name, hash FROM (" + commonDefinitions + ss.version.syntax().extraDefinitions +
 		") AS d WHERE db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') AND db NOT LIKE '#mysql50#%'"
 	err := ss.each(ctx, structureLimit, what, definitions, func(r *row) {
 		hashes[model.SchemaObject{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}] = r.text("hash")

@@ -12,28 +12,28 @@ import (
 // is undone; shop is there with all that made names.
 func structured(t *testing.T, n *node) {
 	t.Helper()
-	n.must(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL,
+	n.mustExec(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL,
 		KEY by_day (day, note(5)), CONSTRAINT up FOREIGN KEY (parent) REFERENCES shop.orders (id), CONSTRAINT few CHECK (parent < 9)) ENGINE=InnoDB`)
 	read := func() model.SchemaSnapshot {
-		s, err := n.own.Structure(t.Context())
+		s, err := n.server.Structure(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
 	if read().Flavor == "mariadb" {
-		n.must(t, "CREATE TABLE shop.child (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES shop.orders (id)) ENGINE=InnoDB")
+		n.mustExec(t, "CREATE TABLE shop.child (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES shop.orders (id)) ENGINE=InnoDB")
 		was := read()
-		n.must(t, "DROP TABLE shop.child")
-		n.must(t, "CREATE TABLE shop.child (id INT PRIMARY KEY) ENGINE=InnoDB")
+		n.mustExec(t, "DROP TABLE shop.child")
+		n.mustExec(t, "CREATE TABLE shop.child (id INT PRIMARY KEY) ENGINE=InnoDB")
 		if got := was.Missing(read()); len(got) != 1 {
 			t.Errorf("without the foreign key that has no name: %q", got)
 		}
-		n.must(t, "ALTER TABLE shop.child ADD CONSTRAINT `7` FOREIGN KEY (id) REFERENCES shop.orders (id)")
+		n.mustExec(t, "ALTER TABLE shop.child ADD CONSTRAINT `7` FOREIGN KEY (id) REFERENCES shop.orders (id)")
 		if got := was.Missing(read()); len(got) > 0 {
 			t.Errorf("with a number for its name, as from 12.1 on: %q", got)
 		}
-		n.must(t, "DROP TABLE shop.child")
+		n.mustExec(t, "DROP TABLE shop.child")
 	}
 	is := read()
 	for _, m := range made {
@@ -67,12 +67,12 @@ func structured(t *testing.T, n *node) {
 		if is.Flavor == "mariadb" && strings.HasPrefix(c.want, "constraint shop.orders.few") {
 			c.want = "" // checks are not read there
 		}
-		n.must(t, c.do)
+		n.mustExec(t, c.do)
 		if got := strings.Join(is.Missing(read()), ", "); got != c.want && !strings.HasPrefix(got, c.want+", ") {
 			t.Errorf("%s: %q, want %q", c.do, got, c.want)
 		}
 		if c.undo != "" {
-			n.must(t, c.undo)
+			n.mustExec(t, c.undo)
 			if got := is.Missing(read()); len(got) > 0 {
 				t.Errorf("%s: %q", c.undo, got)
 			}

@@ -124,7 +124,7 @@ func (ss *session) enableSemiSyncSource(ctx context.Context, settings map[string
 // EnableSemiSyncReplica turns the source's side of a closed server off, for which its applier would wait, and
 // the replica's on, which counts from the receiver's next start: anew says that it was off.
 func (s *Server) EnableSemiSyncReplica(ctx context.Context) (anew bool, err error) {
-	return in(ctx, s, func(ss *session) (bool, error) {
+	return inSession(ctx, s, func(ss *session) (bool, error) {
 		v, err := ss.semiSync(ctx)
 		if err == nil { // else clients whose commits wait would be told that a replica has them
 			err = ss.mustBeReplica(ctx)
@@ -142,7 +142,7 @@ func (s *Server) EnableSemiSyncReplica(ctx context.Context) (anew bool, err erro
 // InitRplRole is the init_rpl_role that MariaDB was started with, MASTER or SLAVE; empty on MySQL.
 // The option is not a system variable in every release, but it shows in the status Rpl_status.
 func (s *Server) InitRplRole(ctx context.Context) (string, error) {
-	return in(ctx, s, func(ss *session) (role string, err error) {
+	return inSession(ctx, s, func(ss *session) (role string, err error) {
 		if ss.version.flavor != flavorMariaDB {
 			return "", nil
 		}

@@ -15,7 +15,7 @@ import (
 // because MariaDB's probes hang while the disk is full, and occupy all others.
 func (s *Server) DisableSemiSyncReplica(ctx context.Context) error {
 	separate := newServer(s.o, s.shared)
-	err := separate.with(ctx, func(ss *session) error {
+	err := separate.withSession(ctx, func(ss *session) error {
 		variables, err := ss.semiSync(ctx)
 		if err != nil {
 			return err
@@ -31,7 +31,7 @@ func (s *Server) DisconnectReplica(ctx context.Context, address string) error {
 	wanted := hostAliases(ctx, address)
 	isWanted := func(alias string) bool { return slices.Contains(wanted, alias) }
 
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		sessions, err := ss.processList(ctx)
 		for _, p := range sessions {
 			if strings.HasPrefix(p.command, "Binlog Dump") && slices.ContainsFunc(hostAliases(ctx, p.host), isWanted) {

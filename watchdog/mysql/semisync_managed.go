@@ -21,7 +21,7 @@ var errNoSemiSyncPlugin = errors.New("a semi-sync plugin is not loaded: run `res
 // has other settings than [state.ManagedSourceSettings]. It fails on a read-only server, because a restart or fencing
 // turns semi-sync off without endangering a commit.
 func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
-	return in(ctx, s, func(ss *session) (int, error) {
+	return inSession(ctx, s, func(ss *session) (int, error) {
 		variables, err := ss.semiSync(ctx)
 		if err != nil {
 			return 0, err
@@ -57,7 +57,7 @@ func (ss *session) mustBeWritable(ctx context.Context) error {
 // clients whose commits are waiting. It also turns the replica side off, so that this server does not acknowledge
 // when it next becomes a replica.
 func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		variables, err := ss.semiSync(ctx)
 		if err != nil {
 			return err
@@ -90,7 +90,7 @@ func (ss *session) resumeIfTimedOut(ctx context.Context, enabledVariable string)
 // SetSemiSyncReplica sets the replica side, which takes effect when the I/O thread next starts. On a read-only server
 // it also turns the source side off, which would block the SQL thread.
 func (s *Server) SetSemiSyncReplica(ctx context.Context, on bool) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		variables, err := ss.semiSync(ctx)
 		if err != nil {
 			return err
@@ -124,7 +124,7 @@ func (v semiSync) setEnabled(ctx context.Context, ss *session, side string, on b
 
 // LoggedPosition is [Server.Position] including the commits that are in the binary log but have not finished.
 func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
 		if ss.version.flavor == flavorMariaDB {
 			return ss.position(ctx)
 		}
@@ -137,7 +137,7 @@ func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		return ss.scalar(ctx, "read the logged GTIDs",
+		return ss.queryScalar(ctx, "read the logged GTIDs",
 			"SELECT GTID_SUBTRACT(CONCAT_WS(',', @@GLOBAL.gtid_executed, ?), '') AS answer", ownerThread.ReplaceAllString(owned, ""))
 	})
 }
@@ -147,7 +147,7 @@ var ownedGTID = regexp.MustCompile(`:\d+#\d+`)
 
 // withoutIdleOwners removes from gtid_owned what sessions have reserved with gtid_next, and may never commit.
 func (ss *session) withoutIdleOwners(ctx context.Context, owned string) (string, error) {
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().sessions+" WHERE COMMAND = 'Sleep'")
+	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().processListTable+" WHERE COMMAND = 'Sleep'")
 	idle := map[string]bool{}
 	for _, r := range rows {
 		idle[r.text("id")] = true
@@ -175,7 +175,7 @@ const releaseStatement = "FLUSH ERROR LOGS"
 // further commit may get through, so it interrupts the wait. It names the statement rather than the session, whose
 // next commit is not confirmed.
 func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Context) error) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		if ss.version.flavor == flavorMariaDB {
 			return ss.interruptAckWaits(ctx, confirm)
 		}
@@ -185,13 +185,13 @@ func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Contex
 		}
 
 		// Behind a log rotation the statement hangs and cannot be killed, so a second one would only use up a connection.
-		earlier, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.syntax().sessions+" WHERE INFO = ?", releaseStatement)
+		earlier, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.syntax().processListTable+" WHERE INFO = ?", releaseStatement)
 		if err != nil || len(earlier) > 0 {
 			return cmp.Or(err, ErrCommitsWait)
 		}
 
 		defer ss.disconnect() // no other statement may inherit sql_log_bin
-		return ss.run(ctx, coverLimit,
+		return ss.run(ctx, emptyTransactionTimeout,
 			statement{what: "enable the binary log", text: "SET SESSION sql_log_bin = 1"},
 			statement{what: "release waiting commits", text: releaseStatement})
 	})

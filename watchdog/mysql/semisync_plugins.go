@@ -18,7 +18,7 @@ const pluginTimeout = 2 * time.Second
 // LoadSemiSyncPlugins loads the semi-sync plugins that MySQL lacks. That creates no GTID, and lasts over a restart.
 // oldNames asks for the master and slave plugins, if the server has no plugin yet and still ships those.
 func (s *Server) LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		variables, err := ss.semiSync(ctx)
 		if err != nil {
 			return err
@@ -28,7 +28,7 @@ func (s *Server) LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error {
 			return nil
 		}
 
-		restore, err := ss.openForRoot(ctx)
+		restore, err := ss.suspendSuperReadOnly(ctx)
 		if err != nil {
 			return err
 		}
@@ -62,5 +62,5 @@ func (v semiSync) pluginInstalls(oldNames bool) (installs []statement) {
 
 // MissingPluginGrants returns the statements that let the sidecar's account load plugins, if it may not.
 func (s *Server) MissingPluginGrants(ctx context.Context) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) { return ss.lacking(ctx, []grant{pluginGrant}) })
+	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.missingGrantStatements(ctx, []grant{pluginGrant}) })
 }

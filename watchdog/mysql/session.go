@@ -186,7 +186,7 @@ func (ss *session) do(ctx context.Context, limit, grace time.Duration, what stri
 	select {
 	case err := <-done:
 		ss.s.late.Done()
-		err = named(what, ss.s.classify(err))
+		err = wrapError(what, ss.s.classify(err))
 		ss.denied = ss.denied || errors.Is(err, ErrDenied)
 		return err
 	case <-ctx.Done():

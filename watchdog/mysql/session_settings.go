@@ -62,7 +62,7 @@ func configureSession(ctx context.Context, conn *sql.Conn, engine dialect) error
 		"SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ WRITE",
 	} {
 		if _, err := conn.ExecContext(ctx, text); err != nil {
-			return named("configure the session", err)
+			return wrapError("configure the session", err)
 		}
 	}
 	return nil

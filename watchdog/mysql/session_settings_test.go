@@ -13,7 +13,7 @@ func unusualDefaults(n *node) map[string]string {
 		"autocommit": "0", "completion_type": "'RELEASE'", "foreign_key_checks": "0", "unique_checks": "0", "low_priority_updates": "1",
 		"lock_wait_timeout": "1", "innodb_lock_wait_timeout": "1", "wait_timeout": "1", "net_read_timeout": "1", "net_write_timeout": "1",
 	}
-	if n.maria {
+	if n.isMariaDB {
 		maps.Copy(defaults, map[string]string{
 			"tx_isolation": "'SERIALIZABLE'", "tx_read_only": "1", "max_statement_time": "5", "max_recursive_iterations": "0",
 			"idle_transaction_timeout": "1", "idle_readonly_transaction_timeout": "1", "idle_write_transaction_timeout": "1",
@@ -54,7 +54,7 @@ func setGlobals(t *testing.T, n *node, values map[string]string) (restore func()
 // newSessionSees returns the variables of a new session of the sidecar's account, and how many objects it lists.
 func newSessionSees(t *testing.T, n *node) (variables map[string]string, objects int) {
 	t.Helper()
-	server := open(t, n.own.o)
+	server := open(t, n.server.o)
 	if obs := server.Observe(t.Context()); !obs.Reachable || len(obs.Unread) > 0 {
 		t.Fatalf("the probe fails: %s %v", obs.Err, obs.Unread)
 	}
@@ -64,7 +64,7 @@ func newSessionSees(t *testing.T, n *node) (variables map[string]string, objects
 		t.Fatal(err)
 	}
 
-	rows, err := in(t.Context(), server, func(ss *session) (resultSet, error) {
+	rows, err := inSession(t.Context(), server, func(ss *session) (resultSet, error) {
 		return ss.query(t.Context(), "read the variables", "SHOW SESSION VARIABLES")
 	})
 	if err != nil {
@@ -80,7 +80,7 @@ func newSessionSees(t *testing.T, n *node) (variables map[string]string, objects
 func TestSessionsIgnoreTheServersDefaults(t *testing.T) {
 	for name, p := range map[string]*pair{"mariadb": mariaPair(t), "mysql": &lab.pair} {
 		t.Run(name, func(t *testing.T) {
-			p.healthy(t)
+			p.waitHealthy(t)
 			usual, usualObjects := newSessionSees(t, p.replica)
 
 			defaults := unusualDefaults(p.replica)

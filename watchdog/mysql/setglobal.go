@@ -16,8 +16,8 @@ type Setting struct {
 
 // RuntimeSettings lists what statements have set globally, and no file keeps.
 func (s *Server) RuntimeSettings(ctx context.Context) ([]Setting, error) {
-	return in(ctx, s, func(ss *session) ([]Setting, error) {
-		rows, err := ss.query(ctx, "read variables set at runtime", ss.version.syntax().setAtRunTime)
+	return inSession(ctx, s, func(ss *session) ([]Setting, error) {
+		rows, err := ss.query(ctx, "read variables set at runtime", ss.version.syntax().listRuntimeVariables)
 		if err != nil {
 			return nil, err
 		}
@@ -50,7 +50,7 @@ var (
 // runs, and returns what is lost: the names of the others that now have another
 // value, and of those that the server does not take.
 func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost []string, err error) {
-	return in(ctx, s, func(ss *session) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		var lost []string
 		for _, one := range settings {
 			if !variable.MatchString(one.Name) {

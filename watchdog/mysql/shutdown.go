@@ -15,7 +15,7 @@ const shutdownFenceTimeout = 2 * time.Second
 // MySQL turns semi-sync off as it shuts down, so its clients are disconnected first, and then onDrained is called.
 // MariaDB has no offline_mode, so it is only checked for stalled commits.
 func (s *Server) PrepareShutdown(ctx context.Context, onDrained func() error) error {
-	drained, err := in(ctx, s, func(ss *session) (bool, error) { return ss.drain(ctx) })
+	drained, err := inSession(ctx, s, func(ss *session) (bool, error) { return ss.drain(ctx) })
 	if err != nil || !drained {
 		return err
 	}
@@ -51,7 +51,7 @@ func (s *Server) endWaitingCommits(ctx context.Context) error {
 	}
 
 	// A long rollback also blocks fencing. That is no reason for a crash recovery.
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		acks, err := ss.ackState(ctx)
 		if err == nil && acks.waiting > 0 {
 			return ErrCommitsWait

@@ -17,10 +17,10 @@ import (
 // sqlChangesMore says in words what else might change if INSERT and DELETE wrote rows of a
 // table; empty: nothing.
 func (ss *session) sqlChangesMore(ctx context.Context, t model.TableName) (string, error) {
-	if err := ss.mustHold(ctx, "TRIGGER"); err != nil { // it would be shown none
+	if err := ss.requirePrivilege(ctx, "TRIGGER"); err != nil { // it would be shown none
 		return "", err
 	}
-	name, err := ss.scalar(ctx, "look for triggers", `SELECT COALESCE(MIN(TRIGGER_NAME), '') AS answer FROM information_schema.TRIGGERS
+	name, err := ss.queryScalar(ctx, "look for triggers", `SELECT COALESCE(MIN(TRIGGER_NAME), '') AS answer FROM information_schema.TRIGGERS
 		WHERE EVENT_OBJECT_SCHEMA = ? AND EVENT_OBJECT_TABLE = ?`, t.Schema, t.Table)
 	if err != nil || name == "" {
 		return "", err
@@ -66,7 +66,7 @@ func (ss *session) writeLogged(ctx context.Context, changes []rowlog.Change) err
 		}
 	}
 	for _, text := range rowlog.Statements(changes, writeBytes) {
-		if err := ss.exec(ctx, copyLimit, "apply row events", "BINLOG '"+text+"'"); err != nil {
+		if err := ss.exec(ctx, localChunkTimeout, "apply row events", "BINLOG '"+text+"'"); err != nil {
 			return err
 		}
 	}

@@ -30,7 +30,7 @@ func (ss *session) nextEvent(ctx context.Context) (nextEvent, error) {
 	if ss.version.flavor != flavorMySQL {
 		return next, nil
 	}
-	if err := ss.mustHold(ctx, "EVENT"); err != nil {
+	if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
 		return next, err
 	}
 	rows, err := ss.query(ctx, "look for events that may write", eventsOfMySQL)
@@ -47,7 +47,7 @@ func (ss *session) nextEvent(ctx context.Context) (nextEvent, error) {
 			next = e
 		}
 	}
-	runs, err := ss.scalar(ctx, "look for running events", "SELECT @@GLOBAL.super_read_only AND COALESCE(MAX(NAME = 'thread/sql/event_worker'), TRUE) AS answer FROM performance_schema.threads")
+	runs, err := ss.queryScalar(ctx, "look for running events", "SELECT @@GLOBAL.super_read_only AND COALESCE(MAX(NAME = 'thread/sql/event_worker'), TRUE) AS answer FROM performance_schema.threads")
 	if err == nil && runs != "0" {
 		next = nextEvent{name: "currently running"}
 	}

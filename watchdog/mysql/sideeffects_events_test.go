@@ -18,7 +18,7 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 	p := &lab.pair
 	_, replica := repairer(t, p)
 	users := "plain@localhost, harmless@localhost, admin@localhost, 'by role'@localhost"
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)",
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)",
 		"CREATE USER "+users, "GRANT ALL ON cmp.* TO plain@localhost, 'by role'@localhost", "GRANT CONNECTION_ADMIN ON *.* TO admin@localhost",
 		"GRANT harmless@localhost TO plain@localhost", "GRANT admin@localhost TO 'by role'@localhost")
 	t.Cleanup(func() {
@@ -26,7 +26,7 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	p.healthy(t)
+	p.waitHealthy(t)
 	wroteNothing := p.wroteNothing(t)
 	for _, c := range []struct {
 		definer, schedule string
@@ -48,8 +48,8 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 			p.behind(t, c.more)
 		}
 		p.behind(t, "CREATE DEFINER = "+c.definer+" EVENT cmp.own ON SCHEDULE "+c.schedule+" DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
-		p.source.must(t, "UPDATE cmp.t SET v = v + 1")
-		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+		p.source.mustExec(t, "UPDATE cmp.t SET v = v + 1")
+		p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 		if why, err := replica.RepairBlocker(t.Context()); err != nil || (why == "") != c.may || !c.may && !strings.Contains(why, "event cmp.own") {
 			t.Errorf("%s: %q, %v", name, why, err)
 		}
@@ -57,13 +57,13 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || IsTransient(err) {
 				t.Errorf("%s: %+v, %v", name, done, err)
 			}
-			p.replica.must(t, "SET GLOBAL event_scheduler = OFF") // as the reason says
+			p.replica.mustExec(t, "SET GLOBAL event_scheduler = OFF") // as the reason says
 		}
 		p.restored(t, replica)
 		p.same(t, "cmp")
-		p.replica.must(t, "SET GLOBAL event_scheduler = OFF")
+		p.replica.mustExec(t, "SET GLOBAL event_scheduler = OFF")
 		p.behind(t, "DROP EVENT cmp.own")
-		p.replica.must(t, "SET GLOBAL event_scheduler = ON")
+		p.replica.mustExec(t, "SET GLOBAL event_scheduler = ON")
 		wroteNothing(name)
 	}
 }
@@ -72,7 +72,7 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 // other tests of this pair have left it some.
 func (p *pair) wroteNothing(t *testing.T) func(when string) {
 	own := func() string {
-		return p.replica.value(t, "SELECT COALESCE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, CONCAT(@@GLOBAL.server_uuid, '[^,]*')), '')")
+		return p.replica.queryValue(t, "SELECT COALESCE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, CONCAT(@@GLOBAL.server_uuid, '[^,]*')), '')")
 	}
 	before := own()
 	return func(when string) {
@@ -88,20 +88,20 @@ func TestRepairWaitsForEvents(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
+	p.waitHealthy(t)
 	wroteNothing := p.wroteNothing(t)
 	p.behind(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
 	due := time.Now().Add(13 * time.Second)
-	p.source.must(t, "UPDATE cmp.t SET v = 2")
-	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
-	err := replica.with(t.Context(), func(ss *session) error {
+	p.source.mustExec(t, "UPDATE cmp.t SET v = 2")
+	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
+	err := replica.withSession(t.Context(), func(ss *session) error {
 		defer ss.disconnect()
 		return ss.unlogged(t.Context(), nil, func(ctx context.Context) error {
-			return ss.exec(ctx, copyLimit, "take long", "DO SLEEP(60)")
+			return ss.exec(ctx, localChunkTimeout, "take long", "DO SLEEP(60)")
 		})
 	})
-	if left := time.Until(due); !IsTransient(err) || left < 3*time.Second || p.replica.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
+	if left := time.Until(due); !IsTransient(err) || left < 3*time.Second || p.replica.queryValue(t, "SELECT @@GLOBAL.super_read_only") != "1" {
 		t.Errorf("%s before the event: %v", left, err)
 	}
 	if why, err := replica.RepairBlocker(t.Context()); why != "" || err != nil {

@@ -21,7 +21,7 @@ type applies struct {
 
 // ways are all in which this one can.
 func (p *pair) ways(t *testing.T) []applies {
-	if !p.replica.maria {
+	if !p.replica.isMariaDB {
 		return []applies{{may: true}}
 	}
 	t.Cleanup(func() { p.strictly(t) })
@@ -33,7 +33,7 @@ func (p *pair) apply(t *testing.T, how applies) {
 	t.Helper()
 	if how.setting != "" {
 		p.strictly(t)
-		p.replica.must(t, "SET GLOBAL "+how.setting+" = "+how.value)
+		p.replica.mustExec(t, "SET GLOBAL "+how.setting+" = "+how.value)
 	}
 }
 
@@ -55,13 +55,13 @@ func TestMariaDBLostRowsRunNoTriggers(t *testing.T) { lostRowsRunNoTriggers(t, m
 // or stays away, for a reason that is said before.
 func lostRowsRunNoTriggers(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp")
+	p.source.mustExec(t, "CREATE DATABASE cmp")
 	for _, how := range p.ways(t) {
-		p.source.must(t, "DROP DATABASE cmp", "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)", "INSERT INTO cmp.t VALUES (1, 1)")
-		p.healthy(t)
+		p.source.mustExec(t, "DROP DATABASE cmp", "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)", "INSERT INTO cmp.t VALUES (1, 1)")
+		p.waitHealthy(t)
 		p.behind(t, "CREATE TRIGGER cmp.own AFTER INSERT ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)", "DELETE FROM cmp.t")
-		p.source.must(t, "UPDATE cmp.t SET v = 2")
-		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
+		p.source.mustExec(t, "UPDATE cmp.t SET v = 2")
+		p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 		p.apply(t, how)
 		repair, err := replica.RepairBlocker(t.Context())
 		undo, err2 := replica.UndoBlocker(t.Context(), []ChangedTable{{TableName: model.TableName{Schema: "cmp", Table: "t"}}})
@@ -89,11 +89,11 @@ func TestMariaDBRemovedRowsRunNoTriggers(t *testing.T) { removedRowsRunNoTrigger
 // removedRowsRunNoTriggers: a row that is in the way stays where its removal would run a trigger.
 func removedRowsRunNoTriggers(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
+	p.waitHealthy(t)
 	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)", "CREATE TRIGGER cmp.own AFTER DELETE ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
-	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
-	p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
+	p.source.mustExec(t, "INSERT INTO cmp.t VALUES (1, 2)")
+	p.waitForDiagnosis(t, state.ClassDivergent, state.DuplicateKey)
 	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || !strings.Contains(err.Error(), "trigger own") {
 		t.Errorf("%+v, %v", done, err)
 	}
@@ -115,12 +115,12 @@ func TestMariaDBWrittenRowsLeaveOthersAlone(t *testing.T) {
 // changed and removed, by SQL or as a log has them, neither by a foreign key nor by a trigger.
 func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, ts TIMESTAMP(6) DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6), v INT)",
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, ts TIMESTAMP(6) DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6), v INT)",
 		"CREATE TABLE cmp.goes (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE CASCADE ON UPDATE CASCADE)",
 		"CREATE TABLE cmp.empties (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE SET NULL ON UPDATE SET NULL)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
 	at := p.endOfLog(t)
-	p.source.must(t, "INSERT INTO cmp.t VALUES (1, '2026-01-01', 1)", "UPDATE cmp.t SET id = 2, ts = '2026-01-02'", "INSERT INTO cmp.t VALUES (3, '2026-01-03', 3)", "DELETE FROM cmp.t WHERE id = 3")
-	p.healthy(t)
+	p.source.mustExec(t, "INSERT INTO cmp.t VALUES (1, '2026-01-01', 1)", "UPDATE cmp.t SET id = 2, ts = '2026-01-02'", "INSERT INTO cmp.t VALUES (3, '2026-01-03', 3)", "DELETE FROM cmp.t WHERE id = 3")
+	p.waitHealthy(t)
 	var made []rowlog.Change
 	if err := rowlog.Read(at, func(tx *rowlog.Transaction) (bool, error) { made = append(made, tx.Changes...); return true, nil }); err != nil || len(made) != 4 {
 		t.Fatal(len(made), err)
@@ -132,17 +132,17 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	p.behind(t, "INSERT INTO cmp.goes VALUES (1, 2)", "INSERT INTO cmp.empties VALUES (1, 2)")
 	has := func(when, want string) {
 		t.Helper()
-		if have := p.replica.value(t, `SELECT CONCAT_WS(' ', (SELECT GROUP_CONCAT(id, '@', DATE(ts)) FROM cmp.t), (SELECT GROUP_CONCAT(p) FROM cmp.goes), (SELECT GROUP_CONCAT(p) FROM cmp.empties), (SELECT COUNT(*) FROM cmp.log))`); have != want {
+		if have := p.replica.queryValue(t, `SELECT CONCAT_WS(' ', (SELECT GROUP_CONCAT(id, '@', DATE(ts)) FROM cmp.t), (SELECT GROUP_CONCAT(p) FROM cmp.goes), (SELECT GROUP_CONCAT(p) FROM cmp.empties), (SELECT COUNT(*) FROM cmp.log))`); have != want {
 			t.Errorf("%s: %s, want %s", when, have, want)
 		}
 	}
 	write := func(what func(ss *session) error) error {
-		return replica.with(t.Context(), func(ss *session) error {
+		return replica.withSession(t.Context(), func(ss *session) error {
 			defer ss.disconnect()
 			return ss.unlogged(t.Context(), ss.writingRows(format), func(context.Context) error { return what(ss) })
 		})
 	}
-	if err := write(func(ss *session) error { return ss.exec(t.Context(), copyLimit, "remove", "DELETE FROM cmp.t") }); err != nil {
+	if err := write(func(ss *session) error { return ss.exec(t.Context(), localChunkTimeout, "remove", "DELETE FROM cmp.t") }); err != nil {
 		t.Fatal(err)
 	}
 	has("removed by SQL", "2 2 0")
@@ -169,8 +169,8 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 // endOfLog is where the source will write its next transaction.
 func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 	t.Helper()
-	if err := p.source.own.with(t.Context(), func(ss *session) error {
-		r, err := ss.one(t.Context(), "read the end of the log", ss.version.logStatus())
+	if err := p.source.server.withSession(t.Context(), func(ss *session) error {
+		r, err := ss.one(t.Context(), "read the end of the log", ss.version.binlogStatusQuery())
 		if err == nil {
 			at = rowlog.Position{File: r.text("File"), Offset: int64(r.int("Position"))}
 		}
@@ -178,7 +178,7 @@ func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	at.File = filepath.Join(filepath.Dir(p.source.value(t, "SELECT @@GLOBAL.log_bin_basename")), at.File)
+	at.File = filepath.Join(filepath.Dir(p.source.queryValue(t, "SELECT @@GLOBAL.log_bin_basename")), at.File)
 	return at
 }
 
@@ -187,11 +187,11 @@ func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 func TestMariaDBHistoryStays(t *testing.T) {
 	p := mariaPair(t)
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT) WITH SYSTEM VERSIONING")
-	p.healthy(t)
+	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT) WITH SYSTEM VERSIONING")
+	p.waitHealthy(t)
 	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)")
-	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
-	p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
+	p.source.mustExec(t, "INSERT INTO cmp.t VALUES (1, 2)")
+	p.waitForDiagnosis(t, state.ClassDivergent, state.DuplicateKey)
 	if why, err := replica.RepairBlocker(t.Context()); err != nil || !strings.Contains(why, "system-versioned") {
 		t.Errorf("%q, %v", why, err)
 	}
@@ -202,5 +202,5 @@ func TestMariaDBHistoryStays(t *testing.T) {
 	if err := replica.StartApplier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	p.healthy(t)
+	p.waitHealthy(t)
 }

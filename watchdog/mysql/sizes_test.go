@@ -26,8 +26,8 @@ func TestSizeOfManySmallTables(t *testing.T) {
 			for i := range 400 {
 				list = append(list, fmt.Sprintf("CREATE TABLE small.t%d (id INT PRIMARY KEY, v INT, KEY (v)) ENGINE=InnoDB", i))
 			}
-			n.must(t, list...)
-			said, err := n.own.DataBytes(t.Context())
+			n.mustExec(t, list...)
+			said, err := n.server.DataBytes(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -71,7 +71,7 @@ func emptyMySQL(t *testing.T) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.Disconnect(); err != nil {
+	if err := n.server.Disconnect(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.root.Close(); err != nil {
@@ -89,7 +89,7 @@ func emptyMySQL(t *testing.T) *node {
 func emptyMariaDB(t *testing.T) *node {
 	t.Helper()
 	n := mariaNode(t, "sizes", 8, "skip_networking=ON")
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	return started(t, n)
@@ -100,6 +100,6 @@ func started(t *testing.T, n *node) *node {
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.kill)
+	t.Cleanup(n.killAndDisconnect)
 	return n
 }

@@ -14,17 +14,17 @@ import (
 // log_slave_updates=OFF.
 func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, error) {
 	const what = "compare the replication position with the binary log"
-	return in(ctx, s, func(ss *session) (none model.SkippedPosition, err error) {
+	return inSession(ctx, s, func(ss *session) (none model.SkippedPosition, err error) {
 		// The applier logs a transaction before it advances the position, so the position is read first.
-		position, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_slave_pos AS answer")
+		position, err := ss.queryScalar(ctx, what, "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 		if err != nil {
 			return none, err
 		}
-		logged, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_binlog_state AS answer")
+		logged, err := ss.queryScalar(ctx, what, "SELECT @@GLOBAL.gtid_binlog_state AS answer")
 		if err != nil {
 			return none, err
 		}
-		strict, err := ss.scalar(ctx, what, "SELECT @@GLOBAL.gtid_strict_mode AS answer")
+		strict, err := ss.queryScalar(ctx, what, "SELECT @@GLOBAL.gtid_strict_mode AS answer")
 		if err != nil {
 			return none, err
 		}
@@ -33,7 +33,7 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 			return none, err
 		}
 
-		status, err := ss.queryBinlog(ctx, what, ss.version.logStatus())
+		status, err := ss.queryBinlog(ctx, what, ss.version.binlogStatusQuery())
 		if err != nil || len(status) == 0 { // no row without a binary log
 			return none, err
 		}
@@ -47,11 +47,11 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 // findSkip trusts gtid_slave_pos for a domain and server_id that the binary log lacks, because a
 // replica that was restored from a backup begins that way.
 func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosition, err error) {
-	logged, err := parseGTIDs(binlogState)
+	logged, err := parseMariaDBGTIDs(binlogState)
 	if err != nil {
 		return none, err
 	}
-	claimed, err := parseGTIDs(slavePos)
+	claimed, err := parseMariaDBGTIDs(slavePos)
 	if err != nil {
 		return none, err
 	}

@@ -22,7 +22,7 @@ func (ss *session) snapshot(ctx context.Context) (string, error) {
 	for {
 		set, err := ss.version.snapshot(ctx, ss)
 		if !errors.Is(err, errBusy) || time.Now().After(deadline) {
-			return set, named("take a snapshot", err)
+			return set, wrapError("take a snapshot", err)
 		}
 		if err := ss.exec(ctx, changeTimeout, "end a snapshot", "ROLLBACK"); err != nil {
 			return "", err
@@ -41,14 +41,14 @@ func (ss *session) beginSnapshot(ctx context.Context) error {
 // the same before and after; but for a transaction that is just being added to
 // the set, and is in the snapshot already.
 func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
-	before, err := d.executed(ctx, ss)
+	before, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
 		return "", err
 	}
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return "", err
 	}
-	after, err := d.executed(ctx, ss)
+	after, err := d.executedGTIDs(ctx, ss)
 	if err == nil && before != after {
 		err = errBusy
 	}
@@ -88,18 +88,20 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	return r.gtids("answer"), r.err()
 }
 
-func (d mySQL) reached(ctx context.Context, ss *session) (string, error) { return d.executed(ctx, ss) }
+func (d mySQL) positionCoveringSnapshot(ctx context.Context, ss *session) (string, error) {
+	return d.executedGTIDs(ctx, ss)
+}
 
-// reached: a transaction is in the binary log before anybody sees it. A replica may have none.
-func (mariaDB) reached(ctx context.Context, ss *session) (string, error) {
-	return ss.scalar(ctx, "read gtid_binlog_pos", "SELECT IF(@@GLOBAL.gtid_binlog_pos = '', @@GLOBAL.gtid_slave_pos, @@GLOBAL.gtid_binlog_pos) AS answer")
+// positionCoveringSnapshot: a transaction is in the binary log before anybody sees it. A replica may have none.
+func (mariaDB) positionCoveringSnapshot(ctx context.Context, ss *session) (string, error) {
+	return ss.queryScalar(ctx, "read gtid_binlog_pos", "SELECT IF(@@GLOBAL.gtid_binlog_pos = '', @@GLOBAL.gtid_slave_pos, @@GLOBAL.gtid_binlog_pos) AS answer")
 }
 
 // endOfLog is the executed set at a place in the binary log, where that still ends there;
 // empty where it does not. BINLOG_GTID_POS reads all of the log before the place.
 func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error) {
 	ends := func() (bool, error) {
-		rows, err := ss.queryBinlog(ctx, "read the end of the binary log", ss.version.logStatus())
+		rows, err := ss.queryBinlog(ctx, "read the end of the binary log", ss.version.binlogStatusQuery())
 		if err != nil || len(rows) == 0 {
 			return false, err
 		}
@@ -109,7 +111,7 @@ func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error
 	if there, err := ends(); err != nil || !there {
 		return "", err
 	}
-	set, err := ss.scalar(ctx, "read gtid_binlog_pos", "SELECT @@GLOBAL.gtid_binlog_pos AS answer")
+	set, err := ss.queryScalar(ctx, "read gtid_binlog_pos", "SELECT @@GLOBAL.gtid_binlog_pos AS answer")
 	if err != nil {
 		return "", err
 	}

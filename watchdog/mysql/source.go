@@ -103,7 +103,7 @@ func (c SourceConfig) Changes(was SourceConfig) []string {
 // stored. MariaDB keeps that in a file and shows it to no account: there
 // Password is empty, and Attach must be given it.
 func (s *Server) SourceConfig(ctx context.Context) (SourceConfig, error) {
-	return in(ctx, s, func(ss *session) (SourceConfig, error) { return ss.version.sourceConfig(ctx, ss) })
+	return inSession(ctx, s, func(ss *session) (SourceConfig, error) { return ss.version.sourceConfig(ctx, ss) })
 }
 
 func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, error) {
@@ -131,7 +131,7 @@ func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, err
 	if r.err() != nil {
 		return SourceConfig{}, r.err()
 	}
-	c.Filters, err = d.filters(ctx, ss, c.Channel)
+	c.Filters, err = d.readFilters(ctx, ss, c.Channel)
 	return c, err
 }
 

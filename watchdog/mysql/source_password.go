@@ -21,7 +21,7 @@ const (
 
 // Sources are the channels as Observe has them, for one statement where none has an error.
 func (s *Server) Sources(ctx context.Context) ([]state.SourceStatus, error) {
-	return in(ctx, s, func(ss *session) ([]state.SourceStatus, error) { return ss.sources(ctx) })
+	return inSession(ctx, s, func(ss *session) ([]state.SourceStatus, error) { return ss.sources(ctx) })
 }
 
 func (ss *session) sources(ctx context.Context) ([]state.SourceStatus, error) {
@@ -54,7 +54,7 @@ func (s *Server) SetSourcePassword(caller context.Context, c SourceConfig) error
 	ctx := context.WithoutCancel(caller)
 	var was state.SourceStatus
 	var touched, closed bool
-	err := s.with(ctx, func(ss *session) (err error) {
+	err := s.withSession(ctx, func(ss *session) (err error) {
 		if was, err = ss.source(ctx); err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (s *Server) SetSourcePassword(caller context.Context, c SourceConfig) error
 		return err
 	}
 	// In another session: that one is lost if a statement has hung.
-	return errors.Join(scrub(err, c.Password), s.with(ctx, func(ss *session) error {
+	return errors.Join(redactPassword(err, c.Password), s.withSession(ctx, func(ss *session) error {
 		if closed {
 			if err := ss.mustBeReplica(ctx); err != nil {
 				return err
@@ -165,7 +165,7 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 		if src, err = ss.source(ctx); err != nil {
 			return true, err
 		}
-		if executed, err = ss.version.executed(ctx, ss); err == nil {
+		if executed, err = ss.version.executedGTIDs(ctx, ss); err == nil {
 			waiting, err = gtidset.Subtract(src.Retrieved, executed)
 		}
 		return err != nil || waiting == "", err
@@ -189,20 +189,20 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 	if err == nil && (!there || !reached) {
 		err = errors.New("the source's binary logs do not contain all of them")
 	}
-	return named("this would discard relay logs with unapplied transactions ("+waiting+")", err)
+	return wrapError("this would discard relay logs with unapplied transactions ("+waiting+")", err)
 }
 
 // sourceLogs asks the source, as its replica would log in, what it has executed, and what came
 // before the binary logs that it is known to have. MariaDB lists its logs to no replica, but
 // answers for the one that the applier stands in.
 func sourceLogs(ctx context.Context, c SourceConfig, flavor, log string) (has, before string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	text := "SELECT @@GLOBAL.gtid_executed, @@GLOBAL.gtid_purged"
 	if flavor == flavorMariaDB {
 		text = "SELECT @@GLOBAL.gtid_binlog_state, BINLOG_GTID_POS(" + quote.Literal(log) + ", 4)"
 	}
-	_, err = login(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
+	_, err = logInToSource(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
 		rows, err := q.QueryContext(ctx, text, nil)
 		if err != nil {
 			return err
@@ -218,5 +218,5 @@ func sourceLogs(ctx context.Context, c SourceConfig, flavor, log string) (has, b
 		has, before = oneLine(fmt.Sprintf("%s", cells[0])), oneLine(fmt.Sprintf("%s", cells[1]))
 		return nil
 	})
-	return has, before, named("query the source", scrub(err, c.Password))
+	return has, before, wrapError("query the source", redactPassword(err, c.Password))
 }

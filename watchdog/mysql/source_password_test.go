@@ -12,25 +12,25 @@ import (
 // goes on with that, and with all else as it was.
 func TestSetSourcePassword(t *testing.T) {
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
-		before := p.healthy(t)
+		before := p.waitHealthy(t)
 		for _, password := range []string{"it's another", replPassword} {
-			p.source.must(t, "ALTER USER repl@'%' IDENTIFIED BY "+quote.Literal(password))
-			if err := p.replica.own.Reconnect(t.Context()); err != nil {
+			p.source.mustExec(t, "ALTER USER repl@'%' IDENTIFIED BY "+quote.Literal(password))
+			if err := p.replica.server.Reconnect(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			until(t, "the source to refuse its replica", func() bool {
-				obs := p.replica.own.Observe(t.Context())
+			waitFor(t, "the source to refuse its replica", func() bool {
+				obs := p.replica.server.Observe(t.Context())
 				return obs.Source() != nil && obs.Source().Receiver.Errno == 1045
 			})
-			c, err := p.replica.own.SourceConfig(t.Context())
+			c, err := p.replica.server.SourceConfig(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			c.Password = secret.New(password)
-			if err := p.replica.own.SetSourcePassword(t.Context(), c); err != nil {
+			if err := p.replica.server.SetSourcePassword(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
-			after := p.healthy(t)
+			after := p.waitHealthy(t)
 			if was, is := before.Source(), after.Source(); is.Address() != was.Address() || is.User != was.User || is.AutoPosition != was.AutoPosition || is.Applier.Running != state.ThreadRunning {
 				t.Errorf("the source was %+v, and is %+v", was, is)
 			}

@@ -16,8 +16,8 @@ import (
 )
 
 func TestSourceConfigAndAttach(t *testing.T) {
-	healthy(t)
-	s, ctx := lab.replica.own, t.Context()
+	waitHealthy(t)
+	s, ctx := lab.replica.server, t.Context()
 	c, err := s.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -31,9 +31,9 @@ func TestSourceConfigAndAttach(t *testing.T) {
 		t.Errorf("the password shows: %s, %v", text, err)
 	}
 	// Everything that can be set comes back as it was.
-	lab.source.must(t, "CREATE USER IF NOT EXISTS 'ap\\'p'@'%'", "GRANT REPLICATION_APPLIER, SESSION_VARIABLES_ADMIN ON *.* TO 'ap\\'p'@'%'")
-	healthy(t)
-	lab.replica.must(t, "STOP REPLICA", `CHANGE REPLICATION SOURCE TO SOURCE_DELAY=1, SOURCE_HEARTBEAT_PERIOD=7.5,
+	lab.source.mustExec(t, "CREATE USER IF NOT EXISTS 'ap\\'p'@'%'", "GRANT REPLICATION_APPLIER, SESSION_VARIABLES_ADMIN ON *.* TO 'ap\\'p'@'%'")
+	waitHealthy(t)
+	lab.replica.mustExec(t, "STOP REPLICA", `CHANGE REPLICATION SOURCE TO SOURCE_DELAY=1, SOURCE_HEARTBEAT_PERIOD=7.5,
 		SOURCE_COMPRESSION_ALGORITHMS='zstd', SOURCE_ZSTD_COMPRESSION_LEVEL=5, REQUIRE_ROW_FORMAT=1,
 		GTID_ONLY=1, PRIVILEGE_CHECKS_USER='ap\'p'@'%', REQUIRE_TABLE_PRIMARY_KEY_CHECK=OFF, SOURCE_TLS_VERSION='TLSv1.3',
 		SOURCE_TLS_CIPHERSUITES='TLS_AES_256_GCM_SHA384', SOURCE_SSL=1, SOURCE_SSL_CIPHER='', SOURCE_BIND='127.0.0.1'`,
@@ -51,11 +51,11 @@ func TestSourceConfigAndAttach(t *testing.T) {
 	if err := s.Refetch(ctx, "", func(context.Context) error { return nil }); err != nil {
 		t.Error(err)
 	}
-	lab.replica.must(t, "STOP REPLICA")
+	lab.replica.mustExec(t, "STOP REPLICA")
 	if again, err := s.SourceConfig(ctx); err != nil || len(again.Changes(want)) > 0 {
 		t.Errorf("after its relay logs were fetched anew: %v, %v", again.Changes(want), err)
 	}
-	lab.replica.must(t, "RESET REPLICA")
+	lab.replica.mustExec(t, "RESET REPLICA")
 	reset, err := s.SourceConfig(ctx)
 	if reset.Delay = want.Delay; err != nil || len(reset.Changes(want)) > 0 {
 		t.Errorf("after RESET REPLICA: %v, %v", reset.Changes(want), err)
@@ -92,12 +92,12 @@ func TestSourceConfigAndAttach(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, c) {
 		t.Errorf("attached as\n%+v, wanted\n%+v: %v", got, c, err)
 	}
-	healthy(t)
+	waitHealthy(t)
 }
 
 func TestAttachNeverShowsThePassword(t *testing.T) {
-	healthy(t)
-	s, ctx := lab.replica.own, t.Context()
+	waitHealthy(t)
+	s, ctx := lab.replica.server, t.Context()
 	good, err := s.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestAttachNeverShowsThePassword(t *testing.T) {
 	if err := s.Attach(ctx, good); err != nil {
 		t.Fatal(err)
 	}
-	healthy(t)
+	waitHealthy(t)
 }
 
 func TestScrub(t *testing.T) {
@@ -123,7 +123,7 @@ func TestScrub(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "my-secret") {
 		t.Fatal(err)
 	}
-	clean := scrub(fmt.Errorf("ask: %w", err), secret.New("my-secret"))
+	clean := redactPassword(fmt.Errorf("ask: %w", err), secret.New("my-secret"))
 	if strings.Contains(clean.Error(), "my-secret") || errno(clean) != 1064 {
 		t.Errorf("%v, errno %d", clean, errno(clean))
 	}
@@ -189,33 +189,33 @@ func TestChanges(t *testing.T) {
 // that are advised work as they stand. From 8.3 on there is no such file: the table is emptied
 // in the place of the variable, and filled again, which super_read_only forbids as well.
 func TestSourceInAFile(t *testing.T) {
-	healthy(t)
+	waitHealthy(t)
 	n, ctx := lab.replica, t.Context()
 	const intoTable = "SET GLOBAL master_info_repository='TABLE'"
-	want, err := n.own.SourceConfig(ctx)
+	want, err := n.server.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cure := intoTable
-	if known, err := n.own.Variables(ctx, "master_info_repository"); err != nil {
+	if known, err := n.server.Variables(ctx, "master_info_repository"); err != nil {
 		t.Fatal(err)
 	} else if len(known) > 0 {
-		n.must(t, "STOP REPLICA")
-		n.locally(t, strings.Replace(intoTable, "TABLE", "FILE", 1))
-		n.must(t, "START REPLICA")
+		n.mustExec(t, "STOP REPLICA")
+		n.execUnlogged(t, strings.Replace(intoTable, "TABLE", "FILE", 1))
+		n.mustExec(t, "START REPLICA")
 	} else {
-		n.locally(t, "CREATE TABLE t.source AS SELECT * FROM mysql.slave_master_info", "DELETE FROM mysql.slave_master_info")
-		defer n.locally(t, "DROP TABLE t.source")
+		n.execUnlogged(t, "CREATE TABLE t.source AS SELECT * FROM mysql.slave_master_info", "DELETE FROM mysql.slave_master_info")
+		defer n.execUnlogged(t, "DROP TABLE t.source")
 		cure = "REPLACE INTO mysql.slave_master_info SELECT * FROM t.source"
 	}
-	_, err = n.own.SourceConfig(ctx)
+	_, err = n.server.SourceConfig(ctx)
 	if !errors.Is(err, ErrSourceInFile) || errors.Is(err, ErrNotReplica) {
 		t.Fatalf("its source is in a file: %v", err)
 	}
 	advice := strings.Replace(strings.Split(err.Error(), "run on that server: ")[1], intoTable, cure, 1)
-	n.must(t, append([]string{"SET SESSION sql_log_bin=0"}, append(strings.Split(advice, "; "), "SET SESSION sql_log_bin=1")...)...)
-	if got, err := n.own.SourceConfig(ctx); err != nil || len(got.Changes(want)) > 0 || !n.own.Observe(ctx).SuperReadOnly {
+	n.mustExec(t, append([]string{"SET SESSION sql_log_bin=0"}, append(strings.Split(advice, "; "), "SET SESSION sql_log_bin=1")...)...)
+	if got, err := n.server.SourceConfig(ctx); err != nil || len(got.Changes(want)) > 0 || !n.server.Observe(ctx).SuperReadOnly {
 		t.Errorf("after %s: %v, %v", advice, got.Changes(want), err)
 	}
-	healthy(t)
+	waitHealthy(t)
 }

@@ -19,7 +19,7 @@ import (
 
 func TestSQLFiles(t *testing.T) {
 	testtier.Integration(t)
-	n := scratch(t, "files", "--event-scheduler=OFF")
+	n := startScratchServer(t, "files", "--event-scheduler=OFF")
 	path, err := filepath.Abs("../../.servers/mysql/bin/mysql")
 	if found, wrong := exec.LookPath("mysql"); wrong == nil {
 		path, err = found, nil
@@ -32,7 +32,7 @@ func TestSQLFiles(t *testing.T) {
 
 func TestMariaDBSQLFiles(t *testing.T) {
 	n := mariaNode(t, "files", 3, "skip_networking=ON")
-	if err := errors.Join(n.fill(), n.start()); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
 	path, _, err := mariaProgram("mariadb")
@@ -46,7 +46,7 @@ func TestMariaDBSQLFiles(t *testing.T) {
 // client come back from the files that say how they were, as they were, and nothing else
 // is run. A program that its client would read otherwise is left to the operator.
 func (n *node) comesBack(t *testing.T, client string) {
-	n.must(t, "CREATE USER 'w\\\\x'@'%' IDENTIFIED BY 'white'")
+	n.mustExec(t, "CREATE USER 'w\\\\x'@'%' IDENTIFIED BY 'white'")
 	mark := filepath.Join(n.dir, "touched")
 	var schemas []string
 	for _, name := range slices.Concat(quotetest.Nasty(), []string{
@@ -61,27 +61,27 @@ func (n *node) comesBack(t *testing.T, client string) {
 			continue
 		}
 		schemas = append(schemas, name)
-		n.must(t, "CREATE TABLE "+q+"."+q+" ("+q+" VARBINARY(200) DEFAULT "+text+" COMMENT "+text+", id INT PRIMARY KEY, INDEX "+q+" ("+q+")) COMMENT "+text,
+		n.mustExec(t, "CREATE TABLE "+q+"."+q+" ("+q+" VARBINARY(200) DEFAULT "+text+" COMMENT "+text+", id INT PRIMARY KEY, INDEX "+q+" ("+q+")) COMMENT "+text,
 			"INSERT INTO "+q+"."+q+" VALUES ("+text+", 1), (NULL, 2)",
 			"CREATE VIEW "+q+"."+quote.Identifier("v"+name)+" AS SELECT "+text+" AS seen FROM "+q+"."+q,
 			"CREATE TRIGGER "+q+"."+q+" BEFORE INSERT ON "+q+"."+q+" FOR EACH ROW SET @x = "+text,
 			"CREATE EVENT "+q+"."+q+" ON SCHEDULE EVERY 1 DAY DISABLE COMMENT "+text+" DO SET @x = "+text,
 			"CREATE PROCEDURE "+q+"."+q+"() BEGIN SELECT "+text+"; SELECT 2 /* http://x */; END")
 	}
-	n.must(t, "USE `db1`", "CREATE PROCEDURE db1.ends() SELECT 1 -- x", "CREATE PROCEDURE db1.commands() SELECT 1 delimiter ,\nsource ran\nFROM t",
+	n.mustExec(t, "USE `db1`", "CREATE PROCEDURE db1.ends() SELECT 1 -- x", "CREATE PROCEDURE db1.commands() SELECT 1 delimiter ,\nsource ran\nFROM t",
 		"CREATE PROCEDURE db1.hidden() SELECT 1 --\x01 \\! touch touched\n",
 		"SET sql_mode = 'ANSI_QUOTES,NO_BACKSLASH_ESCAPES'", "CREATE PROCEDURE db1.modes() SELECT '\\', '; CREATE DATABASE injected; #'", "SET sql_mode = DEFAULT")
 	objects, rows, byHand := n.written(t, schemas)
 	before := n.everything(t, schemas)
 	for _, s := range schemas {
-		n.must(t, "DROP DATABASE "+quote.Identifier(s))
+		n.mustExec(t, "DROP DATABASE "+quote.Identifier(s))
 	}
-	n.must(t, "DROP USER 'w\\\\x'@'%'")
+	n.mustExec(t, "DROP USER 'w\\\\x'@'%'")
 	if err := os.WriteFile(filepath.Join(n.dir, "ran"), []byte("CREATE DATABASE injected;\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for _, text := range []string{objects, rows} {
-		cmd := owned(exec.Command(client, "--no-defaults", "--socket="+n.socket, "--user=root"))
+		cmd := asServerUser(exec.Command(client, "--no-defaults", "--socket="+n.socket, "--user=root"))
 		cmd.Dir, cmd.Stdin = n.dir, strings.NewReader(text)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%v: %s", err, out)
@@ -107,7 +107,7 @@ func (n *node) comesBack(t *testing.T, client string) {
 // written are the files of all objects and rows, and the programs that are only shown.
 func (n *node) written(t *testing.T, schemas []string) (objects, rows string, byHand []string) {
 	t.Helper()
-	all, err := n.own.Objects(t.Context())
+	all, err := n.server.Objects(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 		if !slices.Contains(schemas, o.Schema) && o.Schema != `w\x` {
 			continue
 		}
-		text, err := n.own.Definition(t.Context(), o)
+		text, err := n.server.Definition(t.Context(), o)
 		if err != nil {
 			t.Errorf("%q: %v", o, err)
 		}
@@ -127,13 +127,13 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 		if o.Kind != "table" {
 			continue
 		}
-		ch, err := in(t.Context(), n.own, func(ss *session) (c rangeDiff, err error) {
+		ch, err := inSession(t.Context(), n.server, func(ss *session) (c rangeDiff, err error) {
 			defer ss.disconnect()
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return c, err
 			}
-			if c.tableLayout, err = ss.layoutOf(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC); err == nil {
-				c.gone, err = ss.data(t.Context(), copyLimit, c.tableLayout, nil, nil)
+			if c.tableLayout, err = ss.readLayout(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC); err == nil {
+				c.gone, err = ss.data(t.Context(), localChunkTimeout, c.tableLayout, nil, nil)
 			}
 			return c, err
 		})
@@ -152,7 +152,7 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 // everything is what the server has, a line for each object and row.
 func (n *node) everything(t *testing.T, schemas []string) (out []string) {
 	t.Helper()
-	objects, err := n.own.Objects(t.Context())
+	objects, err := n.server.Objects(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,17 +161,17 @@ func (n *node) everything(t *testing.T, schemas []string) (out []string) {
 		if o.Kind != "table" || !slices.Contains(schemas, o.Schema) {
 			continue
 		}
-		_, err := in(t.Context(), n.own, func(ss *session) (struct{}, error) {
+		_, err := inSession(t.Context(), n.server, func(ss *session) (struct{}, error) {
 			defer ss.disconnect()
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return struct{}{}, err
 			}
-			l, err := ss.layoutOf(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC)
+			l, err := ss.readLayout(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC)
 			if err != nil {
 				return struct{}{}, err
 			}
-			rows, err := ss.data(t.Context(), copyLimit, l, nil, nil)
-			out = append(out, fmt.Sprintf("%q %s %q", o, l.shape, rows))
+			rows, err := ss.data(t.Context(), localChunkTimeout, l, nil, nil)
+			out = append(out, fmt.Sprintf("%q %s %q", o, l.columnSignature, rows))
 			return struct{}{}, err
 		})
 		if err != nil {

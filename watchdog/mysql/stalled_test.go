@@ -79,21 +79,21 @@ func TestStalled(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := c.pair
-			p.healthy(t)
+			p.waitHealthy(t)
 			turn := func(port int) {
-				p.replica.must(t, c.words.stopReplica, fmt.Sprintf(c.turn, port), c.words.startReplica)
+				p.replica.mustExec(t, c.words.stopReplica, fmt.Sprintf(c.turn, port), c.words.startReplica)
 			}
 			l := wireTo(t, p.source.port)
 			turn(l.Addr().(*net.TCPAddr).Port)
-			defer func() { turn(p.source.port); p.healthy(t) }()
-			p.healthy(t)
+			defer func() { turn(p.source.port); p.waitHealthy(t) }()
+			p.waitHealthy(t)
 
 			var m state.Memory
 			var s state.State
 			var d state.Diagnosis
 			look := func(after time.Duration) {
-				primary := p.source.own.Observe(t.Context())
-				in := state.Inputs{Current: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: 10 * time.Second, StableAfter: time.Second},
+				primary := p.source.server.Observe(t.Context())
+				in := state.Inputs{Current: p.replica.server.Observe(t.Context()), Limits: state.Limits{MaxLag: 10 * time.Second, StableAfter: time.Second},
 					View: state.View{Self: "db2", Nodes: map[string]state.NodeView{
 						"db1": {Alive: true, HasReport: true, Report: state.Report{Node: "db1", ServerUUID: primary.ServerUUID, Executed: primary.Executed, Reachable: true, Writable: true}},
 						"db2": {Alive: true, HasReport: true, Report: state.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
@@ -103,7 +103,7 @@ func TestStalled(t *testing.T) {
 			}
 			look(0)
 			l.dead.Store(true)
-			p.source.must(t, "UPDATE t.a SET v=CONCAT(v, '+') WHERE id=1")
+			p.source.mustExec(t, "UPDATE t.a SET v=CONCAT(v, '+') WHERE id=1")
 			look(0)
 			if d.Class != state.ClassHealthy {
 				t.Errorf("at once: %s, %s", d.Class, d.Detail)
@@ -111,11 +111,11 @@ func TestStalled(t *testing.T) {
 			if look(31 * time.Second); d.Reason != state.Stalled || s.Escalation.Remedies[0] != state.RemedyRestart {
 				t.Fatalf("after half a minute: %s/%s, %s", d.Class, d.Reason, d.Detail)
 			}
-			if err := p.replica.own.RestartReplica(t.Context()); err != nil {
+			if err := p.replica.server.RestartReplica(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			p.healthy(t)
-			until(t, "the lag to be gone after a new connection", func() bool { // MySQL names a transaction a moment longer than it takes
+			p.waitHealthy(t)
+			waitFor(t, "the lag to be gone after a new connection", func() bool { // MySQL names a transaction a moment longer than it takes
 				look(33 * time.Second)
 				return s.Lag.Behind == 0
 			})

@@ -16,7 +16,7 @@ func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]str
 	if !obs.SemiSync.On {
 		return nil, nil
 	}
-	return in(ctx, s, func(ss *session) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		list, err := ss.processList(ctx)
 		var oldest processInfo
 		for _, p := range list {
@@ -66,7 +66,7 @@ func (ss *session) ackState(ctx context.Context) (a ackState, err error) {
 // CommitCounters reads only [state.SemiSync.Acknowledged] and [state.SemiSync.Unacknowledged], which is quicker than a
 // probe. Both are zero on MySQL, where KILL does not end the wait for an acknowledgement.
 func (s *Server) CommitCounters(ctx context.Context) (state.SemiSync, error) {
-	return in(ctx, s.urgent(), func(ss *session) (state.SemiSync, error) {
+	return inSession(ctx, s.urgent(), func(ss *session) (state.SemiSync, error) {
 		if ss.version.flavor != flavorMariaDB {
 			return state.SemiSync{}, nil
 		}
@@ -97,7 +97,7 @@ func (ss *session) checkCommitsNotStalled(ctx context.Context) error {
 func (ss *session) queryBinlog(ctx context.Context, what, text string) (resultSet, error) {
 	if ss.version.flavor == flavorMariaDB {
 		if err := ss.checkCommitsNotStalled(ctx); err != nil {
-			return nil, named(what, err)
+			return nil, wrapError(what, err)
 		}
 	}
 	return ss.query(ctx, what, text)

@@ -12,7 +12,7 @@ import (
 
 // TrackTables says how the rows of tables are found again later, under whatever name.
 func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
-	return in(ctx, s, func(ss *session) ([]model.TrackedTable, error) {
+	return inSession(ctx, s, func(ss *session) ([]model.TrackedTable, error) {
 		if tracked, err := ss.trackByTablespace(ctx, tables); tracked != nil || err != nil {
 			return tracked, err
 		}
@@ -50,7 +50,7 @@ func track(tables []model.TableName, ids []tableID) []model.TrackedTable {
 // because their table was rebuilt, partitioned otherwise or dropped, they may be in one of that
 // name, or in any made since, which are newer.
 func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error) {
-	err = s.with(ctx, func(ss *session) error {
+	err = s.withSession(ctx, func(ss *session) error {
 		named := map[string][]model.TableName{}
 		err := ss.each(ctx, slowLimit, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
 			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`, func(r *row) {
@@ -132,7 +132,7 @@ type tableID struct {
 // tableIDs lists those from one id on, the oldest first.
 func (ss *session) tableIDs(ctx context.Context, from uint64) ([]tableID, error) {
 	var out []tableID
-	query := fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.syntax().tableIDs, from)
+	query := fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.syntax().innodbTablesView, from)
 	err := ss.each(ctx, slowLimit, "read the ids of tables", query, func(r *row) {
 		name := innodbName(r.text("name"))
 		out = append(out, tableID{r.unsigned("id"), name, strings.HasSuffix(name, "/")})

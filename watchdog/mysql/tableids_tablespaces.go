@@ -30,7 +30,7 @@ func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableNa
 	}
 	tracked := track(tables, ids)
 	for _, t := range tracked {
-		parts, err := ss.scalar(ctx, "count the partitions of a table", // a table without partitions has one row
+		parts, err := ss.queryScalar(ctx, "count the partitions of a table", // a table without partitions has one row
 			"SELECT COUNT(*) AS answer FROM information_schema.PARTITIONS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
 		if err != nil || len(t.IDs) == 0 || parts != strconv.Itoa(len(t.IDs)) || !trackedByTablespace(t) {
 			return nil, err

@@ -31,7 +31,7 @@ func traces(t *testing.T, p *pair) {
 		{"CREATE TABLE cmp.o2 LIKE cmp.o; INSERT INTO cmp.o2 SELECT * FROM cmp.o; RENAME TABLE cmp.o TO cmp.o1, cmp.o2 TO cmp.o; DROP TABLE cmp.o1", "cmp.o"},
 		{"DROP TABLE cmp.o", ""},
 	} {
-		p.source.must(t, "DROP DATABASE IF EXISTS cmp", "DROP DATABASE IF EXISTS `cmp-ä`", "CREATE DATABASE cmp", "CREATE DATABASE `cmp-ä`",
+		p.source.mustExec(t, "DROP DATABASE IF EXISTS cmp", "DROP DATABASE IF EXISTS `cmp-ä`", "CREATE DATABASE cmp", "CREATE DATABASE `cmp-ä`",
 			"CREATE TABLE cmp.o (id INT PRIMARY KEY)", "CREATE TABLE cmp.oo (id INT PRIMARY KEY)",
 			"CREATE TABLE cmp.parts (id INT PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (10), PARTITION p1 VALUES LESS THAN (20))")
 		traced, err := server.TrackTables(t.Context(), []model.TableName{{Schema: "cmp", Table: "o"}})
@@ -40,7 +40,7 @@ func traces(t *testing.T, p *pair) {
 		}
 		for _, text := range strings.Split(c.statements, "; ") {
 			if text != "" {
-				p.source.must(t, text)
+				p.source.mustExec(t, text)
 			}
 		}
 		found, newer, err := server.FindTrackedTables(t.Context(), traced)
@@ -57,12 +57,12 @@ func traces(t *testing.T, p *pair) {
 	if err != nil || len(traced[0].IDs) != 2 {
 		t.Fatalf("%+v, %v", traced, err)
 	}
-	p.source.must(t, "CREATE TABLE cmp.new (id INT PRIMARY KEY)", "ALTER TABLE cmp.parts EXCHANGE PARTITION p1 WITH TABLE cmp.oo")
+	p.source.mustExec(t, "CREATE TABLE cmp.new (id INT PRIMARY KEY)", "ALTER TABLE cmp.parts EXCHANGE PARTITION p1 WITH TABLE cmp.oo")
 	if found, _, err := server.FindTrackedTables(t.Context(), traced); err != nil || !slices.Equal(found, []model.TableName{{Schema: "cmp", Table: "oo"}, parts}) {
 		t.Errorf("%v, %v", found, err)
 	}
 	whileBuilt(t, p, server)
-	if !p.source.maria {
+	if !p.source.isMariaDB {
 		sharedTablespace(t, p, server)
 	}
 }
@@ -70,14 +70,14 @@ func traces(t *testing.T, p *pair) {
 // sharedTablespace: MySQL tracks a table by its own tablespace, because that opens no tables. The table is still found
 // after it has moved to a shared tablespace, and is then tracked by its table id.
 func sharedTablespace(t *testing.T, p *pair, server *Server) {
-	p.source.must(t, "CREATE TABLE cmp.own (id INT PRIMARY KEY)")
+	p.source.mustExec(t, "CREATE TABLE cmp.own (id INT PRIMARY KEY)")
 	table := model.TableName{Schema: "cmp", Table: "own"}
 	for i, statement := range []string{"ALTER TABLE cmp.own TABLESPACE innodb_system, RENAME cmp.shared", "RENAME TABLE cmp.shared TO cmp.renamed"} {
 		tracked, err := server.TrackTables(t.Context(), []model.TableName{table})
 		if err != nil || len(tracked[0].IDs) != 1 || trackedByTablespace(tracked[0]) != (i == 0) {
 			t.Fatalf("%s is tracked as %+v, %v", table, tracked, err)
 		}
-		p.source.must(t, statement)
+		p.source.mustExec(t, statement)
 		table.Table = statement[strings.LastIndex(statement, ".")+1:]
 		found, newer, err := server.FindTrackedTables(t.Context(), tracked)
 		if err != nil || !slices.Equal(append(found, newer...), []model.TableName{table}) {
@@ -88,9 +88,9 @@ func sharedTablespace(t *testing.T, p *pair, server *Server) {
 
 // whileBuilt: a table that is just being rebuilt is found under the id that it gets.
 func whileBuilt(t *testing.T, p *pair, server *Server) {
-	p.source.must(t, "CREATE TABLE cmp.big (id INT AUTO_INCREMENT PRIMARY KEY, v INT)", "INSERT INTO cmp.big (v) VALUES (1), (2), (3), (4), (5), (6), (7), (8)")
+	p.source.mustExec(t, "CREATE TABLE cmp.big (id INT AUTO_INCREMENT PRIMARY KEY, v INT)", "INSERT INTO cmp.big (v) VALUES (1), (2), (3), (4), (5), (6), (7), (8)")
 	for range 11 {
-		p.source.must(t, "INSERT INTO cmp.big (v) SELECT v FROM cmp.big")
+		p.source.mustExec(t, "INSERT INTO cmp.big (v) SELECT v FROM cmp.big")
 	}
 	done := make(chan error, 1)
 	go func() {

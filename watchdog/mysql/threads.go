@@ -20,7 +20,7 @@ const (
 // StartReplica starts both threads of all channels; that they started says
 // nothing of whether they keep running. Started already is fine.
 func (s *Server) StartReplica(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startReplica)
 	})
 }
@@ -28,7 +28,7 @@ func (s *Server) StartReplica(ctx context.Context) error {
 // StartApplier starts the SQL threads of all channels of a replica. MariaDB discards the relay log if the I/O thread is
 // stopped too.
 func (s *Server) StartApplier(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
 		}
@@ -38,7 +38,7 @@ func (s *Server) StartApplier(ctx context.Context) error {
 
 // StopApplier stops the SQL threads of all channels.
 func (s *Server) StopApplier(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, stopLimit, "stop the SQL thread", ss.version.syntax().stopReplica+" SQL_THREAD")
 	})
 }
@@ -46,7 +46,7 @@ func (s *Server) StopApplier(ctx context.Context) error {
 // Reconnect has the receivers of all channels connect to their sources anew, and at
 // once: they may have given up, or wait for their next retry.
 func (s *Server) Reconnect(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		words := ss.version.syntax()
 		if err := ss.stopReceiver(ctx, slowLimit); err != nil {
 			return err
@@ -80,15 +80,15 @@ func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
 	if err != nil {
 		return err
 	}
-	if ss.version.flavor == flavorMariaDB && len(rows) == 1 && metadataUnloaded(rows[0]) {
+	if ss.version.flavor == flavorMariaDB && len(rows) == 1 && isMetadataUnloaded(rows[0]) {
 		return ss.resetMetadata(ctx, rows[0])
 	}
-	if err := ss.exec(ctx, slowLimit, "discard the relay logs", words.discardRelayLogs, channel); err != nil || words.delayAgain == "" {
+	if err := ss.exec(ctx, slowLimit, "discard the relay logs", words.discardRelayLogs, channel); err != nil || words.restoreDelay == "" {
 		return err
 	}
 	for _, r := range rows {
 		if src := sourceStatus(r); src.Channel == channel && src.Delay > 0 {
-			return ss.exec(ctx, slowLimit, "restore the replication delay", words.delayAgain, int(src.Delay/time.Second), channel)
+			return ss.exec(ctx, slowLimit, "restore the replication delay", words.restoreDelay, int(src.Delay/time.Second), channel)
 		}
 	}
 	return nil
@@ -101,7 +101,7 @@ var errPromoted = errors.New("mysqld was made writable in the meantime, so resil
 // or an error it starts nothing, because a failover may need the threads stopped, or MariaDB's relay log kept.
 func (s *Server) again(caller context.Context, threads string, between func(context.Context, *session) error) error {
 	ctx := context.WithoutCancel(caller)
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		words := ss.version.syntax()
 		rows, err := ss.status(ctx)
 		if err != nil {
@@ -126,7 +126,7 @@ func (s *Server) again(caller context.Context, threads string, between func(cont
 // SkipErrorsSetting is the setting by which this server's applier skips what it cannot
 // apply, empty where there is none. Its data may lack rows then, without an error.
 func (s *Server) SkipErrorsSetting(ctx context.Context) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
 		rows, err := ss.query(ctx, "read which errors the SQL thread ignores", `SHOW GLOBAL VARIABLES WHERE
 			Variable_name IN ('replica_skip_errors', 'slave_skip_errors') AND Value NOT IN ('', 'OFF') OR
 			Variable_name IN ('replica_exec_mode', 'slave_exec_mode') AND Value = 'IDEMPOTENT'`)

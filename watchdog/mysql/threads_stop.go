@@ -58,10 +58,10 @@ func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Contex
 }
 
 func (s *Server) interruptConnectingReceivers(ctx context.Context) error {
-	return s.urgent().with(ctx, func(ss *session) error {
+	return s.urgent().withSession(ctx, func(ss *session) error {
 		rows, err := ss.query(ctx, "look for a connecting I/O thread", connectingReceivers)
 		for _, r := range rows {
-			err = errors.Join(err, proc.InterruptThread(ss.line.listener, r.int("id")))
+			err = errors.Join(err, proc.InterruptThread(ss.socket.listenerPID, r.int("id")))
 		}
 		if err != nil {
 			return fmt.Errorf("%w; a connecting I/O thread stops within slave_net_timeout; docs/limits.md says how to avoid that wait", err)

@@ -19,7 +19,7 @@ func TestMariaDBZonedIndex(t *testing.T) { zonedIndex(t, mariaPair(t)) }
 
 func zonedIndex(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
-	p.source.must(t, "CREATE DATABASE cmp")
+	p.source.mustExec(t, "CREATE DATABASE cmp")
 	for definition, want := range map[string]bool{
 		"d DATE AS (DATE(ts)) VIRTUAL, KEY (d)":                            true,
 		"d DATE AS (FROM_UNIXTIME(n)) VIRTUAL, KEY (d)":                    true,
@@ -30,13 +30,13 @@ func zonedIndex(t *testing.T, p *pair) {
 		"d DATE AS (DATE(at)) VIRTUAL, KEY (d), KEY (ts)":                  false,
 		"d INT, KEY x (d, (n + 1))":                                        false,
 	} {
-		if p.replica.maria && (strings.Contains(definition, ", (") || strings.Contains(definition, "FROM_UNIXTIME")) {
+		if p.replica.isMariaDB && (strings.Contains(definition, ", (") || strings.Contains(definition, "FROM_UNIXTIME")) {
 			continue // it has no such indexes
 		}
-		p.source.must(t, "DROP TABLE IF EXISTS cmp.z", "CREATE TABLE cmp.z (id INT PRIMARY KEY, ts TIMESTAMP(3) NULL, at DATETIME, n INT, "+definition+")")
-		p.healthy(t)
-		err := replica.with(t.Context(), func(ss *session) error {
-			l, err := ss.layoutOf(t.Context(), model.TableName{Schema: "cmp", Table: "z"}, model.HashCRC)
+		p.source.mustExec(t, "DROP TABLE IF EXISTS cmp.z", "CREATE TABLE cmp.z (id INT PRIMARY KEY, ts TIMESTAMP(3) NULL, at DATETIME, n INT, "+definition+")")
+		p.waitHealthy(t)
+		err := replica.withSession(t.Context(), func(ss *session) error {
+			l, err := ss.readLayout(t.Context(), model.TableName{Schema: "cmp", Table: "z"}, model.HashCRC)
 			return errors.Join(err, ss.mustTakeSQL(t.Context(), l))
 		})
 		if is := err != nil && strings.Contains(err.Error(), "time zone"); is != want || err != nil && !is {

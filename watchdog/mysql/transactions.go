@@ -15,7 +15,7 @@ const transactionsQuery = `SELECT trx_mysql_thread_id AS session, trx_id AS id, 
 // ClientTransactions lists the open InnoDB transactions of clients. The server refreshes that list only after nobody
 // has read it for 100 ms, so a caller that polls faster sees no change.
 func (s *Server) ClientTransactions(ctx context.Context) ([]model.Transaction, error) {
-	return in(ctx, s, func(ss *session) ([]model.Transaction, error) {
+	return inSession(ctx, s, func(ss *session) ([]model.Transaction, error) {
 		rows, err := ss.query(ctx, "list transactions", transactionsQuery)
 		if err != nil || len(rows) == 0 {
 			return nil, err

@@ -39,7 +39,7 @@ func (t *ChangedTable) Add(c rowlog.Change) {
 // has of them; empty: they can. Foreign keys may have changed rows of schemas that
 // binlog_ignore_db, or binlog_do_db, keeps out of it.
 func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
 		if len(tables) == 0 {
 			return "", nil
 		}
@@ -53,7 +53,7 @@ func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string
 			}
 		}
 		for _, t := range tables {
-			n, err := ss.scalar(ctx, "read the engine of a table", `SELECT COUNT(*) AS answer FROM information_schema.TABLES
+			n, err := ss.queryScalar(ctx, "read the engine of a table", `SELECT COUNT(*) AS answer FROM information_schema.TABLES
 				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND TABLE_TYPE = 'BASE TABLE' AND ENGINE = 'InnoDB'`, t.Schema, t.Table)
 			if err != nil || n == "0" {
 				return t.String() + " is not an InnoDB table", err
@@ -76,7 +76,7 @@ func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string
 func (ss *session) hasUnloggedCascades(ctx context.Context, t ChangedTable) (bool, error) {
 	const what = "read the foreign keys that reference a table"
 	if ss.version.flavor != flavorMariaDB {
-		n, err := ss.scalar(ctx, what, `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
+		n, err := ss.queryScalar(ctx, what, `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
 			WHERE UNIQUE_CONSTRAINT_SCHEMA = ? AND REFERENCED_TABLE_NAME = ?
 			AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
 			AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, t.Schema, t.Table, t.Cascades)
@@ -136,7 +136,7 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 	}
 	err = s.change(ctx, format, executed, rowlog.Inverse(changes), nil)
 	if !slices.Contains(rowErrors, int(errno(err))) {
-		return named("roll back changes", err)
+		return wrapError("roll back changes", err)
 	}
 	// A row is not as the last change has left it: where all of them can be made anew, they
 	// are taken back already.
@@ -151,14 +151,14 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 // same values would change.
 func (s *Server) tellsRows(ctx context.Context, changes []rowlog.Change) error {
 	seen := map[model.TableName]bool{}
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		for _, c := range changes {
 			t := tableOf(c)
 			if seen[t] {
 				continue
 			}
 			seen[t] = true
-			n, err := ss.scalar(ctx, "read the primary key of a table", `SELECT COUNT(*) AS answer FROM information_schema.STATISTICS
+			n, err := ss.queryScalar(ctx, "read the primary key of a table", `SELECT COUNT(*) AS answer FROM information_schema.STATISTICS
 				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND INDEX_NAME = 'PRIMARY'`, t.Schema, t.Table)
 			if err == nil && n == "0" {
 				err = fmt.Errorf("%w: %s has no primary key", ErrUndoStateUnknown, t)
@@ -198,7 +198,7 @@ func (ss *session) mustFollowNobody(ctx context.Context, executed string) error 
 	if err != nil {
 		return err
 	}
-	now, err := ss.version.executed(ctx, ss)
+	now, err := ss.version.executedGTIDs(ctx, ss)
 	if err == nil && (len(rows) > 0 || now != executed) {
 		err = fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrPosition)
 	}
@@ -208,30 +208,30 @@ func (ss *session) mustFollowNobody(ctx context.Context, executed string) error 
 // GTIDsBeforeErrant is what a server that has executed a set had executed before its own transactions,
 // the first of which its logs have at a place.
 func (s *Server) GTIDsBeforeErrant(ctx context.Context, executed, own string, at rowlog.Position) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) { return ss.version.before(ctx, ss, executed, own, at) })
+	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.gtidsBeforeErrant(ctx, ss, executed, own, at) })
 }
 
-func (mySQL) before(_ context.Context, _ *session, executed, own string, _ rowlog.Position) (string, error) {
+func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, own string, _ rowlog.Position) (string, error) {
 	return gtidset.Subtract(executed, own)
 }
 
-// before: the server knows what comes before a place in each domain. Of who wrote its own
+// gtidsBeforeErrant: the server knows what comes before a place in each domain. Of who wrote its own
 // nothing else is left.
-func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error) {
+func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error) {
 	r, err := ss.one(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.Offset)
 	if err != nil {
 		return "", err
 	}
-	position := r.set("pos")
+	position := r.mariadbGTIDs("pos")
 	if r.null("pos") || r.err() != nil {
 		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
 	}
 
-	all, err := parseGTIDs(executed)
+	all, err := parseMariaDBGTIDs(executed)
 	if err != nil {
 		return "", err
 	}
-	errant, err := parseGTIDs(own)
+	errant, err := parseMariaDBGTIDs(own)
 	if err != nil {
 		return "", err
 	}
@@ -245,7 +245,7 @@ func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at
 
 // ResetGTIDExecuted makes a set all that this closed server has executed. Its binary logs go.
 func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, set string) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		if err := ss.mustFollowNobody(ctx, executed); err != nil {
 			return err
 		}
@@ -255,11 +255,11 @@ func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, set string) er
 
 // ClearGTIDs is [Server.ResetGTIDExecuted] with the empty set.
 func (s *Server) ClearGTIDs(ctx context.Context, executed string) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.withSession(ctx, func(ss *session) error {
 		if err := ss.mustFollowNobody(ctx, executed); err != nil {
 			return err
 		}
-		_, err := ss.version.setExecuted(ctx, ss, "")
+		_, err := ss.version.setExecutedGTIDs(ctx, ss, "")
 		return err
 	})
 }

@@ -20,7 +20,7 @@ func TestUndo(t *testing.T) {
 
 func TestMariaDBUndo(t *testing.T) {
 	n := mariaNode(t, "undo", 8)
-	if err := errors.Join(n.fill(), n.start("--log-slave-updates", "--binlog-format=ROW")); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start("--log-slave-updates", "--binlog-format=ROW")); err != nil {
 		t.Fatal(err)
 	}
 	n.undoes(t)
@@ -50,42 +50,42 @@ var cascades = []string{
 // it had before them, however often that is tried.
 func (n *node) undoes(t *testing.T) {
 	ctx := t.Context()
-	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY, v VARCHAR(40) UNIQUE, d DOUBLE, b BLOB, ts TIMESTAMP(3) NULL)", "CREATE TABLE t.child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES t.a (id))",
+	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY, v VARCHAR(40) UNIQUE, d DOUBLE, b BLOB, ts TIMESTAMP(3) NULL)", "CREATE TABLE t.child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES t.a (id))",
 		"CREATE TABLE t.keyless (v INT)",
-		"CREATE TABLE t.made (id INT PRIMARY KEY, v INT, a INT AS (v + 1) VIRTUAL UNIQUE, b INT AS (v + 2) STORED, x TEXT, UNIQUE ("+map[bool]string{true: "x", false: "x(9)"}[n.maria]+"))", "INSERT INTO t.made (id, v, x) VALUES (1, 1, 'a'), (2, 2, 'b'), (3, 3, 'c')",
+		"CREATE TABLE t.made (id INT PRIMARY KEY, v INT, a INT AS (v + 1) VIRTUAL UNIQUE, b INT AS (v + 2) STORED, x TEXT, UNIQUE ("+map[bool]string{true: "x", false: "x(9)"}[n.isMariaDB]+"))", "INSERT INTO t.made (id, v, x) VALUES (1, 1, 'a'), (2, 2, 'b'), (3, 3, 'c')",
 		"CREATE TABLE t.p (id INT PRIMARY KEY)", "CREATE TABLE t.self (id INT PRIMARY KEY, up INT, FOREIGN KEY (up) REFERENCES t.self (id) ON DELETE CASCADE)",
 		"CREATE TABLE t.c (id INT PRIMARY KEY, p INT, UNIQUE (p, id), FOREIGN KEY (p) REFERENCES t.p (id) ON DELETE CASCADE ON UPDATE CASCADE)",
 		"CREATE TABLE t.g (id INT PRIMARY KEY, c INT, p INT, FOREIGN KEY (c) REFERENCES t.c (id) ON DELETE SET NULL, FOREIGN KEY (p) REFERENCES t.p (id) ON DELETE SET NULL ON UPDATE CASCADE)",
 		"INSERT INTO t.p VALUES (1), (2), (3), (4), (5)", "INSERT INTO t.self VALUES (1, NULL), (2, 1), (3, 2), (4, 2), (5, 5)", "INSERT INTO t.c VALUES (1, 1), (2, 1), (3, 2), (4, 5), (5, 3)", "INSERT INTO t.g VALUES (1, 1, 1), (2, 2, 2), (3, 3, 3), (4, 4, 5)",
 		"INSERT INTO t.a (id, v) VALUES (1, 'a'), (2, 'b'), (3, 'c'), (4, 'd'), (5, NULL)", "INSERT INTO t.child VALUES (1, 1), (2, 1), (3, 5)", "INSERT INTO t.keyless VALUES (1), (1), (2)")
 	rows := func() string {
-		return n.value(t, `SELECT CONCAT((SELECT GROUP_CONCAT(CONCAT_WS(',', id, IFNULL(v, '-'), IFNULL(d, '-'), IFNULL(HEX(b), '-'), IFNULL(ts, '-')) ORDER BY id) FROM t.a), ' ',
+		return n.queryValue(t, `SELECT CONCAT((SELECT GROUP_CONCAT(CONCAT_WS(',', id, IFNULL(v, '-'), IFNULL(d, '-'), IFNULL(HEX(b), '-'), IFNULL(ts, '-')) ORDER BY id) FROM t.a), ' ',
 			(SELECT GROUP_CONCAT(CONCAT_WS(',', id, v, a, b, x) ORDER BY id) FROM t.made), ' ', (SELECT GROUP_CONCAT(id, p ORDER BY id) FROM t.child), ' ', (SELECT GROUP_CONCAT(v ORDER BY v) FROM t.keyless), ' ',
 			(SELECT GROUP_CONCAT(id ORDER BY id) FROM t.p), ' ', (SELECT GROUP_CONCAT(CONCAT_WS(',', id, IFNULL(up, '-')) ORDER BY id) FROM t.self), ' ', (SELECT GROUP_CONCAT(CONCAT_WS(',', id, IFNULL(p, '-')) ORDER BY id) FROM t.c), ' ',
 			(SELECT GROUP_CONCAT(CONCAT_WS(',', id, IFNULL(c, '-'), IFNULL(p, '-')) ORDER BY id) FROM t.g))`)
 	}
 	was, log, set := rows(), "", ""
 	at := rowlog.Position{}
-	if err := n.own.with(ctx, func(ss *session) error {
-		r, err := ss.one(ctx, "read the end of the log", ss.version.logStatus())
+	if err := n.server.withSession(ctx, func(ss *session) error {
+		r, err := ss.one(ctx, "read the end of the log", ss.version.binlogStatusQuery())
 		if err == nil {
 			log, at.Offset = r.text("File"), int64(r.int("Position"))
-			set, err = ss.version.executed(ctx, ss)
+			set, err = ss.version.executedGTIDs(ctx, ss)
 		}
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
-	at.File = filepath.Join(filepath.Dir(n.value(t, "SELECT @@GLOBAL.log_bin_basename")), log)
-	n.must(t, ownDeeds...)
+	at.File = filepath.Join(filepath.Dir(n.queryValue(t, "SELECT @@GLOBAL.log_bin_basename")), log)
+	n.mustExec(t, ownDeeds...)
 	logged := n.logsCascades(t)
 	if logged {
-		n.must(t, cascades...)
+		n.mustExec(t, cascades...)
 	}
 	if rows() == was {
 		t.Fatal("nothing was changed")
 	}
-	n.must(t, "SET GLOBAL read_only = ON")
+	n.mustExec(t, "SET GLOBAL read_only = ON")
 	var made []rowlog.Change
 	if err := rowlog.Read(at, func(tx *rowlog.Transaction) (bool, error) {
 		if tx.TruncatedReason != "" || tx.Prepared {
@@ -107,29 +107,29 @@ func (n *node) undoes(t *testing.T) {
 			inLog.Add(c)
 		}
 	}
-	if why, err := n.own.UndoBlocker(ctx, []ChangedTable{inLog}); why != "" || err != nil {
+	if why, err := n.server.UndoBlocker(ctx, []ChangedTable{inLog}); why != "" || err != nil {
 		t.Errorf("%+v: %s, %v", inLog, why, err)
 	}
 	inLog.MissingColumns = append(inLog.MissingColumns, 1)
-	if why, err := n.own.UndoBlocker(ctx, []ChangedTable{inLog}); !strings.Contains(why, "binlog_row_image") || err != nil {
+	if why, err := n.server.UndoBlocker(ctx, []ChangedTable{inLog}); !strings.Contains(why, "binlog_row_image") || err != nil {
 		t.Errorf("%+v: %s, %v", inLog, why, err)
 	}
-	executed, err := n.own.Executed(ctx)
+	executed, err := n.server.Executed(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.Undo(ctx, at.File, set, made, false); !errors.Is(err, ErrPosition) {
+	if err := n.server.Undo(ctx, at.File, set, made, false); !errors.Is(err, ErrPosition) {
 		t.Errorf("a server that has gone on is changed: %v", err)
 	}
 	for again := range 2 {
 		some := made
 		if again > 0 { // rows without a key could be those of others by now
-			if err := n.own.Undo(ctx, at.File, executed, made, true); !errors.Is(err, ErrUndoStateUnknown) {
+			if err := n.server.Undo(ctx, at.File, executed, made, true); !errors.Is(err, ErrUndoStateUnknown) {
 				t.Errorf("rows that cannot be told apart are taken back again: %v", err)
 			}
 			some = slices.DeleteFunc(slices.Clone(made), func(c rowlog.Change) bool { return c.Table().Name == "keyless" })
 		}
-		if err := n.own.Undo(ctx, at.File, executed, some, again > 0); err != nil {
+		if err := n.server.Undo(ctx, at.File, executed, some, again > 0); err != nil {
 			t.Fatal(err)
 		}
 		if now := rows(); now != was {
@@ -140,17 +140,17 @@ func (n *node) undoes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, err := n.own.GTIDsBeforeErrant(ctx, executed, own, at)
+	before, err := n.server.GTIDsBeforeErrant(ctx, executed, own, at)
 	if err != nil || before != set {
 		t.Fatalf("before its own it had %s, %v; want %s", before, err, set)
 	}
-	if err := n.own.ResetGTIDExecuted(ctx, executed, before); err != nil {
+	if err := n.server.ResetGTIDExecuted(ctx, executed, before); err != nil {
 		t.Fatal(err)
 	}
-	if now, err := n.own.Executed(ctx); err != nil || now != set {
+	if now, err := n.server.Executed(ctx); err != nil || now != set {
 		t.Errorf("it has executed %s, %v; want %s", now, err, set)
 	}
-	if !n.maria {
+	if !n.isMariaDB {
 		return
 	}
 	holder, err := n.root.Conn(ctx)
@@ -164,20 +164,20 @@ func (n *node) undoes(t *testing.T) {
 		}
 	}
 	inLog.MissingColumns = nil
-	if why, err := n.own.UndoBlocker(ctx, []ChangedTable{inLog}); !strings.Contains(why, "XA RECOVER") || err != nil {
+	if why, err := n.server.UndoBlocker(ctx, []ChangedTable{inLog}); !strings.Contains(why, "XA RECOVER") || err != nil {
 		t.Errorf("a prepared transaction holds rows: %q, %v", why, err)
 	}
 	if _, err := holder.ExecContext(ctx, "XA ROLLBACK 'held'"); err != nil {
 		t.Fatal(err)
 	}
-	n.must(t, "SET GLOBAL read_only = OFF", "CREATE TABLE t.m (id INT PRIMARY KEY) ENGINE=MyISAM", "CREATE DATABASE o", "CREATE TABLE t.far (id INT PRIMARY KEY)",
+	n.mustExec(t, "SET GLOBAL read_only = OFF", "CREATE TABLE t.m (id INT PRIMARY KEY) ENGINE=MyISAM", "CREATE DATABASE o", "CREATE TABLE t.far (id INT PRIMARY KEY)",
 		"CREATE TABLE o.c (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES t.far (id) ON DELETE CASCADE)")
 	for _, c := range []struct {
 		table        string
 		silent, want string // where cascades are in no log, and where they are
 	}{{"a", "", ""}, {"keyless", "", ""}, {"g", "", ""}, {"c", "foreign key", ""}, {"p", "foreign key", ""}, {"far", "foreign key", "foreign key"}, {"m", "not an InnoDB table", "not an InnoDB table"}} {
 		for cascades, want := range map[bool]string{false: c.silent, true: c.want} {
-			why, err := n.own.UndoBlocker(ctx, []ChangedTable{{TableName: model.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
+			why, err := n.server.UndoBlocker(ctx, []ChangedTable{{TableName: model.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
 			if err != nil || (why == "") != (want == "") || !strings.Contains(why, want) {
 				t.Errorf("%s, logged %t: %q, %v", c.table, cascades, why, err)
 			}
@@ -188,18 +188,18 @@ func (n *node) undoes(t *testing.T) {
 // TestClosedLogs: a log that was open when the server died is told from one that it has closed.
 func TestClosedLogs(t *testing.T) {
 	maria := mariaNode(t, "closes", 9)
-	if err := errors.Join(maria.fill(), maria.start()); err != nil {
+	if err := errors.Join(maria.initMariaDBDatadir(), maria.start()); err != nil {
 		t.Fatal(err)
 	}
 	for engine, n := range map[string]*node{"MySQL": ownServer(t, "closes"), "MariaDB": maria} {
-		n.must(t, "CREATE DATABASE t", "FLUSH BINARY LOGS", "CREATE TABLE t.a (id INT)")
-		base := n.value(t, "SELECT @@GLOBAL.log_bin_basename")
+		n.mustExec(t, "CREATE DATABASE t", "FLUSH BINARY LOGS", "CREATE TABLE t.a (id INT)")
+		base := n.queryValue(t, "SELECT @@GLOBAL.log_bin_basename")
 		n.stop()
 		if err := n.start(); err != nil {
 			t.Fatal(err)
 		}
-		n.must(t, "INSERT INTO t.a VALUES (1)")
-		n.end()
+		n.mustExec(t, "INSERT INTO t.a VALUES (1)")
+		n.killProcess()
 		if err := n.start(); err != nil {
 			t.Fatal(err)
 		}

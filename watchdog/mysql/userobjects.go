@@ -16,13 +16,13 @@ func (s *Server) UserObjects(ctx context.Context, accounts []string) ([]Object, 
 	if err != nil {
 		return nil, err
 	}
-	return in(ctx, s, func(ss *session) ([]Object, error) {
-		host, err := ss.scalar(ctx, "read hostname", "SELECT @@GLOBAL.hostname AS answer")
+	return inSession(ctx, s, func(ss *session) ([]Object, error) {
+		host, err := ss.queryScalar(ctx, "read hostname", "SELECT @@GLOBAL.hostname AS answer")
 		if err != nil {
 			return nil, err
 		}
 		out := slices.DeleteFunc(all, func(o Object) bool {
-			return o.Kind == "account" && (ss.version.initial(o.Schema, o.Name, host) || o.Name == "localhost" && o.Schema != "" && slices.Contains(accounts, o.Schema))
+			return o.Kind == "account" && (ss.version.isBuiltInAccount(o.Schema, o.Name, host) || o.Name == "localhost" && o.Schema != "" && slices.Contains(accounts, o.Schema))
 		})
 		tables, err := ss.systemTables(ctx)
 		return append(out, tables...), err
@@ -38,7 +38,7 @@ func (ss *session) systemTables(ctx context.Context) ([]Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := strings.Fields(commonTables + ss.version.syntax().ownTables)
+	own := strings.Fields(commonTables + ss.version.syntax().extraSystemTables)
 	if len(rows) < len(strings.Fields(commonTables)) {
 		return nil, fmt.Errorf("%s: only %d are visible", what, len(rows))
 	}
@@ -60,16 +60,16 @@ const commonTables = `sys.sys_config mysql.columns_priv mysql.db mysql.func mysq
 	mysql.servers mysql.slow_log mysql.tables_priv mysql.time_zone mysql.time_zone_leap_second
 	mysql.time_zone_name mysql.time_zone_transition mysql.time_zone_transition_type `
 
-// initial accounts of MySQL are those of --initialize, and those that Debian's package
+// isBuiltInAccount accounts of MySQL are those of --initialize, and those that Debian's package
 // and Percona's telemetry make.
-func (mySQL) initial(user, host, _ string) bool {
+func (mySQL) isBuiltInAccount(user, host, _ string) bool {
 	return host == "localhost" && slices.Contains([]string{"root", "mysql.sys", "mysql.session", "mysql.infoschema", "debian-sys-maint", "percona.telemetry"}, user)
 }
 
-// initial accounts of MariaDB are those that mariadb-install-db makes: root's
+// isBuiltInAccount accounts of MariaDB are those that mariadb-install-db makes: root's
 // and, unless told otherwise, the anonymous ones, under the names of this machine;
 // its own; and the role PUBLIC. Older Debian packages add their maintenance account.
-func (mariaDB) initial(user, host, hostname string) bool {
+func (mariaDB) isBuiltInAccount(user, host, hostname string) bool {
 	here := slices.Contains([]string{"localhost", "127.0.0.1", "::1", strings.ToLower(hostname)}, strings.ToLower(host))
 	switch user {
 	case "root", "":

@@ -13,7 +13,7 @@ import (
 func findsUserObjects(t *testing.T, n *node, accounts ...string) {
 	t.Helper()
 	list := func() []string {
-		objects, err := n.own.UserObjects(t.Context(), accounts)
+		objects, err := n.server.UserObjects(t.Context(), accounts)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,10 +34,10 @@ func findsUserObjects(t *testing.T, n *node, accounts ...string) {
 		{"table mysql.mine", "CREATE TABLE mysql.mine (id INT PRIMARY KEY)", ""},
 		{"table sys.mine", "CREATE TABLE sys.mine (id INT PRIMARY KEY)", ""},
 	}) {
-		if m.key == "account hanna@localhost" && n.maria {
+		if m.key == "account hanna@localhost" && n.isMariaDB {
 			m.key, m.statement = "account hanna@", "CREATE ROLE hanna"
 		}
-		n.must(t, m.statement)
+		n.mustExec(t, m.statement)
 		want = append(want, m.key)
 	}
 	got := list()
@@ -50,12 +50,12 @@ func findsUserObjects(t *testing.T, n *node, accounts ...string) {
 
 func TestUserObjects(t *testing.T) {
 	testtier.Integration(t)
-	findsUserObjects(t, scratch(t, "foreign", "--event-scheduler=OFF"))
+	findsUserObjects(t, startScratchServer(t, "foreign", "--event-scheduler=OFF"))
 }
 
 func TestMariaDBUserObjects(t *testing.T) {
 	n := mariaNode(t, "foreign", 4, "skip_networking=ON")
-	if err := errors.Join(n.fill(), n.start()); err != nil {
+	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
 	findsUserObjects(t, n)

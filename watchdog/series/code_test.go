@@ -129,10 +129,10 @@ func sources(t *testing.T, dir string) (list []code, names []string) {
 	chosen := map[ast.Node]bool{}
 	literals(t, dir, func(at, text string, d ast.Decl, n ast.Node) {
 		if call, ok := n.(*ast.CallExpr); ok {
-			if calls(call, "say") {
+			if calls(call, "firstSupported") {
 				chooses(t, call, chosen)
 			}
-			if calls(call, "where") { // it is left out where it is not known
+			if calls(call, "keywordIfSupported") { // it is left out where it is not known
 				chosen[call.Args[0]] = true
 			}
 			return

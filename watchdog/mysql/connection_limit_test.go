@@ -8,23 +8,23 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestFull: a server with no connection left is up, and said to be full: by a session
+// TestConnectionLimitIsReported: a server with no connection left is up, and said to be full: by a session
 // that is in, and where the watchdog itself gets none.
-func TestFull(t *testing.T) {
+func TestConnectionLimitIsReported(t *testing.T) {
 	testtier.Integration(t)
-	lab.full(t)
+	lab.testConnectionLimit(t)
 }
 
-func TestMariaDBFull(t *testing.T) { mariaPair(t).full(t) }
+func TestMariaDBConnectionLimitIsReported(t *testing.T) { mariaPair(t).testConnectionLimit(t) }
 
-func (p *pair) full(t *testing.T) {
-	if obs := p.healthy(t); obs.AtMaxConnections() || obs.WhyNoCloneConnections() != "" {
+func (p *pair) testConnectionLimit(t *testing.T) {
+	if obs := p.waitHealthy(t); obs.AtMaxConnections() || obs.WhyNoCloneConnections() != "" {
 		t.Error("full before it is")
 	}
 	n := p.replica
-	most := n.value(t, "SELECT @@GLOBAL.max_connections")
-	n.must(t, "SET GLOBAL max_connections=10") // MariaDB's least
-	defer n.must(t, "SET GLOBAL max_connections="+most)
+	most := n.queryValue(t, "SELECT @@GLOBAL.max_connections")
+	n.mustExec(t, "SET GLOBAL max_connections=10") // MariaDB's least
+	defer n.mustExec(t, "SET GLOBAL max_connections="+most)
 	var in []*sql.Conn
 	defer func() {
 		for _, c := range in {
@@ -33,7 +33,7 @@ func (p *pair) full(t *testing.T) {
 			}
 		}
 	}()
-	n.own.Observe(t.Context()) // and keeps its session
+	n.server.Observe(t.Context()) // and keeps its session
 	crowd := open(t, Options{Socket: n.socket, User: "root"})
 	crowd.db.SetMaxOpenConns(0)
 	for len(in) < 20 { // root gets in once more than others
@@ -46,7 +46,7 @@ func (p *pair) full(t *testing.T) {
 		}
 		in = append(in, c)
 	}
-	if obs := n.own.Observe(t.Context()); !obs.Reachable || !obs.AtMaxConnections() || obs.WhyNoCloneConnections() == "" {
+	if obs := n.server.Observe(t.Context()); !obs.Reachable || !obs.AtMaxConnections() || obs.WhyNoCloneConnections() == "" {
 		t.Errorf("from within: reachable %t, full %t: %s", obs.Reachable, obs.AtMaxConnections(), obs.Err)
 	}
 	late := open(t, Options{Socket: n.socket, User: "root"})

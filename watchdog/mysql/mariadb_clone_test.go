@@ -14,18 +14,18 @@ import (
 	"resilver/watchdog/state"
 )
 
-// mariaCopy is a copy of the stopped replica, with neither its binary logs nor
+// mariaClone is a copy of the stopped replica, with neither its binary logs nor
 // its source, as mariadb-backup makes one.
-func mariaCopy(t *testing.T, p *pair, lines ...string) *node {
+func mariaClone(t *testing.T, p *pair, lines ...string) *node {
 	t.Helper()
-	p.healthy(t)
+	p.waitHealthy(t)
 	n := mariaNode(t, "copy", 4, lines...)
 	p.replica.stop()
 	err := copyTree(p.replica.datadir, n.datadir)
 	if err := p.replica.start(); err != nil {
 		t.Fatal(err)
 	}
-	p.replica.must(t, "SET GLOBAL read_only=ON")
+	p.replica.mustExec(t, "SET GLOBAL read_only=ON")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,33 +43,33 @@ func mariaCopy(t *testing.T, p *pair, lines ...string) *node {
 	return n
 }
 
-// TestMariaDBCopyRehearsedAndAttached goes the way of a rebuild: a private
+// TestMariaDBCloneIsTestStartedAndAttached goes the way of a rebuild: a private
 // server sets a copy right, the copy starts, replicates, and feeds another
 // from the very position it was made at.
-func TestMariaDBCopyRehearsedAndAttached(t *testing.T) {
+func TestMariaDBCloneIsTestStartedAndAttached(t *testing.T) {
 	p := mariaPair(t)
 	ctx := t.Context()
 	// Another server has written before this one; a stopped history that only
 	// the source's own state still knows.
-	p.source.must(t, "SET SESSION server_id=9", "INSERT INTO t.a VALUES (9000, 'by another')", "SET SESSION server_id=1", "INSERT INTO t.a VALUES (9001, 'x')")
-	mariaEvents(t, p)
-	n := mariaCopy(t, p, "read_only=ON")
-	position, history := p.source.value(t, "SELECT @@gtid_binlog_pos"), p.source.own.Observe(ctx).Executed
+	p.source.mustExec(t, "SET SESSION server_id=9", "INSERT INTO t.a VALUES (9000, 'by another')", "SET SESSION server_id=1", "INSERT INTO t.a VALUES (9001, 'x')")
+	createMariaEvents(t, p)
+	n := mariaClone(t, p, "read_only=ON")
+	position, history := p.source.queryValue(t, "SELECT @@gtid_binlog_pos"), p.source.server.Observe(ctx).Executed
 	if !strings.Contains(history, "0-9-") || strings.Contains(position, ",") {
 		t.Fatal(position, history)
 	}
-	want := mariaRehearse(t, n, position, history)
+	want := testStartMariaClone(t, n, position, history)
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	s := open(t, Options{Socket: n.socket, User: "resilver", Password: pw(ownPassword)})
+	s := open(t, Options{Socket: n.socket, User: "resilver", Password: pw(sidecarPassword)})
 	if got, err := s.Executed(ctx); err != nil || got != want {
 		t.Errorf("executed %s, wanted %s, %v", got, want, err)
 	}
 	if obs := s.Observe(ctx); !obs.ReadOnly || obs.Purged != position || len(obs.Sources) != 0 || obs.Replicated != position || obs.ServerUUID != "server-id:4" {
 		t.Errorf("%+v", obs)
 	}
-	c, err := p.replica.own.SourceConfig(ctx)
+	c, err := p.replica.server.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,17 +77,17 @@ func TestMariaDBCopyRehearsedAndAttached(t *testing.T) {
 	if err := s.Attach(ctx, c); err != nil {
 		t.Fatal(err)
 	}
-	mariaFollows(t, p, n, s)
-	mariaFeeds(t, n, want)
+	checkMariaCloneReplicates(t, p, n, s)
+	checkMariaCloneServesReplica(t, n, want)
 }
 
-// mariaFollows waits until what the source writes has arrived.
-func mariaFollows(t *testing.T, p *pair, n *node, s *Server) {
+// checkMariaCloneReplicates waits until what the source writes has arrived.
+func checkMariaCloneReplicates(t *testing.T, p *pair, n *node, s *Server) {
 	t.Helper()
 	id := time.Now().UnixMilli()
-	p.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
-	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
-	obs, primary := s.Observe(t.Context()), p.source.own.Observe(t.Context())
+	p.source.mustExec(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
+	waitFor(t, "the copy to replicate", func() bool { return n.queryValue(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
+	obs, primary := s.Observe(t.Context()), p.source.server.Observe(t.Context())
 	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
@@ -99,41 +99,41 @@ func mariaFollows(t *testing.T, p *pair, n *node, s *Server) {
 	}
 }
 
-// mariaFeeds lets a replica connect to the copy at the position it was made at.
-func mariaFeeds(t *testing.T, n *node, at string) {
+// checkMariaCloneServesReplica lets a replica connect to the copy at the position it was made at.
+func checkMariaCloneServesReplica(t *testing.T, n *node, at string) {
 	t.Helper()
 	below := mariaNode(t, "below", 5)
-	if err := below.fill(); err != nil {
+	if err := below.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := below.start(); err != nil {
 		t.Fatal(err)
 	}
-	g, err := parseGTIDs(at)
+	g, err := parseMariaDBGTIDs(at)
 	if err != nil {
 		t.Fatal(err)
 	}
-	below.must(t, "RESET MASTER", "CREATE DATABASE t", "CREATE TABLE t.a (id BIGINT PRIMARY KEY, v VARCHAR(100))", "RESET MASTER",
-		"SET GLOBAL gtid_slave_pos="+quote.Literal(g.Position().String()), mariaSource(n), "START SLAVE")
-	until(t, "the copy to feed a replica", func() bool {
-		src := sourceOf(t, below.own)
+	below.mustExec(t, "RESET MASTER", "CREATE DATABASE t", "CREATE TABLE t.a (id BIGINT PRIMARY KEY, v VARCHAR(100))", "RESET MASTER",
+		"SET GLOBAL gtid_slave_pos="+quote.Literal(g.Position().String()), mariaChangeMasterSQL(n), "START SLAVE")
+	waitFor(t, "the copy to feed a replica", func() bool {
+		src := sourceOf(t, below.server)
 		if src.Receiver.Errno != 0 {
 			t.Fatalf("%+v", src.Receiver)
 		}
-		return src.Receiver.Running == state.ThreadRunning && below.value(t, "SELECT COUNT(*) FROM t.a") == "1"
+		return src.Receiver.Running == state.ThreadRunning && below.queryValue(t, "SELECT COUNT(*) FROM t.a") == "1"
 	})
-	if obs := n.own.Observe(t.Context()); len(obs.Attached) != 1 || obs.Attached[0] != "server-id:5" {
+	if obs := n.server.Observe(t.Context()); len(obs.Attached) != 1 || obs.Attached[0] != "server-id:5" {
 		t.Errorf("attached: %v", obs.Attached)
 	}
 }
 
-func mariaRehearse(t *testing.T, n *node, position, history string) string {
+func testStartMariaClone(t *testing.T, n *node, position, history string) string {
 	t.Helper()
 	if err := n.start("--skip-networking", "--skip-slave-start", "--event-scheduler=OFF"); err != nil {
 		t.Fatal(err)
 	}
 	defer n.stop()
-	s, ctx := open(t, Options{Socket: n.socket, User: "resilver", Password: pw(ownPassword)}), t.Context()
+	s, ctx := open(t, Options{Socket: n.socket, User: "resilver", Password: pw(sidecarPassword)}), t.Context()
 	if err := s.ResetSource(ctx); err != nil {
 		t.Error(err)
 	}
@@ -156,17 +156,17 @@ func mariaRehearse(t *testing.T, n *node, position, history string) string {
 	if err := s.SetGTIDExecuted(ctx, "0-1-"); err == nil {
 		t.Error("half a set was restored")
 	}
-	described := n.value(t, mariaDescribe)
+	described := n.queryValue(t, describeMariaEvents)
 	if count, err := s.DisableEvents(ctx); err != nil || count != 3 {
 		t.Errorf("disabled %d events, wanted 3: %v", count, err)
 	}
 	if count, err := s.DisableEvents(ctx); err != nil || count != 0 {
 		t.Errorf("disabled %d events the second time: %v", count, err)
 	}
-	if now := n.value(t, mariaDescribe); now != described {
+	if now := n.queryValue(t, describeMariaEvents); now != described {
 		t.Errorf("the events were\n%s and are\n%s", described, now)
 	}
-	if got := n.value(t, "SELECT GROUP_CONCAT(STATUS ORDER BY EVENT_NAME) FROM information_schema.EVENTS"); got != "SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,DISABLED" {
+	if got := n.queryValue(t, "SELECT GROUP_CONCAT(STATUS ORDER BY EVENT_NAME) FROM information_schema.EVENTS"); got != "SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,DISABLED" {
 		t.Errorf("events: %s", got)
 	}
 	if before, err := s.PersistOffline(ctx); err != nil || len(before) != 0 {
@@ -184,19 +184,19 @@ func mariaRehearse(t *testing.T, n *node, position, history string) string {
 	return want
 }
 
-// mariaEvents makes events of several owners, in other modes than ours, and
+// createMariaEvents makes events of several owners, in other modes than ours, and
 // has the replica's enabled, as those of a copied primary are.
-func mariaEvents(t *testing.T, p *pair) {
+func createMariaEvents(t *testing.T, p *pair) {
 	t.Helper()
-	p.source.must(t, "CREATE DATABASE IF NOT EXISTS ev", "CREATE USER plain@'%', gone@'%'",
+	p.source.mustExec(t, "CREATE DATABASE IF NOT EXISTS ev", "CREATE USER plain@'%', gone@'%'",
 		"CREATE EVENT ev.a ON SCHEDULE EVERY 1 DAY DO INSERT INTO t.a VALUES (9000, 'an event ran')",
 		"SET NAMES latin1", "SET SESSION time_zone='+05:00', sql_mode='ANSI_QUOTES'",
 		"CREATE DEFINER=plain@'%' EVENT ev.b ON SCHEDULE EVERY 1 HOUR STARTS '2030-01-01 00:00:00' COMMENT 'th\xe9' DO INSERT INTO t.a VALUES (9001, 'caf\xe9')",
 		"SET NAMES utf8mb4", "SET SESSION time_zone=DEFAULT, sql_mode=DEFAULT",
 		"CREATE DEFINER=gone@'%' EVENT ev.`c``d` ON SCHEDULE AT '2035-01-01 00:00:00' ON COMPLETION PRESERVE DO SELECT 2",
 		"CREATE EVENT ev.off ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 4", "DROP USER gone@'%'")
-	p.healthy(t)
-	p.replica.locally(t, "UPDATE mysql.event SET status=IF(name='off','DISABLED','ENABLED')")
+	p.waitHealthy(t)
+	p.replica.execUnlogged(t, "UPDATE mysql.event SET status=IF(name='off','DISABLED','ENABLED')")
 	t.Cleanup(func() {
 		if err := execAll(p.source.root, "DROP DATABASE ev", "DROP USER plain@'%'"); err != nil {
 			t.Error(err)
@@ -204,56 +204,56 @@ func mariaEvents(t *testing.T, p *pair) {
 	})
 }
 
-const mariaDescribe = `SELECT GROUP_CONCAT(CONCAT_WS('|', EVENT_SCHEMA, EVENT_NAME, DEFINER, TIME_ZONE, SQL_MODE, EVENT_DEFINITION,
+const describeMariaEvents = `SELECT GROUP_CONCAT(CONCAT_WS('|', EVENT_SCHEMA, EVENT_NAME, DEFINER, TIME_ZONE, SQL_MODE, EVENT_DEFINITION,
 	STARTS, ENDS, INTERVAL_VALUE, INTERVAL_FIELD, EXECUTE_AT, ON_COMPLETION, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION,
 	ORIGINATOR, LAST_ALTERED, EVENT_COMMENT) ORDER BY EVENT_NAME SEPARATOR '\n') FROM information_schema.EVENTS`
 
 // A server that is run without a binary log has its position only.
-func TestMariaDBRestoreWithoutBinaryLog(t *testing.T) {
+func TestMariaDBSetGTIDExecutedWithoutBinaryLog(t *testing.T) {
 	n := mariaNode(t, "nolog", 3, "skip_log_bin", "skip_networking=ON")
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
 	ctx := t.Context()
-	if err := n.own.SetGTIDExecuted(ctx, "0-9-4,0-1-7,2-2-2"); err != nil {
+	if err := n.server.SetGTIDExecuted(ctx, "0-9-4,0-1-7,2-2-2"); err != nil {
 		t.Fatal(err)
 	}
-	obs := n.own.Observe(ctx)
+	obs := n.server.Observe(ctx)
 	if obs.Executed != "0-1-7,2-2-2" || obs.Purged != obs.Executed || obs.Replicated != obs.Executed || obs.LogBin {
 		t.Errorf("%+v", obs)
 	}
 }
 
-func TestMariaDBSetsOfServers(t *testing.T) {
+func TestMariaDBGTIDSetsOfServers(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
+	p.waitHealthy(t)
 	ctx := t.Context()
-	executed, err := p.source.own.Executed(ctx)
+	executed, err := p.source.server.Executed(ctx)
 	if err != nil || executed == "" {
 		t.Fatal(executed, err)
 	}
-	if got := sourceOf(t, p.replica.own).Retrieved; got == "" || !p.contains(t, got, executed) {
+	if got := sourceOf(t, p.replica.server).Retrieved; got == "" || !p.isGTIDSubset(t, got, executed) {
 		t.Error(got)
 	}
 	// On a server that others can reach, nothing is reset.
-	if err := p.replica.own.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not a temporary mysqld") {
+	if err := p.replica.server.SetGTIDExecuted(ctx, executed); err == nil || !strings.Contains(err.Error(), "not a temporary mysqld") {
 		t.Error(err)
 	}
-	if err := p.replica.own.SetGTIDExecuted(ctx, " \n"); err == nil {
+	if err := p.replica.server.SetGTIDExecuted(ctx, " \n"); err == nil {
 		t.Error("an empty set was restored")
 	}
-	if _, err := p.replica.own.DisableEvents(ctx); !errors.Is(err, ErrNotSandbox) {
+	if _, err := p.replica.server.DisableEvents(ctx); !errors.Is(err, ErrNotSandbox) {
 		t.Error(err)
 	}
 	// A stray write shows, after the next replicated one too, when the
 	// server's position has forgotten it.
-	p.replica.must(t, "SET GLOBAL gtid_strict_mode=OFF", "INSERT INTO t.a VALUES (7000,'stray')")
-	p.source.must(t, "INSERT INTO t.a VALUES (7001,'x'),(7002,'x')", "INSERT INTO t.a VALUES (7003,'x')")
-	obs := p.healthy(t)
-	primary := p.source.own.Observe(ctx)
+	p.replica.mustExec(t, "SET GLOBAL gtid_strict_mode=OFF", "INSERT INTO t.a VALUES (7000,'stray')")
+	p.source.mustExec(t, "INSERT INTO t.a VALUES (7001,'x'),(7002,'x')", "INSERT INTO t.a VALUES (7003,'x')")
+	obs := p.waitHealthy(t)
+	primary := p.source.server.Observe(ctx)
 	rest, err := state.ErrantGTIDs(obs.Executed, obs.ServerID, primary)
 	if err != nil || !strings.HasPrefix(rest, "0-2-") || strings.Contains(rest, ",") {
 		t.Errorf("beyond the primary: %q, %v", rest, err)
@@ -262,9 +262,9 @@ func TestMariaDBSetsOfServers(t *testing.T) {
 		t.Errorf("subtracted: %q, %v", minus, err)
 	}
 	// Taken back as if it had never been.
-	p.forget(t, "7000", primary.Executed)
-	p.replica.must(t, "SET GLOBAL gtid_strict_mode=ON")
-	if obs := p.healthy(t); obs.Executed != primary.Executed {
+	p.removeErrantRow(t, "7000", primary.Executed)
+	p.replica.mustExec(t, "SET GLOBAL gtid_strict_mode=ON")
+	if obs := p.waitHealthy(t); obs.Executed != primary.Executed {
 		t.Errorf("executed %s, the primary %s", obs.Executed, primary.Executed)
 	}
 }

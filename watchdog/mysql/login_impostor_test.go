@@ -19,53 +19,53 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// stranger answers at a source's address, and does as an attacker would: its
+// impostor answers at a source's address, and does as an attacker would: its
 // greeting, and then one packet for each that it gets. It is the wire and no
 // server: no login succeeds.
-type stranger struct {
-	key      *rsa.PrivateKey
-	greeting string // the plugin that it names
-	more     [][]byte
-	tls      *tls.Config // nil: it offers none
-	at       net.Listener
-	ended    chan struct{}
-	heard    [][]byte // payloads
+type impostor struct {
+	key          *rsa.PrivateKey
+	greeting     string // the plugin that it names
+	laterPackets [][]byte
+	tls          *tls.Config // nil: it offers none
+	listener     net.Listener
+	ended        chan struct{}
+	received     [][]byte // payloads
 }
 
 var seed = []byte("abcdefghijklmnopqrst")
 
-// greet is a greeting of the protocol's version 10.
-func greet(plugin string) []byte {
+// greetingPacket is a greeting of the protocol's version 10.
+func greetingPacket(plugin string) []byte {
 	const low, high = 0xf7ff &^ 0x0800, 0x00ff // every capability of the first 24 but TLS
 	out := slices.Concat([]byte("\x0a9.7.4\x00"), []byte{1, 0, 0, 0}, seed[:8], []byte{0, low & 0xff, low >> 8, 45, 2, 0, high, 0, 21}, make([]byte, 10), seed[8:], []byte{0})
 	return slices.Concat(out, []byte(plugin), []byte{0})
 }
 
-func switchTo(plugin string) []byte {
+func authSwitchPacket(plugin string) []byte {
 	return slices.Concat([]byte{0xfe}, []byte(plugin), []byte{0}, seed, []byte{0})
 }
 
 // start listens, and answers the first who comes.
-func (s *stranger) start(t *testing.T) SourceConfig {
+func (s *impostor) start(t *testing.T) SourceConfig {
 	t.Helper()
 	var err error
-	if s.at, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	if s.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
 	s.ended = make(chan struct{})
 	go func() {
 		defer close(s.ended)
-		if conn, err := s.at.Accept(); err == nil {
-			_ = conn.SetDeadline(time.Now().Add(2 * loginLimit))
-			s.talk(conn)
+		if conn, err := s.listener.Accept(); err == nil {
+			_ = conn.SetDeadline(time.Now().Add(2 * loginTimeout))
+			s.serve(conn)
 			_ = conn.Close()
 		}
 	}()
-	return SourceConfig{Host: "127.0.0.1", Port: s.at.Addr().(*net.TCPAddr).Port, User: "repl", Password: pw(replPassword)}
+	return SourceConfig{Host: "127.0.0.1", Port: s.listener.Addr().(*net.TCPAddr).Port, User: "repl", Password: pw(replPassword)}
 }
 
-func (s *stranger) talk(conn net.Conn) {
-	say := slices.Concat([][]byte{greet(s.greeting)}, s.more)
+func (s *impostor) serve(conn net.Conn) {
+	say := slices.Concat([][]byte{greetingPacket(s.greeting)}, s.laterPackets)
 	if s.tls != nil {
 		say[0][bytes.IndexByte(say[0], 0)+15] |= clientSSL >> 8
 	}
@@ -92,19 +92,19 @@ func (s *stranger) talk(conn net.Conn) {
 		if _, err := io.ReadFull(conn, heard); err != nil {
 			return
 		}
-		s.heard, seq = append(s.heard, heard), head[3]+1
+		s.received, seq = append(s.received, heard), head[3]+1
 		if len(say) == 0 {
 			return
 		}
 	}
 }
 
-// learns is whether anything it heard is the password, or decrypts to it.
-func (s *stranger) learns(t *testing.T, password string) bool {
+// learnedPassword is whether anything it heard is the password, or decrypts to it.
+func (s *impostor) learnedPassword(t *testing.T, password string) bool {
 	t.Helper()
-	_ = s.at.Close()
+	_ = s.listener.Close()
 	<-s.ended
-	for _, b := range s.heard {
+	for _, b := range s.received {
 		plain, err := rsa.DecryptOAEP(sha1.New(), nil, s.key, b, nil)
 		for i := range plain {
 			plain[i] ^= seed[i%len(seed)]
@@ -119,9 +119,9 @@ func (s *stranger) learns(t *testing.T, password string) bool {
 	return false
 }
 
-// TestStrangerLearnsNoPassword: another host that answers at the source's address
+// TestImpostorLearnsNoPassword: another host that answers at the source's address
 // is not told the password where the server's own client would not tell it either.
-func TestStrangerLearnsNoPassword(t *testing.T) {
+func TestImpostorLearnsNoPassword(t *testing.T) {
 	testtier.Integration(t)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -139,42 +139,42 @@ func TestStrangerLearnsNoPassword(t *testing.T) {
 		greeting string
 		more     [][]byte
 		set      func(*SourceConfig)
-		says     string // as of pair.login
+		says     string // as of pair.checkLogin
 		learns   bool
 	}{
 		// What the replica itself would do: this is how the test can tell.
 		"asked to":                     {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: func(c *SourceConfig) { c.GetSourcePublicKey = true }, says: "?", learns: true},
 		"sha256 in the greeting":       {greeting: "sha256_password", more: [][]byte{public}, says: "?"},
-		"sha256, then asks once more":  {greeting: "sha256_password", more: [][]byte{switchTo("sha256_password"), public}, says: "?"},
-		"a switch to sha256":           {greeting: "caching_sha2_password", more: [][]byte{switchTo("sha256_password"), public}, says: "?"},
-		"native, a switch to sha256":   {greeting: "mysql_native_password", more: [][]byte{switchTo("sha256_password"), public}, says: "?"},
+		"sha256, then asks once more":  {greeting: "sha256_password", more: [][]byte{authSwitchPacket("sha256_password"), public}, says: "?"},
+		"a switch to sha256":           {greeting: "caching_sha2_password", more: [][]byte{authSwitchPacket("sha256_password"), public}, says: "?"},
+		"native, a switch to sha256":   {greeting: "mysql_native_password", more: [][]byte{authSwitchPacket("sha256_password"), public}, says: "?"},
 		"sha256, and the server's key": {greeting: "sha256_password", more: [][]byte{public, public}, set: path, says: "?"},
 		"the whole":                    {greeting: "caching_sha2_password", more: [][]byte{full, public}, says: "requires TLS or GET_SOURCE_PUBLIC_KEY"},
-		"the whole, by a switch":       {greeting: "mysql_native_password", more: [][]byte{switchTo("caching_sha2_password"), full, public}, says: "requires TLS or GET_SOURCE_PUBLIC_KEY"},
+		"the whole, by a switch":       {greeting: "mysql_native_password", more: [][]byte{authSwitchPacket("caching_sha2_password"), full, public}, says: "requires TLS or GET_SOURCE_PUBLIC_KEY"},
 		"the server's own key":         {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: path, says: "?"},
 		"its own before the source's":  {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: both, says: "?"},
 		"a key unasked":                {greeting: "caching_sha2_password", more: [][]byte{public, public}, says: "?"},
 		"clear text in the greeting":   {greeting: "mysql_clear_password", more: [][]byte{full, public}, says: "?"},
-		"a switch to clear text":       {greeting: "caching_sha2_password", more: [][]byte{switchTo("mysql_clear_password"), public}, says: "?"},
-		"a switch to dialog":           {greeting: "caching_sha2_password", more: [][]byte{switchTo("dialog"), public}, says: "?"},
-		"a switch to old passwords":    {greeting: "caching_sha2_password", more: [][]byte{switchTo("mysql_old_password"), public}, says: "?"},
+		"a switch to clear text":       {greeting: "caching_sha2_password", more: [][]byte{authSwitchPacket("mysql_clear_password"), public}, says: "?"},
+		"a switch to dialog":           {greeting: "caching_sha2_password", more: [][]byte{authSwitchPacket("dialog"), public}, says: "?"},
+		"a switch to old passwords":    {greeting: "caching_sha2_password", more: [][]byte{authSwitchPacket("mysql_old_password"), public}, says: "?"},
 		"old passwords, the old way":   {greeting: "caching_sha2_password", more: [][]byte{{0xfe}, public}, says: "?"},
 	} {
-		s := &stranger{key: key, greeting: x.greeting, more: x.more}
+		s := &impostor{key: key, greeting: x.greeting, laterPackets: x.more}
 		c := s.start(t)
 		if x.set != nil {
 			x.set(&c)
 		}
-		lab.login(t, name, c, x.says)
-		if got := s.learns(t, replPassword); got != x.learns {
+		lab.checkLogin(t, name, c, x.says)
+		if got := s.learnedPassword(t, replPassword); got != x.learns {
 			t.Errorf("%s: the stranger learns the password: %t", name, got)
 		}
 	}
 }
 
-// TestUnverifiedLearnsNoPassword: nor is it told over TLS where the server would verify that
+// TestImpostorLearnsNoPasswordOverUnverifiedTLS: nor is it told over TLS where the server would verify that
 // by the password alone.
-func TestUnverifiedLearnsNoPassword(t *testing.T) {
+func TestImpostorLearnsNoPasswordOverUnverifiedTLS(t *testing.T) {
 	testtier.Integration(t)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -188,31 +188,31 @@ func TestUnverifiedLearnsNoPassword(t *testing.T) {
 	for _, verify := range []bool{false, true} { // without, the replica itself tells: this is how the test can
 		for plugin, more := range map[string][][]byte{"sha256_password": nil, "caching_sha2_password": {{1, 4}}} {
 			for name, try := range map[string]func(SourceConfig){
-				"TryLogin":  func(c SourceConfig) { lab.login(t, plugin, c, "?") },
+				"TryLogin":  func(c SourceConfig) { lab.checkLogin(t, plugin, c, "?") },
 				"OffersTLS": func(c SourceConfig) { _, _ = OffersTLS(t.Context(), c) },
 			} {
-				s := &stranger{key: key, greeting: "mysql_native_password", more: append([][]byte{switchTo(plugin)}, more...), tls: &tls.Config{Certificates: []tls.Certificate{pair}}}
+				s := &impostor{key: key, greeting: "mysql_native_password", laterPackets: append([][]byte{authSwitchPacket(plugin)}, more...), tls: &tls.Config{Certificates: []tls.Certificate{pair}}}
 				c := s.start(t)
 				c.TLS, c.TLSVerify = true, verify
 				try(c)
-				if got := s.learns(t, replPassword); got == verify || len(s.heard) == 0 {
-					t.Errorf("%s, %s, verified %t: the stranger learns the password: %t, of %d packets", name, plugin, verify, got, len(s.heard))
+				if got := s.learnedPassword(t, replPassword); got == verify || len(s.received) == 0 {
+					t.Errorf("%s, %s, verified %t: the stranger learns the password: %t, of %d packets", name, plugin, verify, got, len(s.received))
 				}
 			}
 		}
 	}
 }
 
-// TestKeylessHoldsBack: until the login is over nothing leaves that is not
+// TestNoPublicKeyConnBlocksUnknownLoginPackets: until the login is over nothing leaves that is not
 // known to be harmless.
-func TestKeylessHoldsBack(t *testing.T) {
+func TestNoPublicKeyConnBlocksUnknownLoginPackets(t *testing.T) {
 	near, far := net.Pipe()
 	go func() { _, _ = io.Copy(io.Discard, far) }()
 	defer func() { _ = near.Close() }()
 	k := &noPublicKeyConn{Conn: near}
 	sent := func(payload string) bool {
 		_, err := k.Write([]byte("\x00\x00\x00\x01" + payload))
-		if err != nil && !errors.Is(err, errKeyless) {
+		if err != nil && !errors.Is(err, errPasswordWithheld) {
 			t.Fatal(err)
 		}
 		return err == nil
@@ -228,7 +228,7 @@ func TestKeylessHoldsBack(t *testing.T) {
 			t.Errorf("%d bytes were sent", len(payload))
 		}
 	}
-	if k.in = true; !sent("\x01") {
+	if k.passThrough = true; !sent("\x01") {
 		t.Error("the login is over")
 	}
 }

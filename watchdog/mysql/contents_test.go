@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestFillPaths: what servers without such options say, and where their files
+// TestFillDefaultPaths: what servers without such options say, and where their files
 // were then.
-func TestFillPaths(t *testing.T) {
+func TestFillDefaultPaths(t *testing.T) {
 	for name, c := range map[string]struct{ says, is map[string]string }{
 		"MariaDB by Debian": {
 			map[string]string{"datadir": "/d/", "pid_file": "/run/mysqld/mysqld.pid", "relay_log_basename": "", "relay_log_index": ""},

@@ -16,11 +16,11 @@ type Login struct {
 	Password secret.Secret
 }
 
-// A receiver gets receiverLimit to log in. Its source refuses an account without
+// A receiver gets receiverLoginTimeout to log in. Its source refuses an account without
 // REPLICATION SLAVE only once it is in, so that it must be seen there at two looks.
 const (
-	receiverLimit = 10 * time.Second
-	receiverPace  = 200 * time.Millisecond
+	receiverLoginTimeout = 10 * time.Second
+	receiverPollInterval = 200 * time.Millisecond
 )
 
 // ReceiverLogin waits for what comes of the login of a receiver that was started just now: it
@@ -28,9 +28,9 @@ const (
 // whether or not that has the logs it asks for, and ErrLoginRefused where not. Any other error
 // means that nothing was learnt.
 func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Observation) error {
-	ctx, cancel := context.WithTimeout(ctx, receiverLimit)
+	ctx, cancel := context.WithTimeout(ctx, receiverLoginTimeout)
 	defer cancel()
-	pace := time.NewTicker(receiverPace)
+	pace := time.NewTicker(receiverPollInterval)
 	defer pace.Stop()
 	for ran := false; ; {
 		select {
@@ -50,7 +50,7 @@ func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Obse
 		case runs:
 		case refusal != "":
 			return fmt.Errorf("%w: %s", ErrLoginRefused, refusal)
-		case src.Receiver.Errno == logsRefusedMariaDB || src.Receiver.Errno == logsRefusedMySQL:
+		case src.Receiver.Errno == errnoBinlogRefusedMariaDB || src.Receiver.Errno == errnoBinlogRefusedMySQL:
 			return nil
 		case src.Receiver.Errno != 0:
 			return errors.New("the I/O thread failed before logging in: " + src.Receiver.Message)
@@ -61,17 +61,17 @@ func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Obse
 
 // The errors of a receiver that is logged in, and is not sent the logs that it asks for.
 const (
-	logsRefusedMariaDB = 1236
-	logsRefusedMySQL   = 13114
+	errnoBinlogRefusedMariaDB = 1236
+	errnoBinlogRefusedMySQL   = 13114
 )
 
-// inTurn has attach give the server c, and then c with each of its spare accounts for as
+// attachWithFallbackLogins has attach give the server c, and then c with each of its spare accounts for as
 // long as the source refuses the receiver. Where it refuses all, c is what stays.
-func (s *Server) inTurn(ctx context.Context, c SourceConfig, attach func(*session, SourceConfig) error) error {
+func (s *Server) attachWithFallbackLogins(ctx context.Context, c SourceConfig, attach func(*session, SourceConfig) error) error {
 	by := func(login Login) error {
 		with := c
 		with.User, with.Password = login.User, login.Password
-		return s.with(ctx, func(ss *session) error { return attach(ss, with) })
+		return s.withSession(ctx, func(ss *session) error { return attach(ss, with) })
 	}
 	first := Login{c.User, c.Password}
 	if len(c.FallbackLogins) == 0 {

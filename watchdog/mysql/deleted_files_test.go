@@ -13,7 +13,7 @@ import (
 func startedMariaDB(t *testing.T, name string, lines ...string) *node {
 	t.Helper()
 	n := mariaNode(t, name, 7, lines...)
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
@@ -41,31 +41,31 @@ func probeShows(t *testing.T, server *Server, want state.ID) state.Observation {
 
 func TestProbeWithDeletedBinaryLogs(t *testing.T) {
 	n := startedMariaDB(t, "deleted-logs")
-	n.must(t, "RESET MASTER", "CREATE DATABASE one", "FLUSH BINARY LOGS", "CREATE DATABASE two", "FLUSH BINARY LOGS", "CREATE DATABASE three")
+	n.mustExec(t, "RESET MASTER", "CREATE DATABASE one", "FLUSH BINARY LOGS", "CREATE DATABASE two", "FLUSH BINARY LOGS", "CREATE DATABASE three")
 
 	for _, step := range []struct{ deleted, oldest, purged string }{
 		{"binlog.000001", "binlog.000002", "0-7-1"},
 		{"binlog.000002", "binlog.000003", "0-7-2"},
 	} {
 		remove(t, filepath.Join(n.datadir, step.deleted))
-		obs := probeShows(t, n.own, state.BinlogsDeleted)
+		obs := probeShows(t, n.server, state.BinlogsDeleted)
 		if obs.OldestUsableLog != step.oldest || obs.Purged != step.purged {
 			t.Errorf("without %s, the logs begin at %s after %s", step.deleted, obs.OldestUsableLog, obs.Purged)
 		}
 	}
 
 	remove(t, filepath.Join(n.datadir, "binlog.000003"))
-	obs := probeShows(t, n.own, state.ProbeIncomplete)
+	obs := probeShows(t, n.server, state.ProbeIncomplete)
 	if _, err := obs.PurgedBeyond(obs.Executed); err == nil || !obs.Writable() {
 		t.Errorf("without any log: %+v", obs)
 	}
 
-	n.must(t, "FLUSH BINARY LOGS")
-	obs = probeShows(t, n.own, state.BinlogsDeleted)
-	until(t, "the warning to end", func() bool {
+	n.mustExec(t, "FLUSH BINARY LOGS")
+	obs = probeShows(t, n.server, state.BinlogsDeleted)
+	waitFor(t, "the warning to end", func() bool {
 		// MariaDB keeps a log that was just closed until it has written a checkpoint, in the background.
-		n.must(t, "PURGE BINARY LOGS TO '"+obs.OldestUsableLog+"'")
-		return n.own.Observe(t.Context()).OldestUsableLog == ""
+		n.mustExec(t, "PURGE BINARY LOGS TO '"+obs.OldestUsableLog+"'")
+		return n.server.Observe(t.Context()).OldestUsableLog == ""
 	})
 }
 
@@ -80,26 +80,26 @@ func TestProbeWithoutATemporaryDirectory(t *testing.T) {
 	n := startedMariaDB(t, "deleted-tmpdir", "tmpdir="+tmpdir)
 	remove(t, tmpdir)
 
-	probeShows(t, n.own, state.ProbeIncomplete)
-	n.must(t, "SET GLOBAL read_only=ON")
-	if obs := n.own.Observe(t.Context()); !obs.MadeReadOnly || len(obs.Unread) != 1 {
+	probeShows(t, n.server, state.ProbeIncomplete)
+	n.mustExec(t, "SET GLOBAL read_only=ON")
+	if obs := n.server.Observe(t.Context()); !obs.MadeReadOnly || len(obs.Unread) != 1 {
 		t.Errorf("after an operator has set read_only: %+v", obs)
 	}
 
-	n.must(t, "SET GLOBAL read_only=OFF")
-	if err := n.own.SetReadOnly(t.Context(), true); err != nil {
+	n.mustExec(t, "SET GLOBAL read_only=OFF")
+	if err := n.server.SetReadOnly(t.Context(), true); err != nil {
 		t.Errorf("the server cannot be set read-only: %v", err)
 	}
 }
 
 func TestNewSessionsAfterTheSocketFileIsDeleted(t *testing.T) {
 	n := startedMariaDB(t, "deleted-socket")
-	probeShows(t, n.own, "")
+	probeShows(t, n.server, "")
 
 	remove(t, n.socket)
-	n.own.closeIdleSessions()
-	probeShows(t, n.own, state.SocketDeleted)
-	if !n.own.ProbeSocket(t.Context()) {
+	n.server.closeIdleSessions()
+	probeShows(t, n.server, state.SocketDeleted)
+	if !n.server.ProbeSocket(t.Context()) {
 		t.Error("the server does not greet a new connection")
 	}
 
@@ -107,12 +107,12 @@ func TestNewSessionsAfterTheSocketFileIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-n.done
-	if obs := n.own.Observe(t.Context()); obs.Failure != state.FailureDown || n.own.socket.kept != nil {
-		t.Errorf("the dead server shows as %q, and its socket is kept: %t", obs.Failure, n.own.socket.kept != nil)
+	if obs := n.server.Observe(t.Context()); obs.Failure != state.FailureDown || n.server.socket.kept != nil {
+		t.Errorf("the dead server shows as %q, and its socket is kept: %t", obs.Failure, n.server.socket.kept != nil)
 	}
 
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	probeShows(t, n.own, "")
+	probeShows(t, n.server, "")
 }

@@ -12,31 +12,31 @@ import (
 // tableLayout is what of a table its checksum is made from.
 type tableLayout struct {
 	model.TableName
-	hash    string   // the function's name, and what goes with it
-	hashed  string   // an expression: the hash of a row
-	length  int      // of a row, about
-	columns []column // all that are stored and can be written to
-	key     []column // none: the table is one chunk
-	shape   string
-	rows    int // in a chunk
+	hash            string   // the function's name, and what goes with it
+	rowHashExpr     string   // an expression: the hash of a row
+	avgRowBytes     int      // of a row, about
+	columns         []column // all that are stored and can be written to
+	key             []column // none: the table is one chunk
+	columnSignature string
+	chunkRows       int // in a chunk
 }
 
 // What a chunk holds, about, and the bounds of its number of rows.
 const (
-	chunkBytes  = 8 << 20
-	minRows     = 1
-	maxRows     = 20000
-	wholeBytes  = 64 << 20 // a table without a usable key is compared up to this size
-	defaultRows = 1000     // where the server knows no length of a row
+	chunkBytes           = 8 << 20
+	minChunkRows         = 1
+	maxChunkRows         = 20000
+	maxKeylessTableBytes = 64 << 20 // a table without a usable key is compared up to this size
+	defaultChunkRows     = 1000     // where the server knows no length of a row
 )
 
-// noKey says why a table that is too large for one chunk is left out.
-const noKey = "larger than 64 MiB, with no primary key usable for chunking"
+// reasonNoUsableKey says why a table that is too large for one chunk is left out.
+const reasonNoUsableKey = "larger than 64 MiB, with no primary key usable for chunking"
 
-// bound is the condition that a row lies beyond a key: behind it with ">",
+// boundCondition is the condition that a row lies beyond a key: behind it with ">",
 // before it with "<", itself included with "<=". The first comparison alone
 // says it again for the optimizer, which finds no range in the rest.
-func (l *tableLayout) bound(sign string, key model.Key) (string, error) {
+func (l *tableLayout) boundCondition(sign string, key model.Key) (string, error) {
 	if len(key) == 0 || len(key) > len(l.key) {
 		return "", fmt.Errorf("a key of %s has up to %d columns, not %d: %w", l.TableName, len(l.key), len(key), model.ErrPrimaryKeyChanged)
 	}
@@ -50,13 +50,13 @@ func (l *tableLayout) bound(sign string, key model.Key) (string, error) {
 		}
 		k := l.key[i]
 		if i == 0 {
-			first = k.compared(strict+"=", v)
+			first = k.comparison(strict+"=", v)
 		}
 		compare := strict
 		if i == len(key)-1 {
 			compare = sign
 		}
-		any = append(any, "("+equal+k.compared(compare, v)+")")
+		any = append(any, "("+equal+k.comparison(compare, v)+")")
 		equal += quote.Identifier(k.name) + " = " + v + " AND "
 	}
 	if len(any) == 1 {
@@ -65,8 +65,8 @@ func (l *tableLayout) bound(sign string, key model.Key) (string, error) {
 	return "(" + first + " AND (" + strings.Join(any, " OR ") + "))", nil
 }
 
-// where is the condition of a range of keys, and the index that it goes by.
-func (l *tableLayout) where(after, upto model.Key) (string, error) {
+// fromRangeClause is the condition of a range of keys, and the index that it goes by.
+func (l *tableLayout) fromRangeClause(after, upto model.Key) (string, error) {
 	var all []string
 	for _, b := range []struct {
 		sign string
@@ -75,20 +75,20 @@ func (l *tableLayout) where(after, upto model.Key) (string, error) {
 		if b.key == nil {
 			continue
 		}
-		c, err := l.bound(b.sign, b.key)
+		c, err := l.boundCondition(b.sign, b.key)
 		if err != nil {
 			return "", err
 		}
 		all = append(all, c)
 	}
-	out := l.from()
+	out := l.fromClause()
 	if len(all) > 0 {
 		out += " WHERE " + strings.Join(all, " AND ")
 	}
 	return out, nil
 }
 
-func (l *tableLayout) from() string {
+func (l *tableLayout) fromClause() string {
 	out := " FROM " + quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table)
 	if len(l.key) > 0 {
 		out += " FORCE INDEX (PRIMARY)"
@@ -96,8 +96,8 @@ func (l *tableLayout) from() string {
 	return out
 }
 
-// list joins the key's columns, each as of says.
-func (l *tableLayout) list(of func(i int, k column) string) string {
+// joinKeyColumns joins the key's columns, each as of says.
+func (l *tableLayout) joinKeyColumns(of func(i int, k column) string) string {
 	out := make([]string, 0, len(l.key))
 	for i, k := range l.key {
 		out = append(out, of(i, k))
@@ -105,17 +105,17 @@ func (l *tableLayout) list(of func(i int, k column) string) string {
 	return strings.Join(out, ", ")
 }
 
-func (l *tableLayout) ascending() string {
-	return l.list(func(_ int, k column) string { return quote.Identifier(k.name) })
+func (l *tableLayout) ascendingOrder() string {
+	return l.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) })
 }
 
-// keys selects the key's columns as k0, k1 and so on.
-func (l *tableLayout) keys() string {
-	return l.list(func(i int, k column) string { return fmt.Sprintf("%s AS k%d", k.reads(), i) })
+// keySelectList selects the key's columns as k0, k1 and so on.
+func (l *tableLayout) keySelectList() string {
+	return l.joinKeyColumns(func(i int, k column) string { return fmt.Sprintf("%s AS k%d", k.selectExpr(), i) })
 }
 
-// keyOf reads what keys selected.
-func (l *tableLayout) keyOf(r *row) (model.Key, error) {
+// scanKey reads what keys selected.
+func (l *tableLayout) scanKey(r *row) (model.Key, error) {
 	key := make(model.Key, 0, len(l.key))
 	for i, k := range l.key {
 		key = append(key, r.text(fmt.Sprintf("k%d", i)))

@@ -21,13 +21,13 @@ import (
 // numbers of packets are one higher on the wire.
 type unverifiedTLSConn struct {
 	net.Conn
-	conf      *tls.Config
-	plaintext bool // will do where the source offers no TLS
+	conf           *tls.Config
+	allowPlaintext bool // will do where the source offers no TLS
 
-	offered uint16 // the capabilities in the greeting
-	secured bool
-	in      bool   // the login is over, or goes on without TLS: packets pass as they are
-	rest    []byte // of the packet that is being read
+	serverCapabilities uint16 // the capabilities in the greeting
+	tlsStarted         bool
+	passThrough        bool   // the login is over, or goes on without TLS: packets pass as they are
+	unread             []byte // of the packet that is being read
 }
 
 // clientMySQL is a capability by whose lack MariaDB is told from MySQL.
@@ -35,39 +35,39 @@ const clientMySQL = 1
 
 // Sizes in the protocol, in bytes.
 const (
-	headerSize     = 4        // a packet's length, and its number
-	sslRequestSize = 32       // the beginning of an answer to the greeting
-	largestLogin   = 16 << 10 // of a packet before the login is over
+	headerSize         = 4        // a packet's length, and its number
+	sslRequestSize     = 32       // the beginning of an answer to the greeting
+	maxLoginPacketSize = 16 << 10 // of a packet before the login is over
 )
 
 func (u *unverifiedTLSConn) Read(b []byte) (int, error) {
-	if len(u.rest) == 0 {
-		if u.in {
+	if len(u.unread) == 0 {
+		if u.passThrough {
 			return u.Conn.Read(b)
 		}
-		packet, err := u.packet()
+		packet, err := u.readPacket()
 		if err != nil {
 			return 0, err
 		}
-		if u.secured {
+		if u.tlsStarted {
 			packet[3]--
 		} else {
-			u.offered = capabilities(packet[headerSize:])
+			u.serverCapabilities = parseCapabilities(packet[headerSize:])
 		}
-		u.rest = packet
+		u.unread = packet
 	}
-	n := copy(b, u.rest)
-	u.rest = u.rest[n:]
+	n := copy(b, u.unread)
+	u.unread = u.unread[n:]
 	return n, nil
 }
 
-func (u *unverifiedTLSConn) packet() ([]byte, error) {
+func (u *unverifiedTLSConn) readPacket() ([]byte, error) {
 	packet := make([]byte, headerSize)
 	if _, err := io.ReadFull(u.Conn, packet); err != nil {
 		return nil, err
 	}
 	size := binary.LittleEndian.Uint32(packet) & 0xffffff
-	if size > largestLogin {
+	if size > maxLoginPacketSize {
 		return nil, mysql.ErrMalformPkt
 	}
 	packet = append(packet, make([]byte, size)...)
@@ -75,9 +75,9 @@ func (u *unverifiedTLSConn) packet() ([]byte, error) {
 	return packet, err
 }
 
-// capabilities are the lower ones of a greeting: behind version, connection id, and the
+// parseCapabilities are the lower ones of a greeting: behind version, connection id, and the
 // first 8 bytes of the challenge with their end.
-func capabilities(greeting []byte) uint16 {
+func parseCapabilities(greeting []byte) uint16 {
 	const at = 4 + 8 + 1
 	if _, rest, _ := bytes.Cut(greeting, []byte{0}); len(rest) >= at+2 {
 		return binary.LittleEndian.Uint16(rest[at:])
@@ -87,20 +87,20 @@ func capabilities(greeting []byte) uint16 {
 
 // Write takes whole packets, as the driver writes them.
 func (u *unverifiedTLSConn) Write(b []byte) (int, error) {
-	offers := u.offered&clientSSL != 0
-	if u.in = u.in || b[3] == 0 || !offers && u.plaintext; u.in { // a command begins with number 0
+	offers := u.serverCapabilities&clientSSL != 0
+	if u.passThrough = u.passThrough || b[3] == 0 || !offers && u.allowPlaintext; u.passThrough { // a command begins with number 0
 		return u.Conn.Write(b)
 	}
 	if !offers {
 		return 0, mysql.ErrNoTLS
 	}
 	packet := slices.Clone(b)
-	if !u.secured {
+	if !u.tlsStarted {
 		packet[headerSize+1] |= clientSSL >> 8
 		if _, err := u.Conn.Write(slices.Concat([]byte{sslRequestSize, 0, 0, packet[3]}, packet[headerSize:][:sslRequestSize])); err != nil {
 			return 0, err
 		}
-		u.Conn, u.secured = tls.Client(u.Conn, u.conf), true
+		u.Conn, u.tlsStarted = tls.Client(u.Conn, u.conf), true
 	}
 	packet[3]++
 	return u.Conn.Write(packet)
@@ -118,36 +118,36 @@ func (u *unverifiedTLSConn) Write(b []byte) (int, error) {
 // that is not known to be a hash.
 type noPublicKeyConn struct {
 	net.Conn
-	greeted bool // the greeting was answered
-	in      bool // the login is over, or TLS protects it: everything passes
-	tls     bool // the driver asked for TLS, which the source offers
-	wanted  bool // the key of caching_sha2_password, which the server's client would not ask for
-	held    bool // something was not sent
+	greetingAnswered   bool // the greeting was answered
+	passThrough        bool // the login is over, or TLS protects it: everything passes
+	tlsRequested       bool // the driver asked for TLS, which the source offers
+	publicKeyRequested bool // the key of caching_sha2_password, which the server's client would not ask for
+	packetBlocked      bool // something was not sent
 }
 
-var errKeyless = errors.New("password not sent: it would be encrypted with an unverified key from the remote host")
+var errPasswordWithheld = errors.New("password not sent: it would be encrypted with an unverified key from the remote host")
 
 // clientSSL is the flag, in an answer to the greeting, that TLS follows.
 const clientSSL = 1 << 11
 
-// hashes are the lengths of what the driver answers a challenge with: nothing,
+// authHashLengths are the lengths of what the driver answers a challenge with: nothing,
 // and by mysql_native_password, caching_sha2_password and client_ed25519.
-var hashes = []int{0, 20, 32, 64}
+var authHashLengths = []int{0, 20, 32, 64}
 
 // Write takes whole packets, as the driver writes them.
 func (k *noPublicKeyConn) Write(b []byte) (int, error) {
 	switch {
-	case k.in:
-	case !k.greeted && len(b) >= 8 && binary.LittleEndian.Uint32(b[4:])&clientSSL != 0:
-		k.in, k.tls = true, true
-	case !k.greeted && !bytes.Contains(b, []byte("sha256_password\x00")):
-		k.greeted = true
-	case k.greeted && slices.Contains(hashes, len(b)-4):
-	case k.greeted && len(b) == 5 && b[4] == 0: // no password, as sha256_password says it: MySQL has a third of unknown accounts use that
+	case k.passThrough:
+	case !k.greetingAnswered && len(b) >= 8 && binary.LittleEndian.Uint32(b[4:])&clientSSL != 0:
+		k.passThrough, k.tlsRequested = true, true
+	case !k.greetingAnswered && !bytes.Contains(b, []byte("sha256_password\x00")):
+		k.greetingAnswered = true
+	case k.greetingAnswered && slices.Contains(authHashLengths, len(b)-4):
+	case k.greetingAnswered && len(b) == 5 && b[4] == 0: // no password, as sha256_password says it: MySQL has a third of unknown accounts use that
 	default:
-		k.held = true
-		k.wanted = k.greeted && len(b) == 5 && b[4] == 2
-		return 0, errKeyless
+		k.packetBlocked = true
+		k.publicKeyRequested = k.greetingAnswered && len(b) == 5 && b[4] == 2
+		return 0, errPasswordWithheld
 	}
 	return k.Conn.Write(b)
 }

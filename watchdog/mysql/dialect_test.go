@@ -8,11 +8,11 @@ import (
 	"resilver/watchdog/series"
 )
 
-// TestWordsAreTheServers holds the table of words against real servers: what it says of
+// TestSeriesKeywordsExistOnRealServers holds the table of words against real servers: what it says of
 // their series is there.
-func TestWordsAreTheServers(t *testing.T) {
+func TestSeriesKeywordsExistOnRealServers(t *testing.T) {
 	for _, n := range []*node{lab.source, mariaPair(t).source} {
-		v, err := parseVersion(n.value(t, "SELECT VERSION()"), "")
+		v, err := parseVersion(n.queryValue(t, "SELECT VERSION()"), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -26,17 +26,17 @@ func TestWordsAreTheServers(t *testing.T) {
 				}
 			}
 		}
-		has(series.Variable, append(n.column(t, "SHOW GLOBAL VARIABLES"), n.column(t, "SHOW SESSION VARIABLES")...))
-		has(series.Privilege, n.column(t, "SHOW PRIVILEGES"))
+		has(series.Variable, append(n.queryFirstColumn(t, "SHOW GLOBAL VARIABLES"), n.queryFirstColumn(t, "SHOW SESSION VARIABLES")...))
+		has(series.Privilege, n.queryFirstColumn(t, "SHOW PRIVILEGES"))
 		for _, table := range series.Tables() {
 			schema, name, _ := strings.Cut(table, ".")
-			has(table, n.column(t, "SELECT COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = '"+schema+"' AND LOWER(TABLE_NAME) = '"+name+"'"))
+			has(table, n.queryFirstColumn(t, "SELECT COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = '"+schema+"' AND LOWER(TABLE_NAME) = '"+name+"'"))
 		}
 	}
 }
 
-// column is the first of an answer.
-func (n *node) column(t *testing.T, text string) (out []string) {
+// queryFirstColumn is the first of an answer.
+func (n *node) queryFirstColumn(t *testing.T, text string) (out []string) {
 	t.Helper()
 	rows, err := n.root.QueryContext(t.Context(), text)
 	if err != nil {

@@ -11,45 +11,45 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestMariaDBOfTheFuture: a server that calls itself newer than any known is
+// TestUnknownNewerMariaDBWorks: a server that calls itself newer than any known is
 // looked at, closed and opened like any other. (MariaDB says what it is told to.)
-func TestMariaDBOfTheFuture(t *testing.T) {
+func TestUnknownNewerMariaDBWorks(t *testing.T) {
 	n := mariaNode(t, "newer", 8, "version=13.0.1-MariaDB", "read_only=ON", "skip_networking=ON")
-	if err := n.fill(); err != nil {
+	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	obs := n.own.Observe(t.Context())
+	obs := n.server.Observe(t.Context())
 	if newer := (model.VerifiedSeries{}).UnverifiedReason(&obs); !obs.Reachable || obs.VersionNumber != 130001 || !strings.Contains(newer, "newer") || !obs.ReadOnly {
 		t.Fatalf("%s: %+v", obs.Err, obs)
 	}
-	mariaStaysKnown(t, n)
+	checkReadOnlyOriginSurvivesOffline(t, n)
 }
 
-// TestLogsInAnEngine: where an engine keeps the binary log, the server is refused by name.
+// TestBinlogInStorageEngineIsRefused: where an engine keeps the binary log, the server is refused by name.
 // No server here can do that: another variable stands for the one that says so.
-func TestLogsInAnEngine(t *testing.T) {
+func TestBinlogInStorageEngineIsRefused(t *testing.T) {
 	conn, err := mariaPair(t).source.root.Conn(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	if err := refuseLogsIn(t.Context(), conn, logEngine); err != nil {
+	if err := checkBinlogIsFileBased(t.Context(), conn, binlogEngineVariable); err != nil {
 		t.Errorf("a classical one: %v", err)
 	}
-	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "stored in InnoDB") || troubleOf(err) != state.FailureUnsupported {
+	if err := checkBinlogIsFileBased(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "stored in InnoDB") || probeFailureOf(err) != state.FailureUnsupported {
 		t.Errorf("kept stored in InnoDB: %v", err)
 	}
-	if !series.Has(flavorMariaDB, 120302, series.Variable, logEngine) || series.Has(flavorMariaDB, 110809, series.Variable, logEngine) {
+	if !series.Has(flavorMariaDB, 120302, series.Variable, binlogEngineVariable) || series.Has(flavorMariaDB, 110809, series.Variable, binlogEngineVariable) {
 		t.Error("servers that may do that are not asked, or others are")
 	}
 }
 
-// TestReadOnlyHasMoreWords: MariaDB 12 has them. Taken for OFF they would make a
+// TestNewReadOnlyValuesCountAsReadOnly: MariaDB 12 has them. Taken for OFF they would make a
 // replica a primary.
-func TestReadOnlyHasMoreWords(t *testing.T) {
+func TestNewReadOnlyValuesCountAsReadOnly(t *testing.T) {
 	for value, want := range map[string]bool{"0": false, "OFF": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true} {
 		r := &row{cells: map[string]sql.NullString{"read_only": {String: value, Valid: true}}}
 		if got := r.readOnly("read_only"); got != want {
@@ -58,26 +58,26 @@ func TestReadOnlyHasMoreWords(t *testing.T) {
 	}
 }
 
-// TestRetryCountOfAConnection: MariaDB 12 has one, which a rebuilt replica gets again; older
+// TestMariaDBRetryCountIsRestored: MariaDB 12 has one, which a rebuilt replica gets again; older
 // ones are not told of it. No server here has it: its column is added to a real status.
-func TestRetryCountOfAConnection(t *testing.T) {
+func TestMariaDBRetryCountIsRestored(t *testing.T) {
 	p := mariaPair(t)
-	p.healthy(t)
-	status, err := in(t.Context(), p.replica.own, func(ss *session) (*row, error) { return onlySource(ss.status(t.Context())) })
+	p.waitHealthy(t)
+	status, err := inSession(t.Context(), p.replica.server, func(ss *session) (*row, error) { return onlySource(ss.status(t.Context())) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	column := statusNames.Replace("Master_Retry_Count")
-	for shown, want := range map[string]int{"": 0, "10": 10, "100000": 100000, "0": endless, "18446744073709551615": endless} {
+	for shown, want := range map[string]int{"": 0, "10": 10, "100000": 100000, "0": unlimitedRetries, "18446744073709551615": unlimitedRetries} {
 		if delete(status.cells, column); shown != "" {
 			status.cells[column] = sql.NullString{String: shown, Valid: true}
 		}
-		c, err := mariadbConnection(status)
+		c, err := parseMariaDBSourceConfig(status)
 		if c = c.WithLongRetry(flavorMariaDB); err != nil || c.RetryCount != want {
 			t.Errorf("%q is taken for %d: %v", shown, c.RetryCount, err)
 		}
 		for version, knows := range map[int]bool{110809: false, 120001: true} {
-			text, args, err := mariaDB{version}.changeSource(c)
+			text, args, err := mariaDB{version}.changeSourceSQL(c)
 			before, _, told := strings.Cut(text, "MASTER_RETRY_COUNT = ?")
 			if err != nil || told != (knows && want > 0) || told && args[strings.Count(before, "?")] != want {
 				t.Errorf("%q, to %d: %s: %v", shown, version, text, err)

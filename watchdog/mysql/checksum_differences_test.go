@@ -7,16 +7,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// difference is one that is planted in a table, and how it is taken back.
-type difference struct{ name, table, plant, back string }
+// plantedDifference is one that is planted in a table, and how it is taken back.
+type plantedDifference struct{ name, table, plant, back string }
 
-// planted: each difference is found, in its table and in one chunk alone.
-func planted(t *testing.T, p *pair, source, private *Server) {
-	batch := askAll(t, source, everywhere(), 7)
-	if differ := differing(t, private, batch); len(differ) > 0 {
+// checkPlantedDifferences: each difference is found, in its table and in one chunk alone.
+func checkPlantedDifferences(t *testing.T, p *pair, source, private *Server) {
+	batch := requestAllChecksums(t, source, allTableRanges(), 7)
+	if differ := differingChunks(t, private, batch); len(differ) > 0 {
 		t.Fatalf("before anything was planted: %+v", differ)
 	}
-	left := []difference{
+	left := []plantedDifference{
 		{"changed row", "ints", "UPDATE cmp.ints SET v = v + 1 WHERE a = -30", "UPDATE cmp.ints SET v = v - 1 WHERE a = -30"},
 		{"missing row", "odd", "UPDATE cmp.odd SET id = -id WHERE id = 20", "UPDATE cmp.odd SET id = -id WHERE id = -20"},
 		{"extra row", "texts", "INSERT INTO cmp.texts VALUES ('k3 zz', 0, '')", "DELETE FROM cmp.texts WHERE k = 'k3 zz'"},
@@ -41,17 +41,17 @@ func planted(t *testing.T, p *pair, source, private *Server) {
 		{"no table", "enums", "RENAME TABLE cmp.enums TO cmp.away", "RENAME TABLE cmp.away TO cmp.enums"},
 	}
 	change := func(statement string) {
-		plantedAt.must(t, "SET SESSION sql_log_bin = 0", "SET SESSION sql_mode = ''", "SET SESSION unique_checks = 1", statement)
+		comparedClone.mustExec(t, "SET SESSION sql_log_bin = 0", "SET SESSION sql_mode = ''", "SET SESSION unique_checks = 1", statement)
 	}
 	for len(left) > 0 {
-		now, later := map[string]difference{}, []difference{} // one in each table at once
+		now, later := map[string]plantedDifference{}, []plantedDifference{} // one in each table at once
 		for _, c := range left {
 			if _, taken := now[c.table]; taken {
 				later = append(later, c)
 				continue
 			}
 			if c.back == "" { // from what the row held, whatever was written to it
-				held := p.source.value(t, "SELECT HEX(t) FROM cmp.texts WHERE k = 'k8 d'")
+				held := p.source.queryValue(t, "SELECT HEX(t) FROM cmp.texts WHERE k = 'k8 d'")
 				change("UPDATE cmp.texts SET t = 'e' WHERE k = 'k8 d'")
 				c.back = "UPDATE cmp.texts SET t = CONVERT(X'" + held + "' USING latin1) WHERE k = 'k8 d'"
 			}
@@ -60,7 +60,7 @@ func planted(t *testing.T, p *pair, source, private *Server) {
 		}
 		left = later
 		found := map[string][]model.Chunk{}
-		for _, d := range differing(t, private, batch) {
+		for _, d := range differingChunks(t, private, batch) {
 			found[d.Table] = append(found[d.Table], d)
 		}
 		for table, c := range now {
@@ -73,26 +73,26 @@ func planted(t *testing.T, p *pair, source, private *Server) {
 		if len(found) > 0 {
 			t.Errorf("found where nothing was planted: %+v", found)
 		}
-		if differ := differing(t, private, batch); len(differ) > 0 {
+		if differ := differingChunks(t, private, batch); len(differ) > 0 {
 			t.Fatalf("%v: taken back, and still %+v", now, differ)
 		}
 	}
 }
 
-// randomChunks: one chunk of each table that begins somewhere, and all of them
+// checkRandomChunks: one chunk of each table that begins somewhere, and all of them
 // in the end.
-func randomChunks(t *testing.T, source, private *Server) {
+func checkRandomChunks(t *testing.T, source, private *Server) {
 	begins := map[string]bool{}
 	for round := 0; len(begins) < 30 && round < 200; round++ {
-		walks := everywhere()
+		walks := allTableRanges()
 		for i := range walks {
 			walks[i].Random = true
 		}
-		batch := askAll(t, source, walks, 5)
+		batch := requestAllChecksums(t, source, walks, 5)
 		if batch.RangesDone != len(walks) || len(batch.Chunks) != len(walks) {
 			t.Fatalf("%d chunks of %d walks, %d through", len(batch.Chunks), len(walks), batch.RangesDone)
 		}
-		if differ := differing(t, private, batch); len(differ) > 0 {
+		if differ := differingChunks(t, private, batch); len(differ) > 0 {
 			t.Fatalf("%+v", differ)
 		}
 		for _, c := range batch.Chunks {
@@ -104,8 +104,8 @@ func randomChunks(t *testing.T, source, private *Server) {
 	}
 }
 
-// refusedKeys: what comes from another node is no part of a statement.
-func refusedKeys(t *testing.T, s *Server) {
+// checkInvalidKeysAreRefused: what comes from another node is no part of a statement.
+func checkInvalidKeysAreRefused(t *testing.T, s *Server) {
 	for table, key := range map[string]string{"ints": "1 OR 1=1", "texts": "0x6b' OR 1", "times": "2020-01-01' OR '1", "bytes": "0x0"} {
 		w := model.TableRange{TableName: model.TableName{Schema: "cmp", Table: table}, After: model.Key{key}}
 		if _, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{w}}); err == nil || !strings.Contains(err.Error(), "is not a valid value for column") {
@@ -121,11 +121,11 @@ func refusedKeys(t *testing.T, s *Server) {
 	}
 }
 
-// exchanged: two rows that have exchanged a value do not come to the same sum. With one CRC32
+// checkSwappedValuesChangeSum: two rows that have exchanged a value do not come to the same sum. With one CRC32
 // around each these two would.
-func exchanged(t *testing.T, p *pair, s *Server) {
+func checkSwappedValuesChangeSum(t *testing.T, p *pair, s *Server) {
 	t.Helper()
-	p.source.must(t, "CREATE TABLE cmp.swap (id INT PRIMARY KEY, s CHAR(4) CHARACTER SET latin1 NOT NULL)", "INSERT INTO cmp.swap VALUES (106, 'open'), (11798, 'done')")
+	p.source.mustExec(t, "CREATE TABLE cmp.swap (id INT PRIMARY KEY, s CHAR(4) CHARACTER SET latin1 NOT NULL)", "INSERT INTO cmp.swap VALUES (106, 'open'), (11798, 'done')")
 	sum := func() string {
 		batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Hash: model.HashCRC, Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "swap"}}}})
 		if err != nil || len(batch.Chunks) != 1 || batch.Chunks[0].Rows != 2 {
@@ -134,7 +134,7 @@ func exchanged(t *testing.T, p *pair, s *Server) {
 		return batch.Chunks[0].Sum
 	}
 	before := sum()
-	p.source.must(t, "UPDATE cmp.swap SET s = IF(id = 106, 'done', 'open')")
+	p.source.mustExec(t, "UPDATE cmp.swap SET s = IF(id = 106, 'done', 'open')")
 	if sum() == before {
 		t.Error("rows that have exchanged their values are taken for the same")
 	}
