@@ -11,20 +11,24 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// AlreadyHasRows says that the transaction at which the applier has stopped meets only what it would
-// leave behind: rows to add that are here already, with the same values, and rows to remove that
-// are gone. JSON is not held against the log, which has it in a form of its own.
+// AlreadyHasRows reports whether the tables already look as the transaction on which the applier has stopped would
+// leave them: the rows that it inserts exist with the same values, and the rows that it deletes may be gone. JSON
+// columns are not compared, because the binary log stores them in a format of its own.
 func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
-		r := restoreTx{ss: ss}
-		if err := r.read(ctx, 0); errors.Is(err, ErrNotRowError) {
+		tx := restoreTx{ss: ss}
+		err := tx.read(ctx, 0)
+		if errors.Is(err, ErrNotRowError) {
 			return false, nil
-		} else if err != nil || len(r.foreign) > 0 || r.stopped.cut {
+		}
+		if err != nil || len(tx.foreign) > 0 || tx.stopped.cut {
 			return false, err
 		}
-		for _, st := range r.states {
-			for changes := range slices.Chunk(st.changes, atOnce) {
-				if fits, err := st.changesAreCompatible(ctx, ss, changes); err != nil || !fits {
+
+		for _, table := range tx.states {
+			for changes := range slices.Chunk(table.changes, atOnce) {
+				compatible, err := table.changesAreCompatible(ctx, ss, changes)
+				if err != nil || !compatible {
 					return false, err
 				}
 			}
@@ -33,72 +37,97 @@ func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	})
 }
 
-// changesAreCompatible says that rows which are changed are here, and that those with something unique of a new
-// one are that very row, or the one that is changed to it. One that is to be removed may be gone.
+// changesAreCompatible reports whether the table's rows are compatible with the logged changes:
+//   - A row that is updated must exist, and no other row may hold one of its new unique values.
+//   - A row that holds a unique value of an inserted row must equal that row in all columns.
+//   - A row that is deleted may be present or gone.
 func (st *rowState) changesAreCompatible(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
-	var parts []string
-	for _, c := range changes {
-		if c.After == nil {
+	var queries []string
+	for _, change := range changes {
+		if change.After == nil {
 			continue
 		}
-		var fits string
-		if c.Before != nil {
-			before, err := st.expect(c.Before)
-			if err != nil {
-				return false, err
-			}
-			fits = before.keys[0]
-			parts = append(parts, fmt.Sprintf("(SELECT COUNT(*) > 0 AS fits FROM %s WHERE %s)", st.name(), fits))
-		} else {
-			var err error
-			if fits, err = st.matchAllColumns(c.After); err != nil {
-				return false, err
-			}
-		}
-		after, err := st.expect(c.After)
+		more, err := st.compatibilityQueries(change)
 		if err != nil {
 			return false, err
 		}
-		for k, is := range after.keys {
-			if is != "" {
-				parts = append(parts, fmt.Sprintf("(SELECT %s AS fits FROM %s FORCE INDEX (%s) WHERE %s)", fits, st.name(), quote.Identifier(st.unique[k].name), is))
-			}
-		}
+		queries = append(queries, more...)
 	}
-	if len(parts) == 0 {
+	if len(queries) == 0 {
 		return true, nil
 	}
-	rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
+
+	rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), strings.Join(queries, " UNION ALL "))
 	if err != nil {
 		return false, err
 	}
-	return !slices.ContainsFunc(rows, func(r *row) bool { return !r.yes("fits") }), rows.err()
+	hasConflict := slices.ContainsFunc(rows, func(r *row) bool { return !r.yes("fits") })
+	return !hasConflict, rows.err()
 }
 
-// matchAllColumns is a condition for all values of a row.
+// compatibilityQueries returns the queries that check one insert or update. Their column "fits" is false in each row
+// that conflicts with the change.
+func (st *rowState) compatibilityQueries(change rowlog.Change) ([]string, error) {
+	var queries []string
+	var isSameRow string // the SQL condition for the only row that may hold the new unique values
+	if change.Before != nil {
+		before, err := st.expect(change.Before)
+		if err != nil {
+			return nil, err
+		}
+		isSameRow = before.keys[0]
+		queries = append(queries, fmt.Sprintf("(SELECT COUNT(*) > 0 AS fits FROM %s WHERE %s)", st.name(), isSameRow))
+	} else {
+		var err error
+		if isSameRow, err = st.matchAllColumns(change.After); err != nil {
+			return nil, err
+		}
+	}
+
+	after, err := st.expect(change.After)
+	if err != nil {
+		return nil, err
+	}
+	for i, keyCondition := range after.keys {
+		if keyCondition == "" {
+			continue
+		}
+		index := quote.Identifier(st.unique[i].name)
+		queries = append(queries,
+			fmt.Sprintf("(SELECT %s AS fits FROM %s FORCE INDEX (%s) WHERE %s)", isSameRow, st.name(), index, keyCondition))
+	}
+	return queries, nil
+}
+
+// matchAllColumns returns an SQL condition that is true for a row with exactly the values of a binary log row image.
+// It leaves out JSON columns.
 func (st *rowState) matchAllColumns(image *rowlog.Image) (string, error) {
-	var all []string
-	for at, c := range st.all {
-		text, there, err := image.Text(at, c.unsigned)
-		if errors.Is(err, rowlog.ErrNoKey) && c.kind == kindJSON {
+	var conditions []string
+	for i, col := range st.all {
+		text, logged, err := image.Text(i, col.unsigned)
+		if errors.Is(err, rowlog.ErrNoKey) && col.kind == kindJSON {
 			continue
 		}
-		if err != nil || !there {
-			return "", errors.Join(err, fmt.Errorf("the row event lacks column %s of %s", c.name, st))
+		if err != nil || !logged {
+			return "", errors.Join(err, fmt.Errorf("the row event lacks column %s of %s", col.name, st))
 		}
-		name := quote.Identifier(c.name)
+
+		expr := quote.Identifier(col.name)
 		if text == nil {
-			all = append(all, name+" IS NULL")
+			conditions = append(conditions, expr+" IS NULL")
 			continue
 		}
-		value, err := c.literal(c.padded(*text))
+
+		value, err := col.literal(col.padded(*text))
 		if err != nil {
 			return "", err
 		}
-		if strings.HasPrefix(*text, "0x") && c.kind != kindUUIDOrInet { // else equal by a collation would do
-			name, value = "HEX("+name+")", "'"+strings.TrimPrefix(c.padded(*text), "0x")+"'"
+		if strings.HasPrefix(*text, "0x") && col.kind != kindUUIDOrInet {
+			// Compare the bytes, because a collation treats different strings as equal.
+			expr = "HEX(" + expr + ")"
+			value = "'" + strings.TrimPrefix(col.padded(*text), "0x") + "'"
 		}
-		all = append(all, name+" <=> "+value)
+		conditions = append(conditions, expr+" <=> "+value)
 	}
-	return strings.Join(all, " AND "), nil
+	return strings.Join(conditions, " AND "), nil
 }

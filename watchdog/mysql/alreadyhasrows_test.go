@@ -14,7 +14,8 @@ func TestAlreadyHasRows(t *testing.T) {
 
 func TestMariaDBAlreadyHasRows(t *testing.T) { testAlreadyHasRows(t, mariaPair(t)) }
 
-// testAlreadyHasRows: what the primary comes to is told from what makes the replica another one.
+// testAlreadyHasRows checks that a replica which merely has a transaction's result already is distinguished from one
+// whose rows really differ.
 func testAlreadyHasRows(t *testing.T, p *pair) {
 	_, replica := repairer(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
@@ -25,14 +26,14 @@ func testAlreadyHasRows(t *testing.T, p *pair) {
 		reason         state.ID
 		want           bool
 	}{
-		{"a row that is here", []string{"INSERT INTO cmp.t VALUES " + all}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, true},
-		{"and one more", []string{"INSERT INTO cmp.t VALUES " + all}, []string{"INSERT INTO cmp.t VALUES " + all + ", (2, 'x', 1, 1, NULL, NULL, NULL, 'a', 'y', 1)"}, state.DuplicateKey, true},
-		{"one with a longer text", []string{"INSERT INTO cmp.t VALUES " + all, "UPDATE cmp.t SET txt = 'ein Text mehr' WHERE id = 1"}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, false},
-		{"one that is equal by the collation", []string{"INSERT INTO cmp.t VALUES " + all, "UPDATE cmp.t SET name = 'a ' WHERE id = 1"}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, false},
-		{"its unique value in another one", []string{"INSERT INTO cmp.t VALUES (7, 'x', 1, 1, NULL, NULL, NULL, 'a', 'x', 1)"}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, false},
-		{"a row of its own that has what another one is given", []string{"INSERT INTO cmp.t VALUES (7, 'x', 1, 1, NULL, NULL, NULL, 'a', 'x', 1)"}, []string{"UPDATE cmp.t SET u = 'x' WHERE id = 9"}, state.DuplicateKey, false},
-		{"a row that is gone", []string{"DELETE FROM cmp.t WHERE id = 9"}, []string{"DELETE FROM cmp.t WHERE id = 9"}, state.RowMissing, true},
-		{"a row that is changed, and gone here", []string{"DELETE FROM cmp.t WHERE id = 9"}, []string{"UPDATE cmp.t SET f = 2 WHERE id = 9"}, state.RowMissing, false},
+		{"the inserted row exists", []string{"INSERT INTO cmp.t VALUES " + all}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, true},
+		{"one of two inserted rows exists", []string{"INSERT INTO cmp.t VALUES " + all}, []string{"INSERT INTO cmp.t VALUES " + all + ", (2, 'x', 1, 1, NULL, NULL, NULL, 'a', 'y', 1)"}, state.DuplicateKey, true},
+		{"the existing row has a longer text", []string{"INSERT INTO cmp.t VALUES " + all, "UPDATE cmp.t SET txt = 'ein Text mehr' WHERE id = 1"}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, false},
+		{"the existing row is equal only by collation", []string{"INSERT INTO cmp.t VALUES " + all, "UPDATE cmp.t SET name = 'a ' WHERE id = 1"}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, false},
+		{"another row has the inserted unique value", []string{"INSERT INTO cmp.t VALUES (7, 'x', 1, 1, NULL, NULL, NULL, 'a', 'x', 1)"}, []string{"INSERT INTO cmp.t VALUES " + all}, state.DuplicateKey, false},
+		{"another row has the updated unique value", []string{"INSERT INTO cmp.t VALUES (7, 'x', 1, 1, NULL, NULL, NULL, 'a', 'x', 1)"}, []string{"UPDATE cmp.t SET u = 'x' WHERE id = 9"}, state.DuplicateKey, false},
+		{"the deleted row is missing", []string{"DELETE FROM cmp.t WHERE id = 9"}, []string{"DELETE FROM cmp.t WHERE id = 9"}, state.RowMissing, true},
+		{"the updated row is missing", []string{"DELETE FROM cmp.t WHERE id = 9"}, []string{"UPDATE cmp.t SET f = 2 WHERE id = 9"}, state.RowMissing, false},
 	} {
 		p.source.mustExec(t, "DROP DATABASE cmp", "CREATE DATABASE cmp",
 			"CREATE TABLE cmp.t (id INT PRIMARY KEY, name VARCHAR(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci, f FLOAT, d DECIMAL(9,2), at TIMESTAMP(3) NULL, txt TEXT, raw BLOB, e ENUM('a','b'), u VARCHAR(9) UNIQUE, n INT)",

@@ -18,11 +18,13 @@ func (s *Server) ApplierWork(ctx context.Context) (ApplierWork, error) {
 		if err != nil {
 			return work, err
 		}
-		replicates := map[uint64]bool{}
+		replicationThreads := map[uint64]bool{}
 		for _, p := range sessions {
 			if p.user == "system user" {
-				replicates[p.id] = true
-				work.RunsStatement = work.RunsStatement || p.query != "" && !p.isBlocked()
+				replicationThreads[p.id] = true
+				if p.query != "" && !p.isBlocked() {
+					work.RunsStatement = true
+				}
 			}
 		}
 
@@ -32,7 +34,7 @@ func (s *Server) ApplierWork(ctx context.Context) (ApplierWork, error) {
 			return work, err
 		}
 		for _, r := range rows {
-			if replicates[r.unsigned("session")] {
+			if replicationThreads[r.unsigned("session")] {
 				work.RowsModified += r.unsigned("modified")
 			}
 		}

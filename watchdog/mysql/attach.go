@@ -9,32 +9,37 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// ResetSource removes every source configuration, relay logs included. A
-// server without one is left as it is.
+// ResetSource removes the configuration and the relay logs of every replication channel. It does nothing on a server
+// without one.
 func (s *Server) ResetSource(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error { return ss.version.resetSource(ctx, ss) })
 }
 
-// coordinatorsAwaitingPartialTransaction are MySQL's coordinators that have applied all but a transaction whose source has gone in
-// the middle of it.
+// coordinatorsAwaitingPartialTransaction lists MySQL's coordinator threads that have applied everything except a
+// transaction whose source disconnected while sending it.
 const coordinatorsAwaitingPartialTransaction = `SELECT t.PROCESSLIST_ID AS id FROM performance_schema.replication_applier_status_by_coordinator AS c
 	JOIN performance_schema.replication_connection_status AS r ON r.CHANNEL_NAME = c.CHANNEL_NAME
 	JOIN performance_schema.threads AS t ON t.THREAD_ID = c.THREAD_ID
 	WHERE r.SERVICE_STATE <> 'ON' AND c.PROCESSING_TRANSACTION <> '' AND GTID_SUBSET(r.RECEIVED_TRANSACTION_SET, @@GLOBAL.gtid_executed)`
 
-// stopReplica stops both threads of all channels. MySQL would wait a minute for the rest of such a
-// transaction, and roll it back then (seen on 9.7); a coordinator that is killed does so at once.
+// stopReplica stops both threads of all channels.
+//
+// MySQL's STOP REPLICA waits a minute for the rest of a partially received transaction before it rolls that back (seen
+// on 9.7). A coordinator thread that is killed rolls back at once, so such threads are killed first.
 func (ss *session) stopReplica(ctx context.Context) error {
 	if ss.version.flavor == flavorMySQL {
-		// Until it has ended: STOP would have it wait all the same, as it does where this fails.
+		// Repeat until the thread has exited, because STOP REPLICA would otherwise make it wait after all. A failure
+		// only costs that wait.
 		_ = retry.Until(ctx, clientGracePeriod, positionPollInterval/5, func() (bool, error) {
-			rows, err := ss.query(ctx, "look for a partially received transaction", coordinatorsAwaitingPartialTransaction)
-			for _, r := range rows {
-				err = errors.Join(err, ss.exec(ctx, changeTimeout, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")))
+			threads, err := ss.query(ctx, "look for a partially received transaction", coordinatorsAwaitingPartialTransaction)
+			for _, thread := range threads {
+				killErr := ss.exec(ctx, changeTimeout, "kill the SQL thread", "KILL CONNECTION ?", thread.int("id"))
+				err = errors.Join(err, killErr)
 			}
-			return err != nil || len(rows) == 0, err
+			return err != nil || len(threads) == 0, err
 		})
 	}
+
 	return ss.execStop(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
 }
 
@@ -45,157 +50,175 @@ func (mySQL) resetSource(ctx context.Context, ss *session) error {
 	return ss.exec(ctx, slowLimit, "reset replica", "RESET REPLICA ALL")
 }
 
-// Attach makes the server a replica as c says, from nothing: what source
-// configuration there was is gone. Positions are by GTID. That the threads
-// were started says nothing of whether they keep running: observe.
-func (s *Server) Attach(ctx context.Context, c SourceConfig) error {
-	return s.attachWithFallbackLogins(ctx, c, func(ss *session, c SourceConfig) error {
-		if err := ss.configureSource(ctx, c); err != nil {
+// Attach replaces any replication configuration with source, positioned by GTID, and starts replication. Success does
+// not mean that the threads keep running; the caller must observe the server for that.
+func (s *Server) Attach(ctx context.Context, source SourceConfig) error {
+	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
+		if err := ss.configureSource(ctx, source); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, c.Channel)
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, source.Channel)
 	})
 }
 
-// ReplicateFrom is Attach for the live server, which goes on from all that it has executed: where it
-// has written itself, MariaDB's gtid_slave_pos is old. It must be closed.
-func (s *Server) ReplicateFrom(ctx context.Context, c SourceConfig) error {
-	return s.attachWithFallbackLogins(ctx, c, func(ss *session, c SourceConfig) error {
+// ReplicateFrom is [Server.Attach] for the live server, which must be read-only. Replication continues after all
+// transactions that the server has executed. On MariaDB that requires updating gtid_slave_pos, which is out of date if
+// the server has written transactions itself.
+func (s *Server) ReplicateFrom(ctx context.Context, source SourceConfig) error {
+	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
 		}
-		if err := ss.configureSource(ctx, c); err != nil {
+		if err := ss.configureSource(ctx, source); err != nil {
 			return err
 		}
+
 		if ss.version.flavor == flavorMariaDB {
-			if err := ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos"); err != nil {
+			err := ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos",
+				"SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
+			if err != nil {
 				return err
 			}
 		}
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, c.Channel)
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, source.Channel)
 	})
 }
 
-// errnoMasterInfo is ER_MASTER_INFO: the server cannot load a connection's metadata.
-const errnoMasterInfo = 1201
+const (
+	errnoParseError = 1064 // ER_PARSE_ERROR
+	errnoMasterInfo = 1201 // ER_MASTER_INFO: the server cannot load a connection's metadata
+)
 
-// configureSource does all of Attach but to start anything.
-func (ss *session) configureSource(ctx context.Context, c SourceConfig) error {
-	if c.Host == "" || c.Port <= 0 || c.User == "" {
+// configureSource replaces any replication configuration with source, and leaves the threads stopped.
+func (ss *session) configureSource(ctx context.Context, source SourceConfig) error {
+	if source.Host == "" || source.Port <= 0 || source.User == "" {
 		return errors.New("configure replication: host, port and user are required")
 	}
-	d := ss.version
-	text, args, err := d.changeSourceSQL(c)
+	text, args, err := ss.version.changeSourceSQL(source)
 	if err != nil {
 		return wrapError("attach", err)
 	}
-	if err := d.resetSource(ctx, ss); err != nil {
+
+	if err := ss.version.resetSource(ctx, ss); err != nil {
 		return err
 	}
 
 	change := statement{what: "change replication source", text: text, args: args}
 	err = ss.runUnlogged(ctx, change)
-	if d.flavor == flavorMariaDB && errno(err) == errnoMasterInfo && c.Channel == "" {
+	if ss.version.flavor == flavorMariaDB && errno(err) == errnoMasterInfo && source.Channel == "" {
 		// A crash during RESET SLAVE ALL can leave a relay-log.info that names a deleted relay log. The server
 		// then lists no connection, so resetSource found nothing to reset.
 		err = ss.runUnlogged(ctx, statement{what: "reset replica", text: "RESET SLAVE '' ALL"}, change)
 	}
-	if err != nil {
-		if errno(err) == 1064 { // its text quotes a part of the statement, perhaps half a password
-			return errors.New("change replication source: syntax error (error 1064)")
-		}
-		return redactPassword(err, c.Password)
+	if errno(err) == errnoParseError {
+		// The server's message quotes a fragment of the statement, which may contain part of the password.
+		return errors.New("change replication source: syntax error (error 1064)")
 	}
-	return ss.setFilters(ctx, c.Channel, c.Filters)
+	if err != nil {
+		return redactPassword(err, source.Password)
+	}
+
+	return ss.setFilters(ctx, source.Channel, source.Filters)
 }
 
-// changeSourceOptions are the settings of a statement that configures a source. Values
-// are placeholders, which the driver quotes on this side: a server cannot
-// prepare these statements.
+// changeSourceOptions collects the options of a CHANGE REPLICATION SOURCE or CHANGE MASTER statement. Servers cannot
+// prepare these statements, so the driver quotes and inserts the values of the placeholders.
 type changeSourceOptions struct {
-	assignments []string
-	args        []any
+	assignments []string // such as "SOURCE_HOST = ?"
+	args        []any    // the values of the placeholders
 }
 
 func (o *changeSourceOptions) add(option string, value any) {
-	o.assignments, o.args = append(o.assignments, option+" = ?"), append(o.args, value)
+	o.assignments = append(o.assignments, option+" = ?")
+	o.args = append(o.args, value)
 }
 
-// addIfSet leaves out what is empty.
+// addIfSet adds the option unless its value is empty.
 func (o *changeSourceOptions) addIfSet(option, value string) {
 	if value != "" {
 		o.add(option, value)
 	}
 }
 
+// addVerbatim adds an option whose value is SQL, such as a keyword or a number, and must not be quoted.
 func (o *changeSourceOptions) addVerbatim(option, value string) {
 	o.assignments = append(o.assignments, option+" = "+value)
 }
 
 func (o *changeSourceOptions) addBool(option string, on bool) {
-	o.addVerbatim(option, map[bool]string{true: "1", false: "0"}[on])
+	value := "0"
+	if on {
+		value = "1"
+	}
+	o.addVerbatim(option, value)
 }
 
-// addSeconds writes a decimal as the server keeps it.
+// addSeconds adds a duration with three decimals, which is the server's precision. It skips a value that is not a
+// number.
 func (o *changeSourceOptions) addSeconds(option, value string) {
-	if f, err := strconv.ParseFloat(value, 64); err == nil {
-		o.addVerbatim(option, strconv.FormatFloat(f, 'f', 3, 64))
+	if seconds, err := strconv.ParseFloat(value, 64); err == nil {
+		o.addVerbatim(option, strconv.FormatFloat(seconds, 'f', 3, 64))
 	}
 }
 
-func (d mySQL) changeSourceSQL(c SourceConfig) (string, []any, error) {
-	var o changeSourceOptions
-	o.add("SOURCE_HOST", c.Host)
-	o.add("SOURCE_PORT", c.Port)
-	o.add("SOURCE_USER", c.User)
-	o.add("SOURCE_PASSWORD", c.Password.Reveal())
-	o.addBool("SOURCE_AUTO_POSITION", true)
-	o.add("SOURCE_CONNECT_RETRY", c.ConnectRetry)
-	o.add("SOURCE_RETRY_COUNT", c.RetryCount)
-	o.addSeconds("SOURCE_HEARTBEAT_PERIOD", c.Heartbeat)
-	o.add("SOURCE_DELAY", c.Delay)
-	o.addIfSet("SOURCE_BIND", c.Bind)
-	o.addIfSet("NETWORK_NAMESPACE", c.NetworkNamespace)
-	o.addBool("SOURCE_SSL", c.TLS)
-	o.addBool("SOURCE_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
-	o.addIfSet("SOURCE_SSL_CA", c.TLSCA)
-	o.addIfSet("SOURCE_SSL_CAPATH", c.TLSCAPath)
-	o.addIfSet("SOURCE_SSL_CERT", c.TLSCert)
-	o.addIfSet("SOURCE_SSL_KEY", c.TLSKey)
-	o.addIfSet("SOURCE_SSL_CIPHER", c.TLSCipher)
-	o.addIfSet("SOURCE_SSL_CRL", c.TLSCRL)
-	o.addIfSet("SOURCE_SSL_CRLPATH", c.TLSCRLPath)
-	o.addIfSet("SOURCE_TLS_VERSION", c.TLSVersion)
-	if c.TLSCiphersuites != nil {
-		o.add("SOURCE_TLS_CIPHERSUITES", *c.TLSCiphersuites)
+// changeSourceSQL returns the CHANGE REPLICATION SOURCE statement for source, and its arguments.
+func (d mySQL) changeSourceSQL(source SourceConfig) (string, []any, error) {
+	var opts changeSourceOptions
+	opts.add("SOURCE_HOST", source.Host)
+	opts.add("SOURCE_PORT", source.Port)
+	opts.add("SOURCE_USER", source.User)
+	opts.add("SOURCE_PASSWORD", source.Password.Reveal())
+	opts.addBool("SOURCE_AUTO_POSITION", true)
+	opts.add("SOURCE_CONNECT_RETRY", source.ConnectRetry)
+	opts.add("SOURCE_RETRY_COUNT", source.RetryCount)
+	opts.addSeconds("SOURCE_HEARTBEAT_PERIOD", source.Heartbeat)
+	opts.add("SOURCE_DELAY", source.Delay)
+	opts.addIfSet("SOURCE_BIND", source.Bind)
+	opts.addIfSet("NETWORK_NAMESPACE", source.NetworkNamespace)
+
+	opts.addBool("SOURCE_SSL", source.TLS)
+	opts.addBool("SOURCE_SSL_VERIFY_SERVER_CERT", source.TLSVerify)
+	opts.addIfSet("SOURCE_SSL_CA", source.TLSCA)
+	opts.addIfSet("SOURCE_SSL_CAPATH", source.TLSCAPath)
+	opts.addIfSet("SOURCE_SSL_CERT", source.TLSCert)
+	opts.addIfSet("SOURCE_SSL_KEY", source.TLSKey)
+	opts.addIfSet("SOURCE_SSL_CIPHER", source.TLSCipher)
+	opts.addIfSet("SOURCE_SSL_CRL", source.TLSCRL)
+	opts.addIfSet("SOURCE_SSL_CRLPATH", source.TLSCRLPath)
+	opts.addIfSet("SOURCE_TLS_VERSION", source.TLSVersion)
+	if source.TLSCiphersuites != nil {
+		opts.add("SOURCE_TLS_CIPHERSUITES", *source.TLSCiphersuites)
 	}
-	o.addBool("GET_SOURCE_PUBLIC_KEY", c.GetSourcePublicKey)
-	o.addIfSet("SOURCE_PUBLIC_KEY_PATH", c.PublicKeyPath)
-	o.addIfSet("SOURCE_COMPRESSION_ALGORITHMS", c.Compression)
-	if c.ZstdLevel > 0 {
-		o.add("SOURCE_ZSTD_COMPRESSION_LEVEL", c.ZstdLevel)
+	opts.addBool("GET_SOURCE_PUBLIC_KEY", source.GetSourcePublicKey)
+	opts.addIfSet("SOURCE_PUBLIC_KEY_PATH", source.PublicKeyPath)
+
+	opts.addIfSet("SOURCE_COMPRESSION_ALGORITHMS", source.Compression)
+	if source.ZstdLevel > 0 {
+		opts.add("SOURCE_ZSTD_COMPRESSION_LEVEL", source.ZstdLevel)
 	}
-	o.addBool("SOURCE_CONNECTION_AUTO_FAILOVER", c.AutoFailover)
-	if c.GTIDOnly {
-		o.addBool("GTID_ONLY", true)
+	opts.addBool("SOURCE_CONNECTION_AUTO_FAILOVER", source.AutoFailover)
+	if source.GTIDOnly {
+		opts.addBool("GTID_ONLY", true)
 	}
-	if c.PrivilegeUser != "" {
-		o.assignments = append(o.assignments, "PRIVILEGE_CHECKS_USER = ?@?")
-		o.args = append(o.args, c.PrivilegeUser, c.PrivilegeHost)
+
+	if source.PrivilegeUser != "" {
+		opts.assignments = append(opts.assignments, "PRIVILEGE_CHECKS_USER = ?@?")
+		opts.args = append(opts.args, source.PrivilegeUser, source.PrivilegeHost)
 	}
-	o.addBool("REQUIRE_ROW_FORMAT", c.RowFormatOnly)
-	switch c.PrimaryKeyCheck {
+	opts.addBool("REQUIRE_ROW_FORMAT", source.RowFormatOnly)
+	switch source.PrimaryKeyCheck {
 	case "STREAM", "ON", "OFF", "GENERATE":
-		o.addVerbatim("REQUIRE_TABLE_PRIMARY_KEY_CHECK", c.PrimaryKeyCheck)
+		opts.addVerbatim("REQUIRE_TABLE_PRIMARY_KEY_CHECK", source.PrimaryKeyCheck)
 	}
-	switch c.AnonymousGTIDs {
-	case "":
+	switch source.AnonymousGTIDs {
 	case "OFF", "LOCAL":
-		o.addVerbatim("ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS", c.AnonymousGTIDs)
+		opts.addVerbatim("ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS", source.AnonymousGTIDs)
 	default:
-		o.add("ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS", c.AnonymousGTIDs)
+		opts.addIfSet("ASSIGN_GTIDS_TO_ANONYMOUS_TRANSACTIONS", source.AnonymousGTIDs) // a UUID
 	}
-	return "CHANGE REPLICATION SOURCE TO " + strings.Join(o.assignments, ", ") + " FOR CHANNEL ?", append(o.args, c.Channel), nil
+
+	text := "CHANGE REPLICATION SOURCE TO " + strings.Join(opts.assignments, ", ") + " FOR CHANNEL ?"
+	return text, append(opts.args, source.Channel), nil
 }
 
 // StartExternal starts a primary's replication from outside the cluster. The other methods that start replication

@@ -9,44 +9,57 @@ import (
 )
 
 const (
-	// encryptionHeaderBytes is what an encrypted log of MySQL's has before its first position.
+	// encryptionHeaderBytes is the size of the header that precedes position 0 in an encrypted MySQL binary log.
 	encryptionHeaderBytes = 512
-	// errnoNoEventAtPosition is the answer to SHOW BINLOG EVENTS from a position at which none begins.
+	// errnoNoEventAtPosition is the error of SHOW BINLOG EVENTS from a position at which no event begins.
 	errnoNoEventAtPosition = 1220
 )
 
-// BinlogClosedCleanly is rowlog.ClosedCleanly for an encrypted binary log of MySQL's, by its name. The server is
-// asked for an event at the few positions at which one that closes a log can begin, because
-// reading up to there may take minutes. A log to which it has no key is an error.
-func (s *Server) BinlogClosedCleanly(ctx context.Context, log string) (bool, error) {
+// BinlogClosedCleanly is [rowlog.ClosedCleanly] for an encrypted MySQL binary log, which only the server can read.
+// Reading the whole log may take minutes, so it only tries the few positions at which a final Stop or Rotate event can
+// begin. It fails if the server lacks the log's key.
+func (s *Server) BinlogClosedCleanly(ctx context.Context, logName string) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		const what = "read the end of a binary log"
 		logs, err := ss.query(ctx, "list binary logs", "SHOW BINARY LOGS")
 		if err != nil {
 			return false, err
 		}
-		i := slices.IndexFunc(logs, func(r *row) bool { return r.text("Log_name") == log })
+		i := slices.IndexFunc(logs, func(r *row) bool { return r.text("Log_name") == logName })
 		if i < 0 {
-			return false, fmt.Errorf("%s: the server has no %s", what, log)
+			return false, fmt.Errorf("%s: the server has no %s", what, logName)
 		}
 		end := logs[i].int("File_size") - encryptionHeaderBytes
 		if err := logs.err(); err != nil {
 			return false, err
 		}
-		if _, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? LIMIT 1", log); err != nil {
+
+		// Check that the server can decrypt the log at all.
+		if _, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? LIMIT 1", logName); err != nil {
 			return false, err
 		}
-		for _, length := range slices.Concat(rowlog.FinalEventLengths(log, true), rowlog.FinalEventLengths(log, false)) {
-			events, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? FROM ? LIMIT 1", log, end-length)
+
+		lengths := slices.Concat(rowlog.FinalEventLengths(logName, true), rowlog.FinalEventLengths(logName, false))
+		for _, length := range lengths {
+			events, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? FROM ? LIMIT 1", logName, end-length)
 			if err != nil && errno(err) != errnoNoEventAtPosition {
 				return false, err
 			}
-			for _, e := range events {
-				if kind := e.text("Event_type"); (kind == "Stop" || kind == "Rotate") && e.unsigned("End_log_pos") == uint64(uint32(end)) { //nolint:gosec // servers write no more of it either
-					return true, e.err()
+			for _, event := range events {
+				if isClosingEvent(event, end) {
+					return true, event.err()
 				}
 			}
 		}
 		return false, nil
 	})
+}
+
+// isClosingEvent reports whether a row of SHOW BINLOG EVENTS is a Stop or Rotate event that ends at logEnd.
+func isClosingEvent(event *row, logEnd int) bool {
+	kind := event.text("Event_type")
+	if kind != "Stop" && kind != "Rotate" {
+		return false
+	}
+	return event.unsigned("End_log_pos") == uint64(uint32(logEnd)) //nolint:gosec // servers also log only the low 32 bits
 }

@@ -14,8 +14,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestCleanlyClosedEncryptedBinlogIsRecognised: a log that was open when the server died is told from one that it
-// has closed, though no event can be read here.
+// A binary log that was open when the server died is distinguished from a closed one, although resilver cannot decrypt
+// its events.
 func TestCleanlyClosedEncryptedBinlogIsRecognised(t *testing.T) {
 	testtier.Integration(t)
 	for engine, encrypting := range map[string]func(*testing.T) *node{"MySQL": encryptingMySQL, "MariaDB": encryptingMariaDB} {
@@ -62,7 +62,7 @@ func TestCleanlyClosedEncryptedBinlogIsRecognised(t *testing.T) {
 	}
 }
 
-// encryptingMariaDB is a MariaDB that encrypts its binary logs.
+// encryptingMariaDB starts a MariaDB server that encrypts its binary logs.
 func encryptingMariaDB(t *testing.T) *node {
 	t.Helper()
 	keys := filepath.Join(lab.dir, "keys")
@@ -76,8 +76,8 @@ func encryptingMariaDB(t *testing.T) *node {
 	return n
 }
 
-// encryptingMySQL is such a MySQL. A keyring is named by files beside the program and beside the
-// component, and so both are reached by links in the server's own directory.
+// encryptingMySQL starts a MySQL server that encrypts its binary logs. A keyring is configured by files next to the
+// binary and next to the component, so the server reaches both through symbolic links in its own directory.
 func encryptingMySQL(t *testing.T) *node {
 	t.Helper()
 	n := ownServer(t, "encrypts")

@@ -9,106 +9,119 @@ import (
 	"time"
 )
 
-// longRunningAge is the age from which a statement or a lock is not waited for.
+// longRunningAge is the age from which a statement or a lock is not expected to end soon.
 const longRunningAge = 5 * time.Second
 
-// Blocker is a session that would keep the server from being closed, or whose
-// backup would be cut off with the server.
+// Blocker is a session that would prevent taking the server offline, or whose backup would be aborted by that.
 type Blocker struct {
-	ID       uint64        // 0: it is one of several, which Session names
-	Session  string        // its number and account, for people
-	Activity string        `json:"Doing"` // the kind of statement or lock, and nothing of its text
-	Age      time.Duration // of a lock: at least
+	ID       uint64        // 0 if it is unknown which of the sessions listed in Session blocks
+	Session  string        // the session's id and account, for messages
+	Activity string        `json:"Doing"` // the kind of statement or lock; never the statement's text
+	Age      time.Duration // for a lock, a lower bound
 
-	lockKey       string // by which a lock is known again; empty: it only runs a statement
-	needsOperator bool   // closing does not end it, or it is a backup
+	// lockKey identifies the session's lock from one poll to the next. It is empty if the session only runs a statement.
+	lockKey string
+	// needsOperator is true if going offline would not disconnect the session, or if the session is a backup.
+	needsOperator bool
 }
 
-func (h Blocker) String() string {
-	more := ""
-	if h.lockKey != "" {
-		more = " or more"
+func (b Blocker) String() string {
+	suffix := ""
+	if b.lockKey != "" {
+		suffix = " or more"
 	}
-	return fmt.Sprintf("%s: %s, for %s%s", h.Session, h.Activity, h.Age.Round(time.Second), more)
+	return fmt.Sprintf("%s: %s, for %s%s", b.Session, b.Activity, b.Age.Round(time.Second), suffix)
 }
 
-// Blockers are the sessions that have been in the way of TakeOffline for
-// longer than a few seconds. Where something holds a lock, whose age no server
-// tells, it is watched for as long. This account, replication and the event
-// scheduler are never among them. What this server does not show, or not to
-// this account, is left out: that would last.
+// Blockers lists the sessions that would block [Server.TakeOffline] and have been active for more than a few seconds.
+// Servers do not report the age of a lock, so it polls for that long if a session holds one. It never lists resilver's
+// account, replication threads or the event scheduler.
+//
+// If the server refuses to show its sessions, Blockers returns none, because that error would be permanent.
 func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
-	w := blockerTracker{server: s}
-	for began := time.Now(); ; {
-		list, err := w.poll(ctx)
-		if w.isQueryRefused(err) {
+	tracker := blockerTracker{server: s}
+	start := time.Now()
+	for {
+		blockers, err := tracker.poll(ctx)
+		if tracker.isQueryRefused(err) {
 			return nil, nil
 		}
 		if err != nil {
 			return nil, err
 		}
-		var out []Blocker
-		held := false
-		for _, h := range list {
-			if h.needsOperator && h.Age >= longRunningAge {
-				out = append(out, h)
+
+		var longRunning []Blocker
+		lockHeld := false
+		for _, blocker := range blockers {
+			if !blocker.needsOperator {
+				continue
 			}
-			held = held || h.needsOperator && h.lockKey != ""
+			if blocker.Age >= longRunningAge {
+				longRunning = append(longRunning, blocker)
+			}
+			if blocker.lockKey != "" {
+				lockHeld = true
+			}
 		}
-		if len(out) > 0 || !held || time.Since(began) > 2*longRunningAge {
-			return out, nil
+		if len(longRunning) > 0 || !lockHeld || time.Since(start) > 2*longRunningAge {
+			return longRunning, nil
 		}
-		if err := w.sleep(ctx, 500*time.Millisecond); err != nil {
+
+		if err := tracker.sleep(ctx, 500*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("monitor lock holders: %w", err)
 		}
 	}
 }
 
-// blockerTracker is one look after the other.
+// blockerTracker measures the age of locks by polling the server.
 type blockerTracker struct {
 	server    *Server
-	firstSeen map[string]time.Time // locks, by when they were first seen
+	firstSeen map[string]time.Time // by Blocker.lockKey
 }
 
-// poll lists all that is in the way, with a session of its own.
-func (w *blockerTracker) poll(ctx context.Context) ([]Blocker, error) {
+// poll lists all current blockers in a new session. A lock's age is at least the time since a poll first saw it.
+func (t *blockerTracker) poll(ctx context.Context) ([]Blocker, error) {
 	now := time.Now()
-	list, err := inSession(ctx, w.server, func(ss *session) ([]Blocker, error) { return ss.version.listBlockers(ctx, ss) })
-	seen := map[string]time.Time{}
-	for i, h := range list {
-		if h.lockKey != "" {
-			seen[h.lockKey] = cmp.Or(w.firstSeen[h.lockKey], now)
-			list[i].Age = max(h.Age, time.Since(seen[h.lockKey]))
+	blockers, err := inSession(ctx, t.server, func(ss *session) ([]Blocker, error) {
+		return ss.version.listBlockers(ctx, ss)
+	})
+
+	firstSeen := map[string]time.Time{}
+	for i, blocker := range blockers {
+		if key := blocker.lockKey; key != "" {
+			firstSeen[key] = cmp.Or(t.firstSeen[key], now)
+			blockers[i].Age = max(blocker.Age, time.Since(firstSeen[key]))
 		}
 	}
-	w.firstSeen = seen
-	return list, err
+	t.firstSeen = firstSeen
+	return blockers, err
 }
 
-// isQueryRefused says that the server refused the question itself.
-func (w *blockerTracker) isQueryRefused(err error) bool {
-	if errno(err) == 0 && !errors.Is(err, ErrDenied) || errors.Is(err, ErrDown) {
+// isQueryRefused reports whether err means that a running server rejected the query for blockers, and logs it if so.
+func (t *blockerTracker) isQueryRefused(err error) bool {
+	rejected := errno(err) != 0 || errors.Is(err, ErrDenied)
+	if !rejected || errors.Is(err, ErrDown) {
 		return false
 	}
-	w.server.o.Logger.Debug("could not list blocking sessions", "error", err)
+	t.server.o.Logger.Debug("could not list blocking sessions", "error", err)
 	return true
 }
 
-func (w *blockerTracker) sleep(ctx context.Context, d time.Duration) error {
+func (t *blockerTracker) sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
-		return w.server.classify(context.Cause(ctx))
+		return t.server.classify(context.Cause(ctx))
 	case <-time.After(d):
 		return nil
 	}
 }
 
-// mysqlBlockersQuery are all sessions of clients that have a table open, keep
-// writers out, or hold a lock for backups. One that waits for a flush, or for
-// the global read lock, is a victim. `remains` are the accounts that offline_mode
-// may leave alone: those with CONNECTION_ADMIN or SUPER, also by a role or as a
-// proxy. Which roles a session has taken, and of which host its account is, cannot
-// be told, so that accounts go by their names.
+// mysqlBlockersQuery lists the client sessions that have a table open, block writers, or hold a backup lock. It leaves
+// out sessions that wait for a flush or for the global read lock, because those are blocked themselves.
+//
+// `remains` holds the accounts that offline_mode may leave connected: those with CONNECTION_ADMIN or SUPER, directly,
+// through a role or as a proxy. The server shows neither a session's active roles nor the host part of its account, so
+// accounts are matched by user name alone.
 const mysqlBlockersQuery = `WITH RECURSIVE remains (name) AS (
 		SELECT CAST(User AS CHAR(96)) COLLATE utf8mb4_bin FROM mysql.user WHERE Super_priv = 'Y'
 		UNION SELECT USER FROM mysql.global_grants WHERE PRIV = 'CONNECTION_ADMIN'
@@ -134,22 +147,31 @@ func (mySQL) listBlockers(ctx context.Context, ss *session) ([]Blocker, error) {
 	if err != nil {
 		return nil, err
 	}
-	var out []Blocker
+
+	var blockers []Blocker
 	for _, r := range rows {
-		h := Blocker{ID: r.unsigned("id"), Age: time.Duration(r.int("seconds")) * time.Second, needsOperator: r.yes("stays")}
-		h.Session = fmt.Sprintf("session %d (%s@%s)", h.ID, r.text("user"), r.text("host"))
-		sleeps := r.text("command") == "Sleep"
+		blocker := Blocker{
+			ID:            r.unsigned("id"),
+			Age:           time.Duration(r.int("seconds")) * time.Second,
+			needsOperator: r.yes("stays"),
+		}
+		blocker.Session = fmt.Sprintf("session %d (%s@%s)", blocker.ID, r.text("user"), r.text("host"))
+		idle := r.text("command") == "Sleep"
+
 		switch {
 		case r.yes("backup"):
-			h.Activity, h.lockKey, h.needsOperator = "a backup lock", strconv.FormatUint(h.ID, 10), true
+			blocker.Activity = "a backup lock"
+			blocker.lockKey = strconv.FormatUint(blocker.ID, 10)
+			blocker.needsOperator = true
 		case r.yes("locks"):
-			h.Activity, h.lockKey = "locked tables", strconv.FormatUint(h.ID, 10)
-		case sleeps: // in a transaction: its tables are not open
-			continue
+			blocker.Activity = "locked tables"
+			blocker.lockKey = strconv.FormatUint(blocker.ID, 10)
+		case idle:
+			continue // an idle transaction holds metadata locks, but has no table open
 		default:
-			h.Activity = "a statement (" + cmp.Or(r.text("kind"), r.text("command")) + ")"
+			blocker.Activity = "a statement (" + cmp.Or(r.text("kind"), r.text("command")) + ")"
 		}
-		out = append(out, h)
+		blockers = append(blockers, blocker)
 	}
-	return out, rows.err()
+	return blockers, rows.err()
 }

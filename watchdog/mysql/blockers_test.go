@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// startStatements runs statements in a session of db's and leaves the last one running;
-// the session's number, and how the last one ended.
+// startStatements runs statements in one session of db, and leaves the last one running. It returns the session's id,
+// and a channel for the last statement's result.
 func (n *node) startStatements(t *testing.T, db *sql.DB, statements ...string) (id uint64, ended <-chan error) {
 	t.Helper()
 	conn, err := db.Conn(t.Context())
@@ -38,8 +38,7 @@ func (n *node) startStatements(t *testing.T, db *sql.DB, statements ...string) (
 	return id, done
 }
 
-// waitUntilLongRunning waits until the statements that sleep have lasted for long enough to be in
-// the way.
+// waitUntilLongRunning waits until all sleeping statements are old enough to count as blockers.
 func (n *node) waitUntilLongRunning(t *testing.T) {
 	t.Helper()
 	waitFor(t, "the statements to last", func() bool {
@@ -47,7 +46,7 @@ func (n *node) waitUntilLongRunning(t *testing.T) {
 	})
 }
 
-// connectAs are sessions of an account without a password.
+// connectAs opens a connection pool for an account without a password, until the test ends.
 func (n *node) connectAs(t *testing.T, account string) *sql.DB {
 	t.Helper()
 	db, err := n.openAs(account)
@@ -58,7 +57,7 @@ func (n *node) connectAs(t *testing.T, account string) *sql.DB {
 	return db
 }
 
-// requirePromptSelect says that a plain SELECT does so at once.
+// requirePromptSelect fails the test unless a plain SELECT returns within a second.
 func (n *node) requirePromptSelect(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -70,8 +69,7 @@ func (n *node) requirePromptSelect(t *testing.T) {
 	t.Logf("a plain SELECT took %s", time.Since(began))
 }
 
-// What lasts and would survive the closing is named; what is short, harmless, or
-// would be ended, is not.
+// Blockers leaves out sessions that are short or harmless, and those that offline_mode would disconnect.
 func TestBlockersListsLongSessionsThatSurviveOfflineMode(t *testing.T) {
 	waitHealthy(t)
 	lab.source.mustExec(t, "CREATE USER plain@localhost", "CREATE USER keeper@localhost", "CREATE ROLE keeps", "GRANT CONNECTION_ADMIN ON *.* TO keeps", "GRANT keeps TO keeper@localhost",
@@ -121,7 +119,7 @@ func testBlockingSessions(t *testing.T) {
 	}
 }
 
-// A short statement is no blocker, nor is a short lock.
+// A lock that is held only briefly is not a blocker either.
 func TestShortStatementsAreNotBlockers(t *testing.T) {
 	waitHealthy(t)
 	lab.replica.startStatements(t, lab.replica.root, "SELECT SLEEP(3) FROM t.a LIMIT 1")
@@ -131,7 +129,7 @@ func TestShortStatementsAreNotBlockers(t *testing.T) {
 	}
 }
 
-// Closing that was given up leaves no reader waiting behind a flush.
+// A TakeOffline that gives up leaves no reader waiting for a table flush.
 func TestTakeOfflineGivesUpBeforeRequestingTheLock(t *testing.T) {
 	waitHealthy(t)
 	n := lab.replica
@@ -159,7 +157,7 @@ func TestTakeOfflineGivesUpBeforeRequestingTheLock(t *testing.T) {
 	waitHealthy(t)
 }
 
-// What begins between the last look and the lock is ended, and the lock is had.
+// A statement that begins between the last check for blockers and the lock request is killed, and the lock is granted.
 func TestLateBlockersAreKilled(t *testing.T) {
 	waitHealthy(t)
 	n, ctx := lab.replica, t.Context()

@@ -13,35 +13,49 @@ import (
 	"resilver/watchdog/model"
 )
 
-// A node is asked for chunks as of one position: it opens a snapshot that it
-// knows the executed set of, and reads in it for a while only, so that the
-// server need not keep old rows for long.
+// A server computes the checksums of a request in one snapshot whose GTID position it knows. It keeps the snapshot only
+// briefly, so that InnoDB need not retain old row versions for long.
 const (
-	maxSnapshotAge    = time.Second     // no chunk is begun later in a snapshot
-	chunkTimeout      = 8 * time.Second // of one chunk at the primary
-	localChunkTimeout = 2 * time.Minute // of one chunk in a copy, whose server is small
-	tinyRangeRows     = 200             // the most rows of a range that costs about as much as the statements that read it
-	minAllowedPacket  = 1 << 20         // of max_allowed_packet: a row's columns, the long ones hashed, are put together
+	// maxSnapshotAge is the age of a snapshot after which no further chunk is started in it.
+	maxSnapshotAge = time.Second
+	// chunkTimeout bounds the reading of one chunk on the primary.
+	chunkTimeout = 8 * time.Second
+	// localChunkTimeout bounds the reading of one chunk on the compared server. A clone's mysqld has few resources.
+	localChunkTimeout = 2 * time.Minute
+	// tinyRangeRows is the size up to which a range's rows cost no more to read than the statements' overhead.
+	tinyRangeRows = 200
+	// minAllowedPacket is the smallest usable max_allowed_packet. A row's hash is computed from one string that holds
+	// all its columns, the long ones as hashes.
+	minAllowedPacket = 1 << 20
 )
 
-// errNoTable is a table that is not there, or no base table.
+// errNoTable means that a table does not exist or is not a base table.
 var errNoTable = errors.New("no such table")
 
-// checkCanCompare refuses a session that would not see everything, or not in full.
+// errnoNoSuchTable is ER_NO_SUCH_TABLE.
+const errnoNoSuchTable = 1146
+
+// checkCanCompare returns an error if the session would not see every table, or could not hash whole rows.
 func (ss *session) checkCanCompare(ctx context.Context) error {
-	for _, right := range []string{"SELECT", "REFERENCES"} {
-		if err := ss.requirePrivilege(ctx, right); err != nil {
+	for _, privilege := range []string{"SELECT", "REFERENCES"} {
+		if err := ss.requirePrivilege(ctx, privilege); err != nil {
 			return fmt.Errorf("compare tables: %w; `resilver grants` prints the required GRANT statements", err)
 		}
 	}
+
 	r, err := ss.one(ctx, "read max_allowed_packet", "SELECT @@SESSION.max_allowed_packet AS n")
 	if err != nil {
 		return err
 	}
-	if n := r.int("n"); r.err() == nil && n < minAllowedPacket {
-		return fmt.Errorf("compare tables: max_allowed_packet is %d, too small for the rows; set it to at least %d", n, minAllowedPacket)
+	packetBytes := r.int("n")
+	if err := r.err(); err != nil {
+		return err
 	}
-	return r.err()
+	if packetBytes < minAllowedPacket {
+		return fmt.Errorf("compare tables: max_allowed_packet is %d, too small for the rows; set it to at least %d",
+			packetBytes, minAllowedPacket)
+	}
+	return nil
 }
 
 // Checksums reads the requested ranges in one snapshot, without locks, until the request's time is up. It always
@@ -49,61 +63,71 @@ func (ss *session) checkCanCompare(ctx context.Context) error {
 //
 // On MySQL, a transaction that commits while the snapshot is taken may be in the snapshot but not yet in the reported
 // position (2 of 40 snapshots at 150 commits a second, on 9.7.4). Callers must therefore confirm a difference.
-func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (out model.Checksums, err error) {
+func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (result model.Checksums, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
-		return out, err
+		return result, err
 	}
-	defer ss.disconnect() // which also ends the snapshot
+	defer ss.disconnect() // also ends the snapshot
+
 	if err := ss.checkCanCompare(ctx); err != nil {
-		return out, err
+		return result, err
 	}
 	if request.RequirePrimary {
 		if err := ss.mustBeReplica(ctx); !errors.Is(err, errPromoted) {
-			return out, errors.Join(model.ErrNotPrimary, err)
+			return result, errors.Join(model.ErrNotPrimary, err)
 		}
-	}
-	if request.AllowLaterPosition {
-		if err = ss.beginSnapshot(ctx); err == nil {
-			out.Position, err = ss.version.positionCoveringSnapshot(ctx, ss)
-		}
-	} else {
-		out.Position, err = ss.snapshot(ctx)
-	}
-	if err == nil {
-		err = ss.keepSavepoint(ctx)
-	}
-	if err != nil {
-		return out, err
 	}
 
-	began := time.Now()
-	err = ss.checksumRanges(ctx, request, &out)
-	out.Seconds = time.Since(began).Seconds()
-	return out, err
+	result.Position, err = ss.beginChecksumSnapshot(ctx, request.AllowLaterPosition)
+	if err != nil {
+		return result, err
+	}
+	if err := ss.keepSavepoint(ctx); err != nil {
+		return result, err
+	}
+
+	start := time.Now()
+	err = ss.checksumRanges(ctx, request, &result)
+	result.Seconds = time.Since(start).Seconds()
+	return result, err
 }
 
-// checksumRanges appends the chunks of the requested ranges to out.
-func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumRequest, out *model.Checksums) error {
-	span := maxSnapshotAge
-	if request.MaxSeconds > 0 {
-		span = min(span, time.Duration(request.MaxSeconds*float64(time.Second)))
+// beginChecksumSnapshot begins a snapshot and returns its GTID position. With allowLaterPosition, the position may also
+// include transactions that committed after the snapshot.
+func (ss *session) beginChecksumSnapshot(ctx context.Context, allowLaterPosition bool) (string, error) {
+	if !allowLaterPosition {
+		return ss.snapshot(ctx)
 	}
-	deadline, limit := time.Now().Add(span), time.Now().Add(maxSnapshotAge)
+	if err := ss.beginSnapshot(ctx); err != nil {
+		return "", err
+	}
+	return ss.version.positionCoveringSnapshot(ctx, ss)
+}
+
+// checksumRanges appends the chunks of the requested ranges to result, until the time is up or the result is full.
+func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumRequest, result *model.Checksums) error {
+	budget := maxSnapshotAge
+	if request.MaxSeconds > 0 {
+		budget = min(budget, time.Duration(request.MaxSeconds*float64(time.Second)))
+	}
+	deadline := time.Now().Add(budget)
+	hardDeadline := time.Now().Add(maxSnapshotAge) // never extended, unlike deadline
 
 	hash := request.Hash
-	if hash != model.HashCRC && hash != model.HashLegacy { // a later release asks, and it also knows the first hash
-		hash = ""
-	}
-	tables := make([]model.TableName, len(request.Ranges))
-	for i, r := range request.Ranges {
-		tables[i] = r.TableName
+	if hash != model.HashCRC && hash != model.HashLegacy {
+		hash = "" // the request comes from a later release, which also knows the original hash function
 	}
 	layouts := ss.newLayoutReader(hash)
+	tables := make([]model.TableName, len(request.Ranges))
+	for i, keyRange := range request.Ranges {
+		tables[i] = keyRange.TableName
+	}
 
-	for i, r := range request.Ranges {
+	for i, keyRange := range request.Ranges {
 		started := time.Now()
-		if i > 0 && (started.After(deadline) || started.After(limit)) || request.WithRows && sizeOf(out.Chunks) > dataEnough {
+		outOfTime := i > 0 && (started.After(deadline) || started.After(hardDeadline))
+		if outOfTime || request.WithRows && sizeOf(result.Chunks) > dataEnough {
 			return nil
 		}
 
@@ -112,171 +136,215 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 		if i == 0 {
 			upcoming = nil
 		}
-		l, err := layouts.read(ctx, r.TableName, upcoming)
-		finished, chunksBefore := false, len(out.Chunks)
+		chunksBefore := len(result.Chunks)
+		finished := false
+		layout, err := layouts.read(ctx, keyRange.TableName, upcoming)
 		if err == nil {
-			finished, err = ss.checksumRange(ctx, l, r, request, deadline, out)
+			finished, err = ss.checksumRange(ctx, layout, keyRange, request, deadline, result)
 		}
-		if isNoSuchTable(err) { // dropped since
+
+		if isNoSuchTable(err) { // the table was dropped after it was listed
 			finished, err = true, nil
 		}
-		if err != nil && ctx.Err() == nil && (i > 0 || len(out.Chunks) > 0) {
+		madeProgress := i > 0 || len(result.Chunks) > 0
+		if err != nil && ctx.Err() == nil && madeProgress {
 			return nil // the next request starts with this table, and gets the error if it persists
 		}
 		if err != nil || !finished {
 			return err
 		}
-		out.RangesDone = i + 1
+		result.RangesDone = i + 1
 
 		// A short snapshot keeps chunks from being read twice. For tiny tables that costs less than reading the
 		// remaining layouts again, so their time does not count.
-		if added := out.Chunks[chunksBefore:]; len(added) == 1 && added[0].Rows <= tinyRangeRows {
+		if added := result.Chunks[chunksBefore:]; len(added) == 1 && added[0].Rows <= tinyRangeRows {
 			deadline = deadline.Add(time.Since(started))
 		}
 	}
 	return nil
 }
 
-// isNoSuchTable says that a table has gone (ER_NO_SUCH_TABLE).
-func isNoSuchTable(err error) bool { return errors.Is(err, errNoTable) || errno(err) == 1146 }
+func isNoSuchTable(err error) bool {
+	return errors.Is(err, errNoTable) || errno(err) == errnoNoSuchTable
+}
 
-// checksumRange reads a range chunk by chunk until its end or the deadline, and reports whether it reached the end.
-func (ss *session) checksumRange(ctx context.Context, l *tableLayout, w model.TableRange, order model.ChecksumRequest, deadline time.Time, out *model.Checksums) (through bool, err error) {
-	if order.WithRows {
-		if err := l.writable(); err != nil {
+// checksumRange appends the chunks of one key range to result until the deadline, and reports whether it finished the
+// range. A table without a usable primary key is read as a single chunk, or is skipped if it is too large for that.
+func (ss *session) checksumRange(ctx context.Context, layout *tableLayout, keyRange model.TableRange,
+	request model.ChecksumRequest, deadline time.Time, result *model.Checksums,
+) (finished bool, err error) {
+	if request.WithRows {
+		if err := layout.writable(); err != nil {
 			return false, fmt.Errorf("%w: %w", model.ErrRowsNotRepairable, err)
 		}
 	}
-	if order.MaxRows > 0 {
-		l.chunkRows = min(l.chunkRows, order.MaxRows)
+	if request.MaxRows > 0 {
+		layout.chunkRows = min(layout.chunkRows, request.MaxRows)
 	}
-	if len(l.key) == 0 {
-		if w.After != nil || w.Upto != nil {
-			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, model.ErrPrimaryKeyChanged)
+
+	if len(layout.key) == 0 {
+		if keyRange.After != nil || keyRange.Upto != nil {
+			return false, fmt.Errorf("%s has no primary key usable for chunking: %w",
+				keyRange.TableName, model.ErrPrimaryKeyChanged)
 		}
-		size, err := ss.readDataLength(ctx, l.TableName)
-		large := size > maxKeylessTableBytes
-		if err == nil && large {
-			out.Skipped = append(out.Skipped, model.SkippedTable{Table: w.String(), Reason: reasonNoUsableKey})
-		}
-		if err != nil || large {
-			return err == nil, err
-		}
-		w.SingleChunk = true
-	}
-	after := w.After
-	if w.Random {
-		if after, err = ss.randomChunkStart(ctx, l); err != nil {
-			return false, err
-		}
-	}
-	for {
-		var upto model.Key
-		if !w.SingleChunk {
-			if upto, err = ss.findChunkEnd(ctx, l, after, w.Upto); err != nil {
-				return false, err
-			}
-		}
-		last := upto == nil
-		if last {
-			upto = w.Upto
-		}
-		c, err := ss.checksumChunk(ctx, chunkTimeout, l, after, upto)
-		if err == nil && order.WithRows {
-			c.Data, err = ss.data(ctx, chunkTimeout, l, after, upto)
-		}
+		size, err := ss.readDataLength(ctx, layout.TableName)
 		if err != nil {
 			return false, err
 		}
-		out.Chunks, out.Bytes = append(out.Chunks, c), out.Bytes+c.Rows*int64(l.avgRowBytes)
-		if last || w.Random {
+		if size > maxKeylessTableBytes {
+			result.Skipped = append(result.Skipped, model.SkippedTable{Table: keyRange.String(), Reason: reasonNoUsableKey})
+			return true, nil
+		}
+		keyRange.SingleChunk = true
+	}
+
+	if keyRange.Random {
+		if keyRange.After, err = ss.randomChunkStart(ctx, layout); err != nil {
+			return false, err
+		}
+	}
+
+	for {
+		chunk, isLast, err := ss.readFirstChunk(ctx, layout, keyRange, request.WithRows)
+		if err != nil {
+			return false, err
+		}
+		result.Chunks = append(result.Chunks, chunk)
+		result.Bytes += chunk.Rows * int64(layout.avgRowBytes)
+
+		if isLast || keyRange.Random {
 			return true, nil
 		}
 		if time.Now().After(deadline) {
 			return false, nil
 		}
-		after = upto
+		keyRange.After = chunk.Upto
 	}
 }
 
-// findChunkEnd is the key of the last row of the chunk after a key, nil where there are
-// not so many rows until the last one.
-func (ss *session) findChunkEnd(ctx context.Context, l *tableLayout, after, last model.Key) (model.Key, error) {
-	from, err := l.fromRangeClause(after, last)
+// readFirstChunk computes the checksum of the first chunk of a key range, and reports whether that chunk reaches the
+// end of the range. With withRows it also reads the chunk's rows.
+func (ss *session) readFirstChunk(ctx context.Context, layout *tableLayout, keyRange model.TableRange,
+	withRows bool,
+) (chunk model.Chunk, isLast bool, err error) {
+	var upto model.Key
+	if !keyRange.SingleChunk {
+		if upto, err = ss.findChunkEnd(ctx, layout, keyRange.After, keyRange.Upto); err != nil {
+			return chunk, false, err
+		}
+	}
+	isLast = upto == nil
+	if isLast {
+		upto = keyRange.Upto
+	}
+
+	chunk, err = ss.checksumChunk(ctx, chunkTimeout, layout, keyRange.After, upto)
+	if err == nil && withRows {
+		chunk.Data, err = ss.data(ctx, chunkTimeout, layout, keyRange.After, upto)
+	}
+	return chunk, isLast, err
+}
+
+// findChunkEnd returns the key of the last row of the chunk that follows the key after. It returns nil if the range up
+// to rangeEnd has too few rows to fill a chunk.
+func (ss *session) findChunkEnd(ctx context.Context, layout *tableLayout, after, rangeEnd model.Key) (model.Key, error) {
+	from, err := layout.fromRangeClause(after, rangeEnd)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := ss.within(ctx, chunkTimeout, "find the end of a chunk of "+l.String(),
-		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keySelectList(), from, l.ascendingOrder(), l.chunkRows-1))
+
+	query := fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1",
+		layout.keySelectList(), from, layout.ascendingOrder(), layout.chunkRows-1)
+	rows, err := ss.within(ctx, chunkTimeout, "find the end of a chunk of "+layout.String(), query)
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	return l.scanKey(rows[0])
+	return layout.scanKey(rows[0])
 }
 
 // checksumChunk computes the checksum of one chunk in the session's transaction.
-func (ss *session) checksumChunk(ctx context.Context, limit time.Duration, l *tableLayout, after, upto model.Key) (model.Chunk, error) {
-	return l.checksum(after, upto, func(what, text string) (resultSet, error) { return ss.within(ctx, limit, what, text) })
+func (ss *session) checksumChunk(ctx context.Context, timeout time.Duration, layout *tableLayout,
+	after, upto model.Key,
+) (model.Chunk, error) {
+	query := func(what, text string) (resultSet, error) { return ss.within(ctx, timeout, what, text) }
+	return layout.checksum(after, upto, query)
 }
 
-// checksum adds up the row hashes of a range. Unlike with XOR, two changes of the same kind do not cancel each other.
+// checksum counts the rows of a key range and adds up their hashes. With XOR instead of a sum, two changes of the same
+// kind would cancel each other.
 func (l *tableLayout) checksum(after, upto model.Key, query func(what, text string) (resultSet, error)) (model.Chunk, error) {
-	c := model.Chunk{TableName: l.TableName, After: after, Upto: upto, ColumnSignature: l.columnSignature, Hash: l.hash}
+	chunk := model.Chunk{
+		TableName:       l.TableName,
+		After:           after,
+		Upto:            upto,
+		ColumnSignature: l.columnSignature,
+		Hash:            l.hash,
+	}
 	from, err := l.fromRangeClause(after, upto)
 	if err != nil {
-		return c, err
+		return chunk, err
 	}
-	rows, err := query("read a chunk of "+l.String(), "SELECT COUNT(*) AS n, COALESCE(SUM("+l.rowHashExpr+"), 0) AS total"+from)
+
+	rows, err := query("read a chunk of "+l.String(),
+		"SELECT COUNT(*) AS n, COALESCE(SUM("+l.rowHashExpr+"), 0) AS total"+from)
 	if err != nil {
-		return c, err
+		return chunk, err
 	}
-	c.Rows, c.Sum = int64(rows[0].int("n")), rows[0].text("total")
-	return c, rows[0].err()
+	chunk.Rows = int64(rows[0].int("n"))
+	chunk.Sum = rows[0].text("total")
+	return chunk, rows[0].err()
 }
 
-// randomChunkStart is a key, or the first part of one, to begin a random chunk after:
-// of numbers any between the first and the last; of other keys that of one of
-// the first rows or of the last ones. Nil: the beginning.
-func (ss *session) randomChunkStart(ctx context.Context, l *tableLayout) (model.Key, error) {
-	if len(l.key) == 0 {
+// randomChunkStart returns a key, or a prefix of one, after which a randomly chosen chunk begins. Nil means the start of
+// the table. If the first key column is numeric, the chunk can begin anywhere. Otherwise it is the first or the last one.
+func (ss *session) randomChunkStart(ctx context.Context, layout *tableLayout) (model.Key, error) {
+	if len(layout.key) == 0 {
 		return nil, nil
 	}
-	first := quote.Identifier(l.key[0].name)
-	if l.key[0].kind != kindExactNumber {
-		return ss.firstOrLastChunkStart(ctx, l)
+	if layout.key[0].kind != kindExactNumber {
+		return ss.firstOrLastChunkStart(ctx, layout)
 	}
-	rows, err := ss.within(ctx, chunkTimeout, "find the key range of "+l.String(),
-		fmt.Sprintf("SELECT CAST(MIN(%s) AS CHAR) AS low, CAST(MAX(%s) AS CHAR) AS high%s", first, first, l.fromClause()))
+
+	name := quote.Identifier(layout.key[0].name)
+	rows, err := ss.within(ctx, chunkTimeout, "find the key range of "+layout.String(),
+		fmt.Sprintf("SELECT CAST(MIN(%s) AS CHAR) AS low, CAST(MAX(%s) AS CHAR) AS high%s", name, name, layout.fromClause()))
 	if err != nil {
 		return nil, err
 	}
-	low, ok := new(big.Int).SetString(integerPart(rows[0].text("low")), 10)
-	high, also := new(big.Int).SetString(integerPart(rows[0].text("high")), 10)
-	if !ok || !also || rows[0].err() != nil {
+	low, lowOK := new(big.Int).SetString(integerPart(rows[0].text("low")), 10)
+	high, highOK := new(big.Int).SetString(integerPart(rows[0].text("high")), 10)
+	if !lowOK || !highOK || rows[0].err() != nil {
 		return nil, rows[0].err()
 	}
-	// From below the first on, or its row could never be the first of a chunk.
-	span := new(big.Int).Sub(high, low)
-	at := new(big.Int).Mul(span, big.NewInt(rand.Int64N(1<<53))) //nolint:gosec // a sample, no secret
-	return model.Key{at.Rsh(at, 53).Add(at, low).Sub(at, big.NewInt(1)).String()}, nil
+
+	// The start is low + (high-low)*f - 1, for a random fraction f of 53 bits. The chunk begins after that key, so
+	// without the -1 it could never include the table's first row.
+	start := new(big.Int).Sub(high, low)
+	start.Mul(start, big.NewInt(rand.Int64N(1<<53))) //nolint:gosec // sampling needs no secure randomness
+	start.Rsh(start, 53)
+	start.Add(start, low)
+	start.Sub(start, big.NewInt(1))
+	return model.Key{start.String()}, nil
 }
 
-// integerPart is a decimal without its fraction.
+// integerPart returns a decimal number without its fraction.
 func integerPart(text string) string {
 	before, _, _ := strings.Cut(text, ".")
 	return before
 }
 
-// firstOrLastChunkStart begins at the first rows or, as often, at the last.
-func (ss *session) firstOrLastChunkStart(ctx context.Context, l *tableLayout) (model.Key, error) {
-	if rand.IntN(2) == 0 { //nolint:gosec // a sample, no secret
+// firstOrLastChunkStart returns, with equal probability, nil for the table's first chunk or the key after which its
+// last chunk begins.
+func (ss *session) firstOrLastChunkStart(ctx context.Context, layout *tableLayout) (model.Key, error) {
+	if rand.IntN(2) == 0 { //nolint:gosec // sampling needs no secure randomness
 		return nil, nil
 	}
-	descending := l.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })
-	rows, err := ss.within(ctx, chunkTimeout, "find the last rows of "+l.String(),
-		fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1", l.keySelectList(), l.fromClause(), descending, l.chunkRows))
+
+	query := fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1",
+		layout.keySelectList(), layout.fromClause(), layout.descendingOrder(), layout.chunkRows)
+	rows, err := ss.within(ctx, chunkTimeout, "find the last rows of "+layout.String(), query)
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	return l.scanKey(rows[0])
+	return layout.scanKey(rows[0])
 }

@@ -7,10 +7,10 @@ import (
 	"resilver/watchdog/model"
 )
 
-// plantedDifference is one that is planted in a table, and how it is taken back.
+// plantedDifference holds the statement that makes a table differ in the clone, and the one that undoes it.
 type plantedDifference struct{ name, table, plant, back string }
 
-// checkPlantedDifferences: each difference is found, in its table and in one chunk alone.
+// checkPlantedDifferences checks that each difference is found in its table, and only in the chunk that holds it.
 func checkPlantedDifferences(t *testing.T, p *pair, source, private *Server) {
 	batch := requestAllChecksums(t, source, allTableRanges(), 7)
 	if differ := differingChunks(t, private, batch); len(differ) > 0 {
@@ -50,7 +50,7 @@ func checkPlantedDifferences(t *testing.T, p *pair, source, private *Server) {
 				later = append(later, c)
 				continue
 			}
-			if c.back == "" { // from what the row held, whatever was written to it
+			if c.back == "" { // restore the value that the concurrent writers have left in the row
 				held := p.source.queryValue(t, "SELECT HEX(t) FROM cmp.texts WHERE k = 'k8 d'")
 				change("UPDATE cmp.texts SET t = 'e' WHERE k = 'k8 d'")
 				c.back = "UPDATE cmp.texts SET t = CONVERT(X'" + held + "' USING latin1) WHERE k = 'k8 d'"
@@ -79,8 +79,8 @@ func checkPlantedDifferences(t *testing.T, p *pair, source, private *Server) {
 	}
 }
 
-// checkRandomChunks: one chunk of each table that begins somewhere, and all of them
-// in the end.
+// checkRandomChunks checks that a random range yields one chunk per table, and that the chunks begin at many different
+// keys.
 func checkRandomChunks(t *testing.T, source, private *Server) {
 	begins := map[string]bool{}
 	for round := 0; len(begins) < 30 && round < 200; round++ {
@@ -104,7 +104,7 @@ func checkRandomChunks(t *testing.T, source, private *Server) {
 	}
 }
 
-// checkInvalidKeysAreRefused: what comes from another node is no part of a statement.
+// checkInvalidKeysAreRefused checks that keys and names from another node cannot inject SQL.
 func checkInvalidKeysAreRefused(t *testing.T, s *Server) {
 	for table, key := range map[string]string{"ints": "1 OR 1=1", "texts": "0x6b' OR 1", "times": "2020-01-01' OR '1", "bytes": "0x0"} {
 		w := model.TableRange{TableName: model.TableName{Schema: "cmp", Table: table}, After: model.Key{key}}
@@ -121,8 +121,8 @@ func checkInvalidKeysAreRefused(t *testing.T, s *Server) {
 	}
 }
 
-// checkSwappedValuesChangeSum: two rows that have exchanged a value do not come to the same sum. With one CRC32
-// around each these two would.
+// checkSwappedValuesChangeSum checks that the checksum changes if two rows swap a value. With a single CRC32 per row,
+// it would not for these two rows.
 func checkSwappedValuesChangeSum(t *testing.T, p *pair, s *Server) {
 	t.Helper()
 	p.source.mustExec(t, "CREATE TABLE cmp.swap (id INT PRIMARY KEY, s CHAR(4) CHARACTER SET latin1 NOT NULL)", "INSERT INTO cmp.swap VALUES (106, 'open'), (11798, 'done')")

@@ -36,14 +36,14 @@ func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming
 			return nil, err
 		}
 	}
-	if l := r.layouts[table]; l != nil {
-		return l, nil
+	if layout := r.layouts[table]; layout != nil {
+		return layout, nil
 	}
 
 	// Only the server knows whether a name in another case is the same table, so a batch cannot prove absence.
-	l, err := r.ss.readLayout(ctx, table, r.hash)
-	r.layouts[table] = l
-	return l, err
+	layout, err := r.ss.readLayout(ctx, table, r.hash)
+	r.layouts[table] = layout
+	return layout, err
 }
 
 // readBatch reads the layouts of the leading tables that are in schema, if there are enough of them.
@@ -67,28 +67,32 @@ func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []
 	}
 	for _, name := range names {
 		table := model.TableName{Schema: schema, Table: name}
-		if r.layouts[table], err = definitions[name].buildLayout(table, r.hash); err != nil {
-			r.layouts[table] = nil // read tries it alone, so that its error does not affect the others
+		layout, err := definitions[name].buildLayout(table, r.hash)
+		if err != nil {
+			layout = nil // read tries this table alone, so that its error does not affect the others
 		}
+		r.layouts[table] = layout
 	}
 	return nil
 }
 
 // reuseOrReadLayout is readLayout for consecutive ranges: it reuses the last layout if the table is the same.
-func (ss *session) reuseOrReadLayout(ctx context.Context, last *tableLayout, t model.TableName, hash string) (*tableLayout, error) {
-	if last != nil && last.TableName == t && last.hash == hash {
+func (ss *session) reuseOrReadLayout(ctx context.Context, last *tableLayout, table model.TableName,
+	hash string,
+) (*tableLayout, error) {
+	if last != nil && last.TableName == table && last.hash == hash {
 		return last, nil
 	}
-	return ss.readLayout(ctx, t, hash)
+	return ss.readLayout(ctx, table, hash)
 }
 
 // readLayout reads one table's layout for the given hash function. It returns errNoTable if there is no such base table.
-func (ss *session) readLayout(ctx context.Context, t model.TableName, hash string) (*tableLayout, error) {
-	definitions, err := ss.readTableDefinitions(ctx, hash, t.Schema, []string{t.Table})
+func (ss *session) readLayout(ctx context.Context, table model.TableName, hash string) (*tableLayout, error) {
+	definitions, err := ss.readTableDefinitions(ctx, hash, table.Schema, []string{table.Table})
 	if err != nil {
 		return nil, err
 	}
-	return definitions[t.Table].buildLayout(t, hash)
+	return definitions[table.Table].buildLayout(table, hash)
 }
 
 // tableDefinition holds a table's rows from information_schema.
@@ -107,32 +111,17 @@ func (ss *session) readTableDefinitions(ctx context.Context, hash, schema string
 		return nil, err
 	}
 
-	where, args := " WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", []any{schema}
+	where := " WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?"
 	if len(names) > 1 {
 		where = " WHERE TABLE_SCHEMA = ? AND TABLE_NAME IN (?" + strings.Repeat(", ?", len(names)-1) + ")"
 	}
+	args := []any{schema}
 	for _, name := range names {
 		args = append(args, name)
 	}
 
 	definitions := map[string]tableDefinition{}
-	for _, view := range []struct {
-		query string
-		add   func(*tableDefinition, *row)
-	}{{
-		`SELECT TABLE_NAME AS table_name, COALESCE(AVG_ROW_LENGTH, 0) AS length FROM information_schema.TABLES` + where +
-			` AND TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`,
-		func(d *tableDefinition, r *row) { d.table = r },
-	}, {
-		`SELECT TABLE_NAME AS table_name, ORDINAL_POSITION AS position, COLUMN_NAME AS name, LOWER(DATA_TYPE) AS kind, COLUMN_TYPE AS type,
-			COALESCE(CHARACTER_SET_NAME, '') AS charset, IS_NULLABLE AS nullable, UPPER(EXTRA) LIKE '%VIRTUAL GENERATED%' AS computed,
-			COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS` + where,
-		func(d *tableDefinition, r *row) { d.columns = append(d.columns, r) },
-	}, {
-		`SELECT TABLE_NAME AS table_name, COLUMN_NAME AS name, SEQ_IN_INDEX AS place, SUB_PART AS part FROM information_schema.STATISTICS` + where +
-			` AND INDEX_NAME = 'PRIMARY'`,
-		func(d *tableDefinition, r *row) { d.key = append(d.key, r) },
-	}} {
+	for _, view := range definitionQueries(where) {
 		rows, err := ss.queryWithin(ctx, max(ss.s.o.Timeout, chunkTimeout), "read table definitions", view.query, args...)
 		if err != nil {
 			return nil, err
@@ -142,12 +131,36 @@ func (ss *session) readTableDefinitions(ctx context.Context, hash, schema string
 			if len(names) > 1 {
 				name = r.text("table_name")
 			}
-			d := definitions[name]
-			view.add(&d, r)
-			definitions[name] = d
+			definition := definitions[name]
+			view.addRow(&definition, r)
+			definitions[name] = definition
 		}
 	}
 	return definitions, nil
+}
+
+// definitionQuery reads one part of a tableDefinition from information_schema.
+type definitionQuery struct {
+	query  string
+	addRow func(*tableDefinition, *row)
+}
+
+// definitionQueries returns the queries for the tables that the WHERE clause selects, their columns and their keys.
+func definitionQueries(where string) []definitionQuery {
+	return []definitionQuery{{
+		query: `SELECT TABLE_NAME AS table_name, COALESCE(AVG_ROW_LENGTH, 0) AS length FROM information_schema.TABLES` + where +
+			` AND TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`,
+		addRow: func(d *tableDefinition, r *row) { d.table = r },
+	}, {
+		query: `SELECT TABLE_NAME AS table_name, ORDINAL_POSITION AS position, COLUMN_NAME AS name, LOWER(DATA_TYPE) AS kind, COLUMN_TYPE AS type,
+			COALESCE(CHARACTER_SET_NAME, '') AS charset, IS_NULLABLE AS nullable, UPPER(EXTRA) LIKE '%VIRTUAL GENERATED%' AS computed,
+			COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS` + where,
+		addRow: func(d *tableDefinition, r *row) { d.columns = append(d.columns, r) },
+	}, {
+		query: `SELECT TABLE_NAME AS table_name, COLUMN_NAME AS name, SEQ_IN_INDEX AS place, SUB_PART AS part FROM information_schema.STATISTICS` + where +
+			` AND INDEX_NAME = 'PRIMARY'`,
+		addRow: func(d *tableDefinition, r *row) { d.key = append(d.key, r) },
+	}}
 }
 
 // showGeneratedKeys makes information_schema list MySQL's generated primary keys, whatever the server's setting is.
@@ -160,51 +173,66 @@ func (ss *session) showGeneratedKeys(ctx context.Context, hash string) error {
 	if hash != model.HashCRC {
 		value = "@@GLOBAL.show_gipk_in_create_table_and_information_schema"
 	}
-	return ss.exec(ctx, changeTimeout, "set the visibility of generated primary keys", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
+	return ss.exec(ctx, changeTimeout, "set the visibility of generated primary keys",
+		"SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
 }
 
-// buildLayout derives the key, the row hash and the column signature. Peers compare the last two, so they must not change.
-func (d tableDefinition) buildLayout(t model.TableName, hash string) (*tableLayout, error) {
+// buildLayout derives the key, the row hash and the column signature. Peers compare the last two, so they must not
+// change.
+func (d tableDefinition) buildLayout(table model.TableName, hash string) (*tableLayout, error) {
 	if d.table == nil || len(d.columns) == 0 {
 		return nil, errNoTable
 	}
-	l := &tableLayout{TableName: t, hash: hash, chunkRows: defaultChunkRows}
-	if n := d.table.int("length"); n > 0 {
-		l.chunkRows, l.avgRowBytes = min(max(chunkBytes/n, minChunkRows), maxChunkRows), n
+	layout := &tableLayout{TableName: table, hash: hash, chunkRows: defaultChunkRows}
+	if rowBytes := d.table.int("length"); rowBytes > 0 {
+		layout.avgRowBytes = rowBytes
+		layout.chunkRows = min(max(chunkBytes/rowBytes, minChunkRows), maxChunkRows)
 	}
 	slices.SortFunc(d.columns, func(a, b *row) int { return a.int("position") - b.int("position") })
 
-	var slow, fast, signature []string
-	keyColumns, keyUsable := map[int]column{}, true
+	var sha256Inputs, crcInputs, signatureLines []string
+	keyColumns := map[int]column{} // by position in the primary key, from 1
+	keyUsable := true
 	for _, r := range d.columns {
-		c := newColumn(r.text("name"), r.text("kind"), r.text("type"), r.text("charset"))
-		place := ""
-		if i := slices.IndexFunc(d.key, func(k *row) bool { return k.text("name") == c.name }); i >= 0 {
-			part := d.key[i]
-			keyUsable = keyUsable && c.isUsableAsKey(hash) && part.null("part") && charsetPattern.MatchString(c.charset)
-			keyColumns[part.int("place")], place = c, part.text("place")
+		col := newColumn(r.text("name"), r.text("kind"), r.text("type"), r.text("charset"))
+
+		keyPosition := ""
+		if i := slices.IndexFunc(d.key, func(k *row) bool { return k.text("name") == col.name }); i >= 0 {
+			keyPart := d.key[i]
+			isPrefix := !keyPart.null("part")
+			if !col.isUsableAsKey(hash) || isPrefix || !charsetPattern.MatchString(col.charset) {
+				keyUsable = false
+			}
+			keyColumns[keyPart.int("place")] = col
+			keyPosition = keyPart.text("place")
 		}
-		signature = append(signature, fmt.Sprintf("%q %q %q %s", c.name, r.text("type"), c.charset, place))
-		if !r.yes("computed") { // a virtual column stores nothing
-			slow, fast = append(slow, sha256HashInput(c.name, r.text("kind"))), append(fast, c.hashInputs(r.yes("nullable"))...)
+
+		signatureLines = append(signatureLines, fmt.Sprintf("%q %q %q %s", col.name, r.text("type"), col.charset, keyPosition))
+		if isVirtual := r.yes("computed"); !isVirtual { // a virtual column stores nothing
+			sha256Inputs = append(sha256Inputs, sha256HashInput(col.name, r.text("kind")))
+			crcInputs = append(crcInputs, col.hashInputs(r.yes("nullable"))...)
 		}
-		if !r.yes("made") {
-			l.columns = append(l.columns, c)
+		if isGenerated := r.yes("made"); !isGenerated {
+			layout.columns = append(layout.columns, col)
 		}
-	}
-	if len(keyColumns) != len(d.key) {
-		return nil, fmt.Errorf("%s was altered while its definition was read: %w", t, model.ErrPrimaryKeyChanged)
-	}
-	for i := 1; keyUsable && i <= len(keyColumns); i++ {
-		l.key = append(l.key, keyColumns[i])
 	}
 
-	sum := sha256.Sum256([]byte(strings.Join(signature, "\n")))
-	l.columnSignature = hex.EncodeToString(sum[:8])
-	// With a single CRC32, the sum of two rows that swapped a value would often stay the same.
-	l.rowHashExpr = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(fast, ", ") + ")))"
-	if hash == "" {
-		l.rowHashExpr = "CAST(CONV(LEFT(SHA2(CONCAT(" + strings.Join(slow, ", ") + "), 256), 16), 16, 10) AS UNSIGNED)"
+	if len(keyColumns) != len(d.key) {
+		return nil, fmt.Errorf("%s was altered while its definition was read: %w", table, model.ErrPrimaryKeyChanged)
 	}
-	return l, slices.Concat(resultSet{d.table}, d.columns, d.key).err()
+	if keyUsable {
+		for position := 1; position <= len(keyColumns); position++ {
+			layout.key = append(layout.key, keyColumns[position])
+		}
+	}
+
+	digest := sha256.Sum256([]byte(strings.Join(signatureLines, "\n")))
+	layout.columnSignature = hex.EncodeToString(digest[:8])
+	if hash == "" {
+		layout.rowHashExpr = "CAST(CONV(LEFT(SHA2(CONCAT(" + strings.Join(sha256Inputs, ", ") + "), 256), 16), 16, 10) AS UNSIGNED)"
+	} else {
+		// With a single CRC32, the sum of two rows that swapped a value would often stay the same.
+		layout.rowHashExpr = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(crcInputs, ", ") + ")))"
+	}
+	return layout, slices.Concat(resultSet{d.table}, d.columns, d.key).err()
 }

@@ -25,11 +25,16 @@ func (s *Server) ComparableTables(ctx context.Context) ([]model.TableSize, []mod
 		}
 		err := ss.each(ctx, slowLimit, "list tables to compare", query, func(r *row) {
 			name := model.TableName{Schema: r.text("db"), Table: r.text("name")}
-			switch kind, engine := r.text("type"), r.text("engine"); {
-			case kind != "BASE TABLE":
-				skipped = append(skipped, model.SkippedTable{Table: name.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
+			tableType, engine := r.text("type"), r.text("engine")
+			skip := func(reason string) {
+				skipped = append(skipped, model.SkippedTable{Table: name.String(), Reason: reason})
+			}
+
+			switch {
+			case tableType != "BASE TABLE":
+				skip("it is a " + strings.ToLower(tableType) + " table")
 			case engine != "InnoDB":
-				skipped = append(skipped, model.SkippedTable{Table: name.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
+				skip("engine " + engine + " does not support consistent snapshots")
 			default:
 				tables = append(tables, model.TableSize{TableName: name})
 			}
@@ -48,7 +53,8 @@ func (s *Server) ComparableTables(ctx context.Context) ([]model.TableSize, []mod
 // partitionSuffix follows the table's name in InnoDB's statistics of a partition.
 var partitionSuffix = regexp.MustCompile(`#[Pp]#.*`)
 
-// sizeLookupTime bounds the time spent on tables without persistent statistics. The others keep a size of zero.
+// sizeLookupTime bounds the time spent on looking up tables that have no persistent statistics. Those that are not
+// reached in time keep a size of zero.
 const sizeLookupTime = 2 * time.Second
 
 // estimateSizes fills in the sizes from InnoDB's persistent statistics. information_schema has the same figures, but
@@ -81,10 +87,11 @@ func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) 
 	return nil
 }
 
-// readDataLength is the approximate size of a table's rows, or zero if there is no such table.
-func (ss *session) readDataLength(ctx context.Context, t model.TableName) (int64, error) {
+// readDataLength returns the approximate size of a table's rows in bytes, or zero if there is no such table.
+func (ss *session) readDataLength(ctx context.Context, table model.TableName) (int64, error) {
 	r, err := ss.one(ctx, "read the size of a table",
-		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
+		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?",
+		table.Schema, table.Table)
 	if err != nil {
 		return 0, err
 	}

@@ -7,13 +7,15 @@ import (
 	"resilver/watchdog/model"
 )
 
-// ChecksumChunks reads the same chunks in a copy, or in a replica.
+// ChecksumChunks computes this server's checksums, in one snapshot, for chunks that the primary has reported. The server
+// is a clone or a replica. A chunk of a table that it lacks gets Rows -1.
 func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer ss.disconnect()
+
 	if err := ss.checkCanCompare(ctx); err != nil {
 		return nil, err
 	}
@@ -27,22 +29,25 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 	if err != nil {
 		return nil, err
 	}
-	var out []model.Chunk
-	for i, c := range chunks {
-		l := layouts[i]
-		own := model.Chunk{TableName: c.TableName, After: c.After, Upto: c.Upto, Rows: -1}
+
+	var results []model.Chunk
+	for i, chunk := range chunks {
+		layout := layouts[i]
+		local := model.Chunk{TableName: chunk.TableName, After: chunk.After, Upto: chunk.Upto}
 		switch {
-		case l == nil: // no such table
-		case l.columnSignature != c.ColumnSignature:
-			own.Rows, own.ColumnSignature = 0, l.columnSignature // another table altogether, and perhaps without that key
+		case layout == nil:
+			local.Rows = -1
+		case layout.columnSignature != chunk.ColumnSignature:
+			// The table has other columns here and may lack the chunk's key, so its rows are not read.
+			local.ColumnSignature = layout.columnSignature
 		default:
-			if own, err = ss.checksumLocalChunk(ctx, l, c); err != nil {
+			if local, err = ss.checksumLocalChunk(ctx, layout, chunk); err != nil {
 				return nil, err
 			}
 		}
-		out = append(out, own)
+		results = append(results, local)
 	}
-	return out, nil
+	return results, nil
 }
 
 // SampleChunks computes the checksums of small chunks over and over, each time on the latest committed rows, and
@@ -62,11 +67,11 @@ func (s *Server) SampleChunks(ctx context.Context, chunks []model.Chunk, record 
 	query := func(what, text string) (resultSet, error) { return ss.queryWithin(ctx, chunkTimeout, what, text) }
 	for sampled := true; sampled; {
 		sampled = false
-		for i, c := range chunks {
-			if layouts[i] == nil || layouts[i].columnSignature != c.ColumnSignature {
+		for i, chunk := range chunks {
+			if layouts[i] == nil || layouts[i].columnSignature != chunk.ColumnSignature {
 				continue
 			}
-			sample, err := layouts[i].checksum(c.After, c.Upto, query)
+			sample, err := layouts[i].checksum(chunk.After, chunk.Upto, query)
 			if err != nil || !record(i, sample) {
 				return err
 			}
@@ -79,50 +84,58 @@ func (s *Server) SampleChunks(ctx context.Context, chunks []model.Chunk, record 
 // readChunkLayouts returns the layout of each chunk's table, or nil if this server lacks the table.
 func (ss *session) readChunkLayouts(ctx context.Context, chunks []model.Chunk) ([]*tableLayout, error) {
 	tables := make([]model.TableName, len(chunks))
-	for i, c := range chunks {
-		tables[i] = c.TableName
+	for i, chunk := range chunks {
+		tables[i] = chunk.TableName
 	}
 
 	layouts := make([]*tableLayout, len(chunks))
 	var reader *layoutReader
-	for i, c := range chunks {
-		if reader == nil || reader.hash != c.Hash {
-			reader = ss.newLayoutReader(c.Hash)
+	for i, chunk := range chunks {
+		if reader == nil || reader.hash != chunk.Hash {
+			reader = ss.newLayoutReader(chunk.Hash)
 		}
-		var err error
-		if layouts[i], err = reader.read(ctx, c.TableName, tables[i:]); err != nil && !isNoSuchTable(err) {
+		layout, err := reader.read(ctx, chunk.TableName, tables[i:])
+		if err != nil && !isNoSuchTable(err) {
 			return nil, err
 		}
+		layouts[i] = layout
 	}
 	return layouts, nil
 }
 
-// maxExtraRows are so many more than the primary has in a range that they are not read.
+// maxExtraRows is the excess over the primary's row count at which a chunk is no longer read.
 const maxExtraRows = 100_000
 
-// checksumLocalChunk is the sum of the same range here. At the ends of a table a replica may have whatever
-// was ever deleted at the primary alone: an archive.
-func (ss *session) checksumLocalChunk(ctx context.Context, l *tableLayout, c model.Chunk) (model.Chunk, error) {
-	if len(l.key) > 0 && (c.After == nil || c.Upto == nil) {
-		n, err := ss.countRowsUpTo(ctx, l, c, int(c.Rows)+maxExtraRows)
+// checksumLocalChunk computes this server's checksum for the key range of a chunk of the primary.
+//
+// The first and last chunks of a table are open-ended. A replica that serves as an archive may hold there every row that
+// was ever deleted on the primary alone. Such a chunk is reported as model.TooManyRows instead of being read.
+func (ss *session) checksumLocalChunk(ctx context.Context, layout *tableLayout, chunk model.Chunk) (model.Chunk, error) {
+	openEnded := chunk.After == nil || chunk.Upto == nil
+	if len(layout.key) > 0 && openEnded {
+		limit := int(chunk.Rows) + maxExtraRows
+		count, err := ss.countRowsUpTo(ctx, layout, chunk, limit)
 		if err != nil {
-			return c, err
+			return chunk, err
 		}
-		if n == int(c.Rows)+maxExtraRows {
-			c.Rows, c.Sum = model.TooManyRows, ""
-			return c, nil
+		if count == limit {
+			chunk.Rows = model.TooManyRows
+			chunk.Sum = ""
+			return chunk, nil
 		}
 	}
-	return ss.checksumChunk(ctx, localChunkTimeout, l, c.After, c.Upto)
+
+	return ss.checksumChunk(ctx, localChunkTimeout, layout, chunk.After, chunk.Upto)
 }
 
-// countRowsUpTo counts the rows of a range, up to most.
-func (ss *session) countRowsUpTo(ctx context.Context, l *tableLayout, c model.Chunk, most int) (int, error) {
-	from, err := l.fromRangeClause(c.After, c.Upto)
+// countRowsUpTo counts the rows in a chunk's key range, and stops counting at limit.
+func (ss *session) countRowsUpTo(ctx context.Context, layout *tableLayout, chunk model.Chunk, limit int) (int, error) {
+	from, err := layout.fromRangeClause(chunk.After, chunk.Upto)
 	if err != nil {
 		return 0, err
 	}
-	rows, err := ss.within(ctx, localChunkTimeout, "count rows of "+l.String(), fmt.Sprintf("SELECT COUNT(*) AS n FROM (SELECT 1%s LIMIT %d) AS counted", from, most))
+	rows, err := ss.within(ctx, localChunkTimeout, "count rows of "+layout.String(),
+		fmt.Sprintf("SELECT COUNT(*) AS n FROM (SELECT 1%s LIMIT %d) AS counted", from, limit))
 	if err != nil {
 		return 0, err
 	}

@@ -9,117 +9,134 @@ import (
 	"resilver/watchdog/model"
 )
 
-// tableLayout is what of a table its checksum is made from.
+// tableLayout holds what is needed to split a table into chunks and to compute their checksums.
 type tableLayout struct {
 	model.TableName
-	hash            string   // the function's name, and what goes with it
-	rowHashExpr     string   // an expression: the hash of a row
-	avgRowBytes     int      // of a row, about
-	columns         []column // all that are stored and can be written to
-	key             []column // none: the table is one chunk
-	columnSignature string
-	chunkRows       int // in a chunk
+	hash            string   // the name of the hash function, which also decides which keys are usable
+	rowHashExpr     string   // the SQL expression that hashes one row
+	avgRowBytes     int      // the server's estimate
+	columns         []column // all except generated columns
+	key             []column // the primary key; empty if it is missing or unusable, and the table is then one chunk
+	columnSignature string   // a hash of the column definitions and the primary key
+	chunkRows       int      // the number of rows in a full chunk
 }
 
-// What a chunk holds, about, and the bounds of its number of rows.
 const (
-	chunkBytes           = 8 << 20
+	chunkBytes           = 8 << 20 // the approximate size of a chunk
 	minChunkRows         = 1
 	maxChunkRows         = 20000
+	defaultChunkRows     = 1000     // used if the server has no estimate of the row size
 	maxKeylessTableBytes = 64 << 20 // a table without a usable key is compared up to this size
-	defaultChunkRows     = 1000     // where the server knows no length of a row
 )
 
-// reasonNoUsableKey says why a table that is too large for one chunk is left out.
+// reasonNoUsableKey explains why a table that is too large for a single chunk is skipped.
 const reasonNoUsableKey = "larger than 64 MiB, with no primary key usable for chunking"
 
-// boundCondition is the condition that a row lies beyond a key: behind it with ">",
-// before it with "<", itself included with "<=". The first comparison alone
-// says it again for the optimizer, which finds no range in the rest.
-func (l *tableLayout) boundCondition(sign string, key model.Key) (string, error) {
+// boundCondition returns the SQL condition that compares a row's primary key with key, which may be a prefix. The
+// operator is ">", "<" or "<=". For ">" and a key of two columns, the result has this form:
+//
+//	(a >= 1 AND ((a > 1) OR (a = 1 AND b > 2)))
+//
+// The first comparison is redundant, but the optimizer finds no index range without it.
+func (l *tableLayout) boundCondition(operator string, key model.Key) (string, error) {
 	if len(key) == 0 || len(key) > len(l.key) {
-		return "", fmt.Errorf("a key of %s has up to %d columns, not %d: %w", l.TableName, len(l.key), len(key), model.ErrPrimaryKeyChanged)
+		return "", fmt.Errorf("a key of %s has up to %d columns, not %d: %w",
+			l.TableName, len(l.key), len(key), model.ErrPrimaryKeyChanged)
 	}
-	strict := sign[:1]
-	var any []string
-	equal, first := "", ""
+
+	strictOperator := operator[:1]
+	var alternatives []string
+	var rangeHint, earlierColumnsEqual string
 	for i, value := range key {
-		v, err := l.key[i].literal(value)
+		col := l.key[i]
+		literal, err := col.literal(value)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w: %w", l.TableName, model.ErrPrimaryKeyChanged, err)
 		}
-		k := l.key[i]
+
 		if i == 0 {
-			first = k.comparison(strict+"=", v)
+			rangeHint = col.comparison(strictOperator+"=", literal)
 		}
-		compare := strict
+		columnOperator := strictOperator
 		if i == len(key)-1 {
-			compare = sign
+			columnOperator = operator
 		}
-		any = append(any, "("+equal+k.comparison(compare, v)+")")
-		equal += quote.Identifier(k.name) + " = " + v + " AND "
+		alternatives = append(alternatives, "("+earlierColumnsEqual+col.comparison(columnOperator, literal)+")")
+		earlierColumnsEqual += quote.Identifier(col.name) + " = " + literal + " AND "
 	}
-	if len(any) == 1 {
-		return any[0], nil
+
+	if len(alternatives) == 1 {
+		return alternatives[0], nil
 	}
-	return "(" + first + " AND (" + strings.Join(any, " OR ") + "))", nil
+	return "(" + rangeHint + " AND (" + strings.Join(alternatives, " OR ") + "))", nil
 }
 
-// fromRangeClause is the condition of a range of keys, and the index that it goes by.
+// fromRangeClause returns the FROM and WHERE clauses for the rows with after < key <= upto. A nil bound is open.
 func (l *tableLayout) fromRangeClause(after, upto model.Key) (string, error) {
-	var all []string
-	for _, b := range []struct {
-		sign string
-		key  model.Key
-	}{{">", after}, {"<=", upto}} {
-		if b.key == nil {
+	bounds := []struct {
+		operator string
+		key      model.Key
+	}{{">", after}, {"<=", upto}}
+
+	var conditions []string
+	for _, bound := range bounds {
+		if bound.key == nil {
 			continue
 		}
-		c, err := l.boundCondition(b.sign, b.key)
+		condition, err := l.boundCondition(bound.operator, bound.key)
 		if err != nil {
 			return "", err
 		}
-		all = append(all, c)
+		conditions = append(conditions, condition)
 	}
-	out := l.fromClause()
-	if len(all) > 0 {
-		out += " WHERE " + strings.Join(all, " AND ")
+
+	clause := l.fromClause()
+	if len(conditions) > 0 {
+		clause += " WHERE " + strings.Join(conditions, " AND ")
 	}
-	return out, nil
+	return clause, nil
 }
 
+// fromClause returns the FROM clause for the table, with a leading space. It forces the primary key if that is usable.
 func (l *tableLayout) fromClause() string {
-	out := " FROM " + quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table)
+	clause := " FROM " + quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table)
 	if len(l.key) > 0 {
-		out += " FORCE INDEX (PRIMARY)"
+		clause += " FORCE INDEX (PRIMARY)"
 	}
-	return out
+	return clause
 }
 
-// joinKeyColumns joins the key's columns, each as of says.
-func (l *tableLayout) joinKeyColumns(of func(i int, k column) string) string {
-	out := make([]string, 0, len(l.key))
-	for i, k := range l.key {
-		out = append(out, of(i, k))
+// joinKeyColumns formats each column of the primary key, and joins the results with commas.
+func (l *tableLayout) joinKeyColumns(format func(i int, col column) string) string {
+	parts := make([]string, 0, len(l.key))
+	for i, col := range l.key {
+		parts = append(parts, format(i, col))
 	}
-	return strings.Join(out, ", ")
+	return strings.Join(parts, ", ")
 }
 
+// ascendingOrder returns the ORDER BY list that sorts rows by the primary key.
 func (l *tableLayout) ascendingOrder() string {
-	return l.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) })
+	return l.joinKeyColumns(func(_ int, col column) string { return quote.Identifier(col.name) })
 }
 
-// keySelectList selects the key's columns as k0, k1 and so on.
+// descendingOrder is the reverse of ascendingOrder.
+func (l *tableLayout) descendingOrder() string {
+	return l.joinKeyColumns(func(_ int, col column) string { return quote.Identifier(col.name) + " DESC" })
+}
+
+// keySelectList returns a select list of the primary key's columns, with the aliases k0, k1 and so on.
 func (l *tableLayout) keySelectList() string {
-	return l.joinKeyColumns(func(i int, k column) string { return fmt.Sprintf("%s AS k%d", k.selectExpr(), i) })
+	return l.joinKeyColumns(func(i int, col column) string { return fmt.Sprintf("%s AS k%d", col.selectExpr(), i) })
 }
 
-// scanKey reads what keys selected.
+// scanKey reads a key from a row that was selected with keySelectList. It fails if a value could not be used in a later
+// statement.
 func (l *tableLayout) scanKey(r *row) (model.Key, error) {
 	key := make(model.Key, 0, len(l.key))
-	for i, k := range l.key {
+	for i, col := range l.key {
 		key = append(key, r.text(fmt.Sprintf("k%d", i)))
-		if _, err := k.literal(key[i]); err != nil {
+		if _, err := col.literal(key[i]); err != nil {
 			return nil, err
 		}
 	}

@@ -24,7 +24,7 @@ func TestChecksums(t *testing.T) {
 
 func TestMariaDBChecksums(t *testing.T) { testChecksums(t, mariaPair(t)) }
 
-// comparedTables are tables with every kind of column and of key.
+// comparedTables defines tables with every kind of column and key.
 var comparedTables = map[string]string{
 	"ints":    "a INT, b INT UNSIGNED, v INT, f FLOAT, d DOUBLE, PRIMARY KEY (b, a)",
 	"texts":   "k VARCHAR(20) CHARACTER SET latin1 COLLATE latin1_swedish_ci, v INT, t LONGTEXT, PRIMARY KEY (k)",
@@ -56,7 +56,7 @@ func createComparedTables(t *testing.T, p *pair) {
 	p.source.mustExec(t, append(list, "INSERT INTO enums VALUES ('z', 1), ('a', 2), ('m', 3)")...)
 }
 
-// allTableRanges are walks through all of them.
+// allTableRanges returns one unbounded range for each of comparedTables.
 func allTableRanges() []model.TableRange {
 	var out []model.TableRange
 	for name := range comparedTables {
@@ -69,8 +69,8 @@ func testChecksums(t *testing.T, p *pair) {
 	source, private := setUpComparison(t, p)
 	checkFrozenClone(t, p, source, private)
 	writes := startWriters(t, p)
-	// Each batch is of a later position, and read while more is written; a
-	// difference counts when it is there at five.
+	// Each batch has a later position, and is read while writes continue. A difference counts only if it shows five
+	// times in a row.
 	const rounds = 4
 	before, again := "", 0
 	for i := range rounds {
@@ -112,8 +112,8 @@ func testChecksums(t *testing.T, p *pair) {
 	checkBatchedLayouts(t, p, source)
 }
 
-// setUpComparison is the source, and a private server on a copy of its replica
-// that is ready to follow it.
+// setUpComparison returns the pair's source, and a temporary mysqld on a copy of its replica that is configured to
+// replicate from it.
 func setUpComparison(t *testing.T, p *pair) (source, private *Server) {
 	t.Helper()
 	maria, flavor := p != &lab.pair, "mysql"
@@ -176,8 +176,8 @@ func setUpComparison(t *testing.T, p *pair) (source, private *Server) {
 	return source, private
 }
 
-// checkFrozenClone: a copy that does not answer for a while still follows; one that does
-// not for too long has stalled. To be sent twice does no harm.
+// checkFrozenClone checks that a clone which is briefly unresponsive still catches up, and that one which stays
+// unresponsive counts as stalled. Starting the catch-up twice does no harm.
 func checkFrozenClone(t *testing.T, p *pair, source, private *Server) {
 	impatient := open(t, Options{User: private.o.User, Password: private.o.Password, Socket: private.o.Socket, Timeout: 200 * time.Millisecond})
 	p.source.mustExec(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
@@ -215,7 +215,7 @@ func checkFrozenClone(t *testing.T, p *pair, source, private *Server) {
 	}
 }
 
-// comparedClone is the private server of the test that runs.
+// comparedClone is the temporary mysqld of the running test.
 var comparedClone *node
 
 func newCloneOfReplica(p *pair) (*node, error) {
@@ -232,15 +232,15 @@ func newCloneOfReplica(p *pair) (*node, error) {
 	return n, err
 }
 
-// writers change all tables from several sessions until they are told to stop.
+// writers change all tables from several sessions until they are stopped.
 type writers struct {
-	pause sync.RWMutex // keeps each transaction from beginning
-	done  atomic.Int64 // transactions
-	seen  int64        // those of them before the last pause ended
+	pause sync.RWMutex // while it is locked, no transaction begins
+	done  atomic.Int64 // committed transactions
+	seen  int64        // the value of done during the last pause
 	stop  func()
 }
 
-// whilePaused does something while no client writes: a copy has only to catch up.
+// whilePaused calls do while no client writes, so that a clone can catch up.
 func (w *writers) whilePaused(do func() []model.Chunk) []model.Chunk {
 	w.pause.Lock()
 	defer w.pause.Unlock()
@@ -248,7 +248,7 @@ func (w *writers) whilePaused(do func() []model.Chunk) []model.Chunk {
 	return do()
 }
 
-// waitForWrite waits until something was written since the last pause.
+// waitForWrite waits until a transaction has committed since the last pause.
 func (w *writers) waitForWrite(t *testing.T) {
 	t.Helper()
 	waitFor(t, "a client to write", func() bool { return w.done.Load() > w.seen })
@@ -282,7 +282,7 @@ func startWriters(t *testing.T, p *pair) *writers {
 	return w
 }
 
-// runTransaction is one transaction.
+// runTransaction commits three random changes in one transaction.
 func (w *writers) runTransaction(ctx context.Context, on *sql.DB, changes []string) error {
 	w.pause.RLock()
 	defer w.pause.RUnlock()
@@ -303,23 +303,23 @@ func (w *writers) runTransaction(ctx context.Context, on *sql.DB, changes []stri
 	return nil
 }
 
-func requestChecksums(t *testing.T, s *Server, walks []model.TableRange, rows int) model.Checksums {
+func requestChecksums(t *testing.T, s *Server, ranges []model.TableRange, rows int) model.Checksums {
 	t.Helper()
-	batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: walks, MaxRows: rows, Hash: model.HashCRC})
+	batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: ranges, MaxRows: rows, Hash: model.HashCRC})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return batch
 }
 
-// ranOutOfTime says that a snapshot has reached its time limit, as on a busy machine.
+// ranOutOfTime reports whether a snapshot has reached its time limit, as happens on a busy machine.
 func ranOutOfTime(batch model.Checksums) bool { return batch.Seconds >= maxSnapshotAge.Seconds() }
 
-// requestAllChecksums continues in further snapshots until all walks have ended. Nothing may be written meanwhile.
-func requestAllChecksums(t *testing.T, s *Server, walks []model.TableRange, rows int) (all model.Checksums) {
+// requestAllChecksums continues in further snapshots until all ranges are finished. Nothing may be written meanwhile.
+func requestAllChecksums(t *testing.T, s *Server, ranges []model.TableRange, rows int) (all model.Checksums) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
-	for left := slices.Clone(walks); len(left) > 0; {
+	for left := slices.Clone(ranges); len(left) > 0; {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d tables are still unread after a minute", len(left))
 		}
@@ -341,8 +341,8 @@ func requestAllChecksums(t *testing.T, s *Server, walks []model.TableRange, rows
 	return all
 }
 
-// differingChunks has the copy follow to the batch's position, and are its chunks
-// that are not the same there.
+// differingChunks makes the clone replicate up to the batch's position, and returns the batch's chunks that differ in
+// it.
 func differingChunks(t *testing.T, private *Server, batch model.Checksums) []model.Chunk {
 	t.Helper()
 	if err := private.ReplicateUntil(t.Context(), "", batch.Position, 30*time.Second); err != nil {

@@ -8,21 +8,20 @@ import (
 	"time"
 )
 
-// CloneRequest is what a scratch server is told to copy.
+// CloneRequest names the donor and the destination of a CLONE statement.
 type CloneRequest struct {
-	Host string // the relay's address, on this machine
+	Host string // the address on this machine that relays to the donor
 	Port int
-	User string // the donor's account for clones; it has no password
-	Dir  string // absolute; must not exist, its parent must
+	User string // the donor's clone account, which has no password
+	Dir  string // an absolute path that must not exist, in a directory that must
 }
 
-// Clone has this scratch server copy a donor into a directory, and returns
-// when the copy is complete. It has no deadline of its own: when ctx ends the
-// statement is killed, and Clone returns about two seconds later; what was
-// copied so far stays in the directory. The inner stream is not encrypted:
-// the line it takes must be.
-func (s *Server) Clone(ctx context.Context, o CloneRequest) error {
-	if o.Host == "" || o.Port <= 0 || o.User == "" || !filepath.IsAbs(o.Dir) {
+// Clone makes this server, a temporary mysqld, clone a donor into a directory, and returns when the clone is complete.
+//
+// It has no timeout. If ctx is cancelled, the statement is killed, Clone returns about two seconds later, and the
+// partial clone stays in the directory. The clone protocol runs without TLS, so the relay must encrypt it.
+func (s *Server) Clone(ctx context.Context, request CloneRequest) error {
+	if request.Host == "" || request.Port <= 0 || request.User == "" || !filepath.IsAbs(request.Dir) {
 		return errors.New("clone: host, port, user and an absolute directory are required")
 	}
 	ss, err := s.session(ctx)
@@ -33,41 +32,54 @@ func (s *Server) Clone(ctx context.Context, o CloneRequest) error {
 	if ss.version.flavor != flavorMySQL {
 		return fmt.Errorf("clone: %w: %s has no CLONE statement", ErrVersion, ss.version.flavor)
 	}
-	list := fmt.Sprintf("%s:%d", o.Host, o.Port)
-	if err := ss.exec(ctx, s.o.Timeout, "set the donor list", "SET GLOBAL clone_valid_donor_list = ?", list); err != nil {
+
+	donor := fmt.Sprintf("%s:%d", request.Host, request.Port)
+	if err := ss.exec(ctx, s.o.Timeout, "set the donor list", "SET GLOBAL clone_valid_donor_list = ?", donor); err != nil {
 		return err
 	}
-	r, err := ss.one(ctx, "read the time", "SELECT NOW(3) AS now")
+	clock, err := ss.one(ctx, "read the time", "SELECT NOW(3) AS now")
 	if err != nil {
 		return err
 	}
-	start := r.stamp("now")
-	// auth_socket asks for no password, but the statement must have one.
-	if err := ss.exec(ctx, 0, "clone", `CLONE INSTANCE FROM ?@?:`+fmt.Sprint(o.Port)+
-		` IDENTIFIED BY 'none' DATA DIRECTORY = ? REQUIRE NO SSL`, o.User, o.Host, o.Dir); err != nil {
+	start := clock.stamp("now")
+
+	// auth_socket ignores the password, but the statement's syntax requires one.
+	query := `CLONE INSTANCE FROM ?@?:` + fmt.Sprint(request.Port) + ` IDENTIFIED BY 'none' DATA DIRECTORY = ? REQUIRE NO SSL`
+	if err := ss.exec(ctx, 0, "clone", query, request.User, request.Host, request.Dir); err != nil {
 		return err
 	}
-	if r, err = ss.one(ctx, "read clone result", `SELECT STATE AS state, DESTINATION AS dir, BEGIN_TIME AS began,
-		ERROR_NO AS errno, ERROR_MESSAGE AS message FROM performance_schema.clone_status`); err != nil {
-		return err
-	}
-	// The row of an earlier clone may still be there.
-	state, dir, began, number := r.text("state"), r.text("dir"), r.stamp("began"), r.int("errno")
-	if state != "Completed" || number != 0 || began.Before(start) || filepath.Clean(dir) != filepath.Clean(o.Dir) {
-		return fmt.Errorf("clone: the server reports state %s for %s, started %s, error %d %s",
-			state, dir, began.Format(time.RFC3339), number, r.text("message"))
-	}
-	return r.err()
+	return ss.checkCloneCompleted(ctx, request.Dir, start)
 }
 
-// CloneProgress returns the bytes copied and expected so far. The total grows
-// while a donor is written to; both are 0 before a clone.
+// checkCloneCompleted returns an error unless the server reports a successful clone into wantDir that began at or after
+// start. The directory and the time are checked because the status of an earlier clone may still be listed.
+func (ss *session) checkCloneCompleted(ctx context.Context, wantDir string, start time.Time) error {
+	status, err := ss.one(ctx, "read clone result", `SELECT STATE AS state, DESTINATION AS dir, BEGIN_TIME AS began,
+		ERROR_NO AS errno, ERROR_MESSAGE AS message FROM performance_schema.clone_status`)
+	if err != nil {
+		return err
+	}
+	state := status.text("state")
+	dir := status.text("dir")
+	began := status.stamp("began")
+	errorNumber := status.int("errno")
+
+	if state != "Completed" || errorNumber != 0 || began.Before(start) || filepath.Clean(dir) != filepath.Clean(wantDir) {
+		return fmt.Errorf("clone: the server reports state %s for %s, started %s, error %d %s",
+			state, dir, began.Format(time.RFC3339), errorNumber, status.text("message"))
+	}
+	return status.err()
+}
+
+// CloneProgress returns the bytes copied so far and the bytes expected. The total grows while the donor receives
+// writes. Both are 0 before a clone has begun.
 func (s *Server) CloneProgress(ctx context.Context) (done, total int64, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer ss.release()
+
 	r, err := ss.one(ctx, "read clone progress", `SELECT CAST(COALESCE(SUM(DATA), 0) AS SIGNED) AS done,
 		CAST(COALESCE(SUM(GREATEST(ESTIMATE, DATA)), 0) AS SIGNED) AS total FROM performance_schema.clone_progress`)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// rootNode is a server of this test that is spoken to as root.
+// rootNode prepares a MySQL server for this test alone, whose Server logs in as root.
 func rootNode(t *testing.T, name string, id int) *node {
 	t.Helper()
 	n, err := newNode(fmt.Sprintf("%s-%d", name, time.Now().UnixNano()), id)
@@ -33,7 +33,7 @@ func rootNode(t *testing.T, name string, id int) *node {
 	return n
 }
 
-// startScratchServer is an empty private server, as a copy is made with.
+// startScratchServer starts an empty temporary mysqld, like the one that runs CLONE in a rebuild.
 func startScratchServer(t *testing.T, name string, extra ...string) *node {
 	t.Helper()
 	n := rootNode(t, name, 3)
@@ -46,10 +46,9 @@ func startScratchServer(t *testing.T, name string, extra ...string) *node {
 	return n
 }
 
-// TestCloneIsTestStartedAndAttached goes the way of a rebuild with the accounts of
-// Grants: clone through a relay to the donor's socket, rehearse in a private
-// server, start closed, attach, open. The donor is the source, so that its
-// events come along enabled.
+// This follows the steps of a rebuild, with the accounts of Grants: clone through a relay to the donor's socket,
+// test-start the clone, start it offline, attach it, and bring it online. The donor is the source, so that the clone
+// has enabled events.
 func TestCloneIsTestStartedAndAttached(t *testing.T) {
 	waitHealthy(t)
 	ctx := t.Context()
@@ -81,8 +80,8 @@ func TestCloneIsTestStartedAndAttached(t *testing.T) {
 	}
 }
 
-// createEvents makes events of an account of power, of a plain one, and of one that
-// is gone, one of them with a time zone and sql_mode of its own.
+// createEvents creates events whose definers are privileged, unprivileged or dropped. Some have their own time zone,
+// sql_mode or character set.
 func createEvents(t *testing.T) {
 	lab.source.mustExec(t, "DROP DATABASE IF EXISTS ev", "DROP DATABASE IF EXISTS `ev – ж`", "CREATE DATABASE `ev – ж`", "DROP USER IF EXISTS plain@'%', gone@'%'", "CREATE DATABASE ev", "CREATE USER plain@'%'", "GRANT ALL ON ev.* TO plain@'%'", "CREATE USER gone@'%'",
 		"CREATE EVENT ev.a ON SCHEDULE EVERY 1 DAY DO INSERT INTO t.a VALUES (9000, 'an event ran')",
@@ -149,8 +148,7 @@ const describeEvents = `SELECT GROUP_CONCAT(CONCAT_WS('|', EVENT_SCHEMA, EVENT_N
 	STARTS, ENDS, INTERVAL_VALUE, INTERVAL_FIELD, EXECUTE_AT, ON_COMPLETION, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION, ORIGINATOR, EVENT_COMMENT) ORDER BY EVENT_NAME SEPARATOR '\n')
 	FROM information_schema.EVENTS`
 
-// startOffline starts the copy as the live server would be: it must come up
-// closed to every account but ours.
+// startOffline starts the clone as the live server. It must refuse every account except resilver's.
 func startOffline(t *testing.T, n *node) {
 	t.Helper()
 	if err := n.start(); err != nil {
@@ -197,7 +195,7 @@ func attachClone(t *testing.T, n *node) *Server {
 	return s
 }
 
-// A clone whose line stands still ends soon after its context.
+// A clone whose connection has stalled returns soon after its context is cancelled.
 func TestCloneStopsWhenCancelled(t *testing.T) {
 	testtier.Integration(t)
 	empty := startScratchServer(t, "scratch2")
@@ -209,7 +207,7 @@ func TestCloneStopsWhenCancelled(t *testing.T) {
 	accepted := make(chan net.Conn, 1)
 	go func() {
 		if c, err := l.Accept(); err == nil {
-			accepted <- c // and never a word
+			accepted <- c // the donor never answers
 		}
 	}()
 	lost := errors.New("lease lost")
@@ -289,7 +287,7 @@ func TestPathsAndReadOnlySetting(t *testing.T) {
 	}
 }
 
-// requireAllPathVariables wants every variable that holds a path among the paths.
+// requireAllPathVariables fails the test if paths lacks a global variable whose value is a path.
 func requireAllPathVariables(t *testing.T, n *node, paths map[string]string) {
 	t.Helper()
 	rows, err := n.root.QueryContext(t.Context(), "SHOW GLOBAL VARIABLES")

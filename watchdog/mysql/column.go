@@ -12,32 +12,34 @@ import (
 	"resilver/watchdog/model"
 )
 
-// valueKind is how the values of a column are written: as text that says all of them,
-// and that becomes a literal of the same value.
+// valueKind groups the column types whose values are handled alike. The kind decides how a value is read as text
+// without loss, and how that text becomes an SQL literal of the same value.
 type valueKind int
 
+// The order matters to column.isUsableAsKey.
 const (
-	kindUnknown     valueKind = iota // of a type that is not known here
-	kindExactNumber                  // and decimals
+	kindUnknown     valueKind = iota // a type that resilver does not know
+	kindExactNumber                  // integers, DECIMAL and YEAR
 	kindTemporal
 	kindBinary
 	kindChar
 	kindFloat
-	kindEnumOrBits // known by a number
-	kindUUIDOrInet // MariaDB's addresses and uuids
-	// What follows makes no key that has its order.
+	kindEnumOrBits // ENUM, SET and BIT, which are handled as their numeric value
+	kindUUIDOrInet // MariaDB's UUID, INET4 and INET6
+
+	// Tables cannot be split into chunks by a key of the following kinds.
 	kindBlob
-	kindSpatial // geometries and vectors: bytes for which functions want a cast
+	kindSpatial // geometries and vectors: bytes that SQL functions accept only with a cast
 	kindText
 	kindJSON
 )
 
-// column is one that is stored.
+// column describes a column of a table.
 type column struct {
 	name        string
 	kind        valueKind
-	charset     string // of texts
-	enumMembers int    // of an ENUM
+	charset     string // empty unless the column holds text
+	enumMembers int    // the number of members of an ENUM; otherwise 0
 }
 
 var dataTypesByKind = map[valueKind][]string{
@@ -46,102 +48,139 @@ var dataTypesByKind = map[valueKind][]string{
 	kindBinary:      {"binary", "varbinary"},
 	kindChar:        {"char", "varchar"},
 	kindBlob:        {"tinyblob", "blob", "mediumblob", "longblob"},
-	kindSpatial:     {"geometry", "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection", "vector"},
-	kindFloat:       {"float", "double"},
-	kindEnumOrBits:  {"enum", "set", "bit"},
-	kindText:        {"tinytext", "text", "mediumtext", "longtext"},
-	kindJSON:        {"json"},
-	kindUUIDOrInet:  {"uuid", "inet4", "inet6"},
+	kindSpatial: {"geometry", "point", "linestring", "polygon",
+		"multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection", "vector"},
+	kindFloat:      {"float", "double"},
+	kindEnumOrBits: {"enum", "set", "bit"},
+	kindText:       {"tinytext", "text", "mediumtext", "longtext"},
+	kindJSON:       {"json"},
+	kindUUIDOrInet: {"uuid", "inet4", "inet6"},
 }
 
-// newColumn is one of a type as information_schema has it.
-func newColumn(name, kind, whole, charset string) column {
-	c := column{name: name, charset: charset}
-	for k, names := range dataTypesByKind {
-		if slices.Contains(names, kind) {
-			c.kind = k
+// newColumn describes a column by its DATA_TYPE ("enum") and COLUMN_TYPE ("enum('a','b')") in information_schema.
+func newColumn(name, dataType, columnType, charset string) column {
+	col := column{name: name, charset: charset}
+	for kind, dataTypes := range dataTypesByKind {
+		if slices.Contains(dataTypes, dataType) {
+			col.kind = kind
 		}
 	}
-	if kind == "enum" { // a comma in a member's name stands between quotes
-		for i, part := range strings.Split(whole, "'") {
-			c.enumMembers += (i + 1) % 2 * strings.Count(part, ",")
-		}
-		c.enumMembers++
+	if dataType == "enum" {
+		col.enumMembers = countEnumMembers(columnType)
 	}
-	return c
+	return col
 }
 
-// isUsableAsKey says that keys can be walked along by it. The release before knows fewer kinds.
+// countEnumMembers counts the members of a type such as "enum('a','b,c')". A comma within quotes is part of a name.
+func countEnumMembers(columnType string) int {
+	members := 1
+	for i, part := range strings.Split(columnType, "'") {
+		if outsideQuotes := i%2 == 0; outsideQuotes {
+			members += strings.Count(part, ",")
+		}
+	}
+	return members
+}
+
+// isUsableAsKey reports whether a table can be split into chunks by this column. Peers that ask for an older hash
+// function than model.HashCRC run an earlier release, which supports fewer kinds.
 func (c column) isUsableAsKey(hash string) bool {
-	return c.kind >= kindExactNumber && (c.kind <= kindChar || hash == model.HashCRC && c.kind <= kindUUIDOrInet)
+	lastUsable := kindChar
+	if hash == model.HashCRC {
+		lastUsable = kindUUIDOrInet
+	}
+	return c.kind >= kindExactNumber && c.kind <= lastUsable
 }
 
-// maxListedEnumMembers is where a list of them takes longer than to read on.
+// maxListedEnumMembers is the size of an ENUM above which listing its values in a condition costs more than scanning
+// the rows.
 const maxListedEnumMembers = 1000
 
-// comparison is a condition by the column's order. The optimizer finds ranges of an ENUM only where
-// its values are named one by one.
-func (c column) comparison(sign, literal string) string {
-	is := quote.Identifier(c.name) + " " + sign + " " + literal
-	at, err := strconv.Atoi(literal)
+// comparison returns the SQL condition "column operator literal", for the operators <, <=, > and >=. For an ENUM it
+// lists the matching values instead, because the optimizer finds index ranges of an ENUM only in that form.
+func (c column) comparison(operator, literal string) string {
+	name := quote.Identifier(c.name)
+	bound, err := strconv.Atoi(literal)
 	if c.enumMembers == 0 || c.enumMembers > maxListedEnumMembers || err != nil {
-		return is
+		return name + " " + operator + " " + literal
 	}
-	var all []string
-	for n := range c.enumMembers + 1 { // 0 is a value that is none of them
-		if n == at && strings.HasSuffix(sign, "=") || n < at && sign[0] == '<' || n > at && sign[0] == '>' {
-			all = append(all, strconv.Itoa(n))
+
+	var matching []string
+	for n := range c.enumMembers + 1 { // members count from 1, and 0 is the value that stands for an invalid one
+		matches := n == bound && strings.HasSuffix(operator, "=") ||
+			n < bound && operator[0] == '<' ||
+			n > bound && operator[0] == '>'
+		if matches {
+			matching = append(matching, strconv.Itoa(n))
 		}
 	}
-	if len(all) == 0 {
+	if len(matching) == 0 {
 		return "FALSE"
 	}
-	return quote.Identifier(c.name) + " IN (" + strings.Join(all, ", ") + ")"
+	return name + " IN (" + strings.Join(matching, ", ") + ")"
 }
 
-// hashInputs are expressions that tell the column's value from all others: a FLOAT is shown
-// rounded, an ENUM is also known by an empty text, and texts are equal by their collation
-// when their bytes are not. A long one is hashed, so that no expression is larger than the
-// server allows (max_allowed_packet). Joined, they can be told apart: a text has its length
-// before it, and a column that may be NULL says so.
-func (c column) hashInputs(nullable bool) (out []string) {
+// hashInputs returns the SQL expressions that the column contributes to a row's CRC32 hash.
+//
+// The column's plain text would hide differences: a FLOAT is printed rounded, an invalid ENUM value prints like a member
+// that is an empty string, and a collation treats different bytes as equal. Long values are hashed first, so that no
+// expression exceeds max_allowed_packet. The inputs stay unambiguous when they are concatenated, because a string is
+// preceded by its length, and a nullable column by whether it is NULL.
+func (c column) hashInputs(nullable bool) (inputs []string) {
 	name := quote.Identifier(c.name)
 	if nullable {
-		out = append(out, "ISNULL("+name+")")
+		inputs = append(inputs, "ISNULL("+name+")")
 	}
+
 	switch c.kind {
 	case kindFloat:
-		return append(out, "CAST("+name+" AS DOUBLE)")
-	case kindEnumOrBits: // with + 0 a SET of more than 53 would be rounded
-		return append(out, "CAST("+name+" AS UNSIGNED)")
+		return append(inputs, "CAST("+name+" AS DOUBLE)")
+	case kindEnumOrBits: // "+ 0" would round a SET of more than 53 members
+		return append(inputs, "CAST("+name+" AS UNSIGNED)")
 	case kindExactNumber, kindTemporal:
-		return append(out, name)
+		return append(inputs, name)
 	case kindChar:
-		return append(out, "LENGTH("+name+")", "CAST("+name+" AS BINARY)")
+		return append(inputs, "LENGTH("+name+")", "CAST("+name+" AS BINARY)")
 	case kindBinary:
-		return append(out, "LENGTH("+name+")", name)
+		return append(inputs, "LENGTH("+name+")", name)
 	case kindBlob, kindText:
-		return append(out, "LENGTH("+name+")", "CRC32("+name+")")
+		return append(inputs, "LENGTH("+name+")", "CRC32("+name+")")
 	case kindJSON:
-		return append(out, "CRC32("+name+")")
+		return append(inputs, "CRC32("+name+")")
 	}
-	return append(out, "CRC32(CAST("+name+" AS BINARY))") // and MariaDB's own types
+	return append(inputs, "CRC32(CAST("+name+" AS BINARY))") // spatial, unknown and MariaDB's own types
 }
 
+// These patterns validate text before it becomes part of a statement.
 var (
 	charsetPattern    = regexp.MustCompile(`^[a-z0-9_]*$`)
 	numberPattern     = regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?$`)
 	floatPattern      = regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?(e[+-]?[0-9]+)?$`)
 	temporalPattern   = regexp.MustCompile(`^-?[0-9][0-9:. -]*$`)
-	uuidOrInetPattern = regexp.MustCompile(`^([0-9a-f:.-]*|0x([0-9A-F]{2})*)$`) // a log has their bytes
+	uuidOrInetPattern = regexp.MustCompile(`^([0-9a-f:.-]*|0x([0-9A-F]{2})*)$`) // binary logs store these as bytes
 	hexPattern        = regexp.MustCompile(`^0x([0-9A-F]{2})*$`)
 )
 
-// lossyJSONPrefix begins JSON that would become another if it were written as a text: with
-// dates, bytes, or decimals that end in a zero.
+// valuePatterns holds the form of a value of each kind, as column.selectExpr reads it.
+var valuePatterns = map[valueKind]*regexp.Regexp{
+	kindExactNumber: numberPattern,
+	kindEnumOrBits:  numberPattern,
+	kindFloat:       floatPattern,
+	kindTemporal:    temporalPattern,
+	kindUUIDOrInet:  uuidOrInetPattern,
+	kindBinary:      hexPattern,
+	kindBlob:        hexPattern,
+	kindSpatial:     hexPattern,
+	kindChar:        hexPattern,
+	kindText:        hexPattern,
+	kindJSON:        hexPattern,
+}
+
+// lossyJSONPrefix marks a JSON value that would change if it were written back as text, because it contains dates,
+// binary strings, or decimals with a trailing zero.
 const lossyJSONPrefix = "typed "
 
-// selectExpr is an expression that writes the column's value as a Key, or a row, has it.
+// selectExpr returns the SQL expression that reads the column's value in the text form of model.Key and model.Row.
 func (c column) selectExpr() string {
 	name := quote.Identifier(c.name)
 	switch c.kind {
@@ -149,77 +188,80 @@ func (c column) selectExpr() string {
 		return "CONCAT('0x', HEX(" + name + "))"
 	case kindJSON:
 		text := "CAST(" + name + " AS CHAR)"
-		again := "CAST(" + text + " AS JSON)"
-		return "CONCAT(IF(" + again + " = " + name + " AND BINARY CAST(" + again + " AS CHAR) = BINARY " + text + ", '', '" + lossyJSONPrefix + "'), '0x', HEX(" + text + "))"
-	case kindFloat: // a FLOAT is shown rounded, and a text of 22 digits cuts a DOUBLE
+		reparsed := "CAST(" + text + " AS JSON)"
+		survivesRoundTrip := reparsed + " = " + name + " AND BINARY CAST(" + reparsed + " AS CHAR) = BINARY " + text
+		return "CONCAT(IF(" + survivesRoundTrip + ", '', '" + lossyJSONPrefix + "'), '0x', HEX(" + text + "))"
+	case kindFloat: // a FLOAT is printed rounded, and a cast to text cuts a DOUBLE off at 22 characters
 		return name + " * 1e0"
-	case kindEnumOrBits: // with + 0 a SET of many would be rounded
+	case kindEnumOrBits: // "+ 0" would round a SET of many members
 		name = "CAST(" + name + " AS UNSIGNED)"
 	}
 	return "CAST(" + name + " AS CHAR)"
 }
 
-// literal is such a value in a statement. What came from another node is no part of
-// one unless it is what it should be.
+// literal converts a value in the text form of selectExpr to an SQL literal. The value may come from another node, so it
+// is refused unless it has the form of the column's kind.
 func (c column) literal(value string) (string, error) {
 	if c.kind == kindJSON {
 		value = strings.TrimPrefix(value, lossyJSONPrefix)
 	}
-	form := map[valueKind]*regexp.Regexp{kindExactNumber: numberPattern, kindEnumOrBits: numberPattern, kindFloat: floatPattern, kindTemporal: temporalPattern, kindUUIDOrInet: uuidOrInetPattern,
-		kindBinary: hexPattern, kindBlob: hexPattern, kindSpatial: hexPattern, kindChar: hexPattern, kindText: hexPattern, kindJSON: hexPattern}[c.kind]
-	if form == nil || !form.MatchString(value) {
+	pattern := valuePatterns[c.kind]
+	if pattern == nil || !pattern.MatchString(value) {
 		return "", fmt.Errorf("%q is not a valid value for column %s", value, c.name)
 	}
-	digits := strings.TrimPrefix(value, "0x")
+
+	hexDigits, isHex := strings.CutPrefix(value, "0x")
 	switch c.kind {
 	case kindFloat:
-		if value == "-0" { // alone a whole number, which has no such zero
-			value = "-0e0"
+		if value == "-0" { // the server would parse this as an integer, and integers have no negative zero
+			return "-0e0", nil
 		}
 	case kindBinary, kindBlob, kindSpatial:
-		return "X'" + digits + "'", nil
+		return "X'" + hexDigits + "'", nil
 	case kindTemporal, kindUUIDOrInet:
-		if digits != value {
-			return "X'" + digits + "'", nil
+		if isHex {
+			return "X'" + hexDigits + "'", nil
 		}
 		return "'" + value + "'", nil
 	case kindChar, kindText:
-		return "_" + c.charset + textLiteral(c.charset, digits), nil
+		return "_" + c.charset + textLiteral(c.charset, hexDigits), nil
 	case kindJSON:
-		return "_utf8mb4" + textLiteral("utf8mb4", digits), nil
+		return "_utf8mb4" + textLiteral("utf8mb4", hexDigits), nil
 	}
 	return value, nil
 }
 
-// textLiteral can be read where the text is plain, and every character one byte.
-func textLiteral(charset, digits string) string {
-	b, err := hex.DecodeString(digits)
-	plain := err == nil && (strings.HasPrefix(charset, "utf8") || charset == "latin1" || charset == "ascii")
-	for _, c := range b {
-		plain = plain && c >= ' ' && c <= '~' && c != '\'' && c != '\\'
+// textLiteral returns the string literal that follows a character set introducer such as _utf8mb4. For the benefit of
+// human readers it is quoted text if that is printable ASCII and needs no escaping. Otherwise it is hexadecimal.
+func textLiteral(charset, hexDigits string) string {
+	text, err := hex.DecodeString(hexDigits)
+	asciiCompatible := strings.HasPrefix(charset, "utf8") || charset == "latin1" || charset == "ascii"
+	needsEscaping := func(c byte) bool { return c < ' ' || c > '~' || c == '\'' || c == '\\' }
+
+	if err != nil || !asciiCompatible || slices.ContainsFunc(text, needsEscaping) {
+		return " X'" + hexDigits + "'"
 	}
-	if !plain {
-		return " X'" + digits + "'"
-	}
-	return "'" + string(b) + "'"
+	return "'" + string(text) + "'"
 }
 
-// sha256HashInput is what a column adds to the sum without a name, by which sidecars of the
-// release before compare. The other is column.hashInputs.
-func sha256HashInput(name, kind string) string {
-	c := quote.Identifier(name)
-	switch kind {
+// sha256HashInput returns the SQL expression that a column contributes to the original row hash, whose name is empty.
+// Sidecars of earlier releases compare tables with it. The newer hashes use column.hashInputs.
+func sha256HashInput(name, dataType string) string {
+	value := quote.Identifier(name)
+	switch dataType {
 	case "float":
-		c = "CAST(" + c + " AS DOUBLE)"
-	case "enum", "set", "bit": // with + 0 a SET of more than 53 would be rounded
-		c = "CAST(" + c + " AS UNSIGNED)"
+		value = "CAST(" + value + " AS DOUBLE)"
+	case "enum", "set", "bit": // "+ 0" would round a SET of more than 53 members
+		value = "CAST(" + value + " AS UNSIGNED)"
 	case "char", "varchar":
-		c = "CAST(" + c + " AS BINARY)"
-	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "double", "date", "datetime", "timestamp", "time", "year", "binary", "varbinary":
+		value = "CAST(" + value + " AS BINARY)"
+	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "double",
+		"date", "datetime", "timestamp", "time", "year", "binary", "varbinary":
+		// These types are used as they are.
 	case "tinyblob", "blob", "mediumblob", "longblob", "tinytext", "text", "mediumtext", "longtext", "json":
-		c = "SHA2(" + c + ", 256)"
+		value = "SHA2(" + value + ", 256)"
 	default: // geometries, vectors, and MariaDB's own types
-		c = "SHA2(CAST(" + c + " AS BINARY), 256)"
+		value = "SHA2(CAST(" + value + " AS BINARY), 256)"
 	}
-	return "IF(" + quote.Identifier(name) + " IS NULL, 'n', CONCAT(LENGTH(" + c + "), ':', " + c + "))"
+	return "IF(" + quote.Identifier(name) + " IS NULL, 'n', CONCAT(LENGTH(" + value + "), ':', " + value + "))"
 }

@@ -112,10 +112,11 @@ func (s *Server) FinalPosition(ctx context.Context) (string, error) {
 		}
 		return false, ss.disconnectBehindFence(ctx)
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return "", err
-	case readOnly:
+	}
+
+	if readOnly {
 		return s.Position(ctx)
 	}
 	return s.CommittedPosition(ctx)
@@ -152,11 +153,11 @@ func (ss *session) disconnectBehindFence(ctx context.Context) error {
 }
 
 // SourceIsReadOnly logs in at a source as [TryLogin] does, and returns its read_only setting. That needs no privilege.
-func SourceIsReadOnly(ctx context.Context, c SourceConfig) (readOnly bool, err error) {
+func SourceIsReadOnly(ctx context.Context, source SourceConfig) (readOnly bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 
-	_, err = logInToSource(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
+	_, err = logInToSource(ctx, source, false, func(ctx context.Context, q driver.QueryerContext) error {
 		rows, err := q.QueryContext(ctx, "SELECT CONCAT(@@GLOBAL.read_only) AS read_only", nil)
 		if err != nil {
 			return err
@@ -172,7 +173,7 @@ func SourceIsReadOnly(ctx context.Context, c SourceConfig) (readOnly bool, err e
 		return nil
 	})
 	if err != nil {
-		return false, fmt.Errorf("read read_only on %s: %w", c.Host, redactPassword(err, c.Password))
+		return false, fmt.Errorf("read read_only on %s: %w", source.Host, redactPassword(err, source.Password))
 	}
 	return readOnly, nil
 }

@@ -18,51 +18,58 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// socketConn is a connection to the server that ends with Disconnect, whatever runs
-// over it. A context given to each statement would do the same, but wake the
-// driver and database/sql for every one: three times as much as a probe of an
-// idle cluster costs otherwise.
+// socketConn is a connection to the server that [Server.Disconnect] closes, even while a statement runs on it.
+//
+// Passing a context to each statement would achieve the same, but it wakes goroutines in the driver and in database/sql
+// every time. That triples the cost of probing an idle cluster.
 type socketConn struct {
 	*net.UnixConn
-	stopAutoClose func() bool
-	listenerPID   int // the process that listened when it was made; 0: not to be seen from here
+	stopAutoClose func() bool // cancels the closing by Disconnect
+	listenerPID   int         // the process that listened when the connection was made; 0 if it is not visible from here
 	closed        atomic.Bool
 }
 
-func (l *socketConn) Close() error {
-	l.closed.Store(true)
-	l.stopAutoClose()
-	return l.UnixConn.Close()
+func (c *socketConn) Close() error {
+	c.closed.Store(true)
+	c.stopAutoClose()
+	return c.UnixConn.Close()
 }
 
-// dial connects to the socket for as long as the Server lives.
+// dial connects to the server's socket, if Options.MayConnect and Options.VerifyPID allow it. The connection is closed
+// by [Server.Disconnect] at the latest.
 func (s *Server) dial(ctx context.Context) (*socketConn, error) {
 	if s.o.MayConnect != nil {
 		if err := s.o.MayConnect(ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDown, err)
 		}
 	}
-	conn, err := s.socket.dial(ctx)
+
+	dialed, err := s.socket.dial(ctx)
 	if err != nil {
 		return nil, err
 	}
-	socket := conn.(*net.UnixConn) // a dialler of unix sockets makes no other
-	l := &socketConn{UnixConn: socket, stopAutoClose: context.AfterFunc(s.life, func() { _ = socket.Close() })}
+	socket := dialed.(*net.UnixConn) // dialling a Unix socket returns no other type
+	conn := &socketConn{
+		UnixConn:      socket,
+		stopAutoClose: context.AfterFunc(s.life, func() { _ = socket.Close() }),
+	}
+
 	if peer, err := unixhttp.Peer(socket); err == nil {
-		l.listenerPID = int(peer.Pid)
+		conn.listenerPID = int(peer.Pid)
 	}
 	if s.o.VerifyPID != nil {
-		if err := s.o.VerifyPID(l.listenerPID); err != nil {
-			return nil, errors.Join(err, l.Close())
+		if err := s.o.VerifyPID(conn.listenerPID); err != nil {
+			return nil, errors.Join(err, conn.Close())
 		}
 	}
-	return l, nil
+	return conn, nil
 }
 
-// disguise makes a server another series', in tests alone; see mysql80.go.
+// disguise wraps a connection so that the server seems to be of another release series. It is nil except in test
+// builds; see mysql80.go.
 var disguise func(driver.Conn) driver.Conn
 
-// connector makes the driver's connections, and knows the line beneath each.
+// connector opens the connections of database/sql, and records the socket beneath each of them.
 type connector struct {
 	server *Server
 	conf   *mysql.Config
@@ -73,55 +80,61 @@ func (connector) Driver() driver.Driver { return mysql.MySQLDriver{} }
 // errnoAccessDenied is ER_ACCESS_DENIED_ERROR.
 const errnoAccessDenied = 1045
 
+// Connect tries the account's passwords in order, until the server no longer answers "access denied".
 func (c connector) Connect(ctx context.Context) (conn driver.Conn, err error) {
 	for _, password := range c.server.passwords() {
-		if conn, err = c.logIn(ctx, password); errno(err) != errnoAccessDenied {
+		conn, err = c.logIn(ctx, password)
+		if errno(err) != errnoAccessDenied {
 			break
 		}
 	}
 	return conn, err
 }
 
+// logIn opens a connection with one password, and registers it in Server.identified.
 func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Conn, error) {
-	var l *socketConn
+	var socket *socketConn
 	conf := c.conf.Clone()
 	conf.Passwd = password.Reveal()
 	conf.DialFunc = func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
-		if l, err = c.server.dial(ctx); err != nil {
+		if socket, err = c.server.dial(ctx); err != nil {
 			return nil, err
 		}
-		return l, nil
+		return socket, nil
 	}
-	made, err := mysql.NewConnector(conf)
+
+	driverConnector, err := mysql.NewConnector(conf)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := made.Connect(ctx)
+	conn, err := driverConnector.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if disguise != nil {
 		conn = disguise(conn)
 	}
+
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
-	maps.DeleteFunc(c.server.identified, func(_ any, known connIdentity) bool { return known.socket.closed.Load() })
-	c.server.identified[conn] = connIdentity{socket: l}
+	maps.DeleteFunc(c.server.identified, func(_ any, identity connIdentity) bool { return identity.socket.closed.Load() })
+	c.server.identified[conn] = connIdentity{socket: socket}
 	return conn, nil
 }
 
-// connIdentity is what never changes in the life of a connection.
+// connIdentity holds the facts about a connection that never change while it is open.
 type connIdentity struct {
 	socket  *socketConn
-	id      uint64 // CONNECTION_ID(); 0: not asked yet
+	id      uint64 // CONNECTION_ID(); 0 until identify has read it
 	version version
 }
 
-// ListenerPID is the process that listens on the server's socket, as one that
-// answers now. The kernel knows it of each connection (SO_PEERCRED, unix(7)); one
-// made only to ask for it, and given up before a login, is a line in the server's
-// error log, and is for a server that answers no session. It is 0 where that process
-// cannot be seen from here.
+// ListenerPID returns the id of the process that now listens on the server's socket, or 0 if that process is not
+// visible from here.
+//
+// The kernel reports it for each connection (SO_PEERCRED in unix(7)), so it is normally taken from a session that
+// answers. Only if none does is a connection opened for the purpose, because closing one before the login adds a line to
+// the server's error log.
 func (s *Server) ListenerPID(ctx context.Context) (int, error) {
 	pid, err := inSession(ctx, s, func(ss *session) (int, error) {
 		_, err := ss.query(ctx, "ping mysqld", "SELECT 1")
@@ -130,54 +143,62 @@ func (s *Server) ListenerPID(ctx context.Context) (int, error) {
 	if err == nil {
 		return pid, nil
 	}
-	l, err := s.dial(ctx)
+
+	conn, err := s.dial(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return l.listenerPID, l.Close()
+	return conn.listenerPID, conn.Close()
 }
 
-// identify asks a connection which one it is, and of what server: once, for as
-// long as it lives.
+// identify returns a connection's id and the server's version. On the first call for a connection it reads them, sets
+// the session's variables, and checks that the server is supported. Later calls use the cached result.
 func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, error) {
-	var key any // the driver's own connection, by address
-	if err := conn.Raw(func(c any) error { key = c; return nil }); err != nil {
+	var driverConn any // only its address is used, as the cache key
+	err := conn.Raw(func(raw any) error {
+		driverConn = raw
+		return nil
+	})
+	if err != nil {
 		return connIdentity{}, err
 	}
+
 	s.mu.Lock()
-	known := s.identified[key]
+	identity := s.identified[driverConn]
 	s.mu.Unlock()
-	if known.id != 0 {
-		return known, nil
+	if identity.id != 0 {
+		return identity, nil
 	}
-	var text, comment string
+
+	var versionText, versionComment string
 	row := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID(), VERSION(), @@version_comment")
-	if err := row.Scan(&known.id, &text, &comment); err != nil {
+	if err := row.Scan(&identity.id, &versionText, &versionComment); err != nil {
 		return connIdentity{}, err
 	}
-	var err error
-	if known.version, err = parseVersion(text, comment); err != nil {
+	if identity.version, err = parseVersion(versionText, versionComment); err != nil {
 		return connIdentity{}, err
 	}
-	if err := configureSession(ctx, conn, known.version); err != nil {
+
+	if err := configureSession(ctx, conn, identity.version); err != nil {
 		return connIdentity{}, err
 	}
-	if series.Has(known.version.flavor, known.version.number, series.Variable, binlogEngineVariable) {
+	if series.Has(identity.version.flavor, identity.version.number, series.Variable, binlogEngineVariable) {
 		if err := checkBinlogIsFileBased(ctx, conn, binlogEngineVariable); err != nil {
 			return connIdentity{}, err
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.identified[key] = known
-	return known, nil
+	s.identified[driverConn] = identity
+	return identity, nil
 }
 
-// binlogEngineVariable is the variable by which MariaDB keeps its binary log inside an engine: then
-// there is no index of its files, no position in them, and no BINLOG_GTID_POS.
+// binlogEngineVariable makes MariaDB store its binary log in a storage engine. The log then has no index file, no file
+// positions and no BINLOG_GTID_POS.
 const binlogEngineVariable = "binlog_storage_engine"
 
-// checkBinlogIsFileBased refuses a server whose binary log an engine keeps.
+// checkBinlogIsFileBased returns ErrVersion if the binary log is on and the variable names a storage engine for it.
 func checkBinlogIsFileBased(ctx context.Context, conn *sql.Conn, variable string) error {
 	var engine string
 	err := conn.QueryRowContext(ctx, `SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES

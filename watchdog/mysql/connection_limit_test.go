@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestConnectionLimitIsReported: a server with no connection left is up, and said to be full: by a session
-// that is in, and where the watchdog itself gets none.
+// A server with no connection left counts as running and full, both when the probe already has a session and when it
+// cannot get one.
 func TestConnectionLimitIsReported(t *testing.T) {
 	testtier.Integration(t)
 	lab.testConnectionLimit(t)
@@ -23,7 +23,7 @@ func (p *pair) testConnectionLimit(t *testing.T) {
 	}
 	n := p.replica
 	most := n.queryValue(t, "SELECT @@GLOBAL.max_connections")
-	n.mustExec(t, "SET GLOBAL max_connections=10") // MariaDB's least
+	n.mustExec(t, "SET GLOBAL max_connections=10") // MariaDB's minimum
 	defer n.mustExec(t, "SET GLOBAL max_connections="+most)
 	var in []*sql.Conn
 	defer func() {
@@ -33,10 +33,10 @@ func (p *pair) testConnectionLimit(t *testing.T) {
 			}
 		}
 	}()
-	n.server.Observe(t.Context()) // and keeps its session
+	n.server.Observe(t.Context()) // the probe keeps its session open
 	crowd := open(t, Options{Socket: n.socket, User: "root"})
 	crowd.db.SetMaxOpenConns(0)
-	for len(in) < 20 { // root gets in once more than others
+	for len(in) < 20 { // root may use one connection above the limit
 		c, err := crowd.db.Conn(t.Context())
 		if errno(err) == 1040 {
 			break

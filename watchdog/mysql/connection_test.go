@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestConnectionIdentityIsCorrectAcrossRestarts: what was asked of a connection once stays true of it,
-// and a server that was started again is asked anew: KILL goes by that number.
+// A connection's cached id and version stay correct, and are read again after the server restarts. KILL relies on that
+// id.
 func TestConnectionIdentityIsCorrectAcrossRestarts(t *testing.T) {
 	waitHealthy(t)
 	s := open(t, Options{Socket: lab.replica.socket, User: "resilver"})
@@ -39,9 +39,8 @@ func TestConnectionIdentityIsCorrectAcrossRestarts(t *testing.T) {
 	waitHealthy(t)
 }
 
-// TestNewGrantsApplyToTheNextProbe: what an account is granted counts from the next look on. A
-// server gives a session the rights that its account had when it began, and
-// accounts come by replication, statement by statement.
+// A session keeps the privileges that its account had when it began, and grants arrive by replication one statement at
+// a time. A session that was denied something must therefore not be reused.
 func TestNewGrantsApplyToTheNextProbe(t *testing.T) {
 	waitHealthy(t)
 	lab.replica.execUnlogged(t, "CREATE USER late@localhost IDENTIFIED WITH auth_socket AS 'root'", "GRANT SESSION_VARIABLES_ADMIN ON *.* TO late@localhost")
@@ -56,9 +55,7 @@ func TestNewGrantsApplyToTheNextProbe(t *testing.T) {
 	}
 }
 
-// TestDisconnectClosesSessionsInUse: a session that is checked out, and holds
-// the global read lock, is gone from the server with Disconnect, and so is one
-// whose statement is under way.
+// Disconnect closes a checked-out session that holds the global read lock, and one that is running a statement.
 func TestDisconnectClosesSessionsInUse(t *testing.T) {
 	waitHealthy(t)
 	s := open(t, Options{Socket: lab.replica.socket, User: "resilver"})

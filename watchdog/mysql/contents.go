@@ -11,40 +11,46 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Contents is what of a server's data and set-up matters to a copy of it.
+// Contents lists the data and settings of a server that can make it unsuitable for cloning.
 type Contents struct {
-	Encrypted           []string // encrypted tablespaces, at most ten, and encrypting log settings
-	ExternalTablespaces []string `json:"Scattered"` // see Server.ExternalTablespaces
-	// Engines are the tables that a copy of this flavour brings over empty or
-	// not at all, as db.table (engine), at most ten: on MySQL those of any
-	// engine but InnoDB, on MariaDB those of engines that mariadb-backup passes
-	// over.
-	Engines []string
+	// Encrypted lists up to ten encrypted tablespaces, and the settings that encrypt logs.
+	Encrypted []string
+	// ExternalTablespaces is the result of [Server.ExternalTablespaces].
+	ExternalTablespaces []string `json:"Scattered"`
+	// Engines lists up to ten tables, as "db.table (engine)", that would be empty or missing in a clone. On MySQL those
+	// are all non-InnoDB tables. On MariaDB they are the tables of engines that mariadb-backup skips.
+	Engines []string `json:"Engines"`
 }
 
-// Contents reads the contents. Needs PROCESS and REFERENCES on *.*: without
-// the latter information_schema would hide the tables.
+// Contents reads what can make the server unsuitable for cloning. It needs PROCESS and REFERENCES on *.*. Without
+// REFERENCES, information_schema would hide the tables.
 func (s *Server) Contents(ctx context.Context) (Contents, error) {
-	return inSession(ctx, s, func(ss *session) (c Contents, err error) {
+	return inSession(ctx, s, func(ss *session) (contents Contents, err error) {
 		if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil {
-			return c, fmt.Errorf("list tables: %w", err)
+			return contents, fmt.Errorf("list tables: %w", err)
 		}
-		w := ss.version.syntax()
-		if c.Encrypted, err = ss.queryNames(ctx, "list encrypted tablespaces", w.listEncrypted); err != nil {
-			return c, err
+
+		syntax := ss.version.syntax()
+		contents.Encrypted, err = ss.queryNames(ctx, "list encrypted tablespaces", syntax.listEncrypted)
+		if err != nil {
+			return contents, err
 		}
-		if c.Engines, err = ss.queryNames(ctx, "list tables of other engines",
-			"SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME, ' (', ENGINE, ')') AS name FROM information_schema.TABLES WHERE "+w.notClonedCondition+
-				" AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1 LIMIT 10"); err != nil {
-			return c, err
+
+		contents.Engines, err = ss.queryNames(ctx, "list tables of other engines",
+			"SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME, ' (', ENGINE, ')') AS name FROM information_schema.TABLES WHERE "+
+				syntax.notClonedCondition+
+				" AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1 LIMIT 10")
+		if err != nil {
+			return contents, err
 		}
-		c.ExternalTablespaces, err = ss.externalTablespaces(ctx)
-		return c, err
+
+		contents.ExternalTablespaces, err = ss.externalTablespaces(ctx)
+		return contents, err
 	})
 }
 
-// MemoryTables lists the user tables of engine MEMORY, which are empty after a restart;
-// never nil. Needs REFERENCES on *.*, as Contents does.
+// MemoryTables lists the user tables of engine MEMORY, which are empty after a restart. On success the slice is never
+// nil. Like [Server.Contents], it needs REFERENCES on *.*.
 func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 	const what = "list tables of engine MEMORY"
 	return inSession(ctx, s, func(ss *session) ([]model.TableName, error) {
@@ -56,31 +62,31 @@ func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 		if err != nil {
 			return nil, err
 		}
-		out := make([]model.TableName, 0, len(rows))
+
+		tables := make([]model.TableName, 0, len(rows))
 		for _, r := range rows {
-			out = append(out, model.TableName{Schema: r.text("db"), Table: r.text("name")})
+			tables = append(tables, model.TableName{Schema: r.text("db"), Table: r.text("name")})
 		}
-		return out, rows.err()
+		return tables, rows.err()
 	})
 }
 
-// queryNames reads a list of one column "name".
-func (ss *session) queryNames(ctx context.Context, what, text string) ([]string, error) {
-	rows, err := ss.queryWithin(ctx, slowLimit, what, text)
+// queryNames runs a possibly slow query, and returns the column "name" of each row.
+func (ss *session) queryNames(ctx context.Context, what, query string) ([]string, error) {
+	rows, err := ss.queryWithin(ctx, slowLimit, what, query)
 	if err != nil {
 		return nil, err
 	}
-	var out []string
+	var names []string
 	for _, r := range rows {
-		out = append(out, r.text("name"))
+		names = append(names, r.text("name"))
 	}
-	return out, rows.err()
+	return names, rows.err()
 }
 
-// ExternalTablespaces lists tablespaces and tables whose files lie at absolute paths of
-// their own: neither in the datadir, nor in the directory for all of their
-// kind, as undo and the system tablespace may have one. A copy would put them,
-// or look for them, at the very same paths. Needs PROCESS.
+// ExternalTablespaces lists the tablespaces and tables whose files are stored at absolute paths of their own. Those are
+// neither in the datadir nor in the directories configured for the undo and system tablespaces. A clone would write
+// these files to the same paths, or expect them there. It needs PROCESS.
 func (s *Server) ExternalTablespaces(ctx context.Context) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.externalTablespaces(ctx) })
 }
@@ -90,23 +96,23 @@ func (ss *session) externalTablespaces(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := ss.listPathsOutsideHomeDirs(ctx, ss.version.syntax().listOutsideDatadir)
+	external, err := ss.listPathsOutsideHomeDirs(ctx, ss.version.syntax().listOutsideDatadir)
 	if err != nil {
 		return nil, err
 	}
 	for _, file := range unopened {
-		if file.external && !slices.Contains(out, file.path) {
-			out = append(out, file.path)
+		if file.external && !slices.Contains(external, file.path) {
+			external = append(external, file.path)
 		}
 	}
 
 	others, err := ss.otherEngineTables(ctx)
-	for _, t := range others {
-		if t.hasDirectory {
-			out = append(out, t.Schema+"."+t.Table)
+	for _, table := range others {
+		if table.hasDirectory {
+			external = append(external, table.Schema+"."+table.Table)
 		}
 	}
-	return out, err
+	return external, err
 }
 
 // otherEngineTable is a table of MariaDB that InnoDB does not store.
@@ -138,46 +144,55 @@ func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, e
 
 	const details = `SELECT DATA_LENGTH + INDEX_LENGTH AS bytes,
 		CREATE_OPTIONS LIKE '% DIRECTORY=%' AS has_directory FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?`
-	var out []otherEngineTable
+	var tables []otherEngineTable
 	for _, name := range names {
 		rows, err := ss.queryWithin(ctx, slowLimit, what, details, name.Schema, name.Table)
 		for _, r := range rows { // none if the table was dropped meanwhile
-			out = append(out, otherEngineTable{name, int64(r.int("bytes")), r.yes("has_directory")})
+			tables = append(tables, otherEngineTable{
+				TableName:    name,
+				bytes:        int64(r.int("bytes")),
+				hasDirectory: r.yes("has_directory"),
+			})
 		}
 		if err := errors.Join(err, rows.err()); err != nil {
 			return nil, err
 		}
 	}
-	return out, nil
+	return tables, nil
 }
 
-// listPathsOutsideHomeDirs lists paths, but for those of undo, and of the system and the
-// temporary tablespace, in the directory for it.
-func (ss *session) listPathsOutsideHomeDirs(ctx context.Context, text string) ([]string, error) {
+// listPathsOutsideHomeDirs returns the tablespace paths that the query lists. It leaves out the undo tablespaces in
+// innodb_undo_directory, and the system and temporary tablespaces in innodb_data_home_dir.
+func (ss *session) listPathsOutsideHomeDirs(ctx context.Context, query string) ([]string, error) {
 	const what = "list external tablespaces"
-	dirs, err := ss.one(ctx, what, "SELECT @@global.innodb_undo_directory AS undo_dir, IFNULL(@@global.innodb_data_home_dir, '') AS home_dir")
+	dirs, err := ss.one(ctx, what,
+		"SELECT @@global.innodb_undo_directory AS undo_dir, IFNULL(@@global.innodb_data_home_dir, '') AS home_dir")
 	if err != nil {
 		return nil, err
 	}
-	undo, home := filepath.Clean(dirs.text("undo_dir")), filepath.Clean(dirs.text("home_dir"))
-	rows, err := ss.queryWithin(ctx, slowLimit, what, text)
+	undoDir := filepath.Clean(dirs.text("undo_dir"))
+	dataHomeDir := filepath.Clean(dirs.text("home_dir"))
+
+	rows, err := ss.queryWithin(ctx, slowLimit, what, query)
 	if err != nil {
 		return nil, err
 	}
-	var out []string
+
+	var paths []string
 	for _, r := range rows {
 		path := r.text("name")
 		dir := filepath.Dir(path)
-		if !(r.yes("of_undo") && dir == undo || r.yes("of_system") && dir == home) {
-			out = append(out, path)
+		inHomeDir := r.yes("of_undo") && dir == undoDir || r.yes("of_system") && dir == dataHomeDir
+		if !inHomeDir {
+			paths = append(paths, path)
 		}
 	}
-	return out, errors.Join(dirs.err(), rows.err())
+	return paths, errors.Join(dirs.err(), rows.err())
 }
 
-// DataBytes is the size of the data that a copy carries, without redo and
-// temporary tables: on MySQL all of InnoDB's, on MariaDB also the tables of other
-// engines. It takes longer with more tables, so ask rarely. Needs PROCESS.
+// DataBytes returns the size of the data that a clone copies, without the redo log and temporary tables. On MySQL that
+// is InnoDB's data; on MariaDB it includes the tables of other engines. The query gets slower with the number of
+// tables, so call it rarely. It needs PROCESS.
 func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	const what = "read the size of the data"
 	const definitionBytes = 4096 // a table's .frm file, as in the dialect's query
@@ -186,6 +201,7 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		rows, err := ss.queryWithin(ctx, slowLimit, what, ss.version.syntax().dataBytes)
 		if err != nil {
 			return 0, err
@@ -193,61 +209,67 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 		if len(rows) != 1 || rows[0].null("size") {
 			return 0, fmt.Errorf("%s: the server returned no result", what)
 		}
+
 		size := int64(rows[0].int("size"))
 		for _, file := range unopened {
 			size += file.bytes + definitionBytes
 		}
 		others, err := ss.otherEngineTables(ctx)
-		for _, t := range others {
-			size += t.bytes
+		for _, table := range others {
+			size += table.bytes
 		}
 		return size, errors.Join(err, rows.err())
 	})
 }
 
-// Paths returns every global variable that names a place on disk, as the
-// server writes it: those known to, and any other whose value has an absolute
-// path in it. Relative ones are relative to datadir. What a server without
-// such options does not say is filled in, see FillDefaultPaths.
+// Paths returns the global variables that name a file or directory, with their values as the server prints them. It
+// includes the known path variables, and any other whose value contains an absolute path. Relative paths are relative
+// to the datadir. Defaults that the server does not report are added by [FillDefaultPaths].
 func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read path variables", "SHOW GLOBAL VARIABLES")
 		if err != nil {
 			return nil, err
 		}
-		out := map[string]string{}
+
+		paths := map[string]string{}
 		for _, r := range rows {
 			name, value := r.text("Variable_name"), r.text("Value")
 			if slices.Contains(ss.version.syntax().pathVariables, name) || hasAbsolutePath(value) {
-				out[name] = value
+				paths[name] = value
 			}
 		}
-		FillDefaultPaths(out)
-		return out, rows.err()
+		FillDefaultPaths(paths)
+		return paths, rows.err()
 	})
 }
 
-// FillDefaultPaths names the files that a server has by default, where its variables
-// do not. (Tried on MySQL 9.7.4, MariaDB 10.11.18 and 11.8.9.)
-//   - MariaDB without relay_log says nothing of its relay logs: they lie in the
-//     datadir, named after the pid file as far as its first dot.
-//   - MySQL shows a relative pid_file as it was given.
+// FillDefaultPaths completes a server's path variables with the files that they do not name in full (tested on
+// MySQL 9.7.4, MariaDB 10.11.18 and 11.8.9):
+//   - MariaDB without relay_log does not report its relay logs. They are stored in the datadir, and are named after the
+//     pid file up to its first dot.
+//   - MySQL reports a relative pid_file as it was configured.
 //
-// MariaDB does not tell a relay_log_index that is set without relay_log: it is taken to be the usual one.
+// MariaDB does not report a relay_log_index that is set without relay_log, so the default index is assumed.
 func FillDefaultPaths(paths map[string]string) {
 	datadir, pidFile := paths["datadir"], paths["pid_file"]
-	if base, known := paths["relay_log_basename"]; known && base == "" && pidFile != "" {
+
+	relayLog, hasVariable := paths["relay_log_basename"]
+	if hasVariable && relayLog == "" && pidFile != "" {
 		name, _, _ := strings.Cut(filepath.Base(pidFile), ".")
-		base = filepath.Join(datadir, name+"-relay-bin")
-		paths["relay_log_basename"], paths["relay_log_index"] = base, base+".index"
+		relayLog = filepath.Join(datadir, name+"-relay-bin")
+		paths["relay_log_basename"] = relayLog
+		paths["relay_log_index"] = relayLog + ".index"
 	}
+
 	if pidFile != "" && !filepath.IsAbs(pidFile) {
 		paths["pid_file"] = filepath.Join(datadir, pidFile)
 	}
 }
 
-// hasAbsolutePath looks at each part of a list: tmpdir is separated by colons,
-// innodb_directories by semicolons, innodb_redo_log_archive_dirs labels its.
+// hasAbsolutePath reports whether a variable's value, which may be a list, contains an absolute path. tmpdir separates
+// its paths with colons, innodb_directories with semicolons, and innodb_redo_log_archive_dirs puts a label before each.
 func hasAbsolutePath(value string) bool {
-	return slices.ContainsFunc(strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(":;, ", r) }), filepath.IsAbs)
+	isSeparator := func(r rune) bool { return strings.ContainsRune(":;, ", r) }
+	return slices.ContainsFunc(strings.FieldsFunc(value, isSeparator), filepath.IsAbs)
 }

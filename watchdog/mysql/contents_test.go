@@ -5,10 +5,9 @@ import (
 	"testing"
 )
 
-// TestFillDefaultPaths: what servers without such options say, and where their files
-// were then.
+// Each case holds what a real server without these options reported, and where its files were.
 func TestFillDefaultPaths(t *testing.T) {
-	for name, c := range map[string]struct{ says, is map[string]string }{
+	for name, c := range map[string]struct{ reported, want map[string]string }{
 		"MariaDB by Debian": {
 			map[string]string{"datadir": "/d/", "pid_file": "/run/mysqld/mysqld.pid", "relay_log_basename": "", "relay_log_index": ""},
 			map[string]string{"datadir": "/d/", "pid_file": "/run/mysqld/mysqld.pid", "relay_log_basename": "/d/mysqld-relay-bin", "relay_log_index": "/d/mysqld-relay-bin.index"},
@@ -27,8 +26,8 @@ func TestFillDefaultPaths(t *testing.T) {
 		},
 		"never read": {nil, nil},
 	} {
-		if FillDefaultPaths(c.says); !maps.Equal(c.says, c.is) {
-			t.Errorf("%s: %v, wanted %v", name, c.says, c.is)
+		if FillDefaultPaths(c.reported); !maps.Equal(c.reported, c.want) {
+			t.Errorf("%s: %v, wanted %v", name, c.reported, c.want)
 		}
 	}
 }

@@ -12,161 +12,176 @@ import (
 	"resilver/watchdog/state"
 )
 
-// dialect is all in which MySQL and MariaDB differ: statements and what their
-// answers mean. Everything else, deadlines and
-// order of steps above all, is the same for both. A method gets the session
-// that it is to speak in; none keeps anything.
+// dialect hides the differences between MySQL and MariaDB: their statements, and the meaning of the results. Everything
+// else, above all the timeouts and the order of steps, is shared. A dialect keeps no state, and its methods run their
+// statements in the session that they are given.
 type dialect interface {
 	syntax() *sqlSyntax
+	// sessionSettings returns the statement that sets this engine's own session variables.
 	sessionSettings() string
-	binlogStatusQuery() string // asks for the end of the binary log
-	// observers read all that an observation holds beside the version, one after
-	// the other; observeSources is one of them.
+	// binlogStatusQuery returns the statement that shows the current end of the binary log.
+	binlogStatusQuery() string
+
+	// observers returns the steps of a probe, in order. Together they fill in everything but the version.
 	observers() []observer
+	// observeSources is the observer that reads the replication channels.
 	observeSources(ctx context.Context, ss *session, obs *state.Observation) error
 
+	// executedGTIDs returns the set of all transactions that the server has applied.
 	executedGTIDs(ctx context.Context, ss *session) (string, error)
-	// positionCoveringSnapshot is a position that has all that a session sees.
+	// positionCoveringSnapshot returns a GTID position that includes every transaction that the session can see.
 	positionCoveringSnapshot(ctx context.Context, ss *session) (string, error)
-	// purgedGTIDs is what no binary log of the server holds any more, gtidsBeforeLog what
-	// came before one of them; reaches says that a replica with that set needs
-	// nothing of it.
+	// purgedGTIDs returns the transactions that are no longer in any of the server's binary logs.
 	purgedGTIDs(ctx context.Context, ss *session) (string, error)
+	// gtidsBeforeLog returns the transactions that precede a binary log.
 	gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error)
+	// hasReached reports whether a replica that has executed set needs none of the transactions in past.
 	hasReached(set, past string) (bool, error)
-	// gtidsBeforeErrant is what a server that has executed a set had executed before its own
-	// transactions, the first of which its logs have at a place.
-	gtidsBeforeErrant(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error)
-	// validateGTIDSet refuses a text that is not a whole set of this flavour.
+	// gtidsBeforeErrant returns what the server had executed before its errant transactions. firstErrant is the position
+	// of the first of them in its binary logs.
+	gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error)
+	// validateGTIDSet returns an error unless set is a complete GTID set of this flavour.
 	validateGTIDSet(set string) error
-	// setExecutedGTIDs makes set the executed set of a private server, logs and all,
-	// and returns what that must be now.
+	// setExecutedGTIDs deletes the binary logs of a temporary mysqld and replaces its executed set. It returns the set
+	// that the server must report afterwards.
 	setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error)
 
 	// accessVariables reads every field of AccessState except ReceiverRunning.
 	accessVariables(ctx context.Context, ss *session) (AccessState, error)
-	// setOffline keeps writers and clients out, as far as variables and kills can.
+	// setOffline keeps writers and clients out, as far as setting variables and killing sessions can.
 	setOffline(ctx context.Context, ss *session, before AccessState) error
 	isOffline(now AccessState) bool
-	// listBlockers are all sessions that the global read lock would wait for now, and
-	// backups; takeLock is the last step of TakeOffline.
+	// listBlockers returns the backups, and the sessions for which the global read lock would now have to wait.
 	listBlockers(ctx context.Context, ss *session) ([]Blocker, error)
-	takeLock(ctx context.Context, c *OfflineLock) error
-	// restoreAccessStatements lift the restrictions that before did not have.
+	// takeLock takes the global read lock, which is the last step of TakeOffline.
+	takeLock(ctx context.Context, lock *OfflineLock) error
+	// restoreAccessStatements returns the statements that lift the restrictions which were not in effect before.
 	restoreAccessStatements(before AccessState) []statement
 
-	// whyNotReadOnlyAtStart is the obstacle to a next start that is read-only.
+	// whyNotReadOnlyAtStart explains why the server's next start could not be made read-only. It is empty if it can.
 	whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error)
-	// persistOffline passes the previous values to save before it changes anything.
+	// persistOffline makes the server start offline. It passes the previous values to save before it changes anything.
 	persistOffline(ctx context.Context, ss *session, save func(Persisted) error) (Persisted, error)
 	bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error
 
 	sourceConfig(ctx context.Context, ss *session) (SourceConfig, error)
 	resetSource(ctx context.Context, ss *session) error
-	changeSourceSQL(c SourceConfig) (string, []any, error)
+	// changeSourceSQL returns the statement that configures a source, and its arguments.
+	changeSourceSQL(source SourceConfig) (string, []any, error)
+	// readFilters returns the replication filters of a channel that were set with SQL.
 	readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error)
-	// snapshot begins a snapshot and returns its executed set; errBusy: try again.
-	snapshot(ctx context.Context, ss *session) (string, error)
-	// startUntilStatements are the statements that have a replica stop at a position of its
-	// source, isAtPosition says whether it is there; halt stops it wherever it is.
-	startUntilStatements(channel, position string) []statement
-	isAtPosition(ctx context.Context, ss *session, position string) (bool, error)
-	// isPastPosition says that a replica has applied what comes after a position.
-	isPastPosition(ctx context.Context, ss *session, position string) (bool, error)
-	stopReplicationStatement(channel string) statement
-	// identifyFailedTransaction tells the transaction at which the applier has stopped from others, gtid
-	// being what the observation says; including is the position with a list of them,
-	// where all before them is applied.
-	identifyFailedTransaction(ctx context.Context, ss *session, gtid string, f *applierFailure) error
-	// setFilterStatement sets one filter of a stopped channel; an empty rule removes it.
-	setFilterStatement(channel string, f Filter) (statement, error)
+	// setFilterStatement returns the statement that sets one filter of a stopped channel. An empty rule removes the filter.
+	setFilterStatement(channel string, filter Filter) (statement, error)
 
+	// snapshot begins a snapshot and returns its executed set. After errBusy the caller should try again.
+	snapshot(ctx context.Context, ss *session) (string, error)
+	// startUntilStatements returns the statements that make a replica apply up to a position of its source, and stop there.
+	startUntilStatements(channel, position string) []statement
+	// isAtPosition reports whether the replica has arrived at that position.
+	isAtPosition(ctx context.Context, ss *session, position string) (bool, error)
+	// isPastPosition reports whether the replica has applied a transaction that comes after the position.
+	isPastPosition(ctx context.Context, ss *session, position string) (bool, error)
+	// stopReplicationStatement returns the statement that stops a channel at once, whatever its position.
+	stopReplicationStatement(channel string) statement
+	// identifyFailedTransaction fills in how failure recognises the transaction on which the applier has stopped. gtid is
+	// that transaction according to the probe.
+	identifyFailedTransaction(ctx context.Context, ss *session, gtid string, failure *applierFailure) error
+
+	// disableEvents implements [Server.DisableEvents].
 	disableEvents(ctx context.Context, ss *session) (int, error)
-	disableOnReplicaClause() string // the status of an event on a replica
-	// isBuiltInAccount says that an account is one of those that an initialised server has.
+	// disableOnReplicaClause returns the clause of ALTER EVENT that gives an event the status it has on a replica.
+	disableOnReplicaClause() string
+	// isBuiltInAccount reports whether a freshly initialised server already has the account.
 	isBuiltInAccount(user, host, hostname string) bool
+	// missingForDonor implements [Server.MissingForDonor].
 	missingForDonor(ctx context.Context, ss *session, account string) ([]string, error)
 }
 
 // observer reads a part of an observation.
 type observer func(ctx context.Context, ss *session, obs *state.Observation) error
 
-// sqlSyntax are the statements, and parts of them, that differ in their words only.
+// sqlSyntax holds the statements and fragments that differ between the engines only in their wording.
 type sqlSyntax struct {
-	stopReceiver, startReceiver string
-	stopReplica, startReplica   string // of all channels
-	startChannel                string // of one, a placeholder
-	discardRelayLogs            string // of one, a placeholder; its source is asked by GTID again
-	restoreDelay                string // of one, seconds and name; empty where the delay stays by itself
-	replicaStatus               string // of all channels
+	// These statements apply to all channels.
+	stopReceiver  string
+	startReceiver string
+	stopReplica   string
+	startReplica  string
+	replicaStatus string
 
-	readOnlySetting      string // see ReadOnlySetting
-	readOnlySetBySQL     string // an expression: a statement has set read_only since the server's start
-	readOnlyVariable     string // the variable that keeps writers out
-	lockBeforeReadOnly   string // a lock to take before setting that variable; empty if none is needed
+	// These statements take a channel's name as their last argument.
+	startChannel     string
+	discardRelayLogs string // the replica then fetches by GTID again
+	restoreDelay     string // takes the seconds first; empty if discardRelayLogs keeps the delay
+
+	readOnlySetting    string // the query for ReadOnlySetting
+	readOnlySetBySQL   string // an expression that is true if a statement has set read_only since the server started
+	readOnlyVariable   string // the variable that keeps writers out
+	lockBeforeReadOnly string // takes a lock before that variable is set; empty if none is needed
+
 	processListTable     string // the table of all sessions
-	listEvents           string // those that are enabled, or those that are not: a placeholder
-	listRuntimeVariables string // variables that a statement has set, and no file
+	listEvents           string // lists the enabled events if its argument is true, and otherwise the rest
+	listRuntimeVariables string // lists the variables whose value was set by a statement and is in no file
 
-	dataBytes          string // the size of InnoDB's files
-	listEncrypted      string // tablespaces, and settings that encrypt logs
-	notClonedCondition string // which tables a copy brings over empty or not at all
-	listOutsideDatadir string // tablespaces outside the datadir
-	innodbTablesView   string // the table with InnoDB's ids
+	dataBytes          string // reads the size of InnoDB's files
+	listEncrypted      string // lists encrypted tablespaces, and the settings that encrypt logs
+	notClonedCondition string // selects the tables that would be empty or missing in a clone
+	listOutsideDatadir string // lists the tablespace files outside the datadir
+	innodbTablesView   string // the view with InnoDB's table ids
 
-	repairPrivileges  []string // rights that a repair of rows needs
-	listingPrivileges []string // rights without which lists of objects are cut short in silence
-	extraObjects      string   // beyond commonObjects
-	extraDefinitions  string   // beyond commonDefinitions
-	extraSystemTables string   // of an initialised server, beyond commonTables
+	repairPrivileges  []string // needed to repair rows
+	listingPrivileges []string // without them, the server silently omits objects from its lists
+	extraObjects      string   // appended to commonObjects
+	extraDefinitions  string   // appended to commonDefinitions
+	extraSystemTables string   // the tables of a freshly initialised server, besides commonTables
 
-	extensionTables []string // tables of schema mysql that Extensions have
-
-	pathVariables []string // variables that name a place on disk also where their value is empty or relative to the datadir
+	extensionTables []string // the tables of the mysql schema that Extensions covers
+	pathVariables   []string // variables that name a file or directory, even if their value is empty or relative
 }
 
-// statement is one statement that changes something, and what it does.
+// statement is an SQL statement that changes something.
 type statement struct {
-	what, text string
-	args       []any
+	what string // describes the statement in errors and logs
+	text string
+	args []any
 }
 
-// run executes statements one after the other, each within limit.
-func (ss *session) run(ctx context.Context, limit time.Duration, list ...statement) error {
-	for _, st := range list {
-		if err := ss.exec(ctx, limit, st.what, st.text, st.args...); err != nil {
+// run executes statements in order until one fails. The timeout applies to each of them.
+func (ss *session) run(ctx context.Context, timeout time.Duration, statements ...statement) error {
+	for _, stmt := range statements {
+		if err := ss.exec(ctx, timeout, stmt.what, stmt.text, stmt.args...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// inSession runs a question to the server in a session of its own.
-func inSession[T any](ctx context.Context, s *Server, ask func(ss *session) (T, error)) (T, error) {
+// inSession checks out a session, calls query with it, and releases it.
+func inSession[T any](ctx context.Context, s *Server, query func(ss *session) (T, error)) (T, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
-		var none T
-		return none, err
+		var zero T
+		return zero, err
 	}
 	defer ss.release()
-	return ask(ss)
+	return query(ss)
 }
 
-// inSandboxSession is in for a private server. One that other machines could reach is
-// refused: what follows would be wrong on the live one.
-func inSandboxSession[T any](ctx context.Context, s *Server, what string, ask func(ss *session) (T, error)) (T, error) {
+// inSandboxSession is inSession for operations that would damage a live server. It returns ErrNotSandbox if the server
+// listens on the network, and so is not a temporary mysqld.
+func inSandboxSession[T any](ctx context.Context, s *Server, what string, query func(ss *session) (T, error)) (T, error) {
 	return inSession(ctx, s, func(ss *session) (T, error) {
 		if err := ss.requireSandbox(ctx); err != nil {
-			var none T
-			return none, wrapError(what, err)
+			var zero T
+			return zero, wrapError(what, err)
 		}
-		return ask(ss)
+		return query(ss)
 	})
 }
 
-// withSession is in for what has no answer.
-func (s *Server) withSession(ctx context.Context, act func(ss *session) error) error {
-	_, err := inSession(ctx, s, func(ss *session) (struct{}, error) { return struct{}{}, act(ss) })
+// withSession is inSession for an action without a result.
+func (s *Server) withSession(ctx context.Context, action func(ss *session) error) error {
+	_, err := inSession(ctx, s, func(ss *session) (struct{}, error) { return struct{}{}, action(ss) })
 	return err
 }
 
@@ -176,16 +191,16 @@ const (
 	flavorMariaDB = "mariadb"
 )
 
-// version is what a server says it is.
+// version identifies a server's engine and release, and holds the matching dialect.
 type version struct {
 	flavor string
-	text   string // as the server writes it
+	text   string // the result of VERSION()
 	number int    // 9.7.4 is 90704
 	dialect
 }
 
-// dialectOf selects the dialect by flavour. A newer version than any known is spoken to
-// like the newest known: see model.VerifiedSeries.
+// dialectOf selects the dialect by flavour. A version newer than all known ones is treated like the newest known one;
+// see model.VerifiedSeries.
 func dialectOf(flavor string, number int) dialect {
 	if flavor == flavorMariaDB {
 		return mariaDB{number}
@@ -193,27 +208,29 @@ func dialectOf(flavor string, number int) dialect {
 	return mySQL{number}
 }
 
-// parseVersion reads VERSION() and @@version_comment.
+// parseVersion parses VERSION() and @@version_comment. It returns ErrVersion for a malformed or unsupported version.
 func parseVersion(text, comment string) (version, error) {
 	v := version{flavor: flavorMySQL, text: text}
 	if strings.Contains(strings.ToLower(text+" "+comment), flavorMariaDB) {
 		v.flavor = flavorMariaDB
 	}
-	number, _, _ := strings.Cut(text, "-")
-	number, _, _ = strings.Cut(number, "+")
-	parts := strings.Split(number, ".")
+
+	dotted, _, _ := strings.Cut(text, "-")
+	dotted, _, _ = strings.Cut(dotted, "+")
+	parts := strings.Split(dotted, ".")
 	if len(parts) != 3 {
 		return v, fmt.Errorf("read version %q: %w", text, ErrVersion)
 	}
-	for _, p := range parts {
-		n, err := strconv.Atoi(p)
+	for _, part := range parts {
+		n, err := strconv.Atoi(part)
 		if err != nil || n < 0 || n > 99 {
 			return v, fmt.Errorf("read version %q: %w", text, ErrVersion)
 		}
 		v.number = v.number*100 + n
 	}
-	if why := series.UnsupportedReason(v.flavor, v.number); why != "" {
-		return v, fmt.Errorf("%w: %s: %s", ErrVersion, text, why)
+
+	if reason := series.UnsupportedReason(v.flavor, v.number); reason != "" {
+		return v, fmt.Errorf("%w: %s: %s", ErrVersion, text, reason)
 	}
 	v.dialect = dialectOf(v.flavor, v.number)
 	return v, nil

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/series"
 )
 
-// TestSeriesKeywordsExistOnRealServers holds the table of words against real servers: what it says of
-// their series is there.
+// Every variable, privilege and column that package series lists for a release series exists on a real server of that
+// series.
 func TestSeriesKeywordsExistOnRealServers(t *testing.T) {
 	for _, n := range []*node{lab.source, mariaPair(t).source} {
 		v, err := parseVersion(n.queryValue(t, "SELECT VERSION()"), "")
@@ -35,7 +35,7 @@ func TestSeriesKeywordsExistOnRealServers(t *testing.T) {
 	}
 }
 
-// queryFirstColumn is the first of an answer.
+// queryFirstColumn returns the first column of a query's result.
 func (n *node) queryFirstColumn(t *testing.T, text string) (out []string) {
 	t.Helper()
 	rows, err := n.root.QueryContext(t.Context(), text)

@@ -14,6 +14,9 @@
 // commits. The package makes no decisions (see watchdog/policy), starts and stops no process, and writes no file.
 // It may import only watchdog and config packages.
 //
+// The receiver is the replication I/O thread, and the applier is the SQL thread. A sandbox is a temporary mysqld that
+// does not listen on the network.
+//
 // Start with server.go, or with readonly.go and primary.go to follow a failover:
 //   - server.go, connection.go, session.go, rows.go: connections, statements and results
 //   - errors.go: error classification; the tables of replication errors are in watchdog/state
@@ -22,7 +25,7 @@
 //   - observe.go, observe_sources.go: probing the server and its replication threads; applierwork.go: their
 //     progress within a transaction
 //   - gtid.go, gtid_reuse.go: GTID sets
-//   - source.go, attach.go, filters.go, threads.go, login.go, replicate_until.go: replication from a source
+//   - source.go, attach.go, filters.go, threads.go, login*.go, replicate_until.go: replication from a source
 //   - readonly.go: the four ways to set a server read-only; killclients.go: disconnecting clients
 //   - commits.go, processlist.go: whether commits complete, also while the disk is full or hangs
 //   - primary.go, semisync.go, events.go: promotion, semi-sync and scheduled events

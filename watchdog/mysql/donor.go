@@ -5,10 +5,9 @@ import (
 	"fmt"
 )
 
-// MissingForDonor says, one line each, what this server lacks to be copied
-// from by account@localhost, an AccountClone on MySQL and an AccountBackup on
-// MariaDB; nothing means that it can be. Whether the account maps to the right
-// system user shows only when it logs in.
+// MissingForDonor returns one message for each thing that prevents cloning this server through account@localhost. The
+// account is an [AccountClone] on MySQL and an [AccountBackup] on MariaDB. Whether it maps to the right system user is
+// not checked, because only a login shows that.
 func (s *Server) MissingForDonor(ctx context.Context, account string) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.version.missingForDonor(ctx, ss, account) })
 }
@@ -24,6 +23,7 @@ func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) (
 	if err != nil {
 		return nil, err
 	}
+
 	var missing []string
 	if !r.yes("clone") {
 		missing = append(missing, "the clone plugin is not active: plugin_load_add=mysql_clone.so")
@@ -31,7 +31,9 @@ func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) (
 	if !r.yes("socket") {
 		missing = append(missing, "the auth_socket plugin is not active: plugin_load_add=auth_socket.so")
 	}
-	switch plugin := r.text("plugin"); {
+
+	plugin := r.text("plugin")
+	switch {
 	case r.null("plugin"):
 		missing = append(missing, fmt.Sprintf("the account %s@localhost does not exist: see resilver grants", account))
 	case plugin != "auth_socket":
@@ -44,13 +46,18 @@ func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) (
 	return missing, r.err()
 }
 
-// backupPrivilegeBits are what mariadb-backup --slave-info needs, by the bit that
-// stands for each in mysql.global_priv (privilege.h, the same since 10.5). Of
-// the last two the tool finds out only after it has copied everything (tried).
+// backupPrivilegeBits lists the privileges that mariadb-backup --slave-info needs, with their bits in mysql.global_priv
+// (from privilege.h, unchanged since 10.5). In tests the tool noticed that one of the last two was missing only after it
+// had copied everything.
 var backupPrivilegeBits = []struct {
 	name string
 	bit  uint
-}{{"RELOAD", 6}, {"PROCESS", 8}, {"BINLOG MONITOR", 20}, {"SLAVE MONITOR", 38}}
+}{
+	{"RELOAD", 6},
+	{"PROCESS", 8},
+	{"BINLOG MONITOR", 20},
+	{"SLAVE MONITOR", 38},
+}
 
 func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
 	rows, err := ss.query(ctx, "look for the donor's account", `SELECT CAST(JSON_VALUE(Priv, '$.access') AS UNSIGNED) AS access,
@@ -61,14 +68,15 @@ func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string)
 	if len(rows) == 0 {
 		return []string{fmt.Sprintf("the account %s@localhost does not exist: see resilver grants", account)}, nil
 	}
+
 	var missing []string
 	if !rows[0].yes("socket") {
 		missing = append(missing, fmt.Sprintf("the account %s@localhost is not identified by unix_socket", account))
 	}
 	access := rows[0].unsigned("access")
-	for _, r := range backupPrivilegeBits {
-		if access&(1<<r.bit) == 0 {
-			missing = append(missing, fmt.Sprintf("the account %s@localhost lacks %s", account, r.name))
+	for _, privilege := range backupPrivilegeBits {
+		if access&(1<<privilege.bit) == 0 {
+			missing = append(missing, fmt.Sprintf("the account %s@localhost lacks %s", account, privilege.name))
 		}
 	}
 	if rows[0].err() != nil {
@@ -84,7 +92,7 @@ func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string)
 const backupMinRows = 1000
 
 // describeLowRowLimits describes the server's defaults that are below backupMinRows.
-func (ss *session) describeLowRowLimits(ctx context.Context) (found []string, err error) {
+func (ss *session) describeLowRowLimits(ctx context.Context) (problems []string, err error) {
 	r, err := ss.one(ctx, "read the row limits",
 		"SELECT @@GLOBAL.sql_select_limit AS sql_select_limit, @@GLOBAL.max_join_size AS max_join_size")
 	if err != nil {
@@ -93,9 +101,10 @@ func (ss *session) describeLowRowLimits(ctx context.Context) (found []string, er
 
 	for _, name := range []string{"sql_select_limit", "max_join_size"} {
 		if limit := r.unsigned(name); limit < backupMinRows {
-			found = append(found, fmt.Sprintf("mariadb-backup fails with %s=%d: run `SET GLOBAL %s=%d`, and correct the option file",
+			problems = append(problems, fmt.Sprintf(
+				"mariadb-backup fails with %s=%d: run `SET GLOBAL %s=%d`, and correct the option file",
 				name, limit, name, backupMinRows))
 		}
 	}
-	return found, r.err()
+	return problems, r.err()
 }

@@ -12,17 +12,19 @@ import (
 	"resilver/watchdog/state"
 )
 
-// DisableEvents leaves every enabled event of a private server to the source,
-// as on a replica that got it by replication, and returns how many there
-// were. A copy of the primary brings its events enabled: on a replica they
-// would run, also under read_only, and make transactions of their own. Their
-// definers are kept.
+// DisableEvents gives every enabled scheduled event of a temporary mysqld the status that it would have if it had been
+// replicated, and returns how many there were. The events keep their definers.
+//
+// A clone of the primary has its events enabled. On a replica they would run even under read_only, and create errant
+// transactions.
 func (s *Server) DisableEvents(ctx context.Context) (int, error) {
-	return inSandboxSession(ctx, s, "disable events", func(ss *session) (int, error) { return ss.version.disableEvents(ctx, ss) })
+	return inSandboxSession(ctx, s, "disable events", func(ss *session) (int, error) {
+		return ss.version.disableEvents(ctx, ss)
+	})
 }
 
 func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
-	// Without EVENT the list would be empty instead of refused.
+	// Without the EVENT privilege, the server would return an empty list and no error.
 	if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
 		return 0, fmt.Errorf("disable events: %w", err)
 	}
@@ -31,26 +33,29 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 		return 0, err
 	}
 	if len(enabled) > 0 {
-		defer ss.disconnect() // its settings are those of an event
+		defer ss.disconnect() // alterEvent changes the session's settings
 	}
-	id, err := ss.one(ctx, "read server_id", "SELECT @@GLOBAL.server_id AS id")
+
+	// alterEvent also changes server_id, so that is saved and restored.
+	saved, err := ss.one(ctx, "read server_id", "SELECT @@GLOBAL.server_id AS id")
 	if err != nil {
 		return 0, err
 	}
-	for _, r := range enabled {
-		if err := errors.Join(ss.alterEvent(ctx, r, d.disableOnReplicaClause(), true), r.err()); err != nil {
+	for _, event := range enabled {
+		if err := errors.Join(ss.alterEvent(ctx, event, d.disableOnReplicaClause(), true), event.err()); err != nil {
 			return 0, err
 		}
 	}
-	if err := ss.exec(ctx, changeTimeout, "restore server_id", "SET GLOBAL server_id = ?", id.unsigned("id")); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "restore server_id", "SET GLOBAL server_id = ?", saved.unsigned("id")); err != nil {
 		return 0, err
 	}
-	left, err := ss.listEnabledEvents(ctx)
+
+	stillEnabled, err := ss.listEnabledEvents(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if len(left) > 0 {
-		return 0, fmt.Errorf("disable events: %d are still enabled", len(left))
+	if len(stillEnabled) > 0 {
+		return 0, fmt.Errorf("disable events: %d are still enabled", len(stillEnabled))
 	}
 	return len(enabled), nil
 }
@@ -61,84 +66,111 @@ func (d mySQL) disableOnReplicaClause() string {
 
 func (mariaDB) disableOnReplicaClause() string { return "DISABLE ON SLAVE" }
 
-// alterEvent gives an event a status as its author would. Servers store with it the character
-// set, the collations and the server_id of who alters it last (seen on 9.7 and 10.11); the text of
-// the event stays as it is, and would mean something else. Only a private server can take the
-// author's server_id. The session is of no other use afterwards.
-func (ss *session) alterEvent(ctx context.Context, r *row, status string, private bool) error {
-	definer := r.text("definer")
-	at := strings.LastIndex(definer, "@") // a user's name may contain one, too
-	event := quote.Identifier(r.text("db")) + "." + quote.Identifier(r.text("name"))
-	if at < 0 {
-		return fmt.Errorf("alter event %s: definer %q cannot be read", event, definer)
+// alterEvent changes the status of an event, given as a row of listEvents, and keeps its other attributes. The session
+// must not be reused afterwards.
+//
+// ALTER EVENT overwrites an event's character set, collations and originator (a server_id) with those of the session
+// (seen on 9.7 and 10.11). The unchanged body could then mean something else, so the session first adopts the event's
+// settings. keepOriginator changes the global server_id for that, and is only allowed on a temporary mysqld.
+func (ss *session) alterEvent(ctx context.Context, event *row, status string, keepOriginator bool) error {
+	definer := event.text("definer")
+	schema := quote.Identifier(event.text("db"))
+	name := quote.Identifier(event.text("name"))
+	what := "alter event " + schema + "." + name
+	account, ok := quoteDefiner(definer, ss.version.flavor)
+	if !ok {
+		return fmt.Errorf("%s: definer %q cannot be read", what, definer)
 	}
-	what := "alter event " + event
-	for _, text := range []string{"SET NAMES utf8mb4", "USE " + quote.Identifier(r.text("db"))} {
+
+	// The server will parse the statement in the event's character set. That can represent the event's name, but perhaps
+	// not the schema's, so the schema is selected beforehand.
+	for _, text := range []string{"SET NAMES utf8mb4", "USE " + schema} {
 		if err := ss.exec(ctx, changeTimeout, what, text); err != nil {
 			return err
 		}
 	}
-	// The server reads the statement in the event's character set. That has the event's
-	// name, and need not have the schema's.
-	who := quote.Identifier(definer[:at])
-	if host := definer[at+1:]; host != "" || ss.version.flavor != flavorMariaDB { // where a role has none
-		who += "@" + quote.Identifier(host)
-	}
-	text := "ALTER DEFINER = " + who + " EVENT " + quote.Identifier(r.text("name")) + " " + status
-	charset := r.text("charset")
-	asked, err := ss.one(ctx, what, "SELECT CAST(CONVERT(? USING "+charset+") AS BINARY) AS text", text)
+	alter := "ALTER DEFINER = " + account + " EVENT " + name + " " + status
+	charset := event.text("charset")
+	converted, err := ss.one(ctx, what, "SELECT CAST(CONVERT(? USING "+charset+") AS BINARY) AS text", alter)
 	if err != nil {
 		return err
 	}
-	if private {
-		if err := ss.exec(ctx, changeTimeout, what, "SET GLOBAL server_id = ?", r.unsigned("originator")); err != nil {
+
+	if keepOriginator {
+		if err := ss.exec(ctx, changeTimeout, what, "SET GLOBAL server_id = ?", event.unsigned("originator")); err != nil {
 			return err
 		}
 	}
-	if err := ss.exec(ctx, changeTimeout, what, "SET SESSION character_set_client = "+charset+", collation_connection = "+r.text("collation")+
-		", collation_database = "+r.text("db_collation")); err != nil {
+	adoptSettings := "SET SESSION character_set_client = " + charset +
+		", collation_connection = " + event.text("collation") +
+		", collation_database = " + event.text("db_collation")
+	if err := ss.exec(ctx, changeTimeout, what, adoptSettings); err != nil {
 		return err
 	}
-	return errors.Join(ss.exec(ctx, changeTimeout, what, asked.text("text")), asked.err())
+	return errors.Join(ss.exec(ctx, changeTimeout, what, converted.text("text")), converted.err())
+}
+
+// quoteDefiner quotes a definer of the form user@host for a statement. It returns false if there is no @.
+func quoteDefiner(definer, flavor string) (string, bool) {
+	separator := strings.LastIndex(definer, "@") // the user name may also contain an @
+	if separator < 0 {
+		return "", false
+	}
+
+	user, host := definer[:separator], definer[separator+1:]
+	if host == "" && flavor == flavorMariaDB { // a MariaDB role has no host
+		return quote.Identifier(user), true
+	}
+	return quote.Identifier(user) + "@" + quote.Identifier(host), true
 }
 
 func (ss *session) listEnabledEvents(ctx context.Context) (resultSet, error) {
 	return ss.listEvents(ctx, true)
 }
 
-// listEvents are those that are enabled, or the others.
+// listEvents returns the scheduled events that are enabled, or those that are not.
 func (ss *session) listEvents(ctx context.Context, enabled bool) (resultSet, error) {
 	return ss.query(ctx, "list events", ss.version.syntax().listEvents, enabled)
 }
 
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
 
-func (ss *session) readEventSettings(ctx context.Context, d *model.PrimarySettings) error {
-	if ss.version.flavor == flavorMySQL { // whose list would be empty
+// readEventSettings adds the enabled events and the state of the event scheduler to settings.
+func (ss *session) readEventSettings(ctx context.Context, settings *model.PrimarySettings) error {
+	if ss.version.flavor == flavorMySQL {
+		// Without the EVENT privilege, MySQL would return an empty list and no error.
 		if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
 			return fmt.Errorf("list events: %w", err)
 		}
-	} else if lacks, err := ss.missingGrantStatements(ctx, []grant{eventGrant}); err != nil {
-		return err
-	} else if len(lacks) > 0 {
-		d.MissingGrant = lacks[0]
+	} else {
+		missing, err := ss.missingGrantStatements(ctx, []grant{eventGrant})
+		if err != nil {
+			return err
+		}
+		if len(missing) > 0 {
+			settings.MissingGrant = missing[0]
+		}
 	}
+
 	rows, err := ss.listEnabledEvents(ctx)
 	for _, r := range rows {
-		d.Events = append(d.Events, eventOf(r))
+		settings.Events = append(settings.Events, eventOf(r))
 	}
-	if err = errors.Join(err, rows.err()); err != nil {
+	if err := errors.Join(err, rows.err()); err != nil {
 		return err
 	}
-	on, err := ss.queryScalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
-	if d.Scheduler = isYes(on); err != nil || d.Scheduler {
+
+	scheduler, err := ss.queryScalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
+	settings.Scheduler = isYes(scheduler)
+	if err != nil || settings.Scheduler {
 		return err
 	}
-	d.SchedulerFix, err = ss.schedulerFix(ctx, on)
+	settings.SchedulerFix, err = ss.schedulerFix(ctx, scheduler)
 	return err
 }
 
-// schedulerFix says what an operator must do before StartScheduler can work; empty if nothing.
+// schedulerFix returns what an operator must do before [Server.StartScheduler] can work, or "" if nothing is needed.
+// setting is the value of event_scheduler.
 func (ss *session) schedulerFix(ctx context.Context, setting string) (string, error) {
 	if strings.EqualFold(setting, "DISABLED") {
 		return "remove event_scheduler=DISABLED from the option file and restart mysqld", nil
@@ -146,69 +178,74 @@ func (ss *session) schedulerFix(ctx context.Context, setting string) (string, er
 	if ss.version.flavor != flavorMariaDB {
 		return "", nil
 	}
-	lacks, err := ss.missingGrantStatements(ctx, []grant{schedulerGrant})
-	if err != nil || len(lacks) == 0 {
+	missing, err := ss.missingGrantStatements(ctx, []grant{schedulerGrant})
+	if err != nil || len(missing) == 0 {
 		return "", err
 	}
-	return "set event_scheduler=ON at runtime and in the option file; or run as root on the primary: " + lacks[0], nil
+	return "set event_scheduler=ON at runtime and in the option file; or run as root on the primary: " + missing[0], nil
 }
 
 // StartScheduler turns the event scheduler on until the server's next start.
 func (s *Server) StartScheduler(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		on, err := ss.queryScalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
-		if err != nil || isYes(on) {
+		scheduler, err := ss.queryScalar(ctx, "read event_scheduler", "SELECT @@GLOBAL.event_scheduler AS answer")
+		if err != nil || isYes(scheduler) {
 			return err
 		}
 		return ss.exec(ctx, changeTimeout, "start the event scheduler", "SET GLOBAL event_scheduler = ON")
 	})
 }
 
-// SetEventsEnabled enables these events on this server alone, or leaves them to a source. It must accept
-// writes. One that is gone is passed over.
-func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, run bool) error {
+// SetEventsEnabled enables the scheduled events, or disables them as on a replica, without writing to the binary log.
+// The server must be writable. Events that no longer exist are skipped.
+func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, enable bool) error {
 	if len(events) == 0 {
 		return nil
 	}
 	return s.withSession(ctx, func(ss *session) error {
-		defer ss.disconnect()
-		rows, err := ss.listEvents(ctx, !run)
+		defer ss.disconnect() // alterEvent changes the session's settings
+
 		status := "ENABLE"
-		if !run {
+		if !enable {
 			status = ss.version.disableOnReplicaClause()
 		}
-		for _, r := range rows {
-			if slices.Contains(events, eventOf(r)) {
-				err = errors.Join(err, ss.alterEvent(ctx, r, status, false), r.err())
+
+		candidates, err := ss.listEvents(ctx, !enable)
+		for _, event := range candidates {
+			if slices.Contains(events, eventOf(event)) {
+				err = errors.Join(err, ss.alterEvent(ctx, event, status, false), event.err())
 			}
 		}
 		return err
 	})
 }
 
-// disableEvents writes to the table of events itself. ALTER EVENT would give
-// each the character set and collation of this session (seen on 10.11), and
-// with it another meaning to what is quoted in its body; the server is private,
-// so its scheduler has no events in memory.
+// disableEvents updates mysql.event directly. ALTER EVENT would give each event the character set and collation of this
+// session (seen on 10.11), which changes the meaning of the strings in its body. The direct update is safe because a
+// temporary mysqld's scheduler has no events in memory.
 func (mariaDB) disableEvents(ctx context.Context, ss *session) (int, error) {
-	const what, enabled = "list events", "SELECT COUNT(*) AS n FROM mysql.event WHERE status = 'ENABLED'"
-	r, err := ss.one(ctx, what, enabled)
+	const countEnabled = "SELECT COUNT(*) AS n FROM mysql.event WHERE status = 'ENABLED'"
+	before, err := ss.one(ctx, "list events", countEnabled)
 	if err != nil {
 		return 0, err
 	}
-	count := r.int("n")
-	if count == 0 || r.err() != nil {
-		return 0, r.err()
+	count := before.int("n")
+	if count == 0 || before.err() != nil {
+		return 0, before.err()
 	}
-	if err := ss.exec(ctx, changeTimeout, "disable events",
-		"UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED'"); err != nil {
+
+	err = ss.exec(ctx, changeTimeout, "disable events",
+		"UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED'")
+	if err != nil {
 		return 0, err
 	}
-	if r, err = ss.one(ctx, what, enabled); err != nil {
+
+	after, err := ss.one(ctx, "list events", countEnabled)
+	if err != nil {
 		return 0, err
 	}
-	if left := r.int("n"); left > 0 || r.err() != nil {
-		return 0, fmt.Errorf("disable events: %d are still enabled", left)
+	if stillEnabled := after.int("n"); stillEnabled > 0 || after.err() != nil {
+		return 0, fmt.Errorf("disable events: %d are still enabled", stillEnabled)
 	}
 	return count, nil
 }

@@ -10,7 +10,10 @@ import (
 )
 
 // BinlogFilters are binlog_do_db and binlog_ignore_db. They change only when mysqld restarts.
-type BinlogFilters struct{ Do, Ignore []string }
+type BinlogFilters struct {
+	Do     []string
+	Ignore []string
+}
 
 // BinlogFilters reads the filters. That takes the binary log's mutex, so callers should keep the result.
 func (s *Server) BinlogFilters(ctx context.Context) (BinlogFilters, error) {
@@ -30,7 +33,8 @@ func (ss *session) binlogFilters(ctx context.Context) (BinlogFilters, error) {
 // datalessSchemas hold nothing that an application could lose. The mysql schema does: its accounts.
 var datalessSchemas = []string{"information_schema", "performance_schema", "sys"}
 
-// describeUnlogged states the rule and not only the existing schemas, so that it also covers one that is created later.
+// describeUnlogged describes, for a message, the schemas whose changes the filters keep out of the binary log. It
+// states the rule and not only the existing schemas, so that it also covers a schema that is created later.
 func (f BinlogFilters) describeUnlogged(existing []string) string {
 	candidates := f.Ignore
 	if len(f.Do) > 0 { // the server then disregards binlog_ignore_db
@@ -77,9 +81,11 @@ func (s *Server) Exceptions(ctx context.Context, filters BinlogFilters) (state.E
 }
 
 func (ss *session) listSchemas(ctx context.Context) ([]string, error) {
-	return ss.listNames(ctx, "list schemas", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT LIKE '#mysql50#%'")
+	return ss.listNames(ctx, "list schemas",
+		"SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT LIKE '#mysql50#%'")
 }
 
+// listNames runs a query, and returns the column "name" of each row in a form that fits a one-line message.
 func (ss *session) listNames(ctx context.Context, what, query string) ([]string, error) {
 	var names []string
 	rows, err := ss.query(ctx, what, query)

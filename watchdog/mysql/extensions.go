@@ -10,116 +10,129 @@ import (
 	"resilver/config/quote"
 )
 
-// Extensions are what schema mysql says of one server alone, by table: the code that it
-// loads, and its foreign servers. The statements that make it are not
-// replicated, so a copy has the donor's; but for functions, of which a copy has
-// those of the primary and lacks those that were made here alone. A table that is
-// missing is not known.
+// Extensions holds the rows of the mysql schema that belong to one server, by table name: its plugins, components,
+// loadable functions, foreign servers and failover sources. A table that is absent from the map is unknown.
+//
+// The statements that create these rows are not replicated, so a clone has the donor's rows instead of this server's.
+// Functions are the exception: a clone has those of the primary, and lacks only those created on this server alone.
 type Extensions map[string][]ExtensionRow
 
-// ExtensionRow is a row by its columns; one that is NULL is missing.
+// ExtensionRow maps column names to values. It omits columns that are NULL.
 type ExtensionRow map[string]string
 
-// The tables of Extensions.
+// The tables of the mysql schema that Extensions covers.
 const (
 	pluginTable          = "plugin"
-	componentTable       = "component" // MySQL's
+	componentTable       = "component" // MySQL only
 	functionTable        = "func"      // CREATE FUNCTION … SONAME
 	serversTable         = "servers"
-	failoverSourcesTable = "replication_asynchronous_connection_failover" // MySQL's
+	failoverSourcesTable = "replication_asynchronous_connection_failover" // MySQL only
 )
 
-// Extensions reads that. What of it is a secret is for nothing that lasts; see Lasting.
+// Extensions reads the server's extensions. The result may contain passwords; use [Extensions.WithoutSecrets] before
+// storing it.
 func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
 	return inSession(ctx, s, func(ss *session) (Extensions, error) {
-		own := Extensions{}
+		extensions := Extensions{}
 		for _, table := range ss.version.syntax().extensionTables {
 			rows, err := ss.query(ctx, "read mysql."+table, "SELECT * FROM mysql."+table)
 			if err != nil {
 				return nil, err
 			}
-			own[table] = []ExtensionRow{}
+
+			extensions[table] = []ExtensionRow{}
 			for _, r := range rows {
-				one := ExtensionRow{}
+				values := ExtensionRow{}
 				for column, cell := range r.cells {
 					if cell.Valid {
-						one[column] = cell.String
+						values[column] = cell.String
 					}
 				}
-				own[table] = append(own[table], one)
+				extensions[table] = append(extensions[table], values)
 			}
 		}
-		return own, nil
+		return extensions, nil
 	})
 }
 
-// WithoutSecrets is what of it may be kept in a file: foreign servers have passwords.
-func (o Extensions) WithoutSecrets() Extensions {
-	out := maps.Clone(o)
-	delete(out, serversTable)
-	return out
+// WithoutSecrets returns a copy that may be stored in a file. It omits the foreign servers, which have passwords.
+func (e Extensions) WithoutSecrets() Extensions {
+	public := maps.Clone(e)
+	delete(public, serversTable)
+	return public
 }
 
-// Script are the statements that make a server's tables say it, for its
-// init_file: one a line, and none of them is logged.
-func (o Extensions) Script() string {
-	var b strings.Builder
-	b.WriteString("SET SESSION sql_log_bin = 0;\n")
-	for _, table := range slices.Sorted(maps.Keys(o)) {
+// Script returns the contents of an init_file that restores these rows on a server. It has one statement per line, and
+// writes nothing to the binary log.
+func (e Extensions) Script() string {
+	var script strings.Builder
+	script.WriteString("SET SESSION sql_log_bin = 0;\n")
+	for _, table := range slices.Sorted(maps.Keys(e)) {
 		insert := "INSERT INTO"
 		if table == functionTable {
-			insert = "INSERT IGNORE INTO" // beside the primary's
+			insert = "INSERT IGNORE INTO" // the primary's functions stay
 		} else {
-			fmt.Fprintf(&b, "DELETE FROM mysql.%s;\n", quote.Identifier(table))
+			fmt.Fprintf(&script, "DELETE FROM mysql.%s;\n", quote.Identifier(table))
 		}
-		for _, r := range o[table] {
+
+		for _, r := range e[table] {
 			var columns, values []string
 			for _, column := range slices.Sorted(maps.Keys(r)) {
-				columns, values = append(columns, quote.Identifier(column)), append(values, fmt.Sprintf("_utf8mb4 X'%X'", r[column]))
+				columns = append(columns, quote.Identifier(column))
+				values = append(values, fmt.Sprintf("_utf8mb4 X'%X'", r[column]))
 			}
-			fmt.Fprintf(&b, "%s mysql.%s (%s) VALUES (%s);\n", insert, quote.Identifier(table), strings.Join(columns, ", "), strings.Join(values, ", "))
+			fmt.Fprintf(&script, "%s mysql.%s (%s) VALUES (%s);\n",
+				insert, quote.Identifier(table), strings.Join(columns, ", "), strings.Join(values, ", "))
 		}
 	}
-	return b.String()
+	return script.String()
 }
 
-// PluginLoadOptions are the options by which a server that does not have these rows yet
-// loads the same plugins: its option files may set their variables.
-func (o Extensions) PluginLoadOptions() []string {
-	var out []string
-	for _, r := range o[pluginTable] {
-		out = append(out, "--plugin-load-add="+r["name"]+"="+r["dl"])
+// PluginLoadOptions returns the command-line options that load the same plugins on a server that does not have these
+// rows yet. The server needs them if its option files set variables of those plugins.
+func (e Extensions) PluginLoadOptions() []string {
+	var options []string
+	for _, plugin := range e[pluginTable] {
+		options = append(options, "--plugin-load-add="+plugin["name"]+"="+plugin["dl"])
 	}
-	return out
+	return options
 }
 
-// extensionLabels are what the rows of a table are, and the column that names each.
-var extensionLabels = map[string][2]string{pluginTable: {"plugin", "name"}, componentTable: {"component", "component_urn"}, functionTable: {"function", "name"}, serversTable: {"foreign server", "Server_name"}, failoverSourcesTable: {"failover source", "Host"}}
+// extensionLabels tells how a message names a row of each table: by a noun and the value of one column.
+var extensionLabels = map[string]struct{ noun, nameColumn string }{
+	pluginTable:          {"plugin", "name"},
+	componentTable:       {"component", "component_urn"},
+	functionTable:        {"function", "name"},
+	serversTable:         {"foreign server", "Server_name"},
+	failoverSourcesTable: {"failover source", "Host"},
+}
 
-// Compare holds it against what a copy says now: kept are the rows of the tables that
-// say the same, in words, and foreign the other tables. Functions may be more.
-func (o Extensions) Compare(now Extensions) (kept, foreign []string) {
-	for _, table := range slices.Sorted(maps.Keys(o)) {
-		was, is := sortedRowTexts(o[table]), sortedRowTexts(now[table])
+// Compare checks whether a clone has these extensions. kept describes the rows of the tables that match, such as
+// "plugin clone", and differing names the other tables. The clone may have additional functions.
+func (e Extensions) Compare(clone Extensions) (kept, differing []string) {
+	for _, table := range slices.Sorted(maps.Keys(e)) {
+		want, got := sortedRowTexts(e[table]), sortedRowTexts(clone[table])
 		if table == functionTable {
-			is = slices.DeleteFunc(is, func(row string) bool { return !slices.Contains(was, row) })
+			got = slices.DeleteFunc(got, func(row string) bool { return !slices.Contains(want, row) })
 		}
-		if !slices.Equal(was, is) {
-			foreign = append(foreign, "mysql."+table)
+		if !slices.Equal(want, got) {
+			differing = append(differing, "mysql."+table)
 			continue
 		}
-		for _, r := range o[table] {
-			kept = append(kept, extensionLabels[table][0]+" "+r[extensionLabels[table][1]])
+
+		label := extensionLabels[table]
+		for _, r := range e[table] {
+			kept = append(kept, label.noun+" "+r[label.nameColumn])
 		}
 	}
-	return slices.Sorted(slices.Values(kept)), foreign
+	return slices.Sorted(slices.Values(kept)), differing
 }
 
-// sortedRowTexts are rows in an order of their own.
+// sortedRowTexts formats rows so that two tables can be compared regardless of their order.
 func sortedRowTexts(rows []ExtensionRow) []string {
-	var out []string
+	var texts []string
 	for _, r := range rows {
-		out = append(out, fmt.Sprint(r)) // its columns are in order
+		texts = append(texts, fmt.Sprint(r)) // fmt sorts a map's keys
 	}
-	return slices.Sorted(slices.Values(out))
+	return slices.Sorted(slices.Values(texts))
 }

@@ -7,11 +7,11 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// checkExtensionsAreUnreplicated says of statements that change schema mysql whether they come to a
-// replica: Extensions holds exactly what does not.
+// checkExtensionsAreUnreplicated runs statements that change the mysql schema, each mapped to whether it stays out of
+// the binary log. Exactly those that stay out must change the server's Extensions.
 func checkExtensionsAreUnreplicated(t *testing.T, n *node, list map[string]bool) {
 	t.Helper()
-	for statement, alone := range list {
+	for statement, unlogged := range list {
 		before, err := n.server.Executed(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -29,8 +29,8 @@ func checkExtensionsAreUnreplicated(t *testing.T, n *node, list map[string]bool)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, foreign := own.Compare(now); alone != (before == after) || alone != (len(foreign) == 1) {
-			t.Errorf("%s: executed %s, then %s; changed %v; want this server alone %v", statement, before, after, foreign, alone)
+		if _, differing := own.Compare(now); unlogged != (before == after) || unlogged != (len(differing) == 1) {
+			t.Errorf("%s: executed %s, then %s; changed %v; want this server alone %v", statement, before, after, differing, unlogged)
 		}
 	}
 }

@@ -24,8 +24,7 @@ func ownedDir(t *testing.T, path string) string {
 	return path
 }
 
-// TestExternalTablespacesAreListed: only what lies at a path of its own is listed. A clone wants
-// to write to that very path: where files are there, it fails.
+// Only tablespaces at paths of their own are listed. A clone writes to those same paths, and fails if the files exist.
 func TestExternalTablespacesAreListed(t *testing.T) {
 	testtier.Integration(t)
 	n := rootNode(t, "scattered", 5)

@@ -4,103 +4,116 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-
-	"resilver/config/quote"
 	"resilver/watchdog/model"
+	"slices"
+	"strings"
 )
 
-// extraRowsPageSize is how many rows are read at a time of those that may be here alone.
+// extraRowsPageSize is how many rows DumpExtraRows reads at a time.
 const extraRowsPageSize = 1000
 
-// DumpExtraRows hands write the rows of ranges whose keys the primary's answer does not have, as
-// statements that give them to it, a few at a time. Nothing is changed.
-func (s *Server) DumpExtraRows(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error {
+// DumpExtraRows finds the rows in the chunks' key ranges that exist on this server, but not in the primary's chunks. It
+// passes them to write in batches, as statements that would insert them on the primary. It changes nothing.
+func (s *Server) DumpExtraRows(ctx context.Context, primaryChunks []model.Chunk, write func(rows int, text string) error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
 	}
-	defer ss.disconnect() // with its snapshot
+	defer ss.disconnect() // also ends the snapshot
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return err
 	}
-	var l *tableLayout
-	for _, c := range there {
-		if l, err = ss.reuseOrReadLayout(ctx, l, c.TableName, c.Hash); err != nil {
+
+	var layout *tableLayout
+	for _, chunk := range primaryChunks {
+		if layout, err = ss.reuseOrReadLayout(ctx, layout, chunk.TableName, chunk.Hash); err != nil {
 			return err
 		}
-		if l.columnSignature != c.ColumnSignature {
-			return fmt.Errorf("%s has different columns on the primary", c.TableName)
+		if layout.columnSignature != chunk.ColumnSignature {
+			return fmt.Errorf("%s has different columns on the primary", chunk.TableName)
 		}
-		if err := ss.dumpExtraRowsOfChunk(ctx, l, c, write); err != nil {
-			return fmt.Errorf("read the extra rows of %s: %w", c.TableName, err)
+		if err := ss.dumpExtraRowsOfChunk(ctx, layout, chunk, write); err != nil {
+			return fmt.Errorf("read the extra rows of %s: %w", chunk.TableName, err)
 		}
 	}
 	return nil
 }
 
-// LastKey is that of the last row of a table, nil where it has none.
-func (s *Server) LastKey(ctx context.Context, t model.TableName) (model.Key, error) {
+// LastKey returns the primary key of a table's last row, or nil if the table is empty.
+func (s *Server) LastKey(ctx context.Context, table model.TableName) (model.Key, error) {
 	return inSession(ctx, s, func(ss *session) (model.Key, error) {
-		l, err := ss.readLayout(ctx, t, model.HashCRC)
-		if err == nil {
-			err = l.writable()
-		}
+		layout, err := ss.readLayout(ctx, table, model.HashCRC)
 		if err != nil {
 			return nil, err
 		}
-		rows, err := ss.query(ctx, "find the last row of "+l.String(),
-			"SELECT "+l.keySelectList()+l.fromClause()+" ORDER BY "+l.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
+		if err := layout.writable(); err != nil {
+			return nil, err
+		}
+
+		rows, err := ss.query(ctx, "find the last row of "+layout.String(),
+			"SELECT "+layout.keySelectList()+layout.fromClause()+" ORDER BY "+layout.descendingOrder()+" LIMIT 1")
 		if err != nil || len(rows) == 0 {
 			return nil, err
 		}
-		return l.scanKey(rows[0])
+		return layout.scanKey(rows[0])
 	})
 }
 
-// dumpExtraRowsOfChunk goes along a range by the replica's own keys.
-func (ss *session) dumpExtraRowsOfChunk(ctx context.Context, l *tableLayout, c model.Chunk, write func(int, string) error) error {
-	there := map[string]bool{}
-	for _, row := range c.Data {
-		there[fmt.Sprintf("%q", l.keyFrom(row))] = true
+// dumpExtraRowsOfChunk pages through this server's rows in the key range of one chunk of the primary. It passes the
+// rows whose keys the chunk lacks to write.
+func (ss *session) dumpExtraRowsOfChunk(ctx context.Context, layout *tableLayout, chunk model.Chunk,
+	write func(rows int, text string) error,
+) error {
+	keyText := func(row model.Row) string { return fmt.Sprintf("%q", layout.keyFrom(row)) }
+	onPrimary := map[string]bool{}
+	for _, row := range chunk.Data {
+		onPrimary[keyText(row)] = true
 	}
-	paged := *l
-	paged.chunkRows = min(l.chunkRows, extraRowsPageSize)
-	for after, last := c.After, false; !last; {
-		upto, err := ss.findChunkEnd(ctx, &paged, after, c.Upto)
+
+	paging := *layout
+	paging.chunkRows = min(layout.chunkRows, extraRowsPageSize)
+	after := chunk.After
+	for {
+		upto, err := ss.findChunkEnd(ctx, &paging, after, chunk.Upto)
 		if err != nil {
 			return err
 		}
-		if last = upto == nil; last {
-			upto = c.Upto
+		isLastPage := upto == nil
+		if isLastPage {
+			upto = chunk.Upto
 		}
-		rows, err := ss.data(ctx, localChunkTimeout, l, after, upto)
-		if errors.Is(err, model.ErrChunkTooLarge) && paged.chunkRows > 1 {
-			paged.chunkRows, last = (paged.chunkRows+9)/10, false
+
+		rows, err := ss.data(ctx, localChunkTimeout, layout, after, upto)
+		if errors.Is(err, model.ErrChunkTooLarge) && paging.chunkRows > 1 {
+			paging.chunkRows = (paging.chunkRows + 9) / 10 // retry with a tenth of the rows
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		var text strings.Builder
-		n := 0
-		for _, row := range rows {
-			if there[fmt.Sprintf("%q", l.keyFrom(row))] {
-				continue
-			}
-			one, err := l.gives(row)
-			if err != nil {
-				return err
-			}
-			text.WriteString(one)
-			n++
-		}
-		if n > 0 {
-			if err := write(n, text.String()); err != nil {
-				return err
-			}
+
+		extra := slices.DeleteFunc(rows, func(row model.Row) bool { return onPrimary[keyText(row)] })
+		if err := writeInsertStatements(layout, extra, write); err != nil || isLastPage {
+			return err
 		}
 		after = upto
 	}
-	return nil
+}
+
+// writeInsertStatements calls write once with the statements that would insert the rows on the primary. It does nothing
+// if there are no rows.
+func writeInsertStatements(layout *tableLayout, rows []model.Row, write func(rows int, text string) error) error {
+	if len(rows) == 0 {
+		return nil
+	}
+
+	var script strings.Builder
+	for _, row := range rows {
+		insert, err := layout.gives(row)
+		if err != nil {
+			return err
+		}
+		script.WriteString(insert)
+	}
+	return write(len(rows), script.String())
 }

@@ -16,19 +16,19 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// fault is one thing that breaks a replica, injected for real.
+// fault is a real way to break a replica, and the expected diagnosis.
 type fault struct {
 	name    string
-	replica []string // run on the replica alone, before
-	source  []string // what then happens on the source
+	replica []string // run on the replica only, to cause the fault
+	source  []string // run on the source next
 	class   state.Class
 	reason  state.ID
 	errno   int
-	heal    []string // run on the replica alone, after
+	heal    []string // run on the replica only, to fix the fault
 }
 
-// applierFaults are those that both engines word alike, each with the tables
-// as the one before left them.
+// applierFaults are the faults that both engines report alike. Each starts with the tables as the previous one left
+// them.
 var applierFaults = []fault{
 	{"row-missing by DELETE", []string{"DELETE FROM t.f WHERE id=1"}, []string{"DELETE FROM t.f WHERE id=1"},
 		state.ClassDivergent, state.RowMissing, 1032, []string{"INSERT INTO t.f VALUES (1,'x')"}},
@@ -64,7 +64,7 @@ var applierFaults = []fault{
 		state.ClassDivergent, state.AccountMismatch, 1396, []string{"DROP USER u1"}},
 }
 
-// mysqlFaults are those that MySQL words in its own way.
+// mysqlFaults are the faults that MySQL reports differently from MariaDB.
 var mysqlFaults = []fault{
 	{"schema-mismatch: foreign key", []string{"SET foreign_key_checks=0", "DROP TABLE t.p2", "SET foreign_key_checks=1"},
 		[]string{"ALTER TABLE t.g ADD CONSTRAINT FOREIGN KEY (id) REFERENCES t.p2 (id)"},
@@ -80,7 +80,7 @@ func TestApplierFaults(t *testing.T) {
 	lab.testApplierFaults(t, mysqlFaults)
 }
 
-// testApplierFaults injects one fault after the other, those of both engines first.
+// testApplierFaults injects the shared faults and then the engine's own, one after the other.
 func (p *pair) testApplierFaults(t *testing.T, own []fault) {
 	p.waitHealthy(t)
 	p.source.mustExec(t, "DROP TABLE IF EXISTS t.f, t.g, t.h, t.d1, t.c, t.p, t.p2, t.q", "DROP DATABASE IF EXISTS u",
@@ -110,7 +110,7 @@ func (p *pair) testApplierFaults(t *testing.T, own []fault) {
 			if d.GTID == "" || !p.isGTIDSubset(t, d.GTID, last) || p.isGTIDSubset(t, d.GTID, before) {
 				t.Errorf("gtid %q is not between %s and %s", d.GTID, before, last)
 			}
-			// START only repeats it.
+			// Restarting the threads only repeats the error.
 			p.replica.mustExec(t, "STOP REPLICA", "START REPLICA")
 			p.waitForDiagnosis(t, f.class, f.reason)
 			p.replica.execUnlogged(t, f.heal...)
@@ -120,7 +120,7 @@ func (p *pair) testApplierFaults(t *testing.T, own []fault) {
 	}
 }
 
-// waitForDiagnosis waits for a diagnosis.
+// waitForDiagnosis waits until the shared MySQL replica is diagnosed with this class and reason.
 func waitForDiagnosis(t *testing.T, class state.Class, reason state.ID) state.Condition {
 	t.Helper()
 	return lab.waitForDiagnosis(t, class, reason)
@@ -150,8 +150,8 @@ func TestLockWaitIsNotDivergence(t *testing.T) {
 	lab.testLockWait(t, "replica_transaction_retries")
 }
 
-// testLockWait has a session of the replica hold a row for longer than the
-// applier waits and tries again; retries is the variable for that.
+// testLockWait locks a row on the replica for longer than the applier waits and retries. retries is the name of the
+// variable that limits its retries.
 func (p *pair) testLockWait(t *testing.T, retries string) {
 	p.waitHealthy(t)
 	p.replica.mustExec(t, "SET GLOBAL innodb_lock_wait_timeout=1", "SET GLOBAL "+retries+"=0", "STOP REPLICA", "START REPLICA")
@@ -184,8 +184,8 @@ func TestStoppedThreads(t *testing.T) {
 	lab.testStoppedThreads(t, "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", state.ApplierKilled)
 }
 
-// testStoppedThreads stops the threads in every way; applier asks for the id of
-// that thread, killed is the reason once it was killed.
+// testStoppedThreads stops the replication threads in every possible way. applier is the query for the SQL thread's id,
+// and killed is the expected reason after that thread is killed.
 func (p *pair) testStoppedThreads(t *testing.T, applier string, killed state.ID) {
 	p.waitHealthy(t)
 	s, ctx := p.replica.server, t.Context()
@@ -209,8 +209,7 @@ func (p *pair) testStoppedThreads(t *testing.T, applier string, killed state.ID)
 	p.waitHealthy(t)
 }
 
-// TestPromotedServerDoesNotRestartReplication: a server that is made writable while its threads are to be
-// restarted follows nobody.
+// A server that is made writable just before its threads are restarted must not start replicating again.
 func TestPromotedServerDoesNotRestartReplication(t *testing.T) {
 	waitHealthy(t)
 	lab.replica.mustExec(t, "SET GLOBAL read_only=OFF")
@@ -257,28 +256,28 @@ func TestWrongPassword(t *testing.T) {
 	})
 }
 
-// testRefusedAccount takes everything from the account that it needs; noRight is
-// the server's number for a missing privilege.
-func (p *pair) testRefusedAccount(t *testing.T, noRight int, then func()) {
+// testRefusedAccount changes the replication account's password, locks it, and revokes its privilege. deniedErrno is
+// the engine's error for the missing privilege.
+func (p *pair) testRefusedAccount(t *testing.T, deniedErrno int, afterWrongPassword func()) {
 	p.waitHealthy(t)
-	again := func() { p.replica.mustExec(t, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD") }
+	reconnect := func() { p.replica.mustExec(t, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD") }
 	p.source.mustExec(t, "ALTER USER repl@'%' IDENTIFIED BY 'other'")
-	again()
+	reconnect()
 	d := p.waitForDiagnosis(t, state.ClassCredential, state.AccessDenied)
 	if d.Errno != 1045 || strings.Contains(fmt.Sprint(d), replPassword) {
 		t.Errorf("%+v", d)
 	}
-	then()
+	afterWrongPassword()
 	p.source.mustExec(t, "ALTER USER repl@'%' IDENTIFIED BY "+quote.Literal(replPassword), "ALTER USER repl@'%' ACCOUNT LOCK")
-	again()
+	reconnect()
 	p.waitForDiagnosis(t, state.ClassCredential, state.AccountLocked)
 	p.source.mustExec(t, "ALTER USER repl@'%' ACCOUNT UNLOCK", "REVOKE REPLICATION SLAVE ON *.* FROM repl@'%'")
-	again()
-	if d := p.waitForDiagnosis(t, state.ClassCredential, state.AccessDenied); d.Errno != noRight && d.Errno != 1045 {
+	reconnect()
+	if d := p.waitForDiagnosis(t, state.ClassCredential, state.AccessDenied); d.Errno != deniedErrno && d.Errno != 1045 {
 		t.Errorf("%+v", d)
 	}
 	p.source.mustExec(t, "GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
-	again()
+	reconnect()
 	p.waitHealthy(t)
 }
 
@@ -349,8 +348,7 @@ func TestMoreGTIDsThanTheSource(t *testing.T) {
 	waitHealthy(t)
 }
 
-// A server that stands still is not down: its statements hang, the answer is
-// unknown, and however often it is asked no sessions pile up in it.
+// A frozen server counts as hung, not as down. Repeated probes must not pile up sessions on it.
 func TestObserveOfAFrozenServer(t *testing.T) {
 	waitHealthy(t)
 	s := open(t, Options{Socket: lab.replica.socket, User: "resilver", Timeout: 300 * time.Millisecond})
@@ -377,7 +375,7 @@ func TestObserveOfAFrozenServer(t *testing.T) {
 		}
 	})
 	waitFor(t, "the thawed server to answer", func() bool { obs := s.Observe(t.Context()); return obs.Reachable })
-	// The pool's places, one that kills, and the observations since.
+	// Allow for the pool's sessions, the session that kills statements, and the later probes.
 	if n, err := strconv.Atoi(lab.replica.queryValue(t, connected)); err != nil || n > began+maxSessions+4 {
 		t.Errorf("%d connections were made while it stood still", n-began)
 	}

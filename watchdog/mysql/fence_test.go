@@ -103,8 +103,7 @@ func semiSyncMySQL(t *testing.T, name string) *node {
 	return n
 }
 
-// TestShutdownWithWaitingCommits: the shutdown finishes, no client receives an OK, and an administrator cannot write
-// meanwhile.
+// The shutdown finishes, no client receives an OK, and an administrator cannot write meanwhile.
 func TestShutdownWithWaitingCommits(t *testing.T) {
 	testtier.Integration(t)
 	n := semiSyncMySQL(t, "shutdown")

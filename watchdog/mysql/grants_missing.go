@@ -9,9 +9,9 @@ import (
 	"resilver/config/quote"
 )
 
-// MissingGrants are the statements that give the sidecar's own account what it
-// lacks of Grants, one for each place that rights are given on; checksum is that
-// of GrantsOptions. What a partial revoke takes away is missing, too.
+// MissingGrants returns the GRANT statements, one per scope, that give the sidecar's own account the privileges of
+// [Grants] that it lacks. checksum and repair are as in [GrantsOptions]. A privilege that is partially revoked also
+// counts as missing.
 func (s *Server) MissingGrants(ctx context.Context, checksum, repair bool) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		want := mysqlSidecarGrants
@@ -28,99 +28,116 @@ func (s *Server) MissingGrants(ctx context.Context, checksum, repair bool) ([]st
 	})
 }
 
-// missingGrantStatements are the statements that give this account what it lacks of these rights.
+// missingGrantStatements returns the GRANT statements that give the session's account the wanted privileges it lacks.
 func (ss *session) missingGrantStatements(ctx context.Context, want []grant) ([]string, error) {
+	lines, err := ss.showGrants(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	want = supportedGrants(want, ss.version.flavor, ss.version.number)
+	account := quote.Literal(ss.s.o.User) + "@'localhost'"
+	return grantStatementsToAdd(want, lines, account), nil
+}
+
+// showGrants returns the lines of SHOW GRANTS for the session's account.
+func (ss *session) showGrants(ctx context.Context) ([]string, error) {
 	rows, err := ss.query(ctx, "read own grants", "SHOW GRANTS")
 	if err != nil {
 		return nil, err
 	}
+
 	var lines []string
 	for _, r := range rows {
-		for _, cell := range r.cells {
+		for _, cell := range r.cells { // the only column is named after the account
 			lines = append(lines, cell.String)
 		}
 	}
-	return grantStatementsToAdd(supportedGrants(want, ss.version.flavor, ss.version.number), lines, quote.Literal(ss.s.o.User)+"@'localhost'"), nil
+	return lines, nil
 }
 
-// grantStatementsToAdd are the statements that would add what the lines of SHOW GRANTS do not
-// have of what is wanted.
-func grantStatementsToAdd(want []grant, lines []string, who string) (out []string) {
+// grantStatementsToAdd compares the wanted privileges with an account's lines of SHOW GRANTS. It returns the GRANT
+// statements that undo its partial revokes, and then one per scope for the privileges that it lacks.
+func grantStatementsToAdd(want []grant, lines []string, account string) (statements []string) {
 	for _, line := range lines {
-		if rest, revoked := strings.CutPrefix(line, "REVOKE "); revoked {
-			rights, _, _ := strings.Cut(rest, " FROM ")
-			out = append(out, "GRANT "+rights+" TO "+who)
+		if rest, isRevoke := strings.CutPrefix(line, "REVOKE "); isRevoke {
+			revoked, _, _ := strings.Cut(rest, " FROM ")
+			statements = append(statements, "GRANT "+revoked+" TO "+account)
 		}
 	}
-	var places []string
+
+	var scopes []string // the keys of missing, in order
 	missing := map[string][]string{}
 	for _, g := range want {
-		for right := range strings.SplitSeq(g.privileges, ", ") {
-			if slices.ContainsFunc(lines, func(line string) bool { return grantsPrivilegeOn(line, right, g.on) }) {
+		for privilege := range strings.SplitSeq(g.privileges, ", ") {
+			if slices.ContainsFunc(lines, func(line string) bool { return grantsPrivilegeOn(line, privilege, g.on) }) {
 				continue
 			}
 			if missing[g.on] == nil {
-				places = append(places, g.on)
+				scopes = append(scopes, g.on)
 			}
-			missing[g.on] = append(missing[g.on], right)
+			missing[g.on] = append(missing[g.on], privilege)
 		}
 	}
-	for _, on := range places {
-		out = append(out, "GRANT "+strings.Join(missing[on], ", ")+" ON "+on+" TO "+who)
+
+	for _, scope := range scopes {
+		statements = append(statements, "GRANT "+strings.Join(missing[scope], ", ")+" ON "+scope+" TO "+account)
 	}
-	return out
+	return statements
 }
 
-// grantsPrivilegeOn says that a line of SHOW GRANTS gives a right on a place, such as
-// mysql.event: there, on its schema, or everywhere.
-func grantsPrivilegeOn(line, right, on string) bool {
-	if grantsGlobalPrivilege(line, right) {
+// grantsPrivilegeOn reports whether a line of SHOW GRANTS gives a privilege on a scope such as mysql.event. The line may
+// name that scope, its whole schema, or *.*.
+func grantsPrivilegeOn(line, privilege, scope string) bool {
+	if grantsGlobalPrivilege(line, privilege) {
 		return true
 	}
-	schema, _, _ := strings.Cut(on, ".")
-	for _, place := range []string{on, schema + ".*"} {
-		given := strings.Replace(strings.ReplaceAll(line, "`", ""), " ON "+place+" TO ", " ON *.* TO ", 1)
-		if place != "*.*" && !strings.Contains(line, " ON *.* TO ") && grantsGlobalPrivilege(given, right) {
+
+	schema, _, _ := strings.Cut(scope, ".")
+	for _, covering := range []string{scope, schema + ".*"} {
+		// If the line is for this scope, rewrite it as a global grant, so that the same parser can read it.
+		asGlobal := strings.Replace(strings.ReplaceAll(line, "`", ""), " ON "+covering+" TO ", " ON *.* TO ", 1)
+		if covering != "*.*" && !strings.Contains(line, " ON *.* TO ") && grantsGlobalPrivilege(asGlobal, privilege) {
 			return true
 		}
 	}
 	return false
 }
 
-// requirePrivilege refuses unless the account holds the privilege globally, with no
-// schema taken out: information_schema hides the rest without a word.
+// requirePrivilege returns ErrDenied unless the account has the privilege on *.* and has no partial revokes. Otherwise
+// information_schema would silently hide some objects.
 func (ss *session) requirePrivilege(ctx context.Context, privilege string) error {
-	rows, err := ss.query(ctx, "read own grants", "SHOW GRANTS")
+	lines, err := ss.showGrants(ctx)
 	if err != nil {
 		return err
 	}
-	held, revoked := false, false
-	for _, r := range rows {
-		for _, cell := range r.cells {
-			held = held || grantsGlobalPrivilege(cell.String, privilege)
-			revoked = revoked || strings.HasPrefix(cell.String, "REVOKE ")
-		}
-	}
-	if !held || revoked {
+
+	granted := slices.ContainsFunc(lines, func(line string) bool { return grantsGlobalPrivilege(line, privilege) })
+	hasRevokes := slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, "REVOKE ") })
+	if !granted || hasRevokes {
 		return fmt.Errorf("%w: the account needs %s on *.*, without partial revokes", ErrDenied, privilege)
 	}
 	return nil
 }
 
-// requireListingPrivileges refuses an account that would be shown a part of the objects.
+// requireListingPrivileges returns ErrDenied if the server would show the account only some of its objects.
 func (ss *session) requireListingPrivileges(ctx context.Context, what string) error {
-	for _, right := range ss.version.syntax().listingPrivileges {
-		if err := ss.requirePrivilege(ctx, right); err != nil {
+	for _, privilege := range ss.version.syntax().listingPrivileges {
+		if err := ss.requirePrivilege(ctx, privilege); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
 	}
 	return nil
 }
 
-// grantsGlobalPrivilege says that a line of SHOW GRANTS gives a privilege on *.*.
+// grantsGlobalPrivilege reports whether a line of SHOW GRANTS gives a privilege on *.*.
 func grantsGlobalPrivilege(line, privilege string) bool {
-	list, isGrant := strings.CutPrefix(line, "GRANT ")
-	list, _, global := strings.Cut(list, " ON *.* TO ")
-	rights := strings.Split(strings.ReplaceAll(list, ", ", ","), ",")
-	return isGrant && global && (slices.Contains(rights, privilege) || slices.Contains(rights, "ALL PRIVILEGES"))
+	rest, isGrant := strings.CutPrefix(line, "GRANT ")
+	list, _, isGlobal := strings.Cut(rest, " ON *.* TO ")
+	if !isGrant || !isGlobal {
+		return false
+	}
+
+	granted := strings.Split(strings.ReplaceAll(list, ", ", ","), ",")
+	return slices.Contains(granted, privilege) || slices.Contains(granted, "ALL PRIVILEGES")
 }

@@ -12,14 +12,14 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// operation is something that the sidecar's account must be able to do, tried on a
-// private server where nothing can be spoiled.
+// operation is something that the sidecar's account must be able to do. It is tried on a temporary mysqld, where it can
+// do no damage.
 type operation struct {
 	name string
 	do   func(context.Context, *Server) error
 }
 
-// firstOperations and lastOperation are those of both engines.
+// firstOperations and lastOperation apply to both engines.
 var firstOperations = []operation{
 	{"observe", func(ctx context.Context, s *Server) error {
 		if obs := s.Observe(ctx); !obs.Reachable {
@@ -64,13 +64,13 @@ func takeOfflineNow(ctx context.Context, s *Server) (*OfflineLock, error) {
 		return nil, err
 	}
 	c, err := s.TakeOffline(ctx, before)
-	if errors.Is(err, ErrDown) { // thrown out by its own offline_mode
+	if errors.Is(err, ErrDown) { // offline_mode has disconnected the account that set it
 		err = fmt.Errorf("%w: %w", ErrDenied, err)
 	}
 	return c, err
 }
 
-// takeOfflineAndBringOnline lets clients into a server that has come up closed.
+// takeOfflineAndBringOnline takes the server offline, and then lets clients in again as after a rebuild.
 func takeOfflineAndBringOnline(ctx context.Context, s *Server, p Persisted) error {
 	c, err := takeOfflineNow(ctx, s)
 	if err != nil {
@@ -117,12 +117,12 @@ var mysqlOperations = []operation{
 	}},
 }
 
-// readReadOnlySetting is what StartsReadOnly asks where nothing else closes the server.
+// readReadOnlySetting reads the setting that StartsReadOnly falls back on if nothing else makes the server read-only.
 func readReadOnlySetting(ctx context.Context, s *Server) (ReadOnlySetting, error) {
 	return inSession(ctx, s, func(ss *session) (ReadOnlySetting, error) { return ss.readOnlySetting(ctx) })
 }
 
-// stopReplica stops by the account of s, as Attach does.
+// stopReplica stops replication with the account of s, as Attach does.
 func stopReplica(ctx context.Context, s *Server) error {
 	_, err := inSession(ctx, s, func(ss *session) (struct{}, error) {
 		return struct{}{}, ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
@@ -143,27 +143,27 @@ func TestEveryGrantIsNeeded(t *testing.T) {
 	})
 }
 
-// testEveryGrantIsNeeded does all chores with all grants, and with all but one;
-// anew makes the server what it was before.
-func testEveryGrantIsNeeded(t *testing.T, n *node, grants []grant, own []operation, anew func()) {
-	denied := func(leave string) (out []string) {
-		anew()
+// testEveryGrantIsNeeded runs all operations with all privileges, and then without each privilege in turn. reset
+// restores the server's initial state.
+func testEveryGrantIsNeeded(t *testing.T, n *node, grants []grant, engineOperations []operation, reset func()) {
+	denied := func(omitted string) (out []string) {
+		reset()
 		n.mustExec(t, "DROP USER IF EXISTS lean@localhost", "CREATE USER lean@localhost IDENTIFIED BY 'x'")
 		for _, g := range grants {
-			for _, right := range splitPrivileges(g.privileges) {
-				if right+" ON "+g.on != leave {
-					n.mustExec(t, "GRANT "+right+" ON "+g.on+" TO lean@localhost")
+			for _, privilege := range splitPrivileges(g.privileges) {
+				if privilege+" ON "+g.on != omitted {
+					n.mustExec(t, "GRANT "+privilege+" ON "+g.on+" TO lean@localhost")
 				}
 			}
 		}
 		s := open(t, Options{Socket: n.socket, User: "lean", Password: pw("x"), Timeout: 5 * time.Second})
 		defer func() { _ = s.Disconnect() }()
-		for _, c := range slices.Concat(firstOperations, own, []operation{lastOperation}) {
+		for _, c := range slices.Concat(firstOperations, engineOperations, []operation{lastOperation}) {
 			switch err := c.do(t.Context(), s); {
 			case errors.Is(err, ErrDenied), errno(err) == 1095: // ER_KILL_DENIED_ERROR
 				out = append(out, c.name)
 			case err != nil:
-				t.Errorf("without %q: %s: %v", leave, c.name, err)
+				t.Errorf("without %q: %s: %v", omitted, c.name, err)
 			}
 		}
 		return out
@@ -172,17 +172,17 @@ func testEveryGrantIsNeeded(t *testing.T, n *node, grants []grant, own []operati
 		t.Fatalf("with all grants, denied: %v", failing)
 	}
 	for _, g := range grants {
-		for _, right := range splitPrivileges(g.privileges) {
-			if failing := denied(right + " ON " + g.on); len(failing) == 0 {
-				t.Errorf("%s ON %s is not needed", right, g.on)
+		for _, privilege := range splitPrivileges(g.privileges) {
+			if failing := denied(privilege + " ON " + g.on); len(failing) == 0 {
+				t.Errorf("%s ON %s is not needed", privilege, g.on)
 			} else {
-				t.Logf("%s ON %s: for %v", right, g.on, failing)
+				t.Logf("%s ON %s: for %v", privilege, g.on, failing)
 			}
 		}
 	}
 }
 
-// splitPrivileges splits a list; one of columns is one.
+// splitPrivileges splits a list of privileges. A privilege with a column list counts as one.
 func splitPrivileges(list string) []string {
 	if strings.Contains(list, "(") {
 		return []string{list}
@@ -215,7 +215,7 @@ func TestGrants(t *testing.T) {
 	}
 }
 
-// grantsText is Grants as a script.
+// grantsText returns the statements of Grants as a script.
 func grantsText(o GrantsOptions) (string, error) {
 	statements, err := Grants(o)
 	if err != nil {

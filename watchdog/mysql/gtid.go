@@ -8,41 +8,51 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// Executed is the set of all transactions this server has applied.
+// Executed returns the GTID set of all transactions that this server has applied.
 func (s *Server) Executed(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.executedGTIDs(ctx, ss) })
 }
 
-// SetGTIDExecuted makes set the executed set of a private server, and its purged
-// set: its binary logs go. An empty set is refused.
+// SetGTIDExecuted deletes the binary logs of a temporary mysqld, and makes set both its executed and its purged set. It
+// refuses an empty set.
 func (s *Server) SetGTIDExecuted(ctx context.Context, set string) error {
-	_, err := inSandboxSession(ctx, s, "restore gtids", func(ss *session) (struct{}, error) { return struct{}{}, ss.setGTIDExecuted(ctx, set) })
+	_, err := inSandboxSession(ctx, s, "restore gtids", func(ss *session) (struct{}, error) {
+		return struct{}{}, ss.setGTIDExecuted(ctx, set)
+	})
 	return err
 }
 
+// setGTIDExecuted deletes the binary logs, replaces the executed set, and verifies the result.
 func (ss *session) setGTIDExecuted(ctx context.Context, set string) error {
-	if set = oneLine(set); set == "" {
+	set = oneLine(set)
+	if set == "" {
 		return errors.New("restore gtids: the set is empty")
 	}
-	if err := ss.version.validateGTIDSet(set); err != nil { // a malformed set must not cost the logs
+	// Validate first, so that the binary logs are not deleted for a malformed set.
+	if err := ss.version.validateGTIDSet(set); err != nil {
 		return fmt.Errorf("restore gtids: %w", err)
 	}
-	set, err := ss.version.setExecutedGTIDs(ctx, ss, set)
+
+	want, err := ss.version.setExecutedGTIDs(ctx, ss, set)
 	if err != nil {
 		return err
 	}
-	now, err := ss.version.executedGTIDs(ctx, ss)
+
+	got, err := ss.version.executedGTIDs(ctx, ss)
 	if err != nil {
 		return err
 	}
-	same, err := gtidset.Equal(now, set)
-	if err == nil && !same {
-		err = errors.New("restore gtids: the executed set differs from the requested one")
+	equal, err := gtidset.Equal(got, want)
+	if err != nil {
+		return err
 	}
-	return err
+	if !equal {
+		return errors.New("restore gtids: the executed set differs from the requested one")
+	}
+	return nil
 }
 
-// requireSandbox refuses a server that listens on the network.
+// requireSandbox returns ErrNotSandbox if the server listens on the network.
 func (ss *session) requireSandbox(ctx context.Context) error {
 	r, err := ss.one(ctx, "read skip_networking", "SELECT @@GLOBAL.skip_networking AS answer")
 	if err != nil {
@@ -54,7 +64,8 @@ func (ss *session) requireSandbox(ctx context.Context) error {
 	return nil
 }
 
-// queryScalar runs a query of one row with one column "answer".
+// queryScalar runs a query that returns one row, and returns its column "answer" without any whitespace, as GTID sets
+// need it. NULL is an error.
 func (ss *session) queryScalar(ctx context.Context, what, text string, args ...any) (string, error) {
 	r, err := ss.one(ctx, what, text, args...)
 	if err != nil {

@@ -8,74 +8,83 @@ import (
 	"resilver/watchdog/state"
 )
 
-// ReusableGTIDs is what of set, transactions that a copy lacks, the server could
-// number other transactions by, once it has that copy and writes under the
-// identity that it has now.
+// ReusableGTIDs returns the GTIDs that the server could assign a second time after its data is replaced by a clone, if it
+// then writes under its current identity. lost holds the transactions that the clone lacks, and cloned those it has.
 //
-// MySQL numbers them by server_uuid, so it is all that is under this one: it
-// must get another. MariaDB numbers on from the largest of a domain, so it is
-// its own that are larger than any that the copy has in their domain.
-func ReusableGTIDs(set, copied string, self state.Observation) (string, error) {
+// MySQL numbers transactions per server_uuid, so every lost GTID with the server's UUID is affected, and the server must
+// get a new UUID. MariaDB continues from the highest sequence number of a domain, so the server's own GTIDs above the
+// clone's highest number in their domain are affected.
+func ReusableGTIDs(lost, cloned string, self state.Observation) (string, error) {
 	if self.Flavor == flavorMariaDB {
-		return reusableOnMariaDB(set, copied, self.ServerID)
+		return reusableOnMariaDB(lost, cloned, self.ServerID)
 	}
-	set = oneLine(set)
-	if err := (mySQL{}).validateGTIDSet(set); err != nil {
+	lost = oneLine(lost)
+	if err := (mySQL{}).validateGTIDSet(lost); err != nil {
 		return "", err
 	}
-	return state.WrittenOn(set, self.ServerUUID), nil
+	return state.WrittenOn(lost, self.ServerUUID), nil
 }
 
-func reusableOnMariaDB(set, copied string, serverID uint32) (string, error) {
-	lacking, err := parseMariaDBGTIDs(set)
+func reusableOnMariaDB(lost, cloned string, serverID uint32) (string, error) {
+	lostSet, err := parseMariaDBGTIDs(lost)
 	if err != nil {
 		return "", err
 	}
-	clone, err := parseMariaDBGTIDs(copied)
+	clonedSet, err := parseMariaDBGTIDs(cloned)
 	if err != nil {
 		return "", err
 	}
 
 	var reusable []gtidset.MariaDBGTID
-	for _, gtid := range lacking.MariaDB() {
-		reached, _ := clone.LastInDomain(gtid.Domain)
-		if gtid.ServerID == serverID && gtid.Sequence > reached {
+	for _, gtid := range lostSet.MariaDB() {
+		highest, _ := clonedSet.LastInDomain(gtid.Domain)
+		if gtid.ServerID == serverID && gtid.Sequence > highest {
 			reusable = append(reusable, gtid)
 		}
 	}
 	return gtidset.FromMariaDB(reusable).String(), nil
 }
 
-// AdvanceSequenceHint says how a MariaDB primary comes to have numbered as far as a set that is
-// Reissuable. In its own domain a number that is set by hand could be given twice, so there
-// it has to write on; in any other it never would.
+// AdvanceSequenceHint tells an operator how to advance a MariaDB primary's sequence numbers past a set that
+// [ReusableGTIDs] has returned.
+//
+// In the primary's own domain, a number that is set by hand could be assigned twice, so the primary must get there by
+// writing. It never writes to other domains, so their numbers must be set by hand.
 func AdvanceSequenceHint(set string, primary state.Observation) (string, error) {
-	own, err := parseMariaDBGTIDs(set)
+	reusable, err := parseMariaDBGTIDs(set)
 	if err != nil {
 		return "", err
 	}
-	has, err := parseMariaDBGTIDs(primary.Executed)
+	executed, err := parseMariaDBGTIDs(primary.Executed)
 	if err != nil {
 		return "", err
 	}
-	var ways []string
-	waits := ""
-	for _, gtid := range own.MariaDB() {
-		// An older sidecar does not tell the domain: any may be the primary's that it has transactions in.
-		if until, _ := has.LastInDomain(gtid.Domain); primary.Domain == fmt.Sprint(gtid.Domain) || primary.Domain == "" && until > 0 {
-			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", gtid.Sequence-until, gtid.Domain, noOpLoggedStatement)
-		} else { // in one SET, gtid_strict_mode would hold the number against the domain before
-			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", gtid.Domain, gtid.Sequence, noOpLoggedStatement))
+
+	var commands []string // for other domains
+	waitHint := ""        // for the primary's domain
+	for _, gtid := range reusable.MariaDB() {
+		highest, _ := executed.LastInDomain(gtid.Domain)
+		// An older sidecar does not report the primary's domain. It may then be any in which the primary has transactions.
+		isPrimaryDomain := primary.Domain == fmt.Sprint(gtid.Domain) || primary.Domain == "" && highest > 0
+		if isPrimaryDomain {
+			waitHint = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times",
+				gtid.Sequence-highest, gtid.Domain, noOpLoggedStatement)
+			continue
 		}
+		// With a single SET statement, gtid_strict_mode would check the number against the previous domain.
+		commands = append(commands,
+			fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", gtid.Domain, gtid.Sequence, noOpLoggedStatement))
 	}
-	if len(ways) == 0 {
-		return "wait: this clears automatically " + waits, nil
+
+	if len(commands) == 0 {
+		return "wait: this clears automatically " + waitHint, nil
 	}
-	way := "the primary writes to a different GTID domain, so run this once on the primary and then disconnect: " + strings.Join(ways, ", ") + "; no application may write to that domain in the meantime"
-	if waits != "" {
-		way += "; the rest clears " + waits
+	hint := "the primary writes to a different GTID domain, so run this once on the primary and then disconnect: " +
+		strings.Join(commands, ", ") + "; no application may write to that domain in the meantime"
+	if waitHint != "" {
+		hint += "; the rest clears " + waitHint
 	}
-	return way, nil
+	return hint, nil
 }
 
 // noOpLoggedStatement gets a GTID, and changes neither data nor counters.

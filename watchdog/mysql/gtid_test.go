@@ -16,7 +16,7 @@ import (
 
 func pw(text string) secret.Secret { return secret.New(text) }
 
-// foreignGTIDs are transactions of no server here; some have a tag, where there are such.
+// foreignGTIDs returns transactions from a server outside the tests. Some are tagged if the server supports that.
 func foreignGTIDs() string {
 	const set = "11111111-1111-1111-1111-111111111111:1-5"
 	if lab.source.supportsGTIDTags() {

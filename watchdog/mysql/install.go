@@ -10,68 +10,54 @@ import (
 	"resilver/config/quote"
 )
 
-// Installation is what resilver needs in a server, as far as it can be had without a
-// restart.
+// Installation lists the changes that prepare a server for resilver and need no restart.
 type Installation struct {
-	Plugins  []string // of clone and auth_socket, those that are not active; MySQL alone
+	Plugins  []string // the plugins to load, of clone and auth_socket; MySQL only
 	Accounts []GrantsOptions
 	// NeverExpire are existing accounts to exempt from password expiry.
 	NeverExpire []PasswordExpiry
-	Globals     map[string]string // variables and their values, such as binlog_format and ROW
+	Globals     map[string]string // the variables to set, such as binlog_format to ROW
 }
 
 // pluginFiles are the libraries of the plugins that MySQL needs.
 var pluginFiles = map[string]string{"clone": "mysql_clone.so", "auth_socket": "auth_socket.so"}
 
-// PluginOptions are the options by which MySQL loads plugins at every start.
+// PluginOptions returns the option file lines that make MySQL load the plugins at every start.
 func PluginOptions(plugins []string) []string {
-	out := []string{}
+	options := []string{}
 	for _, name := range plugins {
-		out = append(out, "plugin_load_add="+pluginFiles[name])
+		options = append(options, "plugin_load_add="+pluginFiles[name])
 	}
-	return out
+	return options
 }
 
-// Install puts it into this server alone: sessions write no binary log. Replicated,
-// an account that is known by a plugin would stop every replica that lacks that
-// plugin. On a replica of MySQL super_read_only is off for that moment, read_only
-// stays on. It needs an administrator's account.
-func (s *Server) Install(ctx context.Context, e Installation) error {
-	return s.withSession(ctx, func(ss *session) (err error) {
-		var list []statement
-		for _, name := range e.Plugins {
-			// From the next start on an option loads it; a server that has it in its
-			// table as well logs an error at each.
-			list = append(list, statement{what: "load the plugin " + name, text: "INSTALL PLUGIN " + name + " SONAME " + quote.Literal(pluginFiles[name])},
-				statement{what: "remove the plugin " + name + " from mysql.plugin", text: "DELETE FROM mysql.plugin WHERE name = " + quote.Literal(name)})
-		}
-		for _, o := range e.Accounts {
-			o.Version = ss.version.number
-			texts, err := Grants(o)
-			if err != nil {
-				return err
-			}
-			for _, text := range texts {
-				list = append(list, statement{what: "create the account " + o.Name + "@localhost", text: text})
-			}
-		}
-		for _, account := range e.NeverExpire {
-			list = append(list, statement{what: "turn off password expiry for " + account.String(), text: account.NeverExpireSQL()})
-		}
-		reopen, err := ss.suspendSuperReadOnly(ctx)
+// Install applies the installation to this server only. It needs an administrator's account. On a MySQL replica it turns
+// super_read_only off for a moment, while read_only stays on.
+//
+// Nothing is written to the binary log, because a replicated account that authenticates with a plugin would stop every
+// replica that lacks the plugin.
+func (s *Server) Install(ctx context.Context, installation Installation) error {
+	return s.withSession(ctx, func(ss *session) error {
+		statements, err := installation.statements(ss.version.number)
 		if err != nil {
 			return err
 		}
-		for _, st := range list {
-			if err := ss.identifies(ctx, st.what, st.text); err != nil {
-				return errors.Join(redactAccountPasswords(err, e.Accounts), reopen())
-			}
-		}
-		if err := reopen(); err != nil {
+
+		restoreSuperReadOnly, err := ss.suspendSuperReadOnly(ctx)
+		if err != nil {
 			return err
 		}
-		for _, name := range slices.Sorted(maps.Keys(e.Globals)) {
-			if err := ss.exec(ctx, changeTimeout, "set "+name, "SET GLOBAL "+name+" = "+e.Globals[name]); err != nil {
+		for _, stmt := range statements {
+			if err := ss.identifies(ctx, stmt.what, stmt.text); err != nil {
+				return errors.Join(redactAccountPasswords(err, installation.Accounts), restoreSuperReadOnly())
+			}
+		}
+		if err := restoreSuperReadOnly(); err != nil {
+			return err
+		}
+
+		for _, name := range slices.Sorted(maps.Keys(installation.Globals)) {
+			if err := ss.exec(ctx, changeTimeout, "set "+name, "SET GLOBAL "+name+" = "+installation.Globals[name]); err != nil {
 				return err
 			}
 		}
@@ -79,62 +65,97 @@ func (s *Server) Install(ctx context.Context, e Installation) error {
 	})
 }
 
+// statements returns the statements that load the plugins and set up the accounts on a server of this version.
+func (inst Installation) statements(version int) ([]statement, error) {
+	var statements []statement
+	add := func(what, text string) { statements = append(statements, statement{what: what, text: text}) }
+
+	for _, name := range inst.Plugins {
+		add("load the plugin "+name, "INSTALL PLUGIN "+name+" SONAME "+quote.Literal(pluginFiles[name]))
+		// From the next start on, an option loads the plugin. If mysql.plugin listed it too, the server would log an
+		// error at every start.
+		add("remove the plugin "+name+" from mysql.plugin", "DELETE FROM mysql.plugin WHERE name = "+quote.Literal(name))
+	}
+
+	for _, account := range inst.Accounts {
+		account.Version = version
+		texts, err := Grants(account)
+		if err != nil {
+			return nil, err
+		}
+		for _, text := range texts {
+			add("create the account "+account.Name+"@localhost", text)
+		}
+	}
+
+	for _, account := range inst.NeverExpire {
+		add("turn off password expiry for "+account.String(), account.NeverExpireSQL())
+	}
+	return statements, nil
+}
+
 func redactAccountPasswords(err error, accounts []GrantsOptions) error {
-	for _, o := range accounts {
-		err = redactPassword(err, o.Password)
+	for _, account := range accounts {
+		err = redactPassword(err, account.Password)
 	}
 	return err
 }
 
-// suspendSuperReadOnly lets an administrator write to a read-only server; close ends that.
-// A server that was made writable meanwhile stays so.
-func (ss *session) suspendSuperReadOnly(ctx context.Context) (reopen func() error, err error) {
+// suspendSuperReadOnly lets an administrator write to a read-only MySQL server until restore is called. If the server has
+// been made writable in the meantime, restore leaves it writable.
+func (ss *session) suspendSuperReadOnly(ctx context.Context) (restore func() error, err error) {
 	before, err := ss.version.accessVariables(ctx, ss)
 	if err != nil || !before.SuperReadOnly || ss.version.flavor != flavorMySQL {
 		return func() error { return nil }, err
 	}
-	restore := func() error {
+
+	restore = func() error {
 		ctx := context.WithoutCancel(ctx)
 		return ss.s.retryOnTimeout(ctx, func(ss *session) error {
 			return ss.exec(ctx, changeTimeout, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
 		})
 	}
-	if err := ss.exec(ctx, changeTimeout, "turn off super_read_only temporarily", "SET GLOBAL super_read_only = OFF"); err != nil {
+
+	err = ss.exec(ctx, changeTimeout, "turn off super_read_only temporarily", "SET GLOBAL super_read_only = OFF")
+	if err != nil {
 		return nil, errors.Join(err, restore())
 	}
 	return restore, nil
 }
 
-// Variables returns the global variables of these names that the server has.
+// Variables returns the values of the named global variables. It omits those that the server does not have.
 func (s *Server) Variables(ctx context.Context, names ...string) (map[string]string, error) {
 	return inSession(ctx, s, func(ss *session) (map[string]string, error) {
-		rows, err := ss.query(ctx, "read variables", "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
+		rows, err := ss.query(ctx, "read variables",
+			"SHOW GLOBAL VARIABLES WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
 		if err != nil {
 			return nil, err
 		}
-		out := map[string]string{}
+		values := map[string]string{}
 		for _, r := range rows {
-			out[r.text("Variable_name")] = r.text("Value")
+			values[r.text("Variable_name")] = r.text("Value")
 		}
-		return out, rows.err()
+		return values, rows.err()
 	})
 }
 
-// CheckAdminPrivileges says why this account cannot make others.
+// CheckAdminPrivileges returns an error if the Server's account may not create accounts.
 func (s *Server) CheckAdminPrivileges(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error { return ss.requirePrivilege(ctx, "CREATE USER") })
 }
 
-// InactivePlugins are those of Installation that MySQL has not loaded; MariaDB needs none.
+// InactivePlugins returns the plugins that resilver needs and MySQL has not loaded. MariaDB needs none.
 func (s *Server) InactivePlugins(ctx context.Context) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		if ss.version.flavor != flavorMySQL {
 			return nil, nil
 		}
-		rows, err := ss.query(ctx, "read plugins", "SELECT PLUGIN_NAME AS name FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE'")
+		rows, err := ss.query(ctx, "read plugins",
+			"SELECT PLUGIN_NAME AS name FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE'")
 		if err != nil {
 			return nil, err
 		}
+
 		missing := maps.Clone(pluginFiles)
 		for _, r := range rows {
 			delete(missing, r.text("name"))

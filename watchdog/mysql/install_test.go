@@ -10,8 +10,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestInstallCreatesAccountsOnAReadOnlyReplica: an administrator makes accounts in one server alone, also where nobody
-// may write, and it is as closed afterwards as it was.
+// Install creates no GTID, and super_read_only is on again afterwards.
 func TestInstallCreatesAccountsOnAReadOnlyReplica(t *testing.T) {
 	testtier.Integration(t)
 	n := lab.replica

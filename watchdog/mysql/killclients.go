@@ -30,6 +30,7 @@ func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	return ss.killClientsWhere(ctx, func(processInfo) bool { return true })
 }
 
+// killClientsWhere kills the client sessions that match, and returns their ids.
 func (ss *session) killClientsWhere(ctx context.Context, matches func(processInfo) bool) (ids []uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()

@@ -30,30 +30,33 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// node is one real server of these tests.
+// node is one real mysqld or mariadbd that the tests have set up.
 type node struct {
-	dir, datadir, socket string
-	port                 int
-	args                 []string
-	program              func(args ...string) (*exec.Cmd, error)
-	isMariaDB            bool
-	version              int // as it says once it has started
-	cmd                  *exec.Cmd
-	done                 chan struct{}
-	root                 *sql.DB // as root, writing binary logs
-	server               *Server // as the sidecar's account
+	dir       string // holds the datadir, the socket, the option file and the error log
+	datadir   string
+	socket    string
+	port      int
+	args      []string
+	program   func(args ...string) (*exec.Cmd, error)
+	isMariaDB bool
+	version   int // known once the server has started
+	cmd       *exec.Cmd
+	done      chan struct{} // closed when the process has exited
+	root      *sql.DB       // sessions as root, which write to the binary log
+	server    *Server       // the code under test, usually with the sidecar's account
 }
 
 // pair is a source and its replica.
 type pair struct {
-	source, replica *node
-	brokenBy        string // the test after which the replica did not come back
+	source   *node
+	replica  *node
+	brokenBy string // the test after which the replica did not recover
 }
 
-// lab is the one pair of MySQL that all tests share, and where it lies.
+// lab is the MySQL pair that all tests share, and the directory for all test servers.
 var lab struct {
 	dir   string
-	owner *syscall.Credential // nil: servers run as we do
+	owner *syscall.Credential // the servers' system user; nil if that is the current user
 	pair
 }
 
@@ -68,6 +71,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
+// runTests runs the tests. Unless they are short, it starts the shared MySQL pair first.
 func runTests(m *testing.M) int {
 	flag.Parse()
 	if testing.Short() {
@@ -92,6 +96,7 @@ func tearDown() {
 	_ = os.RemoveAll(lab.dir)
 }
 
+// setUp initialises a template datadir, and starts the shared MySQL pair from copies of it.
 func setUp() error {
 	var err error
 	if lab.dir, err = os.MkdirTemp("", "resilver-replica-"); err != nil {
@@ -109,6 +114,7 @@ func setUp() error {
 			return err
 		}
 	}
+
 	template := filepath.Join(lab.dir, "template")
 	cmd, err := mysqld("--no-defaults", "--initialize-insecure", "--datadir="+template,
 		"--log-error="+filepath.Join(lab.dir, "initialize.log"))
@@ -118,6 +124,7 @@ func setUp() error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("initialize: %w: %s", err, out)
 	}
+
 	for id, n := range map[int]**node{1: &lab.source, 2: &lab.replica} {
 		if *n, err = newNode(fmt.Sprintf("node%d", id), id); err != nil {
 			return err
@@ -132,22 +139,22 @@ func setUp() error {
 	return setUpMySQLReplication()
 }
 
-// setUpMySQLReplication makes the accounts on the source and attaches the replica.
+// setUpMySQLReplication creates the accounts and a test table on the source, and attaches the replica.
 func setUpMySQLReplication() error {
 	me, err := user.Current()
 	if err != nil {
 		return err
 	}
 	var statements []string
-	for _, o := range []GrantsOptions{
+	for _, opts := range []GrantsOptions{
 		{Flavor: "mysql", Version: lab.source.version, Account: AccountSidecar, Name: "resilver", OSUser: me.Username},
 		{Flavor: "mysql", Account: AccountClone, Name: "resilver_clone", OSUser: me.Username},
 	} {
-		g, err := Grants(o)
+		grants, err := Grants(opts)
 		if err != nil {
 			return err
 		}
-		statements = append(statements, g...)
+		statements = append(statements, grants...)
 	}
 	statements = append(statements, "CREATE USER repl@'%' IDENTIFIED BY "+quote.Literal(replPassword),
 		"GRANT REPLICATION SLAVE ON *.* TO repl@'%'", "CREATE DATABASE t",
@@ -157,7 +164,8 @@ func setUpMySQLReplication() error {
 			return fmt.Errorf("%s: %w", s, err)
 		}
 	}
-	// The replica has no account for us before it replicates.
+
+	// The replica is configured as root, because it gets the sidecar's account only through replication.
 	for _, s := range []string{seriestest.ResetLogs(flavorMySQL, lab.replica.version), fmt.Sprintf(`CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1',
 		SOURCE_PORT=%d, SOURCE_USER='repl', SOURCE_PASSWORD=%s, SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1,
 		SOURCE_CONNECT_RETRY=1, SOURCE_RETRY_COUNT=3`, lab.source.port, quote.Literal(replPassword)), "START REPLICA", "SET GLOBAL super_read_only=ON"} {
@@ -165,32 +173,35 @@ func setUpMySQLReplication() error {
 			return fmt.Errorf("%s: %w", s, err)
 		}
 	}
-	// A session keeps the rights it had when it began: all grants must be there first.
+
+	// A session keeps the privileges it had when it began, so all grants must have replicated before a test connects.
 	var set string
 	if err := lab.source.root.QueryRow("SELECT @@GLOBAL.gtid_executed").Scan(&set); err != nil {
 		return err
 	}
-	var late int
-	if err := lab.replica.root.QueryRow("SELECT WAIT_FOR_EXECUTED_GTID_SET(?, 30)", set).Scan(&late); err != nil || late != 0 {
-		return fmt.Errorf("the replica does not catch up: %d, %w", late, err)
+	var timedOut int
+	if err := lab.replica.root.QueryRow("SELECT WAIT_FOR_EXECUTED_GTID_SET(?, 30)", set).Scan(&timedOut); err != nil || timedOut != 0 {
+		return fmt.Errorf("the replica does not catch up: %d, %w", timedOut, err)
 	}
 	return nil
 }
 
-// replPassword has in it what quoting could get wrong.
+// replPassword contains the characters that quoting could get wrong.
 const replPassword = `p'a"ss\word ?; -- x`
 
-// newNode prepares a server of its own directory and account.
+// newNode prepares a MySQL server in its own directory. The caller must create the datadir and start it.
 func newNode(name string, id int, extra ...string) (*node, error) {
 	n := &node{dir: filepath.Join(lab.dir, name), program: mysqld}
 	if err := n.allocateDirAndPort(); err != nil {
 		return nil, err
 	}
-	// Not --no-defaults: that would leave mysqld-auto.cnf unread too.
+
+	// An option file is used because --no-defaults would also make the server ignore mysqld-auto.cnf.
 	options := filepath.Join(n.dir, "my.cnf")
 	if err := os.WriteFile(options, []byte(strings.Join(append([]string{"[mysqld]"}, seriestest.Options()...), "\n")+"\n"), 0o644); err != nil {
 		return nil, err
 	}
+
 	n.args = append([]string{"--defaults-file=" + options, "--datadir=" + n.datadir, "--socket=" + n.socket, "--tmpdir=" + n.dir,
 		"--pid-file=" + filepath.Join(n.dir, "pid"), "--log-error=" + filepath.Join(n.dir, "error.log"),
 		"--port=" + strconv.Itoa(n.port), "--bind-address=127.0.0.1", "--server-id=" + strconv.Itoa(id),
@@ -220,27 +231,27 @@ func (n *node) allocateDirAndPort() error {
 	return nil
 }
 
-// open prepares sessions as root, and as the sidecar's account.
-func (n *node) open(o Options) (err error) {
+// open prepares n.root, and n.server with the account in opts.
+func (n *node) open(opts Options) (err error) {
 	if n.root, err = n.openAs("root"); err != nil {
 		return err
 	}
-	o.Socket, o.Timeout, o.Logger = n.socket, 5*time.Second, slog.New(slog.DiscardHandler)
-	n.server, err = Open(o)
+	opts.Socket, opts.Timeout, opts.Logger = n.socket, 5*time.Second, slog.New(slog.DiscardHandler)
+	n.server, err = Open(opts)
 	return err
 }
 
-// openAs are those of an account without a password.
+// openAs opens a connection pool for an account without a password.
 func (n *node) openAs(account string) (*sql.DB, error) {
 	conf := mysql.NewConfig()
 	conf.User, conf.Net, conf.Addr = account, "unix", n.socket
 	return seriestest.Open(conf)
 }
 
-// supportsGTIDTags says that the GTIDs of a MySQL can have tags.
+// supportsGTIDTags reports whether this MySQL version has tagged GTIDs.
 func (n *node) supportsGTIDTags() bool { return seriestest.Tags(flavorMySQL, n.version) }
 
-// logsCascades says that what foreign keys change is in the server's binary log.
+// logsCascades reports whether the server writes the rows that foreign keys change to its binary log.
 func (n *node) logsCascades(t *testing.T) bool {
 	t.Helper()
 	return !n.isMariaDB && n.queryValue(t, `SELECT COUNT(*) FROM performance_schema.global_variables
@@ -258,8 +269,12 @@ func (n *node) start(extra ...string) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	n.cmd, n.done = cmd, make(chan struct{})
-	go func() { _ = cmd.Wait(); close(n.done) }()
+	n.cmd = cmd
+	n.done = make(chan struct{})
+	go func() {
+		_ = cmd.Wait()
+		close(n.done)
+	}()
 	deadline := time.After(60 * time.Second)
 	var version string
 	for n.root.QueryRow("SELECT VERSION()").Scan(&version) != nil {
@@ -286,7 +301,7 @@ func (n *node) stop() {
 	}
 }
 
-// killProcess kills the process.
+// killProcess kills the server, if it was started, and waits for it to exit.
 func (n *node) killProcess() {
 	if n.cmd != nil {
 		_ = n.cmd.Process.Kill()
@@ -294,15 +309,15 @@ func (n *node) killProcess() {
 	}
 }
 
-// killAndDisconnect ends the process and our sessions.
+// killAndDisconnect kills the server and closes the test's connections to it.
 func (n *node) killAndDisconnect() {
 	n.killProcess()
 	_ = n.server.Disconnect()
 	_ = n.root.Close()
 }
 
-// mysqld is the server found on PATH or in the project's own folder; there
-// being none is an error, never a reason to skip.
+// mysqld returns the command for the mysqld on PATH, or else the one in the project's .servers directory. A missing
+// mysqld is an error, and never a reason to skip tests.
 func mysqld(args ...string) (*exec.Cmd, error) {
 	path, err := exec.LookPath("mysqld")
 	if err != nil {
@@ -312,7 +327,7 @@ func mysqld(args ...string) (*exec.Cmd, error) {
 		if _, err := os.Stat(path); err != nil {
 			return nil, fmt.Errorf("no mysqld on PATH nor unpacked by `make lab`: %w", err)
 		}
-		if path, err = filepath.EvalSymlinks(path); err != nil { // into a folder that mysqld's user can enter
+		if path, err = filepath.EvalSymlinks(path); err != nil { // the target is a directory that mysqld's user can enter
 			return nil, err
 		}
 		root := filepath.Join(filepath.Dir(filepath.Dir(path)), "root")
@@ -322,7 +337,7 @@ func mysqld(args ...string) (*exec.Cmd, error) {
 	return asServerUser(exec.Command(path, append(args, "--secure-file-priv=", "--mysqlx=OFF")...)), nil
 }
 
-// asServerUser has a command run as the servers do, and die with us.
+// asServerUser makes a command run as the servers' system user, and be killed when the test process exits.
 func asServerUser(cmd *exec.Cmd) *exec.Cmd {
 	cmd.Dir = lab.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: lab.owner}
@@ -330,7 +345,7 @@ func asServerUser(cmd *exec.Cmd) *exec.Cmd {
 	return cmd
 }
 
-// copyTree copies a stopped server's datadir, without its identity.
+// copyTree copies a stopped server's datadir, without the auto.cnf that holds its UUID.
 func copyTree(from, to string) error {
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
 		return err
@@ -346,7 +361,7 @@ func copyTree(from, to string) error {
 	})
 }
 
-// mustExec runs statements as root.
+// mustExec runs statements in one session as root, and fails the test on an error.
 func (n *node) mustExec(t *testing.T, statements ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -363,10 +378,10 @@ func (n *node) mustExec(t *testing.T, statements ...string) {
 	}
 }
 
-// execUnlogged changes the replica alone.
+// execUnlogged runs statements on a read-only replica without writing them to its binary log.
 func (n *node) execUnlogged(t *testing.T, statements ...string) {
 	t.Helper()
-	if n.isMariaDB { // root writes under read_only
+	if n.isMariaDB { // root can write despite read_only
 		n.mustExec(t, append(append([]string{"SET SESSION sql_log_bin=0"}, statements...), "SET SESSION sql_log_bin=1")...)
 		return
 	}
@@ -374,6 +389,7 @@ func (n *node) execUnlogged(t *testing.T, statements ...string) {
 	n.mustExec(t, append(all, "SET SESSION sql_log_bin=1", "SET GLOBAL super_read_only=ON")...)
 }
 
+// queryValue runs a query as root, and returns its single value. NULL becomes "".
 func (n *node) queryValue(t *testing.T, query string) string {
 	t.Helper()
 	var v sql.NullString
@@ -383,7 +399,7 @@ func (n *node) queryValue(t *testing.T, query string) string {
 	return v.String
 }
 
-// waitFor polls a condition with a deadline.
+// waitFor polls a condition, and fails the test if it is not true within 30 seconds.
 func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
@@ -395,13 +411,15 @@ func waitFor(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// waitHealthy waits until the replica has applied all that the source has.
+// waitHealthy is pair.waitHealthy for the shared MySQL pair. It skips the test in short mode.
 func waitHealthy(t *testing.T) state.Observation {
 	t.Helper()
 	testtier.Integration(t)
 	return lab.waitHealthy(t)
 }
 
+// waitHealthy waits until the replica runs both threads and has applied everything, and returns its observation. Once
+// that has failed, it fails all later tests at once.
 func (p *pair) waitHealthy(t *testing.T) state.Observation {
 	t.Helper()
 	if p.brokenBy != "" {
@@ -436,8 +454,7 @@ func (p *pair) isGTIDSubset(t *testing.T, part, whole string) bool {
 	return ok
 }
 
-// forwardTCPToSocket lets TCP clients of this process reach a unix socket, as a tunnel
-// does; it ends with the test.
+// forwardTCPToSocket forwards a new local TCP port to a Unix socket until the test ends, and returns the port.
 func forwardTCPToSocket(t *testing.T, socket string) int {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -466,12 +483,12 @@ func forwardTCPToSocket(t *testing.T, socket string) int {
 	return l.Addr().(*net.TCPAddr).Port
 }
 
-// freeze stops a server's process for as long as while runs.
-func freeze(t *testing.T, n *node, while func()) {
+// freeze suspends a server's process with SIGSTOP while action runs.
+func freeze(t *testing.T, n *node, action func()) {
 	t.Helper()
 	if err := n.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = n.cmd.Process.Signal(syscall.SIGCONT) }()
-	while()
+	action()
 }

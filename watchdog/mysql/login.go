@@ -22,193 +22,277 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// What comes of a login at a source.
+// The errors of a login at a source.
 var (
-	// ErrLoginRefused means that a source refuses an account as it is now.
+	// ErrLoginRefused means that the source refuses the account in its current state.
 	ErrLoginRefused = errors.New("the source refuses the account")
-	// ErrLoginUntested means that nothing speaks against a login, and that only the server
-	// itself can try it: see ReceiverLogin.
+	// ErrLoginUntested means that the login may work, but only mysqld itself can try it; see [ReceiverLogin].
 	ErrLoginUntested = errors.New("only mysqld itself can test this login")
 )
 
-// loginTimeout bounds one attempt to log in, all in all.
+// loginTimeout bounds a whole login attempt.
 const loginTimeout = 3 * time.Second
 
-// permanentRefusalErrnos are the numbers by which a source refuses an account for a reason
-// that lasts (the servers' error references): password or TLS 1045, no login
-// by password 1698, a host without account 1130 or blocked 1129, expired 1820
-// and 1862, locked 3118, after failed logins 3955, and on MariaDB 4151, and
-// TLS required of every client 3159.
-var permanentRefusalErrnos = []uint16{1045, 1129, 1130, 1698, 1820, 1862, 3118, 3159, 3955, 4151}
+// permanentRefusalErrnos are the errors with which a source refuses an account for a lasting reason, according to the
+// servers' error references.
+var permanentRefusalErrnos = []uint16{
+	1045, // the password is wrong, or the account requires TLS
+	1129, // the host is blocked
+	1130, // the host has no account
+	1698, // the account does not log in by password
+	1820, // the password has expired
+	1862, // the password has expired
+	3118, // the account is locked
+	3159, // the server requires TLS of every client
+	3955, // the account is locked after failed logins
+	4151, // the account is locked, on MariaDB
+}
 
-// TryLogin logs in at the source that c names as a replica attached with c
-// would, over TCP and with its TLS options, and asks whether the account has
-// REPLICATION SLAVE. It returns nil if so, and ErrLoginRefused with the source's
-// words if the account or its password is definitely refused.
+// TryLogin logs in at a source as a replica with this configuration would, over TCP and with the same TLS options. It
+// also checks that the account has REPLICATION SLAVE. It takes a few seconds at most.
 //
-// ErrLoginUntested is for what only the server's own client can do: another network,
-// ciphers, revocation lists, a file that is not to be read here, a certificate that
-// only Go's TLS may object to, a plugin such as PARSEC, or a password that would have
-// to be encrypted with a key of the answering host (sha256_password without TLS;
-// c.PublicKeyPath, which is not read here). Any other error says that the source is
-// out of reach, or slow. A few seconds at most.
-func TryLogin(ctx context.Context, c SourceConfig) error {
+// It returns [ErrLoginRefused], with the source's message, if the account or its password is definitely refused.
+//
+// It returns [ErrLoginUntested] if the login needs something that only mysqld's own client has: a network namespace,
+// cipher lists, revocation lists, a file that resilver cannot read, or a plugin such as PARSEC. The same goes for a
+// certificate that perhaps only Go's TLS rejects, and for a password that would have to be encrypted with a key from the
+// remote host (sha256_password without TLS, or source.PublicKeyPath, which resilver does not read).
+//
+// Any other error means that the source is unreachable or slow.
+func TryLogin(ctx context.Context, source SourceConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	_, err := logInToSource(ctx, c, false, checkMayReplicate)
-	switch deadline, _ := ctx.Deadline(); {
-	case slices.Contains(permanentRefusalErrnos, errno(err)):
-		err = fmt.Errorf("%w: %w", ErrLoginRefused, err)
-	case err == nil, errors.Is(err, ErrLoginRefused), IsUnreachable(err), errors.Is(err, context.Canceled):
-	case time.Now().After(deadline): // of which the driver may say that the connection is invalid
-		err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
-	default:
-		err = fmt.Errorf("%w: %w", ErrLoginUntested, err)
+
+	_, err := logInToSource(ctx, source, false, checkMayReplicate)
+	if err == nil {
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("log in to %s as %s: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), c.User, redactPassword(err, c.Password))
-	}
-	return nil
+
+	deadline, _ := ctx.Deadline()
+	err = classifyLoginError(err, deadline)
+	address := net.JoinHostPort(source.Host, strconv.Itoa(source.Port))
+	return fmt.Errorf("log in to %s as %s: %w", address, source.User, redactPassword(err, source.Password))
 }
 
-// temporaryRefusalErrnos are the numbers by which a source refuses everybody for a while: it has no
-// room (1040, 1203, 1226), is shutting down (1053) or in offline_mode (3032).
+// classifyLoginError wraps the error of a failed login in the sentinel that [TryLogin] documents.
+func classifyLoginError(err error, deadline time.Time) error {
+	switch {
+	case slices.Contains(permanentRefusalErrnos, errno(err)):
+		return fmt.Errorf("%w: %w", ErrLoginRefused, err)
+	case errors.Is(err, ErrLoginRefused), IsUnreachable(err), errors.Is(err, context.Canceled):
+		return err
+	case time.Now().After(deadline): // the driver may report a timeout as an invalid connection
+		return fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
+	}
+	return fmt.Errorf("%w: %w", ErrLoginUntested, err)
+}
+
+// temporaryRefusalErrnos are the errors with which a source refuses logins for a while: it has reached a connection or
+// resource limit (1040, 1203, 1226), is shutting down (1053) or is in offline_mode (3032).
 var temporaryRefusalErrnos = []uint16{1040, 1053, 1203, 1226, 3032}
 
-// IsUnreachable says of an error of TryLogin that nothing answers there, or not now: no
-// replica would get through either.
+// IsUnreachable reports whether an error of [TryLogin] means that the source does not answer, or accepts no connections
+// for now. A replica could not connect either.
 func IsUnreachable(err error) bool {
-	op, dialled := errors.AsType[*net.OpError](err)
-	dialled = dialled && op.Op != "remote error" && op.Op != "local error" // alerts of TLS, which are answers
-	_, named := errors.AsType[*net.DNSError](err)
-	return dialled || named || errors.Is(err, context.DeadlineExceeded) || slices.Contains(temporaryRefusalErrnos, errno(err))
+	opErr, isOpErr := errors.AsType[*net.OpError](err)
+	// crypto/tls reports its alerts with these two operations. An alert shows that the source has answered.
+	isNetworkErr := isOpErr && opErr.Op != "remote error" && opErr.Op != "local error"
+	_, isDNSErr := errors.AsType[*net.DNSError](err)
+
+	return isNetworkErr || isDNSErr || errors.Is(err, context.DeadlineExceeded) ||
+		slices.Contains(temporaryRefusalErrnos, errno(err))
 }
 
-// ServerResponded says of an error that the server itself has given it, and so is there.
+// ServerResponded reports whether the result of a login, which may be nil, proves that a server is running there.
 func ServerResponded(err error) bool {
-	return err == nil || errno(err) != 0 || errors.Is(err, ErrLoginRefused) || errors.Is(err, errPasswordWithheld) || errors.Is(err, mysql.ErrUnknownPlugin)
+	return err == nil || errno(err) != 0 ||
+		errors.Is(err, ErrLoginRefused) || errors.Is(err, errPasswordWithheld) || errors.Is(err, mysql.ErrUnknownPlugin)
 }
 
-// LoginRejected says of an error that repeating the login is pointless, and may lock the account or block this host.
+// LoginRejected reports whether repeating a failed login is pointless. Doing so may lock the account or block this
+// host.
 func LoginRejected(err error) bool { return err != nil && ServerResponded(err) && !IsUnreachable(err) }
 
-// ProbeTCP asks the server at host:port for any answer: nil where it gives one.
+// ProbeTCP returns nil if a server at host:port responds to a login, even by refusing it.
 func ProbeTCP(ctx context.Context, address string) error {
-	host, port, err := net.SplitHostPort(address)
-	number, wrong := strconv.Atoi(port)
-	if err = cmp.Or(err, wrong); err != nil {
+	host, portText, err := net.SplitHostPort(address)
+	if err != nil {
 		return err
 	}
-	if err = TryLogin(ctx, SourceConfig{Host: host, Port: number}); ServerResponded(err) {
+	port, err := strconv.Atoi(portText)
+	if err != nil {
+		return err
+	}
+
+	err = TryLogin(ctx, SourceConfig{Host: host, Port: port})
+	if ServerResponded(err) {
 		return nil
 	}
 	return err
 }
 
-// OffersTLS says whether the source that c names offers TLS: it logs in as
-// TryLogin does, with TLS if it can, else without, as the replica will: a source
-// logs whoever goes before the login. One that is refused says so as well;
-// one that could not be tried does not.
-func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
-	c.TLS = true
+// OffersTLS reports whether a source offers TLS. A refused login also answers that; it is an error only if the login
+// could not be tried.
+//
+// It logs in as [TryLogin] does, with TLS if possible and otherwise without, as the replica will. Reading only the
+// greeting would be enough, but a source logs every client that disconnects before logging in.
+func OffersTLS(ctx context.Context, source SourceConfig) (bool, error) {
+	source.TLS = true
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	offers, err := logInToSource(ctx, c, true, checkMayReplicate)
+
+	overTLS, err := logInToSource(ctx, source, true, checkMayReplicate)
 	if ServerResponded(err) {
-		return offers, nil
+		return overTLS, nil
 	}
-	return false, fmt.Errorf("check whether %s offers TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), redactPassword(err, c.Password))
+	address := net.JoinHostPort(source.Host, strconv.Itoa(source.Port))
+	return false, fmt.Errorf("check whether %s offers TLS: %w", address, redactPassword(err, source.Password))
 }
 
-// logInToSource has ask put its questions, and says whether it was over TLS. Where plaintext will
-// do, a source without TLS is logged in at all the same.
-func logInToSource(ctx context.Context, c SourceConfig, plaintext bool, ask func(context.Context, driver.QueryerContext) error) (overTLS bool, err error) {
-	var raw net.Conn
-	defer func() { // the driver trusts the lengths in what it reads, and the kind of a key
+// logInToSource logs in at a source over TCP, calls query with the connection, and reports whether the connection used
+// TLS. With allowPlaintext it also logs in if TLS is configured and the source does not offer it.
+func logInToSource(ctx context.Context, source SourceConfig, allowPlaintext bool,
+	query func(context.Context, driver.QueryerContext) error,
+) (overTLS bool, err error) {
+	dialer := &loginDialer{source: source, allowPlaintext: allowPlaintext}
+	// A malformed response can make the driver panic, because it trusts the lengths and the type of key that it receives.
+	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("invalid MySQL protocol response: %v", p)
-			if raw != nil {
-				_ = raw.Close()
+			if dialer.tcp != nil {
+				_ = dialer.tcp.Close()
 			}
 		}
 	}()
-	if c.NetworkNamespace != "" || c.Host == "localhost" { // which the server's client takes for a socket
-		return false, errors.New("the source is reachable only from mysqld itself")
-	}
-	conf := mysql.NewConfig()
-	conf.Net, conf.Addr = "tcp", net.JoinHostPort(c.Host, strconv.Itoa(c.Port))
-	conf.User, conf.Passwd = c.User, c.Password.Reveal()
-	conf.Timeout, conf.ReadTimeout, conf.WriteTimeout = loginTimeout, loginTimeout, loginTimeout
-	conf.Logger = &mysql.NopLogger{}
-	conf.ConnectionAttributes = "program_name:resilver"
-	if conf.TLS, err = c.tlsConfig(); err != nil {
-		return false, err
-	}
-	conf.AllowFallbackToPlaintext = plaintext
-	var plain *noPublicKeyConn
-	var below *unverifiedTLSConn
-	if c.TLS && c.TLSVerify && c.TLSCA == "" {
-		below, conf.TLS = &unverifiedTLSConn{conf: conf.TLS, allowPlaintext: plaintext}, nil
-	}
-	dialer := net.Dialer{FallbackDelay: -1} // addresses in their order, as the server tries them
-	if c.Bind != "" {
-		ip := net.ParseIP(c.Bind)
-		if ip == nil {
-			return false, fmt.Errorf("SOURCE_BIND %q is not an IP address", c.Bind)
-		}
-		dialer.LocalAddr = &net.TCPAddr{IP: ip}
-	}
-	conf.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dialer.DialContext(ctx, network, addr)
-		raw = conn
-		switch {
-		case err != nil:
-			return nil, err
-		case below != nil:
-			below.Conn, conn = conn, below
-		case c.TLS && !plaintext, c.GetSourcePublicKey && c.PublicKeyPath == "":
-			return conn, nil // the server prefers a key of its own to the source's; that file is not read here
-		}
-		plain = &noPublicKeyConn{Conn: conn}
-		return plain, nil
-	}
-	connector, err := mysql.NewConnector(conf)
+
+	connector, err := dialer.newConnector()
 	if err != nil {
 		return false, err
 	}
 	conn, err := connector.Connect(ctx)
-	overTLS = c.TLS && (plain == nil || plain.tlsRequested || below != nil && below.tlsStarted)
+	overTLS = dialer.usedTLS()
+	filter := dialer.passwordFilter
 	if err != nil {
 		switch {
-		case plain == nil || !plain.packetBlocked:
+		case filter == nil || !filter.packetBlocked:
 			return overTLS, err
-		case plain.publicKeyRequested && !overTLS && c.PublicKeyPath == "":
+		case filter.publicKeyRequested && !overTLS && source.PublicKeyPath == "":
 			return false, fmt.Errorf("%w: the password is wrong, or caching_sha2_password requires TLS or GET_SOURCE_PUBLIC_KEY", ErrLoginRefused)
 		}
 		return overTLS, errPasswordWithheld
 	}
-	if plain != nil {
-		plain.passThrough = true
+	if filter != nil {
+		filter.passThrough = true
 	}
 	defer func() { _ = conn.Close() }()
-	if below != nil && !plaintext && below.serverCapabilities&clientMySQL != 0 {
+
+	// Only MariaDB can verify a certificate without a CA.
+	if dialer.unverifiedTLS != nil && !allowPlaintext && dialer.unverifiedTLS.serverCapabilities&clientMySQL != 0 {
 		return overTLS, errors.New("certificate verification is on for a MySQL source, but no CA is configured")
 	}
-	q, ok := conn.(driver.QueryerContext)
+	queryer, ok := conn.(driver.QueryerContext)
 	if !ok {
 		return overTLS, errors.New("the driver does not support queries")
 	}
-	return overTLS, ask(ctx, q)
+	return overTLS, query(ctx, queryer)
 }
 
-// tlsConfig is what the server's client would use: with a CA the chain is verified,
-// with SOURCE_SSL_VERIFY_SERVER_CERT the name too; nil without TLS. What a server
-// verifies without a CA is left to it: see unverified.
+// loginDialer opens the connection for one login at a source. It adds the layers of login_conn.go that keep the driver
+// from revealing the password where mysqld's own client would not.
+type loginDialer struct {
+	source         SourceConfig
+	allowPlaintext bool
+	netDialer      net.Dialer
+
+	// The layers of the connection, from the bottom up. Each is nil if it is not in use.
+	tcp            net.Conn
+	unverifiedTLS  *unverifiedTLSConn
+	passwordFilter *noPublicKeyConn
+}
+
+// newConnector returns a driver connector that connects through d. It fails if the configuration needs something that
+// only mysqld's own client has.
+func (d *loginDialer) newConnector() (driver.Connector, error) {
+	source := d.source
+	if source.NetworkNamespace != "" || source.Host == "localhost" { // to mysqld's client, localhost means a Unix socket
+		return nil, errors.New("the source is reachable only from mysqld itself")
+	}
+	tlsConfig, err := source.tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+
+	d.netDialer = net.Dialer{FallbackDelay: -1} // try the addresses in order, as mysqld does
+	if source.Bind != "" {
+		ip := net.ParseIP(source.Bind)
+		if ip == nil {
+			return nil, fmt.Errorf("SOURCE_BIND %q is not an IP address", source.Bind)
+		}
+		d.netDialer.LocalAddr = &net.TCPAddr{IP: ip}
+	}
+
+	conf := mysql.NewConfig()
+	conf.Net = "tcp"
+	conf.Addr = net.JoinHostPort(source.Host, strconv.Itoa(source.Port))
+	conf.User = source.User
+	conf.Passwd = source.Password.Reveal()
+	conf.Timeout = loginTimeout
+	conf.ReadTimeout = loginTimeout
+	conf.WriteTimeout = loginTimeout
+	conf.Logger = &mysql.NopLogger{}
+	conf.ConnectionAttributes = "program_name:resilver"
+	conf.AllowFallbackToPlaintext = d.allowPlaintext
+	conf.DialFunc = d.dial
+
+	if source.TLS && source.TLSVerify && source.TLSCA == "" {
+		d.unverifiedTLS = &unverifiedTLSConn{conf: tlsConfig, allowPlaintext: d.allowPlaintext}
+	} else {
+		conf.TLS = tlsConfig
+	}
+	return mysql.NewConnector(conf)
+}
+
+// dial connects to the source. It adds the password filter unless the driver is certain to use TLS, or the replica
+// would fetch the source's public key too.
+func (d *loginDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := d.netDialer.DialContext(ctx, network, address)
+	d.tcp = conn
+	if err != nil {
+		return nil, err
+	}
+
+	requiresTLS := d.source.TLS && !d.allowPlaintext
+	// mysqld prefers a configured key file to the source's key, and resilver does not read that file.
+	fetchesPublicKey := d.source.GetSourcePublicKey && d.source.PublicKeyPath == ""
+	switch {
+	case d.unverifiedTLS != nil:
+		d.unverifiedTLS.Conn = conn
+		conn = d.unverifiedTLS
+	case requiresTLS, fetchesPublicKey:
+		return conn, nil
+	}
+
+	d.passwordFilter = &noPublicKeyConn{Conn: conn}
+	return d.passwordFilter, nil
+}
+
+// usedTLS reports whether the login attempt ran over TLS.
+func (d *loginDialer) usedTLS() bool {
+	if !d.source.TLS {
+		return false
+	}
+	startedByDriver := d.passwordFilter == nil || d.passwordFilter.tlsRequested
+	return startedByDriver || d.unverifiedTLS != nil && d.unverifiedTLS.tlsStarted
+}
+
+// tlsConfig returns the TLS settings that mysqld's own client would use, or nil without TLS. With a CA it verifies the
+// certificate chain, and with SOURCE_SSL_VERIFY_SERVER_CERT also the host name. Verification without a CA is left to
+// mysqld; see unverifiedTLSConn.
 func (c SourceConfig) tlsConfig() (*tls.Config, error) {
 	if !c.TLS {
 		return nil, nil
 	}
-	if c.TLSCAPath+c.TLSCRL+c.TLSCRLPath+c.TLSCipher != "" || c.TLSCiphersuites != nil {
+	if c.TLSCAPath != "" || c.TLSCRL != "" || c.TLSCRLPath != "" || c.TLSCipher != "" || c.TLSCiphersuites != nil {
 		return nil, errors.New("the channel uses TLS options that only mysqld supports")
 	}
 	for _, path := range []string{c.TLSCA, c.TLSCert, c.TLSKey} {
@@ -216,9 +300,13 @@ func (c SourceConfig) tlsConfig() (*tls.Config, error) {
 			return nil, fmt.Errorf("%s is relative to mysqld's working directory", path)
 		}
 	}
-	// What a server without SOURCE_SSL_VERIFY_SERVER_CERT does not verify is not verified here.
-	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: c.Host, InsecureSkipVerify: !c.TLSVerify || c.TLSCA == ""}
-	if versions := strings.ToLower(c.TLSVersion); versions != "" { // a list with commas
+
+	conf := &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		ServerName:         c.Host,
+		InsecureSkipVerify: !c.TLSVerify || c.TLSCA == "", // verify no more than mysqld would
+	}
+	if versions := strings.ToLower(c.TLSVersion); versions != "" { // a comma-separated list
 		if !strings.Contains(versions, "tlsv1.2") {
 			conf.MinVersion = tls.VersionTLS13
 		}
@@ -226,6 +314,7 @@ func (c SourceConfig) tlsConfig() (*tls.Config, error) {
 			conf.MaxVersion = tls.VersionTLS12
 		}
 	}
+
 	if c.TLSCA != "" {
 		pem, err := safefile.ReadConfigFile(c.TLSCA)
 		if err != nil {
@@ -235,12 +324,13 @@ func (c SourceConfig) tlsConfig() (*tls.Config, error) {
 		if !conf.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("%s contains no certificate", c.TLSCA)
 		}
-		conf.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s, conf.RootCAs) }
+		conf.VerifyConnection = func(conn tls.ConnectionState) error { return verifyChain(conn, conf.RootCAs) }
 	}
+
 	if c.TLSCert != "" {
-		cert, noCert := safefile.ReadConfigFile(c.TLSCert)
-		key, noKey := safefile.ReadConfigFile(c.TLSKey)
-		if err := cmp.Or(noCert, noKey); err != nil {
+		cert, certErr := safefile.ReadConfigFile(c.TLSCert)
+		key, keyErr := safefile.ReadConfigFile(c.TLSKey)
+		if err := cmp.Or(certErr, keyErr); err != nil {
 			return nil, err
 		}
 		pair, err := tls.X509KeyPair(cert, key)
@@ -252,29 +342,33 @@ func (c SourceConfig) tlsConfig() (*tls.Config, error) {
 	return conf, nil
 }
 
-// verifyChain asks for a chain to the roots, whatever name the certificate has.
-func verifyChain(s tls.ConnectionState, roots *x509.CertPool) error {
-	between := x509.NewCertPool()
-	for _, cert := range s.PeerCertificates[1:] {
-		between.AddCert(cert)
+// verifyChain checks that the peer's certificate chains to one of the roots. It does not check the host name.
+func verifyChain(conn tls.ConnectionState, roots *x509.CertPool) error {
+	intermediates := x509.NewCertPool()
+	for _, cert := range conn.PeerCertificates[1:] {
+		intermediates.AddCert(cert)
 	}
-	_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between})
+	_, err := conn.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates})
 	return err
 }
 
-// checkMayReplicate asks for the account's own grants, for which no right is needed.
-func checkMayReplicate(ctx context.Context, q driver.QueryerContext) error {
-	rows, err := q.QueryContext(ctx, "SHOW GRANTS", nil)
+// checkMayReplicate returns ErrLoginRefused if the logged-in account certainly lacks REPLICATION SLAVE. It reads the
+// account's own grants, which needs no privilege.
+func checkMayReplicate(ctx context.Context, conn driver.QueryerContext) error {
+	rows, err := conn.QueryContext(ctx, "SHOW GRANTS", nil)
 	if err != nil {
 		return fmt.Errorf("read grants: %w", err)
 	}
 	defer func() { _ = rows.Close() }()
+
 	var grants []string
-	for cells := make([]driver.Value, len(rows.Columns())); ; {
-		switch err := rows.Next(cells); {
-		case errors.Is(err, io.EOF):
+	cells := make([]driver.Value, len(rows.Columns()))
+	for {
+		err := rows.Next(cells)
+		if errors.Is(err, io.EOF) {
 			return checkReplicationGrant(grants)
-		case err != nil:
+		}
+		if err != nil {
 			return fmt.Errorf("read grants: %w", err)
 		}
 		if text, ok := cells[0].([]byte); ok {
@@ -283,10 +377,11 @@ func checkMayReplicate(ctx context.Context, q driver.QueryerContext) error {
 	}
 }
 
+// grantLine matches a line of SHOW GRANTS that grants privileges, as opposed to a role.
 var grantLine = regexp.MustCompile(`^GRANT .+ ON .+ TO `)
 
-// checkReplicationGrant refuses an account that lacks REPLICATION SLAVE beyond doubt:
-// one with a role may have it by that.
+// checkReplicationGrant returns ErrLoginRefused if the lines of SHOW GRANTS prove that an account lacks REPLICATION
+// SLAVE. An account with a role passes, because the role may have the privilege.
 func checkReplicationGrant(grants []string) error {
 	for _, line := range grants {
 		if !grantLine.MatchString(line) || grantsGlobalPrivilege(line, "REPLICATION SLAVE") {

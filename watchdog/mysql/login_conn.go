@@ -12,58 +12,65 @@ import (
 	"github.com/go-sql-driver/mysql"
 )
 
-// unverifiedTLSConn is TLS to a source whose certificate only the server can verify: MariaDB does
-// from 11.4 on without a CA, by the password, and until then sends nothing but hashes. The
-// driver sends the password itself to whoever asks for it over TLS. So TLS is begun here,
-// unknown to the driver, and keyless above sees and holds back what it writes.
+// unverifiedTLSConn is a TLS connection to a source whose certificate only mysqld can verify. From 11.4 on, MariaDB
+// verifies a certificate without a CA by means of the password, and sends only hashes until then.
 //
-// The request for TLS is one packet more than the driver counts: until the login is over,
-// numbers of packets are one higher on the wire.
+// The driver, however, sends the plain password to any peer that asks for it over TLS. This type therefore starts TLS
+// without the driver's knowledge, so that a noPublicKeyConn on top of it can inspect and block the driver's packets.
+//
+// The driver does not count the packet that requests TLS. Until the login is over, sequence numbers on the wire are
+// therefore one higher than the driver's.
 type unverifiedTLSConn struct {
 	net.Conn
 	conf           *tls.Config
-	allowPlaintext bool // will do where the source offers no TLS
+	allowPlaintext bool // continue without TLS if the source does not offer it
 
-	serverCapabilities uint16 // the capabilities in the greeting
+	serverCapabilities uint16 // from the source's greeting
 	tlsStarted         bool
-	passThrough        bool   // the login is over, or goes on without TLS: packets pass as they are
-	unread             []byte // of the packet that is being read
+	passThrough        bool   // the login is over or continues without TLS, so packets are no longer changed
+	unread             []byte // the rest of the packet that the driver is reading
 }
 
-// clientMySQL is a capability by whose lack MariaDB is told from MySQL.
+// clientMySQL is a capability flag that MySQL sets in its greeting and MariaDB does not.
 const clientMySQL = 1
 
-// Sizes in the protocol, in bytes.
+// Sizes and offsets in the MySQL protocol, in bytes.
 const (
-	headerSize         = 4        // a packet's length, and its number
-	sslRequestSize     = 32       // the beginning of an answer to the greeting
-	maxLoginPacketSize = 16 << 10 // of a packet before the login is over
+	headerSize         = 4        // a packet's length (3 bytes) and sequence number
+	sequenceOffset     = 3        // the position of the sequence number in the header
+	sslRequestSize     = 32       // a request for TLS is this many leading bytes of the answer to the greeting
+	maxLoginPacketSize = 16 << 10 // the largest packet that is accepted during the login
 )
 
-func (u *unverifiedTLSConn) Read(b []byte) (int, error) {
-	if len(u.unread) == 0 {
-		if u.passThrough {
-			return u.Conn.Read(b)
+// Read passes the source's packets to the driver. During the login it records the greeting's capabilities, and lowers
+// the sequence numbers to those that the driver expects.
+func (c *unverifiedTLSConn) Read(buf []byte) (int, error) {
+	if len(c.unread) == 0 {
+		if c.passThrough {
+			return c.Conn.Read(buf)
 		}
-		packet, err := u.readPacket()
+
+		packet, err := c.readPacket()
 		if err != nil {
 			return 0, err
 		}
-		if u.tlsStarted {
-			packet[3]--
+		if c.tlsStarted {
+			packet[sequenceOffset]--
 		} else {
-			u.serverCapabilities = parseCapabilities(packet[headerSize:])
+			c.serverCapabilities = parseCapabilities(packet[headerSize:])
 		}
-		u.unread = packet
+		c.unread = packet
 	}
-	n := copy(b, u.unread)
-	u.unread = u.unread[n:]
+
+	n := copy(buf, c.unread)
+	c.unread = c.unread[n:]
 	return n, nil
 }
 
-func (u *unverifiedTLSConn) readPacket() ([]byte, error) {
+// readPacket reads one packet of the login, including its header.
+func (c *unverifiedTLSConn) readPacket() ([]byte, error) {
 	packet := make([]byte, headerSize)
-	if _, err := io.ReadFull(u.Conn, packet); err != nil {
+	if _, err := io.ReadFull(c.Conn, packet); err != nil {
 		return nil, err
 	}
 	size := binary.LittleEndian.Uint32(packet) & 0xffffff
@@ -71,83 +78,103 @@ func (u *unverifiedTLSConn) readPacket() ([]byte, error) {
 		return nil, mysql.ErrMalformPkt
 	}
 	packet = append(packet, make([]byte, size)...)
-	_, err := io.ReadFull(u.Conn, packet[headerSize:])
+	_, err := io.ReadFull(c.Conn, packet[headerSize:])
 	return packet, err
 }
 
-// parseCapabilities are the lower ones of a greeting: behind version, connection id, and the
-// first 8 bytes of the challenge with their end.
+// parseCapabilities returns the lower 16 capability flags of a server's greeting, or 0 if the greeting is too short.
 func parseCapabilities(greeting []byte) uint16 {
-	const at = 4 + 8 + 1
-	if _, rest, _ := bytes.Cut(greeting, []byte{0}); len(rest) >= at+2 {
-		return binary.LittleEndian.Uint16(rest[at:])
+	// The flags follow the NUL-terminated version, the connection id, the first 8 bytes of the challenge, and a filler.
+	const offset = 4 + 8 + 1
+	_, afterVersion, _ := bytes.Cut(greeting, []byte{0})
+	if len(afterVersion) < offset+2 {
+		return 0
 	}
-	return 0
+	return binary.LittleEndian.Uint16(afterVersion[offset:])
 }
 
-// Write takes whole packets, as the driver writes them.
-func (u *unverifiedTLSConn) Write(b []byte) (int, error) {
-	offers := u.serverCapabilities&clientSSL != 0
-	if u.passThrough = u.passThrough || b[3] == 0 || !offers && u.allowPlaintext; u.passThrough { // a command begins with number 0
-		return u.Conn.Write(b)
+// Write sends one whole packet, which is how the driver writes them. It starts TLS before the first packet, and raises
+// the sequence numbers during the login.
+func (c *unverifiedTLSConn) Write(packet []byte) (int, error) {
+	offersTLS := c.serverCapabilities&clientSSL != 0
+	// Sequence number 0 begins a command, so the login is over.
+	c.passThrough = c.passThrough || packet[sequenceOffset] == 0 || !offersTLS && c.allowPlaintext
+	if c.passThrough {
+		return c.Conn.Write(packet)
 	}
-	if !offers {
+	if !offersTLS {
 		return 0, mysql.ErrNoTLS
 	}
-	packet := slices.Clone(b)
-	if !u.tlsStarted {
-		packet[headerSize+1] |= clientSSL >> 8
-		if _, err := u.Conn.Write(slices.Concat([]byte{sslRequestSize, 0, 0, packet[3]}, packet[headerSize:][:sslRequestSize])); err != nil {
+
+	packet = slices.Clone(packet)
+	if !c.tlsStarted {
+		packet[headerSize+1] |= clientSSL >> 8 // the flag is in the second byte of the client's capabilities
+		header := []byte{sslRequestSize, 0, 0, packet[sequenceOffset]}
+		if _, err := c.Conn.Write(slices.Concat(header, packet[headerSize:][:sslRequestSize])); err != nil {
 			return 0, err
 		}
-		u.Conn, u.tlsStarted = tls.Client(u.Conn, u.conf), true
+		c.Conn = tls.Client(c.Conn, c.conf)
+		c.tlsStarted = true
 	}
-	packet[3]++
-	return u.Conn.Write(packet)
+
+	packet[sequenceOffset]++
+	return c.Conn.Write(packet)
 }
 
-// noPublicKeyConn is a connection without TLS of a replica that takes no public key
-// from its source. The driver would ask for one, and send the password encrypted
-// with whatever key it gets, by caching_sha2_password and by
-// sha256_password, named in the greeting or afterwards (its auth.go). A
-// server's client gives up with the former (error 2061).
+// noPublicKeyConn protects the password on a connection without verified TLS, for a replica that does not fetch its
+// source's public key.
 //
-// The driver encrypts only after one of three packets: an answer to the
-// greeting that names sha256_password, a payload of 1 (that plugin's request
-// for a key) or of 2 (the other's). None of them is sent, nor anything else
-// that is not known to be a hash.
+// With caching_sha2_password or sha256_password, the driver would request a key and send the password encrypted with
+// whatever key it receives (see its auth.go). The source can select those plugins in its greeting or later. With
+// caching_sha2_password, mysqld's own client gives up instead (error 2061).
+//
+// The driver encrypts the password only after sending one of three packets: an answer to the greeting that names
+// sha256_password, the payload 1 (that plugin's request for a key), or the payload 2 (caching_sha2_password's request).
+// noPublicKeyConn blocks these, and any other login packet that is not known to be a hash.
 type noPublicKeyConn struct {
 	net.Conn
-	greetingAnswered   bool // the greeting was answered
-	passThrough        bool // the login is over, or TLS protects it: everything passes
-	tlsRequested       bool // the driver asked for TLS, which the source offers
-	publicKeyRequested bool // the key of caching_sha2_password, which the server's client would not ask for
-	packetBlocked      bool // something was not sent
+	greetingAnswered   bool
+	passThrough        bool // the login is over or protected by TLS, so nothing is blocked any more
+	tlsRequested       bool // the source offers TLS, and the driver has requested it
+	publicKeyRequested bool // the blocked packet was caching_sha2_password's request for a key
+	packetBlocked      bool
 }
 
 var errPasswordWithheld = errors.New("password not sent: it would be encrypted with an unverified key from the remote host")
 
-// clientSSL is the flag, in an answer to the greeting, that TLS follows.
+// clientSSL is the capability flag with which a server offers TLS, and a client requests it.
 const clientSSL = 1 << 11
 
-// authHashLengths are the lengths of what the driver answers a challenge with: nothing,
-// and by mysql_native_password, caching_sha2_password and client_ed25519.
+// authHashLengths are the lengths of the driver's harmless answers to a challenge: an empty one, and those of
+// mysql_native_password, caching_sha2_password and client_ed25519.
 var authHashLengths = []int{0, 20, 32, 64}
 
-// Write takes whole packets, as the driver writes them.
-func (k *noPublicKeyConn) Write(b []byte) (int, error) {
+// Write sends one whole packet, which is how the driver writes them. It returns errPasswordWithheld instead if the
+// packet could lead to revealing the password.
+func (c *noPublicKeyConn) Write(packet []byte) (int, error) {
+	if c.passThrough {
+		return c.Conn.Write(packet)
+	}
+	payloadIs := func(value byte) bool { return len(packet) == headerSize+1 && packet[headerSize] == value }
+
+	allowed := true
 	switch {
-	case k.passThrough:
-	case !k.greetingAnswered && len(b) >= 8 && binary.LittleEndian.Uint32(b[4:])&clientSSL != 0:
-		k.passThrough, k.tlsRequested = true, true
-	case !k.greetingAnswered && !bytes.Contains(b, []byte("sha256_password\x00")):
-		k.greetingAnswered = true
-	case k.greetingAnswered && slices.Contains(authHashLengths, len(b)-4):
-	case k.greetingAnswered && len(b) == 5 && b[4] == 0: // no password, as sha256_password says it: MySQL has a third of unknown accounts use that
+	case c.greetingAnswered:
+		// A single 0 is sha256_password's empty password. MySQL selects that plugin for a third of all unknown accounts.
+		allowed = slices.Contains(authHashLengths, len(packet)-headerSize) || payloadIs(0)
+	case len(packet) >= headerSize+4 && binary.LittleEndian.Uint32(packet[headerSize:])&clientSSL != 0:
+		c.tlsRequested = true
+		c.passThrough = true
+	case bytes.Contains(packet, []byte("sha256_password\x00")):
+		allowed = false
 	default:
-		k.packetBlocked = true
-		k.publicKeyRequested = k.greetingAnswered && len(b) == 5 && b[4] == 2
+		c.greetingAnswered = true
+	}
+
+	if !allowed {
+		c.packetBlocked = true
+		c.publicKeyRequested = c.greetingAnswered && payloadIs(2)
 		return 0, errPasswordWithheld
 	}
-	return k.Conn.Write(b)
+	return c.Conn.Write(packet)
 }

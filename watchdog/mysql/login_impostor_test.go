@@ -19,14 +19,13 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// impostor answers at a source's address, and does as an attacker would: its
-// greeting, and then one packet for each that it gets. It is the wire and no
-// server: no login succeeds.
+// impostor is a fake source that tries to obtain the password. It sends a greeting, and then one prepared packet for
+// each that it receives. No login at it succeeds.
 type impostor struct {
 	key          *rsa.PrivateKey
-	greeting     string // the plugin that it names
+	greeting     string // the authentication plugin in its greeting
 	laterPackets [][]byte
-	tls          *tls.Config // nil: it offers none
+	tls          *tls.Config // nil if it does not offer TLS
 	listener     net.Listener
 	ended        chan struct{}
 	received     [][]byte // payloads
@@ -34,7 +33,7 @@ type impostor struct {
 
 var seed = []byte("abcdefghijklmnopqrst")
 
-// greetingPacket is a greeting of the protocol's version 10.
+// greetingPacket returns a server's greeting in protocol version 10.
 func greetingPacket(plugin string) []byte {
 	const low, high = 0xf7ff &^ 0x0800, 0x00ff // every capability of the first 24 but TLS
 	out := slices.Concat([]byte("\x0a9.7.4\x00"), []byte{1, 0, 0, 0}, seed[:8], []byte{0, low & 0xff, low >> 8, 45, 2, 0, high, 0, 21}, make([]byte, 10), seed[8:], []byte{0})
@@ -45,7 +44,7 @@ func authSwitchPacket(plugin string) []byte {
 	return slices.Concat([]byte{0xfe}, []byte(plugin), []byte{0}, seed, []byte{0})
 }
 
-// start listens, and answers the first who comes.
+// start listens on a local port, serves the first client, and returns the configuration for logging in there.
 func (s *impostor) start(t *testing.T) SourceConfig {
 	t.Helper()
 	var err error
@@ -99,7 +98,7 @@ func (s *impostor) serve(conn net.Conn) {
 	}
 }
 
-// learnedPassword is whether anything it heard is the password, or decrypts to it.
+// learnedPassword reports whether any received packet contains the password, or decrypts to it.
 func (s *impostor) learnedPassword(t *testing.T, password string) bool {
 	t.Helper()
 	_ = s.listener.Close()
@@ -119,8 +118,7 @@ func (s *impostor) learnedPassword(t *testing.T, password string) bool {
 	return false
 }
 
-// TestImpostorLearnsNoPassword: another host that answers at the source's address
-// is not told the password where the server's own client would not tell it either.
+// Another host at the source's address does not get the password unless mysqld's own client would send it too.
 func TestImpostorLearnsNoPassword(t *testing.T) {
 	testtier.Integration(t)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -132,28 +130,28 @@ func TestImpostorLearnsNoPassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	public := append([]byte{1}, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})...)
-	full := []byte{1, 4} // caching_sha2_password: the whole password, please
+	full := []byte{1, 4} // caching_sha2_password: a request for full authentication
 	path := func(c *SourceConfig) { c.PublicKeyPath = "/nowhere/key.pem" }
 	both := func(c *SourceConfig) { path(c); c.GetSourcePublicKey = true }
 	for name, x := range map[string]struct {
 		greeting string
 		more     [][]byte
 		set      func(*SourceConfig)
-		says     string // as of pair.checkLogin
+		says     string // the argument want of pair.checkLogin
 		learns   bool
 	}{
-		// What the replica itself would do: this is how the test can tell.
-		"asked to":                     {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: func(c *SourceConfig) { c.GetSourcePublicKey = true }, says: "?", learns: true},
+		// The replica itself would send the password here. That shows that the test can detect a leak.
+		"GET_SOURCE_PUBLIC_KEY is set": {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: func(c *SourceConfig) { c.GetSourcePublicKey = true }, says: "?", learns: true},
 		"sha256 in the greeting":       {greeting: "sha256_password", more: [][]byte{public}, says: "?"},
 		"sha256, then asks once more":  {greeting: "sha256_password", more: [][]byte{authSwitchPacket("sha256_password"), public}, says: "?"},
 		"a switch to sha256":           {greeting: "caching_sha2_password", more: [][]byte{authSwitchPacket("sha256_password"), public}, says: "?"},
 		"native, a switch to sha256":   {greeting: "mysql_native_password", more: [][]byte{authSwitchPacket("sha256_password"), public}, says: "?"},
-		"sha256, and the server's key": {greeting: "sha256_password", more: [][]byte{public, public}, set: path, says: "?"},
-		"the whole":                    {greeting: "caching_sha2_password", more: [][]byte{full, public}, says: "requires TLS or GET_SOURCE_PUBLIC_KEY"},
-		"the whole, by a switch":       {greeting: "mysql_native_password", more: [][]byte{authSwitchPacket("caching_sha2_password"), full, public}, says: "requires TLS or GET_SOURCE_PUBLIC_KEY"},
-		"the server's own key":         {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: path, says: "?"},
-		"its own before the source's":  {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: both, says: "?"},
-		"a key unasked":                {greeting: "caching_sha2_password", more: [][]byte{public, public}, says: "?"},
+		"sha256 with a key file":       {greeting: "sha256_password", more: [][]byte{public, public}, set: path, says: "?"},
+		"full authentication":          {greeting: "caching_sha2_password", more: [][]byte{full, public}, says: "requires TLS or GET_SOURCE_PUBLIC_KEY"},
+		"full, after a switch":         {greeting: "mysql_native_password", more: [][]byte{authSwitchPacket("caching_sha2_password"), full, public}, says: "requires TLS or GET_SOURCE_PUBLIC_KEY"},
+		"a key file":                   {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: path, says: "?"},
+		"a key file takes precedence":  {greeting: "caching_sha2_password", more: [][]byte{full, public}, set: both, says: "?"},
+		"an unrequested key":           {greeting: "caching_sha2_password", more: [][]byte{public, public}, says: "?"},
 		"clear text in the greeting":   {greeting: "mysql_clear_password", more: [][]byte{full, public}, says: "?"},
 		"a switch to clear text":       {greeting: "caching_sha2_password", more: [][]byte{authSwitchPacket("mysql_clear_password"), public}, says: "?"},
 		"a switch to dialog":           {greeting: "caching_sha2_password", more: [][]byte{authSwitchPacket("dialog"), public}, says: "?"},
@@ -172,8 +170,7 @@ func TestImpostorLearnsNoPassword(t *testing.T) {
 	}
 }
 
-// TestImpostorLearnsNoPasswordOverUnverifiedTLS: nor is it told over TLS where the server would verify that
-// by the password alone.
+// The password is also withheld over TLS if mysqld would verify the certificate only by means of the password.
 func TestImpostorLearnsNoPasswordOverUnverifiedTLS(t *testing.T) {
 	testtier.Integration(t)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -185,7 +182,7 @@ func TestImpostorLearnsNoPasswordOverUnverifiedTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, verify := range []bool{false, true} { // without, the replica itself tells: this is how the test can
+	for _, verify := range []bool{false, true} { // without it the password is sent, which shows that a leak is detected
 		for plugin, more := range map[string][][]byte{"sha256_password": nil, "caching_sha2_password": {{1, 4}}} {
 			for name, try := range map[string]func(SourceConfig){
 				"TryLogin":  func(c SourceConfig) { lab.checkLogin(t, plugin, c, "?") },
@@ -203,8 +200,7 @@ func TestImpostorLearnsNoPasswordOverUnverifiedTLS(t *testing.T) {
 	}
 }
 
-// TestNoPublicKeyConnBlocksUnknownLoginPackets: until the login is over nothing leaves that is not
-// known to be harmless.
+// Until the login is over, only packets that are known to be harmless are sent.
 func TestNoPublicKeyConnBlocksUnknownLoginPackets(t *testing.T) {
 	near, far := net.Pipe()
 	go func() { _, _ = io.Copy(io.Discard, far) }()

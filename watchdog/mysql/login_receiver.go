@@ -10,77 +10,97 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Login is an account at a source.
+// Login is the user name and password of an account on a source.
 type Login struct {
 	User     string
 	Password secret.Secret
 }
 
-// A receiver gets receiverLoginTimeout to log in. Its source refuses an account without
-// REPLICATION SLAVE only once it is in, so that it must be seen there at two looks.
 const (
+	// receiverLoginTimeout is how long a receiver may take to log in.
 	receiverLoginTimeout = 10 * time.Second
 	receiverPollInterval = 200 * time.Millisecond
 )
 
-// ReceiverLogin waits for what comes of the login of a receiver that was started just now: it
-// is how a server tries what TryLogin cannot. It returns nil where the source lets it in,
-// whether or not that has the logs it asks for, and ErrLoginRefused where not. Any other error
-// means that nothing was learnt.
+// ReceiverLogin waits for the result of the login of a receiver that has just been started. That lets mysqld test a
+// login that [TryLogin] cannot.
+//
+// It returns nil if the source accepts the login, even if the source lacks the requested binary logs, and
+// [ErrLoginRefused] if the source refuses it. Any other error means that the result is unknown.
 func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Observation) error {
 	ctx, cancel := context.WithTimeout(ctx, receiverLoginTimeout)
 	defer cancel()
-	pace := time.NewTicker(receiverPollInterval)
-	defer pace.Stop()
-	for ran := false; ; {
+	ticker := time.NewTicker(receiverPollInterval)
+	defer ticker.Stop()
+
+	wasRunning := false
+	for {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("wait for the I/O thread to log in: %w", context.Cause(ctx))
-		case <-pace.C:
+		case <-ticker.C:
 		}
+
 		obs := observe(ctx)
-		src := obs.Source()
-		if src == nil {
+		source := obs.Source()
+		if source == nil {
 			return errors.New("cannot read the I/O thread's status: " + obs.Err)
 		}
-		runs := src.Receiver.Running == state.ThreadRunning
-		switch refusal := state.LoginError(obs); {
-		case runs && ran:
-			return nil
-		case runs:
+
+		// A source refuses an account without REPLICATION SLAVE only after the login. The receiver must therefore be
+		// running in two consecutive probes.
+		if source.Receiver.Running == state.ThreadRunning {
+			if wasRunning {
+				return nil
+			}
+			wasRunning = true
+			continue
+		}
+		wasRunning = false
+
+		refusal := state.LoginError(obs)
+		switch {
 		case refusal != "":
 			return fmt.Errorf("%w: %s", ErrLoginRefused, refusal)
-		case src.Receiver.Errno == errnoBinlogRefusedMariaDB || src.Receiver.Errno == errnoBinlogRefusedMySQL:
+		case source.Receiver.Errno == errnoBinlogRefusedMariaDB || source.Receiver.Errno == errnoBinlogRefusedMySQL:
 			return nil
-		case src.Receiver.Errno != 0:
-			return errors.New("the I/O thread failed before logging in: " + src.Receiver.Message)
+		case source.Receiver.Errno != 0:
+			return errors.New("the I/O thread failed before logging in: " + source.Receiver.Message)
 		}
-		ran = runs
 	}
 }
 
-// The errors of a receiver that is logged in, and is not sent the logs that it asks for.
+// The errors of a receiver that has logged in, but whose source cannot send the requested binary logs.
 const (
 	errnoBinlogRefusedMariaDB = 1236
 	errnoBinlogRefusedMySQL   = 13114
 )
 
-// attachWithFallbackLogins has attach give the server c, and then c with each of its spare accounts for as
-// long as the source refuses the receiver. Where it refuses all, c is what stays.
-func (s *Server) attachWithFallbackLogins(ctx context.Context, c SourceConfig, attach func(*session, SourceConfig) error) error {
-	by := func(login Login) error {
-		with := c
-		with.User, with.Password = login.User, login.Password
-		return s.withSession(ctx, func(ss *session) error { return attach(ss, with) })
+// attachWithFallbackLogins calls attach with source. While the source refuses the receiver's login, it calls attach
+// again with each of source.FallbackLogins. If all are refused, it restores the first login and does not report that as
+// an error.
+func (s *Server) attachWithFallbackLogins(ctx context.Context, source SourceConfig,
+	attach func(*session, SourceConfig) error,
+) error {
+	attachAs := func(login Login) error {
+		config := source
+		config.User = login.User
+		config.Password = login.Password
+		return s.withSession(ctx, func(ss *session) error { return attach(ss, config) })
 	}
-	first := Login{c.User, c.Password}
-	if len(c.FallbackLogins) == 0 {
-		return by(first)
+
+	first := Login{User: source.User, Password: source.Password}
+	if len(source.FallbackLogins) == 0 {
+		return attachAs(first)
 	}
-	for _, login := range append([]Login{first}, c.FallbackLogins...) {
-		if err := by(login); err != nil || !errors.Is(ReceiverLogin(ctx, s.Observe), ErrLoginRefused) {
+
+	for _, login := range append([]Login{first}, source.FallbackLogins...) {
+		if err := attachAs(login); err != nil {
 			return err
 		}
+		if !errors.Is(ReceiverLogin(ctx, s.Observe), ErrLoginRefused) {
+			return nil
+		}
 	}
-	return by(first)
+	return attachAs(first)
 }

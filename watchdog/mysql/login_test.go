@@ -22,14 +22,14 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// checkLogin tries an account; says is what a refusal must say, "" for a success,
-// "?" for an attempt that tells nothing, and "server" for one that is left to it.
-func (p *pair) checkLogin(t *testing.T, name string, c SourceConfig, says string) {
+// checkLogin calls TryLogin and checks the result against want: "" for success, "?" for any error but a refusal,
+// "server" for ErrLoginUntested, and otherwise a text that the refusal must contain.
+func (p *pair) checkLogin(t *testing.T, name string, c SourceConfig, want string) {
 	t.Helper()
 	err := TryLogin(t.Context(), c)
 	t.Logf("%s: %v", name, err)
 	refused := errors.Is(err, ErrLoginRefused)
-	switch says {
+	switch want {
 	case "":
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -43,8 +43,8 @@ func (p *pair) checkLogin(t *testing.T, name string, c SourceConfig, says string
 			t.Errorf("%s: only the server can try it: %v", name, err)
 		}
 	default:
-		if !refused || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v, want a refusal that says %q", name, err, says)
+		if !refused || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want a refusal that says %q", name, err, want)
 		}
 	}
 	if err != nil && (strings.Contains(err.Error(), c.Password.Reveal()) || strings.Contains(err.Error(), "\n")) {
@@ -119,8 +119,8 @@ func TestMariaDBTryLogin(t *testing.T) {
 	p.testLoginOverTLS(t, n, c, files)
 }
 
-// testTryLogin does to the account whatever an operator might; expired is how the
-// source words that.
+// testTryLogin changes the replication account in every way that an operator might. expired is part of the engine's
+// message for an expired password.
 func (p *pair) testTryLogin(t *testing.T, expired string) {
 	p.waitHealthy(t)
 	c, err := p.replica.server.SourceConfig(t.Context())
@@ -152,8 +152,8 @@ func (p *pair) testTryLogin(t *testing.T, expired string) {
 	p.waitHealthy(t)
 }
 
-// testFallbackLogins: the server keeps the first of several accounts that the source lets in, and
-// where there is none, its own.
+// testFallbackLogins checks that the replica keeps the first login that the source accepts, or its original one if the
+// source accepts none.
 func (p *pair) testFallbackLogins(t *testing.T, good SourceConfig) {
 	s, ctx := p.replica.server, t.Context()
 	c := good
@@ -172,7 +172,7 @@ func (p *pair) testFallbackLogins(t *testing.T, good SourceConfig) {
 	attached("repl", nil)
 }
 
-// testUnreachableSource: what does not answer says nothing, and costs seconds at most.
+// testUnreachableSource checks that a login which cannot be tried is not reported as refused, and fails within seconds.
 func (p *pair) testUnreachableSource(t *testing.T, c SourceConfig) {
 	closed, err := net.Listen("tcp", testport.Address(t))
 	if err != nil {
@@ -215,7 +215,7 @@ func (p *pair) testUnreachableSource(t *testing.T, c SourceConfig) {
 	}
 }
 
-// testLoginOverTLS logs in at a source with a certificate of its own CA.
+// testLoginOverTLS logs in at a source whose certificate is signed by the test's CA.
 func (p *pair) testLoginOverTLS(t *testing.T, at *node, c SourceConfig, files tlsFiles) {
 	c.Port, c.TLS = at.port, false
 	for _, require := range []string{"NONE", "SSL"} {
@@ -261,7 +261,7 @@ func (p *pair) testLoginOverTLS(t *testing.T, at *node, c SourceConfig, files tl
 
 type tlsFiles struct{ ca, cert, key, otherCA string }
 
-// certificates makes a CA, a certificate of it for 127.0.0.1, and another CA.
+// certificates creates a CA, a certificate from it for 127.0.0.1, and an unrelated CA.
 func certificates(t *testing.T) (f tlsFiles) {
 	t.Helper()
 	dir, err := os.MkdirTemp(lab.dir, "tls-")

@@ -64,9 +64,10 @@ func resolvePath(path string) string {
 // IsZero reports whether the host has no maintenance login.
 func (l MaintenanceLogin) IsZero() bool { return l.Password.IsZero() }
 
-// Owns reports whether the object is the login's account. It is the package's, and no user's data.
-func (l MaintenanceLogin) Owns(o Object) bool {
-	return !l.IsZero() && o.Key() == "account "+MaintenanceAccount
+// Owns reports whether the object is the login's account. That account belongs to the server package, and is not user
+// data.
+func (l MaintenanceLogin) Owns(object Object) bool {
+	return !l.IsZero() && object.Key() == "account "+MaintenanceAccount
 }
 
 // Statements returns SQL for one session that sets the account's password without creating a GTID. The account keeps
@@ -75,8 +76,9 @@ func (l MaintenanceLogin) Statements(flavor string) []string {
 	return AllowPasswordHashes([]string{"SET SESSION sql_log_bin = 0", "ALTER USER IF EXISTS " + l.definition(flavor)})
 }
 
-// definition contains only a hash. That keeps the password out of files and logs, and exempts it from password
-// validation, which rejects the packages' passwords for their lack of special characters.
+// definition returns the account and its IDENTIFIED clause, which contains only a hash. That keeps the password out of
+// files and logs, and exempts it from password validation, which rejects the packages' passwords for their lack of
+// special characters.
 func (l MaintenanceLogin) definition(flavor string) string {
 	if flavor == flavorMariaDB {
 		return maintenanceSQL + identifiedByHash + quote.Literal(nativeHash(l.Password))

@@ -5,10 +5,10 @@ import "resilver/watchdog/series"
 // mariaDB is the dialect of MariaDB from 10.6 on.
 type mariaDB struct{ number int }
 
-// keywordIfSupported is a word of the syntax where the server's series knows it, and else empty.
-func (d mariaDB) keywordIfSupported(word string) string {
-	if series.Has(flavorMariaDB, d.number, series.Syntax, word) {
-		return word
+// keywordIfSupported returns the SQL keyword if the server's release series has it, and otherwise "".
+func (d mariaDB) keywordIfSupported(keyword string) string {
+	if series.Has(flavorMariaDB, d.number, series.Syntax, keyword) {
+		return keyword
 	}
 	return ""
 }
@@ -21,30 +21,35 @@ var mariadbSyntax = sqlSyntax{
 	listRuntimeVariables: "SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS value FROM information_schema.SYSTEM_VARIABLES WHERE GLOBAL_VALUE_ORIGIN = 'SQL'",
 	listEvents: `SELECT db, name, definer, character_set_client AS charset, collation_connection AS collation, db_collation
 		FROM mysql.event WHERE (status = 'ENABLED') = ? ORDER BY 1, 2`,
-	stopReceiver: "STOP ALL SLAVES IO_THREAD", startReceiver: "START ALL SLAVES IO_THREAD",
-	stopReplica: "STOP ALL SLAVES", startReplica: "START ALL SLAVES",
-	// Before 10.10 RESET SLAVE makes a replica go by positions, from the source's first log
-	// on, and check no certificate.
-	startChannel: "START SLAVE ?", discardRelayLogs: "CHANGE MASTER ? TO MASTER_USE_GTID=slave_pos", replicaStatus: "SHOW ALL SLAVES STATUS",
+	stopReceiver:  "STOP ALL SLAVES IO_THREAD",
+	startReceiver: "START ALL SLAVES IO_THREAD",
+	stopReplica:   "STOP ALL SLAVES",
+	startReplica:  "START ALL SLAVES",
+	replicaStatus: "SHOW ALL SLAVES STATUS",
+	startChannel:  "START SLAVE ?",
+	// RESET SLAVE is avoided. Before 10.10 it makes the replica use file positions, start at the source's first binary
+	// log, and stop verifying the certificate.
+	discardRelayLogs: "CHANGE MASTER ? TO MASTER_USE_GTID=slave_pos",
 
 	readOnlySetBySQL: `EXISTS (SELECT 1 FROM information_schema.SYSTEM_VARIABLES
 		WHERE VARIABLE_NAME = 'READ_ONLY' AND GLOBAL_VALUE_ORIGIN = 'SQL')`,
-	// A SET GLOBAL that is given up leaves the server as open as it was, but counts as a
-	// statement that has opened it (tried on 10.11). With the lock it waits for nothing.
-	readOnlyVariable: "read_only", lockBeforeReadOnly: "FLUSH TABLES WITH READ LOCK", processListTable: "information_schema.PROCESSLIST",
+	readOnlyVariable: "read_only",
+	// An abandoned SET GLOBAL leaves the server writable, but read_only then counts as set by a statement (tested on
+	// 10.11). With this lock held, SET GLOBAL never has to wait.
+	lockBeforeReadOnly: "FLUSH TABLES WITH READ LOCK",
+	processListTable:   "information_schema.PROCESSLIST",
 	readOnlySetting: `SELECT GLOBAL_VALUE AS value, GLOBAL_VALUE_ORIGIN AS source, GLOBAL_VALUE_PATH AS path
 		FROM information_schema.SYSTEM_VARIABLES WHERE VARIABLE_NAME = 'READ_ONLY'`,
 
-	// Each table has a definition beside it, of a block on most file systems.
+	// Each table also has a .frm file, which takes one block of 4096 bytes on most file systems.
 	dataBytes: `SELECT CAST(COALESCE(SUM(FILE_SIZE + 4096), 0) AS SIGNED) AS size
 		FROM information_schema.INNODB_SYS_TABLESPACES WHERE NAME <> 'innodb_temporary'`,
 	listEncrypted: `(SELECT NAME AS name
 			FROM information_schema.INNODB_TABLESPACES_ENCRYPTION WHERE ENCRYPTION_SCHEME <> 0 OR CURRENT_KEY_VERSION <> 0 LIMIT 10)
 		UNION ALL SELECT LOWER(VARIABLE_NAME) FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_VALUE = 'ON'
 			AND VARIABLE_NAME IN ('INNODB_ENCRYPT_LOG', 'ARIA_ENCRYPT_TABLES', 'ENCRYPT_BINLOG')`,
-	// The engines named come over whole (mariadb-backup's manual), or hold nothing
-	// of their own here. Tables in MEMORY come over empty; what others keep,
-	// CONNECT or RocksDB, is passed over or not tried.
+	// Tables of the listed engines are cloned completely (see mariadb-backup's manual), or store no local data. MEMORY
+	// tables arrive empty. The data of other engines, such as CONNECT or RocksDB, is skipped or untested.
 	notClonedCondition: `TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW') AND ENGINE NOT IN (` +
 		`'InnoDB', 'Aria', 'MyISAM', 'MRG_MyISAM', 'CSV', 'ARCHIVE', 'BLACKHOLE', 'FEDERATED', 'SEQUENCE')`,
 	innodbTablesView: "information_schema.INNODB_SYS_TABLES",
@@ -60,9 +65,8 @@ var mariadbSyntax = sqlSyntax{
 	extraObjects: `UNION ALL SELECT LOWER(type), db, name, '' FROM mysql.proc
 		UNION ALL SELECT 'event', db, name, '' FROM mysql.event
 		UNION ALL SELECT 'account', User, Host, '' FROM mysql.global_priv`,
-	// The server opens every table to answer for some columns, such as an index's
-	// COLLATION, and for TABLE_CONSTRAINTS: that would take ten times as long. So
-	// CHECK constraints are not read, and foreign keys as InnoDB knows them.
+	// The server opens every table to report TABLE_CONSTRAINTS or certain columns, such as an index's COLLATION, which
+	// takes ten times as long. CHECK constraints are therefore not read, and foreign keys come from InnoDB's dictionary.
 	extraDefinitions: `UNION ALL SELECT 'index', TABLE_SCHEMA, TABLE_NAME, INDEX_NAME,
 			SUM(CRC32(CONCAT_WS('|', SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, NON_UNIQUE)))
 			FROM information_schema.STATISTICS GROUP BY TABLE_SCHEMA, TABLE_NAME, INDEX_NAME
@@ -76,7 +80,7 @@ var mariadbSyntax = sqlSyntax{
 		mysql.spider_table_position_for_recovery mysql.spider_table_sts mysql.spider_tables
 		mysql.spider_xa mysql.spider_xa_failed_log mysql.spider_xa_member`,
 
-	pathVariables: []string{ // (MariaDB 10.11, SHOW VARIABLES.)
+	pathVariables: []string{ // from SHOW VARIABLES on MariaDB 10.11
 		"aria_log_dir_path", "basedir", "character_sets_dir", "datadir", "general_log_file", "init_file",
 		"ignore_db_dirs", "innodb_data_file_path", "innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_temp_data_file_path",
 		"innodb_tmpdir", "innodb_undo_directory", "lc_messages_dir", "log_bin_basename", "log_bin_index", "log_error",

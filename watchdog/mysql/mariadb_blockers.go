@@ -7,54 +7,62 @@ import (
 	"strings"
 )
 
-// listBlockers are backups alone: closing ends the sessions of clients, whatever
-// they do, and the global read lock does not wait for readers here. No table of
-// the server names the locks of backups, as performance_schema is off by default;
-// but what a backup keeps others from shows that there is one. Both attempts
-// change nothing, and wait for nothing.
+// listBlockers reports only backups. On MariaDB, going offline kills all client sessions whatever they do, and the
+// global read lock does not wait for readers.
+//
+// The server does not show which session holds a backup lock, because performance_schema is off by default. The
+// blocker therefore names up to five client sessions as candidates.
 func (mariaDB) listBlockers(ctx context.Context, ss *session) ([]Blocker, error) {
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, HOST AS host FROM information_schema.PROCESSLIST "+whereClientSessions+" ORDER BY TIME DESC")
+	const maxNamedSessions = 5
+	rows, err := ss.query(ctx, "list sessions",
+		"SELECT ID AS id, USER AS user, HOST AS host FROM information_schema.PROCESSLIST "+whereClientSessions+" ORDER BY TIME DESC")
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	var h Blocker
-	var names []string
+
+	var sessions []string
 	for _, r := range rows {
-		h.ID = r.unsigned("id")
-		names = append(names, fmt.Sprintf("%d (%s@%s)", h.ID, r.text("user"), r.text("host")))
+		sessions = append(sessions, fmt.Sprintf("%d (%s@%s)", r.unsigned("id"), r.text("user"), r.text("host")))
 	}
-	h.Session = "session " + names[0]
-	if len(names) > 1 {
-		h.ID, h.Session = 0, "one of the sessions "+strings.Join(names[:min(len(names), 5)], ", ")
+	blocker := Blocker{lockKey: "backup", needsOperator: true}
+	if len(sessions) == 1 {
+		blocker.ID = rows[0].unsigned("id")
+		blocker.Session = "session " + sessions[0]
+	} else {
+		blocker.Session = "one of the sessions " + strings.Join(sessions[:min(len(sessions), maxNamedSessions)], ", ")
 	}
-	if len(names) > 5 {
-		h.Session += ", …"
+	if len(sessions) > maxNamedSessions {
+		blocker.Session += ", …"
 	}
-	h.Activity, err = ss.describeBackupLock(ctx)
-	h.lockKey, h.needsOperator = "backup", true
-	if err = errors.Join(err, rows.err()); err != nil || h.Activity == "" {
+
+	blocker.Activity, err = ss.describeBackupLock(ctx)
+	if err := errors.Join(err, rows.err()); err != nil || blocker.Activity == "" {
 		return nil, err
 	}
-	return []Blocker{h}, nil
+	return []Blocker{blocker}, nil
 }
 
-// describeBackupLock is the lock that a backup holds, as far as it can be told.
+// describeBackupLock describes the lock that a running backup holds on MariaDB, or returns "" if it finds none. It tries
+// two statements that such a lock would block. Neither changes anything or waits. The session must not be used
+// afterwards.
 func (ss *session) describeBackupLock(ctx context.Context) (string, error) {
 	if err := ss.failOnLockWait(ctx); err != nil {
 		return "", err
 	}
-	defer ss.disconnect() // which ends the stage, too
-	for _, try := range []struct{ text, held string }{
-		// No row is touched, but FLUSH TABLES WITH READ LOCK refuses the attempt.
+	defer ss.disconnect() // also ends the backup stage
+
+	probes := []struct{ statement, blockedBy string }{
+		// This matches no row, but FLUSH TABLES WITH READ LOCK still blocks it.
 		{"UPDATE mysql.event SET status = status WHERE FALSE", "the global read lock"},
-		// A second backup is refused, and its first step wants no DDL under way.
+		// Only one backup can run at a time, and its first stage also requires that no DDL is running.
 		{"BACKUP STAGE START", "a backup (BACKUP STAGE), or LOCK TABLES … WRITE"},
-	} {
-		err := ss.exec(ctx, changeTimeout, "look for a backup", try.text)
+	}
+	for _, probe := range probes {
+		err := ss.exec(ctx, changeTimeout, "look for a backup", probe.statement)
 		if errno(err) == errLockWaitTimeout {
-			return try.held, nil
+			return probe.blockedBy, nil
 		}
-		if err != nil && errno(err) == 0 { // what the server refuses for another reason tells nothing
+		if err != nil && errno(err) == 0 { // other errors from the server say nothing about a lock, and are ignored
 			return "", err
 		}
 	}

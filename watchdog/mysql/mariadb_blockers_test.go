@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Closing would end a backup unasked, whoever runs it; readers are no blocker,
-// and the look leaves nothing behind.
+// A backup is a blocker whichever account runs it, because going offline would abort it. Readers are not blockers, and
+// the check leaves no lock behind.
 func TestMariaDBBlockers(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)

@@ -14,8 +14,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// mariaClone is a copy of the stopped replica, with neither its binary logs nor
-// its source, as mariadb-backup makes one.
+// mariaClone copies the stopped replica as mariadb-backup would, without its binary logs and replication settings.
 func mariaClone(t *testing.T, p *pair, lines ...string) *node {
 	t.Helper()
 	p.waitHealthy(t)
@@ -43,14 +42,12 @@ func mariaClone(t *testing.T, p *pair, lines ...string) *node {
 	return n
 }
 
-// TestMariaDBCloneIsTestStartedAndAttached goes the way of a rebuild: a private
-// server sets a copy right, the copy starts, replicates, and feeds another
-// from the very position it was made at.
+// This follows the steps of a rebuild. A temporary mysqld prepares the clone, which then starts and replicates. Finally
+// it serves a replica that is exactly at the position at which it was cloned.
 func TestMariaDBCloneIsTestStartedAndAttached(t *testing.T) {
 	p := mariaPair(t)
 	ctx := t.Context()
-	// Another server has written before this one; a stopped history that only
-	// the source's own state still knows.
+	// Another server has written before this one. Only the source's gtid_binlog_state still records that.
 	p.source.mustExec(t, "SET SESSION server_id=9", "INSERT INTO t.a VALUES (9000, 'by another')", "SET SESSION server_id=1", "INSERT INTO t.a VALUES (9001, 'x')")
 	createMariaEvents(t, p)
 	n := mariaClone(t, p, "read_only=ON")
@@ -81,7 +78,7 @@ func TestMariaDBCloneIsTestStartedAndAttached(t *testing.T) {
 	checkMariaCloneServesReplica(t, n, want)
 }
 
-// checkMariaCloneReplicates waits until what the source writes has arrived.
+// checkMariaCloneReplicates writes a row on the source, and checks that the clone applies it and is healthy.
 func checkMariaCloneReplicates(t *testing.T, p *pair, n *node, s *Server) {
 	t.Helper()
 	id := time.Now().UnixMilli()
@@ -99,7 +96,7 @@ func checkMariaCloneReplicates(t *testing.T, p *pair, n *node, s *Server) {
 	}
 }
 
-// checkMariaCloneServesReplica lets a replica connect to the copy at the position it was made at.
+// checkMariaCloneServesReplica connects a new replica to the clone, at the position at which it was cloned.
 func checkMariaCloneServesReplica(t *testing.T, n *node, at string) {
 	t.Helper()
 	below := mariaNode(t, "below", 5)
@@ -137,7 +134,7 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 	if err := s.ResetSource(ctx); err != nil {
 		t.Error(err)
 	}
-	// What the copy's own table says has lost the other writer.
+	// The clone's gtid_slave_pos table does not record the other writer.
 	if got, err := s.Executed(ctx); err != nil || got != position {
 		t.Errorf("booted with %s, wanted %s, %v", got, position, err)
 	}
@@ -184,8 +181,8 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 	return want
 }
 
-// createMariaEvents makes events of several owners, in other modes than ours, and
-// has the replica's enabled, as those of a copied primary are.
+// createMariaEvents creates events with several definers and session settings. It enables them on the replica, as they
+// are in a clone of the primary.
 func createMariaEvents(t *testing.T, p *pair) {
 	t.Helper()
 	p.source.mustExec(t, "CREATE DATABASE IF NOT EXISTS ev", "CREATE USER plain@'%', gone@'%'",
@@ -208,7 +205,7 @@ const describeMariaEvents = `SELECT GROUP_CONCAT(CONCAT_WS('|', EVENT_SCHEMA, EV
 	STARTS, ENDS, INTERVAL_VALUE, INTERVAL_FIELD, EXECUTE_AT, ON_COMPLETION, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION,
 	ORIGINATOR, LAST_ALTERED, EVENT_COMMENT) ORDER BY EVENT_NAME SEPARATOR '\n') FROM information_schema.EVENTS`
 
-// A server that is run without a binary log has its position only.
+// A server without a binary log keeps only the position of the set.
 func TestMariaDBSetGTIDExecutedWithoutBinaryLog(t *testing.T) {
 	n := mariaNode(t, "nolog", 3, "skip_log_bin", "skip_networking=ON")
 	if err := n.initMariaDBDatadir(); err != nil {
@@ -248,8 +245,7 @@ func TestMariaDBGTIDSetsOfServers(t *testing.T) {
 	if _, err := p.replica.server.DisableEvents(ctx); !errors.Is(err, ErrNotSandbox) {
 		t.Error(err)
 	}
-	// A stray write shows, after the next replicated one too, when the
-	// server's position has forgotten it.
+	// An errant write is still found after the next replicated transaction has replaced it in the server's position.
 	p.replica.mustExec(t, "SET GLOBAL gtid_strict_mode=OFF", "INSERT INTO t.a VALUES (7000,'stray')")
 	p.source.mustExec(t, "INSERT INTO t.a VALUES (7001,'x'),(7002,'x')", "INSERT INTO t.a VALUES (7003,'x')")
 	obs := p.waitHealthy(t)
@@ -261,7 +257,7 @@ func TestMariaDBGTIDSetsOfServers(t *testing.T) {
 	if minus, err := gtidset.Subtract(obs.Executed, primary.Executed); err != nil || minus != rest {
 		t.Errorf("subtracted: %q, %v", minus, err)
 	}
-	// Taken back as if it had never been.
+	// Remove the errant write without a trace.
 	p.removeErrantRow(t, "7000", primary.Executed)
 	p.replica.mustExec(t, "SET GLOBAL gtid_strict_mode=ON")
 	if obs := p.waitHealthy(t); obs.Executed != primary.Executed {

@@ -8,24 +8,24 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestMariaDBDeletedDomainsAreNotErrant: a domain that the primary itself wrote and has
-// forgotten is not errant on its replicas; all else that it lacks is.
+// A domain that the primary itself wrote and has since deleted is not errant on its replicas. Everything else that the
+// primary lacks is.
 func TestMariaDBDeletedDomainsAreNotErrant(t *testing.T) {
 	for name, c := range map[string]struct {
 		set, primary string
 		writer       uint32 // the primary's server_id
 		want         string
 	}{
-		"tidied away":                         {"0-1-50,7-1-9", "0-1-50", 1, ""},
-		"several":                             {"0-1-50,7-1-9,8-1-2", "0-1-50", 1, ""},
-		"with what this server wrote there":   {"0-1-50,7-1-9,7-3-10", "0-1-50", 1, "7-3-10"},
-		"with a stray write":                  {"0-1-50,0-3-51,7-1-9", "0-1-50", 1, "0-3-51"},
-		"by a former primary":                 {"0-1-50,7-2-9", "0-1-50", 1, "7-2-9"},
-		"the primary is not known":            {"0-1-50,7-1-9", "0-1-50", 0, "7-1-9"},
-		"in use again":                        {"0-1-50,7-1-9", "0-1-50,7-1-3", 1, "7-1-9"},
-		"the primary lost its last moments":   {"0-1-55,7-1-9", "0-1-50", 1, "0-1-55,7-1-9"},
-		"the primary was reset":               {"0-1-55,7-1-9", "", 1, "0-1-55,7-1-9"},
-		"the server has the primary's number": {"0-3-55,7-3-9", "0-1-50", 3, "0-3-55,7-3-9"},
+		"a deleted domain":                  {"0-1-50,7-1-9", "0-1-50", 1, ""},
+		"several":                           {"0-1-50,7-1-9,8-1-2", "0-1-50", 1, ""},
+		"with what this server wrote there": {"0-1-50,7-1-9,7-3-10", "0-1-50", 1, "7-3-10"},
+		"with an errant write":              {"0-1-50,0-3-51,7-1-9", "0-1-50", 1, "0-3-51"},
+		"by a former primary":               {"0-1-50,7-2-9", "0-1-50", 1, "7-2-9"},
+		"the primary is not known":          {"0-1-50,7-1-9", "0-1-50", 0, "7-1-9"},
+		"in use again":                      {"0-1-50,7-1-9", "0-1-50,7-1-3", 1, "7-1-9"},
+		"the primary lost its last commits": {"0-1-55,7-1-9", "0-1-50", 1, "0-1-55,7-1-9"},
+		"the primary was reset":             {"0-1-55,7-1-9", "", 1, "0-1-55,7-1-9"},
+		"same server_id as the primary":     {"0-3-55,7-3-9", "0-1-50", 3, "0-3-55,7-3-9"},
 	} {
 		got, err := state.ErrantGTIDs(c.set, 3, state.Observation{Executed: c.primary, ServerID: c.writer})
 		if err != nil || got != c.want {
@@ -34,8 +34,8 @@ func TestMariaDBDeletedDomainsAreNotErrant(t *testing.T) {
 	}
 }
 
-// TestMariaDBReplicatesAfterADomainIsDeleted has a source forget a domain. Its replica goes on,
-// and so does a copy of the source, which has never heard of the domain.
+// After the source deletes a domain with DELETE_DOMAIN_ID, its replica keeps replicating and has no errant
+// transactions.
 func TestMariaDBReplicatesAfterADomainIsDeleted(t *testing.T) {
 	p := mariaPair(t)
 	ctx := t.Context()

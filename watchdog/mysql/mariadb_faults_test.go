@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// mariaFaults are those that MariaDB words in its own way.
+// mariaFaults are the faults that MariaDB reports differently from MySQL.
 var mariaFaults = []fault{
 	{"duplicate-key by statement", []string{"INSERT INTO t.f (id, v) VALUES (102,'local')"},
 		[]string{"SET SESSION binlog_format=STATEMENT", "INSERT INTO t.f (id, v) VALUES (102,'Permission denied (13), disk is full')", "SET SESSION binlog_format=ROW"},
@@ -65,7 +65,7 @@ func TestMariaDBUnreachableSourceIsDiagnosed(t *testing.T) {
 	if err := p.source.start(); err != nil {
 		t.Fatal(err)
 	}
-	p.waitHealthy(t) // by itself
+	p.waitHealthy(t) // the receiver reconnects automatically
 }
 
 func TestMariaDBPurgedBinlogsAreDiagnosed(t *testing.T) {
@@ -134,11 +134,11 @@ func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	p.removeErrantRow(t, "7100", before)
 }
 
-// removeErrantRow takes back a stray row of the replica and its transaction, as if it
-// had never been: the server knows what it knew before.
-func (p *pair) removeErrantRow(t *testing.T, id, knew string) {
+// removeErrantRow deletes an errant row from the replica, and resets its GTID state to the earlier set, as if the row
+// had never been written.
+func (p *pair) removeErrantRow(t *testing.T, id, earlierSet string) {
 	t.Helper()
-	g, err := parseMariaDBGTIDs(knew)
+	g, err := parseMariaDBGTIDs(earlierSet)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestMariaDBDuplicateServerIDIsDiagnosed(t *testing.T) {
 	p.waitHealthy(t)
 }
 
-// A server that stands still is not down.
+// A frozen server counts as hung, not as down.
 func TestMariaDBObserveOfAFrozenServer(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)

@@ -22,13 +22,13 @@ func (mariaDB) validateGTIDSet(set string) error {
 	return err
 }
 
-// mariadbGTIDs is the column as a set of MariaDB's, empty where it is none.
+// mariadbGTIDs parses a column as a MariaDB GTID set. If it is malformed, the set is empty and r.err reports that.
 func (r *row) mariadbGTIDs(name string) gtidset.Set {
-	g, err := parseMariaDBGTIDs(r.text(name))
+	set, err := parseMariaDBGTIDs(r.text(name))
 	if err != nil {
 		r.fail(fmt.Errorf("column %s: %w", name, err))
 	}
-	return g
+	return set
 }
 
 // executedGTIDs combines gtid_binlog_state, which lists every server that wrote, with gtid_slave_pos, which also
@@ -42,17 +42,19 @@ func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 	return r.mariadbGTIDs("state").Union(r.mariadbGTIDs("pos")).String(), r.err()
 }
 
-// computePurged is the position at the head of the oldest binary log, and what was
-// replicated and never logged here. The oldest log may still begin with domains
-// that were tidied away since (DELETE_DOMAIN_ID); no replica needs them (tried).
-func (d mariaDB) computePurged(ctx context.Context, ss *session, logged, replicated gtidset.Set, logs bool) (string, error) {
+// computePurged returns the transactions that MariaDB cannot send to a replica: those before its oldest binary log, and
+// those that it has replicated without logging them. logged is gtid_binlog_state, and replicated is gtid_slave_pos.
+//
+// The oldest log may still list domains that DELETE_DOMAIN_ID has since removed. They are left out, because tests show
+// that no replica needs them.
+func (d mariaDB) computePurged(ctx context.Context, ss *session, logged, replicated gtidset.Set, hasBinlog bool) (string, error) {
 	purged := replicated.Subtract(logged)
-	if logs {
-		head, err := d.positionBeforeOldestLog(ctx, ss)
+	if hasBinlog {
+		beforeOldest, err := d.positionBeforeOldestLog(ctx, ss)
 		if err != nil {
 			return "", err
 		}
-		purged = head.InDomainsOf(logged.Union(replicated)).Union(purged)
+		purged = beforeOldest.InDomainsOf(logged.Union(replicated)).Union(purged)
 	}
 	return purged.String(), nil
 }
@@ -126,11 +128,11 @@ func (ss *session) logAfterMissingOnes(ctx context.Context) (string, error) {
 	return oldest, logs.err()
 }
 
-// setExecutedGTIDs sets both halves of the set. With gtid_slave_pos alone a replica
-// below this server, exactly at the position, is refused later (tried). A
-// server without a binary log has no other half: there it is the position.
+// setExecutedGTIDs sets both gtid_binlog_state and gtid_slave_pos. In tests with gtid_slave_pos alone, this server later
+// refused a replica that was exactly at that position. A server without a binary log has only gtid_slave_pos, so its set
+// is reduced to a position.
 func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
-	g, err := parseMariaDBGTIDs(set)
+	gtids, err := parseMariaDBGTIDs(set)
 	if err != nil {
 		return "", err
 	}
@@ -138,13 +140,18 @@ func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (s
 	if err != nil {
 		return "", err
 	}
+
 	if r.yes("log_bin") {
-		if err := ss.run(ctx, slowLimit, statement{what: "reset binary logs", text: "RESET MASTER"},
-			statement{"set gtid_binlog_state", "SET GLOBAL gtid_binlog_state = ?", []any{g.BinlogState()}}); err != nil {
+		err := ss.run(ctx, slowLimit,
+			statement{what: "reset binary logs", text: "RESET MASTER"},
+			statement{"set gtid_binlog_state", "SET GLOBAL gtid_binlog_state = ?", []any{gtids.BinlogState()}})
+		if err != nil {
 			return "", err
 		}
 	} else {
-		g = g.Position()
+		gtids = gtids.Position()
 	}
-	return g.String(), ss.run(ctx, slowLimit, statement{"set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", []any{g.Position().String()}})
+
+	err = ss.exec(ctx, slowLimit, "set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", gtids.Position().String())
+	return gtids.String(), err
 }

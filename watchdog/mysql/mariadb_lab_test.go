@@ -15,15 +15,15 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// maria is the one pair of MariaDB, started by the first test that asks.
+// maria is the MariaDB pair that all tests share. The first call of mariaPair starts it.
 var maria struct {
 	once sync.Once
 	err  error
 	pair
 }
 
-// sidecarPassword is the sidecar's own, since unix_socket would want an account of
-// the name of the user who runs these tests.
+// sidecarPassword is the password of the sidecar's account on MariaDB. With unix_socket, the account would have to be
+// named after the user who runs the tests.
 const sidecarPassword = "own-secret"
 
 func mariaPair(t *testing.T) *pair {
@@ -55,19 +55,20 @@ func setUpMaria() error {
 	return mariaReplicate()
 }
 
-// initMariaDBDatadir gives the node an empty datadir.
+// initMariaDBDatadir gives the node a copy of the freshly initialised template datadir.
 func (n *node) initMariaDBDatadir() error {
 	return copyTree(filepath.Join(lab.dir, "maria-template"), n.datadir)
 }
 
+// mariaReplicate creates the accounts and a test table on the source, and attaches the replica.
 func mariaReplicate() error {
-	o := GrantsOptions{Flavor: "mariadb", Account: AccountSidecar, Name: "resilver", Password: pw(sidecarPassword)}
-	statements, err := Grants(o)
+	opts := GrantsOptions{Flavor: "mariadb", Account: AccountSidecar, Name: "resilver", Password: pw(sidecarPassword)}
+	statements, err := Grants(opts)
 	if err != nil {
 		return err
 	}
-	o = GrantsOptions{Flavor: "mariadb", Account: AccountBackup, Name: "daemon", OSUser: "daemon"}
-	backup, err := Grants(o)
+	opts = GrantsOptions{Flavor: "mariadb", Account: AccountBackup, Name: "daemon", OSUser: "daemon"}
+	backup, err := Grants(opts)
 	if err != nil {
 		return err
 	}
@@ -77,24 +78,27 @@ func mariaReplicate() error {
 	if err := execAll(maria.source.root, statements...); err != nil {
 		return err
 	}
-	// What the replica made itself so far is nothing that the source lacks.
+
+	// RESET MASTER discards the GTIDs of the replica's initialisation, which would otherwise count as errant.
 	if err := execAll(maria.replica.root, "RESET MASTER", mariaChangeMasterSQL(maria.source), "START SLAVE", "SET GLOBAL read_only=ON"); err != nil {
 		return err
 	}
+
 	var pos string
 	if err := maria.source.root.QueryRow("SELECT @@GLOBAL.gtid_binlog_pos").Scan(&pos); err != nil {
 		return err
 	}
-	var late int
-	if err := maria.replica.root.QueryRow("SELECT MASTER_GTID_WAIT(?, 30)", pos).Scan(&late); err != nil || late != 0 {
-		return fmt.Errorf("the replica does not catch up: %d, %w", late, err)
+	var timedOut int
+	if err := maria.replica.root.QueryRow("SELECT MASTER_GTID_WAIT(?, 30)", pos).Scan(&timedOut); err != nil || timedOut != 0 {
+		return fmt.Errorf("the replica does not catch up: %d, %w", timedOut, err)
 	}
 	return nil
 }
 
-func mariaChangeMasterSQL(n *node) string {
+// mariaChangeMasterSQL returns the statement that makes a MariaDB server replicate from source.
+func mariaChangeMasterSQL(source *node) string {
 	return fmt.Sprintf(`CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=%d, MASTER_USER='repl', MASTER_PASSWORD=%s,
-		MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, MASTER_SSL_VERIFY_SERVER_CERT=0`, n.port, quote.Literal(replPassword))
+		MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, MASTER_SSL_VERIFY_SERVER_CERT=0`, source.port, quote.Literal(replPassword))
 }
 
 func execAll(db *sql.DB, statements ...string) error {
@@ -106,9 +110,9 @@ func execAll(db *sql.DB, statements ...string) error {
 	return nil
 }
 
-// newMaria prepares a server; its options are in a file, so that they count as
-// such. It syncs its redo log, or each RESET MASTER would take two seconds. Its
-// relay logs have the server's own name, as on machines where nobody chose one.
+// newMaria prepares a MariaDB server with extra lines in its option file. The options are in a file so that the server
+// reports that as their origin. It syncs its redo log, because each RESET MASTER would otherwise take two seconds. Its
+// relay logs have the default name, as on hosts where relay_log is not set.
 func newMaria(name string, id int, lines ...string) (*node, error) {
 	n := &node{dir: filepath.Join(lab.dir, name), program: mariadbd, isMariaDB: true}
 	if err := n.allocateDirAndPort(); err != nil {
@@ -128,7 +132,7 @@ func newMaria(name string, id int, lines ...string) (*node, error) {
 	return n, n.open(Options{User: "resilver", Password: pw(sidecarPassword)})
 }
 
-// mariaNode is a server of this test that is spoken to as root.
+// mariaNode prepares a MariaDB server for this test alone, whose Server logs in as root.
 func mariaNode(t *testing.T, name string, id int, lines ...string) *node {
 	t.Helper()
 	mariaPair(t)
@@ -149,7 +153,7 @@ func mariaNode(t *testing.T, name string, id int, lines ...string) *node {
 	return n
 }
 
-// mariaProgram is one of the server's programs and its own options.
+// mariaProgram finds one of MariaDB's binaries, and returns its path and the options that it needs there.
 func mariaProgram(name string) (string, []string, error) {
 	if path, err := exec.LookPath(name); err == nil {
 		return path, nil, nil
@@ -165,15 +169,15 @@ func mariaProgram(name string) (string, []string, error) {
 }
 
 func mariadbd(args ...string) (*exec.Cmd, error) {
-	path, own, err := mariaProgram("mariadbd")
+	path, extra, err := mariaProgram("mariadbd")
 	if err != nil {
 		return nil, err
 	}
-	return asServerUser(exec.Command(path, append(args, own...)...)), nil
+	return asServerUser(exec.Command(path, append(args, extra...)...)), nil
 }
 
-// mariaInstall makes an empty datadir. The script of an unpacked tree knows
-// where that is. Each server needs its own tmpdir, because it deletes the temporary tables there when it starts.
+// mariaInstall initialises a datadir. It passes no --basedir, because the script of an unpacked server knows its own.
+// Each server needs its own tmpdir, because it deletes the temporary tables there when it starts.
 func mariaInstall(datadir string) ([]byte, error) {
 	path, _, err := mariaProgram("mariadb-install-db")
 	if err != nil {

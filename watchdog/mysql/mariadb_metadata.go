@@ -10,20 +10,21 @@ import (
 // MariaDB does not sync master.info, relay-log.info or the relay logs. If a crash has damaged one of them, it starts
 // with both threads stopped and no error, or with no source at all.
 
-// ReplicaStart is what MariaDB's files say about its start, and SQL does not. It is zero if unknown.
+// ReplicaStart holds facts about MariaDB's start that its files show and SQL does not. It is zero if they are unknown.
 type ReplicaStart struct {
 	Automatic     bool // skip_slave_start is off
 	SourceDamaged bool // master.info exists, but is incomplete
 }
 
-// isMetadataUnloaded reports whether MariaDB failed to initialise a connection. Otherwise it has a relay log, which is
-// never empty.
+// isMetadataUnloaded reports whether MariaDB failed to initialise a replication connection. An initialised connection
+// has a relay log, which is never empty.
 func isMetadataUnloaded(status *row) bool {
 	src := sourceStatus(status)
 	return src.BothStopped() && status.text("Relay_Log_Space") == "0"
 }
 
-// observeFailedStart tells damaged metadata from replication that an operator has stopped or removed.
+// observeFailedStart detects that replication did not start because its metadata is damaged. The statement counters
+// distinguish that from replication that an operator has stopped or removed.
 func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.Observation, status resultSet) error {
 	suspect := len(status) == 0 || len(status) == 1 && isMetadataUnloaded(status[0])
 	if !suspect || !obs.ReadOnly || ss.s.o.ReplicaStart == nil {
@@ -55,17 +56,20 @@ func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.O
 // resetMetadata discards the relay logs of a connection that MariaDB could not load, and refuses to change. RESET SLAVE
 // keeps the account and gtid_slave_pos, but not every setting.
 func (ss *session) resetMetadata(ctx context.Context, status *row) error {
-	c, err := parseMariaDBSourceConfig(status)
+	source, err := parseMariaDBSourceConfig(status)
 	if err != nil {
 		return err
 	}
 
-	var o changeSourceOptions
-	o.addVerbatim("MASTER_USE_GTID", "slave_pos")
-	o.add("MASTER_DELAY", c.Delay)
-	o.addSeconds("MASTER_HEARTBEAT_PERIOD", c.Heartbeat)
-	o.addBool("MASTER_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
-	return ss.run(ctx, slowLimit,
-		statement{"reset replica", "RESET SLAVE ?", []any{c.Channel}},
-		statement{"restore the replication settings", "CHANGE MASTER ? TO " + strings.Join(o.assignments, ", "), append([]any{c.Channel}, o.args...)})
+	var opts changeSourceOptions
+	opts.addVerbatim("MASTER_USE_GTID", "slave_pos")
+	opts.add("MASTER_DELAY", source.Delay)
+	opts.addSeconds("MASTER_HEARTBEAT_PERIOD", source.Heartbeat)
+	opts.addBool("MASTER_SSL_VERIFY_SERVER_CERT", source.TLSVerify)
+	restore := statement{
+		what: "restore the replication settings",
+		text: "CHANGE MASTER ? TO " + strings.Join(opts.assignments, ", "),
+		args: append([]any{source.Channel}, opts.args...),
+	}
+	return ss.run(ctx, slowLimit, statement{"reset replica", "RESET SLAVE ?", []any{source.Channel}}, restore)
 }

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestUnknownNewerMariaDBWorks: a server that calls itself newer than any known is
-// looked at, closed and opened like any other. (MariaDB says what it is told to.)
+// A server whose version is newer than any known one is probed, taken offline and brought online like any other.
+// MariaDB lets an option override its version.
 func TestUnknownNewerMariaDBWorks(t *testing.T) {
 	n := mariaNode(t, "newer", 8, "version=13.0.1-MariaDB", "read_only=ON", "skip_networking=ON")
 	if err := n.initMariaDBDatadir(); err != nil {
@@ -28,8 +28,8 @@ func TestUnknownNewerMariaDBWorks(t *testing.T) {
 	checkReadOnlyOriginSurvivesOffline(t, n)
 }
 
-// TestBinlogInStorageEngineIsRefused: where an engine keeps the binary log, the server is refused by name.
-// No server here can do that: another variable stands for the one that says so.
+// The error names the engine that stores the binary log. No test server has that feature, so another variable stands in
+// for binlog_storage_engine.
 func TestBinlogInStorageEngineIsRefused(t *testing.T) {
 	conn, err := mariaPair(t).source.root.Conn(t.Context())
 	if err != nil {
@@ -47,8 +47,7 @@ func TestBinlogInStorageEngineIsRefused(t *testing.T) {
 	}
 }
 
-// TestNewReadOnlyValuesCountAsReadOnly: MariaDB 12 has them. Taken for OFF they would make a
-// replica a primary.
+// MariaDB 12 has further values of read_only. If they counted as OFF, a replica would be taken for a primary.
 func TestNewReadOnlyValuesCountAsReadOnly(t *testing.T) {
 	for value, want := range map[string]bool{"0": false, "OFF": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true} {
 		r := &row{cells: map[string]sql.NullString{"read_only": {String: value, Valid: true}}}
@@ -58,8 +57,8 @@ func TestNewReadOnlyValuesCountAsReadOnly(t *testing.T) {
 	}
 }
 
-// TestMariaDBRetryCountIsRestored: MariaDB 12 has one, which a rebuilt replica gets again; older
-// ones are not told of it. No server here has it: its column is added to a real status.
+// MariaDB 12 has a retry count per connection, which a rebuilt replica must get back. Older versions must not be sent
+// the option. No test server has it, so its column is added to a real status row.
 func TestMariaDBRetryCountIsRestored(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)

@@ -11,11 +11,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// mariadbIdentity stands in for the server_uuid that MariaDB does not have. Within a
-// cluster server_id must be unique in any case, a replica knows that of its
-// source and a source those of its replicas, so that it serves to find one by
-// the other. But an operator can change it at run time, and a copy has none of its
-// own: it comes from the option file.
+// mariadbIdentity derives a substitute for server_uuid, which MariaDB lacks, from a server_id. It is empty for 0.
+//
+// A server_id is unique within a cluster, and sources and replicas know each other's, so it serves to match them up.
+// Unlike a UUID it can be changed at run time, and it comes from the option file, so a clone does not get a new one.
 func mariadbIdentity(serverID int) string {
 	if serverID == 0 {
 		return ""
@@ -27,8 +26,9 @@ func (d mariaDB) observers() []observer {
 	return []observer{d.observeServer, d.observeSources, d.observeAttached}
 }
 
-// mariadbServerQuery reads variables and status at once. wsrep_on is not there in every build. The values are
-// shortened because wide ones would put the derived table on disk.
+// mariadbServerQuery returns the query that reads variables and status at once. byStatement is the SQL expression for
+// whether a statement has set read_only. wsrep_on is read from a table because not every build has it. The status
+// values are shortened because wide ones would put the derived table on disk.
 func mariadbServerQuery(byStatement string) string {
 	return `SELECT @@GLOBAL.server_id AS server_id, @@GLOBAL.datadir AS datadir,
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
@@ -55,6 +55,7 @@ func mariadbServerQuery(byStatement string) string {
 				'INNODB_BUFFER_POOL_LOAD_STATUS', 'INNODB_BUFFER_POOL_LOAD_INCOMPLETE')) AS status`
 }
 
+// observeServer reads the server's variables, status and GTID sets into obs.
 func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
 	const what = "read variables and status"
 	origin := ss.s.origin
@@ -67,21 +68,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 		return err
 	}
 
-	id := r.int("server_id")
-	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(id), mariadbIdentity(id), r.text("datadir")
-	obs.Address, obs.GroupMember, obs.Domain = address(r), r.yes("galera"), r.text("own_domain")
-	obs.BindAddress = r.text("bind_address")
-	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
-	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
-	obs.ReadOnly, obs.SuperReadOnly = r.readOnly("read_only"), r.readOnly("read_only")
-	// One acknowledgement is all that a source here ever waits for.
-	on := r.yes("semi_sync")
-	obs.SemiSync = state.SemiSync{On: on, FellBackToAsync: on && !r.yes("waits"), Clients: r.int("clients"), RequiredAcks: 1, Waiting: r.int("waiting"), Acknowledged: r.int("through"),
-		Replica: r.yes("acknowledges"), SkipsWait: !r.yes("waits_alone"), ReplicaEnabled: r.yes("replica_side"),
-		SourceVariable: "rpl_semi_sync_master_enabled", ReplicaVariable: "rpl_semi_sync_slave_enabled"}
-	obs.SemiSync.Unacknowledged = r.int("unacknowledged")
-	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
-	obs.LoadingBufferPool = isLoadingBufferPool(r.text("load_status"), r.yes("load_incomplete"))
+	fillMariaDBObservation(obs, r)
 	logged, replicated := r.mariadbGTIDs("state"), r.mariadbGTIDs("pos")
 	if r.null("uptime") {
 		r.fail(errors.New("no uptime in the result"))
@@ -90,8 +77,10 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 		return r.err()
 	}
 
-	byStatement, known := r.yes("by_statement"), originErr == nil
-	if !known {
+	// Determine whether read_only was set by a statement or comes from the option files.
+	byStatement := r.yes("by_statement")
+	if originErr != nil {
+		var known bool
 		byStatement, known = origin.recall(obs)
 		if err := optional(obs, state.ValueReadOnlyOrigin, originErr); err != nil && !known {
 			return err
@@ -101,7 +90,8 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.MadeWritable = byStatement && !obs.ReadOnly
 	obs.MadeReadOnly = byStatement && obs.ReadOnly
 
-	obs.Executed, obs.Replicated = logged.Union(replicated).String(), replicated.String()
+	obs.Executed = logged.Union(replicated).String()
+	obs.Replicated = replicated.String()
 	obs.Purged, err = d.computePurged(ctx, ss, logged, replicated, obs.LogBin)
 	if log := ss.s.oldestLog.Load(); log != nil && err == nil && obs.LogBin {
 		obs.OldestUsableLog = *log
@@ -109,66 +99,111 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	return optional(obs, state.ValuePurged, err)
 }
 
-// observeSources reads every connection. It is refused without SLAVE MONITOR,
-// so an empty answer means that there is none.
+// fillMariaDBObservation copies the plain settings and counters from the row of mariadbServerQuery to obs.
+func fillMariaDBObservation(obs *state.Observation, r *row) {
+	serverID := r.int("server_id")
+	obs.ServerID = uint32(serverID)
+	obs.ServerUUID = mariadbIdentity(serverID)
+	obs.Datadir = r.text("datadir")
+	obs.Address = address(r)
+	obs.GroupMember = r.yes("galera")
+	obs.Domain = r.text("own_domain")
+	obs.BindAddress = r.text("bind_address")
+	obs.Connections = r.int("connected")
+	obs.MaxConnections = r.int("most")
+
+	obs.LogBin = r.yes("log_bin")
+	obs.LogUpdates = r.yes("log_updates")
+	obs.LogFormat = r.text("log_format")
+	obs.ReadOnly = r.readOnly("read_only")
+	obs.SuperReadOnly = r.readOnly("read_only") // MariaDB has no super_read_only
+
+	semiSyncOn := r.yes("semi_sync")
+	obs.SemiSync = state.SemiSync{
+		On:              semiSyncOn,
+		FellBackToAsync: semiSyncOn && !r.yes("waits"),
+		Clients:         r.int("clients"),
+		RequiredAcks:    1, // MariaDB never waits for more than one acknowledgement
+		Waiting:         r.int("waiting"),
+		Acknowledged:    r.int("through"),
+		Replica:         r.yes("acknowledges"),
+		SkipsWait:       !r.yes("waits_alone"),
+		ReplicaEnabled:  r.yes("replica_side"),
+		SourceVariable:  "rpl_semi_sync_master_enabled",
+		ReplicaVariable: "rpl_semi_sync_slave_enabled",
+		Unacknowledged:  r.int("unacknowledged"),
+	}
+
+	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
+	obs.LoadingBufferPool = isLoadingBufferPool(r.text("load_status"), r.yes("load_incomplete"))
+}
+
+// observeSources reads the status of every replication connection. Without SLAVE MONITOR the query fails, so an empty
+// result does mean that there is none.
 func (d mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.status(ctx)
 	if err != nil {
 		return err
 	}
+
 	for _, r := range rows {
-		src := sourceStatus(r)
-		src.AutoPosition, src.Filters = r.text("Using_Gtid") != "No", mariadbFilterLine(r)
-		src.UUID = ss.s.proven.identity(src.Channel+"|"+src.Address(), r.int("Source_Server_Id"), hasContactedSource(&src, r.text("Source_Log_File")))
+		source := sourceStatus(r)
+		source.AutoPosition = r.text("Using_Gtid") != "No"
+		source.Filters = mariadbFilterLine(r)
+
+		serverID := r.int("Source_Server_Id")
+		contacted := hasContactedSource(&source, r.text("Source_Log_File"))
+		source.UUID = ss.s.proven.identity(source.Channel+"|"+source.Address(), serverID, contacted)
+
 		received, applied := r.mariadbGTIDs("Gtid_IO_Pos"), r.mariadbGTIDs("Gtid_Replica_Pos")
-		src.Retrieved = received.String()
-		if src.Applier.Errno != 0 {
-			src.Applier.GTID = nextGTIDToApply(applied, received)
+		source.Retrieved = received.String()
+		if source.Applier.Errno != 0 {
+			source.Applier.GTID = nextGTIDToApply(applied, received)
 		}
-		obs.Sources = append(obs.Sources, src)
+		obs.Sources = append(obs.Sources, source)
 	}
 	return errors.Join(d.observeFailedStart(ctx, ss, obs, rows), rows.err())
 }
 
-// hasContactedSource says that the receiver has spoken with its present source: it
-// reads from it, or was told by it why not. "Yes" comes after it has asked the
-// source for its server_id. An error outlives CHANGE MASTER, and so proves
-// something only where that cannot have been since: it needs both threads
-// stopped, and takes the name of the source's log away.
-func hasContactedSource(src *state.SourceStatus, log string) bool {
-	switch src.Receiver.Errno {
-	case 1236, 1593, 1595, 1597:
-		return log != "" || src.Applier.Running == state.ThreadRunning
+// hasContactedSource reports whether MariaDB's receiver has talked to the source that is configured now. That is so if
+// it is running, because it reports "Yes" only after asking for the source's server_id, or if the source has refused it.
+//
+// An error survives CHANGE MASTER, so it counts only if that statement cannot have run since. CHANGE MASTER requires both
+// threads to be stopped, and clears the name of the source's binary log.
+func hasContactedSource(source *state.SourceStatus, sourceLogFile string) bool {
+	switch source.Receiver.Errno {
+	case 1236, 1593, 1595, 1597: // errors that occur after connecting
+		return sourceLogFile != "" || source.Applier.Running == state.ThreadRunning
 	}
-	return src.Receiver.Running == state.ThreadRunning
+	return source.Receiver.Running == state.ThreadRunning
 }
 
-// verifiedSource remembers which server answered at a source's address. MariaDB
-// goes on showing the server_id of the last source that it was connected to
-// after it was told to use another (tried on 10.11), so that the number counts
-// only once the receiver has been connected since.
+// verifiedSource remembers which server answered at a source's address. After CHANGE MASTER, MariaDB keeps showing the
+// server_id of the previous source (tested on 10.11). The id is therefore trusted only once the receiver has contacted
+// the new one.
 type verifiedSource struct {
 	mu       sync.Mutex
-	source   string // connection and address
-	serverID int    // server_id
+	source   string // the connection's name and the source's address
+	serverID int
 }
 
-// identity is that of the source, empty where that is not proven.
-func (p *verifiedSource) identity(source string, id int, connected bool) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if connected {
-		p.source, p.serverID = source, id
+// identity returns the mariadbIdentity for the server_id that a replica shows for its source. It returns "" unless the
+// receiver has contacted that source with that id, now or in an earlier call.
+func (v *verifiedSource) identity(source string, serverID int, contacted bool) string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if contacted {
+		v.source, v.serverID = source, serverID
 	}
-	if p.source != source || p.serverID != id {
+	if v.source != source || v.serverID != serverID {
 		return ""
 	}
-	return mariadbIdentity(id)
+	return mariadbIdentity(serverID)
 }
 
-// nextGTIDToApply is the transaction that the applier stands at, which MariaDB does not
-// name: the one after what it has applied, where only one domain has more and
-// the same server wrote on. Empty where that is not so.
+// nextGTIDToApply infers the transaction on which the applier has stopped, which MariaDB does not report. It is the
+// successor of the last applied one, provided that only one domain has unapplied transactions and the same server wrote
+// them. Otherwise the result is empty.
 func nextGTIDToApply(applied, received gtidset.Set) string {
 	ahead := received.Subtract(applied).MariaDB()
 	if len(ahead) != 1 {
@@ -184,8 +219,8 @@ func nextGTIDToApply(applied, received gtidset.Set) string {
 	return gtid.String()
 }
 
-// mariadbFilterLine is all that keeps a part of the source's data out, in one
-// line. Replicate_Rewrite_DB is not there before 10.11: such a replica seems unfiltered.
+// mariadbFilterLine describes all filters in a row of the replica status in one line. Before 10.11 the status lacks
+// Replicate_Rewrite_DB, so a replica with only that filter seems unfiltered.
 func mariadbFilterLine(r *row) string {
 	if _, ok := r.cells["Replicate_Rewrite_DB"]; ok {
 		return filterLine(r, append([]string{"Replicate_Rewrite_DB"}, idColumns...)...)
@@ -193,8 +228,8 @@ func mariadbFilterLine(r *row) string {
 	return filterLine(r, idColumns...)
 }
 
-// observeAttached is refused without REPLICATION MASTER ADMIN; it never
-// answers an unprivileged account with an empty list.
+// observeAttached reads the replicas that are connected to this server. Without REPLICATION MASTER ADMIN the query
+// fails, so an empty result does mean that there are none.
 func (mariaDB) observeAttached(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read attached replicas", "SHOW SLAVE HOSTS")
 	if err != nil {

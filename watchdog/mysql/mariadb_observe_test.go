@@ -87,8 +87,8 @@ func TestMariaDBSemiSync(t *testing.T) {
 	p.waitHealthy(t)
 }
 
-// The server goes on showing the server_id of its last source after it was
-// told to use another; that must not name the wrong node.
+// After CHANGE MASTER, the server keeps showing the server_id of its previous source. The probe must not report that
+// node as the source.
 func TestMariaDBReportsOnlyAVerifiedSourceID(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)
@@ -103,7 +103,7 @@ func TestMariaDBReportsOnlyAVerifiedSourceID(t *testing.T) {
 			t.Errorf("told to use another: %q", src.UUID)
 		}
 	}
-	// Nor does an error of the last source, which is still shown too.
+	// The server also keeps showing an error from the previous source. That must not verify the new one either.
 	p.replica.mustExec(t, "STOP SLAVE", mariaChangeMasterSQL(p.source), "SET GLOBAL gtid_slave_pos='0-1-5000000'", "START SLAVE")
 	p.waitForDiagnosis(t, state.ClassUnknown, state.AheadOfSource)
 	refused := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
@@ -137,7 +137,7 @@ func sourceOf(t *testing.T, s *Server) state.SourceStatus {
 	return obs.Sources[0]
 }
 
-// An account that may not see something must not read it as absent.
+// A probe that lacks the privilege to see something must fail, and not report it as absent.
 func TestMariaDBObserveWithoutPrivileges(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)

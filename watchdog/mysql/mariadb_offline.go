@@ -41,8 +41,8 @@ func (mariaDB) restoreAccessStatements(before AccessState) []statement {
 }
 
 func (mariaDB) whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error) {
-	p, err := ss.readOnlySetting(ctx)
-	if err != nil || p.ByOptionFile() {
+	setting, err := ss.readOnlySetting(ctx)
+	if err != nil || setting.ByOptionFile() {
 		return "", err
 	}
 	return "no option file sets read_only=ON; add that line under [mariadbd]", nil

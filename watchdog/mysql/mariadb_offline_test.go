@@ -40,7 +40,7 @@ func TestMariaDBTakeOfflineDisconnectsClients(t *testing.T) {
 	})
 }
 
-// Here read_only never held a promoter anyway.
+// On MariaDB, read_only does not stop an administrator who promotes the server.
 func TestMariaDBPromotedWhileOffline(t *testing.T) {
 	p := mariaPair(t)
 	p.promotedWhileClosed(t)
@@ -55,14 +55,14 @@ func TestMariaDBPromotedBeforeTakeOffline(t *testing.T) {
 	p.waitHealthy(t)
 }
 
-// Something holds the server up: closing gives up, and all is as before. A
-// writable server that was closed is opened again.
+// If a session blocks TakeOffline, it gives up and leaves everything as it was. Undo makes a server that was writable
+// before writable again.
 func TestMariaDBBlockedTakeOfflineIsUndone(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)
 	s := p.replica.server
 	p.replica.mustExec(t, "SET GLOBAL read_only=OFF")
-	// A session of our own account is not ended, so that it can be in the way.
+	// Sessions of resilver's own account are not killed, so one of them can act as the blocker.
 	p.replica.execUnlogged(t, "GRANT LOCK TABLES, SELECT ON t.* TO resilver@localhost")
 	holder := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
 	conn, err := holder.db.Conn(t.Context())
@@ -100,7 +100,7 @@ func TestMariaDBBlockedTakeOfflineIsUndone(t *testing.T) {
 	p.waitHealthy(t)
 }
 
-// What the option files say is known until a statement says something.
+// The option files' value of read_only is known only until a statement sets the variable.
 func TestMariaDBStartsReadOnly(t *testing.T) {
 	testtier.Integration(t)
 	for _, c := range []struct {
@@ -131,8 +131,8 @@ func TestMariaDBStartsReadOnly(t *testing.T) {
 	}
 }
 
-// checkReadOnlyOriginSurvivesOffline closes the server and opens it: the server still knows that
-// its option file says read_only, or the next rebuild would be refused.
+// checkReadOnlyOriginSurvivesOffline takes the server offline and back online. It must still report an option file as
+// the origin of read_only, or the next rebuild would be refused.
 func checkReadOnlyOriginSurvivesOffline(t *testing.T, n *node) {
 	ctx := t.Context()
 	before, err := n.server.AccessState(ctx)

@@ -19,7 +19,8 @@ const originWait = 500 * time.Millisecond
 
 var errOriginBusy = fmt.Errorf("%w: an earlier probe still waits for the disk", ErrStatementTimeout)
 
-// readOnlyOrigin lets one statement at a time read that table, and remembers the last result.
+// readOnlyOrigin tracks whether MariaDB's read_only was set by a statement. It lets only one query at a time read
+// information_schema.SYSTEM_VARIABLES, and remembers the last result.
 type readOnlyOrigin struct {
 	slot chan struct{} // semaphore, held until the statement has ended on the server
 
@@ -53,7 +54,8 @@ func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
 	return true
 }
 
-// query runs a statement that reads the table, and returns its only row.
+// query runs a statement that reads information_schema.SYSTEM_VARIABLES, and returns its only row. It returns
+// errOriginBusy if an earlier such statement is still running.
 func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text string) (*row, error) {
 	wait := originWait
 	if !o.hasLastResult() { // there is nothing to fall back on
@@ -79,7 +81,8 @@ func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text stri
 	return rows.only(what)
 }
 
-// canProbeWithoutOrigin reports whether the probe should be repeated without the table after this error.
+// canProbeWithoutOrigin reports whether a probe that failed with this error should be repeated without reading the
+// origin of read_only.
 func canProbeWithoutOrigin(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
 
 func (o *readOnlyOrigin) hasLastResult() bool {
@@ -96,7 +99,8 @@ func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.byStatement = byStatement
 }
 
-// recall infers the origin from the last known one. Within one run of mysqld, only a statement changes the value.
+// recall infers from the last known result whether a statement has set read_only. Within one run of mysqld, only a
+// statement changes the value. After a restart the answer is unknown.
 func (o *readOnlyOrigin) recall(obs *state.Observation) (byStatement, known bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestMariaDBSnapshotPastLargeEvents: the server does not tell positions of a binary log
-// that has an event larger than max_allowed_packet.
+// A snapshot's position is found although BINLOG_GTID_POS cannot read a binary log with an event larger than
+// max_allowed_packet.
 func TestMariaDBSnapshotPastLargeEvents(t *testing.T) {
 	p := mariaPair(t)
 	before, err := inSession(t.Context(), p.source.server, func(ss *session) (string, error) {

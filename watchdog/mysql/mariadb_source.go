@@ -12,41 +12,54 @@ import (
 	"resilver/watchdog/model"
 )
 
-// sourceConfig reads what the server tells of its one connection. What it does
-// not tell, the password, is in a file of its own.
+// sourceConfig reads the settings of the server's only replication connection. The password is missing, because MariaDB
+// keeps it in a file and does not show it.
 func (d mariaDB) sourceConfig(ctx context.Context, ss *session) (SourceConfig, error) {
-	r, err := onlySource(ss.status(ctx))
+	status, err := onlySource(ss.status(ctx))
 	if err != nil {
 		return SourceConfig{}, err
 	}
-	c, err := parseMariaDBSourceConfig(r)
+	source, err := parseMariaDBSourceConfig(status)
 	if err != nil {
 		return SourceConfig{}, err
 	}
-	c.Filters, err = d.readFilters(ctx, ss, c.Channel)
-	return c, err
+	source.Filters, err = d.readFilters(ctx, ss, source.Channel)
+	return source, err
 }
 
-// parseMariaDBSourceConfig reads a row of the status.
-func parseMariaDBSourceConfig(r *row) (SourceConfig, error) {
-	c := SourceConfig{
-		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"),
-		AutoPosition: r.text("Using_Gtid") != "No", ConnectRetry: r.int("Connect_Retry"),
-		Heartbeat: r.decimal("Replica_heartbeat_period"), Delay: r.int("SQL_Delay"),
+// parseMariaDBSourceConfig converts a row of the replica status. It leaves out the password and the filters.
+func parseMariaDBSourceConfig(status *row) (SourceConfig, error) {
+	source := SourceConfig{
+		Channel:      status.text("Channel_Name"),
+		Host:         status.text("Source_Host"),
+		Port:         status.int("Source_Port"),
+		User:         status.text("Source_User"),
+		AutoPosition: status.text("Using_Gtid") != "No",
+		ConnectRetry: status.int("Connect_Retry"),
+		Heartbeat:    status.decimal("Replica_heartbeat_period"),
+		Delay:        status.int("SQL_Delay"),
 		SourceTLS: model.SourceTLS{
-			TLS: r.yes("Source_SSL_Allowed"), TLSVerify: r.yes("Source_SSL_Verify_Server_Cert"), TLSCA: r.text("Source_SSL_CA_File"),
-			TLSCAPath: r.text("Source_SSL_CA_Path"), TLSCert: r.text("Source_SSL_Cert"), TLSKey: r.text("Source_SSL_Key"),
-			TLSCipher: r.text("Source_SSL_Cipher"), TLSCRL: r.text("Source_SSL_Crl"), TLSCRLPath: r.text("Source_SSL_Crlpath"),
+			TLS:        status.yes("Source_SSL_Allowed"),
+			TLSVerify:  status.yes("Source_SSL_Verify_Server_Cert"),
+			TLSCA:      status.text("Source_SSL_CA_File"),
+			TLSCAPath:  status.text("Source_SSL_CA_Path"),
+			TLSCert:    status.text("Source_SSL_Cert"),
+			TLSKey:     status.text("Source_SSL_Key"),
+			TLSCipher:  status.text("Source_SSL_Cipher"),
+			TLSCRL:     status.text("Source_SSL_Crl"),
+			TLSCRLPath: status.text("Source_SSL_Crlpath"),
 		},
 	}
-	if _, ok := r.cells["Source_Retry_Count"]; ok { // since 12.0
-		// To the server 0 is without end, and here that the number is not known.
-		c.RetryCount = int(min(cmp.Or(r.unsigned("Source_Retry_Count"), unlimitedRetries), unlimitedRetries))
+
+	if _, ok := status.cells["Source_Retry_Count"]; ok { // since 12.0
+		// To the server 0 means unlimited, but in SourceConfig it means unknown.
+		retries := cmp.Or(status.unsigned("Source_Retry_Count"), unlimitedRetries)
+		source.RetryCount = int(min(retries, unlimitedRetries))
 	}
-	return c, r.err()
+	return source, status.err()
 }
 
-// unlimitedRetries are as many attempts to connect as nobody lives to see.
+// unlimitedRetries is a number of connection attempts that is never reached in practice.
 const unlimitedRetries = math.MaxInt32
 
 func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
@@ -69,90 +82,100 @@ func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 	return nil
 }
 
-// changeSourceSQL is always by gtid_slave_pos: current_pos, which a server may
-// have been told to use, also counts transactions of its own.
-func (d mariaDB) changeSourceSQL(c SourceConfig) (string, []any, error) {
-	var o changeSourceOptions
-	o.add("MASTER_HOST", c.Host)
-	o.add("MASTER_PORT", c.Port)
-	o.add("MASTER_USER", c.User)
-	o.add("MASTER_PASSWORD", c.Password.Reveal())
-	o.addVerbatim("MASTER_USE_GTID", "slave_pos")
-	o.add("MASTER_CONNECT_RETRY", c.ConnectRetry)
-	if option := d.keywordIfSupported("MASTER_RETRY_COUNT"); option != "" && c.RetryCount > 0 {
-		o.add(option, c.RetryCount)
+// changeSourceSQL returns the CHANGE MASTER statement for source, and its arguments. It always uses slave_pos, even if
+// the server was set to current_pos, because current_pos also counts the server's errant transactions.
+func (d mariaDB) changeSourceSQL(source SourceConfig) (string, []any, error) {
+	var opts changeSourceOptions
+	opts.add("MASTER_HOST", source.Host)
+	opts.add("MASTER_PORT", source.Port)
+	opts.add("MASTER_USER", source.User)
+	opts.add("MASTER_PASSWORD", source.Password.Reveal())
+	opts.addVerbatim("MASTER_USE_GTID", "slave_pos")
+	opts.add("MASTER_CONNECT_RETRY", source.ConnectRetry)
+	if option := d.keywordIfSupported("MASTER_RETRY_COUNT"); option != "" && source.RetryCount > 0 {
+		opts.add(option, source.RetryCount)
 	}
-	o.addSeconds("MASTER_HEARTBEAT_PERIOD", c.Heartbeat)
-	o.add("MASTER_DELAY", c.Delay)
-	o.addBool("MASTER_SSL", c.TLS)
-	o.addBool("MASTER_SSL_VERIFY_SERVER_CERT", c.TLSVerify)
-	// Empty ones too: RESET SLAVE ALL leaves these standing (tried on 10.11).
-	o.add("MASTER_SSL_CA", c.TLSCA)
-	o.add("MASTER_SSL_CAPATH", c.TLSCAPath)
-	o.add("MASTER_SSL_CERT", c.TLSCert)
-	o.add("MASTER_SSL_KEY", c.TLSKey)
-	o.add("MASTER_SSL_CIPHER", c.TLSCipher)
-	o.add("MASTER_SSL_CRL", c.TLSCRL)
-	o.add("MASTER_SSL_CRLPATH", c.TLSCRLPath)
-	for _, f := range c.Filters {
-		if !slices.Contains(idFilters, f.Name) {
+	opts.addSeconds("MASTER_HEARTBEAT_PERIOD", source.Heartbeat)
+	opts.add("MASTER_DELAY", source.Delay)
+
+	opts.addBool("MASTER_SSL", source.TLS)
+	opts.addBool("MASTER_SSL_VERIFY_SERVER_CERT", source.TLSVerify)
+	// These are set even if they are empty, because RESET SLAVE ALL keeps their old values (tested on 10.11).
+	opts.add("MASTER_SSL_CA", source.TLSCA)
+	opts.add("MASTER_SSL_CAPATH", source.TLSCAPath)
+	opts.add("MASTER_SSL_CERT", source.TLSCert)
+	opts.add("MASTER_SSL_KEY", source.TLSKey)
+	opts.add("MASTER_SSL_CIPHER", source.TLSCipher)
+	opts.add("MASTER_SSL_CRL", source.TLSCRL)
+	opts.add("MASTER_SSL_CRLPATH", source.TLSCRLPath)
+
+	for _, filter := range source.Filters {
+		if !slices.Contains(idFilters, filter.Name) {
 			continue
 		}
-		if !idListPattern.MatchString(f.Rule) {
-			return "", nil, fmt.Errorf("rule %q of %s cannot be read", f.Rule, f.Name)
+		if !idListPattern.MatchString(filter.Rule) {
+			return "", nil, fmt.Errorf("rule %q of %s cannot be read", filter.Rule, filter.Name)
 		}
-		o.addVerbatim(f.Name, "("+f.Rule+")")
+		opts.addVerbatim(filter.Name, "("+filter.Rule+")")
 	}
-	return "CHANGE MASTER ? TO " + strings.Join(o.assignments, ", "), append([]any{c.Channel}, o.args...), nil
+
+	text := "CHANGE MASTER ? TO " + strings.Join(opts.assignments, ", ")
+	return text, append([]any{source.Channel}, opts.args...), nil
 }
 
-// Filters of MariaDB: variables of the server, and lists of numbers that
-// belong to the configuration of the source.
+// MariaDB has two kinds of replication filters.
 var (
-	variableFilters = []string{"REPLICATE_DO_DB", "REPLICATE_IGNORE_DB", "REPLICATE_DO_TABLE", "REPLICATE_IGNORE_TABLE",
-		"REPLICATE_WILD_DO_TABLE", "REPLICATE_WILD_IGNORE_TABLE", "REPLICATE_REWRITE_DB"}
-	idFilters     = []string{"IGNORE_SERVER_IDS", "DO_DOMAIN_IDS", "IGNORE_DOMAIN_IDS"}
-	idColumns     = []string{"Replicate_Ignore_Server_Ids", "Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids"} // of the status
+	// variableFilters are global variables.
+	variableFilters = []string{
+		"REPLICATE_DO_DB", "REPLICATE_IGNORE_DB", "REPLICATE_DO_TABLE", "REPLICATE_IGNORE_TABLE",
+		"REPLICATE_WILD_DO_TABLE", "REPLICATE_WILD_IGNORE_TABLE", "REPLICATE_REWRITE_DB",
+	}
+	// idFilters are options of CHANGE MASTER that take a list of ids.
+	idFilters = []string{"IGNORE_SERVER_IDS", "DO_DOMAIN_IDS", "IGNORE_DOMAIN_IDS"}
+	// idColumns are the columns of the replica status that show idFilters, in the same order.
+	idColumns     = []string{"Replicate_Ignore_Server_Ids", "Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids"}
 	idListPattern = regexp.MustCompile(`^[0-9]+( *, *[0-9]+)*$`)
 )
 
-// readFilters reads the lists and the variables that were set by a statement. The
-// server tells that apart for the connection without a name only; another one
-// that filters by variables cannot be set up again, and is refused.
+// readFilters returns a connection's id filters, and the filter variables that were set by a statement. The server
+// shows the origin of those variables only for the unnamed connection. A named connection that is filtered by variables
+// could not be set up again, so it is an error.
 func (d mariaDB) readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
 	rows, err := ss.status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var out []Filter
+
+	var filters []Filter
 	for _, r := range rows {
 		if r.text("Channel_Name") != channel {
 			continue
 		}
 		for i, name := range idFilters {
 			if rule := r.text(idColumns[i]); rule != "" {
-				out = append(out, Filter{Name: name, Rule: rule})
+				filters = append(filters, Filter{Name: name, Rule: rule})
 			}
 		}
-		if line := mariadbFilterLine(r); channel != "" && len(out) == 0 && line != "" {
+		if line := mariadbFilterLine(r); channel != "" && len(filters) == 0 && line != "" {
 			return nil, fmt.Errorf("read replication filters: connection %q has filters (%s), and resilver cannot tell whether a statement or an option file set them", channel, line)
 		}
 	}
 	if channel != "" || rows.err() != nil {
-		return out, rows.err()
+		return filters, rows.err()
 	}
-	set, err := ss.queryFilters(ctx, `SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS rule FROM information_schema.SYSTEM_VARIABLES
+
+	variables, err := ss.queryFilters(ctx, `SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS rule FROM information_schema.SYSTEM_VARIABLES
 		WHERE VARIABLE_NAME IN ('`+strings.Join(variableFilters, "', '")+`') AND GLOBAL_VALUE_ORIGIN = 'SQL' AND GLOBAL_VALUE <> '' ORDER BY 1`)
-	return append(out, set...), err
+	return append(filters, variables...), err
 }
 
-// setFilterStatement leaves the lists to changeSourceSQL.
-func (mariaDB) setFilterStatement(_ string, f Filter) (statement, error) {
+// setFilterStatement returns an empty statement for an id filter, because changeSourceSQL sets those.
+func (mariaDB) setFilterStatement(_ string, filter Filter) (statement, error) {
 	switch {
-	case slices.Contains(idFilters, f.Name):
+	case slices.Contains(idFilters, filter.Name):
 		return statement{}, nil
-	case !slices.Contains(variableFilters, f.Name):
-		return statement{}, fmt.Errorf("unknown filter %q", f.Name)
+	case !slices.Contains(variableFilters, filter.Name):
+		return statement{}, fmt.Errorf("unknown filter %q", filter.Name)
 	}
-	return statement{"set replication filter", "SET GLOBAL " + f.Name + " = ?", []any{f.Rule}}, nil
+	return statement{"set replication filter", "SET GLOBAL " + filter.Name + " = ?", []any{filter.Rule}}, nil
 }

@@ -25,7 +25,7 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	c.Password = pw(replPassword)
-	// Everything that can be set comes back as it was, under a name too.
+	// Every setting is restored, also for a named connection.
 	for _, name := range []string{"", "od'd `name`"} {
 		if err := s.ResetSource(ctx); err != nil {
 			t.Fatal(err)
@@ -120,7 +120,7 @@ func TestMariaDBAttachRefusesAndNeverShowsThePassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.waitHealthy(t)
-	// More than one connection is nothing that could be set up again.
+	// A configuration with several connections cannot be restored.
 	p.replica.mustExec(t, "CHANGE MASTER 'second' TO MASTER_HOST='127.0.0.1', MASTER_PORT=1, MASTER_USER='x'")
 	if _, err := s.SourceConfig(ctx); !errors.Is(err, ErrMultiSource) {
 		t.Errorf("two sources: %v", err)

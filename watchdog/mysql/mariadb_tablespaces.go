@@ -69,13 +69,13 @@ func (ss *session) unopenedTablespaceFiles(ctx context.Context) ([]tablespaceFil
 	var files []tablespaceFile
 	for _, name := range names {
 		file, err := findTablespaceFile(filepath.Join(settings.text("dir"), name))
-		switch {
-		case errors.Is(err, fs.ErrNotExist): // dropped meanwhile, discarded or lost
-		case err != nil:
-			return nil, fmt.Errorf("find the tablespace of %s: %w", name, err)
-		default:
-			files = append(files, file)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // the tablespace was dropped meanwhile, discarded or lost
 		}
+		if err != nil {
+			return nil, fmt.Errorf("find the tablespace of %s: %w", name, err)
+		}
+		files = append(files, file)
 	}
 	return files, settings.err()
 }

@@ -5,7 +5,7 @@ import "resilver/watchdog/series"
 // mySQL is the dialect of MySQL and Percona Server.
 type mySQL struct{ number int }
 
-// firstSupported is the first of the statements that the server's series knows.
+// firstSupported returns the first of the alternative statements that the server's release series supports.
 func (d mySQL) firstSupported(statements ...string) string {
 	return series.FirstSupported(flavorMySQL, d.number, statements...)
 }
@@ -24,20 +24,25 @@ var mysqlSyntax = sqlSyntax{
 	listEvents: `SELECT EVENT_SCHEMA AS db, EVENT_NAME AS name, DEFINER AS definer,
 			CHARACTER_SET_CLIENT AS charset, COLLATION_CONNECTION AS collation, DATABASE_COLLATION AS db_collation, ORIGINATOR AS originator
 		FROM information_schema.EVENTS WHERE (STATUS = 'ENABLED') = ? ORDER BY 1, 2`,
-	stopReceiver: "STOP REPLICA IO_THREAD", startReceiver: "START REPLICA IO_THREAD",
-	stopReplica: "STOP REPLICA", startReplica: "START REPLICA",
-	startChannel: "START REPLICA FOR CHANNEL ?", discardRelayLogs: "RESET REPLICA FOR CHANNEL ?",
-	restoreDelay: "CHANGE REPLICATION SOURCE TO SOURCE_DELAY = ? FOR CHANNEL ?", replicaStatus: "SHOW REPLICA STATUS",
+	stopReceiver:     "STOP REPLICA IO_THREAD",
+	startReceiver:    "START REPLICA IO_THREAD",
+	stopReplica:      "STOP REPLICA",
+	startReplica:     "START REPLICA",
+	startChannel:     "START REPLICA FOR CHANNEL ?",
+	discardRelayLogs: "RESET REPLICA FOR CHANNEL ?",
+	restoreDelay:     "CHANGE REPLICATION SOURCE TO SOURCE_DELAY = ? FOR CHANNEL ?",
+	replicaStatus:    "SHOW REPLICA STATUS",
 
 	readOnlySetBySQL: `EXISTS (SELECT 1 FROM performance_schema.variables_info
 		WHERE VARIABLE_NAME IN ('read_only', 'super_read_only') AND VARIABLE_SOURCE = 'DYNAMIC')`,
-	readOnlyVariable: "super_read_only", processListTable: "performance_schema.processlist",
+	readOnlyVariable: "super_read_only",
+	processListTable: "performance_schema.processlist",
 	readOnlySetting: `SELECT @@GLOBAL.super_read_only AS value,
 		VARIABLE_SOURCE AS source, VARIABLE_PATH AS path
 		FROM performance_schema.variables_info WHERE VARIABLE_NAME = 'super_read_only'`,
 
-	// Files as they are: extents leave out most of a small one. The system
-	// tablespace is in the other list alone. (Tried on 9.7.4.)
+	// File sizes are used because the extent count misses most of a small file. The system tablespace is listed only in
+	// information_schema.FILES. Tested on 9.7.4.
 	dataBytes: `SELECT CAST(
 		(SELECT COALESCE(SUM(FILE_SIZE), 0) FROM information_schema.INNODB_TABLESPACES WHERE NAME <> 'innodb_temporary') +
 		(SELECT COALESCE(SUM(TOTAL_EXTENTS * EXTENT_SIZE), 0) FROM information_schema.FILES
@@ -47,9 +52,9 @@ var mysqlSyntax = sqlSyntax{
 		UNION ALL SELECT VARIABLE_NAME FROM performance_schema.global_variables WHERE VARIABLE_VALUE = 'ON'
 			AND VARIABLE_NAME IN ('innodb_redo_log_encrypt', 'innodb_undo_log_encrypt', 'innodb_sys_tablespace_encrypt')`,
 	notClonedCondition: `TABLE_TYPE = 'BASE TABLE' AND ENGINE <> 'InnoDB'`,
-	// Undo tablespaces are shown by absolute paths, all others in the datadir by
-	// relative ones. (Tried on 9.7.4: DATA DIRECTORY, general and undo tablespaces.)
-	innodbTablesView: "information_schema.INNODB_TABLES",
+	innodbTablesView:   "information_schema.INNODB_TABLES",
+	// The server shows undo tablespaces with absolute paths, and all other files in the datadir with relative ones.
+	// Tested on 9.7.4 with DATA DIRECTORY, general tablespaces and undo tablespaces.
 	listOutsideDatadir: `SELECT FILE_NAME AS name, FILE_TYPE = 'UNDO LOG' AS of_undo,
 			TABLESPACE_NAME IN ('innodb_system', 'innodb_temporary') AS of_system FROM information_schema.FILES
 		WHERE FILE_NAME LIKE '/%' OR FILE_NAME LIKE '../%'`,
@@ -75,7 +80,7 @@ var mysqlSyntax = sqlSyntax{
 		mysql.replication_group_member_actions mysql.role_edges mysql.server_cost mysql.slave_master_info
 		mysql.slave_relay_log_info mysql.slave_worker_info mysql.user`,
 
-	pathVariables: []string{ // (MySQL reference, 9.7.)
+	pathVariables: []string{ // from the MySQL 9.7 reference manual
 		"basedir", "character_sets_dir", "datadir", "general_log_file", "init_file", "innodb_data_file_path",
 		"innodb_data_home_dir", "innodb_directories", "innodb_doublewrite_dir", "innodb_log_group_home_dir",
 		"innodb_redo_log_archive_dirs", "innodb_temp_data_file_path", "innodb_temp_tablespaces_dir", "innodb_tmpdir",

@@ -4,6 +4,6 @@ package mysql
 
 import "resilver/watchdog/series/seriestest"
 
-// A program that is built with this tag takes every MySQL for an 8.0: for tests, as there
-// are no servers of that series to be had everywhere.
+// A binary built with the tag mysql80 treats every MySQL server as version 8.0. Tests use that, because real 8.0
+// servers are not available everywhere.
 func init() { disguise = seriestest.Disguise }

@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// validateGTIDSet refuses a set that was cut off. The server would read a source
-// without a number as nothing (seen on 9.7), and nothing is part of any set.
+// validateGTIDSet refuses a malformed or truncated set. The server would read a UUID without a number as the empty set
+// (seen on 9.7), which is a subset of every set.
 func (mySQL) validateGTIDSet(set string) error {
 	if set != "" && !gtidset.ValidMySQL(set) {
 		return fmt.Errorf("%q is not a gtid set", set)
@@ -54,7 +54,8 @@ func (ss *session) gtidOwned(ctx context.Context) (string, error) {
 
 var ownerUUID = regexp.MustCompile(`,?\s*([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})`)
 
-// separateUUIDs is needed because MySQL prints a UUID directly after the previous entry's session id.
+// separateUUIDs puts a comma before each UUID in gtid_owned but the first. MySQL prints a UUID directly after the
+// previous entry's session id.
 func separateUUIDs(owned string) string {
 	return strings.TrimPrefix(ownerUUID.ReplaceAllString(owned, ",$1"), ",")
 }
@@ -67,7 +68,8 @@ var ownerThread = regexp.MustCompile(`#\d+`)
 func ownedGTIDsOf(uuid, owned string) string {
 	var own []string
 	for part := range strings.SplitSeq(ownerThread.ReplaceAllString(owned, ""), ",") {
-		if part = strings.TrimSpace(part); strings.HasPrefix(part, uuid+":") {
+		part = strings.TrimSpace(part)
+		if strings.HasPrefix(part, uuid+":") {
 			own = append(own, part)
 		}
 	}
