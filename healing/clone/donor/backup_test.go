@@ -28,33 +28,32 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// scripted is a donor whose tool is a script.
-type scripted struct {
+// scriptDonor is a donor whose backup tool is a shell script.
+type scriptDonor struct {
 	*Donor
-	server *server
+	server *fakeServer
 	result chan error // of each stream served
 }
 
-// aLive is a server that the test's own user runs.
-func aLive() ServerInfo {
+// replicaInfo describes a running replica that belongs to the test's user.
+func replicaInfo() ServerInfo {
 	return ServerInfo{Flavor: "mariadb", VersionNumber: 101118, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Replica: true, Applying: true}
 }
 
-// toolIn writes the script, which may stop the applier, and returns where the
-// tools are then.
-func toolIn(t *testing.T, script string) []string {
+// installToolScript installs script as mariadb-backup, and returns the search path for the tools.
+func installToolScript(t *testing.T, script string) []string {
 	t.Helper()
 	dir := t.TempDir()
-	write(t, dir+"/mariadb-backup", "#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'based on MariaDB server 10.11.18' >&2; exit 0; fi\n"+script+"\n")
-	write(t, dir+"/mbstream", "#!/bin/sh\n")
-	return []string{dir, filepath.Dir(program(t, "mariadb", "my_print_defaults"))}
+	writeScript(t, dir+"/mariadb-backup", "#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'based on MariaDB server 10.11.18' >&2; exit 0; fi\n"+script+"\n")
+	writeScript(t, dir+"/mbstream", "#!/bin/sh\n")
+	return []string{dir, filepath.Dir(findBinary(t, "mariadb", "my_print_defaults"))}
 }
 
-func scriptedDonor(t *testing.T, script string, change func(*Options)) *scripted {
+func newScriptDonor(t *testing.T, script string, change func(*Options)) *scriptDonor {
 	t.Helper()
-	d := &scripted{server: &server{live: aLive()}, result: make(chan error, 10)}
-	d.Donor = gives(t, d.server, func(o *Options) {
-		o.Tools.Dirs = toolIn(t, script)
+	d := &scriptDonor{server: &fakeServer{info: replicaInfo()}, result: make(chan error, 10)}
+	d.Donor = newDonor(t, d.server, func(o *Options) {
+		o.Tools.Dirs = installToolScript(t, script)
 		o.Backups = map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}}
 		if change != nil {
 			change(o)
@@ -63,8 +62,8 @@ func scriptedDonor(t *testing.T, script string, change func(*Options)) *scripted
 	return d
 }
 
-// open is what a recipient has: an admitted stream over a line of its own.
-func (d *scripted) open(ctx context.Context, t *testing.T) (net.Conn, error) {
+// open starts a backup, and returns the recipient's end of its connection.
+func (d *scriptDonor) open(ctx context.Context, t *testing.T) (net.Conn, error) {
 	t.Helper()
 	serve, err := d.Backup(ctx, Lease{}, tool.Mariabackup, 0)
 	if err != nil {
@@ -75,15 +74,15 @@ func (d *scripted) open(ctx context.Context, t *testing.T) (net.Conn, error) {
 	return far, nil
 }
 
-// endless writes for ever and ignores what the real tool ignores (R23).
-const endless = "trap '' TERM HUP QUIT\ncat /dev/zero"
+// endlessScript writes for ever, and ignores the signals that the real tool ignores.
+const endlessScript = "trap '' TERM HUP QUIT\ncat /dev/zero"
 
-func alive(pid int) bool {
+func isAlive(pid int) bool {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	return err == nil && !strings.Contains(string(b), ") Z ")
 }
 
-// recordedPID is the number of the tool that runs.
+// recordedPID returns the process id in the record of the running backup.
 func recordedPID(state string) (int, error) {
 	text, err := os.ReadFile(RecordPath(state))
 	if err != nil {
@@ -111,16 +110,14 @@ func eventually(t *testing.T, check func() error) {
 	}
 }
 
-func write(t *testing.T, path, text string) {
+func writeScript(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A backup ends with its token, with its recipient, with the sidecar, and when
-// nothing is taken: the tool is gone, and the applier restored.
-func TestTrapR23BackupEndsTheTool(t *testing.T) {
+func TestAbortedBackupKillsToolAndRestartsApplier(t *testing.T) {
 	var stale atomic.Bool
 	for name, c := range map[string]struct {
 		end  func(conn net.Conn, cancel func())
@@ -133,7 +130,7 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			stale.Store(false)
-			d := scriptedDonor(t, endless, func(o *Options) {
+			d := newScriptDonor(t, endlessScript, func(o *Options) {
 				o.Limit = rate.NewLimiter(1<<20, 64<<10)
 				if name == "recipient is frozen" {
 					o.MaxPause, o.Limit = 200*time.Millisecond, nil
@@ -145,7 +142,7 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 					return nil
 				}
 			})
-			d.every = 100 * time.Millisecond
+			d.tokenCheckInterval = 100 * time.Millisecond
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			conn, err := d.open(ctx, t)
@@ -155,8 +152,8 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 			if _, err := io.CopyN(io.Discard, conn, 100<<10); err != nil {
 				t.Fatal(err)
 			}
-			pid, err := recordedPID(d.o.StateDir)
-			if err != nil || !alive(pid) {
+			pid, err := recordedPID(d.opts.StateDir)
+			if err != nil || !isAlive(pid) {
 				t.Fatalf("the tool: %d, %v", pid, err)
 			}
 			c.end(conn, cancel)
@@ -166,19 +163,19 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 			if err := <-d.result; err == nil || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("the donor: %v", err)
 			}
-			if alive(pid) {
+			if isAlive(pid) {
 				t.Error("the tool lives")
 			}
-			if entries, _ := os.ReadDir(d.o.StateDir); len(entries) != 0 || d.server.restored != 1 {
+			if entries, _ := os.ReadDir(d.opts.StateDir); len(entries) != 0 || d.server.restored != 1 {
 				t.Errorf("left in the state directory: %v; restored %d times", entries, d.server.restored)
 			}
 		})
 	}
 }
 
-// One backup at a time; what is refused is refused before anything runs.
-func TestBackupAdmits(t *testing.T) {
-	d := scriptedDonor(t, endless, nil)
+// TestBackupIsRefusedBeforeToolRuns also checks that only one backup runs at a time.
+func TestBackupIsRefusedBeforeToolRuns(t *testing.T) {
+	d := newScriptDonor(t, endlessScript, nil)
 	for _, name := range []tool.Name{"sh", "", tool.Xtrabackup} {
 		if _, err := d.Backup(t.Context(), Lease{}, name, 0); err == nil || !strings.Contains(err.Error(), "is not enabled on the donor") {
 			t.Errorf("tool %q: %v", name, err)
@@ -195,32 +192,32 @@ func TestBackupAdmits(t *testing.T) {
 	}
 	_ = conn.Close()
 	t.Logf("it ended: %v", <-d.result)
-	for says, change := range map[string]func(*Options, *server){
-		"mariabackup requires MariaDB, but the server is mysql": func(_ *Options, s *server) { s.live.Flavor = "mysql" },
-		"is version 10.11, but the server is version 11.4":      func(_ *Options, s *server) { s.live.VersionNumber = 110402 },
-		"mariadb-backup not found in":                           func(o *Options, _ *server) { o.Tools.Dirs = []string{t.TempDir()} },
-		"no grants":                                             func(_ *Options, s *server) { s.err = errors.New("no grants") },
-		model.ErrTokenStale.Error(): func(o *Options, _ *server) {
+	for says, change := range map[string]func(*Options, *fakeServer){
+		"mariabackup requires MariaDB, but the server is mysql": func(_ *Options, s *fakeServer) { s.info.Flavor = "mysql" },
+		"is version 10.11, but the server is version 11.4":      func(_ *Options, s *fakeServer) { s.info.VersionNumber = 110402 },
+		"mariadb-backup not found in":                           func(o *Options, _ *fakeServer) { o.Tools.Dirs = []string{t.TempDir()} },
+		"no grants":                                             func(_ *Options, s *fakeServer) { s.err = errors.New("no grants") },
+		model.ErrTokenStale.Error(): func(o *Options, _ *fakeServer) {
 			o.CheckToken = func(string, uint64, string) error { return model.ErrTokenStale }
 		},
 	} {
-		d := scriptedDonor(t, endless, nil)
-		change(&d.o, d.server)
+		d := newScriptDonor(t, endlessScript, nil)
+		change(&d.opts, d.server)
 		if _, err := d.open(t.Context(), t); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", says, err)
 		}
 	}
 }
 
-// donateCommand makes the test binary a donor's sidecar that is to be killed.
+// donateCommand makes the test binary act as a donor's sidecar, which the test then kills.
 const donateCommand = "donate-until-killed"
 
 // donateUntilKilled serves one backup of the tool in dirs.
 func donateUntilKilled(state string, dirs []string) int {
 	d, err := New(Options{
-		CheckToken: func(string, uint64, string) error { return nil }, Server: &server{live: aLive()}, Tools: &tool.Finder{Dirs: dirs},
+		CheckToken: func(string, uint64, string) error { return nil }, Server: &fakeServer{info: replicaInfo()}, Tools: &tool.Finder{Dirs: dirs},
 		Backups:  map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}},
-		Threads:  threadstest.Owner(&server{}, state),
+		Threads:  threadstest.Owner(&fakeServer{}, state),
 		StateDir: state, MaxPause: time.Hour, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err == nil {
@@ -236,11 +233,11 @@ func donateUntilKilled(state string, dirs []string) int {
 	return 1
 }
 
-// TestTrapP1DonorSidecarKilled: the tool dies with the sidecar, which has
-// written down what it owes the server; the next one pays.
-func TestTrapP1DonorSidecarKilled(t *testing.T) {
+// TestNextSidecarRestartsApplierAfterKill checks that the tool dies with its sidecar, and that the next sidecar
+// restores the server from the records on disk.
+func TestNextSidecarRestartsApplierAfterKill(t *testing.T) {
 	state := t.TempDir()
-	cmd := exec.Command(os.Args[0], donateCommand, state, strings.Join(toolIn(t, endless), ":"))
+	cmd := exec.Command(os.Args[0], donateCommand, state, strings.Join(installToolScript(t, endlessScript), ":"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -259,15 +256,15 @@ func TestTrapP1DonorSidecarKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, func() error {
-		if alive(pid) {
+		if isAlive(pid) {
 			return errors.New("the tool outlives its sidecar")
 		}
 		return nil
 	})
-	d := scriptedDonor(t, endless, func(o *Options) { o.StateDir = state })
+	d := newScriptDonor(t, endlessScript, func(o *Options) { o.StateDir = state })
 	for range 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		err := errors.Join(d.CleanUp(ctx), d.o.Threads.Run(ctx))
+		err := errors.Join(d.CleanUp(ctx), d.opts.Threads.Run(ctx))
 		cancel()
 		if err != nil || d.server.restored != 1 {
 			t.Errorf("restored %d times, %v", d.server.restored, err)
@@ -275,9 +272,9 @@ func TestTrapP1DonorSidecarKilled(t *testing.T) {
 	}
 }
 
-// The record of a tool that lives on leads to its end, one whose number is
-// another process's does not. An earlier release's record also stands for a hold on the SQL thread.
-func TestRestoreAfterCrash(t *testing.T) {
+// TestCleanUpKillsOnlyTheRecordedTool checks that a process that has reused the pid survives. An earlier release's
+// record also stands for a hold on the SQL thread.
+func TestCleanUpKillsOnlyTheRecordedTool(t *testing.T) {
 	sleeper := exec.Command("sleep", "1000")
 	if err := sleeper.Start(); err != nil {
 		t.Fatal(err)
@@ -287,24 +284,24 @@ func TestRestoreAfterCrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := scriptedDonor(t, endless, nil)
+	d := newScriptDonor(t, endlessScript, nil)
 	record := func(p proc.Record) {
 		text, err := json.Marshal(map[string]any{"tool": "mariabackup", "process": p, "restore": true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		write(t, d.o.StateDir+"/backup.json", string(text))
+		writeScript(t, d.opts.StateDir+"/backup.json", string(text))
 	}
 	other := born
 	other.Start += "0"
 	record(other)
 	cleanUp := func(what string) {
-		if err := d.CleanUp(t.Context()); err != nil || !d.o.Threads.Stopped().Applier {
+		if err := d.CleanUp(t.Context()); err != nil || !d.opts.Threads.Stopped().Applier {
 			t.Errorf("%s: the SQL thread will not be started: %v", what, err)
 		}
-		d.o.Threads.Forget(threads.Donor)
+		d.opts.Threads.Forget(threads.Donor)
 	}
-	if cleanUp("another process"); !alive(born.PID) {
+	if cleanUp("another process"); !isAlive(born.PID) {
 		t.Error("another process was killed")
 	}
 
@@ -313,12 +310,12 @@ func TestRestoreAfterCrash(t *testing.T) {
 		t.Error("the tool was not killed")
 	}
 
-	write(t, d.o.StateDir+"/backup.json", "{half")
+	writeScript(t, d.opts.StateDir+"/backup.json", "{half")
 	cleanUp("a damaged record")
 }
 
 func TestFailoverEndsABackupThatStopsTheSQLThread(t *testing.T) {
-	d := scriptedDonor(t, endless, func(o *Options) {
+	d := newScriptDonor(t, endlessScript, func(o *Options) {
 		o.Backups[tool.Mariabackup] = Settings{Args: []string{"--safe-slave-backup"}}
 	})
 	conn, err := d.open(t.Context(), t)
@@ -328,11 +325,11 @@ func TestFailoverEndsABackupThatStopsTheSQLThread(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	go func() { _, _ = io.Copy(io.Discard, conn) }()
 	var pid int
-	eventually(t, func() (err error) { pid, err = recordedPID(d.o.StateDir); return err })
+	eventually(t, func() (err error) { pid, err = recordedPID(d.opts.StateDir); return err })
 
-	d.o.Threads.PrepareFailover(t.Context())
+	d.opts.Threads.PrepareFailover(t.Context())
 
-	if err := <-d.result; !errors.Is(err, threads.ErrHeld) || alive(pid) || d.server.restored != 1 {
-		t.Errorf("the backup ended with %v; its tool runs: %t; %d starts of the SQL thread", err, alive(pid), d.server.restored)
+	if err := <-d.result; !errors.Is(err, threads.ErrHeld) || isAlive(pid) || d.server.restored != 1 {
+		t.Errorf("the backup ended with %v; its tool runs: %t; %d starts of the SQL thread", err, isAlive(pid), d.server.restored)
 	}
 }

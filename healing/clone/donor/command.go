@@ -13,30 +13,30 @@ import (
 	"resilver/healing/clone/tool"
 )
 
-// command is what a tool's backup needs on its command line.
-type command struct {
-	stream string   // what it calls the stream's format
-	always []string // options of every backup
-	target bool     // it wants a directory for temporary files, also where it streams
+// backupCommand is what a tool's backup needs on its command line.
+type backupCommand struct {
+	streamFormat   string   // what it calls the stream's format
+	fixedArgs      []string // options of every backup
+	needsTargetDir bool     // it wants a directory for temporary files, also where it streams
 }
 
-var commands = map[tool.Name]command{
+var backupCommands = map[tool.Name]backupCommand{
 	// The default interval of 1000 ms is how long every commit stands still at
 	// the end: with 50 it was 60 ms (10.11; R24).
-	tool.Mariabackup: {stream: "mbstream", always: []string{"--log-copy-interval=50"}},
+	tool.Mariabackup: {streamFormat: "mbstream", fixedArgs: []string{"--log-copy-interval=50"}},
 	// The version check reports to Percona over the internet. Builds without it do not know the option.
-	tool.Xtrabackup: {stream: "xbstream", always: []string{"--loose-no-version-check"}, target: true},
+	tool.Xtrabackup: {streamFormat: "xbstream", fixedArgs: []string{"--loose-no-version-check"}, needsTargetDir: true},
 }
 
-// argvOf is the tool's command line; later options win over earlier ones. Of a
+// backupArgv is the tool's command line; later options win over earlier ones. Of a
 // request only the number of threads goes in, where it is less than the donor's.
-func argvOf(name tool.Name, program string, s Settings, live ServerInfo, threads int) []string {
-	c := commands[name]
-	argv := append([]string{program}, optionFiles(live.Args)...)
-	argv = append(argv, "--backup", "--stream="+c.stream, "--host=localhost", "--socket="+live.Socket, tool.OpenFilesOption())
+func backupArgv(name tool.Name, program string, s Settings, live ServerInfo, threads int) []string {
+	c := backupCommands[name]
+	argv := append([]string{program}, optionFileArgs(live.Args)...)
+	argv = append(argv, "--backup", "--stream="+c.streamFormat, "--host=localhost", "--socket="+live.Socket, tool.OpenFilesOption())
 	// The tools prefer the option files' datadir to the server's, although mysqld's command line may override it.
 	argv = append(argv, "--datadir="+live.Datadir)
-	argv = append(argv, c.always...)
+	argv = append(argv, c.fixedArgs...)
 	// By unix_socket the account must be named like the system user (MariaDB
 	// 10.11: another name is accepted by the grant, and refused at the login).
 	if name := userName(live.UID); name != "" {
@@ -54,9 +54,9 @@ func argvOf(name tool.Name, program string, s Settings, live ServerInfo, threads
 	return append(argv, s.Args...)
 }
 
-// optionFiles returns the arguments of mysqld that select option files. The tools accept only one that names a file,
+// optionFileArgs returns the arguments of mysqld that select option files. The tools accept only one that names a file,
 // and only as their first argument. mysqld, too, uses only the first of these three that it has.
-func optionFiles(args []string) []string {
+func optionFileArgs(args []string) []string {
 	find := func(prefixes ...string) []string {
 		for _, prefix := range prefixes {
 			if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, prefix) }); i >= 0 {
@@ -68,11 +68,11 @@ func optionFiles(args []string) []string {
 	return slices.Concat(find("--no-defaults", "--defaults-file=", "--defaults-extra-file="), find("--defaults-group-suffix="))
 }
 
-// refusedArgs are options that would make a stream that is no whole backup of
+// forbiddenOptions are options that would make a stream that is no whole backup of
 // this server, or no stream, or one that costs the server more than it must, or
 // say a secret where every user can read it. The tools take any beginning of an
 // option's name that is only one option's.
-var refusedArgs = []string{
+var forbiddenOptions = []string{
 	"apply-log-only", "backup", "compress", "copy-back", "databases", "databases-exclude", "databases-file", "datadir", "decompress",
 	"decrypt", "defaults-extra-file", "defaults-file", "defaults-group", "defaults-group-suffix", "encrypt", "encrypt-key",
 	"encrypt-key-file", "export", "extra-lsndir", "fifo-dir", "fifo-streams", "force-non-empty-directories", "generate-transition-key",
@@ -82,10 +82,10 @@ var refusedArgs = []string{
 	"tables", "tables-exclude", "tables-file", "target-dir", "transition-key", "version",
 }
 
-// overruled are those of them that may stand in an option file: the command
+// allowedInOptionFiles are those of them that may stand in an option file: the command
 // line, which is read later, says otherwise, or, as of a password, a file is
 // the place for it.
-var overruled = []string{"backup", "datadir", "host", "log-copy-interval", "password", "stream", "target-dir"}
+var allowedInOptionFiles = []string{"backup", "datadir", "host", "log-copy-interval", "password", "stream", "target-dir"}
 
 // longOption is one word: no value may hide behind a blank.
 var longOption = regexp.MustCompile(`^--[A-Za-z0-9][A-Za-z0-9_-]*(=.*)?$`)
@@ -97,18 +97,18 @@ func CheckArgs(args []string) error {
 		if !longOption.MatchString(arg) {
 			return errors.New("arguments must be long options (--name=value)")
 		}
-		if refused(arg) != "" {
+		if matchForbiddenOption(arg) != "" {
 			return fmt.Errorf("--%s is not allowed: it changes the backup's content or cost, or exposes a secret", optionName(arg))
 		}
 	}
 	return nil
 }
 
-// refused is the forbidden option that an argument may mean; empty: none.
-func refused(arg string) string {
-	name := bareName(arg)
-	if i := slices.IndexFunc(refusedArgs, func(r string) bool { return strings.HasPrefix(r, name) }); i >= 0 {
-		return refusedArgs[i]
+// matchForbiddenOption is the forbidden option that an argument may mean; empty: none.
+func matchForbiddenOption(arg string) string {
+	name := baseOptionName(arg)
+	if i := slices.IndexFunc(forbiddenOptions, func(r string) bool { return strings.HasPrefix(r, name) }); i >= 0 {
+		return forbiddenOptions[i]
 	}
 	return ""
 }
@@ -119,8 +119,8 @@ func optionName(arg string) string {
 	return strings.ReplaceAll(name, "_", "-")
 }
 
-// bareName is the name without what turns an option on or off.
-func bareName(arg string) string {
+// baseOptionName is the name without what turns an option on or off.
+func baseOptionName(arg string) string {
 	name := optionName(arg)
 	for _, prefix := range []string{"loose-", "skip-", "enable-", "disable-"} {
 		name = strings.TrimPrefix(name, prefix)
@@ -131,7 +131,7 @@ func bareName(arg string) string {
 // stopsApplier says that the tool may stop the server's applier while it runs,
 // and leave it stopped when it is killed (R23, P1).
 func stopsApplier(argv []string) bool {
-	return slices.ContainsFunc(argv, func(arg string) bool { return bareName(arg) == "safe-slave-backup" })
+	return slices.ContainsFunc(argv, func(arg string) bool { return baseOptionName(arg) == "safe-slave-backup" })
 }
 
 // toolGroups are the groups of option files that tools take options of their
@@ -140,23 +140,23 @@ var toolGroups = []string{"client", "client-server", "client-mariadb", "xtraback
 
 const fileArgsTimeout = 10 * time.Second
 
-// fileArgs are the options that the server's option files give to a tool. A
+// readOptionFileArgs are the options that the server's option files give to a tool. A
 // section for nightly backups may leave out databases, or compress: a copy made
 // with it would come to its end and be none, so it is an error. Servers bring
 // the program that reads the files, for scripts of their own.
-func fileArgs(ctx context.Context, tools *tool.Finder, live ServerInfo) ([]string, error) {
+func readOptionFileArgs(ctx context.Context, tools *tool.Finder, live ServerInfo) ([]string, error) {
 	program, err := tools.FindBinary("my_print_defaults")
 	if err != nil {
 		return nil, fmt.Errorf("cannot determine the backup tool's settings in the option files: %w", err)
 	}
-	argv := slices.Concat([]string{program}, optionFiles(live.Args), toolGroups)
+	argv := slices.Concat([]string{program}, optionFileArgs(live.Args), toolGroups)
 	said, err := tool.Command{Argv: argv, UID: live.UID, GID: live.GID}.Output(ctx, fileArgsTimeout)
 	if err != nil {
 		return nil, fmt.Errorf("read the backup tool's settings from the option files: %w", err)
 	}
 	args := strings.Split(strings.TrimSuffix(said, "\n"), "\n")
 	for _, arg := range args {
-		if name := refused(arg); strings.HasPrefix(arg, "--") && name != "" && !slices.Contains(overruled, name) {
+		if name := matchForbiddenOption(arg); strings.HasPrefix(arg, "--") && name != "" && !slices.Contains(allowedInOptionFiles, name) {
 			return nil, fmt.Errorf("an option file sets --%s for backup tools (groups %s), which would make the clone incomplete: move it to the command line of your own backups", optionName(arg), strings.Join(toolGroups, ", "))
 		}
 	}

@@ -12,16 +12,15 @@ import (
 	"resilver/healing/clone/tool"
 )
 
-// An option file of the donor's server that tells the tool to leave something
-// out, or to change the stream, refuses the backup before anything runs.
-func TestOptionFilesThatSpoilABackup(t *testing.T) {
+// TestHarmfulOptionFilesRefuseBackup covers options that omit data or change the stream.
+func TestHarmfulOptionFilesRefuseBackup(t *testing.T) {
 	dir := t.TempDir()
-	file, live := filepath.Join(dir, "my.cnf"), aLive()
+	file, live := filepath.Join(dir, "my.cnf"), replicaInfo()
 	live.Args = []string{"--defaults-file=" + file}
 	lacks := func(dirs []string) string {
-		return fmt.Sprint(toolFor(t.Context(), &tool.Finder{Dirs: dirs}, live))
+		return fmt.Sprint(checkMariabackup(t.Context(), &tool.Finder{Dirs: dirs}, live))
 	}
-	dirs := toolIn(t, endless)
+	dirs := installToolScript(t, endlessScript)
 	const none = "<nil>"
 	for text, says := range map[string]string{
 		"":                                  none,
@@ -38,20 +37,20 @@ func TestOptionFilesThatSpoilABackup(t *testing.T) {
 		"[client-mariadb]\ndatabases=a b":          "--databases",
 		"[mariabackup]\n!includedir " + dir + "/d": "--no-lock",
 	} {
-		write(t, file, text+"\n")
+		writeScript(t, file, text+"\n")
 		if strings.Contains(text, "!includedir") {
 			if err := os.Mkdir(dir+"/d", 0o755); err != nil {
 				t.Fatal(err)
 			}
-			write(t, dir+"/d/b.cnf", "[mariabackup]\nno_lock\n")
+			writeScript(t, dir+"/d/b.cnf", "[mariabackup]\nno_lock\n")
 		}
 		if why := lacks(dirs); !strings.Contains(why, says) {
 			t.Errorf("%q: %q, want %q", text, why, says)
 		}
 	}
-	write(t, file, "[mariabackup]\ndatabases=a\n")
-	spoilt := scriptedDonor(t, endless, nil)
-	spoilt.server.live = live
+	writeScript(t, file, "[mariabackup]\ndatabases=a\n")
+	spoilt := newScriptDonor(t, endlessScript, nil)
+	spoilt.server.info = live
 	if _, err := spoilt.open(t.Context(), t); err == nil || !strings.Contains(err.Error(), "--databases ") {
 		t.Errorf("a backup of some databases: %v", err)
 	}
@@ -67,8 +66,7 @@ func TestOptionFilesThatSpoilABackup(t *testing.T) {
 	}
 }
 
-// The applier is restored wherever the tool was told to stop it.
-func TestOptionFileStopsTheApplier(t *testing.T) {
+func TestApplierIsRestartedIfOptionFileStopsIt(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "my.cnf")
 	for _, c := range []struct {
 		file     string
@@ -81,9 +79,9 @@ func TestOptionFileStopsTheApplier(t *testing.T) {
 		{"", []string{"--enable-safe-slave-backup"}, 1},
 		{"[mysqld]\nserver_id=1\n", nil, 0},
 	} {
-		write(t, file, c.file)
-		d := scriptedDonor(t, endless, func(o *Options) { o.Backups[tool.Mariabackup] = Settings{Args: c.args} })
-		d.server.live.Args = []string{"--defaults-file=" + file}
+		writeScript(t, file, c.file)
+		d := newScriptDonor(t, endlessScript, func(o *Options) { o.Backups[tool.Mariabackup] = Settings{Args: c.args} })
+		d.server.info.Args = []string{"--defaults-file=" + file}
 		conn, err := d.open(t.Context(), t)
 		if err != nil {
 			t.Fatal(err)
@@ -99,25 +97,24 @@ func TestOptionFileStopsTheApplier(t *testing.T) {
 	}
 }
 
-// Trap R24, and: the donor's command line comes from its own configuration; of a request only
-// a number goes in, and only downwards.
-func TestTrapR24BackupCommandLine(t *testing.T) {
+// TestBackupCommandLineComesFromDonorConfig checks that a request can only lower the thread count.
+func TestBackupCommandLineComesFromDonorConfig(t *testing.T) {
 	live := ServerInfo{Flavor: "mariadb", Socket: "/run/s", Datadir: "/d", Args: []string{"--defaults-file=/etc/my.cnf", "--port=1"}, Replica: true}
 	own := Settings{Parallel: 4, Args: []string{"--throttle=50"}}
-	got := argvOf(tool.Mariabackup, "/b", own, live, 9)
+	got := backupArgv(tool.Mariabackup, "/b", own, live, 9)
 	want := []string{"/b", "--defaults-file=/etc/my.cnf", "--backup", "--stream=mbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(),
 		"--datadir=/d", "--log-copy-interval=50", "--user=root", "--parallel=4", "--slave-info", "--throttle=50"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 	live.Replica, live.Args = false, nil
-	got = argvOf(tool.Xtrabackup, "/x", own, live, 2)
+	got = backupArgv(tool.Xtrabackup, "/x", own, live, 2)
 	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(),
 		"--datadir=/d", "--loose-no-version-check", "--user=root", "--parallel=2", "--throttle=50"}; !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 	own = Settings{Parallel: 64}
-	got = argvOf(tool.Xtrabackup, "/x", own, live, 500)
+	got = backupArgv(tool.Xtrabackup, "/x", own, live, 500)
 	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(),
 		"--datadir=/d", "--loose-no-version-check", "--user=root", "--parallel=64"}; !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
@@ -150,7 +147,7 @@ func TestOptionFileIsTheFirstArgument(t *testing.T) {
 		"--defaults-group-suffix=@a --defaults-extra-file=/e":    "--defaults-extra-file=/e --defaults-group-suffix=@a",
 		"--no-defaults --port=1":                                 "--no-defaults",
 	} {
-		if got := strings.Join(optionFiles(strings.Fields(args)), " "); got != want {
+		if got := strings.Join(optionFileArgs(strings.Fields(args)), " "); got != want {
 			t.Errorf("%s: got %q, want %q", args, got, want)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	dialTimeout = 10 * time.Second
-	dialPause   = 10 * time.Millisecond // until a server is asked again whose backlog was full
+	dialTimeout       = 10 * time.Second
+	dialRetryInterval = 10 * time.Millisecond // until a server is asked again whose backlog was full
 )
 
 // DialAs connects to a unix socket so that the server at the other end sees
@@ -36,7 +36,7 @@ func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
 		}
 		return conn, nil
 	}
-	uid, gid, err := idsOf(name)
+	uid, gid, err := lookUpNonRootUser(name)
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +51,8 @@ func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
 	return conn, nil
 }
 
-// idsOf finds a user who is not root.
-func idsOf(name string) (uid, gid uint32, err error) {
+// lookUpNonRootUser finds a user who is not root.
+func lookUpNonRootUser(name string) (uid, gid uint32, err error) {
 	if name == "" {
 		return 0, 0, errors.New("no OS user is configured for connecting to mysqld's socket: set donor.os_user")
 	}
@@ -74,15 +74,15 @@ func idsOf(name string) (uid, gid uint32, err error) {
 // connectAs connects with these ids, which the calling thread keeps: it must not
 // be used again.
 func connectAs(ctx context.Context, uid, gid uint32, socket string) (net.Conn, error) {
-	if err := become(uid, gid); err != nil {
+	if err := setThreadIDs(uid, gid); err != nil {
 		return nil, err
 	}
 	return connect(ctx, socket)
 }
 
-// become gives the calling thread alone these effective ids, and no other group.
+// setThreadIDs gives the calling thread alone these effective ids, and no other group.
 // Its real and saved uid stay root's, or the server's user could send us signals.
-func become(uid, gid uint32) error {
+func setThreadIDs(uid, gid uint32) error {
 	const keep = ^uintptr(0)
 	for _, call := range [][4]uintptr{ // raw ones: package syscall would change all threads
 		{unix.SYS_SETGROUPS, 0, 0, 0},
@@ -111,7 +111,7 @@ func connect(ctx context.Context, socket string) (net.Conn, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	err = retry.Until(ctx, dialTimeout, dialPause, func() (bool, error) {
+	err = retry.Until(ctx, dialTimeout, dialRetryInterval, func() (bool, error) {
 		err := unix.Connect(fd, &unix.SockaddrUnix{Name: socket})
 		return !errors.Is(err, unix.EAGAIN), err
 	})

@@ -26,8 +26,7 @@ func peerUID(c *net.UnixConn) string {
 	return strconv.Itoa(int(peer.Uid)) + ":" + strconv.Itoa(int(peer.Gid))
 }
 
-// What the server at a unix socket sees is the user that was named, never root.
-func TestDialAs(t *testing.T) {
+func TestDialAsConnectsAsNamedUserNeverRoot(t *testing.T) {
 	t.Parallel()
 	socket := serveUnix(t, func(c *net.UnixConn) { _, _ = io.WriteString(c, peerUID(c)) })
 	want := map[string]string{"daemon": "1:1", "nobody": "65534:65534"}
@@ -85,10 +84,10 @@ func osThreads(t *testing.T) map[string]int {
 	return count
 }
 
-// A server that lets nobody in is waited for until the deadline, by one thread
-// without rights: all others stay root, and it ends with the wait.
-func TestDialAsFullBacklog(t *testing.T) {
-	socket := filepath.Join(openDir(t), "s.sock")
+// TestDialAsWaitsOnFullBacklog checks that one unprivileged thread waits until the deadline and then exits, while all
+// other threads stay root.
+func TestDialAsWaitsOnFullBacklog(t *testing.T) {
+	socket := filepath.Join(worldReadableDir(t), "s.sock")
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +119,7 @@ func TestDialAsFullBacklog(t *testing.T) {
 			return len(now) == 2 && now[asRoot] > 1 && now[asDaemon] == 1
 		})
 	}
-	if err := wait(t, ended); !errors.Is(err, unix.EAGAIN) || ctx.Err() == nil {
+	if err := awaitResult(t, ended); !errors.Is(err, unix.EAGAIN) || ctx.Err() == nil {
 		t.Errorf("a full backlog: %v", err)
 	}
 	if os.Geteuid() == 0 {
@@ -137,9 +136,8 @@ func waitFor(t *testing.T, what string, is func() bool) {
 	}
 }
 
-// Where the system does not change the ids, nobody dials: not root, above all.
-func TestDialAsRefusedIDs(t *testing.T) {
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(openDir(t), "s.sock")})
+func TestDialAsFailsIfIDsDoNotChange(t *testing.T) {
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(worldReadableDir(t), "s.sock")})
 	if err != nil {
 		t.Fatal(err)
 	}

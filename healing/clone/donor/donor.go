@@ -71,9 +71,9 @@ type Lease struct {
 
 // Donor gives copies of this node's server.
 type Donor struct {
-	o     Options
-	every time.Duration // between two checks of a token
-	slot  chan struct{} // one backup at a time
+	opts               Options
+	tokenCheckInterval time.Duration // between two checks of a token
+	backupSlot         chan struct{} // one backup at a time
 }
 
 // New checks the options.
@@ -87,21 +87,21 @@ func New(o Options) (*Donor, error) {
 		return nil, errors.New("donor: MaxPause must be positive")
 	}
 	for name, s := range o.Backups {
-		if _, known := commands[name]; !known || s.Parallel < 0 {
+		if _, known := backupCommands[name]; !known || s.Parallel < 0 {
 			return nil, fmt.Errorf("donor: invalid tool %q or thread count %d", name, s.Parallel)
 		}
 		if err := CheckArgs(s.Args); err != nil {
 			return nil, fmt.Errorf("donor: %s: %w", name, err)
 		}
 	}
-	return &Donor{o: o, every: checkEvery, slot: make(chan struct{}, 1)}, nil
+	return &Donor{opts: o, tokenCheckInterval: tokenCheckInterval, backupSlot: make(chan struct{}, 1)}, nil
 }
 
 // admit checks the token of a request.
 func (d *Donor) admit(ctx context.Context, l Lease) (*streamGate, error) {
-	if d.o.Disabled {
+	if d.opts.Disabled {
 		return nil, fmt.Errorf("%w: node.donor is false", model.ErrNoDonor)
 	}
-	check := func() error { return d.o.CheckToken(l.ClusterID, l.Token, l.Caller) }
-	return &streamGate{check: check, limit: d.o.Limit, every: d.every, maxPause: d.o.MaxPause}, AwaitToken(ctx, check)
+	check := func() error { return d.opts.CheckToken(l.ClusterID, l.Token, l.Caller) }
+	return &streamGate{check: check, limit: d.opts.Limit, checkInterval: d.tokenCheckInterval, maxPause: d.opts.MaxPause}, AwaitToken(ctx, check)
 }

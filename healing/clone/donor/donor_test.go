@@ -21,7 +21,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestMain also is a donor that is to be killed.
+// TestMain can also act as a donor's sidecar; see donateCommand.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 4 && os.Args[1] == donateCommand {
 		os.Exit(donateUntilKilled(os.Args[2], filepath.SplitList(os.Args[3])))
@@ -29,30 +29,30 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// server stands for mysqld.
-type server struct {
+// fakeServer stands in for mysqld.
+type fakeServer struct {
 	threadstest.Unused
-	live     ServerInfo
+	info     ServerInfo
 	dial     func(context.Context) (net.Conn, error)
 	err      error // of Live and StartApplier
 	restored int
 }
 
-func (s *server) Dial(ctx context.Context) (net.Conn, error) { return s.dial(ctx) }
-func (s *server) Info(context.Context) (ServerInfo, error)   { return s.live, s.err }
-func (s *server) StartApplier(context.Context) error         { s.restored++; return s.err }
+func (s *fakeServer) Dial(ctx context.Context) (net.Conn, error) { return s.dial(ctx) }
+func (s *fakeServer) Info(context.Context) (ServerInfo, error)   { return s.info, s.err }
+func (s *fakeServer) StartApplier(context.Context) error         { s.restored++; return s.err }
 
-func (s *server) BackupState(context.Context) (mysql.BackupState, error) {
+func (s *fakeServer) BackupState(context.Context) (mysql.BackupState, error) {
 	return mysql.BackupState{}, errors.ErrUnsupported
 }
 
 // Observe shows the SQL thread as a killed tool leaves it.
-func (s *server) Observe(context.Context) state.Observation {
+func (s *fakeServer) Observe(context.Context) state.Observation {
 	return threadstest.Replica(threads.Set{Receiver: true})
 }
 
-// gives makes a donor of a server.
-func gives(t *testing.T, s *server, change func(*Options)) *Donor {
+// newDonor returns a donor for the server. change, if not nil, adjusts its options.
+func newDonor(t *testing.T, s *fakeServer, change func(*Options)) *Donor {
 	t.Helper()
 	o := Options{CheckToken: func(string, uint64, string) error { return nil }, Server: s, Tools: &tool.Finder{}, StateDir: t.TempDir(), MaxPause: time.Minute,
 		Logger: slog.New(slog.DiscardHandler)}
@@ -72,9 +72,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// program finds one of a server's programs, among those that the project
-// fetches or on PATH. There is no test without them.
-func program(t *testing.T, engine, name string) string {
+// findBinary finds a binary of a database engine, among the fetched servers or on PATH. The test fails without it.
+func findBinary(t *testing.T, engine, name string) string {
 	t.Helper()
 	if path := filepath.Join(testtier.ServerDir(t, engine), "bin", name); exists(path) {
 		return path
@@ -86,7 +85,7 @@ func program(t *testing.T, engine, name string) string {
 	return path
 }
 
-// tcpPair is two ends of one connection over loopback.
+// tcpPair returns both ends of a loopback connection.
 func tcpPair(t *testing.T) (near, far net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -106,7 +105,7 @@ func tcpPair(t *testing.T) (near, far net.Conn) {
 	return near, far
 }
 
-func wait(t *testing.T, result chan error) error {
+func awaitResult(t *testing.T, result chan error) error {
 	t.Helper()
 	select {
 	case err := <-result:
@@ -117,8 +116,8 @@ func wait(t *testing.T, result chan error) error {
 	}
 }
 
-// openDir is a directory that all users may enter.
-func openDir(t *testing.T) string {
+// worldReadableDir returns a temporary directory that all users may enter.
+func worldReadableDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "donor-test-")
 	if err != nil {
@@ -134,7 +133,7 @@ func openDir(t *testing.T) string {
 // serveUnix answers each connection to a unix socket with f.
 func serveUnix(t *testing.T, f func(*net.UnixConn)) string {
 	t.Helper()
-	path := filepath.Join(openDir(t), "s.sock")
+	path := filepath.Join(worldReadableDir(t), "s.sock")
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		t.Fatal(err)

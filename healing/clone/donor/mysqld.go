@@ -86,10 +86,10 @@ func (m *Mysqld) Info(ctx context.Context) (ServerInfo, error) {
 	if full := obs.WhyNoCloneConnections(); full != "" {
 		return ServerInfo{}, errors.New("the server " + full)
 	}
-	return m.live(ctx, obs)
+	return m.serverInfo(ctx, obs)
 }
 
-func (m *Mysqld) live(ctx context.Context, obs state.Observation) (ServerInfo, error) {
+func (m *Mysqld) serverInfo(ctx context.Context, obs state.Observation) (ServerInfo, error) {
 	paths, err := m.SQL.Paths(ctx)
 	if err != nil {
 		return ServerInfo{}, err
@@ -122,18 +122,18 @@ func (m *Mysqld) MissingPrerequisites(ctx context.Context, obs state.Observation
 	if obs.Flavor != "mariadb" {
 		return lacks // CLONE is there
 	}
-	if live, err := m.live(ctx, obs); err != nil {
+	if live, err := m.serverInfo(ctx, obs); err != nil {
 		lacks = append(lacks, "cannot determine whether a backup tool can clone it: "+err.Error())
-	} else if err := toolFor(ctx, m.Tools, live); err != nil {
+	} else if err := checkMariabackup(ctx, m.Tools, live); err != nil {
 		lacks = append(lacks, err.Error())
 	}
 	return lacks
 }
 
-func toolFor(ctx context.Context, tools *tool.Finder, live ServerInfo) error {
+func checkMariabackup(ctx context.Context, tools *tool.Finder, live ServerInfo) error {
 	_, err := tools.Find(tool.Mariabackup)
 	if err == nil {
-		_, err = fileArgs(ctx, tools, live)
+		_, err = readOptionFileArgs(ctx, tools, live)
 	}
 	return err
 }

@@ -20,8 +20,8 @@ import (
 	"resilver/gossip/peer"
 )
 
-// startMysqld boots a fresh server with auth_socket and returns its socket. It
-// runs as an ordinary user where we are root.
+// startMysqld starts a new server with auth_socket and returns its socket. If the test runs as root, the server runs as
+// an ordinary user.
 func startMysqld(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "transfer-mysqld-")
@@ -73,10 +73,10 @@ func startMysqld(t *testing.T) string {
 	}
 }
 
-// mysqldBinary finds a server, and its files where the project fetched it.
+// mysqldBinary returns the path of mysqld and, for a fetched server, the root of its files.
 func mysqldBinary(t *testing.T) (binary, root string) {
 	t.Helper()
-	binary = program(t, "mysql", "mysqld")
+	binary = findBinary(t, "mysql", "mysqld")
 	if root = filepath.Join(filepath.Dir(binary), "..", "root"); !exists(root) {
 		root = ""
 	}
@@ -141,9 +141,9 @@ func currentUser(t *testing.T, db *sql.DB) (string, error) {
 	return who, err
 }
 
-// Trap R3: through a relay dialled by root, auth_socket lets every client at the
-// far end become root@localhost. Through ours it does not.
-func TestTrapR3TunnelIsNotRoot(t *testing.T) {
+// TestTunnelDoesNotGrantRootLogin guards against a tunnel that root has dialled, through which auth_socket would let
+// every remote client log in as root@localhost.
+func TestTunnelDoesNotGrantRootLogin(t *testing.T) {
 	t.Parallel()
 	socket := startMysqld(t)
 	direct := func(ctx context.Context) (net.Conn, error) {
@@ -182,7 +182,7 @@ func TestTrapR3TunnelIsNotRoot(t *testing.T) {
 		}
 	}
 	as := func(ctx context.Context) (net.Conn, error) { return DialAs(ctx, donorUser, socket) }
-	client, donor := sidecarsDialling(t, as)
+	client, donor := connectSidecarsWithDial(t, as)
 	donor.check = func(peer.TunnelRequest) error { return nil }
 	r := openRelay(t, client, 7)
 	through := func(ctx context.Context) (net.Conn, error) {

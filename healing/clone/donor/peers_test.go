@@ -21,24 +21,22 @@ import (
 	"resilver/watchdog/model"
 )
 
-// donorNode is one donor's port, its mysqld played by a unix socket that sends
-// what each connection asks for.
+// donorNode is a donor's peer port, with its token check and a count of the bytes sent.
 type donorNode struct {
 	port  *peer.Port
 	check func(req peer.TunnelRequest) error
 	count atomic.Int64
 }
 
-// sidecars are the ports of a recipient and a donor, whose tunnels lead to
-// socket.
-func sidecars(t *testing.T, socket string) (*peer.Client, *donorNode) {
+// connectSidecars opens the peer ports of a recipient and a donor. The donor's tunnels lead to socket.
+func connectSidecars(t *testing.T, socket string) (*peer.Client, *donorNode) {
 	t.Helper()
-	return sidecarsDialling(t, func(ctx context.Context) (net.Conn, error) {
+	return connectSidecarsWithDial(t, func(ctx context.Context) (net.Conn, error) {
 		return DialAs(ctx, "daemon", socket)
 	})
 }
 
-func sidecarsDialling(t *testing.T, dial func(context.Context) (net.Conn, error)) (*peer.Client, *donorNode) {
+func connectSidecarsWithDial(t *testing.T, dial func(context.Context) (net.Conn, error)) (*peer.Client, *donorNode) {
 	t.Helper()
 	ca, dir := t.TempDir(), t.TempDir()
 	if err := peer.InitCA(ca, "orders"); err != nil {
@@ -62,13 +60,13 @@ func sidecarsDialling(t *testing.T, dial func(context.Context) (net.Conn, error)
 	}
 	recipient, d := open("db1"), &donorNode{port: open("db2")}
 	nodes["db1"], nodes["db2"] = recipient.Address(), d.port.Address()
-	gives := gives(t, &server{dial: dial}, func(o *Options) {
+	gives := newDonor(t, &fakeServer{dial: dial}, func(o *Options) {
 		o.CheckToken = func(clusterID string, token uint64, caller string) error {
 			return d.check(peer.TunnelRequest{Caller: caller, ClusterID: clusterID, Token: token})
 		}
 		o.OnBytesSent = func(n int64) { d.count.Add(n) }
 	})
-	gives.every = 100 * time.Millisecond
+	gives.tokenCheckInterval = 100 * time.Millisecond
 	d.port.Handle(peer.Handlers{
 		Tunnel: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {
 			return gives.Tunnel(ctx, Lease(r))
@@ -111,12 +109,12 @@ func dialRelay(t *testing.T, r *transfer.Relay) *net.TCPConn {
 	return conn.(*net.TCPConn)
 }
 
-// A hundred megabytes from socket to relay arrive as they were.
-func TestTunnelEndToEnd(t *testing.T) {
+// TestTunnelDeliversDataUnchanged sends 100 MB from the donor's socket to the recipient's relay.
+func TestTunnelDeliversDataUnchanged(t *testing.T) {
 	data := make([]byte, 100<<20)
 	rng := rand.NewChaCha8([32]byte{1})
 	_, _ = rng.Read(data)
-	client, donor := sidecars(t, sendOnConnect(t, data))
+	client, donor := connectSidecars(t, sendOnConnect(t, data))
 	donor.check = func(req peer.TunnelRequest) error {
 		if req != (peer.TunnelRequest{Caller: "db1", ClusterID: "c1", Token: 7}) {
 			return model.ErrTokenStale
@@ -143,11 +141,9 @@ func TestTunnelEndToEnd(t *testing.T) {
 	}
 }
 
-// Trap R19: a stream is cut in its middle when the token goes stale, and every
-// dial after that is refused, for as long as it is tried.
-func TestTrapR19StaleTokenIsRefusedForGood(t *testing.T) {
+func TestStaleTokenCutsTunnelAndRefusesReconnects(t *testing.T) {
 	t.Parallel()
-	client, donor := sidecars(t, serveUnix(t, func(c *net.UnixConn) {
+	client, donor := connectSidecars(t, serveUnix(t, func(c *net.UnixConn) {
 		for err := error(nil); err == nil; { // nothing but a cut ends it
 			_, err = c.Write(make([]byte, 64<<10))
 		}

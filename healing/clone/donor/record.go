@@ -32,10 +32,10 @@ type backupRecord struct {
 // RecordPath is the file in state_dir that identifies a running backup tool.
 func RecordPath(stateDir string) string { return filepath.Join(stateDir, "backup.json") }
 
-func (d *Donor) note(r backupRecord) error {
+func (d *Donor) writeRecord(r backupRecord) error {
 	text, err := json.Marshal(r)
 	if err == nil {
-		err = renameio.WriteFile(RecordPath(d.o.StateDir), text, 0o600)
+		err = renameio.WriteFile(RecordPath(d.opts.StateDir), text, 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("record the backup: %w", err)
@@ -43,16 +43,16 @@ func (d *Donor) note(r backupRecord) error {
 	return nil
 }
 
-// begin settles what an earlier backup may have left, and records the next.
-func (d *Donor) begin(r backupRecord) error {
+// beginRecord settles what an earlier backup may have left, and records the next.
+func (d *Donor) beginRecord(r backupRecord) error {
 	if err := d.cleanUp(); err != nil {
 		return err
 	}
-	return d.note(r)
+	return d.writeRecord(r)
 }
 
 func (d *Donor) removeRecord() error {
-	if err := os.Remove(RecordPath(d.o.StateDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(RecordPath(d.opts.StateDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the record of the backup: %w", err)
 	}
 	return nil
@@ -65,7 +65,7 @@ func (d *Donor) CleanUp(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		d.o.Logger.Warn("cannot clean up after an interrupted backup; will retry", "error", err)
+		d.opts.Logger.Warn("cannot clean up after an interrupted backup; will retry", "error", err)
 		if retry.Wait(ctx, cleanUpPause) != nil {
 			return nil
 		}
@@ -74,18 +74,18 @@ func (d *Donor) CleanUp(ctx context.Context) error {
 
 func (d *Donor) cleanUpIfIdle() error {
 	select {
-	case d.slot <- struct{}{}:
+	case d.backupSlot <- struct{}{}:
 	default:
 		return nil // a backup is under way, and has looked
 	}
-	defer func() { <-d.slot }()
+	defer func() { <-d.backupSlot }()
 	return d.cleanUp()
 }
 
 // cleanUp does nothing without a record; one that cannot be read counts as one
 // of a tool that changed something.
 func (d *Donor) cleanUp() error {
-	text, err := os.ReadFile(RecordPath(d.o.StateDir))
+	text, err := os.ReadFile(RecordPath(d.opts.StateDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -94,17 +94,17 @@ func (d *Donor) cleanUp() error {
 	}
 	r := backupRecord{}
 	if err := json.Unmarshal(text, &r); err != nil {
-		d.o.Logger.Warn("cannot read the record of an earlier backup", "error", err)
+		d.opts.Logger.Warn("cannot read the record of an earlier backup", "error", err)
 		r = backupRecord{StopsApplier: true}
 	}
 	killed, err := r.Process.Identity().KillAndWait()
 	if err != nil {
 		return fmt.Errorf("kill an earlier backup: %w", err)
 	}
-	d.o.Logger.Warn("an earlier backup was interrupted", "tool", r.Tool, "killed", killed)
+	d.opts.Logger.Warn("an earlier backup was interrupted", "tool", r.Tool, "killed", killed)
 
 	if r.StopsApplier {
-		d.o.Threads.Import(threads.Donor, threads.Set{Applier: true})
+		d.opts.Threads.Import(threads.Donor, threads.Set{Applier: true})
 	}
 	return d.removeRecord()
 }

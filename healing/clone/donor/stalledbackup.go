@@ -65,29 +65,29 @@ func (o *toolOutput) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// stall returns since when no data has moved, and whether that is because the stream is blocked.
-func (o *toolOutput) stall() (since time.Time, blocked bool) {
+// stallState returns since when no data has moved, and whether that is because the stream is blocked.
+func (o *toolOutput) stallState() (since time.Time, blocked bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lastData, !o.reading
 }
 
-// stallJudge decides whether one stall of mariadb-backup must end the backup.
-type stallJudge struct {
-	firstLSN  int64
-	lockedFor int // consecutive checks; a single one may have met another session's short lock
+// stallChecker decides whether one stall of mariadb-backup must end the backup.
+type stallChecker struct {
+	firstLSN     int64
+	lockedChecks int // consecutive checks; a single one may have met another session's short lock
 }
 
 // check returns why the backup must end, or nil.
-func (j *stallJudge) check(stalledFor time.Duration, server mysql.BackupState) error {
+func (j *stallChecker) check(stalledFor time.Duration, server mysql.BackupState) error {
 	j.firstLSN = cmp.Or(j.firstLSN, server.LSN)
-	j.lockedFor++
+	j.lockedChecks++
 	if !server.BlocksDDL {
-		j.lockedFor = 0
+		j.lockedChecks = 0
 	}
 
 	switch written := server.LSN - j.firstLSN; {
-	case j.lockedFor >= 2 && stalledFor >= maxBlockedWithLock:
+	case j.lockedChecks >= 2 && stalledFor >= maxBlockedWithLock:
 		return fmt.Errorf("%w (no progress for %s)", errStalledWithLock, stalledFor.Round(time.Second))
 	case written > server.RedoBytes+redoReadAhead:
 		return fmt.Errorf("%w (%s written, innodb_log_file_size is %s; raise it if this recurs)",
@@ -99,7 +99,7 @@ func (j *stallJudge) check(stalledFor time.Duration, server mysql.BackupState) e
 // awaitHarmfulStall returns why the backup must end, or nil when ctx ends.
 func (b *backup) awaitHarmfulStall(ctx context.Context, output *toolOutput, pid int) error {
 	for retry.Wait(ctx, stallPollInterval) == nil {
-		if since, _ := output.stall(); time.Since(since) >= stallPollInterval {
+		if since, _ := output.stallState(); time.Since(since) >= stallPollInterval {
 			if err := b.watchStall(ctx, output, since, pid); err != nil {
 				return err
 			}
@@ -113,22 +113,22 @@ func (b *backup) watchStall(ctx context.Context, output *toolOutput, began time.
 	working, stop := stall.Watch(ctx, stall.Options{Activity: string(b.tool), PID: stall.Process(pid), Timeout: frozenAfter})
 	defer stop()
 
-	var judge stallJudge
+	var judge stallChecker
 	for retry.Wait(ctx, stallPollInterval) == nil {
-		since, blocked := output.stall()
+		since, blocked := output.stallState()
 		switch {
 		case !since.Equal(began):
 			return nil
 		case !blocked && working.Err() == nil:
 			continue
 		case b.tool == tool.Xtrabackup:
-			if b.live.Writable && time.Since(began) >= maxBlockedOnPrimary {
+			if b.server.Writable && time.Since(began) >= maxBlockedOnPrimary {
 				return fmt.Errorf("%w (no progress for %s)", errStalledWithLock, maxBlockedOnPrimary)
 			}
 			continue
 		}
 
-		server, unknown := b.d.o.Server.BackupState(ctx)
+		server, unknown := b.donor.opts.Server.BackupState(ctx)
 		if unknown != nil {
 			server = mysql.BackupState{BlocksDDL: true} // the donor's clients matter more than the clone
 		}

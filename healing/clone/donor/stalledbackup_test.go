@@ -25,7 +25,7 @@ func TestStalledBackupEndsOnlyIfHarmful(t *testing.T) {
 		"redo log overwritten":         {locked: never, redoPerSecond: 10 << 20, want: errOverrunInStall, after: 13},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var judge stallJudge
+			var judge stallChecker
 			for second := 1; second <= 120; second++ {
 				server := mysql.BackupState{BlocksDDL: c.locked(second), LSN: 1<<40 + int64(second)*c.redoPerSecond, RedoBytes: redoBytes}
 				if err := judge.check(time.Duration(second)*time.Second, server); err != nil {

@@ -16,26 +16,26 @@ import (
 // How often the token is checked while bytes flow, how long a donor waits for
 // a token that its raft has not applied, and how often it looks meanwhile.
 const (
-	checkEvery = 5 * time.Second
-	aheadWait  = 10 * time.Second
-	aheadEvery = 50 * time.Millisecond
+	tokenCheckInterval       = 5 * time.Second
+	unknownTokenTimeout      = 10 * time.Second
+	unknownTokenPollInterval = 50 * time.Millisecond
 )
 
 // AwaitToken returns check's error, which says whether a lease's token is the
 // one in force. It waits up to 10 s for a token that this node has not heard of.
 func AwaitToken(ctx context.Context, check func() error) error {
-	return awaitKnown(ctx, aheadWait, check)
+	return awaitKnownToken(ctx, unknownTokenTimeout, check)
 }
 
-// awaitKnown repeats check for up to limit while it returns [model.ErrTokenAhead].
-func awaitKnown(ctx context.Context, limit time.Duration, check func() error) error {
+// awaitKnownToken repeats check for up to limit while it returns [model.ErrTokenAhead].
+func awaitKnownToken(ctx context.Context, limit time.Duration, check func() error) error {
 	deadline := time.Now().Add(limit)
 	for {
 		err := check()
 		if err == nil || !errors.Is(err, model.ErrTokenAhead) || time.Now().After(deadline) {
 			return err
 		}
-		if retry.Wait(ctx, aheadEvery) != nil {
+		if retry.Wait(ctx, unknownTokenPollInterval) != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}
@@ -46,18 +46,18 @@ func awaitKnown(ctx context.Context, limit time.Duration, check func() error) er
 // A donor that has lost contact with the Raft leader cannot tell whether the lease still exists. It then sends
 // nothing, but keeps the stream for up to maxPause, so that a network partition does not waste the clone.
 type streamGate struct {
-	check    func() error
-	limit    *rate.Limiter // nil: none
-	every    time.Duration // between checks
-	maxPause time.Duration
+	check         func() error
+	limit         *rate.Limiter // nil: none
+	checkInterval time.Duration // between checks
+	maxPause      time.Duration
 
-	mu      sync.Mutex
-	checked time.Time // when the token was last found valid; zero after a check that failed
+	mu          sync.Mutex
+	lastValidAt time.Time // when the token was last found valid; zero after a check that failed
 }
 
 // watch checks the token of a stream that may be idle, and calls end once the stream must not continue.
 func (g *streamGate) watch(ctx context.Context, end context.CancelCauseFunc) {
-	for retry.Wait(ctx, g.every) == nil {
+	for retry.Wait(ctx, g.checkInterval) == nil {
 		if err := g.awaitValid(ctx, 0); err != nil {
 			end(err)
 			return
@@ -75,35 +75,35 @@ func (g *streamGate) pace(ctx context.Context, n int) error {
 		}
 		n -= part
 	}
-	return g.awaitValid(ctx, g.every)
+	return g.awaitValid(ctx, g.checkInterval)
 }
 
 // awaitValid is verify, but waits while the token's state is unknown.
 func (g *streamGate) awaitValid(ctx context.Context, maxAge time.Duration) error {
-	return awaitKnown(ctx, g.maxPause, func() error { return g.verify(maxAge) })
+	return awaitKnownToken(ctx, g.maxPause, func() error { return g.verify(maxAge) })
 }
 
 // verify checks the token unless it was found valid within maxAge.
 func (g *streamGate) verify(maxAge time.Duration) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if maxAge > 0 && since(g.checked) < maxAge {
+	if maxAge > 0 && elapsedSince(g.lastValidAt) < maxAge {
 		return nil
 	}
 
 	now := time.Now()
 	if err := g.check(); err != nil {
-		g.checked = time.Time{}
+		g.lastValidAt = time.Time{}
 		return err
 	}
-	g.checked = now
+	g.lastValidAt = now
 	return nil
 }
 
-// since is the time gone by since t, by whichever of the two clocks says more:
+// elapsedSince is the time gone by since t, by whichever of the two clocks says more:
 // the monotonic clock stands still while a machine is suspended, and the wall
 // clock can be set back.
-func since(t time.Time) time.Duration {
+func elapsedSince(t time.Time) time.Duration {
 	now := time.Now()
 	return max(now.Sub(t), now.Round(0).Sub(t.Round(0)))
 }

@@ -19,7 +19,7 @@ func (d *Donor) Tunnel(ctx context.Context, l Lease) (func(context.Context, net.
 	if err != nil {
 		return nil, err
 	}
-	mysqld, err := d.o.Server.Dial(ctx)
+	mysqld, err := d.opts.Server.Dial(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("connect to mysqld for the clone tunnel: %w", err)
 	}
@@ -29,13 +29,13 @@ func (d *Donor) Tunnel(ctx context.Context, l Lease) (func(context.Context, net.
 		defer wg.Wait()
 		defer cancel(nil)
 		wg.Go(func() { fence.watch(ctx, cancel) })
-		return transfer.Proxy(ctx, mysqld, conn, transfer.Flow{Throttle: fence.pace, OnBytes: d.o.OnBytesSent, Chunk: chunkOf(d.o.Limit)})
+		return transfer.Proxy(ctx, mysqld, conn, transfer.Flow{Throttle: fence.pace, OnBytes: d.opts.OnBytesSent, Chunk: chunkSizeFor(d.opts.Limit)})
 	}, nil
 }
 
-// chunkOf keeps the silence between two writes far below the 30 s after which
+// chunkSizeFor keeps the silence between two writes far below the 30 s after which
 // CLONE takes a line for dead.
-func chunkOf(l *rate.Limiter) int {
+func chunkSizeFor(l *rate.Limiter) int {
 	if l == nil || l.Limit() == rate.Inf {
 		return 0
 	}

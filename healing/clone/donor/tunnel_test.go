@@ -22,12 +22,12 @@ import (
 	"resilver/watchdog/model"
 )
 
-// serveTunnel serves one: mysqld is its server's end, tunnel the recipient's end.
+// serveTunnel serves one tunnel, and returns the server's end, the recipient's end and a channel for the result.
 func serveTunnel(t *testing.T, change func(*Options)) (mysqld, tunnel net.Conn, result chan error) {
 	t.Helper()
 	near, mysqld := tcpPair(t)
-	d := gives(t, &server{dial: func(context.Context) (net.Conn, error) { return near, nil }}, change)
-	d.every = 30 * time.Millisecond
+	d := newDonor(t, &fakeServer{dial: func(context.Context) (net.Conn, error) { return near, nil }}, change)
+	d.tokenCheckInterval = 30 * time.Millisecond
 	serve, err := d.Tunnel(t.Context(), Lease{})
 	if err != nil {
 		t.Fatal(err)
@@ -38,8 +38,7 @@ func serveTunnel(t *testing.T, change func(*Options)) (mysqld, tunnel net.Conn, 
 	return mysqld, tunnel, result
 }
 
-// Both directions flow, and the end of one leaves the other open.
-func TestDonorHalfClose(t *testing.T) {
+func TestTunnelSupportsHalfClose(t *testing.T) {
 	var counted atomic.Int64
 	mysqld, tunnel, result := serveTunnel(t, func(o *Options) { o.OnBytesSent = func(n int64) { counted.Add(n) } })
 	data := make([]byte, 3<<20+17)
@@ -62,7 +61,7 @@ func TestDonorHalfClose(t *testing.T) {
 	if got, err := io.ReadAll(mysqld); err != nil || string(got) != "still here" {
 		t.Errorf("the other way: %q, %v", got, err)
 	}
-	if err := wait(t, result); err != nil {
+	if err := awaitResult(t, result); err != nil {
 		t.Errorf("ended with %v", err)
 	}
 	if counted.Load() != int64(len(data)) {
@@ -70,7 +69,7 @@ func TestDonorHalfClose(t *testing.T) {
 	}
 }
 
-// Invariant 3: a stale holder is cut off in mid-stream, busy or idle.
+// TestInvariant3StaleTokenCutsStream covers both a busy and an idle stream.
 func TestInvariant3StaleTokenCutsStream(t *testing.T) {
 	for name, busy := range map[string]bool{"busy": true, "idle": false} {
 		t.Run(name, func(t *testing.T) {
@@ -99,19 +98,19 @@ func TestInvariant3StaleTokenCutsStream(t *testing.T) {
 			if _, err := io.Copy(io.Discard, tunnel); err != nil && !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("the recipient's end: %v", err)
 			}
-			if err := wait(t, result); !errors.Is(err, model.ErrTokenStale) {
+			if err := awaitResult(t, result); !errors.Is(err, model.ErrTokenStale) {
 				t.Errorf("ended with %v", err)
 			}
 		})
 	}
 }
 
-// A frozen donor sends nothing on an old answer: the token is checked before
-// the write, not only by the ticker.
-func TestDonorChecksBeforeWriteWhenOverdue(t *testing.T) {
+// TestOverdueTokenCheckPrecedesWrite checks that a donor that was frozen does not rely on an old check until its next
+// periodic one.
+func TestOverdueTokenCheckPrecedesWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := 0
-		d := &streamGate{check: func() error { calls++; return nil }, every: 5 * time.Second}
+		d := &streamGate{check: func() error { calls++; return nil }, checkInterval: 5 * time.Second}
 		for range 3 {
 			if err := d.pace(t.Context(), 1); err != nil {
 				t.Fatal(err)
@@ -137,7 +136,7 @@ func TestInvariant3StreamPausesWhileTokenIsUnknown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				gate := &streamGate{check: func() error { return nil }, every: checkEvery, maxPause: maxPause}
+				gate := &streamGate{check: func() error { return nil }, checkInterval: tokenCheckInterval, maxPause: maxPause}
 				if err := gate.pace(t.Context(), 1); err != nil {
 					t.Fatal(err)
 				}
@@ -161,8 +160,7 @@ func TestInvariant3StreamPausesWhileTokenIsUnknown(t *testing.T) {
 	}
 }
 
-// A donor waits for its raft to apply the token, but not for ever.
-func TestDonorWaitsForToken(t *testing.T) {
+func TestDonorWaitsLimitedTimeForUnknownToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, after := time.Now(), model.ErrTokenAhead
 		check := func() error {
@@ -179,7 +177,7 @@ func TestDonorWaitsForToken(t *testing.T) {
 		if err := AwaitToken(t.Context(), check); !errors.Is(err, model.ErrTokenAhead) {
 			t.Errorf("never applied: %v", err)
 		}
-		if d := time.Since(began); d < aheadWait || d > aheadWait+time.Second {
+		if d := time.Since(began); d < unknownTokenTimeout || d > unknownTokenTimeout+time.Second {
 			t.Errorf("waited %s", d)
 		}
 		began = time.Now()
@@ -189,21 +187,20 @@ func TestDonorWaitsForToken(t *testing.T) {
 	})
 }
 
-// Without a good token nothing is dialled, nor by a node that gives no copies.
+// TestTunnelIsRefused checks that mysqld is not dialled if the token is invalid or node.donor is false.
 func TestTunnelIsRefused(t *testing.T) {
-	dialled := &server{dial: func(context.Context) (net.Conn, error) { t.Error("dialled"); return nil, errors.New("no") }}
-	stale := gives(t, dialled, func(o *Options) { o.CheckToken = func(string, uint64, string) error { return model.ErrTokenStale } })
+	dialled := &fakeServer{dial: func(context.Context) (net.Conn, error) { t.Error("dialled"); return nil, errors.New("no") }}
+	stale := newDonor(t, dialled, func(o *Options) { o.CheckToken = func(string, uint64, string) error { return model.ErrTokenStale } })
 	if _, err := stale.Tunnel(t.Context(), Lease{}); !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("stale: %v", err)
 	}
-	off := gives(t, dialled, func(o *Options) { o.Disabled = true })
+	off := newDonor(t, dialled, func(o *Options) { o.Disabled = true })
 	if _, err := off.Tunnel(t.Context(), Lease{}); err == nil || !strings.Contains(err.Error(), "node.donor is false") {
 		t.Errorf("no donor: %v", err)
 	}
 }
 
-// Throttled by slow flow, never by silence.
-func TestDonorThrottle(t *testing.T) {
+func TestThrottledTunnelFlowsWithoutLongPauses(t *testing.T) {
 	limit := rate.NewLimiter(4<<20, 64<<10)
 	mysqld, tunnel, result := serveTunnel(t, func(o *Options) { o.Limit = limit })
 	data := bytes.Repeat([]byte("x"), 2<<20)
@@ -218,21 +215,19 @@ func TestDonorThrottle(t *testing.T) {
 		t.Errorf("%d bytes in %s, %v", n, took, err)
 	}
 	_ = tunnel.Close()
-	if err := wait(t, result); err != nil {
+	if err := awaitResult(t, result); err != nil {
 		t.Errorf("ended with %v", err)
 	}
 	for bytesPerSecond, want := range map[rate.Limit]int{10: 4 << 10, 1 << 20: 104857, 1 << 30: 107374182, rate.Inf: 0} {
-		if got := chunkOf(rate.NewLimiter(bytesPerSecond, 1)); got != want {
+		if got := chunkSizeFor(rate.NewLimiter(bytesPerSecond, 1)); got != want {
 			t.Errorf("%v bytes a second: chunks of %d, want %d", bytesPerSecond, got, want)
 		}
 	}
 }
 
-// Invariant 3: a token that is no longer in force ends the stream at the next
-// write that is overdue for a look.
-func TestInvariant3FenceEndsAStream(t *testing.T) {
+func TestInvariant3StaleTokenFailsNextOverdueWrite(t *testing.T) {
 	var stale atomic.Bool
-	fence := &streamGate{every: time.Nanosecond, check: func() error {
+	fence := &streamGate{checkInterval: time.Nanosecond, check: func() error {
 		if stale.Load() {
 			return model.ErrTokenStale
 		}

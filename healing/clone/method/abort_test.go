@@ -15,15 +15,15 @@ import (
 	"resilver/healing/clone/method"
 )
 
-func ignore(int64, int64) {}
+func ignoreProgress(int64, int64) {}
 
-// refused wants Stage to fail soon, with an error of one line that says why.
-func refused(t *testing.T, job method.Job, want string) {
+// wantRefused checks that Stage fails quickly, with a one-line error that contains want.
+func wantRefused(t *testing.T, job method.Job, want string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	began := time.Now()
-	_, err := newClone(t, time.Minute).Stage(ctx, job, ignore)
+	_, err := newClone(t, time.Minute).Stage(ctx, job, ignoreProgress)
 	if err == nil {
 		t.Fatal("want an error")
 	}
@@ -33,37 +33,36 @@ func refused(t *testing.T, job method.Job, want string) {
 	}
 }
 
-// valve lets so many bytes through, over all connections together, and then
-// says that it is full. From then on there is nothing, or, where it drips, as
-// little as keeps a line alive.
+// valve passes limit bytes over all of its connections together, and then calls onFull. After that it passes nothing
+// or, if drips is set, just enough to keep a connection alive.
 type valve struct {
 	passed, limit atomic.Int64
 	drips         bool
-	full          func()
+	onFull        func()
 }
 
-// through has connections go through the valve.
-func (v *valve) through(dial func(context.Context) (net.Conn, error)) func(context.Context) (net.Conn, error) {
+// wrapDial returns a dial function whose connections go through the valve.
+func (v *valve) wrapDial(dial func(context.Context) (net.Conn, error)) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {
 		conn, err := dial(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return &valved{Conn: conn, valve: v, closed: make(chan struct{})}, nil
+		return &valveConn{Conn: conn, valve: v, closed: make(chan struct{})}, nil
 	}
 }
 
-type valved struct {
+type valveConn struct {
 	net.Conn
 	valve  *valve
 	once   sync.Once
 	closed chan struct{}
 }
 
-func (c *valved) Read(p []byte) (int, error) {
+func (c *valveConn) Read(p []byte) (int, error) {
 	size := 64 << 10
 	for drop := time.Now().Add(time.Second); c.valve.passed.Load() >= c.valve.limit.Load(); {
-		c.valve.full()
+		c.valve.onFull()
 		if c.valve.drips && time.Now().After(drop) {
 			size = 1 << 10
 			break
@@ -79,26 +78,26 @@ func (c *valved) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *valved) Close() error {
+func (c *valveConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
-// CloseWrite is what a tunnel must be able to do.
-func (c *valved) CloseWrite() error {
+// CloseWrite is required of every tunnel.
+func (c *valveConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return c.Close()
 }
 
-type tunnels = func(context.Context) (net.Conn, error)
+type dialFunc = func(context.Context) (net.Conn, error)
 
-// testStall lets a copy begin and then lets nothing through any more.
-func testStall(t *testing.T, job func(tunnels) method.Job, plain tunnels) {
-	v := &valve{full: func() {}}
+// testStall blocks the tunnel after a clone has begun.
+func testStall(t *testing.T, job func(dialFunc) method.Job, plain dialFunc) {
+	v := &valve{onFull: func() {}}
 	v.limit.Store(8 << 20)
-	_, err := newClone(t, 2*time.Second).Stage(t.Context(), job(v.through(plain)), ignore)
+	_, err := newClone(t, 2*time.Second).Stage(t.Context(), job(v.wrapDial(plain)), ignoreProgress)
 	var stall *method.StallError
 	if !errors.As(err, &stall) {
 		t.Errorf("want a stall, got %v", err)
@@ -106,11 +105,9 @@ func testStall(t *testing.T, job func(tunnels) method.Job, plain tunnels) {
 	t.Logf("after %d bytes: %v", v.passed.Load(), err)
 }
 
-// testGivenUp has two nodes copy from one donor at once: it allows one, so the
-// second waits, and the first goes on. Then the lease of the first ends in
-// mid-copy, and the second goes ahead, although the donor still waits for the
-// first to come back.
-func testGivenUp(t *testing.T, job func(tunnels) method.Job, plain tunnels, second method.Job) {
+// testCancelledCloneFreesDonor has two nodes clone from one donor, which allows one clone at a time. The second waits
+// until the first loses its lease. It then proceeds, although the donor still waits for the first to reconnect.
+func testCancelledCloneFreesDonor(t *testing.T, job func(dialFunc) method.Job, plain dialFunc, second method.Job) {
 	const held = 8 << 20
 	lost := errors.New("lease lost")
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -119,14 +116,14 @@ func testGivenUp(t *testing.T, job func(tunnels) method.Job, plain tunnels, seco
 	begin := sync.OnceFunc(func() { close(begun) })
 	v := &valve{drips: true}
 	v.limit.Store(held)
-	v.full = func() {
+	v.onFull = func() {
 		begin()
 		if v.passed.Load() >= 2*held {
 			cancel(lost)
 		}
 	}
 	go func() {
-		_, err := newClone(t, 5*time.Minute).Stage(ctx, job(v.through(plain)), ignore)
+		_, err := newClone(t, 5*time.Minute).Stage(ctx, job(v.wrapDial(plain)), ignoreProgress)
 		ended <- err
 	}()
 	select {
@@ -134,12 +131,12 @@ func testGivenUp(t *testing.T, job func(tunnels) method.Job, plain tunnels, seco
 	case err := <-ended:
 		t.Fatalf("first clone: %v", err)
 	}
-	waits := &notice{Handler: logger(t).Handler(), of: "waiting for the donor to finish another clone", do: func() { v.limit.Store(2 * held) }}
+	waits := &logTrigger{Handler: logger(t).Handler(), message: "waiting for the donor to finish another clone", action: func() { v.limit.Store(2 * held) }}
 	clone, err := method.NewClone(method.CloneOptions{Account: "resilver_clone", StallTimeout: 5 * time.Minute, BootTimeout: time.Minute, Logger: slog.New(waits)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	copied, err := clone.Stage(t.Context(), second, ignore)
+	copied, err := clone.Stage(t.Context(), second, ignoreProgress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,16 +148,16 @@ func testGivenUp(t *testing.T, job func(tunnels) method.Job, plain tunnels, seco
 	}
 }
 
-// notice does something when a message is logged.
-type notice struct {
+// logTrigger is a log handler that calls action when message is logged.
+type logTrigger struct {
 	slog.Handler
-	of string
-	do func()
+	message string
+	action  func()
 }
 
-func (n *notice) Handle(ctx context.Context, r slog.Record) error {
-	if r.Message == n.of {
-		n.do()
+func (n *logTrigger) Handle(ctx context.Context, r slog.Record) error {
+	if r.Message == n.message {
+		n.action()
 	}
 	return n.Handler.Handle(ctx, r)
 }

@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	progressInterval = 500 * time.Millisecond
-	scratchTimeout   = 10 * time.Second // of an ordinary statement there
-	// busyPause is how long a donor that serves another clone is left alone
-	// at first; it doubles up to busyPauseMax.
-	busyPause    = time.Second
-	busyPauseMax = 15 * time.Second
-	// maxSettings is how many settings a scratch server is taught in one go.
-	maxSettings = 6
+	progressInterval        = 500 * time.Millisecond
+	scratchStatementTimeout = 10 * time.Second // of an ordinary statement there
+	// initialBusyPause is how long a donor that serves another clone is left alone
+	// at first; it doubles up to maxBusyPause.
+	initialBusyPause = time.Second
+	maxBusyPause     = 15 * time.Second
+	// maxAdoptedSettings is how many settings a scratch server is taught in one go.
+	maxAdoptedSettings = 6
 )
 
 // CloneOptions are what the method clone needs.
@@ -38,7 +38,7 @@ type CloneOptions struct {
 
 // Clone copies with MySQL's own CLONE: a private scratch server on this machine
 // fetches the donor's data through a port that leads into the tunnel. The donor reports no GTID set: it is in the copy.
-type Clone struct{ o CloneOptions }
+type Clone struct{ opts CloneOptions }
 
 // NewClone checks the options.
 func NewClone(o CloneOptions) (*Clone, error) {
@@ -50,7 +50,7 @@ func NewClone(o CloneOptions) (*Clone, error) {
 	case o.Logger == nil:
 		return nil, errors.New("method clone: no logger")
 	}
-	return &Clone{o: o}, nil
+	return &Clone{opts: o}, nil
 }
 
 // Name is the method's name in configuration, journal and history.
@@ -81,16 +81,16 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 	if job.Tunnel == nil {
 		return Copy{}, errors.New("clone from the donor: no tunnel is available")
 	}
-	if err := job.check(); err != nil {
+	if err := job.checkStaging(); err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
-	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.CommandLine.UID, Dial: job.Tunnel, Logger: c.o.Logger})
+	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.CommandLine.UID, Dial: job.Tunnel, Logger: c.opts.Logger})
 	if err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	defer relay.Close()
-	run := &cloneRun{c: c, job: job, relay: relay, report: report, settings: map[string]string{}}
-	if err := run.untilDone(ctx); err != nil {
+	run := &cloneRun{method: c, job: job, relay: relay, report: report, settings: map[string]string{}}
+	if err := run.cloneWithRetries(ctx); err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	done, total := run.done.Load(), run.total.Load()
@@ -103,7 +103,7 @@ func (c *Clone) Prepare(context.Context, Job) error { return nil }
 
 // cloneRun is one Stage.
 type cloneRun struct {
-	c      *Clone
+	method *Clone
 	job    Job
 	relay  *transfer.Relay
 	report func(done, total int64)
@@ -114,51 +114,51 @@ type cloneRun struct {
 	done, total atomic.Int64
 }
 
-// untilDone clones, again where the donor was merely busy, or where it told
+// cloneWithRetries clones, again where the donor was merely busy, or where it told
 // what the scratch server must be like.
-func (r *cloneRun) untilDone(ctx context.Context) error {
-	pause := busyPause
+func (r *cloneRun) cloneWithRetries(ctx context.Context) error {
+	pause := initialBusyPause
 	began := time.Now()
 	for {
-		err := r.once(ctx)
+		err := r.attempt(ctx)
 		switch {
 		case err == nil:
-			return complete(r.job.Staging)
+			return checkCloneComplete(r.job.Staging)
 		case ctx.Err() != nil:
-			return r.ended(context.Cause(ctx), err)
-		case r.learn(err):
-			r.c.o.Logger.Info("adjusted the temporary mysqld's settings to match the donor", "settings", r.settings)
-		case isBusy(err) && time.Since(began) > r.c.o.StallTimeout:
-			return r.explain(err)
-		case isBusy(err):
-			r.c.o.Logger.Info("waiting for the donor to finish another clone", "pause", pause)
+			return r.wrapWithCause(context.Cause(ctx), err)
+		case r.adoptDonorSetting(err):
+			r.method.opts.Logger.Info("adjusted the temporary mysqld's settings to match the donor", "settings", r.settings)
+		case isDonorBusy(err) && time.Since(began) > r.method.opts.StallTimeout:
+			return r.explainError(err)
+		case isDonorBusy(err):
+			r.method.opts.Logger.Info("waiting for the donor to finish another clone", "pause", pause)
 			select {
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			case <-time.After(pause):
 			}
-			pause = min(2*pause, busyPauseMax)
+			pause = min(2*pause, maxBusyPause)
 		default:
-			return r.explain(err)
+			return r.explainError(err)
 		}
 		// Refused clones have made the directory; the next one wants none.
-		if err := r.discard(); err != nil {
+		if err := r.removeStaging(); err != nil {
 			return err
 		}
 	}
 }
 
-// ended says why a copy was given up, once.
-func (r *cloneRun) ended(cause, err error) error {
+// wrapWithCause says why a copy was given up, once.
+func (r *cloneRun) wrapWithCause(cause, err error) error {
 	if errors.Is(err, cause) {
 		return err
 	}
 	return fmt.Errorf("%w (%w)", cause, err)
 }
 
-// discard removes what a clone that ended left in the staging directory,
+// removeStaging removes what a clone that ended left in the staging directory,
 // which did not exist when Stage began: what is there was made here.
-func (r *cloneRun) discard() error {
+func (r *cloneRun) removeStaging() error {
 	area, err := asuser.Open(r.job.StagingArea)
 	if err != nil {
 		return fmt.Errorf("discard a refused clone: %w", err)
@@ -170,21 +170,21 @@ func (r *cloneRun) discard() error {
 	return nil
 }
 
-// once boots a scratch server and has it clone.
-func (r *cloneRun) once(ctx context.Context) error {
+// attempt boots a scratch server and has it clone.
+func (r *cloneRun) attempt(ctx context.Context) error {
 	scratch, err := sandbox.StartScratch(ctx, sandbox.Options{
 		CommandLine: r.job.CommandLine, Paths: r.job.Paths, StagingArea: r.job.StagingArea, BindMounts: r.job.BindMounts,
-		BootTimeout: r.c.o.BootTimeout, Logger: r.c.o.Logger,
+		BootTimeout: r.method.opts.BootTimeout, Logger: r.method.opts.Logger,
 	}, r.settings)
 	if err != nil {
 		return err
 	}
-	err = r.with(ctx, scratch)
+	err = r.runClone(ctx, scratch)
 	return errors.Join(err, scratch.Kill()) // nothing in it is worth a clean end
 }
 
-func (r *cloneRun) with(ctx context.Context, scratch *sandbox.Server) error {
-	db, err := mysql.Open(mysql.Options{Socket: scratch.Socket(), User: "root", Timeout: scratchTimeout, Logger: r.c.o.Logger})
+func (r *cloneRun) runClone(ctx context.Context, scratch *sandbox.Server) error {
+	db, err := mysql.Open(mysql.Options{Socket: scratch.Socket(), User: "root", Timeout: scratchStatementTimeout, Logger: r.method.opts.Logger})
 	if err != nil {
 		return err
 	}
@@ -193,23 +193,23 @@ func (r *cloneRun) with(ctx context.Context, scratch *sandbox.Server) error {
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
-		r.watch(ctx, db, scratch, cancel)
+		r.watchProgress(ctx, db, scratch, cancel)
 	}()
-	err = db.Clone(ctx, mysql.CloneRequest{Host: "127.0.0.1", Port: r.relay.Port(), User: r.c.o.Account, Dir: r.job.Staging})
+	err = db.Clone(ctx, mysql.CloneRequest{Host: "127.0.0.1", Port: r.relay.Port(), User: r.method.opts.Account, Dir: r.job.Staging})
 	if cause := context.Cause(ctx); err != nil && cause != nil {
-		err = r.ended(cause, err)
+		err = r.wrapWithCause(cause, err)
 	}
 	cancel(nil)
 	<-watched
 	if err == nil {
-		r.poll(context.WithoutCancel(ctx), db)
+		r.updateProgress(context.WithoutCancel(ctx), db)
 	}
 	return err
 }
 
-// watch reports progress, and gives the copy up when it stalls or when the
+// watchProgress reports progress, and gives the copy up when it stalls or when the
 // scratch server dies.
-func (r *cloneRun) watch(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, giveUp context.CancelCauseFunc) {
+func (r *cloneRun) watchProgress(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, giveUp context.CancelCauseFunc) {
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	moved, last := time.Now(), int64(-1)
@@ -222,25 +222,25 @@ func (r *cloneRun) watch(ctx context.Context, db *mysql.Server, scratch *sandbox
 			return
 		case <-tick.C:
 		}
-		r.poll(ctx, db)
+		r.updateProgress(ctx, db)
 		// Either grows: the server counts only whole pieces, and the relay
 		// nothing of what is written at the end.
 		if sum := r.done.Load() + r.relay.Bytes(); sum != last || (r.job.Partitioned != nil && r.job.Partitioned()) {
 			moved, last = time.Now(), sum
-		} else if time.Since(moved) >= r.c.o.StallTimeout {
-			giveUp(&StallError{After: r.c.o.StallTimeout, ConnErr: r.relay.Err()})
+		} else if time.Since(moved) >= r.method.opts.StallTimeout {
+			giveUp(&StallError{After: r.method.opts.StallTimeout, ConnErr: r.relay.Err()})
 			return
 		}
 	}
 }
 
-// poll reads how far the copy is; where the server does not say, the relay's
+// updateProgress reads how far the copy is; where the server does not say, the relay's
 // count stands for it.
-func (r *cloneRun) poll(ctx context.Context, db *mysql.Server) {
+func (r *cloneRun) updateProgress(ctx context.Context, db *mysql.Server) {
 	done, total, err := db.CloneProgress(ctx)
 	if err != nil || total == 0 {
 		if err != nil {
-			r.c.o.Logger.Debug("cannot read clone progress", "error", err)
+			r.method.opts.Logger.Debug("cannot read clone progress", "error", err)
 		}
 		done, total = r.relay.Bytes(), r.total.Load()
 	}

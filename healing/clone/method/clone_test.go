@@ -21,14 +21,13 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// cloned makes a source with some data beside the 70 MB that each server has, an
-// event that writes every second, both accounts, and a replication configuration
-// of its own.
-func cloned(t *testing.T, options ...string) *live {
+// startDonor starts a server with some data besides the 70 MB that every server has, an event that writes every second,
+// both of resilver's accounts, and a replication configuration.
+func startDonor(t *testing.T, options ...string) *testServer {
 	t.Helper()
-	s := newLive(t, append([]string{"log_bin=DIR/binlog", "event_scheduler=ON", "plugin-load-add=semisync_source.so"}, options...)...).start()
+	s := newTestServer(t, append([]string{"log_bin=DIR/binlog", "event_scheduler=ON", "plugin-load-add=semisync_source.so"}, options...)...).start()
 	for _, o := range []mysql.GrantsOptions{
-		{Flavor: "mysql", Account: mysql.AccountSidecar, Name: "resilver", OSUser: me(t)},
+		{Flavor: "mysql", Account: mysql.AccountSidecar, Name: "resilver", OSUser: currentUserName(t)},
 		{Flavor: "mysql", Account: mysql.AccountClone, Name: "resilver_clone", OSUser: cloneUser(t)},
 	} {
 		o.Version = s.version()
@@ -53,17 +52,16 @@ func cloned(t *testing.T, options ...string) *live {
 	return s
 }
 
-// replicaOf makes a replica of the donor whose binary and relay logs have
-// absolute paths, one of them outside the datadir. Its option file says
-// nothing of being read-only: that was set at run time.
-func replicaOf(t *testing.T, source *live, options ...string) *live {
+// startReplicaOf starts a replica whose binary and relay logs have absolute paths, one of them outside the datadir. It
+// is set read-only at run time, not in its option file.
+func startReplicaOf(t *testing.T, source *testServer, options ...string) *testServer {
 	t.Helper()
-	s := newLive(t, append([]string{"log_bin=DIR/logs/binlog", "log_bin_index=DIR/logs/binlog.index", "event_scheduler=ON",
+	s := newTestServer(t, append([]string{"log_bin=DIR/logs/binlog", "log_bin_index=DIR/logs/binlog.index", "event_scheduler=ON",
 		"relay_log=DIR/data/relay", "relay_log_index=DIR/data/relay.index", "daemonize=OFF"}, options...)...)
 	mkdir(t, s.dir+"/logs")
 	mkdir(t, s.data+".resilver")
 	s.start()
-	withTemplate(t, s.data+".resilver", s.read("SELECT VERSION()"))
+	installTemplate(t, s.data+".resilver", s.read("SELECT VERSION()"))
 	s.exec(fmt.Sprintf("CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=%d, SOURCE_USER='repl', "+
 		"SOURCE_PASSWORD='repl-secret', SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1", source.port),
 		"START REPLICA", "SET GLOBAL super_read_only=ON")
@@ -76,16 +74,15 @@ func replicaOf(t *testing.T, source *live, options ...string) *live {
 	return s
 }
 
-// withTemplate gives an area what scratch servers begin with, as earlier ones
-// would have left it.
-func withTemplate(t *testing.T, area, version string) {
+// installTemplate puts the template of scratch servers into a staging area, as an earlier clone would have left it.
+func installTemplate(t *testing.T, area, version string) {
 	t.Helper()
 	if out, err := exec.Command("cp", "-a", template(t), area+"/template-"+version).CombinedOutput(); err != nil {
 		t.Fatalf("copy: %v\n%s", err, out)
 	}
 }
 
-func (s *live) sidecar(t *testing.T, socket string) *mysql.Server {
+func (s *testServer) sidecar(t *testing.T, socket string) *mysql.Server {
 	t.Helper()
 	db, err := mysql.Open(mysql.Options{Socket: socket, User: "resilver", Timeout: 10 * time.Second, Logger: logger(t)})
 	if err != nil {
@@ -94,7 +91,7 @@ func (s *live) sidecar(t *testing.T, socket string) *mysql.Server {
 	return db
 }
 
-func (s *live) paths(t *testing.T) map[string]string {
+func (s *testServer) paths(t *testing.T) map[string]string {
 	t.Helper()
 	db := s.sidecar(t, s.socket)
 	defer func() { _ = db.Disconnect() }()
@@ -114,8 +111,8 @@ func newClone(t *testing.T, stall time.Duration) *method.Clone {
 	return c
 }
 
-// contents are the files of a directory by their hash.
-func contents(t *testing.T, dir string) map[string]string {
+// fileHashes returns the hash and size of each file below dir, by path.
+func fileHashes(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -132,21 +129,20 @@ func contents(t *testing.T, dir string) map[string]string {
 	return out
 }
 
-// TestClone runs the whole way of a copy, then every way it can be refused or
-// given up, against one donor.
+// TestClone runs a complete clone, and then every way in which one can be refused or aborted, against one donor.
 func TestClone(t *testing.T) {
-	source := cloned(t)
-	node := replicaOf(t, source)
+	source := startDonor(t)
+	node := startReplicaOf(t, source)
 	paths := node.paths(t)
 	area := node.data + ".resilver"
 	job := func(tunnel func(context.Context) (net.Conn, error)) method.Job {
-		return method.Job{ID: "r1", StagingArea: area, Staging: area + "/new", CommandLine: node.program(), Paths: paths, Tunnel: tunnel}
+		return method.Job{ID: "r1", StagingArea: area, Staging: area + "/new", CommandLine: node.commandLine(), Paths: paths, Tunnel: tunnel}
 	}
 	plain := source.tunnel(cloneUser(t))
 	run := func(name string, test func(*testing.T)) {
 		t.Run(name, func(t *testing.T) {
 			test(t)
-			if left := strays(t, area); len(left) > 0 {
+			if left := leftoverProcesses(t, area); len(left) > 0 {
 				t.Errorf("processes are left: %v", left)
 			}
 			if err := os.RemoveAll(area + "/new"); err != nil {
@@ -166,17 +162,17 @@ func TestClone(t *testing.T) {
 	run("wrong system user", func(t *testing.T) {
 		source.exec("ALTER USER resilver_clone@localhost IDENTIFIED WITH auth_socket AS 'games'")
 		defer source.exec("ALTER USER resilver_clone@localhost IDENTIFIED WITH auth_socket AS '" + cloneUser(t) + "'")
-		refused(t, job(plain), "must use auth_socket")
+		wantRefused(t, job(plain), "must use auth_socket")
 	})
 	run("no BACKUP_ADMIN", func(t *testing.T) {
 		source.exec("REVOKE BACKUP_ADMIN ON *.* FROM resilver_clone@localhost")
 		defer source.exec("GRANT BACKUP_ADMIN ON *.* TO resilver_clone@localhost")
-		refused(t, job(plain), "lacks BACKUP_ADMIN")
+		wantRefused(t, job(plain), "lacks BACKUP_ADMIN")
 	})
 	run("no clone plugin", func(t *testing.T) {
 		source.exec("UNINSTALL PLUGIN clone")
 		defer source.exec("INSTALL PLUGIN clone SONAME 'mysql_clone.so'")
-		refused(t, job(plain), "plugin_load_add=mysql_clone.so")
+		wantRefused(t, job(plain), "plugin_load_add=mysql_clone.so")
 	})
 	run("no connection left", func(t *testing.T) {
 		source.exec("SET GLOBAL max_connections=1")
@@ -187,26 +183,26 @@ func TestClone(t *testing.T) {
 		}
 	})
 	run("tunnel refused", func(t *testing.T) {
-		refused(t, job(func(context.Context) (net.Conn, error) { return nil, errors.New("token is stale") }), "token is stale")
+		wantRefused(t, job(func(context.Context) (net.Conn, error) { return nil, errors.New("token is stale") }), "token is stale")
 	})
 	run("stall", func(t *testing.T) { testStall(t, job, plain) })
 	run("given up in the middle", func(t *testing.T) {
 		other := job(plain)
-		other.StagingArea = place(t)
+		other.StagingArea = ownedTempDir(t)
 		other.Staging = other.StagingArea + "/new"
-		withTemplate(t, other.StagingArea, node.read("SELECT VERSION()"))
-		testGivenUp(t, job, plain, other)
+		installTemplate(t, other.StagingArea, node.read("SELECT VERSION()"))
+		testCancelledCloneFreesDonor(t, job, plain, other)
 	})
 	run("staging exists", func(t *testing.T) {
 		mkdir(t, area+"/new")
-		refused(t, job(plain), "must not exist")
+		wantRefused(t, job(plain), "must not exist")
 	})
 }
 
-func testReplace(t *testing.T, source, node *live, job method.Job) {
+func testReplace(t *testing.T, source, node *testServer, job method.Job) {
 	// The live replica stands still, so that its files can be compared (R1).
 	node.exec("STOP REPLICA", "FLUSH BINARY LOGS")
-	logs := contents(t, node.dir+"/logs")
+	logs := fileHashes(t, node.dir+"/logs")
 	if len(logs) < 3 {
 		t.Fatalf("live binary logs: %v", logs)
 	}
@@ -224,13 +220,13 @@ func testReplace(t *testing.T, source, node *live, job method.Job) {
 	if copied.Bytes < 30<<20 || copied.Bytes != last || total < last || reports < 2 || copied.Reported != "" {
 		t.Errorf("copy %+v after %d reports, the last %d of %d", copied, reports, last, total)
 	}
-	if left := strays(t, job.StagingArea); len(left) > 0 {
+	if left := leftoverProcesses(t, job.StagingArea); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 	donorExecuted := source.read("SELECT @@GLOBAL.gtid_executed")
 	unchanged := func(after string) {
 		t.Helper()
-		if now := contents(t, node.dir+"/logs"); !maps.Equal(now, logs) {
+		if now := fileHashes(t, node.dir+"/logs"); !maps.Equal(now, logs) {
 			t.Errorf("R1: live binary logs changed by %s:\n%v\n%v", after, logs, now)
 		}
 		if now := node.read("SELECT COUNT(*) FROM d.ticks"); now != ran {
@@ -252,7 +248,7 @@ func testReplace(t *testing.T, source, node *live, job method.Job) {
 	unchanged("the rehearsal")
 	checkOwner(t, job.Staging)
 
-	bootReal(t, node, job.Staging)
+	swapAndStart(t, node, job.Staging)
 	if got := node.read("SELECT CONCAT(@@GLOBAL.super_read_only, @@GLOBAL.read_only, @@GLOBAL.offline_mode)"); got != "111" {
 		t.Errorf("R4: super_read_only, read_only, offline_mode are %s, want 111", got)
 	}
@@ -265,16 +261,16 @@ func testReplace(t *testing.T, source, node *live, job method.Job) {
 	if got := node.read("SELECT @@GLOBAL.gtid_executed"); got != strings.ReplaceAll(rehearsed.Executed, ",", ",\n") {
 		t.Errorf("gtid_executed is %s, rehearsed %s", got, rehearsed.Executed)
 	}
-	checkSame(t, source, node)
+	checkSameRows(t, source, node)
 	checkOwner(t, node.data)
-	if left := strays(t, job.StagingArea); len(left) > 0 {
+	if left := leftoverProcesses(t, job.StagingArea); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 }
 
-// bootReal ends the live server, puts the copy in its place and boots it with
-// the real options. Its old logs go aside, as swap does.
-func bootReal(t *testing.T, node *live, staging string) {
+// swapAndStart stops the server, swaps the clone in, and starts it with the real options. It moves the old logs aside,
+// as package swap does.
+func swapAndStart(t *testing.T, node *testServer, staging string) {
 	t.Helper()
 	_ = node.db.Close()
 	node.kill()
@@ -290,9 +286,8 @@ func bootReal(t *testing.T, node *live, staging string) {
 	node.start()
 }
 
-// checkSame holds the copied table against the donor's; both have the rows
-// that were there when the copy was begun.
-func checkSame(t *testing.T, a, b *live) {
+// checkSameRows compares the table d.rows on two servers.
+func checkSameRows(t *testing.T, a, b *testServer) {
 	t.Helper()
 	const sum = "SELECT CONCAT(COUNT(*), ' ', BIT_XOR(CRC32(v))) FROM d.rows"
 	if x, y := a.read(sum), b.read(sum); x != y {
@@ -300,10 +295,10 @@ func checkSame(t *testing.T, a, b *live) {
 	}
 }
 
-// checkOwner is trap X19: every file belongs to the datadir's owner.
+// checkOwner checks that every file belongs to the datadir's owner.
 func checkOwner(t *testing.T, dir string) {
 	t.Helper()
-	uid, gid := owner(t)
+	uid, gid := serverOwner(t)
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err

@@ -61,9 +61,9 @@ const (
 	erCloneRunning   = 3874
 )
 
-// passing are the numbers of a donor that cannot give a copy right now: it has no
+// transientErrorHints are the numbers of a donor that cannot give a copy right now: it has no
 // connection left, is locked, serves another clone, is restarting, or out of disk.
-var passing = map[int]string{
+var transientErrorHints = map[int]string{
 	1040: "the donor has too many connections (max_connections)",
 	1203: "the account has too many connections on the donor (max_user_connections)",
 	1226: "the account has reached its resource limits on the donor",
@@ -79,18 +79,18 @@ var passing = map[int]string{
 }
 
 const (
-	strayHint = "the donor has an external tablespace that was unknown when the rebuild began"
-	strayCure = ": retry the rebuild or, if the primary has no tablespace at that path, use another donor (`resilver rebuild --from NODE`)"
-	spaceHint = "not enough disk space for the clone in the staging area: free some space, or change rebuild.staging_dir"
+	unknownTablespaceHint = "the donor has an external tablespace that was unknown when the rebuild began"
+	unknownTablespaceFix  = ": retry the rebuild or, if the primary has no tablespace at that path, use another donor (`resilver rebuild --from NODE`)"
+	spaceHint             = "not enough disk space for the clone in the staging area: free some space, or change rebuild.staging_dir"
 	// A CLONE that does not refuse such a path itself (8.0) is stopped there by the kernel.
 	fileHint = "the temporary mysqld cannot write a file of the clone; if the file is in the staging area, check that disk and mysqld's permissions; if it is outside, the write was blocked because " +
-		strayHint + strayCure
+		unknownTablespaceHint + unknownTablespaceFix
 )
 
-// ofFiles are the numbers by which the scratch server says that it cannot write the copy. Where
+// localFileErrorHints are the numbers by which the scratch server says that it cannot write the copy. Where
 // it quotes them, they are of the donor's files, and mean something else.
-var ofFiles = map[int]string{
-	erFileExists: "the clone would overwrite an existing file, which was left unchanged: " + strayHint + strayCure,
+var localFileErrorHints = map[int]string{
+	erFileExists: "the clone would overwrite an existing file, which was left unchanged: " + unknownTablespaceHint + unknownTablespaceFix,
 	erCreateFile: fileHint,
 	erCreateDir:  fileHint,
 	erOpenFile:   fileHint,
@@ -99,20 +99,20 @@ var ofFiles = map[int]string{
 	erCloneSpace: spaceHint,
 }
 
-// donorError is how the recipient quotes the donor's own error:
+// donorErrorPattern is how the recipient quotes the donor's own error:
 // "Clone Donor Error: 3634 : Too many …", or "… Error: Connect failed: 1698 :
 // Access denied …".
-var donorError = regexp.MustCompile(`Clone Donor Error: (?:[A-Za-z ]+: )?(\d+) ?: ?(.*)`)
+var donorErrorPattern = regexp.MustCompile(`Clone Donor Error: (?:[A-Za-z ]+: )?(\d+) ?: ?(.*)`)
 
-// cause is the number and text of a clone's error, the donor's own where the
+// parseCloneError is the number and text of a clone's error, the donor's own where the
 // server quotes it.
-func cause(err error) (int, string) {
+func parseCloneError(err error) (int, string) {
 	var own *mysql.MySQLError
 	if !errors.As(err, &own) {
 		return 0, ""
 	}
 	number, text := int(own.Number), own.Message
-	if m := donorError.FindStringSubmatch(text); number == erCloneDonor && m != nil {
+	if m := donorErrorPattern.FindStringSubmatch(text); number == erCloneDonor && m != nil {
 		if _, err := fmt.Sscan(m[1], &number); err == nil {
 			text = m[2]
 		}
@@ -120,32 +120,32 @@ func cause(err error) (int, string) {
 	return number, strings.TrimSuffix(strings.Join(strings.Fields(text), " "), ".")
 }
 
-// quotes says that the error is the donor's.
-func quotes(err error) bool {
+// isDonorError says that the error is the donor's.
+func isDonorError(err error) bool {
 	var own *mysql.MySQLError
-	return errors.As(err, &own) && own.Number == erCloneDonor && donorError.MatchString(own.Message)
+	return errors.As(err, &own) && own.Number == erCloneDonor && donorErrorPattern.MatchString(own.Message)
 }
 
-// isBusy says that the donor serves another clone: it allows one.
-func isBusy(err error) bool {
-	number, _ := cause(err)
+// isDonorBusy says that the donor serves another clone: it allows one.
+func isDonorBusy(err error) bool {
+	number, _ := parseCloneError(err)
 	return number == erTooManyClones || number == erCloneRunning
 }
 
-// configError is the server's text of ER_CLONE_CONFIG.
-var configError = regexp.MustCompile(`Clone Configuration ([a-z_]+): Donor value: ([A-Za-z0-9_]+) is different from Recipient value`)
+// configErrorPattern is the server's text of ER_CLONE_CONFIG.
+var configErrorPattern = regexp.MustCompile(`Clone Configuration ([a-z_]+): Donor value: ([A-Za-z0-9_]+) is different from Recipient value`)
 
-// teachable are the settings that a scratch server can be given to be like
+// adoptableSettings are the settings that a scratch server can be given to be like
 // the donor: they change nothing in the copy. (MySQL manual, "Cloning Remote
 // Data", names what must be alike.)
-var teachable = []string{"character_set_server", "collation_server", "character_set_filesystem", "innodb_page_size"}
+var adoptableSettings = []string{"character_set_server", "collation_server", "character_set_filesystem", "innodb_page_size"}
 
-// learn takes the donor's value of a setting out of a refusal. False: there
+// adoptDonorSetting takes the donor's value of a setting out of a refusal. False: there
 // is nothing to learn, or it was learned already and did not help.
-func (r *cloneRun) learn(err error) bool {
-	_, text := cause(err)
-	m := configError.FindStringSubmatch(text)
-	if m == nil || !slices.Contains(teachable, m[1]) || r.settings[m[1]] == m[2] || len(r.settings) >= maxSettings {
+func (r *cloneRun) adoptDonorSetting(err error) bool {
+	_, text := parseCloneError(err)
+	m := configErrorPattern.FindStringSubmatch(text)
+	if m == nil || !slices.Contains(adoptableSettings, m[1]) || r.settings[m[1]] == m[2] || len(r.settings) >= maxAdoptedSettings {
 		return false
 	}
 	r.settings = maps.Clone(r.settings)
@@ -153,10 +153,10 @@ func (r *cloneRun) learn(err error) bool {
 	return true
 }
 
-// explain says in one line what to do about a refusal.
-func (r *cloneRun) explain(err error) error {
-	number, text := cause(err)
-	account := r.c.o.Account + "@localhost"
+// explainError says in one line what to do about a refusal.
+func (r *cloneRun) explainError(err error) error {
+	number, text := parseCloneError(err)
+	account := r.method.opts.Account + "@localhost"
 	hint := ""
 	switch number {
 	case erAccessDenied, erAuthSocket:
@@ -166,7 +166,7 @@ func (r *cloneRun) explain(err error) error {
 	case erPluginMissing:
 		hint = "the donor lacks a plugin: add plugin_load_add=mysql_clone.so and auth_socket.so to its option file"
 	case erWrongValue: // of a path: the scratch server knows the covers alone
-		hint = strayHint + strayCure
+		hint = unknownTablespaceHint + unknownTablespaceFix
 	case erClonePlugin:
 		hint = "the donor has a plugin that is missing from the recipient's plugin_dir"
 	case erCloneConfig, erCloneCollation, erCloneVersion, erCloneSystem, erCloneOS, erClonePlatform:
@@ -179,16 +179,16 @@ func (r *cloneRun) explain(err error) error {
 		}
 		hint = "the connection to the donor was lost"
 	}
-	if own := ofFiles[number]; own != "" && !quotes(err) {
-		return &RefusedError{Errno: number, Hint: own, Text: text, Err: err, own: true}
+	if own := localFileErrorHints[number]; own != "" && !isDonorError(err) {
+		return &RefusedError{Errno: number, Hint: own, Text: text, Err: err, isLocalFileError: true}
 	}
-	if hint == "" && quotes(err) {
-		hint = passing[number]
+	if hint == "" && isDonorError(err) {
+		hint = transientErrorHints[number]
 	}
 	if hint == "" {
 		return err
 	}
-	if line := r.relay.Err(); line != nil && passing[number] != "" {
+	if line := r.relay.Err(); line != nil && transientErrorHints[number] != "" {
 		err = errors.Join(line, err)
 	}
 	return &RefusedError{Errno: number, Hint: hint, Text: text, Err: err}
@@ -201,7 +201,7 @@ type RefusedError struct {
 	Text  string // the server's words
 	Err   error
 
-	own bool // of the scratch server's files
+	isLocalFileError bool // of the scratch server's files
 }
 
 func (e *RefusedError) Error() string {
@@ -211,32 +211,34 @@ func (e *RefusedError) Error() string {
 // RecipientAtFault says that the recipient is at fault, and another donor would not help, or that
 // it may be so.
 func (e *RefusedError) RecipientAtFault() bool {
-	return e.Errno == erClonePlugin || e.own && e.Errno != erFileExists
+	return e.Errno == erClonePlugin || e.isLocalFileError && e.Errno != erFileExists
 }
 
 // Transient says that the donor may give a copy in a moment.
-func (e *RefusedError) Transient() bool { return !e.own && passing[e.Errno] != "" }
+func (e *RefusedError) Transient() bool {
+	return !e.isLocalFileError && transientErrorHints[e.Errno] != ""
+}
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// overtaken is what the tools say where a table was dropped, or made anew, under
+// concurrentDDLPattern is what the tools say where a table was dropped, or made anew, under
 // them.
-var overtaken = regexp.MustCompile(`(?i)can(no|')t open datafile|out-of-order chunk`)
+var concurrentDDLPattern = regexp.MustCompile(`(?i)can(no|')t open datafile|out-of-order chunk`)
 
 // IsConcurrentDDL says of a tool's complaint that the schema changed beneath it: no
 // donor is to blame for that.
-func IsConcurrentDDL(complaint string) bool { return overtaken.MatchString(complaint) }
+func IsConcurrentDDL(complaint string) bool { return concurrentDDLPattern.MatchString(complaint) }
 
-// redoOverrun is what mariadb-backup and xtrabackup say if the server overwrote redo log before they had copied it.
+// redoOverrunPattern is what mariadb-backup and xtrabackup say if the server overwrote redo log before they had copied it.
 // They give this failure no exit status of its own.
-var redoOverrun = regexp.MustCompile(`try increasing innodb_log_file_size|log block numbers mismatch`)
+var redoOverrunPattern = regexp.MustCompile(`try increasing innodb_log_file_size|log block numbers mismatch`)
 
 // IsRedoOverrun reports whether a tool's complaint is about such an overrun, which a burst of writes can cause.
-func IsRedoOverrun(complaint string) bool { return redoOverrun.MatchString(complaint) }
+func IsRedoOverrun(complaint string) bool { return redoOverrunPattern.MatchString(complaint) }
 
-// complete checks the marks that CLONE leaves in a directory: one of a clone
+// checkCloneComplete checks the marks that CLONE leaves in a directory: one of a clone
 // in progress, or none at all, is no copy.
-func complete(staging string) error {
+func checkCloneComplete(staging string) error {
 	at := func(name string) (info asuser.Info, err error) {
 		path := filepath.Join(staging, name)
 		err = asuser.With(filepath.Dir(path), func(dir *asuser.Dir) error {

@@ -29,9 +29,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	go keepThread()
+	go runLockedThread()
 	code := m.Run()
-	close(kept)
+	close(lockedThreadCalls)
 	for _, dir := range []string{initialised.dir, mariaInitialised.dir} {
 		if dir != "" {
 			_ = os.RemoveAll(dir)
@@ -44,21 +44,20 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// kept is where servers are started: a child with a parent-death signal ends
-// with the thread that forked it, and threads end with private servers that have
-// covers.
-var kept = make(chan func())
+// lockedThreadCalls carries the calls that start servers to a thread that never exits. A child with a parent-death
+// signal dies with the thread that forked it, and other threads exit with temporary servers that have bind mounts.
+var lockedThreadCalls = make(chan func())
 
-func keepThread() {
+func runLockedThread() {
 	runtime.LockOSThread()
-	for start := range kept {
+	for start := range lockedThreadCalls {
 		start()
 	}
 }
 
-// mysqld finds a real server on PATH or among those that the project fetches,
-// with the options its libraries need. There is no test without one.
-func mysqld(t *testing.T) (string, []string) {
+// findMysqld finds a real server, among the fetched ones or on PATH, and the options that locate its files. The test
+// fails without one.
+func findMysqld(t *testing.T) (string, []string) {
 	t.Helper()
 	root := testtier.ServerDir(t, "mysql")
 	if fetched := filepath.Join(root, "bin", "mysqld"); exists(fetched) {
@@ -78,8 +77,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// owner is whom the servers run as: daemon where we are root.
-func owner(t *testing.T) (uid, gid uint32) {
+// serverOwner returns the user that the servers run as, which is daemon if the test runs as root.
+func serverOwner(t *testing.T) (uid, gid uint32) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		return uint32(os.Getuid()), uint32(os.Getgid())
@@ -93,15 +92,15 @@ func owner(t *testing.T) (uid, gid uint32) {
 	return uint32(id), uint32(group)
 }
 
-// place makes a directory that the servers' user owns and reaches.
-func place(t *testing.T) string {
+// ownedTempDir creates a directory that the servers' user owns and can reach.
+func ownedTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "method-test-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	give(t, dir)
+	chownToOwner(t, dir)
 	return dir
 }
 
@@ -110,21 +109,21 @@ func mkdir(t *testing.T, path string) string {
 	if err := os.Mkdir(path, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	give(t, path)
+	chownToOwner(t, path)
 	return path
 }
 
-func give(t *testing.T, path string) {
+func chownToOwner(t *testing.T, path string) {
 	t.Helper()
-	uid, gid := owner(t)
+	uid, gid := serverOwner(t)
 	if err := errors.Join(os.Chmod(path, 0o755), os.Chown(path, int(uid), int(gid))); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// live is a running server with an option file of its own, as an
+// testServer is a running server with an option file of its own, as an
 // administrator would have set it up.
-type live struct {
+type testServer struct {
 	t                          *testing.T
 	dir, data, socket, optFile string
 	root                       string // the account that may do everything
@@ -151,8 +150,8 @@ func template(t *testing.T) string {
 			t.Fatal(err)
 		}
 		initialised.dir = dir
-		give(t, dir)
-		bin, libs := mysqld(t)
+		chownToOwner(t, dir)
+		bin, libs := findMysqld(t)
 		// The redo log is most of a new datadir, and is copied each time.
 		args := []string{"--no-defaults", "--initialize-insecure", "--datadir=" + dir + "/data", "--performance-schema=OFF", smallRedo}
 		for _, l := range libs {
@@ -171,17 +170,17 @@ func asOwner(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if os.Geteuid() == 0 {
-		uid, gid := owner(t)
+		uid, gid := serverOwner(t)
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uid, Gid: gid}
 	}
 }
 
-// newLive prepares a server in a directory of its own; options are lines of
+// newTestServer prepares a server in a directory of its own; options are lines of
 // its option file, in which DIR stands for that directory.
-func newLive(t *testing.T, options ...string) *live {
+func newTestServer(t *testing.T, options ...string) *testServer {
 	t.Helper()
-	bin, libs := mysqld(t)
-	s := &live{t: t, dir: place(t), port: testport.Port(t), prefix: []string{bin}, root: "root"}
+	bin, libs := findMysqld(t)
+	s := &testServer{t: t, dir: ownedTempDir(t), port: testport.Port(t), prefix: []string{bin}, root: "root"}
 	s.data, s.socket, s.optFile = s.dir+"/data", s.dir+"/mysqld.sock", s.dir+"/my.cnf"
 	cp := exec.Command("cp", "-a", template(t), s.data)
 	if out, err := cp.CombinedOutput(); err != nil {
@@ -202,12 +201,12 @@ func newLive(t *testing.T, options ...string) *live {
 }
 
 // start boots the server and waits until it answers.
-func (s *live) start() *live {
+func (s *testServer) start() *testServer {
 	s.t.Helper()
 	s.cmd = exec.Command(s.prefix[0], s.args...)
 	asOwner(s.t, s.cmd)
 	started := make(chan error)
-	kept <- func() { started <- s.cmd.Start() }
+	lockedThreadCalls <- func() { started <- s.cmd.Start() }
 	if err := <-started; err != nil {
 		s.t.Fatal(err)
 	}
@@ -229,7 +228,7 @@ func (s *live) start() *live {
 	return s
 }
 
-func (s *live) kill() {
+func (s *testServer) kill() {
 	if s.cmd == nil {
 		return
 	}
@@ -240,7 +239,7 @@ func (s *live) kill() {
 	_ = os.Remove(s.socket + ".lock")
 }
 
-func (s *live) exec(statements ...string) {
+func (s *testServer) exec(statements ...string) {
 	s.t.Helper()
 	for _, st := range statements {
 		if _, err := s.db.Exec(st); err != nil {
@@ -249,7 +248,7 @@ func (s *live) exec(statements ...string) {
 	}
 }
 
-func (s *live) read(query string) string {
+func (s *testServer) read(query string) string {
 	s.t.Helper()
 	var v sql.NullString
 	if err := s.db.QueryRow(query).Scan(&v); err != nil {
@@ -258,9 +257,9 @@ func (s *live) read(query string) string {
 	return v.String
 }
 
-// program is how this server is run, as its sidecar sees it.
-func (s *live) program() sandbox.CommandLine {
-	uid, gid := owner(s.t)
+// commandLine returns the server's command line, as its sidecar sees it.
+func (s *testServer) commandLine() sandbox.CommandLine {
+	uid, gid := serverOwner(s.t)
 	return sandbox.CommandLine{Prefix: s.prefix, Args: s.args, UID: uid, GID: gid}
 }
 
@@ -286,9 +285,8 @@ func logger(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// strays are the processes that name dir on their command line and are not
-// one of the live servers.
-func strays(t *testing.T, dir string) []string {
+// leftoverProcesses returns the processes that have dir on their command line.
+func leftoverProcesses(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -305,20 +303,20 @@ func strays(t *testing.T, dir string) []string {
 }
 
 // tunnel dials the donor's socket as the user that its clone account names.
-func (s *live) tunnel(as string) func(context.Context) (net.Conn, error) {
+func (s *testServer) tunnel(as string) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) { return donor.DialAs(ctx, as, s.socket) }
 }
 
-// cloneUser is the system user that clones: one without rights.
+// cloneUser returns the unprivileged system user that clones.
 func cloneUser(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() == 0 {
 		return "nobody"
 	}
-	return me(t)
+	return currentUserName(t)
 }
 
-func me(t *testing.T) string {
+func currentUserName(t *testing.T) string {
 	t.Helper()
 	u, err := user.Current()
 	if err != nil {

@@ -33,8 +33,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// mariaBin is where MariaDB's programs are: those that the project fetches, or
-// the machine's own. There is no test without them.
+// mariaBin returns the directory of MariaDB's binaries, either fetched or installed. The test fails without them.
 func mariaBin(t *testing.T) (bin, basedir string) {
 	t.Helper()
 	root := testtier.ServerDir(t, "mariadb")
@@ -48,7 +47,7 @@ func mariaBin(t *testing.T) (bin, basedir string) {
 	return filepath.Dir(found), "/usr"
 }
 
-// toolDirs are where the tools of the fetched servers, or the machine's, are.
+// toolDirs returns the search path for the backup tools.
 func toolDirs(t *testing.T) []string {
 	bin, _ := mariaBin(t)
 	return []string{bin, "/usr/bin", "/usr/local/bin"}
@@ -69,10 +68,10 @@ func mariaTemplate(t *testing.T) string {
 			t.Fatal(err)
 		}
 		mariaInitialised.dir = dir
-		give(t, dir)
+		chownToOwner(t, dir)
 		bin, _ := mariaBin(t)
 		args := []string{"--no-defaults", "--datadir=" + dir + "/data", "--tmpdir=" + dir + "/data", "--skip-test-db", "--skip-name-resolve",
-			"--auth-root-authentication-method=socket", "--auth-root-socket-user=" + me(t)}
+			"--auth-root-authentication-method=socket", "--auth-root-socket-user=" + currentUserName(t)}
 		if os.Geteuid() == 0 {
 			args = append(args, "--user="+ownerName(t))
 		}
@@ -81,7 +80,7 @@ func mariaTemplate(t *testing.T) string {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("initialise: %v\n%s", err, out)
 		}
-		uid, gid := owner(t)
+		uid, gid := serverOwner(t)
 		err = filepath.WalkDir(dir+"/data", func(path string, _ fs.DirEntry, err error) error {
 			return errors.Join(err, os.Lchown(path, int(uid), int(gid)))
 		})
@@ -93,7 +92,7 @@ func mariaTemplate(t *testing.T) string {
 }
 
 // newMaria prepares a MariaDB in a directory of its own.
-func newMaria(t *testing.T, options ...string) *live {
+func newMaria(t *testing.T, options ...string) *testServer {
 	t.Helper()
 	s := mariaOn(t, "", options...)
 	if out, err := exec.Command("cp", "-a", mariaTemplate(t), s.data).CombinedOutput(); err != nil {
@@ -102,11 +101,11 @@ func newMaria(t *testing.T, options ...string) *live {
 	return s
 }
 
-// mariaOn is a MariaDB on a datadir that is there; empty: one of its own.
-func mariaOn(t *testing.T, data string, options ...string) *live {
+// mariaOn prepares a MariaDB server on an existing datadir, or on a new path if data is empty.
+func mariaOn(t *testing.T, data string, options ...string) *testServer {
 	t.Helper()
 	bin, base := mariaBin(t)
-	s := &live{t: t, dir: place(t), port: testport.Port(t), prefix: []string{filepath.Join(bin, "mariadbd")}, root: me(t)}
+	s := &testServer{t: t, dir: ownedTempDir(t), port: testport.Port(t), prefix: []string{filepath.Join(bin, "mariadbd")}, root: currentUserName(t)}
 	s.data, s.socket, s.optFile = data, s.dir+"/mysqld.sock", s.dir+"/my.cnf"
 	if data == "" {
 		s.data = s.dir + "/data"
@@ -121,9 +120,9 @@ func mariaOn(t *testing.T, data string, options ...string) *live {
 	return s
 }
 
-// backupAccount makes the smallest account that a backup is known to work
-// with: named like the servers' user.
-func (s *live) backupAccount() *live {
+// withBackupAccount creates an account with the fewest privileges that a backup is known to work with. It is named
+// after the servers' system user.
+func (s *testServer) withBackupAccount() *testServer {
 	s.t.Helper()
 	name := ownerName(s.t)
 	if name != "root" {
@@ -135,7 +134,7 @@ func (s *live) backupAccount() *live {
 
 func ownerName(t *testing.T) string {
 	t.Helper()
-	uid, _ := owner(t)
+	uid, _ := serverOwner(t)
 	u, err := user.LookupId(strconv.Itoa(int(uid)))
 	if err != nil {
 		t.Fatal(err)
@@ -144,41 +143,40 @@ func ownerName(t *testing.T) string {
 }
 
 type (
-	options  = donor.Options
-	settings = donor.Settings
-	donated  = donor.ServerInfo
+	options    = donor.Options
+	settings   = donor.Settings
+	serverInfo = donor.ServerInfo
 )
 
-// donation is the donor's side of a test: what its server is, and what was
-// done to it.
-type donation struct {
+// testDonor is a real donor with a fake view of its server.
+type testDonor struct {
 	threadstest.Unused
 	*donor.Donor
 	t       *testing.T
 	state   string
-	server  donated
+	server  serverInfo
 	restore func() error // the applier; nil: nothing restores it
 	result  chan error   // of each stream served
 	limit   *rate.Limiter
 }
 
-func (d *donation) Dial(context.Context) (net.Conn, error) { return nil, errors.New("not here") }
-func (d *donation) Info(context.Context) (donated, error)  { return d.server, nil }
-func (d *donation) StartApplier(context.Context) error     { return d.restore() }
+func (d *testDonor) Dial(context.Context) (net.Conn, error)   { return nil, errors.New("not here") }
+func (d *testDonor) Info(context.Context) (serverInfo, error) { return d.server, nil }
+func (d *testDonor) StartApplier(context.Context) error       { return d.restore() }
 
-func (d *donation) BackupState(context.Context) (mysql.BackupState, error) {
+func (d *testDonor) BackupState(context.Context) (mysql.BackupState, error) {
 	return mysql.BackupState{}, errors.ErrUnsupported
 }
 
 // Observe shows the SQL thread as a killed tool leaves it.
-func (d *donation) Observe(context.Context) state.Observation {
+func (d *testDonor) Observe(context.Context) state.Observation {
 	return threadstest.Replica(threads.Set{Receiver: true})
 }
 
-// donate makes a donor out of a server; change may alter its options.
-func donate(t *testing.T, live donated, change func(*options)) *donation {
+// newTestDonor returns a donor for the server. change, if not nil, adjusts its options.
+func newTestDonor(t *testing.T, live serverInfo, change func(*options)) *testDonor {
 	t.Helper()
-	d := &donation{t: t, state: t.TempDir(), server: live, result: make(chan error, 10), limit: rate.NewLimiter(rate.Inf, 64<<10)}
+	d := &testDonor{t: t, state: t.TempDir(), server: live, result: make(chan error, 10), limit: rate.NewLimiter(rate.Inf, 64<<10)}
 	d.restore = func() error { t.Error("the applier was restored"); return nil }
 	o := options{
 		CheckToken: func(string, uint64, string) error { return nil }, Server: d, Limit: d.limit, Tools: &tool.Finder{Dirs: toolDirs(t)},
@@ -195,9 +193,8 @@ func donate(t *testing.T, live donated, change func(*options)) *donation {
 	return d
 }
 
-// open is what a recipient has in the place of peer's client: an admitted
-// stream over a line of its own.
-func (d *donation) open(ctx context.Context, req method.BackupRequest) (net.Conn, error) {
+// open stands in for the peer client. It starts a backup, and returns the recipient's end of its connection.
+func (d *testDonor) open(ctx context.Context, req method.BackupRequest) (net.Conn, error) {
 	serve, err := d.Backup(ctx, donor.Lease{}, req.Tool, req.Parallel)
 	if err != nil {
 		return nil, err
@@ -219,8 +216,8 @@ func (d *donation) open(ctx context.Context, req method.BackupRequest) (net.Conn
 	return far, nil
 }
 
-// served is how the last stream ended at the donor.
-func (d *donation) served() error {
+// served waits for the donor's result of the last stream.
+func (d *testDonor) served() error {
 	d.t.Helper()
 	select {
 	case err := <-d.result:
@@ -231,15 +228,15 @@ func (d *donation) served() error {
 	}
 }
 
-// asLive is the server as its own sidecar sees it.
-func (s *live) asLive(flavor string, version int) donated {
-	uid, gid := owner(s.t)
-	return donated{Flavor: flavor, VersionNumber: version, Socket: s.socket, Datadir: s.data, Args: s.args,
+// serverInfo describes the server as its sidecar sees it.
+func (s *testServer) serverInfo(flavor string, version int) serverInfo {
+	uid, gid := serverOwner(s.t)
+	return serverInfo{Flavor: flavor, VersionNumber: version, Socket: s.socket, Datadir: s.data, Args: s.args,
 		UID: uid, GID: gid, Bytes: 1 << 20}
 }
 
-// version is what the server says, as one number.
-func (s *live) version() int {
+// version returns the server's version as one number.
+func (s *testServer) version() int {
 	s.t.Helper()
 	parts := strings.SplitN(strings.SplitN(s.read("SELECT VERSION()"), "-", 2)[0], ".", 3)
 	n := 0
@@ -266,15 +263,15 @@ func mariabackup(t *testing.T, dirs ...string) *method.Physical {
 	return m
 }
 
-// jobIn is a copy to be staged in an area of its own.
-func jobIn(t *testing.T, open func(context.Context, method.BackupRequest) (net.Conn, error)) method.Job {
+// newJob returns a job with its own staging area.
+func newJob(t *testing.T, open func(context.Context, method.BackupRequest) (net.Conn, error)) method.Job {
 	t.Helper()
-	uid, gid := owner(t)
-	area := mkdir(t, place(t)+"/data.resilver")
+	uid, gid := serverOwner(t)
+	area := mkdir(t, ownedTempDir(t)+"/data.resilver")
 	return method.Job{ID: "r1", StagingArea: area, Staging: area + "/new", CommandLine: sandbox.CommandLine{UID: uid, GID: gid}, Backup: open}
 }
 
-// recordedPID is the number of the tool that runs.
+// recordedPID returns the process id in the record of the running backup.
 func recordedPID(state string) (int, error) {
 	text, err := os.ReadFile(filepath.Join(state, "backup.json"))
 	if err != nil {
@@ -292,8 +289,8 @@ func recordedPID(state string) (int, error) {
 	return r.Process.PID, nil
 }
 
-// overPeers carries a donation over the ports of two sidecars.
-func overPeers(t *testing.T, d *donation) func(context.Context, method.BackupRequest) (net.Conn, error) {
+// overPeers returns a function that requests backups from d through the peer ports of two sidecars.
+func overPeers(t *testing.T, d *testDonor) func(context.Context, method.BackupRequest) (net.Conn, error) {
 	t.Helper()
 	ca, dir := t.TempDir(), t.TempDir()
 	if err := peer.InitCA(ca, "orders"); err != nil {

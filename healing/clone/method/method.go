@@ -79,8 +79,8 @@ type Copy struct {
 	Bytes      int64 // copied
 }
 
-// check wants the staging directory in its place, and not there yet.
-func (j *Job) check() error {
+// checkStaging wants the staging directory in its place, and not there yet.
+func (j *Job) checkStaging() error {
 	switch {
 	case !filepath.IsAbs(j.StagingArea) || filepath.Dir(j.Staging) != filepath.Clean(j.StagingArea):
 		return fmt.Errorf("staging directory %q is not in the staging area %q", j.Staging, j.StagingArea)

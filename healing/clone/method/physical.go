@@ -23,7 +23,7 @@ type PhysicalOptions struct {
 	Logger       *slog.Logger
 }
 
-func (o *PhysicalOptions) check() error {
+func (o *PhysicalOptions) validate() error {
 	switch {
 	case len(o.Dirs) == 0:
 		return errors.New("the search path for backup tools is empty")
@@ -42,7 +42,7 @@ func (o *PhysicalOptions) check() error {
 // end is proved.
 type Physical struct {
 	name  tool.Name
-	o     PhysicalOptions
+	opts  PhysicalOptions
 	tools tool.Finder
 }
 
@@ -55,10 +55,10 @@ func NewMariabackup(o PhysicalOptions) (*Physical, error) { return newPhysical(t
 func NewXtrabackup(o PhysicalOptions) (*Physical, error) { return newPhysical(tool.Xtrabackup, o) }
 
 func newPhysical(name tool.Name, o PhysicalOptions) (*Physical, error) {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("method %s: %w", name, err)
 	}
-	return &Physical{name: name, o: o, tools: tool.Finder{Dirs: o.Dirs}}, nil
+	return &Physical{name: name, opts: o, tools: tool.Finder{Dirs: o.Dirs}}, nil
 }
 
 // Name is the method's name in configuration, journal and history.
@@ -89,7 +89,7 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	if job.Backup == nil {
 		return Copy{}, errors.New("cannot request a backup from the donor")
 	}
-	if err := job.check(); err != nil {
+	if err := job.checkStaging(); err != nil {
 		return Copy{}, err
 	}
 	found, err := p.tools.Find(p.name)
@@ -99,7 +99,7 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	if err := makeStaging(job); err != nil {
 		return Copy{}, err
 	}
-	conn, err := job.Backup(ctx, BackupRequest{Tool: p.name, Parallel: p.o.Parallel})
+	conn, err := job.Backup(ctx, BackupRequest{Tool: p.name, Parallel: p.opts.Parallel})
 	if err != nil {
 		return Copy{}, err
 	}
@@ -117,10 +117,10 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	if err != nil {
 		return Copy{}, err
 	}
-	if is.kind != typeBackup {
-		return Copy{}, fmt.Errorf("the clone's backup_type is %s, expected %s", is.kind, typeBackup)
+	if is.backupType != typeBackup {
+		return Copy{}, fmt.Errorf("the clone's backup_type is %s, expected %s", is.backupType, typeBackup)
 	}
-	set, replicated, err := position(dir, p.name)
+	set, replicated, err := readPosition(dir, p.name)
 	return Copy{Reported: set, Replicated: replicated, Bytes: n}, err
 }
 

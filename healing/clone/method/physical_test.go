@@ -16,8 +16,8 @@ import (
 	"resilver/healing/clone/tool"
 )
 
-// filled makes tables of both kinds with some bulk.
-func filled(s *live) *live {
+// withTestTables creates InnoDB and Aria tables with some data.
+func withTestTables(s *testServer) *testServer {
 	s.exec("CREATE DATABASE t", "CREATE TABLE t.w (i INT PRIMARY KEY AUTO_INCREMENT, at CHAR(40)) ENGINE=InnoDB",
 		"CREATE TABLE t.aria (i INT PRIMARY KEY, b VARCHAR(2000)) ENGINE=Aria", "CREATE TABLE t.bulk (i INT PRIMARY KEY, b VARCHAR(2000)) ENGINE=InnoDB",
 		"INSERT INTO t.aria SELECT seq, REPEAT(MD5(seq), 50) FROM t.seq_1_to_500",
@@ -25,8 +25,8 @@ func filled(s *live) *live {
 	return s
 }
 
-// writing writes rows, one transaction each, until the function returned is called.
-func (s *live) writing() (stop func()) {
+// startWriter writes rows, one transaction each, until the function returned is called.
+func (s *testServer) startWriter() (stop func()) {
 	s.t.Helper()
 	over := make(chan struct{})
 	var wg sync.WaitGroup
@@ -46,37 +46,36 @@ func (s *live) writing() (stop func()) {
 	return func() { close(over); wg.Wait() }
 }
 
-// fewFiles has the tool begin with 100 open files, as others have 1024, and may
-// have as many as this process may.
-func fewFiles(t *testing.T) []string {
+// toolDirsWithLowFileLimit returns a search path whose mariadb-backup starts with a soft limit of 100 open files, in
+// place of the usual 1024. The hard limit is unchanged.
+func toolDirsWithLowFileLimit(t *testing.T) []string {
 	t.Helper()
-	dir := place(t)
+	dir := ownedTempDir(t)
 	bin, _ := mariaBin(t)
 	write(t, filepath.Join(dir, "mariadb-backup"), "#!/bin/sh\nulimit -S -n 100\nexec "+filepath.Join(bin, "mariadb-backup")+" \"$@\"\n")
 	return append([]string{dir}, toolDirs(t)...)
 }
 
-// TestMariabackupStagesACopyThatBoots: a primary donor under a writer, with more
-// tablespaces than the tool may have open at first; the copy holds exactly what
-// its reported position says.
-func TestMariabackupStagesACopyThatBoots(t *testing.T) {
-	donor := filled(newMaria(t, "log_bin=binlog").start().backupAccount())
+// TestMariabackupCloneStartsAtReportedPosition clones a primary under write load, with more tablespaces than the tool's
+// initial open file limit.
+func TestMariabackupCloneStartsAtReportedPosition(t *testing.T) {
+	donor := withTestTables(newMaria(t, "log_bin=binlog").start().withBackupAccount())
 	donor.exec("CREATE TABLE t.many (i INT PRIMARY KEY) ENGINE=InnoDB PARTITION BY HASH (i) PARTITIONS 150")
-	dirs := fewFiles(t)
+	dirs := toolDirsWithLowFileLimit(t)
 	before := donor.read("SELECT @@gtid_binlog_pos")
-	stop := donor.writing()
+	stop := donor.startWriter()
 	eventually(t, 10*time.Second, func() error {
 		if donor.read("SELECT COUNT(*) FROM t.w") < "5" {
 			return errors.New("the writer has not begun")
 		}
 		return nil
 	})
-	d := donate(t, donor.asLive("mariadb", donor.version()), func(o *options) { o.Tools.Dirs = dirs })
+	d := newTestDonor(t, donor.serverInfo("mariadb", donor.version()), func(o *options) { o.Tools.Dirs = dirs })
 	m := mariabackup(t, dirs...)
 	if fits, why := m.Eligible(t.Context(), method.Facts{Flavor: "mariadb", VersionNumber: donor.version()}); !fits {
 		t.Fatal(why)
 	}
-	job := jobIn(t, d.open)
+	job := newJob(t, d.open)
 	var done, total atomic.Int64
 	got, err := m.Stage(t.Context(), job, func(n, all int64) { done.Store(n); total.Store(all) })
 	if err != nil {
@@ -97,7 +96,7 @@ func TestMariabackupStagesACopyThatBoots(t *testing.T) {
 	}
 	for _, path := range []string{job.Staging, job.Staging + "/ibdata1", job.Staging + "/t/bulk.ibd"} {
 		info, err := os.Stat(path)
-		if uid, _ := owner(t); err != nil || info.Sys().(*syscall.Stat_t).Uid != uid {
+		if uid, _ := serverOwner(t); err != nil || info.Sys().(*syscall.Stat_t).Uid != uid {
 			t.Errorf("%s: %v, %v", path, info, err)
 		}
 	}
@@ -114,15 +113,15 @@ func TestMariabackupStagesACopyThatBoots(t *testing.T) {
 			t.Errorf("%s: %s at the donor, %s in the copy", table, a, b)
 		}
 	}
-	if left := strays(t, job.StagingArea); len(left) > 1 { // the server above is one
+	if left := leftoverProcesses(t, job.StagingArea); len(left) > 1 { // the server above is one
 		t.Errorf("processes are left: %v", left)
 	}
 }
 
 // The tool reads backup-my.cnf despite --no-defaults.
 func TestMariabackupIgnoresTheDonorsPluginsAndPaths(t *testing.T) {
-	donor := filled(newMaria(t, "log_bin=binlog").start().backupAccount())
-	job := jobIn(t, donate(t, donor.asLive("mariadb", donor.version()), func(*options) {}).open)
+	donor := withTestTables(newMaria(t, "log_bin=binlog").start().withBackupAccount())
+	job := newJob(t, newTestDonor(t, donor.serverInfo("mariadb", donor.version()), func(*options) {}).open)
 	m := mariabackup(t)
 	if _, err := m.Stage(t.Context(), job, func(int64, int64) {}); err != nil {
 		t.Fatal(err)
@@ -153,24 +152,24 @@ func sequence(t *testing.T, gtid string) int {
 	return n
 }
 
-// A replica donor reports its source's position; over the peers' port.
-func TestMariabackupOfAReplica(t *testing.T) {
+// TestMariabackupOfReplicaReportsSourcePosition streams through the peer ports.
+func TestMariabackupOfReplicaReportsSourcePosition(t *testing.T) {
 	primary := newMaria(t, "log_bin=binlog").start()
-	replica := newMaria(t, "log_bin=binlog", "log_slave_updates=ON").start().backupAccount()
+	replica := newMaria(t, "log_bin=binlog", "log_slave_updates=ON").start().withBackupAccount()
 	primary.exec("CREATE USER repl@'127.0.0.1' IDENTIFIED BY 'secret'", "GRANT REPLICATION SLAVE ON *.* TO repl@'127.0.0.1'")
 	replica.exec("SET GLOBAL gtid_slave_pos = '"+primary.read("SELECT @@gtid_binlog_pos")+"'",
 		"CHANGE MASTER TO master_host='127.0.0.1', master_port="+strconv.Itoa(primary.port)+", master_user='repl', master_password='secret', master_use_gtid=slave_pos",
 		"START SLAVE")
-	filled(primary)
+	withTestTables(primary)
 	eventually(t, 20*time.Second, func() error {
 		if p, r := primary.read("SELECT @@gtid_binlog_pos"), replica.read("SELECT @@gtid_slave_pos"); p != r {
 			return errors.New(r + " is not " + p)
 		}
 		return nil
 	})
-	live := replica.asLive("mariadb", replica.version())
+	live := replica.serverInfo("mariadb", replica.version())
 	live.Replica, live.Applying = true, true
-	d := donate(t, live, func(o *options) {
+	d := newTestDonor(t, live, func(o *options) {
 		o.Backups[tool.Mariabackup] = settings{Args: []string{"--safe-slave-backup"}}
 	})
 	d.restore = func() error {
@@ -178,7 +177,7 @@ func TestMariabackupOfAReplica(t *testing.T) {
 		return err
 	}
 	open := overPeers(t, d)
-	m, job := mariabackup(t), jobIn(t, open)
+	m, job := mariabackup(t), newJob(t, open)
 	got, err := m.Stage(t.Context(), job, func(int64, int64) {})
 	if err != nil {
 		t.Fatal(err)
@@ -198,7 +197,7 @@ func TestMariabackupOfAReplica(t *testing.T) {
 	d.limit.SetLimit(200 << 10)
 	killed := make(chan error, 1)
 	go func() {
-		_, err := m.Stage(t.Context(), jobIn(t, open), func(int64, int64) {})
+		_, err := m.Stage(t.Context(), newJob(t, open), func(int64, int64) {})
 		killed <- err
 	}()
 	applier := func() string {
@@ -238,13 +237,12 @@ func kill9(t *testing.T, state string) {
 	}
 }
 
-// A receiver's disk that is full ends the copy with the tool's own words. The
-// limit on the size of a file stands for the disk.
-func TestTrapX9ReceiverIsFull(t *testing.T) {
-	donor := filled(newMaria(t, "log_bin=binlog").start().backupAccount())
-	d := donate(t, donor.asLive("mariadb", donor.version()), nil)
+// TestFullRecipientDiskFailsWithToolMessage simulates the full disk with a file size limit.
+func TestFullRecipientDiskFailsWithToolMessage(t *testing.T) {
+	donor := withTestTables(newMaria(t, "log_bin=binlog").start().withBackupAccount())
+	d := newTestDonor(t, donor.serverInfo("mariadb", donor.version()), nil)
 	bin, _ := mariaBin(t)
-	dir := place(t)
+	dir := ownedTempDir(t)
 	for name, script := range map[string]string{
 		"mbstream":       "trap '' XFSZ\nulimit -f 2000\nexec " + bin + "/mbstream \"$@\"",
 		"mariadb-backup": "exec " + bin + "/mariadb-backup \"$@\"",
@@ -253,7 +251,7 @@ func TestTrapX9ReceiverIsFull(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	job := jobIn(t, d.open)
+	job := newJob(t, d.open)
 	_, err := mariabackup(t, dir).Stage(t.Context(), job, func(int64, int64) {})
 	if err == nil || !strings.Contains(err.Error(), "Errcode: 27") {
 		t.Errorf("the recipient: %v", err)
@@ -261,24 +259,24 @@ func TestTrapX9ReceiverIsFull(t *testing.T) {
 	if err := d.served(); err == nil {
 		t.Error("the donor thinks that all went well")
 	}
-	if left := strays(t, job.StagingArea); len(left) != 0 {
+	if left := leftoverProcesses(t, job.StagingArea); len(left) != 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 }
 
-// The real tool, without an account or without a right, says so to the
-// recipient.
+// TestMariabackupIsRefusedByTheServer checks that the recipient learns of a missing account or privilege from the real
+// tool.
 func TestMariabackupIsRefusedByTheServer(t *testing.T) {
 	donor := newMaria(t, "log_bin=binlog").start()
-	d := donate(t, donor.asLive("mariadb", donor.version()), func(o *options) {
+	d := newTestDonor(t, donor.serverInfo("mariadb", donor.version()), func(o *options) {
 		o.Backups[tool.Mariabackup] = settings{Args: []string{"--user=nobody-here"}}
 	})
-	_, err := mariabackup(t).Stage(t.Context(), jobIn(t, d.open), func(int64, int64) {})
+	_, err := mariabackup(t).Stage(t.Context(), newJob(t, d.open), func(int64, int64) {})
 	if err == nil || !strings.Contains(err.Error(), "Access denied") {
 		t.Errorf("without an account: %v", err)
 	}
 	_ = d.served()
-	if _, err := mariabackup(t).Stage(t.Context(), jobIn(t, nil), nil); err == nil {
+	if _, err := mariabackup(t).Stage(t.Context(), newJob(t, nil), nil); err == nil {
 		t.Error("no donor, and a copy")
 	}
 }

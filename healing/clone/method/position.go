@@ -22,14 +22,14 @@ var (
 	checkpointsNames = []string{"xtrabackup_checkpoints", "mariadb_backup_checkpoints"}
 )
 
-// maxInfo bounds such a file: a GTID set can be long.
-const maxInfo = 4 << 20
+// maxInfoFileSize bounds such a file: a GTID set can be long.
+const maxInfoFileSize = 4 << 20
 
-// position is the GTID set at which the copy is consistent: what the donor had
+// readPosition is the GTID set at which the copy is consistent: what the donor had
 // executed of its source where it is a replica, else what it had written
 // itself; MySQL's executed set is both. There is no third place to look: the table inside a copy of a
 // primary is empty or old. replicated says which of the two it is.
-func position(dir *asuser.Dir, by tool.Name) (set string, replicated bool, err error) {
+func readPosition(dir *asuser.Dir, by tool.Name) (set string, replicated bool, err error) {
 	type place struct {
 		names      []string
 		parse      func(text string, valid func(string) error) (string, error)
@@ -40,13 +40,13 @@ func position(dir *asuser.Dir, by tool.Name) (set string, replicated bool, err e
 		slices.Reverse(places) // its executed set holds all, from any source
 	}
 	for _, from := range places {
-		name, text, err := readInfo(dir, from.names)
+		name, text, err := readInfoFile(dir, from.names)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		set := ""
 		if err == nil {
-			set, err = from.parse(text, validGTID[by])
+			set, err = from.parse(text, gtidValidators[by])
 		}
 		if err != nil {
 			return "", false, fmt.Errorf("read the clone's GTID position: %s: %w", name, err)
@@ -66,7 +66,7 @@ func parseSlaveInfo(text string, valid func(string) error) (string, error) {
 	case 0:
 		return "", errors.New("no GTID found: the donor does not use GTID replication")
 	case 1:
-		set := joined(found[0][2])
+		set := removeWhitespace(found[0][2])
 		return set, valid(set)
 	}
 	return "", fmt.Errorf("found %d positions: the donor has several sources", len(found))
@@ -82,14 +82,14 @@ func parseBinlogInfo(text string, valid func(string) error) (string, error) {
 	if _, err := strconv.ParseUint(strings.TrimSpace(fields[1]), 10, 64); err != nil {
 		return "", fmt.Errorf("cannot parse %q", shorten(text))
 	}
-	if len(fields) < 3 || joined(fields[2]) == "" {
+	if len(fields) < 3 || removeWhitespace(fields[2]) == "" {
 		return "", errors.New("no GTID found: the donor does not log GTIDs")
 	}
-	set := joined(fields[2])
+	set := removeWhitespace(fields[2])
 	return set, valid(set)
 }
 
-func joined(set string) string { return strings.Join(strings.Fields(set), "") }
+func removeWhitespace(set string) string { return strings.Join(strings.Fields(set), "") }
 
 func shorten(text string) string {
 	if len(text) > 80 {
@@ -98,9 +98,9 @@ func shorten(text string) string {
 	return text
 }
 
-// validGTID says, by the tool, whether a text can be a GTID set. It goes into
+// gtidValidators says, by the tool, whether a text can be a GTID set. It goes into
 // SQL later.
-var validGTID = map[tool.Name]func(string) error{
+var gtidValidators = map[tool.Name]func(string) error{
 	tool.Mariabackup: func(set string) error {
 		list, _ := gtidset.ParseMariaDB(set)
 		domains := map[uint32]bool{}
@@ -132,12 +132,12 @@ const (
 
 // checkpoints is what xtrabackup_checkpoints says.
 type checkpoints struct {
-	kind             string
-	from, to, latest uint64 // log sequence numbers
+	backupType              string
+	fromLSN, toLSN, lastLSN uint64 // log sequence numbers
 }
 
 func readCheckpoints(dir *asuser.Dir) (checkpoints, error) {
-	name, text, err := readInfo(dir, checkpointsNames)
+	name, text, err := readInfoFile(dir, checkpointsNames)
 	var c checkpoints
 	if err == nil {
 		c, err = parseCheckpoints(text)
@@ -161,8 +161,8 @@ func parseCheckpoints(text string) (checkpoints, error) {
 		}
 		values[name] = strings.TrimSpace(value)
 	}
-	c := checkpoints{kind: values["backup_type"]}
-	for name, into := range map[string]*uint64{"from_lsn": &c.from, "to_lsn": &c.to, "last_lsn": &c.latest} {
+	c := checkpoints{backupType: values["backup_type"]}
+	for name, into := range map[string]*uint64{"from_lsn": &c.fromLSN, "to_lsn": &c.toLSN, "last_lsn": &c.lastLSN} {
 		n, err := strconv.ParseUint(values[name], 10, 64)
 		if err != nil {
 			return checkpoints{}, fmt.Errorf("%s is %q", name, values[name])
@@ -170,21 +170,21 @@ func parseCheckpoints(text string) (checkpoints, error) {
 		*into = n
 	}
 	switch {
-	case c.kind != typeBackup && c.kind != typeApplied && c.kind != typePrepared:
-		return checkpoints{}, fmt.Errorf("backup_type is %q", c.kind)
-	case c.from != 0:
-		return checkpoints{}, fmt.Errorf("from_lsn is %d: not a full backup", c.from)
-	case c.to == 0 || c.latest < c.to:
-		return checkpoints{}, fmt.Errorf("last_lsn %d and to_lsn %d are inconsistent", c.latest, c.to)
+	case c.backupType != typeBackup && c.backupType != typeApplied && c.backupType != typePrepared:
+		return checkpoints{}, fmt.Errorf("backup_type is %q", c.backupType)
+	case c.fromLSN != 0:
+		return checkpoints{}, fmt.Errorf("from_lsn is %d: not a full backup", c.fromLSN)
+	case c.toLSN == 0 || c.lastLSN < c.toLSN:
+		return checkpoints{}, fmt.Errorf("last_lsn %d and to_lsn %d are inconsistent", c.lastLSN, c.toLSN)
 	}
 	return c, nil
 }
 
-// readInfo reads the first of the named files, which the copy's owner may have
+// readInfoFile reads the first of the named files, which the copy's owner may have
 // made into anything.
-func readInfo(dir *asuser.Dir, names []string) (name, text string, err error) {
+func readInfoFile(dir *asuser.Dir, names []string) (name, text string, err error) {
 	for _, name := range names {
-		b, err := dir.Read(name, maxInfo)
+		b, err := dir.Read(name, maxInfoFileSize)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -16,7 +16,7 @@ const (
 	uuidB = "57b70f4e-20d3-11e5-a393-4a63946f7eac"
 )
 
-// infoDir is a copy with the given files.
+// infoDir returns a directory with the given files.
 func infoDir(t *testing.T, files map[string]string) *asuser.Dir {
 	t.Helper()
 	dir := t.TempDir()
@@ -33,9 +33,9 @@ func infoDir(t *testing.T, files map[string]string) *asuser.Dir {
 	return root
 }
 
-// The position is that of xtrabackup_slave_info, else of
-// xtrabackup_binlog_info, else the copy is refused.
-func TestPosition(t *testing.T) {
+// TestPositionComesFromInfoFiles checks that a clone without a valid xtrabackup_slave_info or xtrabackup_binlog_info is
+// refused.
+func TestPositionComesFromInfoFiles(t *testing.T) {
 	const slave, binlog = "xtrabackup_slave_info", "xtrabackup_binlog_info"
 	for name, c := range map[string]struct {
 		tool  tool.Name
@@ -67,7 +67,7 @@ func TestPosition(t *testing.T) {
 		"two sources":                 {tool.Mariabackup, map[string]string{slave: "SET GLOBAL gtid_slave_pos = '0-1-2';\nSET GLOBAL gtid_slave_pos = '1-1-2';\n"}, "", "several sources"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, replicated, err := position(infoDir(t, c.files), c.tool)
+			got, replicated, err := readPosition(infoDir(t, c.files), c.tool)
 			if got != c.want || replicated != (c.want != "" && c.files[slave] != "" && name != "mysql both") || (err == nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.says) {
 				t.Errorf("%q, %v", got, err)
 			}
@@ -75,8 +75,8 @@ func TestPosition(t *testing.T) {
 	}
 }
 
-// The copy's owner may have made these files into anything.
-func TestPositionOfNoFile(t *testing.T) {
+// TestPositionIsReadOnlyFromRegularFiles matters because the clone's owner can replace the info files with anything.
+func TestPositionIsReadOnlyFromRegularFiles(t *testing.T) {
 	dir := t.TempDir()
 	root, err := asuser.Open(dir)
 	if err != nil {
@@ -92,7 +92,7 @@ func TestPositionOfNoFile(t *testing.T) {
 		if err := mk(); err != nil {
 			t.Fatal(err)
 		}
-		if set, _, err := position(root, tool.Mariabackup); err == nil {
+		if set, _, err := readPosition(root, tool.Mariabackup); err == nil {
 			t.Errorf("%s: %q", what, set)
 		}
 		if err := os.Remove(name); err != nil {
@@ -101,9 +101,9 @@ func TestPositionOfNoFile(t *testing.T) {
 	}
 }
 
-// Trap P28: MariaDB's tool leaves log-applied where Percona's leaves
-// full-prepared; what is no full backup is refused.
-func TestTrapP28Checkpoints(t *testing.T) {
+// TestCheckpointsAcceptOnlyFullBackups covers both names of a prepared backup, MariaDB's log-applied and Percona's
+// full-prepared.
+func TestCheckpointsAcceptOnlyFullBackups(t *testing.T) {
 	const rest = "\nfrom_lsn = 0\nto_lsn = 44404\nlast_lsn = 46956\nrecover_binlog_info = 0\n"
 	for text, want := range map[string]string{
 		"backup_type = full-backuped" + rest:                                        typeBackup,
@@ -120,14 +120,14 @@ func TestTrapP28Checkpoints(t *testing.T) {
 	} {
 		got, err := parseCheckpoints(text)
 		if err != nil {
-			got.kind = ""
+			got.backupType = ""
 		}
-		if got.kind != want {
-			t.Errorf("%q: %q, %v", text, got.kind, err)
+		if got.backupType != want {
+			t.Errorf("%q: %q, %v", text, got.backupType, err)
 		}
 	}
 	c, err := readCheckpoints(infoDir(t, map[string]string{"mariadb_backup_checkpoints": "backup_type = log-applied" + rest}))
-	if err != nil || c.to != 44404 || c.latest != 46956 {
+	if err != nil || c.toLSN != 44404 || c.lastLSN != 46956 {
 		t.Errorf("%+v, %v", c, err)
 	}
 	if _, err := readCheckpoints(infoDir(t, nil)); err == nil {

@@ -44,12 +44,12 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	}
 	argv := []string{found.Backup, "--no-defaults", "--prepare", "--target-dir=" + job.Staging, tool.OpenFilesOption()}
 	argv = append(argv, pluginArgs...)
-	memory := p.o.UseMemory
+	memory := p.opts.UseMemory
 	if memory == 0 {
 		memory = sandbox.RecoveryMemory(job.Staging, job.SpareMemory)
 	}
 	argv = append(argv, "--use-memory="+strconv.FormatInt(memory, 10))
-	c, err := tool.Command{Argv: append(argv, p.o.Args...), UID: job.CommandLine.UID, GID: job.CommandLine.GID}.Start()
+	c, err := tool.Command{Argv: append(argv, p.opts.Args...), UID: job.CommandLine.UID, GID: job.CommandLine.GID}.Start()
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	ctx, stop := stall.Watch(ctx, stall.Options{
 		Activity: "applying the redo log",
 		PID:      stall.Process(c.Record.PID),
-		Timeout:  p.o.StallTimeout,
+		Timeout:  p.opts.StallTimeout,
 	})
 	defer stop()
 	if err := c.WaitForSuccess(ctx); err != nil {
@@ -67,10 +67,10 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	switch {
 	case err != nil:
 		return err
-	case after.kind != typeApplied && after.kind != typePrepared:
-		return fmt.Errorf("%s reported success, but the clone is still %s", p.name, after.kind)
-	case after.to != before.to:
-		return fmt.Errorf("the clone's final log sequence number changed from %d to %d", before.to, after.to)
+	case after.backupType != typeApplied && after.backupType != typePrepared:
+		return fmt.Errorf("%s reported success, but the clone is still %s", p.name, after.backupType)
+	case after.toLSN != before.toLSN:
+		return fmt.Errorf("the clone's final log sequence number changed from %d to %d", before.toLSN, after.toLSN)
 	}
 	if info, err := dir.Stat("ibdata1"); err != nil || !info.IsFile() {
 		return errors.Join(errors.New("the clone has no ibdata1"), err)
@@ -87,7 +87,7 @@ const maxIndexLine = 513
 // removeDonorBinlog deletes the donor's last binary log and its index, which XtraBackup adds to every backup. The
 // index has the donor's path, which mysqld would open on this host. The test-start restores the GTIDs without them.
 func removeDonorBinlog(dir *asuser.Dir) error {
-	_, binlogInfo, err := readInfo(dir, binlogInfoNames)
+	_, binlogInfo, err := readInfoFile(dir, binlogInfoNames)
 	if err != nil {
 		return fmt.Errorf("read the name of the donor's binary log: %w", err)
 	}

@@ -39,7 +39,7 @@ var (
 // restrictOptions rewrites the clone's option file so that the donor chooses no path or library. It returns the
 // arguments that --prepare needs in addition. pluginDir is the recipient's own, or "" if that is unknown.
 func restrictOptions(dir *asuser.Dir, pluginDir string) (args []string, err error) {
-	received, err := dir.Read(backupOptionFile, maxInfo)
+	received, err := dir.Read(backupOptionFile, maxInfoFileSize)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

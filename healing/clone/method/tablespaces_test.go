@@ -15,36 +15,35 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// TestCloneScattered: on this machine the donor's own live files lie where the
-// copy of its tablespaces wants to go. With covers they land in these, the live
-// ones are left alone, and the rehearsal finds them; without, or with one that
-// is missing, nothing is written there.
-func TestCloneScattered(t *testing.T) {
-	ext := place(t)
-	source := cloned(t, "innodb_directories="+ext)
-	node := replicaOf(t, source)
+// TestCloneRedirectsExternalTablespaces runs on one machine, so the donor's live files are at the paths to which CLONE
+// writes. With bind mounts, the cloned files are redirected, and the test start finds them. If a bind mount is missing,
+// nothing is written to those paths.
+func TestCloneRedirectsExternalTablespaces(t *testing.T) {
+	ext := ownedTempDir(t)
+	source := startDonor(t, "innodb_directories="+ext)
+	node := startReplicaOf(t, source)
 	node.exec("STOP REPLICA")
 	source.exec("CREATE TABLE d.far (id INT PRIMARY KEY, v VARCHAR(99)) DATA DIRECTORY='"+ext+"'", "INSERT INTO d.far VALUES (1, 'one'), (2, 'two')",
 		"CREATE TABLESPACE g ADD DATAFILE '"+ext+"/g.ibd'", "CREATE TABLE d.general (id INT PRIMARY KEY) TABLESPACE g", "INSERT INTO d.general VALUES (7)")
 	live := inodesOf(t, ext)
-	areas := place(t)
+	areas := ownedTempDir(t)
 	covers := []sandbox.BindMount{{Target: ext, Source: mkdir(t, areas+"/a")}, {Target: ext + "/d", Source: mkdir(t, areas+"/b")}}
-	job := method.Job{ID: "r1", StagingArea: node.data + ".resilver", Staging: node.data + ".resilver/new", CommandLine: node.program(),
+	job := method.Job{ID: "r1", StagingArea: node.data + ".resilver", Staging: node.data + ".resilver/new", CommandLine: node.commandLine(),
 		Paths: node.paths(t), Tunnel: source.tunnel(cloneUser(t))}
 	clone := newClone(t, time.Minute)
 	if fits, why := clone.Eligible(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: 90704, HasExternalTablespaces: true}); fits != (os.Geteuid() == 0) {
 		t.Fatalf("fits %v as user %d: %s", fits, os.Geteuid(), why)
 	}
-	refused(t, job, "that was unknown when the rebuild began")
+	wantRefused(t, job, "that was unknown when the rebuild began")
 	must(t, os.RemoveAll(job.Staging))
 	if os.Geteuid() != 0 {
 		return // only root can make covers
 	}
 	job.BindMounts = covers[1:]
-	refused(t, job, "that was unknown when the rebuild began")
+	wantRefused(t, job, "that was unknown when the rebuild began")
 	must(t, os.RemoveAll(job.Staging))
 	for _, c := range covers {
-		emptied(t, c.Source)
+		emptyDir(t, c.Source)
 	}
 	job.BindMounts = covers
 	if _, err := clone.Stage(t.Context(), job, func(int64, int64) {}); err != nil {
@@ -70,7 +69,7 @@ func TestCloneScattered(t *testing.T) {
 			t.Errorf("%d: %v, %v", i, info, err)
 		}
 	}
-	if left := strays(t, job.StagingArea); len(left) > 0 {
+	if left := leftoverProcesses(t, job.StagingArea); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 	if got := source.read("SELECT GROUP_CONCAT(v) FROM d.far"); got != "one,two" || !maps.Equal(inodesOf(t, ext), live) {
@@ -87,16 +86,15 @@ func TestCloneScattered(t *testing.T) {
 	}
 }
 
-// TestMariabackupScattered: a backup has such a tablespace beside the others,
-// and a link to its place. Preparation leaves that place alone; without the
-// link the copy boots with what it has itself.
-func TestMariabackupScattered(t *testing.T) {
-	ext := place(t)
-	donor := newMaria(t, "log_bin=binlog").start().backupAccount()
+// TestMariabackupLeavesExternalTablespacePathsAlone relies on the backup having an external tablespace next to the
+// others, with a link to its original path. Without the link, the clone starts with its own file.
+func TestMariabackupLeavesExternalTablespacePathsAlone(t *testing.T) {
+	ext := ownedTempDir(t)
+	donor := newMaria(t, "log_bin=binlog").start().withBackupAccount()
 	donor.exec("CREATE DATABASE d", "CREATE TABLE d.far (id INT PRIMARY KEY, v VARCHAR(99)) ENGINE=InnoDB DATA DIRECTORY='"+ext+"'",
 		"INSERT INTO d.far VALUES (1, 'copied')")
-	d := donate(t, donor.asLive("mariadb", donor.version()), nil)
-	m, job := mariabackup(t), jobIn(t, d.open)
+	d := newTestDonor(t, donor.serverInfo("mariadb", donor.version()), nil)
+	m, job := mariabackup(t), newJob(t, d.open)
 	if fits, why := m.Eligible(t.Context(), method.Facts{Flavor: "mariadb", VersionNumber: donor.version(), HasExternalTablespaces: true}); !fits {
 		t.Fatal(why)
 	}
@@ -123,7 +121,7 @@ func TestMariabackupScattered(t *testing.T) {
 	}
 }
 
-func emptied(t *testing.T, dir string) {
+func emptyDir(t *testing.T, dir string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	must(t, err)
@@ -132,11 +130,11 @@ func emptied(t *testing.T, dir string) {
 	}
 }
 
-// inodesOf are the files below dir.
+// inodesOf returns the inode of each file below dir, by path.
 func inodesOf(t *testing.T, dir string) map[string]uint64 {
 	t.Helper()
 	out := map[string]uint64{}
-	for path := range contents(t, dir) {
+	for path := range fileHashes(t, dir) {
 		info, err := os.Stat(path)
 		must(t, err)
 		out[path] = info.Sys().(*syscall.Stat_t).Ino

@@ -42,8 +42,8 @@ func chunksOf(t *testing.T, raw []byte) [][]byte {
 // rawStream is the whole backup of a small server, as the tool writes it.
 func rawStream(t *testing.T) []byte {
 	t.Helper()
-	donor := filled(newMaria(t, "log_bin=binlog").start().backupAccount())
-	d := donate(t, donor.asLive("mariadb", donor.version()), nil)
+	donor := withTestTables(newMaria(t, "log_bin=binlog").start().withBackupAccount())
+	d := newTestDonor(t, donor.serverInfo("mariadb", donor.version()), nil)
 	conn, err := d.open(t.Context(), method.BackupRequest{Tool: tool.Mariabackup})
 	if err != nil {
 		t.Fatal(err)
@@ -61,18 +61,17 @@ func rawStream(t *testing.T) []byte {
 	return raw.Bytes()
 }
 
-// framed is a stream as it goes over the line; parts[i] are the frames of
-// chunk i, and the last part is the trailer.
-type framed struct {
+// framedStream is a stream as it is sent. parts[i] holds the frames of chunk i, and the last part is the trailer.
+type framedStream struct {
 	greeting []byte
 	parts    [][]byte
 }
 
-// frame sends chunks and keeps what each became.
-func frame(t *testing.T, chunks [][]byte) framed {
+// frameChunks sends chunks, and returns the frames of each.
+func frameChunks(t *testing.T, chunks [][]byte) framedStream {
 	t.Helper()
 	c := &chunkReader{chunks: chunks}
-	var f framed
+	var f framedStream
 	write := writerFunc(func(b []byte) (int, error) {
 		switch {
 		case f.greeting == nil:
@@ -93,10 +92,10 @@ func frame(t *testing.T, chunks [][]byte) framed {
 	return f
 }
 
-func framedOf(f framed) [][]byte { return append([][]byte{f.greeting}, f.parts...) }
+func allFrames(f framedStream) [][]byte { return append([][]byte{f.greeting}, f.parts...) }
 
-// file is a file as the tool streams it.
-func file(path, content string) []byte {
+// xbstreamFile encodes a file in the tool's stream format.
+func xbstreamFile(path, content string) []byte {
 	head := func(kind byte) []byte {
 		b := append([]byte("XBSTCK01\x00"), kind)
 		return append(binary.LittleEndian.AppendUint32(b, uint32(len(path))), path...)
@@ -111,7 +110,7 @@ type writerFunc func(b []byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// chunkReader never gives bytes of two chunks at once.
+// chunkReader never returns bytes of two chunks in one read.
 type chunkReader struct {
 	chunks  [][]byte
 	current int
@@ -132,8 +131,8 @@ func (c *chunkReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// over is a line on which these bytes come, and then its end.
-func over(t *testing.T, parts ...[]byte) func(context.Context, method.BackupRequest) (net.Conn, error) {
+// fixedStream returns a backup function whose connection delivers parts and then closes.
+func fixedStream(t *testing.T, parts ...[]byte) func(context.Context, method.BackupRequest) (net.Conn, error) {
 	return func(context.Context, method.BackupRequest) (net.Conn, error) {
 		near, far := net.Pipe()
 		go func() {
@@ -149,9 +148,9 @@ func over(t *testing.T, parts ...[]byte) func(context.Context, method.BackupRequ
 	}
 }
 
-// TestTrapR22TornStreamsOfTheRealTools: mbstream takes a stream that ends at a
-// chunk, or lacks one, for a good one; here none is accepted (invariant 11).
-func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
+// TestDamagedStreamsOfRealToolsAreRefused covers invariant 11. mbstream itself accepts a stream that ends at a chunk
+// boundary or lacks a chunk.
+func TestDamagedStreamsOfRealToolsAreRefused(t *testing.T) {
 	whole := chunksOf(t, rawStream(t))
 	// The system tablespace is half of it, and no way of tearing needs it.
 	chunks := slices.DeleteFunc(slices.Clone(whole), func(c []byte) bool { return bytes.Contains(c[:min(len(c), 30)], []byte("ibdata1")) })
@@ -167,24 +166,24 @@ func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
 	if n < 50 || mid < 0 || mid > n-4 {
 		t.Fatalf("%d chunks, the table in %d", n, mid)
 	}
-	f := frame(t, chunks)
+	f := frameChunks(t, chunks)
 	trailer := f.parts[n]
 	join := func(parts ...[][]byte) [][]byte { return append([][]byte{f.greeting}, slices.Concat(parts...)...) }
 	flipped := slices.Clone(f.parts)
 	flipped[mid] = bytes.Clone(flipped[mid])
 	flipped[mid][len(flipped[mid])/2] ^= 1
-	other := frame(t, chunks[:3])
+	other := frameChunks(t, chunks[:3])
 
 	m := mariabackup(t)
 	stage := func(parts [][]byte) error {
-		job := jobIn(t, over(t, parts...))
+		job := newJob(t, fixedStream(t, parts...))
 		_, err := m.Stage(t.Context(), job, func(int64, int64) {})
-		if left := strays(t, job.StagingArea); len(left) != 0 {
+		if left := leftoverProcesses(t, job.StagingArea); len(left) != 0 {
 			t.Errorf("processes are left: %v", left)
 		}
 		return err
 	}
-	for name, parts := range map[string][][]byte{"the whole stream": framedOf(frame(t, whole)), "the one that is torn below": join(f.parts)} {
+	for name, parts := range map[string][][]byte{"the whole stream": allFrames(frameChunks(t, whole)), "the one that is torn below": join(f.parts)} {
 		if err := stage(parts); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -218,7 +217,7 @@ func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
 	// Names that lead out of the staging directory are not unpacked, and mbstream
 	// says so with status 0.
 	for _, path := range []string{"../out", "/tmp/out", "t/../../out"} {
-		err := stage(framedOf(frame(t, append([][]byte{file(path, "hello")}, chunks...))))
+		err := stage(allFrames(frameChunks(t, append([][]byte{xbstreamFile(path, "hello")}, chunks...))))
 		if err == nil || errors.Is(err, transfer.ErrIncomplete) {
 			t.Errorf("a file %s: %v", path, err)
 		}
@@ -238,11 +237,11 @@ func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
 	}
 }
 
-// Trap X9: a tool that fails, in every way that was seen, leads to no copy, and the
-// recipient hears why; the stream itself may be a whole one.
-func TestTrapX9ToolsThatFail(t *testing.T) {
+// TestToolFailureIsReportedToRecipient covers every kind of failure that has been seen, including those after a
+// complete stream.
+func TestToolFailureIsReportedToRecipient(t *testing.T) {
 	raw := rawStream(t)
-	stream := filepath.Join(place(t), "stream")
+	stream := filepath.Join(ownedTempDir(t), "stream")
 	if err := os.WriteFile(stream, raw, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -259,16 +258,16 @@ func TestTrapX9ToolsThatFail(t *testing.T) {
 		"a text, and success":           {"echo 'usage: mariadb-backup'; " + ok, "exit status 1"}, // mbstream's
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := place(t)
+			dir := ownedTempDir(t)
 			script := "#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'based on MariaDB server 10.11.18' >&2; exit 0; fi\n" +
 				strings.ReplaceAll(c.script, "STREAM", stream) + "\n"
 			if err := os.WriteFile(filepath.Join(dir, "mariadb-backup"), []byte(script), 0o755); err != nil {
 				t.Fatal(err)
 			}
-			uid, gid := owner(t)
-			d := donate(t, donated{Flavor: "mariadb", VersionNumber: 101118, UID: uid, GID: gid},
+			uid, gid := serverOwner(t)
+			d := newTestDonor(t, serverInfo{Flavor: "mariadb", VersionNumber: 101118, UID: uid, GID: gid},
 				func(o *options) { o.Tools.Dirs = append([]string{dir}, o.Tools.Dirs...) })
-			job := jobIn(t, d.open)
+			job := newJob(t, d.open)
 			_, err := mariabackup(t).Stage(t.Context(), job, func(int64, int64) {})
 			if err == nil || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("the recipient: %v", err)
@@ -282,13 +281,13 @@ func TestTrapX9ToolsThatFail(t *testing.T) {
 	}
 }
 
-// A whole stream of a backup whose own words are not those of one: refused with
-// what and why, and nothing beside the staging directory is touched.
-func TestStageRefusesWhatIsNoBackup(t *testing.T) {
+// TestStageRefusesInvalidBackupMetadata sends intact streams. The error must name the problem, and nothing outside the
+// staging directory may change.
+func TestStageRefusesInvalidBackupMetadata(t *testing.T) {
 	const binlog, slave, marks = "xtrabackup_binlog_info", "xtrabackup_slave_info", "xtrabackup_checkpoints"
 	const full = "backup_type = full-backuped\nfrom_lsn = 0\nto_lsn = 44404\nlast_lsn = 46956\n"
 	const uuid = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
-	maria, xtra := mariabackup(t), standInMethod(t)
+	maria, xtra := mariabackup(t), fakeXtrabackupMethod(t)
 	for name, c := range map[string]struct {
 		m     *method.Physical
 		files map[string]string
@@ -312,9 +311,9 @@ func TestStageRefusesWhatIsNoBackup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var chunks [][]byte
 			for path, content := range c.files {
-				chunks = append(chunks, file(path, content))
+				chunks = append(chunks, xbstreamFile(path, content))
 			}
-			job := jobIn(t, over(t, framedOf(frame(t, chunks))...))
+			job := newJob(t, fixedStream(t, allFrames(frameChunks(t, chunks))...))
 			live := mkdir(t, filepath.Join(filepath.Dir(job.StagingArea), "data"))
 			if err := os.WriteFile(live+"/ibdata1", []byte("live"), 0o600); err != nil {
 				t.Fatal(err)
@@ -331,8 +330,8 @@ func TestStageRefusesWhatIsNoBackup(t *testing.T) {
 	}
 }
 
-// standInMethod is the method xtrabackup with the stand-in of the tool.
-func standInMethod(t *testing.T) *method.Physical {
+// fakeXtrabackupMethod returns the xtrabackup method with a stand-in for the tool.
+func fakeXtrabackupMethod(t *testing.T) *method.Physical {
 	t.Helper()
 	m, err := method.NewXtrabackup(method.PhysicalOptions{Dirs: []string{xtrabackupDir(t, "9.7.4")}, StallTimeout: time.Minute, Logger: logger(t)})
 	if err != nil {

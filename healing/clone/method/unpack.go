@@ -13,10 +13,10 @@ import (
 	"resilver/healing/clone/transfer"
 )
 
-// lastWords is how long a program that closed its input gets to say why.
-const lastWords = 2 * time.Second
+// extractorExitGrace is how long a program that closed its input gets to say why.
+const extractorExitGrace = 2 * time.Second
 
-var errUnpackEnded = errors.New("exited before the end of its input")
+var errExtractorExited = errors.New("exited before the end of its input")
 
 // unpack feeds the stream to the unpacking program. Its input is closed, which
 // it takes for the end of a good stream whatever came (R22), only once the
@@ -28,17 +28,17 @@ func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, jo
 	}
 	defer func() { _ = w.Close() }()
 	argv := []string{program, "-x", "-C", job.Staging}
-	if p.o.Parallel > 1 {
-		argv = append(argv, "--parallel="+strconv.Itoa(p.o.Parallel)) // only mbstream has -p
+	if p.opts.Parallel > 1 {
+		argv = append(argv, "--parallel="+strconv.Itoa(p.opts.Parallel)) // only mbstream has -p
 	}
 	c, err := tool.Command{Argv: argv, UID: job.CommandLine.UID, GID: job.CommandLine.GID, Stdin: r}.Start()
 	_ = r.Close()
 	if err != nil {
 		return 0, err
 	}
-	n, err := p.feed(ctx, conn, c, transfer.ReceiveOptions{To: w, Progress: report, StallTimeout: p.o.StallTimeout, Partitioned: job.Partitioned})
+	n, err := p.feedExtractor(ctx, conn, c, transfer.ReceiveOptions{To: w, Progress: report, StallTimeout: p.opts.StallTimeout, Partitioned: job.Partitioned})
 	if err != nil {
-		return 0, p.failed(c, err)
+		return 0, p.abortExtractor(c, err)
 	}
 	if err := w.Close(); err != nil {
 		return 0, errors.Join(fmt.Errorf("unpack: %w", err), c.KillAndWait())
@@ -56,15 +56,15 @@ func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, jo
 	return n, nil
 }
 
-// feed receives into the program for as long as it lives.
-func (p *Physical) feed(ctx context.Context, conn net.Conn, c *tool.Process, opts transfer.ReceiveOptions) (int64, error) {
+// feedExtractor receives into the program for as long as it lives.
+func (p *Physical) feedExtractor(ctx context.Context, conn net.Conn, c *tool.Process, opts transfer.ReceiveOptions) (int64, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
 		select {
 		case <-c.Done():
-			cancel(errUnpackEnded)
+			cancel(errExtractorExited)
 		case <-ctx.Done():
 		}
 	}()
@@ -74,14 +74,14 @@ func (p *Physical) feed(ctx context.Context, conn net.Conn, c *tool.Process, opt
 	return n, err
 }
 
-// failed ends the program. One that went first says why; what came of that to
+// abortExtractor ends the program. One that went first says why; what came of that to
 // the stream says nothing.
-func (p *Physical) failed(c *tool.Process, err error) error {
-	first := errors.Is(err, errUnpackEnded) || errors.Is(err, syscall.EPIPE)
+func (p *Physical) abortExtractor(c *tool.Process, err error) error {
+	first := errors.Is(err, errExtractorExited) || errors.Is(err, syscall.EPIPE)
 	if first {
 		select {
 		case <-c.Done():
-		case <-time.After(lastWords):
+		case <-time.After(extractorExitGrace):
 		}
 	}
 	gone := c.KillAndWait()
@@ -93,7 +93,7 @@ func (p *Physical) failed(c *tool.Process, err error) error {
 			err = c.Wait(context.Background())
 		}
 		if err == nil {
-			err = c.WrapError(errUnpackEnded)
+			err = c.WrapError(errExtractorExited)
 		}
 	case errors.As(err, &stall):
 		err = &StallError{After: stall.After}

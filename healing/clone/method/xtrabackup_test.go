@@ -18,7 +18,7 @@ import (
 // xtrabackupDir returns a directory with the stand-ins for Percona's tools.
 func xtrabackupDir(t *testing.T, release string) string {
 	t.Helper()
-	dir := place(t)
+	dir := ownedTempDir(t)
 	bin, _ := mariaBin(t)
 	xtrabackuptest.Install(t, dir, release, bin)
 	return dir
@@ -27,7 +27,7 @@ func xtrabackupDir(t *testing.T, release string) string {
 // TestXtrabackupByItsStandIn clones a server under load with the manual's account, and starts the clone. It does not
 // run Percona's own tool.
 func TestXtrabackupByItsStandIn(t *testing.T) {
-	donor := newLive(t).start()
+	donor := newTestServer(t).start()
 	release, _, _ := strings.Cut(donor.read("SELECT VERSION()"), "-")
 	dir := xtrabackupDir(t, release)
 	donor.exec(xtrabackuptest.AccountStatements(t, ownerName(t))...)
@@ -48,8 +48,8 @@ func TestXtrabackupByItsStandIn(t *testing.T) {
 			}
 		}
 	})
-	live := donor.asLive("mysql", donor.version())
-	d := donate(t, live, func(o *options) {
+	live := donor.serverInfo("mysql", donor.version())
+	d := newTestDonor(t, live, func(o *options) {
 		o.Tools.Dirs = []string{dir}
 		o.Backups = map[tool.Name]settings{tool.Xtrabackup: {Parallel: 2, Args: []string{"--throttle=1000"}}}
 	})
@@ -60,7 +60,7 @@ func TestXtrabackupByItsStandIn(t *testing.T) {
 	if fits, why := m.Eligible(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: donor.version()}); !fits {
 		t.Fatal(why)
 	}
-	job := jobIn(t, d.open)
+	job := newJob(t, d.open)
 	got, err := m.Stage(t.Context(), job, func(int64, int64) {})
 	close(over)
 	wg.Wait()
@@ -80,7 +80,7 @@ func TestXtrabackupByItsStandIn(t *testing.T) {
 	if temp, err := filepath.Glob(filepath.Join(os.TempDir(), "resilver-backup-*")); err != nil || len(temp) != 0 {
 		t.Errorf("temporary files are left: %v, %v", temp, err)
 	}
-	copied := newLive(t)
+	copied := newTestServer(t)
 	if err := errors.Join(os.RemoveAll(copied.data), os.Rename(job.Staging, copied.data)); err != nil {
 		t.Fatal(err)
 	}

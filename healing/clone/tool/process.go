@@ -23,9 +23,9 @@ const (
 	// pipeSize lets a program and its stream run apart a little: the system's
 	// 64 KiB are slower than the line.
 	pipeSize = 1 << 20
-	// openFiles is how many files a tool may have open: it holds every table of a
+	// maxOpenFiles is how many files a tool may have open: it holds every table of a
 	// server open at once, in a backup and when it prepares one.
-	openFiles = 100_000
+	maxOpenFiles = 100_000
 )
 
 // Pipe is a large pipe between a program and its stream.
@@ -45,9 +45,9 @@ func Pipe() (r, w *os.File, err error) {
 func OpenFilesOption() string {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-		limit.Max = openFiles
+		limit.Max = maxOpenFiles
 	}
-	return "--open-files-limit=" + strconv.FormatUint(min(openFiles, limit.Max), 10)
+	return "--open-files-limit=" + strconv.FormatUint(min(maxOpenFiles, limit.Max), 10)
 }
 
 // Command is a program to be run without a shell.
@@ -61,23 +61,23 @@ type Command struct {
 // Process is a running program. It has a process group of its own, and dies
 // with this process.
 type Process struct {
-	Record proc.Record
-	name   string
-	log    *stderrBuffer
-	child  *proc.Child
-	err    error // how it ended; read after it is gone
+	Record  proc.Record
+	name    string
+	stderr  *stderrBuffer
+	child   *proc.Child
+	exitErr error // how it ended; read after it is gone
 }
 
 // Start returns once the process exists. The caller waits for it.
 func (o Command) Start() (*Process, error) {
-	p := &Process{name: o.Argv[0], log: &stderrBuffer{}}
+	p := &Process{name: o.Argv[0], stderr: &stderrBuffer{}}
 	cmd := exec.Command(o.Argv[0], o.Argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
 	if o.Stdin != nil {
 		cmd.Stdin = o.Stdin
 	}
-	cmd.Stdout, cmd.Stderr = o.Stdout, p.log
+	cmd.Stdout, cmd.Stderr = o.Stdout, p.stderr
 	cmd.WaitDelay = proc.PipeGrace
 
 	opts := proc.ChildOptions{
@@ -85,7 +85,7 @@ func (o Command) Start() (*Process, error) {
 			p.Record, err = proc.RecordOf(pid)
 			return err
 		},
-		OnExit: func(err error) { p.err = err },
+		OnExit: func(err error) { p.exitErr = err },
 	}
 	if os.Geteuid() == 0 {
 		opts.Credential = &syscall.Credential{Uid: o.UID, Gid: o.GID}
@@ -142,30 +142,30 @@ func (p *Process) Wait(ctx context.Context) error {
 	case <-ctx.Done():
 		return errors.Join(context.Cause(ctx), p.KillAndWait())
 	}
-	if p.err == nil {
+	if p.exitErr == nil {
 		return nil
 	}
-	return p.WrapError(p.err)
+	return p.WrapError(p.exitErr)
 }
 
-// success is the last line that both tools write to standard error when, as
+// successLine is the last line that both tools write to standard error when, as
 // they think, all went well.
-const success = "completed OK!"
+const successLine = "completed OK!"
 
 // WaitForSuccess waits, and wants the tool's own word beside its exit status.
 func (p *Process) WaitForSuccess(ctx context.Context) error {
 	if err := p.Wait(ctx); err != nil {
 		return err
 	}
-	if last := p.log.last(); !strings.HasSuffix(last, success) {
-		return p.WrapError(fmt.Errorf("exited with status 0 but did not print %q", success))
+	if last := p.stderr.lastLine(); !strings.HasSuffix(last, successLine) {
+		return p.WrapError(fmt.Errorf("exited with status 0 but did not print %q", successLine))
 	}
 	return nil
 }
 
 // ErrorOutput is why the program failed, in its own words and one line; empty
 // where it said nothing.
-func (p *Process) ErrorOutput() string { return p.log.reason() }
+func (p *Process) ErrorOutput() string { return p.stderr.failureReason() }
 
 // WrapError adds the program's name and complaint to an error.
 func (p *Process) WrapError(err error) error {

@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	maxLine    = 600 // of a line, in bytes
-	maxTail    = 20  // lines kept of the end
-	maxReasons = 3   // lines in an error
+	maxLineBytes  = 600 // of a line, in bytes
+	maxTailLines  = 20  // lines kept of the end
+	maxErrorLines = 3   // lines in an error
 )
 
 // stderrBuffer keep what matters of a program's standard error: its last lines,
 // and those that complain. The tools write a line for every file.
 type stderrBuffer struct {
 	mu           sync.Mutex
-	part         []byte   // of a line whose end has not come
+	partialLine  []byte   // of a line whose end has not come
 	tail         []string // the last lines
-	complain     []string // the last ones that complain
+	errorLines   []string // the last ones that complain
 	tooManyFiles bool     // a line said that the open file limit was reached
 }
 
@@ -28,64 +28,64 @@ type stderrBuffer struct {
 const tooManyFilesHint = "too many open files: the tool needs one for each InnoDB table and partition; " +
 	"raise the sidecar's hard limit on every node (LimitNOFILE under systemd)"
 
-// noise are lines about one file, whose name may say anything.
-var noise = regexp.MustCompile(`Streaming |Copying |Compressing |Decompressing |Moving |\.\.\.done|DONE:|>> log scanned|\[Note\]`)
+// progressPattern are lines about one file, whose name may say anything.
+var progressPattern = regexp.MustCompile(`Streaming |Copying |Compressing |Decompressing |Moving |\.\.\.done|DONE:|>> log scanned|\[Note\]`)
 
-// farewell are the lines with which a tool ends, whatever the reason.
-var farewell = regexp.MustCompile(`(?i)starting shutdown|shutdown completed|buffer pool dump`)
+// shutdownPattern are the lines with which a tool ends, whatever the reason.
+var shutdownPattern = regexp.MustCompile(`(?i)starting shutdown|shutdown completed|buffer pool dump`)
 
-var complaint = regexp.MustCompile(`(?i)\b(errors?|fatal|failed|fails|cannot|can't|denied|missing|refused|invalid|corrupt\w*|errno|errcode|unable|only able|try increasing|too small|overwritten|aborted|exceeded)\b`)
+var errorPattern = regexp.MustCompile(`(?i)\b(errors?|fatal|failed|fails|cannot|can't|denied|missing|refused|invalid|corrupt\w*|errno|errcode|unable|only able|try increasing|too small|overwritten|aborted|exceeded)\b`)
 
 // linePrefix is the thread and the time that the tools write before a line.
 var linePrefix = regexp.MustCompile(`^\[\d+\] \d{4}-\d\d-\d\d \d\d:\d\d:\d\d |^\d{4}-\d\d-\d\d[T ]+[\d:.+-]+Z? \d+ |^[\d-]+T[\d:.]+(?:[+-][\d:]+|Z) `)
 
-// fullDisk is how InnoDB says that there is no room, where it gives the system's
+// diskFullPattern is how InnoDB says that there is no room, where it gives the system's
 // number alone.
-var fullDisk = regexp.MustCompile(`(?i)\b(?:error|errno):? 28\b`)
+var diskFullPattern = regexp.MustCompile(`(?i)\b(?:error|errno):? 28\b`)
 
 func (l *stderrBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for rest := p; len(rest) > 0; {
 		line, after, ended := bytes.Cut(rest, []byte("\n"))
-		if room := maxLine - len(l.part); room > 0 {
-			l.part = append(l.part, line[:min(len(line), room)]...)
+		if room := maxLineBytes - len(l.partialLine); room > 0 {
+			l.partialLine = append(l.partialLine, line[:min(len(line), room)]...)
 		}
 		if ended {
-			l.line(string(l.part))
-			l.part = l.part[:0]
+			l.addLine(string(l.partialLine))
+			l.partialLine = l.partialLine[:0]
 		}
 		rest = after
 	}
 	return len(p), nil
 }
 
-func (l *stderrBuffer) line(text string) {
+func (l *stderrBuffer) addLine(text string) {
 	text = strings.TrimSpace(linePrefix.ReplaceAllString(strings.ToValidUTF8(text, "?"), ""))
 	if text == "" {
 		return
 	}
-	text = fullDisk.ReplaceAllString(text, "$0 (no space left on device)")
-	l.tail = keep(l.tail, text, maxTail)
-	if complaint.MatchString(text) && !noise.MatchString(text) {
-		l.complain = keep(l.complain, text, maxReasons)
+	text = diskFullPattern.ReplaceAllString(text, "$0 (no space left on device)")
+	l.tail = appendBounded(l.tail, text, maxTailLines)
+	if errorPattern.MatchString(text) && !progressPattern.MatchString(text) {
+		l.errorLines = appendBounded(l.errorLines, text, maxErrorLines)
 		l.tooManyFiles = l.tooManyFiles || strings.Contains(text, "Too many open files")
 	}
 }
 
-func keep(lines []string, text string, most int) []string {
+func appendBounded(lines []string, text string, most int) []string {
 	if lines = append(lines, text); len(lines) > most {
 		lines = lines[len(lines)-most:]
 	}
 	return lines
 }
 
-// last is the last line that is not empty.
-func (l *stderrBuffer) last() string {
+// lastLine is the last line that is not empty.
+func (l *stderrBuffer) lastLine() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.part) > 0 {
-		return strings.TrimSpace(string(l.part))
+	if len(l.partialLine) > 0 {
+		return strings.TrimSpace(string(l.partialLine))
 	}
 	if len(l.tail) == 0 {
 		return ""
@@ -93,10 +93,10 @@ func (l *stderrBuffer) last() string {
 	return l.tail[len(l.tail)-1]
 }
 
-// reason is why the program failed, in its own words and one line.
-func (l *stderrBuffer) reason() string {
+// failureReason is why the program failed, in its own words and one line.
+func (l *stderrBuffer) failureReason() string {
 	l.mu.Lock()
-	complaints := strings.Join(l.complain, "; ")
+	complaints := strings.Join(l.errorLines, "; ")
 	if l.tooManyFiles {
 		complaints = tooManyFilesHint + ": " + complaints
 	}
@@ -104,22 +104,22 @@ func (l *stderrBuffer) reason() string {
 	if complaints != "" {
 		return complaints
 	}
-	if last := l.last(); !farewell.MatchString(last) {
+	if last := l.lastLine(); !shutdownPattern.MatchString(last) {
 		return last
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, line := range slices.Backward(l.tail) {
-		if !farewell.MatchString(line) && !noise.MatchString(line) {
+		if !shutdownPattern.MatchString(line) && !progressPattern.MatchString(line) {
 			return line
 		}
 	}
 	return ""
 }
 
-// text is the end of what the program said.
-func (l *stderrBuffer) text() string {
+// tailText is the end of what the program said.
+func (l *stderrBuffer) tailText() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Join(append(append([]string{}, l.tail...), string(l.part)), "\n")
+	return strings.Join(append(append([]string{}, l.tail...), string(l.partialLine)), "\n")
 }

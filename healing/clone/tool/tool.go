@@ -33,12 +33,12 @@ const (
 	Xtrabackup  Name = "xtrabackup"
 )
 
-type kind struct {
+type toolSpec struct {
 	flavor          string   // of the servers that it copies
 	backup, extract []string // names of the programs
 }
 
-var kinds = map[Name]kind{
+var toolSpecs = map[Name]toolSpec{
 	Mariabackup: {"mariadb", []string{"mariadb-backup", "mariabackup"}, []string{"mbstream"}},
 	Xtrabackup:  {"mysql", []string{"xtrabackup"}, []string{"xbstream"}},
 }
@@ -51,13 +51,13 @@ type Binaries struct{ Backup, Extract string }
 type Finder struct {
 	Dirs []string
 
-	mu   sync.Mutex
-	seen map[string]version
+	mu       sync.Mutex
+	versions map[string]cachedVersion
 }
 
 // Find looks for a tool's programs.
 func (f *Finder) Find(name Name) (Binaries, error) {
-	k := kinds[name]
+	k := toolSpecs[name]
 	backup, err := f.FindBinary(k.backup...)
 	if err != nil {
 		return Binaries{}, err
@@ -82,7 +82,7 @@ func (f *Finder) FindBinary(names ...string) (string, error) {
 // FindCompatible finds a tool that may copy a server of this flavour and version: it must
 // be of the same release series, as files of another may mean something else.
 func (f *Finder) FindCompatible(ctx context.Context, name Name, flavor string, server int) (Binaries, error) {
-	k := kinds[name]
+	k := toolSpecs[name]
 	switch {
 	case flavor != k.flavor:
 		return Binaries{}, fmt.Errorf("%s requires %s, but the server is %s", name, series.Engine(k.flavor), cmp.Or(flavor, "unknown"))
@@ -109,10 +109,10 @@ func (f *Finder) FindCompatible(ctx context.Context, name Name, flavor string, s
 // newer than it.
 const oldestXtrabackup = 80034
 
-// version is what a program said of itself when it was this file.
-type version struct {
+// cachedVersion is what a program said of itself when it was this file.
+type cachedVersion struct {
 	size    int64
-	changed time.Time
+	modTime time.Time
 	number  int
 }
 
@@ -125,27 +125,27 @@ func (f *Finder) versionOf(ctx context.Context, program string) (int, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if v := f.seen[program]; v.number > 0 && v.size == info.Size() && v.changed.Equal(info.ModTime()) {
+	if v := f.versions[program]; v.number > 0 && v.size == info.Size() && v.modTime.Equal(info.ModTime()) {
 		return v.number, nil
 	}
-	n, err := askVersion(ctx, program)
+	n, err := queryVersion(ctx, program)
 	if err != nil {
 		return 0, fmt.Errorf("ask %s for its version: %w", program, err)
 	}
-	if f.seen == nil {
-		f.seen = map[string]version{}
+	if f.versions == nil {
+		f.versions = map[string]cachedVersion{}
 	}
-	f.seen[program] = version{info.Size(), info.ModTime(), n}
+	f.versions[program] = cachedVersion{info.Size(), info.ModTime(), n}
 	return n, nil
 }
 
 const versionTimeout = 20 * time.Second
 
-// versionText is in what both tools say of themselves: "… based on MariaDB
+// versionPattern is in what both tools say of themselves: "… based on MariaDB
 // server 10.11.18-MariaDB …", "… version 8.4.0-3 based on MySQL server 8.4.0 …".
-var versionText = regexp.MustCompile(`based on (?:MariaDB|MySQL) server (\d{1,2})\.(\d{1,2})(?:\.(\d{1,2}))?\b`)
+var versionPattern = regexp.MustCompile(`based on (?:MariaDB|MySQL) server (\d{1,2})\.(\d{1,2})(?:\.(\d{1,2}))?\b`)
 
-func askVersion(ctx context.Context, program string) (int, error) {
+func queryVersion(ctx context.Context, program string) (int, error) {
 	// Both tools print it to standard error, but a wrapper script may redirect that.
 	out := &stderrBuffer{}
 	c := Command{Argv: []string{program, "--version"}, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Stdout: out}
@@ -153,8 +153,8 @@ func askVersion(ctx context.Context, program string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	said := out.text() + "\n" + p.log.text()
-	m := versionText.FindStringSubmatch(said)
+	said := out.tailText() + "\n" + p.stderr.tailText()
+	m := versionPattern.FindStringSubmatch(said)
 	if m == nil {
 		return 0, fmt.Errorf("unexpected output: %.80q", strings.TrimSpace(said))
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// program writes a script that stands for a tool.
-func program(t *testing.T, dir, name, script string) string {
+// writeScript writes a shell script that stands in for a tool.
+func writeScript(t *testing.T, dir, name, script string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
@@ -21,18 +21,17 @@ func program(t *testing.T, dir, name, script string) string {
 	return path
 }
 
-// A program is asked once for as long as it is the same file.
-func TestVersionIsAskedOnce(t *testing.T) {
+func TestVersionIsCachedUntilBinaryChanges(t *testing.T) {
 	dir := t.TempDir()
 	const says = `echo asked >> "$(dirname "$0")/asked"; echo "x based on MySQL server 8.4.7 Linux"`
-	path := program(t, dir, "xtrabackup", says)
+	path := writeScript(t, dir, "xtrabackup", says)
 	f := Finder{Dirs: []string{dir}}
 	for range 3 {
 		if n, err := f.versionOf(t.Context(), path); n != 80407 || err != nil {
 			t.Fatal(n, err)
 		}
 	}
-	program(t, dir, "xtrabackup", strings.Replace(says, "8.4.7", "8.4.10", 1))
+	writeScript(t, dir, "xtrabackup", strings.Replace(says, "8.4.7", "8.4.10", 1))
 	if n, err := f.versionOf(t.Context(), path); n != 80410 || err != nil {
 		t.Error(n, err)
 	}
@@ -44,16 +43,16 @@ func TestVersionIsAskedOnce(t *testing.T) {
 	}
 }
 
-// TestFullDiskIsNamed: InnoDB gives the system's number alone.
+// TestFullDiskIsNamed covers InnoDB's messages, which give only the errno.
 func TestFullDiskIsNamed(t *testing.T) {
 	l := &stderrBuffer{}
 	_, _ = io.WriteString(l, "[ERROR] InnoDB: preallocating 98304 bytes for file lab/t.ibd failed with error 28\n")
-	if said := l.reason(); !strings.HasSuffix(said, "error 28 (no space left on device)") {
+	if said := l.failureReason(); !strings.HasSuffix(said, "error 28 (no space left on device)") {
 		t.Errorf("it says %q", said)
 	}
 }
 
-func TestComplaints(t *testing.T) {
+func TestStderrBufferKeepsErrorLines(t *testing.T) {
 	l := &stderrBuffer{}
 	for _, part := range []string{"[00] 2026-11-23 09:15:46 Connecting\n[01] 2026-11-23 09:15:46 Streaming ./t/errors.ibd to <STDOUT>\n",
 		"[00] 2026-11-23 09:15:46 ", "Failed to connect to MariaDB server: ", "Access denied for user\n", strings.Repeat("x", 5000) + "\n",
@@ -62,25 +61,24 @@ func TestComplaints(t *testing.T) {
 			t.Fatal(n, err)
 		}
 	}
-	if got, want := l.reason(), "Failed to connect to MariaDB server: Access denied for user; [ERROR] InnoDB: no"; got != want {
+	if got, want := l.failureReason(), "Failed to connect to MariaDB server: Access denied for user; [ERROR] InnoDB: no"; got != want {
 		t.Errorf("reason %q", got)
 	}
-	if got := l.last(); !strings.HasSuffix(got, "failed to say") {
+	if got := l.lastLine(); !strings.HasSuffix(got, "failed to say") {
 		t.Errorf("last %q", got)
 	}
 	for range 100 {
 		_, _ = l.Write([]byte("[00] 2026-11-23 09:15:46 line\n"))
 	}
-	if n := len(strings.Split(l.text(), "\n")); n > maxTail+1 {
+	if n := len(strings.Split(l.tailText(), "\n")); n > maxTailLines+1 {
 		t.Errorf("%d lines kept", n)
 	}
-	if (&stderrBuffer{}).reason() != "" {
+	if (&stderrBuffer{}).failureReason() != "" {
 		t.Error("nothing was said")
 	}
 }
 
-// A tool's success is its exit status and its own word, both.
-func TestProcessSucceeds(t *testing.T) {
+func TestSuccessNeedsExitStatusAndSuccessLine(t *testing.T) {
 	dir := t.TempDir()
 	for name, c := range map[string]struct{ script, says string }{
 		"ok":             {"echo '[00] 2026-11-23 09:15:46 completed OK!' >&2", ""},
@@ -92,7 +90,7 @@ func TestProcessSucceeds(t *testing.T) {
 	} {
 		path := filepath.Join(dir, "none")
 		if c.script != "" {
-			path = program(t, dir, "tool", c.script)
+			path = writeScript(t, dir, "tool", c.script)
 		}
 		child, err := Command{Argv: []string{path}, UID: uint32(os.Geteuid())}.Start()
 		if err == nil {
@@ -103,7 +101,7 @@ func TestProcessSucceeds(t *testing.T) {
 		}
 	}
 	// Trap R23: SIGTERM does nothing to it; its whole group is gone.
-	path := program(t, dir, "tool", "trap '' TERM; sleep 1000 & sleep 1000")
+	path := writeScript(t, dir, "tool", "trap '' TERM; sleep 1000 & sleep 1000")
 	child, err := Command{Argv: []string{path}, UID: uint32(os.Geteuid())}.Start()
 	if err != nil {
 		t.Fatal(err)
@@ -123,9 +121,9 @@ func TestOpenFileLimitIsNamed(t *testing.T) {
 		"2026-12-30  0:59:13 0 [Warning] InnoDB: Cannot open './s00/t585.ibd'.",
 		"[00] FATAL ERROR: 2026-12-30 00:59:13 Failed to validate first page of the file s00/t585, error 61",
 	} {
-		l.line(line)
+		l.addLine(line)
 	}
-	if reason := l.reason(); !strings.HasPrefix(reason, tooManyFilesHint) {
+	if reason := l.failureReason(); !strings.HasPrefix(reason, tooManyFilesHint) {
 		t.Errorf("the reason is %q", reason)
 	}
 }

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// TestWhoseFaultAnEndIs: the donor marks what is not its own; one of an earlier release only says it.
-func TestWhoseFaultAnEndIs(t *testing.T) {
+// TestBlamelessErrorsAreRecognized covers the mark that a donor sets, and the texts of earlier releases, which set no
+// mark.
+func TestBlamelessErrorsAreRecognized(t *testing.T) {
 	lease := errors.New("the lease is gone")
 	for why, want := range map[error]bool{fmt.Errorf("send: %w", lease): true, errors.New(" the tool died"): false, errors.New("token not applied here yet"): true} {
 		var stream bytes.Buffer

@@ -6,37 +6,37 @@ import (
 	"time"
 )
 
-// longAgo is a deadline that has passed: it interrupts what is waiting.
-var longAgo = time.Unix(1, 0)
+// expiredDeadline is a deadline that has passed: it interrupts what is waiting.
+var expiredDeadline = time.Unix(1, 0)
 
 // interruptRead ends a read under way, where the reader knows deadlines.
 func interruptRead(r io.Reader) {
 	if d, ok := r.(interface{ SetReadDeadline(time.Time) error }); ok {
-		_ = d.SetReadDeadline(longAgo)
+		_ = d.SetReadDeadline(expiredDeadline)
 	}
 }
 
 // interruptWrite ends a write under way, where the writer knows deadlines.
 func interruptWrite(w io.Writer) {
 	if d, ok := w.(interface{ SetWriteDeadline(time.Time) error }); ok {
-		_ = d.SetWriteDeadline(longAgo)
+		_ = d.SetWriteDeadline(expiredDeadline)
 	}
 }
 
 // deadlineWriter gives every write its own deadline, where the writer knows
 // deadlines, until it is interrupted.
 type deadlineWriter struct {
-	w     io.Writer
-	stall time.Duration
+	w       io.Writer
+	timeout time.Duration
 
-	mu   sync.Mutex
-	over bool
+	mu            sync.Mutex
+	deadlineFixed bool
 }
 
 func (d *deadlineWriter) Write(b []byte) (int, error) {
 	d.mu.Lock()
-	if !d.over && d.stall > 0 {
-		d.set(time.Now().Add(d.stall))
+	if !d.deadlineFixed && d.timeout > 0 {
+		d.setDeadline(time.Now().Add(d.timeout))
 	}
 	d.mu.Unlock()
 	return d.w.Write(b)
@@ -46,21 +46,21 @@ func (d *deadlineWriter) Write(b []byte) (int, error) {
 func (d *deadlineWriter) interrupt() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.over {
-		d.over = true
-		d.set(longAgo)
+	if !d.deadlineFixed {
+		d.deadlineFixed = true
+		d.setDeadline(expiredDeadline)
 	}
 }
 
-// allowError lets the error frame through.
-func (d *deadlineWriter) allowError() {
+// allowErrorFrame lets the error frame through.
+func (d *deadlineWriter) allowErrorFrame() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.over = true
-	d.set(time.Now().Add(errorTimeout))
+	d.deadlineFixed = true
+	d.setDeadline(time.Now().Add(errorFrameTimeout))
 }
 
-func (d *deadlineWriter) set(t time.Time) {
+func (d *deadlineWriter) setDeadline(t time.Time) {
 	if w, ok := d.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
 		_ = w.SetWriteDeadline(t)
 	}

@@ -33,8 +33,8 @@ const (
 	headerSize = 20
 	// maxPayload bounds what a receiver holds at once.
 	maxPayload = 1 << 20
-	// maxText bounds an error's line.
-	maxText = 1000
+	// maxErrorText bounds an error's line.
+	maxErrorText = 1000
 )
 
 // Kinds of frames.
@@ -60,12 +60,12 @@ type DonorError struct {
 	Blameless bool
 }
 
-// blameless begins such a line. No other has a blank there, and earlier releases drop it.
-const blameless = ' '
+// blamelessMark begins such a line. No other has a blank there, and earlier releases drop it.
+const blamelessMark = ' '
 
-// donorError reads such a line. Earlier releases have no mark, and these words for their lease.
-func donorError(line string) *DonorError {
-	e := &DonorError{Text: oneLine(line), Blameless: line != "" && line[0] == blameless}
+// parseDonorError reads such a line. Earlier releases have no mark, and these words for their lease.
+func parseDonorError(line string) *DonorError {
+	e := &DonorError{Text: oneLine(line), Blameless: line != "" && line[0] == blamelessMark}
 	for _, words := range []string{"token not applied here yet", "token is not that of the lease in force", "no quorum: no raft leader answered"} {
 		e.Blameless = e.Blameless || strings.Contains(line, words)
 	}
@@ -76,45 +76,45 @@ func (e *DonorError) Error() string { return "the donor reported: " + e.Text }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// streamState is the state that both ends keep of a stream.
-type streamState struct {
-	crc    uint32
-	number uint64    // of the next frame
-	bytes  uint64    // of data
-	frames uint64    // of data
-	sum    hash.Hash // of the checksums of data frames
+// checksumChain is the state that both ends keep of a stream.
+type checksumChain struct {
+	crc        uint32
+	nextFrame  uint64    // of the next frame
+	dataBytes  uint64    // of data
+	dataFrames uint64    // of data
+	digest     hash.Hash // of the checksums of data frames
 }
 
-func newChain(random []byte) *streamState {
-	return &streamState{crc: crc32.Checksum(random, castagnoli), sum: sha256.New()}
+func newChecksumChain(random []byte) *checksumChain {
+	return &checksumChain{crc: crc32.Checksum(random, castagnoli), digest: sha256.New()}
 }
 
-// next returns the checksum of the next frame.
-func (s *streamState) next(header, payload []byte) uint32 {
+// advance returns the checksum of the next frame.
+func (s *checksumChain) advance(header, payload []byte) uint32 {
 	s.crc = crc32.Update(crc32.Update(s.crc, castagnoli, header), castagnoli, payload)
-	s.number++
+	s.nextFrame++
 	return s.crc
 }
 
-// add counts the data of the frame that next was just called for.
-func (s *streamState) add(data []byte) {
-	s.bytes += uint64(len(data))
-	s.frames++
-	s.sum.Write(binary.BigEndian.AppendUint32(nil, s.crc))
+// countData counts the data of the frame that next was just called for.
+func (s *checksumChain) countData(data []byte) {
+	s.dataBytes += uint64(len(data))
+	s.dataFrames++
+	s.digest.Write(binary.BigEndian.AppendUint32(nil, s.crc))
 }
 
 // trailer is what both ends must agree on.
-func (s *streamState) trailer() []byte {
+func (s *checksumChain) trailer() []byte {
 	b := make([]byte, 0, trailerSize)
-	b = binary.BigEndian.AppendUint64(b, s.bytes)
-	b = binary.BigEndian.AppendUint64(b, s.frames)
-	return s.sum.Sum(b)
+	b = binary.BigEndian.AppendUint64(b, s.dataBytes)
+	b = binary.BigEndian.AppendUint64(b, s.dataFrames)
+	return s.digest.Sum(b)
 }
 
 // frameWriter writes frames, each in one Write.
 type frameWriter struct {
 	w     io.Writer
-	chain *streamState
+	chain *checksumChain
 }
 
 // writeGreeting begins a stream.
@@ -127,18 +127,18 @@ func writeGreeting(w io.Writer) (*frameWriter, error) {
 	if _, err := w.Write(b); err != nil {
 		return nil, fmt.Errorf("write a stream: %w", err)
 	}
-	return &frameWriter{w: w, chain: newChain(b[len(magic):])}, nil
+	return &frameWriter{w: w, chain: newChecksumChain(b[len(magic):])}, nil
 }
 
-// frame writes the frame whose payload stands in buf after room for a header.
-func (f *frameWriter) frame(kind byte, buf []byte) error {
+// writeFrame writes the frame whose payload stands in buf after room for a header.
+func (f *frameWriter) writeFrame(kind byte, buf []byte) error {
 	header, payload := buf[:headerSize], buf[headerSize:]
 	header[0], header[1], header[2], header[3] = kind, 0, 0, 0
 	binary.BigEndian.PutUint32(header[4:], uint32(len(payload)))
-	binary.BigEndian.PutUint64(header[8:], f.chain.number)
-	binary.BigEndian.PutUint32(header[16:], f.chain.next(header[:16], payload))
+	binary.BigEndian.PutUint64(header[8:], f.chain.nextFrame)
+	binary.BigEndian.PutUint32(header[16:], f.chain.advance(header[:16], payload))
 	if kind == kindData {
-		f.chain.add(payload)
+		f.chain.countData(payload)
 	}
 	if _, err := f.w.Write(buf); err != nil {
 		return fmt.Errorf("write a stream: %w", err)
@@ -146,19 +146,19 @@ func (f *frameWriter) frame(kind byte, buf []byte) error {
 	return nil
 }
 
-// small writes a frame that is not data.
-func (f *frameWriter) small(kind byte, payload []byte) error {
-	return f.frame(kind, append(make([]byte, headerSize), payload...))
+// writeControlFrame writes a frame that is not data.
+func (f *frameWriter) writeControlFrame(kind byte, payload []byte) error {
+	return f.writeFrame(kind, append(make([]byte, headerSize), payload...))
 }
 
 // frameReader reads frames and believes none of them before its checksum.
 type frameReader struct {
 	r     io.Reader
-	chain *streamState
+	chain *checksumChain
 	buf   []byte
 }
 
-func torn(format string, args ...any) error {
+func incompleteErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrIncomplete, fmt.Errorf(format, args...))
 }
 
@@ -166,36 +166,36 @@ func readGreeting(r io.Reader) (*frameReader, error) {
 	b := make([]byte, len(magic)+randomSize)
 	n, err := io.ReadFull(r, b)
 	if got := string(b[:n]); n > 0 && !strings.HasPrefix(got, magic) && !strings.HasPrefix(magic, got) {
-		return nil, torn("not a resilver stream: it begins with %q", got)
+		return nil, incompleteErrorf("not a resilver stream: it begins with %q", got)
 	}
 	if err != nil {
-		return nil, torn("it ended inside its header: %w", connectionLost(err))
+		return nil, incompleteErrorf("it ended inside its header: %w", connectionLost(err))
 	}
-	return &frameReader{r: r, chain: newChain(b[len(magic):])}, nil
+	return &frameReader{r: r, chain: newChecksumChain(b[len(magic):])}, nil
 }
 
-// next reads one frame. Its payload is valid until the next one.
-func (f *frameReader) next() (byte, []byte, error) {
+// readFrame reads one frame. Its payload is valid until the next one.
+func (f *frameReader) readFrame() (byte, []byte, error) {
 	var header [headerSize]byte
 	if _, err := io.ReadFull(f.r, header[:]); err != nil {
-		return 0, nil, torn("read frame %d: %w", f.chain.number, connectionLost(err))
+		return 0, nil, incompleteErrorf("read frame %d: %w", f.chain.nextFrame, connectionLost(err))
 	}
 	length, number := binary.BigEndian.Uint32(header[4:]), binary.BigEndian.Uint64(header[8:])
 	if header[1]|header[2]|header[3] != 0 || length > maxPayload {
-		return 0, nil, torn("frame %d has an invalid header", f.chain.number)
+		return 0, nil, incompleteErrorf("frame %d has an invalid header", f.chain.nextFrame)
 	}
-	if number != f.chain.number {
-		return 0, nil, torn("received frame %d, expected frame %d", number, f.chain.number)
+	if number != f.chain.nextFrame {
+		return 0, nil, incompleteErrorf("received frame %d, expected frame %d", number, f.chain.nextFrame)
 	}
 	if int(length) > len(f.buf) {
 		f.buf = make([]byte, max(length, bufferSize/4))
 	}
 	payload := f.buf[:length]
 	if _, err := io.ReadFull(f.r, payload); err != nil {
-		return 0, nil, torn("frame %d is truncated: %w", number, connectionLost(err))
+		return 0, nil, incompleteErrorf("frame %d is truncated: %w", number, connectionLost(err))
 	}
-	if f.chain.next(header[:16], payload) != binary.BigEndian.Uint32(header[16:]) {
-		return 0, nil, torn("frame %d does not match its checksum", number)
+	if f.chain.advance(header[:16], payload) != binary.BigEndian.Uint32(header[16:]) {
+		return 0, nil, incompleteErrorf("frame %d does not match its checksum", number)
 	}
 	return header[0], payload, nil
 }
@@ -211,8 +211,8 @@ func connectionLost(err error) error {
 // oneLine makes text fit for a frame, a log and a terminal.
 func oneLine(text string) string {
 	text = strings.Join(strings.Fields(quote.Line(text)), " ")
-	if len(text) > maxText {
-		text = strings.ToValidUTF8(text[:maxText-3], "") + "..."
+	if len(text) > maxErrorText {
+		text = strings.ToValidUTF8(text[:maxErrorText-3], "") + "..."
 	}
 	return text
 }

@@ -19,10 +19,10 @@ import (
 	"golang.org/x/time/rate"
 )
 
-func well() error { return nil }
+func finishOK() error { return nil }
 
-// sent is the stream of data in reads of the given sizes.
-func sent(t testing.TB, data []byte, o SendOptions) []byte {
+// encodeStream returns the framed stream of o.From followed by data.
+func encodeStream(t testing.TB, data []byte, o SendOptions) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	o.From = io.MultiReader(o.From, bytes.NewReader(data))
@@ -32,13 +32,13 @@ func sent(t testing.TB, data []byte, o SendOptions) []byte {
 	return out.Bytes()
 }
 
-// pieces reads data in pieces of random sizes.
-type pieces struct {
+// randomSizeReader returns data in reads of random sizes.
+type randomSizeReader struct {
 	data []byte
 	rng  *rand.Rand
 }
 
-func (p *pieces) Read(b []byte) (int, error) {
+func (p *randomSizeReader) Read(b []byte) (int, error) {
 	if len(p.data) == 0 {
 		return 0, io.EOF
 	}
@@ -47,8 +47,8 @@ func (p *pieces) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// take receives a stream from memory.
-func take(stream []byte) ([]byte, int64, error) {
+// decodeStream receives a stream from memory.
+func decodeStream(stream []byte) ([]byte, int64, error) {
 	var got bytes.Buffer
 	n, err := Receive(context.Background(), bytes.NewReader(stream), ReceiveOptions{To: &got})
 	return got.Bytes(), n, err
@@ -62,8 +62,7 @@ func randomBytes(rng *rand.Rand, n int) []byte {
 	return b
 }
 
-// frameEnds are the offsets at which a stream's frames end; the first is the
-// end of the greeting.
+// frameEnds returns the offsets at which a stream's frames end. The first is the end of the greeting.
 func frameEnds(t testing.TB, stream []byte) []int {
 	t.Helper()
 	at := len(magic) + randomSize
@@ -78,24 +77,23 @@ func frameEnds(t testing.TB, stream []byte) []int {
 	return ends
 }
 
-// TestInvariant11TornStreamsAreRefused: of 500 seeded streams that were cut,
-// lost, doubled, swapped, garbled, mixed with another stream, or answered by
-// something else, none is accepted; nor is any at any single cut (X9, P18).
-func TestInvariant11TornStreamsAreRefused(t *testing.T) {
+// TestInvariant11DamagedStreamsAreRefused damages 500 seeded streams by truncating them, by dropping, duplicating,
+// swapping or corrupting frames, or by mixing in other data.
+func TestInvariant11DamagedStreamsAreRefused(t *testing.T) {
 	kinds := map[string]int{}
 	for seed := range uint64(500) {
 		rng := rand.New(rand.NewPCG(seed, 11))
 		data := randomBytes(rng, 1+rng.IntN(20000))
-		good := sent(t, nil, SendOptions{From: &pieces{data, rng}, Finish: well, Total: int64(rng.IntN(2) * 30000)})
-		if got, n, err := take(good); err != nil || n != int64(len(data)) || !bytes.Equal(got, data) {
+		good := encodeStream(t, nil, SendOptions{From: &randomSizeReader{data, rng}, Finish: finishOK, Total: int64(rng.IntN(2) * 30000)})
+		if got, n, err := decodeStream(good); err != nil || n != int64(len(data)) || !bytes.Equal(got, data) {
 			t.Fatalf("seed %d: the whole stream: %d bytes, %v", seed, n, err)
 		}
-		kind, bad := tear(t, rng, good)
+		kind, bad := damageStream(t, rng, good)
 		kinds[kind]++
 		if bytes.Equal(bad, good) {
 			t.Fatalf("seed %d: %s changed nothing", seed, kind)
 		}
-		_, n, err := take(bad)
+		_, n, err := decodeStream(bad)
 		if err == nil || n != 0 {
 			t.Errorf("seed %d: %s: %d bytes accepted, %v", seed, kind, n, err)
 		}
@@ -110,8 +108,8 @@ func TestInvariant11TornStreamsAreRefused(t *testing.T) {
 	}
 }
 
-// tear makes a stream that must not be accepted out of one that is.
-func tear(t testing.TB, rng *rand.Rand, good []byte) (string, []byte) {
+// damageStream applies a random kind of damage to a valid stream, and returns its name and the result.
+func damageStream(t testing.TB, rng *rand.Rand, good []byte) (string, []byte) {
 	ends := frameEnds(t, good)
 	frames := len(ends) - 1 // the trailer included
 	frame := func(i int) []byte { return good[ends[i]:ends[i+1]] }
@@ -147,7 +145,7 @@ func tear(t testing.TB, rng *rand.Rand, good []byte) (string, []byte) {
 		at := rng.IntN(len(good) + 1)
 		return "bytes inserted", join(good[:at], randomBytes(rng, 1+rng.IntN(40)), good[at:])
 	case 9:
-		other := sent(t, nil, SendOptions{From: &pieces{randomBytes(rng, 3000), rng}, Finish: well})
+		other := encodeStream(t, nil, SendOptions{From: &randomSizeReader{randomBytes(rng, 3000), rng}, Finish: finishOK})
 		return "end of another stream", join(good[:ends[i]], other[frameEnds(t, other)[min(i, 1)]:])
 	case 10:
 		return "an error's text", []byte("ERROR 1045: no way in\n")[:1+rng.IntN(20)]
@@ -166,12 +164,11 @@ func tear(t testing.TB, rng *rand.Rand, good []byte) (string, []byte) {
 	return "zeros", bad
 }
 
-// Every cut, at every byte.
-func TestInvariant11EveryCutIsRefused(t *testing.T) {
+func TestInvariant11TruncationAtEveryByteIsRefused(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	good := sent(t, nil, SendOptions{From: &pieces{randomBytes(rng, 3000), rng}, Finish: well, Total: 3000})
+	good := encodeStream(t, nil, SendOptions{From: &randomSizeReader{randomBytes(rng, 3000), rng}, Finish: finishOK, Total: 3000})
 	for n := range good {
-		if _, _, err := take(good[:n]); !errors.Is(err, ErrIncomplete) || !errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, _, err := decodeStream(good[:n]); !errors.Is(err, ErrIncomplete) || !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("cut at %d of %d: %v", n, len(good), err)
 		}
 	}
@@ -179,34 +176,34 @@ func TestInvariant11EveryCutIsRefused(t *testing.T) {
 
 func FuzzReceive(f *testing.F) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	good := sent(f, nil, SendOptions{From: &pieces{randomBytes(rng, 900), rng}, Finish: well})
+	good := encodeStream(f, nil, SendOptions{From: &randomSizeReader{randomBytes(rng, 900), rng}, Finish: finishOK})
 	f.Add(good)
 	f.Add(good[:100])
 	f.Add([]byte("nonsense"))
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		if _, _, err := take(stream); err == nil && !bytes.Equal(stream, good) {
+		if _, _, err := decodeStream(stream); err == nil && !bytes.Equal(stream, good) {
 			t.Error("accepted")
 		}
 	})
 }
 
-// What the producer says at its end decides, also after its last byte.
-func TestSendNoTrailerWithoutSuccess(t *testing.T) {
+// TestSendWritesNoTrailerIfProducerFails includes a producer that fails after its last byte.
+func TestSendWritesNoTrailerIfProducerFails(t *testing.T) {
 	failed := errors.New("mariadb-backup ended with status 1:\nno \x1b[31mprivilege")
 	var out bytes.Buffer
 	err := Send(t.Context(), &out, SendOptions{From: strings.NewReader("all of it"), Finish: func() error { return failed }})
 	if !errors.Is(err, failed) {
 		t.Errorf("send: %v", err)
 	}
-	_, _, err = take(out.Bytes())
+	_, _, err = decodeStream(out.Bytes())
 	var donor *DonorError
 	if !errors.As(err, &donor) || donor.Text != "mariadb-backup ended with status 1: no [31mprivilege" {
 		t.Errorf("receive: %v", err)
 	}
 }
 
-func TestSendNothingIsNoStream(t *testing.T) {
-	if _, _, err := take(sent(t, nil, SendOptions{From: strings.NewReader(""), Finish: well})); !errors.Is(err, ErrIncomplete) {
+func TestEmptyStreamIsRefused(t *testing.T) {
+	if _, _, err := decodeStream(encodeStream(t, nil, SendOptions{From: strings.NewReader(""), Finish: finishOK})); !errors.Is(err, ErrIncomplete) {
 		t.Errorf("an empty stream: %v", err)
 	}
 	if _, err := Receive(t.Context(), strings.NewReader(""), ReceiveOptions{}); err == nil {
@@ -217,7 +214,8 @@ func TestSendNothingIsNoStream(t *testing.T) {
 	}
 }
 
-// A sender that loses its lease says so, though its producer is silent.
+// TestSendEndsWithItsContext checks that a sender that loses its lease reports that, even while its producer writes
+// nothing.
 func TestSendEndsWithItsContext(t *testing.T) {
 	near, far := tcpPair(t)
 	r, w, err := os.Pipe()
@@ -227,7 +225,7 @@ func TestSendEndsWithItsContext(t *testing.T) {
 	defer func() { _ = r.Close(); _ = w.Close() }()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	result := make(chan error, 1)
-	go func() { result <- Send(ctx, near, SendOptions{From: r, Finish: well, StallTimeout: time.Minute}) }()
+	go func() { result <- Send(ctx, near, SendOptions{From: r, Finish: finishOK, StallTimeout: time.Minute}) }()
 	if _, err := io.WriteString(w, "some of it"); err != nil {
 		t.Fatal(err)
 	}
@@ -240,31 +238,29 @@ func TestSendEndsWithItsContext(t *testing.T) {
 	}()
 	<-first
 	cancel(errStale)
-	if err := wait(t, result); !errors.Is(err, errStale) {
+	if err := awaitResult(t, result); !errors.Is(err, errStale) {
 		t.Errorf("send: %v", err)
 	}
 	var donor *DonorError
-	if err := wait(t, received); !errors.As(err, &donor) || !strings.Contains(donor.Text, errStale.Error()) {
+	if err := awaitResult(t, received); !errors.As(err, &donor) || !strings.Contains(donor.Text, errStale.Error()) {
 		t.Errorf("receive: %v", err)
 	}
 }
 
-// A receiver that takes nothing ends the sender.
-func TestSendStall(t *testing.T) {
+func TestSendFailsIfReceiverDoesNotRead(t *testing.T) {
 	near, _ := tcpPair(t)
-	err := Send(t.Context(), near, SendOptions{From: endless{}, Finish: well, StallTimeout: 50 * time.Millisecond})
+	err := Send(t.Context(), near, SendOptions{From: endlessReader{}, Finish: finishOK, StallTimeout: 50 * time.Millisecond})
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("send: %v", err)
 	}
 }
 
-type endless struct{}
+type endlessReader struct{}
 
-func (endless) Read(b []byte) (int, error) { return len(b), nil }
+func (endlessReader) Read(b []byte) (int, error) { return len(b), nil }
 
-// A line that is open and silent, and a sink that takes nothing, both stall;
-// the end of ctx is told apart.
-func TestReceiveStall(t *testing.T) {
+// TestReceiveDetectsStalls covers an idle connection and a blocked destination. A cancellation is not a stall.
+func TestReceiveDetectsStalls(t *testing.T) {
 	var stalled *StallError
 	t.Run("line", func(t *testing.T) {
 		_, far := tcpPair(t)
@@ -279,7 +275,7 @@ func TestReceiveStall(t *testing.T) {
 			frames, err := writeGreeting(near)
 			for err == nil {
 				time.Sleep(5 * time.Millisecond)
-				err = frames.small(kindTotal, make([]byte, 8))
+				err = frames.writeControlFrame(kindTotal, make([]byte, 8))
 			}
 		}()
 		_, err := Receive(t.Context(), far, ReceiveOptions{To: io.Discard, StallTimeout: 80 * time.Millisecond})
@@ -296,7 +292,7 @@ func TestReceiveStall(t *testing.T) {
 		defer func() { _ = r.Close(); _ = w.Close() }()
 		done := make(chan error, 1)
 		go func() {
-			done <- Send(t.Context(), near, SendOptions{From: io.LimitReader(endless{}, 32<<20), Finish: well})
+			done <- Send(t.Context(), near, SendOptions{From: io.LimitReader(endlessReader{}, 32<<20), Finish: finishOK})
 		}()
 		_, err = Receive(t.Context(), far, ReceiveOptions{To: w, StallTimeout: 80 * time.Millisecond})
 		if !errors.As(err, &stalled) {
@@ -304,7 +300,7 @@ func TestReceiveStall(t *testing.T) {
 		}
 		_ = far.Close()
 		_ = near.Close()
-		_ = wait(t, done)
+		_ = awaitResult(t, done)
 	})
 	t.Run("cancelled", func(t *testing.T) {
 		_, far := tcpPair(t)
@@ -316,15 +312,14 @@ func TestReceiveStall(t *testing.T) {
 	})
 }
 
-// Over a line, limited, counted and shown.
-func TestSendAndReceiveOverALine(t *testing.T) {
+func TestStreamOverTCPIsThrottledAndCounted(t *testing.T) {
 	near, far := tcpPair(t)
 	data := randomBytes(rand.New(rand.NewPCG(3, 4)), 2<<20)
 	var counted atomic.Int64
 	result := make(chan error, 1)
 	began := time.Now()
 	go func() {
-		err := Send(t.Context(), near, SendOptions{From: bytes.NewReader(data), Finish: well, Throttle: rate.NewLimiter(8<<20, 256<<10).WaitN,
+		err := Send(t.Context(), near, SendOptions{From: bytes.NewReader(data), Finish: finishOK, Throttle: rate.NewLimiter(8<<20, 256<<10).WaitN,
 			OnBytes: func(n int64) { counted.Add(n) }, Total: 2<<20 + 1, StallTimeout: time.Minute})
 		result <- errors.Join(err, near.(*net.TCPConn).CloseWrite())
 	}()
@@ -335,7 +330,7 @@ func TestSendAndReceiveOverALine(t *testing.T) {
 	if err != nil || n != int64(len(data)) || sha256.Sum256(got.Bytes()) != sha256.Sum256(data) {
 		t.Errorf("received %d of %d: %v", n, len(data), err)
 	}
-	if err := wait(t, result); err != nil {
+	if err := awaitResult(t, result); err != nil {
 		t.Error(err)
 	}
 	if done != n || total != n+1 || counted.Load() != n {

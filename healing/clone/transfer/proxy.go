@@ -44,7 +44,7 @@ func Proxy(ctx context.Context, from, to net.Conn, there Flow) error {
 	var wg sync.WaitGroup
 	for _, f := range []Flow{there, {src: to, dst: from}} {
 		wg.Go(func() {
-			if err := f.run(ctx); err != nil {
+			if err := f.copyUntilEOF(ctx); err != nil {
 				cancel(err)
 			}
 		})
@@ -53,15 +53,15 @@ func Proxy(ctx context.Context, from, to net.Conn, there Flow) error {
 	return context.Cause(ctx)
 }
 
-// run copies until the source ends.
-func (f *Flow) run(ctx context.Context) error {
+// copyUntilEOF copies until the source ends.
+func (f *Flow) copyUntilEOF(ctx context.Context) error {
 	size := bufferSize
 	if f.Chunk > 0 {
 		size = min(size, f.Chunk)
 	}
 	buf := make([]byte, size)
 	for {
-		n, err := readReady(f.src, buf)
+		n, err := readAvailable(f.src, buf)
 		if n > 0 {
 			if err := f.write(ctx, buf[:n]); err != nil {
 				return err
@@ -76,9 +76,9 @@ func (f *Flow) run(ctx context.Context) error {
 	}
 }
 
-// readReady reads once, and on while more is there without waiting: a stream
+// readAvailable reads once, and on while more is there without waiting: a stream
 // in pieces of 16 KiB, TLS' records, is dearer than one in large ones.
-func readReady(src io.Reader, buf []byte) (int, error) {
+func readAvailable(src io.Reader, buf []byte) (int, error) {
 	n, err := src.Read(buf)
 	more, ok := src.(interface{ Ready() bool })
 	for ok && err == nil && n < len(buf) && more.Ready() {

@@ -48,34 +48,34 @@ func Receive(ctx context.Context, r io.Reader, o ReceiveOptions) (int64, error) 
 	defer cancel(nil)
 	stop := context.AfterFunc(ctx, func() { interruptRead(r); interruptWrite(o.To) })
 	defer stop()
-	v := &receiver{o: o}
-	watch := v.watch(cancel)
-	n, err := v.run(r)
+	v := &receiver{opts: o}
+	watch := v.watchForStall(cancel)
+	n, err := v.readStream(r)
 	watch()
 	if err == nil && !stop() {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("receive a stream: %w", because(ctx, err))
+		return 0, fmt.Errorf("receive a stream: %w", withCancelCause(ctx, err))
 	}
 	return n, nil
 }
 
 type receiver struct {
-	o     ReceiveOptions
-	moved atomic.Int64 // bytes of data taken and given
+	opts     ReceiveOptions
+	activity atomic.Int64 // bytes of data taken and given
 }
 
-// watch gives the stream up once nothing moved for o.Stall. The function it
+// watchForStall gives the stream up once nothing moved for o.Stall. The function it
 // returns ends the watch.
-func (v *receiver) watch(giveUp context.CancelCauseFunc) (end func()) {
-	if v.o.StallTimeout <= 0 {
+func (v *receiver) watchForStall(giveUp context.CancelCauseFunc) (end func()) {
+	if v.opts.StallTimeout <= 0 {
 		return func() {}
 	}
 	done, gone := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(gone)
-		tick := time.NewTicker(max(v.o.StallTimeout/8, time.Millisecond))
+		tick := time.NewTicker(max(v.opts.StallTimeout/8, time.Millisecond))
 		defer tick.Stop()
 		last, since := int64(-1), time.Now()
 		for {
@@ -83,10 +83,10 @@ func (v *receiver) watch(giveUp context.CancelCauseFunc) (end func()) {
 			case <-done:
 				return
 			case now := <-tick.C:
-				if moved := v.moved.Load(); moved != last || (v.o.Partitioned != nil && v.o.Partitioned()) {
+				if moved := v.activity.Load(); moved != last || (v.opts.Partitioned != nil && v.opts.Partitioned()) {
 					last, since = moved, now
-				} else if now.Sub(since) >= v.o.StallTimeout {
-					giveUp(&StallError{After: v.o.StallTimeout})
+				} else if now.Sub(since) >= v.opts.StallTimeout {
+					giveUp(&StallError{After: v.opts.StallTimeout})
 					return
 				}
 			}
@@ -95,7 +95,7 @@ func (v *receiver) watch(giveUp context.CancelCauseFunc) (end func()) {
 	return func() { close(done); <-gone }
 }
 
-func (v *receiver) run(r io.Reader) (int64, error) {
+func (v *receiver) readStream(r io.Reader) (int64, error) {
 	in := bufio.NewReaderSize(r, bufferSize)
 	frames, err := readGreeting(in)
 	if err != nil {
@@ -103,53 +103,53 @@ func (v *receiver) run(r io.Reader) (int64, error) {
 	}
 	var done, total int64
 	for {
-		kind, payload, err := frames.next()
+		kind, payload, err := frames.readFrame()
 		if err != nil {
 			return 0, err
 		}
 		switch kind {
 		case kindData:
 			if len(payload) == 0 {
-				return 0, torn("frame %d is empty", frames.chain.number-1)
+				return 0, incompleteErrorf("frame %d is empty", frames.chain.nextFrame-1)
 			}
-			frames.chain.add(payload)
-			v.moved.Add(1) // the line moves, whatever becomes of the bytes
-			if _, err := v.o.To.Write(payload); err != nil {
+			frames.chain.countData(payload)
+			v.activity.Add(1) // the line moves, whatever becomes of the bytes
+			if _, err := v.opts.To.Write(payload); err != nil {
 				return 0, fmt.Errorf("write the data: %w", err)
 			}
-			v.moved.Add(1)
+			v.activity.Add(1)
 			done += int64(len(payload))
 		case kindTotal:
 			if len(payload) != 8 {
-				return 0, torn("its size estimate has an invalid length of %d bytes", len(payload))
+				return 0, incompleteErrorf("its size estimate has an invalid length of %d bytes", len(payload))
 			}
 			total = int64(min(binary.BigEndian.Uint64(payload), math.MaxInt64))
 		case kindError:
-			return 0, donorError(string(payload))
+			return 0, parseDonorError(string(payload))
 		case kindTrailer:
-			return done, v.end(in, frames.chain, payload)
+			return done, v.verifyTrailer(in, frames.chain, payload)
 		default:
-			return 0, torn("frame %d has an unknown type", frames.chain.number-1)
+			return 0, incompleteErrorf("frame %d has an unknown type", frames.chain.nextFrame-1)
 		}
-		if v.o.Progress != nil {
-			v.o.Progress(done, max(total, done))
+		if v.opts.Progress != nil {
+			v.opts.Progress(done, max(total, done))
 		}
 	}
 }
 
-// end holds the trailer against what came, and wants nothing after it.
-func (v *receiver) end(in *bufio.Reader, s *streamState, trailer []byte) error {
+// verifyTrailer holds the trailer against what came, and wants nothing after it.
+func (v *receiver) verifyTrailer(in *bufio.Reader, s *checksumChain, trailer []byte) error {
 	if len(trailer) != trailerSize || !bytes.Equal(trailer, s.trailer()) {
-		return torn("its trailer does not match the %d bytes received", s.bytes)
+		return incompleteErrorf("its trailer does not match the %d bytes received", s.dataBytes)
 	}
-	if s.bytes == 0 {
-		return torn("it is empty")
+	if s.dataBytes == 0 {
+		return incompleteErrorf("it is empty")
 	}
 	switch _, err := in.ReadByte(); {
 	case err == nil:
-		return torn("there are bytes after its trailer")
+		return incompleteErrorf("there are bytes after its trailer")
 	case !errors.Is(err, io.EOF):
-		return torn("read the end of the stream: %w", connectionLost(err))
+		return incompleteErrorf("read the end of the stream: %w", connectionLost(err))
 	}
 	return nil
 }

@@ -99,7 +99,7 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 			}
 			continue
 		}
-		if err := r.allowed(conn); err != nil { // before it has a place that CLONE would lack
+		if err := r.checkOwner(conn); err != nil { // before it has a place that CLONE would lack
 			log.Warn("clone tunnel refused a connection", "from", conn.RemoteAddr().String(), "err", err)
 			_ = conn.Close()
 			continue
@@ -123,15 +123,15 @@ func (r *Relay) serve(ctx context.Context, conn *net.TCPConn) {
 	defer stop()
 	tunnel, err := r.opts.Dial(ctx)
 	if err != nil {
-		r.note(ctx, err)
+		r.recordResult(ctx, err)
 		_ = conn.Close()
 		return
 	}
-	r.note(ctx, nil)
-	r.note(ctx, Proxy(ctx, tunnel, conn, Flow{OnBytes: func(n int64) { r.bytes.Add(n) }}))
+	r.recordResult(ctx, nil)
+	r.recordResult(ctx, Proxy(ctx, tunnel, conn, Flow{OnBytes: func(n int64) { r.bytes.Add(n) }}))
 }
 
-func (r *Relay) allowed(conn *net.TCPConn) error {
+func (r *Relay) checkOwner(conn *net.TCPConn) error {
 	client, ok1 := conn.RemoteAddr().(*net.TCPAddr)
 	server, ok2 := conn.LocalAddr().(*net.TCPAddr)
 	if !ok1 || !ok2 {
@@ -147,8 +147,8 @@ func (r *Relay) allowed(conn *net.TCPConn) error {
 	return nil
 }
 
-// note keeps the last error; what happens after the end is no error.
-func (r *Relay) note(ctx context.Context, err error) {
+// recordResult keeps the last error; what happens after the end is no error.
+func (r *Relay) recordResult(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}

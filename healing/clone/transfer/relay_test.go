@@ -83,8 +83,8 @@ func pongDial(context.Context) (net.Conn, error) {
 	return conn, nil
 }
 
-// Only the user of the cloning mysqld gets through the relay; root neither.
-func TestRelayTakesOneUserOnly(t *testing.T) {
+// TestRelayAcceptsOnlyOneUser checks that every user but that of the cloning mysqld is refused, including root.
+func TestRelayAcceptsOnlyOneUser(t *testing.T) {
 	t.Parallel()
 	var dialled atomic.Int32
 	allowed := uint32(1)
@@ -122,8 +122,8 @@ func TestRelayTakesOneUserOnly(t *testing.T) {
 	}
 }
 
-// CLONE dials again and again: one after the other, and several at once.
-func TestRelayTakesManyAndEndsWithContext(t *testing.T) {
+// TestRelayAcceptsManyConnectionsUntilCancelled connects as CLONE does, both in sequence and concurrently.
+func TestRelayAcceptsManyConnectionsUntilCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	fars := make(chan net.Conn, 64)
 	r, err := OpenRelay(ctx, RelayOptions{UID: uint32(os.Geteuid()), Logger: quietLog,
@@ -172,8 +172,8 @@ func TestRelayTakesManyAndEndsWithContext(t *testing.T) {
 	}
 }
 
-// Trap R19: the recipient learns why its line was cut, as CLONE only redials.
-func TestRelayTellsWhyTheDonorRefused(t *testing.T) {
+// TestRelayReportsWhyTheDonorRefused matters because CLONE itself only reconnects, and gives no reason.
+func TestRelayReportsWhyTheDonorRefused(t *testing.T) {
 	r, err := OpenRelay(t.Context(), RelayOptions{UID: uint32(os.Geteuid()), Logger: quietLog,
 		Dial: func(context.Context) (net.Conn, error) { return nil, errStale }})
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// errorTimeout is how long a sender tries to say why a stream ends.
-const errorTimeout = 5 * time.Second
+// errorFrameTimeout is how long a sender tries to say why a stream ends.
+const errorFrameTimeout = 5 * time.Second
 
 // SendOptions are a producer and what its stream must keep to.
 type SendOptions struct {
@@ -41,35 +41,35 @@ func Send(ctx context.Context, w io.Writer, o SendOptions) error {
 	if o.From == nil || o.Finish == nil {
 		return errors.New("send a stream: From and Finish are required")
 	}
-	line := &deadlineWriter{w: w, stall: o.StallTimeout}
+	line := &deadlineWriter{w: w, timeout: o.StallTimeout}
 	stop := context.AfterFunc(ctx, func() { line.interrupt(); interruptRead(o.From) })
 	defer stop()
 	frames, err := writeGreeting(line)
 	if err != nil {
-		return fmt.Errorf("send a stream: %w", because(ctx, err))
+		return fmt.Errorf("send a stream: %w", withCancelCause(ctx, err))
 	}
-	if err = o.run(ctx, frames); err == nil {
-		err = frames.small(kindTrailer, frames.chain.trailer())
+	if err = o.sendBody(ctx, frames); err == nil {
+		err = frames.writeControlFrame(kindTrailer, frames.chain.trailer())
 	}
 	if err == nil && stop() {
 		return nil
 	}
 	// A context that ended in this very moment has ended the stream: what
 	// came of the trailer is not known.
-	err = because(ctx, err)
-	line.allowError()
+	err = withCancelCause(ctx, err)
+	line.allowErrorFrame()
 	var said []byte
 	if slices.ContainsFunc(o.Blameless, func(cause error) bool { return errors.Is(err, cause) }) {
-		said = append(said, blameless)
+		said = append(said, blamelessMark)
 	}
-	_ = frames.small(kindError, append(said, oneLine(err.Error())...))
+	_ = frames.writeControlFrame(kindError, append(said, oneLine(err.Error())...))
 	return fmt.Errorf("send a stream: %w", err)
 }
 
-// run sends everything but the last frame.
-func (o *SendOptions) run(ctx context.Context, frames *frameWriter) error {
+// sendBody sends everything but the last frame.
+func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 	if o.Total > 0 {
-		if err := frames.small(kindTotal, binary.BigEndian.AppendUint64(nil, uint64(o.Total))); err != nil {
+		if err := frames.writeControlFrame(kindTotal, binary.BigEndian.AppendUint64(nil, uint64(o.Total))); err != nil {
 			return err
 		}
 	}
@@ -77,7 +77,7 @@ func (o *SendOptions) run(ctx context.Context, frames *frameWriter) error {
 	for {
 		n, err := o.From.Read(buf[headerSize:])
 		if n > 0 {
-			if err := o.data(ctx, frames, buf[:headerSize+n]); err != nil {
+			if err := o.sendData(ctx, frames, buf[:headerSize+n]); err != nil {
 				return err
 			}
 		}
@@ -90,14 +90,14 @@ func (o *SendOptions) run(ctx context.Context, frames *frameWriter) error {
 	}
 }
 
-func (o *SendOptions) data(ctx context.Context, frames *frameWriter, buf []byte) error {
+func (o *SendOptions) sendData(ctx context.Context, frames *frameWriter, buf []byte) error {
 	n := len(buf) - headerSize
 	if o.Throttle != nil {
 		if err := o.Throttle(ctx, n); err != nil {
 			return err
 		}
 	}
-	if err := frames.frame(kindData, buf); err != nil {
+	if err := frames.writeFrame(kindData, buf); err != nil {
 		return err
 	}
 	if o.OnBytes != nil {
@@ -106,8 +106,8 @@ func (o *SendOptions) data(ctx context.Context, frames *frameWriter, buf []byte)
 	return nil
 }
 
-// because puts the reason for which ctx ended before what came of it.
-func because(ctx context.Context, err error) error {
+// withCancelCause puts the reason for which ctx ended before what came of it.
+func withCancelCause(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
 	switch {
 	case cause == nil || errors.Is(err, cause):

@@ -39,7 +39,7 @@ func socketOwner(local, remote netip.AddrPort) (uint32, error) {
 		return 0, fmt.Errorf("query sock_diag: %w", err)
 	}
 	kernel := &unix.SockaddrNetlink{Family: unix.AF_NETLINK}
-	if err := unix.Sendto(fd, diagRequest(local, remote), 0, kernel); err != nil {
+	if err := unix.Sendto(fd, buildDiagRequest(local, remote), 0, kernel); err != nil {
 		return 0, fmt.Errorf("query sock_diag: %w", err)
 	}
 	buf := make([]byte, 4096)
@@ -54,11 +54,11 @@ func socketOwner(local, remote netip.AddrPort) (uint32, error) {
 		if nl, ok := from.(*unix.SockaddrNetlink); !ok || nl.Pid != 0 {
 			continue // not from the kernel
 		}
-		return diagAnswer(buf[:n], local, remote)
+		return parseDiagResponse(buf[:n], local, remote)
 	}
 }
 
-func diagRequest(local, remote netip.AddrPort) []byte {
+func buildDiagRequest(local, remote netip.AddrPort) []byte {
 	b := make([]byte, unix.SizeofNlMsghdr+diagReqLen)
 	ne := binary.NativeEndian
 	ne.PutUint32(b[0:], uint32(len(b)))
@@ -79,7 +79,7 @@ func diagRequest(local, remote netip.AddrPort) []byte {
 	return b
 }
 
-func diagAnswer(b []byte, local, remote netip.AddrPort) (uint32, error) {
+func parseDiagResponse(b []byte, local, remote netip.AddrPort) (uint32, error) {
 	msgs, err := syscall.ParseNetlinkMessage(b)
 	if err != nil || len(msgs) == 0 {
 		return 0, errors.Join(errors.New("cannot parse the sock_diag response"), err)

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// connectCommand makes the test binary a client that is another user.
+// connectCommand makes the test binary act as a client, so that it can run as another user.
 const connectCommand = "connect-to"
 
 func TestMain(m *testing.M) {
@@ -47,7 +47,7 @@ var (
 	quietLog = slog.New(slog.DiscardHandler)
 )
 
-// tcpPair is two ends of one connection over loopback.
+// tcpPair returns both ends of a loopback connection.
 func tcpPair(t *testing.T) (near, far net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -67,7 +67,7 @@ func tcpPair(t *testing.T) (near, far net.Conn) {
 	return near, far
 }
 
-func wait(t *testing.T, result chan error) error {
+func awaitResult(t *testing.T, result chan error) error {
 	t.Helper()
 	select {
 	case err := <-result:

@@ -16,41 +16,41 @@ type cachedBlockers struct {
 	list []mysql.Blocker
 }
 
-const lookedFor = 10 * time.Second
+const blockersCacheTTL = 10 * time.Second
 
-func (g *factCollector) blockers() ([]mysql.Blocker, error) {
-	g.s.mu.Lock()
-	was := g.s.looked
-	g.s.mu.Unlock()
-	if time.Since(was.at) < lookedFor && !g.manual {
+func (g *factCollector) listBlockers() ([]mysql.Blocker, error) {
+	g.checker.mu.Lock()
+	was := g.checker.blockers
+	g.checker.mu.Unlock()
+	if time.Since(was.at) < blockersCacheTTL && !g.manual {
 		return was.list, nil
 	}
-	list, err := g.s.Server.Blockers(g.ctx)
+	list, err := g.checker.Server.Blockers(g.ctx)
 	if err == nil {
-		g.s.mu.Lock()
-		g.s.looked = cachedBlockers{time.Now(), list}
-		g.s.mu.Unlock()
+		g.checker.mu.Lock()
+		g.checker.blockers = cachedBlockers{time.Now(), list}
+		g.checker.mu.Unlock()
 	}
 	return list, err
 }
 
-// closable: nothing would make step stop fail after hours of copying. A dead
+// checkOfflineBlockers: nothing would make step stop fail after hours of copying. A dead
 // server is closed already.
-func (g *factCollector) closable() {
-	if !g.known() || g.role.Role == state.RolePrimary { // which is never closed, nor bothered
+func (g *factCollector) checkOfflineBlockers() {
+	if !g.isServerKnown() || g.role.Role == state.RolePrimary { // which is never closed, nor bothered
 		return
 	}
-	if g.last != nil {
-		g.f.OfflineBlockers.Checked = true
+	if g.lastSeen != nil {
+		g.facts.OfflineBlockers.Checked = true
 		return
 	}
-	list, err := g.blockers()
+	list, err := g.listBlockers()
 	var why []string
 	for _, h := range list {
 		why = append(why, h.String())
 		if h.ID != 0 {
-			g.f.OfflineBlockers.SessionIDs = append(g.f.OfflineBlockers.SessionIDs, h.ID)
+			g.facts.OfflineBlockers.SessionIDs = append(g.facts.OfflineBlockers.SessionIDs, h.ID)
 		}
 	}
-	g.f.OfflineBlockers.CheckResult = policy.CheckResultOf(strings.Join(why, "; "), err)
+	g.facts.OfflineBlockers.CheckResult = policy.CheckResultOf(strings.Join(why, "; "), err)
 }

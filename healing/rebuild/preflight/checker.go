@@ -63,16 +63,16 @@ func (o *Options) ConfiguredPassword() secret.Secret {
 type Checker struct {
 	Options
 
-	mu      sync.Mutex
-	proved  datadir.Ref        // the datadir whose exchange has been proved
-	denied  cachedDenial       // the staging area, to mysqld
-	traced  cachedErrantTrace  // what only this node has
-	local   cachedLocalObjects // what was made by SQL here alone
-	logins  loginCache         // what the source said to the account
-	untried sourceCache[error] // logins that only the server can try
-	offers  sourceCache[bool]  // whether a source offers TLS
-	looked  cachedBlockers     // who would keep the server from being closed
-	taken   map[datadir.Ref]cachedDiskUsage
+	mu              sync.Mutex
+	verifiedDatadir datadir.Ref        // the datadir whose exchange has been proved
+	writeDenial     cachedDenial       // the staging area, to mysqld
+	errantTrace     cachedErrantTrace  // what only this node has
+	localObjects    cachedLocalObjects // what was made by SQL here alone
+	logins          loginCache         // what the source said to the account
+	untestedLogins  sourceCache[error] // logins that only the server can try
+	tlsOffers       sourceCache[bool]  // whether a source offers TLS
+	blockers        cachedBlockers     // who would keep the server from being closed
+	diskUsage       map[datadir.Ref]cachedDiskUsage
 
 	tablespaceListing, objectListing listing // for policy.ListingsRecent
 }
@@ -84,113 +84,113 @@ type Checker struct {
 func (s *Checker) GatherFacts(ctx context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := factCollector{s: s, ctx: ctx, view: v, role: policy.LocalRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.RowsOnly, rejoin: w.Rejoin, archives: s.Policy().ArchivesErrant() || w.Archive}
+	g := factCollector{checker: s, ctx: ctx, view: v, role: policy.LocalRoleOf(v, w, s.Policy()), rollback: w.Rollback, wipeFirst: w.WipeFirst, provision: w.Provision, manual: w.Manual, rowsOnly: w.RowsOnly, rejoin: w.Rejoin, mayArchive: s.Policy().ArchivesErrant() || w.Archive}
 	g.listings = w.Listings
-	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
-		g.down()
+	if g.facts.Self = s.Server.Observe(ctx); !g.facts.Self.Reachable {
+		g.checkDownServer()
 	}
 	// Beside each other: what is confirmed for long must not leave this node's
 	// own facts without time.
 	var own sync.WaitGroup
-	own.Go(g.own)
+	own.Go(g.checkLocalNode)
 	from := w.From
 	if w.WipeFirst {
 		from = "" // the others must be healthy, too
 	}
-	g.askAll(from)
-	executed := g.compare()
+	g.queryPeers(from)
+	executed := g.compareGTIDs()
 	own.Wait()
 	if w.Provision || w.Rejoin {
-		g.account()
+		g.checkReplicationAccount()
 	}
-	if g.last != nil {
-		g.f.Self.Executed = executed
+	if g.lastSeen != nil {
+		g.facts.Self.Executed = executed
 	}
-	g.strays()
-	g.unlogged()
+	g.analyzeErrant()
+	g.checkUnlogged()
 	if w.Rejoin {
-		g.rejoins()
+		g.checkRejoin()
 	}
-	g.milder()
+	g.checkAlternativeFix()
 	if w.RowsOnly {
-		return g.f
+		return g.facts
 	}
 	if w.Provision {
-		g.foreign()
+		g.checkUserObjects()
 	} else {
-		g.local()
+		g.checkLocalObjects()
 	}
-	g.scatteredThere()
-	g.space()
-	g.contents()
+	g.checkDonorTablespaces()
+	g.checkSpace()
+	g.checkPrimaryContents()
 	if w.Rollback {
-		g.aside()
+		g.checkRollback()
 	}
 	if w.WipeFirst {
-		g.wipe()
+		g.checkWipe()
 	}
-	return g.f
+	return g.facts
 }
 
-// own are the facts of this node alone.
-func (g *factCollector) own() {
-	if g.s.Policy().RepairRows && !g.manual && !g.rejoin && g.f.Self.Reachable {
-		g.f.Repair = policy.CheckResultOf(g.s.Server.RepairBlocker(g.ctx))
-		g.f.AlreadyHasRows, _ = g.s.Server.AlreadyHasRows(g.ctx) // what is not known is no
+// checkLocalNode are the facts of this node alone.
+func (g *factCollector) checkLocalNode() {
+	if g.checker.Policy().RepairRows && !g.manual && !g.rejoin && g.facts.Self.Reachable {
+		g.facts.Repair = policy.CheckResultOf(g.checker.Server.RepairBlocker(g.ctx))
+		g.facts.AlreadyHasRows, _ = g.checker.Server.AlreadyHasRows(g.ctx) // what is not known is no
 	}
-	g.f.VerifiedSeries = g.s.VerifiedSeries()
-	if g.rows && g.rejoin { // it may have to start the server anew
-		g.service()
-		if g.known() {
-			g.nextIDOn(datadir.Ref{}, true)
+	g.facts.VerifiedSeries = g.checker.VerifiedSeries()
+	if g.rowsOnly && g.rejoin { // it may have to start the server anew
+		g.checkService()
+		if g.isServerKnown() {
+			g.checkNextServerIDOn(datadir.Ref{}, true)
 		}
 	}
-	if g.rows {
+	if g.rowsOnly {
 		return
 	}
-	g.place()
-	g.memory()
-	g.method()
-	g.closed()
-	g.nextID()
+	g.checkStaging()
+	g.checkMemory()
+	g.checkMethods()
+	g.checkStartsReadOnly()
+	g.checkNextServerID()
 	if !g.provision && !g.rejoin { // which log in at the primary, once it has answered
-		g.account()
+		g.checkReplicationAccount()
 	}
 	if !g.provision {
-		g.extensions()
+		g.checkExtensions()
 	}
-	g.service()
-	g.closable()
+	g.checkService()
+	g.checkOfflineBlockers()
 }
 
 // factCollector is one round of questions.
 type factCollector struct {
-	s     *Checker
-	ctx   context.Context
-	view  state.View
-	role  state.RoleVerdict
-	root  string           // the datadir, once it is known to be fit for an exchange
-	last  *mysqld.LastSeen // of a dead server; nil for one that answers
-	rooms []layout.SpaceRequirement
+	checker       *Checker
+	ctx           context.Context
+	view          state.View
+	role          state.RoleVerdict
+	datadirPath   string           // the datadir, once it is known to be fit for an exchange
+	lastSeen      *mysqld.LastSeen // of a dead server; nil for one that answers
+	externalSpace []layout.SpaceRequirement
 	// Of this node: its place, the variables that name places, and the
 	// tablespaces at paths of their own.
-	at        datadir.StagingArea
-	variables map[string]string
-	scattered []string
-	anew      bool // nothing counts that was found a while ago
-	wiping    bool
-	provision bool
-	rows      bool
-	rejoin    bool
-	archives  bool // what only this node has may be archived
-	manual    bool // an operator asks, who may have mended what was refused a while ago
-	listings  policy.Listings
-	f         policy.Facts
+	area                datadir.StagingArea
+	pathVariables       map[string]string
+	externalTablespaces []string
+	rollback            bool // nothing counts that was found a while ago
+	wipeFirst           bool
+	provision           bool
+	rowsOnly            bool
+	rejoin              bool
+	mayArchive          bool // what only this node has may be archived
+	manual              bool // an operator asks, who may have mended what was refused a while ago
+	listings            policy.Listings
+	facts               policy.Facts
 }
 
-// known says that this node's own server can be judged; else the facts that
+// isServerKnown says that this node's own server can be judged; else the facts that
 // are its own stay unasked (see guard server).
-func (g *factCollector) known() bool { return g.f.Self.Reachable || g.last != nil }
+func (g *factCollector) isServerKnown() bool { return g.facts.Self.Reachable || g.lastSeen != nil }
 
-// bare says that this node was wiped.
-func (g *factCollector) bare() bool { return g.last != nil && g.last.Wiped }
+// isWiped says that this node was wiped.
+func (g *factCollector) isWiped() bool { return g.lastSeen != nil && g.lastSeen.Wiped }

@@ -12,9 +12,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestForeignFile: a table that mysqld may not read looks as if it were gone. Notes
-// that packages leave beside the tables belong to root, and mean nothing.
-func TestForeignFile(t *testing.T) {
+// TestFindsTableFileThatMysqldCannotAccess also checks that the root-owned files that packages leave in the datadir are
+// ignored.
+func TestFindsTableFileThatMysqldCannotAccess(t *testing.T) {
 	for name, mode := range map[string]os.FileMode{"": 0, "shop/orders.ibd": 0o400, "ibdata1": 0o400, "debian-10.11.flag": 0o400} {
 		dir := t.TempDir()
 		for _, file := range []string{"ibdata1", "shop/orders.ibd", "shop/lines.frm", "debian-10.11.flag"} {
@@ -38,46 +38,47 @@ func TestForeignFile(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		found, err := foreignFile(dir, uid)
+		found, err := findInaccessibleFile(dir, uid)
 		if want := name != "" && !strings.HasSuffix(name, ".flag"); err != nil || (found != "") != want || want && !strings.Contains(found, name) {
 			t.Errorf("%q: found %q, %v", name, found, err)
 		}
 	}
 }
 
-type listed struct {
+type objectPeers struct {
 	model.Peers
 	objects []string
 	err     error
 }
 
-func (l listed) Objects(context.Context, string) ([]string, error) { return l.objects, l.err }
+func (l objectPeers) Objects(context.Context, string) ([]string, error) { return l.objects, l.err }
 
-// TestTemporary: a copy is for nothing where the table of a statement is not at the
-// primary either; rows and definitions are of tables that were there.
-func TestTemporary(t *testing.T) {
+// TestCloneDoesNotHelpIfPrimaryLacksTableToo applies only to DML statements. Row events and DDL refer to tables that
+// did exist.
+func TestCloneDoesNotHelpIfPrimaryLacksTableToo(t *testing.T) {
 	const statement = "Error 'Tabelle 'lab.mine' existiert nicht' on query. Default database: 'it''s'. Query: '/* app */ INSERT INTO lab.copied SELECT * FROM lab.mine'"
 	for _, c := range []struct {
 		name, message string
-		peers         listed
+		peers         objectPeers
 		refuses, open bool
 	}{
-		{"lost", statement, listed{objects: []string{"table lab.copied"}}, true, false},
-		{"there", statement, listed{objects: []string{"table lab.mine"}}, false, false},
-		{"not known", statement, listed{err: errors.New("no answer")}, false, true},
-		{"a row", "Error executing row event: 'Table 'lab.mine' doesn't exist'", listed{}, false, false},
-		{"a definition", "Error 'Table 'lab.mine' doesn't exist' on query. Default database: ''. Query: 'ALTER TABLE lab.mine ADD c INT'", listed{}, false, false},
+		{"lost", statement, objectPeers{objects: []string{"table lab.copied"}}, true, false},
+		{"there", statement, objectPeers{objects: []string{"table lab.mine"}}, false, false},
+		{"not known", statement, objectPeers{err: errors.New("no answer")}, false, true},
+		{"a row", "Error executing row event: 'Table 'lab.mine' doesn't exist'", objectPeers{}, false, false},
+		{"a definition", "Error 'Table 'lab.mine' doesn't exist' on query. Default database: ''. Query: 'ALTER TABLE lab.mine ADD c INT'", objectPeers{}, false, false},
 	} {
-		g := factCollector{s: &Checker{Options: Options{Peers: c.peers}}, ctx: t.Context()}
-		g.f.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{Message: c.message}}}
-		if why, err := g.temporary(); (why != "") != c.refuses || (err != nil) != c.open {
+		g := factCollector{checker: &Checker{Options: Options{Peers: c.peers}}, ctx: t.Context()}
+		g.facts.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{Message: c.message}}}
+		if why, err := g.checkTemporaryTable(); (why != "") != c.refuses || (err != nil) != c.open {
 			t.Errorf("%s: %q, %v", c.name, why, err)
 		}
 	}
 }
 
-// A MariaDB clone would stop at the same incident until the primary starts a new binary log, whoever asks for it.
-func TestIncidentLog(t *testing.T) {
+// TestIncidentInCurrentMariaDBLogIsReported matters because a clone, even a manual one, would stop at the same incident
+// until the primary starts a new binary log.
+func TestIncidentInCurrentMariaDBLogIsReported(t *testing.T) {
 	for _, c := range []struct {
 		flavor, primaryLog, want string
 		errno                    int
@@ -90,17 +91,17 @@ func TestIncidentLog(t *testing.T) {
 	} {
 		for _, manual := range []bool{false, true} {
 			g := factCollector{manual: manual}
-			g.f.Self = state.Observation{Reachable: true, ReadOnly: true, Flavor: c.flavor, Sources: []state.SourceStatus{{
+			g.facts.Self = state.Observation{Reachable: true, ReadOnly: true, Flavor: c.flavor, Sources: []state.SourceStatus{{
 				Log:      "binlog.000003",
 				Receiver: state.ThreadStatus{Running: state.ThreadRunning},
 				Applier:  state.ThreadStatus{Running: state.ThreadStopped, Errno: c.errno, Message: "LOST_EVENTS"},
 			}}}
-			g.f.Primary = &model.PeerState{Report: state.Report{Log: c.primaryLog}}
+			g.facts.Primary = &model.PeerState{Report: state.Report{Log: c.primaryLog}}
 
-			g.milder()
+			g.checkAlternativeFix()
 
-			if g.f.IncidentLog != c.want {
-				t.Errorf("%+v, manual %t: got %q", c, manual, g.f.IncidentLog)
+			if g.facts.IncidentLog != c.want {
+				t.Errorf("%+v, manual %t: got %q", c, manual, g.facts.IncidentLog)
 			}
 		}
 	}

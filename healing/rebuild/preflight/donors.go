@@ -17,9 +17,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// askAll asks every other node for its state, and the primary once more after
+// queryPeers asks every other node for its state, and the primary once more after
 // all others.
-func (g *factCollector) askAll(from string) {
+func (g *factCollector) queryPeers(from string) {
 	names := slices.Sorted(maps.Keys(g.view.Nodes))
 	names = slices.DeleteFunc(names, func(n string) bool {
 		return n == g.view.Self || !g.view.Nodes[n].Alive || (from != "" && n != from)
@@ -27,44 +27,44 @@ func (g *factCollector) askAll(from string) {
 	facts := make([]policy.DonorFacts, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
-		all.Go(func() { facts[i] = g.ask(name) })
+		all.Go(func() { facts[i] = g.queryPeer(name) })
 	}
 	all.Wait()
-	g.f.Donors = facts
+	g.facts.Donors = facts
 	switch p := g.role.Primary; p {
 	case "":
-		g.f.PrimaryErr = g.role.Why
+		g.facts.PrimaryErr = g.role.Why
 	case g.view.Self:
-		g.f.PrimaryErr = g.s.Node + " is itself the primary"
+		g.facts.PrimaryErr = g.checker.Node + " is itself the primary"
 	default:
-		answer := g.ask(p)
-		g.f.Primary, g.f.PrimaryErr = answer.State, answer.Err
+		answer := g.queryPeer(p)
+		g.facts.Primary, g.facts.PrimaryErr = answer.State, answer.Err
 	}
 }
 
-func (g *factCollector) ask(node string) policy.DonorFacts {
+func (g *factCollector) queryPeer(node string) policy.DonorFacts {
 	ctx, cancel := context.WithTimeout(g.ctx, PeerTimeout)
 	defer cancel()
-	state, err := g.s.Peers.State(ctx, node)
+	state, err := g.checker.Peers.State(ctx, node)
 	if err != nil {
 		return policy.DonorFacts{Node: node, Err: err.Error()}
 	}
 	return policy.DonorFacts{Node: node, State: &state}
 }
 
-// compare compares what each node has executed; it returns what this one has.
-func (g *factCollector) compare() (executed string) {
-	unknown := g.f.PrimaryErr
-	if g.f.Primary != nil && !g.f.Primary.Observation.Reachable {
-		unknown = fmt.Sprintf("mysqld on %s is unreachable: %s", g.role.Primary, g.f.Primary.Observation.Err)
+// compareGTIDs compares what each node has executed; it returns what this one has.
+func (g *factCollector) compareGTIDs() (executed string) {
+	unknown := g.facts.PrimaryErr
+	if g.facts.Primary != nil && !g.facts.Primary.Observation.Reachable {
+		unknown = fmt.Sprintf("mysqld on %s is unreachable: %s", g.role.Primary, g.facts.Primary.Observation.Err)
 	}
-	if !g.known() {
-		unknown = "mysqld on " + g.s.Node + " is unreachable: " + g.f.Self.Err
+	if !g.isServerKnown() {
+		unknown = "mysqld on " + g.checker.Node + " is unreachable: " + g.facts.Self.Err
 	}
 	if unknown != "" {
-		g.f.Errant.Err = unknown
-		for i := range g.f.Donors {
-			d := &g.f.Donors[i]
+		g.facts.Errant.Err = unknown
+		for i := range g.facts.Donors {
+			d := &g.facts.Donors[i]
 			d.Missing.Err, d.Errant.Err, d.Purged.Err = unknown, unknown, unknown
 		}
 		return ""
@@ -74,73 +74,73 @@ func (g *factCollector) compare() (executed string) {
 	ask := func(set string, id uint32, answer *policy.CheckResult) {
 		claims, answers = append(claims, &gtids.ErrantCheck{Set: set, ServerID: id}), append(answers, answer)
 	}
-	executed, own, err := g.held()
+	executed, own, err := g.localGTIDs()
 	switch {
 	case err != nil:
-		g.f.Errant.Err = err.Error()
-	case g.bare():
-		g.f.Errant = policy.CheckResultOf("", nil)
+		g.facts.Errant.Err = err.Error()
+	case g.isWiped():
+		g.facts.Errant = policy.CheckResultOf("", nil)
 	default:
-		ask(own, g.f.Self.ServerID, &g.f.Errant)
+		ask(own, g.facts.Self.ServerID, &g.facts.Errant)
 	}
-	for i := range g.f.Donors {
-		d := &g.f.Donors[i]
+	for i := range g.facts.Donors {
+		d := &g.facts.Donors[i]
 		if d.State != nil && d.State.Observation.Reachable {
-			g.donorSets(d, executed)
+			g.checkDonorGTIDs(d, executed)
 			ask(d.State.Observation.Executed, d.State.Observation.ServerID, &d.Errant)
 		}
 	}
 	// A replica can run ahead of its source's own set for a moment, so a first
 	// difference counts only where it lasts.
-	for _, patience := range []time.Duration{0, g.s.Policy().ErrantConfirm} {
-		gtids.FindErrant(g.ctx, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
-			return FetchPeerState(ctx, g.s.Peers, g.role.Primary)
+	for _, patience := range []time.Duration{0, g.checker.Policy().ErrantConfirm} {
+		gtids.FindErrant(g.ctx, claims, g.facts.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
+			return FetchPeerState(ctx, g.checker.Peers, g.role.Primary)
 		})
-		if !slices.ContainsFunc(claims, func(c *gtids.ErrantCheck) bool { return c.Errant != "" && !g.confirmed(c) }) {
+		if !slices.ContainsFunc(claims, func(c *gtids.ErrantCheck) bool { return c.Errant != "" && !g.isAlreadyConfirmed(c) }) {
 			break
 		}
 	}
 	for i, c := range claims {
 		*answers[i] = policy.CheckResultOf(c.Errant, c.Err)
 	}
-	if e := &g.f.Errant; e.UnknownReason() == "" && !g.bare() {
-		*e = policy.CheckResultOf(g.s.keepOwn(e.Problem, g.f.Primary.Observation))
+	if e := &g.facts.Errant; e.UnknownReason() == "" && !g.isWiped() {
+		*e = policy.CheckResultOf(g.checker.mergeAndRecordErrant(e.Problem, g.facts.Primary.Observation))
 	}
 	return executed
 }
 
-// confirmed says that a difference of this node's own has lasted before.
-func (g *factCollector) confirmed(c *gtids.ErrantCheck) bool {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	was := g.s.traced
-	return c.ServerID == g.f.Self.ServerID && c.Errant == was.set && was.server == g.f.Self.ServerUUID && was.fresh()
+// isAlreadyConfirmed says that a difference of this node's own has lasted before.
+func (g *factCollector) isAlreadyConfirmed(c *gtids.ErrantCheck) bool {
+	g.checker.mu.Lock()
+	defer g.checker.mu.Unlock()
+	was := g.checker.errantTrace
+	return c.ServerID == g.facts.Self.ServerID && c.Errant == was.set && was.serverUUID == g.facts.Self.ServerUUID && was.isFresh()
 }
 
-// held is what this node's server has executed, and all that it holds; of a
+// localGTIDs is what this node's server has executed, and all that it holds; of a
 // dead one both are found in its files.
-func (g *factCollector) held() (executed, held string, err error) {
-	if g.last != nil {
-		return g.s.GTIDsFromLogs(g.ctx, g.last)
+func (g *factCollector) localGTIDs() (executed, held string, err error) {
+	if g.lastSeen != nil {
+		return g.checker.GTIDsFromLogs(g.ctx, g.lastSeen)
 	}
-	held, err = g.f.Self.ExecutedAndReceived()
-	return g.f.Self.Executed, held, err
+	held, err = g.facts.Self.ExecutedAndReceived()
+	return g.facts.Self.Executed, held, err
 }
 
-// donorSets applies the donor rule, executed(recipient) ∩ executed(primary)
+// checkDonorGTIDs applies the donor rule, executed(recipient) ∩ executed(primary)
 // and the failing transaction ⊆ executed(donor) ⊆ executed(primary), but for
 // its end, which has to be confirmed.
-func (g *factCollector) donorSets(d *policy.DonorFacts, executed string) {
+func (g *factCollector) checkDonorGTIDs(d *policy.DonorFacts, executed string) {
 	donor := d.State.Observation.Executed
-	d.Purged = policy.CheckResultOf(g.f.Primary.Observation.PurgedBeyond(donor))
-	if g.bare() { // it needs nothing of what it had
+	d.Purged = policy.CheckResultOf(g.facts.Primary.Observation.PurgedBeyond(donor))
+	if g.isWiped() { // it needs nothing of what it had
 		d.Missing = policy.CheckResultOf("", nil)
 		return
 	}
 	d.Missing = policy.CheckResultOf(func() (string, error) {
-		strict := g.f.Primary.Observation
+		strict := g.facts.Primary.Observation
 		strict.ServerID = 0 // what the primary has tidied away is not errant, and nobody needs it
-		errant, err := state.ErrantGTIDs(executed, g.f.Self.ServerID, strict)
+		errant, err := state.ErrantGTIDs(executed, g.facts.Self.ServerID, strict)
 		if err != nil {
 			return "", err
 		}
@@ -148,7 +148,7 @@ func (g *factCollector) donorSets(d *policy.DonorFacts, executed string) {
 		if err != nil {
 			return "", err
 		}
-		needed, err := gtidset.Union(shared, g.failing())
+		needed, err := gtidset.Union(shared, g.failingGTID())
 		if err != nil {
 			return "", err
 		}
@@ -156,39 +156,39 @@ func (g *factCollector) donorSets(d *policy.DonorFacts, executed string) {
 	}())
 }
 
-// failing is the transaction that the applier stands at, empty for none.
-func (g *factCollector) failing() string {
-	if src := g.f.Self.Source(); src != nil {
+// failingGTID is the transaction that the applier stands at, empty for none.
+func (g *factCollector) failingGTID() string {
+	if src := g.facts.Self.Source(); src != nil {
 		return src.Applier.GTID
 	}
 	return ""
 }
 
-// method asks which configured methods fit.
-func (g *factCollector) method() {
-	g.f.MethodReasons = map[string]string{}
-	for _, m := range g.s.Methods {
-		fits, why := m.Eligible(g.ctx, method.Facts{Flavor: g.f.Self.Flavor, VersionNumber: g.f.Self.VersionNumber})
+// checkMethods asks which configured methods fit.
+func (g *factCollector) checkMethods() {
+	g.facts.MethodReasons = map[string]string{}
+	for _, m := range g.checker.Methods {
+		fits, why := m.Eligible(g.ctx, method.Facts{Flavor: g.facts.Self.Flavor, VersionNumber: g.facts.Self.VersionNumber})
 		if fits {
-			g.f.Methods = append(g.f.Methods, m.Name())
+			g.facts.Methods = append(g.facts.Methods, m.Name())
 		} else {
-			g.f.MethodReasons[m.Name()] = why
+			g.facts.MethodReasons[m.Name()] = why
 		}
 	}
 }
 
-// contents: what the primary holds that a copy would not. Whatever a replica
+// checkPrimaryContents: what the primary holds that a copy would not. Whatever a replica
 // has beside that is its own affair.
-func (g *factCollector) contents() {
-	if g.f.Primary == nil {
-		g.f.Encrypted.Err, g.f.Engines.Err = g.f.PrimaryErr, g.f.PrimaryErr
+func (g *factCollector) checkPrimaryContents() {
+	if g.facts.Primary == nil {
+		g.facts.Encrypted.Err, g.facts.Engines.Err = g.facts.PrimaryErr, g.facts.PrimaryErr
 		return
 	}
-	c := g.f.Primary.Contents
+	c := g.facts.Primary.Contents
 	var err error
 	if c.Err != "" {
 		err = errors.New(c.Err)
 	}
-	g.f.Encrypted = policy.CheckResultOf(model.AbbreviateList(c.Encrypted), err)
-	g.f.Engines = policy.CheckResultOf(model.AbbreviateList(c.Engines), err)
+	g.facts.Encrypted = policy.CheckResultOf(model.AbbreviateList(c.Encrypted), err)
+	g.facts.Engines = policy.CheckResultOf(model.AbbreviateList(c.Engines), err)
 }

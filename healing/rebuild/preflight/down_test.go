@@ -13,7 +13,7 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// crashLoop is the manager of a mysqld that dies 20 s after each start.
+// crashLoop is the service manager of a mysqld that dies 20 s after each start.
 type crashLoop struct {
 	service.Service
 	began time.Time
@@ -23,9 +23,7 @@ func (m crashLoop) Status(context.Context) (service.Status, error) {
 	return service.Status{Running: time.Since(m.began)%(25*time.Second) < 20*time.Second, PID: 7, Crashes: 2}, nil
 }
 
-// TestServerThatKeepsDying: an operator's rebuild waits until it is down again;
-// a look at the plan does not.
-func TestServerThatKeepsDying(t *testing.T) {
+func TestOnlyManualRebuildWaitsForCrashLoopingServer(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		server, err := mysql.Open(mysql.Options{Socket: filepath.Join(dir, "none.sock"), User: "u", Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
@@ -35,8 +33,8 @@ func TestServerThatKeepsDying(t *testing.T) {
 		last := mysqld.LastSeen{Datadir: dir, Paths: map[string]string{"pid_file": filepath.Join(dir, "none.pid")}}
 		for _, manual := range []bool{true, false} {
 			m := mysqld.Instance{Service: crashLoop{began: time.Now()}, Server: mysqld.LiveServer{Server: server}, Machine: mysqld.Host{}, Socket: filepath.Join(dir, "none.sock")}
-			g := factCollector{s: &Checker{Options: Options{Instance: m}}, ctx: t.Context(), manual: manual}
-			if err := m.AwaitExit(t.Context(), &last, g.deathPatience()); (err == nil) != manual {
+			g := factCollector{checker: &Checker{Options: Options{Instance: m}}, ctx: t.Context(), manual: manual}
+			if err := m.AwaitExit(t.Context(), &last, g.exitWait()); (err == nil) != manual {
 				t.Errorf("asked by an operator %t: %v", manual, err)
 			}
 		}

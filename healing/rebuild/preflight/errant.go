@@ -21,68 +21,68 @@ import (
 // reading large logs takes long, and a rebuild that other guards refuse asks
 // again and again.
 type cachedErrantTrace struct {
-	set    string
-	server string // its server_uuid
-	log    string // the newest one then: logs that were begun again hold others
-	at     time.Time
-	took   time.Duration
-	effect binlog.Effect
-	span   state.WriteSpan
-	err    error                // why not all of set was found
-	undo   policy.CheckResult   // why the logs do not take it back; asked of a node that is to follow the primary
-	tables []mysql.ChangedTable // whose rows that would change
+	set        string
+	serverUUID string // its server_uuid
+	newestLog  string // the newest one then: logs that were begun again hold others
+	at         time.Time
+	took       time.Duration
+	effect     binlog.Effect
+	span       state.WriteSpan
+	err        error                // why not all of set was found
+	undo       policy.CheckResult   // why the logs do not take it back; asked of a node that is to follow the primary
+	tables     []mysql.ChangedTable // whose rows that would change
 }
 
 // What was found stands for a minute, and for long enough that most of the time
 // nothing is read; what could not be found out, as without the engine's tool, is
 // tried again sooner. The rebuild itself looks again.
 const (
-	tracedFor   = time.Minute
-	untracedFor = 10 * time.Second
-	tracedShare = 20
+	traceCacheTTL       = time.Minute
+	failedTraceCacheTTL = 10 * time.Second
+	traceCostFactor     = 20
 )
 
-func (t cachedErrantTrace) fresh() bool {
-	least := tracedFor
+func (t cachedErrantTrace) isFresh() bool {
+	least := traceCacheTTL
 	var never *archive.NotArchivableError
 	if t.err != nil && !errors.As(t.err, &never) {
-		least = untracedFor
+		least = failedTraceCacheTTL
 	}
-	return time.Since(t.at) < max(least, tracedShare*t.took)
+	return time.Since(t.at) < max(least, traceCostFactor*t.took)
 }
 
-// strays looks into what only this node has. Without data it is no obstacle;
+// analyzeErrant looks into what only this node has. Without data it is no obstacle;
 // else it is asked whether it can be archived, where that is the policy.
-func (g *factCollector) strays() {
-	set := g.f.Errant.Problem
-	if g.f.Errant.UnknownReason() != "" || set == "" || g.provision { // an empty server has nothing to look into
+func (g *factCollector) analyzeErrant() {
+	set := g.facts.Errant.Problem
+	if g.facts.Errant.UnknownReason() != "" || set == "" || g.provision { // an empty server has nothing to look into
 		return
 	}
-	t := g.trace(set)
-	if t.err != nil && g.knownDataless(set) {
+	t := g.traceErrant(set)
+	if t.err != nil && g.isKnownDataless(set) {
 		t.err, t.effect = nil, binlog.Effect{Dataless: true, Descriptions: []string{"maintenance statements, checked earlier"}}
 	}
-	if g.f.Rejoin.Undo = t.undo; t.undo == policy.CheckResultOf("", nil) { // what the server says may change any time
-		g.f.Rejoin.Undo = checkDespiteTimeouts(func() (string, error) { return g.s.Server.UndoBlocker(g.ctx, t.tables) })
+	if g.facts.Rejoin.Undo = t.undo; t.undo == policy.CheckResultOf("", nil) { // what the server says may change any time
+		g.facts.Rejoin.Undo = checkDespiteTimeouts(func() (string, error) { return g.checker.Server.UndoBlocker(g.ctx, t.tables) })
 	}
 	s := model.ErrantTransactions{GTIDs: set, Changes: t.effect.Descriptions, Harmless: t.err == nil && t.effect.Dataless}
-	if t.err == nil && t.set == set && g.s.NeverAcknowledged != nil { // a cached trace may cover only part of the set
-		s.Unacknowledged = g.s.NeverAcknowledged(t.span, g.f.Self)
+	if t.err == nil && t.set == set && g.checker.NeverAcknowledged != nil { // a cached trace may cover only part of the set
+		s.Unacknowledged = g.checker.NeverAcknowledged(t.span, g.facts.Self)
 	}
-	again := archive.CheckGTIDReuse(set, g.f.Primary.Observation.Executed, g.f.Self)
+	again := archive.CheckGTIDReuse(set, g.facts.Primary.Observation.Executed, g.facts.Self)
 	switch {
 	case t.err != nil:
 		s.Err = t.err.Error()
 	case again != nil:
-		s.BlockReason, s.Hint = again.Error(), g.wayPast(set)
+		s.BlockReason, s.Hint = again.Error(), g.advanceSequenceHint(set)
 	case s.Harmless:
-		s.BlockReason, s.Hint = g.keepsIdentity(set)
+		s.BlockReason, s.Hint = g.checkMySQLGTIDReuse(set)
 	}
-	if g.f.ErrantTransactions = s; s.Discardable() {
-		g.f.Errant.Problem = ""
+	if g.facts.ErrantTransactions = s; s.Discardable() {
+		g.facts.Errant.Problem = ""
 		return
 	}
-	if !g.archives && !s.Unacknowledged && t.err == nil { // an error also decides what to advise
+	if !g.mayArchive && !s.Unacknowledged && t.err == nil { // an error also decides what to advise
 		return
 	}
 	err := t.err
@@ -94,17 +94,17 @@ func (g *factCollector) strays() {
 	}
 	var never *archive.NotArchivableError
 	if errors.As(err, &never) {
-		g.f.Archive = policy.CheckResultOf(never.Reason, nil)
+		g.facts.Archive = policy.CheckResultOf(never.Reason, nil)
 	} else {
-		g.f.Archive = policy.CheckResultOf("", err)
+		g.facts.Archive = policy.CheckResultOf("", err)
 	}
 }
 
-// wayPast is how the primary of MariaDB comes to have numbered as far as set; empty where
+// advanceSequenceHint is how the primary of MariaDB comes to have numbered as far as set; empty where
 // that is not known.
-func (g *factCollector) wayPast(set string) string {
-	primary := g.f.Primary.Observation
-	again, err := mysql.ReusableGTIDs(set, primary.Executed, g.f.Self)
+func (g *factCollector) advanceSequenceHint(set string) string {
+	primary := g.facts.Primary.Observation
+	again, err := mysql.ReusableGTIDs(set, primary.Executed, g.facts.Self)
 	if err != nil {
 		return ""
 	}
@@ -115,13 +115,13 @@ func (g *factCollector) wayPast(set string) string {
 	return way
 }
 
-// keepsIdentity is why the numbers of harmless transactions of MySQL are an obstacle, and
+// checkMySQLGTIDReuse is why the numbers of harmless transactions of MySQL are an obstacle, and
 // what ends that: only a rebuild that never wipes gives the server another server_uuid.
-func (g *factCollector) keepsIdentity(set string) (why, way string) {
-	if g.f.Self.Flavor == "mariadb" || !g.anew && !g.wiping {
+func (g *factCollector) checkMySQLGTIDReuse(set string) (why, way string) {
+	if g.facts.Self.Flavor == "mariadb" || !g.rollback && !g.wipeFirst {
 		return "", ""
 	}
-	again, err := mysql.ReusableGTIDs(set, "", g.f.Self)
+	again, err := mysql.ReusableGTIDs(set, "", g.facts.Self)
 	if err != nil {
 		return err.Error(), ""
 	}
@@ -132,24 +132,24 @@ func (g *factCollector) keepsIdentity(set string) (why, way string) {
 		"commit an empty transaction for each of these GTIDs on the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
 }
 
-// trace finds out what the transactions of set do, as far as that is not known
+// traceErrant finds out what the transactions of set do, as far as that is not known
 // from before.
-func (g *factCollector) trace(set string) cachedErrantTrace {
-	now := cachedErrantTrace{set: set, server: g.f.Self.ServerUUID, at: time.Now()}
-	paths, err := g.paths()
-	logs := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false)
-	if err == nil && g.f.Self.LogBin {
-		now.log, err = logs.Newest()
+func (g *factCollector) traceErrant(set string) cachedErrantTrace {
+	now := cachedErrantTrace{set: set, serverUUID: g.facts.Self.ServerUUID, at: time.Now()}
+	paths, err := g.readPathVariables()
+	logs := binlog.LogsOf(g.facts.Self.Datadir, paths, "log_bin", false)
+	if err == nil && g.facts.Self.LogBin {
+		now.newestLog, err = logs.Newest()
 	}
 	if err != nil {
 		now.err = err
 		return now
 	}
-	g.s.mu.Lock()
-	was := g.s.traced
-	g.s.mu.Unlock()
+	g.checker.mu.Lock()
+	was := g.checker.errantTrace
+	g.checker.mu.Unlock()
 	kept := ""
-	if was.server == now.server && was.fresh() && (!g.rejoin || was.undo.Checked || was.err != nil) && (was.log == now.log || logs.ContinuesFrom(was.log)) {
+	if was.serverUUID == now.serverUUID && was.isFresh() && (!g.rejoin || was.undo.Checked || was.err != nil) && (was.newestLog == now.newestLog || logs.ContinuesFrom(was.newestLog)) {
 		gone, err := gtidset.Subtract(was.set, set)
 		switch {
 		case was.set == set, err == nil && gone == "" && was.err == nil && !was.effect.Dataless:
@@ -159,24 +159,24 @@ func (g *factCollector) trace(set string) cachedErrantTrace {
 		}
 	}
 	began := time.Now()
-	now.err = g.find(paths, set, kept, &now)
+	now.err = g.readErrantFromLogs(paths, set, kept, &now)
 	if now.took = time.Since(began); kept == "" {
 		now.at = time.Now()
 	} else if now.took += was.took; now.effect.Dataless {
 		now.effect.Descriptions = slices.Concat(was.effect.Descriptions, now.effect.Descriptions)
 	}
-	g.s.mu.Lock()
-	g.s.traced = now
-	g.s.mu.Unlock()
+	g.checker.mu.Lock()
+	g.checker.errantTrace = now
+	g.checker.mu.Unlock()
 	return now
 }
 
-// find reads the logs for what of set is not kept.
-func (g *factCollector) find(paths map[string]string, set, kept string, now *cachedErrantTrace) error {
+// readErrantFromLogs reads the logs for what of set is not kept.
+func (g *factCollector) readErrantFromLogs(paths map[string]string, set, kept string, now *cachedErrantTrace) error {
 	ctx, cancel := context.WithTimeoutCause(g.ctx, mysqld.LogsTimeout, fmt.Errorf("timed out after %s", mysqld.LogsTimeout))
 	defer cancel()
-	last, err := g.s.LastSeen()
-	if err == nil && (last.ReadAt.IsZero() || last.Observation.ServerUUID != g.f.Self.ServerUUID) {
+	last, err := g.checker.LastSeen()
+	if err == nil && (last.ReadAt.IsZero() || last.Observation.ServerUUID != g.facts.Self.ServerUUID) {
 		err = errors.New("mysqld's command line and paths have not been read yet")
 	}
 	if err == nil && kept != "" {
@@ -185,19 +185,19 @@ func (g *factCollector) find(paths map[string]string, set, kept string, now *cac
 	if err != nil {
 		return err
 	}
-	t := archive.Finder{Datadir: g.f.Self.Datadir, Paths: paths,
-		Self: g.f.Self, Primary: g.f.Primary.Observation, PrimaryAtDetection: g.s.PrimaryAtDetection(g.f.Primary.Observation),
-		Objects: g.s.Server.Objects, PrimaryContents: g.f.Primary.Contents,
-		PrimaryObjects: func(ctx context.Context) ([]string, error) { return g.s.Peers.Objects(ctx, g.role.Primary) }}
+	t := archive.Finder{Datadir: g.facts.Self.Datadir, Paths: paths,
+		Self: g.facts.Self, Primary: g.facts.Primary.Observation, PrimaryAtDetection: g.checker.PrimaryAtDetection(g.facts.Primary.Observation),
+		Objects: g.checker.Server.Objects, PrimaryContents: g.facts.Primary.Contents,
+		PrimaryObjects: func(ctx context.Context) ([]string, error) { return g.checker.Peers.Objects(ctx, g.role.Primary) }}
 	found, err := t.Find(ctx, set, kept)
 	if err != nil {
 		return err
 	}
 	if now.span, err = found.Span(ctx); err != nil { // policy.errant then decides
-		g.s.Logger.Debug("cannot read when the errant transactions were written", "error", err)
+		g.checker.Logger.Debug("cannot read when the errant transactions were written", "error", err)
 	}
 	if now.effect, err = found.Effects(ctx); err == nil && g.rejoin {
-		now.undoable(ctx, found)
+		now.checkUndo(ctx, found)
 	}
 	return err
 }

@@ -17,14 +17,14 @@ import (
 func (s *Checker) FindErrant(ctx context.Context, v state.View, known model.ErrantTransactions) (now model.ErrantTransactions, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := factCollector{s: s, ctx: ctx, view: v, role: state.RoleOf(v, v.Self, s.Policy().MaxReportAge)}
+	g := factCollector{checker: s, ctx: ctx, view: v, role: state.RoleOf(v, v.Self, s.Policy().MaxReportAge)}
 	if g.role.Primary == "" { // it is to follow one, and does not yet
 		g.role, g.rejoin = policy.LocalRoleOf(v, policy.RebuildRequest{Rejoin: true}, s.Policy()), true
 	}
-	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
-		return known, errors.New(g.f.Self.Err)
+	if g.facts.Self = s.Server.Observe(ctx); !g.facts.Self.Reachable {
+		return known, errors.New(g.facts.Self.Err)
 	}
-	held, err := g.f.Self.ExecutedAndReceived()
+	held, err := g.facts.Self.ExecutedAndReceived()
 	if err != nil {
 		return known, err
 	}
@@ -35,8 +35,8 @@ func (s *Checker) FindErrant(ctx context.Context, v state.View, known model.Erra
 	if err != nil {
 		return known, err
 	}
-	g.f.Primary = &primary
-	own := &gtids.ErrantCheck{Set: held, ServerID: g.f.Self.ServerID}
+	g.facts.Primary = &primary
+	own := &gtids.ErrantCheck{Set: held, ServerID: g.facts.Self.ServerID}
 	for _, patience := range []time.Duration{0, s.Policy().ErrantConfirm} {
 		gtids.FindErrant(ctx, []*gtids.ErrantCheck{own}, primary.Observation, patience, again)
 		if own.Err != nil || own.Errant == "" || own.Errant == known.GTIDs {
@@ -44,10 +44,10 @@ func (s *Checker) FindErrant(ctx context.Context, v state.View, known model.Erra
 		}
 	}
 	if own.Err == nil {
-		if err := s.settle(ctx, primary); err != nil { // it stays this node's own
+		if err := s.clearErrantIfOnPrimary(ctx, primary); err != nil { // it stays this node's own
 			s.Logger.Debug("cannot determine whether the primary now has this node's errant transactions", "error", err)
 		}
-		own.Errant, own.Err = s.keepOwn(own.Errant, primary.Observation)
+		own.Errant, own.Err = s.mergeAndRecordErrant(own.Errant, primary.Observation)
 	}
 	switch {
 	case own.Err != nil:
@@ -57,7 +57,7 @@ func (s *Checker) FindErrant(ctx context.Context, v state.View, known model.Erra
 	case own.Errant == known.GTIDs && known.Err == "":
 		return known, nil
 	}
-	g.f.Errant = policy.CheckResultOf(own.Errant, nil)
-	g.strays()
-	return g.f.ErrantTransactions, nil
+	g.facts.Errant = policy.CheckResultOf(own.Errant, nil)
+	g.analyzeErrant()
+	return g.facts.ErrantTransactions, nil
 }

@@ -29,16 +29,16 @@ type Errant struct {
 	ServerID   uint32 `json:"server_id"`
 }
 
-// mostOwn bounds how many old datadirs are remembered: a rollback may bring one back.
-const mostOwn = 16
+// maxErrantRecords bounds how many old datadirs are remembered: a rollback may bring one back.
+const maxErrantRecords = 16
 
-func (o *Options) ownPath() string { return filepath.Join(o.StateDir, "own.json") }
+func (o *Options) errantRecordPath() string { return filepath.Join(o.StateDir, "own.json") }
 
-// own reads what was found in this node's data, and which these are; the zero Errant for nothing.
-func (o *Options) own() (own Errant, data string, all map[string]Errant, err error) {
+// loadErrantRecord reads what was found in this node's data, and which these are; the zero Errant for nothing.
+func (o *Options) loadErrantRecord() (own Errant, data string, all map[string]Errant, err error) {
 	last, err := o.LastSeenReader.LastSeen()
 	if err == nil {
-		_, err = statedir.Load(o.ownPath(), &all)
+		_, err = statedir.Load(o.errantRecordPath(), &all)
 	}
 	if err != nil {
 		return own, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
@@ -47,7 +47,7 @@ func (o *Options) own() (own Errant, data string, all map[string]Errant, err err
 	own, found := all[data]
 	if newest, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Newest(); found && err == nil && binlog.WasReset(own.Log, newest) {
 		delete(all, data) // an operator has reset them
-		return Errant{}, data, all, statedir.Store(o.ownPath(), all)
+		return Errant{}, data, all, statedir.Store(o.errantRecordPath(), all)
 	}
 	return own, data, all, nil
 }
@@ -58,19 +58,19 @@ func (o *Options) AddHiddenErrant(now string, primary state.Observation) (string
 	if primary.Flavor != "mariadb" {
 		return now, nil
 	}
-	own, _, _, err := o.own()
+	own, _, _, err := o.loadErrantRecord()
 	if err != nil || own.GTIDs == "" {
 		return now, err
 	}
-	past, err := own.past(primary)
+	past, err := own.hiddenBy(primary)
 	if err != nil || past == "" {
 		return now, err
 	}
 	return gtidset.Union(now, past)
 }
 
-// past is what of it a primary's numbers hide.
-func (own Errant) past(primary state.Observation) (string, error) {
+// hiddenBy is what of it a primary's numbers hide.
+func (own Errant) hiddenBy(primary state.Observation) (string, error) {
 	seen, err := gtidset.Subtract(own.GTIDs, primary.Executed)
 	if err != nil {
 		return "", err
@@ -78,12 +78,12 @@ func (own Errant) past(primary state.Observation) (string, error) {
 	return gtidset.Subtract(own.GTIDs, seen)
 }
 
-// remember keeps what a look has found, beside that primary.
-func (o *Options) remember(set string, primary state.Observation) error {
+// recordErrant keeps what a look has found, beside that primary.
+func (o *Options) recordErrant(set string, primary state.Observation) error {
 	if primary.Flavor != "mariadb" || set == "" {
 		return nil
 	}
-	own, data, all, err := o.own()
+	own, data, all, err := o.loadErrantRecord()
 	if err != nil || data == "" {
 		return err
 	}
@@ -105,22 +105,22 @@ func (o *Options) remember(set string, primary state.Observation) error {
 		all = map[string]Errant{}
 	}
 	for old := range all {
-		if len(all) >= mostOwn && old != data {
+		if len(all) >= maxErrantRecords && old != data {
 			delete(all, old)
 		}
 	}
 	all[data] = next
-	return statedir.Store(o.ownPath(), all)
+	return statedir.Store(o.errantRecordPath(), all)
 }
 
 // ClearErrant is for a server whose own transactions were archived and taken back.
 func (o *Options) ClearErrant() error {
-	_, data, all, err := o.own()
+	_, data, all, err := o.loadErrantRecord()
 	if _, found := all[data]; err != nil || !found {
 		return err
 	}
 	delete(all, data)
-	return statedir.Store(o.ownPath(), all)
+	return statedir.Store(o.errantRecordPath(), all)
 }
 
 // PrimaryAtDetection is the primary as it was when what only this node has was found: by that it is told,
@@ -129,37 +129,37 @@ func (o *Options) PrimaryAtDetection(primary state.Observation) state.Observatio
 	if primary.Flavor != "mariadb" {
 		return primary
 	}
-	if own, _, _, err := o.own(); err == nil && own.GTIDs != "" { // without it the logs are found to lack them, and nothing is lost
+	if own, _, _, err := o.loadErrantRecord(); err == nil && own.GTIDs != "" { // without it the logs are found to lack them, and nothing is lost
 		primary.Executed, primary.Replicated, primary.ServerID = own.Executed, own.Replicated, own.ServerID
 	}
 	return primary
 }
 
-// settle forgets what the primary turns out to have: it was replayed there, or the primary is
+// clearErrantIfOnPrimary forgets what the primary turns out to have: it was replayed there, or the primary is
 // the server that wrote it, with all its data. Both servers then say that it was made at the
 // same time.
-func (o *Options) settle(ctx context.Context, primary model.PeerState) error {
+func (o *Options) clearErrantIfOnPrimary(ctx context.Context, primary model.PeerState) error {
 	if primary.Observation.Flavor != "mariadb" {
 		return nil
 	}
-	own, _, _, err := o.own()
+	own, _, _, err := o.loadErrantRecord()
 	if err != nil || own.GTIDs == "" {
 		return err
 	}
-	past, err := own.past(primary.Observation)
+	past, err := own.hiddenBy(primary.Observation)
 	if err != nil || past != own.GTIDs { // the numbers tell of the rest
 		return err
 	}
 	for gtid := range strings.SplitSeq(past, ",") {
-		if there, err := o.has(ctx, primary.Report.Node, gtid); err != nil || !there {
+		if there, err := o.hasSameTransaction(ctx, primary.Report.Node, gtid); err != nil || !there {
 			return err
 		}
 	}
 	return o.ClearErrant()
 }
 
-// has says that a node's logs have the very transaction that this one's have by that name.
-func (o *Options) has(ctx context.Context, node, gtid string) (bool, error) {
+// hasSameTransaction says that a node's logs have the very transaction that this one's have by that name.
+func (o *Options) hasSameTransaction(ctx context.Context, node, gtid string) (bool, error) {
 	last, err := o.LastSeenReader.LastSeen()
 	if err != nil {
 		return false, err
@@ -172,32 +172,32 @@ func (o *Options) has(ctx context.Context, node, gtid string) (bool, error) {
 	return err == nil && there.GTID == here.GTID && there.At == here.At, err
 }
 
-// keepOwn completes what the numbers tell now by what they told before, and keeps all of it.
-func (o *Options) keepOwn(now string, primary state.Observation) (string, error) {
+// mergeAndRecordErrant completes what the numbers tell now by what they told before, and keeps all of it.
+func (o *Options) mergeAndRecordErrant(now string, primary state.Observation) (string, error) {
 	set, err := o.AddHiddenErrant(now, primary)
 	if err == nil {
-		err = o.remember(set, primary)
+		err = o.recordErrant(set, primary)
 	}
 	return set, err
 }
 
-// lacked is the transaction at which a source of MariaDB refuses to go on.
-var lacked = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
+// refusedGTIDPattern is the transaction at which a source of MariaDB refuses to go on.
+var refusedGTIDPattern = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
 
-// unseen says that the primary refuses this node for a transaction that it lacks, though nothing
+// checkUnrecordedErrant says that the primary refuses this node for a transaction that it lacks, though nothing
 // is known here that would be this node's own: its numbers had passed that before anybody looked.
-func (g *factCollector) unseen() error {
-	src, primary := g.f.Self.Source(), g.f.Primary
-	if g.f.Self.Flavor != "mariadb" || g.f.Errant.Problem != "" || g.f.ErrantTransactions.GTIDs != "" || src == nil ||
-		src.UUID != primary.Observation.ServerUUID || !state.FromObservation(g.f.Self).Has(state.AheadOfSource) {
+func (g *factCollector) checkUnrecordedErrant() error {
+	src, primary := g.facts.Self.Source(), g.facts.Primary
+	if g.facts.Self.Flavor != "mariadb" || g.facts.Errant.Problem != "" || g.facts.ErrantTransactions.GTIDs != "" || src == nil ||
+		src.UUID != primary.Observation.ServerUUID || !state.FromObservation(g.facts.Self).Has(state.AheadOfSource) {
 		return nil
 	}
-	at := lacked.FindStringSubmatch(src.Receiver.Message)
+	at := refusedGTIDPattern.FindStringSubmatch(src.Receiver.Message)
 	if at == nil {
 		return nil
 	}
-	if there, err := g.s.has(g.ctx, g.role.Primary, at[1]); err != nil || there { // it has it since
+	if there, err := g.checker.hasSameTransaction(g.ctx, g.role.Primary, at[1]); err != nil || there { // it has it since
 		return err
 	}
-	return fmt.Errorf("%[1]s lacks %[2]s, which %[3]s has, and there may be more errant transactions: run `resilver rebuild` on %[3]s; they will remain in the old datadir", g.role.Primary, at[1], g.s.Node)
+	return fmt.Errorf("%[1]s lacks %[2]s, which %[3]s has, and there may be more errant transactions: run `resilver rebuild` on %[3]s; they will remain in the old datadir", g.role.Primary, at[1], g.checker.Node)
 }

@@ -16,64 +16,63 @@ import (
 	"resilver/watchdog/state"
 )
 
-// ran is a server whose data lie in a directory.
-type ran struct{ dir string }
+// lastSeenInDir describes a server whose data and binary logs are in dir.
+type lastSeenInDir struct{ dir string }
 
-func (r ran) LastSeen() (mysqld.LastSeen, error) {
+func (r lastSeenInDir) LastSeen() (mysqld.LastSeen, error) {
 	return mysqld.LastSeen{Datadir: r.dir, Paths: map[string]string{"log_bin_basename": filepath.Join(r.dir, "bin")}}, nil
 }
 
-// others are nodes that a survey asks.
-type others struct {
+// statePeers reports the same state for every node.
+type statePeers struct {
 	model.Peers
 	state model.PeerState
 }
 
-func (o *others) State(context.Context, string) (model.PeerState, error) { return o.state, nil }
+func (o *statePeers) State(context.Context, string) (model.PeerState, error) { return o.state, nil }
 
-// holding is a replica with rows of db1 that the new primary db2 never had.
-func holding(t *testing.T) (*Checker, state.Observation, *others) {
+// replicaWithErrantRows returns a replica with rows from db1 that the new primary db2 never received.
+func replicaWithErrantRows(t *testing.T) (*Checker, state.Observation, *statePeers) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	db2 := &others{state: model.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
-	s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), LastSeenReader: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
+	db2 := &statePeers{state: model.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
+	s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), LastSeenReader: lastSeenInDir{dir}, Logger: slog.New(slog.DiscardHandler)},
 		Node: "db3", Policy: func() policy.Policy { return policy.Policy{} }, Peers: db2}}
 	return s, state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
 }
 
-// errant is what a look finds that only this node has.
-func errant(t *testing.T, s *Checker, self state.Observation, primary model.PeerState) string {
-	g := factCollector{s: s, ctx: t.Context(), role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
-	g.f.Self, g.f.Primary = self, &primary
-	g.compare()
-	if g.f.Errant.UnknownReason() != "" {
-		t.Fatal(g.f.Errant.UnknownReason())
+// findErrantSet returns the errant GTIDs that one comparison with the primary finds.
+func findErrantSet(t *testing.T, s *Checker, self state.Observation, primary model.PeerState) string {
+	g := factCollector{checker: s, ctx: t.Context(), role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
+	g.facts.Self, g.facts.Primary = self, &primary
+	g.compareGTIDs()
+	if g.facts.Errant.UnknownReason() != "" {
+		t.Fatal(g.facts.Errant.UnknownReason())
 	}
-	return g.f.Errant.Problem
+	return g.facts.Errant.Problem
 }
 
-// TestInvariant9NumbersThatHideRows: db3 has rows of db1 that db2 never had. Once db1 is the
-// primary again, without them, and has written past their numbers, they are db3's own still.
-func TestInvariant9NumbersThatHideRows(t *testing.T) {
-	s, db3, db2 := holding(t)
-	if own := errant(t, s, db3, db2.state); own != "0-1-70" {
+// TestInvariant9HiddenErrantGTIDsAreRemembered gives db3 rows from db1 that db2 never received. They must stay errant
+// after db1 has become the primary again without them, and has written past their sequence numbers.
+func TestInvariant9HiddenErrantGTIDsAreRemembered(t *testing.T) {
+	s, db3, db2 := replicaWithErrantRows(t)
+	if own := findErrantSet(t, s, db3, db2.state); own != "0-1-70" {
 		t.Fatalf("beside db2 it has %q of its own", own)
 	}
 	db1 := db2.state
 	db1.Observation.ServerID, db1.Observation.Executed, db1.Observation.Replicated = 1, "0-1-200,0-2-90", "0-2-90"
-	if own := errant(t, s, db3, db1); own != "0-1-70" {
+	if own := findErrantSet(t, s, db3, db1); own != "0-1-70" {
 		t.Errorf("beside db1 it has %q of its own: a rebuild would lose 20 transactions", own)
 	}
 }
 
-// TestForgetsWhatOnlyThisNodeHad: with other data, once it was taken back, and where the logs
-// were begun again.
-func TestForgetsWhatOnlyThisNodeHad(t *testing.T) {
+// TestErrantRecordIsDroppedWhenObsolete covers replaced data, a rollback of the transactions, and reset binary logs.
+func TestErrantRecordIsDroppedWhenObsolete(t *testing.T) {
 	for name, end := range map[string]func(*testing.T, *Checker, string){
 		"other data": func(t *testing.T, s *Checker, _ string) {
-			other, _, _ := holding(t)
+			other, _, _ := replicaWithErrantRows(t)
 			s.LastSeenReader = other.LastSeenReader
 		},
 		"taken back": func(t *testing.T, s *Checker, _ string) {
@@ -81,26 +80,26 @@ func TestForgetsWhatOnlyThisNodeHad(t *testing.T) {
 				t.Error(err)
 			}
 		},
-		"reset by hand": func(t *testing.T, _ *Checker, dir string) { logs(t, dir, 1) },
+		"reset by hand": func(t *testing.T, _ *Checker, dir string) { writeOnlyBinlog(t, dir, 1) },
 	} {
-		s, db3, db2 := holding(t)
-		logs(t, db3.Datadir, 7)
-		if own := errant(t, s, db3, db2.state); own != "0-1-70" {
+		s, db3, db2 := replicaWithErrantRows(t)
+		writeOnlyBinlog(t, db3.Datadir, 7)
+		if own := findErrantSet(t, s, db3, db2.state); own != "0-1-70" {
 			t.Fatalf("%s: it began with %q", name, own)
 		}
 		db1 := db2.state
 		db1.Observation.Executed = "0-1-200,0-2-90"
-		if own := errant(t, s, db3, db1); own != "0-1-70" {
+		if own := findErrantSet(t, s, db3, db1); own != "0-1-70" {
 			t.Fatalf("%s: it had %q", name, own)
 		}
-		if end(t, s, db3.Datadir); errant(t, s, db3, db1) != "" {
+		if end(t, s, db3.Datadir); findErrantSet(t, s, db3, db1) != "" {
 			t.Errorf("%s: nothing is forgotten", name)
 		}
 	}
 }
 
-// logs has a datadir hold one binary log, of that number.
-func logs(t *testing.T, dir string, number int) {
+// writeOnlyBinlog replaces the binary logs in dir with a single one of that number.
+func writeOnlyBinlog(t *testing.T, dir string, number int) {
 	was, err := filepath.Glob(filepath.Join(dir, "bin.0*"))
 	for _, file := range was {
 		err = errors.Join(err, os.Remove(file))
@@ -116,22 +115,22 @@ func logs(t *testing.T, dir string, number int) {
 	}
 }
 
-// TestRefusedForWhatNobodyKnows: a primary that lacks a transaction of this node is not followed,
-// though nothing was found before its numbers hid it; with the same one in its logs it is.
-func TestRefusedForWhatNobodyKnows(t *testing.T) {
-	s, db3, db2 := holding(t)
+// TestUnrecordedErrantTransactionBlocksRejoin covers a transaction that the primary's sequence numbers hid before it
+// was detected. The node may rejoin if the primary's logs have the same transaction.
+func TestUnrecordedErrantTransactionBlocksRejoin(t *testing.T) {
+	s, db3, db2 := replicaWithErrantRows(t)
 	db2.state.Observation.Executed = "0-1-200"
 	db3.Sources = []state.SourceStatus{{UUID: "server-id:2", Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1236,
 		Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
-	logs(t, db3.Datadir, 1)
-	g := factCollector{s: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db2"}}
-	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, policy.CheckResultOf("", nil)
-	g.rejoins()
-	if why := g.f.Rejoin.Purged.UnknownReason(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {
+	writeOnlyBinlog(t, db3.Datadir, 1)
+	g := factCollector{checker: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db2"}}
+	g.facts.Self, g.facts.Primary, g.facts.Errant = db3, &db2.state, policy.CheckResultOf("", nil)
+	g.checkRejoin()
+	if why := g.facts.Rejoin.Purged.UnknownReason(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {
 		t.Errorf("refused by its primary: %q", why)
 	}
-	g.f.Self.Sources[0].UUID = "server-id:1" // another one has refused it
-	if err := g.unseen(); err != nil {
+	g.facts.Self.Sources[0].UUID = "server-id:1" // another one has refused it
+	if err := g.checkUnrecordedErrant(); err != nil {
 		t.Errorf("refused by another: %v", err)
 	}
 }

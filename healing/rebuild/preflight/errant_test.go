@@ -8,9 +8,8 @@ import (
 	"resilver/healing/rows/archive"
 )
 
-// TestTracedIsCached: the longer the logs took to read, the longer the answer
-// stands; what could not be found out is tried again sooner.
-func TestTracedIsCached(t *testing.T) {
+// TestErrantTraceIsCachedByItsCost also checks that an inconclusive trace expires sooner.
+func TestErrantTraceIsCachedByItsCost(t *testing.T) {
 	never := &archive.NotArchivableError{Reason: "purged"}
 	for name, c := range map[string]struct {
 		ago, took time.Duration
@@ -25,7 +24,7 @@ func TestTracedIsCached(t *testing.T) {
 		"not done in time":      {11 * time.Second, time.Minute, errors.New("not done"), true},
 		"never":                 {time.Since(time.Time{}), 0, nil, false},
 	} {
-		if got := (cachedErrantTrace{at: time.Now().Add(-c.ago), took: c.took, err: c.err}).fresh(); got != c.fresh {
+		if got := (cachedErrantTrace{at: time.Now().Add(-c.ago), took: c.took, err: c.err}).isFresh(); got != c.fresh {
 			t.Errorf("%s: fresh %t", name, got)
 		}
 	}

@@ -4,17 +4,17 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// extensions asks whether the copy can be given what schema mysql says of this node
+// checkExtensions asks whether the copy can be given what schema mysql says of this node
 // alone.
-func (g *factCollector) extensions() {
+func (g *factCollector) checkExtensions() {
 	var err error
 	switch {
-	case g.f.Self.Reachable:
-		_, err = g.s.Server.Extensions(g.ctx)
-	case g.last == nil:
+	case g.facts.Self.Reachable:
+		_, err = g.checker.Server.Extensions(g.ctx)
+	case g.lastSeen == nil:
 		return // nothing is known of it, and it is not rebuilt
 	default:
-		_, err = g.last.KnownExtensions()
+		_, err = g.lastSeen.KnownExtensions()
 	}
-	g.f.Extensions = policy.CheckResultOf("", err)
+	g.facts.Extensions = policy.CheckResultOf("", err)
 }

@@ -12,8 +12,8 @@ const (
 	listingWait = time.Second
 	// listingTimeout bounds such a query when it continues in the background.
 	listingTimeout = 2 * time.Minute
-	// listingShare is how many times its own duration a slow query waits before it runs again.
-	listingShare = 20
+	// listingCostFactor is how many times its own duration a slow query waits before it runs again.
+	listingCostFactor = 20
 )
 
 // errStillListing means that a listing has no result yet.
@@ -36,7 +36,7 @@ type listing struct {
 func (l *listing) recent(ctx context.Context, key string, query func(context.Context) ([]string, error)) ([]string, error) {
 	l.mu.Lock()
 	slow := l.key == key && l.err == nil && l.took > listingWait
-	if l.running == nil && (!slow || time.Since(l.ended) > listingShare*l.took) {
+	if l.running == nil && (!slow || time.Since(l.ended) > listingCostFactor*l.took) {
 		l.running, l.began = make(chan struct{}), time.Now()
 		go l.run(context.WithoutCancel(ctx), key, query)
 	}

@@ -59,7 +59,7 @@ func TestSlowListingContinuesInBackground(t *testing.T) {
 			t.Errorf("after the first result: %v, %d queries", err, queries.Load())
 		}
 
-		time.Sleep(listingShare * took)
+		time.Sleep(listingCostFactor * took)
 		err := ask("db1", 0)
 		if time.Sleep(2 * took); err != nil || queries.Load() != 2 {
 			t.Errorf("with an old result: %v, %d queries", err, queries.Load())
@@ -103,20 +103,20 @@ func TestOnlyCurrentListingsWaitForTheServer(t *testing.T) {
 		"row repair": {policy.ListingsRecorded, 0, "/recorded.ibd", true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &Checker{Options: Options{Instance: mysqld.Instance{Server: slowServer{}, LastSeenReader: recordedTablespaces{}}, Peers: listed{}}}
-			g := factCollector{s: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db1"}, listings: c.listings}
-			g.f.Self.Reachable, g.f.Primary = true, &model.PeerState{}
+			s := &Checker{Options: Options{Instance: mysqld.Instance{Server: slowServer{}, LastSeenReader: recordedTablespaces{}}, Peers: objectPeers{}}}
+			g := factCollector{checker: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db1"}, listings: c.listings}
+			g.facts.Self.Reachable, g.facts.Primary = true, &model.PeerState{}
 
 			began := time.Now()
-			paths, err := g.ownScattered()
-			g.local()
+			paths, err := g.listExternalTablespaces()
+			g.checkLocalObjects()
 			if waited := time.Since(began); waited != c.wait {
 				t.Errorf("%s: waited %s, want %s", name, waited, c.wait)
 			}
 			if err != nil || !slices.Equal(paths, []string{c.tablespace}) {
 				t.Errorf("%s: tablespaces %v, %v", name, paths, err)
 			}
-			if local := g.f.LocalObjects; local.Deferred != c.deferred || local.Checked == c.deferred {
+			if local := g.facts.LocalObjects; local.Deferred != c.deferred || local.Checked == c.deferred {
 				t.Errorf("%s: local objects %+v", name, local)
 			}
 			time.Sleep(listingTimeout)

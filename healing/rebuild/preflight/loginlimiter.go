@@ -67,7 +67,7 @@ func (l *LoginLimiter) testerFor(next *model.PeerState, by loginTester) loginTes
 	obs := &next.Observation
 	tester := l.servers[next.Report.Node]
 	if tester == nil || !state.SameStart(tester.serverStart, obs.StartedAt) {
-		tester = &limitedTester{by: by, serverStart: obs.StartedAt}
+		tester = &limitedTester{tester: by, serverStart: obs.StartedAt}
 	}
 	if l.servers == nil {
 		l.servers = map[string]*limitedTester{}
@@ -81,7 +81,7 @@ func (l *LoginLimiter) testerFor(next *model.PeerState, by loginTester) loginTes
 
 // limitedTester logs in to one mysqld process.
 type limitedTester struct {
-	by          loginTester
+	tester      loginTester
 	serverStart time.Time
 
 	mu        sync.Mutex // held during a login
@@ -120,7 +120,7 @@ func (t *limitedTester) TryLogin(ctx context.Context, source mysql.SourceConfig)
 		t.failures = append(t.failures, &failedLogin{source: source, lagging: t.lagging})
 	}
 
-	err := t.failures[i].try(func() error { return t.by.TryLogin(ctx, source) })
+	err := t.failures[i].try(func() error { return t.tester.TryLogin(ctx, source) })
 	if err == nil {
 		t.failures = slices.Delete(t.failures, i, i+1)
 	}
@@ -135,7 +135,7 @@ func (t *limitedTester) OffersTLS(ctx context.Context, source mysql.SourceConfig
 		return *t.offersTLS, nil
 	}
 	err = t.tlsCheck.try(func() (err error) {
-		offers, err = t.by.OffersTLS(ctx, source)
+		offers, err = t.tester.OffersTLS(ctx, source)
 		return err
 	})
 	if err == nil {

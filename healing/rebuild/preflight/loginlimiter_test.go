@@ -75,7 +75,7 @@ func TestTimedOutLoginIsNotBlamedForEver(t *testing.T) {
 	for outage, want := range map[time.Duration]error{5 * time.Minute: nil, 24 * time.Hour: mysql.ErrLoginUntested} {
 		synctest.Test(t, func(t *testing.T) {
 			server := &countingTester{err: context.DeadlineExceeded}
-			tester := &limitedTester{by: server}
+			tester := &limitedTester{tester: server}
 			for range outage / time.Minute {
 				_ = tester.TryLogin(t.Context(), mysql.SourceConfig{})
 				time.Sleep(time.Minute)

@@ -8,15 +8,15 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// memory: the private servers that receive and try out a copy run beside the live one, and where
+// checkMemory: the private servers that receive and try out a copy run beside the live one, and where
 // both take more than they may, the kernel kills one of them, mostly the larger.
-func (g *factCollector) memory() {
+func (g *factCollector) checkMemory() {
 	left, limit, err := sandbox.MemoryAvailable()
-	g.f.Memory = policy.CheckResultOf(cramped(left, limit, sandbox.MemoryRequired(g.f.Self.Flavor)), err)
+	g.facts.Memory = policy.CheckResultOf(describeMemoryShortage(left, limit, sandbox.MemoryRequired(g.facts.Self.Flavor)), err)
 }
 
-// cramped says what is missing, empty where nothing is.
-func cramped(left, limit, need int64) string {
+// describeMemoryShortage says what is missing, empty where nothing is.
+func describeMemoryShortage(left, limit, need int64) string {
 	if limit == 0 || left >= need {
 		return ""
 	}

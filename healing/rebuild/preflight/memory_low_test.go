@@ -2,13 +2,13 @@ package preflight
 
 import "testing"
 
-func TestCramped(t *testing.T) {
+func TestMemoryShortageIsReportedOnlyUnderALimit(t *testing.T) {
 	const need = 400 << 20
 	for _, c := range []struct {
 		left, limit int64
 		refuses     bool
 	}{{0, 0, false}, {need, 1 << 30, false}, {need - 1, 1 << 30, true}, {0, need, true}} {
-		if got := cramped(c.left, c.limit, need); (got != "") != c.refuses {
+		if got := describeMemoryShortage(c.left, c.limit, need); (got != "") != c.refuses {
 			t.Errorf("%d of %d left: %q", c.left, c.limit, got)
 		}
 	}

@@ -4,10 +4,10 @@ import (
 	"resilver/healing/node/mysqld"
 )
 
-// memory is all that is known of a server.
-type memory struct {
+// fixedLastSeen returns a fixed last known state of a server.
+type fixedLastSeen struct {
 	last mysqld.LastSeen
 	err  error
 }
 
-func (m memory) LastSeen() (mysqld.LastSeen, error) { return m.last, m.err }
+func (m fixedLastSeen) LastSeen() (mysqld.LastSeen, error) { return m.last, m.err }

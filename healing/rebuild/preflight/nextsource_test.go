@@ -17,19 +17,21 @@ import (
 	"resilver/watchdog/state"
 )
 
-// letsIn is a server from which the new primary lets one account in.
-type letsIn struct {
+// oneAccountServer is a server for which only one account can log in to the new primary.
+type oneAccountServer struct {
 	mysqld.Server
 	user, password string
-	has            mysql.SourceConfig
+	stored         mysql.SourceConfig
 }
 
-func (s letsIn) SourceConfig(context.Context) (mysql.SourceConfig, error) { return s.has, nil }
-func (letsIn) OffersTLS(context.Context, mysql.SourceConfig) (bool, error) {
+func (s oneAccountServer) SourceConfig(context.Context) (mysql.SourceConfig, error) {
+	return s.stored, nil
+}
+func (oneAccountServer) OffersTLS(context.Context, mysql.SourceConfig) (bool, error) {
 	return true, nil
 }
 
-func (s letsIn) TryLogin(_ context.Context, c mysql.SourceConfig) error {
+func (s oneAccountServer) TryLogin(_ context.Context, c mysql.SourceConfig) error {
 	if c.Host != "10.0.0.2" || c.Port != 3307 {
 		return fmt.Errorf("%s:%d is not the primary", c.Host, c.Port)
 	}
@@ -39,12 +41,12 @@ func (s letsIn) TryLogin(_ context.Context, c mysql.SourceConfig) error {
 	return nil
 }
 
-// hadTLS is a server that is remembered to have replicated so.
-type hadTLS struct{ tls *model.SourceTLS }
+// lastSeenTLS describes a server that last replicated with these TLS settings.
+type lastSeenTLS struct{ tls *model.SourceTLS }
 
-func (h hadTLS) LastSeen() (mysqld.LastSeen, error) { return mysqld.LastSeen{TLS: h.tls}, nil }
+func (h lastSeenTLS) LastSeen() (mysqld.LastSeen, error) { return mysqld.LastSeen{TLS: h.tls}, nil }
 
-// afterFailover is a cluster as db1 sees it: db2 is the primary, and db4 a replica.
+// afterFailover returns a cluster as db1 sees it, in which db2 is the primary and db4 is a replica.
 func afterFailover() (*model.PeerState, state.View) {
 	primary := &model.PeerState{Observation: state.Observation{Reachable: true, Address: "10.0.0.2:3307"}}
 	primary.Report.Node = "db2"
@@ -55,9 +57,9 @@ func afterFailover() (*model.PeerState, state.View) {
 	return primary, view
 }
 
-// TestNextSource: whichever account the new primary lets in is taken, the server's own first,
-// and nobody is asked for a password while another replica has one.
-func TestNextSource(t *testing.T) {
+// TestNextSourceUsesFirstAcceptedAccount checks that the server's own account comes first, and that no password has to
+// be configured if another replica has one.
+func TestNextSourceUsesFirstAcceptedAccount(t *testing.T) {
 	own := mysql.SourceConfig{Host: "10.0.0.1", Port: 3306, User: "old", Password: secret.New("1"), Delay: 60}
 	primary, view := afterFailover()
 	for name, c := range map[string]struct {
@@ -74,14 +76,14 @@ func TestNextSource(t *testing.T) {
 		"none that anybody knows":          {user: "other", password: "4", configured: true, fails: "set mysql.replication"},
 		"none, and nothing was configured": {user: "other", password: "4", fails: "set mysql.replication"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: c.user, password: c.password, has: own}, LastSeenReader: hadTLS{}}, Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
+		o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: c.user, password: c.password, stored: own}, LastSeenReader: lastSeenTLS{}}, Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
 			if node != "db4" && node != "db2" {
 				t.Errorf("%s: %s was asked, which replicates from nobody", name, node)
 			}
 			return model.ReplicationAccount{User: "peer", Password: "3"}, nil
 		}}
 		if c.configured {
-			o.User, o.Password = "repl", always("2")
+			o.User, o.Password = "repl", fixedPassword("2")
 		}
 		self := state.Observation{}
 		if c.replica {
@@ -103,7 +105,7 @@ func TestNextSource(t *testing.T) {
 func TestFormerPrimaryGetsTheAccountFromTheNewPrimary(t *testing.T) {
 	primary, view := afterFailover()
 	delete(view.Nodes, "db4") // the only replica
-	o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "repl", password: "1"}, LastSeenReader: hadTLS{}},
+	o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: "repl", password: "1"}, LastSeenReader: lastSeenTLS{}},
 		Account: func(context.Context, string) (model.ReplicationAccount, error) {
 			return model.ReplicationAccount{User: "repl", Password: "1"}, nil
 		}}
@@ -119,21 +121,21 @@ func TestFormerPrimaryGetsTheAccountFromTheNewPrimary(t *testing.T) {
 	}
 }
 
-// answersSo is a server from which logins end so, by their user; it counts them.
-type answersSo struct {
-	letsIn
+// scriptedLoginServer answers each test login with the error for its user, and counts the logins.
+type scriptedLoginServer struct {
+	oneAccountServer
 	errs  map[string]error
 	tries *int
 }
 
-func (s answersSo) TryLogin(_ context.Context, c mysql.SourceConfig) error {
+func (s scriptedLoginServer) TryLogin(_ context.Context, c mysql.SourceConfig) error {
 	*s.tries++
 	return s.errs[c.User]
 }
 
-// TestServerTriesTheRest: accounts that cannot be tried from here are left to the server, all
-// of them, unless one is known to be let in. Plans do not try them again and again.
-func TestServerTriesTheRest(t *testing.T) {
+// TestUntestableAccountsAreLeftToMysqld applies unless one account is known to work. Repeated plans must not repeat
+// those logins.
+func TestUntestableAccountsAreLeftToMysqld(t *testing.T) {
 	primary, view := afterFailover()
 	untried, refused, away := mysql.ErrLoginUntested, mysql.ErrLoginRefused, context.DeadlineExceeded
 	for name, c := range map[string]struct {
@@ -147,8 +149,8 @@ func TestServerTriesTheRest(t *testing.T) {
 		"the others refused": {untried, refused, refused, []string{"own"}},
 	} {
 		tries := 0
-		server := answersSo{letsIn{has: mysql.SourceConfig{User: "own", Password: secret.New("1")}}, map[string]error{"own": c.own, "repl": c.configured, "peer": c.peer}, &tries}
-		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: always("2"),
+		server := scriptedLoginServer{oneAccountServer{stored: mysql.SourceConfig{User: "own", Password: secret.New("1")}}, map[string]error{"own": c.own, "repl": c.configured, "peer": c.peer}, &tries}
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: fixedPassword("2"),
 			Account: func(context.Context, string) (model.ReplicationAccount, error) {
 				return model.ReplicationAccount{User: "peer", Password: "3"}, nil
 			}}}
@@ -172,9 +174,9 @@ func TestServerTriesTheRest(t *testing.T) {
 	}
 }
 
-// TestTLSOfAFormerPrimary: a server without a source connects as safely as it did, as the
-// other replicas do, and as the primary did; never less so for want of a file.
-func TestTLSOfAFormerPrimary(t *testing.T) {
+// TestFormerPrimaryKeepsStrongestTLS compares its own former settings, the other replicas' and the primary's. A missing
+// file must not weaken them.
+func TestFormerPrimaryKeepsStrongestTLS(t *testing.T) {
 	primary, view := afterFailover()
 	datadir := t.TempDir()
 	for _, name := range []string{"ca.pem", "db1.pem", "rotated.pem"} {
@@ -210,7 +212,7 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, LastSeenReader: hadTLS{c.own}}, User: "peer", Password: always("3"),
+		o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: "peer", password: "3"}, LastSeenReader: lastSeenTLS{c.own}}, User: "peer", Password: fixedPassword("3"),
 			Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
 				if node == "db4" && c.silent != nil {
 					return model.ReplicationAccount{}, c.silent

@@ -16,70 +16,70 @@ import (
 // cachedLocalObjects is what was made by SQL on this node alone, as found a while ago: the
 // list takes long where there are many tables.
 type cachedLocalObjects struct {
-	donors  string // who were asked beside the primary
+	nodes   string // who were asked beside the primary
 	at      time.Time
 	objects []string
 }
 
-// localFor is how long that stands.
-const localFor = time.Minute
+// localObjectsCacheTTL is how long that stands.
+const localObjectsCacheTTL = time.Minute
 
 // ResetLocalObjectsCache has the next Gather list that anew: what was made here since would go
 // unnamed with the old datadir.
 func (s *Checker) ResetLocalObjectsCache() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.local = cachedLocalObjects{}
+	s.localObjects = cachedLocalObjects{}
 }
 
-// local lists what neither the primary has nor the copy would bring: what the
+// checkLocalObjects lists what neither the primary has nor the copy would bring: what the
 // primary lacks, and one of the candidates at least.
-func (g *factCollector) local() {
-	if g.f.Down != nil || !g.f.Self.Reachable || g.f.Primary == nil {
+func (g *factCollector) checkLocalObjects() {
+	if g.facts.Down != nil || !g.facts.Self.Reachable || g.facts.Primary == nil {
 		return
 	}
 	objects, err := g.localObjects()
 	if errors.Is(err, errStillListing) {
-		g.f.LocalObjects.Deferred = true
+		g.facts.LocalObjects.Deferred = true
 		return
 	}
-	g.f.LocalObjects.Checked = true
+	g.facts.LocalObjects.Checked = true
 	if err != nil {
-		g.f.LocalObjects.Err = err.Error()
+		g.facts.LocalObjects.Err = err.Error()
 		return
 	}
-	g.f.LocalObjects.Objects = objects
+	g.facts.LocalObjects.Objects = objects
 }
 
 func (g *factCollector) localObjects() ([]string, error) {
 	names := []string{g.role.Primary}
-	for _, d := range g.f.Donors {
+	for _, d := range g.facts.Donors {
 		if d.State != nil && d.State.Observation.Reachable && d.Node != g.role.Primary {
 			names = append(names, d.Node)
 		}
 	}
 	donors := strings.Join(names, " ")
-	g.s.mu.Lock()
-	was := g.s.local
-	g.s.mu.Unlock()
-	if was.donors == donors && time.Since(was.at) < localFor && !g.anew && !g.wiping {
+	g.checker.mu.Lock()
+	was := g.checker.localObjects
+	g.checker.mu.Unlock()
+	if was.nodes == donors && time.Since(was.at) < localObjectsCacheTTL && !g.rollback && !g.wipeFirst {
 		return was.objects, nil
 	}
-	list := func(ctx context.Context) ([]string, error) { return g.s.listLocalObjects(ctx, names) }
+	list := func(ctx context.Context) ([]string, error) { return g.checker.listLocalObjects(ctx, names) }
 	switch g.listings {
 	case policy.ListingsRecorded:
 		return nil, errStillListing
 	case policy.ListingsRecent: // kept apart from the cache, which a rebuild resets and then relies on
-		return g.s.objectListing.recent(g.ctx, donors, list)
+		return g.checker.objectListing.recent(g.ctx, donors, list)
 	case policy.ListingsCurrent:
 	}
 	objects, err := list(g.ctx)
 	if err != nil {
 		return nil, err
 	}
-	g.s.mu.Lock()
-	g.s.local = cachedLocalObjects{donors: donors, at: time.Now(), objects: objects}
-	g.s.mu.Unlock()
+	g.checker.mu.Lock()
+	g.checker.localObjects = cachedLocalObjects{nodes: donors, at: time.Now(), objects: objects}
+	g.checker.mu.Unlock()
 	return objects, nil
 }
 
@@ -94,9 +94,9 @@ func (s *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]strin
 		return nil, err
 	}
 	login, _ := s.MaintenanceLogin() // a login that cannot be read is not kept, so its account is listed
-	left = slices.DeleteFunc(without(left, there), login.Owns)
+	left = slices.DeleteFunc(withoutObjects(left, there), login.Owns)
 	if len(left) > 0 && len(nodes) > 1 {
-		left = without(left, s.common(ctx, nodes[1:]))
+		left = withoutObjects(left, s.commonObjects(ctx, nodes[1:]))
 	}
 	var names []string
 	for _, o := range left {
@@ -105,9 +105,9 @@ func (s *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]strin
 	return names, nil
 }
 
-// common are the objects that all of these nodes have; one that does not answer
+// commonObjects are the objects that all of these nodes have; one that does not answer
 // has none.
-func (s *Checker) common(ctx context.Context, nodes []string) []string {
+func (s *Checker) commonObjects(ctx context.Context, nodes []string) []string {
 	count := map[string]int{}
 	for _, node := range nodes {
 		keys, _ := s.Peers.Objects(ctx, node)
@@ -119,8 +119,8 @@ func (s *Checker) common(ctx context.Context, nodes []string) []string {
 	return slices.Collect(maps.Keys(count))
 }
 
-// without leaves out the objects with these keys.
-func without(list []mysql.Object, keys []string) []mysql.Object {
+// withoutObjects leaves out the objects with these keys.
+func withoutObjects(list []mysql.Object, keys []string) []mysql.Object {
 	have := map[string]bool{}
 	for _, key := range keys {
 		have[key] = true
@@ -133,15 +133,15 @@ func without(list []mysql.Object, keys []string) []mysql.Object {
 // but a server that holds no user's data, has no source, and is followed by no
 // node; writable it may be. And there is no source configuration to take over.
 
-// foreign asks what users have made here, always anew.
-func (g *factCollector) foreign() {
-	if !g.f.Self.Reachable {
+// checkUserObjects asks what users have made here, always anew.
+func (g *factCollector) checkUserObjects() {
+	if !g.facts.Self.Reachable {
 		return
 	}
-	objects, err := g.s.Server.UserObjects(g.ctx, g.s.Accounts(g.f.Self))
+	objects, err := g.checker.Server.UserObjects(g.ctx, g.checker.Accounts(g.facts.Self))
 	var names []string
 	for _, o := range objects {
 		names = append(names, o.String())
 	}
-	g.f.Provision.UserObjects = policy.CheckResultOf(model.AbbreviateList(names), err)
+	g.facts.Provision.UserObjects = policy.CheckResultOf(model.AbbreviateList(names), err)
 }

@@ -12,20 +12,20 @@ import (
 	"resilver/watchdog/state"
 )
 
-type making struct {
+type objectServer struct {
 	mysqld.Server
 	accounts *[]mysql.Object
 }
 
-func (m making) Objects(context.Context) ([]mysql.Object, error) { return *m.accounts, nil }
+func (m objectServer) Objects(context.Context) ([]mysql.Object, error) { return *m.accounts, nil }
 
-// TestLocalAnew: a plan may go by what was found a while ago, a rebuild not: what was
-// made since would go unnamed.
-func TestLocalAnew(t *testing.T) {
+// TestRebuildListsLocalObjectsAgain checks that only a plan uses the cached list. A rebuild would fail to report the
+// objects created since.
+func TestRebuildListsLocalObjectsAgain(t *testing.T) {
 	accounts := []mysql.Object{{Kind: "account", Schema: "old", Name: "%"}}
-	s := &Checker{Options: Options{Instance: mysqld.Instance{Server: making{accounts: &accounts}}, Peers: listed{}}}
+	s := &Checker{Options: Options{Instance: mysqld.Instance{Server: objectServer{accounts: &accounts}}, Peers: objectPeers{}}}
 	found := func() []string {
-		g := factCollector{s: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db1"}}
+		g := factCollector{checker: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db1"}}
 		objects, err := g.localObjects()
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ func TestLocalAnew(t *testing.T) {
 
 func TestMaintenanceAccountIsLocalOnlyIfARebuildLosesIt(t *testing.T) {
 	accounts := []mysql.Object{{Kind: "account", Schema: "debian-sys-maint", Name: "localhost"}, {Kind: "account", Schema: "debian-sys-maint", Name: "%"}}
-	s := &Checker{Options: Options{Instance: mysqld.Instance{Server: making{accounts: &accounts}}, Peers: listed{}}}
+	s := &Checker{Options: Options{Instance: mysqld.Instance{Server: objectServer{accounts: &accounts}}, Peers: objectPeers{}}}
 	s.DebianConfig = filepath.Join(t.TempDir(), "debian.cnf")
 
 	for password, want := range map[string][]string{

@@ -26,14 +26,14 @@ func PreservedFiles(ctx context.Context, m mysqld.Machine, p sandbox.CommandLine
 	return slices.Concat(preserve, layout.ConfiguredEntries(live, paths, options, written)), nil
 }
 
-// program is how this node's server is run.
-func (g *factCollector) program(uid, gid uint32) (sandbox.CommandLine, error) {
+// commandLine is how this node's server is run.
+func (g *factCollector) commandLine(uid, gid uint32) (sandbox.CommandLine, error) {
 	out := sandbox.CommandLine{UID: uid, GID: gid}
-	if g.last != nil {
-		out.Prefix, out.Args = g.last.CommandLine.Prefix, g.last.CommandLine.Args
+	if g.lastSeen != nil {
+		out.Prefix, out.Args = g.lastSeen.CommandLine.Prefix, g.lastSeen.CommandLine.Args
 		return out, nil
 	}
-	process, err := g.s.Find(g.ctx, g.f.Self)
+	process, err := g.checker.Find(g.ctx, g.facts.Self)
 	if err != nil {
 		return out, err
 	}

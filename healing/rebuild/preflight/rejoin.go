@@ -13,24 +13,24 @@ import (
 	"resilver/watchdog/state"
 )
 
-// rejoins: whether a node that is to follow the primary simply can.
-func (g *factCollector) rejoins() {
-	if !g.f.Self.Reachable || g.f.Primary == nil || g.f.Errant.UnknownReason() != "" {
+// checkRejoin: whether a node that is to follow the primary simply can.
+func (g *factCollector) checkRejoin() {
+	if !g.facts.Self.Reachable || g.facts.Primary == nil || g.facts.Errant.UnknownReason() != "" {
 		return
 	}
-	if err := g.unseen(); err != nil {
-		g.f.Rejoin.Purged = policy.CheckResultOf("", err)
+	if err := g.checkUnrecordedErrant(); err != nil {
+		g.facts.Rejoin.Purged = policy.CheckResultOf("", err)
 		return
 	}
-	g.f.Rejoin.Purged = policy.CheckResultOf(g.purgedWithData())
-	g.f.Rejoin.Crash = checkDespiteTimeouts(func() (string, error) { return g.crashed(g.f.ErrantTransactions.GTIDs) })
-	if g.f.Rejoin.Crash.Problem != "" || len(g.f.Self.Sources) > 0 {
+	g.facts.Rejoin.Purged = policy.CheckResultOf(g.purgedWithData())
+	g.facts.Rejoin.Crash = checkDespiteTimeouts(func() (string, error) { return g.checkCrashRisk(g.facts.ErrantTransactions.GTIDs) })
+	if g.facts.Rejoin.Crash.Problem != "" || len(g.facts.Self.Sources) > 0 {
 		return
 	}
 
-	lacks, err := state.ErrantGTIDs(g.f.Primary.Observation.Executed, 0, g.f.Self)
-	if why := state.WhyCannotCatchUp(lacks, g.f.Self); why != "" || err != nil {
-		g.f.Rejoin.Crash = policy.CheckResultOf(why, err)
+	lacks, err := state.ErrantGTIDs(g.facts.Primary.Observation.Executed, 0, g.facts.Self)
+	if why := state.WhyCannotCatchUp(lacks, g.facts.Self); why != "" || err != nil {
+		g.facts.Rejoin.Crash = policy.CheckResultOf(why, err)
 	}
 }
 
@@ -45,26 +45,26 @@ func checkDespiteTimeouts(check func() (problem string, err error)) policy.Check
 	}
 }
 
-// crashed says why the tables may not be what the server has executed: what it has written
+// checkCrashRisk says why the tables may not be what the server has executed: what it has written
 // itself since is named own.
-func (g *factCollector) crashed(own string) (string, error) {
-	if !g.f.Self.LogBin {
+func (g *factCollector) checkCrashRisk(own string) (string, error) {
+	if !g.facts.Self.LogBin {
 		return "binary logging is off, so resilver cannot tell whether mysqld crashed", nil
 	}
-	paths, err := g.paths()
+	paths, err := g.readPathVariables()
 	if err != nil {
 		return "", err
 	}
-	mine, err := binlog.SetMatcher(g.f.Self.Flavor, own, g.s.PrimaryAtDetection(g.f.Primary.Observation).Executed)
+	mine, err := binlog.SetMatcher(g.facts.Self.Flavor, own, g.checker.PrimaryAtDetection(g.facts.Primary.Observation).Executed)
 	if err != nil {
 		return "", err
 	}
-	again, err := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine, g.s.Server.BinlogClosedCleanly)
+	again, err := binlog.LogsOf(g.facts.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine, g.checker.Server.BinlogClosedCleanly)
 	unsure := errors.Is(err, rowlog.ErrEncrypted)
 	if err != nil && !unsure || again.IsZero() {
 		return "", err
 	}
-	last, err := g.s.LastSeen()
+	last, err := g.checker.LastSeen()
 	why := last.CrashRisk(again)
 	if err == nil && unsure && why != "" {
 		return "", fmt.Errorf("the binary logs are encrypted, so resilver cannot tell whether the crash was before the node last served as primary: %s", why)
@@ -72,9 +72,9 @@ func (g *factCollector) crashed(own string) (string, error) {
 	return why, err
 }
 
-// undoable notes why the logs do not take back what only this node has, or which rows that
+// checkUndo notes why the logs do not take back what only this node has, or which rows that
 // would change.
-func (t *cachedErrantTrace) undoable(ctx context.Context, found *archive.ErrantTransactions) {
+func (t *cachedErrantTrace) checkUndo(ctx context.Context, found *archive.ErrantTransactions) {
 	undo, err := found.Undo(ctx)
 	if never, is := errors.AsType[*archive.NotArchivableError](err); is {
 		t.undo = policy.CheckResultOf(never.Reason, nil)

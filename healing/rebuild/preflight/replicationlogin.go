@@ -40,7 +40,7 @@ func (o *Options) loginCheck(
 		return ask.(func() (model.ReplicationAccount, error))()
 	}
 	return func(next *model.PeerState) model.LoginResult {
-		return once.tryToFollow(ctx, self, next, v, testerFor(next))
+		return once.testReplicationLogin(ctx, self, next, v, testerFor(next))
 	}
 }
 
@@ -54,8 +54,8 @@ func (s cachedSourceServer) SourceConfig(context.Context) (mysql.SourceConfig, e
 	return s.source()
 }
 
-func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *model.PeerState, v state.View, tester loginTester) model.LoginResult {
-	by := &recordingLoginTester{by: tester}
+func (o *Options) testReplicationLogin(ctx context.Context, self state.Observation, next *model.PeerState, v state.View, tester loginTester) model.LoginResult {
+	by := &recordingLoginTester{tester: tester}
 	_, err := o.nextSource(ctx, self, next, v, by)
 	// One account that is let in will do, and one that may be is no cause for alarm.
 	for _, outcome := range []model.LoginOutcome{model.LoginOK, model.LoginUntested, model.LoginUnreachable, model.LoginRefused} {
@@ -68,25 +68,25 @@ func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next 
 
 // recordingLoginTester is a caller that keeps what came of each login.
 type recordingLoginTester struct {
-	by     loginTester
+	tester loginTester
 	logins []model.LoginResult
 }
 
 func (n *recordingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
-	err := n.by.TryLogin(ctx, source)
-	n.note(ctx, source, err)
+	err := n.tester.TryLogin(ctx, source)
+	n.record(ctx, source, err)
 	return err
 }
 
 func (n *recordingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
-	offers, err := n.by.OffersTLS(ctx, source)
+	offers, err := n.tester.OffersTLS(ctx, source)
 	if err != nil {
-		n.note(ctx, source, err)
+		n.record(ctx, source, err)
 	}
 	return offers, err
 }
 
-func (n *recordingLoginTester) note(ctx context.Context, source mysql.SourceConfig, err error) {
+func (n *recordingLoginTester) record(ctx context.Context, source mysql.SourceConfig, err error) {
 	login := model.LoginResult{Outcome: model.LoginUntested, User: source.User, Reason: oneLine(err)}
 	switch {
 	case err == nil:

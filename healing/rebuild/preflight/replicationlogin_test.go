@@ -13,8 +13,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestTryToFollow: it is a refusal only where no account is left that might be let in.
-func TestTryToFollow(t *testing.T) {
+func TestLoginIsRefusedOnlyIfNoAccountCanWork(t *testing.T) {
 	next, view := afterFailover()
 	refused, nobody := mysql.ErrLoginRefused, &net.OpError{Op: "dial", Err: errors.New("no route")}
 	for name, c := range map[string]struct {
@@ -30,11 +29,11 @@ func TestTryToFollow(t *testing.T) {
 		"nobody is there":                {"1", nobody, nobody, model.LoginUnreachable, "own"},
 		"a password that cannot be read": {"", refused, refused, model.LoginUntested, ""},
 	} {
-		server := answersSo{letsIn{has: mysql.SourceConfig{User: "own", Password: secret.New(c.stored)}}, map[string]error{"own": c.own, "peer": c.peer}, new(int)}
+		server := scriptedLoginServer{oneAccountServer{stored: mysql.SourceConfig{User: "own", Password: secret.New(c.stored)}}, map[string]error{"own": c.own, "peer": c.peer}, new(int)}
 		o := &Options{Instance: mysqld.Instance{Server: server}, Account: func(context.Context, string) (model.ReplicationAccount, error) {
 			return model.ReplicationAccount{User: "peer", Password: c.stored}, nil
 		}}
-		got := o.tryToFollow(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, next, view, o.Server)
+		got := o.testReplicationLogin(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, next, view, o.Server)
 		if got.Outcome != c.want || got.User != c.user || (got.Reason == "") != (c.want == model.LoginOK) {
 			t.Errorf("%s: %+v", name, got)
 		}

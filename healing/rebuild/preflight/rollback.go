@@ -19,21 +19,21 @@ type rollbackError struct{ reason string }
 
 func (e *rollbackError) Error() string { return e.reason }
 
-// aside looks whether the node can go back to the datadir that its last
+// checkRollback looks whether the node can go back to the datadir that its last
 // rebuild set aside, and what its server would have to fetch.
-func (g *factCollector) aside() {
-	a := &g.f.Quarantined
+func (g *factCollector) checkRollback() {
+	a := &g.facts.Quarantined
 	switch {
-	case !g.f.Self.Reachable || g.f.Primary == nil:
-		a.Usable.Err = orReason(g.f.PrimaryErr, g.f.Self.Err)
+	case !g.facts.Self.Reachable || g.facts.Primary == nil:
+		a.Usable.Err = orReason(g.facts.PrimaryErr, g.facts.Self.Err)
 		return
-	case g.root == "": // place has said why
-		a.Usable = g.f.Staging
+	case g.datadirPath == "": // place has said why
+		a.Usable = g.facts.Staging
 		return
 	}
-	kept, _, err := PlanRollback(g.at, g.variables, g.f.Self, g.scattered)
+	kept, _, err := PlanRollback(g.area, g.pathVariables, g.facts.Self, g.externalTablespaces)
 	if err == nil {
-		err = g.comesUpClosed(kept)
+		err = g.checkOldDatadirStartsReadOnly(kept)
 	}
 	var no *rollbackError
 	var unfit *datadir.LayoutError
@@ -49,11 +49,11 @@ func (g *factCollector) aside() {
 		return
 	}
 	a.ID, a.Since = kept.ID, state.StampOf(kept.Since)
-	g.nextIDOn(kept.Ref, true)
-	primary := g.f.Primary.Observation
+	g.checkNextServerIDOn(kept.Ref, true)
+	primary := g.facts.Primary.Observation
 	a.Purged = policy.CheckResultOf(primary.PurgedBeyond(kept.ServerState.Executed))
 	if a.Behind, err = gtidset.Subtract(primary.Executed, kept.ServerState.Executed); err == nil {
-		a.Errant, err = state.ErrantGTIDs(kept.ServerState.Executed, g.f.Self.ServerID, primary)
+		a.Errant, err = state.ErrantGTIDs(kept.ServerState.Executed, g.facts.Self.ServerID, primary)
 	}
 	a.Behind, a.Errant = gtids.Abbreviate(a.Behind), gtids.Abbreviate(a.Errant)
 	if err != nil {
@@ -108,9 +108,9 @@ func PlanRollback(p datadir.StagingArea, paths map[string]string, self state.Obs
 	return k, swap, err
 }
 
-// comesUpClosed wants the old server to start closed to writers. Nothing can be
+// checkOldDatadirStartsReadOnly wants the old server to start closed to writers. Nothing can be
 // written into its datadir beforehand, as it is into a copy.
-func (g *factCollector) comesUpClosed(k datadir.Quarantined) error {
+func (g *factCollector) checkOldDatadirStartsReadOnly(k datadir.Quarantined) error {
 	open, err := datadir.PersistedWritable(k.Ref)
 	if err != nil {
 		return err
@@ -118,15 +118,15 @@ func (g *factCollector) comesUpClosed(k datadir.Quarantined) error {
 	if open != "" {
 		return &rollbackError{fmt.Sprintf("the mysqld-auto.cnf in old datadir %s would start mysqld with %s=OFF", k.ID, open)}
 	}
-	program, err := g.program(g.at.Live.UID, g.at.Live.GID)
+	program, err := g.commandLine(g.area.Live.UID, g.area.Live.GID)
 	if err != nil {
 		return err
 	}
-	options, err := g.s.Machine.OptionFiles(g.ctx, program)
+	options, err := g.checker.Machine.OptionFiles(g.ctx, program)
 	if err != nil {
 		return err
 	}
-	if !sandbox.ReadOnly(append(options, program.Args...)) && !g.managerCloses() {
+	if !sandbox.ReadOnly(append(options, program.Args...)) && !g.serviceStartsReadOnly() {
 		return &rollbackError{"no option file sets super_read_only=ON (MariaDB: read_only=ON), so mysqld would start writable on the old datadir"}
 	}
 	return nil

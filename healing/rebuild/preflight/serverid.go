@@ -11,45 +11,45 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// nextID finds the server_id with which a copy comes up. It has what SET PERSIST wrote where
+// checkNextServerID finds the server_id with which a copy comes up. It has what SET PERSIST wrote where
 // rebuild.preserve gives it that file.
 // An init_file that sets the id is not read.
-func (g *factCollector) nextID() {
+func (g *factCollector) checkNextServerID() {
 	switch {
-	case !g.known():
-	case g.bare() && g.f.Self.Flavor != "mariadb": // its files are put aside; it was asked before the wipe
-		g.f.NextServerID = policy.NextServerID{ID: g.f.Self.ServerID, Source: policy.ByOptionFiles}
+	case !g.isServerKnown():
+	case g.isWiped() && g.facts.Self.Flavor != "mariadb": // its files are put aside; it was asked before the wipe
+		g.facts.NextServerID = policy.NextServerID{ID: g.facts.Self.ServerID, Source: policy.ByOptionFiles}
 	default:
-		g.nextIDOn(datadir.Ref{}, slices.ContainsFunc(g.s.Preserve, func(pattern string) bool {
+		g.checkNextServerIDOn(datadir.Ref{}, slices.ContainsFunc(g.checker.Preserve, func(pattern string) bool {
 			is, _ := filepath.Match(pattern, "mysqld-auto.cnf")
 			return is
 		}))
 	}
 }
 
-// nextIDOn finds the server_id with which the server comes up on a datadir, the zero one
+// checkNextServerIDOn finds the server_id with which the server comes up on a datadir, the zero one
 // being the live one; persists: with its mysqld-auto.cnf.
-func (g *factCollector) nextIDOn(dir datadir.Ref, persists bool) {
-	next, err := g.readNextID(dir, persists && g.f.Self.Flavor != "mariadb")
+func (g *factCollector) checkNextServerIDOn(dir datadir.Ref, persists bool) {
+	next, err := g.readNextServerID(dir, persists && g.facts.Self.Flavor != "mariadb")
 	if err != nil {
 		next = policy.NextServerID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
 	}
-	g.f.NextServerID = next
+	g.facts.NextServerID = next
 }
 
-func (g *factCollector) readNextID(dir datadir.Ref, persists bool) (policy.NextServerID, error) {
-	live := g.at.Live
+func (g *factCollector) readNextServerID(dir datadir.Ref, persists bool) (policy.NextServerID, error) {
+	live := g.area.Live
 	if live.Path == "" { // it is no place for an exchange, which guard staging-place says
-		return policy.NextServerID{ID: g.f.Self.ServerID, Source: policy.ByOptionFiles}, nil
+		return policy.NextServerID{ID: g.facts.Self.ServerID, Source: policy.ByOptionFiles}, nil
 	}
 	if dir.Path == "" {
 		dir = live.Ref
 	}
-	program, err := g.program(live.UID, live.GID)
+	program, err := g.commandLine(live.UID, live.GID)
 	if err != nil {
 		return policy.NextServerID{}, err
 	}
-	files, err := g.s.Machine.OptionFiles(g.ctx, program)
+	files, err := g.checker.Machine.OptionFiles(g.ctx, program)
 	if err != nil {
 		return policy.NextServerID{}, err
 	}
@@ -59,11 +59,11 @@ func (g *factCollector) readNextID(dir datadir.Ref, persists bool) (policy.NextS
 			return policy.NextServerID{}, err
 		}
 	}
-	return idBy(files, program.Args, persisted["server_id"])
+	return resolveServerID(files, program.Args, persisted["server_id"])
 }
 
-// idBy is the server_id by these options; both engines have 1 without any.
-func idBy(files, args []string, persisted string) (policy.NextServerID, error) {
+// resolveServerID is the server_id by these options; both engines have 1 without any.
+func resolveServerID(files, args []string, persisted string) (policy.NextServerID, error) {
 	all := sandbox.ParseOptions(slices.Concat(files, args))
 	text, by := all["server_id"], policy.ByOptionFiles
 	switch {

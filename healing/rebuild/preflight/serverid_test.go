@@ -7,7 +7,7 @@ import (
 	"resilver/watchdog/policy"
 )
 
-func TestWhatGivesTheServerID(t *testing.T) {
+func TestServerIDFollowsOptionPrecedence(t *testing.T) {
 	for _, c := range []struct {
 		files, args, persisted string
 		id                     uint32
@@ -21,7 +21,7 @@ func TestWhatGivesTheServerID(t *testing.T) {
 		{"--server-id=7 --persisted-globals-load=OFF", "", "9", 7, policy.ByOptionFiles},
 		{"--server-id=seven", "", "", 0, ""},
 	} {
-		got, err := idBy(strings.Fields(c.files), strings.Fields(c.args), c.persisted)
+		got, err := resolveServerID(strings.Fields(c.files), strings.Fields(c.args), c.persisted)
 		if got.ID != c.id || got.Source != c.by || (err != nil) != (c.by == "") {
 			t.Errorf("%+v: %+v, %v", c, got, err)
 		}

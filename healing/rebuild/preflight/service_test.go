@@ -11,19 +11,19 @@ import (
 	"resilver/healing/node/service"
 )
 
-// files are what option files say to the next start.
-type files struct {
+// optionFileHost is a host with fixed option files.
+type optionFileHost struct {
 	mysqld.Host
 	options []string
 }
 
-func (f files) OptionFiles(context.Context, sandbox.CommandLine) ([]string, error) {
+func (f optionFileHost) OptionFiles(context.Context, sandbox.CommandLine) ([]string, error) {
 	return f.options, nil
 }
 
-// TestFilesCloseWhatAStatementHas: after a planned switch read_only was set by a
-// statement, and the server no longer knows what its option files say.
-func TestFilesCloseWhatAStatementHas(t *testing.T) {
+// TestOptionFilesDecideAfterSetGlobalReadOnly covers the state after a switchover, when the server no longer knows the
+// value from its option files.
+func TestOptionFilesDecideAfterSetGlobalReadOnly(t *testing.T) {
 	const hidden = "no option file says read_only=ON"
 	for name, c := range map[string]struct {
 		options, args []string
@@ -35,54 +35,54 @@ func TestFilesCloseWhatAStatementHas(t *testing.T) {
 		"the command line does": {nil, []string{"--read-only"}, true},
 		"the file is not read":  {[]string{"--read_only=ON"}, []string{"--no-defaults"}, false},
 	} {
-		s := &Checker{Options: Options{Instance: mysqld.Instance{Machine: files{options: c.options}}}}
-		g := factCollector{s: s, ctx: t.Context(), last: &mysqld.LastSeen{StartsWritableReason: hidden, CommandLine: service.CommandLine{Prefix: []string{"/usr/sbin/mariadbd"}, Args: c.args}}}
-		g.at.Live.Path = "/var/lib/mysql"
-		g.closed()
-		if closed := g.f.StartsReadOnly.UnknownReason() == "" && g.f.StartsReadOnly.Problem == ""; closed != c.closed {
-			t.Errorf("%s: %+v", name, g.f.StartsReadOnly)
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Machine: optionFileHost{options: c.options}}}}
+		g := factCollector{checker: s, ctx: t.Context(), lastSeen: &mysqld.LastSeen{StartsWritableReason: hidden, CommandLine: service.CommandLine{Prefix: []string{"/usr/sbin/mariadbd"}, Args: c.args}}}
+		g.area.Live.Path = "/var/lib/mysql"
+		g.checkStartsReadOnly()
+		if closed := g.facts.StartsReadOnly.UnknownReason() == "" && g.facts.StartsReadOnly.Problem == ""; closed != c.closed {
+			t.Errorf("%s: %+v", name, g.facts.StartsReadOnly)
 		}
 		// Also where guard staging-place refuses the datadir.
-		g.at.Live.Path, g.f.Self.Datadir = "", t.TempDir()
-		if err := os.Mkdir(filepath.Join(g.f.Self.Datadir, "mysql"), 0o700); err != nil {
+		g.area.Live.Path, g.facts.Self.Datadir = "", t.TempDir()
+		if err := os.Mkdir(filepath.Join(g.facts.Self.Datadir, "mysql"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		g.closed()
-		if closed := g.f.StartsReadOnly.Problem == ""; closed != c.closed {
-			t.Errorf("%s, in a place that does not fit: %+v", name, g.f.StartsReadOnly)
+		g.checkStartsReadOnly()
+		if closed := g.facts.StartsReadOnly.Problem == ""; closed != c.closed {
+			t.Errorf("%s, in a place that does not fit: %+v", name, g.facts.StartsReadOnly)
 		}
 	}
 }
 
-// manager starts mysqld closed where it is told to, or cannot.
-type manager struct {
+// fakeService is a service manager that may be able to start mysqld read-only.
+type fakeService struct {
 	service.Service
-	closes bool
-	err    error
+	startsReadOnly bool
+	err            error
 }
 
-func (m manager) Status(context.Context) (service.Status, error) {
-	return service.Status{SupportsReadOnlyStart: m.closes}, m.err
+func (m fakeService) Status(context.Context) (service.Status, error) {
+	return service.Status{SupportsReadOnlyStart: m.startsReadOnly}, m.err
 }
 
-// TestManagerClosesMariaDB: the option file of a former primary refuses a copy only where its
-// manager is not known to start it closed.
-func TestManagerClosesMariaDB(t *testing.T) {
+// TestServiceManagerCanStartMariaDBReadOnly checks that a former primary's option file blocks a rebuild only if the
+// service manager is not known to start it read-only.
+func TestServiceManagerCanStartMariaDBReadOnly(t *testing.T) {
 	for name, c := range map[string]struct {
-		manager manager
+		manager fakeService
 		flavor  string
 		closed  bool
 	}{
-		"it does":                   {manager{closes: true}, "mariadb", true},
-		"it cannot":                 {manager{}, "mariadb", false},
-		"it does not answer":        {manager{closes: true, err: service.ErrUnreachable}, "mariadb", false},
-		"too little to close MySQL": {manager{closes: true}, "mysql", false},
+		"it does":                   {fakeService{startsReadOnly: true}, "mariadb", true},
+		"it cannot":                 {fakeService{}, "mariadb", false},
+		"it does not answer":        {fakeService{startsReadOnly: true, err: service.ErrUnreachable}, "mariadb", false},
+		"too little to close MySQL": {fakeService{startsReadOnly: true}, "mysql", false},
 	} {
-		s := &Checker{Options: Options{Instance: mysqld.Instance{Service: c.manager, Machine: files{options: []string{"--read_only=OFF"}}}}}
-		g := factCollector{s: s, ctx: t.Context(), last: &mysqld.LastSeen{StartsWritableReason: "no option file says so", CommandLine: service.CommandLine{Prefix: []string{"/usr/sbin/mariadbd"}}}}
-		g.at.Live.Path, g.f.Self.Flavor = "/var/lib/mysql", c.flavor
-		if g.closed(); g.f.StartsReadOnly.UnknownReason() != "" || (g.f.StartsReadOnly.Problem == "") != c.closed {
-			t.Errorf("%s: %+v", name, g.f.StartsReadOnly)
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Service: c.manager, Machine: optionFileHost{options: []string{"--read_only=OFF"}}}}}
+		g := factCollector{checker: s, ctx: t.Context(), lastSeen: &mysqld.LastSeen{StartsWritableReason: "no option file says so", CommandLine: service.CommandLine{Prefix: []string{"/usr/sbin/mariadbd"}}}}
+		g.area.Live.Path, g.facts.Self.Flavor = "/var/lib/mysql", c.flavor
+		if g.checkStartsReadOnly(); g.facts.StartsReadOnly.UnknownReason() != "" || (g.facts.StartsReadOnly.Problem == "") != c.closed {
+			t.Errorf("%s: %+v", name, g.facts.StartsReadOnly)
 		}
 	}
 }

@@ -15,82 +15,82 @@ import (
 )
 
 // A login that succeeded counts for loginValidFor. One that was refused, or
-// taught nothing, is tried again after firstLogin, then ever more rarely up to
-// lastLogin: a source logs each, and may lock the account for those that fail
+// taught nothing, is tried again after minLoginRetryDelay, then ever more rarely up to
+// maxLoginRetryDelay: a source logs each, and may lock the account for those that fail
 // (FAILED_LOGIN_ATTEMPTS), or the host for those that break off
 // (max_connect_errors, 100 by default), and counts all of them where
 // MAX_CONNECTIONS_PER_HOUR is set. The plan is made every few seconds, for days
 // where another guard refuses.
 const (
-	loginValidFor = time.Minute
-	firstLogin    = 5 * time.Minute
-	lastLogin     = time.Hour
+	loginValidFor      = time.Minute
+	minLoginRetryDelay = 5 * time.Minute
+	maxLoginRetryDelay = time.Hour
 )
 
-// longestPassword is of an account at a source (error 3056).
-const longestPassword = 32
+// maxReplicationPasswordLen is of an account at a source (error 3056).
+const maxReplicationPasswordLen = 32
 
-// account: there is a password for the source, from the server or the
+// checkReplicationAccount: there is a password for the source, from the server or the
 // configuration, and nothing shows that the source refuses it. A rebuilt
 // server that could not log in would stay closed, where the old one still
 // served.
-func (g *factCollector) account() {
-	if !g.known() {
+func (g *factCollector) checkReplicationAccount() {
+	if !g.isServerKnown() {
 		return
 	}
-	if g.last == nil && !g.rejoin {
-		if why := ReceiverLoginFailure(g.f.Self); why != "" {
-			g.f.Account = policy.CheckResultOf(why, nil)
+	if g.lastSeen == nil && !g.rejoin {
+		if why := ReceiverLoginFailure(g.facts.Self); why != "" {
+			g.facts.Account = policy.CheckResultOf(why, nil)
 			return
 		}
 	}
-	source, err := g.source()
+	source, err := g.sourceConfig()
 	switch {
-	case errors.Is(err, errAccount), errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
-		g.f.Account = policy.CheckResultOf(err.Error(), nil)
+	case errors.Is(err, errNoAccount), errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
+		g.facts.Account = policy.CheckResultOf(err.Error(), nil)
 	case err != nil:
-		g.f.Account = policy.CheckResultOf("", err)
-	case g.f.Self.Flavor == "mysql" && len(source.Password.Reveal()) > longestPassword:
-		g.f.Account = policy.CheckResultOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", longestPassword), nil)
-	case g.anew: // a rollback brings its own password back
-		g.f.Account = policy.CheckResultOf("", nil)
+		g.facts.Account = policy.CheckResultOf("", err)
+	case g.facts.Self.Flavor == "mysql" && len(source.Password.Reveal()) > maxReplicationPasswordLen:
+		g.facts.Account = policy.CheckResultOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", maxReplicationPasswordLen), nil)
+	case g.rollback: // a rollback brings its own password back
+		g.facts.Account = policy.CheckResultOf("", nil)
 	default:
-		g.f.Account = policy.CheckResultOf(g.s.LoginFailure(g.ctx, source, g.f.Self, g.last != nil, g.manual), nil)
+		g.facts.Account = policy.CheckResultOf(g.checker.LoginFailure(g.ctx, source, g.facts.Self, g.lastSeen != nil, g.manual), nil)
 	}
 }
 
-// cure is where a refused login is mended.
-const cure = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication)"
+// refusedLoginFix is where a refused login is mended.
+const refusedLoginFix = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication)"
 
 // ReceiverLoginFailure is how the source refuses a replica that runs.
 func ReceiverLoginFailure(obs state.Observation) string {
 	if why := state.LoginError(obs); why != "" {
-		return "the source rejects the replica's login and would also reject it after a rebuild: " + why + cure
+		return "the source rejects the replica's login and would also reject it after a rebuild: " + why + refusedLoginFix
 	}
 	return ""
 }
 
-// errAccount: there is nothing to log in with.
-var errAccount = errors.New("no replication account")
+// errNoAccount: there is nothing to log in with.
+var errNoAccount = errors.New("no replication account")
 
-// source is what the rebuilt server will be attached with.
-func (g *factCollector) source() (source mysql.SourceConfig, err error) {
+// sourceConfig is what the rebuilt server will be attached with.
+func (g *factCollector) sourceConfig() (source mysql.SourceConfig, err error) {
 	why := "mysqld has no readable replication password stored"
 	switch {
 	case g.provision || g.rejoin:
-		return g.s.nextSource(g.ctx, g.f.Self, g.f.Primary, g.view, cachingLoginTester{g.s})
-	case g.last == nil:
-		source, err = g.s.Server.SourceConfig(g.ctx)
-	case g.last.Source == nil:
-		err = fmt.Errorf("%w: mysqld did not have exactly one source when last seen", errAccount)
+		return g.checker.nextSource(g.ctx, g.facts.Self, g.facts.Primary, g.view, cachingLoginTester{g.checker})
+	case g.lastSeen == nil:
+		source, err = g.checker.Server.SourceConfig(g.ctx)
+	case g.lastSeen.Source == nil:
+		err = fmt.Errorf("%w: mysqld did not have exactly one source when last seen", errNoAccount)
 	default:
-		source, why = *g.last.Source, "the stored replication password cannot be read while mysqld is down"
+		source, why = *g.lastSeen.Source, "the stored replication password cannot be read while mysqld is down"
 	}
 	if err != nil {
 		return source, err
 	}
-	if source = g.s.WithPassword(source); source.Password.IsZero() {
-		return source, fmt.Errorf("%w: %s: set mysql.replication", errAccount, why)
+	if source = g.checker.WithPassword(source); source.Password.IsZero() {
+		return source, fmt.Errorf("%w: %s: set mysql.replication", errNoAccount, why)
 	}
 	return source, nil
 }
@@ -118,81 +118,81 @@ func (s *Checker) LoginFailure(ctx context.Context, source mysql.SourceConfig, s
 	if again {
 		by = s.Server
 	}
-	why, err := s.logins.ask(ctx, source, again, by.TryLogin)
+	why, err := s.logins.check(ctx, source, again, by.TryLogin)
 	if err != nil {
 		s.Logger.Debug("the test login to the source was inconclusive", "error", err)
 	}
 	if why != "" {
-		why += cure
+		why += refusedLoginFix
 	}
 	return why
 }
 
 // loginCache remembers what the last login taught.
 type loginCache struct {
-	mu     sync.Mutex // held while a login is tried: never two at once
-	source mysql.SourceConfig
-	why    string // the refusal that stands; empty: it was not refused
-	err    error  // why the last one taught nothing
-	wait   time.Duration
-	until  time.Time
+	mu         sync.Mutex // held while a login is tried: never two at once
+	source     mysql.SourceConfig
+	refusal    string // the refusal that stands; empty: it was not refused
+	err        error  // why the last one taught nothing
+	retryDelay time.Duration
+	validUntil time.Time
 }
 
-// ask tries a login where the last answer is too old, or again says so. A
+// check tries a login where the last answer is too old, or again says so. A
 // refusal stands until the login succeeds, is another, or is for the server to try; err is why nothing
 // was learnt. What ended with the caller's ctx is no answer.
-func (l *loginCache) ask(ctx context.Context, source mysql.SourceConfig, again bool, try func(context.Context, mysql.SourceConfig) error) (why string, err error) {
+func (l *loginCache) check(ctx context.Context, source mysql.SourceConfig, again bool, try func(context.Context, mysql.SourceConfig) error) (why string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !reflect.DeepEqual(l.source, source) {
-		l.source, l.why, l.err, l.wait, l.until = source, "", nil, 0, time.Time{}
+		l.source, l.refusal, l.err, l.retryDelay, l.validUntil = source, "", nil, 0, time.Time{}
 	}
-	if !again && time.Now().Before(l.until) {
-		return l.said(), l.err
+	if !again && time.Now().Before(l.validUntil) {
+		return l.refusalMessage(), l.err
 	}
 	err = try(ctx, source)
 	refused := errors.Is(err, mysql.ErrLoginRefused)
 	if err != nil && !refused && ctx.Err() != nil {
-		return l.said(), err
+		return l.refusalMessage(), err
 	}
 	l.err = err
 	switch {
 	case err == nil:
-		l.why, l.wait = "", 0
-		l.until = time.Now().Add(loginValidFor)
+		l.refusal, l.retryDelay = "", 0
+		l.validUntil = time.Now().Add(loginValidFor)
 		return "", nil
 	case errors.Is(err, mysql.ErrLoginUntested): // else nothing would end a refusal
-		l.why = ""
+		l.refusal = ""
 	case refused:
-		if l.why == "" {
-			l.wait = 0
+		if l.refusal == "" {
+			l.retryDelay = 0
 		}
-		l.why, l.err = err.Error(), nil
+		l.refusal, l.err = err.Error(), nil
 	}
-	l.wait = min(max(firstLogin, 2*l.wait), lastLogin)
-	l.until = time.Now().Add(l.wait)
-	return l.said(), l.err
+	l.retryDelay = min(max(minLoginRetryDelay, 2*l.retryDelay), maxLoginRetryDelay)
+	l.validUntil = time.Now().Add(l.retryDelay)
+	return l.refusalMessage(), l.err
 }
 
-// said is the refusal that stands, and when it is asked about again.
-func (l *loginCache) said() string {
-	if l.why == "" {
+// refusalMessage is the refusal that stands, and when it is asked about again.
+func (l *loginCache) refusalMessage() string {
+	if l.refusal == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.why, state.StampOf(l.until))
+	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.refusal, state.StampOf(l.validUntil))
 }
 
 // cachingLoginTester is the caller of plans, which are made every few seconds. A login that only the
 // server can try may break off here, and a source blocks the host after a hundred of these.
 // It is not tried again for a day; nor is the source asked for TLS again, which takes a login.
-type cachingLoginTester struct{ s *Checker }
+type cachingLoginTester struct{ checker *Checker }
 
-const sparedFor = 24 * time.Hour
+const sourceCacheTTL = 24 * time.Hour
 
-// sourceCache are answers about sources, cached for sparedFor.
+// sourceCache are answers about sources, cached for sourceCacheTTL.
 type sourceCache[T any] struct {
 	mu      sync.Mutex
-	answers []sourceCacheEntry[T]
+	entries []sourceCacheEntry[T]
 }
 
 type sourceCacheEntry[T any] struct {
@@ -201,31 +201,31 @@ type sourceCacheEntry[T any] struct {
 	at     time.Time
 }
 
-// of is the cached answer, or else that of ask, which says whether to cache it.
-func (s *sourceCache[T]) of(source mysql.SourceConfig, ask func() (value T, cache bool)) T {
+// get is the cached answer, or else that of ask, which says whether to cache it.
+func (s *sourceCache[T]) get(source mysql.SourceConfig, ask func() (value T, cache bool)) T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answers = slices.DeleteFunc(s.answers, func(a sourceCacheEntry[T]) bool { return time.Since(a.at) > sparedFor })
-	if i := slices.IndexFunc(s.answers, func(a sourceCacheEntry[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
-		return s.answers[i].value
+	s.entries = slices.DeleteFunc(s.entries, func(a sourceCacheEntry[T]) bool { return time.Since(a.at) > sourceCacheTTL })
+	if i := slices.IndexFunc(s.entries, func(a sourceCacheEntry[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
+		return s.entries[i].value
 	}
 	value, cache := ask()
 	if cache {
-		s.answers = append(s.answers, sourceCacheEntry[T]{source, value, time.Now()})
+		s.entries = append(s.entries, sourceCacheEntry[T]{source, value, time.Now()})
 	}
 	return value
 }
 
 func (p cachingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
-	return p.s.untried.of(source, func() (error, bool) {
-		err := p.s.Server.TryLogin(ctx, source)
+	return p.checker.untestedLogins.get(source, func() (error, bool) {
+		err := p.checker.Server.TryLogin(ctx, source)
 		return err, errors.Is(err, mysql.ErrLoginUntested)
 	})
 }
 
 func (p cachingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
-	offers = p.s.offers.of(source, func() (bool, bool) {
-		offers, err = p.s.Server.OffersTLS(ctx, source)
+	offers = p.checker.tlsOffers.get(source, func() (bool, bool) {
+		offers, err = p.checker.Server.OffersTLS(ctx, source)
 		return offers, err == nil
 	})
 	return offers, err

@@ -22,8 +22,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestRefusedReceiverIsNotRebuilt: a replica that lacks a row is divergent,
-// but the copy would log in with the same password.
+// TestRefusedReceiverIsNotRebuilt uses a replica that lacks a row, but whose clone would log in with the same rejected
+// password.
 func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 	for _, c := range []struct {
 		flavor  string
@@ -40,9 +40,9 @@ func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 			Receiver: state.ThreadStatus{Running: c.running, Errno: c.errno, Message: c.message},
 			Applier:  state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032, Message: "Error_code: 1032; Can't find record"},
 		}}}
-		g := factCollector{s: &Checker{}, ctx: t.Context(), f: policy.Facts{Self: obs}}
-		g.account()
-		d := policy.Decide(policy.Input{Facts: &g.f, RebuildRequest: policy.RebuildRequest{Manual: true, Drill: true}}, time.Now())
+		g := factCollector{checker: &Checker{}, ctx: t.Context(), facts: policy.Facts{Self: obs}}
+		g.checkReplicationAccount()
+		d := policy.Decide(policy.Input{Facts: &g.facts, RebuildRequest: policy.RebuildRequest{Manual: true, Drill: true}}, time.Now())
 		seen := false
 		for _, got := range d.Guards {
 			if got.ID == "source-account" {
@@ -58,37 +58,36 @@ func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 	}
 }
 
-// TestNothingToLogInWith: of a dead server, what is missing is named.
-func TestNothingToLogInWith(t *testing.T) {
+func TestMissingCredentialsOfDownServerAreNamed(t *testing.T) {
 	source := &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}
 	for name, c := range map[string]struct {
 		last mysqld.LastSeen
 		o    Options
 		want string
 	}{
-		"no source":   {mysqld.LastSeen{}, Options{Password: always("x")}, "exactly one source"},
+		"no source":   {mysqld.LastSeen{}, Options{Password: fixedPassword("x")}, "exactly one source"},
 		"no password": {mysqld.LastSeen{Source: source}, Options{}, "set mysql.replication"},
 	} {
-		g := factCollector{s: &Checker{Options: c.o}, ctx: t.Context(), last: &c.last}
-		g.account()
-		if a := g.f.Account; a.UnknownReason() != "" || !strings.Contains(a.Problem, c.want) {
+		g := factCollector{checker: &Checker{Options: c.o}, ctx: t.Context(), lastSeen: &c.last}
+		g.checkReplicationAccount()
+		if a := g.facts.Account; a.UnknownReason() != "" || !strings.Contains(a.Problem, c.want) {
 			t.Errorf("%s: %+v", name, a)
 		}
 	}
 }
 
-// TestPasswordTooLongForASource: MySQL would refuse it once the copy is in its place.
-func TestPasswordTooLongForASource(t *testing.T) {
+// TestOverlongReplicationPasswordIsRefused matters because MySQL would reject it only after the swap.
+func TestOverlongReplicationPasswordIsRefused(t *testing.T) {
 	last := mysqld.LastSeen{Source: &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}}
-	g := factCollector{s: &Checker{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: policy.Facts{Self: state.Observation{Flavor: "mysql"}}}
-	if g.account(); !strings.Contains(g.f.Account.Problem, "32 characters") {
-		t.Errorf("%+v", g.f.Account)
+	g := factCollector{checker: &Checker{Options: Options{Password: fixedPassword(strings.Repeat("x", maxReplicationPasswordLen+1))}}, ctx: t.Context(), lastSeen: &last, facts: policy.Facts{Self: state.Observation{Flavor: "mysql"}}}
+	if g.checkReplicationAccount(); !strings.Contains(g.facts.Account.Problem, "32 characters") {
+		t.Errorf("%+v", g.facts.Account)
 	}
 }
 
-// TestWithPassword: the login that is tried is the one that attach uses.
+// TestWithPassword checks that the test login uses the same credentials as the attach step.
 func TestWithPassword(t *testing.T) {
-	o := &Options{User: "other", Password: always("configured")}
+	o := &Options{User: "other", Password: fixedPassword("configured")}
 	stored := mysql.SourceConfig{User: "repl", Password: secret.New("stored")}
 	if got := o.WithPassword(stored); got.User != "repl" || got.Password != stored.Password {
 		t.Errorf("stored: %+v", got)
@@ -98,10 +97,9 @@ func TestWithPassword(t *testing.T) {
 	}
 }
 
-// TestRefusedLoginIsNotRepeated: a source may lock an account for logins that
-// fail, a host for those that break off, and count them all; so that every
-// answer is remembered. A refusal ends with a success or with another password,
-// not with silence.
+// TestRefusedLoginIsNotRepeated checks that every result is cached, because a source may lock the account, block the
+// host or limit the number of logins. Only a success or another password clears a refusal; an unreachable source does
+// not.
 func TestRefusedLoginIsNotRepeated(t *testing.T) {
 	wrong := mysql.SourceConfig{User: "repl", Password: secret.New("wrong")}
 	refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrLoginRefused)
@@ -115,11 +113,11 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 			var l loginCache
 			asked := 0
 			for begin := time.Now(); time.Since(begin) < 24*time.Hour; time.Sleep(3 * time.Second) {
-				why, err := l.ask(t.Context(), wrong, false, func(context.Context, mysql.SourceConfig) error { asked++; return c.answer })
+				why, err := l.check(t.Context(), wrong, false, func(context.Context, mysql.SourceConfig) error { asked++; return c.answer })
 				if why != "" != c.refused || c.refused && err != nil || !c.refused && !errors.Is(err, c.answer) {
 					t.Fatalf("%s: %q, %v", name, why, err)
 				}
-				if next := "retries after " + state.StampOf(l.until).String(); why != "" && (!strings.Contains(why, next) || !l.until.After(time.Now())) {
+				if next := "retries after " + state.StampOf(l.validUntil).String(); why != "" && (!strings.Contains(why, next) || !l.validUntil.After(time.Now())) {
 					t.Fatalf("%q does not say %q", why, next)
 				}
 			}
@@ -132,7 +130,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 		var l loginCache
 		asked, again := 0, false
 		ask := func(c mysql.SourceConfig, answer error) (string, error) {
-			return l.ask(t.Context(), c, again, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
+			return l.check(t.Context(), c, again, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
 		}
 		again = true
 		for n := range 3 {
@@ -149,10 +147,10 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 		if why, err := ask(right, silence); why != "" || !errors.Is(err, silence) {
 			t.Errorf("another password, not judged: %q, %v", why, err)
 		}
-		time.Sleep(3 * firstLogin)
+		time.Sleep(3 * minLoginRetryDelay)
 		before := time.Now()
-		if why, err := ask(right, refusal); why == "" || err != nil || l.until.Sub(before) != firstLogin {
-			t.Errorf("refused after silence: %q, %v, again after %s", why, err, l.until.Sub(before))
+		if why, err := ask(right, refusal); why == "" || err != nil || l.validUntil.Sub(before) != minLoginRetryDelay {
+			t.Errorf("refused after silence: %q, %v, again after %s", why, err, l.validUntil.Sub(before))
 		}
 		again = true // mended at the source, and a person asks
 		if why, err := ask(right, nil); why != "" || err != nil {
@@ -169,16 +167,15 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 	})
 }
 
-// TestEndedLoginTeachesNothing: a caller that ends is no answer of the
-// source's, and what it says by then is one all the same.
-func TestEndedLoginTeachesNothing(t *testing.T) {
+// TestCancelledLoginIsNotCached also checks that an answer that arrives despite the cancellation counts.
+func TestCancelledLoginIsNotCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l loginCache
 		source := mysql.SourceConfig{User: "repl", Password: secret.New("x")}
 		refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrLoginRefused)
 		asked := 0
 		ask := func(ctx context.Context, answer error) (string, error) {
-			return l.ask(ctx, source, false, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
+			return l.check(ctx, source, false, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
 		}
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -190,7 +187,7 @@ func TestEndedLoginTeachesNothing(t *testing.T) {
 		if why, err := ask(ended, refusal); why == "" || err != nil || asked != 3 {
 			t.Errorf("refused, and ended: %d logins, %q, %v", asked, why, err)
 		}
-		time.Sleep(firstLogin)
+		time.Sleep(minLoginRetryDelay)
 		if why, err := ask(ended, ended.Err()); why == "" || err == nil {
 			t.Errorf("the end of a caller ends a refusal: %q, %v", why, err)
 		}
@@ -200,10 +197,9 @@ func TestEndedLoginTeachesNothing(t *testing.T) {
 	})
 }
 
-// TestDeadServerOfAnotherNetwork: a dead server's login is judged from here only
-// where the server ran in this network; a file that does not say so was kept by
-// an older version.
-func TestDeadServerOfAnotherNetwork(t *testing.T) {
+// TestDownServerLoginIsTestedOnlyInSameNamespace includes the record of an earlier release, which does not name the
+// network namespace.
+func TestDownServerLoginIsTestedOnlyInSameNamespace(t *testing.T) {
 	refuses := func(context.Context, mysql.SourceConfig) error { return mysql.ErrLoginRefused }
 	source := mysql.SourceConfig{Host: "192.0.2.1", Port: 3306, User: "repl", Password: secret.New("x")}
 	for kept, want := range map[string]bool{
@@ -217,8 +213,8 @@ func TestDeadServerOfAnotherNetwork(t *testing.T) {
 			t.Fatal(err)
 		}
 		last, err := mysqld.LoadLastSeen(dir)
-		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: mysqld.LiveServer{}, LastSeenReader: memory{last, err}, Logger: slog.New(slog.DiscardHandler)}}}
-		if _, err := s.logins.ask(t.Context(), source, false, refuses); err != nil { // it stands from now on
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: mysqld.LiveServer{}, LastSeenReader: fixedLastSeen{last, err}, Logger: slog.New(slog.DiscardHandler)}}}
+		if _, err := s.logins.check(t.Context(), source, false, refuses); err != nil { // it stands from now on
 			t.Fatal(err)
 		}
 		if why := s.LoginFailure(t.Context(), source, state.Observation{}, true, false); (why != "") != want {
@@ -227,10 +223,9 @@ func TestDeadServerOfAnotherNetwork(t *testing.T) {
 	}
 }
 
-// TestNoSourceAnswers: what answers at the source's address, and is none, does
-// not end the sidecar. (Not beside TryLogin's other tests: the driver leaves a
-// goroutine behind when it panics.)
-func TestNoSourceAnswers(t *testing.T) {
+// TestMalformedGreetingDoesNotCrashSidecar is kept apart from the other tests of TryLogin, because the driver leaks a
+// goroutine when it panics.
+func TestMalformedGreetingDoesNotCrashSidecar(t *testing.T) {
 	for name, says := range map[string]string{
 		"a greeting of one byte": "\x01\x00\x00\x00\x0a",
 		"an error of one byte":   "\x01\x00\x00\x00\xff",
@@ -257,7 +252,7 @@ func TestNoSourceAnswers(t *testing.T) {
 	}
 }
 
-// always is a configured password that does not change.
-func always(password string) func() secret.Secret {
+// fixedPassword returns a configured password that never changes.
+func fixedPassword(password string) func() secret.Secret {
 	return func() secret.Secret { return secret.New(password) }
 }

@@ -8,21 +8,21 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// measureFor is how long old data are measured at most, once each: they do not
+// measureTimeout is how long old data are measured at most, once each: they do not
 // change any more, and "more than" says enough.
-const measureFor = 2 * time.Second
+const measureTimeout = 2 * time.Second
 
 // cachedDiskUsage is what a directory of old data takes.
 type cachedDiskUsage struct {
-	bytes int64
-	all   bool
+	bytes    int64
+	complete bool
 }
 
-// kept names the old data on the file system that lacks room for the copy.
-func (g *factCollector) kept(device uint64) {
-	all, err := g.at.Quarantined()
+// listOldDatadirs names the old data on the file system that lacks room for the copy.
+func (g *factCollector) listOldDatadirs(device uint64) {
+	all, err := g.area.Quarantined()
 	if err != nil {
-		g.s.Logger.Warn("cannot list old datadirs", "error", err)
+		g.checker.Logger.Warn("cannot list old datadirs", "error", err)
 		return
 	}
 	for _, k := range all {
@@ -32,33 +32,33 @@ func (g *factCollector) kept(device uint64) {
 			if err != nil || now.Ino != ref.Ino || now.Dev != device {
 				continue
 			}
-			if t, known := g.s.takes(now); known {
-				g.f.OldDatadirs = append(g.f.OldDatadirs, policy.OldDatadir{Path: ref.Path, Since: k.Since, Bytes: t.bytes, SizeIncomplete: !t.all, UniqueDataReason: k.UniqueDataReason()})
+			if t, known := g.checker.measureOnce(now); known {
+				g.facts.OldDatadirs = append(g.facts.OldDatadirs, policy.OldDatadir{Path: ref.Path, Since: k.Since, Bytes: t.bytes, SizeIncomplete: !t.complete, UniqueDataReason: k.UniqueDataReason()})
 			}
 		}
 	}
 }
 
-// takes measures a directory once.
-func (s *Checker) takes(ref datadir.Ref) (cachedDiskUsage, bool) {
+// measureOnce measures a directory once.
+func (s *Checker) measureOnce(ref datadir.Ref) (cachedDiskUsage, bool) {
 	s.mu.Lock()
-	t, known := s.taken[ref]
+	t, known := s.diskUsage[ref]
 	s.mu.Unlock()
 	if known {
 		return t, true
 	}
-	bytes, all, err := datadir.EstimateDiskUsage(ref, time.Now().Add(measureFor))
+	bytes, all, err := datadir.EstimateDiskUsage(ref, time.Now().Add(measureTimeout))
 	if err != nil {
 		s.Logger.Warn("cannot measure the size of an old datadir", "path", ref.Path, "error", err)
 		return t, false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.taken == nil {
-		s.taken = map[datadir.Ref]cachedDiskUsage{}
+	if s.diskUsage == nil {
+		s.diskUsage = map[datadir.Ref]cachedDiskUsage{}
 	}
-	s.taken[ref] = cachedDiskUsage{bytes, all}
-	return s.taken[ref], true
+	s.diskUsage[ref] = cachedDiskUsage{bytes, all}
+	return s.diskUsage[ref], true
 }
 
 // redoBytes is what the redo log in a datadir takes: the copy gets one as large

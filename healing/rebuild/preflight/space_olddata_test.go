@@ -16,9 +16,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestOldDataAreMeasuredOnce: where the copy has no room, what is in quarantine
-// on that file system is named with its size; its files are counted once.
-func TestOldDataAreMeasuredOnce(t *testing.T) {
+// TestOldDatadirsAreMeasuredOnce checks that the quarantined datadirs on a file system that lacks space are listed with
+// their sizes.
+func TestOldDatadirsAreMeasuredOnce(t *testing.T) {
 	half := journaltest.New(t, state.StepSwap, false)
 	place := half.StagingArea(t)
 	big := filepath.Join(half.Journal.Live.Path, "big.ibd")
@@ -31,10 +31,10 @@ func TestOldDataAreMeasuredOnce(t *testing.T) {
 	s := &Checker{Options: Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}, MinFree: func(total int64) int64 { return total }}}
 	look := func() []policy.OldDatadir {
 		t.Helper()
-		g := factCollector{s: s, root: place.Live.Path, at: place}
-		g.f.Donors = []policy.DonorFacts{{Node: "db3", State: &model.PeerState{Contents: model.Contents{Bytes: 1 << 20}}}}
-		g.space()
-		return g.f.OldDatadirs
+		g := factCollector{checker: s, datadirPath: place.Live.Path, area: place}
+		g.facts.Donors = []policy.DonorFacts{{Node: "db3", State: &model.PeerState{Contents: model.Contents{Bytes: 1 << 20}}}}
+		g.checkSpace()
+		return g.facts.OldDatadirs
 	}
 	kept := look()
 	if len(kept) != 1 || kept[0].Path != old.Path || kept[0].Bytes < 3<<20 || kept[0].Bytes > 4<<20 || kept[0].SizeIncomplete || kept[0].UniqueDataReason != "" || time.Since(kept[0].Since) > time.Minute {
@@ -53,8 +53,8 @@ func TestOldDataAreMeasuredOnce(t *testing.T) {
 	}
 }
 
-// TestRedoLogNeedsRoom: the copy's is as large as this server's, not the donor's.
-func TestRedoLogNeedsRoom(t *testing.T) {
+// TestRequiredSpaceIncludesLocalRedoLog matters because the clone's redo log gets this server's size, not the donor's.
+func TestRequiredSpaceIncludesLocalRedoLog(t *testing.T) {
 	file := func(n int) *fstest.MapFile { return &fstest.MapFile{Data: make([]byte, n)} }
 	dir := fstest.MapFS{"ibdata1": file(1), "ib_logfile0": file(10), "ib_logfile1": file(20), "#innodb_redo/#ib_redo7": file(300), "#innodb_redo/#ib_redo8_tmp": file(4000)}
 	if n := redoBytes(dir); n != 4330 {

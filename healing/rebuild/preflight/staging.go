@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// prove tries out what a rebuild will do with the place: once for a datadir, and
+// verifyStagingArea tries out what a rebuild will do with the place: once for a datadir, and
 // again as long as it does not work.
-func (g *factCollector) prove(p datadir.StagingArea, paths map[string]string) error {
-	s := g.s
+func (g *factCollector) verifyStagingArea(p datadir.StagingArea, paths map[string]string) error {
+	s := g.checker
 	if err := p.VerifyMode(); err != nil {
 		return err
 	}
@@ -23,7 +23,7 @@ func (g *factCollector) prove(p datadir.StagingArea, paths map[string]string) er
 		return err
 	}
 	s.mu.Lock()
-	proved := s.proved.Same(live)
+	proved := s.verifiedDatadir.Same(live)
 	s.mu.Unlock()
 	if proved {
 		return nil
@@ -31,18 +31,18 @@ func (g *factCollector) prove(p datadir.StagingArea, paths map[string]string) er
 	if err := p.VerifyExchange(); err != nil {
 		return err
 	}
-	if err := g.tryWrite(p, paths); err != nil {
+	if err := g.verifyMysqldCanWrite(p, paths); err != nil {
 		return err
 	}
 	s.mu.Lock()
-	s.proved = live
+	s.verifiedDatadir = live
 	s.mu.Unlock()
 	return nil
 }
 
-// deniedFor is how long mysqld's program is not started again after it was denied
+// denialCacheTTL is how long mysqld's program is not started again after it was denied
 // the staging area: each try is a line in the machine's audit log.
-const deniedFor = time.Minute
+const denialCacheTTL = time.Minute
 
 // cachedDenial is the last such answer.
 type cachedDenial struct {
@@ -50,77 +50,77 @@ type cachedDenial struct {
 	err *sandbox.DeniedError
 }
 
-// tryWrite: mysqld may write in the staging area, whatever confines it.
-func (g *factCollector) tryWrite(p datadir.StagingArea, paths map[string]string) error {
-	g.s.mu.Lock()
-	last := g.s.denied
-	g.s.mu.Unlock()
-	if last.err != nil && !g.manual && time.Since(last.at) < deniedFor {
+// verifyMysqldCanWrite: mysqld may write in the staging area, whatever confines it.
+func (g *factCollector) verifyMysqldCanWrite(p datadir.StagingArea, paths map[string]string) error {
+	g.checker.mu.Lock()
+	last := g.checker.writeDenial
+	g.checker.mu.Unlock()
+	if last.err != nil && !g.manual && time.Since(last.at) < denialCacheTTL {
 		return last.err
 	}
 	if err := p.Prepare(); err != nil {
 		return err
 	}
-	program, err := g.program(p.Live.UID, p.Live.GID)
+	program, err := g.commandLine(p.Live.UID, p.Live.GID)
 	if err != nil {
 		return err
 	}
-	err = g.s.Machine.TryWrite(g.ctx, sandbox.Options{CommandLine: program, Paths: paths, StagingArea: p.Root, BootTimeout: time.Minute, Logger: g.s.Logger})
+	err = g.checker.Machine.TryWrite(g.ctx, sandbox.Options{CommandLine: program, Paths: paths, StagingArea: p.Root, BootTimeout: time.Minute, Logger: g.checker.Logger})
 	var no *sandbox.DeniedError
 	if errors.As(err, &no) {
-		g.s.mu.Lock()
-		g.s.denied = cachedDenial{time.Now(), no}
-		g.s.mu.Unlock()
+		g.checker.mu.Lock()
+		g.checker.writeDenial = cachedDenial{time.Now(), no}
+		g.checker.mu.Unlock()
 	}
 	return err
 }
 
-// place: the proof that the directories can be exchanged.
-func (g *factCollector) place() {
-	if !g.known() {
+// checkStaging: the proof that the directories can be exchanged.
+func (g *factCollector) checkStaging() {
+	if !g.isServerKnown() {
 		return
 	}
-	paths, err := g.paths()
+	paths, err := g.readPathVariables()
 	if err == nil {
-		err = layout.CheckSupported(g.f.Self.Datadir, paths)
+		err = layout.CheckSupported(g.facts.Self.Datadir, paths)
 	}
 	var p datadir.StagingArea
 	if err == nil {
-		p, err = datadir.StagingAreaFor(g.f.Self.Datadir, g.s.StagingDir)
+		p, err = datadir.StagingAreaFor(g.facts.Self.Datadir, g.checker.StagingDir)
 	}
 	if err == nil {
-		err = g.canBring(p, paths)
+		err = g.checkPreservedFiles(p, paths)
 	}
 	var elsewhere []layout.SpaceRequirement
 	if err == nil {
-		elsewhere, err = g.layout(p, paths)
+		elsewhere, err = g.checkLayout(p, paths)
 	}
 	if err == nil {
-		err = g.prove(p, paths)
+		err = g.verifyStagingArea(p, paths)
 	}
-	g.f.Staging = obstacle(err)
+	g.facts.Staging = stagingResult(err)
 	if err != nil {
-		g.f.SpaceErr = err.Error()
+		g.facts.SpaceErr = err.Error()
 		return
 	}
-	g.root, g.rooms, g.at, g.variables = p.Live.Path, elsewhere, p, paths
+	g.datadirPath, g.externalSpace, g.area, g.pathVariables = p.Live.Path, elsewhere, p, paths
 }
 
-// canBring: the copy can get what it must have of the live datadir.
-func (g *factCollector) canBring(p datadir.StagingArea, paths map[string]string) error {
-	program, err := g.program(p.Live.UID, p.Live.GID)
+// checkPreservedFiles: the copy can get what it must have of the live datadir.
+func (g *factCollector) checkPreservedFiles(p datadir.StagingArea, paths map[string]string) error {
+	program, err := g.commandLine(p.Live.UID, p.Live.GID)
 	if err != nil {
 		return err
 	}
-	belongings, err := PreservedFiles(g.ctx, g.s.Machine, program, p.Live.Path, paths, g.s.Preserve)
+	belongings, err := PreservedFiles(g.ctx, g.checker.Machine, program, p.Live.Path, paths, g.checker.Preserve)
 	if err != nil {
 		return err
 	}
 	return datadir.CanPreserve(p.Live, belongings)
 }
 
-// obstacle tells a place that does not fit from one that could not be judged.
-func obstacle(err error) policy.CheckResult {
+// stagingResult tells a place that does not fit from one that could not be judged.
+func stagingResult(err error) policy.CheckResult {
 	var unfit *datadir.LayoutError
 	var path *sandbox.PathError
 	var denied *sandbox.DeniedError
@@ -135,14 +135,14 @@ func obstacle(err error) policy.CheckResult {
 	return policy.CheckResultOf("", err)
 }
 
-// layout: what belongs to the data can be exchanged, wherever it lies; and a
+// checkLayout: what belongs to the data can be exchanged, wherever it lies; and a
 // private server can be kept from every path of the live one.
-func (g *factCollector) layout(p datadir.StagingArea, paths map[string]string) ([]layout.SpaceRequirement, error) {
-	channel := layout.ChannelOf(g.f.Self)
+func (g *factCollector) checkLayout(p datadir.StagingArea, paths map[string]string) ([]layout.SpaceRequirement, error) {
+	channel := layout.ChannelOf(g.facts.Self)
 	if _, err := layout.ExternalDirs(p, paths, channel); err != nil {
 		return nil, err
 	}
-	own, err := g.ownScattered()
+	own, err := g.listExternalTablespaces()
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (g *factCollector) layout(p datadir.StagingArea, paths map[string]string) (
 	if err != nil {
 		return nil, err
 	}
-	g.scattered = own
+	g.externalTablespaces = own
 	if err := sandbox.CheckIsolation(paths); err != nil {
 		return nil, err
 	}
@@ -163,10 +163,10 @@ func (g *factCollector) layout(p datadir.StagingArea, paths map[string]string) (
 	return rooms, err
 }
 
-// paths are the variables that name places on disk.
-func (g *factCollector) paths() (map[string]string, error) {
-	if g.last != nil {
-		return g.last.Paths, nil
+// readPathVariables are the variables that name places on disk.
+func (g *factCollector) readPathVariables() (map[string]string, error) {
+	if g.lastSeen != nil {
+		return g.lastSeen.Paths, nil
 	}
-	return g.s.Server.Paths(g.ctx)
+	return g.checker.Server.Paths(g.ctx)
 }

@@ -15,9 +15,8 @@ import (
 	"resilver/healing/rebuild/journal/journaltest"
 )
 
-// TestP20SpaceElsewhere: the file system that has the least to spare counts,
-// and what is to be placed there is added up.
-func TestP20SpaceElsewhere(t *testing.T) {
+// TestTightestFileSystemDecidesSpaceCheck also checks that the requirements on one file system are added up.
+func TestTightestFileSystemDecidesSpaceCheck(t *testing.T) {
 	dir := t.TempDir()
 	free, total, err := datadir.Free(dir)
 	if err != nil {
@@ -36,24 +35,25 @@ func TestP20SpaceElsewhere(t *testing.T) {
 		"elsewhere": {[]layout.SpaceRequirement{{Dir: here, Bytes: int64(total)}, {Dir: datadir.Ref{Path: dir, Dev: 2}, Bytes: int64(total)}}, " in " + dir, int64(total) + 5},
 		"gone":      {[]layout.SpaceRequirement{{Dir: datadir.Ref{Path: dir + "/none"}, Bytes: 1}}, "", 10},
 	} {
-		g := factCollector{s: &Checker{Options: Options{MinFree: func(int64) int64 { return 5 }}}}
-		g.f.FreeBytes, g.f.RequiredBytes = int64(free)/2, 10
-		g.spaceElsewhere(c.rooms)
-		if g.f.SpaceAt != c.at || g.f.RequiredBytes != c.need || (g.f.SpaceErr != "") != (name == "gone") {
-			t.Errorf("%s: need %d%s, %s", name, g.f.RequiredBytes, g.f.SpaceAt, g.f.SpaceErr)
+		g := factCollector{checker: &Checker{Options: Options{MinFree: func(int64) int64 { return 5 }}}}
+		g.facts.FreeBytes, g.facts.RequiredBytes = int64(free)/2, 10
+		g.checkExternalSpace(c.rooms)
+		if g.facts.SpaceAt != c.at || g.facts.RequiredBytes != c.need || (g.facts.SpaceErr != "") != (name == "gone") {
+			t.Errorf("%s: need %d%s, %s", name, g.facts.RequiredBytes, g.facts.SpaceAt, g.facts.SpaceErr)
 		}
 	}
 }
 
-// free is a machine whose server has no option files, and that confines nothing.
-type free struct{ mysqld.Host }
+// unconfinedHost is a host without option files, on which mysqld may write anywhere.
+type unconfinedHost struct{ mysqld.Host }
 
-func (free) OptionFiles(context.Context, sandbox.CommandLine) ([]string, error) { return nil, nil }
-func (free) TryWrite(context.Context, sandbox.Options) error                    { return nil }
+func (unconfinedHost) OptionFiles(context.Context, sandbox.CommandLine) ([]string, error) {
+	return nil, nil
+}
+func (unconfinedHost) TryWrite(context.Context, sandbox.Options) error { return nil }
 
-// TestWhatCannotBePreservedIsRefusedBeforehand: step own would refuse it after
-// the whole copy.
-func TestWhatCannotBePreservedIsRefusedBeforehand(t *testing.T) {
+// TestUnpreservableFilesAreRefusedBeforeCloning matters because the "own" step would fail only after the whole clone.
+func TestUnpreservableFilesAreRefusedBeforeCloning(t *testing.T) {
 	p := journaltest.New(t, "", false).StagingArea(t)
 	link := filepath.Join(p.Live.Path, "ca.pem")
 	paths := map[string]string{"datadir": p.Live.Path, "innodb_data_file_path": "ibdata1:12M:autoextend"}
@@ -61,14 +61,14 @@ func TestWhatCannotBePreservedIsRefusedBeforehand(t *testing.T) {
 		paths[name] = ""
 	}
 	place := func(preserve ...string) string {
-		s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Machine: free{}}, Preserve: preserve}}
-		g := factCollector{s: s, ctx: context.Background(), last: &mysqld.LastSeen{ExternalTablespaces: []string{}, Paths: paths}}
-		g.f.Self.Datadir, g.f.Self.Flavor = p.Live.Path, "mysql"
-		g.place()
-		if why := g.f.Staging.UnknownReason(); why != "" {
+		s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Machine: unconfinedHost{}}, Preserve: preserve}}
+		g := factCollector{checker: s, ctx: context.Background(), lastSeen: &mysqld.LastSeen{ExternalTablespaces: []string{}, Paths: paths}}
+		g.facts.Self.Datadir, g.facts.Self.Flavor = p.Live.Path, "mysql"
+		g.checkStaging()
+		if why := g.facts.Staging.UnknownReason(); why != "" {
 			t.Errorf("not judged: %s", why)
 		}
-		return g.f.Staging.Problem
+		return g.facts.Staging.Problem
 	}
 	if err := os.Symlink(filepath.Join(filepath.Dir(p.Live.Path), "elsewhere.pem"), link); err != nil {
 		t.Fatal(err)

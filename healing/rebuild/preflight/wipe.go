@@ -11,38 +11,38 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// wipe asks what only a rebuild that wipes first must know.
-func (g *factCollector) wipe() {
-	if !g.known() || g.last != nil {
+// checkWipe asks what only a rebuild that wipes first must know.
+func (g *factCollector) checkWipe() {
+	if !g.isServerKnown() || g.lastSeen != nil {
 		return
 	}
-	g.f.Wipe.Login = g.login()
-	if g.root == "" {
-		g.f.Wipe.Layout = policy.CheckResultOf("", errors.New("see safety check staging-place"))
+	g.facts.Wipe.Login = g.verifySourceLogin()
+	if g.datadirPath == "" {
+		g.facts.Wipe.Layout = policy.CheckResultOf("", errors.New("see safety check staging-place"))
 		return
 	}
-	state, err := filepath.EvalSymlinks(g.s.StateDir)
+	state, err := filepath.EvalSymlinks(g.checker.StateDir)
 	why := ""
-	if datadir.Within(state, g.at.Live.Path) {
+	if datadir.Within(state, g.area.Live.Path) {
 		why = "state_dir is inside the datadir"
 	}
 	if err == nil {
-		g.f.Wipe.Bytes, err = g.freed()
+		g.facts.Wipe.Bytes, err = g.bytesFreedByWipe()
 	}
-	g.f.Wipe.Layout = policy.CheckResultOf(why, err)
+	g.facts.Wipe.Layout = policy.CheckResultOf(why, err)
 }
 
-// freed is what the datadir's file system gains by a wipe.
-func (g *factCollector) freed() (sum int64, err error) {
-	parts, err := layout.ExternalDirs(g.at, g.variables, layout.ChannelOf(g.f.Self))
+// bytesFreedByWipe is what the datadir's file system gains by a wipe.
+func (g *factCollector) bytesFreedByWipe() (sum int64, err error) {
+	parts, err := layout.ExternalDirs(g.area, g.pathVariables, layout.ChannelOf(g.facts.Self))
 	if err == nil {
-		parts, err = swap.AddTablespaceDirs(g.at, parts, g.scattered, nil)
+		parts, err = swap.AddTablespaceDirs(g.area, parts, g.externalTablespaces, nil)
 	}
-	if err == nil && !g.at.Inside() {
-		sum, err = datadir.DiskUsage(g.at.Live.Ref)
+	if err == nil && !g.area.Inside() {
+		sum, err = datadir.DiskUsage(g.area.Live.Ref)
 	}
 	for _, p := range parts {
-		if err == nil && p.Dir.Dev == g.at.Live.Dev {
+		if err == nil && p.Dir.Dev == g.area.Live.Dev {
 			var bytes int64
 			bytes, err = p.Bytes(datadir.ReclaimableSize)
 			sum += bytes
@@ -51,18 +51,18 @@ func (g *factCollector) freed() (sum int64, err error) {
 	return sum, err
 }
 
-// login wants the login at the source to have succeeded. What guard
+// verifySourceLogin wants the login at the source to have succeeded. What guard
 // source-account lets pass because it cannot be judged is no here, but for what the
 // server itself can try: the step has it do so before anything is closed.
-func (g *factCollector) login() policy.CheckResult {
-	source, err := g.source()
+func (g *factCollector) verifySourceLogin() policy.CheckResult {
+	source, err := g.sourceConfig()
 	if err != nil {
 		return policy.CheckResultOf("", err)
 	}
-	if g.s.OtherNetwork(g.ctx, g.f.Self, g.last != nil) {
+	if g.checker.OtherNetwork(g.ctx, g.facts.Self, g.lastSeen != nil) {
 		return policy.CheckResultOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
 	}
-	why, err := g.s.logins.ask(g.ctx, source, true, g.s.Server.TryLogin)
+	why, err := g.checker.logins.check(g.ctx, source, true, g.checker.Server.TryLogin)
 	if errors.Is(err, mysql.ErrLoginUntested) {
 		err = nil
 	}
