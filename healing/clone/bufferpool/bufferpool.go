@@ -74,7 +74,8 @@ func Open(ctx context.Context, server *mysql.Server, log *slog.Logger) (*os.File
 		return nil, err
 	}
 
-	// An operator who has turned dumps off may maintain the file. During a load, it lists more than the pool holds.
+	// An operator who has turned dumps off may maintain the file. While the pool is being loaded, the file
+	// lists more pages than the pool holds.
 	if variables[mysql.BufferPoolDumpAtShutdown] == "ON" && !server.Observe(ctx).LoadingBufferPool {
 		if err := dump(ctx, server, dir, name); err != nil {
 			log.Warn("cannot dump the buffer pool; sending the previous dump if there is one", "error", err)
@@ -83,14 +84,16 @@ func Open(ctx context.Context, server *mysql.Server, log *slog.Logger) (*os.File
 	return dir.Open(name)
 }
 
-// dump returns when the server has replaced the file. The server reports that only as text, so dump watches the files.
+// dump has the server dump its buffer pool, and waits until the file has been replaced. The server reports progress
+// only as text, so dump watches the files.
 func dump(ctx context.Context, server *mysql.Server, dir *asuser.Dir, name string) error {
 	previous, _ := dir.Stat(name) // zero if there is none
 	if err := server.StartBufferPoolDump(ctx); err != nil {
 		return err
 	}
 
-	written, grewAt := int64(0), time.Now()
+	var written int64
+	grewAt := time.Now()
 	for time.Since(grewAt) < dumpStallTimeout {
 		if current, err := dir.Stat(name); err == nil && (current.Ino != previous.Ino || current.Mtim != previous.Mtim) {
 			return nil
@@ -139,7 +142,8 @@ func Receive(stream io.Reader, clone *asuser.Dir) error {
 		return err
 	}
 	_, err = io.CopyN(file, stream, size)
-	if err = errors.Join(err, file.Close()); err == nil {
+	err = errors.Join(err, file.Close())
+	if err == nil {
 		err = replace(clone, partial, name)
 	}
 	return errors.Join(err, clone.Remove(partial))
@@ -154,6 +158,7 @@ func Rename(clone *asuser.Dir, name string) error {
 	return replace(clone, mysql.DefaultBufferPoolFilename, name)
 }
 
+// replace renames a file over an existing dump, but over no other kind of file.
 func replace(dir *asuser.Dir, from, to string) error {
 	if err := checkReplaceable(dir, to); err != nil {
 		return err
@@ -164,6 +169,7 @@ func replace(dir *asuser.Dir, from, to string) error {
 	return dir.Rename(from, dir, to)
 }
 
+// firstLine matches the start of a dump: a tablespace id and a page number.
 var firstLine = regexp.MustCompile(`^\d+,\d+\n`)
 
 // checkReplaceable fails if the name belongs to anything but a dump. SET GLOBAL accepts the name of a data file too.

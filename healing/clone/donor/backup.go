@@ -17,54 +17,57 @@ import (
 )
 
 const (
-	// backupSlotTimeout is how long a request waits for an earlier backup to be gone:
-	// that of the same recipient, which was cut off.
+	// backupSlotTimeout is how long a request waits for an earlier backup to stop. That may be the same recipient's,
+	// after it has lost its connection.
 	backupSlotTimeout = 10 * time.Second
-	// recipientCloseTimeout is how long a recipient gets to close a stream that ended.
+	// recipientCloseTimeout is how long a recipient may take to close a stream that has ended.
 	recipientCloseTimeout = 30 * time.Second
 )
 
 var errRecipientGone = errors.New("the recipient closed the stream")
 
-// backup is an admitted one.
+// backup is an accepted backup request. It holds the donor's backup slot until serve returns.
 type backup struct {
 	donor          *Donor
 	tool           tool.Name
 	gate           *streamGate
 	server         ServerInfo
 	argv           []string
-	mayStopApplier bool // the tool may stop the applier
+	mayStopApplier bool // the tool runs with --safe-slave-backup
 }
 
-// Backup checks the token, and that the named tool fits the server; it runs in
-// as many threads as asked for, 0 for the donor's own number, which is the most.
+// Backup accepts a request for a backup, after checking the token and that the tool is compatible with the server.
+// parallel can lower the donor's configured thread count; 0 keeps it.
 //
-// The function that it returns must be called. It runs the tool and streams what
-// that writes, with a proof of the end that is sent only where it ended with
-// status 0 and its word of success. It ends at once when the token is no longer
-// in force, when the recipient is gone or takes nothing, or when ctx ends. Then
-// the connection is closed, the tool is gone, and its hold on the SQL thread is released.
-func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int) (func(context.Context, net.Conn) error, error) {
-	settings, may := d.opts.Backups[name]
-	if !may {
+// The caller must call the returned function, which runs the tool and streams its output. The stream gets its trailer
+// only if the tool exits with status 0 and prints its success message. The function aborts when the token becomes
+// invalid, the recipient disconnects or stops reading, or ctx is cancelled. When it returns, the connection is closed,
+// the tool has exited, and the hold on the SQL thread is released.
+func (d *Donor) Backup(
+	ctx context.Context, lease Lease, name tool.Name, parallel int,
+) (func(context.Context, net.Conn) error, error) {
+	settings, enabled := d.opts.Backups[name]
+	if !enabled {
 		return nil, fmt.Errorf("%w: backup tool %q is not enabled on the donor", model.ErrNoDonor, name)
 	}
-	fence, err := d.admit(ctx, l)
+	gate, err := d.admit(ctx, lease)
 	if err != nil {
 		return nil, err
 	}
-	live, err := d.opts.Server.Info(ctx)
+
+	server, err := d.opts.Server.Info(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("check mysqld before the backup: %w", err)
 	}
-	found, err := d.opts.Tools.FindCompatible(ctx, name, live.Flavor, live.VersionNumber)
-	var told []string
-	if err == nil {
-		told, err = readOptionFileArgs(ctx, d.opts.Tools, live)
-	}
+	binaries, err := d.opts.Tools.FindCompatible(ctx, name, server.Flavor, server.VersionNumber)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", model.ErrNoDonor, err)
 	}
+	fileArgs, err := readOptionFileArgs(ctx, d.opts.Tools, server)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", model.ErrNoDonor, err)
+	}
+
 	select {
 	case d.backupSlot <- struct{}{}:
 	case <-time.After(backupSlotTimeout):
@@ -72,49 +75,63 @@ func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	argv := backupArgv(name, found.Backup, settings, live, threads)
-	b := &backup{donor: d, tool: name, gate: fence, server: live, argv: argv, mayStopApplier: stopsApplier(argv) || stopsApplier(told)}
+
+	argv := backupArgv(name, binaries.Backup, settings, server, parallel)
+	b := &backup{
+		donor:          d,
+		tool:           name,
+		gate:           gate,
+		server:         server,
+		argv:           argv,
+		mayStopApplier: stopsApplier(argv) || stopsApplier(fileArgs),
+	}
 	return b.serve, nil
 }
 
+// serve streams the backup to conn. It then closes conn and frees the backup slot.
 func (b *backup) serve(ctx context.Context, conn net.Conn) error {
 	defer func() { <-b.donor.backupSlot }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var wg sync.WaitGroup
-	left := make(chan struct{})
-	wg.Go(func() {
-		// Nothing ever comes from a recipient but its end.
+
+	var watchers sync.WaitGroup
+	recipientClosed := make(chan struct{})
+	watchers.Go(func() {
+		// A recipient sends nothing, so this read returns when it closes the connection.
 		_, _ = conn.Read(make([]byte, 1))
-		close(left)
+		close(recipientClosed)
 		cancel(errRecipientGone)
 	})
-	wg.Go(func() { b.gate.watch(ctx, cancel) })
+	watchers.Go(func() { b.gate.watch(ctx, cancel) })
+
 	err := b.stream(ctx, conn)
 	if err == nil {
-		err = endStream(conn, left)
+		err = endStream(conn, recipientClosed)
 	}
+
 	cancel(nil)
 	_ = conn.Close()
-	wg.Wait()
+	watchers.Wait()
 	return err
 }
 
-// endStream lets the recipient read to the end and leave.
-func endStream(conn net.Conn, left <-chan struct{}) error {
-	if half, ok := conn.(interface{ CloseWrite() error }); ok {
-		if err := half.CloseWrite(); err != nil {
+// endStream half-closes conn, and gives the recipient time to read the rest and close its end.
+func endStream(conn net.Conn, recipientClosed <-chan struct{}) error {
+	if halfCloser, ok := conn.(interface{ CloseWrite() error }); ok {
+		if err := halfCloser.CloseWrite(); err != nil {
 			return fmt.Errorf("close the stream: %w", err)
 		}
 	}
+
 	select {
-	case <-left:
+	case <-recipientClosed:
 	case <-time.After(recipientCloseTimeout):
 	}
 	return nil
 }
 
-// stream runs the tool, under a hold on the SQL thread if it may stop that. A failover then cancels the backup.
+// stream runs the tool. If the tool may stop a running SQL thread, stream first takes a hold on that thread. A failover
+// revokes the hold, which cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	if !b.mayStopApplier || !b.server.Applying {
 		return b.runTool(ctx, conn)
@@ -138,44 +155,49 @@ func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	return b.runTool(held, conn)
 }
 
-// runTool records the tool's process while it runs. Errors are also sent to the recipient.
+// runTool starts the tool and sends its output, or an error, to the recipient. While the tool runs, a record on disk
+// identifies its process, so that the next sidecar can kill it after a crash.
 func (b *backup) runTool(ctx context.Context, conn net.Conn) error {
-	rec := backupRecord{Tool: b.tool}
-	if err := b.donor.beginRecord(rec); err != nil {
+	record := backupRecord{Tool: b.tool}
+	if err := b.donor.beginRecord(record); err != nil {
 		return b.sendError(ctx, conn, err)
 	}
-	target, err := b.createTargetDir()
-	defer func() { _ = os.RemoveAll(target) }()
-	var r *os.File
-	var p *tool.Process
-	if err == nil {
-		r, p, err = b.startTool()
-	}
+
+	targetDir, err := b.createTargetDir()
+	defer func() { _ = os.RemoveAll(targetDir) }()
 	if err != nil {
 		return errors.Join(b.sendError(ctx, conn, err), b.donor.removeRecord())
 	}
-	defer func() { _ = r.Close() }()
-	stop := context.AfterFunc(ctx, p.Kill)
-	rec.Process = p.Record
-	if err = b.donor.writeRecord(rec); err == nil {
-		b.donor.opts.Logger.Info("backup tool started", "tool", b.tool, "pid", p.Record.PID)
-		err = b.send(ctx, conn, r, p)
-	} else {
-		err = b.sendError(ctx, conn, err)
+	output, process, err := b.startTool()
+	if err != nil {
+		return errors.Join(b.sendError(ctx, conn, err), b.donor.removeRecord())
 	}
-	stop()
-	if gone := p.KillAndWait(); gone != nil {
-		return errors.Join(err, gone) // the record stays
+	defer func() { _ = output.Close() }()
+	stopKillOnCancel := context.AfterFunc(ctx, process.Kill)
+
+	record.Process = process.Record
+	err = b.donor.writeRecord(record)
+	if err != nil {
+		err = b.sendError(ctx, conn, err)
+	} else {
+		b.donor.opts.Logger.Info("backup tool started", "tool", b.tool, "pid", process.Record.PID)
+		err = b.send(ctx, conn, output, process)
+	}
+
+	stopKillOnCancel()
+	if killErr := process.KillAndWait(); killErr != nil {
+		return errors.Join(err, killErr) // the record stays, because the tool may still run
 	}
 	return errors.Join(err, b.donor.removeRecord())
 }
 
-// createTargetDir makes the directory for the tool's temporary files, where it wants
-// one; empty: none.
+// createTargetDir creates a directory for the tool's temporary files, and adds it to the command line. It returns "" if
+// the tool needs none.
 func (b *backup) createTargetDir() (string, error) {
 	if !backupCommands[b.tool].needsTargetDir {
 		return "", nil
 	}
+
 	dir, err := os.MkdirTemp("", "resilver-backup-")
 	if err == nil && os.Geteuid() == 0 {
 		err = os.Lchown(dir, int(b.server.UID), int(b.server.GID))
@@ -183,60 +205,83 @@ func (b *backup) createTargetDir() (string, error) {
 	if err != nil {
 		return dir, fmt.Errorf("create a temporary directory: %w", err)
 	}
+
 	b.argv = append(b.argv, "--target-dir="+dir)
 	return dir, nil
 }
 
-// startTool runs the tool with its output in a pipe.
+// startTool starts the tool, and returns a pipe with its standard output.
 func (b *backup) startTool() (*os.File, *tool.Process, error) {
 	r, w, err := tool.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer func() { _ = w.Close() }()
-	p, err := tool.Command{Argv: b.argv, UID: b.server.UID, GID: b.server.GID, Stdout: w}.Start()
+
+	process, err := tool.Command{Argv: b.argv, UID: b.server.UID, GID: b.server.GID, Stdout: w}.Start()
 	if err != nil {
 		_ = r.Close()
 	}
-	return r, p, err
+	return r, process, err
 }
 
-// blamelessErrors are the ends of a stream that say nothing against this node as a donor.
-var blamelessErrors = []error{model.ErrTokenAhead, model.ErrTokenStale, model.ErrNoQuorum, threads.ErrHeld, errStalledWithLock, errOverrunInStall}
+// blamelessErrors are the failures of a stream that do not make this node a bad donor.
+var blamelessErrors = []error{
+	model.ErrTokenAhead,
+	model.ErrTokenStale,
+	model.ErrNoQuorum,
+	threads.ErrHeld,
+	errStalledWithLock,
+	errOverrunInStall,
+}
 
-// send streams the tool's output. A stall that must not last kills only the tool: that releases its locks at once,
-// and the stream can still tell the recipient why when it flows again.
-func (b *backup) send(ctx context.Context, conn net.Conn, pipe *os.File, p *tool.Process) error {
-	from := newToolOutput(pipe)
-	killedFor := make(chan error, 1)
+// send streams the tool's output. On a harmful stall it kills only the tool, which releases its locks at once. The
+// stream stays open, so that the recipient learns the reason when data flows again.
+func (b *backup) send(ctx context.Context, conn net.Conn, pipe *os.File, process *tool.Process) error {
+	output := newToolOutput(pipe)
+	killReason := make(chan error, 1)
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer stopWatching()
 
 	watcher.Go(func() {
-		if err := b.awaitHarmfulStall(watchCtx, from, p.Record.PID); err != nil {
+		if err := b.awaitHarmfulStall(watchCtx, output, process.Record.PID); err != nil {
 			b.donor.opts.Logger.Warn("killing the backup tool", "reason", err)
-			killedFor <- err
-			p.Kill()
+			killReason <- err
+			process.Kill()
 		}
 	})
 
+	awaitExit := func() error {
+		timeoutErr := fmt.Errorf("%s did not exit within %s after the stream ended", b.tool, tool.ExitTimeout)
+		ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, timeoutErr)
+		defer cancel()
+
+		err := process.WaitForSuccess(ctx)
+		if err != nil && len(killReason) > 0 {
+			return <-killReason
+		}
+		return err
+	}
+
 	return transfer.Send(ctx, conn, transfer.SendOptions{
-		From: from, Throttle: b.gate.pace, OnBytes: b.donor.opts.OnBytesSent, Total: b.server.Bytes, StallTimeout: b.donor.opts.MaxPause, Blameless: blamelessErrors,
-		Finish: func() error {
-			ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", b.tool, tool.ExitTimeout))
-			defer cancel()
-			err := p.WaitForSuccess(ctx)
-			if err != nil && len(killedFor) > 0 {
-				return <-killedFor
-			}
-			return err
-		},
+		From:         output,
+		Throttle:     b.gate.pace,
+		OnBytes:      b.donor.opts.OnBytesSent,
+		Total:        b.server.Bytes,
+		StallTimeout: b.donor.opts.MaxPause,
+		Blameless:    blamelessErrors,
+		Finish:       awaitExit,
 	})
 }
 
-// sendError says why there is no backup, to the recipient too.
-func (b *backup) sendError(ctx context.Context, conn net.Conn, why error) error {
-	return transfer.Send(ctx, conn, transfer.SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, StallTimeout: b.donor.opts.MaxPause, Blameless: blamelessErrors})
+// sendError sends the recipient a stream that holds only the reason why there is no backup. It returns that reason.
+func (b *backup) sendError(ctx context.Context, conn net.Conn, reason error) error {
+	return transfer.Send(ctx, conn, transfer.SendOptions{
+		From:         strings.NewReader(""),
+		Finish:       func() error { return reason },
+		StallTimeout: b.donor.opts.MaxPause,
+		Blameless:    blamelessErrors,
+	})
 }

@@ -9,12 +9,12 @@ import (
 	"resilver/healing/clone/bufferpool"
 )
 
-// BufferPoolDump checks the token. The function that it returns sends the dump that open provides, for as long as the
-// token is in force.
+// BufferPoolDump checks the token. The returned function sends the dump that open provides, and aborts if the token
+// becomes invalid.
 func (d *Donor) BufferPoolDump(
-	ctx context.Context, l Lease, open func(context.Context) (*os.File, error),
+	ctx context.Context, lease Lease, open func(context.Context) (*os.File, error),
 ) (func(context.Context, net.Conn) error, error) {
-	gate, err := d.admit(ctx, l)
+	gate, err := d.admit(ctx, lease)
 	if err != nil {
 		return nil, err
 	}

@@ -13,45 +13,49 @@ import (
 	"resilver/healing/clone/tool"
 )
 
-// backupCommand is what a tool's backup needs on its command line.
+// backupCommand holds the parts of a backup's command line that differ between the tools.
 type backupCommand struct {
-	streamFormat   string   // what it calls the stream's format
-	fixedArgs      []string // options of every backup
-	needsTargetDir bool     // it wants a directory for temporary files, also where it streams
+	streamFormat   string   // the value of --stream
+	fixedArgs      []string // passed to every backup
+	needsTargetDir bool     // the tool needs a directory for temporary files, even when it streams
 }
 
 var backupCommands = map[tool.Name]backupCommand{
-	// The default interval of 1000 ms is how long every commit stands still at
-	// the end: with 50 it was 60 ms (10.11; R24).
+	// At the end of a backup, all commits are blocked for about this interval, which defaults to 1000 ms. With 50, they
+	// were blocked for 60 ms (MariaDB 10.11).
 	tool.Mariabackup: {streamFormat: "mbstream", fixedArgs: []string{"--log-copy-interval=50"}},
 	// The version check reports to Percona over the internet. Builds without it do not know the option.
 	tool.Xtrabackup: {streamFormat: "xbstream", fixedArgs: []string{"--loose-no-version-check"}, needsTargetDir: true},
 }
 
-// backupArgv is the tool's command line; later options win over earlier ones. Of a
-// request only the number of threads goes in, where it is less than the donor's.
-func backupArgv(name tool.Name, program string, s Settings, live ServerInfo, threads int) []string {
-	c := backupCommands[name]
-	argv := append([]string{program}, optionFileArgs(live.Args)...)
-	argv = append(argv, "--backup", "--stream="+c.streamFormat, "--host=localhost", "--socket="+live.Socket, tool.OpenFilesOption())
+// backupArgv returns the tool's command line, on which later options override earlier ones. The recipient can only
+// influence the thread count, and can only lower it.
+func backupArgv(name tool.Name, program string, settings Settings, server ServerInfo, parallel int) []string {
+	command := backupCommands[name]
+	argv := append([]string{program}, optionFileArgs(server.Args)...)
+	argv = append(argv, "--backup", "--stream="+command.streamFormat, "--host=localhost", "--socket="+server.Socket)
+	argv = append(argv, tool.OpenFilesOption())
 	// The tools prefer the option files' datadir to the server's, although mysqld's command line may override it.
-	argv = append(argv, "--datadir="+live.Datadir)
-	argv = append(argv, c.fixedArgs...)
-	// By unix_socket the account must be named like the system user (MariaDB
-	// 10.11: another name is accepted by the grant, and refused at the login).
-	if name := userName(live.UID); name != "" {
-		argv = append(argv, "--user="+name)
+	argv = append(argv, "--datadir="+server.Datadir)
+	argv = append(argv, command.fixedArgs...)
+
+	// With unix_socket, the account must have the system user's name. MariaDB 10.11 accepts another name in the grant,
+	// but refuses the login.
+	if account := userName(server.UID); account != "" {
+		argv = append(argv, "--user="+account)
 	}
-	if threads == 0 || threads > s.Parallel {
-		threads = s.Parallel
+
+	if parallel == 0 || parallel > settings.Parallel {
+		parallel = settings.Parallel
 	}
-	if threads > 0 {
-		argv = append(argv, "--parallel="+strconv.Itoa(threads))
+	if parallel > 0 {
+		argv = append(argv, "--parallel="+strconv.Itoa(parallel))
 	}
-	if live.Replica {
+
+	if server.Replica {
 		argv = append(argv, "--slave-info")
 	}
-	return append(argv, s.Args...)
+	return append(argv, settings.Args...)
 }
 
 // optionFileArgs returns the arguments of mysqld that select option files. The tools accept only one that names a file,
@@ -68,10 +72,8 @@ func optionFileArgs(args []string) []string {
 	return slices.Concat(find("--no-defaults", "--defaults-file=", "--defaults-extra-file="), find("--defaults-group-suffix="))
 }
 
-// forbiddenOptions are options that would make a stream that is no whole backup of
-// this server, or no stream, or one that costs the server more than it must, or
-// say a secret where every user can read it. The tools take any beginning of an
-// option's name that is only one option's.
+// forbiddenOptions would make the stream an incomplete backup or no stream at all, would load the server needlessly, or
+// would expose a secret to every local user.
 var forbiddenOptions = []string{
 	"apply-log-only", "backup", "compress", "copy-back", "databases", "databases-exclude", "databases-file", "datadir", "decompress",
 	"decrypt", "defaults-extra-file", "defaults-file", "defaults-group", "defaults-group-suffix", "encrypt", "encrypt-key",
@@ -82,16 +84,15 @@ var forbiddenOptions = []string{
 	"tables", "tables-exclude", "tables-file", "target-dir", "transition-key", "version",
 }
 
-// allowedInOptionFiles are those of them that may stand in an option file: the command
-// line, which is read later, says otherwise, or, as of a password, a file is
-// the place for it.
+// allowedInOptionFiles lists the forbidden options that an option file may set. The command line overrides all but the
+// password, which belongs in a file.
 var allowedInOptionFiles = []string{"backup", "datadir", "host", "log-copy-interval", "password", "stream", "target-dir"}
 
-// longOption is one word: no value may hide behind a blank.
+// longOption matches --name and --name=value. A value in a separate argument is not allowed.
 var longOption = regexp.MustCompile(`^--[A-Za-z0-9][A-Za-z0-9_-]*(=.*)?$`)
 
-// CheckArgs says whether options may be added to a tool's command line. The
-// error does not show what may be a secret.
+// CheckArgs returns an error if args may not be added to a tool's command line. The error omits values, which may be
+// secrets.
 func CheckArgs(args []string) error {
 	for _, arg := range args {
 		if !longOption.MatchString(arg) {
@@ -104,22 +105,25 @@ func CheckArgs(args []string) error {
 	return nil
 }
 
-// matchForbiddenOption is the forbidden option that an argument may mean; empty: none.
+// matchForbiddenOption returns the forbidden option that arg sets or abbreviates, or "". The tools accept any
+// unambiguous prefix of an option's name.
 func matchForbiddenOption(arg string) string {
 	name := baseOptionName(arg)
-	if i := slices.IndexFunc(forbiddenOptions, func(r string) bool { return strings.HasPrefix(r, name) }); i >= 0 {
-		return forbiddenOptions[i]
+	for _, forbidden := range forbiddenOptions {
+		if strings.HasPrefix(forbidden, name) {
+			return forbidden
+		}
 	}
 	return ""
 }
 
-// optionName is the name of the option in an argument, as it is written there.
+// optionName returns the name in --name=value, with dashes in place of underscores.
 func optionName(arg string) string {
 	name, _, _ := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 	return strings.ReplaceAll(name, "_", "-")
 }
 
-// baseOptionName is the name without what turns an option on or off.
+// baseOptionName is like optionName, but strips prefixes such as loose- and skip-.
 func baseOptionName(arg string) string {
 	name := optionName(arg)
 	for _, prefix := range []string{"loose-", "skip-", "enable-", "disable-"} {
@@ -128,36 +132,38 @@ func baseOptionName(arg string) string {
 	return name
 }
 
-// stopsApplier says that the tool may stop the server's applier while it runs,
-// and leave it stopped when it is killed (R23, P1).
+// stopsApplier reports whether these options let the tool stop the SQL thread. A tool that is killed leaves it stopped.
 func stopsApplier(argv []string) bool {
 	return slices.ContainsFunc(argv, func(arg string) bool { return baseOptionName(arg) == "safe-slave-backup" })
 }
 
-// toolGroups are the groups of option files that tools take options of their
-// own from, beside the server's (tried with mariadb-backup 10.11 for each).
+// toolGroups lists the option file groups that the tools read besides the server's. Each was verified with
+// mariadb-backup 10.11.
 var toolGroups = []string{"client", "client-server", "client-mariadb", "xtrabackup", "mariabackup", "mariadb-backup"}
 
 const fileArgsTimeout = 10 * time.Second
 
-// readOptionFileArgs are the options that the server's option files give to a tool. A
-// section for nightly backups may leave out databases, or compress: a copy made
-// with it would come to its end and be none, so it is an error. Servers bring
-// the program that reads the files, for scripts of their own.
-func readOptionFileArgs(ctx context.Context, tools *tool.Finder, live ServerInfo) ([]string, error) {
+// readOptionFileArgs returns the options that the server's option files pass to a backup tool. It fails if one is
+// forbidden: a section meant for nightly backups may omit databases or compress, and the clone would then finish but be
+// unusable. It uses my_print_defaults, which servers ship for their own scripts.
+func readOptionFileArgs(ctx context.Context, tools *tool.Finder, server ServerInfo) ([]string, error) {
 	program, err := tools.FindBinary("my_print_defaults")
 	if err != nil {
 		return nil, fmt.Errorf("cannot determine the backup tool's settings in the option files: %w", err)
 	}
-	argv := slices.Concat([]string{program}, optionFileArgs(live.Args), toolGroups)
-	said, err := tool.Command{Argv: argv, UID: live.UID, GID: live.GID}.Output(ctx, fileArgsTimeout)
+
+	argv := slices.Concat([]string{program}, optionFileArgs(server.Args), toolGroups)
+	output, err := tool.Command{Argv: argv, UID: server.UID, GID: server.GID}.Output(ctx, fileArgsTimeout)
 	if err != nil {
 		return nil, fmt.Errorf("read the backup tool's settings from the option files: %w", err)
 	}
-	args := strings.Split(strings.TrimSuffix(said, "\n"), "\n")
+
+	args := strings.Split(strings.TrimSuffix(output, "\n"), "\n")
 	for _, arg := range args {
-		if name := matchForbiddenOption(arg); strings.HasPrefix(arg, "--") && name != "" && !slices.Contains(allowedInOptionFiles, name) {
-			return nil, fmt.Errorf("an option file sets --%s for backup tools (groups %s), which would make the clone incomplete: move it to the command line of your own backups", optionName(arg), strings.Join(toolGroups, ", "))
+		forbidden := matchForbiddenOption(arg)
+		if strings.HasPrefix(arg, "--") && forbidden != "" && !slices.Contains(allowedInOptionFiles, forbidden) {
+			return nil, fmt.Errorf("an option file sets --%s for backup tools (groups %s), which would make the clone incomplete: move it to the command line of your own backups",
+				optionName(arg), strings.Join(toolGroups, ", "))
 		}
 	}
 	return args, nil

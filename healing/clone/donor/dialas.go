@@ -18,17 +18,17 @@ import (
 
 const (
 	dialTimeout       = 10 * time.Second
-	dialRetryInterval = 10 * time.Millisecond // until a server is asked again whose backlog was full
+	dialRetryInterval = 10 * time.Millisecond // applies while the server's backlog is full
 )
 
-// DialAs connects to a unix socket so that the server at the other end sees
-// the named system user. It sees the ids of the thread that connects
-// (SO_PEERCRED, unix(7)), so where this process is root, a thread that has given
-// them up does it; a socket dialled by root is never returned. A process that is
-// not root can only dial as itself, and does.
-func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
+// DialAs connects to a unix socket so that the server sees the named system user as its peer.
+//
+// The server sees the ids of the connecting thread (SO_PEERCRED in unix(7)). If this process is root, a disposable
+// thread therefore drops its privileges and connects, so the peer is never root. Any other process connects as itself.
+func DialAs(ctx context.Context, osUser, socket string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	if os.Geteuid() != 0 {
 		conn, err := connect(ctx, socket)
 		if err != nil {
@@ -36,22 +36,24 @@ func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
 		}
 		return conn, nil
 	}
-	uid, gid, err := lookUpNonRootUser(name)
+
+	uid, gid, err := lookUpNonRootUser(osUser)
 	if err != nil {
 		return nil, err
 	}
+
 	var conn net.Conn
 	err = proc.OnDisposableThread(func() (err error) {
 		conn, err = connectAs(ctx, uid, gid, socket)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("connect to mysqld's socket as %s: %w", name, err)
+		return nil, fmt.Errorf("connect to mysqld's socket as %s: %w", osUser, err)
 	}
 	return conn, nil
 }
 
-// lookUpNonRootUser finds a user who is not root.
+// lookUpNonRootUser returns a system user's ids. It fails if either is 0.
 func lookUpNonRootUser(name string) (uid, gid uint32, err error) {
 	if name == "" {
 		return 0, 0, errors.New("no OS user is configured for connecting to mysqld's socket: set donor.os_user")
@@ -60,6 +62,7 @@ func lookUpNonRootUser(name string) (uid, gid uint32, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("look up the OS user for connecting to mysqld's socket: %w", err)
 	}
+
 	uid64, uidErr := strconv.ParseUint(u.Uid, 10, 32)
 	gid64, gidErr := strconv.ParseUint(u.Gid, 10, 32)
 	if err := errors.Join(uidErr, gidErr); err != nil {
@@ -71,8 +74,7 @@ func lookUpNonRootUser(name string) (uid, gid uint32, err error) {
 	return uint32(uid64), uint32(gid64), nil
 }
 
-// connectAs connects with these ids, which the calling thread keeps: it must not
-// be used again.
+// connectAs connects with these ids. The calling thread keeps them, so it must not be used again.
 func connectAs(ctx context.Context, uid, gid uint32, socket string) (net.Conn, error) {
 	if err := setThreadIDs(uid, gid); err != nil {
 		return nil, err
@@ -80,34 +82,37 @@ func connectAs(ctx context.Context, uid, gid uint32, socket string) (net.Conn, e
 	return connect(ctx, socket)
 }
 
-// setThreadIDs gives the calling thread alone these effective ids, and no other group.
-// Its real and saved uid stay root's, or the server's user could send us signals.
+// setThreadIDs sets the effective ids of the calling thread only, and drops its supplementary groups. The real and
+// saved uid stay root's, because otherwise that user could send signals to this process.
 func setThreadIDs(uid, gid uint32) error {
-	const keep = ^uintptr(0)
-	for _, call := range [][4]uintptr{ // raw ones: package syscall would change all threads
+	// These are raw system calls, because the wrappers in package syscall would change all threads.
+	const unchanged = ^uintptr(0)
+	for _, call := range [][4]uintptr{
 		{unix.SYS_SETGROUPS, 0, 0, 0},
-		{unix.SYS_SETRESGID, keep, uintptr(gid), keep},
-		{unix.SYS_SETRESUID, keep, uintptr(uid), keep},
+		{unix.SYS_SETRESGID, unchanged, uintptr(gid), unchanged},
+		{unix.SYS_SETRESUID, unchanged, uintptr(uid), unchanged},
 	} {
 		if _, _, errno := unix.RawSyscall(call[0], call[1], call[2], call[3]); errno != 0 {
 			return fmt.Errorf("drop root privileges: %w", errno)
 		}
 	}
-	if unix.Geteuid() != int(uid) || unix.Getegid() != int(gid) { // of this thread
+
+	if unix.Geteuid() != int(uid) || unix.Getegid() != int(gid) { // these return the calling thread's ids
 		return errors.New("drop root privileges: the uid or gid did not change")
 	}
 	return nil
 }
 
-// connect does so in the calling thread, which a net.Dialer does not promise. A
-// server whose backlog is full is asked again until ctx ends.
+// connect connects to a unix socket from the calling thread, which net.Dialer does not guarantee. It retries while the
+// server's backlog is full, until ctx is cancelled.
 func connect(ctx context.Context, socket string) (net.Conn, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("create a socket: %w", err)
 	}
 	file := os.NewFile(uintptr(fd), socket)
-	defer func() { _ = file.Close() }() // the connection has a descriptor of its own
+	defer func() { _ = file.Close() }() // net.FileConn duplicates the descriptor
+
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}

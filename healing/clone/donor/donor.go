@@ -23,22 +23,22 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Options are what this node gives copies by.
+// Options configures a [Donor].
 type Options struct {
-	Disabled bool // node.donor is false: it gives none
+	Disabled bool // node.donor is false, so every request is refused
 	// CheckToken returns nil if the token is that of the current lease, caller its holder and this node its donor.
-	// [model.ErrTokenAhead] pauses a stream, and any other error ends it. It must not block.
+	// [model.ErrTokenAhead] pauses a stream, and any other error aborts it. It must not block.
 	CheckToken func(clusterID string, token uint64, caller string) error
 	Server     Server
 	Threads    *threads.Owner
-	// Limit is shared by all streams; nil: as fast as they go.
+	// Limit is the rate limit that all streams share. It may be nil.
 	Limit *rate.Limiter
-	// OnBytesSent is told of the bytes sent to recipients; nil: they are not counted.
+	// OnBytesSent, if set, counts the bytes sent to recipients.
 	OnBytesSent func(n int64)
 	Tools       *tool.Finder
-	// Backups are the tools that this node may run.
+	// Backups lists the tools that this node may run.
 	Backups map[tool.Name]Settings
-	// StateDir keeps the record of a backup under way.
+	// StateDir holds the record of a running backup.
 	StateDir string
 	// MaxPause is how long a stream is kept while nothing can be sent, because the recipient does not read or the
 	// token cannot be checked. It must outlast the recipient's own limits, which know more about the cause.
@@ -46,62 +46,71 @@ type Options struct {
 	Logger   *slog.Logger
 }
 
-// Settings are a backup tool's.
+// Settings configures one backup tool.
 type Settings struct {
-	Parallel int      // threads at most; 0: the tool's own default
-	Args     []string // options added last
+	Parallel int      // the maximum number of threads; 0 means the tool's default
+	Args     []string // appended to the command line
 }
 
-// Server is this node's mysqld, which Mysqld knows.
+// Server is the local mysqld. [Mysqld] implements it.
 type Server interface {
-	// Dial connects to it as a user without rights.
+	// Dial connects to the server as an unprivileged system user.
 	Dial(ctx context.Context) (net.Conn, error)
-	// Info reads what a backup depends on. Its error refuses the backup.
+	// Info returns what a backup needs to know about the server. If it fails, the backup is refused.
 	Info(ctx context.Context) (ServerInfo, error)
-	// BackupState reads what a running MariaDB backup does to it.
+	// BackupState reports how a running MariaDB backup affects the server.
 	BackupState(ctx context.Context) (mysql.BackupState, error)
 }
 
-// Lease is who asks for a copy, and under which lease.
+// Lease identifies a recipient, and the rebuild lease under which it requests a clone.
 type Lease struct {
-	Caller    string // name of the node
+	Caller    string // the recipient's node name
 	ClusterID string
 	Token     uint64
 }
 
-// Donor gives copies of this node's server.
+// Donor serves clones of the local server.
 type Donor struct {
 	opts               Options
-	tokenCheckInterval time.Duration // between two checks of a token
-	backupSlot         chan struct{} // one backup at a time
+	tokenCheckInterval time.Duration
+	backupSlot         chan struct{} // a semaphore that allows one backup at a time
 }
 
-// New checks the options.
-func New(o Options) (*Donor, error) {
+// New validates the options and returns a Donor.
+func New(opts Options) (*Donor, error) {
 	switch {
-	case o.CheckToken == nil || o.Server == nil || o.Threads == nil || o.Tools == nil || o.Logger == nil:
+	case opts.CheckToken == nil || opts.Server == nil || opts.Threads == nil || opts.Tools == nil || opts.Logger == nil:
 		return nil, errors.New("donor: Check, Server, Threads, Tools and a logger are required")
-	case !filepath.IsAbs(o.StateDir):
-		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", o.StateDir)
-	case o.MaxPause <= 0:
+	case !filepath.IsAbs(opts.StateDir):
+		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", opts.StateDir)
+	case opts.MaxPause <= 0:
 		return nil, errors.New("donor: MaxPause must be positive")
 	}
-	for name, s := range o.Backups {
-		if _, known := backupCommands[name]; !known || s.Parallel < 0 {
-			return nil, fmt.Errorf("donor: invalid tool %q or thread count %d", name, s.Parallel)
+
+	for name, settings := range opts.Backups {
+		if _, known := backupCommands[name]; !known || settings.Parallel < 0 {
+			return nil, fmt.Errorf("donor: invalid tool %q or thread count %d", name, settings.Parallel)
 		}
-		if err := CheckArgs(s.Args); err != nil {
+		if err := CheckArgs(settings.Args); err != nil {
 			return nil, fmt.Errorf("donor: %s: %w", name, err)
 		}
 	}
-	return &Donor{opts: o, tokenCheckInterval: tokenCheckInterval, backupSlot: make(chan struct{}, 1)}, nil
+
+	return &Donor{opts: opts, tokenCheckInterval: tokenCheckInterval, backupSlot: make(chan struct{}, 1)}, nil
 }
 
-// admit checks the token of a request.
-func (d *Donor) admit(ctx context.Context, l Lease) (*streamGate, error) {
+// admit checks a request's lease token, and returns the gate that keeps checking it during the transfer.
+func (d *Donor) admit(ctx context.Context, lease Lease) (*streamGate, error) {
 	if d.opts.Disabled {
 		return nil, fmt.Errorf("%w: node.donor is false", model.ErrNoDonor)
 	}
-	check := func() error { return d.opts.CheckToken(l.ClusterID, l.Token, l.Caller) }
-	return &streamGate{check: check, limit: d.opts.Limit, checkInterval: d.tokenCheckInterval, maxPause: d.opts.MaxPause}, AwaitToken(ctx, check)
+
+	check := func() error { return d.opts.CheckToken(lease.ClusterID, lease.Token, lease.Caller) }
+	gate := &streamGate{
+		check:         check,
+		limit:         d.opts.Limit,
+		checkInterval: d.tokenCheckInterval,
+		maxPause:      d.opts.MaxPause,
+	}
+	return gate, AwaitToken(ctx, check)
 }

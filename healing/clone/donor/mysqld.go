@@ -18,35 +18,35 @@ import (
 	"resilver/watchdog/state"
 )
 
-// CloneAccount is the account that CLONE copies through; it is known by the
-// system user that dials for it, and has BACKUP_ADMIN alone.
+// CloneAccount is the account that CLONE uses on the donor. It is authenticated by the connecting system user, and has
+// only BACKUP_ADMIN.
 const CloneAccount = "resilver_clone"
 
-// ServerInfo is the server as a backup finds it.
+// ServerInfo describes the server at the start of a backup.
 type ServerInfo struct {
 	Flavor        string // mysql | mariadb
 	VersionNumber int    // 10.11.18 is 101118
 	Socket        string
 	Datadir       string
-	Args          []string // its command line
-	UID, GID      uint32   // the datadir's owner, whom the tool runs as
-	Replica       bool     // it has a source
+	Args          []string // mysqld's command line
+	UID, GID      uint32   // the datadir's owner, as whom the tool runs
+	Replica       bool     // the server has a replication source
 	Writable      bool
-	Applying      bool  // its applier runs
-	Bytes         int64 // of its data, an estimate; 0: unknown
+	Applying      bool  // the SQL thread is running
+	Bytes         int64 // the estimated size of the data; 0 if unknown
 }
 
-// Mysqld is this node's server.
+// Mysqld implements [Server] for the local mysqld.
 type Mysqld struct {
 	SQL     *mysql.Server
 	Service service.Service
 	Socket  string
-	OSUser  func() string // whom tunnels are dialled as
-	Bytes   func() int64  // of its data, an estimate; 0: unknown
+	OSUser  func() string // returns the system user as whom tunnels connect
+	Bytes   func() int64  // returns the estimated size of the data; 0 if unknown
 	Tools   *tool.Finder
 }
 
-// Dial connects as OSUser, which has no right but to be copied from.
+// Dial connects as OSUser, whose only privilege is to clone the server.
 func (m *Mysqld) Dial(ctx context.Context) (net.Conn, error) {
 	if err := service.MayConnect(ctx, m.Service); err != nil {
 		return nil, err
@@ -59,87 +59,117 @@ func (m *Mysqld) BackupState(ctx context.Context) (mysql.BackupState, error) {
 	return m.SQL.BackupState(ctx)
 }
 
-// Info looks at the server. A right that is missing is an error: it would show
-// only at the end of the copy.
+// Info checks that a backup can run now, and describes the server.
 func (m *Mysqld) Info(ctx context.Context) (ServerInfo, error) {
 	obs := m.SQL.Observe(ctx)
 	if !obs.Reachable {
 		return ServerInfo{}, errors.New(obs.Err)
 	}
+
 	if obs.Flavor == "mariadb" {
-		lacks, err := m.SQL.MissingForDonor(ctx, Account(obs))
-		if err != nil {
+		if err := m.checkPrivilegesAndLocks(ctx, obs); err != nil {
 			return ServerInfo{}, err
 		}
-		if len(lacks) > 0 {
-			return ServerInfo{}, fmt.Errorf("%w: %s", model.ErrNoDonor, strings.Join(lacks, "; "))
-		}
-		// The tool would wait for its end in the middle of the copy.
-		held, err := m.SQL.Blockers(ctx)
-		if err != nil {
-			return ServerInfo{}, err
-		}
-		if len(held) > 0 {
-			return ServerInfo{}, fmt.Errorf("the server is locked by %s", held[0])
-		}
 	}
-	if full := obs.WhyNoCloneConnections(); full != "" {
-		return ServerInfo{}, errors.New("the server " + full)
+	if reason := obs.WhyNoCloneConnections(); reason != "" {
+		return ServerInfo{}, errors.New("the server " + reason)
 	}
+
 	return m.serverInfo(ctx, obs)
 }
 
+// checkPrivilegesAndLocks finds two problems that mariadb-backup would notice late. A missing privilege would fail the
+// backup only at its end, and another session's lock would block it midway.
+func (m *Mysqld) checkPrivilegesAndLocks(ctx context.Context, obs state.Observation) error {
+	missing, err := m.SQL.MissingForDonor(ctx, Account(obs))
+	if err != nil {
+		return err
+	}
+	if len(missing) > 0 {
+		return fmt.Errorf("%w: %s", model.ErrNoDonor, strings.Join(missing, "; "))
+	}
+
+	blockers, err := m.SQL.Blockers(ctx)
+	if err != nil {
+		return err
+	}
+	if len(blockers) > 0 {
+		return fmt.Errorf("the server is locked by %s", blockers[0])
+	}
+	return nil
+}
+
+// serverInfo combines an observation with the owner and command line of the mysqld process.
 func (m *Mysqld) serverInfo(ctx context.Context, obs state.Observation) (ServerInfo, error) {
 	paths, err := m.SQL.Paths(ctx)
 	if err != nil {
 		return ServerInfo{}, err
 	}
-	p, err := service.FindProcess(ctx, service.ProcessLocator{Datadir: obs.Datadir, Home: service.DataHomeDir(obs.Datadir, paths), Socket: m.Socket, PIDFile: paths["pid_file"], Listener: m.SQL.ListenerPID})
+
+	process, err := service.FindProcess(ctx, service.ProcessLocator{
+		Datadir:  obs.Datadir,
+		Home:     service.DataHomeDir(obs.Datadir, paths),
+		Socket:   m.Socket,
+		PIDFile:  paths["pid_file"],
+		Listener: m.SQL.ListenerPID,
+	})
 	if err != nil {
 		return ServerInfo{}, err
 	}
-	defer p.Close()
-	program, err := p.CommandLine()
+	defer process.Close()
+	commandLine, err := process.CommandLine()
 	if err != nil {
 		return ServerInfo{}, err
 	}
-	src := obs.Source()
+
+	source := obs.Source()
 	return ServerInfo{
-		Flavor: obs.Flavor, VersionNumber: obs.VersionNumber, Socket: m.Socket, Datadir: obs.Datadir, Args: program.Args,
-		UID: p.UID, GID: p.GID, Replica: len(obs.Sources) > 0, Writable: obs.Writable(), Bytes: m.Bytes(),
-		Applying: src != nil && src.Applier.Running == state.ThreadRunning,
+		Flavor:        obs.Flavor,
+		VersionNumber: obs.VersionNumber,
+		Socket:        m.Socket,
+		Datadir:       obs.Datadir,
+		Args:          commandLine.Args,
+		UID:           process.UID,
+		GID:           process.GID,
+		Replica:       len(obs.Sources) > 0,
+		Writable:      obs.Writable(),
+		Bytes:         m.Bytes(),
+		Applying:      source != nil && source.Applier.Running == state.ThreadRunning,
 	}, nil
 }
 
-// MissingPrerequisites says why the server, as just observed, cannot be copied from: rights of
-// the account, or a tool, or option files that spoil a backup. Whether the tool's
-// version fits is asked when a backup is to be made.
+// MissingPrerequisites lists why the server cannot be a donor: missing privileges, a missing tool, or option files that
+// would spoil a backup. The tool's version is checked only when a backup is requested.
 func (m *Mysqld) MissingPrerequisites(ctx context.Context, obs state.Observation) []string {
-	lacks, err := m.SQL.MissingForDonor(ctx, Account(obs))
+	missing, err := m.SQL.MissingForDonor(ctx, Account(obs))
 	if err != nil {
-		lacks = append(lacks, "cannot determine whether it supports CLONE: "+err.Error())
+		missing = append(missing, "cannot determine whether it supports CLONE: "+err.Error())
 	}
 	if obs.Flavor != "mariadb" {
-		return lacks // CLONE is there
+		return missing // CLONE needs no external tool
 	}
-	if live, err := m.serverInfo(ctx, obs); err != nil {
-		lacks = append(lacks, "cannot determine whether a backup tool can clone it: "+err.Error())
-	} else if err := checkMariabackup(ctx, m.Tools, live); err != nil {
-		lacks = append(lacks, err.Error())
+
+	server, err := m.serverInfo(ctx, obs)
+	if err != nil {
+		return append(missing, "cannot determine whether a backup tool can clone it: "+err.Error())
 	}
-	return lacks
+	if err := checkMariabackup(ctx, m.Tools, server); err != nil {
+		return append(missing, err.Error())
+	}
+	return missing
 }
 
-func checkMariabackup(ctx context.Context, tools *tool.Finder, live ServerInfo) error {
-	_, err := tools.Find(tool.Mariabackup)
-	if err == nil {
-		_, err = readOptionFileArgs(ctx, tools, live)
+// checkMariabackup checks that mariadb-backup is installed, and that the option files pass it no forbidden option.
+func checkMariabackup(ctx context.Context, tools *tool.Finder, server ServerInfo) error {
+	if _, err := tools.Find(tool.Mariabackup); err != nil {
+		return err
 	}
+	_, err := readOptionFileArgs(ctx, tools, server)
 	return err
 }
 
-// Account is the account that a server is copied through: on MariaDB it has the
-// name of the system user that the tool runs as, the datadir's owner.
+// Account returns the database account that a clone uses on this donor. On MariaDB it is named after the datadir's
+// owner, as whom the tool runs, and is "" if that user is unknown.
 func Account(obs state.Observation) string {
 	if obs.Flavor != "mariadb" {
 		return CloneAccount
@@ -150,7 +180,7 @@ func Account(obs state.Observation) string {
 	return ""
 }
 
-// userName is empty where the system has no such user.
+// userName returns the name of a system user, or "" if there is no such user.
 func userName(uid uint32) string {
 	u, err := user.LookupId(strconv.FormatUint(uint64(uid), 10))
 	if err != nil {

@@ -160,8 +160,8 @@ func TestTunnelDoesNotGrantRootLogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("server: mysql %s", version)
-	// Where we are not root, the donor end dials as ourselves: then it is a
-	// root account of another user that has to stay closed.
+	// Without root, the donor dials as the test's user. The root account of another system user must then stay
+	// inaccessible.
 	donorUser, rootUser := "nobody", "root"
 	if os.Geteuid() != 0 {
 		donorUser = me.Username
@@ -176,7 +176,7 @@ func TestTunnelDoesNotGrantRootLogin(t *testing.T) {
 		}
 	}
 	if os.Geteuid() == 0 {
-		// The trap itself: a connection that root dialled is root's, for every client.
+		// This is the danger: every client can log in as root through a connection that root has dialled.
 		if who, err := currentUser(t, login(t, "root", direct)); err != nil || who != "root@localhost" {
 			t.Fatalf("control: root's own connection is %q, %v", who, err)
 		}

@@ -144,7 +144,7 @@ func TestTunnelDeliversDataUnchanged(t *testing.T) {
 func TestStaleTokenCutsTunnelAndRefusesReconnects(t *testing.T) {
 	t.Parallel()
 	client, donor := connectSidecars(t, serveUnix(t, func(c *net.UnixConn) {
-		for err := error(nil); err == nil; { // nothing but a cut ends it
+		for err := error(nil); err == nil; { // only a closed tunnel ends this loop
 			_, err = c.Write(make([]byte, 64<<10))
 		}
 	}))

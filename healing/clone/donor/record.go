@@ -21,7 +21,7 @@ import (
 // cleanUpPause is the pause between attempts to clean up after an interrupted backup.
 const cleanUpPause = 5 * time.Second
 
-// backupRecord is what must be known of a backup under way if this process dies.
+// backupRecord identifies a running backup on disk, so that the next sidecar process can clean up after a crash.
 type backupRecord struct {
 	Tool    tool.Name   `json:"tool"`
 	Process proc.Record `json:"process"`
@@ -43,7 +43,7 @@ func (d *Donor) writeRecord(r backupRecord) error {
 	return nil
 }
 
-// beginRecord settles what an earlier backup may have left, and records the next.
+// beginRecord cleans up after an interrupted backup, if there was one, and writes the record of a new one.
 func (d *Donor) beginRecord(r backupRecord) error {
 	if err := d.cleanUp(); err != nil {
 		return err
@@ -58,7 +58,8 @@ func (d *Donor) removeRecord() error {
 	return nil
 }
 
-// CleanUp kills a backup tool that has outlived the previous sidecar process. It retries until that succeeds or ctx ends.
+// CleanUp kills a backup tool that has outlived the previous sidecar process. It retries until that succeeds or ctx is
+// cancelled.
 func (d *Donor) CleanUp(ctx context.Context) error {
 	for {
 		err := d.cleanUpIfIdle()
@@ -76,14 +77,14 @@ func (d *Donor) cleanUpIfIdle() error {
 	select {
 	case d.backupSlot <- struct{}{}:
 	default:
-		return nil // a backup is under way, and has looked
+		return nil // a backup is running, and has already cleaned up
 	}
 	defer func() { <-d.backupSlot }()
 	return d.cleanUp()
 }
 
-// cleanUp does nothing without a record; one that cannot be read counts as one
-// of a tool that changed something.
+// cleanUp kills the backup tool that the record on disk names, if there is a record, and removes the record. If the
+// record cannot be parsed, cleanUp assumes that the tool has stopped the SQL thread.
 func (d *Donor) cleanUp() error {
 	text, err := os.ReadFile(RecordPath(d.opts.StateDir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -92,18 +93,20 @@ func (d *Donor) cleanUp() error {
 	if err != nil {
 		return fmt.Errorf("check for an earlier backup: %w", err)
 	}
-	r := backupRecord{}
-	if err := json.Unmarshal(text, &r); err != nil {
+
+	var record backupRecord
+	if err := json.Unmarshal(text, &record); err != nil {
 		d.opts.Logger.Warn("cannot read the record of an earlier backup", "error", err)
-		r = backupRecord{StopsApplier: true}
+		record = backupRecord{StopsApplier: true}
 	}
-	killed, err := r.Process.Identity().KillAndWait()
+
+	killed, err := record.Process.Identity().KillAndWait()
 	if err != nil {
 		return fmt.Errorf("kill an earlier backup: %w", err)
 	}
-	d.opts.Logger.Warn("an earlier backup was interrupted", "tool", r.Tool, "killed", killed)
+	d.opts.Logger.Warn("an earlier backup was interrupted", "tool", record.Tool, "killed", killed)
 
-	if r.StopsApplier {
+	if record.StopsApplier {
 		d.opts.Threads.Import(threads.Donor, threads.Set{Applier: true})
 	}
 	return d.removeRecord()

@@ -16,16 +16,16 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// While its stream waits, mariadb-backup stands still. That is harmless while it copies the data files. It is not
-// if the tool already blocks DDL, and later commits, or if the server overwrites redo log that the tool has yet to
-// copy. The tool would report that only after it has copied everything else.
+// mariadb-backup pauses while its stream is blocked. That is harmless while it copies the data files. It is harmful if
+// the tool already blocks DDL, and later commits, or if the server overwrites redo log that the tool has yet to copy.
+// The tool would report the overwrite only after it has copied everything else.
 
 const (
 	stallPollInterval = time.Second
 	// maxBlockedWithLock is how long a backup that blocks DDL may wait for its stream.
 	maxBlockedWithLock = 10 * time.Second
-	// frozenAfter is how long a tool must neither compute nor read before it counts as stalled. Silence alone is not
-	// enough: it scans all tablespaces while it blocks DDL.
+	// frozenAfter is how long a tool must neither compute nor read before it counts as stalled. A lack of output is
+	// not enough, because it scans all tablespaces while it blocks DDL.
 	frozenAfter = 30 * time.Second
 	// maxBlockedOnPrimary is how long xtrabackup may wait for its stream on a primary, where it may hold the global
 	// read lock.
@@ -39,7 +39,7 @@ var (
 	errOverrunInStall  = errors.New("the donor ended the backup, because its redo log was overwritten while the stream was waiting")
 )
 
-// toolOutput is the pipe from a backup tool. It records who is waiting for whom.
+// toolOutput is the pipe from a backup tool. It records whether the tool or the stream is waiting.
 type toolOutput struct {
 	*os.File
 
@@ -65,29 +65,31 @@ func (o *toolOutput) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// stallState returns since when no data has moved, and whether that is because the stream is blocked.
+// stallState returns when data last moved, and whether the tool is waiting for the stream.
 func (o *toolOutput) stallState() (since time.Time, blocked bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lastData, !o.reading
 }
 
-// stallChecker decides whether one stall of mariadb-backup must end the backup.
+// stallChecker decides whether one stall of mariadb-backup is harmful enough to abort the backup.
 type stallChecker struct {
 	firstLSN     int64
-	lockedChecks int // consecutive checks; a single one may have met another session's short lock
+	lockedChecks int // consecutive checks that found DDL blocked; a single one may be another session's short lock
 }
 
-// check returns why the backup must end, or nil.
-func (j *stallChecker) check(stalledFor time.Duration, server mysql.BackupState) error {
-	j.firstLSN = cmp.Or(j.firstLSN, server.LSN)
-	j.lockedChecks++
-	if !server.BlocksDDL {
-		j.lockedChecks = 0
+// check returns an error if the stalled backup has blocked DDL for too long, or its redo log has been overwritten.
+func (c *stallChecker) check(stalledFor time.Duration, server mysql.BackupState) error {
+	c.firstLSN = cmp.Or(c.firstLSN, server.LSN)
+	if server.BlocksDDL {
+		c.lockedChecks++
+	} else {
+		c.lockedChecks = 0
 	}
 
-	switch written := server.LSN - j.firstLSN; {
-	case j.lockedChecks >= 2 && stalledFor >= maxBlockedWithLock:
+	written := server.LSN - c.firstLSN
+	switch {
+	case c.lockedChecks >= 2 && stalledFor >= maxBlockedWithLock:
 		return fmt.Errorf("%w (no progress for %s)", errStalledWithLock, stalledFor.Round(time.Second))
 	case written > server.RedoBytes+redoReadAhead:
 		return fmt.Errorf("%w (%s written, innodb_log_file_size is %s; raise it if this recurs)",
@@ -96,7 +98,8 @@ func (j *stallChecker) check(stalledFor time.Duration, server mysql.BackupState)
 	return nil
 }
 
-// awaitHarmfulStall returns why the backup must end, or nil when ctx ends.
+// awaitHarmfulStall blocks until a stall requires the backup to be aborted, and returns the reason. It returns nil when
+// ctx is cancelled.
 func (b *backup) awaitHarmfulStall(ctx context.Context, output *toolOutput, pid int) error {
 	for retry.Wait(ctx, stallPollInterval) == nil {
 		if since, _ := output.stallState(); time.Since(since) >= stallPollInterval {
@@ -108,19 +111,21 @@ func (b *backup) awaitHarmfulStall(ctx context.Context, output *toolOutput, pid 
 	return nil
 }
 
-// watchStall follows the stall that began at the given time. It returns nil if data moves again or ctx ends.
+// watchStall monitors the stall that began at the given time. It returns an error if the backup must be aborted, and
+// nil if data moves again or ctx is cancelled.
 func (b *backup) watchStall(ctx context.Context, output *toolOutput, began time.Time, pid int) error {
-	working, stop := stall.Watch(ctx, stall.Options{Activity: string(b.tool), PID: stall.Process(pid), Timeout: frozenAfter})
+	// toolActive is cancelled once the tool has neither computed nor read for frozenAfter.
+	toolActive, stop := stall.Watch(ctx, stall.Options{Activity: string(b.tool), PID: stall.Process(pid), Timeout: frozenAfter})
 	defer stop()
 
-	var judge stallChecker
+	var checker stallChecker
 	for retry.Wait(ctx, stallPollInterval) == nil {
-		since, blocked := output.stallState()
+		since, streamBlocked := output.stallState()
 		switch {
 		case !since.Equal(began):
 			return nil
-		case !blocked && working.Err() == nil:
-			continue
+		case !streamBlocked && toolActive.Err() == nil:
+			continue // the tool is working, although it writes nothing
 		case b.tool == tool.Xtrabackup:
 			if b.server.Writable && time.Since(began) >= maxBlockedOnPrimary {
 				return fmt.Errorf("%w (no progress for %s)", errStalledWithLock, maxBlockedOnPrimary)
@@ -128,16 +133,18 @@ func (b *backup) watchStall(ctx context.Context, output *toolOutput, began time.
 			continue
 		}
 
-		server, unknown := b.donor.opts.Server.BackupState(ctx)
-		if unknown != nil {
-			server = mysql.BackupState{BlocksDDL: true} // the donor's clients matter more than the clone
+		backupState, queryErr := b.donor.opts.Server.BackupState(ctx)
+		if queryErr != nil {
+			// Assume the worst, because the donor's clients matter more than the clone.
+			backupState = mysql.BackupState{BlocksDDL: true}
 		}
-		err := judge.check(time.Since(began), server)
+
+		err := checker.check(time.Since(began), backupState)
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case err != nil && unknown != nil:
-			return fmt.Errorf("%w; that is assumed, because the check failed (run `resilver doctor` on the donor): %w", err, unknown)
+		case err != nil && queryErr != nil:
+			return fmt.Errorf("%w; that is assumed, because the check failed (run `resilver doctor` on the donor): %w", err, queryErr)
 		case err != nil:
 			return err
 		}

@@ -13,16 +13,16 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// How often the token is checked while bytes flow, how long a donor waits for
-// a token that its raft has not applied, and how often it looks meanwhile.
 const (
-	tokenCheckInterval       = 5 * time.Second
+	// tokenCheckInterval is how often the token is checked during a transfer.
+	tokenCheckInterval = 5 * time.Second
+	// unknownTokenTimeout is how long a request waits for the local Raft state to catch up with its token.
 	unknownTokenTimeout      = 10 * time.Second
 	unknownTokenPollInterval = 50 * time.Millisecond
 )
 
-// AwaitToken returns check's error, which says whether a lease's token is the
-// one in force. It waits up to 10 s for a token that this node has not heard of.
+// AwaitToken calls check, which validates a lease token, and returns its result. It retries for up to 10 s while this
+// node's Raft state has not caught up with the token.
 func AwaitToken(ctx context.Context, check func() error) error {
 	return awaitKnownToken(ctx, unknownTokenTimeout, check)
 }
@@ -47,26 +47,26 @@ func awaitKnownToken(ctx context.Context, limit time.Duration, check func() erro
 // nothing, but keeps the stream for up to maxPause, so that a network partition does not waste the clone.
 type streamGate struct {
 	check         func() error
-	limit         *rate.Limiter // nil: none
-	checkInterval time.Duration // between checks
+	limit         *rate.Limiter // may be nil
+	checkInterval time.Duration
 	maxPause      time.Duration
 
 	mu          sync.Mutex
 	lastValidAt time.Time // when the token was last found valid; zero after a check that failed
 }
 
-// watch checks the token of a stream that may be idle, and calls end once the stream must not continue.
-func (g *streamGate) watch(ctx context.Context, end context.CancelCauseFunc) {
+// watch checks the token periodically, even if the stream is idle. It calls abort once the stream must not continue.
+func (g *streamGate) watch(ctx context.Context, abort context.CancelCauseFunc) {
 	for retry.Wait(ctx, g.checkInterval) == nil {
 		if err := g.awaitValid(ctx, 0); err != nil {
-			end(err)
+			abort(err)
 			return
 		}
 	}
 }
 
-// pace delays a write of n bytes to keep the rate limit. It then checks the token if that is overdue, so that a
-// process that was frozen sends nothing on the strength of an old check.
+// pace delays a write of n bytes to keep the rate limit. It then checks the token if that is overdue, so that a process
+// that was frozen does not rely on an old check.
 func (g *streamGate) pace(ctx context.Context, n int) error {
 	for g.limit != nil && n > 0 {
 		part := min(n, max(1, g.limit.Burst()))
@@ -100,9 +100,8 @@ func (g *streamGate) verify(maxAge time.Duration) error {
 	return nil
 }
 
-// elapsedSince is the time gone by since t, by whichever of the two clocks says more:
-// the monotonic clock stands still while a machine is suspended, and the wall
-// clock can be set back.
+// elapsedSince returns the time since t by the monotonic clock or the wall clock, whichever is longer. The monotonic
+// clock stops while a machine is suspended, and the wall clock can be set back.
 func elapsedSince(t time.Time) time.Duration {
 	now := time.Now()
 	return max(now.Sub(t), now.Round(0).Sub(t.Round(0)))

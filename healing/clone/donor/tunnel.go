@@ -11,11 +11,11 @@ import (
 	"resilver/healing/clone/transfer"
 )
 
-// Tunnel checks the token and dials mysqld. The function that it returns must
-// be called: it joins a connection to mysqld until both ended, and closes both.
-// It ends at once, with Check's error, when the token is no longer in force.
-func (d *Donor) Tunnel(ctx context.Context, l Lease) (func(context.Context, net.Conn) error, error) {
-	fence, err := d.admit(ctx, l)
+// Tunnel checks the token and connects to mysqld. The caller must call the returned function, which proxies a
+// connection to mysqld until both sides are done, and then closes both. If the token becomes invalid, that function
+// aborts with the error from CheckToken.
+func (d *Donor) Tunnel(ctx context.Context, lease Lease) (func(context.Context, net.Conn) error, error) {
+	gate, err := d.admit(ctx, lease)
 	if err != nil {
 		return nil, err
 	}
@@ -23,21 +23,24 @@ func (d *Donor) Tunnel(ctx context.Context, l Lease) (func(context.Context, net.
 	if err != nil {
 		return nil, fmt.Errorf("connect to mysqld for the clone tunnel: %w", err)
 	}
+
 	return func(ctx context.Context, conn net.Conn) error {
 		ctx, cancel := context.WithCancelCause(ctx)
-		var wg sync.WaitGroup
-		defer wg.Wait()
+		var watcher sync.WaitGroup
+		defer watcher.Wait()
 		defer cancel(nil)
-		wg.Go(func() { fence.watch(ctx, cancel) })
-		return transfer.Proxy(ctx, mysqld, conn, transfer.Flow{Throttle: fence.pace, OnBytes: d.opts.OnBytesSent, Chunk: chunkSizeFor(d.opts.Limit)})
+		watcher.Go(func() { gate.watch(ctx, cancel) })
+
+		flow := transfer.Flow{Throttle: gate.pace, OnBytes: d.opts.OnBytesSent, Chunk: chunkSizeFor(d.opts.Limit)}
+		return transfer.Proxy(ctx, mysqld, conn, flow)
 	}, nil
 }
 
-// chunkSizeFor keeps the silence between two writes far below the 30 s after which
-// CLONE takes a line for dead.
-func chunkSizeFor(l *rate.Limiter) int {
-	if l == nil || l.Limit() == rate.Inf {
+// chunkSizeFor returns the largest write under a rate limit, or 0 without a limit. Small writes keep the pauses far
+// below the 30 s after which CLONE considers a connection dead.
+func chunkSizeFor(limiter *rate.Limiter) int {
+	if limiter == nil || limiter.Limit() == rate.Inf {
 		return 0
 	}
-	return int(max(4<<10, l.Limit()/10))
+	return int(max(4<<10, limiter.Limit()/10))
 }

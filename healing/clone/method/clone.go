@@ -18,57 +18,60 @@ import (
 )
 
 const (
-	progressInterval        = 500 * time.Millisecond
-	scratchStatementTimeout = 10 * time.Second // of an ordinary statement there
-	// initialBusyPause is how long a donor that serves another clone is left alone
-	// at first; it doubles up to maxBusyPause.
+	progressInterval = 500 * time.Millisecond
+	// scratchStatementTimeout limits the scratch server's statements other than CLONE.
+	scratchStatementTimeout = 10 * time.Second
+	// initialBusyPause is the first wait for a donor that is serving another clone. It doubles up to maxBusyPause.
 	initialBusyPause = time.Second
 	maxBusyPause     = 15 * time.Second
-	// maxAdoptedSettings is how many settings a scratch server is taught in one go.
+	// maxAdoptedSettings limits how many of the donor's settings one Stage adopts for its scratch server.
 	maxAdoptedSettings = 6
 )
 
-// CloneOptions are what the method clone needs.
+// CloneOptions configures a [Clone].
 type CloneOptions struct {
-	Account      string        // at the donor: identified by auth_socket, with BACKUP_ADMIN only
-	StallTimeout time.Duration // without a byte for so long a copy is given up
-	BootTimeout  time.Duration // of the scratch server, and of its initialisation
+	Account      string        // the account on the donor, which uses auth_socket and has only BACKUP_ADMIN
+	StallTimeout time.Duration // a clone that receives no data for this long is aborted
+	BootTimeout  time.Duration // limits the initialisation and the start of the scratch server
 	Logger       *slog.Logger
 }
 
-// Clone copies with MySQL's own CLONE: a private scratch server on this machine
-// fetches the donor's data through a port that leads into the tunnel. The donor reports no GTID set: it is in the copy.
+// Clone is the method that uses MySQL's clone plugin. A scratch server, which is an empty temporary mysqld on this
+// machine, fetches the donor's data through a local relay to the tunnel. It reports no GTID set, because the cloned
+// data contains it.
 type Clone struct{ opts CloneOptions }
 
-// NewClone checks the options.
-func NewClone(o CloneOptions) (*Clone, error) {
+// NewClone validates the options and returns the method.
+func NewClone(opts CloneOptions) (*Clone, error) {
 	switch {
-	case o.Account == "":
+	case opts.Account == "":
 		return nil, errors.New("method clone: no account")
-	case o.StallTimeout <= 0 || o.BootTimeout <= 0:
+	case opts.StallTimeout <= 0 || opts.BootTimeout <= 0:
 		return nil, errors.New("method clone: timeouts must be positive")
-	case o.Logger == nil:
+	case opts.Logger == nil:
 		return nil, errors.New("method clone: no logger")
 	}
-	return &Clone{opts: o}, nil
+	return &Clone{opts: opts}, nil
 }
 
-// Name is the method's name in configuration, journal and history.
+// Name implements [Method].
 func (c *Clone) Name() string { return "clone" }
 
-// Eligible wants a MySQL whose CLONE is known, and kept from the live server's files.
-func (c *Clone) Eligible(_ context.Context, f Facts) (bool, string) {
-	switch {
-	case f.Flavor != "mysql":
-		return false, fmt.Sprintf("the clone plugin requires MySQL, but the server is %s", cmp.Or(f.Flavor, "unknown"))
-	case series.UnsupportedReason(f.Flavor, f.VersionNumber) != "":
-		return false, series.UnsupportedReason(f.Flavor, f.VersionNumber)
+// Eligible requires a supported version of MySQL, and that the scratch server can be kept away from the live server's
+// files. Otherwise it returns false and the reason.
+func (c *Clone) Eligible(_ context.Context, facts Facts) (bool, string) {
+	if facts.Flavor != "mysql" {
+		return false, fmt.Sprintf("the clone plugin requires MySQL, but the server is %s", cmp.Or(facts.Flavor, "unknown"))
 	}
-	if err := sandbox.CheckScratch(f.VersionNumber); err != nil {
+	if reason := series.UnsupportedReason(facts.Flavor, facts.VersionNumber); reason != "" {
+		return false, reason
+	}
+	if err := sandbox.CheckScratch(facts.VersionNumber); err != nil {
 		return false, err.Error()
 	}
-	if f.HasExternalTablespaces {
-		// CLONE puts them at the donor's very paths.
+
+	if facts.HasExternalTablespaces {
+		// CLONE writes them to the same absolute paths as on the donor.
 		if err := sandbox.CheckBindMount(); err != nil {
 			return false, fmt.Sprintf("the clone plugin can copy external tablespaces only if the sidecar can hide their directories from the temporary mysqld: %v", err)
 		}
@@ -84,41 +87,52 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 	if err := job.checkStaging(); err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
+
 	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.CommandLine.UID, Dial: job.Tunnel, Logger: c.opts.Logger})
 	if err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	defer relay.Close()
-	run := &cloneRun{method: c, job: job, relay: relay, report: report, settings: map[string]string{}}
+
+	run := &cloneRun{
+		method:   c,
+		job:      job,
+		relay:    relay,
+		report:   report,
+		settings: map[string]string{},
+	}
 	if err := run.cloneWithRetries(ctx); err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
+
 	done, total := run.done.Load(), run.total.Load()
 	report(done, max(done, total))
 	return Copy{Bytes: done}, nil
 }
 
-// Prepare does nothing: a clone has applied its log itself.
+// Prepare does nothing, because CLONE applies the redo log itself.
 func (c *Clone) Prepare(context.Context, Job) error { return nil }
 
-// cloneRun is one Stage.
+// cloneRun is the state of one call of [Clone.Stage].
 type cloneRun struct {
 	method *Clone
 	job    Job
 	relay  *transfer.Relay
 	report func(done, total int64)
-	// settings are variables in which the scratch server must be like the
-	// donor; the donor names them when it refuses.
+	// settings holds the variables that must have the donor's value on the scratch server. The donor names them when
+	// it refuses a clone.
 	settings map[string]string
 
-	done, total atomic.Int64
+	done  atomic.Int64 // bytes copied
+	total atomic.Int64 // bytes expected
 }
 
-// cloneWithRetries clones, again where the donor was merely busy, or where it told
-// what the scratch server must be like.
+// cloneWithRetries runs CLONE. It retries if the donor is busy with another clone, or has named a setting that the
+// scratch server must adopt.
 func (r *cloneRun) cloneWithRetries(ctx context.Context) error {
 	pause := initialBusyPause
 	began := time.Now()
+
 	for {
 		err := r.attempt(ctx)
 		switch {
@@ -128,9 +142,9 @@ func (r *cloneRun) cloneWithRetries(ctx context.Context) error {
 			return r.wrapWithCause(context.Cause(ctx), err)
 		case r.adoptDonorSetting(err):
 			r.method.opts.Logger.Info("adjusted the temporary mysqld's settings to match the donor", "settings", r.settings)
-		case isDonorBusy(err) && time.Since(began) > r.method.opts.StallTimeout:
+		case !isDonorBusy(err) || time.Since(began) > r.method.opts.StallTimeout:
 			return r.explainError(err)
-		case isDonorBusy(err):
+		default:
 			r.method.opts.Logger.Info("waiting for the donor to finish another clone", "pause", pause)
 			select {
 			case <-ctx.Done():
@@ -138,17 +152,16 @@ func (r *cloneRun) cloneWithRetries(ctx context.Context) error {
 			case <-time.After(pause):
 			}
 			pause = min(2*pause, maxBusyPause)
-		default:
-			return r.explainError(err)
 		}
-		// Refused clones have made the directory; the next one wants none.
+
+		// Even a refused CLONE creates the directory, and the next attempt requires that it does not exist.
 		if err := r.removeStaging(); err != nil {
 			return err
 		}
 	}
 }
 
-// wrapWithCause says why a copy was given up, once.
+// wrapWithCause prefixes err with the cause of a cancellation, unless err already wraps it.
 func (r *cloneRun) wrapWithCause(cause, err error) error {
 	if errors.Is(err, cause) {
 		return err
@@ -156,8 +169,8 @@ func (r *cloneRun) wrapWithCause(cause, err error) error {
 	return fmt.Errorf("%w (%w)", cause, err)
 }
 
-// removeStaging removes what a clone that ended left in the staging directory,
-// which did not exist when Stage began: what is there was made here.
+// removeStaging removes what a failed attempt has left. That is safe because the staging directory did not exist when
+// Stage began.
 func (r *cloneRun) removeStaging() error {
 	area, err := asuser.Open(r.job.StagingArea)
 	if err != nil {
@@ -170,80 +183,105 @@ func (r *cloneRun) removeStaging() error {
 	return nil
 }
 
-// attempt boots a scratch server and has it clone.
+// attempt starts a scratch server, runs CLONE on it, and kills it.
 func (r *cloneRun) attempt(ctx context.Context) error {
 	scratch, err := sandbox.StartScratch(ctx, sandbox.Options{
-		CommandLine: r.job.CommandLine, Paths: r.job.Paths, StagingArea: r.job.StagingArea, BindMounts: r.job.BindMounts,
-		BootTimeout: r.method.opts.BootTimeout, Logger: r.method.opts.Logger,
+		CommandLine: r.job.CommandLine,
+		Paths:       r.job.Paths,
+		StagingArea: r.job.StagingArea,
+		BindMounts:  r.job.BindMounts,
+		BootTimeout: r.method.opts.BootTimeout,
+		Logger:      r.method.opts.Logger,
 	}, r.settings)
 	if err != nil {
 		return err
 	}
+
 	err = r.runClone(ctx, scratch)
-	return errors.Join(err, scratch.Kill()) // nothing in it is worth a clean end
+	return errors.Join(err, scratch.Kill()) // its own data is disposable, so it needs no clean shutdown
 }
 
+// runClone executes the CLONE statement on the scratch server, and monitors its progress.
 func (r *cloneRun) runClone(ctx context.Context, scratch *sandbox.Server) error {
-	db, err := mysql.Open(mysql.Options{Socket: scratch.Socket(), User: "root", Timeout: scratchStatementTimeout, Logger: r.method.opts.Logger})
+	db, err := mysql.Open(mysql.Options{
+		Socket:  scratch.Socket(),
+		User:    "root",
+		Timeout: scratchStatementTimeout,
+		Logger:  r.method.opts.Logger,
+	})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = db.Disconnect() }()
+
 	ctx, cancel := context.WithCancelCause(ctx)
-	watched := make(chan struct{})
+	watcherDone := make(chan struct{})
 	go func() {
-		defer close(watched)
+		defer close(watcherDone)
 		r.watchProgress(ctx, db, scratch, cancel)
 	}()
-	err = db.Clone(ctx, mysql.CloneRequest{Host: "127.0.0.1", Port: r.relay.Port(), User: r.method.opts.Account, Dir: r.job.Staging})
-	if cause := context.Cause(ctx); err != nil && cause != nil {
+
+	err = db.Clone(ctx, mysql.CloneRequest{
+		Host: "127.0.0.1",
+		Port: r.relay.Port(),
+		User: r.method.opts.Account,
+		Dir:  r.job.Staging,
+	})
+	cause := context.Cause(ctx)
+	if err != nil && cause != nil {
 		err = r.wrapWithCause(cause, err)
 	}
 	cancel(nil)
-	<-watched
-	if err == nil {
-		r.updateProgress(context.WithoutCancel(ctx), db)
+	<-watcherDone
+	if err != nil {
+		return err
 	}
-	return err
+
+	r.updateProgress(context.WithoutCancel(ctx), db)
+	return nil
 }
 
-// watchProgress reports progress, and gives the copy up when it stalls or when the
-// scratch server dies.
-func (r *cloneRun) watchProgress(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, giveUp context.CancelCauseFunc) {
-	tick := time.NewTicker(progressInterval)
-	defer tick.Stop()
-	moved, last := time.Now(), int64(-1)
+// watchProgress reports progress until ctx is cancelled. It calls abort if the clone stalls or the scratch server dies.
+func (r *cloneRun) watchProgress(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, abort context.CancelCauseFunc) {
+	ticker := time.NewTicker(progressInterval)
+	defer ticker.Stop()
+
+	lastProgress := int64(-1)
+	lastProgressAt := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-scratch.Done():
-			giveUp(scratch.Wait())
+			abort(scratch.Wait())
 			return
-		case <-tick.C:
+		case <-ticker.C:
 		}
 		r.updateProgress(ctx, db)
-		// Either grows: the server counts only whole pieces, and the relay
-		// nothing of what is written at the end.
-		if sum := r.done.Load() + r.relay.Bytes(); sum != last || (r.job.Partitioned != nil && r.job.Partitioned()) {
-			moved, last = time.Now(), sum
-		} else if time.Since(moved) >= r.method.opts.StallTimeout {
-			giveUp(&StallError{After: r.method.opts.StallTimeout, ConnErr: r.relay.Err()})
+
+		// Neither count is enough alone. The server counts only whole chunks, and the relay does not see what the
+		// server writes at the end.
+		progress := r.done.Load() + r.relay.Bytes()
+		if progress != lastProgress || (r.job.Partitioned != nil && r.job.Partitioned()) {
+			lastProgress, lastProgressAt = progress, time.Now()
+		} else if time.Since(lastProgressAt) >= r.method.opts.StallTimeout {
+			abort(&StallError{After: r.method.opts.StallTimeout, ConnErr: r.relay.Err()})
 			return
 		}
 	}
 }
 
-// updateProgress reads how far the copy is; where the server does not say, the relay's
-// count stands for it.
+// updateProgress reads and reports the clone's progress, which never decreases. If the server has no figures, the
+// relay's byte count is used.
 func (r *cloneRun) updateProgress(ctx context.Context, db *mysql.Server) {
 	done, total, err := db.CloneProgress(ctx)
+	if err != nil {
+		r.method.opts.Logger.Debug("cannot read clone progress", "error", err)
+	}
 	if err != nil || total == 0 {
-		if err != nil {
-			r.method.opts.Logger.Debug("cannot read clone progress", "error", err)
-		}
 		done, total = r.relay.Bytes(), r.total.Load()
 	}
+
 	r.done.Store(max(done, r.done.Load()))
 	r.total.Store(max(total, r.total.Load()))
 	r.report(r.done.Load(), max(r.done.Load(), r.total.Load()))

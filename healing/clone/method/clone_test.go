@@ -154,7 +154,7 @@ func TestClone(t *testing.T) {
 		})
 	}
 	run("replaces the live data", func(t *testing.T) {
-		// CLONE wants the same of the scratch server, which has to learn it.
+		// CLONE requires the same collation on the scratch server, which has to adopt it.
 		source.exec("SET GLOBAL collation_server=utf8mb4_bin")
 		defer source.exec("SET GLOBAL collation_server=utf8mb4_0900_ai_ci")
 		testReplace(t, source, node, job(plain))
@@ -186,7 +186,7 @@ func TestClone(t *testing.T) {
 		wantRefused(t, job(func(context.Context) (net.Conn, error) { return nil, errors.New("token is stale") }), "token is stale")
 	})
 	run("stall", func(t *testing.T) { testStall(t, job, plain) })
-	run("given up in the middle", func(t *testing.T) {
+	run("cancelled midway", func(t *testing.T) {
 		other := job(plain)
 		other.StagingArea = ownedTempDir(t)
 		other.Staging = other.StagingArea + "/new"
@@ -200,7 +200,7 @@ func TestClone(t *testing.T) {
 }
 
 func testReplace(t *testing.T, source, node *testServer, job method.Job) {
-	// The live replica stands still, so that its files can be compared (R1).
+	// The live replica is stopped, so that its files can be compared.
 	node.exec("STOP REPLICA", "FLUSH BINARY LOGS")
 	logs := fileHashes(t, node.dir+"/logs")
 	if len(logs) < 3 {
@@ -227,7 +227,7 @@ func testReplace(t *testing.T, source, node *testServer, job method.Job) {
 	unchanged := func(after string) {
 		t.Helper()
 		if now := fileHashes(t, node.dir+"/logs"); !maps.Equal(now, logs) {
-			t.Errorf("R1: live binary logs changed by %s:\n%v\n%v", after, logs, now)
+			t.Errorf("live binary logs changed by %s:\n%v\n%v", after, logs, now)
 		}
 		if now := node.read("SELECT COUNT(*) FROM d.ticks"); now != ran {
 			t.Errorf("live table changed by %s from %s to %s rows", after, ran, now)
@@ -250,13 +250,13 @@ func testReplace(t *testing.T, source, node *testServer, job method.Job) {
 
 	swapAndStart(t, node, job.Staging)
 	if got := node.read("SELECT CONCAT(@@GLOBAL.super_read_only, @@GLOBAL.read_only, @@GLOBAL.offline_mode)"); got != "111" {
-		t.Errorf("R4: super_read_only, read_only, offline_mode are %s, want 111", got)
+		t.Errorf("super_read_only, read_only, offline_mode are %s, want 111", got)
 	}
 	if got := node.read("SELECT COUNT(*) FROM performance_schema.replication_connection_configuration"); got != "0" {
-		t.Errorf("P34: %s source configurations are left", got)
+		t.Errorf("%s source configurations are left", got)
 	}
 	if got := node.read("SELECT STATUS FROM information_schema.EVENTS"); !strings.Contains(got, "DISABLED") {
-		t.Errorf("R2: the event is %s", got)
+		t.Errorf("the event is %s", got)
 	}
 	if got := node.read("SELECT @@GLOBAL.gtid_executed"); got != strings.ReplaceAll(rehearsed.Executed, ",", ",\n") {
 		t.Errorf("gtid_executed is %s, rehearsed %s", got, rehearsed.Executed)
@@ -308,7 +308,7 @@ func checkOwner(t *testing.T, dir string) {
 			return err
 		}
 		if st := info.Sys().(*syscall.Stat_t); st.Uid != uid || st.Gid != gid {
-			t.Errorf("X19: %s belongs to %d:%d", path, st.Uid, st.Gid)
+			t.Errorf("%s belongs to %d:%d", path, st.Uid, st.Gid)
 		}
 		return nil
 	})

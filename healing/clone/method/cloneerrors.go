@@ -17,10 +17,10 @@ import (
 	"github.com/go-sql-driver/mysql"
 )
 
-// StallError is a copy in which nothing moved for too long.
+// StallError means that a clone received no data for too long.
 type StallError struct {
 	After   time.Duration
-	ConnErr error // why the last connection to the donor was lost; nil: it was not
+	ConnErr error // why the last connection to the donor was lost, if it was
 }
 
 func (e *StallError) Error() string {
@@ -61,8 +61,7 @@ const (
 	erCloneRunning   = 3874
 )
 
-// transientErrorHints are the numbers of a donor that cannot give a copy right now: it has no
-// connection left, is locked, serves another clone, is restarting, or out of disk.
+// transientErrorHints describes the MySQL errors that mean that the donor is only temporarily unable to serve a clone.
 var transientErrorHints = map[int]string{
 	1040: "the donor has too many connections (max_connections)",
 	1203: "the account has too many connections on the donor (max_user_connections)",
@@ -82,13 +81,13 @@ const (
 	unknownTablespaceHint = "the donor has an external tablespace that was unknown when the rebuild began"
 	unknownTablespaceFix  = ": retry the rebuild or, if the primary has no tablespace at that path, use another donor (`resilver rebuild --from NODE`)"
 	spaceHint             = "not enough disk space for the clone in the staging area: free some space, or change rebuild.staging_dir"
-	// A CLONE that does not refuse such a path itself (8.0) is stopped there by the kernel.
+	// MySQL 8.0 does not reject an unknown tablespace path itself, so the kernel denies the write.
 	fileHint = "the temporary mysqld cannot write a file of the clone; if the file is in the staging area, check that disk and mysqld's permissions; if it is outside, the write was blocked because " +
 		unknownTablespaceHint + unknownTablespaceFix
 )
 
-// localFileErrorHints are the numbers by which the scratch server says that it cannot write the copy. Where
-// it quotes them, they are of the donor's files, and mean something else.
+// localFileErrorHints describes the MySQL errors that mean that the scratch server cannot write the clone. The hints do
+// not apply if the scratch server quotes such an error from the donor.
 var localFileErrorHints = map[int]string{
 	erFileExists: "the clone would overwrite an existing file, which was left unchanged: " + unknownTablespaceHint + unknownTablespaceFix,
 	erCreateFile: fileHint,
@@ -99,147 +98,162 @@ var localFileErrorHints = map[int]string{
 	erCloneSpace: spaceHint,
 }
 
-// donorErrorPattern is how the recipient quotes the donor's own error:
-// "Clone Donor Error: 3634 : Too many …", or "… Error: Connect failed: 1698 :
-// Access denied …".
+// donorErrorPattern matches an error of the donor as the scratch server quotes it, such as "Clone Donor Error: 3634 :
+// Too many ..." or "Clone Donor Error: Connect failed: 1698 : Access denied ...".
 var donorErrorPattern = regexp.MustCompile(`Clone Donor Error: (?:[A-Za-z ]+: )?(\d+) ?: ?(.*)`)
 
-// parseCloneError is the number and text of a clone's error, the donor's own where the
-// server quotes it.
-func parseCloneError(err error) (int, string) {
-	var own *mysql.MySQLError
-	if !errors.As(err, &own) {
+// parseCloneError returns the MySQL error number and text of a failed CLONE, or 0 if err is not a MySQL error. If the
+// scratch server quotes an error of the donor, it returns the quoted one.
+func parseCloneError(err error) (number int, text string) {
+	var sqlErr *mysql.MySQLError
+	if !errors.As(err, &sqlErr) {
 		return 0, ""
 	}
-	number, text := int(own.Number), own.Message
-	if m := donorErrorPattern.FindStringSubmatch(text); number == erCloneDonor && m != nil {
-		if _, err := fmt.Sscan(m[1], &number); err == nil {
-			text = m[2]
+
+	number, text = int(sqlErr.Number), sqlErr.Message
+	quoted := donorErrorPattern.FindStringSubmatch(text)
+	if number == erCloneDonor && quoted != nil {
+		if _, err := fmt.Sscan(quoted[1], &number); err == nil {
+			text = quoted[2]
 		}
 	}
 	return number, strings.TrimSuffix(strings.Join(strings.Fields(text), " "), ".")
 }
 
-// isDonorError says that the error is the donor's.
+// isDonorError reports whether err is an error of the donor that the scratch server quotes.
 func isDonorError(err error) bool {
-	var own *mysql.MySQLError
-	return errors.As(err, &own) && own.Number == erCloneDonor && donorErrorPattern.MatchString(own.Message)
+	var sqlErr *mysql.MySQLError
+	return errors.As(err, &sqlErr) && sqlErr.Number == erCloneDonor && donorErrorPattern.MatchString(sqlErr.Message)
 }
 
-// isDonorBusy says that the donor serves another clone: it allows one.
+// isDonorBusy reports whether the donor is serving another clone. It allows only one at a time.
 func isDonorBusy(err error) bool {
 	number, _ := parseCloneError(err)
 	return number == erTooManyClones || number == erCloneRunning
 }
 
-// configErrorPattern is the server's text of ER_CLONE_CONFIG.
+// configErrorPattern matches the message of ER_CLONE_CONFIG, and captures the variable and the donor's value.
 var configErrorPattern = regexp.MustCompile(`Clone Configuration ([a-z_]+): Donor value: ([A-Za-z0-9_]+) is different from Recipient value`)
 
-// adoptableSettings are the settings that a scratch server can be given to be like
-// the donor: they change nothing in the copy. (MySQL manual, "Cloning Remote
-// Data", names what must be alike.)
+// adoptableSettings lists the variables that the scratch server may take from the donor, because they do not affect the
+// cloned data. "Cloning Remote Data" in the MySQL manual lists those that must match.
 var adoptableSettings = []string{"character_set_server", "collation_server", "character_set_filesystem", "innodb_page_size"}
 
-// adoptDonorSetting takes the donor's value of a setting out of a refusal. False: there
-// is nothing to learn, or it was learned already and did not help.
+// adoptDonorSetting handles a CLONE that failed because a setting differs from the donor's. It stores the donor's value
+// for the next scratch server, and reports whether a retry can help.
 func (r *cloneRun) adoptDonorSetting(err error) bool {
 	_, text := parseCloneError(err)
-	m := configErrorPattern.FindStringSubmatch(text)
-	if m == nil || !slices.Contains(adoptableSettings, m[1]) || r.settings[m[1]] == m[2] || len(r.settings) >= maxAdoptedSettings {
+	match := configErrorPattern.FindStringSubmatch(text)
+	if match == nil {
 		return false
 	}
+
+	name, donorValue := match[1], match[2]
+	alreadyAdopted := r.settings[name] == donorValue
+	if !slices.Contains(adoptableSettings, name) || alreadyAdopted || len(r.settings) >= maxAdoptedSettings {
+		return false
+	}
+
 	r.settings = maps.Clone(r.settings)
-	r.settings[m[1]] = m[2]
+	r.settings[name] = donorValue
 	return true
 }
 
-// explainError says in one line what to do about a refusal.
+// explainError adds advice to the error of a failed CLONE, as a *RefusedError. It returns other errors unchanged.
 func (r *cloneRun) explainError(err error) error {
 	number, text := parseCloneError(err)
-	account := r.method.opts.Account + "@localhost"
-	hint := ""
-	switch number {
-	case erAccessDenied, erAuthSocket:
-		hint = fmt.Sprintf("the donor denied access to %s: the account must use auth_socket and map to the donor's donor.os_user (see resilver grants)", account)
-	case erNoPrivilege:
-		hint = fmt.Sprintf("%s lacks BACKUP_ADMIN on the donor (see resilver grants)", account)
-	case erPluginMissing:
-		hint = "the donor lacks a plugin: add plugin_load_add=mysql_clone.so and auth_socket.so to its option file"
-	case erWrongValue: // of a path: the scratch server knows the covers alone
-		hint = unknownTablespaceHint + unknownTablespaceFix
-	case erClonePlugin:
-		hint = "the donor has a plugin that is missing from the recipient's plugin_dir"
-	case erCloneConfig, erCloneCollation, erCloneVersion, erCloneSystem, erCloneOS, erClonePlatform:
-		hint = "the donor and the recipient are incompatible"
-	case erCloneEncrypted:
-		hint = "the donor has encrypted tablespaces, which resilver cannot clone: use another donor (`resilver rebuild --from NODE`)"
-	case erNetRead:
-		if line := r.relay.Err(); line != nil {
-			return fmt.Errorf("%w: %w (%w)", transfer.ErrConnectionLost, line, err)
+	if number == erNetRead {
+		if connErr := r.relay.Err(); connErr != nil {
+			return fmt.Errorf("%w: %w (%w)", transfer.ErrConnectionLost, connErr, err)
 		}
-		hint = "the connection to the donor was lost"
 	}
-	if own := localFileErrorHints[number]; own != "" && !isDonorError(err) {
-		return &RefusedError{Errno: number, Hint: own, Text: text, Err: err, isLocalFileError: true}
+	if hint := localFileErrorHints[number]; hint != "" && !isDonorError(err) {
+		return &RefusedError{Errno: number, Hint: hint, Text: text, Err: err, isLocalFileError: true}
 	}
+
+	hint := r.hintFor(number)
 	if hint == "" && isDonorError(err) {
 		hint = transientErrorHints[number]
 	}
 	if hint == "" {
 		return err
 	}
-	if line := r.relay.Err(); line != nil && transientErrorHints[number] != "" {
-		err = errors.Join(line, err)
+
+	connErr := r.relay.Err()
+	if connErr != nil && transientErrorHints[number] != "" {
+		err = errors.Join(connErr, err)
 	}
 	return &RefusedError{Errno: number, Hint: hint, Text: text, Err: err}
 }
 
-// RefusedError is a clone that the donor, or the server that clones, refused.
+// hintFor returns the advice for a MySQL error number that means the same on both servers, or "".
+func (r *cloneRun) hintFor(number int) string {
+	account := r.method.opts.Account + "@localhost"
+	switch number {
+	case erAccessDenied, erAuthSocket:
+		return fmt.Sprintf("the donor denied access to %s: the account must use auth_socket and map to the donor's donor.os_user (see resilver grants)", account)
+	case erNoPrivilege:
+		return fmt.Sprintf("%s lacks BACKUP_ADMIN on the donor (see resilver grants)", account)
+	case erPluginMissing:
+		return "the donor lacks a plugin: add plugin_load_add=mysql_clone.so and auth_socket.so to its option file"
+	case erWrongValue: // the value is a path; the scratch server accepts only the bind-mounted directories
+		return unknownTablespaceHint + unknownTablespaceFix
+	case erClonePlugin:
+		return "the donor has a plugin that is missing from the recipient's plugin_dir"
+	case erCloneConfig, erCloneCollation, erCloneVersion, erCloneSystem, erCloneOS, erClonePlatform:
+		return "the donor and the recipient are incompatible"
+	case erCloneEncrypted:
+		return "the donor has encrypted tablespaces, which resilver cannot clone: use another donor (`resilver rebuild --from NODE`)"
+	case erNetRead:
+		return "the connection to the donor was lost"
+	}
+	return ""
+}
+
+// RefusedError means that the donor or the scratch server refused a CLONE.
 type RefusedError struct {
-	Errno int    // the donor's own where it is quoted
-	Hint  string // what is wrong and what to do
-	Text  string // the server's words
+	Errno int    // the MySQL error number; the donor's, if the scratch server quotes one
+	Hint  string // what is wrong, and how to fix it
+	Text  string // the server's message
 	Err   error
 
-	isLocalFileError bool // of the scratch server's files
+	isLocalFileError bool // the scratch server could not write the clone
 }
 
 func (e *RefusedError) Error() string {
 	return fmt.Sprintf("%s: error %d: %s", e.Hint, e.Errno, e.Text)
 }
 
-// RecipientAtFault says that the recipient is at fault, and another donor would not help, or that
-// it may be so.
+// RecipientAtFault reports whether the cause is, or may be, on the recipient, so that another donor would not help.
 func (e *RefusedError) RecipientAtFault() bool {
 	return e.Errno == erClonePlugin || e.isLocalFileError && e.Errno != erFileExists
 }
 
-// Transient says that the donor may give a copy in a moment.
+// Transient reports whether the same donor may succeed shortly.
 func (e *RefusedError) Transient() bool {
 	return !e.isLocalFileError && transientErrorHints[e.Errno] != ""
 }
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// concurrentDDLPattern is what the tools say where a table was dropped, or made anew, under
-// them.
+// concurrentDDLPattern matches the tools' messages about a table that was dropped or re-created during the backup.
 var concurrentDDLPattern = regexp.MustCompile(`(?i)can(no|')t open datafile|out-of-order chunk`)
 
-// IsConcurrentDDL says of a tool's complaint that the schema changed beneath it: no
-// donor is to blame for that.
-func IsConcurrentDDL(complaint string) bool { return concurrentDDLPattern.MatchString(complaint) }
+// IsConcurrentDDL reports whether a tool failed because the schema changed during the backup. The donor is not to
+// blame for that.
+func IsConcurrentDDL(toolOutput string) bool { return concurrentDDLPattern.MatchString(toolOutput) }
 
-// redoOverrunPattern is what mariadb-backup and xtrabackup say if the server overwrote redo log before they had copied it.
-// They give this failure no exit status of its own.
+// redoOverrunPattern matches the tools' messages about overwritten redo log. That failure has no distinct exit status.
 var redoOverrunPattern = regexp.MustCompile(`try increasing innodb_log_file_size|log block numbers mismatch`)
 
-// IsRedoOverrun reports whether a tool's complaint is about such an overrun, which a burst of writes can cause.
-func IsRedoOverrun(complaint string) bool { return redoOverrunPattern.MatchString(complaint) }
+// IsRedoOverrun reports whether a tool failed because the server overwrote redo log that the tool had not yet copied.
+// A burst of writes can cause that.
+func IsRedoOverrun(toolOutput string) bool { return redoOverrunPattern.MatchString(toolOutput) }
 
-// checkCloneComplete checks the marks that CLONE leaves in a directory: one of a clone
-// in progress, or none at all, is no copy.
+// checkCloneComplete checks that the status files in the staging directory show a finished CLONE, and that the system
+// tablespaces exist.
 func checkCloneComplete(staging string) error {
-	at := func(name string) (info asuser.Info, err error) {
+	stat := func(name string) (info asuser.Info, err error) {
 		path := filepath.Join(staging, name)
 		err = asuser.With(filepath.Dir(path), func(dir *asuser.Dir) error {
 			info, err = dir.Stat(filepath.Base(path))
@@ -247,13 +261,17 @@ func checkCloneComplete(staging string) error {
 		})
 		return info, err
 	}
-	if _, err := at("#clone/#status_in_progress"); !errors.Is(err, os.ErrNotExist) {
+
+	if _, err := stat("#clone/#status_in_progress"); !errors.Is(err, os.ErrNotExist) {
 		return errors.Join(errors.New("check the clone: it is marked as unfinished"), err)
 	}
+
 	for _, name := range []string{"#clone/#status_fix", "ibdata1", "mysql.ibd"} {
-		if info, err := at(name); err != nil {
+		info, err := stat(name)
+		if err != nil {
 			return fmt.Errorf("check the clone: %w", err)
-		} else if !info.IsFile() {
+		}
+		if !info.IsFile() {
 			return fmt.Errorf("check the clone: %s is not a file", name)
 		}
 	}

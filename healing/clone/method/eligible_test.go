@@ -52,7 +52,7 @@ func TestPhysicalEligibleExplainsIncompatibility(t *testing.T) {
 	for name, c := range map[string]struct {
 		p    *Physical
 		f    Facts
-		says string // empty: it fits
+		says string // empty if the method is eligible
 	}{
 		"mariabackup":          {mustNewPhysical(t, tool.Mariabackup, none, dir), Facts{Flavor: "mariadb", VersionNumber: 101106}, ""},
 		"xtrabackup":           {mustNewPhysical(t, tool.Xtrabackup, dir), Facts{Flavor: "mysql", VersionNumber: 80405}, ""},

@@ -18,71 +18,66 @@ import (
 	"resilver/healing/node/sandbox"
 )
 
-// Method is one way to take a copy.
+// Method is one way to clone a donor.
 type Method interface {
+	// Name returns the method's name in the configuration, the journal and the history.
 	Name() string
-	// Eligible says whether the method could be used here, and else why not.
-	Eligible(ctx context.Context, f Facts) (bool, string)
-	// Stage makes job.Staging a complete copy of the donor. It tells report
-	// how far it is: the total may grow. When ctx ends it gives up, and no
-	// process of it is left; neither is one after an error. What was copied
-	// until then stays, and is the caller's to remove.
+	// Eligible reports whether the method can be used on this node. If not, it also returns the reason.
+	Eligible(ctx context.Context, facts Facts) (bool, string)
+	// Stage copies the donor's data into job.Staging. It calls report with its progress; the total may grow. If it
+	// fails or ctx is cancelled, it leaves no process running, but the caller must remove the partial copy.
 	Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error)
-	// Prepare makes what Stage copied a datadir that a server can boot. It
-	// gives up when ctx ends, and leaves no process behind.
+	// Prepare turns the staged copy into a datadir on which a server can start. If ctx is cancelled, it aborts and
+	// leaves no process running.
 	Prepare(ctx context.Context, job Job) error
 }
 
-// Facts is what a method's fitness depends on.
+// Facts holds what decides whether a method is eligible.
 type Facts struct {
-	Flavor        string // mysql | mariadb, of this node
+	Flavor        string // this node's: mysql | mariadb
 	VersionNumber int    // 9.7.4 is 90704
-	// HasExternalTablespaces says that there are tablespaces at paths of their own.
+	// HasExternalTablespaces is set if some tablespaces have their own paths, as with DATA DIRECTORY.
 	HasExternalTablespaces bool
 }
 
-// Job is one copy to be taken.
+// Job describes one clone.
 type Job struct {
-	ID          string // of the rebuild
-	StagingArea string // the staging area beside the live datadir, on its file system
-	Staging     string // where the copy goes: directly in Area; must not exist
+	ID          string // the rebuild's id
+	StagingArea string // next to the live datadir, on the same file system
+	Staging     string // the clone's directory, directly in StagingArea; it must not exist yet
 	CommandLine sandbox.CommandLine
-	// BindMounts are where the copy's tablespaces at paths of their own go, for a
-	// method that puts them at their places itself.
+	// BindMounts redirect the external tablespaces, for a method that writes them to their original paths.
 	BindMounts []sandbox.BindMount
-	Paths      map[string]string // of the live server, mysql.Paths
+	Paths      map[string]string // the live server's path variables; see mysql.Server.Paths
 	// SpareMemory, if set, returns the memory that Prepare may use; see [sandbox.RecoveryMemory].
 	SpareMemory func() int64
-	// Tunnel opens one connection to the donor's mysqld, for as long as the
-	// lease's token is good.
+	// Tunnel opens a connection to the donor's mysqld, which works while the lease token is valid.
 	Tunnel func(ctx context.Context) (net.Conn, error)
-	// Backup opens the stream of a backup that the donor makes, for as long as
-	// the token is good.
+	// Backup has the donor start a backup, and returns its stream, which flows while the lease token is valid.
 	Backup func(ctx context.Context, req BackupRequest) (net.Conn, error)
 	// Partitioned reports whether a network partition explains why no data arrives. That time does not count
 	// towards the stall timeout. It may be nil.
 	Partitioned func() bool
 }
 
-// BackupRequest is what a recipient may say of a backup.
+// BackupRequest holds the parameters of a backup that the recipient may choose.
 type BackupRequest struct {
 	Tool     tool.Name
-	Parallel int // threads wanted; 0: as the donor likes
+	Parallel int // the number of threads; 0 leaves it to the donor
 }
 
-// Copy is a staged copy.
+// Copy describes a staged clone.
 type Copy struct {
-	Reported string // GTID set reported with it, empty where the method reports none
-	// Replicated says that the set is what a donor that is a replica had
-	// applied of its source, and no transaction of its own.
+	Reported string // the clone's GTID set, or "" if the method reports none
+	// Replicated is set if Reported is the position that the donor had replicated from its source. It then excludes
+	// any transactions that the donor wrote itself.
 	Replicated bool
-	Bytes      int64 // copied
+	Bytes      int64 // the number of bytes copied
 }
 
-// checkStaging wants the staging directory in its place, and not there yet.
+// checkStaging checks that the staging directory is directly in the staging area, and does not exist yet.
 func (j *Job) checkStaging() error {
-	switch {
-	case !filepath.IsAbs(j.StagingArea) || filepath.Dir(j.Staging) != filepath.Clean(j.StagingArea):
+	if !filepath.IsAbs(j.StagingArea) || filepath.Dir(j.Staging) != filepath.Clean(j.StagingArea) {
 		return fmt.Errorf("staging directory %q is not in the staging area %q", j.Staging, j.StagingArea)
 	}
 	if _, err := os.Lstat(j.Staging); !errors.Is(err, os.ErrNotExist) {

@@ -12,13 +12,13 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// PhysicalOptions are what a physical backup method needs at the recipient.
+// PhysicalOptions configures the recipient's side of a [Physical] method.
 type PhysicalOptions struct {
-	Dirs      []string // where the tools are looked for
-	Parallel  int      // threads asked of the donor, and of the unpacking; 0: the tools' own default
-	UseMemory int64    // bytes for the preparation; 0: as much as is needed and spare
-	Args      []string // options added last to the preparation
-	// StallTimeout is how long not a byte may come before a copy is given up.
+	Dirs      []string // the search path for the tools
+	Parallel  int      // threads for the donor's backup and for unpacking; 0 means the default
+	UseMemory int64    // bytes for --prepare; 0 means as much as is needed and available
+	Args      []string // appended to the command line of --prepare
+	// StallTimeout is how long a clone may make no progress before it is aborted.
 	StallTimeout time.Duration
 	Logger       *slog.Logger
 }
@@ -37,40 +37,43 @@ func (o *PhysicalOptions) validate() error {
 	return nil
 }
 
-// Physical copies with a backup tool that the donor's sidecar runs: the stream
-// is unpacked as it comes, by the datadir's owner, and believed only once its
-// end is proved.
+// Physical is the method that uses a physical backup tool, which the donor's sidecar runs. The recipient unpacks the
+// stream as it arrives, as the datadir's owner, and accepts the result only after verifying the trailer.
 type Physical struct {
 	name  tool.Name
 	opts  PhysicalOptions
 	tools tool.Finder
 }
 
-// NewMariabackup is the method mariabackup, for MariaDB.
-func NewMariabackup(o PhysicalOptions) (*Physical, error) { return newPhysical(tool.Mariabackup, o) }
-
-// NewXtrabackup is the method xtrabackup, for MySQL and Percona Server.
-// It was checked against Percona's source and manual, but has run only with the stand-in of package xtrabackuptest.
-// How the real tool treats a staging area inside the datadir, as on a mount point, is unknown.
-func NewXtrabackup(o PhysicalOptions) (*Physical, error) { return newPhysical(tool.Xtrabackup, o) }
-
-func newPhysical(name tool.Name, o PhysicalOptions) (*Physical, error) {
-	if err := o.validate(); err != nil {
-		return nil, fmt.Errorf("method %s: %w", name, err)
-	}
-	return &Physical{name: name, opts: o, tools: tool.Finder{Dirs: o.Dirs}}, nil
+// NewMariabackup returns the mariabackup method, for MariaDB.
+func NewMariabackup(opts PhysicalOptions) (*Physical, error) {
+	return newPhysical(tool.Mariabackup, opts)
 }
 
-// Name is the method's name in configuration, journal and history.
+// NewXtrabackup returns the xtrabackup method, for MySQL and Percona Server.
+// It was checked against Percona's source and manual, but has run only with the stand-in of package xtrabackuptest.
+// How the real tool treats a staging area inside the datadir, as on a mount point, is unknown.
+func NewXtrabackup(opts PhysicalOptions) (*Physical, error) {
+	return newPhysical(tool.Xtrabackup, opts)
+}
+
+func newPhysical(name tool.Name, opts PhysicalOptions) (*Physical, error) {
+	if err := opts.validate(); err != nil {
+		return nil, fmt.Errorf("method %s: %w", name, err)
+	}
+	return &Physical{name: name, opts: opts, tools: tool.Finder{Dirs: opts.Dirs}}, nil
+}
+
+// Name implements [Method].
 func (p *Physical) Name() string { return string(p.name) }
 
-// Eligible wants a server of the tool's flavour, and the tool here in the same
-// release series. Whether the donor has it, the donor says when it is asked.
-func (p *Physical) Eligible(ctx context.Context, f Facts) (bool, string) {
-	if _, err := p.tools.FindCompatible(ctx, p.name, f.Flavor, f.VersionNumber); err != nil {
+// Eligible requires that the tool is installed on this node, and matches the server's flavor and release series. The
+// donor checks its own tool when it receives the request.
+func (p *Physical) Eligible(ctx context.Context, facts Facts) (bool, string) {
+	if _, err := p.tools.FindCompatible(ctx, p.name, facts.Flavor, facts.VersionNumber); err != nil {
 		return false, err.Error()
 	}
-	if f.HasExternalTablespaces && p.name == tool.Xtrabackup {
+	if facts.HasExternalTablespaces && p.name == tool.Xtrabackup {
 		return false, "xtrabackup is untested with external tablespaces: resilver cannot tell where it would write them"
 	}
 	return true, ""
@@ -92,39 +95,42 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	if err := job.checkStaging(); err != nil {
 		return Copy{}, err
 	}
-	found, err := p.tools.Find(p.name)
+	binaries, err := p.tools.Find(p.name)
 	if err != nil {
 		return Copy{}, err
 	}
 	if err := makeStaging(job); err != nil {
 		return Copy{}, err
 	}
+
 	conn, err := job.Backup(ctx, BackupRequest{Tool: p.name, Parallel: p.opts.Parallel})
 	if err != nil {
 		return Copy{}, err
 	}
 	defer func() { _ = conn.Close() }()
-	n, err := p.unpack(ctx, conn, found.Extract, job, report)
+	received, err := p.unpack(ctx, conn, binaries.Extract, job, report)
 	if err != nil {
 		return Copy{}, err
 	}
+
 	dir, err := asuser.Open(job.Staging)
 	if err != nil {
 		return Copy{}, err
 	}
 	defer dir.Close()
-	is, err := readCheckpoints(dir)
+	checkpoints, err := readCheckpoints(dir)
 	if err != nil {
 		return Copy{}, err
 	}
-	if is.backupType != typeBackup {
-		return Copy{}, fmt.Errorf("the clone's backup_type is %s, expected %s", is.backupType, typeBackup)
+	if checkpoints.backupType != typeBackup {
+		return Copy{}, fmt.Errorf("the clone's backup_type is %s, expected %s", checkpoints.backupType, typeBackup)
 	}
-	set, replicated, err := readPosition(dir, p.name)
-	return Copy{Reported: set, Replicated: replicated, Bytes: n}, err
+
+	gtids, replicated, err := readPosition(dir, p.name)
+	return Copy{Reported: gtids, Replicated: replicated, Bytes: received}, err
 }
 
-// makeStaging makes the directory that the copy goes to, for its owner alone.
+// makeStaging creates the staging directory, accessible only to the datadir's owner.
 func makeStaging(job Job) error {
 	return asuser.With(job.StagingArea, func(area *asuser.Dir) error {
 		dir, err := area.Mkdir(filepath.Base(job.Staging), 0o700, job.CommandLine.Owner())

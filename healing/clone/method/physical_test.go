@@ -192,8 +192,7 @@ func TestMariabackupOfReplicaReportsSourcePosition(t *testing.T) {
 		t.Error(err)
 	}
 
-	// Trap R23 and P1: killed under --safe-slave-backup, the tool leaves the
-	// applier stopped; it is started again.
+	// A tool that is killed under --safe-slave-backup leaves the applier stopped. The donor restarts it.
 	d.limit.SetLimit(200 << 10)
 	killed := make(chan error, 1)
 	go func() {

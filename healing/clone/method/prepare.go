@@ -14,9 +14,8 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// Prepare applies the redo log that came with the copy, as the datadir's
-// owner. The tool says OK to copies that it should not (R22): that the stream
-// was whole was proved before, and the rehearsal boots what comes of it.
+// Prepare applies the redo log that came with the backup, as the datadir's owner. The tool reports success even for
+// some damaged backups, so the stream is verified before this step, and the result is test-started after it.
 func (p *Physical) Prepare(ctx context.Context, job Job) error {
 	if err := p.prepare(ctx, job); err != nil {
 		return fmt.Errorf("prepare the clone: %w", err)
@@ -25,7 +24,7 @@ func (p *Physical) Prepare(ctx context.Context, job Job) error {
 }
 
 func (p *Physical) prepare(ctx context.Context, job Job) error {
-	found, err := p.tools.Find(p.name)
+	binaries, err := p.tools.Find(p.name)
 	if err != nil {
 		return err
 	}
@@ -34,6 +33,7 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 		return err
 	}
 	defer dir.Close()
+
 	before, err := readCheckpoints(dir)
 	if err != nil {
 		return err
@@ -42,27 +42,46 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	if err != nil {
 		return err
 	}
-	argv := []string{found.Backup, "--no-defaults", "--prepare", "--target-dir=" + job.Staging, tool.OpenFilesOption()}
+
+	argv := p.prepareArgv(binaries.Backup, job, pluginArgs)
+	process, err := tool.Command{Argv: argv, UID: job.CommandLine.UID, GID: job.CommandLine.GID}.Start()
+	if err != nil {
+		return err
+	}
+	ctx, stop := stall.Watch(ctx, stall.Options{
+		Activity: "applying the redo log",
+		PID:      stall.Process(process.Record.PID),
+		Timeout:  p.opts.StallTimeout,
+	})
+	defer stop()
+	if err := process.WaitForSuccess(ctx); err != nil {
+		return err
+	}
+
+	if err := p.checkPrepared(dir, before); err != nil {
+		return err
+	}
+	if p.name == tool.Xtrabackup {
+		return removeDonorBinlog(dir)
+	}
+	return nil
+}
+
+// prepareArgv returns the command line that runs --prepare on the staged clone.
+func (p *Physical) prepareArgv(program string, job Job, pluginArgs []string) []string {
+	argv := []string{program, "--no-defaults", "--prepare", "--target-dir=" + job.Staging, tool.OpenFilesOption()}
 	argv = append(argv, pluginArgs...)
+
 	memory := p.opts.UseMemory
 	if memory == 0 {
 		memory = sandbox.RecoveryMemory(job.Staging, job.SpareMemory)
 	}
 	argv = append(argv, "--use-memory="+strconv.FormatInt(memory, 10))
-	c, err := tool.Command{Argv: append(argv, p.opts.Args...), UID: job.CommandLine.UID, GID: job.CommandLine.GID}.Start()
-	if err != nil {
-		return err
-	}
+	return append(argv, p.opts.Args...)
+}
 
-	ctx, stop := stall.Watch(ctx, stall.Options{
-		Activity: "applying the redo log",
-		PID:      stall.Process(c.Record.PID),
-		Timeout:  p.opts.StallTimeout,
-	})
-	defer stop()
-	if err := c.WaitForSuccess(ctx); err != nil {
-		return err
-	}
+// checkPrepared checks that --prepare has marked the clone as prepared, at an unchanged LSN, and that ibdata1 exists.
+func (p *Physical) checkPrepared(dir *asuser.Dir, before checkpoints) error {
 	after, err := readCheckpoints(dir)
 	switch {
 	case err != nil:
@@ -72,11 +91,9 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	case after.toLSN != before.toLSN:
 		return fmt.Errorf("the clone's final log sequence number changed from %d to %d", before.toLSN, after.toLSN)
 	}
+
 	if info, err := dir.Stat("ibdata1"); err != nil || !info.IsFile() {
 		return errors.Join(errors.New("the clone has no ibdata1"), err)
-	}
-	if p.name == tool.Xtrabackup {
-		return removeDonorBinlog(dir)
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func TestCloneRedirectsExternalTablespaces(t *testing.T) {
 	wantRefused(t, job, "that was unknown when the rebuild began")
 	must(t, os.RemoveAll(job.Staging))
 	if os.Geteuid() != 0 {
-		return // only root can make covers
+		return // only root can create bind mounts
 	}
 	job.BindMounts = covers[1:]
 	wantRefused(t, job, "that was unknown when the rebuild began")
@@ -75,7 +75,7 @@ func TestCloneRedirectsExternalTablespaces(t *testing.T) {
 	if got := source.read("SELECT GROUP_CONCAT(v) FROM d.far"); got != "one,two" || !maps.Equal(inodesOf(t, ext), live) {
 		t.Errorf("the live table is %s", got)
 	}
-	// A rehearsal that does not know of them refuses the copy.
+	// A test start without the bind mounts rejects the clone.
 	_, err = sandbox.TestStart(t.Context(), sandbox.TestStartOptions{
 		Options: sandbox.Options{CommandLine: job.CommandLine, Paths: job.Paths, StagingArea: job.StagingArea, BindMounts: covers[:1], BootTimeout: time.Minute, Logger: logger(t)},
 		Datadir: job.Staging, DonorExecuted: source.read("SELECT @@GLOBAL.gtid_executed"),

@@ -13,90 +13,105 @@ import (
 	"resilver/healing/clone/transfer"
 )
 
-// extractorExitGrace is how long a program that closed its input gets to say why.
+// extractorExitGrace is how long an extractor that has closed its input may take to print its error and exit.
 const extractorExitGrace = 2 * time.Second
 
 var errExtractorExited = errors.New("exited before the end of its input")
 
-// unpack feeds the stream to the unpacking program. Its input is closed, which
-// it takes for the end of a good stream whatever came (R22), only once the
-// stream was proved whole.
-func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, job Job, report func(done, total int64)) (int64, error) {
+// unpack extracts the stream into job.Staging with program (mbstream or xbstream), and returns the stream's size.
+//
+// The extractor takes any EOF for the end of a complete backup, so its input is closed only after the stream's trailer
+// has been verified.
+func (p *Physical) unpack(
+	ctx context.Context, conn net.Conn, program string, job Job, report func(done, total int64),
+) (int64, error) {
 	r, w, err := tool.Pipe()
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = w.Close() }()
+
 	argv := []string{program, "-x", "-C", job.Staging}
 	if p.opts.Parallel > 1 {
 		argv = append(argv, "--parallel="+strconv.Itoa(p.opts.Parallel)) // only mbstream has -p
 	}
-	c, err := tool.Command{Argv: argv, UID: job.CommandLine.UID, GID: job.CommandLine.GID, Stdin: r}.Start()
+	extractor, err := tool.Command{Argv: argv, UID: job.CommandLine.UID, GID: job.CommandLine.GID, Stdin: r}.Start()
 	_ = r.Close()
 	if err != nil {
 		return 0, err
 	}
-	n, err := p.feedExtractor(ctx, conn, c, transfer.ReceiveOptions{To: w, Progress: report, StallTimeout: p.opts.StallTimeout, Partitioned: job.Partitioned})
+
+	received, err := p.feedExtractor(ctx, conn, extractor, transfer.ReceiveOptions{
+		To:           w,
+		Progress:     report,
+		StallTimeout: p.opts.StallTimeout,
+		Partitioned:  job.Partitioned,
+	})
 	if err != nil {
-		return 0, p.abortExtractor(c, err)
+		return 0, p.abortExtractor(extractor, err)
 	}
 	if err := w.Close(); err != nil {
-		return 0, errors.Join(fmt.Errorf("unpack: %w", err), c.KillAndWait())
+		return 0, errors.Join(fmt.Errorf("unpack: %w", err), extractor.KillAndWait())
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", program, tool.ExitTimeout))
+
+	timeoutErr := fmt.Errorf("%s did not exit within %s after the stream ended", program, tool.ExitTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, timeoutErr)
 	defer cancel()
-	if err := c.Wait(ctx); err != nil {
+	if err := extractor.Wait(ctx); err != nil {
 		return 0, err
 	}
-	// It has nothing to say where all is well, and ends with status 0 also
-	// where it stopped at a file's name that it did not like.
-	if c.ErrorOutput() != "" {
-		return 0, c.WrapError(errors.New("exited with status 0 but reported errors"))
+
+	// The extractor also exits with status 0 if it stops at a file name that it rejects. On success it prints nothing.
+	if extractor.ErrorOutput() != "" {
+		return 0, extractor.WrapError(errors.New("exited with status 0 but reported errors"))
 	}
-	return n, nil
+	return received, nil
 }
 
-// feedExtractor receives into the program for as long as it lives.
-func (p *Physical) feedExtractor(ctx context.Context, conn net.Conn, c *tool.Process, opts transfer.ReceiveOptions) (int64, error) {
+// feedExtractor receives the stream into opts.To. It aborts with errExtractorExited if the extractor exits first.
+func (p *Physical) feedExtractor(
+	ctx context.Context, conn net.Conn, extractor *tool.Process, opts transfer.ReceiveOptions,
+) (int64, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	watched := make(chan struct{})
+	watcherDone := make(chan struct{})
 	go func() {
-		defer close(watched)
+		defer close(watcherDone)
 		select {
-		case <-c.Done():
+		case <-extractor.Done():
 			cancel(errExtractorExited)
 		case <-ctx.Done():
 		}
 	}()
-	n, err := transfer.Receive(ctx, conn, opts)
+
+	received, err := transfer.Receive(ctx, conn, opts)
 	cancel(nil)
-	<-watched
-	return n, err
+	<-watcherDone
+	return received, err
 }
 
-// abortExtractor ends the program. One that went first says why; what came of that to
-// the stream says nothing.
-func (p *Physical) abortExtractor(c *tool.Process, err error) error {
-	first := errors.Is(err, errExtractorExited) || errors.Is(err, syscall.EPIPE)
-	if first {
-		select {
-		case <-c.Done():
-		case <-time.After(extractorExitGrace):
+// abortExtractor kills the extractor after the stream has failed, and returns the error to report. If the extractor
+// failed first, that is the extractor's error, because streamErr is only a consequence.
+func (p *Physical) abortExtractor(extractor *tool.Process, streamErr error) error {
+	extractorFailedFirst := errors.Is(streamErr, errExtractorExited) || errors.Is(streamErr, syscall.EPIPE)
+	if !extractorFailedFirst {
+		if stall, ok := errors.AsType[*transfer.StallError](streamErr); ok {
+			streamErr = &StallError{After: stall.After}
 		}
+		return errors.Join(streamErr, extractor.KillAndWait())
 	}
-	gone := c.KillAndWait()
-	var stall *transfer.StallError
-	switch {
-	case first:
-		err = nil
-		if gone == nil {
-			err = c.Wait(context.Background())
-		}
-		if err == nil {
-			err = c.WrapError(errExtractorExited)
-		}
-	case errors.As(err, &stall):
-		err = &StallError{After: stall.After}
+
+	select {
+	case <-extractor.Done():
+	case <-time.After(extractorExitGrace):
 	}
-	return errors.Join(err, gone)
+	killErr := extractor.KillAndWait()
+
+	var exitErr error
+	if killErr == nil {
+		exitErr = extractor.Wait(context.Background())
+	}
+	if exitErr == nil {
+		exitErr = extractor.WrapError(errExtractorExited)
+	}
+	return errors.Join(exitErr, killErr)
 }

@@ -18,30 +18,32 @@ import (
 )
 
 const (
-	// ExitTimeout is how long a tool may take to end after its last byte.
+	// ExitTimeout is how long a tool may take to exit after its last byte.
 	ExitTimeout = 2 * time.Minute
-	// pipeSize lets a program and its stream run apart a little: the system's
-	// 64 KiB are slower than the line.
+	// pipeSize is the buffer between a tool and its stream. With the default of 64 KiB, the pipe is slower than the
+	// network.
 	pipeSize = 1 << 20
-	// maxOpenFiles is how many files a tool may have open: it holds every table of a
-	// server open at once, in a backup and when it prepares one.
+	// maxOpenFiles is the highest open file limit that a tool is given. It keeps every table open at once, both during
+	// a backup and while it prepares one.
 	maxOpenFiles = 100_000
 )
 
-// Pipe is a large pipe between a program and its stream.
+// Pipe returns a pipe with a large buffer, to connect a tool to its stream.
 func Pipe() (r, w *os.File, err error) {
-	if r, w, err = os.Pipe(); err != nil {
+	r, w, err = os.Pipe()
+	if err != nil {
 		return nil, nil, fmt.Errorf("create a pipe: %w", err)
 	}
-	if raw, err := w.SyscallConn(); err == nil { // not every system allows it
+
+	// Not every system allows a larger buffer, so errors are ignored.
+	if raw, err := w.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeSize) })
 	}
 	return r, w, nil
 }
 
-// OpenFilesOption is the option that asks for as many open files as the system
-// allows: told to have more than that, the tool stays at what it began with,
-// which is 1024 on most machines (10.11).
+// OpenFilesOption returns the option that raises a tool's open file limit, at most to the hard limit. A tool that is
+// asked for more keeps its initial limit, which is 1024 on most machines (seen with MariaDB 10.11).
 func OpenFilesOption() string {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
@@ -58,26 +60,27 @@ type Command struct {
 	Stdout   io.Writer // nil: /dev/null
 }
 
-// Process is a running program. It has a process group of its own, and dies
-// with this process.
+// Process is a running program. It has its own process group, and dies with the sidecar.
 type Process struct {
 	Record  proc.Record
 	name    string
 	stderr  *stderrBuffer
 	child   *proc.Child
-	exitErr error // how it ended; read after it is gone
+	exitErr error // valid only after the process has exited
 }
 
-// Start returns once the process exists. The caller waits for it.
-func (o Command) Start() (*Process, error) {
-	p := &Process{name: o.Argv[0], stderr: &stderrBuffer{}}
-	cmd := exec.Command(o.Argv[0], o.Argv[1:]...)
+// Start starts the program. The caller must wait for the process, or kill it.
+func (c Command) Start() (*Process, error) {
+	p := &Process{name: c.Argv[0], stderr: &stderrBuffer{}}
+
+	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
-	if o.Stdin != nil {
-		cmd.Stdin = o.Stdin
+	if c.Stdin != nil {
+		cmd.Stdin = c.Stdin
 	}
-	cmd.Stdout, cmd.Stderr = o.Stdout, p.stderr
+	cmd.Stdout = c.Stdout
+	cmd.Stderr = p.stderr
 	cmd.WaitDelay = proc.PipeGrace
 
 	opts := proc.ChildOptions{
@@ -88,9 +91,9 @@ func (o Command) Start() (*Process, error) {
 		OnExit: func(err error) { p.exitErr = err },
 	}
 	if os.Geteuid() == 0 {
-		opts.Credential = &syscall.Credential{Uid: o.UID, Gid: o.GID}
-	} else if uint32(os.Geteuid()) != o.UID {
-		return nil, fmt.Errorf("start %s: only root can run it as uid %d", p.name, o.UID)
+		opts.Credential = &syscall.Credential{Uid: c.UID, Gid: c.GID}
+	} else if uint32(os.Geteuid()) != c.UID {
+		return nil, fmt.Errorf("start %s: only root can run it as uid %d", p.name, c.UID)
 	}
 
 	child, err := proc.Start(cmd, opts)
@@ -101,32 +104,33 @@ func (o Command) Start() (*Process, error) {
 	return p, nil
 }
 
-// Output runs a program that answers soon, and returns its standard output.
-func (o Command) Output(ctx context.Context, limit time.Duration) (string, error) {
+// Output runs a short-lived program, and returns its standard output.
+func (c Command) Output(ctx context.Context, timeout time.Duration) (string, error) {
 	var out strings.Builder
-	o.Stdout = &out
-	_, err := o.run(ctx, limit)
+	c.Stdout = &out
+	_, err := c.run(ctx, timeout)
 	return out.String(), err
 }
 
-func (o Command) run(ctx context.Context, limit time.Duration) (*Process, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
+// run starts the program and waits for it to exit. It kills the program after timeout.
+func (c Command) run(ctx context.Context, timeout time.Duration) (*Process, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %s", timeout))
 	defer cancel()
-	p, err := o.Start()
+
+	p, err := c.Start()
 	if err != nil {
 		return nil, err
 	}
 	return p, p.Wait(ctx)
 }
 
-// Done is closed once the process is gone.
+// Done returns a channel that is closed once the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.child.Done }
 
-// Kill ends the program and its group at once: the tools ignore everything
-// else (R23). It may be called at any time.
+// Kill sends SIGKILL to the process group, because the tools ignore other signals. It may be called at any time.
 func (p *Process) Kill() { p.child.Signal(syscall.SIGKILL) }
 
-// KillAndWait kills the program and returns when it is gone.
+// KillAndWait kills the program, and waits for it to exit.
 func (p *Process) KillAndWait() error {
 	if err := p.child.Kill(); err != nil {
 		return fmt.Errorf("%s: %w", p.name, err)
@@ -134,8 +138,8 @@ func (p *Process) KillAndWait() error {
 	return nil
 }
 
-// Wait waits for the end and says how it was; when ctx ends first, the program
-// is killed, and that is the error.
+// Wait waits for the program to exit, and returns an error if it failed. If ctx is cancelled first, Wait kills the
+// program and returns the cause.
 func (p *Process) Wait(ctx context.Context) error {
 	select {
 	case <-p.child.Done:
@@ -148,29 +152,27 @@ func (p *Process) Wait(ctx context.Context) error {
 	return p.WrapError(p.exitErr)
 }
 
-// successLine is the last line that both tools write to standard error when, as
-// they think, all went well.
+// successLine ends the last line that both tools write to standard error if they consider a run successful.
 const successLine = "completed OK!"
 
-// WaitForSuccess waits, and wants the tool's own word beside its exit status.
+// WaitForSuccess is like Wait, but also requires the tool's success message as the last line of standard error.
 func (p *Process) WaitForSuccess(ctx context.Context) error {
 	if err := p.Wait(ctx); err != nil {
 		return err
 	}
-	if last := p.stderr.lastLine(); !strings.HasSuffix(last, successLine) {
+	if !strings.HasSuffix(p.stderr.lastLine(), successLine) {
 		return p.WrapError(fmt.Errorf("exited with status 0 but did not print %q", successLine))
 	}
 	return nil
 }
 
-// ErrorOutput is why the program failed, in its own words and one line; empty
-// where it said nothing.
+// ErrorOutput returns the program's own explanation of a failure as one line, or "" if it printed none.
 func (p *Process) ErrorOutput() string { return p.stderr.failureReason() }
 
-// WrapError adds the program's name and complaint to an error.
+// WrapError adds the program's name and its error output to err.
 func (p *Process) WrapError(err error) error {
-	if said := p.ErrorOutput(); said != "" {
-		return fmt.Errorf("%s: %w: %s", p.name, err, said)
+	if output := p.ErrorOutput(); output != "" {
+		return fmt.Errorf("%s: %w: %s", p.name, err, output)
 	}
 	return fmt.Errorf("%s: %w", p.name, err)
 }

@@ -9,107 +9,115 @@ import (
 )
 
 const (
-	maxLineBytes  = 600 // of a line, in bytes
-	maxTailLines  = 20  // lines kept of the end
-	maxErrorLines = 3   // lines in an error
+	maxLineBytes  = 600 // longer lines are truncated
+	maxTailLines  = 20
+	maxErrorLines = 3
 )
 
-// stderrBuffer keep what matters of a program's standard error: its last lines,
-// and those that complain. The tools write a line for every file.
+// stderrBuffer keeps the last lines and the last error messages of a tool's standard error. The whole output would be
+// too long, because the tools write a line for every file.
 type stderrBuffer struct {
 	mu           sync.Mutex
-	partialLine  []byte   // of a line whose end has not come
+	partialLine  []byte   // the text after the last newline
 	tail         []string // the last lines
-	errorLines   []string // the last ones that complain
-	tooManyFiles bool     // a line said that the open file limit was reached
+	errorLines   []string // the last lines that report an error
+	tooManyFiles bool     // a line reported that the open file limit was reached
 }
 
-// tooManyFilesHint comes before the tool's own words, which end with what looks like a corrupt file.
+// tooManyFilesHint precedes the tool's own messages, the last of which wrongly suggests a corrupt file.
 const tooManyFilesHint = "too many open files: the tool needs one for each InnoDB table and partition; " +
 	"raise the sidecar's hard limit on every node (LimitNOFILE under systemd)"
 
-// progressPattern are lines about one file, whose name may say anything.
+// progressPattern matches routine progress lines. They may contain file names that look like errors.
 var progressPattern = regexp.MustCompile(`Streaming |Copying |Compressing |Decompressing |Moving |\.\.\.done|DONE:|>> log scanned|\[Note\]`)
 
-// shutdownPattern are the lines with which a tool ends, whatever the reason.
+// shutdownPattern matches the lines that a tool prints when it exits, whatever the reason.
 var shutdownPattern = regexp.MustCompile(`(?i)starting shutdown|shutdown completed|buffer pool dump`)
 
 var errorPattern = regexp.MustCompile(`(?i)\b(errors?|fatal|failed|fails|cannot|can't|denied|missing|refused|invalid|corrupt\w*|errno|errcode|unable|only able|try increasing|too small|overwritten|aborted|exceeded)\b`)
 
-// linePrefix is the thread and the time that the tools write before a line.
+// linePrefix matches the thread number and timestamp at the start of a line.
 var linePrefix = regexp.MustCompile(`^\[\d+\] \d{4}-\d\d-\d\d \d\d:\d\d:\d\d |^\d{4}-\d\d-\d\d[T ]+[\d:.+-]+Z? \d+ |^[\d-]+T[\d:.]+(?:[+-][\d:]+|Z) `)
 
-// diskFullPattern is how InnoDB says that there is no room, where it gives the system's
-// number alone.
+// diskFullPattern matches InnoDB's messages that report a full disk only by its errno.
 var diskFullPattern = regexp.MustCompile(`(?i)\b(?:error|errno):? 28\b`)
 
-func (l *stderrBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (b *stderrBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
 	for rest := p; len(rest) > 0; {
-		line, after, ended := bytes.Cut(rest, []byte("\n"))
-		if room := maxLineBytes - len(l.partialLine); room > 0 {
-			l.partialLine = append(l.partialLine, line[:min(len(line), room)]...)
+		line, after, isComplete := bytes.Cut(rest, []byte("\n"))
+		if room := maxLineBytes - len(b.partialLine); room > 0 {
+			b.partialLine = append(b.partialLine, line[:min(len(line), room)]...)
 		}
-		if ended {
-			l.addLine(string(l.partialLine))
-			l.partialLine = l.partialLine[:0]
+		if isComplete {
+			b.addLine(string(b.partialLine))
+			b.partialLine = b.partialLine[:0]
 		}
 		rest = after
 	}
 	return len(p), nil
 }
 
-func (l *stderrBuffer) addLine(text string) {
+// addLine stores a complete line without its timestamp. The caller holds b.mu.
+func (b *stderrBuffer) addLine(text string) {
 	text = strings.TrimSpace(linePrefix.ReplaceAllString(strings.ToValidUTF8(text, "?"), ""))
 	if text == "" {
 		return
 	}
 	text = diskFullPattern.ReplaceAllString(text, "$0 (no space left on device)")
-	l.tail = appendBounded(l.tail, text, maxTailLines)
+
+	b.tail = appendBounded(b.tail, text, maxTailLines)
 	if errorPattern.MatchString(text) && !progressPattern.MatchString(text) {
-		l.errorLines = appendBounded(l.errorLines, text, maxErrorLines)
-		l.tooManyFiles = l.tooManyFiles || strings.Contains(text, "Too many open files")
+		b.errorLines = appendBounded(b.errorLines, text, maxErrorLines)
+		b.tooManyFiles = b.tooManyFiles || strings.Contains(text, "Too many open files")
 	}
 }
 
-func appendBounded(lines []string, text string, most int) []string {
-	if lines = append(lines, text); len(lines) > most {
-		lines = lines[len(lines)-most:]
+// appendBounded appends a line, and drops the oldest lines beyond limit.
+func appendBounded(lines []string, line string, limit int) []string {
+	lines = append(lines, line)
+	if len(lines) > limit {
+		lines = lines[len(lines)-limit:]
 	}
 	return lines
 }
 
-// lastLine is the last line that is not empty.
-func (l *stderrBuffer) lastLine() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.partialLine) > 0 {
-		return strings.TrimSpace(string(l.partialLine))
+// lastLine returns the last non-empty line, even if it has no newline yet.
+func (b *stderrBuffer) lastLine() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if len(b.partialLine) > 0 {
+		return strings.TrimSpace(string(b.partialLine))
 	}
-	if len(l.tail) == 0 {
+	if len(b.tail) == 0 {
 		return ""
 	}
-	return l.tail[len(l.tail)-1]
+	return b.tail[len(b.tail)-1]
 }
 
-// failureReason is why the program failed, in its own words and one line.
-func (l *stderrBuffer) failureReason() string {
-	l.mu.Lock()
-	complaints := strings.Join(l.errorLines, "; ")
-	if l.tooManyFiles {
-		complaints = tooManyFilesHint + ": " + complaints
+// failureReason returns the tool's error messages as one line. If there are none, it returns the last line before the
+// tool's shutdown messages.
+func (b *stderrBuffer) failureReason() string {
+	b.mu.Lock()
+	messages := strings.Join(b.errorLines, "; ")
+	if b.tooManyFiles {
+		messages = tooManyFilesHint + ": " + messages
 	}
-	l.mu.Unlock()
-	if complaints != "" {
-		return complaints
+	b.mu.Unlock()
+	if messages != "" {
+		return messages
 	}
-	if last := l.lastLine(); !shutdownPattern.MatchString(last) {
+
+	if last := b.lastLine(); !shutdownPattern.MatchString(last) {
 		return last
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, line := range slices.Backward(l.tail) {
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, line := range slices.Backward(b.tail) {
 		if !shutdownPattern.MatchString(line) && !progressPattern.MatchString(line) {
 			return line
 		}
@@ -117,9 +125,9 @@ func (l *stderrBuffer) failureReason() string {
 	return ""
 }
 
-// tailText is the end of what the program said.
-func (l *stderrBuffer) tailText() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Join(append(append([]string{}, l.tail...), string(l.partialLine)), "\n")
+// tailText returns the last lines of the output.
+func (b *stderrBuffer) tailText() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.Join(append(slices.Clone(b.tail), string(b.partialLine)), "\n")
 }

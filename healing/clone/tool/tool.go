@@ -2,7 +2,7 @@
 // the recipient unpacks and prepares it. It neither chooses a backup's options nor validates the result. It may
 // import only healing/{clone,node}, watchdog and config packages.
 //
-// To support another tool, add an entry to kinds in tool.go, a command line in healing/clone/donor/command.go, a
+// To support another tool, add an entry to toolSpecs in tool.go, a command line in healing/clone/donor/command.go, a
 // method in healing/clone/method that reads its position, a key in config, and the wiring in
 // cmd/internal/sidecar/healer.go.
 package tool
@@ -23,19 +23,20 @@ import (
 	"resilver/watchdog/series"
 )
 
-// Name is what configuration, requests and history call a backup tool.
+// Name identifies a backup tool in the configuration, in requests and in the history.
 type Name string
 
-// The tools. Percona's was not run: its part was proved with a stand-in that
-// has its command line (package xtrabackuptest).
+// The supported tools. Percona's real xtrabackup is untested: the tests use a stand-in with the same command line
+// (package xtrabackuptest).
 const (
 	Mariabackup Name = "mariabackup"
 	Xtrabackup  Name = "xtrabackup"
 )
 
 type toolSpec struct {
-	flavor          string   // of the servers that it copies
-	backup, extract []string // names of the programs
+	flavor  string   // the flavor of the servers that the tool can back up
+	backup  []string // the possible names of Binaries.Backup
+	extract []string // the possible names of Binaries.Extract
 }
 
 var toolSpecs = map[Name]toolSpec{
@@ -43,9 +44,11 @@ var toolSpecs = map[Name]toolSpec{
 	Xtrabackup:  {"mysql", []string{"xtrabackup"}, []string{"xbstream"}},
 }
 
-// Binaries are a tool's on this machine: one makes and prepares backups, the
-// other unpacks their stream.
-type Binaries struct{ Backup, Extract string }
+// Binaries are the paths of a tool's two programs on this machine.
+type Binaries struct {
+	Backup  string // takes and prepares backups
+	Extract string // unpacks a backup stream
+}
 
 // Finder looks for programs in Dirs, in order.
 type Finder struct {
@@ -55,18 +58,18 @@ type Finder struct {
 	versions map[string]cachedVersion
 }
 
-// Find looks for a tool's programs.
+// Find returns the paths of a tool's programs.
 func (f *Finder) Find(name Name) (Binaries, error) {
-	k := toolSpecs[name]
-	backup, err := f.FindBinary(k.backup...)
+	spec := toolSpecs[name]
+	backup, err := f.FindBinary(spec.backup...)
 	if err != nil {
 		return Binaries{}, err
 	}
-	extract, err := f.FindBinary(k.extract...)
-	return Binaries{backup, extract}, err
+	extract, err := f.FindBinary(spec.extract...)
+	return Binaries{Backup: backup, Extract: extract}, err
 }
 
-// FindBinary looks for a program by any of its names.
+// FindBinary returns the path of the first executable that has one of the names.
 func (f *Finder) FindBinary(names ...string) (string, error) {
 	for _, name := range names {
 		for _, dir := range f.Dirs {
@@ -79,88 +82,105 @@ func (f *Finder) FindBinary(names ...string) (string, error) {
 	return "", fmt.Errorf("%s not found in %v: install it, or add its directory to the sidecar's PATH", names[0], f.Dirs)
 }
 
-// FindCompatible finds a tool that may copy a server of this flavour and version: it must
-// be of the same release series, as files of another may mean something else.
-func (f *Finder) FindCompatible(ctx context.Context, name Name, flavor string, server int) (Binaries, error) {
-	k := toolSpecs[name]
-	switch {
-	case flavor != k.flavor:
-		return Binaries{}, fmt.Errorf("%s requires %s, but the server is %s", name, series.Engine(k.flavor), cmp.Or(flavor, "unknown"))
-	case series.UnsupportedReason(flavor, server) != "":
-		return Binaries{}, errors.New(series.UnsupportedReason(flavor, server))
+// FindCompatible is like Find, but also checks that the tool can back up a server of this flavor and version. The tool
+// must be of the same release series, because the file formats may differ between series.
+func (f *Finder) FindCompatible(ctx context.Context, name Name, flavor string, serverVersion int) (Binaries, error) {
+	spec := toolSpecs[name]
+	if flavor != spec.flavor {
+		return Binaries{}, fmt.Errorf("%s requires %s, but the server is %s",
+			name, series.Engine(spec.flavor), cmp.Or(flavor, "unknown"))
 	}
-	found, err := f.Find(name)
+	if reason := series.UnsupportedReason(flavor, serverVersion); reason != "" {
+		return Binaries{}, errors.New(reason)
+	}
+
+	binaries, err := f.Find(name)
 	if err != nil {
 		return Binaries{}, err
 	}
-	is, err := f.versionOf(ctx, found.Backup)
+
+	toolVersion, err := f.versionOf(ctx, binaries.Backup)
 	switch {
 	case err != nil:
-		return found, err
-	case is/100 != server/100:
-		return found, fmt.Errorf("the installed %s is version %s, but the server is version %s", name, series.Number(is/100), series.Number(server/100))
-	case name == Xtrabackup && is < oldestXtrabackup:
-		return found, fmt.Errorf("the installed xtrabackup is version 8.0.%d, which refuses newer servers: upgrade it to 8.0.%d or later", is%100, oldestXtrabackup%100)
+		return binaries, err
+	case toolVersion/100 != serverVersion/100:
+		return binaries, fmt.Errorf("the installed %s is version %s, but the server is version %s",
+			name, series.Number(toolVersion/100), series.Number(serverVersion/100))
+	case name == Xtrabackup && toolVersion < oldestXtrabackup:
+		return binaries, fmt.Errorf("the installed xtrabackup is version 8.0.%d, which refuses newer servers: upgrade it to 8.0.%d or later",
+			toolVersion%100, oldestXtrabackup%100)
 	}
-	return found, nil
+	return binaries, nil
 }
 
 // oldestXtrabackup is the first release that backs up later patch releases of its series. Every supported server is
 // newer than it.
 const oldestXtrabackup = 80034
 
-// cachedVersion is what a program said of itself when it was this file.
+// cachedVersion is a program's version, which is valid while the file keeps this size and modification time.
 type cachedVersion struct {
 	size    int64
 	modTime time.Time
 	number  int
 }
 
-// versionOf is a program's version as one number, 101118 for 10.11.18. Each
-// file is asked once.
+// versionOf returns a program's version as one number, such as 101118 for 10.11.18. The result is cached until the
+// file changes.
 func (f *Finder) versionOf(ctx context.Context, program string) (int, error) {
 	info, err := os.Stat(program)
 	if err != nil {
 		return 0, fmt.Errorf("get the backup tool's version: %w", err)
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if v := f.versions[program]; v.number > 0 && v.size == info.Size() && v.modTime.Equal(info.ModTime()) {
-		return v.number, nil
+	cached := f.versions[program]
+	if cached.number > 0 && cached.size == info.Size() && cached.modTime.Equal(info.ModTime()) {
+		return cached.number, nil
 	}
-	n, err := queryVersion(ctx, program)
+
+	number, err := queryVersion(ctx, program)
 	if err != nil {
 		return 0, fmt.Errorf("ask %s for its version: %w", program, err)
 	}
+
 	if f.versions == nil {
 		f.versions = map[string]cachedVersion{}
 	}
-	f.versions[program] = cachedVersion{info.Size(), info.ModTime(), n}
-	return n, nil
+	f.versions[program] = cachedVersion{size: info.Size(), modTime: info.ModTime(), number: number}
+	return number, nil
 }
 
 const versionTimeout = 20 * time.Second
 
-// versionPattern is in what both tools say of themselves: "… based on MariaDB
-// server 10.11.18-MariaDB …", "… version 8.4.0-3 based on MySQL server 8.4.0 …".
+// versionPattern matches the --version output of both tools, such as "based on MariaDB server 10.11.18-MariaDB" and
+// "version 8.4.0-3 based on MySQL server 8.4.0".
 var versionPattern = regexp.MustCompile(`based on (?:MariaDB|MySQL) server (\d{1,2})\.(\d{1,2})(?:\.(\d{1,2}))?\b`)
 
+// queryVersion runs a program with --version, and returns the version of the server that it is based on.
 func queryVersion(ctx context.Context, program string) (int, error) {
 	// Both tools print it to standard error, but a wrapper script may redirect that.
-	out := &stderrBuffer{}
-	c := Command{Argv: []string{program, "--version"}, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Stdout: out}
-	p, err := c.run(ctx, versionTimeout)
+	stdout := &stderrBuffer{}
+	command := Command{
+		Argv:   []string{program, "--version"},
+		UID:    uint32(os.Geteuid()),
+		GID:    uint32(os.Getegid()),
+		Stdout: stdout,
+	}
+	process, err := command.run(ctx, versionTimeout)
 	if err != nil {
 		return 0, err
 	}
-	said := out.tailText() + "\n" + p.stderr.tailText()
-	m := versionPattern.FindStringSubmatch(said)
-	if m == nil {
-		return 0, fmt.Errorf("unexpected output: %.80q", strings.TrimSpace(said))
+
+	output := stdout.tailText() + "\n" + process.stderr.tailText()
+	match := versionPattern.FindStringSubmatch(output)
+	if match == nil {
+		return 0, fmt.Errorf("unexpected output: %.80q", strings.TrimSpace(output))
 	}
+
 	number := 0
-	for _, part := range m[1:] {
-		n, _ := strconv.Atoi("0" + part)
+	for _, part := range match[1:] {
+		n, _ := strconv.Atoi("0" + part) // the patch level may be empty
 		number = number*100 + n
 	}
 	return number, nil

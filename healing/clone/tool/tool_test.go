@@ -100,7 +100,7 @@ func TestSuccessNeedsExitStatusAndSuccessLine(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	// Trap R23: SIGTERM does nothing to it; its whole group is gone.
+	// The tool ignores SIGTERM, but its whole process group must still be killed.
 	path := writeScript(t, dir, "tool", "trap '' TERM; sleep 1000 & sleep 1000")
 	child, err := Command{Argv: []string{path}, UID: uint32(os.Geteuid())}.Start()
 	if err != nil {

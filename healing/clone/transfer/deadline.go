@@ -6,31 +6,30 @@ import (
 	"time"
 )
 
-// expiredDeadline is a deadline that has passed: it interrupts what is waiting.
+// expiredDeadline is in the past, so setting it interrupts blocked I/O.
 var expiredDeadline = time.Unix(1, 0)
 
-// interruptRead ends a read under way, where the reader knows deadlines.
+// interruptRead aborts a blocked read, if the reader supports deadlines.
 func interruptRead(r io.Reader) {
-	if d, ok := r.(interface{ SetReadDeadline(time.Time) error }); ok {
-		_ = d.SetReadDeadline(expiredDeadline)
+	if conn, ok := r.(interface{ SetReadDeadline(time.Time) error }); ok {
+		_ = conn.SetReadDeadline(expiredDeadline)
 	}
 }
 
-// interruptWrite ends a write under way, where the writer knows deadlines.
+// interruptWrite aborts a blocked write, if the writer supports deadlines.
 func interruptWrite(w io.Writer) {
-	if d, ok := w.(interface{ SetWriteDeadline(time.Time) error }); ok {
-		_ = d.SetWriteDeadline(expiredDeadline)
+	if conn, ok := w.(interface{ SetWriteDeadline(time.Time) error }); ok {
+		_ = conn.SetWriteDeadline(expiredDeadline)
 	}
 }
 
-// deadlineWriter gives every write its own deadline, where the writer knows
-// deadlines, until it is interrupted.
+// deadlineWriter applies a timeout to each write, if the underlying writer supports deadlines.
 type deadlineWriter struct {
 	w       io.Writer
-	timeout time.Duration
+	timeout time.Duration // 0 means none
 
 	mu            sync.Mutex
-	deadlineFixed bool
+	deadlineFixed bool // the stream is ending, so Write no longer extends the deadline
 }
 
 func (d *deadlineWriter) Write(b []byte) (int, error) {
@@ -42,7 +41,7 @@ func (d *deadlineWriter) Write(b []byte) (int, error) {
 	return d.w.Write(b)
 }
 
-// interrupt ends the write under way and all that follow.
+// interrupt makes the current write and all later ones fail.
 func (d *deadlineWriter) interrupt() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -52,7 +51,7 @@ func (d *deadlineWriter) interrupt() {
 	}
 }
 
-// allowErrorFrame lets the error frame through.
+// allowErrorFrame sets a final deadline that leaves time to write an error frame, even after interrupt.
 func (d *deadlineWriter) allowErrorFrame() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -14,96 +14,102 @@ import (
 	"resilver/config/quote"
 )
 
-// A stream is a greeting and then frames. Each frame's checksum goes over its
-// header and payload and begins with the checksum of the frame before, the
-// first with that of the greeting's random number: a frame that is missing,
-// doubled, in another place, or from another stream is found where it stands.
+// A stream consists of a greeting and a sequence of frames. Numbers are big-endian, and sizes are in bytes:
 //
 //	greeting: magic (16) random (16)
 //	frame:    kind (1) zero (3) length (4) number (8) crc32c (4) payload
 //
-// Numbers are big-endian. A whole stream ends with a trailer, which says how
-// many bytes and frames of data there were and the SHA-256 of their checksums,
-// and with nothing after it. Each frame's bytes are proved by its checksum, and
-// against an attacker on the line by TLS; the order and the whole by the chain and
-// the trailer. Tools say "OK" to less (mbstream, cut at a chunk; R22).
+// Each frame's checksum covers its header and payload, and is seeded with the checksum of the previous frame. The first
+// is seeded with the checksum of the greeting's random bytes. So a frame that is missing, duplicated, out of order or
+// from another stream is detected at once. TLS, not the checksums, protects against an attacker on the network.
+//
+// A complete stream ends with a trailer, which holds the number of data bytes and data frames, and the SHA-256 of their
+// checksums. The tools' own checks are not enough: mbstream accepts a stream that is truncated at a chunk boundary.
 const (
 	magic      = "resilver-copy/2\n"
 	randomSize = 16
 	headerSize = 20
-	// maxPayload bounds what a receiver holds at once.
+	// maxPayload limits the memory that a receiver needs for a frame.
 	maxPayload = 1 << 20
-	// maxErrorText bounds an error's line.
+	// maxErrorText limits the length of an error message.
 	maxErrorText = 1000
 )
 
-// Kinds of frames.
+// The kinds of frames.
 const (
 	kindData    = 'D'
-	kindTotal   = 'I' // payload: bytes expected in all (8), an estimate
-	kindError   = 'E' // payload: one line of text; the stream ends here
-	kindTrailer = 'T' // payload: bytes (8) data frames (8) SHA-256 of their checksums (32)
+	kindTotal   = 'I' // payload: estimated total bytes (8)
+	kindError   = 'E' // payload: one line of text; it ends the stream
+	kindTrailer = 'T' // payload: data bytes (8), data frames (8), SHA-256 of their checksums (32)
 )
 
 const trailerSize = 8 + 8 + sha256.Size
 
-// ErrIncomplete is a stream that is not whole, for whatever reason.
+// ErrIncomplete means that a stream is truncated or corrupt.
 var ErrIncomplete = errors.New("the stream is incomplete or damaged")
 
 // ErrConnectionLost means that the connection to the donor failed or was closed in the middle of a transfer.
 var ErrConnectionLost = errors.New("the connection to the donor was lost")
 
-// DonorError is what the donor said instead of the end of a stream.
+// DonorError is an error that the donor sent in place of the trailer.
 type DonorError struct {
 	Text string
-	// Blameless says that the cause was not the donor's: see SendOptions.
+	// Blameless means that the donor was not at fault; see [SendOptions].
 	Blameless bool
 }
 
-// blamelessMark begins such a line. No other has a blank there, and earlier releases drop it.
+// blamelessMark is the first byte of an error frame if the donor is not at fault. No other error text starts with a
+// space, and earlier releases strip it.
 const blamelessMark = ' '
 
-// parseDonorError reads such a line. Earlier releases have no mark, and these words for their lease.
+// legacyBlamelessTexts identify the lease errors of earlier releases, which do not send blamelessMark.
+var legacyBlamelessTexts = []string{
+	"token not applied here yet",
+	"token is not that of the lease in force",
+	"no quorum: no raft leader answered",
+}
+
+// parseDonorError decodes the payload of an error frame.
 func parseDonorError(line string) *DonorError {
-	e := &DonorError{Text: oneLine(line), Blameless: line != "" && line[0] == blamelessMark}
-	for _, words := range []string{"token not applied here yet", "token is not that of the lease in force", "no quorum: no raft leader answered"} {
-		e.Blameless = e.Blameless || strings.Contains(line, words)
+	blameless := line != "" && line[0] == blamelessMark
+	for _, text := range legacyBlamelessTexts {
+		blameless = blameless || strings.Contains(line, text)
 	}
-	return e
+	return &DonorError{Text: oneLine(line), Blameless: blameless}
 }
 
 func (e *DonorError) Error() string { return "the donor reported: " + e.Text }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksumChain is the state that both ends keep of a stream.
+// checksumChain is the running checksum of a stream, with the totals for its trailer. Both ends compute it.
 type checksumChain struct {
-	crc        uint32
-	nextFrame  uint64    // of the next frame
-	dataBytes  uint64    // of data
-	dataFrames uint64    // of data
-	digest     hash.Hash // of the checksums of data frames
+	crc        uint32 // the checksum of the last frame
+	nextFrame  uint64 // the sequence number of the next frame
+	dataBytes  uint64
+	dataFrames uint64
+	digest     hash.Hash // covers the checksums of the data frames
 }
 
 func newChecksumChain(random []byte) *checksumChain {
 	return &checksumChain{crc: crc32.Checksum(random, castagnoli), digest: sha256.New()}
 }
 
-// advance returns the checksum of the next frame.
+// advance adds a frame to the chain, and returns its checksum.
 func (s *checksumChain) advance(header, payload []byte) uint32 {
 	s.crc = crc32.Update(crc32.Update(s.crc, castagnoli, header), castagnoli, payload)
 	s.nextFrame++
 	return s.crc
 }
 
-// countData counts the data of the frame that next was just called for.
+// countData adds a data frame to the trailer's totals. It must follow the call of advance for that frame.
 func (s *checksumChain) countData(data []byte) {
 	s.dataBytes += uint64(len(data))
 	s.dataFrames++
 	s.digest.Write(binary.BigEndian.AppendUint32(nil, s.crc))
 }
 
-// trailer is what both ends must agree on.
+// trailer returns the trailer's payload for the data so far.
 func (s *checksumChain) trailer() []byte {
 	b := make([]byte, 0, trailerSize)
 	b = binary.BigEndian.AppendUint64(b, s.dataBytes)
@@ -117,83 +123,96 @@ type frameWriter struct {
 	chain *checksumChain
 }
 
-// writeGreeting begins a stream.
+// writeGreeting starts a stream with the magic string and a random seed for the checksums.
 func writeGreeting(w io.Writer) (*frameWriter, error) {
-	b := append(make([]byte, 0, len(magic)+randomSize), magic...)
-	b = b[:cap(b)]
-	if _, err := rand.Read(b[len(magic):]); err != nil {
+	greeting := make([]byte, len(magic)+randomSize)
+	copy(greeting, magic)
+	seed := greeting[len(magic):]
+	if _, err := rand.Read(seed); err != nil {
 		return nil, fmt.Errorf("begin a stream: %w", err)
 	}
-	if _, err := w.Write(b); err != nil {
+
+	if _, err := w.Write(greeting); err != nil {
 		return nil, fmt.Errorf("write a stream: %w", err)
 	}
-	return &frameWriter{w: w, chain: newChecksumChain(b[len(magic):])}, nil
+	return &frameWriter{w: w, chain: newChecksumChain(seed)}, nil
 }
 
-// writeFrame writes the frame whose payload stands in buf after room for a header.
+// writeFrame writes one frame. buf holds headerSize bytes of room for the header, followed by the payload.
 func (f *frameWriter) writeFrame(kind byte, buf []byte) error {
 	header, payload := buf[:headerSize], buf[headerSize:]
-	header[0], header[1], header[2], header[3] = kind, 0, 0, 0
+	header[0] = kind
+	clear(header[1:4])
 	binary.BigEndian.PutUint32(header[4:], uint32(len(payload)))
 	binary.BigEndian.PutUint64(header[8:], f.chain.nextFrame)
 	binary.BigEndian.PutUint32(header[16:], f.chain.advance(header[:16], payload))
 	if kind == kindData {
 		f.chain.countData(payload)
 	}
+
 	if _, err := f.w.Write(buf); err != nil {
 		return fmt.Errorf("write a stream: %w", err)
 	}
 	return nil
 }
 
-// writeControlFrame writes a frame that is not data.
+// writeControlFrame writes a size estimate, an error or the trailer.
 func (f *frameWriter) writeControlFrame(kind byte, payload []byte) error {
 	return f.writeFrame(kind, append(make([]byte, headerSize), payload...))
 }
 
-// frameReader reads frames and believes none of them before its checksum.
+// frameReader reads frames, and returns none before it has verified the checksum.
 type frameReader struct {
 	r     io.Reader
 	chain *checksumChain
 	buf   []byte
 }
 
+// incompleteErrorf returns a formatted error that wraps ErrIncomplete.
 func incompleteErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrIncomplete, fmt.Errorf(format, args...))
 }
 
+// readGreeting checks the magic string at the start of a stream, and returns a reader for the frames after it.
 func readGreeting(r io.Reader) (*frameReader, error) {
-	b := make([]byte, len(magic)+randomSize)
-	n, err := io.ReadFull(r, b)
-	if got := string(b[:n]); n > 0 && !strings.HasPrefix(got, magic) && !strings.HasPrefix(magic, got) {
-		return nil, incompleteErrorf("not a resilver stream: it begins with %q", got)
+	greeting := make([]byte, len(magic)+randomSize)
+	n, err := io.ReadFull(r, greeting)
+
+	// Even a short read can show that this is another kind of stream.
+	received := string(greeting[:n])
+	if n > 0 && !strings.HasPrefix(received, magic) && !strings.HasPrefix(magic, received) {
+		return nil, incompleteErrorf("not a resilver stream: it begins with %q", received)
 	}
 	if err != nil {
 		return nil, incompleteErrorf("it ended inside its header: %w", connectionLost(err))
 	}
-	return &frameReader{r: r, chain: newChecksumChain(b[len(magic):])}, nil
+	return &frameReader{r: r, chain: newChecksumChain(greeting[len(magic):])}, nil
 }
 
-// readFrame reads one frame. Its payload is valid until the next one.
-func (f *frameReader) readFrame() (byte, []byte, error) {
+// readFrame reads and verifies one frame. The payload is valid until the next call.
+func (f *frameReader) readFrame() (kind byte, payload []byte, err error) {
 	var header [headerSize]byte
 	if _, err := io.ReadFull(f.r, header[:]); err != nil {
 		return 0, nil, incompleteErrorf("read frame %d: %w", f.chain.nextFrame, connectionLost(err))
 	}
-	length, number := binary.BigEndian.Uint32(header[4:]), binary.BigEndian.Uint64(header[8:])
+
+	length := binary.BigEndian.Uint32(header[4:])
+	number := binary.BigEndian.Uint64(header[8:])
 	if header[1]|header[2]|header[3] != 0 || length > maxPayload {
 		return 0, nil, incompleteErrorf("frame %d has an invalid header", f.chain.nextFrame)
 	}
 	if number != f.chain.nextFrame {
 		return 0, nil, incompleteErrorf("received frame %d, expected frame %d", number, f.chain.nextFrame)
 	}
+
 	if int(length) > len(f.buf) {
 		f.buf = make([]byte, max(length, bufferSize/4))
 	}
-	payload := f.buf[:length]
+	payload = f.buf[:length]
 	if _, err := io.ReadFull(f.r, payload); err != nil {
 		return 0, nil, incompleteErrorf("frame %d is truncated: %w", number, connectionLost(err))
 	}
+
 	if f.chain.advance(header[:16], payload) != binary.BigEndian.Uint32(header[16:]) {
 		return 0, nil, incompleteErrorf("frame %d does not match its checksum", number)
 	}
@@ -208,7 +227,7 @@ func connectionLost(err error) error {
 	return fmt.Errorf("%w: %w", ErrConnectionLost, err)
 }
 
-// oneLine makes text fit for a frame, a log and a terminal.
+// oneLine turns text into a single line of limited length that is safe for a frame, a log and a terminal.
 func oneLine(text string) string {
 	text = strings.Join(strings.Fields(quote.Line(text)), " ")
 	if len(text) > maxErrorText {

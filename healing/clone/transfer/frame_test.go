@@ -262,7 +262,7 @@ func (endlessReader) Read(b []byte) (int, error) { return len(b), nil }
 // TestReceiveDetectsStalls covers an idle connection and a blocked destination. A cancellation is not a stall.
 func TestReceiveDetectsStalls(t *testing.T) {
 	var stalled *StallError
-	t.Run("line", func(t *testing.T) {
+	t.Run("idle connection", func(t *testing.T) {
 		_, far := tcpPair(t)
 		_, err := Receive(t.Context(), far, ReceiveOptions{To: io.Discard, StallTimeout: 50 * time.Millisecond})
 		if !errors.As(err, &stalled) || stalled.After != 50*time.Millisecond {
@@ -283,7 +283,7 @@ func TestReceiveDetectsStalls(t *testing.T) {
 			t.Errorf("receive: %v", err)
 		}
 	})
-	t.Run("sink", func(t *testing.T) {
+	t.Run("blocked destination", func(t *testing.T) {
 		near, far := tcpPair(t)
 		r, w, err := os.Pipe()
 		if err != nil {

@@ -9,29 +9,29 @@ import (
 	"sync"
 )
 
-// bufferSize of each direction. One end is always TLS, so there is nothing to
-// splice; with buffers of this size a relay was as fast as no relay.
+// bufferSize is the size of the copy buffer for each direction. One end is always TLS, so splice(2) cannot be used.
+// With this size, a relay was measured to be as fast as a direct connection.
 const bufferSize = 256 << 10
 
-// Flow is what happens to the bytes of one direction on their way.
+// Flow configures the throttling and accounting of one direction of a [Proxy].
 type Flow struct {
-	// Throttle is called before each write of n bytes, and ends the stream with its
-	// error; nil: there is no limit.
+	// Throttle, if set, is called before each write of n bytes. An error from it aborts the stream.
 	Throttle func(ctx context.Context, n int) error
-	// OnBytes is told of each write; nil: they are not counted.
+	// OnBytes, if set, is called with the size of each write.
 	OnBytes func(n int64)
-	// Chunk is the largest write, in bytes; 0: as large as the buffer.
+	// Chunk is the largest write, in bytes. 0 means the size of the buffer.
 	Chunk int
 
 	dst, src net.Conn
 }
 
-// Proxy copies from one connection to the other, by the flow, and back, until
-// both sources ended, one direction failed, or ctx ended; then both connections
-// are closed. The end of one source is passed on as a half-close while the other
-// direction goes on.
-func Proxy(ctx context.Context, from, to net.Conn, there Flow) error {
-	there.src, there.dst = from, to
+// Proxy copies data between two connections in both directions, and then closes both. forward applies only to the
+// data read from the first one. An EOF in one direction is passed on as a half-close, while the other continues. Proxy
+// returns when both directions have reached EOF, one has failed, or ctx is cancelled.
+func Proxy(ctx context.Context, from, to net.Conn, forward Flow) error {
+	forward.src, forward.dst = from, to
+	backward := Flow{src: to, dst: from}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	closeBoth := func() {
@@ -41,10 +41,11 @@ func Proxy(ctx context.Context, from, to net.Conn, there Flow) error {
 	stop := context.AfterFunc(ctx, closeBoth)
 	defer closeBoth()
 	defer stop()
+
 	var wg sync.WaitGroup
-	for _, f := range []Flow{there, {src: to, dst: from}} {
+	for _, flow := range []Flow{forward, backward} {
 		wg.Go(func() {
-			if err := f.copyUntilEOF(ctx); err != nil {
+			if err := flow.copyUntilEOF(ctx); err != nil {
 				cancel(err)
 			}
 		})
@@ -53,13 +54,14 @@ func Proxy(ctx context.Context, from, to net.Conn, there Flow) error {
 	return context.Cause(ctx)
 }
 
-// copyUntilEOF copies until the source ends.
+// copyUntilEOF copies the source to the destination, and then half-closes the destination.
 func (f *Flow) copyUntilEOF(ctx context.Context) error {
 	size := bufferSize
 	if f.Chunk > 0 {
 		size = min(size, f.Chunk)
 	}
 	buf := make([]byte, size)
+
 	for {
 		n, err := readAvailable(f.src, buf)
 		if n > 0 {
@@ -76,17 +78,17 @@ func (f *Flow) copyUntilEOF(ctx context.Context) error {
 	}
 }
 
-// readAvailable reads once, and on while more is there without waiting: a stream
-// in pieces of 16 KiB, TLS' records, is dearer than one in large ones.
+// readAvailable reads once, and continues while more data is available without blocking. Passing on each 16 KiB TLS
+// record separately would cost more.
 func readAvailable(src io.Reader, buf []byte) (int, error) {
-	n, err := src.Read(buf)
-	more, ok := src.(interface{ Ready() bool })
-	for ok && err == nil && n < len(buf) && more.Ready() {
-		var m int
-		m, err = src.Read(buf[n:])
-		n += m
+	total, err := src.Read(buf)
+	buffered, ok := src.(interface{ Ready() bool })
+	for ok && err == nil && total < len(buf) && buffered.Ready() {
+		var n int
+		n, err = src.Read(buf[total:])
+		total += n
 	}
-	return n, err
+	return total, err
 }
 
 func (f *Flow) write(ctx context.Context, b []byte) error {
@@ -95,6 +97,7 @@ func (f *Flow) write(ctx context.Context, b []byte) error {
 			return err
 		}
 	}
+
 	n, err := f.dst.Write(b)
 	if n > 0 && f.OnBytes != nil {
 		f.OnBytes(int64(n))
@@ -105,8 +108,7 @@ func (f *Flow) write(ctx context.Context, b []byte) error {
 	return nil
 }
 
-// closeWrite passes the end of a stream on. An end that is gone already needs
-// no telling.
+// closeWrite half-closes a connection. It is not an error if the connection is already closed.
 func closeWrite(c net.Conn) error {
 	half, ok := c.(interface{ CloseWrite() error })
 	if !ok {

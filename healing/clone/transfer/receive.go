@@ -9,50 +9,56 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// ReceiveOptions are where a stream goes and how long it may stand still.
+// ReceiveOptions configures [Receive].
 type ReceiveOptions struct {
-	// To gets the data. It must not be believed before Receive returns nil.
+	// To receives the data, which must not be trusted until Receive returns nil.
 	To io.Writer
-	// Progress is told how much has come and how much is expected, 0 for
-	// unknown; it may be nil.
+	// Progress, if set, is called with the bytes received and the estimated total, which is never less than that.
 	Progress func(done, total int64)
-	// StallTimeout is how long no byte of data may come, or go; 0: as long as ctx lives.
+	// StallTimeout is how long Receive may go without receiving or writing data. 0 means no limit.
 	StallTimeout time.Duration
-	// Partitioned reports whether a network partition explains the silence. That time does not count towards
+	// Partitioned reports whether a network partition explains why no data arrives. That time does not count towards
 	// StallTimeout. It may be nil.
 	Partitioned func() bool
 }
 
-// StallError is a stream in which no byte of data moved for too long.
+// StallError means that a stream moved no data for too long.
 type StallError struct{ After time.Duration }
 
 func (e *StallError) Error() string {
 	return fmt.Sprintf("the stream stalled: no data received for %s", e.After)
 }
 
-// Receive reads one stream and returns its number of bytes only where it is
-// whole: every frame in its place, the trailer in agreement, nothing after it.
-// Whatever else comes is an error: of the donor's own making a *DonorError,
-// else one that wraps ErrIncomplete, unless ctx ended, it stalled (*StallError), or
-// o.To refused a write. It closes nothing. r and o.To are interrupted where
-// they know deadlines.
-func Receive(ctx context.Context, r io.Reader, o ReceiveOptions) (int64, error) {
-	if o.To == nil {
+// Receive reads one stream into opts.To, and returns the number of data bytes. It succeeds only if every frame is
+// intact and in order, the trailer matches, and nothing follows the trailer.
+//
+// An error that the donor sent is a *DonorError, and a stall is a *StallError. Any other error wraps ErrIncomplete,
+// unless ctx was cancelled or a write to opts.To failed. Receive closes nothing. It interrupts r and opts.To if they
+// support deadlines.
+func Receive(ctx context.Context, r io.Reader, opts ReceiveOptions) (int64, error) {
+	if opts.To == nil {
 		return 0, errors.New("receive a stream: To is required")
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stop := context.AfterFunc(ctx, func() { interruptRead(r); interruptWrite(o.To) })
-	defer stop()
-	v := &receiver{opts: o}
-	watch := v.watchForStall(cancel)
-	n, err := v.readStream(r)
-	watch()
-	if err == nil && !stop() {
+	stopInterrupt := context.AfterFunc(ctx, func() {
+		interruptRead(r)
+		interruptWrite(opts.To)
+	})
+	defer stopInterrupt()
+
+	recv := &receiver{opts: opts}
+	stopWatching := recv.watchForStall(cancel)
+	n, err := recv.readStream(r)
+	stopWatching()
+
+	if err == nil && !stopInterrupt() { // ctx was cancelled just as the stream ended
 		err = context.Cause(ctx)
 	}
 	if err != nil {
@@ -63,61 +69,71 @@ func Receive(ctx context.Context, r io.Reader, o ReceiveOptions) (int64, error) 
 
 type receiver struct {
 	opts     ReceiveOptions
-	activity atomic.Int64 // bytes of data taken and given
+	activity atomic.Int64 // incremented when a data frame arrives, and again when it has been written
 }
 
-// watchForStall gives the stream up once nothing moved for o.Stall. The function it
-// returns ends the watch.
-func (v *receiver) watchForStall(giveUp context.CancelCauseFunc) (end func()) {
-	if v.opts.StallTimeout <= 0 {
+// watchForStall starts a goroutine that calls abort if no data moves for StallTimeout. The returned function stops it.
+func (r *receiver) watchForStall(abort context.CancelCauseFunc) (stop func()) {
+	if r.opts.StallTimeout <= 0 {
 		return func() {}
 	}
-	done, gone := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(gone)
-		tick := time.NewTicker(max(v.opts.StallTimeout/8, time.Millisecond))
-		defer tick.Stop()
-		last, since := int64(-1), time.Now()
+
+	stopping := make(chan struct{})
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		ticker := time.NewTicker(max(r.opts.StallTimeout/8, time.Millisecond))
+		defer ticker.Stop()
+
+		lastActivity := int64(-1)
+		lastActiveAt := time.Now()
 		for {
 			select {
-			case <-done:
+			case <-stopping:
 				return
-			case now := <-tick.C:
-				if moved := v.activity.Load(); moved != last || (v.opts.Partitioned != nil && v.opts.Partitioned()) {
-					last, since = moved, now
-				} else if now.Sub(since) >= v.opts.StallTimeout {
-					giveUp(&StallError{After: v.opts.StallTimeout})
+			case now := <-ticker.C:
+				activity := r.activity.Load()
+				if activity != lastActivity || (r.opts.Partitioned != nil && r.opts.Partitioned()) {
+					lastActivity, lastActiveAt = activity, now
+				} else if now.Sub(lastActiveAt) >= r.opts.StallTimeout {
+					abort(&StallError{After: r.opts.StallTimeout})
 					return
 				}
 			}
 		}
-	}()
-	return func() { close(done); <-gone }
+	})
+
+	return func() {
+		close(stopping)
+		watcher.Wait()
+	}
 }
 
-func (v *receiver) readStream(r io.Reader) (int64, error) {
-	in := bufio.NewReaderSize(r, bufferSize)
+// readStream processes frames up to the trailer or the first error, and returns the number of data bytes.
+func (r *receiver) readStream(stream io.Reader) (int64, error) {
+	in := bufio.NewReaderSize(stream, bufferSize)
 	frames, err := readGreeting(in)
 	if err != nil {
 		return 0, err
 	}
+
 	var done, total int64
 	for {
 		kind, payload, err := frames.readFrame()
 		if err != nil {
 			return 0, err
 		}
+
 		switch kind {
 		case kindData:
 			if len(payload) == 0 {
 				return 0, incompleteErrorf("frame %d is empty", frames.chain.nextFrame-1)
 			}
 			frames.chain.countData(payload)
-			v.activity.Add(1) // the line moves, whatever becomes of the bytes
-			if _, err := v.opts.To.Write(payload); err != nil {
+			r.activity.Add(1) // the connection is alive, even if the write blocks
+			if _, err := r.opts.To.Write(payload); err != nil {
 				return 0, fmt.Errorf("write the data: %w", err)
 			}
-			v.activity.Add(1)
+			r.activity.Add(1)
 			done += int64(len(payload))
 		case kindTotal:
 			if len(payload) != 8 {
@@ -127,25 +143,28 @@ func (v *receiver) readStream(r io.Reader) (int64, error) {
 		case kindError:
 			return 0, parseDonorError(string(payload))
 		case kindTrailer:
-			return done, v.verifyTrailer(in, frames.chain, payload)
+			return done, r.verifyTrailer(in, frames.chain, payload)
 		default:
 			return 0, incompleteErrorf("frame %d has an unknown type", frames.chain.nextFrame-1)
 		}
-		if v.opts.Progress != nil {
-			v.opts.Progress(done, max(total, done))
+
+		if r.opts.Progress != nil {
+			r.opts.Progress(done, max(total, done))
 		}
 	}
 }
 
-// verifyTrailer holds the trailer against what came, and wants nothing after it.
-func (v *receiver) verifyTrailer(in *bufio.Reader, s *checksumChain, trailer []byte) error {
-	if len(trailer) != trailerSize || !bytes.Equal(trailer, s.trailer()) {
-		return incompleteErrorf("its trailer does not match the %d bytes received", s.dataBytes)
+// verifyTrailer checks that the trailer matches the data received, and that the stream ends after it.
+func (r *receiver) verifyTrailer(in *bufio.Reader, chain *checksumChain, trailer []byte) error {
+	if len(trailer) != trailerSize || !bytes.Equal(trailer, chain.trailer()) {
+		return incompleteErrorf("its trailer does not match the %d bytes received", chain.dataBytes)
 	}
-	if s.dataBytes == 0 {
+	if chain.dataBytes == 0 {
 		return incompleteErrorf("it is empty")
 	}
-	switch _, err := in.ReadByte(); {
+
+	_, err := in.ReadByte()
+	switch {
 	case err == nil:
 		return incompleteErrorf("there are bytes after its trailer")
 	case !errors.Is(err, io.EOF):

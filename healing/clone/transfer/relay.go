@@ -15,23 +15,21 @@ import (
 	"resilver/watchdog/sys/connlimit"
 )
 
-// maxConns at once. CLONE holds two to five, and dials anew every few seconds
-// after a cut.
+// maxConns limits a relay's concurrent connections. CLONE uses two to five, and reconnects every few seconds after it
+// has lost one.
 const maxConns = 16
 
-// RelayOptions are what the recipient's end needs.
+// RelayOptions configures a [Relay].
 type RelayOptions struct {
-	// UID is the only system user whose connections are taken: the one that
-	// the cloning mysqld runs as.
+	// UID is the only system user that may connect. It is the user of the mysqld that runs CLONE.
 	UID uint32
-	// Dial opens a tunnel to the donor, one for each connection.
+	// Dial opens a tunnel to the donor. It is called for each connection.
 	Dial   func(ctx context.Context) (net.Conn, error)
 	Logger *slog.Logger
 }
 
-// Relay is a port on the loopback that leads to the donor's mysqld for as long
-// as a copy lasts. It takes any number of connections, one after the other or
-// at once: after a cut CLONE dials again and resumes.
+// Relay is a loopback port that forwards connections to the donor's mysqld during a clone. It accepts connections
+// repeatedly, because CLONE reconnects and resumes after a network failure.
 type Relay struct {
 	opts     RelayOptions
 	listener *net.TCPListener
@@ -43,55 +41,57 @@ type Relay struct {
 	err error
 }
 
-// OpenRelay opens the port. It ends with ctx, and its connections with it.
-func OpenRelay(ctx context.Context, o RelayOptions) (*Relay, error) {
-	if o.Dial == nil || o.Logger == nil {
+// OpenRelay starts a relay on a free port. Cancelling ctx closes the port and all of its connections.
+func OpenRelay(ctx context.Context, opts RelayOptions) (*Relay, error) {
+	if opts.Dial == nil || opts.Logger == nil {
 		return nil, errors.New("relay: Dial and a logger are required")
 	}
-	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return nil, fmt.Errorf("open the clone tunnel's port: %w", err)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
-	r := &Relay{opts: o, listener: l, cancel: cancel}
-	context.AfterFunc(ctx, func() { _ = l.Close() })
+	r := &Relay{opts: opts, listener: listener, cancel: cancel}
+	context.AfterFunc(ctx, func() { _ = listener.Close() })
 	r.wg.Go(func() { r.acceptLoop(ctx) })
 	return r, nil
 }
 
-// Port is the TCP port on 127.0.0.1.
+// Port returns the relay's TCP port on 127.0.0.1.
 func (r *Relay) Port() int { return r.listener.Addr().(*net.TCPAddr).Port }
 
-// Bytes is how many bytes have come from the donor so far.
+// Bytes returns the number of bytes received from the donor so far.
 func (r *Relay) Bytes() int64 { return r.bytes.Load() }
 
-// Err is why the last connection could not be joined to the donor or was cut,
-// nil where the last one was fine. CLONE's own error says only that its line
-// was cut.
+// Err returns why the last tunnel to the donor failed or could not be opened, or nil if it worked. CLONE's own error
+// only reports a lost connection.
 func (r *Relay) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
 }
 
-// Close ends the relay and waits for its connections to be gone. It may be
-// called more than once.
+// Close stops the relay, and waits until its connections are closed. It may be called more than once.
 func (r *Relay) Close() {
 	r.cancel()
 	r.wg.Wait()
 }
 
+// acceptLoop serves up to maxConns connections of the allowed user at a time, until the relay is closed.
 func (r *Relay) acceptLoop(ctx context.Context) {
-	slots, log := make(chan struct{}, maxConns), connlimit.Logger(r.opts.Logger)
+	slots := make(chan struct{}, maxConns)
+	log := connlimit.Logger(r.opts.Logger)
+
 	for {
 		conn, err := r.listener.AcceptTCP()
-		switch {
-		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
+		if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 			if err == nil {
 				_ = conn.Close()
 			}
 			return
-		case err != nil:
+		}
+		if err != nil {
 			log.Warn("clone tunnel cannot accept a connection", "err", err)
 			select {
 			case <-ctx.Done():
@@ -99,11 +99,14 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 			}
 			continue
 		}
-		if err := r.checkOwner(conn); err != nil { // before it has a place that CLONE would lack
+
+		// The owner is checked first, so that other users cannot occupy the slots that CLONE needs.
+		if err := r.checkOwner(conn); err != nil {
 			log.Warn("clone tunnel refused a connection", "from", conn.RemoteAddr().String(), "err", err)
 			_ = conn.Close()
 			continue
 		}
+
 		select {
 		case slots <- struct{}{}:
 			r.wg.Go(func() {
@@ -117,26 +120,30 @@ func (r *Relay) acceptLoop(ctx context.Context) {
 	}
 }
 
-// serve joins one connection to the donor.
+// serve forwards one connection through a new tunnel to the donor.
 func (r *Relay) serve(ctx context.Context, conn *net.TCPConn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
+
 	tunnel, err := r.opts.Dial(ctx)
+	r.recordResult(ctx, err)
 	if err != nil {
-		r.recordResult(ctx, err)
 		_ = conn.Close()
 		return
 	}
-	r.recordResult(ctx, nil)
-	r.recordResult(ctx, Proxy(ctx, tunnel, conn, Flow{OnBytes: func(n int64) { r.bytes.Add(n) }}))
+
+	err = Proxy(ctx, tunnel, conn, Flow{OnBytes: func(n int64) { r.bytes.Add(n) }})
+	r.recordResult(ctx, err)
 }
 
+// checkOwner returns an error unless the client's socket belongs to the allowed user.
 func (r *Relay) checkOwner(conn *net.TCPConn) error {
-	client, ok1 := conn.RemoteAddr().(*net.TCPAddr)
-	server, ok2 := conn.LocalAddr().(*net.TCPAddr)
-	if !ok1 || !ok2 {
+	client, clientIsTCP := conn.RemoteAddr().(*net.TCPAddr)
+	server, serverIsTCP := conn.LocalAddr().(*net.TCPAddr)
+	if !clientIsTCP || !serverIsTCP {
 		return errors.New("not a TCP connection")
 	}
+
 	uid, err := socketOwner(client.AddrPort(), server.AddrPort())
 	if err != nil {
 		return fmt.Errorf("find the owner of the connection: %w", err)
@@ -147,7 +154,7 @@ func (r *Relay) checkOwner(conn *net.TCPConn) error {
 	return nil
 }
 
-// recordResult keeps the last error; what happens after the end is no error.
+// recordResult logs a connection's error, and stores it, or nil, for Err. It does nothing once the relay is closed.
 func (r *Relay) recordResult(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
@@ -160,5 +167,5 @@ func (r *Relay) recordResult(ctx context.Context, err error) {
 	r.err = err
 }
 
-// isNotConnected says that the other end of a socket is gone already.
+// isNotConnected reports whether err means that the peer has already disconnected.
 func isNotConnected(err error) bool { return errors.Is(err, unix.ENOTCONN) }

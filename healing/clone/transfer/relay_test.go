@@ -25,14 +25,14 @@ func TestSocketOwner(t *testing.T) {
 	if _, err := socketOwner(netip.AddrPortFrom(client.Addr(), 1), server); !errors.Is(err, errNoSocket) {
 		t.Errorf("a socket that is not there: %v", err)
 	}
-	// One that was half-closed is still its owner's.
+	// A half-closed socket still has its owner.
 	if err := near.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
 	if uid, err := socketOwner(client, server); err != nil || uid != me {
 		t.Errorf("half-closed: uid %d, %v", uid, err)
 	}
-	// A socket that its process let go of has no owner, not even root.
+	// A socket that its process has closed has no owner, not even root.
 	_ = near.Close()
 	if uid, err := socketOwner(client, server); !errors.Is(err, errNoSocket) {
 		t.Errorf("a closed socket: uid %d, %v", uid, err)

@@ -10,69 +10,80 @@ import (
 	"time"
 )
 
-// errorFrameTimeout is how long a sender tries to say why a stream ends.
+// errorFrameTimeout is how long a sender tries to write an error frame.
 const errorFrameTimeout = 5 * time.Second
 
-// SendOptions are a producer and what its stream must keep to.
+// SendOptions configures [Send].
 type SendOptions struct {
-	// From is what the producer writes.
+	// From is the producer's output.
 	From io.Reader
-	// Finish is called once at the end of From, and says whether the producer
-	// ended well: only then the stream gets its trailer.
+	// Finish is called once when From reaches EOF, and returns the producer's result. The trailer is sent only if that
+	// is nil.
 	Finish func() error
-	// Throttle is called before n bytes of data are written, and ends the stream
-	// with its error; nil: there is no limit.
+	// Throttle, if set, is called before n bytes of data are written. An error from it aborts the stream.
 	Throttle func(ctx context.Context, n int) error
-	// OnBytes is told of the bytes of data sent; it may be nil.
+	// OnBytes, if set, is called with the size of each piece of data sent.
 	OnBytes func(n int64)
-	// Total is how many bytes are expected in all, for display; 0: unknown.
+	// Total is the estimated size of the data, for progress reports. 0 means unknown.
 	Total int64
-	// StallTimeout is how long one write may take; 0: as long as ctx lives.
+	// StallTimeout is how long one write may take. 0 means no limit.
 	StallTimeout time.Duration
-	// Blameless are the errors for which the recipient is not to blame the donor.
+	// Blameless lists the errors for which the recipient should not blame the donor.
 	Blameless []error
 }
 
-// Send writes the producer's bytes to w as one stream that proves its own end.
-// Where the producer, Pace or ctx says no, the stream ends with one line of
-// text instead, which the receiver takes for an error; so does it where that
-// line cannot be sent either. It closes nothing.
-func Send(ctx context.Context, w io.Writer, o SendOptions) error {
-	if o.From == nil || o.Finish == nil {
+// Send writes the producer's output to w as a framed stream, which ends with a trailer. If the producer or Throttle
+// fails, or ctx is cancelled, the stream ends with an error frame instead. Should that frame not arrive, the receiver
+// still rejects the stream for lack of a trailer. Send closes nothing.
+func Send(ctx context.Context, w io.Writer, opts SendOptions) error {
+	if opts.From == nil || opts.Finish == nil {
 		return errors.New("send a stream: From and Finish are required")
 	}
-	line := &deadlineWriter{w: w, timeout: o.StallTimeout}
-	stop := context.AfterFunc(ctx, func() { line.interrupt(); interruptRead(o.From) })
-	defer stop()
-	frames, err := writeGreeting(line)
+
+	out := &deadlineWriter{w: w, timeout: opts.StallTimeout}
+	stopInterrupt := context.AfterFunc(ctx, func() {
+		out.interrupt()
+		interruptRead(opts.From)
+	})
+	defer stopInterrupt()
+
+	frames, err := writeGreeting(out)
 	if err != nil {
 		return fmt.Errorf("send a stream: %w", withCancelCause(ctx, err))
 	}
-	if err = o.sendBody(ctx, frames); err == nil {
+	err = opts.sendBody(ctx, frames)
+	if err == nil {
 		err = frames.writeControlFrame(kindTrailer, frames.chain.trailer())
 	}
-	if err == nil && stop() {
+
+	// A cancellation at the last moment also fails the stream, because it is unknown whether the trailer arrived.
+	if err == nil && stopInterrupt() {
 		return nil
 	}
-	// A context that ended in this very moment has ended the stream: what
-	// came of the trailer is not known.
+
 	err = withCancelCause(ctx, err)
-	line.allowErrorFrame()
-	var said []byte
-	if slices.ContainsFunc(o.Blameless, func(cause error) bool { return errors.Is(err, cause) }) {
-		said = append(said, blamelessMark)
-	}
-	_ = frames.writeControlFrame(kindError, append(said, oneLine(err.Error())...))
+	out.allowErrorFrame()
+	_ = frames.writeControlFrame(kindError, opts.errorPayload(err))
 	return fmt.Errorf("send a stream: %w", err)
 }
 
-// sendBody sends everything but the last frame.
+// errorPayload encodes err for an error frame.
+func (o *SendOptions) errorPayload(err error) []byte {
+	var payload []byte
+	if slices.ContainsFunc(o.Blameless, func(cause error) bool { return errors.Is(err, cause) }) {
+		payload = append(payload, blamelessMark)
+	}
+	return append(payload, oneLine(err.Error())...)
+}
+
+// sendBody sends the size estimate and the data, but not the trailer. It returns the producer's result.
 func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 	if o.Total > 0 {
 		if err := frames.writeControlFrame(kindTotal, binary.BigEndian.AppendUint64(nil, uint64(o.Total))); err != nil {
 			return err
 		}
 	}
+
 	buf := make([]byte, headerSize+bufferSize)
 	for {
 		n, err := o.From.Read(buf[headerSize:])
@@ -90,6 +101,7 @@ func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 	}
 }
 
+// sendData throttles, writes and counts one data frame. buf starts with room for the header.
 func (o *SendOptions) sendData(ctx context.Context, frames *frameWriter, buf []byte) error {
 	n := len(buf) - headerSize
 	if o.Throttle != nil {
@@ -106,7 +118,7 @@ func (o *SendOptions) sendData(ctx context.Context, frames *frameWriter, buf []b
 	return nil
 }
 
-// withCancelCause puts the reason for which ctx ended before what came of it.
+// withCancelCause prefixes err with the cause of ctx's cancellation, if there is one and err does not already wrap it.
 func withCancelCause(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
 	switch {

@@ -11,37 +11,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Of linux/inet_diag.h: struct inet_diag_req_v2 is 56 bytes, inet_diag_msg 72.
+// The sizes of two structs in linux/inet_diag.h.
 const (
-	diagReqLen = 56
-	diagMsgLen = 72
+	diagReqLen = 56 // inet_diag_req_v2
+	diagMsgLen = 72 // inet_diag_msg
 )
 
 var errNoSocket = errors.New("no such socket on this machine")
 
-// socketOwner is the uid that owns the local TCP socket bound to local and
-// connected to remote. The kernel fixed it when the socket was made, and is asked
-// through NETLINK_SOCK_DIAG for exactly this one. A socket that its process has let
-// go of has no inode and no owner: the kernel would say root.
+// socketOwner returns the uid that created the TCP socket on this machine that is bound to local and connected to
+// remote. It asks the kernel through NETLINK_SOCK_DIAG.
 func socketOwner(local, remote netip.AddrPort) (uint32, error) {
 	local = netip.AddrPortFrom(local.Addr().Unmap(), local.Port())
 	remote = netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port())
 	if !local.Addr().Is4() || !remote.Addr().Is4() {
 		return 0, errors.New("not an IPv4 socket")
 	}
+
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return 0, fmt.Errorf("open sock_diag: %w", err)
 	}
 	defer func() { _ = unix.Close(fd) }()
-	wait := unix.NsecToTimeval(int64(2 * time.Second))
-	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &wait); err != nil {
+
+	timeout := unix.NsecToTimeval(int64(2 * time.Second))
+	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
 		return 0, fmt.Errorf("query sock_diag: %w", err)
 	}
 	kernel := &unix.SockaddrNetlink{Family: unix.AF_NETLINK}
 	if err := unix.Sendto(fd, buildDiagRequest(local, remote), 0, kernel); err != nil {
 		return 0, fmt.Errorf("query sock_diag: %w", err)
 	}
+
 	buf := make([]byte, 4096)
 	for {
 		n, from, err := unix.Recvfrom(fd, buf, 0)
@@ -51,57 +52,68 @@ func socketOwner(local, remote netip.AddrPort) (uint32, error) {
 		if err != nil {
 			return 0, fmt.Errorf("read the sock_diag response: %w", err)
 		}
-		if nl, ok := from.(*unix.SockaddrNetlink); !ok || nl.Pid != 0 {
+		if sender, ok := from.(*unix.SockaddrNetlink); !ok || sender.Pid != 0 {
 			continue // not from the kernel
 		}
 		return parseDiagResponse(buf[:n], local, remote)
 	}
 }
 
+// buildDiagRequest returns a netlink message that asks for the one TCP socket with these addresses.
 func buildDiagRequest(local, remote netip.AddrPort) []byte {
-	b := make([]byte, unix.SizeofNlMsghdr+diagReqLen)
-	ne := binary.NativeEndian
-	ne.PutUint32(b[0:], uint32(len(b)))
-	ne.PutUint16(b[4:], unix.SOCK_DIAG_BY_FAMILY)
-	ne.PutUint16(b[6:], unix.NLM_F_REQUEST)
-	ne.PutUint32(b[8:], 1) // sequence
-	r := b[unix.SizeofNlMsghdr:]
-	r[0], r[1] = unix.AF_INET, unix.IPPROTO_TCP
-	ne.PutUint32(r[4:], ^uint32(0)) // in whatever state it is
-	binary.BigEndian.PutUint16(r[8:], local.Port())
-	binary.BigEndian.PutUint16(r[10:], remote.Port())
+	// struct nlmsghdr
+	msg := make([]byte, unix.SizeofNlMsghdr+diagReqLen)
+	binary.NativeEndian.PutUint32(msg[0:], uint32(len(msg)))
+	binary.NativeEndian.PutUint16(msg[4:], unix.SOCK_DIAG_BY_FAMILY)
+	binary.NativeEndian.PutUint16(msg[6:], unix.NLM_F_REQUEST)
+	binary.NativeEndian.PutUint32(msg[8:], 1) // sequence number
+
+	// struct inet_diag_req_v2
+	req := msg[unix.SizeofNlMsghdr:]
+	req[0] = unix.AF_INET
+	req[1] = unix.IPPROTO_TCP
+	binary.NativeEndian.PutUint32(req[4:], ^uint32(0)) // match every TCP state
+	binary.BigEndian.PutUint16(req[8:], local.Port())
+	binary.BigEndian.PutUint16(req[10:], remote.Port())
 	src, dst := local.Addr().As4(), remote.Addr().As4()
-	copy(r[12:], src[:])
-	copy(r[28:], dst[:])
+	copy(req[12:], src[:])
+	copy(req[28:], dst[:])
 	for i := 48; i < 56; i++ {
-		r[i] = 0xff // INET_DIAG_NOCOOKIE
+		req[i] = 0xff // INET_DIAG_NOCOOKIE
 	}
-	return b
+	return msg
 }
 
-func parseDiagResponse(b []byte, local, remote netip.AddrPort) (uint32, error) {
-	msgs, err := syscall.ParseNetlinkMessage(b)
+// parseDiagResponse returns the uid in the kernel's response, after checking that it describes the requested socket.
+func parseDiagResponse(response []byte, local, remote netip.AddrPort) (uint32, error) {
+	msgs, err := syscall.ParseNetlinkMessage(response)
 	if err != nil || len(msgs) == 0 {
 		return 0, errors.Join(errors.New("cannot parse the sock_diag response"), err)
 	}
-	m := msgs[0]
-	if m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4 {
-		errno := unix.Errno(-int32(binary.NativeEndian.Uint32(m.Data)))
+
+	msg := msgs[0]
+	if msg.Header.Type == unix.NLMSG_ERROR && len(msg.Data) >= 4 {
+		errno := unix.Errno(-int32(binary.NativeEndian.Uint32(msg.Data)))
 		if errno == unix.ENOENT {
 			return 0, errNoSocket
 		}
 		return 0, fmt.Errorf("sock_diag: %w", errno)
 	}
-	if m.Header.Type != unix.SOCK_DIAG_BY_FAMILY || len(m.Data) < diagMsgLen {
+	if msg.Header.Type != unix.SOCK_DIAG_BY_FAMILY || len(msg.Data) < diagMsgLen {
 		return 0, errors.New("unexpected sock_diag response type")
 	}
-	d := m.Data
-	src, dst := local.Addr().As4(), remote.Addr().As4()
-	same := d[0] == unix.AF_INET &&
-		binary.BigEndian.Uint16(d[4:]) == local.Port() && binary.BigEndian.Uint16(d[6:]) == remote.Port() &&
-		[4]byte(d[8:12]) == src && [4]byte(d[24:28]) == dst
-	uid, inode := binary.NativeEndian.Uint32(d[64:]), binary.NativeEndian.Uint32(d[68:])
-	if !same || inode == 0 {
+
+	diag := msg.Data // struct inet_diag_msg
+	isRequestedSocket := diag[0] == unix.AF_INET &&
+		binary.BigEndian.Uint16(diag[4:]) == local.Port() &&
+		binary.BigEndian.Uint16(diag[6:]) == remote.Port() &&
+		[4]byte(diag[8:12]) == local.Addr().As4() &&
+		[4]byte(diag[24:28]) == remote.Addr().As4()
+	uid := binary.NativeEndian.Uint32(diag[64:])
+	inode := binary.NativeEndian.Uint32(diag[68:])
+
+	// A socket that its process has closed has no inode and no owner, but the kernel reports uid 0 for it.
+	if !isRequestedSocket || inode == 0 {
 		return 0, errNoSocket
 	}
 	return uid, nil

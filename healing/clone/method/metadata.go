@@ -14,67 +14,70 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// The files that the tools leave in a copy. MariaDB renames them in newer
-// versions; the first that is there counts.
+// The metadata files in a backup. Newer versions of MariaDB use the second name. The first file that exists is used.
 var (
 	slaveInfoNames   = []string{"xtrabackup_slave_info", "mariadb_backup_slave_info"}
 	binlogInfoNames  = []string{"xtrabackup_binlog_info", "mariadb_backup_binlog_info"}
 	checkpointsNames = []string{"xtrabackup_checkpoints", "mariadb_backup_checkpoints"}
 )
 
-// maxInfoFileSize bounds such a file: a GTID set can be long.
+// maxInfoFileSize limits the size of a metadata file. It is generous because a GTID set can be long.
 const maxInfoFileSize = 4 << 20
 
-// readPosition is the GTID set at which the copy is consistent: what the donor had
-// executed of its source where it is a replica, else what it had written
-// itself; MySQL's executed set is both. There is no third place to look: the table inside a copy of a
-// primary is empty or old. replicated says which of the two it is.
-func readPosition(dir *asuser.Dir, by tool.Name) (set string, replicated bool, err error) {
-	type place struct {
+// readPosition returns the GTID set at which a backup is consistent. For a MariaDB replica that is the position that it
+// had replicated, and replicated is true. Otherwise it is the position of the donor's binary log.
+//
+// The position table inside the backup is not a fallback, because it is empty or outdated on a primary.
+func readPosition(dir *asuser.Dir, toolName tool.Name) (gtids string, replicated bool, err error) {
+	type infoFile struct {
 		names      []string
-		parse      func(text string, valid func(string) error) (string, error)
+		parse      func(text string, validate func(string) error) (string, error)
 		replicated bool
 	}
-	places := []place{{slaveInfoNames, parseSlaveInfo, true}, {binlogInfoNames, parseBinlogInfo, false}}
-	if by == tool.Xtrabackup {
-		slices.Reverse(places) // its executed set holds all, from any source
+	files := []infoFile{
+		{names: slaveInfoNames, parse: parseSlaveInfo, replicated: true},
+		{names: binlogInfoNames, parse: parseBinlogInfo},
 	}
-	for _, from := range places {
-		name, text, err := readInfoFile(dir, from.names)
+	if toolName == tool.Xtrabackup {
+		slices.Reverse(files) // MySQL's executed set covers both replicated and local transactions
+	}
+
+	for _, file := range files {
+		name, text, err := readInfoFile(dir, file.names)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		set := ""
 		if err == nil {
-			set, err = from.parse(text, gtidValidators[by])
+			gtids, err = file.parse(text, gtidValidators[toolName])
 		}
 		if err != nil {
 			return "", false, fmt.Errorf("read the clone's GTID position: %s: %w", name, err)
 		}
-		return set, from.replicated, nil
+		return gtids, file.replicated, nil
 	}
 	return "", false, fmt.Errorf("read the clone's GTID position: neither %s nor %s exists", slaveInfoNames[0], binlogInfoNames[0])
 }
 
-// slaveInfoSet is the statement that MariaDB's and Percona's tool write:
-// SET GLOBAL gtid_slave_pos = '0-1-2363'; SET GLOBAL gtid_purged='…';
+// slaveInfoSet matches the statement in xtrabackup_slave_info. MariaDB's tool writes SET GLOBAL gtid_slave_pos =
+// '0-1-2363', and Percona's writes SET GLOBAL gtid_purged='...'.
 var slaveInfoSet = regexp.MustCompile(`(?i)\bSET\s+GLOBAL\s+(gtid_slave_pos|gtid_purged)\s*=\s*'([^']*)'`)
 
-func parseSlaveInfo(text string, valid func(string) error) (string, error) {
-	found := slaveInfoSet.FindAllStringSubmatch(text, -1)
-	switch len(found) {
+// parseSlaveInfo returns the GTID set in xtrabackup_slave_info.
+func parseSlaveInfo(text string, validate func(string) error) (string, error) {
+	matches := slaveInfoSet.FindAllStringSubmatch(text, -1)
+	switch len(matches) {
 	case 0:
 		return "", errors.New("no GTID found: the donor does not use GTID replication")
 	case 1:
-		set := removeWhitespace(found[0][2])
-		return set, valid(set)
+		set := removeWhitespace(matches[0][2])
+		return set, validate(set)
 	}
-	return "", fmt.Errorf("found %d positions: the donor has several sources", len(found))
+	return "", fmt.Errorf("found %d positions: the donor has several sources", len(matches))
 }
 
-// parseBinlogInfo reads "file TAB position TAB GTID"; MySQL's set may go over
-// several lines.
-func parseBinlogInfo(text string, valid func(string) error) (string, error) {
+// parseBinlogInfo returns the GTID set in xtrabackup_binlog_info, whose format is "file TAB position TAB GTIDs".
+// MySQL's set may span several lines.
+func parseBinlogInfo(text string, validate func(string) error) (string, error) {
 	fields := strings.SplitN(strings.TrimSpace(text), "\t", 3)
 	if len(fields) < 2 || strings.TrimSpace(fields[0]) == "" {
 		return "", fmt.Errorf("cannot parse %q", shorten(text))
@@ -85,8 +88,9 @@ func parseBinlogInfo(text string, valid func(string) error) (string, error) {
 	if len(fields) < 3 || removeWhitespace(fields[2]) == "" {
 		return "", errors.New("no GTID found: the donor does not log GTIDs")
 	}
+
 	set := removeWhitespace(fields[2])
-	return set, valid(set)
+	return set, validate(set)
 }
 
 func removeWhitespace(set string) string { return strings.Join(strings.Fields(set), "") }
@@ -98,8 +102,8 @@ func shorten(text string) string {
 	return text
 }
 
-// gtidValidators says, by the tool, whether a text can be a GTID set. It goes into
-// SQL later.
+// gtidValidators holds the syntax check for each tool's GTID sets. The check matters because the set is later used in
+// SQL.
 var gtidValidators = map[tool.Name]func(string) error{
 	tool.Mariabackup: func(set string) error {
 		list, _ := gtidset.ParseMariaDB(set)
@@ -122,53 +126,58 @@ var gtidValidators = map[tool.Name]func(string) error{
 	},
 }
 
-// What backup_type says of a copy. MariaDB's tool writes log-applied where
-// Percona's writes full-prepared (P28).
+// The values of backup_type in xtrabackup_checkpoints.
 const (
-	typeBackup   = "full-backuped"
-	typeApplied  = "log-applied"
-	typePrepared = "full-prepared"
+	typeBackup   = "full-backuped" // not yet prepared
+	typeApplied  = "log-applied"   // prepared by MariaDB's tool
+	typePrepared = "full-prepared" // prepared by Percona's tool
 )
 
-// checkpoints is what xtrabackup_checkpoints says.
+// checkpoints is the content of xtrabackup_checkpoints.
 type checkpoints struct {
-	backupType              string
-	fromLSN, toLSN, lastLSN uint64 // log sequence numbers
+	backupType string
+	fromLSN    uint64
+	toLSN      uint64
+	lastLSN    uint64
 }
 
 func readCheckpoints(dir *asuser.Dir) (checkpoints, error) {
 	name, text, err := readInfoFile(dir, checkpointsNames)
-	var c checkpoints
-	if err == nil {
-		c, err = parseCheckpoints(text)
-	}
 	if err != nil {
-		return c, fmt.Errorf("read %s: %w", name, err)
+		return checkpoints{}, fmt.Errorf("read %s: %w", name, err)
 	}
-	return c, nil
+	parsed, err := parseCheckpoints(text)
+	if err != nil {
+		return checkpoints{}, fmt.Errorf("read %s: %w", name, err)
+	}
+	return parsed, nil
 }
 
+// parseCheckpoints parses xtrabackup_checkpoints, and fails unless it describes a consistent full backup.
 func parseCheckpoints(text string) (checkpoints, error) {
 	values := map[string]string{}
 	for line := range strings.Lines(text) {
 		if strings.TrimSpace(line) == "" {
 			continue
 		}
-		name, value, ok := strings.Cut(line, "=")
+		name, value, hasValue := strings.Cut(line, "=")
 		name = strings.TrimSpace(name)
-		if _, twice := values[name]; !ok || twice {
+		_, isDuplicate := values[name]
+		if !hasValue || isDuplicate {
 			return checkpoints{}, fmt.Errorf("cannot parse line %q", shorten(line))
 		}
 		values[name] = strings.TrimSpace(value)
 	}
+
 	c := checkpoints{backupType: values["backup_type"]}
-	for name, into := range map[string]*uint64{"from_lsn": &c.fromLSN, "to_lsn": &c.toLSN, "last_lsn": &c.lastLSN} {
-		n, err := strconv.ParseUint(values[name], 10, 64)
+	for name, field := range map[string]*uint64{"from_lsn": &c.fromLSN, "to_lsn": &c.toLSN, "last_lsn": &c.lastLSN} {
+		lsn, err := strconv.ParseUint(values[name], 10, 64)
 		if err != nil {
 			return checkpoints{}, fmt.Errorf("%s is %q", name, values[name])
 		}
-		*into = n
+		*field = lsn
 	}
+
 	switch {
 	case c.backupType != typeBackup && c.backupType != typeApplied && c.backupType != typePrepared:
 		return checkpoints{}, fmt.Errorf("backup_type is %q", c.backupType)
@@ -180,8 +189,8 @@ func parseCheckpoints(text string) (checkpoints, error) {
 	return c, nil
 }
 
-// readInfoFile reads the first of the named files, which the copy's owner may have
-// made into anything.
+// readInfoFile reads the first of the named files that exists. The files are untrusted, because the clone's owner can
+// replace them with anything.
 func readInfoFile(dir *asuser.Dir, names []string) (name, text string, err error) {
 	for _, name := range names {
 		b, err := dir.Read(name, maxInfoFileSize)

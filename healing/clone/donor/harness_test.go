@@ -34,7 +34,7 @@ type fakeServer struct {
 	threadstest.Unused
 	info     ServerInfo
 	dial     func(context.Context) (net.Conn, error)
-	err      error // of Live and StartApplier
+	err      error // returned by Info and StartApplier
 	restored int
 }
 

@@ -63,7 +63,7 @@ func TestPositionComesFromInfoFiles(t *testing.T) {
 		"domain twice":                {tool.Mariabackup, map[string]string{binlog: "b.1\t4\t0-1-2,0-2-3"}, "", "not a GTID position"},
 		"an injection":                {tool.Mariabackup, map[string]string{binlog: "b.1\t4\t0-1-2'; DROP DATABASE x; --"}, "", "not a GTID position"},
 		"replica by file":             {tool.Mariabackup, map[string]string{slave: "CHANGE MASTER TO MASTER_LOG_FILE='b.1', MASTER_LOG_POS=4;\n", binlog: "b.1\t4\t0-1-2"}, "", "does not use GTID replication"},
-		"replica with an empty place": {tool.Mariabackup, map[string]string{slave: "SET GLOBAL gtid_slave_pos = '';\n", binlog: "b.1\t4\t0-1-2"}, "", "not a GTID position"},
+		"replica with empty position": {tool.Mariabackup, map[string]string{slave: "SET GLOBAL gtid_slave_pos = '';\n", binlog: "b.1\t4\t0-1-2"}, "", "not a GTID position"},
 		"two sources":                 {tool.Mariabackup, map[string]string{slave: "SET GLOBAL gtid_slave_pos = '0-1-2';\nSET GLOBAL gtid_slave_pos = '1-1-2';\n"}, "", "several sources"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -152,11 +152,11 @@ func fixedStream(t *testing.T, parts ...[]byte) func(context.Context, method.Bac
 // boundary or lacks a chunk.
 func TestDamagedStreamsOfRealToolsAreRefused(t *testing.T) {
 	whole := chunksOf(t, rawStream(t))
-	// The system tablespace is half of it, and no way of tearing needs it.
+	// The system tablespace is half of it, and no test case needs it.
 	chunks := slices.DeleteFunc(slices.Clone(whole), func(c []byte) bool { return bytes.Contains(c[:min(len(c), 30)], []byte("ibdata1")) })
 	n := len(chunks)
-	// A piece of a table's data in the middle (t/bulk.ibd, or .new where the
-	// table is younger than the backup's beginning).
+	// Find a chunk of table data in the middle of the stream. It belongs to t/bulk.ibd, or to a .new file if the table
+	// was created after the backup began.
 	mid := -1 // its last piece: mbstream notices when one before it is missing
 	for i, c := range chunks {
 		if len(c) > 100<<10 && bytes.Contains(c[:60], []byte("t/bulk.")) {
@@ -215,7 +215,7 @@ func TestDamagedStreamsOfRealToolsAreRefused(t *testing.T) {
 	}
 
 	// Names that lead out of the staging directory are not unpacked, and mbstream
-	// says so with status 0.
+	// reports that but exits with status 0.
 	for _, path := range []string{"../out", "/tmp/out", "t/../../out"} {
 		err := stage(allFrames(frameChunks(t, append([][]byte{xbstreamFile(path, "hello")}, chunks...))))
 		if err == nil || errors.Is(err, transfer.ErrIncomplete) {
@@ -223,7 +223,7 @@ func TestDamagedStreamsOfRealToolsAreRefused(t *testing.T) {
 		}
 	}
 
-	// What the tools say of the same: this is why the proof is needed.
+	// The tools themselves accept such streams, which is why the framing is needed.
 	bin, _ := mariaBin(t)
 	for name, raw := range map[string][][]byte{
 		"empty": nil, "cut at a chunk": chunks[:n/2], "last three chunks missing": chunks[:n-3],
@@ -232,7 +232,7 @@ func TestDamagedStreamsOfRealToolsAreRefused(t *testing.T) {
 		cmd := exec.Command(filepath.Join(bin, "mbstream"), "-x", "-C", t.TempDir())
 		cmd.Stdin = bytes.NewReader(bytes.Join(raw, nil))
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("mbstream refuses %s after all, see trap R22: %v %s", name, err, out)
+			t.Errorf("mbstream refuses %s after all: %v %s", name, err, out)
 		}
 	}
 }
@@ -249,7 +249,7 @@ func TestToolFailureIsReportedToRecipient(t *testing.T) {
 	for name, c := range map[string]struct{ script, says string }{
 		"prints success and fails":      {"cat STREAM; " + ok + "; exit 1", "exit status 1"},
 		"fails after its last byte":     {"cat STREAM; echo 'Error: cannot release the lock' >&2; exit 3", "cannot release the lock"},
-		"ends well and says nothing":    {"cat STREAM", "did not print"},
+		"exits silently with 0":         {"cat STREAM", "did not print"},
 		"says success, then complains":  {"cat STREAM; " + ok + "; echo 'FATAL ERROR: not so' >&2", "not so"},
 		"is killed after its last byte": {"cat STREAM; " + ok + "; kill -9 $$", "killed"},
 		"killed in the middle":          {"head -c 100000 STREAM; kill -9 $$", "killed"},
@@ -291,18 +291,18 @@ func TestStageRefusesInvalidBackupMetadata(t *testing.T) {
 	for name, c := range map[string]struct {
 		m     *method.Physical
 		files map[string]string
-		says  string // empty: it is taken
+		says  string // empty if the backup is accepted
 	}{
 		"a backup":                   {maria, map[string]string{marks: full, binlog: "b.1\t4\t0-1-5\n"}, ""},
-		"no marks":                   {maria, map[string]string{binlog: "b.1\t4\t0-1-5\n"}, marks},
+		"no checkpoints file":        {maria, map[string]string{binlog: "b.1\t4\t0-1-5\n"}, marks},
 		"an incremental one":         {maria, map[string]string{marks: strings.Replace(full, "full-backuped", "incremental", 1), binlog: "b.1\t4\t0-1-5\n"}, "incremental"},
 		"a prepared one":             {maria, map[string]string{marks: strings.Replace(full, "full-backuped", "log-applied", 1), binlog: "b.1\t4\t0-1-5\n"}, "log-applied"},
 		"no position":                {maria, map[string]string{marks: full}, "neither"},
 		"no gtid":                    {maria, map[string]string{marks: full, binlog: "b.1\t4\n"}, "no GTID found"},
 		"several lines":              {maria, map[string]string{marks: full, binlog: "b.1\t4\t0-1-5\nb.2\t9\t0-1-7\n"}, "not a GTID position"},
 		"mysql's form":               {maria, map[string]string{marks: full, binlog: "b.1\t4\t" + uuid + ":1-5\n"}, "not a GTID position"},
-		"an error in its place":      {maria, map[string]string{marks: full, binlog: "ERROR 1227 (42000): Access denied\n"}, "cannot parse"},
-		"a bad one of a replica":     {maria, map[string]string{marks: full, slave: "Failed to read\n", binlog: "b.1\t4\t0-1-5\n"}, "does not use GTID replication"},
+		"error text as position":     {maria, map[string]string{marks: full, binlog: "ERROR 1227 (42000): Access denied\n"}, "cannot parse"},
+		"invalid slave info":         {maria, map[string]string{marks: full, slave: "Failed to read\n", binlog: "b.1\t4\t0-1-5\n"}, "does not use GTID replication"},
 		"mysql: a backup":            {xtra, map[string]string{marks: full, binlog: "b.1\t4\t" + uuid + ":1-5,\n" + uuid[:35] + "3:1-9\n"}, ""},
 		"mysql: no gtid":             {xtra, map[string]string{marks: full, binlog: "b.1\t4\n"}, "no GTID found"},
 		"mysql: mariadb's form":      {xtra, map[string]string{marks: full, binlog: "b.1\t4\t0-1-5\n"}, "not a GTID set"},
