@@ -15,28 +15,28 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Options is what a Survey needs.
+// Options configures a [Checker].
 type Options struct {
 	mysqld.Instance
 	Node       string
-	StagingDir string               // empty: beside the datadir
-	Policy     func() policy.Policy // what holds now
+	StagingDir string               // if empty, clones are staged next to the datadir
+	Policy     func() policy.Policy // returns the current policy
 	Peers      model.Peers
-	// Accounts are the names of resilver's accounts at localhost on such a server.
+	// Accounts returns the names of resilver's own accounts at localhost on the observed server.
 	Accounts func(state.Observation) []string
 	Methods  []method.Method
-	MinFree  func(total int64) int64 // bytes to keep free on a file system of that size
-	Preserve []string                // files of the live datadir that the copy gets
-	// Account is the one by which another node's server replicates, as its sidecar tells it.
+	MinFree  func(total int64) int64 // returns the bytes to keep free on a file system of that size
+	Preserve []string                // the files of the live datadir that are copied into the clone
+	// Account asks another node's sidecar for the account with which its server replicates.
 	Account func(ctx context.Context, node string) (model.ReplicationAccount, error)
-	// Origin asks another node when a transaction of its binary logs was made.
+	// Origin asks another node when a transaction in its binary logs was written.
 	Origin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
 	// Dataless returns this server's errant GTIDs that are known to change no data. It may be nil.
 	Dataless func() model.DatalessGTIDs
 	// NeverAcknowledged, if set, is as in [state.TailEvidence].
 	NeverAcknowledged func(span state.WriteSpan, self state.Observation) bool
-	// User and Password are for attach where the live server has none stored. Password is
-	// asked at each use, as it may change; it may be nil.
+	// User and Password are the replication credentials to use if the live server has none stored. Password is called
+	// at each use, because it may change. It may be nil.
 	User     string
 	Password func() secret.Secret
 	// DebianConfig is the path of debian.cnf. If it is empty, the host has no maintenance login.
@@ -51,7 +51,7 @@ func (o *Options) MaintenanceLogin() (mysql.MaintenanceLogin, error) {
 	return mysql.ReadMaintenanceLogin(o.DebianConfig, o.Socket)
 }
 
-// ConfiguredPassword is what Password says now, zero where there is none.
+// ConfiguredPassword returns the current password of mysql.replication, or the zero Secret if there is none.
 func (o *Options) ConfiguredPassword() secret.Secret {
 	if o.Password == nil {
 		return secret.Secret{}
@@ -59,138 +59,169 @@ func (o *Options) ConfiguredPassword() secret.Secret {
 	return o.Password()
 }
 
-// Checker finds out what must be known before anything is touched.
+// Checker gathers the facts for a rebuild's safety checks. It caches those that are expensive to obtain.
 type Checker struct {
 	Options
 
 	mu              sync.Mutex
-	verifiedDatadir datadir.Ref        // the datadir whose exchange has been proved
-	writeDenial     cachedDenial       // the staging area, to mysqld
-	errantTrace     cachedErrantTrace  // what only this node has
-	localObjects    cachedLocalObjects // what was made by SQL here alone
-	logins          loginCache         // what the source said to the account
-	untestedLogins  sourceCache[error] // logins that only the server can try
+	verifiedDatadir datadir.Ref // the datadir for which the swap has been tested
+	writeDenial     cachedDenial
+	errantTrace     cachedErrantTrace
+	localObjects    cachedLocalObjects
+	logins          loginCache
+	untestedLogins  sourceCache[error] // the logins that only mysqld itself can test
 	tlsOffers       sourceCache[bool]  // whether a source offers TLS
-	blockers        cachedBlockers     // who would keep the server from being closed
-	diskUsage       map[datadir.Ref]cachedDiskUsage
+	blockers        cachedBlockers
+	diskUsage       map[datadir.Ref]cachedDiskUsage // the sizes of old datadirs
 
-	tablespaceListing, objectListing listing // for policy.ListingsRecent
+	// These serve policy.ListingsRecent.
+	tablespaceListing listing
+	objectListing     listing
 }
 
-// GatherFacts asks what the guards of a rebuild must know: this node's server, the
-// candidates, the disks, and the primary last, so that what it has covers
-// what was read before. It changes nothing but some scratch files in the
-// staging area and beside it, which prove that the exchange will work.
-func (s *Checker) GatherFacts(ctx context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
-	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
+// GatherFacts collects what a rebuild's guards need to know about the local server, its disks, the donor candidates and
+// the primary. The primary is queried last, so that its GTID set covers the sets read before.
+//
+// It changes nothing except some scratch files in and next to the staging area, with which it tests the swap.
+func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.RebuildRequest) policy.Facts {
+	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := factCollector{checker: s, ctx: ctx, view: v, role: policy.LocalRoleOf(v, w, s.Policy()), rollback: w.Rollback, wipeFirst: w.WipeFirst, provision: w.Provision, manual: w.Manual, rowsOnly: w.RowsOnly, rejoin: w.Rejoin, mayArchive: s.Policy().ArchivesErrant() || w.Archive}
-	g.listings = w.Listings
-	if g.facts.Self = s.Server.Observe(ctx); !g.facts.Self.Reachable {
-		g.checkDownServer()
+
+	collector := factCollector{
+		checker:    c,
+		ctx:        ctx,
+		view:       view,
+		role:       policy.LocalRoleOf(view, req, c.Policy()),
+		rollback:   req.Rollback,
+		wipeFirst:  req.WipeFirst,
+		provision:  req.Provision,
+		manual:     req.Manual,
+		rowsOnly:   req.RowsOnly,
+		rejoin:     req.Rejoin,
+		mayArchive: c.Policy().ArchivesErrant() || req.Archive,
+		listings:   req.Listings,
 	}
-	// Beside each other: what is confirmed for long must not leave this node's
-	// own facts without time.
-	var own sync.WaitGroup
-	own.Go(g.checkLocalNode)
-	from := w.From
-	if w.WipeFirst {
-		from = "" // the others must be healthy, too
-	}
-	g.queryPeers(from)
-	executed := g.compareGTIDs()
-	own.Wait()
-	if w.Provision || w.Rejoin {
-		g.checkReplicationAccount()
-	}
-	if g.lastSeen != nil {
-		g.facts.Self.Executed = executed
-	}
-	g.analyzeErrant()
-	g.checkUnlogged()
-	if w.Rejoin {
-		g.checkRejoin()
-	}
-	g.checkAlternativeFix()
-	if w.RowsOnly {
-		return g.facts
-	}
-	if w.Provision {
-		g.checkUserObjects()
-	} else {
-		g.checkLocalObjects()
-	}
-	g.checkDonorTablespaces()
-	g.checkSpace()
-	g.checkPrimaryContents()
-	if w.Rollback {
-		g.checkRollback()
-	}
-	if w.WipeFirst {
-		g.checkWipe()
-	}
-	return g.facts
+	collector.collect(req.From)
+	return collector.facts
 }
 
-// checkLocalNode are the facts of this node alone.
-func (g *factCollector) checkLocalNode() {
-	if g.checker.Policy().RepairRows && !g.manual && !g.rejoin && g.facts.Self.Reachable {
-		g.facts.Repair = policy.CheckResultOf(g.checker.Server.RepairBlocker(g.ctx))
-		g.facts.AlreadyHasRows, _ = g.checker.Server.AlreadyHasRows(g.ctx) // what is not known is no
+// collect runs all checks in order. requestedDonor is the only candidate to query, or "" for all.
+func (c *factCollector) collect(requestedDonor string) {
+	c.facts.Self = c.checker.Server.Observe(c.ctx)
+	if !c.facts.Self.Reachable {
+		c.checkDownServer()
 	}
-	g.facts.VerifiedSeries = g.checker.VerifiedSeries()
-	if g.rowsOnly && g.rejoin { // it may have to start the server anew
-		g.checkService()
-		if g.isServerKnown() {
-			g.checkNextServerIDOn(datadir.Ref{}, true)
-		}
+
+	// Confirming errant GTIDs can take long. The local checks run concurrently, so that they do not run out of time.
+	var localChecks sync.WaitGroup
+	localChecks.Go(c.checkLocalNode)
+	if c.wipeFirst {
+		requestedDonor = "" // the other nodes must be healthy too
 	}
-	if g.rowsOnly {
+	c.queryPeers(requestedDonor)
+	executed := c.compareGTIDs()
+	localChecks.Wait()
+
+	if c.provision || c.rejoin {
+		c.checkReplicationAccount()
+	}
+	if c.isDown() {
+		c.facts.Self.Executed = executed
+	}
+
+	c.analyzeErrant()
+	c.checkUnlogged()
+	if c.rejoin {
+		c.checkRejoin()
+	}
+	c.checkAlternativeFix()
+	if c.rowsOnly {
 		return
 	}
-	g.checkStaging()
-	g.checkMemory()
-	g.checkMethods()
-	g.checkStartsReadOnly()
-	g.checkNextServerID()
-	if !g.provision && !g.rejoin { // which log in at the primary, once it has answered
-		g.checkReplicationAccount()
+
+	if c.provision {
+		c.checkUserObjects()
+	} else {
+		c.checkLocalObjects()
 	}
-	if !g.provision {
-		g.checkExtensions()
+	c.checkDonorTablespaces()
+	c.checkSpace()
+	c.checkPrimaryContents()
+	if c.rollback {
+		c.checkRollback()
 	}
-	g.checkService()
-	g.checkOfflineBlockers()
+	if c.wipeFirst {
+		c.checkWipe()
+	}
 }
 
-// factCollector is one round of questions.
+// checkLocalNode runs the checks that need no answer from another sidecar.
+func (c *factCollector) checkLocalNode() {
+	if c.checker.Policy().RepairRows && !c.manual && !c.rejoin && c.facts.Self.Reachable {
+		c.facts.Repair = policy.CheckResultOf(c.checker.Server.RepairBlocker(c.ctx))
+		c.facts.AlreadyHasRows, _ = c.checker.Server.AlreadyHasRows(c.ctx) // an error counts as false
+	}
+	c.facts.VerifiedSeries = c.checker.VerifiedSeries()
+
+	if c.rowsOnly {
+		if c.rejoin { // a rejoin may have to restart the server
+			c.checkService()
+			if c.isServerKnown() {
+				c.checkNextServerIDOn(datadir.Ref{}, true)
+			}
+		}
+		return
+	}
+
+	c.checkStaging()
+	c.checkMemory()
+	c.checkMethods()
+	c.checkStartsReadOnly()
+	c.checkNextServerID()
+	if !c.provision && !c.rejoin { // those log in to the primary, so collect checks them once it has answered
+		c.checkReplicationAccount()
+	}
+	if !c.provision {
+		c.checkExtensions()
+	}
+	c.checkService()
+	c.checkOfflineBlockers()
+}
+
+// factCollector holds the state of one run of the checks. Each check stores its result in facts.
 type factCollector struct {
-	checker       *Checker
-	ctx           context.Context
-	view          state.View
-	role          state.RoleVerdict
-	datadirPath   string           // the datadir, once it is known to be fit for an exchange
-	lastSeen      *mysqld.LastSeen // of a dead server; nil for one that answers
-	externalSpace []layout.SpaceRequirement
-	// Of this node: its place, the variables that name places, and the
-	// tablespaces at paths of their own.
+	checker  *Checker
+	ctx      context.Context
+	view     state.View
+	role     state.RoleVerdict
+	lastSeen *mysqld.LastSeen // set only if the local mysqld is known to be down
+
+	// checkStaging sets these.
+	datadirPath         string // empty unless the datadir can be swapped
 	area                datadir.StagingArea
 	pathVariables       map[string]string
 	externalTablespaces []string
-	rollback            bool // nothing counts that was found a while ago
-	wipeFirst           bool
-	provision           bool
-	rowsOnly            bool
-	rejoin              bool
-	mayArchive          bool // what only this node has may be archived
-	manual              bool // an operator asks, who may have mended what was refused a while ago
-	listings            policy.Listings
-	facts               policy.Facts
+	externalSpace       []layout.SpaceRequirement // the space needed outside the datadir
+
+	// These come from the [policy.RebuildRequest].
+	rollback   bool
+	wipeFirst  bool
+	provision  bool
+	rowsOnly   bool
+	rejoin     bool
+	mayArchive bool // errant transactions may be archived
+	manual     bool // the operator may just have fixed a problem, so cached refusals are checked again
+	listings   policy.Listings
+
+	facts policy.Facts
 }
 
-// isServerKnown says that this node's own server can be judged; else the facts that
-// are its own stay unasked (see guard server).
-func (g *factCollector) isServerKnown() bool { return g.facts.Self.Reachable || g.lastSeen != nil }
+// isServerKnown reports whether the local mysqld is either reachable or known to be down. Otherwise the checks of that
+// server are skipped, and the "server" guard fails.
+func (c *factCollector) isServerKnown() bool { return c.facts.Self.Reachable || c.isDown() }
 
-// isWiped says that this node was wiped.
-func (g *factCollector) isWiped() bool { return g.lastSeen != nil && g.lastSeen.Wiped }
+// isDown reports whether the local mysqld is known to be down. The checks then use its last known state.
+func (c *factCollector) isDown() bool { return c.lastSeen != nil }
+
+// isWiped reports whether an earlier rebuild has wiped this node's data.
+func (c *factCollector) isWiped() bool { return c.isDown() && c.lastSeen.Wiped }

@@ -2,5 +2,5 @@
 // node's server and disks, then the other nodes, and the primary last. It returns [policy.Facts] and makes no
 // decisions. It may import only healing/{rebuild,clone,rows,node}, watchdog and config packages.
 //
-// Start with [Checker.GatherFacts] in checker.go. Each of the other files implements one check.
+// Start with [Checker.GatherFacts] in checker.go. Each of the other files holds a group of related checks.
 package preflight

@@ -17,178 +17,238 @@ import (
 	"resilver/watchdog/state"
 )
 
-// queryPeers asks every other node for its state, and the primary once more after
-// all others.
-func (g *factCollector) queryPeers(from string) {
-	names := slices.Sorted(maps.Keys(g.view.Nodes))
-	names = slices.DeleteFunc(names, func(n string) bool {
-		return n == g.view.Self || !g.view.Nodes[n].Alive || (from != "" && n != from)
+// queryPeers fetches the state of the donor candidates, or only of requestedDonor if that is set. It then fetches the
+// primary's, so that the primary's GTID set is the most recent.
+func (c *factCollector) queryPeers(requestedDonor string) {
+	candidates := slices.Sorted(maps.Keys(c.view.Nodes))
+	candidates = slices.DeleteFunc(candidates, func(node string) bool {
+		return node == c.view.Self || !c.view.Nodes[node].Alive || (requestedDonor != "" && node != requestedDonor)
 	})
-	facts := make([]policy.DonorFacts, len(names))
-	var all sync.WaitGroup
-	for i, name := range names {
-		all.Go(func() { facts[i] = g.queryPeer(name) })
+
+	donors := make([]policy.DonorFacts, len(candidates))
+	var queries sync.WaitGroup
+	for i, node := range candidates {
+		queries.Go(func() { donors[i] = c.queryPeer(node) })
 	}
-	all.Wait()
-	g.facts.Donors = facts
-	switch p := g.role.Primary; p {
+	queries.Wait()
+	c.facts.Donors = donors
+
+	switch c.role.Primary {
 	case "":
-		g.facts.PrimaryErr = g.role.Why
-	case g.view.Self:
-		g.facts.PrimaryErr = g.checker.Node + " is itself the primary"
+		c.facts.PrimaryErr = c.role.Why
+	case c.view.Self:
+		c.facts.PrimaryErr = c.checker.Node + " is itself the primary"
 	default:
-		answer := g.queryPeer(p)
-		g.facts.Primary, g.facts.PrimaryErr = answer.State, answer.Err
+		primary := c.queryPeer(c.role.Primary)
+		c.facts.Primary, c.facts.PrimaryErr = primary.State, primary.Err
 	}
 }
 
-func (g *factCollector) queryPeer(node string) policy.DonorFacts {
-	ctx, cancel := context.WithTimeout(g.ctx, PeerTimeout)
+func (c *factCollector) queryPeer(node string) policy.DonorFacts {
+	ctx, cancel := context.WithTimeout(c.ctx, PeerTimeout)
 	defer cancel()
-	state, err := g.checker.Peers.State(ctx, node)
+
+	peerState, err := c.checker.Peers.State(ctx, node)
 	if err != nil {
 		return policy.DonorFacts{Node: node, Err: err.Error()}
 	}
-	return policy.DonorFacts{Node: node, State: &state}
+	return policy.DonorFacts{Node: node, State: &peerState}
 }
 
-// compareGTIDs compares what each node has executed; it returns what this one has.
-func (g *factCollector) compareGTIDs() (executed string) {
-	unknown := g.facts.PrimaryErr
-	if g.facts.Primary != nil && !g.facts.Primary.Observation.Reachable {
-		unknown = fmt.Sprintf("mysqld on %s is unreachable: %s", g.role.Primary, g.facts.Primary.Observation.Err)
-	}
-	if !g.isServerKnown() {
-		unknown = "mysqld on " + g.checker.Node + " is unreachable: " + g.facts.Self.Err
-	}
-	if unknown != "" {
-		g.facts.Errant.Err = unknown
-		for i := range g.facts.Donors {
-			d := &g.facts.Donors[i]
-			d.Missing.Err, d.Errant.Err, d.Purged.Err = unknown, unknown, unknown
+// compareGTIDs finds the errant GTIDs of this node and of each donor candidate, and what each candidate lacks. It
+// returns this node's executed GTID set.
+func (c *factCollector) compareGTIDs() (executed string) {
+	if reason := c.whyCannotCompare(); reason != "" {
+		c.facts.Errant.Err = reason
+		for i := range c.facts.Donors {
+			donor := &c.facts.Donors[i]
+			donor.Missing.Err, donor.Errant.Err, donor.Purged.Err = reason, reason, reason
 		}
 		return ""
 	}
-	var claims []*gtids.ErrantCheck
-	var answers []*policy.CheckResult
-	ask := func(set string, id uint32, answer *policy.CheckResult) {
-		claims, answers = append(claims, &gtids.ErrantCheck{Set: set, ServerID: id}), append(answers, answer)
+
+	// The outcome of checks[i] is stored in results[i].
+	var checks []*gtids.ErrantCheck
+	var results []*policy.CheckResult
+	addCheck := func(set string, serverID uint32, result *policy.CheckResult) {
+		checks = append(checks, &gtids.ErrantCheck{Set: set, ServerID: serverID})
+		results = append(results, result)
 	}
-	executed, own, err := g.localGTIDs()
+
+	executed, executedOrReceived, err := c.localGTIDs()
 	switch {
 	case err != nil:
-		g.facts.Errant.Err = err.Error()
-	case g.isWiped():
-		g.facts.Errant = policy.CheckResultOf("", nil)
+		c.facts.Errant.Err = err.Error()
+	case c.isWiped():
+		c.facts.Errant = policy.CheckResultOf("", nil)
 	default:
-		ask(own, g.facts.Self.ServerID, &g.facts.Errant)
+		addCheck(executedOrReceived, c.facts.Self.ServerID, &c.facts.Errant)
 	}
-	for i := range g.facts.Donors {
-		d := &g.facts.Donors[i]
-		if d.State != nil && d.State.Observation.Reachable {
-			g.checkDonorGTIDs(d, executed)
-			ask(d.State.Observation.Executed, d.State.Observation.ServerID, &d.Errant)
+	for i := range c.facts.Donors {
+		donor := &c.facts.Donors[i]
+		if donor.State != nil && donor.State.Observation.Reachable {
+			c.checkDonorGTIDs(donor, executed)
+			addCheck(donor.State.Observation.Executed, donor.State.Observation.ServerID, &donor.Errant)
 		}
 	}
-	// A replica can run ahead of its source's own set for a moment, so a first
-	// difference counts only where it lasts.
-	for _, patience := range []time.Duration{0, g.checker.Policy().ErrantConfirm} {
-		gtids.FindErrant(g.ctx, claims, g.facts.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
-			return FetchPeerState(ctx, g.checker.Peers, g.role.Primary)
-		})
-		if !slices.ContainsFunc(claims, func(c *gtids.ErrantCheck) bool { return c.Errant != "" && !g.isAlreadyConfirmed(c) }) {
-			break
-		}
+
+	c.runErrantChecks(checks, func(check *gtids.ErrantCheck) bool {
+		return check.Errant != "" && !c.isAlreadyConfirmed(check)
+	})
+	for i, check := range checks {
+		*results[i] = policy.CheckResultOf(check.Errant, check.Err)
 	}
-	for i, c := range claims {
-		*answers[i] = policy.CheckResultOf(c.Errant, c.Err)
-	}
-	if e := &g.facts.Errant; e.UnknownReason() == "" && !g.isWiped() {
-		*e = policy.CheckResultOf(g.checker.mergeAndRecordErrant(e.Problem, g.facts.Primary.Observation))
+
+	if c.facts.Errant.UnknownReason() == "" && !c.isWiped() {
+		errant, err := c.checker.mergeAndRecordErrant(c.facts.Errant.Problem, c.facts.Primary.Observation)
+		c.facts.Errant = policy.CheckResultOf(errant, err)
 	}
 	return executed
 }
 
-// isAlreadyConfirmed says that a difference of this node's own has lasted before.
-func (g *factCollector) isAlreadyConfirmed(c *gtids.ErrantCheck) bool {
-	g.checker.mu.Lock()
-	defer g.checker.mu.Unlock()
-	was := g.checker.errantTrace
-	return c.ServerID == g.facts.Self.ServerID && c.Errant == was.set && was.serverUUID == g.facts.Self.ServerUUID && was.isFresh()
-}
-
-// localGTIDs is what this node's server has executed, and all that it holds; of a
-// dead one both are found in its files.
-func (g *factCollector) localGTIDs() (executed, held string, err error) {
-	if g.lastSeen != nil {
-		return g.checker.GTIDsFromLogs(g.ctx, g.lastSeen)
+// whyCannotCompare returns why this node's or the primary's GTID set is unavailable, or "".
+func (c *factCollector) whyCannotCompare() string {
+	switch {
+	case !c.isServerKnown():
+		return "mysqld on " + c.checker.Node + " is unreachable: " + c.facts.Self.Err
+	case c.facts.Primary != nil && !c.facts.Primary.Observation.Reachable:
+		return fmt.Sprintf("mysqld on %s is unreachable: %s", c.role.Primary, c.facts.Primary.Observation.Err)
 	}
-	held, err = g.facts.Self.ExecutedAndReceived()
-	return g.facts.Self.Executed, held, err
+	return c.facts.PrimaryErr
 }
 
-// checkDonorGTIDs applies the donor rule, executed(recipient) ∩ executed(primary)
-// and the failing transaction ⊆ executed(donor) ⊆ executed(primary), but for
-// its end, which has to be confirmed.
-func (g *factCollector) checkDonorGTIDs(d *policy.DonorFacts, executed string) {
-	donor := d.State.Observation.Executed
-	d.Purged = policy.CheckResultOf(g.facts.Primary.Observation.PurgedBeyond(donor))
-	if g.isWiped() { // it needs nothing of what it had
-		d.Missing = policy.CheckResultOf("", nil)
+// runErrantChecks compares each GTID set with the primary's. A replica can be ahead of its source's own set for a
+// moment. So if any result needs confirmation, the comparison is repeated for up to the policy's ErrantConfirm.
+func (c *factCollector) runErrantChecks(checks []*gtids.ErrantCheck, needsConfirmation func(*gtids.ErrantCheck) bool) {
+	refetchPrimary := func(ctx context.Context) (model.PeerState, error) {
+		return FetchPeerState(ctx, c.checker.Peers, c.role.Primary)
+	}
+	confirmFor := c.checker.Policy().ErrantConfirm
+
+	gtids.FindErrant(c.ctx, checks, c.facts.Primary.Observation, 0, refetchPrimary)
+	if slices.ContainsFunc(checks, needsConfirmation) {
+		gtids.FindErrant(c.ctx, checks, c.facts.Primary.Observation, confirmFor, refetchPrimary)
+	}
+}
+
+// isAlreadyConfirmed reports whether a check is this node's, and has found the same errant set as a recent run.
+func (c *factCollector) isAlreadyConfirmed(check *gtids.ErrantCheck) bool {
+	c.checker.mu.Lock()
+	defer c.checker.mu.Unlock()
+
+	cached := c.checker.errantTrace
+	return check.ServerID == c.facts.Self.ServerID && check.Errant == cached.set &&
+		cached.serverUUID == c.facts.Self.ServerUUID && cached.isFresh()
+}
+
+// localGTIDs returns the local server's executed GTIDs, without and with those that it has only received. If the server
+// is down, they are read from its logs.
+func (c *factCollector) localGTIDs() (executed, executedOrReceived string, err error) {
+	if c.isDown() {
+		return c.checker.GTIDsFromLogs(c.ctx, c.lastSeen)
+	}
+	executedOrReceived, err = c.facts.Self.ExecutedAndReceived()
+	return c.facts.Self.Executed, executedOrReceived, err
+}
+
+// checkDonorGTIDs records which transactions a donor candidate lacks that the primary has purged, or that this node
+// needs. The caller checks that the candidate has no errant GTIDs, because that needs confirmation.
+func (c *factCollector) checkDonorGTIDs(donor *policy.DonorFacts, localExecuted string) {
+	donorExecuted := donor.State.Observation.Executed
+	donor.Purged = policy.CheckResultOf(c.facts.Primary.Observation.PurgedBeyond(donorExecuted))
+
+	if c.isWiped() { // a wiped node has no transactions to lose
+		donor.Missing = policy.CheckResultOf("", nil)
 		return
 	}
-	d.Missing = policy.CheckResultOf(func() (string, error) {
-		strict := g.facts.Primary.Observation
-		strict.ServerID = 0 // what the primary has tidied away is not errant, and nobody needs it
-		errant, err := state.ErrantGTIDs(executed, g.facts.Self.ServerID, strict)
-		if err != nil {
-			return "", err
-		}
-		shared, err := gtidset.Subtract(executed, errant)
-		if err != nil {
-			return "", err
-		}
-		needed, err := gtidset.Union(shared, g.failingGTID())
-		if err != nil {
-			return "", err
-		}
-		return gtidset.Subtract(needed, donor)
-	}())
+	donor.Missing = policy.CheckResultOf(c.missingOnDonor(localExecuted, donorExecuted))
 }
 
-// failingGTID is the transaction that the applier stands at, empty for none.
-func (g *factCollector) failingGTID() string {
-	if src := g.facts.Self.Source(); src != nil {
+// missingOnDonor returns the GTIDs that a donor must have but lacks. It must have every transaction that this node
+// shares with the primary, and the one at which this node's applier has stopped.
+func (c *factCollector) missingOnDonor(localExecuted, donorExecuted string) (string, error) {
+	// With the server_id cleared, the GTID domains that the primary has deleted do not count as shared. They are not
+	// errant, but no donor needs them.
+	primary := c.facts.Primary.Observation
+	primary.ServerID = 0
+	notOnPrimary, err := state.ErrantGTIDs(localExecuted, c.facts.Self.ServerID, primary)
+	if err != nil {
+		return "", err
+	}
+
+	shared, err := gtidset.Subtract(localExecuted, notOnPrimary)
+	if err != nil {
+		return "", err
+	}
+	needed, err := gtidset.Union(shared, c.failingGTID())
+	if err != nil {
+		return "", err
+	}
+	return gtidset.Subtract(needed, donorExecuted)
+}
+
+// failingGTID returns the transaction at which the applier has stopped, or "".
+func (c *factCollector) failingGTID() string {
+	if src := c.facts.Self.Source(); src != nil {
 		return src.Applier.GTID
 	}
 	return ""
 }
 
-// checkMethods asks which configured methods fit.
-func (g *factCollector) checkMethods() {
-	g.facts.MethodReasons = map[string]string{}
-	for _, m := range g.checker.Methods {
-		fits, why := m.Eligible(g.ctx, method.Facts{Flavor: g.facts.Self.Flavor, VersionNumber: g.facts.Self.VersionNumber})
-		if fits {
-			g.facts.Methods = append(g.facts.Methods, m.Name())
+// checkMethods records which of the configured clone methods are eligible on this node, and why the others are not.
+func (c *factCollector) checkMethods() {
+	c.facts.MethodReasons = map[string]string{}
+	for _, m := range c.checker.Methods {
+		eligible, reason := m.Eligible(c.ctx, method.Facts{Flavor: c.facts.Self.Flavor, VersionNumber: c.facts.Self.VersionNumber})
+		if eligible {
+			c.facts.Methods = append(c.facts.Methods, m.Name())
 		} else {
-			g.facts.MethodReasons[m.Name()] = why
+			c.facts.MethodReasons[m.Name()] = reason
 		}
 	}
 }
 
-// checkPrimaryContents: what the primary holds that a copy would not. Whatever a replica
-// has beside that is its own affair.
-func (g *factCollector) checkPrimaryContents() {
-	if g.facts.Primary == nil {
-		g.facts.Encrypted.Err, g.facts.Engines.Err = g.facts.PrimaryErr, g.facts.PrimaryErr
+// checkPrimaryContents records the primary's data that a clone would not contain: encrypted tables, and tables of
+// unsupported storage engines. Such tables do not matter if only a replica has them.
+func (c *factCollector) checkPrimaryContents() {
+	if c.facts.Primary == nil {
+		c.facts.Encrypted.Err = c.facts.PrimaryErr
+		c.facts.Engines.Err = c.facts.PrimaryErr
 		return
 	}
-	c := g.facts.Primary.Contents
+
+	contents := c.facts.Primary.Contents
 	var err error
-	if c.Err != "" {
-		err = errors.New(c.Err)
+	if contents.Err != "" {
+		err = errors.New(contents.Err)
 	}
-	g.facts.Encrypted = policy.CheckResultOf(model.AbbreviateList(c.Encrypted), err)
-	g.facts.Engines = policy.CheckResultOf(model.AbbreviateList(c.Engines), err)
+	c.facts.Encrypted = policy.CheckResultOf(model.AbbreviateList(contents.Encrypted), err)
+	c.facts.Engines = policy.CheckResultOf(model.AbbreviateList(contents.Engines), err)
+}
+
+// PeerTimeout limits one request to another sidecar.
+const PeerTimeout = 10 * time.Second
+
+// ExecutedAt returns the current executed GTID set of a node's server.
+func ExecutedAt(ctx context.Context, peers model.Peers, node string) (string, error) {
+	state, err := FetchPeerState(ctx, peers, node)
+	return state.Observation.Executed, err
+}
+
+// FetchPeerState asks a node's sidecar for its state. It fails if that node's mysqld is unreachable or has an empty
+// GTID set.
+func FetchPeerState(ctx context.Context, peers model.Peers, node string) (model.PeerState, error) {
+	ctx, cancel := context.WithTimeout(ctx, PeerTimeout)
+	defer cancel()
+
+	state, err := peers.State(ctx, node)
+	switch {
+	case err != nil:
+		return state, err // the error already names the node
+	case !state.Observation.Reachable:
+		return state, fmt.Errorf("query %s: its mysqld is unreachable: %s", node, state.Observation.Err)
+	case state.Observation.Executed == "":
+		return state, fmt.Errorf("query %s: its GTID set is empty", node)
+	}
+	return state, nil
 }

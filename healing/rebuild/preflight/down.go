@@ -9,50 +9,58 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A server that is dead is rebuilt by what was seen of it while it ran (Last)
-// and by what its logs hold, compared by a peer's server.
+// A server that is down is rebuilt on the basis of its last known state (mysqld.LastSeen) and its logs.
 
-// defaultExitWait is how long a mysqld that runs and does not answer is waited
-// for before it is given up for unknown: between two deaths it is on its way
-// to the next one.
+// defaultExitWait is how long to wait for an unresponsive mysqld to exit, as one in a crash loop will. After that, its
+// state counts as unknown.
 const defaultExitWait = 5 * time.Second
 
-// checkDownServer finds out whether a server that does not answer is dead, and takes what
-// was last seen of it for the facts.
-func (g *factCollector) checkDownServer() {
-	last, err := g.checker.LastSeen()
-	d := &policy.DownServer{Since: last.Observation.At}
-	g.facts.Down = d
-	switch {
-	case g.facts.Self.Failure != state.FailureDown:
-		err = errors.New(g.facts.Self.Err)
-	case err != nil:
-	default:
-		err = last.CheckComplete()
+// checkDownServer determines whether an unreachable mysqld is really down. If so, its last known state replaces the
+// failed observation.
+func (c *factCollector) checkDownServer() {
+	lastSeen, err := c.checker.LastSeen()
+	down := &policy.DownServer{Since: lastSeen.Observation.At}
+	c.facts.Down = down
+
+	if c.facts.Self.Failure != state.FailureDown {
+		err = errors.New(c.facts.Self.Err)
 	}
 	if err == nil {
-		err = g.checker.AwaitExit(g.ctx, &last, g.exitWait())
+		err = c.confirmDown(&lastSeen)
 	}
-	d.Dead = policy.CheckResultOf("", err)
+	down.Dead = policy.CheckResultOf("", err)
 	if err != nil {
 		return
 	}
-	if d.Dead.Problem = last.IneligibleReason(); d.Dead.Problem != "" {
+	down.Dead.Problem = lastSeen.IneligibleReason()
+	if down.Dead.Problem != "" {
 		return
 	}
-	d.StopCauseUnknown = !g.checker.DetectsOperator()
-	g.lastSeen = &last
-	self := last.Observation
-	self.Reachable, self.Err, self.Failure = false, g.facts.Self.Err, g.facts.Self.Failure
-	self.SemiSync = state.SemiSync{} // it acknowledges nothing now
-	g.facts.Self = self
+
+	down.StopCauseUnknown = !c.checker.DetectsOperator()
+	c.lastSeen = &lastSeen
+
+	self := lastSeen.Observation
+	self.Reachable = false
+	self.Err = c.facts.Self.Err
+	self.Failure = c.facts.Self.Failure
+	self.SemiSync = state.SemiSync{} // a server that is down acknowledges nothing
+	c.facts.Self = self
 }
 
-// exitWait is longer for an operator who asks for a rebuild: not to be
-// turned away because a server that keeps dying is being started just now.
-func (g *factCollector) exitWait() time.Duration {
-	status, err := g.checker.Service.Status(g.ctx)
-	if g.manual && err == nil && (status.Crashes > 0 || status.LastExit != "") {
+// confirmDown checks that the last known state is complete, and waits until no mysqld runs on the datadir.
+func (c *factCollector) confirmDown(lastSeen *mysqld.LastSeen) error {
+	if err := lastSeen.CheckComplete(); err != nil {
+		return err
+	}
+	return c.checker.AwaitExit(c.ctx, lastSeen, c.exitWait())
+}
+
+// exitWait returns how long to wait for an unresponsive mysqld to exit. A manual rebuild waits longer, so that it is
+// not refused merely because a crash-looping server is starting at that moment.
+func (c *factCollector) exitWait() time.Duration {
+	status, err := c.checker.Service.Status(c.ctx)
+	if c.manual && err == nil && (status.Crashes > 0 || status.LastExit != "") {
 		return mysqld.ExitTimeout
 	}
 	return defaultExitWait

@@ -13,191 +13,353 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
-// cachedErrantTrace is what was found in this node's own logs of a set that only it has:
-// reading large logs takes long, and a rebuild that other guards refuse asks
-// again and again.
+// cachedErrantTrace is what the local logs showed about a set of errant GTIDs. It is cached because reading large logs
+// is slow, and a rebuild that other guards block is planned again and again.
 type cachedErrantTrace struct {
 	set        string
-	serverUUID string // its server_uuid
-	newestLog  string // the newest one then: logs that were begun again hold others
+	serverUUID string
+	newestLog  string // the newest binary log at the time, which reveals a later reset of the logs
 	at         time.Time
-	took       time.Duration
+	took       time.Duration // how long the logs took to read
 	effect     binlog.Effect
 	span       state.WriteSpan
-	err        error                // why not all of set was found
-	undo       policy.CheckResult   // why the logs do not take it back; asked of a node that is to follow the primary
-	tables     []mysql.ChangedTable // whose rows that would change
+	err        error                // why some of the set was not found
+	undo       policy.CheckResult   // why the transactions cannot be rolled back; checked only for a rejoin
+	tables     []mysql.ChangedTable // the tables that such a rollback would change
 }
 
-// What was found stands for a minute, and for long enough that most of the time
-// nothing is read; what could not be found out, as without the engine's tool, is
-// tried again sooner. The rebuild itself looks again.
+// These limit the age of a cachedErrantTrace. The rebuild itself reads the logs again.
 const (
-	traceCacheTTL       = time.Minute
+	traceCacheTTL = time.Minute
+	// failedTraceCacheTTL applies if the trace was inconclusive, for example because a tool is missing.
 	failedTraceCacheTTL = 10 * time.Second
-	traceCostFactor     = 20
+	// traceCostFactor keeps a slow trace for this many times its duration, so that the logs are idle most of the time.
+	traceCostFactor = 20
 )
 
+// isFresh reports whether the trace is recent enough to be reused.
 func (t cachedErrantTrace) isFresh() bool {
-	least := traceCacheTTL
-	var never *archive.NotArchivableError
-	if t.err != nil && !errors.As(t.err, &never) {
-		least = failedTraceCacheTTL
+	ttl := traceCacheTTL
+	_, isPermanent := errors.AsType[*archive.NotArchivableError](t.err)
+	if t.err != nil && !isPermanent {
+		ttl = failedTraceCacheTTL
 	}
-	return time.Since(t.at) < max(least, traceCostFactor*t.took)
+	return time.Since(t.at) < max(ttl, traceCostFactor*t.took)
 }
 
-// analyzeErrant looks into what only this node has. Without data it is no obstacle;
-// else it is asked whether it can be archived, where that is the policy.
-func (g *factCollector) analyzeErrant() {
-	set := g.facts.Errant.Problem
-	if g.facts.Errant.UnknownReason() != "" || set == "" || g.provision { // an empty server has nothing to look into
+// analyzeErrant determines what this node's errant transactions do. If they change no data, they do not block a
+// rebuild. Otherwise it checks whether they can be archived, if that is allowed.
+func (c *factCollector) analyzeErrant() {
+	set := c.facts.Errant.Problem
+	if c.facts.Errant.UnknownReason() != "" || set == "" || c.provision { // an empty server has nothing to analyze
 		return
 	}
-	t := g.traceErrant(set)
-	if t.err != nil && g.isKnownDataless(set) {
-		t.err, t.effect = nil, binlog.Effect{Dataless: true, Descriptions: []string{"maintenance statements, checked earlier"}}
+
+	trace := c.traceErrant(set)
+	if trace.err != nil && c.isKnownDataless(set) {
+		trace.err = nil
+		trace.effect = binlog.Effect{Dataless: true, Descriptions: []string{"maintenance statements, checked earlier"}}
 	}
-	if g.facts.Rejoin.Undo = t.undo; t.undo == policy.CheckResultOf("", nil) { // what the server says may change any time
-		g.facts.Rejoin.Undo = checkDespiteTimeouts(func() (string, error) { return g.checker.Server.UndoBlocker(g.ctx, t.tables) })
+
+	// The logs may allow a rollback that the server does not. The server's answer can change, so it is not cached.
+	c.facts.Rejoin.Undo = trace.undo
+	if trace.undo == policy.CheckResultOf("", nil) {
+		c.facts.Rejoin.Undo = checkDespiteTimeouts(func() (string, error) {
+			return c.checker.Server.UndoBlocker(c.ctx, trace.tables)
+		})
 	}
-	s := model.ErrantTransactions{GTIDs: set, Changes: t.effect.Descriptions, Harmless: t.err == nil && t.effect.Dataless}
-	if t.err == nil && t.set == set && g.checker.NeverAcknowledged != nil { // a cached trace may cover only part of the set
-		s.Unacknowledged = g.checker.NeverAcknowledged(t.span, g.facts.Self)
+
+	errant := model.ErrantTransactions{
+		GTIDs:    set,
+		Changes:  trace.effect.Descriptions,
+		Harmless: trace.err == nil && trace.effect.Dataless,
 	}
-	again := archive.CheckGTIDReuse(set, g.facts.Primary.Observation.Executed, g.facts.Self)
+	coversWholeSet := trace.err == nil && trace.set == set // a cached trace may cover only a part
+	if coversWholeSet && c.checker.NeverAcknowledged != nil {
+		errant.Unacknowledged = c.checker.NeverAcknowledged(trace.span, c.facts.Self)
+	}
+
+	reuseErr := archive.CheckGTIDReuse(set, c.facts.Primary.Observation.Executed, c.facts.Self)
 	switch {
-	case t.err != nil:
-		s.Err = t.err.Error()
-	case again != nil:
-		s.BlockReason, s.Hint = again.Error(), g.advanceSequenceHint(set)
-	case s.Harmless:
-		s.BlockReason, s.Hint = g.checkMySQLGTIDReuse(set)
+	case trace.err != nil:
+		errant.Err = trace.err.Error()
+	case reuseErr != nil:
+		errant.BlockReason = reuseErr.Error()
+		errant.Hint = c.advanceSequenceHint(set)
+	case errant.Harmless:
+		errant.BlockReason, errant.Hint = c.checkMySQLGTIDReuse(set)
 	}
-	if g.facts.ErrantTransactions = s; s.Discardable() {
-		g.facts.Errant.Problem = ""
-		return
-	}
-	if !g.mayArchive && !s.Unacknowledged && t.err == nil { // an error also decides what to advise
-		return
-	}
-	err := t.err
-	if err == nil {
-		err = again
-	}
-	if err == nil {
-		err = archive.CheckFullyLogged(t.effect)
-	}
-	var never *archive.NotArchivableError
-	if errors.As(err, &never) {
-		g.facts.Archive = policy.CheckResultOf(never.Reason, nil)
-	} else {
-		g.facts.Archive = policy.CheckResultOf("", err)
+	c.facts.ErrantTransactions = errant
+
+	switch {
+	case errant.Discardable():
+		c.facts.Errant.Problem = ""
+	case c.mayArchive || errant.Unacknowledged || trace.err != nil: // after an error, the result selects the advice
+		c.facts.Archive = checkArchivable(trace, reuseErr)
 	}
 }
 
-// advanceSequenceHint is how the primary of MariaDB comes to have numbered as far as set; empty where
-// that is not known.
-func (g *factCollector) advanceSequenceHint(set string) string {
-	primary := g.facts.Primary.Observation
-	again, err := mysql.ReusableGTIDs(set, primary.Executed, g.facts.Self)
+// checkArchivable returns whether the traced transactions can be archived. reuseErr is the result of
+// [archive.CheckGTIDReuse].
+func checkArchivable(trace cachedErrantTrace, reuseErr error) policy.CheckResult {
+	var err error
+	switch {
+	case trace.err != nil:
+		err = trace.err
+	case reuseErr != nil:
+		err = reuseErr
+	default:
+		err = archive.CheckFullyLogged(trace.effect)
+	}
+
+	if notArchivable, ok := errors.AsType[*archive.NotArchivableError](err); ok {
+		return policy.CheckResultOf(notArchivable.Reason, nil)
+	}
+	return policy.CheckResultOf("", err)
+}
+
+// advanceSequenceHint tells the operator how to advance a MariaDB primary's sequence numbers past the errant set, so
+// that its GTIDs are not reused. It returns "" if that cannot be determined.
+func (c *factCollector) advanceSequenceHint(set string) string {
+	primary := c.facts.Primary.Observation
+	reusable, err := mysql.ReusableGTIDs(set, primary.Executed, c.facts.Self)
 	if err != nil {
 		return ""
 	}
-	way, _ := mysql.AdvanceSequenceHint(again, primary) // both sets were just read
+
+	hint, _ := mysql.AdvanceSequenceHint(reusable, primary) // both sets have just been parsed without error
 	if primary.SemiSync.TooFewReplicas() {
-		way = "the primary cannot commit, so first unblock it as the top of `resilver status` says; then: " + way
+		hint = "the primary cannot commit, so first unblock it as the top of `resilver status` says; then: " + hint
 	}
-	return way
+	return hint
 }
 
-// checkMySQLGTIDReuse is why the numbers of harmless transactions of MySQL are an obstacle, and
-// what ends that: only a rebuild that never wipes gives the server another server_uuid.
-func (g *factCollector) checkMySQLGTIDReuse(set string) (why, way string) {
-	if g.facts.Self.Flavor == "mariadb" || !g.rollback && !g.wipeFirst {
+// checkMySQLGTIDReuse returns a problem and its fix if a rebuilt MySQL server would reuse the GTIDs of harmless errant
+// transactions. That can happen only with a rollback or --wipe-first, because other rebuilds change the server_uuid.
+func (c *factCollector) checkMySQLGTIDReuse(set string) (problem, hint string) {
+	keepsServerUUID := c.rollback || c.wipeFirst
+	if c.facts.Self.Flavor == "mariadb" || !keepsServerUUID {
 		return "", ""
 	}
-	again, err := mysql.ReusableGTIDs(set, "", g.facts.Self)
+
+	reusable, err := mysql.ReusableGTIDs(set, "", c.facts.Self)
 	if err != nil {
 		return err.Error(), ""
 	}
-	if again == "" {
+	if reusable == "" {
 		return "", ""
 	}
 	return "the rebuilt server would reuse these GTIDs",
 		"commit an empty transaction for each of these GTIDs on the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
 }
 
-// traceErrant finds out what the transactions of set do, as far as that is not known
-// from before.
-func (g *factCollector) traceErrant(set string) cachedErrantTrace {
-	now := cachedErrantTrace{set: set, serverUUID: g.facts.Self.ServerUUID, at: time.Now()}
-	paths, err := g.readPathVariables()
-	logs := binlog.LogsOf(g.facts.Self.Datadir, paths, "log_bin", false)
-	if err == nil && g.facts.Self.LogBin {
-		now.newestLog, err = logs.Newest()
+// traceErrant reads from the local logs what the errant transactions in set do. It reuses or extends the cached trace
+// if it can.
+func (c *factCollector) traceErrant(set string) cachedErrantTrace {
+	trace := cachedErrantTrace{set: set, serverUUID: c.facts.Self.ServerUUID, at: time.Now()}
+	paths, err := c.readPathVariables()
+	logs := binlog.LogsOf(c.facts.Self.Datadir, paths, "log_bin", false)
+	if err == nil && c.facts.Self.LogBin {
+		trace.newestLog, err = logs.Newest()
 	}
 	if err != nil {
-		now.err = err
-		return now
+		trace.err = err
+		return trace
 	}
-	g.checker.mu.Lock()
-	was := g.checker.errantTrace
-	g.checker.mu.Unlock()
-	kept := ""
-	if was.serverUUID == now.serverUUID && was.isFresh() && (!g.rejoin || was.undo.Checked || was.err != nil) && (was.newestLog == now.newestLog || logs.ContinuesFrom(was.newestLog)) {
-		gone, err := gtidset.Subtract(was.set, set)
+
+	alreadyTraced := ""
+	cached, isValid := c.cachedTrace(logs, trace.newestLog)
+	if isValid {
+		noLongerErrant, err := gtidset.Subtract(cached.set, set)
+		coversPart := err == nil && noLongerErrant == "" && cached.err == nil
 		switch {
-		case was.set == set, err == nil && gone == "" && was.err == nil && !was.effect.Dataless:
-			return was
-		case err == nil && gone == "" && was.err == nil && !g.rejoin: // only what came since is looked for
-			kept, now.at = was.set, was.at
+		case cached.set == set:
+			return cached
+		case coversPart && !cached.effect.Dataless: // the larger set changes data too
+			return cached
+		case coversPart && !c.rejoin: // only the new transactions have to be read
+			alreadyTraced = cached.set
+			trace.at = cached.at
 		}
 	}
+
 	began := time.Now()
-	now.err = g.readErrantFromLogs(paths, set, kept, &now)
-	if now.took = time.Since(began); kept == "" {
-		now.at = time.Now()
-	} else if now.took += was.took; now.effect.Dataless {
-		now.effect.Descriptions = slices.Concat(was.effect.Descriptions, now.effect.Descriptions)
+	trace.err = c.readErrantFromLogs(paths, set, alreadyTraced, &trace)
+	trace.took = time.Since(began)
+	if alreadyTraced == "" {
+		trace.at = time.Now()
+	} else {
+		trace.took += cached.took
+		if trace.effect.Dataless {
+			trace.effect.Descriptions = slices.Concat(cached.effect.Descriptions, trace.effect.Descriptions)
+		}
 	}
-	g.checker.mu.Lock()
-	g.checker.errantTrace = now
-	g.checker.mu.Unlock()
-	return now
+
+	c.checker.mu.Lock()
+	c.checker.errantTrace = trace
+	c.checker.mu.Unlock()
+	return trace
 }
 
-// readErrantFromLogs reads the logs for what of set is not kept.
-func (g *factCollector) readErrantFromLogs(paths map[string]string, set, kept string, now *cachedErrantTrace) error {
-	ctx, cancel := context.WithTimeoutCause(g.ctx, mysqld.LogsTimeout, fmt.Errorf("timed out after %s", mysqld.LogsTimeout))
+// cachedTrace returns the last errant trace. It is valid if it is recent, is of the same server, includes what this
+// request needs, and the binary logs have not been reset since.
+func (c *factCollector) cachedTrace(logs binlog.Logs, newestLog string) (cached cachedErrantTrace, isValid bool) {
+	c.checker.mu.Lock()
+	cached = c.checker.errantTrace
+	c.checker.mu.Unlock()
+
+	lacksUndoCheck := c.rejoin && !cached.undo.Checked && cached.err == nil
+	if cached.serverUUID != c.facts.Self.ServerUUID || !cached.isFresh() || lacksUndoCheck {
+		return cached, false
+	}
+	return cached, cached.newestLog == newestLog || logs.ContinuesFrom(cached.newestLog)
+}
+
+// readErrantFromLogs finds the transactions of set, except those already traced, in the binary and relay logs. It
+// stores in trace what they change and when they were written.
+func (c *factCollector) readErrantFromLogs(paths map[string]string, set, alreadyTraced string, trace *cachedErrantTrace) error {
+	ctx, cancel := context.WithTimeoutCause(c.ctx, mysqld.LogsTimeout, fmt.Errorf("timed out after %s", mysqld.LogsTimeout))
 	defer cancel()
-	last, err := g.checker.LastSeen()
-	if err == nil && (last.ReadAt.IsZero() || last.Observation.ServerUUID != g.facts.Self.ServerUUID) {
-		err = errors.New("mysqld's command line and paths have not been read yet")
-	}
-	if err == nil && kept != "" {
-		set, err = gtidset.Subtract(set, kept)
-	}
+
+	lastSeen, err := c.checker.LastSeen()
 	if err != nil {
 		return err
 	}
-	t := archive.Finder{Datadir: g.facts.Self.Datadir, Paths: paths,
-		Self: g.facts.Self, Primary: g.facts.Primary.Observation, PrimaryAtDetection: g.checker.PrimaryAtDetection(g.facts.Primary.Observation),
-		Objects: g.checker.Server.Objects, PrimaryContents: g.facts.Primary.Contents,
-		PrimaryObjects: func(ctx context.Context) ([]string, error) { return g.checker.Peers.Objects(ctx, g.role.Primary) }}
-	found, err := t.Find(ctx, set, kept)
+	if lastSeen.ReadAt.IsZero() || lastSeen.Observation.ServerUUID != c.facts.Self.ServerUUID {
+		return errors.New("mysqld's command line and paths have not been read yet")
+	}
+	if alreadyTraced != "" {
+		set, err = gtidset.Subtract(set, alreadyTraced)
+		if err != nil {
+			return err
+		}
+	}
+
+	finder := archive.Finder{
+		Datadir:            c.facts.Self.Datadir,
+		Paths:              paths,
+		Self:               c.facts.Self,
+		Primary:            c.facts.Primary.Observation,
+		PrimaryAtDetection: c.checker.PrimaryAtDetection(c.facts.Primary.Observation),
+		Objects:            c.checker.Server.Objects,
+		PrimaryContents:    c.facts.Primary.Contents,
+		PrimaryObjects: func(ctx context.Context) ([]string, error) {
+			return c.checker.Peers.Objects(ctx, c.role.Primary)
+		},
+	}
+	transactions, err := finder.Find(ctx, set, alreadyTraced)
 	if err != nil {
 		return err
 	}
-	if now.span, err = found.Span(ctx); err != nil { // policy.errant then decides
-		g.checker.Logger.Debug("cannot read when the errant transactions were written", "error", err)
+
+	trace.span, err = transactions.Span(ctx)
+	if err != nil { // without the time span, policy.errant decides
+		c.checker.Logger.Debug("cannot read when the errant transactions were written", "error", err)
 	}
-	if now.effect, err = found.Effects(ctx); err == nil && g.rejoin {
-		now.checkUndo(ctx, found)
+	trace.effect, err = transactions.Effects(ctx)
+	if err != nil {
+		return err
 	}
-	return err
+	if c.rejoin {
+		trace.checkUndo(ctx, transactions)
+	}
+	return nil
+}
+
+// FindErrant returns the transactions that this replica has and its primary lacks, and what they do. known is the
+// previous result. It is returned unchanged on an error, or if the set is still the same.
+func (c *Checker) FindErrant(ctx context.Context, view state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.LogsTimeout)
+	defer cancel()
+
+	collector := factCollector{
+		checker: c,
+		ctx:     ctx,
+		view:    view,
+		role:    state.RoleOf(view, view.Self, c.Policy().MaxReportAge),
+	}
+	if collector.role.Primary == "" { // this node has yet to rejoin as a replica
+		collector.role = policy.LocalRoleOf(view, policy.RebuildRequest{Rejoin: true}, c.Policy())
+		collector.rejoin = true
+	}
+
+	set, err := collector.findErrantGTIDs(known.GTIDs)
+	switch {
+	case err != nil:
+		return known, err
+	case set == "":
+		return model.ErrantTransactions{}, nil
+	case set == known.GTIDs && known.Err == "":
+		return known, nil
+	}
+
+	collector.facts.Errant = policy.CheckResultOf(set, nil)
+	collector.analyzeErrant()
+	return collector.facts.ErrantTransactions, nil
+}
+
+// findErrantGTIDs observes this node and the primary, and returns this node's errant GTIDs, including recorded ones. A
+// result that equals knownSet is not confirmed again.
+func (c *factCollector) findErrantGTIDs(knownSet string) (string, error) {
+	c.facts.Self = c.checker.Server.Observe(c.ctx)
+	if !c.facts.Self.Reachable {
+		return "", errors.New(c.facts.Self.Err)
+	}
+	executedOrReceived, err := c.facts.Self.ExecutedAndReceived()
+	if err != nil {
+		return "", err
+	}
+
+	// The primary is read last, so that its set covers the one read before.
+	primary, err := FetchPeerState(c.ctx, c.checker.Peers, c.role.Primary)
+	if err != nil {
+		return "", err
+	}
+	c.facts.Primary = &primary
+
+	check := &gtids.ErrantCheck{Set: executedOrReceived, ServerID: c.facts.Self.ServerID}
+	c.runErrantChecks([]*gtids.ErrantCheck{check}, func(check *gtids.ErrantCheck) bool {
+		return check.Err == nil && check.Errant != "" && check.Errant != knownSet
+	})
+	if check.Err != nil {
+		return "", check.Err
+	}
+
+	if err := c.checker.clearErrantIfOnPrimary(c.ctx, primary); err != nil { // the recorded GTIDs then stay errant
+		c.checker.Logger.Debug("cannot determine whether the primary now has this node's errant transactions", "error", err)
+	}
+	return c.checker.mergeAndRecordErrant(check.Errant, primary.Observation)
+}
+
+// isKnownDataless reports whether all of an errant set was found to change no data while its binary
+// logs could still be read.
+func (c *factCollector) isKnownDataless(set string) bool {
+	if c.checker.Dataless == nil {
+		return false
+	}
+	known := c.checker.Dataless()
+	unchecked, err := gtidset.Subtract(set, known.GTIDs)
+	if err != nil || unchecked != "" {
+		return false
+	}
+
+	// On MariaDB, the earlier check did not cover the transactions up to Shared, so the primary must have those.
+	unchecked, err = gtidset.Subtract(known.Shared, c.checker.PrimaryAtDetection(c.facts.Primary.Observation).Executed)
+	return err == nil && unchecked == ""
+}
+
+// purgedWithData returns what this node lacks and the primary has purged. On MySQL the primary's
+// GTIDs without data do not count, because this node covers them with empty transactions.
+func (c *factCollector) purgedWithData() (string, error) {
+	primary := c.facts.Primary
+	missing, err := primary.Observation.PurgedBeyond(c.facts.Self.Executed)
+	if err != nil || missing == "" || primary.SkippableGTIDs() == "" {
+		return missing, err
+	}
+	return gtidset.Subtract(missing, primary.SkippableGTIDs())
 }

@@ -14,190 +14,230 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Errant is what only this node has, as it was found first. A set of MariaDB knows of each writer
-// the largest number alone: once the primary has written past it under the same server_id, no
-// comparison finds it any more, and a copy would take its place without a word. So it is kept in
-// state_dir, until the data are others, it was taken back, or the primary turns out to have it.
-// On MySQL a number names the server that gave it, and nothing is hidden.
+// Errant is the stored record of a MariaDB node's errant GTIDs.
+//
+// A MariaDB GTID set holds only the highest sequence number of each server_id. Once the primary has written past an
+// errant GTID under the same server_id, that GTID is hidden: no comparison finds it, and a rebuild would discard it
+// silently. So the record stays in state_dir until the data is replaced, the transactions are rolled back, or the
+// primary turns out to have them. MySQL needs no record, because its GTIDs name the server that assigned them.
 type Errant struct {
 	GTIDs string `json:"gtids"`
-	Log   string `json:"log"` // this server's newest binary log then; logs that were begun again hold others
-	// Executed, Replicated and ServerID are the primary's then: what this node's logs have
-	// beyond them, up to GTIDs, is its own.
+	Log   string `json:"log"` // the newest local binary log at the time, which reveals a later reset of the logs
+	// Executed, Replicated and ServerID describe the primary at the first detection. The transactions in the local
+	// logs after that position, up to GTIDs, are the errant ones.
 	Executed   string `json:"executed"`
 	Replicated string `json:"replicated"`
 	ServerID   uint32 `json:"server_id"`
 }
 
-// maxErrantRecords bounds how many old datadirs are remembered: a rollback may bring one back.
+// maxErrantRecords limits the number of datadirs with an errant record. Old datadirs keep theirs, because a rollback
+// may restore one.
 const maxErrantRecords = 16
 
 func (o *Options) errantRecordPath() string { return filepath.Join(o.StateDir, "own.json") }
 
-// loadErrantRecord reads what was found in this node's data, and which these are; the zero Errant for nothing.
-func (o *Options) loadErrantRecord() (own Errant, data string, all map[string]Errant, err error) {
-	last, err := o.LastSeenReader.LastSeen()
+// loadErrantRecord returns the errant record of the current datadir, which is zero if there is none. It also returns
+// that datadir's id, and all records by id. It deletes the record if an operator has reset the binary logs since.
+func (o *Options) loadErrantRecord() (record Errant, dataID string, records map[string]Errant, err error) {
+	lastSeen, err := o.LastSeenReader.LastSeen()
 	if err == nil {
-		_, err = statedir.Load(o.errantRecordPath(), &all)
+		_, err = statedir.Load(o.errantRecordPath(), &records)
 	}
 	if err != nil {
-		return own, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
+		return Errant{}, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
 	}
-	data = last.DataID()
-	own, found := all[data]
-	if newest, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Newest(); found && err == nil && binlog.WasReset(own.Log, newest) {
-		delete(all, data) // an operator has reset them
-		return Errant{}, data, all, statedir.Store(o.errantRecordPath(), all)
+
+	dataID = lastSeen.DataID()
+	record, found := records[dataID]
+	newestLog, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Newest()
+	if found && err == nil && binlog.WasReset(record.Log, newestLog) {
+		delete(records, dataID)
+		return Errant{}, dataID, records, statedir.Store(o.errantRecordPath(), records)
 	}
-	return own, data, all, nil
+	return record, dataID, records, nil
 }
 
-// AddHiddenErrant adds to what the numbers tell now, that only this node has, what they told before and
-// the primary has written past since.
-func (o *Options) AddHiddenErrant(now string, primary state.Observation) (string, error) {
+// AddHiddenErrant extends the errant GTIDs that a comparison has just found by the recorded ones that the primary's
+// sequence numbers now hide; see [Errant].
+func (o *Options) AddHiddenErrant(visible string, primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
-		return now, nil
+		return visible, nil
 	}
-	own, _, _, err := o.loadErrantRecord()
-	if err != nil || own.GTIDs == "" {
-		return now, err
+	record, _, _, err := o.loadErrantRecord()
+	if err != nil || record.GTIDs == "" {
+		return visible, err
 	}
-	past, err := own.hiddenBy(primary)
-	if err != nil || past == "" {
-		return now, err
+
+	hidden, err := record.hiddenBy(primary)
+	if err != nil || hidden == "" {
+		return visible, err
 	}
-	return gtidset.Union(now, past)
+	return gtidset.Union(visible, hidden)
 }
 
-// hiddenBy is what of it a primary's numbers hide.
-func (own Errant) hiddenBy(primary state.Observation) (string, error) {
-	seen, err := gtidset.Subtract(own.GTIDs, primary.Executed)
+// hiddenBy returns the recorded GTIDs that no longer appear errant, because the primary's sequence numbers have
+// reached them.
+func (e Errant) hiddenBy(primary state.Observation) (string, error) {
+	visible, err := gtidset.Subtract(e.GTIDs, primary.Executed)
 	if err != nil {
 		return "", err
 	}
-	return gtidset.Subtract(own.GTIDs, seen)
+	return gtidset.Subtract(e.GTIDs, visible)
 }
 
-// recordErrant keeps what a look has found, beside that primary.
+// recordErrant adds set to the current datadir's errant record. A new record also stores the primary's position.
 func (o *Options) recordErrant(set string, primary state.Observation) error {
 	if primary.Flavor != "mariadb" || set == "" {
 		return nil
 	}
-	own, data, all, err := o.loadErrantRecord()
-	if err != nil || data == "" {
+	record, dataID, records, err := o.loadErrantRecord()
+	if err != nil || dataID == "" {
 		return err
 	}
-	if own.GTIDs == "" {
-		own.Executed, own.Replicated, own.ServerID = primary.Executed, primary.Replicated, primary.ServerID
+
+	if record.GTIDs == "" {
+		record.Executed = primary.Executed
+		record.Replicated = primary.Replicated
+		record.ServerID = primary.ServerID
 	}
-	next := own
-	if next.GTIDs, err = gtidset.Union(own.GTIDs, set); err != nil || next.GTIDs == own.GTIDs {
+	merged, err := gtidset.Union(record.GTIDs, set)
+	if err != nil || merged == record.GTIDs {
 		return err
 	}
-	last, err := o.LastSeenReader.LastSeen()
+	record.GTIDs = merged
+
+	lastSeen, err := o.LastSeenReader.LastSeen()
 	if err != nil {
 		return err
 	}
-	if newest, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Newest(); err == nil {
-		next.Log = newest
+	if newestLog, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Newest(); err == nil {
+		record.Log = newestLog
 	}
-	if all == nil {
-		all = map[string]Errant{}
+
+	if records == nil {
+		records = map[string]Errant{}
 	}
-	for old := range all {
-		if len(all) >= maxErrantRecords && old != data {
-			delete(all, old)
+	for id := range records {
+		if len(records) >= maxErrantRecords && id != dataID {
+			delete(records, id)
 		}
 	}
-	all[data] = next
-	return statedir.Store(o.errantRecordPath(), all)
+	records[dataID] = record
+	return statedir.Store(o.errantRecordPath(), records)
 }
 
-// ClearErrant is for a server whose own transactions were archived and taken back.
+// ClearErrant deletes the current datadir's errant record, for example after the transactions have been archived and
+// rolled back.
 func (o *Options) ClearErrant() error {
-	_, data, all, err := o.loadErrantRecord()
-	if _, found := all[data]; err != nil || !found {
+	_, dataID, records, err := o.loadErrantRecord()
+	if err != nil {
 		return err
 	}
-	delete(all, data)
-	return statedir.Store(o.errantRecordPath(), all)
+	if _, found := records[dataID]; !found {
+		return nil
+	}
+
+	delete(records, dataID)
+	return statedir.Store(o.errantRecordPath(), records)
 }
 
-// PrimaryAtDetection is the primary as it was when what only this node has was found: by that it is told,
-// in this node's logs, from what came later. Where nothing is kept it is the present one.
+// PrimaryAtDetection returns primary with the position that it had when this node's errant GTIDs were first detected.
+// That position identifies the errant transactions in the local logs. Without a record, primary is returned unchanged.
 func (o *Options) PrimaryAtDetection(primary state.Observation) state.Observation {
 	if primary.Flavor != "mariadb" {
 		return primary
 	}
-	if own, _, _, err := o.loadErrantRecord(); err == nil && own.GTIDs != "" { // without it the logs are found to lack them, and nothing is lost
-		primary.Executed, primary.Replicated, primary.ServerID = own.Executed, own.Replicated, own.ServerID
+
+	// An unreadable record loses no data: the search of the logs then fails to find the transactions.
+	record, _, _, err := o.loadErrantRecord()
+	if err == nil && record.GTIDs != "" {
+		primary.Executed = record.Executed
+		primary.Replicated = record.Replicated
+		primary.ServerID = record.ServerID
 	}
 	return primary
 }
 
-// clearErrantIfOnPrimary forgets what the primary turns out to have: it was replayed there, or the primary is
-// the server that wrote it, with all its data. Both servers then say that it was made at the
-// same time.
+// clearErrantIfOnPrimary deletes the errant record if the primary has all of its transactions after all. They may have
+// been replayed there, or the server that wrote them may have become the primary with all of its data.
 func (o *Options) clearErrantIfOnPrimary(ctx context.Context, primary model.PeerState) error {
 	if primary.Observation.Flavor != "mariadb" {
 		return nil
 	}
-	own, _, _, err := o.loadErrantRecord()
-	if err != nil || own.GTIDs == "" {
+	record, _, _, err := o.loadErrantRecord()
+	if err != nil || record.GTIDs == "" {
 		return err
 	}
-	past, err := own.hiddenBy(primary.Observation)
-	if err != nil || past != own.GTIDs { // the numbers tell of the rest
+
+	hidden, err := record.hiddenBy(primary.Observation)
+	if err != nil || hidden != record.GTIDs { // the primary visibly lacks the others
 		return err
 	}
-	for gtid := range strings.SplitSeq(past, ",") {
-		if there, err := o.hasSameTransaction(ctx, primary.Report.Node, gtid); err != nil || !there {
+	for gtid := range strings.SplitSeq(hidden, ",") {
+		onPrimary, err := o.hasSameTransaction(ctx, primary.Report.Node, gtid)
+		if err != nil || !onPrimary {
 			return err
 		}
 	}
 	return o.ClearErrant()
 }
 
-// hasSameTransaction says that a node's logs have the very transaction that this one's have by that name.
+// hasSameTransaction reports whether a GTID names the same transaction in another node's binary logs as in the local
+// ones. It compares the times at which they were written.
 func (o *Options) hasSameTransaction(ctx context.Context, node, gtid string) (bool, error) {
-	last, err := o.LastSeenReader.LastSeen()
+	lastSeen, err := o.LastSeenReader.LastSeen()
 	if err != nil {
 		return false, err
 	}
-	here, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Origin(ctx, gtid)
-	if err != nil || here.GTID != gtid {
+	local, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Origin(ctx, gtid)
+	if err != nil || local.GTID != gtid {
 		return false, err
 	}
-	there, err := o.Origin(ctx, node, gtid)
-	return err == nil && there.GTID == here.GTID && there.At == here.At, err
-}
 
-// mergeAndRecordErrant completes what the numbers tell now by what they told before, and keeps all of it.
-func (o *Options) mergeAndRecordErrant(now string, primary state.Observation) (string, error) {
-	set, err := o.AddHiddenErrant(now, primary)
-	if err == nil {
-		err = o.recordErrant(set, primary)
+	remote, err := o.Origin(ctx, node, gtid)
+	if err != nil {
+		return false, err
 	}
-	return set, err
+	return remote.GTID == local.GTID && remote.At == local.At, nil
 }
 
-// refusedGTIDPattern is the transaction at which a source of MariaDB refuses to go on.
+// mergeAndRecordErrant adds the hidden errant GTIDs to those just found, and stores and returns the result.
+func (o *Options) mergeAndRecordErrant(visible string, primary state.Observation) (string, error) {
+	set, err := o.AddHiddenErrant(visible, primary)
+	if err != nil {
+		return set, err
+	}
+	return set, o.recordErrant(set, primary)
+}
+
+// refusedGTIDPattern extracts the GTID from the error with which a MariaDB source refuses a replica.
 var refusedGTIDPattern = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
 
-// checkUnrecordedErrant says that the primary refuses this node for a transaction that it lacks, though nothing
-// is known here that would be this node's own: its numbers had passed that before anybody looked.
-func (g *factCollector) checkUnrecordedErrant() error {
-	src, primary := g.facts.Self.Source(), g.facts.Primary
-	if g.facts.Self.Flavor != "mariadb" || g.facts.Errant.Problem != "" || g.facts.ErrantTransactions.GTIDs != "" || src == nil ||
-		src.UUID != primary.Observation.ServerUUID || !state.FromObservation(g.facts.Self).Has(state.AheadOfSource) {
+// checkUnrecordedErrant returns an error if a MariaDB primary refuses this replica because of a transaction that the
+// primary lacks, although no errant GTID is known. The primary's sequence numbers then hid it before it was detected.
+func (c *factCollector) checkUnrecordedErrant() error {
+	hasKnownErrant := c.facts.Errant.Problem != "" || c.facts.ErrantTransactions.GTIDs != ""
+	if c.facts.Self.Flavor != "mariadb" || hasKnownErrant {
 		return nil
 	}
-	at := refusedGTIDPattern.FindStringSubmatch(src.Receiver.Message)
-	if at == nil {
+
+	source := c.facts.Self.Source()
+	refusedByPrimary := source != nil && source.UUID == c.facts.Primary.Observation.ServerUUID &&
+		state.FromObservation(c.facts.Self).Has(state.AheadOfSource)
+	if !refusedByPrimary {
 		return nil
 	}
-	if there, err := g.checker.hasSameTransaction(g.ctx, g.role.Primary, at[1]); err != nil || there { // it has it since
+	match := refusedGTIDPattern.FindStringSubmatch(source.Receiver.Message)
+	if match == nil {
+		return nil
+	}
+
+	// The primary may have received the transaction since it refused.
+	gtid := match[1]
+	onPrimary, err := c.checker.hasSameTransaction(c.ctx, c.role.Primary, gtid)
+	if err != nil || onPrimary {
 		return err
 	}
-	return fmt.Errorf("%[1]s lacks %[2]s, which %[3]s has, and there may be more errant transactions: run `resilver rebuild` on %[3]s; they will remain in the old datadir", g.role.Primary, at[1], g.checker.Node)
+	return fmt.Errorf("%[1]s lacks %[2]s, which %[3]s has, and there may be more errant transactions: run `resilver rebuild` on %[3]s; they will remain in the old datadir",
+		c.role.Primary, gtid, c.checker.Node)
 }

@@ -71,11 +71,11 @@ func TestInvariant9HiddenErrantGTIDsAreRemembered(t *testing.T) {
 // TestErrantRecordIsDroppedWhenObsolete covers replaced data, a rollback of the transactions, and reset binary logs.
 func TestErrantRecordIsDroppedWhenObsolete(t *testing.T) {
 	for name, end := range map[string]func(*testing.T, *Checker, string){
-		"other data": func(t *testing.T, s *Checker, _ string) {
+		"data replaced": func(t *testing.T, s *Checker, _ string) {
 			other, _, _ := replicaWithErrantRows(t)
 			s.LastSeenReader = other.LastSeenReader
 		},
-		"taken back": func(t *testing.T, s *Checker, _ string) {
+		"rolled back": func(t *testing.T, s *Checker, _ string) {
 			if err := s.ClearErrant(); err != nil {
 				t.Error(err)
 			}
@@ -129,7 +129,7 @@ func TestUnrecordedErrantTransactionBlocksRejoin(t *testing.T) {
 	if why := g.facts.Rejoin.Purged.UnknownReason(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {
 		t.Errorf("refused by its primary: %q", why)
 	}
-	g.facts.Self.Sources[0].UUID = "server-id:1" // another one has refused it
+	g.facts.Self.Sources[0].UUID = "server-id:1" // the refusal came from another source
 	if err := g.checkUnrecordedErrant(); err != nil {
 		t.Errorf("refused by another: %v", err)
 	}

@@ -59,6 +59,7 @@ func (l *listing) recent(ctx context.Context, key string, query func(context.Con
 	return l.names, l.err
 }
 
+// run executes the query, stores its result, and wakes the callers that wait for it.
 func (l *listing) run(ctx context.Context, key string, query func(context.Context) ([]string, error)) {
 	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
 	defer cancel()

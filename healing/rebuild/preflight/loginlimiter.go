@@ -32,21 +32,22 @@ type LoginLimiter struct {
 	servers map[string]*limitedTester // by node
 }
 
-// Check is [Options.ReplicationLoginCheck] for a loop.
-func (l *LoginLimiter) Check(o *Options) LoginCheck {
-	return func(ctx context.Context, self state.Observation, v state.View) func(*model.PeerState) model.LoginResult {
-		return o.loginCheck(ctx, self, v, func(next *model.PeerState) loginTester { return l.testerFor(next, o.Server) })
+// Check returns a [LoginCheck] that is safe to call repeatedly, because it does not repeat harmful logins.
+func (l *LoginLimiter) Check(opts *Options) LoginCheck {
+	return func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
+		testerFor := func(candidate *model.PeerState) loginTester { return l.testerFor(candidate, opts.Server) }
+		return opts.loginCheck(ctx, self, view, testerFor)
 	}
 }
 
-// CheckNow is [Options.ReplicationLoginCheck]. A login that succeeds also ends the limits for that server.
-func (l *LoginLimiter) CheckNow(o *Options) LoginCheck {
-	return func(ctx context.Context, self state.Observation, v state.View) func(*model.PeerState) model.LoginResult {
-		try := o.ReplicationLoginCheck(ctx, self, v)
-		return func(next *model.PeerState) model.LoginResult {
-			result := try(next)
+// CheckNow returns a [LoginCheck] that always logs in. A successful login resets the limits for that server.
+func (l *LoginLimiter) CheckNow(opts *Options) LoginCheck {
+	return func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
+		testLogin := opts.ReplicationLoginCheck(ctx, self, view)
+		return func(candidate *model.PeerState) model.LoginResult {
+			result := testLogin(candidate)
 			if result.Outcome == model.LoginOK {
-				l.forget(next.Report.Node)
+				l.forget(candidate.Report.Node)
 			}
 			return result
 		}
@@ -59,23 +60,23 @@ func (l *LoginLimiter) forget(node string) {
 	delete(l.servers, node)
 }
 
-// testerFor returns the tester that remembers the logins to this mysqld process.
-func (l *LoginLimiter) testerFor(next *model.PeerState, by loginTester) loginTester {
+// testerFor wraps base in the tester that remembers the failed logins to a peer's current mysqld process.
+func (l *LoginLimiter) testerFor(peer *model.PeerState, base loginTester) loginTester {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	obs := &next.Observation
-	tester := l.servers[next.Report.Node]
+	obs := &peer.Observation
+	tester := l.servers[peer.Report.Node]
 	if tester == nil || !state.SameStart(tester.serverStart, obs.StartedAt) {
-		tester = &limitedTester{tester: by, serverStart: obs.StartedAt}
+		tester = &limitedTester{tester: base, serverStart: obs.StartedAt}
 	}
 	if l.servers == nil {
 		l.servers = map[string]*limitedTester{}
 	}
-	l.servers[next.Report.Node] = tester
+	l.servers[peer.Report.Node] = tester
 
-	src := obs.Source()
-	tester.setLagging(src != nil && (!src.Lag.Known || src.Lag.Behind > 0))
+	source := obs.Source()
+	tester.setLagging(source != nil && (!source.Lag.Known || source.Lag.Behind > 0))
 	return tester
 }
 
@@ -100,6 +101,8 @@ type failedLogin struct {
 	lagging bool      // the server may not have applied a change of the account yet
 }
 
+// setLagging records whether the server lags. Once it has caught up, the logins that failed during the lag may be tried
+// again.
 func (t *limitedTester) setLagging(lagging bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,6 +113,7 @@ func (t *limitedTester) setLagging(lagging bool) {
 	}
 }
 
+// TryLogin tests a login, unless its earlier failures make another attempt harmful.
 func (t *limitedTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,6 +131,7 @@ func (t *limitedTester) TryLogin(ctx context.Context, source mysql.SourceConfig)
 	return err
 }
 
+// OffersTLS reports whether the server offers TLS. It caches the answer, because finding it out takes a login.
 func (t *limitedTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,16 +149,19 @@ func (t *limitedTester) OffersTLS(ctx context.Context, source mysql.SourceConfig
 	return offers, err
 }
 
-// try calls login, or returns the last error if another failure could do harm.
+// try calls login, unless another failure could lock the account or block the host. It then returns the last error.
 func (f *failedLogin) try(login func() error) error {
-	switch late := f.count - maxAbortedLogins; {
-	case mysql.LoginRejected(f.err):
+	if mysql.LoginRejected(f.err) {
 		return f.err
-	case late < 0:
-	case errors.Is(f.err, mysql.ErrLoginUntested), time.Since(f.at) < time.Minute<<late:
-		return f.err
-	case late >= maxLateLogins: // the last error is too old to count against the server
-		return fmt.Errorf("%w: %d logins in a row broke off", mysql.ErrLoginUntested, f.count)
+	}
+	if lateLogins := f.count - maxAbortedLogins; lateLogins >= 0 {
+		backoff := time.Minute << lateLogins
+		if errors.Is(f.err, mysql.ErrLoginUntested) || time.Since(f.at) < backoff {
+			return f.err
+		}
+		if lateLogins >= maxLateLogins { // the last error is too old to count against the server
+			return fmt.Errorf("%w: %d logins in a row broke off", mysql.ErrLoginUntested, f.count)
+		}
 	}
 
 	f.err = login()

@@ -19,47 +19,58 @@ import (
 	"resilver/watchdog/state"
 )
 
-// loginTester logs in at a source from here; see mysql.TryLogin and mysql.OffersTLS.
+// loginTester tests logins from the sidecar to a source; see mysql.TryLogin and mysql.OffersTLS.
 type loginTester interface {
 	TryLogin(ctx context.Context, source mysql.SourceConfig) error
 	OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error)
 }
 
-// NextSource is what a node replicates with from the primary on record: by the account that
-// it has, or that of mysql.replication, or of another replica, or the one that the primary used as
-// a replica, whichever the primary lets in.
-// Those that only the server itself can try come all, in that order, for it to do so.
-func (o *Options) NextSource(ctx context.Context, self state.Observation, primary *model.PeerState, v state.View) (mysql.SourceConfig, error) {
-	return o.nextSource(ctx, self, primary, v, o.Server)
+// NextSource returns the configuration with which this node should replicate from the recorded primary.
+//
+// It uses the first account that the primary accepts, in this order: the server's own, that of mysql.replication, those
+// of the other replicas, and the one that the primary used as a replica. If none is accepted, it returns all accounts
+// that the sidecar could not test, in the same order, for mysqld to try.
+func (o *Options) NextSource(
+	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View,
+) (mysql.SourceConfig, error) {
+	return o.nextSource(ctx, self, primary, view, o.Server)
 }
 
-func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *model.PeerState, v state.View, by loginTester) (mysql.SourceConfig, error) {
+// nextSource is [Options.NextSource] with the given means of testing logins.
+func (o *Options) nextSource(
+	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, tester loginTester,
+) (mysql.SourceConfig, error) {
 	if primary == nil || !primary.Observation.Reachable {
 		return mysql.SourceConfig{}, errors.New("cannot get the primary's address: the primary is unreachable")
 	}
-	choice := &accountChoice{tester: by}
-	own := self.Source() != nil
-	if own { // its delay, its filters, its TLS and the like stay
-		c, err := o.Server.SourceConfig(ctx)
-		if err == nil {
-			c, err = withAddress(o.WithPassword(c), primary.Observation.Address)
+	choice := &accountChoice{tester: tester}
+
+	// A replica keeps its settings, such as its delay, filters and TLS.
+	hasSource := self.Source() != nil
+	if hasSource {
+		current, err := o.Server.SourceConfig(ctx)
+		if err != nil {
+			return current, err
 		}
-		if choice.source = c; err != nil || choice.tryLogin(ctx, mysql.Login{User: c.User, Password: c.Password}) {
+		choice.source, err = withAddress(o.WithPassword(current), primary.Observation.Address)
+		if err != nil {
 			return choice.source, err
 		}
-	}
-	others := o.fetchReplicaAccounts(ctx, v, primary.Report.Node)
-	logins := []mysql.Login{{User: o.User, Password: o.ConfiguredPassword()}}
-	for _, a := range append(slices.Clip(others.reported), others.promoted) {
-		logins = append(logins, mysql.Login{User: a.User, Password: secret.New(a.Password)})
-	}
-	logins = slices.DeleteFunc(logins, func(l mysql.Login) bool { return l.User == "" || l.Password.IsZero() })
-	if !own && len(logins) > 0 {
-		var err error
-		if choice.source, err = o.newSourceConfig(ctx, self, primary, logins[0], others, by); err != nil {
-			return mysql.SourceConfig{}, err
+		if choice.tryLogin(ctx, mysql.Login{User: choice.source.User, Password: choice.source.Password}) {
+			return choice.source, nil
 		}
 	}
+
+	others := o.fetchReplicaAccounts(ctx, view, primary.Report.Node)
+	logins := o.candidateLogins(others)
+	if !hasSource && len(logins) > 0 {
+		source, err := o.newSourceConfig(ctx, self, primary, logins[0], others, tester)
+		if err != nil {
+			return mysql.SourceConfig{}, err
+		}
+		choice.source = source
+	}
+
 	for _, login := range logins {
 		if choice.tryLogin(ctx, login) {
 			return choice.source, nil
@@ -68,53 +79,73 @@ func (o *Options) nextSource(ctx context.Context, self state.Observation, primar
 	return choice.fallback(cmp.Or(others.queryErr, others.promotedErr))
 }
 
-// replicaAccounts are the accounts of the other replicas.
+// candidateLogins returns the configured login and those of the other nodes, in the order in which to try them. It
+// omits those without a user or password.
+func (o *Options) candidateLogins(others replicaAccounts) []mysql.Login {
+	logins := []mysql.Login{{User: o.User, Password: o.ConfiguredPassword()}}
+	for _, account := range append(slices.Clip(others.reported), others.promoted) {
+		logins = append(logins, mysql.Login{User: account.User, Password: secret.New(account.Password)})
+	}
+	return slices.DeleteFunc(logins, func(l mysql.Login) bool { return l.User == "" || l.Password.IsZero() })
+}
+
+// replicaAccounts holds the replication accounts of the other nodes.
 type replicaAccounts struct {
 	reported []model.ReplicationAccount
-	queryErr error // why some have not told theirs
+	queryErr error // why some replicas have not reported theirs
 	// promoted is the account that the primary used as a replica. It may be outdated, so it is tried last.
 	promoted    model.ReplicationAccount
 	promotedErr error
 }
 
-func (o *Options) fetchReplicaAccounts(ctx context.Context, v state.View, primary string) (out replicaAccounts) {
-	out.promoted, out.promotedErr = o.Account(ctx, primary)
-	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
-		if n := v.Nodes[node]; node == v.Self || node == primary && n.Writable || !n.Alive || n.Channels == 0 {
+// fetchReplicaAccounts asks the primary and every other live replica for their replication accounts. A primary that
+// still has a source and is not yet writable also counts as a replica.
+func (o *Options) fetchReplicaAccounts(ctx context.Context, view state.View, primary string) replicaAccounts {
+	var accounts replicaAccounts
+	accounts.promoted, accounts.promotedErr = o.Account(ctx, primary)
+
+	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
+		node := view.Nodes[name]
+		isWritablePrimary := name == primary && node.Writable
+		if name == view.Self || isWritablePrimary || !node.Alive || node.Channels == 0 {
 			continue
 		}
-		a, err := out.promoted, out.promotedErr
-		if node != primary {
-			a, err = o.Account(ctx, node)
+
+		account, err := accounts.promoted, accounts.promotedErr
+		if name != primary {
+			account, err = o.Account(ctx, name)
 		}
-		if out.queryErr = errors.Join(out.queryErr, err); err == nil {
-			out.reported = append(out.reported, a)
+		accounts.queryErr = errors.Join(accounts.queryErr, err)
+		if err == nil {
+			accounts.reported = append(accounts.reported, account)
 		}
 	}
-	return out
+	return accounts
 }
 
-// accountChoice tries accounts with one source configuration.
+// accountChoice tries accounts with one source configuration, and collects the outcomes.
 type accountChoice struct {
 	tester   loginTester
 	source   mysql.SourceConfig
 	tried    []mysql.Login
-	untested []mysql.Login
-	refused  error
-	failed   error // nothing was learnt, and the server would not get through either
+	untested []mysql.Login // the logins that only mysqld itself can test
+	refused  error         // the source's refusals
+	failed   error         // other errors, which would stop mysqld from connecting too
 }
 
-// tryLogin says that the source lets an account in, which is that of c.source then.
+// tryLogin puts login into c.source, and reports whether the source accepts it. It tries no login twice.
 func (c *accountChoice) tryLogin(ctx context.Context, login mysql.Login) bool {
 	if slices.Contains(c.tried, login) {
 		return false
 	}
 	c.tried = append(c.tried, login)
+
 	c.source.User, c.source.Password = login.User, login.Password
 	err := c.tester.TryLogin(ctx, c.source)
 	switch {
 	case errors.Is(err, mysql.ErrLoginUntested):
-		if !login.Password.IsZero() { // what cannot be read would replace the one that is stored
+		// A password is empty if it could not be read. Using it would overwrite the stored one.
+		if !login.Password.IsZero() {
 			c.untested = append(c.untested, login)
 		}
 	case errors.Is(err, mysql.ErrLoginRefused):
@@ -125,145 +156,175 @@ func (c *accountChoice) tryLogin(ctx context.Context, login mysql.Login) bool {
 	return err == nil
 }
 
-// fallback is what is left where no account was let in.
-func (c *accountChoice) fallback(silent error) (mysql.SourceConfig, error) {
+// fallback is called if no account was accepted. It returns a configuration with the untested accounts, or an error if
+// there are none. queryErr is why some nodes have not reported their accounts.
+func (c *accountChoice) fallback(queryErr error) (mysql.SourceConfig, error) {
 	if len(c.untested) > 0 {
-		c.source.User, c.source.Password, c.source.FallbackLogins = c.untested[0].User, c.untested[0].Password, c.untested[1:]
+		c.source.User, c.source.Password = c.untested[0].User, c.untested[0].Password
+		c.source.FallbackLogins = c.untested[1:]
 		return c.source, nil
 	}
-	if c.failed != nil || silent != nil {
-		return mysql.SourceConfig{}, errors.Join(c.refused, c.failed, silent)
+
+	if c.failed != nil || queryErr != nil {
+		return mysql.SourceConfig{}, errors.Join(c.refused, c.failed, queryErr)
 	}
-	return mysql.SourceConfig{}, fmt.Errorf("%w that the primary accepts: set mysql.replication (%w)", errNoAccount, errors.Join(c.refused, errors.New("no other node provided one")))
+	return mysql.SourceConfig{}, fmt.Errorf("%w that the primary accepts: set mysql.replication (%w)",
+		errNoAccount, errors.Join(c.refused, errors.New("no other node provided one")))
 }
 
-// withAddress is a source configuration with another address.
-func withAddress(c mysql.SourceConfig, address string) (mysql.SourceConfig, error) {
+// withAddress returns source with the host and port of address.
+func withAddress(source mysql.SourceConfig, address string) (mysql.SourceConfig, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err == nil {
-		c.Host = host
-		c.Port, err = strconv.Atoi(port)
+		source.Host = host
+		source.Port, err = strconv.Atoi(port)
 	}
 	if err != nil {
-		return c, fmt.Errorf("get the primary's address: %w", err)
+		return source, fmt.Errorf("get the primary's address: %w", err)
 	}
-	return c, nil
+	return source, nil
 }
 
-// How a server that had no source connects again, in seconds and attempts: soon after a restart of
-// the primary, and for 100 days. (MySQL's own are a minute, and since 8.4 only ten attempts.
-// MariaDB's master_retry_count is patient, or somebody's choice.)
+// These make a server that had no source reconnect soon after a restart of the primary, and keep trying for 100 days.
+// MySQL's defaults are one minute and, since 8.4, only ten attempts. MariaDB's master_retry_count is left alone,
+// because it is either high or an operator's choice.
 const (
-	connectRetry = 10
+	connectRetry = 10 // seconds
 	retryCount   = 864_000
 )
 
-// mariaDBVerifiesTLSSince is the first MariaDB that verifies a source without a CA, and does by default.
+// mariaDBVerifiesTLSSince is the first version of MariaDB that can verify a source's certificate without a CA, by means
+// of the password. It does so by default.
 const mariaDBVerifiesTLSSince = 110400
 
-// newSourceConfig is what a server without a source is attached with, at the primary's own
-// address, and with the TLS that is usual in the cluster. Where that is none, TLS is used if the
-// primary offers it; where it is not known, it is verified as by the server's default.
-func (o *Options) newSourceConfig(ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicaAccounts, by loginTester) (mysql.SourceConfig, error) {
-	source, err := withAddress(mysql.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
+func verifiesTLSWithoutCA(obs state.Observation) bool {
+	return obs.Flavor == "mariadb" && obs.VersionNumber >= mariaDBVerifiesTLSSince
+}
+
+// newSourceConfig builds the replication settings for a server that has no source, such as a former primary.
+//
+// It uses the TLS settings of the other replicas. If they use no TLS, it still enables TLS if the primary offers it.
+// If their settings are unknown, certificate verification follows the server's default.
+func (o *Options) newSourceConfig(
+	ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicaAccounts,
+	tester loginTester,
+) (mysql.SourceConfig, error) {
+	source, err := withAddress(mysql.SourceConfig{
+		User:         login.User,
+		Password:     login.Password,
+		AutoPosition: true,
+		ConnectRetry: connectRetry,
+	}, primary.Observation.Address)
 	if err != nil {
 		return source, err
 	}
 	if self.Flavor == "mysql" {
 		source.RetryCount = retryCount
 	}
-	last, _ := o.LastSeenReader.LastSeen() // empty where it is lost
-	usual, err := clusterTLSSettings(others, last.TLS)
+
+	lastSeen, _ := o.LastSeenReader.LastSeen() // zero if the record is lost
+	clusterTLS, err := clusterTLSSettings(others, lastSeen.TLS)
 	if err != nil {
 		return source, fmt.Errorf("ask for the TLS settings of the other replicas: %w", err)
 	}
-	verifies := func(o state.Observation) bool {
-		return o.Flavor == "mariadb" && o.VersionNumber >= mariaDBVerifiesTLSSince
-	}
-	if source.SourceTLS, err = strongestTLS(usual, self.Datadir); err != nil {
+	source.SourceTLS, err = strongestTLS(clusterTLS, self.Datadir)
+	if err != nil {
 		return source, err
 	}
-	if t := &source.SourceTLS; t.TLSCA+t.TLSCAPath == "" && verifies(primary.Observation) && !verifies(self) {
-		t.TLSVerify = false // by the password, of which this server knows nothing yet
+
+	hasCA := source.TLSCA != "" || source.TLSCAPath != ""
+	if !hasCA && verifiesTLSWithoutCA(primary.Observation) && !verifiesTLSWithoutCA(self) {
+		source.TLSVerify = false // this server is too old to verify by password
 	}
-	if source.SourceTLS = mergeOwnTLS(source.SourceTLS, last.TLS, self.Datadir); source.TLS {
+	source.SourceTLS = mergeOwnTLS(source.SourceTLS, lastSeen.TLS, self.Datadir)
+	if source.TLS {
 		return source, nil
 	}
-	source.TLSVerify = len(usual) == 0 && verifies(self) && verifies(primary.Observation)
-	source.TLS, err = by.OffersTLS(ctx, source)
+
+	source.TLSVerify = len(clusterTLS) == 0 && verifiesTLSWithoutCA(self) && verifiesTLSWithoutCA(primary.Observation)
+	source.TLS, err = tester.OffersTLS(ctx, source)
 	source.TLSVerify = source.TLSVerify && source.TLS
 	return source, err
 }
 
-// clusterTLSSettings are the settings of the other replicas. What was is asked only where none tells: a CA
-// may have been given up since. Who is silent is not taken to have none.
+// clusterTLSSettings returns the TLS settings of the other replicas. Only if none reports any does it use the former
+// settings of the primary and of this node, whose CA may have been retired since. If there are none either, a failed
+// query is an error, because that node may use TLS.
 func clusterTLSSettings(others replicaAccounts, own *model.SourceTLS) ([]model.SourceTLS, error) {
-	var usual []model.SourceTLS
-	add := func(t *model.SourceTLS) {
-		if t != nil {
-			usual = append(usual, *t)
+	var settings []model.SourceTLS
+	add := func(tls *model.SourceTLS) {
+		if tls != nil {
+			settings = append(settings, *tls)
 		}
 	}
-	for _, a := range others.reported {
-		add(a.TLS)
+
+	for _, account := range others.reported {
+		add(account.TLS)
 	}
-	if len(usual) > 0 {
-		return usual, nil
+	if len(settings) > 0 {
+		return settings, nil
 	}
+
 	add(others.promoted.TLS)
-	if add(own); len(usual) > 0 {
-		return usual, nil
+	add(own)
+	if len(settings) > 0 {
+		return settings, nil
 	}
 	return nil, errors.Join(others.queryErr, others.promotedErr)
 }
 
-// strongestTLS is the first of the strongest settings whose files this node has, but for a
-// client's certificate. There is no way down to weaker ones.
-func strongestTLS(usual []model.SourceTLS, datadir string) (model.SourceTLS, error) {
-	most := 0
-	for _, t := range usual {
-		most = max(most, t.Strength())
+// strongestTLS returns the first of the strongest candidates whose CA and CRL files exist on this node. If there is
+// none, it fails rather than fall back to weaker settings.
+func strongestTLS(candidates []model.SourceTLS, datadir string) (model.SourceTLS, error) {
+	maxStrength := 0
+	for _, tls := range candidates {
+		maxStrength = max(maxStrength, tls.Strength())
 	}
-	if most == 0 {
+	if maxStrength == 0 {
 		return model.SourceTLS{}, nil
 	}
-	lacks := ""
-	for _, t := range usual {
-		if t.Strength() < most {
+
+	missingFile := ""
+	for _, tls := range candidates {
+		if tls.Strength() < maxStrength {
 			continue
 		}
-		if lacks = firstMissingTrustFile(datadir, t); lacks == "" {
-			return t, nil
+		missingFile = firstMissingTrustFile(datadir, tls)
+		if missingFile == "" {
+			return tls, nil
 		}
 	}
-	return model.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them", errNoAccount, lacks)
+	return model.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them",
+		errNoAccount, missingFile)
 }
 
-// mergeOwnTLS is t, and no weaker than what this server had itself as far as that is still here.
-// Another node's certificate is left out where it is not here: whether one is needed, the source says.
-func mergeOwnTLS(t model.SourceTLS, own *model.SourceTLS, datadir string) model.SourceTLS {
+// mergeOwnTLS makes tls at least as strong as this server's own former settings, if their files still exist. It drops a
+// client certificate that this node does not have; the source will refuse the login if it requires one.
+func mergeOwnTLS(tls model.SourceTLS, own *model.SourceTLS, datadir string) model.SourceTLS {
 	if own != nil && own.TLS {
-		if own.Strength() > t.Strength() && firstMissingTrustFile(datadir, *own) == "" {
-			t = *own
+		if own.Strength() > tls.Strength() && firstMissingTrustFile(datadir, *own) == "" {
+			tls = *own
 		}
-		t.TLSVersion, t.TLSCipher = cmp.Or(t.TLSVersion, own.TLSVersion), cmp.Or(t.TLSCipher, own.TLSCipher)
-		t.TLSCiphersuites = cmp.Or(t.TLSCiphersuites, own.TLSCiphersuites)
+		tls.TLSVersion = cmp.Or(tls.TLSVersion, own.TLSVersion)
+		tls.TLSCipher = cmp.Or(tls.TLSCipher, own.TLSCipher)
+		tls.TLSCiphersuites = cmp.Or(tls.TLSCiphersuites, own.TLSCiphersuites)
 		if own.TLSCert != "" && firstMissingFile(datadir, own.TLSCert, own.TLSKey) == "" {
-			t.TLSCert, t.TLSKey = own.TLSCert, own.TLSKey
+			tls.TLSCert, tls.TLSKey = own.TLSCert, own.TLSKey
 		}
 	}
-	if firstMissingFile(datadir, t.TLSCert, t.TLSKey) != "" {
-		t.TLSCert, t.TLSKey = "", ""
+
+	if firstMissingFile(datadir, tls.TLSCert, tls.TLSKey) != "" {
+		tls.TLSCert, tls.TLSKey = "", ""
 	}
-	return t
+	return tls
 }
 
-// firstMissingTrustFile is the first file that is not here of those by which a source is verified.
+// firstMissingTrustFile returns the first CA or CRL path of the settings that does not exist on this node, or "".
 func firstMissingTrustFile(datadir string, t model.SourceTLS) string {
 	return firstMissingFile(datadir, t.TLSCA, t.TLSCAPath, t.TLSCRL, t.TLSCRLPath)
 }
 
-// firstMissingFile is the first of a server's paths at which nothing is.
+// firstMissingFile returns the first path that does not exist, or "". Relative paths are resolved against datadir.
 func firstMissingFile(datadir string, paths ...string) string {
 	for _, path := range paths {
 		if path == "" {

@@ -73,7 +73,7 @@ func TestNextSourceUsesFirstAcceptedAccount(t *testing.T) {
 		"that of another replica":          {replica: true, user: "peer", password: "3", configured: true},
 		"the same, for an old primary":     {user: "peer", password: "3"},
 		"mysql.replication, for the same":  {user: "repl", password: "2", configured: true},
-		"none that anybody knows":          {user: "other", password: "4", configured: true, fails: "set mysql.replication"},
+		"no known account works":           {user: "other", password: "4", configured: true, fails: "set mysql.replication"},
 		"none, and nothing was configured": {user: "other", password: "4", fails: "set mysql.replication"},
 	} {
 		o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: c.user, password: c.password, stored: own}, LastSeenReader: lastSeenTLS{}}, Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
@@ -144,7 +144,7 @@ func TestUntestableAccountsAreLeftToMysqld(t *testing.T) {
 	}{
 		"none can be tried":  {untried, untried, untried, []string{"own", "repl", "peer"}},
 		"one is refused":     {refused, untried, untried, []string{"repl", "peer"}},
-		"one is let in":      {untried, untried, nil, []string{"peer"}},
+		"one is accepted":    {untried, untried, nil, []string{"peer"}},
 		"nothing answers":    {away, away, away, nil},
 		"the others refused": {untried, refused, refused, []string{"own"}},
 	} {
@@ -196,21 +196,21 @@ func TestFormerPrimaryKeepsStrongestTLS(t *testing.T) {
 		silent                   error
 		fails                    string
 	}{
-		"nobody has any":               {flavor: "mysql", version: 80400, primaryVersion: 80400, want: encrypted},
-		"MariaDB that verifies":        {flavor: "mariadb", version: 110809, primaryVersion: 110405, want: byPassword},
-		"whose primary cannot":         {flavor: "mariadb", version: 110809, primaryVersion: 101118, want: encrypted},
-		"where somebody turned it off": {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: encrypted, want: encrypted},
-		"or TLS altogether":            {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: &model.SourceTLS{}, want: encrypted},
-		"as the other replica":         {own: encrypted, peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
-		"as it did itself":             {own: byCA("ca.pem", "db1.pem"), peer: byCA("ca.pem", "db4.pem"), want: byCA("ca.pem", "db1.pem")},
-		"as the primary did":           {primary: byCA("ca.pem", "db2.pem"), want: byCA("ca.pem", "")},
-		"which was given up":           {peer: encrypted, primary: byCA("old.pem", ""), want: encrypted},
-		"stronger than the others":     {own: byCA("ca.pem", ""), peer: encrypted, want: byCA("ca.pem", "")},
-		"the CA was changed":           {own: byCA("rotated.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
-		"not upgraded yet":             {flavor: "mariadb", version: 101118, primaryVersion: 110809, peer: byPassword, want: encrypted},
-		"the replica is silent":        {silent: context.DeadlineExceeded, fails: "TLS settings of the other replicas"},
-		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
-		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
+		"no node uses TLS":           {flavor: "mysql", version: 80400, primaryVersion: 80400, want: encrypted},
+		"MariaDB that verifies":      {flavor: "mariadb", version: 110809, primaryVersion: 110405, want: byPassword},
+		"primary too old to verify":  {flavor: "mariadb", version: 110809, primaryVersion: 101118, want: encrypted},
+		"verification turned off":    {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: encrypted, want: encrypted},
+		"TLS turned off":             {flavor: "mariadb", version: 110809, primaryVersion: 110809, peer: &model.SourceTLS{}, want: encrypted},
+		"as the other replica":       {own: encrypted, peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
+		"as it did itself":           {own: byCA("ca.pem", "db1.pem"), peer: byCA("ca.pem", "db4.pem"), want: byCA("ca.pem", "db1.pem")},
+		"as the primary did":         {primary: byCA("ca.pem", "db2.pem"), want: byCA("ca.pem", "")},
+		"primary's CA was retired":   {peer: encrypted, primary: byCA("old.pem", ""), want: encrypted},
+		"stronger than the others":   {own: byCA("ca.pem", ""), peer: encrypted, want: byCA("ca.pem", "")},
+		"the CA was changed":         {own: byCA("rotated.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
+		"not upgraded yet":           {flavor: "mariadb", version: 101118, primaryVersion: 110809, peer: byPassword, want: encrypted},
+		"the replica is unreachable": {silent: context.DeadlineExceeded, fails: "TLS settings of the other replicas"},
+		"its own CA is gone":         {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
+		"their CA is not here":       {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
 	} {
 		o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: "peer", password: "3"}, LastSeenReader: lastSeenTLS{c.own}}, User: "peer", Password: fixedPassword("3"),
 			Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {

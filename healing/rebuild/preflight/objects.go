@@ -13,104 +13,112 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// cachedLocalObjects is what was made by SQL on this node alone, as found a while ago: the
-// list takes long where there are many tables.
+// cachedLocalObjects is a recent list of the objects, such as tables and accounts, that exist only on this node. It is
+// cached because listing many tables is slow.
 type cachedLocalObjects struct {
-	nodes   string // who were asked beside the primary
+	nodes   string // the nodes that were compared with this one
 	at      time.Time
 	objects []string
 }
 
-// localObjectsCacheTTL is how long that stands.
 const localObjectsCacheTTL = time.Minute
 
-// ResetLocalObjectsCache has the next Gather list that anew: what was made here since would go
-// unnamed with the old datadir.
-func (s *Checker) ResetLocalObjectsCache() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.localObjects = cachedLocalObjects{}
+// ResetLocalObjectsCache makes the next GatherFacts list the local objects again. Otherwise a rebuild would not report
+// those created since the last listing.
+func (c *Checker) ResetLocalObjectsCache() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.localObjects = cachedLocalObjects{}
 }
 
-// checkLocalObjects lists what neither the primary has nor the copy would bring: what the
-// primary lacks, and one of the candidates at least.
-func (g *factCollector) checkLocalObjects() {
-	if g.facts.Down != nil || !g.facts.Self.Reachable || g.facts.Primary == nil {
+// checkLocalObjects lists the objects that a rebuild could lose: those that the primary and at least one donor
+// candidate lack.
+func (c *factCollector) checkLocalObjects() {
+	if c.facts.Down != nil || !c.facts.Self.Reachable || c.facts.Primary == nil {
 		return
 	}
-	objects, err := g.localObjects()
+
+	objects, err := c.localObjects()
 	if errors.Is(err, errStillListing) {
-		g.facts.LocalObjects.Deferred = true
+		c.facts.LocalObjects.Deferred = true
 		return
 	}
-	g.facts.LocalObjects.Checked = true
+
+	c.facts.LocalObjects.Checked = true
 	if err != nil {
-		g.facts.LocalObjects.Err = err.Error()
+		c.facts.LocalObjects.Err = err.Error()
 		return
 	}
-	g.facts.LocalObjects.Objects = objects
+	c.facts.LocalObjects.Objects = objects
 }
 
-func (g *factCollector) localObjects() ([]string, error) {
-	names := []string{g.role.Primary}
-	for _, d := range g.facts.Donors {
-		if d.State != nil && d.State.Observation.Reachable && d.Node != g.role.Primary {
-			names = append(names, d.Node)
+// localObjects returns the objects that exist only on this node, from the cache if possible. It returns
+// errStillListing if the request does not allow waiting for a new list.
+func (c *factCollector) localObjects() ([]string, error) {
+	nodes := []string{c.role.Primary}
+	for _, donor := range c.facts.Donors {
+		if donor.State != nil && donor.State.Observation.Reachable && donor.Node != c.role.Primary {
+			nodes = append(nodes, donor.Node)
 		}
 	}
-	donors := strings.Join(names, " ")
-	g.checker.mu.Lock()
-	was := g.checker.localObjects
-	g.checker.mu.Unlock()
-	if was.nodes == donors && time.Since(was.at) < localObjectsCacheTTL && !g.rollback && !g.wipeFirst {
-		return was.objects, nil
+	cacheKey := strings.Join(nodes, " ")
+
+	c.checker.mu.Lock()
+	cached := c.checker.localObjects
+	c.checker.mu.Unlock()
+	if cached.nodes == cacheKey && time.Since(cached.at) < localObjectsCacheTTL && !c.rollback && !c.wipeFirst {
+		return cached.objects, nil
 	}
-	list := func(ctx context.Context) ([]string, error) { return g.checker.listLocalObjects(ctx, names) }
-	switch g.listings {
-	case policy.ListingsRecorded:
+
+	list := func(ctx context.Context) ([]string, error) { return c.checker.listLocalObjects(ctx, nodes) }
+	if c.listings == policy.ListingsRecorded {
 		return nil, errStillListing
-	case policy.ListingsRecent: // kept apart from the cache, which a rebuild resets and then relies on
-		return g.checker.objectListing.recent(g.ctx, donors, list)
-	case policy.ListingsCurrent:
 	}
-	objects, err := list(g.ctx)
+	if c.listings == policy.ListingsRecent {
+		// This result may be old, so it must not enter the cache, which a rebuild resets and then relies on.
+		return c.checker.objectListing.recent(c.ctx, cacheKey, list)
+	}
+
+	objects, err := list(c.ctx)
 	if err != nil {
 		return nil, err
 	}
-	g.checker.mu.Lock()
-	g.checker.localObjects = cachedLocalObjects{nodes: donors, at: time.Now(), objects: objects}
-	g.checker.mu.Unlock()
+	c.checker.mu.Lock()
+	c.checker.localObjects = cachedLocalObjects{nodes: cacheKey, at: time.Now(), objects: objects}
+	c.checker.mu.Unlock()
 	return objects, nil
 }
 
-// listLocalObjects compares this node's objects with those of nodes, the first of which is the primary.
-func (s *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]string, error) {
-	left, err := s.Server.Objects(ctx)
+// listLocalObjects returns this node's objects that the primary, nodes[0], lacks, unless all the other nodes have them.
+func (c *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]string, error) {
+	objects, err := c.Server.Objects(ctx)
 	if err != nil {
 		return nil, err
 	}
-	there, err := s.Peers.Objects(ctx, nodes[0])
+	onPrimary, err := c.Peers.Objects(ctx, nodes[0])
 	if err != nil {
 		return nil, err
 	}
-	login, _ := s.MaintenanceLogin() // a login that cannot be read is not kept, so its account is listed
-	left = slices.DeleteFunc(withoutObjects(left, there), login.Owns)
-	if len(left) > 0 && len(nodes) > 1 {
-		left = withoutObjects(left, s.commonObjects(ctx, nodes[1:]))
+
+	// A rebuild keeps the maintenance account, unless its login cannot be read. It is then listed like any other.
+	login, _ := c.MaintenanceLogin()
+	objects = slices.DeleteFunc(withoutObjects(objects, onPrimary), login.Owns)
+	if len(objects) > 0 && len(nodes) > 1 {
+		objects = withoutObjects(objects, c.commonObjects(ctx, nodes[1:]))
 	}
+
 	var names []string
-	for _, o := range left {
-		names = append(names, o.String())
+	for _, object := range objects {
+		names = append(names, object.String())
 	}
 	return names, nil
 }
 
-// commonObjects are the objects that all of these nodes have; one that does not answer
-// has none.
-func (s *Checker) commonObjects(ctx context.Context, nodes []string) []string {
+// commonObjects returns the keys of the objects that all of the nodes have. A node that does not answer has none.
+func (c *Checker) commonObjects(ctx context.Context, nodes []string) []string {
 	count := map[string]int{}
 	for _, node := range nodes {
-		keys, _ := s.Peers.Objects(ctx, node)
+		keys, _ := c.Peers.Objects(ctx, node)
 		for _, key := range keys {
 			count[key]++
 		}
@@ -119,29 +127,43 @@ func (s *Checker) commonObjects(ctx context.Context, nodes []string) []string {
 	return slices.Collect(maps.Keys(count))
 }
 
-// withoutObjects leaves out the objects with these keys.
-func withoutObjects(list []mysql.Object, keys []string) []mysql.Object {
-	have := map[string]bool{}
+// withoutObjects returns a copy of objects without those that have one of the keys.
+func withoutObjects(objects []mysql.Object, keys []string) []mysql.Object {
+	excluded := map[string]bool{}
 	for _, key := range keys {
-		have[key] = true
+		excluded[key] = true
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(o mysql.Object) bool { return have[o.Key()] })
+	return slices.DeleteFunc(slices.Clone(objects), func(o mysql.Object) bool { return excluded[o.Key()] })
 }
 
-// A rebuild that provisions makes a replica of an empty server by the ordinary
-// steps. It differs in what it looks for: not a broken replica of the primary,
-// but a server that holds no user's data, has no source, and is followed by no
-// node; writable it may be. And there is no source configuration to take over.
+// Provisioning turns an empty server into a replica with the ordinary steps of a rebuild, but other preconditions. The
+// server must have no user data, no source and no replicas. It may be writable, and has no source configuration to keep.
 
-// checkUserObjects asks what users have made here, always anew.
-func (g *factCollector) checkUserObjects() {
-	if !g.facts.Self.Reachable {
+// checkUserObjects lists the objects that users have created on this server, because only an empty server may be
+// provisioned. The list is never cached.
+func (c *factCollector) checkUserObjects() {
+	if !c.facts.Self.Reachable {
 		return
 	}
-	objects, err := g.checker.Server.UserObjects(g.ctx, g.checker.Accounts(g.facts.Self))
+	objects, err := c.checker.Server.UserObjects(c.ctx, c.checker.Accounts(c.facts.Self))
 	var names []string
 	for _, o := range objects {
 		names = append(names, o.String())
 	}
-	g.facts.Provision.UserObjects = policy.CheckResultOf(model.AbbreviateList(names), err)
+	c.facts.Provision.UserObjects = policy.CheckResultOf(model.AbbreviateList(names), err)
+}
+
+// checkExtensions checks that the node-specific contents of the mysql schema are known, so that they can be restored
+// in the clone.
+func (c *factCollector) checkExtensions() {
+	var err error
+	switch {
+	case c.facts.Self.Reachable:
+		_, err = c.checker.Server.Extensions(c.ctx)
+	case c.isDown():
+		_, err = c.lastSeen.KnownExtensions()
+	default:
+		return // a server in an unknown state is not rebuilt
+	}
+	c.facts.Extensions = policy.CheckResultOf("", err)
 }

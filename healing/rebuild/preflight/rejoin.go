@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"resilver/healing/rows/archive"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/rowlog"
@@ -13,24 +14,29 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkRejoin: whether a node that is to follow the primary simply can.
-func (g *factCollector) checkRejoin() {
-	if !g.facts.Self.Reachable || g.facts.Primary == nil || g.facts.Errant.UnknownReason() != "" {
+// checkRejoin checks whether this node can start replicating from the primary without a clone.
+func (c *factCollector) checkRejoin() {
+	if !c.facts.Self.Reachable || c.facts.Primary == nil || c.facts.Errant.UnknownReason() != "" {
 		return
 	}
-	if err := g.checkUnrecordedErrant(); err != nil {
-		g.facts.Rejoin.Purged = policy.CheckResultOf("", err)
-		return
-	}
-	g.facts.Rejoin.Purged = policy.CheckResultOf(g.purgedWithData())
-	g.facts.Rejoin.Crash = checkDespiteTimeouts(func() (string, error) { return g.checkCrashRisk(g.facts.ErrantTransactions.GTIDs) })
-	if g.facts.Rejoin.Crash.Problem != "" || len(g.facts.Self.Sources) > 0 {
+	if err := c.checkUnrecordedErrant(); err != nil {
+		c.facts.Rejoin.Purged = policy.CheckResultOf("", err)
 		return
 	}
 
-	lacks, err := state.ErrantGTIDs(g.facts.Primary.Observation.Executed, 0, g.facts.Self)
-	if why := state.WhyCannotCatchUp(lacks, g.facts.Self); why != "" || err != nil {
-		g.facts.Rejoin.Crash = policy.CheckResultOf(why, err)
+	c.facts.Rejoin.Purged = policy.CheckResultOf(c.purgedWithData())
+	c.facts.Rejoin.Crash = checkDespiteTimeouts(func() (string, error) {
+		return c.checkCrashRisk(c.facts.ErrantTransactions.GTIDs)
+	})
+	if c.facts.Rejoin.Crash.Problem != "" || len(c.facts.Self.Sources) > 0 {
+		return
+	}
+
+	// With the roles swapped, ErrantGTIDs returns what the primary has and this node lacks.
+	missing, err := state.ErrantGTIDs(c.facts.Primary.Observation.Executed, 0, c.facts.Self)
+	problem := state.WhyCannotCatchUp(missing, c.facts.Self)
+	if problem != "" || err != nil {
+		c.facts.Rejoin.Crash = policy.CheckResultOf(problem, err)
 	}
 }
 
@@ -45,45 +51,66 @@ func checkDespiteTimeouts(check func() (problem string, err error)) policy.Check
 	}
 }
 
-// checkCrashRisk says why the tables may not be what the server has executed: what it has written
-// itself since is named own.
-func (g *factCollector) checkCrashRisk(own string) (string, error) {
-	if !g.facts.Self.LogBin {
+// checkCrashRisk returns why a crash may have left the tables inconsistent with the executed GTID set, or "". Only a
+// crash after the server's last non-errant transaction counts.
+func (c *factCollector) checkCrashRisk(errantSet string) (problem string, err error) {
+	if !c.facts.Self.LogBin {
 		return "binary logging is off, so resilver cannot tell whether mysqld crashed", nil
 	}
-	paths, err := g.readPathVariables()
+	paths, err := c.readPathVariables()
 	if err != nil {
 		return "", err
 	}
-	mine, err := binlog.SetMatcher(g.facts.Self.Flavor, own, g.checker.PrimaryAtDetection(g.facts.Primary.Observation).Executed)
+	primary := c.checker.PrimaryAtDetection(c.facts.Primary.Observation)
+	isErrant, err := binlog.SetMatcher(c.facts.Self.Flavor, errantSet, primary.Executed)
 	if err != nil {
 		return "", err
 	}
-	again, err := binlog.LogsOf(g.facts.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine, g.checker.Server.BinlogClosedCleanly)
-	unsure := errors.Is(err, rowlog.ErrEncrypted)
-	if err != nil && !unsure || again.IsZero() {
+
+	logs := binlog.LogsOf(c.facts.Self.Datadir, paths, "log_bin", false)
+	restartedAt, err := logs.Crashed(c.ctx, isErrant, c.checker.Server.BinlogClosedCleanly)
+	logsEncrypted := errors.Is(err, rowlog.ErrEncrypted)
+	if (err != nil && !logsEncrypted) || restartedAt.IsZero() {
 		return "", err
 	}
-	last, err := g.checker.LastSeen()
-	why := last.CrashRisk(again)
-	if err == nil && unsure && why != "" {
-		return "", fmt.Errorf("the binary logs are encrypted, so resilver cannot tell whether the crash was before the node last served as primary: %s", why)
+
+	lastSeen, err := c.checker.LastSeen()
+	problem = lastSeen.CrashRisk(restartedAt)
+	if err == nil && logsEncrypted && problem != "" {
+		return "", fmt.Errorf("the binary logs are encrypted, so resilver cannot tell whether the crash was before the node last served as primary: %s", problem)
 	}
-	return why, err
+	return problem, err
 }
 
-// checkUndo notes why the logs do not take back what only this node has, or which rows that
-// would change.
-func (t *cachedErrantTrace) checkUndo(ctx context.Context, found *archive.ErrantTransactions) {
-	undo, err := found.Undo(ctx)
-	if never, is := errors.AsType[*archive.NotArchivableError](err); is {
-		t.undo = policy.CheckResultOf(never.Reason, nil)
+// checkUndo records whether the logs suffice to roll the errant transactions back, and which rows that would change.
+func (t *cachedErrantTrace) checkUndo(ctx context.Context, transactions *archive.ErrantTransactions) {
+	undo, err := transactions.Undo(ctx)
+	if notArchivable, ok := errors.AsType[*archive.NotArchivableError](err); ok {
+		t.undo = policy.CheckResultOf(notArchivable.Reason, nil)
 		return
 	}
-	if t.undo = policy.CheckResultOf("", err); err != nil {
+	t.undo = policy.CheckResultOf("", err)
+	if err != nil {
 		return
 	}
-	if t.tables = undo.Tables(); len(undo.Changes) > 0 {
+
+	t.tables = undo.Tables()
+	if len(undo.Changes) > 0 {
 		t.effect.Descriptions = undo.Rows()
 	}
+}
+
+// checkUnlogged finds the transactions that this node has neither executed nor received, and that the primary cannot
+// send because it has purged them or never logged them.
+func (c *factCollector) checkUnlogged() {
+	source := c.facts.Self.Source()
+	if !c.facts.Self.Reachable || source == nil || c.facts.Primary == nil || !c.facts.Primary.Observation.Reachable {
+		return
+	}
+
+	missing, err := c.purgedWithData()
+	if err == nil && missing != "" {
+		missing, err = gtidset.Subtract(missing, source.Retrieved)
+	}
+	c.facts.Unlogged = policy.CheckResultOf(missing, err)
 }

@@ -3,7 +3,6 @@ package preflight
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 
@@ -14,37 +13,56 @@ import (
 )
 
 // LoginCheck is the type of [Options.ReplicationLoginCheck].
-type LoginCheck func(ctx context.Context, self state.Observation, v state.View) func(next *model.PeerState) model.LoginResult
+type LoginCheck func(ctx context.Context, self state.Observation, view state.View) func(candidate *model.PeerState) model.LoginResult
 
-// ReplicationLoginCheck returns what logs in at another node's server as this one's would if that became the
-// primary, by the choice of NextSource. It may be called side by side until ctx ends. No login is
-// spared: it is for an operator's question, not for a loop.
-func (o *Options) ReplicationLoginCheck(ctx context.Context, self state.Observation, v state.View) func(next *model.PeerState) model.LoginResult {
-	return o.loginCheck(ctx, self, v, func(*model.PeerState) loginTester { return o.Server })
+// ReplicationLoginCheck returns a function that tests whether this node could log in to a candidate, if that became the
+// primary. It chooses accounts as [Options.NextSource] does, and may be called concurrently until ctx is cancelled.
+//
+// It always logs in, so it is meant for an operator's request. A loop must use [LoginLimiter].
+func (o *Options) ReplicationLoginCheck(
+	ctx context.Context, self state.Observation, view state.View,
+) func(candidate *model.PeerState) model.LoginResult {
+	return o.loginCheck(ctx, self, view, func(*model.PeerState) loginTester { return o.Server })
 }
 
+// loginCheck is [Options.ReplicationLoginCheck] with a separate login tester for each candidate.
 func (o *Options) loginCheck(
-	ctx context.Context, self state.Observation, v state.View, testerFor func(*model.PeerState) loginTester,
-) func(next *model.PeerState) model.LoginResult {
+	ctx context.Context, self state.Observation, view state.View, testerFor func(*model.PeerState) loginTester,
+) func(candidate *model.PeerState) model.LoginResult {
 	if o.OtherNetwork(ctx, self, false) {
 		return func(*model.PeerState) model.LoginResult {
-			return model.LoginResult{Outcome: model.LoginUntested, Reason: "mysqld may be in a different network namespace from the sidecar"}
+			return model.LoginResult{
+				Outcome: model.LoginUntested,
+				Reason:  "mysqld may be in a different network namespace from the sidecar",
+			}
 		}
 	}
-	// Each server is asked once for all of them: its sidecar has few sessions there.
-	once := *o
-	once.Server = cachedSourceServer{o.Server, sync.OnceValues(func() (mysql.SourceConfig, error) { return o.Server.SourceConfig(ctx) })}
-	var accounts sync.Map
-	once.Account = func(ctx context.Context, node string) (model.ReplicationAccount, error) {
-		ask, _ := accounts.LoadOrStore(node, sync.OnceValues(func() (model.ReplicationAccount, error) { return o.Account(ctx, node) }))
-		return ask.(func() (model.ReplicationAccount, error))()
-	}
-	return func(next *model.PeerState) model.LoginResult {
-		return once.testReplicationLogin(ctx, self, next, v, testerFor(next))
+
+	memoized := o.withMemoizedAccounts(ctx)
+	return func(candidate *model.PeerState) model.LoginResult {
+		return memoized.testReplicationLogin(ctx, self, candidate, view, testerFor(candidate))
 	}
 }
 
-// cachedSourceServer is a server whose source configuration stands.
+// withMemoizedAccounts returns a copy of the options that asks each server only once for its replication account,
+// because a sidecar has only a few sessions on its server.
+func (o *Options) withMemoizedAccounts(ctx context.Context) *Options {
+	memoized := *o
+	memoized.Server = cachedSourceServer{
+		Server: o.Server,
+		source: sync.OnceValues(func() (mysql.SourceConfig, error) { return o.Server.SourceConfig(ctx) }),
+	}
+
+	var fetchers sync.Map // by node
+	memoized.Account = func(ctx context.Context, node string) (model.ReplicationAccount, error) {
+		fetchOnce := sync.OnceValues(func() (model.ReplicationAccount, error) { return o.Account(ctx, node) })
+		fetch, _ := fetchers.LoadOrStore(node, fetchOnce)
+		return fetch.(func() (model.ReplicationAccount, error))()
+	}
+	return &memoized
+}
+
+// cachedSourceServer is a server whose source configuration is read only once.
 type cachedSourceServer struct {
 	mysqld.Server
 	source func() (mysql.SourceConfig, error)
@@ -54,51 +72,60 @@ func (s cachedSourceServer) SourceConfig(context.Context) (mysql.SourceConfig, e
 	return s.source()
 }
 
-func (o *Options) testReplicationLogin(ctx context.Context, self state.Observation, next *model.PeerState, v state.View, tester loginTester) model.LoginResult {
-	by := &recordingLoginTester{tester: tester}
-	_, err := o.nextSource(ctx, self, next, v, by)
-	// One account that is let in will do, and one that may be is no cause for alarm.
-	for _, outcome := range []model.LoginOutcome{model.LoginOK, model.LoginUntested, model.LoginUnreachable, model.LoginRefused} {
-		if i := slices.IndexFunc(by.logins, func(l model.LoginResult) bool { return l.Outcome == outcome }); i >= 0 {
-			return by.logins[i]
+// testReplicationLogin tries the available replication accounts on a candidate, and returns the best outcome.
+func (o *Options) testReplicationLogin(
+	ctx context.Context, self state.Observation, candidate *model.PeerState, view state.View, tester loginTester,
+) model.LoginResult {
+	recorder := &recordingLoginTester{tester: tester}
+	_, err := o.nextSource(ctx, self, candidate, view, recorder)
+
+	// One accepted account is enough, and one that might be accepted is no cause for alarm.
+	bestFirst := []model.LoginOutcome{model.LoginOK, model.LoginUntested, model.LoginUnreachable, model.LoginRefused}
+	for _, outcome := range bestFirst {
+		for _, login := range recorder.logins {
+			if login.Outcome == outcome {
+				return login
+			}
 		}
 	}
 	return model.LoginResult{Outcome: model.LoginUntested, Reason: oneLine(err)}
 }
 
-// recordingLoginTester is a caller that keeps what came of each login.
+// recordingLoginTester wraps a loginTester, and records the outcome of each login.
 type recordingLoginTester struct {
 	tester loginTester
 	logins []model.LoginResult
 }
 
-func (n *recordingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
-	err := n.tester.TryLogin(ctx, source)
-	n.record(ctx, source, err)
+func (r *recordingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
+	err := r.tester.TryLogin(ctx, source)
+	r.record(ctx, source, err)
 	return err
 }
 
-func (n *recordingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
-	offers, err := n.tester.OffersTLS(ctx, source)
+func (r *recordingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
+	offers, err := r.tester.OffersTLS(ctx, source)
 	if err != nil {
-		n.record(ctx, source, err)
+		r.record(ctx, source, err)
 	}
 	return offers, err
 }
 
-func (n *recordingLoginTester) record(ctx context.Context, source mysql.SourceConfig, err error) {
+// record classifies and stores the result of one login.
+func (r *recordingLoginTester) record(ctx context.Context, source mysql.SourceConfig, err error) {
 	login := model.LoginResult{Outcome: model.LoginUntested, User: source.User, Reason: oneLine(err)}
 	switch {
 	case err == nil:
 		login.Outcome = model.LoginOK
-	case source.Password.IsZero(): // the server may have one that cannot be read
+	case source.Password.IsZero(): // the failure proves nothing, because mysqld may have a password that cannot be read
 		return
 	case errors.Is(err, mysql.ErrLoginRefused):
 		login.Outcome = model.LoginRefused
-	case ctx.Err() == nil && mysql.IsUnreachable(err) && !mysql.ServerResponded(err): // not one that is full, or closed for a while
+	case ctx.Err() == nil && mysql.IsUnreachable(err) && !mysql.ServerResponded(err):
+		// This excludes a server that has too many connections or is temporarily offline.
 		login.Outcome = model.LoginUnreachable
 	}
-	n.logins = append(n.logins, login)
+	r.logins = append(r.logins, login)
 }
 
 func oneLine(err error) string {

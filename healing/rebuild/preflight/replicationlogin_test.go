@@ -26,7 +26,7 @@ func TestLoginIsRefusedOnlyIfNoAccountCanWork(t *testing.T) {
 		"another replica's":              {"1", refused, nil, model.LoginOK, "peer"},
 		"none":                           {"1", refused, refused, model.LoginRefused, "own"},
 		"one is left to the server":      {"1", refused, mysql.ErrLoginUntested, model.LoginUntested, "peer"},
-		"nobody is there":                {"1", nobody, nobody, model.LoginUnreachable, "own"},
+		"server is unreachable":          {"1", nobody, nobody, model.LoginUnreachable, "own"},
 		"a password that cannot be read": {"", refused, refused, model.LoginUntested, ""},
 	} {
 		server := scriptedLoginServer{oneAccountServer{stored: mysql.SourceConfig{User: "own", Password: secret.New(c.stored)}}, map[string]error{"own": c.own, "peer": c.peer}, new(int)}

@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -14,119 +15,126 @@ import (
 	"resilver/watchdog/state"
 )
 
-// rollbackError says why a quarantined datadir cannot be gone back to.
+// rollbackError explains why a quarantined datadir cannot be restored.
 type rollbackError struct{ reason string }
 
 func (e *rollbackError) Error() string { return e.reason }
 
-// checkRollback looks whether the node can go back to the datadir that its last
-// rebuild set aside, and what its server would have to fetch.
-func (g *factCollector) checkRollback() {
-	a := &g.facts.Quarantined
+// checkRollback checks whether the node can return to the datadir that its last rebuild quarantined, and compares that
+// datadir's GTID set with the primary's.
+func (c *factCollector) checkRollback() {
+	result := &c.facts.Quarantined
 	switch {
-	case !g.facts.Self.Reachable || g.facts.Primary == nil:
-		a.Usable.Err = orReason(g.facts.PrimaryErr, g.facts.Self.Err)
+	case !c.facts.Self.Reachable || c.facts.Primary == nil:
+		result.Usable.Err = cmp.Or(c.facts.PrimaryErr, c.facts.Self.Err, "the primary was not queried")
 		return
-	case g.datadirPath == "": // place has said why
-		a.Usable = g.facts.Staging
+	case c.datadirPath == "": // checkStaging has recorded the reason
+		result.Usable = c.facts.Staging
 		return
 	}
-	kept, _, err := PlanRollback(g.area, g.pathVariables, g.facts.Self, g.externalTablespaces)
+
+	old, _, err := PlanRollback(c.area, c.pathVariables, c.facts.Self, c.externalTablespaces)
 	if err == nil {
-		err = g.checkOldDatadirStartsReadOnly(kept)
+		err = c.checkOldDatadirStartsReadOnly(old)
 	}
-	var no *rollbackError
-	var unfit *datadir.LayoutError
-	switch {
-	case errors.As(err, &no):
-		a.Usable = policy.CheckResultOf(no.reason, nil)
-	case errors.As(err, &unfit):
-		a.Usable = policy.CheckResultOf(unfit.Reason, nil)
-	default:
-		a.Usable = policy.CheckResultOf("", err)
-	}
+	result.Usable = rollbackResult(err)
 	if err != nil {
 		return
 	}
-	a.ID, a.Since = kept.ID, state.StampOf(kept.Since)
-	g.checkNextServerIDOn(kept.Ref, true)
-	primary := g.facts.Primary.Observation
-	a.Purged = policy.CheckResultOf(primary.PurgedBeyond(kept.ServerState.Executed))
-	if a.Behind, err = gtidset.Subtract(primary.Executed, kept.ServerState.Executed); err == nil {
-		a.Errant, err = state.ErrantGTIDs(kept.ServerState.Executed, g.facts.Self.ServerID, primary)
+
+	result.ID = old.ID
+	result.Since = state.StampOf(old.Since)
+	c.checkNextServerIDOn(old.Ref, true)
+
+	primary := c.facts.Primary.Observation
+	result.Purged = policy.CheckResultOf(primary.PurgedBeyond(old.ServerState.Executed))
+	result.Behind, err = gtidset.Subtract(primary.Executed, old.ServerState.Executed)
+	if err == nil {
+		result.Errant, err = state.ErrantGTIDs(old.ServerState.Executed, c.facts.Self.ServerID, primary)
 	}
-	a.Behind, a.Errant = gtids.Abbreviate(a.Behind), gtids.Abbreviate(a.Errant)
+	result.Behind = gtids.Abbreviate(result.Behind)
+	result.Errant = gtids.Abbreviate(result.Errant)
 	if err != nil {
-		a.Usable = policy.CheckResultOf("", err)
+		result.Usable = policy.CheckResultOf("", err)
 	}
 }
 
-func orReason(reasons ...string) string {
-	for _, r := range reasons {
-		if r != "" {
-			return r
-		}
+// rollbackResult reports an error that rules out a rollback as a problem, and any other as an inconclusive check.
+func rollbackResult(err error) policy.CheckResult {
+	if refusal, ok := errors.AsType[*rollbackError](err); ok {
+		return policy.CheckResultOf(refusal.reason, nil)
 	}
-	return "the primary was not queried"
+	if layoutErr, ok := errors.AsType[*datadir.LayoutError](err); ok {
+		return policy.CheckResultOf(layoutErr.Reason, nil)
+	}
+	return policy.CheckResultOf("", err)
 }
 
-// PlanRollback is the newest quarantined datadir, which alone is never pruned, and the
-// swap that brings it back. What keeps it from going live is an *rollbackError or a
-// *datadir.LayoutError. Nothing is touched.
-func PlanRollback(p datadir.StagingArea, paths map[string]string, self state.Observation, scattered []string) (datadir.Quarantined, swap.Swap, error) {
-	no := func(format string, args ...any) (datadir.Quarantined, swap.Swap, error) {
+// PlanRollback returns the newest quarantined datadir, which is the only one that is never pruned, and the swap that
+// restores it. It changes nothing. If that datadir cannot be used, the error is a *rollbackError or a
+// *datadir.LayoutError.
+func PlanRollback(
+	area datadir.StagingArea, paths map[string]string, self state.Observation, externalTablespaces []string,
+) (datadir.Quarantined, swap.Swap, error) {
+	refuse := func(format string, args ...any) (datadir.Quarantined, swap.Swap, error) {
 		return datadir.Quarantined{}, swap.Swap{}, &rollbackError{fmt.Sprintf(format, args...)}
 	}
-	all, err := p.Quarantined()
+
+	quarantined, err := area.Quarantined()
 	if err != nil {
 		return datadir.Quarantined{}, swap.Swap{}, err
 	}
-	if len(all) == 0 {
-		return no("no old datadir found in %s", p.Path(datadir.NameOld))
+	if len(quarantined) == 0 {
+		return refuse("no old datadir found in %s", area.Path(datadir.NameOld))
 	}
-	k, src := all[0], self.Source()
+
+	old := quarantined[0]
+	source := self.Source()
 	switch {
-	case k.ServerState == nil:
-		return no("old datadir %s has no recorded server state: mysqld was down, or an older resilver release moved it aside", k.ID)
-	case k.ServerState.Version != self.Version:
-		return no("old datadir %s is from server version %s, but mysqld is now %s", k.ID, k.ServerState.Version, self.Version)
-	case src == nil:
-		return no("the node has %d replication sources, expected one", len(self.Sources))
-	case k.ServerState.Source == "":
-		return no("old datadir %s is from an empty server with no replication source", k.ID)
-	case k.ServerState.Source != src.Address():
-		return no("old datadir %s would replicate from its former source %s, but the source is now %s", k.ID, k.ServerState.Source, src.Address())
+	case old.ServerState == nil:
+		return refuse("old datadir %s has no recorded server state: mysqld was down, or an older resilver release moved it aside", old.ID)
+	case old.ServerState.Version != self.Version:
+		return refuse("old datadir %s is from server version %s, but mysqld is now %s", old.ID, old.ServerState.Version, self.Version)
+	case source == nil:
+		return refuse("the node has %d replication sources, expected one", len(self.Sources))
+	case old.ServerState.Source == "":
+		return refuse("old datadir %s is from an empty server with no replication source", old.ID)
+	case old.ServerState.Source != source.Address():
+		return refuse("old datadir %s would replicate from its former source %s, but the source is now %s",
+			old.ID, old.ServerState.Source, source.Address())
 	}
-	parts, err := layout.ExternalDirs(p, paths, layout.ChannelOf(self))
+
+	externalDirs, err := layout.ExternalDirs(area, paths, layout.ChannelOf(self))
 	if err != nil {
-		return k, swap.Swap{}, err
+		return old, swap.Swap{}, err
 	}
-	swap, err := swap.ForRollback(p, k, parts, scattered)
-	if err == nil {
-		err = layout.CheckTablespaceDirs(self.Flavor, paths, swap.Tablespaces)
+	plan, err := swap.ForRollback(area, old, externalDirs, externalTablespaces)
+	if err != nil {
+		return old, plan, err
 	}
-	return k, swap, err
+	return old, plan, layout.CheckTablespaceDirs(self.Flavor, paths, plan.Tablespaces)
 }
 
-// checkOldDatadirStartsReadOnly wants the old server to start closed to writers. Nothing can be
-// written into its datadir beforehand, as it is into a copy.
-func (g *factCollector) checkOldDatadirStartsReadOnly(k datadir.Quarantined) error {
-	open, err := datadir.PersistedWritable(k.Ref)
+// checkOldDatadirStartsReadOnly checks that mysqld would start read-only on a quarantined datadir. Unlike a clone, that
+// datadir cannot be modified beforehand to ensure it.
+func (c *factCollector) checkOldDatadirStartsReadOnly(old datadir.Quarantined) error {
+	variable, err := datadir.PersistedWritable(old.Ref)
 	if err != nil {
 		return err
 	}
-	if open != "" {
-		return &rollbackError{fmt.Sprintf("the mysqld-auto.cnf in old datadir %s would start mysqld with %s=OFF", k.ID, open)}
+	if variable != "" {
+		return &rollbackError{fmt.Sprintf("the mysqld-auto.cnf in old datadir %s would start mysqld with %s=OFF", old.ID, variable)}
 	}
-	program, err := g.commandLine(g.area.Live.UID, g.area.Live.GID)
+
+	commandLine, err := c.commandLine(c.area.Live.UID, c.area.Live.GID)
 	if err != nil {
 		return err
 	}
-	options, err := g.checker.Machine.OptionFiles(g.ctx, program)
+	options, err := c.checker.Machine.OptionFiles(c.ctx, commandLine)
 	if err != nil {
 		return err
 	}
-	if !sandbox.ReadOnly(append(options, program.Args...)) && !g.serviceStartsReadOnly() {
+	if !sandbox.ReadOnly(append(options, commandLine.Args...)) && !c.serviceStartsReadOnly() {
 		return &rollbackError{"no option file sets super_read_only=ON (MariaDB: read_only=ON), so mysqld would start writable on the old datadir"}
 	}
 	return nil

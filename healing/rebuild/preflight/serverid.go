@@ -11,76 +11,89 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// checkNextServerID finds the server_id with which a copy comes up. It has what SET PERSIST wrote where
-// rebuild.preserve gives it that file.
-// An init_file that sets the id is not read.
-func (g *factCollector) checkNextServerID() {
-	switch {
-	case !g.isServerKnown():
-	case g.isWiped() && g.facts.Self.Flavor != "mariadb": // its files are put aside; it was asked before the wipe
-		g.facts.NextServerID = policy.NextServerID{ID: g.facts.Self.ServerID, Source: policy.ByOptionFiles}
-	default:
-		g.checkNextServerIDOn(datadir.Ref{}, slices.ContainsFunc(g.checker.Preserve, func(pattern string) bool {
-			is, _ := filepath.Match(pattern, "mysqld-auto.cnf")
-			return is
-		}))
+// checkNextServerID determines the server_id with which mysqld would start on the clone. A value from SET PERSIST
+// counts only if rebuild.preserve includes mysqld-auto.cnf. An init_file that sets the id is not considered.
+func (c *factCollector) checkNextServerID() {
+	if !c.isServerKnown() {
+		return
 	}
+	if c.isWiped() && c.facts.Self.Flavor != "mariadb" {
+		// The files have been moved aside, and the id was checked before the wipe.
+		c.facts.NextServerID = policy.NextServerID{ID: c.facts.Self.ServerID, Source: policy.ByOptionFiles}
+		return
+	}
+
+	keepsPersisted := slices.ContainsFunc(c.checker.Preserve, func(pattern string) bool {
+		matches, _ := filepath.Match(pattern, "mysqld-auto.cnf")
+		return matches
+	})
+	c.checkNextServerIDOn(datadir.Ref{}, keepsPersisted)
 }
 
-// checkNextServerIDOn finds the server_id with which the server comes up on a datadir, the zero one
-// being the live one; persists: with its mysqld-auto.cnf.
-func (g *factCollector) checkNextServerIDOn(dir datadir.Ref, persists bool) {
-	next, err := g.readNextServerID(dir, persists && g.facts.Self.Flavor != "mariadb")
+// checkNextServerIDOn determines the server_id with which mysqld would start on dir, or on the live datadir if dir is
+// zero. usePersisted says whether that datadir's mysqld-auto.cnf applies.
+func (c *factCollector) checkNextServerIDOn(dir datadir.Ref, usePersisted bool) {
+	next, err := c.readNextServerID(dir, usePersisted && c.facts.Self.Flavor != "mariadb")
 	if err != nil {
 		next = policy.NextServerID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
 	}
-	g.facts.NextServerID = next
+	c.facts.NextServerID = next
 }
 
-func (g *factCollector) readNextServerID(dir datadir.Ref, persists bool) (policy.NextServerID, error) {
-	live := g.area.Live
-	if live.Path == "" { // it is no place for an exchange, which guard staging-place says
-		return policy.NextServerID{ID: g.facts.Self.ServerID, Source: policy.ByOptionFiles}, nil
+// readNextServerID reads the server_id from the option files, the command line and, optionally, dir's mysqld-auto.cnf.
+func (c *factCollector) readNextServerID(dir datadir.Ref, usePersisted bool) (policy.NextServerID, error) {
+	live := c.area.Live
+	if live.Path == "" { // the datadir cannot be swapped, which the staging-place guard reports
+		return policy.NextServerID{ID: c.facts.Self.ServerID, Source: policy.ByOptionFiles}, nil
 	}
 	if dir.Path == "" {
 		dir = live.Ref
 	}
-	program, err := g.commandLine(live.UID, live.GID)
+
+	commandLine, err := c.commandLine(live.UID, live.GID)
 	if err != nil {
 		return policy.NextServerID{}, err
 	}
-	files, err := g.checker.Machine.OptionFiles(g.ctx, program)
+	fileOptions, err := c.checker.Machine.OptionFiles(c.ctx, commandLine)
 	if err != nil {
 		return policy.NextServerID{}, err
 	}
+
 	var persisted map[string]string
-	if persists {
-		if persisted, err = datadir.PersistedOf(dir, "server_id"); err != nil {
+	if usePersisted {
+		persisted, err = datadir.PersistedOf(dir, "server_id")
+		if err != nil {
 			return policy.NextServerID{}, err
 		}
 	}
-	return resolveServerID(files, program.Args, persisted["server_id"])
+	return resolveServerID(fileOptions, commandLine.Args, persisted["server_id"])
 }
 
-// resolveServerID is the server_id by these options; both engines have 1 without any.
-func resolveServerID(files, args []string, persisted string) (policy.NextServerID, error) {
-	all := sandbox.ParseOptions(slices.Concat(files, args))
-	text, by := all["server_id"], policy.ByOptionFiles
+// resolveServerID applies mysqld's order of precedence: the persisted value, the command line, the option files, and
+// then the default, which is 1 on both engines.
+func resolveServerID(fileOptions, args []string, persisted string) (policy.NextServerID, error) {
+	options := sandbox.ParseOptions(slices.Concat(fileOptions, args))
+	loadsPersisted := options["persisted_globals_load"] != "OFF" && !slices.Contains(args, "--no-defaults")
+
+	value, origin := options["server_id"], policy.ByOptionFiles
 	switch {
-	case persisted != "" && all["persisted_globals_load"] != "OFF" && !slices.Contains(args, "--no-defaults"):
-		text, by = persisted, policy.ByPersisted
+	case persisted != "" && loadsPersisted:
+		value, origin = persisted, policy.ByPersisted
 	case sandbox.ParseOptions(args)["server_id"] != "":
-		by = policy.ByCommandLine
+		origin = policy.ByCommandLine
 	}
-	switch text {
-	case "", "ON": // as Given has 1
-		text = "1"
+
+	// ParseOptions has turned 1 and 0 into ON and OFF.
+	switch value {
+	case "", "ON":
+		value = "1"
 	case "OFF":
-		text = "0"
+		value = "0"
 	}
-	id, err := strconv.ParseUint(text, 10, 32)
+
+	id, err := strconv.ParseUint(value, 10, 32)
 	if err != nil {
-		return policy.NextServerID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", by, text)
+		return policy.NextServerID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", origin, value)
 	}
-	return policy.NextServerID{ID: uint32(id), Source: by}, nil
+	return policy.NextServerID{ID: uint32(id), Source: origin}, nil
 }

@@ -3,108 +3,172 @@ package preflight
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
 )
 
-// checkStartsReadOnly: the rebuilt server comes up closed, by its option files, by the
-// copy's mysqld-auto.cnf where the engine has that, or else by its manager.
-func (g *factCollector) checkStartsReadOnly() {
-	if !g.isServerKnown() {
+// checkStartsReadOnly checks that the rebuilt server would start read-only. Its option files, the clone's
+// mysqld-auto.cnf (on MySQL) or the service manager must ensure that.
+func (c *factCollector) checkStartsReadOnly() {
+	if !c.isServerKnown() {
 		return
 	}
-	const remedy = ": resilver cannot make the rebuilt server start read-only"
-	why, args, err := g.startsWritableReason()
-	if err == nil && why != "" && !slices.Contains(args, "--no-defaults") {
-		why, err = g.recheckInOptionFiles(why)
-		if why != "" && g.serviceStartsReadOnly() {
-			why = ""
+
+	reason, args, err := c.startsWritableReason()
+	noDefaults := slices.Contains(args, "--no-defaults")
+	switch {
+	case err == nil && reason == "" && noDefaults:
+		reason = "mysqld runs with --no-defaults"
+	case err == nil && reason != "" && !noDefaults:
+		reason, err = c.recheckInOptionFiles(reason)
+		if reason != "" && c.serviceStartsReadOnly() {
+			reason = ""
 		}
 	}
-	if err == nil && why != "" {
-		g.facts.StartsReadOnly = policy.CheckResultOf(why+remedy, nil)
-		return
+
+	if reason != "" {
+		reason += ": resilver cannot make the rebuilt server start read-only"
 	}
-	if err == nil && slices.Contains(args, "--no-defaults") {
-		g.facts.StartsReadOnly = policy.CheckResultOf("mysqld runs with --no-defaults"+remedy, nil)
-		return
-	}
-	g.facts.StartsReadOnly = policy.CheckResultOf("", err)
+	c.facts.StartsReadOnly = policy.CheckResultOf(reason, err)
 }
 
-// serviceStartsReadOnly says that the manager starts the server as closed as it can be. On MySQL
-// it does not: that takes super_read_only.
-func (g *factCollector) serviceStartsReadOnly() bool {
-	if g.facts.Self.Flavor != "mariadb" {
+// serviceStartsReadOnly reports whether the service manager can start mysqld fully read-only. That is possible only on
+// MariaDB, because MySQL would need super_read_only.
+func (c *factCollector) serviceStartsReadOnly() bool {
+	if c.facts.Self.Flavor != "mariadb" {
 		return false
 	}
-	status, err := g.checker.Service.Status(g.ctx)
+	status, err := c.checker.Service.Status(c.ctx)
 	return err == nil && status.SupportsReadOnlyStart
 }
 
-// recheckInOptionFiles is why, or nothing where the option files close the server at its next
-// start. What it knows of them itself is from its last one, and hidden as soon as a
-// statement has set the variable, as a planned switch does, and tools that fail over.
-func (g *factCollector) recheckInOptionFiles(why string) (string, error) {
-	live := g.area.Live
-	if live.Path == "" { // it is no place for an exchange, and may be closed all the same
-		dir, err := datadir.Inspect(g.facts.Self.Datadir)
+// recheckInOptionFiles returns "" if the current options make mysqld start read-only, and otherwise writableReason.
+//
+// The server's own answer is not enough. It reflects the options of its last start, and is lost once SET GLOBAL has
+// changed the variable, as a switchover or an external failover tool does.
+func (c *factCollector) recheckInOptionFiles(writableReason string) (string, error) {
+	live := c.area.Live
+	if live.Path == "" { // the datadir cannot be swapped, but the server may still start read-only
+		dir, err := datadir.Inspect(c.facts.Self.Datadir)
 		if err != nil {
-			return why, nil // guard staging-place says what is wrong with it
+			return writableReason, nil // the staging-place guard reports the error
 		}
 		live = dir
 	}
-	program, err := g.commandLine(live.UID, live.GID)
+
+	commandLine, err := c.commandLine(live.UID, live.GID)
 	if err != nil {
 		return "", err
 	}
-	options, err := g.checker.Machine.OptionFiles(g.ctx, program)
-	if err != nil || sandbox.ReadOnly(append(options, program.Args...)) {
+	options, err := c.checker.Machine.OptionFiles(c.ctx, commandLine)
+	if err != nil || sandbox.ReadOnly(append(options, commandLine.Args...)) {
 		return "", err
 	}
-	return why, nil
+	return writableReason, nil
 }
 
-// startsWritableReason is what keeps the next start from being read-only, and the options on
-// the server's command line.
-func (g *factCollector) startsWritableReason() (why string, args []string, err error) {
-	if g.lastSeen != nil {
-		return g.lastSeen.StartsWritableReason, g.lastSeen.CommandLine.Args, nil
+// startsWritableReason returns why, by its own account, mysqld would not start read-only, or "". It also returns
+// mysqld's command-line arguments.
+func (c *factCollector) startsWritableReason() (reason string, args []string, err error) {
+	if c.isDown() {
+		return c.lastSeen.StartsWritableReason, c.lastSeen.CommandLine.Args, nil
 	}
-	if why, err = g.checker.Server.StartsReadOnly(g.ctx); err == nil {
-		args, err = g.checker.Arguments(g.ctx, g.facts.Self)
-	}
-	return why, args, err
-}
 
-// checkService: the manager answers, and the process it runs is the server.
-func (g *factCollector) checkService() {
-	if !g.isServerKnown() {
-		return
-	}
-	status, err := g.checker.Service.Status(g.ctx)
+	reason, err = c.checker.Server.StartsReadOnly(c.ctx)
 	if err != nil {
-		g.facts.Service = policy.CheckResultOf("the service manager is unreachable (check that `resilver supervise` runs mysqld, or that mysql.service is correct): "+err.Error(), nil)
-		return
+		return reason, nil, err
+	}
+	args, err = c.checker.Arguments(c.ctx, c.facts.Self)
+	return reason, args, err
+}
+
+// checkService checks that the service manager can stop and start this mysqld.
+func (c *factCollector) checkService() {
+	if c.isServerKnown() {
+		c.facts.Service = policy.CheckResultOf(c.findServiceProblem())
+	}
+}
+
+// findServiceProblem returns "" if the service manager responds, can be used, and manages the local mysqld's process.
+func (c *factCollector) findServiceProblem() (problem string, err error) {
+	status, err := c.checker.Service.Status(c.ctx)
+	if err != nil {
+		return "the service manager is unreachable (check that `resilver supervise` runs mysqld, or that mysql.service is correct): " + err.Error(), nil
 	}
 	if status.Outdated {
-		g.facts.Service = policy.CheckResultOf("`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil)
+		return "`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil
+	}
+	if problem, err := c.checker.ServiceBlocker(c.ctx); err != nil || problem != "" {
+		return problem, err
+	}
+	if c.isDown() { // there is no process to compare
+		return "", nil
+	}
+
+	pid, err := c.checker.PID(c.ctx, c.facts.Self)
+	if err != nil {
+		return "", err
+	}
+	if !status.Running || (status.PID != 0 && status.PID != pid) {
+		return fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance",
+			status.Managed, c.facts.Self.Datadir, pid), nil
+	}
+	return "", nil
+}
+
+// cachedBlockers is a recent list of the sessions that would block taking the server offline. It is cached because a
+// blocked rebuild is planned again every few seconds. The step that takes the server offline does not use the cache.
+type cachedBlockers struct {
+	at   time.Time
+	list []mysql.Blocker
+}
+
+const blockersCacheTTL = 10 * time.Second
+
+// listBlockers returns what would block taking the server offline. A manual request bypasses the cache.
+func (c *factCollector) listBlockers() ([]mysql.Blocker, error) {
+	c.checker.mu.Lock()
+	cached := c.checker.blockers
+	c.checker.mu.Unlock()
+	if time.Since(cached.at) < blockersCacheTTL && !c.manual {
+		return cached.list, nil
+	}
+
+	list, err := c.checker.Server.Blockers(c.ctx)
+	if err != nil {
+		return list, err
+	}
+
+	c.checker.mu.Lock()
+	c.checker.blockers = cachedBlockers{at: time.Now(), list: list}
+	c.checker.mu.Unlock()
+	return list, nil
+}
+
+// checkOfflineBlockers looks for sessions that would make the stop step fail after hours of cloning.
+func (c *factCollector) checkOfflineBlockers() {
+	// A primary is never taken offline, so it is spared the query.
+	if !c.isServerKnown() || c.role.Role == state.RolePrimary {
 		return
 	}
-	if why, err := g.checker.ServiceBlocker(g.ctx); err != nil || why != "" {
-		g.facts.Service = policy.CheckResultOf(why, err)
+	if c.isDown() {
+		c.facts.OfflineBlockers.Checked = true
 		return
 	}
-	if g.lastSeen != nil { // that it does not run has been proven
-		g.facts.Service = policy.CheckResultOf("", nil)
-		return
+
+	blockers, err := c.listBlockers()
+	var descriptions []string
+	for _, blocker := range blockers {
+		descriptions = append(descriptions, blocker.String())
+		if blocker.ID != 0 {
+			c.facts.OfflineBlockers.SessionIDs = append(c.facts.OfflineBlockers.SessionIDs, blocker.ID)
+		}
 	}
-	pid, err := g.checker.PID(g.ctx, g.facts.Self)
-	if err == nil && (!status.Running || (status.PID != 0 && status.PID != pid)) {
-		g.facts.Service = policy.CheckResultOf(fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance", status.Managed, g.facts.Self.Datadir, pid), nil)
-		return
-	}
-	g.facts.Service = policy.CheckResultOf("", err)
+	c.facts.OfflineBlockers.CheckResult = policy.CheckResultOf(strings.Join(descriptions, "; "), err)
 }

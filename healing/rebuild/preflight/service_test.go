@@ -42,7 +42,7 @@ func TestOptionFilesDecideAfterSetGlobalReadOnly(t *testing.T) {
 		if closed := g.facts.StartsReadOnly.UnknownReason() == "" && g.facts.StartsReadOnly.Problem == ""; closed != c.closed {
 			t.Errorf("%s: %+v", name, g.facts.StartsReadOnly)
 		}
-		// Also where guard staging-place refuses the datadir.
+		// This also holds if the staging-place guard refuses the datadir.
 		g.area.Live.Path, g.facts.Self.Datadir = "", t.TempDir()
 		if err := os.Mkdir(filepath.Join(g.facts.Self.Datadir, "mysql"), 0o700); err != nil {
 			t.Fatal(err)
@@ -73,10 +73,10 @@ func TestServiceManagerCanStartMariaDBReadOnly(t *testing.T) {
 		flavor  string
 		closed  bool
 	}{
-		"it does":                   {fakeService{startsReadOnly: true}, "mariadb", true},
-		"it cannot":                 {fakeService{}, "mariadb", false},
-		"it does not answer":        {fakeService{startsReadOnly: true, err: service.ErrUnreachable}, "mariadb", false},
-		"too little to close MySQL": {fakeService{startsReadOnly: true}, "mysql", false},
+		"can start read-only":    {fakeService{startsReadOnly: true}, "mariadb", true},
+		"cannot start read-only": {fakeService{}, "mariadb", false},
+		"it does not answer":     {fakeService{startsReadOnly: true, err: service.ErrUnreachable}, "mariadb", false},
+		"not enough for MySQL":   {fakeService{startsReadOnly: true}, "mysql", false},
 	} {
 		s := &Checker{Options: Options{Instance: mysqld.Instance{Service: c.manager, Machine: optionFileHost{options: []string{"--read_only=OFF"}}}}}
 		g := factCollector{checker: s, ctx: t.Context(), lastSeen: &mysqld.LastSeen{StartsWritableReason: "no option file says so", CommandLine: service.CommandLine{Prefix: []string{"/usr/sbin/mariadbd"}}}}

@@ -14,55 +14,58 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A login that succeeded counts for loginValidFor. One that was refused, or
-// taught nothing, is tried again after minLoginRetryDelay, then ever more rarely up to
-// maxLoginRetryDelay: a source logs each, and may lock the account for those that fail
-// (FAILED_LOGIN_ATTEMPTS), or the host for those that break off
-// (max_connect_errors, 100 by default), and counts all of them where
-// MAX_CONNECTIONS_PER_HOUR is set. The plan is made every few seconds, for days
-// where another guard refuses.
+// A successful test login is cached for loginValidFor. A refused or inconclusive one is retried with a backoff from
+// minLoginRetryDelay to maxLoginRetryDelay.
+//
+// Without the cache, a rebuild that another guard blocks would log in every few seconds, for days. A source logs each
+// attempt, and counts it towards MAX_CONNECTIONS_PER_HOUR. It may also lock the account after refused logins
+// (FAILED_LOGIN_ATTEMPTS), or block the host after aborted ones (max_connect_errors, 100 by default).
 const (
 	loginValidFor      = time.Minute
 	minLoginRetryDelay = 5 * time.Minute
 	maxLoginRetryDelay = time.Hour
 )
 
-// maxReplicationPasswordLen is of an account at a source (error 3056).
+// maxReplicationPasswordLen is MySQL's limit for a replication password (error 3056).
 const maxReplicationPasswordLen = 32
 
-// checkReplicationAccount: there is a password for the source, from the server or the
-// configuration, and nothing shows that the source refuses it. A rebuilt
-// server that could not log in would stay closed, where the old one still
-// served.
-func (g *factCollector) checkReplicationAccount() {
-	if !g.isServerKnown() {
+// checkReplicationAccount checks that a replication password is stored or configured, and that the source is not known
+// to refuse it. A rebuilt server that cannot log in would stay offline, whereas the old one still served clients.
+func (c *factCollector) checkReplicationAccount() {
+	if !c.isServerKnown() {
 		return
 	}
-	if g.lastSeen == nil && !g.rejoin {
-		if why := ReceiverLoginFailure(g.facts.Self); why != "" {
-			g.facts.Account = policy.CheckResultOf(why, nil)
+	if !c.isDown() && !c.rejoin {
+		if problem := ReceiverLoginFailure(c.facts.Self); problem != "" {
+			c.facts.Account = policy.CheckResultOf(problem, nil)
 			return
 		}
 	}
-	source, err := g.sourceConfig()
+
+	source, err := c.sourceConfig()
 	switch {
-	case errors.Is(err, errNoAccount), errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
-		g.facts.Account = policy.CheckResultOf(err.Error(), nil)
+	case errors.Is(err, errNoAccount), errors.Is(err, mysql.ErrNotReplica),
+		errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
+		c.facts.Account = policy.CheckResultOf(err.Error(), nil)
 	case err != nil:
-		g.facts.Account = policy.CheckResultOf("", err)
-	case g.facts.Self.Flavor == "mysql" && len(source.Password.Reveal()) > maxReplicationPasswordLen:
-		g.facts.Account = policy.CheckResultOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", maxReplicationPasswordLen), nil)
-	case g.rollback: // a rollback brings its own password back
-		g.facts.Account = policy.CheckResultOf("", nil)
+		c.facts.Account = policy.CheckResultOf("", err)
+	case c.facts.Self.Flavor == "mysql" && len(source.Password.Reveal()) > maxReplicationPasswordLen:
+		problem := fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords",
+			maxReplicationPasswordLen)
+		c.facts.Account = policy.CheckResultOf(problem, nil)
+	case c.rollback: // the old datadir has its own stored password
+		c.facts.Account = policy.CheckResultOf("", nil)
 	default:
-		g.facts.Account = policy.CheckResultOf(g.checker.LoginFailure(g.ctx, source, g.facts.Self, g.lastSeen != nil, g.manual), nil)
+		problem := c.checker.LoginFailure(c.ctx, source, c.facts.Self, c.isDown(), c.manual)
+		c.facts.Account = policy.CheckResultOf(problem, nil)
 	}
 }
 
-// refusedLoginFix is where a refused login is mended.
+// refusedLoginFix is the advice that follows a refused login.
 const refusedLoginFix = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication)"
 
-// ReceiverLoginFailure is how the source refuses a replica that runs.
+// ReceiverLoginFailure returns the error, with advice, if the source is refusing the login of a running replica's I/O
+// thread. Otherwise it returns "".
 func ReceiverLoginFailure(obs state.Observation) string {
 	if why := state.LoginError(obs); why != "" {
 		return "the source rejects the replica's login and would also reject it after a rebuild: " + why + refusedLoginFix
@@ -70,33 +73,35 @@ func ReceiverLoginFailure(obs state.Observation) string {
 	return ""
 }
 
-// errNoAccount: there is nothing to log in with.
+// errNoAccount means that there are no usable replication credentials.
 var errNoAccount = errors.New("no replication account")
 
-// sourceConfig is what the rebuilt server will be attached with.
-func (g *factCollector) sourceConfig() (source mysql.SourceConfig, err error) {
-	why := "mysqld has no readable replication password stored"
+// sourceConfig returns the replication settings, including the password, that the rebuilt server will use.
+func (c *factCollector) sourceConfig() (source mysql.SourceConfig, err error) {
+	noPasswordReason := "mysqld has no readable replication password stored"
 	switch {
-	case g.provision || g.rejoin:
-		return g.checker.nextSource(g.ctx, g.facts.Self, g.facts.Primary, g.view, cachingLoginTester{g.checker})
-	case g.lastSeen == nil:
-		source, err = g.checker.Server.SourceConfig(g.ctx)
-	case g.lastSeen.Source == nil:
+	case c.provision || c.rejoin:
+		return c.checker.nextSource(c.ctx, c.facts.Self, c.facts.Primary, c.view, cachingLoginTester{c.checker})
+	case !c.isDown():
+		source, err = c.checker.Server.SourceConfig(c.ctx)
+	case c.lastSeen.Source == nil:
 		err = fmt.Errorf("%w: mysqld did not have exactly one source when last seen", errNoAccount)
 	default:
-		source, why = *g.lastSeen.Source, "the stored replication password cannot be read while mysqld is down"
+		source = *c.lastSeen.Source
+		noPasswordReason = "the stored replication password cannot be read while mysqld is down"
 	}
 	if err != nil {
 		return source, err
 	}
-	if source = g.checker.WithPassword(source); source.Password.IsZero() {
-		return source, fmt.Errorf("%w: %s: set mysql.replication", errNoAccount, why)
+
+	source = c.checker.WithPassword(source)
+	if source.Password.IsZero() {
+		return source, fmt.Errorf("%w: %s: set mysql.replication", errNoAccount, noPasswordReason)
 	}
 	return source, nil
 }
 
-// WithPassword completes a source configuration as attach will use it: what
-// the server has not stored comes from the configuration.
+// WithPassword fills in the configured credentials if source has no stored password, as the rebuild's attach step does.
 func (o *Options) WithPassword(source mysql.SourceConfig) mysql.SourceConfig {
 	if source.Password.IsZero() {
 		source.Password = o.ConfiguredPassword()
@@ -107,74 +112,96 @@ func (o *Options) WithPassword(source mysql.SourceConfig) mysql.SourceConfig {
 	return source
 }
 
-// LoginFailure tries the login, and says how it was refused; empty where it was
-// not, or where that cannot be told from here. What was learnt a short while
-// ago stands, unless again says so.
-func (s *Checker) LoginFailure(ctx context.Context, source mysql.SourceConfig, self state.Observation, dead, again bool) string {
-	if s.OtherNetwork(ctx, self, dead) {
+// LoginFailure tests the login to source, and returns the refusal with advice. It returns "" if the login succeeds or
+// the sidecar cannot test it. A recent result is reused unless bypassCache is set.
+func (c *Checker) LoginFailure(
+	ctx context.Context, source mysql.SourceConfig, self state.Observation, isDown, bypassCache bool,
+) string {
+	if c.OtherNetwork(ctx, self, isDown) {
 		return ""
 	}
-	var by loginTester = cachingLoginTester{s}
-	if again {
-		by = s.Server
+
+	var tester loginTester = cachingLoginTester{c}
+	if bypassCache {
+		tester = c.Server
 	}
-	why, err := s.logins.check(ctx, source, again, by.TryLogin)
+	refusal, err := c.logins.check(ctx, source, bypassCache, tester.TryLogin)
 	if err != nil {
-		s.Logger.Debug("the test login to the source was inconclusive", "error", err)
+		c.Logger.Debug("the test login to the source was inconclusive", "error", err)
 	}
-	if why != "" {
-		why += refusedLoginFix
+
+	if refusal == "" {
+		return ""
 	}
-	return why
+	return refusal + refusedLoginFix
 }
 
-// loginCache remembers what the last login taught.
+// loginCache holds the result of the last test login.
 type loginCache struct {
-	mu         sync.Mutex // held while a login is tried: never two at once
+	mu         sync.Mutex // held during a login, so that two never run at once
 	source     mysql.SourceConfig
-	refusal    string // the refusal that stands; empty: it was not refused
-	err        error  // why the last one taught nothing
+	refusal    string // why the source has refused the login, if it has
+	err        error  // why the last login was inconclusive
 	retryDelay time.Duration
 	validUntil time.Time
 }
 
-// check tries a login where the last answer is too old, or again says so. A
-// refusal stands until the login succeeds, is another, or is for the server to try; err is why nothing
-// was learnt. What ended with the caller's ctx is no answer.
-func (l *loginCache) check(ctx context.Context, source mysql.SourceConfig, again bool, try func(context.Context, mysql.SourceConfig) error) (why string, err error) {
+// check calls login if the cached result has expired or bypassCache is set. It returns the source's refusal, if any,
+// and an error if the login was inconclusive.
+//
+// A refusal stays in effect until a login succeeds, the settings change, or the login turns out to be one that only
+// mysqld can test. A login that ctx has cancelled is not cached.
+func (l *loginCache) check(
+	ctx context.Context, source mysql.SourceConfig, bypassCache bool, login func(context.Context, mysql.SourceConfig) error,
+) (refusal string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if !reflect.DeepEqual(l.source, source) {
-		l.source, l.refusal, l.err, l.retryDelay, l.validUntil = source, "", nil, 0, time.Time{}
+		l.resetFor(source)
 	}
-	if !again && time.Now().Before(l.validUntil) {
+	if !bypassCache && time.Now().Before(l.validUntil) {
 		return l.refusalMessage(), l.err
 	}
-	err = try(ctx, source)
+
+	err = login(ctx, source)
 	refused := errors.Is(err, mysql.ErrLoginRefused)
 	if err != nil && !refused && ctx.Err() != nil {
 		return l.refusalMessage(), err
 	}
+
 	l.err = err
 	switch {
 	case err == nil:
-		l.refusal, l.retryDelay = "", 0
+		l.refusal = ""
+		l.retryDelay = 0
 		l.validUntil = time.Now().Add(loginValidFor)
 		return "", nil
-	case errors.Is(err, mysql.ErrLoginUntested): // else nothing would end a refusal
+	case errors.Is(err, mysql.ErrLoginUntested): // such a login never succeeds here, so nothing else would clear it
 		l.refusal = ""
 	case refused:
 		if l.refusal == "" {
 			l.retryDelay = 0
 		}
-		l.refusal, l.err = err.Error(), nil
+		l.refusal = err.Error()
+		l.err = nil
 	}
+
 	l.retryDelay = min(max(minLoginRetryDelay, 2*l.retryDelay), maxLoginRetryDelay)
 	l.validUntil = time.Now().Add(l.retryDelay)
 	return l.refusalMessage(), l.err
 }
 
-// refusalMessage is the refusal that stands, and when it is asked about again.
+// resetFor discards the cached result, because the settings have changed. The caller holds l.mu.
+func (l *loginCache) resetFor(source mysql.SourceConfig) {
+	l.source = source
+	l.refusal = ""
+	l.err = nil
+	l.retryDelay = 0
+	l.validUntil = time.Time{}
+}
+
+// refusalMessage returns the cached refusal with the time of the next attempt, or "". The caller holds l.mu.
 func (l *loginCache) refusalMessage() string {
 	if l.refusal == "" {
 		return ""
@@ -182,14 +209,14 @@ func (l *loginCache) refusalMessage() string {
 	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.refusal, state.StampOf(l.validUntil))
 }
 
-// cachingLoginTester is the caller of plans, which are made every few seconds. A login that only the
-// server can try may break off here, and a source blocks the host after a hundred of these.
-// It is not tried again for a day; nor is the source asked for TLS again, which takes a login.
+// cachingLoginTester is the loginTester for plans, which are made every few seconds. A login that only mysqld can test
+// may be aborted when the sidecar tries it, and a source blocks the host after 100 aborted logins. So such a login is
+// not repeated for sourceCacheTTL. The same applies to the check for TLS, which also takes a login.
 type cachingLoginTester struct{ checker *Checker }
 
 const sourceCacheTTL = 24 * time.Hour
 
-// sourceCache are answers about sources, cached for sourceCacheTTL.
+// sourceCache caches one value per source configuration, for sourceCacheTTL.
 type sourceCache[T any] struct {
 	mu      sync.Mutex
 	entries []sourceCacheEntry[T]
@@ -201,31 +228,38 @@ type sourceCacheEntry[T any] struct {
 	at     time.Time
 }
 
-// get is the cached answer, or else that of ask, which says whether to cache it.
-func (s *sourceCache[T]) get(source mysql.SourceConfig, ask func() (value T, cache bool)) T {
+// get returns the cached value for source. If there is none, it calls fetch, which also says whether to cache its
+// result.
+func (s *sourceCache[T]) get(source mysql.SourceConfig, fetch func() (value T, cacheable bool)) T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.entries = slices.DeleteFunc(s.entries, func(a sourceCacheEntry[T]) bool { return time.Since(a.at) > sourceCacheTTL })
-	if i := slices.IndexFunc(s.entries, func(a sourceCacheEntry[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
-		return s.entries[i].value
+
+	s.entries = slices.DeleteFunc(s.entries, func(e sourceCacheEntry[T]) bool { return time.Since(e.at) > sourceCacheTTL })
+	for _, entry := range s.entries {
+		if reflect.DeepEqual(entry.source, source) {
+			return entry.value
+		}
 	}
-	value, cache := ask()
-	if cache {
-		s.entries = append(s.entries, sourceCacheEntry[T]{source, value, time.Now()})
+
+	value, cacheable := fetch()
+	if cacheable {
+		s.entries = append(s.entries, sourceCacheEntry[T]{source: source, value: value, at: time.Now()})
 	}
 	return value
 }
 
-func (p cachingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
-	return p.checker.untestedLogins.get(source, func() (error, bool) {
-		err := p.checker.Server.TryLogin(ctx, source)
+// TryLogin tests a login, unless it has recently turned out to be one that only mysqld can test.
+func (t cachingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
+	return t.checker.untestedLogins.get(source, func() (error, bool) {
+		err := t.checker.Server.TryLogin(ctx, source)
 		return err, errors.Is(err, mysql.ErrLoginUntested)
 	})
 }
 
-func (p cachingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
-	offers = p.checker.tlsOffers.get(source, func() (bool, bool) {
-		offers, err = p.checker.Server.OffersTLS(ctx, source)
+// OffersTLS reports whether the source offers TLS. Errors are not cached.
+func (t cachingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
+	offers = t.checker.tlsOffers.get(source, func() (bool, bool) {
+		offers, err = t.checker.Server.OffersTLS(ctx, source)
 		return offers, err == nil
 	})
 	return offers, err

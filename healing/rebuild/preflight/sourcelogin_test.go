@@ -152,7 +152,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 		if why, err := ask(right, refusal); why == "" || err != nil || l.validUntil.Sub(before) != minLoginRetryDelay {
 			t.Errorf("refused after silence: %q, %v, again after %s", why, err, l.validUntil.Sub(before))
 		}
-		again = true // mended at the source, and a person asks
+		again = true // the account is fixed, and an operator requests a rebuild
 		if why, err := ask(right, nil); why != "" || err != nil {
 			t.Errorf("mended: %q, %v", why, err)
 		}
@@ -214,7 +214,7 @@ func TestDownServerLoginIsTestedOnlyInSameNamespace(t *testing.T) {
 		}
 		last, err := mysqld.LoadLastSeen(dir)
 		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: mysqld.LiveServer{}, LastSeenReader: fixedLastSeen{last, err}, Logger: slog.New(slog.DiscardHandler)}}}
-		if _, err := s.logins.check(t.Context(), source, false, refuses); err != nil { // it stands from now on
+		if _, err := s.logins.check(t.Context(), source, false, refuses); err != nil { // the refusal is now cached
 			t.Fatal(err)
 		}
 		if why := s.LoginFailure(t.Context(), source, state.Observation{}, true, false); (why != "") != want {

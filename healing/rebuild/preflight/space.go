@@ -1,74 +1,183 @@
 package preflight
 
 import (
+	"fmt"
+	"io/fs"
 	"os"
+	"time"
 
+	"resilver/config/size"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
+	"resilver/healing/node/sandbox"
+	"resilver/watchdog/policy"
 )
 
-// checkSpace compares what a copy needs with what is free.
-func (g *factCollector) checkSpace() {
-	if g.datadirPath == "" {
-		return // place has said why
+// checkSpace records how much disk space a clone needs, and how much is free. If space is short, it also lists the old
+// datadirs on that file system.
+func (c *factCollector) checkSpace() {
+	if c.datadirPath == "" {
+		return // checkStaging has recorded the reason
 	}
-	free, total, err := datadir.Free(g.datadirPath)
+	free, total, err := datadir.Free(c.datadirPath)
 	if err != nil {
-		g.facts.SpaceErr = err.Error()
+		c.facts.SpaceErr = err.Error()
 		return
 	}
-	var largest int64
-	for _, d := range g.facts.Donors {
-		if d.State != nil {
-			largest = max(largest, d.State.Contents.Bytes)
+
+	var dataBytes int64 // of the largest candidate
+	for _, donor := range c.facts.Donors {
+		if donor.State != nil {
+			dataBytes = max(dataBytes, donor.State.Contents.Bytes)
 		}
 	}
-	if largest == 0 {
-		g.facts.SpaceErr = "no donor candidate reported its data size"
+	if dataBytes == 0 {
+		c.facts.SpaceErr = "no donor candidate reported its data size"
 		return
 	}
-	g.facts.DataBytes = largest
-	g.facts.FreeBytes = int64(free)
-	// A copy is a little larger than the sum of its tables: undo, its own redo
-	// log, and a scratch server with its template.
-	g.facts.RequiredBytes = largest + largest/10 + redoBytes(os.DirFS(g.datadirPath)) + scratchBytes + g.checker.MinFree(int64(total))
-	short := g.area.Live.Dev
-	if room := g.checkExternalSpace(g.externalSpace); room != nil {
-		short = room.Dir.Dev
+
+	// Besides the tables, a clone needs space for undo logs, its redo log, and a scratch server with its template.
+	overhead := dataBytes/10 + redoBytes(os.DirFS(c.datadirPath)) + scratchBytes
+	c.facts.DataBytes = dataBytes
+	c.facts.FreeBytes = int64(free)
+	c.facts.RequiredBytes = dataBytes + overhead + c.checker.MinFree(int64(total))
+
+	tightestDevice := c.area.Live.Dev
+	if tightest := c.checkExternalSpace(c.externalSpace); tightest != nil {
+		tightestDevice = tightest.Dir.Dev
 	}
-	if g.facts.SpaceErr == "" && g.facts.FreeBytes < g.facts.RequiredBytes {
-		g.listOldDatadirs(short)
+	if c.facts.SpaceErr == "" && c.facts.FreeBytes < c.facts.RequiredBytes {
+		c.listOldDatadirs(tightestDevice)
 	}
 }
 
-// checkExternalSpace looks at the other file systems too; the facts are those of
-// the one that has the least to spare, which is returned unless it is the
-// datadir's.
-func (g *factCollector) checkExternalSpace(rooms []layout.SpaceRequirement) (tightest *layout.SpaceRequirement) {
-	for _, room := range rooms {
-		free, total, err := datadir.Free(room.Dir.Path)
+// checkExternalSpace checks the file systems outside the datadir. If one has less space to spare than the datadir's, it
+// replaces the space facts with those of the tightest one, and returns that. Otherwise it returns nil.
+func (c *factCollector) checkExternalSpace(requirements []layout.SpaceRequirement) (tightest *layout.SpaceRequirement) {
+	for _, requirement := range requirements {
+		free, total, err := datadir.Free(requirement.Dir.Path)
 		if err != nil {
-			g.facts.SpaceErr = err.Error()
+			c.facts.SpaceErr = err.Error()
 			return nil
 		}
-		need := g.checker.MinFree(int64(total))
-		for _, other := range rooms {
-			if other.Dir.Dev == room.Dir.Dev && !g.wipeFirst { // which frees as much
-				need += other.Bytes
+
+		required := c.checker.MinFree(int64(total))
+		for _, other := range requirements {
+			if other.Dir.Dev == requirement.Dir.Dev && !c.wipeFirst { // a wipe frees as much as the clone needs
+				required += other.Bytes
 			}
 		}
-		least := g.facts.FreeBytes - g.facts.RequiredBytes
-		if g.wipeFirst && tightest == nil { // the datadir's has more to spare than is free now
-			least = 0
+
+		leastSpare := c.facts.FreeBytes - c.facts.RequiredBytes
+		if c.wipeFirst && tightest == nil { // the wipe will free more on the datadir's file system
+			leastSpare = 0
 		}
-		if g.facts.SpaceErr == "" && int64(free)-need < least {
-			g.facts.FreeBytes, g.facts.RequiredBytes, g.facts.SpaceAt = int64(free), need, " in "+room.Dir.Path
-			tightest = &room
+		if c.facts.SpaceErr == "" && int64(free)-required < leastSpare {
+			c.facts.FreeBytes = int64(free)
+			c.facts.RequiredBytes = required
+			c.facts.SpaceAt = " in " + requirement.Dir.Path
+			tightest = &requirement
 		}
 	}
 	return tightest
 }
 
-// scratchBytes is what the private servers need beside the copy: template and
-// scratch datadir of MySQL 9.7, 95 MB each, with room to spare.
+// scratchBytes is the space for the temporary servers. On MySQL 9.7, the template and the scratch datadir take 95 MB
+// each.
 const scratchBytes = 256 << 20
+
+// measureTimeout limits the time spent on measuring one old datadir. A lower bound on its size is good enough.
+const measureTimeout = 2 * time.Second
+
+// cachedDiskUsage is the measured size of a quarantined directory.
+type cachedDiskUsage struct {
+	bytes    int64
+	complete bool // false if the measurement timed out, so that bytes is a lower bound
+}
+
+// listOldDatadirs records the quarantined directories on a device, with their sizes.
+func (c *factCollector) listOldDatadirs(device uint64) {
+	quarantined, err := c.area.Quarantined()
+	if err != nil {
+		c.checker.Logger.Warn("cannot list old datadirs", "error", err)
+		return
+	}
+
+	for _, old := range quarantined {
+		for _, recorded := range append([]datadir.Ref{old.Ref}, old.ExternalQuarantines...) {
+			// A reboot may have changed the recorded device number of an external quarantine.
+			current, err := datadir.RefOf(recorded.Path)
+			if err != nil || current.Ino != recorded.Ino || current.Dev != device {
+				continue
+			}
+			usage, ok := c.checker.measureOnce(current)
+			if !ok {
+				continue
+			}
+
+			c.facts.OldDatadirs = append(c.facts.OldDatadirs, policy.OldDatadir{
+				Path:             recorded.Path,
+				Since:            old.Since,
+				Bytes:            usage.bytes,
+				SizeIncomplete:   !usage.complete,
+				UniqueDataReason: old.UniqueDataReason(),
+			})
+		}
+	}
+}
+
+// measureOnce returns the size of a quarantined directory, or false on an error. The size is cached, because such a
+// directory no longer changes.
+func (c *Checker) measureOnce(dir datadir.Ref) (cachedDiskUsage, bool) {
+	c.mu.Lock()
+	usage, isCached := c.diskUsage[dir]
+	c.mu.Unlock()
+	if isCached {
+		return usage, true
+	}
+
+	bytes, complete, err := datadir.EstimateDiskUsage(dir, time.Now().Add(measureTimeout))
+	if err != nil {
+		c.Logger.Warn("cannot measure the size of an old datadir", "path", dir.Path, "error", err)
+		return cachedDiskUsage{}, false
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.diskUsage == nil {
+		c.diskUsage = map[datadir.Ref]cachedDiskUsage{}
+	}
+	c.diskUsage[dir] = cachedDiskUsage{bytes: bytes, complete: complete}
+	return c.diskUsage[dir], true
+}
+
+// redoBytes returns the size of the redo log in a datadir. A clone gets a redo log of this size when it starts,
+// whatever the donor's is. A redo log outside the datadir is accounted for separately.
+func redoBytes(dir fs.FS) (sum int64) {
+	for _, pattern := range []string{"ib_logfile*", "#innodb_redo/*"} {
+		names, _ := fs.Glob(dir, pattern) // an unreadable one has none to count
+		for _, name := range names {
+			if info, err := fs.Stat(dir, name); err == nil && info.Mode().IsRegular() {
+				sum += info.Size()
+			}
+		}
+	}
+	return sum
+}
+
+// checkMemory checks that a temporary mysqld, which receives or test-starts the clone, fits next to the live one. If
+// together they exceed the memory limit, the kernel kills one of them, usually the larger.
+func (c *factCollector) checkMemory() {
+	available, limit, err := sandbox.MemoryAvailable()
+	required := sandbox.MemoryRequired(c.facts.Self.Flavor)
+	c.facts.Memory = policy.CheckResultOf(describeMemoryShortage(available, limit, required), err)
+}
+
+// describeMemoryShortage returns "" if there is no limit, or enough memory is available.
+func describeMemoryShortage(available, limit, required int64) string {
+	if limit == 0 || available >= required {
+		return ""
+	}
+	return fmt.Sprintf("the container or unit has a memory limit of %s with %s left, but a temporary mysqld needs up to %s",
+		size.Text(limit), size.Text(available), size.Text(required))
+}

@@ -1,172 +1,323 @@
 package preflight
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"resilver/healing/clone/method"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/swap"
+	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 )
 
-// verifyStagingArea tries out what a rebuild will do with the place: once for a datadir, and
-// again as long as it does not work.
-func (g *factCollector) verifyStagingArea(p datadir.StagingArea, paths map[string]string) error {
-	s := g.checker
-	if err := p.VerifyMode(); err != nil {
+// verifyStagingArea tests the file operations that a rebuild will perform in the staging area. Once the swap and
+// mysqld's write access have worked for a datadir, they are not tested again.
+func (c *factCollector) verifyStagingArea(area datadir.StagingArea, paths map[string]string) error {
+	if err := area.VerifyMode(); err != nil {
 		return err
 	}
-	live, err := datadir.RefOf(p.Live.Path)
+	live, err := datadir.RefOf(area.Live.Path)
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	proved := s.verifiedDatadir.Same(live)
-	s.mu.Unlock()
-	if proved {
+
+	c.checker.mu.Lock()
+	alreadyVerified := c.checker.verifiedDatadir.Same(live)
+	c.checker.mu.Unlock()
+	if alreadyVerified {
 		return nil
 	}
-	if err := p.VerifyExchange(); err != nil {
+
+	if err := area.VerifyExchange(); err != nil {
 		return err
 	}
-	if err := g.verifyMysqldCanWrite(p, paths); err != nil {
+	if err := c.verifyMysqldCanWrite(area, paths); err != nil {
 		return err
 	}
-	s.mu.Lock()
-	s.verifiedDatadir = live
-	s.mu.Unlock()
+
+	c.checker.mu.Lock()
+	c.checker.verifiedDatadir = live
+	c.checker.mu.Unlock()
 	return nil
 }
 
-// denialCacheTTL is how long mysqld's program is not started again after it was denied
-// the staging area: each try is a line in the machine's audit log.
+// denialCacheTTL is how long the write test is not repeated after mysqld was denied access to the staging area. Each
+// attempt adds a line to the host's audit log.
 const denialCacheTTL = time.Minute
 
-// cachedDenial is the last such answer.
+// cachedDenial records when mysqld was last denied access to the staging area.
 type cachedDenial struct {
 	at  time.Time
 	err *sandbox.DeniedError
 }
 
-// verifyMysqldCanWrite: mysqld may write in the staging area, whatever confines it.
-func (g *factCollector) verifyMysqldCanWrite(p datadir.StagingArea, paths map[string]string) error {
-	g.checker.mu.Lock()
-	last := g.checker.writeDenial
-	g.checker.mu.Unlock()
-	if last.err != nil && !g.manual && time.Since(last.at) < denialCacheTTL {
-		return last.err
+// verifyMysqldCanWrite runs the mysqld binary to test that no security policy, such as AppArmor or SELinux, keeps it
+// from writing in the staging area.
+func (c *factCollector) verifyMysqldCanWrite(area datadir.StagingArea, paths map[string]string) error {
+	c.checker.mu.Lock()
+	cached := c.checker.writeDenial
+	c.checker.mu.Unlock()
+	if cached.err != nil && !c.manual && time.Since(cached.at) < denialCacheTTL {
+		return cached.err
 	}
-	if err := p.Prepare(); err != nil {
+
+	if err := area.Prepare(); err != nil {
 		return err
 	}
-	program, err := g.commandLine(p.Live.UID, p.Live.GID)
+	commandLine, err := c.commandLine(area.Live.UID, area.Live.GID)
 	if err != nil {
 		return err
 	}
-	err = g.checker.Machine.TryWrite(g.ctx, sandbox.Options{CommandLine: program, Paths: paths, StagingArea: p.Root, BootTimeout: time.Minute, Logger: g.checker.Logger})
-	var no *sandbox.DeniedError
-	if errors.As(err, &no) {
-		g.checker.mu.Lock()
-		g.checker.writeDenial = cachedDenial{time.Now(), no}
-		g.checker.mu.Unlock()
+
+	err = c.checker.Machine.TryWrite(c.ctx, sandbox.Options{
+		CommandLine: commandLine,
+		Paths:       paths,
+		StagingArea: area.Root,
+		BootTimeout: time.Minute,
+		Logger:      c.checker.Logger,
+	})
+	if denied, ok := errors.AsType[*sandbox.DeniedError](err); ok {
+		c.checker.mu.Lock()
+		c.checker.writeDenial = cachedDenial{at: time.Now(), err: denied}
+		c.checker.mu.Unlock()
 	}
 	return err
 }
 
-// checkStaging: the proof that the directories can be exchanged.
-func (g *factCollector) checkStaging() {
-	if !g.isServerKnown() {
+// checkStaging checks that a clone can be staged and then swapped with the live datadir.
+func (c *factCollector) checkStaging() {
+	if !c.isServerKnown() {
 		return
 	}
-	paths, err := g.readPathVariables()
-	if err == nil {
-		err = layout.CheckSupported(g.facts.Self.Datadir, paths)
-	}
-	var p datadir.StagingArea
-	if err == nil {
-		p, err = datadir.StagingAreaFor(g.facts.Self.Datadir, g.checker.StagingDir)
-	}
-	if err == nil {
-		err = g.checkPreservedFiles(p, paths)
-	}
-	var elsewhere []layout.SpaceRequirement
-	if err == nil {
-		elsewhere, err = g.checkLayout(p, paths)
-	}
-	if err == nil {
-		err = g.verifyStagingArea(p, paths)
-	}
-	g.facts.Staging = stagingResult(err)
+
+	err := c.resolveStagingArea()
+	c.facts.Staging = stagingResult(err)
 	if err != nil {
-		g.facts.SpaceErr = err.Error()
-		return
+		c.facts.SpaceErr = err.Error()
 	}
-	g.datadirPath, g.externalSpace, g.area, g.pathVariables = p.Live.Path, elsewhere, p, paths
 }
 
-// checkPreservedFiles: the copy can get what it must have of the live datadir.
-func (g *factCollector) checkPreservedFiles(p datadir.StagingArea, paths map[string]string) error {
-	program, err := g.commandLine(p.Live.UID, p.Live.GID)
+// resolveStagingArea finds and tests the staging area. On success it stores the paths for the later checks.
+func (c *factCollector) resolveStagingArea() error {
+	paths, err := c.readPathVariables()
 	if err != nil {
 		return err
 	}
-	belongings, err := PreservedFiles(g.ctx, g.checker.Machine, program, p.Live.Path, paths, g.checker.Preserve)
+	if err := layout.CheckSupported(c.facts.Self.Datadir, paths); err != nil {
+		return err
+	}
+	area, err := datadir.StagingAreaFor(c.facts.Self.Datadir, c.checker.StagingDir)
 	if err != nil {
 		return err
 	}
-	return datadir.CanPreserve(p.Live, belongings)
+
+	if err := c.checkPreservedFiles(area, paths); err != nil {
+		return err
+	}
+	externalSpace, err := c.checkLayout(area, paths)
+	if err != nil {
+		return err
+	}
+	if err := c.verifyStagingArea(area, paths); err != nil {
+		return err
+	}
+
+	c.datadirPath = area.Live.Path
+	c.externalSpace = externalSpace
+	c.area = area
+	c.pathVariables = paths
+	return nil
 }
 
-// stagingResult tells a place that does not fit from one that could not be judged.
+// checkPreservedFiles checks that the files that a clone needs from the live datadir can be copied.
+func (c *factCollector) checkPreservedFiles(area datadir.StagingArea, paths map[string]string) error {
+	commandLine, err := c.commandLine(area.Live.UID, area.Live.GID)
+	if err != nil {
+		return err
+	}
+	files, err := PreservedFiles(c.ctx, c.checker.Machine, commandLine, area.Live.Path, paths, c.checker.Preserve)
+	if err != nil {
+		return err
+	}
+	return datadir.CanPreserve(area.Live, files)
+}
+
+// stagingResult reports an error that shows an unsuitable layout as a problem, and any other as an inconclusive check.
 func stagingResult(err error) policy.CheckResult {
-	var unfit *datadir.LayoutError
-	var path *sandbox.PathError
-	var denied *sandbox.DeniedError
+	var layoutErr *datadir.LayoutError
+	var pathErr *sandbox.PathError
+	var deniedErr *sandbox.DeniedError
 	switch {
-	case errors.As(err, &unfit):
-		return policy.CheckResultOf(unfit.Reason, nil)
-	case errors.As(err, &path):
-		return policy.CheckResultOf(path.Error(), nil)
-	case errors.As(err, &denied):
-		return policy.CheckResultOf(denied.Error(), nil)
+	case errors.As(err, &layoutErr):
+		return policy.CheckResultOf(layoutErr.Reason, nil)
+	case errors.As(err, &pathErr):
+		return policy.CheckResultOf(pathErr.Error(), nil)
+	case errors.As(err, &deniedErr):
+		return policy.CheckResultOf(deniedErr.Error(), nil)
 	}
 	return policy.CheckResultOf("", err)
 }
 
-// checkLayout: what belongs to the data can be exchanged, wherever it lies; and a
-// private server can be kept from every path of the live one.
-func (g *factCollector) checkLayout(p datadir.StagingArea, paths map[string]string) ([]layout.SpaceRequirement, error) {
-	channel := layout.ChannelOf(g.facts.Self)
-	if _, err := layout.ExternalDirs(p, paths, channel); err != nil {
+// checkLayout checks that the server's files outside the datadir can be swapped too, and that a temporary mysqld can be
+// kept away from all of the live server's paths. It returns the space that is needed outside the datadir.
+func (c *factCollector) checkLayout(area datadir.StagingArea, paths map[string]string) ([]layout.SpaceRequirement, error) {
+	channel := layout.ChannelOf(c.facts.Self)
+	if _, err := layout.ExternalDirs(area, paths, channel); err != nil {
 		return nil, err
 	}
-	own, err := g.listExternalTablespaces()
+
+	tablespaces, err := c.listExternalTablespaces()
 	if err != nil {
 		return nil, err
 	}
-	files, err := swap.AddTablespaceDirs(p, nil, own, nil)
+	tablespaceDirs, err := swap.AddTablespaceDirs(area, nil, tablespaces, nil)
 	if err != nil {
 		return nil, err
 	}
-	g.externalTablespaces = own
+	c.externalTablespaces = tablespaces
+
 	if err := sandbox.CheckIsolation(paths); err != nil {
 		return nil, err
 	}
-	rooms, err := layout.SpaceRequirements(p, paths, channel)
-	for _, o := range files {
-		if err == nil {
-			rooms, err = layout.AddSpaceRequirement(rooms, p, o)
+
+	requirements, err := layout.SpaceRequirements(area, paths, channel)
+	if err != nil {
+		return nil, err
+	}
+	for _, dir := range tablespaceDirs {
+		requirements, err = layout.AddSpaceRequirement(requirements, area, dir)
+		if err != nil {
+			return nil, err
 		}
 	}
-	return rooms, err
+	return requirements, nil
 }
 
-// readPathVariables are the variables that name places on disk.
-func (g *factCollector) readPathVariables() (map[string]string, error) {
-	if g.lastSeen != nil {
-		return g.lastSeen.Paths, nil
+// readPathVariables returns the server variables that name files and directories.
+func (c *factCollector) readPathVariables() (map[string]string, error) {
+	if c.isDown() {
+		return c.lastSeen.Paths, nil
 	}
-	return g.checker.Server.Paths(g.ctx)
+	return c.checker.Server.Paths(c.ctx)
+}
+
+// PreservedFiles returns the files of the live datadir that must be copied into a clone, in the form that
+// datadir.ApplyOwnership takes. They are those of rebuild.preserve, and those that the server's options refer to.
+//
+// It fails if the current option files would keep mysqld from starting. A test start would not reveal that, because it
+// does not write to the configured paths.
+func PreservedFiles(
+	ctx context.Context, machine mysqld.Machine, commandLine sandbox.CommandLine, liveDatadir string,
+	paths map[string]string, preserve []string,
+) ([]string, error) {
+	options, err := machine.OptionFiles(ctx, commandLine)
+	if err != nil {
+		return nil, err
+	}
+	options = append(options, commandLine.Args...)
+
+	isOutput := func(variable string) bool { return sandbox.IsOutputPath(paths, variable) }
+	if err := layout.CheckConfiguredDirs(liveDatadir, paths, options, isOutput); err != nil {
+		return nil, err
+	}
+	return slices.Concat(preserve, layout.ConfiguredEntries(liveDatadir, paths, options, isOutput)), nil
+}
+
+// commandLine returns the local mysqld's current or last known command line, to be run as the given user.
+func (c *factCollector) commandLine(uid, gid uint32) (sandbox.CommandLine, error) {
+	result := sandbox.CommandLine{UID: uid, GID: gid}
+	if c.isDown() {
+		result.Prefix, result.Args = c.lastSeen.CommandLine.Prefix, c.lastSeen.CommandLine.Args
+		return result, nil
+	}
+
+	process, err := c.checker.Find(c.ctx, c.facts.Self)
+	if err != nil {
+		return result, err
+	}
+	defer process.Close()
+
+	running, err := process.CommandLine()
+	result.Prefix, result.Args = running.Prefix, running.Args
+	return result, err
+}
+
+// listExternalTablespaces returns the paths of the local server's external tablespaces. The query is slow with many
+// tables, so a recent or recorded list is used unless the request needs a current one.
+func (c *factCollector) listExternalTablespaces() ([]string, error) {
+	if c.isDown() {
+		return c.lastSeen.KnownExternalTablespaces()
+	}
+
+	if c.listings == policy.ListingsRecent {
+		paths, err := c.checker.tablespaceListing.recent(c.ctx, c.facts.Self.ServerUUID, c.checker.Server.ExternalTablespaces)
+		if !errors.Is(err, errStillListing) {
+			return paths, err
+		}
+	}
+	if c.listings != policy.ListingsCurrent {
+		lastSeen, err := c.checker.LastSeen()
+		if err == nil && !lastSeen.ExternalTablespacesAt.IsZero() {
+			return lastSeen.KnownExternalTablespaces()
+		}
+	}
+	return c.checker.Server.ExternalTablespaces(c.ctx)
+}
+
+// checkDonorTablespaces checks that the external tablespaces of every donor candidate can be stored at the same paths
+// on this node.
+//
+// A candidate's list may be minutes old. A clone with a tablespace in an unexpected directory is discarded, and the
+// next attempt knows that directory.
+func (c *factCollector) checkDonorTablespaces() {
+	if c.datadirPath == "" {
+		return // checkStaging has recorded the reason
+	}
+
+	for _, donor := range c.facts.Donors {
+		if donor.State == nil || len(donor.State.Contents.ExternalTablespaces) == 0 {
+			continue
+		}
+
+		tablespaces := donor.State.Contents.ExternalTablespaces
+		err := c.checkTablespacePaths(tablespaces)
+		if layoutErr, ok := errors.AsType[*datadir.LayoutError](err); ok {
+			reason := fmt.Sprintf("external tablespaces of %s (%s): %s", donor.Node, model.AbbreviateList(tablespaces), layoutErr.Reason)
+			err = &datadir.LayoutError{Reason: reason}
+		}
+		if err != nil {
+			c.facts.Staging = stagingResult(err)
+			return
+		}
+	}
+}
+
+// checkTablespacePaths checks that this node can store a donor's external tablespaces at their paths, and has a clone
+// method that supports them.
+func (c *factCollector) checkTablespacePaths(donorTablespaces []string) error {
+	if err := layout.CheckTablespaceDirs(c.facts.Self.Flavor, c.pathVariables, donorTablespaces); err != nil {
+		return err
+	}
+	if _, err := swap.AddTablespaceDirs(c.area, nil, c.externalTablespaces, donorTablespaces); err != nil {
+		return err
+	}
+
+	facts := method.Facts{Flavor: c.facts.Self.Flavor, VersionNumber: c.facts.Self.VersionNumber, HasExternalTablespaces: true}
+	var reasons []string
+	for _, m := range c.checker.Methods {
+		eligible, reason := m.Eligible(c.ctx, facts)
+		if eligible {
+			return nil
+		}
+		reasons = append(reasons, reason)
+	}
+	return &datadir.LayoutError{Reason: strings.Join(reasons, "; ")}
 }

@@ -11,60 +11,76 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// checkWipe asks what only a rebuild that wipes first must know.
-func (g *factCollector) checkWipe() {
-	if !g.isServerKnown() || g.lastSeen != nil {
+// checkWipe runs the additional checks for --wipe-first.
+func (c *factCollector) checkWipe() {
+	if !c.isServerKnown() || c.isDown() {
 		return
 	}
-	g.facts.Wipe.Login = g.verifySourceLogin()
-	if g.datadirPath == "" {
-		g.facts.Wipe.Layout = policy.CheckResultOf("", errors.New("see safety check staging-place"))
+
+	c.facts.Wipe.Login = c.verifySourceLogin()
+	if c.datadirPath == "" {
+		c.facts.Wipe.Layout = policy.CheckResultOf("", errors.New("see safety check staging-place"))
 		return
 	}
-	state, err := filepath.EvalSymlinks(g.checker.StateDir)
-	why := ""
-	if datadir.Within(state, g.area.Live.Path) {
-		why = "state_dir is inside the datadir"
+
+	stateDir, err := filepath.EvalSymlinks(c.checker.StateDir)
+	problem := ""
+	if datadir.Within(stateDir, c.area.Live.Path) {
+		problem = "state_dir is inside the datadir"
 	}
 	if err == nil {
-		g.facts.Wipe.Bytes, err = g.bytesFreedByWipe()
+		c.facts.Wipe.Bytes, err = c.bytesFreedByWipe()
 	}
-	g.facts.Wipe.Layout = policy.CheckResultOf(why, err)
+	c.facts.Wipe.Layout = policy.CheckResultOf(problem, err)
 }
 
-// bytesFreedByWipe is what the datadir's file system gains by a wipe.
-func (g *factCollector) bytesFreedByWipe() (sum int64, err error) {
-	parts, err := layout.ExternalDirs(g.area, g.pathVariables, layout.ChannelOf(g.facts.Self))
-	if err == nil {
-		parts, err = swap.AddTablespaceDirs(g.area, parts, g.externalTablespaces, nil)
+// bytesFreedByWipe returns the space that a wipe frees on the datadir's file system.
+func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
+	dirs, err := layout.ExternalDirs(c.area, c.pathVariables, layout.ChannelOf(c.facts.Self))
+	if err != nil {
+		return 0, err
 	}
-	if err == nil && !g.area.Inside() {
-		sum, err = datadir.DiskUsage(g.area.Live.Ref)
+	dirs, err = swap.AddTablespaceDirs(c.area, dirs, c.externalTablespaces, nil)
+	if err != nil {
+		return 0, err
 	}
-	for _, p := range parts {
-		if err == nil && p.Dir.Dev == g.area.Live.Dev {
-			var bytes int64
-			bytes, err = p.Bytes(datadir.ReclaimableSize)
-			sum += bytes
+
+	// If the staging area is inside the datadir, the datadir's entries are counted as one of dirs.
+	if !c.area.Inside() {
+		total, err = datadir.DiskUsage(c.area.Live.Ref)
+		if err != nil {
+			return total, err
 		}
 	}
-	return sum, err
+
+	for _, dir := range dirs {
+		if dir.Dir.Dev != c.area.Live.Dev {
+			continue
+		}
+		bytes, err := dir.Bytes(datadir.ReclaimableSize)
+		total += bytes
+		if err != nil {
+			return total, err
+		}
+	}
+	return total, nil
 }
 
-// verifySourceLogin wants the login at the source to have succeeded. What guard
-// source-account lets pass because it cannot be judged is no here, but for what the
-// server itself can try: the step has it do so before anything is closed.
-func (g *factCollector) verifySourceLogin() policy.CheckResult {
-	source, err := g.sourceConfig()
+// verifySourceLogin requires a successful login to the source. Unlike the source-account guard, it does not accept an
+// inconclusive test. The exception is a login that only mysqld can test, because the wipe step has mysqld do that
+// before it takes the server offline.
+func (c *factCollector) verifySourceLogin() policy.CheckResult {
+	source, err := c.sourceConfig()
 	if err != nil {
 		return policy.CheckResultOf("", err)
 	}
-	if g.checker.OtherNetwork(g.ctx, g.facts.Self, g.lastSeen != nil) {
+	if c.checker.OtherNetwork(c.ctx, c.facts.Self, c.isDown()) {
 		return policy.CheckResultOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
 	}
-	why, err := g.checker.logins.check(g.ctx, source, true, g.checker.Server.TryLogin)
+
+	refusal, err := c.checker.logins.check(c.ctx, source, true, c.checker.Server.TryLogin)
 	if errors.Is(err, mysql.ErrLoginUntested) {
 		err = nil
 	}
-	return policy.CheckResultOf(why, err)
+	return policy.CheckResultOf(refusal, err)
 }

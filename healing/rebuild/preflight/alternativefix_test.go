@@ -32,7 +32,7 @@ func TestFindsTableFileThatMysqldCannotAccess(t *testing.T) {
 			}
 		}
 		uid := uint32(os.Getuid())
-		if uid == 0 { // which may read all: so the files are another user's
+		if uid == 0 { // root may read everything, so the files get another owner
 			uid = 4711
 			if err := filepath.WalkDir(dir, func(path string, _ os.DirEntry, _ error) error { return os.Chown(path, 4711, 4711) }); err != nil {
 				t.Fatal(err)

@@ -1,0 +1,112 @@
+package preflight
+
+import (
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+)
+
+// checkAlternativeFix looks for faults that resemble missing data, but that a clone would not fix or is not needed for.
+// For example, files that mysqld cannot read appear to be missing, and a statement on a lost temporary table would fail
+// on a clone too.
+func (c *factCollector) checkAlternativeFix() {
+	if !c.facts.Self.Reachable {
+		return
+	}
+
+	fault := state.FromObservation(c.facts.Self).Fault()
+	if fault.ID == state.LostEvents && c.facts.Primary != nil {
+		c.facts.IncidentLog = c.incidentLog()
+	}
+	if c.manual {
+		return
+	}
+
+	if fault.Is(state.FileFault) {
+		c.facts.AlternativeFix = policy.CheckResultOf(c.checkFilePermissions())
+	}
+	if fault.ID == state.TableMissing && c.facts.AlternativeFix.Problem == "" && c.facts.Primary != nil {
+		c.facts.AlternativeFix = policy.CheckResultOf(c.checkTemporaryTable())
+	}
+}
+
+// incidentLog returns the binary log with the LOST_EVENTS incident if a MariaDB primary is still writing it.
+// MariaDB sends the incident to every replica that starts in that log, even at a later GTID.
+func (c *factCollector) incidentLog() string {
+	log, _, _ := strings.Cut(c.facts.Primary.Report.Log, "@")
+	if c.facts.Self.Flavor != "mariadb" || log != c.facts.Self.Source().Log {
+		return ""
+	}
+	return log
+}
+
+// checkFilePermissions describes a file in the datadir that mysqld cannot read and write, or returns "".
+func (c *factCollector) checkFilePermissions() (string, error) {
+	process, err := c.checker.Find(c.ctx, c.facts.Self)
+	if err != nil {
+		return "", err
+	}
+	defer process.Close()
+	return findInaccessibleFile(c.facts.Self.Datadir, process.UID)
+}
+
+// findInaccessibleFile describes the first directory or table file below dir that the user does not own with read and
+// write permission. It returns "" if there is none.
+func findInaccessibleFile(dir string, uid uint32) (problem string, err error) {
+	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := entry.Info()
+		if err != nil { // the file has just been removed
+			return nil
+		}
+
+		stat, ok := info.Sys().(*syscall.Stat_t)
+		neededByMysqld := entry.IsDir() || isTableFile(entry.Name())
+		if !ok || uid == 0 || !neededByMysqld {
+			return nil
+		}
+		if entry.Name() == "lost+found" {
+			return fs.SkipDir
+		}
+
+		if stat.Uid != uid || info.Mode()&0o600 != 0o600 {
+			problem = fmt.Sprintf("%s belongs to user %d with mode %v, but mysqld runs as user %d: fix the ownership with `chown -R`, then run START REPLICA",
+				path, stat.Uid, info.Mode().Perm(), uid)
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return problem, err
+}
+
+// isTableFile reports whether a file belongs to a storage engine, unlike the marker files that packages leave in a
+// datadir.
+func isTableFile(name string) bool {
+	return strings.HasPrefix(name, "ibdata") ||
+		slices.Contains([]string{".ibd", ".frm", ".ibu", ".MYD", ".MYI", ".MAD", ".MAI"}, filepath.Ext(name))
+}
+
+// checkTemporaryTable returns advice if the applier has failed on a DML statement whose table the primary lacks too.
+// That table was temporary, or has been dropped since, so a clone would not contain it.
+func (c *factCollector) checkTemporaryTable() (advice string, err error) {
+	message := c.facts.Self.Source().Applier.Message
+	table := state.TableInError(message)
+	if table == "" || !state.IsDMLStatementError(message) {
+		return "", nil
+	}
+
+	objects, err := c.checker.Peers.Objects(c.ctx, c.role.Primary)
+	if err != nil || slices.Contains(objects, "table "+table) || slices.Contains(objects, "view "+table) {
+		return "", err
+	}
+	return fmt.Sprintf("%[1]s also lacks %[2]s, so it may be a temporary table that %[3]s lost and a clone would not contain; run `resilver rebuild` on %[3]s once no session on %[1]s uses the table, and set binlog_format=ROW",
+		c.role.Primary, table, c.checker.Node), nil
+}
