@@ -15,8 +15,8 @@ import (
 // of its replica, whose applier was stopped half-way. A statement in MySQL's
 // has lines in it that look like the tool's own.
 
-// engine is a flavour without the series.
-func engine(flavor string) string {
+// engineOf returns a flavor without its series.
+func engineOf(flavor string) string {
 	name, _, _ := strings.Cut(flavor, "-")
 	return name
 }
@@ -29,8 +29,8 @@ func logsIn(dir string, relay bool) Logs {
 	return Logs{Datadir: dir, Basename: filepath.Join(dir, kind), Index: kind + ".index", Relay: relay}
 }
 
-// copied is a copy of the files of a flavour, to be damaged.
-func copied(t *testing.T, flavor string) string {
+// copyTestLogs returns a copy of a flavor's logs that a test may damage.
+func copyTestLogs(t *testing.T, flavor string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", flavor))); err != nil {
@@ -44,8 +44,8 @@ const (
 	own    = "7583e806-e72e-11f1-8eee-02fc00000001"
 )
 
-// want is the set that each of them holds, by mysqlbinlog and mariadb-binlog.
-var want = []struct {
+// expectedSets are the GTID sets of the test logs, according to mysqlbinlog and mariadb-binlog.
+var expectedSets = []struct {
 	flavor string
 	relay  bool
 	set    string
@@ -59,8 +59,8 @@ var want = []struct {
 }
 
 func TestReadsRealLogs(t *testing.T) {
-	for _, c := range want {
-		got, err := logsIn(copied(t, c.flavor), c.relay).GTIDs(t.Context(), engine(c.flavor))
+	for _, c := range expectedSets {
+		got, err := logsIn(copyTestLogs(t, c.flavor), c.relay).GTIDs(t.Context(), engineOf(c.flavor))
 		if err != nil || got != c.set {
 			t.Errorf("%s, relay %t: %q, %v, want %q", c.flavor, c.relay, got, err, c.set)
 		}
@@ -74,14 +74,14 @@ func lastFile(dir string, relay bool) string {
 	return filepath.Join(dir, "binlog.000002")
 }
 
-// TestDamagedLogsAreNeverShorter: whatever byte of the last file is wrong, the
-// answer is an error or the whole set.
-func TestDamagedLogsAreNeverShorter(t *testing.T) {
+// TestDamagedLogNeverGivesSmallerSet corrupts each byte of the last file in turn. The result must be an error or the
+// complete set.
+func TestDamagedLogNeverGivesSmallerSet(t *testing.T) {
 	seed, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
-	for _, c := range want {
+	for _, c := range expectedSets {
 		t.Run(fmt.Sprintf("%s relay %t", c.flavor, c.relay), func(t *testing.T) {
 			t.Parallel()
-			dir := copied(t, c.flavor)
+			dir := copyTestLogs(t, c.flavor)
 			path := lastFile(dir, c.relay)
 			whole, err := os.ReadFile(path)
 			if err != nil {
@@ -94,7 +94,7 @@ func TestDamagedLogsAreNeverShorter(t *testing.T) {
 				damaged := slices.Clone(whole)
 				damaged[at] ^= 0xff
 				write(t, path, damaged)
-				got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engine(c.flavor))
+				got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engineOf(c.flavor))
 				if err != nil {
 					refused++
 				} else if got != c.set {
@@ -109,11 +109,11 @@ func TestDamagedLogsAreNeverShorter(t *testing.T) {
 	}
 }
 
-// TestTornEnd: what a crash cut off at the end of the last file is no damage,
-// and all before it counts.
-func TestTornEnd(t *testing.T) {
-	for _, c := range want {
-		dir := copied(t, c.flavor)
+// TestTruncatedNewestLogIsTolerated checks that a partial event at the end of the last file is no error, and that
+// everything before it counts.
+func TestTruncatedNewestLogIsTolerated(t *testing.T) {
+	for _, c := range expectedSets {
+		dir := copyTestLogs(t, c.flavor)
 		path := lastFile(dir, c.relay)
 		whole, err := os.ReadFile(path)
 		if err != nil {
@@ -123,35 +123,34 @@ func TestTornEnd(t *testing.T) {
 		// is one that MariaDB 11.8 gives no end.
 		for _, less := range []int{1, 11, 12, 13, 30, 31, 40} {
 			write(t, path, whole[:len(whole)-less])
-			if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engine(c.flavor)); err != nil || got != c.set {
+			if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engineOf(c.flavor)); err != nil || got != c.set {
 				t.Errorf("%s, relay %t: %d bytes less: %q, %v", c.flavor, c.relay, less, got, err)
 			}
 		}
 		// Zeros are not what a crash of the server leaves.
 		write(t, path, append(slices.Clone(whole), make([]byte, 64)...))
-		if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engine(c.flavor)); err == nil {
+		if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engineOf(c.flavor)); err == nil {
 			t.Errorf("%s, relay %t: zeros at the end: %q", c.flavor, c.relay, got)
 		}
 		// The same in a file that is not the last.
 		write(t, path, whole[:len(whole)-1])
 		next := path[:len(path)-1] + "9"
 		write(t, next, whole[:4])
-		if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engine(c.flavor)); err == nil {
+		if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engineOf(c.flavor)); err == nil {
 			t.Errorf("%s, relay %t: cut off in the middle: %q", c.flavor, c.relay, got)
 		}
 		// A new file that a crash left empty, and that is in no list yet.
 		for _, begun := range [][]byte{{}, whole[:2], whole[:4], whole[:60]} {
 			write(t, path, whole)
 			write(t, next, begun)
-			if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engine(c.flavor)); err != nil || got != c.set {
+			if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engineOf(c.flavor)); err != nil || got != c.set {
 				t.Errorf("%s, relay %t: a new file of %d bytes: %q, %v", c.flavor, c.relay, len(begun), got, err)
 			}
 		}
 	}
 }
 
-// TestUnreadable: what cannot be read is an error.
-func TestUnreadable(t *testing.T) {
+func TestUnreadableLogIsAnError(t *testing.T) {
 	for name, spoil := range map[string]func(t *testing.T, path string){
 		"gone":      func(t *testing.T, path string) { t.Helper(); remove(t, path) },
 		"encrypted": func(t *testing.T, path string) { t.Helper(); write(t, path, []byte("\xfdbin and more of it")) },
@@ -174,16 +173,16 @@ func TestUnreadable(t *testing.T) {
 			remove(t, filepath.Join(filepath.Dir(path), "binlog.index"))
 		},
 	} {
-		for _, c := range want {
-			dir := copied(t, c.flavor)
+		for _, c := range expectedSets {
+			dir := copyTestLogs(t, c.flavor)
 			spoil(t, lastFile(dir, c.relay))
-			if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engine(c.flavor)); err == nil {
+			if got, err := logsIn(dir, c.relay).GTIDs(t.Context(), engineOf(c.flavor)); err == nil {
 				t.Errorf("%s: %s, relay %t: %q", name, c.flavor, c.relay, got)
 			}
 		}
 	}
 	// No file of a binary log begins with the set of those before.
-	dir := copied(t, "mysql")
+	dir := copyTestLogs(t, "mysql")
 	write(t, lastFile(dir, false), []byte{0xfe, 'b', 'i', 'n'})
 	if got, err := logsIn(dir, false).GTIDs(t.Context(), "mysql"); err == nil {
 		t.Errorf("no head: %q", got)
@@ -201,7 +200,7 @@ func TestChannels(t *testing.T) {
 	}
 }
 
-func TestSetIsShort(t *testing.T) {
+func TestSetBuilderMergesIntervals(t *testing.T) {
 	s := &gtidSetBuilder{}
 	for _, gtid := range []string{"a:1", "a:2", "a:4", "a:3", "a:t:1", "b:7"} {
 		if err := s.add(gtid); err != nil {

@@ -37,10 +37,10 @@ func (l Logs) Crashed(ctx context.Context, own func(gtid string) bool, closed fu
 			return again, err
 		}
 		if !whole {
-			again, err = begunAt(files[i+1])
+			again, err = creationTime(files[i+1])
 			return again, cmp.Or(err, unread)
 		}
-		found, _, err := firstIn(ctx, files[i], func(gtid string) bool { return !own(gtid) }, few)
+		found, _, err := firstIn(ctx, files[i], func(gtid string) bool { return !own(gtid) }, ownerSampleSize)
 		if errors.Is(err, rowlog.ErrEncrypted) {
 			unread = err
 		} else if err != nil || found.GTID != "" {
@@ -50,15 +50,15 @@ func (l Logs) Crashed(ctx context.Context, own func(gtid string) bool, closed fu
 	return again, nil
 }
 
-// begunAt is the time of a log's first event. Where that is encrypted it is when the file was
+// creationTime is the time of a log's first event. Where that is encrypted it is when the file was
 // made, and long ago on a file system that does not say.
-func begunAt(path string) (time.Time, error) {
+func creationTime(path string) (time.Time, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return time.Time{}, err
 	}
 	defer f.Close()
-	head := make([]byte, headerSize)
+	head := make([]byte, idPrefixSize)
 	if _, err := io.ReadFull(f, head); err != nil {
 		return time.Time{}, err
 	}

@@ -29,9 +29,8 @@ func closeLog(t *testing.T, path string) {
 	}
 }
 
-// TestCrashed: the crash counts after which a server has written nothing that others have.
-// Server 2 is this one, and its numbers from 20 on are its own.
-func TestCrashed(t *testing.T) {
+// TestCrashCountsUntilASharedTransactionFollows uses server 2 as this server. Its transactions from 20 on are errant.
+func TestCrashCountsUntilASharedTransactionFollows(t *testing.T) {
 	own := func(gtid string) bool { return strings.HasPrefix(gtid, "0-2-2") }
 	for name, c := range map[string]struct {
 		logs    [][]string // a log that the server had open when it crashed begins with "!"
@@ -51,10 +50,10 @@ func TestCrashed(t *testing.T) {
 			name := fmt.Sprintf("binlog.%06d", i+1)
 			index = append(index, name)
 			if len(log) > 0 && log[0] == "!" {
-				logOf(t, filepath.Join(dir, name), log[1:]...)
+				writeMariaDBLog(t, filepath.Join(dir, name), log[1:]...)
 				continue
 			}
-			logOf(t, filepath.Join(dir, name), log...)
+			writeMariaDBLog(t, filepath.Join(dir, name), log...)
 			closeLog(t, filepath.Join(dir, name))
 		}
 		if err := os.WriteFile(filepath.Join(dir, "binlog.index"), []byte(strings.Join(index, "\n")), 0o600); err != nil {
@@ -66,9 +65,9 @@ func TestCrashed(t *testing.T) {
 	}
 }
 
-// TestCrashedEncrypted: the server says which of its logs it has closed. A crash before the
-// newest of them may have been made up for there, which is not known.
-func TestCrashedEncrypted(t *testing.T) {
+// TestCrashBeforeEncryptedLogIsUncertain lets the server report which logs it has closed. Whether a shared transaction
+// followed the crash is unknown.
+func TestCrashBeforeEncryptedLogIsUncertain(t *testing.T) {
 	l := Logs{Datadir: t.TempDir(), Basename: "binlog", Index: "binlog.index"}
 	names := []string{"binlog.000001", "binlog.000002", "binlog.000003"}
 	for _, name := range names {

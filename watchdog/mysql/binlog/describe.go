@@ -36,28 +36,28 @@ type Table struct{ Schema, Table string }
 func Describe(t Transaction, self uint32) (Effect, error) {
 	src := fileCache{}
 	defer src.close()
-	d := effectCollector{harmless: true}
+	d := effectCollector{dataless: true}
 	format := func(e event) { d.checksum = checksumBytes(e.body) }
-	err := src.events(t.Format, format)
+	err := src.forEachEvent(t.Format, format)
 	for i := 0; i < len(t.Events) && err == nil; i++ {
-		err = src.events(t.Events[i], d.event)
+		err = src.forEachEvent(t.Events[i], d.addEvent)
 	}
 	if err != nil {
 		return Effect{}, fmt.Errorf("inspect transaction %s: %w", t.GTID, err)
 	}
-	if len(d.what) == 0 {
-		d.what = []string{"an empty transaction"}
+	if len(d.descriptions) == 0 {
+		d.descriptions = []string{"an empty transaction"}
 	}
-	partial := d.harmless && d.grouped && d.server != self
+	partial := d.dataless && d.inTransaction && d.server != self
 	if partial {
-		d.harmless = false
-		d.add("changes that binlog_ignore_db or binlog_do_db may have filtered out")
+		d.dataless = false
+		d.describe("changes that binlog_ignore_db or binlog_do_db may have filtered out")
 	}
-	return Effect{Descriptions: d.what, Dataless: d.harmless, Emptied: d.emptied, OnlyRemoves: !d.makes, Partial: partial}, nil
+	return Effect{Descriptions: d.descriptions, Dataless: d.dataless, Emptied: d.emptied, OnlyRemoves: !d.mayCreate, Partial: partial}, nil
 }
 
-// events shows each event of a stretch, with its body where that is short enough.
-func (s *fileCache) events(p FileRange, show func(event)) error {
+// forEachEvent shows each event of a stretch, with its body where that is short enough.
+func (s *fileCache) forEachEvent(p FileRange, show func(event)) error {
 	if err := s.open(p.File); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (s *fileCache) events(p FileRange, show func(event)) error {
 			return fmt.Errorf("%s: no valid event at position %d", p.File, at)
 		}
 
-		withBody := bounds(header.Type) || header.Type == rowlog.TableMapEvent || header.Type == rowlog.XAPrepareEvent
+		withBody := needsBody(header.Type) || header.Type == rowlog.TableMapEvent || header.Type == rowlog.XAPrepareEvent
 		e, err := readEvent(r, header, at, withBody)
 		if err != nil {
 			return err
@@ -85,87 +85,87 @@ func (s *fileCache) events(p FileRange, show func(event)) error {
 
 // effectCollector gathers what the events of one transaction do.
 type effectCollector struct {
-	checksum int
-	what     []string
-	harmless bool
-	emptied  []Table
-	makes    bool // it may
+	checksum     int
+	descriptions []string
+	dataless     bool
+	emptied      []Table
+	mayCreate    bool // it may
 	// A replica whose binary log is filtered changes the rows of a transaction that
 	// it was sent, and logs BEGIN and COMMIT: of such a group, what is there is not
 	// all that it does.
-	server  uint32 // which wrote it first
-	grouped bool
+	server        uint32 // which wrote it first
+	inTransaction bool
 }
 
-func (d *effectCollector) event(e event) {
+func (d *effectCollector) addEvent(e event) {
 	switch e.kind {
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
 		d.server = e.server
-		d.grouped = e.kind == rowlog.MariaDBGTIDEvent && !isStandalone(e)
+		d.inTransaction = e.kind == rowlog.MariaDBGTIDEvent && !isStandalone(e)
 	case rowlog.XIDEvent:
 	case rowlog.XAPrepareEvent:
 		if !rowlog.OnePhase(e.body) {
-			d.harmful()
-			d.add("XA PREPARE")
+			d.markDataChange()
+			d.describe("XA PREPARE")
 		}
 	case rowlog.QueryEvent:
-		d.statement(e)
+		d.addStatement(e)
 	case rowlog.TableMapEvent:
-		d.harmful()
-		d.add("rows in " + tableOf(e.body))
+		d.markDataChange()
+		d.describe("rows in " + mappedTableName(e.body))
 	case rowlog.PayloadEvent, rowlog.QueryCompressedEvent:
-		d.harmful()
-		d.add(rowlog.Compressed(e.kind))
+		d.markDataChange()
+		d.describe(rowlog.Compressed(e.kind))
 	default: // rows, and whatever a later server writes
-		d.harmful()
+		d.markDataChange()
 	}
 }
 
-func (d *effectCollector) harmful() { d.harmless, d.makes = false, true }
+func (d *effectCollector) markDataChange() { d.dataless, d.mayCreate = false, true }
 
-func (d *effectCollector) statement(e event) {
+func (d *effectCollector) addStatement(e event) {
 	g := transactionAssembler{checksum: d.checksum}
 	text, known := g.statement(e)
-	if known && (text == "BEGIN" || commits(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
-		d.grouped = true
+	if known && (text == "BEGIN" || isCommitOrRollback(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
+		d.inTransaction = true
 		return
 	}
 	schema := schemaOf(e.body)
-	table, empties := emptied(text, schema)
+	table, empties := emptiedTable(text, schema)
 	switch {
 	case !known:
-		d.harmful()
+		d.markDataChange()
 	case empties:
 		d.emptied = append(d.emptied, table)
 		// A DELETE fires triggers, whose rows no log by statements shows.
-		d.harmless = d.harmless && truncating.MatchString(uncommented(text))
-	case dropping.MatchString(uncommented(text)) && !harmless(text):
-		d.harmless = false
-	case !harmless(text):
-		d.harmful()
+		d.dataless = d.dataless && truncateStatement.MatchString(trimLeadingComments(text))
+	case dropStatement.MatchString(trimLeadingComments(text)) && !isMaintenance(text):
+		d.dataless = false
+	case !isMaintenance(text):
+		d.markDataChange()
 	}
-	d.add(kindOf(text, schema))
+	d.describe(summarizeStatement(text, schema))
 }
 
-func (d *effectCollector) add(what string) {
-	if !slices.Contains(d.what, what) {
-		d.what = append(d.what, what)
+func (d *effectCollector) describe(what string) {
+	if !slices.Contains(d.descriptions, what) {
+		d.descriptions = append(d.descriptions, what)
 	}
 }
 
-// tableOf is the table that a map event names: after its number and the flags,
+// mappedTableName is the table that a map event names: after its number and the flags,
 // each name with its length before it and a zero after it.
-func tableOf(body []byte) string {
+func mappedTableName(body []byte) string {
 	const at = 8
-	schema, rest, ok1 := name(body, at)
-	table, _, ok2 := name(body, rest)
+	schema, rest, ok1 := readLengthPrefixed(body, at)
+	table, _, ok2 := readLengthPrefixed(body, rest)
 	if !ok1 || !ok2 {
 		return "a table"
 	}
 	return schema + "." + table
 }
 
-func name(body []byte, at int) (text string, next int, ok bool) {
+func readLengthPrefixed(body []byte, at int) (text string, next int, ok bool) {
 	if at >= len(body) || at+1+int(body[at]) >= len(body) {
 		return "", len(body), false
 	}

@@ -27,12 +27,12 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled b
 	var scans []fileSummary
 	var next *fileSummary
 	for i := len(files) - 1; i >= 0 && !settled; i-- {
-		s, err := look(files[i], l.Relay, next, q.Match)
+		s, err := summarizeFile(files[i], l.Relay, next, q.Match)
 		if err == nil {
 			err = ctx.Err()
 		}
-		if err == nil && s.head != nil {
-			settled, err = q.NoneBefore(*s.head)
+		if err == nil && s.previousGTIDs != nil {
+			settled, err = q.NoneBefore(*s.previousGTIDs)
 		}
 		if err != nil {
 			return nil, false, err
@@ -41,16 +41,16 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled b
 		next = &s
 	}
 	slices.Reverse(scans)
-	found, err = group(scans, l.Relay)
+	found, err = assembleTransactions(scans, l.Relay)
 	return found, settled, err
 }
 
-// group goes through the same bytes once more, forward.
-func group(scans []fileSummary, relay bool) ([]Transaction, error) {
+// assembleTransactions goes through the same bytes once more, forward.
+func assembleTransactions(scans []fileSummary, relay bool) ([]Transaction, error) {
 	g := transactionAssembler{}
 	for _, s := range scans {
-		g.file, g.names = s.file, s.names
-		if _, err := walk(s.file, relay, s.ext.end, g.event); err != nil {
+		g.file, g.wanted = s.file, s.wanted
+		if _, err := walk(s.file, relay, s.extent.end, g.addEvent); err != nil {
 			return nil, fmt.Errorf("read a log: %w", err)
 		}
 	}
@@ -60,16 +60,16 @@ func group(scans []fileSummary, relay bool) ([]Transaction, error) {
 // Check reads a file that Extract wrote, and returns the set of its transactions, each of
 // which is whole, and their number.
 func Check(flavor, path string) (set string, n int, err error) {
-	s, err := look(path, true, nil, func(string) bool { return true })
+	s, err := summarizeFile(path, true, nil, func(string) bool { return true })
 	if err != nil {
 		return "", 0, err
 	}
-	whole, err := group([]fileSummary{s}, true)
+	whole, err := assembleTransactions([]fileSummary{s}, true)
 	switch {
 	case err != nil:
 		return "", 0, err
-	case len(whole) != s.ext.gtids:
-		return "", 0, fmt.Errorf("%s: only %d of %d transactions are complete", path, len(whole), s.ext.gtids)
+	case len(whole) != s.extent.gtids:
+		return "", 0, fmt.Errorf("%s: only %d of %d transactions are complete", path, len(whole), s.extent.gtids)
 	case len(whole) == 0:
 		return "", 0, errors.New(path + " contains no transactions")
 	}

@@ -8,25 +8,24 @@ import (
 	"testing"
 )
 
-// all looks for everything, back to the first file.
-var all = Query{
+// matchAll matches every transaction, back to the first file.
+var matchAll = Query{
 	Match:      func(string) bool { return true },
 	NoneBefore: func(string) (bool, error) { return false, nil },
 }
 
-// TestExtractAndCheck: every transaction of real logs, taken out one by one and
-// all together, is read back.
+// TestExtractAndCheck extracts each transaction of real logs, alone and all together, and reads it back.
 func TestExtractAndCheck(t *testing.T) {
-	for _, c := range want {
-		list, settled, err := logsIn(copied(t, c.flavor), c.relay).Find(t.Context(), all)
+	for _, c := range expectedSets {
+		list, settled, err := logsIn(copyTestLogs(t, c.flavor), c.relay).Find(t.Context(), matchAll)
 		if err != nil || settled || len(list) == 0 {
 			t.Fatalf("%s, relay %t: %d transactions, settled %t, %v", c.flavor, c.relay, len(list), settled, err)
 		}
 		path := filepath.Join(t.TempDir(), "log")
 		for i := range list {
-			checked(t, engine(c.flavor), path, list[i:i+1])
+			requireExtractReadsBack(t, engineOf(c.flavor), path, list[i:i+1])
 			if i > 0 && list[i].Format == list[i-1].Format {
-				checked(t, engine(c.flavor), path, list[i-1:i+1])
+				requireExtractReadsBack(t, engineOf(c.flavor), path, list[i-1:i+1])
 			} else if err := Extract(io.Discard, list[max(0, i-1):i+1]); i > 0 && err == nil {
 				t.Error("two formats in one file")
 			}
@@ -34,7 +33,7 @@ func TestExtractAndCheck(t *testing.T) {
 	}
 }
 
-func checked(t *testing.T, flavor, path string, list []Transaction) {
+func requireExtractReadsBack(t *testing.T, flavor, path string, list []Transaction) {
 	t.Helper()
 	var out bytes.Buffer
 	if err := Extract(&out, list); err != nil {
@@ -57,17 +56,17 @@ func checked(t *testing.T, flavor, path string, list []Transaction) {
 	}
 }
 
-// TestFindGoesBackOnlyAsFarAsNeeded: a head before which nothing is wanted
-// settles it, and files before are not even opened.
+// TestFindGoesBackOnlyAsFarAsNeeded checks that files before the one that precedes all wanted transactions are not
+// opened.
 func TestFindGoesBackOnlyAsFarAsNeeded(t *testing.T) {
-	for _, c := range want {
+	for _, c := range expectedSets {
 		if c.relay {
 			continue
 		}
-		dir := copied(t, c.flavor)
+		dir := copyTestLogs(t, c.flavor)
 		write(t, filepath.Join(dir, "binlog.000001"), []byte("damaged"))
 		write(t, filepath.Join(dir, "binlog.index"), []byte("./binlog.000001\n./binlog.000002\n"))
-		q := all
+		q := matchAll
 		q.NoneBefore = func(string) (bool, error) { return true, nil }
 		if _, settled, err := logsIn(dir, false).Find(t.Context(), q); err != nil || !settled {
 			t.Errorf("%s: settled %t, %v", c.flavor, settled, err)
@@ -79,11 +78,10 @@ func TestFindGoesBackOnlyAsFarAsNeeded(t *testing.T) {
 	}
 }
 
-// TestFindDropsWhatIsNotWhole: a transaction whose end a crash cut off.
-func TestFindDropsWhatIsNotWhole(t *testing.T) {
-	for _, c := range want {
-		dir := copied(t, c.flavor)
-		before, _, err := logsIn(dir, c.relay).Find(t.Context(), all)
+func TestFindDropsIncompleteTransaction(t *testing.T) {
+	for _, c := range expectedSets {
+		dir := copyTestLogs(t, c.flavor)
+		before, _, err := logsIn(dir, c.relay).Find(t.Context(), matchAll)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,14 +91,14 @@ func TestFindDropsWhatIsNotWhole(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(t, path, whole[:len(whole)-31]) // the end of the last one
-		after, _, err := logsIn(dir, c.relay).Find(t.Context(), all)
+		after, _, err := logsIn(dir, c.relay).Find(t.Context(), matchAll)
 		if err != nil || len(after) != len(before)-1 {
 			t.Errorf("%s, relay %t: %d of %d transactions, %v", c.flavor, c.relay, len(after), len(before), err)
 		}
 	}
 }
 
-func TestWithin(t *testing.T) {
+func TestSetMatcher(t *testing.T) {
 	for _, c := range []struct {
 		flavor, set, but string
 		in, out          []string
@@ -132,7 +130,7 @@ func TestWithin(t *testing.T) {
 	}
 }
 
-func TestUnbroken(t *testing.T) {
+func TestContiguousFindsGaps(t *testing.T) {
 	list := func(gtids ...string) (out []Transaction) {
 		for _, g := range gtids {
 			out = append(out, Transaction{GTID: g})

@@ -33,7 +33,7 @@ func FingerprintOf(t Transaction) (Fingerprint, error) {
 
 // Matches reports whether the logs still hold the transaction. purged means that its file is gone.
 func (l Logs) Matches(f Fingerprint) (matches, purged bool, err error) {
-	sum, err := digestOf(FileRange{filepath.Join(filepath.Dir(l.at(l.Basename)), f.File), f.Offset, f.Length})
+	sum, err := digestOf(FileRange{filepath.Join(filepath.Dir(l.resolve(l.Basename)), f.File), f.Offset, f.Length})
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, true, nil
 	}
@@ -53,7 +53,7 @@ func digestOf(p FileRange) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-var errHeadRead = errors.New("the head of the log was read")
+var errStopReading = errors.New("the head of the log was read")
 
 // Purged returns the set of all transactions before the oldest log. It reads only that log's first events.
 func (l Logs) Purged() (string, error) {
@@ -64,21 +64,21 @@ func (l Logs) Purged() (string, error) {
 	if len(files) == 0 {
 		return "", errors.New("list logs: no logs found")
 	}
-	return setBefore(files[0])
+	return readPreviousGTIDs(files[0])
 }
 
-// setBefore returns the set of all transactions before a log, which is recorded at its beginning.
-func setBefore(path string) (string, error) {
+// readPreviousGTIDs returns the set of all transactions before a log, which is recorded at its beginning.
+func readPreviousGTIDs(path string) (string, error) {
 	set, whole := "", false
 	_, err := walk(path, false, math.MaxInt64, func(e event) error {
 		if e.kind != rowlog.PreviousGTIDsEvent && e.kind != rowlog.GTIDListEvent {
 			return nil
 		}
-		set, whole = headOf(e)
-		return errHeadRead
+		set, whole = parsePreviousGTIDs(e)
+		return errStopReading
 	})
 	switch {
-	case err != nil && !errors.Is(err, errHeadRead):
+	case err != nil && !errors.Is(err, errStopReading):
 		return "", err
 	case !whole:
 		return "", fmt.Errorf("%s does not begin with a GTID set", path)

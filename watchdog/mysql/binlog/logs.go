@@ -46,15 +46,15 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 	var next *fileSummary
 	for i := len(files) - 1; i >= 0; i-- {
 		var wrong error
-		one, err := look(files[i], l.Relay, next, func(gtid string) bool {
+		one, err := summarizeFile(files[i], l.Relay, next, func(gtid string) bool {
 			wrong = cmp.Or(wrong, s.add(gtid))
 			return false // a log may have millions, which are not to be kept one by one
 		})
 		if err := cmp.Or(err, wrong, ctx.Err()); err != nil {
 			return "", err
 		}
-		if one.head != nil {
-			s.addList(*one.head)
+		if one.previousGTIDs != nil {
+			s.addList(*one.previousGTIDs)
 			return s.String(), nil
 		}
 		next = &one
@@ -65,29 +65,29 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 	return s.String(), nil
 }
 
-// maxIndex bounds the list of logs, in bytes.
-const maxIndex = 64 << 20
+// maxIndexBytes bounds the list of logs, in bytes.
+const maxIndexBytes = 64 << 20
 
 // files are those of the index, oldest first, and any that is there with a
 // number after the last of them: a crash may have come before it was listed.
 func (l Logs) files() ([]string, error) {
-	text, err := safefile.ReadFile(l.at(l.Index), maxIndex)
+	text, err := safefile.ReadFile(l.resolve(l.Index), maxIndexBytes)
 	if err != nil {
 		return nil, err
 	}
 	var out []string
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); line != "" {
-			out = append(out, l.at(line))
+			out = append(out, l.resolve(line))
 		}
 	}
 	last := uint64(0)
 	if len(out) > 0 {
-		if last, err = number(out[len(out)-1]); err != nil {
+		if last, err = sequenceNumber(out[len(out)-1]); err != nil {
 			return nil, err
 		}
 	}
-	base := l.at(l.Basename)
+	base := l.resolve(l.Basename)
 	entries, err := os.ReadDir(filepath.Dir(base))
 	if err != nil {
 		return nil, err
@@ -106,14 +106,14 @@ func (l Logs) files() ([]string, error) {
 	return append(out, later...), nil
 }
 
-func (l Logs) at(path string) string {
+func (l Logs) resolve(path string) string {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(l.Datadir, path)
 	}
 	return filepath.Clean(path)
 }
 
-func number(path string) (uint64, error) {
+func sequenceNumber(path string) (uint64, error) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(filepath.Ext(path), "."), 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("log file name %s has no sequence number", path)
@@ -124,19 +124,19 @@ func number(path string) (uint64, error) {
 // Channels are the relay logs of every channel that there is: a channel with a
 // name has it in its files' names.
 func Channels(l Logs) ([]Logs, error) {
-	base := l.at(l.Basename)
+	base := l.resolve(l.Basename)
 	named, err := filepath.Glob(quote.Glob(base) + "-*.index")
 	if err != nil {
 		return nil, err
 	}
 	out := []Logs{}
-	if _, err := os.Stat(l.at(l.Index)); err == nil {
+	if _, err := os.Stat(l.resolve(l.Index)); err == nil {
 		out = append(out, l)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, index := range named {
-		if index != l.at(l.Index) {
+		if index != l.resolve(l.Index) {
 			out = append(out, Logs{Datadir: l.Datadir, Index: index, Basename: strings.TrimSuffix(index, ".index"), Relay: true})
 		}
 	}

@@ -24,7 +24,7 @@ func SetOf(flavor string, list []Transaction) (string, error) {
 // after the last that but has of that writer.
 func SetMatcher(flavor, set, but string) (func(gtid string) bool, error) {
 	if flavor == "mariadb" {
-		return withinMariaDB(set, but)
+		return mariaDBMatcher(set, but)
 	}
 
 	intervals, err := gtidset.ParseIntervals(strings.ToLower(set))
@@ -37,12 +37,12 @@ func SetMatcher(flavor, set, but string) (func(gtid string) bool, error) {
 	}, nil
 }
 
-func withinMariaDB(set, but string) (func(gtid string) bool, error) {
-	last, err := lastOf(set)
+func mariaDBMatcher(set, but string) (func(gtid string) bool, error) {
+	last, err := lastSequenceNumbers(set)
 	if err != nil {
 		return nil, err
 	}
-	before, err := lastOf(but)
+	before, err := lastSequenceNumbers(but)
 	if err != nil {
 		return nil, err
 	}
@@ -58,11 +58,11 @@ func withinMariaDB(set, but string) (func(gtid string) bool, error) {
 // Who wrote the numbers in between is not known, so that a gap is no proof of
 // anything.
 func Contiguous(set, known, applied string, found []Transaction) error {
-	want, err := lastOf(set)
+	want, err := lastSequenceNumbers(set)
 	if err != nil {
 		return err
 	}
-	elsewhere, err := lastOf(known)
+	elsewhere, err := lastSequenceNumbers(known)
 	if err != nil {
 		return err
 	}
@@ -92,8 +92,8 @@ func Contiguous(set, known, applied string, found []Transaction) error {
 	return nil
 }
 
-// lastOf is the last number of each writer in a set of MariaDB.
-func lastOf(set string) (map[gtidset.Source]uint64, error) {
+// lastSequenceNumbers is the last number of each writer in a set of MariaDB.
+func lastSequenceNumbers(set string) (map[gtidset.Source]uint64, error) {
 	out := map[gtidset.Source]uint64{}
 	for one := range gtidset.Elements(set) {
 		of, n, err := gtidset.Cut(one)

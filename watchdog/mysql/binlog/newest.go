@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// headerSize is the first event's time and the magic number before it.
-const headerSize = 8
+// idPrefixSize is the first event's time and the magic number before it.
+const idPrefixSize = 8
 
 // Newest names the log that is written now, and when it was begun: by both it is
 // seen that logs were removed and are numbered anew.
@@ -26,7 +26,7 @@ func (l Logs) Newest() (string, error) {
 	if len(files) == 0 {
 		return "", errors.New("find the newest log: no logs found")
 	}
-	newest, err := begun(files[len(files)-1])
+	newest, err := logID(files[len(files)-1])
 	if err != nil {
 		return "", fmt.Errorf("inspect the newest log: %w", err)
 	}
@@ -46,13 +46,13 @@ func (l Logs) End() (string, error) {
 	return fmt.Sprintf("%s:%d", info.Name(), info.Size()), nil
 }
 
-func begun(path string) (string, error) {
+func logID(path string) (string, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	head := make([]byte, headerSize)
+	head := make([]byte, idPrefixSize)
 	if _, err := io.ReadFull(f, head); err != nil {
 		return "", err
 	}
@@ -63,7 +63,7 @@ func begun(path string) (string, error) {
 // were not reset since: a transaction is what it was then.
 func (l Logs) ContinuesFrom(newest string) bool {
 	name, _, _ := strings.Cut(newest, "@")
-	is, err := begun(filepath.Join(filepath.Dir(l.at(l.Basename)), name))
+	is, err := logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name))
 	return err == nil && is == newest
 }
 
@@ -71,7 +71,7 @@ func (l Logs) ContinuesFrom(newest string) bool {
 // expired does not say so.
 func (l Logs) ResetSince(newest string) bool {
 	name, _, _ := strings.Cut(newest, "@")
-	if is, err := begun(filepath.Join(filepath.Dir(l.at(l.Basename)), name)); err == nil {
+	if is, err := logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name)); err == nil {
 		return is != newest
 	}
 	now, err := l.Newest()
@@ -82,8 +82,8 @@ func (l Logs) ResetSince(newest string) bool {
 func WasReset(was, now string) bool {
 	wasFile, wasBegun, ok1 := strings.Cut(was, "@")
 	nowFile, nowBegun, ok2 := strings.Cut(now, "@")
-	before, err1 := number(wasFile)
-	after, err2 := number(nowFile)
+	before, err1 := sequenceNumber(wasFile)
+	after, err2 := sequenceNumber(nowFile)
 	if !ok1 || !ok2 || err1 != nil || err2 != nil || strings.TrimSuffix(wasFile, filepath.Ext(wasFile)) != strings.TrimSuffix(nowFile, filepath.Ext(nowFile)) {
 		return false
 	}

@@ -5,10 +5,8 @@ import (
 	"testing"
 )
 
-// TestGoesOn: a log that was purged, or has the name of one from before a reset,
-// is not the one that was the newest.
-func TestGoesOn(t *testing.T) {
-	dir := copied(t, "mysql")
+func TestPurgedOrResetLogDoesNotContinue(t *testing.T) {
+	dir := copyTestLogs(t, "mysql")
 	logs := logsIn(dir, false)
 	newest, err := logs.Newest()
 	if err != nil || !logs.ContinuesFrom(newest) {

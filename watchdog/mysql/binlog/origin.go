@@ -14,13 +14,13 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// few is how many transactions of a log are looked at, to see whose it is.
-const few = 20
+// ownerSampleSize is how many transactions of a log are looked at, to see whose it is.
+const ownerSampleSize = 20
 
 // First is the first transaction of a server in its latest reign, as far back as the logs
 // go; the zero Origin where there is none. By says which are that server's.
 func (l Logs) First(ctx context.Context, by func(gtid string) bool) (rowlog.Origin, error) {
-	return l.back(ctx, by, func(rowlog.Origin) bool { return true }, by)
+	return l.searchBackward(ctx, by, func(rowlog.Origin) bool { return true }, by)
 }
 
 // Origin finds a transaction by its name. Where the logs do not have it, it is the first one
@@ -29,21 +29,21 @@ func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	source, number, _ := gtidset.Cut(gtid)
 	by := func(gtid string) bool { of, _, _ := gtidset.Cut(gtid); return of == source }
 	later := func(o rowlog.Origin) bool { _, n, _ := gtidset.Cut(o.GTID); return n > number }
-	found, err := l.back(ctx, by, later, func(is string) bool { return is == gtid })
+	found, err := l.searchBackward(ctx, by, later, func(is string) bool { return is == gtid })
 	isMySQL := strings.Contains(gtid, ":") // its GTID sets say exactly what a server has
 	if err != nil || found.GTID == gtid || isMySQL {
 		return found, err
 	}
 
 	// back stops at logs that another server's transactions fill, as they do after a switchover.
-	if earlier, err := l.findByHeads(ctx, gtid); err != nil || earlier.GTID == gtid {
+	if earlier, err := l.findByPreviousGTIDs(ctx, gtid); err != nil || earlier.GTID == gtid {
 		return earlier, err
 	}
 	return found, nil
 }
 
-// findByHeads looks for a transaction in the newest log whose head says that it was not written before that log.
-func (l Logs) findByHeads(ctx context.Context, gtid string) (rowlog.Origin, error) {
+// findByPreviousGTIDs looks for a transaction in the newest log whose head says that it was not written before that log.
+func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	files, err := l.files()
 	if err != nil {
 		return rowlog.Origin{}, fmt.Errorf("list logs: %w", err)
@@ -53,7 +53,7 @@ func (l Logs) findByHeads(ctx context.Context, gtid string) (rowlog.Origin, erro
 		if err := ctx.Err(); err != nil {
 			return rowlog.Origin{}, err
 		}
-		before, headErr := setBefore(path)
+		before, headErr := readPreviousGTIDs(path)
 		missing, setErr := gtidset.Subtract(gtid, before)
 		if headErr != nil || setErr != nil || missing == "" {
 			continue
@@ -72,7 +72,7 @@ func (l Logs) BeganAt(at int64) bool {
 	if err != nil || len(files) == 0 {
 		return false
 	}
-	name, err := begun(files[0])
+	name, err := logID(files[0])
 	if err != nil {
 		return false
 	}
@@ -95,16 +95,16 @@ func (l Logs) Digest(ctx context.Context, gtid string) (string, error) {
 	return "", nil
 }
 
-// back goes from the newest log to the first that does not begin with a server's
+// searchBackward goes from the newest log to the first that does not begin with a server's
 // transactions, or with none that are too late, and looks through that one. Where it has
 // none that is wanted, the log behind it begins with the answer.
-func (l Logs) back(ctx context.Context, by func(gtid string) bool, late func(rowlog.Origin) bool, wanted func(gtid string) bool) (oldest rowlog.Origin, err error) {
+func (l Logs) searchBackward(ctx context.Context, by func(gtid string) bool, late func(rowlog.Origin) bool, wanted func(gtid string) bool) (oldest rowlog.Origin, err error) {
 	files, err := l.files()
 	if err != nil {
 		return oldest, fmt.Errorf("list logs: %w", err)
 	}
 	for _, path := range slices.Backward(files) {
-		first, n, err := firstIn(ctx, path, by, few)
+		first, n, err := firstIn(ctx, path, by, ownerSampleSize)
 		switch {
 		case err != nil:
 			return rowlog.Origin{}, err

@@ -12,10 +12,9 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// logOf writes a log of MariaDB's with so many transactions of servers, each as "1-17": the
-// server, and the number in domain 0. They were made at that number of seconds. Those of
-// server 8 do nothing.
-func logOf(t *testing.T, path string, gtids ...string) {
+// writeMariaDBLog writes transactions of domain 0, each given as "server-sequence". The sequence number is also the
+// timestamp. Transactions of server 8 are empty.
+func writeMariaDBLog(t *testing.T, path string, gtids ...string) {
 	t.Helper()
 	b := []byte("\xfebin")
 	event := func(kind byte, server, at uint32, body []byte) {
@@ -44,16 +43,14 @@ func logOf(t *testing.T, path string, gtids ...string) {
 	}
 }
 
-// TestOrigin: transactions are found whichever of the logs has them, and through the reigns
-// of several servers.
-func TestOrigin(t *testing.T) {
+func TestOriginSearchesAllLogsAndPrimaries(t *testing.T) {
 	dir := t.TempDir()
 	l := Logs{Datadir: dir, Basename: "binlog", Index: "binlog.index"}
 	var index []string
 	for i, log := range [][]string{{"8-4", "1-5", "1-6"}, {"2-7", "2-8", "1-9"}, {"1-10"}, {}, {"1-11", "1-12", "3-13"}} {
 		name := fmt.Sprintf("binlog.%06d", i+1)
 		index = append(index, name)
-		logOf(t, filepath.Join(dir, name), log...)
+		writeMariaDBLog(t, filepath.Join(dir, name), log...)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "binlog.index"), []byte(strings.Join(index, "\n")), 0o600); err != nil {
 		t.Fatal(err)

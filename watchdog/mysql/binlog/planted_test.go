@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestPlantedIndex: mysqld's user may put anything in the place of the list of
-// logs. It is not waited for, and what a link leads to is not read.
+// TestPlantedIndex checks that a FIFO or a link that mysqld's user puts in place of the index is neither waited for nor
+// followed.
 func TestPlantedIndex(t *testing.T) {
 	for kind, put := range map[string]func(path string) error{
 		"pipe":             func(path string) error { return unix.Mkfifo(path, 0o666) },

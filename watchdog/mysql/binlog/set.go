@@ -13,13 +13,13 @@ import (
 // that a server of the flavour reads. It only gathers: comparing is for those
 // who know what a set is.
 type gtidSetBuilder struct {
-	mariadb bool
-	lists   []string                  // lists, as a log's head has them
-	runs    map[gtidset.Source][]span // by what stands before the number
+	mariadb   bool
+	lists     []string                      // lists, as a log's head has them
+	intervals map[gtidset.Source][]interval // by what stands before the number
 }
 
-// span are numbers from first through last.
-type span struct{ first, last uint64 }
+// interval are numbers from first through last.
+type interval struct{ first, last uint64 }
 
 // add takes one transaction, as source:7, source:tag:7, or domain-server-7.
 func (s *gtidSetBuilder) add(gtid string) error {
@@ -27,19 +27,19 @@ func (s *gtidSetBuilder) add(gtid string) error {
 	if err != nil {
 		return err
 	}
-	if s.runs == nil {
-		s.runs = map[gtidset.Source][]span{}
+	if s.intervals == nil {
+		s.intervals = map[gtidset.Source][]interval{}
 	}
-	of := s.runs[writer]
+	of := s.intervals[writer]
 	switch last := len(of) - 1; {
 	case s.mariadb && last >= 0: // of one writer the largest stands for all
 		of[0].last = max(of[0].last, n)
 	case last >= 0 && of[last].last+1 == n:
 		of[last].last = n
 	default:
-		of = append(of, span{n, n})
+		of = append(of, interval{n, n})
 	}
-	s.runs[writer] = of
+	s.intervals[writer] = of
 	return nil
 }
 
@@ -52,8 +52,8 @@ func (s *gtidSetBuilder) addList(list string) {
 
 func (s *gtidSetBuilder) String() string {
 	parts := slices.Clone(s.lists)
-	for _, of := range slices.Sorted(maps.Keys(s.runs)) {
-		spans := s.runs[of]
+	for _, of := range slices.Sorted(maps.Keys(s.intervals)) {
+		spans := s.intervals[of]
 		if s.mariadb {
 			parts = append(parts, fmt.Sprintf("%s-%d", of, spans[0].last))
 			continue

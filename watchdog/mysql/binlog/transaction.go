@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// bounds says which events are looked into.
-func bounds(kind byte) bool {
+// needsBody says which events are looked into.
+func needsBody(kind byte) bool {
 	return slices.Contains([]byte{rowlog.FormatEvent, rowlog.QueryEvent, rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent}, kind)
 }
 
@@ -28,11 +28,11 @@ type Transaction struct {
 }
 
 func (t *Transaction) add(file string, e event) {
-	if last := len(t.Events) - 1; last >= 0 && t.Events[last].File == file && t.Events[last].Offset+t.Events[last].Length == e.at {
+	if last := len(t.Events) - 1; last >= 0 && t.Events[last].File == file && t.Events[last].Offset+t.Events[last].Length == e.offset {
 		t.Events[last].Length += e.length
 		return
 	}
-	t.Events = append(t.Events, FileRange{file, e.at, e.length})
+	t.Events = append(t.Events, FileRange{file, e.offset, e.length})
 }
 
 // transactionAssembler puts the events of a log's files, in their order, together to
@@ -40,38 +40,38 @@ func (t *Transaction) add(file string, e event) {
 // will be missed.
 type transactionAssembler struct {
 	file     string
-	names    map[int64]string // the wanted transactions of the file, by where they begin
+	wanted   map[int64]string // the wanted transactions of the file, by where they begin
 	format   FileRange
 	checksum int // bytes at the end of each event
 
-	open   *Transaction // a wanted one that has not ended
-	ended  bool         // a wanted one has ended, and no other begun
-	maria  bool         // its transactions are MariaDB's
-	inside bool         // MySQL: after BEGIN
-	alone  bool         // MariaDB: a statement without a transaction around it
-	found  []Transaction
+	current    *Transaction // a wanted one that has not ended
+	ended      bool         // a wanted one has ended, and no other begun
+	mariaDB    bool         // its transactions are MariaDB's
+	afterBegin bool         // MySQL: after BEGIN
+	standalone bool         // MariaDB: a statement without a transaction around it
+	found      []Transaction
 }
 
-func (g *transactionAssembler) event(e event) error {
+func (g *transactionAssembler) addEvent(e event) error {
 	switch e.kind {
 	case rowlog.FormatEvent:
-		g.format, g.checksum = FileRange{g.file, e.at, e.length}, checksumBytes(e.body)
+		g.format, g.checksum = FileRange{g.file, e.offset, e.length}, checksumBytes(e.body)
 	case rowlog.StopEvent, rowlog.RotateEvent, rowlog.HeartbeatEvent, rowlog.Heartbeat2Event, rowlog.PreviousGTIDsEvent, rowlog.CheckpointEvent, rowlog.GTIDListEvent:
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
 		g.begin(e)
 	default:
-		return g.inner(e)
+		return g.addInnerEvent(e)
 	}
 	return nil
 }
 
 func (g *transactionAssembler) begin(e event) {
-	g.open, g.ended, g.inside = nil, false, false
-	g.maria = e.kind == rowlog.MariaDBGTIDEvent
-	g.alone = g.maria && isStandalone(e)
-	if name, wanted := g.names[e.at]; wanted {
-		g.open = &Transaction{GTID: name, Format: g.format}
-		g.open.add(g.file, e)
+	g.current, g.ended, g.afterBegin = nil, false, false
+	g.mariaDB = e.kind == rowlog.MariaDBGTIDEvent
+	g.standalone = g.mariaDB && isStandalone(e)
+	if name, wanted := g.wanted[e.offset]; wanted {
+		g.current = &Transaction{GTID: name, Format: g.format}
+		g.current.add(g.file, e)
 	}
 }
 
@@ -82,46 +82,46 @@ func isStandalone(e event) bool {
 	return len(e.body) > flagsAt && e.body[flagsAt]&standalone != 0
 }
 
-func (g *transactionAssembler) inner(e event) error {
+func (g *transactionAssembler) addInnerEvent(e event) error {
 	if g.ended { // it did not end where it was taken to
-		return fmt.Errorf("the event at position %d is outside any transaction", e.at)
+		return fmt.Errorf("the event at position %d is outside any transaction", e.offset)
 	}
-	if g.open == nil {
+	if g.current == nil {
 		return nil
 	}
-	g.open.add(g.file, e)
-	if g.ends(e) {
-		g.found = append(g.found, *g.open)
-		g.open, g.ended = nil, true
+	g.current.add(g.file, e)
+	if g.endsTransaction(e) {
+		g.found = append(g.found, *g.current)
+		g.current, g.ended = nil, true
 	}
 	return nil
 }
 
-// ends says that e is the last event of a transaction.
-func (g *transactionAssembler) ends(e event) bool {
+// endsTransaction says that e is the last event of a transaction.
+func (g *transactionAssembler) endsTransaction(e event) bool {
 	switch e.kind {
 	case rowlog.XIDEvent, rowlog.XAPrepareEvent:
 		return true
 	case rowlog.PayloadEvent:
-		return !g.inside
+		return !g.afterBegin
 	case rowlog.QueryCompressedEvent: // a COMMIT is too short to be compressed
-		return g.alone
+		return g.standalone
 	case rowlog.QueryEvent:
 		text, known := g.statement(e)
-		if g.maria {
-			return g.alone || known && (commits(text) || strings.HasPrefix(text, "XA COMMIT") || strings.HasPrefix(text, "XA ROLLBACK"))
+		if g.mariaDB {
+			return g.standalone || known && (isCommitOrRollback(text) || strings.HasPrefix(text, "XA COMMIT") || strings.HasPrefix(text, "XA ROLLBACK"))
 		}
-		if g.inside {
-			return known && commits(text)
+		if g.afterBegin {
+			return known && isCommitOrRollback(text)
 		}
 		// A table that is created with its rows opens one too.
-		g.inside = !known || text == "BEGIN" || strings.HasPrefix(text, "XA START") || strings.HasSuffix(text, "START TRANSACTION")
-		return !g.inside
+		g.afterBegin = !known || text == "BEGIN" || strings.HasPrefix(text, "XA START") || strings.HasSuffix(text, "START TRANSACTION")
+		return !g.afterBegin
 	}
 	return false
 }
 
-func commits(text string) bool { return text == "COMMIT" || text == "ROLLBACK" }
+func isCommitOrRollback(text string) bool { return text == "COMMIT" || text == "ROLLBACK" }
 
 // statement is the text of a query event: after the thread, the time, the
 // lengths of the schema's name and of the status, and these two.

@@ -17,7 +17,7 @@ func (l Logs) CrashedSince(ctx context.Context, newest string, closed func(ctx c
 		return false, fmt.Errorf("list logs: %w", err)
 	}
 	for i := len(files) - 1; i > 0; i-- { // the last one is open
-		if name, err := begun(files[i]); err == nil && name == newest {
+		if name, err := logID(files[i]); err == nil && name == newest {
 			break
 		}
 

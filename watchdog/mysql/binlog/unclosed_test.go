@@ -28,12 +28,12 @@ func TestCrashedSince(t *testing.T) {
 		for i, kind := range c.logs {
 			path := filepath.Join(logs.Datadir, fmt.Sprintf("binlog.%06d", i+1))
 			index = append(index, filepath.Base(path))
-			logOf(t, path)
+			writeMariaDBLog(t, path)
 			if kind == 'c' {
 				closeLog(t, path)
 			}
 			if i+1 == c.since {
-				newest, _ = begun(path)
+				newest, _ = logID(path)
 			}
 		}
 		if err := os.WriteFile(filepath.Join(logs.Datadir, logs.Index), []byte(strings.Join(index, "\n")), 0o600); err != nil {

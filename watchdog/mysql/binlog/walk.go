@@ -10,26 +10,26 @@ import (
 
 // extent is how far a file's events go.
 type extent struct {
-	last  int64 // where the last whole event begins; 0: there is none
-	end   int64 // where it ends
-	torn  bool  // the first part of one more event follows
-	gtids int   // how many of the events name a transaction
+	last      int64 // where the last whole event begins; 0: there is none
+	end       int64 // where it ends
+	truncated bool  // the first part of one more event follows
+	gtids     int   // how many of the events name a transaction
 }
 
 // event is one whole event of a file.
 type event struct {
-	at, length int64
-	kind       byte
-	server     uint32 // by server_id, which wrote it first
+	offset, length int64
+	kind           byte
+	server         uint32 // by server_id, which wrote it first
 	// body is what follows the header, with the checksum; only of kinds that
 	// say where a transaction begins and ends, and not of longer ones than shown.
 	body []byte
-	// sealed says that the event ends with the checksum of the rest.
-	sealed bool
+	// checksumValid says that the event ends with the checksum of the rest.
+	checksumValid bool
 }
 
-// shown is the size of the largest body that is kept in memory.
-const shown = 1 << 20
+// maxBodyBytes is the size of the largest body that is kept in memory.
+const maxBodyBytes = 1 << 20
 
 // walk passes each event in the first limit bytes of a file to show, until that fails.
 //
@@ -46,17 +46,17 @@ func walk(path string, relay bool, limit int64, show func(event) error) (extent,
 	if err != nil {
 		return extent{}, err
 	}
-	e, err := events(f, min(info.Size(), limit), relay, show)
+	e, err := readEvents(f, min(info.Size(), limit), relay, show)
 	if err != nil {
 		return extent{}, fmt.Errorf("%s: %w", path, err)
 	}
 	return e, nil
 }
 
-func events(file io.Reader, size int64, relay bool, show func(event) error) (extent, error) {
+func readEvents(file io.Reader, size int64, relay bool, show func(event) error) (extent, error) {
 	e := extent{end: int64(len(rowlog.Magic))}
 	if size < e.end {
-		return extent{torn: true}, nil // created, but not written yet
+		return extent{truncated: true}, nil // created, but not written yet
 	}
 	if err := rowlog.ReadMagic(file); err != nil {
 		return e, err
@@ -91,11 +91,11 @@ func events(file io.Reader, size int64, relay bool, show func(event) error) (ext
 		case incomplete && omitsEnd && laterEventExists(r, previousEnd):
 			return e, fmt.Errorf("the event at position %d claims to extend past the end of the log, but other events follow it", e.end)
 		case incomplete:
-			e.torn = true
+			e.truncated = true
 			return e, nil
 		}
 
-		current, err := readEvent(r, header, e.end, bounds(header.Type))
+		current, err := readEvent(r, header, e.end, needsBody(header.Type))
 		if err != nil {
 			return e, err
 		}
@@ -113,17 +113,17 @@ func events(file io.Reader, size int64, relay bool, show func(event) error) (ext
 		previousEnd = end
 	}
 
-	e.torn = r.Remaining() > 0
+	e.truncated = r.Remaining() > 0
 	return e, nil
 }
 
 // readEvent consumes the event at a position. It keeps the body if that is wanted and small enough.
 func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody bool) (event, error) {
-	e := event{at: at, length: header.Length, kind: header.Type, server: header.ServerID}
+	e := event{offset: at, length: header.Length, kind: header.Type, server: header.ServerID}
 
-	if !withBody || header.Length-rowlog.HeaderSize > shown {
+	if !withBody || header.Length-rowlog.HeaderSize > maxBodyBytes {
 		var err error
-		e.sealed, err = r.Verify(header)
+		e.checksumValid, err = r.Verify(header)
 		return e, err
 	}
 
@@ -132,7 +132,7 @@ func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody b
 		return e, err
 	}
 	e.body = raw[rowlog.HeaderSize:]
-	e.sealed = rowlog.HasChecksum(raw)
+	e.checksumValid = rowlog.HasChecksum(raw)
 	return e, nil
 }
 

@@ -12,10 +12,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestDifferencesAreConfirmedAtOnce: however many servers differ from the
-// primary, the wait is one; what passes meanwhile was no difference, and what
-// cannot be asked any more is unknown.
-func TestDifferencesAreConfirmedAtOnce(t *testing.T) {
+// TestErrantChecksShareOneWait also checks that a difference that disappears is dropped, and that a failed read gives
+// an error.
+func TestErrantChecksShareOneWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = 10 * time.Second
 		reads := 0

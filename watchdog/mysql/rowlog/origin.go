@@ -19,13 +19,13 @@ func Origins(path string, show func(Origin) (more bool)) error {
 		case StartEncryptionEvent:
 			return ErrEncrypted
 		case GTIDEvent:
-			now = Origin{gtidOf(e), committed(e.body)}
+			now = Origin{gtidOf(e), originalCommitTime(e.body)}
 			return nil
 		case MariaDBGTIDEvent: // its own time is the replica's
 			now = Origin{gtidOf(e), 0}
 			return nil
 		case QueryEvent:
-			if text, err := statementOf(e); err != nil || frames(text) {
+			if text, err := statementPrefix(e); err != nil || isTransactionControl(text) {
 				return err
 			}
 		}
@@ -40,10 +40,10 @@ func Origins(path string, show func(Origin) (more bool)) error {
 	}, StartEncryptionEvent, GTIDEvent, MariaDBGTIDEvent, annotateRowsEvent, rowsQueryEvent, TableMapEvent, PayloadEvent, QueryEvent, QueryCompressedEvent)
 }
 
-// committed is when a transaction of MySQL's was committed at its source, 0 where that is
+// originalCommitTime is when a transaction of MySQL's was committed at its source, 0 where that is
 // not told: after 42 bytes of its name and its place among others, the time of its commit
 // here follows, and where a bit of that is set, the source's.
-func committed(body []byte) int64 {
+func originalCommitTime(body []byte) int64 {
 	const at, size, more = 42, 7, 1 << 55
 	time := func(from int) int64 {
 		if len(body) < from+size {

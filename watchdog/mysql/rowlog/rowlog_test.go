@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-// logs are relay logs of both servers with the same transactions: two rows are inserted,
+// testLogs are relay logs of both servers with the same transactions: two rows are inserted,
 // one is changed and one deleted, one is changed with minimal images, and one by a statement.
-var logs = []string{"testdata/mysql.000001", "testdata/mariadb.000001"}
+var testLogs = []string{"testdata/mysql.000001", "testdata/mariadb.000001"}
 
-// told is a row as its values read; what cannot be a key is left out.
-func told(i *Image) string {
+// formatImage returns a row's values as text, without those that cannot be part of a key.
+func formatImage(i *Image) string {
 	if i == nil {
 		return "none"
 	}
@@ -33,10 +33,10 @@ func told(i *Image) string {
 	return strings.Join(out, " ")
 }
 
-// TestRead: every value of every row, and no more transactions than there are.
+// TestRead checks every value of every row, and the number of transactions.
 func TestRead(t *testing.T) {
 	null := " NULL NULL NULL NULL NULL NULL NULL NULL NULL NULL NULL"
-	for _, path := range logs {
+	for _, path := range testLogs {
 		json := "?"
 		if strings.Contains(path, "mariadb") { // a text there
 			json = "0x7B2261223A20317D"
@@ -52,7 +52,7 @@ func TestRead(t *testing.T) {
 		err := Read(Position{File: path}, func(tx *Transaction) (bool, error) {
 			var all []string
 			for _, c := range tx.Changes {
-				all = append(all, told(c.Before)+" > "+told(c.After))
+				all = append(all, formatImage(c.Before)+" > "+formatImage(c.After))
 			}
 			if tx.TruncatedReason != "" {
 				all = append(all, "("+tx.TruncatedReason+")")
@@ -69,10 +69,10 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// TestDamaged: whatever a log's bytes are, it is read to an end. Logs whose last event is
-// still being written are none that are damaged.
-func TestDamaged(t *testing.T) {
-	for _, path := range logs {
+// TestDamagedLogIsReadToAnEnd corrupts the logs in many ways. An incomplete last event counts as being written, not as
+// damage.
+func TestDamagedLogIsReadToAnEnd(t *testing.T) {
+	for _, path := range testLogs {
 		whole, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +93,7 @@ func TestDamaged(t *testing.T) {
 			}
 			err := Read(Position{File: file}, func(tx *Transaction) (bool, error) {
 				for _, c := range tx.Changes {
-					_ = told(c.Before) + told(c.After)
+					_ = formatImage(c.Before) + formatImage(c.After)
 				}
 				return true, nil
 			})

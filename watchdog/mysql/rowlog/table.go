@@ -13,9 +13,9 @@ type Table struct {
 	Columns      []Column
 	// Cascades says that the log has the rows, too, which foreign keys have changed with those
 	// of any table, from where it was read on to here.
-	Cascades bool
-	event    event
-	v1       bool // its rows come in events of the older kind, as MariaDB writes them
+	Cascades     bool
+	mapEvent     event
+	usesV1Events bool // its rows come in events of the older kind, as MariaDB writes them
 }
 
 // Column is how a table's column is written into events.
@@ -58,21 +58,21 @@ const (
 	kindString     = 254
 	kindGeometry   = 255
 
-	kindBlobPacked    = 140 // MariaDB's compressed columns
-	kindVarcharPacked = 141
+	kindBlobCompressed    = 140 // MariaDB's compressed columns
+	kindVarcharCompressed = 141
 )
 
-var errShort = errors.New("an event is truncated")
+var errTruncatedEvent = errors.New("an event is truncated")
 
 // cursor reads an event; after a read past its end all others are of no use, and bad.
 type cursor struct {
-	rest []byte
-	bad  bool
+	rest    []byte
+	overrun bool
 }
 
 func (c *cursor) take(n int) []byte {
 	if n < 0 || n > len(c.rest) {
-		c.bad = true
+		c.overrun = true
 		return make([]byte, max(0, min(n, 16)))
 	}
 	out := c.rest[:n]
@@ -82,8 +82,8 @@ func (c *cursor) take(n int) []byte {
 
 func (c *cursor) byte() byte { return c.take(1)[0] }
 
-// number is one of 1 to 9 bytes, as lengths are written.
-func (c *cursor) number() int {
+// lengthEncodedInt is one of 1 to 9 bytes, as lengths are written.
+func (c *cursor) lengthEncodedInt() int {
 	size := map[byte]int{252: 2, 253: 3, 254: 8}
 	first := c.byte()
 	if size[first] == 0 {
@@ -93,14 +93,14 @@ func (c *cursor) number() int {
 	copy(b, c.take(size[first]))
 	n := binary.LittleEndian.Uint64(b)
 	if n > MaxEventSize {
-		c.bad = true
+		c.overrun = true
 		return 0
 	}
 	return int(n)
 }
 
-// packed is a number whose first byte says by the ones at its low end how many more follow.
-func (c *cursor) packed() uint64 {
+// varint is a number whose first byte says by the ones at its low end how many more follow.
+func (c *cursor) varint() uint64 {
 	first := c.byte()
 	more := bits.TrailingZeros8(^first)
 	rest := make([]byte, 8)
@@ -108,23 +108,23 @@ func (c *cursor) packed() uint64 {
 	return uint64(first)>>(more+1) | binary.LittleEndian.Uint64(rest)<<max(0, 7-more)
 }
 
-func tableOf(e event) (id uint64, t *Table, err error) {
+func parseTableMap(e event) (id uint64, t *Table, err error) {
 	c := &cursor{rest: e.body}
 	id = tableID(c.take(6))
 	c.take(2)
-	t = &Table{event: e}
+	t = &Table{mapEvent: e}
 	t.Schema = string(c.take(int(c.byte())))
 	c.take(1)
 	t.Name = string(c.take(int(c.byte())))
 	c.take(1)
-	kinds := c.take(c.number())
-	metas := &cursor{rest: c.take(c.number())}
+	kinds := c.take(c.lengthEncodedInt())
+	metas := &cursor{rest: c.take(c.lengthEncodedInt())}
 	for _, kind := range kinds {
 		column := Column{kind: kind}
 		switch kind {
-		case kindFloat, kindDouble, kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobPacked, kindGeometry, kindJSON, kindVector, kindTimestamp2, kindDatetime2, kindTime2:
+		case kindFloat, kindDouble, kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobCompressed, kindGeometry, kindJSON, kindVector, kindTimestamp2, kindDatetime2, kindTime2:
 			column.meta = uint16(metas.byte())
-		case kindVarchar, kindVarString, kindVarcharPacked, kindBit:
+		case kindVarchar, kindVarString, kindVarcharCompressed, kindBit:
 			column.meta = binary.LittleEndian.Uint16(metas.take(2))
 		case kindDecimal, kindString, kindEnum, kindSet:
 			column.meta = binary.BigEndian.Uint16(metas.take(2))
@@ -133,21 +133,21 @@ func tableOf(e event) (id uint64, t *Table, err error) {
 			return id, t, fmt.Errorf("%s.%s has a column of unsupported type %d", t.Schema, t.Name, kind)
 		}
 		if kind == kindString {
-			column = fixedString(column.meta)
+			column = decodeStringColumn(column.meta)
 		}
-		if !column.sound() {
+		if !column.hasValidMetadata() {
 			return id, t, fmt.Errorf("%s.%s has a column of type %d with invalid metadata %d", t.Schema, t.Name, column.kind, column.meta)
 		}
 		t.Columns = append(t.Columns, column)
 	}
-	if c.bad || metas.bad || len(metas.rest) > 0 {
-		return id, t, errShort
+	if c.overrun || metas.overrun || len(metas.rest) > 0 {
+		return id, t, errTruncatedEvent
 	}
 	return id, t, nil
 }
 
-// sound says that a column's values can have that size.
-func (c Column) sound() bool {
+// hasValidMetadata says that a column's values can have that size.
+func (c Column) hasValidMetadata() bool {
 	high, low := c.meta>>8, c.meta&0xff
 	switch c.kind {
 	case kindDecimal:
@@ -158,15 +158,15 @@ func (c Column) sound() bool {
 		return low > 0 && low <= 8
 	case kindBit:
 		return low < 8 && high <= 8 && c.meta > 0
-	case kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobPacked, kindGeometry, kindJSON, kindVector:
+	case kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobCompressed, kindGeometry, kindJSON, kindVector:
 		return c.meta > 0 && c.meta <= 4
 	}
 	return true
 }
 
-// fixedString: a CHAR's event says in its first byte also that it is an ENUM or a SET, and
+// decodeStringColumn: a CHAR's event says in its first byte also that it is an ENUM or a SET, and
 // in two bits of it, the other way round, that it has more than 255 bytes.
-func fixedString(meta uint16) Column {
+func decodeStringColumn(meta uint16) Column {
 	first, length := byte(meta>>8), meta&0xff
 	if first&0x30 != 0x30 {
 		return Column{kind: first | 0x30, meta: length | uint16(first&0x30^0x30)<<4}
@@ -178,9 +178,9 @@ func tableID(b []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(b)) | uint64(binary.LittleEndian.Uint16(b[4:]))<<32
 }
 
-// size takes a value's length off the cursor, where it is written, and says how long the
+// readValueSize takes a value's length off the cursor, where it is written, and says how long the
 // value is.
-func (c Column) size(in *cursor) int {
+func (c Column) readValueSize(in *cursor) int {
 	prefix := 0
 	switch c.kind {
 	case kindNull:
@@ -207,12 +207,12 @@ func (c Column) size(in *cursor) int {
 		return int(c.meta>>8) + int(c.meta&0xff+7)/8
 	case kindDecimal:
 		return decimalSize(int(c.meta>>8), int(c.meta&0xff))
-	case kindVarchar, kindVarString, kindVarcharPacked, kindString:
+	case kindVarchar, kindVarString, kindVarcharCompressed, kindString:
 		prefix = 1
 		if c.meta > 255 {
 			prefix = 2
 		}
-	case kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobPacked, kindGeometry, kindJSON, kindVector:
+	case kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobCompressed, kindGeometry, kindJSON, kindVector:
 		prefix = int(c.meta)
 	}
 	b := make([]byte, 4)

@@ -40,17 +40,17 @@ type Position struct {
 // Read shows the transactions of a relay log from a place on, through the newest file, for
 // as long as more is wanted. It ends before one that is still being written.
 func Read(from Position, show func(*Transaction) (more bool, err error)) error {
-	r := reader{show: show, tables: map[uint64]*Table{}}
-	for path, at := from.File, from.Offset; path != "" && !r.over; path, at = next(path), 0 {
-		if err := readFile(path, at, r.take); err != nil {
+	r := reader{visit: show, tables: map[uint64]*Table{}}
+	for path, at := from.File, from.Offset; path != "" && !r.stopped; path, at = nextLogFile(path), 0 {
+		if err := readFile(path, at, r.addEvent); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// next is the file behind one, empty: there is none.
-func next(path string) string {
+// nextLogFile is the file behind one, empty: there is none.
+func nextLogFile(path string) string {
 	base, number := strings.TrimSuffix(path, filepath.Ext(path)), strings.TrimPrefix(filepath.Ext(path), ".")
 	n, err := strconv.ParseUint(number, 10, 64)
 	if err != nil {
@@ -63,49 +63,49 @@ func next(path string) string {
 	return path
 }
 
-// most is how many bytes of one transaction are kept.
-const most = 256 << 20
+// maxTransactionBytes is how many bytes of one transaction are kept.
+const maxTransactionBytes = 256 << 20
 
 // reader puts events together.
 type reader struct {
-	size   int // of the rows of this transaction
-	show   func(*Transaction) (bool, error)
-	now    *Transaction
-	tables map[uint64]*Table
-	silent bool // foreign keys may have changed rows that are in no event
-	over   bool
+	rowBytes         int // of the rows of this transaction
+	visit            func(*Transaction) (bool, error)
+	current          *Transaction
+	tables           map[uint64]*Table
+	cascadesUnlogged bool // foreign keys may have changed rows that are in no event
+	stopped          bool
 }
 
-func (r *reader) take(e event) error {
+func (r *reader) addEvent(e event) error {
 	switch e.kind {
 	case StartEncryptionEvent:
 		return ErrEncrypted
 	case FormatEvent, StopEvent, RotateEvent, HeartbeatEvent, Heartbeat2Event, PreviousGTIDsEvent, CheckpointEvent, GTIDListEvent, annotateRowsEvent, rowsQueryEvent:
 		return nil
 	case GTIDEvent, TaggedGTIDEvent, MariaDBGTIDEvent:
-		if err := r.end(); err != nil {
+		if err := r.finishTransaction(); err != nil {
 			return err
 		}
-		r.now, r.size = &Transaction{GTID: gtidOf(e)}, 0
+		r.current, r.rowBytes = &Transaction{GTID: gtidOf(e)}, 0
 		clear(r.tables)
 		return nil
 	}
-	if r.now == nil { // it began before the place
+	if r.current == nil { // it began before the place
 		return nil
 	}
 	switch e.kind {
 	case XIDEvent, XAPrepareEvent:
-		r.now.Prepared = e.kind == XAPrepareEvent && !OnePhase(e.body)
-		return r.end()
+		r.current.Prepared = e.kind == XAPrepareEvent && !OnePhase(e.body)
+		return r.finishTransaction()
 	case QueryEvent:
-		return r.statement(e)
+		return r.addStatement(e)
 	case PayloadEvent: // its end is in it too
-		r.now.TruncatedReason = Compressed(e.kind)
-		return r.end()
+		r.current.TruncatedReason = Compressed(e.kind)
+		return r.finishTransaction()
 	}
-	if r.now.TruncatedReason == "" {
-		if err := r.rows(e); err != nil {
-			r.now.TruncatedReason = err.Error()
+	if r.current.TruncatedReason == "" {
+		if err := r.addRows(e); err != nil {
+			r.current.TruncatedReason = err.Error()
 		}
 	}
 	return nil
@@ -115,70 +115,70 @@ func (r *reader) take(e event) error {
 // it, and MariaDB as any other transaction.
 func OnePhase(body []byte) bool { return len(body) > 0 && body[0] != 0 }
 
-// end shows the transaction whose last event was read.
-func (r *reader) end() error {
-	if r.now == nil {
+// finishTransaction shows the transaction whose last event was read.
+func (r *reader) finishTransaction() error {
+	if r.current == nil {
 		return nil
 	}
-	r.now.Complete = true
-	more, err := r.show(r.now)
-	if r.now = nil; err == nil && !more {
-		r.over, err = true, errDone
+	r.current.Complete = true
+	more, err := r.visit(r.current)
+	if r.current = nil; err == nil && !more {
+		r.stopped, err = true, errDone
 	}
 	return err
 }
 
-func (r *reader) rows(e event) error {
+func (r *reader) addRows(e event) error {
 	switch e.kind {
 	case TableMapEvent:
-		id, t, err := tableOf(e)
+		id, t, err := parseTableMap(e)
 		r.tables[id] = t
 		return err
 	case writeRowsV1, updateRowsV1, deleteRowsV1, writeRowsV2, updateRowsV2, deleteRowsV2, partialUpdateRows:
-		if r.size += len(e.body); r.size > most {
-			return fmt.Errorf("more than %d MB of rows", most>>20)
+		if r.rowBytes += len(e.body); r.rowBytes > maxTransactionBytes {
+			return fmt.Errorf("more than %d MB of rows", maxTransactionBytes>>20)
 		}
-		changes, err := rowsOf(e, r.tables)
+		changes, err := parseRowsEvent(e, r.tables)
 		if len(changes) > 0 {
-			r.silent = r.silent || e.kind < writeRowsV2 || e.body[6]&cascadesLogged == 0 // flags follow an id of 6 bytes
-			changes[0].Table().Cascades = !r.silent
+			r.cascadesUnlogged = r.cascadesUnlogged || e.kind < writeRowsV2 || e.body[6]&cascadesLogged == 0 // flags follow an id of 6 bytes
+			changes[0].Table().Cascades = !r.cascadesUnlogged
 		}
-		r.now.Changes = append(r.now.Changes, changes...)
+		r.current.Changes = append(r.current.Changes, changes...)
 		return err
 	}
 	return errors.New(cmp.Or(Compressed(e.kind), fmt.Sprintf("an event of type %d", e.kind)))
 }
 
-// statement is any text, of which some only frame a transaction.
-func (r *reader) statement(e event) error {
-	text, err := statementOf(e)
+// addStatement is any text, of which some only frame a transaction.
+func (r *reader) addStatement(e event) error {
+	text, err := statementPrefix(e)
 	switch {
 	case err != nil:
 		return err
 	case strings.HasPrefix(text, "COMMIT"):
-		return r.end()
-	case !frames(text) && r.now.TruncatedReason == "": // also the end of a transaction in two phases, whose rows are locked until then
-		r.now.TruncatedReason = "a statement"
+		return r.finishTransaction()
+	case !isTransactionControl(text) && r.current.TruncatedReason == "": // also the end of a transaction in two phases, whose rows are locked until then
+		r.current.TruncatedReason = "a statement"
 	}
 	return nil
 }
 
-// statementOf is how the text of a query event begins.
-func statementOf(e event) (string, error) {
+// statementPrefix is how the text of a query event begins.
+func statementPrefix(e event) (string, error) {
 	c := &cursor{rest: e.body}
 	c.take(8)
 	schema := int(c.byte())
 	c.take(2)
 	variables := binary.LittleEndian.Uint16(c.take(2))
 	c.take(int(variables) + schema + 1)
-	if c.bad {
-		return "", errShort
+	if c.overrun {
+		return "", errTruncatedEvent
 	}
 	return string(c.rest[:min(len(c.rest), 16)]), nil
 }
 
-// frames says that a statement only frames what a transaction does.
-func frames(text string) bool {
+// isTransactionControl says that a statement only frames what a transaction does.
+func isTransactionControl(text string) bool {
 	word, _, _ := strings.Cut(text, " ")
 	return word == "BEGIN" || word == "COMMIT" || word == "SAVEPOINT" || strings.HasPrefix(text, "XA START") || strings.HasPrefix(text, "XA END")
 }
@@ -195,12 +195,12 @@ func ParseGTID(kind byte, server uint32, body []byte) (name string) {
 		id, n := c.take(16), binary.LittleEndian.Uint64(c.take(8))
 		name = fmt.Sprintf("%s:%d", UUID(id), n)
 	case TaggedGTIDEvent:
-		name = tagged(c)
+		name = parseTaggedGTID(c)
 	case MariaDBGTIDEvent:
 		n, domain := binary.LittleEndian.Uint64(c.take(8)), binary.LittleEndian.Uint32(c.take(4))
 		name = fmt.Sprintf("%d-%d-%d", domain, server, n)
 	}
-	if c.bad {
+	if c.overrun {
 		return ""
 	}
 	return name
@@ -211,17 +211,17 @@ func UUID(id []byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
 
-// tagged is the name in an event that is written as numbered fields, each number and each
+// parseTaggedGTID is the name in an event that is written as numbered fields, each number and each
 // byte of an id packed: of these the flags, the id, the number and the tag are the first.
-func tagged(c *cursor) string {
+func parseTaggedGTID(c *cursor) string {
 	for range 3 { // version, length, and the last field that a reader must know
-		c.packed()
+		c.varint()
 	}
-	field := func() uint64 { c.packed(); return c.packed() }
+	field := func() uint64 { c.varint(); return c.varint() }
 	field()
 	id := []byte{byte(field())}
 	for len(id) < 16 {
-		id = append(id, byte(c.packed()))
+		id = append(id, byte(c.varint()))
 	}
 	n := field() >> 1 // its lowest bit is the sign
 	tag := c.take(int(field()))

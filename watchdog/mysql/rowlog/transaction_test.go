@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestCascades: a log says itself whether it has the rows that foreign keys have changed. The
-// first is of MySQL 9.7.4, the second of the same server with innodb_native_foreign_keys.
+// TestCascades checks that a log shows whether it has the rows that foreign keys changed. Both logs are from MySQL
+// 9.7.4, the second with innodb_native_foreign_keys.
 func TestCascades(t *testing.T) {
 	sql, native := "testdata/mysql-keys.000001", "testdata/mysql-keys.000002"
 	for _, c := range []struct {
@@ -42,7 +42,7 @@ func TestCascades(t *testing.T) {
 	}
 }
 
-// TestPrepared: of XA transactions those alone are open that another one ends.
+// TestPrepared checks that only two-phase XA transactions count as prepared.
 func TestPrepared(t *testing.T) {
 	for path, want := range map[string][]bool{"testdata/mysql-keys.000001": {false, false, false, true, false, false}, "testdata/mariadb-keys.000001": {false, true, false, false}} {
 		var got []bool
@@ -58,9 +58,8 @@ func TestPrepared(t *testing.T) {
 	}
 }
 
-// TestCompressed: what cannot be read for an option is called by that. The logs are of MySQL
-// 9.7.4 and MariaDB 10.11.18: a row is written, changed and removed; MariaDB's has a long
-// statement too.
+// TestCompressed checks that an unreadable event is reported with the option that causes it. The logs are from MySQL
+// 9.7.4 and MariaDB 10.11.18, and insert, update and delete a row. MariaDB's also has a long statement.
 func TestCompressed(t *testing.T) {
 	payload, rows := "a compressed transaction (binlog_transaction_compression)", "a compressed transaction (log_bin_compress)"
 	for path, want := range map[string][]string{

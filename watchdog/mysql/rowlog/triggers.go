@@ -6,4 +6,4 @@ package rowlog
 const triggersRan = 1 << 14
 
 // WithoutTriggers has Statements of this table's rows ask for no triggers.
-func (t *Table) WithoutTriggers() { t.event.body[7] |= triggersRan >> 8 } // flags follow an id of 6 bytes
+func (t *Table) WithoutTriggers() { t.mapEvent.body[7] |= triggersRan >> 8 } // flags follow an id of 6 bytes

@@ -18,7 +18,7 @@ var ErrNoKey = errors.New("values of this type cannot be compared")
 // the bytes of strings in hexadecimal digits. A NULL is nil; there is false where the image
 // does not have the column.
 func (i *Image) Text(column int, unsigned bool) (text *string, there bool, err error) {
-	raw, there := i.cell(column)
+	raw, there := i.columnValue(column)
 	if !there || raw == nil {
 		return nil, there, nil
 	}

@@ -35,11 +35,11 @@ func FormatDescription(path string) (text string, err error) {
 func Statements(changes []Change, most int) (out []string) {
 	for len(changes) > 0 {
 		n, size := 1, changes[0].Size()
-		for n < len(changes) && changes[n].like(changes[0]) && size+changes[n].Size() < most {
+		for n < len(changes) && changes[n].fitsSameEvent(changes[0]) && size+changes[n].Size() < most {
 			size += changes[n].Size()
 			n++
 		}
-		out = append(out, encode(changes[0].Table().event.bytes())+"\n"+encode(written(changes[:n])))
+		out = append(out, encode(changes[0].Table().mapEvent.bytes())+"\n"+encode(rowsEvent(changes[:n])))
 		changes = changes[n:]
 	}
 	return out
@@ -53,16 +53,16 @@ func (c Change) Table() *Table {
 	return c.After.Table
 }
 
-// like says that two changes may be in one event.
-func (c Change) like(o Change) bool {
+// fitsSameEvent says that two changes may be in one event.
+func (c Change) fitsSameEvent(o Change) bool {
 	same := func(a, b *Image) bool {
-		return (a == nil) == (b == nil) && (a == nil || string(a.has) == string(b.has))
+		return (a == nil) == (b == nil) && (a == nil || string(a.columnBitmap) == string(b.columnBitmap))
 	}
 	return c.Table() == o.Table() && same(c.Before, o.Before) && same(c.After, o.After)
 }
 
-// written is the event that has rows of one table changed in one way.
-func written(changes []Change) []byte {
+// rowsEvent is the event that has rows of one table changed in one way.
+func rowsEvent(changes []Change) []byte {
 	first, t := changes[0], changes[0].Table()
 	kind := byte(updateRowsV2)
 	switch {
@@ -71,17 +71,17 @@ func written(changes []Change) []byte {
 	case first.After == nil:
 		kind = deleteRowsV2
 	}
-	body := append([]byte(nil), t.event.body[:6]...)
+	body := append([]byte(nil), t.mapEvent.body[:6]...)
 	body = append(body, lastOfStatement|noForeignKeys, 0)
-	if t.v1 {
+	if t.usesV1Events {
 		kind -= writeRowsV2 - writeRowsV1
 	} else {
 		body = append(body, 2, 0) // nothing more than its own length
 	}
-	body = append(body, lengthText(len(t.Columns))...)
+	body = append(body, encodeLength(len(t.Columns))...)
 	for _, i := range []*Image{first.Before, first.After} {
 		if i != nil {
-			body = append(body, i.has...)
+			body = append(body, i.columnBitmap...)
 		}
 	}
 	for _, c := range changes {
@@ -91,7 +91,7 @@ func written(changes []Change) []byte {
 			}
 		}
 	}
-	whole := append(append([]byte(nil), t.event.head...), body...)
+	whole := append(append([]byte(nil), t.mapEvent.head...), body...)
 	whole[TypeOffset] = kind
 	return whole
 }
@@ -107,7 +107,7 @@ func Inverse(changes []Change) []Change {
 
 func (e event) bytes() []byte { return append(append([]byte(nil), e.head...), e.body...) }
 
-func lengthText(n int) []byte {
+func encodeLength(n int) []byte {
 	if n < 251 {
 		return []byte{byte(n)}
 	}

@@ -11,22 +11,22 @@ import (
 
 // fileSummary is what one file tells.
 type fileSummary struct {
-	file  string
-	ext   extent
-	names map[int64]string // the wanted transactions, by where they begin
-	head  *string          // the set of all before it, nil where it has none
+	file          string
+	extent        extent
+	wanted        map[int64]string // the wanted transactions, by where they begin
+	previousGTIDs *string          // the set of all before it, nil where it has none
 
 	gtidList bool // head comes from the GTID list of a MariaDB binary log
 }
 
-// look reads the names of a log's transactions. next is the file that follows it, or nil for the newest one, which
+// summarizeFile reads the names of a log's transactions. next is the file that follows it, or nil for the newest one, which
 // a crash may have cut off anywhere.
-func look(path string, relay bool, next *fileSummary, want func(gtid string) bool) (fileSummary, error) {
-	s, sums := fileSummary{file: path, names: map[int64]string{}}, false
+func summarizeFile(path string, relay bool, next *fileSummary, want func(gtid string) bool) (fileSummary, error) {
+	s, sums := fileSummary{file: path, wanted: map[int64]string{}}, false
 	var err error
-	s.ext, err = walk(path, relay, math.MaxInt64, func(e event) error {
-		if sums && !e.sealed && e.kind != rowlog.FormatEvent { // that one changes as the log is closed
-			return fmt.Errorf("the event at position %d is damaged", e.at)
+	s.extent, err = walk(path, relay, math.MaxInt64, func(e event) error {
+		if sums && !e.checksumValid && e.kind != rowlog.FormatEvent { // that one changes as the log is closed
+			return fmt.Errorf("the event at position %d is damaged", e.offset)
 		}
 		switch e.kind {
 		case rowlog.FormatEvent:
@@ -34,25 +34,25 @@ func look(path string, relay bool, next *fileSummary, want func(gtid string) boo
 		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
 			name := rowlog.ParseGTID(e.kind, e.server, e.body)
 			if name == "" {
-				return fmt.Errorf("the transaction at position %d has no GTID", e.at)
+				return fmt.Errorf("the transaction at position %d has no GTID", e.offset)
 			}
 			if want(name) {
-				s.names[e.at] = name
+				s.wanted[e.offset] = name
 			}
 		case rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent:
 			if e.kind == rowlog.GTIDListEvent && relay { // it is the source's
 				return nil
 			}
 			s.gtidList = e.kind == rowlog.GTIDListEvent
-			text, known := headOf(e)
-			if s.head = &text; !known {
-				return fmt.Errorf("the GTID set at position %d is truncated", e.at)
+			text, known := parsePreviousGTIDs(e)
+			if s.previousGTIDs = &text; !known {
+				return fmt.Errorf("the GTID set at position %d is truncated", e.offset)
 			}
 		}
 		return nil
 	})
-	if err == nil && s.ext.torn && next != nil {
-		err = checkTornEnd(s, *next)
+	if err == nil && s.extent.truncated && next != nil {
+		err = checkTruncatedEnd(s, *next)
 	}
 	if err != nil {
 		return s, fmt.Errorf("read a log: %w", err)
@@ -60,21 +60,21 @@ func look(path string, relay bool, next *fileSummary, want func(gtid string) boo
 	return s, nil
 }
 
-// headOf is the set of all before a log, as its first events have it.
-func headOf(e event) (set string, known bool) {
+// parsePreviousGTIDs is the set of all before a log, as its first events have it.
+func parsePreviousGTIDs(e event) (set string, known bool) {
 	defer func() {
 		if recover() != nil { // it is shorter than it says
 			known = false
 		}
 	}()
 	if e.kind == rowlog.GTIDListEvent {
-		return listOf(e.body), true
+		return parseMariaDBGTIDList(e.body), true
 	}
-	return setOf(e.body), true
+	return parseMySQLGTIDSet(e.body), true
 }
 
-// listOf is MariaDB's: the last transaction of each writer in each domain.
-func listOf(b []byte) string {
+// parseMariaDBGTIDList is MariaDB's: the last transaction of each writer in each domain.
+func parseMariaDBGTIDList(b []byte) string {
 	var all []string
 	for n := binary.LittleEndian.Uint32(b) & (1<<28 - 1); n > 0; n-- {
 		domain, server, last := b[4:], b[8:], b[12:]
@@ -84,8 +84,8 @@ func listOf(b []byte) string {
 	return strings.Join(all, ",")
 }
 
-// setOf is MySQL's: the intervals of each server, and where there are any of each of its tags.
-func setOf(b []byte) (text string) {
+// parseMySQLGTIDSet is MySQL's: the intervals of each server, and where there are any of each of its tags.
+func parseMySQLGTIDSet(b []byte) (text string) {
 	number := binary.LittleEndian.Uint64
 	servers, tags := number(b), b[7] != 0
 	if tags {

@@ -8,7 +8,7 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// checkTornEnd returns an error unless the partial event at the end of an older binary log hides no logged commit.
+// checkTruncatedEnd returns an error unless the partial event at the end of an older binary log hides no logged commit.
 // next is the log that follows it.
 //
 // MariaDB leaves such an end when it is killed during a write, as on a full disk. Its crash recovery rolls the
@@ -16,12 +16,12 @@ import (
 // found complete. If those are the last complete ones that the file has now, nothing was cut off afterwards.
 //
 // MySQL removes the partial event during recovery, so there it is always damage.
-func checkTornEnd(torn, next fileSummary) error {
+func checkTruncatedEnd(torn, next fileSummary) error {
 	if !torn.gtidList || !next.gtidList {
 		return fmt.Errorf("%s is truncated but is not the newest log", torn.file)
 	}
 
-	recovered, err := lastOf(*next.head)
+	recovered, err := lastSequenceNumbers(*next.previousGTIDs)
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func checkTornEnd(torn, next fileSummary) error {
 
 	if !maps.Equal(complete, recovered) {
 		return fmt.Errorf("%s is truncated and may lack committed transactions: its complete transactions do not end at %q, where %s begins",
-			torn.file, *next.head, next.file)
+			torn.file, *next.previousGTIDs, next.file)
 	}
 	return nil
 }
@@ -40,19 +40,19 @@ func checkTornEnd(torn, next fileSummary) error {
 // lastComplete returns each writer's last sequence number in a MariaDB binary log or before it. Incomplete
 // transactions do not count.
 func lastComplete(log fileSummary) (map[gtidset.Source]uint64, error) {
-	last, err := lastOf(*log.head)
+	last, err := lastSequenceNumbers(*log.previousGTIDs)
 	if err != nil {
 		return nil, err
 	}
 
 	// The assembler holds one transaction at a time, because a log may have millions.
-	assembler := transactionAssembler{file: log.file, names: map[int64]string{}}
-	_, err = walk(log.file, false, log.ext.end, func(e event) error {
+	assembler := transactionAssembler{file: log.file, wanted: map[int64]string{}}
+	_, err = walk(log.file, false, log.extent.end, func(e event) error {
 		if e.kind == rowlog.MariaDBGTIDEvent {
-			clear(assembler.names)
-			assembler.names[e.at] = rowlog.ParseGTID(e.kind, e.server, e.body)
+			clear(assembler.wanted)
+			assembler.wanted[e.offset] = rowlog.ParseGTID(e.kind, e.server, e.body)
 		}
-		if err := assembler.event(e); err != nil || len(assembler.found) == 0 {
+		if err := assembler.addEvent(e); err != nil || len(assembler.found) == 0 {
 			return err
 		}
 

@@ -27,11 +27,11 @@ func TestPackageLogin(t *testing.T) {
 		"ALTER USER 'root'@'localhost'" + plugin + "'x'":             false,
 		"DROP USER " + account:                                       false,
 	} {
-		if got := harmless(text); got != want {
+		if got := isMaintenance(text); got != want {
 			t.Errorf("harmless(%q) = %t", text, got)
 		}
 	}
-	if got := kindOf(alter+"'secret'", ""); got != "ALTER USER" {
+	if got := summarizeStatement(alter+"'secret'", ""); got != "ALTER USER" {
 		t.Errorf("it is described as %q", got)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// longestEnd is more than the event by which a server closes a log can have: it names the
+// maxFinalEventBytes is more than the event by which a server closes a log can have: it names the
 // next file.
-const longestEnd = 4 << 10
+const maxFinalEventBytes = 4 << 10
 
 // ClosedCleanly says that a server has closed a log itself: one whose last event is another was open
 // when the server crashed, or still is. Of an encrypted one of MySQL's only its server can tell:
@@ -33,12 +33,12 @@ func ClosedCleanly(path string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	tail := make([]byte, min(info.Size(), longestEnd))
+	tail := make([]byte, min(info.Size(), maxFinalEventBytes))
 	if _, err := f.ReadAt(tail, info.Size()-int64(len(tail))); err != nil {
 		return false, err
 	}
-	if format := encryptedFormat(f); format != nil {
-		return closedEncrypted(format, tail, filepath.Base(path)), nil
+	if format := encryptedLogFormat(f); format != nil {
+		return encryptedLogIsClosed(format, tail, filepath.Base(path)), nil
 	}
 	for at := range max(0, len(tail)-HeaderSize+1) {
 		header := ParseHeader(tail[at:])
@@ -51,10 +51,10 @@ func ClosedCleanly(path string) (bool, error) {
 	return false, nil
 }
 
-// encryptedFormat is the first event of an encrypted log of MariaDB's, which is plain, as is
+// encryptedLogFormat is the first event of an encrypted log of MariaDB's, which is plain, as is
 // the next one; nil for any other log.
-func encryptedFormat(f io.ReaderAt) []byte {
-	start := make([]byte, longestEnd)
+func encryptedLogFormat(f io.ReaderAt) []byte {
+	start := make([]byte, maxFinalEventBytes)
 	n, _ := f.ReadAt(start, int64(len(Magic))) // what is not there says nothing
 	if n < HeaderSize {
 		return nil
@@ -66,10 +66,10 @@ func encryptedFormat(f io.ReaderAt) []byte {
 	return start[:length]
 }
 
-// closedEncrypted goes by what is plain in such a log: a flag of its first event, and the length
+// encryptedLogIsClosed goes by what is plain in such a log: a flag of its first event, and the length
 // of every other. The flag alone would not do: a server that cuts a log short after a crash, as
 // a replica of semi-sync, clears it too.
-func closedEncrypted(format, tail []byte, name string) bool {
+func encryptedLogIsClosed(format, tail []byte, name string) bool {
 	const inUse = 1
 	summed := format[len(format)-checksumSize-1] != 0 // the algorithm
 	return format[flagsAt]&inUse == 0 && slices.ContainsFunc(FinalEventLengths(name, summed), func(length int) bool {

@@ -14,14 +14,14 @@ import (
 const fullDisk = "mariadb-full-disk"
 
 func TestFindReadsPastARolledBackTransaction(t *testing.T) {
-	dir := copied(t, fullDisk)
+	dir := copyTestLogs(t, fullDisk)
 	path := filepath.Join(dir, "binlog.000001")
 	whole := readFile(t, path)
 	begin, _ := lastTwoGTIDPositions(t, path)
 
 	for size := begin + 1; size <= int64(len(whole)); size++ {
 		write(t, path, whole[:size])
-		found, _, err := logsIn(dir, false).Find(t.Context(), all)
+		found, _, err := logsIn(dir, false).Find(t.Context(), matchAll)
 		if err != nil {
 			t.Fatalf("log of %d bytes: %v", size, err)
 		}
@@ -54,13 +54,13 @@ func TestFindRefusesATruncationThatMayHideACommit(t *testing.T) {
 		"the next log has no GTID list":   {file: "binlog.000002", keep: 4},
 		"a relay log":                     {file: "binlog.000001", keep: int64(len(whole)), relay: true},
 	} {
-		dir := copied(t, fullDisk)
+		dir := copyTestLogs(t, fullDisk)
 		path := filepath.Join(dir, c.file)
 		write(t, path, readFile(t, path)[:c.keep])
 
 		logs := logsIn(dir, false)
 		logs.Relay = c.relay
-		if found, _, err := logs.Find(t.Context(), all); err == nil || !strings.Contains(err.Error(), "binlog.000001 is truncated") {
+		if found, _, err := logs.Find(t.Context(), matchAll); err == nil || !strings.Contains(err.Error(), "binlog.000001 is truncated") {
 			t.Errorf("%s: found %d transactions, error %v", name, len(found), err)
 		}
 	}
@@ -69,12 +69,12 @@ func TestFindRefusesATruncationThatMayHideACommit(t *testing.T) {
 // lastTwoGTIDPositions returns where the last transaction of a log begins, and the one before it.
 func lastTwoGTIDPositions(t *testing.T, path string) (last, previous int64) {
 	t.Helper()
-	summary, err := look(path, false, nil, all.Match)
-	if err != nil || !summary.ext.torn {
-		t.Fatalf("%s: torn %t, %v", path, summary.ext.torn, err)
+	summary, err := summarizeFile(path, false, nil, matchAll.Match)
+	if err != nil || !summary.extent.truncated {
+		t.Fatalf("%s: torn %t, %v", path, summary.extent.truncated, err)
 	}
 
-	positions := slices.Sorted(maps.Keys(summary.names))
+	positions := slices.Sorted(maps.Keys(summary.wanted))
 	return positions[len(positions)-1], positions[len(positions)-2]
 }
 
