@@ -13,7 +13,7 @@ import (
 // The files in testdata are those of real servers (MySQL 9.7.4, MariaDB
 // 10.11.18 and 11.8.9) that were killed: the binary logs of a source, and the relay logs
 // of its replica, whose applier was stopped half-way. A statement in MySQL's
-// has lines in it that look like the tool's own.
+// contains lines that look like mysqlbinlog's own.
 
 // engineOf returns a flavor without its series.
 func engineOf(flavor string) string {

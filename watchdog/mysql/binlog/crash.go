@@ -16,58 +16,92 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// Crashed is when the server was started again after a crash, zero for none: it has not
-// closed one of its binary logs since it last wrote a transaction that others have, too. own
-// says which they have not, and closed asks the server of a log that it alone can read.
+// Crashed returns when the server restarted after a crash, or zero if there was none. It looks for an unclosed binary
+// log after the last transaction that other nodes also have. isErrant identifies the transactions that they lack, and
+// askServer reports whether an encrypted log was closed.
 //
-// Whose transactions an encrypted log holds is not known. So a crash before such a log may be
-// made up for, or not: its time comes with rowlog.ErrEncrypted.
-func (l Logs) Crashed(ctx context.Context, own func(gtid string) bool, closed func(ctx context.Context, log string) (bool, error)) (again time.Time, err error) {
+// The transactions in an encrypted log are unknown, so a crash before such a log may no longer matter. Its time is then
+// returned together with rowlog.ErrEncrypted.
+func (l Logs) Crashed(ctx context.Context, isErrant func(gtid string) bool, askServer func(ctx context.Context, log string) (bool, error)) (restartedAt time.Time, err error) {
 	files, err := l.files()
 	if err != nil {
-		return again, fmt.Errorf("list logs: %w", err)
+		return time.Time{}, fmt.Errorf("list logs: %w", err)
 	}
-	var unread error
-	for i := len(files) - 2; i >= 0; i-- { // the last one is open
-		whole, err := rowlog.ClosedCleanly(files[i])
-		if errors.Is(err, rowlog.ErrEncrypted) {
-			whole, err = closed(ctx, filepath.Base(files[i]))
-		}
+
+	var encryptedErr error
+	for i := len(files) - 2; i >= 0; i-- { // the last one is still open
+		closed, err := closedCleanly(ctx, files[i], askServer)
 		if err != nil {
-			return again, err
+			return time.Time{}, err
 		}
-		if !whole {
-			again, err = creationTime(files[i+1])
-			return again, cmp.Or(err, unread)
+		if !closed {
+			restartedAt, err = creationTime(files[i+1])
+			return restartedAt, cmp.Or(err, encryptedErr)
 		}
-		found, _, err := firstIn(ctx, files[i], func(gtid string) bool { return !own(gtid) }, ownerSampleSize)
+
+		shared, _, err := firstIn(ctx, files[i], func(gtid string) bool { return !isErrant(gtid) }, ownerSampleSize)
 		if errors.Is(err, rowlog.ErrEncrypted) {
-			unread = err
-		} else if err != nil || found.GTID != "" {
-			return again, err
+			encryptedErr = err
+		} else if err != nil || shared.GTID != "" {
+			return time.Time{}, err
 		}
 	}
-	return again, nil
+	return time.Time{}, nil
 }
 
-// creationTime is the time of a log's first event. Where that is encrypted it is when the file was
-// made, and long ago on a file system that does not say.
+// closedCleanly reports whether the server has closed a log. It calls askServer if only the server can decrypt it.
+func closedCleanly(ctx context.Context, path string, askServer func(ctx context.Context, log string) (bool, error)) (bool, error) {
+	closed, err := rowlog.ClosedCleanly(path)
+	if errors.Is(err, rowlog.ErrEncrypted) {
+		return askServer(ctx, filepath.Base(path))
+	}
+	return closed, err
+}
+
+// creationTime returns the timestamp of a log's first event. For an encrypted log it returns the file's birth time, or
+// the Unix epoch if the file system does not record one.
 func creationTime(path string) (time.Time, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return time.Time{}, err
 	}
 	defer f.Close()
-	head := make([]byte, idPrefixSize)
-	if _, err := io.ReadFull(f, head); err != nil {
+
+	prefix := make([]byte, idPrefixSize)
+	if _, err := io.ReadFull(f, prefix); err != nil {
 		return time.Time{}, err
 	}
-	if errors.Is(rowlog.CheckMagic(head[:len(rowlog.Magic)]), rowlog.ErrEncrypted) {
-		var file unix.Statx_t
-		if unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &file) != nil || file.Mask&unix.STATX_BTIME == 0 {
-			return time.Unix(0, 0), nil
-		}
-		return time.Unix(file.Btime.Sec, 0), nil
+	if !errors.Is(rowlog.CheckMagic(prefix[:len(rowlog.Magic)]), rowlog.ErrEncrypted) {
+		return time.Unix(int64(binary.LittleEndian.Uint32(prefix[4:])), 0), nil
 	}
-	return time.Unix(int64(binary.LittleEndian.Uint32(head[4:])), 0), nil
+
+	var stat unix.Statx_t
+	if unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &stat) != nil || stat.Mask&unix.STATX_BTIME == 0 {
+		return time.Unix(0, 0), nil
+	}
+	return time.Unix(stat.Btime.Sec, 0), nil
+}
+
+// CrashedSince reports whether the server has left a binary log unclosed, which only a crash does, since [Logs.Newest]
+// returned newest. askServer reports whether an encrypted log was closed.
+func (l Logs) CrashedSince(ctx context.Context, newest string, askServer func(ctx context.Context, log string) (bool, error)) (bool, error) {
+	files, err := l.files()
+	if err != nil {
+		return false, fmt.Errorf("list logs: %w", err)
+	}
+
+	for i := len(files) - 1; i > 0; i-- { // the last one is still open
+		if id, err := logID(files[i]); err == nil && id == newest {
+			break
+		}
+
+		closed, err := closedCleanly(ctx, files[i-1], askServer)
+		if err != nil {
+			return false, err
+		}
+		if !closed {
+			return true, nil
+		}
+	}
+	return false, nil
 }

@@ -9,166 +9,176 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// Effect is what a transaction does, as its own events tell.
+// Effect is what a transaction does, according to its events.
 type Effect struct {
-	// Descriptions names the tables whose rows it changes, as "rows in schema.table", and
-	// its other statements by their kind and what they are about; never values.
+	// Descriptions lists the changed tables as "rows in schema.table", and other statements by their keywords and object.
+	// It never contains values.
 	Descriptions []string
-	// Dataless says that it changes neither rows nor definitions, but for the tables
-	// in Emptied. Whatever is not known to be so is not.
+	// Dataless means that the transaction is known to change neither rows nor definitions, except for the tables in
+	// Emptied.
 	Dataless bool
-	// Emptied are the tables that statements take every row of. That is nothing where
-	// no restart keeps their rows either.
+	// Emptied are the tables from which a statement deletes all rows. For a MEMORY table, that changes nothing that
+	// would survive a restart.
 	Emptied []Table
-	// OnlyRemoves says that it makes nothing: all that it does is maintenance, or to take
-	// something away.
+	// OnlyRemoves means that the transaction creates nothing: it only does maintenance, or empties or drops objects.
 	OnlyRemoves bool
-	// Partial says that it may have changed more than the logs tell.
+	// Partial means that binary log filters may have omitted some of its changes.
 	Partial bool
 }
 
 // Table is a table's name.
 type Table struct{ Schema, Table string }
 
-// Describe reads the events of a transaction that was found in the logs of the
-// server with this server_id. Each is looked at as bytes: a tool's text could not
-// be told from a statement's.
-func Describe(t Transaction, self uint32) (Effect, error) {
-	src := fileCache{}
-	defer src.close()
-	d := effectCollector{dataless: true}
-	format := func(e event) { d.checksum = checksumBytes(e.body) }
-	err := src.forEachEvent(t.Format, format)
+// Describe determines the effect of a transaction from the logs of the server with the given server_id. It parses the
+// events itself, because in mysqlbinlog's output a statement's text can imitate the tool's own lines.
+func Describe(t Transaction, serverID uint32) (Effect, error) {
+	files := fileCache{}
+	defer files.close()
+
+	c := effectCollector{dataless: true}
+	err := files.forEachEvent(t.Format, func(e event) { c.checksum = checksumBytes(e.body) })
 	for i := 0; i < len(t.Events) && err == nil; i++ {
-		err = src.forEachEvent(t.Events[i], d.addEvent)
+		err = files.forEachEvent(t.Events[i], c.addEvent)
 	}
 	if err != nil {
 		return Effect{}, fmt.Errorf("inspect transaction %s: %w", t.GTID, err)
 	}
-	if len(d.descriptions) == 0 {
-		d.descriptions = []string{"an empty transaction"}
+
+	if len(c.descriptions) == 0 {
+		c.descriptions = []string{"an empty transaction"}
 	}
-	partial := d.dataless && d.inTransaction && d.server != self
+
+	// A replica with binary log filters applies a replicated transaction's rows, but logs only BEGIN and COMMIT.
+	partial := c.dataless && c.inTransaction && c.server != serverID
 	if partial {
-		d.dataless = false
-		d.describe("changes that binlog_ignore_db or binlog_do_db may have filtered out")
+		c.dataless = false
+		c.describe("changes that binlog_ignore_db or binlog_do_db may have filtered out")
 	}
-	return Effect{Descriptions: d.descriptions, Dataless: d.dataless, Emptied: d.emptied, OnlyRemoves: !d.mayCreate, Partial: partial}, nil
+
+	return Effect{
+		Descriptions: c.descriptions,
+		Dataless:     c.dataless,
+		Emptied:      c.emptied,
+		OnlyRemoves:  !c.mayCreate,
+		Partial:      partial,
+	}, nil
 }
 
-// forEachEvent shows each event of a stretch, with its body where that is short enough.
-func (s *fileCache) forEachEvent(p FileRange, show func(event)) error {
-	if err := s.open(p.File); err != nil {
+// forEachEvent calls visit for each event in a range. Events that Describe needs include their body, unless it is too
+// large.
+func (c *fileCache) forEachEvent(part FileRange, visit func(event)) error {
+	if err := c.open(part.File); err != nil {
 		return err
 	}
 
-	r := rowlog.NewEventReader(io.NewSectionReader(s.f, p.Offset, p.Length), p.Length)
+	r := rowlog.NewEventReader(io.NewSectionReader(c.f, part.Offset, part.Length), part.Length)
 	for r.Remaining() > 0 {
-		at := p.Offset + p.Length - r.Remaining()
+		offset := part.Offset + part.Length - r.Remaining()
 		header, err := r.Peek()
 		if err != nil {
 			return err
 		}
 		if !header.ValidLength() || header.Length > r.Remaining() {
-			return fmt.Errorf("%s: no valid event at position %d", p.File, at)
+			return fmt.Errorf("%s: no valid event at position %d", part.File, offset)
 		}
 
 		withBody := needsBody(header.Type) || header.Type == rowlog.TableMapEvent || header.Type == rowlog.XAPrepareEvent
-		e, err := readEvent(r, header, at, withBody)
+		e, err := readEvent(r, header, offset, withBody)
 		if err != nil {
 			return err
 		}
-		show(e)
+		visit(e)
 	}
 	return nil
 }
 
-// effectCollector gathers what the events of one transaction do.
+// effectCollector accumulates the effect of one transaction's events.
 type effectCollector struct {
-	checksum     int
+	checksum      int    // bytes at the end of each event
+	server        uint32 // the server_id of the original writer
+	inTransaction bool   // the events are wrapped in BEGIN and COMMIT
+
 	descriptions []string
 	dataless     bool
 	emptied      []Table
-	mayCreate    bool // it may
-	// A replica whose binary log is filtered changes the rows of a transaction that
-	// it was sent, and logs BEGIN and COMMIT: of such a group, what is there is not
-	// all that it does.
-	server        uint32 // which wrote it first
-	inTransaction bool
+	mayCreate    bool
 }
 
-func (d *effectCollector) addEvent(e event) {
+func (c *effectCollector) addEvent(e event) {
 	switch e.kind {
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
-		d.server = e.server
-		d.inTransaction = e.kind == rowlog.MariaDBGTIDEvent && !isStandalone(e)
-	case rowlog.XIDEvent:
+		c.server = e.server
+		c.inTransaction = e.kind == rowlog.MariaDBGTIDEvent && !isStandalone(e)
+	case rowlog.XIDEvent: // a commit has no effect of its own
 	case rowlog.XAPrepareEvent:
 		if !rowlog.OnePhase(e.body) {
-			d.markDataChange()
-			d.describe("XA PREPARE")
+			c.markDataChange()
+			c.describe("XA PREPARE")
 		}
 	case rowlog.QueryEvent:
-		d.addStatement(e)
+		c.addStatement(e)
 	case rowlog.TableMapEvent:
-		d.markDataChange()
-		d.describe("rows in " + mappedTableName(e.body))
+		c.markDataChange()
+		c.describe("rows in " + mappedTableName(e.body))
 	case rowlog.PayloadEvent, rowlog.QueryCompressedEvent:
-		d.markDataChange()
-		d.describe(rowlog.Compressed(e.kind))
-	default: // rows, and whatever a later server writes
-		d.markDataChange()
+		c.markDataChange()
+		c.describe(rowlog.Compressed(e.kind))
+	default: // row events, and any type that a later server version adds
+		c.markDataChange()
 	}
 }
 
-func (d *effectCollector) markDataChange() { d.dataless, d.mayCreate = false, true }
+func (c *effectCollector) markDataChange() {
+	c.dataless = false
+	c.mayCreate = true
+}
 
-func (d *effectCollector) addStatement(e event) {
-	g := transactionAssembler{checksum: d.checksum}
-	text, known := g.statement(e)
-	if known && (text == "BEGIN" || isCommitOrRollback(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
-		d.inTransaction = true
+func (c *effectCollector) addStatement(e event) {
+	text, readable := statementOf(e.body, c.checksum)
+	if readable && (text == "BEGIN" || isCommitOrRollback(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
+		c.inTransaction = true
 		return
 	}
+
 	schema := schemaOf(e.body)
 	table, empties := emptiedTable(text, schema)
 	switch {
-	case !known:
-		d.markDataChange()
+	case !readable:
+		c.markDataChange()
 	case empties:
-		d.emptied = append(d.emptied, table)
-		// A DELETE fires triggers, whose rows no log by statements shows.
-		d.dataless = d.dataless && truncateStatement.MatchString(trimLeadingComments(text))
+		c.emptied = append(c.emptied, table)
+		// A DELETE fires triggers, whose changes a statement-based log does not show.
+		c.dataless = c.dataless && truncateStatement.MatchString(trimLeadingComments(text))
 	case dropStatement.MatchString(trimLeadingComments(text)) && !isMaintenance(text):
-		d.dataless = false
+		c.dataless = false
 	case !isMaintenance(text):
-		d.markDataChange()
+		c.markDataChange()
 	}
-	d.describe(summarizeStatement(text, schema))
+	c.describe(summarizeStatement(text, schema))
 }
 
-func (d *effectCollector) describe(what string) {
-	if !slices.Contains(d.descriptions, what) {
-		d.descriptions = append(d.descriptions, what)
+func (c *effectCollector) describe(description string) {
+	if !slices.Contains(c.descriptions, description) {
+		c.descriptions = append(c.descriptions, description)
 	}
 }
 
-// mappedTableName is the table that a map event names: after its number and the flags,
-// each name with its length before it and a zero after it.
+// mappedTableName returns "schema.table" from the body of a table map event.
 func mappedTableName(body []byte) string {
-	const at = 8
-	schema, rest, ok1 := readLengthPrefixed(body, at)
-	table, _, ok2 := readLengthPrefixed(body, rest)
-	if !ok1 || !ok2 {
+	const schemaOffset = 8 // after the table id and the flags
+	schema, tableOffset, schemaOK := readLengthPrefixed(body, schemaOffset)
+	table, _, tableOK := readLengthPrefixed(body, tableOffset)
+	if !schemaOK || !tableOK {
 		return "a table"
 	}
 	return schema + "." + table
 }
 
-func readLengthPrefixed(body []byte, at int) (text string, next int, ok bool) {
-	if at >= len(body) || at+1+int(body[at]) >= len(body) {
+// readLengthPrefixed reads a name that is stored as a length byte, the text and a zero byte.
+func readLengthPrefixed(body []byte, offset int) (text string, next int, ok bool) {
+	if offset >= len(body) || offset+1+int(body[offset]) >= len(body) {
 		return "", len(body), false
 	}
-	end := at + 1 + int(body[at])
-	return string(body[at+1 : end]), end + 1, true
+	end := offset + 1 + int(body[offset])
+	return string(body[offset+1 : end]), end + 1, true
 }

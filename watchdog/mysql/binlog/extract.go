@@ -9,26 +9,27 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// Extract writes transactions, whose events are all of one format, to w as a
-// log of their own, which the engine's tool replays: that format, and then
-// every event as it is in its file, byte by byte, the checksum included.
+// Extract writes transactions to w as a binary log that the engine's tool can replay. It copies their format
+// description event, which they must share, and then their events byte for byte, including checksums.
 func Extract(w io.Writer, list []Transaction) error {
-	src := fileCache{}
-	defer src.close()
+	files := fileCache{}
+	defer files.close()
+
 	if _, err := io.WriteString(w, rowlog.Magic); err != nil {
 		return err
 	}
-	for i, t := range list {
-		switch {
-		case t.Format != list[0].Format:
-			return fmt.Errorf("%s has a different log format from %s", t.GTID, list[0].GTID)
-		case i == 0:
-			if err := src.copy(w, t.Format); err != nil {
-				return err
-			}
+	if len(list) > 0 {
+		if err := files.copy(w, list[0].Format); err != nil {
+			return err
 		}
-		for _, p := range t.Events {
-			if err := src.copy(w, p); err != nil {
+	}
+
+	for _, t := range list {
+		if t.Format != list[0].Format {
+			return fmt.Errorf("%s has a different log format from %s", t.GTID, list[0].GTID)
+		}
+		for _, part := range t.Events {
+			if err := files.copy(w, part); err != nil {
 				return err
 			}
 		}
@@ -36,38 +37,38 @@ func Extract(w io.Writer, list []Transaction) error {
 	return nil
 }
 
-// fileCache keeps the file open that was read last.
+// fileCache keeps the most recently read file open.
 type fileCache struct{ f *os.File }
 
-func (s *fileCache) open(path string) error {
-	if s.f != nil && s.f.Name() == path {
+func (c *fileCache) open(path string) error {
+	if c.f != nil && c.f.Name() == path {
 		return nil
 	}
-	s.close()
+	c.close()
 	f, err := safefile.Open(path)
 	if err == nil {
-		s.f = f
+		c.f = f
 	}
 	return err
 }
 
-func (s *fileCache) copy(w io.Writer, p FileRange) error {
-	if err := s.open(p.File); err != nil {
+func (c *fileCache) copy(w io.Writer, part FileRange) error {
+	if err := c.open(part.File); err != nil {
 		return err
 	}
-	n, err := io.Copy(w, io.NewSectionReader(s.f, p.Offset, p.Length))
-	if err == nil && n != p.Length {
+	n, err := io.Copy(w, io.NewSectionReader(c.f, part.Offset, part.Length))
+	if err == nil && n != part.Length {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
-		return fmt.Errorf("copy from %s at %d: %w", p.File, p.Offset, err)
+		return fmt.Errorf("copy from %s at %d: %w", part.File, part.Offset, err)
 	}
 	return nil
 }
 
-func (s *fileCache) close() {
-	if s.f != nil {
-		_ = s.f.Close()
-		s.f = nil
+func (c *fileCache) close() {
+	if c.f != nil {
+		_ = c.f.Close()
+		c.f = nil
 	}
 }

@@ -1,78 +1,80 @@
 package binlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 )
 
-// Query says which transactions are looked for.
+// Query selects the transactions that [Logs.Find] returns.
 type Query struct {
 	Match func(gtid string) bool
-	// NoneBefore says that none of them is before a file that begins with that
-	// set of all before it.
-	NoneBefore func(head string) (bool, error)
+	// NoneBefore gets the set of all GTIDs before a file, and reports whether the search can stop at that file.
+	NoneBefore func(previousGTIDs string) (bool, error)
 }
 
-// Find looks for transactions in a log, and returns those that are whole in it,
-// in their order. Settled says that the files go back far enough for none to
-// be missed: that a file began with a set that the query calls settled. A
-// server that runs may write on meanwhile.
-func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled bool, err error) {
+// Find returns the complete transactions that match the query, in log order. reachedStart reports whether the files go
+// back far enough that none can have been purged, according to Query.NoneBefore. The server may keep writing meanwhile.
+func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, reachedStart bool, err error) {
 	files, err := l.files()
 	if err != nil {
 		return nil, false, fmt.Errorf("list logs: %w", err)
 	}
-	var scans []fileSummary
+
+	var summaries []fileSummary
 	var next *fileSummary
-	for i := len(files) - 1; i >= 0 && !settled; i-- {
-		s, err := summarizeFile(files[i], l.Relay, next, q.Match)
-		if err == nil {
-			err = ctx.Err()
-		}
-		if err == nil && s.previousGTIDs != nil {
-			settled, err = q.NoneBefore(*s.previousGTIDs)
-		}
-		if err != nil {
+	for i := len(files) - 1; i >= 0 && !reachedStart; i-- {
+		summary, err := summarizeFile(files[i], l.Relay, next, q.Match)
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, false, err
 		}
-		scans = append(scans, s)
-		next = &s
+		if summary.previousGTIDs != nil {
+			if reachedStart, err = q.NoneBefore(*summary.previousGTIDs); err != nil {
+				return nil, false, err
+			}
+		}
+		summaries = append(summaries, summary)
+		next = &summary
 	}
-	slices.Reverse(scans)
-	found, err = assembleTransactions(scans, l.Relay)
-	return found, settled, err
+
+	slices.Reverse(summaries)
+	found, err = assembleTransactions(summaries, l.Relay)
+	return found, reachedStart, err
 }
 
-// assembleTransactions goes through the same bytes once more, forward.
-func assembleTransactions(scans []fileSummary, relay bool) ([]Transaction, error) {
-	g := transactionAssembler{}
-	for _, s := range scans {
-		g.file, g.wanted = s.file, s.wanted
-		if _, err := walk(s.file, relay, s.extent.end, g.addEvent); err != nil {
+// assembleTransactions reads the summarised parts of the files again, oldest first, and returns the wanted transactions
+// that are complete.
+func assembleTransactions(summaries []fileSummary, relay bool) ([]Transaction, error) {
+	assembler := transactionAssembler{}
+	for _, summary := range summaries {
+		assembler.file = summary.file
+		assembler.wanted = summary.wanted
+		if _, err := walk(summary.file, relay, summary.extent.end, assembler.addEvent); err != nil {
 			return nil, fmt.Errorf("read a log: %w", err)
 		}
 	}
-	return g.found, nil
+	return assembler.found, nil
 }
 
-// Check reads a file that Extract wrote, and returns the set of its transactions, each of
-// which is whole, and their number.
+// Check verifies that every transaction in a file from [Extract] is complete, and returns their GTID set and number.
 func Check(flavor, path string) (set string, n int, err error) {
-	s, err := summarizeFile(path, true, nil, func(string) bool { return true })
+	summary, err := summarizeFile(path, true, nil, func(string) bool { return true })
 	if err != nil {
 		return "", 0, err
 	}
-	whole, err := assembleTransactions([]fileSummary{s}, true)
+
+	complete, err := assembleTransactions([]fileSummary{summary}, true)
 	switch {
 	case err != nil:
 		return "", 0, err
-	case len(whole) != s.extent.gtids:
-		return "", 0, fmt.Errorf("%s: only %d of %d transactions are complete", path, len(whole), s.extent.gtids)
-	case len(whole) == 0:
+	case len(complete) != summary.extent.gtids:
+		return "", 0, fmt.Errorf("%s: only %d of %d transactions are complete", path, len(complete), summary.extent.gtids)
+	case len(complete) == 0:
 		return "", 0, errors.New(path + " contains no transactions")
 	}
-	set, err = SetOf(flavor, whole)
-	return set, len(whole), err
+
+	set, err = SetOf(flavor, complete)
+	return set, len(complete), err
 }

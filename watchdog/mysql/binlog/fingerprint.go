@@ -24,7 +24,7 @@ type Fingerprint struct {
 	SHA256 string `json:"sha256"`
 }
 
-// FingerprintOf reads a transaction that was found in binary logs.
+// FingerprintOf computes the fingerprint of a transaction in the binary logs.
 func FingerprintOf(t Transaction) (Fingerprint, error) {
 	part := t.Events[0]
 	sum, err := digestOf(part)
@@ -53,7 +53,7 @@ func digestOf(p FileRange) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-var errStopReading = errors.New("the head of the log was read")
+var errStopReading = errors.New("the previous GTIDs were read")
 
 // Purged returns the set of all transactions before the oldest log. It reads only that log's first events.
 func (l Logs) Purged() (string, error) {
@@ -69,18 +69,18 @@ func (l Logs) Purged() (string, error) {
 
 // readPreviousGTIDs returns the set of all transactions before a log, which is recorded at its beginning.
 func readPreviousGTIDs(path string) (string, error) {
-	set, whole := "", false
+	set, ok := "", false
 	_, err := walk(path, false, math.MaxInt64, func(e event) error {
 		if e.kind != rowlog.PreviousGTIDsEvent && e.kind != rowlog.GTIDListEvent {
 			return nil
 		}
-		set, whole = parsePreviousGTIDs(e)
+		set, ok = parsePreviousGTIDs(e)
 		return errStopReading
 	})
 	switch {
 	case err != nil && !errors.Is(err, errStopReading):
 		return "", err
-	case !whole:
+	case !ok:
 		return "", fmt.Errorf("%s does not begin with a GTID set", path)
 	}
 	return set, nil

@@ -18,13 +18,14 @@ import (
 
 // Logs are the binary logs of a server, or the relay logs of one channel.
 type Logs struct {
-	Datadir  string // where relative paths begin
+	Datadir  string // relative paths start here
 	Basename string // path of the files without their number
-	Index    string // path of the list of them
+	Index    string // path of the index file
 	Relay    bool
 }
 
-// LogsOf are the files that a server's variables of that kind name.
+// LogsOf returns the logs that the server variables KIND_basename and KIND_index name, where kind is "log_bin" or
+// "relay_log".
 func LogsOf(datadir string, paths map[string]string, kind string, relay bool) Logs {
 	base, index := paths[kind+"_basename"], paths[kind+"_index"]
 	if index == "" {
@@ -33,79 +34,92 @@ func LogsOf(datadir string, paths map[string]string, kind string, relay bool) Lo
 	return Logs{Datadir: datadir, Basename: base, Index: index, Relay: relay}
 }
 
-// GTIDs are the transactions that the logs tell of, as a list for a server of the flavour.
-// The files are read from the last one back to one that begins with the set of
-// all before it. MariaDB's relay logs have none of their own, so all of them
-// are read.
+// GTIDs returns the set of all transactions in the logs and before them. It reads from the newest file back to the first
+// that records the GTIDs before it. MariaDB's relay logs record none of their own, so all of them are read.
 func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 	files, err := l.files()
 	if err != nil {
 		return "", fmt.Errorf("list logs: %w", err)
 	}
-	s := &gtidSetBuilder{mariadb: flavor == "mariadb"}
+
+	set := &gtidSetBuilder{mariadb: flavor == "mariadb"}
 	var next *fileSummary
-	for i := len(files) - 1; i >= 0; i-- {
-		var wrong error
-		one, err := summarizeFile(files[i], l.Relay, next, func(gtid string) bool {
-			wrong = cmp.Or(wrong, s.add(gtid))
-			return false // a log may have millions, which are not to be kept one by one
+	for _, path := range slices.Backward(files) {
+		var parseErr error
+		summary, err := summarizeFile(path, l.Relay, next, func(gtid string) bool {
+			parseErr = cmp.Or(parseErr, set.add(gtid))
+			return false // a log may have millions of transactions, too many to keep individually
 		})
-		if err := cmp.Or(err, wrong, ctx.Err()); err != nil {
+		if err := cmp.Or(err, parseErr, ctx.Err()); err != nil {
 			return "", err
 		}
-		if one.previousGTIDs != nil {
-			s.addList(*one.previousGTIDs)
-			return s.String(), nil
+
+		if summary.previousGTIDs != nil {
+			set.addList(*summary.previousGTIDs)
+			return set.String(), nil
 		}
-		next = &one
+		next = &summary
 	}
-	if !s.mariadb || !l.Relay {
+
+	if !set.mariadb || !l.Relay {
 		return "", fmt.Errorf("read the logs in %s: none begins with the GTID set of the previous logs", l.Index)
 	}
-	return s.String(), nil
+	return set.String(), nil
 }
 
-// maxIndexBytes bounds the list of logs, in bytes.
+// maxIndexBytes limits the size of an index file.
 const maxIndexBytes = 64 << 20
 
-// files are those of the index, oldest first, and any that is there with a
-// number after the last of them: a crash may have come before it was listed.
+// files returns the paths of the logs, oldest first. It includes files with a higher number than the last in the index,
+// because the server may have crashed before listing them.
 func (l Logs) files() ([]string, error) {
-	text, err := safefile.ReadFile(l.resolve(l.Index), maxIndexBytes)
+	index, err := safefile.ReadFile(l.resolve(l.Index), maxIndexBytes)
 	if err != nil {
 		return nil, err
 	}
-	var out []string
-	for line := range strings.Lines(string(text)) {
+
+	var listed []string
+	for line := range strings.Lines(string(index)) {
 		if line = strings.TrimSpace(line); line != "" {
-			out = append(out, l.resolve(line))
+			listed = append(listed, l.resolve(line))
 		}
 	}
-	last := uint64(0)
-	if len(out) > 0 {
-		if last, err = sequenceNumber(out[len(out)-1]); err != nil {
+
+	var last uint64
+	if len(listed) > 0 {
+		if last, err = sequenceNumber(listed[len(listed)-1]); err != nil {
 			return nil, err
 		}
 	}
+	unlisted, err := l.filesAfter(last)
+	if err != nil {
+		return nil, err
+	}
+	return append(listed, unlisted...), nil
+}
+
+// filesAfter returns the logs in the directory whose sequence number exceeds last, oldest first.
+func (l Logs) filesAfter(last uint64) ([]string, error) {
 	base := l.resolve(l.Basename)
 	entries, err := os.ReadDir(filepath.Dir(base))
 	if err != nil {
 		return nil, err
 	}
-	var later []string
-	for _, e := range entries {
-		path := filepath.Join(filepath.Dir(base), e.Name())
-		digits, is := strings.CutPrefix(path, base+".")
-		if n, err := strconv.ParseUint(digits, 10, 64); is && err == nil && n > last {
-			later = append(later, path)
+
+	var paths []string
+	for _, entry := range entries {
+		path := filepath.Join(filepath.Dir(base), entry.Name())
+		digits, hasBase := strings.CutPrefix(path, base+".")
+		if n, err := strconv.ParseUint(digits, 10, 64); hasBase && err == nil && n > last {
+			paths = append(paths, path)
 		}
 	}
-	slices.SortFunc(later, func(a, b string) int {
-		return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
-	})
-	return append(out, later...), nil
+
+	slices.SortFunc(paths, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) })
+	return paths, nil
 }
 
+// resolve makes a path absolute, relative to the datadir.
 func (l Logs) resolve(path string) string {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(l.Datadir, path)
@@ -121,24 +135,25 @@ func sequenceNumber(path string) (uint64, error) {
 	return n, nil
 }
 
-// Channels are the relay logs of every channel that there is: a channel with a
-// name has it in its files' names.
+// Channels returns the relay logs of each replication channel, given those of the default channel. A named channel has
+// its name appended to the base name.
 func Channels(l Logs) ([]Logs, error) {
-	base := l.resolve(l.Basename)
-	named, err := filepath.Glob(quote.Glob(base) + "-*.index")
+	namedIndexes, err := filepath.Glob(quote.Glob(l.resolve(l.Basename)) + "-*.index")
 	if err != nil {
 		return nil, err
 	}
-	out := []Logs{}
+
+	channels := []Logs{}
 	if _, err := os.Stat(l.resolve(l.Index)); err == nil {
-		out = append(out, l)
+		channels = append(channels, l)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	for _, index := range named {
+
+	for _, index := range namedIndexes {
 		if index != l.resolve(l.Index) {
-			out = append(out, Logs{Datadir: l.Datadir, Index: index, Basename: strings.TrimSuffix(index, ".index"), Relay: true})
+			channels = append(channels, Logs{Datadir: l.Datadir, Index: index, Basename: strings.TrimSuffix(index, ".index"), Relay: true})
 		}
 	}
-	return out, nil
+	return channels, nil
 }

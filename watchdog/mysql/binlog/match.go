@@ -1,6 +1,7 @@
 package binlog
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// SetOf is the set of transactions, as a list for a server of the flavour.
+// SetOf returns the GTID set of transactions, in the flavor's format.
 func SetOf(flavor string, list []Transaction) (string, error) {
 	s := &gtidSetBuilder{mariadb: flavor == "mariadb"}
 	for _, t := range list {
@@ -19,12 +20,11 @@ func SetOf(flavor string, list []Transaction) (string, error) {
 	return s.String(), nil
 }
 
-// SetMatcher tells the transactions of a set that a server wrote down. On MariaDB
-// a number stands for all before it of the same writer, so there it is those
-// after the last that but has of that writer.
-func SetMatcher(flavor, set, but string) (func(gtid string) bool, error) {
+// SetMatcher returns a function that reports whether a GTID is in set. A MariaDB GTID stands for all earlier ones of the
+// same domain and server, so there it matches only those after the corresponding GTID in except.
+func SetMatcher(flavor, set, except string) (func(gtid string) bool, error) {
 	if flavor == "mariadb" {
-		return mariaDBMatcher(set, but)
+		return mariaDBMatcher(set, except)
 	}
 
 	intervals, err := gtidset.ParseIntervals(strings.ToLower(set))
@@ -37,54 +37,54 @@ func SetMatcher(flavor, set, but string) (func(gtid string) bool, error) {
 	}, nil
 }
 
-func mariaDBMatcher(set, but string) (func(gtid string) bool, error) {
-	last, err := lastSequenceNumbers(set)
+func mariaDBMatcher(set, except string) (func(gtid string) bool, error) {
+	upTo, err := lastSequenceNumbers(set)
 	if err != nil {
 		return nil, err
 	}
-	before, err := lastSequenceNumbers(but)
+	after, err := lastSequenceNumbers(except)
 	if err != nil {
 		return nil, err
 	}
+
 	return func(gtid string) bool {
-		of, n, err := gtidset.Cut(gtid)
-		return err == nil && n > before[of] && n <= last[of]
+		source, n, err := gtidset.Cut(gtid)
+		return err == nil && n > after[source] && n <= upTo[source]
 	}, nil
 }
 
-// Contiguous says whether the transactions of a set of MariaDB that came from
-// other servers are all there: of each writer every number after the last that
-// is known elsewhere, or, of one known only here, after what is applied.
-// Who wrote the numbers in between is not known, so that a gap is no proof of
-// anything.
+// Contiguous verifies that found has all transactions of a MariaDB GTID set without a gap. For each server, these start
+// after its last GTID in known or, if known has none, after the domain's position in applied.
+//
+// Another server may have written the numbers in a gap, so an error means only that completeness cannot be shown.
 func Contiguous(set, known, applied string, found []Transaction) error {
 	want, err := lastSequenceNumbers(set)
 	if err != nil {
 		return err
 	}
-	elsewhere, err := lastSequenceNumbers(known)
+	lastKnown, err := lastSequenceNumbers(known)
 	if err != nil {
 		return err
 	}
-	upTo := map[string]uint64{} // by domain
-	for one := range gtidset.Elements(applied) {
-		of, n, err := gtidset.Cut(one)
+
+	appliedByDomain := map[string]uint64{}
+	for gtid := range gtidset.Elements(applied) {
+		source, n, err := gtidset.Cut(gtid)
 		if err != nil {
 			return err
 		}
-		upTo[of.Domain()] = n
+		appliedByDomain[source.Domain()] = n
 	}
-	there := map[string]bool{}
+
+	present := map[string]bool{}
 	for _, t := range found {
-		there[t.GTID] = true
+		present[t.GTID] = true
 	}
-	for of, last := range want {
-		from := elsewhere[of]
-		if from == 0 {
-			from = upTo[of.Domain()]
-		}
-		for n := from + 1; n <= last; n++ {
-			if gtid := fmt.Sprintf("%s-%d", of, n); !there[gtid] {
+
+	for source, last := range want {
+		after := cmp.Or(lastKnown[source], appliedByDomain[source.Domain()])
+		for n := after + 1; n <= last; n++ {
+			if gtid := fmt.Sprintf("%s-%d", source, n); !present[gtid] {
 				return fmt.Errorf("%s is not in the logs", gtid)
 			}
 		}
@@ -92,15 +92,15 @@ func Contiguous(set, known, applied string, found []Transaction) error {
 	return nil
 }
 
-// lastSequenceNumbers is the last number of each writer in a set of MariaDB.
+// lastSequenceNumbers returns the highest sequence number of each domain and server in a MariaDB GTID set.
 func lastSequenceNumbers(set string) (map[gtidset.Source]uint64, error) {
-	out := map[gtidset.Source]uint64{}
-	for one := range gtidset.Elements(set) {
-		of, n, err := gtidset.Cut(one)
+	last := map[gtidset.Source]uint64{}
+	for gtid := range gtidset.Elements(set) {
+		source, n, err := gtidset.Cut(gtid)
 		if err != nil {
 			return nil, err
 		}
-		out[of] = max(out[of], n)
+		last[source] = max(last[source], n)
 	}
-	return out, nil
+	return last, nil
 }

@@ -13,11 +13,11 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// idPrefixSize is the first event's time and the magic number before it.
+// idPrefixSize covers the magic number and the first event's timestamp.
 const idPrefixSize = 8
 
-// Newest names the log that is written now, and when it was begun: by both it is
-// seen that logs were removed and are numbered anew.
+// Newest identifies the log that is being written by its name and creation time. The time reveals a reset, after which
+// the names are reused.
 func (l Logs) Newest() (string, error) {
 	files, err := l.files()
 	if err != nil {
@@ -26,11 +26,12 @@ func (l Logs) Newest() (string, error) {
 	if len(files) == 0 {
 		return "", errors.New("find the newest log: no logs found")
 	}
-	newest, err := logID(files[len(files)-1])
+
+	id, err := logID(files[len(files)-1])
 	if err != nil {
 		return "", fmt.Errorf("inspect the newest log: %w", err)
 	}
-	return newest, nil
+	return id, nil
 }
 
 // End returns the name and size of the newest log. It changes whenever anything is written.
@@ -46,46 +47,57 @@ func (l Logs) End() (string, error) {
 	return fmt.Sprintf("%s:%d", info.Name(), info.Size()), nil
 }
 
+// logID returns "name@timestamp" for a log, with the bytes of its first event's timestamp in hex.
 func logID(path string) (string, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	head := make([]byte, idPrefixSize)
-	if _, err := io.ReadFull(f, head); err != nil {
+
+	prefix := make([]byte, idPrefixSize)
+	if _, err := io.ReadFull(f, prefix); err != nil {
 		return "", err
 	}
-	return filepath.Base(path) + "@" + hex.EncodeToString(head[4:]), nil
+	return filepath.Base(path) + "@" + hex.EncodeToString(prefix[4:]), nil
 }
 
-// ContinuesFrom says that a log that was the newest is still there, so that the logs
-// were not reset since: a transaction is what it was then.
+// ContinuesFrom reports whether a log that [Logs.Newest] once returned still exists. If so, the logs have not been reset
+// since, and their GTIDs still identify the same transactions.
 func (l Logs) ContinuesFrom(newest string) bool {
-	name, _, _ := strings.Cut(newest, "@")
-	is, err := logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name))
-	return err == nil && is == newest
+	id, err := l.currentID(newest)
+	return err == nil && id == newest
 }
 
-// ResetSince says that the logs are known to have been reset since one was the newest. That it has
-// expired does not say so.
+// currentID returns the logID of the file that now has the name in an earlier id.
+func (l Logs) currentID(id string) (string, error) {
+	name, _, _ := strings.Cut(id, "@")
+	return logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name))
+}
+
+// ResetSince reports whether the logs are known to have been reset since [Logs.Newest] returned newest. A log that has
+// merely been purged is no evidence.
 func (l Logs) ResetSince(newest string) bool {
-	name, _, _ := strings.Cut(newest, "@")
-	if is, err := logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name)); err == nil {
-		return is != newest
+	if id, err := l.currentID(newest); err == nil {
+		return id != newest
 	}
 	now, err := l.Newest()
 	return err == nil && WasReset(newest, now)
 }
 
-// WasReset says that logs were numbered anew between two answers of Newest.
-func WasReset(was, now string) bool {
-	wasFile, wasBegun, ok1 := strings.Cut(was, "@")
-	nowFile, nowBegun, ok2 := strings.Cut(now, "@")
-	before, err1 := sequenceNumber(wasFile)
-	after, err2 := sequenceNumber(nowFile)
-	if !ok1 || !ok2 || err1 != nil || err2 != nil || strings.TrimSuffix(wasFile, filepath.Ext(wasFile)) != strings.TrimSuffix(nowFile, filepath.Ext(nowFile)) {
+// WasReset reports whether the numbering of the logs has restarted between two results of [Logs.Newest].
+func WasReset(earlier, later string) bool {
+	earlierFile, earlierTime, ok1 := strings.Cut(earlier, "@")
+	laterFile, laterTime, ok2 := strings.Cut(later, "@")
+	earlierNumber, err1 := sequenceNumber(earlierFile)
+	laterNumber, err2 := sequenceNumber(laterFile)
+	if !ok1 || !ok2 || err1 != nil || err2 != nil {
 		return false
 	}
-	return after < before || after == before && wasBegun != nowBegun
+
+	baseName := func(file string) string { return strings.TrimSuffix(file, filepath.Ext(file)) }
+	if baseName(earlierFile) != baseName(laterFile) {
+		return false
+	}
+	return laterNumber < earlierNumber || laterNumber == earlierNumber && earlierTime != laterTime
 }

@@ -9,41 +9,42 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// gtidSetBuilder collects transactions one by one and writes them down shortly, as a list
-// that a server of the flavour reads. It only gathers: comparing is for those
-// who know what a set is.
+// gtidSetBuilder collects GTIDs and formats them compactly as a set that the server accepts. It does not normalise or
+// compare sets; package gtidset does that.
 type gtidSetBuilder struct {
 	mariadb   bool
-	lists     []string                      // lists, as a log's head has them
-	intervals map[gtidset.Source][]interval // by what stands before the number
+	lists     []string // complete sets, such as a log's previous GTIDs
+	intervals map[gtidset.Source][]interval
 }
 
-// interval are numbers from first through last.
+// interval is an inclusive range of sequence numbers.
 type interval struct{ first, last uint64 }
 
-// add takes one transaction, as source:7, source:tag:7, or domain-server-7.
+// add adds one GTID, in the form uuid:7, uuid:tag:7 or domain-server-7.
 func (s *gtidSetBuilder) add(gtid string) error {
-	writer, n, err := gtidset.Cut(gtid)
+	source, n, err := gtidset.Cut(gtid)
 	if err != nil {
 		return err
 	}
 	if s.intervals == nil {
 		s.intervals = map[gtidset.Source][]interval{}
 	}
-	of := s.intervals[writer]
-	switch last := len(of) - 1; {
-	case s.mariadb && last >= 0: // of one writer the largest stands for all
-		of[0].last = max(of[0].last, n)
-	case last >= 0 && of[last].last+1 == n:
-		of[last].last = n
+
+	intervals := s.intervals[source]
+	last := len(intervals) - 1
+	switch {
+	case s.mariadb && last >= 0: // the highest number stands for all of that source
+		intervals[0].last = max(intervals[0].last, n)
+	case last >= 0 && intervals[last].last+1 == n:
+		intervals[last].last = n
 	default:
-		of = append(of, interval{n, n})
+		intervals = append(intervals, interval{n, n})
 	}
-	s.intervals[writer] = of
+	s.intervals[source] = intervals
 	return nil
 }
 
-// addList takes a whole list.
+// addList adds a complete GTID set.
 func (s *gtidSetBuilder) addList(list string) {
 	if list != "" {
 		s.lists = append(s.lists, list)
@@ -52,16 +53,18 @@ func (s *gtidSetBuilder) addList(list string) {
 
 func (s *gtidSetBuilder) String() string {
 	parts := slices.Clone(s.lists)
-	for _, of := range slices.Sorted(maps.Keys(s.intervals)) {
-		spans := s.intervals[of]
+	for _, source := range slices.Sorted(maps.Keys(s.intervals)) {
+		intervals := s.intervals[source]
 		if s.mariadb {
-			parts = append(parts, fmt.Sprintf("%s-%d", of, spans[0].last))
+			parts = append(parts, fmt.Sprintf("%s-%d", source, intervals[0].last))
 			continue
 		}
-		text := string(of)
-		for _, sp := range spans {
-			if text += fmt.Sprintf(":%d", sp.first); sp.last > sp.first {
-				text += fmt.Sprintf("-%d", sp.last)
+
+		text := string(source)
+		for _, i := range intervals {
+			text += fmt.Sprintf(":%d", i.first)
+			if i.last > i.first {
+				text += fmt.Sprintf("-%d", i.last)
 			}
 		}
 		parts = append(parts, text)

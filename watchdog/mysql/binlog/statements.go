@@ -6,11 +6,10 @@ import (
 	"strings"
 )
 
-// maintenanceStatement are statements that servers log, as replicas may want them too,
-// and that change neither rows nor definitions. MariaDB's ANALYZE without TABLE
-// executes what follows it, and REPAIR VIEW changes a definition. A temporary
-// table is dropped for a session that has ended, and an event whose time came while
-// the server was down at its next start.
+// maintenanceStatement matches statements that servers log for their replicas, but that change neither rows nor
+// definitions. It requires TABLE, because MariaDB's ANALYZE otherwise executes a statement, and REPAIR VIEW changes a
+// definition. Servers also log DROP for the temporary tables of an ended session, and at startup for events that have
+// expired meanwhile.
 var maintenanceStatement = regexp.MustCompile(`(?is)^(FLUSH\s|(ANALYZE|OPTIMIZE|CHECK|REPAIR)\s+((NO_WRITE_TO_BINLOG|LOCAL)\s+)?TABLES?\b|` +
 	`DROP\s+(EVENT\b|(TEMPORARY|/\*!40005 TEMPORARY \*/)\s+TABLES?\b))`)
 
@@ -20,31 +19,31 @@ var maintenanceStatement = regexp.MustCompile(`(?is)^(FLUSH\s|(ANALYZE|OPTIMIZE|
 var packageLogin = regexp.MustCompile(`(?s)^ALTER USER (IF EXISTS )?'debian-sys-maint'@'localhost' ` +
 	`IDENTIFIED WITH '\w+' AS ('([^'\\]|\\.|'')*'|0x[[:xdigit:]]+)$`)
 
-// dropStatement are statements that only take away. MariaDB writes such itself when it
-// ends, after a crash, what a statement had begun.
+// dropStatement matches any DROP. MariaDB logs one automatically when crash recovery completes an interrupted
+// statement.
 var dropStatement = regexp.MustCompile(`(?i)^DROP\s`)
 
-// A name as servers quote it, and as people write it.
+// identifier matches a quoted or unquoted name.
 const identifier = "(`(?:[^`]|``)+`|\"(?:[^\"]|\"\")+\"|[\\w$]+)"
 
-// emptyTableStatement are statements that take every row of one table.
+// emptyTableStatement matches statements that delete all rows of one table.
 var emptyTableStatement = regexp.MustCompile(`(?is)^(?:TRUNCATE(?:\s+TABLE)?|DELETE\s+FROM)\s+` + identifier + `(?:\s*\.\s*` + identifier + `)?$`)
 
-// truncateStatement are those of them that fire no trigger.
+// truncateStatement matches TRUNCATE, which unlike DELETE fires no trigger.
 var truncateStatement = regexp.MustCompile(`(?i)^TRUNCATE\s`)
 
-// emptiedTable is the table that a statement empties, ok where it does nothing else.
-// Servers write such a statement themselves when a MEMORY table is first used after
-// a restart; their comment in it is no proof, as a client may write the same.
+// emptiedTable returns the table that a statement empties, if it does nothing else. A server logs such a statement when
+// a MEMORY table is first used after a restart. The comment that it adds is no proof, because a client can write it too.
 func emptiedTable(text, schema string) (t Table, ok bool) {
-	m := emptyTableStatement.FindStringSubmatch(strings.TrimRight(trimTrailingComment(trimLeadingComments(text)), "; \t\r\n"))
-	if m == nil {
+	text = strings.TrimRight(trimTrailingComment(trimLeadingComments(text)), "; \t\r\n")
+	match := emptyTableStatement.FindStringSubmatch(text)
+	if match == nil {
 		return Table{}, false
 	}
-	if m[2] == "" {
-		return Table{schema, unquote(m[1])}, schema != ""
+	if match[2] == "" {
+		return Table{schema, unquote(match[1])}, schema != ""
 	}
-	return Table{unquote(m[1]), unquote(m[2])}, true
+	return Table{unquote(match[1]), unquote(match[2])}, true
 }
 
 func unquote(name string) string {
@@ -55,7 +54,7 @@ func unquote(name string) string {
 	return strings.ReplaceAll(name[1:len(name)-1], quote+quote, quote)
 }
 
-// trimTrailingComment is a statement without the comment at its end.
+// trimTrailingComment removes a comment at the end of a statement.
 func trimTrailingComment(text string) string {
 	text = strings.TrimRight(text, "; \t\r\n")
 	if from := strings.LastIndex(text, "/*"); from > 0 && strings.HasSuffix(text, "*/") && trimLeadingComments(text[from:]) == "" {
@@ -64,14 +63,13 @@ func trimTrailingComment(text string) string {
 	return text
 }
 
-// isMaintenance says that a statement is known to change neither rows nor definitions.
+// isMaintenance reports whether a statement is known to change neither rows nor definitions.
 func isMaintenance(text string) bool {
 	text = strings.TrimRight(trimLeadingComments(text), "; \t\r\n")
 	return maintenanceStatement.MatchString(text) && !strings.Contains(text, ";") || packageLogin.MatchString(text)
 }
 
-// trimLeadingComments is a statement without the comments before it. One that a server
-// executes is no comment.
+// trimLeadingComments removes the comments before a statement, except for executable ones such as /*!40005 ... */.
 func trimLeadingComments(text string) string {
 	for {
 		text = strings.TrimSpace(text)
@@ -87,23 +85,27 @@ func trimLeadingComments(text string) string {
 }
 
 var (
-	// verbAndObject finds what a statement is about, where that is a plain name.
+	// verbAndObject captures a statement's keywords and the object that it applies to, if that has a simple name.
 	verbAndObject = regexp.MustCompile("(?is)^((?:CREATE|ALTER|DROP|TRUNCATE|RENAME|ANALYZE|OPTIMIZE|REPAIR|CHECK)\\s+(?:TABLE|DATABASE|SCHEMA|VIEW)|INSERT\\s+INTO|REPLACE\\s+INTO|UPDATE|DELETE\\s+FROM)" +
 		"\\s+(?:IF\\s+(?:NOT\\s+)?EXISTS\\s+)?((?:[\\w$]+|`[^`]*`)(?:\\.(?:[\\w$]+|`[^`]*`))?)(?:[\\s(;,]|$)")
-	// leadingWords are its first words; what follows may be a value or a password.
+	// leadingWords matches at most two words, because what follows may be a value or a password.
 	leadingWords = regexp.MustCompile(`(?i)^[a-z_]+(\s+[a-z_]+)?\b`)
 )
 
-// summarizeStatement says what a statement is in a few words, none of them a value.
+// summarizeStatement describes a statement in a few words, such as "ALTER TABLE shop.orders". It never includes a value.
 func summarizeStatement(text, schema string) string {
 	text = trimLeadingComments(text)
-	if m := verbAndObject.FindStringSubmatch(text); m != nil {
-		verb, what := normalizeKeywords(m[1]), strings.ReplaceAll(m[2], "`", "")
-		if !strings.Contains(what, ".") && schema != "" && !strings.HasSuffix(verb, "DATABASE") && !strings.HasSuffix(verb, "SCHEMA") {
-			what = schema + "." + what
+
+	if match := verbAndObject.FindStringSubmatch(text); match != nil {
+		verb := normalizeKeywords(match[1])
+		object := strings.ReplaceAll(match[2], "`", "")
+		namesSchema := strings.HasSuffix(verb, "DATABASE") || strings.HasSuffix(verb, "SCHEMA")
+		if !namesSchema && !strings.Contains(object, ".") && schema != "" {
+			object = schema + "." + object
 		}
-		return verb + " " + what
+		return verb + " " + object
 	}
+
 	if verb := leadingWords.FindString(text); verb != "" {
 		return normalizeKeywords(verb)
 	}
@@ -114,16 +116,39 @@ func normalizeKeywords(words string) string {
 	return strings.ToUpper(strings.Join(strings.Fields(words), " "))
 }
 
-// schemaOf is the schema that a query event was executed in.
+// schemaOf returns the default schema from the body of a query event.
 func schemaOf(body []byte) string {
-	const schemaAt, statusAt, fixed = 8, 11, 13
-	if len(body) < fixed {
+	if len(body) < queryFixedSize {
 		return ""
 	}
-	from := fixed + int(binary.LittleEndian.Uint16(body[statusAt:]))
-	to := from + int(body[schemaAt])
+
+	from := queryFixedSize + int(binary.LittleEndian.Uint16(body[queryStatusLengthOffset:]))
+	to := from + int(body[querySchemaLengthOffset])
 	if to > len(body) {
 		return ""
 	}
 	return string(body[from:to])
+}
+
+// The body of a query event has a fixed part, the status variables, the schema name, a zero byte and the statement.
+const (
+	querySchemaLengthOffset = 8
+	queryStatusLengthOffset = 11
+	queryFixedSize          = 13
+)
+
+// statementOf returns the statement from the body of a query event, which ends with checksumSize bytes of checksum. ok
+// is false if the body is missing or too short.
+func statementOf(body []byte, checksumSize int) (text string, ok bool) {
+	if len(body) < queryFixedSize {
+		return "", false
+	}
+
+	statusLength := int(binary.LittleEndian.Uint16(body[queryStatusLengthOffset:]))
+	from := queryFixedSize + statusLength + int(body[querySchemaLengthOffset]) + 1
+	to := len(body) - checksumSize
+	if from > to {
+		return "", false
+	}
+	return string(body[from:to]), true
 }

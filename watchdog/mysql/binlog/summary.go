@@ -9,107 +9,134 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// fileSummary is what one file tells.
+// fileSummary is the result of a first pass over one log file.
 type fileSummary struct {
 	file          string
 	extent        extent
-	wanted        map[int64]string // the wanted transactions, by where they begin
-	previousGTIDs *string          // the set of all before it, nil where it has none
+	wanted        map[int64]string // the GTIDs of the wanted transactions, by their offset
+	previousGTIDs *string          // the set of all GTIDs before this file; nil if it records none
 
-	gtidList bool // head comes from the GTID list of a MariaDB binary log
+	gtidList bool // previousGTIDs comes from the GTID list of a MariaDB binary log
 }
 
-// summarizeFile reads the names of a log's transactions. next is the file that follows it, or nil for the newest one, which
-// a crash may have cut off anywhere.
+// summarizeFile validates a log's events and passes each GTID to want. next is the summary of the following file, or nil
+// for the newest one, which a crash may have truncated anywhere.
 func summarizeFile(path string, relay bool, next *fileSummary, want func(gtid string) bool) (fileSummary, error) {
-	s, sums := fileSummary{file: path, wanted: map[int64]string{}}, false
+	summary := fileSummary{file: path, wanted: map[int64]string{}}
+	hasChecksums := false
+
 	var err error
-	s.extent, err = walk(path, relay, math.MaxInt64, func(e event) error {
-		if sums && !e.checksumValid && e.kind != rowlog.FormatEvent { // that one changes as the log is closed
+	summary.extent, err = walk(path, relay, math.MaxInt64, func(e event) error {
+		// The format description is exempt, because it changes when the log is closed.
+		if hasChecksums && !e.checksumValid && e.kind != rowlog.FormatEvent {
 			return fmt.Errorf("the event at position %d is damaged", e.offset)
 		}
+
 		switch e.kind {
 		case rowlog.FormatEvent:
-			sums = checksumBytes(e.body) > 0
+			hasChecksums = checksumBytes(e.body) > 0
+
 		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
-			name := rowlog.ParseGTID(e.kind, e.server, e.body)
-			if name == "" {
+			gtid := rowlog.ParseGTID(e.kind, e.server, e.body)
+			if gtid == "" {
 				return fmt.Errorf("the transaction at position %d has no GTID", e.offset)
 			}
-			if want(name) {
-				s.wanted[e.offset] = name
+			if want(gtid) {
+				summary.wanted[e.offset] = gtid
 			}
+
 		case rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent:
-			if e.kind == rowlog.GTIDListEvent && relay { // it is the source's
+			if e.kind == rowlog.GTIDListEvent && relay { // that list describes the source's log
 				return nil
 			}
-			s.gtidList = e.kind == rowlog.GTIDListEvent
-			text, known := parsePreviousGTIDs(e)
-			if s.previousGTIDs = &text; !known {
+			set, ok := parsePreviousGTIDs(e)
+			summary.previousGTIDs = &set
+			summary.gtidList = e.kind == rowlog.GTIDListEvent
+			if !ok {
 				return fmt.Errorf("the GTID set at position %d is truncated", e.offset)
 			}
 		}
 		return nil
 	})
-	if err == nil && s.extent.truncated && next != nil {
-		err = checkTruncatedEnd(s, *next)
+
+	if err == nil && summary.extent.truncated && next != nil {
+		err = checkTruncatedEnd(summary, *next)
 	}
 	if err != nil {
-		return s, fmt.Errorf("read a log: %w", err)
+		return summary, fmt.Errorf("read a log: %w", err)
 	}
-	return s, nil
+	return summary, nil
 }
 
-// parsePreviousGTIDs is the set of all before a log, as its first events have it.
-func parsePreviousGTIDs(e event) (set string, known bool) {
+// parsePreviousGTIDs decodes MySQL's Previous_gtids event or MariaDB's Gtid_list event. ok is false if it is truncated.
+func parsePreviousGTIDs(e event) (set string, ok bool) {
 	defer func() {
-		if recover() != nil { // it is shorter than it says
-			known = false
+		if recover() != nil { // the parsers read out of range
+			ok = false
 		}
 	}()
+
 	if e.kind == rowlog.GTIDListEvent {
 		return parseMariaDBGTIDList(e.body), true
 	}
 	return parseMySQLGTIDSet(e.body), true
 }
 
-// parseMariaDBGTIDList is MariaDB's: the last transaction of each writer in each domain.
+// parseMariaDBGTIDList decodes the last GTID of each domain and server. It panics if b is too short.
 func parseMariaDBGTIDList(b []byte) string {
-	var all []string
-	for n := binary.LittleEndian.Uint32(b) & (1<<28 - 1); n > 0; n-- {
-		domain, server, last := b[4:], b[8:], b[12:]
-		all = append(all, fmt.Sprintf("%d-%d-%d", binary.LittleEndian.Uint32(domain), binary.LittleEndian.Uint32(server), binary.LittleEndian.Uint64(last)))
+	count := binary.LittleEndian.Uint32(b) & (1<<28 - 1) // the upper bits are flags
+	b = b[4:]
+
+	var gtids []string
+	for range count {
+		domain := binary.LittleEndian.Uint32(b)
+		server := binary.LittleEndian.Uint32(b[4:])
+		sequence := binary.LittleEndian.Uint64(b[8:])
+		gtids = append(gtids, fmt.Sprintf("%d-%d-%d", domain, server, sequence))
 		b = b[16:]
 	}
-	return strings.Join(all, ",")
+	return strings.Join(gtids, ",")
 }
 
-// parseMySQLGTIDSet is MySQL's: the intervals of each server, and where there are any of each of its tags.
-func parseMySQLGTIDSet(b []byte) (text string) {
-	number := binary.LittleEndian.Uint64
-	servers, tags := number(b), b[7] != 0
-	if tags {
-		servers = servers << 8 >> 16
+// parseMySQLGTIDSet decodes the intervals of each server UUID and, in the tagged format, of each of its tags. It panics
+// if b is too short.
+func parseMySQLGTIDSet(b []byte) string {
+	readUint64 := func() uint64 {
+		n := binary.LittleEndian.Uint64(b)
+		b = b[8:]
+		return n
 	}
-	last := ""
-	for b = b[8:]; servers > 0; servers-- {
-		id := rowlog.UUID(b)
-		if b = b[16:]; id != last {
-			text += "," + id
+
+	hasTags := b[7] != 0
+	entries := readUint64()
+	if hasTags { // the first and the last byte are the format
+		entries = entries << 8 >> 16
+	}
+
+	text, lastUUID := "", ""
+	for range entries {
+		uuid := rowlog.UUID(b)
+		b = b[16:]
+		if uuid != lastUUID {
+			text += "," + uuid
+			lastUUID = uuid
 		}
-		if last = id; tags {
+
+		if hasTags {
 			length := int(b[0] >> 1)
 			if length > 0 {
 				text += ":" + string(b[1:1+length])
 			}
 			b = b[1+length:]
 		}
-		intervals := number(b)
-		for b = b[8:]; intervals > 0; intervals-- {
-			if text += fmt.Sprintf(":%d", number(b)); number(b[8:]) > number(b)+1 {
-				text += fmt.Sprintf("-%d", number(b[8:])-1)
+
+		for range readUint64() {
+			first := readUint64()
+			end := readUint64() // exclusive
+			text += fmt.Sprintf(":%d", first)
+			if end > first+1 {
+				text += fmt.Sprintf("-%d", end-1)
 			}
-			b = b[16:]
 		}
 	}
 	return strings.TrimPrefix(text, ",")

@@ -1,145 +1,147 @@
 package binlog
 
 import (
-	"encoding/binary"
 	"fmt"
-	"slices"
 	"strings"
 
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// needsBody says which events are looked into.
+// needsBody reports whether events of this type must be parsed to find GTIDs and transaction boundaries.
 func needsBody(kind byte) bool {
-	return slices.Contains([]byte{rowlog.FormatEvent, rowlog.QueryEvent, rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent}, kind)
+	switch kind {
+	case rowlog.FormatEvent, rowlog.QueryEvent, rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent,
+		rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent:
+		return true
+	}
+	return false
 }
 
-// FileRange is a stretch of a file.
+// FileRange is a byte range of a file.
 type FileRange struct {
 	File           string
 	Offset, Length int64
 }
 
-// Transaction is one transaction that is whole in a log.
+// Transaction locates a complete transaction in a log.
 type Transaction struct {
 	GTID   string
-	Format FileRange   // the event that says how its events are written
-	Events []FileRange // more than one where a relay log ended in the middle of it
+	Format FileRange   // the format description event that applies to it
+	Events []FileRange // more than one if a relay log was rotated within the transaction
 }
 
+// add appends an event, and merges it with the last range if they are adjacent.
 func (t *Transaction) add(file string, e event) {
-	if last := len(t.Events) - 1; last >= 0 && t.Events[last].File == file && t.Events[last].Offset+t.Events[last].Length == e.offset {
-		t.Events[last].Length += e.length
-		return
+	if len(t.Events) > 0 {
+		last := &t.Events[len(t.Events)-1]
+		if last.File == file && last.Offset+last.Length == e.offset {
+			last.Length += e.length
+			return
+		}
 	}
 	t.Events = append(t.Events, FileRange{file, e.offset, e.length})
 }
 
-// transactionAssembler puts the events of a log's files, in their order, together to
-// transactions. One that is cut off is dropped: either it comes again, or it
-// will be missed.
+// transactionAssembler groups the events of consecutive log files into transactions. It drops an incomplete transaction,
+// which either is received again later, or is reported as missing by the caller.
 type transactionAssembler struct {
 	file     string
-	wanted   map[int64]string // the wanted transactions of the file, by where they begin
+	wanted   map[int64]string // the GTIDs of this file's wanted transactions, by their offset
 	format   FileRange
 	checksum int // bytes at the end of each event
 
-	current    *Transaction // a wanted one that has not ended
-	ended      bool         // a wanted one has ended, and no other begun
-	mariaDB    bool         // its transactions are MariaDB's
-	afterBegin bool         // MySQL: after BEGIN
-	standalone bool         // MariaDB: a statement without a transaction around it
+	current    *Transaction // the wanted transaction that is being read, if any
+	ended      bool         // a wanted transaction has ended, and no other has begun
+	mariaDB    bool
+	afterBegin bool // MySQL: BEGIN has been read
+	standalone bool // MariaDB: a single statement without BEGIN and COMMIT
 	found      []Transaction
 }
 
-func (g *transactionAssembler) addEvent(e event) error {
+func (a *transactionAssembler) addEvent(e event) error {
 	switch e.kind {
 	case rowlog.FormatEvent:
-		g.format, g.checksum = FileRange{g.file, e.offset, e.length}, checksumBytes(e.body)
-	case rowlog.StopEvent, rowlog.RotateEvent, rowlog.HeartbeatEvent, rowlog.Heartbeat2Event, rowlog.PreviousGTIDsEvent, rowlog.CheckpointEvent, rowlog.GTIDListEvent:
+		a.format = FileRange{a.file, e.offset, e.length}
+		a.checksum = checksumBytes(e.body)
+	case rowlog.StopEvent, rowlog.RotateEvent, rowlog.HeartbeatEvent, rowlog.Heartbeat2Event,
+		rowlog.PreviousGTIDsEvent, rowlog.CheckpointEvent, rowlog.GTIDListEvent:
+		// These belong to no transaction.
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
-		g.begin(e)
+		a.begin(e)
 	default:
-		return g.addInnerEvent(e)
+		return a.addInnerEvent(e)
 	}
 	return nil
 }
 
-func (g *transactionAssembler) begin(e event) {
-	g.current, g.ended, g.afterBegin = nil, false, false
-	g.mariaDB = e.kind == rowlog.MariaDBGTIDEvent
-	g.standalone = g.mariaDB && isStandalone(e)
-	if name, wanted := g.wanted[e.offset]; wanted {
-		g.current = &Transaction{GTID: name, Format: g.format}
-		g.current.add(g.file, e)
+// begin starts a new transaction at a GTID event.
+func (a *transactionAssembler) begin(e event) {
+	a.current = nil
+	a.ended = false
+	a.afterBegin = false
+	a.mariaDB = e.kind == rowlog.MariaDBGTIDEvent
+	a.standalone = a.mariaDB && isStandalone(e)
+
+	if gtid, wanted := a.wanted[e.offset]; wanted {
+		a.current = &Transaction{GTID: gtid, Format: a.format}
+		a.current.add(a.file, e)
 	}
 }
 
-// isStandalone says that a GTID event of MariaDB's begins a statement without a
-// transaction around it.
+// isStandalone reports whether a MariaDB GTID event begins a single statement without BEGIN and COMMIT.
 func isStandalone(e event) bool {
-	const flagsAt, standalone = 12, 1 // FL_STANDALONE; after number and domain
-	return len(e.body) > flagsAt && e.body[flagsAt]&standalone != 0
+	const flagsOffset = 12 // after the sequence number and the domain
+	const flStandalone = 1
+	return len(e.body) > flagsOffset && e.body[flagsOffset]&flStandalone != 0
 }
 
-func (g *transactionAssembler) addInnerEvent(e event) error {
-	if g.ended { // it did not end where it was taken to
+// addInnerEvent adds an event that follows a GTID event.
+func (a *transactionAssembler) addInnerEvent(e event) error {
+	if a.ended { // endsTransaction was wrong, so the recorded transaction would be incomplete
 		return fmt.Errorf("the event at position %d is outside any transaction", e.offset)
 	}
-	if g.current == nil {
+	if a.current == nil {
 		return nil
 	}
-	g.current.add(g.file, e)
-	if g.endsTransaction(e) {
-		g.found = append(g.found, *g.current)
-		g.current, g.ended = nil, true
+
+	a.current.add(a.file, e)
+	if a.endsTransaction(e) {
+		a.found = append(a.found, *a.current)
+		a.current = nil
+		a.ended = true
 	}
 	return nil
 }
 
-// endsTransaction says that e is the last event of a transaction.
-func (g *transactionAssembler) endsTransaction(e event) bool {
+// endsTransaction reports whether e is the last event of its transaction. It also records MySQL's BEGIN.
+func (a *transactionAssembler) endsTransaction(e event) bool {
 	switch e.kind {
 	case rowlog.XIDEvent, rowlog.XAPrepareEvent:
 		return true
 	case rowlog.PayloadEvent:
-		return !g.afterBegin
+		return !a.afterBegin
 	case rowlog.QueryCompressedEvent: // a COMMIT is too short to be compressed
-		return g.standalone
+		return a.standalone
 	case rowlog.QueryEvent:
-		text, known := g.statement(e)
-		if g.mariaDB {
-			return g.standalone || known && (isCommitOrRollback(text) || strings.HasPrefix(text, "XA COMMIT") || strings.HasPrefix(text, "XA ROLLBACK"))
+		text, readable := statementOf(e.body, a.checksum)
+		if a.mariaDB {
+			return a.standalone || readable && (isCommitOrRollback(text) || strings.HasPrefix(text, "XA COMMIT") || strings.HasPrefix(text, "XA ROLLBACK"))
 		}
-		if g.afterBegin {
-			return known && isCommitOrRollback(text)
+		if a.afterBegin {
+			return readable && isCommitOrRollback(text)
 		}
-		// A table that is created with its rows opens one too.
-		g.afterBegin = !known || text == "BEGIN" || strings.HasPrefix(text, "XA START") || strings.HasSuffix(text, "START TRANSACTION")
-		return !g.afterBegin
+
+		// CREATE TABLE ... SELECT is logged with START TRANSACTION at its end.
+		a.afterBegin = !readable || text == "BEGIN" || strings.HasPrefix(text, "XA START") || strings.HasSuffix(text, "START TRANSACTION")
+		return !a.afterBegin
 	}
 	return false
 }
 
 func isCommitOrRollback(text string) bool { return text == "COMMIT" || text == "ROLLBACK" }
 
-// statement is the text of a query event: after the thread, the time, the
-// lengths of the schema's name and of the status, and these two.
-func (g *transactionAssembler) statement(e event) (text string, known bool) {
-	const schemaAt, statusAt, fixed = 8, 11, 13
-	if len(e.body) < fixed {
-		return "", false
-	}
-	from := fixed + int(binary.LittleEndian.Uint16(e.body[statusAt:])) + int(e.body[schemaAt]) + 1
-	to := len(e.body) - g.checksum
-	if from > to {
-		return "", false
-	}
-	return string(e.body[from:to]), true
-}
-
-// checksumBytes are how many bytes at the end of each event are its checksum:
-// the kind stands before the format's own, which is always there.
+// checksumBytes returns the size of each event's checksum, according to the body of a format description event. That
+// event always ends with the algorithm and four checksum bytes.
 func checksumBytes(format []byte) int {
 	const crc32, size = 1, 4
 	if n := len(format); n > size && format[n-size-1] == crc32 {

@@ -16,23 +16,23 @@ import (
 // found complete. If those are the last complete ones that the file has now, nothing was cut off afterwards.
 //
 // MySQL removes the partial event during recovery, so there it is always damage.
-func checkTruncatedEnd(torn, next fileSummary) error {
-	if !torn.gtidList || !next.gtidList {
-		return fmt.Errorf("%s is truncated but is not the newest log", torn.file)
+func checkTruncatedEnd(truncated, next fileSummary) error {
+	if !truncated.gtidList || !next.gtidList {
+		return fmt.Errorf("%s is truncated but is not the newest log", truncated.file)
 	}
 
 	recovered, err := lastSequenceNumbers(*next.previousGTIDs)
 	if err != nil {
 		return err
 	}
-	complete, err := lastComplete(torn)
+	complete, err := lastComplete(truncated)
 	if err != nil {
 		return err
 	}
 
 	if !maps.Equal(complete, recovered) {
 		return fmt.Errorf("%s is truncated and may lack committed transactions: its complete transactions do not end at %q, where %s begins",
-			torn.file, *next.previousGTIDs, next.file)
+			truncated.file, *next.previousGTIDs, next.file)
 	}
 	return nil
 }

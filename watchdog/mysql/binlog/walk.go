@@ -8,35 +8,35 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// extent is how far a file's events go.
+// extent describes how far a file's complete events reach.
 type extent struct {
-	last      int64 // where the last whole event begins; 0: there is none
-	end       int64 // where it ends
-	truncated bool  // the first part of one more event follows
-	gtids     int   // how many of the events name a transaction
+	last      int64 // the offset of the last complete event; 0 if there is none
+	end       int64 // the offset after it
+	truncated bool  // part of another event follows
+	gtids     int   // the number of GTID events
 }
 
-// event is one whole event of a file.
+// event is one complete event of a file.
 type event struct {
-	offset, length int64
-	kind           byte
-	server         uint32 // by server_id, which wrote it first
-	// body is what follows the header, with the checksum; only of kinds that
-	// say where a transaction begins and ends, and not of longer ones than shown.
+	offset int64
+	length int64
+	kind   byte
+	server uint32 // the server_id of the original writer
+	// body follows the header, and includes the checksum. It is nil unless it was requested and is at most maxBodyBytes.
 	body []byte
-	// checksumValid says that the event ends with the checksum of the rest.
+	// checksumValid means that the event ends with the checksum of the rest.
 	checksumValid bool
 }
 
 // maxBodyBytes is the size of the largest body that is kept in memory.
 const maxBodyBytes = 1 << 20
 
-// walk passes each event in the first limit bytes of a file to show, until that fails.
+// walk passes each event in the first limit bytes of a file to visit, until that returns an error.
 //
 // Each event records its own end position, which distinguishes a corrupt length from an event that a
 // crash cut off. In a relay log, events from the source record their consecutive positions in the
 // source's log. MariaDB 11.4 and later record none inside a transaction (binlog_legacy_event_pos).
-func walk(path string, relay bool, limit int64, show func(event) error) (extent, error) {
+func walk(path string, relay bool, limit int64, visit func(event) error) (extent, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return extent{}, err
@@ -46,14 +46,14 @@ func walk(path string, relay bool, limit int64, show func(event) error) (extent,
 	if err != nil {
 		return extent{}, err
 	}
-	e, err := readEvents(f, min(info.Size(), limit), relay, show)
+	e, err := readEvents(f, min(info.Size(), limit), relay, visit)
 	if err != nil {
 		return extent{}, fmt.Errorf("%s: %w", path, err)
 	}
 	return e, nil
 }
 
-func readEvents(file io.Reader, size int64, relay bool, show func(event) error) (extent, error) {
+func readEvents(file io.Reader, size int64, relay bool, visit func(event) error) (extent, error) {
 	e := extent{end: int64(len(rowlog.Magic))}
 	if size < e.end {
 		return extent{truncated: true}, nil // created, but not written yet
@@ -99,7 +99,7 @@ func readEvents(file io.Reader, size int64, relay bool, show func(event) error) 
 		if err != nil {
 			return e, err
 		}
-		if err := show(current); err != nil {
+		if err := visit(current); err != nil {
 			return e, err
 		}
 

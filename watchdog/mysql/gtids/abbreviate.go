@@ -4,11 +4,11 @@ import (
 	"strings"
 )
 
-// Abbreviate is as much of a set as a record of history may carry.
+// Abbreviate shortens a GTID set to the length that a history record may carry.
 func Abbreviate(set string) string {
-	const most = 1000
-	if len(set) <= most {
+	const maxLength = 1000
+	if len(set) <= maxLength {
 		return set
 	}
-	return set[:strings.LastIndexAny(set[:most], ",:")+1] + "…"
+	return set[:strings.LastIndexAny(set[:maxLength], ",:")+1] + "…"
 }

@@ -10,45 +10,46 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// ErrantCheck is what a server holds, by its server_id, and what of that the primary
-// turned out not to have.
+// ErrantCheck is one server's input and result for [FindErrant].
 type ErrantCheck struct {
-	Set      string
+	Set      string // the GTIDs that the server has
 	ServerID uint32
-	Errant   string
+	Errant   string // those of them that the primary lacks
 	Err      error
 }
 
-// FindErrant finds what of each claim the primary does not have, even after the
-// primary was read again for up to patience: a difference that passes was only
-// a race between two reads. All are confirmed at once, by the same reads.
-func FindErrant(ctx context.Context, claims []*ErrantCheck, primary state.Observation, patience time.Duration, again func(context.Context) (model.PeerState, error)) {
-	deadline := time.Now().Add(patience)
-	for _, c := range claims {
+// FindErrant fills in the GTIDs of each check that the primary lacks. While there are any, it rereads the primary for up
+// to timeout, because a difference that disappears was only a race between two reads. All checks share these reads.
+func FindErrant(ctx context.Context, checks []*ErrantCheck, primary state.Observation, timeout time.Duration, readPrimary func(context.Context) (model.PeerState, error)) {
+	deadline := time.Now().Add(timeout)
+	for _, c := range checks {
 		c.Errant = c.Set
 	}
+
 	for {
-		var open []*ErrantCheck
-		for _, c := range claims {
-			if c.Errant, c.Err = state.ErrantGTIDs(c.Errant, c.ServerID, primary); c.Err == nil && c.Errant != "" {
-				open = append(open, c)
+		var unresolved []*ErrantCheck
+		for _, c := range checks {
+			c.Errant, c.Err = state.ErrantGTIDs(c.Errant, c.ServerID, primary)
+			if c.Err == nil && c.Errant != "" {
+				unresolved = append(unresolved, c)
 			}
 		}
-		if len(open) == 0 || !time.Now().Before(deadline) {
+		if len(unresolved) == 0 || !time.Now().Before(deadline) {
 			return
 		}
-		claims = open
-		err := retry.Wait(ctx, min(500*time.Millisecond, patience/4))
-		var state model.PeerState
+		checks = unresolved
+
+		var latest model.PeerState
+		err := retry.Wait(ctx, min(500*time.Millisecond, timeout/4))
 		if err == nil {
-			state, err = again(ctx)
+			latest, err = readPrimary(ctx)
 		}
 		if err != nil {
-			for _, c := range claims {
+			for _, c := range checks {
 				c.Err = fmt.Errorf("recheck the GTID difference against the primary: %w", err)
 			}
 			return
 		}
-		primary = state.Observation
+		primary = latest.Observation
 	}
 }

@@ -9,26 +9,26 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// maxFinalEventBytes is more than the event by which a server closes a log can have: it names the
-// next file.
+// maxFinalEventBytes exceeds the size of any event that closes a log, including a rotate event with its file name.
 const maxFinalEventBytes = 4 << 10
 
-// ClosedCleanly says that a server has closed a log itself: one whose last event is another was open
-// when the server crashed, or still is. Of an encrypted one of MySQL's only its server can tell:
-// that is ErrEncrypted.
+// ClosedCleanly reports whether a log ends with a stop or rotate event. Any other log is still open, or was open when
+// the server crashed. For an encrypted MySQL log it returns ErrEncrypted, because only the server can tell.
 func ClosedCleanly(path string) (bool, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
-	head := make([]byte, len(Magic))
-	if _, err := f.ReadAt(head, 0); err != nil {
-		return false, nil //nolint:nilerr // made, and nothing was written yet
+
+	magic := make([]byte, len(Magic))
+	if _, err := f.ReadAt(magic, 0); err != nil {
+		return false, nil //nolint:nilerr // the file was created, but not written yet
 	}
-	if err := CheckMagic(head); err != nil {
+	if err := CheckMagic(magic); err != nil {
 		return false, fmt.Errorf("%s: %w", path, err)
 	}
+
 	info, err := f.Stat()
 	if err != nil {
 		return false, err
@@ -40,10 +40,11 @@ func ClosedCleanly(path string) (bool, error) {
 	if format := encryptedLogFormat(f); format != nil {
 		return encryptedLogIsClosed(format, tail, filepath.Base(path)), nil
 	}
-	for at := range max(0, len(tail)-HeaderSize+1) {
-		header := ParseHeader(tail[at:])
+
+	for offset := range max(0, len(tail)-HeaderSize+1) {
+		header := ParseHeader(tail[offset:])
 		closesLog := header.Type == StopEvent || header.Type == RotateEvent
-		endsFile := header.Length == int64(len(tail)-at) && header.EndPos == uint32(info.Size()) // the field has 32 bits
+		endsFile := header.Length == int64(len(tail)-offset) && header.EndPos == uint32(info.Size()) // the field has 32 bits
 		if closesLog && endsFile {
 			return true, nil
 		}
@@ -51,14 +52,15 @@ func ClosedCleanly(path string) (bool, error) {
 	return false, nil
 }
 
-// encryptedLogFormat is the first event of an encrypted log of MariaDB's, which is plain, as is
-// the next one; nil for any other log.
+// encryptedLogFormat returns the format description event of an encrypted MariaDB log, or nil for any other log. The
+// first two events of such a log are not encrypted.
 func encryptedLogFormat(f io.ReaderAt) []byte {
 	start := make([]byte, maxFinalEventBytes)
-	n, _ := f.ReadAt(start, int64(len(Magic))) // what is not there says nothing
+	n, _ := f.ReadAt(start, int64(len(Magic))) // a short read is handled below
 	if n < HeaderSize {
 		return nil
 	}
+
 	length := int(ParseHeader(start).Length)
 	if length < HeaderSize || length+HeaderSize > n || start[length+TypeOffset] != StartEncryptionEvent {
 		return nil
@@ -66,24 +68,25 @@ func encryptedLogFormat(f io.ReaderAt) []byte {
 	return start[:length]
 }
 
-// encryptedLogIsClosed goes by what is plain in such a log: a flag of its first event, and the length
-// of every other. The flag alone would not do: a server that cuts a log short after a crash, as
-// a replica of semi-sync, clears it too.
+// encryptedLogIsClosed uses the unencrypted parts of a MariaDB log: the in-use flag of its first event, and the length
+// of its last. The flag alone is not enough, because a semi-sync replica also clears it when it truncates the log after
+// a crash.
 func encryptedLogIsClosed(format, tail []byte, name string) bool {
 	const inUse = 1
-	summed := format[len(format)-checksumSize-1] != 0 // the algorithm
-	return format[flagsAt]&inUse == 0 && slices.ContainsFunc(FinalEventLengths(name, summed), func(length int) bool {
+	hasChecksums := format[len(format)-checksumSize-1] != 0 // the algorithm
+	return format[flagsAt]&inUse == 0 && slices.ContainsFunc(FinalEventLengths(name, hasChecksums), func(length int) bool {
 		return length <= len(tail) && int(ParseHeader(tail[len(tail)-length:]).Length) == length
 	})
 }
 
-// FinalEventLengths are the lengths that the event can have by which a server closes the log of a name,
-// with a checksum or without: it stops, or names the next log, which may have one more digit.
-func FinalEventLengths(name string, summed bool) []int {
-	const position = 8
+// FinalEventLengths returns the possible lengths of the event that closes the named log. That is a stop event, or a
+// rotate event with the next log's name, which may have one more digit.
+func FinalEventLengths(name string, hasChecksums bool) []int {
+	const positionSize = 8
 	stop := HeaderSize
-	if summed {
+	if hasChecksums {
 		stop += checksumSize
 	}
-	return []int{stop + position + len(name), stop, stop + position + len(name) + 1}
+	rotate := stop + positionSize + len(name)
+	return []int{rotate, stop, rotate + 1}
 }

@@ -27,8 +27,8 @@ func InsertDigest(path, gtid string) (digest string, found bool, err error) {
 	return digest, found, err
 }
 
-// DigestsDiffer reports that two results of InsertDigest belong to different transactions. Digests
-// with different layouts prove nothing: the servers may differ in binlog_row_image or event size.
+// DigestsDiffer reports whether two results of InsertDigest belong to different transactions. Digests with different
+// layouts prove nothing, because the servers may differ in binlog_row_image or event size.
 func DigestsDiffer(a, b string) bool {
 	layoutA, hashA, _ := strings.Cut(a, ":")
 	layoutB, hashB, _ := strings.Cut(b, ":")

@@ -9,10 +9,10 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// Magic is what a log begins with, and the number of bytes before its first event.
+// Magic is the start of every binary log, before its first event.
 const Magic = "\xfebin"
 
-// The frame of every event (MySQL and MariaDB alike, version 4 of the format):
+// The header of every event, in version 4 of the format, which MySQL and MariaDB share:
 // timestamp 4, type 1, server id 4, length 4, end position 4, flags 2.
 const (
 	HeaderSize     = 19
@@ -22,7 +22,7 @@ const (
 	EndPosOffset   = 13
 	flagsAt        = 17
 	checksumSize   = 4
-	// MaxEventSize is max_allowed_packet of a replica at most, and what is around a row.
+	// MaxEventSize is the largest max_allowed_packet of a replica, plus room for an event's overhead.
 	MaxEventSize = 1<<30 + 1<<20
 )
 
@@ -43,7 +43,7 @@ const (
 	updateRowsV2       = 31
 	deleteRowsV2       = 32
 	GTIDEvent          = 33
-	AnonymousEvent     = 34 // a transaction without an id
+	AnonymousEvent     = 34 // a transaction without a GTID
 	PreviousGTIDsEvent = 35
 	XAPrepareEvent     = 38
 	partialUpdateRows  = 39
@@ -57,10 +57,10 @@ const (
 	GTIDListEvent        = 163
 	StartEncryptionEvent = 164
 	QueryCompressedEvent = 165
-	lastCompressedRows   = 171 // those after QueryCompressedEvent are rows
+	lastCompressedRows   = 171 // the types after QueryCompressedEvent are compressed row events
 )
 
-// Compressed names a compressed event and the option that has it written; empty for any other.
+// Compressed describes a compressed event type and the option that produces it. It returns "" for any other type.
 func Compressed(kind byte) string {
 	switch {
 	case kind == PayloadEvent:
@@ -73,10 +73,10 @@ func Compressed(kind byte) string {
 	return ""
 }
 
-// ErrEncrypted means that a log can be read by its server alone.
+// ErrEncrypted means that only the server can read a log.
 var ErrEncrypted = errors.New("it is encrypted")
 
-// CheckMagic says by a file's first bytes whether it is a log that can be read.
+// CheckMagic returns an error unless a file's first bytes are those of an unencrypted binary log.
 func CheckMagic(head []byte) error {
 	switch string(head) {
 	case Magic:
@@ -106,9 +106,9 @@ type event struct {
 	head, body []byte
 }
 
-// readFile shows the whole events of a file from a position on, of those kinds alone where
-// any are given. One that is not whole at its end is being written.
-func readFile(path string, at int64, show func(event) error, kinds ...byte) error {
+// readFile calls visit for each complete event from an offset on, or only for those of the given types. An incomplete
+// event at the end is assumed to be still in writing.
+func readFile(path string, offset int64, visit func(event) error, kinds ...byte) error {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return err
@@ -117,21 +117,24 @@ func readFile(path string, at int64, show func(event) error, kinds ...byte) erro
 	if err := ReadMagic(f); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	at = max(at, int64(len(Magic)))
+
+	offset = max(offset, int64(len(Magic)))
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
-	if _, err := f.Seek(at, io.SeekStart); err != nil {
+	if _, err := f.Seek(offset, io.SeekStart); err != nil {
 		return err
 	}
-	if err := readEvents(NewEventReader(f, info.Size()-at), show, kinds); err != nil && !errors.Is(err, errDone) {
+
+	err = readEvents(NewEventReader(f, info.Size()-offset), visit, kinds)
+	if err != nil && !errors.Is(err, errDone) {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
 }
 
-func readEvents(r *EventReader, show func(event) error, kinds []byte) error {
+func readEvents(r *EventReader, visit func(event) error, kinds []byte) error {
 	for r.Remaining() >= HeaderSize {
 		header, err := r.Peek()
 		switch {
@@ -154,7 +157,7 @@ func readEvents(r *EventReader, show func(event) error, kinds []byte) error {
 		if err != nil {
 			return err
 		}
-		if err := show(eventOf(header, raw)); err != nil {
+		if err := visit(eventOf(header, raw)); err != nil {
 			return err
 		}
 	}

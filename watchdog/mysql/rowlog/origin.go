@@ -2,57 +2,58 @@ package rowlog
 
 import "encoding/binary"
 
-// Origin is a transaction, and when the server that wrote it first did so, by that server's
-// clock and in microseconds. Every log that has the transaction says the same.
+// Origin is a transaction's GTID and the time at which its original server wrote it, in microseconds by that server's
+// clock. It is the same in every log that has the transaction.
 type Origin struct {
 	GTID string
 	At   int64
 }
 
-// Origins shows the transactions of a log, in their order, for as long as more is wanted.
-// Those that do not tell when they were made are left out, and those that do nothing: an
-// operator fills a gap with them, or passes over what another server has done.
-func Origins(path string, show func(Origin) (more bool)) error {
-	var now Origin // not known yet to do anything
+// Origins calls visit for each transaction of a log, until it returns false. It skips transactions without a known
+// origin, and empty ones, which operators inject to fill a gap or to skip another server's transaction.
+func Origins(path string, visit func(Origin) (more bool)) error {
+	var pending Origin // not known yet to be non-empty
 	return readFile(path, 0, func(e event) error {
 		switch e.kind {
 		case StartEncryptionEvent:
 			return ErrEncrypted
 		case GTIDEvent:
-			now = Origin{gtidOf(e), originalCommitTime(e.body)}
+			pending = Origin{gtidOf(e), originalCommitTime(e.body)}
 			return nil
-		case MariaDBGTIDEvent: // its own time is the replica's
-			now = Origin{gtidOf(e), 0}
+		case MariaDBGTIDEvent: // this event has the replica's time, so the next one's is used
+			pending = Origin{gtidOf(e), 0}
 			return nil
 		case QueryEvent:
 			if text, err := statementPrefix(e); err != nil || isTransactionControl(text) {
 				return err
 			}
 		}
-		if now.At == 0 {
-			now.At = int64(binary.LittleEndian.Uint32(e.head)) * 1e6
+
+		origin := pending
+		pending = Origin{}
+		if origin.At == 0 {
+			origin.At = int64(binary.LittleEndian.Uint32(e.head)) * 1e6
 		}
-		told := now
-		if now = (Origin{}); told.GTID != "" && !show(told) {
+		if origin.GTID != "" && !visit(origin) {
 			return errDone
 		}
 		return nil
 	}, StartEncryptionEvent, GTIDEvent, MariaDBGTIDEvent, annotateRowsEvent, rowsQueryEvent, TableMapEvent, PayloadEvent, QueryEvent, QueryCompressedEvent)
 }
 
-// originalCommitTime is when a transaction of MySQL's was committed at its source, 0 where that is
-// not told: after 42 bytes of its name and its place among others, the time of its commit
-// here follows, and where a bit of that is set, the source's.
+// originalCommitTime returns the original_commit_timestamp from the body of a MySQL GTID event, or 0 if it has none. The
+// immediate timestamp follows the GTID and the logical clock. If its top bit is set, a different original one follows.
 func originalCommitTime(body []byte) int64 {
-	const at, size, more = 42, 7, 1 << 55
-	time := func(from int) int64 {
-		if len(body) < from+size {
+	const immediateOffset, size, hasOriginal = 42, 7, 1 << 55
+	timestampAt := func(offset int) int64 {
+		if len(body) < offset+size {
 			return 0
 		}
-		return int64(binary.LittleEndian.Uint64(append(body[from:from+size:from+size], 0)))
+		return int64(littleEndian(body[offset : offset+size]))
 	}
-	if here := time(at); here&more == 0 {
-		return here
+
+	if immediate := timestampAt(immediateOffset); immediate&hasOriginal == 0 {
+		return immediate
 	}
-	return time(at + size)
+	return timestampAt(immediateOffset + size)
 }

@@ -1,24 +1,26 @@
 package rowlog
 
-import "fmt"
+import (
+	"encoding/binary"
+	"fmt"
+)
 
-// Change is what an event says of one row: nothing before an INSERT, and nothing after a
-// DELETE.
+// Change is one row's change in a row event. Before is nil for an INSERT, and After for a DELETE.
 type Change struct {
 	Before, After *Image
 }
 
-// Image is a row as it was at the source.
+// Image is the before or after image of a row, in the binary log's encoding.
 type Image struct {
 	Table        *Table
-	columnBitmap []byte // a bit for each column that it has
-	partialJSON  bool   // of a document it may have what has changed alone
-	raw          []byte // which of those are NULL, a bit each, and the values of the others
+	columnBitmap []byte // the columns that are present
+	partialJSON  bool   // JSON columns may contain only their changes
+	raw          []byte // the NULL bitmap of the present columns, followed by their other values
 }
 
 func bitIsSet(set []byte, n int) bool { return set[n/8]>>(n%8)&1 == 1 }
 
-// MissingColumns are the columns that it does not have, or not as a whole.
+// MissingColumns returns the indexes of the columns that are absent or may be incomplete.
 func (i *Image) MissingColumns() (columns []int) {
 	for n := range i.Table.Columns {
 		if !bitIsSet(i.columnBitmap, n) || i.partialJSON {
@@ -28,127 +30,133 @@ func (i *Image) MissingColumns() (columns []int) {
 	return columns
 }
 
-// parseRowsEvent reads the changes of one event.
+// parseRowsEvent returns the changes in a write, update or delete event. tables has the preceding table maps by id.
 func parseRowsEvent(e event, tables map[uint64]*Table) ([]Change, error) {
 	c := &cursor{rest: e.body}
 	t := tables[tableID(c.take(6))]
-	c.take(2)
+	c.take(2) // flags
 	if e.kind >= writeRowsV2 {
-		if extra := c.take(2); !c.overrun {
-			c.take(int(extra[0]) + int(extra[1])<<8 - 2)
-		}
+		extraLength := int(binary.LittleEndian.Uint16(c.take(2))) // includes these two bytes
+		c.take(extraLength - 2)
 	}
-	if n := c.lengthEncodedInt(); c.overrun || t == nil || n != len(t.Columns) {
+	if columns := c.lengthEncodedInt(); c.overrun || t == nil || columns != len(t.Columns) {
 		return nil, fmt.Errorf("%w, or its table map is missing", errTruncatedEvent)
 	}
 	t.usesV1Events = e.kind < writeRowsV2
-	bitmap := (len(t.Columns) + 7) / 8
-	update := e.kind == updateRowsV1 || e.kind == updateRowsV2 || e.kind == partialUpdateRows
-	has := c.take(bitmap)
-	hasAfter := has
-	if update {
-		hasAfter = c.take(bitmap)
+
+	isUpdate := e.kind == updateRowsV1 || e.kind == updateRowsV2 || e.kind == partialUpdateRows
+	isInsert := e.kind == writeRowsV1 || e.kind == writeRowsV2
+	bitmapSize := (len(t.Columns) + 7) / 8
+	firstColumns := c.take(bitmapSize)
+	var afterColumns []byte
+	if isUpdate {
+		afterColumns = c.take(bitmapSize)
 	}
-	var out []Change
+
+	var changes []Change
 	for len(c.rest) > 0 && !c.overrun {
-		one, err := t.parseImage(c, has)
+		first, err := t.parseImage(c, firstColumns)
 		if err != nil {
 			return nil, err
 		}
-		change := Change{Before: one}
+
 		switch {
-		case update:
-			diffs := e.kind == partialUpdateRows && t.parsePartialJSONOptions(c)
-			if change.After, err = t.parseImage(c, hasAfter); err == nil {
-				change.After.partialJSON = diffs
+		case isUpdate:
+			partialJSON := e.kind == partialUpdateRows && t.parsePartialJSONOptions(c)
+			after, err := t.parseImage(c, afterColumns)
+			if err != nil {
+				return nil, err
 			}
-		case e.kind == writeRowsV1, e.kind == writeRowsV2:
-			change = Change{After: one}
+			after.partialJSON = partialJSON
+			changes = append(changes, Change{Before: first, After: after})
+		case isInsert:
+			changes = append(changes, Change{After: first})
+		default:
+			changes = append(changes, Change{Before: first})
 		}
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, change)
 	}
+
 	if c.overrun {
 		return nil, errTruncatedEvent
 	}
-	return out, nil
+	return changes, nil
 }
 
-// parseImage cuts one row out.
-func (t *Table) parseImage(c *cursor, has []byte) (*Image, error) {
-	begin, there := c.rest, 0
-	for n := range t.Columns {
-		if bitIsSet(has, n) {
-			there++
-		}
-	}
-	nulls := c.take((there + 7) / 8)
-	there = 0
+// parseImage consumes one row image that has the columns in columnBitmap.
+func (t *Table) parseImage(c *cursor, columnBitmap []byte) (*Image, error) {
+	start := c.rest
+	nulls := c.take(t.nullBitmapSize(columnBitmap))
+
+	present := 0
 	for n, column := range t.Columns {
-		if !bitIsSet(has, n) {
+		if !bitIsSet(columnBitmap, n) {
 			continue
 		}
-		if there++; c.overrun || bitIsSet(nulls, there-1) {
-			continue
+		if !c.overrun && !bitIsSet(nulls, present) {
+			c.take(column.readValueSize(c))
 		}
-		c.take(column.readValueSize(c))
+		present++
 	}
+
 	if c.overrun {
 		return nil, errTruncatedEvent
 	}
-	return &Image{Table: t, columnBitmap: has, raw: begin[:len(begin)-len(c.rest)]}, nil
+	return &Image{Table: t, columnBitmap: columnBitmap, raw: start[:len(start)-len(c.rest)]}, nil
 }
 
-// parsePartialJSONOptions reads what comes before the new state of a row whose JSON may be written as
-// differences (binlog_row_value_options), and says whether it is. These are as long as they
-// say, like any value.
+// nullBitmapSize returns the bytes in an image's NULL bitmap, which has one bit per present column.
+func (t *Table) nullBitmapSize(columnBitmap []byte) int {
+	present := 0
+	for n := range t.Columns {
+		if bitIsSet(columnBitmap, n) {
+			present++
+		}
+	}
+	return (present + 7) / 8
+}
+
+// parsePartialJSONOptions consumes the options before an after image, and reports whether its JSON values may be
+// partial updates (binlog_row_value_options). These have a length prefix like any other value.
 func (t *Table) parsePartialJSONOptions(c *cursor) bool {
 	if c.lengthEncodedInt() == 0 {
 		return false
 	}
-	documents := 0
+
+	jsonColumns := 0
 	for _, column := range t.Columns {
 		if column.kind == kindJSON {
-			documents++
+			jsonColumns++
 		}
 	}
-	c.take((documents + 7) / 8)
+	c.take((jsonColumns + 7) / 8)
 	return true
 }
 
-// columnValue is the value of a column as it is written, without its length. A NULL is there,
-// and nil.
-func (i *Image) columnValue(column int) (value []byte, there bool) {
-	c, at, before := &cursor{rest: i.raw}, 0, 0
-	for n := range i.Table.Columns {
-		if bitIsSet(i.columnBitmap, n) {
-			before++
-		}
-	}
-	nulls := c.take((before + 7) / 8)
-	for n, of := range i.Table.Columns {
+// columnValue returns a column's encoded value without its length prefix, or nil for NULL. ok is false if the image
+// lacks the column.
+func (i *Image) columnValue(index int) (value []byte, ok bool) {
+	c := &cursor{rest: i.raw}
+	nulls := c.take(i.Table.nullBitmapSize(i.columnBitmap))
+
+	present := 0
+	for n, column := range i.Table.Columns {
 		if !bitIsSet(i.columnBitmap, n) {
-			if n == column {
-				return nil, false
-			}
 			continue
 		}
-		null := bitIsSet(nulls, at)
-		at++
+
 		value = nil
-		if !null {
-			value = c.take(of.readValueSize(c))
+		if !bitIsSet(nulls, present) {
+			value = c.take(column.readValueSize(c))
 		}
-		if n == column {
+		if n == index {
 			return value, !c.overrun
 		}
+		present++
 	}
 	return nil, false
 }
 
-// Size is about how much of the log a change takes.
+// Size returns the approximate number of bytes that the change takes in the log.
 func (c Change) Size() (n int) {
 	for _, i := range []*Image{c.Before, c.After} {
 		if i != nil {

@@ -7,24 +7,25 @@ import (
 	"math/bits"
 )
 
-// Table is a table as the events of one transaction describe it.
+// Table is the content of a table map event.
 type Table struct {
 	Schema, Name string
 	Columns      []Column
-	// Cascades says that the log has the rows, too, which foreign keys have changed with those
-	// of any table, from where it was read on to here.
-	Cascades     bool
+	// Cascades means that, from the start of reading up to this table's rows, the log includes the rows that foreign
+	// keys have changed.
+	Cascades bool
+
 	mapEvent     event
-	usesV1Events bool // its rows come in events of the older kind, as MariaDB writes them
+	usesV1Events bool // its rows come in version 1 row events, as MariaDB writes them
 }
 
-// Column is how a table's column is written into events.
+// Column describes how a column's values are encoded in row events.
 type Column struct {
 	kind byte
 	meta uint16
 }
 
-// Kinds of columns, as the servers number them.
+// Column types, as enum_field_types numbers them.
 const (
 	kindTiny       = 1
 	kindShort      = 2
@@ -64,7 +65,8 @@ const (
 
 var errTruncatedEvent = errors.New("an event is truncated")
 
-// cursor reads an event; after a read past its end all others are of no use, and bad.
+// cursor reads the fields of an event. A read past the end returns zeros and sets overrun, so that callers need to check
+// only once.
 type cursor struct {
 	rest    []byte
 	overrun bool
@@ -82,16 +84,21 @@ func (c *cursor) take(n int) []byte {
 
 func (c *cursor) byte() byte { return c.take(1)[0] }
 
-// lengthEncodedInt is one of 1 to 9 bytes, as lengths are written.
+// lengthEncodedInt reads a packed integer of 1 to 9 bytes. A value above MaxEventSize counts as an overrun.
 func (c *cursor) lengthEncodedInt() int {
-	size := map[byte]int{252: 2, 253: 3, 254: 8}
-	first := c.byte()
-	if size[first] == 0 {
+	var size int
+	switch first := c.byte(); first {
+	case 252:
+		size = 2
+	case 253:
+		size = 3
+	case 254:
+		size = 8
+	default:
 		return int(first)
 	}
-	b := make([]byte, 8)
-	copy(b, c.take(size[first]))
-	n := binary.LittleEndian.Uint64(b)
+
+	n := littleEndian(c.take(size))
 	if n > MaxEventSize {
 		c.overrun = true
 		return 0
@@ -99,54 +106,72 @@ func (c *cursor) lengthEncodedInt() int {
 	return int(n)
 }
 
-// varint is a number whose first byte says by the ones at its low end how many more follow.
+// varint reads an integer in MySQL's serialization format. The trailing one bits of its first byte count the bytes that
+// follow.
 func (c *cursor) varint() uint64 {
 	first := c.byte()
-	more := bits.TrailingZeros8(^first)
-	rest := make([]byte, 8)
-	copy(rest, c.take(more))
-	return uint64(first)>>(more+1) | binary.LittleEndian.Uint64(rest)<<max(0, 7-more)
+	following := bits.TrailingZeros8(^first)
+	return uint64(first)>>(following+1) | littleEndian(c.take(following))<<max(0, 7-following)
 }
 
+// littleEndian decodes an unsigned integer of up to 8 bytes.
+func littleEndian(b []byte) uint64 {
+	var padded [8]byte
+	copy(padded[:], b)
+	return binary.LittleEndian.Uint64(padded[:])
+}
+
+// parseTableMap decodes a table map event. After an error, the table has what could be read.
 func parseTableMap(e event) (id uint64, t *Table, err error) {
 	c := &cursor{rest: e.body}
 	id = tableID(c.take(6))
-	c.take(2)
+	c.take(2) // flags
+
 	t = &Table{mapEvent: e}
 	t.Schema = string(c.take(int(c.byte())))
-	c.take(1)
+	c.take(1) // the terminating zero
 	t.Name = string(c.take(int(c.byte())))
 	c.take(1)
+
 	kinds := c.take(c.lengthEncodedInt())
-	metas := &cursor{rest: c.take(c.lengthEncodedInt())}
+	metadata := &cursor{rest: c.take(c.lengthEncodedInt())}
 	for _, kind := range kinds {
-		column := Column{kind: kind}
-		switch kind {
-		case kindFloat, kindDouble, kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobCompressed, kindGeometry, kindJSON, kindVector, kindTimestamp2, kindDatetime2, kindTime2:
-			column.meta = uint16(metas.byte())
-		case kindVarchar, kindVarString, kindVarcharCompressed, kindBit:
-			column.meta = binary.LittleEndian.Uint16(metas.take(2))
-		case kindDecimal, kindString, kindEnum, kindSet:
-			column.meta = binary.BigEndian.Uint16(metas.take(2))
-		case kindTiny, kindShort, kindLong, kindNull, kindTimestamp, kindLongLong, kindInt24, kindDate, kindTime, kindDatetime, kindYear, kindNewDate:
-		default:
+		column, supported := parseColumn(kind, metadata)
+		if !supported {
 			return id, t, fmt.Errorf("%s.%s has a column of unsupported type %d", t.Schema, t.Name, kind)
-		}
-		if kind == kindString {
-			column = decodeStringColumn(column.meta)
 		}
 		if !column.hasValidMetadata() {
 			return id, t, fmt.Errorf("%s.%s has a column of type %d with invalid metadata %d", t.Schema, t.Name, column.kind, column.meta)
 		}
 		t.Columns = append(t.Columns, column)
 	}
-	if c.overrun || metas.overrun || len(metas.rest) > 0 {
+
+	if c.overrun || metadata.overrun || len(metadata.rest) > 0 {
 		return id, t, errTruncatedEvent
 	}
 	return id, t, nil
 }
 
-// hasValidMetadata says that a column's values can have that size.
+// parseColumn consumes the metadata of a column of the given type.
+func parseColumn(kind byte, metadata *cursor) (column Column, supported bool) {
+	switch kind {
+	case kindTiny, kindShort, kindLong, kindNull, kindTimestamp, kindLongLong, kindInt24, kindDate, kindTime,
+		kindDatetime, kindYear, kindNewDate:
+		return Column{kind: kind}, true
+	case kindFloat, kindDouble, kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobCompressed, kindGeometry,
+		kindJSON, kindVector, kindTimestamp2, kindDatetime2, kindTime2:
+		return Column{kind, uint16(metadata.byte())}, true
+	case kindVarchar, kindVarString, kindVarcharCompressed, kindBit:
+		return Column{kind, binary.LittleEndian.Uint16(metadata.take(2))}, true
+	case kindDecimal, kindEnum, kindSet:
+		return Column{kind, binary.BigEndian.Uint16(metadata.take(2))}, true
+	case kindString:
+		return decodeStringColumn(binary.BigEndian.Uint16(metadata.take(2))), true
+	}
+	return Column{}, false
+}
+
+// hasValidMetadata reports whether the metadata is possible for the column's type.
 func (c Column) hasValidMetadata() bool {
 	high, low := c.meta>>8, c.meta&0xff
 	switch c.kind {
@@ -164,22 +189,21 @@ func (c Column) hasValidMetadata() bool {
 	return true
 }
 
-// decodeStringColumn: a CHAR's event says in its first byte also that it is an ENUM or a SET, and
-// in two bits of it, the other way round, that it has more than 255 bytes.
+// decodeStringColumn decodes the metadata of a MYSQL_TYPE_STRING column. Its first byte is the real type: CHAR, ENUM or
+// SET. For more than 255 bytes, two inverted bits of that byte hold the upper bits of the length.
 func decodeStringColumn(meta uint16) Column {
-	first, length := byte(meta>>8), meta&0xff
-	if first&0x30 != 0x30 {
-		return Column{kind: first | 0x30, meta: length | uint16(first&0x30^0x30)<<4}
+	realKind, length := byte(meta>>8), meta&0xff
+	if realKind&0x30 != 0x30 {
+		return Column{kind: realKind | 0x30, meta: length | uint16(realKind&0x30^0x30)<<4}
 	}
-	return Column{kind: first, meta: length}
+	return Column{kind: realKind, meta: length}
 }
 
 func tableID(b []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(b)) | uint64(binary.LittleEndian.Uint16(b[4:]))<<32
 }
 
-// readValueSize takes a value's length off the cursor, where it is written, and says how long the
-// value is.
+// readValueSize returns the size of the column's next value, and consumes its length prefix if it has one.
 func (c Column) readValueSize(in *cursor) int {
 	prefix := 0
 	switch c.kind {
@@ -215,7 +239,5 @@ func (c Column) readValueSize(in *cursor) int {
 	case kindBlob, kindTinyBlob, kindMediumBlob, kindLongBlob, kindBlobCompressed, kindGeometry, kindJSON, kindVector:
 		prefix = int(c.meta)
 	}
-	b := make([]byte, 4)
-	copy(b, in.take(prefix))
-	return int(binary.LittleEndian.Uint32(b))
+	return int(littleEndian(in.take(prefix)))
 }

@@ -12,21 +12,20 @@ import (
 	"strings"
 )
 
-// Transaction is what a log tells of one, as far as it is of rows.
+// Transaction holds the row changes of one transaction in a log.
 type Transaction struct {
-	GTID    string // as its server writes it
+	GTID    string
 	Changes []Change
-	// TruncatedReason says why the changes are not all there are: behind them is a statement, or
-	// something that is not known here; empty: they are all.
+	// TruncatedReason, if set, is why Changes is incomplete: a statement or an unsupported event follows them.
 	TruncatedReason string
-	// Complete says that the log has its end.
+	// Complete means that the log contains the transaction's end.
 	Complete bool
-	// Prepared says that another transaction commits it or rolls it back (XA).
+	// Prepared means that it ends with XA PREPARE, and that a later transaction commits it or rolls it back.
 	Prepared bool
 }
 
-// HasFullBeforeImages says that the log has in full what was there before: of a row in part it does not
-// tell which values were taken.
+// HasFullBeforeImages reports whether every before image has all columns. A partial image does not show which values
+// were overwritten.
 func (t *Transaction) HasFullBeforeImages() bool {
 	return !slices.ContainsFunc(t.Changes, func(c Change) bool { return c.Before != nil && len(c.Before.MissingColumns()) > 0 })
 }
@@ -37,60 +36,68 @@ type Position struct {
 	Offset int64
 }
 
-// Read shows the transactions of a relay log from a place on, through the newest file, for
-// as long as more is wanted. It ends before one that is still being written.
-func Read(from Position, show func(*Transaction) (more bool, err error)) error {
-	r := reader{visit: show, tables: map[uint64]*Table{}}
-	for path, at := from.File, from.Offset; path != "" && !r.stopped; path, at = nextLogFile(path), 0 {
-		if err := readFile(path, at, r.addEvent); err != nil {
+// Read calls visit for each transaction from a position through the newest log file, until visit returns false or an
+// error. It stops before a transaction that is still being written.
+func Read(from Position, visit func(*Transaction) (more bool, err error)) error {
+	r := reader{visit: visit, tables: map[uint64]*Table{}}
+	for from.File != "" && !r.stopped {
+		if err := readFile(from.File, from.Offset, r.addEvent); err != nil {
 			return err
 		}
+		from = Position{File: nextLogFile(from.File)}
 	}
 	return nil
 }
 
-// nextLogFile is the file behind one, empty: there is none.
+// nextLogFile returns the path of the log with the next sequence number, or "" if it does not exist.
 func nextLogFile(path string) string {
-	base, number := strings.TrimSuffix(path, filepath.Ext(path)), strings.TrimPrefix(filepath.Ext(path), ".")
-	n, err := strconv.ParseUint(number, 10, 64)
+	base := strings.TrimSuffix(path, filepath.Ext(path))
+	digits := strings.TrimPrefix(filepath.Ext(path), ".")
+	n, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil {
 		return ""
 	}
-	path = fmt.Sprintf("%s.%0*d", base, len(number), n+1)
-	if _, err := os.Stat(path); err != nil {
+
+	next := fmt.Sprintf("%s.%0*d", base, len(digits), n+1)
+	if _, err := os.Stat(next); err != nil {
 		return ""
 	}
-	return path
+	return next
 }
 
-// maxTransactionBytes is how many bytes of one transaction are kept.
+// maxTransactionBytes limits the row events that are kept for one transaction.
 const maxTransactionBytes = 256 << 20
 
-// reader puts events together.
+// reader groups events into transactions.
 type reader struct {
-	rowBytes         int // of the rows of this transaction
-	visit            func(*Transaction) (bool, error)
-	current          *Transaction
-	tables           map[uint64]*Table
+	visit   func(*Transaction) (bool, error)
+	stopped bool // visit has returned false
+
+	current  *Transaction
+	rowBytes int               // of current
+	tables   map[uint64]*Table // current's table maps, by id
+
 	cascadesUnlogged bool // foreign keys may have changed rows that are in no event
-	stopped          bool
 }
 
 func (r *reader) addEvent(e event) error {
 	switch e.kind {
 	case StartEncryptionEvent:
 		return ErrEncrypted
-	case FormatEvent, StopEvent, RotateEvent, HeartbeatEvent, Heartbeat2Event, PreviousGTIDsEvent, CheckpointEvent, GTIDListEvent, annotateRowsEvent, rowsQueryEvent:
+	case FormatEvent, StopEvent, RotateEvent, HeartbeatEvent, Heartbeat2Event, PreviousGTIDsEvent, CheckpointEvent,
+		GTIDListEvent, annotateRowsEvent, rowsQueryEvent:
 		return nil
 	case GTIDEvent, TaggedGTIDEvent, MariaDBGTIDEvent:
 		if err := r.finishTransaction(); err != nil {
 			return err
 		}
-		r.current, r.rowBytes = &Transaction{GTID: gtidOf(e)}, 0
+		r.current = &Transaction{GTID: gtidOf(e)}
+		r.rowBytes = 0
 		clear(r.tables)
 		return nil
 	}
-	if r.current == nil { // it began before the place
+
+	if r.current == nil { // the transaction began before the starting position
 		return nil
 	}
 	switch e.kind {
@@ -99,10 +106,11 @@ func (r *reader) addEvent(e event) error {
 		return r.finishTransaction()
 	case QueryEvent:
 		return r.addStatement(e)
-	case PayloadEvent: // its end is in it too
+	case PayloadEvent: // it contains the whole transaction, including the commit
 		r.current.TruncatedReason = Compressed(e.kind)
 		return r.finishTransaction()
 	}
+
 	if r.current.TruncatedReason == "" {
 		if err := r.addRows(e); err != nil {
 			r.current.TruncatedReason = err.Error()
@@ -111,36 +119,44 @@ func (r *reader) addEvent(e event) error {
 	return nil
 }
 
-// OnePhase says of an XAPrepareEvent that it commits, too: MySQL ends XA COMMIT … ONE PHASE by
-// it, and MariaDB as any other transaction.
+// OnePhase reports whether the body of an XAPrepareEvent also commits. MySQL logs XA COMMIT ... ONE PHASE that way,
+// whereas MariaDB logs an ordinary commit.
 func OnePhase(body []byte) bool { return len(body) > 0 && body[0] != 0 }
 
-// finishTransaction shows the transaction whose last event was read.
+// finishTransaction passes the current transaction, if any, to visit.
 func (r *reader) finishTransaction() error {
 	if r.current == nil {
 		return nil
 	}
+
 	r.current.Complete = true
 	more, err := r.visit(r.current)
-	if r.current = nil; err == nil && !more {
-		r.stopped, err = true, errDone
+	r.current = nil
+	if err == nil && !more {
+		r.stopped = true
+		return errDone
 	}
 	return err
 }
 
+// addRows handles a table map or a row event. Its error becomes the transaction's TruncatedReason.
 func (r *reader) addRows(e event) error {
 	switch e.kind {
 	case TableMapEvent:
 		id, t, err := parseTableMap(e)
 		r.tables[id] = t
 		return err
+
 	case writeRowsV1, updateRowsV1, deleteRowsV1, writeRowsV2, updateRowsV2, deleteRowsV2, partialUpdateRows:
-		if r.rowBytes += len(e.body); r.rowBytes > maxTransactionBytes {
+		r.rowBytes += len(e.body)
+		if r.rowBytes > maxTransactionBytes {
 			return fmt.Errorf("more than %d MB of rows", maxTransactionBytes>>20)
 		}
+
 		changes, err := parseRowsEvent(e, r.tables)
 		if len(changes) > 0 {
-			r.cascadesUnlogged = r.cascadesUnlogged || e.kind < writeRowsV2 || e.body[6]&cascadesLogged == 0 // flags follow an id of 6 bytes
+			flags := e.body[6] // after the table id
+			r.cascadesUnlogged = r.cascadesUnlogged || e.kind < writeRowsV2 || flags&cascadesLogged == 0
 			changes[0].Table().Cascades = !r.cascadesUnlogged
 		}
 		r.current.Changes = append(r.current.Changes, changes...)
@@ -149,7 +165,8 @@ func (r *reader) addRows(e event) error {
 	return errors.New(cmp.Or(Compressed(e.kind), fmt.Sprintf("an event of type %d", e.kind)))
 }
 
-// addStatement is any text, of which some only frame a transaction.
+// addStatement handles a query event. Anything but transaction control truncates the transaction. That includes XA
+// COMMIT and XA ROLLBACK of a prepared transaction, whose rows are locked until then.
 func (r *reader) addStatement(e event) error {
 	text, err := statementPrefix(e)
 	switch {
@@ -157,27 +174,28 @@ func (r *reader) addStatement(e event) error {
 		return err
 	case strings.HasPrefix(text, "COMMIT"):
 		return r.finishTransaction()
-	case !isTransactionControl(text) && r.current.TruncatedReason == "": // also the end of a transaction in two phases, whose rows are locked until then
+	case !isTransactionControl(text) && r.current.TruncatedReason == "":
 		r.current.TruncatedReason = "a statement"
 	}
 	return nil
 }
 
-// statementPrefix is how the text of a query event begins.
+// statementPrefix returns the first 16 bytes of a query event's statement.
 func statementPrefix(e event) (string, error) {
 	c := &cursor{rest: e.body}
-	c.take(8)
-	schema := int(c.byte())
-	c.take(2)
-	variables := binary.LittleEndian.Uint16(c.take(2))
-	c.take(int(variables) + schema + 1)
+	c.take(8) // thread id and execution time
+	schemaLength := int(c.byte())
+	c.take(2) // error code
+	statusLength := int(binary.LittleEndian.Uint16(c.take(2)))
+	c.take(statusLength + schemaLength + 1)
+
 	if c.overrun {
 		return "", errTruncatedEvent
 	}
 	return string(c.rest[:min(len(c.rest), 16)]), nil
 }
 
-// isTransactionControl says that a statement only frames what a transaction does.
+// isTransactionControl reports whether a statement only begins, commits or marks a transaction, and changes no data.
 func isTransactionControl(text string) bool {
 	word, _, _ := strings.Cut(text, " ")
 	return word == "BEGIN" || word == "COMMIT" || word == "SAVEPOINT" || strings.HasPrefix(text, "XA START") || strings.HasPrefix(text, "XA END")
@@ -185,45 +203,52 @@ func isTransactionControl(text string) bool {
 
 func gtidOf(e event) string { return ParseGTID(e.kind, e.server, e.body) }
 
-// ParseGTID is that of a transaction by the event that begins it, as its server writes it; empty
-// where that event is shorter than it says.
-func ParseGTID(kind byte, server uint32, body []byte) (name string) {
+// ParseGTID returns the GTID in the body of a GTID event, in the server's text format. It returns "" if the event is
+// truncated or has no GTID.
+func ParseGTID(kind byte, serverID uint32, body []byte) (gtid string) {
 	c := &cursor{rest: body}
 	switch kind {
 	case GTIDEvent:
-		c.take(1)
-		id, n := c.take(16), binary.LittleEndian.Uint64(c.take(8))
-		name = fmt.Sprintf("%s:%d", UUID(id), n)
+		c.take(1) // flags
+		uuid := UUID(c.take(16))
+		number := binary.LittleEndian.Uint64(c.take(8))
+		gtid = fmt.Sprintf("%s:%d", uuid, number)
 	case TaggedGTIDEvent:
-		name = parseTaggedGTID(c)
+		gtid = parseTaggedGTID(c)
 	case MariaDBGTIDEvent:
-		n, domain := binary.LittleEndian.Uint64(c.take(8)), binary.LittleEndian.Uint32(c.take(4))
-		name = fmt.Sprintf("%d-%d-%d", domain, server, n)
+		number := binary.LittleEndian.Uint64(c.take(8))
+		domain := binary.LittleEndian.Uint32(c.take(4))
+		gtid = fmt.Sprintf("%d-%d-%d", domain, serverID, number)
 	}
+
 	if c.overrun {
 		return ""
 	}
-	return name
+	return gtid
 }
 
-// UUID is a server's id as it is written, of its 16 bytes.
+// UUID formats 16 bytes as a server_uuid.
 func UUID(id []byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
 
-// parseTaggedGTID is the name in an event that is written as numbered fields, each number and each
-// byte of an id packed: of these the flags, the id, the number and the tag are the first.
+// parseTaggedGTID decodes the body of a tagged GTID event. It consists of numbered fields, which begin with the flags,
+// the UUID, the number and the tag. Every integer, and every byte of the UUID, is a varint.
 func parseTaggedGTID(c *cursor) string {
-	for range 3 { // version, length, and the last field that a reader must know
+	for range 3 { // the version, the length, and the last field that a reader must know
 		c.varint()
 	}
-	field := func() uint64 { c.varint(); return c.varint() }
-	field()
-	id := []byte{byte(field())}
-	for len(id) < 16 {
-		id = append(id, byte(c.varint()))
+	nextField := func() uint64 {
+		c.varint() // the field's number
+		return c.varint()
 	}
-	n := field() >> 1 // its lowest bit is the sign
-	tag := c.take(int(field()))
-	return fmt.Sprintf("%s:%s:%d", UUID(id), tag, n)
+
+	nextField() // flags
+	uuid := []byte{byte(nextField())}
+	for len(uuid) < 16 {
+		uuid = append(uuid, byte(c.varint()))
+	}
+	number := nextField() >> 1 // the lowest bit is the sign
+	tag := c.take(int(nextField()))
+	return fmt.Sprintf("%s:%s:%d", UUID(uuid), tag, number)
 }

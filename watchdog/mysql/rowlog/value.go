@@ -1,26 +1,26 @@
 package rowlog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// ErrNoKey means that the value of a column is of a kind that the log has in a form of its own,
-// as JSON: it makes no key here.
+// ErrNoKey means that a column's type, such as JSON, has a binary encoding that cannot be turned into a key value.
 var ErrNoKey = errors.New("values of this type cannot be compared")
 
-// Text is the value of a column as a model.Key has it: numbers and times as text, and
-// the bytes of strings in hexadecimal digits. A NULL is nil; there is false where the image
-// does not have the column.
-func (i *Image) Text(column int, unsigned bool) (text *string, there bool, err error) {
-	raw, there := i.columnValue(column)
-	if !there || raw == nil {
-		return nil, there, nil
+// Text returns a column's value in the form of a model.Key: numbers and times as text, and strings in hex. text is nil
+// for NULL. ok is false if the image lacks the column.
+func (i *Image) Text(column int, unsigned bool) (text *string, ok bool, err error) {
+	raw, ok := i.columnValue(column)
+	if !ok || raw == nil {
+		return nil, ok, nil
 	}
 	s, err := i.Table.Columns[column].text(raw, unsigned)
 	return &s, true, err
@@ -29,14 +29,7 @@ func (i *Image) Text(column int, unsigned bool) (text *string, there bool, err e
 func (c Column) text(raw []byte, unsigned bool) (string, error) {
 	switch c.kind {
 	case kindTiny, kindShort, kindInt24, kindLong, kindLongLong:
-		b := make([]byte, 8)
-		copy(b, raw)
-		n := binary.LittleEndian.Uint64(b)
-		if unsigned {
-			return strconv.FormatUint(n, 10), nil
-		}
-		shift := 64 - 8*len(raw)
-		return strconv.FormatInt(int64(n<<shift)>>shift, 10), nil //nolint:gosec // the sign is the first bit
+		return integerText(raw, unsigned), nil
 	case kindYear:
 		if raw[0] == 0 {
 			return "0", nil
@@ -49,31 +42,51 @@ func (c Column) text(raw []byte, unsigned bool) (string, error) {
 	case kindDecimal:
 		return decimalText(raw, int(c.meta>>8), int(c.meta&0xff)), nil
 	case kindEnum, kindSet:
-		b := make([]byte, 8)
-		copy(b, raw)
-		return strconv.FormatUint(binary.LittleEndian.Uint64(b), 10), nil
+		return strconv.FormatUint(littleEndian(raw), 10), nil
 	case kindBit:
 		return strconv.FormatUint(bigEndian(raw), 10), nil
 	case kindVarchar, kindVarString, kindString, kindBlob, kindGeometry, kindVector:
 		return fmt.Sprintf("0x%X", raw), nil
 	case kindDate, kindNewDate:
-		n := uint32(raw[0]) | uint32(raw[1])<<8 | uint32(raw[2])<<16
+		n := littleEndian(raw)
 		return fmt.Sprintf("%04d-%02d-%02d", n>>9, n>>5&15, n&31), nil
 	case kindTimestamp2:
-		seconds := int64(bigEndian(raw[:4]))
-		if seconds == 0 {
-			return "0000-00-00 00:00:00" + fraction(bigEndian(raw[4:]), c.meta), nil
-		}
-		return time.Unix(seconds, 0).UTC().Format(time.DateTime) + fraction(bigEndian(raw[4:]), c.meta), nil
+		return timestampText(raw, c.meta), nil
 	case kindDatetime2:
-		n := bigEndian(raw[:5]) - 1<<39
-		date, clock := n>>17, n&(1<<17-1)
-		month := date >> 5
-		return fmt.Sprintf("%04d-%02d-%02d %02d:%02d:%02d", month/13, month%13, date&31, clock>>12, clock>>6&63, clock&63) + fraction(bigEndian(raw[5:]), c.meta), nil
+		return datetimeText(raw, c.meta), nil
 	case kindTime2:
 		return timeText(raw, c.meta), nil
 	}
 	return "", ErrNoKey
+}
+
+func integerText(raw []byte, unsigned bool) string {
+	n := littleEndian(raw)
+	if unsigned {
+		return strconv.FormatUint(n, 10)
+	}
+	shift := 64 - 8*len(raw)
+	return strconv.FormatInt(int64(n<<shift)>>shift, 10) //nolint:gosec // extends the sign
+}
+
+// timestampText formats a TIMESTAMP value in UTC.
+func timestampText(raw []byte, digits uint16) string {
+	seconds := int64(bigEndian(raw[:4]))
+	text := "0000-00-00 00:00:00"
+	if seconds != 0 {
+		text = time.Unix(seconds, 0).UTC().Format(time.DateTime)
+	}
+	return text + fraction(bigEndian(raw[4:]), digits)
+}
+
+// datetimeText formats a DATETIME value. Its first 40 bits are a sign bit, year*13+month, day, hour, minute and second.
+func datetimeText(raw []byte, digits uint16) string {
+	n := bigEndian(raw[:5]) - 1<<39
+	date, clock := n>>17, n&(1<<17-1)
+	yearMonth := date >> 5
+
+	text := fmt.Sprintf("%04d-%02d-%02d %02d:%02d:%02d", yearMonth/13, yearMonth%13, date&31, clock>>12, clock>>6&63, clock&63)
+	return text + fraction(bigEndian(raw[5:]), digits)
 }
 
 func bigEndian(b []byte) (n uint64) {
@@ -87,7 +100,7 @@ func floatText(f float64) string {
 	return strings.Replace(strconv.FormatFloat(f, 'e', -1, 64), "e+", "e", 1)
 }
 
-// fraction is what digits there are behind the seconds: two in each byte.
+// fraction formats fractional seconds, which are stored with two digits per byte.
 func fraction(n uint64, digits uint16) string {
 	if digits == 0 {
 		return ""
@@ -96,19 +109,21 @@ func fraction(n uint64, digits uint16) string {
 	return "." + fmt.Sprintf("%0*d", stored, n)[:digits]
 }
 
-// timeText: one number with seconds and fraction, less than zero where the time is.
+// timeText formats a TIME value, which is one signed integer: three bytes of hour, minute and second, and the fraction.
 func timeText(raw []byte, digits uint16) string {
 	n := int64(bigEndian(raw)) - 1<<(8*len(raw)-1) //nolint:gosec // at most six bytes
 	sign := ""
 	if n < 0 {
 		sign, n = "-", -n
 	}
-	behind := 8 * (len(raw) - 3)
-	clock := n >> behind
-	return fmt.Sprintf("%s%02d:%02d:%02d", sign, clock>>12&1023, clock>>6&63, clock&63) + fraction(uint64(n&(1<<behind-1)), digits) //nolint:gosec // not below zero
+
+	fractionBits := 8 * (len(raw) - 3)
+	clock := n >> fractionBits
+	text := fmt.Sprintf("%s%02d:%02d:%02d", sign, clock>>12&1023, clock>>6&63, clock&63)
+	return text + fraction(uint64(n&(1<<fractionBits-1)), digits) //nolint:gosec // not negative
 }
 
-// digitBytes are how many bytes so many digits of a decimal take, up to nine.
+// digitBytes is the storage size of a group of up to nine decimal digits.
 var digitBytes = []int{0, 1, 1, 2, 2, 3, 3, 4, 4, 4}
 
 func decimalSize(precision, scale int) int {
@@ -116,44 +131,45 @@ func decimalSize(precision, scale int) int {
 	return whole/9*4 + digitBytes[max(0, whole%9)] + scale/9*4 + digitBytes[scale%9]
 }
 
-// decimalText: groups of nine digits, the odd ones outside; the first bit is turned over,
-// and of a number below zero all others too.
+// decimalText formats a DECIMAL value. It is stored in groups of nine digits, with the leftover digits at both ends. The
+// first bit is inverted, and for a negative number all other bits too.
 func decimalText(raw []byte, precision, scale int) string {
-	b := append([]byte(nil), raw...)
-	below := b[0]&0x80 == 0
+	b := slices.Clone(raw)
+	negative := b[0]&0x80 == 0
 	b[0] ^= 0x80
-	if below {
+	if negative {
 		for i := range b {
 			b[i] = ^b[i]
 		}
 	}
-	var out strings.Builder
-	group := func(digits int) {
-		if digits > 0 {
-			size := digitBytes[digits]
-			fmt.Fprintf(&out, "%0*d", digits, bigEndian(b[:size]))
-			b = b[size:]
+
+	readGroup := func(digits int) string {
+		if digits <= 0 {
+			return ""
 		}
+		size := digitBytes[digits]
+		group := fmt.Sprintf("%0*d", digits, bigEndian(b[:size]))
+		b = b[size:]
+		return group
 	}
-	whole := precision - scale
-	group(whole % 9)
-	for range whole / 9 {
-		group(9)
+
+	integerDigits := precision - scale
+	text := readGroup(integerDigits % 9)
+	for range integerDigits / 9 {
+		text += readGroup(9)
 	}
-	text := strings.TrimLeft(out.String(), "0")
-	if text == "" {
-		text = "0"
-	}
+	text = cmp.Or(strings.TrimLeft(text, "0"), "0")
+
 	if scale > 0 {
-		out.Reset()
+		text += "."
 		for range scale / 9 {
-			group(9)
+			text += readGroup(9)
 		}
-		group(scale % 9)
-		text += "." + out.String()
+		text += readGroup(scale % 9)
 	}
-	if below {
-		text = "-" + text
+
+	if negative {
+		return "-" + text
 	}
 	return text
 }

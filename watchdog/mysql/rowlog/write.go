@@ -6,46 +6,46 @@ import (
 	"slices"
 )
 
-// What an event of rows may ask of the server: this was its statement's last event, and
-// foreign keys are not looked at. MySQL from 9.6 on says in it that foreign keys changed rows
-// above the storage engine, so that the log has these, too.
-// It does not with innodb_native_foreign_keys, and MariaDB never does.
+// Flags of a row event.
 const (
 	lastOfStatement = 1
-	noForeignKeys   = 2
-	cascadesLogged  = 16
+	noForeignKeys   = 2 // foreign keys are not checked
+	// cascadesLogged means that the log includes the rows that foreign keys have changed. MySQL sets it from 9.6 on,
+	// unless innodb_native_foreign_keys is on. MariaDB never does.
+	cascadesLogged = 16
 )
 
-// FormatDescription is the event that a session must be given before any rows, from a log of the same
-// server.
+// FormatDescription returns a log's format description event in base64. A session must execute one from the same server
+// before any row events.
 func FormatDescription(path string) (text string, err error) {
 	err = readFile(path, 0, func(e event) error {
-		whole := e.bytes()
-		whole[flagsAt] = 0
-		whole[len(whole)-1] = 0 // the events after it have no checksums; it has one all the same
-		whole = binary.LittleEndian.AppendUint32(whole, 0)
-		text = encode(whole)
+		raw := e.bytes()
+		raw[flagsAt] = 0
+		raw[len(raw)-1] = 0                            // the following events have no checksums
+		raw = binary.LittleEndian.AppendUint32(raw, 0) // this one always has room for one
+		text = encode(raw)
 		return errDone
 	})
 	return text, err
 }
 
-// Statements are BINLOG statements' texts that change rows as they were changed, in this
-// order, to about so many bytes each.
-func Statements(changes []Change, most int) (out []string) {
+// Statements encodes changes, in order, as the arguments of BINLOG statements of about maxBytes of rows each.
+func Statements(changes []Change, maxBytes int) (statements []string) {
 	for len(changes) > 0 {
 		n, size := 1, changes[0].Size()
-		for n < len(changes) && changes[n].fitsSameEvent(changes[0]) && size+changes[n].Size() < most {
+		for n < len(changes) && changes[n].fitsSameEvent(changes[0]) && size+changes[n].Size() < maxBytes {
 			size += changes[n].Size()
 			n++
 		}
-		out = append(out, encode(changes[0].Table().mapEvent.bytes())+"\n"+encode(rowsEvent(changes[:n])))
+
+		tableMap := changes[0].Table().mapEvent.bytes()
+		statements = append(statements, encode(tableMap)+"\n"+encode(rowsEvent(changes[:n])))
 		changes = changes[n:]
 	}
-	return out
+	return statements
 }
 
-// Table is whose row it is.
+// Table returns the table of the changed row.
 func (c Change) Table() *Table {
 	if c.Before != nil {
 		return c.Before.Table
@@ -53,7 +53,7 @@ func (c Change) Table() *Table {
 	return c.After.Table
 }
 
-// fitsSameEvent says that two changes may be in one event.
+// fitsSameEvent reports whether two changes have the same table, type and columns.
 func (c Change) fitsSameEvent(o Change) bool {
 	same := func(a, b *Image) bool {
 		return (a == nil) == (b == nil) && (a == nil || string(a.columnBitmap) == string(b.columnBitmap))
@@ -61,9 +61,10 @@ func (c Change) fitsSameEvent(o Change) bool {
 	return c.Table() == o.Table() && same(c.Before, o.Before) && same(c.After, o.After)
 }
 
-// rowsEvent is the event that has rows of one table changed in one way.
+// rowsEvent builds one row event from changes of the same table, type and columns.
 func rowsEvent(changes []Change) []byte {
-	first, t := changes[0], changes[0].Table()
+	first := changes[0]
+	t := first.Table()
 	kind := byte(updateRowsV2)
 	switch {
 	case first.Before == nil:
@@ -71,32 +72,35 @@ func rowsEvent(changes []Change) []byte {
 	case first.After == nil:
 		kind = deleteRowsV2
 	}
-	body := append([]byte(nil), t.mapEvent.body[:6]...)
+
+	body := slices.Clone(t.mapEvent.body[:6]) // the table id
 	body = append(body, lastOfStatement|noForeignKeys, 0)
 	if t.usesV1Events {
 		kind -= writeRowsV2 - writeRowsV1
 	} else {
-		body = append(body, 2, 0) // nothing more than its own length
+		body = append(body, 2, 0) // no extra data beyond its own length
 	}
+
 	body = append(body, encodeLength(len(t.Columns))...)
-	for _, i := range []*Image{first.Before, first.After} {
-		if i != nil {
-			body = append(body, i.columnBitmap...)
+	for _, image := range []*Image{first.Before, first.After} {
+		if image != nil {
+			body = append(body, image.columnBitmap...)
 		}
 	}
-	for _, c := range changes {
-		for _, i := range []*Image{c.Before, c.After} {
-			if i != nil {
-				body = append(body, i.raw...)
+	for _, change := range changes {
+		for _, image := range []*Image{change.Before, change.After} {
+			if image != nil {
+				body = append(body, image.raw...)
 			}
 		}
 	}
-	whole := append(append([]byte(nil), t.mapEvent.head...), body...)
-	whole[TypeOffset] = kind
-	return whole
+
+	raw := slices.Concat(t.mapEvent.head, body)
+	raw[TypeOffset] = kind
+	return raw
 }
 
-// Inverse are the changes that take others back, the last first.
+// Inverse returns the changes that undo the given ones, in reverse order.
 func Inverse(changes []Change) []Change {
 	out := make([]Change, 0, len(changes))
 	for _, c := range slices.Backward(changes) {
@@ -107,6 +111,7 @@ func Inverse(changes []Change) []Change {
 
 func (e event) bytes() []byte { return append(append([]byte(nil), e.head...), e.body...) }
 
+// encodeLength encodes a packed integer of up to 16 bits.
 func encodeLength(n int) []byte {
 	if n < 251 {
 		return []byte{byte(n)}
@@ -114,7 +119,15 @@ func encodeLength(n int) []byte {
 	return []byte{252, byte(n), byte(n >> 8)}
 }
 
+// encode sets an event's length field, and returns the event in base64.
 func encode(whole []byte) string {
 	binary.LittleEndian.PutUint32(whole[LengthOffset:], uint32(len(whole))) //nolint:gosec // at most a gigabyte
 	return base64.StdEncoding.EncodeToString(whole)
 }
+
+// triggersRan is a table map flag. It means that the source's triggers have run and their changes are in the log, so
+// MariaDB runs the replica's only if that is enforced. MySQL ignores it, and never runs triggers for row events.
+const triggersRan = 1 << 14
+
+// WithoutTriggers marks the table so that applying its [Statements] fires no triggers.
+func (t *Table) WithoutTriggers() { t.mapEvent.body[7] |= triggersRan >> 8 } // flags follow an id of 6 bytes
