@@ -18,28 +18,27 @@ import (
 	"resilver/watchdog/series/seriestest"
 )
 
-// sql is what makes a text of the code a statement, or a part of one. What it says to
-// people begins with a small letter, or has no such word.
-var sql = regexp.MustCompile(`^[\s(]*(SELECT|SHOW|SET|CREATE|ALTER|DROP|GRANT|REVOKE|INSTALL|RESET|STOP|START|CHANGE|FLUSH|PURGE|KILL|CLONE|BACKUP|INSERT|DELETE|REPLACE|UPDATE|BINLOG|UNION|EXISTS|WITH|USE|DISABLE)\b|\b(SELECT|FROM|WHERE) |@@|^[A-Z]+(_[A-Z]+)+$|^([A-Z_]+, )+[A-Z_]+$`)
+// sqlPattern matches strings that are a statement or part of one. Messages for people begin with a lower-case letter,
+// or have no such keyword.
+var sqlPattern = regexp.MustCompile(`^[\s(]*(SELECT|SHOW|SET|CREATE|ALTER|DROP|GRANT|REVOKE|INSTALL|RESET|STOP|START|CHANGE|FLUSH|PURGE|KILL|CLONE|BACKUP|INSERT|DELETE|REPLACE|UPDATE|BINLOG|UNION|EXISTS|WITH|USE|DISABLE)\b|\b(SELECT|FROM|WHERE) |@@|^[A-Z]+(_[A-Z]+)+$|^([A-Z_]+, )+[A-Z_]+$`)
 
-// code is a piece of SQL in a source file.
-type code struct {
+// sqlSnippet is a piece of SQL in a source file.
+type sqlSnippet struct {
 	at, text string
 	flavors  []string // whose dialect it is in
 	chosen   bool     // one of several that series.FirstSupported chooses from
 }
 
-// TestCode holds the SQL in the code against the table: whatever is asked of a server,
-// all supported series of its flavour know it.
-func TestCode(t *testing.T) {
-	list, names := sources(t, "../mysql")
+// TestProductSQLIsKnownToAllSeries compares the SQL in the source with words.txt.
+func TestProductSQLIsKnownToAllSeries(t *testing.T) {
+	list, names := sqlOfPackage(t, "../mysql")
 	if len(list) < 200 {
 		t.Fatalf("%d pieces of SQL were found", len(list))
 	}
 	for _, c := range list {
 		var why []string
 		for _, flavor := range c.flavors {
-			lacks := c.lacks(flavor, names)
+			lacks := c.unknownWords(flavor, names)
 			if len(lacks) == 0 {
 				why = nil
 				break
@@ -52,9 +51,9 @@ func TestCode(t *testing.T) {
 	}
 }
 
-// lacks are the words that a series of the flavour does not know; where the code chooses
-// by the series, those that none does.
-func (c *code) lacks(flavor string, names []string) map[string][]int {
+// unknownWords returns the words that some series of the flavour lacks. If the code chooses by series, it returns only
+// those that all lack.
+func (c *sqlSnippet) unknownWords(flavor string, names []string) map[string][]int {
 	out, versions := map[string][]int{}, series.Versions(flavor)
 	for _, version := range versions {
 		for _, w := range seriestest.Lacks(flavor, version, c.text, names...) {
@@ -65,15 +64,15 @@ func (c *code) lacks(flavor string, names []string) map[string][]int {
 	return out
 }
 
-// TestTheLabAndTests: neither says to a MySQL what only a later one knows, unless the series
-// chooses. GTIDs with tags are found by running them with the build tag mysql80.
-func TestTheLabAndTests(t *testing.T) {
+// TestLabAndTestSQLIsKnownToOldMySQL checks that neither uses newer syntax unless it chooses by series. Tagged GTIDs
+// are found by running with the build tag mysql80.
+func TestLabAndTestSQLIsKnownToOldMySQL(t *testing.T) {
 	found, chosen := 0, map[ast.Node]bool{}
 	hold := func(at, text string, _ ast.Decl, n ast.Node) {
 		if call, ok := n.(*ast.CallExpr); ok && calls(call, "FirstSupported") {
-			chooses(t, call, chosen)
+			checkAlternatives(t, call, chosen)
 		}
-		if chosen[n] || !sql.MatchString(text) || series.Has("mysql", slices.Max(series.Versions("mysql")), series.Privilege, text) { // one that is looked for
+		if chosen[n] || !sqlPattern.MatchString(text) || series.Has("mysql", slices.Max(series.Versions("mysql")), series.Privilege, text) { // one that is looked for
 			return
 		}
 		found++
@@ -90,13 +89,12 @@ func TestTheLabAndTests(t *testing.T) {
 	}
 }
 
-// option is one on a command line. One that begins with loose is no matter, and of one that
-// ends with a hyphen the rest is said elsewhere.
+// option matches a command line option. Options that begin with "loose" may be unknown, and those that end with a
+// hyphen are completed elsewhere.
 var option = regexp.MustCompile(`^--([a-z0-9-]*[a-z0-9])(=|$)`)
 
-// TestOptions: servers, and the programs for backups and logs, have the options that they
-// are called with.
-func TestOptions(t *testing.T) {
+// TestCommandLineOptionsExist checks the options that resilver passes to servers and to the backup and log tools.
+func TestCommandLineOptionsExist(t *testing.T) {
 	found := 0
 	kinds := map[string]string{
 		"healing/node/sandbox":  series.Option,
@@ -124,13 +122,13 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// sources reads the SQL of a package, and the names that its statements give.
-func sources(t *testing.T, dir string) (list []code, names []string) {
+// sqlOfPackage returns a package's SQL, and the aliases that its statements define.
+func sqlOfPackage(t *testing.T, dir string) (list []sqlSnippet, names []string) {
 	chosen := map[ast.Node]bool{}
 	literals(t, dir, func(at, text string, d ast.Decl, n ast.Node) {
 		if call, ok := n.(*ast.CallExpr); ok {
 			if calls(call, "firstSupported") {
-				chooses(t, call, chosen)
+				checkAlternatives(t, call, chosen)
 			}
 			if calls(call, "keywordIfSupported") { // it is left out where it is not known
 				chosen[call.Args[0]] = true
@@ -138,22 +136,22 @@ func sources(t *testing.T, dir string) (list []code, names []string) {
 			return
 		}
 		// Package binlog only recognises statements in logs, and sends none.
-		if !sql.MatchString(text) || strings.Contains(at, "/binlog/") {
+		if !sqlPattern.MatchString(text) || strings.Contains(at, "/binlog/") {
 			return
 		}
 		name := nameOf(d)
-		list = append(list, code{at, text, flavorsOf(name), chosen[n] || strings.HasSuffix(name, "Grants")})
+		list = append(list, sqlSnippet{at, text, flavorsOf(name), chosen[n] || strings.HasSuffix(name, "Grants")})
 		names = append(names, seriestest.Names(text)...)
 	})
 	return list, names
 }
 
-// literals shows the texts in a package's code, and the calls before what is in them.
+// literals visits the string literals in a package's code, and each call before its arguments.
 func literals(t *testing.T, dir string, show func(at, text string, d ast.Decl, n ast.Node)) {
 	literalsOf(t, dir, false, show)
 }
 
-// literalsOf does so for its tests, or for all else.
+// literalsOf is like literals, for either the test files or the others.
 func literalsOf(t *testing.T, dir string, tests bool, show func(at, text string, d ast.Decl, n ast.Node)) {
 	files := token.NewFileSet()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -187,8 +185,8 @@ func literalsOf(t *testing.T, dir string, tests bool, show func(at, text string,
 	}
 }
 
-// chooses: of the statements that the code chooses from, each series knows one.
-func chooses(t *testing.T, call *ast.CallExpr, chosen map[ast.Node]bool) {
+// checkAlternatives checks that each series knows one of the statements that the code chooses from.
+func checkAlternatives(t *testing.T, call *ast.CallExpr, chosen map[ast.Node]bool) {
 	t.Helper()
 	var among []string
 	for _, arg := range call.Args {
@@ -209,7 +207,7 @@ func calls(call *ast.CallExpr, name string) bool {
 	return ok && f.Sel.Name == name
 }
 
-// nameOf is the type of a method, or else the name of what is declared.
+// nameOf returns a method's receiver type, or else the declared name.
 func nameOf(d ast.Decl) string {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
@@ -227,7 +225,7 @@ func nameOf(d ast.Decl) string {
 	return ""
 }
 
-// flavorsOf goes by the dialect that a method or a variable belongs to.
+// flavorsOf infers the flavours from the dialect that a method or variable belongs to.
 func flavorsOf(name string) []string {
 	all := series.Flavors
 	if i := slices.IndexFunc(all, func(f string) bool { return strings.Contains(strings.ToLower(name), f) }); i >= 0 {

@@ -14,7 +14,7 @@ const (
 	mariadb = "mariadb"
 )
 
-// Flavors are all of them.
+// Flavors lists the supported server flavours.
 var Flavors = []string{mysql, mariadb}
 
 var names = map[string]string{mysql: "MySQL", mariadb: "MariaDB"}
@@ -25,8 +25,8 @@ type seriesInfo struct {
 	tested      bool // the automated tests run on it
 }
 
-// supported are the series that are let in, in their order; first and last are versions,
-// 8.0.37 is 80037. After the last of a flavour come those that are not known yet.
+// supported lists the supported version ranges in ascending order per flavour. Versions are numbers: 8.0.37 is 80037.
+// Anything after a flavour's last range is not known yet.
 var supported = []seriesInfo{
 	{mysql, 80037, 80099, false},
 	{mysql, 80400, 80499, false},
@@ -39,8 +39,7 @@ var supported = []seriesInfo{
 	{mariadb, 120000, 120399, false},
 }
 
-// Versions has the first and the last version of each supported range of a flavour, in
-// their order.
+// Versions returns the first and the last version of each supported range of a flavour, in ascending order.
 func Versions(flavor string) []int {
 	var out []int
 	for _, s := range supported {
@@ -51,7 +50,7 @@ func Versions(flavor string) []int {
 	return out
 }
 
-// Supported says that a version is of a series that is known.
+// Supported reports whether a version belongs to a known, supported series.
 func Supported(flavor string, version int) bool {
 	return slices.ContainsFunc(supported, func(s seriesInfo) bool { return s.flavor == flavor && version >= s.first && version <= s.last })
 }
@@ -70,18 +69,18 @@ func SupportOf(flavor string, version int) (tested bool, treatedAs int) {
 	return false, 0 // it is not supported
 }
 
-// Engine is what people call a flavour.
+// Engine returns a flavour's display name, such as "MariaDB".
 func Engine(flavor string) string { return names[flavor] }
 
-// Name is what people call a series, such as MySQL 8.0.
+// Name returns the display name of a version's series, such as "MySQL 8.0".
 func Name(flavor string, version int) string {
 	return fmt.Sprintf("%s %s", names[flavor], Number(version/100))
 }
 
-// Number writes 907 as 9.7.
+// Number formats a series number, such as 907, as "9.7".
 func Number(series int) string { return fmt.Sprintf("%d.%d", series/100, series%100) }
 
-// UnsupportedReason is why a version is not supported; empty where it is.
+// UnsupportedReason returns why a version cannot be used, or "" if it can.
 func UnsupportedReason(flavor string, version int) string {
 	versions := Versions(flavor)
 	switch {

@@ -22,25 +22,23 @@ const (
 )
 
 //go:embed words.txt
-var text string
+var wordsFile string
 
-// words has who knows a word, by its kind and its text in lower case. Columns are of
-// a kind that is their table's name.
+// words maps a kind and a lower-case word to the versions that know the word. A column's kind is its table's name.
 var words = func() map[string]map[string][]versionRange {
-	all, err := parse(text)
+	all, err := parseWords(wordsFile)
 	if err != nil {
 		panic(err) // a test reads it
 	}
 	return all
 }()
 
-// Has says that the servers of a version know a word. What the table does not have, no
-// server has.
+// Has reports whether a server version knows a word. It returns false for a word that is not in words.txt.
 func Has(flavor string, version int, kind, word string) bool {
-	return slices.ContainsFunc(words[kind][strings.ToLower(word)], func(s versionRange) bool { return s.holds(flavor, version) })
+	return slices.ContainsFunc(words[kind][strings.ToLower(word)], func(s versionRange) bool { return s.contains(flavor, version) })
 }
 
-// Keywords are those of a kind that the servers of a version know.
+// Keywords returns the sorted words of a kind that a server version knows.
 func Keywords(flavor string, version int, kind string) []string {
 	var out []string
 	for word := range words[kind] {
@@ -52,13 +50,12 @@ func Keywords(flavor string, version int, kind string) []string {
 	return out
 }
 
-// Tables are those of information_schema, performance_schema and mysql: kinds of words,
-// which are their columns.
+// Tables returns the system tables in words.txt. Each is a kind whose words are its columns.
 func Tables() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(words)), func(kind string) bool { return !strings.Contains(kind, ".") })
 }
 
-// FirstSupported is the first of the statements that the servers of a version know; empty for none.
+// FirstSupported returns the first of the statements that a server version knows, or "".
 func FirstSupported(flavor string, version int, statements ...string) string {
 	for _, s := range statements {
 		if Has(flavor, version, Statement, s) {
@@ -68,51 +65,53 @@ func FirstSupported(flavor string, version int, statements ...string) string {
 	return ""
 }
 
-// versionRange are series of one flavour: from the first on, to the last; 0: no end.
+// versionRange is an inclusive range of one flavour's series. A last of 0 means no upper bound.
 type versionRange struct {
 	flavor      string
 	first, last int // 8.0 is 800
 }
 
-func (s versionRange) holds(flavor string, version int) bool {
+func (s versionRange) contains(flavor string, version int) bool {
 	of := version / 100
 	return s.flavor == flavor && of >= s.first && (s.last == 0 || of <= s.last)
 }
 
-// parse reads the table: a line [WHO] says whose the lines below it are, each
-// KIND: WORD, WORD.
-func parse(text string) (map[string]map[string][]versionRange, error) {
-	out := map[string]map[string][]versionRange{}
-	var whose []versionRange
+// parseWords parses words.txt. A line "[VERSIONS]" applies to the lines "KIND: WORD, WORD" that follow it.
+func parseWords(text string) (map[string]map[string][]versionRange, error) {
+	byKind := map[string]map[string][]versionRange{}
+	var versions []versionRange
+
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
-		who, is := strings.CutPrefix(line, "[")
-		kind, list, pair := strings.Cut(line, ": ")
-		switch {
-		case line == "" || line[0] == '#':
+		if line == "" || line[0] == '#' {
 			continue
-		case is:
+		}
+
+		if heading, ok := strings.CutPrefix(line, "["); ok {
 			var err error
-			if whose, err = parseSpans(strings.TrimSuffix(who, "]")); err != nil {
+			if versions, err = parseVersionRanges(strings.TrimSuffix(heading, "]")); err != nil {
 				return nil, fmt.Errorf("line %d: %w", i+1, err)
 			}
 			continue
-		case !pair || len(whose) == 0:
+		}
+
+		kind, list, ok := strings.Cut(line, ": ")
+		if !ok || len(versions) == 0 {
 			return nil, fmt.Errorf("line %d is neither [WHO] nor KIND: WORDS: %q", i+1, line)
 		}
-		if kind = strings.ToLower(kind); out[kind] == nil {
-			out[kind] = map[string][]versionRange{}
+		kind = strings.ToLower(kind)
+		if byKind[kind] == nil {
+			byKind[kind] = map[string][]versionRange{}
 		}
-		for word := range strings.SplitSeq(list, ", ") {
-			word = strings.ToLower(word)
-			out[kind][word] = append(out[kind][word], whose...)
+		for word := range strings.SplitSeq(strings.ToLower(list), ", ") {
+			byKind[kind][word] = append(byKind[kind][word], versions...)
 		}
 	}
-	return out, nil
+	return byKind, nil
 }
 
-// parseSpans reads "mysql 8.0 to 8.3, mariadb 10.11 on", and "mysql" for all series.
-func parseSpans(text string) ([]versionRange, error) {
+// parseVersionRanges parses a list such as "mysql 8.0 to 8.3, mariadb 10.11 on". A flavour alone means all its series.
+func parseVersionRanges(text string) ([]versionRange, error) {
 	var out []versionRange
 	for part := range strings.SplitSeq(text, ", ") {
 		fields := strings.Fields(part)
@@ -140,7 +139,7 @@ func parseSpans(text string) ([]versionRange, error) {
 	return out, nil
 }
 
-// Parse reads a series such as 8.0 as 800.
+// Parse converts a series such as "8.0" to 800.
 func Parse(series string) (int, error) {
 	major, minor, _ := strings.Cut(series, ".")
 	a, err := strconv.Atoi(major)

@@ -11,26 +11,25 @@ import (
 	"github.com/go-sql-driver/mysql"
 )
 
-// The version that a disguised server is taken for.
+// The version that a disguised server poses as.
 const oldVersion, oldNumber = "8.0.42", 80042
 
-// forward is what a new MySQL is told in the place of what only an old one knows.
-var forward = strings.NewReplacer(
+// oldToNewSyntax translates what only MySQL 8.0 knows for a newer server.
+var oldToNewSyntax = strings.NewReplacer(
 	"VERSION()", "'"+oldVersion+"'",
 	"SHOW MASTER STATUS", "SHOW BINARY LOG STATUS", "RESET MASTER", "RESET BINARY LOGS AND GTIDS", "DISABLE ON SLAVE", "DISABLE ON REPLICA",
 	"SET_USER_ID", "SET_ANY_DEFINER, ALLOW_NONEXISTENT_DEFINER",
 )
 
-// back is what an old one would have said.
-var back = strings.NewReplacer("SET_ANY_DEFINER", "SET_USER_ID")
+// newToOldPrivileges translates a newer server's privileges to their names in 8.0.
+var newToOldPrivileges = strings.NewReplacer("SET_ANY_DEFINER", "SET_USER_ID")
 
-// conn is a connection to a MySQL that is taken for an older one: it refuses what the
-// table says that one does not know, and understands what the new one has forgotten.
+// conn is a connection to a MySQL that poses as 8.0. It rejects syntax that 8.0 lacks according to words.txt, and
+// accepts syntax that has since been removed.
 type conn struct{ driver.Conn }
 
-// Options are lines of an option file by which a MySQL that is to be disguised does what
-// an old one does: it keeps what foreign keys change out of its log. There are none
-// without the build tag mysql80.
+// Options returns the option file lines that make a disguised MySQL behave like 8.0, which does not log the rows that
+// foreign keys change. It returns none without the build tag mysql80.
 func Options() []string {
 	if !disguised {
 		return nil
@@ -38,8 +37,8 @@ func Options() []string {
 	return []string{"loose_innodb_native_foreign_keys=ON"}
 }
 
-// Open prepares the sessions of a test, or of the lab. With the build tag mysql80 they are
-// disguised as the product's are.
+// Open returns a connection pool for tests and the lab. With the build tag mysql80, its connections are disguised like
+// the product's.
 func Open(conf *mysql.Config) (*sql.DB, error) {
 	c, err := mysql.NewConnector(conf)
 	if err != nil {
@@ -53,7 +52,7 @@ func Open(conf *mysql.Config) (*sql.DB, error) {
 
 type connector struct{ driver.Connector }
 
-// Connect makes a disguised connection.
+// Connect returns a disguised connection.
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	made, err := c.Connector.Connect(ctx)
 	if err != nil {
@@ -62,12 +61,12 @@ func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	return Disguise(made), nil
 }
 
-// Disguise makes a connection to a MySQL 9.7 look like one to MySQL 8.0.42, as far as
-// statements go. One to a real 8.0, or to MariaDB, stays as it is.
+// Disguise makes a connection to MySQL 9.7 accept the same statements as MySQL 8.0.42. It returns a connection to a
+// real 8.0 or to MariaDB unchanged.
 func Disguise(c driver.Conn) driver.Conn {
 	rows, err := c.(driver.QueryerContext).QueryContext(context.Background(), "SELECT VERSION()", nil)
 	if err != nil {
-		return c // and says so when it is asked again
+		return c // the next statement reports the error
 	}
 	defer func() { _ = rows.Close() }()
 	cells := make([]driver.Value, 1)
@@ -80,70 +79,70 @@ func Disguise(c driver.Conn) driver.Conn {
 	return conn{c}
 }
 
-// tagged finds a GTID with a tag, and the wish for one.
-var tagged = regexp.MustCompile(`(?i)(-[0-9a-f]{12}(:[0-9-]+)*|'AUTOMATIC):[a-z_]`)
+// taggedGTID matches a GTID with a tag, or a request to generate one.
+var taggedGTID = regexp.MustCompile(`(?i)(-[0-9a-f]{12}(:[0-9-]+)*|'AUTOMATIC):[a-z_]`)
 
-// say refuses a statement as an old server would.
-func say(text string, args []driver.NamedValue) (string, error) {
+// translate rejects a statement that MySQL 8.0 would reject, and otherwise rewrites it for the real server.
+func translate(text string, args []driver.NamedValue) (string, error) {
 	if unknown := Newer(oldNumber, text); len(unknown) > 0 {
 		return "", &mysql.MySQLError{Number: 1064, Message: oldVersion + " does not know " + unknown[0] + " in: " + text}
 	}
 	if strings.Contains(strings.ToLower(text), "gtid") {
-		if tag := tagged.FindString(fmt.Sprint(text, args)); tag != "" {
+		if tag := taggedGTID.FindString(fmt.Sprint(text, args)); tag != "" {
 			return "", &mysql.MySQLError{Number: 1231, Message: oldVersion + " does not know tags, as at " + tag + " in: " + text}
 		}
 	}
-	return forward.Replace(text), nil
+	return oldToNewSyntax.Replace(text), nil
 }
 
-// ExecContext runs a statement without an answer.
+// ExecContext translates and executes a statement.
 func (c conn) ExecContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Result, error) {
-	text, err := say(text, args)
+	text, err := translate(text, args)
 	if err != nil {
 		return nil, err
 	}
 	return c.Conn.(driver.ExecerContext).ExecContext(ctx, text, args)
 }
 
-// QueryContext runs one with an answer.
+// QueryContext translates and runs a query, and returns privileges under their old names.
 func (c conn) QueryContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Rows, error) {
-	said, err := say(text, args)
+	translated, err := translate(text, args)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := c.Conn.(driver.QueryerContext).QueryContext(ctx, said, args)
+	rows, err := c.Conn.(driver.QueryerContext).QueryContext(ctx, translated, args)
 	if err != nil || text != "SHOW GRANTS" && text != "SHOW PRIVILEGES" {
 		return rows, err
 	}
 	return grants{rows}, nil
 }
 
-// grants are lines of SHOW GRANTS or SHOW PRIVILEGES, with the old names of rights.
+// grants wraps the result of SHOW GRANTS or SHOW PRIVILEGES, and renames the privileges to those of 8.0.
 type grants struct{ driver.Rows }
 
-// Next reads a line.
+// Next reads and translates the next row.
 func (g grants) Next(cells []driver.Value) error {
 	err := g.Rows.Next(cells)
 	for i, cell := range cells {
 		if text, ok := cell.([]byte); ok && err == nil {
-			cells[i] = []byte(back.Replace(string(text)))
+			cells[i] = []byte(newToOldPrivileges.Replace(string(text)))
 		}
 	}
 	return err
 }
 
-// CheckNamedValue, ResetSession, IsValid and Ping are the driver's own.
+// CheckNamedValue delegates to the real driver.
 func (c conn) CheckNamedValue(v *driver.NamedValue) error {
 	return c.Conn.(driver.NamedValueChecker).CheckNamedValue(v)
 }
 
-// ResetSession is described at CheckNamedValue.
+// ResetSession delegates to the real driver.
 func (c conn) ResetSession(ctx context.Context) error {
 	return c.Conn.(driver.SessionResetter).ResetSession(ctx)
 }
 
-// IsValid is described at CheckNamedValue.
+// IsValid delegates to the real driver.
 func (c conn) IsValid() bool { return c.Conn.(driver.Validator).IsValid() }
 
-// Ping is described at CheckNamedValue.
+// Ping delegates to the real driver.
 func (c conn) Ping(ctx context.Context) error { return c.Conn.(driver.Pinger).Ping(ctx) }

@@ -24,14 +24,14 @@ func TestNewer(t *testing.T) {
 	}
 }
 
-func TestADisguiseKnowsNoTags(t *testing.T) {
+func TestDisguiseRejectsTaggedGTIDs(t *testing.T) {
 	const id = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
 	for set, known := range map[string]bool{id + ":1-5:7": true, id + ":1-5:7:tag:1": false, id + ":_t:1": false, "AUTOMATIC": true, "AUTOMATIC:tag": false} {
-		if _, err := say("SET gtid_next = '"+set+"'", nil); (err == nil) != known {
+		if _, err := translate("SET gtid_next = '"+set+"'", nil); (err == nil) != known {
 			t.Errorf("%s: %v", set, err)
 		}
 	}
-	if _, err := say("SET GLOBAL gtid_purged = ?", []driver.NamedValue{{Value: id + ":tag:1"}}); err == nil {
+	if _, err := translate("SET GLOBAL gtid_purged = ?", []driver.NamedValue{{Value: id + ":tag:1"}}); err == nil {
 		t.Error("a tag is taken as an argument")
 	}
 }

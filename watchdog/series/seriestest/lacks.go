@@ -13,16 +13,16 @@ import (
 )
 
 var (
-	comment = regexp.MustCompile(`(?s)/\*.*?\*/`)
-	quoted  = regexp.MustCompile(`'(?:[^'\\]|\\.|'')*'|"(?:[^"\\]|\\.)*"|` + "`[^`]*`")
-	table   = regexp.MustCompile(`(?i)\b(information_schema|performance_schema|mysql|sys)\.([a-z_]+)`)
-	named   = regexp.MustCompile(`(?i)\b(?:AS|WITH RECURSIVE)\s+([a-z_0-9]+)(?:\s*\(([a-z_0-9, ]+)\))?`)
-	nextCTE = regexp.MustCompile(`\),\s*([a-z_0-9]+) AS \(`)
-	word    = regexp.MustCompile(`[A-Za-z_][A-Za-z0-9_$]*`)
-	head    = regexp.MustCompile(`^[\s(]*([A-Z][A-Z_]*(?: [A-Z][A-Z_]*)*)`)
+	comment         = regexp.MustCompile(`(?s)/\*.*?\*/`)
+	quoted          = regexp.MustCompile(`'(?:[^'\\]|\\.|'')*'|"(?:[^"\\]|\\.)*"|` + "`[^`]*`")
+	table           = regexp.MustCompile(`(?i)\b(information_schema|performance_schema|mysql|sys)\.([a-z_]+)`)
+	aliasPattern    = regexp.MustCompile(`(?i)\b(?:AS|WITH RECURSIVE)\s+([a-z_0-9]+)(?:\s*\(([a-z_0-9, ]+)\))?`)
+	nextCTE         = regexp.MustCompile(`\),\s*([a-z_0-9]+) AS \(`)
+	word            = regexp.MustCompile(`[A-Za-z_][A-Za-z0-9_$]*`)
+	leadingKeywords = regexp.MustCompile(`^[\s(]*([A-Z][A-Z_]*(?: [A-Z][A-Z_]*)*)`)
 )
 
-// statements are those that any series knows.
+// statements is the set of statements that any series knows.
 var statements = func() map[string]bool {
 	out := map[string]bool{}
 	for _, flavor := range series.Flavors {
@@ -35,10 +35,10 @@ var statements = func() map[string]bool {
 	return out
 }()
 
-// Head is what kind of statement a text is, such as SHOW GLOBAL VARIABLES; empty where
-// it does not begin like one.
+// Head returns the leading keywords that identify a statement, such as "SHOW GLOBAL VARIABLES", or "" if text does not
+// begin with a known one.
 func Head(text string) string {
-	m := head.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
+	m := leadingKeywords.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
 	if m == nil {
 		return ""
 	}
@@ -50,10 +50,10 @@ func Head(text string) string {
 	return ""
 }
 
-// Names are those that a text gives itself: columns and tables after AS.
+// Names returns the aliases and common table expressions that a statement defines.
 func Names(text string) []string {
 	var out []string
-	for _, m := range named.FindAllStringSubmatch(text, -1) {
+	for _, m := range aliasPattern.FindAllStringSubmatch(text, -1) {
 		out = append(out, word.FindAllString(strings.ToLower(m[1]+" "+m[2]), -1)...)
 	}
 	for _, m := range nextCTE.FindAllStringSubmatch(text, -1) {
@@ -62,16 +62,17 @@ func Names(text string) []string {
 	return out
 }
 
-// Lacks are the words of a statement, or of a part of one, that the servers of a
-// version do not know by the table. Values in quotes are nobody's words; names are
-// known without it.
+// Lacks returns the words of a statement or fragment that a server version does not know according to words.txt. It
+// ignores quoted text and the given names.
 func Lacks(flavor string, version int, text string, names ...string) []string {
-	if rights(flavor, version, text) {
+	if isPrivilegeList(flavor, version, text) {
 		return nil
 	}
+
 	text = quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")
 	names = append(Names(text), names...)
 	kinds := []string{series.Syntax, series.Function, series.Variable, series.Privilege}
+
 	var out []string
 	tables := table.FindAllString(text, -1)
 	for _, m := range tables {
@@ -80,15 +81,17 @@ func Lacks(flavor string, version int, text string, names ...string) []string {
 			out = append(out, m)
 		}
 	}
-	if len(tables) == 0 { // a part of a statement: the other part names them
+	if len(tables) == 0 { // a fragment, whose tables are named elsewhere
 		kinds = append(kinds, series.Tables()...)
 	}
+
 	if h := Head(text); h != "" {
 		if !series.Has(flavor, version, series.Statement, h) {
 			out = append(out, h)
 		}
 		text = strings.Replace(strings.Join(strings.Fields(text), " "), h, " ", 1)
 	}
+
 	for _, w := range word.FindAllString(table.ReplaceAllString(text, " "), -1) {
 		known := len(w) == 1 || slices.Contains(names, strings.ToLower(w)) ||
 			slices.ContainsFunc(kinds, func(kind string) bool { return series.Has(flavor, version, kind, w) })
@@ -99,16 +102,15 @@ func Lacks(flavor string, version int, text string, names ...string) []string {
 	return out
 }
 
-// Newer are the words of a statement that a later MySQL knows by the table, and that of
-// this version does not. What the table has of none is let pass: tests say more than the
-// product does.
+// Newer returns the words of a statement that only later MySQL versions know. It ignores words that are not in
+// words.txt at all, because tests use more SQL than the product.
 func Newer(version int, text string) []string {
 	text = " " + strings.Join(word.FindAllString(strings.ToLower(quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")), -1), " ") + " "
-	return slices.DeleteFunc(slices.Clone(later()[version/100]), func(w string) bool { return !strings.Contains(text, " "+w+" ") })
+	return slices.DeleteFunc(slices.Clone(newerWordsBySeries()[version/100]), func(w string) bool { return !strings.Contains(text, " "+w+" ") })
 }
 
-// later has for each series of MySQL, as 800, the words that came after it.
-var later = sync.OnceValue(func() map[int][]string {
+// newerWordsBySeries maps each MySQL series, such as 800, to the words that were introduced after it.
+var newerWordsBySeries = sync.OnceValue(func() map[int][]string {
 	out, versions := map[int][]string{}, series.Versions("mysql")
 	for _, kind := range []string{series.Statement, series.Privilege, series.Variable, series.Syntax, series.Function} {
 		for _, w := range series.Keywords("mysql", slices.Max(versions), kind) {
@@ -120,17 +122,17 @@ var later = sync.OnceValue(func() map[int][]string {
 	return out
 })
 
-// Tags says that the GTIDs of a server can have tags.
+// Tags reports whether a server version supports tagged GTIDs.
 func Tags(flavor string, version int) bool {
 	return series.Has(flavor, version, series.Privilege, "TRANSACTION_GTID_TAG")
 }
 
-// ResetLogs is the statement by which a server forgets its binary logs and its GTIDs.
+// ResetLogs returns the statement that resets a server version's binary logs and GTIDs.
 func ResetLogs(flavor string, version int) string {
 	return series.FirstSupported(flavor, version, "RESET BINARY LOGS AND GTIDS", "RESET MASTER")
 }
 
-// Number reads a version such as 9.7.4-2 as 90704; 0 where it is none.
+// Number parses a version such as "9.7.4-2" as 90704. It returns 0 for anything else.
 func Number(version string) int {
 	var major, minor, patch int
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
@@ -139,8 +141,8 @@ func Number(version string) int {
 	return major*10000 + minor*100 + patch
 }
 
-// rights says that a text is a list of privileges, which may be of several words.
-func rights(flavor string, version int, text string) bool {
+// isPrivilegeList reports whether text is a list of privileges, each of which may have several words.
+func isPrivilegeList(flavor string, version int, text string) bool {
 	for right := range strings.SplitSeq(text, ", ") {
 		if !series.Has(flavor, version, series.Privilege, right) {
 			return false

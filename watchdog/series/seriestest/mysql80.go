@@ -2,6 +2,6 @@
 
 package seriestest
 
-// disguised says that tests and the lab take every MySQL for an 8.0, as the product does
-// that is built with this tag.
+// disguised makes tests and the lab treat every MySQL as 8.0, as the product does when
+// it is built with this tag.
 const disguised = true

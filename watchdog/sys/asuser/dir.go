@@ -24,38 +24,39 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// TempPrefix begins the name of a file until it is whole.
+// TempPrefix begins the name of a file that is still being written.
 const TempPrefix = ".resilver-"
 
-// Info is what lstat(2) says of an entry.
+// Info is the result of lstat(2).
 type Info struct{ unix.Stat_t }
 
-// IsDir says that it is a directory.
+// IsDir reports whether the entry is a directory.
 func (i Info) IsDir() bool { return i.Mode&unix.S_IFMT == unix.S_IFDIR }
 
-// IsFile says that it is a regular file.
+// IsFile reports whether the entry is a regular file.
 func (i Info) IsFile() bool { return i.Mode&unix.S_IFMT == unix.S_IFREG }
 
-// IsLink says that it is a symbolic link.
+// IsLink reports whether the entry is a symbolic link.
 func (i Info) IsLink() bool { return i.Mode&unix.S_IFMT == unix.S_IFLNK }
 
 // Dir is an open directory. Its methods take the name of one entry, never a path.
 type Dir struct {
-	Info // as it was opened
+	Info // at the time of opening
 	Path string
 	root *os.Root
 	file *os.File
-	user *user // who works in it; nil: this process
+	user *user // whose ids operations use; nil for those of this process
 }
 
-// Open opens the directory at an absolute, clean path. A link anywhere in that is refused.
+// Open opens the directory at an absolute, clean path, which must not contain a symbolic link.
 func Open(path string) (*Dir, error) {
-	root, err := os.OpenRoot(path + "/.") // by which nothing but a directory is found: a FIFO would be waited at
+	root, err := os.OpenRoot(path + "/.") // the suffix matches only a directory, so a FIFO cannot block the open
 	if err != nil {
-		return nil, at("open directory", path, err)
+		return nil, pathError("open directory", path, err)
 	}
+
 	d := &Dir{Path: path, root: root}
-	if err := d.look(); err != nil {
+	if err := d.verifyOpened(); err != nil {
 		d.Close()
 		return nil, err
 	}
@@ -63,27 +64,32 @@ func Open(path string) (*Dir, error) {
 	return d, nil
 }
 
-// look asks the kernel which directory was opened, and where that is.
-func (d *Dir) look() error {
+// verifyOpened checks with the kernel that the opened directory really is at d.Path, and fills in d.file and d.Info.
+func (d *Dir) verifyOpened() error {
 	opened, err := d.root.OpenFile(".", unix.O_DIRECTORY, 0)
 	if err != nil {
-		return at("open directory", d.Path, err)
+		return pathError("open directory", d.Path, err)
 	}
 	defer opened.Close()
+
+	// The duplicate is named after the full path, for error messages.
 	fd, err := unix.FcntlInt(opened.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return at("open directory", d.Path, err)
+		return pathError("open directory", d.Path, err)
 	}
-	d.file = os.NewFile(uintptr(fd), d.Path) // by which errors name it
-	if real, err := os.Readlink(proc.FDPath(d.file.Fd())); err != nil {
-		return fmt.Errorf("cannot resolve %s: check that /proc is mounted", d.Path) // not as if it were missing
-	} else if real != d.Path {
-		return fmt.Errorf("%s resolves to %s: the path must not contain a symbolic link", d.Path, real)
+	d.file = os.NewFile(uintptr(fd), d.Path)
+
+	resolved, err := os.Readlink(proc.FDPath(d.file.Fd()))
+	if err != nil { // not wrapped, or callers would conclude that the directory does not exist
+		return fmt.Errorf("cannot resolve %s: check that /proc is mounted", d.Path)
 	}
-	return at("stat", d.Path, unix.Fstat(fd, &d.Stat_t))
+	if resolved != d.Path {
+		return fmt.Errorf("%s resolves to %s: the path must not contain a symbolic link", d.Path, resolved)
+	}
+	return pathError("stat", d.Path, unix.Fstat(fd, &d.Stat_t))
 }
 
-// With opens a directory for do.
+// With opens a directory, calls do, and closes it.
 func With(path string, do func(*Dir) error) error {
 	d, err := Open(path)
 	if err != nil {
@@ -93,17 +99,18 @@ func With(path string, do func(*Dir) error) error {
 	return do(d)
 }
 
-// Close lets go of the directory; nil is fine.
+// Close closes the directory. It does nothing if d is nil.
 func (d *Dir) Close() {
 	if d != nil {
-		_, _ = d.root.Close(), d.file.Close()
+		_ = d.root.Close()
+		_ = d.file.Close()
 	}
 }
 
-// Join is the path of an entry.
+// Join returns the path of an entry.
 func (d *Dir) Join(name string) string { return filepath.Join(d.Path, name) }
 
-// Names lists the entries in order.
+// Names returns the sorted names of the entries.
 func (d *Dir) Names() ([]string, error) {
 	if _, err := d.file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
@@ -113,18 +120,18 @@ func (d *Dir) Names() ([]string, error) {
 	return names, err
 }
 
-// Stat looks at an entry, and follows no link.
+// Stat describes an entry without following a symbolic link.
 func (d *Dir) Stat(name string) (i Info, err error) {
 	err = unix.Fstatat(int(d.file.Fd()), name, &i.Stat_t, unix.AT_SYMLINK_NOFOLLOW)
-	return i, at("lstat", d.Join(name), err)
+	return i, pathError("lstat", d.Join(name), err)
 }
 
-// Sync puts the directory's entries on disk.
+// Sync flushes the directory's entries to disk.
 func (d *Dir) Sync() error { return d.file.Sync() }
 
-// SyncAll puts everything of its file system on disk.
+// SyncAll flushes the directory's whole file system to disk.
 func (d *Dir) SyncAll() error {
-	return errors.Join(at("sync", d.Path, unix.Syncfs(int(d.file.Fd()))), d.Sync())
+	return errors.Join(pathError("sync", d.Path, unix.Syncfs(int(d.file.Fd()))), d.Sync())
 }
 
 // Open opens a regular file for reading.
@@ -136,7 +143,7 @@ func (d *Dir) Open(name string) (f *os.File, err error) {
 	return f, err
 }
 
-// Append opens a regular file to add to it.
+// Append opens an existing regular file for appending.
 func (d *Dir) Append(name string) (f *os.File, err error) {
 	err = d.user.do(func() error {
 		f, err = safefile.OpenAnyOwnerAt(d.file, name, os.O_WRONLY|os.O_APPEND)
@@ -145,33 +152,35 @@ func (d *Dir) Append(name string) (f *os.File, err error) {
 	return f, err
 }
 
-// Read reads a regular file of at most so many bytes.
-func (d *Dir) Read(name string, most int64) ([]byte, error) {
+// Read returns the content of a regular file, and fails if it is larger than maxBytes.
+func (d *Dir) Read(name string, maxBytes int64) ([]byte, error) {
 	f, err := d.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	return safefile.ReadAll(f, most)
+	return safefile.ReadAll(f, maxBytes)
 }
 
-// Create makes a file where nothing has the name.
+// Create creates a new file with exactly this mode, regardless of the umask. It fails if the name exists.
 func (d *Dir) Create(name string, mode uint32) (f *os.File, err error) {
 	err = d.user.do(func() error {
 		if f, err = d.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 			return err
 		}
-		if d.user != nil { // it is that user's already, unless this process can be no other
-			err = d.Owner().give(f)
+		if d.user != nil { // that user owns it already, unless this process cannot change its ids
+			err = d.Owner().applyTo(f)
 		}
-		if err = errors.Join(err, f.Chmod(fs.FileMode(mode&0o777))); err != nil { // whatever the umask is
+
+		err = errors.Join(err, f.Chmod(fs.FileMode(mode&0o777)))
+		if err != nil {
 			_ = f.Close()
 		}
 		return err
 	})
-	return f, at("create", d.Join(name), err)
+	return f, pathError("create", d.Join(name), err)
 }
 
-// Write puts a file in the place of whatever has the name, atomically, and syncs it.
+// Write atomically creates or replaces a file, and syncs it.
 func (d *Dir) Write(name string, data []byte, mode uint32) error {
 	return d.replace(name, mode, func(f *os.File) error {
 		_, err := f.Write(data)
@@ -179,31 +188,35 @@ func (d *Dir) Write(name string, data []byte, mode uint32) error {
 	})
 }
 
-// replace writes nothing into what had the name: that may have others.
+// replace writes a temporary file and renames it to name. It never writes into the existing entry, which may be a hard
+// link to another file.
 func (d *Dir) replace(name string, mode uint32, fill func(*os.File) error) error {
-	half := TempPrefix + rand.Text()
-	f, err := d.Create(half, 0o600)
+	temp := TempPrefix + rand.Text()
+	f, err := d.Create(temp, 0o600)
 	if err != nil {
-		return at("create", d.Join(name), err)
+		return pathError("create", d.Join(name), err)
 	}
-	if err = fill(f); err == nil {
+
+	err = fill(f)
+	if err == nil {
 		err = errors.Join(f.Chmod(fs.FileMode(mode&0o777)), f.Sync())
 	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = d.user.do(func() error { return d.root.Rename(half, name) })
+	err = errors.Join(err, f.Close())
+	if err == nil {
+		err = d.user.do(func() error { return d.root.Rename(temp, name) })
 	}
 	if err != nil {
-		return errors.Join(at("write", d.Join(name), err), d.Remove(half))
+		return errors.Join(pathError("write", d.Join(name), err), d.Remove(temp))
 	}
 	return d.Sync()
 }
 
-// Mkdir makes a directory of that owner's where nothing has the name, and opens it.
+// Mkdir creates a new subdirectory with this owner and mode, syncs it, and opens it.
 func (d *Dir) Mkdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	if err := d.user.do(func() error { return d.root.Mkdir(name, 0o700) }); err != nil {
-		return nil, at("create directory", d.Join(name), err)
+		return nil, pathError("create directory", d.Join(name), err)
 	}
-	made, err := d.fit(name, mode, owner)
+	made, err := d.adoptSubdir(name, mode, owner)
 	if err == nil {
 		err = errors.Join(made.Sync(), d.Sync())
 	}
@@ -214,155 +227,167 @@ func (d *Dir) Mkdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	return made, nil
 }
 
-// Ensure is Mkdir that takes the directory which is there, and finishes one whose making was
-// interrupted.
+// Ensure is like [Dir.Mkdir], but accepts an existing directory, and completes one whose creation was interrupted.
 func (d *Dir) Ensure(name string, mode uint32, owner Owner) (*Dir, error) {
 	if _, err := d.Stat(name); err == nil {
-		return d.fit(name, mode, owner)
+		return d.adoptSubdir(name, mode, owner)
 	}
 	made, err := d.Mkdir(name, mode, owner)
-	if errors.Is(err, fs.ErrExist) { // by another goroutine
-		return d.fit(name, mode, owner)
+	if errors.Is(err, fs.ErrExist) { // another goroutine has created it
+		return d.adoptSubdir(name, mode, owner)
 	}
 	return made, err
 }
 
-// Remove removes an entry with all that is in it; none is fine.
+// Remove removes an entry recursively. A missing entry is no error.
 func (d *Dir) Remove(name string) error {
-	return at("remove", d.Join(name), d.orRoot(func() error { return d.root.RemoveAll(name) }))
+	return pathError("remove", d.Join(name), d.asUserOrRoot(func() error { return d.root.RemoveAll(name) }))
 }
 
-// RemoveEmpty removes a directory that has nothing in it; none is fine. The error is fs.ErrExist
-// where it has something.
+// RemoveEmpty removes an empty directory, and returns fs.ErrExist if it is not empty. A missing one is no error.
 func (d *Dir) RemoveEmpty(name string) error {
-	err := d.orRoot(func() error { return unix.Unlinkat(int(d.file.Fd()), name, unix.AT_REMOVEDIR) })
+	err := d.asUserOrRoot(func() error { return unix.Unlinkat(int(d.file.Fd()), name, unix.AT_REMOVEDIR) })
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return at("remove directory", d.Join(name), err)
+	return pathError("remove directory", d.Join(name), err)
 }
 
-// Rename moves an entry to a name that nothing has.
+// Rename moves an entry, and fails if the target exists.
 func (d *Dir) Rename(name string, to *Dir, as string) error {
 	return d.rename(name, to, as, unix.RENAME_NOREPLACE)
 }
 
-// Exchange has two entries change places, in one step.
+// Exchange atomically swaps two entries.
 func (d *Dir) Exchange(name string, to *Dir, as string) error {
 	return d.rename(name, to, as, unix.RENAME_EXCHANGE)
 }
 
 func (d *Dir) rename(name string, to *Dir, as string, how uint) error {
-	err := d.orRoot(func() error { return unix.Renameat2(int(d.file.Fd()), name, int(to.file.Fd()), as, how) })
+	err := d.asUserOrRoot(func() error { return unix.Renameat2(int(d.file.Fd()), name, int(to.file.Fd()), as, how) })
 	if err != nil {
 		return &os.LinkError{Op: "rename", Old: d.Join(name), New: to.Join(as), Err: err}
 	}
 	return nil
 }
 
-// CopyOptions says how a tree is copied.
+// CopyOptions configures [Dir.Copy].
 type CopyOptions struct {
-	To   *Dir   // nil: it is only read
-	As   string // its name there
-	Sync bool   // each file and directory
-	// Tee gets the bytes of each file too, by its path in the tree; nil: nobody does.
+	To   *Dir   // the destination; if nil, the tree is only read
+	As   string // the name in the destination
+	Sync bool   // sync each file and directory
+	// Tee, if set, returns a further writer for each file's content, given its path within the tree.
 	Tee func(path string) io.Writer
 }
 
-// Copy copies an entry with all that is in it, for the owner of the directory that it lies
-// in, and without set-user-ID. It refuses what does not belong in a copy of a datadir: symbolic
-// links, special files, and other file systems.
-func (d *Dir) Copy(ctx context.Context, name string, c CopyOptions) error {
-	return d.copy(ctx, name, ".", c)
+// Copy copies an entry recursively. The copies belong to the owner of the directory that they are created in, and have
+// no set-user-ID bit. It refuses what a datadir's copy must not contain: symbolic links, special files, and other file
+// systems.
+func (d *Dir) Copy(ctx context.Context, name string, opts CopyOptions) error {
+	return d.copy(ctx, name, ".", opts)
 }
 
-func (d *Dir) copy(ctx context.Context, name, path string, c CopyOptions) error {
+func (d *Dir) copy(ctx context.Context, name, pathInTree string, opts CopyOptions) error {
 	info, err := d.Stat(name)
-	if err == nil {
-		err = d.alien(name, info)
-	}
 	if err != nil {
 		return err
 	}
-	if info.IsFile() {
-		return at("copy", d.Join(name), d.copyFile(ctx, name, path, info.Mode, c))
+	if err := d.checkCopyable(name, info); err != nil {
+		return err
 	}
+	if info.IsFile() {
+		return pathError("copy", d.Join(name), d.copyFile(ctx, name, pathInTree, info.Mode, opts))
+	}
+
 	from, err := Open(d.Join(name))
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	if c.To != nil {
-		if c.To, err = c.To.Mkdir(c.As, from.Mode&0o777, from.Owner()); err != nil {
+	if opts.To != nil {
+		if opts.To, err = opts.To.Mkdir(opts.As, from.Mode&0o777, from.Owner()); err != nil {
 			return err
 		}
-		defer c.To.Close()
+		defer opts.To.Close()
 	}
-	names, err := from.Names()
-	for i := 0; err == nil && i < len(names); i++ {
-		c.As = names[i]
-		err = from.copy(ctx, names[i], filepath.Join(path, names[i]), c)
+
+	entries, err := from.Names()
+	if err != nil {
+		return err
 	}
-	if err == nil && c.Sync && c.To != nil {
-		return c.To.Sync()
+	for _, entry := range entries {
+		opts.As = entry
+		if err := from.copy(ctx, entry, filepath.Join(pathInTree, entry), opts); err != nil {
+			return err
+		}
 	}
-	return err
+
+	if opts.Sync && opts.To != nil {
+		return opts.To.Sync()
+	}
+	return nil
 }
 
-// copyEach is how many bytes are copied between two looks at the context.
-const copyEach = 16 << 20
+// copyChunkBytes is how much is copied between two checks of the context.
+const copyChunkBytes = 16 << 20
 
-func (d *Dir) copyFile(ctx context.Context, name, path string, mode uint32, c CopyOptions) error {
+func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, mode uint32, opts CopyOptions) error {
 	from, err := d.Open(name)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	var made *os.File
+
+	var created *os.File
 	to := io.Discard
-	if c.To != nil {
-		if made, err = c.To.Create(c.As, mode); err != nil {
+	if opts.To != nil {
+		if created, err = opts.To.Create(opts.As, mode); err != nil {
 			return err
 		}
-		defer made.Close()
-		to = made // alone, the kernel copies the bytes, and shares them where the file system can
+		defer created.Close()
+		to = created // without Tee, the kernel copies the data, and uses reflinks if it can
 	}
-	if c.Tee != nil {
-		to = io.MultiWriter(to, c.Tee(path))
+	if opts.Tee != nil {
+		to = io.MultiWriter(to, opts.Tee(pathInTree))
 	}
+
 	for err == nil {
-		if err = context.Cause(ctx); err == nil {
-			_, err = io.CopyN(to, from, copyEach)
+		err = context.Cause(ctx)
+		if err == nil {
+			_, err = io.CopyN(to, from, copyChunkBytes)
 		}
 	}
-	switch {
-	case !errors.Is(err, io.EOF):
+	if !errors.Is(err, io.EOF) {
 		return err
-	case c.Sync && made != nil:
-		return made.Sync()
+	}
+
+	if opts.Sync && created != nil {
+		return created.Sync()
 	}
 	return nil
 }
 
-// alien says why an entry does not belong in a copy.
-func (d *Dir) alien(name string, i Info) error {
-	switch path := d.Join(name); {
-	case i.Dev != d.Dev:
+// checkCopyable returns an error unless an entry is a regular file or a directory on the same file system.
+func (d *Dir) checkCopyable(name string, info Info) error {
+	path := d.Join(name)
+	switch {
+	case info.Dev != d.Dev:
 		return fmt.Errorf("%s is on another file system", path)
-	case i.IsLink():
+	case info.IsLink():
 		return fmt.Errorf("%s is a symbolic link", path)
-	case !i.IsFile() && !i.IsDir():
+	case !info.IsFile() && !info.IsDir():
 		return fmt.Errorf("%s is neither a file nor a directory", path)
 	}
 	return nil
 }
 
-// at has an error name the whole path; os.Root's have the last name alone.
-func at(op, path string, err error) error {
+// pathError wraps err with the full path, because the errors of os.Root have only the entry's name. It returns nil for
+// nil.
+func pathError(op, path string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if inner, is := err.(*fs.PathError); is { //nolint:errorlint // only one that says nothing more is replaced
+	if inner, ok := err.(*fs.PathError); ok { //nolint:errorlint // a wrapped one has context that must be kept
 		err = inner.Err
 	}
 	return &fs.PathError{Op: op, Path: path, Err: err}

@@ -27,9 +27,9 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// theirs is a directory of mysqld's user, and beside it a secret of root's. Without root there is
-// but one user, whose both are.
-func theirs(t *testing.T) (dir *Dir, secret string) {
+// newUserDir returns a directory of mysqld's user, and a secret of root's beside it. Without root, both belong to the
+// test's user.
+func newUserDir(t *testing.T) (dir *Dir, secret string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	path, secret := filepath.Join(base, "theirs"), filepath.Join(base, "secret")
@@ -43,10 +43,10 @@ func theirs(t *testing.T) (dir *Dir, secret string) {
 	return dir, secret
 }
 
-// TestWorkIsTheOwners: what is made belongs to the directory's owner without being given away, and
-// what that user may not read is not read, nor added to.
-func TestWorkIsTheOwners(t *testing.T) {
-	dir, secret := theirs(t)
+// TestOperationsRunAsTheOwner checks that new entries belong to the directory's owner without a chown, and that files
+// that this user cannot read are neither read nor appended to.
+func TestOperationsRunAsTheOwner(t *testing.T) {
+	dir, secret := newUserDir(t)
 	must(t, dir.Write("file", []byte("text"), 0o640))
 	if made, err := dir.Stat("file"); err != nil || made.Owner() != dir.Owner() || made.Mode&0o777 != 0o640 {
 		t.Errorf("made %+v, %v", made, err)
@@ -67,9 +67,9 @@ func TestWorkIsTheOwners(t *testing.T) {
 	}
 }
 
-// TestThreadIsGivenBack as it was, and no other one is somebody else meanwhile.
-func TestThreadIsGivenBack(t *testing.T) {
-	_, secret := theirs(t)
+// TestThreadIDsAreRestored also checks that other threads keep their ids meanwhile.
+func TestThreadIDsAreRestored(t *testing.T) {
+	_, secret := newUserDir(t)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	groups, err := unix.Getgroups()
@@ -98,9 +98,9 @@ func TestThreadIsGivenBack(t *testing.T) {
 	}
 }
 
-// TestWithoutTheRightToBeAnother: under a unit of an earlier release a swap is finished all the same.
-func TestWithoutTheRightToBeAnother(t *testing.T) {
-	dir, _ := theirs(t)
+// TestWorksWithoutCapSetuid checks that a swap still completes under the unit of an earlier release.
+func TestWorksWithoutCapSetuid(t *testing.T) {
+	dir, _ := newUserDir(t)
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // for good: the thread ends with the goroutine
@@ -124,9 +124,8 @@ func TestWithoutTheRightToBeAnother(t *testing.T) {
 	}
 }
 
-// TestNoLinkOnTheWay to a directory, and no FIFO in its place is waited at.
-func TestNoLinkOnTheWay(t *testing.T) {
-	dir, _ := theirs(t)
+func TestOpenRefusesLinksAndFIFOs(t *testing.T) {
+	dir, _ := newUserDir(t)
 	must(t, os.MkdirAll(dir.Join("real/sub"), 0o700), os.Symlink("real", dir.Join("link")), unix.Mkfifo(dir.Join("fifo"), 0o600))
 	for _, name := range []string{"link", "link/sub", "fifo"} {
 		if _, err := Open(dir.Join(name)); err == nil || errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), dir.Join(name)) {
@@ -138,9 +137,9 @@ func TestNoLinkOnTheWay(t *testing.T) {
 	}
 }
 
-// TestNothingIsGivenAway that the user has given a name of ours: a file, a link, a directory of root's.
-func TestNothingIsGivenAway(t *testing.T) {
-	dir, secret := theirs(t)
+// TestPlantedEntriesAreNotChowned lets the user give an expected name to a file, a link or a directory of root's.
+func TestPlantedEntriesAreNotChowned(t *testing.T) {
+	dir, secret := newUserDir(t)
 	names := []string{"file", "link"}
 	must(t, os.WriteFile(dir.Join("file"), nil, 0o600), os.Symlink(filepath.Dir(secret), dir.Join("link")))
 	if os.Geteuid() == 0 {
@@ -158,8 +157,7 @@ func TestNothingIsGivenAway(t *testing.T) {
 	}
 }
 
-// TestCopyTakesNoStrangers: what is no file of that user's own is not copied, nor waited for.
-func TestCopyTakesNoStrangers(t *testing.T) {
+func TestCopyRefusesForeignAndSpecialFiles(t *testing.T) {
 	kinds := map[string]func(secret, path string) error{
 		"link": os.Symlink,
 		"pipe": func(_, path string) error { return unix.Mkfifo(path, 0o600) },
@@ -168,7 +166,7 @@ func TestCopyTakesNoStrangers(t *testing.T) {
 		kinds["second name"] = os.Link
 	}
 	for kind, put := range kinds {
-		dir, secret := theirs(t)
+		dir, secret := newUserDir(t)
 		from, err := dir.Mkdir("from", 0o700, dir.Owner())
 		must(t, err, put(secret, from.Join("x")))
 		from.Close()
@@ -178,10 +176,9 @@ func TestCopyTakesNoStrangers(t *testing.T) {
 	}
 }
 
-// TestCopiedFileIsNoProgramOfOurs: one that runs as its owner does not do so as a copy. A second
-// name, as a backup by cp -al gives it, is no hindrance.
-func TestCopiedFileIsNoProgramOfOurs(t *testing.T) {
-	dir, secret := theirs(t)
+// TestCopyDropsSetuid also checks that a hard link, as `cp -al` creates for a backup, does not prevent the copy.
+func TestCopyDropsSetuid(t *testing.T) {
+	dir, secret := newUserDir(t)
 	must(t, dir.Write("from", []byte("#!/bin/sh"), 0o755), os.Chmod(dir.Join("from"), 0o755|os.ModeSetuid|os.ModeSetgid), os.Link(dir.Join("from"), secret+"2"))
 	must(t, dir.Copy(t.Context(), "from", CopyOptions{To: dir, As: "to"}))
 	if to, err := dir.Stat("to"); err != nil || to.Mode&0o7777 != 0o755 || to.Size != 9 {

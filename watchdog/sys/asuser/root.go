@@ -14,23 +14,23 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// What only root can do: owners and labels, and what it has left in that user's directories
-// itself. All of it is done to an open file, or to one name in an open directory.
+// This file has the operations that need root: setting owners and labels, and handling root's own entries in the user's
+// directories. Each works on an open file, or on one name in an open directory.
 
 const labelAttribute = "security.selinux"
 
-// Owner is what all files of a server have alike.
+// Owner is the ownership that all of a server's files share.
 type Owner struct {
 	UID, GID     uint32
-	SELinuxLabel string `json:"Label"` // SELinux's; empty: it is left as it is
+	SELinuxLabel string `json:"Label"` // if empty, labels are left unchanged
 }
 
-// Owner is whose the entry is.
+// Owner returns the entry's user and group.
 func (i Info) Owner() Owner { return Owner{UID: i.Uid, GID: i.Gid} }
 
-// orRoot has root move or remove what the user may not: a directory of root's, or an entry of
-// one, as the datadir is.
-func (d *Dir) orRoot(work func() error) error {
+// asUserOrRoot runs work as the directory's user, and again as root if that is denied. This is needed to move or remove
+// a directory that root owns, or an entry of one, as the datadir is.
+func (d *Dir) asUserOrRoot(work func() error) error {
 	err := d.user.do(work)
 	if d.user != nil && errors.Is(err, fs.ErrPermission) {
 		return work()
@@ -38,40 +38,41 @@ func (d *Dir) orRoot(work func() error) error {
 	return err
 }
 
-// OpenAny opens a regular file, whoever's it is, for a caller that passes none of its bytes on
-// to that user: see safefile.OpenAnyOwnerAt.
+// OpenAny opens a regular file regardless of its owner. The caller must not pass its content on to the directory's
+// user; see safefile.OpenAnyOwnerAt.
 func (d *Dir) OpenAny(name string, flags int) (*os.File, Info, error) {
-	var i Info
+	var info Info
 	f, err := safefile.OpenAnyOwnerAt(d.file, name, flags)
 	if err == nil {
-		if err = unix.Fstat(int(f.Fd()), &i.Stat_t); err != nil {
+		if err = unix.Fstat(int(f.Fd()), &info.Stat_t); err != nil {
 			_ = f.Close()
 		}
 	}
-	return f, i, err
+	return f, info, err
 }
 
-// WriteFor is Write of a file that is to be somebody else's, and that the directory's owner
-// gets to read at no moment.
+// WriteFor is like [Dir.Write] for a file with another owner. The directory's owner cannot read it at any time.
 func (d *Dir) WriteFor(owner Owner, name string, data []byte, mode uint32) error {
-	ours := *d
-	ours.user = nil
-	return ours.replace(name, mode, func(f *os.File) error {
+	asSelf := *d
+	asSelf.user = nil
+	return asSelf.replace(name, mode, func(f *os.File) error {
 		_, err := f.Write(data)
-		return errors.Join(err, owner.give(f))
+		return errors.Join(err, owner.applyTo(f))
 	})
 }
 
-// fit opens a directory, and gives it its owner and mode. Somebody else's must be empty: the
-// user may have given that name to any directory beside it.
-func (d *Dir) fit(name string, mode uint32, owner Owner) (*Dir, error) {
+// adoptSubdir opens a subdirectory, and sets its owner and mode. One with another owner must be empty, because the user
+// may have renamed any neighbouring directory to that name.
+func (d *Dir) adoptSubdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	sub, err := Open(d.Join(name))
 	if err != nil {
 		return nil, err
 	}
+
 	if sub.Uid != owner.UID {
-		var names []string
-		if names, err = sub.Names(); len(names) > 0 {
+		var entries []string
+		entries, err = sub.Names()
+		if len(entries) > 0 {
 			err = fmt.Errorf("%s belongs to user %d and is not empty: move it away, or chown it to user %d", sub.Path, sub.Uid, owner.UID)
 		}
 	}
@@ -85,25 +86,25 @@ func (d *Dir) fit(name string, mode uint32, owner Owner) (*Dir, error) {
 	return sub, nil
 }
 
-// SetOwnerAndMode gives the directory itself to an owner, who works in it from now on, with a mode that
-// may be more than permissions.
+// SetOwnerAndMode changes the directory's own owner and mode, including the special bits. Later operations run as that
+// owner.
 func (d *Dir) SetOwnerAndMode(owner Owner, mode uint32) error {
-	err := owner.give(d.file)
+	err := owner.applyTo(d.file)
 	if err == nil && d.Mode&0o7777 != mode {
-		err = at("change mode", d.Path, unix.Fchmod(int(d.file.Fd()), mode))
+		err = pathError("change mode", d.Path, unix.Fchmod(int(d.file.Fd()), mode))
 	}
 	d.user = userOf(owner.UID, owner.GID)
 	return errors.Join(err, unix.Fstat(int(d.file.Fd()), &d.Stat_t))
 }
 
-// ChownTree gives entries to an owner, with all that is in them, and refuses what Copy does, and
-// hard links. It ends with ctx; what was given until then stays so, and a second call does the rest.
+// ChownTree changes the owner of entries recursively. It refuses hard links and whatever [Dir.Copy] refuses. If ctx is
+// cancelled, the changes so far stay, and another call completes them.
 func (d *Dir) ChownTree(ctx context.Context, owner Owner, names ...string) error {
 	for _, name := range names {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
-		info, err := d.give(owner, name)
+		info, err := d.chownEntry(owner, name)
 		if err == nil && info.IsDir() {
 			err = With(d.Join(name), func(sub *Dir) error {
 				names, err := sub.Names()
@@ -117,38 +118,40 @@ func (d *Dir) ChownTree(ctx context.Context, owner Owner, names ...string) error
 	return nil
 }
 
-// give opens an entry before it looks at it, so that it cannot be exchanged in between.
-func (d *Dir) give(owner Owner, name string) (Info, error) {
-	f, info, err := d.hold(name)
+// chownEntry changes the owner of one entry. It opens the entry before checking it, so that it cannot be swapped in
+// between.
+func (d *Dir) chownEntry(owner Owner, name string) (Info, error) {
+	f, info, err := d.openPathHandle(name)
 	if err != nil {
 		return info, err
 	}
 	defer f.Close()
-	if info.IsFile() && safefile.HardLinked(f, &info.Stat_t) { // it may be somebody else's
+	if info.IsFile() && safefile.HardLinked(f, &info.Stat_t) { // it may be another user's file
 		return info, fmt.Errorf("%s has %d hard links, which are not allowed in a clone", f.Name(), max(info.Nlink, 2))
 	}
-	if err := d.alien(name, info); err != nil {
+	if err := d.checkCopyable(name, info); err != nil {
 		return info, err
 	}
-	return info, owner.give(f)
+	return info, owner.applyTo(f)
 }
 
-// hold opens nothing of an entry but a handle.
-func (d *Dir) hold(name string) (*os.File, Info, error) {
-	var i Info
+// openPathHandle opens an entry with O_PATH, without following a link. That pins the inode and has no side effect.
+func (d *Dir) openPathHandle(name string) (*os.File, Info, error) {
+	var info Info
 	fd, err := unix.Openat(int(d.file.Fd()), name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if err == nil {
-		if err = unix.Fstat(fd, &i.Stat_t); err == nil {
-			return os.NewFile(uintptr(fd), d.Join(name)), i, nil
-		}
-		_ = unix.Close(fd)
+	if err != nil {
+		return nil, info, pathError("open", d.Join(name), err)
 	}
-	return nil, i, at("open", d.Join(name), err)
+	if err := unix.Fstat(fd, &info.Stat_t); err != nil {
+		_ = unix.Close(fd)
+		return nil, info, pathError("open", d.Join(name), err)
+	}
+	return os.NewFile(uintptr(fd), d.Join(name)), info, nil
 }
 
-// OwnerOf is whose an entry is, with its label; "." is the directory.
+// OwnerOf returns an entry's owner, including its SELinux label. The name "." means the directory itself.
 func (d *Dir) OwnerOf(name string) (Owner, error) {
-	f, info, err := d.hold(name)
+	f, info, err := d.openPathHandle(name)
 	if err != nil {
 		return Owner{}, err
 	}
@@ -158,20 +161,20 @@ func (d *Dir) OwnerOf(name string) (Owner, error) {
 	return owner, err
 }
 
-// give changes owner, group and label of an open file, where they differ.
-func (o Owner) give(f *os.File) error {
+// applyTo sets an open file's user, group and SELinux label, if they differ.
+func (o Owner) applyTo(f *os.File) error {
 	var st unix.Stat_t
 	err := unix.Fstat(int(f.Fd()), &st)
 	if err == nil && (st.Uid != o.UID || st.Gid != o.GID) {
 		err = unix.Fchownat(int(f.Fd()), "", int(o.UID), int(o.GID), unix.AT_EMPTY_PATH)
 	}
 	if err != nil || o.SELinuxLabel == "" {
-		return at("change owner", f.Name(), err)
+		return pathError("change owner", f.Name(), err)
 	}
 	if has, err := labelOf(f); err != nil || has == o.SELinuxLabel {
 		return err
 	}
-	return at("set SELinux label", f.Name(), unix.Setxattr(proc.FDPath(f.Fd()), labelAttribute, []byte(o.SELinuxLabel), 0))
+	return pathError("set SELinux label", f.Name(), unix.Setxattr(proc.FDPath(f.Fd()), labelAttribute, []byte(o.SELinuxLabel), 0))
 }
 
 func labelOf(f *os.File) (string, error) {
@@ -180,5 +183,5 @@ func labelOf(f *os.File) (string, error) {
 	if errors.Is(err, unix.ENODATA) || errors.Is(err, unix.ENOTSUP) {
 		return "", nil
 	}
-	return string(bytes.TrimRight(buf[:max(n, 0)], "\x00")), at("read SELinux label", f.Name(), err)
+	return string(bytes.TrimRight(buf[:max(n, 0)], "\x00")), pathError("read SELinux label", f.Name(), err)
 }

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// user is whom a thread works for.
+// user is the identity with which a thread accesses files.
 type user struct{ uid, gid int }
 
-// userOf is nil where this process is that user, or can be no other.
+// userOf returns nil if no change of ids is needed or possible: for root, and if this process is not root.
 func userOf(uid, gid uint32) *user {
 	if uid == 0 || os.Geteuid() != 0 {
 		return nil
@@ -22,59 +22,63 @@ func userOf(uid, gid uint32) *user {
 	return &user{int(uid), int(gid)}
 }
 
-// knownGroups are those of each user, read once as for any process of that user's.
+// knownGroups caches the groups by uid. They are read only once, as for any process of that user.
 var knownGroups sync.Map
 
-// groups has none for a user without a name, as in some containers.
-func (u *user) groups() (out []int) {
-	if known, is := knownGroups.Load(u.uid); is {
-		return known.([]int)
+// groups returns the user's supplementary groups. A user without a name, as in some containers, has none.
+func (u *user) groups() (gids []int) {
+	if cached, ok := knownGroups.Load(u.uid); ok {
+		return cached.([]int)
 	}
-	if named, err := account.LookupId(strconv.Itoa(u.uid)); err == nil {
-		ids, _ := named.GroupIds()
+
+	if entry, err := account.LookupId(strconv.Itoa(u.uid)); err == nil {
+		ids, _ := entry.GroupIds()
 		for _, id := range ids {
-			if n, err := strconv.Atoi(id); err == nil {
-				out = append(out, n)
+			if gid, err := strconv.Atoi(id); err == nil {
+				gids = append(gids, gid)
 			}
 		}
 	}
-	knownGroups.Store(u.uid, out)
-	return out
+	knownGroups.Store(u.uid, gids)
+	return gids
 }
 
-// As has work done with the rights at files that a user has. It must start no goroutine that
-// is to have them too.
+// As runs work with a user's file permissions. Goroutines that work starts do not inherit them.
 func As(uid, gid uint32, work func() error) error { return userOf(uid, gid).do(work) }
 
-// do lends this thread the user's ids, which takes root's rights at files from it. A process
-// without CAP_SETUID, as in the units of earlier releases, stays who it is: os.Root keeps it
-// in the directory all the same.
+// do runs work with the user's file system ids on this thread, which drops root's file privileges. Without CAP_SETUID,
+// as in the units of earlier releases, the ids do not change, but os.Root still confines the work to the directory.
 //
-// The thread is given back, and not ended: a child that it has started would die with it.
+// The thread is restored instead of discarded, because a child process that it has started would die with it.
 func (u *user) do(work func() error) error {
 	if u == nil {
 		return work()
 	}
-	theirs := u.groups()
+	userGroups := u.groups()
+
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	ours, err := unix.Getgroups()
+	ownGroups, err := unix.Getgroups()
 	if err != nil {
 		return err
 	}
-	// The kernel forgets with any change of ids which signal the parent's death is to send.
+
+	// Any change of ids clears the parent-death signal.
 	var deathSignal int32
 	_, _, _ = unix.RawSyscall(unix.SYS_PRCTL, unix.PR_GET_PDEATHSIG, uintptr(unsafe.Pointer(&deathSignal)), 0)
 	defer func() {
-		become(os.Geteuid(), os.Getegid(), ours)
+		setThreadIDs(os.Geteuid(), os.Getegid(), ownGroups)
 		_ = unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(deathSignal), 0, 0, 0)
 	}()
-	become(u.uid, u.gid, theirs)
+
+	setThreadIDs(u.uid, u.gid, userGroups)
 	return work()
 }
 
-// become changes this thread alone: unix.Setgroups is the kernel's call, while that of package
-// syscall changes all threads.
-func become(uid, gid int, groups []int) {
-	_, _, _ = unix.Setgroups(groups), unix.Setfsgid(gid), unix.Setfsuid(uid)
+// setThreadIDs changes the file system ids and the groups of the calling thread only. It uses unix.Setgroups, because
+// syscall.Setgroups would change all threads.
+func setThreadIDs(uid, gid int, groups []int) {
+	_ = unix.Setgroups(groups)
+	_ = unix.Setfsgid(gid)
+	_ = unix.Setfsuid(uid)
 }

@@ -6,6 +6,7 @@
 package connlimit
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -22,62 +23,68 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// The connections of a port are read in turns. An idle sidecar has one core, and those who
-// always have more to say would each keep it until the scheduler steps in: some dozens of
-// them make raft's heartbeats late.
+// The connections of a port are read in turns. An idle sidecar uses one core, and each client that sends continuously
+// would keep it until it is preempted. A few dozen of them would delay Raft's heartbeats.
 const (
 	turnsPerSecond = 1000
 	turnBytes      = 16 << 10
 )
 
-// Options of a Limit; all but Free are required.
+// Options configures a [Limit]. All fields except Free are required.
 type Options struct {
 	Port   string // for the log
-	Conns  int
-	Bytes  int // of all connections together
-	Free   int // bytes at the beginning of each that are not counted
+	Conns  int    // the most connections
+	Bytes  int    // the most bytes read from all connections together
+	Free   int    // the bytes at the start of each connection that do not count
 	Logger *slog.Logger
 }
 
-// Limit is the bound of one port.
+// Limit bounds the unauthenticated connections of one port.
 type Limit struct {
-	o     Options
-	queue chan struct{} // full while one waits for its turn
-	turns *rate.Limiter
-	told  rate.Sometimes
+	opts     Options
+	queue    chan struct{} // held by the connection whose turn is next
+	turns    *rate.Limiter
+	warnings rate.Sometimes
 
 	mu    sync.Mutex
-	held  []*Conn // the one that has been silent for longest is first
+	conns []*Conn // the longest idle first
 	bytes int
 }
 
-// New makes a Limit that holds nothing yet.
-func New(o Options) *Limit {
-	return &Limit{o: o, queue: make(chan struct{}, 1), turns: rate.NewLimiter(turnsPerSecond, turnsPerSecond/10), told: rate.Sometimes{Interval: time.Minute}}
+// New returns a Limit without connections.
+func New(opts Options) *Limit {
+	return &Limit{
+		opts:     opts,
+		queue:    make(chan struct{}, 1),
+		turns:    rate.NewLimiter(turnsPerSecond, turnsPerSecond/10),
+		warnings: rate.Sometimes{Interval: time.Minute},
+	}
 }
 
-// Conn is a connection that counts until it is closed or released.
+// Conn is a connection that counts against a [Limit] until it is closed or released.
 type Conn struct {
 	net.Conn
-	limit   *Limit
-	from    string
-	counted context.Context // ends when it counts no more
-	end     context.CancelFunc
-	// Under the limit's lock.
-	bytes, free int
+	limit        *Limit
+	from         string
+	counted      context.Context // cancelled when the connection no longer counts
+	stopCounting context.CancelFunc
+
+	// These are guarded by limit.mu.
+	bytes int
+	free  int // bytes that can still be read without counting
 }
 
-// Add counts a connection, and closes another where there are too many.
+// Add starts counting a connection, and closes another one if there are too many.
 func (l *Limit) Add(conn net.Conn) *Conn {
-	c := &Conn{Conn: conn, limit: l, from: originOf(conn), free: l.o.Free}
-	c.counted, c.end = context.WithCancel(context.Background())
-	l.change(func() { l.held = append(l.held, c) })
+	c := &Conn{Conn: conn, limit: l, from: originOf(conn), free: l.opts.Free}
+	c.counted, c.stopCounting = context.WithCancel(context.Background())
+	l.updateAndEvict(func() { l.conns = append(l.conns, c) })
 	return c
 }
 
-// originOf is the machine at the other end, or on a unix socket the user.
+// originOf returns the remote host, or the peer's uid on a Unix socket.
 func originOf(conn net.Conn) string {
-	if local, is := conn.(*net.UnixConn); is {
+	if local, ok := conn.(*net.UnixConn); ok {
 		if peer, err := unixhttp.Peer(local); err == nil {
 			return "uid " + strconv.Itoa(int(peer.Uid))
 		}
@@ -86,8 +93,8 @@ func originOf(conn net.Conn) string {
 	return host
 }
 
-// Read counts what it has read, and hands it on in its turn. Where it is too much, that may
-// be the end of c.
+// Read counts the bytes that it has read, and returns them when it is this connection's turn. If they exceed the limit,
+// this connection may be the one that is closed.
 func (c *Conn) Read(b []byte) (int, error) {
 	if c.counted.Err() != nil {
 		return c.Conn.Read(b)
@@ -96,22 +103,30 @@ func (c *Conn) Read(b []byte) (int, error) {
 	if n == 0 {
 		return 0, err
 	}
+
 	l := c.limit
-	l.change(func() {
-		if i := slices.Index(l.held, c); i >= 0 {
-			l.held = append(slices.Delete(l.held, i, i+1), c)
-			more := max(0, n-c.free)
-			l.bytes, c.bytes, c.free = l.bytes+more, c.bytes+more, max(0, c.free-n)
+	l.updateAndEvict(func() {
+		i := slices.Index(l.conns, c)
+		if i < 0 {
+			return
 		}
+		l.conns = append(slices.Delete(l.conns, i, i+1), c)
+
+		counted := max(0, n-c.free)
+		l.bytes += counted
+		c.bytes += counted
+		c.free = max(0, c.free-n)
 	})
-	if c.awaitTurn(); c.counted.Err() != nil {
+
+	c.awaitTurn()
+	if c.counted.Err() != nil {
 		return 0, net.ErrClosed
 	}
 	return n, err
 }
 
-// awaitTurn queues, and not in the rate's own order: there those who were closed would
-// keep their places.
+// awaitTurn waits until the read rate allows this connection to continue. It queues on a channel instead of reserving a
+// slot at once, because closed connections would keep their reservations.
 func (c *Conn) awaitTurn() {
 	select {
 	case c.limit.queue <- struct{}{}:
@@ -121,97 +136,101 @@ func (c *Conn) awaitTurn() {
 	}
 }
 
-// Release ends the counting: it is known now who is at the other end. No Read may be under
-// way.
-func (c *Conn) Release() { c.limit.change(func() { c.limit.drop(c) }) }
+// Release stops counting a connection whose client has authenticated. It must not be called during a Read.
+func (c *Conn) Release() { c.limit.updateAndEvict(func() { c.limit.removeLocked(c) }) }
 
-// Close closes the connection, and frees its place.
+// Close closes the connection, and stops counting it.
 func (c *Conn) Close() error {
 	defer c.Release()
 	return c.Conn.Close()
 }
 
-// drop takes c out of the count, where it is in it.
-func (l *Limit) drop(c *Conn) {
-	l.held = slices.DeleteFunc(l.held, func(other *Conn) bool { return other == c })
-	l.bytes, c.bytes = l.bytes-c.bytes, 0
-	c.end()
+// removeLocked stops counting c. It may be called more than once.
+func (l *Limit) removeLocked(c *Conn) {
+	l.conns = slices.DeleteFunc(l.conns, func(other *Conn) bool { return other == c })
+	l.bytes -= c.bytes
+	c.bytes = 0
+	c.stopCounting()
 }
 
-// change does something to the count, and closes connections until it is within bounds.
-func (l *Limit) change(do func()) {
-	var out []*Conn
+// updateAndEvict calls update under the lock, and then closes connections until the limits hold again.
+func (l *Limit) updateAndEvict(update func()) {
+	var evicted []*Conn
 	l.mu.Lock()
-	do()
-	for len(l.held) > l.o.Conns || l.bytes > l.o.Bytes {
+	update()
+	for len(l.conns) > l.opts.Conns || l.bytes > l.opts.Bytes {
 		weight := func(*Conn) int { return 1 }
-		if l.bytes > l.o.Bytes {
+		if l.bytes > l.opts.Bytes {
 			weight = func(c *Conn) int { return c.bytes }
 		}
-		c := heaviest(l.held, weight)
-		_ = c.Conn.Close() // first, or it would be read like one that was released
-		l.drop(c)
-		out = append(out, c)
+
+		c := heaviest(l.conns, weight)
+		_ = c.Conn.Close() // first, or it could be read like a released connection
+		l.removeLocked(c)
+		evicted = append(evicted, c)
 	}
 	l.mu.Unlock()
-	for _, c := range out {
-		l.told.Do(func() {
-			l.o.Logger.Warn("closing connections from a client that exceeds the port's limits", "port", l.o.Port, "from", c.from,
+
+	for _, c := range evicted {
+		l.warnings.Do(func() {
+			l.opts.Logger.Warn("closing connections from a client that exceeds the port's limits", "port", l.opts.Port, "from", c.from,
 				"cure", "stop the process that opens these connections, or block it with a firewall")
 		})
 	}
 }
 
-// heaviest is the heaviest connection of the heaviest origin; of equals, the first.
+// heaviest returns the heaviest connection of the origin with the highest total weight. Among equals it picks the first.
 func heaviest(conns []*Conn, weight func(*Conn) int) *Conn {
-	of := map[string]int{}
+	byOrigin := map[string]int{}
 	for _, c := range conns {
-		of[c.from] += weight(c)
+		byOrigin[c.from] += weight(c)
 	}
 	return slices.MaxFunc(conns, func(a, b *Conn) int {
-		if d := of[a.from] - of[b.from]; d != 0 {
-			return d
-		}
-		return weight(a) - weight(b)
+		return cmp.Or(byOrigin[a.from]-byOrigin[b.from], weight(a)-weight(b))
 	})
 }
 
-// Guard returns the listener that h is to serve in the place of at. The bytes of a
-// request count until it is answered, and a connection that is closed ends its requests.
-// It builds on h's ConnState and ConnContext, which must be set before.
-func (l *Limit) Guard(h *http.Server, at net.Listener) net.Listener {
-	state, enrich := h.ConnState, h.ConnContext
-	h.ConnState = func(conn net.Conn, is http.ConnState) {
-		if c := beneath(conn); is == http.StateIdle {
-			l.change(func() { l.bytes, c.bytes = l.bytes-c.bytes, 0 })
+// Guard applies the limit to an HTTP server, and returns the listener that it must serve instead of inner. A request's
+// bytes count until it is answered, and closing a connection cancels its requests. Set the server's own ConnState and
+// ConnContext first, because Guard wraps them.
+func (l *Limit) Guard(server *http.Server, inner net.Listener) net.Listener {
+	connState := server.ConnState
+	server.ConnState = func(conn net.Conn, state http.ConnState) {
+		if c := countedConn(conn); state == http.StateIdle {
+			l.updateAndEvict(func() {
+				l.bytes -= c.bytes
+				c.bytes = 0
+			})
 			c.awaitTurn() // one read may have brought many requests
 		}
-		if state != nil {
-			state(conn, is)
+		if connState != nil {
+			connState(conn, state)
 		}
 	}
-	h.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
-		c := beneath(conn)
-		if enrich != nil {
-			ctx = enrich(ctx, c.Conn)
+
+	connContext := server.ConnContext
+	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		c := countedConn(conn)
+		if connContext != nil {
+			ctx = connContext(ctx, c.Conn)
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		context.AfterFunc(c.counted, cancel)
 		return ctx
 	}
-	return listener{at, l}
+	return listener{inner, l}
 }
 
-// beneath is the counted connection of a server that Guard was given.
-func beneath(conn net.Conn) *Conn {
-	if secure, is := conn.(*tls.Conn); is {
+// countedConn returns the Conn beneath a connection that a guarded server has accepted.
+func countedConn(conn net.Conn) *Conn {
+	if secure, ok := conn.(*tls.Conn); ok {
 		conn = secure.NetConn()
 	}
 	return conn.(*Conn)
 }
 
-// socketBuffer is what the kernel keeps each way for a connection of HTTP. Left to itself
-// it takes megabytes for one that asks and never reads.
+// socketBuffer is the size of the kernel's buffers for an HTTP connection. By default they grow to megabytes for a
+// client that sends requests and never reads.
 const socketBuffer = 32 << 10
 
 type listener struct {
@@ -224,28 +243,29 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if tcp, is := conn.(*net.TCPConn); is {
-		_ = errors.Join(tcp.SetReadBuffer(socketBuffer), tcp.SetWriteBuffer(socketBuffer)) // fails where it is gone already
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = errors.Join(tcp.SetReadBuffer(socketBuffer), tcp.SetWriteBuffer(socketBuffer)) // fails only if the client has disconnected
 	}
 	return l.limit.Add(conn), nil
 }
 
-// Logger is for what strangers can have a port say: it passes on a burst of lines, then
-// one in ten seconds, and the others at the level debug.
+// Logger returns a logger for messages that unauthenticated clients can cause. It passes a burst of lines, and then one
+// every ten seconds. The others are logged at level debug.
 func Logger(l *slog.Logger) *slog.Logger {
-	return slog.New(sparing{l.Handler(), rate.NewLimiter(rate.Every(10*time.Second), 20)})
+	return slog.New(rateLimitedHandler{l.Handler(), rate.NewLimiter(rate.Every(10*time.Second), 20)})
 }
 
-type sparing struct {
+type rateLimitedHandler struct {
 	slog.Handler
 	lines *rate.Limiter
 }
 
-func (s sparing) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level > slog.LevelDebug && !s.lines.Allow() {
-		if r.Level = slog.LevelDebug; !s.Enabled(ctx, r.Level) {
+func (h rateLimitedHandler) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level > slog.LevelDebug && !h.lines.Allow() {
+		r.Level = slog.LevelDebug
+		if !h.Enabled(ctx, r.Level) {
 			return nil
 		}
 	}
-	return s.Handler.Handle(ctx, r)
+	return h.Handler.Handle(ctx, r)
 }

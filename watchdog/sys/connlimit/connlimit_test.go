@@ -20,19 +20,19 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// endless is a connection from a machine that always has more to say.
-type endless struct {
+// endlessConn is a connection from one host that always has more data.
+type endlessConn struct {
 	net.Conn
 	host   byte
 	closed bool
 }
 
-func (e *endless) RemoteAddr() net.Addr       { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, e.host)} }
-func (e *endless) Read(b []byte) (int, error) { return len(b), nil }
-func (e *endless) Close() error               { e.closed = true; return nil }
+func (e *endlessConn) RemoteAddr() net.Addr       { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, e.host)} }
+func (e *endlessConn) Read(b []byte) (int, error) { return len(b), nil }
+func (e *endlessConn) Close() error               { e.closed = true; return nil }
 
-// TestWhoHoldsMostMakesRoom: whoever came before or comes after.
-func TestWhoHoldsMostMakesRoom(t *testing.T) {
+// TestHeaviestClientIsEvicted checks that the order of arrival does not matter.
+func TestHeaviestClientIsEvicted(t *testing.T) {
 	const member, stranger = 1, 2
 	type step func(conns []*Conn, add func(host byte))
 	comes := func(hosts ...byte) step {
@@ -63,11 +63,11 @@ func TestWhoHoldsMostMakesRoom(t *testing.T) {
 		l := New(Options{Conns: 3, Bytes: 100, Logger: slog.New(slog.DiscardHandler)})
 		var conns []*Conn
 		for _, do := range c.steps {
-			do(conns, func(host byte) { conns = append(conns, l.Add(&endless{host: host})) })
+			do(conns, func(host byte) { conns = append(conns, l.Add(&endlessConn{host: host})) })
 		}
 		var closed []int
 		for i, conn := range conns {
-			if conn.Conn.(*endless).closed {
+			if conn.Conn.(*endlessConn).closed {
 				closed = append(closed, i)
 			}
 		}
@@ -77,16 +77,16 @@ func TestWhoHoldsMostMakesRoom(t *testing.T) {
 	}
 }
 
-// TestTurns: those who always have more to say share a rate evenly, a newcomer waits for one
-// round, and who is known for nobody.
-func TestTurns(t *testing.T) {
+// TestReadsTakeTurns checks that continuous senders share the rate evenly, that a new client waits for one round, and
+// that an authenticated one never waits.
+func TestReadsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(Options{Conns: 100, Bytes: math.MaxInt, Logger: slog.New(slog.DiscardHandler)})
 		const crowd = 40
 		var all sync.WaitGroup
 		began := time.Now()
 		for range crowd {
-			c := l.Add(&endless{})
+			c := l.Add(&endlessConn{})
 			all.Go(func() {
 				turns, buf := 0, make([]byte, 2*turnBytes)
 				for ; time.Since(began) < 4*time.Second; turns++ {
@@ -100,7 +100,7 @@ func TestTurns(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Second)
-		member := l.Add(&endless{host: 1})
+		member := l.Add(&endlessConn{host: 1})
 		for _, rounds := range []time.Duration{2, 0} {
 			asked := time.Now()
 			if _, err := member.Read(make([]byte, 1)); err != nil || time.Since(asked) > rounds*crowd*time.Second/turnsPerSecond {
@@ -112,8 +112,8 @@ func TestTurns(t *testing.T) {
 	})
 }
 
-// TestGuard: a client may ask on for ever over one connection, and a request ends with its
-// connection, also where the server does not read from that.
+// TestGuard checks that one connection can carry any number of requests, and that closing it cancels a request even
+// while the server is not reading.
 func TestGuard(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan struct{})
 	h := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -155,8 +155,8 @@ func TestGuard(t *testing.T) {
 	}
 }
 
-// TestLoggerIsSparing: strangers do not fill the disk, and level debug still has all.
-func TestLoggerIsSparing(t *testing.T) {
+// TestLoggerIsRateLimited checks that clients cannot fill the disk, and that level debug still has every line.
+func TestLoggerIsRateLimited(t *testing.T) {
 	for level, all := range map[slog.Level]bool{slog.LevelInfo: false, slog.LevelDebug: true} {
 		var out bytes.Buffer
 		log := Logger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level})))

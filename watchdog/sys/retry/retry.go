@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Wait waits, and fails with the cause where ctx ends before.
+// Wait sleeps for d. If ctx is cancelled first, it returns the cause.
 func Wait(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
@@ -17,31 +17,31 @@ func Wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// UntilNextTick is how long it is until the clock shows a multiple of pace: loops that go by it wake
-// the process together, and to be woken is most of what an idle one costs.
-func UntilNextTick(pace time.Duration) time.Duration {
+// UntilNextTick returns the time until the clock reaches the next multiple of interval. Loops that use it wake up
+// together, which matters because wake-ups are most of an idle sidecar's CPU time.
+func UntilNextTick(interval time.Duration) time.Duration {
 	now := time.Now()
-	return now.Truncate(pace).Add(pace).Sub(now)
+	return now.Truncate(interval).Add(interval).Sub(now)
 }
 
-// Until tries at its pace until a try is the last, or for as long as patience
-// and ctx last, once at least; the error is that of the last try.
-func Until(ctx context.Context, patience, pace time.Duration, try func() (last bool, err error)) error {
-	deadline := time.Now().Add(patience)
+// Until calls try at least once, and then at every interval until it reports done, the timeout has passed, or ctx is
+// cancelled. It returns the error of the last call.
+func Until(ctx context.Context, timeout, interval time.Duration, try func() (done bool, err error)) error {
+	deadline := time.Now().Add(timeout)
 	for {
-		last, err := try()
-		if last || time.Now().After(deadline) || Wait(ctx, pace) != nil {
+		done, err := try()
+		if done || time.Now().After(deadline) || Wait(ctx, interval) != nil {
 			return err
 		}
 	}
 }
 
-// SinceBoot is a clock for leases: it also runs while the machine sleeps, which Go's own monotonic
-// clock does not, and is the same in all processes.
+// SinceBoot is the clock for leases. Unlike Go's monotonic clock, it keeps running while the machine is suspended, and
+// is the same in all processes.
 func SinceBoot() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		// Not on any Linux since 2.6.39. Far in the future: no lease is held.
+		// This cannot fail since Linux 2.6.39. A time far in the future makes every lease look expired.
 		return 1 << 62
 	}
 	return time.Duration(ts.Nano())

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestUntil: it tries once at least, no longer than patience and context last,
-// and never after the last try.
+// TestUntil checks that it tries at least once, stops at the timeout or when the context is cancelled, and never tries
+// again once done.
 func TestUntil(t *testing.T) {
 	no := errors.New("no")
 	for name, c := range map[string]struct {

@@ -20,7 +20,7 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// readers are all ways to read a file, by name.
+// readers returns each of the package's ways to read a file, by name.
 func readers(t *testing.T, path string) map[string]func() ([]byte, error) {
 	t.Helper()
 	dir, err := os.Open(filepath.Dir(path))
@@ -42,9 +42,9 @@ func readers(t *testing.T, path string) map[string]func() ([]byte, error) {
 	}
 }
 
-// TestKindsOfFiles: which of the ways reads what stands at a name in a directory of
-// mysqld's user. The others refuse it at once, by name, and not as if nothing were there.
-func TestKindsOfFiles(t *testing.T) {
+// TestEachReaderAcceptsOnlyItsFileTypes puts various entries into a directory of mysqld's user. A refusal must come at
+// once, name the file, and not look like a missing file.
+func TestEachReaderAcceptsOnlyItsFileTypes(t *testing.T) {
 	const all = "ReadFile OpenAt Follow AnyAt ReadSetting"
 	user := os.Geteuid()
 	if user == 0 {
@@ -97,8 +97,8 @@ func TestKindsOfFiles(t *testing.T) {
 	}
 }
 
-// TestClosedTo: of which files a hard link is refused, in the directories that servers have.
-func TestClosedTo(t *testing.T) {
+// TestUnreadableByDirWriters checks which hard links are refused in the directories that servers typically have.
+func TestUnreadableByDirWriters(t *testing.T) {
 	const mysql, other = 27, 4
 	of := func(uid, gid, mode uint32) *unix.Stat_t { return &unix.Stat_t{Uid: uid, Gid: gid, Mode: mode} }
 	datadir := of(mysql, mysql, 0o750)
@@ -117,15 +117,14 @@ func TestClosedTo(t *testing.T) {
 		"root's, in /tmp":                   {of(0, 0, 0o1777), of(0, 0, 0o640), true},
 		"of a server that runs as root":     {of(0, 0, 0o750), of(0, 0, 0o640), false},
 	} {
-		if closedTo(c.dir, c.file) != c.closed {
+		if unreadableByDirWriters(c.dir, c.file) != c.closed {
 			t.Errorf("%s: want closed to be %t", name, c.closed)
 		}
 	}
 }
 
-// TestLinkTakenAwayAgain: a hard link that is removed between open and fstat leaves a
-// count of one, and is still known for what it was.
-func TestLinkTakenAwayAgain(t *testing.T) {
+// TestRemovedHardLinkIsDetected removes the link between open and fstat, which leaves a link count of one.
+func TestRemovedHardLinkIsDetected(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, nil, 0o600), os.Link(file, file+"2"))
 	own, err := os.Open(file)

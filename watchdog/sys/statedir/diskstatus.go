@@ -1,6 +1,7 @@
 package statedir
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"os"
@@ -10,58 +11,61 @@ import (
 )
 
 const (
-	// trialBytes is what a rebuild must write before it begins: its journal's reserve.
-	trialBytes = 256 << 10
-	// trialTime is twice what raft gives a write before the node leaves the group.
-	trialTime = 10 * time.Second
+	// probeBytes is what a rebuild must write before it begins: its journal's reserve.
+	probeBytes = 256 << 10
+	// probeTimeout is twice as long as Raft waits for a write before the node leaves the cluster.
+	probeTimeout = 10 * time.Second
 )
 
-// IsDiskFull says that a write has failed for want of room, on the disk or within a quota.
+// IsDiskFull reports whether a write failed because the disk or a quota is full.
 func IsDiskFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// DiskStatus is how a state directory takes writes.
+// DiskStatus is the result of [ProbeWrite].
 type DiskStatus struct {
 	Path string
-	// Err is why a file could not be written, os.ErrDeadlineExceeded where the disk gave no answer.
+	// Err is why a file could not be written. It is os.ErrDeadlineExceeded if the disk did not respond.
 	Err error
-	// Of the file system; Size and Inodes are 0 where it does not count them.
+	// These describe the file system. Size and Inodes are 0 if it does not report them.
 	Free, Size         int64
 	FreeInodes, Inodes uint64
 }
 
-// ProbeWrite writes a file into dir and removes it. The numbers of a file system alone do not
-// tell: they know nothing of a quota, nor of the blocks that are kept for root.
+// ProbeWrite tests whether dir accepts writes, by creating and removing a file. The free space alone would not show
+// that, because it ignores quotas and the blocks reserved for root.
 func ProbeWrite(dir string) DiskStatus {
-	tried := make(chan DiskStatus, 1)
-	go func() { // no call to a disk can be interrupted
-		r := DiskStatus{Path: dir, Err: trial(dir)}
+	result := make(chan DiskStatus, 1)
+	go func() { // a system call that waits for a disk cannot be interrupted
+		status := DiskStatus{Path: dir, Err: writeProbeFile(dir)}
 		var fs unix.Statfs_t
 		if unix.Statfs(dir, &fs) == nil {
-			r.Free, r.Size = int64(fs.Bavail)*int64(fs.Frsize), int64(fs.Blocks)*int64(fs.Frsize)
-			r.FreeInodes, r.Inodes = fs.Ffree, fs.Files
+			status.Free = int64(fs.Bavail) * int64(fs.Frsize)
+			status.Size = int64(fs.Blocks) * int64(fs.Frsize)
+			status.FreeInodes = fs.Ffree
+			status.Inodes = fs.Files
 		}
-		tried <- r
+		result <- status
 	}()
+
 	select {
-	case r := <-tried:
-		return r
-	case <-time.After(trialTime):
+	case status := <-result:
+		return status
+	case <-time.After(probeTimeout):
 		return DiskStatus{Path: dir, Err: os.ErrDeadlineExceeded}
 	}
 }
 
-func trial(dir string) error {
-	f, err := os.CreateTemp(dir, ".trial.json") // a name that removeHalfWritten knows
+func writeProbeFile(dir string) error {
+	f, err := os.CreateTemp(dir, ".trial.json") // matches tempFileName
 	if err != nil {
 		return err
 	}
-	noise := make([]byte, trialBytes) // which no file system compresses
-	_, _ = rand.Read(noise)
-	if _, err = f.Write(noise); err == nil {
+
+	random := make([]byte, probeBytes) // no file system can compress it
+	_, _ = rand.Read(random)
+	if _, err = f.Write(random); err == nil {
 		err = f.Sync()
 	}
-	if after := errors.Join(f.Close(), Remove(f.Name())); err == nil {
-		return after
-	}
-	return err
+
+	cleanupErr := errors.Join(f.Close(), Remove(f.Name()))
+	return cmp.Or(err, cleanupErr)
 }

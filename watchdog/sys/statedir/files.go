@@ -10,7 +10,7 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// Remove removes a file; none is fine.
+// Remove removes a file. A missing file is no error.
 func Remove(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -18,8 +18,8 @@ func Remove(path string) error {
 	return nil
 }
 
-// Save replaces path atomically with mode 0600 and syncs the directory
-// too: a rename that is not in the directory on disk is lost with the power.
+// Save atomically replaces a file, with mode 0600. It also syncs the directory, or a power failure could undo the
+// rename.
 func Save(path string, b []byte) error {
 	if err := renameio.WriteFile(path, b, 0o600, renameio.WithStaticPermissions(0o600)); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
@@ -27,7 +27,7 @@ func Save(path string, b []byte) error {
 	return Sync(filepath.Dir(path))
 }
 
-// Sync puts a directory's entries on disk.
+// Sync flushes a directory's entries to disk.
 func Sync(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -40,7 +40,7 @@ func Sync(dir string) error {
 	return nil
 }
 
-// Store saves v as JSON, to be read by people too.
+// Store saves v as indented JSON.
 func Store(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -49,8 +49,8 @@ func Store(path string, v any) error {
 	return Save(path, append(b, '\n'))
 }
 
-// Load reads what Store has saved into v; there is false where nothing was.
-func Load(path string, v any) (there bool, err error) {
+// Load reads a file that [Store] has written into v. exists is false if there is no such file.
+func Load(path string, v any) (exists bool, err error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// What a killed process was writing is gone with the next one, and nothing else.
-func TestHalfWrittenFilesGo(t *testing.T) {
+func TestLockRemovesOnlyTempFiles(t *testing.T) {
 	dir := t.TempDir()
 	stay := []string{".hidden", "attach.secret", "journal.json", "lock"}
 	for _, name := range append([]string{".attach.secret123", ".journal.json3780967113692865796"}, stay...) {

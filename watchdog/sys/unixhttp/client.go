@@ -11,13 +11,12 @@ import (
 	"net/url"
 )
 
-// maxAnswer bounds what Ask reads, in bytes.
-const maxAnswer = 32 << 20
+// maxResponseBytes limits what Ask reads.
+const maxResponseBytes = 32 << 20
 
-// Ask sends a request to the server at a socket, with in as JSON unless it is nil,
-// and returns the status and the body of its answer. An error means that there is
-// none.
-func Ask(ctx context.Context, socket, method, route string, in any) (status int, answer []byte, err error) {
+// Ask sends a request to the server on a Unix socket, with in as its JSON body unless that is nil. It returns the
+// response's status and body. An error means that no complete response arrived.
+func Ask(ctx context.Context, socket, method, route string, in any) (status int, response []byte, err error) {
 	var body io.Reader
 	if in != nil {
 		data, err := json.Marshal(in)
@@ -30,6 +29,7 @@ func Ask(ctx context.Context, socket, method, route string, in any) (status int,
 	if err != nil {
 		return 0, nil, err
 	}
+
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -38,13 +38,13 @@ func Ask(ctx context.Context, socket, method, route string, in any) (status int,
 	}}
 	res, err := client.Do(req)
 	if err != nil {
-		var call *url.Error
-		if errors.As(err, &call) { // its words name a request that tells the operator nothing
-			err = call.Err
+		if urlErr, ok := errors.AsType[*url.Error](err); ok { // its URL means nothing to an operator
+			err = urlErr.Err
 		}
 		return 0, nil, err
 	}
 	defer func() { _ = res.Body.Close() }()
-	answer, err = io.ReadAll(io.LimitReader(res.Body, maxAnswer))
-	return res.StatusCode, answer, err
+
+	response, err = io.ReadAll(io.LimitReader(res.Body, maxResponseBytes))
+	return res.StatusCode, response, err
 }

@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Peer is the process at the other end of a unix socket, as the kernel knows it
-// (SO_PEERCRED, unix(7)): the one that connected, at that moment, or the one that
-// listens. It cannot be forged.
+// Peer returns the credentials of the process at the other end of a Unix socket, as of when it connected or began to
+// listen. They come from the kernel (SO_PEERCRED, unix(7)), and cannot be forged.
 func Peer(conn *net.UnixConn) (*unix.Ucred, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -30,8 +29,7 @@ func Peer(conn *net.UnixConn) (*unix.Ucred, error) {
 
 type peerKey struct{}
 
-// WithPeer is an http.Server's ConnContext on a unix socket: PeerOf knows by it who
-// asks.
+// WithPeer is a ConnContext for an http.Server on a Unix socket. It stores the client's credentials for [PeerOf].
 func WithPeer(ctx context.Context, conn net.Conn) context.Context {
 	peer, err := Peer(conn.(*net.UnixConn))
 	if err != nil {
@@ -40,8 +38,7 @@ func WithPeer(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, peerKey{}, *peer)
 }
 
-// PeerOf is the process that sent the request with this context; false: the kernel
-// did not say.
+// PeerOf returns the credentials of the process that sent a request, or false if the kernel did not provide them.
 func PeerOf(ctx context.Context) (unix.Ucred, bool) {
 	peer, known := ctx.Value(peerKey{}).(unix.Ucred)
 	return peer, known

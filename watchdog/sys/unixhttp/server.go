@@ -18,31 +18,33 @@ import (
 	"time"
 )
 
-// stopTimeout is for the requests under way at the end.
+// stopTimeout is how long running requests may take at shutdown.
 const stopTimeout = 5 * time.Second
 
-// Listen binds a socket where nobody else can reach it, gives it its mode, and only
-// then its name: there is no moment at which it is open to more. One that is open to
-// a group is so to that of its directory. It replaces what has that name, and is not
-// removed when it is closed.
+// Listen creates a Unix socket that never has wider permissions than mode: it is bound in a private directory, and then
+// renamed. Group permissions apply to the group of its directory. The socket replaces any existing entry, and is not
+// removed on Close.
 func Listen(path string, mode fs.FileMode) (*net.UnixListener, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(path), ".s") // short, as a socket's path may have 107 bytes
 	if err != nil {
 		return nil, fmt.Errorf("bind a socket: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	temp := filepath.Join(dir, "s")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: temp, Net: "unix"})
 	if err != nil {
 		return nil, fmt.Errorf("bind a socket: %w", err)
 	}
 	l.SetUnlinkOnClose(false)
+
 	if err := publish(temp, path, mode); err != nil {
 		return nil, errors.Join(fmt.Errorf("bind a socket: %w", err), l.Close())
 	}
 	return l, nil
 }
 
+// publish sets a socket's group and mode, and renames it to its final path.
 func publish(temp, path string, mode fs.FileMode) error {
 	if mode&0o070 != 0 {
 		dir, err := os.Stat(filepath.Dir(path))
@@ -60,27 +62,33 @@ func publish(temp, path string, mode fs.FileMode) error {
 	return os.Rename(temp, path)
 }
 
-// ServeUntil has h serve by run until ctx ends, calls closed, and lets the requests
-// under way finish for a few seconds. It returns nil at the end of ctx.
-func ServeUntil(ctx context.Context, h *http.Server, run func() error, closed func()) error {
-	h.BaseContext = func(net.Listener) context.Context { return context.WithoutCancel(ctx) }
-	done := make(chan error, 1)
-	go func() { done <- run() }()
+// ServeUntil calls serve, which must run the server, until it fails or ctx is cancelled. It then calls onStop, and gives
+// running requests a few seconds to finish. It returns nil if ctx was cancelled.
+func ServeUntil(ctx context.Context, server *http.Server, serve func() error, onStop func()) error {
+	server.BaseContext = func(net.Listener) context.Context { return context.WithoutCancel(ctx) }
+
 	var err error
+	served := make(chan struct{})
+	go func() {
+		defer close(served)
+		err = serve()
+	}()
 	select {
-	case err = <-done:
-		done <- err
+	case <-served:
 	case <-ctx.Done():
 	}
-	closed()
-	Stop(h, stopTimeout)
-	if err = <-done; errors.Is(err, http.ErrServerClosed) || ctx.Err() != nil && errors.Is(err, net.ErrClosed) {
+
+	onStop()
+	Stop(server, stopTimeout)
+	<-served
+
+	if errors.Is(err, http.ErrServerClosed) || ctx.Err() != nil && errors.Is(err, net.ErrClosed) {
 		return nil
 	}
 	return fmt.Errorf("serve http: %w", err)
 }
 
-// Stop ends h, and cuts off what is still under way after the time given.
+// Stop shuts a server down, and closes the connections that are still active after the given time.
 func Stop(h *http.Server, within time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
@@ -89,7 +97,7 @@ func Stop(h *http.Server, within time.Duration) {
 	}
 }
 
-// WriteJSON answers a request.
+// WriteJSON sends value as the JSON response.
 func WriteJSON(w http.ResponseWriter, status int, value any) {
 	body, err := json.Marshal(value)
 	if err != nil { // a NaN

@@ -17,9 +17,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Both ends of a socket: the server learns who asks, the client status and body, and
-// nothing but the socket is left of its making.
-func TestAskedAndAnswered(t *testing.T) {
+// TestRequestOverSocket checks that the server learns the client's credentials, that the client gets the status and
+// body, and that only the socket is left on disk.
+func TestRequestOverSocket(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "s")
 	if err := os.WriteFile(path, nil, 0o600); err != nil { // it is replaced
