@@ -17,8 +17,7 @@ import (
 	"time"
 )
 
-// Config is everything a sidecar is told. Durations, sizes and shares are
-// already numbers; files and directories are absolute paths.
+// Config is a sidecar's configuration. Durations, sizes and percentages are already parsed, and paths are absolute.
 type Config struct {
 	Node       Node       `yaml:"node"`
 	Cluster    Cluster    `yaml:"cluster"`
@@ -42,20 +41,20 @@ type Config struct {
 	origin origin
 }
 
-// Node is this machine's place in the cluster.
+// Node describes this host's part in the cluster.
 type Node struct {
-	Name    string `yaml:"name"`    // the host's name where the file has none
+	Name    string `yaml:"name"`    // defaults to the host name
 	Arbiter bool   `yaml:"arbiter"` // it has no mysqld, and only votes
 	Zone    string `yaml:"zone"`
-	Donor   bool   `yaml:"donor"`   // may be copied from
-	Rebuild bool   `yaml:"rebuild"` // may be rebuilt at all
-	// Candidate says whether it may be made the primary.
+	Donor   bool   `yaml:"donor"`   // it may be cloned
+	Rebuild bool   `yaml:"rebuild"` // it may be rebuilt
+	// Candidate determines whether it may be promoted.
 	Candidate string `yaml:"candidate"`
 	// Priority decides among equally safe candidates: the highest is promoted.
 	Priority int `yaml:"priority"`
 	// VirtualIP is held by the writable primary; see [ParseVirtualIP].
 	VirtualIP string `yaml:"virtual_ip"`
-	// OnRole is run when the node becomes the primary or ceases to be: a list, never shell text.
+	// OnRole is run when the node gains or loses the primary role. It is an argument list, never shell text.
 	OnRole        []string      `yaml:"on_role"`
 	OnRoleTimeout time.Duration `yaml:"on_role_timeout"`
 }
@@ -66,35 +65,35 @@ const (
 	CandidateNever = "never"
 )
 
-// Cluster is how the sidecars find and trust each other.
+// Cluster configures how the sidecars find and authenticate each other.
 type Cluster struct {
 	Name          string   `yaml:"name"`
 	Join          []string `yaml:"join"`            // gossip addresses, host:port, of all nodes
 	Bind          string   `yaml:"bind"`            // address to listen on
-	Advertise     string   `yaml:"advertise"`       // address that the others dial; empty: Bind, or found
+	Advertise     string   `yaml:"advertise"`       // address that other nodes dial; if empty, Bind or a detected one
 	GossipPort    int      `yaml:"gossip_port"`     // tcp and udp
 	PeerPort      int      `yaml:"peer_port"`       // tcp, TLS 1.3
 	GossipKeyFile string   `yaml:"gossip_key_file"` // keyring, secret
 	TLS           TLS      `yaml:"tls"`
 }
 
-// TLS names the files that prove a node's name on the peer port.
+// TLS names the files with which a node authenticates on the peer port.
 type TLS struct {
 	CA   string `yaml:"ca"`
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"` // secret
 }
 
-// Configured says that all three files are named.
+// Configured reports whether all three files are set.
 func (t TLS) Configured() bool { return t.CA != "" && t.Cert != "" && t.Key != "" }
 
-// Lease bounds the cluster-wide right to rebuild.
+// Lease configures the cluster-wide rebuild lease.
 type Lease struct {
 	TTL         time.Duration `yaml:"ttl"`
-	CriticalMax time.Duration `yaml:"critical_max"` // after which the breaker opens
+	CriticalMax time.Duration `yaml:"critical_max"` // a longer critical phase opens the circuit breaker
 }
 
-// MySQL is the server that this sidecar cares for.
+// MySQL describes the local server.
 type MySQL struct {
 	Socket       string      `yaml:"socket"`
 	User         string      `yaml:"user"`
@@ -103,37 +102,36 @@ type MySQL struct {
 	Replication  Replication `yaml:"replication"`
 }
 
-// The kinds of service.
+// The values of Service.Kind.
 const (
 	ServiceSystemd   = "systemd"
 	ServiceSupervise = "supervise"
 	ServiceCommand   = "command"
 )
 
-// Service is how mysqld is stopped and started. The commands are argument
-// lists, never shell text; only kind command has them.
+// Service configures how mysqld is stopped and started. Only the kind "command" uses the commands, which are argument
+// lists and never shell text.
 type Service struct {
 	Kind   string   `yaml:"kind"`
-	Unit   string   `yaml:"unit"` // only kind systemd looks at it
+	Unit   string   `yaml:"unit"` // only for the kind systemd
 	Start  []string `yaml:"start"`
 	Stop   []string `yaml:"stop"`
 	Status []string `yaml:"status"`
 }
 
-// Replication is the account for replicating, used where the live server has
-// none stored.
+// Replication is the replication account to use if the live server has none stored.
 type Replication struct {
 	User         string `yaml:"user"`
 	PasswordFile string `yaml:"password_file"`
 }
 
-// Probe is the pace of watching.
+// Probe configures the health checks of the local server.
 type Probe struct {
 	Interval time.Duration `yaml:"interval"`
 	Timeout  time.Duration `yaml:"timeout"` // of one whole probe
 }
 
-// The methods of copying.
+// The values of Rebuild.Methods.
 const (
 	MethodAuto        = "auto"
 	MethodClone       = "clone"
@@ -141,19 +139,19 @@ const (
 	MethodXtrabackup  = "xtrabackup"
 )
 
-// The ways in which the old server ends.
+// The values of Rebuild.OldServer, which determines how mysqld is stopped for the swap.
 const (
 	OldServerKill     = "kill"
 	OldServerShutdown = "shutdown"
 )
 
-// The server_uuid of a rebuilt server.
+// The values of Rebuild.ServerUUID.
 const (
-	ServerUUIDKeep = "keep" // the one it had, unless transactions under it were archived
+	ServerUUIDKeep = "keep" // unless transactions with that UUID were archived
 	ServerUUIDNew  = "new"
 )
 
-// Rebuild is how a rebuild is done.
+// Rebuild configures how a node is cloned and swapped.
 type Rebuild struct {
 	Methods    []string `yaml:"methods"` // in order of preference
 	StagingDir string   `yaml:"staging_dir"`
@@ -161,85 +159,84 @@ type Rebuild struct {
 	OldServer  string   `yaml:"old_server"`
 	ServerUUID string   `yaml:"server_uuid"`
 	Preserve   []string `yaml:"preserve"` // file names in the datadir, with * and ?
-	// Deadlines by the name of the step; a step that is not named keeps its own.
+	// Deadlines overrides the default deadlines, by the name of the step.
 	Deadlines    map[string]time.Duration `yaml:"deadlines"`
 	StallTimeout time.Duration            `yaml:"stall_timeout"`
 	Mariabackup  Tool                     `yaml:"mariabackup"`
 	Xtrabackup   Tool                     `yaml:"xtrabackup"`
 }
 
-// Tool is how a backup tool is run, here: as a donor, and to prepare a copy.
+// Tool configures a backup tool on this node, both as a donor and for preparing a clone.
 type Tool struct {
 	Parallel  int      `yaml:"parallel"`   // threads
-	UseMemory Size     `yaml:"use_memory"` // of the preparation; 0: automatic
+	UseMemory Size     `yaml:"use_memory"` // for the prepare step; 0: automatic
 	Args      []string `yaml:"args"`       // long options, added last
 }
 
-// Repair is when single rows are repaired in place of a copy.
+// Repair configures row repair, which is tried before a clone.
 type Repair struct {
 	MaxRows int `yaml:"max_rows" shared:"yes"` // 0: never
 }
 
-// RepairEnabled says that automatic rebuilds first try to repair single rows.
+// RepairEnabled reports whether automatic rebuilds first try a row repair.
 func (c *Config) RepairEnabled() bool {
 	return c.Repair.MaxRows > 0 && slices.Contains(c.Rebuild.Methods, MethodAuto)
 }
 
-// Scan is how running replicas are compared with the primary, row by row.
+// Scan configures the background comparison of replicas with the primary.
 type Scan struct {
-	Every   time.Duration `yaml:"every" shared:"yes"`    // each table once; 0: never
-	MaxRate Size          `yaml:"max_rate" shared:"yes"` // of tables per second, 0: no limit
+	Every   time.Duration `yaml:"every" shared:"yes"`    // the interval for each table; 0: never
+	MaxRate Size          `yaml:"max_rate" shared:"yes"` // table bytes per second; 0: no limit
 }
 
-// Verify is when a copy is good, and a rebuilt replica counts as healed.
+// Verify configures when a clone is accepted, and when a rebuilt replica counts as healed.
 type Verify struct {
 	Checksum string        `yaml:"checksum" shared:"yes"` // off | sample | full
 	Sample   time.Duration `yaml:"sample" shared:"yes"`
 	MaxLag   time.Duration `yaml:"max_lag" shared:"yes"`
 	Stall    time.Duration `yaml:"stall" shared:"yes"`
 	Census   time.Duration `yaml:"census" shared:"yes"`
-	// PrimaryOnly are schemas and tables (schema.table) that no replica need have.
+	// PrimaryOnly are schemas and tables (schema.table) that replicas need not have.
 	PrimaryOnly []string `yaml:"primary_only" shared:"yes"`
 	// Exclude are schemas and tables whose rows may differ, with * and ?.
 	Exclude []string `yaml:"exclude" shared:"yes"`
 }
 
-// How much of a copy is compared with the primary.
+// The values of Verify.Checksum, which determines how much of a clone is compared with the primary.
 const (
 	ChecksumOff    = "off"
 	ChecksumSample = "sample"
 	ChecksumFull   = "full"
 )
 
-// The uses of the primary as a donor.
+// The values of Donor.Primary, which determines whether the primary may be a donor.
 const (
 	PrimaryNever      = "never"
-	PrimaryLastResort = "last-resort" // where no replica is fit
+	PrimaryLastResort = "last-resort" // if no replica is eligible
 	PrimaryAllowed    = "allowed"
 )
 
-// Donor is what copying may cost the node that is copied from.
+// Donor limits the load that a clone may put on its donor.
 type Donor struct {
 	Primary string        `yaml:"primary" shared:"yes"`
 	MaxLag  time.Duration `yaml:"max_lag" shared:"yes"`
 	MaxRate Size          `yaml:"max_rate" shared:"yes"` // bytes per second, 0: no limit
-	OSUser  string        `yaml:"os_user"`               // dials mysqld's socket for the copy
+	OSUser  string        `yaml:"os_user"`               // the system user that connects to mysqld's socket for a clone
 }
 
-// Quarantine is how long old datadirs are kept.
+// Quarantine configures how long old datadirs are kept.
 type Quarantine struct {
 	Keep     time.Duration `yaml:"keep"`
-	KeepLast bool          `yaml:"keep_last"` // also after a healthy day
+	KeepLast bool          `yaml:"keep_last"` // keep the newest even after the node has been healthy for a day
 	MinFree  Space         `yaml:"min_free"`
 }
 
-// Backup is where `resilver backup` may leave copies.
+// Backup lists the directories to which `resilver backup` may write.
 type Backup struct {
-	Dirs []string `yaml:"dirs"` // and below them; empty: nowhere
+	Dirs []string `yaml:"dirs"` // including their subdirectories; empty: no backups
 }
 
-// Admin is the socket of the command line. Readers and Writers are users, or
-// groups with a leading %.
+// Admin configures the admin socket. Readers and Writers are user names, or group names with a leading %.
 type Admin struct {
 	Socket  string   `yaml:"socket"`
 	Readers []string `yaml:"readers"`
@@ -252,28 +249,35 @@ type HTTP struct {
 	WebConfig string `yaml:"web_config"` // file of the Prometheus exporter toolkit
 }
 
-// The formats of the log.
+// The values of Log.Format.
 const (
 	FormatText = "text"
 	FormatJSON = "json"
 )
 
-// Log is what goes to stderr.
+// Log configures the log on stderr.
 type Log struct {
 	Level  string `yaml:"level"`
 	Format string `yaml:"format"`
 }
 
-// Default returns a Config with every default. Cluster.Name and Cluster.Join
-// have none: they must be given.
+// Default returns a Config with every default. Cluster.Name and Cluster.Join have none, and must be set.
 func Default() *Config {
 	return &Config{
-		Node: Node{Candidate: CandidateAuto, Donor: true, Rebuild: true, OnRole: []string{}, OnRoleTimeout: 30 * time.Second},
-		Cluster: Cluster{Join: []string{}, Bind: "0.0.0.0",
-			GossipPort: 7373, PeerPort: 7374},
-		Lease: Lease{TTL: 2 * time.Minute, CriticalMax: 15 * time.Minute},
-		MySQL: MySQL{Socket: "/run/mysqld/mysqld.sock", User: "resilver",
-			Service: Service{Kind: ServiceSystemd, Unit: "mysql.service", Start: []string{}, Stop: []string{}, Status: []string{}}},
+		Node: Node{
+			Candidate:     CandidateAuto,
+			Donor:         true,
+			Rebuild:       true,
+			OnRole:        []string{},
+			OnRoleTimeout: 30 * time.Second,
+		},
+		Cluster: Cluster{Join: []string{}, Bind: "0.0.0.0", GossipPort: 7373, PeerPort: 7374},
+		Lease:   Lease{TTL: 2 * time.Minute, CriticalMax: 15 * time.Minute},
+		MySQL: MySQL{
+			Socket:  "/run/mysqld/mysqld.sock",
+			User:    "resilver",
+			Service: Service{Kind: ServiceSystemd, Unit: "mysql.service", Start: []string{}, Stop: []string{}, Status: []string{}},
+		},
 		Probe:  Probe{Interval: time.Second, Timeout: 900 * time.Millisecond},
 		Policy: defaultPolicy(),
 		Rebuild: Rebuild{
@@ -289,16 +293,22 @@ func Default() *Config {
 		},
 		Repair: Repair{MaxRows: 100000},
 		Scan:   Scan{Every: 7 * 24 * time.Hour},
-		Verify: Verify{Checksum: ChecksumOff, Sample: time.Minute, MaxLag: 10 * time.Second, Stall: 5 * time.Minute, Census: 15 * time.Minute, PrimaryOnly: []string{}, Exclude: []string{"percona"}},
-		Donor: Donor{Primary: PrimaryLastResort, MaxLag: 30 * time.Second,
-			OSUser: "resilver-donor"},
+		Verify: Verify{
+			Checksum:    ChecksumOff,
+			Sample:      time.Minute,
+			MaxLag:      10 * time.Second,
+			Stall:       5 * time.Minute,
+			Census:      15 * time.Minute,
+			PrimaryOnly: []string{},
+			Exclude:     []string{"percona"},
+		},
+		Donor:      Donor{Primary: PrimaryLastResort, MaxLag: 30 * time.Second, OSUser: "resilver-donor"},
 		Quarantine: Quarantine{Keep: 7 * 24 * time.Hour, KeepLast: true, MinFree: Space{Percent: 10}},
 		Backup:     Backup{Dirs: []string{}},
-		Admin: Admin{Socket: "/run/resilver/resilver.sock",
-			Readers: []string{}, Writers: []string{"root"}},
-		HTTP:     HTTP{Listen: "127.0.0.1:7375"},
-		Log:      Log{Level: "info", Format: FormatText},
-		Notify:   Notify{WebhookFormat: WebhookJSON},
-		StateDir: "/var/lib/resilver",
+		Admin:      Admin{Socket: "/run/resilver/resilver.sock", Readers: []string{}, Writers: []string{"root"}},
+		HTTP:       HTTP{Listen: "127.0.0.1:7375"},
+		Log:        Log{Level: "info", Format: FormatText},
+		Notify:     Notify{WebhookFormat: WebhookJSON},
+		StateDir:   "/var/lib/resilver",
 	}
 }

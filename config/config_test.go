@@ -85,8 +85,8 @@ http: {listen: ""}
 	}
 }
 
-// TestDottedKeysAreTheNestedOnes: also beside their section, and under settings for all nodes.
-func TestDottedKeysAreTheNestedOnes(t *testing.T) {
+// TestDottedKeysEqualNestedKeys also beside their section, and in cluster-wide settings.
+func TestDottedKeysEqualNestedKeys(t *testing.T) {
 	dotted, problems := load(t, minimal+`http.listen: 0.0.0.0:7375
 policy.budget.node_per_day: 7
 policy.errors.1062: wait
@@ -113,7 +113,7 @@ rebuild: {deadlines: {start: 5m, stop: 1m}}
 	}
 }
 
-func TestProblemsHaveTheirPlace(t *testing.T) {
+func TestProblemsHavePositions(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"unknown key":        {minimal + "policy:\n  brokn_for: 3s\n", "f.yaml:3:3: policy.brokn_for: unknown key; did you mean policy.broken_for?"},
 		"unknown section":    {minimal + "hooks: {}\n", "f.yaml:2:1: hooks: unknown key; remove it"},
@@ -202,7 +202,7 @@ func TestProblemsHaveTheirPlace(t *testing.T) {
 	}
 }
 
-func TestPreserveTakesNoOldData(t *testing.T) {
+func TestPreserveRejectsDataFiles(t *testing.T) {
 	for pattern, may := range map[string]bool{
 		"*": false, "?*": false, "ib*": false, "*1": false, "ibdata1": false, "undo_00?": false, "binlog.*": false, "db1-bin.*": false, "db1-bin*": false,
 		"db1-bin.000123": false, "db1-relay-bin.index": false, "*.index": false, "mysql.ibd": false, "*.ibd": false, "*.info": false, "aria_log*": false,
@@ -216,22 +216,22 @@ func TestPreserveTakesNoOldData(t *testing.T) {
 	}
 }
 
-// TestOthersMayCheckToo: what only the users of a value know is told with the
-// rest, in its place, and not where the value has a problem already.
-func TestPatternsOfTables(t *testing.T) {
+func TestExcludePatterns(t *testing.T) {
 	for pattern, good := range map[string]bool{
 		"percona": true, "reports.tmp_*": true, "*.tmp": true, "*": true, "my?db.a.b": true, "bücher": true, "my-db": true,
 		"": false, ".": false, "shop.": false, ".tmp": false, "`shop`.tmp": false, "reports.tmp_%": false, "a,b": false, "a b": false, "a.[xy]": false, `a\_b`: false,
 	} {
 		c := Default()
 		c.Verify.Exclude = []string{pattern}
-		if said := strings.Contains(c.judge().Error(), "verify.exclude[0]: "); said == good {
+		if said := strings.Contains(c.validateValues().Error(), "verify.exclude[0]: "); said == good {
 			t.Errorf("%q is refused: %t", pattern, said)
 		}
 	}
 }
 
-func TestOthersMayCheckToo(t *testing.T) {
+// TestExtraChecksAreReportedWithTheRest checks that their problems have a position, and are dropped for a value that
+// already has one.
+func TestExtraChecksAreReportedWithTheRest(t *testing.T) {
 	also := func(c *Config) Problems {
 		return Problems{c.Problem("lease.ttl", "odd", "even"), c.Problem("log.level", "twice", "once")}
 	}
@@ -293,7 +293,7 @@ func TestSecretFilesOpenToOthers(t *testing.T) {
 	}
 }
 
-func TestUnprotectedIsAWarning(t *testing.T) {
+func TestSecurityProblemsAreWarnings(t *testing.T) {
 	cfg, problems := load(t, minimal)
 	if problems != nil {
 		t.Fatal(problems)

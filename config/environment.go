@@ -12,100 +12,113 @@ import (
 	"resilver/config/quote"
 )
 
-// Variables begin with this; the rest of the name is the key's path, as in
-// RESILVER_POLICY_MODE.
+// variablePrefix begins every variable. The rest of the name is the key's path, as in RESILVER_POLICY_MODE.
 const variablePrefix = "RESILVER_"
 
-// FromEnvironment writes a configuration file of variables that name keys. Otherwise are
-// values by their paths where no variable has them. A line of the file names its variable, so
-// that what is wrong with it leads there. Variables of other programs, as orchestrators
-// make them, are passed over; one that begins like a key and is none is an error.
-func FromEnvironment(environ []string, otherwise map[string]string) (string, error) {
-	given, known := map[string]string{}, variables("", reflect.ValueOf(Default()).Elem())
-	for _, one := range environ {
-		name, value, _ := strings.Cut(one, "=")
-		if path, is := known[name]; is {
+// FromEnvironment generates a configuration file from RESILVER_* variables. fallbacks are values, by path, for keys
+// without a variable. Each line names its variable in a comment, so that an error in the file points to it.
+//
+// Unrelated variables, such as those that orchestrators add, are ignored. One that begins with a section's name but
+// matches no key is an error.
+func FromEnvironment(environ []string, fallbacks map[string]string) (string, error) {
+	defaults := reflect.ValueOf(Default()).Elem()
+	paths := variablePaths("", defaults)
+
+	given := map[string]string{}
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		if path, ok := paths[name]; ok {
 			given[path] = value
-		} else if err := misspelt(name, known); err != nil {
+		} else if err := checkMisspelt(name, paths); err != nil {
 			return "", err
 		}
 	}
+
 	var out strings.Builder
-	writeSection(&out, "", "", reflect.ValueOf(Default()).Elem(), given, otherwise)
+	writeSection(&out, "", "", defaults, given, fallbacks)
 	return out.String(), nil
 }
 
-// variables are the names of all variables, with the paths of their keys.
-func variables(path string, v reflect.Value) map[string]string {
+// variablePaths maps the variable of each key below path to the key's path.
+func variablePaths(path string, v reflect.Value) map[string]string {
 	if !isSection(v) {
-		return map[string]string{variablePrefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_")): path}
+		return map[string]string{variableName(path): path}
 	}
-	out := map[string]string{}
+
+	paths := map[string]string{}
 	for field, value := range v.Fields() {
 		if key := field.Tag.Get("yaml"); key != "" {
-			maps.Copy(out, variables(join(path, key), value))
+			maps.Copy(paths, variablePaths(joinPath(path, key), value))
 		}
 	}
-	return out
+	return paths
 }
 
-// isSection says that a value has keys of its own: some values are structs, too.
+func variableName(path string) string {
+	return variablePrefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
+}
+
+// isSection reports whether a value is a section of keys, as opposed to a value that is a struct, such as Space.
 func isSection(v reflect.Value) bool {
 	return v.Kind() == reflect.Struct && v.Type().Field(0).Tag.Get("yaml") != ""
 }
 
-// misspelt refuses a variable that begins with the name of a section and is no key of it.
-func misspelt(name string, known map[string]string) error {
-	rest, ours := strings.CutPrefix(name, variablePrefix)
+// checkMisspelt returns an error if an unknown variable begins with the name of a section.
+func checkMisspelt(name string, known map[string]string) error {
+	rest, hasPrefix := strings.CutPrefix(name, variablePrefix)
 	section, _, _ := strings.Cut(strings.ToLower(rest), "_")
-	if v, _, is := fieldOf(reflect.ValueOf(Default()).Elem(), section); !ours || !is || !isSection(v) {
+	v, _, exists := fieldOf(reflect.ValueOf(Default()).Elem(), section)
+	if !hasPrefix || !exists || !isSection(v) {
 		return nil
 	}
+
 	names := slices.Sorted(maps.Keys(known))
-	near := slices.MinFunc(names, func(a, b string) int { return distance(a, name) - distance(b, name) })
-	if distance(near, name) > 3 {
+	closest := slices.MinFunc(names, func(a, b string) int { return editDistance(a, name) - editDistance(b, name) })
+	if editDistance(closest, name) > 3 {
 		return fmt.Errorf("environment variable %s matches no configuration key; see docs/configuration.md", name)
 	}
-	return fmt.Errorf("environment variable %s matches no configuration key; did you mean %s?", name, near)
+	return fmt.Errorf("environment variable %s matches no configuration key; did you mean %s?", name, closest)
 }
 
-// writeSection writes what of a section is set, and nothing where that is nothing.
-func writeSection(out *strings.Builder, indent, path string, v reflect.Value, given, otherwise map[string]string) {
+// writeSection writes the keys of a section that have a given or a fallback value. It omits empty subsections.
+func writeSection(out *strings.Builder, indent, section string, v reflect.Value, given, fallbacks map[string]string) {
 	for field, value := range v.Fields() {
 		key := field.Tag.Get("yaml")
 		if key == "" {
 			continue
 		}
-		at := join(path, key)
+		path := joinPath(section, key)
+
 		if isSection(value) {
-			var section strings.Builder
-			writeSection(&section, indent+"  ", at, value, given, otherwise)
-			if section.Len() > 0 {
-				fmt.Fprintf(out, "%s%s:\n%s", indent, key, section.String())
+			var nested strings.Builder
+			writeSection(&nested, indent+"  ", path, value, given, fallbacks)
+			if nested.Len() > 0 {
+				fmt.Fprintf(out, "%s%s:\n%s", indent, key, nested.String())
 			}
 			continue
 		}
-		if text, is := given[at]; is {
-			name := variablePrefix + strings.ToUpper(strings.ReplaceAll(at, ".", "_"))
-			fmt.Fprintf(out, "%s%s: %s # %s\n", indent, key, valueOf(value, text), name)
-		} else if text, is := otherwise[at]; is {
-			fmt.Fprintf(out, "%s%s: %s\n", indent, key, valueOf(value, text))
+
+		if text, ok := given[path]; ok {
+			fmt.Fprintf(out, "%s%s: %s # %s\n", indent, key, variableToYAML(value, text), variableName(path))
+		} else if text, ok := fallbacks[path]; ok {
+			fmt.Fprintf(out, "%s%s: %s\n", indent, key, variableToYAML(value, text))
 		}
 	}
 }
 
-// plainWord needs no quotes to be one value.
+// plainWord matches values that need no quotes.
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_.+-]+$`)
 
-// valueOf writes the text of a variable as YAML. Lists may be separated by commas alone.
-func valueOf(v reflect.Value, text string) string {
+// variableToYAML converts a variable's text to YAML for the type of v. A list may be separated by commas without
+// brackets.
+func variableToYAML(v reflect.Value, text string) string {
 	oneLine := strings.ReplaceAll(strings.TrimSpace(text), "\n", " ")
 	switch v.Interface().(type) {
 	case []string:
 		if strings.HasPrefix(oneLine, "[") {
 			return oneLine
 		}
-		return listOf(strings.FieldsFunc(oneLine, func(r rune) bool { return r == ',' || r == ' ' }))
+		return yamlList(strings.FieldsFunc(oneLine, func(r rune) bool { return r == ',' || r == ' ' }))
 	case map[string]string, map[string]time.Duration:
 		return "{" + strings.Trim(oneLine, "{}") + "}"
 	case bool, int:
@@ -116,8 +129,8 @@ func valueOf(v reflect.Value, text string) string {
 	return quote.YAML(text)
 }
 
-// listOf is a list of texts as YAML, on one line.
-func listOf(texts []string) string {
+// yamlList formats strings as a YAML list on one line.
+func yamlList(texts []string) string {
 	out := make([]string, len(texts))
 	for i, text := range texts {
 		out[i] = quote.YAML(text)

@@ -34,19 +34,19 @@ func TestFromEnvironment(t *testing.T) {
 	}
 }
 
-// TestEveryKeyHasAVariable: each by a name of its own, and with its default it changes nothing.
+// TestEveryKeyHasAVariable checks that the names are unique, and that setting the default changes nothing.
 func TestEveryKeyHasAVariable(t *testing.T) {
-	all := variables("", reflect.ValueOf(Default()).Elem())
+	all := variablePaths("", reflect.ValueOf(Default()).Elem())
 	c, environ := Default(), []string{}
 	for name, path := range all {
 		if path == "cluster.name" || path == "cluster.join" || path == "rebuild.deadlines" {
 			continue
 		}
-		v, _, ok := c.find(path)
+		v, _, ok := c.lookup(path)
 		if !ok {
 			t.Fatalf("%s leads to %s, which is no key", name, path)
 		}
-		environ = append(environ, name+"="+textOf(v))
+		environ = append(environ, name+"="+formatValue(v))
 	}
 	if len(all) < 80 {
 		t.Errorf("only %d variables", len(all))
@@ -71,7 +71,7 @@ func TestMisspeltVariables(t *testing.T) {
 	}
 }
 
-// TestMistakeNamesItsVariable: it stands in the line that the problem names.
+// TestMistakeNamesItsVariable checks that the reported line of the generated file names the variable.
 func TestMistakeNamesItsVariable(t *testing.T) {
 	text, err := FromEnvironment([]string{"RESILVER_CLUSTER_NAME=orders", "RESILVER_CLUSTER_JOIN=db1:7373", "RESILVER_POLICY_BROKEN_FOR=soon\nnode: {}"}, nil)
 	if err != nil {
@@ -84,7 +84,7 @@ func TestMistakeNamesItsVariable(t *testing.T) {
 	}
 }
 
-func TestSemiSyncYieldsToTheCluster(t *testing.T) {
+func TestClusterWideSemiSyncOverridesVariable(t *testing.T) {
 	const key = "policy.semi_sync"
 	unnamed := fromEnvironment(t)
 	if unnamed.Policy.SemiSync != SemiSyncManual || unnamed.IsSet(key) {

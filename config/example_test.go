@@ -21,7 +21,7 @@ func TestExampleHasEveryKeyWithItsDefault(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, key := range allKeys() {
-		if _, ok := got.origin.at[key]; !ok {
+		if _, ok := got.origin.positions[key]; !ok {
 			t.Errorf("%s is not in the example", key)
 		}
 	}
@@ -37,8 +37,8 @@ func TestExampleHasEveryKeyWithItsDefault(t *testing.T) {
 	}
 }
 
-// An empty section and an empty file mean the defaults, so Default has to name
-// what the example shows: the other way round.
+// TestEveryDefaultIsInTheExample checks the opposite direction: an empty file or section means the defaults, so the
+// example must show all of them.
 func TestEveryDefaultIsInTheExample(t *testing.T) {
 	f, err := os.Open(example)
 	if err != nil {
@@ -73,8 +73,7 @@ func TestEveryDefaultIsInTheExample(t *testing.T) {
 	}
 }
 
-// allKeys are the paths of every key that has a value of its own, in the
-// order of the reference file.
+// allKeys returns the paths of all keys that are not sections, in the order of the example file.
 func allKeys() []string { return leaves(reflect.TypeFor[Config](), "") }
 
 func leaves(t reflect.Type, path string) []string {
@@ -86,9 +85,9 @@ func leaves(t reflect.Type, path string) []string {
 			continue
 		}
 		if f.Type.Kind() == reflect.Struct && f.Type != reflect.TypeFor[Space]() {
-			out = append(out, leaves(f.Type, join(path, name))...)
+			out = append(out, leaves(f.Type, joinPath(path, name))...)
 		} else {
-			out = append(out, join(path, name))
+			out = append(out, joinPath(path, name))
 		}
 	}
 	return out

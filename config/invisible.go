@@ -15,7 +15,7 @@ import (
 // a file invalid on their own, because a node may already be running with that file. They
 // are reported in place of the errors that they cause, and otherwise as warnings.
 
-const invisibleCure = "delete it, or replace it with a normal space"
+const invisibleFix = "delete it, or replace it with a normal space"
 
 var invisibleNames = map[rune]string{
 	'\u00a0': "non-breaking space",
@@ -65,7 +65,7 @@ func (o origin) lines() []string {
 }
 
 func (o origin) invisibleProblem(path string, r rune, at position) Problem {
-	return Problem{File: o.file, Line: at.line, Column: at.column, Path: stripInvisible(path), Message: describeInvisible(r), Hint: invisibleCure}
+	return Problem{File: o.file, Line: at.line, Column: at.column, Path: stripInvisible(path), Message: describeInvisible(r), Hint: invisibleFix}
 }
 
 // invisibleInTree reports the first invisible character of each key and value below n.
@@ -83,7 +83,7 @@ func (o origin) invisibleInTree(n *yaml.Node, path string, lines []string) Probl
 		childPath := fmt.Sprintf("%s[%d]", path, i)
 		if n.Kind == yaml.MappingNode {
 			key := n.Content[i-i%2]
-			childPath = join(path, key.Value)
+			childPath = joinPath(path, key.Value)
 		}
 		found = append(found, o.invisibleInTree(child, childPath, lines)...)
 	}

@@ -9,7 +9,7 @@ import (
 // The limits of a configuration file, far above what a valid one needs. They bound the time and memory that it
 // takes to report problems, each of which repeats its key's full path.
 const (
-	maxFile      = 1 << 20 // bytes
+	maxFileBytes = 1 << 20 // bytes
 	maxDepth     = 16      // nested sections and lists
 	maxNodes     = 5000    // keys and values
 	maxKeyLength = 256     // bytes

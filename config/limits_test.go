@@ -15,7 +15,7 @@ func TestOversizedConfigurationIsRefused(t *testing.T) {
 		"nested lists":     {"a: " + strings.Repeat("[", 100) + strings.Repeat("]", 100), "more than 16 levels deep"},
 		"many values":      {"cluster.join: [" + strings.Repeat("1,", maxNodes) + "]", "more than 5000 keys and values"},
 		"long key":         {strings.Repeat("k", maxKeyLength+1) + ": 1", "longer than 256 bytes"},
-		"large file":       {strings.Repeat("#", maxFile+1), "more than 1048576 bytes"},
+		"large file":       {strings.Repeat("#", maxFileBytes+1), "more than 1048576 bytes"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

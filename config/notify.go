@@ -33,17 +33,17 @@ func WebhookFormats() []string {
 func (c *Config) checkNotify(k *checker) {
 	// The message omits the value, which may be the URL itself.
 	if file := c.Notify.WebhookFile; file != "" && !filepath.IsAbs(file) {
-		k.bad("notify.webhook_file", "the value is not an absolute path", "store the URL in a file such as /etc/resilver/webhook.url, and set this key to that path")
+		k.report("notify.webhook_file", "the value is not an absolute path", "store the URL in a file such as /etc/resilver/webhook.url, and set this key to that path")
 	}
 	if !slices.Contains(WebhookFormats(), c.Notify.WebhookFormat) {
-		k.bad("notify.webhook_format", "the value is not a known format", "use one of "+strings.Join(WebhookFormats(), ", "))
+		k.report("notify.webhook_format", "the value is not a known format", "use one of "+strings.Join(WebhookFormats(), ", "))
 	}
 }
 
-// warnOfNotify reports a missing file. This is only a warning, because a broken webhook must not keep the sidecar down.
-func (c *Config) warnOfNotify(k *checker) {
+// checkWebhookFileExists reports a missing file. This is only a warning, because a broken webhook must not keep the sidecar down.
+func (c *Config) checkWebhookFileExists(k *checker) {
 	file := c.Notify.WebhookFile
 	if _, err := os.Stat(file); file != "" && errors.Is(err, fs.ErrNotExist) {
-		k.bad("notify.webhook_file", file+" does not exist", "create it with mode 0600, and store the webhook URL in it")
+		k.report("notify.webhook_file", file+" does not exist", "create it with mode 0600, and store the webhook URL in it")
 	}
 }

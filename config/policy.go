@@ -6,40 +6,40 @@ import (
 	"time"
 )
 
-// The modes of policy.
+// The values of policy.mode.
 const (
 	ModeHeal    = "heal"
 	ModeObserve = "observe"
 )
 
-// What becomes of transactions that only the broken node has.
+// The values of policy.errant, for a broken node with errant transactions.
 const (
 	ErrantRefuse  = "refuse"  // the node is left to an operator
-	ErrantArchive = "archive" // they are written down where they can be replayed, and the node is rebuilt
+	ErrantArchive = "archive" // they are archived for replay, and the node is rebuilt
 )
 
-// What becomes of a former primary that comes back and accepts writes.
+// The values of policy.former_primary, for a former primary that returns writable.
 const (
-	FormerPrimaryReadOnly = "close" // it is closed to writers
-	FormerPrimaryLeave    = "leave" // it is only named
+	FormerPrimaryReadOnly = "close" // it is set read-only
+	FormerPrimaryLeave    = "leave" // it is only reported
 )
 
-// What becomes of a node whose source is gone, or that was the primary and is closed.
+// The values of policy.follow, for a replica whose source is gone, or a read-only former primary.
 const (
-	FollowAuto  = "auto"  // it follows the present primary by itself
-	FollowNever = "never" // it is only named
+	FollowAuto  = "auto"  // it is repointed to the current primary automatically
+	FollowNever = "never" // it is only reported
 )
 
-// What becomes of the primary when its mysqld was started closed to writers.
+// The values of policy.open_primary, for a primary whose mysqld has started read-only.
 const (
-	OpenPrimaryAuto  = "auto"  // its sidecar opens it, once a majority has confirmed that it is the primary
-	OpenPrimaryNever = "never" // only where resilver has switched to it
+	OpenPrimaryAuto  = "auto"  // it is made writable once a quorum has confirmed its role
+	OpenPrimaryNever = "never" // it is made writable only if resilver has promoted it
 )
 
-// What becomes of a primary that dies.
+// The values of policy.failover.
 const (
-	FailoverAuto  = "auto"  // a replica takes its place; it is closed where it loses its majority
-	FailoverNever = "never" // that is an operator's, or another tool's
+	FailoverAuto  = "auto"  // a replica replaces a failed primary, and a primary without quorum is fenced
+	FailoverNever = "never" // failover is left to an operator or another tool
 )
 
 // The values of policy.semi_sync.
@@ -49,12 +49,13 @@ const (
 	SemiSyncStrict = "strict" // resilver does; without a replica, commits wait
 )
 
-// leastFailoverAfter leaves time to renew a lease several times, and to close a server.
-const leastFailoverAfter = 5 * time.Second
+// minFailoverAfter leaves time to renew the primary lease several times, and to fence the server.
+const minFailoverAfter = 5 * time.Second
 
-// Policy says when a rebuild may begin. A key has its field here, its default in defaultPolicy,
-// what it may be in checkPolicy, and its line for the manual in deploy/resilver.example.yaml.
-// The tag shared is explained at Shared.
+// Policy determines what resilver may do automatically.
+//
+// A new key needs a field here, a default in defaultPolicy, validation in checkPolicy, and a line in
+// deploy/resilver.example.yaml, from which the manual is generated. [IsShared] explains the tag shared.
 type Policy struct {
 	Mode                 string        `yaml:"mode" shared:"yes"`
 	BrokenFor            time.Duration `yaml:"broken_for" shared:"yes"`
@@ -76,14 +77,14 @@ type Policy struct {
 	SwitchoverOnShutdown bool          `yaml:"switchover_on_shutdown" shared:"yes"`
 	SemiSync             string        `yaml:"semi_sync" shared:"yes"`
 	Drill                string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
-	// Errors are cures by the number of a replication error.
+	// Errors maps replication error numbers to one of [Remedies].
 	Errors map[string]string `yaml:"errors" shared:"yes"`
 }
 
-// Remedies are the values of Policy.Errors, the mildest first.
+// Remedies are the allowed values of Policy.Errors, the least invasive first.
 var Remedies = []string{"wait", "restart-threads", "refetch", "rebuild"}
 
-// Budget bounds the number of rebuilds.
+// Budget limits the number of rebuilds.
 type Budget struct {
 	NodePerDay     int `yaml:"node_per_day" shared:"yes"`
 	ClusterPerHour int `yaml:"cluster_per_hour" shared:"yes"`
@@ -121,40 +122,45 @@ const maxDrainTimeout = 30 * time.Second
 
 func (c *Config) checkPolicy(k *checker) {
 	p := c.Policy
-	k.oneOf("policy.mode", p.Mode, ModeHeal, ModeObserve)
-	k.positive("policy.broken_for", p.BrokenFor)
-	k.longer("policy.broken_for", p.BrokenFor, "probe.interval", c.Probe.Interval)
-	k.notNegative("policy.cooldown", p.Cooldown)
-	k.atLeastOne("policy.budget.node_per_day", p.Budget.NodePerDay, "use 1 or more; to turn off automatic rebuilds, set policy.mode: observe")
-	k.atLeastOne("policy.budget.cluster_per_hour", p.Budget.ClusterPerHour, "use 1 or more; to turn off automatic rebuilds, set policy.mode: observe")
-	k.atLeastOne("policy.keep_serving", p.KeepServing, "use 1 or more (the count includes the primary)")
-	k.positive("policy.systemic_window", p.SystemicWindow)
-	k.longer("policy.systemic_window", p.SystemicWindow, "policy.broken_for", p.BrokenFor)
-	k.oneOf("policy.errant", p.Errant, ErrantRefuse, ErrantArchive)
-	k.notNegative("policy.errant_confirm", p.ErrantConfirm)
-	k.atMost("policy.errant_confirm", p.ErrantConfirm, maxErrantConfirm)
-	k.oneOf("policy.former_primary", p.FormerPrimary, FormerPrimaryReadOnly, FormerPrimaryLeave)
-	k.oneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
-	k.oneOf("policy.open_primary", p.OpenPrimary, OpenPrimaryAuto, OpenPrimaryNever)
-	k.oneOf("policy.failover", p.Failover, FailoverAuto, FailoverNever)
-	k.oneOf("policy.semi_sync", p.SemiSync, SemiSyncManual, SemiSyncAuto, SemiSyncStrict)
-	if p.FailoverAfter < leastFailoverAfter {
-		k.bad("policy.failover_after", p.FailoverAfter.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
+	k.requireOneOf("policy.mode", p.Mode, ModeHeal, ModeObserve)
+	k.requirePositive("policy.broken_for", p.BrokenFor)
+	k.requireLonger("policy.broken_for", p.BrokenFor, "probe.interval", c.Probe.Interval)
+	k.requireNotNegative("policy.cooldown", p.Cooldown)
+	k.requireAtLeastOne("policy.budget.node_per_day", p.Budget.NodePerDay, "use 1 or more; to turn off automatic rebuilds, set policy.mode: observe")
+	k.requireAtLeastOne("policy.budget.cluster_per_hour", p.Budget.ClusterPerHour, "use 1 or more; to turn off automatic rebuilds, set policy.mode: observe")
+	k.requireAtLeastOne("policy.keep_serving", p.KeepServing, "use 1 or more (the count includes the primary)")
+	k.requirePositive("policy.systemic_window", p.SystemicWindow)
+	k.requireLonger("policy.systemic_window", p.SystemicWindow, "policy.broken_for", p.BrokenFor)
+
+	k.requireOneOf("policy.errant", p.Errant, ErrantRefuse, ErrantArchive)
+	k.requireNotNegative("policy.errant_confirm", p.ErrantConfirm)
+	k.requireAtMost("policy.errant_confirm", p.ErrantConfirm, maxErrantConfirm)
+
+	k.requireOneOf("policy.former_primary", p.FormerPrimary, FormerPrimaryReadOnly, FormerPrimaryLeave)
+	k.requireOneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
+	k.requireOneOf("policy.open_primary", p.OpenPrimary, OpenPrimaryAuto, OpenPrimaryNever)
+	k.requireOneOf("policy.failover", p.Failover, FailoverAuto, FailoverNever)
+	k.requireOneOf("policy.semi_sync", p.SemiSync, SemiSyncManual, SemiSyncAuto, SemiSyncStrict)
+
+	if p.FailoverAfter < minFailoverAfter {
+		k.report("policy.failover_after", p.FailoverAfter.String()+" is too short", "use "+minFailoverAfter.String()+" or more")
 	}
-	if p.FailoverAfterStall < leastFailoverAfter {
-		k.bad("policy.failover_after_stall", p.FailoverAfterStall.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
+	if p.FailoverAfterStall < minFailoverAfter {
+		k.report("policy.failover_after_stall", p.FailoverAfterStall.String()+" is too short", "use "+minFailoverAfter.String()+" or more")
 	}
-	k.notNegative("policy.drain_timeout", p.DrainTimeout)
-	k.atMost("policy.drain_timeout", p.DrainTimeout, maxDrainTimeout)
-	k.notNegative("policy.warmup_timeout", p.WarmUpTimeout)
-	for errno, cure := range p.Errors {
+	k.requireNotNegative("policy.drain_timeout", p.DrainTimeout)
+	k.requireAtMost("policy.drain_timeout", p.DrainTimeout, maxDrainTimeout)
+	k.requireNotNegative("policy.warmup_timeout", p.WarmUpTimeout)
+
+	for errno, remedy := range p.Errors {
 		path := "policy.errors." + errno
 		if n, err := strconv.Atoi(errno); err != nil || n < 1 {
-			k.bad(path, fmt.Sprintf("%q is not an error number", errno), "use the number that `resilver plan` shows, such as 1032")
+			k.report(path, fmt.Sprintf("%q is not an error number", errno), "use the number that `resilver plan` shows, such as 1032")
 		}
-		k.oneOf(path, cure, Remedies...)
+		k.requireOneOf(path, remedy, Remedies...)
 	}
+
 	if _, err := p.DrillSchedule(); err != nil {
-		k.bad("policy.drill", err.Error(), "use a five-field cron expression, such as CRON_TZ=Europe/Berlin 30 3 * * 0; the default time zone is UTC")
+		k.report("policy.drill", err.Error(), "use a five-field cron expression, such as CRON_TZ=Europe/Berlin 30 3 * * 0; the default time zone is UTC")
 	}
 }

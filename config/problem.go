@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Problem is one thing that is wrong with a configuration, and its cure.
+// Problem is one error in a configuration, with advice on how to fix it.
 type Problem struct {
 	File    string `json:"file"`
 	Line    int    `json:"line"` // from 1; 0: not from a file
@@ -17,7 +17,7 @@ type Problem struct {
 	Hint    string `json:"cure"`
 }
 
-// String is FILE:LINE:COL: path: message; cure.
+// String formats the problem as "FILE:LINE:COLUMN: path: message; advice".
 func (p Problem) String() string {
 	var b strings.Builder
 	if p.Line > 0 {
@@ -35,10 +35,10 @@ func (p Problem) String() string {
 	return b.String()
 }
 
-// Problems are all that was found, in the order of the file.
+// Problems is a list of problems, in the order of the file.
 type Problems []Problem
 
-// Error has one line for each problem.
+// Error returns one line per problem.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {
@@ -47,7 +47,7 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// err returns the problems as an error, nil where there are none.
+// err returns the problems as an error, or nil if there are none.
 func (ps Problems) err() error {
 	if len(ps) == 0 {
 		return nil
@@ -61,29 +61,26 @@ func (ps Problems) sort() {
 	})
 }
 
-// position is a place in the file, from 1.
+// position is a line and column in the file, counted from 1.
 type position struct{ line, column int }
 
-// origin is where the values came from.
+// origin records where a configuration's values came from.
 type origin struct {
-	file string
-	text []byte
-	at   map[string]position // by path; those of the file
-	// bySetup are the lines that `resilver setup` wrote, shared the settings for all nodes.
-	bySetup map[string]bool
-	shared  map[string]string
-	// invisible lists the invisible characters in the file's keys and values.
-	invisible Problems
+	file      string
+	text      []byte
+	positions map[string]position // of the file's values, by path
+	bySetup   map[string]bool     // the paths that `resilver setup` has written
+	shared    map[string]string   // the cluster-wide settings, by path
+	invisible Problems            // the invisible characters in the file's keys and values
 }
 
-// find returns the position of path, or of the nearest part of it that the
-// file has, or the beginning of the file.
-func (o origin) find(path string) position {
-	if o.at == nil {
+// positionOf returns the position of path, or else of its closest parent in the file, or else the start of the file.
+func (o origin) positionOf(path string) position {
+	if o.positions == nil {
 		return position{}
 	}
 	for {
-		if p, ok := o.at[path]; ok {
+		if p, ok := o.positions[path]; ok {
 			return p
 		}
 		i := strings.LastIndexAny(path, ".[")
@@ -94,15 +91,15 @@ func (o origin) find(path string) position {
 	}
 }
 
-// File is the file that the configuration was read from; empty: none.
+// File returns the file that the configuration was read from, or "".
 func (c *Config) File() string { return c.origin.file }
 
-// problem returns a problem at the place of path.
-func (o origin) problem(path, message, cure string) Problem {
-	_, own := o.at[path]
+// problem returns a problem at the position of path. A cluster-wide setting has no position.
+func (o origin) problem(path, message, fix string) Problem {
+	_, own := o.positions[path]
 	if _, shared := o.shared[path]; shared && !own {
-		return Problem{Path: path, Message: message, Hint: cure}
+		return Problem{Path: path, Message: message, Hint: fix}
 	}
-	at := o.find(path)
-	return Problem{File: o.file, Line: at.line, Column: at.column, Path: path, Message: message, Hint: cure}
+	at := o.positionOf(path)
+	return Problem{File: o.file, Line: at.line, Column: at.column, Path: path, Message: message, Hint: fix}
 }

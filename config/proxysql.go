@@ -73,12 +73,12 @@ func LoadProxySQL(r io.Reader, name string) (*ProxySQL, error) {
 	}
 
 	cfg := DefaultProxySQL()
-	source := origin{file: name, text: data, at: map[string]position{}}
+	source := origin{file: name, text: data, positions: map[string]position{}}
 	problems, readable := source.decode(data, cfg)
 	if readable {
 		k := &checker{origin: source}
 		cfg.check(k)
-		problems = source.blameInvisible(append(problems, without(k.found, problems)...))
+		problems = source.blameInvisible(append(problems, dropKnownPaths(k.found, problems)...))
 	} else {
 		problems = append(source.invisibleInText(), problems...)
 	}
@@ -101,32 +101,32 @@ func (c *ProxySQL) SidecarAddress(node string) string {
 
 func (c *ProxySQL) check(k *checker) {
 	if c.Admin.IsSocket() {
-		k.path("proxysql.address", c.Admin.Address, true)
+		k.requirePath("proxysql.address", c.Admin.Address, true)
 	} else {
-		k.address("proxysql.address", c.Admin.Address, false)
+		k.requireAddress("proxysql.address", c.Admin.Address, false)
 	}
 	if c.Admin.User == "" {
-		k.bad("proxysql.user", "a user is required", "use one from ProxySQL's admin-admin_credentials")
+		k.report("proxysql.user", "a user is required", "use one from ProxySQL's admin-admin_credentials")
 	}
-	k.path("proxysql.password_file", c.Admin.PasswordFile, true)
+	k.requirePath("proxysql.password_file", c.Admin.PasswordFile, true)
 
 	c.Hostgroups.check(k)
 	c.checkServers(k)
 	c.checkSidecars(k)
-	k.positive("max_lag", c.MaxLag)
-	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
-	k.oneOf("log.format", c.Log.Format, FormatText, FormatJSON)
+	k.requirePositive("max_lag", c.MaxLag)
+	k.requireOneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
+	k.requireOneOf("log.format", c.Log.Format, FormatText, FormatJSON)
 }
 
 func (h ProxySQLHostgroups) check(k *checker) {
 	if h.Writer < 0 {
-		k.bad("hostgroups.writer", "a hostgroup is required", "use the hostgroup_id that receives writes, such as 10")
+		k.report("hostgroups.writer", "a hostgroup is required", "use the hostgroup_id that receives writes, such as 10")
 	}
 	if h.Reader < NoHostgroup {
-		k.bad("hostgroups.reader", fmt.Sprintf("%d is not a valid hostgroup", h.Reader), "use 0 or more, or remove the key")
+		k.report("hostgroups.reader", fmt.Sprintf("%d is not a valid hostgroup", h.Reader), "use 0 or more, or remove the key")
 	}
 	if h.Reader >= 0 && h.Reader == h.Writer {
-		k.bad("hostgroups.reader", "it is the same as hostgroups.writer", "use another hostgroup, or remove the key")
+		k.report("hostgroups.reader", "it is the same as hostgroups.writer", "use another hostgroup, or remove the key")
 	}
 }
 
@@ -135,7 +135,7 @@ var plainAddress = regexp.MustCompile(`^[\w.:\[\]-]+:[1-9][0-9]*$`)
 
 func (c *ProxySQL) checkServers(k *checker) {
 	if len(c.Servers) == 0 {
-		k.bad("servers", "no servers are listed", "add a line such as `db1: 10.0.0.11:3306` for each database node")
+		k.report("servers", "no servers are listed", "add a line such as `db1: 10.0.0.11:3306` for each database node")
 	}
 
 	nodeAt := map[string]string{}
@@ -143,11 +143,11 @@ func (c *ProxySQL) checkServers(k *checker) {
 		path, address := "servers."+node, c.Servers[node]
 		switch {
 		case !plainAddress.MatchString(address):
-			k.bad(path, fmt.Sprintf("%q is not a valid address", address), "use host:port")
+			k.report(path, fmt.Sprintf("%q is not a valid address", address), "use host:port")
 		case nodeAt[address] != "":
-			k.bad(path, "it has the same address as "+nodeAt[address], "list each server once")
+			k.report(path, "it has the same address as "+nodeAt[address], "list each server once")
 		default:
-			k.address(path, address, false)
+			k.requireAddress(path, address, false)
 			nodeAt[address] = node
 		}
 	}
@@ -155,28 +155,28 @@ func (c *ProxySQL) checkServers(k *checker) {
 
 func (c *ProxySQL) checkSidecars(k *checker) {
 	s := c.Sidecars
-	k.port("sidecars.port", s.Port)
+	k.requirePort("sidecars.port", s.Port)
 	for node, address := range s.Addresses {
 		path := "sidecars.addresses." + node
-		k.address(path, address, false)
+		k.requireAddress(path, address, false)
 		if _, found := c.Servers[node]; !found {
-			k.bad(path, "this node is not listed in servers", "add it there, or remove this line")
+			k.report(path, "this node is not listed in servers", "add it there, or remove this line")
 		}
 	}
 
 	// A primary waits only for balancers that have polled in the last two seconds.
-	k.atLeast("sidecars.interval", s.Interval, 10*time.Millisecond)
-	k.atMost("sidecars.interval", s.Interval, time.Second)
-	k.atLeast("sidecars.timeout", s.Timeout, 100*time.Millisecond)
-	k.atMost("sidecars.timeout", s.Timeout, 10*time.Second)
+	k.requireAtLeast("sidecars.interval", s.Interval, 10*time.Millisecond)
+	k.requireAtMost("sidecars.interval", s.Interval, time.Second)
+	k.requireAtLeast("sidecars.timeout", s.Timeout, 100*time.Millisecond)
+	k.requireAtMost("sidecars.timeout", s.Timeout, 10*time.Second)
 
 	for path, file := range map[string]string{"sidecars.ca_file": s.CAFile, "sidecars.cert_file": s.CertFile, "sidecars.key_file": s.KeyFile} {
-		k.path(path, file, false)
+		k.requirePath(path, file, false)
 		if file != "" && !s.TLS {
-			k.bad(path, "it has no effect without TLS", "set sidecars.tls: true, or remove this line")
+			k.report(path, "it has no effect without TLS", "set sidecars.tls: true, or remove this line")
 		}
 	}
 	if (s.CertFile == "") != (s.KeyFile == "") {
-		k.bad("sidecars.cert_file", "a client certificate needs both cert_file and key_file", "set both or neither")
+		k.report("sidecars.cert_file", "a client certificate needs both cert_file and key_file", "set both or neither")
 	}
 }

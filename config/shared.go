@@ -11,26 +11,27 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// liveSections are those that a running sidecar takes in anew.
+// liveSections are the sections that a running sidecar can reload.
 var liveSections = []string{"policy", "donor", "verify", "repair", "scan"}
 
-// IsShared says that one voice may set a key for all nodes, which its field allows by the tag
-// shared: how long, how often, how much, which mode. Any node's key can be that voice, so a key
-// that names a user, a program, a path, a right or an address never has the tag.
+// IsShared reports whether a key can be set cluster-wide, which the struct tag shared allows for durations, amounts and
+// modes. Any node can make such a change, so a key that names a user, program, path, privilege or address never has the
+// tag.
 func IsShared(path string) bool {
-	_, tag, ok := new(Config).find(path)
+	_, tag, ok := new(Config).lookup(path)
 	return ok && tag.Get("shared") == "yes"
 }
 
-// SetupPolicy is what `resilver setup` says of the policy. These lines are nobody's choice
-// for a node: a setting for all nodes counts before them, whatever mode the first names.
+// SetupPolicy is the policy section that `resilver setup` writes. It is no operator's choice for one node, so
+// cluster-wide settings override these lines, even if the mode has been changed.
 const SetupPolicy = "policy:\n  mode: " + ModeObserve + " " + SetupComment + "\n  former_primary: " + FormerPrimaryReadOnly + "\n  open_primary: " + OpenPrimaryAuto + "\n"
 
-// SetupComment stands behind the mode there.
+// SetupComment follows the mode in SetupPolicy, and marks that line as generated.
 const SetupComment = "# says what it would do; heal acts"
 
-// bySetup says that a line of the file is one of SetupPolicy.
-func bySetup(path string, value *yaml.Node) bool {
+// writtenBySetup reports whether a value is one that `resilver setup` has written, and not an operator's choice for
+// this node.
+func writtenBySetup(path string, value *yaml.Node) bool {
 	uncommented := value.LineComment == ""
 	switch path {
 	case "policy.mode":
@@ -48,27 +49,26 @@ func bySetup(path string, value *yaml.Node) bool {
 	return false
 }
 
-func (o *origin) setup(path string) {
+func (o *origin) markWrittenBySetup(path string) {
 	if o.bySetup == nil {
 		o.bySetup = map[string]bool{}
 	}
 	o.bySetup[path] = true
 }
 
-// Key is a key of the sections that can change while a sidecar runs, and what it is here.
+// Key is a key that can change while the sidecar runs, with its value on this node.
 type Key struct {
 	Path  string
-	Value string // as in YAML, on one line
-	// Line is where the node's own file sets it; 0: it does not.
+	Value string // as YAML, on one line
+	// Line is where the node's own file sets the key, or 0 if it does not.
 	Line int
-	// BySetup says that it is a line that `resilver setup` wrote, which yields to a
-	// setting for all nodes.
+	// BySetup means that `resilver setup` wrote that line, so that a cluster-wide setting overrides it.
 	BySetup bool
 }
 
 // IsSet reports whether the node's file or a cluster-wide setting names a key, as opposed to leaving its default.
 func (c *Config) IsSet(path string) bool {
-	_, inFile := c.origin.at[path]
+	_, inFile := c.origin.positions[path]
 	return inFile || c.IsSetClusterWide(path)
 }
 
@@ -78,7 +78,7 @@ func (c *Config) IsSetClusterWide(path string) bool {
 	return shared
 }
 
-// LiveKeys are all of them, in the order of the manual.
+// LiveKeys returns the keys that can change while the sidecar runs, in the order of the manual.
 func (c *Config) LiveKeys() (out []Key) {
 	for _, section := range liveSections {
 		v, _, _ := fieldOf(reflect.ValueOf(c).Elem(), section)
@@ -90,19 +90,19 @@ func (c *Config) LiveKeys() (out []Key) {
 func (c *Config) keysOf(path string, v reflect.Value) (out []Key) {
 	if isSection(v) {
 		for field, value := range v.Fields() {
-			out = append(out, c.keysOf(join(path, field.Tag.Get("yaml")), value)...)
+			out = append(out, c.keysOf(joinPath(path, field.Tag.Get("yaml")), value)...)
 		}
 		return out
 	}
-	k := Key{Path: path, Value: textOf(v), BySetup: c.origin.bySetup[path]}
-	if at, ok := c.origin.at[path]; ok {
+	k := Key{Path: path, Value: formatValue(v), BySetup: c.origin.bySetup[path]}
+	if at, ok := c.origin.positions[path]; ok {
 		k.Line = at.line
 	}
 	return []Key{k}
 }
 
-// textOf writes a value as YAML on one line.
-func textOf(v reflect.Value) string {
+// formatValue formats a value as YAML on one line.
+func formatValue(v reflect.Value) string {
 	switch value := v.Interface().(type) {
 	case time.Duration:
 		text := value.String()
@@ -115,7 +115,7 @@ func textOf(v reflect.Value) string {
 	case fmt.Stringer:
 		return value.String()
 	case []string:
-		return listOf(value)
+		return yamlList(value)
 	case map[string]string:
 		var each []string
 		for _, key := range slices.Sorted(maps.Keys(value)) {
@@ -126,17 +126,20 @@ func textOf(v reflect.Value) string {
 	return fmt.Sprint(v.Interface())
 }
 
-// CheckShared says what is wrong with settings for all nodes, also where none has a file of
-// its own.
+// CheckShared validates cluster-wide settings against the defaults, without any node's file.
 func CheckShared(settings map[string]string) error {
-	c, found := Default(), Problems{}
-	known := c.judge() // what only a file can say
-	c.origin = origin{at: map[string]position{}}
+	c := Default()
+	needFile := c.validateValues() // such as the missing cluster name
+
+	found := Problems{}
+	c.origin = origin{positions: map[string]position{}}
 	for _, path := range slices.Sorted(maps.Keys(settings)) {
-		found = append(found, c.set(path, settings[path])...)
+		found = append(found, c.setShared(path, settings[path])...)
 	}
-	c.origin = origin{} // these stand in no file
-	return append(found, without(without(c.judge(), known), found)...).err()
+
+	c.origin = origin{} // these values have no position in a file
+	invalid := dropKnownPaths(c.validateValues(), needFile)
+	return append(found, dropKnownPaths(invalid, found)...).err()
 }
 
 // NormalizeShared returns a value as it must be stored cluster-wide. Nodes on an older
@@ -147,88 +150,97 @@ func NormalizeShared(path, value string) (string, error) {
 	}
 
 	c := Default()
-	c.origin = origin{at: map[string]position{}}
-	if err := c.set(path, value).err(); err != nil {
+	c.origin = origin{positions: map[string]position{}}
+	if err := c.setShared(path, value).err(); err != nil {
 		return "", err
 	}
 
-	parsed, _, _ := c.find(path)
+	parsed, _, _ := c.lookup(path)
 	switch parsed.Interface().(type) {
 	case time.Duration, Size, Space, bool:
-		return textOf(parsed), nil
+		return formatValue(parsed), nil
 	}
 	return value, nil
 }
 
-// WithShared returns the configuration with settings for all nodes, by their paths. What the
-// node's own file says counts before them. Those that it cannot have, or that are each node's
-// own, are left out, and named: who wrote them into the group's record may have
-// skipped CheckShared.
+// WithShared returns the configuration with cluster-wide settings applied. The node's own file takes precedence.
+// Settings that are invalid on this node, or are per-node keys, are skipped and returned as problems, because whoever
+// stored them in Raft may have bypassed [CheckShared].
 func (c *Config) WithShared(settings map[string]string) (*Config, Problems) {
-	all, found := c.with(settings)
-	if len(found) == 0 {
-		return all, nil
+	merged, problems := c.overlay(settings)
+	if len(problems) == 0 {
+		return merged, nil
 	}
-	// What goes together here depends on the rest of the file: each for itself.
-	var refused Problems
-	fit := map[string]string{}
+
+	// Whether a setting is valid depends on the rest of the file, so add them one at a time.
+	var skipped Problems
+	accepted := map[string]string{}
 	for _, path := range slices.Sorted(maps.Keys(settings)) {
-		fit[path] = settings[path]
-		if _, found := c.with(fit); len(found) > 0 {
-			delete(fit, path)
-			why := found[0]
-			if why.Path != path {
-				why.Message = why.Path + ": " + why.Message
-			}
-			refused = append(refused, Problem{Path: path, Message: why.Message, Hint: why.Hint})
+		accepted[path] = settings[path]
+		_, problems := c.overlay(accepted)
+		if len(problems) == 0 {
+			continue
 		}
+
+		delete(accepted, path)
+		cause := problems[0]
+		if cause.Path != path {
+			cause.Message = cause.Path + ": " + cause.Message
+		}
+		skipped = append(skipped, Problem{Path: path, Message: cause.Message, Hint: cause.Hint})
 	}
-	out, _ := c.with(fit)
-	return out, refused
+
+	merged, _ = c.overlay(accepted)
+	return merged, skipped
 }
 
-func (c *Config) with(settings map[string]string) (*Config, Problems) {
-	out := Default()
-	out.origin = origin{file: c.origin.file, text: c.origin.text, at: map[string]position{}, shared: settings}
+// overlay builds and validates a configuration from the defaults, then the cluster-wide settings, and then c's file.
+func (c *Config) overlay(settings map[string]string) (*Config, Problems) {
+	merged := Default()
+	merged.origin = origin{file: c.origin.file, text: c.origin.text, positions: map[string]position{}, shared: settings}
+
 	var problems Problems
 	for _, path := range slices.Sorted(maps.Keys(settings)) {
-		problems = append(problems, out.set(path, settings[path])...)
+		problems = append(problems, merged.setShared(path, settings[path])...)
 	}
-	clear(out.origin.at)
-	own, _ := out.parse(out.origin.text)
-	out.Node.Name = c.Node.Name
-	problems = append(problems, own...)
-	return out, append(problems, without(out.judge(), problems)...)
+	clear(merged.origin.positions)
+
+	fileProblems, _ := merged.parse(merged.origin.text)
+	merged.Node.Name = c.Node.Name
+	problems = append(problems, fileProblems...)
+	return merged, append(problems, dropKnownPaths(merged.validateValues(), problems)...)
 }
 
-// set reads one value that was set for all nodes, and so stands in no file.
-func (c *Config) set(path, value string) Problems {
-	d := newDecoder(&c.origin)
-	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
-	into, _, ok := c.find(path)
+// setShared decodes one cluster-wide setting into c. Its problems have no position.
+func (c *Config) setShared(path, value string) Problems {
+	field, _, ok := c.lookup(path)
 	if !ok {
 		return Problems{{Path: path, Message: "unknown key", Hint: "run `resilver config` to list the keys"}}
 	}
 	if !IsShared(path) {
 		return Problems{{Path: path, Message: "this is a per-node setting and cannot be set cluster-wide", Hint: "set it in each node's configuration file"}}
 	}
-	switch into.Interface().(type) {
+
+	node := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
+	switch field.Interface().(type) {
 	case bool, int, []string, map[string]string:
 		var doc yaml.Node
 		if err := yaml.Unmarshal([]byte(value), &doc); err != nil || len(doc.Content) != 1 {
 			return Problems{{Path: path, Message: fmt.Sprintf("%q is not valid YAML", value)}}
 		}
-		n = doc.Content[0]
+		node = doc.Content[0]
 	}
-	d.value(n, path, into)
+
+	d := newDecoder(&c.origin)
+	d.decodeValue(node, path, field)
 	for i := range d.problems {
 		d.problems[i].Line, d.problems[i].Column = 0, 0
 	}
 	return d.problems
 }
 
-// find is the value at path and the tags of its field, where that is no section.
-func (c *Config) find(path string) (v reflect.Value, tag reflect.StructTag, ok bool) {
+// lookup returns the value at path and its struct tag. ok is false for an unknown path or a section.
+func (c *Config) lookup(path string) (v reflect.Value, tag reflect.StructTag, ok bool) {
 	v = reflect.ValueOf(c).Elem()
 	for key := range strings.SplitSeq(path, ".") {
 		if v.Kind() != reflect.Struct {
@@ -241,11 +253,16 @@ func (c *Config) find(path string) (v reflect.Value, tag reflect.StructTag, ok b
 	return v, tag, !isSection(v)
 }
 
-// NeedsRestart says that the two differ in more than their LiveKeys.
+// NeedsRestart reports whether two configurations differ in anything but their [Config.LiveKeys].
 func (c *Config) NeedsRestart(other *Config) bool {
-	bare := func(c Config) Config {
-		c.Policy, c.Donor, c.Verify, c.Repair, c.Scan, c.origin = Policy{}, Donor{}, Verify{}, Repair{}, Scan{}, origin{}
+	withoutLiveKeys := func(c Config) Config {
+		c.Policy = Policy{}
+		c.Donor = Donor{}
+		c.Verify = Verify{}
+		c.Repair = Repair{}
+		c.Scan = Scan{}
+		c.origin = origin{}
 		return c
 	}
-	return !reflect.DeepEqual(bare(*c), bare(*other))
+	return !reflect.DeepEqual(withoutLiveKeys(*c), withoutLiveKeys(*other))
 }

@@ -19,9 +19,9 @@ func read(t *testing.T, text string) *Config {
 	return c
 }
 
-// TestOwnFileCountsBeforeSettingsForAll: but for the lines that setup wrote, also after
-// install has changed the mode in them.
-func TestOwnFileCountsBeforeSettingsForAll(t *testing.T) {
+// TestNodeFileOverridesClusterWideSettings makes an exception for the lines that setup wrote, even after install has
+// changed their mode.
+func TestNodeFileOverridesClusterWideSettings(t *testing.T) {
 	for name, c := range map[string]struct{ file, mode, former string }{
 		"nothing":              {"", ModeObserve, FormerPrimaryLeave},
 		"by setup":             {SetupPolicy, ModeObserve, FormerPrimaryLeave},
@@ -43,8 +43,8 @@ func TestOwnFileCountsBeforeSettingsForAll(t *testing.T) {
 	}
 }
 
-// TestWhatDoesNotFitANodeIsLeftOut: and named, and the other settings hold.
-func TestWhatDoesNotFitANodeIsLeftOut(t *testing.T) {
+// TestInvalidClusterWideSettingIsSkipped checks that it is reported, and that the others still apply.
+func TestInvalidClusterWideSettingIsSkipped(t *testing.T) {
 	file := read(t, node+"probe: {interval: 30s}\nlease: {critical_max: 3m}\nverify: {stall: 1m}\n")
 	got, refused := file.WithShared(map[string]string{"policy.mode": ModeObserve, "policy.broken_for": "10s", "policy.cooldown": "1h"})
 	if got.Policy.Mode != ModeObserve || got.Policy.BrokenFor != time.Minute || got.Policy.Cooldown != time.Hour {
@@ -63,8 +63,7 @@ func TestWhatDoesNotFitANodeIsLeftOut(t *testing.T) {
 	}
 }
 
-// TestEveryKeyCanBeSetForAll: of those that change while a sidecar runs, to what it is, as it is shown.
-func TestEveryKeyCanBeSetForAll(t *testing.T) {
+func TestEverySharedKeyAcceptsItsDisplayedValue(t *testing.T) {
 	c := read(t, node+"policy: {errors: {3100: wait, 1950: rebuild}, drill: '@weekly', max_bytes: 1GiB}\nverify: {primary_only: [shop.scratch, logs]}\n")
 	bare, settings := read(t, node), map[string]string{}
 	keys := c.LiveKeys()
@@ -96,8 +95,7 @@ func TestEveryKeyCanBeSetForAll(t *testing.T) {
 	}
 }
 
-// TestLiveKeysNeedNoNewStart: a file that differs in these alone is taken in as it is.
-func TestLiveKeysNeedNoNewStart(t *testing.T) {
+func TestLiveKeysNeedNoRestart(t *testing.T) {
 	bare := read(t, node)
 	for _, text := range []string{"policy: {cooldown: 1h}", "donor: {max_lag: 1m}", "verify: {exclude: [shop.tmp]}", "repair: {max_rows: 1}", "scan: {every: 1h}"} {
 		if bare.NeedsRestart(read(t, node+text)) {
@@ -109,7 +107,7 @@ func TestLiveKeysNeedNoNewStart(t *testing.T) {
 	}
 }
 
-// TestSettingsAreCheckedTogether: one may need another.
+// TestSettingsAreCheckedTogether covers settings that are valid only in combination.
 func TestSettingsAreCheckedTogether(t *testing.T) {
 	long := map[string]string{"policy.broken_for": "20m"}
 	if err := CheckShared(long); err == nil || !strings.HasPrefix(err.Error(), "policy.systemic_window: ") {
@@ -121,9 +119,9 @@ func TestSettingsAreCheckedTogether(t *testing.T) {
 	}
 }
 
-// TestOtherKeysAreEachNodesOwn: whatever stands in the group's record, and whatever the
-// file says or leaves out; the settings beside them hold.
-func TestOtherKeysAreEachNodesOwn(t *testing.T) {
+// TestPerNodeKeysCannotBeSetClusterWide checks that they are ignored in the Raft state, whatever the file says, and
+// that the other settings still apply.
+func TestPerNodeKeysCannotBeSetClusterWide(t *testing.T) {
 	var own []Key
 	for field, value := range reflect.ValueOf(Default()).Elem().Fields() {
 		if field.IsExported() {

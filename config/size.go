@@ -11,8 +11,8 @@ import (
 // Size is a number of bytes.
 type Size int64
 
-// units of a Size, the largest first.
-var units = []struct {
+// sizeUnits are the accepted suffixes. Longer ones come first, so that they match first.
+var sizeUnits = []struct {
 	name  string
 	bytes float64
 }{
@@ -31,13 +31,15 @@ func ParseSize(text string) (Size, error) {
 	if text == "" {
 		return 0, nil
 	}
+
 	number, factor := text, 1.0
-	for _, u := range units {
+	for _, u := range sizeUnits {
 		if n, ok := strings.CutSuffix(text, u.name); ok {
 			number, factor = strings.TrimSpace(n), u.bytes
 			break
 		}
 	}
+
 	f, err := strconv.ParseFloat(number, 64)
 	if err != nil || strings.ContainsAny(number, "eExXpPnN_") {
 		return 0, errSize
@@ -51,9 +53,9 @@ func ParseSize(text string) (Size, error) {
 	return Size(f * factor), nil
 }
 
-// String writes the size with the largest unit that divides it.
+// String formats the size with the largest binary unit that divides it.
 func (s Size) String() string {
-	for _, u := range units[:4] {
+	for _, u := range sizeUnits[:4] {
 		if b := int64(u.bytes); s != 0 && int64(s)%b == 0 {
 			return fmt.Sprintf("%d%s", int64(s)/b, u.name)
 		}
@@ -61,13 +63,13 @@ func (s Size) String() string {
 	return strconv.FormatInt(int64(s), 10)
 }
 
-// Space is a part of a file system: a share of it in percent, or bytes.
+// Space is an amount of disk space, either as a percentage of the file system or in bytes.
 type Space struct {
 	Percent float64
 	Bytes   Size
 }
 
-// ParseSpace reads a share such as 5%, or a size.
+// ParseSpace parses a percentage such as 5%, or a size.
 func ParseSpace(text string) (Space, error) {
 	if n, ok := strings.CutSuffix(strings.TrimSpace(text), "%"); ok {
 		f, err := strconv.ParseFloat(strings.TrimSpace(n), 64)
@@ -83,7 +85,7 @@ func ParseSpace(text string) (Space, error) {
 	return Space{Bytes: s}, nil
 }
 
-// Of returns the bytes of a file system with total bytes.
+// Of returns the amount in bytes, for a file system of the given size.
 func (s Space) Of(total int64) int64 {
 	return int64(s.Bytes) + int64(float64(total)*s.Percent/100)
 }

@@ -2,21 +2,20 @@ package config
 
 import "reflect"
 
-// nearest returns the key of the struct v that is one or two slips away from
-// word, "" where none is.
-func nearest(word string, v reflect.Value) string {
+// closestKey returns the key of the struct v that is at most two edits away from word, or "".
+func closestKey(word string, v reflect.Value) string {
 	best, at := "", 3
 	for field := range v.Fields() {
 		key := field.Tag.Get("yaml")
-		if d := distance(word, key); d < at && d < len(key)/2 {
+		if d := editDistance(word, key); d < at && d < len(key)/2 {
 			best, at = key, d
 		}
 	}
 	return best
 }
 
-// distance is the number of inserted, lost or changed letters between a and b.
-func distance(a, b string) int {
+// editDistance returns the Levenshtein distance between a and b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

@@ -11,27 +11,28 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// stateDirLine is a line that sets state_dir, as far as lines go.
+// stateDirLine matches a line that sets state_dir, for files that cannot be parsed.
 var stateDirLine = regexp.MustCompile(`(?m)^[ \t]*["']?state_dir["']?[ \t]*:(.*)$`)
 
-// LoadStateDir reads only the state directory and the settings of the log: all
-// that guarding mysqld's start needs. A mistake elsewhere in the file must not
-// keep a database down; the error is of type Problems where these are wrong.
+// LoadStateDir reads only state_dir and the log settings, which is all that the start guard needs. It ignores errors in
+// other keys, because they must not keep mysqld from starting. An invalid file or state_dir gives [Problems].
 func LoadStateDir(path string) (string, Log, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return "", Log{}, fmt.Errorf("read configuration: %w", err)
 	}
+
 	cfg := Default()
-	cfg.origin = origin{file: path, at: map[string]position{}}
+	cfg.origin = origin{file: path, positions: map[string]position{}}
 	problems, readable := cfg.parse(data)
 	if !readable {
 		return "", Log{}, problems
 	}
 	problems = slices.DeleteFunc(problems, func(p Problem) bool { return p.Path != "state_dir" && p.Path != "" })
+
 	k := &checker{origin: cfg.origin}
-	k.path("state_dir", cfg.StateDir, true)
-	problems = append(problems, without(k.found, problems)...)
+	k.requirePath("state_dir", cfg.StateDir, true)
+	problems = append(problems, dropKnownPaths(k.found, problems)...)
 	return cfg.StateDir, cfg.Log, problems.err()
 }
 
@@ -40,16 +41,15 @@ func LoadStateDir(path string) (string, Log, error) {
 func AdminSocketIn(path string) string {
 	cfg := Default()
 	if data, err := os.ReadFile(path); err == nil {
-		cfg.origin = origin{file: path, at: map[string]position{}}
+		cfg.origin = origin{file: path, positions: map[string]position{}}
 		_, _ = cfg.parse(data) // keys that cannot be parsed keep their defaults
 	}
 	return cfg.Admin.Socket
 }
 
-// StateDirsIn returns all that the state directory may be by a file that
-// LoadStateDir refuses: every absolute path that a line of it gives to
-// state_dir, and the default where the word is not in the file at all. Nothing
-// means that it cannot be told.
+// StateDirsIn guesses the state directory from a file that [LoadStateDir] rejects. It returns every absolute path that
+// a line assigns to state_dir, or the default if that word does not occur. An empty result means that it cannot be
+// determined.
 func StateDirsIn(path string) ([]string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {

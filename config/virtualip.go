@@ -86,12 +86,12 @@ func (c *Config) checkVirtualIP(k *checker) {
 		return
 	}
 	if c.Node.Arbiter {
-		k.bad(key, "an arbiter is never the primary", "remove this key")
+		k.report(key, "an arbiter is never the primary", "remove this key")
 		return
 	}
 	vip, err := ParseVirtualIP(c.Node.VirtualIP)
 	if err != nil {
-		k.bad(key, err.Error(), "use an unused address of the nodes' subnet, such as 10.0.0.100, or name the interface, as in `10.0.0.100 dev eth1`")
+		k.report(key, err.Error(), "use an unused address of the nodes' subnet, such as 10.0.0.100, or name the interface, as in `10.0.0.100 dev eth1`")
 		return
 	}
 
@@ -103,12 +103,12 @@ func (c *Config) checkVirtualIP(k *checker) {
 	}
 	for _, host := range hosts {
 		if addr, err := netip.ParseAddr(host); err == nil && addr.Unmap() == vip.Addr {
-			k.bad(key, vip.Addr.String()+" is the address of a node", "use an address that no host has")
+			k.report(key, vip.Addr.String()+" is the address of a node", "use an address that no host has")
 			return
 		}
 	}
 
 	if bind, err := netip.ParseAddr(c.Cluster.Bind); err == nil && bind.IsUnspecified() && c.Cluster.Advertise == "" {
-		k.bad(key, "the sidecar could take the virtual IP for its own address", "set cluster.advertise to this node's own address")
+		k.report(key, "the sidecar could take the virtual IP for its own address", "set cluster.advertise to this node's own address")
 	}
 }

@@ -12,21 +12,20 @@ import (
 	"testing"
 )
 
-// names are what stands in a command as it is: nodes, clusters, guards and rebuilds are
-// called by letters, digits, dots and dashes, and some functions make whole commands, in
-// which they quote what they put in.
-var names = regexp.MustCompile(`(?i)^(id|pid|node|cluster|again|forgetting|moving|joining|closing|startReplica|correctPosition|setSourceSide|quotedCommand|RevokeReadOnlyBypass|RepointStatement)$`)
+// safeValueNames matches the variables and functions that may appear in a command unquoted. Names of nodes, clusters,
+// guards and rebuilds consist of letters, digits, dots and dashes, and some functions return whole commands that are
+// already quoted.
+var safeValueNames = regexp.MustCompile(`(?i)^(id|pid|node|cluster|again|forgetting|moving|joining|closing|startReplica|correctPosition|setSourceSide|quotedCommand|RevokeReadOnlyBypass|RepointStatement)$`)
 
 var verb = regexp.MustCompile(`%(?:\[(\d+)\])?[-+# .0-9]*[a-zA-Z%]`)
 
-// piece is text, or a value that is put between texts.
+// piece is literal text, or a value between such texts.
 type piece struct {
 	text  string
 	value ast.Expr
 }
 
-// pieces are those of a text that is put together by +, or by a format, which puts in
-// values from the next on.
+// pieces splits a string that is built by concatenation or by a format, whose arguments start at values[*next].
 func pieces(e ast.Expr, values []ast.Expr, next *int) (out []piece) {
 	switch e := e.(type) {
 	case *ast.BinaryExpr:
@@ -59,8 +58,8 @@ func pieces(e ast.Expr, values []ast.Expr, next *int) (out []piece) {
 	return []piece{{value: e}}
 }
 
-// TestCommandsInAdvice: what stands between backquotes is copied into a shell, so that
-// whatever is put in there is quoted for it, or is a constant.
+// TestCommandsInAdvice checks that every value between backquotes in a message is a constant or quoted for a shell,
+// because operators paste that text.
 func TestCommandsInAdvice(t *testing.T) {
 	files, constant := token.NewFileSet(), map[string]bool{}
 	var all []ast.Node
@@ -105,7 +104,7 @@ func TestCommandsInAdvice(t *testing.T) {
 			e = s.Sel
 		}
 		id, is := e.(*ast.Ident)
-		return is && (constant[id.Name] || names.MatchString(id.Name))
+		return is && (constant[id.Name] || safeValueNames.MatchString(id.Name))
 	}
 	found := 0
 	look := func(text []piece) {

@@ -2,7 +2,7 @@ package quote
 
 import "strings"
 
-var wild = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
+var globEscaper = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
 
-// Glob is a pattern of file names that only this name, or path, matches: path.Match.
-func Glob(name string) string { return wild.Replace(name) }
+// Glob returns a path.Match pattern that matches only this name or path.
+func Glob(name string) string { return globEscaper.Replace(name) }

@@ -6,14 +6,14 @@ import (
 	"unicode/utf16"
 )
 
-// JSON is a JSON text that says the same, with all escaped that has no shape.
+// JSON escapes the non-printable characters in a JSON document, without changing its meaning.
 func JSON(text string) string {
 	if Lines(text) == text {
 		return text
 	}
 	var b strings.Builder
 	for _, r := range text {
-		if r == '\n' || r == '\t' || r == shown(r) {
+		if r == '\n' || r == '\t' || r == printableOrSpace(r) {
 			b.WriteRune(r)
 			continue
 		}

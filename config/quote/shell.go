@@ -10,9 +10,9 @@ import (
 
 var plainWord = regexp.MustCompile(`^[\w./@:+,=-]+$`)
 
-// Shell is words that a shell reads back as they were. One with characters that have no
-// shape is in the form of bash, zsh and POSIX of 2024, which shows them. So is one with a
-// backquote: between two of these a text has a command.
+// Shell quotes words so that a shell reads them back unchanged. A word with non-printable characters uses the $'...'
+// form of bash, zsh and POSIX 2024, which makes them visible. So does one with a backquote, because messages use those
+// to mark commands.
 func Shell(words ...string) string {
 	var out []string
 	for _, word := range words {
@@ -28,15 +28,17 @@ func shellWord(word string) string {
 	case word == Line(word) && utf8.ValidString(word) && !strings.Contains(word, "`"):
 		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 	}
+
 	var b strings.Builder
 	b.WriteString("$'")
-	for i, r := range word { // by its bytes where it must not be shown
+	for i, r := range word {
 		_, size := utf8.DecodeRuneInString(word[i:])
-		switch shown := string(r); {
+		char := string(r)
+		switch {
 		case r == '\'' || r == '\\':
-			b.WriteString(`\` + shown)
-		case r != '`' && r != utf8.RuneError && unicode.IsGraphic(r) && shown == Line(shown):
-			b.WriteString(shown)
+			b.WriteString(`\` + char)
+		case r != '`' && r != utf8.RuneError && unicode.IsGraphic(r) && char == Line(char):
+			b.WriteString(char)
 		default:
 			for _, c := range []byte(word[i : i+size]) {
 				fmt.Fprintf(&b, `\%03o`, c)

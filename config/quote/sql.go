@@ -6,51 +6,51 @@ import (
 	"strings"
 )
 
-// Identifier is a name in a statement.
+// Identifier quotes a schema, table or column name for SQL.
 func Identifier(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
 var escapes = strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`, "\x00", `\0`)
 
-// Literal is text in a statement where no placeholder can stand. The sql_mode must be one
-// in which a backslash escapes, as it does without NO_BACKSLASH_ESCAPES.
+// Literal quotes a string for a statement that allows no placeholder. The session's sql_mode must not include
+// NO_BACKSLASH_ESCAPES.
 func Literal(text string) string { return "'" + escapes.Replace(text) + "'" }
 
-// Comment is text as one line of an SQL file that nothing runs.
+// Comment formats text as a one-line comment in an SQL file.
 func Comment(text string) string { return "-- " + Line(text) + "\n" }
 
-// The servers' clients read an SQL file by lines, and look for commands of their own outside
-// of quotes: a backslash and a letter, which may run a program, and the word delimiter.
+// The mysql client reads an SQL file line by line, and interprets its own commands outside quotes: a backslash and a
+// letter, which can run a program, and the word "delimiter".
 var (
-	quotedSQL = regexp.MustCompile("(?s)`[^`]*`" + `|'(?:\\.|[^'\\])*'`)
-	commands  = regexp.MustCompile(`(?i)\\|delimiter`)
+	quotedSQL     = regexp.MustCompile("(?s)`[^`]*`" + `|'(?:\\.|[^'\\])*'`)
+	clientCommand = regexp.MustCompile(`(?i)\\|delimiter`)
 )
 
-// Statement is a statement for an SQL file, with its end, that a client hands to the server
-// as it is. Before it the file must SET NAMES utf8mb4 and an sql_mode in which a backslash
-// escapes. One that a client would read otherwise is Prepared.
+// Statement terminates a statement for an SQL file, so that the mysql client passes it to the server unchanged. If the
+// client would interpret any part of it, it uses [Prepared]. The file must first set NAMES utf8mb4, and an sql_mode
+// without NO_BACKSLASH_ESCAPES.
 func Statement(sql string) string {
-	if quotedSQL.ReplaceAllStringFunc(sql, Line) != sql || Lines(sql) != sql || commands.MatchString(quotedSQL.ReplaceAllString(sql, "")) {
+	if quotedSQL.ReplaceAllStringFunc(sql, Line) != sql || Lines(sql) != sql || clientCommand.MatchString(quotedSQL.ReplaceAllString(sql, "")) {
 		return Prepared(sql)
 	}
 	return sql + ";\n"
 }
 
-// Prepared is a line of an SQL file that runs a statement, which must be one that can be
-// prepared. Nobody but the server reads it.
+// Prepared returns a line for an SQL file that runs sql as a prepared statement. It is hex-encoded, so that the client
+// cannot interpret it.
 func Prepared(sql string) string {
 	return fmt.Sprintf("SET @resilver = _utf8mb4 X'%X'; PREPARE resilver FROM @resilver; EXECUTE resilver; DEALLOCATE PREPARE resilver;\n", sql)
 }
 
-// Program is, for an SQL file, how a routine, trigger or event was made, which somebody
-// else has written. It is false where a client may find commands in it.
+// Program wraps the untrusted definition of a routine, trigger or event in DELIMITER lines for an SQL file. It returns
+// false if the client might find its own commands in it.
 func Program(sql string) (string, bool) {
 	sql = strings.ReplaceAll(sql, "\r\n", "\n") // as a client does
-	if Lines(sql) != sql || commands.MatchString(sql) {
+	if Lines(sql) != sql || clientCommand.MatchString(sql) {
 		return "", false
 	}
 	end := "//"
 	for strings.Contains(sql, end) {
 		end += "/"
 	}
-	return "DELIMITER " + end + "\n" + sql + "\n" + end + "\nDELIMITER ;\n", true // it may end in a comment
+	return "DELIMITER " + end + "\n" + sql + "\n" + end + "\nDELIMITER ;\n", true // on its own line, because sql may end in a comment
 }

@@ -8,12 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-// UnitArgument is an argument of an Exec line in a unit of systemd's, which may be any
-// text without a zero byte: systemd.syntax(7), and COMMAND LINES in systemd.service(5).
+// UnitArgument quotes an argument for an Exec line of a systemd unit. text may contain anything but a zero byte; see
+// systemd.syntax(7), and COMMAND LINES in systemd.service(5).
 func UnitArgument(text string) string {
 	if plainWord.MatchString(text) {
 		return text
 	}
+
 	var b strings.Builder
 	for i, r := range text {
 		_, size := utf8.DecodeRuneInString(text[i:])
@@ -33,10 +34,10 @@ func UnitArgument(text string) string {
 	return `"` + b.String() + `"`
 }
 
-// UnitProgram is the program of an Exec line, which may stand behind its + or -. An error
-// says why systemd starts none of that name. No variable is put in there.
+// UnitProgram quotes the executable of an Exec line, which may follow a + or - prefix and expands no variables. It
+// fails for a path that systemd cannot run.
 func UnitProgram(path string) (string, error) {
-	if err := sayable(path); err != nil {
+	if err := checkUnitPath(path); err != nil {
 		return "", err
 	}
 	if strings.ContainsFunc(path, unicode.IsControl) || strings.ContainsAny(path, `"'\`) {
@@ -45,19 +46,19 @@ func UnitProgram(path string) (string, error) {
 	return strings.NewReplacer("%", "%%", " ", `\x20`).Replace(path), nil
 }
 
-// UnitPath is a path in a list of them, as of RequiresMountsFor= and ReadWritePaths=. An
-// error says why systemd can name no such path there.
+// UnitPath quotes a path for a list such as RequiresMountsFor= or ReadWritePaths=. It fails for a path that systemd
+// cannot represent.
 func UnitPath(path string) (string, error) {
-	if err := sayable(path); err != nil || plainWord.MatchString(path) {
+	if err := checkUnitPath(path); err != nil || plainWord.MatchString(path) {
 		return path, err
 	}
 	return `"` + strings.NewReplacer("%", "%%", `"`, `\"`, `\`, `\\`).Replace(path) + `"`, nil
 }
 
-// UnitLine is an absolute path that has its line for itself, as of ConditionPathExists=,
-// where quotes are a part of it. An error says why systemd can name no such path there.
+// UnitLine escapes an absolute path for a setting that takes the whole line and no quotes, such as
+// ConditionPathExists=. It fails for a path that systemd cannot represent.
 func UnitLine(path string) (string, error) {
-	if err := sayable(path); err != nil {
+	if err := checkUnitPath(path); err != nil {
 		return "", err
 	}
 	if strings.TrimSpace(path) != path || strings.HasSuffix(path, `\`) {
@@ -66,8 +67,8 @@ func UnitLine(path string) (string, error) {
 	return strings.ReplaceAll(path, "%", "%%"), nil
 }
 
-// sayable refuses what ends a line of a unit, or keeps systemd from reading it.
-func sayable(path string) error {
+// checkUnitPath rejects a path that would end a unit file's line, or make systemd ignore it.
+func checkUnitPath(path string) error {
 	switch {
 	case strings.ContainsAny(path, "\n\r\x00"):
 		return fmt.Errorf("systemd does not support a path that contains a line break: %q", path)

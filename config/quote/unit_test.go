@@ -11,7 +11,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestUnit: systemd reads every path back as it was, or it was refused.
+// TestUnit checks that systemd reads back every path that is not rejected.
 func TestUnit(t *testing.T) {
 	testtier.Integration(t)
 	paths := []string{`/a\`, "/a ", "/bell\a", "/a;b", "/ ; /", "/${HOME}", "/$$", "/%h", "/\\x20", "/noncharacter\ufffe", "/del\x7f"}

@@ -8,17 +8,17 @@ import (
 	"unicode/utf8"
 )
 
-// plainYAML is what every version of YAML takes for a text, also in a list: names, paths
-// and addresses, with their ports, but for the words below.
+// plainYAML matches the names, paths and addresses that every YAML version reads as a string, also in a list, except
+// for yamlKeywords.
 var plainYAML = regexp.MustCompile(`^([A-Za-z/][\w./@+-]*|\d+\.\d+\.\d+\.\d+)(:\d+)?$`)
 
-// wordsOfYAML are no texts in some version of YAML.
-var wordsOfYAML = regexp.MustCompile(`(?i)^(null|true|false|yes|no|on|off|y|n)$`)
+// yamlKeywords are null or a boolean in some YAML version.
+var yamlKeywords = regexp.MustCompile(`(?i)^(null|true|false|yes|no|on|off|y|n)$`)
 
-// YAML is a value in one line that YAML reads back as that text.
+// YAML returns a one-line YAML value that reads back as text.
 func YAML(text string) string {
 	switch {
-	case plainYAML.MatchString(text) && !wordsOfYAML.MatchString(text):
+	case plainYAML.MatchString(text) && !yamlKeywords.MatchString(text):
 		return text
 	case !utf8.ValidString(text):
 		return "!!binary " + base64.StdEncoding.EncodeToString([]byte(text))

@@ -16,14 +16,13 @@ import (
 	"syscall"
 )
 
-// hidden stands for every secret wherever one is printed.
+// hidden is printed in place of a secret.
 const hidden = "***"
 
-// maxFile bounds what is read from a secret file, in bytes.
-const maxFile = 64 << 10
+// maxFileBytes limits the size of a secret file.
+const maxFileBytes = 64 << 10
 
-// ErrExposed means that a secret file can be read or changed by others than
-// its owner.
+// ErrExposed means that users other than its owner can access a secret file.
 var ErrExposed = errors.New("secret file is accessible to other users")
 
 // Secret is text that never prints itself. The zero Secret is empty.
@@ -32,10 +31,10 @@ type Secret struct{ text string }
 // New returns text as a Secret.
 func New(text string) Secret { return Secret{text: text} }
 
-// Reveal returns the text itself: only for the call that needs it.
+// Reveal returns the plain text. Call it only where the text is used.
 func (s Secret) Reveal() string { return s.text }
 
-// IsZero says that there is no secret.
+// IsZero reports whether the secret is empty.
 func (s Secret) IsZero() bool { return s.text == "" }
 
 func (Secret) String() string { return hidden }
@@ -64,6 +63,7 @@ func FromFile(path string) (Secret, error) {
 		return Secret{}, fmt.Errorf("read secret file: %w", err)
 	}
 	defer func() { _ = f.Close() }()
+
 	info, err := f.Stat()
 	if err != nil {
 		return Secret{}, fmt.Errorf("read secret file: %w", err)
@@ -71,7 +71,8 @@ func FromFile(path string) (Secret, error) {
 	if err := check(path, info); err != nil {
 		return Secret{}, err
 	}
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+
+	data, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 	if err != nil {
 		return Secret{}, fmt.Errorf("read secret file: %w", err)
 	}
@@ -83,7 +84,7 @@ func FromFile(path string) (Secret, error) {
 	return New(string(data)), nil
 }
 
-// CheckFile says whether FromFile would accept the file, without reading it.
+// CheckFile returns the error that [FromFile] would for the file's type, mode and size, without reading it.
 func CheckFile(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -100,8 +101,8 @@ func check(path string, info fs.FileInfo) error {
 		return fmt.Errorf("%w: %s has mode %04o, expected 0600", ErrExposed, path, perm)
 	case info.Size() == 0:
 		return fmt.Errorf("secret file %s is empty", path)
-	case info.Size() > maxFile:
-		return fmt.Errorf("secret file %s has %d bytes; the limit is %d", path, info.Size(), maxFile)
+	case info.Size() > maxFileBytes:
+		return fmt.Errorf("secret file %s has %d bytes; the limit is %d", path, info.Size(), maxFileBytes)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 
 var tries = flag.Int("tries", 2000, "how many made secrets of each kind are judged")
 
-func TestWhatIsThoughtUpIsSimple(t *testing.T) {
+func TestHumanChosenSecretsAreWeak(t *testing.T) {
 	for why, texts := range map[string][]string{
 		"has 0 characters, fewer than 24":  {""},
 		"has 16 characters, fewer than 24": {"passwordpassword", "9f86d081884c7d65", "пароль-кластера!"},
@@ -45,7 +45,7 @@ func TestWhatIsThoughtUpIsSimple(t *testing.T) {
 	}
 }
 
-func TestWhatIsMadeIsNotSimple(t *testing.T) {
+func TestGeneratedSecretsAreNotWeak(t *testing.T) {
 	source := rand.NewChaCha8([32]byte{})
 	random := func(n int) []byte {
 		b := make([]byte, n)

@@ -4,7 +4,7 @@ package size
 
 import "fmt"
 
-// Text is a size such as 1.2 GiB; below 1 KiB it is exact, as 812 B.
+// Text formats a size such as "1.2 GiB". Below 1 KiB it is exact, as in "812 B".
 func Text(bytes int64) string {
 	sign, value := "", float64(bytes)
 	if value < 0 {
@@ -13,10 +13,12 @@ func Text(bytes int64) string {
 	if value < 1024 {
 		return fmt.Sprintf("%d B", bytes)
 	}
+
 	units := []string{"KiB", "MiB", "GiB", "TiB"}
 	unit := -1
 	for value >= 1024 && unit < len(units)-1 {
-		value, unit = value/1024, unit+1
+		value /= 1024
+		unit++
 	}
 	return fmt.Sprintf("%s%.1f %s", sign, value, units[unit])
 }

@@ -2,7 +2,7 @@
 // imports no other package of this module.
 package quotetest
 
-// Nasty are texts that mean something to someone, or break a line.
+// Nasty returns strings that are special to some shell, terminal, SQL client or file format.
 func Nasty() []string {
 	return []string{
 		"", "db1", "/srv/my data/mysql", "it's", `back\slash`, `"quoted"`, "$HOME `id` $(id) %n %%", "a\nb\r\nc\td", "\x1b[2J\x1b]0;title\a",

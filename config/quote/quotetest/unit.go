@@ -10,17 +10,17 @@ import (
 	"testing"
 )
 
-// manager is systemd itself, which reads units and says what it has understood.
-const manager = "/lib/systemd/systemd"
+// systemdBinary can parse units and dump their settings, with --test.
+const systemdBinary = "/lib/systemd/systemd"
 
-// Unit returns the settings of a unit as systemd has read them; a command has its words
-// in lines.
+// Unit returns a unit's settings as systemd has parsed them. A command has one argument per line.
 func Unit(t *testing.T, unit string) map[string][]string {
 	t.Helper()
-	if _, err := os.Stat(manager); err != nil {
+	if _, err := os.Stat(systemdBinary); err != nil {
 		t.Fatalf("systemd reads the units of this test: %v", err)
 	}
-	dir, err := os.MkdirTemp("", "units") // which others may read: systemd tests as no root
+
+	dir, err := os.MkdirTemp("", "units") // world-readable, because systemd --test refuses to run as root
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,26 +31,32 @@ func Unit(t *testing.T, unit string) map[string][]string {
 	if err := os.WriteFile(filepath.Join(dir, "nasty.service"), []byte(unit), 0o644); err != nil { //nolint:gosec // see above
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), manager, "--test", "--system", "--unit=nasty.service")
+
+	cmd := exec.CommandContext(t.Context(), systemdBinary, "--test", "--system", "--unit=nasty.service")
 	cmd.Env = []string{"SYSTEMD_UNIT_PATH=" + dir + ":", "HOME=" + dir, "XDG_RUNTIME_DIR=" + dir}
 	if os.Geteuid() == 0 {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	}
 	out, err := cmd.CombinedOutput()
-	_, of, found := strings.Cut(string(out), "-> Unit nasty.service:\n")
+	_, dump, found := strings.Cut(string(out), "-> Unit nasty.service:\n")
 	if !found {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	of, _, _ = strings.Cut(of, "-> Unit ")
+	dump, _, _ = strings.Cut(dump, "-> Unit ")
+	return parseDump(t, dump)
+}
+
+func parseDump(t *testing.T, dump string) map[string][]string {
+	t.Helper()
 	settings, command := map[string][]string{}, ""
-	for line := range strings.Lines(of) {
+	for line := range strings.Lines(dump) {
 		key, value, _ := strings.Cut(strings.TrimSuffix(strings.TrimLeft(line, "\t"), "\n"), ": ")
-		if name, is := strings.CutPrefix(key, "-> "); is {
+		if name, ok := strings.CutPrefix(key, "-> "); ok {
 			command = strings.TrimSuffix(name, ":")
 		}
 		switch key {
 		case "Command Line":
-			settings[command] = append(settings[command], strings.Join(words(t, value), "\n"))
+			settings[command] = append(settings[command], strings.Join(splitCommand(t, value), "\n"))
 		case "RequiresMountsFor":
 			settings[key] = append(settings[key], strings.TrimSuffix(value, " (origin-file)"))
 		case "ConditionPathExists":
@@ -62,8 +68,9 @@ func Unit(t *testing.T, unit string) map[string][]string {
 	return settings
 }
 
-// words reads a command as systemd shows it, and puts a $ for $$, as a start does.
-func words(t *testing.T, line string) (out []string) {
+// splitCommand parses a command line from systemd's dump. It replaces $$ with $, as systemd does when it starts the
+// command.
+func splitCommand(t *testing.T, line string) (out []string) {
 	t.Helper()
 	for line != "" {
 		word, rest, _ := strings.Cut(line, " ")
@@ -81,10 +88,12 @@ func words(t *testing.T, line string) (out []string) {
 			}
 			word = plain
 		}
+
 		if len(out) > 0 {
 			word = strings.ReplaceAll(word, "$$", "$")
 		}
-		out, line = append(out, word), rest
+		out = append(out, word)
+		line = rest
 	}
 	return out
 }

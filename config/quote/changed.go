@@ -3,7 +3,7 @@ package quote
 // Changed stores text in last, and reports whether it differs from the previous value. Loops use it to
 // avoid logging the same message repeatedly.
 func Changed(last *string, text string) bool {
-	news := *last != text
+	changed := *last != text
 	*last = text
-	return news
+	return changed
 }
