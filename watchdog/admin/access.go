@@ -12,18 +12,18 @@ import (
 
 // caller is the process at the other end of a connection.
 type caller struct {
-	uid, gid uint32
-	known    bool // the kernel vouched for it
+	uid, gid   uint32
+	identified bool // the kernel vouched for it
 }
 
 func callerOf(ctx context.Context) caller {
 	peer, known := unixhttp.PeerOf(ctx)
-	return caller{uid: peer.Uid, gid: peer.Gid, known: known}
+	return caller{uid: peer.Uid, gid: peer.Gid, identified: known}
 }
 
 // name is how the caller is written down.
 func (c caller) name() string {
-	if !c.known {
+	if !c.identified {
 		return "unknown"
 	}
 	id := strconv.FormatUint(uint64(c.uid), 10)
@@ -35,19 +35,21 @@ func (c caller) name() string {
 
 // access says who may read and who may write.
 type access struct {
-	self             uint32 // the sidecar's own uid
+	ownUID           uint32 // the sidecar's own uid
 	readers, writers []string
 }
 
 func (a access) mayWrite(c caller) bool {
-	return c.known && (c.uid == 0 || c.uid == a.self || listed(c, a.writers))
+	return c.identified && (c.uid == 0 || c.uid == a.ownUID || isListed(c, a.writers))
 }
 
-func (a access) mayRead(c caller) bool { return c.known && (a.mayWrite(c) || listed(c, a.readers)) }
+func (a access) mayRead(c caller) bool {
+	return c.identified && (a.mayWrite(c) || isListed(c, a.readers))
+}
 
-// listed says whether the list names the caller or one of its groups, by name
+// isListed says whether the list names the caller or one of its groups, by name
 // or number. What cannot be looked up matches nothing.
-func listed(c caller, list []string) bool {
+func isListed(c caller, list []string) bool {
 	if len(list) == 0 {
 		return false
 	}

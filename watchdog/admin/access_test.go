@@ -32,16 +32,15 @@ func TestAccess(t *testing.T) {
 		"group by user list": {caller{nobody, 777, true}, nil, []string{"%nogroup"}, true, true},
 		"unknown names":      {caller{stranger, stranger, true}, []string{"%nosuch"}, []string{"nosuch", "%", ""}, false, false},
 	} {
-		a := access{self: self, readers: test.readers, writers: test.writers}
+		a := access{ownUID: self, readers: test.readers, writers: test.writers}
 		if a.mayRead(test.who) != test.read || a.mayWrite(test.who) != test.write {
 			t.Errorf("%s: read %v, write %v", name, a.mayRead(test.who), a.mayWrite(test.who))
 		}
 	}
 }
 
-// callerAs runs this test binary as a user without rights here, in the given
-// group, and returns what it was allowed.
-func callerAs(t *testing.T, socket string, uid, gid uint32) map[string]string {
+// runAsUser runs this test binary as an unprivileged user in the given group, and returns the outcome of each request.
+func runAsUser(t *testing.T, socket string, uid, gid uint32) map[string]string {
 	t.Helper()
 	self, err := os.Open("/proc/self/exe")
 	if err != nil {
@@ -62,7 +61,7 @@ func callerAs(t *testing.T, socket string, uid, gid uint32) map[string]string {
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), binary)
-	cmd.Env = []string{asCaller + "=" + socket, "GORACE=atexit_sleep_ms=0"}
+	cmd.Env = []string{callerSocketEnv + "=" + socket, "GORACE=atexit_sleep_ms=0"}
 	cmd.Dir = "/"
 	cmd.Stderr = t.Output()
 	if uid != uint32(os.Geteuid()) {
@@ -79,14 +78,14 @@ func callerAs(t *testing.T, socket string, uid, gid uint32) map[string]string {
 	return answer
 }
 
-// Real processes with real uids: root's socket and a caller who is not root.
-// An ordinary user can only be itself, and its own uid may do everything.
-func TestRightsByRealUID(t *testing.T) {
+// TestAccessFollowsPeerCredentials uses real processes: the socket belongs to root, and the caller is another user. It
+// needs root, because an ordinary user cannot change its uid, and the server's own uid may do everything.
+func TestAccessFollowsPeerCredentials(t *testing.T) {
 	if os.Geteuid() != 0 {
 		dir := filepath.Join(tempDir(t), "run")
 		socket := filepath.Join(dir, "s")
-		run(t, Options{Socket: socket, Daemon: &daemon{}})
-		if got := callerAs(t, socket, uint32(os.Geteuid()), uint32(os.Getegid())); got["read"] != "ok" || got["write"] != "ok" {
+		startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{}})
+		if got := runAsUser(t, socket, uint32(os.Geteuid()), uint32(os.Getegid())); got["read"] != "ok" || got["write"] != "ok" {
 			t.Errorf("own uid: %v", got)
 		}
 		return
@@ -119,17 +118,17 @@ func TestRightsByRealUID(t *testing.T) {
 				t.Fatal(err)
 			}
 			socket := filepath.Join(dir, "s")
-			d := &daemon{}
-			run(t, Options{Socket: socket, Daemon: d, Readers: test.readers, Writers: test.writers})
-			got := callerAs(t, socket, uid, gid)
+			d := &fakeDaemon{}
+			startServer(t, Options{Socket: socket, Daemon: d, Readers: test.readers, Writers: test.writers})
+			got := runAsUser(t, socket, uid, gid)
 			if got["dial"] != test.dial || got["read"] != test.read || got["write"] != test.write {
 				t.Errorf("got %v", got)
 			}
-			if test.write != "ok" && d.last() != "" && d.last() != "status" {
-				t.Errorf("the daemon was asked for %s", d.last())
+			if test.write != "ok" && d.lastCall() != "" && d.lastCall() != "status" {
+				t.Errorf("the daemon was asked for %s", d.lastCall())
 			}
-			if test.write == "ok" && d.last() != `pause nobody "a test" "" until false` {
-				t.Errorf("the daemon was asked for %s", d.last())
+			if test.write == "ok" && d.lastCall() != `pause nobody "a test" "" until false` {
+				t.Errorf("the daemon was asked for %s", d.lastCall())
 			}
 		})
 	}
@@ -161,8 +160,8 @@ func TestAccessUnderTheShippedUnit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			socket := filepath.Join(tempDir(t), "run", "s")
-			run(t, Options{Socket: socket, Daemon: &daemon{}, Readers: test.readers, Writers: test.writers})
-			if got := callerAs(t, socket, uid, gid); got["dial"] != test.dial || got["read"] != test.read || got["write"] != test.write {
+			startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{}, Readers: test.readers, Writers: test.writers})
+			if got := runAsUser(t, socket, uid, gid); got["dial"] != test.dial || got["read"] != test.read || got["write"] != test.write {
 				t.Errorf("got %v", got)
 			}
 		})

@@ -14,11 +14,11 @@ import (
 )
 
 func TestChangesAreAudited(t *testing.T) {
-	d := &daemon{}
+	d := &fakeDaemon{}
 	socket := filepath.Join(tempDir(t), "s")
 	var log bytes.Buffer
-	stop := run(t, Options{Socket: socket, Daemon: d, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	c := client(t, socket)
+	stop := startServer(t, Options{Socket: socket, Daemon: d, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	c := dialServer(t, socket)
 	if _, err := c.Status(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-func TestTooManyRequests(t *testing.T) {
-	d := &daemon{block: make(chan struct{})}
+func TestTooManyRequestsAreRefused(t *testing.T) {
+	d := &fakeDaemon{block: make(chan struct{})}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: d})
-	c := client(t, socket)
+	startServer(t, Options{Socket: socket, Daemon: d})
+	c := dialServer(t, socket)
 	var wg sync.WaitGroup
 	busy := make(chan struct{}, 2*maxRequests)
 	for range 2 * maxRequests {
@@ -41,11 +41,11 @@ func TestTooManyRequests(t *testing.T) {
 }
 
 // The end of the server does not wait for ever for one who asks.
-func TestServeEndsWithARequestUnderWay(t *testing.T) {
-	d := &daemon{block: make(chan struct{})}
+func TestServeReturnsDespiteHangingRequest(t *testing.T) {
+	d := &fakeDaemon{block: make(chan struct{})}
 	socket := filepath.Join(tempDir(t), "s")
-	stop := run(t, Options{Socket: socket, Daemon: d})
-	c := client(t, socket)
+	stop := startServer(t, Options{Socket: socket, Daemon: d})
+	c := dialServer(t, socket)
 	ended := make(chan error, 1)
 	go func() { _, err := c.Status(context.Background()); ended <- err }()
 	time.AfterFunc(200*time.Millisecond, func() { close(d.block) })
@@ -58,10 +58,10 @@ func TestServeEndsWithARequestUnderWay(t *testing.T) {
 	}
 }
 
-// TestUnfinishedRequestsKeepNobodyOut: anybody of the socket's group can begin them.
-func TestUnfinishedRequestsKeepNobodyOut(t *testing.T) {
+// TestUnfinishedRequestsDoNotBlockOthers matters because every member of the socket's group can open connections.
+func TestUnfinishedRequestsDoNotBlockOthers(t *testing.T) {
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: &daemon{}})
+	startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{}})
 	for range 2 * maxConns {
 		conn, err := net.Dial("unix", socket)
 		if err != nil {
@@ -73,7 +73,7 @@ func TestUnfinishedRequestsKeepNobodyOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := client(t, socket).Status(t.Context()); err != nil {
+	if _, err := dialServer(t, socket).Status(t.Context()); err != nil {
 		t.Error(err)
 	}
 }

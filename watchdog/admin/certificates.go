@@ -100,15 +100,15 @@ func CertificateWarnings(nodes map[string]state.CertificateExpiry, renewal Renew
 // summary names the problem in a few words.
 func (w CertificateWarning) summary() string {
 	if w.Expired {
-		return w.subject("has", "have") + " expired"
+		return w.subjectAndVerb("has", "have") + " expired"
 	}
-	return w.subject("expires", "expire") + " soon"
+	return w.subjectAndVerb("expires", "expire") + " soon"
 }
 
 func (w CertificateWarning) describe(now time.Time) string {
 	at := w.NotAfter.UTC().Format(time.RFC3339)
 	if w.Expired {
-		return w.subject("expired", "expired") + " at " + at + ", so the sidecars reject new connections to and from " + strings.Join(w.Nodes, ", ")
+		return w.subjectAndVerb("expired", "expired") + " at " + at + ", so the sidecars reject new connections to and from " + strings.Join(w.Nodes, ", ")
 	}
 
 	left := "less than a day"
@@ -118,11 +118,11 @@ func (w CertificateWarning) describe(now time.Time) string {
 	case days > 1:
 		left = fmt.Sprintf("%d days", days)
 	}
-	return w.subject("expires", "expire") + " in " + left + ", at " + at
+	return w.subjectAndVerb("expires", "expire") + " in " + left + ", at " + at
 }
 
-// subject names the certificates, followed by the form of a verb that agrees with them.
-func (w CertificateWarning) subject(singular, plural string) string {
+// subjectAndVerb names the certificates, followed by the form of a verb that agrees with them.
+func (w CertificateWarning) subjectAndVerb(singular, plural string) string {
 	nodes := strings.Join(w.Nodes, ", ")
 	switch {
 	case w.Kind == CACertificate:

@@ -78,32 +78,32 @@ func (c *Client) History(ctx context.Context) ([]model.Record, error) {
 
 // Rebuild asks for a rebuild of the node, and returns with the grant.
 func (c *Client) Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
-	return c.begin(ctx, "rebuild", r)
+	return c.requestRebuild(ctx, "rebuild", r)
 }
 
 // Rejoin has the node follow the primary again; the answer has no ID where nothing had to be
 // rebuilt for that.
 func (c *Client) Rejoin(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
-	return c.begin(ctx, "rejoin", r)
+	return c.requestRebuild(ctx, "rejoin", r)
 }
 
 // Drill asks for a drill, and returns with the grant.
 func (c *Client) Drill(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
-	return c.begin(ctx, "drill", r)
+	return c.requestRebuild(ctx, "drill", r)
 }
 
 // Backup asks for a backup, and returns with the grant.
 func (c *Client) Backup(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
-	return c.begin(ctx, "backup", r)
+	return c.requestRebuild(ctx, "backup", r)
 }
 
 // Rollback asks for the way back to the datadir that the last rebuild set
 // aside, and returns with the grant.
 func (c *Client) Rollback(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
-	return c.begin(ctx, "rollback", r)
+	return c.requestRebuild(ctx, "rollback", r)
 }
 
-func (c *Client) begin(ctx context.Context, route string, r RebuildRequest) (out RebuildResponse, err error) {
+func (c *Client) requestRebuild(ctx context.Context, route string, r RebuildRequest) (out RebuildResponse, err error) {
 	err = c.post(ctx, route, r, &out)
 	return out, err
 }
@@ -193,7 +193,7 @@ func (c *Client) post(ctx context.Context, route string, in, out any) error {
 }
 
 func (c *Client) do(ctx context.Context, method, route string, in any) (json.RawMessage, error) {
-	within, cancel := context.WithTimeout(ctx, weighRoute+writeTimeout)
+	within, cancel := context.WithTimeout(ctx, longTimeout+writeTimeout)
 	defer cancel()
 	status, raw, err := unixhttp.Ask(within, c.socket, method, "/v1/"+route, in)
 	switch {

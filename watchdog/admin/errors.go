@@ -63,8 +63,8 @@ func Usage(format string, args ...any) *Error {
 	return &Error{Code: CodeUsage, Message: fmt.Sprintf(format, args...)}
 }
 
-// errorOf finds the Error in what a Daemon returned.
-func errorOf(err error) *Error {
+// toError finds the Error in what a Daemon returned.
+func toError(err error) *Error {
 	var known *Error
 	var refusal *model.Refusal
 	switch {
@@ -74,7 +74,7 @@ func errorOf(err error) *Error {
 		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: []model.Guard{
 			{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason, Hint: policy.GuardHint(refusal.Guard)}}}
 	case errors.Is(err, model.ErrNoQuorum):
-		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + findsQuorum, Guards: []model.Guard{
+		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + noQuorumHint, Guards: []model.Guard{
 			{ID: "lease", Verdict: model.Unknown, Want: "a Raft leader", Reason: err.Error(), Hint: policy.GuardHint("lease")}}}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: CodeTimeout, Message: err.Error()}
@@ -82,8 +82,8 @@ func errorOf(err error) *Error {
 	return &Error{Code: CodeFailed, Message: err.Error()}
 }
 
-// findsQuorum is what ends that.
-const findsQuorum = "start the unreachable sidecars (`resilver status`): quorum needs a majority of them"
+// noQuorumHint is what ends that.
+const noQuorumHint = "start the unreachable sidecars (`resilver status`): quorum needs a majority of them"
 
 // httpStatus is the only place that turns an Error into HTTP.
 func (e *Error) httpStatus() int {

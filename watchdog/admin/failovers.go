@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// recentFor is how long status shows the last failover if there is nothing to acknowledge.
-const recentFor = 24 * time.Hour
+// recentFailoverAge is how long status shows the last failover if there is nothing to acknowledge.
+const recentFailoverAge = 24 * time.Hour
 
 // RecentFailover is a failover that status shows.
 type RecentFailover struct {
@@ -32,7 +32,7 @@ type AckDataLossResponse struct {
 func recentFailovers(group model.ConsensusState, now time.Time) []RecentFailover {
 	var out []RecentFailover
 	for i, s := range group.Failovers {
-		recent := i == 0 && now.Sub(s.Failover.WritableAt.Time) < recentFor
+		recent := i == 0 && now.Sub(s.Failover.WritableAt.Time) < recentFailoverAge
 		if !recent && !s.Failover.NeedsAck() {
 			continue
 		}

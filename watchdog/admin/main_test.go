@@ -11,31 +11,31 @@ import (
 	"go.uber.org/goleak"
 )
 
-// asCaller makes the test binary a client: it is run again as another user.
-const asCaller = "RESILVER_TEST_ADMIN_SOCKET"
+// callerSocketEnv makes the test binary act as a client of that socket, so that it can be run as another user.
+const callerSocketEnv = "RESILVER_TEST_ADMIN_SOCKET"
 
 func TestMain(m *testing.M) {
-	if socket := os.Getenv(asCaller); socket != "" {
-		callAs(socket)
+	if socket := os.Getenv(callerSocketEnv); socket != "" {
+		printPermissions(socket)
 		return
 	}
 	goleak.VerifyTestMain(m)
 }
 
-// callAs prints what the socket lets this process do.
-func callAs(socket string) {
+// printPermissions prints which requests the socket lets this process make.
+func printPermissions(socket string) {
 	answer := map[string]string{}
 	c, err := Dial(socket)
-	answer["dial"] = verdict(err)
+	answer["dial"] = outcomeOf(err)
 	if err == nil {
 		_, err := c.Status(context.Background())
-		answer["read"] = verdict(err)
-		answer["write"] = verdict(c.Pause(context.Background(), PauseRequest{Reason: "a test"}))
+		answer["read"] = outcomeOf(err)
+		answer["write"] = outcomeOf(c.Pause(context.Background(), PauseRequest{Reason: "a test"}))
 	}
 	_ = json.NewEncoder(os.Stdout).Encode(answer)
 }
 
-func verdict(err error) string {
+func outcomeOf(err error) string {
 	var e *Error
 	var u *UnreachableError
 	switch {

@@ -67,17 +67,17 @@ func (p RestartPlan) Failing() (failing []model.Guard) {
 	return failing
 }
 
-func (s *Server) planRestart(r *http.Request, _ string) (any, error) {
+func (s *Server) handleRestartPlan(r *http.Request, _ string) (any, error) {
 	query := r.URL.Query()
 	req := RestartPlanRequest{Node: query.Get("node"), All: query.Get("all") == "true", Override: query["override"]}
 	if req.All && req.Node != "" {
 		return nil, Usage("name a node or use --all, not both")
 	}
-	return s.o.Daemon.PlanRestart(r.Context(), req)
+	return s.opts.Daemon.PlanRestart(r.Context(), req)
 }
 
-func (s *Server) restartStatus(r *http.Request, _ string) (any, error) {
-	return s.o.Daemon.RestartStatus(r.Context(), r.URL.Query().Get("node"))
+func (s *Server) handleRestartStatus(r *http.Request, _ string) (any, error) {
+	return s.opts.Daemon.RestartStatus(r.Context(), r.URL.Query().Get("node"))
 }
 
 // PlanRestart returns the steps of a restart and their safety checks.

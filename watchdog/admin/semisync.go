@@ -56,15 +56,15 @@ func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked 
 
 	switch {
 	case !managed.InUse():
-		s.describe(SemiSyncUnprotected, "resilver is turning it off")
+		s.setState(SemiSyncUnprotected, "resilver is turning it off")
 	case blocked:
-		s.describe(SemiSyncBlocked, "BLOCKED, commits are waiting for a replica")
+		s.setState(SemiSyncBlocked, "BLOCKED, commits are waiting for a replica")
 	case !managed.Protected():
-		s.describe(SemiSyncUnprotected, "UNPROTECTED since "+s.Since.UTC().Format(time.RFC3339)+", because "+managed.UnprotectedReason())
+		s.setState(SemiSyncUnprotected, "UNPROTECTED since "+s.Since.UTC().Format(time.RFC3339)+", because "+managed.UnprotectedReason())
 	case len(s.Replicas) == 0:
-		s.describe(SemiSyncProtected, "protected"+record.Exceptions().Caveat()+", but no replica is left to acknowledge new commits")
+		s.setState(SemiSyncProtected, "protected"+record.Exceptions().Caveat()+", but no replica is left to acknowledge new commits")
 	default:
-		s.describe(SemiSyncProtected, fmt.Sprintf("protected, each commit waits for %d of %s", s.WaitFor, strings.Join(s.Replicas, ", "))+record.Exceptions().Caveat())
+		s.setState(SemiSyncProtected, fmt.Sprintf("protected, each commit waits for %d of %s", s.WaitFor, strings.Join(s.Replicas, ", "))+record.Exceptions().Caveat())
 	}
 	return s
 }
@@ -77,9 +77,9 @@ func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 
 	if reason := view.WhyUnprotected(maxAge); reason != "" {
 		s.Guaranteed = 0
-		s.describe(SemiSyncUnprotected, "UNPROTECTED, because "+reason)
+		s.setState(SemiSyncUnprotected, "UNPROTECTED, because "+reason)
 	} else if len(view.WritablePrimaries(maxAge)) == 0 {
-		s.describe(SemiSyncUnknown, "unknown, because no primary is observed to take writes; it was in effect until then")
+		s.setState(SemiSyncUnknown, "unknown, because no primary is observed to take writes; it was in effect until then")
 	}
 }
 
@@ -90,14 +90,14 @@ func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *S
 
 	s := &SemiSync{Mode: policy}
 	if record.CurrentLease() == nil {
-		s.describe(SemiSyncInactive, "not in effect until automatic failover is active")
+		s.setState(SemiSyncInactive, "not in effect until automatic failover is active")
 	} else {
-		s.describe(SemiSyncInactive, "NOT IN EFFECT yet; `resilver doctor` lists what is in the way")
+		s.setState(SemiSyncInactive, "NOT IN EFFECT yet; `resilver doctor` lists what is in the way")
 	}
 	return s
 }
 
-func (s *SemiSync) describe(now SemiSyncState, text string) {
+func (s *SemiSync) setState(now SemiSyncState, text string) {
 	s.State = now
 	s.Summary = "semi-sync: " + string(s.Mode) + "; " + text
 }

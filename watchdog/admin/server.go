@@ -23,16 +23,16 @@ import (
 
 // Limits of the server.
 const (
-	maxBody      = 64 << 10
-	maxAudit     = 1 << 10 // of a request's body in the log
-	maxRequests  = 32      // at once
-	maxConns     = 128
-	maxBytes     = 256 << 10        // of the requests that have no answer yet
-	readTimeout  = 10 * time.Second // of a request, header and body
-	writeTimeout = 10 * time.Second // of an answer
-	quickRoute   = 15 * time.Second // for looking and for raft commands
-	memberRoute  = 25 * time.Second // the leader may have to change first
-	weighRoute   = 3 * time.Minute  // servers are asked, differences confirmed (policy.errant_confirm), a lease acquired
+	maxBody          = 64 << 10
+	maxAuditedBody   = 1 << 10 // of a request's body in the log
+	maxRequests      = 32      // at once
+	maxConns         = 128
+	maxPendingBytes  = 256 << 10        // of the requests that have no answer yet
+	readTimeout      = 10 * time.Second // of a request, header and body
+	writeTimeout     = 10 * time.Second // of an answer
+	shortTimeout     = 15 * time.Second // for looking and for raft commands
+	consensusTimeout = 25 * time.Second // the leader may have to change first
+	longTimeout      = 3 * time.Minute  // servers are asked, differences confirmed (policy.errant_confirm), a lease acquired
 )
 
 // Options of a Server. All but Readers and Writers are required.
@@ -46,13 +46,13 @@ type Options struct {
 
 // Server answers at the admin socket.
 type Server struct {
-	o        Options
-	access   access
-	listener net.Listener
-	file     os.FileInfo // the socket as bound, so that no other's is removed
-	slots    chan struct{}
-	denials  *slog.Logger
-	http     *http.Server
+	opts         Options
+	access       access
+	listener     net.Listener
+	socketInfo   os.FileInfo // the socket as bound, so that no other's is removed
+	requestSlots chan struct{}
+	denialLogger *slog.Logger
+	http         *http.Server
 }
 
 // Listen binds the socket; Serve answers at it.
@@ -65,13 +65,13 @@ func Listen(o Options) (*Server, error) {
 	case o.Logger == nil:
 		return nil, errors.New("admin: no logger")
 	}
-	s := &Server{o: o, access: access{self: uint32(os.Geteuid()), readers: o.Readers, writers: o.Writers},
-		slots: make(chan struct{}, maxRequests), denials: connlimit.Logger(o.Logger)}
+	s := &Server{opts: o, access: access{ownUID: uint32(os.Geteuid()), readers: o.Readers, writers: o.Writers},
+		requestSlots: make(chan struct{}, maxRequests), denialLogger: connlimit.Logger(o.Logger)}
 	l, err := listen(o.Socket, s.access.socketMode())
 	if err != nil {
 		return nil, err
 	}
-	if s.file, err = os.Lstat(o.Socket); err != nil {
+	if s.socketInfo, err = os.Lstat(o.Socket); err != nil {
 		return nil, errors.Join(fmt.Errorf("check the admin socket: %w", err), l.Close())
 	}
 	s.http = &http.Server{
@@ -80,7 +80,7 @@ func Listen(o Options) (*Server, error) {
 		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 	}
 	// Users who are neither readers nor writers may be able to connect.
-	s.listener = connlimit.New(connlimit.Options{Port: "admin", Conns: maxConns, Bytes: maxBytes, Logger: o.Logger}).Guard(s.http, l)
+	s.listener = connlimit.New(connlimit.Options{Port: "admin", Conns: maxConns, Bytes: maxPendingBytes, Logger: o.Logger}).Guard(s.http, l)
 	return s, nil
 }
 
@@ -88,8 +88,8 @@ func Listen(o Options) (*Server, error) {
 // few seconds, and removes the socket. It returns nil at the end of ctx.
 func (s *Server) Serve(ctx context.Context) error {
 	return unixhttp.ServeUntil(ctx, s.http, func() error { return s.http.Serve(s.listener) }, func() {
-		if same(s.o.Socket, s.file) {
-			_ = os.Remove(s.o.Socket)
+		if isSameFile(s.opts.Socket, s.socketInfo) {
+			_ = os.Remove(s.opts.Socket)
 		}
 	})
 }
@@ -98,10 +98,10 @@ func (s *Server) Serve(ctx context.Context) error {
 type handler func(r *http.Request, by string) (any, error)
 
 func (s *Server) routes() http.Handler {
-	d := s.o.Daemon
+	d := s.opts.Daemon
 	mux := http.NewServeMux()
-	look := func(path string, h handler) { mux.Handle("GET "+path, s.wrap(path, quickRoute, false, h)) }
-	weigh := func(path string, h handler) { mux.Handle("GET "+path, s.wrap(path, weighRoute, false, h)) }
+	look := func(path string, h handler) { mux.Handle("GET "+path, s.wrap(path, shortTimeout, false, h)) }
+	weigh := func(path string, h handler) { mux.Handle("GET "+path, s.wrap(path, longTimeout, false, h)) }
 	act := func(path string, limit time.Duration, h handler) {
 		mux.Handle("POST "+path, s.wrap(path, limit, true, h))
 	}
@@ -119,24 +119,24 @@ func (s *Server) routes() http.Handler {
 		records, err := d.History(r.Context())
 		return HistoryOf(records), err
 	})
-	look("/v1/events", s.events)
+	look("/v1/events", s.handleEvents)
 	look("/v1/lease", func(r *http.Request, _ string) (any, error) {
 		state, err := d.Lease(r.Context())
-		return leaseStateOf(state), err
+		return newLease(state), err
 	})
 	look("/v1/primary", func(r *http.Request, _ string) (any, error) { return d.Primary(r.Context()) })
 	weigh("/v1/doctor", func(r *http.Request, _ string) (any, error) { return d.Doctor(r.Context()) })
-	act("/v1/rebuild", weighRoute, s.rebuild(state.TriggerManual))
-	act("/v1/rejoin", weighRoute, s.rebuild(rejoining))
-	act("/v1/drill", weighRoute, s.rebuild(state.TriggerDrill))
-	act("/v1/backup", weighRoute, s.rebuild(state.TriggerBackup))
-	act("/v1/rollback", weighRoute, s.rebuild(state.TriggerRollback))
-	act("/v1/cancel", quickRoute, func(r *http.Request, by string) (any, error) { return d.Cancel(r.Context(), by) })
-	act("/v1/pause", quickRoute, change(s.pause))
-	act("/v1/resume", quickRoute, change(func(ctx context.Context, req ResumeRequest, by string) error { return d.Resume(ctx, req.Node, by) }))
-	act("/v1/ack", quickRoute, func(r *http.Request, by string) (any, error) { return d.Ack(r.Context(), by) })
-	act("/v1/ack/data-loss", memberRoute, func(r *http.Request, by string) (any, error) { return d.AckDataLoss(r.Context(), by) })
-	act("/v1/accept", memberRoute, answering(d.Accept))
+	act("/v1/rebuild", longTimeout, s.rebuildHandler(state.TriggerManual))
+	act("/v1/rejoin", longTimeout, s.rebuildHandler(triggerRejoin))
+	act("/v1/drill", longTimeout, s.rebuildHandler(state.TriggerDrill))
+	act("/v1/backup", longTimeout, s.rebuildHandler(state.TriggerBackup))
+	act("/v1/rollback", longTimeout, s.rebuildHandler(state.TriggerRollback))
+	act("/v1/cancel", shortTimeout, func(r *http.Request, by string) (any, error) { return d.Cancel(r.Context(), by) })
+	act("/v1/pause", shortTimeout, withBodyNoResponse(s.pause))
+	act("/v1/resume", shortTimeout, withBodyNoResponse(func(ctx context.Context, req ResumeRequest, by string) error { return d.Resume(ctx, req.Node, by) }))
+	act("/v1/ack", shortTimeout, func(r *http.Request, by string) (any, error) { return d.Ack(r.Context(), by) })
+	act("/v1/ack/data-loss", consensusTimeout, func(r *http.Request, by string) (any, error) { return d.AckDataLoss(r.Context(), by) })
+	act("/v1/accept", consensusTimeout, withBody(d.Accept))
 	weigh("/v1/switch", func(r *http.Request, by string) (any, error) {
 		q := r.URL.Query()
 		return d.Switchover(r.Context(), model.SwitchoverRequest{
@@ -147,30 +147,30 @@ func (s *Server) routes() http.Handler {
 			DryRun:        true,
 		}, by)
 	})
-	act("/v1/switch", weighRoute, answering(d.Switchover))
-	act("/v1/before-stop", weighRoute, func(r *http.Request, _ string) (any, error) { return d.PrepareShutdown(r.Context()) })
-	weigh("/v1/restart/plan", s.planRestart)
-	look("/v1/restart", s.restartStatus)
-	act("/v1/restart", weighRoute, answering(d.BeginRestart))
-	act("/v1/open", memberRoute, change(d.SetWritable))
+	act("/v1/switch", longTimeout, withBody(d.Switchover))
+	act("/v1/before-stop", longTimeout, func(r *http.Request, _ string) (any, error) { return d.PrepareShutdown(r.Context()) })
+	weigh("/v1/restart/plan", s.handleRestartPlan)
+	look("/v1/restart", s.handleRestartStatus)
+	act("/v1/restart", longTimeout, withBody(d.BeginRestart))
+	act("/v1/open", consensusTimeout, withBodyNoResponse(d.SetWritable))
 	look("/v1/nodes", func(r *http.Request, _ string) (any, error) { return d.Nodes(r.Context()) })
-	act("/v1/node/remove", memberRoute, change(d.RemoveNode))
-	act("/v1/node/key", memberRoute, answering(d.GossipKey))
+	act("/v1/node/remove", consensusTimeout, withBodyNoResponse(d.RemoveNode))
+	act("/v1/node/key", consensusTimeout, withBody(d.GossipKey))
 	look("/v1/secret", func(r *http.Request, _ string) (any, error) { return d.Secrets(r.Context()) })
-	act("/v1/secret/end", memberRoute, answering(d.RevokeOldSecrets))
+	act("/v1/secret/end", consensusTimeout, withBody(d.RevokeOldSecrets))
 	look("/v1/config", func(r *http.Request, _ string) (any, error) { return d.Config(r.Context()) })
-	act("/v1/config", memberRoute, answering(d.Configure))
-	act("/v1/webhook/test", memberRoute, func(r *http.Request, by string) (any, error) { return d.TestWebhook(r.Context(), by) })
+	act("/v1/config", consensusTimeout, withBody(d.Configure))
+	act("/v1/webhook/test", consensusTimeout, func(r *http.Request, by string) (any, error) { return d.TestWebhook(r.Context(), by) })
 	look("/v1/scan", func(r *http.Request, _ string) (any, error) { return d.Scan(r.Context()) })
-	act("/v1/scan", weighRoute, answering(d.BeginScan))
-	mux.Handle("/", s.wrap("", quickRoute, false, func(r *http.Request, _ string) (any, error) {
+	act("/v1/scan", longTimeout, withBody(d.BeginScan))
+	mux.Handle("/", s.wrap("", shortTimeout, false, func(r *http.Request, _ string) (any, error) {
 		return nil, Usage("unknown request %s %s; is the client newer than the sidecar?", r.Method, r.URL.Path)
 	}))
 	return mux
 }
 
-// events answers with all that is known where no time is given.
-func (s *Server) events(r *http.Request, _ string) (any, error) {
+// handleEvents answers with all that is known where no time is given.
+func (s *Server) handleEvents(r *http.Request, _ string) (any, error) {
 	var since time.Time
 	if text := r.URL.Query().Get("since"); text != "" {
 		var err error
@@ -178,39 +178,39 @@ func (s *Server) events(r *http.Request, _ string) (any, error) {
 			return nil, Usage("since %q is not a time such as 2026-12-20T02:00:00Z", text)
 		}
 	}
-	happened, err := s.o.Daemon.Events(r.Context(), since)
+	happened, err := s.opts.Daemon.Events(r.Context(), since)
 	return append([]model.Event{}, happened...), err
 }
 
 // emptyResponse is the answer of a change that has nothing to tell.
 type emptyResponse struct{}
 
-// change is the handler of such a change, given the request's body.
-func change[T any](do func(ctx context.Context, req T, by string) error) handler {
-	return answering(func(ctx context.Context, req T, by string) (emptyResponse, error) {
+// withBodyNoResponse is the handler of such a change, given the request's body.
+func withBodyNoResponse[T any](do func(ctx context.Context, req T, by string) error) handler {
+	return withBody(func(ctx context.Context, req T, by string) (emptyResponse, error) {
 		return emptyResponse{}, do(ctx, req, by)
 	})
 }
 
-// answering is the handler of a change with an answer, given the request's body.
-func answering[T, A any](do func(ctx context.Context, req T, by string) (A, error)) handler {
+// withBody is the handler of a change with an answer, given the request's body.
+func withBody[T, A any](do func(ctx context.Context, req T, by string) (A, error)) handler {
 	return func(r *http.Request, by string) (any, error) {
 		var req T
-		if err := decode(r, &req); err != nil {
+		if err := decodeBody(r, &req); err != nil {
 			return nil, err
 		}
 		return do(r.Context(), req, by)
 	}
 }
 
-// rejoining stands for the trigger of an operator's rebuild that copies only where nothing less
+// triggerRejoin stands for the trigger of an operator's rebuild that copies only where nothing less
 // helps.
-const rejoining = "rejoin"
+const triggerRejoin = "rejoin"
 
-func (s *Server) rebuild(trigger string) handler {
+func (s *Server) rebuildHandler(trigger string) handler {
 	return func(r *http.Request, by string) (any, error) {
 		var req RebuildRequest
-		if err := decode(r, &req); err != nil {
+		if err := decodeBody(r, &req); err != nil {
 			return nil, err
 		}
 		if backup := trigger == state.TriggerBackup; backup != (req.To != "") {
@@ -225,12 +225,12 @@ func (s *Server) rebuild(trigger string) handler {
 		if req.Provision && req.WipeFirst {
 			return nil, Usage("--provision and --wipe-first cannot be combined")
 		}
-		if req.By, req.Trigger = by, trigger; trigger == rejoining {
+		if req.By, req.Trigger = by, trigger; trigger == triggerRejoin {
 			req.Trigger, req.Rejoin = state.TriggerManual, true
 		}
-		answer, err := s.o.Daemon.Rebuild(r.Context(), req)
+		answer, err := s.opts.Daemon.Rebuild(r.Context(), req)
 		if errors.Is(err, model.ErrNoQuorum) { // for a rebuild this is the guard's no
-			return nil, Refuse(errorOf(model.ErrNoQuorum).Guards)
+			return nil, Refuse(toError(model.ErrNoQuorum).Guards)
 		}
 		return answer, err
 	}
@@ -251,11 +251,11 @@ func (s *Server) pause(ctx context.Context, req PauseRequest, by string) error {
 	if req.ForSeconds > 0 {
 		p.Until = state.StampOf(time.Now().Add(time.Duration(req.ForSeconds * float64(time.Second))))
 	}
-	return s.o.Daemon.Pause(ctx, p)
+	return s.opts.Daemon.Pause(ctx, p)
 }
 
-// decode reads the body, one JSON value without unknown fields.
-func decode(r *http.Request, into any) error {
+// decodeBody reads the body, one JSON value without unknown fields.
+func decodeBody(r *http.Request, into any) error {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
@@ -275,7 +275,7 @@ func (s *Server) wrap(route string, limit time.Duration, write bool, h handler) 
 		defer cancel()
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 		if err != nil {
-			answer(w, nil, Usage("read request: %v", err))
+			writeResponse(w, nil, Usage("read request: %v", err))
 			return
 		}
 		r = r.WithContext(ctx)
@@ -284,16 +284,16 @@ func (s *Server) wrap(route string, limit time.Duration, write bool, h handler) 
 		_ = control.SetReadDeadline(time.Time{}) // or the end of ReadTimeout would end ctx
 		_ = control.SetWriteDeadline(time.Now().Add(limit + writeTimeout))
 		who := callerOf(ctx)
-		value, err := s.allowed(r, who, write, h)
+		value, err := s.authorizeAndCall(r, who, write, h)
 		s.audit(route, who, write, body, err)
-		answer(w, value, err)
+		writeResponse(w, value, err)
 	})
 }
 
-func (s *Server) allowed(r *http.Request, who caller, write bool, h handler) (value any, err error) {
+func (s *Server) authorizeAndCall(r *http.Request, who caller, write bool, h handler) (value any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			s.o.Logger.Error("admin handler panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			s.opts.Logger.Error("admin handler panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			value, err = nil, &Error{Code: CodeFailed, Message: "internal error: see the sidecar's log"}
 		}
 	}()
@@ -305,8 +305,8 @@ func (s *Server) allowed(r *http.Request, who caller, write bool, h handler) (va
 		return nil, &Error{Code: CodeDenied, Message: fmt.Sprintf("%s may not %s on this sidecar: use root, or add the user to %s", who.name(), verb, list)}
 	}
 	select { // only now, or those who may do nothing could take all places
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
+	case s.requestSlots <- struct{}{}:
+		defer func() { <-s.requestSlots }()
 		return h(r, who.name())
 	default:
 		return nil, &Error{Code: CodeBusy, Message: "too many requests at once: try again"}
@@ -317,10 +317,10 @@ func (s *Server) allowed(r *http.Request, who caller, write bool, h handler) (va
 func (s *Server) audit(route string, who caller, write bool, body []byte, err error) {
 	attrs := []any{"route", route, "uid", who.uid, "user", who.name()}
 	if write {
-		attrs = append(attrs, "request", string(body[:min(len(body), maxAudit)]))
+		attrs = append(attrs, "request", string(body[:min(len(body), maxAuditedBody)]))
 	}
 	if err != nil {
-		e := errorOf(err)
+		e := toError(err)
 		attrs = append(attrs, "code", e.Code)
 		if ids := e.guardIDs(); len(ids) > 0 {
 			attrs = append(attrs, "guards", strings.Join(ids, ","))
@@ -330,20 +330,20 @@ func (s *Server) audit(route string, who caller, write bool, body []byte, err er
 	}
 	switch {
 	case err == nil && write:
-		s.o.Logger.Info("admin change", attrs...)
-	case write && errorOf(err).Code == CodeDenied:
-		s.denials.Warn("admin change failed", attrs...)
+		s.opts.Logger.Info("admin change", attrs...)
+	case write && toError(err).Code == CodeDenied:
+		s.denialLogger.Warn("admin change failed", attrs...)
 	case write:
-		s.o.Logger.Warn("admin change failed", attrs...)
+		s.opts.Logger.Warn("admin change failed", attrs...)
 	case err != nil:
-		s.o.Logger.Debug("admin request failed", attrs...)
+		s.opts.Logger.Debug("admin request failed", attrs...)
 	}
 }
 
-func answer(w http.ResponseWriter, value any, err error) {
+func writeResponse(w http.ResponseWriter, value any, err error) {
 	status := http.StatusOK
 	if err != nil {
-		e := errorOf(err)
+		e := toError(err)
 		status, value = e.httpStatus(), e
 	}
 	unixhttp.WriteJSON(w, status, OperatorJSON(value))

@@ -19,9 +19,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// daemon is a test double: it answers what it was told to, and remembers
-// what it was asked.
-type daemon struct {
+// fakeDaemon returns prepared responses and records the calls.
+type fakeDaemon struct {
 	Restarts // tested on real clusters
 
 	status  Status
@@ -40,7 +39,7 @@ type daemon struct {
 	asked []string
 }
 
-func (d *daemon) note(format string, args ...any) error {
+func (d *fakeDaemon) record(format string, args ...any) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.asked = append(d.asked, fmt.Sprintf(format, args...))
@@ -50,7 +49,7 @@ func (d *daemon) note(format string, args ...any) error {
 	return d.err
 }
 
-func (d *daemon) Status(ctx context.Context) (Status, error) {
+func (d *fakeDaemon) Status(ctx context.Context) (Status, error) {
 	if d.block != nil {
 		select {
 		case <-d.block:
@@ -58,100 +57,100 @@ func (d *daemon) Status(ctx context.Context) (Status, error) {
 			return Status{}, ctx.Err()
 		}
 	}
-	return d.status, d.note("status")
+	return d.status, d.record("status")
 }
-func (d *daemon) Plan(ctx context.Context, w PlanRequest) (Plan, error) {
+func (d *fakeDaemon) Plan(ctx context.Context, w PlanRequest) (Plan, error) {
 	deadline, _ := ctx.Deadline()
 	d.given = time.Until(deadline)
 	if w.Rollback {
-		return d.plan, d.note("plan of a rollback")
+		return d.plan, d.record("plan of a rollback")
 	}
-	return d.plan, d.note("plan")
+	return d.plan, d.record("plan")
 }
-func (d *daemon) History(context.Context) ([]model.Record, error) {
-	return d.history, d.note("history")
+func (d *fakeDaemon) History(context.Context) ([]model.Record, error) {
+	return d.history, d.record("history")
 }
-func (d *daemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
-	return d.events, d.note("events since %v", since)
+func (d *fakeDaemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
+	return d.events, d.record("events since %v", since)
 }
-func (d *daemon) Lease(context.Context) (model.ConsensusState, error) {
-	return d.lease, d.note("lease")
+func (d *fakeDaemon) Lease(context.Context) (model.ConsensusState, error) {
+	return d.lease, d.record("lease")
 }
-func (d *daemon) Primary(context.Context) (Primary, error) {
-	return Primary{Node: "db1"}, d.note("primary")
+func (d *fakeDaemon) Primary(context.Context) (Primary, error) {
+	return Primary{Node: "db1"}, d.record("primary")
 }
-func (d *daemon) Doctor(context.Context) (Doctor, error) {
-	return Doctor{Node: "db2", OK: true}, d.note("doctor")
+func (d *fakeDaemon) Doctor(context.Context) (Doctor, error) {
+	return Doctor{Node: "db2", OK: true}, d.record("doctor")
 }
-func (d *daemon) Rebuild(_ context.Context, r RebuildRequest) (RebuildResponse, error) {
-	return d.answer, d.note("rebuild %+v", r)
+func (d *fakeDaemon) Rebuild(_ context.Context, r RebuildRequest) (RebuildResponse, error) {
+	return d.answer, d.record("rebuild %+v", r)
 }
-func (d *daemon) Cancel(_ context.Context, by string) (CancelResponse, error) {
-	return CancelResponse{InProgress: new(true), ID: "r1"}, d.note("cancel by %s", by)
+func (d *fakeDaemon) Cancel(_ context.Context, by string) (CancelResponse, error) {
+	return CancelResponse{InProgress: new(true), ID: "r1"}, d.record("cancel by %s", by)
 }
-func (d *daemon) Pause(_ context.Context, p model.Pause) error {
-	return d.note("pause %s %q %q until %v", p.By, p.Reason, p.Node, !p.Until.IsZero())
+func (d *fakeDaemon) Pause(_ context.Context, p model.Pause) error {
+	return d.record("pause %s %q %q until %v", p.By, p.Reason, p.Node, !p.Until.IsZero())
 }
-func (d *daemon) Resume(_ context.Context, node, by string) error {
-	return d.note("resume %q by %s", node, by)
+func (d *fakeDaemon) Resume(_ context.Context, node, by string) error {
+	return d.record("resume %q by %s", node, by)
 }
-func (d *daemon) Ack(_ context.Context, by string) (AckResponse, error) {
-	return AckOf(d.lease, d.lease), d.note("ack by %s", by)
+func (d *fakeDaemon) Ack(_ context.Context, by string) (AckResponse, error) {
+	return AckOf(d.lease, d.lease), d.record("ack by %s", by)
 }
-func (d *daemon) AckDataLoss(_ context.Context, by string) (AckDataLossResponse, error) {
-	return AckDataLossResponse{}, d.note("ack of data loss by %s", by)
+func (d *fakeDaemon) AckDataLoss(_ context.Context, by string) (AckDataLossResponse, error) {
+	return AckDataLossResponse{}, d.record("ack of data loss by %s", by)
 }
-func (d *daemon) Nodes(context.Context) (Nodes, error) { return d.nodes, nil }
+func (d *fakeDaemon) Nodes(context.Context) (Nodes, error) { return d.nodes, nil }
 
-func (d *daemon) RemoveNode(_ context.Context, r RemoveRequest, by string) error {
-	return d.note("remove %s force %v by %s", r.Node, r.Force, by)
-}
-
-func (d *daemon) GossipKey(_ context.Context, r KeyRequest, by string) (KeyResponse, error) {
-	return KeyResponse{}, d.note("key new %v by %s", r.New, by)
+func (d *fakeDaemon) RemoveNode(_ context.Context, r RemoveRequest, by string) error {
+	return d.record("remove %s force %v by %s", r.Node, r.Force, by)
 }
 
-func (d *daemon) Secrets(context.Context) (Secrets, error) { return Secrets{}, nil }
-
-func (d *daemon) RevokeOldSecrets(_ context.Context, r RevokeSecretsRequest, by string) (Secrets, error) {
-	return Secrets{}, d.note("end secret %v by %s", r.Force, by)
+func (d *fakeDaemon) GossipKey(_ context.Context, r KeyRequest, by string) (KeyResponse, error) {
+	return KeyResponse{}, d.record("key new %v by %s", r.New, by)
 }
 
-func (d *daemon) Config(context.Context) (Config, error) { return Config{Node: "db2"}, nil }
+func (d *fakeDaemon) Secrets(context.Context) (Secrets, error) { return Secrets{}, nil }
 
-func (d *daemon) Scan(context.Context) (model.ScanStatus, error) {
-	return model.ScanStatus{}, d.note("scan")
+func (d *fakeDaemon) RevokeOldSecrets(_ context.Context, r RevokeSecretsRequest, by string) (Secrets, error) {
+	return Secrets{}, d.record("end secret %v by %s", r.Force, by)
 }
 
-func (d *daemon) BeginScan(_ context.Context, r ScanRequest, by string) (model.ScanStatus, error) {
-	return model.ScanStatus{}, d.note("scan %v %t by %s", r.Tables, r.RemoveExtra, by)
+func (d *fakeDaemon) Config(context.Context) (Config, error) { return Config{Node: "db2"}, nil }
+
+func (d *fakeDaemon) Scan(context.Context) (model.ScanStatus, error) {
+	return model.ScanStatus{}, d.record("scan")
 }
 
-func (d *daemon) TestWebhook(_ context.Context, by string) (WebhookTest, error) {
-	return WebhookTest{}, d.note("webhook test by %s", by)
+func (d *fakeDaemon) BeginScan(_ context.Context, r ScanRequest, by string) (model.ScanStatus, error) {
+	return model.ScanStatus{}, d.record("scan %v %t by %s", r.Tables, r.RemoveExtra, by)
 }
 
-func (d *daemon) Configure(_ context.Context, r ConfigRequest, by string) (Config, error) {
-	return Config{}, d.note("configure %d by %s", len(r.Set), by)
+func (d *fakeDaemon) TestWebhook(_ context.Context, by string) (WebhookTest, error) {
+	return WebhookTest{}, d.record("webhook test by %s", by)
 }
 
-func (d *daemon) Accept(_ context.Context, r AcceptRequest, by string) (AcceptResponse, error) {
-	return AcceptResponse{}, d.note("accept %s role only %v by %s", r.Node, r.RoleOnly, by)
+func (d *fakeDaemon) Configure(_ context.Context, r ConfigRequest, by string) (Config, error) {
+	return Config{}, d.record("configure %d by %s", len(r.Set), by)
 }
 
-func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error) {
-	return model.SwitchoverResult{}, d.note("switch to %s plan %v override %v by %s", o.To, o.DryRun, o.Override, by)
+func (d *fakeDaemon) Accept(_ context.Context, r AcceptRequest, by string) (AcceptResponse, error) {
+	return AcceptResponse{}, d.record("accept %s role only %v by %s", r.Node, r.RoleOnly, by)
 }
 
-func (d *daemon) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
-	return model.ShutdownResult{}, d.note("prepare the shutdown")
+func (d *fakeDaemon) Switchover(_ context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error) {
+	return model.SwitchoverResult{}, d.record("switch to %s plan %v override %v by %s", o.To, o.DryRun, o.Override, by)
 }
 
-func (d *daemon) SetWritable(_ context.Context, r SetWritableRequest, by string) error {
-	return d.note("open without a majority %v by %s", r.NoMajority, by)
+func (d *fakeDaemon) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
+	return model.ShutdownResult{}, d.record("prepare the shutdown")
 }
 
-func (d *daemon) last() string {
+func (d *fakeDaemon) SetWritable(_ context.Context, r SetWritableRequest, by string) error {
+	return d.record("open without a majority %v by %s", r.NoMajority, by)
+}
+
+func (d *fakeDaemon) lastCall() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.asked) == 0 {
@@ -174,8 +173,8 @@ func tempDir(t *testing.T) string {
 	return dir
 }
 
-// run serves until the test ends, and returns a stop function for earlier.
-func run(t *testing.T, o Options) (stop func()) {
+// startServer serves until the test ends, or until stop is called.
+func startServer(t *testing.T, o Options) (stop func()) {
 	t.Helper()
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
@@ -197,7 +196,7 @@ func run(t *testing.T, o Options) (stop func()) {
 	return stop
 }
 
-func client(t *testing.T, socket string) *Client {
+func dialServer(t *testing.T, socket string) *Client {
 	t.Helper()
 	c, err := Dial(socket)
 	if err != nil {
@@ -207,16 +206,16 @@ func client(t *testing.T, socket string) *Client {
 }
 
 func TestRequestsReachTheDaemon(t *testing.T) {
-	d := &daemon{answer: RebuildResponse{ID: "r1", Donor: "db2", Method: "clone", Token: 7}}
+	d := &fakeDaemon{answer: RebuildResponse{ID: "r1", Donor: "db2", Method: "clone", Token: 7}}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: d})
-	c, ctx, me := client(t, socket), t.Context(), caller{uid: uint32(os.Geteuid()), known: true}.name()
+	startServer(t, Options{Socket: socket, Daemon: d})
+	c, ctx, me := dialServer(t, socket), t.Context(), caller{uid: uint32(os.Geteuid()), identified: true}.name()
 	answer, err := c.Rebuild(ctx, RebuildRequest{From: "db2", Override: []string{"budget-node"}})
 	if err != nil || answer != d.answer {
 		t.Fatalf("rebuild: %+v, %v", answer, err)
 	}
-	if want := fmt.Sprintf("rebuild {From:db2 Method: Override:[budget-node] To: WipeFirst:false Provision:false Rejoin:false By:%s Trigger:manual}", me); d.last() != want {
-		t.Errorf("asked %s, want %s", d.last(), want)
+	if want := fmt.Sprintf("rebuild {From:db2 Method: Override:[budget-node] To: WipeFirst:false Provision:false Rejoin:false By:%s Trigger:manual}", me); d.lastCall() != want {
+		t.Errorf("asked %s, want %s", d.lastCall(), want)
 	}
 	for want, do := range map[string]func() error{
 		fmt.Sprintf("rebuild {From: Method: Override:[] To: WipeFirst:false Provision:false Rejoin:false By:%s Trigger:drill}", me): func() error {
@@ -273,32 +272,31 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 		},
 		"events since 0001-01-01 00:00:00 +0000 UTC": func() error { _, err := c.Get(ctx, "events"); return err },
 	} {
-		if err := do(); err != nil || d.last() != want {
-			t.Errorf("%s: asked %s, %v", want, d.last(), err)
+		if err := do(); err != nil || d.lastCall() != want {
+			t.Errorf("%s: asked %s, %v", want, d.lastCall(), err)
 		}
 	}
 }
 
-// TestRollbackCopiesNothing: it has neither donor nor method, nor a place.
-func TestRollbackCopiesNothing(t *testing.T) {
-	d := &daemon{}
+func TestRollbackTakesNoCloneOptions(t *testing.T) {
+	d := &fakeDaemon{}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: d})
-	c := client(t, socket)
+	startServer(t, Options{Socket: socket, Daemon: d})
+	c := dialServer(t, socket)
 	for _, r := range []RebuildRequest{{From: "db2"}, {Method: "clone"}, {To: "/srv"}} {
 		_, err := c.Rollback(t.Context(), r)
 		var no *Error
-		if !errors.As(err, &no) || no.Code != CodeUsage || d.last() != "" {
-			t.Errorf("%+v: %v, asked %q", r, err, d.last())
+		if !errors.As(err, &no) || no.Code != CodeUsage || d.lastCall() != "" {
+			t.Errorf("%+v: %v, asked %q", r, err, d.lastCall())
 		}
 	}
 }
 
-func TestErrorsComeThroughAsTheyAre(t *testing.T) {
-	d := &daemon{}
+func TestErrorsReachTheClientUnchanged(t *testing.T) {
+	d := &fakeDaemon{}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: d})
-	c := client(t, socket)
+	startServer(t, Options{Socket: socket, Daemon: d})
+	c := dialServer(t, socket)
 	guards := []model.Guard{
 		{ID: "mode", Verdict: model.Pass},
 		{ID: "lease", Verdict: model.Fail, Value: "db2", Want: "free", Reason: "held by db2", Overridable: true},
@@ -331,14 +329,13 @@ func TestErrorsComeThroughAsTheyAre(t *testing.T) {
 	}
 }
 
-// TestAPlanHasTimeForItsQuestions: other servers are asked for it, and what
-// differs is confirmed for up to a minute; cut short, its guards would tell of
-// the time limit and not of the node.
-func TestAPlanHasTimeForItsQuestions(t *testing.T) {
-	d := &daemon{}
+// TestPlanGetsTheLongTimeout covers a plan that queries other servers and confirms differences for up to a minute. With
+// a short timeout, its safety checks would report the timeout instead of the node's state.
+func TestPlanGetsTheLongTimeout(t *testing.T) {
+	d := &fakeDaemon{}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: d})
-	if _, err := client(t, socket).Plan(t.Context()); err != nil {
+	startServer(t, Options{Socket: socket, Daemon: d})
+	if _, err := dialServer(t, socket).Plan(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d.given < 2*time.Minute {
@@ -346,29 +343,29 @@ func TestAPlanHasTimeForItsQuestions(t *testing.T) {
 	}
 }
 
-// A pause that no clock can hold must not be taken for one that is over.
+// TestPauseIsBounded checks that a duration that overflows is not taken for a pause that has expired.
 func TestPauseIsBounded(t *testing.T) {
-	d := &daemon{}
+	d := &fakeDaemon{}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: d})
-	c := client(t, socket)
+	startServer(t, Options{Socket: socket, Daemon: d})
+	c := dialServer(t, socket)
 	for _, seconds := range []float64{1e300, 1e10, 367 * 86400} {
 		var e *Error
-		if err := c.Pause(t.Context(), PauseRequest{Reason: "why", ForSeconds: seconds}); !errors.As(err, &e) || e.Code != CodeUsage || d.last() != "" {
-			t.Errorf("%g s: %v, asked %q", seconds, err, d.last())
+		if err := c.Pause(t.Context(), PauseRequest{Reason: "why", ForSeconds: seconds}); !errors.As(err, &e) || e.Code != CodeUsage || d.lastCall() != "" {
+			t.Errorf("%g s: %v, asked %q", seconds, err, d.lastCall())
 		}
 	}
-	if err := c.Pause(t.Context(), PauseRequest{Reason: "why", ForSeconds: 366 * 86400}); err != nil || d.last() == "" {
-		t.Errorf("a year: %v, asked %q", err, d.last())
+	if err := c.Pause(t.Context(), PauseRequest{Reason: "why", ForSeconds: 366 * 86400}); err != nil || d.lastCall() == "" {
+		t.Errorf("a year: %v, asked %q", err, d.lastCall())
 	}
 }
 
 func TestPanicIsAnError(t *testing.T) {
-	d := &daemon{boom: true}
+	d := &fakeDaemon{boom: true}
 	socket := filepath.Join(tempDir(t), "s")
 	var log bytes.Buffer
-	run(t, Options{Socket: socket, Daemon: d, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	c := client(t, socket)
+	startServer(t, Options{Socket: socket, Daemon: d, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	c := dialServer(t, socket)
 	_, err := c.Status(t.Context())
 	var e *Error
 	if !errors.As(err, &e) || e.Code != CodeFailed || strings.Contains(e.Message, "boom") {
@@ -380,9 +377,9 @@ func TestPanicIsAnError(t *testing.T) {
 }
 
 func TestBadRequests(t *testing.T) {
-	d := &daemon{}
+	d := &fakeDaemon{}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: d})
+	startServer(t, Options{Socket: socket, Daemon: d})
 	asker := http.Client{
 		Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return net.Dial("unix", socket)
@@ -420,7 +417,7 @@ func TestBadRequests(t *testing.T) {
 			t.Errorf("%s: %s %s", name, resp.Status, body)
 		}
 	}
-	if d.last() != "" {
-		t.Errorf("the daemon was asked for %s", d.last())
+	if d.lastCall() != "" {
+		t.Errorf("the daemon was asked for %s", d.lastCall())
 	}
 }

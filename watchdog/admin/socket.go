@@ -41,7 +41,7 @@ func listen(path string, mode fs.FileMode) (*net.UnixListener, error) {
 	if err := prepareDir(filepath.Dir(path)); err != nil {
 		return nil, err
 	}
-	if err := checkStale(path); err != nil {
+	if err := checkReplaceable(path); err != nil {
 		return nil, err
 	}
 	l, err := unixhttp.Listen(path, mode)
@@ -70,8 +70,8 @@ func prepareDir(dir string) error {
 	return nil
 }
 
-// checkStale says whether path may be replaced.
-func checkStale(path string) error {
+// checkReplaceable says whether path may be replaced.
+func checkReplaceable(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -93,8 +93,8 @@ func checkStale(path string) error {
 	return fmt.Errorf("ask who listens at %s: %w", path, err)
 }
 
-// same says whether path is still the file that info describes.
-func same(path string, info os.FileInfo) bool {
+// isSameFile says whether path is still the file that info describes.
+func isSameFile(path string, info os.FileInfo) bool {
 	now, err := os.Lstat(path)
 	return err == nil && info != nil && os.SameFile(now, info)
 }

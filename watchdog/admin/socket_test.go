@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-func TestSocketRightsAndEnd(t *testing.T) {
+func TestSocketPermissionsAndRemoval(t *testing.T) {
 	dir := filepath.Join(tempDir(t), "run")
 	socket := filepath.Join(dir, "s")
-	stop := run(t, Options{Socket: socket, Daemon: &daemon{}})
+	stop := startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{}})
 	for path, want := range map[string]os.FileMode{socket: os.ModeSocket | 0o660, dir: os.ModeDir | 0o751} {
 		info, err := os.Stat(path)
 		if err != nil || info.Mode() != want {
@@ -24,10 +24,10 @@ func TestSocketRightsAndEnd(t *testing.T) {
 	if entries, _ := os.ReadDir(dir); len(entries) != 1 {
 		t.Errorf("left in the directory: %v", entries)
 	}
-	if _, err := Listen(Options{Socket: socket, Daemon: &daemon{}, Logger: slog.Default()}); err == nil || !strings.Contains(err.Error(), "another sidecar answers") {
+	if _, err := Listen(Options{Socket: socket, Daemon: &fakeDaemon{}, Logger: slog.Default()}); err == nil || !strings.Contains(err.Error(), "another sidecar answers") {
 		t.Errorf("a second server: %v", err)
 	}
-	client(t, socket)
+	dialServer(t, socket)
 	stop()
 	if _, err := os.Stat(socket); !os.IsNotExist(err) {
 		t.Errorf("the socket is left: %v", err)
@@ -55,11 +55,11 @@ func TestStaleSocketIsReplaced(t *testing.T) {
 	if !errors.As(err, &u) || !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("dial a stale socket: %v", err)
 	}
-	run(t, Options{Socket: socket, Daemon: &daemon{}})
-	client(t, socket)
+	startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{}})
+	dialServer(t, socket)
 }
 
-func TestListenRefusesToHarm(t *testing.T) {
+func TestListenRefusesUnsafePaths(t *testing.T) {
 	dir := tempDir(t)
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, []byte("data"), 0o600); err != nil {
@@ -73,7 +73,7 @@ func TestListenRefusesToHarm(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{file: "is not a socket", filepath.Join(open, "s"): "chmod o-w"} {
-		_, err := Listen(Options{Socket: path, Daemon: &daemon{}, Logger: slog.Default()})
+		_, err := Listen(Options{Socket: path, Daemon: &fakeDaemon{}, Logger: slog.Default()})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", path, err)
 		}
@@ -83,14 +83,13 @@ func TestListenRefusesToHarm(t *testing.T) {
 	}
 }
 
-// A socket that another process has put in our place is not removed.
-func TestTheNextSocketSurvives(t *testing.T) {
+func TestShutdownKeepsSocketOfAnotherProcess(t *testing.T) {
 	socket := filepath.Join(tempDir(t), "s")
-	stop := run(t, Options{Socket: socket, Daemon: &daemon{}})
+	stop := startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{}})
 	if err := os.Remove(socket); err != nil {
 		t.Fatal(err)
 	}
-	run(t, Options{Socket: socket, Daemon: &daemon{}})
+	startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{}})
 	stop()
-	client(t, socket)
+	dialServer(t, socket)
 }

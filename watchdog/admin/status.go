@@ -151,7 +151,7 @@ type DrillStatus struct {
 func StatusOf(cluster, node string, now state.Stamp, l model.ConsensusState) Status {
 	return Status{
 		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.ActiveLease(), RepairLease: l.RepairLease,
-		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.ExpiredAt,
+		Paused: mostRelevantPause(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.ExpiredAt,
 		AwaitingUpgrade: l.AwaitingUpgrade, Downgraded: l.Downgraded, RecentFailovers: recentFailovers(l, now.Time),
 		Exceptions: l.Primary.Exceptions(),
 	}
@@ -195,7 +195,7 @@ func RowsOf(is model.ScanStatus) *RowsStatus {
 	return &RowsStatus{Oldest: is.Oldest, Overdue: is.Overdue, Skipped: is.Skipped[:min(len(is.Skipped), 10)], SkippedCount: len(is.Skipped)}
 }
 
-func pausedOf(pauses []model.Pause, node string) *model.Pause {
+func mostRelevantPause(pauses []model.Pause, node string) *model.Pause {
 	if len(pauses) == 0 {
 		return nil
 	}
@@ -229,7 +229,7 @@ type Lease struct {
 	LeaseUnknownSince state.Stamp      `json:"lease_unknown_since"`
 }
 
-func leaseStateOf(l model.ConsensusState) Lease {
+func newLease(l model.ConsensusState) Lease {
 	return Lease{
 		ClusterID: l.ClusterID, Quorum: l.Quorum, Leader: l.Leader, Lease: l.ActiveLease(), RepairLease: l.RepairLease,
 		Pauses: l.Pauses, Breaker: l.Breaker, LastToken: l.LastToken,

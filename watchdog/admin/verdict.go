@@ -31,7 +31,7 @@ type Verdict struct {
 
 // VerdictOf judges a status, which may come from a sidecar of an older release.
 func VerdictOf(s Status) Verdict {
-	v := Verdict{State: ClusterNoWrites, Failover: s.failoverOutlook()}
+	v := Verdict{State: ClusterNoWrites, Failover: s.failoverSummary()}
 	writes, loss, problems := s.writes(), s.unacknowledgedLoss(), s.problems()
 
 	switch {
@@ -174,9 +174,9 @@ func (n *NodeStatus) problem() string {
 	return ""
 }
 
-// failoverOutlook contains "failover:" only while automatic failover is active. The manual tells
+// failoverSummary contains "failover:" only while automatic failover is active. The manual tells
 // operators to wait for that prefix to appear or disappear.
-func (s *Status) failoverOutlook() string {
+func (s *Status) failoverSummary() string {
 	if s.FailoverSeconds == nil {
 		return "automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)"
 	}

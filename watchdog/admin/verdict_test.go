@@ -56,7 +56,7 @@ func TestRecentFailovers(t *testing.T) {
 		{From: "db1", Failover: &state.Failover{WritableAt: then}},
 	}}
 
-	for age, want := range map[time.Duration]string{time.Hour: "db3 db1", 100 * recentFor: "db1"} {
+	for age, want := range map[time.Duration]string{time.Hour: "db3 db1", 100 * recentFailoverAge: "db1"} {
 		var from []string
 		for _, f := range recentFailovers(group, then.Add(age)) {
 			from = append(from, f.From)

@@ -12,33 +12,33 @@ import (
 	"resilver/watchdog/state"
 )
 
-// name gives each text below v its own path as its value.
-func name(v reflect.Value, path string) {
+// fillStringsWithPaths sets each string below v to its own field path.
+func fillStringsWithPaths(v reflect.Value, path string) {
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("{" + path + "}")
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		name(v.Elem(), path)
+		fillStringsWithPaths(v.Elem(), path)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		name(v.Index(0), path)
+		fillStringsWithPaths(v.Index(0), path)
 	case reflect.Struct:
 		if v.Type() == reflect.TypeFor[state.Stamp]() {
 			return
 		}
 		for f, field := range v.Fields() {
 			if f.Anonymous {
-				name(field, path)
+				fillStringsWithPaths(field, path)
 			} else {
-				name(field, strings.TrimPrefix(path+"."+f.Name, "."))
+				fillStringsWithPaths(field, strings.TrimPrefix(path+"."+f.Name, "."))
 			}
 		}
 	}
 }
 
-// shown are the paths of the texts that are in an answer.
-func shown(t *testing.T, answer any) []string {
+// visiblePaths returns the field paths of the strings that appear in a response.
+func visiblePaths(t *testing.T, answer any) []string {
 	t.Helper()
 	out, err := json.Marshal(answer)
 	if err != nil {
@@ -53,16 +53,16 @@ func shown(t *testing.T, answer any) []string {
 	return slices.Compact(paths)
 }
 
-// TestNothingQuotedIsOpen: of all texts, those that everybody sees are listed here. One
-// that may hold a server's message, a value or a statement must never be.
-func TestNothingQuotedIsOpen(t *testing.T) {
+// TestPublicStringsAreAllowListed lists the strings that unauthenticated clients see. A string that may hold a server's
+// message, a row value or a statement must never be among them.
+func TestPublicStringsAreAllowListed(t *testing.T) {
 	var s Status
-	name(reflect.ValueOf(&s).Elem(), "")
+	fillStringsWithPaths(reflect.ValueOf(&s).Elem(), "")
 	var conditions string
 	for argument := range strings.FieldsSeq("By Channel GTID ID Node Object Path Source Step Thread CustomHint") {
 		conditions += " Nodes.Conditions." + argument + " Nodes.Outlook." + argument
 	}
-	if got, want := shown(t, PublicJSON(s)), slices.Sorted(strings.FieldsSeq(conditions+`
+	if got, want := visiblePaths(t, PublicJSON(s)), slices.Sorted(strings.FieldsSeq(conditions+`
 		Arbiters.Address Arbiters.Health Arbiters.Hint Arbiters.Name Arbiters.Plain
 		Certificates.Fix Certificates.Kind Certificates.Nodes Certificates.Text
 		Cluster Failover.Candidates Failover.Fix Failover.Reason Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
@@ -79,8 +79,8 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 		t.Errorf("the open status has\n%s\nwant\n%s", got, want)
 	}
 	var r model.Record
-	name(reflect.ValueOf(&r).Elem(), "")
-	if got, want := shown(t, PublicJSON([]model.Record{r})), slices.Sorted(strings.FieldsSeq(`
+	fillStringsWithPaths(reflect.ValueOf(&r).Elem(), "")
+	if got, want := visiblePaths(t, PublicJSON([]model.Record{r})), slices.Sorted(strings.FieldsSeq(`
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Checksum.Mode Checksum.Position Checksum.Primary Donor
 		Failover.AckedBy Failover.DataLoss Failover.CauseMessage Failover.From Failover.DataLossMessage Failover.MissingGTIDs
 		Guards.Hint Guards.ID Guards.Verdict Guards.Want SchemaCheck.Primary ID Method Node ExtraRows.File Outcome Repaired.File Repaired.Replicas Repaired.From Repaired.Unlogged
@@ -89,30 +89,31 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 	}
 }
 
-// TestWhatIsLeftOutIsToldOf: with where it is told, and not where there is nothing.
-func TestWhatIsLeftOutIsToldOf(t *testing.T) {
+// TestRedactedFieldsGetAPlaceholder checks that the placeholder says where the details are, and that empty fields get
+// none.
+func TestRedactedFieldsGetAPlaceholder(t *testing.T) {
 	said := state.Description{Detail: "applier error 1062: Duplicate entry 'bob' for key 'a'", Plain: "applier error 1062", Hint: "mend it"}
 	for _, c := range []struct {
 		said state.Description
 		want string
 	}{
-		{said, "applier error 1062; " + elsewhere["status"]},
-		{state.Description{Detail: said.Detail + " -> `rm -rf /`"}, elsewhere["status"]}, // of a sidecar of the last release
+		{said, "applier error 1062; " + placeholders["status"]},
+		{state.Description{Detail: said.Detail + " -> `rm -rf /`"}, placeholders["status"]}, // of a sidecar of the last release
 		{state.Description{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
 		{state.Description{}, ""},
 	} {
 		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Description: c.said}}, state.RoleReplica, nil)
-		if got := opened(t, n); got.Detail != c.want || got.Hint != c.said.Hint {
+		if got := publicView(t, n); got.Detail != c.want || got.Hint != c.said.Hint {
 			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Hint)
 		}
 	}
-	if r := opened(t, model.Record{ID: "r1"}); r.Error != "" || r.DonorFault != "" {
+	if r := publicView(t, model.Record{ID: "r1"}); r.Error != "" || r.DonorFault != "" {
 		t.Errorf("%+v", r)
 	}
 }
 
-// opened is a value as everybody reads it.
-func opened[T any](t *testing.T, value T) (read T) {
+// publicView returns a value as unauthenticated clients read it.
+func publicView[T any](t *testing.T, value T) (read T) {
 	t.Helper()
 	if out, err := json.Marshal(PublicJSON(value)); err != nil || json.Unmarshal(out, &read) != nil {
 		t.Fatalf("%s: %v", out, err)
@@ -120,8 +121,8 @@ func opened[T any](t *testing.T, value T) (read T) {
 	return read
 }
 
-// TestConditionsComeWithTheirWords: a program that has no table can print them, and everybody may.
-func TestConditionsComeWithTheirWords(t *testing.T) {
+// TestConditionsIncludePublicMessages checks that a client can print conditions without a message table of its own.
+func TestConditionsIncludePublicMessages(t *testing.T) {
 	c := state.Condition{ID: state.DuplicateKey, Thread: "applier", Errno: 1062, Quoted: "Duplicate entry 'bob'"}
 	const words = `"words":"replication stopped at a duplicate key: SQL thread error 1062","cure":"` + "run `resilver rebuild`"
 	for want, told := range map[string]json.Marshaler{

@@ -29,18 +29,20 @@ import (
 func OperatorJSON(value any) json.Marshaler { return jsonView{value: reflect.ValueOf(value)} }
 
 // PublicJSON is a value as it is told to whoever has not proven who he is.
-func PublicJSON(value any) json.Marshaler { return jsonView{value: reflect.ValueOf(value), open: true} }
+func PublicJSON(value any) json.Marshaler {
+	return jsonView{value: reflect.ValueOf(value), public: true}
+}
 
-// elsewhere is where the rest is told, in the place of what is left out.
-var elsewhere = map[string]string{
+// placeholders is where the rest is told, in the place of what is left out.
+var placeholders = map[string]string{
 	"status":  "details are in `resilver status`, or on this page with a password (http.web_config)",
 	"history": "details are in `resilver history ID`, or on this page with a password (http.web_config)",
 	"record":  "see `resilver history ID`",
 }
 
 type jsonView struct {
-	value reflect.Value
-	open  bool
+	value  reflect.Value
+	public bool
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -53,13 +55,13 @@ func (w jsonView) MarshalJSON() ([]byte, error) {
 	default:
 		switch {
 		case v.Kind() == reflect.Pointer, v.Kind() == reflect.Interface:
-			return jsonView{v.Elem(), w.open}.MarshalJSON()
+			return jsonView{v.Elem(), w.public}.MarshalJSON()
 		case v.Kind() == reflect.Struct:
-			return w.object()
+			return w.marshalStruct()
 		case v.Kind() == reflect.Slice && !v.IsNil():
 			list := make([]jsonView, v.Len())
 			for i := range list {
-				list[i] = jsonView{v.Index(i), w.open}
+				list[i] = jsonView{v.Index(i), w.public}
 			}
 			return encode(list)
 		}
@@ -73,11 +75,11 @@ type jsonField struct {
 	value any
 }
 
-// object writes a struct, its fields in their order.
-func (w jsonView) object() ([]byte, error) {
+// marshalStruct writes a struct, its fields in their order.
+func (w jsonView) marshalStruct() ([]byte, error) {
 	var members []jsonField
 	for _, f := range reflect.VisibleFields(w.value.Type()) {
-		if m, written := w.field(f); written {
+		if m, written := w.encodeField(f); written {
 			members = append(members, m)
 		}
 	}
@@ -98,18 +100,18 @@ func (w jsonView) object() ([]byte, error) {
 	return slices.Concat([]byte("{"), bytes.Join(parts, []byte(",")), []byte("}")), nil
 }
 
-// field is one of a struct by its tags.
-func (w jsonView) field(f reflect.StructField) (_ jsonField, written bool) {
+// encodeField is one of a struct by its tags.
+func (w jsonView) encodeField(f reflect.StructField) (_ jsonField, written bool) {
 	name, omits, _ := strings.Cut(f.Tag.Get("json"), ",")
 	tell := strings.Split(f.Tag.Get("tell"), ",")
 	v, err := w.value.FieldByIndexErr(f.Index)
 	if err != nil || f.Anonymous || !f.IsExported() || name == "-" || tell[0] == "-" {
 		return jsonField{}, false
 	}
-	if w.open {
-		v = w.shown(v, tell)
+	if w.public {
+		v = w.redact(v, tell)
 	}
-	m := jsonField{cmp.Or(name, f.Name), jsonView{v, w.open}}
+	m := jsonField{cmp.Or(name, f.Name), jsonView{v, w.public}}
 	empty := v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
 	switch always := slices.Contains(tell, "always"); {
 	case !empty:
@@ -123,8 +125,8 @@ func (w jsonView) field(f reflect.StructField) (_ jsonField, written bool) {
 	return m, true
 }
 
-// shown is what everybody is told of a field.
-func (w jsonView) shown(v reflect.Value, tell []string) reflect.Value {
+// redact is what everybody is told of a field.
+func (w jsonView) redact(v reflect.Value, tell []string) reflect.Value {
 	switch v.Interface().(type) {
 	case bool, int, int64, uint64, float64, *float64, state.Seconds, state.Stamp:
 		return v
@@ -137,9 +139,9 @@ func (w jsonView) shown(v reflect.Value, tell []string) reflect.Value {
 		if plain.Len() == v.Len() { // nothing is quoted
 			return plain
 		}
-		return reflect.ValueOf(strings.Join(slices.DeleteFunc([]string{plain.String(), elsewhere["status"]}, func(part string) bool { return part == "" }), "; "))
-	case elsewhere[how] != "":
-		return reflect.ValueOf(elsewhere[how])
+		return reflect.ValueOf(strings.Join(slices.DeleteFunc([]string{plain.String(), placeholders["status"]}, func(part string) bool { return part == "" }), "; "))
+	case placeholders[how] != "":
+		return reflect.ValueOf(placeholders[how])
 	}
 	return reflect.Zero(v.Type())
 }

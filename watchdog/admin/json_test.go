@@ -16,8 +16,8 @@ func stamp(seconds int) state.Stamp {
 
 func ptr[T any](v T) *T { return &v }
 
-// The shapes that scripts rely on: fields may be added, never renamed.
-func TestShapes(t *testing.T) {
+// TestJSONShapesAreStable protects scripts: fields may be added, but never renamed.
+func TestJSONShapesAreStable(t *testing.T) {
 	holding := &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: model.PhaseCopying, Since: stamp(1)}
 	full := StatusOf("orders", "db2", stamp(9), model.ConsensusState{Leader: "db1", Quorum: true, Lease: holding, AwaitingUpgrade: []string{"db1"}, Downgraded: []string{"db3"},
 		Pauses: []model.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
@@ -34,13 +34,13 @@ func TestShapes(t *testing.T) {
 	}, "db2")
 	full.Nodes[0].Rows = RowsOf(model.ScanStatus{Oldest: "shop.orders", Skipped: []model.SkippedTable{{Table: "shop.log", Reason: "r"}}})
 	for name, test := range map[string]struct {
-		daemon *daemon
+		daemon *fakeDaemon
 		route  string
 		want   string
 	}{
-		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, model.ConsensusState{})}, "status",
+		"empty status": {&fakeDaemon{status: StatusOf("orders", "db1", state.Stamp{}, model.ConsensusState{})}, "status",
 			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"arbiters":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"failover":null,"semi_sync":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
-		"status": {&daemon{status: full}, "status",
+		"status": {&fakeDaemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
 				`{"name":"db2","address":"db2:3306","role":"replica","source":null,"health":"rebuilding","reason":"row-missing","detail":null,"cure":null,"conditions":[],"outlook":[],"lag_seconds":1.5,"gtid_executed":"u:1-5","version":"9.7.4","donor_state":"NONE",` +
 				`"rebuild":{"id":"r1","trigger":"auto","step":"stage","method":"clone","donor":"db3","bytes":5,"bytes_total":10,"rate":2,"eta_seconds":null},` +
@@ -51,9 +51,9 @@ func TestShapes(t *testing.T) {
 				`"paused":{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"},` +
 				`"pauses":[{"by":"ann","reason":"backup","until":null,"node":"db3","cure":"` + "run `resilver resume --node db3` on any node" + `"},{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"}],` +
 				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"kept_out":["db3"],"writes":null,"failover_seconds":null,"failover":null,"semi_sync":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
-		"empty plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, model.Decision{}, Estimate{})}, "plan",
+		"empty plan": {&fakeDaemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, model.Decision{}, Estimate{})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"healthy","reason":null,"detail":null,"cure":null,"since":null,"ladder":null},"rung":null,"would_act":false,"guards":[],"donors":[],"method":null,"repairs":false,"rewinds":false,"estimate":{"bytes":null,"copy_seconds":null,"outage_seconds":null},"warnings":[]}`},
-		"plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
+		"plan": {&fakeDaemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
 			model.Decision{Remedy: state.RemedyRebuild, WouldAct: true, Method: "clone",
 				Guards: []model.Guard{{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "r", Overridable: true}},
 				Donors: []model.Candidate{{Name: "db2", Score: 0.5, Eligible: true}}},
@@ -61,11 +61,11 @@ func TestShapes(t *testing.T) {
 			`{"node":"db1","diagnosis":{"class":"purged","reason":"purged","detail":"d","cure":null,"since":"2026-01-02T02:04:01.005Z","ladder":null},"rung":"rebuild","would_act":true,` +
 				`"guards":[{"id":"mode","verdict":"pass","value":"heal","want":"heal","reason":"r","overridable":true,"cure":""}],` +
 				`"donors":[{"name":"db2","score":0.5,"fit":true,"reasons":[]}],"method":"clone","repairs":false,"rewinds":false,"estimate":{"bytes":7,"copy_seconds":1.5,"outage_seconds":null},"warnings":[]}`},
-		"empty history": {&daemon{}, "history", `[]`},
-		"no events":     {&daemon{}, "events", `[]`},
-		"events": {&daemon{events: []model.Event{{Time: stamp(1), Kind: model.EventBreaker, Text: "breaker opened"}, {Time: stamp(2), Node: "db2", Kind: model.EventRebuild, Text: "healed", ID: "r1"}}}, "events",
+		"empty history": {&fakeDaemon{}, "history", `[]`},
+		"no events":     {&fakeDaemon{}, "events", `[]`},
+		"events": {&fakeDaemon{events: []model.Event{{Time: stamp(1), Kind: model.EventBreaker, Text: "breaker opened"}, {Time: stamp(2), Node: "db2", Kind: model.EventRebuild, Text: "healed", ID: "r1"}}}, "events",
 			`[{"time":"2026-01-02T02:04:01.005Z","node":null,"kind":"breaker","text":"breaker opened","cure":null,"id":null},{"time":"2026-01-02T02:04:02.005Z","node":"db2","kind":"rebuild","text":"healed","cure":null,"id":"r1"}]`},
-		"history": {&daemon{history: []model.Record{{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
+		"history": {&fakeDaemon{history: []model.Record{{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
 			Donor: "db3", Method: "clone", Token: 9, Started: stamp(1), Ended: stamp(4), Outcome: model.Healed, Bytes: 10, OutageSeconds: ptr(1.25),
 			Steps: []model.StepTime{{Name: state.StepStage, Seconds: 2}}}, {ID: "r0", Node: "db3", Trigger: "manual", By: "ann"}}}, "history",
 			`[{"id":"r1","node":"db2","trigger":"auto","by":null,"cause":{"class":"divergent","reason":"row-missing","gtid":null,"since":null,"words":"divergent (row-missing)"},"donor":"db3","method":"clone","token":9,` +
@@ -73,19 +73,19 @@ func TestShapes(t *testing.T) {
 				`"steps":[{"name":"stage","seconds":2}],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false,"copy_waits":false},` +
 				`{"id":"r0","node":"db3","trigger":"manual","by":"ann","cause":{"class":null,"reason":null,"gtid":null,"since":null,"words":null},"donor":null,"method":null,"token":0,` +
 				`"started":null,"ended":null,"outcome":null,"error":null,"bytes":0,"outage_seconds":null,"steps":[],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false,"copy_waits":false}]`},
-		"no nodes": {&daemon{}, "nodes", `{"nodes":[],"removed":[]}`},
-		"nodes": {&daemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Voter: true, Release: "v2", CertificateExpiry: stamp(2)}, {Name: "db2"}},
+		"no nodes": {&fakeDaemon{}, "nodes", `{"nodes":[],"removed":[]}`},
+		"nodes": {&fakeDaemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Voter: true, Release: "v2", CertificateExpiry: stamp(2)}, {Name: "db2"}},
 			Removed: []model.Removal{{Node: "db4", By: "ann", At: stamp(3), Address: "db4:7373"}}}}, "nodes",
 			`{"nodes":[{"name":"db1","address":"db1:7374","alive":true,"since":"2026-01-02T02:04:01.005Z","joined":true,"votes":true,"arbiter":false,"release":"v2","certificate_ends":"2026-01-02T02:04:02.005Z"},` +
 				`{"name":"db2","address":null,"alive":false,"since":null,"joined":false,"votes":false,"arbiter":false,"release":null,"certificate_ends":null}],` +
 				`"removed":[{"node":"db4","by":"ann","at":"2026-01-02T02:04:03.005Z","address":"db4:7373"}]}`},
-		"empty lease": {&daemon{}, "lease",
+		"empty lease": {&fakeDaemon{}, "lease",
 			`{"cluster_id":null,"quorum":false,"leader":null,"lease":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"last_token":0,"voters":[],"applied":0,"lease_unknown_since":null}`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			socket := filepath.Join(tempDir(t), "s")
-			run(t, Options{Socket: socket, Daemon: test.daemon})
-			c := client(t, socket)
+			startServer(t, Options{Socket: socket, Daemon: test.daemon})
+			c := dialServer(t, socket)
 			raw, err := c.Get(t.Context(), test.route)
 			if err != nil {
 				t.Fatal(err)
@@ -97,23 +97,22 @@ func TestShapes(t *testing.T) {
 	}
 }
 
-func TestHistoryComesBack(t *testing.T) {
+func TestHistorySurvivesJSONRoundTrip(t *testing.T) {
 	want := []model.Record{{ID: "r1", Started: stamp(1), Outcome: model.Failed, Error: "e", OutageSeconds: ptr(2.0)}, {ID: "r0"}}
 	socket := filepath.Join(tempDir(t), "s")
-	run(t, Options{Socket: socket, Daemon: &daemon{history: want}})
-	got, err := client(t, socket).History(t.Context())
+	startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{history: want}})
+	got, err := dialServer(t, socket).History(t.Context())
 	if err != nil || len(got) != 2 || got[0].Outcome != model.Failed || got[1].Outcome != "" || got[0].Started != want[0].Started || *got[0].OutageSeconds != 2 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
-// TestLapsedLeaseIsNotShown: one that must have expired is held by nobody.
-func TestLapsedLeaseIsNotShown(t *testing.T) {
+func TestExpiredLeaseIsNotShown(t *testing.T) {
 	l := model.ConsensusState{Lease: &model.LeaseInfo{Holder: "db2", Donor: "db3", Phase: model.PhaseCopying}, ExpiredAt: stamp(3)}
 	if s := StatusOf("orders", "db1", stamp(9), l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("status: %+v", s)
 	}
-	if s := leaseStateOf(l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
+	if s := newLease(l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("lease: %+v", s)
 	}
 }
