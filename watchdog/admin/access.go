@@ -13,19 +13,21 @@ import (
 // caller is the process at the other end of a connection.
 type caller struct {
 	uid, gid   uint32
-	identified bool // the kernel vouched for it
+	identified bool // the kernel has reported its credentials
 }
 
+// callerOf returns the peer credentials of the connection that a request came from.
 func callerOf(ctx context.Context) caller {
-	peer, known := unixhttp.PeerOf(ctx)
-	return caller{uid: peer.Uid, gid: peer.Gid, identified: known}
+	peer, identified := unixhttp.PeerOf(ctx)
+	return caller{uid: peer.Uid, gid: peer.Gid, identified: identified}
 }
 
-// name is how the caller is written down.
+// name returns the caller's user name for logs and records, or its uid if it has none.
 func (c caller) name() string {
 	if !c.identified {
 		return "unknown"
 	}
+
 	id := strconv.FormatUint(uint64(c.uid), 10)
 	if u, err := user.LookupId(id); err == nil {
 		return u.Username
@@ -33,9 +35,9 @@ func (c caller) name() string {
 	return "uid " + id
 }
 
-// access says who may read and who may write.
+// access decides which callers may read and which may make changes.
 type access struct {
-	ownUID           uint32 // the sidecar's own uid
+	ownUID           uint32 // of the sidecar
 	readers, writers []string
 }
 
@@ -47,20 +49,23 @@ func (a access) mayRead(c caller) bool {
 	return c.identified && (a.mayWrite(c) || isListed(c, a.readers))
 }
 
-// isListed says whether the list names the caller or one of its groups, by name
-// or number. What cannot be looked up matches nothing.
+// isListed reports whether list contains the caller, or one of its groups with a leading %, by name or by number.
+// A name that cannot be looked up matches nothing.
 func isListed(c caller, list []string) bool {
 	if len(list) == 0 {
 		return false
 	}
-	uid, gid := strconv.FormatUint(uint64(c.uid), 10), strconv.FormatUint(uint64(c.gid), 10)
-	users, gids := []string{uid}, []string{gid}
+
+	uid := strconv.FormatUint(uint64(c.uid), 10)
+	users := []string{uid}
+	gids := []string{strconv.FormatUint(uint64(c.gid), 10)}
 	if u, err := user.LookupId(uid); err == nil {
 		users = append(users, u.Username)
-		if more, err := u.GroupIds(); err == nil {
-			gids = append(gids, more...)
+		if supplementary, err := u.GroupIds(); err == nil {
+			gids = append(gids, supplementary...)
 		}
 	}
+
 	return slices.ContainsFunc(list, func(entry string) bool {
 		group, isGroup := strings.CutPrefix(entry, "%")
 		if !isGroup {

@@ -11,7 +11,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// CertificateKind tells a node's certificate from the CA's.
+// CertificateKind distinguishes a node's certificate from the CA's.
 type CertificateKind string
 
 // The values of CertificateKind.
@@ -23,7 +23,7 @@ const (
 // CertificateWarning describes certificates of one kind that have expired, or will soon.
 type CertificateWarning struct {
 	Kind     CertificateKind `json:"kind" tell:"all"`
-	Nodes    []string        `json:"nodes" tell:"all"` // that use them
+	Nodes    []string        `json:"nodes" tell:"all"` // the nodes that use them
 	NotAfter state.Stamp     `json:"not_after"`        // the earliest
 	Expired  bool            `json:"expired"`
 	Text     string          `json:"text" tell:"all"`
@@ -37,7 +37,7 @@ type Renewal struct {
 	FromSecret bool
 }
 
-// Fix returns the advice for certificates of a kind that the given nodes use.
+// Fix returns the advice on how to renew the given nodes' certificates or their CA.
 func (r Renewal) Fix(kind CertificateKind, nodes ...string) string {
 	names := strings.Join(nodes, ", ")
 	switch {
@@ -84,8 +84,10 @@ func CertificateWarnings(nodes map[string]state.CertificateExpiry, renewal Renew
 
 	var warnings []CertificateWarning
 	for key, w := range groups {
-		w.Kind, w.Expired = key.kind, key.expired
-		w.Text, w.Fix = w.describe(now), renewal.Fix(key.renew, w.Nodes...)
+		w.Kind = key.kind
+		w.Expired = key.expired
+		w.Text = w.describe(now)
+		w.Fix = renewal.Fix(key.renew, w.Nodes...)
 		warnings = append(warnings, w)
 	}
 	slices.SortFunc(warnings, func(a, b CertificateWarning) int {
@@ -121,7 +123,8 @@ func (w CertificateWarning) describe(now time.Time) string {
 	return w.subjectAndVerb("expires", "expire") + " in " + left + ", at " + at
 }
 
-// subjectAndVerb names the certificates, followed by the form of a verb that agrees with them.
+// subjectAndVerb returns a phrase such as "the certificates of db1, db2 expire", with the verb in the singular or
+// plural as needed.
 func (w CertificateWarning) subjectAndVerb(singular, plural string) string {
 	nodes := strings.Join(w.Nodes, ", ")
 	switch {

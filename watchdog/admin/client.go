@@ -16,7 +16,7 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// UnreachableError means that no daemon answers at the socket.
+// UnreachableError means that no sidecar responds on the socket.
 type UnreachableError struct {
 	Socket string
 	Err    error
@@ -25,7 +25,6 @@ type UnreachableError struct {
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
 func (e *UnreachableError) Error() string {
-	cure := "is `resilver run` running?"
 	switch {
 	case errors.Is(e.Err, fs.ErrNotExist):
 		return fmt.Sprintf("the sidecar cannot be reached: %s does not exist; start the resilver service (`resilver run`), or name its socket with --socket", e.Socket)
@@ -34,15 +33,14 @@ func (e *UnreachableError) Error() string {
 	case errors.Is(e.Err, fs.ErrPermission):
 		return fmt.Sprintf("the sidecar cannot be reached: permission denied on %s; use root, or add your user to admin.readers or admin.writers, and check that it can enter the socket's directory", e.Socket)
 	}
-	return fmt.Sprintf("the sidecar cannot be reached at %s: %v; %s", e.Socket, e.Err, cure)
+	return fmt.Sprintf("the sidecar cannot be reached at %s: %v; is `resilver run` running?", e.Socket, e.Err)
 }
 
-// Client asks a daemon over its admin socket. A no is an *Error, silence an
-// *Unreachable. It may be used by several goroutines.
+// Client sends requests to a sidecar's admin socket. Its methods return an [*Error] if the sidecar rejects a request,
+// and an [*UnreachableError] if it does not respond. It is safe for concurrent use.
 type Client struct{ socket string }
 
-// Dial connects to the daemon's socket once, to see that it is reachable. Each
-// request connects again.
+// Dial checks that the sidecar's socket accepts connections. Each request makes a connection of its own.
 func Dial(socket string) (*Client, error) {
 	c, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(context.Background(), "unix", socket)
 	if err != nil {
@@ -52,7 +50,7 @@ func Dial(socket string) (*Client, error) {
 	return &Client{socket: socket}, nil
 }
 
-// Get returns the JSON of a route that only looks, such as "status".
+// Get returns the JSON response of a read-only route, such as "status".
 func (c *Client) Get(ctx context.Context, route string) (json.RawMessage, error) {
 	return c.do(ctx, http.MethodGet, route, nil)
 }
@@ -63,12 +61,12 @@ func (c *Client) Status(ctx context.Context) (Status, error) { return get[Status
 // Plan returns what the node would do now.
 func (c *Client) Plan(ctx context.Context) (Plan, error) { return get[Plan](ctx, c, "plan") }
 
-// Primary returns the primary by the word of a majority, not by what the node remembers.
+// Primary returns the recorded primary, confirmed by a quorum rather than read from the node's local state.
 func (c *Client) Primary(ctx context.Context) (Primary, error) {
 	return get[Primary](ctx, c, "primary")
 }
 
-// Doctor returns what the node's sidecar finds of its node.
+// Doctor runs the checks of `resilver doctor` on the node.
 func (c *Client) Doctor(ctx context.Context) (Doctor, error) { return get[Doctor](ctx, c, "doctor") }
 
 // History returns the cluster's rebuilds, newest first.
@@ -76,29 +74,27 @@ func (c *Client) History(ctx context.Context) ([]model.Record, error) {
 	return get[[]model.Record](ctx, c, "history")
 }
 
-// Rebuild asks for a rebuild of the node, and returns with the grant.
+// Rebuild starts a rebuild of the node, and returns once the lease is granted.
 func (c *Client) Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "rebuild", r)
 }
 
-// Rejoin has the node follow the primary again; the answer has no ID where nothing had to be
-// rebuilt for that.
+// Rejoin makes the node replicate from the primary again. The response has no ID if no rebuild was needed.
 func (c *Client) Rejoin(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "rejoin", r)
 }
 
-// Drill asks for a drill, and returns with the grant.
+// Drill starts a drill (a test rebuild), and returns once the lease is granted.
 func (c *Client) Drill(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "drill", r)
 }
 
-// Backup asks for a backup, and returns with the grant.
+// Backup starts a backup, and returns once the lease is granted.
 func (c *Client) Backup(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "backup", r)
 }
 
-// Rollback asks for the way back to the datadir that the last rebuild set
-// aside, and returns with the grant.
+// Rollback starts restoring the datadir that the last rebuild replaced, and returns once the lease is granted.
 func (c *Client) Rollback(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "rollback", r)
 }
@@ -108,13 +104,13 @@ func (c *Client) requestRebuild(ctx context.Context, route string, r RebuildRequ
 	return out, err
 }
 
-// Cancel ends the node's rebuild.
+// Cancel cancels the node's rebuild.
 func (c *Client) Cancel(ctx context.Context) (out CancelResponse, err error) {
 	err = c.post(ctx, "cancel", struct{}{}, &out)
 	return out, err
 }
 
-// Pause stops new rebuilds.
+// Pause suspends automatic recovery.
 func (c *Client) Pause(ctx context.Context, r PauseRequest) error {
 	return c.post(ctx, "pause", r, nil)
 }
@@ -130,32 +126,33 @@ func (c *Client) AckDataLoss(ctx context.Context) (out AckDataLossResponse, err 
 	return out, err
 }
 
-// Ack closes the breaker, and ends a critical lease whose holder will not finish.
+// Ack resets the circuit breaker, and revokes a lease whose holder is stuck in the critical phase.
 func (c *Client) Ack(ctx context.Context) (out AckResponse, err error) {
 	err = c.post(ctx, "ack", struct{}{}, &out)
 	return out, err
 }
 
-// Accept says that a node is the primary, and that its data count, after some were lost.
+// Accept declares a node the primary and the source of truth, even if it has lost transactions.
 func (c *Client) Accept(ctx context.Context, r AcceptRequest) (out AcceptResponse, err error) {
 	err = c.post(ctx, "accept", r, &out)
 	return out, err
 }
 
-// Switchover makes another node the primary; its plan is open to those who may only look.
-func (c *Client) Switchover(ctx context.Context, o model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
-	if o.DryRun {
-		query := url.Values{"to": {o.To}, "override": o.Override}
-		if o.Force {
-			query.Set("force", "true")
-		}
-		if o.AllowDataLoss {
-			query.Set("lose", "true")
-		}
-		return get[model.SwitchoverResult](ctx, c, "switch?"+query.Encode())
+// Switchover makes another node the primary. A dry run is sent as a GET request, so that readers may make it.
+func (c *Client) Switchover(ctx context.Context, r model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
+	if !r.DryRun {
+		err = c.post(ctx, "switch", r, &out)
+		return out, err
 	}
-	err = c.post(ctx, "switch", o, &out)
-	return out, err
+
+	query := url.Values{"to": {r.To}, "override": r.Override}
+	if r.Force {
+		query.Set("force", "true")
+	}
+	if r.AllowDataLoss {
+		query.Set("lose", "true")
+	}
+	return get[model.SwitchoverResult](ctx, c, "switch?"+query.Encode())
 }
 
 // PrepareShutdown announces that mysqld is about to be stopped, and returns when it may be.
@@ -164,7 +161,7 @@ func (c *Client) PrepareShutdown(ctx context.Context) (out model.ShutdownResult,
 	return out, err
 }
 
-// SetWritable opens the node's server as the primary.
+// SetWritable makes the node's server writable as the primary.
 func (c *Client) SetWritable(ctx context.Context, r SetWritableRequest) error {
 	return c.post(ctx, "open", r, nil)
 }
@@ -192,10 +189,12 @@ func (c *Client) post(ctx context.Context, route string, in, out any) error {
 	return nil
 }
 
+// do sends a request and returns the body of a successful response. in is encoded as the JSON body.
 func (c *Client) do(ctx context.Context, method, route string, in any) (json.RawMessage, error) {
-	within, cancel := context.WithTimeout(ctx, longTimeout+writeTimeout)
+	requestCtx, cancel := context.WithTimeout(ctx, longTimeout+writeTimeout)
 	defer cancel()
-	status, raw, err := unixhttp.Ask(within, c.socket, method, "/v1/"+route, in)
+
+	status, raw, err := unixhttp.Ask(requestCtx, c.socket, method, "/v1/"+route, in)
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return nil, fmt.Errorf("ask the sidecar for %s: %w", route, context.Cause(ctx))
@@ -204,9 +203,10 @@ func (c *Client) do(ctx context.Context, method, route string, in any) (json.Raw
 	case status == http.StatusOK:
 		return raw, nil
 	}
-	var e Error
-	if err := json.Unmarshal(raw, &e); err != nil || e.Code == "" {
+
+	var apiErr Error
+	if err := json.Unmarshal(raw, &apiErr); err != nil || apiErr.Code == "" {
 		return nil, fmt.Errorf("ask the sidecar for %s: HTTP status %d without a reason", route, status)
 	}
-	return nil, &e
+	return nil, &apiErr
 }

@@ -6,21 +6,21 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Config are the keys that can be set for all nodes, as each node has them.
+// Config lists each node's values of the keys that can be set cluster-wide.
 type Config struct {
-	Node  string       `json:"node"` // that answers
+	Node  string       `json:"node"` // the responding node
 	Nodes []NodeConfig `json:"nodes" tell:"always"`
 }
 
-// NodeConfig is what holds at one node.
+// NodeConfig holds the settings that are in effect on one node.
 type NodeConfig struct {
 	Name string `json:"name"`
-	// Unknown is why nothing is known of it; empty: Settings has all.
+	// Unknown says why the node's settings are not known. It is empty if Settings is complete.
 	Unknown string `json:"unknown" tell:"always"`
 	model.Settings
 }
 
-// ConfigRequest sets keys for all nodes; null takes one back.
+// ConfigRequest sets keys for all nodes. A nil value unsets its key.
 type ConfigRequest struct {
 	Set map[string]*string `json:"set"`
 }
@@ -28,7 +28,7 @@ type ConfigRequest struct {
 // Config returns the configuration of the cluster's nodes.
 func (c *Client) Config(ctx context.Context) (Config, error) { return get[Config](ctx, c, "config") }
 
-// Configure sets keys for all nodes, and returns what holds then.
+// Configure sets keys for all nodes, and returns the resulting configuration.
 func (c *Client) Configure(ctx context.Context, r ConfigRequest) (out Config, err error) {
 	err = c.post(ctx, "config", r, &out)
 	return out, err

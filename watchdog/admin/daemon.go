@@ -8,119 +8,129 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Daemon is what the socket needs from the sidecar. By is the caller's name,
-// as the kernel and the system's user list know it.
+// Daemon is the sidecar as the admin server uses it. The parameter by is the caller's user name, derived from its peer
+// credentials.
 //
-// A refusal is an *Error made by Refuse, or a *model.Refusal; an unknown
-// node or the like one made by Usage. Cancel, Pause, Resume and Ack are
-// idempotent: nothing to do is no error.
+// A refusal is an *Error from [Refuse], or a *model.Refusal. An invalid request, such as one for an unknown node, gets
+// an *Error from [Usage]. Cancel, Pause, Resume and Ack are idempotent.
 type Daemon interface {
 	Status(ctx context.Context) (Status, error)
-	// Plan says what would be done now; with a wish, whether the guards would let
-	// such a rollback or rebuild begin.
-	Plan(ctx context.Context, w PlanRequest) (Plan, error)
-	// History returns the outcomes, newest first.
+	// Plan returns what the sidecar would do now, or whether the safety checks allow the operation that r selects.
+	Plan(ctx context.Context, r PlanRequest) (Plan, error)
+	// History returns the cluster's records, newest first.
 	History(ctx context.Context) ([]model.Record, error)
-	// Events returns what happened from a time on, the oldest first.
+	// Events returns the events since a time, oldest first.
 	Events(ctx context.Context, since time.Time) ([]model.Event, error)
 	Lease(ctx context.Context) (model.ConsensusState, error)
-	// Primary is the server that a majority holds for the primary now.
+	// Primary returns the recorded primary, confirmed by a quorum.
 	Primary(ctx context.Context) (Primary, error)
-	// Doctor checks this node and the way to the others; it changes nothing.
+	// Doctor checks this node and its connections to the others. It changes nothing.
 	Doctor(ctx context.Context) (Doctor, error)
-	// Rebuild returns when the lease is granted, or a guard refused. It is a
-	// drill, a backup or a rollback where the request's Trigger says so.
+
+	// Rebuild starts a rebuild, drill, backup or rollback, depending on r.Trigger. It returns when the lease is granted
+	// or a safety check refuses.
 	Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error)
-	// Cancel ends this node's rebuild, before its stop.
+	// Cancel cancels this node's rebuild, unless that has already stopped mysqld.
 	Cancel(ctx context.Context, by string) (CancelResponse, error)
 	Pause(ctx context.Context, p model.Pause) error
-	// Resume ends the pause of the node, or of the cluster where node is empty.
+	// Resume ends the pause of a node, or that of the cluster if node is empty.
 	Resume(ctx context.Context, node, by string) error
 	Ack(ctx context.Context, by string) (AckResponse, error)
 	// AckDataLoss acknowledges every failover that lost data, or may have.
 	AckDataLoss(ctx context.Context, by string) (AckDataLossResponse, error)
-	// Accept says that the node is the primary, and its data count where it lacks what
-	// the primary once had: the others are rebuilt.
+
+	// Accept declares a node the primary and the source of truth, even if it lacks transactions that the primary once
+	// had. Nodes that have those transactions are rebuilt.
 	Accept(ctx context.Context, r AcceptRequest, by string) (AcceptResponse, error)
-	// Switchover makes another node the primary, or says whether it would; SetWritable opens this one as that.
-	Switchover(ctx context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error)
+	// Switchover makes another node the primary. With r.DryRun it only runs the safety checks.
+	Switchover(ctx context.Context, r model.SwitchoverRequest, by string) (model.SwitchoverResult, error)
+	// SetWritable makes this node's server writable as the primary.
 	SetWritable(ctx context.Context, r SetWritableRequest, by string) error
 	// PrepareShutdown returns when mysqld may be stopped; see policy.switchover_on_shutdown.
 	PrepareShutdown(ctx context.Context) (model.ShutdownResult, error)
 	Restarts
-	// Nodes are the sidecars, and until when their certificates are good.
+
+	// Nodes lists the sidecars and the expiry times of their certificates.
 	Nodes(ctx context.Context) (Nodes, error)
 	RemoveNode(ctx context.Context, r RemoveRequest, by string) error
 	GossipKey(ctx context.Context, r KeyRequest, by string) (KeyResponse, error)
-	// Secrets are those that the nodes of a cluster of containers have, and RevokeOldSecrets ends all
-	// but the newest.
+	// Secrets lists the cluster secrets that each container has.
 	Secrets(ctx context.Context) (Secrets, error)
+	// RevokeOldSecrets revokes all cluster secrets but the newest.
 	RevokeOldSecrets(ctx context.Context, r RevokeSecretsRequest, by string) (Secrets, error)
-	// Config is what each node says of the keys that can be set for all, and Configure
-	// sets some.
+	// Config returns each node's values of the cluster-wide keys.
 	Config(ctx context.Context) (Config, error)
+	// Configure sets or unsets cluster-wide keys.
 	Configure(ctx context.Context, r ConfigRequest, by string) (Config, error)
 	// TestWebhook sends a test message to this node's webhook, and returns once the receiver has accepted it.
 	TestWebhook(ctx context.Context, by string) (WebhookTest, error)
-	// Scan is how far this node's rows were compared with the primary's, and BeginScan has
-	// tables compared now.
+
+	// Scan returns the progress of comparing this node's rows with the primary's.
 	Scan(ctx context.Context) (model.ScanStatus, error)
+	// BeginScan starts comparing the requested tables now.
 	BeginScan(ctx context.Context, r ScanRequest, by string) (model.ScanStatus, error)
 }
 
-// PlanRequest is what the operator considers; the zero PlanRequest is an automatic rebuild.
+// PlanRequest selects the operation to plan. The zero value stands for an automatic rebuild.
 type PlanRequest struct {
 	Rollback  bool
 	WipeFirst bool
 	Provision bool
-	Rejoin    bool // by `resilver rejoin`
+	Rejoin    bool // as `resilver rejoin` would do it
 }
 
-// RebuildRequest asks for a rebuild of this node.
+// RebuildRequest asks for a rebuild, rejoin, drill, backup or rollback of this node.
 type RebuildRequest struct {
-	From     string   `json:"from"`     // the donor; empty: the best one
-	Method   string   `json:"method"`   // empty: by configuration
-	Override []string `json:"override"` // ids of guards that may fail
-	To       string   `json:"to"`       // of a backup: the directory to leave it in
-	// WipeFirst removes the live data before the copy is made; of a rebuild alone.
+	From     string   `json:"from"`     // the donor; empty selects the best one
+	Method   string   `json:"method"`   // the clone method; empty selects the configured one
+	Override []string `json:"override"` // IDs of safety checks that may fail
+	To       string   `json:"to"`       // the target directory of a backup
+	// WipeFirst removes the live data before cloning. It is valid only for a rebuild.
 	WipeFirst bool `json:"wipe_first,omitempty"`
-	// Provision makes a replica of an empty server; of a rebuild alone.
+	// Provision turns an empty server into a replica. It is valid only for a rebuild.
 	Provision bool `json:"provision,omitempty"`
-	// Rejoin has this node follow the primary, by the mildest way that there is.
+
+	// The server derives the remaining fields from the route and the caller.
+
+	// Rejoin makes this node replicate from the primary in the least invasive way that works.
 	Rejoin  bool   `json:"-"`
-	By      string `json:"-"` // the server fills it in, and what it is, by its route
+	By      string `json:"-"`
 	Trigger string `json:"-"` // manual | drill | backup | rollback
 }
 
-// RebuildResponse is the grant.
+// RebuildResponse describes the operation for which the lease was granted.
 type RebuildResponse struct {
-	ID              string `json:"id"`
-	Donor           string `json:"donor" tell:"always"`
-	Method          string `json:"method" tell:"always"`
-	Token           uint64 `json:"token"`
-	UsesPendingCopy bool   `json:"waited,omitempty"` // nothing is copied: a copy that has is put in place
+	ID     string `json:"id"`
+	Donor  string `json:"donor" tell:"always"`
+	Method string `json:"method" tell:"always"`
+	Token  uint64 `json:"token"`
+	// UsesPendingCopy means that nothing is cloned, because a finished clone was waiting to be swapped in.
+	UsesPendingCopy bool `json:"waited,omitempty"`
 }
 
 // CancelResponse says what was cancelled.
 type CancelResponse struct {
-	InProgress *bool  `json:"under_way"`        // false: there was nothing to cancel; nil: an older daemon does not say
+	// InProgress is false if there was nothing to cancel, and nil if the sidecar is too old to report that.
+	InProgress *bool  `json:"under_way"`
 	ID         string `json:"id" tell:"always"` // of the rebuild
-	// Restart means that it was a `resilver restart`.
+	// Restart means that the cancelled operation was a `resilver restart`.
 	Restart bool `json:"restart,omitempty"`
 }
 
-// AckResponse says what an ack ended.
+// AckResponse says what `resilver ack` has reset.
 type AckResponse struct {
-	Breaker *model.Breaker   `json:"breaker"` // as it was before; nil: an older daemon does not say
-	Lease   *model.LeaseInfo `json:"lease"`   // that was in its critical phase for too long; null: none was
+	// Breaker is the circuit breaker before the ack; nil if the sidecar is too old to report it.
+	Breaker *model.Breaker `json:"breaker"`
+	// Lease is the lease that was revoked because it had been in its critical phase for too long, if any.
+	Lease *model.LeaseInfo `json:"lease"`
 }
 
-// PauseRequest stops new rebuilds.
+// PauseRequest suspends automatic recovery.
 type PauseRequest struct {
 	Reason string `json:"reason"`
-	// ForSeconds is for how long, at most a year; 0 or less is until `resume`.
+	// ForSeconds is the duration, at most a year. With 0 or less, the pause lasts until `resilver resume`.
 	ForSeconds float64 `json:"for_seconds"`
-	Node       string  `json:"node"` // empty: the whole cluster
+	Node       string  `json:"node"` // empty for the whole cluster
 }
 
 // AcceptResponse lists what `resilver accept` has discarded.
@@ -136,31 +146,38 @@ type AcceptResponse struct {
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
-// AcceptRequest says who is the primary, and that its data count.
+// AcceptRequest declares a node the primary and the source of truth.
 type AcceptRequest struct {
-	Node     string `json:"node"`
-	RoleOnly bool   `json:"role_only,omitempty"` // the first alone
+	Node string `json:"node"`
+	// RoleOnly records the node as the primary without declaring its data authoritative.
+	RoleOnly bool `json:"role_only,omitempty"`
 }
 
-// SetWritableRequest opens the primary to writers.
+// SetWritableRequest asks to make the primary writable.
 type SetWritableRequest struct {
-	NoMajority bool `json:"no_majority"` // the operator's word stands in for that of the group
+	NoMajority bool `json:"no_majority"` // proceed without a quorum, on the operator's responsibility
 }
 
 // ResumeRequest ends a pause.
 type ResumeRequest struct {
-	Node string `json:"node"` // empty: that of the whole cluster
+	Node string `json:"node"` // empty for the pause of the whole cluster
 }
 
-// AckOf says what an ack ended, by what raft held before and after it. A critical
-// lease that its holder ended in that moment has another outcome.
+// AckOf derives what an ack has reset from the Raft state before and after it. The ack revoked a critical lease only if
+// the lease's record says "failed"; if the holder finished at that moment, the record has another outcome.
 func AckOf(before, after model.ConsensusState) AckResponse {
-	a := AckResponse{Breaker: new(before.Breaker)}
-	l := before.Lease
-	if l != nil && l.Phase == model.PhaseCritical && slices.ContainsFunc(after.History, func(r model.Record) bool {
-		return r.Token == l.Token && r.Outcome == model.Failed
-	}) {
-		a.Lease = l
+	response := AckResponse{Breaker: new(before.Breaker)}
+
+	lease := before.Lease
+	if lease == nil || lease.Phase != model.PhaseCritical {
+		return response
 	}
-	return a
+
+	revoked := slices.ContainsFunc(after.History, func(r model.Record) bool {
+		return r.Token == lease.Token && r.Outcome == model.Failed
+	})
+	if revoked {
+		response.Lease = lease
+	}
+	return response
 }

@@ -3,7 +3,7 @@
 //
 // Start with daemon.go, which defines the requests. A command's response is a struct in the file of the same name,
 // such as status.go or plan.go; cmd/internal/sidecar fills it and cmd/internal/cli prints it. The history, events,
-// scan and switch commands return the watchdog's shared types unchanged. wire.go encodes responses and omits
+// scan and switch commands return the watchdog's shared types unchanged. json.go encodes responses and omits
 // restricted fields.
 //
 // The caller's uid, as reported by the kernel, determines what it may read and change, and is logged with every

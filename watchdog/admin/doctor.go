@@ -4,46 +4,46 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Doctor is what a check of a node found.
+// Doctor is the result of `resilver doctor` on one node.
 type Doctor struct {
 	Node string `json:"node"`
-	OK   bool   `json:"ok"` // nothing keeps the node from being healed
-	// Config is the file that the daemon was started with.
+	OK   bool   `json:"ok"` // nothing prevents healing the node
+	// Config is the path of the file that the sidecar was started with.
 	Config   string    `json:"config" tell:"always"`
 	Findings []Finding `json:"findings" tell:"always"`
-	Report   *Report   `json:"report"` // null: the server does not answer
+	Report   *Report   `json:"report"` // nil if the server does not respond
 }
 
 // Finding is the outcome of one check.
 type Finding struct {
 	ID      string        `json:"id"`
 	Verdict model.Verdict `json:"verdict"`            // pass | warn | fail
-	Node    string        `json:"node" tell:"always"` // the other one that it is about; null: this one, or the cluster
+	Node    string        `json:"node" tell:"always"` // the peer concerned; empty for this node or the cluster
 	Text    string        `json:"text"`
-	Hint    string        `json:"cure" tell:"always"` // what ends it; null: nothing has to
+	Hint    string        `json:"cure" tell:"always"` // how to fix it; empty if nothing needs fixing
 }
 
-// Warn is of what does not keep a node from being healed, but will be missed.
+// Warn is the verdict for a problem that deserves attention, but does not prevent healing.
 const Warn model.Verdict = "warn"
 
-// Report says on what a rebuild was rehearsed, for others who run the same: no names, no
-// addresses, and nothing of the data.
+// Report describes the platform on which a clone was tested, so that it can be shared with other users. It contains
+// no names, addresses or data.
 type Report struct {
 	Resilver string `json:"resilver"`
 	System   string `json:"system"`
 	Server   string `json:"server"`
-	Manager  string `json:"manager"` // of mysqld: systemd | supervise | command
-	// Settings are variables of the server, by name.
+	Manager  string `json:"manager"` // mysqld's service manager: systemd | supervise | command
+	// Settings are server variables, by name.
 	Settings map[string]string `json:"settings"`
-	// Copy is the newest drill, backup or rebuild of the node; null: there was none.
+	// Copy is the node's latest drill, backup or rebuild, if any.
 	Copy *ReportedCopy `json:"copy"`
 }
 
-// ReportedCopy is how a copy went.
+// ReportedCopy summarizes a drill, backup or rebuild for a [Report].
 type ReportedCopy struct {
 	Trigger string           `json:"trigger"`
 	Method  string           `json:"method" tell:"always"`
 	Outcome model.Result     `json:"outcome"`
 	Bytes   int64            `json:"bytes"`
-	Steps   []model.StepTime `json:"steps" tell:"always"` // in their order; the last may have failed
+	Steps   []model.StepTime `json:"steps" tell:"always"` // in order; the last may have failed
 }

@@ -11,26 +11,26 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// Code says what kind of no an Error is.
+// Code classifies an [Error].
 type Code string
 
-// The codes, the same on the wire.
+// The values of Code, as they appear in JSON.
 const (
-	CodeUsage    Code = "usage"     // the request makes no sense, such as an unknown node
-	CodeDenied   Code = "denied"    // the caller may not
-	CodeRefused  Code = "refused"   // a guard says no
-	CodeNoQuorum Code = "no-quorum" // nothing is known, try again
+	CodeUsage    Code = "usage"     // the request is invalid, such as for an unknown node
+	CodeDenied   Code = "denied"    // the caller is not authorized
+	CodeRefused  Code = "refused"   // a safety check failed
+	CodeNoQuorum Code = "no-quorum" // the outcome is unknown; try again
 	CodeTimeout  Code = "timeout"
 	CodeBusy     Code = "busy" // too many requests at once
 	CodeFailed   Code = "failed"
 )
 
-// Error is a no, from a Daemon to the server, over the wire, and from a
-// Client to its caller.
+// Error is a rejected or failed request. A Daemon returns it, the server sends it as JSON, and the Client returns it
+// to its caller.
 type Error struct {
 	Code    Code          `json:"code"`
 	Message string        `json:"error"`
-	Guards  []model.Guard `json:"guards" tell:"always"` // those that do not pass, where refused
+	Guards  []model.Guard `json:"guards" tell:"always"` // for a refusal: the safety checks that did not pass
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -43,49 +43,66 @@ func (e *Error) guardIDs() []string {
 	return ids
 }
 
-// Refuse returns the refusal by the guards that do not pass.
+// Refuse returns a refusal that lists those of the safety checks that do not pass.
 func Refuse(guards []model.Guard) *Error {
 	failing := model.Failing(guards)
-	texts := make([]string, len(failing))
-	for i, g := range failing {
-		texts[i] = g.ID + ": " + g.Reason
+	reasons := make([]string, len(failing))
+	for i, guard := range failing {
+		reasons[i] = guard.ID + ": " + guard.Reason
 	}
+
 	noun := "guard"
 	if len(failing) > 1 {
 		noun = "guards"
 	}
-	return &Error{Code: CodeRefused, Guards: failing,
-		Message: fmt.Sprintf("refused by %d %s: %s", len(failing), noun, strings.Join(texts, "; "))}
+	return &Error{
+		Code:    CodeRefused,
+		Guards:  failing,
+		Message: fmt.Sprintf("refused by %d %s: %s", len(failing), noun, strings.Join(reasons, "; ")),
+	}
 }
 
-// Usage returns a complaint about the request itself.
+// Usage returns an error for an invalid request.
 func Usage(format string, args ...any) *Error {
 	return &Error{Code: CodeUsage, Message: fmt.Sprintf(format, args...)}
 }
 
-// toError finds the Error in what a Daemon returned.
+// toError converts any error of a Daemon into the Error that is sent to the client.
 func toError(err error) *Error {
-	var known *Error
+	var apiErr *Error
 	var refusal *model.Refusal
 	switch {
-	case errors.As(err, &known):
-		return known
+	case errors.As(err, &apiErr):
+		return apiErr
+
 	case errors.As(err, &refusal):
-		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: []model.Guard{
-			{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason, Hint: policy.GuardHint(refusal.Guard)}}}
+		guard := model.Guard{
+			ID:      refusal.Guard,
+			Verdict: model.Fail,
+			Reason:  refusal.Reason,
+			Hint:    policy.GuardHint(refusal.Guard),
+		}
+		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: []model.Guard{guard}}
+
 	case errors.Is(err, model.ErrNoQuorum):
-		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + noQuorumHint, Guards: []model.Guard{
-			{ID: "lease", Verdict: model.Unknown, Want: "a Raft leader", Reason: err.Error(), Hint: policy.GuardHint("lease")}}}
+		guard := model.Guard{
+			ID:      "lease",
+			Verdict: model.Unknown,
+			Want:    "a Raft leader",
+			Reason:  err.Error(),
+			Hint:    policy.GuardHint("lease"),
+		}
+		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + noQuorumHint, Guards: []model.Guard{guard}}
+
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: CodeTimeout, Message: err.Error()}
 	}
 	return &Error{Code: CodeFailed, Message: err.Error()}
 }
 
-// noQuorumHint is what ends that.
 const noQuorumHint = "start the unreachable sidecars (`resilver status`): quorum needs a majority of them"
 
-// httpStatus is the only place that turns an Error into HTTP.
+// httpStatus returns the HTTP status for the error's code.
 func (e *Error) httpStatus() int {
 	switch e.Code {
 	case CodeUsage:

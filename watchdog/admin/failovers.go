@@ -28,10 +28,10 @@ type AckDataLossResponse struct {
 	Failovers []model.Record `json:"failovers" tell:"always"`
 }
 
-// recentFailovers are the last failover, if it is recent, and all with an unacknowledged loss.
-func recentFailovers(group model.ConsensusState, now time.Time) []RecentFailover {
+// recentFailovers returns the last failover, if it is recent, and all failovers with an unacknowledged data loss.
+func recentFailovers(consensus model.ConsensusState, now time.Time) []RecentFailover {
 	var out []RecentFailover
-	for i, s := range group.Failovers {
+	for i, s := range consensus.Failovers {
 		recent := i == 0 && now.Sub(s.Failover.WritableAt.Time) < recentFailoverAge
 		if !recent && !s.Failover.NeedsAck() {
 			continue
@@ -47,14 +47,14 @@ func recentFailovers(group model.ConsensusState, now time.Time) []RecentFailover
 			NeedsAck:             s.Failover.NeedsAck(),
 		}
 		if shown.NeedsAck {
-			shown.Fix = recoveryStep(s, group.History) + "; then run `resilver ack --data-loss` on any node (steps: docs/after-failover.md)"
+			shown.Fix = recoveryStep(s, consensus.History) + "; then run `resilver ack --data-loss` on any node (steps: docs/after-failover.md)"
 		}
 		out = append(out, shown)
 	}
 	return out
 }
 
-// recoveryStep is the next step towards getting a failover's missing transactions back.
+// recoveryStep returns the operator's next step towards recovering the transactions that a failover lost.
 func recoveryStep(s state.RoleChange, history []model.Record) string {
 	const checkApplication = "check the application's last writes before the failover"
 

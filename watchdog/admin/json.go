@@ -12,140 +12,160 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Values go on the wire as the types that they are. A field's tag `tell` says how that differs from
-// the way in which it is stored, or sent to other sidecars:
+// API responses reuse the types that are stored or sent between sidecars. The options in a field's `tell` tag say how
+// its encoding in the API differs:
 //
-//   - always: it is written where it is empty, too: as null, a list as [].
-//   - "-": it is left out.
-//   - all: everybody may read it. What servers say may quote rows and statements, so that without
-//     this only numbers, times and truths are open: a text that is added later is not.
-//   - status, history, record: everybody is told in its place where more is said; plain: after
-//     the field Plain.
+//   - always: the field is included even if it is empty, as null, or as [] for a list.
+//   - "-": the field is omitted.
+//   - all: unauthenticated clients may read the field. Without this option they see only numbers, times and
+//     booleans, because text from a server may quote rows and statements. A new string field is thus private.
+//   - status, history, record: unauthenticated clients get a placeholder that says where the details are.
+//   - plain: unauthenticated clients get the struct's Plain field, followed by the "status" placeholder.
 //
 // A struct with a Message or Hint method also gets the field "words" or "cure". These are public, so they
 // must not quote a server.
 
-// OperatorJSON is a value as operators are told it.
+// OperatorJSON wraps a value so that it is encoded in full, for authenticated clients.
 func OperatorJSON(value any) json.Marshaler { return jsonView{value: reflect.ValueOf(value)} }
 
-// PublicJSON is a value as it is told to whoever has not proven who he is.
+// PublicJSON wraps a value so that it is encoded for unauthenticated clients, without the fields that are not public.
 func PublicJSON(value any) json.Marshaler {
 	return jsonView{value: reflect.ValueOf(value), public: true}
 }
 
-// placeholders is where the rest is told, in the place of what is left out.
+// placeholders replace a redacted string, and say where to find it. The key is the option in the field's tag.
 var placeholders = map[string]string{
 	"status":  "details are in `resilver status`, or on this page with a password (http.web_config)",
 	"history": "details are in `resilver history ID`, or on this page with a password (http.web_config)",
 	"record":  "see `resilver history ID`",
 }
 
+// jsonView encodes a value according to the tag options that are described at the top of this file.
 type jsonView struct {
 	value  reflect.Value
-	public bool
+	public bool // redact the fields that are not public
 }
 
 // MarshalJSON implements json.Marshaler.
-func (w jsonView) MarshalJSON() ([]byte, error) {
-	if !w.value.IsValid() {
+func (view jsonView) MarshalJSON() ([]byte, error) {
+	v := view.value
+	if !v.IsValid() {
 		return encode(nil)
 	}
-	switch v := w.value; v.Interface().(type) {
+
+	switch v.Interface().(type) {
 	case json.Marshaler, encoding.TextMarshaler, []byte:
-	default:
-		switch {
-		case v.Kind() == reflect.Pointer, v.Kind() == reflect.Interface:
-			return jsonView{v.Elem(), w.public}.MarshalJSON()
-		case v.Kind() == reflect.Struct:
-			return w.marshalStruct()
-		case v.Kind() == reflect.Slice && !v.IsNil():
-			list := make([]jsonView, v.Len())
-			for i := range list {
-				list[i] = jsonView{v.Index(i), w.public}
-			}
-			return encode(list)
-		}
+		return encode(v.Interface())
 	}
-	return encode(w.value.Interface())
+
+	switch {
+	case v.Kind() == reflect.Pointer, v.Kind() == reflect.Interface:
+		return jsonView{v.Elem(), view.public}.MarshalJSON()
+	case v.Kind() == reflect.Struct:
+		return view.marshalStruct()
+	case v.Kind() == reflect.Slice && !v.IsNil():
+		list := make([]jsonView, v.Len())
+		for i := range list {
+			list[i] = jsonView{v.Index(i), view.public}
+		}
+		return encode(list)
+	}
+	return encode(v.Interface())
 }
 
-// jsonField is one of a JSON object.
+// jsonField is a member of a JSON object.
 type jsonField struct {
 	name  string
 	value any
 }
 
-// marshalStruct writes a struct, its fields in their order.
-func (w jsonView) marshalStruct() ([]byte, error) {
+// marshalStruct encodes the fields in declaration order, followed by the results of the Message and Hint methods if
+// the struct has them.
+func (view jsonView) marshalStruct() ([]byte, error) {
 	var members []jsonField
-	for _, f := range reflect.VisibleFields(w.value.Type()) {
-		if m, written := w.encodeField(f); written {
-			members = append(members, m)
+	for _, field := range reflect.VisibleFields(view.value.Type()) {
+		if member, included := view.encodeField(field); included {
+			members = append(members, member)
 		}
 	}
-	if is, has := w.value.Interface().(interface{ Message() string }); has {
-		members = append(members, jsonField{"words", orNull(is.Message())})
+	if described, ok := view.value.Interface().(interface{ Message() string }); ok {
+		members = append(members, jsonField{"words", orNull(described.Message())})
 	}
-	if is, has := w.value.Interface().(interface{ Hint() string }); has {
-		members = append(members, jsonField{"cure", orNull(is.Hint())})
+	if hinted, ok := view.value.Interface().(interface{ Hint() string }); ok {
+		members = append(members, jsonField{"cure", orNull(hinted.Hint())})
 	}
+
 	var parts [][]byte
-	for _, m := range members {
-		value, err := encode(m.value)
+	for _, member := range members {
+		value, err := encode(member.value)
 		if err != nil {
 			return nil, err
 		}
-		parts = append(parts, append([]byte(`"`+m.name+`":`), value...))
+		parts = append(parts, append([]byte(`"`+member.name+`":`), value...))
 	}
 	return slices.Concat([]byte("{"), bytes.Join(parts, []byte(",")), []byte("}")), nil
 }
 
-// encodeField is one of a struct by its tags.
-func (w jsonView) encodeField(f reflect.StructField) (_ jsonField, written bool) {
-	name, omits, _ := strings.Cut(f.Tag.Get("json"), ",")
-	tell := strings.Split(f.Tag.Get("tell"), ",")
-	v, err := w.value.FieldByIndexErr(f.Index)
-	if err != nil || f.Anonymous || !f.IsExported() || name == "-" || tell[0] == "-" {
+// encodeField applies a struct field's tags. It returns the JSON member, or false if the field is omitted.
+func (view jsonView) encodeField(field reflect.StructField) (_ jsonField, included bool) {
+	name, omitOption, _ := strings.Cut(field.Tag.Get("json"), ",")
+	options := strings.Split(field.Tag.Get("tell"), ",")
+	v, err := view.value.FieldByIndexErr(field.Index)
+	if err != nil || field.Anonymous || !field.IsExported() || name == "-" || options[0] == "-" {
 		return jsonField{}, false
 	}
-	if w.public {
-		v = w.redact(v, tell)
+
+	if view.public {
+		v = view.redact(v, options)
 	}
-	m := jsonField{cmp.Or(name, f.Name), jsonView{v, w.public}}
-	empty := v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
-	switch always := slices.Contains(tell, "always"); {
-	case !empty:
-	case always && v.Kind() == reflect.Slice:
-		m.value = []any{}
-	case always:
-		m.value = nil
-	case omits != "":
-		return m, false
+	member := jsonField{cmp.Or(name, field.Name), jsonView{v, view.public}}
+
+	isCollection := v.Kind() == reflect.Slice || v.Kind() == reflect.Map
+	isEmpty := v.IsZero() || isCollection && v.Len() == 0
+	if !isEmpty {
+		return member, true
 	}
-	return m, true
+
+	if !slices.Contains(options, "always") {
+		return member, omitOption == ""
+	}
+	member.value = nil
+	if v.Kind() == reflect.Slice {
+		member.value = []any{}
+	}
+	return member, true
 }
 
-// redact is what everybody is told of a field.
-func (w jsonView) redact(v reflect.Value, tell []string) reflect.Value {
+// redact returns what unauthenticated clients see of a field with these tag options: the value itself, a placeholder,
+// or the zero value.
+func (view jsonView) redact(v reflect.Value, options []string) reflect.Value {
 	switch v.Interface().(type) {
 	case bool, int, int64, uint64, float64, *float64, state.Seconds, state.Stamp:
 		return v
 	}
-	switch how := tell[len(tell)-1]; {
-	case how == "all", v.IsZero():
+
+	visibility := options[len(options)-1]
+	switch {
+	case visibility == "all", v.IsZero():
 		return v
-	case how == "plain":
-		plain := w.value.FieldByName("Plain")
-		if plain.Len() == v.Len() { // nothing is quoted
+
+	case visibility == "plain":
+		plain := view.value.FieldByName("Plain")
+		if plain.Len() == v.Len() { // the field quotes no server
 			return plain
 		}
-		return reflect.ValueOf(strings.Join(slices.DeleteFunc([]string{plain.String(), placeholders["status"]}, func(part string) bool { return part == "" }), "; "))
-	case placeholders[how] != "":
-		return reflect.ValueOf(placeholders[how])
+		if plain.String() == "" {
+			return reflect.ValueOf(placeholders["status"])
+		}
+		return reflect.ValueOf(plain.String() + "; " + placeholders["status"])
+
+	case placeholders[visibility] != "":
+		return reflect.ValueOf(placeholders[visibility])
 	}
 	return reflect.Zero(v.Type())
 }
 
+// orNull returns a value that encodes an empty string as JSON null.
 func orNull(text string) any {
 	if text == "" {
 		return nil
@@ -153,11 +173,11 @@ func orNull(text string) any {
 	return text
 }
 
-// encode leaves it to whoever writes the answer whether signs of HTML are escaped.
+// encode returns value as JSON without escaping HTML characters. The encoder of the final response decides on that.
 func encode(value any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(value)
-	return b.Bytes(), err
+	var buf bytes.Buffer
+	encoder := json.NewEncoder(&buf)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(value)
+	return buf.Bytes(), err
 }

@@ -7,55 +7,55 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Nodes are the sidecars of the cluster, and those that were taken out of it.
+// Nodes lists the sidecars of the cluster, and those that were removed from it.
 type Nodes struct {
 	Nodes   []Member        `json:"nodes" tell:"always"`
-	Removed []model.Removal `json:"removed" tell:"always"` // the oldest first
+	Removed []model.Removal `json:"removed" tell:"always"` // oldest first
 }
 
-// Member is one sidecar.
+// Member describes one sidecar.
 type Member struct {
 	Name    string      `json:"name"`
 	Address string      `json:"address" tell:"always"` // host:port of its peer port
 	Alive   bool        `json:"alive"`
-	Since   state.Stamp `json:"since"`   // it is alive, or is not, as far as this node has seen it
-	Joined  bool        `json:"joined"`  // it is one of the group that grants the lease
-	Voter   bool        `json:"votes"`   // and counts for its majority
+	Since   state.Stamp `json:"since"`   // when this node last saw Alive change
+	Joined  bool        `json:"joined"`  // it is a member of the Raft cluster
+	Voter   bool        `json:"votes"`   // it counts towards the quorum
 	Arbiter bool        `json:"arbiter"` // it has no mysqld
 	Release string      `json:"release" tell:"always"`
-	// CertificateExpiry is null for one that was not met since this node's sidecar started.
+	// CertificateExpiry is zero if this sidecar has had no connection with it since it started.
 	CertificateExpiry state.Stamp `json:"certificate_ends"`
 }
 
-// RemoveRequest takes a node out of the cluster.
+// RemoveRequest removes a node from the cluster.
 type RemoveRequest struct {
 	Node  string `json:"node"`
-	Force bool   `json:"force"` // though it lives, or was never heard of
-	// MajorityLost has this node form a new group, without the node and the Others: nothing
-	// can be agreed on any more, as they are lost for good.
+	Force bool   `json:"force"` // even if the node is alive, or unknown
+	// MajorityLost makes this node form a new Raft cluster without Node and Others. It is for the case that they are
+	// permanently lost, so that there will never be a quorum again.
 	MajorityLost bool     `json:"majority_lost,omitempty"`
 	Others       []string `json:"others,omitempty"`
 }
 
 // KeyRequest asks for the gossip key.
 type KeyRequest struct {
-	New bool `json:"new"` // have the cluster change to another one first
+	New bool `json:"new"` // rotate the cluster's key first
 }
 
-// KeyResponse is where the gossip key is.
+// KeyResponse says where the gossip key is stored.
 type KeyResponse struct {
-	File string `json:"file"` // a key file, for the sidecar's user alone
+	File string `json:"file"` // readable only by the sidecar's user
 }
 
 // Nodes returns the sidecars of the cluster.
 func (c *Client) Nodes(ctx context.Context) (Nodes, error) { return get[Nodes](ctx, c, "nodes") }
 
-// RemoveNode takes a node out of the cluster.
+// RemoveNode removes a node from the cluster.
 func (c *Client) RemoveNode(ctx context.Context, r RemoveRequest) error {
 	return c.post(ctx, "node/remove", r, nil)
 }
 
-// GossipKey returns which file has the gossip key in force.
+// GossipKey returns the path of the file that holds the current gossip key.
 func (c *Client) GossipKey(ctx context.Context, r KeyRequest) (out KeyResponse, err error) {
 	err = c.post(ctx, "node/key", r, &out)
 	return out, err

@@ -14,27 +14,35 @@ type Plan struct {
 	Guards    []model.Guard     `json:"guards" tell:"always"`
 	Donors    []model.Candidate `json:"donors" tell:"always"`
 	Method    string            `json:"method" tell:"always"`
-	// RepairRows says that single rows are repaired first, and maybe nothing is copied.
+	// RepairRows means that row repair is tried first, which may make a clone unnecessary.
 	RepairRows bool `json:"repairs"`
-	// Flashback says that nothing is copied: what only this node has is archived and taken back.
+	// Flashback means that the errant transactions are archived and rolled back instead of cloning.
 	Flashback bool     `json:"rewinds"`
 	Estimate  Estimate `json:"estimate"`
 	Warnings  []string `json:"warnings" tell:"always"`
 }
 
-// Estimate is what a rebuild is expected to take; nil is unknown. The copy goes by the cluster's
-// last rebuild that healed or drill that passed, the outage by the last that healed.
+// Estimate is the expected cost of a rebuild; nil fields are unknown. The clone time is based on the cluster's last
+// successful rebuild or drill, and the downtime on its last successful rebuild.
 type Estimate struct {
 	Bytes         *int64   `json:"bytes"`
 	CopySeconds   *float64 `json:"copy_seconds"`
 	OutageSeconds *float64 `json:"outage_seconds"`
 }
 
-// PlanOf puts a decision on the wire.
-func PlanOf(node string, diag state.Diagnosis, d model.Decision, e Estimate) Plan {
+// PlanOf converts a policy decision into its API form.
+func PlanOf(node string, diagnosis state.Diagnosis, decision model.Decision, estimate Estimate) Plan {
 	return Plan{
-		Node: node, Diagnosis: diag,
-		Remedy: d.Remedy, WouldAct: d.WouldAct, Guards: d.Guards, Donors: d.Donors,
-		Method: d.Method, RepairRows: d.RepairRows, Flashback: d.Flashback, Estimate: e, Warnings: d.Warnings,
+		Node:       node,
+		Diagnosis:  diagnosis,
+		Remedy:     decision.Remedy,
+		WouldAct:   decision.WouldAct,
+		Guards:     decision.Guards,
+		Donors:     decision.Donors,
+		Method:     decision.Method,
+		RepairRows: decision.RepairRows,
+		Flashback:  decision.Flashback,
+		Estimate:   estimate,
+		Warnings:   decision.Warnings,
 	}
 }

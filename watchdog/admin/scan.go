@@ -6,21 +6,21 @@ import (
 	"resilver/watchdog/model"
 )
 
-// ScanRequest has a replica's tables compared with the primary's now.
+// ScanRequest asks a replica to compare its tables with the primary's now.
 type ScanRequest struct {
-	Tables []model.TableName `json:"tables"` // none: all
-	// RemoveExtra has rows removed that only this replica has.
+	Tables []model.TableName `json:"tables"` // empty for all
+	// RemoveExtra deletes rows that only this replica has.
 	RemoveExtra bool `json:"remove_surplus"`
-	// Stop ends what was asked for, and begins nothing.
+	// Stop cancels the requested scan instead of starting one.
 	Stop bool `json:"stop,omitempty"`
 }
 
-// Scan returns how far the node's rows were compared with the primary's.
+// Scan returns the progress of comparing the node's rows with the primary's.
 func (c *Client) Scan(ctx context.Context) (model.ScanStatus, error) {
 	return get[model.ScanStatus](ctx, c, "scan")
 }
 
-// BeginScan has tables compared, and returns at once.
+// BeginScan starts or stops a comparison of tables, and returns without waiting for it.
 func (c *Client) BeginScan(ctx context.Context, r ScanRequest) (out model.ScanStatus, err error) {
 	err = c.post(ctx, "scan", r, &out)
 	return out, err

@@ -2,27 +2,28 @@ package admin
 
 import "context"
 
-// Secrets are those that the nodes of a cluster of containers have, by fingerprints.
+// Secrets lists the cluster secrets that each container has, by fingerprint.
 type Secrets struct {
-	Nodes    []NodeSecrets `json:"nodes" tell:"always"` // the one that answers first
+	Nodes    []NodeSecrets `json:"nodes" tell:"always"` // the responding node is first
 	Findings []Finding     `json:"findings" tell:"always"`
 }
 
-// NodeSecrets are those of one node.
+// NodeSecrets lists the cluster secrets of one node.
 type NodeSecrets struct {
 	Name      string `json:"name"`
 	Arbiter   bool   `json:"arbiter,omitempty"`
-	Reachable bool   `json:"there"`              // its sidecar has shown a certificate just now
-	Active    string `json:"uses" tell:"always"` // null: it is away, or uses one that is not valid here
-	// Valid are those that it is known to accept, the oldest first.
+	Reachable bool   `json:"there"` // its sidecar has just presented a certificate
+	// Active is the secret that it uses; empty if it is unreachable, or uses one that this node does not accept.
+	Active string `json:"uses" tell:"always"`
+	// Valid are the secrets that it is known to accept, oldest first.
 	Valid []string `json:"valid" tell:"always"`
-	// Pending is what is still made of an ended one there.
+	// Pending lists the credentials on that node that are still derived from a revoked secret.
 	Pending []string `json:"pending" tell:"always"`
 }
 
-// RevokeSecretsRequest ends all secrets but the newest.
+// RevokeSecretsRequest revokes all cluster secrets but the newest.
 type RevokeSecretsRequest struct {
-	Force bool `json:"force"` // whoever is shut out by it
+	Force bool `json:"force"` // even if that locks out a node
 }
 
 // Secrets asks all nodes which secrets they have.
@@ -30,7 +31,7 @@ func (c *Client) Secrets(ctx context.Context) (Secrets, error) {
 	return get[Secrets](ctx, c, "secret")
 }
 
-// RevokeOldSecrets returns once the old secrets are ended at the node that is asked; the others follow.
+// RevokeOldSecrets returns once this node has revoked the old secrets. The other nodes revoke them soon afterwards.
 func (c *Client) RevokeOldSecrets(ctx context.Context, r RevokeSecretsRequest) (out Secrets, err error) {
 	err = c.post(ctx, "secret/end", r, &out)
 	return out, err

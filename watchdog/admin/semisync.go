@@ -8,7 +8,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// SemiSyncState says what policy.semi_sync currently does for commits.
+// SemiSyncState says how well policy.semi_sync currently protects commits.
 type SemiSyncState string
 
 // The values of SemiSyncState.
@@ -69,7 +69,8 @@ func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked 
 	return s
 }
 
-// CheckAgainst withdraws the recorded protection unless the server that takes the writes confirms it. s may be nil.
+// CheckAgainst downgrades a "protected" state, which comes from the Raft record, unless the report of the writable
+// primary confirms it. s may be nil.
 func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 	if !s.Is(SemiSyncProtected) {
 		return
@@ -83,6 +84,7 @@ func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 	}
 }
 
+// inactiveSemiSync returns the status while resilver does not manage semi-sync, or nil in manual mode.
 func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *SemiSync {
 	if policy == state.SemiSyncManual {
 		return nil
@@ -97,8 +99,8 @@ func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *S
 	return s
 }
 
-func (s *SemiSync) setState(now SemiSyncState, text string) {
-	s.State = now
+func (s *SemiSync) setState(newState SemiSyncState, text string) {
+	s.State = newState
 	s.Summary = "semi-sync: " + string(s.Mode) + "; " + text
 }
 

@@ -26,7 +26,7 @@ const (
 	dirMode = 0o751
 )
 
-// socketMode keeps other users from connecting unless some of them are authorized.
+// socketMode returns a mode that lets other users connect only if some of them are authorized.
 func (a access) socketMode() fs.FileMode {
 	isNotRoot := func(entry string) bool { return entry != "root" && entry != "0" }
 	if slices.ContainsFunc(slices.Concat(a.readers, a.writers), isNotRoot) {
@@ -35,8 +35,7 @@ func (a access) socketMode() fs.FileMode {
 	return privateSocketMode
 }
 
-// listen binds the socket. One that is there is replaced only if no process answers
-// at it.
+// listen binds the socket. It replaces an existing socket only if no process listens on it.
 func listen(path string, mode fs.FileMode) (*net.UnixListener, error) {
 	if err := prepareDir(filepath.Dir(path)); err != nil {
 		return nil, err
@@ -44,33 +43,36 @@ func listen(path string, mode fs.FileMode) (*net.UnixListener, error) {
 	if err := checkReplaceable(path); err != nil {
 		return nil, err
 	}
-	l, err := unixhttp.Listen(path, mode)
+
+	listener, err := unixhttp.Listen(path, mode)
 	if err != nil {
 		return nil, fmt.Errorf("listen on the admin socket %s: %w", path, err)
 	}
-	return l, nil
+	return listener, nil
 }
 
-// prepareDir makes the directory where there is none, and refuses one in which
-// others could put a socket of theirs in this one's place.
+// prepareDir creates the socket's directory if it is missing. It rejects a directory in which other users could
+// replace the socket with their own.
 func prepareDir(dir string) error {
 	info, err := os.Stat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := os.MkdirAll(dir, dirMode); err != nil {
 			return fmt.Errorf("create the admin socket's directory: %w", err)
 		}
-		return os.Chmod(dir, dirMode) // whatever the umask
+		return os.Chmod(dir, dirMode) // MkdirAll applies the umask
 	}
 	if err != nil {
 		return fmt.Errorf("check the admin socket's directory: %w", err)
 	}
-	if info.Mode().Perm()&0o002 != 0 && info.Mode()&os.ModeSticky == 0 {
+
+	worldWritable := info.Mode().Perm()&0o002 != 0
+	if worldWritable && info.Mode()&os.ModeSticky == 0 {
 		return fmt.Errorf("the admin socket's directory %s is world-writable: run `chmod o-w %s`", dir, quote.Shell(dir))
 	}
 	return nil
 }
 
-// checkReplaceable says whether path may be replaced.
+// checkReplaceable returns an error unless path is missing, or is a socket on which no process listens.
 func checkReplaceable(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -82,19 +84,20 @@ func checkReplaceable(path string) error {
 	if info.Mode().Type() != os.ModeSocket {
 		return fmt.Errorf("%s exists and is not a socket: move it away, or choose another admin.socket", path)
 	}
-	c, err := (&net.Dialer{Timeout: time.Second}).DialContext(context.Background(), "unix", path)
+
+	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(context.Background(), "unix", path)
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil {
-		_ = c.Close()
-		return fmt.Errorf("another sidecar answers at %s: stop it first, or choose another admin.socket", path)
+	if err != nil {
+		return fmt.Errorf("ask who listens at %s: %w", path, err)
 	}
-	return fmt.Errorf("ask who listens at %s: %w", path, err)
+	_ = conn.Close()
+	return fmt.Errorf("another sidecar answers at %s: stop it first, or choose another admin.socket", path)
 }
 
-// isSameFile says whether path is still the file that info describes.
+// isSameFile reports whether path is still the file that info describes.
 func isSameFile(path string, info os.FileInfo) bool {
-	now, err := os.Lstat(path)
-	return err == nil && info != nil && os.SameFile(now, info)
+	current, err := os.Lstat(path)
+	return err == nil && info != nil && os.SameFile(current, info)
 }

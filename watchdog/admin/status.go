@@ -10,59 +10,58 @@ import (
 )
 
 // A field of `resilver status` is declared here, filled by cmd/internal/sidecar/status.go, and printed
-// by cmd/internal/cli/status_text.go. The status page shows it without a password as its tag says: see
-// wire.go.
+// by cmd/internal/cli/status_text.go. Its tag says whether the status page shows it without a password; see
+// json.go.
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
 	Cluster  string           `json:"cluster" tell:"all"`
-	Node     string           `json:"node" tell:"all"` // the one that answers
+	Node     string           `json:"node" tell:"all"` // the responding node
 	Time     state.Stamp      `json:"time"`
-	Leader   string           `json:"leader" tell:"always,all"` // raft's
+	Leader   string           `json:"leader" tell:"always,all"` // the Raft leader
 	Nodes    []NodeStatus     `json:"nodes" tell:"always,all"`  // the data nodes
 	Arbiters []ArbiterStatus  `json:"arbiters" tell:"always,all"`
 	Lease    *model.LeaseInfo `json:"lease" tell:"all"`
 	// RepairLease is held by a node that repairs rows while another holds Lease; absent otherwise.
 	RepairLease *model.LeaseInfo `json:"repair_lease,omitempty" tell:"all"`
-	// Paused is the pause that matters most here: the cluster's, this node's,
-	// another's. Pauses are all of them.
+	// Paused is the most relevant of Pauses: the cluster's, else this node's, else another node's.
 	Paused  *model.Pause  `json:"paused" tell:"all"`
 	Pauses  []model.Pause `json:"pauses" tell:"always,all"`
 	Breaker model.Breaker `json:"breaker" tell:"all"`
 	Quorum  bool          `json:"quorum"` // without it nothing can be rebuilt
-	// NeverSeen are the gossip addresses of nodes that were not heard since this sidecar started;
-	// until the cluster has formed, those of cluster.join.
+	// NeverSeen are the gossip addresses of nodes that have not responded since this sidecar started.
+	// Until the cluster has formed, they are the addresses in cluster.join.
 	NeverSeen []string `json:"unheard" tell:"always,all"`
-	// IsolatedSince is since when no leader, or no other node, answers this one; null
-	// while it is in touch. Reachable and Unreachable are the others then.
+	// IsolatedSince is when this node lost contact with the leader or with all other nodes; null while it has contact.
+	// Reachable and Unreachable list the other nodes while it is set.
 	IsolatedSince state.Stamp `json:"cut_off_since"`
 	Reachable     []string    `json:"reached" tell:"always,all"`
 	Unreachable   []string    `json:"unreached" tell:"always,all"`
-	// LeaseUnknownSince is when the last lease that was heard of must have expired,
-	// where no leader says what came after it.
+	// LeaseUnknownSince is when the last known lease must have expired. It is set while no leader can say whether
+	// another lease has followed.
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
-	// Refused is why the others let this node in no more, as after its removal, or why its log is of
-	// no use; null while they do.
+	// Refused says why the other nodes reject this one, for example after its removal, or why its Raft log is
+	// unusable. It is null for a working member.
 	Refused string `json:"refused" tell:"always"`
 	// AwaitingUpgrade are the nodes whose sidecars do not know the rules of this release yet.
 	AwaitingUpgrade []string `json:"awaited" tell:"always"`
-	// Downgraded are those that have gone back to an earlier release, and take no part in the group.
+	// Downgraded are the nodes that went back to an earlier release, and are therefore excluded from Raft.
 	Downgraded []string `json:"kept_out" tell:"always"`
-	// Writes is where load balancers send writes; null where an older sidecar answers.
+	// Writes is where load balancers send writes; null in the response of an older sidecar.
 	Writes *state.Writes `json:"writes" tell:"all"`
-	// FailoverSeconds is after how long a silent primary is failed over; null: it is not.
+	// FailoverSeconds is how long the primary must be unreachable before a failover; null if failover is off.
 	FailoverSeconds *float64 `json:"failover_seconds"`
-	// Failover is the primary's forecast of one; null without automatic failover, or without a primary.
+	// Failover is the primary's assessment of whether a failover would succeed; null without automatic failover, or without a primary.
 	Failover *state.Readiness `json:"failover" tell:"all"`
 	// SemiSync is null with policy.semi_sync: manual.
 	SemiSync *SemiSync `json:"semi_sync" tell:"all"`
 	// Exceptions qualify what Failover and SemiSync promise; absent if there are none.
 	Exceptions state.Exceptions `json:"exceptions,omitzero"`
-	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
-	// not known to be the cluster's; null for all others.
+	// FirstStart says what will happen to this node's server if it has no data yet, or data that are not known to
+	// be the cluster's. It is null otherwise.
 	FirstStart *policy.FirstStart `json:"first_start"`
-	// Secret is what is amiss with the secret of a cluster of containers, or under way; a finding
-	// that fails says that this node's is not the group's.
+	// Secret lists problems with the secret of a cluster of containers, and a rotation in progress. A failing
+	// finding means that this node's secret is not the cluster's.
 	Secret []Finding `json:"secret" tell:"always"`
 	// Certificates are the certificates and CAs that have expired or soon will; absent if there are none.
 	Certificates []CertificateWarning `json:"certificates,omitempty" tell:"all"`
@@ -79,29 +78,29 @@ type NodeStatus struct {
 	Name    string       `json:"name" tell:"all"`
 	Address string       `json:"address" tell:"always,all"` // of its mysqld, host:port
 	Role    state.Role   `json:"role" tell:"all"`
-	Source  string       `json:"source" tell:"always,all"` // the node that it replicates from, or the address of one that is none of the cluster
+	Source  string       `json:"source" tell:"always,all"` // the node that it replicates from, or the address of an external source
 	Health  state.Health `json:"health" tell:"all"`
 	Reason  state.ID     `json:"reason" tell:"always,all"`
-	// Sentences say in one line what its Conditions and its Outlook are. Of a node of an earlier
-	// release they may be all that is told.
+	// Description sums up Conditions and Outlook in a line each. A node of an earlier release may report nothing
+	// else.
 	state.Description
-	Conditions   []state.Condition `json:"conditions" tell:"always,all"` // the gravest first
-	Outlook      []state.Condition `json:"outlook" tell:"always,all"`    // what becomes of it; its cure comes first
-	LagSeconds   *float64          `json:"lag_seconds"`                  // how old its data are; null: not known
+	Conditions   []state.Condition `json:"conditions" tell:"always,all"` // most severe first
+	Outlook      []state.Condition `json:"outlook" tell:"always,all"`    // what will happen next; its hint takes precedence
+	LagSeconds   *float64          `json:"lag_seconds"`                  // the age of its data; null if unknown
 	GTIDExecuted string            `json:"gtid_executed" tell:"always,all"`
 	Version      string            `json:"version" tell:"always,all"`
 	DonorState   DonorState        `json:"donor_state" tell:"all"`
 	Rebuild      *state.Progress   `json:"rebuild" tell:"all"`
 	Drill        *DrillStatus      `json:"drill" tell:"all"` // the last that passed or failed
-	// RowsVerifiedAt is since when all rows of a replica are known to be the primary's, but for those of
-	// tables that are left out; null: they are not.
+	// RowsVerifiedAt is the time as of which all of a replica's rows, except in skipped tables, are verified to match
+	// the primary's. It is null if they are not verified.
 	RowsVerifiedAt state.Stamp `json:"rows_proven"`
-	Rows           *RowsStatus `json:"rows" tell:"all"` // of the node that answers, where its rows are compared
-	// ThreadHolders says for what resilver holds each replication thread.
+	Rows           *RowsStatus `json:"rows" tell:"all"` // only for the responding node, if scanning is enabled
+	// ThreadHolders names the operation for which resilver has stopped each replication thread.
 	ThreadHolders state.ThreadHolders `json:"threads_held_for" tell:"all"`
 }
 
-// ArbiterStatus is a node of a Status that has no mysqld.
+// ArbiterStatus describes an arbiter, a node without a mysqld.
 type ArbiterStatus struct {
 	Name    string       `json:"name" tell:"all"`
 	Address string       `json:"address" tell:"always,all"` // of its gossip port
@@ -120,7 +119,7 @@ func ArbiterOf(n state.NodeView, maxAge time.Duration) ArbiterStatus {
 	return s
 }
 
-// DonorState says whether a node is being copied from.
+// DonorState says whether a node is the donor of a running clone.
 type DonorState string
 
 // The donor states.
@@ -129,91 +128,130 @@ const (
 	DonorBackuping DonorState = "BACKUPING"
 )
 
-// RowsStatus is what of a replica's rows is compared with the primary's.
+// RowsStatus summarizes the comparison of a replica's rows with the primary's.
 type RowsStatus struct {
 	Oldest       string               `json:"oldest" tell:"always"` // the table that was compared longest ago, or never
 	Overdue      bool                 `json:"overdue"`
-	Skipped      []model.SkippedTable `json:"left_out" tell:"always"` // are not compared: the first ten
-	SkippedCount int                  `json:"omitted"`                // how many these are in all
+	Skipped      []model.SkippedTable `json:"left_out" tell:"always"` // the first ten tables that are not compared
+	SkippedCount int                  `json:"omitted"`                // the number of such tables
 }
 
-// DrillStatus is how a node's last drill or backup ended.
+// DrillStatus describes the outcome of a node's last drill or backup.
 type DrillStatus struct {
 	ID      string       `json:"id" tell:"all"`
 	Trigger string       `json:"trigger" tell:"all"`
 	Outcome model.Result `json:"outcome" tell:"all"`
 	Ended   state.Stamp  `json:"ended"`
 	Error   string       `json:"error" tell:"always,history"`
-	Hint    string       `json:"cure" tell:"always,all"` // where more is told of one that failed
+	Hint    string       `json:"cure" tell:"always,all"` // the next step after a failure
 }
 
-// StatusOf puts what raft holds on the wire; Nodes are added by the caller.
-func StatusOf(cluster, node string, now state.Stamp, l model.ConsensusState) Status {
+// StatusOf returns a Status with the fields that come from the Raft state. The caller adds Nodes and the rest.
+func StatusOf(cluster, node string, now state.Stamp, consensus model.ConsensusState) Status {
 	return Status{
-		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.ActiveLease(), RepairLease: l.RepairLease,
-		Paused: mostRelevantPause(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.ExpiredAt,
-		AwaitingUpgrade: l.AwaitingUpgrade, Downgraded: l.Downgraded, RecentFailovers: recentFailovers(l, now.Time),
-		Exceptions: l.Primary.Exceptions(),
+		Cluster:           cluster,
+		Node:              node,
+		Time:              now,
+		Leader:            consensus.Leader,
+		Quorum:            consensus.Quorum,
+		Lease:             consensus.ActiveLease(),
+		RepairLease:       consensus.RepairLease,
+		Paused:            mostRelevantPause(consensus.Pauses, node),
+		Pauses:            consensus.Pauses,
+		Breaker:           consensus.Breaker,
+		LeaseUnknownSince: consensus.ExpiredAt,
+		AwaitingUpgrade:   consensus.AwaitingUpgrade,
+		Downgraded:        consensus.Downgraded,
+		RecentFailovers:   recentFailovers(consensus, now.Time),
+		Exceptions:        consensus.Primary.Exceptions(),
 	}
 }
 
-// NodeOf puts a node's report on the wire. Lease is the one in force, which
-// alone says who is being copied from.
-func NodeOf(n state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatus {
-	s := NodeStatus{
-		Name: n.Node, Address: n.SQLAddress, Role: role, Health: n.Health, Reason: n.Reason, Description: n.Describe(), Conditions: n.Conditions, Outlook: n.Outlook,
-		LagSeconds: n.LagSeconds, GTIDExecuted: n.Executed, Version: n.Version,
-		DonorState: DonorNone, Rebuild: n.Progress, RowsVerifiedAt: n.RowsVerifiedAt, ThreadHolders: n.ThreadHolders,
+// NodeOf converts a node's report into its API form. lease is the active lease, or nil. It alone determines whether
+// the node is shown as a donor.
+func NodeOf(node state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatus {
+	status := NodeStatus{
+		Name:           node.Node,
+		Address:        node.SQLAddress,
+		Role:           role,
+		Health:         node.Health,
+		Reason:         node.Reason,
+		Description:    node.Describe(),
+		Conditions:     node.Conditions,
+		Outlook:        node.Outlook,
+		LagSeconds:     node.LagSeconds,
+		GTIDExecuted:   node.Executed,
+		Version:        node.Version,
+		DonorState:     DonorNone,
+		Rebuild:        node.Progress,
+		RowsVerifiedAt: node.RowsVerifiedAt,
+		ThreadHolders:  node.ThreadHolders,
 	}
-	if lease != nil && lease.Donor == n.Node {
-		s.DonorState = DonorBackuping
+
+	if lease != nil && lease.Donor == node.Node {
+		status.DonorState = DonorBackuping
 	}
-	if s.Health == "" {
-		s.Health = state.HealthUnknown
+	if status.Health == "" {
+		status.Health = state.HealthUnknown
 	}
-	return s
+	return status
 }
 
-// DrillOf puts the node's last drill in history on the wire, nil for none.
+// DrillOf returns the node's last drill or backup in history, or nil if there is none.
 func DrillOf(history []model.Record, node string) *DrillStatus {
-	r := model.LastDrill(history, node)
-	if r == nil {
+	record := model.LastDrill(history, node)
+	if record == nil {
 		return nil
 	}
-	d := &DrillStatus{ID: r.ID, Trigger: r.Trigger, Outcome: r.Outcome, Ended: r.Ended, Error: r.Error}
-	if r.Outcome == model.Failed {
-		d.Hint = r.NextAction()
+
+	status := &DrillStatus{
+		ID:      record.ID,
+		Trigger: record.Trigger,
+		Outcome: record.Outcome,
+		Ended:   record.Ended,
+		Error:   record.Error,
 	}
-	return d
+	if record.Outcome == model.Failed {
+		status.Hint = record.NextAction()
+	}
+	return status
 }
 
-// RowsOf puts on the wire what of this node's rows is compared, nil where nothing is.
-func RowsOf(is model.ScanStatus) *RowsStatus {
-	if is.DisabledReason != "" {
+// RowsOf summarizes the row scan for `resilver status`. It returns nil if scanning is disabled.
+func RowsOf(scan model.ScanStatus) *RowsStatus {
+	const maxListed = 10
+
+	if scan.DisabledReason != "" {
 		return nil
 	}
-	return &RowsStatus{Oldest: is.Oldest, Overdue: is.Overdue, Skipped: is.Skipped[:min(len(is.Skipped), 10)], SkippedCount: len(is.Skipped)}
+	return &RowsStatus{
+		Oldest:       scan.Oldest,
+		Overdue:      scan.Overdue,
+		Skipped:      scan.Skipped[:min(len(scan.Skipped), maxListed)],
+		SkippedCount: len(scan.Skipped),
+	}
 }
 
+// mostRelevantPause returns the pause of the whole cluster, else that of node, else any other, else nil.
 func mostRelevantPause(pauses []model.Pause, node string) *model.Pause {
 	if len(pauses) == 0 {
 		return nil
 	}
-	of := func(node string) int {
-		return slices.IndexFunc(pauses, func(p model.Pause) bool { return p.Node == node })
+
+	for _, scope := range []string{"", node} {
+		if i := slices.IndexFunc(pauses, func(p model.Pause) bool { return p.Node == scope }); i >= 0 {
+			return &pauses[i]
+		}
 	}
-	if i := of(""); i >= 0 {
-		return &pauses[i]
-	}
-	return &pauses[max(0, of(node))]
+	return &pauses[0]
 }
 
-// Primary names the node that the group holds for the primary; null before there is one.
+// Primary names the primary that is recorded in Raft. Node is empty until there is one.
 type Primary struct {
 	Node string `json:"node" tell:"always"`
 }
 
-// Lease is what this node's copy of the group's document says.
+// Lease is the response of `resilver lease`: the lease and related fields from this node's copy of the Raft state.
 type Lease struct {
 	ClusterID string           `json:"cluster_id" tell:"always"`
 	Quorum    bool             `json:"quorum"`
@@ -229,16 +267,26 @@ type Lease struct {
 	LeaseUnknownSince state.Stamp      `json:"lease_unknown_since"`
 }
 
-func newLease(l model.ConsensusState) Lease {
+func newLease(consensus model.ConsensusState) Lease {
 	return Lease{
-		ClusterID: l.ClusterID, Quorum: l.Quorum, Leader: l.Leader, Lease: l.ActiveLease(), RepairLease: l.RepairLease,
-		Pauses: l.Pauses, Breaker: l.Breaker, LastToken: l.LastToken,
-		Voters: l.Voters, Applied: l.Applied, LeaseUnknownSince: l.ExpiredAt,
+		ClusterID:         consensus.ClusterID,
+		Quorum:            consensus.Quorum,
+		Leader:            consensus.Leader,
+		Lease:             consensus.ActiveLease(),
+		RepairLease:       consensus.RepairLease,
+		Pauses:            consensus.Pauses,
+		Breaker:           consensus.Breaker,
+		LastToken:         consensus.LastToken,
+		Voters:            consensus.Voters,
+		Applied:           consensus.Applied,
+		LeaseUnknownSince: consensus.ExpiredAt,
 	}
 }
 
-// HistoryOf are records as history shows them. Steps and guards of a rebuild under way are known on
-// its own node alone. Cures without a copy have no donor, and those of a silent sidecar are missing.
+// HistoryOf returns a copy of records for `resilver history`, with each Outcome set to the result that is displayed.
+//
+// The steps and safety checks of a running rebuild are known only on its own node. Records of recovery actions without
+// a clone have no donor, and are missing for unreachable sidecars.
 func HistoryOf(records []model.Record) []model.Record {
 	out := append([]model.Record{}, records...)
 	for i := range out {

@@ -21,7 +21,7 @@ const (
 	ClusterUnknown  ClusterState = "unknown" // clients may be committing, but no primary is confirmed
 )
 
-// Verdict is what `resilver status` and the status page begin with. It quotes no server.
+// Verdict is the headline of `resilver status` and the status page. It contains no text from a server, so it is public.
 type Verdict struct {
 	State   ClusterState `json:"state" tell:"all"`
 	Summary string       `json:"summary" tell:"all"`
@@ -29,10 +29,12 @@ type Verdict struct {
 	Failover string `json:"failover" tell:"all"`
 }
 
-// VerdictOf judges a status, which may come from a sidecar of an older release.
+// VerdictOf sums up a status, which may come from a sidecar of an older release.
 func VerdictOf(s Status) Verdict {
 	v := Verdict{State: ClusterNoWrites, Failover: s.failoverSummary()}
-	writes, loss, problems := s.writes(), s.unacknowledgedLoss(), s.problems()
+	writes := s.writes()
+	loss := s.unacknowledgedLoss()
+	problems := s.problems()
 
 	switch {
 	case writes.Starting:
@@ -63,7 +65,7 @@ func VerdictOf(s Status) Verdict {
 	return v
 }
 
-// writes falls back on the roles for a sidecar that is too old to report where writes go.
+// writes returns where client writes go. For a sidecar that is too old to report that, it is derived from the roles.
 func (s *Status) writes() state.Writes {
 	if s.Writes != nil {
 		return *s.Writes
@@ -76,7 +78,7 @@ func (s *Status) writes() state.Writes {
 	return state.Writes{}
 }
 
-// unacknowledgedLoss names the worst such loss, if there is one.
+// unacknowledgedLoss returns one phrase for the worst unacknowledged data loss of a failover, or nil if there is none.
 func (s *Status) unacknowledgedLoss() (problem []string) {
 	for _, f := range s.RecentFailovers {
 		switch {
@@ -89,7 +91,7 @@ func (s *Status) unacknowledgedLoss() (problem []string) {
 	return problem
 }
 
-// problems names in a few words each thing that keeps the cluster from being healthy now.
+// problems returns a short phrase for each reason why the cluster is not healthy.
 func (s *Status) problems() []string {
 	var out []string
 	add := func(applies bool, problem string) {
@@ -132,37 +134,38 @@ func (s *Status) pausedNodes() string {
 	return strings.Join(slices.Compact(names), ", ")
 }
 
-// problem completes a sentence that begins with the node's name; empty if it has none.
+// problem returns the node's main problem as a phrase that follows its name, such as "is down". It is empty if there is
+// none.
 func (n *NodeStatus) problem() string {
-	is := state.State{Conditions: n.Conditions}
+	health := state.State{Conditions: n.Conditions}
 	switch {
 	case n.Health == state.HealthRebuilding:
 		return "is being rebuilt"
-	case is.Has(state.SidecarUnreachable): // the other conditions are those of its last report
+	case health.Has(state.SidecarUnreachable): // the other conditions are those of its last report
 		return "is unreachable"
-	case is.Has(state.Restarting):
+	case health.Has(state.Restarting):
 		return "is restarting"
 	case n.Health == state.HealthCatchingUp:
 		return "is catching up"
-	case is.Has(state.Starting), is.Has(state.NoData):
+	case health.Has(state.Starting), health.Has(state.NoData):
 		return "is starting"
-	case is.Is(state.Dead):
+	case health.Is(state.Dead):
 		return "is down"
-	case is.Has(state.FormerPrimary):
+	case health.Has(state.FormerPrimary):
 		return "has not rejoined"
 	case n.Reason == state.SemiSyncWait:
 		return "is waiting for semi-sync"
 	case n.Reason == state.Recovering:
 		return "is recovering"
-	case is.Has(state.NotReplicating), is.Is(state.ThreadFault):
+	case health.Has(state.NotReplicating), health.Is(state.ThreadFault):
 		return "is not replicating"
 	case n.Health == state.HealthLagging:
 		return "is lagging"
 	case n.Health != state.HealthHealthy:
 		return fmt.Sprintf("is unhealthy (%s)", cmp.Or(string(n.Reason), "state unknown"))
-	case is.Has(state.Offline):
+	case health.Has(state.Offline):
 		return "is in offline_mode"
-	case is.Has(state.ConnectionsExhausted):
+	case health.Has(state.ConnectionsExhausted):
 		return "has too many connections"
 	case n.Reason == state.WarmingUp:
 		return "is warming up"
@@ -174,8 +177,8 @@ func (n *NodeStatus) problem() string {
 	return ""
 }
 
-// failoverSummary contains "failover:" only while automatic failover is active. The manual tells
-// operators to wait for that prefix to appear or disappear.
+// failoverSummary describes whether automatic failover is on and ready. The text contains "failover:" only while it is
+// active, because the manual tells operators to wait for that prefix to appear or disappear.
 func (s *Status) failoverSummary() string {
 	if s.FailoverSeconds == nil {
 		return "automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)"

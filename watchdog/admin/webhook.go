@@ -8,7 +8,7 @@ type WebhookTest struct {
 	Node string `json:"node"` // the sender
 }
 
-// TestWebhook has the node send a test message to its webhook.
+// TestWebhook makes the node send a test message to its webhook.
 func (c *Client) TestWebhook(ctx context.Context) (out WebhookTest, err error) {
 	err = c.post(ctx, "webhook/test", struct{}{}, &out)
 	return out, err
