@@ -14,13 +14,13 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// accounts are the statements that the server itself runs at each start, so that no password
+// accountStatements are the statements that the server itself runs at each start, so that no password
 // of an administrator is needed. They are of this server alone, and change nothing where all
 // is there. A server that is to get a copy has nothing but what it needs for that. Only the
 // first primary makes the replication account; from then on the sidecar keeps it, see package
 // accounts.
-func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) ([]string, error) {
-	who := install.Accounts{Flavor: s.flavor, Version: s.version, Sidecar: "root", Mysqld: usualUser}
+func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ envLookup) ([]string, error) {
+	who := install.Accounts{Flavor: s.flavor, Version: s.version, Sidecar: "root", Mysqld: mysqlUser}
 	if cfg.MySQL.PasswordFile != "" {
 		var err error
 		if who.Password, err = secret.FromFile(cfg.MySQL.PasswordFile); err != nil {
@@ -50,32 +50,32 @@ func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) 
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, s.replicationAccount(password)...)
+		out = append(out, s.replicationAccountStatements(password)...)
 	}
-	if phase == boot.PhaseBootstrapped && entrypointOf(environ) == "" {
-		first, err := firstAccounts(s.flavor, environ)
+	if phase == boot.PhaseBootstrapped && findEntrypoint(environ) == "" {
+		first, err := initialAccountStatements(s.flavor, environ)
 		return mysql.AllowPasswordHashes(append(out, first...)), err
 	}
 	return mysql.AllowPasswordHashes(out), nil
 }
 
-// replicationAccount returns the statements that create it. A script cannot react to validate_password, so MySQL gets
+// replicationAccountStatements returns the statements that create it. A script cannot react to validate_password, so MySQL gets
 // a hash. The exception is a server with another default plugin, whose replicas may lack the TLS that
 // caching_sha2_password needs.
-func (s *server) replicationAccount(password secret.Secret) []string {
+func (s *server) replicationAccountStatements(password secret.Secret) []string {
 	if s.flavor == flavorMySQL && !s.otherAuthPlugin {
 		return mysql.CreateReplicationAccountByHashSQL(clustersecret.ReplicationUser, password)
 	}
 	return mysql.CreateReplicationAccountSQL(s.flavor, clustersecret.ReplicationUser, password)
 }
 
-// firstAccounts are what images usually make at a first start, for those that do not: by the
+// initialAccountStatements are what images usually make at a first start, for those that do not: by the
 // variables that all of them know.
-func firstAccounts(flavor string, environ lookup) (out []string, err error) {
+func initialAccountStatements(flavor string, environ envLookup) (out []string, err error) {
 	value := map[string]string{}
 	for _, name := range []string{"ROOT_PASSWORD", "DATABASE", "USER", "PASSWORD"} {
 		for _, prefix := range []string{"MARIADB_", "MYSQL_"} {
-			text, err := orFile(environ, prefix+name)
+			text, err := readVariableOrFile(environ, prefix+name)
 			if err != nil {
 				return nil, err
 			}
@@ -102,8 +102,8 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 	return out, nil
 }
 
-// script has the statements a line each, as the server reads them.
-func script(statements []string) (string, error) {
+// joinStatements has the statements a line each, as the server reads them.
+func joinStatements(statements []string) (string, error) {
 	if slices.ContainsFunc(statements, func(statement string) bool { return strings.Contains(statement, "\n") }) {
 		return "", errors.New("an account name or password contains a line break")
 	}

@@ -34,126 +34,128 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// hidden is how all passwords of these tests begin.
-const hidden = "Hidden-0f-"
+// passwordPrefix is the prefix of all passwords in these tests.
+const passwordPrefix = "Hidden-0f-"
 
-// kept are a primary and two replicas with the accounts that containers give them, and a keeper each.
-type kept struct {
+// accountCluster is a primary and two replicas that have the accounts of a container, each with an account reconciler.
+type accountCluster struct {
 	*lab.Cluster
-	t      *testing.T
-	nodes  []*keptNode
-	secret atomic.Int32
-	agreed atomic.Bool
-	asked  atomic.Int32 // how often Agreed was
-	said   said
+	t               *testing.T
+	nodes           []*accountNode
+	secretVersion   atomic.Int32
+	secretHasQuorum atomic.Bool
+	quorumChecks    atomic.Int32 // how often Agreed was
+	log             sharedLog
 }
 
-type keptNode struct {
+type accountNode struct {
 	threads *threads.Owner
 	*lab.Node
-	ownFile string
-	db      *mysql.Server
-	keeper  *accounts.Reconciler
+	passwordFile string
+	db           *mysql.Server
+	reconciler   *accounts.Reconciler
 }
 
-// said is the log of all keepers.
-type said struct {
+// sharedLog collects the log output of all reconcilers.
+type sharedLog struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (s *said) Write(b []byte) (int, error) {
+func (s *sharedLog) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.Write(b)
 }
 
-func (s *said) String() string {
+func (s *sharedLog) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.String()
 }
 
-func passwordOf(what string, n int32) secret.Secret { return secret.New(fmt.Sprint(hidden, what, n)) }
+func passwordOf(what string, n int32) secret.Secret {
+	return secret.New(fmt.Sprint(passwordPrefix, what, n))
+}
 
-func (c *kept) maria() bool { return c.Engine() == lab.MariaDB }
+func (c *accountCluster) isMariaDB() bool { return c.Engine() == lab.MariaDB }
 
-func (c *kept) wanted() accounts.Passwords {
-	n := c.secret.Load()
+func (c *accountCluster) desiredPasswords() accounts.Passwords {
+	n := c.secretVersion.Load()
 	p := accounts.Passwords{Replication: passwordOf("replica", n)}
-	if c.maria() {
+	if c.isMariaDB() {
 		p.Sidecar = passwordOf("own", n)
 	}
 	return p
 }
 
-func newKept(t *testing.T, engine string) *kept {
+func newAccountCluster(t *testing.T, engine string) *accountCluster {
 	testtier.Integration(t)
 	dir, err := lab.NewDir("accounts")
 	must(t, err)
 	release, err := lab.Tether(dir)
 	must(t, err)
 	t.Cleanup(func() { must(t, release()) })
-	c := &kept{t: t}
+	c := &accountCluster{t: t}
 	c.Cluster, err = lab.Up(t.Context(), lab.Options{Engine: engine, Dir: dir, PoolMB: 16, Out: t.Output()})
 	must(t, err)
 	t.Logf("servers: %s", c.Version())
-	t.Cleanup(func() { must(t, c.Close()); t.Logf("the keepers said:\n%s", &c.said) })
-	c.agreed.Store(true)
+	t.Cleanup(func() { must(t, c.Close()); t.Logf("the keepers said:\n%s", &c.log) })
+	c.secretHasQuorum.Store(true)
 	for _, n := range c.Nodes {
-		c.nodes = append(c.nodes, c.equip(n))
+		c.nodes = append(c.nodes, c.setUpNode(n))
 	}
-	c.level()
+	c.awaitReplicasInSync()
 	for _, n := range c.nodes[1:] {
 		change := "CHANGE REPLICATION SOURCE TO SOURCE_USER='%s', SOURCE_PASSWORD='%s'"
-		if c.maria() {
+		if c.isMariaDB() {
 			change = "CHANGE MASTER TO MASTER_USER='%s', MASTER_PASSWORD='%s'"
 		}
-		c.sql(n, "STOP REPLICA", fmt.Sprintf(change, clustersecret.ReplicationUser, c.wanted().Replication.Reveal()), "START REPLICA")
+		c.sql(n, "STOP REPLICA", fmt.Sprintf(change, clustersecret.ReplicationUser, c.desiredPasswords().Replication.Reveal()), "START REPLICA")
 	}
 	return c
 }
 
-// equip runs a container's script at a server, and makes its keeper.
-func (c *kept) equip(at *lab.Node) *keptNode {
+// setUpNode runs a container's init script on a server, and creates its account reconciler.
+func (c *accountCluster) setUpNode(at *lab.Node) *accountNode {
 	t, state := c.t, c.t.TempDir()
-	n := &keptNode{Node: at, ownFile: filepath.Join(state, "own")}
+	n := &accountNode{Node: at, passwordFile: filepath.Join(state, "own")}
 	cfg := config.Default()
-	cfg.MySQL.User, cfg.MySQL.PasswordFile = "keeper", n.ownFile // the lab has an account of the usual name
+	cfg.MySQL.User, cfg.MySQL.PasswordFile = "keeper", n.passwordFile // the lab has an account of the usual name
 	cfg.MySQL.Replication.User, cfg.MySQL.Replication.PasswordFile = clustersecret.ReplicationUser, filepath.Join(state, "replica")
-	must(t, os.WriteFile(n.ownFile, []byte(passwordOf("own", 0).Reveal()), 0o600))
-	must(t, os.WriteFile(cfg.MySQL.Replication.PasswordFile, []byte(c.wanted().Replication.Reveal()), 0o600))
+	must(t, os.WriteFile(n.passwordFile, []byte(passwordOf("own", 0).Reveal()), 0o600))
+	must(t, os.WriteFile(cfg.MySQL.Replication.PasswordFile, []byte(c.desiredPasswords().Replication.Reveal()), 0o600))
 	version, err := n.Version(t.Context())
 	must(t, err)
 	primary, phase, run := at == c.Node(1), boot.PhaseNone, n.Alone
 	if primary {
 		phase, run = boot.PhaseAdopting, n.SQL
 	}
-	statements, err := (&server{flavor: c.Engine(), version: version}).accounts(cfg, phase, lookupIn(nil))
+	statements, err := (&server{flavor: c.Engine(), version: version}).accountStatements(cfg, phase, lookupIn(nil))
 	must(t, err)
 	neverExpire := mysql.PasswordExpiry{User: clustersecret.ReplicationUser, Host: "%"}.NeverExpireSQL()
 	if !primary && strings.Contains(strings.Replace(strings.Join(statements, ";"), neverExpire, "", 1), clustersecret.ReplicationUser) {
 		t.Error("a later start changes more of the replication account than its expiry")
 	}
-	if c.maria() {
+	if c.isMariaDB() {
 		statements = append(statements, "SET SESSION sql_log_bin=0", "INSTALL SONAME 'simple_password_check'")
 	}
 	must(t, run(t.Context(), statements...))
 
-	log := slog.New(slog.NewTextHandler(&c.said, nil)).With("node", n.Name)
+	log := slog.New(slog.NewTextHandler(&c.log, nil)).With("node", n.Name)
 	n.db, err = mysql.Open(mysql.Options{Socket: n.Socket, User: cfg.MySQL.User, Timeout: 10 * time.Second, Logger: log,
-		Passwords: func() []secret.Secret { return n.keeper.CandidatePasswords() }})
+		Passwords: func() []secret.Secret { return n.reconciler.CandidatePasswords() }})
 	must(t, err)
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
 	n.threads = threadstest.Owner(n.db, state)
-	n.keeper, err = accounts.New(accounts.Options{
+	n.reconciler, err = accounts.New(accounts.Options{
 		Threads: n.threads,
-		Server:  n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.ownFile, Logger: log,
-		Desired: c.wanted, Primary: func() bool { return primary },
-		SecretHasQuorum: func(context.Context) bool { c.asked.Add(1); return c.agreed.Load() },
+		Server:  n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.passwordFile, Logger: log,
+		Desired: c.desiredPasswords, Primary: func() bool { return primary },
+		SecretHasQuorum: func(context.Context) bool { c.quorumChecks.Add(1); return c.secretHasQuorum.Load() },
 		Differing: func(context.Context) (names []string) {
 			for _, other := range c.nodes[1:] {
-				if other.keeper.State().Differs {
+				if other.reconciler.State().Differs {
 					names = append(names, other.Name)
 				}
 			}
@@ -164,128 +166,129 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 	return n
 }
 
-func (c *kept) keep(nodes ...*keptNode) {
+func (c *accountCluster) startReconcilers(nodes ...*accountNode) {
 	for _, n := range nodes {
 		ended := make(chan error, 1)
-		go func() { ended <- n.keeper.Run(c.t.Context()) }()
+		go func() { ended <- n.reconciler.Run(c.t.Context()) }()
 		c.t.Cleanup(func() { must(c.t, <-ended) })
 	}
 }
 
-func (c *kept) sql(n *keptNode, statements ...string) {
+func (c *accountCluster) sql(n *accountNode, statements ...string) {
 	c.t.Helper()
 	must(c.t, n.SQL(c.t.Context(), statements...))
 }
 
-func (c *kept) until(what string, holds func() (bool, string)) {
+func (c *accountCluster) waitUntil(what string, holds func() (bool, string)) {
 	c.t.Helper()
 	must(c.t, lab.Poll(c.t.Context(), 30*time.Second, 50*time.Millisecond, what, func(context.Context) (bool, string) { return holds() }))
 }
 
-// pending waits until these nodes have something to do that has these words in it; nothing, for none.
-func (c *kept) pending(words string, nodes ...*keptNode) {
+// awaitPending waits until the pending work of each node mentions words. If words is empty, it waits until nothing is
+// pending.
+func (c *accountCluster) awaitPending(words string, nodes ...*accountNode) {
 	c.t.Helper()
 	for _, n := range nodes {
-		c.until(fmt.Sprintf("%s to have %q pending", n.Name, words), func() (bool, string) {
-			s := n.keeper.State()
+		c.waitUntil(fmt.Sprintf("%s to have %q pending", n.Name, words), func() (bool, string) {
+			s := n.reconciler.State()
 			return strings.Contains(s.Pending, words) && (words != "" || s == accounts.State{}), s.Pending
 		})
 	}
 }
 
-func (c *kept) executed(n *keptNode) string {
+func (c *accountCluster) executed(n *accountNode) string {
 	c.t.Helper()
 	set, err := n.Executed(c.t.Context())
 	must(c.t, err)
 	return set
 }
 
-// level waits until the replicas have what the primary has, and nothing of their own.
-func (c *kept) level() {
+// awaitReplicasInSync waits until the replicas have exactly the primary's transactions.
+func (c *accountCluster) awaitReplicasInSync() {
 	c.t.Helper()
 	for _, n := range c.nodes[1:] {
 		must(c.t, n.WaitReplicating(c.t.Context(), time.Minute))
-		c.until(n.Name+" to have what the primary has", func() (bool, string) { return c.executed(n) == c.executed(c.nodes[0]), c.executed(n) })
+		c.waitUntil(n.Name+" to have what the primary has", func() (bool, string) { return c.executed(n) == c.executed(c.nodes[0]), c.executed(n) })
 	}
 }
 
-func (c *kept) login(n *keptNode, password secret.Secret) error {
+func (c *accountCluster) login(n *accountNode, password secret.Secret) error {
 	return mysql.TryLogin(c.t.Context(), mysql.SourceConfig{Host: n.Address, Port: n.Port, User: clustersecret.ReplicationUser, Password: password, GetSourcePublicKey: true})
 }
 
-// right waits until the wanted password lets a replica in at all nodes.
-func (c *kept) right() {
+// awaitDesiredPassword waits until the replication account can log in to every node with the desired password.
+func (c *accountCluster) awaitDesiredPassword() {
 	c.t.Helper()
-	c.level()
+	c.awaitReplicasInSync()
 	for _, n := range c.nodes {
-		c.until(n.Name+" to take the wanted password", func() (bool, string) {
-			err := c.login(n, c.wanted().Replication)
+		c.waitUntil(n.Name+" to take the wanted password", func() (bool, string) {
+			err := c.login(n, c.desiredPasswords().Replication)
 			return err == nil, fmt.Sprint(err)
 		})
 	}
-	c.pending("", c.nodes...)
-	c.level()
+	c.awaitPending("", c.nodes...)
+	c.awaitReplicasInSync()
 }
 
-// threads are the receiver, the applier, and the applier's error.
-func (c *kept) threads(n *keptNode, want string) {
+// awaitThreads waits for a state of replication. want lists Replica_IO_Running, Replica_SQL_Running and Last_SQL_Errno.
+func (c *accountCluster) awaitThreads(n *accountNode, want string) {
 	c.t.Helper()
-	c.until(n.Name+"'s threads to be "+want, func() (bool, string) {
+	c.waitUntil(n.Name+"'s threads to be "+want, func() (bool, string) {
 		s, err := n.Replica(c.t.Context())
 		is := s["Replica_IO_Running"] + " " + s["Replica_SQL_Running"] + " " + s["Last_SQL_Errno"]
 		return is == want, fmt.Sprint(is, err)
 	})
 }
 
-// TestAccountsAreKept: by an account with the rights that a container gives it, and no more. MariaDB
-// has a plugin that checks passwords.
-func TestAccountsAreKept(t *testing.T) {
+// TestAccountsAreReconciled runs the reconciler with only the privileges that a container grants. MariaDB has a
+// password validation plugin loaded.
+func TestAccountsAreReconciled(t *testing.T) {
 	for _, engine := range lab.Engines() {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			c := newKept(t, engine)
-			for _, step := range []func(){c.changedOnReplicas, c.changedOnPrimary, c.newSecret, c.stoppedThreads, c.relayLogsStay, c.lockedOutUnderSemiSync, c.nothingLeaks} {
+			c := newAccountCluster(t, engine)
+			for _, step := range []func(){c.testAccountChangedOnReplicas, c.testAccountChangedOnPrimary, c.testSecretRotation, c.testStoppedThreads, c.testRelayLogsAreKept, c.testLockoutUnderSemiSync, c.testNoPasswordIsLogged} {
 				step()
 			}
 		})
 	}
 }
 
-func (c *kept) changedOnReplicas() {
+func (c *accountCluster) testAccountChangedOnReplicas() {
 	must(c.t, c.nodes[1].Alone(c.t.Context(), "DROP USER "+clustersecret.ReplicationUser))
 	must(c.t, c.nodes[2].Alone(c.t.Context(), "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'"))
-	c.keep(c.nodes[1:]...)
-	c.pending("is missing", c.nodes[1])
-	c.pending("has a different password", c.nodes[2])
-	c.keep(c.nodes[0]) // which asks for them at once, and then rarely
-	c.right()
+	c.startReconcilers(c.nodes[1:]...)
+	c.awaitPending("is missing", c.nodes[1])
+	c.awaitPending("has a different password", c.nodes[2])
+	c.startReconcilers(c.nodes[0]) // which asks for them at once, and then rarely
+	c.awaitDesiredPassword()
 }
 
-func (c *kept) changedOnPrimary() {
+func (c *accountCluster) testAccountChangedOnPrimary() {
 	for _, change := range []string{"ALTER USER %s IDENTIFIED BY 'An0ther-one'", "DROP USER %s", "REVOKE REPLICATION SLAVE ON *.* FROM %s"} {
 		c.sql(c.nodes[0], fmt.Sprintf(change, clustersecret.ReplicationUser))
-		c.right()
+		c.awaitDesiredPassword()
 	}
-	retain := " RETAIN CURRENT PASSWORD" // which newSecret would find
-	if c.maria() {
+	retain := " RETAIN CURRENT PASSWORD" // which testSecretRotation would find
+	if c.isMariaDB() {
 		retain = ""
 	}
 	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'"+retain+" REQUIRE X509 ACCOUNT LOCK")
-	c.until("four warnings", func() (bool, string) {
-		return strings.Count(c.said.String(), "RESILVER_MYSQL_REPLICATION_USER") == 4, ""
+	c.waitUntil("four warnings", func() (bool, string) {
+		return strings.Count(c.log.String(), "RESILVER_MYSQL_REPLICATION_USER") == 4, ""
 	})
 	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" REQUIRE NONE")
-	if err := c.login(c.nodes[0], c.wanted().Replication); !errors.Is(err, mysql.ErrLoginRefused) {
+	if err := c.login(c.nodes[0], c.desiredPasswords().Replication); !errors.Is(err, mysql.ErrLoginRefused) {
 		c.t.Errorf("the operator's lock is gone: %v", err)
 	}
 	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" ACCOUNT UNLOCK")
-	c.right()
+	c.awaitDesiredPassword()
 }
 
-// newSecret: under writes, while db3 is off, and at first without a majority.
-func (c *kept) newSecret() {
+// testSecretRotation changes the secret under write load, while db3 is down, and at first without a quorum.
+func (c *accountCluster) testSecretRotation() {
 	t, ctx, on, off := c.t, c.t.Context(), c.nodes[:2], c.nodes[2]
-	old := c.wanted()
+	old := c.desiredPasswords()
 	stays, err := sql.Open("mysql", fmt.Sprintf("%s:%s@unix(%s)/", clustersecret.ReplicationUser, old.Replication.Reveal(), on[1].Socket))
 	must(t, err)
 	defer func() { _ = stays.Close() }()
@@ -294,32 +297,32 @@ func (c *kept) newSecret() {
 	defer func() { _ = session.Close() }()
 	must(t, off.Kill(ctx, lab.Mysqld))
 
-	before, asked := c.executed(on[0]), c.asked.Load()
-	c.agreed.Store(false)
-	c.secret.Add(1)
-	if on[0].keeper.State().Pending == "" {
+	before, asked := c.executed(on[0]), c.quorumChecks.Load()
+	c.secretHasQuorum.Store(false)
+	c.secretVersion.Add(1)
+	if on[0].reconciler.State().Pending == "" {
 		t.Error("all is done before anything was")
 	}
-	c.pending("waiting for a quorum", on[0])
-	c.pending("has not replicated", on[1])
-	c.until("more passes", func() (bool, string) { return c.asked.Load() > asked+1, "" })
+	c.awaitPending("waiting for a quorum", on[0])
+	c.awaitPending("has not replicated", on[1])
+	c.waitUntil("more passes", func() (bool, string) { return c.quorumChecks.Load() > asked+1, "" })
 	for _, n := range on {
-		if own := n.keeper.CandidatePasswords()[0]; c.executed(n) != before || c.login(n, old.Replication) != nil || own != passwordOf("own", 0) {
+		if own := n.reconciler.CandidatePasswords()[0]; c.executed(n) != before || c.login(n, old.Replication) != nil || own != passwordOf("own", 0) {
 			t.Errorf("%s was changed without a majority", n.Name)
 		}
 	}
 
 	load, err := c.StartLoad(ctx, 100)
 	must(t, err)
-	c.agreed.Store(true)
+	c.secretHasQuorum.Store(true)
 	var ran time.Time
 	var stood time.Duration
-	c.until("the change", func() (bool, string) {
+	c.waitUntil("the change", func() (bool, string) {
 		if runs, _ := on[1].Replicating(ctx); runs || ran.IsZero() {
 			ran = time.Now()
 		}
 		stood = max(stood, time.Since(ran))
-		pending := on[0].keeper.State().Pending + on[1].keeper.State().Pending
+		pending := on[0].reconciler.State().Pending + on[1].reconciler.State().Pending
 		return pending == "", pending
 	})
 	if t.Log("the replica stood for", stood); stood > 5*time.Second {
@@ -332,62 +335,63 @@ func (c *kept) newSecret() {
 	must(t, err)
 
 	must(t, off.StartServer(ctx))
-	c.right()
+	c.awaitDesiredPassword()
 	for _, n := range c.nodes {
 		if err := c.login(n, old.Replication); !errors.Is(err, mysql.ErrLoginRefused) {
 			t.Errorf("the old password at %s: %v", n.Name, err)
 		}
-		if !c.maria() {
+		if !c.isMariaDB() {
 			continue
 		}
-		if logins := n.keeper.CandidatePasswords(); !slices.Equal(logins, []secret.Secret{c.wanted().Sidecar}) {
+		if logins := n.reconciler.CandidatePasswords(); !slices.Equal(logins, []secret.Secret{c.desiredPasswords().Sidecar}) {
 			t.Errorf("%s has %d passwords of its own, or another", n.Name, len(logins))
 		}
 		// As after a crash between the server and the file.
 		db, err := mysql.Open(mysql.Options{Socket: n.Socket, User: "keeper", Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler),
-			Passwords: func() []secret.Secret { return []secret.Secret{old.Sidecar, c.wanted().Sidecar} }})
+			Passwords: func() []secret.Secret { return []secret.Secret{old.Sidecar, c.desiredPasswords().Sidecar} }})
 		must(t, err)
 		_, err = db.Executed(ctx)
 		must(t, errors.Join(err, db.Disconnect()))
 	}
 }
 
-// refused ends the replicas' connections once the primary has the wanted password.
-func (c *kept) refused() {
-	c.until("the primary's account", func() (bool, string) { return c.login(c.nodes[0], c.wanted().Replication) == nil, "" })
+// disconnectReplicas kills the replicas' connections once the primary has the desired password.
+func (c *accountCluster) disconnectReplicas() {
+	c.waitUntil("the primary's account", func() (bool, string) { return c.login(c.nodes[0], c.desiredPasswords().Replication) == nil, "" })
 	ids, err := c.nodes[0].db.SessionsOf(c.t.Context(), clustersecret.ReplicationUser)
 	must(c.t, err)
 	must(c.t, c.nodes[0].db.KillSessions(c.t.Context(), ids)) // as its keeper would, ten seconds later
 }
 
-func (c *kept) stored(n *keptNode) {
+func (c *accountCluster) awaitStoredPassword(n *accountNode) {
 	c.t.Helper()
-	c.until(n.Name+" to store the wanted password", func() (bool, string) {
+	c.waitUntil(n.Name+" to store the wanted password", func() (bool, string) {
 		source, err := mysqld.LiveServer{Server: n.db}.SourceConfig(c.t.Context())
-		return source.Password == c.wanted().Replication && !strings.Contains(n.keeper.State().Pending, "source "), fmt.Sprint(n.keeper.State(), err)
+		return source.Password == c.desiredPasswords().Replication && !strings.Contains(n.reconciler.State().Pending, "source "), fmt.Sprint(n.reconciler.State(), err)
 	})
 }
 
-func (c *kept) stoppedThreads() {
+func (c *accountCluster) testStoppedThreads() {
 	c.sql(c.nodes[1], "STOP REPLICA") // as by a sidecar that was killed in the middle of a change
 	must(c.t, c.nodes[1].threads.Adopt(threads.Password, threads.Both).Release(c.t.Context()))
-	c.threads(c.nodes[1], "Yes Yes 0")
+	c.awaitThreads(c.nodes[1], "Yes Yes 0")
 
 	c.sql(c.nodes[1], "STOP REPLICA SQL_THREAD")
 	c.sql(c.nodes[2], "STOP REPLICA IO_THREAD")
-	c.secret.Add(1)
-	c.refused()
-	c.stored(c.nodes[1])
-	c.threads(c.nodes[1], "Yes No 0")
-	c.pending("an operator stopped the I/O thread", c.nodes[2])
-	c.threads(c.nodes[2], "No Yes 0")
+	c.secretVersion.Add(1)
+	c.disconnectReplicas()
+	c.awaitStoredPassword(c.nodes[1])
+	c.awaitThreads(c.nodes[1], "Yes No 0")
+	c.awaitPending("an operator stopped the I/O thread", c.nodes[2])
+	c.awaitThreads(c.nodes[2], "No Yes 0")
 	c.sql(c.nodes[1], "START REPLICA SQL_THREAD")
 	c.sql(c.nodes[2], "START REPLICA IO_THREAD")
-	c.right()
+	c.awaitDesiredPassword()
 }
 
-// relayLogsStay: those of db2 have what the primary has purged; db3 stands later, at an error.
-func (c *kept) relayLogsStay() {
+// testRelayLogsAreKept changes the password while db2's relay logs hold transactions that the primary has purged, and
+// while db3's applier has stopped at an error in a later transaction.
+func (c *accountCluster) testRelayLogsAreKept() {
 	ctx, primary, behind, broken := c.t.Context(), c.nodes[0], c.nodes[1], c.nodes[2]
 	c.sql(behind, "STOP REPLICA SQL_THREAD")
 	c.sql(primary, "CREATE DATABASE purged", "CREATE TABLE purged.t (id INT PRIMARY KEY)", "FLUSH BINARY LOGS")
@@ -396,37 +400,37 @@ func (c *kept) relayLogsStay() {
 	must(c.t, broken.WaitExecuted(ctx, c.executed(primary), time.Minute))
 	must(c.t, broken.Alone(ctx, "INSERT INTO purged.t VALUES (1)"))
 	c.sql(primary, "INSERT INTO purged.t VALUES (1)")
-	c.threads(broken, "Yes No 1062")
-	c.secret.Add(1)
-	c.refused()
-	c.stored(broken)
-	c.threads(broken, "Yes No 1062")
-	c.pending("would discard relay logs", behind)
+	c.awaitThreads(broken, "Yes No 1062")
+	c.secretVersion.Add(1)
+	c.disconnectReplicas()
+	c.awaitStoredPassword(broken)
+	c.awaitThreads(broken, "Yes No 1062")
+	c.awaitPending("would discard relay logs", behind)
 	c.sql(behind, "START REPLICA SQL_THREAD")
 	must(c.t, broken.Alone(ctx, "DELETE FROM purged.t"))
 	c.sql(broken, "START REPLICA SQL_THREAD")
-	c.right()
+	c.awaitDesiredPassword()
 }
 
-// lockedOutUnderSemiSync: a logged change would wait for replicas that cannot log in until it is complete, and MariaDB
-// would refuse all logins meanwhile.
-func (c *kept) lockedOutUnderSemiSync() {
-	if !c.maria() {
+// testLockoutUnderSemiSync covers replicas that cannot log in until the account is corrected. A logged correction would
+// wait for their acknowledgement, and MariaDB would refuse all logins meanwhile.
+func (c *accountCluster) testLockoutUnderSemiSync() {
+	if !c.isMariaDB() {
 		return
 	}
 	primary, replicas := c.nodes[0], c.nodes[1:]
 
-	c.agreed.Store(false)
+	c.secretHasQuorum.Store(false)
 	c.sql(primary, "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'")
-	c.level()
+	c.awaitReplicasInSync()
 	for _, n := range replicas {
 		c.sql(n, "STOP REPLICA", "SET GLOBAL rpl_semi_sync_slave_enabled=ON")
 	}
 	c.sql(primary, "SET GLOBAL rpl_semi_sync_master_timeout=3600000", "SET GLOBAL rpl_semi_sync_master_enabled=ON")
 
-	c.agreed.Store(true)
-	c.until("the primary to admit replicas", func() (bool, string) {
-		err := c.login(primary, c.wanted().Replication)
+	c.secretHasQuorum.Store(true)
+	c.waitUntil("the primary to admit replicas", func() (bool, string) {
+		err := c.login(primary, c.desiredPasswords().Replication)
 		return err == nil, fmt.Sprint(err)
 	})
 	for _, n := range replicas {
@@ -435,25 +439,25 @@ func (c *kept) lockedOutUnderSemiSync() {
 
 	// The primary rewrites the account for others at long intervals.
 	must(c.t, lab.Poll(c.t.Context(), 2*time.Minute, time.Second, "the change to be logged", func(context.Context) (bool, string) {
-		err := c.login(replicas[0], c.wanted().Replication)
+		err := c.login(replicas[0], c.desiredPasswords().Replication)
 		return err == nil, fmt.Sprint(err)
 	}))
-	c.right()
+	c.awaitDesiredPassword()
 }
 
-func (c *kept) nothingLeaks() {
-	if strings.Contains(c.said.String(), hidden) {
+func (c *accountCluster) testNoPasswordIsLogged() {
+	if strings.Contains(c.log.String(), passwordPrefix) {
 		c.t.Error("a keeper has logged a password")
 	}
 	for _, n := range c.nodes {
 		logs, err := n.Rows(c.t.Context(), "SHOW BINARY LOGS")
 		must(c.t, err)
 		for _, log := range logs {
-			if b, err := os.ReadFile(filepath.Join(n.Datadir, log["Log_name"])); err != nil || strings.Contains(string(b), hidden) {
+			if b, err := os.ReadFile(filepath.Join(n.Datadir, log["Log_name"])); err != nil || strings.Contains(string(b), passwordPrefix) {
 				c.t.Errorf("%s of %s has a password, or %v", log["Log_name"], n.Name, err)
 			}
 		}
-		if c.maria() {
+		if c.isMariaDB() {
 			if strict, err := n.Value(c.t.Context(), "SELECT @@strict_password_validation"); strict != "1" {
 				c.t.Errorf("strict_password_validation=%s on %s, %v", strict, n.Name, err)
 			}
@@ -464,7 +468,7 @@ func (c *kept) nothingLeaks() {
 // TestDerivedPasswordUnderValidation covers both the first start and a later change, with passwords that have no
 // special character.
 func TestDerivedPasswordUnderValidation(t *testing.T) {
-	c := newKept(t, lab.MySQL)
+	c := newAccountCluster(t, lab.MySQL)
 	primary := c.nodes[0]
 	c.sql(primary, "INSTALL COMPONENT 'file://component_validate_password'")
 	first, second, third := secret.New("NoSpecialCharacter1"), secret.New("NoSpecialCharacter2"), secret.New("NoSpecialCharacter3")
@@ -472,7 +476,7 @@ func TestDerivedPasswordUnderValidation(t *testing.T) {
 		t.Fatal("the policy accepts the password")
 	}
 
-	c.sql(primary, (&server{flavor: flavorMySQL}).replicationAccount(first)...)
+	c.sql(primary, (&server{flavor: flavorMySQL}).replicationAccountStatements(first)...)
 	must(t, c.login(primary, first))
 
 	must(t, primary.db.WriteReplicationAccount(t.Context(), clustersecret.ReplicationUser, second))
@@ -494,8 +498,8 @@ func TestReplicationAccountKeepsDefaultPlugin(t *testing.T) {
 		"--authentication-policy=*:mysql_native_password,,":     false,
 	} {
 		s := &server{flavor: flavorMySQL}
-		s.complete(sandbox.ParseOptions([]string{option}), "db1")
-		if got := s.replicationAccount(secret.New("x"))[0]; strings.Contains(got, "caching_sha2_password") != wantHash {
+		s.addMissingOptions(sandbox.ParseOptions([]string{option}), "db1")
+		if got := s.replicationAccountStatements(secret.New("x"))[0]; strings.Contains(got, "caching_sha2_password") != wantHash {
 			t.Errorf("%s: %s", option, got)
 		}
 	}

@@ -19,7 +19,7 @@ const arbiterVariable = "RESILVER_NODE_ARBITER"
 // IsArbiter reports whether the environment is that of an arbiter's container.
 func IsArbiter(environ []string) bool { return isArbiter(lookupIn(environ)) }
 
-func isArbiter(environ lookup) bool { return strings.EqualFold(environ(arbiterVariable), "true") }
+func isArbiter(environ envLookup) bool { return strings.EqualFold(environ(arbiterVariable), "true") }
 
 // RunArbiter is the init process of an arbiter's container. It writes the keys and the configuration, and calls run
 // with them. There is no mysqld that should survive a crash, so the arbiter needs no process of its own.

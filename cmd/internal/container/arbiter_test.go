@@ -9,7 +9,7 @@ import (
 
 func TestArbiterRefusesPasswords(t *testing.T) {
 	dataNodeState := t.TempDir()
-	put(t, dataNodeState, bundle.PasswordFile)
+	createFiles(t, dataNodeState, bundle.PasswordFile)
 
 	for variable, want := range map[string]string{
 		"MYSQL_ROOT_PASSWORD=":                       "",
@@ -31,7 +31,7 @@ func TestArbiterCredential(t *testing.T) {
 
 	credential, err := ArbiterCredential(with(), "arb")
 	must(t, err)
-	_, err = secretIn(lookupIn(with("RESILVER_NODE_ARBITER=true", "RESILVER_NODE_NAME=arb", "RESILVER_SECRET="+credential)), t.TempDir())
+	_, err = openKeyring(lookupIn(with("RESILVER_NODE_ARBITER=true", "RESILVER_NODE_NAME=arb", "RESILVER_SECRET="+credential)), t.TempDir())
 	must(t, err)
 
 	for _, c := range []struct{ variable, arbiter, want string }{

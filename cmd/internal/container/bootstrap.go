@@ -17,13 +17,14 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// entrypointVariable names the image's own entrypoint where it is not found; "none" is none.
+// entrypointVariable names the image's own entrypoint, for images in which it is not found automatically. The value
+// "none" means that there is no entrypoint.
 const entrypointVariable = "RESILVER_ENTRYPOINT"
 
-// entrypointOf is the program of the image that makes a first datadir, with the accounts and
+// findEntrypoint is the program of the image that makes a first datadir, with the accounts and
 // data that its variables ask for; empty where it has none.
 // It is run as root, and must read its _FILE variables before it becomes another user: they are root's alone.
-func entrypointOf(environ lookup) string {
+func findEntrypoint(environ envLookup) string {
 	if path := environ(entrypointVariable); path != "" {
 		return strings.TrimSuffix(path, "none")
 	}
@@ -35,13 +36,13 @@ func entrypointOf(environ lookup) string {
 	return ""
 }
 
-// found makes the first data of the cluster.
-func (n *node) found(ctx context.Context) error {
-	if err := n.claim(boot.PhaseBootstrapping); err != nil {
+// bootstrapCluster makes the first data of the cluster.
+func (n *node) bootstrapCluster(ctx context.Context) error {
+	if err := n.claimEmptyDatadir(boot.PhaseBootstrapping); err != nil {
 		return err
 	}
-	make := n.makeData
-	if entrypoint := entrypointOf(n.environ); entrypoint != "" {
+	make := n.createDatadir
+	if entrypoint := findEntrypoint(n.environ); entrypoint != "" {
 		make = func(ctx context.Context) error { return n.runEntrypoint(ctx, entrypoint) }
 	}
 	if err := make(ctx); err != nil {
@@ -55,12 +56,12 @@ func (n *node) found(ctx context.Context) error {
 // It is run at no later start, so that what it would do then, as for MARIADB_AUTO_UPGRADE, is not done.
 func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 	s := n.server
-	args := slices.Concat([]string{filepath.Base(s.Prefix[0])}, s.Args, s.own, []string{"--skip-networking"})
+	args := slices.Concat([]string{filepath.Base(s.Prefix[0])}, s.Args, s.addedOptions, []string{"--skip-networking"})
 	if s.flavor == flavorMySQL { // Percona's entrypoint stays who it is, and mysqld refuses to be root
-		args = append(args, "--user="+usualUser)
+		args = append(args, "--user="+mysqlUser)
 	}
 	cmd := exec.Command(entrypoint, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = n.o.ServerEnviron, n.o.Stdout, n.o.Stderr
+	cmd.Env, cmd.Stdout, cmd.Stderr = n.opts.ServerEnviron, n.opts.Stdout, n.opts.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("run the image's entrypoint: %w", err)
@@ -76,21 +77,22 @@ func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 			return fmt.Errorf("the image's entrypoint %s: %w", entrypoint, err)
 		default:
 		}
-		if runs(cmd.Process.Pid, s.Prefix[0]) && sandbox.ProbeSocket(ctx, s.socket) {
+		if isRunningProgram(cmd.Process.Pid, s.Prefix[0]) && sandbox.ProbeSocket(ctx, s.socket) {
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 			return <-ended
 		}
-		if err := retry.Wait(ctx, lookPace); err != nil {
+		if err := retry.Wait(ctx, pollInterval); err != nil {
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM)
 			return errors.Join(err, <-ended)
 		}
 	}
 }
 
-const lookPace = 200 * time.Millisecond
+const pollInterval = 200 * time.Millisecond
 
-// runs says that a process runs that program by now: an entrypoint becomes its server.
-func runs(pid int, program string) bool {
+// isRunningProgram reports whether the process currently runs the program. An entrypoint replaces itself with mysqld
+// when it has finished.
+func isRunningProgram(pid int, program string) bool {
 	args, err := proc.Args(pid)
 	return err == nil && filepath.Base(args[0]) == filepath.Base(program)
 }

@@ -13,8 +13,8 @@ import (
 	"resilver/healing/node/sandbox"
 )
 
-// serversUser is not root, who gives directories away.
-const serversUser = 1
+// testServerUID is the uid of mysqld in these tests. It differs from root, which changes the owners.
+const testServerUID = 1
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -23,9 +23,9 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestDirectoriesGivenAway: the server gets no directory that holds what is another's. A socket
-// in one moves, and is found by its name.
-func TestDirectoriesGivenAway(t *testing.T) {
+// TestMysqldNeverOwnsSharedDirectories also checks that a socket in a shared directory is moved, and remains reachable
+// at its configured path.
+func TestMysqldNeverOwnsSharedDirectories(t *testing.T) {
 	for _, c := range []struct {
 		datadir, socket, given, refused string
 		linked                          bool
@@ -49,20 +49,20 @@ func TestDirectoriesGivenAway(t *testing.T) {
 		}
 		top := t.TempDir()
 		at := func(name string) string { return filepath.Join(top, name) }
-		put(t, top, "volume/lost+found/", "lib/mysql/mysql.ibd", "etc/passwd", "run/resilver/", "tmp/x", "empty/")
+		createFiles(t, top, "volume/lost+found/", "lib/mysql/mysql.ibd", "etc/passwd", "run/resilver/", "tmp/x", "empty/")
 		must(t, os.Chmod(at("tmp"), 0o777|os.ModeSticky))
 		must(t, os.Symlink("run", at("linked")))
 		must(t, os.Symlink("../empty", at("tmp/planted")))
 		if os.Geteuid() == 0 {
-			must(t, os.Lchown(at("tmp/planted"), serversUser, serversUser))
+			must(t, os.Lchown(at("tmp/planted"), testServerUID, testServerUID))
 		}
-		n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), CommandLine: sandbox.CommandLine{UID: serversUser, GID: serversUser}}}
+		n := &node{opts: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), CommandLine: sandbox.CommandLine{UID: testServerUID, GID: testServerUID}}}
 		n.cfg.StateDir, n.cfg.Admin.Socket = at("state"), at("run/resilver/admin.sock")
-		if err := n.directories(at("spare/s")); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
+		if err := n.prepareDirectories(at("spare/s")); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%+v: %v", c, err)
 		}
-		if moved := slices.Contains(n.server.own, "--socket="+at("spare/s")); moved != strings.HasPrefix(c.given, "spare") {
-			t.Errorf("%+v: the server's options are %q", c, n.server.own)
+		if moved := slices.Contains(n.server.addedOptions, "--socket="+at("spare/s")); moved != strings.HasPrefix(c.given, "spare") {
+			t.Errorf("%+v: the server's options are %q", c, n.server.addedOptions)
 		}
 		if to, _ := os.Readlink(at(c.socket)); (to == n.server.socket) != c.linked {
 			t.Errorf("%+v: the socket's name leads to %q", c, to)
@@ -80,22 +80,22 @@ func TestDirectoriesGivenAway(t *testing.T) {
 	}
 }
 
-// TestPlantedFirstData: what the server's user has put in the place of new data is not followed,
-// moved or waited for.
-func TestPlantedFirstData(t *testing.T) {
+// TestLinkOrPipeInPlaceOfNewDatadirIsRefused checks that such an entry, which mysqld's user could create, is not
+// followed or moved, and does not block.
+func TestLinkOrPipeInPlaceOfNewDatadirIsRefused(t *testing.T) {
 	elsewhere := t.TempDir()
-	put(t, elsewhere, "key")
+	createFiles(t, elsewhere, "key")
 	for name, plant := range map[string]func(string) error{
 		"link": func(path string) error { return os.Symlink(elsewhere, path) },
 		"pipe": func(path string) error { return syscall.Mkfifo(path, 0o600) },
 	} {
 		dir := t.TempDir()
-		put(t, dir, "mysql/")
-		must(t, plant(filepath.Join(dir, wholeMade)))
-		if has, _, err := contentsOf(dir); has != hasData || err != nil {
+		createFiles(t, dir, "mysql/")
+		must(t, plant(filepath.Join(dir, completeDirName)))
+		if has, _, err := inspectVolume(dir); has != hasData || err != nil {
 			t.Errorf("%s: the datadir counts as %s, %v", name, has, err)
 		}
-		if err := moveEntries(filepath.Join(dir, wholeMade), dir); err == nil {
+		if err := moveEntries(filepath.Join(dir, completeDirName), dir); err == nil {
 			t.Errorf("%s: its entries are moved", name)
 		}
 	}

@@ -20,20 +20,20 @@ import (
 )
 
 const (
-	askPace  = time.Second
-	askLimit = 5 * time.Second
-	joinPace = 10 * time.Second
+	statusInterval         = time.Second
+	statusTimeout          = 5 * time.Second
+	provisionRetryInterval = 10 * time.Second
 )
 
-// firstPhase notes how far the first start of this node is, by what its volume holds. The sidecar
+// recordStartPhase notes how far the first start of this node is, by what its volume holds. The sidecar
 // tells the others, so that it must not run before.
-func (n *node) firstPhase() error {
+func (n *node) recordStartPhase() error {
 	stateDir, dir := n.cfg.StateDir, n.server.datadir
 	phase, err := boot.FirstStart(stateDir)
 	if err != nil {
 		return err
 	}
-	has, names, err := contentsOf(dir)
+	has, names, err := inspectVolume(dir)
 	rebuild, unread := journal.Load(stateDir)
 	switch {
 	case err != nil:
@@ -45,37 +45,37 @@ func (n *node) firstPhase() error {
 			return boot.SaveFirstStart(stateDir, boot.PhaseNone)
 		}
 		return nil // the sidecar goes on with it, and whoever starts the server asks again
-	case has != noData && phase == boot.PhaseBootstrapping && entrypointOf(n.environ) != "":
+	case has != noData && phase == boot.PhaseBootstrapping && findEntrypoint(n.environ) != "":
 		return fmt.Errorf("the first start of this server was interrupted (see its log), and its data is incomplete: remove the volume mounted at %s and start again; if you have since replaced the data, remove %s instead", dir, boot.FirstStartPath(stateDir))
 	case has == foreignData:
 		return fmt.Errorf("%s is not a datadir but contains %s, so it was not initialized: mount an empty volume or an existing datadir", dir, names)
 	case has == hasData && phase == boot.PhaseBootstrapping:
 		return boot.SaveFirstStart(stateDir, boot.PhaseBootstrapped) // they were complete when they got there
 	case has == hasData && (phase == boot.PhaseNone || phase.Undecided()): // somebody has put them there
-		return n.adopt(phase)
+		return n.recordExistingData(phase)
 	case has == hasData:
 		return nil
 	}
 	return boot.SaveFirstStart(stateDir, boot.PhaseWaiting)
 }
 
-// firstStart gets a volume without data its data, and has data that came with a volume become
+// runFirstStart gets a volume without data its data, and has data that came with a volume become
 // the cluster's, once it is known whose these are. Where data come meanwhile, only who puts them
 // there knows when they are complete, and restarts the container then.
-func (n *node) firstStart(ctx context.Context) error {
+func (n *node) runFirstStart(ctx context.Context) error {
 	phase, err := boot.FirstStart(n.cfg.StateDir)
 	if err != nil || !phase.Undecided() {
 		return err
 	}
-	if err = n.settle(ctx, phase); errors.Is(err, errArrived) {
-		n.o.Logger.Warn("waiting to start mysqld", "reason", err)
+	if err = n.assumeRole(ctx, phase); errors.Is(err, errDataAppeared) {
+		n.opts.Logger.Warn("waiting to start mysqld", "reason", err)
 		<-ctx.Done()
 	}
 	return err
 }
 
-// settle does what the sidecar says that this node is to be.
-func (n *node) settle(ctx context.Context, phase boot.Phase) error {
+// assumeRole does what the sidecar says that this node is to be.
+func (n *node) assumeRole(ctx context.Context, phase boot.Phase) error {
 	role, err := n.awaitRole(ctx, phase)
 	switch {
 	case err != nil:
@@ -85,43 +85,43 @@ func (n *node) settle(ctx context.Context, phase boot.Phase) error {
 	case phase == boot.PhaseExistingData:
 		return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone) // it starts closed to writers
 	case role == state.RolePrimary:
-		return n.found(ctx)
+		return n.bootstrapCluster(ctx)
 	}
-	if err := n.claim(boot.PhaseJoining); err != nil { // else an empty server could be taken for one with data
+	if err := n.claimEmptyDatadir(boot.PhaseJoining); err != nil { // else an empty server could be taken for one with data
 		return err
 	}
-	return n.makeData(ctx)
+	return n.createDatadir(ctx)
 }
 
-var errArrived = errors.New(policy.ReasonDataAppeared)
+var errDataAppeared = errors.New(policy.ReasonDataAppeared)
 
-// claim notes what the new data are to be, before they are made: by then the others must not
-// take this node for one without any.
-func (n *node) claim(phase boot.Phase) error {
-	if err := n.stillEmpty(); err != nil {
+// claimEmptyDatadir records the phase before the datadir is created, because by then the other nodes must no longer
+// consider this node empty. It fails if the datadir is not empty.
+func (n *node) claimEmptyDatadir(phase boot.Phase) error {
+	if err := n.checkStillEmpty(); err != nil {
 		return err
 	}
 	return boot.SaveFirstStart(n.cfg.StateDir, phase)
 }
 
-// stillEmpty says whether the datadir is; where it is not, the others do not hear so any more.
-func (n *node) stillEmpty() error {
-	has, _, err := contentsOf(n.server.datadir)
+// checkStillEmpty says whether the datadir is; where it is not, the others do not hear so any more.
+func (n *node) checkStillEmpty() error {
+	has, _, err := inspectVolume(n.server.datadir)
 	if err != nil || has == noData {
 		return err
 	}
 	if err := boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseDataArrived); err != nil {
 		return err
 	}
-	return errArrived
+	return errDataAppeared
 }
 
-// adopt is for data that are not from here. Where no sidecar has seen their server, and it was no
+// recordExistingData is for data that are not from here. Where no sidecar has seen their server, and it was no
 // replica, it may become the primary.
-func (n *node) adopt(phase boot.Phase) error {
+func (n *node) recordExistingData(phase boot.Phase) error {
 	last, unread := mysqld.LoadLastSeen(n.cfg.StateDir)
 	next := boot.PhaseNone
-	if unread == nil && last.Datadir == "" && !n.server.replicated() {
+	if unread == nil && last.Datadir == "" && !n.server.mayHaveBeenReplica() {
 		next = boot.PhaseExistingData
 	}
 	if next == phase {
@@ -130,8 +130,8 @@ func (n *node) adopt(phase boot.Phase) error {
 	return boot.SaveFirstStart(n.cfg.StateDir, next)
 }
 
-// replicated says that the datadir may be a replica's, or is known to resilver.
-func (s *server) replicated() bool {
+// mayHaveBeenReplica reports whether the datadir has traces of a replica, or of resilver.
+func (s *server) mayHaveBeenReplica() bool {
 	patterns := []string{"*relay*.index", "master.info", "relay-log.info", datadir.NameExternalArea}
 	if s.relayLog != "" {
 		patterns = append(patterns, s.relayLog+"*.index")
@@ -151,39 +151,39 @@ func (s *server) replicated() bool {
 func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, error) {
 	for said := ""; ; {
 		if phase == boot.PhaseWaiting {
-			if err := n.stillEmpty(); err != nil {
+			if err := n.checkStillEmpty(); err != nil {
 				return "", err
 			}
 		}
-		first, err := n.askRole(ctx)
+		first, err := n.queryRole(ctx)
 		why := first.Reason
 		if err != nil {
 			why = "the sidecar has not started yet"
 		}
 		if quote.Changed(&said, why) {
-			n.o.Logger.Info("waiting to start mysqld", "as", first.Role, "reason", why)
+			n.opts.Logger.Info("waiting to start mysqld", "as", first.Role, "reason", why)
 		}
 		if err == nil && first.Role != state.RoleUnknown {
 			return first.Role, nil
 		}
-		if err := retry.Wait(ctx, askPace); err != nil {
+		if err := retry.Wait(ctx, statusInterval); err != nil {
 			return "", err
 		}
 	}
 }
 
-var errNotAsked = errors.New("the sidecar has not detected the empty datadir yet")
+var errFirstStartUnknown = errors.New("the sidecar has not detected the empty datadir yet")
 
-func (n *node) askRole(ctx context.Context) (policy.FirstStart, error) {
-	status, err := n.status(ctx)
+func (n *node) queryRole(ctx context.Context) (policy.FirstStart, error) {
+	status, err := n.sidecarStatus(ctx)
 	if err != nil || status.FirstStart == nil {
-		return policy.FirstStart{}, errors.Join(err, errNotAsked)
+		return policy.FirstStart{}, errors.Join(err, errFirstStartUnknown)
 	}
 	return *status.FirstStart, nil
 }
 
-func (n *node) status(ctx context.Context) (admin.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+func (n *node) sidecarStatus(ctx context.Context) (admin.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	daemon, err := admin.Dial(n.cfg.Admin.Socket)
 	if err != nil {
@@ -192,50 +192,50 @@ func (n *node) status(ctx context.Context) (admin.Status, error) {
 	return daemon.Status(ctx)
 }
 
-// join has an empty server get its copy, and returns once it is a replica.
-func (n *node) join(ctx context.Context) {
+// provisionReplica has an empty server get its copy, and returns once it is a replica.
+func (n *node) provisionReplica(ctx context.Context) {
 	phase, err := boot.FirstStart(n.cfg.StateDir)
 	if err != nil || phase != boot.PhaseJoining {
 		return
 	}
-	for said := ""; !n.follows(ctx); {
-		if status, err := n.status(ctx); err == nil && !mayAsk(status) {
-			if retry.Wait(ctx, askPace) != nil {
+	for said := ""; !n.hasJoined(ctx); {
+		if status, err := n.sidecarStatus(ctx); err == nil && !canRequestProvisioning(status) {
+			if retry.Wait(ctx, statusInterval) != nil {
 				return
 			}
 			continue
 		}
-		err := n.o.Join(ctx, n.cfg.Admin.Socket)
+		err := n.opts.Join(ctx, n.cfg.Admin.Socket)
 		if err == nil {
 			break
 		}
-		if status, _ := n.status(ctx); status.Lease != nil && status.Lease.Holder != status.Node {
+		if status, _ := n.sidecarStatus(ctx); status.Lease != nil && status.Lease.Holder != status.Node {
 			continue // another new node has asked in the same moment
 		}
 		if ctx.Err() == nil && quote.Changed(&said, err.Error()) {
-			n.o.Logger.Warn("cannot provision the empty server as a replica yet; retrying", "error", err, "cure", "run `resilver plan --provision` on "+n.cfg.Node.Name+" to see how to fix it")
+			n.opts.Logger.Warn("cannot provision the empty server as a replica yet; retrying", "error", err, "cure", "run `resilver plan --provision` on "+n.cfg.Node.Name+" to see how to fix it")
 		}
-		if retry.Wait(ctx, joinPace) != nil {
+		if retry.Wait(ctx, provisionRetryInterval) != nil {
 			return
 		}
 	}
 	if err := boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone); err != nil {
-		n.o.Logger.Warn("cannot record that the first start is complete", "error", err)
+		n.opts.Logger.Warn("cannot record that the first start is complete", "error", err)
 	}
 }
 
-// mayAsk says that the node's server answers, and no other node is being copied. Every new cluster
-// waits for both, and each refusal would be a warning in its log.
-func mayAsk(status admin.Status) bool {
+// canRequestProvisioning reports whether the node's mysqld responds and no other node is being cloned. Every new
+// cluster has to wait for both, and each refused request would log a warning.
+func canRequestProvisioning(status admin.Status) bool {
 	return status.Lease == nil && slices.ContainsFunc(status.Nodes, func(s admin.NodeStatus) bool {
 		return s.Name == status.Node && s.Health != state.HealthUnreachable
 	})
 }
 
-// follows says that the server has got its part: an earlier process of this container, or an
+// hasJoined says that the server has got its part: an earlier process of this container, or an
 // operator, has made it a replica, or even the primary.
-func (n *node) follows(ctx context.Context) bool {
-	status, err := n.status(ctx)
+func (n *node) hasJoined(ctx context.Context) bool {
+	status, err := n.sidecarStatus(ctx)
 	if err != nil {
 		return false
 	}

@@ -14,10 +14,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestFirstStartGoesOn: a container that was killed at any moment of its first start either
-// goes on with it or says that it cannot. Data are never taken for those of a server that they
-// are not of.
-func TestFirstStartGoesOn(t *testing.T) {
+// TestInterruptedFirstStartResumesOrFails checks that a container that was killed at any point of its first start
+// either resumes or reports that it cannot. It must never mistake where its data came from.
+func TestInterruptedFirstStartResumesOrFails(t *testing.T) {
 	primary := mysqld.LastSeen{Datadir: "/var/lib/mysql", Role: state.RolePrimary, Observation: state.Observation{Reachable: true}}
 	replica := primary
 	replica.Role, replica.Observation.ReadOnly = state.RoleReplica, true
@@ -52,7 +51,7 @@ func TestFirstStartGoesOn(t *testing.T) {
 		if err := os.MkdirAll(n.cfg.StateDir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		put(t, n.server.datadir, c.in...)
+		createFiles(t, n.server.datadir, c.in...)
 		if c.last != nil {
 			if err := c.last.Save(n.cfg.StateDir); err != nil {
 				t.Fatal(err)
@@ -61,27 +60,28 @@ func TestFirstStartGoesOn(t *testing.T) {
 		if err := boot.SaveFirstStart(n.cfg.StateDir, c.phase); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.firstPhase(); (err != nil) != c.fails {
+		if err := n.recordStartPhase(); (err != nil) != c.fails {
 			t.Errorf("%s: %v", name, err)
 		}
 		if got, err := boot.FirstStart(n.cfg.StateDir); got != c.want || err != nil {
 			t.Errorf("%s: phase %q, %v; want %q", name, got, err, c.want)
 		}
-		if phase, err := n.phase(); strings.Contains(optionsAt(phase, flavorMySQL), "read_only") == c.opens || err != nil {
+		if phase, err := n.advancePhase(); strings.Contains(optionFileText(phase, flavorMySQL), "read_only") == c.opens || err != nil {
 			t.Errorf("%s: starts open to writers: %t, %v", name, !c.opens, err)
 		}
 	}
 }
 
-// TestFirstCopyWaitsItsTurn: what every new cluster goes through is not logged as refused.
-func TestFirstCopyWaitsItsTurn(t *testing.T) {
+// TestProvisioningWaitsForMysqldAndLease matters because the normal waits of a new cluster must not be logged as
+// refusals.
+func TestProvisioningWaitsForMysqldAndLease(t *testing.T) {
 	for _, c := range []struct {
 		own   state.Health
 		lease *model.LeaseInfo
 		want  bool
 	}{{state.HealthUnreachable, nil, false}, {state.HealthUnknown, &model.LeaseInfo{}, false}, {state.HealthUnknown, nil, true}} {
 		nodes := []admin.NodeStatus{{Name: "db1", Health: state.HealthHealthy}, {Name: "db2", Health: c.own}}
-		if got := mayAsk(admin.Status{Node: "db2", Lease: c.lease, Nodes: nodes}); got != c.want {
+		if got := canRequestProvisioning(admin.Status{Node: "db2", Lease: c.lease, Nodes: nodes}); got != c.want {
 			t.Errorf("%s, with the lease %v: %t", c.own, c.lease, got)
 		}
 	}

@@ -23,29 +23,29 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// openDir is one that the server's user can enter, with a server that runs as that user.
-func openDir(t *testing.T) (string, *server) {
+// newAccessibleDir returns a directory that mysqld's user can enter, and a server that runs as that user.
+func newAccessibleDir(t *testing.T) (string, *server) {
 	t.Helper()
 	dir := t.TempDir()
 	must(t, os.Chmod(filepath.Dir(dir), 0o755))
 	must(t, os.Chmod(dir, 0o755))
 	s := &server{flavor: flavorMariaDB, CommandLine: sandbox.CommandLine{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}}
 	if s.UID == 0 {
-		s.UID, s.GID = serversUser, serversUser
+		s.UID, s.GID = testServerUID, testServerUID
 	}
 	return dir, s
 }
 
-// TestNoPasswordForFile: an account with FILE finds no password in what a real server was started
-// with, or has logged of it, after its first start and after a crash. It is MariaDB, whose binary
-// log has statements as they were given, with a plugin that checks passwords.
-func TestNoPasswordForFile(t *testing.T) {
+// TestFilePrivilegeRevealsNoPassword checks that an account with the FILE privilege finds no password in a real
+// server's init file, environment or logs, both after its first start and after a crash. It uses MariaDB, whose binary
+// log has statements verbatim, with a password validation plugin.
+func TestFilePrivilegeRevealsNoPassword(t *testing.T) {
 	testtier.Integration(t)
 	real, err := lab.Servers(t.Context(), lab.MariaDB, "", t.Output())
 	must(t, err)
-	dir, s := openDir(t)
+	dir, s := newAccessibleDir(t)
 	s.Prefix, s.datadir, s.socket = []string{real.Mysqld}, filepath.Join(dir, "data"), filepath.Join(dir, "data", "s")
-	must(t, s.give(s.datadir, 0o750, nil))
+	must(t, s.grantDirectory(s.datadir, 0o750, nil))
 	small := []string{"--no-defaults", "--datadir=" + s.datadir, "--tmpdir=" + s.datadir, "--innodb-log-file-size=4M", "--innodb-buffer-pool-size=8M"}
 	_, err = tool.Command{Argv: append([]string{filepath.Join(filepath.Dir(real.Mysqld), "mariadb-install-db")}, append(small, "--skip-test-db")...), UID: s.UID, GID: s.GID}.Output(t.Context(), time.Minute)
 	must(t, err)
@@ -59,9 +59,9 @@ func TestNoPasswordForFile(t *testing.T) {
 		must(t, os.WriteFile(path, []byte(password+filepath.Base(path)), 0o600))
 	}
 	environ := []string{"MARIADB_ROOT_PASSWORD=" + password + "root", "MYSQL_USER=app", "MYSQL_PASSWORD=" + password + "app", "MYSQL_PWD=" + password + "client", entrypointVariable + "=none"}
-	statements, err := s.accounts(cfg, boot.PhaseBootstrapped, lookupIn(environ))
+	statements, err := s.accountStatements(cfg, boot.PhaseBootstrapped, lookupIn(environ))
 	must(t, err)
-	text, err := script(statements)
+	text, err := joinStatements(statements)
 	must(t, err)
 	command := s.command("")
 	command[1], command[len(command)-1] = "--no-defaults", fmt.Sprint("--user=", s.UID) // not this machine's
@@ -89,11 +89,11 @@ func TestNoPasswordForFile(t *testing.T) {
 			log, _ := os.ReadFile(filepath.Join(s.datadir, "error.log"))
 			t.Fatalf("%d accounts were made, strict_password_validation=%d: %v\n%s", apps, strict, err, log)
 		}
-		must(t, run(t, db, "DROP USER app", "CREATE OR REPLACE DATABASE x", "CREATE TABLE x.found (line LONGBLOB) ENGINE=MyISAM"))
+		must(t, execAll(t, db, "DROP USER app", "CREATE OR REPLACE DATABASE x", "CREATE TABLE x.found (line LONGBLOB) ENGINE=MyISAM"))
 		for _, path := range []string{initFile, s.datadir + "/binlog.000001", s.datadir + "/error.log"} {
 			var found int
-			must(t, run(t, db, "TRUNCATE x.found"))
-			if err := run(t, db, "SET STATEMENT sql_log_bin=0 FOR LOAD DATA INFILE '"+path+"' IGNORE INTO TABLE x.found CHARACTER SET binary FIELDS TERMINATED BY 'never' ESCAPED BY ''"); err != nil && path != initFile {
+			must(t, execAll(t, db, "TRUNCATE x.found"))
+			if err := execAll(t, db, "SET STATEMENT sql_log_bin=0 FOR LOAD DATA INFILE '"+path+"' IGNORE INTO TABLE x.found CHARACTER SET binary FIELDS TERMINATED BY 'never' ESCAPED BY ''"); err != nil && path != initFile {
 				t.Errorf("%s: %v", path, err)
 			}
 			must(t, db.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM x.found WHERE INSTR(line, ?)", password).Scan(&found))
@@ -113,7 +113,7 @@ func TestNoPasswordForFile(t *testing.T) {
 	}
 }
 
-func run(t *testing.T, db *sql.DB, statements ...string) error {
+func execAll(t *testing.T, db *sql.DB, statements ...string) error {
 	t.Helper()
 	for _, statement := range statements {
 		if _, err := db.ExecContext(t.Context(), statement); err != nil {
@@ -123,15 +123,14 @@ func run(t *testing.T, db *sql.DB, statements ...string) error {
 	return nil
 }
 
-// TestReadableSecretsAreNamed: those that are mounted so that the server can read them, and no others.
-func TestReadableSecretsAreNamed(t *testing.T) {
-	dir, s := openDir(t)
+func TestOnlyReadableSecretsCauseWarnings(t *testing.T) {
+	dir, s := newAccessibleDir(t)
 	must(t, os.WriteFile(dir+"/open", nil, 0o444))
 	must(t, os.WriteFile(dir+"/closed", nil, 0))
 	var log strings.Builder
-	n := &node{server: s, o: Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Environ: []string{"MYSQL_ROOT_PASSWORD_FILE=" + dir + "/open",
+	n := &node{server: s, opts: Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Environ: []string{"MYSQL_ROOT_PASSWORD_FILE=" + dir + "/open",
 		"RESILVER_SECRET_FILE=" + dir + "/open", "MYSQL_PASSWORD_FILE=" + dir + "/closed", "MYSQL_DATABASE_FILE=" + dir + "/open", "MYSQL_PWD=/"}}}
-	n.warnOfSecrets(t.Context())
+	n.warnAboutReadableSecrets(t.Context())
 	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "MYSQL_ROOT_PASSWORD_FILE") || !strings.Contains(said, "RESILVER_SECRET_FILE") {
 		t.Errorf("the log says\n%s", said)
 	}

@@ -15,7 +15,7 @@ import (
 	"resilver/gossip/peer"
 )
 
-func lookupIn(environ []string) lookup {
+func lookupIn(environ []string) envLookup {
 	return func(name string) string {
 		for _, one := range environ {
 			if value, is := strings.CutPrefix(one, name+"="); is {
@@ -26,19 +26,19 @@ func lookupIn(environ []string) lookup {
 	}
 }
 
-func nodeName(environ lookup) string {
+func nodeName(environ envLookup) string {
 	host, _ := os.Hostname()
 	return cmp.Or(environ("RESILVER_NODE_NAME"), host)
 }
 
-// stateDirOf is state_dir, for what comes before there is a configuration.
-func stateDirOf(environ lookup) string {
+// stateDirOf returns state_dir, for the steps that run before the configuration exists.
+func stateDirOf(environ envLookup) string {
 	return cmp.Or(environ("RESILVER_STATE_DIR"), config.Default().StateDir)
 }
 
 // prepare finds the server, and writes the configuration of the sidecar with its keys.
 func prepare(ctx context.Context, o Options) (*node, error) {
-	n := &node{o: o, environ: lookupIn(o.Environ)}
+	n := &node{opts: o, environ: lookupIn(o.Environ)}
 	name := nodeName(n.environ)
 	ring, err := prepareKeys(n.environ)
 	if err != nil {
@@ -50,15 +50,15 @@ func prepare(ctx context.Context, o Options) (*node, error) {
 	if n.cfg, err = n.configure(name, ring); err != nil {
 		return nil, err
 	}
-	n.warnOfSecrets(ctx)
+	n.warnAboutReadableSecrets(ctx)
 	named := n.server.socket
-	if err = n.directories(usualSocket); err == nil && n.server.socket != named {
+	if err = n.prepareDirectories(defaultSocket); err == nil && n.server.socket != named {
 		n.cfg, err = n.configure(name, ring)
 	}
 	return n, err
 }
 
-func checkNames(environ lookup) error {
+func checkNames(environ envLookup) error {
 	err := errors.Join(peer.CheckName("node", nodeName(environ)), peer.CheckName("cluster", environ("RESILVER_CLUSTER_NAME")))
 	if err != nil {
 		return fmt.Errorf("check RESILVER_CLUSTER_NAME (the cluster name) and the host name (the node name): %w", err)
@@ -67,14 +67,14 @@ func checkNames(environ lookup) error {
 }
 
 // prepareKeys replaces the keys of the container's previous start.
-func prepareKeys(environ lookup) (*clustersecret.Keyring, error) {
+func prepareKeys(environ envLookup) (*clustersecret.Keyring, error) {
 	if err := checkNames(environ); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(os.MkdirAll(runDir, 0o755), os.RemoveAll(keysDir)); err != nil {
 		return nil, err
 	}
-	return secretIn(environ, keysDir)
+	return openKeyring(environ, keysDir)
 }
 
 // memberDefaults returns the default settings that data nodes and arbiters share, by configuration key.
@@ -103,12 +103,12 @@ func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Conf
 	})
 	if n.server.flavor == flavorMariaDB {
 		var err error
-		if otherwise["mysql.password_file"], err = ownPasswordFile(ring, stateDirOf(n.environ)); err != nil {
+		if otherwise["mysql.password_file"], err = ensureSidecarPasswordFile(ring, stateDirOf(n.environ)); err != nil {
 			return nil, err
 		}
 	}
 
-	if err := writeConfig(n.o.Environ, otherwise); err != nil {
+	if err := writeConfig(n.opts.Environ, otherwise); err != nil {
 		return nil, err
 	}
 	return config.LoadFile(configPath)
@@ -118,7 +118,7 @@ const configPath = runDir + "/" + bundle.ConfigFile
 
 // writeConfig writes the configuration file from the environment. Keys without a variable get their defaults.
 func writeConfig(environ []string, defaults map[string]string) error {
-	environ, err := ownSecrets(environ, keysDir)
+	environ, err := copyMountedSecrets(environ, keysDir)
 	if err != nil {
 		return err
 	}

@@ -32,20 +32,20 @@ type Options struct {
 	Join func(ctx context.Context, socket string) error
 }
 
-// runDir has what is made anew at every start.
+// runDir holds the files that are recreated at every start.
 const runDir = "/run/resilver"
 
-// lookup returns a variable of the environment, empty where it is not set.
-type lookup func(name string) string
+// envLookup returns the value of an environment variable, or "" if it is not set.
+type envLookup func(name string) string
 
 // node is one member of the cluster, in its container.
 type node struct {
-	o       Options
-	environ lookup
-	cfg     *config.Config
-	server  *server
-	script  string       // what the server runs at its next start; of the supervisor's loop alone
-	sidecar atomic.Int64 // its process; 0: it does not run
+	opts       Options
+	environ    envLookup
+	cfg        *config.Config
+	server     *server
+	initScript string       // what the server runs at its next start; of the supervisor's loop alone
+	sidecarPID atomic.Int64 // its process; 0: it does not run
 }
 
 // Run is the container's life: it ends when ctx does, or where the server cannot begin.
@@ -54,7 +54,7 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if err := n.firstPhase(); err != nil {
+	if err := n.recordStartPhase(); err != nil {
 		return err
 	}
 	page, err := n.listenForHost(ctx)
@@ -70,34 +70,34 @@ func Run(ctx context.Context, o Options) error {
 	defer cancel()
 	beside.Go(func() { reapOrphans(ctx) })
 	beside.Go(func() { n.runSidecar(ctx) })
-	beside.Go(func() { n.handOn(ctx) })
+	beside.Go(func() { n.forwardSIGHUP(ctx) })
 	if page != nil {
-		beside.Go(func() { tunnel(ctx, page, n.cfg.HTTP.Listen, gateways) })
+		beside.Go(func() { tunnel(ctx, page, n.cfg.HTTP.Listen, hostAddresses) })
 	}
-	if err := n.firstStart(ctx); err != nil {
+	if err := n.runFirstStart(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // it was told to end
 		}
 		return err
 	}
-	s, err := n.supervisor()
+	s, err := n.newSupervisor()
 	if err != nil {
 		return err
 	}
-	beside.Go(func() { n.join(ctx) })
-	beside.Go(func() { n.keepOptions(ctx) })
+	beside.Go(func() { n.provisionReplica(ctx) })
+	beside.Go(func() { n.refreshOptionFile(ctx) })
 	defer sidecar.StartStandby(ctx, n.cfg.StateDir, o.Logger)()
 	return s.Run(ctx)
 }
 
-// sendAwayLimit is little of what docker gives a container to stop.
-const sendAwayLimit = time.Second
+// disconnectTimeout is a small part of the time that Docker gives a container to stop.
+const disconnectTimeout = time.Second
 
-// sendAway has a server with replicas shut down in the time that a container has for it.
-func (n *node) sendAway() {
-	ctx, cancel := context.WithTimeout(context.Background(), sendAwayLimit)
+// disconnectClients has a server with replicas shut down in the time that a container has for it.
+func (n *node) disconnectClients() {
+	ctx, cancel := context.WithTimeout(context.Background(), disconnectTimeout)
 	defer cancel()
-	db, err := n.connect(sendAwayLimit)
+	db, err := n.connect(disconnectTimeout)
 	if err != nil {
 		return
 	}
@@ -105,30 +105,30 @@ func (n *node) sendAway() {
 	_ = db.Disconnect()
 }
 
-func (n *node) supervisor() (*service.Supervisor, error) {
+func (n *node) newSupervisor() (*service.Supervisor, error) {
 	command := n.server.command(filepath.Join(runDir, optionFile))
 	as, err := service.RunAs(command)
 	if err != nil {
 		return nil, err
 	}
 	return service.NewSupervisor(service.SupervisorOptions{
-		Command: command, Credential: as, Env: withoutPasswords(n.o.ServerEnviron), Socket: sidecar.SuperviseSocket(n.cfg.StateDir),
+		Command: command, Credential: as, Env: withoutPasswords(n.opts.ServerEnviron), Socket: sidecar.SuperviseSocket(n.cfg.StateDir),
 		ReadOnlyEnvFile: service.ReadOnlyEnvPath(n.cfg.StateDir),
 		Guard: func(ctx context.Context) error {
 			if err := boot.StartGuard(n.cfg.StateDir, n.server.datadir); err != nil {
 				return err
 			}
-			if err := boot.EnsureReadOnlyStart(n.cfg.StateDir, n.server.datadir, n.o.Logger); err != nil {
+			if err := boot.EnsureReadOnlyStart(n.cfg.StateDir, n.server.datadir, n.opts.Logger); err != nil {
 				return err
 			}
 			return n.beforeStart(ctx)
 		},
 		BeforeStop: func() {
-			sidecar.BeforeStop(n.cfg.StateDir, n.o.Logger)
-			n.sendAway()
+			sidecar.BeforeStop(n.cfg.StateDir, n.opts.Logger)
+			n.disconnectClients()
 		},
-		Stdin:  func() string { return n.script },
-		Stdout: n.o.Stdout, Stderr: n.o.Stderr, StopTimeout: n.o.StopTimeout, Logger: n.o.Logger,
+		Stdin:  func() string { return n.initScript },
+		Stdout: n.opts.Stdout, Stderr: n.opts.Stderr, StopTimeout: n.opts.StopTimeout, Logger: n.opts.Logger,
 	})
 }
 
@@ -141,5 +141,5 @@ func (n *node) connect(timeout time.Duration) (*mysql.Server, error) {
 			return nil, err
 		}
 	}
-	return mysql.Open(mysql.Options{Socket: n.server.socket, User: n.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: n.o.Logger})
+	return mysql.Open(mysql.Options{Socket: n.server.socket, User: n.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: n.opts.Logger})
 }

@@ -19,9 +19,9 @@ const keysDir = runDir + "/keys"
 
 const secretVariable = "RESILVER_SECRET" //nolint:gosec // the name of a variable
 
-// orFile is a variable, or what the file holds that its _FILE names, as mounted secrets have it.
+// readVariableOrFile is a variable, or what the file holds that its _FILE names, as mounted secrets have it.
 // Docker mounts a file and not its name: one that an editor has replaced is not seen until the next start.
-func orFile(environ lookup, name string) (string, error) {
+func readVariableOrFile(environ envLookup, name string) (string, error) {
 	file := environ(name + "_FILE")
 	if file == "" {
 		return environ(name), nil
@@ -33,12 +33,13 @@ func orFile(environ lookup, name string) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// Secret is what the keys of this container's node are made of. It writes them.
+// Secret reads the cluster secret of this container, writes the keys derived from it, and returns the keyring.
 func Secret(environ []string) (*clustersecret.Keyring, error) {
-	return secretIn(lookupIn(environ), keysDir)
+	return openKeyring(lookupIn(environ), keysDir)
 }
 
-func secretIn(environ lookup, dir string) (*clustersecret.Keyring, error) {
+// openKeyring derives the node's keys from the secret in the environment, and writes them to dir.
+func openKeyring(environ envLookup, dir string) (*clustersecret.Keyring, error) {
 	o, err := secretOptions(environ, dir)
 	if err != nil {
 		return nil, err
@@ -47,10 +48,10 @@ func secretIn(environ lookup, dir string) (*clustersecret.Keyring, error) {
 }
 
 // secretOptions says where the cluster secret is read from or, on an arbiter, the credential.
-func secretOptions(environ lookup, dir string) (clustersecret.Options, error) {
+func secretOptions(environ envLookup, dir string) (clustersecret.Options, error) {
 	o := clustersecret.Options{
 		Cluster: environ("RESILVER_CLUSTER_NAME"), Node: nodeName(environ), Arbiter: isArbiter(environ), Dir: dir, StateDir: stateDirOf(environ),
-		Source: cmp.Or(environ(secretVariable+"_FILE"), secretVariable), Read: func() (string, error) { return orFile(environ, secretVariable) },
+		Source: cmp.Or(environ(secretVariable+"_FILE"), secretVariable), Read: func() (string, error) { return readVariableOrFile(environ, secretVariable) },
 	}
 	if environ(secretVariable)+environ(secretVariable+"_FILE") != "" {
 		return o, nil
@@ -63,10 +64,10 @@ func secretOptions(environ lookup, dir string) (clustersecret.Options, error) {
 	return o, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: %s", secretVariable, hint)
 }
 
-// ownPasswordFile has the password of the sidecar's account, as the server has it. That outlasts
+// ensureSidecarPasswordFile has the password of the sidecar's account, as the server has it. That outlasts
 // the container: one that starts with another secret must still get in, and change nothing. A full
 // disk keeps no database from starting.
-func ownPasswordFile(ring *clustersecret.Keyring, stateDir string) (path string, err error) {
+func ensureSidecarPasswordFile(ring *clustersecret.Keyring, stateDir string) (path string, err error) {
 	password, _ := ring.Passwords()
 	for _, path = range []string{filepath.Join(stateDir, bundle.PasswordFile), ring.File(bundle.PasswordFile)} {
 		if secret.CheckFile(path) == nil {
@@ -79,16 +80,16 @@ func ownPasswordFile(ring *clustersecret.Keyring, stateDir string) (path string,
 	return path, err
 }
 
-// secretFiles are the variables that name files of secrets in the configuration.
-var secretFiles = []string{"RESILVER_CLUSTER_GOSSIP_KEY_FILE", "RESILVER_CLUSTER_TLS_KEY", "RESILVER_MYSQL_PASSWORD_FILE", "RESILVER_MYSQL_REPLICATION_PASSWORD_FILE"}
+// secretFileVariables are the variables that name files of secrets in the configuration.
+var secretFileVariables = []string{"RESILVER_CLUSTER_GOSSIP_KEY_FILE", "RESILVER_CLUSTER_TLS_KEY", "RESILVER_MYSQL_PASSWORD_FILE", "RESILVER_MYSQL_REPLICATION_PASSWORD_FILE"}
 
-// ownSecrets copies files of secrets that variables name, as they are mounted so that everybody
+// copyMountedSecrets copies files of secrets that variables name, as they are mounted so that everybody
 // in the container may read them, and names the copies.
-func ownSecrets(environ []string, dir string) ([]string, error) {
+func copyMountedSecrets(environ []string, dir string) ([]string, error) {
 	out := slices.Clone(environ)
 	for i, one := range environ {
 		name, path, _ := strings.Cut(one, "=")
-		if !slices.Contains(secretFiles, name) || path == "" {
+		if !slices.Contains(secretFileVariables, name) || path == "" {
 			continue
 		}
 		text, err := os.ReadFile(path)

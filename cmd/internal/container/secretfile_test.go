@@ -9,7 +9,7 @@ import (
 	"resilver/config/secret"
 )
 
-func TestSharedSecret(t *testing.T) {
+func TestSecretIsReadFromVariableOrFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
 	must(t, os.WriteFile(file, []byte("0123456789abcdef\n"), 0o644)) // as docker mounts them
 	valid := map[string]bool{}
@@ -21,7 +21,7 @@ func TestSharedSecret(t *testing.T) {
 		"RESILVER_SECRET_FILE=/dev/null":     "/dev/null contains no secret",
 		"RESILVER_SECRET=":                   "openssl rand",
 	} {
-		ring, err := secretIn(lookupIn([]string{variable, "RESILVER_CLUSTER_NAME=orders", "RESILVER_NODE_NAME=db1", "RESILVER_STATE_DIR=" + t.TempDir()}), t.TempDir())
+		ring, err := openKeyring(lookupIn([]string{variable, "RESILVER_CLUSTER_NAME=orders", "RESILVER_NODE_NAME=db1", "RESILVER_STATE_DIR=" + t.TempDir()}), t.TempDir())
 		if (err == nil) != (fails == "") || err != nil && !strings.Contains(err.Error(), fails) {
 			t.Errorf("%s: %v", variable, err)
 		} else if err == nil {
@@ -33,13 +33,13 @@ func TestSharedSecret(t *testing.T) {
 	}
 }
 
-// TestOwnPasswordOutlastsTheSecret: a container that starts with another secret goes by the
-// password that its server has. One whose state_dir takes nothing starts all the same.
-func TestOwnPasswordOutlastsTheSecret(t *testing.T) {
+// TestSidecarPasswordSurvivesSecretChange checks that a container that starts with another secret still uses the
+// password that its server has. A container with an unwritable state_dir must start too.
+func TestSidecarPasswordSurvivesSecretChange(t *testing.T) {
 	with := func(text, stateDir string) secret.Secret {
-		ring, err := secretIn(lookupIn([]string{"RESILVER_SECRET=" + text, "RESILVER_CLUSTER_NAME=orders", "RESILVER_NODE_NAME=db1", "RESILVER_STATE_DIR=" + t.TempDir()}), t.TempDir())
+		ring, err := openKeyring(lookupIn([]string{"RESILVER_SECRET=" + text, "RESILVER_CLUSTER_NAME=orders", "RESILVER_NODE_NAME=db1", "RESILVER_STATE_DIR=" + t.TempDir()}), t.TempDir())
 		must(t, err)
-		path, err := ownPasswordFile(ring, stateDir)
+		path, err := ensureSidecarPasswordFile(ring, stateDir)
 		must(t, err)
 		password, err := secret.FromFile(path)
 		must(t, err)
@@ -52,11 +52,11 @@ func TestOwnPasswordOutlastsTheSecret(t *testing.T) {
 	}
 }
 
-// TestMountedSecrets: docker lets all in the container read them, and the sidecar refuses that.
-func TestMountedSecrets(t *testing.T) {
+// TestMountedSecretsAreCopiedPrivately matters because Docker mounts secrets world-readable, which the sidecar refuses.
+func TestMountedSecretsAreCopiedPrivately(t *testing.T) {
 	dir := t.TempDir()
-	put(t, dir, "mounted")
-	environ, err := ownSecrets([]string{"A=b", "RESILVER_CLUSTER_TLS_KEY=" + filepath.Join(dir, "mounted"), "RESILVER_MYSQL_PASSWORD_FILE="}, dir)
+	createFiles(t, dir, "mounted")
+	environ, err := copyMountedSecrets([]string{"A=b", "RESILVER_CLUSTER_TLS_KEY=" + filepath.Join(dir, "mounted"), "RESILVER_MYSQL_PASSWORD_FILE="}, dir)
 	if err != nil || environ[0] != "A=b" || environ[2] != "RESILVER_MYSQL_PASSWORD_FILE=" {
 		t.Fatalf("%q, %v", environ, err)
 	}

@@ -22,10 +22,10 @@ import (
 const (
 	flavorMySQL   = "mysql"
 	flavorMariaDB = "mariadb"
-	// usualUser is whom images run the server as, and usualDatadir where its data are.
-	usualUser    = "mysql"
-	usualDatadir = "/var/lib/mysql"
-	usualSocket  = "/run/mysqld/mysqld.sock"
+	// mysqlUser is whom images run the server as, and defaultDatadir where its data are.
+	mysqlUser      = "mysql"
+	defaultDatadir = "/var/lib/mysql"
+	defaultSocket  = "/run/mysqld/mysqld.sock"
 )
 
 // server is the mysqld of the image, and how it is to be run.
@@ -37,14 +37,14 @@ type server struct {
 	relayLog        string // as it was set
 	pidFile         string // likewise
 	otherAuthPlugin bool   // new accounts on MySQL do not get caching_sha2_password
-	// own are the options that a member of a cluster needs and nobody has set, plugins those
+	// addedOptions are the options that a member of a cluster needs and nobody has set, plugins those
 	// that load what MySQL needs.
-	own, plugins []string
+	addedOptions, pluginOptions []string
 }
 
 // findServer finds the server that a container's command names, or the image's own.
 func findServer(ctx context.Context, command []string, node string) (*server, error) {
-	word, args := programOf(command)
+	word, args := splitCommand(command)
 	path, err := exec.LookPath(word)
 	if err != nil {
 		return nil, fmt.Errorf("find the server: %w; the image must have mysqld or mariadbd", err)
@@ -52,7 +52,7 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--defaults-") || arg == "--no-defaults" }); i >= 0 {
 		return nil, fmt.Errorf("%s is not supported in containers: mount option files into the directory that the image reads, such as /etc/mysql/conf.d", args[i])
 	}
-	uid, gid, err := idsOf(usualUser)
+	uid, gid, err := lookupUserIDs(mysqlUser)
 	if err != nil {
 		return nil, err
 	}
@@ -72,12 +72,12 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	if err != nil {
 		return nil, err
 	}
-	s.complete(sandbox.ParseOptions(slices.Concat(files, args)), node)
+	s.addMissingOptions(sandbox.ParseOptions(slices.Concat(files, args)), node)
 	return s, nil
 }
 
-// programOf splits a container's command, which may be options alone, or nothing.
-func programOf(command []string) (word string, args []string) {
+// splitCommand splits a container's command, which may be options alone, or nothing.
+func splitCommand(command []string) (word string, args []string) {
 	if len(command) > 0 && !strings.HasPrefix(command[0], "-") {
 		return command[0], command[1:]
 	}
@@ -87,7 +87,7 @@ func programOf(command []string) (word string, args []string) {
 	return "mysqld", command
 }
 
-func idsOf(name string) (uid, gid uint32, err error) {
+func lookupUserIDs(name string) (uid, gid uint32, err error) {
 	u, err := user.Lookup(name)
 	if err != nil {
 		return 0, 0, fmt.Errorf("find the server's user: %w", err)
@@ -97,12 +97,12 @@ func idsOf(name string) (uid, gid uint32, err error) {
 	return uint32(id), uint32(group), errors.Join(err, groupErr)
 }
 
-// complete adds the options that are missing. One that somebody has set stays, but for what
+// addMissingOptions adds the options that are missing. One that somebody has set stays, but for what
 // packages mean for a whole machine: an address that nobody outside the container reaches, and
 // a log that nobody finds there.
-func (s *server) complete(given map[string]string, node string) {
+func (s *server) addMissingOptions(given map[string]string, node string) {
 	if s.datadir = given["datadir"]; !filepath.IsAbs(s.datadir) {
-		s.datadir = usualDatadir
+		s.datadir = defaultDatadir
 	}
 	s.relayLog, s.pidFile = given["relay_log"], given["pid_file"]
 	s.otherAuthPlugin = slices.ContainsFunc([]string{"default_authentication_plugin", "authentication_policy"}, func(option string) bool {
@@ -111,38 +111,38 @@ func (s *server) complete(given map[string]string, node string) {
 		return plugin != "" && plugin != "caching_sha2_password"
 	})
 	if s.socket = given["socket"]; !filepath.IsAbs(s.socket) {
-		s.socket = usualSocket
-		s.own = append(s.own, "--socket="+s.socket)
+		s.socket = defaultSocket
+		s.addedOptions = append(s.addedOptions, "--socket="+s.socket)
 	}
 	wanted := [][2]string{{"server_id", strconv.FormatUint(uint64(install.ServerID(node)), 10)}, {"report_host", node}}
 	if s.flavor == flavorMariaDB {
 		wanted = append(wanted, [][2]string{{"log_bin", "binlog"}, {"log_slave_updates", "ON"}, {"binlog_format", "ROW"}, {"sync_binlog", "1"}}...)
-		s.own = append(s.own, "--ignore-db-dirs="+datadir.NameExternalArea)
+		s.addedOptions = append(s.addedOptions, "--ignore-db-dirs="+datadir.NameExternalArea)
 	} else {
 		wanted = append(wanted, [][2]string{{"enforce_gtid_consistency", "ON"}, {"gtid_mode", "ON"}}...)
 		for _, line := range mysql.PluginOptions([]string{"auth_socket", "clone"}) {
 			if _, file, _ := strings.Cut(line, "="); !strings.Contains(given["plugin_load_add"]+given["plugin_load"], file) {
-				s.plugins = append(s.plugins, "--"+line)
+				s.pluginOptions = append(s.pluginOptions, "--"+line)
 			}
 		}
 	}
 	for _, option := range wanted {
 		if _, set := given[option[0]]; !set {
-			s.own = append(s.own, "--"+option[0]+"="+option[1])
+			s.addedOptions = append(s.addedOptions, "--"+option[0]+"="+option[1])
 		}
 	}
 	if ip := net.ParseIP(given["bind_address"]); given["bind_address"] == "localhost" || ip != nil && ip.IsLoopback() {
-		s.own = append(s.own, "--bind-address=*")
+		s.addedOptions = append(s.addedOptions, "--bind-address=*")
 	}
 	if given["log_error"] != "" {
-		s.own = append(s.own, "--skip-log-error") // which leaves the container's
+		s.addedOptions = append(s.addedOptions, "--skip-log-error") // which leaves the container's
 	}
 }
 
-// command is how the server is run once it has data: optionFile says whether it comes up
-// closed to writers, and its input makes its accounts. A file with their passwords
-// would be there for accounts with the right FILE; a pipe is empty once the server answers.
+// command returns mysqld's command line once the datadir exists. optionFile determines whether mysqld starts read-only.
+// The account statements come from standard input, because accounts with the FILE privilege could read the passwords in
+// a file, whereas a pipe is empty by the time mysqld accepts connections.
 func (s *server) command(optionFile string) []string {
-	return slices.Concat(s.Prefix, []string{"--defaults-extra-file=" + optionFile}, s.Args, s.own, s.plugins,
-		[]string{"--datadir=" + s.datadir, "--init-file=/dev/stdin", "--user=" + usualUser})
+	return slices.Concat(s.Prefix, []string{"--defaults-extra-file=" + optionFile}, s.Args, s.addedOptions, s.pluginOptions,
+		[]string{"--datadir=" + s.datadir, "--init-file=/dev/stdin", "--user=" + mysqlUser})
 }

@@ -16,36 +16,36 @@ import (
 )
 
 const (
-	sidecarPause = 2 * time.Second // before it is started again
-	sidecarEnds  = 8 * time.Second // after which it is killed when the container stops
-	orphanPace   = 5 * time.Second
+	sidecarRestartDelay = 2 * time.Second // before it is started again
+	sidecarStopTimeout  = 8 * time.Second // after which it is killed when the container stops
+	reapInterval        = 5 * time.Second
 )
 
 // runSidecar keeps the sidecar running until ctx ends. It is a process of its own, so that
 // nothing that happens to it happens to the server.
 func (n *node) runSidecar(ctx context.Context) {
 	for ctx.Err() == nil {
-		cmd := exec.CommandContext(ctx, n.o.Binary, "run", "--container", "--config", configPath)
-		cmd.Env, cmd.Stdout, cmd.Stderr = n.o.Environ, n.o.Stdout, n.o.Stderr
+		cmd := exec.CommandContext(ctx, n.opts.Binary, "run", "--container", "--config", configPath)
+		cmd.Env, cmd.Stdout, cmd.Stderr = n.opts.Environ, n.opts.Stdout, n.opts.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-		cmd.WaitDelay = sidecarEnds
+		cmd.WaitDelay = sidecarStopTimeout
 		err := cmd.Start()
 		if err == nil {
-			n.sidecar.Store(int64(cmd.Process.Pid))
+			n.sidecarPID.Store(int64(cmd.Process.Pid))
 			err = cmd.Wait()
-			n.sidecar.Store(0)
+			n.sidecarPID.Store(0)
 		}
 		if ctx.Err() == nil {
-			n.o.Logger.Error("the sidecar exited; restarting it", "error", err)
+			n.opts.Logger.Error("the sidecar exited; restarting it", "error", err)
 		}
-		_ = retry.Wait(ctx, sidecarPause)
+		_ = retry.Wait(ctx, sidecarRestartDelay)
 	}
 }
 
-// handOn gives a signal that asks for no end to both programs: the sidecar reads its files anew,
+// forwardSIGHUP gives a signal that asks for no end to both programs: the sidecar reads its files anew,
 // and the server begins new logs.
-func (n *node) handOn(ctx context.Context) {
+func (n *node) forwardSIGHUP(ctx context.Context) {
 	told := make(chan os.Signal, 1)
 	signal.Notify(told, syscall.SIGHUP)
 	defer signal.Stop(told)
@@ -54,7 +54,7 @@ func (n *node) handOn(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-told:
-			if pid := n.sidecar.Load(); pid > 0 {
+			if pid := n.sidecarPID.Load(); pid > 0 {
 				_ = syscall.Kill(int(pid), syscall.SIGHUP)
 			}
 			server, err := service.Supervised{Socket: sidecar.SuperviseSocket(n.cfg.StateDir)}.Status(ctx)
@@ -70,7 +70,7 @@ func (n *node) handOn(ctx context.Context) {
 // is nobody's.
 func reapOrphans(ctx context.Context) {
 	dead := map[int]bool{}
-	for retry.Wait(ctx, orphanPace) == nil {
+	for retry.Wait(ctx, reapInterval) == nil {
 		now := map[int]bool{}
 		all, _ := procfs.AllProcs()
 		for _, p := range all {

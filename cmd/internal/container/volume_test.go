@@ -16,7 +16,7 @@ import (
 // nodeIn returns a node whose datadir and socket are in top.
 func nodeIn(top string, uid uint32) *node {
 	s := &server{datadir: top + "/data", socket: top + "/data/mysql.sock", CommandLine: sandbox.CommandLine{UID: uid, GID: uid}}
-	n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: s}
+	n := &node{opts: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: s}
 	n.cfg.StateDir, n.cfg.Admin.Socket = top+"/state", top+"/run/resilver/admin.sock"
 	return n
 }
@@ -30,10 +30,10 @@ func TestDatadirIsNotLeftWorldWritable(t *testing.T) {
 	} {
 		top := t.TempDir()
 		n := nodeIn(top, uint32(os.Geteuid()))
-		put(t, top, "data/mysql.ibd")
+		createFiles(t, top, "data/mysql.ibd")
 		must(t, os.Chmod(n.server.datadir, before))
 
-		must(t, n.directories(top+"/spare/s"))
+		must(t, n.prepareDirectories(top+"/spare/s"))
 
 		if got, err := datadir.Inspect(n.server.datadir); err != nil || got.Mode != want {
 			t.Errorf("mode %v became %04o, want %04o: %v", before, got.Mode, want, err)
@@ -46,7 +46,7 @@ func TestMissingPidDirectoryIsCreated(t *testing.T) {
 	n := nodeIn(top, uint32(os.Geteuid()))
 	n.server.pidFile = top + "/run/mysqld/mysqld.pid"
 
-	must(t, n.directories(top+"/spare/s"))
+	must(t, n.prepareDirectories(top+"/spare/s"))
 
 	if info, err := os.Stat(top + "/run/mysqld"); err != nil || !n.server.owns(info) {
 		t.Errorf("mysqld has no directory for its pid file: %v", err)
@@ -58,13 +58,13 @@ func TestDataOfAnotherUserIsTakenOver(t *testing.T) {
 		t.Skip("only root can change owners")
 	}
 	top := t.TempDir()
-	n := nodeIn(top, serversUser)
-	put(t, top, "data/mysql.ibd", "data/shop/orders.ibd", "data/lost+found/", "outside/key")
+	n := nodeIn(top, testServerUID)
+	createFiles(t, top, "data/mysql.ibd", "data/shop/orders.ibd", "data/lost+found/", "outside/key")
 	must(t, os.Symlink("../outside", top+"/data/link"))
 	must(t, os.Link(top+"/outside/key", top+"/data/shop/key"))
 	expect := func(when, want string) {
 		t.Helper()
-		must(t, n.directories(top+"/spare/s"))
+		must(t, n.prepareDirectories(top+"/spare/s"))
 		var owned []string
 		must(t, filepath.Walk(top, func(path string, info fs.FileInfo, err error) error {
 			if err == nil && n.server.owns(info) {
@@ -83,6 +83,6 @@ func TestDataOfAnotherUserIsTakenOver(t *testing.T) {
 	must(t, os.Remove(top+"/data/shop/key"))
 	expect("without the hard link", all)
 
-	put(t, top, "data/note")
+	createFiles(t, top, "data/note")
 	expect("at a later start", all)
 }

@@ -13,7 +13,7 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Accounts says for which engine the accounts are, and for whom.
+// Accounts describes the server and the system users for which resilver's MySQL accounts are created.
 type Accounts struct {
 	Flavor          string        // mysql | mariadb
 	Version         int           // of the server, 80042 for 8.0.42; 0: the newest
@@ -32,7 +32,7 @@ func (a Accounts) SidecarGrants(cfg *config.Config) mysql.GrantsOptions {
 	return o
 }
 
-// DonorGrants is what copies from this server log in as.
+// DonorGrants describes the account that is used to clone this server.
 func (a Accounts) DonorGrants(cfg *config.Config) mysql.GrantsOptions {
 	if a.Flavor == "mariadb" {
 		return mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountBackup, Name: a.Mysqld, OSUser: a.Mysqld}
@@ -56,14 +56,14 @@ func ownAccounts(accounts []mysql.PasswordExpiry, sidecar mysql.GrantsOptions) [
 	})
 }
 
-// dropAccounts is a line for a shell that removes resilver's accounts from this server alone,
+// dropAccountsCommand is a line for a shell that removes resilver's accounts from this server alone,
 // however they came there; empty where it has none. It is not logged: a replica would have a
 // transaction of its own, and the primary's would go to replicas that lack the accounts, or
 // still need them. It asks the server how closed it is, since roles may change before it is run.
 //
 // Only names that resilver has chosen are in it: another mysql.user may be anybody's, and the
 // donor's account on MariaDB is that of the server's own package. An empty flavor is either.
-func dropAccounts(cfg *config.Config, flavor string) string {
+func dropAccountsCommand(cfg *config.Config, flavor string) string {
 	var names []string
 	if name := config.Default().MySQL.User; cfg.MySQL.User == name {
 		names = append(names, name+"@localhost")

@@ -9,8 +9,9 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// TestDropsOnlyItsOwnAccounts: and never into the binary log. The suites of `make systemd` run it.
-func TestDropsOnlyItsOwnAccounts(t *testing.T) {
+// TestDropCommandNamesOnlyOwnAccounts also checks that the command disables the binary log. The suites of `make
+// systemd` run the command.
+func TestDropCommandNamesOnlyOwnAccounts(t *testing.T) {
 	for _, c := range []struct{ flavor, user, client, want string }{
 		{"mysql", "resilver", "mysql", "resilver@localhost, resilver_clone@localhost"},
 		{"", "resilver", "mysql", "resilver@localhost, resilver_clone@localhost"},
@@ -20,7 +21,7 @@ func TestDropsOnlyItsOwnAccounts(t *testing.T) {
 	} {
 		cfg := config.Default()
 		cfg.MySQL.User, cfg.MySQL.Replication.User, cfg.MySQL.Socket = c.user, "repl", "/run/my db.sock"
-		line := dropAccounts(cfg, c.flavor)
+		line := dropAccountsCommand(cfg, c.flavor)
 		_, names, _ := strings.Cut(strings.TrimSuffix(line, "'"), "DROP USER IF EXISTS ")
 		names, _, _ = strings.Cut(names, ";")
 		if names != c.want || line != "" && !strings.HasPrefix(line, c.client+" -S '/run/my db.sock' -e 'SET sql_log_bin=0; ") {

@@ -19,16 +19,16 @@ func isLocal(address string) bool {
 	return slices.ContainsFunc(localAddresses(), net.ParseIP(address).Equal)
 }
 
-// ownReportHost returns the IP address that resilver's option file gives as report_host, and that file with the node's
+// updatedReportHost returns the IP address that resilver's option file gives as report_host, and that file with the node's
 // address instead. The address is empty if it is the node's, or if the file does not determine the option.
-func (p *planner) ownReportHost() (address string, updated file) {
+func (p *planner) updatedReportHost() (address string, updated file) {
 	address = sandbox.ParseOptions(p.Server.StartupOptions)["report_host"]
 	if net.ParseIP(address) == nil {
 		return "", file{}
 	}
 
-	path := placeOf(p.Server.Program.Args).own
-	text, _ := readOptions(p.Root + path) // the node may have no such file
+	path := locateOptionFiles(p.Server.Program.Args).ownFile
+	text, _ := readOptionFile(p.Root + path) // the node may have no such file
 	replaced := strings.Replace(string(text), "\nreport_host="+address+"\n", "\nreport_host="+p.Config.Cluster.Advertise+"\n", 1)
 	if replaced == string(text) {
 		return "", file{}
@@ -43,7 +43,7 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 	}
 
 	given := sandbox.ParseOptions(p.Server.StartupOptions)
-	if own, _ := p.ownReportHost(); own != "" {
+	if own, _ := p.updatedReportHost(); own != "" {
 		delete(given, "report_host")
 	}
 
@@ -67,7 +67,7 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 // planReportHost updates report_host in resilver's option file. It precedes the change of the configuration, after
 // which the former address is unknown.
 func (p *planner) planReportHost(context.Context) error {
-	configured, own := p.ownReportHost()
+	configured, own := p.updatedReportHost()
 	address := p.Config.Cluster.Advertise
 	if configured == "" {
 		return nil
@@ -81,8 +81,8 @@ func (p *planner) planReportHost(context.Context) error {
 	}
 
 	p.Server.StartupOptions = append(p.Server.StartupOptions, "--report_host="+address) // for the following steps
-	p.ownOptions = own.text
-	_, err := p.put(own, "change report_host to "+address+" in "+own.path)
+	p.ownOptionsText = own.text
+	_, err := p.planWrite(own, "change report_host to "+address+" in "+own.path)
 	return err
 }
 
@@ -97,7 +97,7 @@ func (p *planner) planAddressRestart(context.Context) error {
 	for _, name := range []string{"report_host", "bind_address"} {
 		running := s.Variables[name]
 		if given[name] == p.Config.Cluster.Advertise && running != "" && running != given[name] {
-			p.lacking.Restart = append(p.lacking.Restart, name+"="+given[name]+": replicas would connect to "+running+" after a promotion")
+			p.missingOptions.Restart = append(p.missingOptions.Restart, name+"="+given[name]+": replicas would connect to "+running+" after a promotion")
 		}
 	}
 	return nil

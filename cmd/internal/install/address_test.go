@@ -9,7 +9,7 @@ import (
 	"resilver/config"
 )
 
-func TestNewAddress(t *testing.T) {
+func TestAddressChangeUpdatesOnlyOwnReportHost(t *testing.T) {
 	const old, moved = "192.0.2.1", "192.0.2.21"
 	for name, c := range map[string]struct {
 		own, option, former string // resilver's option file, the option in effect, and the former cluster.advertise
@@ -50,9 +50,9 @@ func TestNewAddress(t *testing.T) {
 		if (len(p.Notes) > 0) != c.notes {
 			t.Errorf("%s: notes %q", name, p.Notes)
 		}
-		rewrites := p.ownOptions == "[mysqld]\nreport_host="+moved+"\n" && len(p.Changes) == 1
-		if rewrites != c.rewrites || (len(p.lacking.Restart) > 0) != c.restarts {
-			t.Errorf("%s: option file %q, restart for %q", name, p.ownOptions, p.lacking.Restart)
+		rewrites := p.ownOptionsText == "[mysqld]\nreport_host="+moved+"\n" && len(p.Changes) == 1
+		if rewrites != c.rewrites || (len(p.missingOptions.Restart) > 0) != c.restarts {
+			t.Errorf("%s: option file %q, restart for %q", name, p.ownOptionsText, p.missingOptions.Restart)
 		}
 	}
 }

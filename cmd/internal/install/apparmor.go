@@ -72,7 +72,7 @@ func (p *planner) refuseAppArmor(context.Context) error {
 	}
 
 	name := sandbox.AppArmorProfile(p.Root, binary)
-	return p.cloneObstacle(fmt.Errorf("AppArmor confines mysqld, and %s includes no local file to which resilver could add the rules for a clone. "+
+	return p.reportCloneObstacle(fmt.Errorf("AppArmor confines mysqld, and %s includes no local file to which resilver could add the rules for a clone. "+
 		"Fix: add the line `include if exists <local/%s>` before the closing brace of that profile", appArmorDir+name, quote.Line(name)))
 }
 
@@ -93,7 +93,7 @@ func (p *planner) planAppArmor(context.Context) error {
 		text += "\n"
 	}
 	server := mysqld.LastSeen{Datadir: s.Observation.Datadir, Paths: s.Paths, Observation: s.Observation}
-	for _, dir := range oldData(server, p.Config.Rebuild.StagingDir) {
+	for _, dir := range stagingAreas(server, p.Config.Rebuild.StagingDir) {
 		text += appArmorRule(dir) + appArmorMark + "\n"
 	}
 
@@ -116,7 +116,7 @@ func withoutAppArmorRules(text string) string {
 // changeAppArmorRules writes a profile's local file, and reloads the profile in its current mode if it is loaded. A
 // failed reload restores the file, so that the next attempt repeats both.
 func (p *planner) changeAppArmorRules(action string, profile appArmorProfile, binary, previous, text string) {
-	p.change(action+profile.local, func(ctx context.Context) error {
+	p.addChange(action+profile.local, func(ctx context.Context) error {
 		mode := p.appArmorMode(binary)
 		if err := p.write(file{profile.local, 0o644, text}); err != nil || mode == "" || !p.exists(profile.path) {
 			return err
@@ -145,9 +145,9 @@ func (p *planner) removeAppArmorRules() {
 
 		name := filepath.Base(path)
 		profile := appArmorProfile{path: appArmorDir + name, local: appArmorLocal + name}
-		p.changeAppArmorRules("remove resilver's rules from ", profile, appArmorSubject(name), string(existing), text)
+		p.changeAppArmorRules("remove resilver's rules from ", profile, appArmorBinary(name), string(existing), text)
 	}
 }
 
-// appArmorSubject reverses [sandbox.AppArmorProfile].
-func appArmorSubject(profile string) string { return "/" + strings.ReplaceAll(profile, ".", "/") }
+// appArmorBinary returns the path of the binary that a profile is named after. It reverses [sandbox.AppArmorProfile].
+func appArmorBinary(profile string) string { return "/" + strings.ReplaceAll(profile, ".", "/") }

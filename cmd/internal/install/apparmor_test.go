@@ -38,7 +38,7 @@ func confinedHost(t *testing.T, files map[string]string) (*planner, *[]string) {
 	return p, &ran
 }
 
-func TestAppArmorRules(t *testing.T) {
+func TestAppArmorRulesAreAddedAndRemoved(t *testing.T) {
 	const own = "/srv/import/** r,\n"
 	for loaded, reload := range map[string]string{
 		"":                            "",
@@ -77,7 +77,7 @@ func TestAppArmorRules(t *testing.T) {
 func TestAppArmorProfileWithoutLocalInclude(t *testing.T) {
 	for loaded, refused := range map[string]bool{"": false, "/usr/sbin/mysqld (complain)": false, "/usr/sbin/mysqld (enforce)": true} {
 		p, _ := confinedHost(t, map[string]string{mysqlProfile: "/usr/sbin/mysqld {\n}\n", loadedProfiles: loaded})
-		p.Provision, p.Server.bare = true, true
+		p.Provision, p.Server.isNewReplica = true, true
 
 		if err := p.refuseAppArmor(t.Context()); (err != nil) != refused {
 			t.Errorf("%q: %v", loaded, err)

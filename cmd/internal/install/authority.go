@@ -46,8 +46,8 @@ func (p *planner) installedTrust() bundle.Trust {
 func (p *planner) tlsFile(key string) string {
 	var section map[string]string
 	var path string
-	_ = getKey(p.text, "cluster.tls", &section) // loading the configuration reports the errors
-	_ = getKey(p.text, "cluster.tls."+key, &path)
+	_ = getKey(p.configText, "cluster.tls", &section) // loading the configuration reports the errors
+	_ = getKey(p.configText, "cluster.tls."+key, &path)
 	if path == "" {
 		return section[key]
 	}
@@ -78,18 +78,18 @@ func (p *planner) unpackCAStep() error {
 		return err
 	}
 
-	p.files[peer.CACertFile] = bundle.MergeCAs(installed.CAs, next.CAs)
+	p.secretFiles[peer.CACertFile] = bundle.MergeCAs(installed.CAs, next.CAs)
 	switch p.ReplaceCA {
 	case CAIssue:
 		if !installed.Accepts(next) {
-			return missedStep(b.Node, CATrust)
+			return missedStepError(b.Node, CATrust)
 		}
-		p.files[cert], p.files[key] = b.Files[cert], b.Files[key]
+		p.secretFiles[cert], p.secretFiles[key] = b.Files[cert], b.Files[key]
 	case CARetire:
 		if !next.Accepts(installed) {
-			return missedStep(b.Node, CAIssue)
+			return missedStepError(b.Node, CAIssue)
 		}
-		p.files[peer.CACertFile] = next.CAs
+		p.secretFiles[peer.CACertFile] = next.CAs
 	case CATrust:
 	}
 	return nil
@@ -106,7 +106,7 @@ func (p *planner) refuseOtherPath(key, name string) error {
 	return fmt.Errorf("--replace-ca writes %s, but cluster.tls.%s on %s is %q. Fix: move the file to %[1]s and update cluster.tls.%[2]s", bundle.ConfigDir+name, key, p.Bundle.Node, path)
 }
 
-func missedStep(nodes string, step CAStep) error {
+func missedStepError(nodes string, step CAStep) error {
 	return fmt.Errorf("the previous step of replacing the CA is not complete on %s. Fix: run `sudo resilver install NODE.bundle --replace-ca %s` on %[1]s, then retry",
 		nodes, quote.Shell(string(step)))
 }
@@ -147,7 +147,7 @@ func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	responding := slices.Sorted(maps.Keys(p.QueryPeers(ctx, &current).ClockOffsets))
 
 	lost := slices.DeleteFunc(responding, func(node string) bool {
-		_, responds := p.others.ClockOffsets[node]
+		_, responds := p.peers.ClockOffsets[node]
 		return responds
 	})
 	if len(lost) == 0 {
@@ -155,7 +155,7 @@ func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	}
 
 	steps := CASteps()
-	return missedStep(strings.Join(lost, ", "), steps[slices.Index(steps, p.ReplaceCA)-1])
+	return missedStepError(strings.Join(lost, ", "), steps[slices.Index(steps, p.ReplaceCA)-1])
 }
 
 // RecoverCluster sets the cluster's settings to those in the configuration of one of its data nodes.

@@ -109,9 +109,9 @@ func (f roleFacts) notEmptyError(clusterIsNew bool) error {
 	return fmt.Errorf("%s is not empty (%s), and resilver never overwrites data to create a replica. %s", f.node, contents, fix)
 }
 
-// bootstraps reports whether resilver sets up replication on this node. Without a bundle, that is the case only while
-// an earlier installation is incomplete.
-func (p *planner) bootstraps() bool {
+// setsUpReplication reports whether resilver sets up replication on this node. Without a bundle, that is the case only
+// while an earlier installation is incomplete.
+func (p *planner) setsUpReplication() bool {
 	if p.Bundle != nil {
 		return p.Bundle.Bootstrap != nil
 	}
@@ -135,7 +135,7 @@ func (p *planner) assignRole(ctx context.Context) error {
 		hasSource:   s.IsReplica(),
 		hasReplicas: len(s.Observation.Attached) > 0,
 		writable:    s.Observation.Writable(),
-		peers:       p.others,
+		peers:       p.peers,
 	}
 	if p.Bundle != nil {
 		facts.firstPrimary = p.Bundle.Bootstrap.Primary
@@ -152,9 +152,9 @@ func (p *planner) assignRole(ctx context.Context) error {
 	if role == RoleUnchanged || facts.hasReplicas {
 		return nil
 	}
-	s.bare = role == RoleNewReplica
+	s.isNewReplica = role == RoleNewReplica
 	s.advertise = p.Config.Cluster.Advertise
-	s.id = newServerID()
+	s.plannedServerID = newServerID()
 	p.Restart = p.Restart || p.Empty // no application uses an empty server
 	return nil
 }
@@ -215,7 +215,7 @@ func (p *planner) savePhase(phase boot.Phase, description string) {
 	}
 
 	dir := p.Root + p.Config.StateDir
-	p.change(description, func(context.Context) error {
+	p.addChange(description, func(context.Context) error {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
@@ -228,7 +228,7 @@ func (p *planner) savePhase(phase boot.Phase, description string) {
 func (p *planner) planReplicationAccount(ctx context.Context) error {
 	s := p.Server
 	account := p.Config.MySQL.Replication
-	if !p.bootstraps() || account.User != bundle.ReplicationUser || (p.Role != RoleFirstPrimary && !p.isCurrentPrimary()) {
+	if !p.setsUpReplication() || account.User != bundle.ReplicationUser || (p.Role != RoleFirstPrimary && !p.isCurrentPrimary()) {
 		return nil
 	}
 
@@ -246,12 +246,12 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 		description = "in mysqld: change the password of the replication account " + account.User + " for " + strings.Join(hosts, ", ")
 	}
 	p.ChangesAccount = true
-	p.change(description, func(ctx context.Context) error {
+	p.addChange(description, func(ctx context.Context) error {
 		// After an interruption, commits may be waiting for a replica that has yet to get the new password.
 		if p.NewReplicationPassword && s.commitsBlock(ctx) && s.acceptsPassword(ctx, password) {
 			return nil
 		}
-		if err := s.awaitAcknowledger(ctx); err != nil {
+		if err := s.awaitSemiSyncReplica(ctx); err != nil {
 			return err
 		}
 		return s.sql.CreateReplicationAccounts(ctx, account.User, password, hosts)
@@ -263,7 +263,7 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 func (p *planner) isCurrentPrimary() bool {
 	s := p.Server
 	followsPeer := s.IsReplica() && !p.externalSource
-	return p.Role == RoleUnchanged && !followsPeer && s.Observation.Writable() && p.others.Primary == ""
+	return p.Role == RoleUnchanged && !followsPeer && s.Observation.Writable() && p.peers.Primary == ""
 }
 
 // findExternalSource asks the sidecar whether a writable server with a source is the primary. Only the sidecar can tell
@@ -323,7 +323,7 @@ func (p *planner) explainFirstPrimary(context.Context) error {
 		p.Remaining = append(p.Remaining, fmt.Sprintf(
 			"No replica can be provisioned until mysqld on %s is restarted. Install the other nodes first, then run `sudo resilver install --restart` on %[1]s.", p.Node))
 	}
-	if len(p.lacking.Restart) > 0 || !p.Server.Observation.Writable() {
+	if len(p.missingOptions.Restart) > 0 || !p.Server.Observation.Writable() {
 		p.Remaining = append(p.Remaining, fmt.Sprintf(
 			"After its restart, %s is read-only until resilver runs on all nodes and the sidecars have a quorum. Its sidecar then makes it writable automatically.", p.Node))
 	}

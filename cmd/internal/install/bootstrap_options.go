@@ -20,15 +20,15 @@ var replicationOptions = []string{"log_bin", "log_slave_updates", "gtid_mode", "
 // joinsCluster reports whether the installation sets up replication on a server that was standalone so far.
 func (s *Server) joinsCluster() bool { return s.advertise != "" }
 
-// reportHost returns the option that tells the other nodes the server's address. Without it they would use its host
+// reportHostOption returns the option that tells the other nodes the server's address. Without it they would use its host
 // name, which they may be unable to resolve.
-func (s *Server) reportHost() []option {
-	given := s.nextStart()
+func (s *Server) reportHostOption() []option {
+	given := s.nextStartOptions()
 	chosenByOperator := given["report_host"] != "" && given["report_host"] != s.advertise
 	if chosenByOperator || bindsOneAddress(given["bind_address"]) {
 		return nil
 	}
-	return []option{{name: "report_host", value: s.advertise, now: s.Variables["report_host"], why: "the address that replicas connect to"}}
+	return []option{{name: "report_host", value: s.advertise, current: s.Variables["report_host"], reason: "the address that replicas connect to"}}
 }
 
 // bindsOneAddress reports whether bind_address is a single external address, which the server then reports as its own.
@@ -46,12 +46,12 @@ func bindsLoopbackOnly(bindAddress string) bool {
 // refuseOptions reports the operator's options that rule out replication. They are never overridden.
 func (p *planner) refuseOptions(context.Context) error {
 	s := p.Server
-	if !s.joinsCluster() && (!s.bare || !p.Provision) {
+	if !s.joinsCluster() && (!s.isNewReplica || !p.Provision) {
 		return nil
 	}
 
 	var problems []error
-	given, persisted := s.nextStart(), sandbox.ParseOptions(s.Persisted)
+	given, persisted := s.nextStartOptions(), sandbox.ParseOptions(s.Persisted)
 	refuse := func(name, value, effect string) {
 		fix := "remove that option on " + p.Node + "; `sudo grep -rsiE " + quote.Shell(strings.ReplaceAll(name, "_", "[-_]")) + " /etc/mysql /etc/my.cnf*` finds it"
 		if _, isPersisted := persisted[strings.TrimPrefix(name, "skip_")]; isPersisted {
@@ -75,7 +75,7 @@ func (p *planner) refuseOptions(context.Context) error {
 		}
 	}
 	for _, name := range []string{"read_only", "super_read_only"} {
-		if (p.Empty || s.bare) && given[name] == "OFF" {
+		if (p.Empty || s.isNewReplica) && given[name] == "OFF" {
 			refuse(name, "OFF", "so this empty server would be taken for the primary")
 		}
 	}
@@ -86,8 +86,8 @@ func (p *planner) refuseOptions(context.Context) error {
 // primary of a cluster whose other nodes are unreachable now, and must not be writable before a quorum has agreed.
 func (p *planner) planReadOnlyStart(context.Context) error {
 	unconfirmed := p.Role == RoleFirstPrimary && p.Empty && p.Server.Observation.Writable()
-	if unconfirmed && len(p.lacking.Restart) == 0 {
-		p.lacking.Restart = []string{"read_only=ON: an empty server becomes the primary only with a quorum"}
+	if unconfirmed && len(p.missingOptions.Restart) == 0 {
+		p.missingOptions.Restart = []string{"read_only=ON: an empty server becomes the primary only with a quorum"}
 	}
 	return nil
 }

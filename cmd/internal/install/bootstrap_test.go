@@ -7,7 +7,7 @@ import (
 	"resilver/healing/rebuild/boot"
 )
 
-// TestChooseRole: no bundle turns a server with data into a replica, and none creates a second primary.
+// TestChooseRole checks that no bundle turns a server with data into a replica, or creates a second primary.
 func TestChooseRole(t *testing.T) {
 	const table = "table shop.orders"
 	running := PeerInfo{HadPrimary: true, Primary: "db2"}
@@ -74,8 +74,8 @@ func TestChooseRole(t *testing.T) {
 	}
 }
 
-// TestListenAddress: only a loopback address is replaced.
-func TestListenAddress(t *testing.T) {
+// TestLoopbackOnlyBindAddressIsRecognized matters because the installation replaces only a loopback address.
+func TestLoopbackOnlyBindAddressIsRecognized(t *testing.T) {
 	for address, want := range map[string]bool{
 		"127.0.0.1": true, "localhost": true, "127.0.0.1,::1": true,
 		"": false, "*": false, "0.0.0.0": false, "10.0.0.11": false, "127.0.0.1,10.0.0.11": false,
@@ -86,8 +86,9 @@ func TestListenAddress(t *testing.T) {
 	}
 }
 
-// TestOperatorsOptionsStay: options that rule out replication are all reported, and a binary log keeps its name.
-func TestOperatorsOptionsStay(t *testing.T) {
+// TestOperatorOptionsAreNotOverridden checks that all options that rule out replication are reported, and that a binary
+// log keeps its name.
+func TestOperatorOptionsAreNotOverridden(t *testing.T) {
 	s := &Server{advertise: "10.0.0.11", Variables: map[string]string{"skip_networking": "ON"}}
 	p := &planner{Options: Options{Server: s}}
 
@@ -105,7 +106,7 @@ func TestOperatorsOptionsStay(t *testing.T) {
 	if err := p.refuseOptions(t.Context()); err != nil {
 		t.Error(err)
 	}
-	for _, o := range s.wanted(true) {
+	for _, o := range s.requiredOptions(true) {
 		if o.name == "log_bin" || o.name == "server_id" || o.name == "report_host" {
 			t.Errorf("%s would be set to %s", o.name, o.value)
 		}

@@ -25,7 +25,7 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-func (p *planner) planProgram(ctx context.Context) error {
+func (p *planner) planBinary(ctx context.Context) error {
 	if p.packaged {
 		return nil
 	}
@@ -33,34 +33,34 @@ func (p *planner) planProgram(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the resilver binary: %w", err)
 	}
-	if there, err := os.ReadFile(p.Root + p.program); err == nil && bytes.Equal(there, text) {
+	if there, err := os.ReadFile(p.Root + p.binaryPath); err == nil && bytes.Equal(there, text) {
 		return nil
 	}
-	p.renew = true
+	p.restartSidecar = true
 	what := ""
-	if p.exists(p.program) {
-		what = "replace " + p.program
-		if is, err := p.Run(ctx, p.program, "version"); err == nil {
+	if p.exists(p.binaryPath) {
+		what = "replace " + p.binaryPath
+		if is, err := p.Run(ctx, p.binaryPath, "version"); err == nil {
 			what += ", currently " + strings.TrimSpace(is)
 		}
 	}
-	_, err = p.put(file{p.program, 0o755, string(text)}, what)
+	_, err = p.planWrite(file{p.binaryPath, 0o755, string(text)}, what)
 	return err
 }
 
-// planUser: copies are given by a user that has no rights but to dial the server.
-func (p *planner) planUser(context.Context) error {
+// planDonorUser creates the system user that serves clones. That user has no privileges except to connect to mysqld.
+func (p *planner) planDonorUser(context.Context) error {
 	name := p.Config.Donor.OSUser
 	if _, err := user.Lookup(name); err == nil {
 		return nil
 	}
-	p.command("useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", name)
+	p.addCommand("useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", name)
 	return nil
 }
 
-func (p *planner) planFiles(context.Context) error {
-	files := maps.Clone(p.files)
-	files[bundle.ConfigFile] = p.text
+func (p *planner) planConfigFiles(context.Context) error {
+	files := maps.Clone(p.secretFiles)
+	files[bundle.ConfigFile] = p.configText
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		mode := fs.FileMode(0o600)
 		if strings.HasSuffix(name, ".crt") || name == bundle.ConfigFile {
@@ -69,59 +69,62 @@ func (p *planner) planFiles(context.Context) error {
 		what := ""
 		if there, err := os.Stat(p.Root + bundle.ConfigDir + name); err == nil && name == bundle.ConfigFile { // its owner's
 			mode = there.Mode().Perm()
-			if len(p.edits) > 0 {
-				what = "change " + strings.Join(p.edits, " and ") + " in " + bundle.ConfigDir + name
+			if len(p.editedKeys) > 0 {
+				what = "change " + strings.Join(p.editedKeys, " and ") + " in " + bundle.ConfigDir + name
 			}
 		}
-		changed, err := p.put(file{bundle.ConfigDir + name, mode, files[name]}, what)
+		changed, err := p.planWrite(file{bundle.ConfigDir + name, mode, files[name]}, what)
 		if err != nil {
 			return err
 		}
 		// Certificates are read anew by themselves, and who else is there tells gossip.
-		silent := strings.HasSuffix(name, ".crt") || name == p.Node+".key" || name == bundle.ConfigFile && slices.Equal(p.edits, []string{"cluster.join"})
-		p.renew = p.renew || changed && !silent
+		silent := strings.HasSuffix(name, ".crt") || name == p.Node+".key" || name == bundle.ConfigFile && slices.Equal(p.editedKeys, []string{"cluster.join"})
+		p.restartSidecar = p.restartSidecar || changed && !silent
 	}
 	return nil
 }
 
 func (p *planner) planOptions(ctx context.Context) error {
 	s := p.Server
-	opens := p.opensPrimary(ctx)
-	wanted := s.wanted(opens)
+	opens := p.sidecarMakesPrimaryWritable(ctx)
+	wanted := s.requiredOptions(opens)
 	if p.Config.Policy.SemiSync != config.SemiSyncManual {
-		wanted = append(wanted, s.durableBinlog())
+		wanted = append(wanted, s.syncBinlogOption())
 	}
-	p.lacking = s.lacking(wanted)
-	p.Notes = append(p.Notes, append(p.lacking.Conflicting, s.doubts(s.nextStart(), opens)...)...)
-	if note := filepath.Join(p.Config.StateDir, role.StateFile); opens && s.Observation.Writable() && !s.IsReplica() && !s.bare && !p.exists(note) {
+	p.missingOptions = s.findMissingOptions(wanted)
+	p.Notes = append(p.Notes, append(p.missingOptions.Conflicting, s.readOnlyWarnings(s.nextStartOptions(), opens)...)...)
+	if note := filepath.Join(p.Config.StateDir, role.StateFile); opens && s.Observation.Writable() && !s.IsReplica() && !s.isNewReplica && !p.exists(note) {
 		p.Notes = append(p.Notes, "from now on this primary starts read-only, and its sidecar makes it writable; if another failover tool does that, run `resilver config set policy.open_primary=never`")
-		p.change("record in "+note+" that the primary is writable", func(context.Context) error { // its next start may come before its sidecar's first
+		p.addChange("record in "+note+" that the primary is writable", func(context.Context) error { // its next start may come before its sidecar's first
 			return errors.Join(os.MkdirAll(p.Root+p.Config.StateDir, 0o700), statedir.Store(p.Root+note, role.PersistentState{WasWritable: true}))
 		})
 	}
-	if len(p.lacking.Lines) == 0 {
+	if len(p.missingOptions.Lines) == 0 {
 		return nil
 	}
-	at := placeOf(s.Program.Args)
-	if at.main == "" {
-		return fmt.Errorf("mysqld reads no option file: create one with these lines, then retry: %s", strings.Join(p.lacking.Lines, ", "))
+	at := locateOptionFiles(s.Program.Args)
+	if at.mainFile == "" {
+		return fmt.Errorf("mysqld reads no option file: create one with these lines, then retry: %s", strings.Join(p.missingOptions.Lines, ", "))
 	}
-	text, err := readOptions(p.Root + at.own)
+	text, err := readOptionFile(p.Root + at.ownFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read %s: %w", at.own, err)
+		return fmt.Errorf("read %s: %w", at.ownFile, err)
 	}
-	own := file{at.own, 0o644, withLines(cmp.Or(p.ownOptions, string(text)), at.section, p.lacking.Lines)}
-	p.change(fmt.Sprintf("add to %s: %s", at.own, strings.Join(p.lacking.Lines, ", ")), func(context.Context) error { return p.write(own) })
-	if at.include {
-		line := "!include " + at.own
-		p.change("add to "+at.main+": "+line, func(context.Context) error { return p.appendLine(at.main, line) })
+	own := file{at.ownFile, 0o644, withLines(cmp.Or(p.ownOptionsText, string(text)), at.section, p.missingOptions.Lines)}
+	p.addChange(fmt.Sprintf("add to %s: %s", at.ownFile, strings.Join(p.missingOptions.Lines, ", ")), func(context.Context) error { return p.write(own) })
+	if at.needsInclude {
+		line := "!include " + at.ownFile
+		p.addChange("add to "+at.mainFile+": "+line, func(context.Context) error { return p.appendLine(at.mainFile, line) })
 	}
-	p.change("verify that mysqld reads these options", func(ctx context.Context) error { return s.reads(ctx, at.own, p.lacking.Lines) })
+	p.addChange("verify that mysqld reads these options", func(ctx context.Context) error {
+		return s.verifyOptionsAreRead(ctx, at.ownFile, p.missingOptions.Lines)
+	})
 	return nil
 }
 
-// opensPrimary is policy.open_primary, which may have been set for all nodes.
-func (p *planner) opensPrimary(ctx context.Context) bool {
+// sidecarMakesPrimaryWritable reports whether policy.open_primary is auto. It asks the sidecar, because the key may
+// have been set cluster-wide.
+func (p *planner) sidecarMakesPrimaryWritable(ctx context.Context) bool {
 	value := p.Config.Policy.OpenPrimary
 	if daemon, err := admin.Dial(p.Config.Admin.Socket); err == nil {
 		all, _ := daemon.Config(ctx) // one that does not say goes by its file
@@ -134,8 +137,8 @@ func (p *planner) opensPrimary(ctx context.Context) bool {
 	return value == config.OpenPrimaryAuto
 }
 
-// reads proves that the next start will go by the new lines.
-func (s *Server) reads(ctx context.Context, path string, lines []string) error {
+// verifyOptionsAreRead proves that the next start will go by the new lines.
+func (s *Server) verifyOptionsAreRead(ctx context.Context, path string, lines []string) error {
 	now, err := sandbox.OptionFiles(ctx, s.commandLine())
 	if err != nil {
 		return err
@@ -152,7 +155,7 @@ func (s *Server) reads(ctx context.Context, path string, lines []string) error {
 
 // planAccounts: accounts, plugins and what can be set without a restart.
 func (p *planner) planAccounts(ctx context.Context) error {
-	s, e := p.Server, mysql.Installation{Plugins: p.Server.InactivePlugins, Globals: p.lacking.Globals}
+	s, e := p.Server, mysql.Installation{Plugins: p.Server.InactivePlugins, Globals: p.missingOptions.Globals}
 	who := Accounts{Flavor: s.Observation.Flavor, Sidecar: "root", Mysqld: s.User}
 	if file := p.Config.MySQL.PasswordFile; file != "" {
 		var err error
@@ -161,7 +164,7 @@ func (p *planner) planAccounts(ctx context.Context) error {
 		}
 	}
 	sidecar, donor := who.SidecarGrants(p.Config), who.DonorGrants(p.Config)
-	if !s.admits(ctx, sidecar) {
+	if !s.hasAccountWithGrants(ctx, sidecar) {
 		e.Accounts = append(e.Accounts, sidecar)
 	}
 	missing, err := s.sql.MissingForDonor(ctx, donor.Name)
@@ -188,14 +191,14 @@ func (p *planner) planAccounts(ctx context.Context) error {
 		what = append(what, "set "+name+"="+e.Globals[name])
 	}
 	if len(what) > 0 {
-		p.change("in mysqld, with sql_log_bin=0: "+strings.Join(what, ", "), func(ctx context.Context) error { return s.sql.Install(ctx, e) })
+		p.addChange("in mysqld, with sql_log_bin=0: "+strings.Join(what, ", "), func(ctx context.Context) error { return s.sql.Install(ctx, e) })
 	}
 	return nil
 }
 
-// admits says that the sidecar's account is there with its rights.
-func (s *Server) admits(ctx context.Context, o mysql.GrantsOptions) bool {
-	as, err := mysql.Open(mysql.Options{Socket: s.Socket, User: o.Name, Password: o.Password, Timeout: 10 * time.Second, Logger: s.logger, VerifyPID: s.knows(ctx)})
+// hasAccountWithGrants says that the sidecar's account is there with its rights.
+func (s *Server) hasAccountWithGrants(ctx context.Context, o mysql.GrantsOptions) bool {
+	as, err := mysql.Open(mysql.Options{Socket: s.Socket, User: o.Name, Password: o.Password, Timeout: 10 * time.Second, Logger: s.logger, VerifyPID: s.socketOwnerCheck(ctx)})
 	if err != nil {
 		return false
 	}

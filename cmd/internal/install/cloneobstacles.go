@@ -14,11 +14,11 @@ import (
 
 // This file finds what would make the first clone fail, before the installation changes anything.
 
-// cloneObstacle returns the problem if the installation depends on a clone to or from this node. Otherwise it only adds
+// reportCloneObstacle returns the problem if the installation depends on a clone to or from this node. Otherwise it only adds
 // a note, because switchover and failover work without clones.
-func (p *planner) cloneObstacle(problem error) error {
-	newNode := p.bootstraps() && (!p.installed || p.Role != RoleUnchanged)
-	if newNode || p.Provision && (p.Server == nil || p.Server.bare) {
+func (p *planner) reportCloneObstacle(problem error) error {
+	newNode := p.setsUpReplication() && (!p.installed || p.Role != RoleUnchanged)
+	if newNode || p.Provision && (p.Server == nil || p.Server.isNewReplica) {
 		return problem
 	}
 	p.Notes = append(p.Notes, "this node cannot be rebuilt: "+problem.Error())
@@ -28,9 +28,9 @@ func (p *planner) cloneObstacle(problem error) error {
 // refuseLayout reports directories that a rebuild could not swap.
 func (p *planner) refuseLayout(context.Context) error {
 	s := p.Server
-	_, _, err := s.elsewhere()
+	_, _, err := s.writableDirs()
 	if err = cmp.Or(err, layout.CheckSupported(s.Observation.Datadir, s.Paths), sandbox.CheckIsolation(s.Paths)); err != nil {
-		return p.cloneObstacle(fmt.Errorf("%w. Fix: see \"Directory layouts\" in docs/service.md", err))
+		return p.reportCloneObstacle(fmt.Errorf("%w. Fix: see \"Directory layouts\" in docs/service.md", err))
 	}
 	return nil
 }

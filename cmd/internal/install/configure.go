@@ -23,7 +23,7 @@ import (
 // configure makes the text of the configuration: the one that is there, with what
 // was asked to be changed, or the bundle's with what this server decides.
 func (p *planner) configure(ctx context.Context) error {
-	p.files = map[string]string{}
+	p.secretFiles = map[string]string{}
 	existing, err := os.ReadFile(p.Root + bundle.ConfigDir + bundle.ConfigFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && p.Bundle == nil:
@@ -31,10 +31,10 @@ func (p *planner) configure(ctx context.Context) error {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("read the configuration: %w", err)
 	}
-	p.text = string(existing)
+	p.configText = string(existing)
 	p.installed = len(existing) > 0
 	if p.Bundle != nil {
-		if err := p.unpack(ctx); err != nil {
+		if err := p.unpackBundle(ctx); err != nil {
 			return err
 		}
 	}
@@ -47,14 +47,14 @@ func (p *planner) configure(ctx context.Context) error {
 		return err
 	}
 	if p.ReplicateAs.User != "" {
-		if p.bootstraps() {
+		if p.setsUpReplication() {
 			return errors.New("--replication-user cannot be used with this bundle: resilver creates the cluster's replication account itself")
 		}
-		if err := p.replicateAs(p.ReplicateAs); err != nil {
+		if err := p.setReplicationAccount(p.ReplicateAs); err != nil {
 			return err
 		}
 	}
-	if err := p.load(); err != nil {
+	if err := p.loadConfig(); err != nil {
 		return err
 	}
 
@@ -62,10 +62,10 @@ func (p *planner) configure(ctx context.Context) error {
 	return err
 }
 
-// unpack takes what the bundle brings.
-func (p *planner) unpack(ctx context.Context) error {
+// unpackBundle takes what the bundle brings.
+func (p *planner) unpackBundle(ctx context.Context) error {
 	b := p.Bundle
-	switch here := nodeHere(ctx, b.Nodes, localAddresses()); here {
+	switch here := findLocalNode(ctx, b.Nodes, localAddresses()); here {
 	case b.Node:
 	case "":
 		i := slices.IndexFunc(b.Nodes, func(n bundle.Node) bool { return n.Name == b.Node })
@@ -78,38 +78,38 @@ func (p *planner) unpack(ctx context.Context) error {
 	}
 
 	for name, text := range b.Files {
-		if name != bundle.ConfigFile && (name != bundle.PasswordFile || p.hasPassword()) {
-			p.files[name] = text
+		if name != bundle.ConfigFile && (name != bundle.PasswordFile || p.sidecarUsesPassword()) {
+			p.secretFiles[name] = text
 		}
 	}
 
 	switch {
 	case p.installed:
-		if err := p.adopt(b.Files[bundle.ConfigFile]); err != nil {
+		if err := p.adoptClusterSettings(b.Files[bundle.ConfigFile]); err != nil {
 			return err
 		}
 	case b.IsArbiter():
-		p.text = b.Files[bundle.ConfigFile]
+		p.configText = b.Files[bundle.ConfigFile]
 	case p.Server == nil:
 		return errNoServer
 	default:
-		p.text = b.Files[bundle.ConfigFile] + p.mysqlSection()
+		p.configText = b.Files[bundle.ConfigFile] + p.mysqlSection()
 	}
 	return p.adoptWebhook(ctx)
 }
 
-// adopt takes into a configuration that is there what may change in a cluster: where
+// adoptClusterSettings takes into a configuration that is there what may change in a cluster: where
 // its nodes are, and its virtual IP.
-func (p *planner) adopt(text string) error {
+func (p *planner) adoptClusterSettings(text string) error {
 	if err := p.adoptVirtualIP(); err != nil {
 		return err
 	}
 
-	now, err := wherein(text)
+	now, err := readClusterAddresses(text)
 	if err != nil {
 		return err
 	}
-	was, err := wherein(p.text)
+	was, err := readClusterAddresses(p.configText)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (p *planner) adopt(text string) error {
 		for _, address := range now.Join {
 			join = append(join, quote.YAML(address))
 		}
-		if err := p.set("cluster.join", "["+strings.Join(join, ", ")+"]"); err != nil {
+		if err := p.setConfigKey("cluster.join", "["+strings.Join(join, ", ")+"]"); err != nil {
 			return err
 		}
 	}
@@ -126,30 +126,30 @@ func (p *planner) adopt(text string) error {
 		return nil
 	}
 	p.formerAdvertise = was.Advertise
-	return p.set("cluster.advertise", quote.YAML(now.Advertise))
+	return p.setConfigKey("cluster.advertise", quote.YAML(now.Advertise))
 }
 
 // setMode sets what this node does. Heal is a leave that `resilver mode observe` takes back
 // from all nodes; observe is a choice for this one, which goes on when the others heal.
 func (p *planner) setMode(mode string) error {
-	if err := p.set("policy.mode", mode); err != nil {
+	if err := p.setConfigKey("policy.mode", mode); err != nil {
 		return err
 	}
 	from, to := config.SetupComment, "# this node alone"
 	if mode == config.ModeHeal {
 		from, to = to, from
 	}
-	p.text = strings.Replace(p.text, "mode: "+mode+" "+from, "mode: "+mode+" "+to, 1)
+	p.configText = strings.Replace(p.configText, "mode: "+mode+" "+from, "mode: "+mode+" "+to, 1)
 	return nil
 }
 
 func (p *planner) chooseFailover(first bool) (err error) {
 	var named any
-	_ = getKey(p.text, "policy.failover", &named) // load says what is wrong
+	_ = getKey(p.configText, "policy.failover", &named) // load says what is wrong
 	// An empty server joins nodes for which that has been chosen.
 	replicating := p.Server != nil && (p.Server.ReplicaCount() > 0 || p.Server.IsReplica())
 	undecided := first && p.Failover == "" && named == nil
-	if undecided && replicating && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && !p.bootstraps() {
+	if undecided && replicating && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && !p.setsUpReplication() {
 		p.Failover, err = p.AskFailover()
 	}
 	if err != nil || p.Failover == "" {
@@ -158,33 +158,33 @@ func (p *planner) chooseFailover(first bool) (err error) {
 	if p.Failover == config.FailoverAuto {
 		p.Notes = append(p.Notes, "policy.failover must be auto on all nodes: after installing them, run `resilver config set policy.failover=auto policy.semi_sync=auto` (the second key makes it lossless)")
 	}
-	return p.set("policy.failover", p.Failover)
+	return p.setConfigKey("policy.failover", p.Failover)
 }
 
-// set changes a key of the configuration, and leaves the rest of it to its owner.
-func (p *planner) set(key, value string) (err error) {
-	was := p.text
-	if p.text, err = setKey(p.text, key, value); p.text != was {
-		p.edits = append(p.edits, key)
+// setConfigKey changes a key of the configuration, and leaves the rest of it to its owner.
+func (p *planner) setConfigKey(key, value string) (err error) {
+	was := p.configText
+	if p.configText, err = setKey(p.configText, key, value); p.configText != was {
+		p.editedKeys = append(p.editedKeys, key)
 	}
 	return err
 }
 
-// hasPassword says that the sidecar's account has one.
-func (p *planner) hasPassword() bool {
+// sidecarUsesPassword reports whether the sidecar's MySQL account logs in with a password.
+func (p *planner) sidecarUsesPassword() bool {
 	if p.Server == nil {
-		return strings.Contains(p.text, bundle.PasswordFile)
+		return strings.Contains(p.configText, bundle.PasswordFile)
 	}
-	return p.Server.mariadb()
+	return p.Server.isMariaDB()
 }
 
-// mysqlSection is what the configuration says of the server.
+// mysqlSection returns the mysql section of a new configuration.
 func (p *planner) mysqlSection() string {
 	text := "mysql:\n  socket: " + quote.YAML(p.Server.Socket) + "\n"
-	if p.Server.mariadb() {
+	if p.Server.isMariaDB() {
 		text += "  password_file: " + bundle.ConfigDir + bundle.PasswordFile + "\n"
 	}
-	if p.bootstraps() {
+	if p.setsUpReplication() {
 		text += "  replication: " + replicationValue(bundle.ReplicationUser) + "\n"
 	}
 	if p.NoSystemd {
@@ -193,13 +193,13 @@ func (p *planner) mysqlSection() string {
 	return text + "  service:\n    unit: " + quote.YAML(p.Server.Unit) + "\n"
 }
 
-// load reads the configuration as the sidecar will. The files that are still to be
+// loadConfig reads the configuration as the sidecar will. The files that are still to be
 // written beside it, with keys and passwords, are in memory until then: nothing of them
 // stays behind, whatever ends this process.
-func (p *planner) load() error {
-	text, back := p.text, []string{}
-	for name, content := range p.files {
-		path, err := p.stage(name, content)
+func (p *planner) loadConfig() error {
+	text, back := p.configText, []string{}
+	for name, content := range p.secretFiles {
+		path, err := p.createMemoryFile(name, content)
 		if err != nil {
 			return fmt.Errorf("prepare %s: %w", name, err)
 		}
@@ -227,34 +227,34 @@ func (p *planner) load() error {
 	return nil
 }
 
-// stage puts a file into memory, where this process alone finds it.
-func (p *planner) stage(name, content string) (path string, err error) {
+// createMemoryFile puts a file into memory, where this process alone finds it.
+func (p *planner) createMemoryFile(name, content string) (path string, err error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
 		return "", err
 	}
 	f := os.NewFile(uintptr(fd), name)
-	p.staged = append(p.staged, f)
+	p.memoryFiles = append(p.memoryFiles, f)
 	_, err = f.WriteString(content)
 	return proc.FDPath(fd), errors.Join(err, f.Chmod(0o600))
 }
 
-// clusterAddresses are where a configuration says that the nodes are.
+// clusterAddresses holds the node addresses in a configuration.
 type clusterAddresses struct {
 	Join      []string
 	Advertise string
 }
 
-func wherein(text string) (out clusterAddresses, err error) {
+func readClusterAddresses(text string) (out clusterAddresses, err error) {
 	if err = getKey(text, "cluster.join", &out.Join); err == nil {
 		err = getKey(text, "cluster.advertise", &out.Advertise)
 	}
 	return out, err
 }
 
-// nodeHere is the node that has one of these addresses; empty where none has, as
-// behind a translated address.
-func nodeHere(ctx context.Context, nodes []bundle.Node, local []net.IP) string {
+// findLocalNode returns the name of the node that has one of the local addresses. It returns "" if none has, for
+// example behind NAT.
+func findLocalNode(ctx context.Context, nodes []bundle.Node, local []net.IP) string {
 	for _, n := range nodes {
 		for _, ip := range bundle.Resolve(ctx, n.Address) {
 			if slices.ContainsFunc(local, ip.Equal) {

@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestKeysStayInMemory: the configuration is checked with the keys that are still to be
-// installed, and none of them is written anywhere for that.
+// TestKeysStayInMemory checks that the configuration is validated with the keys that are yet to be installed, without
+// writing them to disk.
 func TestKeysStayInMemory(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
@@ -29,19 +29,19 @@ func TestKeysStayInMemory(t *testing.T) {
 		}
 		s := &Server{Process: Process{Socket: "/run/my sql: 1/#.sock", Unit: `mysqld@a\x2db.service`}}
 		s.Observation.Flavor = "mariadb"
-		p := &planner{Options: Options{Bundle: &b, Server: s}, files: b.Files}
-		p.text = b.Files[bundle.ConfigFile] + p.mysqlSection()
-		if err := p.load(); err != nil {
-			t.Fatalf("%s: %v\n%s", n.Name, err, p.text)
+		p := &planner{Options: Options{Bundle: &b, Server: s}, secretFiles: b.Files}
+		p.configText = b.Files[bundle.ConfigFile] + p.mysqlSection()
+		if err := p.loadConfig(); err != nil {
+			t.Fatalf("%s: %v\n%s", n.Name, err, p.configText)
 		}
 		if c := p.Config; c.Node.Name != n.Name || c.MySQL.Socket != s.Socket || c.MySQL.Service.Unit != s.Unit || !strings.HasPrefix(c.MySQL.PasswordFile, "/proc/self/fd/") {
 			t.Errorf("read as %+v", c)
 		}
 		b.Files["gossip.key"] = ""
-		if err := p.load(); err == nil || !strings.Contains(err.Error(), bundle.ConfigDir+"gossip.key") || strings.Contains(err.Error(), "/proc/") {
+		if err := p.loadConfig(); err == nil || !strings.Contains(err.Error(), bundle.ConfigDir+"gossip.key") || strings.Contains(err.Error(), "/proc/") {
 			t.Errorf("a key that is empty: %v", err)
 		}
-		for _, f := range p.staged {
+		for _, f := range p.memoryFiles {
 			_ = f.Close()
 		}
 	}
@@ -50,8 +50,8 @@ func TestKeysStayInMemory(t *testing.T) {
 	}
 }
 
-// TestFailoverIsAskedForOnce: not where setup has been told, nor at a later installation.
-func TestFailoverIsAskedForOnce(t *testing.T) {
+// TestFailoverPromptOnlyAtFirstInstall also checks that there is no prompt if setup has already set the policy.
+func TestFailoverPromptOnlyAtFirstInstall(t *testing.T) {
 	cluster, err := bundle.Create(t.Context(), filepath.Join(t.TempDir(), "a.ca"), "a", bundle.Node{Name: "db1", Address: "192.0.2.1"},
 		bundle.Node{Name: "db2", Address: "192.0.2.2"}, bundle.Node{Name: "db3", Address: "192.0.2.3"})
 	if err != nil {
@@ -66,9 +66,9 @@ func TestFailoverIsAskedForOnce(t *testing.T) {
 		b, failed := cluster.Bundle(t.Context(), "db2")
 		s := &Server{}
 		s.Observation.Sources = make([]state.SourceStatus, 1)
-		p := &planner{Options: Options{Bundle: &b, Server: s, AskFailover: func() (string, error) { return "auto", nil }}, text: b.Files[bundle.ConfigFile]}
-		if err = errors.Join(err, failed, p.chooseFailover(c.first)); err != nil || !strings.Contains(p.text, c.want) || c.want == "" && strings.Contains(p.text, "failover") {
-			t.Errorf("%+v: %v\n%s", c, err, p.text)
+		p := &planner{Options: Options{Bundle: &b, Server: s, AskFailover: func() (string, error) { return "auto", nil }}, configText: b.Files[bundle.ConfigFile]}
+		if err = errors.Join(err, failed, p.chooseFailover(c.first)); err != nil || !strings.Contains(p.configText, c.want) || c.want == "" && strings.Contains(p.configText, "failover") {
+			t.Errorf("%+v: %v\n%s", c, err, p.configText)
 		}
 	}
 }
@@ -94,9 +94,9 @@ func TestGeneratedPolicyPrecedence(t *testing.T) {
 		"# pinned":          config.ModeObserve,
 	} {
 		server := &Server{Process: Process{Socket: "/run/mysqld/mysqld.sock", Unit: "mysql.service"}}
-		p := &planner{Options: Options{Bundle: &b, Server: server}, files: b.Files}
-		p.text = strings.Replace(generated, config.SetupComment, comment, 1) + p.mysqlSection()
-		if err := p.load(); err != nil {
+		p := &planner{Options: Options{Bundle: &b, Server: server}, secretFiles: b.Files}
+		p.configText = strings.Replace(generated, config.SetupComment, comment, 1) + p.mysqlSection()
+		if err := p.loadConfig(); err != nil {
 			t.Fatal(err)
 		}
 
@@ -105,7 +105,7 @@ func TestGeneratedPolicyPrecedence(t *testing.T) {
 			t.Errorf("%s: mode %s, want %s; refused: %v", comment, got.Policy.Mode, want, refused)
 		}
 
-		for _, f := range p.staged {
+		for _, f := range p.memoryFiles {
 			_ = f.Close()
 		}
 	}
@@ -120,7 +120,7 @@ func TestStrayCharactersInAPasswordAreNoted(t *testing.T) {
 	}
 
 	notes := strings.Join(p.Notes, "\n")
-	if !strings.Contains(notes, bundle.ConfigDir+bundle.PasswordFile+" contains a blank line") || p.files[bundle.PasswordFile] != "s3cret\n\n" {
-		t.Errorf("the password is %q, and the notes are:\n%s", p.files[bundle.PasswordFile], notes)
+	if !strings.Contains(notes, bundle.ConfigDir+bundle.PasswordFile+" contains a blank line") || p.secretFiles[bundle.PasswordFile] != "s3cret\n\n" {
+		t.Errorf("the password is %q, and the notes are:\n%s", p.secretFiles[bundle.PasswordFile], notes)
 	}
 }

@@ -68,12 +68,12 @@ func countGTIDs(set string) (count uint64) {
 func (p *planner) planGTIDReset(ctx context.Context) error {
 	s := p.Server
 	executed := s.Observation.Executed
-	provisions := p.Role == RoleNewReplica || s.bare && p.Provision
+	provisions := p.Role == RoleNewReplica || s.isNewReplica && p.Provision
 	if !provisions || executed == "" || !s.hasOnlySetupGTIDs(ctx) {
 		return nil
 	}
 
-	p.change("in mysqld: reset the binary log, which holds only changes to the initial accounts ("+executed+")",
+	p.addChange("in mysqld: reset the binary log, which holds only changes to the initial accounts ("+executed+")",
 		func(ctx context.Context) error { return s.sql.ClearGTIDs(ctx, executed) })
 	return nil
 }

@@ -19,12 +19,12 @@ type Identity struct {
 // Identity returns the server's identity.
 func (s *Server) Identity() Identity {
 	obs := s.Observation
-	id := Identity{Series: fmt.Sprintf("%s %d.%d", s.engine(), obs.VersionNumber/10000, obs.VersionNumber/100%100)}
+	id := Identity{Series: fmt.Sprintf("%s %d.%d", s.engineName(), obs.VersionNumber/10000, obs.VersionNumber/100%100)}
 
-	if s.nextStart()["server_id"] != "" {
+	if s.nextStartOptions()["server_id"] != "" {
 		id.FixedServerID = obs.ServerID
 	}
-	if !s.mariadb() {
+	if !s.isMariaDB() {
 		id.ServerUUID = obs.ServerUUID
 		id.UUIDFile, id.Unit = filepath.Join(obs.Datadir, "auto.cnf"), s.Unit
 	}

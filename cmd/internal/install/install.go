@@ -54,10 +54,10 @@ type Options struct {
 	QueryPeers func(ctx context.Context, cfg *config.Config) PeerInfo
 }
 
-// Change is one thing that is not yet as it should be.
+// Change is one step of a plan.
 type Change struct {
 	Description string `json:"what"`
-	do          func(context.Context) error
+	apply       func(context.Context) error
 }
 
 // Plan is what install would do.
@@ -88,15 +88,15 @@ type Plan struct {
 type planner struct {
 	Options
 	Plan
-	program  string            // where it lies once it is installed
-	packaged bool              // by others, who upgrade it
-	text     string            // of the configuration
-	edits    []string          // keys that were changed in one that was there
-	files    map[string]string // beside it, by their names
-	staged   []*os.File        // all of them in memory, while planning
-	lacking  MissingOptions
-	others   PeerInfo
-	renew    bool // a running sidecar must be restarted
+	binaryPath     string            // where it lies once it is installed
+	packaged       bool              // by others, who upgrade it
+	configText     string            // of the configuration
+	editedKeys     []string          // keys that were changed in one that was there
+	secretFiles    map[string]string // beside it, by their names
+	memoryFiles    []*os.File        // all of them in memory, while planning
+	missingOptions MissingOptions
+	peers          PeerInfo
+	restartSidecar bool // a running sidecar must be restarted
 
 	restartFence bool // the running fence process has the wrong capabilities
 	roleRefused  bool // the server cannot join the cluster as it is
@@ -108,7 +108,7 @@ type planner struct {
 
 	formerAdvertise   string // cluster.advertise, if this installation changes it
 	runningListenFile *file  // restores the running bind_address, if resilver's own file changes it
-	ownOptions        string // the text of resilver's option file, if a planned change has edited it
+	ownOptionsText    string // the text of resilver's option file, if a planned change has edited it
 }
 
 // step inspects one aspect of the host, and adds its changes to the plan.
@@ -124,7 +124,7 @@ func (e *checkError) Error() string { return errors.Join(e.problems...).Error() 
 func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	p := &planner{Options: o, Plan: Plan{Changes: []Change{}, Notes: []string{}, Role: RoleUnchanged}}
 	defer func() {
-		for _, f := range p.staged {
+		for _, f := range p.memoryFiles {
 			_ = f.Close()
 		}
 	}()
@@ -135,7 +135,7 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 		return &p.Plan, errors.Join(p.LoginErr, p.refuseMachine(ctx), p.refuseKernel(ctx), p.refuseAppArmor(ctx))
 	}
 
-	for _, prepare := range []step{p.findProgram, p.configure, p.refuseOtherCA, p.ask, p.findExternalSource} {
+	for _, prepare := range []step{p.findBinary, p.configure, p.refuseOtherCA, p.collectPeerInfo, p.findExternalSource} {
 		if err := prepare(ctx); err != nil {
 			return &p.Plan, err
 		}
@@ -164,27 +164,27 @@ func (p *planner) steps() (checks, changes []step) {
 	case p.ReplaceCA != "":
 		checks = []step{p.refuseOmittedNodes, p.refuseEarlyCAStep}
 		if p.ReplaceCA == CARetire { // it closes the connections that use old certificates
-			checks = append(checks, p.idle)
+			checks = append(checks, p.refuseWhileBusy)
 		}
-		changes = []step{p.planFiles}
+		changes = []step{p.planConfigFiles}
 	case p.Config.Node.Arbiter:
 		p.Role = RoleArbiter
-		checks = []step{p.refuseMachine, p.refuseClock, p.refuseNamesake}
-		changes = []step{p.planProgram, p.planFiles, p.planArbiterUnit, p.planVirtualIPUnits, p.planSidecar}
+		checks = []step{p.refuseMachine, p.refuseClockSkew, p.refuseNameConflict}
+		changes = []step{p.planBinary, p.planConfigFiles, p.planArbiterUnit, p.planVirtualIPUnits, p.planSidecar}
 	case p.Server == nil: // the configuration and certificates can be updated without mysqld
-		checks = []step{p.refuseClock, p.refuseNamesake, p.refuseVirtualIP, p.refuseNewPassword, p.checkMissingLogin}
-		changes = []step{p.planProgram, p.planFiles, p.planFormerAddress, p.planSysAdmin, p.planVirtualIPUnits, p.planSidecar, p.planFenceRestart}
+		checks = []step{p.refuseClockSkew, p.refuseNameConflict, p.refuseVirtualIP, p.refuseNewPassword, p.checkMissingLogin}
+		changes = []step{p.planBinary, p.planConfigFiles, p.planFormerVirtualIPRemoval, p.planSysAdmin, p.planVirtualIPUnits, p.planSidecar, p.planFenceRestart}
 	default:
 		checks = []step{
-			p.refuseMachine, p.refuseClock, p.refuseNamesake, p.refuseServer, p.refuseOptions, p.refuseContents, p.packages,
+			p.refuseMachine, p.refuseClockSkew, p.refuseNameConflict, p.refuseServer, p.refuseOptions, p.refuseContents, p.refuseMissingBackupTool,
 			p.refuseLayout, p.refuseKernel, p.refuseAppArmor, p.refuseVirtualIP, p.refuseListenAddress, p.refuseFormerAddress, p.refuseNewPassword,
 		}
 		changes = []step{
-			p.planSourceLogin, p.planFirstPrimary, p.planProgram, p.planUser, p.planReportHost, p.planFiles,
+			p.planSourceLogin, p.planFirstPrimary, p.planBinary, p.planDonorUser, p.planReportHost, p.planConfigFiles,
 			p.planOptions, p.planListenAddress, p.planAddressRestart, p.planReadOnlyStart, p.planAccounts,
 			p.planAppArmor, p.planSysAdmin, p.planUnits, p.planRestart, p.planGTIDReset,
 			p.planReplicationAccount, p.explainFirstPrimary, p.planProvisioning,
-			p.planFormerAddress, p.planVirtualIPUnits, p.planSourcePassword, p.planSidecar, p.planFenceRestart, p.planJoin,
+			p.planFormerVirtualIPRemoval, p.planVirtualIPUnits, p.planSourcePassword, p.planSidecar, p.planFenceRestart, p.planJoin,
 		}
 	}
 	return checks, changes
@@ -195,35 +195,36 @@ func (p *planner) steps() (checks, changes []step) {
 func (p *Plan) Apply(ctx context.Context, say func(what string)) error {
 	for _, c := range p.Changes {
 		say(c.Description)
-		if err := c.do(ctx); err != nil {
+		if err := c.apply(ctx); err != nil {
 			return fmt.Errorf("%s: %w; the remaining steps were skipped: run the same command again to resume", c.Description, err)
 		}
 	}
 	return nil
 }
 
-func (p *planner) ask(ctx context.Context) error {
+func (p *planner) collectPeerInfo(ctx context.Context) error {
 	if p.QueryPeers != nil {
-		p.others = p.QueryPeers(ctx, p.Config)
+		p.peers = p.QueryPeers(ctx, p.Config)
 	}
 	return nil
 }
 
-func (p *planner) change(what string, do func(context.Context) error) {
+// addChange appends a change to the plan.
+func (p *planner) addChange(what string, do func(context.Context) error) {
 	p.Changes = append(p.Changes, Change{what, do})
 }
 
-// command is a change that a program makes.
-func (p *planner) command(argv ...string) {
-	p.change(strings.Join(argv, " "), func(ctx context.Context) error {
+// addCommand appends a change that runs a command.
+func (p *planner) addCommand(argv ...string) {
+	p.addChange(strings.Join(argv, " "), func(ctx context.Context) error {
 		_, err := p.Run(ctx, argv...)
 		return err
 	})
 }
 
-// put is a change of a file, if it is not so already; what says it in other words.
-func (p *planner) put(f file, what string) (changed bool, err error) {
-	same, err := p.same(f)
+// planWrite is a change of a file, if it is not so already; what says it in other words.
+func (p *planner) planWrite(f file, what string) (changed bool, err error) {
+	same, err := p.isUpToDate(f)
 	if same || err != nil {
 		return false, err
 	}
@@ -234,12 +235,12 @@ func (p *planner) put(f file, what string) (changed bool, err error) {
 	if what == "" {
 		what = verb + f.path
 	}
-	p.change(what, func(context.Context) error { return p.write(f) })
+	p.addChange(what, func(context.Context) error { return p.write(f) })
 	return true, nil
 }
 
-// leastRoom is what must be free where files are written, in bytes.
-const leastRoom = 64 << 20
+// minFreeBytes is the free space that is required in the directories that the installation writes to.
+const minFreeBytes = 64 << 20
 
 // refuseMachine checks the service manager and the free disk space.
 func (p *planner) refuseMachine(ctx context.Context) error {
@@ -254,5 +255,5 @@ func (p *planner) refuseMachine(ctx context.Context) error {
 			return err
 		}
 	}
-	return p.room(leastRoom, "/usr/bin", "/etc", "/var/lib")
+	return p.checkFreeSpace(minFreeBytes, "/usr/bin", "/etc", "/var/lib")
 }

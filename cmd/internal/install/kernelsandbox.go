@@ -32,29 +32,29 @@ func (p *planner) refuseKernel(ctx context.Context) error {
 	switch {
 	case sandbox.CheckBindMount() != nil:
 		problem += "boot a newer kernel, because this one allows no mount namespace either"
-	case p.NoSystemd, p.GrantSysAdmin, p.exists(units + sysAdminDropIn):
+	case p.NoSystemd, p.GrantSysAdmin, p.exists(unitDir + sysAdminDropIn):
 		return nil
 	default:
 		problem += "add --grant-sys-admin to this command, which gives the sidecar CAP_SYS_ADMIN so that it can use a mount namespace; or boot a newer kernel"
 	}
 
-	return p.cloneObstacle(errors.New(problem))
+	return p.reportCloneObstacle(errors.New(problem))
 }
 
 // planSysAdmin installs the drop-in on a node that has a use for it. It keeps an existing one, to which the operator
 // may have added paths.
 func (p *planner) planSysAdmin(ctx context.Context) error {
-	if !p.GrantSysAdmin || p.NoSystemd || p.exists(units+sysAdminDropIn) {
+	if !p.GrantSysAdmin || p.NoSystemd || p.exists(unitDir+sysAdminDropIn) {
 		return nil
 	}
-	if s := p.Server; s != nil && (s.mariadb() || sandbox.CheckConfined() == nil && s.Paths["innodb_directories"] == "") {
+	if s := p.Server; s != nil && (s.isMariaDB() || sandbox.CheckConfined() == nil && s.Paths["innodb_directories"] == "") {
 		p.Notes = append(p.Notes, "--grant-sys-admin is ignored, because this node does not need it")
 		return nil
 	}
 
-	text, err := shipped(sysAdminDropIn, p.program)
+	text, err := renderShippedUnit(sysAdminDropIn, p.binaryPath)
 	if err != nil {
 		return err
 	}
-	return p.putUnits(ctx, []file{{units + sysAdminDropIn, 0o644, text}}, SidecarUnit)
+	return p.planUnitFiles(ctx, []file{{unitDir + sysAdminDropIn, 0o644, text}}, SidecarUnit)
 }

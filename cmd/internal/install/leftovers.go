@@ -17,7 +17,7 @@ import (
 // An operator chooses state_dir and rebuild.staging_dir, and may keep anything there, the live
 // datadir too. So only what has a name of ours goes, and a directory only where that was all.
 
-// KeptPath is a directory or file that stays.
+// KeptPath is a directory or file that remains after uninstalling.
 type KeptPath struct {
 	Path       string `json:"path"`
 	Bytes      int64  `json:"bytes"`
@@ -35,7 +35,7 @@ var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed
 	proven.json restart.json role.json scan.json sessions-ended.json source-account.secret starts-closed.env supervise.sock threads-stopped.json
 	threads.json virtual-ip.json wiped.json witness.json`)
 
-func ofState(dir string, e fs.DirEntry) bool {
+func isOwnStateEntry(dir string, e fs.DirEntry) bool {
 	if e.Name() == "raft" {
 		_, err := os.Lstat(filepath.Join(dir, "raft", "node-id"))
 		return err == nil
@@ -47,32 +47,32 @@ func ofState(dir string, e fs.DirEntry) bool {
 	return !e.IsDir() && (slices.Contains(stateFiles, name) || name == "trial.json")
 }
 
-func ofStaging(_ string, e fs.DirEntry) bool {
+func isOwnStagingEntry(_ string, e fs.DirEntry) bool {
 	names := []string{datadir.NameNew, datadir.NameScratch, datadir.NameTestStart, datadir.NameOld, datadir.NameDeleting, datadir.NameRepairs, datadir.NameExtraRows}
 	return slices.Contains(names, e.Name()) || strings.HasPrefix(e.Name(), "template-")
 }
 
-// ofEtc is all but directories, programs, and an authority's key, of which there may be no other copy.
-func ofEtc(_ string, e fs.DirEntry) bool {
+// isOwnConfigEntry is all but directories, programs, and an authority's key, of which there may be no other copy.
+func isOwnConfigEntry(_ string, e fs.DirEntry) bool {
 	info, err := e.Info()
 	return err == nil && !e.IsDir() && e.Name() != "ca.key" && (!info.Mode().IsRegular() || info.Mode()&0o111 == 0)
 }
 
-// leftover is one directory, and what of it is ours.
-type leftover struct {
-	dir    string
-	ours   func(dir string, e fs.DirEntry) bool
-	own    []string
-	shared bool // it holds something else, too
-	keys   bool // else data
+// leftoverDir is one directory, and what of it is ours.
+type leftoverDir struct {
+	dir        string
+	isOwn      func(dir string, e fs.DirEntry) bool
+	ownPaths   []string
+	shared     bool // it holds something else, too
+	hasSecrets bool // else data
 }
 
-func (p *planner) leftoverIn(dir string, keys bool, ours func(dir string, e fs.DirEntry) bool) leftover {
+func (p *planner) findLeftovers(dir string, keys bool, ours func(dir string, e fs.DirEntry) bool) leftoverDir {
 	entries, err := os.ReadDir(p.Root + dir)
-	l := leftover{dir: dir, ours: ours, keys: keys, shared: err != nil}
+	l := leftoverDir{dir: dir, isOwn: ours, hasSecrets: keys, shared: err != nil}
 	for _, e := range entries {
 		if ours(p.Root+dir, e) {
-			l.own = append(l.own, filepath.Join(dir, e.Name()))
+			l.ownPaths = append(l.ownPaths, filepath.Join(dir, e.Name()))
 		} else {
 			l.shared = true
 		}
@@ -80,58 +80,58 @@ func (p *planner) leftoverIn(dir string, keys bool, ours func(dir string, e fs.D
 	return l
 }
 
-// whole are the fewest paths that stand for all that is ours.
-func (l leftover) whole() []string {
+// removablePaths returns the fewest paths that cover all of resilver's files in the directory.
+func (l leftoverDir) removablePaths() []string {
 	if l.shared {
-		return l.own
+		return l.ownPaths
 	}
 	return []string{l.dir}
 }
 
-// leftovers come the largest first: whoever ends a purge in the middle can find the rest.
-func (p *planner) leftovers(old []string) []leftover {
-	var out []leftover
+// listLeftovers come the largest first: whoever ends a purge in the middle can find the rest.
+func (p *planner) listLeftovers(old []string) []leftoverDir {
+	var out []leftoverDir
 	for _, dir := range old {
 		if p.Config.Rebuild.StagingDir != "" && dir == old[0] {
-			out = append(out, p.leftoverIn(dir, false, ofStaging))
+			out = append(out, p.findLeftovers(dir, false, isOwnStagingEntry))
 		} else {
-			out = append(out, leftover{dir: dir}) // by its name
+			out = append(out, leftoverDir{dir: dir}) // by its name
 		}
 	}
-	out = append(out, p.leftoverIn(p.Config.StateDir, true, ofState), p.leftoverIn(bundle.ConfigDir, true, ofEtc))
-	return slices.DeleteFunc(out, func(l leftover) bool { return !p.exists(l.dir) })
+	out = append(out, p.findLeftovers(p.Config.StateDir, true, isOwnStateEntry), p.findLeftovers(bundle.ConfigDir, true, isOwnConfigEntry))
+	return slices.DeleteFunc(out, func(l leftoverDir) bool { return !p.exists(l.dir) })
 }
 
-// clear plans the removal of what is left, or returns it as kept.
-func (p *planner) clear(left []leftover, purge bool) []KeptPath {
+// purgeOrKeep plans the removal of what is left, or returns it as kept.
+func (p *planner) purgeOrKeep(left []leftoverDir, purge bool) []KeptPath {
 	kept := []KeptPath{}
 	for _, l := range left {
 		if l.shared {
 			p.Notes = append(p.Notes, "files that do not belong to resilver in "+l.dir)
 		}
-		for _, path := range l.whole() {
+		for _, path := range l.removablePaths() {
 			if purge {
-				p.remove(path)
+				p.planRemoval(path)
 			} else {
-				kept = append(kept, KeptPath{path, p.size(path), l.keys})
+				kept = append(kept, KeptPath{path, p.diskUsage(path), l.hasSecrets})
 			}
 		}
 	}
 	return kept
 }
 
-// noteLeftovers writes leftoversFile. It names each file, as anything may come into a directory
+// planLeftoversFile writes leftoversFile. It names each file, as anything may come into a directory
 // until the purge. A full disk must not keep the package from being removed.
-func (p *planner) noteLeftovers(left []leftover) {
-	p.change("record in "+leftoversFile+" which files are kept", func(context.Context) error {
+func (p *planner) planLeftoversFile(left []leftoverDir) {
+	p.addChange("record in "+leftoversFile+" which files are kept", func(context.Context) error {
 		var text strings.Builder
 		for _, l := range left {
-			if !l.keys {
+			if !l.hasSecrets {
 				text.WriteString("data " + quote.Line(l.dir) + "\n")
 				continue
 			}
 			// Read anew: the sidecar has ended since.
-			for _, path := range p.leftoverIn(l.dir, true, l.ours).own {
+			for _, path := range p.findLeftovers(l.dir, true, l.isOwn).ownPaths {
 				text.WriteString("own " + quote.Line(path) + "\n")
 			}
 			text.WriteString("dir " + quote.Line(l.dir) + "\n")
@@ -143,9 +143,9 @@ func (p *planner) noteLeftovers(left []leftover) {
 	})
 }
 
-// size is what a directory takes; what cannot be measured counts as nothing, and is
+// diskUsage is what a directory takes; what cannot be measured counts as nothing, and is
 // named all the same.
-func (p *planner) size(path string) int64 {
+func (p *planner) diskUsage(path string) int64 {
 	ref, err := datadir.RefOf(p.Root + filepath.Clean(path))
 	if err != nil {
 		return 0

@@ -18,12 +18,12 @@ const listenFileHeader = "# Written by `resilver install`."
 // do, or the value that an earlier installation chose does not cover the virtual IP.
 func (p *planner) listenAddress() (configured, planned string) {
 	s := p.Server
-	configured = s.nextStart()["bind_address"]
+	configured = s.nextStartOptions()["bind_address"]
 
 	switch {
 	case s.joinsCluster() && bindsLoopbackOnly(configured):
 		return configured, p.wildcardAddress()
-	case !p.coversVirtualIP(configured) && p.choseListenAddress(configured):
+	case !p.coversVirtualIP(configured) && p.isOwnListenAddress(configured):
 		return configured, "*"
 	}
 	return configured, configured
@@ -49,14 +49,14 @@ func (p *planner) coversVirtualIP(bindAddress string) bool {
 	if !isSet {
 		return true
 	}
-	return virtualIP.IsCoveredBy(bindAddress, p.Server.mariadb())
+	return virtualIP.IsCoveredBy(bindAddress, p.Server.isMariaDB())
 }
 
-// choseListenAddress reports whether this bind_address is from an earlier installation, in a file that nobody has
-// added to.
-func (p *planner) choseListenAddress(bindAddress string) bool {
-	at := placeOf(p.Server.Program.Args)
-	text, _ := readOptions(p.Root + at.last) // most nodes have no such file
+// isOwnListenAddress reports whether an earlier installation wrote this bind_address, in a file that has not been
+// edited since.
+func (p *planner) isOwnListenAddress(bindAddress string) bool {
+	at := locateOptionFiles(p.Server.Program.Args)
+	text, _ := readOptionFile(p.Root + at.overrideFile) // most nodes have no such file
 	comment, options, _ := strings.Cut(string(text), "\n")
 
 	isWildcard := slices.Contains([]string{"0.0.0.0", "::", "*"}, bindAddress)
@@ -74,7 +74,7 @@ func (p *planner) refuseListenAddress(context.Context) error {
 	}
 
 	options := "`bind_address=*`"
-	if bindsOneAddress(planned) && p.Server.nextStart()["report_host"] == "" {
+	if bindsOneAddress(planned) && p.Server.nextStartOptions()["report_host"] == "" {
 		// The other nodes would otherwise fall back to the server's host name, which they may be unable to resolve.
 		options += " and `report_host=" + quote.Line(planned) + "`"
 	}
@@ -91,33 +91,33 @@ func (p *planner) planListenAddress(context.Context) error {
 	configured, planned := p.listenAddress()
 	line := "bind_address=" + planned
 
-	at, running := placeOf(s.Program.Args), s.Variables["bind_address"]
-	if running != "" && running != planned && (planned != configured || p.choseListenAddress(configured)) {
+	at, running := locateOptionFiles(s.Program.Args), s.Variables["bind_address"]
+	if running != "" && running != planned && (planned != configured || p.isOwnListenAddress(configured)) {
 		p.runningListenFile = new(listenFile(at, running))
 	}
 
 	switch {
 	case s.joinsCluster() && bindsLoopbackOnly(running):
-		p.lacking.Restart = append(p.lacking.Restart, line+": the other nodes must be able to connect")
+		p.missingOptions.Restart = append(p.missingOptions.Restart, line+": the other nodes must be able to connect")
 	case !p.coversVirtualIP(running) && p.coversVirtualIP(planned):
-		p.lacking.Restart = append(p.lacking.Restart, line+": clients must be able to connect to the virtual IP")
+		p.missingOptions.Restart = append(p.missingOptions.Restart, line+": clients must be able to connect to the virtual IP")
 	}
 	if planned == configured {
 		return nil
 	}
 
-	if _, err := p.put(listenFile(at, planned), "write "+at.last+": "+line+", in place of "+configured); err != nil {
+	if _, err := p.planWrite(listenFile(at, planned), "write "+at.overrideFile+": "+line+", in place of "+configured); err != nil {
 		return err
 	}
-	if at.include {
-		include := "!include " + at.last
-		p.change("add to "+at.main+": "+include, func(context.Context) error { return p.appendLine(at.main, include) })
+	if at.needsInclude {
+		include := "!include " + at.overrideFile
+		p.addChange("add to "+at.mainFile+": "+include, func(context.Context) error { return p.appendLine(at.mainFile, include) })
 	}
-	p.change("verify that mysqld reads this option", func(ctx context.Context) error { return s.reads(ctx, at.last, []string{line}) })
+	p.addChange("verify that mysqld reads this option", func(ctx context.Context) error { return s.verifyOptionsAreRead(ctx, at.overrideFile, []string{line}) })
 	return nil
 }
 
 // listenFile returns the option file that overrides the package's bind_address.
 func listenFile(at optionFileLocation, bindAddress string) file {
-	return file{at.last, 0o644, listenFileHeader + " It overrides the bind_address of the server's package.\n" + at.section + "\nbind_address=" + bindAddress + "\n"}
+	return file{at.overrideFile, 0o644, listenFileHeader + " It overrides the bind_address of the server's package.\n" + at.section + "\nbind_address=" + bindAddress + "\n"}
 }

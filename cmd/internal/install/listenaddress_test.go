@@ -66,8 +66,8 @@ func TestBindAddressCoversVirtualIP(t *testing.T) {
 			if err := p.planListenAddress(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if (len(p.lacking.Restart) > 0) != c.restart || (len(p.Changes) > 0) != (c.want != c.configured) {
-				t.Errorf("restart for %q, changes %+v", p.lacking.Restart, p.Changes)
+			if (len(p.missingOptions.Restart) > 0) != c.restart || (len(p.Changes) > 0) != (c.want != c.configured) {
+				t.Errorf("restart for %q, changes %+v", p.missingOptions.Restart, p.Changes)
 			}
 		})
 	}

@@ -24,7 +24,7 @@ func (m Machine) Lock(ctx context.Context, waiting func()) (unlock func(), err e
 	}
 
 	announced := false
-	err = retry.Until(ctx, runLimit, 200*time.Millisecond, func() (done bool, err error) {
+	err = retry.Until(ctx, commandTimeout, 200*time.Millisecond, func() (done bool, err error) {
 		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		busy := errors.Is(err, unix.EWOULDBLOCK)
 		if busy && !announced {

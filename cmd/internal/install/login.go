@@ -107,7 +107,7 @@ func (p *planner) checkMissingLogin(context.Context) error {
 	if p.LoginErr == nil {
 		return nil
 	}
-	if p.formerAdvertise != "" || slices.Contains(p.edits, virtualIPKey) {
+	if p.formerAdvertise != "" || slices.Contains(p.editedKeys, virtualIPKey) {
 		return p.LoginErr
 	}
 

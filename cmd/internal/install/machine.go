@@ -28,27 +28,27 @@ type Machine struct {
 	Address func(config.VirtualIP) vip.Address
 }
 
-// runLimit bounds a program that install runs, unless the caller has set a deadline.
-const runLimit = 15 * time.Minute
+// commandTimeout limits a command that the installation runs, unless the caller has set a deadline.
+const commandTimeout = 15 * time.Minute
 
-// Run runs a program of this machine as root.
+// Run runs a command on this host with the caller's privileges, normally root's, and returns its output.
 func Run(ctx context.Context, argv ...string) (string, error) {
-	limit := runLimit
+	limit := commandTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = time.Until(deadline).Round(time.Second) + time.Second // ctx ends first
 	}
 	return tool.Command{Argv: argv}.Output(ctx, limit)
 }
 
-// file is one that install writes where it is not so already.
+// file is a file that the installation writes, unless it already has this mode and content.
 type file struct {
 	path string
 	mode fs.FileMode
 	text string
 }
 
-// same says that the file is there as it should be.
-func (m Machine) same(f file) (bool, error) {
+// isUpToDate says that the file is there as it should be.
+func (m Machine) isUpToDate(f file) (bool, error) {
 	info, err := os.Stat(m.Root + f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -73,16 +73,17 @@ func (m Machine) write(f file) error {
 	return nil
 }
 
-// appendLine adds a line to a file of others, which keeps its owner and mode.
+// appendLine appends a line to an option file that resilver does not own, unless the line is already there. The file
+// keeps its owner and mode.
 func (m Machine) appendLine(path, line string) error {
-	text, err := readOptions(m.Root + path)
+	text, err := readOptionFile(m.Root + path)
 	if err != nil || strings.Contains("\n"+string(text)+"\n", "\n"+line+"\n") {
 		return err
 	}
 	if len(text) > 0 && !strings.HasSuffix(string(text), "\n") {
 		line = "\n" + line
 	}
-	f, err := openOptions(m.Root+path, os.O_WRONLY|os.O_APPEND)
+	f, err := openOptionFile(m.Root+path, os.O_WRONLY|os.O_APPEND)
 	if err != nil {
 		return err
 	}

@@ -11,24 +11,24 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// refuseNamesake: a cluster has one node of each name. Two would take turns in it, and
+// refuseNameConflict: a cluster has one node of each name. Two would take turns in it, and
 // the rules of the cluster would hold for neither.
-func (p *planner) refuseNamesake(ctx context.Context) error {
+func (p *planner) refuseNameConflict(ctx context.Context) error {
 	if p.Bundle == nil {
 		return nil
 	}
-	at := elsewhere(ctx, p.others.NameConflicts, localAddresses())
+	at := firstRemoteHost(ctx, p.peers.NameConflicts, localAddresses())
 	// Behind a translated address a machine does not know its own.
-	if at == "" || at == p.Config.Cluster.Advertise && p.runsHere(ctx) {
+	if at == "" || at == p.Config.Cluster.Advertise && p.sidecarRunsLocally(ctx) {
 		return nil
 	}
 	return fmt.Errorf("%s is already running on another host, at %s. If this host is a new node, create its own bundle with `%s` and install that. If it replaces %s, first stop the sidecar on the old host: `sudo systemctl disable --now resilver`",
 		p.Node, at, quote.Shell("resilver", "setup", "--cluster", p.Bundle.Cluster, "--add", "NODE=ADDRESS"), p.Node)
 }
 
-// elsewhere is the first of some addresses, host:port, that is not of this machine,
+// firstRemoteHost is the first of some addresses, host:port, that is not of this machine,
 // without its port; empty where all are.
-func elsewhere(ctx context.Context, addresses []string, local []net.IP) string {
+func firstRemoteHost(ctx context.Context, addresses []string, local []net.IP) string {
 	for _, address := range addresses {
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
@@ -41,8 +41,8 @@ func elsewhere(ctx context.Context, addresses []string, local []net.IP) string {
 	return ""
 }
 
-// runsHere says that a sidecar of this node's name runs on this machine.
-func (p *planner) runsHere(ctx context.Context) bool {
+// sidecarRunsLocally says that a sidecar of this node's name runs on this machine.
+func (p *planner) sidecarRunsLocally(ctx context.Context) bool {
 	daemon, err := admin.Dial(p.Config.Admin.Socket)
 	if err != nil {
 		return false

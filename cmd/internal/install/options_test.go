@@ -13,29 +13,30 @@ import (
 	"resilver/watchdog/state"
 )
 
-func replicaOf(flavor string) *Server {
+// newReplicaServer returns a read-only replica whose replication threads are running.
+func newReplicaServer(flavor string) *Server {
 	s := &Server{Variables: map[string]string{"binlog_format": "ROW", "gtid_mode": "ON", "enforce_gtid_consistency": "ON"}}
 	s.Observation = state.Observation{Flavor: flavor, LogBin: true, LogUpdates: true, ReadOnly: true, SuperReadOnly: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning}}}}
 	return s
 }
 
-// TestLacking: options that are missing are added, those that somebody has set are
-// never touched, and what only a restart brings into force is said.
-func TestLacking(t *testing.T) {
-	bare := replicaOf("mariadb") // as Debian's package leaves a replica
+// TestOnlyMissingOptionsAreAdded also checks that an operator's options are never changed, and that options that need a
+// restart are reported.
+func TestOnlyMissingOptionsAreAdded(t *testing.T) {
+	bare := newReplicaServer("mariadb") // as Debian's package leaves a replica
 	bare.Observation.LogBin, bare.Observation.LogUpdates, bare.Observation.ReadOnly, bare.Variables["binlog_format"] = false, false, false, "MIXED"
-	mysql := replicaOf("mysql")
+	mysql := newReplicaServer("mysql")
 	mysql.Observation.SuperReadOnly, mysql.InactivePlugins = false, []string{"auth_socket", "clone"}
-	primary := replicaOf("mysql")
+	primary := newReplicaServer("mysql")
 	primary.Observation.Sources, primary.Observation.ReadOnly, primary.Observation.SuperReadOnly = nil, false, false
 	const gtids, rows = "--gtid_mode=ON --enforce_gtid_consistency=ON ", "--log_slave_updates --binlog_format=ROW "
 	primary.StartupOptions = strings.Fields(gtids)
-	if got := primary.lacking(primary.wanted(false)); len(got.Lines) > 0 {
+	if got := primary.findMissingOptions(primary.requiredOptions(false)); len(got.Lines) > 0 {
 		t.Errorf("a primary that nobody would open gets %v", got.Lines)
 	}
-	empty, emptyMySQL := replicaOf("mariadb"), replicaOf("mysql") // as packages leave them, and to become replicas
+	empty, emptyMySQL := newReplicaServer("mariadb"), newReplicaServer("mysql") // as packages leave them, and to become replicas
 	for _, s := range []*Server{empty, emptyMySQL} {
-		s.Observation.Sources, s.bare, s.id, s.StartupOptions = nil, true, ServerID("10.0.0.14"), nil
+		s.Observation.Sources, s.isNewReplica, s.plannedServerID, s.StartupOptions = nil, true, ServerID("10.0.0.14"), nil
 		s.Variables["server_id"], s.Variables["gtid_mode"], s.Variables["enforce_gtid_consistency"] = "1", "OFF", "OFF"
 	}
 	for name, c := range map[string]struct {
@@ -46,8 +47,8 @@ func TestLacking(t *testing.T) {
 		restart int
 		against int
 	}{
-		"nothing lacks":          {replicaOf("mariadb"), rows + "--read-only", "", nil, 0, 0},
-		"set while it ran":       {replicaOf("mariadb"), "", "log_slave_updates=ON binlog_format=ROW read_only=ON", nil, 0, 0},
+		"nothing lacks":          {newReplicaServer("mariadb"), rows + "--read-only", "", nil, 0, 0},
+		"set while it ran":       {newReplicaServer("mariadb"), "", "log_slave_updates=ON binlog_format=ROW read_only=ON", nil, 0, 0},
 		"a stock replica":        {bare, "", "log_slave_updates=ON binlog_format=ROW log_bin=binlog read_only=ON", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
 		"restart not done yet":   {bare, "--log_slave_updates=1 --binlog-format=row --log-bin=mysql-bin --read_only=ON", "", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
 		"set to something else":  {bare, "--binlog_format=STATEMENT --skip-log-bin --loose-log-replica-updates=0 --read_only=0", "", nil, 0, 4},
@@ -58,7 +59,7 @@ func TestLacking(t *testing.T) {
 		"one plugin is given":    {mysql, gtids + "--plugin-load-add=mysql_clone.so --super_read_only", "plugin_load_add=auth_socket.so", map[string]string{"super_read_only": "ON"}, 0, 0},
 	} {
 		c.server.StartupOptions = strings.Fields(c.options)
-		got := c.server.lacking(c.server.wanted(true))
+		got := c.server.findMissingOptions(c.server.requiredOptions(true))
 		if c.globals == nil {
 			c.globals = map[string]string{}
 		}
@@ -68,9 +69,9 @@ func TestLacking(t *testing.T) {
 	}
 }
 
-// TestNeverClosesAPrimary: a source that is left configured makes no replica of a
-// server that others write to.
-func TestNeverClosesAPrimary(t *testing.T) {
+// TestPrimaryIsNeverSetReadOnly checks that a leftover source configuration does not make a server count as a replica
+// while clients write to it.
+func TestPrimaryIsNeverSetReadOnly(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Server)
 		closes bool
@@ -82,25 +83,24 @@ func TestNeverClosesAPrimary(t *testing.T) {
 		"its receiver was stopped":    {func(s *Server) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }, false, 1},
 		"a closed one in the middle":  {func(s *Server) { s.Observation.Attached, s.Observation.ReadOnly = []string{"x"}, true }, true, 0},
 		"the primary":                 {func(s *Server) { s.Observation.Sources = nil }, false, 0},
-		"an empty server that is new": {func(s *Server) { s.Observation.Sources, s.bare = nil, true }, true, 0},
+		"an empty server that is new": {func(s *Server) { s.Observation.Sources, s.isNewReplica = nil, true }, true, 0},
 	} {
-		s := replicaOf("mysql")
+		s := newReplicaServer("mysql")
 		s.Observation.ReadOnly, s.Observation.SuperReadOnly = false, false
 		c.change(s)
-		got := s.lacking(s.wanted(false))
-		if s.closes() != c.closes || len(s.doubts(sandbox.ParseOptions(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
-			t.Errorf("%s: closes %v, %v, %+v", name, s.closes(), s.doubts(sandbox.ParseOptions(nil), false), got)
+		got := s.findMissingOptions(s.requiredOptions(false))
+		if s.mustBeReadOnly() != c.closes || len(s.readOnlyWarnings(sandbox.ParseOptions(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
+			t.Errorf("%s: closes %v, %v, %+v", name, s.mustBeReadOnly(), s.readOnlyWarnings(sandbox.ParseOptions(nil), false), got)
 		}
 	}
-	promoted := replicaOf("mariadb")
+	promoted := newReplicaServer("mariadb")
 	promoted.Observation.Sources, promoted.Observation.ReadOnly = nil, false
-	if got := promoted.doubts(sandbox.ParseOptions([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
+	if got := promoted.readOnlyWarnings(sandbox.ParseOptions([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
 		t.Errorf("a promoted server that starts closed: %q", got)
 	}
 }
 
-// TestPlaceOf: our own file is one that the server reads.
-func TestPlaceOf(t *testing.T) {
+func TestOwnOptionFileIsWhereMysqldReadsIt(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -116,14 +116,14 @@ func TestPlaceOf(t *testing.T) {
 	}
 	inner := write("inner.cnf", "!includedir "+dir+"/gone\n  !includedir mariadb.conf.d\n!includedir "+dir+"/conf.d/\n")
 	outer := write("outer.cnf", "[mysqld]\n!include "+inner+"\n!include "+dir+"/outer.cnf\n")
-	if got, want := placeOf([]string{"--defaults-file=" + outer}), (optionFileLocation{outer, dir + "/conf.d/resilver.cnf", dir + "/conf.d/zz-resilver.cnf", false, "[mysqld]"}); got != want {
+	if got, want := locateOptionFiles([]string{"--defaults-file=" + outer}), (optionFileLocation{outer, dir + "/conf.d/resilver.cnf", dir + "/conf.d/zz-resilver.cnf", false, "[mysqld]"}); got != want {
 		t.Errorf("%+v", got)
 	}
 	flat := write("my.cnf", "[mysqld]\n") // as Oracle's and Percona's packages for Red Hat have it
-	if got, want := placeOf([]string{"--defaults-file=" + flat, "--defaults-group-suffix=@b"}), (optionFileLocation{flat, dir + "/resilver@b.cnf", dir + "/zz-resilver@b.cnf", true, "[mysqld@b]"}); got != want {
+	if got, want := locateOptionFiles([]string{"--defaults-file=" + flat, "--defaults-group-suffix=@b"}), (optionFileLocation{flat, dir + "/resilver@b.cnf", dir + "/zz-resilver@b.cnf", true, "[mysqld@b]"}); got != want {
 		t.Errorf("%+v", got)
 	}
-	if got := placeOf([]string{"--defaults-file=" + dir + "/none"}); got.main != "" {
+	if got := locateOptionFiles([]string{"--defaults-file=" + dir + "/none"}); got.mainFile != "" {
 		t.Errorf("%+v", got)
 	}
 	m := Machine{}
@@ -137,29 +137,30 @@ func TestPlaceOf(t *testing.T) {
 	}
 }
 
-func TestWithLines(t *testing.T) {
+func TestOptionLinesAreAddedOnce(t *testing.T) {
 	once := withLines("", "[mysqld]", []string{"read_only=ON"})
 	if again := withLines(once, "[mysqld]", []string{"read_only=ON", "log_bin=binlog"}); again != once+"log_bin=binlog\n" || !strings.Contains(once, "[mysqld]\nread_only=ON\n") {
 		t.Errorf("%q, then %q", once, again)
 	}
 }
 
-// TestUninstallLeavesThePrimaryOpen: nobody would open it after its next start. A replica stays closed.
-func TestUninstallLeavesThePrimaryOpen(t *testing.T) {
+// TestUninstallLetsPrimaryStartWritable matters because no sidecar would make the primary writable after its next
+// start. A replica stays read-only.
+func TestUninstallLetsPrimaryStartWritable(t *testing.T) {
 	for closed, want := range map[bool]string{false: "[mysqld]\nlog_bin=binlog\n", true: "[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"} {
 		dir := t.TempDir()
 		own, last := filepath.Join(dir, "resilver.cnf"), mysqld.LastSeen{Observation: state.Observation{Reachable: true, ReadOnly: closed}}
 		last.CommandLine.Args = []string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}
 		p := &planner{}
 		err := errors.Join(os.WriteFile(filepath.Join(dir, "my.cnf"), nil, 0o600), os.WriteFile(own, []byte("[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"), 0o600),
-			p.leaveOpen(last), p.Apply(t.Context(), func(string) {}))
+			p.planWritableStart(last), p.Apply(t.Context(), func(string) {}))
 		if text, _ := os.ReadFile(own); err != nil || string(text) != want {
 			t.Errorf("read-only %t: %q, %v", closed, text, err)
 		}
 	}
 }
 
-func TestDurableBinlog(t *testing.T) {
+func TestSyncBinlogIsSetUnlessConfigured(t *testing.T) {
 	for _, c := range []struct {
 		running, option           string
 		lines, globals, conflicts int
@@ -172,7 +173,7 @@ func TestDurableBinlog(t *testing.T) {
 	} {
 		server := &Server{Variables: map[string]string{"sync_binlog": c.running}}
 		server.StartupOptions = strings.Fields(c.option)
-		got := server.lacking([]option{server.durableBinlog()})
+		got := server.findMissingOptions([]option{server.syncBinlogOption()})
 
 		if len(got.Lines) != c.lines || len(got.Globals) != c.globals || len(got.Conflicting) != c.conflicts {
 			t.Errorf("%+v: %+v", c, got)
@@ -180,8 +181,9 @@ func TestDurableBinlog(t *testing.T) {
 	}
 }
 
-// TestGTIDOptions: the next start has both options, whatever has set the running values, or resilver adds neither.
-func TestGTIDOptions(t *testing.T) {
+// TestGTIDOptionsAreAddedTogether checks that either the next start has both GTID options, however the running values
+// were set, or resilver adds neither.
+func TestGTIDOptionsAreAddedTogether(t *testing.T) {
 	const both = "enforce_gtid_consistency=ON gtid_mode=ON"
 	for name, c := range map[string]struct {
 		enforce, mode    string // the running values
@@ -195,11 +197,11 @@ func TestGTIDOptions(t *testing.T) {
 		"a persisted WARN":          {enforce: "WARN", mode: "OFF", persisted: "--enforce_gtid_consistency=WARN"},
 		"WARN in a file, ON by now": {enforce: "ON", mode: "ON", files: "--enforce_gtid_consistency=WARN"},
 	} {
-		s := replicaOf("mysql")
+		s := newReplicaServer("mysql")
 		s.Variables["enforce_gtid_consistency"], s.Variables["gtid_mode"] = c.enforce, c.mode
 		s.StartupOptions, s.Persisted = strings.Fields("--super_read_only "+c.files), strings.Fields(c.persisted)
 
-		got := s.lacking(s.wanted(true))
+		got := s.findMissingOptions(s.requiredOptions(true))
 		if strings.Join(got.Lines, " ") != c.lines || strings.Join(got.Untried, " ") != c.untried || (len(got.Conflicting) > 0) != (c.lines == "") {
 			t.Errorf("%s: %+v", name, got)
 		}
@@ -215,9 +217,9 @@ func TestRestartMustKeepGTIDs(t *testing.T) {
 		"a persisted WARN": {files: "--gtid_mode=ON", persisted: "--enforce_gtid_consistency=WARN", refused: true},
 		"an old line":      {files: "--gtid_mode=OFF", refused: true},
 	} {
-		s := replicaOf("mysql")
+		s := newReplicaServer("mysql")
 		s.StartupOptions, s.Persisted = strings.Fields(c.files), strings.Fields(c.persisted)
-		p := &planner{Options: Options{Server: s}, lacking: s.lacking(s.wanted(true))}
+		p := &planner{Options: Options{Server: s}, missingOptions: s.findMissingOptions(s.requiredOptions(true))}
 
 		if problems := p.lostSettings(); (len(problems) > 0) != c.refused {
 			t.Errorf("%s: %v", name, problems)
@@ -226,10 +228,10 @@ func TestRestartMustKeepGTIDs(t *testing.T) {
 }
 
 func TestReplicaWithPersistedWritableIsSetReadOnly(t *testing.T) {
-	s := replicaOf("mysql")
+	s := newReplicaServer("mysql")
 	s.Observation.SuperReadOnly, s.Persisted = false, []string{"--super_read_only=OFF"}
 
-	got := s.lacking(s.wanted(true))
+	got := s.findMissingOptions(s.requiredOptions(true))
 	if got.Globals["super_read_only"] != "ON" || !strings.Contains(strings.Join(got.Conflicting, ""), "RESET PERSIST super_read_only") {
 		t.Errorf("%+v", got)
 	}

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// firstWord is how long another node has to say anything. Those that were not
+	// firstResponseTimeout is how long another node has to say anything. Those that were not
 	// installed yet do not.
-	firstWord = 3 * time.Second
-	// askLimit bounds all questions: a node that tries the way to a dead one answers
+	firstResponseTimeout = 3 * time.Second
+	// peerQueryTimeout bounds all questions: a node that tries the way to a dead one answers
 	// after five seconds.
-	askLimit = 12 * time.Second
+	peerQueryTimeout = 12 * time.Second
 )
 
 // PeerInfo is what the sidecars of a cluster say that answer.
@@ -47,7 +47,7 @@ func QueryPeers(ctx context.Context, cfg *config.Config, nodes []bundle.Node) Pe
 		return PeerInfo{} // the sidecar will say so of these certificates
 	}
 	defer func() { _ = port.Close() }()
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
 	out := PeerInfo{ClockOffsets: map[string]time.Duration{}}
 	var mu sync.Mutex
@@ -56,31 +56,31 @@ func QueryPeers(ctx context.Context, cfg *config.Config, nodes []bundle.Node) Pe
 		all.Go(func() {
 			said := PeerInfo{}
 			if name == cfg.Node.Name {
-				said.reach(ctx, port.Client(), name, address)
+				said.probeOwnAddress(ctx, port.Client(), name, address)
 			} else {
-				said.ask(ctx, port.Client(), name)
+				said.queryNode(ctx, port.Client(), name)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			out.add(said)
+			out.merge(said)
 		})
 	}
 	all.Wait()
 	return out
 }
 
-// reach looks for a node of this one's name where the bundle has it: the others may not
+// probeOwnAddress looks for a node of this one's name where the bundle has it: the others may not
 // know of it yet.
-func (o *PeerInfo) reach(ctx context.Context, client *peer.Client, self, address string) {
-	ctx, cancel := context.WithTimeout(ctx, firstWord)
+func (o *PeerInfo) probeOwnAddress(ctx context.Context, client *peer.Client, self, address string) {
+	ctx, cancel := context.WithTimeout(ctx, firstResponseTimeout)
 	defer cancel()
 	if way := client.CheckPort(ctx, self, address); way.Err == "" {
 		o.NameConflicts = []string{address}
 	}
 }
 
-func (o *PeerInfo) ask(ctx context.Context, client *peer.Client, name string) {
-	first, cancel := context.WithTimeout(ctx, firstWord)
+func (o *PeerInfo) queryNode(ctx context.Context, client *peer.Client, name string) {
+	first, cancel := context.WithTimeout(ctx, firstResponseTimeout)
 	defer cancel()
 	ahead, err := client.ClockOffset(first, name)
 	if err != nil {
@@ -104,7 +104,7 @@ func (o *PeerInfo) ask(ctx context.Context, client *peer.Client, name string) {
 	}
 }
 
-func (o *PeerInfo) add(said PeerInfo) {
+func (o *PeerInfo) merge(said PeerInfo) {
 	if said.Primary != "" {
 		o.Primary = said.Primary
 	}

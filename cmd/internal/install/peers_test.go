@@ -20,14 +20,14 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// guests is a cluster in which nobody is a member yet.
-type guests struct{ peertest.Everybody }
+// noMembers is a cluster that has no members yet.
+type noMembers struct{ peertest.Everybody }
 
-func (guests) IsMember(string) bool { return false }
+func (noMembers) IsMember(string) bool { return false }
 
-// sidecars are two nodes that answer, db1 at 127.0.0.1 and db2 at 127.0.0.2, on the port
-// that the configuration of db1 names.
-func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*config.Config, []bundle.Node) {
+// startSidecars starts the peer ports of db1 on 127.0.0.1 and db2 on 127.0.0.2. It returns the configuration of db1,
+// which has the port number, and both nodes.
+func startSidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*config.Config, []bundle.Node) {
 	t.Helper()
 	ca, dir := t.TempDir(), t.TempDir()
 	if err := peer.InitCA(ca, "orders"); err != nil {
@@ -61,7 +61,8 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 	return cfg, nodes
 }
 
-func handlers(ways ...model.PortCheck) peer.Handlers {
+// primaryHandlers returns the handlers of a sidecar that reports a writable server and the given port checks.
+func primaryHandlers(ways ...model.PortCheck) peer.Handlers {
 	return peer.Handlers{
 		State: func(context.Context, string) (model.PeerState, error) {
 			return model.PeerState{Observation: state.Observation{Reachable: true}}, nil
@@ -72,46 +73,46 @@ func handlers(ways ...model.PortCheck) peer.Handlers {
 	}
 }
 
-// TestAskOthers: who is the primary, where a node of this one's name is, and what time it
-// is there; one that is no member is told where by nobody but that node itself.
-func TestAskOthers(t *testing.T) {
-	h := handlers(model.PortCheck{Port: model.PortPeer, Address: "192.0.2.7:7374"}, model.PortCheck{Port: model.PortPeer, Address: "192.0.2.8:7374", Connected: true, Err: "another answers"},
+// TestQueryPeersReportsPrimaryNameConflictsAndClocks also checks that a node that is not a member learns of a name
+// conflict only from the conflicting node itself.
+func TestQueryPeersReportsPrimaryNameConflictsAndClocks(t *testing.T) {
+	h := primaryHandlers(model.PortCheck{Port: model.PortPeer, Address: "192.0.2.7:7374"}, model.PortCheck{Port: model.PortPeer, Address: "192.0.2.8:7374", Connected: true, Err: "another answers"},
 		model.PortCheck{Port: model.PortGossip, Address: "192.0.2.9:7373"})
 	for name, c := range map[string]struct {
 		membership peer.Membership
 		others     []string
-	}{"a member": {peertest.Everybody{}, []string{"192.0.2.7:7374"}}, "no member": {guests{}, nil}} {
-		cfg, nodes := sidecars(t, c.membership, h)
+	}{"a member": {peertest.Everybody{}, []string{"192.0.2.7:7374"}}, "no member": {noMembers{}, nil}} {
+		cfg, nodes := startSidecars(t, c.membership, h)
 		got := QueryPeers(t.Context(), cfg, nodes)
 		slices.Sort(got.NameConflicts)
 		want := append([]string{net.JoinHostPort("127.0.0.1", strconv.Itoa(cfg.Cluster.PeerPort))}, c.others...)
-		if got.Primary != "db2" || !slices.Equal(got.NameConflicts, want) || len(got.ClockOffsets) != 1 || got.ClockOffsets["db2"].Abs() > maxOff {
+		if got.Primary != "db2" || !slices.Equal(got.NameConflicts, want) || len(got.ClockOffsets) != 1 || got.ClockOffsets["db2"].Abs() > maxClockSkew {
 			t.Errorf("%s: %+v, want %v", name, got, want)
 		}
 	}
 }
 
-// TestRefuseNamesake: one that lives elsewhere is named with its address, and this very
-// machine is none.
-func TestRefuseNamesake(t *testing.T) {
+// TestNameConflictIsRefused checks that the error has the other host's address, and that a local address is no
+// conflict.
+func TestNameConflictIsRefused(t *testing.T) {
 	local := []net.IP{net.ParseIP("192.0.2.1"), net.ParseIP("fd00::1")}
 	for want, at := range map[string][]string{
 		"":          {"192.0.2.1:7374", "[fd00::1]:7374"},
 		"192.0.2.2": {"192.0.2.1:7374", "192.0.2.2:7374"},
 		"fd00::2":   {"[fd00::2]:7374"},
 	} {
-		if got := elsewhere(t.Context(), at, local); got != want {
+		if got := firstRemoteHost(t.Context(), at, local); got != want {
 			t.Errorf("%v: %q", at, got)
 		}
 	}
 	cfg := &config.Config{}
 	cfg.Cluster.Advertise, cfg.Admin.Socket = "203.0.113.2", filepath.Join(t.TempDir(), "none.sock")
-	p := &planner{Options: Options{Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}, others: PeerInfo{NameConflicts: []string{"203.0.113.2:7374"}}}
-	if err := p.refuseNamesake(t.Context()); err == nil || !strings.Contains(err.Error(), "db1 is already running on another host, at 203.0.113.2") || !strings.Contains(err.Error(), "disable --now resilver") {
+	p := &planner{Options: Options{Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}, peers: PeerInfo{NameConflicts: []string{"203.0.113.2:7374"}}}
+	if err := p.refuseNameConflict(t.Context()); err == nil || !strings.Contains(err.Error(), "db1 is already running on another host, at 203.0.113.2") || !strings.Contains(err.Error(), "disable --now resilver") {
 		t.Errorf("a machine without a sidecar: %v", err)
 	}
 	p.Bundle = nil
-	if err := p.refuseNamesake(t.Context()); err != nil {
+	if err := p.refuseNameConflict(t.Context()); err != nil {
 		t.Errorf("what is installed is brought up to date: %v", err)
 	}
 }

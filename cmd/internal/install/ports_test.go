@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestOpenPortsAreNotBlocked: whether or not something listens. The systemd tests have real firewalls.
+// TestOpenPortsAreNotBlocked checks ports with and without a listener. The systemd tests use real firewalls.
 func TestOpenPortsAreNotBlocked(t *testing.T) {
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// room wants some space for the program and its state.
-func (p *planner) room(least uint64, dirs ...string) error {
+// checkFreeSpace wants some space for the program and its state.
+func (p *planner) checkFreeSpace(least uint64, dirs ...string) error {
 	for _, dir := range dirs {
 		free, _, err := datadir.Free(p.Root + dir)
 		if err != nil {
@@ -54,33 +54,33 @@ func (p *planner) refuseServer(ctx context.Context) error {
 	}
 	for _, source := range s.Observation.Sources {
 		if !source.AutoPosition { // which the server refuses without GTIDs
-			return cmp.Or(s.refuseWithoutGTIDs(), fmt.Errorf("this replica does not use GTIDs to replicate from %s: first run on this replica: %s", source.Host, s.byGTID(source.Channel)))
+			return cmp.Or(s.refuseWithoutGTIDs(), fmt.Errorf("this replica does not use GTIDs to replicate from %s: first run on this replica: %s", source.Host, s.switchToGTIDStatements(source.Channel)))
 		}
 	}
 
 	var err error
 	switch {
-	case p.bootstraps():
+	case p.setsUpReplication():
 		err = p.assignRole(ctx)
 	case !s.IsReplica():
-		err = p.refuseAlone(ctx, p.others.Primary)
+		err = p.checkStandaloneServer(ctx, p.peers.Primary)
 	}
 	return cmp.Or(err, s.refuseWithoutGTIDs())
 }
 
 func (s *Server) refuseWithoutGTIDs() error {
-	if mode := s.Variables["gtid_mode"]; !s.mariadb() && !s.bare && !s.joinsCluster() && mode != "ON" {
+	if mode := s.Variables["gtid_mode"]; !s.isMariaDB() && !s.isNewReplica && !s.joinsCluster() && mode != "ON" {
 		return fmt.Errorf("gtid_mode is %s, but resilver requires GTIDs: first enable them on every node, which needs no downtime: https://dev.mysql.com/doc/refman/8.4/en/replication-mode-change-online-enable-gtids.html", mode)
 	}
 	return nil
 }
 
-// refuseAlone: a server that follows nobody, which may be beside the primary.
-func (p *planner) refuseAlone(ctx context.Context, primary string) error {
+// checkStandaloneServer: a server that follows nobody, which may be beside the primary.
+func (p *planner) checkStandaloneServer(ctx context.Context, primary string) error {
 	if primary == "" && !p.Provision {
 		return nil
 	}
-	empty, err := p.Server.empty(ctx)
+	empty, err := p.Server.isEmpty(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -92,14 +92,14 @@ func (p *planner) refuseAlone(ctx context.Context, primary string) error {
 	case primary == "" && p.Bundle != nil && !p.Inspect: // setup inspects all nodes before it installs the primary
 		return errors.New("cannot provision: no reachable sidecar reports a primary. Install resilver on the primary, then retry")
 	}
-	p.Server.bare, p.Server.id = true, ServerID(p.Config.Cluster.Advertise)
-	return p.provide(primary)
+	p.Server.isNewReplica, p.Server.plannedServerID = true, ServerID(p.Config.Cluster.Advertise)
+	return p.decideProvisioning(primary)
 }
 
-// replicateAs names the account for replicating.
-func (p *planner) replicateAs(login Login) error {
-	p.files[bundle.ReplicationFile] = login.Password.Reveal() + "\n"
-	return p.set("mysql.replication", replicationValue(login.User))
+// setReplicationAccount configures the account that the replica uses to connect to its source.
+func (p *planner) setReplicationAccount(login Login) error {
+	p.secretFiles[bundle.ReplicationFile] = login.Password.Reveal() + "\n"
+	return p.setConfigKey("mysql.replication", replicationValue(login.User))
 }
 
 // replicationValue returns the value of the key mysql.replication.
@@ -107,20 +107,20 @@ func replicationValue(user string) string {
 	return fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(user), bundle.ConfigDir+bundle.ReplicationFile)
 }
 
-// byGTID is the statement by which a replica's channel goes over to GTIDs.
-func (s *Server) byGTID(channel string) string {
+// switchToGTIDStatements is the statement by which a replica's channel goes over to GTIDs.
+func (s *Server) switchToGTIDStatements(channel string) string {
 	name, forChannel := "", ""
 	if channel != "" {
 		name, forChannel = " "+quote.Literal(channel), " FOR CHANNEL "+quote.Literal(channel)
 	}
-	if s.mariadb() {
+	if s.isMariaDB() {
 		return fmt.Sprintf("STOP SLAVE%[1]s; CHANGE MASTER%[1]s TO MASTER_USE_GTID=slave_pos; START SLAVE%[1]s;", name)
 	}
 	return "STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_AUTO_POSITION=1" + forChannel + "; START REPLICA;"
 }
 
-// empty says that it holds no data of a user's.
-func (s *Server) empty(ctx context.Context) (bool, error) {
+// isEmpty says that it holds no data of a user's.
+func (s *Server) isEmpty(ctx context.Context) (bool, error) {
 	objects, err := s.sql.Objects(ctx)
 	if err != nil {
 		return false, err
@@ -133,18 +133,18 @@ func (s *Server) empty(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// findProgram: what a package or `make install` has put in its place stays there, and
+// findBinary: what a package or `make install` has put in its place stays there, and
 // this program is copied otherwise.
-func (p *planner) findProgram(context.Context) error {
-	p.program = shippedPath
+func (p *planner) findBinary(context.Context) error {
+	p.binaryPath = defaultBinaryPath
 	for _, prefix := range []string{strings.TrimSuffix(p.Binary, "/bin/resilver"), "/usr", "/usr/local"} {
 		if there := prefix + "/bin/resilver"; p.exists(prefix+"/lib/systemd/system/"+SidecarUnit) && p.exists(there) {
-			p.program, p.packaged = there, true
+			p.binaryPath, p.packaged = there, true
 			break
 		}
 	}
-	if p.packaged && p.program != p.Binary {
-		p.Notes = append(p.Notes, p.program+" remains the binary in use: it came from a package or `make install`, so upgrade it the same way")
+	if p.packaged && p.binaryPath != p.Binary {
+		p.Notes = append(p.Notes, p.binaryPath+" remains the binary in use: it came from a package or `make install`, so upgrade it the same way")
 	}
 	if _, err := os.Stat(p.Binary); err != nil {
 		return fmt.Errorf("locate the resilver binary: %w", err)

@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestRefuseMachine: what cannot work is said before anything is looked at, with the
-// command that goes on.
-func TestRefuseMachine(t *testing.T) {
+// TestUnsuitableHostIsRefused checks that each problem of the host is reported with a fix, without inspecting the
+// server.
+func TestUnsuitableHostIsRefused(t *testing.T) {
 	root := t.TempDir()
 	for _, dir := range []string{"/usr/bin", "/etc", "/var/lib"} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o700); err != nil {
@@ -39,13 +39,13 @@ func TestRefuseMachine(t *testing.T) {
 	if err := p.refuseMachine(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if err := p.room(1<<62, "/etc"); err == nil || !strings.Contains(err.Error(), "MiB are free in /etc") {
+	if err := p.checkFreeSpace(1<<62, "/etc"); err == nil || !strings.Contains(err.Error(), "MiB are free in /etc") {
 		t.Errorf("a full disk: %v", err)
 	}
 }
 
-// TestRefuseServer: a server for which a sidecar could do nothing.
-func TestRefuseServer(t *testing.T) {
+// TestUnsupportedServerIsRefused covers servers that a sidecar could not manage.
+func TestUnsupportedServerIsRefused(t *testing.T) {
 	for want, change := range map[string]func(*Server){
 		"member of a replication group":                             func(s *Server) { s.Observation.GroupMember = true },
 		"gtid_mode is OFF_PERMISSIVE":                               func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },

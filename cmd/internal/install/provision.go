@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// provide has an empty server made a replica, where somebody wants that.
-func (p *planner) provide(primary string) (err error) {
+// decideProvisioning has an empty server made a replica, where somebody wants that.
+func (p *planner) decideProvisioning(primary string) (err error) {
 	const later = "`sudo resilver install --provision`"
 	if p.NoSystemd {
 		p.Provision = false
@@ -29,14 +29,14 @@ func (p *planner) provide(primary string) (err error) {
 
 // planJoin comes last, because it needs the sidecar. If resilver sets up replication, the sidecar needs no request.
 func (p *planner) planJoin(context.Context) error {
-	if !p.Provision || !p.Server.bare || p.bootstraps() {
+	if !p.Provision || !p.Server.isNewReplica || p.setsUpReplication() {
 		return nil
 	}
 	what := "make this server a replica"
-	if p.others.Primary != "" {
-		what += " of " + p.others.Primary
+	if p.peers.Primary != "" {
+		what += " of " + p.peers.Primary
 	}
-	p.change(what+" by cloning another node", func(ctx context.Context) error { return p.Join(ctx, p.Config.Admin.Socket) })
+	p.addChange(what+" by cloning another node", func(ctx context.Context) error { return p.Join(ctx, p.Config.Admin.Socket) })
 	return nil
 }
 

@@ -9,9 +9,9 @@ import (
 	"resilver/config"
 )
 
-// TestProvide: an empty server is made a replica where somebody says so, once, and
-// otherwise it is said how.
-func TestProvide(t *testing.T) {
+// TestEmptyServerIsProvisionedOnlyOnRequest checks that the operator is asked at most once, and is otherwise told how
+// to provision later.
+func TestEmptyServerIsProvisionedOnlyOnRequest(t *testing.T) {
 	asked := 0
 	says := func(yes bool) func(string) (bool, error) {
 		return func(primary string) (bool, error) {
@@ -34,10 +34,10 @@ func TestProvide(t *testing.T) {
 		"no sidecar":   {Options{Provision: true, NoSystemd: true}, 0, "rebuild --provision"},
 	} {
 		joined := errors.New("joined")
-		c.o.Server, c.o.Join = &Server{bare: true}, func(context.Context, string) error { return joined }
-		p := &planner{Options: c.o, Plan: Plan{Config: &config.Config{}}, others: PeerInfo{Primary: "db1"}}
+		c.o.Server, c.o.Join = &Server{isNewReplica: true}, func(context.Context, string) error { return joined }
+		p := &planner{Options: c.o, Plan: Plan{Config: &config.Config{}}, peers: PeerInfo{Primary: "db1"}}
 		asked = 0
-		if err := errors.Join(p.provide("db1"), p.planJoin(t.Context())); err != nil {
+		if err := errors.Join(p.decideProvisioning("db1"), p.planJoin(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if asked != c.asks || (len(p.Changes) == 1) != (c.note == "") || !strings.Contains(strings.Join(p.Notes, ""), c.note) {

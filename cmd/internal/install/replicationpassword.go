@@ -25,12 +25,12 @@ import (
 // refuseNewPassword checks that the node can take part in a password change.
 func (p *planner) refuseNewPassword(ctx context.Context) error {
 	if !p.NewReplicationPassword {
-		p.noteOtherPassword()
+		p.notePasswordMismatch()
 		return nil
 	}
 
 	switch {
-	case p.Bundle == nil || !p.bootstraps() || p.Config.MySQL.Replication.User != bundle.ReplicationUser:
+	case p.Bundle == nil || !p.setsUpReplication() || p.Config.MySQL.Replication.User != bundle.ReplicationUser:
 		return errors.New("--new-replication-password requires a bundle of a cluster that `resilver setup --primary` created")
 	case p.Server == nil:
 		return fmt.Errorf("mysqld on %s is not running or is being rebuilt, so its replication password cannot be changed. Fix: retry when `resilver status` shows it as healthy", p.Node)
@@ -48,8 +48,8 @@ func receiverStoppedManually(source state.SourceStatus) bool {
 	return receiver.Running == state.ThreadStopped && receiver.Errno == 0 && receiver.Message == ""
 }
 
-// peerStartLimit is how long the sidecar of the previously installed node may take to respond again.
-const peerStartLimit = 15 * time.Second
+// peerStartTimeout is how long the sidecar of the previously installed node may take to respond again.
+const peerStartTimeout = 15 * time.Second
 
 // refuseQuorumLoss checks that the other sidecars have a quorum while this one is stopped. Two nodes never have that,
 // so for them it is enough that the other one responds.
@@ -60,8 +60,8 @@ func (p *planner) refuseQuorumLoss(ctx context.Context) error {
 
 	nodes := p.Bundle.Nodes
 	needed := min(len(nodes)/2+1, len(nodes)-1)
-	peers := p.others
-	return retry.Until(ctx, peerStartLimit, time.Second, func() (bool, error) {
+	peers := p.peers
+	return retry.Until(ctx, peerStartTimeout, time.Second, func() (bool, error) {
 		if len(peers.ClockOffsets) < needed {
 			peers = p.QueryPeers(ctx, p.Config)
 		}
@@ -80,10 +80,10 @@ func (p *planner) refuseQuorumLoss(ctx context.Context) error {
 	})
 }
 
-// noteOtherPassword warns that an ordinary installation changes only the password's file.
-func (p *planner) noteOtherPassword() {
+// notePasswordMismatch warns that an ordinary installation changes only the password's file.
+func (p *planner) notePasswordMismatch() {
 	installed, err := os.ReadFile(p.Root + bundle.ConfigDir + bundle.ReplicationFile)
-	if err != nil || p.Bundle == nil || !p.bootstraps() || string(installed) == p.Bundle.Files[bundle.ReplicationFile] {
+	if err != nil || p.Bundle == nil || !p.setsUpReplication() || string(installed) == p.Bundle.Files[bundle.ReplicationFile] {
 		return
 	}
 	p.Notes = append(p.Notes, "the bundle has another replication password than "+p.Node+", and mysqld keeps the one that it has. "+
@@ -113,7 +113,7 @@ func (p *planner) planSourceLogin(ctx context.Context) error {
 		return err
 	}
 
-	p.change("verify that "+source.Host+" accepts the new replication password", func(ctx context.Context) error {
+	p.addChange("verify that "+source.Host+" accepts the new replication password", func(ctx context.Context) error {
 		err := mysql.TryLogin(ctx, source)
 		if err != nil && !errors.Is(err, mysql.ErrLoginUntested) {
 			return fmt.Errorf("%w. Fix: install on the primary first, with --new-replication-password", err)
@@ -137,11 +137,11 @@ func (p *planner) planSourcePassword(ctx context.Context) error {
 		return p.Server.sql.SetSourcePassword(context.WithoutCancel(ctx), source)
 	}
 	if p.NoSystemd {
-		p.change(what, store)
+		p.addChange(what, store)
 		return nil
 	}
 
-	p.change(what+", while "+SidecarUnit+" is stopped", func(ctx context.Context) error {
+	p.addChange(what+", while "+SidecarUnit+" is stopped", func(ctx context.Context) error {
 		_, err := p.Run(ctx, "systemctl", "stop", SidecarUnit)
 		if err == nil {
 			err = store(ctx)
@@ -149,17 +149,17 @@ func (p *planner) planSourcePassword(ctx context.Context) error {
 		_, startErr := p.Run(context.WithoutCancel(ctx), "systemctl", "start", SidecarUnit)
 		return errors.Join(err, startErr)
 	})
-	p.renew = false // it starts with the new files
-	return p.idle(ctx)
+	p.restartSidecar = false // it starts with the new files
+	return p.refuseWhileBusy(ctx)
 }
 
-// acknowledgerLimit is longer than managed semi-sync takes to give up on an unreachable replica.
-const acknowledgerLimit = time.Minute
+// semiSyncReplicaTimeout is longer than managed semi-sync takes to give up on an unreachable replica.
+const semiSyncReplicaTimeout = time.Minute
 
-// awaitAcknowledger waits while commits would block. MariaDB admits no login while an account statement waits for
+// awaitSemiSyncReplica waits while commits would block. MariaDB admits no login while an account statement waits for
 // semi-sync, so the replica that could acknowledge it would be locked out.
-func (s *Server) awaitAcknowledger(ctx context.Context) error {
-	return retry.Until(ctx, acknowledgerLimit, time.Second, func() (bool, error) {
+func (s *Server) awaitSemiSyncReplica(ctx context.Context) error {
+	return retry.Until(ctx, semiSyncReplicaTimeout, time.Second, func() (bool, error) {
 		if s.commitsBlock(ctx) {
 			return false, errors.New("commits are waiting for a semi-sync replica. Fix: run `resilver status` to see why none is connected")
 		}
@@ -182,6 +182,6 @@ func (s *Server) acceptsPassword(ctx context.Context, password secret.Secret) bo
 	}
 
 	login := mysql.SourceConfig{Host: host, Port: port, User: bundle.ReplicationUser, Password: password}
-	login.TLS = !s.mariadb() // caching_sha2_password needs it for the first login
+	login.TLS = !s.isMariaDB() // caching_sha2_password needs it for the first login
 	return mysql.TryLogin(ctx, login) == nil
 }

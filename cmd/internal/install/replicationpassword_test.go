@@ -58,7 +58,8 @@ func TestPasswordChangePreconditions(t *testing.T) {
 	}
 }
 
-// TestPasswordChangeWithExternalSource: the source may be another resilver cluster, whose account has the same name.
+// TestPasswordChangeWithExternalSource matters because the source may be another resilver cluster, whose account has
+// the same name.
 func TestPasswordChangeWithExternalSource(t *testing.T) {
 	p := passwordPlanner(state.SourceStatus{User: bundle.ReplicationUser}, "db2")
 	p.Server.Observation.ReadOnly = false

@@ -25,10 +25,10 @@ import (
 // This file restarts mysqld for new options, and does not leave it down because of them.
 
 const (
-	// answerLimit is how long a server that systemd has started may take to answer.
-	answerLimit = time.Minute
-	// restartLimit ends a restart of a server that keeps working but never becomes ready.
-	restartLimit = 24 * time.Hour
+	// responseTimeout is how long a server that systemd has started may take to answer.
+	responseTimeout = time.Minute
+	// restartTimeout ends a restart of a server that keeps working but never becomes ready.
+	restartTimeout = 24 * time.Hour
 	// maxLogBytes is how much of mysqld's error log is read.
 	maxLogBytes = 1 << 20
 )
@@ -39,10 +39,10 @@ func (p *planner) planRestart(ctx context.Context) error {
 	mayFailOver := p.exists(filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)) && !p.Server.joinsCluster()
 
 	switch {
-	case len(p.lacking.Restart) == 0:
+	case len(p.missingOptions.Restart) == 0:
 		return nil
 	case !p.Restart || p.NoSystemd:
-		p.PendingRestart = p.lacking.Restart
+		p.PendingRestart = p.missingOptions.Restart
 		if p.Inspect && p.Role == RoleFirstPrimary { // setup will ask for --restart
 			return p.refuseInvalidOptions(ctx)
 		}
@@ -51,8 +51,8 @@ func (p *planner) planRestart(ctx context.Context) error {
 		return errors.New("this node is the primary, and a slow restart would trigger a failover: run `resilver switch` first, then retry; or install without --restart, and run `resilver restart`")
 	}
 
-	p.Restarts = p.lacking.Restart
-	p.change("systemctl restart "+p.Server.Unit, p.restartServer)
+	p.Restarts = p.missingOptions.Restart
+	p.addChange("systemctl restart "+p.Server.Unit, p.restartServer)
 	return p.refuseInvalidOptions(ctx)
 }
 
@@ -74,7 +74,7 @@ func (p *planner) refuseInvalidOptions(ctx context.Context) error {
 func (p *planner) lostSettings() (problems []error) {
 	s := p.Server
 	next := mysqld.StartOptions{Files: slices.Clone(s.StartupOptions), Persisted: s.Persisted}
-	for _, line := range p.lacking.Lines {
+	for _, line := range p.missingOptions.Lines {
 		next.Files = append(next.Files, "--"+line)
 	}
 
@@ -99,7 +99,7 @@ func (p *planner) restartServer(ctx context.Context) error {
 		startErr = errors.New(reason)
 	}
 
-	err := p.takeOptionsBack(p.sidecarEnabled(ctx))
+	err := p.revertOptions(p.sidecarEnabled(ctx))
 	if err == nil {
 		_, _ = p.Run(ctx, "systemctl", "reset-failed", p.Server.Unit) // the failed starts may have reached the start limit
 		err = p.startServer(ctx, "start")
@@ -118,43 +118,43 @@ func (p *planner) startServer(ctx context.Context, verb string) error {
 		return err
 	}
 
-	return retry.Until(ctx, answerLimit, answerLimit/300, func() (bool, error) {
+	return retry.Until(ctx, responseTimeout, responseTimeout/300, func() (bool, error) {
 		seen := s.sql.Observe(ctx)
 		if seen.Reachable {
 			return true, nil
 		}
-		return false, fmt.Errorf("mysqld does not respond %s after its start: %s", answerLimit, seen.Err)
+		return false, fmt.Errorf("mysqld does not respond %s after its start: %s", responseTimeout, seen.Err)
 	})
 }
 
 // runWhileServerWorks runs a command that waits for mysqld's shutdown or recovery, for as long as those make progress.
 func (p *planner) runWhileServerWorks(ctx context.Context, argv ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, restartLimit)
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 
 	mainPID := func(ctx context.Context) int {
 		pid, _ := strconv.Atoi(p.unitProperty(ctx, p.Server.Unit, "MainPID"))
 		return pid
 	}
-	opts := stall.Options{Activity: "mysqld", PID: mainPID, Timeout: runLimit}
+	opts := stall.Options{Activity: "mysqld", PID: mainPID, Timeout: commandTimeout}
 	return stall.Run(ctx, opts, func(ctx context.Context) error {
 		_, err := p.Run(ctx, argv...)
 		return err
 	})
 }
 
-// takeOptionsBack makes resilver's option files describe the server as it was running.
-func (p *planner) takeOptionsBack(sidecarRuns bool) error {
+// revertOptions makes resilver's option files describe the server as it was running.
+func (p *planner) revertOptions(sidecarRuns bool) error {
 	s := p.Server
-	at := placeOf(s.Program.Args)
-	unwanted := p.lacking.Untried
-	if s.Observation.Writable() && !s.closes() && !sidecarRuns { // nothing else would make it writable
+	at := locateOptionFiles(s.Program.Args)
+	unwanted := p.missingOptions.Untried
+	if s.Observation.Writable() && !s.mustBeReadOnly() && !sidecarRuns { // nothing else would make it writable
 		unwanted = slices.Concat(unwanted, readOnlyLines)
 	}
 
-	text, err := readOptions(p.Root + at.own)
+	text, err := readOptionFile(p.Root + at.ownFile)
 	if err == nil {
-		err = p.write(file{at.own, 0o644, withoutLines(string(text), unwanted)})
+		err = p.write(file{at.ownFile, 0o644, withoutLines(string(text), unwanted)})
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the node may have no such file
 		return err

@@ -27,19 +27,19 @@ import (
 // Server is the mysqld that runs on this machine, as an administrator sees it.
 type Server struct {
 	Process
-	User            string   // that it runs as
-	StartupOptions  []string // options of its option files and of its command line
-	Persisted       []string // options from SET PERSIST, which override those
-	Observation     state.Observation
-	Paths           map[string]string
-	Variables       map[string]string
-	InactivePlugins []string // plugins that it lacks
-	mounted         bool     // its datadir is a mount point
-	bare            bool     // it is empty, and to become a replica
-	id              uint32   // the server_id that it gets then, where it has that of its package
-	advertise       string   // the node's address if the installation sets up replication on it, else empty
-	sql             *mysql.Server
-	logger          *slog.Logger
+	User                string   // that it runs as
+	StartupOptions      []string // options of its option files and of its command line
+	Persisted           []string // options from SET PERSIST, which override those
+	Observation         state.Observation
+	Paths               map[string]string
+	Variables           map[string]string
+	InactivePlugins     []string // plugins that it lacks
+	datadirIsMountPoint bool     // its datadir is a mount point
+	isNewReplica        bool     // it is empty, and to become a replica
+	plannedServerID     uint32   // the server_id that it gets then, where it has that of its package
+	advertise           string   // the node's address if the installation sets up replication on it, else empty
+	sql                 *mysql.Server
+	logger              *slog.Logger
 }
 
 // Process is a running mysqld.
@@ -60,18 +60,18 @@ func (p Process) commandLine() sandbox.CommandLine {
 // flagListening marks a listening socket in /proc/net/unix.
 const flagListening = 1 << 16
 
-// Find finds the one mysqld of this machine, or the one that listens on socket; nil
-// where none runs beside a sidecar that was installed before. Without a socket it takes
-// none that any user can have started.
+// Find returns the mysqld that listens on socket or, if socket is empty, the only mysqld on this host. In the second
+// case it ignores processes that any user could have started. It returns nil if no mysqld is running and resilver is
+// already installed.
 func Find(ctx context.Context, socket string) (*Process, error) {
-	p, err := find(ctx, socket)
+	p, err := findProcess(ctx, socket)
 	if errors.Is(err, errNoServer) && (Machine{}).Installed() {
 		return nil, nil //nolint:nilnil // it is not needed for all that install does
 	}
 	return &p, err
 }
 
-func find(ctx context.Context, socket string) (Process, error) {
+func findProcess(ctx context.Context, socket string) (Process, error) {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return Process{}, err
@@ -92,16 +92,16 @@ func find(ctx context.Context, socket string) (Process, error) {
 	}
 	var found []Process
 	for _, proc := range all {
-		p, ok := processOf(proc, listening)
+		p, ok := inspectProcess(proc, listening)
 		if ok && (socket == "" || p.Socket == socket) {
 			found = append(found, p)
 		}
 	}
 	if socket != "" {
-		return one(found, socket)
+		return selectOnlyProcess(found, socket)
 	}
-	found, why := ours(ctx, found)
-	p, err := one(found, "")
+	found, why := filterTrusted(ctx, found)
+	p, err := selectOnlyProcess(found, "")
 	if errors.Is(err, errNoServer) {
 		err = errors.Join(err, why)
 	}
@@ -110,8 +110,9 @@ func find(ctx context.Context, socket string) (Process, error) {
 
 var errNoServer = errors.New("no mysqld is running on this host: start it first with `systemctl start mysql` (or mariadb). If none is installed, run `sudo apt-get install mariadb-server mariadb-backup`, or install MySQL")
 
-// one is the only server found, or what to do.
-func one(found []Process, socket string) (Process, error) {
+// selectOnlyProcess returns the only process found. If there are none or several, the error tells the operator what to
+// do.
+func selectOnlyProcess(found []Process, socket string) (Process, error) {
 	switch {
 	case len(found) == 1:
 		return found[0], nil
@@ -127,8 +128,8 @@ func one(found []Process, socket string) (Process, error) {
 	return Process{}, errNoServer
 }
 
-// processOf reads one process; false where it is no server of a user's.
-func processOf(proc procfs.Proc, listening map[string]string) (Process, bool) {
+// inspectProcess reads one process; false where it is no server of a user's.
+func inspectProcess(proc procfs.Proc, listening map[string]string) (Process, bool) {
 	args, err := proc.CmdLine()
 	if err != nil || len(args) == 0 {
 		return Process{}, false
@@ -162,7 +163,7 @@ func processOf(proc procfs.Proc, listening map[string]string) (Process, bool) {
 	return p, p.Socket != ""
 }
 
-// Login is how the administrator's account is reached.
+// Login holds the credentials of a MySQL account.
 type Login struct {
 	User     string
 	Password secret.Secret
@@ -172,7 +173,7 @@ type Login struct {
 func Read(ctx context.Context, p Process, login Login) (*Server, error) {
 	s := &Server{Process: p, logger: slog.New(slog.DiscardHandler)}
 	var err error
-	if s.sql, err = mysql.Open(mysql.Options{Socket: p.Socket, User: login.User, Password: login.Password, Timeout: 10 * time.Second, Logger: s.logger, VerifyPID: p.knows(ctx)}); err != nil {
+	if s.sql, err = mysql.Open(mysql.Options{Socket: p.Socket, User: login.User, Password: login.Password, Timeout: 10 * time.Second, Logger: s.logger, VerifyPID: p.socketOwnerCheck(ctx)}); err != nil {
 		return nil, err
 	}
 	if s.Observation = s.sql.Observe(ctx); !s.Observation.Reachable {
@@ -182,13 +183,13 @@ func Read(ctx context.Context, p Process, login Login) (*Server, error) {
 	if err := s.sql.CheckAdminPrivileges(ctx); err != nil {
 		return nil, errors.Join(&LoginError{Login: login, Failure: state.FailureDenied, Reason: err.Error()}, s.sql.Disconnect())
 	}
-	if err := s.read(ctx); err != nil {
+	if err := s.readSettings(ctx); err != nil {
 		return nil, errors.Join(err, s.sql.Disconnect())
 	}
 	return s, nil
 }
 
-// LoginError is a server that does not tell the administrator what it is.
+// LoginError means that the administrator cannot log in to the server or inspect it.
 type LoginError struct {
 	Login
 	Failure state.ProbeFailure
@@ -202,12 +203,12 @@ func (e *LoginError) Error() string {
 	return fmt.Sprintf("cannot connect to mysqld as %s: %s", e.User, e.Reason)
 }
 
-func (s *Server) read(ctx context.Context) (err error) {
+func (s *Server) readSettings(ctx context.Context) (err error) {
 	if s.Paths, err = s.sql.Paths(ctx); err != nil {
 		return err
 	}
 	dir, _ := datadir.Inspect(s.Observation.Datadir) // refuseLayout reports the error
-	s.mounted = dir.MountPoint
+	s.datadirIsMountPoint = dir.MountPoint
 	if s.Variables, err = s.sql.Variables(ctx, "gtid_mode", "enforce_gtid_consistency", "server_id", "binlog_format", "sync_binlog", "master_info_repository",
 		"bind_address", "report_host", "skip_networking", "port"); err != nil {
 		return err
@@ -226,23 +227,23 @@ func (s *Server) read(ctx context.Context) (err error) {
 	return err
 }
 
-// Close ends its sessions.
+// Close closes the connections to the server.
 func (s *Server) Close() error { return s.sql.Disconnect() }
 
-// IsReplica says that it follows another server.
+// IsReplica reports whether the server has a replication source.
 func (s *Server) IsReplica() bool { return len(s.Observation.Sources) > 0 }
 
-func (s *Server) mariadb() bool { return s.Observation.Flavor == "mariadb" }
+func (s *Server) isMariaDB() bool { return s.Observation.Flavor == "mariadb" }
 
-// engine is its name as people write it.
-func (s *Server) engine() string {
-	if s.mariadb() {
+// engineName returns the product name for messages.
+func (s *Server) engineName() string {
+	if s.isMariaDB() {
 		return "MariaDB"
 	}
 	return "MySQL"
 }
 
-// ReplicaCount is of how many replicas it is the primary.
+// ReplicaCount returns the number of connected replicas, or 0 if the server is itself a replica.
 func (s *Server) ReplicaCount() int {
 	if s.Observation.Source() != nil {
 		return 0
@@ -262,5 +263,5 @@ func (s *Server) String() string {
 	if s.Unit != "" {
 		run = "managed by " + s.Unit
 	}
-	return fmt.Sprintf("%s %s, %s, data in %s, %s", s.engine(), s.Observation.Version, role, s.Observation.Datadir, run)
+	return fmt.Sprintf("%s %s, %s, data in %s, %s", s.engineName(), s.Observation.Version, role, s.Observation.Datadir, run)
 }

@@ -64,48 +64,48 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	if err != nil {
 		p.Notes = append(p.Notes, "any old datadirs kept by rebuilds, which could not be listed (look next to the datadir): "+err.Error())
 	}
-	if err := p.atRest(ctx, last.Datadir); err != nil {
+	if err := p.refuseUnfinishedRebuild(ctx, last.Datadir); err != nil {
 		return nil, err
 	}
 	if err := p.checkSemiSyncReleased(ctx); err != nil {
 		return nil, err
 	}
-	if err := p.leaveOpen(last); err != nil {
+	if err := p.planWritableStart(last); err != nil {
 		return nil, err
 	}
 	r := &Removal{Plan: &p.Plan, Primary: last.Role == state.RolePrimary}
-	r.Node, r.Peers = p.heard(ctx)
-	if own := placeOf(last.CommandLine.Args).own; !p.isArbiter(nil) && filepath.IsAbs(own) && p.exists(own) {
+	r.Node, r.Peers = p.reachablePeers(ctx)
+	if own := locateOptionFiles(last.CommandLine.Args).ownFile; !p.isArbiter(nil) && filepath.IsAbs(own) && p.exists(own) {
 		r.Options = own
 	}
 	if flavor := last.Observation.Flavor; !p.isArbiter(nil) && (flavor != "" || p.exists(file)) {
-		r.DropAccounts = dropAccounts(cfg, flavor)
+		r.DropAccounts = dropAccountsCommand(cfg, flavor)
 		if name := cfg.MySQL.User; name != config.Default().MySQL.User {
 			p.Notes = append(p.Notes, "the account "+name+"@localhost (configuration key mysql.user), which other clients may also use")
 		}
 	}
-	p.removeUnits(ctx)
+	p.planUnitRemoval(ctx)
 	p.removeAppArmorRules()
 	r.Warning = p.uninstallVirtualIP()
 	if orders := filepath.Join(cfg.StateDir, fence.LeaseConfigFile); p.exists(orders) { // by which a supervisor would go on closing it
-		p.remove(orders)
+		p.planRemoval(orders)
 		if last.Observation.Writable() || last.Role == state.RolePrimary {
-			p.remove(service.ReadOnlyEnvPath(cfg.StateDir))
+			p.planRemoval(service.ReadOnlyEnvPath(cfg.StateDir))
 		}
 	}
-	left := p.leftovers(oldData(last, cfg.Rebuild.StagingDir))
-	r.Kept = p.clear(left, o.Purge)
+	left := p.listLeftovers(stagingAreas(last, cfg.Rebuild.StagingDir))
+	r.Kept = p.purgeOrKeep(left, o.Purge)
 	switch {
 	case !o.Package:
-		p.removeProgram()
+		p.planBinaryRemoval()
 	case !o.Purge && p.exists(bundle.ConfigDir):
-		p.noteLeftovers(left)
+		p.planLeftoversFile(left)
 	}
 	return r, nil
 }
 
-// heard asks this node's sidecar for its name, and which others it hears.
-func (p *planner) heard(ctx context.Context) (node string, others []string) {
+// reachablePeers asks this node's sidecar for its name, and which others it hears.
+func (p *planner) reachablePeers(ctx context.Context) (node string, others []string) {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
 	if err != nil {
 		return "", nil
@@ -138,9 +138,9 @@ func (p *planner) checkSemiSyncReleased(ctx context.Context) error {
 	return nil
 }
 
-// atRest refuses while there are files without which nobody would know which data
+// refuseUnfinishedRebuild refuses while there are files without which nobody would know which data
 // are the right ones, or how open the server was.
-func (p *planner) atRest(ctx context.Context, live string) error {
+func (p *planner) refuseUnfinishedRebuild(ctx context.Context, live string) error {
 	const wait = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
 	dir := p.Config.StateDir
 	paths := []string{journal.Path(dir), journal.PendingPath(dir), mysqld.WipeMarkerPath(dir), mysqld.OfflineMarkerPath(dir), donor.RecordPath(dir)}
@@ -152,65 +152,65 @@ func (p *planner) atRest(ctx context.Context, live string) error {
 			return fmt.Errorf("this node has an unfinished rebuild (%s): %s", path, wait)
 		}
 	}
-	return p.idle(ctx)
+	return p.refuseWhileBusy(ctx)
 }
 
-// leaveOpen takes the line out of our option file by which a primary starts closed: nobody would
+// planWritableStart takes the line out of our option file by which a primary starts closed: nobody would
 // open it any more.
 // A line in another file stays, and has the primary come up closed at each start.
-func (p *planner) leaveOpen(last mysqld.LastSeen) error {
-	own := placeOf(last.CommandLine.Args).own
+func (p *planner) planWritableStart(last mysqld.LastSeen) error {
+	own := locateOptionFiles(last.CommandLine.Args).ownFile
 	if !last.Observation.Writable() && last.Role != state.RolePrimary {
 		return nil
 	}
-	text, err := readOptions(p.Root + own)
+	text, err := readOptionFile(p.Root + own)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("read %s: %w", own, err)
 	}
 	if writable := withoutLines(string(text), readOnlyLines); writable != string(text) {
-		p.change("remove read_only from "+own+": this is the primary", func(context.Context) error { return p.write(file{own, 0o644, writable}) })
+		p.addChange("remove read_only from "+own+": this is the primary", func(context.Context) error { return p.write(file{own, 0o644, writable}) })
 	}
 	return nil
 }
 
-func (p *planner) removeUnits(ctx context.Context) {
+func (p *planner) planUnitRemoval(ctx context.Context) {
 	for _, unit := range ownUnits {
 		enabled, _ := p.Run(ctx, "systemctl", "is-enabled", unit)
 		active, _ := p.Run(ctx, "systemctl", "is-active", unit)
 		if strings.TrimSpace(enabled) == "enabled" || strings.TrimSpace(active) == "active" {
-			p.command("systemctl", "disable", "--now", unit)
+			p.addCommand("systemctl", "disable", "--now", unit)
 		}
 	}
-	found, _ := filepath.Glob(p.Root + units + "*.d/*.conf")
+	found, _ := filepath.Glob(p.Root + unitDir + "*.d/*.conf")
 	for _, path := range found {
 		text, err := os.ReadFile(path)
 		if err == nil && (filepath.Base(path) == "resilver.conf" || strings.Contains(string(text), ownDropInMark)) {
-			p.remove(strings.TrimPrefix(path, p.Root))
+			p.planRemoval(strings.TrimPrefix(path, p.Root))
 		}
 	}
 	for _, unit := range ownUnits {
-		if p.exists(units + unit) {
-			p.remove(units + unit)
+		if p.exists(unitDir + unit) {
+			p.planRemoval(unitDir + unit)
 		}
 	}
 	if p.exists("/run/systemd/system") { // also where an earlier try ended before it
-		p.command("systemctl", "daemon-reload")
+		p.addCommand("systemctl", "daemon-reload")
 	}
 }
 
-// removeProgram comes last, and only where nothing starts mysqld by it any more.
-func (p *planner) removeProgram() {
-	if p.exists("/usr/lib/systemd/system/"+SidecarUnit) || !p.exists(shippedPath) {
+// planBinaryRemoval comes last, and only where nothing starts mysqld by it any more.
+func (p *planner) planBinaryRemoval() {
+	if p.exists("/usr/lib/systemd/system/"+SidecarUnit) || !p.exists(defaultBinaryPath) {
 		return
 	}
 	if p.Config.MySQL.Service.Kind == config.ServiceSupervise {
-		p.Notes = append(p.Notes, shippedPath+": mysqld runs under `resilver supervise`; move it to another service manager, then delete the binary")
+		p.Notes = append(p.Notes, defaultBinaryPath+": mysqld runs under `resilver supervise`; move it to another service manager, then delete the binary")
 		return
 	}
-	p.change("remove "+shippedPath, func(ctx context.Context) error {
-		asked := append([]string{"systemctl", "show", "--property=ExecCondition", "--value", p.Config.MySQL.Service.Unit}, knownUnits...)
+	p.addChange("remove "+defaultBinaryPath, func(ctx context.Context) error {
+		asked := append([]string{"systemctl", "show", "--property=ExecCondition", "--value", p.Config.MySQL.Service.Unit}, knownServerUnits...)
 		guards, err := p.Run(ctx, asked...)
 		if err != nil && p.exists("/run/systemd/system") {
 			return fmt.Errorf("cannot determine whether mysqld's unit still runs this binary: %w", err)
@@ -218,13 +218,13 @@ func (p *planner) removeProgram() {
 		if strings.Contains(guards, "start-guard") {
 			return fmt.Errorf("mysqld's unit still runs this binary before every start, and could not start without it: find the drop-in with `systemctl cat %s`, remove it, and run `systemctl daemon-reload`", quote.Shell(p.Config.MySQL.Service.Unit))
 		}
-		return os.Remove(p.Root + shippedPath)
+		return os.Remove(p.Root + defaultBinaryPath)
 	})
 }
 
-// remove removes a file or directory, and the directory above it where that was all.
-func (p *planner) remove(path string) {
-	p.change("remove "+path, func(context.Context) error {
+// planRemoval removes a file or directory, and the directory above it where that was all.
+func (p *planner) planRemoval(path string) {
+	p.addChange("remove "+path, func(context.Context) error {
 		if err := os.RemoveAll(p.Root + path); err != nil {
 			return err
 		}
@@ -235,9 +235,9 @@ func (p *planner) remove(path string) {
 	})
 }
 
-// oldData is where the old data of rebuilds lie: beside the datadir, and beside what
+// stagingAreas is where the old data of rebuilds lie: beside the datadir, and beside what
 // the server keeps elsewhere.
-func oldData(last mysqld.LastSeen, stagingDir string) []string {
+func stagingAreas(last mysqld.LastSeen, stagingDir string) []string {
 	if last.Datadir == "" {
 		return nil
 	}

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// TestPurgeOfThePackage: keys and passwords go, wherever the state is; data never do, and
-// nothing does before a purge, or where resilver has come back without the package.
-func TestPurgeOfThePackage(t *testing.T) {
+// TestPackagePurgeRemovesSecretsButNotData checks that keys and passwords are removed wherever state_dir is. Nothing is
+// removed before a purge, or if resilver has been reinstalled without the package.
+func TestPackagePurgeRemovesSecretsButNotData(t *testing.T) {
 	const state = "/srv/it's $the state"
 	keys := []string{"/etc/resilver/db2.key", "/etc/resilver/mysql.password", state + "/gossip.key", state + "/attach.secret", state + "/raft/node-id"}
 	for name, c := range map[string]struct {
@@ -78,8 +78,9 @@ func TestPurgeOfThePackage(t *testing.T) {
 	}
 }
 
-// TestPurgeRemovesOnlyItsOwn: state_dir holds the live datadir and backups, too, and staging_dir somebody's files.
-func TestPurgeRemovesOnlyItsOwn(t *testing.T) {
+// TestPurgeRemovesOnlyOwnFiles uses a state_dir that also holds the live datadir and backups, and a staging_dir that
+// holds an operator's files.
+func TestPurgeRemovesOnlyOwnFiles(t *testing.T) {
 	m := Machine{Root: t.TempDir(), Run: func(context.Context, ...string) (string, error) { return "", nil }}
 	top := t.TempDir()
 	live := top + "/mysql" // which is looked at where it is
@@ -108,8 +109,8 @@ func TestPurgeRemovesOnlyItsOwn(t *testing.T) {
 	}
 }
 
-// TestStateFilesAreTheManuals: one that is not known would stay, maybe with a key in it.
-func TestStateFilesAreTheManuals(t *testing.T) {
+// TestStateFilesMatchTheManual matters because a purge would leave an unknown file behind, possibly with a key in it.
+func TestStateFilesMatchTheManual(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/files.md")
 	if err != nil {
 		t.Fatal(err)

@@ -11,27 +11,26 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func textOf(files []file, path string) string {
+func unitText(files []file, path string) string {
 	for _, f := range files {
-		if f.path == units+path {
+		if f.path == unitDir+path {
 			return f.text
 		}
 	}
 	return ""
 }
 
-// TestDropIns: the units of a usual server stay as they are shipped, and fit every
-// other one.
-func TestDropIns(t *testing.T) {
+// TestDropInsAdaptUnitsToTheServer also checks that a server with the default paths gets the shipped files unchanged.
+func TestDropInsAdaptUnitsToTheServer(t *testing.T) {
 	usual, err := dropIns("/usr/bin/resilver", "mariadb.service", "/var/lib/resilver", "/var/lib/mysql", []string{"/var/lib", "/var/lib/logs"}, true)
-	if err != nil || len(usual) != 2 || !strings.Contains(textOf(usual, "mariadb.service.d/resilver.conf"), "\nExecCondition=+/usr/bin/resilver start-guard --datadir /var/lib/mysql\n") || !strings.Contains(textOf(usual, "mariadb.socket.d/resilver.conf"), "FlushPending") {
+	if err != nil || len(usual) != 2 || !strings.Contains(unitText(usual, "mariadb.service.d/resilver.conf"), "\nExecCondition=+/usr/bin/resilver start-guard --datadir /var/lib/mysql\n") || !strings.Contains(unitText(usual, "mariadb.socket.d/resilver.conf"), "FlushPending") {
 		t.Errorf("%v: %+v", err, usual)
 	}
 	other, err := dropIns("/usr/local/bin/resilver", "mysqld-orders.service", "/data/state", "/data/mysql", []string{"/data", "/logs", "/logs"}, false)
 	if err != nil || len(other) != 3 {
 		t.Fatalf("%v: %+v", err, other)
 	}
-	if guard := textOf(other, "mysqld-orders.service.d/resilver.conf"); !strings.Contains(guard, "\nEnvironmentFile=-/data/state/starts-closed.env\n") {
+	if guard := unitText(other, "mysqld-orders.service.d/resilver.conf"); !strings.Contains(guard, "\nEnvironmentFile=-/data/state/starts-closed.env\n") {
 		t.Errorf("another state_dir: %s", guard)
 	}
 	for path, want := range map[string][]string{
@@ -40,24 +39,24 @@ func TestDropIns(t *testing.T) {
 		"resilver-finish.service.d/node.conf":   {"RequiresMountsFor=/data/mysql /data /logs\n", "ConditionPathExists=\nConditionPathExists=/data/mysql/resilver.no-start\n", "ReadWritePaths=/data /logs\n"},
 	} {
 		for _, line := range want {
-			if text := textOf(other, path); !strings.Contains(text, line) {
+			if text := unitText(other, path); !strings.Contains(text, line) {
 				t.Errorf("%s has no %q:\n%s", path, line, text)
 			}
 		}
 	}
 }
 
-// TestDropInsOfNastyPaths: systemd reads the paths as they are, and where it cannot
-// nothing is written.
-func TestDropInsOfNastyPaths(t *testing.T) {
+// TestDropInsQuoteSpecialCharacters checks that systemd reads the paths unchanged, and that nothing is written for a
+// path that cannot be quoted.
+func TestDropInsQuoteSpecialCharacters(t *testing.T) {
 	testtier.Integration(t)
 	const live, logs = "/srv/my data/100%h $$ ${HOME} \"it's\" \\/mysql", "/logs of db1"
 	files, err := dropIns("/opt/my tools/bin/resilver", "mariadb.service", "/var/lib/resilver", live, []string{filepath.Dir(live), logs}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	finish := textOf(files, "resilver-finish.service.d/node.conf")
-	got := quotetest.Unit(t, textOf(files, "mariadb.service.d/resilver.conf")+"ExecStart=/bin/true\nType=oneshot\n"+finish)
+	finish := unitText(files, "resilver-finish.service.d/node.conf")
+	got := quotetest.Unit(t, unitText(files, "mariadb.service.d/resilver.conf")+"ExecStart=/bin/true\nType=oneshot\n"+finish)
 	for key, want := range map[string]string{
 		"ExecCondition": "/opt/my tools/bin/resilver\nstart-guard\n--datadir\n" + live, "RequiresMountsFor": live,
 		"ConditionPathExists": live + "/resilver.no-start", "ReadWritePaths": filepath.Dir(live) + " " + logs,
@@ -73,14 +72,13 @@ func TestDropInsOfNastyPaths(t *testing.T) {
 	}
 }
 
-// TestUnitFiles: another place of the program is in every command.
-func TestUnitFiles(t *testing.T) {
+func TestUnitFilesUseTheBinaryPath(t *testing.T) {
 	files, err := unitFiles("/usr/local/bin/resilver")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, command := range map[string]string{SidecarUnit: "run", service.FinishUnit: "finish"} {
-		if text := textOf(files, name); !strings.Contains(text, "\nExecStart=/usr/local/bin/resilver "+command+"\n") || strings.Contains(text, "=/usr/bin/resilver") {
+		if text := unitText(files, name); !strings.Contains(text, "\nExecStart=/usr/local/bin/resilver "+command+"\n") || strings.Contains(text, "=/usr/bin/resilver") {
 			t.Errorf("%s:\n%s", name, text)
 		}
 	}

@@ -12,13 +12,12 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// ordinaryUsers have ids from here on, as login.defs(5) has it; programs of the machine
-// run as others.
-const ordinaryUsers = 1000
+// firstOrdinaryUID is the lowest uid of an ordinary user, as in login.defs(5). System services run under lower ones.
+const firstOrdinaryUID = 1000
 
-// vouch says why a process may be anybody's: every user can start a program that is named
+// checkTrusted says why a process may be anybody's: every user can start a program that is named
 // mysqld, and it would be told the password of the server's root.
-func (p Process) vouch(ctx context.Context, pid int) error {
+func (p Process) checkTrusted(ctx context.Context, pid int) error {
 	dir := proc.Path(pid, "")
 	program, err := os.Stat(dir + "/exe") // the file itself, whatever its name leads to now
 	if err != nil {
@@ -31,14 +30,14 @@ func (p Process) vouch(ctx context.Context, pid int) error {
 	if ownerOf(program) != 0 || program.Mode().Perm()&0o022 != 0 {
 		return fmt.Errorf("users other than root can modify the binary of process %d", pid)
 	}
-	if uid := ownerOf(process); uid >= ordinaryUsers && !p.mainOfUnit(ctx, pid) {
+	if uid := ownerOf(process); uid >= firstOrdinaryUID && !p.isUnitMainProcess(ctx, pid) {
 		return fmt.Errorf("process %d belongs to an ordinary user (%d)", pid, uid)
 	}
 	return nil
 }
 
-// mainOfUnit says that root has told systemd to run it, as whatever user.
-func (p Process) mainOfUnit(ctx context.Context, pid int) bool {
+// isUnitMainProcess says that root has told systemd to run it, as whatever user.
+func (p Process) isUnitMainProcess(ctx context.Context, pid int) bool {
 	if p.Unit == "" {
 		return false
 	}
@@ -50,27 +49,27 @@ func ownerOf(info os.FileInfo) uint32 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Uid
 	}
-	return ordinaryUsers
+	return firstOrdinaryUID
 }
 
-// knows is asked of each connection before a login is sent: the socket may be another's
+// socketOwnerCheck is asked of each connection before a login is sent: the socket may be another's
 // by then. systemd listens for some servers, and one that was restarted has a new process.
-func (p Process) knows(ctx context.Context) func(pid int) error {
+func (p Process) socketOwnerCheck(ctx context.Context) func(pid int) error {
 	return func(pid int) error {
 		if pid == p.PID || pid == 1 {
 			return nil
 		}
-		if err := p.vouch(ctx, pid); err != nil {
+		if err := p.checkTrusted(ctx, pid); err != nil {
 			return fmt.Errorf("%s no longer belongs to mysqld: %w", p.Socket, err)
 		}
 		return nil
 	}
 }
 
-// ours leaves out the servers that may be anybody's.
-func ours(ctx context.Context, found []Process) (out []Process, why error) {
+// filterTrusted leaves out the servers that may be anybody's.
+func filterTrusted(ctx context.Context, found []Process) (out []Process, why error) {
 	for _, p := range found {
-		if err := p.vouch(ctx, p.PID); err != nil {
+		if err := p.checkTrusted(ctx, p.PID); err != nil {
 			why = errors.Join(why, fmt.Errorf("ignoring the process that listens on %s: %w; if it is the intended server, specify it with --mysql-socket", p.Socket, err))
 			continue
 		}

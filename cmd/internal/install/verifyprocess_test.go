@@ -14,10 +14,10 @@ import (
 	"resilver/config/secret"
 )
 
-// TestOurs: a process that any user can have started is not taken for the server.
-func TestOurs(t *testing.T) {
+// TestUntrustedProcessIsIgnored checks that a process that any user could have started is not taken for the server.
+func TestUntrustedProcessIsIgnored(t *testing.T) {
 	if os.Geteuid() != 0 { // who can start no processes of others has this one
-		if err := (Process{}).vouch(t.Context(), os.Getpid()); err == nil {
+		if err := (Process{}).checkTrusted(t.Context(), os.Getpid()); err == nil {
 			t.Error("a program of an ordinary user is vouched for")
 		}
 		return
@@ -44,7 +44,7 @@ func TestOurs(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		found, why := ours(t.Context(), []Process{{PID: cmd.Process.Pid, Socket: "/run/s.sock"}})
+		found, why := filterTrusted(t.Context(), []Process{{PID: cmd.Process.Pid, Socket: "/run/s.sock"}})
 		if (len(found) == 1) != (c.want == "") || why != nil && !strings.Contains(why.Error(), c.want) {
 			t.Errorf("%s as %d: %v, %v", c.program, c.uid, found, why)
 		}
@@ -53,9 +53,9 @@ func TestOurs(t *testing.T) {
 	}
 }
 
-// TestNothingIsSentToOthers: where another process listens than the one that was found,
-// it is told nothing, not even a name.
-func TestNothingIsSentToOthers(t *testing.T) {
+// TestNoLoginIsSentToAnotherProcess checks that a process that has taken over mysqld's socket receives nothing, not
+// even a user name.
+func TestNoLoginIsSentToAnotherProcess(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s.sock")
 	l, err := net.Listen("unix", socket)
 	if err != nil {

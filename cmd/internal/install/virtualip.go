@@ -43,26 +43,26 @@ func (p *planner) sidecarVirtualIP() config.VirtualIP {
 // adoptVirtualIP applies the bundle's choice to an existing configuration.
 func (p *planner) adoptVirtualIP() error {
 	var current string
-	if err := getKey(p.text, virtualIPKey, &current); err != nil {
+	if err := getKey(p.configText, virtualIPKey, &current); err != nil {
 		return err
 	}
 
 	wanted := p.Bundle.VirtualIP
 	switch {
-	case wanted == "", wanted == bundle.NoVirtualIP && current == "", satisfies(current, wanted):
+	case wanted == "", wanted == bundle.NoVirtualIP && current == "", satisfiesVirtualIP(current, wanted):
 		return nil
 	case wanted == bundle.NoVirtualIP:
 		p.Notes = append(p.Notes, "the bundle removes the virtual IP "+current+": applications can no longer connect to it")
-		return p.set(virtualIPKey, `""`)
+		return p.setConfigKey(virtualIPKey, `""`)
 	case current != "":
 		p.Notes = append(p.Notes, "the bundle changes the virtual IP from "+current+" to "+wanted)
 	}
-	return p.set(virtualIPKey, quote.YAML(wanted))
+	return p.setConfigKey(virtualIPKey, quote.YAML(wanted))
 }
 
-// satisfies reports whether a node's value of the key already does what the bundle asks for. Interface names may
+// satisfiesVirtualIP reports whether a node's value of the key already does what the bundle asks for. Interface names may
 // differ between hosts, so a node keeps its own unless the bundle names one.
-func satisfies(current, wanted string) bool {
+func satisfiesVirtualIP(current, wanted string) bool {
 	have, haveErr := config.ParseVirtualIP(current)
 	want, wantErr := config.ParseVirtualIP(wanted)
 	if haveErr != nil || wantErr != nil {
@@ -105,37 +105,37 @@ func (p *planner) refuseInterface(virtualIP config.VirtualIP) error {
 // refuseOlderPackage refuses to give the key to a packaged binary that does not know it, because the sidecar would not
 // start again.
 func (p *planner) refuseOlderPackage(ctx context.Context) error {
-	if !p.packaged || p.program == p.Binary {
+	if !p.packaged || p.binaryPath == p.Binary {
 		return nil
 	}
 
-	help, err := p.Run(ctx, p.program, "setup", "--help")
+	help, err := p.Run(ctx, p.binaryPath, "setup", "--help")
 	if err != nil {
-		return fmt.Errorf("check whether %s supports a virtual IP: %w", p.program, err)
+		return fmt.Errorf("check whether %s supports a virtual IP: %w", p.binaryPath, err)
 	}
 	if !strings.Contains(help, "--virtual-ip") {
-		return fmt.Errorf("%s is an older release that does not support a virtual IP. Fix: upgrade the resilver package on %s first", p.program, p.Node)
+		return fmt.Errorf("%s is an older release that does not support a virtual IP. Fix: upgrade the resilver package on %s first", p.binaryPath, p.Node)
 	}
 	return nil
 }
 
-// planFormerAddress takes the address off a host that no longer has the key. It must precede the removal of the
+// planFormerVirtualIPRemoval takes the address off a host that no longer has the key. It must precede the removal of the
 // drop-ins: a sidecar that runs with the key would put the address back, and one without the capabilities could not
 // remove it.
-func (p *planner) planFormerAddress(context.Context) error {
+func (p *planner) planFormerVirtualIPRemoval(context.Context) error {
 	former := p.sidecarVirtualIP()
 	if _, isSet := p.Config.VirtualIP(); isSet || p.NoSystemd || !former.Addr.IsValid() {
 		return nil
 	}
 
-	p.command("systemctl", "try-restart", SidecarUnit)
+	p.addCommand("systemctl", "try-restart", SidecarUnit)
 	p.removeAddress(former) // in case the sidecar is stopped
 	return nil
 }
 
 // removeAddress plans the removal even if the host lacks the address now, because it may become the primary first.
 func (p *planner) removeAddress(virtualIP config.VirtualIP) {
-	p.change("remove the virtual IP "+virtualIP.Addr.String()+" if this host has it", func(context.Context) error {
+	p.addChange("remove the virtual IP "+virtualIP.Addr.String()+" if this host has it", func(context.Context) error {
 		address := p.address(virtualIP)
 		if held, _ := address.Present(); !held { // an error means that resilver cannot have added it
 			return nil

@@ -13,8 +13,8 @@ import (
 
 const (
 	testVirtualIP = "192.0.2.100"
-	sidecarDropIn = units + SidecarUnit + ".d/virtual-ip.conf"
-	fenceDropIn   = units + fenceUnit + ".d/virtual-ip.conf"
+	sidecarDropIn = unitDir + SidecarUnit + ".d/virtual-ip.conf"
+	fenceDropIn   = unitDir + fenceUnit + ".d/virtual-ip.conf"
 )
 
 // fakeHost is a node whose units are running. Its processes have the same ID.
@@ -58,15 +58,16 @@ func (h *fakeHost) write(path, text string) {
 	}
 }
 
-// runs describes the running processes: the sidecar's virtual IP, and their capabilities in hexadecimal.
-func (h *fakeHost) runs(virtualIP, capabilities string) {
+// setRunning sets the state of the running processes, which is the sidecar's virtual IP and their capabilities in
+// hexadecimal.
+func (h *fakeHost) setRunning(virtualIP, capabilities string) {
 	h.t.Helper()
 	h.write(config.Default().StateDir+"/"+virtualIPStateFile, `"`+virtualIP+`"`)
 	h.write("/proc/7/status", "CapEff:\t"+capabilities+"\n")
 }
 
 func (h *fakeHost) planner(virtualIP string) *planner {
-	p := &planner{Options: Options{Machine: h.machine()}, program: shippedPath}
+	p := &planner{Options: Options{Machine: h.machine()}, binaryPath: defaultBinaryPath}
 	p.Node, p.Config = "db1", config.Default()
 	p.Config.Node.VirtualIP = virtualIP
 	return p
@@ -99,18 +100,18 @@ func TestVirtualIPDropIns(t *testing.T) {
 		restartFence   = "systemctl try-restart resilver-fence.service"
 	)
 	h := newFakeHost(t)
-	h.runs("", "22")
+	h.setRunning("", "22")
 	h.install("")
 	h.install(testVirtualIP, "write "+sidecarDropIn, "write "+fenceDropIn, reload, restartSidecar, restartFence)
 
 	// The installation was interrupted, and the sidecar was only reloaded.
-	h.runs(testVirtualIP, "22")
+	h.setRunning(testVirtualIP, "22")
 	h.install(testVirtualIP, reload, restartSidecar, restartFence)
 	if !h.machine().FenceCannotRenewVirtualIP(t.Context()) {
 		t.Error("the fence process lacks the capability unnoticed")
 	}
 
-	h.runs(testVirtualIP, "3022")
+	h.setRunning(testVirtualIP, "3022")
 	h.install(testVirtualIP)
 	h.install("192.0.2.101", restartSidecar)
 	if h.machine().FenceCannotRenewVirtualIP(t.Context()) {
@@ -124,7 +125,7 @@ func TestVirtualIPDropIns(t *testing.T) {
 		t.Error("the former address stays")
 	}
 
-	h.runs("", "22")
+	h.setRunning("", "22")
 	h.write(sidecarDropIn, "# An operator's own drop-in.\n")
 	h.install("")
 }
@@ -139,14 +140,14 @@ func TestAdoptVirtualIP(t *testing.T) {
 		"own interface":       {"node.virtual_ip: 192.0.2.100 dev eth1\n", testVirtualIP, "192.0.2.100 dev eth1"},
 		"other interface":     {"node.virtual_ip: 192.0.2.100 dev eth1\n", "192.0.2.100 dev eth2", "192.0.2.100 dev eth2"},
 	} {
-		p := &planner{Options: Options{Bundle: &bundle.Bundle{VirtualIP: c.bundle}}, text: c.text}
+		p := &planner{Options: Options{Bundle: &bundle.Bundle{VirtualIP: c.bundle}}, configText: c.text}
 		if err := p.adoptVirtualIP(); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 
 		var got string
-		if err := getKey(p.text, virtualIPKey, &got); err != nil || got != c.want {
-			t.Errorf("%s: %v\n%s", name, err, p.text)
+		if err := getKey(p.configText, virtualIPKey, &got); err != nil || got != c.want {
+			t.Errorf("%s: %v\n%s", name, err, p.configText)
 		}
 	}
 }
@@ -173,7 +174,7 @@ func TestUninstallRemovesVirtualIP(t *testing.T) {
 		h := newFakeHost(t)
 		h.install(testVirtualIP, "write "+sidecarDropIn, "write "+fenceDropIn, "systemctl daemon-reload",
 			"systemctl restart resilver.service", "systemctl try-restart resilver-fence.service")
-		h.runs(testVirtualIP, "3022")
+		h.setRunning(testVirtualIP, "3022")
 		h.held = held
 
 		m := h.machine()

@@ -36,13 +36,13 @@ func (p *planner) planVirtualIPUnits(ctx context.Context) error {
 		return err
 	}
 
-	sidecarLacks := isSet && p.runsWithout(ctx, SidecarUnit, sidecarCapabilities)
-	fenceLacks := isSet && p.runsWithout(ctx, fenceUnit, fenceCapabilities)
+	sidecarLacks := isSet && p.runsWithoutCapabilities(ctx, SidecarUnit, sidecarCapabilities)
+	fenceLacks := isSet && p.runsWithoutCapabilities(ctx, fenceUnit, fenceCapabilities)
 	if sidecarChanged || fenceChanged || sidecarLacks || fenceLacks {
-		p.command("systemctl", "daemon-reload")
+		p.addCommand("systemctl", "daemon-reload")
 	}
 
-	p.renew = p.renew || sidecarChanged || sidecarLacks || p.sidecarVirtualIP() != configured
+	p.restartSidecar = p.restartSidecar || sidecarChanged || sidecarLacks || p.sidecarVirtualIP() != configured
 	p.restartFence = fenceChanged || fenceLacks
 	return nil
 }
@@ -51,19 +51,19 @@ func (p *planner) planVirtualIPUnits(ctx context.Context) error {
 func (p *planner) syncVirtualIPDropIn(unit string, wanted bool) (changed bool, err error) {
 	name := unit + ".d/virtual-ip.conf"
 	if wanted {
-		text, err := shipped(name, p.program)
+		text, err := renderShippedUnit(name, p.binaryPath)
 		if err != nil {
 			return false, err
 		}
-		return p.put(file{units + name, 0o644, text}, "")
+		return p.planWrite(file{unitDir + name, 0o644, text}, "")
 	}
 
 	// An operator may have a drop-in of the same name for a role change hook.
-	text, _ := os.ReadFile(p.Root + units + name)
+	text, _ := os.ReadFile(p.Root + unitDir + name)
 	if !strings.Contains(string(text), ownDropInMark) {
 		return false, nil
 	}
-	p.remove(units + name)
+	p.planRemoval(unitDir + name)
 	return true, nil
 }
 
@@ -71,7 +71,7 @@ func (p *planner) syncVirtualIPDropIn(unit string, wanted bool) (changed bool, e
 // they restart one after the other, and the fence process, which is slower to take over, restarts last.
 func (p *planner) planFenceRestart(context.Context) error {
 	if p.restartFence {
-		p.command("systemctl", "try-restart", fenceUnit)
+		p.addCommand("systemctl", "try-restart", fenceUnit)
 	}
 	return nil
 }
@@ -87,11 +87,11 @@ func (m Machine) FenceCannotRenewVirtualIP(ctx context.Context) bool {
 	families := m.unitProperty(ctx, fenceUnit, "RestrictAddressFamilies")
 	unitLacksCapability := strings.HasPrefix(capabilities, "cap_") && !strings.Contains(capabilities, "cap_net_admin")
 	unitLacksNetlink := strings.HasPrefix(families, "AF_") && !strings.Contains(families, "AF_NETLINK")
-	return unitLacksCapability || unitLacksNetlink || m.runsWithout(ctx, fenceUnit, fenceCapabilities)
+	return unitLacksCapability || unitLacksNetlink || m.runsWithoutCapabilities(ctx, fenceUnit, fenceCapabilities)
 }
 
-// runsWithout reports whether the unit's main process is running, and lacks one of these capabilities.
-func (m Machine) runsWithout(ctx context.Context, unit string, capabilities uint64) bool {
+// runsWithoutCapabilities reports whether the unit's main process is running, and lacks one of these capabilities.
+func (m Machine) runsWithoutCapabilities(ctx context.Context, unit string, capabilities uint64) bool {
 	pid := m.mainPID(ctx, unit)
 	if pid == 0 {
 		return false

@@ -35,7 +35,7 @@ func (p *planner) adoptWebhook(ctx context.Context) error {
 	if p.Bundle.Webhook == "" {
 		return nil
 	}
-	current, err := configuredWebhook(p.text)
+	current, err := configuredWebhook(p.configText)
 	if err != nil {
 		return err
 	}
@@ -50,20 +50,20 @@ func (p *planner) adoptWebhook(ctx context.Context) error {
 		if current.WebhookFile != "" { // the note omits the value, which may be the URL by mistake
 			p.Notes = append(p.Notes, "the cluster's webhook replaces this node's own "+webhookFileKey+"; the former file is kept, but no longer used")
 		}
-		if err := p.set(webhookFileKey, quote.YAML(clusterWebhookPath)); err != nil {
+		if err := p.setConfigKey(webhookFileKey, quote.YAML(clusterWebhookPath)); err != nil {
 			return err
 		}
 	}
 	if current.WebhookFormat == p.Bundle.Webhook {
 		return nil
 	}
-	return p.set(webhookFormatKey, quote.YAML(p.Bundle.Webhook))
+	return p.setConfigKey(webhookFormatKey, quote.YAML(p.Bundle.Webhook))
 }
 
 // removeWebhook removes setup's webhook, and keeps an operator's.
 func (p *planner) removeWebhook(current config.Notify) error {
 	if p.exists(clusterWebhookPath) {
-		p.change("delete "+clusterWebhookPath, func(context.Context) error { return os.Remove(p.Root + clusterWebhookPath) })
+		p.addChange("delete "+clusterWebhookPath, func(context.Context) error { return os.Remove(p.Root + clusterWebhookPath) })
 	}
 	if current.WebhookFile != clusterWebhookPath {
 		return nil
@@ -71,26 +71,26 @@ func (p *planner) removeWebhook(current config.Notify) error {
 
 	p.Notes = append(p.Notes, "the bundle removes the cluster's webhook: this node no longer sends notifications")
 	if current.WebhookFormat != config.WebhookJSON { // it must not apply to a URL that an operator sets later
-		if err := p.set(webhookFormatKey, config.WebhookJSON); err != nil {
+		if err := p.setConfigKey(webhookFormatKey, config.WebhookJSON); err != nil {
 			return err
 		}
 	}
-	return p.set(webhookFileKey, `""`)
+	return p.setConfigKey(webhookFileKey, `""`)
 }
 
 // refusePackageWithoutWebhook refuses to give the keys to a packaged binary that may not know them, because the sidecar
 // would not start again.
 func (p *planner) refusePackageWithoutWebhook(ctx context.Context) error {
-	if !p.packaged || p.program == p.Binary {
+	if !p.packaged || p.binaryPath == p.Binary {
 		return nil
 	}
 
-	help, err := p.Run(ctx, p.program, "setup", "--help")
+	help, err := p.Run(ctx, p.binaryPath, "setup", "--help")
 	if err != nil {
-		return fmt.Errorf("check whether %s supports the bundle's webhook: %w", p.program, err)
+		return fmt.Errorf("check whether %s supports the bundle's webhook: %w", p.binaryPath, err)
 	}
 	if !strings.Contains(help, "--webhook-format") {
-		return fmt.Errorf("%s is an older release that does not support the bundle's webhook. Fix: upgrade the resilver package on %s first", p.program, p.Bundle.Node)
+		return fmt.Errorf("%s is an older release that does not support the bundle's webhook. Fix: upgrade the resilver package on %s first", p.binaryPath, p.Bundle.Node)
 	}
 	return nil
 }

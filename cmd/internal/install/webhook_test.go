@@ -47,7 +47,7 @@ func (h webhookHost) plannerWith(webhook bundle.Webhook) *planner {
 	server := &Server{Process: Process{Socket: "/run/mysqld/mysqld.sock", Unit: "mysql.service"}}
 	p := &planner{Options: Options{Machine: h.machine(), Bundle: &b, Server: server}}
 	h.t.Cleanup(func() {
-		for _, f := range p.staged {
+		for _, f := range p.memoryFiles {
 			_ = f.Close()
 		}
 	})
@@ -58,7 +58,7 @@ func (h webhookHost) plannerWith(webhook bundle.Webhook) *planner {
 func (h webhookHost) apply(webhook bundle.Webhook) (config.Notify, *planner) {
 	h.t.Helper()
 	p := h.plannerWith(webhook)
-	for _, do := range []step{p.configure, p.planFiles, func(ctx context.Context) error { return p.Apply(ctx, func(string) {}) }} {
+	for _, do := range []step{p.configure, p.planConfigFiles, func(ctx context.Context) error { return p.Apply(ctx, func(string) {}) }} {
 		if err := do(h.t.Context()); err != nil {
 			h.t.Fatal(err)
 		}
@@ -85,13 +85,13 @@ func TestInstallAdoptsWebhook(t *testing.T) {
 				want = config.Default().Notify
 			}
 			got, p := h.apply(webhook)
-			if address := strings.TrimSpace(h.read(bundle.WebhookFile)); got != want || address != webhook.URL || !p.renew {
-				t.Errorf("%s with %+v: %+v, URL %q, restart of the sidecar: %t", node, webhook, got, address, p.renew)
+			if address := strings.TrimSpace(h.read(bundle.WebhookFile)); got != want || address != webhook.URL || !p.restartSidecar {
+				t.Errorf("%s with %+v: %+v, URL %q, restart of the sidecar: %t", node, webhook, got, address, p.restartSidecar)
 			}
 			if info, err := os.Stat(h.root + clusterWebhookPath); err == nil && info.Mode().Perm() != 0o600 {
 				t.Errorf("the URL's file has mode %v", info.Mode())
 			}
-			if _, again := h.apply(webhook); again.renew {
+			if _, again := h.apply(webhook); again.restartSidecar {
 				t.Errorf("%s with %+v: a repeated installation restarts the sidecar: %v", node, webhook, again.Changes)
 			}
 		}
@@ -129,7 +129,7 @@ func TestInstallKeepsOperatorsWebhook(t *testing.T) {
 func TestWebhookNeedsACurrentPackage(t *testing.T) {
 	for help, refused := range map[string]bool{"--virtual-ip": true, "--virtual-ip --webhook-format": false} {
 		p := newWebhookHost(t, "db1").plannerWith(slackWebhook)
-		p.packaged, p.program = true, shippedPath
+		p.packaged, p.binaryPath = true, defaultBinaryPath
 		p.Run = func(context.Context, ...string) (string, error) { return help, nil }
 		if err := p.configure(t.Context()); refused != (err != nil) || refused && !strings.Contains(err.Error(), "upgrade the resilver package on db1") {
 			t.Errorf("%s: %v", help, err)

@@ -16,10 +16,10 @@ func setKey(text, path, value string) (string, error) {
 		return text, errors.Join(errors.New("the configuration is not valid YAML"), err)
 	}
 	lines := strings.SplitAfter(text, "\n")
-	name, old := keyAt(doc.Content[0], path)
+	name, old := findDottedKey(doc.Content[0], path)
 	if old == nil {
 		section, key, _ := strings.Cut(path, ".")
-		_, parent := keyOf(doc.Content[0], section)
+		_, parent := findKey(doc.Content[0], section)
 		if parent == nil {
 			return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", section, key, value), nil
 		}
@@ -27,10 +27,10 @@ func setKey(text, path, value string) (string, error) {
 			return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its section", path, value)
 		}
 		first := parent.Content[0]
-		return insert(lines, first.Line, first.Column, key+": "+value, parent.Style&yaml.FlowStyle != 0), nil
+		return insertKey(lines, first.Line, first.Column, key+": "+value, parent.Style&yaml.FlowStyle != 0), nil
 	}
-	from, whole := endOf(lines, name)
-	end, ok := endOf(lines, old)
+	from, whole := endOffset(lines, name)
+	end, ok := endOffset(lines, old)
 	colon := strings.IndexByte(text[from:], ':')
 	if !whole || !ok || colon < 0 {
 		return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its current value", path, value)
@@ -38,9 +38,9 @@ func setKey(text, path, value string) (string, error) {
 	return text[:from+colon+1] + " " + value + text[end:], nil
 }
 
-// insert puts a key before the first one of its section.
-func insert(lines []string, line, column int, text string, flow bool) string {
-	at := offset(lines, line, column)
+// insertKey puts a key before the first one of its section.
+func insertKey(lines []string, line, column int, text string, flow bool) string {
+	at := byteOffset(lines, line, column)
 	all := strings.Join(lines, "")
 	if flow {
 		return all[:at] + text + ", " + all[at:]
@@ -54,7 +54,7 @@ func getKey(text, path string, into any) error {
 	var doc yaml.Node
 	err := yaml.Unmarshal([]byte(text), &doc)
 	if err == nil && len(doc.Content) > 0 {
-		if _, value := keyAt(doc.Content[0], path); value != nil {
+		if _, value := findDottedKey(doc.Content[0], path); value != nil {
 			err = value.Decode(into)
 		}
 	}
@@ -64,19 +64,19 @@ func getKey(text, path string, into any) error {
 	return nil
 }
 
-// keyAt is keyOf for a key such as policy.mode, which may be written so, or in its section.
-func keyAt(root *yaml.Node, path string) (name, value *yaml.Node) {
+// findDottedKey is findKey for a key such as policy.mode, which may be written so, or in its section.
+func findDottedKey(root *yaml.Node, path string) (name, value *yaml.Node) {
 	section, key, _ := strings.Cut(path, ".")
-	if _, parent := keyOf(root, section); parent != nil && parent.Kind == yaml.MappingNode {
-		if name, value = keyOf(parent, key); value != nil {
+	if _, parent := findKey(root, section); parent != nil && parent.Kind == yaml.MappingNode {
+		if name, value = findKey(parent, key); value != nil {
 			return name, value
 		}
 	}
-	return keyOf(root, path)
+	return findKey(root, path)
 }
 
-// keyOf is a key of a mapping and its value, nil where it has none.
-func keyOf(mapping *yaml.Node, key string) (name, value *yaml.Node) {
+// findKey returns the key and value nodes of one entry of a mapping, or nil if the mapping lacks the key.
+func findKey(mapping *yaml.Node, key string) (name, value *yaml.Node) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		if mapping.Content[i].Value == key {
 			return mapping.Content[i], mapping.Content[i+1]
@@ -85,8 +85,8 @@ func keyOf(mapping *yaml.Node, key string) (name, value *yaml.Node) {
 	return nil, nil
 }
 
-// offset is where a line and a column begin, both counted from 1.
-func offset(lines []string, line, column int) int {
+// byteOffset is where a line and a column begin, both counted from 1.
+func byteOffset(lines []string, line, column int) int {
 	n := column - 1
 	for _, l := range lines[:line-1] {
 		n += len(l)
@@ -94,12 +94,12 @@ func offset(lines []string, line, column int) int {
 	return n
 }
 
-// endOf is where a plain or quoted value, or a list of them, ends.
-func endOf(lines []string, n *yaml.Node) (int, bool) {
-	from := offset(lines, n.Line, n.Column)
+// endOffset is where a plain or quoted value, or a list of them, ends.
+func endOffset(lines []string, n *yaml.Node) (int, bool) {
+	from := byteOffset(lines, n.Line, n.Column)
 	text := strings.Join(lines, "")
 	if n.Kind == yaml.SequenceNode && len(n.Content) > 0 {
-		end, ok := endOf(lines, n.Content[len(n.Content)-1])
+		end, ok := endOffset(lines, n.Content[len(n.Content)-1])
 		if !ok || n.Style&yaml.FlowStyle == 0 {
 			return end, ok
 		}

@@ -7,16 +7,16 @@ import (
 	"resilver/config"
 )
 
-// TestModeOfOneNode: a node that install lets heal observes again with all others; one that it
-// has observe does not heal with them.
-func TestModeOfOneNode(t *testing.T) {
+// TestNodeModeAgainstClusterMode checks that a node installed with heal follows the cluster-wide mode, and that a node
+// installed with observe does not.
+func TestNodeModeAgainstClusterMode(t *testing.T) {
 	const node = "node: {name: db1}\ncluster: {name: orders, join: [db1:7373]}\n"
-	p := &planner{text: node + config.SetupPolicy}
+	p := &planner{configText: node + config.SetupPolicy}
 	for _, mode := range []string{config.ModeObserve, config.ModeHeal, config.ModeObserve, config.ModeHeal} {
 		if err := p.setMode(mode); err != nil {
 			t.Fatal(err)
 		}
-		cfg, err := config.Load(strings.NewReader(p.text), "resilver.yaml")
+		cfg, err := config.Load(strings.NewReader(p.configText), "resilver.yaml")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -26,14 +26,13 @@ func TestModeOfOneNode(t *testing.T) {
 				want = mode
 			}
 			if got, _ := cfg.WithShared(map[string]string{"policy.mode": all}); got.Policy.Mode != want {
-				t.Errorf("%s here, %s for all: %s\n%s", mode, all, got.Policy.Mode, p.text)
+				t.Errorf("%s here, %s for all: %s\n%s", mode, all, got.Policy.Mode, p.configText)
 			}
 		}
 	}
 }
 
-// TestSetKey: one value changes, and all that its owner wrote besides stays.
-func TestSetKey(t *testing.T) {
+func TestSetKeyPreservesTheRestOfTheFile(t *testing.T) {
 	for name, c := range map[string]struct{ text, path, value, want string }{
 		"a value":                 {"# mine\npolicy:\n  mode: observe # for now\nlog: {level: info}\n", "policy.mode", "heal", "# mine\npolicy:\n  mode: heal # for now\nlog: {level: info}\n"},
 		"a quoted one":            {"policy: {mode: 'observe', broken_for: 5s}\n", "policy.mode", "heal", "policy: {mode: heal, broken_for: 5s}\n"},
@@ -58,8 +57,8 @@ func TestSetKey(t *testing.T) {
 	}
 }
 
-func TestPlacesAreFoundInBothForms(t *testing.T) {
-	got, err := wherein("cluster: {join: [a:1]}\ncluster.advertise: b\n")
+func TestClusterAddressesAreReadFromNestedAndDottedKeys(t *testing.T) {
+	got, err := readClusterAddresses("cluster: {join: [a:1]}\ncluster.advertise: b\n")
 	if err != nil || len(got.Join) != 1 || got.Advertise != "b" {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -48,7 +48,7 @@ type Controller struct {
 	sidecars []*sidecar
 	changed  signal
 	canDrain atomic.Bool // ProxySQL answered the last pass
-	fast     atomic.Bool // the sidecars are polled at fastInterval
+	pollFast atomic.Bool // the sidecars are polled at fastInterval
 
 	// Only the goroutine of Run uses the remaining fields.
 	lastWriterAt time.Time
@@ -136,7 +136,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 
 	for {
-		next, err := c.pass(ctx)
+		next, err := c.reconcile(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -160,14 +160,15 @@ func (c *Controller) Run(ctx context.Context) error {
 func (c *Controller) hasReaders() bool { return c.Config.Hostgroups.Reader != config.NoHostgroup }
 
 func (c *Controller) pollInterval() time.Duration {
-	if c.fast.Load() {
+	if c.pollFast.Load() {
 		return min(fastInterval, c.Config.Sidecars.Interval)
 	}
 	return c.Config.Sidecars.Interval
 }
 
-// pass brings ProxySQL in line with the latest answers, and returns when the next pass is due.
-func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
+// reconcile runs one pass. It brings ProxySQL in line with the sidecars' latest answers, and returns the delay until
+// the next pass.
+func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
 
@@ -186,7 +187,7 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 		return idleInterval, nil
 	}
 	desired := makePlan(c.Config.Hostgroups, nodes, current)
-	c.setPace(desired)
+	c.adjustPollRate(desired)
 	c.warnAboutConflict(desired)
 	drainPending := c.reportDrains(nodes, current)
 
@@ -220,15 +221,15 @@ func (c *Controller) observe() (nodes []observation, complete bool) {
 	return nodes, true
 }
 
-// setPace polls faster for a while after the writer is lost or contested, because clients wait for the result.
-func (c *Controller) setPace(desired plan) {
+// adjustPollRate polls faster for a while after the writer is lost or contested, because clients wait for the result.
+func (c *Controller) adjustPollRate(desired plan) {
 	settled := len(desired.claimants) == 1
 	if settled || c.lastWriterAt.IsZero() {
 		c.lastWriterAt = time.Now()
 	}
 
 	fast := !settled && time.Since(c.lastWriterAt) < fastPeriod
-	wasFast := c.fast.Swap(fast)
+	wasFast := c.pollFast.Swap(fast)
 	if fast && !wasFast {
 		for _, s := range c.sidecars {
 			s.pollNow.send()
@@ -241,7 +242,7 @@ func (c *Controller) setPace(desired plan) {
 func (c *Controller) reportDrains(nodes []observation, current table) (pending bool) {
 	for i, node := range nodes {
 		var finished uint64
-		if current.drained(node.server, c.Config.Hostgroups) {
+		if current.isDrained(node.server, c.Config.Hostgroups) {
 			finished = node.drain
 		} else if node.draining() {
 			pending = true
@@ -272,7 +273,7 @@ func (c *Controller) save(ctx context.Context, desired plan) {
 func (c *Controller) handleFailure(err error) {
 	c.canDrain.Store(false)
 	c.saved = nil
-	c.fast.Store(false)
+	c.pollFast.Store(false)
 	for _, s := range c.sidecars {
 		s.setFinishedDrain(0)
 	}

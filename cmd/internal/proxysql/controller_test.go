@@ -159,9 +159,9 @@ func (f *fixture) setNodes(text string) {
 // setInUse sets the number of connections to db1.
 func (f *fixture) setInUse(hostgroup, count int) {
 	f.change(func() {
-		r := f.table[testServer(0).in(hostgroup)]
+		r := f.table[testServer(0).keyIn(hostgroup)]
 		r.inUse = count
-		f.table[testServer(0).in(hostgroup)] = r
+		f.table[testServer(0).keyIn(hostgroup)] = r
 	})
 }
 
@@ -188,8 +188,8 @@ func (f *fixture) awaitRows(want string) {
 	f.await(want, func() bool { return f.table.letters() == want })
 }
 
-// holds checks a condition throughout ten polls of db1.
-func (f *fixture) holds(what string, condition func() bool) {
+// assertHolds checks a condition throughout ten polls of db1.
+func (f *fixture) assertHolds(what string, condition func() bool) {
 	f.t.Helper()
 	var until int
 	f.change(func() { until = f.nodes[0].polls + 10 })
@@ -215,11 +215,11 @@ func TestSwitchoverWaitsForBothHostgroups(t *testing.T) {
 	f.setInUse(10, 2)
 	f.setNodes("draining replica replica")
 	f.awaitRows("SHH HOO")
-	f.holds("no report during writes", f.notDrained)
+	f.assertHolds("no report during writes", f.notDrained)
 
 	f.setInUse(20, 1)
 	f.setInUse(10, 0)
-	f.holds("no report during reads", f.notDrained)
+	f.assertHolds("no report during reads", f.notDrained)
 
 	f.setInUse(20, 0)
 	f.await("the report", f.isDrained)
@@ -242,7 +242,7 @@ func TestReportDoesNotCarryOverToTheNextDrain(t *testing.T) {
 
 	f.setInUse(10, 1)
 	f.setNodes("draining replica replica")
-	f.holds("no report", f.notDrained)
+	f.assertHolds("no report", f.notDrained)
 }
 
 func TestRestartsDuringDrain(t *testing.T) {
@@ -265,7 +265,7 @@ func TestRestartsDuringDrain(t *testing.T) {
 	f.await("the report after ProxySQL's restart", f.isDrained)
 }
 
-func TestInvalidAnswersTakeNothingOut(t *testing.T) {
+func TestInvalidAnswersTakeNoServerOffline(t *testing.T) {
 	reply := func(code int, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(code)
@@ -284,7 +284,7 @@ func TestInvalidAnswersTakeNothingOut(t *testing.T) {
 			f.start()
 			f.awaitRows("OHH HOO")
 			f.change(func() { f.nodes[0].handler = handler })
-			f.holds("no change", func() bool { return f.table.letters() == "OHH HOO" })
+			f.assertHolds("no change", func() bool { return f.table.letters() == "OHH HOO" })
 		})
 	}
 }

@@ -57,7 +57,8 @@ type rowKey struct {
 	port      int
 }
 
-func (s server) in(hostgroup int) rowKey { return rowKey{hostgroup, s.host, s.port} }
+// keyIn returns the key of the server's row in a hostgroup.
+func (s server) keyIn(hostgroup int) rowKey { return rowKey{hostgroup, s.host, s.port} }
 
 // row is what ProxySQL knows about a server in a hostgroup.
 type row struct {
@@ -78,8 +79,8 @@ func (t table) status(key rowKey) status {
 	return offlineHard
 }
 
-// withdrawn returns the status that stops new traffic without breaking connections.
-func (t table) withdrawn(key rowKey) status {
+// withdrawnStatus returns the status that stops new traffic without breaking connections.
+func (t table) withdrawnStatus(key rowKey) status {
 	if t.status(key) == offlineHard {
 		return offlineHard
 	}
@@ -121,11 +122,11 @@ func makePlan(hostgroups config.ProxySQLHostgroups, nodes []observation, current
 	result.writer, result.claimants = p.chooseWriter()
 	for _, n := range nodes {
 		status, reason := p.writerStatus(n, result.writer)
-		result.rows = append(result.rows, assignment{n.in(hostgroups.Writer), n.node, status, reason})
+		result.rows = append(result.rows, assignment{n.keyIn(hostgroups.Writer), n.node, status, reason})
 
 		if hostgroups.Reader != config.NoHostgroup {
 			status, reason := p.readerStatus(n, result.writer)
-			result.rows = append(result.rows, assignment{n.in(hostgroups.Reader), n.node, status, reason})
+			result.rows = append(result.rows, assignment{n.keyIn(hostgroups.Reader), n.node, status, reason})
 		}
 	}
 	return result
@@ -144,7 +145,7 @@ func (p planner) chooseWriter() (writer string, claimants []string) {
 			continue
 		}
 		claimants = append(claimants, n.node)
-		if p.table.status(n.in(p.hostgroups.Writer)) == online {
+		if p.table.status(n.keyIn(p.hostgroups.Writer)) == online {
 			inService = append(inService, n.node)
 		}
 	}
@@ -159,61 +160,61 @@ func (p planner) chooseWriter() (writer string, claimants []string) {
 	}
 }
 
-// superseded reports whether another node claims to be the primary and n does not.
-func (p planner) superseded(n observation) bool {
+// isSuperseded reports whether another node claims to be the primary and n does not.
+func (p planner) isSuperseded(n observation) bool {
 	return n.primary != pass && p.anyNode(func(other observation) bool { return other.primary == pass })
 }
 
 func (p planner) writerStatus(n observation, writer string) (status, string) {
-	key := n.in(p.hostgroups.Writer)
+	key := n.keyIn(p.hostgroups.Writer)
 	switch {
 	case n.node == writer:
 		return online, "it is the primary"
-	case writer != "" || p.superseded(n):
+	case writer != "" || p.isSuperseded(n):
 		return offlineHard, "another node is the primary"
 	case n.primary == unknown:
 		return p.table.status(key), "its sidecar is unreachable"
 	case n.draining():
-		return p.table.withdrawn(key), "it is draining for a switchover"
+		return p.table.withdrawnStatus(key), "it is draining for a switchover"
 	case n.primary == pass:
-		return p.table.withdrawn(key), "several nodes claim to be the primary"
+		return p.table.withdrawnStatus(key), "several nodes claim to be the primary"
 	default:
 		// The failure may be brief, so running transactions are left alone.
-		return p.table.withdrawn(key), "it fails the /primary check"
+		return p.table.withdrawnStatus(key), "it fails the /primary check"
 	}
 }
 
 func (p planner) readerStatus(n observation, writer string) (status, string) {
-	key := n.in(p.hostgroups.Reader)
-	wasWriter := p.table.status(n.in(p.hostgroups.Writer)) != offlineHard
+	key := n.keyIn(p.hostgroups.Reader)
+	wasWriter := p.table.status(n.keyIn(p.hostgroups.Writer)) != offlineHard
 	haveReplica := p.anyNode(func(other observation) bool {
-		return other.replica == pass && other.node != writer && !p.table[other.in(p.hostgroups.Reader)].zeroWeight
+		return other.replica == pass && other.node != writer && !p.table[other.keyIn(p.hostgroups.Reader)].zeroWeight
 	})
 	havePrimary := p.anyNode(func(other observation) bool { return other.primary == pass || other.draining() })
 
 	switch {
 	case n.draining():
 		// The switchover ends the primary's sessions, including those that only read.
-		return p.table.withdrawn(key), "it is draining for a switchover"
+		return p.table.withdrawnStatus(key), "it is draining for a switchover"
 	case n.node == writer && !haveReplica:
 		return online, "no replica is healthy, so the primary serves reads"
 	case n.node == writer:
-		return p.table.withdrawn(key), "it is the primary"
+		return p.table.withdrawnStatus(key), "it is the primary"
 	case n.replica == pass:
 		return online, "it is a healthy replica"
-	case n.replica == unknown && wasWriter && p.superseded(n):
+	case n.replica == unknown && wasWriter && p.isSuperseded(n):
 		return offlineHard, "it is an unreachable former primary"
 	case n.replica == unknown:
 		return p.table.status(key), "its sidecar is unreachable"
 	case n.replica == lagging && !haveReplica && !havePrimary:
 		return online, "there is no primary and no healthy replica, so lagging replicas serve reads"
 	default:
-		return p.table.withdrawn(key), "it fails the /replica check"
+		return p.table.withdrawnStatus(key), "it fails the /replica check"
 	}
 }
 
-// changes returns the assignments that are not in effect. It also compares mysql_servers, because anybody's next
-// LOAD would activate a wrong status there.
+// changes returns the assignments that are not in effect. It also compares mysql_servers, because the next LOAD by any
+// client would activate a wrong status there.
 func (p plan) changes(current table) []assignment {
 	var changes []assignment
 	for _, want := range p.rows {
@@ -228,9 +229,9 @@ func (p plan) changes(current table) []assignment {
 	return changes
 }
 
-// drained reports whether ProxySQL runs nothing on the server and will start nothing there.
-func (t table) drained(s server, hostgroups config.ProxySQLHostgroups) bool {
-	for _, key := range []rowKey{s.in(hostgroups.Writer), s.in(hostgroups.Reader)} {
+// isDrained reports whether ProxySQL runs nothing on the server and will start nothing there.
+func (t table) isDrained(s server, hostgroups config.ProxySQLHostgroups) bool {
+	for _, key := range []rowKey{s.keyIn(hostgroups.Writer), s.keyIn(hostgroups.Reader)} {
 		if t.status(key) == online || t[key].inUse > 0 {
 			return false
 		}

@@ -34,7 +34,7 @@ func tableOf(text string) table {
 	for group, letters := range strings.Fields(text) {
 		for i := range len(letters) {
 			if s, found := statusLetters[letters[i]]; found {
-				result[testServer(i).in(10*(group+1))] = row{configured: s, runtime: s}
+				result[testServer(i).keyIn(10*(group+1))] = row{configured: s, runtime: s}
 			}
 		}
 	}
@@ -47,7 +47,7 @@ func (t table) letters() string {
 	for group := range 2 {
 		for i := range 3 {
 			for letter, s := range statusLetters {
-				if t[testServer(i).in(10*(group+1))].runtime == s {
+				if t[testServer(i).keyIn(10*(group+1))].runtime == s {
 					text[4*group+i] = letter
 				}
 			}
@@ -150,7 +150,7 @@ func TestPlanWithoutReaderHostgroup(t *testing.T) {
 
 func TestPrimaryServesReadsIfTheHealthyReplicaHasNoWeight(t *testing.T) {
 	current := tableOf("OHH HOS")
-	current[testServer(1).in(20)] = row{configured: online, runtime: online, zeroWeight: true}
+	current[testServer(1).keyIn(20)] = row{configured: online, runtime: online, zeroWeight: true}
 	current.apply(makePlan(testHostgroups, nodesOf("primary replica broken"), current).changes(current))
 	if got := current.letters(); got != "OHH OOS" {
 		t.Errorf("got %s", got)
@@ -161,7 +161,7 @@ func TestPrimaryServesReadsIfTheHealthyReplicaHasNoWeight(t *testing.T) {
 func TestChangesCompareConfigurationAndRuntime(t *testing.T) {
 	for _, r := range []row{{configured: online, runtime: offlineSoft}, {configured: offlineSoft, runtime: online}, {runtime: online}} {
 		current := tableOf("OHH HOO")
-		current[testServer(0).in(10)] = r
+		current[testServer(0).keyIn(10)] = r
 		changes := makePlan(testHostgroups, nodesOf("primary replica replica"), current).changes(current)
 		if len(changes) != 1 || changes[0].status != online {
 			t.Errorf("%+v leads to %+v", r, changes)

@@ -26,7 +26,7 @@ func (c *Controller) warnAboutSetup(ctx context.Context, current table) {
 	}
 
 	for key := range current {
-		managed := slices.ContainsFunc(c.sidecars, func(s *sidecar) bool { return s.in(key.hostgroup) == key })
+		managed := slices.ContainsFunc(c.sidecars, func(s *sidecar) bool { return s.keyIn(key.hostgroup) == key })
 		if !managed && key.hostgroup == c.Config.Hostgroups.Writer && current.status(key) == online {
 			c.Logger.Warn("the writer hostgroup has an ONLINE server that is not configured; delete its row, or use the same spelling in servers",
 				"hostgroup", key.hostgroup, "host", key.host, "port", key.port)

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestPageIsForTheHostAlone: other containers of the network reach the same port.
-func TestPageIsForTheHostAlone(t *testing.T) {
+// TestStatusPageTunnelAdmitsOnlyTheHost matters because other containers on the network can reach the same port.
+func TestStatusPageTunnelAdmitsOnlyTheHost(t *testing.T) {
 	const host, neighbour = "127.0.0.2", "127.0.0.3"
 	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.Host) }))
 	defer page.Close()

@@ -16,48 +16,48 @@ func (p *planner) planUnits(ctx context.Context) error {
 	if p.NoSystemd {
 		return nil
 	}
-	live, elsewhere, _ := p.Server.elsewhere() // refuseLayout has reported the error
-	files, err := dropIns(p.program, p.Server.Unit, p.Config.StateDir, live, elsewhere, p.exists("/usr/lib/systemd/system/mariadb.socket") || p.exists("/lib/systemd/system/mariadb.socket"))
+	live, elsewhere, _ := p.Server.writableDirs() // refuseLayout has reported the error
+	files, err := dropIns(p.binaryPath, p.Server.Unit, p.Config.StateDir, live, elsewhere, p.exists("/usr/lib/systemd/system/mariadb.socket") || p.exists("/lib/systemd/system/mariadb.socket"))
 	if err != nil {
 		return err
 	}
 	if !p.packageHasUnits() {
-		own, err := unitFiles(p.program)
+		own, err := unitFiles(p.binaryPath)
 		if err != nil {
 			return err
 		}
 		files = append(own, files...)
 	}
-	if err := p.putUnits(ctx, files, p.Server.Unit, SidecarUnit, service.FinishUnit); err != nil {
+	if err := p.planUnitFiles(ctx, files, p.Server.Unit, SidecarUnit, service.FinishUnit); err != nil {
 		return err
 	}
 	if state, _ := p.Run(ctx, "systemctl", "is-enabled", service.FinishUnit); strings.TrimSpace(state) != "enabled" {
-		p.command("systemctl", "enable", service.FinishUnit)
+		p.addCommand("systemctl", "enable", service.FinishUnit)
 	}
 	return nil
 }
 
 // packageHasUnits reports whether a package has installed the units under a prefix that systemd searches.
 func (p *planner) packageHasUnits() bool {
-	prefix := strings.TrimSuffix(p.program, "/bin/resilver")
+	prefix := strings.TrimSuffix(p.binaryPath, "/bin/resilver")
 	return p.packaged && slices.Contains([]string{"/usr", "/usr/local"}, prefix)
 }
 
-// putUnits writes units and drop-ins. It reloads systemd if one has changed, now or in an interrupted installation.
-func (p *planner) putUnits(ctx context.Context, files []file, affectedUnits ...string) error {
+// planUnitFiles writes units and drop-ins. It reloads systemd if one has changed, now or in an interrupted installation.
+func (p *planner) planUnitFiles(ctx context.Context, files []file, affectedUnits ...string) error {
 	reload := false
 	for _, f := range files {
-		changed, err := p.put(f, "")
+		changed, err := p.planWrite(f, "")
 		if err != nil {
 			return err
 		}
 		reload = reload || changed
-		p.renew = p.renew || changed && strings.Contains(f.path, SidecarUnit)
+		p.restartSidecar = p.restartSidecar || changed && strings.Contains(f.path, SidecarUnit)
 	}
 
 	stale, _ := p.Run(ctx, append([]string{"systemctl", "show", "--property=NeedDaemonReload", "--value"}, affectedUnits...)...)
 	if reload || strings.Contains(stale, "yes") {
-		p.command("systemctl", "daemon-reload")
+		p.addCommand("systemctl", "daemon-reload")
 	}
 	return nil
 }
@@ -70,13 +70,13 @@ func (p *planner) planSidecar(ctx context.Context) error {
 	active := strings.TrimSpace(state) == "active"
 
 	if !active || !p.sidecarEnabled(ctx) {
-		p.command("systemctl", "enable", "--now", SidecarUnit)
+		p.addCommand("systemctl", "enable", "--now", SidecarUnit)
 	}
-	if active && p.renew {
-		if err := p.idle(ctx); err != nil {
+	if active && p.restartSidecar {
+		if err := p.refuseWhileBusy(ctx); err != nil {
 			return err
 		}
-		p.command("systemctl", "restart", SidecarUnit)
+		p.addCommand("systemctl", "restart", SidecarUnit)
 	}
 	return nil
 }
@@ -86,8 +86,8 @@ func (m Machine) sidecarEnabled(ctx context.Context) bool {
 	return strings.TrimSpace(enabled) == "enabled"
 }
 
-// idle refuses to restart the sidecar, or to close its connections, during a clone or a restart of mysqld.
-func (p *planner) idle(ctx context.Context) error {
+// refuseWhileBusy refuses to restart the sidecar, or to close its connections, during a clone or a restart of mysqld.
+func (p *planner) refuseWhileBusy(ctx context.Context) error {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
 	if _, is := errors.AsType[*admin.UnreachableError](err); is {
 		return nil

@@ -15,9 +15,9 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// pageVariable names a port at which the container's host sees the status page as if it were in
-// the container. It is not the sidecar's own, which users publish to load balancers: where Docker
-// passes strangers on by a proxy, these come from the host's address, too.
+// pageVariable names a port on which the container's host sees the status page as a client inside the container would.
+// It is separate from the sidecar's port, which users publish to load balancers. If Docker forwards that port through a
+// proxy, remote clients also appear to come from the host's address.
 const pageVariable = "RESILVER_PAGE_PORT"
 
 // listenForHost opens that port; nil where none is asked for, or there is no page.
@@ -42,19 +42,19 @@ func tunnel(ctx context.Context, l net.Listener, to string, hosts func() []netip
 	for ctx.Err() == nil {
 		conn, err := l.Accept()
 		if err != nil {
-			_ = retry.Wait(ctx, lookPace)
+			_ = retry.Wait(ctx, pollInterval)
 			continue
 		}
 		if from, is := conn.RemoteAddr().(*net.TCPAddr); !is || !slices.Contains(hosts(), from.AddrPort().Addr().Unmap()) {
 			_ = conn.Close()
 			continue
 		}
-		open.Go(func() { pass(ctx, conn, to) })
+		open.Go(func() { proxyConnection(ctx, conn, to) })
 	}
 }
 
-// pass lasts until either side has ended; the sidecar bounds how many do, and how long.
-func pass(ctx context.Context, outer net.Conn, to string) {
+// proxyConnection lasts until either side has ended; the sidecar bounds how many do, and how long.
+func proxyConnection(ctx context.Context, outer net.Conn, to string) {
 	inner, err := (&net.Dialer{}).DialContext(ctx, "tcp", to) // 0.0.0.0 is reached by loopback
 	if err != nil {
 		_ = outer.Close()
@@ -69,9 +69,9 @@ func pass(ctx context.Context, outer net.Conn, to string) {
 	asks.Wait()
 }
 
-// gateways are the host's addresses in the container's networks: what it publishes on its
+// hostAddresses are the host's addresses in the container's networks: what it publishes on its
 // loopback comes from there. They are read each time, as a container may be given other networks.
-func gateways() []netip.Addr {
+func hostAddresses() []netip.Addr {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return nil

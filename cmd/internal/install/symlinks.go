@@ -13,19 +13,19 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// maxLinks are followed in one path, as by the kernel.
-const maxLinks = 40
+// maxSymlinks is how many symlinks are followed in one path. The kernel has the same limit.
+const maxSymlinks = 40
 
 // RealPath is where a path leads, whose end need not exist. It refuses a link that another user
 // may have made: mysqld's would have root read, write or give away whatever it names.
-func RealPath(path string) (string, error) { return realPath(path, new(maxLinks)) }
+func RealPath(path string) (string, error) { return resolveSymlinks(path, new(maxSymlinks)) }
 
-func realPath(path string, links *int) (string, error) {
+func resolveSymlinks(path string, links *int) (string, error) {
 	dir, name := filepath.Split(strings.TrimRight(path, "/"))
 	if name == "" {
 		return filepath.Abs(path)
 	}
-	dir, err := realPath(dir, links)
+	dir, err := resolveSymlinks(dir, links)
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +36,7 @@ func realPath(path string, links *int) (string, error) {
 		return path, nil
 	case err != nil:
 		return "", err
-	case !trusted(info) && othersWrite(dir):
+	case !hasTrustedOwner(info) && isWritableByOthers(dir):
 		return "", fmt.Errorf("%s is a symlink owned by user %d, which resilver does not follow as root: remove it, or make root its owner with `chown --no-dereference`", path, ownerOf(info))
 	}
 	if *links--; *links < 0 {
@@ -49,20 +49,22 @@ func realPath(path string, links *int) (string, error) {
 	if !filepath.IsAbs(to) {
 		to = dir + "/" + to // not cleaned: .. counts from where a link leads
 	}
-	return realPath(to, links)
+	return resolveSymlinks(to, links)
 }
 
-func trusted(info fs.FileInfo) bool { return ownerOf(info) == 0 || int(ownerOf(info)) == os.Geteuid() }
+func hasTrustedOwner(info fs.FileInfo) bool {
+	return ownerOf(info) == 0 || int(ownerOf(info)) == os.Geteuid()
+}
 
-// othersWrite says that another user may make names in dir.
-func othersWrite(dir string) bool {
+// isWritableByOthers reports whether a user other than root and the current one may create entries in dir.
+func isWritableByOthers(dir string) bool {
 	info, err := os.Stat(dir)
-	return err != nil || !trusted(info) || info.Mode()&0o022 != 0
+	return err != nil || !hasTrustedOwner(info) || info.Mode()&0o022 != 0
 }
 
-// openOptions opens an option file, which may lie where mysqld's user can write: a pipe is not
+// openOptionFile opens an option file, which may lie where mysqld's user can write: a pipe is not
 // waited for, and a file with a second name there may be one that this user cannot read or write.
-func openOptions(path string, flag int) (*os.File, error) {
+func openOptionFile(path string, flag int) (*os.File, error) {
 	path, err := RealPath(path)
 	if err != nil {
 		return nil, err
@@ -73,19 +75,20 @@ func openOptions(path string, flag int) (*os.File, error) {
 	}
 	defer dir.Close()
 	if info, err := dir.Stat(filepath.Base(path)); err == nil && !info.IsFile() {
-		return nil, fmt.Errorf(notPlain, path)
+		return nil, fmt.Errorf(notRegularFileFormat, path)
 	}
 	f, info, err := dir.OpenAny(filepath.Base(path), flag)
-	if err == nil && info.Nlink != 1 && othersWrite(dir.Path) {
-		return nil, errors.Join(fmt.Errorf(notPlain, path), f.Close())
+	if err == nil && info.Nlink != 1 && isWritableByOthers(dir.Path) {
+		return nil, errors.Join(fmt.Errorf(notRegularFileFormat, path), f.Close())
 	}
 	return f, err
 }
 
-const notPlain = "%s is not a regular file, or has several hard links: replace it with a regular file, then retry"
+const notRegularFileFormat = "%s is not a regular file, or has several hard links: replace it with a regular file, then retry"
 
-func readOptions(path string) ([]byte, error) {
-	f, err := openOptions(path, os.O_RDONLY)
+// readOptionFile reads an option file with the precautions of openOptionFile.
+func readOptionFile(path string) ([]byte, error) {
+	f, err := openOptionFile(path, os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}

@@ -17,21 +17,21 @@ import (
 	"resilver/watchdog/state"
 )
 
-// asked is a sidecar that says what a waiting server is to be.
-type asked struct {
+// fakeSidecar is a sidecar that assigns a role to a waiting node.
+type fakeSidecar struct {
 	admin.Daemon
-	role   state.Role
-	before func() // it answers
+	role         state.Role
+	beforeAnswer func() // it answers
 }
 
-func (a asked) Status(context.Context) (admin.Status, error) {
-	a.before()
+func (a fakeSidecar) Status(context.Context) (admin.Status, error) {
+	a.beforeAnswer()
 	return admin.Status{FirstStart: &policy.FirstStart{Role: a.role, Reason: "as the test says"}}, nil
 }
 
-// TestDataPutIntoAWaitingVolume: whenever a user puts data into the volume of a node that
-// waits for some, they stay as they are, and no other node hears that there are none.
-func TestDataPutIntoAWaitingVolume(t *testing.T) {
+// TestDataCopiedIntoWaitingVolumeIsPreserved copies data into the volume of a waiting node at various moments. The data
+// must stay unchanged, and the node must stop reporting that it is empty.
+func TestDataCopiedIntoWaitingVolumeIsPreserved(t *testing.T) {
 	const later = `echo old > "$dir/../ibdata1"; mkdir "$dir/../mysql"`
 	for name, c := range map[string]struct {
 		marked, meanwhile bool   // put there as a rebuild keeps it; while the sidecar is asked
@@ -54,15 +54,15 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 			n := &node{cfg: config.Default(), environ: func(string) string { return "none" }, server: &server{flavor: flavorMariaDB,
 				datadir: filepath.Join(dir, "data"), CommandLine: sandbox.CommandLine{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}}
-			n.o.Logger = slog.New(slog.DiscardHandler)
+			n.opts.Logger = slog.New(slog.DiscardHandler)
 			n.cfg.StateDir, n.cfg.Admin.Socket = filepath.Join(dir, "state"), filepath.Join(dir, "s")
-			put(t, dir, "state/", "data/")
-			if err := n.firstPhase(); err != nil || !boot.AwaitsFirstStart(n.cfg.StateDir) {
+			createFiles(t, dir, "state/", "data/")
+			if err := n.recordStartPhase(); err != nil || !boot.AwaitsFirstStart(n.cfg.StateDir) {
 				t.Fatalf("an empty volume does not wait: %v", err)
 			}
 			ibdata := filepath.Join(n.server.datadir, "ibdata1")
 			arrive := func() {
-				put(t, n.server.datadir, "mysql/")
+				createFiles(t, n.server.datadir, "mysql/")
 				if err := os.WriteFile(ibdata, []byte("old\n"), 0o600); err != nil {
 					t.Error(err)
 				}
@@ -72,11 +72,11 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 				if err := datadir.MarkNoStart(n.server.datadir, "kept by a rebuild"); err != nil {
 					t.Fatal(err)
 				}
-				if err := n.firstPhase(); err != nil {
+				if err := n.recordStartPhase(); err != nil {
 					t.Error(err)
 				}
 			}
-			sidecar, err := admin.Listen(admin.Options{Socket: n.cfg.Admin.Socket, Logger: n.o.Logger, Daemon: asked{role: c.role, before: func() {
+			sidecar, err := admin.Listen(admin.Options{Socket: n.cfg.Admin.Socket, Logger: n.opts.Logger, Daemon: fakeSidecar{role: c.role, beforeAnswer: func() {
 				if c.meanwhile {
 					arrive()
 				}
@@ -88,7 +88,7 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 			defer cancel()
 			served := make(chan error, 1)
 			go func() { served <- sidecar.Serve(ctx) }()
-			started := n.firstStart(ctx)
+			started := n.runFirstStart(ctx)
 			cancel()
 			if err := <-served; err != nil {
 				t.Error(err)
@@ -102,10 +102,10 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 			if !c.marked && started == nil {
 				t.Error("a server is started on data that may not be complete yet")
 			}
-			if err := n.firstPhase(); err != nil {
+			if err := n.recordStartPhase(); err != nil {
 				t.Errorf("the next start: %v", err)
 			}
-			if has, _, err := contentsOf(n.server.datadir); has != hasData || err != nil {
+			if has, _, err := inspectVolume(n.server.datadir); has != hasData || err != nil {
 				t.Errorf("the datadir counts as %s, %v", has, err)
 			}
 		})

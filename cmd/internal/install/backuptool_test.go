@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestPackages: the tool that copies MariaDB's data is named with the command that brings
-// it, and stops nobody but an empty server.
-func TestPackages(t *testing.T) {
+// TestMissingBackupToolIsReported checks that the message has the command that installs mariadb-backup, and that only
+// provisioning an empty server is refused.
+func TestMissingBackupToolIsReported(t *testing.T) {
 	root := t.TempDir()
 	put := func(names ...string) {
 		t.Helper()
@@ -23,10 +23,10 @@ func TestPackages(t *testing.T) {
 		}
 	}
 	planned := func(empty bool) ([]string, error) {
-		s := &Server{bare: empty}
+		s := &Server{isNewReplica: empty}
 		s.Observation.Flavor = "mariadb"
 		p := &planner{Options: Options{Machine: Machine{Root: root}, Server: s, Provision: true}}
-		err := p.packages(t.Context())
+		err := p.refuseMissingBackupTool(t.Context())
 		return p.Notes, err
 	}
 	for _, c := range []struct{ has, want string }{{"true", "install the package mariadb-backup"}, {"dnf", "`sudo dnf install mariadb-backup`"}, {"apt-get", "`sudo apt-get install mariadb-backup`"}} {

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestPlantedOptionFiles: what mysqld's user has put in the place of an option file is neither copied,
-// written through nor waited for. Root's own links, as Debian's my.cnf, are followed.
-func TestPlantedOptionFiles(t *testing.T) {
+// TestUntrustedOptionFilesAreRefused checks that a link or pipe that mysqld's user has put in place of an option file
+// is not copied or written through, and does not block. Root's own symlinks, such as Debian's my.cnf, are followed.
+func TestUntrustedOptionFilesAreRefused(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	text := "!includedir " + dir + "\n"
@@ -32,7 +32,7 @@ func TestPlantedOptionFiles(t *testing.T) {
 		if err := (Machine{}).appendLine(at(name), "# "+name); (err == nil) != want {
 			t.Errorf("a line for %s: %v", name, err)
 		}
-		if dirs := included(at(name), 0); (len(dirs) > 0) != (name != "pipe" && name != "loop") {
+		if dirs := includedDirs(at(name), 0); (len(dirs) > 0) != (name != "pipe" && name != "loop") {
 			t.Errorf("%s includes %q", name, dirs)
 		}
 	}

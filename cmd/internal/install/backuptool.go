@@ -7,12 +7,12 @@ import (
 	"resilver/healing/clone/tool"
 )
 
-// sidecarPath is where a sidecar that systemd has started looks for programs.
+// sidecarPath is the PATH of a sidecar that systemd has started.
 var sidecarPath = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"}
 
-// packages checks for mariadb-backup, which MariaDB's server package does not include.
-func (p *planner) packages(context.Context) error {
-	if !p.Server.mariadb() {
+// refuseMissingBackupTool checks for mariadb-backup, which MariaDB's server package does not include.
+func (p *planner) refuseMissingBackupTool(context.Context) error {
+	if !p.Server.isMariaDB() {
 		return nil
 	}
 	if p.hasTool(tool.Mariabackup) {
@@ -26,7 +26,7 @@ func (p *planner) packages(context.Context) error {
 	case p.exists("/usr/bin/dnf"):
 		cure = "run `sudo dnf install " + name + "`"
 	}
-	return p.cloneObstacle(fmt.Errorf("%s is missing. Fix: %s", name, cure))
+	return p.reportCloneObstacle(fmt.Errorf("%s is missing. Fix: %s", name, cure))
 }
 
 // hasTool reports whether the sidecar will find a backup tool.

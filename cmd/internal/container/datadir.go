@@ -20,10 +20,10 @@ import (
 // it is whole, and is moved from there entry by entry: a volume cannot be exchanged. The
 // schema mysql comes last, by which everybody knows a datadir that has data.
 const (
-	halfMade   = ".resilver-first.half"
-	wholeMade  = ".resilver-first"
-	systemName = "mysql"
-	makeLimit  = 10 * time.Minute
+	partialDirName    = ".resilver-first.half"
+	completeDirName   = ".resilver-first"
+	systemSchema      = "mysql"
+	initializeTimeout = 10 * time.Minute
 )
 
 // volumeState is what a volume holds.
@@ -36,8 +36,8 @@ const (
 	foreignData volumeState = "something else"
 )
 
-// contentsOf looks at a datadir. What is no data of a server, and is not ours, is named.
-func contentsOf(dir string) (_ volumeState, names string, err error) {
+// inspectVolume looks at a datadir. What is no data of a server, and is not ours, is named.
+func inspectVolume(dir string) (_ volumeState, names string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return noData, "", nil
@@ -49,12 +49,12 @@ func contentsOf(dir string) (_ volumeState, names string, err error) {
 	for _, e := range entries {
 		all = append(all, e.Name())
 	}
-	other := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return name == "lost+found" || name == halfMade })
-	made, err := entriesOf(filepath.Join(dir, wholeMade))
+	other := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return name == "lost+found" || name == partialDirName })
+	made, err := readDirNoFollow(filepath.Join(dir, completeDirName))
 	switch {
 	case err == nil && !slices.ContainsFunc(made, func(e fs.DirEntry) bool { return slices.Contains(all, e.Name()) }):
 		return noData, "", nil // it is still on its way, and nobody has put other data there
-	case slices.Contains(all, systemName):
+	case slices.Contains(all, systemSchema):
 		return hasData, "", nil
 	case len(other) > 0:
 		return foreignData, strings.Join(other[:min(len(other), 5)], ", "), nil
@@ -62,8 +62,9 @@ func contentsOf(dir string) (_ volumeState, names string, err error) {
 	return noData, "", nil
 }
 
-// entriesOf lists a directory in the datadir, in whose place the server's user may have put a link.
-func entriesOf(path string) ([]fs.DirEntry, error) {
+// readDirNoFollow lists a directory inside the datadir. It does not follow a symlink, which mysqld's user could have
+// put in its place.
+func readDirNoFollow(path string) ([]fs.DirEntry, error) {
 	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return nil, err
@@ -72,20 +73,20 @@ func entriesOf(path string) ([]fs.DirEntry, error) {
 	return dir.ReadDir(-1)
 }
 
-// makeData makes a datadir without any data of users in it, or finishes one that an earlier
+// createDatadir makes a datadir without any data of users in it, or finishes one that an earlier
 // process has begun.
-func (n *node) makeData(ctx context.Context) error {
+func (n *node) createDatadir(ctx context.Context) error {
 	s := n.server
-	half, whole := filepath.Join(s.datadir, halfMade), filepath.Join(s.datadir, wholeMade)
+	half, whole := filepath.Join(s.datadir, partialDirName), filepath.Join(s.datadir, completeDirName)
 	if _, err := os.Lstat(whole); errors.Is(err, fs.ErrNotExist) {
 		if err := os.RemoveAll(half); err != nil {
 			return err
 		}
-		if err := s.initialise(ctx, half); err != nil {
+		if err := s.initializeDatadir(ctx, half); err != nil {
 			return fmt.Errorf("initialize a new datadir: %w", err)
 		}
 	}
-	if err := n.stillEmpty(); err != nil { // making it may take minutes
+	if err := n.checkStillEmpty(); err != nil { // making it may take minutes
 		return errors.Join(err, os.RemoveAll(half))
 	}
 	if err := os.Rename(half, whole); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -94,25 +95,25 @@ func (n *node) makeData(ctx context.Context) error {
 	return moveEntries(whole, s.datadir)
 }
 
-// initialise runs the server's own way to make a datadir.
-func (s *server) initialise(ctx context.Context, dir string) error {
-	argv := slices.Concat(s.Prefix, s.Args, s.own, []string{"--initialize-insecure", "--datadir=" + dir})
+// initializeDatadir runs the server's own way to make a datadir.
+func (s *server) initializeDatadir(ctx context.Context, dir string) error {
+	argv := slices.Concat(s.Prefix, s.Args, s.addedOptions, []string{"--initialize-insecure", "--datadir=" + dir})
 	if s.flavor == flavorMariaDB {
 		argv = []string{"mariadb-install-db", "--datadir=" + dir, "--skip-test-db", "--skip-name-resolve", "--skip-log-bin", "--auth-root-authentication-method=socket"}
 	}
-	_, err := tool.Command{Argv: argv, UID: s.UID, GID: s.GID}.Output(ctx, makeLimit)
+	_, err := tool.Command{Argv: argv, UID: s.UID, GID: s.GID}.Output(ctx, initializeTimeout)
 	return err
 }
 
 // moveEntries moves what one directory has into another, the system schema last. Done again
 // it goes on.
 func moveEntries(from, to string) error {
-	entries, err := entriesOf(from)
+	entries, err := readDirNoFollow(from)
 	if err != nil {
 		return err
 	}
 	slices.SortStableFunc(entries, func(a, b fs.DirEntry) int {
-		return last(a.Name()) - last(b.Name())
+		return moveOrder(a.Name()) - moveOrder(b.Name())
 	})
 	for _, e := range entries {
 		if err := os.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
@@ -122,8 +123,8 @@ func moveEntries(from, to string) error {
 	return errors.Join(os.Remove(from), statedir.Sync(to))
 }
 
-func last(name string) int {
-	if name == systemName {
+func moveOrder(name string) int {
+	if name == systemSchema {
 		return 1
 	}
 	return 0
