@@ -14,54 +14,76 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// accountStatements are the statements that the server itself runs at each start, so that no password
-// of an administrator is needed. They are of this server alone, and change nothing where all
-// is there. A server that is to get a copy has nothing but what it needs for that. Only the
-// first primary makes the replication account; from then on the sidecar keeps it, see package
-// accounts.
+// accountStatements returns the SQL that mysqld runs at each start to create resilver's accounts, so that no
+// administrator's password is needed. The statements for the sidecar's and the donor's account bypass the binary log,
+// and change nothing if the accounts exist. A server that awaits a clone gets only what it needs for that.
+//
+// Only the first primary creates the replication account. The sidecar maintains it afterwards; see package accounts.
 func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ envLookup) ([]string, error) {
-	who := install.Accounts{Flavor: s.flavor, Version: s.version, Sidecar: "root", Mysqld: mysqlUser}
-	if cfg.MySQL.PasswordFile != "" {
-		var err error
-		if who.Password, err = secret.FromFile(cfg.MySQL.PasswordFile); err != nil {
-			return nil, err
-		}
+	statements, err := s.localAccountStatements(cfg, phase)
+	if err != nil {
+		return nil, err
 	}
-	out := []string{"SET SESSION sql_log_bin=0", "SET SESSION sql_mode=''"} // in which \ is an escape
-	own := who.SidecarGrants(cfg)
-	own.ManageAccounts = phase != boot.PhaseJoining
-	for _, of := range []mysql.GrantsOptions{own, who.DonorGrants(cfg)} {
-		statements, err := mysql.Grants(of)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, statements...)
-	}
+
 	ownsReplicationAccount := cfg.MySQL.Replication.User == clustersecret.ReplicationUser
 	if ownsReplicationAccount { // an earlier release may have created it
-		out = append(out, mysql.PasswordExpiry{User: clustersecret.ReplicationUser, Host: "%"}.NeverExpireSQL())
+		statements = append(statements, mysql.PasswordExpiry{User: clustersecret.ReplicationUser, Host: "%"}.NeverExpireSQL())
 	}
 	if !phase.IsFirstPrimary() {
-		return mysql.AllowPasswordHashes(out), nil
+		return mysql.AllowPasswordHashes(statements), nil
 	}
-	out = append(out, "SET SESSION sql_log_bin=1") // a server that has executed nothing is no donor
+
+	// The remaining statements are logged, because a server that has executed no transaction cannot be a donor.
+	statements = append(statements, "SET SESSION sql_log_bin=1")
 	if ownsReplicationAccount {
 		password, err := secret.FromFile(cfg.MySQL.Replication.PasswordFile)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, s.replicationAccountStatements(password)...)
+		statements = append(statements, s.replicationAccountStatements(password)...)
 	}
+
 	if phase == boot.PhaseBootstrapped && findEntrypoint(environ) == "" {
-		first, err := initialAccountStatements(s.flavor, environ)
-		return mysql.AllowPasswordHashes(append(out, first...)), err
+		initial, err := initialAccountStatements(s.flavor, environ)
+		return mysql.AllowPasswordHashes(append(statements, initial...)), err
 	}
-	return mysql.AllowPasswordHashes(out), nil
+	return mysql.AllowPasswordHashes(statements), nil
 }
 
-// replicationAccountStatements returns the statements that create it. A script cannot react to validate_password, so MySQL gets
-// a hash. The exception is a server with another default plugin, whose replicas may lack the TLS that
-// caching_sha2_password needs.
+// localAccountStatements returns the SQL that disables the binary log for the session, and creates the sidecar's and
+// the donor's account.
+func (s *server) localAccountStatements(cfg *config.Config, phase boot.Phase) ([]string, error) {
+	accounts := install.Accounts{
+		Flavor:  s.flavor,
+		Version: s.version,
+		Sidecar: "root",
+		Mysqld:  mysqlUser,
+	}
+	if cfg.MySQL.PasswordFile != "" {
+		password, err := secret.FromFile(cfg.MySQL.PasswordFile)
+		if err != nil {
+			return nil, err
+		}
+		accounts.Password = password
+	}
+	sidecarAccount := accounts.SidecarGrants(cfg)
+	sidecarAccount.ManageAccounts = phase != boot.PhaseJoining
+
+	// The empty sql_mode makes sure that a backslash is an escape character.
+	statements := []string{"SET SESSION sql_log_bin=0", "SET SESSION sql_mode=''"}
+	for _, account := range []mysql.GrantsOptions{sidecarAccount, accounts.DonorGrants(cfg)} {
+		grants, err := mysql.Grants(account)
+		if err != nil {
+			return nil, err
+		}
+		statements = append(statements, grants...)
+	}
+	return statements, nil
+}
+
+// replicationAccountStatements returns the SQL that creates the replication account. An init script cannot react to a
+// refusal by validate_password, so MySQL gets a password hash. The exception is a server with another default plugin,
+// whose replicas may lack the TLS that caching_sha2_password needs.
 func (s *server) replicationAccountStatements(password secret.Secret) []string {
 	if s.flavor == flavorMySQL && !s.otherAuthPlugin {
 		return mysql.CreateReplicationAccountByHashSQL(clustersecret.ReplicationUser, password)
@@ -69,40 +91,46 @@ func (s *server) replicationAccountStatements(password secret.Secret) []string {
 	return mysql.CreateReplicationAccountSQL(s.flavor, clustersecret.ReplicationUser, password)
 }
 
-// initialAccountStatements are what images usually make at a first start, for those that do not: by the
-// variables that all of them know.
-func initialAccountStatements(flavor string, environ envLookup) (out []string, err error) {
-	value := map[string]string{}
+// initialAccountStatements returns the SQL that an image's entrypoint normally runs at the first start, for images that
+// have no entrypoint. It supports the MARIADB_ and MYSQL_ variables that all images have in common.
+func initialAccountStatements(flavor string, environ envLookup) (statements []string, err error) {
+	values := map[string]string{}
 	for _, name := range []string{"ROOT_PASSWORD", "DATABASE", "USER", "PASSWORD"} {
 		for _, prefix := range []string{"MARIADB_", "MYSQL_"} {
-			text, err := readVariableOrFile(environ, prefix+name)
+			value, err := readVariableOrFile(environ, prefix+name)
 			if err != nil {
 				return nil, err
 			}
-			if value[name] == "" {
-				value[name] = text
+			if values[name] == "" {
+				values[name] = value
 			}
 		}
 	}
-	switch {
-	case value["ROOT_PASSWORD"] != "":
-		out = append(out, "ALTER USER root@localhost"+mysql.IdentifiedClause(flavor, secret.New(value["ROOT_PASSWORD"])))
-	case flavor == flavorMySQL: // nobody but the container's root
-		out = append(out, "ALTER USER root@localhost IDENTIFIED WITH auth_socket")
+
+	switch rootPassword := values["ROOT_PASSWORD"]; {
+	case rootPassword != "":
+		statements = append(statements, "ALTER USER root@localhost"+mysql.IdentifiedClause(flavor, secret.New(rootPassword)))
+	case flavor == flavorMySQL: // only the container's root user may log in
+		statements = append(statements, "ALTER USER root@localhost IDENTIFIED WITH auth_socket")
 	}
-	if value["DATABASE"] != "" {
-		out = append(out, "CREATE DATABASE IF NOT EXISTS "+quote.Identifier(value["DATABASE"]))
+
+	database := values["DATABASE"]
+	if database != "" {
+		statements = append(statements, "CREATE DATABASE IF NOT EXISTS "+quote.Identifier(database))
 	}
-	if value["USER"] != "" && value["PASSWORD"] != "" {
-		out = append(out, mysql.CreateAccountSQL(flavor, value["USER"], secret.New(value["PASSWORD"]))...)
-		if value["DATABASE"] != "" {
-			out = append(out, "GRANT ALL ON "+quote.Identifier(strings.ReplaceAll(value["DATABASE"], "_", `\_`))+".* TO "+quote.Literal(value["USER"])+"@'%'")
+
+	user, password := values["USER"], values["PASSWORD"]
+	if user != "" && password != "" {
+		statements = append(statements, mysql.CreateAccountSQL(flavor, user, secret.New(password))...)
+		if database != "" {
+			pattern := strings.ReplaceAll(database, "_", `\_`) // an underscore is a wildcard in GRANT
+			statements = append(statements, "GRANT ALL ON "+quote.Identifier(pattern)+".* TO "+quote.Literal(user)+"@'%'")
 		}
 	}
-	return out, nil
+	return statements, nil
 }
 
-// joinStatements has the statements a line each, as the server reads them.
+// joinStatements joins the statements into a script with one statement per line, as mysqld's init file requires.
 func joinStatements(statements []string) (string, error) {
 	if slices.ContainsFunc(statements, func(statement string) bool { return strings.Contains(statement, "\n") }) {
 		return "", errors.New("an account name or password contains a line break")

@@ -44,7 +44,7 @@ type accountCluster struct {
 	nodes           []*accountNode
 	secretVersion   atomic.Int32
 	secretHasQuorum atomic.Bool
-	quorumChecks    atomic.Int32 // how often Agreed was
+	quorumChecks    atomic.Int32 // how often SecretHasQuorum was called
 	log             sharedLog
 }
 
@@ -100,7 +100,7 @@ func newAccountCluster(t *testing.T, engine string) *accountCluster {
 	c.Cluster, err = lab.Up(t.Context(), lab.Options{Engine: engine, Dir: dir, PoolMB: 16, Out: t.Output()})
 	must(t, err)
 	t.Logf("servers: %s", c.Version())
-	t.Cleanup(func() { must(t, c.Close()); t.Logf("the keepers said:\n%s", &c.log) })
+	t.Cleanup(func() { must(t, c.Close()); t.Logf("the reconcilers logged:\n%s", &c.log) })
 	c.secretHasQuorum.Store(true)
 	for _, n := range c.Nodes {
 		c.nodes = append(c.nodes, c.setUpNode(n))
@@ -260,7 +260,7 @@ func (c *accountCluster) testAccountChangedOnReplicas() {
 	c.startReconcilers(c.nodes[1:]...)
 	c.awaitPending("is missing", c.nodes[1])
 	c.awaitPending("has a different password", c.nodes[2])
-	c.startReconcilers(c.nodes[0]) // which asks for them at once, and then rarely
+	c.startReconcilers(c.nodes[0]) // the primary checks the replicas' accounts at once, and rarely afterwards
 	c.awaitDesiredPassword()
 }
 
@@ -360,7 +360,7 @@ func (c *accountCluster) disconnectReplicas() {
 	c.waitUntil("the primary's account", func() (bool, string) { return c.login(c.nodes[0], c.desiredPasswords().Replication) == nil, "" })
 	ids, err := c.nodes[0].db.SessionsOf(c.t.Context(), clustersecret.ReplicationUser)
 	must(c.t, err)
-	must(c.t, c.nodes[0].db.KillSessions(c.t.Context(), ids)) // as its keeper would, ten seconds later
+	must(c.t, c.nodes[0].db.KillSessions(c.t.Context(), ids)) // as its reconciler would, ten seconds later
 }
 
 func (c *accountCluster) awaitStoredPassword(n *accountNode) {
@@ -447,7 +447,7 @@ func (c *accountCluster) testLockoutUnderSemiSync() {
 
 func (c *accountCluster) testNoPasswordIsLogged() {
 	if strings.Contains(c.log.String(), passwordPrefix) {
-		c.t.Error("a keeper has logged a password")
+		c.t.Error("a reconciler has logged a password")
 	}
 	for _, n := range c.nodes {
 		logs, err := n.Rows(c.t.Context(), "SHOW BINARY LOGS")

@@ -45,7 +45,8 @@ func RunArbiter(ctx context.Context, environ []string, run func(ring *clustersec
 	return run(ring, configPath)
 }
 
-// refusePasswords catches an arbiter that was defined by copying a data node's service, or that got its state volume.
+// refusePasswords refuses an arbiter that has a database password. That happens if its service was copied from a data
+// node's, or if it got a data node's state volume.
 func refusePasswords(environ []string) error {
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
@@ -71,9 +72,9 @@ func ArbiterCredential(environ []string, arbiter string) (string, error) {
 		return "", err
 	}
 
-	o, err := secretOptions(variables, "")
+	opts, err := secretOptions(variables, "")
 	if err != nil {
 		return "", err
 	}
-	return clustersecret.IssueCredential(o, arbiter)
+	return clustersecret.IssueCredential(opts, arbiter)
 }

@@ -21,13 +21,14 @@ import (
 // "none" means that there is no entrypoint.
 const entrypointVariable = "RESILVER_ENTRYPOINT"
 
-// findEntrypoint is the program of the image that makes a first datadir, with the accounts and
-// data that its variables ask for; empty where it has none.
-// It is run as root, and must read its _FILE variables before it becomes another user: they are root's alone.
+// findEntrypoint returns the path of the image's entrypoint, or "" if it has none. The entrypoint initializes the first
+// datadir with the accounts and data that the container's variables ask for. It is run as root, and must read its _FILE
+// variables before it switches to another user, because only root can read those files.
 func findEntrypoint(environ envLookup) string {
 	if path := environ(entrypointVariable); path != "" {
 		return strings.TrimSuffix(path, "none")
 	}
+
 	for _, name := range []string{"docker-entrypoint.sh", "/docker-entrypoint.sh", "/entrypoint.sh"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
@@ -36,54 +37,64 @@ func findEntrypoint(environ envLookup) string {
 	return ""
 }
 
-// bootstrapCluster makes the first data of the cluster.
+// bootstrapCluster initializes the datadir of the cluster's first primary, with the image's entrypoint if it has one.
 func (n *node) bootstrapCluster(ctx context.Context) error {
 	if err := n.claimEmptyDatadir(boot.PhaseBootstrapping); err != nil {
 		return err
 	}
-	make := n.createDatadir
+
+	var err error
 	if entrypoint := findEntrypoint(n.environ); entrypoint != "" {
-		make = func(ctx context.Context) error { return n.runEntrypoint(ctx, entrypoint) }
+		err = n.runEntrypoint(ctx, entrypoint)
+	} else {
+		err = n.createDatadir(ctx)
 	}
-	if err := make(ctx); err != nil {
+	if err != nil {
 		return err
 	}
+
 	return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseBootstrapped)
 }
 
-// runEntrypoint has the image make the data, and ends the server that its entrypoint becomes
-// then. Nobody reaches that one: its accounts are not complete.
-// It is run at no later start, so that what it would do then, as for MARIADB_AUTO_UPGRADE, is not done.
+// runEntrypoint lets the image's entrypoint initialize the datadir, and stops the mysqld that the entrypoint finally
+// executes. That mysqld runs without networking, because its accounts are not complete yet.
+//
+// The entrypoint is not run at later starts, so features such as MARIADB_AUTO_UPGRADE have no effect.
 func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 	s := n.server
 	args := slices.Concat([]string{filepath.Base(s.Prefix[0])}, s.Args, s.addedOptions, []string{"--skip-networking"})
-	if s.flavor == flavorMySQL { // Percona's entrypoint stays who it is, and mysqld refuses to be root
+	if s.flavor == flavorMySQL { // Percona's entrypoint does not switch users, and mysqld refuses to run as root
 		args = append(args, "--user="+mysqlUser)
 	}
+
 	cmd := exec.Command(entrypoint, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = n.opts.ServerEnviron, n.opts.Stdout, n.opts.Stderr
+	cmd.Env = n.opts.ServerEnviron
+	cmd.Stdout, cmd.Stderr = n.opts.Stdout, n.opts.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("run the image's entrypoint: %w", err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
+
 	for {
 		select {
-		case err := <-ended:
+		case err := <-exited:
 			if err == nil {
 				err = errors.New("exited before mysqld started")
 			}
 			return fmt.Errorf("the image's entrypoint %s: %w", entrypoint, err)
 		default:
 		}
+
 		if isRunningProgram(cmd.Process.Pid, s.Prefix[0]) && sandbox.ProbeSocket(ctx, s.socket) {
 			_ = cmd.Process.Signal(syscall.SIGTERM)
-			return <-ended
+			return <-exited
 		}
+
 		if err := retry.Wait(ctx, pollInterval); err != nil {
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM)
-			return errors.Join(err, <-ended)
+			return errors.Join(err, <-exited)
 		}
 	}
 }

@@ -16,28 +16,29 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// A new datadir is made in the first of these directories, gets the name of the second once
-// it is whole, and is moved from there entry by entry: a volume cannot be exchanged. The
-// schema mysql comes last, by which everybody knows a datadir that has data.
+// A volume cannot be renamed, so a new datadir is built inside it. It is initialized in partialDirName, renamed to
+// completeDirName when it is complete, and then moved up entry by entry. The system schema moves last, because its
+// presence is what marks a datadir as initialized.
 const (
-	partialDirName    = ".resilver-first.half"
-	completeDirName   = ".resilver-first"
-	systemSchema      = "mysql"
-	initializeTimeout = 10 * time.Minute
+	partialDirName  = ".resilver-first.half"
+	completeDirName = ".resilver-first"
+	systemSchema    = "mysql"
 )
 
-// volumeState is what a volume holds.
+const initializeTimeout = 10 * time.Minute
+
+// volumeState is what a data volume holds.
 type volumeState string
 
 const (
 	noData  volumeState = "nothing"
 	hasData volumeState = "data"
-	// foreignData are neither: a server must not make a new datadir among them.
+	// foreignData means files that are not a datadir. No new datadir may be created among them.
 	foreignData volumeState = "something else"
 )
 
-// inspectVolume looks at a datadir. What is no data of a server, and is not ours, is named.
-func inspectVolume(dir string) (_ volumeState, names string, err error) {
+// inspectVolume determines what the datadir holds. For foreignData it also returns the names of the first few entries.
+func inspectVolume(dir string) (_ volumeState, foreignNames string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return noData, "", nil
@@ -45,19 +46,25 @@ func inspectVolume(dir string) (_ volumeState, names string, err error) {
 	if err != nil {
 		return "", "", fmt.Errorf("read the datadir: %w", err)
 	}
-	var all []string
-	for _, e := range entries {
-		all = append(all, e.Name())
+
+	var names []string
+	for _, entry := range entries {
+		names = append(names, entry.Name())
 	}
-	other := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return name == "lost+found" || name == partialDirName })
-	made, err := readDirNoFollow(filepath.Join(dir, completeDirName))
-	switch {
-	case err == nil && !slices.ContainsFunc(made, func(e fs.DirEntry) bool { return slices.Contains(all, e.Name()) }):
-		return noData, "", nil // it is still on its way, and nobody has put other data there
-	case slices.Contains(all, systemSchema):
+
+	// A new datadir whose move was interrupted counts as no data, unless other data has taken the place of its entries.
+	unmoved, err := readDirNoFollow(filepath.Join(dir, completeDirName))
+	isTaken := func(entry fs.DirEntry) bool { return slices.Contains(names, entry.Name()) }
+	if err == nil && !slices.ContainsFunc(unmoved, isTaken) {
+		return noData, "", nil
+	}
+	if slices.Contains(names, systemSchema) {
 		return hasData, "", nil
-	case len(other) > 0:
-		return foreignData, strings.Join(other[:min(len(other), 5)], ", "), nil
+	}
+
+	foreign := slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" || name == partialDirName })
+	if len(foreign) > 0 {
+		return foreignData, strings.Join(foreign[:min(len(foreign), 5)], ", "), nil
 	}
 	return noData, "", nil
 }
@@ -73,40 +80,48 @@ func readDirNoFollow(path string) ([]fs.DirEntry, error) {
 	return dir.ReadDir(-1)
 }
 
-// createDatadir makes a datadir without any data of users in it, or finishes one that an earlier
-// process has begun.
+// createDatadir initializes a datadir without user data, or finishes the one that an interrupted process has begun.
 func (n *node) createDatadir(ctx context.Context) error {
 	s := n.server
-	half, whole := filepath.Join(s.datadir, partialDirName), filepath.Join(s.datadir, completeDirName)
-	if _, err := os.Lstat(whole); errors.Is(err, fs.ErrNotExist) {
-		if err := os.RemoveAll(half); err != nil {
+	partialDir := filepath.Join(s.datadir, partialDirName)
+	completeDir := filepath.Join(s.datadir, completeDirName)
+
+	if _, err := os.Lstat(completeDir); errors.Is(err, fs.ErrNotExist) {
+		if err := os.RemoveAll(partialDir); err != nil {
 			return err
 		}
-		if err := s.initializeDatadir(ctx, half); err != nil {
+		if err := s.initializeDatadir(ctx, partialDir); err != nil {
 			return fmt.Errorf("initialize a new datadir: %w", err)
 		}
 	}
-	if err := n.checkStillEmpty(); err != nil { // making it may take minutes
-		return errors.Join(err, os.RemoveAll(half))
+
+	// The initialization may take minutes, during which an operator may have copied data into the volume.
+	if err := n.checkStillEmpty(); err != nil {
+		return errors.Join(err, os.RemoveAll(partialDir))
 	}
-	if err := os.Rename(half, whole); err != nil && !errors.Is(err, fs.ErrNotExist) {
+
+	if err := os.Rename(partialDir, completeDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return moveEntries(whole, s.datadir)
+	return moveEntries(completeDir, s.datadir)
 }
 
-// initializeDatadir runs the server's own way to make a datadir.
+// initializeDatadir runs `mysqld --initialize-insecure` or mariadb-install-db on dir.
 func (s *server) initializeDatadir(ctx context.Context, dir string) error {
 	argv := slices.Concat(s.Prefix, s.Args, s.addedOptions, []string{"--initialize-insecure", "--datadir=" + dir})
 	if s.flavor == flavorMariaDB {
-		argv = []string{"mariadb-install-db", "--datadir=" + dir, "--skip-test-db", "--skip-name-resolve", "--skip-log-bin", "--auth-root-authentication-method=socket"}
+		argv = []string{
+			"mariadb-install-db", "--datadir=" + dir, "--skip-test-db", "--skip-name-resolve", "--skip-log-bin",
+			"--auth-root-authentication-method=socket",
+		}
 	}
+
 	_, err := tool.Command{Argv: argv, UID: s.UID, GID: s.GID}.Output(ctx, initializeTimeout)
 	return err
 }
 
-// moveEntries moves what one directory has into another, the system schema last. Done again
-// it goes on.
+// moveEntries moves all entries of one directory into another, the system schema last, and removes the emptied
+// directory. Calling it again resumes an interrupted move.
 func moveEntries(from, to string) error {
 	entries, err := readDirNoFollow(from)
 	if err != nil {
@@ -115,14 +130,16 @@ func moveEntries(from, to string) error {
 	slices.SortStableFunc(entries, func(a, b fs.DirEntry) int {
 		return moveOrder(a.Name()) - moveOrder(b.Name())
 	})
-	for _, e := range entries {
-		if err := os.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
+
+	for _, entry := range entries {
+		if err := os.Rename(filepath.Join(from, entry.Name()), filepath.Join(to, entry.Name())); err != nil {
 			return fmt.Errorf("move the new datadir into place: %w", err)
 		}
 	}
 	return errors.Join(os.Remove(from), statedir.Sync(to))
 }
 
+// moveOrder is the sort key that puts the system schema after all other entries.
 func moveOrder(name string) int {
 	if name == systemSchema {
 		return 1

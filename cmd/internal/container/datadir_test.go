@@ -31,12 +31,12 @@ func TestVolumeIsEmptyOnlyWithoutPossibleData(t *testing.T) {
 	}{
 		{nil, noData},
 		{[]string{"lost+found/", partialDirName + "/ibdata1"}, noData},
-		{[]string{completeDirName + "/mysql/", "ibdata1"}, noData},            // which are moved into their place
-		{[]string{completeDirName + "/mysql/", "mysql/", "ibdata1"}, hasData}, // somebody has put others there
+		{[]string{completeDirName + "/mysql/", "ibdata1"}, noData},            // an interrupted move
+		{[]string{completeDirName + "/mysql/", "mysql/", "ibdata1"}, hasData}, // other data was copied in meanwhile
 		{[]string{completeDirName + "/ibdata1", completeDirName + "/mysql/", "ibdata1", "shop/"}, foreignData},
 		{[]string{"mysql/", "ibdata1"}, hasData},
 		{[]string{"ibdata1"}, foreignData},
-		{[]string{".resilver/old/1/mysql/"}, foreignData}, // an exchange that was cut off, and its journal lost
+		{[]string{".resilver/old/1/mysql/"}, foreignData}, // an interrupted swap whose journal is lost
 		{[]string{"backup.tar"}, foreignData},
 	} {
 		dir := t.TempDir()

@@ -13,18 +13,20 @@ import (
 	"resilver/cmd/internal/install"
 )
 
-// prepareDirectories makes those that a read-only image, or a new volume, lacks, and gives the server
-// its own. A socket whose directory cannot be given moves to spare.
-func (n *node) prepareDirectories(spare string) error {
+// prepareDirectories creates the directories that a read-only image or a new volume lacks, and makes mysqld the owner of
+// those that it writes to. If mysqld cannot own its socket's directory, the socket moves to fallbackSocket.
+func (n *node) prepareDirectories(fallbackSocket string) error {
 	if err := os.MkdirAll(n.cfg.StateDir, 0o700); err != nil {
 		return fmt.Errorf("create state_dir: %w", err)
 	}
+
 	s := n.server
-	kept := []string{n.cfg.StateDir, filepath.Dir(n.cfg.Admin.Socket), runDir, "/tmp", "/var/tmp", "/var/log"}
-	if err := s.grantDirectory(s.datadir, 0o750, kept); err != nil {
+	protected := []string{n.cfg.StateDir, filepath.Dir(n.cfg.Admin.Socket), runDir, "/tmp", "/var/tmp", "/var/log"}
+	if err := s.grantDirectory(s.datadir, 0o750, protected); err != nil {
 		return fmt.Errorf("cannot make mysqld the owner of the datadir: %w; use a dedicated directory, such as --datadir=%s", err, defaultDatadir)
 	}
-	// Some file systems refuse these changes. mysqld may run there all the same, so neither stops the container.
+
+	// Some file systems refuse these changes. mysqld may still run there, so neither failure stops the container.
 	if err := s.takeOverData(); err != nil {
 		n.opts.Logger.Warn("cannot make mysqld the owner of the files in the datadir", "error", err)
 	}
@@ -32,61 +34,70 @@ func (n *node) prepareDirectories(spare string) error {
 		n.opts.Logger.Warn("the datadir is world-writable, so this node cannot be provisioned or rebuilt", "error", err,
 			"cure", "run `chmod o-w` on the directory that is mounted at "+s.datadir+", or use a named volume")
 	}
-	if err := n.prepareSocketDirectory(spare, kept); err != nil {
+
+	if err := n.prepareSocketDirectory(fallbackSocket, protected); err != nil {
 		return err
 	}
-	if err := s.preparePIDDirectory(kept); err != nil {
+	if err := s.preparePIDDirectory(protected); err != nil {
 		return fmt.Errorf("create the directory of mysqld's pid file: %w; use --pid-file with a directory in /run", err)
 	}
 	return nil
 }
 
 // preparePIDDirectory creates the directory of the pid file if it is missing. A tmpfs at /run hides the image's own.
-func (s *server) preparePIDDirectory(kept []string) error {
+func (s *server) preparePIDDirectory(protected []string) error {
 	dir := filepath.Dir(s.pidFile)
-	if _, err := os.Stat(dir); !filepath.IsAbs(dir) || !errors.Is(err, fs.ErrNotExist) {
+	_, err := os.Stat(dir)
+	if !filepath.IsAbs(dir) || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return s.grantDirectory(dir, 0o755, kept)
+	return s.grantDirectory(dir, 0o755, protected)
 }
 
-// prepareSocketDirectory lets mysqld create its socket, and moves the socket to spare if its directory is shared.
-func (n *node) prepareSocketDirectory(spare string, kept []string) error {
+// prepareSocketDirectory lets mysqld create its socket. It moves the socket to fallbackSocket if the configured
+// directory is shared.
+func (n *node) prepareSocketDirectory(fallbackSocket string, protected []string) error {
 	s := n.server
 	dir := filepath.Dir(s.socket)
 	if info, err := os.Stat(dir); err == nil && info.IsDir() && info.Mode()&0o002 != 0 {
-		return nil // as /tmp: it can make its socket there as it is
+		return nil // mysqld can already write to a world-writable directory such as /tmp
 	}
-	refused := s.grantDirectory(dir, 0o755, kept)
-	if refused == nil {
+	grantErr := s.grantDirectory(dir, 0o755, protected)
+	if grantErr == nil {
 		return nil
 	}
-	if err := s.grantDirectory(filepath.Dir(spare), 0o755, kept); err != nil {
-		return fmt.Errorf("cannot make mysqld the owner of the socket directory: %w; use --socket with a dedicated directory", refused)
+
+	if err := s.grantDirectory(filepath.Dir(fallbackSocket), 0o755, protected); err != nil {
+		return fmt.Errorf("cannot make mysqld the owner of the socket directory: %w; use --socket with a dedicated directory", grantErr)
 	}
-	linked := linkSocket(s.socket, spare)
-	n.opts.Logger.Warn("moved mysqld's socket because its directory is shared", "from", s.socket, "to", spare,
-		"reason", refused.Error(), "linked", linked == nil, "cure", "specify the new path with --socket")
-	s.socket, s.addedOptions = spare, append(s.addedOptions, "--socket="+spare)
+	linkErr := linkSocket(s.socket, fallbackSocket)
+	n.opts.Logger.Warn("moved mysqld's socket because its directory is shared", "from", s.socket, "to", fallbackSocket,
+		"reason", grantErr.Error(), "linked", linkErr == nil, "cure", "specify the new path with --socket")
+
+	s.socket = fallbackSocket
+	s.addedOptions = append(s.addedOptions, "--socket="+fallbackSocket)
 	return nil
 }
 
-// linkSocket has clients find the socket where it was named, also after a restart of the container.
-func linkSocket(named, socket string) error {
-	dir, err := install.RealPath(filepath.Dir(named))
+// linkSocket creates a symlink at the configured path of the socket, so that clients still find it there. It replaces
+// a socket or symlink that an earlier start of the container has left.
+func linkSocket(configuredPath, actualPath string) error {
+	dir, err := install.RealPath(filepath.Dir(configuredPath))
 	if err != nil {
 		return err
 	}
-	named = filepath.Join(dir, filepath.Base(named))
-	if info, err := os.Lstat(named); err == nil && info.Mode()&(fs.ModeSocket|fs.ModeSymlink) != 0 {
-		_ = os.Remove(named)
+
+	link := filepath.Join(dir, filepath.Base(configuredPath))
+	if info, err := os.Lstat(link); err == nil && info.Mode()&(fs.ModeSocket|fs.ModeSymlink) != 0 {
+		_ = os.Remove(link)
 	}
-	return os.Symlink(socket, named)
+	return os.Symlink(actualPath, link)
 }
 
-// grantDirectory makes a directory the server's. Its owner can replace whatever lies below, so it must
-// neither be nor lie above one of kept, nor hold what is another's.
-func (s *server) grantDirectory(dir string, mode fs.FileMode, kept []string) error {
+// grantDirectory creates dir if necessary, and makes mysqld's user its owner. An owner can replace everything below a
+// directory. So dir must not be or contain one of the protected paths, and unless it is a datadir, it must not hold
+// another user's files.
+func (s *server) grantDirectory(dir string, mode fs.FileMode, protected []string) error {
 	dir, err := install.RealPath(dir)
 	if err != nil {
 		return err
@@ -94,27 +105,35 @@ func (s *server) grantDirectory(dir string, mode fs.FileMode, kept []string) err
 	if info, err := os.Stat(dir); err == nil && s.owns(info) {
 		return nil
 	}
-	for _, other := range kept {
-		if real, err := filepath.EvalSymlinks(other); err == nil {
-			other = real
+
+	for _, path := range protected {
+		if resolved, err := filepath.EvalSymlinks(path); err == nil {
+			path = resolved
 		}
-		if strings.HasPrefix(other+"/", strings.TrimSuffix(dir, "/")+"/") {
-			return fmt.Errorf("owning %s would give it control of %s", dir, other)
+		if strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") {
+			return fmt.Errorf("owning %s would give it control of %s", dir, path)
 		}
 	}
+
 	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, mode); err != nil || os.Geteuid() != 0 {
+	if err := os.MkdirAll(dir, mode); err != nil {
 		return err
 	}
+	if os.Geteuid() != 0 { // only root can change the owner
+		return nil
+	}
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		if info, err := e.Info(); (err != nil || !s.owns(info)) && e.Name() != "lost+found" && !isDatadir(dir) {
-			return fmt.Errorf("%s contains %s, which mysqld does not own", dir, e.Name())
+	for _, entry := range entries {
+		info, err := entry.Info()
+		isForeign := err != nil || !s.owns(info)
+		if isForeign && entry.Name() != "lost+found" && !isDatadir(dir) {
+			return fmt.Errorf("%s contains %s, which mysqld does not own", dir, entry.Name())
 		}
 	}
 	return os.Lchown(dir, int(s.UID), int(s.GID))

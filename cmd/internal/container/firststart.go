@@ -25,56 +25,68 @@ const (
 	provisionRetryInterval = 10 * time.Second
 )
 
-// recordStartPhase notes how far the first start of this node is, by what its volume holds. The sidecar
-// tells the others, so that it must not run before.
+// recordStartPhase updates the saved first-start phase according to what the data volume holds. It must run before the
+// sidecar starts, because the sidecar reports the phase to the other nodes.
 func (n *node) recordStartPhase() error {
-	stateDir, dir := n.cfg.StateDir, n.server.datadir
+	stateDir, dataDir := n.cfg.StateDir, n.server.datadir
 	phase, err := boot.FirstStart(stateDir)
 	if err != nil {
 		return err
 	}
-	has, names, err := inspectVolume(dir)
-	rebuild, unread := journal.Load(stateDir)
-	switch {
-	case err != nil:
+	contents, foreignNames, err := inspectVolume(dataDir)
+	if err != nil {
 		return err
-	case rebuild != nil && has == noData:
-		return fmt.Errorf("%s is empty, but %s records a rebuild of that datadir: empty the state volume too", dir, stateDir)
-	case rebuild != nil, unread != nil, boot.StartGuard(stateDir, dir) != nil:
-		if phase.Undecided() { // else it would be taken for an empty one
+	}
+
+	rebuild, journalErr := journal.Load(stateDir)
+	if rebuild != nil && contents == noData {
+		return fmt.Errorf("%s is empty, but %s records a rebuild of that datadir: empty the state volume too", dataDir, stateDir)
+	}
+	if rebuild != nil || journalErr != nil || boot.StartGuard(stateDir, dataDir) != nil {
+		// The sidecar resumes the rebuild, and the start guard is checked again before mysqld starts.
+		if phase.Undecided() { // that phase would make the node count as empty
 			return boot.SaveFirstStart(stateDir, boot.PhaseNone)
 		}
-		return nil // the sidecar goes on with it, and whoever starts the server asks again
-	case has != noData && phase == boot.PhaseBootstrapping && findEntrypoint(n.environ) != "":
-		return fmt.Errorf("the first start of this server was interrupted (see its log), and its data is incomplete: remove the volume mounted at %s and start again; if you have since replaced the data, remove %s instead", dir, boot.FirstStartPath(stateDir))
-	case has == foreignData:
-		return fmt.Errorf("%s is not a datadir but contains %s, so it was not initialized: mount an empty volume or an existing datadir", dir, names)
-	case has == hasData && phase == boot.PhaseBootstrapping:
-		return boot.SaveFirstStart(stateDir, boot.PhaseBootstrapped) // they were complete when they got there
-	case has == hasData && (phase == boot.PhaseNone || phase.Undecided()): // somebody has put them there
-		return n.recordExistingData(phase)
-	case has == hasData:
 		return nil
 	}
-	return boot.SaveFirstStart(stateDir, boot.PhaseWaiting)
+
+	switch {
+	case contents == noData:
+		return boot.SaveFirstStart(stateDir, boot.PhaseWaiting)
+	case phase == boot.PhaseBootstrapping && findEntrypoint(n.environ) != "":
+		return fmt.Errorf("the first start of this server was interrupted (see its log), and its data is incomplete: remove the volume mounted at %s and start again; if you have since replaced the data, remove %s instead",
+			dataDir, boot.FirstStartPath(stateDir))
+	case contents == foreignData:
+		return fmt.Errorf("%s is not a datadir but contains %s, so it was not initialized: mount an empty volume or an existing datadir", dataDir, foreignNames)
+	case phase == boot.PhaseBootstrapping: // createDatadir moves only a complete datadir into place
+		return boot.SaveFirstStart(stateDir, boot.PhaseBootstrapped)
+	case phase == boot.PhaseNone || phase.Undecided(): // an operator may have provided the data
+		return n.recordExistingData(phase)
+	}
+	return nil
 }
 
-// runFirstStart gets a volume without data its data, and has data that came with a volume become
-// the cluster's, once it is known whose these are. Where data come meanwhile, only who puts them
-// there knows when they are complete, and restarts the container then.
+// runFirstStart waits until the cluster has decided whose data it starts from, and prepares the datadir for this node's
+// role. It does nothing if that is already decided.
+//
+// If data appears in the volume meanwhile, it blocks until ctx is cancelled. Only the operator who copies the data knows
+// when it is complete, and restarts the container then.
 func (n *node) runFirstStart(ctx context.Context) error {
 	phase, err := boot.FirstStart(n.cfg.StateDir)
 	if err != nil || !phase.Undecided() {
 		return err
 	}
-	if err = n.assumeRole(ctx, phase); errors.Is(err, errDataAppeared) {
+
+	err = n.assumeRole(ctx, phase)
+	if errors.Is(err, errDataAppeared) {
 		n.opts.Logger.Warn("waiting to start mysqld", "reason", err)
 		<-ctx.Done()
 	}
 	return err
 }
 
-// assumeRole does what the sidecar says that this node is to be.
+// assumeRole waits for the role that the sidecar assigns to this node, and saves the next phase. It creates a datadir
+// unless the node has existing data.
 func (n *node) assumeRole(ctx context.Context, phase boot.Phase) error {
 	role, err := n.awaitRole(ctx, phase)
 	switch {
@@ -83,11 +95,13 @@ func (n *node) assumeRole(ctx context.Context, phase boot.Phase) error {
 	case phase == boot.PhaseExistingData && role == state.RolePrimary:
 		return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseAdopting)
 	case phase == boot.PhaseExistingData:
-		return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone) // it starts closed to writers
+		return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone) // mysqld will start read-only
 	case role == state.RolePrimary:
 		return n.bootstrapCluster(ctx)
 	}
-	if err := n.claimEmptyDatadir(boot.PhaseJoining); err != nil { // else an empty server could be taken for one with data
+
+	// The phase is saved first, so that the new, empty server cannot be mistaken for one with existing data.
+	if err := n.claimEmptyDatadir(boot.PhaseJoining); err != nil {
 		return err
 	}
 	return n.createDatadir(ctx)
@@ -104,24 +118,28 @@ func (n *node) claimEmptyDatadir(phase boot.Phase) error {
 	return boot.SaveFirstStart(n.cfg.StateDir, phase)
 }
 
-// checkStillEmpty says whether the datadir is; where it is not, the others do not hear so any more.
+// checkStillEmpty returns errDataAppeared if the datadir is no longer empty. It also saves that as the phase, so that the
+// other nodes stop considering this node empty.
 func (n *node) checkStillEmpty() error {
-	has, _, err := inspectVolume(n.server.datadir)
-	if err != nil || has == noData {
+	contents, _, err := inspectVolume(n.server.datadir)
+	if err != nil || contents == noData {
 		return err
 	}
+
 	if err := boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseDataArrived); err != nil {
 		return err
 	}
 	return errDataAppeared
 }
 
-// recordExistingData is for data that are not from here. Where no sidecar has seen their server, and it was no
-// replica, it may become the primary.
+// recordExistingData saves the phase for a datadir that this container has not just created. The data may become the
+// first primary's only if no sidecar has seen its server before, and that server was not a replica.
 func (n *node) recordExistingData(phase boot.Phase) error {
-	last, unread := mysqld.LoadLastSeen(n.cfg.StateDir)
+	lastSeen, err := mysqld.LoadLastSeen(n.cfg.StateDir)
+	neverSeen := err == nil && lastSeen.Datadir == ""
+
 	next := boot.PhaseNone
-	if unread == nil && last.Datadir == "" && !n.server.mayHaveBeenReplica() {
+	if neverSeen && !n.server.mayHaveBeenReplica() {
 		next = boot.PhaseExistingData
 	}
 	if next == phase {
@@ -147,25 +165,28 @@ func (s *server) mayHaveBeenReplica() bool {
 	return false
 }
 
-// awaitRole waits until the sidecar knows what this node is to be.
+// awaitRole polls the sidecar until it has decided whether this node starts as the primary or as a replica.
 func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, error) {
-	for said := ""; ; {
+	lastLogged := ""
+	for {
 		if phase == boot.PhaseWaiting {
 			if err := n.checkStillEmpty(); err != nil {
 				return "", err
 			}
 		}
-		first, err := n.queryRole(ctx)
-		why := first.Reason
+
+		decision, err := n.queryRole(ctx)
+		reason := decision.Reason
 		if err != nil {
-			why = "the sidecar has not started yet"
+			reason = "the sidecar has not started yet"
 		}
-		if quote.Changed(&said, why) {
-			n.opts.Logger.Info("waiting to start mysqld", "as", first.Role, "reason", why)
+		if quote.Changed(&lastLogged, reason) {
+			n.opts.Logger.Info("waiting to start mysqld", "as", decision.Role, "reason", reason)
 		}
-		if err == nil && first.Role != state.RoleUnknown {
-			return first.Role, nil
+		if err == nil && decision.Role != state.RoleUnknown {
+			return decision.Role, nil
 		}
+
 		if err := retry.Wait(ctx, statusInterval); err != nil {
 			return "", err
 		}
@@ -174,6 +195,7 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 
 var errFirstStartUnknown = errors.New("the sidecar has not detected the empty datadir yet")
 
+// queryRole asks the sidecar for its decision about this node's first start.
 func (n *node) queryRole(ctx context.Context) (policy.FirstStart, error) {
 	status, err := n.sidecarStatus(ctx)
 	if err != nil || status.FirstStart == nil {
@@ -192,33 +214,40 @@ func (n *node) sidecarStatus(ctx context.Context) (admin.Status, error) {
 	return daemon.Status(ctx)
 }
 
-// provisionReplica has an empty server get its copy, and returns once it is a replica.
+// provisionReplica asks the sidecar to clone a donor onto the new, empty server. It retries until the server is a
+// replica or ctx is cancelled. It does nothing unless the node is in [boot.PhaseJoining].
 func (n *node) provisionReplica(ctx context.Context) {
 	phase, err := boot.FirstStart(n.cfg.StateDir)
 	if err != nil || phase != boot.PhaseJoining {
 		return
 	}
-	for said := ""; !n.hasJoined(ctx); {
+
+	lastLogged := ""
+	for !n.hasJoined(ctx) {
 		if status, err := n.sidecarStatus(ctx); err == nil && !canRequestProvisioning(status) {
 			if retry.Wait(ctx, statusInterval) != nil {
 				return
 			}
 			continue
 		}
+
 		err := n.opts.Join(ctx, n.cfg.Admin.Socket)
 		if err == nil {
 			break
 		}
 		if status, _ := n.sidecarStatus(ctx); status.Lease != nil && status.Lease.Holder != status.Node {
-			continue // another new node has asked in the same moment
+			continue // another new node has taken the rebuild lease at the same moment
 		}
-		if ctx.Err() == nil && quote.Changed(&said, err.Error()) {
-			n.opts.Logger.Warn("cannot provision the empty server as a replica yet; retrying", "error", err, "cure", "run `resilver plan --provision` on "+n.cfg.Node.Name+" to see how to fix it")
+
+		if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
+			n.opts.Logger.Warn("cannot provision the empty server as a replica yet; retrying", "error", err,
+				"cure", "run `resilver plan --provision` on "+n.cfg.Node.Name+" to see how to fix it")
 		}
 		if retry.Wait(ctx, provisionRetryInterval) != nil {
 			return
 		}
 	}
+
 	if err := boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone); err != nil {
 		n.opts.Logger.Warn("cannot record that the first start is complete", "error", err)
 	}
@@ -232,15 +261,17 @@ func canRequestProvisioning(status admin.Status) bool {
 	})
 }
 
-// hasJoined says that the server has got its part: an earlier process of this container, or an
-// operator, has made it a replica, or even the primary.
+// hasJoined reports whether the server is already a replica or the primary. An earlier process of this container, or
+// an operator, may have made it one.
 func (n *node) hasJoined(ctx context.Context) bool {
 	status, err := n.sidecarStatus(ctx)
 	if err != nil {
 		return false
 	}
-	seen := []state.Health{state.HealthHealthy, state.HealthLagging, state.HealthBroken, state.HealthCatchingUp}
+
+	running := []state.Health{state.HealthHealthy, state.HealthLagging, state.HealthBroken, state.HealthCatchingUp}
 	return slices.ContainsFunc(status.Nodes, func(s admin.NodeStatus) bool {
-		return s.Name == n.cfg.Node.Name && (s.Source != "" || s.Role == state.RolePrimary) && slices.Contains(seen, s.Health)
+		hasRole := s.Source != "" || s.Role == state.RolePrimary
+		return s.Name == n.cfg.Node.Name && hasRole && slices.Contains(running, s.Health)
 	})
 }

@@ -21,7 +21,7 @@ import (
 type fakeSidecar struct {
 	admin.Daemon
 	role         state.Role
-	beforeAnswer func() // it answers
+	beforeAnswer func() // runs before each answer
 }
 
 func (a fakeSidecar) Status(context.Context) (admin.Status, error) {
@@ -34,14 +34,15 @@ func (a fakeSidecar) Status(context.Context) (admin.Status, error) {
 func TestDataCopiedIntoWaitingVolumeIsPreserved(t *testing.T) {
 	const later = `echo old > "$dir/../ibdata1"; mkdir "$dir/../mysql"`
 	for name, c := range map[string]struct {
-		marked, meanwhile bool   // put there as a rebuild keeps it; while the sidecar is asked
-		install           string // and what happens while a new datadir is made
-		role              state.Role
+		marked    bool   // an old datadir with a rebuild's no-start marker is copied in
+		meanwhile bool   // data is copied in while the sidecar is queried
+		install   string // shell commands that run while a new datadir is initialized
+		role      state.Role
 	}{
 		"an old datadir, with its marker":                      {marked: true, role: state.RoleReplica},
-		"the same, at the node that is to make the first data": {marked: true, role: state.RolePrimary},
+		"an old datadir with its marker, on the first primary": {marked: true, role: state.RolePrimary},
 		"while it waits":                                 {meanwhile: true, role: state.RoleReplica},
-		"while it waits to make the first data":          {meanwhile: true, role: state.RolePrimary},
+		"while the first primary waits":                  {meanwhile: true, role: state.RolePrimary},
 		"while a new datadir is made":                    {install: later, role: state.RoleReplica},
 		"while the first datadir of the cluster is made": {install: later, role: state.RolePrimary},
 	} {

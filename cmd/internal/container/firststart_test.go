@@ -21,29 +21,29 @@ func TestInterruptedFirstStartResumesOrFails(t *testing.T) {
 	replica := primary
 	replica.Role, replica.Observation.ReadOnly = state.RoleReplica, true
 	for name, c := range map[string]struct {
-		phase      boot.Phase
-		last       *mysqld.LastSeen
-		in         []string
-		entrypoint string
-		want       boot.Phase
-		opens      bool
-		fails      bool
+		phase          boot.Phase
+		last           *mysqld.LastSeen
+		in             []string
+		entrypoint     string
+		want           boot.Phase
+		startsWritable bool
+		fails          bool
 	}{
-		"a restart of the primary":                     {"", &primary, []string{"mysql/"}, "none", "", false, false},
-		"the first primary, once it was seen open":     {boot.PhaseBootstrapped, &primary, []string{"mysql/"}, "none", boot.PhaseBootstrapped, false, false},
-		"a restart of a replica":                       {"", &replica, []string{"mysql/"}, "none", "", false, false},
-		"data from before there was a cluster":         {"", nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
-		"the same, killed while it waits":              {boot.PhaseExistingData, nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
-		"the same, emptied while it waits":             {boot.PhaseExistingData, nil, []string{"lost+found/"}, "none", boot.PhaseWaiting, false, false},
-		"the same, once it is the cluster's":           {boot.PhaseAdopting, nil, []string{"mysql/"}, "none", boot.PhaseAdopting, true, false},
-		"a replica from before":                        {"", nil, []string{"mysql/", "db2-relay-bin.index"}, "none", "", false, false},
-		"data that were put there meanwhile":           {boot.PhaseWaiting, nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
-		"the first data are made, and not noted":       {boot.PhaseBootstrapping, nil, []string{"mysql/"}, "none", boot.PhaseBootstrapped, true, false},
-		"an entrypoint was killed":                     {boot.PhaseBootstrapping, nil, []string{"mysql/"}, "/entrypoint.sh", boot.PhaseBootstrapping, false, true},
-		"it was killed sooner":                         {boot.PhaseBootstrapping, nil, []string{"ibdata1"}, "/entrypoint.sh", boot.PhaseBootstrapping, false, true},
-		"an empty server waits for its copy":           {boot.PhaseJoining, nil, []string{"mysql/"}, "none", boot.PhaseJoining, false, false},
-		"the same, where the primary's data were lost": {boot.PhaseJoining, &primary, []string{"mysql/"}, "none", boot.PhaseJoining, false, false},
-		"files of others":                              {"", nil, []string{"backup.tar"}, "none", "", false, true},
+		"a restart of the primary":                      {"", &primary, []string{"mysql/"}, "none", "", false, false},
+		"the first primary, once it was seen writable":  {boot.PhaseBootstrapped, &primary, []string{"mysql/"}, "none", boot.PhaseBootstrapped, false, false},
+		"a restart of a replica":                        {"", &replica, []string{"mysql/"}, "none", "", false, false},
+		"data from before there was a cluster":          {"", nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
+		"existing data, killed while waiting":           {boot.PhaseExistingData, nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
+		"existing data, removed while waiting":          {boot.PhaseExistingData, nil, []string{"lost+found/"}, "none", boot.PhaseWaiting, false, false},
+		"existing data, adopted by the cluster":         {boot.PhaseAdopting, nil, []string{"mysql/"}, "none", boot.PhaseAdopting, true, false},
+		"a former replica's data":                       {"", nil, []string{"mysql/", "db2-relay-bin.index"}, "none", "", false, false},
+		"data that were put there meanwhile":            {boot.PhaseWaiting, nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
+		"initialized, but not yet recorded":             {boot.PhaseBootstrapping, nil, []string{"mysql/"}, "none", boot.PhaseBootstrapped, true, false},
+		"an entrypoint was killed":                      {boot.PhaseBootstrapping, nil, []string{"mysql/"}, "/entrypoint.sh", boot.PhaseBootstrapping, false, true},
+		"an entrypoint was killed earlier":              {boot.PhaseBootstrapping, nil, []string{"ibdata1"}, "/entrypoint.sh", boot.PhaseBootstrapping, false, true},
+		"an empty server waits for its clone":           {boot.PhaseJoining, nil, []string{"mysql/"}, "none", boot.PhaseJoining, false, false},
+		"an emptied former primary waits for its clone": {boot.PhaseJoining, &primary, []string{"mysql/"}, "none", boot.PhaseJoining, false, false},
+		"foreign files":                                 {"", nil, []string{"backup.tar"}, "none", "", false, true},
 	} {
 		dir := t.TempDir()
 		n := &node{cfg: config.Default(), server: &server{datadir: filepath.Join(dir, "data")}, environ: func(string) string { return c.entrypoint }}
@@ -66,8 +66,8 @@ func TestInterruptedFirstStartResumesOrFails(t *testing.T) {
 		if got, err := boot.FirstStart(n.cfg.StateDir); got != c.want || err != nil {
 			t.Errorf("%s: phase %q, %v; want %q", name, got, err, c.want)
 		}
-		if phase, err := n.advancePhase(); strings.Contains(optionFileText(phase, flavorMySQL), "read_only") == c.opens || err != nil {
-			t.Errorf("%s: starts open to writers: %t, %v", name, !c.opens, err)
+		if phase, err := n.advancePhase(); strings.Contains(optionFileText(phase, flavorMySQL), "read_only") == c.startsWritable || err != nil {
+			t.Errorf("%s: starts writable: %t, %v", name, !c.startsWritable, err)
 		}
 	}
 }

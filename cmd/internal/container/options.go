@@ -21,7 +21,7 @@ import (
 // optionFile is the name of the option file in runDir that mysqld reads when it starts.
 const optionFile = "server.cnf"
 
-// beforeStart makes what the server reads when it starts.
+// beforeStart prepares the option file and the init script for mysqld's next start.
 func (n *node) beforeStart(ctx context.Context) error {
 	phase, err := n.writeOptionFile()
 	if err != nil {
@@ -31,13 +31,17 @@ func (n *node) beforeStart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// A fresh clone already has the accounts, and would refuse the statements because it starts read-only.
+	startsClone := rebuild != nil && rebuild.At(state.StepSwap, state.StepStart)
+	skipAccounts := startsClone || phase == boot.PhaseNone && n.hasWrongSecret(ctx)
 	statements := []string{}
-	copied := rebuild != nil && rebuild.At(state.StepSwap, state.StepStart) // it has them, and is closed to all statements
-	if !copied && (phase != boot.PhaseNone || !n.hasWrongSecret(ctx)) {
+	if !skipAccounts {
 		if statements, err = n.server.accountStatements(n.cfg, phase, n.environ); err != nil {
 			return err
 		}
 	}
+
 	n.initScript, err = joinStatements(statements)
 	return err
 }
@@ -48,26 +52,31 @@ func (n *node) hasWrongSecret(ctx context.Context) bool {
 	return slices.ContainsFunc(status.Secret, func(f admin.Finding) bool { return f.Verdict == model.Fail })
 }
 
-// advancePhase is how far the first start is. That of the first primary is over once it was seen open.
+// advancePhase returns the first-start phase. It ends the first primary's phase once the sidecar has seen it writable.
 func (n *node) advancePhase() (boot.Phase, error) {
 	phase, err := boot.FirstStart(n.cfg.StateDir)
 	if err != nil || !phase.IsFirstPrimary() {
 		return phase, err
 	}
-	if last, _ := mysqld.LoadLastSeen(n.cfg.StateDir); !last.Observation.Writable() { // the sidecar says of a file that cannot be read
+
+	lastSeen, _ := mysqld.LoadLastSeen(n.cfg.StateDir) // the sidecar reports an unreadable file
+	if !lastSeen.Observation.Writable() {
 		return phase, nil
 	}
 	return boot.PhaseNone, boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone)
 }
 
-// writeOptionFile has the server start closed to writers, but for the first start of the first primary:
-// from then on its sidecar opens whichever the group holds for that.
+// writeOptionFile writes the option file for the current phase, and returns that phase. The file makes mysqld start
+// read-only, except at the first start of the first primary. Afterwards the sidecar of the cluster's recorded primary
+// makes its server writable.
 func (n *node) writeOptionFile() (boot.Phase, error) {
 	phase, err := n.advancePhase()
 	if err != nil {
 		return phase, err
 	}
-	return phase, renameio.WriteFile(filepath.Join(runDir, optionFile), []byte(optionFileText(phase, n.server.flavor)), 0o644, renameio.WithStaticPermissions(0o644))
+
+	text := optionFileText(phase, n.server.flavor)
+	return phase, renameio.WriteFile(filepath.Join(runDir, optionFile), []byte(text), 0o644, renameio.WithStaticPermissions(0o644))
 }
 
 func optionFileText(phase boot.Phase, flavor string) string {
@@ -83,15 +92,16 @@ func optionFileText(phase boot.Phase, flavor string) string {
 
 const optionRefreshInterval = 2 * time.Second
 
-// refreshOptionFile has the option file say what holds for the next start, as the sidecar reads it
-// before a rebuild; that changes once.
+// refreshOptionFile keeps the option file correct for mysqld's next start, because the sidecar reads it before a
+// rebuild. The content changes only once, when the first primary's phase ends, and the function returns then.
 func (n *node) refreshOptionFile(ctx context.Context) {
-	for said := ""; retry.Wait(ctx, optionRefreshInterval) == nil; {
+	lastLogged := ""
+	for retry.Wait(ctx, optionRefreshInterval) == nil {
 		phase, err := n.writeOptionFile()
 		if err == nil && !phase.IsFirstPrimary() {
 			return
 		}
-		if err != nil && quote.Changed(&said, err.Error()) {
+		if err != nil && quote.Changed(&lastLogged, err.Error()) {
 			n.opts.Logger.Warn("cannot write mysqld's option file", "error", err)
 		}
 	}

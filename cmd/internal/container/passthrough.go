@@ -8,13 +8,16 @@ import (
 // infoOptions are the options with which mysqld only prints information and exits.
 var infoOptions = []string{"--help", "-?", "--version", "-V", "--print-defaults", "--verbose"}
 
-// Passthrough says that a container's command wants no server of a cluster, such as a shell, and what
-// to run then.
-func Passthrough(command []string) (argv []string, is bool) {
-	word, args := splitCommand(command)
-	name := filepath.Base(word)
-	if name != "mysqld" && name != "mariadbd" || slices.ContainsFunc(args, func(arg string) bool { return slices.Contains(infoOptions, arg) }) {
-		return append([]string{word}, args...), true
+// Passthrough reports whether a container's command is something other than a cluster node, such as a shell or
+// `mysqld --version`. If so, it returns the command line to run instead.
+func Passthrough(command []string) (argv []string, isPassthrough bool) {
+	program, args := splitCommand(command)
+	name := filepath.Base(program)
+	isServer := name == "mysqld" || name == "mariadbd"
+	onlyPrintsInfo := slices.ContainsFunc(args, func(arg string) bool { return slices.Contains(infoOptions, arg) })
+
+	if isServer && !onlyPrintsInfo {
+		return nil, false
 	}
-	return nil, false
+	return append([]string{program}, args...), true
 }

@@ -52,7 +52,7 @@ func TestFilePrivilegeRevealsNoPassword(t *testing.T) {
 	s.Args = append(small[1:], "--socket="+s.socket, "--pid-file=pid", "--log-error=error.log", "--skip-networking", "--log-bin=binlog", "--server-id=1",
 		"--plugin-dir="+filepath.Join(real.Root, "/usr/lib/mysql/plugin"), "--plugin-load-add=simple_password_check")
 
-	const password = "Hidden-0f-" // how all of them begin
+	const password = "Hidden-0f-" // the prefix of all passwords
 	cfg := config.Default()
 	cfg.MySQL.PasswordFile, cfg.MySQL.Replication.User, cfg.MySQL.Replication.PasswordFile = filepath.Join(dir, "sidecar"), clustersecret.ReplicationUser, filepath.Join(dir, "replica")
 	for _, path := range []string{cfg.MySQL.PasswordFile, cfg.MySQL.Replication.PasswordFile} {
@@ -64,7 +64,7 @@ func TestFilePrivilegeRevealsNoPassword(t *testing.T) {
 	text, err := joinStatements(statements)
 	must(t, err)
 	command := s.command("")
-	command[1], command[len(command)-1] = "--no-defaults", fmt.Sprint("--user=", s.UID) // not this machine's
+	command[1], command[len(command)-1] = "--no-defaults", fmt.Sprint("--user=", s.UID) // ignore this host's option files and mysql user
 	as, err := service.RunAs(command)
 	must(t, err)
 	manager := service.Supervised{Socket: filepath.Join(dir, "supervise")}
@@ -78,7 +78,7 @@ func TestFilePrivilegeRevealsNoPassword(t *testing.T) {
 	db, err := sql.Open("mysql", "root:"+password+"root@unix("+s.socket+")/")
 	must(t, err)
 	defer func() { _ = db.Close() }()
-	db.SetMaxIdleConns(0) // none outlives the server
+	db.SetMaxIdleConns(0) // no connection may survive a restart of the server
 	for range 2 {
 		var apps, strict int
 		var initFile string

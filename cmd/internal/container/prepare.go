@@ -15,10 +15,11 @@ import (
 	"resilver/gossip/peer"
 )
 
+// lookupIn returns a lookup function for a list of NAME=VALUE entries. The first entry for a name wins.
 func lookupIn(environ []string) envLookup {
 	return func(name string) string {
-		for _, one := range environ {
-			if value, is := strings.CutPrefix(one, name+"="); is {
+		for _, variable := range environ {
+			if value, found := strings.CutPrefix(variable, name+"="); found {
 				return value
 			}
 		}
@@ -36,23 +37,28 @@ func stateDirOf(environ envLookup) string {
 	return cmp.Or(environ("RESILVER_STATE_DIR"), config.Default().StateDir)
 }
 
-// prepare finds the server, and writes the configuration of the sidecar with its keys.
-func prepare(ctx context.Context, o Options) (*node, error) {
-	n := &node{opts: o, environ: lookupIn(o.Environ)}
+// prepare finds the image's mysqld, writes the sidecar's keys and configuration, and prepares the directories.
+func prepare(ctx context.Context, opts Options) (*node, error) {
+	n := &node{opts: opts, environ: lookupIn(opts.Environ)}
 	name := nodeName(n.environ)
 	ring, err := prepareKeys(n.environ)
 	if err != nil {
 		return nil, err
 	}
-	if n.server, err = findServer(ctx, o.Command, name); err != nil {
+
+	if n.server, err = findServer(ctx, opts.Command, name); err != nil {
 		return nil, err
 	}
 	if n.cfg, err = n.configure(name, ring); err != nil {
 		return nil, err
 	}
 	n.warnAboutReadableSecrets(ctx)
-	named := n.server.socket
-	if err = n.prepareDirectories(defaultSocket); err == nil && n.server.socket != named {
+
+	configuredSocket := n.server.socket
+	if err := n.prepareDirectories(defaultSocket); err != nil {
+		return n, err
+	}
+	if n.server.socket != configuredSocket { // the socket has moved, so the sidecar needs its new path
 		n.cfg, err = n.configure(name, ring)
 	}
 	return n, err
@@ -91,8 +97,8 @@ func memberDefaults(name string, ring *clustersecret.Keyring) map[string]string 
 
 // configure writes and loads a data node's configuration.
 func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Config, error) {
-	otherwise := memberDefaults(name, ring)
-	maps.Copy(otherwise, map[string]string{
+	defaults := memberDefaults(name, ring)
+	maps.Copy(defaults, map[string]string{
 		"mysql.socket":                    n.server.socket,
 		"mysql.service.kind":              config.ServiceSupervise,
 		"mysql.replication.user":          clustersecret.ReplicationUser,
@@ -103,12 +109,12 @@ func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Conf
 	})
 	if n.server.flavor == flavorMariaDB {
 		var err error
-		if otherwise["mysql.password_file"], err = ensureSidecarPasswordFile(ring, stateDirOf(n.environ)); err != nil {
+		if defaults["mysql.password_file"], err = ensureSidecarPasswordFile(ring, stateDirOf(n.environ)); err != nil {
 			return nil, err
 		}
 	}
 
-	if err := writeConfig(n.opts.Environ, otherwise); err != nil {
+	if err := writeConfig(n.opts.Environ, defaults); err != nil {
 		return nil, err
 	}
 	return config.LoadFile(configPath)

@@ -17,18 +17,19 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Options are what a container gives its first process.
+// Options are the inputs of a container's init process.
 type Options struct {
 	Environ []string
-	// ServerEnviron is that without what is meant for resilver.
+	// ServerEnviron is Environ without resilver's own variables.
 	ServerEnviron []string
-	// Command is the container's: the server with its options, options alone, or nothing.
-	Command        []string
-	Binary         string // this program's own file
-	Stdout, Stderr *os.File
-	StopTimeout    time.Duration // see service.SupervisorOptions
-	Logger         *slog.Logger
-	// Join has the sidecar behind a socket make a replica of its empty server.
+	// Command is the container's command: mysqld with its options, only options, or nothing.
+	Command     []string
+	Binary      string // the path of the running resilver binary
+	Stdout      *os.File
+	Stderr      *os.File
+	StopTimeout time.Duration // see service.SupervisorOptions
+	Logger      *slog.Logger
+	// Join asks the sidecar at the admin socket to provision its empty server as a replica.
 	Join func(ctx context.Context, socket string) error
 }
 
@@ -38,81 +39,95 @@ const runDir = "/run/resilver"
 // envLookup returns the value of an environment variable, or "" if it is not set.
 type envLookup func(name string) string
 
-// node is one member of the cluster, in its container.
+// node is the data node that runs in this container.
 type node struct {
 	opts       Options
 	environ    envLookup
 	cfg        *config.Config
 	server     *server
-	initScript string       // what the server runs at its next start; of the supervisor's loop alone
-	sidecarPID atomic.Int64 // its process; 0: it does not run
+	initScript string       // the SQL that mysqld runs at its next start; only the supervisor's goroutine uses it
+	sidecarPID atomic.Int64 // 0 while the sidecar is not running
 }
 
-// Run is the container's life: it ends when ctx does, or where the server cannot begin.
-func Run(ctx context.Context, o Options) error {
-	n, err := prepare(ctx, o)
+// Run is the init process of a data node's container. It runs the sidecar and mysqld until ctx is cancelled, and returns
+// earlier only if mysqld cannot be started.
+func Run(ctx context.Context, opts Options) error {
+	n, err := prepare(ctx, opts)
 	if err != nil {
 		return err
 	}
 	if err := n.recordStartPhase(); err != nil {
 		return err
 	}
-	page, err := n.listenForHost(ctx)
+	pageListener, err := n.listenForHost(ctx)
 	if err != nil {
 		return err
 	}
+
 	// The switchover needs the sidecar, the supervisor and mysqld, so none of them is told to stop before it.
 	ctx, cancel := sidecar.DelayCancel(ctx, func(ctx context.Context) {
-		sidecar.RequestShutdownSwitchover(ctx, n.cfg.Admin.Socket, o.Logger)
+		sidecar.RequestShutdownSwitchover(ctx, n.cfg.Admin.Socket, opts.Logger)
 	})
-	var beside sync.WaitGroup
-	defer beside.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 	defer cancel()
-	beside.Go(func() { reapOrphans(ctx) })
-	beside.Go(func() { n.runSidecar(ctx) })
-	beside.Go(func() { n.forwardSIGHUP(ctx) })
-	if page != nil {
-		beside.Go(func() { tunnel(ctx, page, n.cfg.HTTP.Listen, hostAddresses) })
+
+	background.Go(func() { reapOrphans(ctx) })
+	background.Go(func() { n.runSidecar(ctx) })
+	background.Go(func() { n.forwardSIGHUP(ctx) })
+	if pageListener != nil {
+		background.Go(func() { tunnel(ctx, pageListener, n.cfg.HTTP.Listen, hostAddresses) })
 	}
+
 	if err := n.runFirstStart(ctx); err != nil {
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // it was told to end
+			return nil //nolint:nilerr // the container was told to stop
 		}
 		return err
 	}
-	s, err := n.newSupervisor()
+
+	supervisor, err := n.newSupervisor()
 	if err != nil {
 		return err
 	}
-	beside.Go(func() { n.provisionReplica(ctx) })
-	beside.Go(func() { n.refreshOptionFile(ctx) })
-	defer sidecar.StartStandby(ctx, n.cfg.StateDir, o.Logger)()
-	return s.Run(ctx)
+	background.Go(func() { n.provisionReplica(ctx) })
+	background.Go(func() { n.refreshOptionFile(ctx) })
+	stopStandby := sidecar.StartStandby(ctx, n.cfg.StateDir, opts.Logger)
+	defer stopStandby()
+
+	return supervisor.Run(ctx)
 }
 
 // disconnectTimeout is a small part of the time that Docker gives a container to stop.
 const disconnectTimeout = time.Second
 
-// disconnectClients has a server with replicas shut down in the time that a container has for it.
+// disconnectClients sets offline_mode before a shutdown. With replicas connected, MySQL would not stop within the time
+// that a container has for it.
 func (n *node) disconnectClients() {
 	ctx, cancel := context.WithTimeout(context.Background(), disconnectTimeout)
 	defer cancel()
+
 	db, err := n.connect(disconnectTimeout)
 	if err != nil {
 		return
 	}
-	_ = db.SetOfflineMode(ctx) // it shuts down all the same
+	_ = db.SetOfflineMode(ctx) // mysqld shuts down even if this fails
 	_ = db.Disconnect()
 }
 
+// newSupervisor returns the supervisor that starts, restarts and stops mysqld.
 func (n *node) newSupervisor() (*service.Supervisor, error) {
 	command := n.server.command(filepath.Join(runDir, optionFile))
-	as, err := service.RunAs(command)
+	credential, err := service.RunAs(command)
 	if err != nil {
 		return nil, err
 	}
+
 	return service.NewSupervisor(service.SupervisorOptions{
-		Command: command, Credential: as, Env: withoutPasswords(n.opts.ServerEnviron), Socket: sidecar.SuperviseSocket(n.cfg.StateDir),
+		Command:         command,
+		Credential:      credential,
+		Env:             withoutPasswords(n.opts.ServerEnviron),
+		Socket:          sidecar.SuperviseSocket(n.cfg.StateDir),
 		ReadOnlyEnvFile: service.ReadOnlyEnvPath(n.cfg.StateDir),
 		Guard: func(ctx context.Context) error {
 			if err := boot.StartGuard(n.cfg.StateDir, n.server.datadir); err != nil {
@@ -127,12 +142,15 @@ func (n *node) newSupervisor() (*service.Supervisor, error) {
 			sidecar.BeforeStop(n.cfg.StateDir, n.opts.Logger)
 			n.disconnectClients()
 		},
-		Stdin:  func() string { return n.initScript },
-		Stdout: n.opts.Stdout, Stderr: n.opts.Stderr, StopTimeout: n.opts.StopTimeout, Logger: n.opts.Logger,
+		Stdin:       func() string { return n.initScript },
+		Stdout:      n.opts.Stdout,
+		Stderr:      n.opts.Stderr,
+		StopTimeout: n.opts.StopTimeout,
+		Logger:      n.opts.Logger,
 	})
 }
 
-// connect opens the sidecar's own account at the server.
+// connect returns a client for mysqld that logs in with the sidecar's account.
 func (n *node) connect(timeout time.Duration) (*mysql.Server, error) {
 	password := secret.Secret{}
 	if file := n.cfg.MySQL.PasswordFile; file != "" {
@@ -141,5 +159,12 @@ func (n *node) connect(timeout time.Duration) (*mysql.Server, error) {
 			return nil, err
 		}
 	}
-	return mysql.Open(mysql.Options{Socket: n.server.socket, User: n.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: n.opts.Logger})
+
+	return mysql.Open(mysql.Options{
+		Socket:   n.server.socket,
+		User:     n.cfg.MySQL.User,
+		Password: password,
+		Timeout:  timeout,
+		Logger:   n.opts.Logger,
+	})
 }

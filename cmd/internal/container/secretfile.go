@@ -19,8 +19,9 @@ const keysDir = runDir + "/keys"
 
 const secretVariable = "RESILVER_SECRET" //nolint:gosec // the name of a variable
 
-// readVariableOrFile is a variable, or what the file holds that its _FILE names, as mounted secrets have it.
-// Docker mounts a file and not its name: one that an editor has replaced is not seen until the next start.
+// readVariableOrFile returns the content of the file that the variable NAME_FILE names, as is usual for mounted
+// secrets, or else the value of NAME. Docker mounts the file's inode, so a file that an editor has replaced is not seen
+// until the container restarts.
 func readVariableOrFile(environ envLookup, name string) (string, error) {
 	file := environ(name + "_FILE")
 	if file == "" {
@@ -40,67 +41,81 @@ func Secret(environ []string) (*clustersecret.Keyring, error) {
 
 // openKeyring derives the node's keys from the secret in the environment, and writes them to dir.
 func openKeyring(environ envLookup, dir string) (*clustersecret.Keyring, error) {
-	o, err := secretOptions(environ, dir)
+	opts, err := secretOptions(environ, dir)
 	if err != nil {
 		return nil, err
 	}
-	return clustersecret.Open(o)
+	return clustersecret.Open(opts)
 }
 
 // secretOptions says where the cluster secret is read from or, on an arbiter, the credential.
 func secretOptions(environ envLookup, dir string) (clustersecret.Options, error) {
-	o := clustersecret.Options{
-		Cluster: environ("RESILVER_CLUSTER_NAME"), Node: nodeName(environ), Arbiter: isArbiter(environ), Dir: dir, StateDir: stateDirOf(environ),
-		Source: cmp.Or(environ(secretVariable+"_FILE"), secretVariable), Read: func() (string, error) { return readVariableOrFile(environ, secretVariable) },
+	opts := clustersecret.Options{
+		Cluster:  environ("RESILVER_CLUSTER_NAME"),
+		Node:     nodeName(environ),
+		Arbiter:  isArbiter(environ),
+		Dir:      dir,
+		StateDir: stateDirOf(environ),
+		Source:   cmp.Or(environ(secretVariable+"_FILE"), secretVariable),
+		Read:     func() (string, error) { return readVariableOrFile(environ, secretVariable) },
 	}
-	if environ(secretVariable)+environ(secretVariable+"_FILE") != "" {
-		return o, nil
+	if environ(secretVariable) != "" || environ(secretVariable+"_FILE") != "" {
+		return opts, nil
 	}
 
 	hint := "generate a secret with `" + clustersecret.GenerateCommand + "` and give it to all data nodes"
-	if o.Arbiter {
-		hint = clustersecret.CredentialHint(o.Node)
+	if opts.Arbiter {
+		hint = clustersecret.CredentialHint(opts.Node)
 	}
-	return o, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: %s", secretVariable, hint)
+	return opts, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: %s", secretVariable, hint)
 }
 
-// ensureSidecarPasswordFile has the password of the sidecar's account, as the server has it. That outlasts
-// the container: one that starts with another secret must still get in, and change nothing. A full
-// disk keeps no database from starting.
+// ensureSidecarPasswordFile returns the file with the password that the sidecar's account has in mysqld, and creates it
+// at the first start. The file is in stateDir, so that a container that starts with another secret can still log in, and
+// changes nothing. If stateDir cannot be written, the file goes into the keyring's directory instead, because a full
+// disk must not keep the database from starting.
 func ensureSidecarPasswordFile(ring *clustersecret.Keyring, stateDir string) (path string, err error) {
 	password, _ := ring.Passwords()
 	for _, path = range []string{filepath.Join(stateDir, bundle.PasswordFile), ring.File(bundle.PasswordFile)} {
 		if secret.CheckFile(path) == nil {
 			return path, nil
 		}
-		if err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), statedir.Save(path, []byte(password.Reveal()+"\n"))); err == nil {
-			break
+
+		err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), statedir.Save(path, []byte(password.Reveal()+"\n")))
+		if err == nil {
+			return path, nil
 		}
 	}
 	return path, err
 }
 
-// secretFileVariables are the variables that name files of secrets in the configuration.
-var secretFileVariables = []string{"RESILVER_CLUSTER_GOSSIP_KEY_FILE", "RESILVER_CLUSTER_TLS_KEY", "RESILVER_MYSQL_PASSWORD_FILE", "RESILVER_MYSQL_REPLICATION_PASSWORD_FILE"}
+// secretFileVariables are the environment variables that set a configuration key to the path of a secret.
+var secretFileVariables = []string{
+	"RESILVER_CLUSTER_GOSSIP_KEY_FILE",
+	"RESILVER_CLUSTER_TLS_KEY",
+	"RESILVER_MYSQL_PASSWORD_FILE",
+	"RESILVER_MYSQL_REPLICATION_PASSWORD_FILE",
+}
 
-// copyMountedSecrets copies files of secrets that variables name, as they are mounted so that everybody
-// in the container may read them, and names the copies.
+// copyMountedSecrets makes a private copy in dir of each secret file that the environment names, because mounted secrets
+// are readable by every user in the container. It returns the environment with the paths of the copies.
 func copyMountedSecrets(environ []string, dir string) ([]string, error) {
-	out := slices.Clone(environ)
-	for i, one := range environ {
-		name, path, _ := strings.Cut(one, "=")
+	updated := slices.Clone(environ)
+	for i, variable := range environ {
+		name, path, _ := strings.Cut(variable, "=")
 		if !slices.Contains(secretFileVariables, name) || path == "" {
 			continue
 		}
+
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		own := filepath.Join(dir, strings.ToLower(name))
-		if err := statedir.Save(own, text); err != nil {
+		copyPath := filepath.Join(dir, strings.ToLower(name))
+		if err := statedir.Save(copyPath, text); err != nil {
 			return nil, err
 		}
-		out[i] = name + "=" + own
+		updated[i] = name + "=" + copyPath
 	}
-	return out, nil
+	return updated, nil
 }

@@ -22,62 +22,80 @@ import (
 const (
 	flavorMySQL   = "mysql"
 	flavorMariaDB = "mariadb"
-	// mysqlUser is whom images run the server as, and defaultDatadir where its data are.
+
+	// The official images run mysqld as this user, and with these paths.
 	mysqlUser      = "mysql"
 	defaultDatadir = "/var/lib/mysql"
 	defaultSocket  = "/run/mysqld/mysqld.sock"
 )
 
-// server is the mysqld of the image, and how it is to be run.
+// server describes the image's mysqld, and how to run it.
 type server struct {
 	sandbox.CommandLine
 	flavor          string
-	version         int // of its series: its newest release
-	datadir, socket string
-	relayLog        string // as it was set
-	pidFile         string // likewise
-	otherAuthPlugin bool   // new accounts on MySQL do not get caching_sha2_password
-	// addedOptions are the options that a member of a cluster needs and nobody has set, plugins those
-	// that load what MySQL needs.
-	addedOptions, pluginOptions []string
+	version         int // the highest possible version of its release series, such as 80499 for 8.4
+	datadir         string
+	socket          string
+	relayLog        string   // the relay_log option, if it is set
+	pidFile         string   // the pid_file option, if it is set
+	otherAuthPlugin bool     // new accounts on MySQL do not get caching_sha2_password
+	addedOptions    []string // options that a cluster node needs and that the operator has not set
+	pluginOptions   []string // options that load the plugins that resilver needs on MySQL
 }
 
-// findServer finds the server that a container's command names, or the image's own.
+// findServer inspects the mysqld that the container's command names, or else the image's default one.
 func findServer(ctx context.Context, command []string, node string) (*server, error) {
-	word, args := splitCommand(command)
-	path, err := exec.LookPath(word)
+	program, args := splitCommand(command)
+	path, err := exec.LookPath(program)
 	if err != nil {
 		return nil, fmt.Errorf("find the server: %w; the image must have mysqld or mariadbd", err)
 	}
-	if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--defaults-") || arg == "--no-defaults" }); i >= 0 {
-		return nil, fmt.Errorf("%s is not supported in containers: mount option files into the directory that the image reads, such as /etc/mysql/conf.d", args[i])
+	for _, arg := range args {
+		if strings.HasPrefix(arg, "--defaults-") || arg == "--no-defaults" {
+			return nil, fmt.Errorf("%s is not supported in containers: mount option files into the directory that the image reads, such as /etc/mysql/conf.d", arg)
+		}
 	}
+
 	uid, gid, err := lookupUserIDs(mysqlUser)
 	if err != nil {
 		return nil, err
 	}
-	s := &server{CommandLine: sandbox.CommandLine{Prefix: []string{path}, Args: args, UID: uid, GID: gid}, flavor: flavorMySQL}
-	text, err := sandbox.VersionOf(ctx, s.CommandLine)
+	s := &server{CommandLine: sandbox.CommandLine{Prefix: []string{path}, Args: args, UID: uid, GID: gid}}
+	if err := s.detectVersion(ctx); err != nil {
+		return nil, err
+	}
+
+	fileOptions, err := sandbox.OptionFiles(ctx, s.CommandLine)
 	if err != nil {
 		return nil, err
 	}
-	if strings.Contains(text, "MariaDB") {
-		s.flavor = flavorMariaDB
-	}
-	number, err := series.Parse(strings.Join(strings.Split(text, ".")[:2], "."))
-	if s.version = number*100 + 99; err != nil || !series.Supported(s.flavor, s.version) {
-		return nil, fmt.Errorf("%s %s is not supported; see docs/limits.md for the supported versions", series.Engine(s.flavor), text)
-	}
-	files, err := sandbox.OptionFiles(ctx, s.CommandLine)
-	if err != nil {
-		return nil, err
-	}
-	s.addMissingOptions(sandbox.ParseOptions(slices.Concat(files, args)), node)
+	s.addMissingOptions(sandbox.ParseOptions(slices.Concat(fileOptions, args)), node)
 	return s, nil
 }
 
-// splitCommand splits a container's command, which may be options alone, or nothing.
-func splitCommand(command []string) (word string, args []string) {
+// detectVersion sets the flavor and the version from the output of the binary, and refuses an unsupported version.
+func (s *server) detectVersion(ctx context.Context) error {
+	versionText, err := sandbox.VersionOf(ctx, s.CommandLine)
+	if err != nil {
+		return err
+	}
+
+	s.flavor = flavorMySQL
+	if strings.Contains(versionText, "MariaDB") {
+		s.flavor = flavorMariaDB
+	}
+
+	seriesNumber, err := series.Parse(strings.Join(strings.Split(versionText, ".")[:2], "."))
+	s.version = seriesNumber*100 + 99
+	if err != nil || !series.Supported(s.flavor, s.version) {
+		return fmt.Errorf("%s %s is not supported; see docs/limits.md for the supported versions", series.Engine(s.flavor), versionText)
+	}
+	return nil
+}
+
+// splitCommand splits a container's command into the program and its arguments. If the command is empty or starts with
+// an option, the program is the image's server.
+func splitCommand(command []string) (program string, args []string) {
 	if len(command) > 0 && !strings.HasPrefix(command[0], "-") {
 		return command[0], command[1:]
 	}
@@ -92,51 +110,84 @@ func lookupUserIDs(name string) (uid, gid uint32, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("find the server's user: %w", err)
 	}
-	id, err := strconv.ParseUint(u.Uid, 10, 32)
-	group, groupErr := strconv.ParseUint(u.Gid, 10, 32)
-	return uint32(id), uint32(group), errors.Join(err, groupErr)
+
+	userID, userErr := strconv.ParseUint(u.Uid, 10, 32)
+	groupID, groupErr := strconv.ParseUint(u.Gid, 10, 32)
+	return uint32(userID), uint32(groupID), errors.Join(userErr, groupErr)
 }
 
-// addMissingOptions adds the options that are missing. One that somebody has set stays, but for what
-// packages mean for a whole machine: an address that nobody outside the container reaches, and
-// a log that nobody finds there.
-func (s *server) addMissingOptions(given map[string]string, node string) {
-	if s.datadir = given["datadir"]; !filepath.IsAbs(s.datadir) {
+// addMissingOptions reads the server's paths from its configured options, and adds the options that a cluster node
+// needs. It overrides only two settings that packages make for an ordinary host: a loopback bind_address, which is
+// unreachable from outside the container, and log_error, which would hide the log in a file.
+func (s *server) addMissingOptions(configured map[string]string, node string) {
+	s.relayLog = configured["relay_log"]
+	s.pidFile = configured["pid_file"]
+	s.otherAuthPlugin = hasOtherAuthPlugin(configured)
+
+	s.datadir = configured["datadir"]
+	if !filepath.IsAbs(s.datadir) {
 		s.datadir = defaultDatadir
 	}
-	s.relayLog, s.pidFile = given["relay_log"], given["pid_file"]
-	s.otherAuthPlugin = slices.ContainsFunc([]string{"default_authentication_plugin", "authentication_policy"}, func(option string) bool {
-		firstFactor, _, _ := strings.Cut(given[option], ",")
-		plugin := strings.TrimLeft(firstFactor, "*:")
-		return plugin != "" && plugin != "caching_sha2_password"
-	})
-	if s.socket = given["socket"]; !filepath.IsAbs(s.socket) {
+	s.socket = configured["socket"]
+	if !filepath.IsAbs(s.socket) {
 		s.socket = defaultSocket
 		s.addedOptions = append(s.addedOptions, "--socket="+s.socket)
 	}
-	wanted := [][2]string{{"server_id", strconv.FormatUint(uint64(install.ServerID(node)), 10)}, {"report_host", node}}
+
 	if s.flavor == flavorMariaDB {
-		wanted = append(wanted, [][2]string{{"log_bin", "binlog"}, {"log_slave_updates", "ON"}, {"binlog_format", "ROW"}, {"sync_binlog", "1"}}...)
 		s.addedOptions = append(s.addedOptions, "--ignore-db-dirs="+datadir.NameExternalArea)
 	} else {
-		wanted = append(wanted, [][2]string{{"enforce_gtid_consistency", "ON"}, {"gtid_mode", "ON"}}...)
-		for _, line := range mysql.PluginOptions([]string{"auth_socket", "clone"}) {
-			if _, file, _ := strings.Cut(line, "="); !strings.Contains(given["plugin_load_add"]+given["plugin_load"], file) {
-				s.pluginOptions = append(s.pluginOptions, "--"+line)
-			}
-		}
+		s.addMissingPlugins(configured)
 	}
-	for _, option := range wanted {
-		if _, set := given[option[0]]; !set {
-			s.addedOptions = append(s.addedOptions, "--"+option[0]+"="+option[1])
-		}
-	}
-	if ip := net.ParseIP(given["bind_address"]); given["bind_address"] == "localhost" || ip != nil && ip.IsLoopback() {
+	s.addReplicationOptions(configured, node)
+
+	if bindAddress := configured["bind_address"]; bindAddress == "localhost" || net.ParseIP(bindAddress).IsLoopback() {
 		s.addedOptions = append(s.addedOptions, "--bind-address=*")
 	}
-	if given["log_error"] != "" {
-		s.addedOptions = append(s.addedOptions, "--skip-log-error") // which leaves the container's
+	if configured["log_error"] != "" {
+		s.addedOptions = append(s.addedOptions, "--skip-log-error") // mysqld then logs to the container's output
 	}
+}
+
+// addMissingPlugins adds the options that load the plugins that resilver needs on MySQL, unless they are configured.
+func (s *server) addMissingPlugins(configured map[string]string) {
+	configuredPlugins := configured["plugin_load_add"] + configured["plugin_load"]
+	for _, option := range mysql.PluginOptions([]string{"auth_socket", "clone"}) {
+		_, library, _ := strings.Cut(option, "=")
+		if !strings.Contains(configuredPlugins, library) {
+			s.pluginOptions = append(s.pluginOptions, "--"+option)
+		}
+	}
+}
+
+// addReplicationOptions adds the options that replication needs, unless they are configured.
+func (s *server) addReplicationOptions(configured map[string]string, node string) {
+	addDefault := func(name, value string) {
+		if _, isSet := configured[name]; !isSet {
+			s.addedOptions = append(s.addedOptions, "--"+name+"="+value)
+		}
+	}
+
+	addDefault("server_id", strconv.FormatUint(uint64(install.ServerID(node)), 10))
+	addDefault("report_host", node)
+	if s.flavor == flavorMariaDB {
+		addDefault("log_bin", "binlog")
+		addDefault("log_slave_updates", "ON")
+		addDefault("binlog_format", "ROW")
+		addDefault("sync_binlog", "1")
+	} else {
+		addDefault("enforce_gtid_consistency", "ON")
+		addDefault("gtid_mode", "ON")
+	}
+}
+
+// hasOtherAuthPlugin reports whether the options give new accounts another plugin than caching_sha2_password.
+func hasOtherAuthPlugin(configured map[string]string) bool {
+	return slices.ContainsFunc([]string{"default_authentication_plugin", "authentication_policy"}, func(option string) bool {
+		firstFactor, _, _ := strings.Cut(configured[option], ",")
+		plugin := strings.TrimLeft(firstFactor, "*:")
+		return plugin != "" && plugin != "caching_sha2_password"
+	})
 }
 
 // command returns mysqld's command line once the datadir exists. optionFile determines whether mysqld starts read-only.

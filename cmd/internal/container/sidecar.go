@@ -16,26 +16,29 @@ import (
 )
 
 const (
-	sidecarRestartDelay = 2 * time.Second // before it is started again
-	sidecarStopTimeout  = 8 * time.Second // after which it is killed when the container stops
+	sidecarRestartDelay = 2 * time.Second // between an exit of the sidecar and its next start
+	sidecarStopTimeout  = 8 * time.Second // between SIGTERM and SIGKILL when the container stops
 	reapInterval        = 5 * time.Second
 )
 
-// runSidecar keeps the sidecar running until ctx ends. It is a process of its own, so that
-// nothing that happens to it happens to the server.
+// runSidecar keeps the sidecar running until ctx is cancelled. The sidecar is a separate process, so that its crash
+// cannot affect mysqld.
 func (n *node) runSidecar(ctx context.Context) {
 	for ctx.Err() == nil {
 		cmd := exec.CommandContext(ctx, n.opts.Binary, "run", "--container", "--config", configPath)
-		cmd.Env, cmd.Stdout, cmd.Stderr = n.opts.Environ, n.opts.Stdout, n.opts.Stderr
+		cmd.Env = n.opts.Environ
+		cmd.Stdout, cmd.Stderr = n.opts.Stdout, n.opts.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 		cmd.WaitDelay = sidecarStopTimeout
+
 		err := cmd.Start()
 		if err == nil {
 			n.sidecarPID.Store(int64(cmd.Process.Pid))
 			err = cmd.Wait()
 			n.sidecarPID.Store(0)
 		}
+
 		if ctx.Err() == nil {
 			n.opts.Logger.Error("the sidecar exited; restarting it", "error", err)
 		}
@@ -43,20 +46,21 @@ func (n *node) runSidecar(ctx context.Context) {
 	}
 }
 
-// forwardSIGHUP gives a signal that asks for no end to both programs: the sidecar reads its files anew,
-// and the server begins new logs.
+// forwardSIGHUP passes each SIGHUP on to the sidecar, which reloads its files, and to mysqld, which flushes its logs.
 func (n *node) forwardSIGHUP(ctx context.Context) {
-	told := make(chan os.Signal, 1)
-	signal.Notify(told, syscall.SIGHUP)
-	defer signal.Stop(told)
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-told:
+		case <-hangups:
 			if pid := n.sidecarPID.Load(); pid > 0 {
 				_ = syscall.Kill(int(pid), syscall.SIGHUP)
 			}
+
 			server, err := service.Supervised{Socket: sidecar.SuperviseSocket(n.cfg.StateDir)}.Status(ctx)
 			if err == nil && server.PID > 0 {
 				_ = syscall.Kill(server.PID, syscall.SIGHUP)
@@ -65,24 +69,24 @@ func (n *node) forwardSIGHUP(ctx context.Context) {
 	}
 }
 
-// reapOrphans collects processes whose own parents have ended, which is up to process 1. Its
-// own children are collected at once by those who have started them: what is found dead twice
-// is nobody's.
+// reapOrphans reaps zombies whose parents have exited, which is the duty of process 1. It must not reap this process's
+// own children. The code that starts a child waits for it at once, so only a zombie that two scans find is an orphan.
 func reapOrphans(ctx context.Context) {
-	dead := map[int]bool{}
+	previousZombies := map[int]bool{}
 	for retry.Wait(ctx, reapInterval) == nil {
-		now := map[int]bool{}
-		all, _ := procfs.AllProcs()
-		for _, p := range all {
+		zombies := map[int]bool{}
+		procs, _ := procfs.AllProcs()
+		for _, p := range procs {
 			if stat, err := p.Stat(); err == nil && stat.PPID == 1 && stat.State == "Z" {
-				now[p.PID] = true
+				zombies[p.PID] = true
 			}
 		}
-		for pid := range now {
-			if dead[pid] {
+
+		for pid := range zombies {
+			if previousZombies[pid] {
 				_, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil)
 			}
 		}
-		dead = now
+		previousZombies = zombies
 	}
 }

@@ -20,68 +20,86 @@ import (
 // proxy, remote clients also appear to come from the host's address.
 const pageVariable = "RESILVER_PAGE_PORT"
 
-// listenForHost opens that port; nil where none is asked for, or there is no page.
+// listenForHost listens on the port in RESILVER_PAGE_PORT. It returns nil if that variable is not set, or if the sidecar
+// serves no status page.
 func (n *node) listenForHost(ctx context.Context) (net.Listener, error) {
 	port := n.environ(pageVariable)
 	if port == "" || n.cfg.HTTP.Listen == "" {
 		return nil, nil
 	}
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", ":"+port)
+
+	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", ":"+port)
 	if err != nil {
 		return nil, fmt.Errorf("listen at %s: %w", pageVariable, err)
 	}
-	return l, nil
+	return listener, nil
 }
 
-// tunnel passes connections on to the sidecar's port until ctx ends, as `ssh -L` does for a
-// machine: what the page shows to whom is decided there. Others than the host are hung up on.
-func tunnel(ctx context.Context, l net.Listener, to string, hosts func() []netip.Addr) {
-	var open sync.WaitGroup
-	defer open.Wait()
-	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+// tunnel forwards connections to the sidecar's HTTP address, as `ssh -L` would, until ctx is cancelled. It closes
+// connections that do not come from an allowed address. The sidecar still decides what the status page shows.
+func tunnel(ctx context.Context, listener net.Listener, sidecarAddress string, allowed func() []netip.Addr) {
+	var connections sync.WaitGroup
+	defer connections.Wait()
+	stop := context.AfterFunc(ctx, func() { _ = listener.Close() })
+	defer stop()
+
 	for ctx.Err() == nil {
-		conn, err := l.Accept()
+		conn, err := listener.Accept()
 		if err != nil {
 			_ = retry.Wait(ctx, pollInterval)
 			continue
 		}
-		if from, is := conn.RemoteAddr().(*net.TCPAddr); !is || !slices.Contains(hosts(), from.AddrPort().Addr().Unmap()) {
+
+		remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
+		if !isTCP || !slices.Contains(allowed(), remote.AddrPort().Addr().Unmap()) {
 			_ = conn.Close()
 			continue
 		}
-		open.Go(func() { proxyConnection(ctx, conn, to) })
+		connections.Go(func() { proxyConnection(ctx, conn, sidecarAddress) })
 	}
 }
 
-// proxyConnection lasts until either side has ended; the sidecar bounds how many do, and how long.
-func proxyConnection(ctx context.Context, outer net.Conn, to string) {
-	inner, err := (&net.Dialer{}).DialContext(ctx, "tcp", to) // 0.0.0.0 is reached by loopback
+// proxyConnection copies data between a client and the sidecar until either closes its connection. The sidecar limits
+// the number and the duration of connections.
+func proxyConnection(ctx context.Context, client net.Conn, sidecarAddress string) {
+	upstream, err := (&net.Dialer{}).DialContext(ctx, "tcp", sidecarAddress) // dialing 0.0.0.0 uses the loopback interface
 	if err != nil {
-		_ = outer.Close()
+		_ = client.Close()
 		return
 	}
-	hangUp := func() { _, _ = outer.Close(), inner.Close() }
-	defer context.AfterFunc(ctx, hangUp)()
-	var asks sync.WaitGroup
-	asks.Go(func() { _, _ = io.Copy(inner, outer); hangUp() })
-	_, _ = io.Copy(outer, inner)
-	hangUp()
-	asks.Wait()
+
+	closeBoth := func() {
+		_ = client.Close()
+		_ = upstream.Close()
+	}
+	stop := context.AfterFunc(ctx, closeBoth)
+	defer stop()
+
+	var requests sync.WaitGroup
+	requests.Go(func() {
+		_, _ = io.Copy(upstream, client)
+		closeBoth()
+	})
+	_, _ = io.Copy(client, upstream)
+	closeBoth()
+	requests.Wait()
 }
 
-// hostAddresses are the host's addresses in the container's networks: what it publishes on its
-// loopback comes from there. They are read each time, as a container may be given other networks.
+// hostAddresses returns the container's default gateways, which are the host's addresses in the container's networks.
+// Connections to a port that the host publishes on its loopback interface come from them. The routes are read at each
+// call, because a running container can be connected to other networks.
 func hostAddresses() []netip.Addr {
-	fs, err := procfs.NewDefaultFS()
+	procFS, err := procfs.NewDefaultFS()
 	if err != nil {
 		return nil
 	}
-	routes, _ := fs.NetRoute() // then nobody is let in
-	var all []netip.Addr
-	for _, r := range routes {
-		if r.Destination == 0 && r.Gateway != 0 {
-			all = append(all, netip.AddrFrom4([4]byte(binary.NativeEndian.AppendUint32(nil, r.Gateway))))
+	routes, _ := procFS.NetRoute() // after an error, no client is allowed
+
+	var gateways []netip.Addr
+	for _, route := range routes {
+		if route.Destination == 0 && route.Gateway != 0 {
+			gateways = append(gateways, netip.AddrFrom4([4]byte(binary.NativeEndian.AppendUint32(nil, route.Gateway))))
 		}
 	}
-	return all
+	return gateways
 }

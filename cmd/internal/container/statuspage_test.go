@@ -22,12 +22,12 @@ func TestStatusPageTunnelAdmitsOnlyTheHost(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var runs sync.WaitGroup
-	defer runs.Wait() // though the host keeps its connection
+	defer runs.Wait() // the tunnel must return although the host keeps its connection open
 	defer cancel()
 	runs.Go(func() {
 		tunnel(ctx, l, page.Listener.Addr().String(), func() []netip.Addr { return []netip.Addr{netip.MustParseAddr(host)} })
 	})
-	// The sidecar goes by the name that was asked for.
+	// The sidecar relies on the Host header, so the tunnel must pass it on unchanged.
 	for from, want := range map[string]string{host: l.Addr().String(), neighbour: ""} {
 		dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+l.Addr().String(), nil)

@@ -31,18 +31,20 @@ func (s *server) takeOverData() error {
 	}
 	defer func() { _ = root.Close() }()
 
-	foreign := slices.DeleteFunc(slices.Clone(accountTables), func(name string) bool {
+	foreignTables := slices.DeleteFunc(slices.Clone(accountTables), func(name string) bool {
 		info, err := root.Lstat(name)
 		return err != nil || s.owns(info)
 	})
-	if len(foreign) == 0 || os.Geteuid() != 0 {
+	if len(foreignTables) == 0 || os.Geteuid() != 0 {
 		return nil
 	}
 
 	err = fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
-		case err != nil, slices.Contains(foreign, name):
+		case err != nil:
 			return err
+		case slices.Contains(foreignTables, name): // the account tables are changed last
+			return nil
 		case name == "lost+found" && entry.IsDir():
 			return fs.SkipDir
 		}
@@ -51,7 +53,7 @@ func (s *server) takeOverData() error {
 	if err != nil {
 		return err
 	}
-	for _, name := range foreign {
+	for _, name := range foreignTables {
 		err = errors.Join(err, s.takeOverFile(root, name))
 	}
 	return err
