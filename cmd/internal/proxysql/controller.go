@@ -58,42 +58,42 @@ type Controller struct {
 }
 
 // New reads the password and certificates that the configuration names. It opens no connection.
-func New(o Options) (*Controller, error) {
-	admin, err := openAdmin(o.Config)
+func New(opts Options) (*Controller, error) {
+	admin, err := openAdmin(opts.Config)
 	if err != nil {
 		return nil, err
 	}
-	c, err := newController(o, admin)
+	c, err := newController(opts, admin)
 	if err != nil {
 		return nil, errors.Join(err, admin.close())
 	}
 	return c, nil
 }
 
-func newController(o Options, admin admin) (*Controller, error) {
-	client, err := newHTTPClient(o.Config.Sidecars)
+func newController(opts Options, admin admin) (*Controller, error) {
+	client, err := newHTTPClient(opts.Config.Sidecars)
 	if err != nil {
 		return nil, err
 	}
 	scheme := "http://"
-	if o.Config.Sidecars.TLS {
+	if opts.Config.Sidecars.TLS {
 		scheme = "https://"
 	}
 
-	c := &Controller{Options: o, admin: admin, client: client, changed: newSignal()}
+	c := &Controller{Options: opts, admin: admin, client: client, changed: newSignal()}
 	balancerID := newBalancerID()
-	for _, node := range slices.Sorted(maps.Keys(o.Config.Servers)) {
-		s, err := parseServer(node, o.Config.Servers[node])
+	for _, node := range slices.Sorted(maps.Keys(opts.Config.Servers)) {
+		s, err := parseServer(node, opts.Config.Servers[node])
 		if err != nil {
 			return nil, fmt.Errorf("servers.%s: %w", node, err)
 		}
 		c.sidecars = append(c.sidecars, &sidecar{
 			server:     s,
-			baseURL:    scheme + o.Config.SidecarAddress(node),
+			baseURL:    scheme + opts.Config.SidecarAddress(node),
 			client:     client,
 			balancerID: balancerID,
 			canDrain:   &c.canDrain,
-			logger:     o.Logger,
+			logger:     opts.Logger,
 			changed:    c.changed,
 			pollNow:    newSignal(),
 		})
@@ -116,7 +116,7 @@ func newBalancerID() string {
 	return fmt.Sprintf("%.50s-%.8s", host, rand.Text())
 }
 
-// Run works until ctx ends, and leaves ProxySQL as it is. It waits for a ProxySQL that is down. It returns an error
+// Run keeps ProxySQL up to date until ctx is cancelled, and then leaves it as it is. It waits for a ProxySQL that is down. It returns an error
 // if ProxySQL rejects the login or manages the hostgroups itself. Call it once.
 func (c *Controller) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)

@@ -39,9 +39,9 @@ type sidecar struct {
 	baseURL    string
 	client     *http.Client
 	balancerID string
-	canDrain   *atomic.Bool // the controller's
+	canDrain   *atomic.Bool // points to Controller.canDrain
 	logger     *slog.Logger
-	changed    signal // to the controller
+	changed    signal // wakes the controller
 	pollNow    signal
 
 	mu            sync.Mutex
@@ -59,7 +59,7 @@ func (s *sidecar) observe(withReplica bool) (observation, bool) {
 	return observation{s.server, s.health}, s.polledPrimary && (s.polledReplica || !withReplica)
 }
 
-// setFinishedDrain has the polls report that this drain is complete; 0 withdraws the report. The number keeps the
+// setFinishedDrain makes the polls report that this drain is complete; 0 withdraws the report. The number keeps the
 // report from applying to a later drain. It returns whether the report is new.
 func (s *sidecar) setFinishedDrain(drain uint64) bool {
 	s.mu.Lock()
@@ -73,7 +73,7 @@ func (s *sidecar) setFinishedDrain(drain uint64) bool {
 	return isNew
 }
 
-// watchPrimary polls /primary until ctx ends.
+// watchPrimary polls /primary until ctx is cancelled.
 func (s *sidecar) watchPrimary(ctx context.Context, interval func() time.Duration) {
 	for {
 		got, err := s.get(ctx, "/primary", s.primaryQuery())
@@ -124,7 +124,7 @@ func (s *sidecar) recordPrimary(got answer, err error) {
 	}
 }
 
-// watchReplica polls /replica until ctx ends.
+// watchReplica polls /replica until ctx is cancelled.
 func (s *sidecar) watchReplica(ctx context.Context, maxLag time.Duration) {
 	for {
 		s.recordReplica(s.checkReplica(ctx, maxLag))
