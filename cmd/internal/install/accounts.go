@@ -2,8 +2,11 @@ package install
 
 import (
 	"context"
+	"maps"
+	"os/user"
 	"slices"
 	"strings"
+	"time"
 
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
@@ -15,29 +18,54 @@ import (
 
 // Accounts describes the server and the system users for which resilver's MySQL accounts are created.
 type Accounts struct {
-	Flavor          string        // mysql | mariadb
-	Version         int           // of the server, 80042 for 8.0.42; 0: the newest
-	Sidecar, Mysqld string        // system users
-	Password        secret.Secret // of the sidecar's account; empty: none is known
+	Flavor   string        // mysql or mariadb
+	Version  int           // the server's version, such as 80042 for 8.0.42; 0 means the newest
+	Sidecar  string        // the system user that runs the sidecar
+	Mysqld   string        // the system user that runs mysqld
+	Password secret.Secret // the password of the sidecar's account; empty if none is known
 }
 
-// SidecarGrants is the sidecar's own account.
+// SidecarGrants describes the sidecar's own account.
 func (a Accounts) SidecarGrants(cfg *config.Config) mysql.GrantsOptions {
-	o := mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountSidecar, Name: cfg.MySQL.User, OSUser: a.Sidecar,
-		Password: a.Password, Checksum: cfg.Verify.Checksum != config.ChecksumOff || cfg.Scan.Every > 0, Repair: cfg.RepairEnabled()}
-	// On MariaDB only the account of that very name is known by its system user.
-	if cfg.MySQL.PasswordFile != "" || !a.Password.IsZero() || a.Flavor == "mariadb" && o.Name != o.OSUser {
-		o.OSUser = ""
+	grants := mysql.GrantsOptions{
+		Flavor:   a.Flavor,
+		Version:  a.Version,
+		Account:  mysql.AccountSidecar,
+		Name:     cfg.MySQL.User,
+		OSUser:   a.Sidecar,
+		Password: a.Password,
+		Checksum: cfg.Verify.Checksum != config.ChecksumOff || cfg.Scan.Every > 0,
+		Repair:   cfg.RepairEnabled(),
 	}
-	return o
+
+	usesPassword := cfg.MySQL.PasswordFile != "" || !a.Password.IsZero()
+	// MariaDB's socket authentication works only if the account has the same name as the system user.
+	socketAuthUnavailable := a.Flavor == "mariadb" && grants.Name != grants.OSUser
+	if usesPassword || socketAuthUnavailable {
+		grants.OSUser = ""
+	}
+	return grants
 }
 
 // DonorGrants describes the account that is used to clone this server.
 func (a Accounts) DonorGrants(cfg *config.Config) mysql.GrantsOptions {
 	if a.Flavor == "mariadb" {
-		return mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountBackup, Name: a.Mysqld, OSUser: a.Mysqld}
+		return mysql.GrantsOptions{
+			Flavor:  a.Flavor,
+			Version: a.Version,
+			Account: mysql.AccountBackup,
+			Name:    a.Mysqld,
+			OSUser:  a.Mysqld,
+		}
 	}
-	return mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountClone, Name: donor.CloneAccount, OSUser: cfg.Donor.OSUser}
+
+	return mysql.GrantsOptions{
+		Flavor:  a.Flavor,
+		Version: a.Version,
+		Account: mysql.AccountClone,
+		Name:    donor.CloneAccount,
+		OSUser:  cfg.Donor.OSUser,
+	}
 }
 
 // accountsThatCanExpire returns resilver's own accounts that a password policy would expire, even if the server has no
@@ -56,30 +84,126 @@ func ownAccounts(accounts []mysql.PasswordExpiry, sidecar mysql.GrantsOptions) [
 	})
 }
 
-// dropAccountsCommand is a line for a shell that removes resilver's accounts from this server alone,
-// however they came there; empty where it has none. It is not logged: a replica would have a
-// transaction of its own, and the primary's would go to replicas that lack the accounts, or
-// still need them. It asks the server how closed it is, since roles may change before it is run.
+// dropAccountsCommand returns a shell command that drops resilver's accounts from this server only, however they were
+// created. It returns "" if there are none. If flavor is empty, the command works on both engines.
 //
-// Only names that resilver has chosen are in it: another mysql.user may be anybody's, and the
-// donor's account on MariaDB is that of the server's own package. An empty flavor is either.
+// The command disables the binary log. Otherwise a replica would get an errant transaction, and the primary's statement
+// would reach replicas that lack the accounts or still need them. The command reads super_read_only when it runs,
+// because the roles may have changed by then.
+//
+// It drops only accounts whose names resilver has chosen. Other clients may use an account that the operator has
+// configured as mysql.user, and on MariaDB the donor's account belongs to the server's package.
 func dropAccountsCommand(cfg *config.Config, flavor string) string {
-	var names []string
+	var accounts []string
 	if name := config.Default().MySQL.User; cfg.MySQL.User == name {
-		names = append(names, name+"@localhost")
-	}
-	client, open, restore := "mysql", "SET @was=@@super_read_only; SET GLOBAL super_read_only=0; ", "; SET GLOBAL super_read_only=@was"
-	switch flavor {
-	case "mariadb": // whose read_only does not hold root
-		client, open, restore = "mariadb", "", ""
-	case "": // MariaDB skips comments with a version of MySQL's
-		open, restore = "/*!80000 SET @was=@@super_read_only */; /*!80000 SET GLOBAL super_read_only=0 */; ", "; /*!80000 SET GLOBAL super_read_only=@was */"
+		accounts = append(accounts, name+"@localhost")
 	}
 	if flavor != "mariadb" {
-		names = append(names, donor.CloneAccount+"@localhost")
+		accounts = append(accounts, donor.CloneAccount+"@localhost")
 	}
-	if len(names) == 0 {
+	if len(accounts) == 0 {
 		return ""
 	}
-	return quote.Shell(client, "-S", cfg.MySQL.Socket, "-e", "SET sql_log_bin=0; "+open+"DROP USER IF EXISTS "+strings.Join(names, ", ")+restore)
+
+	client := "mysql"
+	var allowWrites, restoreReadOnly string
+	switch flavor {
+	case "mariadb": // its read_only does not restrict root
+		client = "mariadb"
+	case "": // MariaDB skips comments that carry a MySQL version
+		allowWrites = "/*!80000 SET @was=@@super_read_only */; /*!80000 SET GLOBAL super_read_only=0 */; "
+		restoreReadOnly = "; /*!80000 SET GLOBAL super_read_only=@was */"
+	default:
+		allowWrites = "SET @was=@@super_read_only; SET GLOBAL super_read_only=0; "
+		restoreReadOnly = "; SET GLOBAL super_read_only=@was"
+	}
+
+	script := "SET sql_log_bin=0; " + allowWrites + "DROP USER IF EXISTS " + strings.Join(accounts, ", ") + restoreReadOnly
+	return quote.Shell(client, "-S", cfg.MySQL.Socket, "-e", script)
+}
+
+// planAccounts plans the changes inside mysqld that need no restart: accounts, plugins and dynamic variables.
+func (p *planner) planAccounts(ctx context.Context) error {
+	s := p.Server
+	accounts := Accounts{Flavor: s.Observation.Flavor, Sidecar: "root", Mysqld: s.User}
+	if passwordFile := p.Config.MySQL.PasswordFile; passwordFile != "" {
+		password, err := secret.FromFile(passwordFile)
+		if err != nil {
+			return err
+		}
+		accounts.Password = password
+	}
+
+	installation := mysql.Installation{Plugins: s.InactivePlugins, Globals: p.missingOptions.Globals}
+	sidecarAccount := accounts.SidecarGrants(p.Config)
+	if !s.hasAccountWithGrants(ctx, sidecarAccount) {
+		installation.Accounts = append(installation.Accounts, sidecarAccount)
+	}
+
+	donorAccount := accounts.DonorGrants(p.Config)
+	missing, err := s.sql.MissingForDonor(ctx, donorAccount.Name)
+	if err != nil {
+		return err
+	}
+	if len(missing) > 0 {
+		installation.Accounts = append(installation.Accounts, donorAccount)
+	}
+
+	installation.NeverExpire, err = p.accountsThatCanExpire(ctx, sidecarAccount)
+	if err != nil {
+		return err
+	}
+
+	if actions := describeInstallation(installation); len(actions) > 0 {
+		p.addChange("in mysqld, with sql_log_bin=0: "+strings.Join(actions, ", "), func(ctx context.Context) error {
+			return s.sql.Install(ctx, installation)
+		})
+	}
+	return nil
+}
+
+// describeInstallation lists the changes inside mysqld for the operator.
+func describeInstallation(installation mysql.Installation) (actions []string) {
+	for _, plugin := range installation.Plugins {
+		actions = append(actions, "load the plugin "+plugin)
+	}
+	for _, account := range installation.Accounts {
+		actions = append(actions, "create the account "+account.Name+"@localhost")
+	}
+	for _, account := range installation.NeverExpire {
+		actions = append(actions, "turn off password expiry for "+account.String())
+	}
+	for _, name := range slices.Sorted(maps.Keys(installation.Globals)) {
+		actions = append(actions, "set "+name+"="+installation.Globals[name])
+	}
+	return actions
+}
+
+// hasAccountWithGrants reports whether the account can log in and has all privileges that the sidecar needs.
+func (s *Server) hasAccountWithGrants(ctx context.Context, account mysql.GrantsOptions) bool {
+	db, err := mysql.Open(mysql.Options{
+		Socket:    s.Socket,
+		User:      account.Name,
+		Password:  account.Password,
+		Timeout:   10 * time.Second,
+		Logger:    s.logger,
+		VerifyPID: s.socketOwnerCheck(ctx),
+	})
+	if err != nil {
+		return false
+	}
+	defer func() { _ = db.Disconnect() }()
+
+	missing, err := db.MissingGrants(ctx, account.Checksum, account.Repair)
+	return err == nil && len(missing) == 0
+}
+
+// planDonorUser creates the system user that serves clones. That user has no privileges except to connect to mysqld.
+func (p *planner) planDonorUser(context.Context) error {
+	name := p.Config.Donor.OSUser
+	if _, err := user.Lookup(name); err == nil {
+		return nil
+	}
+	p.addCommand("useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", name)
+	return nil
 }

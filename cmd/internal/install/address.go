@@ -19,8 +19,9 @@ func isLocal(address string) bool {
 	return slices.ContainsFunc(localAddresses(), net.ParseIP(address).Equal)
 }
 
-// updatedReportHost returns the IP address that resilver's option file gives as report_host, and that file with the node's
-// address instead. The address is empty if it is the node's, or if the file does not determine the option.
+// updatedReportHost returns the IP address that resilver's option file sets as report_host, and a version of that file
+// with the node's advertised address instead. The returned address is empty if no update is possible: the two
+// addresses are equal, or the option does not come from that file.
 func (p *planner) updatedReportHost() (address string, updated file) {
 	address = sandbox.ParseOptions(p.Server.StartupOptions)["report_host"]
 	if net.ParseIP(address) == nil {
@@ -29,7 +30,9 @@ func (p *planner) updatedReportHost() (address string, updated file) {
 
 	path := locateOptionFiles(p.Server.Program.Args).ownFile
 	text, _ := readOptionFile(p.Root + path) // the node may have no such file
-	replaced := strings.Replace(string(text), "\nreport_host="+address+"\n", "\nreport_host="+p.Config.Cluster.Advertise+"\n", 1)
+	oldLine := "\nreport_host=" + address + "\n"
+	newLine := "\nreport_host=" + p.Config.Cluster.Advertise + "\n"
+	replaced := strings.Replace(string(text), oldLine, newLine, 1)
 	if replaced == string(text) {
 		return "", file{}
 	}
@@ -42,14 +45,14 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 		return nil
 	}
 
-	given := sandbox.ParseOptions(p.Server.StartupOptions)
-	if own, _ := p.updatedReportHost(); own != "" {
-		delete(given, "report_host")
+	configured := sandbox.ParseOptions(p.Server.StartupOptions)
+	if ownAddress, _ := p.updatedReportHost(); ownAddress != "" {
+		delete(configured, "report_host")
 	}
 
 	var problems []error
 	for _, name := range []string{"report_host", "bind_address"} {
-		if given[name] != p.formerAdvertise {
+		if configured[name] != p.formerAdvertise {
 			continue
 		}
 
@@ -67,7 +70,7 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 // planReportHost updates report_host in resilver's option file. It precedes the change of the configuration, after
 // which the former address is unknown.
 func (p *planner) planReportHost(context.Context) error {
-	configured, own := p.updatedReportHost()
+	configured, ownFile := p.updatedReportHost()
 	address := p.Config.Cluster.Advertise
 	if configured == "" {
 		return nil
@@ -75,14 +78,14 @@ func (p *planner) planReportHost(context.Context) error {
 	if configured != p.formerAdvertise { // the operator may have entered a NAT address
 		if !isLocal(configured) {
 			p.Notes = append(p.Notes, fmt.Sprintf("%s sets report_host=%s, which is not an address of this host. "+
-				"If replicas cannot reach mysqld there, change it to %s and run `sudo resilver restart` on %s", own.path, configured, address, p.Node))
+				"If replicas cannot reach mysqld there, change it to %s and run `sudo resilver restart` on %s", ownFile.path, configured, address, p.Node))
 		}
 		return nil
 	}
 
 	p.Server.StartupOptions = append(p.Server.StartupOptions, "--report_host="+address) // for the following steps
-	p.ownOptionsText = own.text
-	_, err := p.planWrite(own, "change report_host to "+address+" in "+own.path)
+	p.ownOptionsText = ownFile.text
+	_, err := p.planWrite(ownFile, "change report_host to "+address+" in "+ownFile.path)
 	return err
 }
 
@@ -93,11 +96,11 @@ func (p *planner) planAddressRestart(context.Context) error {
 		return nil
 	}
 
-	given := sandbox.ParseOptions(s.StartupOptions)
+	configured := sandbox.ParseOptions(s.StartupOptions)
 	for _, name := range []string{"report_host", "bind_address"} {
 		running := s.Variables[name]
-		if given[name] == p.Config.Cluster.Advertise && running != "" && running != given[name] {
-			p.missingOptions.Restart = append(p.missingOptions.Restart, name+"="+given[name]+": replicas would connect to "+running+" after a promotion")
+		if configured[name] == p.Config.Cluster.Advertise && running != "" && running != configured[name] {
+			p.missingOptions.Restart = append(p.missingOptions.Restart, name+"="+configured[name]+": replicas would connect to "+running+" after a promotion")
 		}
 	}
 	return nil

@@ -76,7 +76,8 @@ func (p *planner) refuseAppArmor(context.Context) error {
 		"Fix: add the line `include if exists <local/%s>` before the closing brace of that profile", appArmorDir+name, quote.Line(name)))
 }
 
-// planAppArmor adds the rules even if the profile is not loaded, because it may be after the next boot.
+// planAppArmor adds AppArmor rules that let mysqld use the staging areas. It adds them even if the profile is not
+// loaded, because it may be after the next boot.
 func (p *planner) planAppArmor(context.Context) error {
 	s, profile := p.Server, p.appArmorProfile()
 	if profile.local == "" {
@@ -109,8 +110,8 @@ func appArmorRule(dir string) string {
 }
 
 func withoutAppArmorRules(text string) string {
-	ours := func(line string) bool { return strings.HasSuffix(strings.TrimSpace(line), appArmorMark) }
-	return strings.Join(slices.DeleteFunc(strings.SplitAfter(text, "\n"), ours), "")
+	isOwnRule := func(line string) bool { return strings.HasSuffix(strings.TrimSpace(line), appArmorMark) }
+	return strings.Join(slices.DeleteFunc(strings.SplitAfter(text, "\n"), isOwnRule), "")
 }
 
 // changeAppArmorRules writes a profile's local file, and reloads the profile in its current mode if it is loaded. A
@@ -118,8 +119,11 @@ func withoutAppArmorRules(text string) string {
 func (p *planner) changeAppArmorRules(action string, profile appArmorProfile, binary, previous, text string) {
 	p.addChange(action+profile.local, func(ctx context.Context) error {
 		mode := p.appArmorMode(binary)
-		if err := p.write(file{profile.local, 0o644, text}); err != nil || mode == "" || !p.exists(profile.path) {
+		if err := p.write(file{profile.local, 0o644, text}); err != nil {
 			return err
+		}
+		if mode == "" || !p.exists(profile.path) {
+			return nil
 		}
 
 		reload := []string{"apparmor_parser", "--replace", "--skip-read-cache"}
@@ -133,7 +137,7 @@ func (p *planner) changeAppArmorRules(action string, profile appArmorProfile, bi
 	})
 }
 
-// removeAppArmorRules leaves the operator's own rules in place.
+// removeAppArmorRules plans the removal of resilver's AppArmor rules, and leaves the operator's own rules in place.
 func (p *planner) removeAppArmorRules() {
 	paths, _ := filepath.Glob(p.Root + appArmorLocal + "*")
 	for _, path := range paths {

@@ -42,7 +42,7 @@ func (p *planner) installedTrust() bundle.Trust {
 	return bundle.Trust{CAs: read("ca"), Certificate: read("cert")}
 }
 
-// tlsFile returns the path in one of the keys under cluster.tls.
+// tlsFile returns the path that a key under cluster.tls, such as "ca", has in the configuration.
 func (p *planner) tlsFile(key string) string {
 	var section map[string]string
 	var path string
@@ -74,23 +74,24 @@ func (p *planner) unpackCAStep() error {
 
 	cert, key := b.Node+".crt", b.Node+".key"
 	installed, next := p.installedTrust(), b.Trust()
-	if err := errors.Join(p.refuseOtherPath("ca", peer.CACertFile), p.refuseOtherPath("cert", cert), p.refuseOtherPath("key", key)); err != nil {
+	err := errors.Join(p.refuseOtherPath("ca", peer.CACertFile), p.refuseOtherPath("cert", cert), p.refuseOtherPath("key", key))
+	if err != nil {
 		return err
 	}
 
-	p.secretFiles[peer.CACertFile] = bundle.MergeCAs(installed.CAs, next.CAs)
+	p.credentialFiles[peer.CACertFile] = bundle.MergeCAs(installed.CAs, next.CAs)
 	switch p.ReplaceCA {
 	case CAIssue:
 		if !installed.Accepts(next) {
 			return missedStepError(b.Node, CATrust)
 		}
-		p.secretFiles[cert], p.secretFiles[key] = b.Files[cert], b.Files[key]
+		p.credentialFiles[cert], p.credentialFiles[key] = b.Files[cert], b.Files[key]
 	case CARetire:
 		if !next.Accepts(installed) {
 			return missedStepError(b.Node, CAIssue)
 		}
-		p.secretFiles[peer.CACertFile] = next.CAs
-	case CATrust:
+		p.credentialFiles[peer.CACertFile] = next.CAs
+	case CATrust: // the merged CA file is all that this step changes
 	}
 	return nil
 }
@@ -100,8 +101,12 @@ func (p *planner) refuseOtherPath(key, name string) error {
 	path := p.tlsFile(key)
 	dir, _ := filepath.EvalSymlinks(p.Root + filepath.Dir(path))
 	configDir, err := filepath.EvalSymlinks(p.Root + bundle.ConfigDir)
-	if err != nil || dir == configDir && filepath.Base(path) == name {
+	if err != nil {
 		return err
+	}
+
+	if dir == configDir && filepath.Base(path) == name {
+		return nil
 	}
 	return fmt.Errorf("--replace-ca writes %s, but cluster.tls.%s on %s is %q. Fix: move the file to %[1]s and update cluster.tls.%[2]s", bundle.ConfigDir+name, key, p.Bundle.Node, path)
 }
@@ -134,7 +139,8 @@ func (p *planner) refuseOmittedNodes(ctx context.Context) error {
 	return errors.Join(problems...)
 }
 
-// refuseEarlyCAStep refuses a step after which a node that responds now would no longer respond.
+// refuseEarlyCAStep refuses a step of replacing the CA if a node that responds now would no longer respond afterwards.
+// That node has missed the previous step.
 func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	if p.ReplaceCA == CATrust || p.QueryPeers == nil {
 		return nil

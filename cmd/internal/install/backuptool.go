@@ -12,21 +12,19 @@ var sidecarPath = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/u
 
 // refuseMissingBackupTool checks for mariadb-backup, which MariaDB's server package does not include.
 func (p *planner) refuseMissingBackupTool(context.Context) error {
-	if !p.Server.isMariaDB() {
+	if !p.Server.isMariaDB() || p.hasTool(tool.Mariabackup) {
 		return nil
 	}
-	if p.hasTool(tool.Mariabackup) {
-		return nil
-	}
+
 	const name = "mariadb-backup"
-	cure := "install the package " + name
+	fix := "install the package " + name
 	switch {
 	case p.exists("/usr/bin/apt-get"):
-		cure = "run `sudo apt-get install " + name + "`"
+		fix = "run `sudo apt-get install " + name + "`"
 	case p.exists("/usr/bin/dnf"):
-		cure = "run `sudo dnf install " + name + "`"
+		fix = "run `sudo dnf install " + name + "`"
 	}
-	return p.reportCloneObstacle(fmt.Errorf("%s is missing. Fix: %s", name, cure))
+	return p.reportCloneObstacle(fmt.Errorf("%s is missing. Fix: %s", name, fix))
 }
 
 // hasTool reports whether the sidecar will find a backup tool.

@@ -55,23 +55,23 @@ type roleFacts struct {
 // at its first installation, and only if no peer knows of a primary. If the peers are merely unreachable, an empty
 // server restarts read-only, and its sidecar learns the truth from the quorum.
 func chooseRole(f roleFacts) (Role, error) {
-	named := f.node == f.firstPrimary
+	isNamedPrimary := f.node == f.firstPrimary
 	clusterIsNew := !f.peers.HadPrimary && f.peers.Primary == ""
-	starts := named && !f.installed && clusterIsNew
-	resumes := f.phase == boot.PhaseFirstPrimary && f.peers.Primary == "" && !f.hasSource
+	startsCluster := isNamedPrimary && !f.installed && clusterIsNew
+	resumesAsPrimary := f.phase == boot.PhaseFirstPrimary && f.peers.Primary == "" && !f.hasSource
 
 	switch {
-	case resumes && !named && f.firstPrimary != "":
+	case resumesAsPrimary && !isNamedPrimary && f.firstPrimary != "":
 		return "", fmt.Errorf("an earlier installation made %s the first primary, but this bundle names %s: run `resilver setup` with `--primary %[1]s`, or run `sudo resilver uninstall --purge` on %[1]s first", f.node, f.firstPrimary)
-	case resumes:
+	case resumesAsPrimary:
 		return RoleFirstPrimary, nil
-	case starts && f.hasSource:
+	case startsCluster && f.hasSource:
 		return "", fmt.Errorf("%s is to be the first primary, but it replicates from another server: run `resilver setup` with that server as --primary, or run `STOP REPLICA; RESET REPLICA ALL` on %[1]s", f.node)
-	case starts && !f.writable:
+	case startsCluster && !f.writable:
 		return "", fmt.Errorf("%s is to be the first primary, but it is read-only: if it is the right server, run `SET GLOBAL read_only=OFF` on it", f.node)
-	case starts:
+	case startsCluster:
 		return RoleFirstPrimary, nil
-	case named && !f.installed && !f.peers.HadPrimary:
+	case isNamedPrimary && !f.installed && !f.peers.HadPrimary:
 		return "", fmt.Errorf("%s is to be the first primary, but %s is writable: run `SET GLOBAL read_only=ON` on %[2]s, and remove any option that turns it off", f.node, f.peers.Primary)
 	case f.hasSource && !f.installed && !f.peers.HadPrimary:
 		// A new cluster heals from the start, and would take this server for one of its replicas.
@@ -186,7 +186,8 @@ func (p *planner) serverContents(ctx context.Context) (string, error) {
 	return model.AbbreviateList(names), nil
 }
 
-// planFirstPrimary saves the phase before any other change, so that an interrupted installation resumes in this role.
+// planFirstPrimary records that this node is the first primary. That precedes any other change, so that an interrupted
+// installation resumes in this role.
 func (p *planner) planFirstPrimary(context.Context) error {
 	if p.Role != RoleFirstPrimary {
 		return nil
@@ -196,7 +197,8 @@ func (p *planner) planFirstPrimary(context.Context) error {
 	return nil
 }
 
-// planProvisioning saves the phase after mysqld's restart, because a running sidecar acts on it at once.
+// planProvisioning records that the sidecar is to provision this empty server. That follows mysqld's restart, because a
+// running sidecar acts on the record at once.
 func (p *planner) planProvisioning(context.Context) error {
 	if p.Role != RoleNewReplica {
 		return nil
@@ -209,6 +211,7 @@ func (p *planner) planProvisioning(context.Context) error {
 	return nil
 }
 
+// savePhase adds a change that saves the first-start phase, unless that phase is already saved.
 func (p *planner) savePhase(phase boot.Phase, description string) {
 	if p.phase == phase {
 		return
@@ -262,8 +265,8 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 // isCurrentPrimary reports whether the server is the primary of a cluster that is already running.
 func (p *planner) isCurrentPrimary() bool {
 	s := p.Server
-	followsPeer := s.IsReplica() && !p.externalSource
-	return p.Role == RoleUnchanged && !followsPeer && s.Observation.Writable() && p.peers.Primary == ""
+	replicatesFromPeer := s.IsReplica() && !p.externalSource
+	return p.Role == RoleUnchanged && !replicatesFromPeer && s.Observation.Writable() && p.peers.Primary == ""
 }
 
 // findExternalSource asks the sidecar whether a writable server with a source is the primary. Only the sidecar can tell
@@ -301,7 +304,7 @@ func (p *planner) missingReplicationHosts(ctx context.Context) ([]string, error)
 		return nil, errors.New("the installation of the first primary was interrupted: run `resilver install` with its bundle again")
 	}
 
-	if p.NewReplicationPassword {
+	if p.NewReplicationPassword { // every existing account needs the new password too
 		return slices.Compact(slices.Sorted(slices.Values(slices.Concat(existing, wanted)))), nil
 	}
 

@@ -20,15 +20,21 @@ var replicationOptions = []string{"log_bin", "log_slave_updates", "gtid_mode", "
 // joinsCluster reports whether the installation sets up replication on a server that was standalone so far.
 func (s *Server) joinsCluster() bool { return s.advertise != "" }
 
-// reportHostOption returns the option that tells the other nodes the server's address. Without it they would use its host
-// name, which they may be unable to resolve.
+// reportHostOption returns the option that tells the other nodes the server's address. Without it they would use its
+// host name, which they may be unable to resolve.
 func (s *Server) reportHostOption() []option {
-	given := s.nextStartOptions()
-	chosenByOperator := given["report_host"] != "" && given["report_host"] != s.advertise
-	if chosenByOperator || bindsOneAddress(given["bind_address"]) {
+	configured := s.nextStartOptions()
+	chosenByOperator := configured["report_host"] != "" && configured["report_host"] != s.advertise
+	if chosenByOperator || bindsOneAddress(configured["bind_address"]) {
 		return nil
 	}
-	return []option{{name: "report_host", value: s.advertise, current: s.Variables["report_host"], reason: "the address that replicas connect to"}}
+
+	return []option{{
+		name:    "report_host",
+		value:   s.advertise,
+		current: s.Variables["report_host"],
+		reason:  "the address that replicas connect to",
+	}}
 }
 
 // bindsOneAddress reports whether bind_address is a single external address, which the server then reports as its own.
@@ -51,7 +57,7 @@ func (p *planner) refuseOptions(context.Context) error {
 	}
 
 	var problems []error
-	given, persisted := s.nextStartOptions(), sandbox.ParseOptions(s.Persisted)
+	configured, persisted := s.nextStartOptions(), sandbox.ParseOptions(s.Persisted)
 	refuse := func(name, value, effect string) {
 		fix := "remove that option on " + p.Node + "; `sudo grep -rsiE " + quote.Shell(strings.ReplaceAll(name, "_", "[-_]")) + " /etc/mysql /etc/my.cnf*` finds it"
 		if _, isPersisted := persisted[strings.TrimPrefix(name, "skip_")]; isPersisted {
@@ -64,18 +70,18 @@ func (p *planner) refuseOptions(context.Context) error {
 		refuse("bind_address", address, "so no other node can connect")
 	}
 	// ParseOptions reads both skip_networking and skip_networking=OFF as networking=OFF, so the server decides.
-	if given["networking"] == "OFF" && s.Variables["skip_networking"] == "ON" {
+	if configured["networking"] == "OFF" && s.Variables["skip_networking"] == "ON" {
 		refuse("skip_networking", "ON", "so no other node can connect")
 	}
 	for _, name := range replicationOptions {
-		value, set := given[name]
+		value, set := configured[name]
 		usable := value == "ON" || name == "log_bin" && value != "OFF"
 		if set && !usable {
 			refuse(name, value, "but replication needs it enabled")
 		}
 	}
 	for _, name := range []string{"read_only", "super_read_only"} {
-		if (p.Empty || s.isNewReplica) && given[name] == "OFF" {
+		if (p.Empty || s.isNewReplica) && configured[name] == "OFF" {
 			refuse(name, "OFF", "so this empty server would be taken for the primary")
 		}
 	}

@@ -47,7 +47,7 @@ func TestSkewedClockIsRefused(t *testing.T) {
 	if err := p.refuseClockSkew(t.Context()); err != nil {
 		t.Errorf("a certificate that counts: %v", err)
 	}
-	synctest.Test(t, func(t *testing.T) { // whose clock begins in the year 2000
+	synctest.Test(t, func(t *testing.T) { // synctest's clock starts in the year 2000
 		if err := p.refuseClockSkew(t.Context()); err == nil || !strings.Contains(err.Error(), "behind that of the host that created the bundle") || !strings.Contains(err.Error(), "--renew db1") {
 			t.Errorf("a certificate that counts only later: %v", err)
 		}

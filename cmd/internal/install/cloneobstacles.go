@@ -14,13 +14,15 @@ import (
 
 // This file finds what would make the first clone fail, before the installation changes anything.
 
-// reportCloneObstacle returns the problem if the installation depends on a clone to or from this node. Otherwise it only adds
-// a note, because switchover and failover work without clones.
+// reportCloneObstacle returns the problem if the installation depends on a clone to or from this node. Otherwise it
+// only adds a note, because switchover and failover work without clones.
 func (p *planner) reportCloneObstacle(problem error) error {
-	newNode := p.setsUpReplication() && (!p.installed || p.Role != RoleUnchanged)
-	if newNode || p.Provision && (p.Server == nil || p.Server.isNewReplica) {
+	isNewNode := p.setsUpReplication() && (!p.installed || p.Role != RoleUnchanged)
+	willBeProvisioned := p.Provision && (p.Server == nil || p.Server.isNewReplica)
+	if isNewNode || willBeProvisioned {
 		return problem
 	}
+
 	p.Notes = append(p.Notes, "this node cannot be rebuilt: "+problem.Error())
 	return nil
 }
@@ -28,8 +30,9 @@ func (p *planner) reportCloneObstacle(problem error) error {
 // refuseLayout reports directories that a rebuild could not swap.
 func (p *planner) refuseLayout(context.Context) error {
 	s := p.Server
-	_, _, err := s.writableDirs()
-	if err = cmp.Or(err, layout.CheckSupported(s.Observation.Datadir, s.Paths), sandbox.CheckIsolation(s.Paths)); err != nil {
+	_, _, dirsErr := s.writableDirs()
+	err := cmp.Or(dirsErr, layout.CheckSupported(s.Observation.Datadir, s.Paths), sandbox.CheckIsolation(s.Paths))
+	if err != nil {
 		return p.reportCloneObstacle(fmt.Errorf("%w. Fix: see \"Directory layouts\" in docs/service.md", err))
 	}
 	return nil

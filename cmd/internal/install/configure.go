@@ -20,30 +20,33 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// configure makes the text of the configuration: the one that is there, with what
-// was asked to be changed, or the bundle's with what this server decides.
+// configure builds and loads the configuration. It starts from the installed one or, at the first installation, from
+// the bundle's plus the settings of this server. It then applies the changes that the operator has requested.
 func (p *planner) configure(ctx context.Context) error {
-	p.secretFiles = map[string]string{}
+	p.credentialFiles = map[string]string{}
 	existing, err := os.ReadFile(p.Root + bundle.ConfigDir + bundle.ConfigFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && p.Bundle == nil:
-		return fmt.Errorf("this node has no %s%s yet: run `resilver setup` to create a bundle for each node, then `resilver install NODE%s`", bundle.ConfigDir, bundle.ConfigFile, bundle.Suffix)
+		return fmt.Errorf("this node has no %s%s yet: run `resilver setup` to create a bundle for each node, then `resilver install NODE%s`",
+			bundle.ConfigDir, bundle.ConfigFile, bundle.Suffix)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("read the configuration: %w", err)
 	}
 	p.configText = string(existing)
 	p.installed = len(existing) > 0
+
 	if p.Bundle != nil {
 		if err := p.unpackBundle(ctx); err != nil {
 			return err
 		}
 	}
+
 	if p.Mode != "" {
 		if err := p.setMode(p.Mode); err != nil {
 			return err
 		}
 	}
-	if err := p.chooseFailover(len(existing) == 0); err != nil {
+	if err := p.chooseFailover(!p.installed); err != nil {
 		return err
 	}
 	if p.ReplicateAs.User != "" {
@@ -54,32 +57,28 @@ func (p *planner) configure(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := p.loadConfig(); err != nil {
 		return err
 	}
-
 	p.phase, err = boot.FirstStart(p.Root + p.Config.StateDir)
 	return err
 }
 
-// unpackBundle takes what the bundle brings.
+// unpackBundle takes the configuration, keys, certificates and passwords from the bundle. It writes nothing.
 func (p *planner) unpackBundle(ctx context.Context) error {
-	b := p.Bundle
-	switch here := findLocalNode(ctx, b.Nodes, localAddresses()); here {
-	case b.Node:
-	case "":
-		i := slices.IndexFunc(b.Nodes, func(n bundle.Node) bool { return n.Name == b.Node })
-		p.Notes = append(p.Notes, fmt.Sprintf("%s is not a local address of this host, but the other nodes will connect to it. If it is wrong, run `resilver setup --cluster %s --renew %s=ADDRESS` and install the new bundles", b.Nodes[i].Address, b.Cluster, b.Node))
-	default:
-		return fmt.Errorf("this host is %s, but the bundle is for %s: install %s%s instead", here, b.Node, here, bundle.Suffix)
+	if err := p.refuseOtherNodesBundle(ctx); err != nil {
+		return err
 	}
 	if p.ReplaceCA != "" {
 		return p.unpackCAStep()
 	}
 
+	b := p.Bundle
 	for name, text := range b.Files {
-		if name != bundle.ConfigFile && (name != bundle.PasswordFile || p.sidecarUsesPassword()) {
-			p.secretFiles[name] = text
+		isUnusedPassword := name == bundle.PasswordFile && !p.sidecarUsesPassword()
+		if name != bundle.ConfigFile && !isUnusedPassword {
+			p.credentialFiles[name] = text
 		}
 	}
 
@@ -98,73 +97,103 @@ func (p *planner) unpackBundle(ctx context.Context) error {
 	return p.adoptWebhook(ctx)
 }
 
-// adoptClusterSettings takes into a configuration that is there what may change in a cluster: where
-// its nodes are, and its virtual IP.
-func (p *planner) adoptClusterSettings(text string) error {
+// refuseOtherNodesBundle refuses the bundle if this host has the address of another node. If the host has the address
+// of no node, as behind NAT, it only adds a note.
+func (p *planner) refuseOtherNodesBundle(ctx context.Context) error {
+	b := p.Bundle
+	localNode := findLocalNode(ctx, b.Nodes, localAddresses())
+	if localNode == b.Node {
+		return nil
+	}
+	if localNode != "" {
+		return fmt.Errorf("this host is %s, but the bundle is for %s: install %s%s instead", localNode, b.Node, localNode, bundle.Suffix)
+	}
+
+	i := slices.IndexFunc(b.Nodes, func(n bundle.Node) bool { return n.Name == b.Node })
+	p.Notes = append(p.Notes, fmt.Sprintf("%s is not a local address of this host, but the other nodes will connect to it. If it is wrong, run `resilver setup --cluster %s --renew %s=ADDRESS` and install the new bundles",
+		b.Nodes[i].Address, b.Cluster, b.Node))
+	return nil
+}
+
+// adoptClusterSettings updates an existing configuration with the settings that may change during a cluster's life:
+// the virtual IP and the addresses of the nodes.
+func (p *planner) adoptClusterSettings(bundleConfig string) error {
 	if err := p.adoptVirtualIP(); err != nil {
 		return err
 	}
 
-	now, err := readClusterAddresses(text)
+	wanted, err := readClusterAddresses(bundleConfig)
 	if err != nil {
 		return err
 	}
-	was, err := readClusterAddresses(p.configText)
+	current, err := readClusterAddresses(p.configText)
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(was.Join, now.Join) {
+
+	if !slices.Equal(current.Join, wanted.Join) {
 		join := []string{}
-		for _, address := range now.Join {
+		for _, address := range wanted.Join {
 			join = append(join, quote.YAML(address))
 		}
 		if err := p.setConfigKey("cluster.join", "["+strings.Join(join, ", ")+"]"); err != nil {
 			return err
 		}
 	}
-	if was.Advertise == now.Advertise {
+
+	if current.Advertise == wanted.Advertise {
 		return nil
 	}
-	p.formerAdvertise = was.Advertise
-	return p.setConfigKey("cluster.advertise", quote.YAML(now.Advertise))
+	p.formerAdvertise = current.Advertise
+	return p.setConfigKey("cluster.advertise", quote.YAML(wanted.Advertise))
 }
 
-// setMode sets what this node does. Heal is a leave that `resilver mode observe` takes back
-// from all nodes; observe is a choice for this one, which goes on when the others heal.
+// setMode sets policy.mode in this node's configuration. The comment after the value determines whether the
+// cluster-wide mode overrides it. heal gets [config.SetupComment], so that `resilver mode observe` still stops healing on
+// all nodes. observe gets another comment, so that this node keeps observing when the others heal.
 func (p *planner) setMode(mode string) error {
 	if err := p.setConfigKey("policy.mode", mode); err != nil {
 		return err
 	}
-	from, to := config.SetupComment, "# this node alone"
+
+	oldComment, newComment := config.SetupComment, "# this node alone"
 	if mode == config.ModeHeal {
-		from, to = to, from
+		oldComment, newComment = newComment, oldComment
 	}
-	p.configText = strings.Replace(p.configText, "mode: "+mode+" "+from, "mode: "+mode+" "+to, 1)
+	p.configText = strings.Replace(p.configText, "mode: "+mode+" "+oldComment, "mode: "+mode+" "+newComment, 1)
 	return nil
 }
 
-func (p *planner) chooseFailover(first bool) (err error) {
-	var named any
-	_ = getKey(p.configText, "policy.failover", &named) // load says what is wrong
-	// An empty server joins nodes for which that has been chosen.
+// chooseFailover sets policy.failover to the requested value. If neither the command line nor the bundle has one, it
+// asks the operator, but only at the first installation on a server that already takes part in replication.
+func (p *planner) chooseFailover(firstInstall bool) error {
+	var configured any
+	_ = getKey(p.configText, "policy.failover", &configured) // loadConfig reports the error
+	undecided := firstInstall && p.Failover == "" && configured == nil
+	// An empty server joins a cluster that has already made this choice.
 	replicating := p.Server != nil && (p.Server.ReplicaCount() > 0 || p.Server.IsReplica())
-	undecided := first && p.Failover == "" && named == nil
+
 	if undecided && replicating && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && !p.setsUpReplication() {
-		p.Failover, err = p.AskFailover()
+		var err error
+		if p.Failover, err = p.AskFailover(); err != nil {
+			return err
+		}
 	}
-	if err != nil || p.Failover == "" {
-		return err
+	if p.Failover == "" {
+		return nil
 	}
+
 	if p.Failover == config.FailoverAuto {
 		p.Notes = append(p.Notes, "policy.failover must be auto on all nodes: after installing them, run `resilver config set policy.failover=auto policy.semi_sync=auto` (the second key makes it lossless)")
 	}
 	return p.setConfigKey("policy.failover", p.Failover)
 }
 
-// setConfigKey changes a key of the configuration, and leaves the rest of it to its owner.
-func (p *planner) setConfigKey(key, value string) (err error) {
-	was := p.configText
-	if p.configText, err = setKey(p.configText, key, value); p.configText != was {
+// setConfigKey changes one key in the text of the configuration, and leaves the rest as the operator wrote it.
+func (p *planner) setConfigKey(key, value string) error {
+	edited, err := setKey(p.configText, key, value)
+	if edited != p.configText {
+		p.configText = edited
 		p.editedKeys = append(p.editedKeys, key)
 	}
 	return err
@@ -193,41 +222,62 @@ func (p *planner) mysqlSection() string {
 	return text + "  service:\n    unit: " + quote.YAML(p.Server.Unit) + "\n"
 }
 
-// loadConfig reads the configuration as the sidecar will. The files that are still to be
-// written beside it, with keys and passwords, are in memory until then: nothing of them
-// stays behind, whatever ends this process.
+// loadConfig parses and validates the configuration as the sidecar will. The key and password files that it names have
+// not been written yet, so they are provided as in-memory files. No secret is left on disk if this process is killed.
 func (p *planner) loadConfig() error {
-	text, back := p.configText, []string{}
-	for name, content := range p.secretFiles {
-		path, err := p.createMemoryFile(name, content)
+	text := p.configText
+	var pathPairs []string // each in-memory path, followed by the path that it stands for
+	for name, content := range p.credentialFiles {
+		memoryPath, err := p.createMemoryFile(name, content)
 		if err != nil {
 			return fmt.Errorf("prepare %s: %w", name, err)
 		}
-		text = regexp.MustCompile(regexp.QuoteMeta(bundle.ConfigDir+name)+`(["'\s,}]|$)`).ReplaceAllString(text, path+"$1")
-		back = append([]string{path, bundle.ConfigDir + name}, back...) // fd/12 before fd/1
+
+		finalPath := bundle.ConfigDir + name
+		text = regexp.MustCompile(regexp.QuoteMeta(finalPath)+`(["'\s,}]|$)`).ReplaceAllString(text, memoryPath+"$1")
+		// Later files go first, so that fd/12 is replaced before its prefix fd/1.
+		pathPairs = append([]string{memoryPath, finalPath}, pathPairs...)
 	}
+	restorePaths := strings.NewReplacer(pathPairs...).Replace
+
 	cfg, err := config.Load(strings.NewReader(text), bundle.ConfigDir+bundle.ConfigFile)
 	if err != nil {
-		return errors.New(strings.NewReplacer(back...).Replace(err.Error()))
+		return errors.New(restorePaths(err.Error()))
 	}
 	for _, warning := range cfg.PasswordWarnings() {
-		p.Notes = append(p.Notes, strings.NewReplacer(back...).Replace(config.Problems{warning}.Error()))
+		p.Notes = append(p.Notes, restorePaths(config.Problems{warning}.Error()))
 	}
+
 	p.Config = cfg
-	p.Node = p.Config.Node.Name
-	if b := p.Bundle; b != nil && (b.Node != p.Node || b.Cluster != p.Config.Cluster.Name) {
-		return fmt.Errorf("this node is already %s of cluster %s, but the bundle is for %s of cluster %s: to replace the installation, run `resilver uninstall --purge` first", p.Node, p.Config.Cluster.Name, b.Node, b.Cluster)
-	}
-	if b := p.Bundle; b != nil && b.IsArbiter() != cfg.Node.Arbiter {
-		if p.ReplaceCA != "" {
-			return fmt.Errorf("%s is installed as %s, but the bundle is for %s. Fix: delete the bundle, and repeat `resilver setup --replace-ca` with --arbiter before each arbiter and no other node", p.Node, nodeKind(cfg.Node.Arbiter), nodeKind(b.IsArbiter()))
-		}
-		return fmt.Errorf("%s is installed as %s, but the bundle is for %s: to replace the installation, run `resilver uninstall --purge` first", p.Node, nodeKind(cfg.Node.Arbiter), nodeKind(b.IsArbiter()))
-	}
-	return nil
+	p.Node = cfg.Node.Name
+	return p.refuseMismatchedBundle()
 }
 
-// createMemoryFile puts a file into memory, where this process alone finds it.
+// refuseMismatchedBundle refuses a bundle for another node, cluster or kind of node than the loaded configuration's.
+func (p *planner) refuseMismatchedBundle() error {
+	b := p.Bundle
+	if b == nil {
+		return nil
+	}
+	if b.Node != p.Node || b.Cluster != p.Config.Cluster.Name {
+		return fmt.Errorf("this node is already %s of cluster %s, but the bundle is for %s of cluster %s: to replace the installation, run `resilver uninstall --purge` first",
+			p.Node, p.Config.Cluster.Name, b.Node, b.Cluster)
+	}
+	if b.IsArbiter() == p.Config.Node.Arbiter {
+		return nil
+	}
+
+	installedKind, bundleKind := nodeKind(p.Config.Node.Arbiter), nodeKind(b.IsArbiter())
+	if p.ReplaceCA != "" {
+		return fmt.Errorf("%s is installed as %s, but the bundle is for %s. Fix: delete the bundle, and repeat `resilver setup --replace-ca` with --arbiter before each arbiter and no other node",
+			p.Node, installedKind, bundleKind)
+	}
+	return fmt.Errorf("%s is installed as %s, but the bundle is for %s: to replace the installation, run `resilver uninstall --purge` first",
+		p.Node, installedKind, bundleKind)
+}
+
+// createMemoryFile stores content in an in-memory file, and returns a path to it that is valid only in this process.
+// [Prepare] closes the file when it returns.
 func (p *planner) createMemoryFile(name, content string) (path string, err error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
@@ -235,6 +285,7 @@ func (p *planner) createMemoryFile(name, content string) (path string, err error
 	}
 	f := os.NewFile(uintptr(fd), name)
 	p.memoryFiles = append(p.memoryFiles, f)
+
 	_, err = f.WriteString(content)
 	return proc.FDPath(fd), errors.Join(err, f.Chmod(0o600))
 }
@@ -245,11 +296,12 @@ type clusterAddresses struct {
 	Advertise string
 }
 
-func readClusterAddresses(text string) (out clusterAddresses, err error) {
-	if err = getKey(text, "cluster.join", &out.Join); err == nil {
-		err = getKey(text, "cluster.advertise", &out.Advertise)
+func readClusterAddresses(configText string) (addresses clusterAddresses, err error) {
+	if err := getKey(configText, "cluster.join", &addresses.Join); err != nil {
+		return addresses, err
 	}
-	return out, err
+	err = getKey(configText, "cluster.advertise", &addresses.Advertise)
+	return addresses, err
 }
 
 // findLocalNode returns the name of the node that has one of the local addresses. It returns "" if none has, for
@@ -265,13 +317,24 @@ func findLocalNode(ctx context.Context, nodes []bundle.Node, local []net.IP) str
 	return ""
 }
 
-// localAddresses are those of this machine by which others can reach it.
-func localAddresses() (out []net.IP) {
-	all, _ := net.InterfaceAddrs()
-	for _, a := range all {
-		if n, ok := a.(*net.IPNet); ok && !n.IP.IsLoopback() {
-			out = append(out, n.IP)
+// localAddresses returns this host's IP addresses, except the loopback addresses.
+func localAddresses() (ips []net.IP) {
+	addresses, _ := net.InterfaceAddrs()
+	for _, address := range addresses {
+		if network, ok := address.(*net.IPNet); ok && !network.IP.IsLoopback() {
+			ips = append(ips, network.IP)
 		}
 	}
-	return out
+	return ips
+}
+
+// setReplicationAccount configures the account that the replica uses to connect to its source.
+func (p *planner) setReplicationAccount(login Login) error {
+	p.credentialFiles[bundle.ReplicationFile] = login.Password.Reveal() + "\n"
+	return p.setConfigKey("mysql.replication", replicationValue(login.User))
+}
+
+// replicationValue returns the value of the key mysql.replication.
+func replicationValue(user string) string {
+	return fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(user), bundle.ConfigDir+bundle.ReplicationFile)
 }

@@ -29,7 +29,7 @@ func TestKeysStayInMemory(t *testing.T) {
 		}
 		s := &Server{Process: Process{Socket: "/run/my sql: 1/#.sock", Unit: `mysqld@a\x2db.service`}}
 		s.Observation.Flavor = "mariadb"
-		p := &planner{Options: Options{Bundle: &b, Server: s}, secretFiles: b.Files}
+		p := &planner{Options: Options{Bundle: &b, Server: s}, credentialFiles: b.Files}
 		p.configText = b.Files[bundle.ConfigFile] + p.mysqlSection()
 		if err := p.loadConfig(); err != nil {
 			t.Fatalf("%s: %v\n%s", n.Name, err, p.configText)
@@ -94,7 +94,7 @@ func TestGeneratedPolicyPrecedence(t *testing.T) {
 		"# pinned":          config.ModeObserve,
 	} {
 		server := &Server{Process: Process{Socket: "/run/mysqld/mysqld.sock", Unit: "mysql.service"}}
-		p := &planner{Options: Options{Bundle: &b, Server: server}, secretFiles: b.Files}
+		p := &planner{Options: Options{Bundle: &b, Server: server}, credentialFiles: b.Files}
 		p.configText = strings.Replace(generated, config.SetupComment, comment, 1) + p.mysqlSection()
 		if err := p.loadConfig(); err != nil {
 			t.Fatal(err)
@@ -120,7 +120,7 @@ func TestStrayCharactersInAPasswordAreNoted(t *testing.T) {
 	}
 
 	notes := strings.Join(p.Notes, "\n")
-	if !strings.Contains(notes, bundle.ConfigDir+bundle.PasswordFile+" contains a blank line") || p.secretFiles[bundle.PasswordFile] != "s3cret\n\n" {
-		t.Errorf("the password is %q, and the notes are:\n%s", p.secretFiles[bundle.PasswordFile], notes)
+	if !strings.Contains(notes, bundle.ConfigDir+bundle.PasswordFile+" contains a blank line") || p.credentialFiles[bundle.PasswordFile] != "s3cret\n\n" {
+		t.Errorf("the password is %q, and the notes are:\n%s", p.credentialFiles[bundle.PasswordFile], notes)
 	}
 }

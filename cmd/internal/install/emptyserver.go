@@ -63,8 +63,8 @@ func countGTIDs(set string) (count uint64) {
 	return count
 }
 
-// planGTIDReset clears those GTIDs on a server that is to become a replica, where they would be errant. It follows the
-// steps that set the server read-only.
+// planGTIDReset clears the GTIDs that the initial account setup has left on a server that is to become a replica, where
+// they would be errant. It follows the steps that set the server read-only.
 func (p *planner) planGTIDReset(ctx context.Context) error {
 	s := p.Server
 	executed := s.Observation.Executed

@@ -18,39 +18,41 @@ import (
 	"resilver/healing/rebuild/boot"
 )
 
-// Options are what an operator asks for.
+// Options are the operator's choices for an installation, and its dependencies.
 type Options struct {
 	Machine
-	Bundle    *bundle.Bundle // nil: what is installed is brought up to date
-	Binary    string         // this program's own file
-	Mode      string         // of the policy; empty: as it is, or observe
+	Bundle    *bundle.Bundle // if nil, the existing installation is updated
+	Binary    string         // the path of the running resilver binary
+	Mode      string         // policy.mode; if empty, it is left unchanged, and defaults to observe
 	Restart   bool           // mysqld may be restarted
-	NoSystemd bool           // no systemd: the operator runs sidecar and mysqld
-	Server    *Server        // nil: it does not run, and all that is its own stays as it is
-	// Process is the running mysqld, if any. LoginErr says why Server is nil all the same.
-	Process  *Process
+	NoSystemd bool           // no units are installed, and the operator starts the sidecar and mysqld
+	Server    *Server        // if nil, mysqld's options and accounts are left unchanged
+	// Process is the running mysqld, if any.
+	Process *Process
+	// LoginErr explains why Server is nil although mysqld is running.
 	LoginErr error
 	// Inspect means that the plan will not be applied, and that other nodes may be installed before this one.
 	Inspect bool
 	// GrantSysAdmin allows the drop-in that gives the sidecar CAP_SYS_ADMIN.
 	GrantSysAdmin bool
-	// ReplicateAs is the account for replicating, where the operator names one.
+	// ReplicateAs is the replication account, if the operator has specified one.
 	ReplicateAs Login
-	// Failover is policy.failover. Where it is not said, nor in the bundle of a first installation,
-	// AskFailover asks; that may be nil.
-	Failover    string
+	// Failover is the value for policy.failover.
+	Failover string
+	// AskFailover prompts for that value at a first installation, if neither Failover nor the bundle has one. It may be
+	// nil.
 	AskFailover func() (string, error)
-	// Provision has an empty server made a replica; where it is not said, ConfirmProvision asks, and
-	// nil asks nobody.
-	Provision        bool
+	// Provision requests that an empty server be made a replica.
+	Provision bool
+	// ConfirmProvision asks the operator for that if Provision is not set. It may be nil.
 	ConfirmProvision func(primary string) (bool, error)
-	// Join does that, by the sidecar behind a socket, and returns once the server replicates.
+	// Join asks the sidecar at the admin socket to provision its server, and returns once the server replicates.
 	Join func(ctx context.Context, socket string) error
 	// ReplaceCA limits the installation to one step of replacing the CA. It requires a bundle.
 	ReplaceCA CAStep
 	// NewReplicationPassword applies the bundle's replication password to mysqld.
 	NewReplicationPassword bool
-	// QueryPeers asks the other nodes; nil asks nobody.
+	// QueryPeers queries the other nodes' sidecars. It may be nil.
 	QueryPeers func(ctx context.Context, cfg *config.Config) PeerInfo
 }
 
@@ -60,15 +62,15 @@ type Change struct {
 	apply       func(context.Context) error
 }
 
-// Plan is what install would do.
+// Plan lists the changes that an installation or a removal would make.
 type Plan struct {
 	Node    string
 	Config  *config.Config
 	Changes []Change
-	// PendingRestart are options that only a restart of mysqld brings into force, and that
-	// none was asked for.
+	// PendingRestart lists the options that need a restart of mysqld, if the plan includes no restart.
 	PendingRestart []string
-	Notes          []string // what was left as it is, and why
+	// Notes tell the operator what was left unchanged, and why.
+	Notes []string
 	// Restarts are the options for which the plan restarts mysqld.
 	Restarts []string
 	Role     Role
@@ -84,23 +86,26 @@ type Plan struct {
 	OtherCA bool
 }
 
-// planner is a Plan that is being made.
+// planner builds a Plan. Its refuseX methods check preconditions, and its planX methods add changes to the plan.
+// Neither kind modifies the host.
 type planner struct {
 	Options
 	Plan
-	binaryPath     string            // where it lies once it is installed
-	packaged       bool              // by others, who upgrade it
-	configText     string            // of the configuration
-	editedKeys     []string          // keys that were changed in one that was there
-	secretFiles    map[string]string // beside it, by their names
-	memoryFiles    []*os.File        // all of them in memory, while planning
+
+	binaryPath string // the path of the binary after the installation
+	packaged   bool   // a package or `make install` provides that binary, and upgrades it
+
+	configText      string            // the configuration file, with the planned edits
+	editedKeys      []string          // the configuration keys that the plan changes
+	credentialFiles map[string]string // the keys, certificates and passwords to write beside it, by file name
+	memoryFiles     []*os.File        // in-memory copies of those files, open during planning
+
 	missingOptions MissingOptions
 	peers          PeerInfo
+
 	restartSidecar bool // a running sidecar must be restarted
-
-	restartFence bool // the running fence process has the wrong capabilities
-	roleRefused  bool // the server cannot join the cluster as it is
-
+	restartFence   bool // the running fence process has the wrong capabilities
+	roleRefused    bool // the server cannot join the cluster as it is
 	externalSource bool // the server is the primary, and replicates from outside the cluster
 
 	installed bool       // the node had a configuration before this installation
@@ -114,15 +119,16 @@ type planner struct {
 // step inspects one aspect of the host, and adds its changes to the plan.
 type step func(context.Context) error
 
-// checkError has problems that a planning step has found, and that do not follow from a failed check.
+// checkError reports failed preconditions that a planning step has found. Unlike other errors of such a step, they
+// cannot be the consequence of an earlier failed check, so planning continues.
 type checkError struct{ problems []error }
 
 func (e *checkError) Error() string { return errors.Join(e.problems...).Error() }
 
 // Prepare inspects the host and changes nothing. An error joins all reasons why resilver cannot be installed, each
 // with its fix. The plan is then incomplete and must not be applied, but it still lists the restarts.
-func Prepare(ctx context.Context, o Options) (*Plan, error) {
-	p := &planner{Options: o, Plan: Plan{Changes: []Change{}, Notes: []string{}, Role: RoleUnchanged}}
+func Prepare(ctx context.Context, opts Options) (*Plan, error) {
+	p := &planner{Options: opts, Plan: Plan{Changes: []Change{}, Notes: []string{}, Role: RoleUnchanged}}
 	defer func() {
 		for _, f := range p.memoryFiles {
 			_ = f.Close()
@@ -135,6 +141,7 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 		return &p.Plan, errors.Join(p.LoginErr, p.refuseMachine(ctx), p.refuseKernel(ctx), p.refuseAppArmor(ctx))
 	}
 
+	// Everything else depends on these steps, so the first error ends the planning.
 	for _, prepare := range []step{p.findBinary, p.configure, p.refuseOtherCA, p.collectPeerInfo, p.findExternalSource} {
 		if err := prepare(ctx); err != nil {
 			return &p.Plan, err
@@ -158,7 +165,8 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	return &p.Plan, errors.Join(problems...)
 }
 
-// steps returns the independent checks of preconditions, and the steps that plan the changes, in their order.
+// steps returns the independent checks of preconditions, and the steps that plan the changes, in their order. They
+// depend on the kind of installation.
 func (p *planner) steps() (checks, changes []step) {
 	switch {
 	case p.ReplaceCA != "":
@@ -167,36 +175,79 @@ func (p *planner) steps() (checks, changes []step) {
 			checks = append(checks, p.refuseWhileBusy)
 		}
 		changes = []step{p.planConfigFiles}
+
 	case p.Config.Node.Arbiter:
 		p.Role = RoleArbiter
 		checks = []step{p.refuseMachine, p.refuseClockSkew, p.refuseNameConflict}
 		changes = []step{p.planBinary, p.planConfigFiles, p.planArbiterUnit, p.planVirtualIPUnits, p.planSidecar}
+
 	case p.Server == nil: // the configuration and certificates can be updated without mysqld
 		checks = []step{p.refuseClockSkew, p.refuseNameConflict, p.refuseVirtualIP, p.refuseNewPassword, p.checkMissingLogin}
-		changes = []step{p.planBinary, p.planConfigFiles, p.planFormerVirtualIPRemoval, p.planSysAdmin, p.planVirtualIPUnits, p.planSidecar, p.planFenceRestart}
+		changes = []step{
+			p.planBinary,
+			p.planConfigFiles,
+			p.planFormerVirtualIPRemoval,
+			p.planSysAdmin,
+			p.planVirtualIPUnits,
+			p.planSidecar,
+			p.planFenceRestart,
+		}
+
 	default:
 		checks = []step{
-			p.refuseMachine, p.refuseClockSkew, p.refuseNameConflict, p.refuseServer, p.refuseOptions, p.refuseContents, p.refuseMissingBackupTool,
-			p.refuseLayout, p.refuseKernel, p.refuseAppArmor, p.refuseVirtualIP, p.refuseListenAddress, p.refuseFormerAddress, p.refuseNewPassword,
+			p.refuseMachine,
+			p.refuseClockSkew,
+			p.refuseNameConflict,
+			p.refuseServer,
+			p.refuseOptions,
+			p.refuseContents,
+			p.refuseMissingBackupTool,
+			p.refuseLayout,
+			p.refuseKernel,
+			p.refuseAppArmor,
+			p.refuseVirtualIP,
+			p.refuseListenAddress,
+			p.refuseFormerAddress,
+			p.refuseNewPassword,
 		}
 		changes = []step{
-			p.planSourceLogin, p.planFirstPrimary, p.planBinary, p.planDonorUser, p.planReportHost, p.planConfigFiles,
-			p.planOptions, p.planListenAddress, p.planAddressRestart, p.planReadOnlyStart, p.planAccounts,
-			p.planAppArmor, p.planSysAdmin, p.planUnits, p.planRestart, p.planGTIDReset,
-			p.planReplicationAccount, p.explainFirstPrimary, p.planProvisioning,
-			p.planFormerVirtualIPRemoval, p.planVirtualIPUnits, p.planSourcePassword, p.planSidecar, p.planFenceRestart, p.planJoin,
+			p.planSourceLogin,
+			p.planFirstPrimary,
+			p.planBinary,
+			p.planDonorUser,
+			p.planReportHost,
+			p.planConfigFiles,
+			p.planOptions,
+			p.planListenAddress,
+			p.planAddressRestart,
+			p.planReadOnlyStart,
+			p.planAccounts,
+			p.planAppArmor,
+			p.planSysAdmin,
+			p.planUnits,
+			p.planRestart,
+			p.planGTIDReset,
+			p.planReplicationAccount,
+			p.explainFirstPrimary,
+			p.planProvisioning,
+			p.planFormerVirtualIPRemoval,
+			p.planVirtualIPUnits,
+			p.planSourcePassword,
+			p.planSidecar,
+			p.planFenceRestart,
+			p.planJoin,
 		}
 	}
 	return checks, changes
 }
 
-// Apply makes the changes in their order and says each before; run again after an
-// error it goes on.
-func (p *Plan) Apply(ctx context.Context, say func(what string)) error {
-	for _, c := range p.Changes {
-		say(c.Description)
-		if err := c.apply(ctx); err != nil {
-			return fmt.Errorf("%s: %w; the remaining steps were skipped: run the same command again to resume", c.Description, err)
+// Apply makes the changes in order, and calls announce before each. It stops at the first error. A new plan then
+// contains only the remaining changes.
+func (p *Plan) Apply(ctx context.Context, announce func(description string)) error {
+	for _, change := range p.Changes {
+		announce(change.Description)
+		if err := change.apply(ctx); err != nil {
+			return fmt.Errorf("%s: %w; the remaining steps were skipped: run the same command again to resume", change.Description, err)
 		}
 	}
 	return nil
@@ -210,8 +261,8 @@ func (p *planner) collectPeerInfo(ctx context.Context) error {
 }
 
 // addChange appends a change to the plan.
-func (p *planner) addChange(what string, do func(context.Context) error) {
-	p.Changes = append(p.Changes, Change{what, do})
+func (p *planner) addChange(description string, apply func(context.Context) error) {
+	p.Changes = append(p.Changes, Change{description, apply})
 }
 
 // addCommand appends a change that runs a command.
@@ -222,38 +273,18 @@ func (p *planner) addCommand(argv ...string) {
 	})
 }
 
-// planWrite is a change of a file, if it is not so already; what says it in other words.
-func (p *planner) planWrite(f file, what string) (changed bool, err error) {
-	same, err := p.isUpToDate(f)
-	if same || err != nil {
+// planWrite adds a change that writes the file, unless the file is up to date. An empty description defaults to
+// "write PATH" or "replace PATH".
+func (p *planner) planWrite(f file, description string) (changed bool, err error) {
+	upToDate, err := p.isUpToDate(f)
+	if upToDate || err != nil {
 		return false, err
 	}
+
 	verb := "write "
 	if p.exists(f.path) {
 		verb = "replace "
 	}
-	if what == "" {
-		what = verb + f.path
-	}
-	p.addChange(what, func(context.Context) error { return p.write(f) })
+	p.addChange(cmp.Or(description, verb+f.path), func(context.Context) error { return p.write(f) })
 	return true, nil
-}
-
-// minFreeBytes is the free space that is required in the directories that the installation writes to.
-const minFreeBytes = 64 << 20
-
-// refuseMachine checks the service manager and the free disk space.
-func (p *planner) refuseMachine(ctx context.Context) error {
-	if !p.NoSystemd && !p.exists("/run/systemd/system") {
-		return errors.New("this host does not run systemd: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld and the sidecar")
-	}
-	if !p.NoSystemd && p.Process != nil && p.Process.Unit == "" {
-		return fmt.Errorf("the mysqld on %s is not managed by systemd, so resilver cannot stop and start it: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld", p.Process.Socket)
-	}
-	if !p.NoSystemd {
-		if err := p.refuseSystemd(ctx); err != nil {
-			return err
-		}
-	}
-	return p.checkFreeSpace(minFreeBytes, "/usr/bin", "/etc", "/var/lib")
 }

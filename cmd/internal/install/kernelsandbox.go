@@ -41,13 +41,13 @@ func (p *planner) refuseKernel(ctx context.Context) error {
 	return p.reportCloneObstacle(errors.New(problem))
 }
 
-// planSysAdmin installs the drop-in on a node that has a use for it. It keeps an existing one, to which the operator
-// may have added paths.
+// planSysAdmin installs the drop-in that grants CAP_SYS_ADMIN, if the operator allows it and the node needs it. It keeps
+// an existing drop-in, to which the operator may have added paths.
 func (p *planner) planSysAdmin(ctx context.Context) error {
 	if !p.GrantSysAdmin || p.NoSystemd || p.exists(unitDir+sysAdminDropIn) {
 		return nil
 	}
-	if s := p.Server; s != nil && (s.isMariaDB() || sandbox.CheckConfined() == nil && s.Paths["innodb_directories"] == "") {
+	if p.Server != nil && !p.Server.needsSysAdmin() {
 		p.Notes = append(p.Notes, "--grant-sys-admin is ignored, because this node does not need it")
 		return nil
 	}
@@ -57,4 +57,9 @@ func (p *planner) planSysAdmin(ctx context.Context) error {
 		return err
 	}
 	return p.planUnitFiles(ctx, []file{{unitDir + sysAdminDropIn, 0o644, text}}, SidecarUnit)
+}
+
+// needsSysAdmin reports whether cloning this server may take a mount namespace, and therefore CAP_SYS_ADMIN.
+func (s *Server) needsSysAdmin() bool {
+	return !s.isMariaDB() && (sandbox.CheckConfined() != nil || s.Paths["innodb_directories"] != "")
 }

@@ -13,71 +13,91 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// This file has what is left on a node once the units are gone, and what a purge removes of it.
-// An operator chooses state_dir and rebuild.staging_dir, and may keep anything there, the live
-// datadir too. So only what has a name of ours goes, and a directory only where that was all.
+// This file determines what remains on a node once the units are gone, and what a purge removes. The operator chooses
+// state_dir and rebuild.staging_dir, and may keep anything there, even the live datadir. So a purge removes only entries
+// with resilver's own names, and removes a directory only if it holds nothing else.
 
 // KeptPath is a directory or file that remains after uninstalling.
 type KeptPath struct {
 	Path       string `json:"path"`
 	Bytes      int64  `json:"bytes"`
-	HasSecrets bool   `json:"keys"` // it holds keys or passwords of resilver's
+	HasSecrets bool   `json:"keys"` // it holds resilver's keys or passwords
 }
 
-// leftoversFile tells a purge of the package, which comes when the program is gone, what to
-// remove and what stays, a path a line. deploy/packages/removed.sh reads it.
+// leftoversFile lists, one path per line, what a later purge of the package removes and what it keeps. The binary is
+// gone by then, so deploy/packages/removed.sh reads this file.
 const leftoversFile = bundle.ConfigDir + "uninstalled"
 
-// stateFiles are those of docs/files.md.
+// stateFiles are the names of the files in state_dir, as docs/files.md lists them.
 var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed.json copy.json corrections.json crash.json cures.json dataless.json
 	ended-secrets.json events.json events.log events.log.1 external-source.json fence.json fence.lease first-start.json follow.json
 	gossip.key heals.json hold.json journal.json journal.reserve last.json lock mysql.password notify.json on-role.json own.json
 	proven.json restart.json role.json scan.json sessions-ended.json source-account.secret starts-closed.env supervise.sock threads-stopped.json
 	threads.json virtual-ip.json wiped.json witness.json`)
 
-func isOwnStateEntry(dir string, e fs.DirEntry) bool {
-	if e.Name() == "raft" {
+// isOwnStateEntry reports whether resilver created this entry of state_dir.
+func isOwnStateEntry(dir string, entry fs.DirEntry) bool {
+	name := entry.Name()
+	if name == "raft" {
 		_, err := os.Lstat(filepath.Join(dir, "raft", "node-id"))
 		return err == nil
 	}
-	name := e.Name()
-	if half, is := strings.CutPrefix(name, "."); is { // written by a sidecar that still runs, or was killed
-		name = strings.TrimRight(half, "0123456789")
+
+	// A sidecar that is still running, or was killed, may have left a temporary file such as .role.json123.
+	if tempName, isTemp := strings.CutPrefix(name, "."); isTemp {
+		name = strings.TrimRight(tempName, "0123456789")
 	}
-	return !e.IsDir() && (slices.Contains(stateFiles, name) || name == "trial.json")
+	return !entry.IsDir() && (slices.Contains(stateFiles, name) || name == "trial.json")
 }
 
-func isOwnStagingEntry(_ string, e fs.DirEntry) bool {
-	names := []string{datadir.NameNew, datadir.NameScratch, datadir.NameTestStart, datadir.NameOld, datadir.NameDeleting, datadir.NameRepairs, datadir.NameExtraRows}
-	return slices.Contains(names, e.Name()) || strings.HasPrefix(e.Name(), "template-")
+// isOwnStagingEntry reports whether resilver created this entry of rebuild.staging_dir.
+func isOwnStagingEntry(_ string, entry fs.DirEntry) bool {
+	names := []string{
+		datadir.NameNew, datadir.NameScratch, datadir.NameTestStart, datadir.NameOld,
+		datadir.NameDeleting, datadir.NameRepairs, datadir.NameExtraRows,
+	}
+	return slices.Contains(names, entry.Name()) || strings.HasPrefix(entry.Name(), "template-")
 }
 
-// isOwnConfigEntry is all but directories, programs, and an authority's key, of which there may be no other copy.
-func isOwnConfigEntry(_ string, e fs.DirEntry) bool {
-	info, err := e.Info()
-	return err == nil && !e.IsDir() && e.Name() != "ca.key" && (!info.Mode().IsRegular() || info.Mode()&0o111 == 0)
+// isOwnConfigEntry reports whether a purge may remove this entry of the configuration directory. It keeps directories,
+// executables, and the CA's key, of which there may be no other copy.
+func isOwnConfigEntry(_ string, entry fs.DirEntry) bool {
+	info, err := entry.Info()
+	if err != nil {
+		return false
+	}
+
+	isExecutable := info.Mode().IsRegular() && info.Mode()&0o111 != 0
+	return !entry.IsDir() && entry.Name() != "ca.key" && !isExecutable
 }
 
-// leftoverDir is one directory, and what of it is ours.
+// leftoverDir is a directory that still holds resilver's files after its units have been removed.
 type leftoverDir struct {
 	dir        string
-	isOwn      func(dir string, e fs.DirEntry) bool
+	isOwn      func(dir string, entry fs.DirEntry) bool // recognizes resilver's entries
 	ownPaths   []string
-	shared     bool // it holds something else, too
-	hasSecrets bool // else data
+	shared     bool // the directory also holds other files, or cannot be read
+	hasSecrets bool // it holds state and keys, not database data
 }
 
-func (p *planner) findLeftovers(dir string, keys bool, ours func(dir string, e fs.DirEntry) bool) leftoverDir {
+// findLeftovers lists the entries of dir that belong to resilver.
+func (p *planner) findLeftovers(dir string, hasSecrets bool, isOwn func(dir string, entry fs.DirEntry) bool) leftoverDir {
 	entries, err := os.ReadDir(p.Root + dir)
-	l := leftoverDir{dir: dir, isOwn: ours, hasSecrets: keys, shared: err != nil}
-	for _, e := range entries {
-		if ours(p.Root+dir, e) {
-			l.ownPaths = append(l.ownPaths, filepath.Join(dir, e.Name()))
+	leftover := leftoverDir{
+		dir:        dir,
+		isOwn:      isOwn,
+		hasSecrets: hasSecrets,
+		shared:     err != nil,
+	}
+
+	for _, entry := range entries {
+		if isOwn(p.Root+dir, entry) {
+			leftover.ownPaths = append(leftover.ownPaths, filepath.Join(dir, entry.Name()))
 		} else {
-			l.shared = true
+			leftover.shared = true
 		}
 	}
-	return l
+	return leftover
 }
 
 // removablePaths returns the fewest paths that cover all of resilver's files in the directory.
@@ -88,54 +108,62 @@ func (l leftoverDir) removablePaths() []string {
 	return []string{l.dir}
 }
 
-// listLeftovers come the largest first: whoever ends a purge in the middle can find the rest.
-func (p *planner) listLeftovers(old []string) []leftoverDir {
-	var out []leftoverDir
-	for _, dir := range old {
-		if p.Config.Rebuild.StagingDir != "" && dir == old[0] {
-			out = append(out, p.findLeftovers(dir, false, isOwnStagingEntry))
+// listLeftovers returns the existing directories with resilver's files. The staging areas, which are the largest, come
+// first, so that an interrupted purge still has the state and configuration with which to find the rest.
+func (p *planner) listLeftovers(stagingDirs []string) []leftoverDir {
+	var leftovers []leftoverDir
+	for _, dir := range stagingDirs {
+		chosenByOperator := p.Config.Rebuild.StagingDir != "" && dir == stagingDirs[0]
+		if chosenByOperator {
+			leftovers = append(leftovers, p.findLeftovers(dir, false, isOwnStagingEntry))
 		} else {
-			out = append(out, leftoverDir{dir: dir}) // by its name
+			leftovers = append(leftovers, leftoverDir{dir: dir}) // its name shows that all of it is resilver's
 		}
 	}
-	out = append(out, p.findLeftovers(p.Config.StateDir, true, isOwnStateEntry), p.findLeftovers(bundle.ConfigDir, true, isOwnConfigEntry))
-	return slices.DeleteFunc(out, func(l leftoverDir) bool { return !p.exists(l.dir) })
+
+	leftovers = append(leftovers,
+		p.findLeftovers(p.Config.StateDir, true, isOwnStateEntry),
+		p.findLeftovers(bundle.ConfigDir, true, isOwnConfigEntry))
+	return slices.DeleteFunc(leftovers, func(l leftoverDir) bool { return !p.exists(l.dir) })
 }
 
-// purgeOrKeep plans the removal of what is left, or returns it as kept.
-func (p *planner) purgeOrKeep(left []leftoverDir, purge bool) []KeptPath {
+// purgeOrKeep plans the removal of the leftovers if purge is set. Otherwise it returns them as the paths that are kept.
+func (p *planner) purgeOrKeep(leftovers []leftoverDir, purge bool) []KeptPath {
 	kept := []KeptPath{}
-	for _, l := range left {
-		if l.shared {
-			p.Notes = append(p.Notes, "files that do not belong to resilver in "+l.dir)
+	for _, leftover := range leftovers {
+		if leftover.shared {
+			p.Notes = append(p.Notes, "files that do not belong to resilver in "+leftover.dir)
 		}
-		for _, path := range l.removablePaths() {
+
+		for _, path := range leftover.removablePaths() {
 			if purge {
 				p.planRemoval(path)
 			} else {
-				kept = append(kept, KeptPath{path, p.diskUsage(path), l.hasSecrets})
+				kept = append(kept, KeptPath{Path: path, Bytes: p.diskUsage(path), HasSecrets: leftover.hasSecrets})
 			}
 		}
 	}
 	return kept
 }
 
-// planLeftoversFile writes leftoversFile. It names each file, as anything may come into a directory
-// until the purge. A full disk must not keep the package from being removed.
-func (p *planner) planLeftoversFile(left []leftoverDir) {
+// planLeftoversFile writes leftoversFile. It lists each file, because other files may be added to a directory before
+// the purge. A failed write only adds a note, because a full disk must not prevent the removal of the package.
+func (p *planner) planLeftoversFile(leftovers []leftoverDir) {
 	p.addChange("record in "+leftoversFile+" which files are kept", func(context.Context) error {
 		var text strings.Builder
-		for _, l := range left {
-			if !l.hasSecrets {
-				text.WriteString("data " + quote.Line(l.dir) + "\n")
+		for _, leftover := range leftovers {
+			if !leftover.hasSecrets {
+				text.WriteString("data " + quote.Line(leftover.dir) + "\n")
 				continue
 			}
-			// Read anew: the sidecar has ended since.
-			for _, path := range p.findLeftovers(l.dir, true, l.isOwn).ownPaths {
+
+			// The directory is read again, because the sidecar was still running when the plan was made.
+			for _, path := range p.findLeftovers(leftover.dir, true, leftover.isOwn).ownPaths {
 				text.WriteString("own " + quote.Line(path) + "\n")
 			}
-			text.WriteString("dir " + quote.Line(l.dir) + "\n")
+			text.WriteString("dir " + quote.Line(leftover.dir) + "\n")
 		}
+
 		if err := p.write(file{leftoversFile, 0o644, text.String()}); err != nil {
 			p.Notes = append(p.Notes, "state and keys, which a package purge will not remove either: "+err.Error())
 		}
@@ -143,8 +171,8 @@ func (p *planner) planLeftoversFile(left []leftoverDir) {
 	})
 }
 
-// diskUsage is what a directory takes; what cannot be measured counts as nothing, and is
-// named all the same.
+// diskUsage returns the bytes that a path occupies. It returns 0 if that cannot be measured, so that the path is still
+// listed.
 func (p *planner) diskUsage(path string) int64 {
 	ref, err := datadir.RefOf(p.Root + filepath.Clean(path))
 	if err != nil {

@@ -43,7 +43,8 @@ func (p *planner) wildcardAddress() string {
 	return "0.0.0.0"
 }
 
-// coversVirtualIP is also true if there is no virtual IP.
+// coversVirtualIP reports whether a mysqld with this bind_address listens on the virtual IP. It is also true if there
+// is no virtual IP.
 func (p *planner) coversVirtualIP(bindAddress string) bool {
 	virtualIP, isSet := p.Config.VirtualIP()
 	if !isSet {
@@ -55,12 +56,12 @@ func (p *planner) coversVirtualIP(bindAddress string) bool {
 // isOwnListenAddress reports whether an earlier installation wrote this bind_address, in a file that has not been
 // edited since.
 func (p *planner) isOwnListenAddress(bindAddress string) bool {
-	at := locateOptionFiles(p.Server.Program.Args)
-	text, _ := readOptionFile(p.Root + at.overrideFile) // most nodes have no such file
+	location := locateOptionFiles(p.Server.Program.Args)
+	text, _ := readOptionFile(p.Root + location.overrideFile) // most nodes have no such file
 	comment, options, _ := strings.Cut(string(text), "\n")
 
 	isWildcard := slices.Contains([]string{"0.0.0.0", "::", "*"}, bindAddress)
-	return isWildcard && strings.HasPrefix(comment, listenFileHeader) && options == at.section+"\nbind_address="+bindAddress+"\n"
+	return isWildcard && strings.HasPrefix(comment, listenFileHeader) && options == location.section+"\nbind_address="+bindAddress+"\n"
 }
 
 // refuseListenAddress reports an operator's bind_address that excludes the virtual IP. It is never overridden.
@@ -89,11 +90,13 @@ func (p *planner) refuseListenAddress(context.Context) error {
 func (p *planner) planListenAddress(context.Context) error {
 	s := p.Server
 	configured, planned := p.listenAddress()
+	running := s.Variables["bind_address"]
 	line := "bind_address=" + planned
+	location := locateOptionFiles(s.Program.Args)
 
-	at, running := locateOptionFiles(s.Program.Args), s.Variables["bind_address"]
+	// A failed restart needs the file that restores the running value.
 	if running != "" && running != planned && (planned != configured || p.isOwnListenAddress(configured)) {
-		p.runningListenFile = new(listenFile(at, running))
+		p.runningListenFile = new(listenFile(location, running))
 	}
 
 	switch {
@@ -106,18 +109,26 @@ func (p *planner) planListenAddress(context.Context) error {
 		return nil
 	}
 
-	if _, err := p.planWrite(listenFile(at, planned), "write "+at.overrideFile+": "+line+", in place of "+configured); err != nil {
+	description := "write " + location.overrideFile + ": " + line + ", in place of " + configured
+	if _, err := p.planWrite(listenFile(location, planned), description); err != nil {
 		return err
 	}
-	if at.needsInclude {
-		include := "!include " + at.overrideFile
-		p.addChange("add to "+at.mainFile+": "+include, func(context.Context) error { return p.appendLine(at.mainFile, include) })
+	if location.needsInclude {
+		include := "!include " + location.overrideFile
+		p.addChange("add to "+location.mainFile+": "+include, func(context.Context) error {
+			return p.appendLine(location.mainFile, include)
+		})
 	}
-	p.addChange("verify that mysqld reads this option", func(ctx context.Context) error { return s.verifyOptionsAreRead(ctx, at.overrideFile, []string{line}) })
+
+	p.addChange("verify that mysqld reads this option", func(ctx context.Context) error {
+		return s.verifyOptionsAreRead(ctx, location.overrideFile, []string{line})
+	})
 	return nil
 }
 
 // listenFile returns the option file that overrides the package's bind_address.
-func listenFile(at optionFileLocation, bindAddress string) file {
-	return file{at.overrideFile, 0o644, listenFileHeader + " It overrides the bind_address of the server's package.\n" + at.section + "\nbind_address=" + bindAddress + "\n"}
+func listenFile(location optionFileLocation, bindAddress string) file {
+	text := listenFileHeader + " It overrides the bind_address of the server's package.\n" +
+		location.section + "\nbind_address=" + bindAddress + "\n"
+	return file{location.overrideFile, 0o644, text}
 }

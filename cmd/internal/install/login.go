@@ -18,27 +18,28 @@ import (
 	"resilver/watchdog/state"
 )
 
-// clientFiles are option files of clients that an administrator may have left a
-// password in, and where Debian's packages have theirs.
+// clientFiles are the client option files in which an administrator, or Debian's packages, may have stored a password.
 var clientFiles = []string{"/root/.my.cnf", "/etc/mysql/debian.cnf"}
 
-// Connect reads the server as an administrator: with the password that was given,
-// else as root, who mostly needs none on the socket, then with what the clients'
-// option files say, then with a password that ask returns; a nil ask asks nobody.
-func Connect(ctx context.Context, p Process, given secret.Secret, ask func() (secret.Secret, error)) (*Server, error) {
-	if !given.IsZero() {
-		s, err := Read(ctx, p, Login{User: "root", Password: given})
+// Connect logs in to mysqld as an administrator and inspects it. If a password is given, it tries only root with that
+// password. Otherwise it tries root without a password, which usually works on the socket, then the logins in the
+// client option files, and finally root with the password from prompt, which may be nil.
+func Connect(ctx context.Context, p Process, password secret.Secret, prompt func() (secret.Secret, error)) (*Server, error) {
+	if !password.IsZero() {
+		s, err := Read(ctx, p, Login{User: "root", Password: password})
 		if IsDenied(err) {
 			err = p.explainDenial(ctx, err)
 		}
 		return s, err
 	}
+
 	logins := []Login{{User: "root"}}
-	for _, file := range clientFiles {
-		if options, err := mysql.ReadClientOptions(file); err == nil && !options.Password.IsZero() {
+	for _, path := range clientFiles {
+		if options, err := mysql.ReadClientOptions(path); err == nil && !options.Password.IsZero() {
 			logins = append(logins, Login{User: cmp.Or(options.User, "root"), Password: options.Password})
 		}
 	}
+
 	var refusals []error
 	for _, login := range logins {
 		s, err := Read(ctx, p, login)
@@ -47,16 +48,16 @@ func Connect(ctx context.Context, p Process, given secret.Secret, ask func() (se
 		}
 		refusals = append(refusals, err)
 	}
-	if ask == nil {
+	if prompt == nil {
 		// The second login, if any, is the one that the operator has provided.
 		return nil, p.explainDenial(ctx, refusals[min(1, len(refusals)-1)])
 	}
 
-	password, err := ask()
+	entered, err := prompt()
 	if err != nil {
 		return nil, err
 	}
-	return Connect(ctx, p, password, nil)
+	return Connect(ctx, p, entered, nil)
 }
 
 // IsDenied reports whether mysqld has refused a login of [Connect].
@@ -91,14 +92,14 @@ func (p Process) logWithTemporaryPassword(ctx context.Context) string {
 
 // LoginOptional reports whether the bundle can be installed without a login to mysqld. That holds once the sidecar
 // has logged in, so that certificates can be renewed after a clone has changed root's password.
-func (o Options) LoginOptional() bool {
-	needsServer := o.Bundle == nil || o.NewReplicationPassword || o.Provision || o.ReplicateAs.User != ""
-	stateDir, _, err := config.LoadStateDir(o.Root + bundle.ConfigDir + bundle.ConfigFile)
+func (opts Options) LoginOptional() bool {
+	needsServer := opts.Bundle == nil || opts.NewReplicationPassword || opts.Provision || opts.ReplicateAs.User != ""
+	stateDir, _, err := config.LoadStateDir(opts.Root + bundle.ConfigDir + bundle.ConfigFile)
 	if needsServer || err != nil {
 		return false
 	}
 
-	seen, err := mysqld.LoadLastSeen(o.Root + stateDir)
+	seen, err := mysqld.LoadLastSeen(opts.Root + stateDir)
 	return err == nil && seen.Datadir != ""
 }
 

@@ -18,11 +18,11 @@ import (
 	"resilver/healing/topology/vip"
 )
 
-// Machine is the machine that is installed on.
+// Machine is the host on which resilver is installed.
 type Machine struct {
-	// Root is put before every path; empty but for tests.
+	// Root is prepended to every path. It is empty except in tests.
 	Root string
-	// Run runs a program and returns what it printed.
+	// Run runs a command and returns its output.
 	Run func(ctx context.Context, argv ...string) (string, error)
 	// Address replaces the host's network stack in tests.
 	Address func(config.VirtualIP) vip.Address
@@ -35,7 +35,7 @@ const commandTimeout = 15 * time.Minute
 func Run(ctx context.Context, argv ...string) (string, error) {
 	limit := commandTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		limit = time.Until(deadline).Round(time.Second) + time.Second // ctx ends first
+		limit = time.Until(deadline).Round(time.Second) + time.Second // so that ctx expires first
 	}
 	return tool.Command{Argv: argv}.Output(ctx, limit)
 }
@@ -47,7 +47,7 @@ type file struct {
 	text string
 }
 
-// isUpToDate says that the file is there as it should be.
+// isUpToDate reports whether the file exists with the wanted mode and content.
 func (m Machine) isUpToDate(f file) (bool, error) {
 	info, err := os.Stat(m.Root + f.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -56,18 +56,25 @@ func (m Machine) isUpToDate(f file) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	text, err := os.ReadFile(m.Root + f.path)
-	return err == nil && info.Mode().Perm() == f.mode && string(text) == f.text, err
+	if err != nil {
+		return false, err
+	}
+	return info.Mode().Perm() == f.mode && string(text) == f.text, nil
 }
 
-// write puts the file in its place, whole or not at all. It is made in its own
-// directory, whose label it gets where SELinux asks for one.
+// write creates or replaces the file atomically. The temporary file is created in the target directory, so that it gets
+// that directory's SELinux label.
 func (m Machine) write(f file) error {
 	path := m.Root + f.path
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	dir := filepath.Dir(path)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if err := renameio.WriteFile(path, []byte(f.text), f.mode, renameio.WithTempDir(filepath.Dir(path)), renameio.WithStaticPermissions(f.mode)); err != nil {
+
+	err := renameio.WriteFile(path, []byte(f.text), f.mode, renameio.WithTempDir(dir), renameio.WithStaticPermissions(f.mode))
+	if err != nil {
 		return fmt.Errorf("write %s: %w", f.path, err)
 	}
 	return nil
@@ -77,12 +84,16 @@ func (m Machine) write(f file) error {
 // keeps its owner and mode.
 func (m Machine) appendLine(path, line string) error {
 	text, err := readOptionFile(m.Root + path)
-	if err != nil || strings.Contains("\n"+string(text)+"\n", "\n"+line+"\n") {
+	if err != nil {
 		return err
+	}
+	if strings.Contains("\n"+string(text)+"\n", "\n"+line+"\n") {
+		return nil
 	}
 	if len(text) > 0 && !strings.HasSuffix(string(text), "\n") {
 		line = "\n" + line
 	}
+
 	f, err := openOptionFile(m.Root+path, os.O_WRONLY|os.O_APPEND)
 	if err != nil {
 		return err

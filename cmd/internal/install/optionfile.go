@@ -1,76 +1,90 @@
 package install
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"resilver/config"
 	"resilver/healing/node/sandbox"
+	"resilver/healing/topology/role"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/sys/safefile"
+	"resilver/watchdog/sys/statedir"
 )
 
-// optionFileLocation is where the options of our own go.
+// optionFileLocation says where resilver puts its server options.
 type optionFileLocation struct {
-	mainFile     string // a file that the server reads; empty: none is there
-	ownFile      string // our own file
-	overrideFile string // our file for options that must override those of the server's package
-	needsInclude bool   // main must be told to include it
-	section      string // of this server, where several have sections of their own
+	mainFile     string // the first existing option file that mysqld reads; empty if there is none
+	ownFile      string // resilver's option file
+	overrideFile string // resilver's file for options that must override those of the server's package
+	needsInclude bool   // mainFile needs an !include line for each of resilver's files
+	section      string // the section that this mysqld reads, with its group suffix if it has one
 }
 
-// locateOptionFiles finds a directory of option files that the server reads. The one that
-// belongs to no engine comes first, as packages have it; where there is none, as in
-// the packages of MySQL for Red Hat, one more line in the main file includes ours.
+// locateOptionFiles chooses the paths of resilver's option files for a mysqld with these arguments. It uses a directory
+// that mysqld's option files include, preferably conf.d, which packages keep for options of either engine. If there is
+// no such directory, as with MySQL's packages for Red Hat, the main file must include resilver's files.
 func locateOptionFiles(args []string) optionFileLocation {
-	files, suffix := sandbox.RootOptionFiles(args)
-	at := optionFileLocation{section: "[mysqld" + suffix + "]"}
+	rootFiles, suffix := sandbox.RootOptionFiles(args)
+	location := optionFileLocation{section: "[mysqld" + suffix + "]"}
 	var dirs []string
-	for _, file := range files {
-		if _, err := os.Stat(file); err != nil {
+	for _, path := range rootFiles {
+		if _, err := os.Stat(path); err != nil {
 			continue
 		}
-		if at.mainFile == "" {
-			at.mainFile = file
+		if location.mainFile == "" {
+			location.mainFile = path
 		}
-		dirs = append(dirs, includedDirs(file, 0)...)
-	}
-	name := "resilver" + strings.ReplaceAll(suffix, "/", "_") + ".cnf"
-	lastName := "zz-" + name // the files of a directory are read in alphabetical order
-	if len(dirs) == 0 {
-		at.ownFile, at.needsInclude = filepath.Join(filepath.Dir(at.mainFile), name), true
-		at.overrideFile = filepath.Join(filepath.Dir(at.mainFile), lastName)
-		return at
+		dirs = append(dirs, includedDirs(path, 0)...)
 	}
 
-	at.overrideFile = filepath.Join(dirs[len(dirs)-1], lastName)
-	dir := dirs[0]
-	if i := slices.IndexFunc(dirs, func(dir string) bool { return filepath.Base(dir) == "conf.d" }); i >= 0 {
-		dir = dirs[i]
+	ownName := "resilver" + strings.ReplaceAll(suffix, "/", "_") + ".cnf"
+	overrideName := "zz-" + ownName // the files of a directory are read in alphabetical order
+	if len(dirs) == 0 {
+		location.ownFile = filepath.Join(filepath.Dir(location.mainFile), ownName)
+		location.overrideFile = filepath.Join(filepath.Dir(location.mainFile), overrideName)
+		location.needsInclude = true
+		return location
 	}
-	at.ownFile = filepath.Join(dir, name)
-	return at
+
+	ownDir := dirs[0]
+	if i := slices.IndexFunc(dirs, func(dir string) bool { return filepath.Base(dir) == "conf.d" }); i >= 0 {
+		ownDir = dirs[i]
+	}
+	location.ownFile = filepath.Join(ownDir, ownName)
+	location.overrideFile = filepath.Join(dirs[len(dirs)-1], overrideName)
+	return location
 }
 
 // maxIncludeDepth limits the nesting of !include directives.
 const maxIncludeDepth = 8
 
-// includedDirs are the directories that an option file includes and that exist.
-func includedDirs(file string, depth int) (dirs []string) {
-	text, err := safefile.ReadConfigFile(file)
-	if err != nil || depth > maxIncludeDepth { // one that is missing, or that root may not read, includes nothing
+// includedDirs returns the existing directories that an option file includes, directly or through other files. A file
+// that is missing or unreadable includes nothing.
+func includedDirs(optionFile string, depth int) (dirs []string) {
+	text, err := safefile.ReadConfigFile(optionFile)
+	if err != nil || depth > maxIncludeDepth {
 		return nil
 	}
+
 	for line := range strings.Lines(string(text)) {
-		word := strings.Fields(line)
-		if len(word) != 2 {
+		fields := strings.Fields(line)
+		if len(fields) != 2 {
 			continue
 		}
-		path := word[1]
+		directive, path := fields[0], fields[1]
 		if !filepath.IsAbs(path) {
-			path = filepath.Join(filepath.Dir(file), path)
+			path = filepath.Join(filepath.Dir(optionFile), path)
 		}
-		switch word[0] {
+
+		switch directive {
 		case "!include":
 			dirs = append(dirs, includedDirs(path, depth+1)...)
 		case "!includedir":
@@ -102,4 +116,108 @@ var readOnlyLines = []string{"read_only=ON", "super_read_only=ON"}
 func withoutLines(text string, lines []string) string {
 	unwanted := func(line string) bool { return slices.Contains(lines, line) }
 	return strings.Join(slices.DeleteFunc(strings.Split(text, "\n"), unwanted), "\n")
+}
+
+// planOptions determines which of the required server options are missing, and adds them to resilver's option file.
+func (p *planner) planOptions(ctx context.Context) error {
+	s := p.Server
+	autoWritable := p.sidecarMakesPrimaryWritable(ctx)
+	required := s.requiredOptions(autoWritable)
+	if p.Config.Policy.SemiSync != config.SemiSyncManual {
+		required = append(required, s.syncBinlogOption())
+	}
+
+	p.missingOptions = s.findMissingOptions(required)
+	p.Notes = append(p.Notes, p.missingOptions.Conflicting...)
+	p.Notes = append(p.Notes, s.readOnlyWarnings(s.nextStartOptions(), autoWritable)...)
+
+	if autoWritable {
+		p.planWritableRecord()
+	}
+	return p.planOptionLines(p.missingOptions.Lines)
+}
+
+// planWritableRecord records in the sidecar's state that this server is a writable primary. The sidecar would record
+// that too, but mysqld may restart, read-only, before the sidecar has run for the first time.
+func (p *planner) planWritableRecord() {
+	s := p.Server
+	stateFile := filepath.Join(p.Config.StateDir, role.StateFile)
+	isWritablePrimary := s.Observation.Writable() && !s.IsReplica() && !s.isNewReplica
+	if !isWritablePrimary || p.exists(stateFile) {
+		return
+	}
+
+	p.Notes = append(p.Notes, "from now on this primary starts read-only, and its sidecar makes it writable; if another failover tool does that, run `resilver config set policy.open_primary=never`")
+	p.addChange("record in "+stateFile+" that the primary is writable", func(context.Context) error {
+		return errors.Join(
+			os.MkdirAll(p.Root+p.Config.StateDir, 0o700),
+			statedir.Store(p.Root+stateFile, role.PersistentState{WasWritable: true}),
+		)
+	})
+}
+
+// planOptionLines adds lines to resilver's option file, and makes sure that mysqld reads that file.
+func (p *planner) planOptionLines(lines []string) error {
+	if len(lines) == 0 {
+		return nil
+	}
+
+	s := p.Server
+	location := locateOptionFiles(s.Program.Args)
+	if location.mainFile == "" {
+		return fmt.Errorf("mysqld reads no option file: create one with these lines, then retry: %s", strings.Join(lines, ", "))
+	}
+	existing, err := readOptionFile(p.Root + location.ownFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read %s: %w", location.ownFile, err)
+	}
+
+	text := withLines(cmp.Or(p.ownOptionsText, string(existing)), location.section, lines)
+	p.addChange(fmt.Sprintf("add to %s: %s", location.ownFile, strings.Join(lines, ", ")), func(context.Context) error {
+		return p.write(file{location.ownFile, 0o644, text})
+	})
+
+	if location.needsInclude {
+		include := "!include " + location.ownFile
+		p.addChange("add to "+location.mainFile+": "+include, func(context.Context) error {
+			return p.appendLine(location.mainFile, include)
+		})
+	}
+
+	p.addChange("verify that mysqld reads these options", func(ctx context.Context) error {
+		return s.verifyOptionsAreRead(ctx, location.ownFile, lines)
+	})
+	return nil
+}
+
+// sidecarMakesPrimaryWritable reports whether policy.open_primary is auto. It asks the sidecar, because the key may
+// have been set cluster-wide. If the sidecar does not answer, the configuration file decides.
+func (p *planner) sidecarMakesPrimaryWritable(ctx context.Context) bool {
+	value := p.Config.Policy.OpenPrimary
+	if daemon, err := admin.Dial(p.Config.Admin.Socket); err == nil {
+		configs, _ := daemon.Config(ctx)
+		for _, node := range configs.Nodes {
+			if node.Name == configs.Node {
+				value = cmp.Or(node.Key("policy.open_primary").Value, value)
+			}
+		}
+	}
+	return value == config.OpenPrimaryAuto
+}
+
+// verifyOptionsAreRead checks that mysqld's next start will use the lines that were written to the option file at path.
+func (s *Server) verifyOptionsAreRead(ctx context.Context, path string, lines []string) error {
+	args, err := sandbox.OptionFiles(ctx, s.commandLine())
+	if err != nil {
+		return err
+	}
+
+	effective := sandbox.ParseOptions(args)
+	for _, line := range lines {
+		name, value, _ := strings.Cut(line, "=")
+		if !strings.Contains(effective[name], sandbox.ParseValue(value)) {
+			return fmt.Errorf("mysqld does not read %s: copy its lines into an option file that mysqld reads, then retry", path)
+		}
+	}
+	return nil
 }

@@ -17,65 +17,144 @@ import (
 	"resilver/watchdog/state"
 )
 
-// option is one that a server needs, and may lack.
+// option is a server option that resilver requires.
 type option struct {
-	name, value string
-	current     string // the variable's value at present
-	// dynamic: it can be set without a restart.
-	dynamic bool
-	reason  string
+	name    string
+	value   string // the required value
+	current string // the value in the running server
+	dynamic bool   // it can be set without a restart
+	reason  string // why it is required, for the operator
 	// requires names an earlier option without which mysqld does not start with this one.
 	requires string
 }
 
-// requiredOptions are the options that resilver needs of a server; opens says that its sidecar opens the primary.
-func (s *Server) requiredOptions(opens bool) []option {
-	on := func(is bool) string { return map[bool]string{true: "ON", false: "OFF"}[is] }
-	out := []option{
-		{name: "log_slave_updates", value: "ON", current: on(s.Observation.LogUpdates), reason: "required to act as a donor"},
-		// MySQL does not change it while an applier runs (error 3747).
-		{name: "binlog_format", value: "ROW", current: s.Variables["binlog_format"], dynamic: s.isMariaDB(), reason: "lets replicas detect rows that differ"},
-	}
-	if !s.Observation.LogBin {
-		out = append(out, option{name: "log_bin", value: "binlog", current: "OFF", reason: "required to act as a donor"})
-	}
-	if _, has := s.Paths["ignore_db_dirs"]; has && s.datadirIsMountPoint && !strings.Contains(s.Paths["ignore_db_dirs"], datadir.NameExternalArea) {
-		out = append(out, option{name: "ignore_db_dirs", value: datadir.NameExternalArea, reason: "the datadir is a mount point, so clones are stored inside it"})
+// requiredOptions returns the options that resilver needs on this server. autoWritable means that the sidecar makes the
+// primary writable after it starts, so that the primary can start read-only too.
+func (s *Server) requiredOptions(autoWritable bool) []option {
+	options := s.binlogOptions()
+
+	ignoredDirs, canIgnoreDirs := s.Paths["ignore_db_dirs"]
+	if canIgnoreDirs && s.datadirIsMountPoint && !strings.Contains(ignoredDirs, datadir.NameExternalArea) {
+		options = append(options, option{
+			name:   "ignore_db_dirs",
+			value:  datadir.NameExternalArea,
+			reason: "the datadir is a mount point, so clones are stored inside it",
+		})
 	}
 	if s.isNewReplica || s.joinsCluster() {
-		out = append(out, s.serverIDOption()...)
+		options = append(options, s.serverIDOption()...)
 	}
 	if !s.isMariaDB() {
-		const why = "provisioning and healing require GTIDs"
-		out = append(out,
-			option{name: "enforce_gtid_consistency", value: "ON", current: s.Variables["enforce_gtid_consistency"], reason: why},
-			option{name: "gtid_mode", value: "ON", current: s.Variables["gtid_mode"], reason: why, requires: "enforce_gtid_consistency"})
+		options = append(options, s.gtidOptions()...)
 	}
 	if s.joinsCluster() {
-		out = append(out, s.reportHostOption()...)
+		options = append(options, s.reportHostOption()...)
 	}
-	closing := option{name: "super_read_only", value: "ON", current: on(s.Observation.SuperReadOnly), dynamic: true, reason: "every server must start read-only"}
-	if s.isMariaDB() {
-		closing.name, closing.current = "read_only", on(s.Observation.ReadOnly)
-	}
+
+	readOnly := s.readOnlyOption()
 	switch {
 	case s.mustBeReadOnly():
-		out = append(out, closing)
-	case opens && !s.IsReplica():
-		closing.current = closing.value // for its next start alone
-		out = append(out, closing)
+		options = append(options, readOnly)
+	case autoWritable && !s.IsReplica():
+		// The primary gets the option for its next start only, so the running server must not count as lacking it.
+		readOnly.current = readOnly.value
+		options = append(options, readOnly)
 	}
-	return out
+	return options
+}
+
+// binlogOptions returns the required options for the binary log.
+func (s *Server) binlogOptions() []option {
+	options := []option{
+		{
+			name:    "log_slave_updates",
+			value:   "ON",
+			current: onOff(s.Observation.LogUpdates),
+			reason:  "required to act as a donor",
+		},
+		{
+			name:    "binlog_format",
+			value:   "ROW",
+			current: s.Variables["binlog_format"],
+			dynamic: s.isMariaDB(), // MySQL refuses to change it while an applier runs (error 3747)
+			reason:  "lets replicas detect rows that differ",
+		},
+	}
+
+	if !s.Observation.LogBin {
+		options = append(options, option{
+			name:    "log_bin",
+			value:   "binlog",
+			current: "OFF",
+			reason:  "required to act as a donor",
+		})
+	}
+	return options
+}
+
+// gtidOptions returns the options that enable GTIDs on MySQL.
+func (s *Server) gtidOptions() []option {
+	const reason = "provisioning and healing require GTIDs"
+	return []option{
+		{
+			name:    "enforce_gtid_consistency",
+			value:   "ON",
+			current: s.Variables["enforce_gtid_consistency"],
+			reason:  reason,
+		},
+		{
+			name:     "gtid_mode",
+			value:    "ON",
+			current:  s.Variables["gtid_mode"],
+			reason:   reason,
+			requires: "enforce_gtid_consistency",
+		},
+	}
+}
+
+// readOnlyOption returns the option that makes the server read-only: super_read_only on MySQL, read_only on MariaDB.
+func (s *Server) readOnlyOption() option {
+	readOnly := option{
+		name:    "super_read_only",
+		value:   "ON",
+		current: onOff(s.Observation.SuperReadOnly),
+		dynamic: true,
+		reason:  "every server must start read-only",
+	}
+	if s.isMariaDB() {
+		readOnly.name = "read_only"
+		readOnly.current = onOff(s.Observation.ReadOnly)
+	}
+	return readOnly
+}
+
+func onOff(enabled bool) string {
+	if enabled {
+		return "ON"
+	}
+	return "OFF"
 }
 
 // syncBinlogOption returns the one option that managed semi-sync requires and that is not a default of both engines.
 func (s *Server) syncBinlogOption() option {
-	return option{name: "sync_binlog", value: "1", current: s.Variables["sync_binlog"], dynamic: true, reason: "required by policy.semi_sync"}
+	return option{
+		name:    "sync_binlog",
+		value:   "1",
+		current: s.Variables["sync_binlog"],
+		dynamic: true,
+		reason:  "required by policy.semi_sync",
+	}
 }
 
 // serverIDOption returns the option that gives a new node a unique server_id, unless its options have one.
 func (s *Server) serverIDOption() []option {
-	id := option{name: "server_id", value: strconv.FormatUint(uint64(s.plannedServerID), 10), current: s.Variables["server_id"], dynamic: true, reason: "must be unique in the cluster"}
+	id := option{
+		name:    "server_id",
+		value:   strconv.FormatUint(uint64(s.plannedServerID), 10),
+		current: s.Variables["server_id"],
+		dynamic: true,
+		reason:  "must be unique in the cluster",
+	}
 	// A first primary that has logged transactions keeps the id under which it logged them.
 	keepsID := !s.isNewReplica && s.Observation.Executed != ""
 
@@ -107,28 +186,31 @@ func ServerID(address string) uint32 {
 	return max(h.Sum32(), 2)
 }
 
-// mustBeReadOnly says that nobody but replication is to write here. A server that can be
-// written to, and that others follow or that follows nobody at this moment, may have
-// been promoted: it stays open.
+// mustBeReadOnly reports whether only replication may write to this server. A writable server with a source may have
+// been promoted if it has replicas or is not replicating at the moment, so it is left writable in those cases.
 func (s *Server) mustBeReadOnly() bool {
-	follows := len(s.Observation.Attached) == 0
-	for _, source := range s.Observation.Sources {
-		follows = follows && source.Receiver.Running != state.ThreadStopped && source.Applier.Running == state.ThreadRunning
+	if s.isNewReplica {
+		return true
 	}
-	return s.isNewReplica || s.IsReplica() && (s.Observation.ReadOnly || follows)
+
+	isStopped := func(source state.SourceStatus) bool {
+		return source.Receiver.Running == state.ThreadStopped || source.Applier.Running != state.ThreadRunning
+	}
+	mayBePromoted := len(s.Observation.Attached) > 0 || slices.ContainsFunc(s.Observation.Sources, isStopped)
+	return s.IsReplica() && (s.Observation.ReadOnly || !mayBePromoted)
 }
 
-// readOnlyWarnings are what an operator should know of a server's options, and that install
-// leaves alone.
-func (s *Server) readOnlyWarnings(given map[string]string, opens bool) (out []string) {
-	closed := given["read_only"] == "ON" || given["super_read_only"] == "ON"
+// readOnlyWarnings returns notes about a read-only setting that does not match the server's role, and that the
+// installation leaves unchanged. autoWritable means that the sidecar makes the primary writable after it starts.
+func (s *Server) readOnlyWarnings(configured map[string]string, autoWritable bool) []string {
+	startsReadOnly := configured["read_only"] == "ON" || configured["super_read_only"] == "ON"
 	switch {
 	case s.IsReplica() && !s.mustBeReadOnly():
-		out = append(out, "this server is writable although it has a replication source: if it is now the primary, run RESET REPLICA ALL; otherwise set read_only=ON and run this command again")
-	case !s.IsReplica() && !s.isNewReplica && closed && !opens:
-		out = append(out, "this server has no replication source, but its option files set read_only=ON, so it will be read-only after a restart; set policy.open_primary: auto to have the sidecar make the primary writable")
+		return []string{"this server is writable although it has a replication source: if it is now the primary, run RESET REPLICA ALL; otherwise set read_only=ON and run this command again"}
+	case !s.IsReplica() && !s.isNewReplica && startsReadOnly && !autoWritable:
+		return []string{"this server has no replication source, but its option files set read_only=ON, so it will be read-only after a restart; set policy.open_primary: auto to have the sidecar make the primary writable"}
 	}
-	return out
+	return nil
 }
 
 // pluginOptions returns the options that load the plugins that MySQL lacks. MariaDB needs none.
@@ -139,64 +221,69 @@ func (s *Server) pluginOptions() []string {
 	return mysql.PluginOptions(s.InactivePlugins)
 }
 
-// MissingOptions is what becomes of the options that a server needs.
+// MissingOptions lists the required options that a server lacks, by what must be done about them.
 type MissingOptions struct {
-	Lines       []string          // for an option file
-	Globals     map[string]string // to be set now
-	Restart     []string          // that wait for a restart, with why they are needed
+	Lines       []string          // lines to add to resilver's option file
+	Globals     map[string]string // variables to set in the running server
+	Restart     []string          // options that need a restart, each with the reason why it is required
 	Untried     []string          // the lines of resilver's option file with which mysqld has not run yet
-	Conflicting []string          // set to something else by somebody: left alone
+	Conflicting []string          // notes about options that an operator has set differently, which are left unchanged
 }
 
-// findMissingOptions compares the wanted options with those of the server's next start. It leaves alone what an operator has set.
-func (s *Server) findMissingOptions(wanted []option) MissingOptions {
-	out := MissingOptions{Globals: map[string]string{}}
-	inFiles, next := sandbox.ParseOptions(s.StartupOptions), s.nextStartOptions()
+// findMissingOptions compares the required options with those of the server's next start. It never overrides an option
+// that an operator has set.
+func (s *Server) findMissingOptions(required []option) MissingOptions {
+	missing := MissingOptions{Globals: map[string]string{}}
+	inFiles, nextStart := sandbox.ParseOptions(s.StartupOptions), s.nextStartOptions()
+
+	configuredPlugins := inFiles["plugin_load_add"] + inFiles["plugin_load"]
 	for _, line := range s.pluginOptions() {
-		if !strings.Contains(inFiles["plugin_load_add"]+inFiles["plugin_load"], strings.TrimPrefix(line, "plugin_load_add=")) {
-			out.Lines = append(out.Lines, line)
+		if !strings.Contains(configuredPlugins, strings.TrimPrefix(line, "plugin_load_add=")) {
+			missing.Lines = append(missing.Lines, line)
 		}
 	}
 
 	conflicts := map[string]bool{}
-	for _, o := range wanted {
-		if value, isSet := next[o.name]; isSet && o.conflictsWith(value) {
-			conflicts[o.name] = true
-			out.Conflicting = append(out.Conflicting, s.describeConflict(o, value))
+	for _, opt := range required {
+		if value, isSet := nextStart[opt.name]; isSet && opt.conflictsWith(value) {
+			conflicts[opt.name] = true
+			missing.Conflicting = append(missing.Conflicting, s.describeConflict(opt, value))
 
-			// A persisted value is about the next start. A replica must be read-only now.
-			if _, inFile := inFiles[o.name]; !inFile && strings.HasSuffix(o.name, "read_only") && o.current != o.value {
-				out.Globals[o.name] = o.value
+			// A persisted value concerns only the next start, and a replica must be read-only now.
+			_, inFile := inFiles[opt.name]
+			if !inFile && strings.HasSuffix(opt.name, "read_only") && opt.current != opt.value {
+				missing.Globals[opt.name] = opt.value
 			}
 			continue
 		}
-		if conflicts[o.requires] {
+		if conflicts[opt.requires] {
 			continue
 		}
 
 		// A running value may come from SET GLOBAL, which a restart undoes, or from SET PERSIST, which a rebuild undoes.
-		line := o.name + "=" + o.value
-		inEffect := strings.EqualFold(o.current, o.value)
-		if !o.isIn(inFiles) && (!inEffect || !s.hasByDefault(o)) {
-			out.Lines = append(out.Lines, line)
+		line := opt.name + "=" + opt.value
+		inEffect := strings.EqualFold(opt.current, opt.value)
+		if !opt.isIn(inFiles) && (!inEffect || !s.hasByDefault(opt)) {
+			missing.Lines = append(missing.Lines, line)
+		}
+		if inEffect {
+			continue
 		}
 
-		switch {
-		case inEffect:
-		case o.dynamic:
-			out.Globals[o.name] = o.value
-		default:
-			out.Restart = append(out.Restart, line+": "+o.reason)
-			out.Untried = append(out.Untried, line)
+		if opt.dynamic {
+			missing.Globals[opt.name] = opt.value
+		} else {
+			missing.Restart = append(missing.Restart, line+": "+opt.reason)
+			missing.Untried = append(missing.Untried, line)
 		}
 	}
-	return out
+	return missing
 }
 
-func (s *Server) describeConflict(o option, value string) string {
-	text := fmt.Sprintf("%s=%s is set in the server's options and was left unchanged; resilver needs %s: %s", o.name, value, o.value, o.reason)
-	if _, persisted := sandbox.ParseOptions(s.Persisted)[o.name]; persisted {
-		text += ". Fix: run `RESET PERSIST " + quote.Line(o.name) + "`, and then `sudo resilver install`"
+func (s *Server) describeConflict(opt option, value string) string {
+	text := fmt.Sprintf("%s=%s is set in the server's options and was left unchanged; resilver needs %s: %s", opt.name, value, opt.value, opt.reason)
+	if _, persisted := sandbox.ParseOptions(s.Persisted)[opt.name]; persisted {
+		text += ". Fix: run `RESET PERSIST " + quote.Line(opt.name) + "`, and then `sudo resilver install`"
 	}
 	return text
 }
@@ -222,6 +309,6 @@ func (o option) isIn(options map[string]string) bool {
 
 // hasByDefault reports whether the option needs no line. The two GTID options always get one: their default depends on
 // the version, and mysqld does not start with only one of them.
-func (s *Server) hasByDefault(o option) bool {
-	return !strings.Contains(o.name, "gtid") && mysqld.Defaults(s.Observation)[o.name] == sandbox.ParseValue(o.value)
+func (s *Server) hasByDefault(opt option) bool {
+	return !strings.Contains(opt.name, "gtid") && mysqld.Defaults(s.Observation)[opt.name] == sandbox.ParseValue(opt.value)
 }

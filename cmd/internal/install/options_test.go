@@ -23,8 +23,8 @@ func newReplicaServer(flavor string) *Server {
 // TestOnlyMissingOptionsAreAdded also checks that an operator's options are never changed, and that options that need a
 // restart are reported.
 func TestOnlyMissingOptionsAreAdded(t *testing.T) {
-	bare := newReplicaServer("mariadb") // as Debian's package leaves a replica
-	bare.Observation.LogBin, bare.Observation.LogUpdates, bare.Observation.ReadOnly, bare.Variables["binlog_format"] = false, false, false, "MIXED"
+	stock := newReplicaServer("mariadb") // as Debian's package leaves a replica
+	stock.Observation.LogBin, stock.Observation.LogUpdates, stock.Observation.ReadOnly, stock.Variables["binlog_format"] = false, false, false, "MIXED"
 	mysql := newReplicaServer("mysql")
 	mysql.Observation.SuperReadOnly, mysql.InactivePlugins = false, []string{"auth_socket", "clone"}
 	primary := newReplicaServer("mysql")
@@ -32,38 +32,38 @@ func TestOnlyMissingOptionsAreAdded(t *testing.T) {
 	const gtids, rows = "--gtid_mode=ON --enforce_gtid_consistency=ON ", "--log_slave_updates --binlog_format=ROW "
 	primary.StartupOptions = strings.Fields(gtids)
 	if got := primary.findMissingOptions(primary.requiredOptions(false)); len(got.Lines) > 0 {
-		t.Errorf("a primary that nobody would open gets %v", got.Lines)
+		t.Errorf("a primary that no sidecar would make writable gets %v", got.Lines)
 	}
-	empty, emptyMySQL := newReplicaServer("mariadb"), newReplicaServer("mysql") // as packages leave them, and to become replicas
+	empty, emptyMySQL := newReplicaServer("mariadb"), newReplicaServer("mysql") // freshly installed, and about to become replicas
 	for _, s := range []*Server{empty, emptyMySQL} {
 		s.Observation.Sources, s.isNewReplica, s.plannedServerID, s.StartupOptions = nil, true, ServerID("10.0.0.14"), nil
 		s.Variables["server_id"], s.Variables["gtid_mode"], s.Variables["enforce_gtid_consistency"] = "1", "OFF", "OFF"
 	}
 	for name, c := range map[string]struct {
-		server  *Server
-		options string
-		lines   string
-		globals map[string]string
-		restart int
-		against int
+		server    *Server
+		options   string
+		lines     string
+		globals   map[string]string
+		restart   int
+		conflicts int
 	}{
-		"nothing lacks":          {newReplicaServer("mariadb"), rows + "--read-only", "", nil, 0, 0},
-		"set while it ran":       {newReplicaServer("mariadb"), "", "log_slave_updates=ON binlog_format=ROW read_only=ON", nil, 0, 0},
-		"a stock replica":        {bare, "", "log_slave_updates=ON binlog_format=ROW log_bin=binlog read_only=ON", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
-		"restart not done yet":   {bare, "--log_slave_updates=1 --binlog-format=row --log-bin=mysql-bin --read_only=ON", "", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
-		"set to something else":  {bare, "--binlog_format=STATEMENT --skip-log-bin --loose-log-replica-updates=0 --read_only=0", "", nil, 0, 4},
-		"an empty server":        {empty, rows, "server_id=167772174 read_only=ON", map[string]string{"server_id": "167772174"}, 0, 0},
-		"an empty MySQL":         {emptyMySQL, "", "server_id=167772174 enforce_gtid_consistency=ON gtid_mode=ON super_read_only=ON", map[string]string{"server_id": "167772174"}, 2, 0},
-		"MySQL":                  {mysql, gtids, "plugin_load_add=auth_socket.so plugin_load_add=mysql_clone.so super_read_only=ON", map[string]string{"super_read_only": "ON"}, 0, 0},
-		"the primary stays open": {primary, gtids, "super_read_only=ON", nil, 0, 0},
-		"one plugin is given":    {mysql, gtids + "--plugin-load-add=mysql_clone.so --super_read_only", "plugin_load_add=auth_socket.so", map[string]string{"super_read_only": "ON"}, 0, 0},
+		"nothing is missing":         {newReplicaServer("mariadb"), rows + "--read-only", "", nil, 0, 0},
+		"set only at runtime":        {newReplicaServer("mariadb"), "", "log_slave_updates=ON binlog_format=ROW read_only=ON", nil, 0, 0},
+		"a stock replica":            {stock, "", "log_slave_updates=ON binlog_format=ROW log_bin=binlog read_only=ON", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
+		"restart not done yet":       {stock, "--log_slave_updates=1 --binlog-format=row --log-bin=mysql-bin --read_only=ON", "", map[string]string{"binlog_format": "ROW", "read_only": "ON"}, 2, 0},
+		"set to something else":      {stock, "--binlog_format=STATEMENT --skip-log-bin --loose-log-replica-updates=0 --read_only=0", "", nil, 0, 4},
+		"an empty server":            {empty, rows, "server_id=167772174 read_only=ON", map[string]string{"server_id": "167772174"}, 0, 0},
+		"an empty MySQL":             {emptyMySQL, "", "server_id=167772174 enforce_gtid_consistency=ON gtid_mode=ON super_read_only=ON", map[string]string{"server_id": "167772174"}, 2, 0},
+		"MySQL":                      {mysql, gtids, "plugin_load_add=auth_socket.so plugin_load_add=mysql_clone.so super_read_only=ON", map[string]string{"super_read_only": "ON"}, 0, 0},
+		"the primary stays writable": {primary, gtids, "super_read_only=ON", nil, 0, 0},
+		"one plugin is given":        {mysql, gtids + "--plugin-load-add=mysql_clone.so --super_read_only", "plugin_load_add=auth_socket.so", map[string]string{"super_read_only": "ON"}, 0, 0},
 	} {
 		c.server.StartupOptions = strings.Fields(c.options)
 		got := c.server.findMissingOptions(c.server.requiredOptions(true))
 		if c.globals == nil {
 			c.globals = map[string]string{}
 		}
-		if strings.Join(got.Lines, " ") != c.lines || !reflect.DeepEqual(got.Globals, c.globals) || len(got.Restart) != c.restart || len(got.Conflicting) != c.against {
+		if strings.Join(got.Lines, " ") != c.lines || !reflect.DeepEqual(got.Globals, c.globals) || len(got.Restart) != c.restart || len(got.Conflicting) != c.conflicts {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -73,30 +73,30 @@ func TestOnlyMissingOptionsAreAdded(t *testing.T) {
 // while clients write to it.
 func TestPrimaryIsNeverSetReadOnly(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Server)
-		closes bool
-		doubts int
+		change   func(*Server)
+		readOnly bool
+		warnings int
 	}{
-		"a replica that is open":      {func(*Server) {}, true, 0},
-		"others follow it":            {func(s *Server) { s.Observation.Attached = []string{"x"} }, false, 1},
-		"its applier is stopped":      {func(s *Server) { s.Observation.Sources[0].Applier.Running = state.ThreadStopped }, false, 1},
-		"its receiver was stopped":    {func(s *Server) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }, false, 1},
-		"a closed one in the middle":  {func(s *Server) { s.Observation.Attached, s.Observation.ReadOnly = []string{"x"}, true }, true, 0},
-		"the primary":                 {func(s *Server) { s.Observation.Sources = nil }, false, 0},
-		"an empty server that is new": {func(s *Server) { s.Observation.Sources, s.isNewReplica = nil, true }, true, 0},
+		"a writable replica":               {func(*Server) {}, true, 0},
+		"it has replicas":                  {func(s *Server) { s.Observation.Attached = []string{"x"} }, false, 1},
+		"its applier is stopped":           {func(s *Server) { s.Observation.Sources[0].Applier.Running = state.ThreadStopped }, false, 1},
+		"its receiver was stopped":         {func(s *Server) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }, false, 1},
+		"a read-only intermediate replica": {func(s *Server) { s.Observation.Attached, s.Observation.ReadOnly = []string{"x"}, true }, true, 0},
+		"the primary":                      {func(s *Server) { s.Observation.Sources = nil }, false, 0},
+		"an empty server that is new":      {func(s *Server) { s.Observation.Sources, s.isNewReplica = nil, true }, true, 0},
 	} {
 		s := newReplicaServer("mysql")
 		s.Observation.ReadOnly, s.Observation.SuperReadOnly = false, false
 		c.change(s)
 		got := s.findMissingOptions(s.requiredOptions(false))
-		if s.mustBeReadOnly() != c.closes || len(s.readOnlyWarnings(sandbox.ParseOptions(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
-			t.Errorf("%s: closes %v, %v, %+v", name, s.mustBeReadOnly(), s.readOnlyWarnings(sandbox.ParseOptions(nil), false), got)
+		if s.mustBeReadOnly() != c.readOnly || len(s.readOnlyWarnings(sandbox.ParseOptions(nil), false)) != c.warnings || (got.Globals["super_read_only"] == "ON") != c.readOnly {
+			t.Errorf("%s: readOnly %v, %v, %+v", name, s.mustBeReadOnly(), s.readOnlyWarnings(sandbox.ParseOptions(nil), false), got)
 		}
 	}
 	promoted := newReplicaServer("mariadb")
 	promoted.Observation.Sources, promoted.Observation.ReadOnly = nil, false
 	if got := promoted.readOnlyWarnings(sandbox.ParseOptions([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
-		t.Errorf("a promoted server that starts closed: %q", got)
+		t.Errorf("a promoted server that starts read-only: %q", got)
 	}
 }
 
@@ -147,15 +147,15 @@ func TestOptionLinesAreAddedOnce(t *testing.T) {
 // TestUninstallLetsPrimaryStartWritable matters because no sidecar would make the primary writable after its next
 // start. A replica stays read-only.
 func TestUninstallLetsPrimaryStartWritable(t *testing.T) {
-	for closed, want := range map[bool]string{false: "[mysqld]\nlog_bin=binlog\n", true: "[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"} {
+	for readOnly, want := range map[bool]string{false: "[mysqld]\nlog_bin=binlog\n", true: "[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"} {
 		dir := t.TempDir()
-		own, last := filepath.Join(dir, "resilver.cnf"), mysqld.LastSeen{Observation: state.Observation{Reachable: true, ReadOnly: closed}}
+		own, last := filepath.Join(dir, "resilver.cnf"), mysqld.LastSeen{Observation: state.Observation{Reachable: true, ReadOnly: readOnly}}
 		last.CommandLine.Args = []string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}
 		p := &planner{}
 		err := errors.Join(os.WriteFile(filepath.Join(dir, "my.cnf"), nil, 0o600), os.WriteFile(own, []byte("[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"), 0o600),
 			p.planWritableStart(last), p.Apply(t.Context(), func(string) {}))
 		if text, _ := os.ReadFile(own); err != nil || string(text) != want {
-			t.Errorf("read-only %t: %q, %v", closed, text, err)
+			t.Errorf("read-only %t: %q, %v", readOnly, text, err)
 		}
 	}
 }

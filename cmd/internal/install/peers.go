@@ -15,102 +15,121 @@ import (
 )
 
 const (
-	// firstResponseTimeout is how long another node has to say anything. Those that were not
-	// installed yet do not.
+	// firstResponseTimeout limits the first request to a node. A node that is not installed yet never responds.
 	firstResponseTimeout = 3 * time.Second
-	// peerQueryTimeout bounds all questions: a node that tries the way to a dead one answers
-	// after five seconds.
+	// peerQueryTimeout limits all requests together. A node that tests its connection to a dead node takes five seconds
+	// to answer.
 	peerQueryTimeout = 12 * time.Second
 )
 
-// PeerInfo is what the sidecars of a cluster say that answer.
+// PeerInfo combines the answers of the cluster's reachable sidecars.
 type PeerInfo struct {
-	Primary string // the node whose server is the primary; empty: none says so
+	// Primary is a node whose server is writable and has no source. It is empty if no node reports that.
+	Primary string
 	// HadPrimary is set if a node knows of a recorded primary, whether or not that is available now.
 	HadPrimary bool
-	// NameConflicts are where a sidecar with the name of this node answers now, as host:port.
+	// NameConflicts lists the host:port addresses at which a sidecar with this node's name responds.
 	NameConflicts []string
-	// ClockOffsets is how far the clock of each is ahead of this machine's, to about a second.
+	// ClockOffsets has an entry for each node that responded: how far its clock is ahead of this host's, accurate to
+	// about a second.
 	ClockOffsets map[string]time.Duration
 }
 
-// QueryPeers asks all nodes that a bundle lists, with its certificate.
+// QueryPeers queries the sidecars of the given nodes in parallel, using the certificate that cfg names.
 func QueryPeers(ctx context.Context, cfg *config.Config, nodes []bundle.Node) PeerInfo {
 	addresses := map[string]string{}
 	for _, n := range nodes {
 		addresses[n.Name] = net.JoinHostPort(n.Address, strconv.Itoa(cfg.Cluster.PeerPort))
 	}
-	port, err := peer.Listen(peer.Options{Address: "127.0.0.1:0", Cluster: cfg.Cluster.Name, Node: cfg.Node.Name, Arbiter: cfg.Node.Arbiter,
-		CAFile: cfg.Cluster.TLS.CA, CertFile: cfg.Cluster.TLS.Cert, KeyFile: cfg.Cluster.TLS.Key,
-		Nodes: func() map[string]string { return addresses }, Logger: slog.New(slog.DiscardHandler)})
+
+	port, err := peer.Listen(peer.Options{
+		Address:  "127.0.0.1:0",
+		Cluster:  cfg.Cluster.Name,
+		Node:     cfg.Node.Name,
+		Arbiter:  cfg.Node.Arbiter,
+		CAFile:   cfg.Cluster.TLS.CA,
+		CertFile: cfg.Cluster.TLS.Cert,
+		KeyFile:  cfg.Cluster.TLS.Key,
+		Nodes:    func() map[string]string { return addresses },
+		Logger:   slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
-		return PeerInfo{} // the sidecar will say so of these certificates
+		return PeerInfo{} // the sidecar will report what is wrong with the certificates
 	}
 	defer func() { _ = port.Close() }()
+
 	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
-	out := PeerInfo{ClockOffsets: map[string]time.Duration{}}
+
+	combined := PeerInfo{ClockOffsets: map[string]time.Duration{}}
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var queries sync.WaitGroup
 	for name, address := range addresses {
-		all.Go(func() {
-			said := PeerInfo{}
+		queries.Go(func() {
+			answer := PeerInfo{}
 			if name == cfg.Node.Name {
-				said.probeOwnAddress(ctx, port.Client(), name, address)
+				answer.probeOwnAddress(ctx, port.Client(), name, address)
 			} else {
-				said.queryNode(ctx, port.Client(), name)
+				answer.queryNode(ctx, port.Client(), name)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
-			out.merge(said)
+			combined.merge(answer)
 		})
 	}
-	all.Wait()
-	return out
+	queries.Wait()
+	return combined
 }
 
-// probeOwnAddress looks for a node of this one's name where the bundle has it: the others may not
-// know of it yet.
-func (o *PeerInfo) probeOwnAddress(ctx context.Context, client *peer.Client, self, address string) {
+// probeOwnAddress checks whether a sidecar with this node's name responds at the address that the bundle gives this
+// node. The other nodes may not know of that sidecar yet.
+func (info *PeerInfo) probeOwnAddress(ctx context.Context, client *peer.Client, self, address string) {
 	ctx, cancel := context.WithTimeout(ctx, firstResponseTimeout)
 	defer cancel()
-	if way := client.CheckPort(ctx, self, address); way.Err == "" {
-		o.NameConflicts = []string{address}
+
+	if check := client.CheckPort(ctx, self, address); check.Err == "" {
+		info.NameConflicts = []string{address}
 	}
 }
 
-func (o *PeerInfo) queryNode(ctx context.Context, client *peer.Client, name string) {
-	first, cancel := context.WithTimeout(ctx, firstResponseTimeout)
+// queryNode fills info with another node's clock offset and role, and the addresses at which that node reaches a
+// sidecar with this node's name. A question that fails leaves its fields empty.
+func (info *PeerInfo) queryNode(ctx context.Context, client *peer.Client, name string) {
+	firstCtx, cancel := context.WithTimeout(ctx, firstResponseTimeout)
 	defer cancel()
-	ahead, err := client.ClockOffset(first, name)
+	offset, err := client.ClockOffset(firstCtx, name)
 	if err != nil {
 		return
 	}
-	o.ClockOffsets = map[string]time.Duration{name: ahead}
+	info.ClockOffsets = map[string]time.Duration{name: offset}
+
 	if state, err := client.State(ctx, name); err == nil {
-		o.HadPrimary = state.Report.Epoch > 0
+		info.HadPrimary = state.Report.Epoch > 0
 		if state.Observation.Writable() && len(state.Observation.Sources) == 0 {
-			o.Primary = name
+			info.Primary = name
 		}
 	}
-	said, err := client.PeerCheck(ctx, name) // nothing of a node that is no member
+
+	result, err := client.PeerCheck(ctx, name) // it reports no addresses unless this node is a member
 	if err != nil {
 		return
 	}
-	for _, way := range said.PortChecks {
-		if way.Port == model.PortPeer && way.Err == "" {
-			o.NameConflicts = append(o.NameConflicts, way.Address)
+	for _, check := range result.PortChecks {
+		if check.Port == model.PortPeer && check.Err == "" {
+			info.NameConflicts = append(info.NameConflicts, check.Address)
 		}
 	}
 }
 
-func (o *PeerInfo) merge(said PeerInfo) {
-	if said.Primary != "" {
-		o.Primary = said.Primary
+// merge adds the answer of one node to info.
+func (info *PeerInfo) merge(answer PeerInfo) {
+	if answer.Primary != "" {
+		info.Primary = answer.Primary
 	}
-	o.HadPrimary = o.HadPrimary || said.HadPrimary
-	o.NameConflicts = append(o.NameConflicts, said.NameConflicts...)
-	for name, ahead := range said.ClockOffsets {
-		o.ClockOffsets[name] = ahead
+	info.HadPrimary = info.HadPrimary || answer.HadPrimary
+	info.NameConflicts = append(info.NameConflicts, answer.NameConflicts...)
+	for name, offset := range answer.ClockOffsets {
+		info.ClockOffsets[name] = offset
 	}
 }

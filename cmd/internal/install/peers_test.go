@@ -62,13 +62,13 @@ func startSidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*
 }
 
 // primaryHandlers returns the handlers of a sidecar that reports a writable server and the given port checks.
-func primaryHandlers(ways ...model.PortCheck) peer.Handlers {
+func primaryHandlers(checks ...model.PortCheck) peer.Handlers {
 	return peer.Handlers{
 		State: func(context.Context, string) (model.PeerState, error) {
 			return model.PeerState{Observation: state.Observation{Reachable: true}}, nil
 		},
 		PeerCheck: func(context.Context, string) (model.PeerCheck, error) {
-			return model.PeerCheck{Time: state.StampOf(time.Now()), PortChecks: ways}, nil
+			return model.PeerCheck{Time: state.StampOf(time.Now()), PortChecks: checks}, nil
 		},
 	}
 }

@@ -32,8 +32,8 @@ type Network struct {
 	Firewall string              `json:"firewall"` // firewalld, ufw or empty
 }
 
-// ProbeNetwork tests the way to the bundle's other nodes. It assumes that they use the same ports as this node. cfg and
-// server may be nil.
+// ProbeNetwork tests whether this host can reach the ports of the bundle's other nodes. It assumes that they use the
+// same ports as this node. cfg and server may be nil.
 func (m Machine) ProbeNetwork(ctx context.Context, from *bundle.Bundle, cfg *config.Config, server *Server) Network {
 	cluster := cmp.Or(cfg, config.Default()).Cluster
 	gossip := strconv.Itoa(cluster.GossipPort)
@@ -51,10 +51,11 @@ func (m Machine) ProbeNetwork(ctx context.Context, from *bundle.Bundle, cfg *con
 	var mu sync.Mutex
 	var probes sync.WaitGroup
 	for _, node := range from.Nodes {
-		ports := network.Ports
 		if node.Name == from.Node {
 			continue
-		} else if node.Arbiter {
+		}
+		ports := network.Ports
+		if node.Arbiter {
 			ports = sidecarPorts
 		}
 
@@ -72,7 +73,8 @@ func (m Machine) ProbeNetwork(ctx context.Context, from *bundle.Bundle, cfg *con
 	return network
 }
 
-// isBlocked cannot detect a firewall that silently drops only UDP, or one that answers like a closed port.
+// isBlocked reports whether a firewall blocks a port, such as 7373/udp, on a host. It cannot detect a firewall that
+// silently drops only UDP, or one that answers like a closed port.
 func isBlocked(ctx context.Context, host, port string) bool {
 	number, protocol, _ := strings.Cut(port, "/")
 	dialer := net.Dialer{Timeout: portTimeout}

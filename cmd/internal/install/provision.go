@@ -2,44 +2,92 @@ package install
 
 import (
 	"context"
+	"errors"
 	"fmt"
 )
 
-// decideProvisioning has an empty server made a replica, where somebody wants that.
+// decideProvisioning determines whether the installation makes an empty server a replica of primary. It asks the
+// operator unless --provision was given. If the server is not provisioned, a note explains how to do that later.
 func (p *planner) decideProvisioning(primary string) (err error) {
-	const later = "`sudo resilver install --provision`"
+	const command = "`sudo resilver install --provision`"
 	if p.NoSystemd {
 		p.Provision = false
 		p.Notes = append(p.Notes, "this server is empty: once its sidecar is running, run `resilver rebuild --provision --follow` to make it a replica")
 		return nil
 	}
+
 	if !p.Provision && p.ConfirmProvision != nil {
 		if p.Provision, err = p.ConfirmProvision(primary); err != nil {
 			return err
 		}
 	}
 	if !p.Provision {
-		p.Notes = append(p.Notes, fmt.Sprintf("this server is empty: run %s to make it a replica of %s", later, primary))
+		p.Notes = append(p.Notes, fmt.Sprintf("this server is empty: run %s to make it a replica of %s", command, primary))
 		return nil
 	}
-	p.Restart = true // nobody uses it yet
+
+	p.Restart = true // no application uses an empty server
 	p.Notes = append(p.Notes, rootPasswordNote(p.Node))
 	return nil
 }
 
-// planJoin comes last, because it needs the sidecar. If resilver sets up replication, the sidecar needs no request.
+// planJoin asks the sidecar to provision an empty server. It is the last step, because it needs the running sidecar. If
+// resilver sets up replication, the sidecar provisions the server without a request.
 func (p *planner) planJoin(context.Context) error {
 	if !p.Provision || !p.Server.isNewReplica || p.setsUpReplication() {
 		return nil
 	}
-	what := "make this server a replica"
+
+	description := "make this server a replica"
 	if p.peers.Primary != "" {
-		what += " of " + p.peers.Primary
+		description += " of " + p.peers.Primary
 	}
-	p.addChange(what+" by cloning another node", func(ctx context.Context) error { return p.Join(ctx, p.Config.Admin.Socket) })
+	p.addChange(description+" by cloning another node", func(ctx context.Context) error {
+		return p.Join(ctx, p.Config.Admin.Socket)
+	})
 	return nil
 }
 
 func rootPasswordNote(node string) string {
 	return "the clone replaces the accounts on " + node + ", so root's password becomes the primary's; if /root/.my.cnf has the old one, update it"
+}
+
+// checkStandaloneServer decides what happens to a server without a replication source. primary is the node that the
+// peers report as the primary, if any. Beside such a node, a server with data is refused as a second primary, and an
+// empty one is prepared to become a replica.
+func (p *planner) checkStandaloneServer(ctx context.Context, primary string) error {
+	if primary == "" && !p.Provision {
+		return nil
+	}
+
+	empty, err := p.Server.isEmpty(ctx)
+	switch {
+	case err != nil:
+		return err
+	case !empty && primary != "":
+		return fmt.Errorf("%s is the primary, but this server is also writable and has no replication source: resilver heals nothing while there are two primaries. First make this server a replica of %s, or make %s a replica of this server", primary, primary, primary)
+	case !empty:
+		p.Notes = append(p.Notes, "--provision is ignored because this server is not empty: it has schemas or tables")
+		return nil
+	case primary == "" && p.Bundle != nil && !p.Inspect: // setup inspects all nodes before it installs the primary
+		return errors.New("cannot provision: no reachable sidecar reports a primary. Install resilver on the primary, then retry")
+	}
+
+	p.Server.isNewReplica = true
+	p.Server.plannedServerID = ServerID(p.Config.Cluster.Advertise)
+	return p.decideProvisioning(primary)
+}
+
+// isEmpty reports whether the server has no user schemas or tables.
+func (s *Server) isEmpty(ctx context.Context) (bool, error) {
+	objects, err := s.sql.Objects(ctx)
+	if err != nil {
+		return false, err
+	}
+	for _, o := range objects {
+		if o.Kind == "table" || o.Kind == "schema" {
+			return false, nil
+		}
+	}
+	return true, nil
 }

@@ -27,11 +27,11 @@ func TestEmptyServerIsProvisionedOnlyOnRequest(t *testing.T) {
 		asks int
 		note string // empty: it is provisioned
 	}{
-		"a flag":       {Options{Provision: true, ConfirmProvision: says(false)}, 0, ""},
-		"a yes":        {Options{ConfirmProvision: says(true)}, 1, ""},
-		"a no":         {Options{ConfirmProvision: says(false)}, 1, "install --provision"},
-		"nobody there": {Options{}, 0, "install --provision"},
-		"no sidecar":   {Options{Provision: true, NoSystemd: true}, 0, "rebuild --provision"},
+		"--provision":     {Options{Provision: true, ConfirmProvision: says(false)}, 0, ""},
+		"confirmed":       {Options{ConfirmProvision: says(true)}, 1, ""},
+		"declined":        {Options{ConfirmProvision: says(false)}, 1, "install --provision"},
+		"no prompt":       {Options{}, 0, "install --provision"},
+		"without systemd": {Options{Provision: true, NoSystemd: true}, 0, "rebuild --provision"},
 	} {
 		joined := errors.New("joined")
 		c.o.Server, c.o.Join = &Server{isNewReplica: true}, func(context.Context, string) error { return joined }

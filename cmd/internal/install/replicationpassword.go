@@ -22,7 +22,7 @@ import (
 // This file changes the password of resilver's replication account. The primary changes the account first. Connected
 // replicas are unaffected by that, and each then stores the new password.
 
-// refuseNewPassword checks that the node can take part in a password change.
+// refuseNewPassword checks that the node can take part in a change of the replication password.
 func (p *planner) refuseNewPassword(ctx context.Context) error {
 	if !p.NewReplicationPassword {
 		p.notePasswordMismatch()
@@ -35,6 +35,7 @@ func (p *planner) refuseNewPassword(ctx context.Context) error {
 	case p.Server == nil:
 		return fmt.Errorf("mysqld on %s is not running or is being rebuilt, so its replication password cannot be changed. Fix: retry when `resilver status` shows it as healthy", p.Node)
 	case p.isCurrentPrimary():
+		return p.refuseQuorumLoss(ctx)
 	case !p.Server.IsReplica() || p.Server.Observation.Writable():
 		return fmt.Errorf("%s is neither the writable primary nor a read-only replica, so its replication password cannot be changed. Fix: retry when `resilver status` shows it as healthy", p.Node)
 	case slices.ContainsFunc(p.Server.Observation.Sources, receiverStoppedManually):
@@ -108,8 +109,8 @@ func (p *planner) sourceWithNewPassword(ctx context.Context) (mysql.SourceConfig
 
 // planSourceLogin stops the installation before its first change unless the source accepts the new password.
 func (p *planner) planSourceLogin(ctx context.Context) error {
-	source, changes, err := p.sourceWithNewPassword(ctx)
-	if !changes {
+	source, changesPassword, err := p.sourceWithNewPassword(ctx)
+	if !changesPassword {
 		return err
 	}
 
@@ -126,22 +127,22 @@ func (p *planner) planSourceLogin(ctx context.Context) error {
 // planSourcePassword stores the new password on a replica. The sidecar is stopped meanwhile, because it owns the
 // replication threads: it must not stop the I/O thread for a failover, only to have this step start it again.
 func (p *planner) planSourcePassword(ctx context.Context) error {
-	source, changes, err := p.sourceWithNewPassword(ctx)
-	if !changes {
+	source, changesPassword, err := p.sourceWithNewPassword(ctx)
+	if !changesPassword {
 		return err
 	}
 
-	const what = "in mysqld: reconnect to the source with the new replication password"
+	const description = "in mysqld: reconnect to the source with the new replication password"
 	store := func(ctx context.Context) error {
 		// Cancelling would leave the replication threads stopped.
 		return p.Server.sql.SetSourcePassword(context.WithoutCancel(ctx), source)
 	}
 	if p.NoSystemd {
-		p.addChange(what, store)
+		p.addChange(description, store)
 		return nil
 	}
 
-	p.addChange(what+", while "+SidecarUnit+" is stopped", func(ctx context.Context) error {
+	p.addChange(description+", while "+SidecarUnit+" is stopped", func(ctx context.Context) error {
 		_, err := p.Run(ctx, "systemctl", "stop", SidecarUnit)
 		if err == nil {
 			err = store(ctx)
@@ -149,7 +150,7 @@ func (p *planner) planSourcePassword(ctx context.Context) error {
 		_, startErr := p.Run(context.WithoutCancel(ctx), "systemctl", "start", SidecarUnit)
 		return errors.Join(err, startErr)
 	})
-	p.restartSidecar = false // it starts with the new files
+	p.restartSidecar = false // that change starts the sidecar with the new files
 	return p.refuseWhileBusy(ctx)
 }
 

@@ -25,9 +25,9 @@ import (
 // This file restarts mysqld for new options, and does not leave it down because of them.
 
 const (
-	// responseTimeout is how long a server that systemd has started may take to answer.
+	// responseTimeout is how long a server that systemd has started may take to respond.
 	responseTimeout = time.Minute
-	// restartTimeout ends a restart of a server that keeps working but never becomes ready.
+	// restartTimeout limits a restart of a server that keeps making progress but never becomes ready.
 	restartTimeout = 24 * time.Hour
 	// maxLogBytes is how much of mysqld's error log is read.
 	maxLogBytes = 1 << 20
@@ -70,7 +70,8 @@ func (p *planner) refuseInvalidOptions(ctx context.Context) error {
 	return &checkError{problems}
 }
 
-// lostSettings reports what a restart would undo despite the planned lines, and that replication cannot do without.
+// lostSettings returns an error for each setting that replication depends on, and that a restart would undo despite the
+// planned option lines.
 func (p *planner) lostSettings() (problems []error) {
 	s := p.Server
 	next := mysqld.StartOptions{Files: slices.Clone(s.StartupOptions), Persisted: s.Persisted}
@@ -86,16 +87,17 @@ func (p *planner) lostSettings() (problems []error) {
 	return problems
 }
 
-// restartServer restarts mysqld. If that fails, it takes resilver's untried options back, and starts mysqld again.
+// restartServer restarts mysqld. If that fails, it removes the options that resilver has just added, and starts mysqld
+// again.
 func (p *planner) restartServer(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx) // an interruption must not leave mysqld down
-	log := p.watchErrorLog()
+	readNewLog := p.watchErrorLog()
 
 	startErr := p.startServer(ctx, "restart")
 	if startErr == nil {
 		return nil
 	}
-	if reason := sandbox.Errors(log(ctx)); reason != "" {
+	if reason := sandbox.Errors(readNewLog(ctx)); reason != "" {
 		startErr = errors.New(reason)
 	}
 
@@ -143,18 +145,18 @@ func (p *planner) runWhileServerWorks(ctx context.Context, argv ...string) error
 	})
 }
 
-// revertOptions makes resilver's option files describe the server as it was running.
+// revertOptions restores resilver's option files to the settings with which the server was running.
 func (p *planner) revertOptions(sidecarRuns bool) error {
 	s := p.Server
-	at := locateOptionFiles(s.Program.Args)
+	location := locateOptionFiles(s.Program.Args)
 	unwanted := p.missingOptions.Untried
 	if s.Observation.Writable() && !s.mustBeReadOnly() && !sidecarRuns { // nothing else would make it writable
 		unwanted = slices.Concat(unwanted, readOnlyLines)
 	}
 
-	text, err := readOptionFile(p.Root + at.ownFile)
+	text, err := readOptionFile(p.Root + location.ownFile)
 	if err == nil {
-		err = p.write(file{at.ownFile, 0o644, withoutLines(string(text), unwanted)})
+		err = p.write(file{location.ownFile, 0o644, withoutLines(string(text), unwanted)})
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the node may have no such file
 		return err

@@ -12,26 +12,32 @@ import (
 	"resilver/watchdog/state"
 )
 
+// planUnits installs the systemd units and drop-ins of a data node, and enables the finish unit.
 func (p *planner) planUnits(ctx context.Context) error {
 	if p.NoSystemd {
 		return nil
 	}
-	live, elsewhere, _ := p.Server.writableDirs() // refuseLayout has reported the error
-	files, err := dropIns(p.binaryPath, p.Server.Unit, p.Config.StateDir, live, elsewhere, p.exists("/usr/lib/systemd/system/mariadb.socket") || p.exists("/lib/systemd/system/mariadb.socket"))
+
+	liveDatadir, writableDirs, _ := p.Server.writableDirs() // refuseLayout has reported the error
+	hasSocketUnit := p.exists("/usr/lib/systemd/system/mariadb.socket") || p.exists("/lib/systemd/system/mariadb.socket")
+	files, err := dropIns(p.binaryPath, p.Server.Unit, p.Config.StateDir, liveDatadir, writableDirs, hasSocketUnit)
 	if err != nil {
 		return err
 	}
 	if !p.packageHasUnits() {
-		own, err := unitFiles(p.binaryPath)
+		units, err := unitFiles(p.binaryPath)
 		if err != nil {
 			return err
 		}
-		files = append(own, files...)
+		files = append(units, files...)
 	}
+
 	if err := p.planUnitFiles(ctx, files, p.Server.Unit, SidecarUnit, service.FinishUnit); err != nil {
 		return err
 	}
-	if state, _ := p.Run(ctx, "systemctl", "is-enabled", service.FinishUnit); strings.TrimSpace(state) != "enabled" {
+
+	enabled, _ := p.Run(ctx, "systemctl", "is-enabled", service.FinishUnit)
+	if strings.TrimSpace(enabled) != "enabled" {
 		p.addCommand("systemctl", "enable", service.FinishUnit)
 	}
 	return nil
@@ -52,22 +58,26 @@ func (p *planner) planUnitFiles(ctx context.Context, files []file, affectedUnits
 			return err
 		}
 		reload = reload || changed
-		p.restartSidecar = p.restartSidecar || changed && strings.Contains(f.path, SidecarUnit)
+		if changed && strings.Contains(f.path, SidecarUnit) {
+			p.restartSidecar = true
+		}
 	}
 
-	stale, _ := p.Run(ctx, append([]string{"systemctl", "show", "--property=NeedDaemonReload", "--value"}, affectedUnits...)...)
-	if reload || strings.Contains(stale, "yes") {
+	needsReload, _ := p.Run(ctx, append([]string{"systemctl", "show", "--property=NeedDaemonReload", "--value"}, affectedUnits...)...)
+	if reload || strings.Contains(needsReload, "yes") {
 		p.addCommand("systemctl", "daemon-reload")
 	}
 	return nil
 }
 
+// planSidecar enables and starts the sidecar, or restarts it if an earlier step requires that.
 func (p *planner) planSidecar(ctx context.Context) error {
 	if p.NoSystemd {
 		return nil
 	}
-	state, _ := p.Run(ctx, "systemctl", "is-active", SidecarUnit)
-	active := strings.TrimSpace(state) == "active"
+
+	activeState, _ := p.Run(ctx, "systemctl", "is-active", SidecarUnit)
+	active := strings.TrimSpace(activeState) == "active"
 
 	if !active || !p.sidecarEnabled(ctx) {
 		p.addCommand("systemctl", "enable", "--now", SidecarUnit)
@@ -86,10 +96,11 @@ func (m Machine) sidecarEnabled(ctx context.Context) bool {
 	return strings.TrimSpace(enabled) == "enabled"
 }
 
-// refuseWhileBusy refuses to restart the sidecar, or to close its connections, during a clone or a restart of mysqld.
+// refuseWhileBusy returns an error during a clone to or from this node, or during `resilver restart`. The sidecar must
+// not be restarted or lose its connections then. A sidecar that is not running is not busy.
 func (p *planner) refuseWhileBusy(ctx context.Context) error {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
-	if _, is := errors.AsType[*admin.UnreachableError](err); is {
+	if _, unreachable := errors.AsType[*admin.UnreachableError](err); unreachable {
 		return nil
 	}
 	if err != nil {
@@ -99,11 +110,15 @@ func (p *planner) refuseWhileBusy(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("ask the sidecar whether it may be restarted: %w", err)
 	}
-	for _, n := range status.Nodes {
-		if n.Name == status.Node && (state.State{Conditions: n.Conditions}).Has(state.Restarting) {
+
+	for _, node := range status.Nodes {
+		if node.Name != status.Node {
+			continue
+		}
+		if (state.State{Conditions: node.Conditions}).Has(state.Restarting) {
 			return errors.New("`resilver restart` is restarting mysqld on this node: retry when `resilver status` shows that it has finished")
 		}
-		if n.Name == status.Node && (n.Rebuild != nil || n.DonorState == admin.DonorBackuping) {
+		if node.Rebuild != nil || node.DonorState == admin.DonorBackuping {
 			return errors.New("a clone to or from this node is in progress, and this installation would discard it: retry when `resilver status` shows that it has finished")
 		}
 	}

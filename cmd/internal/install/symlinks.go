@@ -16,42 +16,50 @@ import (
 // maxSymlinks is how many symlinks are followed in one path. The kernel has the same limit.
 const maxSymlinks = 40
 
-// RealPath is where a path leads, whose end need not exist. It refuses a link that another user
-// may have made: mysqld's would have root read, write or give away whatever it names.
+// RealPath resolves the symlinks in a path, whose last elements need not exist. It refuses a symlink that another user
+// may have created. With such a link, mysqld's user could make root read, write or chown any file.
 func RealPath(path string) (string, error) { return resolveSymlinks(path, new(maxSymlinks)) }
 
-func resolveSymlinks(path string, links *int) (string, error) {
+// resolveSymlinks implements [RealPath]. It decrements linksLeft for each symlink that it follows.
+func resolveSymlinks(path string, linksLeft *int) (string, error) {
 	dir, name := filepath.Split(strings.TrimRight(path, "/"))
 	if name == "" {
 		return filepath.Abs(path)
 	}
-	dir, err := resolveSymlinks(dir, links)
+	dir, err := resolveSymlinks(dir, linksLeft)
 	if err != nil {
 		return "", err
 	}
+
 	path = filepath.Join(dir, name)
 	info, err := os.Lstat(path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist), err == nil && info.Mode()&fs.ModeSymlink == 0:
+	case errors.Is(err, fs.ErrNotExist):
 		return path, nil
 	case err != nil:
 		return "", err
+	case info.Mode()&fs.ModeSymlink == 0:
+		return path, nil
 	case !hasTrustedOwner(info) && isWritableByOthers(dir):
 		return "", fmt.Errorf("%s is a symlink owned by user %d, which resilver does not follow as root: remove it, or make root its owner with `chown --no-dereference`", path, ownerOf(info))
 	}
-	if *links--; *links < 0 {
+
+	*linksLeft--
+	if *linksLeft < 0 {
 		return "", &fs.PathError{Op: "follow", Path: path, Err: syscall.ELOOP}
 	}
-	to, err := os.Readlink(path)
+
+	target, err := os.Readlink(path)
 	if err != nil {
 		return "", err
 	}
-	if !filepath.IsAbs(to) {
-		to = dir + "/" + to // not cleaned: .. counts from where a link leads
+	if !filepath.IsAbs(target) {
+		target = dir + "/" + target // not cleaned, because ".." after a symlink is relative to that link's target
 	}
-	return resolveSymlinks(to, links)
+	return resolveSymlinks(target, linksLeft)
 }
 
+// hasTrustedOwner reports whether root or the current user owns the file.
 func hasTrustedOwner(info fs.FileInfo) bool {
 	return ownerOf(info) == 0 || int(ownerOf(info)) == os.Geteuid()
 }
@@ -62,8 +70,9 @@ func isWritableByOthers(dir string) bool {
 	return err != nil || !hasTrustedOwner(info) || info.Mode()&0o022 != 0
 }
 
-// openOptionFile opens an option file, which may lie where mysqld's user can write: a pipe is not
-// waited for, and a file with a second name there may be one that this user cannot read or write.
+// openOptionFile opens an option file, which may be in a directory that mysqld's user can write to. It refuses a pipe,
+// which would block. In such a directory it also refuses a hard link, which may lead to a file that mysqld's user is
+// not allowed to read or write.
 func openOptionFile(path string, flag int) (*os.File, error) {
 	path, err := RealPath(path)
 	if err != nil {
@@ -74,9 +83,11 @@ func openOptionFile(path string, flag int) (*os.File, error) {
 		return nil, err
 	}
 	defer dir.Close()
+
 	if info, err := dir.Stat(filepath.Base(path)); err == nil && !info.IsFile() {
 		return nil, fmt.Errorf(notRegularFileFormat, path)
 	}
+
 	f, info, err := dir.OpenAny(filepath.Base(path), flag)
 	if err == nil && info.Nlink != 1 && isWritableByOthers(dir.Path) {
 		return nil, errors.Join(fmt.Errorf(notRegularFileFormat, path), f.Close())

@@ -16,8 +16,8 @@ func TestUntrustedOptionFilesAreRefused(t *testing.T) {
 	text := "!includedir " + dir + "\n"
 	err := errors.Join(os.WriteFile(at("secret"), []byte(text), 0o600), os.WriteFile(at("plain"), []byte(text), 0o600),
 		os.Link(at("secret"), at("hard")), syscall.Mkfifo(at("pipe"), 0o600), os.Symlink("plain", at("ours")), os.Symlink("plain", at("theirs")))
-	// Nobody else makes names in closed, whoever owns them.
-	err = errors.Join(err, os.Chmod(dir, 0o777), os.Symlink("theirs", at("ours-to-theirs")), os.Symlink("loop", at("loop")), //nolint:gosec // the point
+	// No other user can create entries in the directory "closed", so their owner does not matter.
+	err = errors.Join(err, os.Chmod(dir, 0o777), os.Symlink("theirs", at("ours-to-theirs")), os.Symlink("loop", at("loop")), //nolint:gosec // the test needs a world-writable directory
 		os.Mkdir(at("closed"), 0o755), os.Symlink("../plain", at("closed/theirs")),
 		os.WriteFile(at("closed/plain"), []byte(text), 0o600), os.Link(at("closed/plain"), at("closed/hard")))
 	taken := map[string]bool{"plain": true, "ours": true, "hard": false, "pipe": false, "loop": false, "closed/theirs": true, "closed/hard": true}

@@ -23,104 +23,137 @@ import (
 	"resilver/watchdog/state"
 )
 
-// RemoveOptions say how much goes.
+// RemoveOptions determine how much an uninstallation removes.
 type RemoveOptions struct {
 	Machine
-	// Package: a package manager removes program, units and user itself.
+	// Package means that a package manager removes the binary, the packaged units and the system user.
 	Package bool
-	Purge   bool // configuration, state and the old data of rebuilds, too
+	// Purge also removes the configuration, the state, and the old datadirs that rebuilds have kept.
+	Purge bool
 }
 
-// Removal is the way back, and what is left to the operator after it.
+// Removal is the plan of an uninstallation, with what the operator must clean up afterwards.
 type Removal struct {
 	*Plan
 	Kept []KeptPath
-	// Options is the server's option file that install has written; empty: there is none.
+	// Options is the path of the option file that the installation wrote. It is empty if there is none.
 	Options string
-	// DropAccounts is a line for a shell on this node; empty: no accounts are known.
+	// DropAccounts is a shell command that drops resilver's accounts on this node. It is empty if none are known.
 	DropAccounts string
-	// Peers are the nodes whose sidecars this one hears; none where it does not run.
+	// Peers are the other nodes whose sidecars are reachable. It is empty if this node's sidecar is not running.
 	Peers   []string
 	Primary bool
 	// Warning must be shown before the plan is applied. It is empty unless this node holds the virtual IP.
 	Warning string
 }
 
-// Remove plans the way back, in the order in which the server can always start: a
-// start guard without its program would keep it down. It refuses in the middle of a
-// rebuild, and changes nothing.
-func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
-	p := &planner{Options: Options{Machine: o.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
-	file := p.Root + bundle.ConfigDir + bundle.ConfigFile
-	cfg, err := config.LoadFile(file)
-	if err != nil { // gone, or broken: that must not keep anybody from removing it
-		cfg = config.Default()
-		if dir, _, err := config.LoadStateDir(file); err == nil {
-			cfg.StateDir = dir
-		}
-	}
-	p.Config = cfg
-	last, err := mysqld.LoadLastSeen(p.Root + cfg.StateDir)
+// Remove plans an uninstallation, and changes nothing. It refuses during a rebuild. The changes are ordered so that
+// mysqld can start after each of them: a start guard whose binary is gone would keep mysqld down.
+func Remove(ctx context.Context, opts RemoveOptions) (*Removal, error) {
+	p := &planner{Options: Options{Machine: opts.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
+	configPath := p.Root + bundle.ConfigDir + bundle.ConfigFile
+	p.Config = loadConfigOrDefault(configPath)
+	lastSeen, err := mysqld.LoadLastSeen(p.Root + p.Config.StateDir)
 	if err != nil {
 		p.Notes = append(p.Notes, "any old datadirs kept by rebuilds, which could not be listed (look next to the datadir): "+err.Error())
 	}
-	if err := p.refuseUnfinishedRebuild(ctx, last.Datadir); err != nil {
+
+	if err := p.refuseUnfinishedRebuild(ctx, lastSeen.Datadir); err != nil {
 		return nil, err
 	}
 	if err := p.checkSemiSyncReleased(ctx); err != nil {
 		return nil, err
 	}
-	if err := p.planWritableStart(last); err != nil {
+	if err := p.planWritableStart(lastSeen); err != nil {
 		return nil, err
 	}
-	r := &Removal{Plan: &p.Plan, Primary: last.Role == state.RolePrimary}
-	r.Node, r.Peers = p.reachablePeers(ctx)
-	if own := locateOptionFiles(last.CommandLine.Args).ownFile; !p.isArbiter(nil) && filepath.IsAbs(own) && p.exists(own) {
-		r.Options = own
+
+	removal := &Removal{Plan: &p.Plan, Primary: lastSeen.Role == state.RolePrimary}
+	removal.Node, removal.Peers = p.reachablePeers(ctx)
+	if !p.isArbiter(nil) {
+		p.describeServerCleanup(removal, lastSeen, configPath)
 	}
-	if flavor := last.Observation.Flavor; !p.isArbiter(nil) && (flavor != "" || p.exists(file)) {
-		r.DropAccounts = dropAccountsCommand(cfg, flavor)
-		if name := cfg.MySQL.User; name != config.Default().MySQL.User {
-			p.Notes = append(p.Notes, "the account "+name+"@localhost (configuration key mysql.user), which other clients may also use")
-		}
-	}
+
 	p.planUnitRemoval(ctx)
 	p.removeAppArmorRules()
-	r.Warning = p.uninstallVirtualIP()
-	if orders := filepath.Join(cfg.StateDir, fence.LeaseConfigFile); p.exists(orders) { // by which a supervisor would go on closing it
-		p.planRemoval(orders)
-		if last.Observation.Writable() || last.Role == state.RolePrimary {
-			p.planRemoval(service.ReadOnlyEnvPath(cfg.StateDir))
-		}
-	}
-	left := p.listLeftovers(stagingAreas(last, cfg.Rebuild.StagingDir))
-	r.Kept = p.purgeOrKeep(left, o.Purge)
+	removal.Warning = p.uninstallVirtualIP()
+	p.planFencingRemoval(lastSeen)
+
+	leftovers := p.listLeftovers(stagingAreas(lastSeen, p.Config.Rebuild.StagingDir))
+	removal.Kept = p.purgeOrKeep(leftovers, opts.Purge)
 	switch {
-	case !o.Package:
+	case !opts.Package:
 		p.planBinaryRemoval()
-	case !o.Purge && p.exists(bundle.ConfigDir):
-		p.planLeftoversFile(left)
+	case !opts.Purge && p.exists(bundle.ConfigDir):
+		p.planLeftoversFile(leftovers)
 	}
-	return r, nil
+	return removal, nil
 }
 
-// reachablePeers asks this node's sidecar for its name, and which others it hears.
-func (p *planner) reachablePeers(ctx context.Context) (node string, others []string) {
+// loadConfigOrDefault falls back to the defaults, with the file's state_dir if that can be read. A missing or invalid
+// configuration must not prevent an uninstallation.
+func loadConfigOrDefault(path string) *config.Config {
+	if cfg, err := config.LoadFile(path); err == nil {
+		return cfg
+	}
+
+	cfg := config.Default()
+	if stateDir, _, err := config.LoadStateDir(path); err == nil {
+		cfg.StateDir = stateDir
+	}
+	return cfg
+}
+
+// describeServerCleanup tells the operator about resilver's option file and accounts, which an uninstallation keeps.
+func (p *planner) describeServerCleanup(removal *Removal, lastSeen mysqld.LastSeen, configPath string) {
+	ownFile := locateOptionFiles(lastSeen.CommandLine.Args).ownFile
+	if filepath.IsAbs(ownFile) && p.exists(ownFile) {
+		removal.Options = ownFile
+	}
+
+	flavor := lastSeen.Observation.Flavor
+	if flavor == "" && !p.exists(configPath) {
+		return
+	}
+	removal.DropAccounts = dropAccountsCommand(p.Config, flavor)
+	if name := p.Config.MySQL.User; name != config.Default().MySQL.User {
+		p.Notes = append(p.Notes, "the account "+name+"@localhost (configuration key mysql.user), which other clients may also use")
+	}
+}
+
+// planFencingRemoval removes the configuration of the primary lease, with which a supervisor would keep fencing mysqld.
+// On the primary it also removes the file that makes mysqld start read-only.
+func (p *planner) planFencingRemoval(lastSeen mysqld.LastSeen) {
+	leaseConfig := filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)
+	if !p.exists(leaseConfig) {
+		return
+	}
+
+	p.planRemoval(leaseConfig)
+	if lastSeen.Observation.Writable() || lastSeen.Role == state.RolePrimary {
+		p.planRemoval(service.ReadOnlyEnvPath(p.Config.StateDir))
+	}
+}
+
+// reachablePeers asks the local sidecar for this node's name, and for the other nodes whose sidecars it can reach. Both
+// are empty if the sidecar does not answer.
+func (p *planner) reachablePeers(ctx context.Context) (self string, peers []string) {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
 	if err != nil {
 		return "", nil
 	}
-	status, _ := daemon.Status(ctx) // one that does not say hears nobody
-	for _, n := range status.Nodes {
-		if n.Name != status.Node && !(state.State{Conditions: n.Conditions}).Has(state.SidecarUnreachable) {
-			others = append(others, n.Name)
+
+	status, _ := daemon.Status(ctx)
+	for _, node := range status.Nodes {
+		if node.Name != status.Node && !(state.State{Conditions: node.Conditions}).Has(state.SidecarUnreachable) {
+			peers = append(peers, node.Name)
 		}
 	}
-	return status.Node, others
+	return status.Node, peers
 }
 
-// checkSemiSyncReleased refuses to leave a primary with managed semi-sync behind. Its commits would block for good once
-// the replicas had restarted. A sidecar that does not answer cannot prevent its removal.
+// checkSemiSyncReleased refuses to leave a primary with managed semi-sync behind. Its commits would block indefinitely
+// once the replicas had restarted. A sidecar that does not answer cannot prevent its removal.
 func (p *planner) checkSemiSyncReleased(ctx context.Context) error {
 	var status admin.Status
 	if daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket); err == nil {
@@ -128,53 +161,67 @@ func (p *planner) checkSemiSyncReleased(ctx context.Context) error {
 	}
 
 	managed := status.SemiSync != nil && !status.SemiSync.Is(admin.SemiSyncInactive)
-	switch {
-	case !managed:
-	case status.Quorum && status.Writes.Node == status.Node:
-		return errors.New("resilver manages semi-sync on this primary: run `resilver config set policy.semi_sync=manual` to turn it off, or `resilver switch` to remove only this node, then retry")
-	default:
-		p.Notes = append(p.Notes, "the semi-sync settings of the running mysqld, which can block commits or suspend failover: restart or stop mysqld to clear them")
+	if !managed {
+		return nil
 	}
+	if status.Quorum && status.Writes.Node == status.Node {
+		return errors.New("resilver manages semi-sync on this primary: run `resilver config set policy.semi_sync=manual` to turn it off, or `resilver switch` to remove only this node, then retry")
+	}
+
+	p.Notes = append(p.Notes, "the semi-sync settings of the running mysqld, which can block commits or suspend failover: restart or stop mysqld to clear them")
 	return nil
 }
 
-// refuseUnfinishedRebuild refuses while there are files without which nobody would know which data
-// are the right ones, or how open the server was.
-func (p *planner) refuseUnfinishedRebuild(ctx context.Context, live string) error {
-	const wait = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
-	dir := p.Config.StateDir
-	paths := []string{journal.Path(dir), journal.PendingPath(dir), mysqld.WipeMarkerPath(dir), mysqld.OfflineMarkerPath(dir), donor.RecordPath(dir)}
-	if live != "" {
-		paths = append(paths, filepath.Join(live, datadir.MarkerName))
+// refuseUnfinishedRebuild refuses while a rebuild's records exist, or while the sidecar is busy. Only those records show
+// which datadir is the valid one, and whether the server accepted clients and writes before the rebuild.
+func (p *planner) refuseUnfinishedRebuild(ctx context.Context, liveDatadir string) error {
+	const fix = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
+
+	stateDir := p.Config.StateDir
+	records := []string{
+		journal.Path(stateDir),
+		journal.PendingPath(stateDir),
+		mysqld.WipeMarkerPath(stateDir),
+		mysqld.OfflineMarkerPath(stateDir),
+		donor.RecordPath(stateDir),
 	}
-	for _, path := range paths {
+	if liveDatadir != "" {
+		records = append(records, filepath.Join(liveDatadir, datadir.MarkerName))
+	}
+
+	for _, path := range records {
 		if p.exists(path) {
-			return fmt.Errorf("this node has an unfinished rebuild (%s): %s", path, wait)
+			return fmt.Errorf("this node has an unfinished rebuild (%s): %s", path, fix)
 		}
 	}
 	return p.refuseWhileBusy(ctx)
 }
 
-// planWritableStart takes the line out of our option file by which a primary starts closed: nobody would
-// open it any more.
-// A line in another file stays, and has the primary come up closed at each start.
-func (p *planner) planWritableStart(last mysqld.LastSeen) error {
-	own := locateOptionFiles(last.CommandLine.Args).ownFile
-	if !last.Observation.Writable() && last.Role != state.RolePrimary {
+// planWritableStart removes the read-only lines from resilver's option file on the primary, because no sidecar will
+// make it writable after its next start. Such a line in another file is kept, and the primary then starts read-only.
+func (p *planner) planWritableStart(lastSeen mysqld.LastSeen) error {
+	if !lastSeen.Observation.Writable() && lastSeen.Role != state.RolePrimary {
 		return nil
 	}
-	text, err := readOptionFile(p.Root + own)
+
+	ownFile := locateOptionFiles(lastSeen.CommandLine.Args).ownFile
+	text, err := readOptionFile(p.Root + ownFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	} else if err != nil {
-		return fmt.Errorf("read %s: %w", own, err)
 	}
-	if writable := withoutLines(string(text), readOnlyLines); writable != string(text) {
-		p.addChange("remove read_only from "+own+": this is the primary", func(context.Context) error { return p.write(file{own, 0o644, writable}) })
+	if err != nil {
+		return fmt.Errorf("read %s: %w", ownFile, err)
+	}
+
+	if edited := withoutLines(string(text), readOnlyLines); edited != string(text) {
+		p.addChange("remove read_only from "+ownFile+": this is the primary", func(context.Context) error {
+			return p.write(file{ownFile, 0o644, edited})
+		})
 	}
 	return nil
 }
 
+// planUnitRemoval stops and disables resilver's units, and removes the units and drop-ins that an installation wrote.
 func (p *planner) planUnitRemoval(ctx context.Context) {
 	for _, unit := range ownUnits {
 		enabled, _ := p.Run(ctx, "systemctl", "is-enabled", unit)
@@ -183,8 +230,9 @@ func (p *planner) planUnitRemoval(ctx context.Context) {
 			p.addCommand("systemctl", "disable", "--now", unit)
 		}
 	}
-	found, _ := filepath.Glob(p.Root + unitDir + "*.d/*.conf")
-	for _, path := range found {
+
+	dropInPaths, _ := filepath.Glob(p.Root + unitDir + "*.d/*.conf")
+	for _, path := range dropInPaths {
 		text, err := os.ReadFile(path)
 		if err == nil && (filepath.Base(path) == "resilver.conf" || strings.Contains(string(text), ownDropInMark)) {
 			p.planRemoval(strings.TrimPrefix(path, p.Root))
@@ -195,12 +243,15 @@ func (p *planner) planUnitRemoval(ctx context.Context) {
 			p.planRemoval(unitDir + unit)
 		}
 	}
-	if p.exists("/run/systemd/system") { // also where an earlier try ended before it
+
+	// systemd is reloaded even if no file is left, because an earlier attempt may have stopped before this step.
+	if p.exists("/run/systemd/system") {
 		p.addCommand("systemctl", "daemon-reload")
 	}
 }
 
-// planBinaryRemoval comes last, and only where nothing starts mysqld by it any more.
+// planBinaryRemoval removes the binary, unless a package owns it or mysqld still needs it to start. It must be the
+// last step.
 func (p *planner) planBinaryRemoval() {
 	if p.exists("/usr/lib/systemd/system/"+SidecarUnit) || !p.exists(defaultBinaryPath) {
 		return
@@ -209,48 +260,52 @@ func (p *planner) planBinaryRemoval() {
 		p.Notes = append(p.Notes, defaultBinaryPath+": mysqld runs under `resilver supervise`; move it to another service manager, then delete the binary")
 		return
 	}
+
 	p.addChange("remove "+defaultBinaryPath, func(ctx context.Context) error {
-		asked := append([]string{"systemctl", "show", "--property=ExecCondition", "--value", p.Config.MySQL.Service.Unit}, knownServerUnits...)
-		guards, err := p.Run(ctx, asked...)
+		serverUnit := p.Config.MySQL.Service.Unit
+		argv := append([]string{"systemctl", "show", "--property=ExecCondition", "--value", serverUnit}, knownServerUnits...)
+		conditions, err := p.Run(ctx, argv...)
 		if err != nil && p.exists("/run/systemd/system") {
 			return fmt.Errorf("cannot determine whether mysqld's unit still runs this binary: %w", err)
 		}
-		if strings.Contains(guards, "start-guard") {
-			return fmt.Errorf("mysqld's unit still runs this binary before every start, and could not start without it: find the drop-in with `systemctl cat %s`, remove it, and run `systemctl daemon-reload`", quote.Shell(p.Config.MySQL.Service.Unit))
+		if strings.Contains(conditions, "start-guard") {
+			return fmt.Errorf("mysqld's unit still runs this binary before every start, and could not start without it: find the drop-in with `systemctl cat %s`, remove it, and run `systemctl daemon-reload`", quote.Shell(serverUnit))
 		}
+
 		return os.Remove(p.Root + defaultBinaryPath)
 	})
 }
 
-// planRemoval removes a file or directory, and the directory above it where that was all.
+// planRemoval adds a change that removes a file or directory. It also removes a drop-in directory that this leaves empty.
 func (p *planner) planRemoval(path string) {
 	p.addChange("remove "+path, func(context.Context) error {
 		if err := os.RemoveAll(p.Root + path); err != nil {
 			return err
 		}
-		if above := filepath.Dir(p.Root + path); strings.HasSuffix(above, ".d") {
-			_ = os.Remove(above) // it stays where others have files there
+		if parent := filepath.Dir(p.Root + path); strings.HasSuffix(parent, ".d") {
+			_ = os.Remove(parent) // this fails if the directory holds other files
 		}
 		return nil
 	})
 }
 
-// stagingAreas is where the old data of rebuilds lie: beside the datadir, and beside what
-// the server keeps elsewhere.
-func stagingAreas(last mysqld.LastSeen, stagingDir string) []string {
-	if last.Datadir == "" {
+// stagingAreas returns the directories in which rebuilds store clones and old data. The datadir's staging area comes
+// first, followed by one for each directory that the server uses outside the datadir.
+func stagingAreas(lastSeen mysqld.LastSeen, stagingDir string) []string {
+	if lastSeen.Datadir == "" {
 		return nil
 	}
-	place, err := datadir.StagingAreaFor(last.Datadir, stagingDir)
+	staging, err := datadir.StagingAreaFor(lastSeen.Datadir, stagingDir)
 	if err != nil {
 		return nil
 	}
-	out := []string{place.Root}
-	outside, _ := layout.ExternalDirs(place, last.Paths, layout.ChannelOf(last.Observation))
-	for _, o := range outside {
-		if dir := filepath.Join(o.Dir.Path, datadir.NameExternalArea); dir != place.Root {
-			out = append(out, dir)
+
+	dirs := []string{staging.Root}
+	externalDirs, _ := layout.ExternalDirs(staging, lastSeen.Paths, layout.ChannelOf(lastSeen.Observation))
+	for _, external := range externalDirs {
+		if dir := filepath.Join(external.Dir.Path, datadir.NameExternalArea); dir != staging.Root {
+			dirs = append(dirs, dir)
 		}
 	}
-	return out
+	return dirs
 }

@@ -20,19 +20,19 @@ func TestPackagePurgeRemovesSecretsButNotData(t *testing.T) {
 		word, also string
 		purged     bool
 	}{
-		"purge":                {"purge", "", true},
-		"backups in state_dir": {"purge", state + "/backups/1/manifest.json", true},
-		"others' files there":  {"purge", state + "/export.json", true},
-		"an authority in etc":  {"purge", "/etc/resilver/orders.ca/ca.key", true},
-		"remove":               {"remove", "", false},
-		"upgrade":              {"upgrade", "", false},
-		"rpm":                  {"0", "", false},
-		"installed by a copy":  {"purge", "/usr/bin/resilver", false},
-		"installed by make":    {"purge", "/usr/local/bin/resilver", false},
+		"purge":                      {"purge", "", true},
+		"backups in state_dir":       {"purge", state + "/backups/1/manifest.json", true},
+		"foreign files in state_dir": {"purge", state + "/export.json", true},
+		"a CA key in /etc/resilver":  {"purge", "/etc/resilver/orders.ca/ca.key", true},
+		"remove":                     {"remove", "", false},
+		"upgrade":                    {"upgrade", "", false},
+		"rpm":                        {"0", "", false},
+		"installed by a copy":        {"purge", "/usr/bin/resilver", false},
+		"installed by make":          {"purge", "/usr/local/bin/resilver", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := Machine{Root: t.TempDir(), Run: func(context.Context, ...string) (string, error) { return "", nil }}
-			live := t.TempDir() // which is looked at where it is
+			live := t.TempDir() // the datadir is inspected without Machine.Root
 			data := []string{live + "/mysql.ibd", live + ".resilver/old/1/ibdata1", live + ".resilver/old/1.archive/binlog.1"}
 			if c.also != "" {
 				data = append(data, c.also)
@@ -83,7 +83,7 @@ func TestPackagePurgeRemovesSecretsButNotData(t *testing.T) {
 func TestPurgeRemovesOnlyOwnFiles(t *testing.T) {
 	m := Machine{Root: t.TempDir(), Run: func(context.Context, ...string) (string, error) { return "", nil }}
 	top := t.TempDir()
-	live := top + "/mysql" // which is looked at where it is
+	live := top + "/mysql" // the datadir is inspected without Machine.Root
 	stay := []string{live + "/ibdata1", top + "/backups/1/manifest.json", top + "/raft/t.ibd", top + "/export.json", top + "/room/notes", "/etc/resilver/ca.key"}
 	own := []string{top + "/room/old/1/ibdata1", top + "/room/template-9.7.4/ibdata1", top + "/gossip.key", top + "/.attach.secret17", "/etc/resilver/db2.key"}
 	err := errors.Join(os.MkdirAll(live+"/mysql", 0o700), m.write(file{"/etc/resilver/point-dns", 0o755, "x"}),

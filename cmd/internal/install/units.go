@@ -15,34 +15,33 @@ import (
 	"resilver/healing/node/service"
 )
 
-// Where things lie.
 const (
 	unitDir            = "/etc/systemd/system/"
-	defaultBinaryPath  = "/usr/bin/resilver" // of the program, in the units as they are shipped
-	defaultDatadir     = "/var/lib/mysql"    // the datadir there
-	defaultWritableDir = "/var/lib"          // what the units may write to
+	defaultBinaryPath  = "/usr/bin/resilver" // the binary in the shipped units
+	defaultDatadir     = "/var/lib/mysql"    // the datadir in the shipped units
+	defaultWritableDir = "/var/lib"          // the directory that the shipped units may write to
 	nodeDropIn         = "node.conf"
 	socketDropIn       = "mariadb.socket.d/resilver.conf"
 )
 
-// ownDropInMark is in a comment of the drop-ins that an installation may remove.
+// ownDropInMark appears in a comment of each drop-in that an installation wrote, and may therefore remove.
 const ownDropInMark = "`resilver install`"
 
-// SidecarUnit is the sidecar under systemd, which starts fenceUnit.
 const (
+	// SidecarUnit is the systemd unit of the sidecar. It also starts fenceUnit.
 	SidecarUnit = "resilver.service"
 	fenceUnit   = "resilver-fence.service"
 )
 
 var ownUnits = []string{SidecarUnit, service.FinishUnit, fenceUnit}
 
-// renderShippedUnit is a file of systemd's with this node's program in it.
-func renderShippedUnit(name, program string) (string, error) {
+// renderShippedUnit returns an embedded unit or drop-in, with binaryPath in place of the default path of the binary.
+func renderShippedUnit(name, binaryPath string) (string, error) {
 	text, err := fs.ReadFile(deploy.Files, "systemd/"+name)
 	if err != nil {
 		return "", fmt.Errorf("read the shipped %s: %w", name, err)
 	}
-	quoted, err := quote.UnitProgram(program)
+	quoted, err := quote.UnitProgram(binaryPath)
 	if err != nil {
 		return "", err
 	}
@@ -50,103 +49,132 @@ func renderShippedUnit(name, program string) (string, error) {
 }
 
 // unitFiles returns resilver's units, for a host on which no package provides them.
-func unitFiles(program string) ([]file, error) {
-	var out []file
+func unitFiles(binaryPath string) ([]file, error) {
+	var files []file
 	for _, name := range ownUnits {
-		text, err := renderShippedUnit(name, program)
+		text, err := renderShippedUnit(name, binaryPath)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, file{unitDir + name, 0o644, text})
+		files = append(files, file{unitDir + name, 0o644, text})
 	}
-	return out, nil
+	return files, nil
 }
 
 // knownServerUnits are the mysqld units that the shipped finish unit is already ordered before.
 var knownServerUnits = []string{"mysql.service", "mysqld.service", "mariadb.service"}
 
-// dropIns fit the units to this node's server: where its unit, its datadir and what
-// else it writes to are not the usual ones.
-func dropIns(program, unit, stateDir, live string, elsewhere []string, hasSocket bool) ([]file, error) {
-	guard, err := renderShippedUnit("mysql.service.d/resilver.conf", program)
+// dropIns returns the drop-ins that connect resilver's units with this node's mysqld: the start guard, the drop-in for
+// mariadb.socket if that unit exists, and those for a server that does not use the default paths.
+func dropIns(binaryPath, serverUnit, stateDir, liveDatadir string, writableDirs []string, hasSocketUnit bool) ([]file, error) {
+	guard, err := startGuardDropIn(binaryPath, serverUnit, stateDir, liveDatadir)
 	if err != nil {
 		return nil, err
 	}
-	guard = strings.ReplaceAll(guard, "--datadir "+defaultDatadir, "--datadir "+quote.UnitArgument(live))
-	closed, err := quote.UnitLine(service.ReadOnlyEnvPath(stateDir))
-	if err != nil {
-		return nil, err
-	}
-	guard = strings.ReplaceAll(guard, service.ReadOnlyEnvPath(config.Default().StateDir), closed)
-	if !slices.Contains(knownServerUnits, unit) {
-		guard += "\n[Unit]\nRequires=" + service.FinishUnit + "\nAfter=" + service.FinishUnit + "\nAfter=" + fenceUnit + "\n"
-	}
-	out := []file{{unitDir + unit + ".d/resilver.conf", 0o644, guard}}
-	if hasSocket {
-		text, err := renderShippedUnit(socketDropIn, program)
+	files := []file{guard}
+
+	if hasSocketUnit {
+		text, err := renderShippedUnit(socketDropIn, binaryPath)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, file{unitDir + socketDropIn, 0o644, text})
+		files = append(files, file{unitDir + socketDropIn, 0o644, text})
 	}
-	var writable []string
-	for _, dir := range elsewhere {
-		if !strings.HasPrefix(dir+"/", defaultWritableDir+"/") && !slices.Contains(writable, dir) {
-			writable = append(writable, dir)
-		}
-	}
-	if live == defaultDatadir && len(writable) == 0 {
-		return out, nil
-	}
-	listed, err := quoteUnitPaths(append([]string{live}, writable...))
+
+	pathFiles, err := pathDropIns(liveDatadir, writableDirs)
 	if err != nil {
 		return nil, err
 	}
-	marker, err := quote.UnitLine(filepath.Join(live, datadir.MarkerName))
-	if err != nil {
-		return nil, err
-	}
-	places := ""
-	if len(writable) > 0 {
-		places = "\n[Service]\nReadWritePaths=" + strings.Join(listed[1:], " ") + "\n"
-	}
-	const why = "# The paths of this node's mysqld. Generated by `resilver install`.\n"
-	finish := fmt.Sprintf("%s[Unit]\nRequiresMountsFor=%s\nConditionPathExists=\nConditionPathExists=%s\n%s",
-		why, strings.Join(listed, " "), marker, places)
-	out = append(out, file{unitDir + service.FinishUnit + ".d/" + nodeDropIn, 0o644, finish})
-	if places != "" {
-		out = append(out, file{unitDir + SidecarUnit + ".d/" + nodeDropIn, 0o644, why + strings.TrimPrefix(places, "\n")})
-	}
-	return out, nil
+	return append(files, pathFiles...), nil
 }
 
-// quoteUnitPaths are the paths as a unit lists them.
-func quoteUnitPaths(paths []string) (out []string, err error) {
+// startGuardDropIn returns the drop-in for mysqld's unit, which runs `resilver start-guard` before every start.
+func startGuardDropIn(binaryPath, serverUnit, stateDir, liveDatadir string) (file, error) {
+	text, err := renderShippedUnit("mysql.service.d/resilver.conf", binaryPath)
+	if err != nil {
+		return file{}, err
+	}
+	text = strings.ReplaceAll(text, "--datadir "+defaultDatadir, "--datadir "+quote.UnitArgument(liveDatadir))
+
+	readOnlyEnvPath, err := quote.UnitLine(service.ReadOnlyEnvPath(stateDir))
+	if err != nil {
+		return file{}, err
+	}
+	text = strings.ReplaceAll(text, service.ReadOnlyEnvPath(config.Default().StateDir), readOnlyEnvPath)
+
+	if !slices.Contains(knownServerUnits, serverUnit) {
+		text += "\n[Unit]\nRequires=" + service.FinishUnit + "\nAfter=" + service.FinishUnit + "\nAfter=" + fenceUnit + "\n"
+	}
+	return file{unitDir + serverUnit + ".d/resilver.conf", 0o644, text}, nil
+}
+
+// pathDropIns returns the drop-ins that give the finish unit and the sidecar's unit the server's paths. It returns none
+// if the shipped units already cover those paths.
+func pathDropIns(liveDatadir string, writableDirs []string) ([]file, error) {
+	const header = "# The paths of this node's mysqld. Generated by `resilver install`.\n"
+
+	var extraDirs []string
+	for _, dir := range writableDirs {
+		if !strings.HasPrefix(dir+"/", defaultWritableDir+"/") && !slices.Contains(extraDirs, dir) {
+			extraDirs = append(extraDirs, dir)
+		}
+	}
+	if liveDatadir == defaultDatadir && len(extraDirs) == 0 {
+		return nil, nil
+	}
+
+	quotedDirs, err := quoteUnitPaths(append([]string{liveDatadir}, extraDirs...))
+	if err != nil {
+		return nil, err
+	}
+	marker, err := quote.UnitLine(filepath.Join(liveDatadir, datadir.MarkerName))
+	if err != nil {
+		return nil, err
+	}
+
+	finishPath := unitDir + service.FinishUnit + ".d/" + nodeDropIn
+	finishText := fmt.Sprintf("%s[Unit]\nRequiresMountsFor=%s\nConditionPathExists=\nConditionPathExists=%s\n",
+		header, strings.Join(quotedDirs, " "), marker)
+	if len(extraDirs) == 0 {
+		return []file{{finishPath, 0o644, finishText}}, nil
+	}
+
+	serviceSection := "[Service]\nReadWritePaths=" + strings.Join(quotedDirs[1:], " ") + "\n"
+	return []file{
+		{finishPath, 0o644, finishText + "\n" + serviceSection},
+		{unitDir + SidecarUnit + ".d/" + nodeDropIn, 0o644, header + serviceSection},
+	}, nil
+}
+
+// quoteUnitPaths quotes each path for a list in a systemd unit.
+func quoteUnitPaths(paths []string) (quoted []string, err error) {
 	for _, path := range paths {
 		text, err := quote.UnitPath(path)
 		if err != nil {
 			return nil, fmt.Errorf("quote mysqld's paths for systemd: %w", err)
 		}
-		out = append(out, text)
+		quoted = append(quoted, text)
 	}
-	return out, nil
+	return quoted, nil
 }
 
-// writableDirs are the directories that the units must be allowed to write to: the one
-// above the datadir, never the datadir itself unless it is a mount point, and those
-// of logs and tablespaces outside of it.
-func (s *Server) writableDirs() (live string, dirs []string, err error) {
-	p, err := datadir.StagingAreaFor(s.Observation.Datadir, "")
+// writableDirs returns the datadir, and the directories that resilver's units must be allowed to write to. Those are
+// the datadir's parent (the datadir itself only if it is a mount point), and the directories of logs and tablespaces
+// outside the datadir.
+func (s *Server) writableDirs() (liveDatadir string, dirs []string, err error) {
+	staging, err := datadir.StagingAreaFor(s.Observation.Datadir, "")
 	if err != nil {
 		return filepath.Clean(s.Observation.Datadir), nil, err
 	}
-	dirs = []string{filepath.Dir(p.Live.Path)}
-	if p.Inside() {
-		dirs = []string{p.Live.Path}
+
+	dirs = []string{filepath.Dir(staging.Live.Path)}
+	if staging.Inside() {
+		dirs = []string{staging.Live.Path}
 	}
-	outside, err := layout.ExternalDirs(p, s.Paths, layout.ChannelOf(s.Observation))
-	for _, o := range outside {
-		dirs = append(dirs, o.Dir.Path)
+
+	externalDirs, err := layout.ExternalDirs(staging, s.Paths, layout.ChannelOf(s.Observation))
+	for _, external := range externalDirs {
+		dirs = append(dirs, external.Dir.Path)
 	}
-	return p.Live.Path, dirs, err
+	return staging.Live.Path, dirs, err
 }

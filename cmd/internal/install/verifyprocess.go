@@ -15,19 +15,20 @@ import (
 // firstOrdinaryUID is the lowest uid of an ordinary user, as in login.defs(5). System services run under lower ones.
 const firstOrdinaryUID = 1000
 
-// checkTrusted says why a process may be anybody's: every user can start a program that is named
-// mysqld, and it would be told the password of the server's root.
+// checkTrusted returns an error if an ordinary user could control the process with this pid. Any user can start a
+// program named mysqld, and the installation would send it the password of the server's root account.
 func (p Process) checkTrusted(ctx context.Context, pid int) error {
-	dir := proc.Path(pid, "")
-	program, err := os.Stat(dir + "/exe") // the file itself, whatever its name leads to now
+	procDir := proc.Path(pid, "")
+	binary, err := os.Stat(procDir + "/exe") // the running binary, even if its path now names another file
 	if err != nil {
 		return fmt.Errorf("inspect the binary of process %d: %w", pid, err)
 	}
-	process, err := os.Stat(dir)
+	process, err := os.Stat(procDir)
 	if err != nil {
 		return fmt.Errorf("inspect process %d: %w", pid, err)
 	}
-	if ownerOf(program) != 0 || program.Mode().Perm()&0o022 != 0 {
+
+	if ownerOf(binary) != 0 || binary.Mode().Perm()&0o022 != 0 {
 		return fmt.Errorf("users other than root can modify the binary of process %d", pid)
 	}
 	if uid := ownerOf(process); uid >= firstOrdinaryUID && !p.isUnitMainProcess(ctx, pid) {
@@ -36,7 +37,8 @@ func (p Process) checkTrusted(ctx context.Context, pid int) error {
 	return nil
 }
 
-// isUnitMainProcess says that root has told systemd to run it, as whatever user.
+// isUnitMainProcess reports whether pid is the main process of mysqld's unit. In that case root has configured systemd
+// to run it, whichever user it runs as.
 func (p Process) isUnitMainProcess(ctx context.Context, pid int) bool {
 	if p.Unit == "" {
 		return false
@@ -45,6 +47,7 @@ func (p Process) isUnitMainProcess(ctx context.Context, pid int) bool {
 	return err == nil && strings.TrimSpace(main) == strconv.Itoa(pid)
 }
 
+// ownerOf returns the uid of a file's owner. An unknown owner counts as an ordinary user.
 func ownerOf(info os.FileInfo) uint32 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Uid
@@ -52,8 +55,9 @@ func ownerOf(info os.FileInfo) uint32 {
 	return firstOrdinaryUID
 }
 
-// socketOwnerCheck is asked of each connection before a login is sent: the socket may be another's
-// by then. systemd listens for some servers, and one that was restarted has a new process.
+// socketOwnerCheck returns a function that checks the process behind each new connection before a login is sent,
+// because another process may have taken over the socket. It accepts pid 1, because systemd listens on behalf of some
+// servers, and any trusted process, because a restarted mysqld has a new pid.
 func (p Process) socketOwnerCheck(ctx context.Context) func(pid int) error {
 	return func(pid int) error {
 		if pid == p.PID || pid == 1 {
@@ -66,14 +70,15 @@ func (p Process) socketOwnerCheck(ctx context.Context) func(pid int) error {
 	}
 }
 
-// filterTrusted leaves out the servers that may be anybody's.
-func filterTrusted(ctx context.Context, found []Process) (out []Process, why error) {
+// filterTrusted returns the processes that no ordinary user can control. rejections explains why it omitted the others.
+func filterTrusted(ctx context.Context, found []Process) (trusted []Process, rejections error) {
 	for _, p := range found {
 		if err := p.checkTrusted(ctx, p.PID); err != nil {
-			why = errors.Join(why, fmt.Errorf("ignoring the process that listens on %s: %w; if it is the intended server, specify it with --mysql-socket", p.Socket, err))
+			rejection := fmt.Errorf("ignoring the process that listens on %s: %w; if it is the intended server, specify it with --mysql-socket", p.Socket, err)
+			rejections = errors.Join(rejections, rejection)
 			continue
 		}
-		out = append(out, p)
+		trusted = append(trusted, p)
 	}
-	return out, why
+	return trusted, rejections
 }

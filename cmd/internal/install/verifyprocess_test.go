@@ -16,7 +16,7 @@ import (
 
 // TestUntrustedProcessIsIgnored checks that a process that any user could have started is not taken for the server.
 func TestUntrustedProcessIsIgnored(t *testing.T) {
-	if os.Geteuid() != 0 { // who can start no processes of others has this one
+	if os.Geteuid() != 0 { // only root can start processes as other users, so this test's own process is used
 		if err := (Process{}).checkTrusted(t.Context(), os.Getpid()); err == nil {
 			t.Error("a program of an ordinary user is vouched for")
 		}
@@ -73,7 +73,7 @@ func TestNoLoginIsSentToAnotherProcess(t *testing.T) {
 		heard, _ := io.ReadAll(conn)
 		said <- string(heard)
 	}()
-	// This test's own program is in a directory that is not root's alone where others test.
+	// The test binary is made world-writable, so that it is untrusted even if root runs the test.
 	program, err := os.Executable()
 	if err == nil {
 		err = os.Chmod(program, 0o777) //nolint:gosec // so that others may change it

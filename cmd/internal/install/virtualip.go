@@ -80,6 +80,8 @@ func (p *planner) refuseVirtualIP(ctx context.Context) error {
 	return errors.Join(p.refuseInterface(virtualIP), p.refuseOlderPackage(ctx))
 }
 
+// refuseInterface reports that no network interface suits the virtual IP, or that something other than resilver has
+// configured the address.
 func (p *planner) refuseInterface(virtualIP config.VirtualIP) error {
 	_, err := p.address(virtualIP).Present()
 	if err == nil {
@@ -102,8 +104,8 @@ func (p *planner) refuseInterface(virtualIP config.VirtualIP) error {
 	return fmt.Errorf("this host cannot hold the virtual IP %s: %w. Fix: %s", virtualIP.Addr, err, fix)
 }
 
-// refuseOlderPackage refuses to give the key to a packaged binary that does not know it, because the sidecar would not
-// start again.
+// refuseOlderPackage refuses to set node.virtual_ip for a packaged binary that does not know that key, because the
+// sidecar would not start again.
 func (p *planner) refuseOlderPackage(ctx context.Context) error {
 	if !p.packaged || p.binaryPath == p.Binary {
 		return nil
@@ -119,9 +121,9 @@ func (p *planner) refuseOlderPackage(ctx context.Context) error {
 	return nil
 }
 
-// planFormerVirtualIPRemoval takes the address off a host that no longer has the key. It must precede the removal of the
-// drop-ins: a sidecar that runs with the key would put the address back, and one without the capabilities could not
-// remove it.
+// planFormerVirtualIPRemoval removes the virtual IP from a host whose configuration no longer has node.virtual_ip. It
+// must precede the removal of the drop-ins: a sidecar that runs with the key would put the address back, and one
+// without the capabilities could not remove it.
 func (p *planner) planFormerVirtualIPRemoval(context.Context) error {
 	former := p.sidecarVirtualIP()
 	if _, isSet := p.Config.VirtualIP(); isSet || p.NoSystemd || !former.Addr.IsValid() {
@@ -133,7 +135,8 @@ func (p *planner) planFormerVirtualIPRemoval(context.Context) error {
 	return nil
 }
 
-// removeAddress plans the removal even if the host lacks the address now, because it may become the primary first.
+// removeAddress plans the removal of the virtual IP from this host. It does so even if the host lacks the address now,
+// because it may become the primary before the plan is applied.
 func (p *planner) removeAddress(virtualIP config.VirtualIP) {
 	p.addChange("remove the virtual IP "+virtualIP.Addr.String()+" if this host has it", func(context.Context) error {
 		address := p.address(virtualIP)

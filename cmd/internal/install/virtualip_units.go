@@ -67,8 +67,9 @@ func (p *planner) syncVirtualIPDropIn(unit string, wanted bool) (changed bool, e
 	return true, nil
 }
 
-// planFenceRestart must follow planSidecar. The primary is fenced unless one of the two processes renews its lease, so
-// they restart one after the other, and the fence process, which is slower to take over, restarts last.
+// planFenceRestart restarts the fence unit if its capabilities have changed. It must follow planSidecar. The primary is
+// fenced unless one of the two processes renews its lease, so they restart one after the other, and the fence process,
+// which is slower to take over, restarts last.
 func (p *planner) planFenceRestart(context.Context) error {
 	if p.restartFence {
 		p.addCommand("systemctl", "try-restart", fenceUnit)
@@ -107,13 +108,13 @@ func (m Machine) runsWithoutCapabilities(ctx context.Context, unit string, capab
 	return false
 }
 
-// mainPID returns 0 unless the unit is running.
+// mainPID returns the pid of a unit's main process, or 0 if the unit is not running.
 func (m Machine) mainPID(ctx context.Context, unit string) int {
 	pid, _ := strconv.Atoi(m.unitProperty(ctx, unit, "MainPID"))
 	return pid
 }
 
-// unitProperty returns "" if systemd cannot be asked.
+// unitProperty returns a property of a systemd unit, or "" if systemd cannot be asked.
 func (m Machine) unitProperty(ctx context.Context, unit, property string) string {
 	value, err := m.Run(ctx, "systemctl", "show", "--property="+property, "--value", unit)
 	if err != nil {

@@ -78,8 +78,8 @@ func (p *planner) removeWebhook(current config.Notify) error {
 	return p.setConfigKey(webhookFileKey, `""`)
 }
 
-// refusePackageWithoutWebhook refuses to give the keys to a packaged binary that may not know them, because the sidecar
-// would not start again.
+// refusePackageWithoutWebhook refuses to set the webhook keys for a packaged binary that may not know them, because the
+// sidecar would not start again.
 func (p *planner) refusePackageWithoutWebhook(ctx context.Context) error {
 	if !p.packaged || p.binaryPath == p.Binary {
 		return nil

@@ -8,63 +8,81 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// setKey sets a key such as policy.mode in the text of a configuration, and leaves
-// all the rest as its owner wrote it, comments too. The value is YAML in one line.
+// setKey sets a key such as policy.mode in the text of a configuration, and leaves the rest unchanged, including the
+// comments. The value is one line of YAML. On an error, it returns the original text.
 func setKey(text, path, value string) (string, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil || len(doc.Content) == 0 {
 		return text, errors.Join(errors.New("the configuration is not valid YAML"), err)
 	}
-	lines := strings.SplitAfter(text, "\n")
-	name, old := findDottedKey(doc.Content[0], path)
-	if old == nil {
-		section, key, _ := strings.Cut(path, ".")
-		_, parent := findKey(doc.Content[0], section)
-		if parent == nil {
-			return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", section, key, value), nil
-		}
-		if parent.Kind != yaml.MappingNode || len(parent.Content) == 0 {
-			return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its section", path, value)
-		}
-		first := parent.Content[0]
-		return insertKey(lines, first.Line, first.Column, key+": "+value, parent.Style&yaml.FlowStyle != 0), nil
+
+	root := doc.Content[0]
+	keyNode, valueNode := findDottedKey(root, path)
+	if valueNode == nil {
+		return addKey(text, root, path, value)
 	}
-	from, whole := endOffset(lines, name)
-	end, ok := endOffset(lines, old)
-	colon := strings.IndexByte(text[from:], ':')
-	if !whole || !ok || colon < 0 {
+
+	lines := strings.SplitAfter(text, "\n")
+	keyEnd, foundKeyEnd := endOffset(lines, keyNode)
+	valueEnd, foundValueEnd := endOffset(lines, valueNode)
+	colon := strings.IndexByte(text[keyEnd:], ':')
+	if !foundKeyEnd || !foundValueEnd || colon < 0 {
 		return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its current value", path, value)
 	}
-	return text[:from+colon+1] + " " + value + text[end:], nil
+	return text[:keyEnd+colon+1] + " " + value + text[valueEnd:], nil
 }
 
-// insertKey puts a key before the first one of its section.
-func insertKey(lines []string, line, column int, text string, flow bool) string {
-	at := byteOffset(lines, line, column)
-	all := strings.Join(lines, "")
-	if flow {
-		return all[:at] + text + ", " + all[at:]
+// addKey adds a missing key as the first entry of its section. It appends the section if that is missing too. root is
+// the parsed text.
+func addKey(text string, root *yaml.Node, path, value string) (string, error) {
+	sectionName, key, _ := strings.Cut(path, ".")
+	_, section := findKey(root, sectionName)
+	if section == nil {
+		return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", sectionName, key, value), nil
 	}
-	return all[:at] + text + "\n" + strings.Repeat(" ", column-1) + all[at:]
+	if section.Kind != yaml.MappingNode || len(section.Content) == 0 {
+		return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its section", path, value)
+	}
+
+	firstKey := section.Content[0]
+	isFlowStyle := section.Style&yaml.FlowStyle != 0
+	return insertKey(strings.SplitAfter(text, "\n"), firstKey.Line, firstKey.Column, key+": "+value, isFlowStyle), nil
 }
 
-// getKey reads a key such as policy.mode from the text of a configuration; into stays as it is
-// where that has none.
-func getKey(text, path string, into any) error {
+// insertKey joins the lines, with a "key: value" entry inserted before the entry that starts at line and column.
+// isFlowStyle means that the mapping is written in braces.
+func insertKey(lines []string, line, column int, entry string, isFlowStyle bool) string {
+	offset := byteOffset(lines, line, column)
+	text := strings.Join(lines, "")
+	if isFlowStyle {
+		return text[:offset] + entry + ", " + text[offset:]
+	}
+	return text[:offset] + entry + "\n" + strings.Repeat(" ", column-1) + text[offset:]
+}
+
+// getKey decodes a key such as policy.mode from the text of a configuration. It leaves target unchanged if the key is
+// missing.
+func getKey(text, path string, target any) error {
 	var doc yaml.Node
-	err := yaml.Unmarshal([]byte(text), &doc)
-	if err == nil && len(doc.Content) > 0 {
-		if _, value := findDottedKey(doc.Content[0], path); value != nil {
-			err = value.Decode(into)
-		}
+	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
+		return fmt.Errorf("read %s: %w", path, err)
 	}
-	if err != nil {
+	if len(doc.Content) == 0 {
+		return nil
+	}
+
+	_, value := findDottedKey(doc.Content[0], path)
+	if value == nil {
+		return nil
+	}
+	if err := value.Decode(target); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	return nil
 }
 
-// findDottedKey is findKey for a key such as policy.mode, which may be written so, or in its section.
+// findDottedKey returns the key and value nodes of a key such as policy.mode, which may be nested in its section or
+// written with the dot. Both are nil if the key is missing.
 func findDottedKey(root *yaml.Node, path string) (name, value *yaml.Node) {
 	section, key, _ := strings.Cut(path, ".")
 	if _, parent := findKey(root, section); parent != nil && parent.Kind == yaml.MappingNode {
@@ -85,30 +103,33 @@ func findKey(mapping *yaml.Node, key string) (name, value *yaml.Node) {
 	return nil, nil
 }
 
-// byteOffset is where a line and a column begin, both counted from 1.
+// byteOffset converts a line and a column, both counted from 1, to an offset in the joined lines.
 func byteOffset(lines []string, line, column int) int {
-	n := column - 1
-	for _, l := range lines[:line-1] {
-		n += len(l)
+	offset := column - 1
+	for _, previous := range lines[:line-1] {
+		offset += len(previous)
 	}
-	return n
+	return offset
 }
 
-// endOffset is where a plain or quoted value, or a list of them, ends.
-func endOffset(lines []string, n *yaml.Node) (int, bool) {
-	from := byteOffset(lines, n.Line, n.Column)
+// endOffset returns the offset in the joined lines just after a plain or quoted scalar, or a sequence of them. found is
+// false for any other kind of node.
+func endOffset(lines []string, node *yaml.Node) (offset int, found bool) {
+	start := byteOffset(lines, node.Line, node.Column)
 	text := strings.Join(lines, "")
-	if n.Kind == yaml.SequenceNode && len(n.Content) > 0 {
-		end, ok := endOffset(lines, n.Content[len(n.Content)-1])
-		if !ok || n.Style&yaml.FlowStyle == 0 {
-			return end, ok
+
+	if node.Kind == yaml.SequenceNode && len(node.Content) > 0 {
+		lastItemEnd, ok := endOffset(lines, node.Content[len(node.Content)-1])
+		if !ok || node.Style&yaml.FlowStyle == 0 {
+			return lastItemEnd, ok
 		}
-		closing := strings.IndexByte(text[end:], ']')
-		return end + closing + 1, closing >= 0
+		bracket := strings.IndexByte(text[lastItemEnd:], ']')
+		return lastItemEnd + bracket + 1, bracket >= 0
 	}
-	for _, form := range []string{n.Value, `"` + n.Value + `"`, "'" + n.Value + "'"} {
-		if n.Kind == yaml.ScalarNode && form != "" && strings.HasPrefix(text[from:], form) {
-			return from + len(form), true
+
+	for _, spelling := range []string{node.Value, `"` + node.Value + `"`, "'" + node.Value + "'"} {
+		if node.Kind == yaml.ScalarNode && spelling != "" && strings.HasPrefix(text[start:], spelling) {
+			return start + len(spelling), true
 		}
 	}
 	return 0, false

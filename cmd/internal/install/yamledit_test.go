@@ -35,15 +35,15 @@ func TestNodeModeAgainstClusterMode(t *testing.T) {
 func TestSetKeyPreservesTheRestOfTheFile(t *testing.T) {
 	for name, c := range map[string]struct{ text, path, value, want string }{
 		"a value":                 {"# mine\npolicy:\n  mode: observe # for now\nlog: {level: info}\n", "policy.mode", "heal", "# mine\npolicy:\n  mode: heal # for now\nlog: {level: info}\n"},
-		"a quoted one":            {"policy: {mode: 'observe', broken_for: 5s}\n", "policy.mode", "heal", "policy: {mode: heal, broken_for: 5s}\n"},
+		"a quoted value":          {"policy: {mode: 'observe', broken_for: 5s}\n", "policy.mode", "heal", "policy: {mode: heal, broken_for: 5s}\n"},
 		"a dotted key":            {"policy: {broken_for: 5s}\npolicy.mode: observe # mine\n", "policy.mode", "heal", "policy: {broken_for: 5s}\npolicy.mode: heal # mine\n"},
 		"beside a dotted key":     {"policy.broken_for: 5s\n", "policy.mode", "heal", "policy.broken_for: 5s\npolicy:\n  mode: heal\n"},
 		"no such key":             {"policy:\n    broken_for: 5s\n", "policy.mode", "heal", "policy:\n    mode: heal\n    broken_for: 5s\n"},
 		"no such key in one line": {"policy: {broken_for: 5s}\n", "policy.mode", "heal", "policy: {mode: heal, broken_for: 5s}\n"},
 		"no such section":         {"node:\n  name: db1", "policy.mode", "heal", "node:\n  name: db1\npolicy:\n  mode: heal\n"},
 		"a list in one line":      {"cluster:\n  join: [a:1, \"b:1\"] # all\n", "cluster.join", "[a:1]", "cluster:\n  join: [a:1] # all\n"},
-		"a list of lines":         {"cluster:\n  join:\n    - a:1 # first\n    - b:1\n  name: x\n", "cluster.join", "[a:1, c:1]", "cluster:\n  join: [a:1, c:1]\n  name: x\n"},
-		"a list at the margin":    {"cluster:\n  join:\n  - a:1\n  - b:1\n  name: x\n", "cluster.join", "[a:1]", "cluster:\n  join: [a:1]\n  name: x\n"},
+		"a block list":            {"cluster:\n  join:\n    - a:1 # first\n    - b:1\n  name: x\n", "cluster.join", "[a:1, c:1]", "cluster:\n  join: [a:1, c:1]\n  name: x\n"},
+		"an unindented list":      {"cluster:\n  join:\n  - a:1\n  - b:1\n  name: x\n", "cluster.join", "[a:1]", "cluster:\n  join: [a:1]\n  name: x\n"},
 	} {
 		got, err := setKey(c.text, c.path, c.value)
 		if err != nil || got != c.want {

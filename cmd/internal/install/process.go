@@ -1,0 +1,175 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
+)
+
+// Process is a running mysqld.
+type Process struct {
+	PID     int
+	Program service.CommandLine
+	Socket  string
+	Unit    string // its systemd unit; empty if systemd does not manage it
+
+	uid uint32
+	gid uint32
+}
+
+// commandLine returns how the process was started.
+func (p Process) commandLine() sandbox.CommandLine {
+	return sandbox.CommandLine{Prefix: p.Program.Prefix, Args: p.Program.Args, UID: p.uid, GID: p.gid}
+}
+
+// flagListening marks a listening socket in /proc/net/unix.
+const flagListening = 1 << 16
+
+// Find returns the mysqld that listens on socket or, if socket is empty, the only mysqld on this host. In the second
+// case it ignores processes that any user could have started. It returns nil if no mysqld is running and resilver is
+// already installed.
+func Find(ctx context.Context, socket string) (*Process, error) {
+	p, err := findProcess(ctx, socket)
+	if errors.Is(err, errNoServer) && (Machine{}).Installed() {
+		return nil, nil //nolint:nilnil // an installed node can be updated without mysqld
+	}
+	return &p, err
+}
+
+// findProcess implements [Find], but always returns errNoServer if the host has no mysqld and socket is empty.
+func findProcess(ctx context.Context, socket string) (Process, error) {
+	servers, err := listServerProcesses()
+	if err != nil {
+		return Process{}, err
+	}
+
+	if socket != "" {
+		servers = slices.DeleteFunc(servers, func(p Process) bool { return p.Socket != socket })
+		return selectOnlyProcess(servers, socket)
+	}
+
+	trusted, rejections := filterTrusted(ctx, servers)
+	p, err := selectOnlyProcess(trusted, "")
+	if errors.Is(err, errNoServer) {
+		err = errors.Join(err, rejections)
+	}
+	return p, err
+}
+
+// listServerProcesses returns the mysqld processes on this host that listen on a Unix socket.
+func listServerProcesses() ([]Process, error) {
+	procFS, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil, err
+	}
+	procs, err := procFS.AllProcs()
+	if err != nil {
+		return nil, fmt.Errorf("look for mysqld: %w", err)
+	}
+	sockets, err := procFS.NetUNIX()
+	if err != nil {
+		return nil, fmt.Errorf("look for mysqld's socket: %w", err)
+	}
+
+	listeningPaths := map[string]string{}
+	for _, row := range sockets.Rows {
+		if row.Flags&flagListening != 0 && row.Path != "" {
+			listeningPaths[fmt.Sprintf("socket:[%d]", row.Inode)] = row.Path
+		}
+	}
+
+	var servers []Process
+	for _, proc := range procs {
+		if p, isServer := inspectProcess(proc, listeningPaths); isServer {
+			servers = append(servers, p)
+		}
+	}
+	return servers, nil
+}
+
+var errNoServer = errors.New("no mysqld is running on this host: start it first with `systemctl start mysql` (or mariadb). If none is installed, run `sudo apt-get install mariadb-server mariadb-backup`, or install MySQL")
+
+// selectOnlyProcess returns the only process found. If there are none or several, the error tells the operator what to
+// do.
+func selectOnlyProcess(found []Process, socket string) (Process, error) {
+	switch {
+	case len(found) == 1:
+		return found[0], nil
+	case len(found) > 1:
+		var sockets []string
+		for _, p := range found {
+			sockets = append(sockets, p.Socket)
+		}
+		return Process{}, fmt.Errorf("%d mysqld instances are running on this host: choose one with --mysql-socket: %s", len(found), strings.Join(sockets, ", "))
+	case socket != "":
+		return Process{}, fmt.Errorf("no mysqld listens on %s", socket)
+	}
+	return Process{}, errNoServer
+}
+
+// inspectProcess returns the process if it is a mysqld that serves clients, and not one of resilver's temporary servers.
+// listeningPaths maps the target of a file descriptor, such as socket:[123], to the path of that listening socket.
+func inspectProcess(proc procfs.Proc, listeningPaths map[string]string) (p Process, isServer bool) {
+	const maxPrefixWords = 4 // the binary, and at most a dynamic loader with its options
+
+	args, err := proc.CmdLine()
+	if err != nil || len(args) == 0 {
+		return Process{}, false
+	}
+	program, err := service.SplitCommandLine(args)
+	if err != nil || len(program.Prefix) > maxPrefixWords {
+		return Process{}, false
+	}
+	openFiles, err := proc.FileDescriptorTargets()
+	if err != nil {
+		return Process{}, false
+	}
+	var procDir unix.Stat_t // it belongs to the user that runs the process
+	if err := unix.Stat(fmt.Sprintf("/proc/%d", proc.PID), &procDir); err != nil {
+		return Process{}, false
+	}
+
+	p = Process{
+		PID:     proc.PID,
+		Program: program,
+		Unit:    systemUnitOf(proc),
+		uid:     procDir.Uid,
+		gid:     procDir.Gid,
+	}
+	for _, target := range openFiles {
+		path := listeningPaths[target]
+		isXProtocol := strings.Contains(filepath.Base(path), "mysqlx")
+		inStagingArea := strings.Contains(path, ".resilver/")
+		if path != "" && !isXProtocol && !inStagingArea {
+			p.Socket = path
+		}
+	}
+	return p, p.Socket != ""
+}
+
+// systemUnitOf returns the systemd service that the process belongs to, or "" if it has none. Users' services do not count.
+func systemUnitOf(proc procfs.Proc) (unit string) {
+	groups, err := proc.Cgroups()
+	if err != nil {
+		return ""
+	}
+
+	for _, group := range groups {
+		name := filepath.Base(group.Path)
+		isSystemService := strings.HasSuffix(name, ".service") && !strings.HasPrefix(group.Path, "/user.slice/")
+		isSystemdHierarchy := group.HierarchyID == 0 || strings.Contains(strings.Join(group.Controllers, ","), "systemd")
+		if isSystemService && isSystemdHierarchy {
+			unit = name
+		}
+	}
+	return unit
+}
