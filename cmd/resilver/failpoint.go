@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// failpointPace is how often a waiting failpoint looks for its file.
-const failpointPace = 20 * time.Millisecond
+// failpointPollInterval is how often a waiting failpoint looks for its file.
+const failpointPollInterval = 20 * time.Millisecond
 
 // parseFailpoints reads RESILVER_FAILPOINT, which crash tests set: a list with
 // commas of point=kill (the process kills itself there) and point=wait:PATH
@@ -27,7 +27,7 @@ func parseFailpoints(text string) (func(point string), error) {
 		case point != "" && action == "kill":
 			actions[point] = killSelf
 		case point != "" && wait && path != "":
-			actions[point] = func() { waitFor(path) }
+			actions[point] = func() { waitForFile(path) }
 		default:
 			return nil, fmt.Errorf("RESILVER_FAILPOINT: %q is neither point=kill nor point=wait:PATH", entry)
 		}
@@ -44,9 +44,9 @@ func killSelf() {
 	select {} // until it arrives
 }
 
-// waitFor ends when the test that set the failpoint makes path; where the
+// waitForFile ends when the test that set the failpoint makes path; where the
 // marker cannot be written the test never would, so it does not wait.
-func waitFor(path string) {
+func waitForFile(path string) {
 	if err := os.WriteFile(path+".reached", nil, 0o600); err != nil {
 		return
 	}
@@ -54,6 +54,6 @@ func waitFor(path string) {
 		if _, err := os.Stat(path); err == nil {
 			return
 		}
-		time.Sleep(failpointPace)
+		time.Sleep(failpointPollInterval)
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-const reached = "RESILVER_TEST_FAILPOINT"
+const childPointVariable = "RESILVER_TEST_FAILPOINT"
 
 func TestMain(m *testing.M) {
-	if point := os.Getenv(reached); point != "" {
+	if point := os.Getenv(childPointVariable); point != "" {
 		at, err := parseFailpoints(os.Getenv("RESILVER_FAILPOINT"))
 		if err != nil {
 			os.Exit(3)
@@ -26,10 +26,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func start(t *testing.T, failpoint, point string) *exec.Cmd {
+func startChild(t *testing.T, failpoint, point string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "/proc/self/exe")
-	cmd.Env = []string{"RESILVER_FAILPOINT=" + failpoint, reached + "=" + point, "GORACE=atexit_sleep_ms=0"}
+	cmd.Env = []string{"RESILVER_FAILPOINT=" + failpoint, childPointVariable + "=" + point, "GORACE=atexit_sleep_ms=0"}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -37,19 +37,19 @@ func start(t *testing.T, failpoint, point string) *exec.Cmd {
 }
 
 func TestFailpointKills(t *testing.T) {
-	err := start(t, "swap.begin=kill,stop.end=kill", "stop.end").Wait()
+	err := startChild(t, "swap.begin=kill,stop.end=kill", "stop.end").Wait()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 		t.Errorf("got %v", err)
 	}
-	if err := start(t, "swap.begin=kill", "stop.end").Wait(); err != nil {
+	if err := startChild(t, "swap.begin=kill", "stop.end").Wait(); err != nil {
 		t.Errorf("another point: %v", err)
 	}
 }
 
 func TestFailpointWaits(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "go")
-	cmd := start(t, "swap.begin=kill,stage.begin=wait:"+path, "stage.begin")
+	cmd := startChild(t, "swap.begin=kill,stage.begin=wait:"+path, "stage.begin")
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) {
 		if _, err := os.Stat(path + ".reached"); err == nil {
 			break
@@ -63,7 +63,7 @@ func TestFailpointWaits(t *testing.T) {
 	select {
 	case err := <-ended:
 		t.Fatalf("it did not wait: %v", err)
-	case <-time.After(5 * failpointPace):
+	case <-time.After(5 * failpointPollInterval):
 	}
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)

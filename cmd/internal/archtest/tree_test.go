@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestNamesAreQuotedInOnePlace: nobody writes a name into SQL by a way of his own.
-func TestNamesAreQuotedInOnePlace(t *testing.T) {
+// TestSQLIdentifiersAreQuotedInOnePlace: nobody writes a name into SQL by a way of his own.
+func TestSQLIdentifiersAreQuotedInOnePlace(t *testing.T) {
 	root := filepath.Join("..", "..", "..")
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && strings.HasPrefix(d.Name(), ".") && path != root {
@@ -30,8 +30,8 @@ func TestNamesAreQuotedInOnePlace(t *testing.T) {
 	}
 }
 
-// TestTopLevel keeps the top level to what the design lists.
-func TestTopLevel(t *testing.T) {
+// TestTopLevelHasOnlyListedEntries keeps the top level to what the design lists.
+func TestTopLevelHasOnlyListedEntries(t *testing.T) {
 	want := []string{"CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "Makefile", "README.md", "cmd", "config", "deploy", "docs", "go.mod", "go.sum",
 		"gossip", "healing", "watchdog"}
 	entries, err := os.ReadDir(filepath.Join("..", "..", ".."))

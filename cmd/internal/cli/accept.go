@@ -29,7 +29,7 @@ func (a *app) acceptCommand() *cobra.Command {
 				return answer, err
 			}
 
-			err := told(a, c, accept, func(answer admin.AcceptResponse) string { return acceptText(req, answer) })
+			err := callAndPrint(a, c, accept, func(answer admin.AcceptResponse) string { return acceptText(req, answer) })
 			if err == nil && incomplete {
 				return errors.New("the decision is not in effect on every node: upgrade the sidecars and repeat this command before you run `resilver resume`")
 			}

@@ -10,8 +10,8 @@ import (
 // printArchiveHint tells an operator who does not wait for a rejoin how to find its
 // archive. The path is not known until the archive is written.
 func printArchiveHint(w io.Writer, id string) {
-	say(w, "Any errant transactions are archived, but not applied to the primary.\n")
-	say(w, "When the rejoin has finished, run `resilver history %s` to find the archive, then review it and replay it on the primary.\n", quote.Shell(id))
+	safeFprintf(w, "Any errant transactions are archived, but not applied to the primary.\n")
+	safeFprintf(w, "When the rejoin has finished, run `resilver history %s` to find the archive, then review it and replay it on the primary.\n", quote.Shell(id))
 }
 
 // printArchive shows where a rejoin or rebuild saved errant transactions.
@@ -27,11 +27,11 @@ func printArchive(w io.Writer, r model.Record) {
 		return
 	}
 
-	say(w, "Errant transactions (%d) are archived on %s in %s\n", archive.Transactions, r.Node, archive.Path)
-	say(w, "The primary does not have these transactions, and resilver does not replay them.\n")
+	safeFprintf(w, "Errant transactions (%d) are archived on %s in %s\n", archive.Transactions, r.Node, archive.Path)
+	safeFprintf(w, "The primary does not have these transactions, and resilver does not replay them.\n")
 	if archive.Unacknowledged {
-		say(w, "No client saw them succeed. The application may have retried them, so a replay could apply them twice.\n")
+		safeFprintf(w, "No client saw them succeed. The application may have retried them, so a replay could apply them twice.\n")
 		return
 	}
-	say(w, "Fix: copy the archive to the primary, review it, and replay it with the commands in its manifest.json (see docs/errant.md)\n")
+	safeFprintf(w, "Fix: copy the archive to the primary, review it, and replay it with the commands in its manifest.json (see docs/errant.md)\n")
 }

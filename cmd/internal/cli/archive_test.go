@@ -11,7 +11,7 @@ import (
 
 func TestRejoinPointsToArchive(t *testing.T) {
 	const path = "/var/lib/mysql.resilver/old/r1.archive"
-	archived := healed()
+	archived := healedRecord()
 	archived.Archive = &model.Archive{Path: path, Transactions: 250}
 	failed := archived
 	failed.Outcome = model.Failed
@@ -25,17 +25,17 @@ func TestRejoinPointsToArchive(t *testing.T) {
 	}{
 		"follow":          {args: "rejoin --follow", record: archived, want: "(250) are archived on db2 in " + path + "\n", reminds: true},
 		"background":      {args: "rejoin", record: archived, want: "`resilver history r1` to find the archive", reminds: true},
-		"no archive":      {args: "rejoin --follow", record: healed()},
+		"no archive":      {args: "rejoin --follow", record: healedRecord()},
 		"failed":          {args: "rejoin --follow", record: failed, code: exitFailed},
-		"drill":           {args: "drill", record: healed()},
+		"drill":           {args: "drill", record: healedRecord()},
 		"follow json":     {args: "rejoin --follow -o json", record: archived, want: path},
 		"background json": {args: "rejoin -o json", record: archived},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{history: []model.Record{test.record}, statuses: []admin.Status{{}}}
+			d := &fakeDaemon{history: []model.Record{test.record}, statuses: []admin.Status{{}}}
 			args := append(strings.Fields(test.args), "--socket", serve(t, d))
 
-			stdout, stderr, code := run(t.Context(), args...)
+			stdout, stderr, code := runCLI(t.Context(), args...)
 
 			if code != test.code || !strings.Contains(stdout, test.want) {
 				t.Errorf("exit %d, want %d and %q:\n%s%s", code, test.code, test.want, stdout, stderr)
@@ -43,7 +43,7 @@ func TestRejoinPointsToArchive(t *testing.T) {
 			if strings.Contains(stdout, "replay it") != test.reminds {
 				t.Errorf("want reminder %v:\n%s", test.reminds, stdout)
 			}
-			if asksJSON(args) && !json.Valid([]byte(stdout)) {
+			if requestsJSON(args) && !json.Valid([]byte(stdout)) {
 				t.Errorf("invalid JSON:\n%s", stdout)
 			}
 		})

@@ -40,7 +40,7 @@ func (a *app) certsInitCommand() *cobra.Command {
 				return err
 			}
 			files := map[string]string{"ca": filepath.Join(dir, peer.CACertFile), "ca_key": filepath.Join(dir, peer.CAKeyFile), "gossip_key": key}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.printJSON(files)
 			}
 			a.printf("created %s, %s and %s\nDo not store %s on the nodes: it can issue a certificate for any node. Copy the gossip key to every node.\n",
@@ -74,10 +74,10 @@ func (a *app) certsIssueCommand() *cobra.Command {
 				issue = peer.IssueArbiter
 			}
 			if err := issue(dir, out, cluster, node, hosts, time.Duration(days)*day); err != nil {
-				return absent(err, "create the CA with `resilver certs init`, or specify its directory with --dir")
+				return hintIfNotExist(err, "create the CA with `resilver certs init`, or specify its directory with --dir")
 			}
 			files := map[string]string{"ca": filepath.Join(out, peer.CACertFile), "cert": filepath.Join(out, node+".crt"), "key": filepath.Join(out, node+".key")}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.printJSON(files)
 			}
 			a.printf("created %s and %s\nAdd them to the configuration of %s:\n  tls: {ca: %s, cert: %s, key: %s}\n",
@@ -97,8 +97,8 @@ func (a *app) certsIssueCommand() *cobra.Command {
 	return c
 }
 
-// certificate is the JSON of certs show.
-type certificate struct {
+// certificateOutput is the JSON of certs show.
+type certificateOutput struct {
 	File        string      `json:"file"`
 	Cluster     string      `json:"cluster"`
 	Node        *string     `json:"node"`
@@ -117,20 +117,20 @@ func (a *app) certsShowCommand() *cobra.Command {
 		Use: "show FILE...", Args: cobra.MinimumNArgs(1),
 		Short: "Show certificates and when they expire",
 		RunE: func(_ *cobra.Command, args []string) error {
-			all := []certificate{}
+			all := []certificateOutput{}
 			for _, file := range args {
 				i, err := peer.ReadCertInfo(file)
 				if err != nil {
 					return err
 				}
-				one := certificate{File: file, Cluster: i.Cluster, CA: i.CA, Arbiter: i.Arbiter, Hosts: append([]string{}, i.Hosts...), NotBefore: state.StampOf(i.NotBefore),
+				one := certificateOutput{File: file, Cluster: i.Cluster, CA: i.CA, Arbiter: i.Arbiter, Hosts: append([]string{}, i.Hosts...), NotBefore: state.StampOf(i.NotBefore),
 					NotAfter: state.StampOf(i.NotAfter), Issuer: i.Issuer, Serial: i.Serial, Fingerprint: i.Fingerprint}
 				if i.Node != "" {
 					one.Node = &i.Node
 				}
 				all = append(all, one)
 			}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.printJSON(all)
 			}
 			rows := [][]string{{"FILE", "CLUSTER", "NODE", "HOSTS", "NOT AFTER", "EXPIRES IN", "ISSUER"}}
@@ -143,15 +143,15 @@ func (a *app) certsShowCommand() *cobra.Command {
 					node += " (arbiter)"
 				}
 				rows = append(rows, []string{one.File, one.Cluster, node, orDash(strings.Join(one.Hosts, " ")), one.NotAfter.String(),
-					holdsText(time.Until(one.NotAfter.Time)), one.Issuer})
+					daysLeftText(time.Until(one.NotAfter.Time)), one.Issuer})
 			}
-			table(a.Stdout, rows)
+			printTable(a.Stdout, rows)
 			return nil
 		},
 	}
 }
 
-func holdsText(left time.Duration) string {
+func daysLeftText(left time.Duration) string {
 	if left <= 0 {
 		return "EXPIRED"
 	}

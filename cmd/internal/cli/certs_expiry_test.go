@@ -13,7 +13,7 @@ import (
 func TestCertificatesLastFiveYears(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range []string{"init", "issue --node db1"} {
-		if _, stderr, code := run(t.Context(), append(strings.Fields("certs "+args), "--cluster", "a", "--dir", dir)...); code != 0 {
+		if _, stderr, code := runCLI(t.Context(), append(strings.Fields("certs "+args), "--cluster", "a", "--dir", dir)...); code != 0 {
 			t.Fatal(stderr)
 		}
 	}
@@ -26,15 +26,15 @@ func TestCertificatesLastFiveYears(t *testing.T) {
 
 // The reload of the systemd unit runs check-config, so that must not fail for what the sidecar accepts.
 func TestExpiredCertificateFailsDoctorButNotCheckConfig(t *testing.T) {
-	file := certified(t, time.Nanosecond)
+	file := writeConfigWithCertificates(t, time.Nanosecond)
 	const cause = "the certificate of db2 expired at"
 
-	if _, stderr, code := run(t.Context(), "check-config", file); code != 0 || !strings.Contains(stderr, cause) {
+	if _, stderr, code := runCLI(t.Context(), "check-config", file); code != 0 || !strings.Contains(stderr, cause) {
 		t.Errorf("check-config: exit code %d: %s", code, stderr)
 	}
 
-	socket := serve(t, &daemon{doctor: admin.Doctor{Node: "db2"}})
-	stdout, _, code := run(t.Context(), "doctor", "--config", file, "--socket", socket)
+	socket := serve(t, &fakeDaemon{doctor: admin.Doctor{Node: "db2"}})
+	stdout, _, code := runCLI(t.Context(), "doctor", "--config", file, "--socket", socket)
 	if code != 1 || !strings.Contains(stdout, "FAIL  certificates: "+cause) {
 		t.Errorf("doctor: exit code %d: %s", code, stdout)
 	}

@@ -29,9 +29,9 @@ type checkConfigOutput struct {
 	Warnings config.Problems `json:"warnings"`
 }
 
-// examineFile reads a configuration as a sidecar does that starts by it, and looks at its
+// loadAndCheckConfig reads a configuration as a sidecar does that starts by it, and looks at its
 // certificates. The error has what more checks find, too; warnings are none.
-func examineFile(file string, more ...config.Check) (cfg *config.Config, warnings config.Problems, err error) {
+func loadAndCheckConfig(file string, more ...config.Check) (cfg *config.Config, warnings config.Problems, err error) {
 	var unread config.Problems
 	cfg, err = config.LoadFile(file, append(more, sidecar.Check, func(cfg *config.Config) (found config.Problems) {
 		found, unread = sidecar.CheckCertificates(cfg)
@@ -43,8 +43,8 @@ func examineFile(file string, more ...config.Check) (cfg *config.Config, warning
 	return cfg, append(cfg.Warnings(), unread...), nil
 }
 
-// expiredCertificates returns warnings, not problems, because the sidecar starts with an expired certificate.
-func expiredCertificates(cfg *config.Config) (warnings config.Problems) {
+// expiredCertificateWarnings returns warnings, not problems, because the sidecar starts with an expired certificate.
+func expiredCertificateWarnings(cfg *config.Config) (warnings config.Problems) {
 	for _, found := range checkCertificates(cfg, time.Now()) {
 		if found.Verdict == model.Fail {
 			warnings = append(warnings, cfg.Problem("cluster.tls.cert", found.Text, found.Hint))
@@ -56,25 +56,25 @@ func expiredCertificates(cfg *config.Config) (warnings config.Problems) {
 // checkConfig prints problems and warnings as FILE:LINE:COL lines, as editors
 // understand them.
 func (a *app) checkConfig(file string) error {
-	cfg, warnings, err := examineFile(file)
+	cfg, warnings, err := loadAndCheckConfig(file)
 	if err == nil {
-		warnings = append(warnings, expiredCertificates(cfg)...)
+		warnings = append(warnings, expiredCertificateWarnings(cfg)...)
 	}
 	problems, judged := errors.AsType[config.Problems](err)
 	if err != nil && !judged {
-		return &usageError{absent(err, "specify the file to check, such as "+defaultConfig)}
+		return &usageError{hintIfNotExist(err, "specify the file to check, such as "+defaultConfig)}
 	}
 	out := checkConfigOutput{File: file, OK: err == nil, Problems: append(config.Problems{}, problems...), Warnings: append(config.Problems{}, warnings...)}
-	if a.json() {
+	if a.wantsJSON() {
 		if err := a.printJSON(out); err != nil {
 			return err
 		}
 	} else {
 		for _, w := range out.Warnings {
-			say(a.Stderr, "%s (warning)\n", w)
+			safeFprintf(a.Stderr, "%s (warning)\n", w)
 		}
 		for _, p := range out.Problems {
-			say(a.Stderr, "%s\n", p)
+			safeFprintf(a.Stderr, "%s\n", p)
 		}
 		if out.OK {
 			a.printf("%s: ok\n", file)

@@ -25,105 +25,107 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// daemon is a test double behind a real admin socket.
-type daemon struct {
+// fakeDaemon is a test double behind a real admin socket.
+type fakeDaemon struct {
 	admin.Restarts // tested on real clusters
 
-	mu       sync.Mutex
-	err      error // of every change
-	asked    []string
-	statuses []admin.Status // one after the other; the last one stays
-	history  []model.Record
-	losses   []model.Record // the failovers that AckDataLoss acknowledges
-	accepted admin.AcceptResponse
-	doctor   admin.Doctor
-	config   admin.Config
-	scan     model.ScanStatus
-	secrets  []admin.Secrets                     // one after the other; the last one stays. None: it is in no container
-	events   func(since time.Time) []model.Event // nil: one
-	onStatus func(n int)
-	n        int
+	mu          sync.Mutex
+	err         error // of every change
+	requests    []string
+	statuses    []admin.Status // one after the other; the last one stays
+	history     []model.Record
+	losses      []model.Record // the failovers that AckDataLoss acknowledges
+	accepted    admin.AcceptResponse
+	doctor      admin.Doctor
+	config      admin.Config
+	scan        model.ScanStatus
+	secrets     []admin.Secrets                     // one after the other; the last one stays. None: it is in no container
+	events      func(since time.Time) []model.Event // nil: one
+	onStatus    func(n int)
+	statusCalls int
 }
 
-func (d *daemon) note(format string, args ...any) error {
+func (d *fakeDaemon) recordRequest(format string, args ...any) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.asked = append(d.asked, fmt.Sprintf(format, args...))
+	d.requests = append(d.requests, fmt.Sprintf(format, args...))
 	return d.err
 }
 
-func (d *daemon) Status(context.Context) (admin.Status, error) {
+func (d *fakeDaemon) Status(context.Context) (admin.Status, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.n++
+	d.statusCalls++
 	if d.onStatus != nil {
-		d.onStatus(d.n)
+		d.onStatus(d.statusCalls)
 	}
-	return d.statuses[min(d.n, len(d.statuses))-1], nil
+	return d.statuses[min(d.statusCalls, len(d.statuses))-1], nil
 }
-func (d *daemon) Plan(_ context.Context, w admin.PlanRequest) (admin.Plan, error) {
+func (d *fakeDaemon) Plan(_ context.Context, w admin.PlanRequest) (admin.Plan, error) {
 	if w.Rollback {
 		return admin.Plan{Node: "db2", Remedy: state.RemedyRollback, WouldAct: true, Guards: []model.Guard{{ID: "old-datadir", Verdict: model.Pass, Value: "of rebuild r1"}}}, nil
 	}
-	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: at(1)},
+	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: stampAt(1)},
 		model.Decision{Remedy: state.RemedyRebuild, Method: "clone", Guards: []model.Guard{
 			{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "policy"},
 			{ID: "lease", Verdict: model.Fail, Value: "db3", Want: "free", Reason: "held by db3", Hint: "wait for it to finish"}},
 			Donors: []model.Candidate{{Name: "db3", Score: 1, Eligible: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
 		admin.Estimate{Bytes: ptr(int64(3 << 29)), CopySeconds: ptr(75.0), OutageSeconds: ptr(1.1)}), nil
 }
-func (d *daemon) History(context.Context) ([]model.Record, error) { return d.history, nil }
-func (d *daemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
+func (d *fakeDaemon) History(context.Context) ([]model.Record, error) { return d.history, nil }
+func (d *fakeDaemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
 	if d.events != nil {
 		return d.events(since), d.err
 	}
-	return []model.Event{{Time: at(1), Node: "db2", Kind: model.EventHealth, Text: "broken: purged"}}, d.err
+	return []model.Event{{Time: stampAt(1), Node: "db2", Kind: model.EventHealth, Text: "broken: purged"}}, d.err
 }
-func (d *daemon) Primary(context.Context) (admin.Primary, error) { return admin.Primary{}, nil }
+func (d *fakeDaemon) Primary(context.Context) (admin.Primary, error) { return admin.Primary{}, nil }
 
-func (d *daemon) Lease(context.Context) (model.ConsensusState, error) {
+func (d *fakeDaemon) Lease(context.Context) (model.ConsensusState, error) {
 	return model.ConsensusState{ClusterID: "c1", Quorum: true, Leader: "db1", Voters: []string{"db1", "db2"}, LastToken: 9}, nil
 }
-func (d *daemon) Doctor(context.Context) (admin.Doctor, error) { return d.doctor, d.note("doctor") }
-func (d *daemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.RebuildResponse, error) {
+func (d *fakeDaemon) Doctor(context.Context) (admin.Doctor, error) {
+	return d.doctor, d.recordRequest("doctor")
+}
+func (d *fakeDaemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.RebuildResponse, error) {
 	answer := admin.RebuildResponse{ID: "r1", Token: 9}
 	if r.Trigger != state.TriggerRollback {
 		answer.Donor, answer.Method = "db3", "clone"
 	}
-	return answer, d.note("%s%s from=%s method=%s override=%v", nameOf(r.Trigger), r.To, r.From, r.Method, r.Override)
+	return answer, d.recordRequest("%s%s from=%s method=%s override=%v", commandForTrigger(r.Trigger), r.To, r.From, r.Method, r.Override)
 }
-func (d *daemon) Cancel(context.Context, string) (admin.CancelResponse, error) {
-	return admin.CancelResponse{InProgress: new(true), ID: "r1"}, d.note("cancel")
+func (d *fakeDaemon) Cancel(context.Context, string) (admin.CancelResponse, error) {
+	return admin.CancelResponse{InProgress: new(true), ID: "r1"}, d.recordRequest("cancel")
 }
-func (d *daemon) Pause(_ context.Context, p model.Pause) error {
-	return d.note("pause node=%s reason=%s until=%v", p.Node, p.Reason, !p.Until.IsZero())
+func (d *fakeDaemon) Pause(_ context.Context, p model.Pause) error {
+	return d.recordRequest("pause node=%s reason=%s until=%v", p.Node, p.Reason, !p.Until.IsZero())
 }
-func (d *daemon) Resume(_ context.Context, node, _ string) error {
-	return d.note("resume node=%s", node)
+func (d *fakeDaemon) Resume(_ context.Context, node, _ string) error {
+	return d.recordRequest("resume node=%s", node)
 }
-func (d *daemon) Ack(context.Context, string) (admin.AckResponse, error) {
-	return admin.AckResponse{Breaker: &model.Breaker{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
+func (d *fakeDaemon) Ack(context.Context, string) (admin.AckResponse, error) {
+	return admin.AckResponse{Breaker: &model.Breaker{Open: true, Reason: "rolled back", Since: stampAt(2)}}, d.recordRequest("ack")
 }
-func (d *daemon) AckDataLoss(context.Context, string) (admin.AckDataLossResponse, error) {
-	return admin.AckDataLossResponse{Failovers: d.losses}, d.note("ack of data loss")
+func (d *fakeDaemon) AckDataLoss(context.Context, string) (admin.AckDataLossResponse, error) {
+	return admin.AckDataLossResponse{Failovers: d.losses}, d.recordRequest("ack of data loss")
 }
-func (d *daemon) Nodes(context.Context) (admin.Nodes, error) {
+func (d *fakeDaemon) Nodes(context.Context) (admin.Nodes, error) {
 	return admin.Nodes{Nodes: []admin.Member{{Name: "db1", Address: "db1:7374", Alive: true, Joined: true, Voter: true, Release: "v2"}, {Name: "db3"}},
 		Removed: []model.Removal{{Node: "db4", By: "ann"}, {By: "ann"}}}, nil
 }
 
-func (d *daemon) RemoveNode(_ context.Context, r admin.RemoveRequest, _ string) error {
+func (d *fakeDaemon) RemoveNode(_ context.Context, r admin.RemoveRequest, _ string) error {
 	if r.MajorityLost {
-		return d.note("go on without %s %s", r.Node, strings.Join(r.Others, " "))
+		return d.recordRequest("go on without %s %s", r.Node, strings.Join(r.Others, " "))
 	}
-	return d.note("remove %s, force %v", r.Node, r.Force)
+	return d.recordRequest("remove %s, force %v", r.Node, r.Force)
 }
 
-func (d *daemon) GossipKey(_ context.Context, r admin.KeyRequest, _ string) (admin.KeyResponse, error) {
-	return admin.KeyResponse{File: "/var/lib/resilver/gossip.key"}, d.note("key, new %v", r.New)
+func (d *fakeDaemon) GossipKey(_ context.Context, r admin.KeyRequest, _ string) (admin.KeyResponse, error) {
+	return admin.KeyResponse{File: "/var/lib/resilver/gossip.key"}, d.recordRequest("key, new %v", r.New)
 }
 
-func (d *daemon) Secrets(context.Context) (admin.Secrets, error) {
+func (d *fakeDaemon) Secrets(context.Context) (admin.Secrets, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.secrets) == 0 {
@@ -134,23 +136,23 @@ func (d *daemon) Secrets(context.Context) (admin.Secrets, error) {
 	return now, nil
 }
 
-func (d *daemon) RevokeOldSecrets(ctx context.Context, _ admin.RevokeSecretsRequest, _ string) (admin.Secrets, error) {
+func (d *fakeDaemon) RevokeOldSecrets(ctx context.Context, _ admin.RevokeSecretsRequest, _ string) (admin.Secrets, error) {
 	return d.Secrets(ctx)
 }
 
-func (d *daemon) Config(context.Context) (admin.Config, error) { return d.config, nil }
+func (d *fakeDaemon) Config(context.Context) (admin.Config, error) { return d.config, nil }
 
-func (d *daemon) Scan(context.Context) (model.ScanStatus, error) { return d.scan, nil }
+func (d *fakeDaemon) Scan(context.Context) (model.ScanStatus, error) { return d.scan, nil }
 
-func (d *daemon) BeginScan(_ context.Context, r admin.ScanRequest, _ string) (model.ScanStatus, error) {
-	return model.ScanStatus{Requested: 1}, d.note("scan %v %t", r.Tables, r.RemoveExtra)
+func (d *fakeDaemon) BeginScan(_ context.Context, r admin.ScanRequest, _ string) (model.ScanStatus, error) {
+	return model.ScanStatus{Requested: 1}, d.recordRequest("scan %v %t", r.Tables, r.RemoveExtra)
 }
 
-func (d *daemon) TestWebhook(context.Context, string) (admin.WebhookTest, error) {
-	return admin.WebhookTest{ID: "orders:test:1", Node: "db1"}, d.note("webhook test")
+func (d *fakeDaemon) TestWebhook(context.Context, string) (admin.WebhookTest, error) {
+	return admin.WebhookTest{ID: "orders:test:1", Node: "db1"}, d.recordRequest("webhook test")
 }
 
-func (d *daemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (admin.Config, error) {
+func (d *fakeDaemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (admin.Config, error) {
 	var set []string
 	for _, key := range slices.Sorted(maps.Keys(r.Set)) {
 		if v := r.Set[key]; v != nil {
@@ -158,52 +160,52 @@ func (d *daemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (
 		}
 		set = append(set, key)
 	}
-	return d.config, d.note("config %s", strings.Join(set, " "))
+	return d.config, d.recordRequest("config %s", strings.Join(set, " "))
 }
 
-func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) (admin.AcceptResponse, error) {
-	return d.accepted, d.note("accept %s, role only %v", r.Node, r.RoleOnly)
+func (d *fakeDaemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) (admin.AcceptResponse, error) {
+	return d.accepted, d.recordRequest("accept %s, role only %v", r.Node, r.RoleOnly)
 }
 
-func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, _ string) (model.SwitchoverResult, error) {
+func (d *fakeDaemon) Switchover(_ context.Context, o model.SwitchoverRequest, _ string) (model.SwitchoverResult, error) {
 	s := model.SwitchoverResult{From: "db1", To: "db2", Steps: []string{"close db1"}, Pending: []string{"db3 follows once it is back"}}
 	if !o.DryRun {
 		s.WriteDowntimeSeconds = new(0.04)
 	}
-	return s, d.note("switch to %q, plan %v, override %v", o.To, o.DryRun, o.Override)
+	return s, d.recordRequest("switch to %q, plan %v, override %v", o.To, o.DryRun, o.Override)
 }
 
-func (d *daemon) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
-	return model.ShutdownResult{}, d.note("prepare the shutdown")
+func (d *fakeDaemon) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
+	return model.ShutdownResult{}, d.recordRequest("prepare the shutdown")
 }
 
-func (d *daemon) SetWritable(_ context.Context, r admin.SetWritableRequest, _ string) error {
-	return d.note("open, no majority %v", r.NoMajority)
+func (d *fakeDaemon) SetWritable(_ context.Context, r admin.SetWritableRequest, _ string) error {
+	return d.recordRequest("open, no majority %v", r.NoMajority)
 }
 
-func at(seconds int) state.Stamp {
+func stampAt(seconds int) state.Stamp {
 	return state.StampOf(time.Date(2026, 1, 2, 3, 4, seconds, 0, time.UTC))
 }
 
 func ptr[T any](v T) *T { return &v }
 
-func healed() model.Record {
+func healedRecord() model.Record {
 	return model.Record{ID: "r1", Node: "db2", Trigger: "auto", Cause: state.Cause{Class: state.ClassPurged, Reason: "purged"}, Donor: "db3", Method: "clone",
-		Token: 9, Started: at(1), Ended: at(13), Outcome: model.Healed, Bytes: 5 << 20, OutageSeconds: ptr(1.25),
+		Token: 9, Started: stampAt(1), Ended: stampAt(13), Outcome: model.Healed, Bytes: 5 << 20, OutageSeconds: ptr(1.25),
 		Steps: []model.StepTime{{Name: state.StepStage, Seconds: 8}}}
 }
 
-// status is a cluster in which db2 is at a step of its rebuild, or at none.
-func status(step state.Step, bytes int64) admin.Status {
+// statusAtStep is a cluster in which db2 is at a step of its rebuild, or at none.
+func statusAtStep(step state.Step, bytes int64) admin.Status {
 	var progress *state.Progress
 	group := model.ConsensusState{Leader: "db1"}
 	health := state.HealthCatchingUp
 	if step != "" {
 		progress = &state.Progress{ID: "r1", Step: step, Method: "clone", Donor: "db3", Bytes: bytes, BytesTotal: 5 << 20, Rate: 1 << 20, ETASeconds: ptr(2.0)}
-		group.Lease = &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: model.PhaseCopying, Since: at(1)}
+		group.Lease = &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: model.PhaseCopying, Since: stampAt(1)}
 		health = state.HealthRebuilding
 	}
-	s := admin.StatusOf("orders", "db2", at(5), group)
+	s := admin.StatusOf("orders", "db2", stampAt(5), group)
 	s.Nodes = append(s.Nodes,
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", SQLAddress: "db1:3306", Health: state.HealthHealthy, Version: "9.7.4"}}, state.RolePrimary, group.Lease),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: health, Reason: "row-missing", Progress: progress}}, state.RoleReplica, group.Lease),
@@ -236,7 +238,7 @@ func serve(t *testing.T, d admin.Daemon) string {
 	return socket
 }
 
-func run(ctx context.Context, args ...string) (stdout, stderr string, code int) {
+func runCLI(ctx context.Context, args ...string) (stdout, stderr string, code int) {
 	var out, errs bytes.Buffer
 	code = Program{Version: "1.2.3", Stdout: &out, Stderr: &errs}.Main(ctx, args)
 	return out.String(), errs.String(), code
@@ -320,13 +322,13 @@ func TestCommands(t *testing.T) {
 		"grants nobody":   {args: "grants --role king", code: 2, stderr: "resilver: unknown role \"king\": use sidecar or donor\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{err: test.err, history: []model.Record{healed()}, statuses: []admin.Status{status(state.StepStage, 1<<20)}}
+			d := &fakeDaemon{err: test.err, history: []model.Record{healedRecord()}, statuses: []admin.Status{statusAtStep(state.StepStage, 1<<20)}}
 			args := append(strings.Fields(test.args), "--socket", serve(t, d))
-			stdout, stderr, code := run(t.Context(), args...)
+			stdout, stderr, code := runCLI(t.Context(), args...)
 			if code != test.code || stderr != test.stderr || !strings.Contains(stdout, test.stdout) {
 				t.Errorf("exit %d\nstdout:\n%s\nstderr:\n%s", code, stdout, stderr)
 			}
-			if asked := strings.Join(d.asked, "\n"); asked != test.asked {
+			if asked := strings.Join(d.requests, "\n"); asked != test.asked {
 				t.Errorf("asked %q", asked)
 			}
 		})
@@ -335,23 +337,23 @@ func TestCommands(t *testing.T) {
 
 // TestResumeNamesThePauses: those that it ends, which may be another operator's, and those that stay.
 func TestResumeNamesThePauses(t *testing.T) {
-	s := status("", 0)
+	s := statusAtStep("", 0)
 	s.Pauses = []model.Pause{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
-	stdout, _, code := run(t.Context(), "resume", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
+	stdout, _, code := runCLI(t.Context(), "resume", "--socket", serve(t, &fakeDaemon{statuses: []admin.Status{s}}))
 	if want := "the cluster is not paused; lifted the pause by ann (racks); lifted the pause by bob (backup); " +
 		"still paused: db3, by bob, until `resilver resume --node db3`: disk\n"; code != 0 || stdout != want {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
-	stdout, _, code = run(t.Context(), "pause", "--for", "1m", "--reason", "cable", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
+	stdout, _, code = runCLI(t.Context(), "pause", "--for", "1m", "--reason", "cable", "--socket", serve(t, &fakeDaemon{statuses: []admin.Status{s}}))
 	if code != 0 || !strings.Contains(stdout, "; also paused: the cluster, by ann") || strings.Contains(stdout, "db3") {
 		t.Errorf("a short pause beside others: exit %d: %s", code, stdout)
 	}
 }
 
-func TestDaemonAway(t *testing.T) {
+func TestCommandsFailWhenSidecarIsUnreachable(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	for _, args := range []string{"status", "status --watch", "plan", "history", "history r1", "events", "events --follow", "lease", "rebuild --follow", "cancel", "pause --reason x", "resume", "ack", "ack --data-loss"} {
-		_, stderr, code := run(t.Context(), append(strings.Fields(args), "--socket", socket)...)
+		_, stderr, code := runCLI(t.Context(), append(strings.Fields(args), "--socket", socket)...)
 		if code != 4 || !strings.HasPrefix(stderr, "resilver: the sidecar cannot be reached: ") || strings.Count(stderr, "\n") != 1 {
 			t.Errorf("%s: exit %d, %s", args, code, stderr)
 		}
@@ -359,15 +361,15 @@ func TestDaemonAway(t *testing.T) {
 }
 
 // What the daemon says in JSON goes out as it came, unknown fields included.
-func TestJSONIsThatOfTheWire(t *testing.T) {
-	d := &daemon{history: []model.Record{healed(), {ID: "r0"}}, statuses: []admin.Status{status("", 0)}}
+func TestJSONOutputMatchesSidecarResponse(t *testing.T) {
+	d := &fakeDaemon{history: []model.Record{healedRecord(), {ID: "r0"}}, statuses: []admin.Status{statusAtStep("", 0)}}
 	socket := serve(t, d)
 	c, err := admin.Dial(socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, route := range []string{"status", "plan", "history", "lease"} {
-		stdout, stderr, code := run(t.Context(), route, "-o", "json", "--socket", socket)
+		stdout, stderr, code := runCLI(t.Context(), route, "-o", "json", "--socket", socket)
 		raw, err := c.Get(t.Context(), route)
 		if err != nil {
 			t.Fatal(err)
@@ -377,7 +379,7 @@ func TestJSONIsThatOfTheWire(t *testing.T) {
 			t.Errorf("%s: exit %d %s, %v\ngot  %s\nwant %s", route, code, stderr, err, got.String(), want.String())
 		}
 	}
-	stdout, _, code := run(t.Context(), "history", "r0", "-o", "json", "--socket", socket)
+	stdout, _, code := runCLI(t.Context(), "history", "r0", "-o", "json", "--socket", socket)
 	var one []model.Record
 	if err := json.Unmarshal([]byte(stdout), &one); err != nil || code != 0 || len(one) != 1 || one[0].ID != "r0" {
 		t.Errorf("history r0: exit %d, %v\n%s", code, err, stdout)
@@ -385,8 +387,8 @@ func TestJSONIsThatOfTheWire(t *testing.T) {
 }
 
 func TestAckAndCancelText(t *testing.T) {
-	open := &model.Breaker{Open: true, Since: at(5), Reason: "db2 has not left its critical phase: rebuild r1"}
-	overdue := &model.LeaseInfo{Holder: "db2", ID: "r1", Since: at(1)}
+	open := &model.Breaker{Open: true, Since: stampAt(5), Reason: "db2 has not left its critical phase: rebuild r1"}
+	overdue := &model.LeaseInfo{Holder: "db2", ID: "r1", Since: stampAt(1)}
 	for want, ended := range map[string]admin.AckResponse{
 		"the circuit breaker is closed": {}, // by an older daemon
 		"nothing to acknowledge: the circuit breaker is closed, and no rebuild lease is stuck (for a failover's data loss, use `resilver ack --data-loss`)": {Breaker: &model.Breaker{}},
@@ -409,9 +411,9 @@ func TestAckAndCancelText(t *testing.T) {
 }
 
 func TestPlanText(t *testing.T) {
-	p, _ := (&daemon{}).Plan(t.Context(), admin.PlanRequest{})
+	p, _ := (&fakeDaemon{}).Plan(t.Context(), admin.PlanRequest{})
 	var b strings.Builder
-	planText(&b, p, false)
+	printPlan(&b, p, false)
 	want := `node db2 is divergent (row-missing) since 2026-01-02T03:04:01.000Z: Can't find record in 't'
 would rebuild using clone, about 1.5 GiB in 1m15s, downtime 1.1s, but not now: safety check lease failed
 
@@ -430,7 +432,7 @@ db1    no        0.00   is the primary; lags
 	}
 }
 
-func TestPlanTextWhereNothingIsToDo(t *testing.T) {
+func TestPlanTextWithNothingToDo(t *testing.T) {
 	guard := func(id string) model.Guard {
 		return model.Guard{ID: id, Verdict: model.Fail, Reason: "because"}
 	}
@@ -441,11 +443,11 @@ func TestPlanTextWhereNothingIsToDo(t *testing.T) {
 	} {
 		p := admin.Plan{Node: "db1", Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Guards: guards}
 		var b strings.Builder
-		if planText(&b, p, false); b.String() != want {
+		if printPlan(&b, p, false); b.String() != want {
 			t.Errorf("got\n%s\nwant\n%s", b.String(), want)
 		}
 		b.Reset()
-		if planText(&b, p, true); !strings.Contains(b.String(), "broken-long-enough") {
+		if printPlan(&b, p, true); !strings.Contains(b.String(), "broken-long-enough") {
 			t.Errorf("--all shows\n%s", b.String())
 		}
 	}
@@ -453,8 +455,8 @@ func TestPlanTextWhereNothingIsToDo(t *testing.T) {
 
 func TestAcceptNamesOlderReleases(t *testing.T) {
 	for incomplete, want := range map[bool]int{false: 0, true: 1} {
-		d := &daemon{accepted: admin.AcceptResponse{Upgrade: []string{"db3"}, Incomplete: incomplete}}
-		stdout, stderr, code := run(t.Context(), "accept", "db1", "--socket", serve(t, d))
+		d := &fakeDaemon{accepted: admin.AcceptResponse{Upgrade: []string{"db3"}, Incomplete: incomplete}}
+		stdout, stderr, code := runCLI(t.Context(), "accept", "db1", "--socket", serve(t, d))
 		if code != want || !strings.Contains(stdout+stderr, "upgrade resilver on db3") {
 			t.Errorf("exit %d: %s%s", code, stdout, stderr)
 		}

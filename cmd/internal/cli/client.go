@@ -17,12 +17,12 @@ import (
 
 // How long the daemon may take to answer.
 const (
-	quickAnswer = 30 * time.Second
-	planAnswer  = 4 * time.Minute // a plan, or the grant of a rebuild
+	requestTimeout = 30 * time.Second
+	planTimeout    = 4 * time.Minute // a plan, or the grant of a rebuild
 )
 
-// ask runs do with a connection to the daemon and a deadline.
-func (a *app) ask(c *cobra.Command, limit time.Duration, do func(daemon *admin.Client, ctx context.Context) error) error {
+// withClient runs do with a connection to the daemon and a deadline.
+func (a *app) withClient(c *cobra.Command, limit time.Duration, do func(daemon *admin.Client, ctx context.Context) error) error {
 	daemon, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
@@ -32,21 +32,21 @@ func (a *app) ask(c *cobra.Command, limit time.Duration, do func(daemon *admin.C
 	return do(daemon, ctx)
 }
 
-// show prints the JSON of a route as it came, or its value as text.
-func show[T any](a *app, c *cobra.Command, route string, text func(T)) error {
-	limit := quickAnswer
+// fetchAndPrint prints the JSON of a route as it came, or its value as text.
+func fetchAndPrint[T any](a *app, c *cobra.Command, route string, text func(T)) error {
+	limit := requestTimeout
 	if strings.HasPrefix(route, "plan") {
-		limit = planAnswer
+		limit = planTimeout
 	}
-	return a.ask(c, limit, func(daemon *admin.Client, ctx context.Context) error {
+	return a.withClient(c, limit, func(daemon *admin.Client, ctx context.Context) error {
 		raw, err := daemon.Get(ctx, route)
 		if err != nil {
 			return err
 		}
-		if a.json() {
+		if a.wantsJSON() {
 			return a.printJSON(raw)
 		}
-		value, err := read[T](raw)
+		value, err := decodeResponse[T](raw)
 		if err == nil {
 			text(value)
 		}
@@ -54,8 +54,8 @@ func show[T any](a *app, c *cobra.Command, route string, text func(T)) error {
 	})
 }
 
-// read is the value of what the daemon has answered.
-func read[T any](raw json.RawMessage) (value T, err error) {
+// decodeResponse is the value of what the daemon has answered.
+func decodeResponse[T any](raw json.RawMessage) (value T, err error) {
 	if err = json.Unmarshal(raw, &value); err != nil {
 		err = fmt.Errorf("read the sidecar's response: %w", err)
 	}
@@ -64,30 +64,30 @@ func read[T any](raw json.RawMessage) (value T, err error) {
 
 // withRawJSON is a value with the JSON that it came as: a newer daemon says more.
 type withRawJSON[T any] struct {
-	is  T
-	raw json.RawMessage
+	value T
+	raw   json.RawMessage
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (v *withRawJSON[T]) UnmarshalJSON(text []byte) error {
 	v.raw = bytes.Clone(text)
-	return json.Unmarshal(text, &v.is)
+	return json.Unmarshal(text, &v.value)
 }
 
-// change asks the daemon for a change and says that it is done.
-func (a *app) change(c *cobra.Command, done *string, do func(daemon *admin.Client, ctx context.Context) error) error {
-	return told(a, c, func(daemon *admin.Client, ctx context.Context) (struct{}, error) { return struct{}{}, do(daemon, ctx) },
+// requestChange asks the daemon for a change and says that it is done.
+func (a *app) requestChange(c *cobra.Command, done *string, do func(daemon *admin.Client, ctx context.Context) error) error {
+	return callAndPrint(a, c, func(daemon *admin.Client, ctx context.Context) (struct{}, error) { return struct{}{}, do(daemon, ctx) },
 		func(struct{}) string { return quote.Line(*done) })
 }
 
-// told asks the daemon for a change and shows its answer.
-func told[T any](a *app, c *cobra.Command, do func(*admin.Client, context.Context) (T, error), text func(T) string) error {
-	return a.ask(c, quickAnswer, func(daemon *admin.Client, ctx context.Context) error {
+// callAndPrint asks the daemon for a change and shows its answer.
+func callAndPrint[T any](a *app, c *cobra.Command, do func(*admin.Client, context.Context) (T, error), text func(T) string) error {
+	return a.withClient(c, requestTimeout, func(daemon *admin.Client, ctx context.Context) error {
 		answer, err := do(daemon, ctx)
 		if err != nil {
 			return err
 		}
-		if a.json() {
+		if a.wantsJSON() {
 			return a.printJSON(answer)
 		}
 		_, _ = io.WriteString(a.Stdout, text(answer)+"\n")

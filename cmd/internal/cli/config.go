@@ -24,7 +24,7 @@ func (a *app) configCommand() *cobra.Command {
 		Long:    configHelp,
 		Example: "  resilver config set policy.broken_for=2m policy.cooldown=30m\n  resilver config unset policy.cooldown",
 		RunE: func(c *cobra.Command, args []string) error {
-			return show(a, c, "config", func(is admin.Config) { a.configText(is, strings.Join(args, "")) })
+			return fetchAndPrint(a, c, "config", func(is admin.Config) { a.printConfig(is, strings.Join(args, "")) })
 		},
 	}
 	set := &cobra.Command{
@@ -39,7 +39,7 @@ func (a *app) configCommand() *cobra.Command {
 				}
 				req[key] = &value
 			}
-			return a.configure(c, req)
+			return a.changeSettings(c, req)
 		},
 	}
 	unset := &cobra.Command{
@@ -50,52 +50,52 @@ func (a *app) configCommand() *cobra.Command {
 			for _, key := range args {
 				req[key] = nil
 			}
-			return a.configure(c, req)
+			return a.changeSettings(c, req)
 		},
 	}
 	c.AddCommand(set, unset)
 	return c
 }
 
-func (a *app) configure(c *cobra.Command, set map[string]*string) error {
-	return told(a, c, func(daemon *admin.Client, ctx context.Context) (admin.Config, error) {
+func (a *app) changeSettings(c *cobra.Command, set map[string]*string) error {
+	return callAndPrint(a, c, func(daemon *admin.Client, ctx context.Context) (admin.Config, error) {
 		return daemon.Configure(ctx, admin.ConfigRequest{Set: set})
 	}, func(is admin.Config) string {
 		var out []string
 		for _, path := range slices.Sorted(maps.Keys(set)) {
-			out = append(out, settledText(is, path, set[path]))
+			out = append(out, settingResultText(is, path, set[path]))
 		}
 		return strings.Join(out, "\n")
 	})
 }
 
-// configText is a table of the keys, each with the nodes that have it otherwise.
-func (a *app) configText(is admin.Config, only string) {
-	own := nodeOf(is, is.Node)
+// printConfig is a table of the keys, each with the nodes that have it otherwise.
+func (a *app) printConfig(is admin.Config, only string) {
+	own := findNodeConfig(is, is.Node)
 	rows := [][]string{{"KEY", "VALUE", "SOURCE"}}
 	for _, k := range own.Keys {
 		if !strings.HasPrefix(k.Path, only) {
 			continue
 		}
-		rows = append(rows, []string{k.Path, orDash(k.Value), fromText(own.File, k)})
+		rows = append(rows, []string{k.Path, orDash(k.Value), settingSourceText(own.File, k)})
 		for _, n := range is.Nodes {
 			if its := n.Key(k.Path); n.Name != is.Node && n.Unknown == "" && (its.Value != k.Value || (its.Refused == "") != (k.Refused == "")) {
-				rows = append(rows, []string{"  on " + n.Name, orDash(its.Value), fromText(n.File, its)})
+				rows = append(rows, []string{"  on " + n.Name, orDash(its.Value), settingSourceText(n.File, its)})
 			}
 		}
 	}
-	table(a.Stdout, rows)
+	printTable(a.Stdout, rows)
 	for _, n := range is.Nodes {
 		if n.Unknown != "" {
 			a.printf("the settings of %s are unknown: %s\n", n.Name, n.Unknown)
 		}
 		if n.ObserveReason != "" {
-			a.printf("%s\n", waitsText(n))
+			a.printf("%s\n", healingBlockedText(n))
 		}
 	}
 }
 
-func nodeOf(is admin.Config, name string) admin.NodeConfig {
+func findNodeConfig(is admin.Config, name string) admin.NodeConfig {
 	i := slices.IndexFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Name == name })
 	if i < 0 {
 		return admin.NodeConfig{}
@@ -103,8 +103,8 @@ func nodeOf(is admin.Config, name string) admin.NodeConfig {
 	return is.Nodes[i]
 }
 
-// fromText is where a value comes from.
-func fromText(file string, k model.Setting) string {
+// settingSourceText is where a value comes from.
+func settingSourceText(file string, k model.Setting) string {
 	from := map[string]string{model.FromDefault: "default", model.FromSetup: "setup", "": "not supported by the node's release",
 		model.FromFile: fmt.Sprintf("local file %s:%d", file, k.Line), model.FromCluster: "cluster-wide, set by " + k.By + " at " + stampText(k.At)}[k.From]
 	if k.Refused != "" {
@@ -113,9 +113,9 @@ func fromText(file string, k model.Setting) string {
 	return from
 }
 
-// settledText says what a key is after a change, to the wanted value or back (nil), and who
+// settingResultText says what a key is after a change, to the wanted value or back (nil), and who
 // has it otherwise.
-func settledText(is admin.Config, path string, wanted *string) string {
+func settingResultText(is admin.Config, path string, wanted *string) string {
 	value, known := "", false
 	if wanted != nil {
 		value = *wanted
@@ -132,7 +132,7 @@ func settledText(is admin.Config, path string, wanted *string) string {
 		case n.Unknown != "":
 			others = append(others, fmt.Sprintf("%s has not applied it yet: %s", n.Name, n.Unknown))
 		case k.Value != value || k.Refused != "":
-			others = append(others, fmt.Sprintf("%s keeps %s: %s", n.Name, cmp.Or(k.Value, `""`), fromText(n.File, k)))
+			others = append(others, fmt.Sprintf("%s keeps %s: %s", n.Name, cmp.Or(k.Value, `""`), settingSourceText(n.File, k)))
 		}
 	}
 	said := fmt.Sprintf("%s is %s on every node", path, cmp.Or(value, `""`))
@@ -142,7 +142,7 @@ func settledText(is admin.Config, path string, wanted *string) string {
 	return said
 }
 
-func waitsText(n admin.NodeConfig) string {
+func healingBlockedText(n admin.NodeConfig) string {
 	return fmt.Sprintf("%[1]s starts healing once `resilver doctor` on %[1]s finds no blocking problem: %[2]s", n.Name, n.ObserveReason)
 }
 
@@ -156,17 +156,17 @@ func (a *app) modeCommand() *cobra.Command {
 			if mode != config.ModeHeal && mode != config.ModeObserve {
 				return &usageError{fmt.Errorf("unknown mode %q: use %s or %s", mode, config.ModeHeal, config.ModeObserve)}
 			}
-			return told(a, c, func(daemon *admin.Client, ctx context.Context) (admin.Config, error) {
+			return callAndPrint(a, c, func(daemon *admin.Client, ctx context.Context) (admin.Config, error) {
 				is, err := daemon.Configure(ctx, admin.ConfigRequest{Set: map[string]*string{"policy.mode": &mode}})
 				if err != nil {
 					return is, err
 				}
-				return examined(ctx, daemon, is), nil
+				return awaitHealingChecks(ctx, daemon, is), nil
 			}, func(is admin.Config) string {
-				out := []string{settledText(is, "policy.mode", &mode)}
+				out := []string{settingResultText(is, "policy.mode", &mode)}
 				for _, n := range is.Nodes {
 					if n.ObserveReason != "" {
-						out = append(out, waitsText(n))
+						out = append(out, healingBlockedText(n))
 					}
 				}
 				return strings.Join(out, "\n")
@@ -175,12 +175,12 @@ func (a *app) modeCommand() *cobra.Command {
 	}
 }
 
-// examinedWithin is how long the nodes' first examination is waited for.
-const examinedWithin = 15 * time.Second
+// healingCheckTimeout is how long the nodes' first examination is waited for.
+const healingCheckTimeout = 15 * time.Second
 
-// examined waits until each node knows whether it can heal.
-func examined(ctx context.Context, daemon *admin.Client, is admin.Config) admin.Config {
-	_ = retry.Until(ctx, examinedWithin, examinedWithin/30, func() (bool, error) {
+// awaitHealingChecks waits until each node knows whether it can heal.
+func awaitHealingChecks(ctx context.Context, daemon *admin.Client, is admin.Config) admin.Config {
+	_ = retry.Until(ctx, healingCheckTimeout, healingCheckTimeout/30, func() (bool, error) {
 		if !slices.ContainsFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Checking }) {
 			return true, nil
 		}

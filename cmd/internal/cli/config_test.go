@@ -8,10 +8,10 @@ import (
 	"resilver/watchdog/model"
 )
 
-// fourNodes are db1, which has what was set for all, db2 with a file of its own, db3 that is
+// fourNodeConfig are db1, which has what was set for all, db2 with a file of its own, db3 that is
 // away, and db4 that cannot have it.
-func fourNodes() admin.Config {
-	key := model.Setting{Path: "policy.broken_for", Value: "2m", From: model.FromCluster, By: "ann", At: at(1)}
+func fourNodeConfig() admin.Config {
+	key := model.Setting{Path: "policy.broken_for", Value: "2m", From: model.FromCluster, By: "ann", At: stampAt(1)}
 	cooldown := model.Setting{Path: "policy.cooldown", Value: "10m", From: model.FromDefault}
 	own, cannot := model.Setting{Path: key.Path, Value: "5m", From: model.FromFile, Line: 12}, model.Setting{Path: key.Path, Value: "1m", From: model.FromDefault, Refused: "2m is not longer than probe.interval, 3m"}
 	node := func(name string, keys ...model.Setting) admin.NodeConfig {
@@ -21,11 +21,11 @@ func fourNodes() admin.Config {
 	return admin.Config{Node: "db1", Nodes: []admin.NodeConfig{node("db1", key, cooldown), node("db2", own, cooldown), away, node("db4", cannot, cooldown)}}
 }
 
-// TestConfigText: each key once, and who has it otherwise.
-func TestConfigText(t *testing.T) {
-	d := &daemon{config: fourNodes()}
+// TestConfigShowsNodesThatDiffer: each key once, and who has it otherwise.
+func TestConfigShowsNodesThatDiffer(t *testing.T) {
+	d := &fakeDaemon{config: fourNodeConfig()}
 	socket := serve(t, d)
-	stdout, stderr, code := run(t.Context(), "config", "--socket", socket)
+	stdout, stderr, code := runCLI(t.Context(), "config", "--socket", socket)
 	want := `KEY                VALUE  SOURCE
 policy.broken_for  2m     cluster-wide, set by ann at 2026-01-02T03:04:01.000Z
   on db2           5m     local file /etc/resilver/resilver.yaml:12
@@ -36,14 +36,14 @@ the settings of db3 are unknown: it is unreachable
 	if code != 0 || stdout != want {
 		t.Errorf("exit %d %s\n%s", code, stderr, stdout)
 	}
-	if stdout, _, _ = run(t.Context(), "config", "policy.cooldown", "--socket", socket); strings.Contains(stdout, "broken_for") {
+	if stdout, _, _ = runCLI(t.Context(), "config", "policy.cooldown", "--socket", socket); strings.Contains(stdout, "broken_for") {
 		t.Errorf("one key:\n%s", stdout)
 	}
 }
 
-// TestConfigSet: says what holds where, after each change.
-func TestConfigSet(t *testing.T) {
-	d := &daemon{config: fourNodes()}
+// TestConfigSetReportsResultPerNode: says what holds where, after each change.
+func TestConfigSetReportsResultPerNode(t *testing.T) {
+	d := &fakeDaemon{config: fourNodeConfig()}
 	socket := serve(t, d)
 	for _, c := range []struct{ args, asked, stdout, stderr string }{
 		{"config set policy.broken_for=2m policy.drill=", "config policy.broken_for=2m policy.drill=", `policy.broken_for is 2m on every node, except:
@@ -57,20 +57,20 @@ func TestConfigSet(t *testing.T) {
 		{"config set policy.cooldown=1h", "config policy.cooldown=1h", "policy.cooldown is 1h on every node, except:\n  db1 keeps 10m: default", ""},
 		{"mode sleep", "", "", `unknown mode "sleep"`},
 	} {
-		d.asked = nil
-		stdout, stderr, code := run(t.Context(), append(strings.Fields(c.args), "--socket", socket)...)
-		if !strings.HasPrefix(stdout, c.stdout) || !strings.Contains(stderr, c.stderr) || strings.Join(d.asked, "\n") != c.asked || (code == 2) != (c.stderr != "") {
-			t.Errorf("%s: exit %d, asked %q\n%s%s", c.args, code, d.asked, stdout, stderr)
+		d.requests = nil
+		stdout, stderr, code := runCLI(t.Context(), append(strings.Fields(c.args), "--socket", socket)...)
+		if !strings.HasPrefix(stdout, c.stdout) || !strings.Contains(stderr, c.stderr) || strings.Join(d.requests, "\n") != c.asked || (code == 2) != (c.stderr != "") {
+			t.Errorf("%s: exit %d, asked %q\n%s%s", c.args, code, d.requests, stdout, stderr)
 		}
 	}
 }
 
-// TestModeTellsWhoWaits: and waits itself until each node knows.
-func TestModeTellsWhoWaits(t *testing.T) {
+// TestModeNamesNodesThatCannotHealYet: and waits itself until each node knows.
+func TestModeNamesNodesThatCannotHealYet(t *testing.T) {
 	mode := model.Setting{Path: "policy.mode", Value: "heal", From: model.FromCluster}
 	waits := admin.NodeConfig{Name: "db1", Settings: model.Settings{Keys: []model.Setting{mode}, ObserveReason: "the donor is missing"}}
-	d := &daemon{config: admin.Config{Node: "db1", Nodes: []admin.NodeConfig{waits}}}
-	stdout, _, code := run(t.Context(), "mode", "heal", "--socket", serve(t, d))
+	d := &fakeDaemon{config: admin.Config{Node: "db1", Nodes: []admin.NodeConfig{waits}}}
+	stdout, _, code := runCLI(t.Context(), "mode", "heal", "--socket", serve(t, d))
 	if code != 0 || stdout != "policy.mode is heal on every node\ndb1 starts healing once `resilver doctor` on db1 finds no blocking problem: the donor is missing\n" {
 		t.Errorf("exit %d\n%s", code, stdout)
 	}

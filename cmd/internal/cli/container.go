@@ -17,9 +17,9 @@ import (
 // containerFlag has supervise be that of a container.
 const containerFlag = "container"
 
-// container is the init process of a data node's or an arbiter's container. If the container is asked to run another
+// runContainerInit is the init process of a data node's or an arbiter's container. If the container is asked to run another
 // program, that program replaces this process.
-func (a *app) container(ctx context.Context, command []string, stop time.Duration) error {
+func (a *app) runContainerInit(ctx context.Context, command []string, stop time.Duration) error {
 	if argv, other := container.Passthrough(command); other {
 		path, err := exec.LookPath(argv[0])
 		if err != nil {
@@ -29,8 +29,8 @@ func (a *app) container(ctx context.Context, command []string, stop time.Duratio
 	}
 	if container.IsArbiter(a.Environ) {
 		return container.RunArbiter(ctx, a.Environ, func(ring *clustersecret.Keyring, configFile string) error {
-			a.secret = ring
-			return a.run(ctx, configFile)
+			a.keyring = ring
+			return a.runDaemon(ctx, configFile)
 		})
 	}
 
@@ -42,6 +42,6 @@ func (a *app) container(ctx context.Context, command []string, stop time.Duratio
 	quiet.output, quiet.Stderr = "json", io.Discard
 	return container.Run(ctx, container.Options{
 		Environ: a.Environ, ServerEnviron: mysqldEnviron(a.Environ), Command: command, Binary: program,
-		Stdout: fileOf(a.Stdout), Stderr: fileOf(a.Stderr), StopTimeout: stop, Logger: a.logger(config.Default().Log), Join: quiet.join,
+		Stdout: underlyingFile(a.Stdout), Stderr: underlyingFile(a.Stderr), StopTimeout: stop, Logger: a.logger(config.Default().Log), Join: quiet.provisionReplica,
 	})
 }

@@ -16,7 +16,7 @@ var lostThree = state.Missing{Transactions: 3, Compared: true, Exact: true}
 
 // failoverWith is a failover from db3 to db1 with the given evidence of data loss.
 func failoverWith(f state.Failover) state.RoleChange {
-	f.Cause, f.LastAliveAt, f.WritableAt = state.ServerCrashed, at(1), at(13)
+	f.Cause, f.LastAliveAt, f.WritableAt = state.ServerCrashed, stampAt(1), stampAt(13)
 	return state.RoleChange{From: "db3", To: "db1", Failover: &f}
 }
 
@@ -32,15 +32,15 @@ func TestAckDataLoss(t *testing.T) {
 		"one":  {[]model.Record{lost}, line},
 		"two":  {[]model.Record{lost, lost}, line + line},
 	} {
-		d := &daemon{losses: c.losses}
-		stdout, stderr, code := run(t.Context(), "ack", "--data-loss", "--socket", serve(t, d))
+		d := &fakeDaemon{losses: c.losses}
+		stdout, stderr, code := runCLI(t.Context(), "ack", "--data-loss", "--socket", serve(t, d))
 		if code != 0 || stderr != "" || stdout != c.want {
 			t.Errorf("%s: exit %d, %q, %q; want %q", name, code, stdout, stderr, c.want)
 		}
 
 		// A plain ack would also close the circuit breaker.
-		if !slices.Equal(d.asked, []string{"ack of data loss"}) {
-			t.Errorf("%s: asked %q", name, d.asked)
+		if !slices.Equal(d.requests, []string{"ack of data loss"}) {
+			t.Errorf("%s: asked %q", name, d.requests)
 		}
 	}
 }
@@ -63,10 +63,10 @@ func TestStatusAfterAFailover(t *testing.T) {
 		"acknowledged": {state.Failover{Missing: lostThree, AckedBy: "ann"}, healthy, lostThreeText + "\n  acknowledged by ann"},
 	} {
 		group := model.ConsensusState{Leader: "db1", Quorum: true, Failovers: []state.RoleChange{failoverWith(c.failover)}}
-		s := admin.StatusOf("orders", "db1", at(43), group)
+		s := admin.StatusOf("orders", "db1", stampAt(43), group)
 		s.Nodes = []admin.NodeStatus{{Name: "db1", Role: state.RolePrimary, Health: state.HealthHealthy}}
 
-		stdout, stderr, code := run(t.Context(), "status", "--socket", serve(t, &daemon{statuses: []admin.Status{s}}))
+		stdout, stderr, code := runCLI(t.Context(), "status", "--socket", serve(t, &fakeDaemon{statuses: []admin.Status{s}}))
 		if code != 0 || !strings.HasPrefix(stdout, c.verdict) || !strings.Contains(stdout, heading+c.data+"\n\nNODE") {
 			t.Errorf("%s: exit %d\n%s%s", name, code, stdout, stderr)
 		}
@@ -87,10 +87,10 @@ func TestHistoryOfAFailover(t *testing.T) {
 		"an older release": {state.Failover{MissingGTIDs: "0-3-7"}, "DATA-LOSS", "at least 0-3-7"},
 	} {
 		record := model.FailoverRecord(failoverWith(c.failover))
-		socket := serve(t, &daemon{history: []model.Record{record}})
+		socket := serve(t, &fakeDaemon{history: []model.Record{record}})
 
 		for _, args := range [][]string{{"history"}, {"history", record.ID}} {
-			stdout, stderr, code := run(t.Context(), append(args, "--socket", socket)...)
+			stdout, stderr, code := runCLI(t.Context(), append(args, "--socket", socket)...)
 			words := strings.Fields(stdout)
 			if code != 0 || !slices.Contains(words, c.outcome) || slices.Contains(words, "healed") || !strings.Contains(stdout, c.remark) {
 				t.Errorf("%s: %s: exit %d\n%s%s", name, args, code, stdout, stderr)

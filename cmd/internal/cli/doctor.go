@@ -23,9 +23,9 @@ func (a *app) doctorCommand() *cobra.Command {
 		Long:  doctorHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if report {
-				return a.report(c.Context(), cmp.Or(file, defaultConfig))
+				return a.printCompatibilityReport(c.Context(), cmp.Or(file, defaultConfig))
 			}
-			return a.doctor(c.Context(), file, all)
+			return a.runDoctor(c.Context(), file, all)
 		},
 	}
 	c.Flags().StringVar(&file, "config", "", "configuration file to check; defaults to the running sidecar's, or "+defaultConfig)
@@ -41,28 +41,28 @@ type doctorOutput struct {
 	Findings []admin.Finding `json:"findings" tell:"always"`
 }
 
-// doctor checks this node and prints what it finds, what is fine only if all is
+// runDoctor checks this node and prints what it finds, what is fine only if all is
 // asked for. An empty file is the one that the daemon was started with. The error
 // says that something keeps the node from being healed, and has been shown.
-func (a *app) doctor(ctx context.Context, file string, all bool) error {
-	ctx, cancel := context.WithTimeout(ctx, planAnswer)
+func (a *app) runDoctor(ctx context.Context, file string, all bool) error {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
-	answer, silence := a.askDoctor(ctx, cmp.Or(file, defaultConfig))
+	answer, silence := a.fetchDoctorResult(ctx, cmp.Or(file, defaultConfig))
 	file = cmp.Or(file, answer.Config, defaultConfig)
-	found, node := checkFile(file)
+	found, node := checkConfigFile(file)
 	if silence != nil {
 		found = append(found, checkStateDir(file)...)
 	}
-	found = append(found, checkDaemon(ctx, silence)...)
+	found = append(found, checkSidecar(ctx, silence)...)
 	found = append(found, checkFenceUnit(ctx, file)...)
 	found = append(found, answer.Findings...).Sorted()
 	out := doctorOutput{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: found}
-	if a.json() {
+	if a.wantsJSON() {
 		if err := a.printJSON(out); err != nil {
 			return err
 		}
 	} else {
-		doctorText(a.Stdout, out, all)
+		printDoctorResult(a.Stdout, out, all)
 	}
 	if !out.OK {
 		return reportedError{errors.New("a problem prevents resilver from healing this node")}
@@ -70,9 +70,9 @@ func (a *app) doctor(ctx context.Context, file string, all bool) error {
 	return nil
 }
 
-// askDoctor asks the daemon, at the socket of its configuration unless another one
+// fetchDoctorResult asks the daemon, at the socket of its configuration unless another one
 // was named.
-func (a *app) askDoctor(ctx context.Context, file string) (admin.Doctor, error) {
+func (a *app) fetchDoctorResult(ctx context.Context, file string) (admin.Doctor, error) {
 	socket := a.socket
 	if cfg, err := config.LoadFile(file); err == nil && socket == defaultSocket {
 		socket = cfg.Admin.Socket
@@ -84,8 +84,8 @@ func (a *app) askDoctor(ctx context.Context, file string) (admin.Doctor, error) 
 	return daemon.Doctor(ctx)
 }
 
-// doctorText has a line for each finding, and one below it for what ends it.
-func doctorText(w io.Writer, d doctorOutput, all bool) {
+// printDoctorResult has a line for each finding, and one below it for what ends it.
+func printDoctorResult(w io.Writer, d doctorOutput, all bool) {
 	marks := map[model.Verdict]string{model.Fail: "FAIL", admin.Warn: "WARN", model.Pass: "ok"}
 	count := map[model.Verdict]int{}
 	for _, f := range d.Findings {
@@ -93,18 +93,18 @@ func doctorText(w io.Writer, d doctorOutput, all bool) {
 		if f.Verdict == model.Pass && !all {
 			continue
 		}
-		say(w, "%-4s  %s: %s\n", marks[f.Verdict], f.ID, f.Text)
+		safeFprintf(w, "%-4s  %s: %s\n", marks[f.Verdict], f.ID, f.Text)
 		printFix(w, f.Hint)
 	}
 	fine := fmt.Sprintf("%d checks passed", count[model.Pass])
 	if !all {
 		fine += " (--all shows them)"
 	}
-	say(w, "%s: %s; %s\n", cmp.Or(d.Node, "this node"), toMend(count[model.Fail], count[admin.Warn]), fine)
+	safeFprintf(w, "%s: %s; %s\n", cmp.Or(d.Node, "this node"), problemCountText(count[model.Fail], count[admin.Warn]), fine)
 }
 
-// toMend sums up what was found.
-func toMend(fails, warnings int) string {
+// problemCountText sums up what was found.
+func problemCountText(fails, warnings int) string {
 	text := "nothing to fix"
 	if fails > 0 {
 		text = fmt.Sprintf("%d to fix", fails)

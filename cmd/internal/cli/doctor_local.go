@@ -21,10 +21,10 @@ import (
 
 // What doctor finds without the daemon.
 
-// checkFile checks the configuration and its certificates, as check-config does
+// checkConfigFile checks the configuration and its certificates, as check-config does
 // and run.
-func checkFile(file string) (f doctor.Findings, node string) {
-	cfg, warnings, err := examineFile(file, (*config.Config).SecurityProblems)
+func checkConfigFile(file string) (f doctor.Findings, node string) {
+	cfg, warnings, err := loadAndCheckConfig(file, (*config.Config).SecurityProblems)
 	switch problems, judged := errors.AsType[config.Problems](err); {
 	case judged:
 		for _, p := range problems {
@@ -51,7 +51,7 @@ func checkFile(file string) (f doctor.Findings, node string) {
 func checkCertificates(cfg *config.Config, now time.Time) (f doctor.Findings) {
 	files := cfg.Cluster.TLS
 	expiry, err := peer.ReadExpiry(files.Cert, files.CA)
-	if err != nil { // examineFile reports it
+	if err != nil { // loadAndCheckConfig reports it
 		return nil
 	}
 
@@ -66,10 +66,10 @@ func checkCertificates(cfg *config.Config, now time.Time) (f doctor.Findings) {
 
 	due := expiry.Due(now)
 	if due.Node.IsZero() {
-		f.Pass("certificates", "%s is valid for %s", files.Cert, holdsText(expiry.Node.Sub(now)))
+		f.Pass("certificates", "%s is valid for %s", files.Cert, daysLeftText(expiry.Node.Sub(now)))
 	}
 	if due.CA.IsZero() && !expiry.CA.IsZero() {
-		f.Pass("certificates", "%s is valid for %s", files.CA, holdsText(expiry.CA.Sub(now)))
+		f.Pass("certificates", "%s is valid for %s", files.CA, daysLeftText(expiry.CA.Sub(now)))
 	}
 	return f
 }
@@ -93,15 +93,15 @@ func problemText(p config.Problem) string {
 	return p.String()
 }
 
-// checkDaemon says why the daemon gave no answer, and whether it starts with the
+// checkSidecar says why the daemon gave no answer, and whether it starts with the
 // machine where it did.
-func checkDaemon(ctx context.Context, silence error) (f doctor.Findings) {
+func checkSidecar(ctx context.Context, silence error) (f doctor.Findings) {
 	unit, err := service.StateOf(ctx, install.SidecarUnit)
 	if err != nil {
 		unit = service.UnitState{} // no systemd here
 	}
 	if silence != nil {
-		text, cure := silent(silence, unit)
+		text, cure := explainNoResponse(silence, unit)
 		f.Fail("daemon", text, cure)
 		return f
 	}
@@ -116,7 +116,7 @@ func checkDaemon(ctx context.Context, silence error) (f doctor.Findings) {
 // shows that before it happens.
 func checkFenceUnit(ctx context.Context, file string) (f doctor.Findings) {
 	cfg, err := config.LoadFile(file)
-	if err != nil { // checkFile reports it
+	if err != nil { // checkConfigFile reports it
 		return nil
 	}
 
@@ -128,8 +128,8 @@ func checkFenceUnit(ctx context.Context, file string) (f doctor.Findings) {
 	return f
 }
 
-// silent says why there is no answer, and what ends that.
-func silent(err error, unit service.UnitState) (text, cure string) {
+// explainNoResponse says why there is no answer, and what ends that.
+func explainNoResponse(err error, unit service.UnitState) (text, cure string) {
 	var no *admin.Error
 	var away *admin.UnreachableError
 	switch {

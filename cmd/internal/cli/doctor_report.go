@@ -9,11 +9,11 @@ import (
 	"resilver/config/size"
 )
 
-// report prints what may be sent to somebody else.
-func (a *app) report(ctx context.Context, file string) error {
-	ctx, cancel := context.WithTimeout(ctx, planAnswer)
+// printCompatibilityReport prints what may be sent to somebody else.
+func (a *app) printCompatibilityReport(ctx context.Context, file string) error {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
-	answer, err := a.askDoctor(ctx, file)
+	answer, err := a.fetchDoctorResult(ctx, file)
 	if err != nil {
 		return err
 	}
@@ -21,7 +21,7 @@ func (a *app) report(ctx context.Context, file string) error {
 	switch {
 	case r == nil:
 		return errors.New("mysqld does not respond, this is an arbiter, or the sidecar is an older release: run `resilver doctor` for details")
-	case a.json():
+	case a.wantsJSON():
 		return a.printJSON(r)
 	}
 	a.printf("server: %s\nresilver: %s, service manager %s\nsystem: %s\n", r.Server, r.Resilver, r.Manager, r.System)

@@ -18,20 +18,20 @@ import (
 	"resilver/watchdog/state"
 )
 
-// certified is a configuration whose certificates hold for so long.
-func certified(t *testing.T, left time.Duration) string {
+// writeConfigWithCertificates is a configuration whose certificates hold for so long.
+func writeConfigWithCertificates(t *testing.T, left time.Duration) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := errors.Join(peer.InitCA(dir, "a"), peer.Issue(dir, dir, "a", "db2", []string{"127.0.0.1"}, left)); err != nil {
 		t.Fatal(err)
 	}
-	return write(t, fmt.Sprintf("node: {name: db2}\ncluster:\n  name: a\n  join: ['127.0.0.1:7373', '127.0.0.2:7373']\n  bind: 127.0.0.1\n  tls: {ca: %s/ca.crt, cert: %s/db2.crt, key: %s/db2.key}\n"+
+	return writeConfig(t, fmt.Sprintf("node: {name: db2}\ncluster:\n  name: a\n  join: ['127.0.0.1:7373', '127.0.0.2:7373']\n  bind: 127.0.0.1\n  tls: {ca: %s/ca.crt, cert: %s/db2.crt, key: %s/db2.key}\n"+
 		"donor: {os_user: root}\nstate_dir: %s\n", dir, dir, dir, dir))
 }
 
 func TestDoctor(t *testing.T) {
-	fine, short := certified(t, 90*day), certified(t, 5*day+time.Hour)
-	open := write(t, loopback)
+	fine, short := writeConfigWithCertificates(t, 90*day), writeConfigWithCertificates(t, 5*day+time.Hour)
+	open := writeConfig(t, loopbackConfig)
 	right := admin.Finding{ID: "rights", Verdict: model.Fail, Text: "lacks\nX", Hint: "GRANT X"}
 	clock := admin.Finding{ID: "clock", Verdict: admin.Warn, Node: "db3", Text: "ahead", Hint: "timedatectl"}
 	server := admin.Finding{ID: "server", Verdict: model.Pass, Text: "answers"}
@@ -55,9 +55,9 @@ func TestDoctor(t *testing.T) {
 		"state_dir alone":   {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
 		"a daemon in doubt": {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar does not respond: on fire", "journalctl -u resilver"}},
 	} {
-		d := &daemon{err: c.err, doctor: admin.Doctor{Node: "db2", Config: c.file, Findings: c.found}}
+		d := &fakeDaemon{err: c.err, doctor: admin.Doctor{Node: "db2", Config: c.file, Findings: c.found}}
 		args := append(strings.Fields("doctor "+c.args), "--socket", serve(t, d))
-		stdout, stderr, code := run(t.Context(), args...)
+		stdout, stderr, code := runCLI(t.Context(), args...)
 		rest := stdout
 		for _, want := range c.want {
 			_, after, there := strings.Cut(rest, want)
@@ -69,29 +69,29 @@ func TestDoctor(t *testing.T) {
 		if code != c.code || stderr != "" {
 			t.Errorf("%s: exit %d, want %d: %s", name, code, c.code, stderr)
 		}
-		stdout, _, code = run(t.Context(), append(args, "-o", "json")...)
+		stdout, _, code = runCLI(t.Context(), append(args, "-o", "json")...)
 		var out doctorOutput
-		if err := json.Unmarshal([]byte(onlyJSON(t, stdout)), &out); err != nil || code != c.code || out.OK != (code == 0) || len(out.Findings) <= len(c.found) {
+		if err := json.Unmarshal([]byte(requireSingleJSONValue(t, stdout)), &out); err != nil || code != c.code || out.OK != (code == 0) || len(out.Findings) <= len(c.found) {
 			t.Errorf("%s: exit %d, %v: %s", name, code, err, stdout)
 		}
 	}
 }
 
-// TestReport: it is fit to be sent, and says what is missing.
-func TestReport(t *testing.T) {
+// TestDoctorReport: it is fit to be sent, and says what is missing.
+func TestDoctorReport(t *testing.T) {
 	r := &admin.Report{Resilver: "v1", System: "Debian, Linux 6.1 x86_64", Server: "8.0.42 MySQL Community Server - GPL", Manager: "systemd", Settings: map[string]string{"gtid_mode": "ON"}}
-	d := &daemon{doctor: admin.Doctor{Node: "db2", Report: r}}
+	d := &fakeDaemon{doctor: admin.Doctor{Node: "db2", Report: r}}
 	args := []string{"doctor", "--report", "--socket", serve(t, d)}
-	stdout, _, code := run(t.Context(), args...)
+	stdout, _, code := runCLI(t.Context(), args...)
 	if want := "server: 8.0.42 MySQL Community Server - GPL\nresilver: v1, service manager systemd\nsystem: Debian, Linux 6.1 x86_64\ngtid_mode = ON\nno clone yet: run `resilver drill"; code != 0 || !strings.HasPrefix(stdout, want) {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
 	r.Copy = &admin.ReportedCopy{Trigger: "drill", Method: "clone", Outcome: model.Passed, Bytes: 2 << 20, Steps: []model.StepTime{{Name: state.StepStage, Seconds: 1.25}}}
-	if stdout, _, code = run(t.Context(), args...); code != 0 || !strings.HasSuffix(stdout, "drill using clone: passed, 2.0 MiB\n  stage: 1.2 s\n") {
+	if stdout, _, code = runCLI(t.Context(), args...); code != 0 || !strings.HasSuffix(stdout, "drill using clone: passed, 2.0 MiB\n  stage: 1.2 s\n") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
 	d.doctor.Report = nil
-	if _, stderr, code := run(t.Context(), args...); code != 1 || !strings.Contains(stderr, "mysqld does not respond") {
+	if _, stderr, code := runCLI(t.Context(), args...); code != 1 || !strings.Contains(stderr, "mysqld does not respond") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }
@@ -99,7 +99,7 @@ func TestReport(t *testing.T) {
 // TestDoctorWithoutDaemon: what can be known without it is told, and why it is silent.
 func TestDoctorWithoutDaemon(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
-	stdout, _, code := run(t.Context(), "doctor", "--config", certified(t, 90*day), "--socket", socket)
+	stdout, _, code := runCLI(t.Context(), "doctor", "--config", writeConfigWithCertificates(t, 90*day), "--socket", socket)
 	if code != 1 || !strings.Contains(stdout, "FAIL  daemon: the sidecar is not running: ") || !strings.Contains(stdout, "db2: 1 to fix; 4 checks") {
 		t.Errorf("exit %d\n%s", code, stdout)
 	}
@@ -115,7 +115,7 @@ func TestDoctorWithoutDaemon(t *testing.T) {
 		"no unit":   {away, service.UnitState{}, "no response at /s", "resilver run"},
 		"closed":    {&admin.UnreachableError{Socket: "/s", Err: fs.ErrPermission}, service.UnitState{Known: true, Active: true}, "not accessible to this user", "as root"},
 	} {
-		if text, cure := silent(c.err, c.unit); !strings.Contains(text, c.text) || !strings.Contains(cure, c.cure) {
+		if text, cure := explainNoResponse(c.err, c.unit); !strings.Contains(text, c.text) || !strings.Contains(cure, c.cure) {
 			t.Errorf("%s: %s -> %s", name, text, cure)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"resilver/config"
 )
 
-// durationFlag defines a flag that accepts the same durations as the configuration file.
-func durationFlag(c *cobra.Command, into *time.Duration, name string, value time.Duration, usage string) {
+// addDurationFlag defines a flag that accepts the same durations as the configuration file.
+func addDurationFlag(c *cobra.Command, into *time.Duration, name string, value time.Duration, usage string) {
 	*into = value
 	c.Flags().Var((*durationValue)(into), name, usage)
 }

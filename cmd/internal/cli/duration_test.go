@@ -20,7 +20,7 @@ func TestDurationFlagsAcceptDays(t *testing.T) {
 	}
 
 	now := time.Now()
-	if got, err := sinceWhen("1d12h", now); err != nil || now.Sub(got) != 36*time.Hour {
+	if got, err := parseSince("1d12h", now); err != nil || now.Sub(got) != 36*time.Hour {
 		t.Errorf("events --since: got %v, %v", got, err)
 	}
 }

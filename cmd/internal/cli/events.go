@@ -17,8 +17,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// eventsPace is how often `events --follow` asks.
-const eventsPace = 2 * time.Second
+// eventsPollInterval is how often `events --follow` asks.
+const eventsPollInterval = 2 * time.Second
 
 func (a *app) eventsCommand() *cobra.Command {
 	var since string
@@ -28,7 +28,7 @@ func (a *app) eventsCommand() *cobra.Command {
 		Short: "Show the cluster's event log, oldest first",
 		Long:  eventsHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			from, err := sinceWhen(since, time.Now())
+			from, err := parseSince(since, time.Now())
 			if err != nil {
 				return err
 			}
@@ -36,8 +36,8 @@ func (a *app) eventsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s := eventPrinter{app: a, ask: daemon.Get, from: from, told: map[string]bool{}}
-			return s.tell(c.Context(), follow)
+			s := eventPrinter{app: a, get: daemon.Get, since: from, printed: map[string]bool{}}
+			return s.printEvents(c.Context(), follow)
 		},
 	}
 	c.Flags().StringVar(&since, "since", "24h", "start of the period: a duration such as 7d, or a UTC time such as 2026-12-20T02:00:00Z, \"2026-12-20 02:00\" or 2026-12-20")
@@ -45,8 +45,8 @@ func (a *app) eventsCommand() *cobra.Command {
 	return c
 }
 
-// sinceWhen reads a duration back from now, also in days, or a time.
-func sinceWhen(text string, now time.Time) (time.Time, error) {
+// parseSince reads a duration back from now, also in days, or a time.
+func parseSince(text string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
@@ -61,64 +61,64 @@ func sinceWhen(text string, now time.Time) (time.Time, error) {
 // eventPrinter prints each event once, however often the daemon tells it.
 type eventPrinter struct {
 	*app
-	ask   func(ctx context.Context, route string) (json.RawMessage, error)
-	from  time.Time
-	told  map[string]bool
-	width int // of the longest node's name so far
+	get       func(ctx context.Context, route string) (json.RawMessage, error)
+	since     time.Time
+	printed   map[string]bool
+	nodeWidth int // of the longest node's name so far
 }
 
-// tell prints what happened; to follow, it goes on until ctx ends or nobody reads any
+// printEvents prints what happened; to follow, it goes on until ctx ends or nobody reads any
 // more, and waits for a daemon that is started again.
-func (s *eventPrinter) tell(ctx context.Context, follow bool) error {
-	if err := s.more(ctx); err != nil {
+func (s *eventPrinter) printEvents(ctx context.Context, follow bool) error {
+	if err := s.printNewEvents(ctx); err != nil {
 		return err
 	}
-	if len(s.told) == 0 && !s.json() {
-		s.printf("no events since %s\n", s.from.UTC().Format(time.RFC3339))
+	if len(s.printed) == 0 && !s.wantsJSON() {
+		s.printf("no events since %s\n", s.since.UTC().Format(time.RFC3339))
 	}
-	for waits := false; follow && retry.Wait(ctx, eventsPace) == nil && !unread(s.Stdout); {
-		err := s.more(ctx)
+	for waits := false; follow && retry.Wait(ctx, eventsPollInterval) == nil && !isBrokenPipe(s.Stdout); {
+		err := s.printNewEvents(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case err != nil && failureOf(err).Code != codeUnreachable:
+		case err != nil && toAdminError(err).Code != codeUnreachable:
 			return err
 		case err != nil && !waits:
-			s.complain(fmt.Errorf("%w; retrying", err))
+			s.printError(fmt.Errorf("%w; retrying", err))
 		}
 		waits = err != nil
 	}
 	return nil
 }
 
-// more prints what was not told yet.
-func (s *eventPrinter) more(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, quickAnswer)
+// printNewEvents prints what was not told yet.
+func (s *eventPrinter) printNewEvents(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	raw, err := s.ask(ctx, "events?since="+url.QueryEscape(s.from.UTC().Format(time.RFC3339Nano)))
+	raw, err := s.get(ctx, "events?since="+url.QueryEscape(s.since.UTC().Format(time.RFC3339Nano)))
 	if err != nil {
 		return err
 	}
-	happened, err := read[[]withRawJSON[model.Event]](raw)
+	happened, err := decodeResponse[[]withRawJSON[model.Event]](raw)
 	if err != nil {
 		return err
 	}
 	for _, one := range happened {
-		s.width = max(s.width, len(one.is.Node))
+		s.nodeWidth = max(s.nodeWidth, len(one.value.Node))
 	}
 	for _, one := range happened {
-		e, line, key := one.is, quote.JSON(string(one.raw)), string(one.raw)
+		e, line, key := one.value, quote.JSON(string(one.raw)), string(one.raw)
 		if e.ID != "" { // its time may be put right once the lease's log has it
 			key = e.ID + e.Text
 		}
-		if s.told[key] {
+		if s.printed[key] {
 			continue
 		}
-		s.told[key] = true
-		if !s.json() {
-			line = fmt.Sprintf("%s  %-*s  %s", e.Time.UTC().Format(time.RFC3339), s.width, orDash(e.Node), withCure(e.Text, e.Hint))
+		s.printed[key] = true
+		if !s.wantsJSON() {
+			line = fmt.Sprintf("%s  %-*s  %s", e.Time.UTC().Format(time.RFC3339), s.nodeWidth, orDash(e.Node), withFix(e.Text, e.Hint))
 		}
-		s.answered = true
+		s.jsonPrinted = true
 		s.printf("%s\n", strings.TrimSpace(line))
 	}
 	return nil

@@ -14,10 +14,10 @@ import (
 
 func TestEventsText(t *testing.T) {
 	var asked time.Time
-	happened := []model.Event{{Time: at(1), Text: "paused by ann"}, {Time: at(2), Node: "db2", Text: "broken\x1b[2J:\npurged"}, {Time: at(2), Node: "node10", Text: "healed in 24s"}}
-	d := &daemon{events: func(since time.Time) []model.Event { asked = since; return happened }}
+	happened := []model.Event{{Time: stampAt(1), Text: "paused by ann"}, {Time: stampAt(2), Node: "db2", Text: "broken\x1b[2J:\npurged"}, {Time: stampAt(2), Node: "node10", Text: "healed in 24s"}}
+	d := &fakeDaemon{events: func(since time.Time) []model.Event { asked = since; return happened }}
 	socket := serve(t, d)
-	stdout, stderr, code := run(t.Context(), "events", "--since", "2026-01-02", "--socket", socket)
+	stdout, stderr, code := runCLI(t.Context(), "events", "--since", "2026-01-02", "--socket", socket)
 	if want := `2026-01-02T03:04:01Z  -       paused by ann
 2026-01-02T03:04:02Z  db2     broken [2J: purged
 2026-01-02T03:04:02Z  node10  healed in 24s
@@ -28,29 +28,29 @@ func TestEventsText(t *testing.T) {
 		t.Errorf("asked since %s", asked)
 	}
 	happened = nil
-	if stdout, _, code := run(t.Context(), "events", "--since", "2026-01-02", "--socket", socket); code != 0 || stdout != "no events since 2026-01-02T00:00:00Z\n" {
+	if stdout, _, code := runCLI(t.Context(), "events", "--since", "2026-01-02", "--socket", socket); code != 0 || stdout != "no events since 2026-01-02T00:00:00Z\n" {
 		t.Errorf("exit %d, %s", code, stdout)
 	}
-	if stdout, _, code := run(t.Context(), "events", "-o", "json", "--socket", socket); code != 0 || stdout != "" {
+	if stdout, _, code := runCLI(t.Context(), "events", "-o", "json", "--socket", socket); code != 0 || stdout != "" {
 		t.Errorf("exit %d, %s", code, stdout)
 	}
 }
 
-func TestSinceWhen(t *testing.T) {
+func TestParseSince(t *testing.T) {
 	now := time.Date(2026, 12, 20, 8, 0, 0, 0, time.UTC)
 	for text, want := range map[string]string{"24h": "2026-12-19T08:00:00Z", "0": "2026-12-20T08:00:00Z", "2026-12-20": "2026-12-20T00:00:00Z",
 		"2026-12-20T02:00:00Z": "2026-12-20T02:00:00Z", "2026-12-20T02:00:00+01:00": "2026-12-20T01:00:00Z",
 		"7d": "2026-12-13T08:00:00Z", "2026-12-20 02:30": "2026-12-20T02:30:00Z", "d": "", "-1d": "", "999999d": "", "-1h": "", "": "", "night": ""} {
-		got, err := sinceWhen(text, now)
+		got, err := parseSince(text, now)
 		if (err != nil) != (want == "") || err == nil && got.UTC().Format(time.RFC3339) != want {
 			t.Errorf("%q: %s, %v", text, got, err)
 		}
 	}
 }
 
-// TestEventsFollow: each event is shown once, also what happened while the daemon was
+// TestEventsFollowPrintsEachEventOnce: each event is shown once, also what happened while the daemon was
 // started again.
-func TestEventsFollow(t *testing.T) {
+func TestEventsFollowPrintsEachEventOnce(t *testing.T) {
 	const one, two = `{"time":"2026-01-02T03:04:01.000Z","node":"db2","text":"one"}`, `{"time":"2026-01-02T03:04:02.000Z","node":null,"text":"two"}`
 	for output, want := range map[string]string{"text": "2026-01-02T03:04:01Z  db2  one\n2026-01-02T03:04:02Z  -    two\n", "json": one + "\n" + two + "\n"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -59,23 +59,23 @@ func TestEventsFollow(t *testing.T) {
 			answers := []string{"[" + one + "]", "[" + one + "]", "", "", "[]", "[" + one + "," + two + "]"} // empty: nobody answers
 			n := 0
 			var out, errs strings.Builder
-			s := eventPrinter{app: &app{Program: Program{Stdout: &out, Stderr: &errs}, output: output}, told: map[string]bool{},
-				ask: func(context.Context, string) (json.RawMessage, error) {
+			s := eventPrinter{app: &app{Program: Program{Stdout: &out, Stderr: &errs}, output: output}, printed: map[string]bool{},
+				get: func(context.Context, string) (json.RawMessage, error) {
 					answer := answers[min(n, len(answers)-1)]
 					if n++; answer == "" {
-						return nil, away
+						return nil, errUnreachable
 					}
 					return json.RawMessage(answer), nil
 				}}
-			if err := s.tell(ctx, true); err != nil || out.String() != want || strings.Count(errs.String(), "; retrying\n") != 1 || strings.Count(errs.String(), "\n") != 1 {
+			if err := s.printEvents(ctx, true); err != nil || out.String() != want || strings.Count(errs.String(), "; retrying\n") != 1 || strings.Count(errs.String(), "\n") != 1 {
 				t.Errorf("%v\n%s%s", err, &out, &errs)
 			}
 		})
 	}
 }
 
-// TestEventsFollowUntilNobodyReads: behind `| head` the next event may be hours away.
-func TestEventsFollowUntilNobodyReads(t *testing.T) {
+// TestEventsFollowStopsWhenPipeCloses: behind `| head` the next event may be hours away.
+func TestEventsFollowStopsWhenPipeCloses(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -85,13 +85,13 @@ func TestEventsFollowUntilNobodyReads(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		asked := 0
-		s := eventPrinter{app: &app{Program: Program{Stdout: w}}, told: map[string]bool{}, ask: func(context.Context, string) (json.RawMessage, error) {
+		s := eventPrinter{app: &app{Program: Program{Stdout: w}}, printed: map[string]bool{}, get: func(context.Context, string) (json.RawMessage, error) {
 			if asked++; asked == 3 {
 				_ = r.Close()
 			}
 			return json.RawMessage("[]"), nil
 		}}
-		if err := s.tell(ctx, true); err != nil || asked != 3 {
+		if err := s.printEvents(ctx, true); err != nil || asked != 3 {
 			t.Errorf("%v, asked %d times", err, asked)
 		}
 	})

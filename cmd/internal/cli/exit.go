@@ -11,14 +11,14 @@ import (
 
 // The exit codes.
 const (
-	exitDone        = 0
+	exitSuccess     = 0
 	exitFailed      = 1
 	exitUsage       = 2
 	exitRefused     = 3
 	exitUnreachable = 4
 	// Of a start guard that does not understand what it is asked: its unit fails then,
 	// and is not skipped without a word, as with every other code.
-	exitUnread = 255
+	exitStartGuardUsage = 255
 )
 
 // codeUnreachable is for a daemon that gave no answer, and so no code.
@@ -35,21 +35,21 @@ type reportedError struct{ error }
 
 func (e reportedError) Unwrap() error { return e.error }
 
-// exit says what went wrong, a line for each problem, and returns the exit
+// reportExit says what went wrong, a line for each problem, and returns the exit
 // code: the only place that knows them. Where JSON is asked for and none was
 // printed, the error is the answer.
-func (a *app) exit(err error) int {
+func (a *app) reportExit(err error) int {
 	if err == nil {
-		return exitDone
+		return exitSuccess
 	}
-	failure := failureOf(err)
-	if !is[reportedError](err) {
-		if a.json() && !a.answered {
+	failure := toAdminError(err)
+	if !hasErrorType[reportedError](err) {
+		if a.wantsJSON() && !a.jsonPrinted {
 			if err := a.printJSON(failure); err != nil {
-				say(a.Stderr, "resilver: %v\n", err)
+				safeFprintf(a.Stderr, "resilver: %v\n", err)
 			}
 		}
-		a.complain(err)
+		a.printError(err)
 	}
 	switch failure.Code {
 	case admin.CodeUsage:
@@ -62,16 +62,16 @@ func (a *app) exit(err error) int {
 	return exitFailed
 }
 
-// complain writes an error to stderr, a line for each that it is made of.
-func (a *app) complain(err error) {
-	for _, one := range parts(err) {
-		say(a.Stderr, "resilver: %s\n", one)
+// printError writes an error to stderr, a line for each that it is made of.
+func (a *app) printError(err error) {
+	for _, one := range errorLines(err) {
+		safeFprintf(a.Stderr, "resilver: %s\n", one)
 	}
 }
 
-// parts are the texts of an error's problems, or of the errors that were joined to it, else
+// errorLines are the texts of an error's problems, or of the errors that were joined to it, else
 // its own: line breaks in it are somebody else's.
-func parts(err error) (out []string) {
+func errorLines(err error) (out []string) {
 	var problems config.Problems
 	var joined interface{ Unwrap() []error }
 	var raw []string
@@ -82,7 +82,7 @@ func parts(err error) (out []string) {
 		}
 	case errors.As(err, &joined):
 		for _, one := range joined.Unwrap() {
-			raw, out = append(raw, one.Error()), append(out, parts(one)...)
+			raw, out = append(raw, one.Error()), append(out, errorLines(one)...)
 		}
 	}
 	before, whole := strings.CutSuffix(err.Error(), strings.Join(raw, "\n"))
@@ -93,13 +93,13 @@ func parts(err error) (out []string) {
 	return out
 }
 
-// failureOf is an error in the words of the wire.
-func failureOf(err error) *admin.Error {
+// toAdminError is an error in the words of the wire.
+func toAdminError(err error) *admin.Error {
 	failure := &admin.Error{Code: admin.CodeFailed, Message: err.Error()}
 	switch {
-	case is[*usageError](err), is[config.Problems](err):
+	case hasErrorType[*usageError](err), hasErrorType[config.Problems](err):
 		failure.Code = admin.CodeUsage
-	case is[*admin.UnreachableError](err), errors.Is(err, service.ErrUnreachable):
+	case hasErrorType[*admin.UnreachableError](err), errors.Is(err, service.ErrUnreachable):
 		failure.Code = codeUnreachable
 	case errors.Is(err, service.ErrRefused):
 		failure.Code = admin.CodeRefused
@@ -111,7 +111,7 @@ func failureOf(err error) *admin.Error {
 	return failure
 }
 
-func is[E error](err error) bool {
+func hasErrorType[E error](err error) bool {
 	_, is := errors.AsType[E](err)
 	return is
 }

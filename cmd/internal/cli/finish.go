@@ -17,32 +17,32 @@ func (a *app) finishCommand() *cobra.Command {
 		Short: "Complete an interrupted datadir swap before mysqld starts",
 		Long:  finishHelp,
 		RunE: func(*cobra.Command, []string) error {
-			stateDir, log, err := bootStateDir(file)
+			stateDir, log, err := loadStateDirOrDefault(file)
 			if err == nil {
 				err = boot.Finish(stateDir, a.logger(log))
 			}
-			if err != nil || !a.json() {
-				return a.answerStart(err, nil)
+			if err != nil || !a.wantsJSON() {
+				return a.reportStartDecision(err, nil)
 			}
 			// Where a wipe has removed the data there is nothing to finish, and nothing to start on.
-			return a.printStart(boot.StartGuard(stateDir, ""), nil)
+			return a.printStartDecision(boot.StartGuard(stateDir, ""), nil)
 		},
 	}
-	configFlag(c, &file)
+	addConfigFlag(c, &file)
 	return c
 }
 
-// bootStateDir finds the state directory for what is asked before mysqld
+// loadStateDirOrDefault finds the state directory for what is asked before mysqld
 // starts. Where resilver is installed but not configured, that is the default
 // one: such a machine's database must not stay down for want of the file.
-func bootStateDir(file string) (string, config.Log, error) {
+func loadStateDirOrDefault(file string) (string, config.Log, error) {
 	stateDir, log, err := config.LoadStateDir(file)
 	if file == defaultConfig && errors.Is(err, fs.ErrNotExist) {
 		d := config.Default()
 		return d.StateDir, d.Log, nil
 	}
 	if err != nil {
-		return "", config.Log{}, &usageError{absent(err, configCure)}
+		return "", config.Log{}, &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
 	return stateDir, log, nil
 }

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// say writes formatted text, whose values stay on the lines that the format has.
-func say(w io.Writer, format string, values ...any) {
+// safeFprintf writes formatted text, whose values stay on the lines that the format has.
+func safeFprintf(w io.Writer, format string, values ...any) {
 	for i, v := range values {
 		if _, width := v.(int); !width {
 			values[i] = singleLine{v}
@@ -29,8 +29,8 @@ func (v singleLine) Format(to fmt.State, verb rune) {
 	_, _ = io.WriteString(to, quote.Line(fmt.Sprintf(fmt.FormatString(to, verb), v.value)))
 }
 
-// table aligns rows of cells, without blanks at the ends of lines.
-func table(w io.Writer, rows [][]string) {
+// printTable aligns rows of cells, without blanks at the ends of lines.
+func printTable(w io.Writer, rows [][]string) {
 	var b strings.Builder
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
@@ -42,7 +42,7 @@ func table(w io.Writer, rows [][]string) {
 	}
 	_ = t.Flush()
 	for line := range strings.Lines(b.String()) {
-		say(w, "%s\n", strings.TrimRight(line, " \n"))
+		safeFprintf(w, "%s\n", strings.TrimRight(line, " \n"))
 	}
 }
 

@@ -37,19 +37,19 @@ func (a *app) grantsCommand() *cobra.Command {
 				return &usageError{fmt.Errorf("unknown flavor %q: use mysql or mariadb", who.Flavor)}
 			}
 			if c.Flags().Changed("maintenance-login") {
-				return a.maintenanceGrants(debianConfig, who.Flavor)
+				return a.printMaintenanceGrants(debianConfig, who.Flavor)
 			}
 			cfg := config.Default()
 			if file != "" {
 				var err error
 				if cfg, err = config.LoadFile(file); err != nil {
-					return &usageError{absent(err, "specify an existing file with --config FILE, or omit the flag to use the defaults")}
+					return &usageError{hintIfNotExist(err, "specify an existing file with --config FILE, or omit the flag to use the defaults")}
 				}
 			}
 			if passwordFile != "" {
 				var err error
 				if who.Password, err = readPasswordFile(a.Stderr, passwordFile); err != nil {
-					return &usageError{absent(err, "create the file first, with mode 0600 and the password in it")}
+					return &usageError{hintIfNotExist(err, "create the file first, with mode 0600 and the password in it")}
 				}
 			}
 			if who.Sidecar == "" {
@@ -66,7 +66,7 @@ func (a *app) grantsCommand() *cobra.Command {
 					return &usageError{fmt.Errorf("--series %s is not a supported %s release series; use the first two numbers of the server version, such as 8.0", of, series.Engine(who.Flavor))}
 				}
 			}
-			return a.grants(cfg, who, roles)
+			return a.printGrants(cfg, who, roles)
 		},
 	}
 	c.Flags().StringVar(&file, "config", "", "read account and user names from this configuration file instead of using the defaults")
@@ -80,7 +80,7 @@ func (a *app) grantsCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) error {
+func (a *app) printGrants(cfg *config.Config, who install.Accounts, roles []string) error {
 	out := []grantsOutput{}
 	for _, role := range roles {
 		var o mysql.GrantsOptions
@@ -104,7 +104,7 @@ func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) e
 	if len(out) == 0 {
 		return &usageError{errors.New("no role specified: use sidecar or donor")}
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(out)
 	}
 	a.printf("-- Run these on the primary; they replicate.")

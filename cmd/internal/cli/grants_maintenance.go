@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// debianConfig returns the path of debian.cnf. Tests replace it with RESILVER_DEBIAN_CNF.
-func (a *app) debianConfig() string {
+// debianConfigPath returns the path of debian.cnf. Tests replace it with RESILVER_DEBIAN_CNF.
+func (a *app) debianConfigPath() string {
 	for _, variable := range slices.Backward(a.Environ) {
 		if path, ok := strings.CutPrefix(variable, "RESILVER_DEBIAN_CNF="); ok {
 			return path
@@ -20,8 +20,8 @@ func (a *app) debianConfig() string {
 	return mysql.DebianConfig
 }
 
-// maintenanceGrants prints the SQL that makes the local server accept the login in a debian.cnf.
-func (a *app) maintenanceGrants(path, flavor string) error {
+// printMaintenanceGrants prints the SQL that makes the local server accept the login in a debian.cnf.
+func (a *app) printMaintenanceGrants(path, flavor string) error {
 	login, err := mysql.ReadMaintenanceLogin(path, "")
 	if err != nil {
 		return fmt.Errorf("read the maintenance login: %w", err)
@@ -31,7 +31,7 @@ func (a *app) maintenanceGrants(path, flavor string) error {
 	}
 
 	statements := login.RepairStatements(flavor)
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON([]grantsOutput{{Role: "maintenance", Account: mysql.MaintenanceAccount, Statements: statements}})
 	}
 	text := quote.Comment("Run these on this host's server only, in one session. They do not replicate.")

@@ -9,23 +9,23 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// refusalsText has a line for each guard that does not pass, and one below it for
+// printFailedGuards has a line for each guard that does not pass, and one below it for
 // what ends that, as doctor has them.
-func refusalsText(w io.Writer, guards []model.Guard) {
+func printFailedGuards(w io.Writer, guards []model.Guard) {
 	for _, g := range model.Failing(guards) {
 		reason := g.Reason
 		if g.Verdict == model.Unknown {
 			reason = "unknown: " + reason
 		}
-		say(w, "FAIL  %s: %s\n", g.ID, reason)
+		safeFprintf(w, "FAIL  %s: %s\n", g.ID, reason)
 		// A daemon of an earlier release sends no cure.
 		printFix(w, cmp.Or(g.Hint, policy.GuardHint(g.ID)))
 	}
 }
 
-// guardsText shows guards, those that do not pass first.
-func guardsText(w io.Writer, guards []model.Guard) {
-	refusalsText(w, guards)
+// printGuards shows guards, those that do not pass first.
+func printGuards(w io.Writer, guards []model.Guard) {
+	printFailedGuards(w, guards)
 	rows := [][]string{{"CHECK", "ACTUAL", "REQUIRED", "NOTE"}}
 	for _, g := range guards {
 		if g.Verdict == model.Pass {
@@ -36,13 +36,13 @@ func guardsText(w io.Writer, guards []model.Guard) {
 		return
 	}
 	if len(rows) <= len(guards) {
-		say(w, "\n")
+		safeFprintf(w, "\n")
 	}
-	table(w, rows)
+	printTable(w, rows)
 }
 
-// refusing counts the guards that do not pass, or names the only one.
-func refusing(guards []model.Guard) string {
+// failedGuardsText counts the guards that do not pass, or names the only one.
+func failedGuardsText(guards []model.Guard) string {
 	if f := model.Failing(guards); len(f) == 1 {
 		return "safety check " + f[0].ID + " failed"
 	} else {
@@ -50,8 +50,8 @@ func refusing(guards []model.Guard) string {
 	}
 }
 
-// withCure is a reason with what ends it, for people.
-func withCure(reason, cure string) string {
+// withFix is a reason with what ends it, for people.
+func withFix(reason, cure string) string {
 	if cure == "" {
 		return reason
 	}
@@ -61,6 +61,6 @@ func withCure(reason, cure string) string {
 // printFix prints advice, if there is any, below the problem that it belongs to.
 func printFix(w io.Writer, advice string) {
 	if advice != "" {
-		say(w, "      Fix: %s\n", advice)
+		safeFprintf(w, "      Fix: %s\n", advice)
 	}
 }

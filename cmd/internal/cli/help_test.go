@@ -6,7 +6,7 @@ import (
 )
 
 func TestHelpBeginsWithSwitchoverAndFailover(t *testing.T) {
-	stdout, _, _ := run(t.Context(), "--help")
+	stdout, _, _ := runCLI(t.Context(), "--help")
 	first, _, _ := strings.Cut(stdout, "\n\n")
 
 	for _, term := range []string{"switchover", "automatic failover"} {
@@ -17,10 +17,10 @@ func TestHelpBeginsWithSwitchoverAndFailover(t *testing.T) {
 }
 
 func TestSwitchoverIsAliasOfSwitch(t *testing.T) {
-	socket := serve(t, &daemon{})
-	want, _, _ := run(t.Context(), "switch", "db2", "--socket", socket)
+	socket := serve(t, &fakeDaemon{})
+	want, _, _ := runCLI(t.Context(), "switch", "db2", "--socket", socket)
 
-	got, stderr, code := run(t.Context(), "switchover", "db2", "--socket", socket)
+	got, stderr, code := runCLI(t.Context(), "switchover", "db2", "--socket", socket)
 
 	if code != 0 || got != want {
 		t.Errorf("exit %d, got %q, want %q; stderr: %s", code, got, want, stderr)
@@ -36,7 +36,7 @@ func TestUnknownCommandGetsSuggestion(t *testing.T) {
 		"-o text promote":  "switch",
 		"doctr":            "doctor",
 	} {
-		_, stderr, code := run(t.Context(), strings.Fields(args)...)
+		_, stderr, code := runCLI(t.Context(), strings.Fields(args)...)
 
 		if code != exitUsage || !strings.Contains(stderr, "did you mean `resilver "+want+"`?") {
 			t.Errorf("%s: exit %d: %s", args, code, stderr)

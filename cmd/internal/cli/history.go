@@ -23,44 +23,44 @@ func (a *app) historyCommand() *cobra.Command {
 		Short: "List rebuilds and failovers, newest first, or show one in full",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return show(a, c, "history", func(rs []model.Record) { historyText(a.Stdout, rs) })
+				return fetchAndPrint(a, c, "history", func(rs []model.Record) { printHistory(a.Stdout, rs) })
 			}
-			return a.ask(c, quickAnswer, func(daemon *admin.Client, ctx context.Context) error {
-				return a.oneRecord(ctx, daemon, args[0])
+			return a.withClient(c, requestTimeout, func(daemon *admin.Client, ctx context.Context) error {
+				return a.showHistoryEntry(ctx, daemon, args[0])
 			})
 		},
 	}
 }
 
-// oneRecord shows the only rebuild whose id begins with id.
-func (a *app) oneRecord(ctx context.Context, daemon *admin.Client, id string) error {
+// showHistoryEntry shows the only rebuild whose id begins with id.
+func (a *app) showHistoryEntry(ctx context.Context, daemon *admin.Client, id string) error {
 	raw, err := daemon.Get(ctx, "history")
 	if err != nil {
 		return err
 	}
-	found, err := read[[]withRawJSON[model.Record]](raw)
+	found, err := decodeResponse[[]withRawJSON[model.Record]](raw)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(found, func(r withRawJSON[model.Record]) bool { return r.is.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(found, func(r withRawJSON[model.Record]) bool { return r.value.ID == id }); i >= 0 {
 		found = found[i : i+1]
 	}
-	found = slices.DeleteFunc(found, func(r withRawJSON[model.Record]) bool { return !strings.HasPrefix(r.is.ID, id) })
+	found = slices.DeleteFunc(found, func(r withRawJSON[model.Record]) bool { return !strings.HasPrefix(r.value.ID, id) })
 	switch {
 	case len(found) == 0:
 		return &usageError{fmt.Errorf("the history has no entry %s: `resilver history` lists them", id)}
 	case len(found) > 1:
 		return &usageError{fmt.Errorf("%d entries begin with %s: give more of the id", len(found), id)}
-	case a.json():
+	case a.wantsJSON():
 		return a.printJSON([]json.RawMessage{found[0].raw})
 	}
-	recordText(a.Stdout, found[0].is)
+	printRecord(a.Stdout, found[0].value)
 	return nil
 }
 
-func historyText(w io.Writer, records []model.Record) {
+func printHistory(w io.Writer, records []model.Record) {
 	if len(records) == 0 {
-		say(w, "no rebuilds or failovers yet\n")
+		safeFprintf(w, "no rebuilds or failovers yet\n")
 		return
 	}
 	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "DOWNTIME", "REMARK"}}
@@ -70,15 +70,15 @@ func historyText(w io.Writer, records []model.Record) {
 			cause = "empty"
 		}
 		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), cause, orDash(r.Donor),
-			orDash(r.Method), size.Text(r.Bytes), totalText(r), secondsOrDash(r.OutageSeconds), r.Error})
+			orDash(r.Method), size.Text(r.Bytes), totalDurationText(r), secondsOrDash(r.OutageSeconds), r.Error})
 		if f := r.Failover; f != nil && !f.Lossless {
 			rows[len(rows)-1][len(rows[0])-1] = f.DataLossMessage
 		}
 	}
-	table(w, rows)
+	printTable(w, rows)
 }
 
-func recordText(w io.Writer, r model.Record) {
+func printRecord(w io.Writer, r model.Record) {
 	cause := orDash(r.Cause.Message())
 	if chief := r.Cause.State().MainCondition(); r.Cause.Reason != "" {
 		cause += ": " + chief.Message()
@@ -91,7 +91,7 @@ func recordText(w io.Writer, r model.Record) {
 		{"id", r.ID}, {"node", r.Node}, {"outcome", outcomeText(r)}, {remark, orDash(r.Error)},
 		{"cause", cause}, {"trigger", triggerText(r)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
 		{"method", orDash(r.Method)}, {"token", fmt.Sprint(r.Token)}, {"started", stampText(r.Started)}, {"ended", stampText(r.Ended)},
-		{"total", totalText(r)}, {"downtime", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
+		{"total", totalDurationText(r)}, {"downtime", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
 	}
 	if f := r.Failover; f != nil {
 		rows = append(rows, []string{"failure", f.CauseMessage}, []string{"data", f.DataLossMessage})
@@ -135,18 +135,18 @@ func recordText(w io.Writer, r model.Record) {
 			rows = append(rows, []string{"not compared", o.Table + ": " + o.Reason})
 		}
 	}
-	table(w, rows)
+	printTable(w, rows)
 	if len(r.Steps) > 0 {
 		rows = [][]string{{"STEP", "TOOK"}}
 		for _, s := range r.Steps {
 			rows = append(rows, []string{string(s.Name), secondsText(s.Seconds)})
 		}
-		say(w, "\n")
-		table(w, rows)
+		safeFprintf(w, "\n")
+		printTable(w, rows)
 	}
 	if len(r.Guards) > 0 {
-		say(w, "\n")
-		guardsText(w, r.Guards)
+		safeFprintf(w, "\n")
+		printGuards(w, r.Guards)
 	}
 }
 
@@ -188,7 +188,7 @@ func causeText(c state.Cause) string {
 	return string(c.Class) + "/" + string(c.Reason)
 }
 
-func totalText(r model.Record) string {
+func totalDurationText(r model.Record) string {
 	if r.Started.IsZero() || r.Ended.IsZero() {
 		return "-"
 	}

@@ -20,15 +20,15 @@ import (
 
 // installFlags are the flags of install, some of which `setup --ssh` hands on.
 type installFlags struct {
-	dryRun, restart, bare, noDoctor  bool
-	provision, inspect               bool
-	grantSysAdmin                    bool
-	bundle                           string // its file
-	mode, socket, passwordFile       string
-	failover                         string
-	replicationUser, replicationFile string
-	replaceCA                        string
-	newReplicationPassword           bool
+	dryRun, restart, noSystemd, noDoctor     bool
+	provision, inspect                       bool
+	grantSysAdmin                            bool
+	bundleFile                               string // its file
+	mode, mysqlSocket, rootPasswordFile      string
+	failover                                 string
+	replicationUser, replicationPasswordFile string
+	replaceCA                                string
+	newReplicationPassword                   bool
 }
 
 const grantSysAdminUsage = "give the sidecar CAP_SYS_ADMIN if it needs that to clone MySQL, as on a kernel before Linux 5.19"
@@ -49,10 +49,10 @@ func (a *app) installCommand() *cobra.Command {
 				if err != nil {
 					return &usageError{err}
 				}
-				from, f.bundle = &b, args[0]
+				from, f.bundleFile = &b, args[0]
 			}
 			if f.inspect {
-				return a.inspect(c.Context(), from, f)
+				return a.printInspection(c.Context(), from, f)
 			}
 			return a.install(c.Context(), from, f)
 		},
@@ -61,12 +61,12 @@ func (a *app) installCommand() *cobra.Command {
 	c.Flags().BoolVar(&f.restart, "restart", false, "restart mysqld if a changed option requires it")
 	c.Flags().StringVar(&f.mode, "mode", "", "heal | observe: this node's policy.mode (default: unchanged, or observe on a new installation)")
 	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover (default: as configured; prompts if setup did not set it)")
-	c.Flags().BoolVar(&f.bare, "no-systemd", false, "install everything except the systemd units, for hosts without systemd")
-	c.Flags().StringVar(&f.socket, "mysql-socket", "", "Unix socket of mysqld, if several instances run on this host")
-	c.Flags().StringVar(&f.passwordFile, "root-password-file", "", "file with the password of the MySQL root account (default: prompt if one is needed)")
+	c.Flags().BoolVar(&f.noSystemd, "no-systemd", false, "install everything except the systemd units, for hosts without systemd")
+	c.Flags().StringVar(&f.mysqlSocket, "mysql-socket", "", "Unix socket of mysqld, if several instances run on this host")
+	c.Flags().StringVar(&f.rootPasswordFile, "root-password-file", "", "file with the password of the MySQL root account (default: prompt if one is needed)")
 	c.Flags().BoolVar(&f.provision, "provision", false, "if the server is empty, make it a replica by cloning another node (default: prompt)")
 	c.Flags().StringVar(&f.replicationUser, "replication-user", "", "replication account for this server, if it cannot use that of another replica")
-	c.Flags().StringVar(&f.replicationFile, "replication-password-file", "", "file with the password of the replication account")
+	c.Flags().StringVar(&f.replicationPasswordFile, "replication-password-file", "", "file with the password of the replication account")
 	c.Flags().StringVar(&f.replaceCA, "replace-ca", "", "trust | issue | retire: perform only this `STEP` of replacing a lost CA with that of the bundle")
 	c.Flags().BoolVar(&f.newReplicationPassword, "new-replication-password", false, "also apply the bundle's replication password to mysqld; run it on the primary first")
 	c.Flags().BoolVar(&f.grantSysAdmin, "grant-sys-admin", false, grantSysAdminUsage)
@@ -100,7 +100,7 @@ func checkMode(mode string) error {
 	return &usageError{fmt.Errorf("--mode %s: use %s or %s", mode, config.ModeHeal, config.ModeObserve)}
 }
 
-var errOnlyRoot = errors.New("this command requires root: run it with sudo")
+var errRootRequired = errors.New("this command requires root: run it with sudo")
 
 // installOutput is the JSON of install and uninstall.
 type installOutput struct {
@@ -121,26 +121,26 @@ type planFunc func(plan *install.Plan, server *install.Server, problems error) e
 // withPlan inspects this host, and calls use while no other installation can run.
 func (a *app) withPlan(ctx context.Context, from *bundle.Bundle, f installFlags, use planFunc) error {
 	if os.Geteuid() != 0 {
-		return errOnlyRoot
+		return errRootRequired
 	}
 	o, err := a.installOptions(from, f)
 	if err != nil {
 		return err
 	}
 
-	unlock, err := o.Lock(ctx, func() { say(a.Stderr, "waiting for another `resilver install` on this host\n") })
+	unlock, err := o.Lock(ctx, func() { safeFprintf(a.Stderr, "waiting for another `resilver install` on this host\n") })
 	if err != nil {
 		return err
 	}
 	defer unlock()
 
 	if o.NeedsServer(from) && o.ReplaceCA == "" {
-		if o.Process, err = install.Find(ctx, f.socket); err != nil {
+		if o.Process, err = install.Find(ctx, f.mysqlSocket); err != nil {
 			return err
 		}
 	}
 	if o.Process != nil {
-		if err := connect(ctx, &o, f.passwordFile); err != nil {
+		if err := connectAsRoot(ctx, &o, f.rootPasswordFile); err != nil {
 			return err
 		}
 	}
@@ -159,17 +159,17 @@ func (a *app) installOptions(from *bundle.Bundle, f installFlags) (install.Optio
 		Mode:      f.mode,
 		Failover:  f.failover,
 		Restart:   f.restart,
-		NoSystemd: f.bare,
+		NoSystemd: f.noSystemd,
 		Provision: f.provision,
-		Join:      a.join,
+		Join:      a.provisionReplica,
 		Inspect:   f.inspect,
 
 		ReplaceCA:              install.CAStep(f.replaceCA),
 		GrantSysAdmin:          f.grantSysAdmin,
 		NewReplicationPassword: f.newReplicationPassword,
 	}
-	if !f.dryRun && !f.inspect && !a.json() {
-		o.ConfirmProvision, o.AskFailover = agree(), askFailover()
+	if !f.dryRun && !f.inspect && !a.wantsJSON() {
+		o.ConfirmProvision, o.AskFailover = provisionPrompt(), failoverPrompt()
 	}
 	if from != nil {
 		o.QueryPeers = func(ctx context.Context, cfg *config.Config) install.PeerInfo {
@@ -181,7 +181,7 @@ func (a *app) installOptions(from *bundle.Bundle, f installFlags) (install.Optio
 	if o.Binary, err = os.Executable(); err != nil {
 		return o, fmt.Errorf("locate the resilver binary: %w", err)
 	}
-	o.ReplicateAs, err = replicateAs(f)
+	o.ReplicateAs, err = readReplicationLogin(f)
 	return o, err
 }
 
@@ -223,17 +223,17 @@ func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *inst
 	if server != nil {
 		out.ReplicaCount = server.ReplicaCount()
 	}
-	if !a.json() {
+	if !a.wantsJSON() {
 		a.printf("%s: %s\n\n", plan.Node, out.Server)
 		for _, note := range plan.Notes {
 			a.printf("note: %s\n\n", note)
 		}
 	}
 
-	if err := a.carryOut(ctx, plan, f.dryRun); err != nil {
+	if err := a.applyPlan(ctx, plan, f.dryRun); err != nil {
 		return err
 	}
-	sidecarRuns := !f.dryRun && !f.bare && f.replaceCA == ""
+	sidecarRuns := !f.dryRun && !f.noSystemd && f.replaceCA == ""
 	if sidecarRuns && f.provision && plan.Role == install.RoleNewReplica { // --provision returns only once it replicates
 		if _, err := a.waitForRole(ctx, plan.Config.Admin.Socket, defaultWaitTimeout); err != nil {
 			return err
@@ -241,19 +241,19 @@ func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *inst
 		out.Remaining, plan.Remaining = nil, nil
 	}
 
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(out)
 	}
-	a.afterInstall(plan, f)
+	a.printInstallNextSteps(plan, f)
 	if !sidecarRuns || f.noDoctor || len(plan.Remaining) > 0 { // doctor would only report what remains
 		return nil
 	}
-	return a.afterAll(ctx, plan.Config.Admin.Socket)
+	return a.runDoctorAfterInstall(ctx, plan.Config.Admin.Socket)
 }
 
-// afterAll ends an installation: by what the doctor says, once every node has its
+// runDoctorAfterInstall ends an installation: by what the doctor says, once every node has its
 // sidecar. Before that all of it would only say that others are missing.
-func (a *app) afterAll(ctx context.Context, socket string) error {
+func (a *app) runDoctorAfterInstall(ctx context.Context, socket string) error {
 	daemon, err := admin.Dial(socket)
 	if err == nil {
 		status, err := daemon.Status(ctx)
@@ -263,15 +263,15 @@ func (a *app) afterAll(ctx context.Context, socket string) error {
 		}
 	}
 	a.printf("\n")
-	if err := a.doctor(ctx, "", false); !is[reportedError](err) { // what it finds is to be mended: this is done
+	if err := a.runDoctor(ctx, "", false); !hasErrorType[reportedError](err) { // what it finds is to be mended: this is done
 		return err
 	}
 	return nil
 }
 
-// connect sets o.Server, or o.LoginErr if mysqld refuses the login.
-func connect(ctx context.Context, o *install.Options, passwordFile string) error {
-	given, ask, err := rootPassword(passwordFile)
+// connectAsRoot sets o.Server, or o.LoginErr if mysqld refuses the login.
+func connectAsRoot(ctx context.Context, o *install.Options, passwordFile string) error {
+	given, ask, err := rootPasswordSource(passwordFile)
 	if err != nil {
 		return err
 	}
@@ -286,10 +286,10 @@ func connect(ctx context.Context, o *install.Options, passwordFile string) error
 	return err
 }
 
-// carryOut makes the changes of a plan, or only says them.
-func (a *app) carryOut(ctx context.Context, plan *install.Plan, dryRun bool) error {
+// applyPlan makes the changes of a plan, or only says them.
+func (a *app) applyPlan(ctx context.Context, plan *install.Plan, dryRun bool) error {
 	say := func(what string) {
-		if !a.json() {
+		if !a.wantsJSON() {
 			a.printf("  %s\n", what)
 		}
 	}
@@ -302,8 +302,8 @@ func (a *app) carryOut(ctx context.Context, plan *install.Plan, dryRun bool) err
 	return nil
 }
 
-// afterInstall says what is left to do.
-func (a *app) afterInstall(plan *install.Plan, f installFlags) {
+// printInstallNextSteps says what is left to do.
+func (a *app) printInstallNextSteps(plan *install.Plan, f installFlags) {
 	switch {
 	case f.dryRun:
 		a.printf("\nnothing was changed\n")
@@ -319,17 +319,17 @@ func (a *app) afterInstall(plan *install.Plan, f installFlags) {
 	}
 	if len(plan.Remaining) > 0 && !f.dryRun {
 		a.printf("\n")
-		sayLines(a.Stdout, "", plan.Remaining)
+		printLines(a.Stdout, "", plan.Remaining)
 		a.printf("Run `sudo resilver wait` on %s to wait for that.\n", plan.Node)
 	}
 	moreSteps := f.replaceCA != "" && install.CAStep(f.replaceCA) != install.CARetire
-	if f.bundle != "" && !f.dryRun && !moreSteps {
-		a.printf("\nthe bundle contains this node's keys and is no longer needed; delete it: rm %s\n", quote.Shell(f.bundle))
+	if f.bundleFile != "" && !f.dryRun && !moreSteps {
+		a.printf("\nthe bundle contains this node's keys and is no longer needed; delete it: rm %s\n", quote.Shell(f.bundleFile))
 	}
 	switch {
-	case f.bare && plan.Role == install.RoleArbiter:
+	case f.noSystemd && plan.Role == install.RoleArbiter:
 		a.printf("\nstart the sidecar with `resilver run`\n")
-	case f.bare:
+	case f.noSystemd:
 		a.printf("\nstart mysqld with `resilver supervise -- mysqld …` and the sidecar with `resilver run`: see docs/service.md\n")
 	}
 }

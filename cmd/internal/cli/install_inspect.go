@@ -29,8 +29,8 @@ type inspection struct {
 	failed bool // setup could not run the inspection
 }
 
-// inspect prints what an installation would do, and every reason why it would fail. It changes nothing.
-func (a *app) inspect(ctx context.Context, from *bundle.Bundle, f installFlags) error {
+// printInspection prints what an installation would do, and every reason why it would fail. It changes nothing.
+func (a *app) printInspection(ctx context.Context, from *bundle.Bundle, f installFlags) error {
 	if from == nil {
 		return &usageError{errors.New("--inspect requires a bundle")}
 	}
@@ -62,7 +62,7 @@ func (a *app) inspect(ctx context.Context, from *bundle.Bundle, f installFlags) 
 		return problems
 	})
 	if err != nil {
-		found.Problems = parts(err)
+		found.Problems = errorLines(err)
 	}
 
 	found.Installed = host.Installed()

@@ -16,7 +16,7 @@ import (
 
 // With -o json stdout is one JSON value, whatever goes wrong; the line for
 // people is on stderr besides.
-func TestEveryAnswerIsJSON(t *testing.T) {
+func TestJSONOutputIsAlwaysOneValue(t *testing.T) {
 	dir := t.TempDir()
 	put := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -25,8 +25,8 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		}
 		return path
 	}
-	fine := put("fine.yaml", loopback+"state_dir: "+dir+"/fine\n")
-	torn := put("torn.yaml", loopback+"state_dir: "+dir+"/torn\n")
+	fine := put("fine.yaml", loopbackConfig+"state_dir: "+dir+"/fine\n")
+	torn := put("torn.yaml", loopbackConfig+"state_dir: "+dir+"/torn\n")
 	put("torn/journal.json", "not a journal")
 	wrong := put("wrong.yaml", "cluster: {name: a, join: []}\nfoo: 1\n")
 	blind := put("blind.yaml", "state_dir: "+dir+"/fine\na: [\n")
@@ -92,10 +92,10 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		{args: "reboot", code: 2, says: `{"code":"usage","error":"unknown command`},
 		{args: "status --loud", code: 2, says: `{"code":"usage","error":"unknown flag`},
 	} {
-		d := &daemon{err: test.err, history: []model.Record{healed()}, statuses: []admin.Status{status("", 0)}}
+		d := &fakeDaemon{err: test.err, history: []model.Record{healedRecord()}, statuses: []admin.Status{statusAtStep("", 0)}}
 		args := append(strings.Fields(test.args), "--socket", serve(t, d), "-o", "json")
-		stdout, stderr, code := run(t.Context(), args...)
-		if got := onlyJSON(t, stdout); code != test.code || !strings.Contains(got, test.says) {
+		stdout, stderr, code := runCLI(t.Context(), args...)
+		if got := requireSingleJSONValue(t, stdout); code != test.code || !strings.Contains(got, test.says) {
 			t.Errorf("%s: exit %d, want %d with %s in\n%s%s", test.args, code, test.code, test.says, stdout, stderr)
 		}
 		if code != 0 && !strings.HasPrefix(stderr, "resilver: ") && !strings.HasPrefix(test.args, "check-config") {
@@ -103,15 +103,15 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 		}
 	}
 	for _, args := range []string{"status", "status --watch", "plan", "history", "history r1", "events", "events --follow", "lease", "rebuild --follow", "cancel", "pause --reason x", "resume", "ack"} {
-		stdout, _, code := run(t.Context(), append(strings.Fields(args), "--socket", dir+"/none", "-o", "json")...)
-		if got := onlyJSON(t, stdout); code != 4 || !strings.Contains(got, `{"code":"unreachable","error":"the sidecar cannot be reached`) {
+		stdout, _, code := runCLI(t.Context(), append(strings.Fields(args), "--socket", dir+"/none", "-o", "json")...)
+		if got := requireSingleJSONValue(t, stdout); code != 4 || !strings.Contains(got, `{"code":"unreachable","error":"the sidecar cannot be reached`) {
 			t.Errorf("%s of nobody: exit %d\n%s", args, code, stdout)
 		}
 	}
 }
 
-// onlyJSON is the one JSON value that a text must be, without spaces.
-func onlyJSON(t *testing.T, text string) string {
+// requireSingleJSONValue is the one JSON value that a text must be, without spaces.
+func requireSingleJSONValue(t *testing.T, text string) string {
 	t.Helper()
 	in := json.NewDecoder(strings.NewReader(text))
 	var value json.RawMessage

@@ -17,12 +17,12 @@ func (a *app) leaseCommand() *cobra.Command {
 		Use: "lease", GroupID: "look", Args: cobra.NoArgs,
 		Short: "Show the rebuild lease and the Raft state, as this node sees them",
 		RunE: func(c *cobra.Command, _ []string) error {
-			return show(a, c, "lease", func(l admin.Lease) { leaseText(a.Stdout, l) })
+			return fetchAndPrint(a, c, "lease", func(l admin.Lease) { printLease(a.Stdout, l) })
 		},
 	}
 }
 
-func leaseText(w io.Writer, l admin.Lease) {
+func printLease(w io.Writer, l admin.Lease) {
 	quorum := "yes"
 	if !l.Quorum {
 		quorum = "no: no node can rebuild"
@@ -35,28 +35,28 @@ func leaseText(w io.Writer, l admin.Lease) {
 		rows = append(rows, []string{"holder", h.Holder}, []string{"donor", orDash(h.Donor)}, []string{"token", fmt.Sprint(h.Token)},
 			[]string{"phase", string(h.Phase)}, []string{"rebuild", h.ID}, []string{"since", stampText(h.Since)})
 	} else if !l.LeaseUnknownSince.IsZero() {
-		rows = append(rows, []string{"holder", leaseUnknown(l.LeaseUnknownSince)})
+		rows = append(rows, []string{"holder", unknownLeaseText(l.LeaseUnknownSince)})
 	} else {
 		rows = append(rows, []string{"holder", "-"})
 	}
 	if l.RepairLease != nil {
-		rows = append(rows, []string{"repair lease", repairLeaseLine(l.RepairLease)})
+		rows = append(rows, []string{"repair lease", repairLeaseText(l.RepairLease)})
 	}
-	table(w, rows)
+	printTable(w, rows)
 	for _, p := range l.Pauses {
-		say(w, "%s\n", pauseText(p))
+		safeFprintf(w, "%s\n", pauseText(p))
 	}
 	if l.Breaker.Open {
-		say(w, "breaker: OPEN since %s: %s\n", stampText(l.Breaker.Since), l.Breaker.Reason)
+		safeFprintf(w, "breaker: OPEN since %s: %s\n", stampText(l.Breaker.Since), l.Breaker.Reason)
 	}
 }
 
-// leaseLine is who has the lease, and for what; empty where no leader says it.
-func leaseLine(s admin.Status) string {
+// rebuildLeaseText is who has the lease, and for what; empty where no leader says it.
+func rebuildLeaseText(s admin.Status) string {
 	l := s.Lease
 	switch {
 	case l == nil && !s.LeaseUnknownSince.IsZero():
-		return leaseUnknown(s.LeaseUnknownSince)
+		return unknownLeaseText(s.LeaseUnknownSince)
 	case l == nil && s.Leader != "":
 		return "free"
 	case l == nil:
@@ -86,12 +86,12 @@ func leaseLine(s admin.Status) string {
 	return fmt.Sprintf("%s %s, token %d%s", l.Holder, what, l.Token, heard)
 }
 
-func repairLeaseLine(l *model.LeaseInfo) string {
+func repairLeaseText(l *model.LeaseInfo) string {
 	return fmt.Sprintf("%s repairs rows, token %d", l.Holder, l.Token)
 }
 
-// leaseUnknown stands for a lease that must have expired, where nothing is known of
+// unknownLeaseText stands for a lease that must have expired, where nothing is known of
 // what came after it.
-func leaseUnknown(since state.Stamp) string {
+func unknownLeaseText(since state.Stamp) string {
 	return "unknown since " + since.String() + ", when the last known lease expired"
 }

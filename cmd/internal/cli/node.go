@@ -28,7 +28,7 @@ func (a *app) nodeListCommand() *cobra.Command {
 		Use: "list", Args: cobra.NoArgs,
 		Short: "List every sidecar with its release and certificate expiry",
 		RunE: func(c *cobra.Command, _ []string) error {
-			return told(a, c, (*admin.Client).Nodes, nodesText)
+			return callAndPrint(a, c, (*admin.Client).Nodes, nodesText)
 		},
 	}
 }
@@ -43,14 +43,14 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			req.Node, req.Others = args[0], args[1:]
 			done := ""
-			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
+			return a.requestChange(c, &done, func(daemon *admin.Client, ctx context.Context) error {
 				status, err := daemon.Status(ctx)
 				if err == nil {
 					err = daemon.RemoveNode(ctx, req)
 				}
 				if err == nil {
-					done = removedText(dir, status.Cluster, args)
-					if _, no := daemon.Secrets(ctx); no == nil || failureOf(no).Code != admin.CodeUsage { // in containers
+					done = removeFromBundlesAndDescribe(dir, status.Cluster, args)
+					if _, no := daemon.Secrets(ctx); no == nil || toAdminError(no).Code != admin.CodeUsage { // in containers
 						done = removedContainersText(status, args)
 					}
 				}
@@ -64,15 +64,15 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 	return c
 }
 
-// removedText also takes the nodes off the authority's list, where that is at hand.
-func removedText(dir, cluster string, nodes []string) string {
+// removeFromBundlesAndDescribe also takes the nodes off the authority's list, where that is at hand.
+func removeFromBundlesAndDescribe(dir, cluster string, nodes []string) string {
 	text := nodes[0] + " is removed, and its certificate is revoked; "
 	if len(nodes) > 1 {
 		text = strings.Join(nodes, ", ") + " are removed, and their certificates are revoked; "
 	}
 	said, cures := "", []string{}
 	for _, node := range nodes {
-		left, err := bundlesWithout(dir, cluster, node)
+		left, err := removeFromBundles(dir, cluster, node)
 		if err != nil {
 			cures = append(cures, fmt.Sprintf("`resilver setup --cluster %s --remove %s`", cluster, node))
 			if dir != "" && said == "" {
@@ -95,7 +95,7 @@ func (a *app) nodeKeyCommand() *cobra.Command {
 		Short: "Print the path of the current gossip key, or rotate the key",
 		Long:  nodeKeyHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return told(a, c, func(daemon *admin.Client, ctx context.Context) (admin.KeyResponse, error) {
+			return callAndPrint(a, c, func(daemon *admin.Client, ctx context.Context) (admin.KeyResponse, error) {
 				return daemon.GossipKey(ctx, req)
 			},
 				func(k admin.KeyResponse) string { return k.File })
@@ -127,7 +127,7 @@ func nodesText(n admin.Nodes) string {
 		rows = append(rows, []string{m.Name, orDash(m.Address), is, vote, orDash(m.Release), stampText(m.CertificateExpiry)})
 	}
 	var b strings.Builder
-	table(&b, rows)
+	printTable(&b, rows)
 	for _, r := range n.Removed {
 		back := ""
 		if slices.ContainsFunc(n.Nodes, func(m admin.Member) bool { return m.Name == r.Node }) {
@@ -140,26 +140,26 @@ func nodesText(n admin.Nodes) string {
 	return strings.TrimSpace(b.String())
 }
 
-// setupWithout is setup --remove.
-func (a *app) setupWithout(f setupFlags, args []string) error {
+// setupRemove is setup --remove.
+func (a *app) setupRemove(f setupFlags, args []string) error {
 	if f.add || f.renew || f.ssh || f.primary != "" || len(args)+len(f.arbiters) > 0 {
 		return &usageError{errors.New("--remove takes one node and cannot be combined with --add, --renew, --ssh or other nodes")}
 	}
-	said, err := bundlesWithout(f.dir, f.cluster, f.remove)
+	said, err := removeFromBundles(f.dir, f.cluster, f.remove)
 	if err != nil {
-		return absent(err, "specify the CA directory with --dir")
+		return hintIfNotExist(err, "specify the CA directory with --dir")
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(struct{}{})
 	}
 	a.printf("%s\n", said)
 	return nil
 }
 
-// bundlesWithout takes the node off the authority's list.
-func bundlesWithout(dir, cluster, node string) (string, error) {
+// removeFromBundles takes the node off the authority's list.
+func removeFromBundles(dir, cluster, node string) (string, error) {
 	if dir == "" {
-		dir = cluster + authoritySuffix
+		dir = cluster + caDirSuffix
 	}
 	made, err := bundle.Open(dir)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 // readPasswordFile reads a password file that a flag names, and warns of characters that are probably not meant.
 func readPasswordFile(warnings io.Writer, path string) (secret.Secret, error) {
 	if stray := secret.StrayCharacters(path); stray != "" {
-		say(warnings, "warning: %s. Fix: %s\n", stray, secret.StrayFix)
+		safeFprintf(warnings, "warning: %s. Fix: %s\n", stray, secret.StrayFix)
 	}
 	return secret.FromFile(path)
 }

@@ -20,7 +20,7 @@ func TestCommandsWarnOfStrayCharactersInPasswordFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, args := range [][]string{{"grants", "--flavor", "mariadb", "--password-file", password}, {"check-config", configuration}} {
-			stdout, stderr, code := run(t.Context(), args...)
+			stdout, stderr, code := runCLI(t.Context(), args...)
 			if output := stdout + stderr; code != 0 || strings.Contains(output, "part of the password") != warns || strings.Contains(output, "s3cret") {
 				t.Errorf("%s with %q: exit %d\n%s", args[0], content, code, output)
 			}

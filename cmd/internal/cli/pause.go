@@ -29,12 +29,12 @@ func (a *app) pauseCommand() *cobra.Command {
 				return &usageError{fmt.Errorf("--for %v is negative", length)}
 			}
 			req.ForSeconds = length.Seconds()
-			what, until := cmp.Or(req.Node, "every node")+" is", resumeOf(req.Node)
+			what, until := cmp.Or(req.Node, "every node")+" is", resumeCommandText(req.Node)
 			if length > 0 {
 				until = stampText(state.StampOf(time.Now().Add(length))) + ", or " + until
 			}
 			done := what + " paused, until " + until
-			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
+			return a.requestChange(c, &done, func(daemon *admin.Client, ctx context.Context) error {
 				before, _ := daemon.Status(ctx) // for the words alone: another may last longer
 				for _, p := range before.Pauses {
 					if p.Node == "" || p.Node == req.Node {
@@ -49,14 +49,14 @@ func (a *app) pauseCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to show to other operators (required)")
-	durationFlag(c, &length, "for", 0, "duration, such as 2h or 7d (default: until resume)")
+	addDurationFlag(c, &length, "for", 0, "duration, such as 2h or 7d (default: until resume)")
 	c.Flags().StringVar(&req.Node, "node", "", "pause only this node; it can still be a donor unless it has node.donor: false")
 	_ = c.MarkFlagRequired("reason")
 	return c
 }
 
-// resumeOf is the command that ends the pause of a node, or of the cluster.
-func resumeOf(node string) string {
+// resumeCommandText is the command that ends the pause of a node, or of the cluster.
+func resumeCommandText(node string) string {
 	if node == "" {
 		return "`resilver resume`"
 	}
@@ -73,7 +73,7 @@ func (a *app) resumeCommand() *cobra.Command {
 			if req.Node != "" {
 				done = req.Node + " has no pause of its own"
 			}
-			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
+			return a.requestChange(c, &done, func(daemon *admin.Client, ctx context.Context) error {
 				before, _ := daemon.Status(ctx) // for the words alone
 				for _, p := range before.Pauses {
 					if p.Node == req.Node {
@@ -105,9 +105,9 @@ circuit breaker as it is.
 Run either on any node.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if dataLoss {
-				return told(a, c, (*admin.Client).AckDataLoss, ackDataLossText)
+				return callAndPrint(a, c, (*admin.Client).AckDataLoss, ackDataLossText)
 			}
-			return told(a, c, (*admin.Client).Ack, ackText)
+			return callAndPrint(a, c, (*admin.Client).Ack, ackText)
 		},
 	}
 	c.Flags().BoolVar(&dataLoss, "data-loss", false, "acknowledge the data loss that status reports, instead of closing the circuit breaker")

@@ -26,11 +26,11 @@ func (a *app) planCommand() *cobra.Command {
 					route += "?" + asked
 				}
 			}
-			return show(a, c, route, func(p admin.Plan) {
+			return fetchAndPrint(a, c, route, func(p admin.Plan) {
 				if wipe {
 					p.Warnings = append(p.Warnings, "the existing data is deleted first: the replica is down for the whole clone, and no rollback is possible")
 				}
-				planText(a.Stdout, p, all)
+				printPlan(a.Stdout, p, all)
 			})
 		},
 	}
@@ -43,36 +43,36 @@ func (a *app) planCommand() *cobra.Command {
 	return c
 }
 
-// planText shows a plan; where there is nothing to do, its guards and donors
+// printPlan shows a plan; where there is nothing to do, its guards and donors
 // only if all is asked for.
-func planText(w io.Writer, p admin.Plan, all bool) {
+func printPlan(w io.Writer, p admin.Plan, all bool) {
 	d := p.Diagnosis
-	say(w, "node %s is %s", p.Node, orDash(state.Cause{Class: d.Class, Reason: d.Reason}.Message()))
+	safeFprintf(w, "node %s is %s", p.Node, orDash(state.Cause{Class: d.Class, Reason: d.Reason}.Message()))
 	if !d.Since.IsZero() {
-		say(w, " since %s", d.Since)
+		safeFprintf(w, " since %s", d.Since)
 	}
 	if d.Detail != "" {
-		say(w, ": %s", d.Detail)
+		safeFprintf(w, ": %s", d.Detail)
 	}
-	say(w, "\n%s\n", verdictText(p))
+	safeFprintf(w, "\n%s\n", plannedActionText(p))
 	if d.Hint != "" {
-		say(w, "Fix: %s\n", d.Hint)
+		safeFprintf(w, "Fix: %s\n", d.Hint)
 	}
 	for _, warning := range p.Warnings {
-		say(w, "warning: %s\n", warning)
+		safeFprintf(w, "warning: %s\n", warning)
 	}
 	if p.Remedy == "" && !all {
-		if g := obstacle(p.Guards); g != nil {
-			say(w, "if replication broke, a safety check would block the rebuild: %s: %s (--all shows every check)\n", g.ID, g.Reason)
+		if g := firstBlockingGuard(p.Guards); g != nil {
+			safeFprintf(w, "if replication broke, a safety check would block the rebuild: %s: %s (--all shows every check)\n", g.ID, g.Reason)
 		}
 		return
 	}
 	if len(p.Guards) > 0 {
-		say(w, "\n")
-		guardsText(w, p.Guards)
+		safeFprintf(w, "\n")
+		printGuards(w, p.Guards)
 	}
 	if len(p.Donors) > 0 {
-		say(w, "\n")
+		safeFprintf(w, "\n")
 		rows := [][]string{{"DONOR", "ELIGIBLE", "SCORE", "REASON"}}
 		for _, d := range p.Donors {
 			fit := "no"
@@ -81,13 +81,13 @@ func planText(w io.Writer, p admin.Plan, all bool) {
 			}
 			rows = append(rows, []string{d.Name, fit, fmt.Sprintf("%.2f", d.Score), strings.Join(d.Reasons, "; ")})
 		}
-		table(w, rows)
+		printTable(w, rows)
 	}
 }
 
-// obstacle is the first guard that would refuse even a broken node, nil for
+// firstBlockingGuard is the first guard that would refuse even a broken node, nil for
 // none.
-func obstacle(guards []model.Guard) *model.Guard {
+func firstBlockingGuard(guards []model.Guard) *model.Guard {
 	for _, g := range model.Failing(guards) {
 		if g.ID != "fixable-by-rebuild" && g.ID != "broken-long-enough" {
 			return &g
@@ -96,7 +96,7 @@ func obstacle(guards []model.Guard) *model.Guard {
 	return nil
 }
 
-func verdictText(p admin.Plan) string {
+func plannedActionText(p admin.Plan) string {
 	if p.Remedy == "" {
 		return "nothing to do"
 	}
@@ -130,7 +130,7 @@ func verdictText(p admin.Plan) string {
 		}
 	}
 	if !p.WouldAct && p.Remedy != state.RemedyWait {
-		text += ", but not now: " + refusing(p.Guards)
+		text += ", but not now: " + failedGuardsText(p.Guards)
 	}
 	return text
 }

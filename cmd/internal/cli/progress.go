@@ -15,20 +15,20 @@ const barWidth = 28
 func progressText(p state.Progress) string {
 	text := fmt.Sprintf("%-10s", p.Step)
 	if p.Step == state.StepStage && (p.Bytes > 0 || p.BytesTotal > 0) {
-		text += " " + copyText(p)
+		text += " " + copyProgressText(p)
 	}
 	if p.Activity != "" {
 		text += " " + p.Activity
 	}
 	if p.WaitingFor != "" {
-		text += " waiting: " + withCure(p.WaitingFor, p.Hint)
+		text += " waiting: " + withFix(p.WaitingFor, p.Hint)
 	}
 	return strings.TrimRight(text, " ")
 }
 
-// copyText is a bar, bytes of total, rate and time left. Of a copy that waits it is
+// copyProgressText is a bar, bytes of total, rate and time left. Of a copy that waits it is
 // the bar alone, so that a narrow terminal has room for what it waits for.
-func copyText(p state.Progress) string {
+func copyProgressText(p state.Progress) string {
 	var b strings.Builder
 	if p.BytesTotal > 0 {
 		share := min(1, max(0, float64(p.Bytes)/float64(p.BytesTotal)))

@@ -18,9 +18,9 @@ import (
 
 // The pace of following, and how long silence and ignorance are borne.
 const (
-	followPace  = 500 * time.Millisecond
-	plainPace   = 5 * time.Second // of lines within a step, where there is no terminal
-	followBears = 2 * time.Minute
+	followPollInterval    = 500 * time.Millisecond
+	plainProgressInterval = 5 * time.Second // of lines within a step, where there is no terminal
+	followGiveUpAfter     = 2 * time.Minute
 )
 
 // statusClient is the part of admin.Client that following needs.
@@ -32,23 +32,23 @@ type statusClient interface {
 // progressWatcher shows one rebuild until it ends: on a terminal in place, else one
 // line for each step and every few seconds.
 type progressWatcher struct {
-	ask   statusClient
-	out   io.Writer
-	width int    // of the terminal, 0: none
-	id    string // changes if the clone is interrupted and starts again
-	first string // the id that the operator was given
-	token uint64 // of its lease: what history says under an earlier one is past
+	client  statusClient
+	out     io.Writer
+	width   int    // of the terminal, 0: none
+	id      string // changes if the clone is interrupted and starts again
+	firstID string // the id that the operator was given
+	token   uint64 // of its lease: what history says under an earlier one is past
 
-	step    state.Step
-	stepped time.Time
-	printed time.Time
-	said    string // the last line, where there is no terminal
-	dirty   bool   // an unfinished line is on the terminal
+	step           state.Step
+	stepStartedAt  time.Time
+	printedAt      time.Time
+	lastLine       string // the last line, where there is no terminal
+	lineUnfinished bool   // an unfinished line is on the terminal
 }
 
-// followed shows a rebuild on out, and returns its record.
-func followed(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildResponse) (model.Record, error) {
-	f := progressWatcher{ask: daemon, out: out, width: terminalWidth(out), id: begun.ID, first: begun.ID, token: begun.Token}
+// followRebuild shows a rebuild on out, and returns its record.
+func followRebuild(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildResponse) (model.Record, error) {
+	f := progressWatcher{client: daemon, out: out, width: terminalWidth(out), id: begun.ID, firstID: begun.ID, token: begun.Token}
 	return f.run(ctx)
 }
 
@@ -57,61 +57,61 @@ func followed(ctx context.Context, daemon *admin.Client, out io.Writer, begun ad
 func (f *progressWatcher) run(ctx context.Context) (model.Record, error) {
 	known := time.Now() // when something was last known of the rebuild
 	for {
-		record, seen, err := f.look(ctx)
+		record, seen, err := f.poll(ctx)
 		now := time.Now()
 		switch {
 		case ctx.Err() != nil:
 			f.endLine()
 			return record, fmt.Errorf("stopped showing progress; rebuild %s continues, see `resilver status --watch`", f.id)
-		case goesOn(record):
-			if f.endStep(now); quote.Changed(&f.said, record.Error) {
-				say(f.out, "%s\n", record.Error)
+		case resumesAutomatically(record):
+			if f.endStep(now); quote.Changed(&f.lastLine, record.Error) {
+				safeFprintf(f.out, "%s\n", record.Error)
 			}
 			f.step, known = "", now
 		case record.Outcome != "":
-			f.finished(record)
+			f.printOutcome(record)
 			return record, nil
 		case seen:
 			known = now
-		case now.Sub(known) > followBears:
+		case now.Sub(known) > followGiveUpAfter:
 			f.endLine()
 			if err == nil {
 				err = fmt.Errorf("rebuild %s is neither in progress nor in the history; run `resilver history` on another node", f.id)
 			}
 			return record, err
 		}
-		_ = retry.Wait(ctx, followPace)
+		_ = retry.Wait(ctx, followPollInterval)
 	}
 }
 
-// goesOn says that its copy waits for nothing that somebody has to mend.
-func goesOn(r model.Record) bool {
+// resumesAutomatically says that its copy waits for nothing that somebody has to mend.
+func resumesAutomatically(r model.Record) bool {
 	return r.CopyPending && !slices.ContainsFunc(model.Failing(r.Guards), func(g model.Guard) bool { return !policy.WorthWaiting(g) })
 }
 
-// look asks once: the record where it has ended, or whether it is under way.
-func (f *progressWatcher) look(ctx context.Context) (record model.Record, seen bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, quickAnswer)
+// poll asks once: the record where it has ended, or whether it is under way.
+func (f *progressWatcher) poll(ctx context.Context) (record model.Record, seen bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	status, err := f.ask.Status(ctx)
+	status, err := f.client.Status(ctx)
 	if err != nil {
-		return record, false, explained(err)
+		return record, false, withResumeNote(err)
 	}
 	if f.followRetry(status) {
 		return record, true, nil
 	}
 	i := slices.IndexFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Rebuild != nil && n.Rebuild.ID == f.id })
 	if i >= 0 {
-		f.show(*status.Nodes[i].Rebuild)
+		f.printProgress(*status.Nodes[i].Rebuild)
 	}
 	// A node that is cut off does not know whether a rebuild has ended.
 	seen = i >= 0 || status.Lease != nil && status.Lease.ID == f.id || !status.LeaseUnknownSince.IsZero()
 	if i >= 0 && seen {
 		return record, seen, nil
 	}
-	records, err := f.ask.History(ctx)
+	records, err := f.client.History(ctx)
 	if err != nil {
-		return record, seen, explained(err)
+		return record, seen, withResumeNote(err)
 	}
 	if i := slices.IndexFunc(records, func(r model.Record) bool { return r.ID == f.id && (r.Token >= f.token || !r.CopyPending) }); i >= 0 {
 		return records[i], true, nil
@@ -122,7 +122,7 @@ func (f *progressWatcher) look(ctx context.Context) (record model.Record, seen b
 // followRetry moves on to the next attempt if the clone was interrupted. It reports whether that has yet to start.
 func (f *progressWatcher) followRetry(status admin.Status) (waiting bool) {
 	again := status.Retry
-	if again == nil || again.FirstID != f.first {
+	if again == nil || again.FirstID != f.firstID {
 		return false
 	}
 
@@ -136,8 +136,8 @@ func (f *progressWatcher) followRetry(status admin.Status) (waiting bool) {
 
 	f.endStep(time.Now())
 	f.id, f.step = again.LatestID, ""
-	if quote.Changed(&f.said, text) {
-		say(f.out, "%s\n", text)
+	if quote.Changed(&f.lastLine, text) {
+		safeFprintf(f.out, "%s\n", text)
 	}
 	return again.WaitingFor != ""
 }
@@ -148,19 +148,19 @@ func retryText(node string, r model.Retry) string {
 		r.LatestID, node, r.WaitingFor)
 }
 
-// explained is the error as it is reported in the end, with what still goes on.
-func explained(err error) error {
-	if failureOf(err).Code == codeUnreachable {
+// withResumeNote is the error as it is reported in the end, with what still goes on.
+func withResumeNote(err error) error {
+	if toAdminError(err).Code == codeUnreachable {
 		return fmt.Errorf("%w; the rebuild resumes when the sidecar is started again", err)
 	}
 	return err
 }
 
-func (f *progressWatcher) show(p state.Progress) {
+func (f *progressWatcher) printProgress(p state.Progress) {
 	now := time.Now()
 	if p.Step != f.step {
 		f.endStep(now)
-		f.step, f.stepped, f.printed = p.Step, now, time.Time{}
+		f.step, f.stepStartedAt, f.printedAt = p.Step, now, time.Time{}
 	}
 	switch {
 	case f.width > 0:
@@ -168,33 +168,33 @@ func (f *progressWatcher) show(p state.Progress) {
 		if len(line) >= f.width {
 			line = line[:f.width-1]
 		}
-		redraw(f.out, line)
-		f.dirty = true
-	case now.Sub(f.printed) >= plainPace:
-		if text := progressText(p); quote.Changed(&f.said, text) {
-			say(f.out, "%s\n", text)
+		redrawLine(f.out, line)
+		f.lineUnfinished = true
+	case now.Sub(f.printedAt) >= plainProgressInterval:
+		if text := progressText(p); quote.Changed(&f.lastLine, text) {
+			safeFprintf(f.out, "%s\n", text)
 		}
-		f.printed = now
+		f.printedAt = now
 	}
 }
 
 // endStep turns the line of a step on the terminal into how long it took.
 func (f *progressWatcher) endStep(now time.Time) {
 	if f.width > 0 && f.step != "" {
-		redraw(f.out, fmt.Sprintf("%-10s %s", f.step, secondsText(now.Sub(f.stepped).Seconds())))
-		say(f.out, "\n")
-		f.dirty = false
+		redrawLine(f.out, fmt.Sprintf("%-10s %s", f.step, secondsText(now.Sub(f.stepStartedAt).Seconds())))
+		safeFprintf(f.out, "\n")
+		f.lineUnfinished = false
 	}
 }
 
 func (f *progressWatcher) endLine() {
-	if f.dirty {
-		say(f.out, "\n")
-		f.dirty = false
+	if f.lineUnfinished {
+		safeFprintf(f.out, "\n")
+		f.lineUnfinished = false
 	}
 }
 
-func (f *progressWatcher) finished(r model.Record) {
+func (f *progressWatcher) printOutcome(r model.Record) {
 	f.endStep(time.Now())
 	end := "downtime " + secondsOrDash(r.OutageSeconds)
 	switch {
@@ -204,12 +204,12 @@ func (f *progressWatcher) finished(r model.Record) {
 		end = "the live server was not changed"
 	}
 	if r.IsRollback() {
-		say(f.out, "%s in %s, %s: %s\n", r.Outcome, totalText(r), end, r.Error)
+		safeFprintf(f.out, "%s in %s, %s: %s\n", r.Outcome, totalDurationText(r), end, r.Error)
 		return
 	}
 	what := size.Text(r.Bytes) + " from " + orDash(r.Donor)
 	if r.CopiesNothing() {
 		what = "without a clone"
 	}
-	say(f.out, "%s: %s in %s, %s\n", outcomeText(r), what, totalText(r), end)
+	safeFprintf(f.out, "%s: %s in %s, %s\n", outcomeText(r), what, totalDurationText(r), end)
 }

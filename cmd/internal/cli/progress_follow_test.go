@@ -15,47 +15,49 @@ import (
 	"resilver/watchdog/state"
 )
 
-// script answers a follower, one entry for each look.
-type script struct {
-	looks []look
-	n     int
+// scriptedClient answers a follower, one entry for each look.
+type scriptedClient struct {
+	responses []pollResponse
+	polls     int
 }
 
-type look struct {
+type pollResponse struct {
 	status  admin.Status
 	err     error
 	history []model.Record
 }
 
-func (s *script) now() look { return s.looks[min(s.n, len(s.looks))-1] }
+func (s *scriptedClient) current() pollResponse { return s.responses[min(s.polls, len(s.responses))-1] }
 
-func (s *script) Status(context.Context) (admin.Status, error) {
-	s.n++
-	return s.now().status, s.now().err
+func (s *scriptedClient) Status(context.Context) (admin.Status, error) {
+	s.polls++
+	return s.current().status, s.current().err
 }
-func (s *script) History(context.Context) ([]model.Record, error) { return s.now().history, nil }
+func (s *scriptedClient) History(context.Context) ([]model.Record, error) {
+	return s.current().history, nil
+}
 
-var away = &admin.UnreachableError{Socket: "/s", Err: fs.ErrNotExist}
+var errUnreachable = &admin.UnreachableError{Socket: "/s", Err: fs.ErrNotExist}
 
-func aRebuild() []look {
-	running := healed()
+func successfulRebuildResponses() []pollResponse {
+	running := healedRecord()
 	running.Outcome, running.Ended = "", state.Stamp{}
-	return []look{
-		{status: status(state.StepPreflight, 0)},
-		{status: status(state.StepStage, 0)},
-		{status: status(state.StepStage, 1<<20)},
-		{err: away}, {err: away}, // the sidecar is restarted
-		{status: status(state.StepStage, 4<<20)},
-		{status: status(state.StepSwap, 5<<20)},
-		{status: status("", 0), history: []model.Record{running}},
-		{status: status("", 0), history: []model.Record{{ID: "r9", Outcome: model.Failed}, healed()}},
+	return []pollResponse{
+		{status: statusAtStep(state.StepPreflight, 0)},
+		{status: statusAtStep(state.StepStage, 0)},
+		{status: statusAtStep(state.StepStage, 1<<20)},
+		{err: errUnreachable}, {err: errUnreachable}, // the sidecar is restarted
+		{status: statusAtStep(state.StepStage, 4<<20)},
+		{status: statusAtStep(state.StepSwap, 5<<20)},
+		{status: statusAtStep("", 0), history: []model.Record{running}},
+		{status: statusAtStep("", 0), history: []model.Record{{ID: "r9", Outcome: model.Failed}, healedRecord()}},
 	}
 }
 
-func TestFollowPlain(t *testing.T) {
+func TestFollowWithoutTerminalPrintsEachStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b strings.Builder
-		f := progressWatcher{ask: &script{looks: aRebuild()}, out: &b, id: "r1"}
+		f := progressWatcher{client: &scriptedClient{responses: successfulRebuildResponses()}, out: &b, id: "r1"}
 		record, err := f.run(t.Context())
 		if err != nil || record.ID != "r1" || record.Outcome != model.Healed {
 			t.Fatalf("%+v, %v", record, err)
@@ -73,13 +75,13 @@ healed: 5.0 MiB from db3 in 12s, downtime 1.2s
 
 func TestFollowPlainShowsProgressWithinAStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var looks []look
+		var looks []pollResponse
 		for i := range 13 {
-			looks = append(looks, look{status: status(state.StepStage, int64(i)<<18)})
+			looks = append(looks, pollResponse{status: statusAtStep(state.StepStage, int64(i)<<18)})
 		}
-		looks = append(looks, look{history: []model.Record{healed()}})
+		looks = append(looks, pollResponse{history: []model.Record{healedRecord()}})
 		var b strings.Builder
-		f := progressWatcher{ask: &script{looks: looks}, out: &b, id: "r1"}
+		f := progressWatcher{client: &scriptedClient{responses: looks}, out: &b, id: "r1"}
 		if _, err := f.run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +94,7 @@ func TestFollowPlainShowsProgressWithinAStep(t *testing.T) {
 func TestFollowOnATerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b strings.Builder
-		f := progressWatcher{ask: &script{looks: aRebuild()}, out: &b, id: "r1", width: 60}
+		f := progressWatcher{client: &scriptedClient{responses: successfulRebuildResponses()}, out: &b, id: "r1", width: 60}
 		if _, err := f.run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -113,22 +115,22 @@ func TestFollowOnATerminal(t *testing.T) {
 
 func TestFollowGivesUp(t *testing.T) {
 	for name, test := range map[string]struct {
-		look   look
+		look   pollResponse
 		target error
 		want   string
 	}{
-		"daemon gone":  {look{err: away}, fs.ErrNotExist, "resumes when the sidecar is started again"},
-		"rebuild gone": {look{status: status("", 0)}, nil, "neither in progress nor in the history"},
+		"daemon gone":  {pollResponse{err: errUnreachable}, fs.ErrNotExist, "resumes when the sidecar is started again"},
+		"rebuild gone": {pollResponse{status: statusAtStep("", 0)}, nil, "neither in progress nor in the history"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				begin := time.Now()
-				f := progressWatcher{ask: &script{looks: []look{test.look}}, out: &strings.Builder{}, id: "r1"}
+				f := progressWatcher{client: &scriptedClient{responses: []pollResponse{test.look}}, out: &strings.Builder{}, id: "r1"}
 				_, err := f.run(t.Context())
 				if err == nil || !strings.Contains(err.Error(), test.want) || test.target != nil && !errors.Is(err, test.target) {
 					t.Errorf("got %v", err)
 				}
-				if took := time.Since(begin); took < followBears || took > followBears+2*followPace {
+				if took := time.Since(begin); took < followGiveUpAfter || took > followGiveUpAfter+2*followPollInterval {
 					t.Errorf("after %v", took)
 				}
 			})
@@ -140,7 +142,7 @@ func TestFollowStopsWithCtrlC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		f := progressWatcher{ask: &script{looks: []look{{status: status(state.StepStage, 1)}}}, out: &strings.Builder{}, id: "r1"}
+		f := progressWatcher{client: &scriptedClient{responses: []pollResponse{{status: statusAtStep(state.StepStage, 1)}}}, out: &strings.Builder{}, id: "r1"}
 		if _, err := f.run(ctx); err == nil || !strings.Contains(err.Error(), "rebuild r1 continues") {
 			t.Errorf("got %v", err)
 		}
@@ -149,7 +151,7 @@ func TestFollowStopsWithCtrlC(t *testing.T) {
 
 // The whole way: rebuild --follow over a socket, by the outcome.
 func TestRebuildFollow(t *testing.T) {
-	rolledBack := healed()
+	rolledBack := healedRecord()
 	rolledBack.Outcome, rolledBack.Error = model.RolledBack, "start: mysqld died three times"
 	for name, test := range map[string]struct {
 		record model.Record
@@ -158,13 +160,13 @@ func TestRebuildFollow(t *testing.T) {
 		stdout string
 		stderr string
 	}{
-		"healed":      {healed(), nil, 0, "stage      [#####", ""},
-		"healed json": {healed(), []string{"-o", "json"}, 0, "[\n  {\n    \"id\": \"r1\"", ""},
+		"healed":      {healedRecord(), nil, 0, "stage      [#####", ""},
+		"healed json": {healedRecord(), []string{"-o", "json"}, 0, "[\n  {\n    \"id\": \"r1\"", ""},
 		"rolled back": {rolledBack, nil, 1, "rolled-back: 5.0 MiB from db3", "resilver: rebuild r1 of db2 ended with outcome rolled-back: start: mysqld died three times; see `resilver history r1`\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := &daemon{statuses: []admin.Status{status(state.StepStage, 1<<20), status("", 0)}, history: []model.Record{test.record}}
-			stdout, stderr, code := run(t.Context(), append(test.flags, "rebuild", "--follow", "--socket", serve(t, d))...)
+			d := &fakeDaemon{statuses: []admin.Status{statusAtStep(state.StepStage, 1<<20), statusAtStep("", 0)}, history: []model.Record{test.record}}
+			stdout, stderr, code := runCLI(t.Context(), append(test.flags, "rebuild", "--follow", "--socket", serve(t, d))...)
 			if code != test.code || stderr != test.stderr || !strings.Contains(stdout, test.stdout) {
 				t.Errorf("exit %d\nstdout:\n%s\nstderr:\n%s", code, stdout, stderr)
 			}
@@ -200,9 +202,9 @@ func TestSecondsText(t *testing.T) {
 	}
 }
 
-// TestFollowACopyThatWaits: it stays for what passes by itself, and for a record that is older than its
+// TestFollowWaitsForPendingCloneUnlessOperatorMustAct: it stays for what passes by itself, and for a record that is older than its
 // lease; where somebody has to act it ends.
-func TestFollowACopyThatWaits(t *testing.T) {
+func TestFollowWaitsForPendingCloneUnlessOperatorMustAct(t *testing.T) {
 	for _, c := range []struct {
 		guard string
 		token uint64
@@ -210,8 +212,8 @@ func TestFollowACopyThatWaits(t *testing.T) {
 	}{{"closable", 9, false}, {"errant", 9, true}, {"errant", 8, false}} {
 		synctest.Test(t, func(t *testing.T) {
 			waits := model.Record{ID: "r1", Token: c.token, Outcome: model.Cancelled, CopyPending: true, Guards: []model.Guard{{ID: c.guard, Verdict: model.Fail}}}
-			looks := []look{{status: status("", 0), history: []model.Record{waits}}, {status: status("", 0), history: []model.Record{healed()}}}
-			f := progressWatcher{ask: &script{looks: looks}, out: io.Discard, id: "r1", token: 9}
+			looks := []pollResponse{{status: statusAtStep("", 0), history: []model.Record{waits}}, {status: statusAtStep("", 0), history: []model.Record{healedRecord()}}}
+			f := progressWatcher{client: &scriptedClient{responses: looks}, out: io.Discard, id: "r1", token: 9}
 			if r, err := f.run(t.Context()); err != nil || r.CopyPending != c.ends {
 				t.Errorf("%+v: ended with %+v, %v", c, r, err)
 			}

@@ -15,36 +15,36 @@ import (
 	"resilver/config/secret"
 )
 
-// rootPassword is that of the server's root, from a file or from the operator at the
+// rootPasswordSource is that of the server's root, from a file or from the operator at the
 // terminal; a nil ask means that nobody is there.
-func rootPassword(file string) (given secret.Secret, ask func() (secret.Secret, error), err error) {
+func rootPasswordSource(file string) (given secret.Secret, ask func() (secret.Secret, error), err error) {
 	if file != "" {
 		given, err = readPasswordFile(os.Stderr, file)
 		return given, nil, err
 	}
 	if term.IsTerminal(int(os.Stdin.Fd())) {
-		ask = func() (secret.Secret, error) { return typed("MySQL root password: ") }
+		ask = func() (secret.Secret, error) { return promptPassword("MySQL root password: ") }
 	}
 	return given, ask, nil
 }
 
-// replicateAs is the account for replicating, where the operator names one.
-func replicateAs(f installFlags) (given install.Login, err error) {
-	if (f.replicationUser == "") != (f.replicationFile == "") {
+// readReplicationLogin is the account for replicating, where the operator names one.
+func readReplicationLogin(f installFlags) (given install.Login, err error) {
+	if (f.replicationUser == "") != (f.replicationPasswordFile == "") {
 		return given, &usageError{errors.New("--replication-user and --replication-password-file must be used together")}
 	}
 	if f.replicationUser != "" {
 		given.User = f.replicationUser
-		given.Password, err = readPasswordFile(os.Stderr, f.replicationFile)
+		given.Password, err = readPasswordFile(os.Stderr, f.replicationPasswordFile)
 	}
 	return given, err
 }
 
-// typed is a password that an operator types at the terminal.
-func typed(prompt string) (secret.Secret, error) {
-	say(onTerminal(os.Stderr), "%s", prompt)
+// promptPassword is a password that an operator types at the terminal.
+func promptPassword(prompt string) (secret.Secret, error) {
+	safeFprintf(sanitizeText(os.Stderr), "%s", prompt)
 	text, err := term.ReadPassword(int(os.Stdin.Fd()))
-	say(onTerminal(os.Stderr), "\n")
+	safeFprintf(sanitizeText(os.Stderr), "\n")
 	if err == nil && len(text) == 0 {
 		err = errors.New("no password was given")
 	}
@@ -57,13 +57,13 @@ To make it lossless, "resilver setup" also enables semi-sync and sync_binlog=1, 
 It takes effect after "resilver mode heal". Answer no if another tool handles failover.
 Enable automatic failover? [y/N] `
 
-// askFailover asks for policy.failover; nil means that nobody is there to be asked.
-func askFailover() func() (string, error) {
+// failoverPrompt asks for policy.failover; nil means that nobody is there to be asked.
+func failoverPrompt() func() (string, error) {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
 		return nil
 	}
 	return func() (string, error) {
-		say(onTerminal(os.Stderr), failoverQuestion)
+		safeFprintf(sanitizeText(os.Stderr), failoverQuestion)
 		line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 		if err != nil {
 			return "", fmt.Errorf("read the answer: %w", err)
@@ -81,7 +81,7 @@ func confirm(question string) (bool, error) {
 		return true, nil
 	}
 
-	say(onTerminal(os.Stderr), "%s [y/N] ", question)
+	safeFprintf(sanitizeText(os.Stderr), "%s [y/N] ", question)
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	if err != nil {
 		return false, fmt.Errorf("read the answer: %w", err)

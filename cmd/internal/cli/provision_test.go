@@ -8,9 +8,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestPassing: a sidecar that has just started does not know the others yet, which is no
+// TestTransientProvisionErrors: a sidecar that has just started does not know the others yet, which is no
 // refusal; one by what is known is.
-func TestPassing(t *testing.T) {
+func TestTransientProvisionErrors(t *testing.T) {
 	guard := func(v model.Verdict) model.Guard { return model.Guard{ID: "provision", Verdict: v} }
 	for name, c := range map[string]struct {
 		err  error
@@ -23,7 +23,7 @@ func TestPassing(t *testing.T) {
 		"a mistake":          {admin.Usage("no"), false},
 		"something else yet": {errors.New("x"), false},
 	} {
-		if got := passing(c.err); got != c.want {
+		if got := isTransientProvisionError(c.err); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

@@ -41,7 +41,7 @@ func (a *app) runProxySQL(ctx context.Context, file string) error {
 		logger.Warn("proxysql.password_file may be wrong", "problem", stray, "cure", secret.StrayFix)
 	}
 	notifier := &sdNotifier{logger: logger}
-	controller, err := proxysql.New(proxysql.Options{Config: cfg, Logger: logger, Heartbeat: notifier.beat})
+	controller, err := proxysql.New(proxysql.Options{Config: cfg, Logger: logger, Heartbeat: notifier.heartbeat})
 	if err != nil {
 		return &usageError{err}
 	}
@@ -56,7 +56,7 @@ func (a *app) runProxySQL(ctx context.Context, file string) error {
 func readProxySQLConfig(file string) (*config.ProxySQL, error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, absent(fmt.Errorf("read configuration: %w", err), "create it as described in docs/proxysql.md, or specify another with --config FILE")
+		return nil, hintIfNotExist(fmt.Errorf("read configuration: %w", err), "create it as described in docs/proxysql.md, or specify another with --config FILE")
 	}
 	defer f.Close()
 	return config.LoadProxySQL(f, file)

@@ -16,11 +16,11 @@ import (
 // does so at once; for the rest that sidecar ends in a quiet moment, and another one begins
 // in this process.
 type reloader struct {
-	read   func() (*config.Config, error)
-	told   <-chan os.Signal
-	old    reloadable
-	logger *slog.Logger
-	next   *config.Config // by which another one is to begin; nil: none is
+	readConfig    func() (*config.Config, error)
+	signals       <-chan os.Signal
+	sidecar       reloadable
+	logger        *slog.Logger
+	pendingConfig *config.Config // by which another one is to begin; nil: none is
 }
 
 // reloadable is the sidecar that runs.
@@ -30,11 +30,11 @@ type reloadable interface {
 	Reload(*config.Config) bool
 }
 
-// readConfig is the configuration that a daemon may run by.
-func readConfig(file string) (*config.Config, error) {
+// loadSidecarConfig is the configuration that a daemon may run by.
+func loadSidecarConfig(file string) (*config.Config, error) {
 	cfg, err := config.LoadFile(file, sidecar.Check)
 	if err != nil {
-		return nil, &usageError{absent(err, configCure)}
+		return nil, &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
 	if open := cfg.SecurityProblems(); len(open) > 0 {
 		return nil, open
@@ -42,20 +42,20 @@ func readConfig(file string) (*config.Config, error) {
 	return cfg, nil
 }
 
-// hangups are the signals by which the configuration is read anew.
-func hangups() (told <-chan os.Signal, stop func()) {
+// notifySIGHUP are the signals by which the configuration is read anew.
+func notifySIGHUP() (told <-chan os.Signal, stop func()) {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGHUP)
 	return c, func() { signal.Stop(c) }
 }
 
-// await returns true once the sidecar has ended for its next configuration, and false when
+// awaitRestart returns true once the sidecar has ended for its next configuration, and false when
 // ctx ends.
-func (r *reloader) await(ctx context.Context) bool {
+func (r *reloader) awaitRestart(ctx context.Context) bool {
 	for said := ""; ; {
 		var tick <-chan time.Time
-		if r.next != nil {
-			why := r.old.Retire()
+		if r.pendingConfig != nil {
+			why := r.sidecar.Retire()
 			if why == "" {
 				r.logger.Info("restarting the sidecar to apply the new configuration")
 				return true
@@ -64,28 +64,28 @@ func (r *reloader) await(ctx context.Context) bool {
 				r.logger.Info("postponing the configuration changes that need a sidecar restart", "for", why)
 				said = why
 			}
-			tick = time.After(programEvery)
+			tick = time.After(restartCheckInterval)
 		}
 		select {
 		case <-ctx.Done():
 			return false
-		case <-r.told:
-			r.take()
+		case <-r.signals:
+			r.reload()
 		case <-tick:
 		}
 	}
 }
 
-// take reads the file. One that is not fit changes nothing.
-func (r *reloader) take() {
-	cfg, err := r.read()
+// reload reads the file. One that is not fit changes nothing.
+func (r *reloader) reload() {
+	cfg, err := r.readConfig()
 	if err != nil {
 		r.logger.Error("invalid configuration file; keeping the current configuration", "error", err)
 		return
 	}
-	r.next = cfg
-	if r.old.Reload(cfg) {
-		r.next = nil
+	r.pendingConfig = cfg
+	if r.sidecar.Reload(cfg) {
+		r.pendingConfig = nil
 		r.logger.Info("configuration reloaded")
 	}
 }

@@ -16,52 +16,52 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// readingSidecar takes a file in while it runs where that is all that changed.
-type readingSidecar struct {
-	oldSidecar
-	whole bool
-	read  *config.Config
+// fakeReloadable takes a file in while it runs where that is all that changed.
+type fakeReloadable struct {
+	fakeRestartable
+	appliesLive bool
+	reloaded    *config.Config
 }
 
-func (r *readingSidecar) Reload(c *config.Config) bool { r.read = c; return r.whole }
+func (r *fakeReloadable) Reload(c *config.Config) bool { r.reloaded = c; return r.appliesLive }
 
-// TestReload: what may change at once does; for the rest the sidecar starts anew, but never
+// TestReloadAppliesChangesOrRestartsWhenIdle: what may change at once does; for the rest the sidecar starts anew, but never
 // in the middle of a copy; and a file that is not fit changes nothing.
-func TestReload(t *testing.T) {
+func TestReloadAppliesChangesOrRestartsWhenIdle(t *testing.T) {
 	for name, c := range map[string]struct {
-		old    readingSidecar
+		old    fakeReloadable
 		err    error
 		begins time.Duration // another sidecar; 0: none does
 		says   string
 	}{
-		"at once":           {old: readingSidecar{whole: true}, says: "configuration reloaded"},
+		"at once":           {old: fakeReloadable{appliesLive: true}, says: "configuration reloaded"},
 		"the rest":          {begins: time.Second, says: "restarting the sidecar"},
-		"not in a copy":     {old: readingSidecar{oldSidecar: oldSidecar{busy: "rebuild r1", until: time.Date(2000, 1, 1, 2, 0, 0, 0, time.UTC)}}, begins: 2*time.Hour + time.Minute, says: "rebuild r1"},
+		"not in a copy":     {old: fakeReloadable{fakeRestartable: fakeRestartable{busyReason: "rebuild r1", busyUntil: time.Date(2000, 1, 1, 2, 0, 0, 0, time.UTC)}}, begins: 2*time.Hour + time.Minute, says: "rebuild r1"},
 		"a file that is no": {err: errors.New("line 3 is wrong"), says: "line 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log strings.Builder
 				told, next := make(chan os.Signal, 1), config.Default()
-				r := reloader{told: told, old: &c.old, logger: slog.New(slog.NewTextHandler(&log, nil)), read: func() (*config.Config, error) { return next, c.err }}
+				r := reloader{signals: told, sidecar: &c.old, logger: slog.New(slog.NewTextHandler(&log, nil)), readConfig: func() (*config.Config, error) { return next, c.err }}
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 				defer cancel()
 				told <- syscall.SIGHUP
 				began := time.Now()
-				if again := r.await(ctx); again != (c.begins > 0) || again && (r.next != next || time.Since(began) > c.begins) {
+				if again := r.awaitRestart(ctx); again != (c.begins > 0) || again && (r.pendingConfig != next || time.Since(began) > c.begins) {
 					t.Errorf("another begins: %v after %s", again, time.Since(began))
 				}
-				if (c.old.read == next) != (c.err == nil) || !strings.Contains(log.String(), c.says) {
-					t.Errorf("read %v\n%s", c.old.read != nil, log.String())
+				if (c.old.reloaded == next) != (c.err == nil) || !strings.Contains(log.String(), c.says) {
+					t.Errorf("read %v\n%s", c.old.reloaded != nil, log.String())
 				}
 			})
 		})
 	}
 }
 
-// TestPortOfTheNextSidecar: whoever asks while one sidecar follows the other waits, and is
+// TestHTTPPortStaysOpenAcrossReload: whoever asks while one sidecar follows the other waits, and is
 // not refused.
-func TestPortOfTheNextSidecar(t *testing.T) {
+func TestHTTPPortStaysOpenAcrossReload(t *testing.T) {
 	m := &sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	defer m.close()
 	address := testport.Address(t)
@@ -75,7 +75,7 @@ func TestPortOfTheNextSidecar(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = asks.Close() }()
-	m.keep(address)
+	m.releaseUnlessAt(address)
 	second, err := m.listen(address)
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestPortOfTheNextSidecar(t *testing.T) {
 		t.Errorf("%v, %v", conn, err)
 	}
 	_ = errors.Join(conn.Close(), second.Close())
-	m.keep("")
+	m.releaseUnlessAt("")
 	if _, err := net.Dial("tcp", first.Addr().String()); err == nil {
 		t.Error("the port of another configuration is still open")
 	}

@@ -33,8 +33,8 @@ const (
 	warmUpPollInterval = time.Second
 	// settleTimeout is how long a refused step is retried after another step. Gossip lags behind a node that is back.
 	settleTimeout = 20 * time.Second
-	// sidecarAbsence is how long a sidecar may be unreachable during a restart, which it resumes when it returns.
-	sidecarAbsence = time.Minute
+	// sidecarReturnTimeout is how long a sidecar may be unreachable during a restart, which it resumes when it returns.
+	sidecarReturnTimeout = time.Minute
 )
 
 func (a *app) restartCommand() *cobra.Command {
@@ -75,10 +75,10 @@ func (a *app) restart(ctx context.Context, req admin.RestartPlanRequest, planOnl
 	}
 
 	switch failing := plan.Failing(); {
-	case planOnly && a.json():
+	case planOnly && a.wantsJSON():
 		return a.printJSON(plan)
 	case planOnly:
-		a.restartPlanText(plan)
+		a.printRestartPlan(plan)
 		return nil
 	case len(failing) > 0:
 		err = fmt.Errorf("no server was stopped: %w", admin.Refuse(failing))
@@ -86,16 +86,16 @@ func (a *app) restart(ctx context.Context, req admin.RestartPlanRequest, planOnl
 		err = (&rollingRestart{app: a, daemon: daemon, req: req, steps: plan.Steps}).run(ctx)
 	}
 
-	if refusal, ok := errors.AsType[*admin.Error](err); ok && !a.json() {
-		refusalsText(a.Stdout, refusal.Guards)
+	if refusal, ok := errors.AsType[*admin.Error](err); ok && !a.wantsJSON() {
+		printFailedGuards(a.Stdout, refusal.Guards)
 	}
-	if err == nil && a.json() {
+	if err == nil && a.wantsJSON() {
 		return a.printJSON(plan)
 	}
 	return err
 }
 
-func stepText(step admin.RestartStep) string {
+func restartStepText(step admin.RestartStep) string {
 	switch {
 	case step.Action == admin.ActionRestart:
 		return "restart " + step.Node
@@ -105,20 +105,20 @@ func stepText(step admin.RestartStep) string {
 	return "switch over from " + step.Node + " to " + step.To
 }
 
-func (a *app) restartPlanText(plan admin.RestartPlan) {
+func (a *app) printRestartPlan(plan admin.RestartPlan) {
 	if failing := plan.Failing(); len(failing) > 0 {
-		a.printf("the restart would be refused: %s\n", refusing(failing))
+		a.printf("the restart would be refused: %s\n", failedGuardsText(failing))
 	}
 	for i, step := range plan.Steps {
-		a.printf("%d. %s\n", i+1, stepText(step))
+		a.printf("%d. %s\n", i+1, restartStepText(step))
 	}
 
 	for _, step := range plan.Steps {
-		a.printf("\n%s:\n", stepText(step))
+		a.printf("\n%s:\n", restartStepText(step))
 		for _, warning := range step.Warnings {
 			a.printf("WARNING: %s\n", warning)
 		}
-		guardsText(a.Stdout, step.Guards)
+		printGuards(a.Stdout, step.Guards)
 	}
 }
 
@@ -132,8 +132,8 @@ type rollingRestart struct {
 	mayHaveStopped bool
 }
 
-func (r *rollingRestart) progress(format string, args ...any) {
-	if !r.app.json() {
+func (r *rollingRestart) printProgress(format string, args ...any) {
+	if !r.app.wantsJSON() {
 		r.app.printf(format, args...)
 	}
 }
@@ -142,13 +142,13 @@ func (r *rollingRestart) run(ctx context.Context) error {
 	for i := range r.steps {
 		step := &r.steps[i]
 		for _, warning := range step.Warnings {
-			r.progress("WARNING: %s\n", warning)
+			r.printProgress("WARNING: %s\n", warning)
 		}
 
 		began := time.Now()
 		r.mayHaveStopped = false
 		if err := r.runStep(ctx, step, i > 0); err != nil {
-			return r.halted(ctx, i, err)
+			return r.haltError(ctx, i, err)
 		}
 		step.Done = true
 		step.Seconds = new(time.Since(began).Seconds())
@@ -167,7 +167,7 @@ func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, f
 
 	return retry.Until(ctx, settleTimeout, 2*restartPollInterval, func() (bool, error) {
 		err := do(ctx, step)
-		return err == nil || failureOf(err).Code != admin.CodeRefused, err
+		return err == nil || toAdminError(err).Code != admin.CodeRefused, err
 	})
 }
 
@@ -179,7 +179,7 @@ func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep
 	}
 	if primary.Node != step.Node {
 		step.To = primary.Node
-		r.progress("%s is already the primary\n", primary.Node)
+		r.printProgress("%s is already the primary\n", primary.Node)
 		return nil
 	}
 
@@ -188,9 +188,9 @@ func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep
 		return err
 	}
 	step.To, step.WriteDowntimeSeconds = result.To, result.WriteDowntimeSeconds
-	if !r.app.json() {
+	if !r.app.wantsJSON() {
 		result.Warnings = nil // shown with the step
-		r.app.switchText(result, false)
+		r.app.printSwitchover(result, false)
 	}
 	return nil
 }
@@ -213,7 +213,7 @@ func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.Restart
 	for shown := model.RestartPhase(""); status.Running(); {
 		if status.Phase != shown {
 			shown = status.Phase
-			r.progress("%s: %s\n", step.Node, restartPhaseTexts[shown])
+			r.printProgress("%s: %s\n", step.Node, restartPhaseTexts[shown])
 		}
 		if status, err = r.nextStatus(ctx, status); err != nil {
 			return err
@@ -222,9 +222,9 @@ func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.Restart
 
 	if status.Phase == model.RestartFailed {
 		r.mayHaveStopped = !status.NotStopped
-		return errors.New(withCure(status.Error, status.Hint))
+		return errors.New(withFix(status.Error, status.Hint))
 	}
-	r.progress("%s: restarted in %.1f s\n", step.Node, time.Since(began).Seconds())
+	r.printProgress("%s: restarted in %.1f s\n", step.Node, time.Since(began).Seconds())
 	return r.awaitWarmUp(ctx, status)
 }
 
@@ -233,7 +233,7 @@ func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.Restart
 // decide.
 func (r *rollingRestart) awaitWarmUp(ctx context.Context, status model.RestartStatus) error {
 	if status.WarmingUp {
-		r.progress("%s: loading its buffer pool (policy.warmup_timeout limits the wait)\n", status.Node)
+		r.printProgress("%s: loading its buffer pool (policy.warmup_timeout limits the wait)\n", status.Node)
 	}
 
 	for status.WarmingUp {
@@ -253,7 +253,7 @@ func (r *rollingRestart) nextStatus(ctx context.Context, last model.RestartStatu
 		return status, err
 	}
 
-	err = retry.Until(ctx, sidecarAbsence, restartPollInterval, func() (bool, error) {
+	err = retry.Until(ctx, sidecarReturnTimeout, restartPollInterval, func() (bool, error) {
 		status, err = r.daemon.RestartStatus(ctx, last.Node)
 		return err == nil, err
 	})
@@ -266,8 +266,8 @@ func (r *rollingRestart) nextStatus(ctx context.Context, last model.RestartStatu
 	return status, nil
 }
 
-// halted says at which step the command has stopped, and how to continue.
-func (r *rollingRestart) halted(ctx context.Context, at int, cause error) error {
+// haltError says at which step the command has stopped, and how to continue.
+func (r *rollingRestart) haltError(ctx context.Context, at int, cause error) error {
 	step := r.steps[at]
 	if ctx.Err() != nil {
 		cause = errors.New("interrupted; if this step has begun, the sidecars complete it. Follow it with `resilver status`")
@@ -288,8 +288,8 @@ func (r *rollingRestart) halted(ctx context.Context, at int, cause error) error 
 		remaining = append(remaining, "`"+quote.Shell(args...)+"`")
 	}
 	if len(remaining) == 0 || len(r.steps) == 1 {
-		return fmt.Errorf("%s: %w", stepText(step), cause)
+		return fmt.Errorf("%s: %w", restartStepText(step), cause)
 	}
 	return fmt.Errorf("%s: %w. The remaining nodes were not restarted; to continue afterwards, run %s",
-		stepText(step), cause, strings.Join(remaining, ", then "))
+		restartStepText(step), cause, strings.Join(remaining, ", then "))
 }

@@ -34,41 +34,41 @@ type Program struct {
 // app is one run of Program: the global flags, and what they lead to.
 type app struct {
 	Program
-	socket string
-	output string
-	began  bool // the command line was understood, and its command has begun
-	// answered: JSON was printed, so that an error must not print any more.
-	answered bool
-	secret   *clustersecret.Keyring // of a sidecar in a container; it outlasts those that a reload ends
-	logs     *logWriter             // stderr, for all loggers
+	socket         string
+	output         string
+	commandStarted bool // the command line was understood, and its command has begun
+	// jsonPrinted: JSON was printed, so that an error must not print any more.
+	jsonPrinted bool
+	keyring     *clustersecret.Keyring // of a sidecar in a container; it outlasts those that a reload ends
+	logs        *logWriter             // stderr, for all loggers
 }
 
 // Main runs the command that args name and returns the exit code.
 func (p Program) Main(ctx context.Context, args []string) int {
-	p.Stdout, p.Stderr = onTerminal(p.Stdout), onTerminal(p.Stderr)
-	a := &app{Program: p, logs: &logWriter{out: beneath(p.Stderr)}}
-	root := a.root()
+	p.Stdout, p.Stderr = sanitizeText(p.Stdout), sanitizeText(p.Stderr)
+	a := &app{Program: p, logs: &logWriter{out: rawWriter(p.Stderr)}}
+	root := a.rootCommand()
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
 	a.logs.flush()
-	if err != nil && !a.began {
+	if err != nil && !a.commandStarted {
 		err = &usageError{fmt.Errorf("%w; see `resilver --help`", err)}
-		if asksJSON(args) { // behind what was not understood
+		if requestsJSON(args) { // behind what was not understood
 			a.output = "json"
 		}
-		if c.Name() == guardCommand {
-			a.exit(err)
-			return exitUnread
+		if c.Name() == startGuardCommandName {
+			a.reportExit(err)
+			return exitStartGuardUsage
 		}
 	}
-	return a.exit(err)
+	return a.reportExit(err)
 }
 
 // Command is the tree of commands, for what describes them.
-func (p Program) Command() *cobra.Command { return (&app{Program: p}).root() }
+func (p Program) Command() *cobra.Command { return (&app{Program: p}).rootCommand() }
 
-// asksJSON says whether a command line asks for JSON, whatever else it says.
-func asksJSON(args []string) bool {
+// requestsJSON says whether a command line asks for JSON, whatever else it says.
+func requestsJSON(args []string) bool {
 	for i, arg := range args {
 		switch arg {
 		case "--":
@@ -82,7 +82,7 @@ func asksJSON(args []string) bool {
 	return false
 }
 
-func (a *app) root() *cobra.Command {
+func (a *app) rootCommand() *cobra.Command {
 	var version bool // not cobra's own, which knows no JSON
 	root := &cobra.Command{
 		Use:           "resilver",
@@ -93,7 +93,7 @@ func (a *app) root() *cobra.Command {
 		SuggestionsMinimumDistance: 2,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if version {
-				return a.version()
+				return a.printVersion()
 			}
 			return c.Help()
 		},
@@ -129,7 +129,7 @@ func (a *app) root() *cobra.Command {
 		c.Args = cobra.NoArgs
 		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	}
-	a.noteBegin(root)
+	a.wrapCommands(root)
 	return root
 }
 
@@ -152,14 +152,14 @@ func rejectUnknownCommand(c *cobra.Command, args []string) error {
 	return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(names, " or "))
 }
 
-// noteBegin lets every command say that it was understood: what goes wrong
+// wrapCommands lets every command say that it was understood: what goes wrong
 // before is the caller's mistake.
-func (a *app) noteBegin(c *cobra.Command) {
+func (a *app) wrapCommands(c *cobra.Command) {
 	if do := c.RunE; do != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
-			a.began = true
-			inside, _ := c.Flags().GetBool(containerFlag)                          // which hands it on
-			if c.Name() != runName && !inside && !signal.Ignored(syscall.SIGHUP) { // by nohup
+			a.commandStarted = true
+			inside, _ := c.Flags().GetBool(containerFlag)                                 // which hands it on
+			if c.Name() != runCommandName && !inside && !signal.Ignored(syscall.SIGHUP) { // by nohup
 				ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGHUP)
 				defer stop()
 				c.SetContext(ctx)
@@ -168,10 +168,10 @@ func (a *app) noteBegin(c *cobra.Command) {
 		}
 	}
 	for _, sub := range c.Commands() {
-		a.noteBegin(sub)
+		a.wrapCommands(sub)
 	}
 }
 
-func (a *app) json() bool { return a.output == "json" }
+func (a *app) wantsJSON() bool { return a.output == "json" }
 
-func (a *app) printf(format string, args ...any) { say(a.Stdout, format, args...) }
+func (a *app) printf(format string, args ...any) { safeFprintf(a.Stdout, format, args...) }

@@ -17,88 +17,88 @@ import (
 	"resilver/healing/node/service"
 )
 
-// runName is the command that reads its configuration anew where others end.
-const runName = "run"
+// runCommandName is the command that reads its configuration anew where others end.
+const runCommandName = "run"
 
 func (a *app) runCommand() *cobra.Command {
 	var file string
 	var inside bool
 	c := &cobra.Command{
-		Use: runName, GroupID: "daemon", Args: cobra.NoArgs,
+		Use: runCommandName, GroupID: "daemon", Args: cobra.NoArgs,
 		Short: "Run the sidecar in the foreground",
 		Long:  runHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if inside {
 				var err error
-				if a.secret, err = container.Secret(a.Environ); err != nil {
+				if a.keyring, err = container.Secret(a.Environ); err != nil {
 					return err
 				}
 			}
-			return a.run(c.Context(), file)
+			return a.runDaemon(c.Context(), file)
 		},
 	}
-	configFlag(c, &file)
+	addConfigFlag(c, &file)
 	c.Flags().BoolVar(&inside, containerFlag, false, "run as a child of the container's init process")
 	c.Flags().Lookup(containerFlag).Hidden = true
 	return c
 }
 
-func configFlag(c *cobra.Command, file *string) {
+func addConfigFlag(c *cobra.Command, file *string) {
 	c.Flags().StringVar(file, "config", defaultConfig, "configuration file")
 }
 
-// configCure is what to do where --config names nothing.
-const configCure = "specify an existing file with --config FILE; the default is " + defaultConfig
+// missingConfigHint is what to do where --config names nothing.
+const missingConfigHint = "specify an existing file with --config FILE; the default is " + defaultConfig
 
-// absent adds the cure where a file that was named does not exist.
-func absent(err error, cure string) error {
+// hintIfNotExist adds the cure where a file that was named does not exist.
+func hintIfNotExist(err error, cure string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w; %s", err, cure)
 	}
 	return err
 }
 
-// run is the daemon until ctx ends: one sidecar after the other, where the configuration
+// runDaemon is the daemon until ctx ends: one sidecar after the other, where the configuration
 // changes. It refuses to run a cluster that others could join or listen to.
-func (a *app) run(ctx context.Context, file string) error {
-	cfg, err := readConfig(file)
+func (a *app) runDaemon(ctx context.Context, file string) error {
+	cfg, err := loadSidecarConfig(file)
 	if err != nil {
 		return err
 	}
 	if err := service.RaiseOOMScore(); err != nil {
 		a.logger(cfg.Log).Warn("cannot adjust the OOM score; the OOM killer may kill mysqld before the sidecar", "error", err, "cure", "start the sidecar with `choom -n 1000 --`")
 	}
-	told, stop := hangups()
+	told, stop := notifySIGHUP()
 	defer stop()
 	m := &sdNotifier{}
 	defer m.close()
 	for cfg != nil && err == nil {
-		cfg, err = a.runBy(ctx, cfg, m, reloader{told: told, read: func() (*config.Config, error) { return readConfig(file) }})
+		cfg, err = a.runSidecar(ctx, cfg, m, reloader{signals: told, readConfig: func() (*config.Config, error) { return loadSidecarConfig(file) }})
 	}
 	return err
 }
 
-// runBy is one sidecar. Next is the configuration that another one is to begin by.
-func (a *app) runBy(ctx context.Context, cfg *config.Config, m *sdNotifier, r reloader) (next *config.Config, err error) {
+// runSidecar is one sidecar. Next is the configuration that another one is to begin by.
+func (a *app) runSidecar(ctx context.Context, cfg *config.Config, m *sdNotifier, r reloader) (next *config.Config, err error) {
 	m.logger = a.logger(cfg.Log)
 	for _, w := range cfg.Warnings() {
 		m.logger.Warn("configuration", "path", w.Path, "message", w.Message, "cure", w.Hint)
 	}
-	m.keep(cfg.HTTP.Listen)
-	s, err := sidecar.New(cfg, sidecar.Options{Logger: m.logger, Version: a.Version, Failpoint: a.Failpoint, Secret: a.secret, DebianConfig: a.debianConfig(),
-		Ready: func() { m.ready(cfg.Probe.Interval) }, Heartbeat: m.beat, Listen: m.listen})
+	m.releaseUnlessAt(cfg.HTTP.Listen)
+	s, err := sidecar.New(cfg, sidecar.Options{Logger: m.logger, Version: a.Version, Failpoint: a.Failpoint, Secret: a.keyring, DebianConfig: a.debianConfigPath(),
+		Ready: func() { m.ready(cfg.Probe.Interval) }, Heartbeat: m.heartbeat, Listen: m.listen})
 	if err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, m.stopping)()
-	ctx, done := untilReplaced(ctx, s, cfg.File(), m.logger)
+	ctx, done := cancelOnUpgrade(ctx, s, cfg.File(), m.logger)
 	defer done()
 	ctx, end := context.WithCancel(ctx)
-	r.old, r.logger = s, m.logger
+	r.sidecar, r.logger = s, m.logger
 	var reads sync.WaitGroup
 	reads.Go(func() {
-		if r.await(ctx) {
-			next = r.next
+		if r.awaitRestart(ctx) {
+			next = r.pendingConfig
 			end()
 		}
 	})
@@ -127,7 +127,7 @@ func newLogger(w io.Writer, l config.Log) *slog.Logger {
 	}
 	options := &slog.HandlerOptions{Level: level}
 	if l.Format == config.FormatJSON {
-		return slog.New(slog.NewJSONHandler(asJSON(w), options))
+		return slog.New(slog.NewJSONHandler(sanitizeJSON(w), options))
 	}
-	return slog.New(slog.NewTextHandler(onTerminal(w), options))
+	return slog.New(slog.NewTextHandler(sanitizeText(w), options))
 }

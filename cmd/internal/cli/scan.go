@@ -29,11 +29,11 @@ func (a *app) scanCommand() *cobra.Command {
 		Example: "  resilver scan shop.orders\n  resilver scan --status",
 		RunE: func(c *cobra.Command, args []string) error {
 			if status {
-				return show(a, c, "scan", func(is model.ScanStatus) { scanText(a.Stdout, is) })
+				return fetchAndPrint(a, c, "scan", func(is model.ScanStatus) { printScanStatus(a.Stdout, is) })
 			}
 			if stop {
 				done := "the manual scan is stopped; the background scan continues if scan.every is set"
-				return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error {
+				return a.requestChange(c, &done, func(daemon *admin.Client, ctx context.Context) error {
 					_, err := daemon.BeginScan(ctx, admin.ScanRequest{Stop: true})
 					return err
 				})
@@ -61,35 +61,35 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), planAnswer)
+	ctx, cancel := context.WithTimeout(c.Context(), planTimeout)
 	defer cancel()
 	is, err := daemon.BeginScan(ctx, req)
 	if err != nil {
-		return a.refused(c.Name(), err)
+		return a.reportRefusal(c.Name(), err)
 	}
 	width, said := terminalWidth(a.Stdout), ""
 	for is.Requested > 0 {
-		if text := scanning(is); !a.json() && quote.Changed(&said, text) {
+		if text := scanProgressText(is); !a.wantsJSON() && quote.Changed(&said, text) {
 			if width > 0 {
-				redraw(a.Stdout, text[:min(len(text), width-1)])
+				redrawLine(a.Stdout, text[:min(len(text), width-1)])
 			} else if is.WaitReason != "" {
 				a.printf("%s\n", text)
 			}
 		}
-		if err := retry.Wait(c.Context(), scanPace); err != nil {
+		if err := retry.Wait(c.Context(), scanPollInterval); err != nil {
 			return errors.New("stopped showing progress; the scan continues: run `resilver scan --status` to check it, or `resilver scan --stop` to stop it")
 		}
 		if is, err = daemon.Scan(c.Context()); err != nil {
 			return err
 		}
 	}
-	if width > 0 && !a.json() {
-		redraw(a.Stdout, "")
+	if width > 0 && !a.wantsJSON() {
+		redrawLine(a.Stdout, "")
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		err = a.printJSON(is)
 	} else {
-		scanText(a.Stdout, is)
+		printScanStatus(a.Stdout, is)
 	}
 	if err == nil && len(is.Diffs)+len(is.Failed) > 0 {
 		err = reportedError{errors.New("rows differ from the primary's, or were not compared")}
@@ -97,50 +97,50 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 	return err
 }
 
-const scanPace = 50 * time.Millisecond
+const scanPollInterval = 50 * time.Millisecond
 
-// scanning is a comparison under way in one line.
-func scanning(is model.ScanStatus) string {
+// scanProgressText is a comparison under way in one line.
+func scanProgressText(is model.ScanStatus) string {
 	if is.WaitReason != "" {
 		return "waiting: " + is.WaitReason
 	}
-	return fmt.Sprintf("%s  %d tables left  %s", copyText(state.Progress{Bytes: is.Done, BytesTotal: is.Bytes}), is.Requested, is.Table)
+	return fmt.Sprintf("%s  %d tables left  %s", copyProgressText(state.Progress{Bytes: is.Done, BytesTotal: is.Bytes}), is.Requested, is.Table)
 }
 
-func scanText(w io.Writer, is model.ScanStatus) {
+func printScanStatus(w io.Writer, is model.ScanStatus) {
 	switch {
 	case is.DisabledReason != "":
-		say(w, "this node is not scanned: %s\n", is.DisabledReason)
+		safeFprintf(w, "this node is not scanned: %s\n", is.DisabledReason)
 		return
 	case is.Tables == 0:
-		say(w, "no table has been compared yet\n")
+		safeFprintf(w, "no table has been compared yet\n")
 	case is.VerifiedAt.IsZero():
-		say(w, "%d tables, not all of them compared yet: %s\n", is.Tables, is.Oldest)
+		safeFprintf(w, "%d tables, not all of them compared yet: %s\n", is.Tables, is.Oldest)
 	default:
-		say(w, "%d tables, all compared since %s; least recently: %s\n", is.Tables, stampText(is.VerifiedAt), is.Oldest)
+		safeFprintf(w, "%d tables, all compared since %s; least recently: %s\n", is.Tables, stampText(is.VerifiedAt), is.Oldest)
 	}
 	if is.Todo > 0 {
-		say(w, "in progress: %s of about %s, %s\n", size.Text(is.Done), size.Text(is.Bytes), is.Table)
+		safeFprintf(w, "in progress: %s of about %s, %s\n", size.Text(is.Done), size.Text(is.Bytes), is.Table)
 	}
 	if is.WaitReason != "" {
-		say(w, "waiting: %s\n", is.WaitReason)
+		safeFprintf(w, "waiting: %s\n", is.WaitReason)
 	}
 	for _, t := range is.Repaired {
-		say(w, "repaired: %s%s\n", t.String(), inFile(t.File))
+		safeFprintf(w, "repaired: %s%s\n", t.String(), savedRowsNote(t.File))
 	}
 	for _, t := range is.Diffs {
-		say(w, "DIFFERS: %s: %s%s\n", t.String(), cmp.Or(t.Reason, "still being checked"), inFile(t.File))
+		safeFprintf(w, "DIFFERS: %s: %s%s\n", t.String(), cmp.Or(t.Reason, "still being checked"), savedRowsNote(t.File))
 		printFix(w, t.Hint)
 	}
 	for _, o := range is.Failed {
-		say(w, "NOT COMPARED: %s: %s; resilver retries within an hour\n", o.Table, o.Reason)
+		safeFprintf(w, "NOT COMPARED: %s: %s; resilver retries within an hour\n", o.Table, o.Reason)
 	}
 	for _, o := range is.Skipped {
-		say(w, "skipped: %s: %s\n", o.Table, o.Reason)
+		safeFprintf(w, "skipped: %s: %s\n", o.Table, o.Reason)
 	}
 }
 
-func inFile(path string) string {
+func savedRowsNote(path string) string {
 	if path == "" {
 		return ""
 	}

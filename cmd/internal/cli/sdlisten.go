@@ -17,35 +17,35 @@ import (
 // take the node out of service, for a mere upgrade of its sidecar. The unit needs
 // FileDescriptorStoreMax=.
 func (m *sdNotifier) listen(address string) (net.Listener, error) {
-	if m.port == nil {
-		l, err := m.listenBy(activation.FilesWithNames(), address)
+	if m.listener == nil {
+		l, err := m.restoreOrListen(activation.FilesWithNames(), address)
 		if err != nil {
 			return nil, err
 		}
-		m.port, m.at = l, address
+		m.listener, m.address = l, address
 	}
-	return again(m.port)
+	return duplicateListener(m.listener)
 }
 
-// keep lets the port go unless it is at that address.
-func (m *sdNotifier) keep(address string) {
-	if m.port == nil || m.at == address {
+// releaseUnlessAt lets the port go unless it is at that address.
+func (m *sdNotifier) releaseUnlessAt(address string) {
+	if m.listener == nil || m.address == address {
 		return
 	}
-	_ = m.port.Close()
-	m.port = nil
-	m.tell("FDSTOREREMOVE=1\nFDNAME=" + storedAs(m.at))
+	_ = m.listener.Close()
+	m.listener = nil
+	m.notify("FDSTOREREMOVE=1\nFDNAME=" + fdStoreName(m.address))
 }
 
 // close closes it for this process; the service manager keeps it for the next.
 func (m *sdNotifier) close() {
-	if m.port != nil {
-		_ = m.port.Close()
+	if m.listener != nil {
+		_ = m.listener.Close()
 	}
 }
 
-// again is another listener at the same port: it stays open when this one is closed.
-func again(l net.Listener) (net.Listener, error) {
+// duplicateListener is another listener at the same port: it stays open when this one is closed.
+func duplicateListener(l net.Listener) (net.Listener, error) {
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {
 		return l, nil
@@ -58,12 +58,12 @@ func again(l net.Listener) (net.Listener, error) {
 	return net.FileListener(f)
 }
 
-// storedAs is the name by which the service manager keeps the port; none may have a colon.
-func storedAs(address string) string { return "http-" + strings.ReplaceAll(address, ":", "_") }
+// fdStoreName is the name by which the service manager keeps the port; none may have a colon.
+func fdStoreName(address string) string { return "http-" + strings.ReplaceAll(address, ":", "_") }
 
-// listenBy does so with what the service manager has kept of an earlier process.
-func (m *sdNotifier) listenBy(all map[string][]*os.File, address string) (net.Listener, error) {
-	name := storedAs(address)
+// restoreOrListen does so with what the service manager has kept of an earlier process.
+func (m *sdNotifier) restoreOrListen(all map[string][]*os.File, address string) (net.Listener, error) {
+	name := fdStoreName(address)
 	for kept, files := range all {
 		for _, f := range files {
 			l, err := net.FileListener(f)
@@ -74,21 +74,21 @@ func (m *sdNotifier) listenBy(all map[string][]*os.File, address string) (net.Li
 			if err == nil {
 				_ = l.Close()
 			}
-			m.tell("FDSTOREREMOVE=1\nFDNAME=" + kept) // of another configuration
+			m.notify("FDSTOREREMOVE=1\nFDNAME=" + kept) // of another configuration
 		}
 	}
 	l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	if err := store(name, l); err != nil {
+	if err := storeListener(name, l); err != nil {
 		m.logger.Debug("cannot store the listening socket in the service manager", "error", err)
 	}
 	return l, nil
 }
 
-// store gives the service manager a listener to keep (sd_notify(3), FDSTORE).
-func store(name string, l net.Listener) (err error) {
+// storeListener gives the service manager a listener to keep (sd_notify(3), FDSTORE).
+func storeListener(name string, l net.Listener) (err error) {
 	path := os.Getenv("NOTIFY_SOCKET")
 	tcp, ok := l.(*net.TCPListener)
 	if path == "" || !ok {

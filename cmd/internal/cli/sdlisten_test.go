@@ -14,9 +14,9 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// TestPortIsKept: the service manager is given the port, under a name by which the next
+// TestHTTPPortStaysOpenAcrossProcessRestart: the service manager is given the port, under a name by which the next
 // process finds it, and who connects in between is answered by that.
-func TestPortIsKept(t *testing.T) {
+func TestHTTPPortStaysOpenAcrossProcessRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
@@ -30,7 +30,7 @@ func TestPortIsKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, fd := received(t, systemd)
+	text, fd := receiveDescriptor(t, systemd)
 	name, ok := strings.CutPrefix(text, "FDSTORE=1\nFDNAME=")
 	if !ok || fd < 0 || strings.Contains(name, ":") {
 		t.Fatalf("told %q with descriptor %d", text, fd)
@@ -55,7 +55,7 @@ func TestPortIsKept(t *testing.T) {
 	}
 	defer waiting.Close() //nolint:errcheck // of the test
 
-	second, err := m.listenBy(map[string][]*os.File{name: {os.NewFile(uintptr(fd), name)}}, address)
+	second, err := m.restoreOrListen(map[string][]*os.File{name: {os.NewFile(uintptr(fd), name)}}, address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,8 +68,8 @@ func TestPortIsKept(t *testing.T) {
 	}
 }
 
-// TestPortOfAnotherConfigurationIsLeft: what was kept for another address is given back.
-func TestPortOfAnotherConfigurationIsLeft(t *testing.T) {
+// TestStoredSocketForOtherAddressIsClosed: what was kept for another address is given back.
+func TestStoredSocketForOtherAddressIsClosed(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
 	before := &sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	old, err := before.listen(testport.Address(t))
@@ -86,7 +86,7 @@ func TestPortOfAnotherConfigurationIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Which only works where the old one is closed.
-	again, err := (&sdNotifier{logger: slog.New(slog.DiscardHandler)}).listenBy(map[string][]*os.File{"http-elsewhere": {file}}, address)
+	again, err := (&sdNotifier{logger: slog.New(slog.DiscardHandler)}).restoreOrListen(map[string][]*os.File{"http-elsewhere": {file}}, address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestPortOfAnotherConfigurationIsLeft(t *testing.T) {
 	}
 }
 
-func received(t *testing.T, from *net.UnixConn) (text string, fd int) {
+func receiveDescriptor(t *testing.T, from *net.UnixConn) (text string, fd int) {
 	t.Helper()
 	if err := from.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		t.Fatal(err)

@@ -12,9 +12,9 @@ import (
 // sdNotifier is the service manager that started this process, told over
 // sd_notify(3) how it fares. Without one, all it does is nothing.
 type sdNotifier struct {
-	logger *slog.Logger
-	port   net.Listener // of HTTP, for the next sidecar of this process
-	at     string
+	logger   *slog.Logger
+	listener net.Listener // of HTTP, for the next sidecar of this process
+	address  string
 }
 
 // ready says that every part of the sidecar runs. A watchdog that is shorter
@@ -29,15 +29,15 @@ func (m *sdNotifier) ready(pace time.Duration) {
 		m.logger.Warn("WatchdogSec is too short for probe.interval; extending it", "given", given, "now", least)
 		state += fmt.Sprintf("\nWATCHDOG_USEC=%d", least.Microseconds())
 	}
-	m.tell(state)
+	m.notify(state)
 }
 
-// beat says that the loop goes round.
-func (m *sdNotifier) beat() { m.tell(sd.SdNotifyWatchdog) }
+// heartbeat says that the loop goes round.
+func (m *sdNotifier) heartbeat() { m.notify(sd.SdNotifyWatchdog) }
 
-func (m *sdNotifier) stopping() { m.tell(sd.SdNotifyStopping) }
+func (m *sdNotifier) stopping() { m.notify(sd.SdNotifyStopping) }
 
-func (m *sdNotifier) tell(state string) {
+func (m *sdNotifier) notify(state string) {
 	if _, err := sd.SdNotify(false, state); err != nil {
 		m.logger.Debug("cannot notify the service manager", "state", state, "error", err)
 	}

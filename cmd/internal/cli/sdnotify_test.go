@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestManagerIsTold listens as systemd does.
-func TestManagerIsTold(t *testing.T) {
+// TestNotifierSendsStatesToSystemd listens as systemd does.
+func TestNotifierSendsStatesToSystemd(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	lis, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
@@ -22,7 +22,7 @@ func TestManagerIsTold(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", strconv.FormatInt((30*time.Second).Microseconds(), 10))
 	m := sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	m.ready(time.Second)
-	m.beat()
+	m.heartbeat()
 	m.ready(time.Minute)
 	m.stopping()
 	for _, want := range []string{"READY=1", "WATCHDOG=1", "READY=1\nWATCHDOG_USEC=300000000", "STOPPING=1"} {
@@ -37,14 +37,14 @@ func TestManagerIsTold(t *testing.T) {
 	}
 }
 
-// TestWithoutManager: a sidecar that no service manager started has nobody to tell, and
+// TestNotifierIsSilentWithoutSystemd: a sidecar that no service manager started has nobody to tell, and
 // nothing to complain of.
-func TestWithoutManager(t *testing.T) {
+func TestNotifierIsSilentWithoutSystemd(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
 	var log strings.Builder
 	m := sdNotifier{logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	m.ready(time.Second)
-	m.beat()
+	m.heartbeat()
 	m.stopping()
 	if log.Len() > 0 {
 		t.Error(log.String())

@@ -16,8 +16,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// secretEnds is for accounts and the gossip key to follow a secret's end, which takes a minute.
-const secretEnds = 3 * time.Minute
+// secretRotationTimeout is for accounts and the gossip key to follow a secret's end, which takes a minute.
+const secretRotationTimeout = 3 * time.Minute
 
 func (a *app) secretCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -25,7 +25,7 @@ func (a *app) secretCommand() *cobra.Command {
 		Short: "Show or rotate the cluster secret (containers only)",
 		Long:  "Show the fingerprints of the secrets that each node accepts and uses.\n\nTo rotate the secret, " + clustersecret.RotationHint + ".",
 		RunE: func(c *cobra.Command, _ []string) error {
-			return told(a, c, (*admin.Client).Secrets, secretsText)
+			return callAndPrint(a, c, (*admin.Client).Secrets, secretsText)
 		},
 	}
 	c.AddCommand(a.secretArbiterCommand(), a.secretEndCommand())
@@ -50,7 +50,7 @@ func (a *app) secretArbiterCommand() *cobra.Command {
 			if err != nil {
 				return &usageError{err}
 			}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.printJSON(map[string]string{"credential": credential})
 			}
 
@@ -67,32 +67,32 @@ func (a *app) secretEndCommand() *cobra.Command {
 		Short: "Revoke the old secret on all nodes, with the gossip key and passwords derived from it",
 		Long:  secretEndHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.ask(c, secretEnds+quickAnswer, func(daemon *admin.Client, ctx context.Context) error { return a.endSecret(ctx, daemon, req) })
+			return a.withClient(c, secretRotationTimeout+requestTimeout, func(daemon *admin.Client, ctx context.Context) error { return a.revokeOldSecret(ctx, daemon, req) })
 		},
 	}
 	c.Flags().BoolVar(&req.Force, "force", false, "proceed even if a running node lacks the new secret, the primary or an arbiter is unreachable, there is no quorum, or a rebuild is in progress")
 	return c
 }
 
-func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.RevokeSecretsRequest) error {
+func (a *app) revokeOldSecret(ctx context.Context, daemon *admin.Client, req admin.RevokeSecretsRequest) error {
 	now, err := daemon.RevokeOldSecrets(ctx, req)
 	if err != nil {
 		return err
 	}
-	if !a.json() {
+	if !a.wantsJSON() {
 		a.printf("the old secret is revoked; rotating the passwords and the gossip key, which takes about a minute\n")
 	}
 	valid := now.Nodes[0].Valid[0]
-	err = retry.Until(ctx, secretEnds, time.Second, func() (done bool, err error) {
+	err = retry.Until(ctx, secretRotationTimeout, time.Second, func() (done bool, err error) {
 		if now, err = daemon.Secrets(ctx); err == nil {
-			err = leftOfSecret(now, valid)
+			err = checkRotationComplete(now, valid)
 		}
 		return err == nil, err
 	})
 	if err != nil {
 		return fmt.Errorf("the rotation is incomplete and continues in the background; check it with `resilver secret`: %w", err)
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(now)
 	}
 	a.printf("done: keep only the new secret; you can remove its `new:` prefix\n")
@@ -118,8 +118,8 @@ func removedContainersText(before admin.Status, nodes []string) string {
 	return "removed: " + strings.Join(nodes, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.RotationHint
 }
 
-// leftOfSecret is the first thing that is still made of an older secret than this one.
-func leftOfSecret(now admin.Secrets, valid string) error {
+// checkRotationComplete is the first thing that is still made of an older secret than this one.
+func checkRotationComplete(now admin.Secrets, valid string) error {
 	for _, n := range now.Nodes {
 		switch {
 		case slices.Index(n.Valid, valid) > 0:
@@ -145,14 +145,14 @@ func secretsText(s admin.Secrets) string {
 		rows = append(rows, []string{n.Name, orDash(n.Active), orDash(strings.Join(n.Valid, " ")), what})
 	}
 	var b strings.Builder
-	table(&b, rows)
-	secretFindings(&b, s.Findings)
+	printTable(&b, rows)
+	printSecretFindings(&b, s.Findings)
 	return strings.TrimSpace(b.String())
 }
 
-func secretFindings(w io.Writer, found []admin.Finding) {
+func printSecretFindings(w io.Writer, found []admin.Finding) {
 	for _, f := range found {
-		say(w, "secret: %s\n", f.Text)
+		safeFprintf(w, "secret: %s\n", f.Text)
 		printFix(w, f.Hint)
 	}
 }

@@ -21,13 +21,13 @@ func TestSecretCommands(t *testing.T) {
 		"secret":          "db2   new   old new\ndb3   -     -        away",
 		"secret end":      "done: keep only the new secret; you can remove its `new:` prefix\ndb3 missed the rotation",
 	} {
-		d := &daemon{statuses: []admin.Status{{Arbiters: []admin.ArbiterStatus{{Name: "arb"}}}}, secrets: []admin.Secrets{behind, busy, done}}
-		out, errs, code := run(t.Context(), append(strings.Fields(args), "--socket", serve(t, d))...)
+		d := &fakeDaemon{statuses: []admin.Status{{Arbiters: []admin.ArbiterStatus{{Name: "arb"}}}}, secrets: []admin.Secrets{behind, busy, done}}
+		out, errs, code := runCLI(t.Context(), append(strings.Fields(args), "--socket", serve(t, d))...)
 		if code != 0 || !strings.Contains(out, want) || args == "secret end" && len(d.secrets) > 1 {
 			t.Errorf("%s: exit code %d\n%s%s", args, code, out, errs)
 		}
 	}
-	if leftOfSecret(behind, "new") == nil || leftOfSecret(busy, "new") == nil {
+	if checkRotationComplete(behind, "new") == nil || checkRotationComplete(busy, "new") == nil {
 		t.Error("the end is done before it is")
 	}
 }

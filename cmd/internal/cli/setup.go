@@ -14,8 +14,8 @@ import (
 	"resilver/config/quote"
 )
 
-// authoritySuffix ends the name of the directory that a cluster's authority is in.
-const authoritySuffix = ".ca"
+// caDirSuffix ends the name of the directory that a cluster's authority is in.
+const caDirSuffix = ".ca"
 
 // setupFlags are the flags of setup.
 type setupFlags struct {
@@ -56,14 +56,14 @@ func (a *app) setupCommand() *cobra.Command {
 			if f.remove != "" && f.virtualIP != "" {
 				return &usageError{errors.New("--remove and --virtual-ip cannot be combined: run them separately")}
 			}
-			if f.remove != "" && f.webhook.given() {
+			if f.remove != "" && f.webhook.isSet() {
 				return &usageError{errors.New("--remove cannot be combined with --webhook-file or --webhook-format: run them separately")}
 			}
 			if f.remove != "" && (f.replaceCA || f.remote.newReplicationPassword) {
 				return &usageError{errors.New("--remove cannot be combined with --replace-ca or --new-replication-password: run them separately")}
 			}
 			if f.remove != "" {
-				return a.setupWithout(f, args)
+				return a.setupRemove(f, args)
 			}
 			return a.setup(c.Context(), f, args)
 		},
@@ -106,7 +106,7 @@ type bundleOutput struct {
 
 // check refuses flags that contradict each other.
 func (f setupFlags) check() error {
-	changesCluster := f.add || f.renew || f.primary != "" || f.virtualIP != "" || f.webhook.given() || f.failover != "" || f.remote != installFlags{}
+	changesCluster := f.add || f.renew || f.primary != "" || f.virtualIP != "" || f.webhook.isSet() || f.failover != "" || f.remote != installFlags{}
 
 	var problem string
 	switch {
@@ -122,7 +122,7 @@ func (f setupFlags) check() error {
 		problem = "--add and --renew cannot be combined: run them separately"
 	case f.add && f.virtualIP != "":
 		problem = "--add and --virtual-ip cannot be combined: a new node gets the cluster's virtual IP automatically, and --renew --virtual-ip changes it"
-	case f.add && f.webhook.given():
+	case f.add && f.webhook.isSet():
 		problem = "--add cannot be combined with --webhook-file or --webhook-format: a new node gets the cluster's webhook automatically, and --renew --webhook-file changes it"
 	case f.primary != "" && (f.add || f.renew):
 		problem = "--primary applies only to a new cluster: omit it with --add and --renew, and use `resilver switch` to change the primary"
@@ -135,7 +135,7 @@ func (f setupFlags) check() error {
 }
 
 func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
-	f.dir = cmp.Or(f.dir, f.cluster+authoritySuffix)
+	f.dir = cmp.Or(f.dir, f.cluster+caDirSuffix)
 	if err := f.check(); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 			return &usageError{err}
 		}
 		if cluster.Pending(bundle.PasswordChange) {
-			say(a.Stderr, "note: resuming an interrupted change of the replication password, with the password that it generated\n")
+			safeFprintf(a.Stderr, "note: resuming an interrupted change of the replication password, with the password that it generated\n")
 		}
 	}
 	if f.virtualIP != "" || f.remote.newReplicationPassword { // all data nodes must agree on it, whichever were named
@@ -176,7 +176,7 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		selected = cluster.Nodes
 	}
 	if warning := topologyWarning(cluster, f); warning != nil {
-		a.complain(warning)
+		a.printError(warning)
 	}
 
 	out := setupOutput{Cluster: cluster.Name, Dir: f.dir, Bundles: []bundleOutput{}}
@@ -187,11 +187,11 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		}
 	}
 	if f.ssh && cluster.Bootstrap != nil {
-		return a.bootstrapOver(ctx, cluster, f, out.Bundles)
+		return a.bootstrapOverSSH(ctx, cluster, f, out.Bundles)
 	}
 
 	if f.ssh {
-		if err := a.inspectOver(ctx, cluster, f, out.Bundles); err != nil {
+		if err := a.inspectOverSSH(ctx, cluster, f, out.Bundles); err != nil {
 			return err
 		}
 	}
@@ -199,7 +199,7 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		return err
 	}
 	if f.ssh {
-		if err := a.installOver(ctx, out, f); err != nil {
+		if err := a.installOverSSH(ctx, out, f); err != nil {
 			return err
 		}
 	}
@@ -207,10 +207,10 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		return err
 	}
 
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(out)
 	}
-	a.saySetup(f, out, given.nodes)
+	a.printInstallInstructions(f, out, given.nodes)
 	return nil
 }
 
@@ -246,8 +246,8 @@ func writeBundles(ctx context.Context, cluster *bundle.Cluster, bundles []bundle
 	return nil
 }
 
-// saySetup prints the commands that install the bundles.
-func (a *app) saySetup(f setupFlags, out setupOutput, given []bundle.Node) {
+// printInstallInstructions prints the commands that install the bundles.
+func (a *app) printInstallInstructions(f setupFlags, out setupOutput, given []bundle.Node) {
 	dir, err := filepath.Abs(out.Dir)
 	if err != nil {
 		dir = out.Dir
@@ -274,7 +274,7 @@ func (a *app) saySetup(f setupFlags, out setupOutput, given []bundle.Node) {
 	default:
 		a.printf("created cluster %s; its keys are in %s: keep that directory, but not on the nodes\n\ninstall on every node, in any order:\n", out.Cluster, dir)
 	}
-	program := programFile()
+	program := executablePath()
 	there := quote.Shell(quote.Shell("./" + filepath.Base(program))) // a shell here reads it, and one there
 	flags := ""
 	if f.remote.newReplicationPassword {
@@ -287,22 +287,22 @@ func (a *app) saySetup(f setupFlags, out setupOutput, given []bundle.Node) {
 		a.printf("\nEmpty servers are restarted and become replicas of %s once all nodes are installed; `sudo resilver wait` on a node waits for that.\n"+
 			"If %[1]s holds data, install it last and add --restart.\n", f.primary)
 	}
-	a.printf("\nOr run `%s` to install over SSH. Each bundle contains its node's keys: delete it afterwards.\n", f.again(again))
+	a.printf("\nOr run `%s` to install over SSH. Each bundle contains its node's keys: delete it afterwards.\n", f.renewCommand(again))
 }
 
-// command returns the first words of another setup command for this cluster.
-func (f setupFlags) command() []string {
+// commandWords returns the first words of another setup command for this cluster.
+func (f setupFlags) commandWords() []string {
 	words := []string{"resilver", "setup", "--cluster", f.cluster}
-	if f.dir != f.cluster+authoritySuffix {
+	if f.dir != f.cluster+caDirSuffix {
 		words = append(words, "--dir", f.dir)
 	}
 	return words
 }
 
-// again returns the command that recreates the bundles of these nodes and installs them.
-func (f setupFlags) again(nodes []string) string {
+// renewCommand returns the command that recreates the bundles of these nodes and installs them.
+func (f setupFlags) renewCommand(nodes []string) string {
 	words := []string{"resilver", "setup", "--cluster", f.cluster, "--renew", "--ssh"}
-	if f.dir != f.cluster+authoritySuffix {
+	if f.dir != f.cluster+caDirSuffix {
 		words = append(words, "--dir", f.dir)
 	}
 	mustNotRestart := func(node string) bool {

@@ -23,20 +23,20 @@ import (
 // target is a node that setup installs over SSH.
 type target struct {
 	bundle.Node
-	login  string
-	bundle []byte
-	found  inspection
+	login      string
+	bundle     []byte
+	inspection inspection
 
 	bootstrapped bool // resilver sets up replication in its cluster
 }
 
-func (a *app) bootstrapOver(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundleOutput) error {
-	targets, err := targetsOf(ctx, cluster, nodes)
+func (a *app) bootstrapOverSSH(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundleOutput) error {
+	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {
 		return err
 	}
 
-	progress := a.progress()
+	progress := a.progressWriter()
 	if err := inspectAll(ctx, progress, cluster, targets, f); err != nil {
 		return err
 	}
@@ -53,19 +53,19 @@ func (a *app) bootstrapOver(ctx context.Context, cluster *bundle.Cluster, f setu
 		return err
 	}
 
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(setupOutput{Cluster: cluster.Name, Dir: cluster.Dir, Bundles: []bundleOutput{}})
 	}
-	status, _ := runAt(ctx, "ssh", targets[0].login, asRoot("resilver status")) // its exit code reflects warnings too
+	status, _ := runRemote(ctx, "ssh", targets[0].login, asRoot("resilver status")) // its exit code reflects warnings too
 	a.printf("\n")
-	sayLines(a.Stdout, "", strings.Split(strings.TrimSpace(status), "\n"))
+	printLines(a.Stdout, "", strings.Split(strings.TrimSpace(status), "\n"))
 	a.printf("\ncluster %s is ready; its keys are in %s: keep that directory, but not on the nodes\n", cluster.Name, cluster.Dir)
 	return nil
 }
 
-// progress returns where setup reports what it is doing.
-func (a *app) progress() io.Writer {
-	if a.json() {
+// progressWriter returns where setup reports what it is doing.
+func (a *app) progressWriter() io.Writer {
+	if a.wantsJSON() {
 		return a.Stderr
 	}
 	return a.Stdout
@@ -73,15 +73,15 @@ func (a *app) progress() io.Writer {
 
 var errNoNodeChanged = errors.New("no node was changed; fix the problems above, then run the command again")
 
-// sayLines prints each line with a prefix. [say] would join the lines of one argument.
-func sayLines(w io.Writer, prefix string, lines []string) {
+// printLines prints each line with a prefix. [say] would join the lines of one argument.
+func printLines(w io.Writer, prefix string, lines []string) {
 	for _, line := range lines {
-		say(w, "%s%s\n", prefix, line)
+		safeFprintf(w, "%s%s\n", prefix, line)
 	}
 }
 
-// targetsOf creates the bundles. They stay in memory, so an interruption leaves no keys behind.
-func targetsOf(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) ([]*target, error) {
+// newTargets creates the bundles. They stay in memory, so an interruption leaves no keys behind.
+func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) ([]*target, error) {
 	var targets []*target
 	for _, n := range nodes {
 		b, err := cluster.Bundle(ctx, n.Node)
@@ -103,18 +103,18 @@ func targetsOf(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutpu
 // running primary that changes the replication account comes first, because the replicas need that account.
 func installAll(ctx context.Context, progress io.Writer, targets []*target, f setupFlags) error {
 	ordered := slices.Clone(targets)
-	isFirstPrimary := func(t *target) bool { return t.found.Role == install.RoleFirstPrimary }
+	isFirstPrimary := func(t *target) bool { return t.inspection.Role == install.RoleFirstPrimary }
 	if i := slices.IndexFunc(ordered, isFirstPrimary); i >= 0 {
 		ordered = append(slices.Delete(ordered, i, i+1), targets[i])
 	}
-	changesAccount := func(t *target) bool { return t.found.ChangesAccount && !isFirstPrimary(t) }
+	changesAccount := func(t *target) bool { return t.inspection.ChangesAccount && !isFirstPrimary(t) }
 	if i := slices.IndexFunc(ordered, changesAccount); i >= 0 {
 		primary := ordered[i]
 		ordered = slices.Insert(slices.Delete(ordered, i, i+1), 0, primary)
 	}
 
 	for _, t := range ordered {
-		say(progress, "installing on %s\n", t.Name)
+		safeFprintf(progress, "installing on %s\n", t.Name)
 		output, err := t.runInstall(ctx, "--no-doctor -o json "+remoteInstallFlags(f, t.Name))
 		if err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
@@ -125,10 +125,10 @@ func installAll(ctx context.Context, progress io.Writer, targets []*target, f se
 			return fmt.Errorf("%s: parse the output of the remote installation: %w", t.Name, err)
 		}
 		for _, note := range result.Notes {
-			say(progress, "  note: %s\n", note)
+			safeFprintf(progress, "  note: %s\n", note)
 		}
 		if len(result.PendingRestart) > 0 {
-			say(progress, "  note: mysqld must be restarted to apply %s; use --restart to restart it\n", strings.Join(result.PendingRestart, ", "))
+			safeFprintf(progress, "  note: mysqld must be restarted to apply %s; use --restart to restart it\n", strings.Join(result.PendingRestart, ", "))
 		}
 	}
 	return nil
@@ -155,17 +155,17 @@ func remoteInstallFlags(f setupFlags, node string) string {
 // awaitAll waits on each node in turn, because only its own sidecar knows why a clone does not start.
 func awaitAll(ctx context.Context, progress io.Writer, targets []*target) error {
 	for _, t := range targets {
-		if t.found.ServerDown {
-			say(progress, "note: mysqld on %s is not running\n", t.Name)
+		if t.inspection.ServerDown {
+			safeFprintf(progress, "note: mysqld on %s is not running\n", t.Name)
 			continue
 		}
 
-		call := remoteCall{limit: copyLimit, progress: progress}
+		call := remoteCall{timeout: remoteCloneTimeout, progress: progress}
 		output, err := call.run(ctx, "ssh", t.login, asRoot("resilver wait"))
 		if err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
 		}
-		say(progress, "%s\n", strings.TrimSpace(output))
+		safeFprintf(progress, "%s\n", strings.TrimSpace(output))
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func awaitAll(ctx context.Context, progress io.Writer, targets []*target) error 
 // runInstall runs `resilver install` on the node, with this binary and the node's bundle. Both are sent through the
 // one SSH connection into a private directory, which the remote shell removes even if the connection is lost.
 func (t *target) runInstall(ctx context.Context, flags string) (string, error) {
-	program, err := os.Open(programFile())
+	program, err := os.Open(executablePath())
 	if err != nil {
 		return "", fmt.Errorf("read the resilver binary: %w", err)
 	}
@@ -197,9 +197,9 @@ func (t *target) runInstall(ctx context.Context, flags string) (string, error) {
 		asRoot("./resilver install ./" + file + " " + flags),
 	}, "; ")
 
-	call := remoteCall{limit: remoteLimit, stdin: io.MultiReader(bytes.NewReader(t.bundle), program)}
+	call := remoteCall{timeout: remoteTimeout, stdin: io.MultiReader(bytes.NewReader(t.bundle), program)}
 	if strings.Contains(flags, "--restart") {
-		call.limit = copyLimit
+		call.timeout = remoteCloneTimeout
 	}
 	return call.run(ctx, "ssh", "-T", t.login, "sh -c "+quote.Shell(script))
 }

@@ -15,7 +15,7 @@ const twoAndArbiter = " db1=192.0.2.11 db2=192.0.2.12 --arbiter arb=192.0.2.13"
 // runSetup runs setup for the cluster orders, and returns all of its output.
 func runSetup(t *testing.T, args string) (output string, code int) {
 	t.Helper()
-	stdout, stderr, code := run(t.Context(), strings.Fields("setup --cluster orders "+args)...)
+	stdout, stderr, code := runCLI(t.Context(), strings.Fields("setup --cluster orders "+args)...)
 	return stdout + stderr, code
 }
 
@@ -98,7 +98,7 @@ func TestTwoNodesNeedAnArbiter(t *testing.T) {
 	}
 }
 
-func TestBootstrapMistakes(t *testing.T) {
+func TestBootstrapRejectsInvalidArguments(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
 		"--primary arb" + twoAndArbiter:           "an arbiter has no mysqld",
@@ -268,7 +268,7 @@ func TestInterruptedMoveResumesOnAllNodes(t *testing.T) {
 		if err := os.WriteFile("down", nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, code := run(t.Context(), strings.Fields("setup --cluster orders "+move)...); code == 0 {
+		if _, _, code := runCLI(t.Context(), strings.Fields("setup --cluster orders "+move)...); code == 0 {
 			t.Fatal("setup succeeded without the arbiter")
 		}
 		if err := os.Remove("down"); err != nil {

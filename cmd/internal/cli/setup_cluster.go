@@ -69,11 +69,11 @@ func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 		return nil, nil, err
 	case missing && changing:
 		return nil, nil, &usageError{fmt.Errorf("there is no cluster in %s. Fix: specify the cluster's CA directory with --dir. "+
-			"If it is lost, run `%s --replace-ca --ssh NODE=ADDRESS...` with all nodes", f.dir, quote.Shell(f.command()...))}
+			"If it is lost, run `%s --replace-ca --ssh NODE=ADDRESS...` with all nodes", f.dir, quote.Shell(f.commandWords()...))}
 	case !missing && cluster.Name != f.cluster:
 		return nil, nil, &usageError{fmt.Errorf("%s belongs to cluster %s", f.dir, cluster.Name)}
 	case !missing && !changing && !cluster.Draft:
-		return cluster, nodes, cmp.Or(checkRepeated(cluster, f, nodes), checkVirtualIP(ctx, cluster))
+		return cluster, nodes, cmp.Or(checkRepeatedSetup(cluster, f, nodes), checkVirtualIP(ctx, cluster))
 	case !f.renew && len(nodes) == 0:
 		return nil, nil, &usageError{errors.New("list all nodes, including the primary, as NODE=ADDRESS")}
 	case !changing:
@@ -121,8 +121,8 @@ func (a *app) createCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 	if draft != nil {
 		cluster.Failover = cmp.Or(cluster.Failover, draft.Failover)
 	}
-	ask := askFailover()
-	if cluster.Failover == "" && ask != nil && !a.json() && len(nodes) >= 3 {
+	ask := failoverPrompt()
+	if cluster.Failover == "" && ask != nil && !a.wantsJSON() && len(nodes) >= 3 {
 		var err error
 		if cluster.Failover, err = ask(); err != nil {
 			return nil, err
@@ -135,8 +135,8 @@ func (a *app) createCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 	return cluster, cluster.Create(ctx)
 }
 
-// checkRepeated accepts the command that created the cluster once more, so that an interrupted setup can be resumed.
-func checkRepeated(cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) error {
+// checkRepeatedSetup accepts the command that created the cluster once more, so that an interrupted setup can be resumed.
+func checkRepeatedSetup(cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) error {
 	exists := fmt.Sprintf("cluster %s already exists in %s", f.cluster, f.dir)
 	unknown := func(n bundle.Node) bool { return !slices.Contains(cluster.Nodes, n) }
 	resumable := (f.ssh || f.primary != "") && len(nodes) > 0 && !slices.ContainsFunc(nodes, unknown)
@@ -148,9 +148,9 @@ func checkRepeated(cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) e
 	var problem string
 	switch {
 	case !resumable && f.virtualIP != "":
-		problem = ": run `" + quote.Shell(append(f.command(), "--renew", "--virtual-ip", f.virtualIP)...) + "` to change its virtual IP, with --ssh to also install it"
-	case !resumable && f.webhook.given():
-		problem = ": run `" + quote.Shell(slices.Concat(f.command(), []string{"--renew"}, f.webhook.words())...) + "` to change its webhook, with --ssh to also install it"
+		problem = ": run `" + quote.Shell(append(f.commandWords(), "--renew", "--virtual-ip", f.virtualIP)...) + "` to change its virtual IP, with --ssh to also install it"
+	case !resumable && f.webhook.isSet():
+		problem = ": run `" + quote.Shell(slices.Concat(f.commandWords(), []string{"--renew"}, f.webhook.words())...) + "` to change its webhook, with --ssh to also install it"
 	case !resumable:
 		problem = ": use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles"
 	case f.primary != firstPrimary:
@@ -189,7 +189,7 @@ func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, f setupFlag
 	if err := cluster.Add(ctx, slices.DeleteFunc(slices.Clone(nodes), alreadyAdded)...); err != nil {
 		return nil, err
 	}
-	say(a.Stderr, "note: a bundle does not contain your own server options or edits to %s. Repeat them on each new node.\n", bundle.ConfigFile)
+	safeFprintf(a.Stderr, "note: a bundle does not contain your own server options or edits to %s. Repeat them on each new node.\n", bundle.ConfigFile)
 	if cluster.Bootstrap == nil {
 		return nodes, nil
 	}
@@ -202,14 +202,14 @@ func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, f setupFlag
 	}
 
 	// Any data node may be the primary by now, and only the primary can extend the account.
-	say(a.Stderr, "note: the replication account does not admit the new address yet, so all data nodes get a new bundle. "+
+	safeFprintf(a.Stderr, "note: the replication account does not admit the new address yet, so all data nodes get a new bundle. "+
 		"Installing it on the primary extends the account.\n")
 	return slices.Concat(bundle.DataNodes(others), nodes), nil
 }
 
 // topologyWarning explains why a cluster of this shape cannot survive the loss of a node. It is nil if it can.
 func topologyWarning(cluster *bundle.Cluster, f setupFlags) error {
-	add := append(f.command(), "--add")
+	add := append(f.commandWords(), "--add")
 	dataNodes := len(bundle.DataNodes(cluster.Nodes))
 
 	switch {

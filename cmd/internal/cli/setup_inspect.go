@@ -17,21 +17,21 @@ import (
 
 // This file is the first stage of `setup --ssh`. It finds the obstacles on all nodes before any node is changed.
 
-// inspectOver is [inspectAll] for nodes whose bundles are yet to be created.
-func (a *app) inspectOver(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundleOutput) error {
-	targets, err := targetsOf(ctx, cluster, nodes)
+// inspectOverSSH is [inspectAll] for nodes whose bundles are yet to be created.
+func (a *app) inspectOverSSH(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundleOutput) error {
+	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {
 		return err
 	}
-	return inspectAll(ctx, a.progress(), cluster, targets, f)
+	return inspectAll(ctx, a.progressWriter(), cluster, targets, f)
 }
 
 // inspectAll prints what it finds on each node and the planned restarts. Its error lists every problem.
 func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster, targets []*target, f setupFlags) error {
-	say(progress, "inspecting %d nodes\n", len(targets))
+	safeFprintf(progress, "inspecting %d nodes\n", len(targets))
 	for _, t := range targets { // one at a time, because ssh may prompt
-		t.found = t.inspect(ctx, f)
-		say(progress, "  %s: %s\n", t.Name, t.found.summary())
+		t.inspection = t.inspect(ctx, f)
+		safeFprintf(progress, "  %s: %s\n", t.Name, t.inspection.summary())
 	}
 	probers := slices.Concat(targets, inspectMember(ctx, cluster, targets))
 	if err := ctx.Err(); err != nil {
@@ -40,25 +40,25 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 
 	var problems []error
 	for _, t := range targets {
-		own := t.found.Problems
+		own := t.inspection.Problems
 		if cluster.Bootstrap != nil {
 			own = slices.Concat(own, t.bootstrapProblems(f), t.conflicts(targets))
-		} else if !t.stopsOthers(targets, f) {
+		} else if !t.blocksSetup(targets, f) {
 			continue
 		}
 
-		if len(t.found.Restarts) > 0 {
-			say(progress, "\nmysqld on %s will be restarted to apply:\n", t.Name)
-			sayLines(progress, "  ", t.found.Restarts)
+		if len(t.inspection.Restarts) > 0 {
+			safeFprintf(progress, "\nmysqld on %s will be restarted to apply:\n", t.Name)
+			printLines(progress, "  ", t.inspection.Restarts)
 		}
 		for _, problem := range own {
 			problems = append(problems, errors.New(t.Name+": "+problem))
 		}
 	}
 	for _, t := range probers {
-		problems = append(problems, t.blockedPorts(probers))
+		problems = append(problems, t.checkPortsReachable(probers))
 	}
-	say(progress, "\n")
+	safeFprintf(progress, "\n")
 
 	if err := errors.Join(problems...); err != nil {
 		return errors.Join(err, errNoNodeChanged)
@@ -66,20 +66,20 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 	return nil
 }
 
-// stopsOthers reports whether this node's problems must keep setup from changing any node, if the operator manages
+// blocksSetup reports whether this node's problems must keep setup from changing any node, if the operator manages
 // replication. The others can be renewed or upgraded without an installed node, whose own installation then fails.
-func (t *target) stopsOthers(all []*target, f setupFlags) bool {
-	if !t.found.failed {
-		return !t.found.Installed || t.found.OtherCA
+func (t *target) blocksSetup(all []*target, f setupFlags) bool {
+	if !t.inspection.failed {
+		return !t.inspection.Installed || t.inspection.OtherCA
 	}
 
 	// A new cluster forms only when all its nodes are installed.
-	return !f.renew && !f.add && !slices.ContainsFunc(all, func(other *target) bool { return other.found.Installed })
+	return !f.renew && !f.add && !slices.ContainsFunc(all, func(other *target) bool { return other.inspection.Installed })
 }
 
 // inspectMember inspects one of the other data nodes if a node is added, to test the ports in both directions.
 func inspectMember(ctx context.Context, cluster *bundle.Cluster, targets []*target) []*target {
-	if !slices.ContainsFunc(targets, func(t *target) bool { return !t.found.Installed && !t.found.failed }) {
+	if !slices.ContainsFunc(targets, func(t *target) bool { return !t.inspection.Installed && !t.inspection.failed }) {
 		return nil
 	}
 
@@ -87,23 +87,23 @@ func inspectMember(ctx context.Context, cluster *bundle.Cluster, targets []*targ
 		if slices.ContainsFunc(targets, func(t *target) bool { return t.Name == n.Name }) {
 			continue
 		}
-		members, _ := targetsOf(ctx, cluster, []bundleOutput{{Node: n.Name, login: n.Address}}) // the test is optional
+		members, _ := newTargets(ctx, cluster, []bundleOutput{{Node: n.Name, login: n.Address}}) // the test is optional
 		for _, member := range members {
-			member.found = member.inspect(ctx, setupFlags{})
+			member.inspection = member.inspect(ctx, setupFlags{})
 		}
 		return members
 	}
 	return nil
 }
 
-// blockedPorts reports the ports of this node that other nodes cannot reach. Between installed nodes that is no reason
+// checkPortsReachable reports the ports of this node that other nodes cannot reach. Between installed nodes that is no reason
 // to refuse, for example, new certificates.
-func (t *target) blockedPorts(all []*target) error {
-	own := t.found.Network
+func (t *target) checkPortsReachable(all []*target) error {
+	own := t.inspection.Network
 	var sources []string
 	for _, other := range all {
-		blocked := slices.ContainsFunc(other.found.Network.Blocked[t.Name], func(port string) bool { return slices.Contains(own.Ports, port) })
-		if blocked && (!t.found.Installed || !other.found.Installed) {
+		blocked := slices.ContainsFunc(other.inspection.Network.Blocked[t.Name], func(port string) bool { return slices.Contains(own.Ports, port) })
+		if blocked && (!t.inspection.Installed || !other.inspection.Installed) {
 			sources = append(sources, other.Name)
 		}
 	}
@@ -130,7 +130,7 @@ func (t *target) inspect(ctx context.Context, f setupFlags) inspection {
 		err = json.Unmarshal([]byte(output), &found)
 	}
 	if err != nil {
-		return inspection{Problems: []string{t.explain(err)}, failed: true}
+		return inspection{Problems: []string{t.explainSSHError(err)}, failed: true}
 	}
 
 	if len(found.PendingRestart) > 0 && found.Role == install.RoleFirstPrimary {
@@ -141,7 +141,7 @@ func (t *target) inspect(ctx context.Context, f setupFlags) inspection {
 
 // bootstrapProblems returns the states in which install would succeed, but setup would wait in vain.
 func (t *target) bootstrapProblems(f setupFlags) []string {
-	switch found := t.found; {
+	switch found := t.inspection; {
 	case found.ServerDown && !f.renew: // a dead server may need new certificates in order to be rebuilt
 		return []string{"mysqld is not running. Fix: run `sudo systemctl start mysql` (or mariadb) on that node"}
 	case len(found.PendingRestart) > 0 && found.Role == install.RoleFirstPrimary:
@@ -150,8 +150,8 @@ func (t *target) bootstrapProblems(f setupFlags) []string {
 	return nil
 }
 
-// explain adds the fix to an error of ssh or sudo.
-func (t *target) explain(err error) string {
+// explainSSHError adds the fix to an error of ssh or sudo.
+func (t *target) explainSSHError(err error) string {
 	text := err.Error()
 	switch {
 	case errors.Is(err, errSudoPassword), strings.Contains(text, "sudo:"):
@@ -171,9 +171,9 @@ func (t *target) explain(err error) string {
 // conflicts returns the problems that only a comparison of the nodes reveals. Each pair is reported once.
 func (t *target) conflicts(all []*target) []string {
 	var problems []string
-	own := t.found
+	own := t.inspection
 	for _, other := range all[:slices.Index(all, t)] {
-		theirs := other.found
+		theirs := other.inspection
 		if own.Series == "" || theirs.Series == "" || own.Installed && theirs.Installed { // as in a rolling upgrade
 			continue
 		}
@@ -192,8 +192,8 @@ func (t *target) conflicts(all []*target) []string {
 	}
 
 	for _, other := range all {
-		isSource := other.found.Role == install.RoleFirstPrimary && own.Role == install.RoleNewReplica
-		if data := other.found.DataBytes; isSource && own.FreeBytes > 0 && own.FreeBytes < data {
+		isSource := other.inspection.Role == install.RoleFirstPrimary && own.Role == install.RoleNewReplica
+		if data := other.inspection.DataBytes; isSource && own.FreeBytes > 0 && own.FreeBytes < data {
 			problems = append(problems, fmt.Sprintf("the clone of %s takes at least %s, but only %s are free beside the datadir. Fix: see \"Disk space\" in docs/install.md",
 				other.Name, size.Text(data), size.Text(own.FreeBytes)))
 		}
@@ -201,7 +201,7 @@ func (t *target) conflicts(all []*target) []string {
 
 	// The sidecar of the node with the data may be stopped, so that this node has not heard of it.
 	hasData := func(other *target) bool {
-		return other.found.Series != "" && other.found.Role == install.RoleUnchanged && !other.found.Empty && len(other.found.Problems) == 0
+		return other.inspection.Series != "" && other.inspection.Role == install.RoleUnchanged && !other.inspection.Empty && len(other.inspection.Problems) == 0
 	}
 	if i := slices.IndexFunc(all, hasData); i >= 0 && own.Role == install.RoleFirstPrimary && own.Empty {
 		problems = append(problems, fmt.Sprintf("it is empty and would become the first primary, but %s already has the cluster's data. "+

@@ -20,7 +20,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func write(t *testing.T, text string) string {
+func writeConfig(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "r.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -29,16 +29,16 @@ func write(t *testing.T, text string) string {
 	return path
 }
 
-const loopback = "cluster: {name: a, join: ['127.0.0.1:7373'], bind: 127.0.0.1}\npolicy: {keep_serving: 1}\n"
+const loopbackConfig = "cluster: {name: a, join: ['127.0.0.1:7373'], bind: 127.0.0.1}\npolicy: {keep_serving: 1}\n"
 
 func TestCheckConfig(t *testing.T) {
-	stdout, stderr, code := run(t.Context(), "check-config", "../../../deploy/resilver.example.yaml")
+	stdout, stderr, code := runCLI(t.Context(), "check-config", "../../../deploy/resilver.example.yaml")
 	if code != 0 || !strings.HasSuffix(stdout, "resilver.example.yaml: ok\n") || !strings.Contains(stderr, "cluster.gossip_key_file") || !strings.Contains(stderr, "(warning)\n") {
 		t.Errorf("example: exit %d\n%s%s", code, stdout, stderr)
 	}
-	bad := write(t, "lease: {ttl: 5, ttl: 6}\ncluster:\n  nam: a\n")
+	bad := writeConfig(t, "lease: {ttl: 5, ttl: 6}\ncluster:\n  nam: a\n")
 	want := []string{":1:14: lease.ttl: ", ":1:17: lease.ttl: ", ":2:1: cluster.name: ", ":2:1: cluster.join: ", ":3:3: cluster.nam: "}
-	stdout, stderr, code = run(t.Context(), "check-config", bad)
+	stdout, stderr, code = runCLI(t.Context(), "check-config", bad)
 	if code != 2 || stdout != "" || strings.Count(stderr, "\n") != len(want) {
 		t.Errorf("bad: exit %d\n%s%s", code, stdout, stderr)
 	}
@@ -47,23 +47,23 @@ func TestCheckConfig(t *testing.T) {
 			t.Errorf("no %s in\n%s", w, stderr)
 		}
 	}
-	stdout, _, code = run(t.Context(), "check-config", bad, "-o", "json")
+	stdout, _, code = runCLI(t.Context(), "check-config", bad, "-o", "json")
 	var out checkConfigOutput
 	if err := json.Unmarshal([]byte(stdout), &out); err != nil || code != 2 || out.OK || len(out.Problems) != len(want) || out.Problems[0].Line != 1 || out.Problems[0].Column != 14 {
 		t.Errorf("bad json: exit %d, %v\n%s", code, err, stdout)
 	}
-	if _, stderr, code = run(t.Context(), "check-config", "/nonexistent"); code != 2 || strings.Count(stderr, "\n") != 1 {
+	if _, stderr, code = runCLI(t.Context(), "check-config", "/nonexistent"); code != 2 || strings.Count(stderr, "\n") != 1 {
 		t.Errorf("missing: exit %d\n%s", code, stderr)
 	}
 }
 
 // TestCheckConfigRefusesWhatRunRefuses: all of it at once, each in its place.
 func TestCheckConfigRefusesWhatRunRefuses(t *testing.T) {
-	bad := write(t, loopback+"lease: {ttl: 2s}\nrebuild:\n  xtrabackup: {args: [--throttle=5, --compress]}\n  mariabackup: {args: [--stream=foo, --pass=hidden]}\n  preserve: ['*']\n")
+	bad := writeConfig(t, loopbackConfig+"lease: {ttl: 2s}\nrebuild:\n  xtrabackup: {args: [--throttle=5, --compress]}\n  mariabackup: {args: [--stream=foo, --pass=hidden]}\n  preserve: ['*']\n")
 	want := []string{":3:14: lease.ttl: 2s is too short; use at least 4s\n", ":5:37: rebuild.xtrabackup.args[1]: --compress ",
 		":6:24: rebuild.mariabackup.args[0]: --stream ", ":6:38: rebuild.mariabackup.args[1]: --pass ", ":7:14: rebuild.preserve[0]: "}
 	for _, args := range [][]string{{"check-config", bad}, {"run", "--config", bad}} {
-		_, stderr, code := run(t.Context(), args...)
+		_, stderr, code := runCLI(t.Context(), args...)
 		if code != 2 || strings.Count(stderr, "\n") != len(want) || strings.Contains(stderr, "hidden") {
 			t.Errorf("%v: exit %d\n%s", args, code, stderr)
 		}
@@ -75,9 +75,9 @@ func TestCheckConfigRefusesWhatRunRefuses(t *testing.T) {
 	}
 }
 
-// TestCheckConfigHoldsCertificates against the names, the key and the authority,
+// TestCheckConfigValidatesCertificates against the names, the key and the authority,
 // which run refuses too.
-func TestCheckConfigHoldsCertificates(t *testing.T) {
+func TestCheckConfigValidatesCertificates(t *testing.T) {
 	dir := t.TempDir()
 	issue := func(ca, cluster, node string) {
 		t.Helper()
@@ -104,9 +104,9 @@ func TestCheckConfigHoldsCertificates(t *testing.T) {
 		"nothing there":    {"orders", "db1", "c/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "c/ca.crt is not accessible: no such file"},
 		"no PEM, but text": {"orders", "db1", "a/db1/db1.key", "a/db1/db1.crt", "a/db1/db1.key", "no PEM certificate in it"},
 	} {
-		conf := write(t, fmt.Sprintf("node: {name: %s}\ncluster:\n  name: %s\n  join: ['127.0.0.1:7373']\n  bind: 127.0.0.1\n  tls:\n    ca: %s\n    cert: %s\n    key: %s\npolicy: {keep_serving: 1}\n",
+		conf := writeConfig(t, fmt.Sprintf("node: {name: %s}\ncluster:\n  name: %s\n  join: ['127.0.0.1:7373']\n  bind: 127.0.0.1\n  tls:\n    ca: %s\n    cert: %s\n    key: %s\npolicy: {keep_serving: 1}\n",
 			c.node, c.cluster, filepath.Join(dir, c.ca), filepath.Join(dir, c.cert), filepath.Join(dir, c.key)))
-		_, stderr, code := run(t.Context(), "check-config", conf)
+		_, stderr, code := runCLI(t.Context(), "check-config", conf)
 		if (code != 0) != (c.says != "") || !strings.Contains(stderr, c.says) || code != 0 && (code != 2 || strings.Count(stderr, "\n") != 1) {
 			t.Errorf("%s: exit %d\n%s", name, code, stderr)
 		}
@@ -114,13 +114,13 @@ func TestCheckConfigHoldsCertificates(t *testing.T) {
 }
 
 func TestRunRefusesConfiguration(t *testing.T) {
-	open := write(t, "cluster: {name: a, join: ['192.0.2.1:7373'], bind: 0.0.0.0}\n")
-	_, stderr, code := run(t.Context(), "run", "--config", open)
+	open := writeConfig(t, "cluster: {name: a, join: ['192.0.2.1:7373'], bind: 0.0.0.0}\n")
+	_, stderr, code := runCLI(t.Context(), "run", "--config", open)
 	if code != 2 || strings.Count(stderr, "resilver: "+open) != 2 || !strings.Contains(stderr, "`resilver certs init`") {
 		t.Errorf("open cluster: exit %d\n%s", code, stderr)
 	}
-	bad := write(t, "cluster: {name: a, join: []}\nfoo: 1\n")
-	_, stderr, code = run(t.Context(), "run", "--config", bad)
+	bad := writeConfig(t, "cluster: {name: a, join: []}\nfoo: 1\n")
+	_, stderr, code = runCLI(t.Context(), "run", "--config", bad)
 	if code != 2 || strings.Count(stderr, "resilver: "+bad) != 2 {
 		t.Errorf("bad: exit %d\n%s", code, stderr)
 	}
@@ -128,14 +128,14 @@ func TestRunRefusesConfiguration(t *testing.T) {
 
 func TestStartGuardNeedsOnlyTheStateDirectory(t *testing.T) {
 	state := t.TempDir()
-	typo := write(t, "lease: {ttl: soon}\nstate_dir: "+state+"\n")
-	if _, stderr, code := run(t.Context(), "start-guard", "--config", typo); code != 0 {
+	typo := writeConfig(t, "lease: {ttl: soon}\nstate_dir: "+state+"\n")
+	if _, stderr, code := runCLI(t.Context(), "start-guard", "--config", typo); code != 0 {
 		t.Errorf("a typo elsewhere: exit %d\n%s", code, stderr)
 	}
 	if err := os.WriteFile(filepath.Join(state, "journal.json"), []byte("not a journal"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, stderr, code := run(t.Context(), "start-guard", "--config", typo); code != 1 || strings.Count(stderr, "\n") != 1 {
+	if _, stderr, code := runCLI(t.Context(), "start-guard", "--config", typo); code != 1 || strings.Count(stderr, "\n") != 1 {
 		t.Errorf("an unreadable journal: exit %d\n%s", code, stderr)
 	}
 }
@@ -173,8 +173,8 @@ func TestStartGuardWithABrokenConfiguration(t *testing.T) {
 		{"in one line", "{state_dir: STATE, a: [\n", "", 2},
 		{"state_dir cannot be read", "state_dir: FILE\na: [\n", live, 2},
 	} {
-		conf := write(t, strings.NewReplacer("STATE", state, "KNOWS", knows, "LOST", lost, "FILE", file).Replace(c.text))
-		_, stderr, code := run(t.Context(), "start-guard", "--config", conf, "--datadir", c.datadir)
+		conf := writeConfig(t, strings.NewReplacer("STATE", state, "KNOWS", knows, "LOST", lost, "FILE", file).Replace(c.text))
+		_, stderr, code := runCLI(t.Context(), "start-guard", "--config", conf, "--datadir", c.datadir)
 		if code != c.code || !strings.Contains(stderr, conf+":") || strings.Contains(stderr, "may start because") != (code == 0) {
 			t.Errorf("%s: exit %d, want %d\n%s", c.name, code, c.code, stderr)
 		}
@@ -198,7 +198,7 @@ func TestNoSuchFileSaysWhatToDo(t *testing.T) {
 		"grants --password-file " + none:                   {2, "; create the file first, with mode 0600 and the password in it\n"},
 		"certs issue --cluster a --node db1 --dir " + none: {1, "; create the CA with `resilver certs init`, or specify its directory with --dir\n"},
 	} {
-		_, stderr, code := run(t.Context(), strings.Fields(args)...)
+		_, stderr, code := runCLI(t.Context(), strings.Fields(args)...)
 		if code != c.code || !strings.Contains(stderr, none) || !strings.HasSuffix(stderr, "no such file or directory"+c.cure) || strings.Count(stderr, "\n") != 1 {
 			t.Errorf("%s: exit %d, want %d\n%s", args, code, c.code, stderr)
 		}
@@ -209,7 +209,7 @@ func TestNoSuchFileSaysWhatToDo(t *testing.T) {
 // account that is there gets it, too. Where it cannot be read not one statement
 // is printed that would make an account without.
 func TestGrantsWithAPassword(t *testing.T) {
-	if stdout, stderr, code := run(t.Context(), "grants", "--flavor", "mariadb"); code != 2 || stdout != "" || !strings.Contains(stderr, "--password-file") {
+	if stdout, stderr, code := runCLI(t.Context(), "grants", "--flavor", "mariadb"); code != 2 || stdout != "" || !strings.Contains(stderr, "--password-file") {
 		t.Errorf("no file is named: exit %d\n%s%s", code, stdout, stderr)
 	}
 	file := filepath.Join(t.TempDir(), "password")
@@ -222,7 +222,7 @@ func TestGrantsWithAPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, flavor := range []string{"mysql", "mariadb"} {
-			stdout, stderr, code := run(t.Context(), "grants", "--flavor", flavor, "--role", "sidecar", "--password-file", file)
+			stdout, stderr, code := runCLI(t.Context(), "grants", "--flavor", flavor, "--role", "sidecar", "--password-file", file)
 			if code != c.code || (stdout == "") != (code != 0) || (stderr == "") != (code == 0) {
 				t.Errorf("%s, %q with mode %o: exit %d\n%s%s", flavor, c.text, c.mode, code, stdout, stderr)
 			}
@@ -242,9 +242,9 @@ func TestGrantsWithAPassword(t *testing.T) {
 	}
 }
 
-// TestConfigurationsToPaste: what the manual tells people to paste is valid as
+// TestInstallGuideConfigurationsAreValid: what the manual tells people to paste is valid as
 // it stands.
-func TestConfigurationsToPaste(t *testing.T) {
+func TestInstallGuideConfigurationsAreValid(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/install.md")
 	if err != nil {
 		t.Fatal(err)
@@ -272,17 +272,17 @@ func TestConfigurationsToPaste(t *testing.T) {
 // to do.
 func TestFinish(t *testing.T) {
 	state := t.TempDir()
-	conf := write(t, "lease: {ttl: soon}\nstate_dir: "+state+"\n")
-	if stdout, stderr, code := run(t.Context(), "finish", "--config", conf); code != 0 || stdout+stderr != "" {
+	conf := writeConfig(t, "lease: {ttl: soon}\nstate_dir: "+state+"\n")
+	if stdout, stderr, code := runCLI(t.Context(), "finish", "--config", conf); code != 0 || stdout+stderr != "" {
 		t.Errorf("nothing to do: exit %d\n%s%s", code, stdout, stderr)
 	}
-	if _, stderr, code := run(t.Context(), "finish", "--config", filepath.Join(state, "none.yaml")); code != 2 || stderr == "" {
+	if _, stderr, code := runCLI(t.Context(), "finish", "--config", filepath.Join(state, "none.yaml")); code != 2 || stderr == "" {
 		t.Errorf("no such file: exit %d\n%s", code, stderr)
 	}
 	if err := os.WriteFile(filepath.Join(state, "journal.json"), []byte("not a journal"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, stderr, code := run(t.Context(), "finish", "--config", conf); code != 1 || strings.Count(stderr, "\n") != 1 {
+	if _, stderr, code := runCLI(t.Context(), "finish", "--config", conf); code != 1 || strings.Count(stderr, "\n") != 1 {
 		t.Errorf("an unreadable journal: exit %d\n%s", code, stderr)
 	}
 }
@@ -293,8 +293,8 @@ func TestFinishAfterAWipe(t *testing.T) {
 	h := journaltest.New(t, state.StepStage, false)
 	h.Journal.Wiped = true
 	h.Save(t)
-	conf := write(t, "state_dir: "+h.StateDir+"\n")
-	if stdout, stderr, code := run(t.Context(), "finish", "--config", conf, "-o", "json"); code != 0 || stderr != "" || !strings.Contains(stdout, `"may_start": false`) {
+	conf := writeConfig(t, "state_dir: "+h.StateDir+"\n")
+	if stdout, stderr, code := runCLI(t.Context(), "finish", "--config", conf, "-o", "json"); code != 0 || stderr != "" || !strings.Contains(stdout, `"may_start": false`) {
 		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 	}
 }
@@ -306,7 +306,7 @@ func TestStartGuardWithoutConfiguration(t *testing.T) {
 		return
 	}
 	for _, command := range []string{"start-guard", "finish"} {
-		if _, stderr, code := run(t.Context(), command); code != 0 {
+		if _, stderr, code := runCLI(t.Context(), command); code != 0 {
 			t.Errorf("%s: exit %d\n%s", command, code, stderr)
 		}
 	}
@@ -316,7 +316,7 @@ func TestStartGuardWithoutConfiguration(t *testing.T) {
 // what is resilver's, and ends with its context.
 func TestSupervise(t *testing.T) {
 	dir := t.TempDir()
-	conf := write(t, loopback+"state_dir: "+dir+"/state\n")
+	conf := writeConfig(t, loopbackConfig+"state_dir: "+dir+"/state\n")
 	outFile, err := os.Create(filepath.Join(dir, "out"))
 	if err != nil {
 		t.Fatal(err)
@@ -346,56 +346,56 @@ func TestSupervise(t *testing.T) {
 	if code := <-ended; code != 0 {
 		t.Errorf("exit %d\n%s", code, errs.String())
 	}
-	if _, stderr, code := run(t.Context(), "supervise", "--config", conf, "--start"); code != 4 || !strings.Contains(stderr, "supervise.sock: connect: no such file or directory; check that `resilver supervise` is running") {
+	if _, stderr, code := runCLI(t.Context(), "supervise", "--config", conf, "--start"); code != 4 || !strings.Contains(stderr, "supervise.sock: connect: no such file or directory; check that `resilver supervise` is running") {
 		t.Errorf("nobody to start it: exit %d\n%s", code, stderr)
 	}
-	if _, stderr, code := run(t.Context(), "supervise", "--config", conf, "--start", "--", "mysqld"); code != 2 {
+	if _, stderr, code := runCLI(t.Context(), "supervise", "--config", conf, "--start", "--", "mysqld"); code != 2 {
 		t.Errorf("what to start is the supervisor's: exit %d\n%s", code, stderr)
 	}
-	if _, stderr, code := run(t.Context(), "supervise", "--config", conf, "--", "nosuchmysqld"); code != 2 || !strings.Contains(stderr, "find nosuchmysqld") {
+	if _, stderr, code := runCLI(t.Context(), "supervise", "--config", conf, "--", "nosuchmysqld"); code != 2 || !strings.Contains(stderr, "find nosuchmysqld") {
 		t.Errorf("no program: exit %d\n%s", code, stderr)
 	}
 }
 
 func TestCerts(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
-	if stdout, stderr, code := run(t.Context(), "certs", "init", "--dir", dir, "--cluster", "orders"); code != 0 || !strings.Contains(stdout, "gossip.key") {
+	if stdout, stderr, code := runCLI(t.Context(), "certs", "init", "--dir", dir, "--cluster", "orders"); code != 0 || !strings.Contains(stdout, "gossip.key") {
 		t.Fatalf("init: exit %d\n%s%s", code, stdout, stderr)
 	}
 	if info, err := os.Stat(filepath.Join(dir, "gossip.key")); err != nil || info.Mode() != 0o600 {
 		t.Errorf("gossip.key: %v, %v", info, err)
 	}
 	key, _ := os.ReadFile(filepath.Join(dir, "gossip.key"))
-	if _, stderr, code := run(t.Context(), "certs", "init", "--dir", dir, "--cluster", "orders"); code != 1 || strings.Count(stderr, "\n") != 1 {
+	if _, stderr, code := runCLI(t.Context(), "certs", "init", "--dir", dir, "--cluster", "orders"); code != 1 || strings.Count(stderr, "\n") != 1 {
 		t.Errorf("init again: exit %d\n%s", code, stderr)
 	}
 	if again, _ := os.ReadFile(filepath.Join(dir, "gossip.key")); !bytes.Equal(key, again) {
 		t.Error("the gossip key was replaced")
 	}
-	if _, stderr, code := run(t.Context(), "certs", "issue", "--dir", dir, "--out", dir, "--cluster", "orders", "--node", "db1", "--host", "127.0.0.1"); code != 0 {
+	if _, stderr, code := runCLI(t.Context(), "certs", "issue", "--dir", dir, "--out", dir, "--cluster", "orders", "--node", "db1", "--host", "127.0.0.1"); code != 0 {
 		t.Fatalf("issue: exit %d\n%s", code, stderr)
 	}
-	if _, _, code := run(t.Context(), "certs", "issue", "--dir", dir, "--cluster", "orders", "--node", "db2", "--days", "0"); code != 2 {
+	if _, _, code := runCLI(t.Context(), "certs", "issue", "--dir", dir, "--cluster", "orders", "--node", "db2", "--days", "0"); code != 2 {
 		t.Errorf("issue for no day: exit %d", code)
 	}
-	stdout, _, code := run(t.Context(), "certs", "show", filepath.Join(dir, "db1.crt"), filepath.Join(dir, "ca.crt"), "-o", "json")
-	var all []certificate
+	stdout, _, code := runCLI(t.Context(), "certs", "show", filepath.Join(dir, "db1.crt"), filepath.Join(dir, "ca.crt"), "-o", "json")
+	var all []certificateOutput
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || code != 0 || len(all) != 2 || all[0].Node == nil || *all[0].Node != "db1" || all[1].Node != nil || !all[1].CA {
 		t.Errorf("show: exit %d, %v\n%s", code, err, stdout)
 	}
 	// What it made is what a configuration wants.
-	conf := write(t, strings.ReplaceAll("node: {name: db1}\ncluster: {name: orders, join: ['192.0.2.1:7373'], gossip_key_file: D/gossip.key, tls: {ca: D/ca.crt, cert: D/db1.crt, key: D/db1.key}}\n", "D", dir))
-	if stdout, stderr, code := run(t.Context(), "check-config", conf, "-o", "json"); code != 0 || strings.Contains(stdout, "cluster.tls") {
+	conf := writeConfig(t, strings.ReplaceAll("node: {name: db1}\ncluster: {name: orders, join: ['192.0.2.1:7373'], gossip_key_file: D/gossip.key, tls: {ca: D/ca.crt, cert: D/db1.crt, key: D/db1.key}}\n", "D", dir))
+	if stdout, stderr, code := runCLI(t.Context(), "check-config", conf, "-o", "json"); code != 0 || strings.Contains(stdout, "cluster.tls") {
 		t.Errorf("check-config: exit %d\n%s%s", code, stdout, stderr)
 	}
 }
 
 // A word that is no shell is a mistake, not a call for help.
-func TestCompletion(t *testing.T) {
-	if stdout, _, code := run(t.Context(), "completion", "bash"); code != 0 || !strings.Contains(stdout, "resilver") {
+func TestCompletionRejectsUnknownShell(t *testing.T) {
+	if stdout, _, code := runCLI(t.Context(), "completion", "bash"); code != 0 || !strings.Contains(stdout, "resilver") {
 		t.Errorf("bash: exit %d\n%s", code, stdout)
 	}
-	if stdout, stderr, code := run(t.Context(), "completion", "foo"); code != 2 || stdout != "" || !strings.Contains(stderr, "foo") {
+	if stdout, stderr, code := runCLI(t.Context(), "completion", "foo"); code != 2 || stdout != "" || !strings.Contains(stderr, "foo") {
 		t.Errorf("foo: exit %d\n%s%s", code, stdout, stderr)
 	}
 }

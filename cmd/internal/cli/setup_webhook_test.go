@@ -111,7 +111,7 @@ func TestReplaceCAKeepsWebhook(t *testing.T) {
 		mustSetup(t, "--webhook-file discord.url"+twoAndArbiter)
 		installed := readBundle(t, "db1")
 		installed.Files[bundle.ConfigFile] += "notify: {webhook_format: discord, webhook_file: " + bundle.ConfigDir + file + "}\n"
-		unpack(t, installed, "copy")
+		unpackBundle(t, installed, "copy")
 		if err := os.RemoveAll("orders.ca"); err != nil {
 			t.Fatal(err)
 		}

@@ -14,8 +14,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// watchPace is how often `status --watch` asks.
-const watchPace = time.Second
+// watchInterval is how often `status --watch` asks.
+const watchInterval = time.Second
 
 func (a *app) statusCommand() *cobra.Command {
 	var watch bool
@@ -35,7 +35,7 @@ The exit code does not depend on the verdict. Scripts can read verdict.state fro
 			if watch {
 				return a.watchStatus(c.Context())
 			}
-			return show(a, c, "status", func(s admin.Status) { statusText(a.Stdout, s) })
+			return fetchAndPrint(a, c, "status", func(s admin.Status) { printStatus(a.Stdout, s) })
 		},
 	}
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second, until Ctrl-C")
@@ -50,51 +50,51 @@ func (a *app) watchStatus(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	screen := &screen{w: a.Stdout, terminal: terminalWidth(a.Stdout) > 0}
+	screen := &screen{w: a.Stdout, isTerminal: terminalWidth(a.Stdout) > 0}
 	for {
-		if err := a.watchOnce(ctx, daemon, screen); err != nil || retry.Wait(ctx, watchPace) != nil {
+		if err := a.watchOnce(ctx, daemon, screen); err != nil || retry.Wait(ctx, watchInterval) != nil {
 			return err
 		}
 	}
 }
 
 func (a *app) watchOnce(ctx context.Context, daemon *admin.Client, screen *screen) error {
-	ctx, cancel := context.WithTimeout(ctx, quickAnswer)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	raw, err := daemon.Get(ctx, "status")
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.Canceled):
 		return nil
-	case err != nil && failureOf(err).Code == codeUnreachable && !a.json():
+	case err != nil && toAdminError(err).Code == codeUnreachable && !a.wantsJSON():
 		screen.show(quote.Line(err.Error()) + "\n")
 		return nil
 	case err != nil:
 		return err
-	case a.json():
-		_, err := io.WriteString(asJSON(a.Stdout), strings.TrimSpace(string(raw))+"\n")
+	case a.wantsJSON():
+		_, err := io.WriteString(sanitizeJSON(a.Stdout), strings.TrimSpace(string(raw))+"\n")
 		return err
 	}
-	s, err := read[admin.Status](raw)
+	s, err := decodeResponse[admin.Status](raw)
 	if err != nil {
 		return err
 	}
 	var b strings.Builder
-	statusText(&b, s)
+	printStatus(&b, s)
 	screen.show(b.String())
 	return nil
 }
 
 // screen shows pages of text, on a terminal one in the place of the other.
 type screen struct {
-	w        io.Writer
-	terminal bool
-	shown    bool
+	w          io.Writer
+	isTerminal bool
+	shown      bool
 }
 
 func (s *screen) show(page string) {
 	page = quote.Lines(page)
 	switch {
-	case s.terminal:
+	case s.isTerminal:
 		// Home, each line cleared to its end, then the rest of the screen.
 		page = "\x1b[H" + strings.ReplaceAll(page, "\n", "\x1b[K\n") + "\x1b[J"
 		if !s.shown {
@@ -104,5 +104,5 @@ func (s *screen) show(page string) {
 		page = "\n" + page
 	}
 	s.shown = true
-	_, _ = io.WriteString(beneath(s.w), page)
+	_, _ = io.WriteString(rawWriter(s.w), page)
 }

@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// rowsText says since when the rows of each replica are known to be the primary's, and what of
+// printScanSummary says since when the rows of each replica are known to be the primary's, and what of
 // this node's cannot be. It is the last that status says: nobody has to act on it at once.
-func rowsText(w io.Writer, nodes []admin.NodeStatus) {
+func printScanSummary(w io.Writer, nodes []admin.NodeStatus) {
 	var proven, not []string
 	var here *admin.NodeStatus
 	for i, n := range nodes {
@@ -35,17 +35,17 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 	}
 	proven = append(proven, not...)
 	if len(proven) > 0 { // none is known to be a replica while the primary is away
-		say(w, "rows last verified by checksum: %s\n", strings.Join(proven, ", "))
+		safeFprintf(w, "rows last verified by checksum: %s\n", strings.Join(proven, ", "))
 	}
 	if here != nil {
-		rowsHere(w, here.Name, here.Rows)
+		printLocalScanProblems(w, here.Name, here.Rows)
 	}
 }
 
-// rowsHere is what an operator may want to mend of the comparison on this node.
-func rowsHere(w io.Writer, node string, r *admin.RowsStatus) {
+// printLocalScanProblems is what an operator may want to mend of the comparison on this node.
+func printLocalScanProblems(w io.Writer, node string, r *admin.RowsStatus) {
 	if r.Overdue {
-		say(w, "%s: the scan of %s is overdue (scan.every)\n  Fix: run `resilver scan --status` on %[1]s to see why\n", node, r.Oldest)
+		safeFprintf(w, "%s: the scan of %s is overdue (scan.every)\n  Fix: run `resilver scan --status` on %[1]s to see why\n", node, r.Oldest)
 	}
 	if r.SkippedCount == 0 {
 		return
@@ -58,5 +58,5 @@ func rowsHere(w io.Writer, node string, r *admin.RowsStatus) {
 	if r.SkippedCount > some {
 		names = append(names, "…")
 	}
-	say(w, "%s: tables excluded from scans: %d (%s); `resilver scan --status` on %[1]s says why\n", node, r.SkippedCount, strings.Join(names, ", "))
+	safeFprintf(w, "%s: tables excluded from scans: %d (%s); `resilver scan --status` on %[1]s says why\n", node, r.SkippedCount, strings.Join(names, ", "))
 }

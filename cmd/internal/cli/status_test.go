@@ -11,11 +11,11 @@ import (
 )
 
 func TestStatusText(t *testing.T) {
-	s := status(state.StepStage, 1<<20)
-	s.Pauses = append(s.Pauses, model.Pause{By: "ann", Reason: "backup", Node: "db3"}, model.Pause{By: "bob", Reason: "upgrade\x1b[2J", Until: at(9)})
-	s.Breaker = model.Breaker{Open: true, Reason: "rolled back", Since: at(2)}
+	s := statusAtStep(state.StepStage, 1<<20)
+	s.Pauses = append(s.Pauses, model.Pause{By: "ann", Reason: "backup", Node: "db3"}, model.Pause{By: "bob", Reason: "upgrade\x1b[2J", Until: stampAt(9)})
+	s.Breaker = model.Breaker{Open: true, Reason: "rolled back", Since: stampAt(2)}
 	var b strings.Builder
-	statusText(&b, s)
+	printStatus(&b, s)
 	want := `DEGRADED: the primary db1 is writable; db2 is being rebuilt; the circuit breaker is open; automatic recovery is paused for all nodes
 automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)
 
@@ -42,11 +42,11 @@ rebuild lease: db2 rebuilds from db3, copying, token 9
 // TestStatusOfANewCluster: a sidecar that never ran is named, and so is what
 // comes of that.
 func TestStatusOfANewCluster(t *testing.T) {
-	s := admin.StatusOf("orders", "db1", at(5), model.ConsensusState{})
+	s := admin.StatusOf("orders", "db1", stampAt(5), model.ConsensusState{})
 	s.Nodes = append(s.Nodes, admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
 	s.NeverSeen, s.AwaitingUpgrade = append(s.NeverSeen, "10.0.0.3:7373"), []string{"db3"}
 	var b strings.Builder
-	statusText(&b, s)
+	printStatus(&b, s)
 	want := `DEGRADED: the primary db1 is writable; there is no quorum; no contact with 10.0.0.3:7373
 automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)
 
@@ -66,22 +66,22 @@ cluster orders, seen by db1 at 2026-01-02T03:04:05.000Z; Raft leader (unrelated 
 	}
 }
 
-// TestStatusOfANodeCutOff: it says since when, and whom it reaches; no lease is shown
+// TestStatusOfIsolatedNode: it says since when, and whom it reaches; no lease is shown
 // that must have expired.
-func TestStatusOfANodeCutOff(t *testing.T) {
+func TestStatusOfIsolatedNode(t *testing.T) {
 	const cut = "db2: isolated since 2026-01-02T03:04:01.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1\n" +
 		"  Fix: start the unreachable sidecars, or restore the network\n\n" +
 		"cluster orders, seen by db2 at 2026-01-02T03:04:59.000Z; Raft leader (unrelated to the primary): none\n"
 	held := &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", Phase: model.PhaseCritical}
 	for want, state := range map[string]model.ConsensusState{
 		cut: {},
-		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, ExpiredAt: at(3)},
+		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, ExpiredAt: stampAt(3)},
 		cut + "rebuild lease: db2 rebuilds from db3, critical, token 9 (last known state)\n":               {Lease: held},
 	} {
-		s := admin.StatusOf("orders", "db2", at(59), state)
-		s.IsolatedSince, s.Reachable, s.Unreachable = at(1), []string{"db3"}, []string{"db1"}
+		s := admin.StatusOf("orders", "db2", stampAt(59), state)
+		s.IsolatedSince, s.Reachable, s.Unreachable = stampAt(1), []string{"db3"}, []string{"db1"}
 		var b strings.Builder
-		statusText(&b, s)
+		printStatus(&b, s)
 		if _, got, _ := strings.Cut(b.String(), "NOTE\n\n"); got != want {
 			t.Errorf("got\n%s\nwant\n%s", b.String(), want)
 		}
@@ -93,13 +93,13 @@ func TestStatusWatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			d := &daemon{statuses: []admin.Status{status(state.StepStage, 1<<20), status("", 0)}}
+			d := &fakeDaemon{statuses: []admin.Status{statusAtStep(state.StepStage, 1<<20), statusAtStep("", 0)}}
 			d.onStatus = func(n int) {
 				if n == 3 {
 					cancel()
 				}
 			}
-			stdout, stderr, code := run(ctx, append(flags, "status", "--watch", "--socket", serve(t, d))...)
+			stdout, stderr, code := runCLI(ctx, append(flags, "status", "--watch", "--socket", serve(t, d))...)
 			if code != 0 || stderr != "" {
 				t.Fatalf("exit %d, %s", code, stderr)
 			}
@@ -117,7 +117,7 @@ func TestStatusWatch(t *testing.T) {
 
 func TestScreenRedrawsInPlace(t *testing.T) {
 	var b strings.Builder
-	s := screen{w: &b, terminal: true}
+	s := screen{w: &b, isTerminal: true}
 	s.show("one\ntwo\n")
 	s.show("three\n")
 	if want := "\x1b[2J\x1b[Hone\x1b[K\ntwo\x1b[K\n\x1b[J" + "\x1b[Hthree\x1b[K\n\x1b[J"; b.String() != want {
@@ -125,8 +125,8 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 	}
 }
 
-// TestStatusOfRows: it ends with what is known of the replicas' rows, where anything is.
-func TestStatusOfRows(t *testing.T) {
+// TestStatusEndsWithScanSummary: it ends with what is known of the replicas' rows, where anything is.
+func TestStatusEndsWithScanSummary(t *testing.T) {
 	const first = "rows last verified by checksum: "
 	compared := model.ScanStatus{Oldest: "shop.orders"}
 	log := model.SkippedTable{Table: "shop.log"}
@@ -137,26 +137,26 @@ func TestStatusOfRows(t *testing.T) {
 	}{
 		"nobody compares": {here: model.ScanStatus{DisabledReason: "it is delayed"}},
 		"not yet":         {here: compared, want: first + "db2 pending, db3 pending\n"},
-		"of the others":   {db3: at(2), here: model.ScanStatus{DisabledReason: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
-		"all": {db2: at(1), db3: at(2), here: compared,
+		"of the others":   {db3: stampAt(2), here: model.ScanStatus{DisabledReason: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
+		"all": {db2: stampAt(1), db3: stampAt(2), here: compared,
 			want: first + "db2 at 2026-01-02T03:04:01.000Z (oldest table: shop.orders), db3 at 2026-01-02T03:04:02.000Z\n"},
-		"overdue, and tables left out": {db3: at(2), here: model.ScanStatus{Oldest: "shop.orders", Overdue: true, Skipped: []model.SkippedTable{log, log, log, log}},
+		"overdue, and tables left out": {db3: stampAt(2), here: model.ScanStatus{Oldest: "shop.orders", Overdue: true, Skipped: []model.SkippedTable{log, log, log, log}},
 			want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n" +
 				"db2: the scan of shop.orders is overdue (scan.every)\n  Fix: run `resilver scan --status` on db2 to see why\n" +
 				"db2: tables excluded from scans: 4 (shop.log, shop.log, shop.log, …); `resilver scan --status` on db2 says why\n"},
 	} {
-		s := status("", 0)
+		s := statusAtStep("", 0)
 		s.Nodes[1].RowsVerifiedAt, s.Nodes[1].Rows, s.Nodes[2].RowsVerifiedAt = c.db2, admin.RowsOf(c.here), c.db3
 		var b strings.Builder
-		statusText(&b, s)
+		printStatus(&b, s)
 		if _, got, _ := strings.Cut(b.String(), "lease: free\n"); got != c.want {
 			t.Errorf("%s: got\n%s\nwant\n%s", name, got, c.want)
 		}
 	}
 }
 
-// TestLeaseLine says what its holder does.
-func TestLeaseLine(t *testing.T) {
+// TestRebuildLeaseTextDescribesOperation says what its holder does.
+func TestRebuildLeaseTextDescribesOperation(t *testing.T) {
 	for want, held := range map[string]model.LeaseInfo{
 		"db2 rebuilds from db3, copying, token 9":        {Donor: "db3", Trigger: state.TriggerAuto},
 		"db2 runs a backup from db3, copying, token 9":   {Donor: "db3", Trigger: state.TriggerBackup},
@@ -164,7 +164,7 @@ func TestLeaseLine(t *testing.T) {
 		"db2 repairs rows from db1, token 9":             {Donor: "db1", Trigger: state.TriggerScan},
 	} {
 		held.Holder, held.Token, held.Phase = "db2", 9, model.PhaseCopying
-		if got := leaseLine(admin.StatusOf("orders", "db2", at(5), model.ConsensusState{Leader: "db1", Lease: &held})); got != want {
+		if got := rebuildLeaseText(admin.StatusOf("orders", "db2", stampAt(5), model.ConsensusState{Leader: "db1", Lease: &held})); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

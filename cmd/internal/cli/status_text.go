@@ -12,87 +12,87 @@ import (
 	"resilver/watchdog/state"
 )
 
-// statusText prints the most urgent first: the verdict, recent failovers, the nodes, their problems.
-func statusText(w io.Writer, s admin.Status) {
-	clusterVerdictText(w, s)
+// printStatus prints the most urgent first: the verdict, recent failovers, the nodes, their problems.
+func printStatus(w io.Writer, s admin.Status) {
+	printClusterVerdict(w, s)
 	for _, f := range s.RecentFailovers {
-		recentFailoverText(w, f, s.Time)
+		printRecentFailover(w, f, s.Time)
 	}
 
-	say(w, "\n")
-	nodesTable(w, s)
+	safeFprintf(w, "\n")
+	printNodesTable(w, s)
 
 	var problems strings.Builder
 	for _, n := range s.Nodes {
 		if s.Writes != nil && n.Detail != "" && n.Detail == s.Writes.Reason {
-			say(&problems, "%s: waiting for a writable primary (see above)\n", n.Name)
+			safeFprintf(&problems, "%s: waiting for a writable primary (see above)\n", n.Name)
 			continue
 		}
 		if s.Writes != nil && n.Hint != "" && n.Hint == s.Writes.Hint {
 			n.Hint = "see above"
 		}
-		nodeProblems(&problems, n)
+		printNodeProblems(&problems, n)
 	}
 	for _, a := range s.Arbiters {
 		if a.Detail != "" {
-			say(&problems, "%s: %s\n", a.Name, a.Detail)
-			fixLine(&problems, a.Hint)
+			safeFprintf(&problems, "%s: %s\n", a.Name, a.Detail)
+			printStatusFix(&problems, a.Hint)
 		}
 	}
-	clusterProblems(&problems, s)
+	printClusterProblems(&problems, s)
 	if problems.Len() > 0 {
 		_, _ = io.WriteString(w, "\n"+problems.String())
 	}
 
-	say(w, "\ncluster %s, seen by %s at %s; Raft leader (unrelated to the primary): %s\n", s.Cluster, s.Node, stampText(s.Time), cmp.Or(s.Leader, "none"))
-	if lease := leaseLine(s); lease != "" {
-		say(w, "rebuild lease: %s\n", lease)
+	safeFprintf(w, "\ncluster %s, seen by %s at %s; Raft leader (unrelated to the primary): %s\n", s.Cluster, s.Node, stampText(s.Time), cmp.Or(s.Leader, "none"))
+	if lease := rebuildLeaseText(s); lease != "" {
+		safeFprintf(w, "rebuild lease: %s\n", lease)
 	}
 	if s.Retry != nil && s.Retry.WaitingFor != "" {
-		say(w, "%s\n", retryText(s.Node, *s.Retry))
+		safeFprintf(w, "%s\n", retryText(s.Node, *s.Retry))
 	}
 	if s.RepairLease != nil {
-		say(w, "repair lease: %s\n", repairLeaseLine(s.RepairLease))
+		safeFprintf(w, "repair lease: %s\n", repairLeaseText(s.RepairLease))
 	}
-	rowsText(w, s.Nodes)
+	printScanSummary(w, s.Nodes)
 }
 
-// fixLine prints the advice for the statement above it, if there is any.
-func fixLine(w io.Writer, fix string) {
+// printStatusFix prints the advice for the statement above it, if there is any.
+func printStatusFix(w io.Writer, fix string) {
 	if fix != "" {
-		say(w, "  Fix: %s\n", fix)
+		safeFprintf(w, "  Fix: %s\n", fix)
 	}
 }
 
-func clusterVerdictText(w io.Writer, s admin.Status) {
+func printClusterVerdict(w io.Writer, s admin.Status) {
 	verdict := admin.VerdictOf(s)
-	say(w, "%s\n", verdict.Summary)
-	certificatesText(w, s, true) // first, because they cause the other problems
+	safeFprintf(w, "%s\n", verdict.Summary)
+	printCertificateWarnings(w, s, true) // first, because they cause the other problems
 
 	if s.Writes != nil && s.Writes.Reason != "" {
-		say(w, "%s: %s\n", writesLabel(*s.Writes), s.Writes.Reason)
-		fixLine(w, s.Writes.Hint)
+		safeFprintf(w, "%s: %s\n", writesLabel(*s.Writes), s.Writes.Reason)
+		printStatusFix(w, s.Writes.Hint)
 	}
 
-	say(w, "%s\n", verdict.Failover)
+	safeFprintf(w, "%s\n", verdict.Failover)
 	if s.FailoverSeconds != nil && s.Failover != nil {
-		fixLine(w, s.Failover.Fix)
+		printStatusFix(w, s.Failover.Fix)
 	}
 
 	if s.SemiSync != nil {
-		say(w, "%s\n", s.SemiSync.Summary)
+		safeFprintf(w, "%s\n", s.SemiSync.Summary)
 	}
 	if s.FailoverSeconds != nil && s.Verdict.State == "" {
-		say(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", s.Node)
+		safeFprintf(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", s.Node)
 	}
 }
 
-// certificatesText prints either the warnings of expired certificates, or the others.
-func certificatesText(w io.Writer, s admin.Status, expired bool) {
+// printCertificateWarnings prints either the warnings of expired certificates, or the others.
+func printCertificateWarnings(w io.Writer, s admin.Status, expired bool) {
 	for _, warning := range s.Certificates {
 		if warning.Expired == expired {
-			say(w, "certificates: %s\n", warning.Text)
-			fixLine(w, warning.Fix)
+			safeFprintf(w, "certificates: %s\n", warning.Text)
+			printStatusFix(w, warning.Fix)
 		}
 	}
 }
@@ -114,21 +114,21 @@ func writesLabel(writes state.Writes) string {
 	return "NO NODE TAKES WRITES"
 }
 
-func recentFailoverText(w io.Writer, f admin.RecentFailover, now state.Stamp) {
+func printRecentFailover(w io.Writer, f admin.RecentFailover, now state.Stamp) {
 	age := state.FormatDuration(now.Sub(f.Time.Time))
-	say(w, "\nFailover %s -> %s at %s (%s ago), write downtime %s\n", f.From, f.To, stampText(f.Time), age, secondsText(f.WriteDowntimeSeconds))
-	say(w, "  cause: %s\n", f.CauseMessage)
-	say(w, "  %s\n", f.DataLossMessage)
+	safeFprintf(w, "\nFailover %s -> %s at %s (%s ago), write downtime %s\n", f.From, f.To, stampText(f.Time), age, secondsText(f.WriteDowntimeSeconds))
+	safeFprintf(w, "  cause: %s\n", f.CauseMessage)
+	safeFprintf(w, "  %s\n", f.DataLossMessage)
 	if f.AckedBy != "" {
-		say(w, "  acknowledged by %s\n", f.AckedBy)
+		safeFprintf(w, "  acknowledged by %s\n", f.AckedBy)
 	}
-	fixLine(w, f.Fix)
+	printStatusFix(w, f.Fix)
 	if f.UnmanagedWarning != "" {
-		say(w, "  %s\n", f.UnmanagedWarning)
+		safeFprintf(w, "  %s\n", f.UnmanagedWarning)
 	}
 }
 
-func nodesTable(w io.Writer, s admin.Status) {
+func printNodesTable(w io.Writer, s admin.Status) {
 	rows := [][]string{{"NODE", "ROLE", "HEALTH", "LAG", "DONOR", "VERSION", "ADDRESS", "NOTE"}}
 	for _, n := range s.Nodes {
 		donor := "-"
@@ -140,12 +140,12 @@ func nodesTable(w io.Writer, s admin.Status) {
 			lag = "-"
 		}
 		role, health := roleAndHealth(n)
-		rows = append(rows, []string{n.Name, role, health, lag, donor, orDash(n.Version), orDash(n.Address), nodeText(n)})
+		rows = append(rows, []string{n.Name, role, health, lag, donor, orDash(n.Version), orDash(n.Address), nodeNoteText(n)})
 	}
 	for _, a := range s.Arbiters {
 		rows = append(rows, []string{a.Name, string(state.RoleArbiter), string(a.Health), "-", "-", "-", orDash(a.Address), ""})
 	}
-	table(w, rows)
+	printTable(w, rows)
 }
 
 // roleAndHealth are more specific than the JSON values, which are "unknown" for any node without a source.
@@ -160,27 +160,27 @@ func roleAndHealth(n admin.NodeStatus) (role, health string) {
 	return role, health
 }
 
-func nodeProblems(w io.Writer, n admin.NodeStatus) {
+func printNodeProblems(w io.Writer, n admin.NodeStatus) {
 	if n.Detail != "" {
-		lines := statements(n)
-		say(w, "%s: %s\n", n.Name, lines[0])
+		lines := conditionLines(n)
+		safeFprintf(w, "%s: %s\n", n.Name, lines[0])
 		for _, line := range lines[1:] {
-			say(w, "  %s\n", line)
+			safeFprintf(w, "  %s\n", line)
 		}
 		if n.Hint == "" && (state.State{Conditions: n.Outlook}).Is(state.Temporary) {
-			fixLine(w, "no action is needed")
+			printStatusFix(w, "no action is needed")
 		}
-		fixLine(w, n.Hint)
+		printStatusFix(w, n.Hint)
 	}
 
 	if n.Drill != nil && n.Drill.Outcome == model.Failed {
-		say(w, "%s: %s failed at %s: %s\n", n.Name, n.Drill.Trigger, stampText(n.Drill.Ended), n.Drill.Error)
-		fixLine(w, n.Drill.Hint)
+		safeFprintf(w, "%s: %s failed at %s: %s\n", n.Name, n.Drill.Trigger, stampText(n.Drill.Ended), n.Drill.Error)
+		printStatusFix(w, n.Drill.Hint)
 	}
 }
 
-// statements is a node's detail with one condition a line, unless another release has worded it.
-func statements(n admin.NodeStatus) []string {
+// conditionLines is a node's detail with one condition a line, unless another release has worded it.
+func conditionLines(n admin.NodeStatus) []string {
 	is := state.State{Conditions: n.Conditions}
 	if is.Describe(n.Outlook...).Detail != n.Detail {
 		return []string{n.Detail}
@@ -202,51 +202,51 @@ func statements(n admin.NodeStatus) []string {
 	return lines
 }
 
-const renewExpired = "renew the expired certificates (see above), and start any sidecar that is down"
+const renewExpiredHint = "renew the expired certificates (see above), and start any sidecar that is down"
 
-func clusterProblems(w io.Writer, s admin.Status) {
+func printClusterProblems(w io.Writer, s admin.Status) {
 	for _, address := range s.NeverSeen {
-		say(w, "%s: no sidecar has responded at this address (cluster.join)\n", address)
-		fixLine(w, "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node")
+		safeFprintf(w, "%s: no sidecar has responded at this address (cluster.join)\n", address)
+		printStatusFix(w, "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node")
 	}
 
 	if !s.IsolatedSince.IsZero() {
-		say(w, "%s: %s\n", s.Node, &model.Isolation{Since: s.IsolatedSince, LeaderKnown: s.Quorum, Reachable: s.Reachable, Unreachable: s.Unreachable, Refused: s.Refused})
+		safeFprintf(w, "%s: %s\n", s.Node, &model.Isolation{Since: s.IsolatedSince, LeaderKnown: s.Quorum, Reachable: s.Reachable, Unreachable: s.Unreachable, Refused: s.Refused})
 		switch {
 		case s.Refused != "":
 		case s.HasExpiredCertificate():
-			fixLine(w, renewExpired)
+			printStatusFix(w, renewExpiredHint)
 		default:
-			fixLine(w, "start the unreachable sidecars, or restore the network")
+			printStatusFix(w, "start the unreachable sidecars, or restore the network")
 		}
 	} else if s.Leader == "" && s.HasExpiredCertificate() {
-		say(w, "no quorum: rebuilds and failovers are blocked\n")
-		fixLine(w, renewExpired)
+		safeFprintf(w, "no quorum: rebuilds and failovers are blocked\n")
+		printStatusFix(w, renewExpiredHint)
 	} else if s.Leader == "" { // an older sidecar does not report quorum
-		say(w, "no quorum: rebuilds and failovers are blocked\n")
-		fixLine(w, "start a majority of the sidecars; a new cluster needs every node of cluster.join")
+		safeFprintf(w, "no quorum: rebuilds and failovers are blocked\n")
+		printStatusFix(w, "start a majority of the sidecars; a new cluster needs every node of cluster.join")
 	}
 
 	if len(s.AwaitingUpgrade) > 0 {
-		say(w, "%s\n", state.UpgradePendingMessage(s.AwaitingUpgrade))
+		safeFprintf(w, "%s\n", state.UpgradePendingMessage(s.AwaitingUpgrade))
 	}
 	for _, node := range s.Downgraded {
-		say(w, "%s\n", state.OutdatedSidecarMessage(node))
+		safeFprintf(w, "%s\n", state.OutdatedSidecarMessage(node))
 	}
 	for _, p := range s.Pauses {
-		say(w, "%s\n", pauseText(p))
-		fixLine(w, "when the pause is no longer needed, "+p.Hint())
+		safeFprintf(w, "%s\n", pauseText(p))
+		printStatusFix(w, "when the pause is no longer needed, "+p.Hint())
 	}
 	if s.Breaker.Open {
-		say(w, "breaker: OPEN since %s: %s; rebuilds are suspended\n", stampText(s.Breaker.Since), s.Breaker.Reason)
-		fixLine(w, "find the cause in `resilver history`, then run `resilver ack` on any node")
+		safeFprintf(w, "breaker: OPEN since %s: %s; rebuilds are suspended\n", stampText(s.Breaker.Since), s.Breaker.Reason)
+		printStatusFix(w, "find the cause in `resilver history`, then run `resilver ack` on any node")
 	}
-	secretFindings(w, s.Secret)
-	certificatesText(w, s, false)
+	printSecretFindings(w, s.Secret)
+	printCertificateWarnings(w, s, false)
 }
 
-// nodeText says in a few words what is going on with a node.
-func nodeText(n admin.NodeStatus) string {
+// nodeNoteText says in a few words what is going on with a node.
+func nodeNoteText(n admin.NodeStatus) string {
 	if p := n.Rebuild; p != nil {
 		switch text := progressText(*p); {
 		case p.Trigger == state.TriggerRollback:
@@ -276,7 +276,7 @@ func nodeText(n admin.NodeStatus) string {
 }
 
 func pauseText(p model.Pause) string {
-	until := resumeOf(p.Node)
+	until := resumeCommandText(p.Node)
 	if !p.Until.IsZero() {
 		until = p.Until.String()
 	}

@@ -47,13 +47,13 @@ func (a *app) superviseCommand() *cobra.Command {
 				return &usageError{fmt.Errorf("--stop-timeout %v is not positive", stop)}
 			}
 			if inside {
-				return a.container(c.Context(), args, stop)
+				return a.runContainerInit(c.Context(), args, stop)
 			}
 			return a.supervise(c.Context(), file, args, user, stop)
 		},
 	}
-	configFlag(c, &file)
-	durationFlag(c, &stop, "stop-timeout", service.ShutdownStallTimeout, "how long mysqld's shutdown may make no progress before mysqld is killed")
+	addConfigFlag(c, &file)
+	addDurationFlag(c, &stop, "stop-timeout", service.ShutdownStallTimeout, "how long mysqld's shutdown may make no progress before mysqld is killed")
 	c.Flags().StringVar(&user, "user", "", "system user to run mysqld as, if it is only set in an option file")
 	c.Flags().BoolVar(&start, "start", false, "tell the running supervisor to start mysqld again after a shutdown")
 	c.Flags().BoolVar(&inside, containerFlag, false, "act as a container's init process: also run the sidecar, and read the configuration from the environment")
@@ -64,7 +64,7 @@ func (a *app) superviseCommand() *cobra.Command {
 func (a *app) supervise(ctx context.Context, file string, command []string, user string, stop time.Duration) error {
 	stateDir, log, err := config.LoadStateDir(file)
 	if err != nil {
-		return &usageError{absent(err, configCure)}
+		return &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
 	program, err := exec.LookPath(command[0])
 	if err == nil {
@@ -98,8 +98,8 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 			return prepareStart(stateDir, sandbox.ParseOptions(command)["datadir"], a.logger(log))
 		},
 		BeforeStop:  func() { sidecar.BeforeStop(stateDir, a.logger(log)) },
-		Stdout:      fileOf(a.Stdout),
-		Stderr:      fileOf(a.Stderr),
+		Stdout:      underlyingFile(a.Stdout),
+		Stderr:      underlyingFile(a.Stderr),
 		StopTimeout: stop,
 		Logger:      a.logger(log),
 	})
@@ -126,7 +126,7 @@ func (a *app) fenceCommand() *cobra.Command {
 		Short: "Renew the primary lease or fence the primary if the sidecar crashes or hangs",
 		Long:  fenceHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			stateDir, log, err := bootStateDir(file)
+			stateDir, log, err := loadStateDirOrDefault(file)
 			if err != nil {
 				return err
 			}
@@ -139,12 +139,12 @@ func (a *app) fenceCommand() *cobra.Command {
 				sidecar.BeforeStop(stateDir, a.logger(log))
 				return nil
 			}
-			ctx, done := untilReplaced(c.Context(), neverBusy{}, file, a.logger(log))
+			ctx, done := cancelOnUpgrade(c.Context(), neverBusy{}, file, a.logger(log))
 			defer done()
 			return sidecar.RunStandby(ctx, stateDir, a.logger(log))
 		},
 	}
-	configFlag(c, &file)
+	addConfigFlag(c, &file)
 	c.Flags().BoolVar(&beforeStop, "before-stop", false, "prepare mysqld for its shutdown, with a switchover if the policy asks for one, and exit; run it only right before mysqld is stopped")
 	return c
 }
@@ -192,13 +192,13 @@ type superviseOutput struct {
 func (a *app) startServer(ctx context.Context, file string) error {
 	stateDir, _, err := config.LoadStateDir(file)
 	if err != nil {
-		return &usageError{absent(err, configCure)}
+		return &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
 	st, err := service.Supervised{Socket: sidecar.SuperviseSocket(stateDir)}.StartByOperator(ctx)
 	if err != nil {
 		return err
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(superviseOutput{st.Running, st.PID})
 	}
 	a.printf("mysqld is running, pid %d\n", st.PID)
@@ -210,7 +210,7 @@ func mysqldEnviron(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool { return strings.HasPrefix(e, "RESILVER_") })
 }
 
-func fileOf(w io.Writer) *os.File {
-	f, _ := beneath(w).(*os.File)
+func underlyingFile(w io.Writer) *os.File {
+	f, _ := rawWriter(w).(*os.File)
 	return f
 }

@@ -25,18 +25,18 @@ func (a *app) switchCommand() *cobra.Command {
 			if len(args) > 0 {
 				order.To = args[0]
 			}
-			return a.ask(c, planAnswer, func(daemon *admin.Client, ctx context.Context) error {
+			return a.withClient(c, planTimeout, func(daemon *admin.Client, ctx context.Context) error {
 				s, err := daemon.Switchover(ctx, order)
-				if no, is := errors.AsType[*admin.Error](err); is && len(no.Guards) > 0 && no.Code == admin.CodeRefused && !a.json() {
-					refusalsText(a.Stdout, no.Guards)
+				if no, is := errors.AsType[*admin.Error](err); is && len(no.Guards) > 0 && no.Code == admin.CodeRefused && !a.wantsJSON() {
+					printFailedGuards(a.Stdout, no.Guards)
 				}
 				switch {
 				case err != nil:
 					return err
-				case a.json():
+				case a.wantsJSON():
 					return a.printJSON(s)
 				}
-				a.switchText(s, order.DryRun)
+				a.printSwitchover(s, order.DryRun)
 				return nil
 			})
 		},
@@ -48,7 +48,7 @@ func (a *app) switchCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) switchText(s model.SwitchoverResult, plan bool) {
+func (a *app) printSwitchover(s model.SwitchoverResult, plan bool) {
 	switch {
 	case s.From != "" && s.From == s.To:
 		a.printf("%s is already the primary\n", s.To)
@@ -59,7 +59,7 @@ func (a *app) switchText(s model.SwitchoverResult, plan bool) {
 			a.printf("%s; %s\n", f.CauseMessage(s.From), f.DataLossMessage(s.From))
 		}
 	case len(model.Failing(s.Guards)) > 0:
-		a.printf("the switchover would be refused: %s\n", refusing(s.Guards))
+		a.printf("the switchover would be refused: %s\n", failedGuardsText(s.Guards))
 	default:
 		a.printf("%s would become the primary, replacing %s:\n", s.To, s.From)
 		for i, step := range s.Steps {
@@ -77,7 +77,7 @@ func (a *app) switchText(s model.SwitchoverResult, plan bool) {
 	}
 	if plan {
 		a.printf("\n")
-		guardsText(a.Stdout, s.Guards)
+		printGuards(a.Stdout, s.Guards)
 	}
 }
 
@@ -89,8 +89,8 @@ func (a *app) openCommand() *cobra.Command {
 		Long:  openHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			done := "this node is the primary and is writable"
-			err := a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error { return daemon.SetWritable(ctx, req) })
-			if err == nil && req.NoMajority && !a.json() {
+			err := a.requestChange(c, &done, func(daemon *admin.Client, ctx context.Context) error { return daemon.SetWritable(ctx, req) })
+			if err == nil && req.NoMajority && !a.wantsJSON() {
 				a.printf("WARNING: while there is no quorum, resilver cannot rule out a second primary (split brain), and does not fence this one\n")
 			}
 			return err

@@ -13,44 +13,44 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// terminal is where commands write: text of somebody else's goes through it as text, and no
+// sanitizingWriter is where commands write: text of somebody else's goes through it as text, and no
 // control sequence with it.
-type terminal struct {
-	to   io.Writer
-	show func(string) string
+type sanitizingWriter struct {
+	out      io.Writer
+	sanitize func(string) string
 }
 
-// onTerminal shows text on w.
-func onTerminal(w io.Writer) io.Writer { return terminal{w, quote.Lines} }
+// sanitizeText shows text on w.
+func sanitizeText(w io.Writer) io.Writer { return sanitizingWriter{w, quote.Lines} }
 
-// asJSON shows JSON on w, which stays as exact as it is.
-func asJSON(w io.Writer) io.Writer { return terminal{beneath(w), quote.JSON} }
+// sanitizeJSON shows JSON on w, which stays as exact as it is.
+func sanitizeJSON(w io.Writer) io.Writer { return sanitizingWriter{rawWriter(w), quote.JSON} }
 
 // Write is io.Writer's.
-func (t terminal) Write(text []byte) (int, error) {
-	if _, err := io.WriteString(t.to, t.show(string(text))); err != nil {
+func (t sanitizingWriter) Write(text []byte) (int, error) {
+	if _, err := io.WriteString(t.out, t.sanitize(string(text))); err != nil {
 		return 0, err
 	}
 	return len(text), nil
 }
 
-// beneath is what w writes to, for the program's own control sequences.
-func beneath(w io.Writer) io.Writer {
-	if t, ok := w.(terminal); ok {
-		return t.to
+// rawWriter is what w writes to, for the program's own control sequences.
+func rawWriter(w io.Writer) io.Writer {
+	if t, ok := w.(sanitizingWriter); ok {
+		return t.out
 	}
 	return w
 }
 
-// redraw writes a line in the place of the terminal's last one.
-func redraw(w io.Writer, line string) {
-	_, _ = io.WriteString(beneath(w), "\r\x1b[K"+quote.Line(line))
+// redrawLine writes a line in the place of the terminal's last one.
+func redrawLine(w io.Writer, line string) {
+	_, _ = io.WriteString(rawWriter(w), "\r\x1b[K"+quote.Line(line))
 }
 
-// unread says that w is a pipe whose reader has gone, as behind `| head`. Whoever has
+// isBrokenPipe says that w is a pipe whose reader has gone, as behind `| head`. Whoever has
 // nothing to write would not notice.
-func unread(w io.Writer) bool {
-	f, ok := beneath(w).(*os.File)
+func isBrokenPipe(w io.Writer) bool {
+	f, ok := rawWriter(w).(*os.File)
 	if !ok {
 		return false
 	}
@@ -62,7 +62,7 @@ func unread(w io.Writer) bool {
 // terminalWidth is the number of columns of the terminal that w is, 0 where it
 // is none.
 func terminalWidth(w io.Writer) int {
-	f, ok := beneath(w).(*os.File)
+	f, ok := rawWriter(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return 0
 	}
@@ -75,8 +75,8 @@ func terminalWidth(w io.Writer) int {
 
 // printJSON prints a value as indented JSON.
 func (a *app) printJSON(value any) error {
-	a.answered = true
-	enc := json.NewEncoder(asJSON(a.Stdout))
+	a.jsonPrinted = true
+	enc := json.NewEncoder(sanitizeJSON(a.Stdout))
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
 	if err := enc.Encode(admin.OperatorJSON(value)); err != nil {

@@ -22,58 +22,60 @@ import (
 	"resilver/watchdog/state"
 )
 
-// full is a double that has something in every field, or refuses with it.
-type full struct {
-	*daemon
-	text string
-	no   error
+// textInjectingDaemon is a double that has something in every field, or refuses with it.
+type textInjectingDaemon struct {
+	*fakeDaemon
+	text    string
+	failure error
 }
 
-func (f full) Status(context.Context) (admin.Status, error) { return f.status(), f.no }
-func (f full) Plan(ctx context.Context, w admin.PlanRequest) (admin.Plan, error) {
-	p, _ := f.daemon.Plan(ctx, w)
-	return filled(p, f.text), f.no
+func (f textInjectingDaemon) Status(context.Context) (admin.Status, error) {
+	return f.status(), f.failure
 }
-func (f full) History(context.Context) ([]model.Record, error) {
-	return []model.Record{filled(healed(), f.text)}, f.no
+func (f textInjectingDaemon) Plan(ctx context.Context, w admin.PlanRequest) (admin.Plan, error) {
+	p, _ := f.fakeDaemon.Plan(ctx, w)
+	return withTextInjected(p, f.text), f.failure
 }
-func (f full) Events(context.Context, time.Time) ([]model.Event, error) {
-	return []model.Event{filled(model.Event{Time: at(1)}, f.text)}, f.no
+func (f textInjectingDaemon) History(context.Context) ([]model.Record, error) {
+	return []model.Record{withTextInjected(healedRecord(), f.text)}, f.failure
 }
-func (f full) Lease(ctx context.Context) (model.ConsensusState, error) {
-	l, _ := f.daemon.Lease(ctx)
+func (f textInjectingDaemon) Events(context.Context, time.Time) ([]model.Event, error) {
+	return []model.Event{withTextInjected(model.Event{Time: stampAt(1)}, f.text)}, f.failure
+}
+func (f textInjectingDaemon) Lease(ctx context.Context) (model.ConsensusState, error) {
+	l, _ := f.fakeDaemon.Lease(ctx)
 	l.Lease, l.Pauses, l.Breaker = &model.LeaseInfo{}, []model.Pause{{}}, model.Breaker{Open: true}
-	return filled(l, f.text), f.no
+	return withTextInjected(l, f.text), f.failure
 }
-func (f full) Doctor(context.Context) (admin.Doctor, error) {
-	return filled(admin.Doctor{Findings: []admin.Finding{{Verdict: model.Fail}, {Verdict: admin.Warn}}}, f.text), f.no
+func (f textInjectingDaemon) Doctor(context.Context) (admin.Doctor, error) {
+	return withTextInjected(admin.Doctor{Findings: []admin.Finding{{Verdict: model.Fail}, {Verdict: admin.Warn}}}, f.text), f.failure
 }
-func (f full) Cancel(context.Context, string) (admin.CancelResponse, error) {
-	return admin.CancelResponse{InProgress: new(true), ID: f.text}, f.no
+func (f textInjectingDaemon) Cancel(context.Context, string) (admin.CancelResponse, error) {
+	return admin.CancelResponse{InProgress: new(true), ID: f.text}, f.failure
 }
-func (f full) Ack(context.Context, string) (admin.AckResponse, error) {
-	return filled(admin.AckResponse{Breaker: &model.Breaker{Open: true}, Lease: &model.LeaseInfo{}}, f.text), f.no
+func (f textInjectingDaemon) Ack(context.Context, string) (admin.AckResponse, error) {
+	return withTextInjected(admin.AckResponse{Breaker: &model.Breaker{Open: true}, Lease: &model.LeaseInfo{}}, f.text), f.failure
 }
-func (f full) AckDataLoss(context.Context, string) (admin.AckDataLossResponse, error) {
-	return filled(admin.AckDataLossResponse{}, f.text), f.no
+func (f textInjectingDaemon) AckDataLoss(context.Context, string) (admin.AckDataLossResponse, error) {
+	return withTextInjected(admin.AckDataLossResponse{}, f.text), f.failure
 }
-func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildResponse, error) {
-	return filled(admin.RebuildResponse{}, f.text), f.no
+func (f textInjectingDaemon) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildResponse, error) {
+	return withTextInjected(admin.RebuildResponse{}, f.text), f.failure
 }
 
-func (f full) status() admin.Status {
-	s := status(state.StepStage, 1<<20)
+func (f textInjectingDaemon) status() admin.Status {
+	s := statusAtStep(state.StepStage, 1<<20)
 	s.Pauses, s.Breaker, s.NeverSeen = append(s.Pauses, model.Pause{}), model.Breaker{Open: true}, append(s.NeverSeen, "")
-	return filled(s, f.text)
+	return withTextInjected(s, f.text)
 }
 
-// filled puts a text behind every other one in a value, and makes what is missing of it.
-func filled[T any](value T, text string) T {
-	fill(reflect.ValueOf(&value).Elem(), text)
+// withTextInjected puts a text behind every other one in a value, and makes what is missing of it.
+func withTextInjected[T any](value T, text string) T {
+	injectText(reflect.ValueOf(&value).Elem(), text)
 	return value
 }
 
-func fill(v reflect.Value, text string) {
+func injectText(v reflect.Value, text string) {
 	switch v.Kind() {
 	case reflect.String:
 		if _, known := v.Interface().(model.Verdict); !known && v.CanSet() {
@@ -83,25 +85,25 @@ func fill(v reflect.Value, text string) {
 		if v.IsNil() && v.CanSet() {
 			v.Set(reflect.New(v.Type().Elem()))
 		}
-		fill(v.Elem(), text)
+		injectText(v.Elem(), text)
 	case reflect.Slice:
 		if v.Len() == 0 && v.CanSet() {
 			v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		}
 		for i := range v.Len() {
-			fill(v.Index(i), text)
+			injectText(v.Index(i), text)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() && v.Type().Field(i).Type != reflect.TypeFor[time.Time]() {
-				fill(v.Field(i), text)
+				injectText(v.Field(i), text)
 			}
 		}
 	}
 }
 
-// moves are the lines of an output, and what in it a terminal would not merely show.
-func moves(out string) string {
+// controlCharacters are the lines of an output, and what in it a terminal would not merely show.
+func controlCharacters(out string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && quote.Line(string(r)) == string(r) {
 			return -1
@@ -110,45 +112,45 @@ func moves(out string) string {
 	}, out)
 }
 
-// TestTextOfOthersStaysText: no name, message or reason that comes from the daemon, a file
+// TestUntrustedTextCannotControlTerminal: no name, message or reason that comes from the daemon, a file
 // or ssh adds a line to what any command says, or a control sequence.
-func TestTextOfOthersStaysText(t *testing.T) {
+func TestUntrustedTextCannotControlTerminal(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yaml")
 	looks := func(text string) map[string]string {
 		out := map[string]string{}
 		for name, no := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]model.Guard{{ID: "lease" + text, Verdict: model.Fail, Reason: text, Hint: text}})} {
-			socket := serve(t, full{&daemon{}, text, no})
+			socket := serve(t, textInjectingDaemon{&fakeDaemon{}, text, no})
 			for _, args := range []string{"status", "plan", "plan --all", "history", "history r", "events", "lease", "doctor --all --config " + file, "rebuild", "cancel", "ack", "ack --data-loss", "resume --node"} {
 				words := append(strings.Fields(args), "--socket", socket)
 				if args == "resume --node" {
 					words = []string{"resume", "--node", text + ".", "--socket", socket}
 				}
-				stdout, stderr, _ := run(t.Context(), words...)
-				out[args+name] = moves(stdout + stderr)
+				stdout, stderr, _ := runCLI(t.Context(), words...)
+				out[args+name] = controlCharacters(stdout + stderr)
 				if stdout+stderr == "" {
 					t.Errorf("%s%s says nothing", args, name)
 				}
-				stdout, _, _ = run(t.Context(), append(words, "-o", "json")...)
-				if !json.Valid([]byte(stdout)) || strings.Trim(moves(stdout), "\n") != "" {
+				stdout, _, _ = runCLI(t.Context(), append(words, "-o", "json")...)
+				if !json.Valid([]byte(stdout)) || strings.Trim(controlCharacters(stdout), "\n") != "" {
 					t.Errorf("%s%s: JSON with %q: %q", args, name, text, stdout)
 				}
 			}
 		}
 		var b strings.Builder
-		s := screen{w: onTerminal(&b), terminal: true}
+		s := screen{w: sanitizeText(&b), isTerminal: true}
 		var page strings.Builder
-		statusText(&page, full{text: text}.status())
+		printStatus(&page, textInjectingDaemon{text: text}.status())
 		s.show(page.String())
 		synctest.Test(t, func(t *testing.T) {
-			r := filled(healed(), text)
+			r := withTextInjected(healedRecord(), text)
 			r.ID = "r1"
-			seen := []look{{status: waiting(text)}, {history: []model.Record{r}}}
-			f := progressWatcher{ask: &script{looks: seen}, out: onTerminal(&b), id: "r1", width: 500}
+			seen := []pollResponse{{status: statusWaitingFor(text)}, {history: []model.Record{r}}}
+			f := progressWatcher{client: &scriptedClient{responses: seen}, out: sanitizeText(&b), id: "r1", width: 500}
 			if _, err := f.run(t.Context()); err != nil {
 				t.Error(err)
 			}
 		})
-		out["in place"] = moves(b.String())
+		out["in place"] = controlCharacters(b.String())
 		return out
 	}
 	want := looks("x")
@@ -164,8 +166,8 @@ func TestTextOfOthersStaysText(t *testing.T) {
 	}
 }
 
-func waiting(text string) admin.Status {
-	s := status(state.StepStage, 1<<20)
+func statusWaitingFor(text string) admin.Status {
+	s := statusAtStep(state.StepStage, 1<<20)
 	for _, n := range s.Nodes {
 		if n.Rebuild != nil {
 			n.Rebuild.WaitingFor = text
@@ -174,10 +176,10 @@ func waiting(text string) admin.Status {
 	return s
 }
 
-// TestJSONIsExact: what is escaped is read back as it was.
-func TestJSONIsExact(t *testing.T) {
+// TestSanitizedJSONRoundTrips: what is escaped is read back as it was.
+func TestSanitizedJSONRoundTrips(t *testing.T) {
 	var out bytes.Buffer
-	a := app{Program: Program{Stdout: onTerminal(&out)}}
+	a := app{Program: Program{Stdout: sanitizeText(&out)}}
 	for _, text := range quotetest.Nasty() {
 		out.Reset()
 		var got string
@@ -188,8 +190,8 @@ func TestJSONIsExact(t *testing.T) {
 	}
 }
 
-// TestOneWayOut: nothing here writes around say and the terminal's writer.
-func TestOneWayOut(t *testing.T) {
+// TestNoOutputBypassesSanitizing: nothing here writes around say and the terminal's writer.
+func TestNoOutputBypassesSanitizing(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)

@@ -39,23 +39,23 @@ func (a *app) uninstallCommand() *cobra.Command {
 
 func (a *app) uninstall(ctx context.Context, o install.RemoveOptions, dryRun bool) error {
 	if os.Geteuid() != 0 {
-		return errOnlyRoot
+		return errRootRequired
 	}
 	r, err := install.Remove(ctx, o)
 	if err != nil {
 		return err
 	}
-	mayAsk := !dryRun && !o.Package && !a.json()
+	mayAsk := !dryRun && !o.Package && !a.wantsJSON()
 	if err := a.warnBeforeUninstall(r.Warning, mayAsk); err != nil {
 		return err
 	}
-	if err := a.carryOut(ctx, r.Plan, dryRun); err != nil {
+	if err := a.applyPlan(ctx, r.Plan, dryRun); err != nil {
 		return err
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.printJSON(uninstallOutput{dryRun, r.Changes, r.Kept, r.DropAccounts})
 	}
-	a.afterUninstall(r)
+	a.printUninstallNextSteps(r)
 	if dryRun {
 		a.printf("\nnothing was removed\n")
 	}
@@ -67,7 +67,7 @@ func (a *app) warnBeforeUninstall(warning string, mayAsk bool) error {
 	if warning == "" {
 		return nil
 	}
-	say(a.Stderr, "warning: %s\n\n", warning)
+	safeFprintf(a.Stderr, "warning: %s\n\n", warning)
 	if !mayAsk {
 		return nil
 	}
@@ -79,8 +79,8 @@ func (a *app) warnBeforeUninstall(warning string, mayAsk bool) error {
 	return err
 }
 
-// afterUninstall says what stays, and what is left to do.
-func (a *app) afterUninstall(r *install.Removal) {
+// printUninstallNextSteps says what stays, and what is left to do.
+func (a *app) printUninstallNextSteps(r *install.Removal) {
 	if len(r.Kept) > 0 {
 		a.printf("\nthese were kept; delete them when you no longer need them:\n")
 		for _, k := range r.Kept {

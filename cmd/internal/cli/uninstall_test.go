@@ -12,24 +12,24 @@ import (
 	"resilver/watchdog/state"
 )
 
-// hearing is a sidecar of db2 that hears some of the others.
-type hearing struct {
-	*daemon
-	heard string
+// daemonWithPeers is a sidecar of db2 that hears some of the others.
+type daemonWithPeers struct {
+	*fakeDaemon
+	reachable string
 }
 
-func (h hearing) Status(context.Context) (admin.Status, error) {
-	s := status("", 0)
+func (h daemonWithPeers) Status(context.Context) (admin.Status, error) {
+	s := statusAtStep("", 0)
 	for i, n := range s.Nodes {
-		if n.Name != s.Node && !strings.Contains(h.heard, n.Name) {
+		if n.Name != s.Node && !strings.Contains(h.reachable, n.Name) {
 			s.Nodes[i].Conditions = []state.Condition{{ID: state.SidecarUnreachable}}
 		}
 	}
 	return s, nil
 }
 
-// TestUninstallSpeaksOfSidecarsThatAreLeft: and on the last node of none.
-func TestUninstallSpeaksOfSidecarsThatAreLeft(t *testing.T) {
+// TestUninstallNamesRemainingSidecars: and on the last node of none.
+func TestUninstallNamesRemainingSidecars(t *testing.T) {
 	for _, c := range []struct{ role, heard, want string }{
 		{"replica", "db1 db3", "on db1, db3. To keep using it, run on a remaining node: `resilver node remove db2`"},
 		{"primary", "db3", "on db3, but cannot heal anything"},
@@ -42,7 +42,7 @@ func TestUninstallSpeaksOfSidecarsThatAreLeft(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := os.Symlink(serve(t, hearing{&daemon{}, c.heard}), filepath.Join(root, "run/resilver/resilver.sock")); err != nil {
+		if err := os.Symlink(serve(t, daemonWithPeers{&fakeDaemon{}, c.heard}), filepath.Join(root, "run/resilver/resilver.sock")); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.WriteFile(filepath.Join(root, "var/lib/resilver/last.json"), []byte(`{"role":"`+c.role+`"}`), 0o600); err != nil {
@@ -53,7 +53,7 @@ func TestUninstallSpeaksOfSidecarsThatAreLeft(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out strings.Builder
-		(&app{Program: Program{Stdout: &out}}).afterUninstall(r)
+		(&app{Program: Program{Stdout: &out}}).printUninstallNextSteps(r)
 		if _, said, _ := strings.Cut(out.String(), "resilver still runs "); !strings.HasPrefix(said, c.want) || (said == "") != (c.want == "") {
 			t.Errorf("a %s that hears %q: %s", c.role, c.heard, &out)
 		}

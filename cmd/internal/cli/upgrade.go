@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// programEvery is how often a new program is looked for: one that is being
+	// restartCheckInterval is how often a new program is looked for: one that is being
 	// written is not the same file twice.
-	programEvery = 5 * time.Second
-	programAsked = 30 * time.Second // for one answer
+	restartCheckInterval = 5 * time.Second
+	upgradeCheckTimeout  = 30 * time.Second // for one answer
 )
 
 // upgradeWatcher is the program that a package, or make install, puts in the place of
@@ -30,12 +30,12 @@ const (
 // starts the new program.
 // `resilver supervise` runs on as the program that it was: its mysqld would end with it.
 type upgradeWatcher struct {
-	path   string      // of the program that runs
-	runs   os.FileInfo // its file
-	config string      // what the new program must be able to run by
-	again  func(context.Context) error
-	old    restartable
-	logger *slog.Logger
+	path               string      // of the program that runs
+	runningFile        os.FileInfo // its file
+	configFile         string      // what the new program must be able to run by
+	checkRestartPolicy func(context.Context) error
+	process            restartable
+	logger             *slog.Logger
 }
 
 // restartable is the sidecar that runs. Both say why it should not end now, nothing
@@ -45,33 +45,33 @@ type restartable interface {
 	Retire() string
 }
 
-// untilReplaced is ctx, which then also ends when a new program is to take over.
+// cancelOnUpgrade is ctx, which then also ends when a new program is to take over.
 // It is ctx itself where no service manager started this process. The caller calls
 // done in the end.
-func untilReplaced(ctx context.Context, old restartable, config string, logger *slog.Logger) (_ context.Context, done func()) {
+func cancelOnUpgrade(ctx context.Context, old restartable, config string, logger *slog.Logger) (_ context.Context, done func()) {
 	path, err := os.Executable()
 	runs, statErr := os.Stat("/proc/self/exe") // whatever lies at its path by now
 	if os.Getenv("NOTIFY_SOCKET") == "" || err != nil || statErr != nil {
 		return ctx, func() {}
 	}
-	s := upgradeWatcher{path: path, runs: runs, config: config, again: startedAgain, old: old, logger: logger}
+	s := upgradeWatcher{path: path, runningFile: runs, configFile: config, checkRestartPolicy: checkRestartAlways, process: old, logger: logger}
 	ctx, end := context.WithCancel(ctx)
 	var wait sync.WaitGroup
 	wait.Go(func() {
-		if s.await(ctx) {
+		if s.awaitUpgrade(ctx) {
 			end()
 		}
 	})
 	return ctx, func() { end(); wait.Wait() }
 }
 
-// await returns true once this process is to end for the new program, and false
+// awaitUpgrade returns true once this process is to end for the new program, and false
 // when ctx ends. What it waits for is logged when that changes.
-func (s *upgradeWatcher) await(ctx context.Context) bool {
+func (s *upgradeWatcher) awaitUpgrade(ctx context.Context) bool {
 	var seen os.FileInfo
-	for said := ""; retry.Wait(ctx, programEvery) == nil; {
+	for said := ""; retry.Wait(ctx, restartCheckInterval) == nil; {
 		now, err := os.Stat(s.path)
-		if err != nil || os.SameFile(now, s.runs) { // packages may set equal times and sizes
+		if err != nil || os.SameFile(now, s.runningFile) { // packages may set equal times and sizes
 			seen = nil
 			continue
 		}
@@ -79,7 +79,7 @@ func (s *upgradeWatcher) await(ctx context.Context) bool {
 		if seen = now; !whole {
 			continue
 		}
-		version, why := s.take(ctx)
+		version, why := s.tryRetire(ctx)
 		if why == "" {
 			s.logger.Info("exiting so that systemd starts the new binary", "path", s.path, "new", version)
 			return true
@@ -91,35 +91,35 @@ func (s *upgradeWatcher) await(ctx context.Context) bool {
 	return false
 }
 
-// take says why the new program cannot take over yet; empty: it must now.
-func (s *upgradeWatcher) take(ctx context.Context) (version, why string) {
-	if why := s.old.Busy(); why != "" {
+// tryRetire says why the new program cannot take over yet; empty: it must now.
+func (s *upgradeWatcher) tryRetire(ctx context.Context) (version, why string) {
+	if why := s.process.Busy(); why != "" {
 		return "", why
 	}
-	version, err := s.ask(ctx, "version")
+	version, err := s.runNewBinary(ctx, "version")
 	if err == nil && !strings.HasPrefix(version, "resilver ") {
 		err = errors.New("the new binary is not resilver")
 	}
 	if err == nil {
-		_, err = s.ask(ctx, "check-config", s.config)
+		_, err = s.runNewBinary(ctx, "check-config", s.configFile)
 	}
 	if err == nil {
-		err = s.again(ctx)
+		err = s.checkRestartPolicy(ctx)
 	}
 	if err != nil {
 		return "", err.Error()
 	}
-	return strings.TrimSpace(version), s.old.Retire()
+	return strings.TrimSpace(version), s.process.Retire()
 }
 
-func (s *upgradeWatcher) ask(ctx context.Context, args ...string) (string, error) {
-	return tool.Command{Argv: append([]string{s.path}, args...), UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}.Output(ctx, programAsked)
+func (s *upgradeWatcher) runNewBinary(ctx context.Context, args ...string) (string, error) {
+	return tool.Command{Argv: append([]string{s.path}, args...), UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}.Output(ctx, upgradeCheckTimeout)
 }
 
-// startedAgain asks systemd whether this process's unit is started again after
+// checkRestartAlways asks systemd whether this process's unit is started again after
 // it has ended well; nil is yes.
-func startedAgain(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, programAsked)
+func checkRestartAlways(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, upgradeCheckTimeout)
 	defer cancel()
 	c, err := sddbus.NewWithContext(ctx)
 	if err != nil {

@@ -13,53 +13,53 @@ import (
 	"time"
 )
 
-// oldSidecar is busy with what its fields say, for ever or until then.
-type oldSidecar struct {
-	busy, begins string
-	until        time.Time
+// fakeRestartable is busy with what its fields say, for ever or until then.
+type fakeRestartable struct {
+	busyReason, retireRefusal string
+	busyUntil                 time.Time
 }
 
-func (o *oldSidecar) Busy() string {
-	if !o.until.IsZero() && time.Now().After(o.until) {
+func (o *fakeRestartable) Busy() string {
+	if !o.busyUntil.IsZero() && time.Now().After(o.busyUntil) {
 		return ""
 	}
-	return o.busy
+	return o.busyReason
 }
 
-func (o *oldSidecar) Retire() string { return o.Busy() + o.begins }
+func (o *fakeRestartable) Retire() string { return o.Busy() + o.retireRefusal }
 
-// TestNewProgram: a new program takes over once it is whole, can run by the
+// TestUpgradeRequiresValidBinaryAndIdleSidecar: a new program takes over once it is whole, can run by the
 // configuration, and finds nothing under way.
-func TestNewProgram(t *testing.T) {
+func TestUpgradeRequiresValidBinaryAndIdleSidecar(t *testing.T) {
 	const good = "#!/bin/sh\ncase $1 in version) echo 'resilver 2 (go)' ;; check-config) test \"$2\" = r.yaml ;; esac\n"
 	for name, c := range map[string]struct {
 		program string
-		change  func(*upgradeWatcher, *oldSidecar)
+		change  func(*upgradeWatcher, *fakeRestartable)
 		waits   string // for what, in the log; empty: it takes over
 	}{
 		"a new program":        {program: good},
 		"none":                 {waits: "-"},
 		"half a program":       {program: "#!/nowhere\n", waits: "no such file"},
 		"another program":      {program: "#!/bin/sh\necho hello\n", waits: "binary is not resilver"},
-		"another's file":       {program: good, change: func(s *upgradeWatcher, _ *oldSidecar) { s.config = "old.yaml" }, waits: "exit status 1"},
-		"a rebuild":            {program: good, change: func(_ *upgradeWatcher, o *oldSidecar) { o.busy = "rebuild r1" }, waits: "rebuild r1"},
-		"a rebuild that began": {program: good, change: func(_ *upgradeWatcher, o *oldSidecar) { o.begins = "it begins" }, waits: "it begins"},
-		"a unit that ends": {program: good, waits: "by hand", change: func(s *upgradeWatcher, _ *oldSidecar) {
-			s.again = func(context.Context) error { return errors.New("by hand") }
+		"another's file":       {program: good, change: func(s *upgradeWatcher, _ *fakeRestartable) { s.configFile = "old.yaml" }, waits: "exit status 1"},
+		"a rebuild":            {program: good, change: func(_ *upgradeWatcher, o *fakeRestartable) { o.busyReason = "rebuild r1" }, waits: "rebuild r1"},
+		"a rebuild that began": {program: good, change: func(_ *upgradeWatcher, o *fakeRestartable) { o.retireRefusal = "it begins" }, waits: "it begins"},
+		"a unit that ends": {program: good, waits: "by hand", change: func(s *upgradeWatcher, _ *fakeRestartable) {
+			s.checkRestartPolicy = func(context.Context) error { return errors.New("by hand") }
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, o, log := aged(t)
+			s, o, log := newTestUpgradeWatcher(t)
 			if c.change != nil {
 				c.change(s, o)
 			}
 			if c.program != "" {
-				replace(t, s.path, c.program)
+				replaceBinary(t, s.path, c.program)
 			}
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				if took := s.await(ctx); took != (c.waits == "") {
+				if took := s.awaitUpgrade(ctx); took != (c.waits == "") {
 					t.Errorf("it takes over: %v\n%s", took, log)
 				}
 			})
@@ -70,33 +70,33 @@ func TestNewProgram(t *testing.T) {
 	}
 }
 
-// TestNewProgramInTheMakingWaits: a file that still grows is not run, and a busy
+// TestUpgradeWaitsForCompleteBinaryAndEndOfRebuild: a file that still grows is not run, and a busy
 // sidecar is left for as long as it is busy.
-func TestNewProgramInTheMakingWaits(t *testing.T) {
-	s, o, log := aged(t)
+func TestUpgradeWaitsForCompleteBinaryAndEndOfRebuild(t *testing.T) {
+	s, o, log := newTestUpgradeWatcher(t)
 	synctest.Test(t, func(t *testing.T) {
 		text, began := "#!/bin/sh\necho resilver 2\n", time.Now()
-		o.busy, o.until = "rebuild r1", began.Add(time.Hour)
+		o.busyReason, o.busyUntil = "rebuild r1", began.Add(time.Hour)
 		go func() {
 			for range 10 {
 				text += "# more\n"
-				replace(t, s.path, text)
-				time.Sleep(programEvery)
+				replaceBinary(t, s.path, text)
+				time.Sleep(restartCheckInterval)
 			}
 		}()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 		defer cancel()
-		if !s.await(ctx) || time.Since(began) < time.Hour || time.Since(began) > time.Hour+time.Minute {
+		if !s.awaitUpgrade(ctx) || time.Since(began) < time.Hour || time.Since(began) > time.Hour+time.Minute {
 			t.Errorf("after %s\n%s", time.Since(began), log)
 		}
 	})
 }
 
-// aged is the new program beside one that runs, and has none yet.
-func aged(t *testing.T) (*upgradeWatcher, *oldSidecar, *strings.Builder) {
+// newTestUpgradeWatcher is the new program beside one that runs, and has none yet.
+func newTestUpgradeWatcher(t *testing.T) (*upgradeWatcher, *fakeRestartable, *strings.Builder) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "resilver")
-	replace(t, path, "the program that runs, which is longer")
+	replaceBinary(t, path, "the program that runs, which is longer")
 	open, err := os.Open(path) // as a process holds its own: the inode is not given again
 	if err != nil {
 		t.Fatal(err)
@@ -106,23 +106,23 @@ func aged(t *testing.T) (*upgradeWatcher, *oldSidecar, *strings.Builder) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var o oldSidecar
+	var o fakeRestartable
 	var log strings.Builder
-	return &upgradeWatcher{path: path, runs: runs, config: "r.yaml", again: func(context.Context) error { return nil }, old: &o,
+	return &upgradeWatcher{path: path, runningFile: runs, configFile: "r.yaml", checkRestartPolicy: func(context.Context) error { return nil }, process: &o,
 		logger: slog.New(slog.NewTextHandler(&log, nil))}, &o, &log
 }
 
-// replace puts a program at path as a package manager does.
-func replace(t *testing.T, path, text string) {
+// replaceBinary puts a program at path as a package manager does.
+func replaceBinary(t *testing.T, path, text string) {
 	if err := errors.Join(os.WriteFile(path+".new", []byte(text), 0o755), os.Rename(path+".new", path)); err != nil {
 		t.Error(fmt.Errorf("replace the program: %w", err))
 	}
 }
 
-// TestNoNewProgramWithoutManager: nothing would start this process again.
-func TestNoNewProgramWithoutManager(t *testing.T) {
+// TestNoUpgradeWithoutSystemd: nothing would start this process again.
+func TestNoUpgradeWithoutSystemd(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
-	ctx, done := untilReplaced(t.Context(), nil, "", nil)
+	ctx, done := cancelOnUpgrade(t.Context(), nil, "", nil)
 	if done(); ctx.Err() != nil {
 		t.Error("it has ended")
 	}

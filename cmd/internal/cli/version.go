@@ -10,12 +10,12 @@ func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "version", GroupID: "setup", Args: cobra.NoArgs,
 		Short: "Print the version",
-		RunE:  func(*cobra.Command, []string) error { return a.version() },
+		RunE:  func(*cobra.Command, []string) error { return a.printVersion() },
 	}
 }
 
-func (a *app) version() error {
-	if a.json() {
+func (a *app) printVersion() error {
+	if a.wantsJSON() {
 		return a.printJSON(map[string]string{"version": a.Version, "go": runtime.Version()})
 	}
 	a.printf("resilver %s (%s)\n", a.Version, runtime.Version())

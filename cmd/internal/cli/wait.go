@@ -35,14 +35,14 @@ func (a *app) waitCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.printJSON(ready)
 			}
 			a.printf("%s\n", ready)
 			return nil
 		},
 	}
-	durationFlag(c, &timeout, "timeout", defaultWaitTimeout, "give up after this time; the time during which a clone runs does not count")
+	addDurationFlag(c, &timeout, "timeout", defaultWaitTimeout, "give up after this time; the time during which a clone runs does not count")
 	return c
 }
 
@@ -63,12 +63,12 @@ func (w waitOutput) String() string {
 	return w.Node + " is an arbiter; the primary is " + w.Primary
 }
 
-// pending is what a node is waiting for. The zero value means that it is ready.
-type pending struct {
-	what     string
-	cloning  bool   // a clone runs, and has its own deadlines
-	progress string // of that clone
-	unplaced bool   // the local server has no role, so it may be waiting to be provisioned
+// waitReason is what a node is waiting for. The zero value means that it is ready.
+type waitReason struct {
+	waitingFor        string
+	cloning           bool   // a clone runs, and has its own deadlines
+	progress          string // of that clone
+	needsProvisioning bool   // the local server has no role, so it may be waiting to be provisioned
 }
 
 // waitForRole polls the sidecar, and prints to stderr what it is waiting for whenever that changes.
@@ -78,14 +78,14 @@ func (a *app) waitForRole(ctx context.Context, socket string, timeout time.Durat
 	deadline := time.Now().Add(timeout)
 
 	for {
-		status, blocked := findPending(ctx, socket)
-		if blocked.what == "" {
+		status, blocked := fetchWaitReason(ctx, socket)
+		if blocked.waitingFor == "" {
 			return waitOutput{Node: status.Node, Role: localNode(status).Role, Primary: status.Writes.Node}, nil
 		}
 
 		progressDue := blocked.progress != "" && time.Since(saidAt) > cloneReportInterval
-		if quote.Changed(&said, blocked.what) || progressDue {
-			say(a.Stderr, "waiting for %s%s\n", blocked.what, blocked.progress)
+		if quote.Changed(&said, blocked.waitingFor) || progressDue {
+			safeFprintf(a.Stderr, "waiting for %s%s\n", blocked.waitingFor, blocked.progress)
 			saidAt = time.Now()
 		}
 
@@ -93,7 +93,7 @@ func (a *app) waitForRole(ctx context.Context, socket string, timeout time.Durat
 			deadline = time.Now().Add(timeout)
 		}
 		if time.Now().After(deadline) {
-			return waitOutput{}, fmt.Errorf("gave up after %s of waiting for %s", timeout, blocked.what)
+			return waitOutput{}, fmt.Errorf("gave up after %s of waiting for %s", timeout, blocked.waitingFor)
 		}
 		if err := retry.Wait(ctx, waitPollInterval); err != nil {
 			return waitOutput{}, err
@@ -101,8 +101,8 @@ func (a *app) waitForRole(ctx context.Context, socket string, timeout time.Durat
 	}
 }
 
-func findPending(ctx context.Context, socket string) (admin.Status, pending) {
-	ctx, cancel := context.WithTimeout(ctx, planAnswer)
+func fetchWaitReason(ctx context.Context, socket string) (admin.Status, waitReason) {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
 
 	var status admin.Status
@@ -111,60 +111,60 @@ func findPending(ctx context.Context, socket string) (admin.Status, pending) {
 		status, err = daemon.Status(ctx)
 	}
 	if err != nil {
-		return status, pending{what: "the sidecar: " + err.Error()}
+		return status, waitReason{waitingFor: "the sidecar: " + err.Error()}
 	}
 
-	blocked := pendingOf(status)
-	if blocked.unplaced {
-		blocked.what += whyNotProvisioned(ctx, daemon, status.Node)
+	blocked := waitReasonFromStatus(status)
+	if blocked.needsProvisioning {
+		blocked.waitingFor += provisioningBlockerText(ctx, daemon, status.Node)
 	}
-	if blocked.what == "" && localNode(status).Role == state.RoleArbiter {
-		blocked = pendingVote(ctx, daemon, status.Node)
+	if blocked.waitingFor == "" && localNode(status).Role == state.RoleArbiter {
+		blocked = arbiterVoteWaitReason(ctx, daemon, status.Node)
 	}
 	return status, blocked
 }
 
-// pendingVote waits for a new arbiter's vote while the cluster has too few without it. In a larger cluster it may
+// arbiterVoteWaitReason waits for a new arbiter's vote while the cluster has too few without it. In a larger cluster it may
 // never get one.
-func pendingVote(ctx context.Context, daemon *admin.Client, arbiter string) pending {
+func arbiterVoteWaitReason(ctx context.Context, daemon *admin.Client, arbiter string) waitReason {
 	list, err := daemon.Nodes(ctx)
 	if err != nil {
-		return pending{what: "the sidecar: " + err.Error()}
+		return waitReason{waitingFor: "the sidecar: " + err.Error()}
 	}
 
 	const enough = 3
 	voters := slices.DeleteFunc(list.Nodes, func(n admin.Member) bool { return !n.Voter })
 	if len(voters) >= enough || slices.ContainsFunc(voters, func(n admin.Member) bool { return n.Name == arbiter }) {
-		return pending{}
+		return waitReason{}
 	}
-	return pending{what: arbiter + " to get its vote"}
+	return waitReason{waitingFor: arbiter + " to get its vote"}
 }
 
-// pendingOf returns the first thing that is missing, in the order in which a cluster forms.
-func pendingOf(s admin.Status) pending {
+// waitReasonFromStatus returns the first thing that is missing, in the order in which a cluster forms.
+func waitReasonFromStatus(s admin.Status) waitReason {
 	self := localNode(s)
 	writes := cmp.Or(s.Writes, &state.Writes{})
 	cloning := slices.IndexFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Rebuild != nil })
 
 	switch {
 	case !s.Quorum && len(s.NeverSeen) > 0:
-		return pending{what: "a quorum: no sidecar responds yet at " + strings.Join(s.NeverSeen, ", ") +
+		return waitReason{waitingFor: "a quorum: no sidecar responds yet at " + strings.Join(s.NeverSeen, ", ") +
 			" (if resilver runs there, open ports 7373 and 7374 between the nodes)"}
 	case !s.Quorum:
-		return pending{what: "a quorum of the sidecars"}
+		return waitReason{waitingFor: "a quorum of the sidecars"}
 	case writes.Node == "" || writes.Blocked:
-		return pending{what: "a writable primary: " + writes.Reason}
+		return waitReason{waitingFor: "a writable primary: " + writes.Reason}
 	case self.Role == state.RolePrimary, self.Role == state.RoleArbiter:
-		return pending{}
+		return waitReason{}
 	case self.Role == state.RoleReplica && self.Health == state.HealthHealthy && self.Rebuild == nil:
-		return pending{}
+		return waitReason{}
 	case cloning >= 0:
 		n := s.Nodes[cloning]
-		return pending{what: "the clone of " + n.Rebuild.Donor + " onto " + n.Name, cloning: true, progress: ": " + progressText(*n.Rebuild)}
+		return waitReason{waitingFor: "the clone of " + n.Rebuild.Donor + " onto " + n.Name, cloning: true, progress: ": " + progressText(*n.Rebuild)}
 	case self.Source == "":
-		return pending{what: s.Node + " to become a replica", unplaced: true}
+		return waitReason{waitingFor: s.Node + " to become a replica", needsProvisioning: true}
 	}
-	return pending{what: "replication on " + s.Node + ", which is " + string(self.Health)}
+	return waitReason{waitingFor: "replication on " + s.Node + ", which is " + string(self.Health)}
 }
 
 // localNode returns the status of the node that answered. Of an arbiter, it has only the name and role.
@@ -178,14 +178,14 @@ func localNode(s admin.Status) admin.NodeStatus {
 	return admin.NodeStatus{}
 }
 
-// whyNotProvisioned returns the first safety check that blocks provisioning, as the end of a sentence.
-func whyNotProvisioned(ctx context.Context, daemon *admin.Client, node string) string {
+// provisioningBlockerText returns the first safety check that blocks provisioning, as the end of a sentence.
+func provisioningBlockerText(ctx context.Context, daemon *admin.Client, node string) string {
 	raw, err := daemon.Get(ctx, "plan?provision")
 	if err != nil {
 		return ""
 	}
 
-	plan, err := read[admin.Plan](raw)
+	plan, err := decodeResponse[admin.Plan](raw)
 	failing := model.Failing(plan.Guards)
 	if err != nil || len(failing) == 0 {
 		return ""

@@ -9,13 +9,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// withVoters is a daemon whose node list has these voters.
-type withVoters struct {
-	*daemon
+// daemonWithVoters is a daemon whose node list has these voters.
+type daemonWithVoters struct {
+	*fakeDaemon
 	voters []string
 }
 
-func (d withVoters) Nodes(context.Context) (list admin.Nodes, _ error) {
+func (d daemonWithVoters) Nodes(context.Context) (list admin.Nodes, _ error) {
 	for _, name := range d.voters {
 		list.Nodes = append(list.Nodes, admin.Member{Name: name, Voter: true})
 	}
@@ -29,9 +29,9 @@ func TestWaitForAnArbitersVote(t *testing.T) {
 		"arb db1 db2": "",
 		"db1 db2 db3": "", // it would make the number even
 	} {
-		socket := serve(t, withVoters{&daemon{statuses: []admin.Status{status}}, strings.Fields(voters)})
-		if _, blocked := findPending(t.Context(), socket); blocked.what != want {
-			t.Errorf("with the voters %s, it waits for %q", voters, blocked.what)
+		socket := serve(t, daemonWithVoters{&fakeDaemon{statuses: []admin.Status{status}}, strings.Fields(voters)})
+		if _, blocked := fetchWaitReason(t.Context(), socket); blocked.waitingFor != want {
+			t.Errorf("with the voters %s, it waits for %q", voters, blocked.waitingFor)
 		}
 	}
 }

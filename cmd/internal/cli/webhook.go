@@ -32,7 +32,7 @@ func (a *app) webhookCommand() *cobra.Command {
 		Short: "Send a test message to this node's webhook",
 		Long:  webhookTestHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return told(a, c, (*admin.Client).TestWebhook, func(sent admin.WebhookTest) string {
+			return callAndPrint(a, c, (*admin.Client).TestWebhook, func(sent admin.WebhookTest) string {
 				return "the receiver accepted the test message from " + sent.Node + " (id " + sent.ID + ")"
 			})
 		},
@@ -48,7 +48,7 @@ func (w *webhookFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&w.format, "webhook-format", "", "with --webhook-file: "+strings.Join(config.WebhookFormats(), " | ")+" (default: detected from the URL, otherwise json)")
 }
 
-func (w *webhookFlags) given() bool { return *w != webhookFlags{} }
+func (w *webhookFlags) isSet() bool { return *w != webhookFlags{} }
 
 // words returns the flags as they were given.
 func (w *webhookFlags) words() []string {
@@ -62,7 +62,7 @@ func (w *webhookFlags) words() []string {
 // read returns the webhook that the flags ask for, or nil if they leave it unchanged. Its errors never repeat a URL.
 func (w *webhookFlags) read() (*bundle.Webhook, error) {
 	switch {
-	case !w.given():
+	case !w.isSet():
 		return nil, nil
 	case w.format != "" && !slices.Contains(config.WebhookFormats(), w.format):
 		return nil, errors.New("--webhook-format must be one of " + strings.Join(config.WebhookFormats(), ", "))

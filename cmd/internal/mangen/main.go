@@ -54,7 +54,7 @@ func generate(dir string) error {
 
 var markup = regexp.MustCompile(`[\\*_<>\[\]|]`)
 
-func escape(text string) string { return markup.ReplaceAllString(text, `\$0`) }
+func escapeMarkdown(text string) string { return markup.ReplaceAllString(text, `\$0`) }
 
 // escapeHelp protects the plain-text help, which cobra renders as Markdown.
 func escapeHelp(c *cobra.Command) {
@@ -62,12 +62,12 @@ func escapeHelp(c *cobra.Command) {
 		return // cobra's own help is Markdown already
 	}
 
-	c.Short = escape(c.Short)
-	c.Long = escape(c.Long)
+	c.Short = escapeMarkdown(c.Short)
+	c.Long = escapeMarkdown(c.Long)
 	if len(c.Aliases) > 0 {
 		c.Long += "\n\nAliases: " + strings.Join(c.Aliases, ", ")
 	}
-	c.LocalFlags().VisitAll(func(f *pflag.Flag) { f.Usage = escape(f.Usage) })
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) { f.Usage = escapeMarkdown(f.Usage) })
 
 	for _, sub := range c.Commands() {
 		escapeHelp(sub)

@@ -17,7 +17,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func share(t *testing.T, args ...string) {
+func runShareScript(t *testing.T, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", "deploy/packages/share.sh")
 	cmd.Args = append(cmd.Args, args...)
@@ -55,7 +55,7 @@ func TestManPage(t *testing.T) {
 func TestInstalledManualHasNoBrokenLinksAndIsRemoved(t *testing.T) {
 	generated, dir := t.TempDir(), t.TempDir()
 	must(t, generate(generated))
-	share(t, "install", dir, generated)
+	runShareScript(t, "install", dir, generated)
 
 	relativeLink := regexp.MustCompile(`(?:\]\(|src="|href=")([^)"#:]+)[)"#]`)
 	for _, file := range filesIn(t, dir) {
@@ -72,7 +72,7 @@ func TestInstalledManualHasNoBrokenLinksAndIsRemoved(t *testing.T) {
 		}
 	}
 
-	share(t, "remove", dir)
+	runShareScript(t, "remove", dir)
 	if left := filesIn(t, dir); len(left) > 0 {
 		t.Errorf("not removed: %v", left)
 	}

@@ -33,8 +33,8 @@ var examplePaths = map[state.ID]string{
 	"disk-hung": "/var/lib/mysql", "external-source-removed": "/var/lib/resilver/external-source.json",
 }
 
-// example is a condition of db2, with typical arguments.
-func example(id state.ID) state.Condition {
+// exampleCondition is a condition of db2, with typical arguments.
+func exampleCondition(id state.ID) state.Condition {
 	c := state.Condition{ID: id, Node: "db1", Source: "db3", Object: exampleObjects[id], Step: "stop", Path: examplePaths[id]}
 	if id == "events-stopped" || id == "crash-possible-loss" { // these name the affected node
 		c.Node = "db2"
@@ -57,16 +57,16 @@ func example(id state.ID) state.Condition {
 
 // TestExamplesAreComplete fails if a new message needs an argument that example does not supply.
 func TestExamplesAreComplete(t *testing.T) {
-	for line := range strings.Lines(reasonsText(t) + othersText(t)) {
+	for line := range strings.Lines(reasonsTable(t) + otherConditionsTable(t)) {
 		if name := placeholder.FindString(line); name != "" {
 			t.Errorf("no example value for %s in %s", name, line)
 		}
 	}
 }
 
-// cureText is a condition's cure, for both engines where they differ.
-func cureText(id state.ID) string {
-	c := example(id)
+// fixText is a condition's cure, for both engines where they differ.
+func fixText(id state.ID) string {
+	c := exampleCondition(id)
 	if c.CustomHint = "see `resilver status`"; id.Is(state.ChecksumMismatch) {
 		c.CustomHint = "see [how differences are handled](scan.md#how-differences-are-handled)"
 	}
@@ -77,44 +77,44 @@ func cureText(id state.ID) string {
 	return cure
 }
 
-// reasonsText has each condition that gives a reason, what is tried against it, and what an operator does.
-func reasonsText(*testing.T) string {
+// reasonsTable has each condition that gives a reason, what is tried against it, and what an operator does.
+func reasonsTable(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Reason | Class | Example message | Automatic steps | Manual fix |\n|---|---|---|---|---|\n")
 	for _, r := range state.ConditionDocs() {
 		if r.Reason == "" {
 			continue
 		}
-		name := code(r.Reason)
+		name := codeSpans(r.Reason)
 		if r.ID != r.Reason {
-			name += " (" + code(r.ID) + ")"
+			name += " (" + codeSpans(r.ID) + ")"
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", name, code(r.Class), example(r.ID).Message(), code(r.Remedies...), cureText(r.ID))
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", name, codeSpans(r.Class), exampleCondition(r.ID).Message(), codeSpans(r.Remedies...), fixText(r.ID))
 	}
 	return b.String()
 }
 
-// othersText has the conditions that give no reason, and the outlooks.
-func othersText(*testing.T) string {
+// otherConditionsTable has the conditions that give no reason, and the outlooks.
+func otherConditionsTable(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| ID | Example message | Manual fix |\n|---|---|---|\n")
 	for _, r := range state.ConditionDocs() {
 		if r.Reason == "" {
-			fmt.Fprintf(&b, "| %s | %s | %s |\n", code(r.ID), example(r.ID).Message(), cureText(r.ID))
+			fmt.Fprintf(&b, "| %s | %s | %s |\n", codeSpans(r.ID), exampleCondition(r.ID).Message(), fixText(r.ID))
 		}
 	}
 	return b.String()
 }
 
-// fitText has what conditions leave a replica fit for, a row for all that are alike in that.
-func fitText(*testing.T) string {
+// allowedUsesTable has what conditions leave a replica fit for, a row for all that are alike in that.
+func allowedUsesTable(*testing.T) string {
 	var rows []string
 	alike := map[string][]state.ID{}
 	for _, r := range state.ConditionDocs() {
 		if r.ID.Is(state.ThreadFault) && !r.ID.Is(state.Temporary) && r.ID != state.Stalled { // the row of standstill stands for these
 			continue
 		}
-		s, row := state.State{Role: state.RoleReplica, Direct: true}.With(example(r.ID)), ""
+		s, row := state.State{Role: state.RoleReplica, Direct: true}.With(exampleCondition(r.ID)), ""
 		for _, use := range []state.Use{state.Read, state.CountAsServing, state.Donate, state.HoldOnlyCopy, state.Read | state.Promote} {
 			switch {
 			case s.May(use) != state.Yes:
@@ -133,13 +133,13 @@ func fitText(*testing.T) string {
 	slices.SortStableFunc(rows, func(a, b string) int { return strings.Count(b, "yes") - strings.Count(a, "yes") })
 	text := "| Condition | Serves reads | Counts for `keep-serving` | Can be a donor | Counts as healthy for `--wipe-first` | [`/candidate`](reference.md#ports-and-routes) |\n|---|---|---|---|---|---|\n"
 	for _, row := range rows {
-		text += "| " + code(alike[row]...) + " |" + row + "\n"
+		text += "| " + codeSpans(alike[row]...) + " |" + row + "\n"
 	}
 	return text
 }
 
-// code is names as code, a dash for none.
-func code[T ~string](names ...T) string {
+// codeSpans is names as code, a dash for none.
+func codeSpans[T ~string](names ...T) string {
 	var out []string
 	for _, name := range names {
 		if name != "" {
@@ -149,8 +149,8 @@ func code[T ~string](names ...T) string {
 	return cmp.Or(strings.Join(out, ", "), "–")
 }
 
-// errorsText has every error number that is known, in one row those that mean the same.
-func errorsText(*testing.T) string {
+// errorNumbersTable has every error number that is known, in one row those that mean the same.
+func errorNumbersTable(*testing.T) string {
 	var rows []string
 	numbers := map[string][]string{}
 	for _, e := range state.ErrorDocs() {

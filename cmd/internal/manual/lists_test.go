@@ -17,7 +17,7 @@ import (
 	"resilver/watchdog/policy"
 )
 
-func guardsText(*testing.T) string {
+func guardsTable(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Check | Runs at | Passes if | Fix |\n|---|---|---|---|\n")
 	for _, g := range policy.GuardDocs() {
@@ -31,13 +31,13 @@ func guardsText(*testing.T) string {
 }
 
 // configKey is a line of the example; one without a value begins a section.
-type configKey struct{ path, value, says string }
+type configKey struct{ path, value, description string }
 
 var exampleLine = regexp.MustCompile(`^( *)([a-z_]+): *([^#]*?) *(?:# *(.*))?$`)
 
 func configKeys(t *testing.T) []configKey {
 	t.Helper()
-	f, err := os.Open(filepath.Join(root, "deploy", "resilver.example.yaml"))
+	f, err := os.Open(filepath.Join(repoRoot, "deploy", "resilver.example.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,8 +54,8 @@ func configKeys(t *testing.T) []configKey {
 	return out
 }
 
-// keysText has a table for each section; the keys that are in none come last.
-func keysText(t *testing.T) string {
+// configKeyTables has a table for each section; the keys that are in none come last.
+func configKeyTables(t *testing.T) string {
 	var b strings.Builder
 	const table = "| Key | Default | Description |\n|---|---|---|\n"
 	for _, k := range configKeys(t) {
@@ -71,51 +71,51 @@ func keysText(t *testing.T) string {
 		}
 
 		// The example's value for a required key is not a default.
-		value := code(k.value)
+		value := codeSpans(k.value)
 		if k.path == "cluster.name" || k.path == "cluster.join" {
 			value = "none"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", k.path, value, strings.ReplaceAll(k.says, "|", `\|`))
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", k.path, value, strings.ReplaceAll(k.description, "|", `\|`))
 	}
 	return b.String()
 }
 
-// commandsText has a paragraph for each command, with its flags, by the groups
+// commandReference has a paragraph for each command, with its flags, by the groups
 // of `resilver --help`.
-func commandsText(*testing.T) string {
+func commandReference(*testing.T) string {
 	var b strings.Builder
 	top := cli.Program{}.Command()
 	for _, group := range top.Groups() {
 		fmt.Fprintf(&b, "\n## %s\n", strings.TrimSuffix(group.Title, ":"))
 		for _, c := range top.Commands() {
 			if c.GroupID == group.ID && !c.Hidden && c.Name() != "help" {
-				commandText(&b, c)
+				writeCommand(&b, c)
 			}
 		}
 	}
 	b.WriteString("\n## Global flags\n\n")
-	flagsText(&b, top.PersistentFlags())
+	writeFlags(&b, top.PersistentFlags())
 	return b.String()
 }
 
-func commandText(b *strings.Builder, c *cobra.Command) {
+func writeCommand(b *strings.Builder, c *cobra.Command) {
 	if c.HasSubCommands() && c.Name() != "completion" {
 		for _, sub := range c.Commands() {
-			commandText(b, sub)
+			writeCommand(b, sub)
 		}
 		return
 	}
 	fmt.Fprintf(b, "\n**`%s`**: %s\n", strings.TrimSuffix(c.UseLine(), " [flags]"), c.Short)
 	if len(c.Aliases) > 0 {
-		fmt.Fprintf(b, "\nAlias: %s\n", code(c.Aliases...))
+		fmt.Fprintf(b, "\nAlias: %s\n", codeSpans(c.Aliases...))
 	}
 	if c.LocalNonPersistentFlags().HasAvailableFlags() {
 		b.WriteString("\n")
-		flagsText(b, c.LocalNonPersistentFlags())
+		writeFlags(b, c.LocalNonPersistentFlags())
 	}
 }
 
-func flagsText(b *strings.Builder, flags *pflag.FlagSet) {
+func writeFlags(b *strings.Builder, flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Hidden || f.Name == "help" {
 			return
@@ -135,15 +135,15 @@ func flagsText(b *strings.Builder, flags *pflag.FlagSet) {
 	})
 }
 
-// metric is a metric's name in the code, with its help and its labels behind it.
-var metric = regexp.MustCompile(`"(resilver_[a-z_]+)",\s+(?:Help: )?"([^"]+)"((?:, "\w+")*)(?:[^"]*?\[\]string\{("[^}]*)\})?`)
+// metricDefinition is a metric's name in the code, with its help and its labels behind it.
+var metricDefinition = regexp.MustCompile(`"(resilver_[a-z_]+)",\s+(?:Help: )?"([^"]+)"((?:, "\w+")*)(?:[^"]*?\[\]string\{("[^}]*)\})?`)
 
-// metricsText has each metric with its help. It is read from the code, as a scrape lacks
+// metricsTable has each metric with its help. It is read from the code, as a scrape lacks
 // those that have no value.
-func metricsText(t *testing.T) string {
-	source := sourceOf(t, "cmd/internal/sidecar", "*metrics.go") + sourceOf(t, "gossip", "metrics.go") + sourceOf(t, "gossip/consensus", "metrics.go")
+func metricsTable(t *testing.T) string {
+	source := readFiles(t, "cmd/internal/sidecar", "*metrics.go") + readFiles(t, "gossip", "metrics.go") + readFiles(t, "gossip/consensus", "metrics.go")
 	var rows []string
-	for _, m := range metric.FindAllStringSubmatch(source, -1) {
+	for _, m := range metricDefinition.FindAllStringSubmatch(source, -1) {
 		labels := strings.ReplaceAll(strings.TrimPrefix(m[3]+m[4], ", "), `"`, "")
 		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], labels, m[2]))
 	}

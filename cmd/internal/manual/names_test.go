@@ -23,7 +23,7 @@ var (
 
 // TestCommandsExist: a command line in the manual is one that resilver takes.
 func TestCommandsExist(t *testing.T) {
-	for _, p := range pages(t) {
+	for _, p := range readPages(t) {
 		for _, line := range p.code {
 			for part := range strings.FieldsFuncSeq(line, func(r rune) bool { return r == '|' || r == '&' || r == '#' }) {
 				words := strings.Fields(part)
@@ -31,7 +31,7 @@ func TestCommandsExist(t *testing.T) {
 					words = words[1:]
 				}
 				if len(words) > 1 && strings.TrimPrefix(words[0], "bin/") == "resilver" {
-					for _, wrong := range wrongWords(words[1:]) {
+					for _, wrong := range unknownWords(words[1:]) {
 						t.Errorf("%s: there is no %s: %s", p.name, wrong, line)
 					}
 				}
@@ -40,8 +40,8 @@ func TestCommandsExist(t *testing.T) {
 	}
 }
 
-// wrongWords are the commands and flags of a command line that do not exist.
-func wrongWords(words []string) []string {
+// unknownWords are the commands and flags of a command line that do not exist.
+func unknownWords(words []string) []string {
 	if end := slices.Index(words, "--"); end >= 0 {
 		words = words[:end]
 	}
@@ -72,7 +72,7 @@ func TestKeysExist(t *testing.T) {
 	for _, k := range configKeys(t) {
 		known[k.path] = true
 	}
-	for _, p := range pages(t) {
+	for _, p := range readPages(t) {
 		for _, code := range p.code {
 			m := keyName.FindStringSubmatch(code)
 			if m == nil || !known[m[1]] || slices.Contains([]string{".json", ".go", ".yaml", ".md", ".begin", ".end"}, filepath.Ext(m[0])) {
@@ -90,14 +90,14 @@ var sourcePath = regexp.MustCompile(`(?:^|[ (])(?:\./)?((?:cmd|config|deploy|gos
 // TestSourcesExist: a file or package that the reader is sent to is there.
 func TestSourcesExist(t *testing.T) {
 	named := 0
-	for _, p := range pages(t) {
+	for _, p := range readPages(t) {
 		for _, code := range p.code {
 			for _, m := range sourcePath.FindAllStringSubmatch(code, -1) {
 				if strings.HasPrefix(m[1], "deploy/secrets") || m[1] == "deploy/.env" { // which make image writes
 					continue
 				}
 				named++
-				if found, err := filepath.Glob(filepath.Join(root, m[1])); err != nil || len(found) == 0 {
+				if found, err := filepath.Glob(filepath.Join(repoRoot, m[1])); err != nil || len(found) == 0 {
 					t.Errorf("%s: there is no %s (%v)", p.name, m[1], err)
 				}
 			}
@@ -109,8 +109,8 @@ func TestSourcesExist(t *testing.T) {
 }
 
 func TestMakeTargetsExist(t *testing.T) {
-	makefile := sourceOf(t, ".", "Makefile")
-	for _, p := range pages(t) {
+	makefile := readFiles(t, ".", "Makefile")
+	for _, p := range readPages(t) {
 		for _, code := range p.code {
 			if m := makeTarget.FindStringSubmatch(code); m != nil && !strings.Contains(makefile, "\n"+m[1]+":") {
 				t.Errorf("%s: there is no target of make %s", p.name, m[1])
@@ -123,13 +123,13 @@ func TestMakeTargetsExist(t *testing.T) {
 // have, and no page names another.
 func TestAlertsAreExplained(t *testing.T) {
 	want := map[string]bool{}
-	for _, m := range alertRule.FindAllStringSubmatch(sourceOf(t, "deploy/prometheus", "resilver.rules.yml"), -1) {
+	for _, m := range alertRule.FindAllStringSubmatch(readFiles(t, "deploy/prometheus", "resilver.rules.yml"), -1) {
 		want[m[1]] = true
 	}
 	if len(want) == 0 {
 		t.Error("the rules have no alerts")
 	}
-	for _, p := range pages(t) {
+	for _, p := range readPages(t) {
 		for _, code := range p.code {
 			if alertName.MatchString(code) && !want[code] {
 				t.Errorf("%s: there is no alert %s", p.name, code)
@@ -143,10 +143,10 @@ func TestAlertsAreExplained(t *testing.T) {
 	}
 }
 
-// sourceOf is the text of the files of a directory that have such a name.
-func sourceOf(t *testing.T, dir, pattern string) string {
+// readFiles is the text of the files of a directory that have such a name.
+func readFiles(t *testing.T, dir, pattern string) string {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(root, dir, pattern))
+	names, err := filepath.Glob(filepath.Join(repoRoot, dir, pattern))
 	if err != nil || len(names) == 0 {
 		t.Errorf("no %s in %s: %v", pattern, dir, err)
 	}

@@ -11,10 +11,10 @@ import (
 
 // page is one of the manual's, taken apart.
 type page struct {
-	name  string   // from the root of the repository
-	code  []string // code spans, and the lines of code blocks
-	links []string
-	heads map[string]bool // anchors of its headings
+	name    string   // from the root of the repository
+	code    []string // code spans, and the lines of code blocks
+	links   []string
+	anchors map[string]bool // anchors of its headings
 }
 
 var (
@@ -23,30 +23,30 @@ var (
 	notSlug  = regexp.MustCompile(`[^\p{L}\p{N}_ -]+`)
 )
 
-// pages are the README, CONTRIBUTING.md and all below docs/.
-func pages(t *testing.T) []page {
+// readPages are the README, CONTRIBUTING.md and all below docs/.
+func readPages(t *testing.T) []page {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
+	names, err := filepath.Glob(filepath.Join(repoRoot, "docs", "*.md"))
 	if err != nil || len(names) == 0 {
 		t.Fatalf("no pages: %v", err)
 	}
 	out := make([]page, 0, len(names)+2)
-	for _, path := range append(names, filepath.Join(root, "README.md"), filepath.Join(root, "CONTRIBUTING.md")) {
+	for _, path := range append(names, filepath.Join(repoRoot, "README.md"), filepath.Join(repoRoot, "CONTRIBUTING.md")) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		name, err := filepath.Rel(root, path)
+		name, err := filepath.Rel(repoRoot, path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out = append(out, read(name, string(text)))
+		out = append(out, parsePage(name, string(text)))
 	}
 	return out
 }
 
-func read(name, text string) page {
-	p := page{name: name, heads: map[string]bool{}}
+func parsePage(name, text string) page {
+	p := page{name: name, anchors: map[string]bool{}}
 	fenced := false
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
@@ -59,7 +59,7 @@ func read(name, text string) page {
 			continue
 		}
 		if title := strings.TrimLeft(line, "#"); title != line {
-			p.heads[slug(title)] = true
+			p.anchors[slug(title)] = true
 		}
 		for _, m := range codeSpan.FindAllStringSubmatch(line, -1) {
 			p.code = append(p.code, m[1])
@@ -76,26 +76,26 @@ func slug(title string) string {
 	return strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-")
 }
 
-// released are the places that messages and files of released versions name.
-var released = []string{
+// releasedDocLinks are the places that messages and files of released versions name.
+var releasedDocLinks = []string{
 	"docs/configuration.md", "docs/containers.md#kubernetes", "docs/errant.md", "docs/errors.md", "docs/files.md", "docs/guards.md",
 	"docs/install.md", "docs/limits.md", "docs/modes.md#a-dead-server", "docs/modes.md#an-empty-server", "docs/modes.md#rollback",
 	"docs/operate.md#alerts", "docs/service.md", "docs/failover.md", "docs/containers.md", "docs/modes.md",
 }
 
-var place = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z0-9-]+)?`)
+var docLink = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z0-9-]+)?`)
 
-// placesInCode are those that today's code and files for users name.
-func placesInCode(t *testing.T) []string {
+// docLinksInCode are those that today's code and files for users name.
+func docLinksInCode(t *testing.T) []string {
 	t.Helper()
 	var out []string
 	for _, dir := range []string{"cmd", "config", "deploy", "gossip", "healing", "watchdog"} {
-		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, d fs.DirEntry, err error) error {
+		err := filepath.WalkDir(filepath.Join(repoRoot, dir), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || !d.Type().IsRegular() || filepath.Ext(path) == "" { // as the secrets of make image
 				return err
 			}
 			text, err := os.ReadFile(path)
-			out = append(out, place.FindAllString(string(text), -1)...)
+			out = append(out, docLink.FindAllString(string(text), -1)...)
 			return err
 		})
 		if err != nil {
@@ -105,14 +105,14 @@ func placesInCode(t *testing.T) []string {
 	return out
 }
 
-// TestLinksLeadSomewhere: to a file of the repository, and to a heading in it.
-func TestLinksLeadSomewhere(t *testing.T) {
+// TestLinksResolve: to a file of the repository, and to a heading in it.
+func TestLinksResolve(t *testing.T) {
 	heads := map[string]map[string]bool{}
-	all := pages(t)
+	all := readPages(t)
 	for _, p := range all {
-		heads[p.name] = p.heads
+		heads[p.name] = p.anchors
 	}
-	for _, p := range append(all, page{name: "a message", links: append(placesInCode(t), released...)}) {
+	for _, p := range append(all, page{name: "a message", links: append(docLinksInCode(t), releasedDocLinks...)}) {
 		for _, to := range p.links {
 			if strings.Contains(to, "://") {
 				continue
@@ -122,7 +122,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			if file != "" {
 				target = filepath.Join(filepath.Dir(p.name), file)
 			}
-			if _, err := os.Stat(filepath.Join(root, target)); err != nil {
+			if _, err := os.Stat(filepath.Join(repoRoot, target)); err != nil {
 				t.Errorf("%s links to %s: %v", p.name, to, err)
 			} else if anchor != "" && !heads[target][anchor] {
 				t.Errorf("%s links to %s, which has no such heading", p.name, to)

@@ -18,14 +18,14 @@ import (
 	"resilver/config/quote"
 )
 
-// remoteLimit bounds one command on a node.
-const remoteLimit = 20 * time.Minute
+// remoteTimeout bounds one command on a node.
+const remoteTimeout = 20 * time.Minute
 
-// copyLimit bounds one that clones data or restarts mysqld, which ends by itself if that stalls.
-const copyLimit = 7 * 24 * time.Hour
+// remoteCloneTimeout bounds one that clones data or restarts mysqld, which ends by itself if that stalls.
+const remoteCloneTimeout = 7 * 24 * time.Hour
 
-// programFile is this program's own file, as a user would copy it.
-func programFile() string {
+// executablePath is this program's own file, as a user would copy it.
+func executablePath() string {
 	path, err := os.Executable()
 	if err != nil {
 		return "resilver"
@@ -36,42 +36,42 @@ func programFile() string {
 // remoteResult is what the installation on one node said.
 type remoteResult struct {
 	bundleOutput
-	is    string // what runs there, in a line
-	waits string // why its mysqld must be restarted
-	notes []string
-	leads int
+	server         string // what runs there, in a line
+	pendingRestart string // why its mysqld must be restarted
+	notes          []string
+	replicaCount   int
 }
 
-// installOver installs on each node by the operator's own ssh and scp, a line a node;
+// installOverSSH installs on each node by the operator's own ssh and scp, a line a node;
 // one that fails does not keep the others from being installed. A bundle is removed once
 // its node has it: it holds keys.
-func (a *app) installOver(ctx context.Context, out setupOutput, f setupFlags) error {
+func (a *app) installOverSSH(ctx context.Context, out setupOutput, f setupFlags) error {
 	var done []remoteResult
 	var failed, kept []string
 	for _, b := range out.Bundles {
-		r, err := a.installAt(ctx, b, f.remote)
+		r, err := a.installOnNode(ctx, b, f.remote)
 		if err != nil {
 			failed, kept = append(failed, b.Node+"="+b.login), append(kept, b.File)
-			a.complain(fmt.Errorf("%s: %w", b.Node, err))
+			a.printError(fmt.Errorf("%s: %w", b.Node, err))
 			continue
 		}
-		a.printf("%s installed: %s\n", b.Node, r.is)
+		a.printf("%s installed: %s\n", b.Node, r.server)
 		for _, note := range r.notes {
 			a.printf("%s: note: %s\n", b.Node, note)
 		}
 		done = append(done, r)
 		if err := os.Remove(b.File); err != nil {
-			a.complain(fmt.Errorf("cannot delete the bundle, which contains keys: %w", err))
+			a.printError(fmt.Errorf("cannot delete the bundle, which contains keys: %w", err))
 		}
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("the installation failed on some nodes; to retry and delete their local bundles (%s), which contain keys, run: %s", strings.Join(kept, ", "), f.again(failed))
+		return fmt.Errorf("the installation failed on some nodes; to retry and delete their local bundles (%s), which contain keys, run: %s", strings.Join(kept, ", "), f.renewCommand(failed))
 	}
-	if err := a.restartOver(ctx, done, f.mayRestart); err != nil {
+	if err := a.restartOverSSH(ctx, done, f.mayRestart); err != nil {
 		return err
 	}
 	for _, r := range done {
-		said, err := runAt(ctx, "ssh", r.login, asRoot("resilver doctor"))
+		said, err := runRemote(ctx, "ssh", r.login, asRoot("resilver doctor"))
 		_, _ = io.WriteString(a.Stdout, "\n"+said)
 		if err != nil && said == "" {
 			return fmt.Errorf("%s: %w", r.Node, err)
@@ -80,17 +80,17 @@ func (a *app) installOver(ctx context.Context, out setupOutput, f setupFlags) er
 	return nil
 }
 
-// restartOver restarts the servers that wait for it, the primary last, and stops at the
+// restartOverSSH restarts the servers that wait for it, the primary last, and stops at the
 // first that does not come up. Where that was not asked for, it says which wait.
-func (a *app) restartOver(ctx context.Context, all []remoteResult, may func(node string) bool) error {
-	all = slices.DeleteFunc(slices.Clone(all), func(r remoteResult) bool { return r.waits == "" })
-	slices.SortStableFunc(all, func(x, y remoteResult) int { return x.leads - y.leads })
+func (a *app) restartOverSSH(ctx context.Context, all []remoteResult, may func(node string) bool) error {
+	all = slices.DeleteFunc(slices.Clone(all), func(r remoteResult) bool { return r.pendingRestart == "" })
+	slices.SortStableFunc(all, func(x, y remoteResult) int { return x.replicaCount - y.replicaCount })
 	for _, r := range all {
 		if !may(r.Node) {
-			a.printf("%s: mysqld must be restarted to apply %s; use --restart to restart it\n", r.Node, r.waits)
+			a.printf("%s: mysqld must be restarted to apply %s; use --restart to restart it\n", r.Node, r.pendingRestart)
 			continue
 		}
-		call := remoteCall{limit: copyLimit, stdin: os.Stdin}
+		call := remoteCall{timeout: remoteCloneTimeout, stdin: os.Stdin}
 		if _, err := call.run(ctx, "ssh", r.login, asRoot("resilver install --restart --no-doctor")); err != nil {
 			return fmt.Errorf("restart mysqld on %s: %w; the remaining nodes were not restarted", r.Node, err)
 		}
@@ -99,11 +99,11 @@ func (a *app) restartOver(ctx context.Context, all []remoteResult, may func(node
 	return nil
 }
 
-// installAt copies program and bundle to a node, installs, and removes both there. How far
+// installOnNode copies program and bundle to a node, installs, and removes both there. How far
 // a copy of data is it shows meanwhile.
-func (a *app) installAt(ctx context.Context, b bundleOutput, f installFlags) (remoteResult, error) {
-	program := programFile()
-	if _, err := runAt(ctx, "scp", "-q", program, b.File, scpHost(b.login)+":"); err != nil {
+func (a *app) installOnNode(ctx context.Context, b bundleOutput, f installFlags) (remoteResult, error) {
+	program := executablePath()
+	if _, err := runRemote(ctx, "scp", "-q", program, b.File, scpHost(b.login)+":"); err != nil {
 		return remoteResult{}, err
 	}
 	command := quote.Shell("./"+filepath.Base(program)) + " install " + b.File + " --no-doctor -o json"
@@ -113,10 +113,10 @@ func (a *app) installAt(ctx context.Context, b bundleOutput, f installFlags) (re
 	if f.grantSysAdmin {
 		command += " --grant-sys-admin"
 	}
-	call := remoteCall{limit: remoteLimit, stdin: os.Stdin}
+	call := remoteCall{timeout: remoteTimeout, stdin: os.Stdin}
 	if f.provision {
 		command += " --provision"
-		call.limit, call.progress = copyLimit, a.Stderr
+		call.timeout, call.progress = remoteCloneTimeout, a.Stderr
 	}
 	said, err := call.run(ctx, "ssh", b.login, asRoot(command, "rm -f "+quote.Shell("./"+filepath.Base(program))+" "+b.File))
 	if err != nil {
@@ -151,22 +151,22 @@ func asRoot(command string, after ...string) string {
 	return "sh -c " + quote.Shell(`if [ "$(id -u)" = 0 ]; then `+command+`; else sudo -n `+command+`; fi; code=$?; `+strings.Join(append(after, "exit $code"), "; "))
 }
 
-func runAt(ctx context.Context, argv ...string) (string, error) {
-	return remoteCall{limit: remoteLimit, stdin: os.Stdin}.run(ctx, argv...)
+func runRemote(ctx context.Context, argv ...string) (string, error) {
+	return remoteCall{timeout: remoteTimeout, stdin: os.Stdin}.run(ctx, argv...)
 }
 
 var errSudoPassword = errors.New("sudo on the remote host requires a password: log in and run the command manually, or allow passwordless sudo")
 
 // remoteCall is one run of ssh or scp.
 type remoteCall struct {
-	limit    time.Duration
+	timeout  time.Duration
 	stdin    io.Reader
 	progress io.Writer // receives stderr as it arrives; may be nil
 }
 
 // run returns the command's output. Its error is the command's stderr.
 func (c remoteCall) run(ctx context.Context, argv ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.limit)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 
 	var stdout, stderr bytes.Buffer

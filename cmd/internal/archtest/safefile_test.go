@@ -13,27 +13,27 @@ import (
 // opensByPath finds what opens whatever has a name; harmless are the lines that open the
 // kernel's files, a directory, or a file that they make.
 var (
-	opensByPath = regexp.MustCompile(`\b(os\.(Open|Create|Truncate)|(os|root|area|dir)\.(ReadFile|WriteFile)|\w+\.(OpenFile|OpenRoot)|tls\.LoadX509KeyPair)\(`)
-	harmless    = regexp.MustCompile(`"/proc/|\bPath\(pid, |O_DIRECTORY|\+ "/\."|O_EXCL|O_PATH`)
+	opensByPath  = regexp.MustCompile(`\b(os\.(Open|Create|Truncate)|(os|root|area|dir)\.(ReadFile|WriteFile)|\w+\.(OpenFile|OpenRoot)|tls\.LoadX509KeyPair)\(`)
+	harmlessOpen = regexp.MustCompile(`"/proc/|\bPath\(pid, |O_DIRECTORY|\+ "/\."|O_EXCL|O_PATH`)
 )
 
-// ownFiles are the sources whose files lie in state_dir or /run, where only root writes.
-var ownFiles = []string{"watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/record.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
+// exemptSources are the sources whose files lie in state_dir or /run, where only root writes.
+var exemptSources = []string{"watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/record.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
 	"healing/node/mysqld/readonlystart.go", "healing/node/service/supervisor_api.go", "healing/node/service/systemd_hold.go"}
 
-// TestServersFilesAreOpenedInOnePlace: the code that works in a server's directories opens
+// TestServerFilesAreOpenedWithSafefile: the code that works in a server's directories opens
 // their files by watchdog/sys/safefile, which waits at no FIFO and knows hard links.
-func TestServersFilesAreOpenedInOnePlace(t *testing.T) {
+func TestServerFilesAreOpenedWithSafefile(t *testing.T) {
 	tree := os.DirFS(filepath.Join("..", "..", ".."))
 	for _, dir := range []string{"healing", "watchdog/mysql", "watchdog/sys"} {
 		err := fs.WalkDir(tree, dir, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/testdata/") || strings.Contains(path, "/xtrabackuptest/") ||
-				slices.ContainsFunc(ownFiles, func(own string) bool { return strings.HasPrefix(path, own) }) {
+				slices.ContainsFunc(exemptSources, func(own string) bool { return strings.HasPrefix(path, own) }) {
 				return err
 			}
 			text, err := fs.ReadFile(tree, path)
 			for line := range strings.Lines(string(text)) {
-				if opensByPath.MatchString(line) && !harmless.MatchString(line) {
+				if opensByPath.MatchString(line) && !harmlessOpen.MatchString(line) {
 					t.Errorf("%s: use watchdog/sys/safefile in place of %s", path, strings.TrimSpace(line))
 				}
 			}

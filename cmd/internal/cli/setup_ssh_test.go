@@ -11,9 +11,9 @@ import (
 	"resilver/cmd/internal/bundle"
 )
 
-// fakes are ssh and scp that write down what they were asked for; ssh fails where the
+// loggingSSH are ssh and scp that write down what they were asked for; ssh fails where the
 // node is db3.
-const fakes = `#!/bin/sh
+const loggingSSH = `#!/bin/sh
 echo "$(basename "$0") $*" >> "$LOG"
 [ "$1" != -T ] || { cat >/dev/null; echo '{}'; exit; } # the inspection
 case "$*" in
@@ -31,25 +31,25 @@ case "$*" in *--provision*) echo "stage 50%" >&2 ;; esac
 func TestSetupOverSSH(t *testing.T) {
 	bin, log := t.TempDir(), filepath.Join(t.TempDir(), "log")
 	for _, name := range []string{"ssh", "scp"} {
-		if err := os.WriteFile(filepath.Join(bin, name), []byte(fakes), 0o700); err != nil { //nolint:gosec // a program
+		if err := os.WriteFile(filepath.Join(bin, name), []byte(loggingSSH), 0o700); err != nil { //nolint:gosec // a program
 			t.Fatal(err)
 		}
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	t.Setenv("LOG", log)
 	t.Chdir(t.TempDir())
-	out, stderr, code := run(t.Context(), "setup", "--cluster", "orders", "--ssh", "--mode", "heal", "db1=admin@10.0.0.11", "db3=10.0.0.13", "db2=10.0.0.12")
+	out, stderr, code := runCLI(t.Context(), "setup", "--cluster", "orders", "--ssh", "--mode", "heal", "db1=admin@10.0.0.11", "db3=10.0.0.13", "db2=10.0.0.12")
 	if code != 1 || !strings.Contains(out, "db1 installed: MySQL, primary of 2 replicas\ndb2 installed: ") || !strings.Contains(stderr, "db3: sudo on the remote host requires a password") || !strings.Contains(stderr, "(db3.bundle), which contain keys, run: resilver setup --cluster orders --renew --ssh --mode heal db3=10.0.0.13\n") {
 		t.Errorf("exit %d\n%s%s", code, out, stderr)
 	}
 	if left, err := filepath.Glob("*.bundle"); err != nil || !slices.Equal(left, []string{"db3.bundle"}) {
 		t.Errorf("with keys lie here %v, %v", left, err)
 	}
-	out, stderr, code = run(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "--restart", "db1=admin@10.0.0.11", "db2")
+	out, stderr, code = runCLI(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "--restart", "db1=admin@10.0.0.11", "db2")
 	if code != 0 || !strings.Contains(out, "db2: mysqld was restarted\ndb1: mysqld was restarted\n") || strings.Count(out, "nothing to fix") != 2 {
 		t.Errorf("again: exit %d\n%s%s", code, out, stderr)
 	}
-	out, stderr, code = run(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "--provision", "db2", "db3")
+	out, stderr, code = runCLI(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "--provision", "db2", "db3")
 	if code != 1 || strings.Count(stderr, "stage 50%") != 1 || !strings.Contains(stderr, "--renew --ssh --provision db3=10.0.0.13") || !strings.Contains(out, "db2: note: it was empty\n") {
 		t.Errorf("an empty server: exit %d\n%s%s", code, out, stderr)
 	}
@@ -64,9 +64,9 @@ func TestSetupOverSSH(t *testing.T) {
 	}
 }
 
-// TestSetupLines: what setup prints for copying is read by the shell here, and by the
+// TestSetupInstructionsSurviveShellQuoting: what setup prints for copying is read by the shell here, and by the
 // one there, as it was meant.
-func TestSetupLines(t *testing.T) {
+func TestSetupInstructionsSurviveShellQuoting(t *testing.T) {
 	bin := t.TempDir()
 	for name, text := range map[string]string{
 		"scp":  "for word; do echo \"scp: $word\"; done\n",
@@ -79,7 +79,7 @@ func TestSetupLines(t *testing.T) {
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	t.Chdir(t.TempDir())
-	out, stderr, code := run(t.Context(), "setup", "--cluster", "orders", "--dir", "my keys", `db1=DOMAIN\it's me@10.0.0.11`, "db2=fd00::2", "db3=10.0.0.13")
+	out, stderr, code := runCLI(t.Context(), "setup", "--cluster", "orders", "--dir", "my keys", `db1=DOMAIN\it's me@10.0.0.11`, "db2=fd00::2", "db3=10.0.0.13")
 	if code != 0 || !strings.Contains(out, `--renew --ssh --dir 'my keys' 'db1=DOMAIN\it'\''s me@10.0.0.11' db2 db3`) {
 		t.Fatalf("exit %d\n%s%s", code, out, stderr)
 	}
@@ -108,23 +108,23 @@ func TestSCPHost(t *testing.T) {
 	}
 }
 
-// TestSetupOfFewNodes: two sidecars are no majority once one is away, which is said
+// TestSetupWarnsOfFewerThanThreeNodes: two sidecars are no majority once one is away, which is said
 // before anybody installs them, and not of three.
-func TestSetupOfFewNodes(t *testing.T) {
+func TestSetupWarnsOfFewerThanThreeNodes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, c := range []struct {
 		args  string
 		warns bool
 	}{{"db1=10.0.0.11 db2=10.0.0.12", true}, {"--add db3=10.0.0.13", false}} {
-		_, stderr, code := run(t.Context(), append([]string{"setup", "--cluster", "orders"}, strings.Fields(c.args)...)...)
+		_, stderr, code := runCLI(t.Context(), append([]string{"setup", "--cluster", "orders"}, strings.Fields(c.args)...)...)
 		if warned := strings.Contains(stderr, "three nodes needed to keep quorum"); code != 0 || warned != c.warns {
 			t.Errorf("%s: exit %d, %q", c.args, code, stderr)
 		}
 	}
 }
 
-// TestSetupMistakes: each names what to do, and nothing is made.
-func TestSetupMistakes(t *testing.T) {
+// TestSetupRejectsInvalidArguments: each names what to do, and nothing is made.
+func TestSetupRejectsInvalidArguments(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
 		"":                             "list all nodes",
@@ -141,7 +141,7 @@ func TestSetupMistakes(t *testing.T) {
 		"db1=a:b@10.0.0.11":            "do not accept",
 		"db/1=10.0.0.11 db2=10.0.0.12": "db/1",
 	} {
-		if _, stderr, code := run(t.Context(), append([]string{"setup", "--cluster", "orders"}, strings.Fields(args)...)...); code == 0 || !strings.Contains(stderr, want) {
+		if _, stderr, code := runCLI(t.Context(), append([]string{"setup", "--cluster", "orders"}, strings.Fields(args)...)...); code == 0 || !strings.Contains(stderr, want) {
 			t.Errorf("%q: exit %d, %s", args, code, stderr)
 		}
 	}
@@ -156,7 +156,7 @@ func TestSetupManagesSemiSyncOnlyInNewClusters(t *testing.T) {
 		t.Chdir(t.TempDir())
 
 		for _, args := range []string{"--failover " + failover + " db1=10.0.0.11 db2=10.0.0.12 db3=10.0.0.13", "--failover auto --add db4=10.0.0.14"} {
-			if out, stderr, code := run(t.Context(), strings.Fields("setup --cluster orders "+args)...); code != 0 {
+			if out, stderr, code := runCLI(t.Context(), strings.Fields("setup --cluster orders "+args)...); code != 0 {
 				t.Fatalf("exit %d\n%s%s", code, out, stderr)
 			}
 			if cluster, err := bundle.Open("orders.ca"); err != nil || cluster.SemiSync != want {

@@ -9,8 +9,8 @@ import (
 	"resilver/cmd/internal/bundle"
 )
 
-// unpack writes a data node's files to dir, as its installation would.
-func unpack(t *testing.T, b bundle.Bundle, dir string) {
+// unpackBundle writes a data node's files to dir, as its installation would.
+func unpackBundle(t *testing.T, b bundle.Bundle, dir string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestReplaceCAKeepsSecrets(t *testing.T) {
 	create := "--primary db1 --failover auto --virtual-ip 192.0.2.100" + twoAndArbiter
 	mustSetup(t, create)
 	old := readBundle(t, "db1")
-	unpack(t, old, "copy")
+	unpackBundle(t, old, "copy")
 	if err := os.RemoveAll("orders.ca"); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestReplaceCAKeepsSecrets(t *testing.T) {
 func TestReplaceCAResumes(t *testing.T) {
 	fakeSSH(t, failingSSH)
 	mustSetup(t, "--dir lost.ca"+twoAndArbiter)
-	unpack(t, readBundle(t, "db1"), "copy")
+	unpackBundle(t, readBundle(t, "db1"), "copy")
 	const replace = "--replace-ca --ssh --from copy" + twoAndArbiter
 
 	t.Setenv("FAIL", "yes")

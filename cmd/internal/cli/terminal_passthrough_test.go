@@ -9,9 +9,9 @@ import (
 	"resilver/config/quote"
 )
 
-// TestOtherSidesText: what ssh and the other machine say is shown as text, the doctor's in
+// TestRemoteOutputIsSanitized: what ssh and the other machine say is shown as text, the doctor's in
 // its lines and an error in one.
-func TestOtherSidesText(t *testing.T) {
+func TestRemoteOutputIsSanitized(t *testing.T) {
 	const noise = `\033[2J\302\233forged\r`
 	bin := t.TempDir()
 	for name, script := range map[string]string{"scp": "exit 0\n", "ssh": `case "$*" in
@@ -26,27 +26,27 @@ esac
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	t.Chdir(t.TempDir())
-	_, stderr, code := run(t.Context(), "setup", "--cluster", "orders", "--ssh", "a=10.0.0.1", "b=10.0.0.2", "c=10.0.0.3")
+	_, stderr, code := runCLI(t.Context(), "setup", "--cluster", "orders", "--ssh", "a=10.0.0.1", "b=10.0.0.2", "c=10.0.0.3")
 	if code != 1 || !strings.Contains(stderr, "forged") || strings.Contains(stderr, "\nresilver: all is well") || quote.Lines(stderr) != stderr {
 		t.Errorf("exit %d: %q", code, stderr)
 	}
-	stdout, stderr, code := run(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "a", "c")
+	stdout, stderr, code := runCLI(t.Context(), "setup", "--cluster", "orders", "--renew", "--ssh", "a", "c")
 	if code != 0 || !strings.Contains(stdout, "forged \ntwo\n") || quote.Lines(stdout) != stdout {
 		t.Errorf("exit %d: %q%q", code, stdout, stderr)
 	}
 }
 
-// TestCompletionIsWhole: scripts for shells come out as they are made.
-func TestCompletionIsWhole(t *testing.T) {
+// TestCompletionScriptsAreNotAltered: scripts for shells come out as they are made.
+func TestCompletionScriptsAreNotAltered(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		var whole strings.Builder
 		a := &app{Program: Program{Stdout: &whole, Stderr: &whole}}
-		root := a.root()
+		root := a.rootCommand()
 		root.SetArgs([]string{"completion", shell})
 		if err := root.ExecuteContext(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if out, _, _ := run(t.Context(), "completion", shell); out != whole.String() || out == "" {
+		if out, _, _ := runCLI(t.Context(), "completion", shell); out != whole.String() || out == "" {
 			t.Errorf("%s: %d bytes of %d", shell, len(out), whole.Len())
 		}
 	}

@@ -21,7 +21,7 @@ import (
 func readInstalled(ctx context.Context, login, name string) (string, error) {
 	path := quote.Shell(bundle.ConfigDir + name)
 	script := "test ! -e " + path + " || cat " + path
-	return remoteCall{limit: remoteLimit}.run(ctx, "ssh", login, asRoot("sh -c "+quote.Shell(script)))
+	return remoteCall{timeout: remoteTimeout}.run(ctx, "ssh", login, asRoot("sh -c "+quote.Shell(script)))
 }
 
 // recoverCluster recreates a lost CA directory, with a new CA and with the settings and secrets of one data node.
@@ -45,7 +45,7 @@ func recoverCluster(ctx context.Context, f setupFlags, given nodeArguments) (*bu
 		}
 	}
 
-	source, read := f.from, localFiles(f.from)
+	source, read := f.from, localFileReader(f.from)
 	if f.from == "" {
 		source = dataNodes[0].Name
 		read = func(name string) (string, error) { return readInstalled(ctx, given.logins[source], name) }
@@ -88,7 +88,7 @@ func refuseExistingCA(cluster *bundle.Cluster, f setupFlags) error {
 
 	dir := filepath.Clean(f.dir)
 	return fmt.Errorf("%s already exists, and --replace-ca does not overwrite it. Fix: to replace its CA, run `%s`, then retry. "+
-		"To create bundles from its CA instead, run `%s --renew`", dir, quote.Shell("mv", dir, dir+".old"), quote.Shell(f.command()...))
+		"To create bundles from its CA instead, run `%s --renew`", dir, quote.Shell("mv", dir, dir+".old"), quote.Shell(f.commandWords()...))
 }
 
 // refuseUnmarkedArbiters keeps the database passwords from an arbiter that is listed as a data node.
@@ -103,8 +103,8 @@ func refuseUnmarkedArbiters(ctx context.Context, given nodeArguments) error {
 	return nil
 }
 
-// localFiles is [readInstalled] for a copy of the directory.
-func localFiles(dir string) func(name string) (string, error) {
+// localFileReader is [readInstalled] for a copy of the directory.
+func localFileReader(dir string) func(name string) (string, error) {
 	return func(name string) (string, error) {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -128,7 +128,7 @@ func (a *app) replaceCA(ctx context.Context, f setupFlags, given nodeArguments) 
 	}
 
 	if f.ssh {
-		err = a.replaceCAOver(ctx, cluster, nodes)
+		err = a.replaceCAOverSSH(ctx, cluster, nodes)
 	} else {
 		out.Bundles = nodes
 		err = writeBundles(ctx, cluster, nodes)
@@ -140,7 +140,7 @@ func (a *app) replaceCA(ctx context.Context, f setupFlags, given nodeArguments) 
 	switch {
 	case err != nil:
 		return err
-	case a.json():
+	case a.wantsJSON():
 		return a.printJSON(out)
 	case !f.ssh:
 		a.printf("copy each bundle to its node, then run each of these on every node before you run the next:\n")
@@ -152,8 +152,8 @@ func (a *app) replaceCA(ctx context.Context, f setupFlags, given nodeArguments) 
 	return nil
 }
 
-func (a *app) replaceCAOver(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) error {
-	targets, err := targetsOf(ctx, cluster, nodes)
+func (a *app) replaceCAOverSSH(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) error {
+	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (a *app) replaceCAOver(ctx context.Context, cluster *bundle.Cluster, nodes 
 
 	for _, step := range install.CASteps() {
 		for _, t := range targets {
-			say(a.progress(), "replacing the CA on %s: %s\n", t.Name, step)
+			safeFprintf(a.progressWriter(), "replacing the CA on %s: %s\n", t.Name, step)
 			if _, err := t.runInstall(ctx, "--replace-ca "+string(step)); err != nil {
 				return fmt.Errorf("%s: %w; the nodes can still connect to each other: run the same command again to resume", t.Name, err)
 			}

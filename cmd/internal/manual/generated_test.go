@@ -10,30 +10,30 @@ import (
 	"testing"
 )
 
-var write = flag.Bool("write", false, "write the lists that are made from the code into the pages")
+var writePages = flag.Bool("write", false, "write the lists that are made from the code into the pages")
 
-// root is the repository.
-var root = filepath.Join("..", "..", "..")
+// repoRoot is the repository.
+var repoRoot = filepath.Join("..", "..", "..")
 
-// made are the lists that come from the code, each between two marks in its page.
-var made = []struct {
+// generatedSections are the lists that come from the code, each between two marks in its page.
+var generatedSections = []struct {
 	page, name string
 	text       func(*testing.T) string
 }{
-	{"docs/configuration.md", "keys", keysText},
-	{"docs/errors.md", "reasons", reasonsText},
-	{"docs/errors.md", "errors", errorsText},
-	{"docs/guards.md", "guards", guardsText},
-	{"docs/guards.md", "uses", fitText},
-	{"docs/errors.md", "other conditions", othersText},
-	{"docs/commands.md", "commands", commandsText},
-	{"docs/reference.md", "metrics", metricsText},
+	{"docs/configuration.md", "keys", configKeyTables},
+	{"docs/errors.md", "reasons", reasonsTable},
+	{"docs/errors.md", "errors", errorNumbersTable},
+	{"docs/guards.md", "guards", guardsTable},
+	{"docs/guards.md", "uses", allowedUsesTable},
+	{"docs/errors.md", "other conditions", otherConditionsTable},
+	{"docs/commands.md", "commands", commandReference},
+	{"docs/reference.md", "metrics", metricsTable},
 }
 
 // TestMadeFromTheCode: what the pages say is what the code has.
 func TestMadeFromTheCode(t *testing.T) {
-	for _, m := range made {
-		path := filepath.Join(root, m.page)
+	for _, m := range generatedSections {
+		path := filepath.Join(repoRoot, m.page)
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -47,7 +47,7 @@ func TestMadeFromTheCode(t *testing.T) {
 		want := marks.ReplaceAllLiteralString(string(page), begin+"\n"+strings.TrimSpace(m.text(t))+"\n\n"+end)
 		switch {
 		case want == string(page):
-		case !*write:
+		case !*writePages:
 			t.Errorf("the %s of %s are not those of the code: run make docs", m.name, m.page)
 		default:
 			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
