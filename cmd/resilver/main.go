@@ -22,24 +22,30 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	context.AfterFunc(ctx, stop) // a second signal kills the process immediately
+
 	failpoint, err := parseFailpoints(os.Getenv("RESILVER_FAILPOINT"))
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, "resilver: "+quote.Line(err.Error()))
 		return 2
 	}
+
 	return cli.Program{
-		Version: buildVersion(), Failpoint: failpoint, Environ: os.Environ(),
-		Stdout: os.Stdout, Stderr: os.Stderr,
+		Version:   buildVersion(),
+		Failpoint: failpoint,
+		Environ:   os.Environ(),
+		Stdout:    os.Stdout,
+		Stderr:    os.Stderr,
 	}.Main(ctx, os.Args[1:])
 }
 
-// buildVersion is the version of the build, else that of the commit.
+// buildVersion returns the version that the build has set, or else the one that Go has derived from the commit.
 func buildVersion() string {
 	if version != "" {
 		return version
 	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
+	info, ok := debug.ReadBuildInfo()
+	if ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
 		return info.Main.Version
 	}
 	return "0.0.0-dev"

@@ -12,7 +12,6 @@ import (
 
 var goFile = regexp.MustCompile(`[\w*/]+\.go\b`)
 
-// TestFilesNamedInPackageCommentsExist: a package comment that says where to look names files that are there.
 func TestFilesNamedInPackageCommentsExist(t *testing.T) {
 	root, named := filepath.Join("..", "..", ".."), 0
 	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {

@@ -10,19 +10,19 @@ import (
 	"testing"
 )
 
-// opensByPath finds what opens whatever has a name; harmless are the lines that open the
-// kernel's files, a directory, or a file that they make.
+// opensByPath matches calls that open a file by its path. harmlessOpen matches the lines that may do so, because they
+// open a file in /proc, a directory, or a file that they create.
 var (
 	opensByPath  = regexp.MustCompile(`\b(os\.(Open|Create|Truncate)|(os|root|area|dir)\.(ReadFile|WriteFile)|\w+\.(OpenFile|OpenRoot)|tls\.LoadX509KeyPair)\(`)
 	harmlessOpen = regexp.MustCompile(`"/proc/|\bPath\(pid, |O_DIRECTORY|\+ "/\."|O_EXCL|O_PATH`)
 )
 
-// exemptSources are the sources whose files lie in state_dir or /run, where only root writes.
+// exemptSources only open files in state_dir or /run, which only root can write to.
 var exemptSources = []string{"watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/record.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
 	"healing/node/mysqld/readonlystart.go", "healing/node/service/supervisor_api.go", "healing/node/service/systemd_hold.go"}
 
-// TestServerFilesAreOpenedWithSafefile: the code that works in a server's directories opens
-// their files by watchdog/sys/safefile, which waits at no FIFO and knows hard links.
+// TestServerFilesAreOpenedWithSafefile checks that code that works in a server's directories opens files with
+// watchdog/sys/safefile, which does not block on a FIFO and detects hard links.
 func TestServerFilesAreOpenedWithSafefile(t *testing.T) {
 	tree := os.DirFS(filepath.Join("..", "..", ".."))
 	for _, dir := range []string{"healing", "watchdog/mysql", "watchdog/sys"} {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestSQLIdentifiersAreQuotedInOnePlace: nobody writes a name into SQL by a way of his own.
+// TestSQLIdentifiersAreQuotedInOnePlace checks that no code outside config/quote escapes SQL identifiers itself.
 func TestSQLIdentifiersAreQuotedInOnePlace(t *testing.T) {
 	root := filepath.Join("..", "..", "..")
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -30,7 +30,7 @@ func TestSQLIdentifiersAreQuotedInOnePlace(t *testing.T) {
 	}
 }
 
-// TestTopLevelHasOnlyListedEntries keeps the top level to what the design lists.
+// TestTopLevelHasOnlyListedEntries limits the repository's root directory to the entries that the design lists.
 func TestTopLevelHasOnlyListedEntries(t *testing.T) {
 	want := []string{"CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "Makefile", "README.md", "cmd", "config", "deploy", "docs", "go.mod", "go.sum",
 		"gossip", "healing", "watchdog"}

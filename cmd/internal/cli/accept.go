@@ -17,58 +17,65 @@ import (
 func (a *app) acceptCommand() *cobra.Command {
 	var req admin.AcceptRequest
 	c := &cobra.Command{
-		Use: "accept NODE", GroupID: "act", Args: cobra.ExactArgs(1),
-		Short: "Declare NODE the primary and the source of truth, even if other nodes have transactions it lacks",
-		Long:  acceptHelp,
+		Use:     "accept NODE",
+		GroupID: "operations",
+		Args:    cobra.ExactArgs(1),
+		Short:   "Declare NODE the primary and the source of truth, even if other nodes have transactions it lacks",
+		Long:    acceptHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			req.Node = args[0]
 			incomplete := false
-			accept := func(daemon *admin.Client, ctx context.Context) (admin.AcceptResponse, error) {
-				answer, err := daemon.Accept(ctx, req)
-				incomplete = answer.Incomplete
-				return answer, err
+			accept := func(client *admin.Client, ctx context.Context) (admin.AcceptResponse, error) {
+				response, err := client.Accept(ctx, req)
+				incomplete = response.Incomplete
+				return response, err
 			}
 
-			err := callAndPrint(a, c, accept, func(answer admin.AcceptResponse) string { return acceptText(req, answer) })
+			err := callAndPrint(a, c, accept, func(response admin.AcceptResponse) string { return acceptText(req, response) })
 			if err == nil && incomplete {
 				return errors.New("the decision is not in effect on every node: upgrade the sidecars and repeat this command before you run `resilver resume`")
 			}
 			return err
 		},
 	}
-	c.Flags().BoolVar(&req.RoleOnly, "role-only", false, "only record NODE as the primary, without declaring its data authoritative")
+
+	c.Flags().BoolVar(&req.RoleOnly, "role-only", false,
+		"only record NODE as the primary, without declaring its data authoritative")
 	return c
 }
 
-func acceptText(req admin.AcceptRequest, answer admin.AcceptResponse) string {
+func acceptText(req admin.AcceptRequest, response admin.AcceptResponse) string {
 	if req.RoleOnly {
 		return quote.Line(req.Node + " is now recorded as the primary for the sidecars and load balancers")
 	}
 
 	lines := []string{quote.Line("the data of " + req.Node + " is now authoritative: nodes whose data differs are rebuilt one at a time, if policy.mode is heal")}
-	for _, d := range answer.Discarded {
-		lines = append(lines, quote.Line(divergenceText(d, req.Node)))
+	for _, divergence := range response.Discarded {
+		lines = append(lines, quote.Line(divergenceText(divergence, req.Node)))
 	}
 
 	switch {
-	case len(answer.Upgrade) > 0:
+	case len(response.Upgrade) > 0:
 		lines = append(lines,
 			"warning: an older release discards transactions only on nodes that report history-lost; from any other node, a failover can bring them back",
-			quote.Line("to prevent that, upgrade resilver on "+strings.Join(answer.Upgrade, ", ")+" and repeat this command; do not run `resilver resume` before that"))
-	case len(answer.Discarded) > 0:
+			quote.Line("to prevent that, upgrade resilver on "+strings.Join(response.Upgrade, ", ")+" and repeat this command; do not run `resilver resume` before that"))
+	case len(response.Discarded) > 0:
 		lines = append(lines, "a node with discarded transactions cannot be promoted; after its rebuild they remain in its old datadir")
-	case answer.Compared:
+	case response.Compared:
 		lines = append(lines, "the GTIDs of the other nodes show no transaction to discard")
 	}
 	return strings.Join(lines, "\n")
 }
 
-func divergenceText(d model.Divergence, primary string) string {
+// divergenceText describes the transactions that `resilver accept` discards on one node.
+func divergenceText(divergence model.Divergence, primary string) string {
 	switch {
-	case d.UnknownReason != "":
-		return fmt.Sprintf("%s could not be compared (%s); its sidecar will discard what it has replicated so far, or written as a primary, and %s lacks", d.Node, d.UnknownReason, primary)
-	case d.GTIDs == "":
-		return fmt.Sprintf("discarded on %s: its GTID history, which has diverged from that of %s; the transactions cannot be counted", d.Node, primary)
+	case divergence.UnknownReason != "":
+		return fmt.Sprintf("%s could not be compared (%s); its sidecar will discard what it has replicated so far, or written as a primary, and %s lacks",
+			divergence.Node, divergence.UnknownReason, primary)
+	case divergence.GTIDs == "":
+		return fmt.Sprintf("discarded on %s: its GTID history, which has diverged from that of %s; the transactions cannot be counted",
+			divergence.Node, primary)
 	}
-	return fmt.Sprintf("discarded on %s: %s (GTID %s)", d.Node, state.TransactionCount(d.Transactions), d.GTIDs)
+	return fmt.Sprintf("discarded on %s: %s (GTID %s)", divergence.Node, state.TransactionCount(divergence.Transactions), divergence.GTIDs)
 }

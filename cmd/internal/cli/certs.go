@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"io"
 	"path/filepath"
 	"strings"
 	"time"
@@ -18,9 +19,11 @@ const day = 24 * time.Hour
 
 func (a *app) certsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "certs", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "Create and inspect the cluster's certificates and gossip key",
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
+		Use:     "certs",
+		GroupID: "setup",
+		Args:    cobra.NoArgs,
+		Short:   "Create and inspect the cluster's certificates and gossip key",
+		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.certsInitCommand(), a.certsIssueCommand(), a.certsShowCommand())
 	return c
@@ -29,17 +32,23 @@ func (a *app) certsCommand() *cobra.Command {
 func (a *app) certsInitCommand() *cobra.Command {
 	var dir, cluster string
 	c := &cobra.Command{
-		Use: "init --cluster NAME", Args: cobra.NoArgs,
+		Use:   "init --cluster NAME",
+		Args:  cobra.NoArgs,
 		Short: "Create a CA and a gossip key (once per cluster)",
 		RunE: func(*cobra.Command, []string) error {
 			if err := peer.InitCA(dir, cluster); err != nil {
 				return err
 			}
-			key := filepath.Join(dir, bundle.GossipKeyFile)
-			if err := peer.WriteNew(key, []byte(gossip.NewKey()), 0o600); err != nil {
+			gossipKeyFile := filepath.Join(dir, bundle.GossipKeyFile)
+			if err := peer.WriteNew(gossipKeyFile, []byte(gossip.NewKey()), 0o600); err != nil {
 				return err
 			}
-			files := map[string]string{"ca": filepath.Join(dir, peer.CACertFile), "ca_key": filepath.Join(dir, peer.CAKeyFile), "gossip_key": key}
+
+			files := map[string]string{
+				"ca":         filepath.Join(dir, peer.CACertFile),
+				"ca_key":     filepath.Join(dir, peer.CAKeyFile),
+				"gossip_key": gossipKeyFile,
+			}
 			if a.wantsJSON() {
 				return a.printJSON(files)
 			}
@@ -48,6 +57,7 @@ func (a *app) certsInitCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	c.Flags().StringVar(&dir, "dir", ".", "directory to create the files in")
 	c.Flags().StringVar(&cluster, "cluster", "", "cluster name, as in cluster.name (required)")
 	_ = c.MarkFlagRequired("cluster")
@@ -55,28 +65,35 @@ func (a *app) certsInitCommand() *cobra.Command {
 }
 
 func (a *app) certsIssueCommand() *cobra.Command {
-	var dir, out, cluster, node string
+	var caDir, outDir, cluster, node string
 	var hosts []string
 	var days int
 	var arbiter bool
 	c := &cobra.Command{
-		Use: "issue --cluster NAME --node NAME", Args: cobra.NoArgs,
+		Use:   "issue --cluster NAME --node NAME",
+		Args:  cobra.NoArgs,
 		Short: "Issue a certificate for one node",
 		RunE: func(*cobra.Command, []string) error {
 			if days < 1 {
 				return &usageError{fmt.Errorf("--days %d: must be at least 1", days)}
 			}
-			if out == "" {
-				out = filepath.Join(dir, node)
+			if outDir == "" {
+				outDir = filepath.Join(caDir, node)
 			}
+
 			issue := peer.Issue
 			if arbiter {
 				issue = peer.IssueArbiter
 			}
-			if err := issue(dir, out, cluster, node, hosts, time.Duration(days)*day); err != nil {
+			if err := issue(caDir, outDir, cluster, node, hosts, time.Duration(days)*day); err != nil {
 				return hintIfNotExist(err, "create the CA with `resilver certs init`, or specify its directory with --dir")
 			}
-			files := map[string]string{"ca": filepath.Join(out, peer.CACertFile), "cert": filepath.Join(out, node+".crt"), "key": filepath.Join(out, node+".key")}
+
+			files := map[string]string{
+				"ca":   filepath.Join(outDir, peer.CACertFile),
+				"cert": filepath.Join(outDir, node+".crt"),
+				"key":  filepath.Join(outDir, node+".key"),
+			}
 			if a.wantsJSON() {
 				return a.printJSON(files)
 			}
@@ -85,8 +102,9 @@ func (a *app) certsIssueCommand() *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", ".", "CA directory")
-	c.Flags().StringVar(&out, "out", "", "output directory (default: a subdirectory of --dir named after the node)")
+
+	c.Flags().StringVar(&caDir, "dir", ".", "CA directory")
+	c.Flags().StringVar(&outDir, "out", "", "output directory (default: a subdirectory of --dir named after the node)")
 	c.Flags().StringVar(&cluster, "cluster", "", "cluster name, as in cluster.name (required)")
 	c.Flags().StringVar(&node, "node", "", "node name, as in node.name (required)")
 	c.Flags().StringSliceVar(&hosts, "host", nil, "host name or address of the node (repeatable)")
@@ -114,41 +132,68 @@ type certificateOutput struct {
 
 func (a *app) certsShowCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "show FILE...", Args: cobra.MinimumNArgs(1),
+		Use:   "show FILE...",
+		Args:  cobra.MinimumNArgs(1),
 		Short: "Show certificates and when they expire",
 		RunE: func(_ *cobra.Command, args []string) error {
-			all := []certificateOutput{}
+			certs := []certificateOutput{}
 			for _, file := range args {
-				i, err := peer.ReadCertInfo(file)
+				cert, err := describeCertificate(file)
 				if err != nil {
 					return err
 				}
-				one := certificateOutput{File: file, Cluster: i.Cluster, CA: i.CA, Arbiter: i.Arbiter, Hosts: append([]string{}, i.Hosts...), NotBefore: state.StampOf(i.NotBefore),
-					NotAfter: state.StampOf(i.NotAfter), Issuer: i.Issuer, Serial: i.Serial, Fingerprint: i.Fingerprint}
-				if i.Node != "" {
-					one.Node = &i.Node
-				}
-				all = append(all, one)
+				certs = append(certs, cert)
 			}
+
 			if a.wantsJSON() {
-				return a.printJSON(all)
+				return a.printJSON(certs)
 			}
-			rows := [][]string{{"FILE", "CLUSTER", "NODE", "HOSTS", "NOT AFTER", "EXPIRES IN", "ISSUER"}}
-			for _, one := range all {
-				node := "(authority)"
-				if one.Node != nil {
-					node = *one.Node
-				}
-				if one.Arbiter {
-					node += " (arbiter)"
-				}
-				rows = append(rows, []string{one.File, one.Cluster, node, orDash(strings.Join(one.Hosts, " ")), one.NotAfter.String(),
-					daysLeftText(time.Until(one.NotAfter.Time)), one.Issuer})
-			}
-			printTable(a.Stdout, rows)
+			printCertificates(a.Stdout, certs)
 			return nil
 		},
 	}
+}
+
+func describeCertificate(file string) (certificateOutput, error) {
+	info, err := peer.ReadCertInfo(file)
+	if err != nil {
+		return certificateOutput{}, err
+	}
+
+	cert := certificateOutput{
+		File:        file,
+		Cluster:     info.Cluster,
+		CA:          info.CA,
+		Arbiter:     info.Arbiter,
+		Hosts:       append([]string{}, info.Hosts...),
+		NotBefore:   state.StampOf(info.NotBefore),
+		NotAfter:    state.StampOf(info.NotAfter),
+		Issuer:      info.Issuer,
+		Serial:      info.Serial,
+		Fingerprint: info.Fingerprint,
+	}
+	if info.Node != "" {
+		cert.Node = &info.Node
+	}
+	return cert, nil
+}
+
+func printCertificates(w io.Writer, certs []certificateOutput) {
+	rows := [][]string{{"FILE", "CLUSTER", "NODE", "HOSTS", "NOT AFTER", "EXPIRES IN", "ISSUER"}}
+	for _, cert := range certs {
+		node := "(authority)"
+		if cert.Node != nil {
+			node = *cert.Node
+		}
+		if cert.Arbiter {
+			node += " (arbiter)"
+		}
+
+		hosts := orDash(strings.Join(cert.Hosts, " "))
+		expiresIn := daysLeftText(time.Until(cert.NotAfter.Time))
+		rows = append(rows, []string{cert.File, cert.Cluster, node, hosts, cert.NotAfter.String(), expiresIn, cert.Issuer})
+	}
+	printTable(w, rows)
 }
 
 func daysLeftText(left time.Duration) string {

@@ -13,8 +13,10 @@ import (
 
 func (a *app) checkConfigCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "check-config FILE", GroupID: "setup", Args: cobra.ExactArgs(1),
-		Short: "Validate a configuration file and list all its problems",
+		Use:     "check-config FILE",
+		GroupID: "setup",
+		Args:    cobra.ExactArgs(1),
+		Short:   "Validate a configuration file and list all its problems",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return a.checkConfig(args[0])
 		},
@@ -29,57 +31,66 @@ type checkConfigOutput struct {
 	Warnings config.Problems `json:"warnings"`
 }
 
-// loadAndCheckConfig reads a configuration as a sidecar does that starts by it, and looks at its
-// certificates. The error has what more checks find, too; warnings are none.
-func loadAndCheckConfig(file string, more ...config.Check) (cfg *config.Config, warnings config.Problems, err error) {
-	var unread config.Problems
-	cfg, err = config.LoadFile(file, append(more, sidecar.Check, func(cfg *config.Config) (found config.Problems) {
-		found, unread = sidecar.CheckCertificates(cfg)
-		return found
-	})...)
+// loadAndCheckConfig loads a configuration file with the checks that the sidecar runs at startup, and validates the
+// certificates that it names. The error also includes the problems that extraChecks find. Warnings are not errors.
+func loadAndCheckConfig(file string, extraChecks ...config.Check) (cfg *config.Config, warnings config.Problems, err error) {
+	var unreadable config.Problems
+	certificateCheck := func(cfg *config.Config) (problems config.Problems) {
+		problems, unreadable = sidecar.CheckCertificates(cfg)
+		return problems
+	}
+
+	cfg, err = config.LoadFile(file, append(extraChecks, sidecar.Check, certificateCheck)...)
 	if err != nil {
 		return nil, nil, err
 	}
-	return cfg, append(cfg.Warnings(), unread...), nil
+	return cfg, append(cfg.Warnings(), unreadable...), nil
 }
 
 // expiredCertificateWarnings returns warnings, not problems, because the sidecar starts with an expired certificate.
 func expiredCertificateWarnings(cfg *config.Config) (warnings config.Problems) {
-	for _, found := range checkCertificates(cfg, time.Now()) {
-		if found.Verdict == model.Fail {
-			warnings = append(warnings, cfg.Problem("cluster.tls.cert", found.Text, found.Hint))
+	for _, finding := range checkCertificates(cfg, time.Now()) {
+		if finding.Verdict == model.Fail {
+			warnings = append(warnings, cfg.Problem("cluster.tls.cert", finding.Text, finding.Hint))
 		}
 	}
 	return warnings
 }
 
-// checkConfig prints problems and warnings as FILE:LINE:COL lines, as editors
-// understand them.
+// checkConfig prints the problems and warnings of a configuration file, in the FILE:LINE:COL format that editors
+// understand.
 func (a *app) checkConfig(file string) error {
 	cfg, warnings, err := loadAndCheckConfig(file)
 	if err == nil {
 		warnings = append(warnings, expiredCertificateWarnings(cfg)...)
 	}
-	problems, judged := errors.AsType[config.Problems](err)
-	if err != nil && !judged {
+	problems, hasProblems := errors.AsType[config.Problems](err)
+	if err != nil && !hasProblems {
 		return &usageError{hintIfNotExist(err, "specify the file to check, such as "+defaultConfig)}
 	}
-	out := checkConfigOutput{File: file, OK: err == nil, Problems: append(config.Problems{}, problems...), Warnings: append(config.Problems{}, warnings...)}
+
+	out := checkConfigOutput{
+		File:     file,
+		OK:       err == nil,
+		Problems: append(config.Problems{}, problems...),
+		Warnings: append(config.Problems{}, warnings...),
+	}
 	if a.wantsJSON() {
 		if err := a.printJSON(out); err != nil {
 			return err
 		}
 	} else {
-		for _, w := range out.Warnings {
-			safeFprintf(a.Stderr, "%s (warning)\n", w)
+		for _, warning := range out.Warnings {
+			safeFprintf(a.Stderr, "%s (warning)\n", warning)
 		}
-		for _, p := range out.Problems {
-			safeFprintf(a.Stderr, "%s\n", p)
+		for _, problem := range out.Problems {
+			safeFprintf(a.Stderr, "%s\n", problem)
 		}
 		if out.OK {
 			a.printf("%s: ok\n", file)
 		}
 	}
+
 	if !out.OK {
 		return reportedError{err}
 	}

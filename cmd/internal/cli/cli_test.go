@@ -25,22 +25,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeDaemon is a test double behind a real admin socket.
+// fakeDaemon is a fake sidecar, which serve puts behind a real admin socket.
 type fakeDaemon struct {
 	admin.Restarts // tested on real clusters
 
 	mu          sync.Mutex
-	err         error // of every change
+	err         error // returned by every request that changes something
 	requests    []string
-	statuses    []admin.Status // one after the other; the last one stays
+	statuses    []admin.Status // returned in order, repeating the last
 	history     []model.Record
 	losses      []model.Record // the failovers that AckDataLoss acknowledges
 	accepted    admin.AcceptResponse
 	doctor      admin.Doctor
 	config      admin.Config
 	scan        model.ScanStatus
-	secrets     []admin.Secrets                     // one after the other; the last one stays. None: it is in no container
-	events      func(since time.Time) []model.Event // nil: one
+	secrets     []admin.Secrets                     // returned in order, repeating the last; empty outside containers
+	events      func(since time.Time) []model.Event // if nil, there is one fixed event
 	onStatus    func(n int)
 	statusCalls int
 }
@@ -195,7 +195,8 @@ func healedRecord() model.Record {
 		Steps: []model.StepTime{{Name: state.StepStage, Seconds: 8}}}
 }
 
-// statusAtStep is a cluster in which db2 is at a step of its rebuild, or at none.
+// statusAtStep returns the status of a cluster in which db2 is at the given step of a rebuild. With an empty step, no
+// rebuild is running.
 func statusAtStep(step state.Step, bytes int64) admin.Status {
 	var progress *state.Progress
 	group := model.ConsensusState{Leader: "db1"}
@@ -213,7 +214,7 @@ func statusAtStep(step state.Step, bytes int64) admin.Status {
 	return s
 }
 
-// serve lets the double answer at a socket until the test ends.
+// serve serves the admin API of d until the test ends, and returns the path of the socket.
 func serve(t *testing.T, d admin.Daemon) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "cli")
@@ -227,11 +228,11 @@ func serve(t *testing.T, d admin.Daemon) string {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Serve(ctx) }()
+	result := make(chan error, 1)
+	go func() { result <- s.Serve(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-result; err != nil {
 			t.Error(err)
 		}
 	})
@@ -249,77 +250,77 @@ func TestCommands(t *testing.T) {
 		{ID: "not-primary", Verdict: model.Fail, Value: "primary", Want: "replica", Reason: "db2 accepts the writes"},
 		{ID: "budget-node", Verdict: model.Fail, Value: "2", Want: "< 2", Reason: "two in a day", Overridable: true}})
 	for name, test := range map[string]struct {
-		args   string
-		err    error
-		code   int
-		asked  string
-		stdout string // part of it
-		stderr string // all of it
+		args    string
+		err     error
+		code    int
+		request string
+		stdout  string // a substring of the output
+		stderr  string // the whole output
 	}{
-		"version flag":        {args: "--version", stdout: "resilver 1.2.3 (go"},
-		"version":             {args: "version", stdout: "resilver 1.2.3 (go"},
-		"help":                {args: "--help", stdout: "Exit codes: 0 success"},
-		"unknown command":     {args: "reboot", code: 2, stderr: "resilver: unknown command \"reboot\" for \"resilver\"; see `resilver --help`\n"},
-		"unknown flag":        {args: "status --loud", code: 2, stderr: "resilver: unknown flag: --loud; see `resilver --help`\n"},
-		"unknown output":      {args: "status -o yaml", code: 2, stderr: "resilver: unknown output format \"yaml\": use text or json; see `resilver --help`\n"},
-		"unexpected argument": {args: "ack now", code: 2, stderr: "resilver: unknown command \"now\" for \"resilver ack\"; see `resilver --help`\n"},
-		"cancel":              {args: "cancel", asked: "cancel", stdout: "the rebuild of this node is cancelled; run `resilver history r1` for details\n"},
-		"cancel json":         {args: "cancel -o json", asked: "cancel", stdout: "{\n  \"under_way\": true,\n  \"id\": \"r1\"\n}\n"},
-		"ack":                 {args: "ack", asked: "ack", stdout: "the circuit breaker is closed; it was open since 2026-01-02T03:04:02.000Z: rolled back\n"},
-		"accept":              {args: "accept db1", asked: "accept db1, role only false", stdout: "the data of db1 is now authoritative: nodes whose data differs are rebuilt one at a time, if policy.mode is heal\n"},
-		"switch":              {args: "switch", asked: `switch to "", plan false, override []`, stdout: "db2 is now the primary, replacing db1; write downtime 0.04 s\ndb3 follows once it is back\n"},
-		"switch --plan":       {args: "switch db2 --plan --override series", asked: `switch to "db2", plan true, override [series]`, stdout: "db2 would become the primary, replacing db1:\n  1. close db1\n"},
-		"switch json":         {args: "switch -o json", asked: `switch to "", plan false, override []`, stdout: `"rested_seconds": 0.04`},
-		"open":                {args: "open --no-majority", asked: "open, no majority true", stdout: "this node is the primary and is writable\n"},
-		"accept --role-only":  {args: "accept --role-only db1", asked: "accept db1, role only true", stdout: "db1 is now recorded as the primary for the sidecars and load balancers\n"},
-		"node list":           {args: "node list", stdout: "NODE  ADDRESS   SIDECAR       VOTE  RELEASE  CERTIFICATE EXPIRES\ndb1   db1:7374  alive         yes   v2       -\ndb3   -         not seen yet  no    -        -\ndb4 was removed at - by ann\n"},
-		"node remove":         {args: "node remove db4", asked: "remove db4, force false", stdout: "db4 is removed, and its certificate is revoked; to omit removed nodes from future bundles, run on the host that has the CA directory: `resilver setup --cluster orders --remove db4`\n"},
-		"node key":            {args: "node key --new", asked: "key, new true", stdout: "/var/lib/resilver/gossip.key\n"},
-		"majority lost":       {args: "node remove db3 db4 --majority-lost", asked: "go on without db3 db4", stdout: "db3, db4 are removed, and their certificates are revoked; to omit removed nodes from future bundles, run on the host that has the CA directory: `resilver setup --cluster orders --remove db3`, `resilver setup --cluster orders --remove db4`\n"},
-		"accept nobody":       {args: "accept", code: 2, stderr: "resilver: accepts 1 arg(s), received 0; see `resilver --help`\n"},
-		"resume":              {args: "resume", asked: "resume node=", stdout: "the cluster is not paused\n"},
-		"resume node":         {args: "resume --node db3", asked: "resume node=db3", stdout: "db3 has no pause of its own\n"},
-		"pause":               {args: "pause --reason upgrade", asked: "pause node= reason=upgrade until=false", stdout: "every node is paused, until `resilver resume`\n"},
-		"pause node":          {args: "pause --reason upgrade --for 2h --node db3", asked: "pause node=db3 reason=upgrade until=true", stdout: "db3 is paused, until 20"},
-		"pause gives":         {args: "pause --reason disk --node db3", asked: "pause node=db3 reason=disk until=false", stdout: "db3 can still be a donor: set `node.donor: false`"},
-		"pause why":           {args: "pause", code: 2, stderr: "resilver: required flag(s) \"reason\" not set; see `resilver --help`\n"},
-		"pause backwards":     {args: "pause --reason x --for -1s", code: 2, stderr: "resilver: --for -1s is negative\n"},
-		"pause nobody":        {args: "pause --reason x --node db9", err: admin.Usage("no node is called db9"), code: 2, asked: "pause node=db9 reason=x until=false", stderr: "resilver: no node is called db9\n"},
-		"no quorum":           {args: "ack", err: model.ErrNoQuorum, code: 1, asked: "ack", stderr: "resilver: no quorum: no Raft leader responded; start the unreachable sidecars (`resilver status`): quorum needs a majority of them\n"},
-		"failed":              {args: "cancel", err: errors.New("disk on fire"), code: 1, asked: "cancel", stderr: "resilver: disk on fire\n"},
+		"version flag":              {args: "--version", stdout: "resilver 1.2.3 (go"},
+		"version":                   {args: "version", stdout: "resilver 1.2.3 (go"},
+		"help":                      {args: "--help", stdout: "Exit codes: 0 success"},
+		"unknown command":           {args: "reboot", code: 2, stderr: "resilver: unknown command \"reboot\" for \"resilver\"; see `resilver --help`\n"},
+		"unknown flag":              {args: "status --loud", code: 2, stderr: "resilver: unknown flag: --loud; see `resilver --help`\n"},
+		"unknown output":            {args: "status -o yaml", code: 2, stderr: "resilver: unknown output format \"yaml\": use text or json; see `resilver --help`\n"},
+		"unexpected argument":       {args: "ack now", code: 2, stderr: "resilver: unknown command \"now\" for \"resilver ack\"; see `resilver --help`\n"},
+		"cancel":                    {args: "cancel", request: "cancel", stdout: "the rebuild of this node is cancelled; run `resilver history r1` for details\n"},
+		"cancel json":               {args: "cancel -o json", request: "cancel", stdout: "{\n  \"under_way\": true,\n  \"id\": \"r1\"\n}\n"},
+		"ack":                       {args: "ack", request: "ack", stdout: "the circuit breaker is closed; it was open since 2026-01-02T03:04:02.000Z: rolled back\n"},
+		"accept":                    {args: "accept db1", request: "accept db1, role only false", stdout: "the data of db1 is now authoritative: nodes whose data differs are rebuilt one at a time, if policy.mode is heal\n"},
+		"switch":                    {args: "switch", request: `switch to "", plan false, override []`, stdout: "db2 is now the primary, replacing db1; write downtime 0.04 s\ndb3 follows once it is back\n"},
+		"switch --plan":             {args: "switch db2 --plan --override series", request: `switch to "db2", plan true, override [series]`, stdout: "db2 would become the primary, replacing db1:\n  1. close db1\n"},
+		"switch json":               {args: "switch -o json", request: `switch to "", plan false, override []`, stdout: `"rested_seconds": 0.04`},
+		"open":                      {args: "open --no-majority", request: "open, no majority true", stdout: "this node is the primary and is writable\n"},
+		"accept --role-only":        {args: "accept --role-only db1", request: "accept db1, role only true", stdout: "db1 is now recorded as the primary for the sidecars and load balancers\n"},
+		"node list":                 {args: "node list", stdout: "NODE  ADDRESS   SIDECAR       VOTE  RELEASE  CERTIFICATE EXPIRES\ndb1   db1:7374  alive         yes   v2       -\ndb3   -         not seen yet  no    -        -\ndb4 was removed at - by ann\n"},
+		"node remove":               {args: "node remove db4", request: "remove db4, force false", stdout: "db4 is removed, and its certificate is revoked; to omit removed nodes from future bundles, run on the host that has the CA directory: `resilver setup --cluster orders --remove db4`\n"},
+		"node key":                  {args: "node key --new", request: "key, new true", stdout: "/var/lib/resilver/gossip.key\n"},
+		"majority lost":             {args: "node remove db3 db4 --majority-lost", request: "go on without db3 db4", stdout: "db3, db4 are removed, and their certificates are revoked; to omit removed nodes from future bundles, run on the host that has the CA directory: `resilver setup --cluster orders --remove db3`, `resilver setup --cluster orders --remove db4`\n"},
+		"accept without a node":     {args: "accept", code: 2, stderr: "resilver: accepts 1 arg(s), received 0; see `resilver --help`\n"},
+		"resume":                    {args: "resume", request: "resume node=", stdout: "the cluster is not paused\n"},
+		"resume node":               {args: "resume --node db3", request: "resume node=db3", stdout: "db3 has no pause of its own\n"},
+		"pause":                     {args: "pause --reason upgrade", request: "pause node= reason=upgrade until=false", stdout: "every node is paused, until `resilver resume`\n"},
+		"pause node":                {args: "pause --reason upgrade --for 2h --node db3", request: "pause node=db3 reason=upgrade until=true", stdout: "db3 is paused, until 20"},
+		"paused node stays a donor": {args: "pause --reason disk --node db3", request: "pause node=db3 reason=disk until=false", stdout: "db3 can still be a donor: set `node.donor: false`"},
+		"pause without a reason":    {args: "pause", code: 2, stderr: "resilver: required flag(s) \"reason\" not set; see `resilver --help`\n"},
+		"pause for a negative time": {args: "pause --reason x --for -1s", code: 2, stderr: "resilver: --for -1s is negative\n"},
+		"pause unknown node":        {args: "pause --reason x --node db9", err: admin.Usage("no node is called db9"), code: 2, request: "pause node=db9 reason=x until=false", stderr: "resilver: no node is called db9\n"},
+		"no quorum":                 {args: "ack", err: model.ErrNoQuorum, code: 1, request: "ack", stderr: "resilver: no quorum: no Raft leader responded; start the unreachable sidecars (`resilver status`): quorum needs a majority of them\n"},
+		"failed":                    {args: "cancel", err: errors.New("disk on fire"), code: 1, request: "cancel", stderr: "resilver: disk on fire\n"},
 		"rebuild": {args: "rebuild --from db3 --method clone --override budget-node --override cooldown",
-			asked: "rebuild from=db3 method=clone override=[budget-node cooldown]", stdout: "rebuild r1 started (lease token 9): cloning from db3, method clone\n"},
-		"rebuild json": {args: "rebuild -o json", asked: "rebuild from= method= override=[]", stdout: "{\n  \"id\": \"r1\",\n  \"donor\": \"db3\",\n  \"method\": \"clone\",\n  \"token\": 9\n}\n"},
-		"rebuild refused": {args: "rebuild", err: refused, code: 3, asked: "rebuild from= method= override=[]",
+			request: "rebuild from=db3 method=clone override=[budget-node cooldown]", stdout: "rebuild r1 started (lease token 9): cloning from db3, method clone\n"},
+		"rebuild json": {args: "rebuild -o json", request: "rebuild from= method= override=[]", stdout: "{\n  \"id\": \"r1\",\n  \"donor\": \"db3\",\n  \"method\": \"clone\",\n  \"token\": 9\n}\n"},
+		"rebuild refused": {args: "rebuild", err: refused, code: 3, request: "rebuild from= method= override=[]",
 			stdout: "FAIL  not-primary: db2 accepts the writes\n      Fix: switch over to another node first; resilver never rebuilds the primary\nFAIL  budget-node: two in a day\n      Fix: wait",
 			stderr: "resilver: rebuild refused by not-primary, budget-node\n"},
-		"rebuild refused json": {args: "rebuild -o json", err: refused, code: 3, asked: "rebuild from= method= override=[]", stdout: `"code": "refused"`,
+		"rebuild refused json": {args: "rebuild -o json", err: refused, code: 3, request: "rebuild from= method= override=[]", stdout: `"code": "refused"`,
 			stderr: "resilver: rebuild refused by not-primary, budget-node\n"},
-		"rebuild lost the lease": {args: "rebuild", err: &model.Refusal{Guard: "lease", Reason: "held by db3"}, code: 3, asked: "rebuild from= method= override=[]",
+		"rebuild lost the lease": {args: "rebuild", err: &model.Refusal{Guard: "lease", Reason: "held by db3"}, code: 3, request: "rebuild from= method= override=[]",
 			stdout: "FAIL  lease: held by db3\n      Fix: wait for the other rebuild", stderr: "resilver: rebuild refused by lease: held by db3\n"},
-		"rebuild without quorum": {args: "rebuild", err: model.ErrNoQuorum, code: 3, asked: "rebuild from= method= override=[]",
+		"rebuild without quorum": {args: "rebuild", err: model.ErrNoQuorum, code: 3, request: "rebuild from= method= override=[]",
 			stdout: "FAIL  lease: unknown: no quorum", stderr: "resilver: rebuild refused by lease: no quorum: no Raft leader responded\n"},
-		"drill":          {args: "drill --from db3", asked: "drill from=db3 method= override=[]", stdout: "drill r1 started (lease token 9): cloning from db3, method clone\n"},
-		"drill refused":  {args: "drill", err: refused, code: 3, asked: "drill from= method= override=[]", stdout: "budget-node", stderr: "resilver: drill refused by not-primary, budget-node\n"},
-		"rollback":       {args: "rollback --override local-objects", asked: "rollback from= method= override=[local-objects]", stdout: "rollback r1 started (lease token 9): restoring the datadir from before the last rebuild\n"},
-		"rollback plan":  {args: "plan --rollback", stdout: "would roll back to the old datadir\n\nCHECK        ACTUAL         REQUIRED  NOTE\nold-datadir  of rebuild r1  -\n"},
-		"rollback json":  {args: "rollback -o json", asked: "rollback from= method= override=[]", stdout: "{\n  \"id\": \"r1\",\n  \"donor\": null,\n  \"method\": null,\n  \"token\": 9\n}\n"},
-		"rollback from":  {args: "rollback --from db3", code: 2, stderr: "resilver: unknown flag: --from; see `resilver --help`\n"},
-		"drill anywhere": {args: "drill --to /srv", code: 2, stderr: "resilver: unknown flag: --to; see `resilver --help`\n"},
-		"backup":         {args: "backup --to /srv", asked: "backup/srv from= method= override=[]", stdout: "backup r1 started (lease token 9): cloning from db3, method clone\n"},
-		"backup nowhere": {args: "backup", code: 2, stderr: "resilver: required flag(s) \"to\" not set; see `resilver --help`\n"},
-		"lease":          {args: "lease", stdout: "leader      db1\n"},
-		"history":        {args: "history", stdout: "purged  db3    clone   5.0 MiB  12s    1.2s"},
-		"events":         {args: "events", stdout: "2026-01-02T03:04:01Z  db2  broken: purged\n"},
-		"events when":    {args: "events --since yesterday", code: 2, stderr: "resilver: --since \"yesterday\" is neither a duration such as 24h or 7d nor a time such as 2026-12-20T02:00:00Z, '2026-12-20 02:00' or 2026-12-20\n"},
+		"drill":                       {args: "drill --from db3", request: "drill from=db3 method= override=[]", stdout: "drill r1 started (lease token 9): cloning from db3, method clone\n"},
+		"drill refused":               {args: "drill", err: refused, code: 3, request: "drill from= method= override=[]", stdout: "budget-node", stderr: "resilver: drill refused by not-primary, budget-node\n"},
+		"rollback":                    {args: "rollback --override local-objects", request: "rollback from= method= override=[local-objects]", stdout: "rollback r1 started (lease token 9): restoring the datadir from before the last rebuild\n"},
+		"rollback plan":               {args: "plan --rollback", stdout: "would roll back to the old datadir\n\nCHECK        ACTUAL         REQUIRED  NOTE\nold-datadir  of rebuild r1  -\n"},
+		"rollback json":               {args: "rollback -o json", request: "rollback from= method= override=[]", stdout: "{\n  \"id\": \"r1\",\n  \"donor\": null,\n  \"method\": null,\n  \"token\": 9\n}\n"},
+		"rollback from":               {args: "rollback --from db3", code: 2, stderr: "resilver: unknown flag: --from; see `resilver --help`\n"},
+		"drill has no --to":           {args: "drill --to /srv", code: 2, stderr: "resilver: unknown flag: --to; see `resilver --help`\n"},
+		"backup":                      {args: "backup --to /srv", request: "backup/srv from= method= override=[]", stdout: "backup r1 started (lease token 9): cloning from db3, method clone\n"},
+		"backup without --to":         {args: "backup", code: 2, stderr: "resilver: required flag(s) \"to\" not set; see `resilver --help`\n"},
+		"lease":                       {args: "lease", stdout: "leader      db1\n"},
+		"history":                     {args: "history", stdout: "purged  db3    clone   5.0 MiB  12s    1.2s"},
+		"events":                      {args: "events", stdout: "2026-01-02T03:04:01Z  db2  broken: purged\n"},
+		"events with invalid --since": {args: "events --since yesterday", code: 2, stderr: "resilver: --since \"yesterday\" is neither a duration such as 24h or 7d nor a time such as 2026-12-20T02:00:00Z, '2026-12-20 02:00' or 2026-12-20\n"},
 		"events of an older daemon": {args: "events", err: admin.Usage("there is no GET /v1/events here; is the client newer than the daemon?"), code: 2,
 			stderr: "resilver: there is no GET /v1/events here; is the client newer than the daemon?\n"},
-		"history one":     {args: "history r", stdout: "outcome   healed\n"},
-		"history nothing": {args: "history x", code: 2, stderr: "resilver: the history has no entry x: `resilver history` lists them\n"},
-		"status json":     {args: "status -o json", stdout: `"donor_state": "BACKUPING"`},
-		"grants":          {args: "grants --os-user svc", stdout: "CREATE USER IF NOT EXISTS 'resilver'@'localhost' IDENTIFIED WITH auth_socket AS 'svc' PASSWORD EXPIRE NEVER;\n"},
-		"grants donor":    {args: "grants --role donor", stdout: "GRANT BACKUP_ADMIN ON *.* TO 'resilver_clone'@'localhost';\n"},
-		"grants nobody":   {args: "grants --role king", code: 2, stderr: "resilver: unknown role \"king\": use sidecar or donor\n"},
+		"history by id prefix": {args: "history r", stdout: "outcome   healed\n"},
+		"history unknown id":   {args: "history x", code: 2, stderr: "resilver: the history has no entry x: `resilver history` lists them\n"},
+		"status json":          {args: "status -o json", stdout: `"donor_state": "BACKUPING"`},
+		"grants":               {args: "grants --os-user svc", stdout: "CREATE USER IF NOT EXISTS 'resilver'@'localhost' IDENTIFIED WITH auth_socket AS 'svc' PASSWORD EXPIRE NEVER;\n"},
+		"grants donor":         {args: "grants --role donor", stdout: "GRANT BACKUP_ADMIN ON *.* TO 'resilver_clone'@'localhost';\n"},
+		"grants unknown role":  {args: "grants --role king", code: 2, stderr: "resilver: unknown role \"king\": use sidecar or donor\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := &fakeDaemon{err: test.err, history: []model.Record{healedRecord()}, statuses: []admin.Status{statusAtStep(state.StepStage, 1<<20)}}
@@ -328,14 +329,15 @@ func TestCommands(t *testing.T) {
 			if code != test.code || stderr != test.stderr || !strings.Contains(stdout, test.stdout) {
 				t.Errorf("exit %d\nstdout:\n%s\nstderr:\n%s", code, stdout, stderr)
 			}
-			if asked := strings.Join(d.requests, "\n"); asked != test.asked {
-				t.Errorf("asked %q", asked)
+			if request := strings.Join(d.requests, "\n"); request != test.request {
+				t.Errorf("asked %q", request)
 			}
 		})
 	}
 }
 
-// TestResumeNamesThePauses: those that it ends, which may be another operator's, and those that stay.
+// TestResumeNamesThePauses checks that resume lists the pauses that it lifts, which may be another operator's, and
+// those that remain.
 func TestResumeNamesThePauses(t *testing.T) {
 	s := statusAtStep("", 0)
 	s.Pauses = []model.Pause{{By: "ann", Reason: "racks"}, {By: "bob", Reason: "backup"}, {By: "bob", Reason: "disk", Node: "db3"}}
@@ -360,7 +362,7 @@ func TestCommandsFailWhenSidecarIsUnreachable(t *testing.T) {
 	}
 }
 
-// What the daemon says in JSON goes out as it came, unknown fields included.
+// TestJSONOutputMatchesSidecarResponse checks that the sidecar's JSON is printed as received, including unknown fields.
 func TestJSONOutputMatchesSidecarResponse(t *testing.T) {
 	d := &fakeDaemon{history: []model.Record{healedRecord(), {ID: "r0"}}, statuses: []admin.Status{statusAtStep("", 0)}}
 	socket := serve(t, d)
@@ -389,22 +391,22 @@ func TestJSONOutputMatchesSidecarResponse(t *testing.T) {
 func TestAckAndCancelText(t *testing.T) {
 	open := &model.Breaker{Open: true, Since: stampAt(5), Reason: "db2 has not left its critical phase: rebuild r1"}
 	overdue := &model.LeaseInfo{Holder: "db2", ID: "r1", Since: stampAt(1)}
-	for want, ended := range map[string]admin.AckResponse{
-		"the circuit breaker is closed": {}, // by an older daemon
+	for want, result := range map[string]admin.AckResponse{
+		"the circuit breaker is closed": {}, // from an older sidecar
 		"nothing to acknowledge: the circuit breaker is closed, and no rebuild lease is stuck (for a failover's data loss, use `resilver ack --data-loss`)": {Breaker: &model.Breaker{}},
 		"the circuit breaker is closed; it was open since 2026-01-02T03:04:05.000Z: db2 has not left its critical phase: rebuild r1\n" +
 			"revoked the rebuild lease of db2, held since 2026-01-02T03:04:01.000Z and stuck in its critical phase: rebuild r1": {Breaker: open, Lease: overdue},
 	} {
-		if got := ackText(ended); got != want {
+		if got := ackText(result); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	}
-	for want, ended := range map[string]admin.CancelResponse{
-		"the rebuild of this node is cancelled; run `resilver history` for details":    {}, // by an older daemon
+	for want, result := range map[string]admin.CancelResponse{
+		"the rebuild of this node is cancelled; run `resilver history` for details":    {}, // from an older sidecar
 		"the rebuild of this node is cancelled; run `resilver history r1` for details": {InProgress: ptr(true), ID: "r1"},
 		"nothing to cancel: no rebuild of this node is in progress":                    {InProgress: ptr(false)},
 	} {
-		if got := cancelText(ended); got != want {
+		if got := cancelText(result); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	}

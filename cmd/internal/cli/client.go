@@ -15,54 +15,59 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// How long the daemon may take to answer.
+// These timeouts limit how long the sidecar may take to respond.
 const (
 	requestTimeout = 30 * time.Second
-	planTimeout    = 4 * time.Minute // a plan, or the grant of a rebuild
+	planTimeout    = 4 * time.Minute // for requests that run the safety checks, such as a plan or a rebuild
 )
 
-// withClient runs do with a connection to the daemon and a deadline.
-func (a *app) withClient(c *cobra.Command, limit time.Duration, do func(daemon *admin.Client, ctx context.Context) error) error {
-	daemon, err := admin.Dial(a.socket)
+// withClient connects to the sidecar's admin socket, and calls call with a context that expires after timeout.
+func (a *app) withClient(c *cobra.Command, timeout time.Duration, call func(*admin.Client, context.Context) error) error {
+	client, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), limit)
+
+	ctx, cancel := context.WithTimeout(c.Context(), timeout)
 	defer cancel()
-	return do(daemon, ctx)
+	return call(client, ctx)
 }
 
-// fetchAndPrint prints the JSON of a route as it came, or its value as text.
-func fetchAndPrint[T any](a *app, c *cobra.Command, route string, text func(T)) error {
-	limit := requestTimeout
+// fetchAndPrint gets a route of the admin API. With -o json, it prints the response as received. Otherwise it decodes
+// the response and passes it to printText.
+func fetchAndPrint[T any](a *app, c *cobra.Command, route string, printText func(T)) error {
+	timeout := requestTimeout
 	if strings.HasPrefix(route, "plan") {
-		limit = planTimeout
+		timeout = planTimeout
 	}
-	return a.withClient(c, limit, func(daemon *admin.Client, ctx context.Context) error {
-		raw, err := daemon.Get(ctx, route)
+
+	return a.withClient(c, timeout, func(client *admin.Client, ctx context.Context) error {
+		raw, err := client.Get(ctx, route)
 		if err != nil {
 			return err
 		}
 		if a.wantsJSON() {
 			return a.printJSON(raw)
 		}
-		value, err := decodeResponse[T](raw)
-		if err == nil {
-			text(value)
+
+		response, err := decodeResponse[T](raw)
+		if err != nil {
+			return err
 		}
-		return err
+		printText(response)
+		return nil
 	})
 }
 
-// decodeResponse is the value of what the daemon has answered.
-func decodeResponse[T any](raw json.RawMessage) (value T, err error) {
-	if err = json.Unmarshal(raw, &value); err != nil {
-		err = fmt.Errorf("read the sidecar's response: %w", err)
+func decodeResponse[T any](raw json.RawMessage) (T, error) {
+	var response T
+	if err := json.Unmarshal(raw, &response); err != nil {
+		return response, fmt.Errorf("read the sidecar's response: %w", err)
 	}
-	return value, err
+	return response, nil
 }
 
-// withRawJSON is a value with the JSON that it came as: a newer daemon says more.
+// withRawJSON holds a decoded value together with its original JSON, in which a newer sidecar may send more fields.
 type withRawJSON[T any] struct {
 	value T
 	raw   json.RawMessage
@@ -74,23 +79,29 @@ func (v *withRawJSON[T]) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, &v.value)
 }
 
-// requestChange asks the daemon for a change and says that it is done.
-func (a *app) requestChange(c *cobra.Command, done *string, do func(daemon *admin.Client, ctx context.Context) error) error {
-	return callAndPrint(a, c, func(daemon *admin.Client, ctx context.Context) (struct{}, error) { return struct{}{}, do(daemon, ctx) },
-		func(struct{}) string { return quote.Line(*done) })
+// requestChange sends the sidecar a request that has no response body, and prints *successMessage if it succeeds. The
+// message is a pointer so that call can extend it.
+func (a *app) requestChange(c *cobra.Command, successMessage *string, call func(*admin.Client, context.Context) error) error {
+	callWithEmptyResponse := func(client *admin.Client, ctx context.Context) (struct{}, error) {
+		return struct{}{}, call(client, ctx)
+	}
+	return callAndPrint(a, c, callWithEmptyResponse, func(struct{}) string { return quote.Line(*successMessage) })
 }
 
-// callAndPrint asks the daemon for a change and shows its answer.
-func callAndPrint[T any](a *app, c *cobra.Command, do func(*admin.Client, context.Context) (T, error), text func(T) string) error {
-	return a.withClient(c, requestTimeout, func(daemon *admin.Client, ctx context.Context) error {
-		answer, err := do(daemon, ctx)
+// callAndPrint sends the sidecar a request, and prints the response as JSON or as the text that format returns.
+func callAndPrint[T any](
+	a *app, c *cobra.Command, call func(*admin.Client, context.Context) (T, error), format func(T) string,
+) error {
+	return a.withClient(c, requestTimeout, func(client *admin.Client, ctx context.Context) error {
+		response, err := call(client, ctx)
 		if err != nil {
 			return err
 		}
+
 		if a.wantsJSON() {
-			return a.printJSON(answer)
+			return a.printJSON(response)
 		}
-		_, _ = io.WriteString(a.Stdout, text(answer)+"\n")
+		_, _ = io.WriteString(a.Stdout, format(response)+"\n")
 		return nil
 	})
 }

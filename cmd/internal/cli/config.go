@@ -19,176 +19,235 @@ import (
 
 func (a *app) configCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "config [KEY]", GroupID: "setup", Args: cobra.MaximumNArgs(1),
+		Use:     "config [KEY]",
+		GroupID: "setup",
+		Args:    cobra.MaximumNArgs(1),
 		Short:   "Show or change the cluster-wide settings",
 		Long:    configHelp,
 		Example: "  resilver config set policy.broken_for=2m policy.cooldown=30m\n  resilver config unset policy.cooldown",
 		RunE: func(c *cobra.Command, args []string) error {
-			return fetchAndPrint(a, c, "config", func(is admin.Config) { a.printConfig(is, strings.Join(args, "")) })
+			keyPrefix := strings.Join(args, "")
+			return fetchAndPrint(a, c, "config", func(settings admin.Config) { a.printConfig(settings, keyPrefix) })
 		},
 	}
-	set := &cobra.Command{
-		Use: "set KEY=VALUE...", Args: cobra.MinimumNArgs(1),
-		Short: "Change settings on all nodes; a node that is down gets them when it returns",
-		RunE: func(c *cobra.Command, args []string) error {
-			req := map[string]*string{}
-			for _, arg := range args {
-				key, value, given := strings.Cut(arg, "=")
-				if !given {
-					return &usageError{fmt.Errorf("%q: expected KEY=VALUE, such as policy.broken_for=2m", arg)}
-				}
-				req[key] = &value
-			}
-			return a.changeSettings(c, req)
-		},
-	}
-	unset := &cobra.Command{
-		Use: "unset KEY...", Args: cobra.MinimumNArgs(1),
-		Short: "Remove cluster-wide settings",
-		RunE: func(c *cobra.Command, args []string) error {
-			req := map[string]*string{}
-			for _, key := range args {
-				req[key] = nil
-			}
-			return a.changeSettings(c, req)
-		},
-	}
-	c.AddCommand(set, unset)
+	c.AddCommand(a.configSetCommand(), a.configUnsetCommand())
 	return c
 }
 
-func (a *app) changeSettings(c *cobra.Command, set map[string]*string) error {
-	return callAndPrint(a, c, func(daemon *admin.Client, ctx context.Context) (admin.Config, error) {
-		return daemon.Configure(ctx, admin.ConfigRequest{Set: set})
-	}, func(is admin.Config) string {
-		var out []string
-		for _, path := range slices.Sorted(maps.Keys(set)) {
-			out = append(out, settingResultText(is, path, set[path]))
+func (a *app) configSetCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "set KEY=VALUE...",
+		Args:  cobra.MinimumNArgs(1),
+		Short: "Change settings on all nodes; a node that is down gets them when it returns",
+		RunE: func(c *cobra.Command, args []string) error {
+			changes := map[string]*string{}
+			for _, arg := range args {
+				key, value, hasValue := strings.Cut(arg, "=")
+				if !hasValue {
+					return &usageError{fmt.Errorf("%q: expected KEY=VALUE, such as policy.broken_for=2m", arg)}
+				}
+				changes[key] = &value
+			}
+			return a.changeSettings(c, changes)
+		},
+	}
+}
+
+func (a *app) configUnsetCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "unset KEY...",
+		Args:  cobra.MinimumNArgs(1),
+		Short: "Remove cluster-wide settings",
+		RunE: func(c *cobra.Command, args []string) error {
+			changes := map[string]*string{}
+			for _, key := range args {
+				changes[key] = nil
+			}
+			return a.changeSettings(c, changes)
+		},
+	}
+}
+
+// changeSettings changes cluster-wide settings and prints the result for each key. A nil value unsets its key.
+func (a *app) changeSettings(c *cobra.Command, changes map[string]*string) error {
+	configure := func(client *admin.Client, ctx context.Context) (admin.Config, error) {
+		return client.Configure(ctx, admin.ConfigRequest{Set: changes})
+	}
+
+	return callAndPrint(a, c, configure, func(settings admin.Config) string {
+		var lines []string
+		for _, path := range slices.Sorted(maps.Keys(changes)) {
+			lines = append(lines, settingResultText(settings, path, changes[path]))
 		}
-		return strings.Join(out, "\n")
+		return strings.Join(lines, "\n")
 	})
 }
 
-// printConfig is a table of the keys, each with the nodes that have it otherwise.
-func (a *app) printConfig(is admin.Config, only string) {
-	own := findNodeConfig(is, is.Node)
+// printConfig prints a table of this node's settings whose keys start with keyPrefix. Below each setting, it lists the
+// nodes on which that setting differs.
+func (a *app) printConfig(settings admin.Config, keyPrefix string) {
+	localConfig := findNodeConfig(settings, settings.Node)
 	rows := [][]string{{"KEY", "VALUE", "SOURCE"}}
-	for _, k := range own.Keys {
-		if !strings.HasPrefix(k.Path, only) {
+	for _, local := range localConfig.Keys {
+		if !strings.HasPrefix(local.Path, keyPrefix) {
 			continue
 		}
-		rows = append(rows, []string{k.Path, orDash(k.Value), settingSourceText(own.File, k)})
-		for _, n := range is.Nodes {
-			if its := n.Key(k.Path); n.Name != is.Node && n.Unknown == "" && (its.Value != k.Value || (its.Refused == "") != (k.Refused == "")) {
-				rows = append(rows, []string{"  on " + n.Name, orDash(its.Value), settingSourceText(n.File, its)})
+		rows = append(rows, []string{local.Path, orDash(local.Value), settingSourceText(localConfig.File, local)})
+
+		for _, node := range settings.Nodes {
+			remote := node.Key(local.Path)
+			differs := remote.Value != local.Value || (remote.Refused == "") != (local.Refused == "")
+			if node.Name != settings.Node && node.Unknown == "" && differs {
+				rows = append(rows, []string{"  on " + node.Name, orDash(remote.Value), settingSourceText(node.File, remote)})
 			}
 		}
 	}
 	printTable(a.Stdout, rows)
-	for _, n := range is.Nodes {
-		if n.Unknown != "" {
-			a.printf("the settings of %s are unknown: %s\n", n.Name, n.Unknown)
+
+	for _, node := range settings.Nodes {
+		if node.Unknown != "" {
+			a.printf("the settings of %s are unknown: %s\n", node.Name, node.Unknown)
 		}
-		if n.ObserveReason != "" {
-			a.printf("%s\n", healingBlockedText(n))
+		if node.ObserveReason != "" {
+			a.printf("%s\n", healingBlockedText(node))
 		}
 	}
 }
 
-func findNodeConfig(is admin.Config, name string) admin.NodeConfig {
-	i := slices.IndexFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Name == name })
+func findNodeConfig(settings admin.Config, name string) admin.NodeConfig {
+	i := slices.IndexFunc(settings.Nodes, func(n admin.NodeConfig) bool { return n.Name == name })
 	if i < 0 {
 		return admin.NodeConfig{}
 	}
-	return is.Nodes[i]
+	return settings.Nodes[i]
 }
 
-// settingSourceText is where a value comes from.
-func settingSourceText(file string, k model.Setting) string {
-	from := map[string]string{model.FromDefault: "default", model.FromSetup: "setup", "": "not supported by the node's release",
-		model.FromFile: fmt.Sprintf("local file %s:%d", file, k.Line), model.FromCluster: "cluster-wide, set by " + k.By + " at " + stampText(k.At)}[k.From]
-	if k.Refused != "" {
-		from += "; the node rejected the cluster-wide value: " + k.Refused
+// settingSourceText describes where a setting's value comes from, for the SOURCE column.
+func settingSourceText(configFile string, setting model.Setting) string {
+	var source string
+	switch setting.From {
+	case model.FromDefault:
+		source = "default"
+	case model.FromSetup:
+		source = "setup"
+	case model.FromFile:
+		source = fmt.Sprintf("local file %s:%d", configFile, setting.Line)
+	case model.FromCluster:
+		source = "cluster-wide, set by " + setting.By + " at " + stampText(setting.At)
+	case "":
+		source = "not supported by the node's release"
 	}
-	return from
+
+	if setting.Refused != "" {
+		source += "; the node rejected the cluster-wide value: " + setting.Refused
+	}
+	return source
 }
 
-// settingResultText says what a key is after a change, to the wanted value or back (nil), and who
-// has it otherwise.
-func settingResultText(is admin.Config, path string, wanted *string) string {
-	value, known := "", false
-	if wanted != nil {
-		value = *wanted
-	}
-	for _, n := range is.Nodes {
-		if k := n.Key(path); k.From == model.FromCluster || wanted == nil && !known && n.Unknown == "" {
-			value, known = k.Value, true // as it is written everywhere
-		}
-	}
-	var others []string
-	for _, n := range is.Nodes {
-		k := n.Key(path)
+// settingResultText reports the value of a key after a change, and lists the nodes that do not have that value.
+// requested is the value that the operator has set, or nil if the key was unset.
+func settingResultText(settings admin.Config, path string, requested *string) string {
+	value := expectedSettingValue(settings, path, requested)
+
+	var exceptions []string
+	for _, node := range settings.Nodes {
+		setting := node.Key(path)
 		switch {
-		case n.Unknown != "":
-			others = append(others, fmt.Sprintf("%s has not applied it yet: %s", n.Name, n.Unknown))
-		case k.Value != value || k.Refused != "":
-			others = append(others, fmt.Sprintf("%s keeps %s: %s", n.Name, cmp.Or(k.Value, `""`), settingSourceText(n.File, k)))
+		case node.Unknown != "":
+			exceptions = append(exceptions, fmt.Sprintf("%s has not applied it yet: %s", node.Name, node.Unknown))
+		case setting.Value != value || setting.Refused != "":
+			source := settingSourceText(node.File, setting)
+			exceptions = append(exceptions, fmt.Sprintf("%s keeps %s: %s", node.Name, cmp.Or(setting.Value, `""`), source))
 		}
 	}
-	said := fmt.Sprintf("%s is %s on every node", path, cmp.Or(value, `""`))
-	if len(others) > 0 {
-		said += ", except:\n  " + strings.Join(others, "\n  ")
+
+	text := fmt.Sprintf("%s is %s on every node", path, cmp.Or(value, `""`))
+	if len(exceptions) > 0 {
+		text += ", except:\n  " + strings.Join(exceptions, "\n  ")
 	}
-	return said
+	return text
 }
 
-func healingBlockedText(n admin.NodeConfig) string {
-	return fmt.Sprintf("%[1]s starts healing once `resilver doctor` on %[1]s finds no blocking problem: %[2]s", n.Name, n.ObserveReason)
+// expectedSettingValue returns the value that all nodes should have after a change. It prefers the cluster-wide value
+// as a node reports it, because the operator may have spelled it differently. If the key was unset (requested is nil),
+// it uses the value of the first node whose settings are known.
+func expectedSettingValue(settings admin.Config, path string, requested *string) string {
+	value := ""
+	if requested != nil {
+		value = *requested
+	}
+
+	found := false
+	for _, node := range settings.Nodes {
+		setting := node.Key(path)
+		isFirstAfterUnset := requested == nil && !found && node.Unknown == ""
+		if setting.From == model.FromCluster || isFirstAfterUnset {
+			value = setting.Value
+			found = true
+		}
+	}
+	return value
+}
+
+// healingBlockedText explains why a node stays in observe mode although policy.mode is heal.
+func healingBlockedText(node admin.NodeConfig) string {
+	return fmt.Sprintf("%[1]s starts healing once `resilver doctor` on %[1]s finds no blocking problem: %[2]s",
+		node.Name, node.ObserveReason)
 }
 
 func (a *app) modeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "mode heal|observe", GroupID: "brake", Args: cobra.ExactArgs(1), ValidArgs: []string{config.ModeHeal, config.ModeObserve},
-		Short: "Turn automatic healing on (heal) or off (observe) on all nodes",
-		Long:  modeHelp,
-		RunE: func(c *cobra.Command, args []string) error {
-			mode := args[0]
-			if mode != config.ModeHeal && mode != config.ModeObserve {
-				return &usageError{fmt.Errorf("unknown mode %q: use %s or %s", mode, config.ModeHeal, config.ModeObserve)}
-			}
-			return callAndPrint(a, c, func(daemon *admin.Client, ctx context.Context) (admin.Config, error) {
-				is, err := daemon.Configure(ctx, admin.ConfigRequest{Set: map[string]*string{"policy.mode": &mode}})
-				if err != nil {
-					return is, err
-				}
-				return awaitHealingChecks(ctx, daemon, is), nil
-			}, func(is admin.Config) string {
-				out := []string{settingResultText(is, "policy.mode", &mode)}
-				for _, n := range is.Nodes {
-					if n.ObserveReason != "" {
-						out = append(out, healingBlockedText(n))
-					}
-				}
-				return strings.Join(out, "\n")
-			})
-		},
+		Use:       "mode heal|observe",
+		GroupID:   "automation",
+		Args:      cobra.ExactArgs(1),
+		ValidArgs: []string{config.ModeHeal, config.ModeObserve},
+		Short:     "Turn automatic healing on (heal) or off (observe) on all nodes",
+		Long:      modeHelp,
+		RunE:      func(c *cobra.Command, args []string) error { return a.setMode(c, args[0]) },
 	}
 }
 
-// healingCheckTimeout is how long the nodes' first examination is waited for.
+// setMode sets policy.mode cluster-wide, and prints which nodes cannot start healing yet.
+func (a *app) setMode(c *cobra.Command, mode string) error {
+	if mode != config.ModeHeal && mode != config.ModeObserve {
+		return &usageError{fmt.Errorf("unknown mode %q: use %s or %s", mode, config.ModeHeal, config.ModeObserve)}
+	}
+
+	configure := func(client *admin.Client, ctx context.Context) (admin.Config, error) {
+		settings, err := client.Configure(ctx, admin.ConfigRequest{Set: map[string]*string{"policy.mode": &mode}})
+		if err != nil {
+			return settings, err
+		}
+		return awaitHealingChecks(ctx, client, settings), nil
+	}
+
+	return callAndPrint(a, c, configure, func(settings admin.Config) string {
+		lines := []string{settingResultText(settings, "policy.mode", &mode)}
+		for _, node := range settings.Nodes {
+			if node.ObserveReason != "" {
+				lines = append(lines, healingBlockedText(node))
+			}
+		}
+		return strings.Join(lines, "\n")
+	})
+}
+
+// healingCheckTimeout is how long `resilver mode` waits for the nodes to check whether they can heal.
 const healingCheckTimeout = 15 * time.Second
 
-// awaitHealingChecks waits until each node knows whether it can heal.
-func awaitHealingChecks(ctx context.Context, daemon *admin.Client, is admin.Config) admin.Config {
+// awaitHealingChecks polls the sidecar until every node has checked whether it can heal, or until healingCheckTimeout
+// has passed. It returns the latest settings that it has received.
+func awaitHealingChecks(ctx context.Context, client *admin.Client, settings admin.Config) admin.Config {
 	_ = retry.Until(ctx, healingCheckTimeout, healingCheckTimeout/30, func() (bool, error) {
-		if !slices.ContainsFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Checking }) {
+		if !slices.ContainsFunc(settings.Nodes, func(n admin.NodeConfig) bool { return n.Checking }) {
 			return true, nil
 		}
-		next, err := daemon.Config(ctx)
+
+		latest, err := client.Config(ctx)
 		if err == nil {
-			is = next
+			settings = latest
 		}
 		return false, err
 	})
-	return is
+	return settings
 }

@@ -8,20 +8,20 @@ import (
 	"resilver/watchdog/model"
 )
 
-// fourNodeConfig are db1, which has what was set for all, db2 with a file of its own, db3 that is
-// away, and db4 that cannot have it.
+// fourNodeConfig returns the settings of four nodes: db1 uses the cluster-wide value, db2 overrides it in its file, db3
+// is unreachable, and db4 has rejected it.
 func fourNodeConfig() admin.Config {
 	key := model.Setting{Path: "policy.broken_for", Value: "2m", From: model.FromCluster, By: "ann", At: stampAt(1)}
 	cooldown := model.Setting{Path: "policy.cooldown", Value: "10m", From: model.FromDefault}
-	own, cannot := model.Setting{Path: key.Path, Value: "5m", From: model.FromFile, Line: 12}, model.Setting{Path: key.Path, Value: "1m", From: model.FromDefault, Refused: "2m is not longer than probe.interval, 3m"}
+	own, rejected := model.Setting{Path: key.Path, Value: "5m", From: model.FromFile, Line: 12}, model.Setting{Path: key.Path, Value: "1m", From: model.FromDefault, Refused: "2m is not longer than probe.interval, 3m"}
 	node := func(name string, keys ...model.Setting) admin.NodeConfig {
 		return admin.NodeConfig{Name: name, Settings: model.Settings{File: "/etc/resilver/resilver.yaml", Keys: keys}}
 	}
-	away := admin.NodeConfig{Name: "db3", Unknown: "it is unreachable"}
-	return admin.Config{Node: "db1", Nodes: []admin.NodeConfig{node("db1", key, cooldown), node("db2", own, cooldown), away, node("db4", cannot, cooldown)}}
+	unreachable := admin.NodeConfig{Name: "db3", Unknown: "it is unreachable"}
+	return admin.Config{Node: "db1", Nodes: []admin.NodeConfig{node("db1", key, cooldown), node("db2", own, cooldown), unreachable, node("db4", rejected, cooldown)}}
 }
 
-// TestConfigShowsNodesThatDiffer: each key once, and who has it otherwise.
+// TestConfigShowsNodesThatDiffer checks that each key is listed once, followed by the nodes with a different value.
 func TestConfigShowsNodesThatDiffer(t *testing.T) {
 	d := &fakeDaemon{config: fourNodeConfig()}
 	socket := serve(t, d)
@@ -41,11 +41,10 @@ the settings of db3 are unknown: it is unreachable
 	}
 }
 
-// TestConfigSetReportsResultPerNode: says what holds where, after each change.
 func TestConfigSetReportsResultPerNode(t *testing.T) {
 	d := &fakeDaemon{config: fourNodeConfig()}
 	socket := serve(t, d)
-	for _, c := range []struct{ args, asked, stdout, stderr string }{
+	for _, c := range []struct{ args, request, stdout, stderr string }{
 		{"config set policy.broken_for=2m policy.drill=", "config policy.broken_for=2m policy.drill=", `policy.broken_for is 2m on every node, except:
   db2 keeps 5m: local file /etc/resilver/resilver.yaml:12
   db3 has not applied it yet: it is unreachable
@@ -59,17 +58,16 @@ func TestConfigSetReportsResultPerNode(t *testing.T) {
 	} {
 		d.requests = nil
 		stdout, stderr, code := runCLI(t.Context(), append(strings.Fields(c.args), "--socket", socket)...)
-		if !strings.HasPrefix(stdout, c.stdout) || !strings.Contains(stderr, c.stderr) || strings.Join(d.requests, "\n") != c.asked || (code == 2) != (c.stderr != "") {
+		if !strings.HasPrefix(stdout, c.stdout) || !strings.Contains(stderr, c.stderr) || strings.Join(d.requests, "\n") != c.request || (code == 2) != (c.stderr != "") {
 			t.Errorf("%s: exit %d, asked %q\n%s%s", c.args, code, d.requests, stdout, stderr)
 		}
 	}
 }
 
-// TestModeNamesNodesThatCannotHealYet: and waits itself until each node knows.
 func TestModeNamesNodesThatCannotHealYet(t *testing.T) {
 	mode := model.Setting{Path: "policy.mode", Value: "heal", From: model.FromCluster}
-	waits := admin.NodeConfig{Name: "db1", Settings: model.Settings{Keys: []model.Setting{mode}, ObserveReason: "the donor is missing"}}
-	d := &fakeDaemon{config: admin.Config{Node: "db1", Nodes: []admin.NodeConfig{waits}}}
+	blocked := admin.NodeConfig{Name: "db1", Settings: model.Settings{Keys: []model.Setting{mode}, ObserveReason: "the donor is missing"}}
+	d := &fakeDaemon{config: admin.Config{Node: "db1", Nodes: []admin.NodeConfig{blocked}}}
 	stdout, _, code := runCLI(t.Context(), "mode", "heal", "--socket", serve(t, d))
 	if code != 0 || stdout != "policy.mode is heal on every node\ndb1 starts healing once `resilver doctor` on db1 finds no blocking problem: the donor is missing\n" {
 		t.Errorf("exit %d\n%s", code, stdout)

@@ -45,7 +45,7 @@ func TestAckDataLoss(t *testing.T) {
 	}
 }
 
-// TestStatusAfterAFailover: data loss degrades the verdict until an operator acknowledges it.
+// TestStatusAfterAFailover checks that data loss degrades the verdict until an operator acknowledges it.
 func TestStatusAfterAFailover(t *testing.T) {
 	const (
 		healthy = "HEALTHY: the primary db1 is writable, and all nodes are healthy\n"
@@ -73,7 +73,7 @@ func TestStatusAfterAFailover(t *testing.T) {
 	}
 }
 
-// TestHistoryOfAFailover: the outcome says whether data was lost, and is never "healed".
+// TestHistoryOfAFailover checks that the outcome says whether data was lost, and is never "healed".
 func TestHistoryOfAFailover(t *testing.T) {
 	for name, c := range map[string]struct {
 		failover        state.Failover

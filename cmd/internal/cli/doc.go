@@ -3,7 +3,8 @@
 //
 // Start with root.go, which lists the commands and the global flags. A command and its flags are in the file of the
 // same name. Related commands share a file: rebuild.go has those that act on one node, and pause.go those that
-// suspend automatic actions in the cluster. Exit codes are in exit.go.
+// suspend automatic actions in the cluster. Exit codes are in exit.go. client.go calls the sidecar's admin API, and
+// all output goes through format.go and terminal.go, which keep untrusted text from controlling the terminal.
 //
 // The package neither reads the environment nor exits the process. It may import any package except resilver-lab's.
 package cli

@@ -6,31 +6,39 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"resilver/config"
+	"resilver/config/size"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 )
 
 func (a *app) doctorCommand() *cobra.Command {
-	var file string
-	var all, report bool
+	var configFile string
+	var showPassed, report bool
 	c := &cobra.Command{
-		Use: "doctor", GroupID: "look", Args: cobra.NoArgs,
-		Short: "Check this node and its connections to the others, and show how to fix each problem",
-		Long:  doctorHelp,
+		Use:     "doctor",
+		GroupID: "monitoring",
+		Args:    cobra.NoArgs,
+		Short:   "Check this node and its connections to the others, and show how to fix each problem",
+		Long:    doctorHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if report {
-				return a.printCompatibilityReport(c.Context(), cmp.Or(file, defaultConfig))
+				return a.printCompatibilityReport(c.Context(), cmp.Or(configFile, defaultConfig))
 			}
-			return a.runDoctor(c.Context(), file, all)
+			return a.runDoctor(c.Context(), configFile, showPassed)
 		},
 	}
-	c.Flags().StringVar(&file, "config", "", "configuration file to check; defaults to the running sidecar's, or "+defaultConfig)
-	c.Flags().BoolVar(&all, "all", false, "also show the checks that passed")
-	c.Flags().BoolVar(&report, "report", false, "print a compatibility report to share: versions, settings and the result of the last clone, without names or data")
+
+	c.Flags().StringVar(&configFile, "config", "",
+		"configuration file to check; defaults to the running sidecar's, or "+defaultConfig)
+	c.Flags().BoolVar(&showPassed, "all", false, "also show the checks that passed")
+	c.Flags().BoolVar(&report, "report", false,
+		"print a compatibility report to share: versions, settings and the result of the last clone, without names or data")
 	return c
 }
 
@@ -41,74 +49,82 @@ type doctorOutput struct {
 	Findings []admin.Finding `json:"findings" tell:"always"`
 }
 
-// runDoctor checks this node and prints what it finds, what is fine only if all is
-// asked for. An empty file is the one that the daemon was started with. The error
-// says that something keeps the node from being healed, and has been shown.
-func (a *app) runDoctor(ctx context.Context, file string, all bool) error {
+// runDoctor checks this node and prints the findings. If configFile is empty, it checks the file that the sidecar was
+// started with. It returns a reportedError if a problem prevents healing this node.
+func (a *app) runDoctor(ctx context.Context, configFile string, showPassed bool) error {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
-	answer, silence := a.fetchDoctorResult(ctx, cmp.Or(file, defaultConfig))
-	file = cmp.Or(file, answer.Config, defaultConfig)
-	found, node := checkConfigFile(file)
-	if silence != nil {
-		found = append(found, checkStateDir(file)...)
+
+	response, sidecarErr := a.fetchDoctorResult(ctx, cmp.Or(configFile, defaultConfig))
+	configFile = cmp.Or(configFile, response.Config, defaultConfig)
+
+	findings, node := checkConfigFile(configFile)
+	if sidecarErr != nil {
+		findings = append(findings, checkStateDir(configFile)...)
 	}
-	found = append(found, checkSidecar(ctx, silence)...)
-	found = append(found, checkFenceUnit(ctx, file)...)
-	found = append(found, answer.Findings...).Sorted()
-	out := doctorOutput{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: found}
+	findings = append(findings, checkSidecar(ctx, sidecarErr)...)
+	findings = append(findings, checkFenceUnit(ctx, configFile)...)
+	findings = append(findings, response.Findings...).Sorted()
+
+	out := doctorOutput{Node: cmp.Or(response.Node, node), OK: findings.OK(), Findings: findings}
 	if a.wantsJSON() {
 		if err := a.printJSON(out); err != nil {
 			return err
 		}
 	} else {
-		printDoctorResult(a.Stdout, out, all)
+		printDoctorResult(a.Stdout, out, showPassed)
 	}
+
 	if !out.OK {
 		return reportedError{errors.New("a problem prevents resilver from healing this node")}
 	}
 	return nil
 }
 
-// fetchDoctorResult asks the daemon, at the socket of its configuration unless another one
-// was named.
-func (a *app) fetchDoctorResult(ctx context.Context, file string) (admin.Doctor, error) {
+// fetchDoctorResult asks the sidecar to run its checks. It uses the admin socket in configFile, unless --socket names
+// another one.
+func (a *app) fetchDoctorResult(ctx context.Context, configFile string) (admin.Doctor, error) {
 	socket := a.socket
-	if cfg, err := config.LoadFile(file); err == nil && socket == defaultSocket {
+	cfg, err := config.LoadFile(configFile)
+	if err == nil && socket == defaultSocket {
 		socket = cfg.Admin.Socket
 	}
-	daemon, err := admin.Dial(socket)
+
+	client, err := admin.Dial(socket)
 	if err != nil {
 		return admin.Doctor{}, err
 	}
-	return daemon.Doctor(ctx)
+	return client.Doctor(ctx)
 }
 
-// printDoctorResult has a line for each finding, and one below it for what ends it.
-func printDoctorResult(w io.Writer, d doctorOutput, all bool) {
-	marks := map[model.Verdict]string{model.Fail: "FAIL", admin.Warn: "WARN", model.Pass: "ok"}
+// printDoctorResult prints a line for each finding with its fix below it, and then a summary.
+func printDoctorResult(w io.Writer, result doctorOutput, showPassed bool) {
+	labels := map[model.Verdict]string{model.Fail: "FAIL", admin.Warn: "WARN", model.Pass: "ok"}
 	count := map[model.Verdict]int{}
-	for _, f := range d.Findings {
-		count[f.Verdict]++
-		if f.Verdict == model.Pass && !all {
+
+	for _, finding := range result.Findings {
+		count[finding.Verdict]++
+		if finding.Verdict == model.Pass && !showPassed {
 			continue
 		}
-		safeFprintf(w, "%-4s  %s: %s\n", marks[f.Verdict], f.ID, f.Text)
-		printFix(w, f.Hint)
+		safeFprintf(w, "%-4s  %s: %s\n", labels[finding.Verdict], finding.ID, finding.Text)
+		printFix(w, finding.Hint)
 	}
-	fine := fmt.Sprintf("%d checks passed", count[model.Pass])
-	if !all {
-		fine += " (--all shows them)"
+
+	passedText := fmt.Sprintf("%d checks passed", count[model.Pass])
+	if !showPassed {
+		passedText += " (--all shows them)"
 	}
-	safeFprintf(w, "%s: %s; %s\n", cmp.Or(d.Node, "this node"), problemCountText(count[model.Fail], count[admin.Warn]), fine)
+	safeFprintf(w, "%s: %s; %s\n", cmp.Or(result.Node, "this node"), problemCountText(count[model.Fail], count[admin.Warn]), passedText)
 }
 
-// problemCountText sums up what was found.
+// problemCountText summarises the number of failed checks and warnings.
 func problemCountText(fails, warnings int) string {
 	text := "nothing to fix"
 	if fails > 0 {
 		text = fmt.Sprintf("%d to fix", fails)
 	}
+
 	switch warnings {
 	case 0:
 		return text
@@ -116,4 +132,40 @@ func problemCountText(fails, warnings int) string {
 		return text + ", 1 warning"
 	}
 	return fmt.Sprintf("%s, %d warnings", text, warnings)
+}
+
+// printCompatibilityReport prints the output of `doctor --report`. It contains no names or data, so it is safe to
+// share.
+func (a *app) printCompatibilityReport(ctx context.Context, configFile string) error {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
+	defer cancel()
+
+	response, err := a.fetchDoctorResult(ctx, configFile)
+	if err != nil {
+		return err
+	}
+
+	report := response.Report
+	switch {
+	case report == nil:
+		return errors.New("mysqld does not respond, this is an arbiter, or the sidecar is an older release: run `resilver doctor` for details")
+	case a.wantsJSON():
+		return a.printJSON(report)
+	}
+
+	a.printf("server: %s\nresilver: %s, service manager %s\nsystem: %s\n",
+		report.Server, report.Resilver, report.Manager, report.System)
+	for _, name := range slices.Sorted(maps.Keys(report.Settings)) {
+		a.printf("%s = %s\n", name, report.Settings[name])
+	}
+
+	if report.Copy == nil {
+		a.printf("no clone yet: run `resilver drill --follow` on a replica to test one without changing its data\n")
+		return nil
+	}
+	a.printf("%s using %s: %s, %s\n", report.Copy.Trigger, orDash(report.Copy.Method), report.Copy.Outcome, size.Text(report.Copy.Bytes))
+	for _, step := range report.Copy.Steps {
+		a.printf("  %s: %.1f s\n", step.Name, step.Seconds)
+	}
+	return nil
 }

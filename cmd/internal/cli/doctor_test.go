@@ -18,7 +18,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// writeConfigWithCertificates is a configuration whose certificates hold for so long.
+// writeConfigWithCertificates writes a configuration whose node certificate is valid for the given time, and returns
+// its path.
 func writeConfigWithCertificates(t *testing.T, left time.Duration) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -38,22 +39,22 @@ func TestDoctor(t *testing.T) {
 	for name, c := range map[string]struct {
 		args  string
 		found []admin.Finding
-		file  string // that the daemon was started with
+		file  string // the file that the sidecar was started with
 		err   error
 		code  int
 		want  []string // lines, in this order
 	}{
-		"fine":              {args: "--config " + fine, found: []admin.Finding{server}, want: []string{"db2: nothing to fix; 5 checks passed (--all shows them)\n"}},
-		"of the daemon":     {file: fine, found: []admin.Finding{server}, want: []string{"db2: nothing to fix; 5 checks passed"}},
-		"all":               {args: "--all --config " + fine, found: []admin.Finding{server}, want: []string{"ok    config: " + fine + " is valid\n", "ok    server: answers\n", "5 checks passed\n"}},
-		"worst first":       {args: "--config " + fine, found: []admin.Finding{server, clock, right}, code: 1, want: []string{"FAIL  rights: lacks X\n      Fix: GRANT X\n", "WARN  clock: ahead\n", "db2: 1 to fix, 1 warning; 5 checks"}},
-		"a warning":         {args: "--config " + fine, found: []admin.Finding{clock, clock}, want: []string{"WARN  clock", "db2: nothing to fix, 2 warnings; 4"}},
-		"certificate":       {args: "--config " + short, want: []string{"WARN  certificates: ", "the certificate of db2 expires in 5 days", "\n      Fix: ", "resilver setup --cluster a --renew"}},
-		"no configuration":  {args: "--config /none", code: 1, want: []string{"FAIL  config: ", "/none: no such file", "Fix: run `resilver install`"}},
-		"open":              {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar cannot start with this configuration\n", "Fix: create them with"}},
-		"an older daemon":   {args: "--config " + fine, err: admin.Usage("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is an older release", "systemctl restart resilver"}},
-		"state_dir alone":   {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
-		"a daemon in doubt": {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar does not respond: on fire", "journalctl -u resilver"}},
+		"fine":                                  {args: "--config " + fine, found: []admin.Finding{server}, want: []string{"db2: nothing to fix; 5 checks passed (--all shows them)\n"}},
+		"file of the sidecar":                   {file: fine, found: []admin.Finding{server}, want: []string{"db2: nothing to fix; 5 checks passed"}},
+		"all":                                   {args: "--all --config " + fine, found: []admin.Finding{server}, want: []string{"ok    config: " + fine + " is valid\n", "ok    server: answers\n", "5 checks passed\n"}},
+		"worst first":                           {args: "--config " + fine, found: []admin.Finding{server, clock, right}, code: 1, want: []string{"FAIL  rights: lacks X\n      Fix: GRANT X\n", "WARN  clock: ahead\n", "db2: 1 to fix, 1 warning; 5 checks"}},
+		"a warning":                             {args: "--config " + fine, found: []admin.Finding{clock, clock}, want: []string{"WARN  clock", "db2: nothing to fix, 2 warnings; 4"}},
+		"certificate":                           {args: "--config " + short, want: []string{"WARN  certificates: ", "the certificate of db2 expires in 5 days", "\n      Fix: ", "resilver setup --cluster a --renew"}},
+		"no configuration":                      {args: "--config /none", code: 1, want: []string{"FAIL  config: ", "/none: no such file", "Fix: run `resilver install`"}},
+		"insecure configuration":                {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar cannot start with this configuration\n", "Fix: create them with"}},
+		"an older daemon":                       {args: "--config " + fine, err: admin.Usage("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is an older release", "systemctl restart resilver"}},
+		"state_dir checked without the sidecar": {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
+		"sidecar returns an error":              {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar does not respond: on fire", "journalctl -u resilver"}},
 	} {
 		d := &fakeDaemon{err: c.err, doctor: admin.Doctor{Node: "db2", Config: c.file, Findings: c.found}}
 		args := append(strings.Fields("doctor "+c.args), "--socket", serve(t, d))
@@ -77,7 +78,7 @@ func TestDoctor(t *testing.T) {
 	}
 }
 
-// TestDoctorReport: it is fit to be sent, and says what is missing.
+// TestDoctorReport checks the output of --report, and that it says which information is missing.
 func TestDoctorReport(t *testing.T) {
 	r := &admin.Report{Resilver: "v1", System: "Debian, Linux 6.1 x86_64", Server: "8.0.42 MySQL Community Server - GPL", Manager: "systemd", Settings: map[string]string{"gtid_mode": "ON"}}
 	d := &fakeDaemon{doctor: admin.Doctor{Node: "db2", Report: r}}
@@ -96,7 +97,8 @@ func TestDoctorReport(t *testing.T) {
 	}
 }
 
-// TestDoctorWithoutDaemon: what can be known without it is told, and why it is silent.
+// TestDoctorWithoutDaemon checks that doctor still runs its local checks, and explains why the sidecar does not
+// respond.
 func TestDoctorWithoutDaemon(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	stdout, _, code := runCLI(t.Context(), "doctor", "--config", writeConfigWithCertificates(t, 90*day), "--socket", socket)
@@ -109,11 +111,11 @@ func TestDoctorWithoutDaemon(t *testing.T) {
 		unit       service.UnitState
 		text, cure string
 	}{
-		"failed":    {away, service.UnitState{Known: true, Failed: true, Text: "failed/failed (exit-code)"}, "resilver.service is failed/failed (exit-code)", "journalctl -u resilver"},
-		"stopped":   {away, service.UnitState{Known: true, Text: "inactive/dead"}, "is inactive/dead", "systemctl enable --now resilver"},
-		"elsewhere": {away, service.UnitState{Known: true, Active: true}, "resilver.service is running, but no sidecar responds at /s", "admin.socket"},
-		"no unit":   {away, service.UnitState{}, "no response at /s", "resilver run"},
-		"closed":    {&admin.UnreachableError{Socket: "/s", Err: fs.ErrPermission}, service.UnitState{Known: true, Active: true}, "not accessible to this user", "as root"},
+		"failed":        {away, service.UnitState{Known: true, Failed: true, Text: "failed/failed (exit-code)"}, "resilver.service is failed/failed (exit-code)", "journalctl -u resilver"},
+		"stopped":       {away, service.UnitState{Known: true, Text: "inactive/dead"}, "is inactive/dead", "systemctl enable --now resilver"},
+		"other socket":  {away, service.UnitState{Known: true, Active: true}, "resilver.service is running, but no sidecar responds at /s", "admin.socket"},
+		"no unit":       {away, service.UnitState{}, "no response at /s", "resilver run"},
+		"no permission": {&admin.UnreachableError{Socket: "/s", Err: fs.ErrPermission}, service.UnitState{Known: true, Active: true}, "not accessible to this user", "as root"},
 	} {
 		if text, cure := explainNoResponse(c.err, c.unit); !strings.Contains(text, c.text) || !strings.Contains(cure, c.cure) {
 			t.Errorf("%s: %s -> %s", name, text, cure)

@@ -9,9 +9,9 @@ import (
 )
 
 // addDurationFlag defines a flag that accepts the same durations as the configuration file.
-func addDurationFlag(c *cobra.Command, into *time.Duration, name string, value time.Duration, usage string) {
-	*into = value
-	c.Flags().Var((*durationValue)(into), name, usage)
+func addDurationFlag(c *cobra.Command, target *time.Duration, name string, defaultValue time.Duration, usage string) {
+	*target = defaultValue
+	c.Flags().Var((*durationValue)(target), name, usage)
 }
 
 type durationValue time.Duration

@@ -48,15 +48,14 @@ func TestParseSince(t *testing.T) {
 	}
 }
 
-// TestEventsFollowPrintsEachEventOnce: each event is shown once, also what happened while the daemon was
-// started again.
+// TestEventsFollowPrintsEachEventOnce also covers events that happen while the sidecar is being restarted.
 func TestEventsFollowPrintsEachEventOnce(t *testing.T) {
 	const one, two = `{"time":"2026-01-02T03:04:01.000Z","node":"db2","text":"one"}`, `{"time":"2026-01-02T03:04:02.000Z","node":null,"text":"two"}`
 	for output, want := range map[string]string{"text": "2026-01-02T03:04:01Z  db2  one\n2026-01-02T03:04:02Z  -    two\n", "json": one + "\n" + two + "\n"} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			answers := []string{"[" + one + "]", "[" + one + "]", "", "", "[]", "[" + one + "," + two + "]"} // empty: nobody answers
+			answers := []string{"[" + one + "]", "[" + one + "]", "", "", "[]", "[" + one + "," + two + "]"} // "" means that the sidecar is unreachable
 			n := 0
 			var out, errs strings.Builder
 			s := eventPrinter{app: &app{Program: Program{Stdout: &out, Stderr: &errs}, output: output}, printed: map[string]bool{},
@@ -74,7 +73,8 @@ func TestEventsFollowPrintsEachEventOnce(t *testing.T) {
 	}
 }
 
-// TestEventsFollowStopsWhenPipeCloses: behind `| head` the next event may be hours away.
+// TestEventsFollowStopsWhenPipeCloses covers `| head`. The command must not wait for the next event, which may be hours
+// away.
 func TestEventsFollowStopsWhenPipeCloses(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {

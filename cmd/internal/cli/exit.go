@@ -16,15 +16,15 @@ const (
 	exitUsage       = 2
 	exitRefused     = 3
 	exitUnreachable = 4
-	// Of a start guard that does not understand what it is asked: its unit fails then,
-	// and is not skipped without a word, as with every other code.
+	// exitStartGuardUsage is for an invalid command line of start-guard. With this code, systemd marks mysqld's unit
+	// as failed. With any other, it would silently skip the start.
 	exitStartGuardUsage = 255
 )
 
-// codeUnreachable is for a daemon that gave no answer, and so no code.
+// codeUnreachable is the error code for a sidecar that has not responded, and so has sent no code of its own.
 const codeUnreachable admin.Code = "unreachable"
 
-// usageError is a command line or a configuration that makes no sense.
+// usageError is an error in the command line or the configuration.
 type usageError struct{ err error }
 
 func (e *usageError) Error() string { return e.err.Error() }
@@ -35,13 +35,13 @@ type reportedError struct{ error }
 
 func (e reportedError) Unwrap() error { return e.error }
 
-// reportExit says what went wrong, a line for each problem, and returns the exit
-// code: the only place that knows them. Where JSON is asked for and none was
-// printed, the error is the answer.
+// reportExit prints err, if any, and returns the exit code for it. It is the only place that maps errors to exit codes.
+// With -o json, it also prints the error to stdout, unless the command has already printed JSON.
 func (a *app) reportExit(err error) int {
 	if err == nil {
 		return exitSuccess
 	}
+
 	failure := toAdminError(err)
 	if !hasErrorType[reportedError](err) {
 		if a.wantsJSON() && !a.jsonPrinted {
@@ -51,6 +51,7 @@ func (a *app) reportExit(err error) int {
 		}
 		a.printError(err)
 	}
+
 	switch failure.Code {
 	case admin.CodeUsage:
 		return exitUsage
@@ -62,38 +63,42 @@ func (a *app) reportExit(err error) int {
 	return exitFailed
 }
 
-// printError writes an error to stderr, a line for each that it is made of.
+// printError writes an error to stderr, with one line for each error that it contains.
 func (a *app) printError(err error) {
-	for _, one := range errorLines(err) {
-		safeFprintf(a.Stderr, "resilver: %s\n", one)
+	for _, line := range errorLines(err) {
+		safeFprintf(a.Stderr, "resilver: %s\n", line)
 	}
 }
 
-// errorLines are the texts of an error's problems, or of the errors that were joined to it, else
-// its own: line breaks in it are somebody else's.
-func errorLines(err error) (out []string) {
+// errorLines splits an error into one line for each configuration problem or joined error that it contains. Any other
+// error is returned as a single element, because its line breaks come from untrusted text.
+func errorLines(err error) []string {
 	var problems config.Problems
 	var joined interface{ Unwrap() []error }
-	var raw []string
+	var innerTexts, lines []string
 	switch {
 	case errors.As(err, &problems):
-		for _, p := range problems {
-			raw, out = append(raw, p.String()), append(out, p.String())
+		for _, problem := range problems {
+			innerTexts = append(innerTexts, problem.String())
+			lines = append(lines, problem.String())
 		}
 	case errors.As(err, &joined):
-		for _, one := range joined.Unwrap() {
-			raw, out = append(raw, one.Error()), append(out, errorLines(one)...)
+		for _, inner := range joined.Unwrap() {
+			innerTexts = append(innerTexts, inner.Error())
+			lines = append(lines, errorLines(inner)...)
 		}
 	}
-	before, whole := strings.CutSuffix(err.Error(), strings.Join(raw, "\n"))
-	if !whole || len(out) == 0 {
+
+	// A wrapping error may have added a prefix, which goes on the first line.
+	prefix, endsWithInnerTexts := strings.CutSuffix(err.Error(), strings.Join(innerTexts, "\n"))
+	if !endsWithInnerTexts || len(lines) == 0 {
 		return []string{err.Error()}
 	}
-	out[0] = before + out[0]
-	return out
+	lines[0] = prefix + lines[0]
+	return lines
 }
 
-// toAdminError is an error in the words of the wire.
+// toAdminError converts any error to the error format of the admin API, whose code determines the exit code.
 func toAdminError(err error) *admin.Error {
 	failure := &admin.Error{Code: admin.CodeFailed, Message: err.Error()}
 	switch {
@@ -104,14 +109,15 @@ func toAdminError(err error) *admin.Error {
 	case errors.Is(err, service.ErrRefused):
 		failure.Code = admin.CodeRefused
 	default:
-		if no, is := errors.AsType[*admin.Error](err); is {
-			failure.Code, failure.Guards = no.Code, no.Guards
+		if adminErr, ok := errors.AsType[*admin.Error](err); ok {
+			failure.Code = adminErr.Code
+			failure.Guards = adminErr.Guards
 		}
 	}
 	return failure
 }
 
 func hasErrorType[E error](err error) bool {
-	_, is := errors.AsType[E](err)
-	return is
+	_, ok := errors.AsType[E](err)
+	return ok
 }

@@ -11,38 +11,45 @@ import (
 )
 
 func (a *app) finishCommand() *cobra.Command {
-	var file string
+	var configFile string
 	c := &cobra.Command{
-		Use: "finish", GroupID: "daemon", Args: cobra.NoArgs,
-		Short: "Complete an interrupted datadir swap before mysqld starts",
-		Long:  finishHelp,
+		Use:     "finish",
+		GroupID: "services",
+		Args:    cobra.NoArgs,
+		Short:   "Complete an interrupted datadir swap before mysqld starts",
+		Long:    finishHelp,
 		RunE: func(*cobra.Command, []string) error {
-			stateDir, log, err := loadStateDirOrDefault(file)
-			if err == nil {
-				err = boot.Finish(stateDir, a.logger(log))
-			}
-			if err != nil || !a.wantsJSON() {
+			stateDir, logConfig, err := loadStateDirOrDefault(configFile)
+			if err != nil {
 				return a.reportStartDecision(err, nil)
 			}
-			// Where a wipe has removed the data there is nothing to finish, and nothing to start on.
+			if err := boot.Finish(stateDir, a.logger(logConfig)); err != nil {
+				return a.reportStartDecision(err, nil)
+			}
+			if !a.wantsJSON() {
+				return nil
+			}
+
+			// Success does not imply that mysqld may start: after a wipe, there is no swap to finish, but no data either.
 			return a.printStartDecision(boot.StartGuard(stateDir, ""), nil)
 		},
 	}
-	addConfigFlag(c, &file)
+
+	addConfigFlag(c, &configFile)
 	return c
 }
 
-// loadStateDirOrDefault finds the state directory for what is asked before mysqld
-// starts. Where resilver is installed but not configured, that is the default
-// one: such a machine's database must not stay down for want of the file.
-func loadStateDirOrDefault(file string) (string, config.Log, error) {
-	stateDir, log, err := config.LoadStateDir(file)
-	if file == defaultConfig && errors.Is(err, fs.ErrNotExist) {
-		d := config.Default()
-		return d.StateDir, d.Log, nil
+// loadStateDirOrDefault returns the state directory and the log settings for the commands that run before mysqld
+// starts. If resilver is installed but not configured, it returns the defaults, because a missing configuration file
+// must not keep the database down.
+func loadStateDirOrDefault(configFile string) (string, config.Log, error) {
+	stateDir, logConfig, err := config.LoadStateDir(configFile)
+	if configFile == defaultConfig && errors.Is(err, fs.ErrNotExist) {
+		defaults := config.Default()
+		return defaults.StateDir, defaults.Log, nil
 	}
 	if err != nil {
 		return "", config.Log{}, &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
-	return stateDir, log, nil
+	return stateDir, logConfig, nil
 }

@@ -11,42 +11,44 @@ import (
 	"resilver/watchdog/state"
 )
 
-// safeFprintf writes formatted text, whose values stay on the lines that the format has.
+// safeFprintf is fmt.Fprintf for untrusted values. It replaces line breaks and control characters in the values, so
+// only the format can start a new line.
 func safeFprintf(w io.Writer, format string, values ...any) {
 	for i, v := range values {
-		if _, width := v.(int); !width {
+		if _, isInt := v.(int); !isInt { // an int may be the width for a * in the format
 			values[i] = singleLine{v}
 		}
 	}
 	_, _ = fmt.Fprintf(w, format, values...)
 }
 
-// singleLine is a value that is shown without line breaks.
+// singleLine wraps a value so that it is printed without line breaks.
 type singleLine struct{ value any }
 
-// Format shows the value as it would itself.
-func (v singleLine) Format(to fmt.State, verb rune) {
-	_, _ = io.WriteString(to, quote.Line(fmt.Sprintf(fmt.FormatString(to, verb), v.value)))
+// Format implements fmt.Formatter. It formats the value as usual, and then reduces the result to one line.
+func (v singleLine) Format(f fmt.State, verb rune) {
+	_, _ = io.WriteString(f, quote.Line(fmt.Sprintf(fmt.FormatString(f, verb), v.value)))
 }
 
-// printTable aligns rows of cells, without blanks at the ends of lines.
+// printTable prints rows in aligned columns, without trailing spaces.
 func printTable(w io.Writer, rows [][]string) {
-	var b strings.Builder
-	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	var aligned strings.Builder
+	aligner := tabwriter.NewWriter(&aligned, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
-		shown := make([]string, 0, len(row))
+		cells := make([]string, 0, len(row))
 		for _, cell := range row {
-			shown = append(shown, quote.Line(cell))
+			cells = append(cells, quote.Line(cell))
 		}
-		_, _ = fmt.Fprintln(t, strings.Join(shown, "\t"))
+		_, _ = fmt.Fprintln(aligner, strings.Join(cells, "\t"))
 	}
-	_ = t.Flush()
-	for line := range strings.Lines(b.String()) {
+	_ = aligner.Flush()
+
+	for line := range strings.Lines(aligned.String()) {
 		safeFprintf(w, "%s\n", strings.TrimRight(line, " \n"))
 	}
 }
 
-// orDash shows a dash for what is absent.
+// orDash returns s, or a dash if s is empty.
 func orDash[T ~string](s T) string {
 	if s == "" {
 		return "-"
@@ -56,7 +58,7 @@ func orDash[T ~string](s T) string {
 
 func stampText(s state.Stamp) string { return orDash(s.String()) }
 
-// secondsText is a duration such as 1.2s, 48s, 3m12s, 2h05m.
+// secondsText formats a duration compactly, such as 1.2s, 48s, 3m12s or 2h05m.
 func secondsText(seconds float64) string {
 	d := time.Duration(seconds * float64(time.Second))
 	switch {

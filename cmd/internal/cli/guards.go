@@ -9,53 +9,55 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// printFailedGuards has a line for each guard that does not pass, and one below it for
-// what ends that, as doctor has them.
+// printFailedGuards prints a line for each safety check that did not pass with its fix below it, in the format of
+// doctor.
 func printFailedGuards(w io.Writer, guards []model.Guard) {
-	for _, g := range model.Failing(guards) {
-		reason := g.Reason
-		if g.Verdict == model.Unknown {
+	for _, guard := range model.Failing(guards) {
+		reason := guard.Reason
+		if guard.Verdict == model.Unknown {
 			reason = "unknown: " + reason
 		}
-		safeFprintf(w, "FAIL  %s: %s\n", g.ID, reason)
-		// A daemon of an earlier release sends no cure.
-		printFix(w, cmp.Or(g.Hint, policy.GuardHint(g.ID)))
+		safeFprintf(w, "FAIL  %s: %s\n", guard.ID, reason)
+		// A sidecar of an older release sends no hint.
+		printFix(w, cmp.Or(guard.Hint, policy.GuardHint(guard.ID)))
 	}
 }
 
-// printGuards shows guards, those that do not pass first.
+// printGuards prints the safety checks that did not pass, followed by a table of those that did.
 func printGuards(w io.Writer, guards []model.Guard) {
 	printFailedGuards(w, guards)
-	rows := [][]string{{"CHECK", "ACTUAL", "REQUIRED", "NOTE"}}
-	for _, g := range guards {
-		if g.Verdict == model.Pass {
-			rows = append(rows, []string{g.ID, orDash(g.Value), orDash(g.Want), g.Reason})
+
+	var passed [][]string
+	for _, guard := range guards {
+		if guard.Verdict == model.Pass {
+			passed = append(passed, []string{guard.ID, orDash(guard.Value), orDash(guard.Want), guard.Reason})
 		}
 	}
-	if len(rows) == 1 {
+	if len(passed) == 0 {
 		return
 	}
-	if len(rows) <= len(guards) {
-		safeFprintf(w, "\n")
+
+	if len(passed) < len(guards) {
+		safeFprintf(w, "\n") // separates the table from the failed checks
 	}
-	printTable(w, rows)
+	printTable(w, append([][]string{{"CHECK", "ACTUAL", "REQUIRED", "NOTE"}}, passed...))
 }
 
-// failedGuardsText counts the guards that do not pass, or names the only one.
+// failedGuardsText names the safety check that did not pass, or gives their number if there are several.
 func failedGuardsText(guards []model.Guard) string {
-	if f := model.Failing(guards); len(f) == 1 {
-		return "safety check " + f[0].ID + " failed"
-	} else {
-		return fmt.Sprintf("%d safety checks failed", len(f))
+	failing := model.Failing(guards)
+	if len(failing) == 1 {
+		return "safety check " + failing[0].ID + " failed"
 	}
+	return fmt.Sprintf("%d safety checks failed", len(failing))
 }
 
-// withFix is a reason with what ends it, for people.
-func withFix(reason, cure string) string {
-	if cure == "" {
+// withFix appends the fix, if there is one, to the description of a problem.
+func withFix(reason, fix string) string {
+	if fix == "" {
 		return reason
 	}
-	return reason + ". Fix: " + cure
+	return reason + ". Fix: " + fix
 }
 
 // printFix prints advice, if there is any, below the problem that it belongs to.

@@ -19,42 +19,48 @@ import (
 
 func (a *app) historyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "history [ID]", GroupID: "look", Args: cobra.MaximumNArgs(1),
-		Short: "List rebuilds and failovers, newest first, or show one in full",
+		Use:     "history [ID]",
+		GroupID: "monitoring",
+		Args:    cobra.MaximumNArgs(1),
+		Short:   "List rebuilds and failovers, newest first, or show one in full",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return fetchAndPrint(a, c, "history", func(rs []model.Record) { printHistory(a.Stdout, rs) })
+				return fetchAndPrint(a, c, "history", func(records []model.Record) { printHistory(a.Stdout, records) })
 			}
-			return a.withClient(c, requestTimeout, func(daemon *admin.Client, ctx context.Context) error {
-				return a.showHistoryEntry(ctx, daemon, args[0])
+			return a.withClient(c, requestTimeout, func(client *admin.Client, ctx context.Context) error {
+				return a.showHistoryEntry(ctx, client, args[0])
 			})
 		},
 	}
 }
 
-// showHistoryEntry shows the only rebuild whose id begins with id.
-func (a *app) showHistoryEntry(ctx context.Context, daemon *admin.Client, id string) error {
-	raw, err := daemon.Get(ctx, "history")
+// showHistoryEntry prints the history entry with the given id. A prefix of the id is enough if it is unique.
+func (a *app) showHistoryEntry(ctx context.Context, client *admin.Client, id string) error {
+	type entry = withRawJSON[model.Record]
+
+	raw, err := client.Get(ctx, "history")
 	if err != nil {
 		return err
 	}
-	found, err := decodeResponse[[]withRawJSON[model.Record]](raw)
+	matches, err := decodeResponse[[]entry](raw)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(found, func(r withRawJSON[model.Record]) bool { return r.value.ID == id }); i >= 0 {
-		found = found[i : i+1]
+
+	if exact := slices.IndexFunc(matches, func(e entry) bool { return e.value.ID == id }); exact >= 0 {
+		matches = matches[exact : exact+1]
 	}
-	found = slices.DeleteFunc(found, func(r withRawJSON[model.Record]) bool { return !strings.HasPrefix(r.value.ID, id) })
+	matches = slices.DeleteFunc(matches, func(e entry) bool { return !strings.HasPrefix(e.value.ID, id) })
+
 	switch {
-	case len(found) == 0:
+	case len(matches) == 0:
 		return &usageError{fmt.Errorf("the history has no entry %s: `resilver history` lists them", id)}
-	case len(found) > 1:
-		return &usageError{fmt.Errorf("%d entries begin with %s: give more of the id", len(found), id)}
+	case len(matches) > 1:
+		return &usageError{fmt.Errorf("%d entries begin with %s: give more of the id", len(matches), id)}
 	case a.wantsJSON():
-		return a.printJSON([]json.RawMessage{found[0].raw})
+		return a.printJSON([]json.RawMessage{matches[0].raw})
 	}
-	printRecord(a.Stdout, found[0].value)
+	printRecord(a.Stdout, matches[0].value)
 	return nil
 }
 
@@ -63,95 +69,144 @@ func printHistory(w io.Writer, records []model.Record) {
 		safeFprintf(w, "no rebuilds or failovers yet\n")
 		return
 	}
-	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "DOWNTIME", "REMARK"}}
+
+	rows := [][]string{
+		{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "DOWNTIME", "REMARK"},
+	}
 	for _, r := range records {
 		cause := causeText(r.Cause)
 		if r.Provisioning {
 			cause = "empty"
 		}
-		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), cause, orDash(r.Donor),
-			orDash(r.Method), size.Text(r.Bytes), totalDurationText(r), secondsOrDash(r.OutageSeconds), r.Error})
-		if f := r.Failover; f != nil && !f.Lossless {
-			rows[len(rows)-1][len(rows[0])-1] = f.DataLossMessage
+		remark := r.Error
+		if r.Failover != nil && !r.Failover.Lossless {
+			remark = r.Failover.DataLossMessage
 		}
+
+		rows = append(rows, []string{
+			r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), cause, orDash(r.Donor),
+			orDash(r.Method), size.Text(r.Bytes), totalDurationText(r), secondsOrDash(r.OutageSeconds), remark,
+		})
 	}
 	printTable(w, rows)
 }
 
-func printRecord(w io.Writer, r model.Record) {
-	cause := orDash(r.Cause.Message())
-	if chief := r.Cause.State().MainCondition(); r.Cause.Reason != "" {
-		cause += ": " + chief.Message()
-	}
-	remark := "error"
-	if r.IsRollback() && r.Outcome == model.RolledBack { // as was asked for: the field says where the data are
-		remark = "remark"
-	}
-	rows := [][]string{
-		{"id", r.ID}, {"node", r.Node}, {"outcome", outcomeText(r)}, {remark, orDash(r.Error)},
-		{"cause", cause}, {"trigger", triggerText(r)}, {"by", orDash(r.By)}, {"donor", orDash(r.Donor)},
-		{"method", orDash(r.Method)}, {"token", fmt.Sprint(r.Token)}, {"started", stampText(r.Started)}, {"ended", stampText(r.Ended)},
-		{"total", totalDurationText(r)}, {"downtime", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
-	}
-	if f := r.Failover; f != nil {
-		rows = append(rows, []string{"failure", f.CauseMessage}, []string{"data", f.DataLossMessage})
-		if f.MissingGTIDs != "" {
-			rows = append(rows, []string{"missing GTIDs", "at least " + f.MissingGTIDs})
-		}
-		if f.UnmanagedWarning != "" {
-			rows = append(rows, []string{"warning", f.UnmanagedWarning})
-		}
-		if f.AckedBy != "" {
-			rows = append(rows, []string{"acknowledged by", f.AckedBy})
-		}
-	}
-	if a := r.Archive; a != nil {
-		rows = append(rows, []string{"archive", fmt.Sprintf("%d errant transactions (%s, %s) and the definitions of %d local-only objects, in %s", a.Transactions, orDash(a.GTIDs), size.Text(a.Bytes), a.Objects, a.Path)})
-		if a.Unacknowledged {
-			rows = append(rows, []string{"", "no client saw these transactions succeed; the archive does not expire"})
-		}
-	}
-	if o := r.ExtraRows; o != nil {
-		rows = append(rows, []string{"extra rows", o.String()})
-	}
-	if p := r.Repaired; p != nil {
-		rows = append(rows, []string{"repaired", p.String()})
-	}
-	if len(r.LostSettings) > 0 {
-		rows = append(rows, []string{"lost settings", strings.Join(r.LostSettings, ", ") + ": runtime settings that were not in an option file"})
-	}
-	if o := r.Extensions; o != nil {
-		rows = append(rows, []string{"plugins, servers", cmp.Or(strings.Join(o.Kept, ", "), "nothing") + ": kept from the old datadir instead of the donor's"})
-		if o.Replaced != "" {
-			rows = append(rows, []string{"from the donor", o.Replaced})
-		}
-	}
-	if h := r.SchemaCheck; h != nil {
-		rows = append(rows, []string{"schema check", h.String()})
-	}
-	if c := r.Checksum; c != nil {
-		rows = append(rows, []string{"compared", c.String()})
-		for _, o := range c.Skipped {
-			rows = append(rows, []string{"not compared", o.Table + ": " + o.Reason})
-		}
-	}
-	printTable(w, rows)
-	if len(r.Steps) > 0 {
-		rows = [][]string{{"STEP", "TOOK"}}
-		for _, s := range r.Steps {
-			rows = append(rows, []string{string(s.Name), secondsText(s.Seconds)})
+// printRecord prints one history entry in full: its fields, the duration of each step, and the safety checks.
+func printRecord(w io.Writer, record model.Record) {
+	printTable(w, slices.Concat(recordSummaryRows(record), failoverRows(record.Failover), recordDataRows(record)))
+
+	if len(record.Steps) > 0 {
+		rows := [][]string{{"STEP", "TOOK"}}
+		for _, step := range record.Steps {
+			rows = append(rows, []string{string(step.Name), secondsText(step.Seconds)})
 		}
 		safeFprintf(w, "\n")
 		printTable(w, rows)
 	}
-	if len(r.Guards) > 0 {
+
+	if len(record.Guards) > 0 {
 		safeFprintf(w, "\n")
-		printGuards(w, r.Guards)
+		printGuards(w, record.Guards)
 	}
 }
 
+// recordSummaryRows returns the label and value of each field that all history entries have.
+func recordSummaryRows(record model.Record) [][]string {
+	cause := orDash(record.Cause.Message())
+	if record.Cause.Reason != "" {
+		mainCondition := record.Cause.State().MainCondition()
+		cause += ": " + mainCondition.Message()
+	}
+
+	// A requested rollback is not an error. Its Error field says where the data is stored.
+	errorLabel := "error"
+	if record.IsRollback() && record.Outcome == model.RolledBack {
+		errorLabel = "remark"
+	}
+
+	return [][]string{
+		{"id", record.ID},
+		{"node", record.Node},
+		{"outcome", outcomeText(record)},
+		{errorLabel, orDash(record.Error)},
+		{"cause", cause},
+		{"trigger", triggerText(record)},
+		{"by", orDash(record.By)},
+		{"donor", orDash(record.Donor)},
+		{"method", orDash(record.Method)},
+		{"token", fmt.Sprint(record.Token)},
+		{"started", stampText(record.Started)},
+		{"ended", stampText(record.Ended)},
+		{"total", totalDurationText(record)},
+		{"downtime", secondsOrDash(record.OutageSeconds)},
+		{"bytes", size.Text(record.Bytes)},
+		{"backup", orDash(record.Backup)},
+	}
+}
+
+// failoverRows returns the table rows with a failover's cause and data loss. It returns nil if failover is nil.
+func failoverRows(failover *model.FailoverSummary) [][]string {
+	if failover == nil {
+		return nil
+	}
+
+	rows := [][]string{{"failure", failover.CauseMessage}, {"data", failover.DataLossMessage}}
+	if failover.MissingGTIDs != "" {
+		rows = append(rows, []string{"missing GTIDs", "at least " + failover.MissingGTIDs})
+	}
+	if failover.UnmanagedWarning != "" {
+		rows = append(rows, []string{"warning", failover.UnmanagedWarning})
+	}
+	if failover.AckedBy != "" {
+		rows = append(rows, []string{"acknowledged by", failover.AckedBy})
+	}
+	return rows
+}
+
+// recordDataRows returns the table rows that show what an operation has archived, repaired, lost, kept and verified.
+func recordDataRows(record model.Record) [][]string {
+	var rows [][]string
+	addRow := func(label, value string) { rows = append(rows, []string{label, value}) }
+
+	if archive := record.Archive; archive != nil {
+		addRow("archive", fmt.Sprintf("%d errant transactions (%s, %s) and the definitions of %d local-only objects, in %s",
+			archive.Transactions, orDash(archive.GTIDs), size.Text(archive.Bytes), archive.Objects, archive.Path))
+		if archive.Unacknowledged {
+			addRow("", "no client saw these transactions succeed; the archive does not expire")
+		}
+	}
+	if record.ExtraRows != nil {
+		addRow("extra rows", record.ExtraRows.String())
+	}
+	if record.Repaired != nil {
+		addRow("repaired", record.Repaired.String())
+	}
+
+	if len(record.LostSettings) > 0 {
+		addRow("lost settings", strings.Join(record.LostSettings, ", ")+": runtime settings that were not in an option file")
+	}
+	if extensions := record.Extensions; extensions != nil {
+		kept := cmp.Or(strings.Join(extensions.Kept, ", "), "nothing")
+		addRow("plugins, servers", kept+": kept from the old datadir instead of the donor's")
+		if extensions.Replaced != "" {
+			addRow("from the donor", extensions.Replaced)
+		}
+	}
+
+	if record.SchemaCheck != nil {
+		addRow("schema check", record.SchemaCheck.String())
+	}
+	if record.Checksum != nil {
+		addRow("compared", record.Checksum.String())
+		for _, skipped := range record.Checksum.Skipped {
+			addRow("not compared", skipped.Table+": "+skipped.Reason)
+		}
+	}
+	return rows
+}
+
 func triggerText(r model.Record) string {
-	if r.Provisioning { // by an operator or a container's first start
+	if r.Provisioning { // whether an operator or a container's first start has triggered it
 		return "provision"
 	}
 	return orDash(r.Trigger)
@@ -167,25 +222,26 @@ func outcomeText(r model.Record) string {
 	return cmp.Or(string(r.Outcome), "running")
 }
 
-// failoverOutcome replaces "healed", which JSON keeps for every finished failover.
-func failoverOutcome(f *model.FailoverSummary) string {
+// failoverOutcome returns the outcome to show for a failover, which says whether data was lost. The JSON keeps "healed"
+// for every finished failover.
+func failoverOutcome(failover *model.FailoverSummary) string {
 	switch {
-	case f.Lossless, f.DataLoss == state.LossNone:
+	case failover.Lossless, failover.DataLoss == state.LossNone:
 		return "promoted"
-	case f.MissingGTIDs != "", f.DataLoss == state.LossConfirmed:
+	case failover.MissingGTIDs != "", failover.DataLoss == state.LossConfirmed:
 		return "DATA-LOSS"
 	}
 	return "POSSIBLE-LOSS"
 }
 
-func causeText(c state.Cause) string {
+func causeText(cause state.Cause) string {
 	switch {
-	case c.Reason == "" || string(c.Reason) == string(c.Class):
-		return orDash(c.Class)
-	case c.Class == state.ClassHealthy: // replication was, not the data
-		return string(c.Reason)
+	case cause.Reason == "" || string(cause.Reason) == string(cause.Class):
+		return orDash(cause.Class)
+	case cause.Class == state.ClassHealthy: // replication was healthy, but the data was not
+		return string(cause.Reason)
 	}
-	return string(c.Class) + "/" + string(c.Reason)
+	return string(cause.Class) + "/" + string(cause.Reason)
 }
 
 func totalDurationText(r model.Record) string {

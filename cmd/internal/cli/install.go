@@ -18,74 +18,99 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// installFlags are the flags of install, some of which `setup --ssh` hands on.
+// installFlags are the flags of install. `setup --ssh` passes some of them on to each node.
 type installFlags struct {
-	dryRun, restart, noSystemd, noDoctor     bool
-	provision, inspect                       bool
-	grantSysAdmin                            bool
-	bundleFile                               string // its file
-	mode, mysqlSocket, rootPasswordFile      string
-	failover                                 string
-	replicationUser, replicationPasswordFile string
-	replaceCA                                string
-	newReplicationPassword                   bool
+	bundleFile       string // the positional argument
+	dryRun           bool
+	inspect          bool
+	restart          bool
+	provision        bool
+	noSystemd        bool
+	noDoctor         bool
+	grantSysAdmin    bool
+	mode             string
+	failover         string
+	replaceCA        string
+	mysqlSocket      string
+	rootPasswordFile string
+
+	replicationUser         string
+	replicationPasswordFile string
+	newReplicationPassword  bool
 }
 
 const grantSysAdminUsage = "give the sidecar CAP_SYS_ADMIN if it needs that to clone MySQL, as on a kernel before Linux 5.19"
 
 func (a *app) installCommand() *cobra.Command {
-	var f installFlags
+	var flags installFlags
 	c := &cobra.Command{
-		Use: "install [NODE.bundle]", GroupID: "setup", Args: cobra.MaximumNArgs(1),
-		Short: "Install or upgrade the sidecar on this host",
-		Long:  installHelp,
+		Use:     "install [NODE.bundle]",
+		GroupID: "setup",
+		Args:    cobra.MaximumNArgs(1),
+		Short:   "Install or upgrade the sidecar on this host",
+		Long:    installHelp,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := cmp.Or(checkMode(f.mode), checkFailover(f.failover), f.checkReplaceCA(args)); err != nil {
+			if err := cmp.Or(checkMode(flags.mode), checkFailover(flags.failover), flags.checkReplaceCA(args)); err != nil {
 				return err
 			}
-			var from *bundle.Bundle
+
+			var nodeBundle *bundle.Bundle
 			if len(args) == 1 {
 				b, err := bundle.Read(args[0])
 				if err != nil {
 					return &usageError{err}
 				}
-				from, f.bundleFile = &b, args[0]
+				nodeBundle = &b
+				flags.bundleFile = args[0]
 			}
-			if f.inspect {
-				return a.printInspection(c.Context(), from, f)
+
+			if flags.inspect {
+				return a.printInspection(c.Context(), nodeBundle, flags)
 			}
-			return a.install(c.Context(), from, f)
+			return a.install(c.Context(), nodeBundle, flags)
 		},
 	}
-	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the changes without making them")
-	c.Flags().BoolVar(&f.restart, "restart", false, "restart mysqld if a changed option requires it")
-	c.Flags().StringVar(&f.mode, "mode", "", "heal | observe: this node's policy.mode (default: unchanged, or observe on a new installation)")
-	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover (default: as configured; prompts if setup did not set it)")
-	c.Flags().BoolVar(&f.noSystemd, "no-systemd", false, "install everything except the systemd units, for hosts without systemd")
-	c.Flags().StringVar(&f.mysqlSocket, "mysql-socket", "", "Unix socket of mysqld, if several instances run on this host")
-	c.Flags().StringVar(&f.rootPasswordFile, "root-password-file", "", "file with the password of the MySQL root account (default: prompt if one is needed)")
-	c.Flags().BoolVar(&f.provision, "provision", false, "if the server is empty, make it a replica by cloning another node (default: prompt)")
-	c.Flags().StringVar(&f.replicationUser, "replication-user", "", "replication account for this server, if it cannot use that of another replica")
-	c.Flags().StringVar(&f.replicationPasswordFile, "replication-password-file", "", "file with the password of the replication account")
-	c.Flags().StringVar(&f.replaceCA, "replace-ca", "", "trust | issue | retire: perform only this `STEP` of replacing a lost CA with that of the bundle")
-	c.Flags().BoolVar(&f.newReplicationPassword, "new-replication-password", false, "also apply the bundle's replication password to mysqld; run it on the primary first")
-	c.Flags().BoolVar(&f.grantSysAdmin, "grant-sys-admin", false, grantSysAdminUsage)
-	c.Flags().BoolVar(&f.noDoctor, "no-doctor", false, "skip the doctor checks after the installation")
-	c.Flags().BoolVar(&f.inspect, "inspect", false, "for setup --ssh: print the plan and all problems as JSON, and change nothing")
+
+	c.Flags().BoolVar(&flags.dryRun, "dry-run", false, "show the changes without making them")
+	c.Flags().BoolVar(&flags.restart, "restart", false, "restart mysqld if a changed option requires it")
+	c.Flags().StringVar(&flags.mode, "mode", "",
+		"heal | observe: this node's policy.mode (default: unchanged, or observe on a new installation)")
+	c.Flags().StringVar(&flags.failover, "failover", "",
+		"auto | never: automatic failover (default: as configured; prompts if setup did not set it)")
+	c.Flags().BoolVar(&flags.noSystemd, "no-systemd", false,
+		"install everything except the systemd units, for hosts without systemd")
+	c.Flags().StringVar(&flags.mysqlSocket, "mysql-socket", "",
+		"Unix socket of mysqld, if several instances run on this host")
+	c.Flags().StringVar(&flags.rootPasswordFile, "root-password-file", "",
+		"file with the password of the MySQL root account (default: prompt if one is needed)")
+	c.Flags().BoolVar(&flags.provision, "provision", false,
+		"if the server is empty, make it a replica by cloning another node (default: prompt)")
+	c.Flags().StringVar(&flags.replicationUser, "replication-user", "",
+		"replication account for this server, if it cannot use that of another replica")
+	c.Flags().StringVar(&flags.replicationPasswordFile, "replication-password-file", "",
+		"file with the password of the replication account")
+	c.Flags().StringVar(&flags.replaceCA, "replace-ca", "",
+		"trust | issue | retire: perform only this `STEP` of replacing a lost CA with that of the bundle")
+	c.Flags().BoolVar(&flags.newReplicationPassword, "new-replication-password", false,
+		"also apply the bundle's replication password to mysqld; run it on the primary first")
+	c.Flags().BoolVar(&flags.grantSysAdmin, "grant-sys-admin", false, grantSysAdminUsage)
+	c.Flags().BoolVar(&flags.noDoctor, "no-doctor", false, "skip the doctor checks after the installation")
+	c.Flags().BoolVar(&flags.inspect, "inspect", false,
+		"for setup --ssh: print the plan and all problems as JSON, and change nothing")
 	c.Flags().Lookup("inspect").Hidden = true
 	return c
 }
 
-func (f installFlags) checkReplaceCA(args []string) error {
+func (flags installFlags) checkReplaceCA(args []string) error {
 	var problem string
 	switch {
-	case f.replaceCA == "":
+	case flags.replaceCA == "":
 		return nil
-	case !slices.Contains(install.CASteps(), install.CAStep(f.replaceCA)):
-		problem = "--replace-ca " + f.replaceCA + ": use trust, issue or retire"
+	case !slices.Contains(install.CASteps(), install.CAStep(flags.replaceCA)):
+		problem = "--replace-ca " + flags.replaceCA + ": use trust, issue or retire"
 	case len(args) == 0:
 		problem = "--replace-ca requires a bundle from `resilver setup --replace-ca`"
-	case f.restart || f.provision || f.grantSysAdmin || f.newReplicationPassword || f.mode != "" || f.failover != "" || f.replicationUser != "":
+	case flags.restart || flags.provision || flags.grantSysAdmin || flags.newReplicationPassword || flags.mode != "" || flags.failover != "" || flags.replicationUser != "":
 		problem = "--replace-ca changes only certificates: make other changes with a separate command"
 	default:
 		return nil
@@ -110,7 +135,7 @@ type installOutput struct {
 	Changes        []install.Change `json:"changes"`
 	PendingRestart []string         `json:"restart_for"` // options that wait for a restart of mysqld
 	Notes          []string         `json:"notes"`
-	ReplicaCount   int              `json:"primary_of"` // so many replicas; 0: it is not the primary
+	ReplicaCount   int              `json:"primary_of"` // 0 unless this node is the primary
 	// Remaining says what happens after the installation.
 	Remaining []string `json:"remaining,omitempty"`
 }
@@ -119,78 +144,79 @@ type installOutput struct {
 type planFunc func(plan *install.Plan, server *install.Server, problems error) error
 
 // withPlan inspects this host, and calls use while no other installation can run.
-func (a *app) withPlan(ctx context.Context, from *bundle.Bundle, f installFlags, use planFunc) error {
+func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags, use planFunc) error {
 	if os.Geteuid() != 0 {
 		return errRootRequired
 	}
-	o, err := a.installOptions(from, f)
+	opts, err := a.installOptions(nodeBundle, flags)
 	if err != nil {
 		return err
 	}
 
-	unlock, err := o.Lock(ctx, func() { safeFprintf(a.Stderr, "waiting for another `resilver install` on this host\n") })
+	unlock, err := opts.Lock(ctx, func() { safeFprintf(a.Stderr, "waiting for another `resilver install` on this host\n") })
 	if err != nil {
 		return err
 	}
 	defer unlock()
 
-	if o.NeedsServer(from) && o.ReplaceCA == "" {
-		if o.Process, err = install.Find(ctx, f.mysqlSocket); err != nil {
+	if opts.NeedsServer(nodeBundle) && opts.ReplaceCA == "" {
+		if opts.Process, err = install.Find(ctx, flags.mysqlSocket); err != nil {
 			return err
 		}
 	}
-	if o.Process != nil {
-		if err := connectAsRoot(ctx, &o, f.rootPasswordFile); err != nil {
+	if opts.Process != nil {
+		if err := connectAsRoot(ctx, &opts, flags.rootPasswordFile); err != nil {
 			return err
 		}
 	}
-	if o.Server != nil {
-		defer func() { _ = o.Server.Close() }()
+	if opts.Server != nil {
+		defer func() { _ = opts.Server.Close() }()
 	}
 
-	plan, problems := install.Prepare(ctx, o)
-	return use(plan, o.Server, problems)
+	plan, problems := install.Prepare(ctx, opts)
+	return use(plan, opts.Server, problems)
 }
 
-func (a *app) installOptions(from *bundle.Bundle, f installFlags) (install.Options, error) {
-	o := install.Options{
+func (a *app) installOptions(nodeBundle *bundle.Bundle, flags installFlags) (install.Options, error) {
+	opts := install.Options{
 		Machine:   install.Machine{Run: install.Run},
-		Bundle:    from,
-		Mode:      f.mode,
-		Failover:  f.failover,
-		Restart:   f.restart,
-		NoSystemd: f.noSystemd,
-		Provision: f.provision,
+		Bundle:    nodeBundle,
+		Mode:      flags.mode,
+		Failover:  flags.failover,
+		Restart:   flags.restart,
+		NoSystemd: flags.noSystemd,
+		Provision: flags.provision,
 		Join:      a.provisionReplica,
-		Inspect:   f.inspect,
+		Inspect:   flags.inspect,
 
-		ReplaceCA:              install.CAStep(f.replaceCA),
-		GrantSysAdmin:          f.grantSysAdmin,
-		NewReplicationPassword: f.newReplicationPassword,
+		ReplaceCA:              install.CAStep(flags.replaceCA),
+		GrantSysAdmin:          flags.grantSysAdmin,
+		NewReplicationPassword: flags.newReplicationPassword,
 	}
-	if !f.dryRun && !f.inspect && !a.wantsJSON() {
-		o.ConfirmProvision, o.AskFailover = provisionPrompt(), failoverPrompt()
+	if !flags.dryRun && !flags.inspect && !a.wantsJSON() {
+		opts.ConfirmProvision = provisionPrompt()
+		opts.AskFailover = failoverPrompt()
 	}
-	if from != nil {
-		o.QueryPeers = func(ctx context.Context, cfg *config.Config) install.PeerInfo {
-			return install.QueryPeers(ctx, cfg, from.Nodes)
+	if nodeBundle != nil {
+		opts.QueryPeers = func(ctx context.Context, cfg *config.Config) install.PeerInfo {
+			return install.QueryPeers(ctx, cfg, nodeBundle.Nodes)
 		}
 	}
 
 	var err error
-	if o.Binary, err = os.Executable(); err != nil {
-		return o, fmt.Errorf("locate the resilver binary: %w", err)
+	if opts.Binary, err = os.Executable(); err != nil {
+		return opts, fmt.Errorf("locate the resilver binary: %w", err)
 	}
-	o.ReplicateAs, err = readReplicationLogin(f)
-	return o, err
+	opts.ReplicateAs, err = readReplicationLogin(flags)
+	return opts, err
 }
 
-func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) error {
-	return a.withPlan(ctx, from, f, func(plan *install.Plan, server *install.Server, problems error) error {
+func (a *app) install(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags) error {
+	return a.withPlan(ctx, nodeBundle, flags, func(plan *install.Plan, server *install.Server, problems error) error {
 		if problems != nil {
 			return problems
 		}
-		return a.applyInstall(ctx, plan, server, f)
+		return a.applyInstall(ctx, plan, server, flags)
 	})
 }
 
@@ -207,18 +233,19 @@ func describeServer(plan *install.Plan, server *install.Server) string {
 	return server.String()
 }
 
-func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *install.Server, f installFlags) error {
+// applyInstall applies the plan and prints the result. If the sidecar is then running, it ends with the doctor checks.
+func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *install.Server, flags installFlags) error {
 	out := installOutput{
 		Node:           plan.Node,
 		Server:         describeServer(plan, server),
-		DryRun:         f.dryRun,
+		DryRun:         flags.dryRun,
 		Changes:        plan.Changes,
 		PendingRestart: append([]string{}, plan.PendingRestart...),
 		Notes:          plan.Notes,
 		Remaining:      plan.Remaining,
 	}
-	if f.replaceCA != "" {
-		out.Server = "replacing the CA, step " + f.replaceCA
+	if flags.replaceCA != "" {
+		out.Server = "replacing the CA, step " + flags.replaceCA
 	}
 	if server != nil {
 		out.ReplicaCount = server.ReplicaCount()
@@ -230,106 +257,117 @@ func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *inst
 		}
 	}
 
-	if err := a.applyPlan(ctx, plan, f.dryRun); err != nil {
+	if err := a.applyPlan(ctx, plan, flags.dryRun); err != nil {
 		return err
 	}
-	sidecarRuns := !f.dryRun && !f.noSystemd && f.replaceCA == ""
-	if sidecarRuns && f.provision && plan.Role == install.RoleNewReplica { // --provision returns only once it replicates
+	sidecarRuns := !flags.dryRun && !flags.noSystemd && flags.replaceCA == ""
+	if sidecarRuns && flags.provision && plan.Role == install.RoleNewReplica {
+		// With --provision, the command returns only once the server replicates.
 		if _, err := a.waitForRole(ctx, plan.Config.Admin.Socket, defaultWaitTimeout); err != nil {
 			return err
 		}
-		out.Remaining, plan.Remaining = nil, nil
+		out.Remaining = nil
+		plan.Remaining = nil
 	}
 
 	if a.wantsJSON() {
 		return a.printJSON(out)
 	}
-	a.printInstallNextSteps(plan, f)
-	if !sidecarRuns || f.noDoctor || len(plan.Remaining) > 0 { // doctor would only report what remains
+	a.printInstallNextSteps(plan, flags)
+	if !sidecarRuns || flags.noDoctor || len(plan.Remaining) > 0 { // doctor would only report the remaining steps
 		return nil
 	}
 	return a.runDoctorAfterInstall(ctx, plan.Config.Admin.Socket)
 }
 
-// runDoctorAfterInstall ends an installation: by what the doctor says, once every node has its
-// sidecar. Before that all of it would only say that others are missing.
+// runDoctorAfterInstall runs the doctor checks once every node has a sidecar. Until then it only names the missing
+// sidecars, because the checks would report nothing else.
 func (a *app) runDoctorAfterInstall(ctx context.Context, socket string) error {
-	daemon, err := admin.Dial(socket)
-	if err == nil {
-		status, err := daemon.Status(ctx)
+	if client, err := admin.Dial(socket); err == nil {
+		status, err := client.Status(ctx)
 		if err == nil && len(status.NeverSeen) > 0 {
-			a.printf("\nno sidecar responds yet at %s: healing cannot start until resilver is installed on every node\n", strings.Join(status.NeverSeen, ", "))
+			a.printf("\nno sidecar responds yet at %s: healing cannot start until resilver is installed on every node\n",
+				strings.Join(status.NeverSeen, ", "))
 			return nil
 		}
 	}
+
 	a.printf("\n")
-	if err := a.runDoctor(ctx, "", false); !hasErrorType[reportedError](err) { // what it finds is to be mended: this is done
-		return err
-	}
-	return nil
-}
-
-// connectAsRoot sets o.Server, or o.LoginErr if mysqld refuses the login.
-func connectAsRoot(ctx context.Context, o *install.Options, passwordFile string) error {
-	given, ask, err := rootPasswordSource(passwordFile)
-	if err != nil {
-		return err
-	}
-	if o.LoginOptional() && !o.Restart {
-		ask = nil
-	}
-
-	o.Server, err = install.Connect(ctx, *o.Process, given, ask)
-	if install.IsDenied(err) && given.IsZero() {
-		o.LoginErr, err = err, nil
+	err := a.runDoctor(ctx, "", false)
+	if hasErrorType[reportedError](err) {
+		return nil // the operator must fix the problems that doctor has printed, but the installation has succeeded
 	}
 	return err
 }
 
-// applyPlan makes the changes of a plan, or only says them.
+// connectAsRoot logs in to mysqld as root, and sets opts.Server. If no password file was given and mysqld denies the
+// login, it sets opts.LoginErr instead of returning the error.
+func connectAsRoot(ctx context.Context, opts *install.Options, passwordFile string) error {
+	password, prompt, err := rootPasswordSource(passwordFile)
+	if err != nil {
+		return err
+	}
+	if opts.LoginOptional() && !opts.Restart {
+		prompt = nil
+	}
+
+	opts.Server, err = install.Connect(ctx, *opts.Process, password, prompt)
+	if install.IsDenied(err) && password.IsZero() {
+		opts.LoginErr = err
+		return nil
+	}
+	return err
+}
+
+// applyPlan makes the changes of a plan and prints each one. With dryRun, it only prints them.
 func (a *app) applyPlan(ctx context.Context, plan *install.Plan, dryRun bool) error {
-	say := func(what string) {
+	printChange := func(description string) {
 		if !a.wantsJSON() {
-			a.printf("  %s\n", what)
+			a.printf("  %s\n", description)
 		}
 	}
 	if !dryRun {
-		return plan.Apply(ctx, say)
+		return plan.Apply(ctx, printChange)
 	}
-	for _, c := range plan.Changes {
-		say(c.Description)
+
+	for _, change := range plan.Changes {
+		printChange(change.Description)
 	}
 	return nil
 }
 
-// printInstallNextSteps says what is left to do.
-func (a *app) printInstallNextSteps(plan *install.Plan, f installFlags) {
+// printInstallNextSteps prints what the operator still has to do after an installation.
+func (a *app) printInstallNextSteps(plan *install.Plan, flags installFlags) {
 	switch {
-	case f.dryRun:
+	case flags.dryRun:
 		a.printf("\nnothing was changed\n")
 	case len(plan.Changes) == 0:
 		a.printf("  nothing to change\n")
 	}
+
 	if len(plan.PendingRestart) > 0 {
 		a.printf("\nmysqld must be restarted (replicas first) to apply:\n")
-		for _, why := range plan.PendingRestart {
-			a.printf("  %s\n", why)
+		for _, option := range plan.PendingRestart {
+			a.printf("  %s\n", option)
 		}
 		a.printf("run `resilver install --restart` to restart it\n")
 	}
-	if len(plan.Remaining) > 0 && !f.dryRun {
+	if len(plan.Remaining) > 0 && !flags.dryRun {
 		a.printf("\n")
 		printLines(a.Stdout, "", plan.Remaining)
 		a.printf("Run `sudo resilver wait` on %s to wait for that.\n", plan.Node)
 	}
-	moreSteps := f.replaceCA != "" && install.CAStep(f.replaceCA) != install.CARetire
-	if f.bundleFile != "" && !f.dryRun && !moreSteps {
-		a.printf("\nthe bundle contains this node's keys and is no longer needed; delete it: rm %s\n", quote.Shell(f.bundleFile))
+
+	moreCAStepsFollow := flags.replaceCA != "" && install.CAStep(flags.replaceCA) != install.CARetire
+	if flags.bundleFile != "" && !flags.dryRun && !moreCAStepsFollow {
+		a.printf("\nthe bundle contains this node's keys and is no longer needed; delete it: rm %s\n",
+			quote.Shell(flags.bundleFile))
 	}
+
 	switch {
-	case f.noSystemd && plan.Role == install.RoleArbiter:
+	case flags.noSystemd && plan.Role == install.RoleArbiter:
 		a.printf("\nstart the sidecar with `resilver run`\n")
-	case f.noSystemd:
+	case flags.noSystemd:
 		a.printf("\nstart mysqld with `resilver supervise -- mysqld …` and the sidecar with `resilver run`: see docs/service.md\n")
 	}
 }

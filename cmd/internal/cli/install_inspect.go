@@ -30,17 +30,18 @@ type inspection struct {
 }
 
 // printInspection prints what an installation would do, and every reason why it would fail. It changes nothing.
-func (a *app) printInspection(ctx context.Context, from *bundle.Bundle, f installFlags) error {
-	if from == nil {
+func (a *app) printInspection(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags) error {
+	if nodeBundle == nil {
 		return &usageError{errors.New("--inspect requires a bundle")}
 	}
 
 	var found inspection
 	var cfg *config.Config
-	var inspected *install.Server
+	var inspectedServer *install.Server
 	host := install.Machine{}
-	err := a.withPlan(ctx, from, f, func(plan *install.Plan, server *install.Server, problems error) error {
-		cfg, inspected = plan.Config, server
+	err := a.withPlan(ctx, nodeBundle, flags, func(plan *install.Plan, server *install.Server, problems error) error {
+		cfg = plan.Config
+		inspectedServer = server
 		found = inspection{
 			Role:           plan.Role,
 			Empty:          plan.Empty,
@@ -57,7 +58,7 @@ func (a *app) printInspection(ctx context.Context, from *bundle.Bundle, f instal
 		}
 		if server != nil || plan.Config != nil {
 			found.Server = describeServer(plan, server)
-			found.ServerDown = server == nil && !plan.NoLogin && host.NeedsServer(from)
+			found.ServerDown = server == nil && !plan.NoLogin && host.NeedsServer(nodeBundle)
 		}
 		return problems
 	})
@@ -66,7 +67,7 @@ func (a *app) printInspection(ctx context.Context, from *bundle.Bundle, f instal
 	}
 
 	found.Installed = host.Installed()
-	found.Network = host.ProbeNetwork(ctx, from, cfg, inspected)
+	found.Network = host.ProbeNetwork(ctx, nodeBundle, cfg, inspectedServer)
 	return a.printJSON(found)
 }
 

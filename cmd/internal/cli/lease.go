@@ -14,84 +14,105 @@ import (
 
 func (a *app) leaseCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "lease", GroupID: "look", Args: cobra.NoArgs,
-		Short: "Show the rebuild lease and the Raft state, as this node sees them",
+		Use:     "lease",
+		GroupID: "monitoring",
+		Args:    cobra.NoArgs,
+		Short:   "Show the rebuild lease and the Raft state, as this node sees them",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return fetchAndPrint(a, c, "lease", func(l admin.Lease) { printLease(a.Stdout, l) })
 		},
 	}
 }
 
-func printLease(w io.Writer, l admin.Lease) {
+func printLease(w io.Writer, raft admin.Lease) {
 	quorum := "yes"
-	if !l.Quorum {
+	if !raft.Quorum {
 		quorum = "no: no node can rebuild"
 	}
 	rows := [][]string{
-		{"cluster id", orDash(l.ClusterID)}, {"quorum", quorum}, {"leader", orDash(l.Leader)},
-		{"voters", orDash(strings.Join(l.Voters, ", "))}, {"applied", fmt.Sprint(l.Applied)}, {"last token", fmt.Sprint(l.LastToken)},
+		{"cluster id", orDash(raft.ClusterID)},
+		{"quorum", quorum},
+		{"leader", orDash(raft.Leader)},
+		{"voters", orDash(strings.Join(raft.Voters, ", "))},
+		{"applied", fmt.Sprint(raft.Applied)},
+		{"last token", fmt.Sprint(raft.LastToken)},
 	}
-	if h := l.Lease; h != nil {
-		rows = append(rows, []string{"holder", h.Holder}, []string{"donor", orDash(h.Donor)}, []string{"token", fmt.Sprint(h.Token)},
-			[]string{"phase", string(h.Phase)}, []string{"rebuild", h.ID}, []string{"since", stampText(h.Since)})
-	} else if !l.LeaseUnknownSince.IsZero() {
-		rows = append(rows, []string{"holder", unknownLeaseText(l.LeaseUnknownSince)})
-	} else {
+
+	lease := raft.Lease
+	switch {
+	case lease != nil:
+		rows = append(rows,
+			[]string{"holder", lease.Holder},
+			[]string{"donor", orDash(lease.Donor)},
+			[]string{"token", fmt.Sprint(lease.Token)},
+			[]string{"phase", string(lease.Phase)},
+			[]string{"rebuild", lease.ID},
+			[]string{"since", stampText(lease.Since)},
+		)
+	case !raft.LeaseUnknownSince.IsZero():
+		rows = append(rows, []string{"holder", unknownLeaseText(raft.LeaseUnknownSince)})
+	default:
 		rows = append(rows, []string{"holder", "-"})
 	}
-	if l.RepairLease != nil {
-		rows = append(rows, []string{"repair lease", repairLeaseText(l.RepairLease)})
+	if raft.RepairLease != nil {
+		rows = append(rows, []string{"repair lease", repairLeaseText(raft.RepairLease)})
 	}
 	printTable(w, rows)
-	for _, p := range l.Pauses {
-		safeFprintf(w, "%s\n", pauseText(p))
+
+	for _, pause := range raft.Pauses {
+		safeFprintf(w, "%s\n", pauseText(pause))
 	}
-	if l.Breaker.Open {
-		safeFprintf(w, "breaker: OPEN since %s: %s\n", stampText(l.Breaker.Since), l.Breaker.Reason)
+	if raft.Breaker.Open {
+		safeFprintf(w, "breaker: OPEN since %s: %s\n", stampText(raft.Breaker.Since), raft.Breaker.Reason)
 	}
 }
 
-// rebuildLeaseText is who has the lease, and for what; empty where no leader says it.
-func rebuildLeaseText(s admin.Status) string {
-	l := s.Lease
+// rebuildLeaseText describes which node holds the rebuild lease, and for which operation. It returns "" if no lease is
+// known and there is no Raft leader to confirm that the lease is free.
+func rebuildLeaseText(status admin.Status) string {
+	lease := status.Lease
 	switch {
-	case l == nil && !s.LeaseUnknownSince.IsZero():
-		return unknownLeaseText(s.LeaseUnknownSince)
-	case l == nil && s.Leader != "":
+	case lease == nil && !status.LeaseUnknownSince.IsZero():
+		return unknownLeaseText(status.LeaseUnknownSince)
+	case lease == nil && status.Leader != "":
 		return "free"
-	case l == nil:
+	case lease == nil:
 		return ""
 	}
-	what := "rebuilds"
-	switch l.Trigger {
+
+	operation := "rebuilds"
+	switch lease.Trigger {
 	case state.TriggerDrill, state.TriggerBackup:
-		what = "runs a " + l.Trigger
+		operation = "runs a " + lease.Trigger
 	case state.TriggerRollback:
-		what = "restores its old datadir"
+		operation = "restores its old datadir"
 	case state.TriggerRestart:
-		what = "restarts its mysqld"
+		operation = "restarts its mysqld"
 	case state.TriggerScan:
-		what = "repairs rows from " + l.Donor
+		operation = "repairs rows from " + lease.Donor
 	}
-	if l.Trigger != state.TriggerScan && l.Trigger != state.TriggerRestart { // which copy nothing
-		if l.Donor != "" {
-			what += " from " + l.Donor
+
+	// Scans and restarts clone nothing, so their donor and phase are left out.
+	if lease.Trigger != state.TriggerScan && lease.Trigger != state.TriggerRestart {
+		if lease.Donor != "" {
+			operation += " from " + lease.Donor
 		}
-		what += ", " + string(l.Phase)
+		operation += ", " + string(lease.Phase)
 	}
-	heard := ""
-	if s.Leader == "" {
-		heard = " (last known state)"
+
+	staleNote := ""
+	if status.Leader == "" {
+		staleNote = " (last known state)"
 	}
-	return fmt.Sprintf("%s %s, token %d%s", l.Holder, what, l.Token, heard)
+	return fmt.Sprintf("%s %s, token %d%s", lease.Holder, operation, lease.Token, staleNote)
 }
 
 func repairLeaseText(l *model.LeaseInfo) string {
 	return fmt.Sprintf("%s repairs rows, token %d", l.Holder, l.Token)
 }
 
-// unknownLeaseText stands for a lease that must have expired, where nothing is known of
-// what came after it.
+// unknownLeaseText describes a rebuild lease that must have expired, when this node does not know what has happened
+// since.
 func unknownLeaseText(since state.Stamp) string {
 	return "unknown since " + since.String() + ", when the last known lease expired"
 }

@@ -14,79 +14,98 @@ import (
 )
 
 func (a *app) planCommand() *cobra.Command {
-	var all, rollback, wipe, provision, rejoin bool
+	var showAll, rollback, wipeFirst, provision, rejoin bool
 	c := &cobra.Command{
-		Use: "plan", GroupID: "look", Args: cobra.NoArgs,
-		Short: "Show what resilver would do on this node now, with the safety checks",
-		Long:  planHelp,
+		Use:     "plan",
+		GroupID: "monitoring",
+		Args:    cobra.NoArgs,
+		Short:   "Show what resilver would do on this node now, with the safety checks",
+		Long:    planHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			route := "plan"
-			for asked, is := range map[string]bool{"rollback": rollback, "wipe_first": wipe, "provision": provision, "rejoin": rejoin} {
-				if is {
-					route += "?" + asked
-				}
+			switch { // the flags are mutually exclusive
+			case rollback:
+				route += "?rollback"
+			case wipeFirst:
+				route += "?wipe_first"
+			case provision:
+				route += "?provision"
+			case rejoin:
+				route += "?rejoin"
 			}
-			return fetchAndPrint(a, c, route, func(p admin.Plan) {
-				if wipe {
-					p.Warnings = append(p.Warnings, "the existing data is deleted first: the replica is down for the whole clone, and no rollback is possible")
+
+			return fetchAndPrint(a, c, route, func(plan admin.Plan) {
+				if wipeFirst {
+					plan.Warnings = append(plan.Warnings, "the existing data is deleted first: the replica is down for the whole clone, and no rollback is possible")
 				}
-				printPlan(a.Stdout, p, all)
+				printPlan(a.Stdout, plan, showAll)
 			})
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "show safety checks and donors even if there is nothing to do")
-	c.Flags().BoolVar(&rollback, "rollback", false, "show whether a rollback is allowed, and which datadir it would restore")
-	c.Flags().BoolVar(&wipe, "wipe-first", false, "show whether rebuild --wipe-first is allowed")
+
+	c.Flags().BoolVar(&showAll, "all", false, "show safety checks and donors even if there is nothing to do")
+	c.Flags().BoolVar(&rollback, "rollback", false,
+		"show whether a rollback is allowed, and which datadir it would restore")
+	c.Flags().BoolVar(&wipeFirst, "wipe-first", false, "show whether rebuild --wipe-first is allowed")
 	c.Flags().BoolVar(&provision, "provision", false, "show whether rebuild --provision is allowed")
 	c.Flags().BoolVar(&rejoin, "rejoin", false, "show what rejoin would do")
 	c.MarkFlagsMutuallyExclusive("rollback", "wipe-first", "provision", "rejoin")
 	return c
 }
 
-// printPlan shows a plan; where there is nothing to do, its guards and donors
-// only if all is asked for.
-func printPlan(w io.Writer, p admin.Plan, all bool) {
-	d := p.Diagnosis
-	safeFprintf(w, "node %s is %s", p.Node, orDash(state.Cause{Class: d.Class, Reason: d.Reason}.Message()))
-	if !d.Since.IsZero() {
-		safeFprintf(w, " since %s", d.Since)
+// printPlan prints the diagnosis and the planned action, followed by the safety checks and the donors. If there is
+// nothing to do, it prints those two only with showAll.
+func printPlan(w io.Writer, plan admin.Plan, showAll bool) {
+	diagnosis := plan.Diagnosis
+	cause := state.Cause{Class: diagnosis.Class, Reason: diagnosis.Reason}
+	safeFprintf(w, "node %s is %s", plan.Node, orDash(cause.Message()))
+	if !diagnosis.Since.IsZero() {
+		safeFprintf(w, " since %s", diagnosis.Since)
 	}
-	if d.Detail != "" {
-		safeFprintf(w, ": %s", d.Detail)
+	if diagnosis.Detail != "" {
+		safeFprintf(w, ": %s", diagnosis.Detail)
 	}
-	safeFprintf(w, "\n%s\n", plannedActionText(p))
-	if d.Hint != "" {
-		safeFprintf(w, "Fix: %s\n", d.Hint)
+
+	safeFprintf(w, "\n%s\n", plannedActionText(plan))
+	if diagnosis.Hint != "" {
+		safeFprintf(w, "Fix: %s\n", diagnosis.Hint)
 	}
-	for _, warning := range p.Warnings {
+	for _, warning := range plan.Warnings {
 		safeFprintf(w, "warning: %s\n", warning)
 	}
-	if p.Remedy == "" && !all {
-		if g := firstBlockingGuard(p.Guards); g != nil {
-			safeFprintf(w, "if replication broke, a safety check would block the rebuild: %s: %s (--all shows every check)\n", g.ID, g.Reason)
+
+	if plan.Remedy == "" && !showAll {
+		if guard := firstBlockingGuard(plan.Guards); guard != nil {
+			safeFprintf(w, "if replication broke, a safety check would block the rebuild: %s: %s (--all shows every check)\n",
+				guard.ID, guard.Reason)
 		}
 		return
 	}
-	if len(p.Guards) > 0 {
+
+	if len(plan.Guards) > 0 {
 		safeFprintf(w, "\n")
-		printGuards(w, p.Guards)
+		printGuards(w, plan.Guards)
 	}
-	if len(p.Donors) > 0 {
+	if len(plan.Donors) > 0 {
 		safeFprintf(w, "\n")
-		rows := [][]string{{"DONOR", "ELIGIBLE", "SCORE", "REASON"}}
-		for _, d := range p.Donors {
-			fit := "no"
-			if d.Eligible {
-				fit = "yes"
-			}
-			rows = append(rows, []string{d.Name, fit, fmt.Sprintf("%.2f", d.Score), strings.Join(d.Reasons, "; ")})
-		}
-		printTable(w, rows)
+		printDonors(w, plan)
 	}
 }
 
-// firstBlockingGuard is the first guard that would refuse even a broken node, nil for
-// none.
+func printDonors(w io.Writer, plan admin.Plan) {
+	rows := [][]string{{"DONOR", "ELIGIBLE", "SCORE", "REASON"}}
+	for _, donor := range plan.Donors {
+		eligible := "no"
+		if donor.Eligible {
+			eligible = "yes"
+		}
+		rows = append(rows, []string{donor.Name, eligible, fmt.Sprintf("%.2f", donor.Score), strings.Join(donor.Reasons, "; ")})
+	}
+	printTable(w, rows)
+}
+
+// firstBlockingGuard returns the first failed safety check that would block a rebuild even if the node were broken, or
+// nil.
 func firstBlockingGuard(guards []model.Guard) *model.Guard {
 	for _, g := range model.Failing(guards) {
 		if g.ID != "fixable-by-rebuild" && g.ID != "broken-long-enough" {
@@ -96,41 +115,54 @@ func firstBlockingGuard(guards []model.Guard) *model.Guard {
 	return nil
 }
 
-func plannedActionText(p admin.Plan) string {
-	if p.Remedy == "" {
+// plannedActionText describes in one line what resilver would do, and whether a safety check blocks it.
+func plannedActionText(plan admin.Plan) string {
+	if plan.Remedy == "" {
 		return "nothing to do"
 	}
-	text := "would " + string(p.Remedy)
-	if p.Remedy == state.RemedyRollback {
+
+	text := "would " + string(plan.Remedy)
+	if plan.Remedy == state.RemedyRollback {
 		text = "would roll back to the old datadir"
 	}
-	if p.Remedy.Lightweight() {
-		text = "would " + p.Diagnosis.Escalation
+	if plan.Remedy.Lightweight() {
+		text = "would " + plan.Diagnosis.Escalation
 	}
+
 	switch {
-	case p.Remedy == state.RemedyRepoint:
-		text = "would repoint " + p.Node + " to the primary"
-	case p.Flashback:
-		text = "would archive the errant transactions of " + p.Node + ", roll them back, and repoint it to the primary"
-	case p.Remedy == state.RemedyRebuild:
-		if p.RepairRows {
+	case plan.Remedy == state.RemedyRepoint:
+		text = "would repoint " + plan.Node + " to the primary"
+	case plan.Flashback:
+		text = "would archive the errant transactions of " + plan.Node + ", roll them back, and repoint it to the primary"
+	case plan.Remedy == state.RemedyRebuild:
+		if plan.RepairRows {
 			text = "would repair the rows that differ and, only if that fails, rebuild"
 		}
-		if p.Method != "" {
-			text += " using " + p.Method
+		if plan.Method != "" {
+			text += " using " + plan.Method
 		}
-		if e := p.Estimate; e.Bytes != nil {
-			text += ", about " + size.Text(*e.Bytes)
-			if e.CopySeconds != nil {
-				text += " in " + secondsText(*e.CopySeconds)
-			}
-			if e.OutageSeconds != nil {
-				text += ", downtime " + secondsText(*e.OutageSeconds)
-			}
-		}
+		text += estimateText(plan.Estimate)
 	}
-	if !p.WouldAct && p.Remedy != state.RemedyWait {
-		text += ", but not now: " + failedGuardsText(p.Guards)
+
+	if !plan.WouldAct && plan.Remedy != state.RemedyWait {
+		text += ", but not now: " + failedGuardsText(plan.Guards)
+	}
+	return text
+}
+
+// estimateText formats a rebuild's estimated size, duration and downtime as the end of a sentence. It returns "" if
+// the size is unknown.
+func estimateText(estimate admin.Estimate) string {
+	if estimate.Bytes == nil {
+		return ""
+	}
+
+	text := ", about " + size.Text(*estimate.Bytes)
+	if estimate.CopySeconds != nil {
+		text += " in " + secondsText(*estimate.CopySeconds)
+	}
+	if estimate.OutageSeconds != nil {
+		text += ", downtime " + secondsText(*estimate.OutageSeconds)
 	}
 	return text
 }

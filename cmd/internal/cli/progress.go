@@ -10,44 +10,45 @@ import (
 
 const barWidth = 28
 
-// progressText is a rebuild under way in one line: its step, how far a copy is, and
-// what it waits for, where it does.
-func progressText(p state.Progress) string {
-	text := fmt.Sprintf("%-10s", p.Step)
-	if p.Step == state.StepStage && (p.Bytes > 0 || p.BytesTotal > 0) {
-		text += " " + copyProgressText(p)
+// progressText describes a running rebuild in one line: its step, the progress of the clone, and anything that it is
+// waiting for.
+func progressText(progress state.Progress) string {
+	text := fmt.Sprintf("%-10s", progress.Step)
+	if progress.Step == state.StepStage && (progress.Bytes > 0 || progress.BytesTotal > 0) {
+		text += " " + copyProgressText(progress)
 	}
-	if p.Activity != "" {
-		text += " " + p.Activity
+	if progress.Activity != "" {
+		text += " " + progress.Activity
 	}
-	if p.WaitingFor != "" {
-		text += " waiting: " + withFix(p.WaitingFor, p.Hint)
+	if progress.WaitingFor != "" {
+		text += " waiting: " + withFix(progress.WaitingFor, progress.Hint)
 	}
 	return strings.TrimRight(text, " ")
 }
 
-// copyProgressText is a bar, bytes of total, rate and time left. Of a copy that waits it is
-// the bar alone, so that a narrow terminal has room for what it waits for.
-func copyProgressText(p state.Progress) string {
+// copyProgressText formats a progress bar with the bytes copied, the rate and the remaining time. While the copy is
+// waiting, it returns only the bar, so that the reason fits on a narrow terminal.
+func copyProgressText(progress state.Progress) string {
 	var b strings.Builder
-	if p.BytesTotal > 0 {
-		share := min(1, max(0, float64(p.Bytes)/float64(p.BytesTotal)))
-		full := int(share * barWidth)
-		fmt.Fprintf(&b, "[%s%s] %3.0f%%", strings.Repeat("#", full), strings.Repeat(".", barWidth-full), share*100)
+	if progress.BytesTotal > 0 {
+		fraction := min(1, max(0, float64(progress.Bytes)/float64(progress.BytesTotal)))
+		filled := int(fraction * barWidth)
+		fmt.Fprintf(&b, "[%s%s] %3.0f%%", strings.Repeat("#", filled), strings.Repeat(".", barWidth-filled), fraction*100)
 	} else {
-		b.WriteString(size.Text(p.Bytes))
+		b.WriteString(size.Text(progress.Bytes))
 	}
-	if p.WaitingFor != "" {
+	if progress.WaitingFor != "" {
 		return b.String()
 	}
-	if p.BytesTotal > 0 {
-		fmt.Fprintf(&b, "  %s of %s", size.Text(p.Bytes), size.Text(p.BytesTotal))
+
+	if progress.BytesTotal > 0 {
+		fmt.Fprintf(&b, "  %s of %s", size.Text(progress.Bytes), size.Text(progress.BytesTotal))
 	}
-	if p.Rate > 0 {
-		fmt.Fprintf(&b, "  %s/s", size.Text(int64(p.Rate)))
+	if progress.Rate > 0 {
+		fmt.Fprintf(&b, "  %s/s", size.Text(int64(progress.Rate)))
 	}
-	if p.ETASeconds != nil {
-		fmt.Fprintf(&b, "  ETA %s", secondsText(*p.ETASeconds))
+	if progress.ETASeconds != nil {
+		fmt.Fprintf(&b, "  ETA %s", secondsText(*progress.ETASeconds))
 	}
 	return b.String()
 }

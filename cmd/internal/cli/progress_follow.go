@@ -16,130 +16,157 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// The pace of following, and how long silence and ignorance are borne.
 const (
-	followPollInterval    = 500 * time.Millisecond
-	plainProgressInterval = 5 * time.Second // of lines within a step, where there is no terminal
-	followGiveUpAfter     = 2 * time.Minute
+	// followPollInterval is how often --follow polls the sidecar.
+	followPollInterval = 500 * time.Millisecond
+	// plainProgressInterval is the time between the progress lines of one step, if the output is not a terminal.
+	plainProgressInterval = 5 * time.Second
+	// followGiveUpAfter is how long the sidecar may be unreachable, or know nothing of the rebuild.
+	followGiveUpAfter = 2 * time.Minute
 )
 
-// statusClient is the part of admin.Client that following needs.
+// statusClient is the part of admin.Client that a progressWatcher needs.
 type statusClient interface {
 	Status(ctx context.Context) (admin.Status, error)
 	History(ctx context.Context) ([]model.Record, error)
 }
 
-// progressWatcher shows one rebuild until it ends: on a terminal in place, else one
-// line for each step and every few seconds.
+// progressWatcher prints the progress of one rebuild until it finishes. On a terminal, it updates the line of the
+// current step in place. Otherwise it prints a line for each step, and another every plainProgressInterval.
 type progressWatcher struct {
 	client  statusClient
 	out     io.Writer
-	width   int    // of the terminal, 0: none
-	id      string // changes if the clone is interrupted and starts again
+	width   int    // the terminal's width, or 0 if out is not a terminal
+	id      string // the rebuild's id, which changes if the clone is interrupted and starts again
 	firstID string // the id that the operator was given
-	token   uint64 // of its lease: what history says under an earlier one is past
+	token   uint64 // the rebuild lease's token; a pending clone recorded with an older token is out of date
 
 	step           state.Step
 	stepStartedAt  time.Time
 	printedAt      time.Time
-	lastLine       string // the last line, where there is no terminal
-	lineUnfinished bool   // an unfinished line is on the terminal
+	lastLine       string // remembered so that the same line is not printed twice
+	lineUnfinished bool   // the terminal's last line has no newline yet
 }
 
-// followRebuild shows a rebuild on out, and returns its record.
-func followRebuild(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildResponse) (model.Record, error) {
-	f := progressWatcher{client: daemon, out: out, width: terminalWidth(out), id: begun.ID, firstID: begun.ID, token: begun.Token}
-	return f.run(ctx)
+// followRebuild prints the progress of a started rebuild to out, and returns its history entry when it finishes.
+func followRebuild(ctx context.Context, client *admin.Client, out io.Writer, started admin.RebuildResponse) (model.Record, error) {
+	watcher := progressWatcher{
+		client:  client,
+		out:     out,
+		width:   terminalWidth(out),
+		id:      started.ID,
+		firstID: started.ID,
+		token:   started.Token,
+	}
+	return watcher.run(ctx)
 }
 
-// run returns the record of the rebuild that ended. It bears a daemon that is
-// restarted in between.
-func (f *progressWatcher) run(ctx context.Context) (model.Record, error) {
-	known := time.Now() // when something was last known of the rebuild
+// run polls the sidecar until the rebuild finishes, and returns its history entry. It tolerates a restart of the
+// sidecar, but gives up if it finds no trace of the rebuild for followGiveUpAfter.
+func (w *progressWatcher) run(ctx context.Context) (model.Record, error) {
+	lastSeenAt := time.Now()
 	for {
-		record, seen, err := f.poll(ctx)
+		record, seen, err := w.poll(ctx)
 		now := time.Now()
+
 		switch {
 		case ctx.Err() != nil:
-			f.endLine()
-			return record, fmt.Errorf("stopped showing progress; rebuild %s continues, see `resilver status --watch`", f.id)
+			w.endLine()
+			return record, fmt.Errorf("stopped showing progress; rebuild %s continues, see `resilver status --watch`", w.id)
 		case resumesAutomatically(record):
-			if f.endStep(now); quote.Changed(&f.lastLine, record.Error) {
-				safeFprintf(f.out, "%s\n", record.Error)
-			}
-			f.step, known = "", now
+			w.endStep(now)
+			w.printIfChanged(record.Error)
+			w.step = ""
+			lastSeenAt = now
 		case record.Outcome != "":
-			f.printOutcome(record)
+			w.printOutcome(record)
 			return record, nil
 		case seen:
-			known = now
-		case now.Sub(known) > followGiveUpAfter:
-			f.endLine()
+			lastSeenAt = now
+		case now.Sub(lastSeenAt) > followGiveUpAfter:
+			w.endLine()
 			if err == nil {
-				err = fmt.Errorf("rebuild %s is neither in progress nor in the history; run `resilver history` on another node", f.id)
+				err = fmt.Errorf("rebuild %s is neither in progress nor in the history; run `resilver history` on another node", w.id)
 			}
 			return record, err
 		}
+
 		_ = retry.Wait(ctx, followPollInterval)
 	}
 }
 
-// resumesAutomatically says that its copy waits for nothing that somebody has to mend.
-func resumesAutomatically(r model.Record) bool {
-	return r.CopyPending && !slices.ContainsFunc(model.Failing(r.Guards), func(g model.Guard) bool { return !policy.WorthWaiting(g) })
+// printIfChanged prints a line, unless it equals the previous one.
+func (w *progressWatcher) printIfChanged(line string) {
+	if quote.Changed(&w.lastLine, line) {
+		safeFprintf(w.out, "%s\n", line)
+	}
 }
 
-// poll asks once: the record where it has ended, or whether it is under way.
-func (f *progressWatcher) poll(ctx context.Context) (record model.Record, seen bool, err error) {
+// resumesAutomatically reports whether a rebuild has a clone that waits to be swapped in, and is blocked only by
+// safety checks that can pass without an operator's help.
+func resumesAutomatically(record model.Record) bool {
+	needsOperator := func(g model.Guard) bool { return !policy.WorthWaiting(g) }
+	return record.CopyPending && !slices.ContainsFunc(model.Failing(record.Guards), needsOperator)
+}
+
+// poll queries the sidecar once. If a node reports progress for the rebuild, poll prints it. Otherwise poll returns
+// the rebuild's history entry, if there is one. seen is false if there is no trace of the rebuild.
+func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	status, err := f.client.Status(ctx)
+
+	status, err := w.client.Status(ctx)
 	if err != nil {
-		return record, false, withResumeNote(err)
+		return model.Record{}, false, withResumeNote(err)
 	}
-	if f.followRetry(status) {
-		return record, true, nil
+	if w.followRetry(status) {
+		return model.Record{}, true, nil
 	}
-	i := slices.IndexFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Rebuild != nil && n.Rebuild.ID == f.id })
-	if i >= 0 {
-		f.printProgress(*status.Nodes[i].Rebuild)
+	for _, node := range status.Nodes {
+		if node.Rebuild != nil && node.Rebuild.ID == w.id {
+			w.printProgress(*node.Rebuild)
+			return model.Record{}, true, nil
+		}
 	}
-	// A node that is cut off does not know whether a rebuild has ended.
-	seen = i >= 0 || status.Lease != nil && status.Lease.ID == f.id || !status.LeaseUnknownSince.IsZero()
-	if i >= 0 && seen {
-		return record, seen, nil
-	}
-	records, err := f.client.History(ctx)
+
+	holdsLease := status.Lease != nil && status.Lease.ID == w.id
+	leaseUnknown := !status.LeaseUnknownSince.IsZero() // an isolated node does not know whether a rebuild has finished
+	mayBeRunning := holdsLease || leaseUnknown
+
+	history, err := w.client.History(ctx)
 	if err != nil {
-		return record, seen, withResumeNote(err)
+		return model.Record{}, mayBeRunning, withResumeNote(err)
 	}
-	if i := slices.IndexFunc(records, func(r model.Record) bool { return r.ID == f.id && (r.Token >= f.token || !r.CopyPending) }); i >= 0 {
-		return records[i], true, nil
+	for _, entry := range history {
+		isOutdated := entry.CopyPending && entry.Token < w.token
+		if entry.ID == w.id && !isOutdated {
+			return entry, true, nil
+		}
 	}
-	return record, seen, nil
+	return model.Record{}, mayBeRunning, nil
 }
 
-// followRetry moves on to the next attempt if the clone was interrupted. It reports whether that has yet to start.
-func (f *progressWatcher) followRetry(status admin.Status) (waiting bool) {
-	again := status.Retry
-	if again == nil || again.FirstID != f.firstID {
+// followRetry moves on to the next attempt if the clone was interrupted. It reports whether that attempt has yet to
+// start.
+func (w *progressWatcher) followRetry(status admin.Status) (waiting bool) {
+	attempt := status.Retry
+	if attempt == nil || attempt.FirstID != w.firstID {
 		return false
 	}
 
-	text := retryText(status.Node, *again)
-	if again.WaitingFor == "" {
-		if again.LatestID == f.id {
+	text := retryText(status.Node, *attempt)
+	if attempt.WaitingFor == "" {
+		if attempt.LatestID == w.id {
 			return false
 		}
-		text = "the clone started again as " + again.LatestID
+		text = "the clone started again as " + attempt.LatestID
 	}
 
-	f.endStep(time.Now())
-	f.id, f.step = again.LatestID, ""
-	if quote.Changed(&f.lastLine, text) {
-		safeFprintf(f.out, "%s\n", text)
-	}
-	return again.WaitingFor != ""
+	w.endStep(time.Now())
+	w.id = attempt.LatestID
+	w.step = ""
+	w.printIfChanged(text)
+	return attempt.WaitingFor != ""
 }
 
 // retryText describes an interrupted clone that waits to start again.
@@ -148,7 +175,8 @@ func retryText(node string, r model.Retry) string {
 		r.LatestID, node, r.WaitingFor)
 }
 
-// withResumeNote is the error as it is reported in the end, with what still goes on.
+// withResumeNote adds to an error about an unreachable sidecar that the rebuild will resume. Other errors are
+// unchanged.
 func withResumeNote(err error) error {
 	if toAdminError(err).Code == codeUnreachable {
 		return fmt.Errorf("%w; the rebuild resumes when the sidecar is started again", err)
@@ -156,60 +184,66 @@ func withResumeNote(err error) error {
 	return err
 }
 
-func (f *progressWatcher) printProgress(p state.Progress) {
+// printProgress updates the line of the current step on a terminal. Without a terminal, it prints a new line if one is
+// due.
+func (w *progressWatcher) printProgress(progress state.Progress) {
 	now := time.Now()
-	if p.Step != f.step {
-		f.endStep(now)
-		f.step, f.stepStartedAt, f.printedAt = p.Step, now, time.Time{}
+	if progress.Step != w.step {
+		w.endStep(now)
+		w.step = progress.Step
+		w.stepStartedAt = now
+		w.printedAt = time.Time{}
 	}
+
 	switch {
-	case f.width > 0:
-		line := progressText(p)
-		if len(line) >= f.width {
-			line = line[:f.width-1]
+	case w.width > 0:
+		line := progressText(progress)
+		if len(line) >= w.width {
+			line = line[:w.width-1]
 		}
-		redrawLine(f.out, line)
-		f.lineUnfinished = true
-	case now.Sub(f.printedAt) >= plainProgressInterval:
-		if text := progressText(p); quote.Changed(&f.lastLine, text) {
-			safeFprintf(f.out, "%s\n", text)
-		}
-		f.printedAt = now
+		redrawLine(w.out, line)
+		w.lineUnfinished = true
+	case now.Sub(w.printedAt) >= plainProgressInterval:
+		w.printIfChanged(progressText(progress))
+		w.printedAt = now
 	}
 }
 
-// endStep turns the line of a step on the terminal into how long it took.
-func (f *progressWatcher) endStep(now time.Time) {
-	if f.width > 0 && f.step != "" {
-		redrawLine(f.out, fmt.Sprintf("%-10s %s", f.step, secondsText(now.Sub(f.stepStartedAt).Seconds())))
-		safeFprintf(f.out, "\n")
-		f.lineUnfinished = false
+// endStep replaces the current step's progress line on a terminal with the step's duration.
+func (w *progressWatcher) endStep(now time.Time) {
+	if w.width > 0 && w.step != "" {
+		redrawLine(w.out, fmt.Sprintf("%-10s %s", w.step, secondsText(now.Sub(w.stepStartedAt).Seconds())))
+		safeFprintf(w.out, "\n")
+		w.lineUnfinished = false
 	}
 }
 
-func (f *progressWatcher) endLine() {
-	if f.lineUnfinished {
-		safeFprintf(f.out, "\n")
-		f.lineUnfinished = false
+// endLine moves the cursor below an unfinished progress line.
+func (w *progressWatcher) endLine() {
+	if w.lineUnfinished {
+		safeFprintf(w.out, "\n")
+		w.lineUnfinished = false
 	}
 }
 
-func (f *progressWatcher) printOutcome(r model.Record) {
-	f.endStep(time.Now())
-	end := "downtime " + secondsOrDash(r.OutageSeconds)
+func (w *progressWatcher) printOutcome(record model.Record) {
+	w.endStep(time.Now())
+
+	effect := "downtime " + secondsOrDash(record.OutageSeconds)
 	switch {
-	case r.Backup != "":
-		end = "saved in " + r.Backup
-	case r.IsDrill():
-		end = "the live server was not changed"
+	case record.Backup != "":
+		effect = "saved in " + record.Backup
+	case record.IsDrill():
+		effect = "the live server was not changed"
 	}
-	if r.IsRollback() {
-		safeFprintf(f.out, "%s in %s, %s: %s\n", r.Outcome, totalDurationText(r), end, r.Error)
+	if record.IsRollback() {
+		safeFprintf(w.out, "%s in %s, %s: %s\n", record.Outcome, totalDurationText(record), effect, record.Error)
 		return
 	}
-	what := size.Text(r.Bytes) + " from " + orDash(r.Donor)
-	if r.CopiesNothing() {
-		what = "without a clone"
+
+	transferred := size.Text(record.Bytes) + " from " + orDash(record.Donor)
+	if record.CopiesNothing() {
+		transferred = "without a clone"
 	}
-	safeFprintf(f.out, "%s: %s in %s, %s\n", outcomeText(r), what, totalDurationText(r), end)
+	safeFprintf(w.out, "%s: %s in %s, %s\n", outcomeText(record), transferred, totalDurationText(record), effect)
 }

@@ -15,7 +15,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// scriptedClient answers a follower, one entry for each look.
+// scriptedClient is a statusClient that returns the next response for each poll, and repeats the last one.
 type scriptedClient struct {
 	responses []pollResponse
 	polls     int
@@ -75,13 +75,13 @@ healed: 5.0 MiB from db3 in 12s, downtime 1.2s
 
 func TestFollowPlainShowsProgressWithinAStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var looks []pollResponse
+		var responses []pollResponse
 		for i := range 13 {
-			looks = append(looks, pollResponse{status: statusAtStep(state.StepStage, int64(i)<<18)})
+			responses = append(responses, pollResponse{status: statusAtStep(state.StepStage, int64(i)<<18)})
 		}
-		looks = append(looks, pollResponse{history: []model.Record{healedRecord()}})
+		responses = append(responses, pollResponse{history: []model.Record{healedRecord()}})
 		var b strings.Builder
-		f := progressWatcher{client: &scriptedClient{responses: looks}, out: &b, id: "r1"}
+		f := progressWatcher{client: &scriptedClient{responses: responses}, out: &b, id: "r1"}
 		if _, err := f.run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -115,9 +115,9 @@ func TestFollowOnATerminal(t *testing.T) {
 
 func TestFollowGivesUp(t *testing.T) {
 	for name, test := range map[string]struct {
-		look   pollResponse
-		target error
-		want   string
+		response pollResponse
+		target   error
+		want     string
 	}{
 		"daemon gone":  {pollResponse{err: errUnreachable}, fs.ErrNotExist, "resumes when the sidecar is started again"},
 		"rebuild gone": {pollResponse{status: statusAtStep("", 0)}, nil, "neither in progress nor in the history"},
@@ -125,7 +125,7 @@ func TestFollowGivesUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				begin := time.Now()
-				f := progressWatcher{client: &scriptedClient{responses: []pollResponse{test.look}}, out: &strings.Builder{}, id: "r1"}
+				f := progressWatcher{client: &scriptedClient{responses: []pollResponse{test.response}}, out: &strings.Builder{}, id: "r1"}
 				_, err := f.run(t.Context())
 				if err == nil || !strings.Contains(err.Error(), test.want) || test.target != nil && !errors.Is(err, test.target) {
 					t.Errorf("got %v", err)
@@ -149,7 +149,7 @@ func TestFollowStopsWithCtrlC(t *testing.T) {
 	})
 }
 
-// The whole way: rebuild --follow over a socket, by the outcome.
+// TestRebuildFollow runs `rebuild --follow` over a real socket, and checks the output and exit code for each outcome.
 func TestRebuildFollow(t *testing.T) {
 	rolledBack := healedRecord()
 	rolledBack.Outcome, rolledBack.Error = model.RolledBack, "start: mysqld died three times"
@@ -202,8 +202,7 @@ func TestSecondsText(t *testing.T) {
 	}
 }
 
-// TestFollowWaitsForPendingCloneUnlessOperatorMustAct: it stays for what passes by itself, and for a record that is older than its
-// lease; where somebody has to act it ends.
+// TestFollowWaitsForPendingCloneUnlessOperatorMustAct also checks that a history entry from an older lease is ignored.
 func TestFollowWaitsForPendingCloneUnlessOperatorMustAct(t *testing.T) {
 	for _, c := range []struct {
 		guard string
@@ -212,8 +211,8 @@ func TestFollowWaitsForPendingCloneUnlessOperatorMustAct(t *testing.T) {
 	}{{"closable", 9, false}, {"errant", 9, true}, {"errant", 8, false}} {
 		synctest.Test(t, func(t *testing.T) {
 			waits := model.Record{ID: "r1", Token: c.token, Outcome: model.Cancelled, CopyPending: true, Guards: []model.Guard{{ID: c.guard, Verdict: model.Fail}}}
-			looks := []pollResponse{{status: statusAtStep("", 0), history: []model.Record{waits}}, {status: statusAtStep("", 0), history: []model.Record{healedRecord()}}}
-			f := progressWatcher{client: &scriptedClient{responses: looks}, out: io.Discard, id: "r1", token: 9}
+			responses := []pollResponse{{status: statusAtStep("", 0), history: []model.Record{waits}}, {status: statusAtStep("", 0), history: []model.Record{healedRecord()}}}
+			f := progressWatcher{client: &scriptedClient{responses: responses}, out: io.Discard, id: "r1", token: 9}
 			if r, err := f.run(t.Context()); err != nil || r.CopyPending != c.ends {
 				t.Errorf("%+v: ended with %+v, %v", c, r, err)
 			}

@@ -4,8 +4,8 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"os"
-	"slices"
 	"strings"
 
 	"golang.org/x/term"
@@ -15,32 +15,32 @@ import (
 	"resilver/config/secret"
 )
 
-// rootPasswordSource is that of the server's root, from a file or from the operator at the
-// terminal; a nil ask means that nobody is there.
-func rootPasswordSource(file string) (given secret.Secret, ask func() (secret.Secret, error), err error) {
+// rootPasswordSource reads the MySQL root password from file, if one is given. Otherwise it returns a function that
+// prompts for the password, or nil if stdin is not a terminal.
+func rootPasswordSource(file string) (password secret.Secret, prompt func() (secret.Secret, error), err error) {
 	if file != "" {
-		given, err = readPasswordFile(os.Stderr, file)
-		return given, nil, err
+		password, err = readPasswordFile(os.Stderr, file)
+		return password, nil, err
 	}
-	if term.IsTerminal(int(os.Stdin.Fd())) {
-		ask = func() (secret.Secret, error) { return promptPassword("MySQL root password: ") }
+	if stdinIsTerminal() {
+		prompt = func() (secret.Secret, error) { return promptPassword("MySQL root password: ") }
 	}
-	return given, ask, nil
+	return password, prompt, nil
 }
 
-// readReplicationLogin is the account for replicating, where the operator names one.
-func readReplicationLogin(f installFlags) (given install.Login, err error) {
-	if (f.replicationUser == "") != (f.replicationPasswordFile == "") {
-		return given, &usageError{errors.New("--replication-user and --replication-password-file must be used together")}
+// readReplicationLogin returns the replication account that the flags name, or the zero value if they name none.
+func readReplicationLogin(flags installFlags) (login install.Login, err error) {
+	if (flags.replicationUser == "") != (flags.replicationPasswordFile == "") {
+		return login, &usageError{errors.New("--replication-user and --replication-password-file must be used together")}
 	}
-	if f.replicationUser != "" {
-		given.User = f.replicationUser
-		given.Password, err = readPasswordFile(os.Stderr, f.replicationPasswordFile)
+	if flags.replicationUser != "" {
+		login.User = flags.replicationUser
+		login.Password, err = readPasswordFile(os.Stderr, flags.replicationPasswordFile)
 	}
-	return given, err
+	return login, err
 }
 
-// promptPassword is a password that an operator types at the terminal.
+// promptPassword reads a password from the terminal without echoing it.
 func promptPassword(prompt string) (secret.Secret, error) {
 	safeFprintf(sanitizeText(os.Stderr), "%s", prompt)
 	text, err := term.ReadPassword(int(os.Stdin.Fd()))
@@ -57,18 +57,19 @@ To make it lossless, "resilver setup" also enables semi-sync and sync_binlog=1, 
 It takes effect after "resilver mode heal". Answer no if another tool handles failover.
 Enable automatic failover? [y/N] `
 
-// failoverPrompt asks for policy.failover; nil means that nobody is there to be asked.
+// failoverPrompt returns a function that asks the operator for policy.failover, or nil if stdin is not a terminal.
 func failoverPrompt() func() (string, error) {
-	if !term.IsTerminal(int(os.Stdin.Fd())) {
+	if !stdinIsTerminal() {
 		return nil
 	}
+
 	return func() (string, error) {
 		safeFprintf(sanitizeText(os.Stderr), failoverQuestion)
-		line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+		enable, err := readYesNo(false)
 		if err != nil {
-			return "", fmt.Errorf("read the answer: %w", err)
+			return "", err
 		}
-		if slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
+		if enable {
 			return config.FailoverAuto, nil
 		}
 		return config.FailoverNever, nil
@@ -77,21 +78,41 @@ func failoverPrompt() func() (string, error) {
 
 // confirm asks a question whose default answer is no. It returns true if there is no terminal to ask at.
 func confirm(question string) (bool, error) {
-	if !term.IsTerminal(int(os.Stdin.Fd())) {
+	if !stdinIsTerminal() {
 		return true, nil
 	}
 
 	safeFprintf(sanitizeText(os.Stderr), "%s [y/N] ", question)
+	return readYesNo(false)
+}
+
+// readYesNo reads a line from stdin, and reports whether it is "y" or "yes". An empty line gives defaultAnswer.
+func readYesNo(defaultAnswer bool) (bool, error) {
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	if err != nil {
 		return false, fmt.Errorf("read the answer: %w", err)
 	}
-	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))), nil
+
+	answer := strings.ToLower(strings.TrimSpace(line))
+	if answer == "" {
+		return defaultAnswer, nil
+	}
+	return answer == "y" || answer == "yes", nil
 }
 
-func checkFailover(given string) error {
-	if given == "" || given == config.FailoverAuto || given == config.FailoverNever {
+func stdinIsTerminal() bool { return term.IsTerminal(int(os.Stdin.Fd())) }
+
+func checkFailover(value string) error {
+	if value == "" || value == config.FailoverAuto || value == config.FailoverNever {
 		return nil
 	}
-	return &usageError{fmt.Errorf("--failover %s: use %s or %s", given, config.FailoverAuto, config.FailoverNever)}
+	return &usageError{fmt.Errorf("--failover %s: use %s or %s", value, config.FailoverAuto, config.FailoverNever)}
+}
+
+// readPasswordFile reads a password file that a flag names, and warns of characters that are probably not meant.
+func readPasswordFile(warnings io.Writer, path string) (secret.Secret, error) {
+	if stray := secret.StrayCharacters(path); stray != "" {
+		safeFprintf(warnings, "warning: %s. Fix: %s\n", stray, secret.StrayFix)
+	}
+	return secret.FromFile(path)
 }

@@ -19,13 +19,16 @@ const defaultProxySQLConfig = bundle.ConfigDir + "proxysql.yaml"
 func (a *app) proxysqlCommand() *cobra.Command {
 	var file string
 	c := &cobra.Command{
-		Use: "proxysql", GroupID: "daemon", Args: cobra.NoArgs,
-		Short: "Keep ProxySQL's hostgroups up to date, and drain the primary in a switchover",
-		Long:  proxysqlHelp,
+		Use:     "proxysql",
+		GroupID: "services",
+		Args:    cobra.NoArgs,
+		Short:   "Keep ProxySQL's hostgroups up to date, and drain the primary in a switchover",
+		Long:    proxysqlHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.runProxySQL(c.Context(), file)
 		},
 	}
+
 	c.Flags().StringVar(&file, "config", defaultProxySQLConfig, "configuration file")
 	return c
 }

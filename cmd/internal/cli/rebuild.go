@@ -18,7 +18,8 @@ import (
 func (a *app) rebuildCommand() *cobra.Command {
 	var req admin.RebuildRequest
 	c := a.newCloneCommand("rebuild", "Rebuild this replica from a clone of a healthy node", &req, (*admin.Client).Rebuild)
-	c.Flags().BoolVar(&req.WipeFirst, "wipe-first", false, "delete this node's data before cloning, if the disk has no space for both")
+	c.Flags().BoolVar(&req.WipeFirst, "wipe-first", false,
+		"delete this node's data before cloning, if the disk has no space for both")
 	c.Flags().BoolVar(&req.Provision, "provision", false, "turn this node's empty server into a new replica")
 	c.MarkFlagsMutuallyExclusive("wipe-first", "provision")
 	c.Long = rebuildHelp
@@ -55,114 +56,155 @@ func (a *app) rollbackCommand() *cobra.Command {
 	return c
 }
 
-// rebuildFunc is the client's method for one of these commands.
+// rebuildFunc is the method of admin.Client that starts a rebuild, rejoin, drill, backup or rollback.
 type rebuildFunc func(*admin.Client, context.Context, admin.RebuildRequest) (admin.RebuildResponse, error)
 
-func (a *app) newCloneCommand(name, short string, req *admin.RebuildRequest, ask rebuildFunc) *cobra.Command {
-	c := a.newOperationCommand(name, short, req, ask)
+// newCloneCommand is newOperationCommand with the flags that choose the donor and the cloning method.
+func (a *app) newCloneCommand(name, short string, req *admin.RebuildRequest, start rebuildFunc) *cobra.Command {
+	c := a.newOperationCommand(name, short, req, start)
 	c.Flags().StringVar(&req.From, "from", "", "donor node to clone from")
 	c.Flags().StringVar(&req.Method, "method", "", "cloning method, such as clone")
 	return c
 }
 
-// newOperationCommand is one whose guards can be overridden, and that can be followed.
-func (a *app) newOperationCommand(name, short string, req *admin.RebuildRequest, ask rebuildFunc) *cobra.Command {
+// newOperationCommand returns a command that starts an operation on this node, with the flags --override and --follow.
+func (a *app) newOperationCommand(name, short string, req *admin.RebuildRequest, start rebuildFunc) *cobra.Command {
 	var follow bool
 	c := &cobra.Command{
-		Use: name, GroupID: "act", Args: cobra.NoArgs, Short: short,
-		RunE: func(c *cobra.Command, _ []string) error { return a.runOperation(c, ask, *req, follow) },
+		Use:     name,
+		GroupID: "operations",
+		Args:    cobra.NoArgs,
+		Short:   short,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.runOperation(c, start, *req, follow) },
 	}
+
 	c.Flags().StringSliceVar(&req.Override, "override", nil, "ID of a safety check to ignore if it fails (repeatable)")
 	c.Flags().BoolVarP(&follow, "follow", "f", false, "show progress and wait for the result, which sets the exit code")
 	return c
 }
 
-func (a *app) runOperation(c *cobra.Command, ask rebuildFunc, req admin.RebuildRequest, follow bool) error {
-	daemon, err := admin.Dial(a.socket)
+// runOperation starts a rebuild, rejoin, drill, backup or rollback. With follow, it prints the progress, and returns
+// an error unless the operation succeeds.
+func (a *app) runOperation(c *cobra.Command, start rebuildFunc, req admin.RebuildRequest, follow bool) error {
+	client, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(c.Context(), planTimeout)
 	defer cancel()
-	answer, err := ask(daemon, ctx, req)
+
+	started, err := start(client, ctx, req)
 	if err != nil {
 		return a.reportRefusal(c.Name(), err)
 	}
-	switch {
-	case (!follow || answer.ID == "") && a.wantsJSON():
-		return a.printJSON(answer)
-	case answer.ID == "":
-		a.printf("this node now replicates from %s\n", answer.Donor)
-		return nil
-	case !a.wantsJSON() && answer.Method == model.MethodFlashback:
-		a.printf("%s %s started (lease token %d): archiving and rolling back errant transactions, then replicating from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
-	case !a.wantsJSON() && answer.UsesPendingCopy:
-		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
-	case !a.wantsJSON() && answer.Donor == "":
-		a.printf("%s %s started (lease token %d): restoring the datadir from before the last rebuild\n", c.Name(), answer.ID, answer.Token)
-	case !a.wantsJSON():
-		a.printf("%s %s started (lease token %d): cloning from %s, method %s\n", c.Name(), answer.ID, answer.Token, answer.Donor, orDash(answer.Method))
-	}
-	if !follow {
-		if c.Name() == "rejoin" {
-			printArchiveHint(a.Stdout, answer.ID)
+
+	onlyRepointed := started.ID == "" // a rejoin that only repoints the replica has already finished
+	if a.wantsJSON() {
+		if !follow || onlyRepointed {
+			return a.printJSON(started)
 		}
+		return a.followOperation(c.Context(), client, started)
+	}
+
+	if onlyRepointed {
+		a.printf("this node now replicates from %s\n", started.Donor)
 		return nil
 	}
+	a.printOperationStarted(c.Name(), started)
+	if follow {
+		return a.followOperation(c.Context(), client, started)
+	}
+	if c.Name() == "rejoin" {
+		printArchiveHint(a.Stdout, started.ID)
+	}
+	return nil
+}
+
+func (a *app) printOperationStarted(command string, started admin.RebuildResponse) {
+	switch {
+	case started.Method == model.MethodFlashback:
+		a.printf("%s %s started (lease token %d): archiving and rolling back errant transactions, then replicating from %s\n",
+			command, started.ID, started.Token, started.Donor)
+	case started.UsesPendingCopy:
+		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n",
+			command, started.ID, started.Token, started.Donor)
+	case started.Donor == "":
+		a.printf("%s %s started (lease token %d): restoring the datadir from before the last rebuild\n",
+			command, started.ID, started.Token)
+	default:
+		a.printf("%s %s started (lease token %d): cloning from %s, method %s\n",
+			command, started.ID, started.Token, started.Donor, orDash(started.Method))
+	}
+}
+
+// followOperation prints an operation's progress until it finishes, and returns an error unless it has succeeded. With
+// -o json, it prints only the final history entry.
+func (a *app) followOperation(ctx context.Context, client *admin.Client, started admin.RebuildResponse) error {
 	out := a.Stdout
 	if a.wantsJSON() {
 		out = io.Discard
 	}
-	record, err := followRebuild(c.Context(), daemon, out, answer)
+	record, err := followRebuild(ctx, client, out, started)
 	if err != nil {
 		return err
 	}
+
 	printArchive(out, record)
 	if a.wantsJSON() {
-		if err := a.showHistoryEntry(c.Context(), daemon, record.ID); err != nil {
+		if err := a.showHistoryEntry(ctx, client, record.ID); err != nil {
 			return err
 		}
 	}
 	return outcomeError(record)
 }
 
-// reportRefusal shows the guards that refused, and shortens the error to one line.
-func (a *app) reportRefusal(what string, err error) error {
-	no := toAdminError(err)
-	if no.Code != admin.CodeRefused {
+// reportRefusal prints the failed safety checks if err is a refusal, and returns a one-line error that names them. It
+// returns any other error unchanged.
+func (a *app) reportRefusal(operation string, err error) error {
+	refusal := toAdminError(err)
+	if refusal.Code != admin.CodeRefused {
 		return err
 	}
+
 	if a.wantsJSON() {
-		if err := a.printJSON(no); err != nil {
+		if err := a.printJSON(refusal); err != nil {
 			return err
 		}
 	} else {
-		printFailedGuards(a.Stdout, no.Guards)
+		printFailedGuards(a.Stdout, refusal.Guards)
 	}
-	var all []string
-	for _, g := range no.Guards {
-		all = append(all, g.ID)
+
+	var guardIDs []string
+	for _, guard := range refusal.Guards {
+		guardIDs = append(guardIDs, guard.ID)
 	}
-	if len(no.Guards) == 1 && no.Guards[0].Reason != "" { // of several, the lines above have the reasons
-		all[0] += ": " + no.Guards[0].Reason
+	message := fmt.Sprintf("%s refused by %s", operation, strings.Join(guardIDs, ", "))
+
+	// The reasons of several checks do not fit on one line, and have been printed above.
+	if len(refusal.Guards) == 1 && refusal.Guards[0].Reason != "" {
+		message += ": " + refusal.Guards[0].Reason
 	}
-	return &admin.Error{Code: no.Code, Message: fmt.Sprintf("%s refused by %s", what, strings.Join(all, ", ")), Guards: no.Guards}
+	return &admin.Error{Code: refusal.Code, Message: message, Guards: refusal.Guards}
 }
 
-// outcomeError is nil for a healed node, a drill that passed, and a rollback
-// that went back.
-func outcomeError(r model.Record) error {
-	if r.Outcome == model.Healed || r.Outcome == model.Passed || r.IsRollback() && r.Outcome == model.RolledBack {
+// outcomeError returns an error that describes a finished operation, unless the node was healed, the drill has passed,
+// or a requested rollback has restored the old datadir.
+func outcomeError(record model.Record) error {
+	rollbackSucceeded := record.IsRollback() && record.Outcome == model.RolledBack
+	if record.Outcome == model.Healed || record.Outcome == model.Passed || rollbackSucceeded {
 		return nil
 	}
-	reason := cmp.Or(r.Error, "no reason is recorded")
-	if r.CopyPending {
-		return fmt.Errorf("rebuild %s of %s: %s; see `resilver plan`", r.ID, r.Node, reason)
+
+	reason := cmp.Or(record.Error, "no reason is recorded")
+	if record.CopyPending {
+		return fmt.Errorf("rebuild %s of %s: %s; see `resilver plan`", record.ID, record.Node, reason)
 	}
-	return fmt.Errorf("%s %s of %s ended with outcome %s: %s; see `resilver history %s`", commandForTrigger(r.Trigger), r.ID, r.Node, r.Outcome, reason, r.ID)
+	return fmt.Errorf("%s %s of %s ended with outcome %s: %s; see `resilver history %s`",
+		commandForTrigger(record.Trigger), record.ID, record.Node, record.Outcome, reason, record.ID)
 }
 
-// commandForTrigger is the command by whose name an operator knows what that trigger began.
+// commandForTrigger returns the name of the command under which operators know an operation with this trigger.
 func commandForTrigger(trigger string) string {
 	if state.IsDrill(trigger) || trigger == state.TriggerRollback {
 		return trigger
@@ -172,21 +214,53 @@ func commandForTrigger(trigger string) string {
 
 func (a *app) cancelCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "cancel", GroupID: "act", Args: cobra.NoArgs,
-		Short: "Cancel this node's restart, or its rebuild before the swap, or discard a waiting clone",
+		Use:     "cancel",
+		GroupID: "operations",
+		Args:    cobra.NoArgs,
+		Short:   "Cancel this node's restart, or its rebuild before the swap, or discard a waiting clone",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return callAndPrint(a, c, (*admin.Client).Cancel, cancelText)
 		},
 	}
 }
 
-// cancelText says what was cancelled; an older daemon does not tell.
-func cancelText(ended admin.CancelResponse) string {
-	if ended.InProgress != nil && !*ended.InProgress {
+// cancelText describes what `resilver cancel` has cancelled. An older sidecar reports no details.
+func cancelText(response admin.CancelResponse) string {
+	if response.InProgress != nil && !*response.InProgress {
 		return "nothing to cancel: no rebuild of this node is in progress"
 	}
-	if ended.Restart {
+	if response.Restart {
 		return "the restart of this node is cancelled; if mysqld is already being stopped, it is still started again"
 	}
-	return "the rebuild of this node is cancelled; run `" + quote.Shell(strings.Fields("resilver history "+ended.ID)...) + "` for details"
+	return "the rebuild of this node is cancelled; run `" + quote.Shell(strings.Fields("resilver history "+response.ID)...) + "` for details"
+}
+
+// printArchiveHint tells an operator who does not wait for a rejoin how to find its
+// archive. The path is not known until the archive is written.
+func printArchiveHint(w io.Writer, id string) {
+	safeFprintf(w, "Any errant transactions are archived, but not applied to the primary.\n")
+	safeFprintf(w, "When the rejoin has finished, run `resilver history %s` to find the archive, then review it and replay it on the primary.\n",
+		quote.Shell(id))
+}
+
+// printArchive shows where a rejoin or rebuild saved errant transactions.
+func printArchive(w io.Writer, r model.Record) {
+	archive := r.Archive
+	if archive == nil || archive.Transactions == 0 {
+		return
+	}
+
+	// After a failure the node may still have the transactions, and the next attempt
+	// archives them again. A reminder now could get them replayed twice.
+	if r.Outcome != model.Healed {
+		return
+	}
+
+	safeFprintf(w, "Errant transactions (%d) are archived on %s in %s\n", archive.Transactions, r.Node, archive.Path)
+	safeFprintf(w, "The primary does not have these transactions, and resilver does not replay them.\n")
+	if archive.Unacknowledged {
+		safeFprintf(w, "No client saw them succeed. The application may have retried them, so a replay could apply them twice.\n")
+		return
+	}
+	safeFprintf(w, "Fix: copy the archive to the primary, review it, and replay it with the commands in its manifest.json (see docs/errant.md)\n")
 }

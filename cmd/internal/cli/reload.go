@@ -12,77 +12,79 @@ import (
 	"resilver/config"
 )
 
-// reloader reads the configuration anew on SIGHUP. What may change while a sidecar runs
-// does so at once; for the rest that sidecar ends in a quiet moment, and another one begins
-// in this process.
+// reloader reloads the configuration file on SIGHUP. The running sidecar applies some settings immediately. For the
+// others, the reloader retires the sidecar as soon as it is idle, and a new sidecar starts in the same process.
 type reloader struct {
 	readConfig    func() (*config.Config, error)
 	signals       <-chan os.Signal
 	sidecar       reloadable
 	logger        *slog.Logger
-	pendingConfig *config.Config // by which another one is to begin; nil: none is
+	pendingConfig *config.Config // the next sidecar's configuration, or nil if no restart is needed
 }
 
-// reloadable is the sidecar that runs.
+// reloadable is the part of the running sidecar that the reloader needs.
 type reloadable interface {
 	restartable
-	// Reload takes in another file, and says whether that is all there is to do.
+	// Reload applies the settings that can change at runtime. It returns false if other changes need a restart.
 	Reload(*config.Config) bool
 }
 
-// loadSidecarConfig is the configuration that a daemon may run by.
+// loadSidecarConfig loads a configuration file, and refuses one that is invalid or insecure.
 func loadSidecarConfig(file string) (*config.Config, error) {
 	cfg, err := config.LoadFile(file, sidecar.Check)
 	if err != nil {
 		return nil, &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
-	if open := cfg.SecurityProblems(); len(open) > 0 {
-		return nil, open
+	if problems := cfg.SecurityProblems(); len(problems) > 0 {
+		return nil, problems
 	}
 	return cfg, nil
 }
 
-// notifySIGHUP are the signals by which the configuration is read anew.
-func notifySIGHUP() (told <-chan os.Signal, stop func()) {
+// notifySIGHUP returns a channel that receives SIGHUP until stop is called.
+func notifySIGHUP() (signals <-chan os.Signal, stop func()) {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGHUP)
 	return c, func() { signal.Stop(c) }
 }
 
-// awaitRestart returns true once the sidecar has ended for its next configuration, and false when
-// ctx ends.
+// awaitRestart reloads the configuration on each SIGHUP. It returns true once it has retired the sidecar so that a new
+// one can start with r.pendingConfig, and false when ctx is cancelled.
 func (r *reloader) awaitRestart(ctx context.Context) bool {
-	for said := ""; ; {
-		var tick <-chan time.Time
+	lastLogged := ""
+	for {
+		var retryRetire <-chan time.Time
 		if r.pendingConfig != nil {
-			why := r.sidecar.Retire()
-			if why == "" {
+			busyReason := r.sidecar.Retire()
+			if busyReason == "" {
 				r.logger.Info("restarting the sidecar to apply the new configuration")
 				return true
 			}
-			if why != said {
-				r.logger.Info("postponing the configuration changes that need a sidecar restart", "for", why)
-				said = why
+			if busyReason != lastLogged {
+				r.logger.Info("postponing the configuration changes that need a sidecar restart", "for", busyReason)
+				lastLogged = busyReason
 			}
-			tick = time.After(restartCheckInterval)
+			retryRetire = time.After(restartCheckInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return false
 		case <-r.signals:
 			r.reload()
-		case <-tick:
+		case <-retryRetire:
 		}
 	}
 }
 
-// reload reads the file. One that is not fit changes nothing.
+// reload reads the configuration file and applies it. An invalid file changes nothing.
 func (r *reloader) reload() {
 	cfg, err := r.readConfig()
 	if err != nil {
 		r.logger.Error("invalid configuration file; keeping the current configuration", "error", err)
 		return
 	}
+
 	r.pendingConfig = cfg
 	if r.sidecar.Reload(cfg) {
 		r.pendingConfig = nil

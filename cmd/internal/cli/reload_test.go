@@ -16,7 +16,7 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// fakeReloadable takes a file in while it runs where that is all that changed.
+// fakeReloadable is a sidecar that records the reloaded configuration. If appliesLive is set, it needs no restart.
 type fakeReloadable struct {
 	fakeRestartable
 	appliesLive bool
@@ -25,19 +25,18 @@ type fakeReloadable struct {
 
 func (r *fakeReloadable) Reload(c *config.Config) bool { r.reloaded = c; return r.appliesLive }
 
-// TestReloadAppliesChangesOrRestartsWhenIdle: what may change at once does; for the rest the sidecar starts anew, but never
-// in the middle of a copy; and a file that is not fit changes nothing.
+// TestReloadAppliesChangesOrRestartsWhenIdle also checks that an invalid file changes nothing.
 func TestReloadAppliesChangesOrRestartsWhenIdle(t *testing.T) {
 	for name, c := range map[string]struct {
 		old    fakeReloadable
 		err    error
-		begins time.Duration // another sidecar; 0: none does
+		begins time.Duration // the latest time at which a new sidecar starts, or 0 if none does
 		says   string
 	}{
-		"at once":           {old: fakeReloadable{appliesLive: true}, says: "configuration reloaded"},
-		"the rest":          {begins: time.Second, says: "restarting the sidecar"},
-		"not in a copy":     {old: fakeReloadable{fakeRestartable: fakeRestartable{busyReason: "rebuild r1", busyUntil: time.Date(2000, 1, 1, 2, 0, 0, 0, time.UTC)}}, begins: 2*time.Hour + time.Minute, says: "rebuild r1"},
-		"a file that is no": {err: errors.New("line 3 is wrong"), says: "line 3"},
+		"applied immediately":         {old: fakeReloadable{appliesLive: true}, says: "configuration reloaded"},
+		"needs a restart":             {begins: time.Second, says: "restarting the sidecar"},
+		"restart waits for a rebuild": {old: fakeReloadable{fakeRestartable: fakeRestartable{busyReason: "rebuild r1", busyUntil: time.Date(2000, 1, 1, 2, 0, 0, 0, time.UTC)}}, begins: 2*time.Hour + time.Minute, says: "rebuild r1"},
+		"invalid file":                {err: errors.New("line 3 is wrong"), says: "line 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -59,8 +58,8 @@ func TestReloadAppliesChangesOrRestartsWhenIdle(t *testing.T) {
 	}
 }
 
-// TestHTTPPortStaysOpenAcrossReload: whoever asks while one sidecar follows the other waits, and is
-// not refused.
+// TestHTTPPortStaysOpenAcrossReload checks that a client that connects between two sidecars of one process waits
+// instead of being refused.
 func TestHTTPPortStaysOpenAcrossReload(t *testing.T) {
 	m := &sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	defer m.close()

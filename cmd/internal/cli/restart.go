@@ -41,7 +41,9 @@ func (a *app) restartCommand() *cobra.Command {
 	var req admin.RestartPlanRequest
 	var planOnly bool
 	c := &cobra.Command{
-		Use: "restart [NODE | --all]", GroupID: "act", Args: cobra.MaximumNArgs(1),
+		Use:     "restart [NODE | --all]",
+		GroupID: "operations",
+		Args:    cobra.MaximumNArgs(1),
 		Short:   "Restart mysqld on one node, or on all in turn (rolling restart)",
 		Long:    restartHelp,
 		Example: "  resilver restart --all --plan\n  resilver restart --all\n  resilver restart db2",
@@ -58,23 +60,26 @@ func (a *app) restartCommand() *cobra.Command {
 			return a.restart(c.Context(), req, planOnly)
 		},
 	}
+
 	c.Flags().BoolVar(&req.All, "all", false, "restart every replica, switch over, and restart the former primary")
 	c.Flags().BoolVar(&planOnly, "plan", false, "show the steps and safety checks without changing anything")
-	c.Flags().StringSliceVar(&req.Override, "override", nil, "safety checks to ignore if they fail: "+strings.Join(restart.OverridableGuards(), ", "))
+	c.Flags().StringSliceVar(&req.Override, "override", nil,
+		"safety checks to ignore if they fail: "+strings.Join(restart.OverridableGuards(), ", "))
 	return c
 }
 
 func (a *app) restart(ctx context.Context, req admin.RestartPlanRequest, planOnly bool) error {
-	daemon, err := admin.Dial(a.socket)
+	client, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
 	}
-	plan, err := daemon.PlanRestart(ctx, req)
+	plan, err := client.PlanRestart(ctx, req)
 	if err != nil {
 		return err
 	}
 
-	switch failing := plan.Failing(); {
+	failing := plan.Failing()
+	switch {
 	case planOnly && a.wantsJSON():
 		return a.printJSON(plan)
 	case planOnly:
@@ -83,7 +88,8 @@ func (a *app) restart(ctx context.Context, req admin.RestartPlanRequest, planOnl
 	case len(failing) > 0:
 		err = fmt.Errorf("no server was stopped: %w", admin.Refuse(failing))
 	default:
-		err = (&rollingRestart{app: a, daemon: daemon, req: req, steps: plan.Steps}).run(ctx)
+		rolling := &rollingRestart{app: a, client: client, req: req, steps: plan.Steps}
+		err = rolling.run(ctx)
 	}
 
 	if refusal, ok := errors.AsType[*admin.Error](err); ok && !a.wantsJSON() {
@@ -125,7 +131,7 @@ func (a *app) printRestartPlan(plan admin.RestartPlan) {
 // rollingRestart carries out a plan one step at a time, and records the results in its steps.
 type rollingRestart struct {
 	app    *app
-	daemon *admin.Client
+	client *admin.Client
 	req    admin.RestartPlanRequest
 	steps  []admin.RestartStep
 	// mayHaveStopped means that the current step has, or may have, stopped its server.
@@ -156,24 +162,25 @@ func (r *rollingRestart) run(ctx context.Context) error {
 	return nil
 }
 
+// runStep runs one step. If it follows another step, a refusal is retried for settleTimeout.
 func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, followsAnother bool) error {
-	do := r.restartReplica
+	perform := r.restartReplica
 	if step.Action == admin.ActionSwitchover {
-		do = r.switchOver
+		perform = r.switchOver
 	}
 	if !followsAnother {
-		return do(ctx, step)
+		return perform(ctx, step)
 	}
 
 	return retry.Until(ctx, settleTimeout, 2*restartPollInterval, func() (bool, error) {
-		err := do(ctx, step)
+		err := perform(ctx, step)
 		return err == nil || toAdminError(err).Code != admin.CodeRefused, err
 	})
 }
 
 func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep) error {
 	// Another role change may have come first. A second one could promote the node that is still to be restarted.
-	primary, err := r.daemon.Primary(ctx)
+	primary, err := r.client.Primary(ctx)
 	if err != nil {
 		return err
 	}
@@ -183,13 +190,14 @@ func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep
 		return nil
 	}
 
-	result, err := r.daemon.Switchover(ctx, model.SwitchoverRequest{})
+	result, err := r.client.Switchover(ctx, model.SwitchoverRequest{})
 	if err != nil {
 		return err
 	}
-	step.To, step.WriteDowntimeSeconds = result.To, result.WriteDowntimeSeconds
+	step.To = result.To
+	step.WriteDowntimeSeconds = result.WriteDowntimeSeconds
 	if !r.app.wantsJSON() {
-		result.Warnings = nil // shown with the step
+		result.Warnings = nil // run has already printed them with the step
 		r.app.printSwitchover(result, false)
 	}
 	return nil
@@ -204,16 +212,18 @@ var restartPhaseTexts = map[model.RestartPhase]string{
 // restartReplica starts a restart and follows it. The sidecar bounds each of its phases.
 func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.RestartStep) error {
 	began := time.Now()
-	status, err := r.daemon.BeginRestart(ctx, model.RestartRequest{Node: step.Node, Override: r.req.Override, Rolling: r.req.All})
+	req := model.RestartRequest{Node: step.Node, Override: r.req.Override, Rolling: r.req.All}
+	status, err := r.client.BeginRestart(ctx, req)
 	if err != nil {
 		return err
 	}
 
 	r.mayHaveStopped = true
-	for shown := model.RestartPhase(""); status.Running(); {
-		if status.Phase != shown {
-			shown = status.Phase
-			r.printProgress("%s: %s\n", step.Node, restartPhaseTexts[shown])
+	var printedPhase model.RestartPhase
+	for status.Running() {
+		if status.Phase != printedPhase {
+			printedPhase = status.Phase
+			r.printProgress("%s: %s\n", step.Node, restartPhaseTexts[printedPhase])
 		}
 		if status, err = r.nextStatus(ctx, status); err != nil {
 			return err
@@ -241,43 +251,47 @@ func (r *rollingRestart) awaitWarmUp(ctx context.Context, status model.RestartSt
 			return err
 		}
 		var err error
-		if status, err = r.daemon.RestartStatus(ctx, status.Node); err != nil {
+		if status, err = r.client.RestartStatus(ctx, status.Node); err != nil {
 			break
 		}
 	}
 	return ctx.Err()
 }
 
+// nextStatus waits for one poll interval and fetches the status of the restart. It tolerates a sidecar that is
+// unreachable for up to sidecarReturnTimeout.
 func (r *rollingRestart) nextStatus(ctx context.Context, last model.RestartStatus) (status model.RestartStatus, err error) {
 	if err := retry.Wait(ctx, restartPollInterval); err != nil {
 		return status, err
 	}
 
 	err = retry.Until(ctx, sidecarReturnTimeout, restartPollInterval, func() (bool, error) {
-		status, err = r.daemon.RestartStatus(ctx, last.Node)
+		status, err = r.client.RestartStatus(ctx, last.Node)
 		return err == nil, err
 	})
 	switch {
 	case err != nil:
-		return status, fmt.Errorf("its outcome is unknown; the sidecar of %s completes it once it runs: %w", last.Node, err)
+		return status, fmt.Errorf("its outcome is unknown; the sidecar of %s completes it once it runs: %w",
+			last.Node, err)
 	case status.ID != last.ID:
 		return status, fmt.Errorf("its outcome is unknown, because %s no longer has a record of it; see `resilver status`", last.Node)
 	}
 	return status, nil
 }
 
-// haltError says at which step the command has stopped, and how to continue.
-func (r *rollingRestart) haltError(ctx context.Context, at int, cause error) error {
-	step := r.steps[at]
+// haltError returns an error that names the step at which the rolling restart has stopped, and the commands that
+// continue it.
+func (r *rollingRestart) haltError(ctx context.Context, stepIndex int, cause error) error {
+	step := r.steps[stepIndex]
 	if ctx.Err() != nil {
 		cause = errors.New("interrupted; if this step has begun, the sidecars complete it. Follow it with `resilver status`")
 	}
 
 	if r.mayHaveStopped {
-		at++
+		stepIndex++ // the suggested commands must not restart this node again
 	}
 	var remaining []string
-	for _, later := range r.steps[at:] {
+	for _, later := range r.steps[stepIndex:] {
 		if later.Action != admin.ActionRestart {
 			continue
 		}

@@ -15,45 +15,54 @@ import (
 	"resilver/config/quote"
 )
 
-// Places where things are unless a flag says otherwise.
+// The defaults of --socket and --config.
 const (
 	defaultSocket = "/run/resilver/resilver.sock"
 	defaultConfig = bundle.ConfigDir + bundle.ConfigFile
 )
 
-// Program is what the process gives to its commands.
+// Program holds what the process provides to its commands.
 type Program struct {
-	Version string // of this build
-	// Failpoint is called at named points of a rebuild, for crash tests; nil: none.
+	// Version is the version of this build.
+	Version string
+	// Failpoint, if not nil, is called at named points of a rebuild. Crash tests use it.
 	Failpoint func(point string)
-	// Environ is what `supervise` hands on to mysqld, as os.Environ gives it.
-	Environ        []string
-	Stdout, Stderr io.Writer
+	// Environ is the environment in the format of os.Environ. `resilver supervise` passes it on to mysqld.
+	Environ []string
+	Stdout  io.Writer
+	Stderr  io.Writer
 }
 
-// app is one run of Program: the global flags, and what they lead to.
+// app holds the global flags and the state of one run of a Program.
 type app struct {
 	Program
-	socket         string
-	output         string
-	commandStarted bool // the command line was understood, and its command has begun
-	// jsonPrinted: JSON was printed, so that an error must not print any more.
+	socket string // --socket
+	output string // --output
+
+	// commandStarted means that the command line was valid. Any earlier error is a usage error.
+	commandStarted bool
+	// jsonPrinted means that stdout already has a JSON value, so an error must not add another.
 	jsonPrinted bool
-	keyring     *clustersecret.Keyring // of a sidecar in a container; it outlasts those that a reload ends
-	logs        *logWriter             // stderr, for all loggers
+	// keyring holds the cluster secrets in a container. It is kept here because a reload may replace the sidecar.
+	keyring *clustersecret.Keyring
+	// logs writes to stderr for all loggers.
+	logs *logWriter
 }
 
 // Main runs the command that args name and returns the exit code.
 func (p Program) Main(ctx context.Context, args []string) int {
-	p.Stdout, p.Stderr = sanitizeText(p.Stdout), sanitizeText(p.Stderr)
+	p.Stdout = sanitizeText(p.Stdout)
+	p.Stderr = sanitizeText(p.Stderr)
 	a := &app{Program: p, logs: &logWriter{out: rawWriter(p.Stderr)}}
+
 	root := a.rootCommand()
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
 	a.logs.flush()
+
 	if err != nil && !a.commandStarted {
 		err = &usageError{fmt.Errorf("%w; see `resilver --help`", err)}
-		if requestsJSON(args) { // behind what was not understood
+		if requestsJSON(args) { // parsing may have failed before it reached -o json
 			a.output = "json"
 		}
 		if c.Name() == startGuardCommandName {
@@ -64,10 +73,10 @@ func (p Program) Main(ctx context.Context, args []string) int {
 	return a.reportExit(err)
 }
 
-// Command is the tree of commands, for what describes them.
+// Command returns the command tree, for the generators of the manual and the man pages.
 func (p Program) Command() *cobra.Command { return (&app{Program: p}).rootCommand() }
 
-// requestsJSON says whether a command line asks for JSON, whatever else it says.
+// requestsJSON reports whether a command line contains -o json, even if the rest of it is invalid.
 func requestsJSON(args []string) bool {
 	for i, arg := range args {
 		switch arg {
@@ -83,16 +92,17 @@ func requestsJSON(args []string) bool {
 }
 
 func (a *app) rootCommand() *cobra.Command {
-	var version bool // not cobra's own, which knows no JSON
+	var showVersion bool // cobra's built-in --version cannot print JSON
 	root := &cobra.Command{
-		Use:           "resilver",
-		Short:         "Replica healing, switchover and automatic failover for MySQL and MariaDB",
-		Long:          rootHelp,
-		SilenceErrors: true, SilenceUsage: true,
+		Use:                        "resilver",
+		Short:                      "Replica healing, switchover and automatic failover for MySQL and MariaDB",
+		Long:                       rootHelp,
+		SilenceErrors:              true,
+		SilenceUsage:               true,
 		Args:                       rejectUnknownCommand,
 		SuggestionsMinimumDistance: 2,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if version {
+			if showVersion {
 				return a.printVersion()
 			}
 			return c.Help()
@@ -104,33 +114,56 @@ func (a *app) rootCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	// Stop at an unknown command, so that `failover --force` gets a suggestion too.
 	root.Flags().SetInterspersed(false)
-	root.Flags().BoolVar(&version, "version", false, "print the version")
+	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
 	root.PersistentFlags().StringVar(&a.socket, "socket", defaultSocket, "admin socket of the sidecar")
 	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "output format: text | json")
-	root.AddGroup(&cobra.Group{ID: "daemon", Title: "Services:"}, &cobra.Group{ID: "look", Title: "Monitoring:"},
-		&cobra.Group{ID: "act", Title: "Operations:"}, &cobra.Group{ID: "brake", Title: "Automation control:"}, &cobra.Group{ID: "setup", Title: "Setup:"})
-	root.SetHelpCommandGroupID("setup")
-	root.SetCompletionCommandGroupID("setup")
-	root.AddCommand(
-		a.runCommand(), a.superviseCommand(), a.fenceCommand(), a.startGuardCommand(), a.finishCommand(), a.proxysqlCommand(),
-		a.statusCommand(), a.planCommand(), a.historyCommand(), a.eventsCommand(), a.leaseCommand(), a.doctorCommand(),
-		a.switchCommand(), a.restartCommand(), a.openCommand(), a.rebuildCommand(), a.rejoinCommand(), a.scanCommand(), a.cancelCommand(), a.rollbackCommand(), a.drillCommand(), a.backupCommand(),
-		a.modeCommand(), a.pauseCommand(), a.resumeCommand(), a.ackCommand(), a.acceptCommand(),
-		a.setupCommand(), a.installCommand(), a.waitCommand(), a.uninstallCommand(), a.configCommand(), a.checkConfigCommand(), a.grantsCommand(), a.certsCommand(), a.nodeCommand(), a.secretCommand(), a.webhookCommand(), a.versionCommand(),
-	)
+
+	a.addCommands(root)
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
-	// Its own completion writes to where the root does now, and takes any word
-	// for a shell, with exit code 0.
+
+	// Cobra's completion command captures the output writer when it is created, so it must come after SetOut. By
+	// default, it also accepts any word as the name of a shell and exits with code 0.
 	root.InitDefaultCompletionCmd()
-	if c, _, err := root.Find([]string{"completion"}); err == nil {
-		c.Args = cobra.NoArgs
-		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
+	if completion, _, err := root.Find([]string{"completion"}); err == nil {
+		completion.Args = cobra.NoArgs
+		completion.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	}
+
 	a.wrapCommands(root)
 	return root
+}
+
+// addCommands adds all subcommands to root, and the groups under which --help lists them.
+func (a *app) addCommands(root *cobra.Command) {
+	root.AddGroup(
+		&cobra.Group{ID: "services", Title: "Services:"},
+		&cobra.Group{ID: "monitoring", Title: "Monitoring:"},
+		&cobra.Group{ID: "operations", Title: "Operations:"},
+		&cobra.Group{ID: "automation", Title: "Automation control:"},
+		&cobra.Group{ID: "setup", Title: "Setup:"},
+	)
+	root.SetHelpCommandGroupID("setup")
+	root.SetCompletionCommandGroupID("setup")
+
+	root.AddCommand(
+		a.runCommand(), a.superviseCommand(), a.fenceCommand(), a.startGuardCommand(), a.finishCommand(),
+		a.proxysqlCommand(),
+
+		a.statusCommand(), a.planCommand(), a.historyCommand(), a.eventsCommand(), a.leaseCommand(), a.doctorCommand(),
+
+		a.switchCommand(), a.restartCommand(), a.openCommand(), a.rebuildCommand(), a.rejoinCommand(), a.scanCommand(),
+		a.cancelCommand(), a.rollbackCommand(), a.drillCommand(), a.backupCommand(), a.acceptCommand(),
+
+		a.modeCommand(), a.pauseCommand(), a.resumeCommand(), a.ackCommand(),
+
+		a.setupCommand(), a.installCommand(), a.waitCommand(), a.uninstallCommand(), a.configCommand(),
+		a.checkConfigCommand(), a.grantsCommand(), a.certsCommand(), a.nodeCommand(), a.secretCommand(),
+		a.webhookCommand(), a.versionCommand(),
+	)
 }
 
 // rejectUnknownCommand is cobra.NoArgs with suggestions. Cobra's own suggestions take
@@ -152,24 +185,31 @@ func rejectUnknownCommand(c *cobra.Command, args []string) error {
 	return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(names, " or "))
 }
 
-// wrapCommands lets every command say that it was understood: what goes wrong
-// before is the caller's mistake.
+// wrapCommands wraps the RunE of c and of all its subcommands. The wrapper sets a.commandStarted, so that Main can
+// tell usage errors from failures, and lets SIGHUP cancel the command.
 func (a *app) wrapCommands(c *cobra.Command) {
-	if do := c.RunE; do != nil {
+	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
 			a.commandStarted = true
-			inside, _ := c.Flags().GetBool(containerFlag)                                 // which hands it on
-			if c.Name() != runCommandName && !inside && !signal.Ignored(syscall.SIGHUP) { // by nohup
+			if cancelsOnSIGHUP(c) {
 				ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGHUP)
 				defer stop()
 				c.SetContext(ctx)
 			}
-			return do(c, args)
+			return run(c, args)
 		}
 	}
+
 	for _, sub := range c.Commands() {
 		a.wrapCommands(sub)
 	}
+}
+
+// cancelsOnSIGHUP reports whether SIGHUP should cancel the command. There are three exceptions: `resilver run` reloads
+// its configuration, a container's init process forwards the signal, and a process under nohup ignores it.
+func cancelsOnSIGHUP(c *cobra.Command) bool {
+	inContainer, _ := c.Flags().GetBool(containerFlag)
+	return c.Name() != runCommandName && !inContainer && !signal.Ignored(syscall.SIGHUP)
 }
 
 func (a *app) wantsJSON() bool { return a.output == "json" }

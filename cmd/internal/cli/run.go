@@ -17,18 +17,21 @@ import (
 	"resilver/healing/node/service"
 )
 
-// runCommandName is the command that reads its configuration anew where others end.
+// runCommandName is the name of the command that runs the sidecar. It reloads its configuration on SIGHUP, while other
+// commands exit.
 const runCommandName = "run"
 
 func (a *app) runCommand() *cobra.Command {
 	var file string
-	var inside bool
+	var inContainer bool
 	c := &cobra.Command{
-		Use: runCommandName, GroupID: "daemon", Args: cobra.NoArgs,
-		Short: "Run the sidecar in the foreground",
-		Long:  runHelp,
+		Use:     runCommandName,
+		GroupID: "services",
+		Args:    cobra.NoArgs,
+		Short:   "Run the sidecar in the foreground",
+		Long:    runHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if inside {
+			if inContainer {
 				var err error
 				if a.keyring, err = container.Secret(a.Environ); err != nil {
 					return err
@@ -37,8 +40,9 @@ func (a *app) runCommand() *cobra.Command {
 			return a.runDaemon(c.Context(), file)
 		},
 	}
+
 	addConfigFlag(c, &file)
-	c.Flags().BoolVar(&inside, containerFlag, false, "run as a child of the container's init process")
+	c.Flags().BoolVar(&inContainer, containerFlag, false, "run as a child of the container's init process")
 	c.Flags().Lookup(containerFlag).Hidden = true
 	return c
 }
@@ -47,86 +51,112 @@ func addConfigFlag(c *cobra.Command, file *string) {
 	c.Flags().StringVar(file, "config", defaultConfig, "configuration file")
 }
 
-// missingConfigHint is what to do where --config names nothing.
+// missingConfigHint is the advice for a --config file that does not exist.
 const missingConfigHint = "specify an existing file with --config FILE; the default is " + defaultConfig
 
-// hintIfNotExist adds the cure where a file that was named does not exist.
-func hintIfNotExist(err error, cure string) error {
+// hintIfNotExist appends hint to err if err means that a file does not exist.
+func hintIfNotExist(err error, hint string) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w; %s", err, cure)
+		return fmt.Errorf("%w; %s", err, hint)
 	}
 	return err
 }
 
-// runDaemon is the daemon until ctx ends: one sidecar after the other, where the configuration
-// changes. It refuses to run a cluster that others could join or listen to.
-func (a *app) runDaemon(ctx context.Context, file string) error {
-	cfg, err := loadSidecarConfig(file)
+// runDaemon runs the sidecar until ctx is cancelled. If a configuration change needs a restart, it starts a new sidecar
+// in the same process. It refuses a configuration that would let unauthenticated hosts join the cluster or eavesdrop.
+func (a *app) runDaemon(ctx context.Context, configFile string) error {
+	cfg, err := loadSidecarConfig(configFile)
 	if err != nil {
 		return err
 	}
 	if err := service.RaiseOOMScore(); err != nil {
-		a.logger(cfg.Log).Warn("cannot adjust the OOM score; the OOM killer may kill mysqld before the sidecar", "error", err, "cure", "start the sidecar with `choom -n 1000 --`")
+		a.logger(cfg.Log).Warn("cannot adjust the OOM score; the OOM killer may kill mysqld before the sidecar",
+			"error", err, "cure", "start the sidecar with `choom -n 1000 --`")
 	}
-	told, stop := notifySIGHUP()
-	defer stop()
-	m := &sdNotifier{}
-	defer m.close()
-	for cfg != nil && err == nil {
-		cfg, err = a.runSidecar(ctx, cfg, m, reloader{signals: told, readConfig: func() (*config.Config, error) { return loadSidecarConfig(file) }})
+
+	signals, stopSignals := notifySIGHUP()
+	defer stopSignals()
+	notifier := &sdNotifier{}
+	defer notifier.close()
+
+	readConfig := func() (*config.Config, error) { return loadSidecarConfig(configFile) }
+	for cfg != nil {
+		cfg, err = a.runSidecar(ctx, cfg, notifier, reloader{signals: signals, readConfig: readConfig})
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
-// runSidecar is one sidecar. Next is the configuration that another one is to begin by.
-func (a *app) runSidecar(ctx context.Context, cfg *config.Config, m *sdNotifier, r reloader) (next *config.Config, err error) {
-	m.logger = a.logger(cfg.Log)
-	for _, w := range cfg.Warnings() {
-		m.logger.Warn("configuration", "path", w.Path, "message", w.Message, "cure", w.Hint)
+// runSidecar runs one sidecar until ctx is cancelled, a new binary is ready to take over, or a configuration change
+// needs a restart. Only in the last case does it return a configuration, with which the next sidecar must start.
+func (a *app) runSidecar(
+	ctx context.Context, cfg *config.Config, notifier *sdNotifier, reload reloader,
+) (nextConfig *config.Config, err error) {
+	logger := a.logger(cfg.Log)
+	for _, warning := range cfg.Warnings() {
+		logger.Warn("configuration", "path", warning.Path, "message", warning.Message, "cure", warning.Hint)
 	}
-	m.releaseUnlessAt(cfg.HTTP.Listen)
-	s, err := sidecar.New(cfg, sidecar.Options{Logger: m.logger, Version: a.Version, Failpoint: a.Failpoint, Secret: a.keyring, DebianConfig: a.debianConfigPath(),
-		Ready: func() { m.ready(cfg.Probe.Interval) }, Heartbeat: m.heartbeat, Listen: m.listen})
+	notifier.logger = logger
+	notifier.releaseUnlessAt(cfg.HTTP.Listen)
+
+	instance, err := sidecar.New(cfg, sidecar.Options{
+		Logger:       logger,
+		Version:      a.Version,
+		Failpoint:    a.Failpoint,
+		Secret:       a.keyring,
+		DebianConfig: a.debianConfigPath(),
+		Ready:        func() { notifier.ready(cfg.Probe.Interval) },
+		Heartbeat:    notifier.heartbeat,
+		Listen:       notifier.listen,
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(ctx, m.stopping)()
-	ctx, done := cancelOnUpgrade(ctx, s, cfg.File(), m.logger)
-	defer done()
-	ctx, end := context.WithCancel(ctx)
-	r.sidecar, r.logger = s, m.logger
-	var reads sync.WaitGroup
-	reads.Go(func() {
-		if r.awaitRestart(ctx) {
-			next = r.pendingConfig
-			end()
+
+	// systemd is told that the service is stopping only if the caller's context is cancelled.
+	unregisterStopping := context.AfterFunc(ctx, notifier.stopping)
+	defer unregisterStopping()
+	ctx, stopUpgradeWatcher := cancelOnUpgrade(ctx, instance, cfg.File(), logger)
+	defer stopUpgradeWatcher()
+
+	ctx, cancel := context.WithCancel(ctx)
+	reload.sidecar = instance
+	reload.logger = logger
+	var reloading sync.WaitGroup
+	reloading.Go(func() {
+		if reload.awaitRestart(ctx) {
+			nextConfig = reload.pendingConfig
+			cancel()
 		}
 	})
-	err = s.Run(ctx)
-	end()
-	reads.Wait()
+
+	err = instance.Run(ctx)
+	cancel()
+	reloading.Wait()
 	if errors.Is(err, context.Canceled) {
 		err = nil
 	}
-	return next, err
+	return nextConfig, err
 }
 
-// logger writes to stderr as the configuration says. Its calls do not block if stderr does.
-func (a *app) logger(l config.Log) *slog.Logger {
-	direct := newLogger(a.logs.out, l)
+// logger returns a logger for stderr with the configured level and format. Its calls do not block if stderr does.
+func (a *app) logger(logConfig config.Log) *slog.Logger {
+	direct := newLogger(a.logs.out, logConfig)
 	a.logs.setOnDropped(func(lines int) {
 		direct.Error("dropped log lines because writing to stderr was blocked", "lines", lines)
 	})
-	return newLogger(a.logs, l)
+	return newLogger(a.logs, logConfig)
 }
 
-func newLogger(w io.Writer, l config.Log) *slog.Logger {
+func newLogger(w io.Writer, logConfig config.Log) *slog.Logger {
 	var level slog.Level
-	if err := level.UnmarshalText([]byte(l.Level)); err != nil {
-		level = slog.LevelInfo // Validate lets no other name through
+	if err := level.UnmarshalText([]byte(logConfig.Level)); err != nil {
+		level = slog.LevelInfo // not reached, because validation rejects unknown levels
 	}
 	options := &slog.HandlerOptions{Level: level}
-	if l.Format == config.FormatJSON {
+	if logConfig.Format == config.FormatJSON {
 		return slog.New(slog.NewJSONHandler(sanitizeJSON(w), options))
 	}
 	return slog.New(slog.NewTextHandler(sanitizeText(w), options))

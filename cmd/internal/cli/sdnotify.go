@@ -1,44 +1,159 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
+	"strings"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/activation"
 	sd "github.com/coreos/go-systemd/v22/daemon"
+	"golang.org/x/sys/unix"
 )
 
-// sdNotifier is the service manager that started this process, told over
-// sd_notify(3) how it fares. Without one, all it does is nothing.
+// sdNotifier reports the state of this process to systemd with sd_notify(3), and keeps the HTTP port open across
+// restarts. Its notifications do nothing if systemd has not started the process.
 type sdNotifier struct {
 	logger   *slog.Logger
-	listener net.Listener // of HTTP, for the next sidecar of this process
-	address  string
+	listener net.Listener // the HTTP listener, which stays open for the next sidecar in this process
+	address  string       // the listener's configured address
 }
 
-// ready says that every part of the sidecar runs. A watchdog that is shorter
-// than the pace of the beats is lengthened.
-func (m *sdNotifier) ready(pace time.Duration) {
-	state := sd.SdNotifyReady
-	given, err := sd.SdWatchdogEnabled(false)
+// ready tells systemd that all parts of the service are running. It also extends a watchdog timeout that is shorter
+// than five heartbeat intervals.
+func (n *sdNotifier) ready(heartbeatInterval time.Duration) {
+	timeout, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
-		m.logger.Warn("cannot parse the service manager's watchdog settings", "error", err)
+		n.logger.Warn("cannot parse the service manager's watchdog settings", "error", err)
 	}
-	if least := 5 * pace; given > 0 && given < least {
-		m.logger.Warn("WatchdogSec is too short for probe.interval; extending it", "given", given, "now", least)
-		state += fmt.Sprintf("\nWATCHDOG_USEC=%d", least.Microseconds())
+
+	state := sd.SdNotifyReady
+	minTimeout := 5 * heartbeatInterval
+	if timeout > 0 && timeout < minTimeout {
+		n.logger.Warn("WatchdogSec is too short for probe.interval; extending it", "given", timeout, "now", minTimeout)
+		state += fmt.Sprintf("\nWATCHDOG_USEC=%d", minTimeout.Microseconds())
 	}
-	m.notify(state)
+	n.notify(state)
 }
 
-// heartbeat says that the loop goes round.
-func (m *sdNotifier) heartbeat() { m.notify(sd.SdNotifyWatchdog) }
+// heartbeat tells systemd's watchdog that the main loop is still running.
+func (n *sdNotifier) heartbeat() { n.notify(sd.SdNotifyWatchdog) }
 
-func (m *sdNotifier) stopping() { m.notify(sd.SdNotifyStopping) }
+func (n *sdNotifier) stopping() { n.notify(sd.SdNotifyStopping) }
 
-func (m *sdNotifier) notify(state string) {
+func (n *sdNotifier) notify(state string) {
 	if _, err := sd.SdNotify(false, state); err != nil {
-		m.logger.Debug("cannot notify the service manager", "state", state, "error", err)
+		n.logger.Debug("cannot notify the service manager", "state", state, "error", err)
 	}
+}
+
+// listen returns a listener for the HTTP port. systemd keeps the socket open while the process restarts, so a client
+// that connects in between waits instead of being refused. Otherwise a load balancer would take the node out of
+// service whenever its sidecar is upgraded. The unit needs FileDescriptorStoreMax= for this.
+func (n *sdNotifier) listen(address string) (net.Listener, error) {
+	if n.listener == nil {
+		listener, err := n.restoreOrListen(activation.FilesWithNames(), address)
+		if err != nil {
+			return nil, err
+		}
+		n.listener = listener
+		n.address = address
+	}
+	return duplicateListener(n.listener)
+}
+
+// releaseUnlessAt closes the listener and removes it from systemd's store if its address differs from the given one.
+func (n *sdNotifier) releaseUnlessAt(address string) {
+	if n.listener == nil || n.address == address {
+		return
+	}
+	_ = n.listener.Close()
+	n.listener = nil
+	n.notify("FDSTOREREMOVE=1\nFDNAME=" + fdStoreName(n.address))
+}
+
+// close closes this process's copy of the listener. systemd keeps the socket open for the next process.
+func (n *sdNotifier) close() {
+	if n.listener != nil {
+		_ = n.listener.Close()
+	}
+}
+
+// duplicateListener returns a second listener on the same socket. Closing it leaves the original open.
+func duplicateListener(listener net.Listener) (net.Listener, error) {
+	tcp, ok := listener.(*net.TCPListener)
+	if !ok {
+		return listener, nil
+	}
+
+	file, err := tcp.File()
+	if err != nil {
+		return nil, fmt.Errorf("reuse the listening socket: %w", err)
+	}
+	defer func() { _ = file.Close() }()
+	return net.FileListener(file)
+}
+
+// fdStoreName returns the name of the listener in systemd's file descriptor store, which does not allow colons.
+func fdStoreName(address string) string { return "http-" + strings.ReplaceAll(address, ":", "_") }
+
+// restoreOrListen returns the listener for address that an earlier process has left in systemd's file descriptor
+// store. If there is none, it opens a new listener and stores it. It discards the other stored sockets that it comes
+// across, which belong to an earlier configuration.
+func (n *sdNotifier) restoreOrListen(stored map[string][]*os.File, address string) (net.Listener, error) {
+	name := fdStoreName(address)
+	for storedName, files := range stored {
+		for _, file := range files {
+			listener, err := net.FileListener(file)
+			_ = file.Close() // the listener has its own descriptor
+			if err == nil {
+				if storedName == name {
+					return listener, nil
+				}
+				_ = listener.Close()
+			}
+			n.notify("FDSTOREREMOVE=1\nFDNAME=" + storedName)
+		}
+	}
+
+	listener, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	if err := storeListener(name, listener); err != nil {
+		n.logger.Debug("cannot store the listening socket in the service manager", "error", err)
+	}
+	return listener, nil
+}
+
+// storeListener passes a listener to systemd's file descriptor store; see FDSTORE in sd_notify(3). It does nothing
+// without systemd.
+func storeListener(name string, listener net.Listener) (err error) {
+	notifyPath := os.Getenv("NOTIFY_SOCKET")
+	tcp, ok := listener.(*net.TCPListener)
+	if notifyPath == "" || !ok {
+		return nil
+	}
+
+	rawConn, err := tcp.SyscallConn() // File.Fd would switch the socket to blocking mode, and Accept would never return
+	if err != nil {
+		return fmt.Errorf("find the port's descriptor: %w", err)
+	}
+
+	notifyFD, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("reach the service manager: %w", err)
+	}
+	defer func() { err = errors.Join(err, unix.Close(notifyFD)) }()
+
+	var sendErr error
+	err = rawConn.Control(func(fd uintptr) {
+		message := []byte("FDSTORE=1\nFDNAME=" + name)
+		sendErr = unix.Sendmsg(notifyFD, message, unix.UnixRights(int(fd)), &unix.SockaddrUnix{Name: notifyPath}, 0)
+	})
+	return errors.Join(err, sendErr)
 }

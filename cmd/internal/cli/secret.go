@@ -16,14 +16,17 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// secretRotationTimeout is for accounts and the gossip key to follow a secret's end, which takes a minute.
+// secretRotationTimeout is how long `secret end` waits for the new passwords and gossip key. The rotation takes about a
+// minute.
 const secretRotationTimeout = 3 * time.Minute
 
 func (a *app) secretCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "secret", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "Show or rotate the cluster secret (containers only)",
-		Long:  "Show the fingerprints of the secrets that each node accepts and uses.\n\nTo rotate the secret, " + clustersecret.RotationHint + ".",
+		Use:     "secret",
+		GroupID: "setup",
+		Args:    cobra.NoArgs,
+		Short:   "Show or rotate the cluster secret (containers only)",
+		Long:    "Show the fingerprints of the secrets that each node accepts and uses.\n\nTo rotate the secret, " + clustersecret.RotationHint + ".",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return callAndPrint(a, c, (*admin.Client).Secrets, secretsText)
 		},
@@ -42,7 +45,8 @@ secret, and before you add a removed arbiter again.`
 
 func (a *app) secretArbiterCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "arbiter NAME", Args: cobra.ExactArgs(1),
+		Use:   "arbiter NAME",
+		Args:  cobra.ExactArgs(1),
 		Short: "Print the credential that an arbiter's container gets instead of the cluster secret",
 		Long:  secretArbiterHelp,
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -63,95 +67,108 @@ func (a *app) secretArbiterCommand() *cobra.Command {
 func (a *app) secretEndCommand() *cobra.Command {
 	var req admin.RevokeSecretsRequest
 	c := &cobra.Command{
-		Use: "end", Args: cobra.NoArgs,
+		Use:   "end",
+		Args:  cobra.NoArgs,
 		Short: "Revoke the old secret on all nodes, with the gossip key and passwords derived from it",
 		Long:  secretEndHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.withClient(c, secretRotationTimeout+requestTimeout, func(daemon *admin.Client, ctx context.Context) error { return a.revokeOldSecret(ctx, daemon, req) })
+			return a.withClient(c, secretRotationTimeout+requestTimeout, func(client *admin.Client, ctx context.Context) error {
+				return a.revokeOldSecret(ctx, client, req)
+			})
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "proceed even if a running node lacks the new secret, the primary or an arbiter is unreachable, there is no quorum, or a rebuild is in progress")
+
+	c.Flags().BoolVar(&req.Force, "force", false,
+		"proceed even if a running node lacks the new secret, the primary or an arbiter is unreachable, there is no quorum, or a rebuild is in progress")
 	return c
 }
 
-func (a *app) revokeOldSecret(ctx context.Context, daemon *admin.Client, req admin.RevokeSecretsRequest) error {
-	now, err := daemon.RevokeOldSecrets(ctx, req)
+// revokeOldSecret revokes the old cluster secret, and waits until the nodes have rotated everything derived from it.
+func (a *app) revokeOldSecret(ctx context.Context, client *admin.Client, req admin.RevokeSecretsRequest) error {
+	secrets, err := client.RevokeOldSecrets(ctx, req)
 	if err != nil {
 		return err
 	}
 	if !a.wantsJSON() {
 		a.printf("the old secret is revoked; rotating the passwords and the gossip key, which takes about a minute\n")
 	}
-	valid := now.Nodes[0].Valid[0]
+
+	newFingerprint := secrets.Nodes[0].Valid[0]
 	err = retry.Until(ctx, secretRotationTimeout, time.Second, func() (done bool, err error) {
-		if now, err = daemon.Secrets(ctx); err == nil {
-			err = checkRotationComplete(now, valid)
+		if secrets, err = client.Secrets(ctx); err != nil {
+			return false, err
 		}
+		err = checkRotationComplete(secrets, newFingerprint)
 		return err == nil, err
 	})
 	if err != nil {
 		return fmt.Errorf("the rotation is incomplete and continues in the background; check it with `resilver secret`: %w", err)
 	}
 	if a.wantsJSON() {
-		return a.printJSON(now)
+		return a.printJSON(secrets)
 	}
+
 	a.printf("done: keep only the new secret; you can remove its `new:` prefix\n")
-	for _, n := range now.Nodes {
-		switch {
-		case n.Active != "":
-		case n.Arbiter:
-			a.printf("the arbiter %s missed the rotation and cannot vote without a credential for the new secret\n", n.Name)
-			printFix(a.Stdout, clustersecret.CredentialHint(n.Name))
-		default:
-			a.printf("%s missed the rotation and needs the new secret to join again\n", n.Name)
+	for _, node := range secrets.Nodes {
+		if node.Active != "" {
+			continue
+		}
+		if node.Arbiter {
+			a.printf("the arbiter %s missed the rotation and cannot vote without a credential for the new secret\n", node.Name)
+			printFix(a.Stdout, clustersecret.CredentialHint(node.Name))
+		} else {
+			a.printf("%s missed the rotation and needs the new secret to join again\n", node.Name)
 		}
 	}
 	return nil
 }
 
-// removedContainersText says whether removed nodes can still join. Data nodes can, because they have the cluster secret.
-func removedContainersText(before admin.Status, nodes []string) string {
+// removedContainersText returns the message of `node remove` in containers, which says whether the removed nodes can
+// still join. Data nodes can, because they have the cluster secret.
+func removedContainersText(statusBeforeRemoval admin.Status, nodes []string) string {
 	isRemovedArbiter := func(a admin.ArbiterStatus) bool { return a.Name == nodes[0] }
-	if len(nodes) == 1 && slices.ContainsFunc(before.Arbiters, isRemovedArbiter) {
+	if len(nodes) == 1 && slices.ContainsFunc(statusBeforeRemoval.Arbiters, isRemovedArbiter) {
 		return "the arbiter " + nodes[0] + " is removed, and its credential is revoked. To add it again, " + clustersecret.CredentialHint(nodes[0])
 	}
 	return "removed: " + strings.Join(nodes, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.RotationHint
 }
 
-// checkRotationComplete is the first thing that is still made of an older secret than this one.
-func checkRotationComplete(now admin.Secrets, valid string) error {
-	for _, n := range now.Nodes {
+// checkRotationComplete returns an error for the first node that still accepts an older secret, or has not yet rotated
+// everything derived from one.
+func checkRotationComplete(secrets admin.Secrets, newFingerprint string) error {
+	for _, node := range secrets.Nodes {
 		switch {
-		case slices.Index(n.Valid, valid) > 0:
-			return fmt.Errorf("%s still accepts the old secret", n.Name)
-		case len(n.Pending) > 0:
-			return fmt.Errorf("%s: %s", n.Name, strings.Join(n.Pending, "; "))
+		case slices.Index(node.Valid, newFingerprint) > 0:
+			return fmt.Errorf("%s still accepts the old secret", node.Name)
+		case len(node.Pending) > 0:
+			return fmt.Errorf("%s: %s", node.Name, strings.Join(node.Pending, "; "))
 		}
 	}
 	return nil
 }
 
-// secretsText is a table of the nodes, and a line for each finding.
-func secretsText(s admin.Secrets) string {
+// secretsText formats a table of each node's secrets, followed by the findings.
+func secretsText(secrets admin.Secrets) string {
 	rows := [][]string{{"NODE", "USES", "ACCEPTS", "NOTE"}}
-	for _, n := range s.Nodes {
-		what := strings.Join(n.Pending, "; ")
+	for _, node := range secrets.Nodes {
+		note := strings.Join(node.Pending, "; ")
 		switch {
-		case !n.Reachable:
-			what = "away"
-		case n.Active == "":
-			what = "has a different secret"
+		case !node.Reachable:
+			note = "away"
+		case node.Active == "":
+			note = "has a different secret"
 		}
-		rows = append(rows, []string{n.Name, orDash(n.Active), orDash(strings.Join(n.Valid, " ")), what})
+		rows = append(rows, []string{node.Name, orDash(node.Active), orDash(strings.Join(node.Valid, " ")), note})
 	}
+
 	var b strings.Builder
 	printTable(&b, rows)
-	printSecretFindings(&b, s.Findings)
+	printSecretFindings(&b, secrets.Findings)
 	return strings.TrimSpace(b.String())
 }
 
-func printSecretFindings(w io.Writer, found []admin.Finding) {
-	for _, f := range found {
+func printSecretFindings(w io.Writer, findings []admin.Finding) {
+	for _, f := range findings {
 		safeFprintf(w, "secret: %s\n", f.Text)
 		printFix(w, f.Hint)
 	}

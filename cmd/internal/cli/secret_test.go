@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// TestSecretCommands: a removal does not claim what only the end of the secret does, and that
-// returns once nothing is left of the old one.
+// TestSecretCommands checks that `node remove` does not claim to revoke a data node's access, and that `secret end`
+// returns only once nothing depends on the old secret.
 func TestSecretCommands(t *testing.T) {
 	with := func(db2 admin.NodeSecrets) admin.Secrets {
 		db2.Name, db2.Reachable, db2.Active = "db2", true, "new"

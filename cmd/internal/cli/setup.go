@@ -14,38 +14,41 @@ import (
 	"resilver/config/quote"
 )
 
-// caDirSuffix ends the name of the directory that a cluster's authority is in.
+// caDirSuffix is appended to the cluster's name to form the default name of its CA directory.
 const caDirSuffix = ".ca"
 
 // setupFlags are the flags of setup.
 type setupFlags struct {
-	cluster, dir string
-	add, renew   bool
-	remove       string
-	failover     string
-	primary      string
-	virtualIP    string
-	webhook      webhookFlags
-	arbiters     []string // NODE=ADDRESS
-	ssh          bool
-	replaceCA    bool
-	from         string       // a copy of a data node's configuration directory
-	remote       installFlags // what install gets over ssh
-	moved        []string     // the nodes that get a new address
+	cluster   string
+	dir       string // the CA directory
+	add       bool
+	renew     bool
+	remove    string
+	failover  string
+	primary   string
+	virtualIP string
+	webhook   webhookFlags
+	arbiters  []string // NODE=ADDRESS
+	ssh       bool
+	replaceCA bool
+	from      string       // a copy of a data node's configuration directory
+	remote    installFlags // the flags that are passed on to install over SSH
+	moved     []string     // the nodes that get a new address
 }
 
 // mayRestart reports whether --restart applies to the node. A new address gives all nodes a new bundle, but is no
 // reason to restart the others.
-func (f setupFlags) mayRestart(node string) bool {
-	return f.remote.restart && (len(f.moved) == 0 || slices.Contains(f.moved, node))
+func (flags setupFlags) mayRestart(node string) bool {
+	return flags.remote.restart && (len(flags.moved) == 0 || slices.Contains(flags.moved, node))
 }
 
 func (a *app) setupCommand() *cobra.Command {
-	var f setupFlags
+	var flags setupFlags
 	c := &cobra.Command{
-		Use: "setup --cluster NAME NODE=ADDRESS...", GroupID: "setup",
-		Short: "Create a cluster's CA and one installation bundle per node",
-		Long:  setupHelp,
+		Use:     "setup --cluster NAME NODE=ADDRESS...",
+		GroupID: "setup",
+		Short:   "Create a cluster's CA and one installation bundle per node",
+		Long:    setupHelp,
 		Example: "  resilver setup --cluster orders db1=10.0.0.11 db2=10.0.0.12 db3=10.0.0.13\n" +
 			"  resilver setup --cluster orders --ssh --primary db1 --failover auto db1=10.0.0.11 db2=10.0.0.12 --arbiter arb=10.0.0.13\n" +
 			"  resilver setup --cluster orders --add db4=10.0.0.14\n" +
@@ -53,39 +56,53 @@ func (a *app) setupCommand() *cobra.Command {
 			"  resilver setup --cluster orders --renew --ssh --virtual-ip 10.0.0.100\n" +
 			"  resilver setup --cluster orders --renew --ssh --webhook-file slack.url",
 		RunE: func(c *cobra.Command, args []string) error {
-			if f.remove != "" && f.virtualIP != "" {
+			if flags.remove != "" && flags.virtualIP != "" {
 				return &usageError{errors.New("--remove and --virtual-ip cannot be combined: run them separately")}
 			}
-			if f.remove != "" && f.webhook.isSet() {
+			if flags.remove != "" && flags.webhook.isSet() {
 				return &usageError{errors.New("--remove cannot be combined with --webhook-file or --webhook-format: run them separately")}
 			}
-			if f.remove != "" && (f.replaceCA || f.remote.newReplicationPassword) {
+			if flags.remove != "" && (flags.replaceCA || flags.remote.newReplicationPassword) {
 				return &usageError{errors.New("--remove cannot be combined with --replace-ca or --new-replication-password: run them separately")}
 			}
-			if f.remove != "" {
-				return a.setupRemove(f, args)
+
+			if flags.remove != "" {
+				return a.setupRemove(flags, args)
 			}
-			return a.setup(c.Context(), f, args)
+			return a.setup(c.Context(), flags, args)
 		},
 	}
-	c.Flags().StringVar(&f.cluster, "cluster", "", "name of the cluster (required)")
-	c.Flags().StringVar(&f.dir, "dir", "", "CA directory (default: ./CLUSTER.ca)")
-	c.Flags().StringVar(&f.primary, "primary", "", "also set up replication, with `NODE` as the first primary; the other servers must be empty")
-	c.Flags().StringArrayVar(&f.arbiters, "arbiter", nil, "an arbiter, as `NODE=ADDRESS`: a node that votes but has no mysqld; can be repeated")
-	c.Flags().StringVar(&f.virtualIP, "virtual-ip", "", "an unused `ADDRESS` for the writable primary to hold, or \"ADDRESS dev INTERFACE\"; none removes it (default: unchanged)")
-	f.webhook.register(c)
-	c.Flags().BoolVar(&f.add, "add", false, "add nodes to the cluster")
-	c.Flags().BoolVar(&f.renew, "renew", false, "create bundles with new certificates for the named nodes, or for all")
-	c.Flags().BoolVar(&f.remote.newReplicationPassword, "new-replication-password", false, "with --renew: change the password of the replication account that --primary created")
-	c.Flags().BoolVar(&f.replaceCA, "replace-ca", false, "give a running cluster a new CA because its CA directory is lost; list all nodes")
-	c.Flags().StringVar(&f.from, "from", "", "with --replace-ca: a copy of a data node's /etc/resilver in `DIR` (default: read it over SSH)")
-	c.Flags().StringVar(&f.remove, "remove", "", "omit `NODE` from future bundles; use resilver node remove to remove it from the running cluster")
-	c.Flags().BoolVar(&f.ssh, "ssh", false, "also install on each node, using ssh and scp; a node may be given as NODE=USER@ADDRESS")
-	c.Flags().BoolVar(&f.remote.restart, "restart", false, "with --ssh: restart a mysqld that holds data if a changed option requires it; with a new address, only on the moved nodes")
-	c.Flags().BoolVar(&f.remote.provision, "provision", false, "with --ssh: turn empty servers into replicas")
-	c.Flags().BoolVar(&f.remote.grantSysAdmin, "grant-sys-admin", false, "with --ssh: "+grantSysAdminUsage)
-	c.Flags().StringVar(&f.remote.mode, "mode", "", "with --ssh or --primary: heal | observe (default: heal with --primary, otherwise observe)")
-	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover, in a new cluster with managed semi-sync (default: prompt)")
+
+	c.Flags().StringVar(&flags.cluster, "cluster", "", "name of the cluster (required)")
+	c.Flags().StringVar(&flags.dir, "dir", "", "CA directory (default: ./CLUSTER.ca)")
+	c.Flags().StringVar(&flags.primary, "primary", "",
+		"also set up replication, with `NODE` as the first primary; the other servers must be empty")
+	c.Flags().StringArrayVar(&flags.arbiters, "arbiter", nil,
+		"an arbiter, as `NODE=ADDRESS`: a node that votes but has no mysqld; can be repeated")
+	c.Flags().StringVar(&flags.virtualIP, "virtual-ip", "",
+		"an unused `ADDRESS` for the writable primary to hold, or \"ADDRESS dev INTERFACE\"; none removes it (default: unchanged)")
+	flags.webhook.register(c)
+	c.Flags().BoolVar(&flags.add, "add", false, "add nodes to the cluster")
+	c.Flags().BoolVar(&flags.renew, "renew", false,
+		"create bundles with new certificates for the named nodes, or for all")
+	c.Flags().BoolVar(&flags.remote.newReplicationPassword, "new-replication-password", false,
+		"with --renew: change the password of the replication account that --primary created")
+	c.Flags().BoolVar(&flags.replaceCA, "replace-ca", false,
+		"give a running cluster a new CA because its CA directory is lost; list all nodes")
+	c.Flags().StringVar(&flags.from, "from", "",
+		"with --replace-ca: a copy of a data node's /etc/resilver in `DIR` (default: read it over SSH)")
+	c.Flags().StringVar(&flags.remove, "remove", "",
+		"omit `NODE` from future bundles; use resilver node remove to remove it from the running cluster")
+	c.Flags().BoolVar(&flags.ssh, "ssh", false,
+		"also install on each node, using ssh and scp; a node may be given as NODE=USER@ADDRESS")
+	c.Flags().BoolVar(&flags.remote.restart, "restart", false,
+		"with --ssh: restart a mysqld that holds data if a changed option requires it; with a new address, only on the moved nodes")
+	c.Flags().BoolVar(&flags.remote.provision, "provision", false, "with --ssh: turn empty servers into replicas")
+	c.Flags().BoolVar(&flags.remote.grantSysAdmin, "grant-sys-admin", false, "with --ssh: "+grantSysAdminUsage)
+	c.Flags().StringVar(&flags.remote.mode, "mode", "",
+		"with --ssh or --primary: heal | observe (default: heal with --primary, otherwise observe)")
+	c.Flags().StringVar(&flags.failover, "failover", "",
+		"auto | never: automatic failover, in a new cluster with managed semi-sync (default: prompt)")
 	_ = c.MarkFlagRequired("cluster")
 	return c
 }
@@ -93,7 +110,7 @@ func (a *app) setupCommand() *cobra.Command {
 // setupOutput is the JSON of setup.
 type setupOutput struct {
 	Cluster string         `json:"cluster"`
-	Dir     string         `json:"dir"` // of the authority
+	Dir     string         `json:"dir"` // the CA directory
 	Bundles []bundleOutput `json:"bundles"`
 }
 
@@ -105,62 +122,65 @@ type bundleOutput struct {
 }
 
 // check refuses flags that contradict each other.
-func (f setupFlags) check() error {
-	changesCluster := f.add || f.renew || f.primary != "" || f.virtualIP != "" || f.webhook.isSet() || f.failover != "" || f.remote != installFlags{}
+func (flags setupFlags) check() error {
+	changesCluster := flags.add || flags.renew || flags.primary != "" || flags.virtualIP != "" ||
+		flags.webhook.isSet() || flags.failover != "" || flags.remote != installFlags{}
+	needsSSH := flags.remote.restart || flags.remote.provision || flags.remote.grantSysAdmin ||
+		flags.remote.mode != "" && flags.primary == ""
 
 	var problem string
 	switch {
-	case f.replaceCA && changesCluster:
+	case flags.replaceCA && changesCluster:
 		problem = "--replace-ca keeps the cluster's settings, and takes only its nodes, --ssh, --from and --dir: make other changes afterwards"
-	case f.replaceCA && !f.ssh && f.from == "":
+	case flags.replaceCA && !flags.ssh && flags.from == "":
 		problem = "--replace-ca needs the cluster's passwords: add --ssh, or copy /etc/resilver from a data node and name the copy with --from"
-	case f.from != "" && !f.replaceCA:
+	case flags.from != "" && !flags.replaceCA:
 		problem = "--from requires --replace-ca"
-	case f.remote.newReplicationPassword && !f.renew:
+	case flags.remote.newReplicationPassword && !flags.renew:
 		problem = "--new-replication-password requires --renew"
-	case f.add && f.renew:
+	case flags.add && flags.renew:
 		problem = "--add and --renew cannot be combined: run them separately"
-	case f.add && f.virtualIP != "":
+	case flags.add && flags.virtualIP != "":
 		problem = "--add and --virtual-ip cannot be combined: a new node gets the cluster's virtual IP automatically, and --renew --virtual-ip changes it"
-	case f.add && f.webhook.isSet():
+	case flags.add && flags.webhook.isSet():
 		problem = "--add cannot be combined with --webhook-file or --webhook-format: a new node gets the cluster's webhook automatically, and --renew --webhook-file changes it"
-	case f.primary != "" && (f.add || f.renew):
+	case flags.primary != "" && (flags.add || flags.renew):
 		problem = "--primary applies only to a new cluster: omit it with --add and --renew, and use `resilver switch` to change the primary"
-	case !f.ssh && (f.remote.restart || f.remote.provision || f.remote.grantSysAdmin || f.remote.mode != "" && f.primary == ""):
+	case needsSSH && !flags.ssh:
 		problem = "--restart, --provision, --grant-sys-admin and --mode require --ssh; without it, pass them to `resilver install`"
 	default:
-		return cmp.Or(checkMode(f.remote.mode), checkFailover(f.failover))
+		return cmp.Or(checkMode(flags.remote.mode), checkFailover(flags.failover))
 	}
 	return &usageError{errors.New(problem)}
 }
 
-func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
-	f.dir = cmp.Or(f.dir, f.cluster+caDirSuffix)
-	if err := f.check(); err != nil {
+func (a *app) setup(ctx context.Context, flags setupFlags, args []string) error {
+	flags.dir = cmp.Or(flags.dir, flags.cluster+caDirSuffix)
+	if err := flags.check(); err != nil {
 		return err
 	}
-	given, err := parseNodes(f, args)
+	given, err := parseNodes(flags, args)
 	if err != nil {
 		return &usageError{err}
 	}
 
-	if f.replaceCA {
-		return a.replaceCA(ctx, f, given)
+	if flags.replaceCA {
+		return a.replaceCA(ctx, flags, given)
 	}
-	if f.virtualIP, err = parseVirtualIPFlag(f.virtualIP); err != nil {
+	if flags.virtualIP, err = parseVirtualIPFlag(flags.virtualIP); err != nil {
 		return &usageError{err}
 	}
-	webhook, err := f.webhook.read()
+	webhook, err := flags.webhook.read()
 	if err != nil {
 		return &usageError{err}
 	}
 
-	cluster, selected, err := a.defineCluster(ctx, f, given.nodes)
+	cluster, selected, err := a.defineCluster(ctx, flags, given.nodes)
 	if err != nil {
 		return err
 	}
-	f.moved = cluster.Moved()
-	if f.remote.newReplicationPassword {
+	flags.moved = cluster.Moved()
+	if flags.remote.newReplicationPassword {
 		if err := cluster.ChangeReplicationPassword(); err != nil {
 			return &usageError{err}
 		}
@@ -168,62 +188,79 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 			safeFprintf(a.Stderr, "note: resuming an interrupted change of the replication password, with the password that it generated\n")
 		}
 	}
-	if f.virtualIP != "" || f.remote.newReplicationPassword { // all data nodes must agree on it, whichever were named
+
+	// All data nodes must agree on the virtual IP and the password, even if the operator has named only some.
+	if flags.virtualIP != "" || flags.remote.newReplicationPassword {
 		selected = slices.Concat(selected, bundle.DataNodes(cluster.Nodes))
 	}
 	if webhook != nil { // any node may send a message, so all need the same URL
 		cluster.SetWebhook(*webhook)
 		selected = cluster.Nodes
 	}
-	if warning := topologyWarning(cluster, f); warning != nil {
+	if warning := topologyWarning(cluster, flags); warning != nil {
 		a.printError(warning)
 	}
 
-	out := setupOutput{Cluster: cluster.Name, Dir: f.dir, Bundles: []bundleOutput{}}
-	for _, n := range cluster.Nodes {
-		if slices.ContainsFunc(selected, func(m bundle.Node) bool { return m.Name == n.Name }) {
-			login := cmp.Or(given.logins[n.Name], n.Address)
-			out.Bundles = append(out.Bundles, bundleOutput{n.Name, n.Address, n.Name + bundle.Suffix, login})
+	return a.deliverBundles(ctx, cluster, flags, selected, given)
+}
+
+// deliverBundles creates the bundles of the selected nodes. With --ssh, it installs them. Otherwise it prints how to
+// install them.
+func (a *app) deliverBundles(
+	ctx context.Context, cluster *bundle.Cluster, flags setupFlags, selected []bundle.Node, given nodeArguments,
+) error {
+	out := setupOutput{Cluster: cluster.Name, Dir: flags.dir, Bundles: []bundleOutput{}}
+	for _, node := range cluster.Nodes {
+		if slices.ContainsFunc(selected, func(n bundle.Node) bool { return n.Name == node.Name }) {
+			login := cmp.Or(given.logins[node.Name], node.Address)
+			out.Bundles = append(out.Bundles, newBundleOutput(node, login))
 		}
 	}
-	if f.ssh && cluster.Bootstrap != nil {
-		return a.bootstrapOverSSH(ctx, cluster, f, out.Bundles)
+	if flags.ssh && cluster.Bootstrap != nil {
+		return a.bootstrapOverSSH(ctx, cluster, flags, out.Bundles)
 	}
 
-	if f.ssh {
-		if err := a.inspectOverSSH(ctx, cluster, f, out.Bundles); err != nil {
+	if flags.ssh {
+		if err := a.inspectOverSSH(ctx, cluster, flags, out.Bundles); err != nil {
 			return err
 		}
 	}
 	if err := writeBundles(ctx, cluster, out.Bundles); err != nil {
 		return err
 	}
-	if f.ssh {
-		if err := a.installOverSSH(ctx, out, f); err != nil {
+	if flags.ssh {
+		if err := a.installOverSSH(ctx, out, flags); err != nil {
 			return err
 		}
 	}
-	if err := finishProcedures(cluster, f, out.Bundles); err != nil || f.ssh {
+	if err := finishProcedures(cluster, flags, out.Bundles); err != nil {
 		return err
 	}
 
+	if flags.ssh {
+		return nil
+	}
 	if a.wantsJSON() {
 		return a.printJSON(out)
 	}
-	a.printInstallInstructions(f, out, given.nodes)
+	a.printInstallInstructions(flags, out, given.nodes)
 	return nil
+}
+
+func newBundleOutput(node bundle.Node, login string) bundleOutput {
+	return bundleOutput{Node: node.Name, Address: node.Address, File: node.Name + bundle.Suffix, login: login}
 }
 
 // finishProcedures records that an address or password change is complete, so that the next command does not resume
 // it. The bundles have been installed, or are the operator's to install.
-func finishProcedures(cluster *bundle.Cluster, f setupFlags, bundles []bundleOutput) error {
+func finishProcedures(cluster *bundle.Cluster, flags setupFlags, bundles []bundleOutput) error {
 	if len(bundles) == len(cluster.Nodes) {
 		if err := cluster.FinishMove(); err != nil {
 			return err
 		}
 	}
 
-	if !f.remote.newReplicationPassword {
+	if !flags.remote.newReplicationPassword {
 		return nil
 	}
 	return cluster.Finish(bundle.PasswordChange)
@@ -246,83 +283,103 @@ func writeBundles(ctx context.Context, cluster *bundle.Cluster, bundles []bundle
 	return nil
 }
 
-// printInstallInstructions prints the commands that install the bundles.
-func (a *app) printInstallInstructions(f setupFlags, out setupOutput, given []bundle.Node) {
-	dir, err := filepath.Abs(out.Dir)
-	if err != nil {
-		dir = out.Dir
+// printInstallInstructions prints the commands that install the bundles. given are the nodes on the command line.
+func (a *app) printInstallInstructions(flags setupFlags, out setupOutput, given []bundle.Node) {
+	a.printSetupHeading(flags, out, given)
+
+	binary := executablePath()
+	remoteBinary := quote.Shell(quote.Shell("./" + filepath.Base(binary))) // the local and the remote shell both parse it
+	installArgs := ""
+	if flags.remote.newReplicationPassword {
+		installArgs = " --new-replication-password"
 	}
-	var names, again []string
 	for _, b := range out.Bundles {
-		added := slices.ContainsFunc(given, func(n bundle.Node) bool { return n.Name == b.Node })
-		if added || !f.add {
+		a.printf("  scp %s %s %s && ssh -t %s sudo %s install %s%s\n",
+			quote.Shell(binary), b.File, quote.Shell(scpHost(b.login)+":"),
+			quote.Shell(b.login), remoteBinary, b.File, installArgs)
+	}
+	if flags.primary != "" {
+		a.printf("\nEmpty servers are restarted and become replicas of %s once all nodes are installed; `sudo resilver wait` on a node waits for that.\n"+
+			"If %[1]s holds data, install it last and add --restart.\n", flags.primary)
+	}
+
+	var nodeArgs []string
+	for _, b := range out.Bundles {
+		if b.login == b.Address {
+			nodeArgs = append(nodeArgs, b.Node)
+		} else {
+			nodeArgs = append(nodeArgs, b.Node+"="+b.login)
+		}
+	}
+	quotedCommand := flags.renewCommand(nodeArgs)
+	a.printf("\nOr run `%s` to install over SSH. Each bundle contains its node's keys: delete it afterwards.\n",
+		quotedCommand)
+}
+
+// printSetupHeading prints what setup has created, as the introduction to the installation commands.
+func (a *app) printSetupHeading(flags setupFlags, out setupOutput, given []bundle.Node) {
+	caDir, err := filepath.Abs(out.Dir)
+	if err != nil {
+		caDir = out.Dir
+	}
+
+	var names []string
+	for _, b := range out.Bundles {
+		isGiven := slices.ContainsFunc(given, func(n bundle.Node) bool { return n.Name == b.Node })
+		if isGiven || !flags.add {
 			names = append(names, b.Node)
 		}
-		if b.login == b.Address {
-			again = append(again, b.Node)
-		} else {
-			again = append(again, b.Node+"="+b.login)
-		}
 	}
-	switch which := strings.Join(names, ", "); {
-	case f.add:
-		a.printf("added %s to cluster %s\n\ninstall on each new node:\n", which, out.Cluster)
-	case f.remote.newReplicationPassword:
-		a.printf("created bundles with a new replication password for %s\n\ninstall them, the primary first:\n", which)
-	case f.renew:
-		a.printf("issued new certificates for %s\n\ninstall them:\n", which)
+	nodeList := strings.Join(names, ", ")
+
+	switch {
+	case flags.add:
+		a.printf("added %s to cluster %s\n\ninstall on each new node:\n", nodeList, out.Cluster)
+	case flags.remote.newReplicationPassword:
+		a.printf("created bundles with a new replication password for %s\n\ninstall them, the primary first:\n", nodeList)
+	case flags.renew:
+		a.printf("issued new certificates for %s\n\ninstall them:\n", nodeList)
 	default:
-		a.printf("created cluster %s; its keys are in %s: keep that directory, but not on the nodes\n\ninstall on every node, in any order:\n", out.Cluster, dir)
+		a.printf("created cluster %s; its keys are in %s: keep that directory, but not on the nodes\n\ninstall on every node, in any order:\n",
+			out.Cluster, caDir)
 	}
-	program := executablePath()
-	there := quote.Shell(quote.Shell("./" + filepath.Base(program))) // a shell here reads it, and one there
-	flags := ""
-	if f.remote.newReplicationPassword {
-		flags = " --new-replication-password"
-	}
-	for _, b := range out.Bundles {
-		a.printf("  scp %s %s %s && ssh -t %s sudo %s install %s%s\n", quote.Shell(program), b.File, quote.Shell(scpHost(b.login)+":"), quote.Shell(b.login), there, b.File, flags)
-	}
-	if f.primary != "" {
-		a.printf("\nEmpty servers are restarted and become replicas of %s once all nodes are installed; `sudo resilver wait` on a node waits for that.\n"+
-			"If %[1]s holds data, install it last and add --restart.\n", f.primary)
-	}
-	a.printf("\nOr run `%s` to install over SSH. Each bundle contains its node's keys: delete it afterwards.\n", f.renewCommand(again))
 }
 
 // commandWords returns the first words of another setup command for this cluster.
-func (f setupFlags) commandWords() []string {
-	words := []string{"resilver", "setup", "--cluster", f.cluster}
-	if f.dir != f.cluster+caDirSuffix {
-		words = append(words, "--dir", f.dir)
+func (flags setupFlags) commandWords() []string {
+	words := []string{"resilver", "setup", "--cluster", flags.cluster}
+	if flags.dir != flags.cluster+caDirSuffix {
+		words = append(words, "--dir", flags.dir)
 	}
 	return words
 }
 
-// renewCommand returns the command that recreates the bundles of these nodes and installs them.
-func (f setupFlags) renewCommand(nodes []string) string {
-	words := []string{"resilver", "setup", "--cluster", f.cluster, "--renew", "--ssh"}
-	if f.dir != f.cluster+caDirSuffix {
-		words = append(words, "--dir", f.dir)
+// renewCommand returns the shell-quoted command that recreates the bundles of these nodes and installs them over SSH.
+func (flags setupFlags) renewCommand(nodes []string) string {
+	words := []string{"resilver", "setup", "--cluster", flags.cluster, "--renew", "--ssh"}
+	if flags.dir != flags.cluster+caDirSuffix {
+		words = append(words, "--dir", flags.dir)
 	}
+
 	mustNotRestart := func(node string) bool {
 		name, _, _ := strings.Cut(node, "=")
-		return !f.mayRestart(name)
+		return !flags.mayRestart(name)
 	}
-	if f.remote.restart && !slices.ContainsFunc(nodes, mustNotRestart) {
+	if flags.remote.restart && !slices.ContainsFunc(nodes, mustNotRestart) {
 		words = append(words, "--restart")
 	}
-	if f.remote.newReplicationPassword {
+
+	if flags.remote.newReplicationPassword {
 		words = append(words, "--new-replication-password")
 	}
-	if f.remote.grantSysAdmin {
+	if flags.remote.grantSysAdmin {
 		words = append(words, "--grant-sys-admin")
 	}
-	if f.remote.provision {
+	if flags.remote.provision {
 		words = append(words, "--provision")
 	}
-	if f.remote.mode != "" && f.primary == "" {
-		words = append(words, "--mode", f.remote.mode)
+	if flags.remote.mode != "" && flags.primary == "" {
+		words = append(words, "--mode", flags.remote.mode)
 	}
 	return quote.Shell(append(words, nodes...)...)
 }

@@ -30,26 +30,27 @@ type target struct {
 	bootstrapped bool // resilver sets up replication in its cluster
 }
 
-func (a *app) bootstrapOverSSH(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundleOutput) error {
+// bootstrapOverSSH inspects all nodes, installs resilver on each, and waits until the cluster replicates.
+func (a *app) bootstrapOverSSH(ctx context.Context, cluster *bundle.Cluster, flags setupFlags, nodes []bundleOutput) error {
 	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {
 		return err
 	}
 
 	progress := a.progressWriter()
-	if err := inspectAll(ctx, progress, cluster, targets, f); err != nil {
+	if err := inspectAll(ctx, progress, cluster, targets, flags); err != nil {
 		return err
 	}
 	if err := cluster.Commit(); err != nil {
 		return err
 	}
-	if err := installAll(ctx, progress, targets, f); err != nil {
+	if err := installAll(ctx, progress, targets, flags); err != nil {
 		return fmt.Errorf("%w; run the same command again to resume", err)
 	}
 	if err := awaitAll(ctx, progress, targets); err != nil {
 		return fmt.Errorf("%w; the sidecars keep trying, and you can run the same command again", err)
 	}
-	if err := finishProcedures(cluster, f, nodes); err != nil {
+	if err := finishProcedures(cluster, flags, nodes); err != nil {
 		return err
 	}
 
@@ -59,11 +60,12 @@ func (a *app) bootstrapOverSSH(ctx context.Context, cluster *bundle.Cluster, f s
 	status, _ := runRemote(ctx, "ssh", targets[0].login, asRoot("resilver status")) // its exit code reflects warnings too
 	a.printf("\n")
 	printLines(a.Stdout, "", strings.Split(strings.TrimSpace(status), "\n"))
-	a.printf("\ncluster %s is ready; its keys are in %s: keep that directory, but not on the nodes\n", cluster.Name, cluster.Dir)
+	a.printf("\ncluster %s is ready; its keys are in %s: keep that directory, but not on the nodes\n",
+		cluster.Name, cluster.Dir)
 	return nil
 }
 
-// progressWriter returns where setup reports what it is doing.
+// progressWriter returns the writer for progress messages: stdout, or stderr if stdout is reserved for JSON.
 func (a *app) progressWriter() io.Writer {
 	if a.wantsJSON() {
 		return a.Stderr
@@ -73,14 +75,15 @@ func (a *app) progressWriter() io.Writer {
 
 var errNoNodeChanged = errors.New("no node was changed; fix the problems above, then run the command again")
 
-// printLines prints each line with a prefix. [say] would join the lines of one argument.
+// printLines prints each line with a prefix. [safeFprintf] would join the lines of a single argument.
 func printLines(w io.Writer, prefix string, lines []string) {
 	for _, line := range lines {
 		safeFprintf(w, "%s%s\n", prefix, line)
 	}
 }
 
-// newTargets creates the bundles. They stay in memory, so an interruption leaves no keys behind.
+// newTargets creates a target with a bundle for each node. The bundles stay in memory, so an interruption leaves no
+// keys behind.
 func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) ([]*target, error) {
 	var targets []*target
 	for _, n := range nodes {
@@ -94,14 +97,19 @@ func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutp
 		}
 
 		node, _ := cluster.Node(n.Node)
-		targets = append(targets, &target{Node: node, login: n.login, bundle: text, bootstrapped: cluster.Bootstrap != nil})
+		targets = append(targets, &target{
+			Node:         node,
+			login:        n.login,
+			bundle:       text,
+			bootstrapped: cluster.Bootstrap != nil,
+		})
 	}
 	return targets, nil
 }
 
 // installAll installs the first primary last. Once restarted, it is read-only until the other sidecars run. A
 // running primary that changes the replication account comes first, because the replicas need that account.
-func installAll(ctx context.Context, progress io.Writer, targets []*target, f setupFlags) error {
+func installAll(ctx context.Context, progress io.Writer, targets []*target, flags setupFlags) error {
 	ordered := slices.Clone(targets)
 	isFirstPrimary := func(t *target) bool { return t.inspection.Role == install.RoleFirstPrimary }
 	if i := slices.IndexFunc(ordered, isFirstPrimary); i >= 0 {
@@ -115,7 +123,7 @@ func installAll(ctx context.Context, progress io.Writer, targets []*target, f se
 
 	for _, t := range ordered {
 		safeFprintf(progress, "installing on %s\n", t.Name)
-		output, err := t.runInstall(ctx, "--no-doctor -o json "+remoteInstallFlags(f, t.Name))
+		output, err := t.runInstall(ctx, "--no-doctor -o json "+remoteInstallFlags(flags, t.Name))
 		if err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
 		}
@@ -128,28 +136,29 @@ func installAll(ctx context.Context, progress io.Writer, targets []*target, f se
 			safeFprintf(progress, "  note: %s\n", note)
 		}
 		if len(result.PendingRestart) > 0 {
-			safeFprintf(progress, "  note: mysqld must be restarted to apply %s; use --restart to restart it\n", strings.Join(result.PendingRestart, ", "))
+			safeFprintf(progress, "  note: mysqld must be restarted to apply %s; use --restart to restart it\n",
+				strings.Join(result.PendingRestart, ", "))
 		}
 	}
 	return nil
 }
 
 // remoteInstallFlags returns the flags that setup passes on to install on a node.
-func remoteInstallFlags(f setupFlags, node string) string {
-	var flags []string
-	if f.mayRestart(node) {
-		flags = append(flags, "--restart")
+func remoteInstallFlags(flags setupFlags, node string) string {
+	var args []string
+	if flags.mayRestart(node) {
+		args = append(args, "--restart")
 	}
-	if f.remote.mode != "" && f.primary == "" { // with --primary, the mode is in the bundle
-		flags = append(flags, "--mode", f.remote.mode)
+	if flags.remote.mode != "" && flags.primary == "" { // with --primary, the mode is in the bundle
+		args = append(args, "--mode", flags.remote.mode)
 	}
-	if f.remote.grantSysAdmin {
-		flags = append(flags, "--grant-sys-admin")
+	if flags.remote.grantSysAdmin {
+		args = append(args, "--grant-sys-admin")
 	}
-	if f.remote.newReplicationPassword {
-		flags = append(flags, "--new-replication-password")
+	if flags.remote.newReplicationPassword {
+		args = append(args, "--new-replication-password")
 	}
-	return strings.Join(flags, " ")
+	return strings.Join(args, " ")
 }
 
 // awaitAll waits on each node in turn, because only its own sidecar knows why a clone does not start.
@@ -172,13 +181,13 @@ func awaitAll(ctx context.Context, progress io.Writer, targets []*target) error 
 
 // runInstall runs `resilver install` on the node, with this binary and the node's bundle. Both are sent through the
 // one SSH connection into a private directory, which the remote shell removes even if the connection is lost.
-func (t *target) runInstall(ctx context.Context, flags string) (string, error) {
-	program, err := os.Open(executablePath())
+func (t *target) runInstall(ctx context.Context, installArgs string) (string, error) {
+	binary, err := os.Open(executablePath())
 	if err != nil {
 		return "", fmt.Errorf("read the resilver binary: %w", err)
 	}
-	defer func() { _ = program.Close() }()
-	info, err := program.Stat()
+	defer func() { _ = binary.Close() }()
+	info, err := binary.Stat()
 	if err != nil {
 		return "", fmt.Errorf("read the resilver binary: %w", err)
 	}
@@ -194,11 +203,11 @@ func (t *target) runInstall(ctx context.Context, flags string) (string, error) {
 		"cat >resilver",
 		fmt.Sprintf(`test "$(wc -c <resilver)" -eq %d`, info.Size()),
 		"chmod 700 resilver",
-		asRoot("./resilver install ./" + file + " " + flags),
+		asRoot("./resilver install ./" + file + " " + installArgs),
 	}, "; ")
 
-	call := remoteCall{timeout: remoteTimeout, stdin: io.MultiReader(bytes.NewReader(t.bundle), program)}
-	if strings.Contains(flags, "--restart") {
+	call := remoteCall{timeout: remoteTimeout, stdin: io.MultiReader(bytes.NewReader(t.bundle), binary)}
+	if strings.Contains(installArgs, "--restart") {
 		call.timeout = remoteCloneTimeout
 	}
 	return call.run(ctx, "ssh", "-T", t.login, "sh -c "+quote.Shell(script))

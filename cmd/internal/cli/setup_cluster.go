@@ -22,11 +22,11 @@ type nodeArguments struct {
 }
 
 // parseNodes parses the data nodes and the values of --arbiter. With --renew, a name alone is enough.
-func parseNodes(f setupFlags, args []string) (nodeArguments, error) {
+func parseNodes(flags setupFlags, args []string) (nodeArguments, error) {
 	parsed := nodeArguments{logins: map[string]string{}}
-	for i, arg := range slices.Concat(args, f.arbiters) {
+	for i, arg := range slices.Concat(args, flags.arbiters) {
 		name, login, hasAddress := strings.Cut(arg, "=")
-		if name == "" || login == "" && (hasAddress || !f.renew) {
+		if name == "" || login == "" && (hasAddress || !flags.renew) {
 			return parsed, fmt.Errorf("%q: write each node as NODE=ADDRESS, such as db1=10.0.0.11", arg)
 		}
 
@@ -56,12 +56,12 @@ func parseVirtualIPFlag(value string) (string, error) {
 }
 
 // defineCluster creates or updates the cluster. It returns the nodes that need a new bundle.
-func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.Node) (*bundle.Cluster, []bundle.Node, error) {
-	cluster, err := bundle.Open(f.dir)
+func (a *app) defineCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node) (*bundle.Cluster, []bundle.Node, error) {
+	cluster, err := bundle.Open(flags.dir)
 	missing := errors.Is(err, bundle.ErrNoCluster)
-	changing := f.add || f.renew
-	if err == nil && f.virtualIP != "" { // first, so that changed addresses of nodes are checked against it
-		cluster.SetVirtualIP(f.virtualIP)
+	changing := flags.add || flags.renew
+	if err == nil && flags.virtualIP != "" { // first, so that changed addresses of nodes are checked against it
+		cluster.SetVirtualIP(flags.virtualIP)
 	}
 
 	switch {
@@ -69,23 +69,23 @@ func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 		return nil, nil, err
 	case missing && changing:
 		return nil, nil, &usageError{fmt.Errorf("there is no cluster in %s. Fix: specify the cluster's CA directory with --dir. "+
-			"If it is lost, run `%s --replace-ca --ssh NODE=ADDRESS...` with all nodes", f.dir, quote.Shell(f.commandWords()...))}
-	case !missing && cluster.Name != f.cluster:
-		return nil, nil, &usageError{fmt.Errorf("%s belongs to cluster %s", f.dir, cluster.Name)}
+			"If it is lost, run `%s --replace-ca --ssh NODE=ADDRESS...` with all nodes", flags.dir, quote.Shell(flags.commandWords()...))}
+	case !missing && cluster.Name != flags.cluster:
+		return nil, nil, &usageError{fmt.Errorf("%s belongs to cluster %s", flags.dir, cluster.Name)}
 	case !missing && !changing && !cluster.Draft:
-		return cluster, nodes, cmp.Or(checkRepeatedSetup(cluster, f, nodes), checkVirtualIP(ctx, cluster))
-	case !f.renew && len(nodes) == 0:
+		return cluster, nodes, cmp.Or(checkRepeatedSetup(cluster, flags, nodes), checkVirtualIP(ctx, cluster))
+	case !flags.renew && len(nodes) == 0:
 		return nil, nil, &usageError{errors.New("list all nodes, including the primary, as NODE=ADDRESS")}
 	case !changing:
-		cluster, err = a.createCluster(ctx, f, nodes, cluster)
+		cluster, err = a.createCluster(ctx, flags, nodes, cluster)
 		return cluster, nodes, err
 	}
 
 	change := renewNodes
-	if f.add {
+	if flags.add {
 		change = a.addNodes
 	}
-	if nodes, err = change(ctx, cluster, f, nodes); err != nil {
+	if nodes, err = change(ctx, cluster, flags, nodes); err != nil {
 		return nil, nil, err
 	}
 	if err := checkVirtualIP(ctx, cluster); err != nil {
@@ -93,8 +93,8 @@ func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 	}
 
 	// This leaves policy.semi_sync alone: an existing cluster changes it with `config set`, for all nodes at once.
-	if f.failover != "" {
-		err = cluster.SetFailover(f.failover)
+	if flags.failover != "" {
+		err = cluster.SetFailover(flags.failover)
 	}
 	return cluster, nodes, err
 }
@@ -107,12 +107,18 @@ func checkVirtualIP(ctx context.Context, cluster *bundle.Cluster) error {
 }
 
 // createCluster creates a cluster. draft is an earlier definition of which nothing was installed, or nil.
-func (a *app) createCluster(ctx context.Context, f setupFlags, nodes []bundle.Node, draft *bundle.Cluster) (*bundle.Cluster, error) {
-	cluster := &bundle.Cluster{Dir: f.dir, Name: f.cluster, Nodes: nodes, Failover: f.failover, VirtualIP: f.virtualIP}
-	if f.primary != "" {
-		cluster.Bootstrap = &bundle.Bootstrap{Primary: f.primary}
-		cluster.Mode = cmp.Or(f.remote.mode, config.ModeHeal)
-		cluster.Draft = f.ssh
+func (a *app) createCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node, draft *bundle.Cluster) (*bundle.Cluster, error) {
+	cluster := &bundle.Cluster{
+		Dir:       flags.dir,
+		Name:      flags.cluster,
+		Nodes:     nodes,
+		Failover:  flags.failover,
+		VirtualIP: flags.virtualIP,
+	}
+	if flags.primary != "" {
+		cluster.Bootstrap = &bundle.Bootstrap{Primary: flags.primary}
+		cluster.Mode = cmp.Or(flags.remote.mode, config.ModeHeal)
+		cluster.Draft = flags.ssh
 	}
 	if err := cluster.Validate(ctx); err != nil {
 		return nil, &usageError{err}
@@ -136,10 +142,10 @@ func (a *app) createCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 }
 
 // checkRepeatedSetup accepts the command that created the cluster once more, so that an interrupted setup can be resumed.
-func checkRepeatedSetup(cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) error {
-	exists := fmt.Sprintf("cluster %s already exists in %s", f.cluster, f.dir)
+func checkRepeatedSetup(cluster *bundle.Cluster, flags setupFlags, nodes []bundle.Node) error {
+	exists := fmt.Sprintf("cluster %s already exists in %s", flags.cluster, flags.dir)
 	unknown := func(n bundle.Node) bool { return !slices.Contains(cluster.Nodes, n) }
-	resumable := (f.ssh || f.primary != "") && len(nodes) > 0 && !slices.ContainsFunc(nodes, unknown)
+	resumable := (flags.ssh || flags.primary != "") && len(nodes) > 0 && !slices.ContainsFunc(nodes, unknown)
 	firstPrimary := ""
 	if cluster.Bootstrap != nil {
 		firstPrimary = cluster.Bootstrap.Primary
@@ -147,23 +153,23 @@ func checkRepeatedSetup(cluster *bundle.Cluster, f setupFlags, nodes []bundle.No
 
 	var problem string
 	switch {
-	case !resumable && f.virtualIP != "":
-		problem = ": run `" + quote.Shell(append(f.commandWords(), "--renew", "--virtual-ip", f.virtualIP)...) + "` to change its virtual IP, with --ssh to also install it"
-	case !resumable && f.webhook.isSet():
-		problem = ": run `" + quote.Shell(slices.Concat(f.commandWords(), []string{"--renew"}, f.webhook.words())...) + "` to change its webhook, with --ssh to also install it"
+	case !resumable && flags.virtualIP != "":
+		problem = ": run `" + quote.Shell(append(flags.commandWords(), "--renew", "--virtual-ip", flags.virtualIP)...) + "` to change its virtual IP, with --ssh to also install it"
+	case !resumable && flags.webhook.isSet():
+		problem = ": run `" + quote.Shell(slices.Concat(flags.commandWords(), []string{"--renew"}, flags.webhook.words())...) + "` to change its webhook, with --ssh to also install it"
 	case !resumable:
 		problem = ": use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles"
-	case f.primary != firstPrimary:
+	case flags.primary != firstPrimary:
 		created := "without --primary"
 		if firstPrimary != "" {
 			created = "with --primary " + firstPrimary
 		}
 		problem = ", and was created " + created + ". Use `resilver switch` to change the primary of a running cluster. " +
-			"To start again, run `resilver uninstall --purge` on every node that is installed, and delete " + f.dir
-	case f.failover != "" && f.failover != cluster.Failover:
-		problem = ", with another --failover: run `resilver config set policy.failover=" + quote.Shell(f.failover) + "` on any node to change it"
-	case f.primary != "" && f.remote.mode != "" && f.remote.mode != cluster.Mode:
-		problem = ", with another --mode: run `resilver mode " + quote.Shell(f.remote.mode) + "` on any node to change it"
+			"To start again, run `resilver uninstall --purge` on every node that is installed, and delete " + flags.dir
+	case flags.failover != "" && flags.failover != cluster.Failover:
+		problem = ", with another --failover: run `resilver config set policy.failover=" + quote.Shell(flags.failover) + "` on any node to change it"
+	case flags.primary != "" && flags.remote.mode != "" && flags.remote.mode != cluster.Mode:
+		problem = ", with another --mode: run `resilver mode " + quote.Shell(flags.remote.mode) + "` on any node to change it"
 	default:
 		return nil
 	}
@@ -183,22 +189,26 @@ func renewNodes(ctx context.Context, cluster *bundle.Cluster, _ setupFlags, node
 }
 
 // addNodes adds nodes to the cluster, and returns those that need a new bundle.
-func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
+func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, flags setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
 	// With --ssh, a node may be left from an interrupted run of the same command.
-	alreadyAdded := func(n bundle.Node) bool { return f.ssh && slices.Contains(cluster.Nodes, n) }
+	alreadyAdded := func(n bundle.Node) bool { return flags.ssh && slices.Contains(cluster.Nodes, n) }
 	if err := cluster.Add(ctx, slices.DeleteFunc(slices.Clone(nodes), alreadyAdded)...); err != nil {
 		return nil, err
 	}
-	safeFprintf(a.Stderr, "note: a bundle does not contain your own server options or edits to %s. Repeat them on each new node.\n", bundle.ConfigFile)
+	safeFprintf(a.Stderr, "note: a bundle does not contain your own server options or edits to %s. Repeat them on each new node.\n",
+		bundle.ConfigFile)
 	if cluster.Bootstrap == nil {
 		return nodes, nil
 	}
 
 	others := slices.DeleteFunc(slices.Clone(cluster.Nodes), func(n bundle.Node) bool { return slices.Contains(nodes, n) })
-	before, errBefore := bundle.ReplicationHosts(ctx, others)
-	after, errAfter := bundle.ReplicationHosts(ctx, cluster.Nodes)
-	if err := cmp.Or(errBefore, errAfter); err != nil || slices.Equal(before, after) {
+	hostsBefore, errBefore := bundle.ReplicationHosts(ctx, others)
+	hostsAfter, errAfter := bundle.ReplicationHosts(ctx, cluster.Nodes)
+	if err := cmp.Or(errBefore, errAfter); err != nil {
 		return nodes, err
+	}
+	if slices.Equal(hostsBefore, hostsAfter) {
+		return nodes, nil
 	}
 
 	// Any data node may be the primary by now, and only the primary can extend the account.
@@ -208,8 +218,8 @@ func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, f setupFlag
 }
 
 // topologyWarning explains why a cluster of this shape cannot survive the loss of a node. It is nil if it can.
-func topologyWarning(cluster *bundle.Cluster, f setupFlags) error {
-	add := append(f.commandWords(), "--add")
+func topologyWarning(cluster *bundle.Cluster, flags setupFlags) error {
+	add := append(flags.commandWords(), "--add")
 	dataNodes := len(bundle.DataNodes(cluster.Nodes))
 
 	switch {
@@ -222,7 +232,8 @@ func topologyWarning(cluster *bundle.Cluster, f setupFlags) error {
 		return fmt.Errorf("the cluster has only %d of the three nodes needed to keep quorum when a node is down, and nothing is healed without quorum; "+
 			"run `%s NODE=ADDRESS` to add a node", len(cluster.Nodes), quote.Shell(add...))
 	case dataNodes < 2:
-		return fmt.Errorf("the cluster has only one data node, so there is no replica to fail over to; run `%s NODE=ADDRESS` to add one", quote.Shell(add...))
+		return fmt.Errorf("the cluster has only one data node, so there is no replica to fail over to; run `%s NODE=ADDRESS` to add one",
+			quote.Shell(add...))
 	}
 	return nil
 }

@@ -18,19 +18,19 @@ import (
 // This file is the first stage of `setup --ssh`. It finds the obstacles on all nodes before any node is changed.
 
 // inspectOverSSH is [inspectAll] for nodes whose bundles are yet to be created.
-func (a *app) inspectOverSSH(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundleOutput) error {
+func (a *app) inspectOverSSH(ctx context.Context, cluster *bundle.Cluster, flags setupFlags, nodes []bundleOutput) error {
 	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {
 		return err
 	}
-	return inspectAll(ctx, a.progressWriter(), cluster, targets, f)
+	return inspectAll(ctx, a.progressWriter(), cluster, targets, flags)
 }
 
 // inspectAll prints what it finds on each node and the planned restarts. Its error lists every problem.
-func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster, targets []*target, f setupFlags) error {
+func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster, targets []*target, flags setupFlags) error {
 	safeFprintf(progress, "inspecting %d nodes\n", len(targets))
 	for _, t := range targets { // one at a time, because ssh may prompt
-		t.inspection = t.inspect(ctx, f)
+		t.inspection = t.inspect(ctx, flags)
 		safeFprintf(progress, "  %s: %s\n", t.Name, t.inspection.summary())
 	}
 	probers := slices.Concat(targets, inspectMember(ctx, cluster, targets))
@@ -40,10 +40,10 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 
 	var problems []error
 	for _, t := range targets {
-		own := t.inspection.Problems
+		nodeProblems := t.inspection.Problems
 		if cluster.Bootstrap != nil {
-			own = slices.Concat(own, t.bootstrapProblems(f), t.conflicts(targets))
-		} else if !t.blocksSetup(targets, f) {
+			nodeProblems = slices.Concat(nodeProblems, t.bootstrapProblems(flags), t.conflicts(targets))
+		} else if !t.blocksSetup(targets, flags) {
 			continue
 		}
 
@@ -51,7 +51,7 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 			safeFprintf(progress, "\nmysqld on %s will be restarted to apply:\n", t.Name)
 			printLines(progress, "  ", t.inspection.Restarts)
 		}
-		for _, problem := range own {
+		for _, problem := range nodeProblems {
 			problems = append(problems, errors.New(t.Name+": "+problem))
 		}
 	}
@@ -66,15 +66,16 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 	return nil
 }
 
-// blocksSetup reports whether this node's problems must keep setup from changing any node, if the operator manages
-// replication. The others can be renewed or upgraded without an installed node, whose own installation then fails.
-func (t *target) blocksSetup(all []*target, f setupFlags) bool {
+// blocksSetup reports whether this node's problems must keep setup from changing any node, in a cluster whose
+// replication the operator manages. If the node is already installed, the others can be renewed or upgraded without it,
+// and only its own installation fails.
+func (t *target) blocksSetup(all []*target, flags setupFlags) bool {
 	if !t.inspection.failed {
 		return !t.inspection.Installed || t.inspection.OtherCA
 	}
 
 	// A new cluster forms only when all its nodes are installed.
-	return !f.renew && !f.add && !slices.ContainsFunc(all, func(other *target) bool { return other.inspection.Installed })
+	return !flags.renew && !flags.add && !slices.ContainsFunc(all, func(other *target) bool { return other.inspection.Installed })
 }
 
 // inspectMember inspects one of the other data nodes if a node is added, to test the ports in both directions.
@@ -87,7 +88,7 @@ func inspectMember(ctx context.Context, cluster *bundle.Cluster, targets []*targ
 		if slices.ContainsFunc(targets, func(t *target) bool { return t.Name == n.Name }) {
 			continue
 		}
-		members, _ := newTargets(ctx, cluster, []bundleOutput{{Node: n.Name, login: n.Address}}) // the test is optional
+		members, _ := newTargets(ctx, cluster, []bundleOutput{{Node: n.Name, login: n.Address}}) // the port test is optional
 		for _, member := range members {
 			member.inspection = member.inspect(ctx, setupFlags{})
 		}
@@ -96,36 +97,40 @@ func inspectMember(ctx context.Context, cluster *bundle.Cluster, targets []*targ
 	return nil
 }
 
-// checkPortsReachable reports the ports of this node that other nodes cannot reach. Between installed nodes that is no reason
-// to refuse, for example, new certificates.
+// checkPortsReachable returns an error if other nodes cannot reach this node's ports. It ignores blocked ports between
+// two installed nodes, which are no reason to refuse, for example, new certificates.
 func (t *target) checkPortsReachable(all []*target) error {
-	own := t.inspection.Network
-	var sources []string
+	network := t.inspection.Network
+	isOwnPort := func(port string) bool { return slices.Contains(network.Ports, port) }
+
+	var blockedNodes []string
 	for _, other := range all {
-		blocked := slices.ContainsFunc(other.inspection.Network.Blocked[t.Name], func(port string) bool { return slices.Contains(own.Ports, port) })
+		blocked := slices.ContainsFunc(other.inspection.Network.Blocked[t.Name], isOwnPort)
 		if blocked && (!t.inspection.Installed || !other.inspection.Installed) {
-			sources = append(sources, other.Name)
+			blockedNodes = append(blockedNodes, other.Name)
 		}
 	}
-	if len(sources) == 0 {
+	if len(blockedNodes) == 0 {
 		return nil
 	}
 
 	fix := "open them in every firewall between the nodes"
-	if command := own.OpenCommand(); command != "" {
+	if command := network.OpenCommand(); command != "" {
 		fix = "run `" + quote.Line(command) + "` on " + t.Name + ", and open them in any other firewall between the nodes"
 	}
-	return fmt.Errorf("%s: %s cannot reach all of its ports %s at %s. Fix: %s", t.Name, strings.Join(sources, ", "), strings.Join(own.Ports, ", "), t.Address, fix)
+	return fmt.Errorf("%s: %s cannot reach all of its ports %s at %s. Fix: %s",
+		t.Name, strings.Join(blockedNodes, ", "), strings.Join(network.Ports, ", "), t.Address, fix)
 }
 
-func (t *target) inspect(ctx context.Context, f setupFlags) inspection {
+// inspect runs `resilver install --inspect` on the node. If that fails, the result has the error as its only problem.
+func (t *target) inspect(ctx context.Context, flags setupFlags) inspection {
 	var found inspection
-	flags := "--inspect " + remoteInstallFlags(f, t.Name)
-	if f.remote.provision && !t.bootstrapped { // such a cluster provisions an empty server anyway
-		flags += " --provision"
+	installArgs := "--inspect " + remoteInstallFlags(flags, t.Name)
+	if flags.remote.provision && !t.bootstrapped { // such a cluster provisions an empty server anyway
+		installArgs += " --provision"
 	}
 
-	output, err := t.runInstall(ctx, flags)
+	output, err := t.runInstall(ctx, installArgs)
 	if err == nil {
 		err = json.Unmarshal([]byte(output), &found)
 	}
@@ -139,10 +144,11 @@ func (t *target) inspect(ctx context.Context, f setupFlags) inspection {
 	return found
 }
 
-// bootstrapProblems returns the states in which install would succeed, but setup would wait in vain.
-func (t *target) bootstrapProblems(f setupFlags) []string {
-	switch found := t.inspection; {
-	case found.ServerDown && !f.renew: // a dead server may need new certificates in order to be rebuilt
+// bootstrapProblems returns the states in which install would succeed, but the cluster would never become ready.
+func (t *target) bootstrapProblems(flags setupFlags) []string {
+	found := t.inspection
+	switch {
+	case found.ServerDown && !flags.renew: // a dead server may need new certificates in order to be rebuilt
 		return []string{"mysqld is not running. Fix: run `sudo systemctl start mysql` (or mariadb) on that node"}
 	case len(found.PendingRestart) > 0 && found.Role == install.RoleFirstPrimary:
 		return []string{"mysqld holds data and must be restarted, which interrupts its clients. Fix: add --restart to this command at a suitable time"}
@@ -161,51 +167,65 @@ func (t *target) explainSSHError(err error) string {
 		return fmt.Sprintf("%s. Fix: log in as root (%s=root@%s), or install sudo and run as root on %[2]s: "+
 			"`echo 'USER ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/resilver-setup`, with USER replaced by your login", text, t.Name, t.Address)
 	case strings.Contains(text, "Permission denied (publickey"):
-		return fmt.Sprintf("%s Fix: run `ssh-copy-id %s`, or name another user as %s=USER@%s", text, quote.Shell(t.login), t.Name, t.Address)
+		return fmt.Sprintf("%s Fix: run `ssh-copy-id %s`, or name another user as %s=USER@%s",
+			text, quote.Shell(t.login), t.Name, t.Address)
 	case strings.Contains(text, "Exec format error"):
 		return "this resilver binary was built for another CPU architecture. Fix: run `resilver setup` without --ssh, and install the bundle with a suitable binary"
 	}
-	return fmt.Sprintf("cannot inspect the host: %s. Fix: make `ssh %s true` work", strings.TrimSuffix(text, "."), quote.Shell(t.login))
+	return fmt.Sprintf("cannot inspect the host: %s. Fix: make `ssh %s true` work",
+		strings.TrimSuffix(text, "."), quote.Shell(t.login))
 }
 
 // conflicts returns the problems that only a comparison of the nodes reveals. Each pair is reported once.
 func (t *target) conflicts(all []*target) []string {
 	var problems []string
-	own := t.inspection
 	for _, other := range all[:slices.Index(all, t)] {
-		theirs := other.inspection
-		if own.Series == "" || theirs.Series == "" || own.Installed && theirs.Installed { // as in a rolling upgrade
-			continue
-		}
-
-		if own.Series != theirs.Series {
-			problems = append(problems, fmt.Sprintf("it runs %s, but %s runs %s, and a clone needs the same release series. Fix: install the same packages on both", own.Series, other.Name, theirs.Series))
-		}
-		if own.FixedServerID != 0 && own.FixedServerID == theirs.FixedServerID {
-			problems = append(problems, fmt.Sprintf("its options set server_id=%d, as those of %s do. Fix: remove the option on %s, and resilver chooses an id; "+
-				"`sudo grep -rsiE 'server[-_]id' /etc/mysql /etc/my.cnf*` finds it", own.FixedServerID, other.Name, t.Name))
-		}
-		if own.ServerUUID != "" && own.ServerUUID == theirs.ServerUUID {
-			problems = append(problems, fmt.Sprintf("it has the same server_uuid as %s, because its datadir was copied. Fix: run `sudo rm %s && sudo systemctl restart %s` on %s",
-				other.Name, quote.Shell(own.UUIDFile), quote.Shell(own.Unit), t.Name))
-		}
+		problems = append(problems, t.serverConflicts(other)...)
 	}
 
+	own := t.inspection
 	for _, other := range all {
-		isSource := other.inspection.Role == install.RoleFirstPrimary && own.Role == install.RoleNewReplica
-		if data := other.inspection.DataBytes; isSource && own.FreeBytes > 0 && own.FreeBytes < data {
+		isDonor := other.inspection.Role == install.RoleFirstPrimary && own.Role == install.RoleNewReplica
+		cloneBytes := other.inspection.DataBytes
+		if isDonor && own.FreeBytes > 0 && own.FreeBytes < cloneBytes {
 			problems = append(problems, fmt.Sprintf("the clone of %s takes at least %s, but only %s are free beside the datadir. Fix: see \"Disk space\" in docs/install.md",
-				other.Name, size.Text(data), size.Text(own.FreeBytes)))
+				other.Name, size.Text(cloneBytes), size.Text(own.FreeBytes)))
 		}
 	}
 
-	// The sidecar of the node with the data may be stopped, so that this node has not heard of it.
-	hasData := func(other *target) bool {
-		return other.inspection.Series != "" && other.inspection.Role == install.RoleUnchanged && !other.inspection.Empty && len(other.inspection.Problems) == 0
-	}
-	if i := slices.IndexFunc(all, hasData); i >= 0 && own.Role == install.RoleFirstPrimary && own.Empty {
+	// This node may not know of another node that has the data, because that node's sidecar may be stopped.
+	withData := slices.IndexFunc(all, func(other *target) bool {
+		found := other.inspection
+		return found.Series != "" && found.Role == install.RoleUnchanged && !found.Empty && len(found.Problems) == 0
+	})
+	if withData >= 0 && own.Role == install.RoleFirstPrimary && own.Empty {
 		problems = append(problems, fmt.Sprintf("it is empty and would become the first primary, but %s already has the cluster's data. "+
-			"Fix: run `sudo systemctl start resilver` on the other nodes, and %s is provisioned as a replica", all[i].Name, t.Name))
+			"Fix: run `sudo systemctl start resilver` on the other nodes, and %s is provisioned as a replica", all[withData].Name, t.Name))
+	}
+	return problems
+}
+
+// serverConflicts returns a problem for each reason why the servers of two nodes cannot be in one cluster: different
+// release series, the same server_id, or the same server_uuid.
+func (t *target) serverConflicts(other *target) []string {
+	own, theirs := t.inspection, other.inspection
+	bothInstalled := own.Installed && theirs.Installed // such nodes may differ, as in a rolling upgrade
+	if own.Series == "" || theirs.Series == "" || bothInstalled {
+		return nil
+	}
+
+	var problems []string
+	if own.Series != theirs.Series {
+		problems = append(problems, fmt.Sprintf("it runs %s, but %s runs %s, and a clone needs the same release series. Fix: install the same packages on both",
+			own.Series, other.Name, theirs.Series))
+	}
+	if own.FixedServerID != 0 && own.FixedServerID == theirs.FixedServerID {
+		problems = append(problems, fmt.Sprintf("its options set server_id=%d, as those of %s do. Fix: remove the option on %s, and resilver chooses an id; "+
+			"`sudo grep -rsiE 'server[-_]id' /etc/mysql /etc/my.cnf*` finds it", own.FixedServerID, other.Name, t.Name))
+	}
+	if own.ServerUUID != "" && own.ServerUUID == theirs.ServerUUID {
+		problems = append(problems, fmt.Sprintf("it has the same server_uuid as %s, because its datadir was copied. Fix: run `sudo rm %s && sudo systemctl restart %s` on %s",
+			other.Name, quote.Shell(own.UUIDFile), quote.Shell(own.Unit), t.Name))
 	}
 	return problems
 }

@@ -25,34 +25,39 @@ func readInstalled(ctx context.Context, login, name string) (string, error) {
 }
 
 // recoverCluster recreates a lost CA directory, with a new CA and with the settings and secrets of one data node.
-func recoverCluster(ctx context.Context, f setupFlags, given nodeArguments) (*bundle.Cluster, error) {
+func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) (*bundle.Cluster, error) {
 	dataNodes := bundle.DataNodes(given.nodes)
 	if len(dataNodes) == 0 {
 		return nil, &usageError{errors.New("list all nodes, including the primary, as NODE=ADDRESS")}
 	}
-	if existing, err := bundle.Open(f.dir); err == nil && existing.Name != f.cluster {
-		return nil, &usageError{fmt.Errorf("%s belongs to cluster %s", f.dir, existing.Name)}
+	existing, err := bundle.Open(flags.dir)
+	if err == nil && existing.Name != flags.cluster {
+		return nil, &usageError{fmt.Errorf("%s belongs to cluster %s", flags.dir, existing.Name)}
 	}
 
-	cluster := &bundle.Cluster{Dir: f.dir, Name: f.cluster, Nodes: given.nodes}
-	if err := cmp.Or(refuseExistingCA(cluster, f), cluster.Validate(ctx)); err != nil {
+	cluster := &bundle.Cluster{Dir: flags.dir, Name: flags.cluster, Nodes: given.nodes}
+	if err := cmp.Or(refuseExistingCA(cluster, flags), cluster.Validate(ctx)); err != nil {
 		return nil, &usageError{err}
 	}
 
-	if f.ssh {
+	if flags.ssh {
 		if err := refuseUnmarkedArbiters(ctx, given); err != nil {
 			return nil, &usageError{err}
 		}
 	}
 
-	source, read := f.from, localFileReader(f.from)
-	if f.from == "" {
+	source := flags.from
+	read := localFileReader(flags.from)
+	if flags.from == "" {
 		source = dataNodes[0].Name
 		read = func(name string) (string, error) { return readInstalled(ctx, given.logins[source], name) }
 	}
 
 	files := map[string]string{}
-	for _, name := range []string{bundle.ConfigFile, bundle.GossipKeyFile, bundle.PasswordFile, bundle.ReplicationFile, bundle.WebhookFile} {
+	names := []string{
+		bundle.ConfigFile, bundle.GossipKeyFile, bundle.PasswordFile, bundle.ReplicationFile, bundle.WebhookFile,
+	}
+	for _, name := range names {
 		text, err := read(name)
 		if err != nil {
 			return nil, fmt.Errorf("read %s from %s: %w", name, source, err)
@@ -61,7 +66,8 @@ func recoverCluster(ctx context.Context, f setupFlags, given nodeArguments) (*bu
 	}
 
 	if files[bundle.ConfigFile] == "" {
-		return nil, fmt.Errorf("%s has no %s: --replace-ca needs the files of an installed data node", source, bundle.ConfigFile)
+		return nil, fmt.Errorf("%s has no %s: --replace-ca needs the files of an installed data node",
+			source, bundle.ConfigFile)
 	}
 	if err := install.RecoverCluster(cluster, files[bundle.ConfigFile]); err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
@@ -70,25 +76,25 @@ func recoverCluster(ctx context.Context, f setupFlags, given nodeArguments) (*bu
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
 	if err := cluster.Recreate(ctx, files); err != nil {
-		return nil, fmt.Errorf("recreate %s from %s: %w", f.dir, source, err)
+		return nil, fmt.Errorf("recreate %s from %s: %w", flags.dir, source, err)
 	}
 	return cluster, nil
 }
 
 // refuseExistingCA refuses a directory whose CA the nodes may already use: --replace-ca would keep that CA, and
-// overwrite the rest. Nothing was installed from a draft.
-func refuseExistingCA(cluster *bundle.Cluster, f setupFlags) error {
-	existing, err := bundle.Open(f.dir)
+// overwrite the rest. A draft may be overwritten, because nothing was installed from it.
+func refuseExistingCA(cluster *bundle.Cluster, flags setupFlags) error {
+	existing, err := bundle.Open(flags.dir)
 	draft := err == nil && existing.Draft
-	_, keyErr := os.Lstat(filepath.Join(f.dir, peer.CAKeyFile))
+	_, keyErr := os.Lstat(filepath.Join(flags.dir, peer.CAKeyFile))
 	unused := errors.Is(err, bundle.ErrNoCluster) && errors.Is(keyErr, fs.ErrNotExist)
 	if unused || draft || cluster.Pending(bundle.CAReplacement) {
 		return nil
 	}
 
-	dir := filepath.Clean(f.dir)
+	dir := filepath.Clean(flags.dir)
 	return fmt.Errorf("%s already exists, and --replace-ca does not overwrite it. Fix: to replace its CA, run `%s`, then retry. "+
-		"To create bundles from its CA instead, run `%s --renew`", dir, quote.Shell("mv", dir, dir+".old"), quote.Shell(f.commandWords()...))
+		"To create bundles from its CA instead, run `%s --renew`", dir, quote.Shell("mv", dir, dir+".old"), quote.Shell(flags.commandWords()...))
 }
 
 // refuseUnmarkedArbiters keeps the database passwords from an arbiter that is listed as a data node.
@@ -103,7 +109,8 @@ func refuseUnmarkedArbiters(ctx context.Context, given nodeArguments) error {
 	return nil
 }
 
-// localFileReader is [readInstalled] for a copy of the directory.
+// localFileReader returns a function like [readInstalled] that reads from a local copy of a node's configuration
+// directory.
 func localFileReader(dir string) func(name string) (string, error) {
 	return func(name string) (string, error) {
 		text, err := os.ReadFile(filepath.Join(dir, name))
@@ -115,43 +122,47 @@ func localFileReader(dir string) func(name string) (string, error) {
 }
 
 // replaceCA is `setup --replace-ca`. After an interruption, it keeps the new CA and repeats every step.
-func (a *app) replaceCA(ctx context.Context, f setupFlags, given nodeArguments) error {
-	cluster, err := recoverCluster(ctx, f, given)
+func (a *app) replaceCA(ctx context.Context, flags setupFlags, given nodeArguments) error {
+	cluster, err := recoverCluster(ctx, flags, given)
 	if err != nil {
 		return err
 	}
 
-	out := setupOutput{Cluster: cluster.Name, Dir: f.dir, Bundles: []bundleOutput{}}
+	out := setupOutput{Cluster: cluster.Name, Dir: flags.dir, Bundles: []bundleOutput{}}
 	var nodes []bundleOutput
 	for _, n := range cluster.Nodes {
-		nodes = append(nodes, bundleOutput{n.Name, n.Address, n.Name + bundle.Suffix, given.logins[n.Name]})
+		nodes = append(nodes, newBundleOutput(n, given.logins[n.Name]))
 	}
 
-	if f.ssh {
+	if flags.ssh {
 		err = a.replaceCAOverSSH(ctx, cluster, nodes)
 	} else {
 		out.Bundles = nodes
 		err = writeBundles(ctx, cluster, nodes)
 	}
-	if err == nil {
-		err = cluster.Finish(bundle.CAReplacement)
+	if err != nil {
+		return err
+	}
+	if err := cluster.Finish(bundle.CAReplacement); err != nil {
+		return err
 	}
 
-	switch {
-	case err != nil:
-		return err
-	case a.wantsJSON():
+	if a.wantsJSON() {
 		return a.printJSON(out)
-	case !f.ssh:
+	}
+	if !flags.ssh {
 		a.printf("copy each bundle to its node, then run each of these on every node before you run the next:\n")
 		for _, step := range install.CASteps() {
 			a.printf("  sudo resilver install NODE.bundle --replace-ca %s\n", step)
 		}
 	}
-	a.printf("\nthe new CA of cluster %s is in %s: keep that directory, but not on the nodes\n", cluster.Name, f.dir)
+	a.printf("\nthe new CA of cluster %s is in %s: keep that directory, but not on the nodes\n",
+		cluster.Name, flags.dir)
 	return nil
 }
 
+// replaceCAOverSSH checks all nodes with a dry run, and then runs each step of the replacement on every node before it
+// starts the next.
 func (a *app) replaceCAOverSSH(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) error {
 	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {

@@ -18,13 +18,14 @@ import (
 	"resilver/config/quote"
 )
 
-// remoteTimeout bounds one command on a node.
+// remoteTimeout limits one command on a node.
 const remoteTimeout = 20 * time.Minute
 
-// remoteCloneTimeout bounds one that clones data or restarts mysqld, which ends by itself if that stalls.
+// remoteCloneTimeout limits a command that clones data or restarts mysqld. It is long because such a command fails on
+// its own if it stalls.
 const remoteCloneTimeout = 7 * 24 * time.Hour
 
-// executablePath is this program's own file, as a user would copy it.
+// executablePath returns the path of the running binary, for copying it to the nodes.
 func executablePath() string {
 	path, err := os.Executable()
 	if err != nil {
@@ -33,63 +34,71 @@ func executablePath() string {
 	return path
 }
 
-// remoteResult is what the installation on one node said.
+// remoteResult is the result of the installation on one node.
 type remoteResult struct {
 	bundleOutput
-	server         string // what runs there, in a line
-	pendingRestart string // why its mysqld must be restarted
+	server         string // describes the node's mysqld in one line
+	pendingRestart string // the options that need a restart of mysqld, or ""
 	notes          []string
-	replicaCount   int
+	replicaCount   int // 0 unless the node is the primary
 }
 
-// installOverSSH installs on each node by the operator's own ssh and scp, a line a node;
-// one that fails does not keep the others from being installed. A bundle is removed once
-// its node has it: it holds keys.
-func (a *app) installOverSSH(ctx context.Context, out setupOutput, f setupFlags) error {
-	var done []remoteResult
-	var failed, kept []string
+// installOverSSH installs the bundles with the operator's own ssh and scp, and prints a line for each node. A failure on
+// one node does not stop the installation on the others. A bundle contains keys, so it is deleted once it is installed.
+// If all installations succeed, installOverSSH handles the pending restarts and runs `resilver doctor` on each node.
+func (a *app) installOverSSH(ctx context.Context, out setupOutput, flags setupFlags) error {
+	var installed []remoteResult
+	var failedNodes, keptFiles []string
 	for _, b := range out.Bundles {
-		r, err := a.installOnNode(ctx, b, f.remote)
+		result, err := a.installOnNode(ctx, b, flags.remote)
 		if err != nil {
-			failed, kept = append(failed, b.Node+"="+b.login), append(kept, b.File)
+			failedNodes = append(failedNodes, b.Node+"="+b.login)
+			keptFiles = append(keptFiles, b.File)
 			a.printError(fmt.Errorf("%s: %w", b.Node, err))
 			continue
 		}
-		a.printf("%s installed: %s\n", b.Node, r.server)
-		for _, note := range r.notes {
+
+		a.printf("%s installed: %s\n", b.Node, result.server)
+		for _, note := range result.notes {
 			a.printf("%s: note: %s\n", b.Node, note)
 		}
-		done = append(done, r)
+		installed = append(installed, result)
 		if err := os.Remove(b.File); err != nil {
 			a.printError(fmt.Errorf("cannot delete the bundle, which contains keys: %w", err))
 		}
 	}
-	if len(failed) > 0 {
-		return fmt.Errorf("the installation failed on some nodes; to retry and delete their local bundles (%s), which contain keys, run: %s", strings.Join(kept, ", "), f.renewCommand(failed))
+	if len(failedNodes) > 0 {
+		return fmt.Errorf("the installation failed on some nodes; to retry and delete their local bundles (%s), which contain keys, run: %s",
+			strings.Join(keptFiles, ", "), flags.renewCommand(failedNodes))
 	}
-	if err := a.restartOverSSH(ctx, done, f.mayRestart); err != nil {
+
+	if err := a.restartOverSSH(ctx, installed, flags.mayRestart); err != nil {
 		return err
 	}
-	for _, r := range done {
-		said, err := runRemote(ctx, "ssh", r.login, asRoot("resilver doctor"))
-		_, _ = io.WriteString(a.Stdout, "\n"+said)
-		if err != nil && said == "" {
-			return fmt.Errorf("%s: %w", r.Node, err)
+
+	for _, result := range installed {
+		output, err := runRemote(ctx, "ssh", result.login, asRoot("resilver doctor"))
+		_, _ = io.WriteString(a.Stdout, "\n"+output)
+		if err != nil && output == "" {
+			return fmt.Errorf("%s: %w", result.Node, err)
 		}
 	}
 	return nil
 }
 
-// restartOverSSH restarts the servers that wait for it, the primary last, and stops at the
-// first that does not come up. Where that was not asked for, it says which wait.
-func (a *app) restartOverSSH(ctx context.Context, all []remoteResult, may func(node string) bool) error {
-	all = slices.DeleteFunc(slices.Clone(all), func(r remoteResult) bool { return r.pendingRestart == "" })
-	slices.SortStableFunc(all, func(x, y remoteResult) int { return x.replicaCount - y.replicaCount })
-	for _, r := range all {
-		if !may(r.Node) {
-			a.printf("%s: mysqld must be restarted to apply %s; use --restart to restart it\n", r.Node, r.pendingRestart)
+// restartOverSSH restarts each mysqld that needs it, the primary last, and stops at the first one that does not come
+// back. If mayRestart returns false for a node, it only prints that the restart is pending.
+func (a *app) restartOverSSH(ctx context.Context, installed []remoteResult, mayRestart func(node string) bool) error {
+	pending := slices.DeleteFunc(slices.Clone(installed), func(r remoteResult) bool { return r.pendingRestart == "" })
+	slices.SortStableFunc(pending, func(x, y remoteResult) int { return x.replicaCount - y.replicaCount })
+
+	for _, r := range pending {
+		if !mayRestart(r.Node) {
+			a.printf("%s: mysqld must be restarted to apply %s; use --restart to restart it\n",
+				r.Node, r.pendingRestart)
 			continue
 		}
+
 		call := remoteCall{timeout: remoteCloneTimeout, stdin: os.Stdin}
 		if _, err := call.run(ctx, "ssh", r.login, asRoot("resilver install --restart --no-doctor")); err != nil {
 			return fmt.Errorf("restart mysqld on %s: %w; the remaining nodes were not restarted", r.Node, err)
@@ -99,58 +108,72 @@ func (a *app) restartOverSSH(ctx context.Context, all []remoteResult, may func(n
 	return nil
 }
 
-// installOnNode copies program and bundle to a node, installs, and removes both there. How far
-// a copy of data is it shows meanwhile.
-func (a *app) installOnNode(ctx context.Context, b bundleOutput, f installFlags) (remoteResult, error) {
-	program := executablePath()
-	if _, err := runRemote(ctx, "scp", "-q", program, b.File, scpHost(b.login)+":"); err != nil {
+// installOnNode copies this binary and the bundle to a node, runs `resilver install` on it, and deletes both copies.
+// With --provision, it shows the progress of the clone.
+func (a *app) installOnNode(ctx context.Context, b bundleOutput, flags installFlags) (remoteResult, error) {
+	binary := executablePath()
+	if _, err := runRemote(ctx, "scp", "-q", binary, b.File, scpHost(b.login)+":"); err != nil {
 		return remoteResult{}, err
 	}
-	command := quote.Shell("./"+filepath.Base(program)) + " install " + b.File + " --no-doctor -o json"
-	if f.mode != "" {
-		command += " --mode " + f.mode
+
+	remoteBinary := quote.Shell("./" + filepath.Base(binary))
+	command := remoteBinary + " install " + b.File + " --no-doctor -o json"
+	if flags.mode != "" {
+		command += " --mode " + flags.mode
 	}
-	if f.grantSysAdmin {
+	if flags.grantSysAdmin {
 		command += " --grant-sys-admin"
 	}
 	call := remoteCall{timeout: remoteTimeout, stdin: os.Stdin}
-	if f.provision {
+	if flags.provision {
 		command += " --provision"
-		call.timeout, call.progress = remoteCloneTimeout, a.Stderr
+		call.timeout = remoteCloneTimeout
+		call.progress = a.Stderr
 	}
-	said, err := call.run(ctx, "ssh", b.login, asRoot(command, "rm -f "+quote.Shell("./"+filepath.Base(program))+" "+b.File))
+
+	output, err := call.run(ctx, "ssh", b.login, asRoot(command, "rm -f "+remoteBinary+" "+b.File))
 	if err != nil {
 		return remoteResult{}, err
 	}
-	var answer installOutput
-	if err := json.Unmarshal([]byte(said), &answer); err != nil {
+
+	var parsed installOutput
+	if err := json.Unmarshal([]byte(output), &parsed); err != nil {
 		return remoteResult{}, fmt.Errorf("parse the output of the remote installation: %w", err)
 	}
-	return remoteResult{b, answer.Server, strings.Join(answer.PendingRestart, ", "), answer.Notes, answer.ReplicaCount}, nil
+	return remoteResult{
+		bundleOutput:   b,
+		server:         parsed.Server,
+		pendingRestart: strings.Join(parsed.PendingRestart, ", "),
+		notes:          parsed.Notes,
+		replicaCount:   parsed.ReplicaCount,
+	}, nil
 }
 
-// scpHost is an address as scp wants it.
+// scpHost formats [USER@]ADDRESS for scp, which needs brackets around an IPv6 address.
 func scpHost(login string) string {
-	user, address, named := strings.Cut(login, "@")
-	if !named {
+	user, address, hasUser := strings.Cut(login, "@")
+	if !hasUser {
 		user, address = "", login
 	}
 	if strings.Contains(address, ":") {
 		address = "[" + address + "]"
 	}
-	if named {
+	if hasUser {
 		return user + "@" + address
 	}
 	return address
 }
 
-// asRoot runs a command as root there, who may be logged in already, and whatever
-// comes after it; the exit code is the command's. sudo must not wait for a password
-// that nobody can type.
-func asRoot(command string, after ...string) string {
-	return "sh -c " + quote.Shell(`if [ "$(id -u)" = 0 ]; then `+command+`; else sudo -n `+command+`; fi; code=$?; `+strings.Join(append(after, "exit $code"), "; "))
+// asRoot returns a shell command for ssh that runs command as root, with sudo unless the login is root. The cleanup
+// commands run afterwards in any case, and do not change the exit code. sudo gets -n, because there is no terminal at
+// which to type a password.
+func asRoot(command string, cleanup ...string) string {
+	script := `if [ "$(id -u)" = 0 ]; then ` + command + `; else sudo -n ` + command + `; fi; code=$?; ` +
+		strings.Join(append(cleanup, "exit $code"), "; ")
+	return "sh -c " + quote.Shell(script)
 }
 
+// runRemote runs ssh or scp with the default timeout, and returns its output.
 func runRemote(ctx context.Context, argv ...string) (string, error) {
 	return remoteCall{timeout: remoteTimeout, stdin: os.Stdin}.run(ctx, argv...)
 }
@@ -171,7 +194,9 @@ func (c remoteCall) run(ctx context.Context, argv ...string) (string, error) {
 
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...) //nolint:gosec // the operator's own ssh, at the address that the operator gave
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.stdin, &stdout, &stderr
+	cmd.Stdin = c.stdin
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if c.progress != nil {
 		cmd.Stderr = io.MultiWriter(&stderr, c.progress)
 	}

@@ -11,8 +11,7 @@ import (
 	"resilver/cmd/internal/bundle"
 )
 
-// loggingSSH are ssh and scp that write down what they were asked for; ssh fails where the
-// node is db3.
+// loggingSSH is a fake ssh and scp that logs its arguments to $LOG. The installation on db3 fails.
 const loggingSSH = `#!/bin/sh
 echo "$(basename "$0") $*" >> "$LOG"
 [ "$1" != -T ] || { cat >/dev/null; echo '{}'; exit; } # the inspection
@@ -25,9 +24,8 @@ esac
 case "$*" in *--provision*) echo "stage 50%" >&2 ;; esac
 `
 
-// TestSetupOverSSH: one command installs on every node, says a line for each, and one
-// that cannot be installed keeps no other from it. Servers are restarted only where
-// that was asked for, the primary last.
+// TestSetupOverSSH checks that one command installs all nodes and prints a line for each, even if one of them fails.
+// Servers are restarted only with --restart, and the primary last.
 func TestSetupOverSSH(t *testing.T) {
 	bin, log := t.TempDir(), filepath.Join(t.TempDir(), "log")
 	for _, name := range []string{"ssh", "scp"} {
@@ -64,13 +62,12 @@ func TestSetupOverSSH(t *testing.T) {
 	}
 }
 
-// TestSetupInstructionsSurviveShellQuoting: what setup prints for copying is read by the shell here, and by the
-// one there, as it was meant.
+// TestSetupInstructionsSurviveShellQuoting runs the printed commands through a local and a simulated remote shell.
 func TestSetupInstructionsSurviveShellQuoting(t *testing.T) {
 	bin := t.TempDir()
 	for name, text := range map[string]string{
 		"scp":  "for word; do echo \"scp: $word\"; done\n",
-		"ssh":  "echo \"ssh: $2\"; shift 2; exec sh -c \"$*\"\n", // which joins its words, and has them read once more
+		"ssh":  "echo \"ssh: $2\"; shift 2; exec sh -c \"$*\"\n", // like ssh, it joins its arguments for a second shell
 		"sudo": "for word; do echo \"there: $word\"; done\n",
 	} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+text), 0o700); err != nil { //nolint:gosec // a program
@@ -108,8 +105,8 @@ func TestSCPHost(t *testing.T) {
 	}
 }
 
-// TestSetupWarnsOfFewerThanThreeNodes: two sidecars are no majority once one is away, which is said
-// before anybody installs them, and not of three.
+// TestSetupWarnsOfFewerThanThreeNodes checks that setup warns before the installation that two sidecars lose quorum if
+// one is down.
 func TestSetupWarnsOfFewerThanThreeNodes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, c := range []struct {
@@ -123,7 +120,7 @@ func TestSetupWarnsOfFewerThanThreeNodes(t *testing.T) {
 	}
 }
 
-// TestSetupRejectsInvalidArguments: each names what to do, and nothing is made.
+// TestSetupRejectsInvalidArguments checks that each error names the fix, and that no bundle is created.
 func TestSetupRejectsInvalidArguments(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{

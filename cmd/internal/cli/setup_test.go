@@ -57,7 +57,7 @@ func TestCheckConfig(t *testing.T) {
 	}
 }
 
-// TestCheckConfigRefusesWhatRunRefuses: all of it at once, each in its place.
+// TestCheckConfigRefusesWhatRunRefuses checks that both commands report all problems at once, each with its position.
 func TestCheckConfigRefusesWhatRunRefuses(t *testing.T) {
 	bad := writeConfig(t, loopbackConfig+"lease: {ttl: 2s}\nrebuild:\n  xtrabackup: {args: [--throttle=5, --compress]}\n  mariabackup: {args: [--stream=foo, --pass=hidden]}\n  preserve: ['*']\n")
 	want := []string{":3:14: lease.ttl: 2s is too short; use at least 4s\n", ":5:37: rebuild.xtrabackup.args[1]: --compress ",
@@ -75,8 +75,8 @@ func TestCheckConfigRefusesWhatRunRefuses(t *testing.T) {
 	}
 }
 
-// TestCheckConfigValidatesCertificates against the names, the key and the authority,
-// which run refuses too.
+// TestCheckConfigValidatesCertificates checks that a certificate must match the cluster and node names, the key and the
+// CA, as `resilver run` also requires.
 func TestCheckConfigValidatesCertificates(t *testing.T) {
 	dir := t.TempDir()
 	issue := func(ca, cluster, node string) {
@@ -95,14 +95,14 @@ func TestCheckConfigValidatesCertificates(t *testing.T) {
 	issue("a", "orders", "db2")
 	issue("b", "orders", "db1")
 	for name, c := range map[string]struct{ cluster, node, ca, cert, key, says string }{
-		"all fits":         {"orders", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", ""},
-		"another cluster":  {"order", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", `certificate is for cluster "orders", expected "order"`},
-		"another node's":   {"orders", "db1", "a/ca.crt", "a/db2/db2.crt", "a/db2/db2.key", `certificate is for node "db2", expected "db1"`},
-		"another key":      {"orders", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db2/db2.key", "private key does not match"},
-		"another CA":       {"orders", "db1", "b/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "not signed by"},
-		"not there yet":    {"orders", "db1", "a/ca.crt", "a/db3/db3.crt", "a/db1/db1.key", "a/db3/db3.crt is not accessible: no such file"},
-		"nothing there":    {"orders", "db1", "c/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "c/ca.crt is not accessible: no such file"},
-		"no PEM, but text": {"orders", "db1", "a/db1/db1.key", "a/db1/db1.crt", "a/db1/db1.key", "no PEM certificate in it"},
+		"valid":                      {"orders", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", ""},
+		"another cluster":            {"order", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", `certificate is for cluster "orders", expected "order"`},
+		"another node's certificate": {"orders", "db1", "a/ca.crt", "a/db2/db2.crt", "a/db2/db2.key", `certificate is for node "db2", expected "db1"`},
+		"another key":                {"orders", "db1", "a/ca.crt", "a/db1/db1.crt", "a/db2/db2.key", "private key does not match"},
+		"another CA":                 {"orders", "db1", "b/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "not signed by"},
+		"missing certificate":        {"orders", "db1", "a/ca.crt", "a/db3/db3.crt", "a/db1/db1.key", "a/db3/db3.crt is not accessible: no such file"},
+		"missing CA":                 {"orders", "db1", "c/ca.crt", "a/db1/db1.crt", "a/db1/db1.key", "c/ca.crt is not accessible: no such file"},
+		"CA file has no certificate": {"orders", "db1", "a/db1/db1.key", "a/db1/db1.crt", "a/db1/db1.key", "no PEM certificate in it"},
 	} {
 		conf := writeConfig(t, fmt.Sprintf("node: {name: %s}\ncluster:\n  name: %s\n  join: ['127.0.0.1:7373']\n  bind: 127.0.0.1\n  tls:\n    ca: %s\n    cert: %s\n    key: %s\npolicy: {keep_serving: 1}\n",
 			c.node, c.cluster, filepath.Join(dir, c.ca), filepath.Join(dir, c.cert), filepath.Join(dir, c.key)))
@@ -140,8 +140,8 @@ func TestStartGuardNeedsOnlyTheStateDirectory(t *testing.T) {
 	}
 }
 
-// A mistake that hides state_dir keeps mysqld down only where a rebuild is
-// under way, or where nobody can tell; and it is said either way.
+// TestStartGuardWithABrokenConfiguration checks that an error that hides state_dir keeps mysqld down only if a rebuild
+// is in progress or cannot be ruled out. The error is printed in either case.
 func TestStartGuardWithABrokenConfiguration(t *testing.T) {
 	state, knows, live, marked, lost := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
 	must := func(err error) {
@@ -161,15 +161,15 @@ func TestStartGuardWithABrokenConfiguration(t *testing.T) {
 	}{
 		{"no yaml", "state_dir: STATE\na: [\n", "", 0},
 		{"no yaml above", "a: [\n 'state_dir': \"STATE\"  # here\n", live, 0},
-		{"twice", "state_dir: STATE\nstate_dir: /no/such\n", live, 0},
+		{"duplicate key", "state_dir: STATE\nstate_dir: /no/such\n", live, 0},
 		{"drop-in names another datadir", "state_dir: KNOWS\na: [\n", "/no/such/datadir", 0},
-		{"not told, no marker", "state_dir: [x\n", live, 0},
-		{"a rebuild, by one of two", "state_dir: STATE\nstate_dir: LOST\n", live, 2},
+		{"state_dir unknown, no marker", "state_dir: [x\n", live, 0},
+		{"a rebuild in one of two state directories", "state_dir: STATE\nstate_dir: LOST\n", live, 2},
 		{"a rebuild", "state_dir: LOST\na: [\n", live, 2},
 		{"a marker", "state_dir: STATE\na: [\n", marked, 2},
-		{"not told, a marker", "state_dir: [x\n", marked, 2},
-		{"not told, datadir gone", "state_dir: [x\n", "/no/such/datadir", 2},
-		{"not told at all", "state_dir: x\n", "", 2},
+		{"state_dir unknown, a marker", "state_dir: [x\n", marked, 2},
+		{"state_dir unknown, datadir gone", "state_dir: [x\n", "/no/such/datadir", 2},
+		{"state_dir and datadir unknown", "state_dir: x\n", "", 2},
 		{"in one line", "{state_dir: STATE, a: [\n", "", 2},
 		{"state_dir cannot be read", "state_dir: FILE\na: [\n", live, 2},
 	} {
@@ -181,7 +181,8 @@ func TestStartGuardWithABrokenConfiguration(t *testing.T) {
 	}
 }
 
-// TestNoSuchFileSaysWhatToDo: one line, with the name, the cure and one exit code.
+// TestNoSuchFileSaysWhatToDo checks the exit code for a missing file, and that the error is one line with the file's
+// name and the fix.
 func TestNoSuchFileSaysWhatToDo(t *testing.T) {
 	none := filepath.Join(t.TempDir(), "none")
 	for args, c := range map[string]struct {
@@ -205,9 +206,8 @@ func TestNoSuchFileSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// TestGrantsWithAPassword: the password is that of the file, quoted, and an
-// account that is there gets it, too. Where it cannot be read not one statement
-// is printed that would make an account without.
+// TestGrantsWithAPassword checks that the password from the file is quoted, and is also set on an existing account. If
+// the file cannot be read, no statement may be printed, because it would create an account without a password.
 func TestGrantsWithAPassword(t *testing.T) {
 	if stdout, stderr, code := runCLI(t.Context(), "grants", "--flavor", "mariadb"); code != 2 || stdout != "" || !strings.Contains(stderr, "--password-file") {
 		t.Errorf("no file is named: exit %d\n%s%s", code, stdout, stderr)
@@ -227,7 +227,7 @@ func TestGrantsWithAPassword(t *testing.T) {
 				t.Errorf("%s, %q with mode %o: exit %d\n%s%s", flavor, c.text, c.mode, code, stdout, stderr)
 			}
 			identified := `IDENTIFIED BY 'it''s a \\ secret' PASSWORD EXPIRE NEVER;`
-			if flavor == "mariadb" { // which would write the clear text to its binary log
+			if flavor == "mariadb" { // MariaDB would write a cleartext password to its binary log
 				identified = "IDENTIFIED BY PASSWORD '*"
 				if code == 0 && (strings.Contains(stdout, "secret") || !strings.Contains(stdout, "strict_password_validation=@s;")) {
 					t.Errorf("the password is printed, or its hash may be refused:\n%s", stdout)
@@ -242,8 +242,7 @@ func TestGrantsWithAPassword(t *testing.T) {
 	}
 }
 
-// TestInstallGuideConfigurationsAreValid: what the manual tells people to paste is valid as
-// it stands.
+// TestInstallGuideConfigurationsAreValid loads the YAML blocks that docs/install.md tells people to paste.
 func TestInstallGuideConfigurationsAreValid(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/install.md")
 	if err != nil {
@@ -268,8 +267,8 @@ func TestInstallGuideConfigurationsAreValid(t *testing.T) {
 	}
 }
 
-// finish needs no more than the guard, and says nothing where there is nothing
-// to do.
+// TestFinish checks that finish needs only state_dir from the configuration, and prints nothing if there is nothing to
+// do.
 func TestFinish(t *testing.T) {
 	state := t.TempDir()
 	conf := writeConfig(t, "lease: {ttl: soon}\nstate_dir: "+state+"\n")
@@ -287,8 +286,7 @@ func TestFinish(t *testing.T) {
 	}
 }
 
-// TestFinishAfterAWipe: where the data were removed there is nothing to finish, and nothing that
-// mysqld may start on.
+// TestFinishAfterAWipe checks that finish succeeds after the data was deleted, but reports that mysqld may not start.
 func TestFinishAfterAWipe(t *testing.T) {
 	h := journaltest.New(t, state.StepStage, false)
 	h.Journal.Wiped = true
@@ -299,7 +297,7 @@ func TestFinishAfterAWipe(t *testing.T) {
 	}
 }
 
-// An installed resilver that is not configured keeps no database down.
+// TestStartGuardWithoutConfiguration checks that mysqld may start if resilver is installed but not configured.
 func TestStartGuardWithoutConfiguration(t *testing.T) {
 	if _, err := os.Stat(defaultConfig); err == nil {
 		t.Logf("%s exists: there is nothing to try on this machine", defaultConfig)
@@ -312,8 +310,8 @@ func TestStartGuardWithoutConfiguration(t *testing.T) {
 	}
 }
 
-// supervise starts what stands behind --, hands the environment on without
-// what is resilver's, and ends with its context.
+// TestSupervise checks that supervise runs the command after --, passes on the environment without resilver's
+// variables, and exits when its context is cancelled.
 func TestSupervise(t *testing.T) {
 	dir := t.TempDir()
 	conf := writeConfig(t, loopbackConfig+"state_dir: "+dir+"/state\n")
@@ -383,14 +381,13 @@ func TestCerts(t *testing.T) {
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || code != 0 || len(all) != 2 || all[0].Node == nil || *all[0].Node != "db1" || all[1].Node != nil || !all[1].CA {
 		t.Errorf("show: exit %d, %v\n%s", code, err, stdout)
 	}
-	// What it made is what a configuration wants.
+	// The generated files must be valid in a configuration.
 	conf := writeConfig(t, strings.ReplaceAll("node: {name: db1}\ncluster: {name: orders, join: ['192.0.2.1:7373'], gossip_key_file: D/gossip.key, tls: {ca: D/ca.crt, cert: D/db1.crt, key: D/db1.key}}\n", "D", dir))
 	if stdout, stderr, code := runCLI(t.Context(), "check-config", conf, "-o", "json"); code != 0 || strings.Contains(stdout, "cluster.tls") {
 		t.Errorf("check-config: exit %d\n%s%s", code, stdout, stderr)
 	}
 }
 
-// A word that is no shell is a mistake, not a call for help.
 func TestCompletionRejectsUnknownShell(t *testing.T) {
 	if stdout, _, code := runCLI(t.Context(), "completion", "bash"); code != 0 || !strings.Contains(stdout, "resilver") {
 		t.Errorf("bash: exit %d\n%s", code, stdout)

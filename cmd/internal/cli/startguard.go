@@ -17,54 +17,60 @@ import (
 // startGuardOutput is the JSON of start-guard and finish.
 type startGuardOutput struct {
 	MayStart bool    `json:"may_start"`
-	Reason   *string `json:"reason"`  // why not
-	Warning  *string `json:"warning"` // why it is not certain
+	Reason   *string `json:"reason"`  // why mysqld may not start
+	Warning  *string `json:"warning"` // why the decision is uncertain
 }
 
-// reportStartDecision says whether mysqld may be started: err is why not, and doubt
-// what keeps it from being certain. It returns err.
-func (a *app) reportStartDecision(err, doubt error) error {
+// reportStartDecision prints whether mysqld may start, if JSON is requested, and returns refusal. refusal is the reason
+// why mysqld may not start, and warning is the reason why the decision is uncertain. Both may be nil.
+func (a *app) reportStartDecision(refusal, warning error) error {
 	if !a.wantsJSON() {
-		return err
+		return refusal
 	}
-	return errors.Join(err, a.printStartDecision(err, doubt))
+	return errors.Join(refusal, a.printStartDecision(refusal, warning))
 }
 
-func (a *app) printStartDecision(err, doubt error) error {
-	text := func(err error) *string {
+func (a *app) printStartDecision(refusal, warning error) error {
+	textOrNil := func(err error) *string {
 		if err == nil {
 			return nil
 		}
 		return new(err.Error())
 	}
-	return a.printJSON(startGuardOutput{MayStart: err == nil, Reason: text(err), Warning: text(doubt)})
+	return a.printJSON(startGuardOutput{MayStart: refusal == nil, Reason: textOrNil(refusal), Warning: textOrNil(warning)})
 }
 
 func (a *app) startGuardCommand() *cobra.Command {
-	var file, datadir string
+	var configFile, datadir string
 	c := &cobra.Command{
-		Use: startGuardCommandName, GroupID: "daemon", Args: cobra.ArbitraryArgs,
-		Short: "Check whether mysqld may start now (exit code 0 or 1)",
-		// Another release may have written the unit that asks.
+		Use:     startGuardCommandName,
+		GroupID: "services",
+		Args:    cobra.ArbitraryArgs,
+		Short:   "Check whether mysqld may start now (exit code 0 or 1)",
+		// Unknown flags are ignored, because another release may have written the unit that runs this command.
 		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true},
-		RunE: func(_ *cobra.Command, more []string) error {
-			var doubt error
-			if len(more) > 0 {
-				datadir, doubt = a.joinUnquotedDatadir(datadir, more)
+		RunE: func(_ *cobra.Command, extraArgs []string) error {
+			var warning error
+			if len(extraArgs) > 0 {
+				datadir, warning = a.joinUnquotedDatadir(datadir, extraArgs)
 			}
-			stateDir, _, err := loadStateDirOrDefault(file)
+
+			stateDir, _, err := loadStateDirOrDefault(configFile)
 			if err != nil {
-				return a.guardWithBrokenConfig(file, datadir, err)
+				return a.guardWithBrokenConfig(configFile, datadir, err)
 			}
-			return a.reportStartDecision(prepareStart(stateDir, datadir, a.startGuardLogger()), doubt)
+			return a.reportStartDecision(prepareStart(stateDir, datadir, a.startGuardLogger()), warning)
 		},
 	}
-	c.Flags().StringVar(&datadir, "datadir", "", "datadir to check for a rebuild marker, if the state directory does not record one")
-	addConfigFlag(c, &file)
+
+	c.Flags().StringVar(&datadir, "datadir", "",
+		"datadir to check for a rebuild marker, if the state directory does not record one")
+	addConfigFlag(c, &configFile)
 	return c
 }
 
-// prepareStart asks the start guard, and then makes sure that a server which has to start read-only does.
+// prepareStart returns an error if mysqld may not start now. Otherwise it makes sure that mysqld starts read-only if
+// that is required.
 func prepareStart(stateDir, datadir string, log *slog.Logger) error {
 	if err := boot.StartGuard(stateDir, datadir); err != nil {
 		return err
@@ -72,42 +78,46 @@ func prepareStart(stateDir, datadir string, log *slog.Logger) error {
 	return boot.EnsureReadOnlyStart(stateDir, datadir, log)
 }
 
-// startGuardLogger writes to the journal of mysqld's unit.
+// startGuardLogger returns a logger for stderr, which goes to the journal of mysqld's unit.
 func (a *app) startGuardLogger() *slog.Logger { return slog.New(slog.NewTextHandler(a.Stderr, nil)) }
 
-// startGuardCommandName is the command that mysqld's unit asks before a start.
+// startGuardCommandName is the name of the command that mysqld's unit runs before each start.
 const startGuardCommandName = "start-guard"
 
-// joinUnquotedDatadir is the datadir of a unit that does not quote its blanks. Where there is none
-// of that name the state directory answers alone: such a line must not keep a healthy
-// server down, as systemd takes a refusal for a start that was skipped.
-func (a *app) joinUnquotedDatadir(datadir string, more []string) (string, error) {
-	doubt := fmt.Errorf("start-guard got unexpected arguments %q: run `resilver install`, or quote the datadir in the unit's drop-in", more)
-	a.printError(doubt)
-	datadir = strings.Join(append([]string{datadir}, more...), " ")
+// joinUnquotedDatadir reassembles a datadir that a unit has passed without quoting its spaces, and prints a warning
+// about it. If the result does not exist, it returns "", so that the state directory alone decides. Such a unit must
+// not keep a healthy server down, because systemd treats a refusal as a skipped start, not as a failure.
+func (a *app) joinUnquotedDatadir(datadir string, extraArgs []string) (string, error) {
+	warning := fmt.Errorf("start-guard got unexpected arguments %q: run `resilver install`, or quote the datadir in the unit's drop-in", extraArgs)
+	a.printError(warning)
+
+	datadir = strings.Join(append([]string{datadir}, extraArgs...), " ")
 	if _, err := os.Stat(datadir); errors.Is(err, fs.ErrNotExist) {
 		datadir = ""
 	}
-	return datadir, doubt
+	return datadir, warning
 }
 
-// guardWithBrokenConfig answers where a broken configuration hides its state_dir. It must
-// not keep a database down that no rebuild has to do with, and systemd takes a
-// refusal for a start that was skipped: all it says is in the unit's journal.
-func (a *app) guardWithBrokenConfig(file, datadir string, broken error) error {
-	dirs, err := config.StateDirsIn(file)
+// guardWithBrokenConfig decides whether mysqld may start if state_dir cannot be loaded from an invalid configuration
+// file. It checks every state directory that the file may refer to. A broken file must not keep a database down that
+// has no rebuild in progress: systemd treats a refusal as a skipped start, and shows the reason only in the unit's
+// journal.
+func (a *app) guardWithBrokenConfig(configFile, datadir string, configErr error) error {
+	stateDirs, err := config.StateDirsIn(configFile)
 	if err != nil {
-		return a.reportStartDecision(broken, nil)
+		return a.reportStartDecision(configErr, nil)
 	}
-	if err := boot.StartGuardWithoutConfig(dirs, datadir); err != nil {
-		return a.reportStartDecision(errors.Join(broken, err), nil)
+
+	if err := boot.StartGuardWithoutConfig(stateDirs, datadir); err != nil {
+		return a.reportStartDecision(errors.Join(configErr, err), nil)
 	}
-	for _, dir := range dirs {
+	for _, dir := range stateDirs {
 		if err := boot.EnsureReadOnlyStart(dir, datadir, a.startGuardLogger()); err != nil {
-			return a.reportStartDecision(errors.Join(broken, err), nil)
+			return a.reportStartDecision(errors.Join(configErr, err), nil)
 		}
 	}
-	a.printError(broken)
+
+	a.printError(configErr)
 	safeFprintf(a.Stderr, "resilver: WARNING: mysqld may start because there is no sign of a rebuild in progress, but the sidecar cannot run until the configuration is fixed\n")
-	return a.reportStartDecision(nil, broken)
+	return a.reportStartDecision(nil, configErr)
 }

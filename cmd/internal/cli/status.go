@@ -14,14 +14,16 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// watchInterval is how often `status --watch` asks.
+// watchInterval is how often `status --watch` polls the sidecar.
 const watchInterval = time.Second
 
 func (a *app) statusCommand() *cobra.Command {
 	var watch bool
 	c := &cobra.Command{
-		Use: "status", GroupID: "look", Args: cobra.NoArgs,
-		Short: "Show the cluster's health, recent failovers, and how to fix each problem",
+		Use:     "status",
+		GroupID: "monitoring",
+		Args:    cobra.NoArgs,
+		Short:   "Show the cluster's health, recent failovers, and how to fix each problem",
 		Long: `Show the cluster as this node's sidecar sees it.
 
 The first line is the verdict: HEALTHY, DEGRADED, NO WRITES or UNKNOWN. The next
@@ -38,30 +40,38 @@ The exit code does not depend on the verdict. Scripts can read verdict.state fro
 			return fetchAndPrint(a, c, "status", func(s admin.Status) { printStatus(a.Stdout, s) })
 		},
 	}
+
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second, until Ctrl-C")
 	return c
 }
 
-// watchStatus shows the status again and again: on a terminal in place, else
-// one below the other, and as JSON one a line. A daemon that goes away is
-// waited for; one that was never there is an error.
+// watchStatus prints the status repeatedly: in place on a terminal, otherwise one page after another, and with -o json
+// as one object per line. It fails if the sidecar is unreachable at the start. In text mode, it waits for a sidecar
+// that becomes unreachable later.
 func (a *app) watchStatus(ctx context.Context) error {
-	daemon, err := admin.Dial(a.socket)
+	client, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
 	}
+
 	screen := &screen{w: a.Stdout, isTerminal: terminalWidth(a.Stdout) > 0}
 	for {
-		if err := a.watchOnce(ctx, daemon, screen); err != nil || retry.Wait(ctx, watchInterval) != nil {
+		if err := a.watchOnce(ctx, client, screen); err != nil {
 			return err
+		}
+		if interrupted := retry.Wait(ctx, watchInterval) != nil; interrupted {
+			return nil // Ctrl-C is the normal way to stop watching
 		}
 	}
 }
 
-func (a *app) watchOnce(ctx context.Context, daemon *admin.Client, screen *screen) error {
+// watchOnce fetches and prints the status once. In text mode, it shows an unreachable sidecar on the screen instead of
+// returning the error.
+func (a *app) watchOnce(ctx context.Context, client *admin.Client, screen *screen) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	raw, err := daemon.Get(ctx, "status")
+
+	raw, err := client.Get(ctx, "status")
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.Canceled):
 		return nil
@@ -74,17 +84,18 @@ func (a *app) watchOnce(ctx context.Context, daemon *admin.Client, screen *scree
 		_, err := io.WriteString(sanitizeJSON(a.Stdout), strings.TrimSpace(string(raw))+"\n")
 		return err
 	}
-	s, err := decodeResponse[admin.Status](raw)
+
+	status, err := decodeResponse[admin.Status](raw)
 	if err != nil {
 		return err
 	}
-	var b strings.Builder
-	printStatus(&b, s)
-	screen.show(b.String())
+	var page strings.Builder
+	printStatus(&page, status)
+	screen.show(page.String())
 	return nil
 }
 
-// screen shows pages of text, on a terminal one in the place of the other.
+// screen prints pages of text. On a terminal, each page replaces the previous one.
 type screen struct {
 	w          io.Writer
 	isTerminal bool
@@ -95,14 +106,15 @@ func (s *screen) show(page string) {
 	page = quote.Lines(page)
 	switch {
 	case s.isTerminal:
-		// Home, each line cleared to its end, then the rest of the screen.
+		// Move the cursor to the top left, clear the rest of each line, and then clear the rest of the screen.
 		page = "\x1b[H" + strings.ReplaceAll(page, "\n", "\x1b[K\n") + "\x1b[J"
 		if !s.shown {
-			page = "\x1b[2J" + page
+			page = "\x1b[2J" + page // the first page clears the whole screen
 		}
 	case s.shown:
 		page = "\n" + page
 	}
+
 	s.shown = true
 	_, _ = io.WriteString(rawWriter(s.w), page)
 }

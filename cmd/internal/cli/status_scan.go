@@ -3,60 +3,68 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
 
-// printScanSummary says since when the rows of each replica are known to be the primary's, and what of
-// this node's cannot be. It is the last that status says: nobody has to act on it at once.
+// printScanSummary prints when each replica's rows were last verified by checksum, and the problems of this node's
+// scan. It comes last in the status, because none of this is urgent.
 func printScanSummary(w io.Writer, nodes []admin.NodeStatus) {
-	var proven, not []string
-	var here *admin.NodeStatus
-	for i, n := range nodes {
-		if n.Rows != nil {
-			here = &nodes[i]
+	var verified, pending []string
+	var local *admin.NodeStatus // only the local node has Rows
+	for i, node := range nodes {
+		if node.Rows != nil {
+			local = &nodes[i]
 		}
+		if node.Role == state.RolePrimary {
+			continue
+		}
+
 		switch {
-		case n.Role == state.RolePrimary:
-		case n.RowsVerifiedAt.IsZero():
-			if n.Role == state.RoleReplica {
-				not = append(not, n.Name+" pending")
+		case node.RowsVerifiedAt.IsZero():
+			if node.Role == state.RoleReplica {
+				pending = append(pending, node.Name+" pending")
 			}
-		case n.Rows != nil && n.Rows.Oldest != "":
-			proven = append(proven, fmt.Sprintf("%s at %s (oldest table: %s)", n.Name, n.RowsVerifiedAt, n.Rows.Oldest))
+		case node.Rows != nil && node.Rows.Oldest != "":
+			verified = append(verified, fmt.Sprintf("%s at %s (oldest table: %s)", node.Name, node.RowsVerifiedAt, node.Rows.Oldest))
 		default:
-			proven = append(proven, n.Name+" at "+n.RowsVerifiedAt.String())
+			verified = append(verified, node.Name+" at "+node.RowsVerifiedAt.String())
 		}
 	}
-	if len(proven) == 0 && here == nil { // nobody compares, or sidecars of an older release
+	if len(verified) == 0 && local == nil { // scans are disabled, or the sidecars are of an older release
 		return
 	}
-	proven = append(proven, not...)
-	if len(proven) > 0 { // none is known to be a replica while the primary is away
-		safeFprintf(w, "rows last verified by checksum: %s\n", strings.Join(proven, ", "))
+
+	replicas := slices.Concat(verified, pending)
+	if len(replicas) > 0 { // while the primary is down, no node is known to be a replica
+		safeFprintf(w, "rows last verified by checksum: %s\n", strings.Join(replicas, ", "))
 	}
-	if here != nil {
-		printLocalScanProblems(w, here.Name, here.Rows)
+	if local != nil {
+		printLocalScanProblems(w, local.Name, local.Rows)
 	}
 }
 
-// printLocalScanProblems is what an operator may want to mend of the comparison on this node.
-func printLocalScanProblems(w io.Writer, node string, r *admin.RowsStatus) {
-	if r.Overdue {
-		safeFprintf(w, "%s: the scan of %s is overdue (scan.every)\n  Fix: run `resilver scan --status` on %[1]s to see why\n", node, r.Oldest)
+// printLocalScanProblems prints whether this node's scan is overdue, and which tables it excludes.
+func printLocalScanProblems(w io.Writer, node string, scan *admin.RowsStatus) {
+	if scan.Overdue {
+		safeFprintf(w, "%s: the scan of %s is overdue (scan.every)\n  Fix: run `resilver scan --status` on %[1]s to see why\n",
+			node, scan.Oldest)
 	}
-	if r.SkippedCount == 0 {
+	if scan.SkippedCount == 0 {
 		return
 	}
-	const some = 3
+
+	const maxNames = 3
 	var names []string
-	for _, o := range r.Skipped[:min(len(r.Skipped), some)] {
-		names = append(names, o.Table)
+	for _, skipped := range scan.Skipped[:min(len(scan.Skipped), maxNames)] {
+		names = append(names, skipped.Table)
 	}
-	if r.SkippedCount > some {
+	if scan.SkippedCount > maxNames {
 		names = append(names, "…")
 	}
-	safeFprintf(w, "%s: tables excluded from scans: %d (%s); `resilver scan --status` on %[1]s says why\n", node, r.SkippedCount, strings.Join(names, ", "))
+	safeFprintf(w, "%s: tables excluded from scans: %d (%s); `resilver scan --status` on %[1]s says why\n",
+		node, scan.SkippedCount, strings.Join(names, ", "))
 }

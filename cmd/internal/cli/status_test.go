@@ -39,8 +39,7 @@ rebuild lease: db2 rebuilds from db3, copying, token 9
 	}
 }
 
-// TestStatusOfANewCluster: a sidecar that never ran is named, and so is what
-// comes of that.
+// TestStatusOfANewCluster checks that the status names a sidecar that has never run, and the consequences.
 func TestStatusOfANewCluster(t *testing.T) {
 	s := admin.StatusOf("orders", "db1", stampAt(5), model.ConsensusState{})
 	s.Nodes = append(s.Nodes, admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
@@ -66,8 +65,8 @@ cluster orders, seen by db1 at 2026-01-02T03:04:05.000Z; Raft leader (unrelated 
 	}
 }
 
-// TestStatusOfIsolatedNode: it says since when, and whom it reaches; no lease is shown
-// that must have expired.
+// TestStatusOfIsolatedNode checks that the status says since when the node is isolated and which nodes it reaches, and
+// does not show a lease that must have expired.
 func TestStatusOfIsolatedNode(t *testing.T) {
 	const cut = "db2: isolated since 2026-01-02T03:04:01.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1\n" +
 		"  Fix: start the unreachable sidecars, or restore the network\n\n" +
@@ -107,7 +106,7 @@ func TestStatusWatch(t *testing.T) {
 			if flags != nil {
 				sep = `{"cluster":"orders"`
 			}
-			// The third is asked for when the end is; it may still be shown.
+			// The context is cancelled during the third request, whose page may still be shown.
 			if n := strings.Count(stdout, sep); n < 2 || n > 3 {
 				t.Errorf("%d pages:\n%s", n, stdout)
 			}
@@ -125,19 +124,18 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 	}
 }
 
-// TestStatusEndsWithScanSummary: it ends with what is known of the replicas' rows, where anything is.
 func TestStatusEndsWithScanSummary(t *testing.T) {
 	const first = "rows last verified by checksum: "
 	compared := model.ScanStatus{Oldest: "shop.orders"}
 	log := model.SkippedTable{Table: "shop.log"}
 	for name, c := range map[string]struct {
 		db2, db3 state.Stamp
-		here     model.ScanStatus // of db2
+		here     model.ScanStatus // the scan status of db2
 		want     string
 	}{
-		"nobody compares": {here: model.ScanStatus{DisabledReason: "it is delayed"}},
-		"not yet":         {here: compared, want: first + "db2 pending, db3 pending\n"},
-		"of the others":   {db3: stampAt(2), here: model.ScanStatus{DisabledReason: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
+		"no node is scanned":           {here: model.ScanStatus{DisabledReason: "it is delayed"}},
+		"no scan has finished":         {here: compared, want: first + "db2 pending, db3 pending\n"},
+		"only another node is scanned": {db3: stampAt(2), here: model.ScanStatus{DisabledReason: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
 		"all": {db2: stampAt(1), db3: stampAt(2), here: compared,
 			want: first + "db2 at 2026-01-02T03:04:01.000Z (oldest table: shop.orders), db3 at 2026-01-02T03:04:02.000Z\n"},
 		"overdue, and tables left out": {db3: stampAt(2), here: model.ScanStatus{Oldest: "shop.orders", Overdue: true, Skipped: []model.SkippedTable{log, log, log, log}},
@@ -155,7 +153,6 @@ func TestStatusEndsWithScanSummary(t *testing.T) {
 	}
 }
 
-// TestRebuildLeaseTextDescribesOperation says what its holder does.
 func TestRebuildLeaseTextDescribesOperation(t *testing.T) {
 	for want, held := range map[string]model.LeaseInfo{
 		"db2 rebuilds from db3, copying, token 9":        {Donor: "db3", Trigger: state.TriggerAuto},

@@ -12,49 +12,58 @@ import (
 	"resilver/watchdog/state"
 )
 
-// printStatus prints the most urgent first: the verdict, recent failovers, the nodes, their problems.
-func printStatus(w io.Writer, s admin.Status) {
-	printClusterVerdict(w, s)
-	for _, f := range s.RecentFailovers {
-		printRecentFailover(w, f, s.Time)
+// printStatus prints the most urgent information first: the verdict, recent failovers, the nodes, and their problems.
+func printStatus(w io.Writer, status admin.Status) {
+	printClusterVerdict(w, status)
+	for _, failover := range status.RecentFailovers {
+		printRecentFailover(w, failover, status.Time)
 	}
 
 	safeFprintf(w, "\n")
-	printNodesTable(w, s)
+	printNodesTable(w, status)
 
 	var problems strings.Builder
-	for _, n := range s.Nodes {
-		if s.Writes != nil && n.Detail != "" && n.Detail == s.Writes.Reason {
-			safeFprintf(&problems, "%s: waiting for a writable primary (see above)\n", n.Name)
-			continue
-		}
-		if s.Writes != nil && n.Hint != "" && n.Hint == s.Writes.Hint {
-			n.Hint = "see above"
-		}
-		printNodeProblems(&problems, n)
-	}
-	for _, a := range s.Arbiters {
-		if a.Detail != "" {
-			safeFprintf(&problems, "%s: %s\n", a.Name, a.Detail)
-			printStatusFix(&problems, a.Hint)
-		}
-	}
-	printClusterProblems(&problems, s)
+	printProblemsOfAllNodes(&problems, status)
+	printClusterProblems(&problems, status)
 	if problems.Len() > 0 {
 		_, _ = io.WriteString(w, "\n"+problems.String())
 	}
 
-	safeFprintf(w, "\ncluster %s, seen by %s at %s; Raft leader (unrelated to the primary): %s\n", s.Cluster, s.Node, stampText(s.Time), cmp.Or(s.Leader, "none"))
-	if lease := rebuildLeaseText(s); lease != "" {
+	safeFprintf(w, "\ncluster %s, seen by %s at %s; Raft leader (unrelated to the primary): %s\n",
+		status.Cluster, status.Node, stampText(status.Time), cmp.Or(status.Leader, "none"))
+	if lease := rebuildLeaseText(status); lease != "" {
 		safeFprintf(w, "rebuild lease: %s\n", lease)
 	}
-	if s.Retry != nil && s.Retry.WaitingFor != "" {
-		safeFprintf(w, "%s\n", retryText(s.Node, *s.Retry))
+	if status.Retry != nil && status.Retry.WaitingFor != "" {
+		safeFprintf(w, "%s\n", retryText(status.Node, *status.Retry))
 	}
-	if s.RepairLease != nil {
-		safeFprintf(w, "repair lease: %s\n", repairLeaseText(s.RepairLease))
+	if status.RepairLease != nil {
+		safeFprintf(w, "repair lease: %s\n", repairLeaseText(status.RepairLease))
 	}
-	printScanSummary(w, s.Nodes)
+	printScanSummary(w, status.Nodes)
+}
+
+// printProblemsOfAllNodes prints the problems of the data nodes and the arbiters. It does not repeat a reason or a fix
+// that printClusterVerdict has already printed.
+func printProblemsOfAllNodes(w io.Writer, status admin.Status) {
+	writes := status.Writes
+	for _, node := range status.Nodes {
+		if writes != nil && node.Detail != "" && node.Detail == writes.Reason {
+			safeFprintf(w, "%s: waiting for a writable primary (see above)\n", node.Name)
+			continue
+		}
+		if writes != nil && node.Hint != "" && node.Hint == writes.Hint {
+			node.Hint = "see above"
+		}
+		printNodeProblems(w, node)
+	}
+
+	for _, arbiter := range status.Arbiters {
+		if arbiter.Detail != "" {
+			safeFprintf(w, "%s: %s\n", arbiter.Name, arbiter.Detail)
+			printStatusFix(w, arbiter.Hint)
+		}
+	}
 }
 
 // printStatusFix prints the advice for the statement above it, if there is any.
@@ -64,32 +73,33 @@ func printStatusFix(w io.Writer, fix string) {
 	}
 }
 
-func printClusterVerdict(w io.Writer, s admin.Status) {
-	verdict := admin.VerdictOf(s)
+func printClusterVerdict(w io.Writer, status admin.Status) {
+	verdict := admin.VerdictOf(status)
 	safeFprintf(w, "%s\n", verdict.Summary)
-	printCertificateWarnings(w, s, true) // first, because they cause the other problems
+	printCertificateWarnings(w, status, true) // first, because they cause the other problems
 
-	if s.Writes != nil && s.Writes.Reason != "" {
-		safeFprintf(w, "%s: %s\n", writesLabel(*s.Writes), s.Writes.Reason)
-		printStatusFix(w, s.Writes.Hint)
+	if status.Writes != nil && status.Writes.Reason != "" {
+		safeFprintf(w, "%s: %s\n", writesLabel(*status.Writes), status.Writes.Reason)
+		printStatusFix(w, status.Writes.Hint)
 	}
 
 	safeFprintf(w, "%s\n", verdict.Failover)
-	if s.FailoverSeconds != nil && s.Failover != nil {
-		printStatusFix(w, s.Failover.Fix)
+	if status.FailoverSeconds != nil && status.Failover != nil {
+		printStatusFix(w, status.Failover.Fix)
 	}
 
-	if s.SemiSync != nil {
-		safeFprintf(w, "%s\n", s.SemiSync.Summary)
+	if status.SemiSync != nil {
+		safeFprintf(w, "%s\n", status.SemiSync.Summary)
 	}
-	if s.FailoverSeconds != nil && s.Verdict.State == "" {
-		safeFprintf(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", s.Node)
+	if status.FailoverSeconds != nil && status.Verdict.State == "" {
+		safeFprintf(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", status.Node)
 	}
 }
 
-// printCertificateWarnings prints either the warnings of expired certificates, or the others.
-func printCertificateWarnings(w io.Writer, s admin.Status, expired bool) {
-	for _, warning := range s.Certificates {
+// printCertificateWarnings prints the warnings about expired certificates if expired is true, and all other certificate
+// warnings if it is false.
+func printCertificateWarnings(w io.Writer, status admin.Status, expired bool) {
+	for _, warning := range status.Certificates {
 		if warning.Expired == expired {
 			safeFprintf(w, "certificates: %s\n", warning.Text)
 			printStatusFix(w, warning.Fix)
@@ -97,7 +107,7 @@ func printCertificateWarnings(w io.Writer, s admin.Status, expired bool) {
 	}
 }
 
-// writesLabel is a line prefix that the manual tells people to look for.
+// writesLabel returns the prefix of the status line about writes. The manual tells people to look for these prefixes.
 func writesLabel(writes state.Writes) string {
 	switch {
 	case writes.Unknown:
@@ -114,171 +124,196 @@ func writesLabel(writes state.Writes) string {
 	return "NO NODE TAKES WRITES"
 }
 
-func printRecentFailover(w io.Writer, f admin.RecentFailover, now state.Stamp) {
-	age := state.FormatDuration(now.Sub(f.Time.Time))
-	safeFprintf(w, "\nFailover %s -> %s at %s (%s ago), write downtime %s\n", f.From, f.To, stampText(f.Time), age, secondsText(f.WriteDowntimeSeconds))
-	safeFprintf(w, "  cause: %s\n", f.CauseMessage)
-	safeFprintf(w, "  %s\n", f.DataLossMessage)
-	if f.AckedBy != "" {
-		safeFprintf(w, "  acknowledged by %s\n", f.AckedBy)
+func printRecentFailover(w io.Writer, failover admin.RecentFailover, now state.Stamp) {
+	age := state.FormatDuration(now.Sub(failover.Time.Time))
+	safeFprintf(w, "\nFailover %s -> %s at %s (%s ago), write downtime %s\n",
+		failover.From, failover.To, stampText(failover.Time), age, secondsText(failover.WriteDowntimeSeconds))
+	safeFprintf(w, "  cause: %s\n", failover.CauseMessage)
+	safeFprintf(w, "  %s\n", failover.DataLossMessage)
+	if failover.AckedBy != "" {
+		safeFprintf(w, "  acknowledged by %s\n", failover.AckedBy)
 	}
-	printStatusFix(w, f.Fix)
-	if f.UnmanagedWarning != "" {
-		safeFprintf(w, "  %s\n", f.UnmanagedWarning)
+	printStatusFix(w, failover.Fix)
+	if failover.UnmanagedWarning != "" {
+		safeFprintf(w, "  %s\n", failover.UnmanagedWarning)
 	}
 }
 
-func printNodesTable(w io.Writer, s admin.Status) {
+func printNodesTable(w io.Writer, status admin.Status) {
 	rows := [][]string{{"NODE", "ROLE", "HEALTH", "LAG", "DONOR", "VERSION", "ADDRESS", "NOTE"}}
-	for _, n := range s.Nodes {
+	for _, node := range status.Nodes {
 		donor := "-"
-		if n.DonorState == admin.DonorBackuping {
-			donor = string(n.DonorState)
+		if node.DonorState == admin.DonorBackuping {
+			donor = string(node.DonorState)
 		}
-		lag := secondsOrDash(n.LagSeconds)
-		if n.Reason == state.SidecarUnreachable { // its last report is out of date
+		lag := secondsOrDash(node.LagSeconds)
+		if node.Reason == state.SidecarUnreachable { // its last report is out of date
 			lag = "-"
 		}
-		role, health := roleAndHealth(n)
-		rows = append(rows, []string{n.Name, role, health, lag, donor, orDash(n.Version), orDash(n.Address), nodeNoteText(n)})
+		role, health := roleAndHealth(node)
+		rows = append(rows, []string{node.Name, role, health, lag, donor, orDash(node.Version), orDash(node.Address), nodeNoteText(node)})
 	}
-	for _, a := range s.Arbiters {
-		rows = append(rows, []string{a.Name, string(state.RoleArbiter), string(a.Health), "-", "-", "-", orDash(a.Address), ""})
+	for _, arbiter := range status.Arbiters {
+		rows = append(rows, []string{arbiter.Name, string(state.RoleArbiter), string(arbiter.Health), "-", "-", "-", orDash(arbiter.Address), ""})
 	}
 	printTable(w, rows)
 }
 
-// roleAndHealth are more specific than the JSON values, which are "unknown" for any node without a source.
-func roleAndHealth(n admin.NodeStatus) (role, health string) {
-	role, health = string(n.Role), string(n.Health)
-	if n.Role == state.RoleUnknown && n.Reason == state.FormerPrimary {
+// roleAndHealth returns the ROLE and HEALTH columns. They are more specific than the JSON values, which are "unknown"
+// for any node without a source.
+func roleAndHealth(node admin.NodeStatus) (role, health string) {
+	role, health = string(node.Role), string(node.Health)
+	if node.Role == state.RoleUnknown && node.Reason == state.FormerPrimary {
 		role = "ex-primary"
 	}
-	if n.Health == state.HealthUnknown && (n.Reason == state.FormerPrimary || n.Reason == state.NoSource) {
+	if node.Health == state.HealthUnknown && (node.Reason == state.FormerPrimary || node.Reason == state.NoSource) {
 		health = "read-only"
 	}
 	return role, health
 }
 
-func printNodeProblems(w io.Writer, n admin.NodeStatus) {
-	if n.Detail != "" {
-		lines := conditionLines(n)
-		safeFprintf(w, "%s: %s\n", n.Name, lines[0])
+func printNodeProblems(w io.Writer, node admin.NodeStatus) {
+	if node.Detail != "" {
+		lines := conditionLines(node)
+		safeFprintf(w, "%s: %s\n", node.Name, lines[0])
 		for _, line := range lines[1:] {
 			safeFprintf(w, "  %s\n", line)
 		}
-		if n.Hint == "" && (state.State{Conditions: n.Outlook}).Is(state.Temporary) {
+		if node.Hint == "" && (state.State{Conditions: node.Outlook}).Is(state.Temporary) {
 			printStatusFix(w, "no action is needed")
 		}
-		printStatusFix(w, n.Hint)
+		printStatusFix(w, node.Hint)
 	}
 
-	if n.Drill != nil && n.Drill.Outcome == model.Failed {
-		safeFprintf(w, "%s: %s failed at %s: %s\n", n.Name, n.Drill.Trigger, stampText(n.Drill.Ended), n.Drill.Error)
-		printStatusFix(w, n.Drill.Hint)
+	if node.Drill != nil && node.Drill.Outcome == model.Failed {
+		safeFprintf(w, "%s: %s failed at %s: %s\n", node.Name, node.Drill.Trigger, stampText(node.Drill.Ended), node.Drill.Error)
+		printStatusFix(w, node.Drill.Hint)
 	}
 }
 
-// conditionLines is a node's detail with one condition a line, unless another release has worded it.
-func conditionLines(n admin.NodeStatus) []string {
-	is := state.State{Conditions: n.Conditions}
-	if is.Describe(n.Outlook...).Detail != n.Detail {
-		return []string{n.Detail}
+// conditionLines splits a node's Detail into one line for each condition, and omits redundant conditions. If a sidecar
+// of another release has worded Detail differently than this binary would, it returns Detail as a single line.
+func conditionLines(node admin.NodeStatus) []string {
+	nodeState := state.State{Conditions: node.Conditions}
+	if nodeState.Describe(node.Outlook...).Detail != node.Detail {
+		return []string{node.Detail}
 	}
 
 	var lines []string
-	for _, c := range slices.Concat(is.Displayed(), n.Outlook) {
-		repeated := c.ID == state.ErrantTransactions && slices.ContainsFunc(n.Outlook, func(refusal state.Condition) bool {
-			return c.Quoted != "" && strings.Contains(refusal.Quoted, c.Quoted)
-		})
-		irrelevant := c.ID == state.NeverRebuilt && is.Explained()
-		if c.ID == state.Fenced { // it quotes only the lack of quorum again
-			c.Quoted = ""
+	for _, condition := range slices.Concat(nodeState.Displayed(), node.Outlook) {
+		quotesCondition := func(refusal state.Condition) bool {
+			return condition.Quoted != "" && strings.Contains(refusal.Quoted, condition.Quoted)
 		}
-		if !repeated && !irrelevant {
-			lines = append(lines, c.Detail())
+		repeated := condition.ID == state.ErrantTransactions && slices.ContainsFunc(node.Outlook, quotesCondition)
+		irrelevant := condition.ID == state.NeverRebuilt && nodeState.Explained()
+		if repeated || irrelevant {
+			continue
 		}
+
+		if condition.ID == state.Fenced { // its quoted text would only repeat that there is no quorum
+			condition.Quoted = ""
+		}
+		lines = append(lines, condition.Detail())
 	}
 	return lines
 }
 
 const renewExpiredHint = "renew the expired certificates (see above), and start any sidecar that is down"
 
-func printClusterProblems(w io.Writer, s admin.Status) {
-	for _, address := range s.NeverSeen {
+func printClusterProblems(w io.Writer, status admin.Status) {
+	for _, address := range status.NeverSeen {
 		safeFprintf(w, "%s: no sidecar has responded at this address (cluster.join)\n", address)
 		printStatusFix(w, "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node")
 	}
+	printQuorumProblem(w, status)
 
-	if !s.IsolatedSince.IsZero() {
-		safeFprintf(w, "%s: %s\n", s.Node, &model.Isolation{Since: s.IsolatedSince, LeaderKnown: s.Quorum, Reachable: s.Reachable, Unreachable: s.Unreachable, Refused: s.Refused})
-		switch {
-		case s.Refused != "":
-		case s.HasExpiredCertificate():
-			printStatusFix(w, renewExpiredHint)
-		default:
-			printStatusFix(w, "start the unreachable sidecars, or restore the network")
-		}
-	} else if s.Leader == "" && s.HasExpiredCertificate() {
-		safeFprintf(w, "no quorum: rebuilds and failovers are blocked\n")
-		printStatusFix(w, renewExpiredHint)
-	} else if s.Leader == "" { // an older sidecar does not report quorum
-		safeFprintf(w, "no quorum: rebuilds and failovers are blocked\n")
-		printStatusFix(w, "start a majority of the sidecars; a new cluster needs every node of cluster.join")
+	if len(status.AwaitingUpgrade) > 0 {
+		safeFprintf(w, "%s\n", state.UpgradePendingMessage(status.AwaitingUpgrade))
 	}
-
-	if len(s.AwaitingUpgrade) > 0 {
-		safeFprintf(w, "%s\n", state.UpgradePendingMessage(s.AwaitingUpgrade))
-	}
-	for _, node := range s.Downgraded {
+	for _, node := range status.Downgraded {
 		safeFprintf(w, "%s\n", state.OutdatedSidecarMessage(node))
 	}
-	for _, p := range s.Pauses {
-		safeFprintf(w, "%s\n", pauseText(p))
-		printStatusFix(w, "when the pause is no longer needed, "+p.Hint())
+
+	for _, pause := range status.Pauses {
+		safeFprintf(w, "%s\n", pauseText(pause))
+		printStatusFix(w, "when the pause is no longer needed, "+pause.Hint())
 	}
-	if s.Breaker.Open {
-		safeFprintf(w, "breaker: OPEN since %s: %s; rebuilds are suspended\n", stampText(s.Breaker.Since), s.Breaker.Reason)
+	if breaker := status.Breaker; breaker.Open {
+		safeFprintf(w, "breaker: OPEN since %s: %s; rebuilds are suspended\n", stampText(breaker.Since), breaker.Reason)
 		printStatusFix(w, "find the cause in `resilver history`, then run `resilver ack` on any node")
 	}
-	printSecretFindings(w, s.Secret)
-	printCertificateWarnings(w, s, false)
+
+	printSecretFindings(w, status.Secret)
+	printCertificateWarnings(w, status, false)
 }
 
-// nodeNoteText says in a few words what is going on with a node.
-func nodeNoteText(n admin.NodeStatus) string {
-	if p := n.Rebuild; p != nil {
-		switch text := progressText(*p); {
-		case p.Trigger == state.TriggerRollback:
-			return "rollback: " + text
-		case p.IsDrill():
-			return p.Trigger + " from " + p.Donor + ": " + text
+// printQuorumProblem prints a problem and its fix if this node is isolated or the cluster has no Raft leader.
+func printQuorumProblem(w io.Writer, status admin.Status) {
+	var fix string
+	switch {
+	case !status.IsolatedSince.IsZero():
+		safeFprintf(w, "%s: %s\n", status.Node, &model.Isolation{
+			Since:       status.IsolatedSince,
+			LeaderKnown: status.Quorum,
+			Reachable:   status.Reachable,
+			Unreachable: status.Unreachable,
+			Refused:     status.Refused,
+		})
+		if status.Refused != "" {
+			return
+		}
+		fix = "start the unreachable sidecars, or restore the network"
+	case status.Leader == "": // an older sidecar does not report quorum
+		safeFprintf(w, "no quorum: rebuilds and failovers are blocked\n")
+		fix = "start a majority of the sidecars; a new cluster needs every node of cluster.join"
+	default:
+		return
+	}
+
+	if status.HasExpiredCertificate() {
+		fix = renewExpiredHint
+	}
+	printStatusFix(w, fix)
+}
+
+// nodeNoteText returns the NOTE column of the status table: the progress of a rebuild, or a few words on a problem.
+func nodeNoteText(node admin.NodeStatus) string {
+	if rebuild := node.Rebuild; rebuild != nil {
+		progress := progressText(*rebuild)
+		switch {
+		case rebuild.Trigger == state.TriggerRollback:
+			return "rollback: " + progress
+		case rebuild.IsDrill():
+			return rebuild.Trigger + " from " + rebuild.Donor + ": " + progress
 		default:
-			return "from " + p.Donor + ": " + text
+			return "from " + rebuild.Donor + ": " + progress
 		}
 	}
-	if is := (state.State{Conditions: n.Conditions}); is.Has(state.NoData) || is.Has(state.Starting) {
+
+	nodeState := state.State{Conditions: node.Conditions}
+	if nodeState.Has(state.NoData) || nodeState.Has(state.Starting) {
 		return "first start, see below"
 	}
 
 	var notes []string
-	if held := n.ThreadHolders.Describe(); held != "" && n.Reason != state.SidecarUnreachable {
-		notes = append(notes, held)
+	threadsNote := node.ThreadHolders.Describe()
+	if threadsNote != "" && node.Reason != state.SidecarUnreachable {
+		notes = append(notes, threadsNote)
 	}
-	switch {
-	case n.Reason == "":
-	case n.Detail != "":
-		notes = append(notes, string(n.Reason)+", see below")
-	case n.Health != state.HealthHealthy:
-		notes = append(notes, string(n.Reason))
+	if node.Reason != "" {
+		if node.Detail != "" {
+			notes = append(notes, string(node.Reason)+", see below")
+		} else if node.Health != state.HealthHealthy {
+			notes = append(notes, string(node.Reason))
+		}
 	}
 	return strings.Join(notes, "; ")
 }
 
-func pauseText(p model.Pause) string {
-	until := resumeCommandText(p.Node)
-	if !p.Until.IsZero() {
-		until = p.Until.String()
+func pauseText(pause model.Pause) string {
+	until := resumeCommandText(pause.Node)
+	if !pause.Until.IsZero() {
+		until = pause.Until.String()
 	}
-	return fmt.Sprintf("paused: %s, by %s, until %s: %s", cmp.Or(p.Node, "the cluster"), orDash(p.By), until, p.Reason)
+	return fmt.Sprintf("paused: %s, by %s, until %s: %s", cmp.Or(pause.Node, "the cluster"), orDash(pause.By), until, pause.Reason)
 }

@@ -24,128 +24,149 @@ import (
 )
 
 func (a *app) superviseCommand() *cobra.Command {
-	var file, user string
-	var stop time.Duration
-	var start, inside bool
+	var configFile, user string
+	var stopTimeout time.Duration
+	var start, inContainer bool
 	c := &cobra.Command{
-		Use: "supervise -- mysqld [ARG]...", GroupID: "daemon",
-		Short: "Run mysqld without systemd: restart it after a crash, keep it stopped during a swap",
+		Use:     "supervise -- mysqld [ARG]...",
+		GroupID: "services",
+		Short:   "Run mysqld without systemd: restart it after a crash, keep it stopped during a swap",
 		Args: func(c *cobra.Command, args []string) error {
 			switch {
 			case start:
 				return cobra.NoArgs(c, args)
-			case inside: // the image's own server, where none is named
+			case inContainer: // without arguments, the image's own server is run
 				return nil
 			}
 			return cobra.MinimumNArgs(1)(c, args)
 		},
 		RunE: func(c *cobra.Command, args []string) error {
 			if start {
-				return a.startServer(c.Context(), file)
+				return a.startServer(c.Context(), configFile)
 			}
-			if stop <= 0 {
-				return &usageError{fmt.Errorf("--stop-timeout %v is not positive", stop)}
+			if stopTimeout <= 0 {
+				return &usageError{fmt.Errorf("--stop-timeout %v is not positive", stopTimeout)}
 			}
-			if inside {
-				return a.runContainerInit(c.Context(), args, stop)
+			if inContainer {
+				return a.runContainerInit(c.Context(), args, stopTimeout)
 			}
-			return a.supervise(c.Context(), file, args, user, stop)
+			return a.supervise(c.Context(), configFile, args, user, stopTimeout)
 		},
 	}
-	addConfigFlag(c, &file)
-	addDurationFlag(c, &stop, "stop-timeout", service.ShutdownStallTimeout, "how long mysqld's shutdown may make no progress before mysqld is killed")
+
+	addConfigFlag(c, &configFile)
+	addDurationFlag(c, &stopTimeout, "stop-timeout", service.ShutdownStallTimeout, "how long mysqld's shutdown may make no progress before mysqld is killed")
 	c.Flags().StringVar(&user, "user", "", "system user to run mysqld as, if it is only set in an option file")
 	c.Flags().BoolVar(&start, "start", false, "tell the running supervisor to start mysqld again after a shutdown")
-	c.Flags().BoolVar(&inside, containerFlag, false, "act as a container's init process: also run the sidecar, and read the configuration from the environment")
-	c.Flags().SetInterspersed(false) // what follows mysqld is its own
+	c.Flags().BoolVar(&inContainer, containerFlag, false, "act as a container's init process: also run the sidecar, and read the configuration from the environment")
+	c.Flags().SetInterspersed(false) // the flags after the name of mysqld belong to mysqld
 	return c
 }
 
-func (a *app) supervise(ctx context.Context, file string, command []string, user string, stop time.Duration) error {
-	stateDir, log, err := config.LoadStateDir(file)
+// supervise runs mysqld as a child process until ctx is cancelled, with the fence process built in. Before it stops
+// mysqld, it asks the sidecar for a switchover if the policy calls for one.
+func (a *app) supervise(ctx context.Context, configFile string, command []string, user string, stopTimeout time.Duration) error {
+	stateDir, logConfig, err := config.LoadStateDir(configFile)
 	if err != nil {
 		return &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
-	program, err := exec.LookPath(command[0])
-	if err == nil {
-		program, err = filepath.Abs(program)
-	}
+	binary, err := lookAbsolutePath(command[0])
 	if err != nil {
 		return &usageError{fmt.Errorf("find %s: %w; specify its full path", command[0], err)}
 	}
 	if err := os.MkdirAll(stateDir, 0o700); err != nil {
 		return fmt.Errorf("create state_dir: %w", err)
 	}
-	command = append([]string{program}, command[1:]...)
+
+	command = append([]string{binary}, command[1:]...)
 	if user != "" {
 		command = append(command, "--user="+user)
 	}
-	// A mysqld that changes its user by itself would outlive a killed supervisor.
-	as, err := service.RunAs(command)
+
+	// The supervisor sets the user, because a mysqld that changes its own user would outlive a killed supervisor.
+	credential, err := service.RunAs(command)
 	if err != nil {
 		return &usageError{err}
 	}
-	if as == nil && os.Geteuid() == 0 {
-		a.logger(log).Warn("no --user for mysqld: it will keep running if the supervisor is killed")
+	if credential == nil && os.Geteuid() == 0 {
+		a.logger(logConfig).Warn("no --user for mysqld: it will keep running if the supervisor is killed")
 	}
-	s, err := service.NewSupervisor(service.SupervisorOptions{
+
+	supervisor, err := service.NewSupervisor(service.SupervisorOptions{
 		Command:         command,
-		Credential:      as,
+		Credential:      credential,
 		Env:             mysqldEnviron(a.Environ),
 		Socket:          sidecar.SuperviseSocket(stateDir),
 		ReadOnlyEnvFile: service.ReadOnlyEnvPath(stateDir),
 		Guard: func(context.Context) error {
-			return prepareStart(stateDir, sandbox.ParseOptions(command)["datadir"], a.logger(log))
+			return prepareStart(stateDir, sandbox.ParseOptions(command)["datadir"], a.logger(logConfig))
 		},
-		BeforeStop:  func() { sidecar.BeforeStop(stateDir, a.logger(log)) },
+		BeforeStop:  func() { sidecar.BeforeStop(stateDir, a.logger(logConfig)) },
 		Stdout:      underlyingFile(a.Stdout),
 		Stderr:      underlyingFile(a.Stderr),
-		StopTimeout: stop,
-		Logger:      a.logger(log),
+		StopTimeout: stopTimeout,
+		Logger:      a.logger(logConfig),
 	})
 	if err != nil {
 		return err
 	}
-	defer sidecar.StartStandby(ctx, stateDir, a.logger(log))()
 
+	stopStandby := sidecar.StartStandby(ctx, stateDir, a.logger(logConfig))
+	defer stopStandby()
 	ctx, release := sidecar.DelayCancel(ctx, func(ctx context.Context) {
-		sidecar.RequestShutdownSwitchover(ctx, config.AdminSocketIn(file), a.logger(log))
+		sidecar.RequestShutdownSwitchover(ctx, config.AdminSocketIn(configFile), a.logger(logConfig))
 	})
 	defer release()
-	if err := s.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
+
+	if err := supervisor.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
 }
 
+// lookAbsolutePath is exec.LookPath, but always returns an absolute path.
+func lookAbsolutePath(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(path)
+}
+
 func (a *app) fenceCommand() *cobra.Command {
-	var file string
+	var configFile string
 	var beforeStop bool
 	c := &cobra.Command{
-		Use: "fence", GroupID: "daemon", Args: cobra.NoArgs,
-		Short: "Renew the primary lease or fence the primary if the sidecar crashes or hangs",
-		Long:  fenceHelp,
+		Use:     "fence",
+		GroupID: "services",
+		Args:    cobra.NoArgs,
+		Short:   "Renew the primary lease or fence the primary if the sidecar crashes or hangs",
+		Long:    fenceHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			stateDir, log, err := loadStateDirOrDefault(file)
+			stateDir, logConfig, err := loadStateDirOrDefault(configFile)
 			if err != nil {
 				return err
 			}
+
 			if beforeStop {
-				socket := config.AdminSocketIn(file)
+				socket := config.AdminSocketIn(configFile)
 				if err := awaitRestartingSidecar(c.Context(), socket); err != nil {
-					a.logger(log).Info("not waiting for systemd to start the sidecar", "error", err)
+					a.logger(logConfig).Info("not waiting for systemd to start the sidecar", "error", err)
 				}
-				sidecar.RequestShutdownSwitchover(c.Context(), socket, a.logger(log))
-				sidecar.BeforeStop(stateDir, a.logger(log))
+				sidecar.RequestShutdownSwitchover(c.Context(), socket, a.logger(logConfig))
+				sidecar.BeforeStop(stateDir, a.logger(logConfig))
 				return nil
 			}
-			ctx, done := cancelOnUpgrade(c.Context(), neverBusy{}, file, a.logger(log))
-			defer done()
-			return sidecar.RunStandby(ctx, stateDir, a.logger(log))
+
+			ctx, stopUpgradeWatcher := cancelOnUpgrade(c.Context(), neverBusy{}, configFile, a.logger(logConfig))
+			defer stopUpgradeWatcher()
+			return sidecar.RunStandby(ctx, stateDir, a.logger(logConfig))
 		},
 	}
-	addConfigFlag(c, &file)
-	c.Flags().BoolVar(&beforeStop, "before-stop", false, "prepare mysqld for its shutdown, with a switchover if the policy asks for one, and exit; run it only right before mysqld is stopped")
+
+	addConfigFlag(c, &configFile)
+	c.Flags().BoolVar(&beforeStop, "before-stop", false,
+		"prepare mysqld for its shutdown, with a switchover if the policy asks for one, and exit; run it only right before mysqld is stopped")
 	return c
 }
 
@@ -176,7 +197,8 @@ func awaitRestartingSidecar(ctx context.Context, socket string) error {
 	})
 }
 
-// neverBusy may end for a new program at any time: the sidecar holds the lease meanwhile.
+// neverBusy lets the fence process exit for an upgrade at any time, because the sidecar renews the primary lease in the
+// meantime.
 type neverBusy struct{}
 
 func (neverBusy) Busy() string   { return "" }
@@ -189,27 +211,30 @@ type superviseOutput struct {
 }
 
 // startServer tells the running supervisor to start its mysqld.
-func (a *app) startServer(ctx context.Context, file string) error {
-	stateDir, _, err := config.LoadStateDir(file)
+func (a *app) startServer(ctx context.Context, configFile string) error {
+	stateDir, _, err := config.LoadStateDir(configFile)
 	if err != nil {
 		return &usageError{hintIfNotExist(err, missingConfigHint)}
 	}
-	st, err := service.Supervised{Socket: sidecar.SuperviseSocket(stateDir)}.StartByOperator(ctx)
+
+	server, err := service.Supervised{Socket: sidecar.SuperviseSocket(stateDir)}.StartByOperator(ctx)
 	if err != nil {
 		return err
 	}
+
 	if a.wantsJSON() {
-		return a.printJSON(superviseOutput{st.Running, st.PID})
+		return a.printJSON(superviseOutput{Running: server.Running, PID: server.PID})
 	}
-	a.printf("mysqld is running, pid %d\n", st.PID)
+	a.printf("mysqld is running, pid %d\n", server.PID)
 	return nil
 }
 
-// mysqldEnviron is the environment without what is meant for resilver.
+// mysqldEnviron returns environ without resilver's own variables.
 func mysqldEnviron(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool { return strings.HasPrefix(e, "RESILVER_") })
 }
 
+// underlyingFile returns the file that w writes to, or nil if it is not a file.
 func underlyingFile(w io.Writer) *os.File {
 	f, _ := rawWriter(w).(*os.File)
 	return f

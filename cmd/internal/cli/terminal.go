@@ -13,20 +13,20 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// sanitizingWriter is where commands write: text of somebody else's goes through it as text, and no
-// control sequence with it.
+// sanitizingWriter filters the output of all commands, so that untrusted text cannot send control sequences to the
+// terminal.
 type sanitizingWriter struct {
 	out      io.Writer
 	sanitize func(string) string
 }
 
-// sanitizeText shows text on w.
+// sanitizeText returns a writer that replaces control characters, except line breaks, before it writes to w.
 func sanitizeText(w io.Writer) io.Writer { return sanitizingWriter{w, quote.Lines} }
 
-// sanitizeJSON shows JSON on w, which stays as exact as it is.
+// sanitizeJSON returns a writer for JSON that escapes control characters, so the decoded values are unchanged.
 func sanitizeJSON(w io.Writer) io.Writer { return sanitizingWriter{rawWriter(w), quote.JSON} }
 
-// Write is io.Writer's.
+// Write implements io.Writer.
 func (t sanitizingWriter) Write(text []byte) (int, error) {
 	if _, err := io.WriteString(t.out, t.sanitize(string(text))); err != nil {
 		return 0, err
@@ -34,7 +34,8 @@ func (t sanitizingWriter) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// rawWriter is what w writes to, for the program's own control sequences.
+// rawWriter returns the writer behind a sanitizingWriter, for resilver's own control sequences. Any other writer is
+// returned unchanged.
 func rawWriter(w io.Writer) io.Writer {
 	if t, ok := w.(sanitizingWriter); ok {
 		return t.out
@@ -42,30 +43,31 @@ func rawWriter(w io.Writer) io.Writer {
 	return w
 }
 
-// redrawLine writes a line in the place of the terminal's last one.
+// redrawLine overwrites the terminal's current line.
 func redrawLine(w io.Writer, line string) {
 	_, _ = io.WriteString(rawWriter(w), "\r\x1b[K"+quote.Line(line))
 }
 
-// isBrokenPipe says that w is a pipe whose reader has gone, as behind `| head`. Whoever has
-// nothing to write would not notice.
+// isBrokenPipe reports whether w is a pipe whose reader has exited, as after `| head`. A command that has nothing to
+// write would not notice that otherwise.
 func isBrokenPipe(w io.Writer) bool {
 	f, ok := rawWriter(w).(*os.File)
 	if !ok {
 		return false
 	}
-	end := []unix.PollFd{{Fd: int32(f.Fd())}} //nolint:gosec // descriptors are small
-	n, err := unix.Poll(end, 0)
-	return err == nil && n == 1 && end[0].Revents&unix.POLLERR != 0
+
+	fds := []unix.PollFd{{Fd: int32(f.Fd())}} //nolint:gosec // descriptors are small
+	n, err := unix.Poll(fds, 0)
+	return err == nil && n == 1 && fds[0].Revents&unix.POLLERR != 0
 }
 
-// terminalWidth is the number of columns of the terminal that w is, 0 where it
-// is none.
+// terminalWidth returns the number of columns if w is a terminal, and 0 otherwise.
 func terminalWidth(w io.Writer) int {
 	f, ok := rawWriter(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return 0
 	}
+
 	width, _, err := term.GetSize(int(f.Fd()))
 	if err != nil || width < 20 {
 		return 80

@@ -9,8 +9,8 @@ import (
 	"resilver/config/quote"
 )
 
-// TestRemoteOutputIsSanitized: what ssh and the other machine say is shown as text, the doctor's in
-// its lines and an error in one.
+// TestRemoteOutputIsSanitized checks that control sequences from ssh or a remote host are removed. The output of doctor
+// keeps its lines, and an error is reduced to one line.
 func TestRemoteOutputIsSanitized(t *testing.T) {
 	const noise = `\033[2J\302\233forged\r`
 	bin := t.TempDir()
@@ -36,7 +36,7 @@ esac
 	}
 }
 
-// TestCompletionScriptsAreNotAltered: scripts for shells come out as they are made.
+// TestCompletionScriptsAreNotAltered checks that sanitizing the output does not change the shell completion scripts.
 func TestCompletionScriptsAreNotAltered(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		var whole strings.Builder

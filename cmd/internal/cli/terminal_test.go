@@ -22,7 +22,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// textInjectingDaemon is a double that has something in every field, or refuses with it.
+// textInjectingDaemon is a fake sidecar that appends text to every string in its responses. If failure is set, its
+// requests fail.
 type textInjectingDaemon struct {
 	*fakeDaemon
 	text    string
@@ -69,7 +70,8 @@ func (f textInjectingDaemon) status() admin.Status {
 	return withTextInjected(s, f.text)
 }
 
-// withTextInjected puts a text behind every other one in a value, and makes what is missing of it.
+// withTextInjected appends text to every string in value. It first fills nil pointers and empty slices, so that every
+// field is covered.
 func withTextInjected[T any](value T, text string) T {
 	injectText(reflect.ValueOf(&value).Elem(), text)
 	return value
@@ -102,7 +104,8 @@ func injectText(v reflect.Value, text string) {
 	}
 }
 
-// controlCharacters are the lines of an output, and what in it a terminal would not merely show.
+// controlCharacters returns the line breaks in out, and all other characters that a terminal would interpret instead of
+// displaying.
 func controlCharacters(out string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && quote.Line(string(r)) == string(r) {
@@ -112,14 +115,14 @@ func controlCharacters(out string) string {
 	}, out)
 }
 
-// TestUntrustedTextCannotControlTerminal: no name, message or reason that comes from the daemon, a file
-// or ssh adds a line to what any command says, or a control sequence.
+// TestUntrustedTextCannotControlTerminal checks that no name, message or reason from the sidecar, a file or ssh adds a
+// line or a control sequence to a command's output.
 func TestUntrustedTextCannotControlTerminal(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yaml")
-	looks := func(text string) map[string]string {
+	runAllCommands := func(text string) map[string]string {
 		out := map[string]string{}
-		for name, no := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]model.Guard{{ID: "lease" + text, Verdict: model.Fail, Reason: text, Hint: text}})} {
-			socket := serve(t, textInjectingDaemon{&fakeDaemon{}, text, no})
+		for name, failure := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]model.Guard{{ID: "lease" + text, Verdict: model.Fail, Reason: text, Hint: text}})} {
+			socket := serve(t, textInjectingDaemon{&fakeDaemon{}, text, failure})
 			for _, args := range []string{"status", "plan", "plan --all", "history", "history r", "events", "lease", "doctor --all --config " + file, "rebuild", "cancel", "ack", "ack --data-loss", "resume --node"} {
 				words := append(strings.Fields(args), "--socket", socket)
 				if args == "resume --node" {
@@ -153,12 +156,12 @@ func TestUntrustedTextCannotControlTerminal(t *testing.T) {
 		out["in place"] = controlCharacters(b.String())
 		return out
 	}
-	want := looks("x")
+	want := runAllCommands("x")
 	for _, text := range slices.Concat(quotetest.Nasty(), []string{"\r\x1b[K", "\x7f", "\u009b2J"}) {
 		if text == "" {
 			continue
 		}
-		for args, got := range looks(text) {
+		for args, got := range runAllCommands(text) {
 			if got != want[args] {
 				t.Errorf("%s with %q moves the terminal by %q, not %q", args, text, got, want[args])
 			}
@@ -176,21 +179,21 @@ func statusWaitingFor(text string) admin.Status {
 	return s
 }
 
-// TestSanitizedJSONRoundTrips: what is escaped is read back as it was.
+// TestSanitizedJSONRoundTrips checks that escaped text decodes to the original.
 func TestSanitizedJSONRoundTrips(t *testing.T) {
 	var out bytes.Buffer
 	a := app{Program: Program{Stdout: sanitizeText(&out)}}
 	for _, text := range quotetest.Nasty() {
 		out.Reset()
 		var got string
-		want := string([]rune(text)) // JSON has no other bytes
+		want := string([]rune(text)) // JSON replaces invalid UTF-8
 		if err := errors.Join(a.printJSON(text), json.Unmarshal(out.Bytes(), &got)); err != nil || got != want {
 			t.Errorf("%q became %q, %v", text, got, err)
 		}
 	}
 }
 
-// TestNoOutputBypassesSanitizing: nothing here writes around say and the terminal's writer.
+// TestNoOutputBypassesSanitizing checks that no source file prints without safeFprintf or the sanitizingWriter.
 func TestNoOutputBypassesSanitizing(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {

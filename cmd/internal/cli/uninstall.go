@@ -18,44 +18,56 @@ type uninstallOutput struct {
 	DryRun  bool               `json:"dry_run"`
 	Changes []install.Change   `json:"changes"`
 	Kept    []install.KeptPath `json:"kept"`
-	// DropAccounts is a line for a shell; empty: there is nothing to drop.
+	// DropAccounts is a shell command that drops resilver's MySQL accounts, or "" if there are none.
 	DropAccounts string `json:"drop_accounts"`
 }
 
 func (a *app) uninstallCommand() *cobra.Command {
-	o := install.RemoveOptions{Machine: install.Machine{Run: install.Run}}
+	opts := install.RemoveOptions{Machine: install.Machine{Run: install.Run}}
 	var dryRun bool
 	c := &cobra.Command{
-		Use: "uninstall", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "Remove the sidecar from this node; mysqld keeps running",
-		Long:  uninstallHelp,
-		RunE:  func(c *cobra.Command, _ []string) error { return a.uninstall(c.Context(), o, dryRun) },
+		Use:     "uninstall",
+		GroupID: "setup",
+		Args:    cobra.NoArgs,
+		Short:   "Remove the sidecar from this node; mysqld keeps running",
+		Long:    uninstallHelp,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.uninstall(c.Context(), opts, dryRun) },
 	}
+
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be removed without removing it")
-	c.Flags().BoolVar(&o.Purge, "purge", false, "also remove the configuration, the state and the old datadirs kept by rebuilds")
-	c.Flags().BoolVar(&o.Package, "package", false, "for package scripts: leave the binary and units to the package manager")
+	c.Flags().BoolVar(&opts.Purge, "purge", false,
+		"also remove the configuration, the state and the old datadirs kept by rebuilds")
+	c.Flags().BoolVar(&opts.Package, "package", false,
+		"for package scripts: leave the binary and units to the package manager")
 	return c
 }
 
-func (a *app) uninstall(ctx context.Context, o install.RemoveOptions, dryRun bool) error {
+func (a *app) uninstall(ctx context.Context, opts install.RemoveOptions, dryRun bool) error {
 	if os.Geteuid() != 0 {
 		return errRootRequired
 	}
-	r, err := install.Remove(ctx, o)
+	removal, err := install.Remove(ctx, opts)
 	if err != nil {
 		return err
 	}
-	mayAsk := !dryRun && !o.Package && !a.wantsJSON()
-	if err := a.warnBeforeUninstall(r.Warning, mayAsk); err != nil {
+
+	mayAsk := !dryRun && !opts.Package && !a.wantsJSON()
+	if err := a.warnBeforeUninstall(removal.Warning, mayAsk); err != nil {
 		return err
 	}
-	if err := a.applyPlan(ctx, r.Plan, dryRun); err != nil {
+	if err := a.applyPlan(ctx, removal.Plan, dryRun); err != nil {
 		return err
 	}
+
 	if a.wantsJSON() {
-		return a.printJSON(uninstallOutput{dryRun, r.Changes, r.Kept, r.DropAccounts})
+		return a.printJSON(uninstallOutput{
+			DryRun:       dryRun,
+			Changes:      removal.Changes,
+			Kept:         removal.Kept,
+			DropAccounts: removal.DropAccounts,
+		})
 	}
-	a.printUninstallNextSteps(r)
+	a.printUninstallNextSteps(removal)
 	if dryRun {
 		a.printf("\nnothing was removed\n")
 	}
@@ -79,35 +91,39 @@ func (a *app) warnBeforeUninstall(warning string, mayAsk bool) error {
 	return err
 }
 
-// printUninstallNextSteps says what stays, and what is left to do.
-func (a *app) printUninstallNextSteps(r *install.Removal) {
-	if len(r.Kept) > 0 {
+// printUninstallNextSteps prints what the uninstall has kept, and what the operator still has to do.
+func (a *app) printUninstallNextSteps(removal *install.Removal) {
+	if len(removal.Kept) > 0 {
 		a.printf("\nthese were kept; delete them when you no longer need them:\n")
-		for _, k := range r.Kept {
-			what := size.Text(k.Bytes)
-			if k.HasSecrets {
-				what += ", contains cluster keys"
+		for _, kept := range removal.Kept {
+			description := size.Text(kept.Bytes)
+			if kept.HasSecrets {
+				description += ", contains cluster keys"
 			}
-			a.printf("  rm -r %s  # %s\n", quote.Shell(k.Path), what)
+			a.printf("  rm -r %s  # %s\n", quote.Shell(kept.Path), description)
 		}
 	}
-	for _, note := range r.Notes {
+	for _, note := range removal.Notes {
 		a.printf("\nnot removed: %s\n", note)
 	}
-	if r.Options != "" {
-		a.printf("\nthe mysqld options in %s were kept; if they include log_bin, do not remove it\n", r.Options)
+
+	if removal.Options != "" {
+		a.printf("\nthe mysqld options in %s were kept; if they include log_bin, do not remove it\n", removal.Options)
 	}
-	if r.DropAccounts != "" {
+	if removal.DropAccounts != "" {
 		a.printf("\nresilver's MySQL accounts were kept. To drop them, run this as root on this node at any time after the\n"+
-			"uninstall (add -p if the MySQL root account has a password). It is not replicated, so run it on each node.\n  %s\n", r.DropAccounts)
+			"uninstall (add -p if the MySQL root account has a password). It is not replicated, so run it on each node.\n  %s\n", removal.DropAccounts)
 	}
-	others := strings.Join(r.Peers, ", ")
-	switch {
-	case others == "":
-	case r.Primary:
+
+	peers := strings.Join(removal.Peers, ", ")
+	if peers == "" {
+		return
+	}
+	if removal.Primary {
 		a.printf("\nresilver still runs on %s, but cannot heal anything without a sidecar on this node, the primary.\n"+
-			"Load balancers that check the sidecars will find no primary. Uninstall resilver on the other nodes too, or reinstall it on this one.\n", others)
-	default:
-		a.printf("\nresilver still runs on %s. To keep using it, run on a remaining node: `resilver node remove %s`\n", others, quote.Shell(r.Node))
+			"Load balancers that check the sidecars will find no primary. Uninstall resilver on the other nodes too, or reinstall it on this one.\n", peers)
+	} else {
+		a.printf("\nresilver still runs on %s. To keep using it, run on a remaining node: `resilver node remove %s`\n",
+			peers, quote.Shell(removal.Node))
 	}
 }

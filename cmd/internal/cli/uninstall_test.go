@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// daemonWithPeers is a sidecar of db2 that hears some of the others.
+// daemonWithPeers is the sidecar of db2, which can reach only the nodes named in reachable.
 type daemonWithPeers struct {
 	*fakeDaemon
 	reachable string
@@ -28,7 +28,7 @@ func (h daemonWithPeers) Status(context.Context) (admin.Status, error) {
 	return s, nil
 }
 
-// TestUninstallNamesRemainingSidecars: and on the last node of none.
+// TestUninstallNamesRemainingSidecars also checks that the last node names none.
 func TestUninstallNamesRemainingSidecars(t *testing.T) {
 	for _, c := range []struct{ role, heard, want string }{
 		{"replica", "db1 db3", "on db1, db3. To keep using it, run on a remaining node: `resilver node remove db2`"},

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -18,123 +17,157 @@ import (
 )
 
 const (
-	// restartCheckInterval is how often a new program is looked for: one that is being
-	// written is not the same file twice.
+	// restartCheckInterval is how often the sidecar looks for a new binary, or retries a postponed restart. A binary
+	// that is unchanged for this long counts as completely written.
 	restartCheckInterval = 5 * time.Second
-	upgradeCheckTimeout  = 30 * time.Second // for one answer
+	// upgradeCheckTimeout limits each run of the new binary, and the query to systemd.
+	upgradeCheckTimeout = 30 * time.Second
 )
 
-// upgradeWatcher is the program that a package, or make install, puts in the place of
-// the one that runs. Nothing restarts a sidecar for it, as that would end a copy
-// from or to its node: the sidecar itself ends in a quiet moment, and systemd
-// starts the new program.
-// `resilver supervise` runs on as the program that it was: its mysqld would end with it.
+// upgradeWatcher detects that a package or `make install` has replaced the running binary. Neither restarts the
+// sidecar, because that would interrupt a clone from or to this node. Instead the sidecar exits as soon as it is idle,
+// and systemd starts the new binary.
+//
+// `resilver supervise` keeps running the old binary, because its mysqld would stop with it.
 type upgradeWatcher struct {
-	path               string      // of the program that runs
-	runningFile        os.FileInfo // its file
-	configFile         string      // what the new program must be able to run by
-	checkRestartPolicy func(context.Context) error
+	path               string                      // where the binary is installed
+	runningFile        os.FileInfo                 // the file that this process was started from
+	configFile         string                      // the configuration that the new binary must accept
+	checkRestartPolicy func(context.Context) error // fails unless systemd restarts this process after it exits
 	process            restartable
 	logger             *slog.Logger
 }
 
-// restartable is the sidecar that runs. Both say why it should not end now, nothing
-// where it may; after an empty answer of Retire nothing begins there any more.
+// restartable is a running service that can be asked whether now is a safe time to stop it.
 type restartable interface {
+	// Busy returns the reason why the service should not stop now, or "" if it may.
 	Busy() string
+	// Retire is like Busy, but once it has returned "", the service starts no new work.
 	Retire() string
 }
 
-// cancelOnUpgrade is ctx, which then also ends when a new program is to take over.
-// It is ctx itself where no service manager started this process. The caller calls
-// done in the end.
-func cancelOnUpgrade(ctx context.Context, old restartable, config string, logger *slog.Logger) (_ context.Context, done func()) {
-	path, err := os.Executable()
-	runs, statErr := os.Stat("/proc/self/exe") // whatever lies at its path by now
-	if os.Getenv("NOTIFY_SOCKET") == "" || err != nil || statErr != nil {
+// cancelOnUpgrade returns a context that is also cancelled when a new binary is ready to take over. If systemd has not
+// started this process, it returns ctx unchanged. The caller must call stop.
+func cancelOnUpgrade(
+	ctx context.Context, process restartable, configFile string, logger *slog.Logger,
+) (_ context.Context, stop func()) {
+	path, pathErr := os.Executable()
+	runningFile, statErr := os.Stat("/proc/self/exe") // the running binary, even if path has been replaced already
+	if os.Getenv("NOTIFY_SOCKET") == "" || pathErr != nil || statErr != nil {
 		return ctx, func() {}
 	}
-	s := upgradeWatcher{path: path, runningFile: runs, configFile: config, checkRestartPolicy: checkRestartAlways, process: old, logger: logger}
-	ctx, end := context.WithCancel(ctx)
-	var wait sync.WaitGroup
-	wait.Go(func() {
-		if s.awaitUpgrade(ctx) {
-			end()
+
+	watcher := upgradeWatcher{
+		path:               path,
+		runningFile:        runningFile,
+		configFile:         configFile,
+		checkRestartPolicy: checkRestartAlways,
+		process:            process,
+		logger:             logger,
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if watcher.awaitUpgrade(ctx) {
+			cancel()
 		}
 	})
-	return ctx, func() { end(); wait.Wait() }
+
+	return ctx, func() {
+		cancel()
+		watching.Wait()
+	}
 }
 
-// awaitUpgrade returns true once this process is to end for the new program, and false
-// when ctx ends. What it waits for is logged when that changes.
-func (s *upgradeWatcher) awaitUpgrade(ctx context.Context) bool {
-	var seen os.FileInfo
-	for said := ""; retry.Wait(ctx, restartCheckInterval) == nil; {
-		now, err := os.Stat(s.path)
-		if err != nil || os.SameFile(now, s.runningFile) { // packages may set equal times and sizes
-			seen = nil
+// awaitUpgrade returns true once this process must exit so that a new binary can start, and false when ctx is
+// cancelled. It logs the reason for postponing the upgrade whenever that reason changes.
+func (w *upgradeWatcher) awaitUpgrade(ctx context.Context) bool {
+	var previous os.FileInfo
+	lastLogged := ""
+	for retry.Wait(ctx, restartCheckInterval) == nil {
+		// Compare inodes, because packages may give both versions the same time and size.
+		current, err := os.Stat(w.path)
+		if err != nil || os.SameFile(current, w.runningFile) {
+			previous = nil
 			continue
 		}
-		whole := seen != nil && os.SameFile(now, seen) && now.Size() == seen.Size() && now.ModTime().Equal(seen.ModTime())
-		if seen = now; !whole {
+
+		// A file that is still being written changes between two checks.
+		isComplete := previous != nil && os.SameFile(current, previous) &&
+			current.Size() == previous.Size() && current.ModTime().Equal(previous.ModTime())
+		previous = current
+		if !isComplete {
 			continue
 		}
-		version, why := s.tryRetire(ctx)
-		if why == "" {
-			s.logger.Info("exiting so that systemd starts the new binary", "path", s.path, "new", version)
+
+		version, waitReason := w.tryRetire(ctx)
+		if waitReason == "" {
+			w.logger.Info("exiting so that systemd starts the new binary", "path", w.path, "new", version)
 			return true
 		}
-		if ctx.Err() == nil && quote.Changed(&said, why) {
-			s.logger.Info("postponing the restart into the new binary", "path", s.path, "for", why)
+		if ctx.Err() == nil && quote.Changed(&lastLogged, waitReason) {
+			w.logger.Info("postponing the restart into the new binary", "path", w.path, "for", waitReason)
 		}
 	}
 	return false
 }
 
-// tryRetire says why the new program cannot take over yet; empty: it must now.
-func (s *upgradeWatcher) tryRetire(ctx context.Context) (version, why string) {
-	if why := s.process.Busy(); why != "" {
-		return "", why
+// tryRetire retires the running service if it is idle, the new binary accepts the configuration, and systemd will start
+// that binary. It then returns the new version, and the process must exit. Otherwise it returns the reason to wait.
+func (w *upgradeWatcher) tryRetire(ctx context.Context) (version, waitReason string) {
+	if busyReason := w.process.Busy(); busyReason != "" {
+		return "", busyReason
 	}
-	version, err := s.runNewBinary(ctx, "version")
-	if err == nil && !strings.HasPrefix(version, "resilver ") {
-		err = errors.New("the new binary is not resilver")
-	}
-	if err == nil {
-		_, err = s.runNewBinary(ctx, "check-config", s.configFile)
-	}
-	if err == nil {
-		err = s.checkRestartPolicy(ctx)
-	}
+
+	version, err := w.runNewBinary(ctx, "version")
 	if err != nil {
 		return "", err.Error()
 	}
-	return strings.TrimSpace(version), s.process.Retire()
+	if !strings.HasPrefix(version, "resilver ") {
+		return "", "the new binary is not resilver"
+	}
+	if _, err := w.runNewBinary(ctx, "check-config", w.configFile); err != nil {
+		return "", err.Error()
+	}
+	if err := w.checkRestartPolicy(ctx); err != nil {
+		return "", err.Error()
+	}
+
+	return strings.TrimSpace(version), w.process.Retire()
 }
 
-func (s *upgradeWatcher) runNewBinary(ctx context.Context, args ...string) (string, error) {
-	return tool.Command{Argv: append([]string{s.path}, args...), UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}.Output(ctx, upgradeCheckTimeout)
+// runNewBinary runs the installed binary as the current user, and returns its output.
+func (w *upgradeWatcher) runNewBinary(ctx context.Context, args ...string) (string, error) {
+	command := tool.Command{
+		Argv: append([]string{w.path}, args...),
+		UID:  uint32(os.Geteuid()),
+		GID:  uint32(os.Getegid()),
+	}
+	return command.Output(ctx, upgradeCheckTimeout)
 }
 
-// checkRestartAlways asks systemd whether this process's unit is started again after
-// it has ended well; nil is yes.
+// checkRestartAlways returns an error unless this process's systemd unit has Restart=always, which restarts it even
+// after a successful exit.
 func checkRestartAlways(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, upgradeCheckTimeout)
 	defer cancel()
-	c, err := sddbus.NewWithContext(ctx)
+
+	conn, err := sddbus.NewWithContext(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to systemd: %w", err)
 	}
-	defer c.Close()
-	unit, err := c.GetUnitNameByPID(ctx, uint32(os.Getpid()))
+	defer conn.Close()
+
+	unit, err := conn.GetUnitNameByPID(ctx, uint32(os.Getpid()))
 	if err != nil {
 		return fmt.Errorf("ask systemd for this unit: %w", err)
 	}
-	p, err := c.GetUnitTypePropertyContext(ctx, unit, "Service", "Restart")
+	restart, err := conn.GetUnitTypePropertyContext(ctx, unit, "Service", "Restart")
 	if err != nil {
 		return fmt.Errorf("ask systemd for Restart= of %s: %w", unit, err)
 	}
-	if p.Value.Value() != "always" {
+
+	if restart.Value.Value() != "always" {
 		return fmt.Errorf("%s must be restarted manually because it does not have Restart=always", unit)
 	}
 	return nil

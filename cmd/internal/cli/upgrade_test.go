@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// fakeRestartable is busy with what its fields say, for ever or until then.
+// fakeRestartable is busy for busyReason until busyUntil, or forever if that is zero. retireRefusal simulates work that
+// starts between Busy and Retire.
 type fakeRestartable struct {
 	busyReason, retireRefusal string
 	busyUntil                 time.Time
@@ -28,23 +29,23 @@ func (o *fakeRestartable) Busy() string {
 
 func (o *fakeRestartable) Retire() string { return o.Busy() + o.retireRefusal }
 
-// TestUpgradeRequiresValidBinaryAndIdleSidecar: a new program takes over once it is whole, can run by the
-// configuration, and finds nothing under way.
+// TestUpgradeRequiresValidBinaryAndIdleSidecar checks that a new binary takes over only if it runs, accepts the
+// configuration, and interrupts no work.
 func TestUpgradeRequiresValidBinaryAndIdleSidecar(t *testing.T) {
 	const good = "#!/bin/sh\ncase $1 in version) echo 'resilver 2 (go)' ;; check-config) test \"$2\" = r.yaml ;; esac\n"
 	for name, c := range map[string]struct {
 		program string
 		change  func(*upgradeWatcher, *fakeRestartable)
-		waits   string // for what, in the log; empty: it takes over
+		waits   string // the logged reason to wait; "" if the upgrade proceeds, "-" if nothing is logged
 	}{
-		"a new program":        {program: good},
-		"none":                 {waits: "-"},
-		"half a program":       {program: "#!/nowhere\n", waits: "no such file"},
-		"another program":      {program: "#!/bin/sh\necho hello\n", waits: "binary is not resilver"},
-		"another's file":       {program: good, change: func(s *upgradeWatcher, _ *fakeRestartable) { s.configFile = "old.yaml" }, waits: "exit status 1"},
-		"a rebuild":            {program: good, change: func(_ *upgradeWatcher, o *fakeRestartable) { o.busyReason = "rebuild r1" }, waits: "rebuild r1"},
-		"a rebuild that began": {program: good, change: func(_ *upgradeWatcher, o *fakeRestartable) { o.retireRefusal = "it begins" }, waits: "it begins"},
-		"a unit that ends": {program: good, waits: "by hand", change: func(s *upgradeWatcher, _ *fakeRestartable) {
+		"a new program":                      {program: good},
+		"none":                               {waits: "-"},
+		"binary that cannot run":             {program: "#!/nowhere\n", waits: "no such file"},
+		"another program":                    {program: "#!/bin/sh\necho hello\n", waits: "binary is not resilver"},
+		"configuration rejected":             {program: good, change: func(s *upgradeWatcher, _ *fakeRestartable) { s.configFile = "old.yaml" }, waits: "exit status 1"},
+		"a rebuild":                          {program: good, change: func(_ *upgradeWatcher, o *fakeRestartable) { o.busyReason = "rebuild r1" }, waits: "rebuild r1"},
+		"a rebuild starts during the checks": {program: good, change: func(_ *upgradeWatcher, o *fakeRestartable) { o.retireRefusal = "it begins" }, waits: "it begins"},
+		"unit without Restart=always": {program: good, waits: "by hand", change: func(s *upgradeWatcher, _ *fakeRestartable) {
 			s.checkRestartPolicy = func(context.Context) error { return errors.New("by hand") }
 		}},
 	} {
@@ -70,8 +71,8 @@ func TestUpgradeRequiresValidBinaryAndIdleSidecar(t *testing.T) {
 	}
 }
 
-// TestUpgradeWaitsForCompleteBinaryAndEndOfRebuild: a file that still grows is not run, and a busy
-// sidecar is left for as long as it is busy.
+// TestUpgradeWaitsForCompleteBinaryAndEndOfRebuild checks that a file that is still growing is not run, and that a busy
+// sidecar is not stopped.
 func TestUpgradeWaitsForCompleteBinaryAndEndOfRebuild(t *testing.T) {
 	s, o, log := newTestUpgradeWatcher(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -92,12 +93,12 @@ func TestUpgradeWaitsForCompleteBinaryAndEndOfRebuild(t *testing.T) {
 	})
 }
 
-// newTestUpgradeWatcher is the new program beside one that runs, and has none yet.
+// newTestUpgradeWatcher returns a watcher whose binary has not been replaced yet, with its fake sidecar and its log.
 func newTestUpgradeWatcher(t *testing.T) (*upgradeWatcher, *fakeRestartable, *strings.Builder) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "resilver")
 	replaceBinary(t, path, "the program that runs, which is longer")
-	open, err := os.Open(path) // as a process holds its own: the inode is not given again
+	open, err := os.Open(path) // kept open like a running binary, so that its inode is not reused
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,14 +113,14 @@ func newTestUpgradeWatcher(t *testing.T) (*upgradeWatcher, *fakeRestartable, *st
 		logger: slog.New(slog.NewTextHandler(&log, nil))}, &o, &log
 }
 
-// replaceBinary puts a program at path as a package manager does.
+// replaceBinary replaces the file at path by a rename, as a package manager does.
 func replaceBinary(t *testing.T, path, text string) {
 	if err := errors.Join(os.WriteFile(path+".new", []byte(text), 0o755), os.Rename(path+".new", path)); err != nil {
 		t.Error(fmt.Errorf("replace the program: %w", err))
 	}
 }
 
-// TestNoUpgradeWithoutSystemd: nothing would start this process again.
+// TestNoUpgradeWithoutSystemd checks that the process keeps running if nothing would start it again.
 func TestNoUpgradeWithoutSystemd(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
 	ctx, done := cancelOnUpgrade(t.Context(), nil, "", nil)

@@ -8,9 +8,11 @@ import (
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "Print the version",
-		RunE:  func(*cobra.Command, []string) error { return a.printVersion() },
+		Use:     "version",
+		GroupID: "setup",
+		Args:    cobra.NoArgs,
+		Short:   "Print the version",
+		RunE:    func(*cobra.Command, []string) error { return a.printVersion() },
 	}
 }
 

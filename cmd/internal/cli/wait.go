@@ -27,9 +27,11 @@ const (
 func (a *app) waitCommand() *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
-		Use: "wait", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "Wait until the primary is writable and this node has its role",
-		Long:  waitHelp,
+		Use:     "wait",
+		GroupID: "setup",
+		Args:    cobra.NoArgs,
+		Short:   "Wait until the primary is writable and this node has its role",
+		Long:    waitHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			ready, err := a.waitForRole(c.Context(), a.socket, timeout)
 			if err != nil {
@@ -42,6 +44,7 @@ func (a *app) waitCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	addDurationFlag(c, &timeout, "timeout", defaultWaitTimeout, "give up after this time; the time during which a clone runs does not count")
 	return c
 }
@@ -63,37 +66,37 @@ func (w waitOutput) String() string {
 	return w.Node + " is an arbiter; the primary is " + w.Primary
 }
 
-// waitReason is what a node is waiting for. The zero value means that it is ready.
+// waitReason describes what `resilver wait` is waiting for. The zero value means that the node is ready.
 type waitReason struct {
-	waitingFor        string
-	cloning           bool   // a clone runs, and has its own deadlines
-	progress          string // of that clone
+	waitingFor        string // completes the sentence "waiting for ..."
+	cloning           bool   // a clone is running, which has its own deadlines
+	progress          string // the progress of that clone
 	needsProvisioning bool   // the local server has no role, so it may be waiting to be provisioned
 }
 
 // waitForRole polls the sidecar, and prints to stderr what it is waiting for whenever that changes.
 func (a *app) waitForRole(ctx context.Context, socket string, timeout time.Duration) (waitOutput, error) {
-	var said string
-	var saidAt time.Time
+	var lastReason string
+	var printedAt time.Time
 	deadline := time.Now().Add(timeout)
 
 	for {
-		status, blocked := fetchWaitReason(ctx, socket)
-		if blocked.waitingFor == "" {
+		status, reason := fetchWaitReason(ctx, socket)
+		if reason.waitingFor == "" {
 			return waitOutput{Node: status.Node, Role: localNode(status).Role, Primary: status.Writes.Node}, nil
 		}
 
-		progressDue := blocked.progress != "" && time.Since(saidAt) > cloneReportInterval
-		if quote.Changed(&said, blocked.waitingFor) || progressDue {
-			safeFprintf(a.Stderr, "waiting for %s%s\n", blocked.waitingFor, blocked.progress)
-			saidAt = time.Now()
+		progressDue := reason.progress != "" && time.Since(printedAt) > cloneReportInterval
+		if quote.Changed(&lastReason, reason.waitingFor) || progressDue {
+			safeFprintf(a.Stderr, "waiting for %s%s\n", reason.waitingFor, reason.progress)
+			printedAt = time.Now()
 		}
 
-		if blocked.cloning {
+		if reason.cloning {
 			deadline = time.Now().Add(timeout)
 		}
 		if time.Now().After(deadline) {
-			return waitOutput{}, fmt.Errorf("gave up after %s of waiting for %s", timeout, blocked.waitingFor)
+			return waitOutput{}, fmt.Errorf("gave up after %s of waiting for %s", timeout, reason.waitingFor)
 		}
 		if err := retry.Wait(ctx, waitPollInterval); err != nil {
 			return waitOutput{}, err
@@ -101,56 +104,57 @@ func (a *app) waitForRole(ctx context.Context, socket string, timeout time.Durat
 	}
 }
 
+// fetchWaitReason queries the sidecar once, and returns its status and the reason why the node is not ready yet.
 func fetchWaitReason(ctx context.Context, socket string) (admin.Status, waitReason) {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
 
-	var status admin.Status
-	daemon, err := admin.Dial(socket)
-	if err == nil {
-		status, err = daemon.Status(ctx)
+	client, err := admin.Dial(socket)
+	if err != nil {
+		return admin.Status{}, waitReason{waitingFor: "the sidecar: " + err.Error()}
 	}
+	status, err := client.Status(ctx)
 	if err != nil {
 		return status, waitReason{waitingFor: "the sidecar: " + err.Error()}
 	}
 
-	blocked := waitReasonFromStatus(status)
-	if blocked.needsProvisioning {
-		blocked.waitingFor += provisioningBlockerText(ctx, daemon, status.Node)
+	reason := waitReasonFromStatus(status)
+	if reason.needsProvisioning {
+		reason.waitingFor += provisioningBlockerText(ctx, client, status.Node)
 	}
-	if blocked.waitingFor == "" && localNode(status).Role == state.RoleArbiter {
-		blocked = arbiterVoteWaitReason(ctx, daemon, status.Node)
+	if reason.waitingFor == "" && localNode(status).Role == state.RoleArbiter {
+		reason = arbiterVoteWaitReason(ctx, client, status.Node)
 	}
-	return status, blocked
+	return status, reason
 }
 
-// arbiterVoteWaitReason waits for a new arbiter's vote while the cluster has too few without it. In a larger cluster it may
-// never get one.
-func arbiterVoteWaitReason(ctx context.Context, daemon *admin.Client, arbiter string) waitReason {
-	list, err := daemon.Nodes(ctx)
+// arbiterVoteWaitReason returns a reason to wait if a new arbiter has no Raft vote yet and the cluster has fewer than
+// three voters. In a larger cluster, the arbiter may never get a vote.
+func arbiterVoteWaitReason(ctx context.Context, client *admin.Client, arbiter string) waitReason {
+	list, err := client.Nodes(ctx)
 	if err != nil {
 		return waitReason{waitingFor: "the sidecar: " + err.Error()}
 	}
 
-	const enough = 3
+	const minVoters = 3
 	voters := slices.DeleteFunc(list.Nodes, func(n admin.Member) bool { return !n.Voter })
-	if len(voters) >= enough || slices.ContainsFunc(voters, func(n admin.Member) bool { return n.Name == arbiter }) {
+	if len(voters) >= minVoters || slices.ContainsFunc(voters, func(n admin.Member) bool { return n.Name == arbiter }) {
 		return waitReason{}
 	}
 	return waitReason{waitingFor: arbiter + " to get its vote"}
 }
 
 // waitReasonFromStatus returns the first thing that is missing, in the order in which a cluster forms.
-func waitReasonFromStatus(s admin.Status) waitReason {
-	self := localNode(s)
-	writes := cmp.Or(s.Writes, &state.Writes{})
-	cloning := slices.IndexFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Rebuild != nil })
+func waitReasonFromStatus(status admin.Status) waitReason {
+	self := localNode(status)
+	writes := cmp.Or(status.Writes, &state.Writes{})
+	cloningIndex := slices.IndexFunc(status.Nodes, func(node admin.NodeStatus) bool { return node.Rebuild != nil })
 
 	switch {
-	case !s.Quorum && len(s.NeverSeen) > 0:
-		return waitReason{waitingFor: "a quorum: no sidecar responds yet at " + strings.Join(s.NeverSeen, ", ") +
+	case !status.Quorum && len(status.NeverSeen) > 0:
+		return waitReason{waitingFor: "a quorum: no sidecar responds yet at " + strings.Join(status.NeverSeen, ", ") +
 			" (if resilver runs there, open ports 7373 and 7374 between the nodes)"}
-	case !s.Quorum:
+	case !status.Quorum:
 		return waitReason{waitingFor: "a quorum of the sidecars"}
 	case writes.Node == "" || writes.Blocked:
 		return waitReason{waitingFor: "a writable primary: " + writes.Reason}
@@ -158,16 +162,20 @@ func waitReasonFromStatus(s admin.Status) waitReason {
 		return waitReason{}
 	case self.Role == state.RoleReplica && self.Health == state.HealthHealthy && self.Rebuild == nil:
 		return waitReason{}
-	case cloning >= 0:
-		n := s.Nodes[cloning]
-		return waitReason{waitingFor: "the clone of " + n.Rebuild.Donor + " onto " + n.Name, cloning: true, progress: ": " + progressText(*n.Rebuild)}
+	case cloningIndex >= 0:
+		node := status.Nodes[cloningIndex]
+		return waitReason{
+			waitingFor: "the clone of " + node.Rebuild.Donor + " onto " + node.Name,
+			cloning:    true,
+			progress:   ": " + progressText(*node.Rebuild),
+		}
 	case self.Source == "":
-		return waitReason{waitingFor: s.Node + " to become a replica", needsProvisioning: true}
+		return waitReason{waitingFor: status.Node + " to become a replica", needsProvisioning: true}
 	}
-	return waitReason{waitingFor: "replication on " + s.Node + ", which is " + string(self.Health)}
+	return waitReason{waitingFor: "replication on " + status.Node + ", which is " + string(self.Health)}
 }
 
-// localNode returns the status of the node that answered. Of an arbiter, it has only the name and role.
+// localNode returns the status of the node that answered. For an arbiter, only the name and the role are set.
 func localNode(s admin.Status) admin.NodeStatus {
 	if slices.ContainsFunc(s.Arbiters, func(n admin.ArbiterStatus) bool { return n.Name == s.Node }) {
 		return admin.NodeStatus{Name: s.Node, Role: state.RoleArbiter}
@@ -179,8 +187,8 @@ func localNode(s admin.Status) admin.NodeStatus {
 }
 
 // provisioningBlockerText returns the first safety check that blocks provisioning, as the end of a sentence.
-func provisioningBlockerText(ctx context.Context, daemon *admin.Client, node string) string {
-	raw, err := daemon.Get(ctx, "plan?provision")
+func provisioningBlockerText(ctx context.Context, client *admin.Client, node string) string {
+	raw, err := client.Get(ctx, "plan?provision")
 	if err != nil {
 		return ""
 	}
@@ -190,5 +198,6 @@ func provisioningBlockerText(ctx context.Context, daemon *admin.Client, node str
 	if err != nil || len(failing) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(": safety check %s: %s (see `resilver plan --provision` on %s)", failing[0].ID, failing[0].Reason, node)
+	return fmt.Sprintf(": safety check %s: %s (see `resilver plan --provision` on %s)",
+		failing[0].ID, failing[0].Reason, node)
 }

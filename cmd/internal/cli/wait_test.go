@@ -27,7 +27,7 @@ func TestWaitForAnArbitersVote(t *testing.T) {
 	for voters, want := range map[string]string{
 		"db1 db2":     "arb to get its vote",
 		"arb db1 db2": "",
-		"db1 db2 db3": "", // it would make the number even
+		"db1 db2 db3": "", // the arbiter's vote would make the number of voters even
 	} {
 		socket := serve(t, daemonWithVoters{&fakeDaemon{statuses: []admin.Status{status}}, strings.Fields(voters)})
 		if _, blocked := fetchWaitReason(t.Context(), socket); blocked.waitingFor != want {

@@ -23,12 +23,15 @@ this on every node that has a webhook.`
 
 func (a *app) webhookCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "webhook", GroupID: "setup", Args: cobra.NoArgs,
-		Short: "Test the webhook for notifications",
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
+		Use:     "webhook",
+		GroupID: "setup",
+		Args:    cobra.NoArgs,
+		Short:   "Test the webhook for notifications",
+		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(&cobra.Command{
-		Use: "test", Args: cobra.NoArgs,
+		Use:   "test",
+		Args:  cobra.NoArgs,
 		Short: "Send a test message to this node's webhook",
 		Long:  webhookTestHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -41,11 +44,16 @@ func (a *app) webhookCommand() *cobra.Command {
 }
 
 // webhookFlags are the flags of setup that configure the webhook of all nodes.
-type webhookFlags struct{ file, format string }
+type webhookFlags struct {
+	file   string
+	format string
+}
 
 func (w *webhookFlags) register(c *cobra.Command) {
-	c.Flags().StringVar(&w.file, "webhook-file", "", "`FILE` that contains the webhook URL for all nodes; none removes the webhook (default: unchanged)")
-	c.Flags().StringVar(&w.format, "webhook-format", "", "with --webhook-file: "+strings.Join(config.WebhookFormats(), " | ")+" (default: detected from the URL, otherwise json)")
+	c.Flags().StringVar(&w.file, "webhook-file", "",
+		"`FILE` that contains the webhook URL for all nodes; none removes the webhook (default: unchanged)")
+	c.Flags().StringVar(&w.format, "webhook-format", "",
+		"with --webhook-file: "+strings.Join(config.WebhookFormats(), " | ")+" (default: detected from the URL, otherwise json)")
 }
 
 func (w *webhookFlags) isSet() bool { return *w != webhookFlags{} }
@@ -79,7 +87,9 @@ func (w *webhookFlags) read() (*bundle.Webhook, error) {
 		return nil, fmt.Errorf("--webhook-file: %w", err)
 	}
 	format := cmp.Or(w.format, notify.DetectFormat(address))
-	customFlow := format == config.WebhookJSON && notify.DetectFormat(address) == config.WebhookTeams // their URLs look alike
+
+	// A custom Power Automate flow takes JSON, but its URL looks like that of a Teams webhook.
+	customFlow := format == config.WebhookJSON && notify.DetectFormat(address) == config.WebhookTeams
 	if err := notify.CheckFormat(address, format); err != nil && !customFlow {
 		return nil, fmt.Errorf("--webhook-format: %w. Fix: omit --webhook-format", err)
 	}

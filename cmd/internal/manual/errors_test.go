@@ -33,7 +33,7 @@ var examplePaths = map[state.ID]string{
 	"disk-hung": "/var/lib/mysql", "external-source-removed": "/var/lib/resilver/external-source.json",
 }
 
-// exampleCondition is a condition of db2, with typical arguments.
+// exampleCondition returns a condition of db2 with typical arguments.
 func exampleCondition(id state.ID) state.Condition {
 	c := state.Condition{ID: id, Node: "db1", Source: "db3", Object: exampleObjects[id], Step: "stop", Path: examplePaths[id]}
 	if id == "events-stopped" || id == "crash-possible-loss" { // these name the affected node
@@ -55,7 +55,7 @@ func exampleCondition(id state.ID) state.Condition {
 	return c
 }
 
-// TestExamplesAreComplete fails if a new message needs an argument that example does not supply.
+// TestExamplesAreComplete fails if a new message needs an argument that exampleCondition does not supply.
 func TestExamplesAreComplete(t *testing.T) {
 	for line := range strings.Lines(reasonsTable(t) + otherConditionsTable(t)) {
 		if name := placeholder.FindString(line); name != "" {
@@ -64,20 +64,23 @@ func TestExamplesAreComplete(t *testing.T) {
 	}
 }
 
-// fixText is a condition's cure, for both engines where they differ.
+// fixText returns a condition's manual fix, with the command for MariaDB if that differs.
 func fixText(id state.ID) string {
 	c := exampleCondition(id)
-	if c.CustomHint = "see `resilver status`"; id.Is(state.ChecksumMismatch) {
+	c.CustomHint = "see `resilver status`"
+	if id.Is(state.ChecksumMismatch) {
 		c.CustomHint = "see [how differences are handled](scan.md#how-differences-are-handled)"
 	}
-	cure := cmp.Or(c.HintOn("db2"), "–")
-	if c.MariaDB = true; cmp.Or(c.HintOn("db2"), "–") != cure {
-		cure += " (MariaDB: `" + strings.Split(c.HintOn("db2"), "`")[1] + "`)"
+	fix := cmp.Or(c.HintOn("db2"), "–")
+
+	c.MariaDB = true
+	if cmp.Or(c.HintOn("db2"), "–") != fix {
+		fix += " (MariaDB: `" + strings.Split(c.HintOn("db2"), "`")[1] + "`)"
 	}
-	return cure
+	return fix
 }
 
-// reasonsTable has each condition that gives a reason, what is tried against it, and what an operator does.
+// reasonsTable lists each condition that has a reason, with its automatic recovery steps and its manual fix.
 func reasonsTable(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Reason | Class | Example message | Automatic steps | Manual fix |\n|---|---|---|---|---|\n")
@@ -94,7 +97,7 @@ func reasonsTable(*testing.T) string {
 	return b.String()
 }
 
-// otherConditionsTable has the conditions that give no reason, and the outlooks.
+// otherConditionsTable lists the conditions that have no reason, including the outlooks.
 func otherConditionsTable(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| ID | Example message | Manual fix |\n|---|---|---|\n")
@@ -106,15 +109,18 @@ func otherConditionsTable(*testing.T) string {
 	return b.String()
 }
 
-// allowedUsesTable has what conditions leave a replica fit for, a row for all that are alike in that.
+// allowedUsesTable shows what a replica may still be used for under each condition. Conditions with the same effect
+// share a row.
 func allowedUsesTable(*testing.T) string {
 	var rows []string
-	alike := map[string][]state.ID{}
+	idsByRow := map[string][]state.ID{}
 	for _, r := range state.ConditionDocs() {
-		if r.ID.Is(state.ThreadFault) && !r.ID.Is(state.Temporary) && r.ID != state.Stalled { // the row of standstill stands for these
+		if r.ID.Is(state.ThreadFault) && !r.ID.Is(state.Temporary) && r.ID != state.Stalled { // the row for "standstill" represents these
 			continue
 		}
-		s, row := state.State{Role: state.RoleReplica, Direct: true}.With(exampleCondition(r.ID)), ""
+
+		s := state.State{Role: state.RoleReplica, Direct: true}.With(exampleCondition(r.ID))
+		row := ""
 		for _, use := range []state.Use{state.Read, state.CountAsServing, state.Donate, state.HoldOnlyCopy, state.Read | state.Promote} {
 			switch {
 			case s.May(use) != state.Yes:
@@ -125,20 +131,22 @@ func allowedUsesTable(*testing.T) string {
 				row += " yes |"
 			}
 		}
-		if alike[row] == nil && strings.Count(row, "yes") < 5 {
+
+		if idsByRow[row] == nil && strings.Count(row, "yes") < 5 {
 			rows = append(rows, row)
 		}
-		alike[row] = append(alike[row], r.ID)
+		idsByRow[row] = append(idsByRow[row], r.ID)
 	}
+
 	slices.SortStableFunc(rows, func(a, b string) int { return strings.Count(b, "yes") - strings.Count(a, "yes") })
 	text := "| Condition | Serves reads | Counts for `keep-serving` | Can be a donor | Counts as healthy for `--wipe-first` | [`/candidate`](reference.md#ports-and-routes) |\n|---|---|---|---|---|---|\n"
 	for _, row := range rows {
-		text += "| " + codeSpans(alike[row]...) + " |" + row + "\n"
+		text += "| " + codeSpans(idsByRow[row]...) + " |" + row + "\n"
 	}
 	return text
 }
 
-// codeSpans is names as code, a dash for none.
+// codeSpans formats names as Markdown code, or returns a dash if there are none.
 func codeSpans[T ~string](names ...T) string {
 	var out []string
 	for _, name := range names {
@@ -149,7 +157,7 @@ func codeSpans[T ~string](names ...T) string {
 	return cmp.Or(strings.Join(out, ", "), "–")
 }
 
-// errorNumbersTable has every error number that is known, in one row those that mean the same.
+// errorNumbersTable lists every known error number. Numbers with the same meaning share a row.
 func errorNumbersTable(*testing.T) string {
 	var rows []string
 	numbers := map[string][]string{}
@@ -164,8 +172,9 @@ func errorNumbersTable(*testing.T) string {
 		if numbers[row] == nil {
 			rows = append(rows, row)
 		}
-		numbers[row] = slices.Compact(append(numbers[row], number)) // a server has many words for some
+		numbers[row] = slices.Compact(append(numbers[row], number)) // some numbers have several messages
 	}
+
 	text := "| Error | Thread | Server | Cause | Reason |\n|---|---|---|---|---|\n"
 	for _, row := range rows {
 		text += "| " + strings.Join(numbers[row], ", ") + " " + row

@@ -12,10 +12,11 @@ import (
 
 var writePages = flag.Bool("write", false, "write the lists that are made from the code into the pages")
 
-// repoRoot is the repository.
+// repoRoot is the path of the repository's root directory.
 var repoRoot = filepath.Join("..", "..", "..")
 
-// generatedSections are the lists that come from the code, each between two marks in its page.
+// generatedSections are the parts of the manual that are generated from the code. Each is between two marker comments
+// in its page.
 var generatedSections = []struct {
 	page, name string
 	text       func(*testing.T) string
@@ -30,29 +31,34 @@ var generatedSections = []struct {
 	{"docs/reference.md", "metrics", metricsTable},
 }
 
-// TestMadeFromTheCode: what the pages say is what the code has.
+// TestMadeFromTheCode checks that the generated sections are up to date. With -write, as in `make docs`, it updates
+// them.
 func TestMadeFromTheCode(t *testing.T) {
-	for _, m := range generatedSections {
-		path := filepath.Join(repoRoot, m.page)
+	for _, section := range generatedSections {
+		path := filepath.Join(repoRoot, section.page)
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		begin, end := fmt.Sprintf("<!-- %s: written by make docs -->\n", m.name), fmt.Sprintf("<!-- end of %s -->\n", m.name)
-		marks := regexp.MustCompile("(?s)" + regexp.QuoteMeta(begin) + ".*" + regexp.QuoteMeta(end))
-		if !marks.Match(page) {
-			t.Errorf("%s has no place for its %s, from %q to %q", m.page, m.name, begin, end)
+
+		begin := fmt.Sprintf("<!-- %s: written by make docs -->\n", section.name)
+		end := fmt.Sprintf("<!-- end of %s -->\n", section.name)
+		markedSection := regexp.MustCompile("(?s)" + regexp.QuoteMeta(begin) + ".*" + regexp.QuoteMeta(end))
+		if !markedSection.Match(page) {
+			t.Errorf("%s has no place for its %s, from %q to %q", section.page, section.name, begin, end)
 			continue
 		}
-		want := marks.ReplaceAllLiteralString(string(page), begin+"\n"+strings.TrimSpace(m.text(t))+"\n\n"+end)
-		switch {
-		case want == string(page):
-		case !*writePages:
-			t.Errorf("the %s of %s are not those of the code: run make docs", m.name, m.page)
-		default:
-			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-				t.Error(err)
-			}
+		want := markedSection.ReplaceAllLiteralString(string(page), begin+"\n"+strings.TrimSpace(section.text(t))+"\n\n"+end)
+		if want == string(page) {
+			continue
+		}
+
+		if !*writePages {
+			t.Errorf("the %s of %s are not those of the code: run make docs", section.name, section.page)
+			continue
+		}
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -21,16 +21,16 @@ func guardsTable(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Check | Runs at | Passes if | Fix |\n|---|---|---|---|\n")
 	for _, g := range policy.GuardDocs() {
-		cure := g.Hint
+		fix := g.Hint
 		if g.Overridable {
-			cure += "; or use `--override " + g.ID + "`"
+			fix += "; or use `--override " + g.ID + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", g.ID, g.Stages, g.PassesWhen, cure)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", g.ID, g.Stages, g.PassesWhen, fix)
 	}
 	return b.String()
 }
 
-// configKey is a line of the example; one without a value begins a section.
+// configKey is one line of resilver.example.yaml. A key without a value starts a section.
 type configKey struct{ path, value, description string }
 
 var exampleLine = regexp.MustCompile(`^( *)([a-z_]+): *([^#]*?) *(?:# *(.*))?$`)
@@ -42,6 +42,7 @@ func configKeys(t *testing.T) []configKey {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	var out []configKey
 	var path []string
 	for s := bufio.NewScanner(f); s.Scan(); {
@@ -54,19 +55,19 @@ func configKeys(t *testing.T) []configKey {
 	return out
 }
 
-// configKeyTables has a table for each section; the keys that are in none come last.
+// configKeyTables returns a table for each section of the configuration. The top-level keys come last.
 func configKeyTables(t *testing.T) string {
 	var b strings.Builder
 	const table = "| Key | Default | Description |\n|---|---|---|\n"
 	for _, k := range configKeys(t) {
-		section, _, inside := strings.Cut(k.path, ".")
+		section, _, inSection := strings.Cut(k.path, ".")
 		switch {
-		case k.value == "" && !inside:
+		case k.value == "" && !inSection:
 			fmt.Fprintf(&b, "\n## %s\n\n%s", section, table)
 			continue
 		case k.value == "":
 			continue
-		case !inside:
+		case !inSection:
 			fmt.Fprintf(&b, "\n## Top-level keys\n\n%s", table)
 		}
 
@@ -80,21 +81,20 @@ func configKeyTables(t *testing.T) string {
 	return b.String()
 }
 
-// commandReference has a paragraph for each command, with its flags, by the groups
-// of `resilver --help`.
+// commandReference returns a paragraph for each command with its flags, grouped as in `resilver --help`.
 func commandReference(*testing.T) string {
 	var b strings.Builder
-	top := cli.Program{}.Command()
-	for _, group := range top.Groups() {
+	root := cli.Program{}.Command()
+	for _, group := range root.Groups() {
 		fmt.Fprintf(&b, "\n## %s\n", strings.TrimSuffix(group.Title, ":"))
-		for _, c := range top.Commands() {
+		for _, c := range root.Commands() {
 			if c.GroupID == group.ID && !c.Hidden && c.Name() != "help" {
 				writeCommand(&b, c)
 			}
 		}
 	}
 	b.WriteString("\n## Global flags\n\n")
-	writeFlags(&b, top.PersistentFlags())
+	writeFlags(&b, root.PersistentFlags())
 	return b.String()
 }
 
@@ -120,7 +120,7 @@ func writeFlags(b *strings.Builder, flags *pflag.FlagSet) {
 		if f.Hidden || f.Name == "help" {
 			return
 		}
-		name, says := pflag.UnquoteUsage(f)
+		name, usage := pflag.UnquoteUsage(f)
 		text := "--" + f.Name
 		if f.Shorthand != "" {
 			text = "-" + f.Shorthand + ", " + text
@@ -129,17 +129,17 @@ func writeFlags(b *strings.Builder, flags *pflag.FlagSet) {
 			text += " " + name
 		}
 		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
-			says += " (default `" + strings.Trim(f.DefValue, "[]") + "`)"
+			usage += " (default `" + strings.Trim(f.DefValue, "[]") + "`)"
 		}
-		fmt.Fprintf(b, "- `%s`: %s\n", text, says)
+		fmt.Fprintf(b, "- `%s`: %s\n", text, usage)
 	})
 }
 
-// metricDefinition is a metric's name in the code, with its help and its labels behind it.
+// metricDefinition matches a metric's name in the source code, followed by its help text and its labels.
 var metricDefinition = regexp.MustCompile(`"(resilver_[a-z_]+)",\s+(?:Help: )?"([^"]+)"((?:, "\w+")*)(?:[^"]*?\[\]string\{("[^}]*)\})?`)
 
-// metricsTable has each metric with its help. It is read from the code, as a scrape lacks
-// those that have no value.
+// metricsTable lists each metric with its help text. It reads the source code, because a scrape omits metrics that have
+// no value.
 func metricsTable(t *testing.T) string {
 	source := readFiles(t, "cmd/internal/sidecar", "*metrics.go") + readFiles(t, "gossip", "metrics.go") + readFiles(t, "gossip/consensus", "metrics.go")
 	var rows []string
@@ -147,9 +147,10 @@ func metricsTable(t *testing.T) string {
 		labels := strings.ReplaceAll(strings.TrimPrefix(m[3]+m[4], ", "), `"`, "")
 		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], labels, m[2]))
 	}
-	if named := strings.Count(source, `"resilver_`); named != len(rows) {
-		t.Errorf("the code names %d metrics, of which %d were read", named, len(rows))
+	if nameCount := strings.Count(source, `"resilver_`); nameCount != len(rows) {
+		t.Errorf("the code names %d metrics, of which %d were read", nameCount, len(rows))
 	}
+
 	slices.Sort(rows)
 	return "| Metric | Labels | Description |\n|---|---|---|\n" + strings.Join(rows, "")
 }

@@ -21,7 +21,7 @@ var (
 	alertRule  = regexp.MustCompile(`(?m)^ +- alert: (\w+)$`)
 )
 
-// TestCommandsExist: a command line in the manual is one that resilver takes.
+// TestCommandsExist checks that the commands and flags in the manual's command lines exist.
 func TestCommandsExist(t *testing.T) {
 	for _, p := range readPages(t) {
 		for _, line := range p.code {
@@ -31,8 +31,8 @@ func TestCommandsExist(t *testing.T) {
 					words = words[1:]
 				}
 				if len(words) > 1 && strings.TrimPrefix(words[0], "bin/") == "resilver" {
-					for _, wrong := range unknownWords(words[1:]) {
-						t.Errorf("%s: there is no %s: %s", p.name, wrong, line)
+					for _, unknown := range unknownWords(words[1:]) {
+						t.Errorf("%s: there is no %s: %s", p.name, unknown, line)
 					}
 				}
 			}
@@ -40,20 +40,20 @@ func TestCommandsExist(t *testing.T) {
 	}
 }
 
-// unknownWords are the commands and flags of a command line that do not exist.
+// unknownWords returns the commands and flags in a command line that do not exist.
 func unknownWords(words []string) []string {
 	if end := slices.Index(words, "--"); end >= 0 {
 		words = words[:end]
 	}
-	top := cli.Program{}.Command()
+	root := cli.Program{}.Command()
 	for len(words) > 1 && strings.HasPrefix(words[0], "--") { // global flags, each with a value
-		if top.PersistentFlags().Lookup(words[0][2:]) == nil {
+		if root.PersistentFlags().Lookup(words[0][2:]) == nil {
 			return words[:1]
 		}
 		words = words[2:]
 	}
-	command, _, err := top.Find(words)
-	if err != nil || command == top && !strings.HasPrefix(words[0], "-") {
+	command, _, err := root.Find(words)
+	if err != nil || command == root && !strings.HasPrefix(words[0], "-") {
 		return words[:1]
 	}
 	return slices.DeleteFunc(slices.Clone(words), func(word string) bool {
@@ -66,7 +66,7 @@ func hasFlag(c *cobra.Command, name string) bool {
 	return c.Flags().Lookup(name) != nil || c.InheritedFlags().Lookup(name) != nil
 }
 
-// TestKeysExist: what looks like a key of the configuration is one.
+// TestKeysExist checks that everything in the manual that looks like a configuration key is one.
 func TestKeysExist(t *testing.T) {
 	known := map[string]bool{}
 	for _, k := range configKeys(t) {
@@ -87,13 +87,13 @@ func TestKeysExist(t *testing.T) {
 
 var sourcePath = regexp.MustCompile(`(?:^|[ (])(?:\./)?((?:cmd|config|deploy|gossip|healing|watchdog)/[\w/*.-]*[\w*])`)
 
-// TestSourcesExist: a file or package that the reader is sent to is there.
+// TestSourcesExist checks that the files and packages that the manual names exist.
 func TestSourcesExist(t *testing.T) {
 	named := 0
 	for _, p := range readPages(t) {
 		for _, code := range p.code {
 			for _, m := range sourcePath.FindAllStringSubmatch(code, -1) {
-				if strings.HasPrefix(m[1], "deploy/secrets") || m[1] == "deploy/.env" { // which make image writes
+				if strings.HasPrefix(m[1], "deploy/secrets") || m[1] == "deploy/.env" { // `make image` creates these
 					continue
 				}
 				named++
@@ -119,8 +119,8 @@ func TestMakeTargetsExist(t *testing.T) {
 	}
 }
 
-// TestAlertsAreExplained: operate.md says what to do about every alert that the rules
-// have, and no page names another.
+// TestAlertsAreExplained checks that operate.md covers every alert in the Prometheus rules, and that no page names an
+// unknown alert.
 func TestAlertsAreExplained(t *testing.T) {
 	want := map[string]bool{}
 	for _, m := range alertRule.FindAllStringSubmatch(readFiles(t, "deploy/prometheus", "resilver.rules.yml"), -1) {
@@ -143,7 +143,7 @@ func TestAlertsAreExplained(t *testing.T) {
 	}
 }
 
-// readFiles is the text of the files of a directory that have such a name.
+// readFiles returns the concatenated contents of the files in dir that match pattern.
 func readFiles(t *testing.T, dir, pattern string) string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(repoRoot, dir, pattern))

@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-// page is one of the manual's, taken apart.
+// page is a parsed page of the manual.
 type page struct {
-	name    string   // from the root of the repository
+	name    string   // the path from the root of the repository
 	code    []string // code spans, and the lines of code blocks
 	links   []string
-	anchors map[string]bool // anchors of its headings
+	anchors map[string]bool // the anchors of its headings
 }
 
 var (
@@ -23,7 +23,7 @@ var (
 	notSlug  = regexp.MustCompile(`[^\p{L}\p{N}_ -]+`)
 )
 
-// readPages are the README, CONTRIBUTING.md and all below docs/.
+// readPages parses README.md, CONTRIBUTING.md and all pages in docs/.
 func readPages(t *testing.T) []page {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(repoRoot, "docs", "*.md"))
@@ -47,14 +47,14 @@ func readPages(t *testing.T) []page {
 
 func parsePage(name, text string) page {
 	p := page{name: name, anchors: map[string]bool{}}
-	fenced := false
+	inCodeBlock := false
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		switch {
 		case strings.HasPrefix(line, "```"):
-			fenced = !fenced
+			inCodeBlock = !inCodeBlock
 			continue
-		case fenced:
+		case inCodeBlock:
 			p.code = append(p.code, line)
 			continue
 		}
@@ -76,7 +76,8 @@ func slug(title string) string {
 	return strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-")
 }
 
-// releasedDocLinks are the places that messages and files of released versions name.
+// releasedDocLinks are the pages and headings that messages and files of released versions refer to, so they must keep
+// existing.
 var releasedDocLinks = []string{
 	"docs/configuration.md", "docs/containers.md#kubernetes", "docs/errant.md", "docs/errors.md", "docs/files.md", "docs/guards.md",
 	"docs/install.md", "docs/limits.md", "docs/modes.md#a-dead-server", "docs/modes.md#an-empty-server", "docs/modes.md#rollback",
@@ -85,13 +86,13 @@ var releasedDocLinks = []string{
 
 var docLink = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z0-9-]+)?`)
 
-// docLinksInCode are those that today's code and files for users name.
+// docLinksInCode returns the links to the manual in the current source code and deployment files.
 func docLinksInCode(t *testing.T) []string {
 	t.Helper()
 	var out []string
 	for _, dir := range []string{"cmd", "config", "deploy", "gossip", "healing", "watchdog"} {
 		err := filepath.WalkDir(filepath.Join(repoRoot, dir), func(path string, d fs.DirEntry, err error) error {
-			if err != nil || !d.Type().IsRegular() || filepath.Ext(path) == "" { // as the secrets of make image
+			if err != nil || !d.Type().IsRegular() || filepath.Ext(path) == "" { // such as the secrets that `make image` creates
 				return err
 			}
 			text, err := os.ReadFile(path)
@@ -105,12 +106,12 @@ func docLinksInCode(t *testing.T) []string {
 	return out
 }
 
-// TestLinksResolve: to a file of the repository, and to a heading in it.
+// TestLinksResolve checks that each link leads to a file in the repository, and to an existing heading in it.
 func TestLinksResolve(t *testing.T) {
-	heads := map[string]map[string]bool{}
+	anchors := map[string]map[string]bool{}
 	all := readPages(t)
 	for _, p := range all {
-		heads[p.name] = p.anchors
+		anchors[p.name] = p.anchors
 	}
 	for _, p := range append(all, page{name: "a message", links: append(docLinksInCode(t), releasedDocLinks...)}) {
 		for _, to := range p.links {
@@ -124,7 +125,7 @@ func TestLinksResolve(t *testing.T) {
 			}
 			if _, err := os.Stat(filepath.Join(repoRoot, target)); err != nil {
 				t.Errorf("%s links to %s: %v", p.name, to, err)
-			} else if anchor != "" && !heads[target][anchor] {
+			} else if anchor != "" && !anchors[target][anchor] {
 				t.Errorf("%s links to %s, which has no such heading", p.name, to)
 			}
 		}
