@@ -17,16 +17,16 @@ import (
 func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		tx := restoreTx{ss: ss}
-		err := tx.read(ctx, 0)
+		err := tx.readExpectations(ctx, 0)
 		if errors.Is(err, ErrNotRowError) {
 			return false, nil
 		}
-		if err != nil || len(tx.foreign) > 0 || tx.stopped.cut {
+		if err != nil || len(tx.skipReasons) > 0 || tx.failure.truncated {
 			return false, err
 		}
 
-		for _, table := range tx.states {
-			for changes := range slices.Chunk(table.changes, atOnce) {
+		for _, table := range tx.tables {
+			for changes := range slices.Chunk(table.changes, lookupBatchSize) {
 				compatible, err := table.changesAreCompatible(ctx, ss, changes)
 				if err != nil || !compatible {
 					return false, err
@@ -41,7 +41,7 @@ func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 //   - A row that is updated must exist, and no other row may hold one of its new unique values.
 //   - A row that holds a unique value of an inserted row must equal that row in all columns.
 //   - A row that is deleted may be present or gone.
-func (st *rowState) changesAreCompatible(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
+func (st *tableExpectations) changesAreCompatible(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
 	var queries []string
 	for _, change := range changes {
 		if change.After == nil {
@@ -67,16 +67,16 @@ func (st *rowState) changesAreCompatible(ctx context.Context, ss *session, chang
 
 // compatibilityQueries returns the queries that check one insert or update. Their column "fits" is false in each row
 // that conflicts with the change.
-func (st *rowState) compatibilityQueries(change rowlog.Change) ([]string, error) {
+func (st *tableExpectations) compatibilityQueries(change rowlog.Change) ([]string, error) {
 	var queries []string
 	var isSameRow string // the SQL condition for the only row that may hold the new unique values
 	if change.Before != nil {
-		before, err := st.expect(change.Before)
+		before, err := st.conditionsOf(change.Before)
 		if err != nil {
 			return nil, err
 		}
-		isSameRow = before.keys[0]
-		queries = append(queries, fmt.Sprintf("(SELECT COUNT(*) > 0 AS fits FROM %s WHERE %s)", st.name(), isSameRow))
+		isSameRow = before.keyConditions[0]
+		queries = append(queries, fmt.Sprintf("(SELECT COUNT(*) > 0 AS fits FROM %s WHERE %s)", st.quotedName(), isSameRow))
 	} else {
 		var err error
 		if isSameRow, err = st.matchAllColumns(change.After); err != nil {
@@ -84,26 +84,26 @@ func (st *rowState) compatibilityQueries(change rowlog.Change) ([]string, error)
 		}
 	}
 
-	after, err := st.expect(change.After)
+	after, err := st.conditionsOf(change.After)
 	if err != nil {
 		return nil, err
 	}
-	for i, keyCondition := range after.keys {
+	for i, keyCondition := range after.keyConditions {
 		if keyCondition == "" {
 			continue
 		}
-		index := quote.Identifier(st.unique[i].name)
+		index := quote.Identifier(st.uniqueKeys[i].name)
 		queries = append(queries,
-			fmt.Sprintf("(SELECT %s AS fits FROM %s FORCE INDEX (%s) WHERE %s)", isSameRow, st.name(), index, keyCondition))
+			fmt.Sprintf("(SELECT %s AS fits FROM %s FORCE INDEX (%s) WHERE %s)", isSameRow, st.quotedName(), index, keyCondition))
 	}
 	return queries, nil
 }
 
 // matchAllColumns returns an SQL condition that is true for a row with exactly the values of a binary log row image.
 // It leaves out JSON columns.
-func (st *rowState) matchAllColumns(image *rowlog.Image) (string, error) {
+func (st *tableExpectations) matchAllColumns(image *rowlog.Image) (string, error) {
 	var conditions []string
-	for i, col := range st.all {
+	for i, col := range st.allColumns {
 		text, logged, err := image.Text(i, col.unsigned)
 		if errors.Is(err, rowlog.ErrNoKey) && col.kind == kindJSON {
 			continue
@@ -118,14 +118,14 @@ func (st *rowState) matchAllColumns(image *rowlog.Image) (string, error) {
 			continue
 		}
 
-		value, err := col.literal(col.padded(*text))
+		value, err := col.literal(col.padBinary(*text))
 		if err != nil {
 			return "", err
 		}
 		if strings.HasPrefix(*text, "0x") && col.kind != kindUUIDOrInet {
 			// Compare the bytes, because a collation treats different strings as equal.
 			expr = "HEX(" + expr + ")"
-			value = "'" + strings.TrimPrefix(col.padded(*text), "0x") + "'"
+			value = "'" + strings.TrimPrefix(col.padBinary(*text), "0x") + "'"
 		}
 		conditions = append(conditions, expr+" <=> "+value)
 	}

@@ -17,7 +17,7 @@ func TestMariaDBAlreadyHasRows(t *testing.T) { testAlreadyHasRows(t, mariaPair(t
 // testAlreadyHasRows checks that a replica which merely has a transaction's result already is distinguished from one
 // whose rows really differ.
 func testAlreadyHasRows(t *testing.T, p *pair) {
-	_, replica := repairer(t, p)
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
 	const all = "(1, _utf8mb4'Ä ', 0.1, -1.5, '2026-01-02 03:04:05.678', 'ein Text', X'00FF', 'b', 'x', NULL)"
 	for _, c := range []struct {
@@ -39,26 +39,26 @@ func testAlreadyHasRows(t *testing.T, p *pair) {
 			"CREATE TABLE cmp.t (id INT PRIMARY KEY, name VARCHAR(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci, f FLOAT, d DECIMAL(9,2), at TIMESTAMP(3) NULL, txt TEXT, raw BLOB, e ENUM('a','b'), u VARCHAR(9) UNIQUE, n INT)",
 			"INSERT INTO cmp.t VALUES (9, '9', 9, 9, NULL, NULL, NULL, 'a', '9', 9)")
 		p.waitHealthy(t)
-		p.behind(t, c.behind...)
+		p.divergeReplica(t, c.behind...)
 		p.source.mustExec(t, c.source...)
 		p.waitForDiagnosis(t, state.ClassDivergent, c.reason)
 		if is, err := replica.AlreadyHasRows(t.Context()); err != nil || is != c.want {
 			t.Errorf("%s: %t, %v", c.name, is, err)
 		}
-		p.restored(t, replica)
-		p.same(t, "cmp")
+		p.restoreUntilCaughtUp(t, replica)
+		p.checkSameRows(t, "cmp")
 	}
 	if p.replica.isMariaDB {
 		p.source.mustExec(t, "CREATE TABLE cmp.w (id UUID PRIMARY KEY, i INET6 UNIQUE)")
 		p.waitHealthy(t)
 		const row = "INSERT INTO cmp.w VALUES ('123e4567-e89b-12d3-a456-426655440000', '::ffff:192.0.2.1')"
-		p.behind(t, row)
+		p.divergeReplica(t, row)
 		p.source.mustExec(t, row)
 		p.waitForDiagnosis(t, state.ClassDivergent, state.DuplicateKey)
 		if is, err := replica.AlreadyHasRows(t.Context()); err != nil || !is {
 			t.Errorf("a row with an address and a uuid: %t, %v", is, err)
 		}
-		p.restored(t, replica)
+		p.restoreUntilCaughtUp(t, replica)
 	}
 	if is, err := replica.AlreadyHasRows(t.Context()); err != nil || is {
 		t.Errorf("nothing has failed: %t, %v", is, err)

@@ -40,14 +40,14 @@ func (ss *session) stopReplica(ctx context.Context) error {
 		})
 	}
 
-	return ss.execStop(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
+	return ss.execStop(ctx, stopTimeout, "stop replica", ss.version.syntax().stopReplica)
 }
 
 func (mySQL) resetSource(ctx context.Context, ss *session) error {
 	if err := ss.stopReplica(ctx); err != nil {
 		return err
 	}
-	return ss.exec(ctx, slowLimit, "reset replica", "RESET REPLICA ALL")
+	return ss.exec(ctx, slowTimeout, "reset replica", "RESET REPLICA ALL")
 }
 
 // Attach replaces any replication configuration with source, positioned by GTID, and starts replication. Success does
@@ -57,7 +57,7 @@ func (s *Server) Attach(ctx context.Context, source SourceConfig) error {
 		if err := ss.configureSource(ctx, source); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, source.Channel)
+		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startChannel, source.Channel)
 	})
 }
 
@@ -66,7 +66,7 @@ func (s *Server) Attach(ctx context.Context, source SourceConfig) error {
 // the server has written transactions itself.
 func (s *Server) ReplicateFrom(ctx context.Context, source SourceConfig) error {
 	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
-		if err := ss.mustBeReplica(ctx); err != nil {
+		if err := ss.requireReadOnly(ctx); err != nil {
 			return err
 		}
 		if err := ss.configureSource(ctx, source); err != nil {
@@ -74,13 +74,13 @@ func (s *Server) ReplicateFrom(ctx context.Context, source SourceConfig) error {
 		}
 
 		if ss.version.flavor == flavorMariaDB {
-			err := ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos",
+			err := ss.exec(ctx, slowTimeout, "set gtid_slave_pos to gtid_current_pos",
 				"SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
 			if err != nil {
 				return err
 			}
 		}
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, source.Channel)
+		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startChannel, source.Channel)
 	})
 }
 
@@ -225,6 +225,6 @@ func (d mySQL) changeSourceSQL(source SourceConfig) (string, []any, error) {
 // refuse a writable server.
 func (s *Server) StartExternal(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startReplica)
+		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startReplica)
 	})
 }

@@ -80,7 +80,7 @@ func encryptingMariaDB(t *testing.T) *node {
 // binary and next to the component, so the server reaches both through symbolic links in its own directory.
 func encryptingMySQL(t *testing.T) *node {
 	t.Helper()
-	n := ownServer(t, "encrypts")
+	n := startOwnMySQL(t, "encrypts")
 	plugins := n.queryValue(t, "SELECT @@GLOBAL.plugin_dir")
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.cmd.Process.Pid))
 	argv := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")

@@ -103,7 +103,7 @@ func (t *blockerTracker) isQueryRefused(err error) bool {
 	if !rejected || errors.Is(err, ErrDown) {
 		return false
 	}
-	t.server.o.Logger.Debug("could not list blocking sessions", "error", err)
+	t.server.opts.Logger.Debug("could not list blocking sessions", "error", err)
 	return true
 }
 

@@ -18,7 +18,7 @@ const DefaultBufferPoolFilename = "ib_buffer_pool"
 // over the old one when it is complete. MariaDB requires SUPER.
 func (s *Server) StartBufferPoolDump(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowLimit, "dump the buffer pool", "SET GLOBAL innodb_buffer_pool_dump_now = ON")
+		return ss.exec(ctx, slowTimeout, "dump the buffer pool", "SET GLOBAL innodb_buffer_pool_dump_now = ON")
 	})
 }
 

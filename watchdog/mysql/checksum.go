@@ -43,7 +43,7 @@ func (ss *session) checkCanCompare(ctx context.Context) error {
 		}
 	}
 
-	r, err := ss.one(ctx, "read max_allowed_packet", "SELECT @@SESSION.max_allowed_packet AS n")
+	r, err := ss.queryRow(ctx, "read max_allowed_packet", "SELECT @@SESSION.max_allowed_packet AS n")
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (
 		return result, err
 	}
 	if request.RequirePrimary {
-		if err := ss.mustBeReplica(ctx); !errors.Is(err, errPromoted) {
+		if err := ss.requireReadOnly(ctx); !errors.Is(err, errPromoted) {
 			return result, errors.Join(model.ErrNotPrimary, err)
 		}
 	}
@@ -127,7 +127,7 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 	for i, keyRange := range request.Ranges {
 		started := time.Now()
 		outOfTime := i > 0 && (started.After(deadline) || started.After(hardDeadline))
-		if outOfTime || request.WithRows && sizeOf(result.Chunks) > dataEnough {
+		if outOfTime || request.WithRows && totalChunkSize(result.Chunks) > batchTargetBytes {
 			return nil
 		}
 
@@ -174,7 +174,7 @@ func (ss *session) checksumRange(ctx context.Context, layout *tableLayout, keyRa
 	request model.ChecksumRequest, deadline time.Time, result *model.Checksums,
 ) (finished bool, err error) {
 	if request.WithRows {
-		if err := layout.writable(); err != nil {
+		if err := layout.checkCopyable(); err != nil {
 			return false, fmt.Errorf("%w: %w", model.ErrRowsNotRepairable, err)
 		}
 	}
@@ -240,7 +240,7 @@ func (ss *session) readFirstChunk(ctx context.Context, layout *tableLayout, keyR
 
 	chunk, err = ss.checksumChunk(ctx, chunkTimeout, layout, keyRange.After, upto)
 	if err == nil && withRows {
-		chunk.Data, err = ss.data(ctx, chunkTimeout, layout, keyRange.After, upto)
+		chunk.Data, err = ss.readRange(ctx, chunkTimeout, layout, keyRange.After, upto)
 	}
 	return chunk, isLast, err
 }
@@ -255,7 +255,7 @@ func (ss *session) findChunkEnd(ctx context.Context, layout *tableLayout, after,
 
 	query := fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1",
 		layout.keySelectList(), from, layout.ascendingOrder(), layout.chunkRows-1)
-	rows, err := ss.within(ctx, chunkTimeout, "find the end of a chunk of "+layout.String(), query)
+	rows, err := ss.queryInSnapshot(ctx, chunkTimeout, "find the end of a chunk of "+layout.String(), query)
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
@@ -266,7 +266,7 @@ func (ss *session) findChunkEnd(ctx context.Context, layout *tableLayout, after,
 func (ss *session) checksumChunk(ctx context.Context, timeout time.Duration, layout *tableLayout,
 	after, upto model.Key,
 ) (model.Chunk, error) {
-	query := func(what, text string) (resultSet, error) { return ss.within(ctx, timeout, what, text) }
+	query := func(what, text string) (resultSet, error) { return ss.queryInSnapshot(ctx, timeout, what, text) }
 	return layout.checksum(after, upto, query)
 }
 
@@ -306,7 +306,7 @@ func (ss *session) randomChunkStart(ctx context.Context, layout *tableLayout) (m
 	}
 
 	name := quote.Identifier(layout.key[0].name)
-	rows, err := ss.within(ctx, chunkTimeout, "find the key range of "+layout.String(),
+	rows, err := ss.queryInSnapshot(ctx, chunkTimeout, "find the key range of "+layout.String(),
 		fmt.Sprintf("SELECT CAST(MIN(%s) AS CHAR) AS low, CAST(MAX(%s) AS CHAR) AS high%s", name, name, layout.fromClause()))
 	if err != nil {
 		return nil, err
@@ -342,7 +342,7 @@ func (ss *session) firstOrLastChunkStart(ctx context.Context, layout *tableLayou
 
 	query := fmt.Sprintf("SELECT %s%s ORDER BY %s LIMIT %d, 1",
 		layout.keySelectList(), layout.fromClause(), layout.descendingOrder(), layout.chunkRows)
-	rows, err := ss.within(ctx, chunkTimeout, "find the last rows of "+layout.String(), query)
+	rows, err := ss.queryInSnapshot(ctx, chunkTimeout, "find the last rows of "+layout.String(), query)
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}

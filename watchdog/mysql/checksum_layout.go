@@ -122,7 +122,7 @@ func (ss *session) readTableDefinitions(ctx context.Context, hash, schema string
 
 	definitions := map[string]tableDefinition{}
 	for _, view := range definitionQueries(where) {
-		rows, err := ss.queryWithin(ctx, max(ss.s.o.Timeout, chunkTimeout), "read table definitions", view.query, args...)
+		rows, err := ss.queryWithin(ctx, max(ss.server.opts.Timeout, chunkTimeout), "read table definitions", view.query, args...)
 		if err != nil {
 			return nil, err
 		}
@@ -199,7 +199,7 @@ func (d tableDefinition) buildLayout(table model.TableName, hash string) (*table
 		keyPosition := ""
 		if i := slices.IndexFunc(d.key, func(k *row) bool { return k.text("name") == col.name }); i >= 0 {
 			keyPart := d.key[i]
-			isPrefix := !keyPart.null("part")
+			isPrefix := !keyPart.isNull("part")
 			if !col.isUsableAsKey(hash) || isPrefix || !charsetPattern.MatchString(col.charset) {
 				keyUsable = false
 			}

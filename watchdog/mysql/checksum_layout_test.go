@@ -42,7 +42,7 @@ func checkBatchedLayouts(t *testing.T, p *pair, source *Server) {
 	}
 	defer ss.disconnect()
 	counter := func(name string) int {
-		r, err := ss.one(t.Context(), "read a counter", "SHOW SESSION STATUS LIKE '"+name+"'")
+		r, err := ss.queryRow(t.Context(), "read a counter", "SHOW SESSION STATUS LIKE '"+name+"'")
 		if err != nil {
 			t.Fatal(err)
 		}

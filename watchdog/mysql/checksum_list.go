@@ -23,7 +23,7 @@ func (s *Server) ComparableTables(ctx context.Context) ([]model.TableSize, []mod
 		if err := ss.checkCanCompare(ctx); err != nil {
 			return err
 		}
-		err := ss.each(ctx, slowLimit, "list tables to compare", query, func(r *row) {
+		err := ss.queryEach(ctx, slowTimeout, "list tables to compare", query, func(r *row) {
 			name := model.TableName{Schema: r.text("db"), Table: r.text("name")}
 			tableType, engine := r.text("type"), r.text("engine")
 			skip := func(reason string) {
@@ -63,7 +63,7 @@ func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) 
 	const query = `SELECT database_name AS db, table_name AS name, clustered_index_size * @@innodb_page_size AS bytes
 		FROM mysql.innodb_table_stats`
 	sizes := map[model.TableName]int64{}
-	err := ss.each(ctx, slowLimit, "read table statistics", query, func(r *row) {
+	err := ss.queryEach(ctx, slowTimeout, "read table statistics", query, func(r *row) {
 		name := model.TableName{Schema: r.text("db"), Table: partitionSuffix.ReplaceAllString(r.text("name"), "")}
 		sizes[name] += int64(r.int("bytes"))
 	})
@@ -71,7 +71,7 @@ func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) 
 		return err
 	}
 	if err != nil { // InnoDB also runs without that table, and sizes only affect progress and sampling
-		ss.s.o.Logger.Debug("cannot read table statistics; some table sizes will be missing", "error", err)
+		ss.server.opts.Logger.Debug("cannot read table statistics; some table sizes will be missing", "error", err)
 	}
 
 	deadline := time.Now().Add(sizeLookupTime)
@@ -89,7 +89,7 @@ func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) 
 
 // readDataLength returns the approximate size of a table's rows in bytes, or zero if there is no such table.
 func (ss *session) readDataLength(ctx context.Context, table model.TableName) (int64, error) {
-	r, err := ss.one(ctx, "read the size of a table",
+	r, err := ss.queryRow(ctx, "read the size of a table",
 		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?",
 		table.Schema, table.Table)
 	if err != nil {

@@ -134,7 +134,7 @@ func (ss *session) countRowsUpTo(ctx context.Context, layout *tableLayout, chunk
 	if err != nil {
 		return 0, err
 	}
-	rows, err := ss.within(ctx, localChunkTimeout, "count rows of "+layout.String(),
+	rows, err := ss.queryInSnapshot(ctx, localChunkTimeout, "count rows of "+layout.String(),
 		fmt.Sprintf("SELECT COUNT(*) AS n FROM (SELECT 1%s LIMIT %d) AS counted", from, limit))
 	if err != nil {
 		return 0, err

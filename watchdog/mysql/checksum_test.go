@@ -160,9 +160,9 @@ func setUpComparison(t *testing.T, p *pair) (source, private *Server) {
 		t.Fatal(err)
 	}
 	own.Socket = p.source.socket
-	source = open(t, own)
+	source = openServer(t, own)
 	own.Socket = n.socket
-	private = open(t, own)
+	private = openServer(t, own)
 	if err := p.source.server.ReplicateUntil(t.Context(), "", "0-1-1", time.Second); !errors.Is(err, ErrNotSandbox) {
 		t.Errorf("a server on the network was to follow: %v", err)
 	}
@@ -179,7 +179,7 @@ func setUpComparison(t *testing.T, p *pair) (source, private *Server) {
 // checkFrozenClone checks that a clone which is briefly unresponsive still catches up, and that one which stays
 // unresponsive counts as stalled. Starting the catch-up twice does no harm.
 func checkFrozenClone(t *testing.T, p *pair, source, private *Server) {
-	impatient := open(t, Options{User: private.o.User, Password: private.o.Password, Socket: private.o.Socket, Timeout: 200 * time.Millisecond})
+	impatient := openServer(t, Options{User: private.opts.User, Password: private.opts.Password, Socket: private.opts.Socket, Timeout: 200 * time.Millisecond})
 	p.source.mustExec(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
 	position := requestChecksums(t, source, nil, 0).Position
 	done := make(chan error, 1)
@@ -199,14 +199,14 @@ func checkFrozenClone(t *testing.T, p *pair, source, private *Server) {
 		t.Errorf("after a silence: %v", err)
 	}
 	p.source.mustExec(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
-	f := catchUp{s: private, position: requestChecksums(t, source, nil, 0).Position}
-	defer f.leave()
+	f := catchUp{server: private, position: requestChecksums(t, source, nil, 0).Position}
+	defer f.releaseSession()
 	var err error
 	if f.ss, err = private.session(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if _, err := f.send(t.Context()); err != nil {
+		if _, err := f.start(t.Context()); err != nil {
 			t.Errorf("sent twice: %v", err)
 		}
 	}

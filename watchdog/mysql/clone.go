@@ -34,14 +34,14 @@ func (s *Server) Clone(ctx context.Context, request CloneRequest) error {
 	}
 
 	donor := fmt.Sprintf("%s:%d", request.Host, request.Port)
-	if err := ss.exec(ctx, s.o.Timeout, "set the donor list", "SET GLOBAL clone_valid_donor_list = ?", donor); err != nil {
+	if err := ss.exec(ctx, s.opts.Timeout, "set the donor list", "SET GLOBAL clone_valid_donor_list = ?", donor); err != nil {
 		return err
 	}
-	clock, err := ss.one(ctx, "read the time", "SELECT NOW(3) AS now")
+	clock, err := ss.queryRow(ctx, "read the time", "SELECT NOW(3) AS now")
 	if err != nil {
 		return err
 	}
-	start := clock.stamp("now")
+	start := clock.timestamp("now")
 
 	// auth_socket ignores the password, but the statement's syntax requires one.
 	query := `CLONE INSTANCE FROM ?@?:` + fmt.Sprint(request.Port) + ` IDENTIFIED BY 'none' DATA DIRECTORY = ? REQUIRE NO SSL`
@@ -54,14 +54,14 @@ func (s *Server) Clone(ctx context.Context, request CloneRequest) error {
 // checkCloneCompleted returns an error unless the server reports a successful clone into wantDir that began at or after
 // start. The directory and the time are checked because the status of an earlier clone may still be listed.
 func (ss *session) checkCloneCompleted(ctx context.Context, wantDir string, start time.Time) error {
-	status, err := ss.one(ctx, "read clone result", `SELECT STATE AS state, DESTINATION AS dir, BEGIN_TIME AS began,
+	status, err := ss.queryRow(ctx, "read clone result", `SELECT STATE AS state, DESTINATION AS dir, BEGIN_TIME AS began,
 		ERROR_NO AS errno, ERROR_MESSAGE AS message FROM performance_schema.clone_status`)
 	if err != nil {
 		return err
 	}
 	state := status.text("state")
 	dir := status.text("dir")
-	began := status.stamp("began")
+	began := status.timestamp("began")
 	errorNumber := status.int("errno")
 
 	if state != "Completed" || errorNumber != 0 || began.Before(start) || filepath.Clean(dir) != filepath.Clean(wantDir) {
@@ -80,7 +80,7 @@ func (s *Server) CloneProgress(ctx context.Context) (done, total int64, err erro
 	}
 	defer ss.release()
 
-	r, err := ss.one(ctx, "read clone progress", `SELECT CAST(COALESCE(SUM(DATA), 0) AS SIGNED) AS done,
+	r, err := ss.queryRow(ctx, "read clone progress", `SELECT CAST(COALESCE(SUM(DATA), 0) AS SIGNED) AS done,
 		CAST(COALESCE(SUM(GREATEST(ESTIMATE, DATA)), 0) AS SIGNED) AS total FROM performance_schema.clone_progress`)
 	if err != nil {
 		return 0, 0, err

@@ -103,7 +103,7 @@ func testStartClone(t *testing.T, n *node) Persisted {
 	}
 	defer n.stop()
 	n.mustExec(t, "SET PERSIST_ONLY max_connections=77", "SET PERSIST_ONLY read_only=OFF")
-	s, ctx := open(t, Options{Socket: n.socket, User: "resilver"}), t.Context()
+	s, ctx := openServer(t, Options{Socket: n.socket, User: "resilver"}), t.Context()
 	if err := s.ResetSource(ctx); err != nil {
 		t.Error(err)
 	}
@@ -154,7 +154,7 @@ func startOffline(t *testing.T, n *node) {
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	s := open(t, Options{Socket: n.socket, User: "resilver"})
+	s := openServer(t, Options{Socket: n.socket, User: "resilver"})
 	obs := s.Observe(t.Context())
 	if !obs.SuperReadOnly || !obs.OfflineMode || len(obs.Sources) != 0 {
 		t.Errorf("started: %+v", obs)
@@ -162,7 +162,7 @@ func startOffline(t *testing.T, n *node) {
 	if p, err := readReadOnlySetting(t.Context(), s); err != nil || p.Source != "PERSISTED" || !strings.HasSuffix(p.Path, "mysqld-auto.cnf") || p.ByOptionFile() {
 		t.Errorf("%+v, %v", p, err)
 	}
-	client := open(t, Options{Socket: n.socket, User: "plain"})
+	client := openServer(t, Options{Socket: n.socket, User: "plain"})
 	if _, err := client.Executed(t.Context()); errno(err) != 3032 && !errors.Is(err, ErrDenied) {
 		t.Errorf("a client came in: %v", err)
 	}
@@ -173,7 +173,7 @@ func startOffline(t *testing.T, n *node) {
 
 func attachClone(t *testing.T, n *node) *Server {
 	t.Helper()
-	s, ctx := open(t, Options{Socket: n.socket, User: "resilver"}), t.Context()
+	s, ctx := openServer(t, Options{Socket: n.socket, User: "resilver"}), t.Context()
 	c, err := lab.replica.server.SourceConfig(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -254,7 +254,7 @@ func TestContentsAndMissingForDonor(t *testing.T) {
 	// An account that cannot see the tables must not find that there are none.
 	lab.source.mustExec(t, "CREATE USER blind@localhost", "GRANT SYSTEM_VARIABLES_ADMIN, PROCESS ON *.* TO blind@localhost")
 	waitHealthy(t)
-	blind := open(t, Options{Socket: lab.replica.socket, User: "blind"})
+	blind := openServer(t, Options{Socket: lab.replica.socket, User: "blind"})
 	if _, err := blind.Contents(ctx); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v", err)
 	}

@@ -46,7 +46,7 @@ func (s *Server) WaitingCommits(ctx context.Context) (int, error) {
 func (s *Server) CommittedPosition(ctx context.Context) (string, error) {
 	position, err := inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
 	if err != nil {
-		s.o.Logger.Debug("cannot read the position of the completed commits", "error", err)
+		s.opts.Logger.Debug("cannot read the position of the completed commits", "error", err)
 		return s.Position(ctx)
 	}
 	return position, nil
@@ -89,7 +89,7 @@ func (ss *session) engineCommittedPosition(ctx context.Context) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	if len(rows) != 1 || rows[0].null("answer") {
+	if len(rows) != 1 || rows[0].isNull("answer") {
 		return "", wrapError(what, errBinlogUnreadable)
 	}
 	return rows[0].gtids("answer"), rows.err()
@@ -125,7 +125,7 @@ func (s *Server) FinalPosition(ctx context.Context) (string, error) {
 // disconnectBehindFence disconnects all clients while the statement of [Server.Fence] blocks new writers.
 func (ss *session) disconnectBehindFence(ctx context.Context) error {
 	isWaitingFence := func(p processInfo) bool {
-		return p.user == ss.s.o.User && p.query == ss.version.syntax().fenceStatement() && p.waitsForLock()
+		return p.user == ss.server.opts.User && p.query == ss.version.syntax().fenceStatement() && p.waitsForLock()
 	}
 
 	before, err := ss.processList(ctx)

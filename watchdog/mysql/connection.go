@@ -38,8 +38,8 @@ func (c *socketConn) Close() error {
 // dial connects to the server's socket, if Options.MayConnect and Options.VerifyPID allow it. The connection is closed
 // by [Server.Disconnect] at the latest.
 func (s *Server) dial(ctx context.Context) (*socketConn, error) {
-	if s.o.MayConnect != nil {
-		if err := s.o.MayConnect(ctx); err != nil {
+	if s.opts.MayConnect != nil {
+		if err := s.opts.MayConnect(ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDown, err)
 		}
 	}
@@ -57,8 +57,8 @@ func (s *Server) dial(ctx context.Context) (*socketConn, error) {
 	if peer, err := unixhttp.Peer(socket); err == nil {
 		conn.listenerPID = int(peer.Pid)
 	}
-	if s.o.VerifyPID != nil {
-		if err := s.o.VerifyPID(conn.listenerPID); err != nil {
+	if s.opts.VerifyPID != nil {
+		if err := s.opts.VerifyPID(conn.listenerPID); err != nil {
 			return nil, errors.Join(err, conn.Close())
 		}
 	}

@@ -34,7 +34,7 @@ func (p *pair) testConnectionLimit(t *testing.T) {
 		}
 	}()
 	n.server.Observe(t.Context()) // the probe keeps its session open
-	crowd := open(t, Options{Socket: n.socket, User: "root"})
+	crowd := openServer(t, Options{Socket: n.socket, User: "root"})
 	crowd.db.SetMaxOpenConns(0)
 	for len(in) < 20 { // root may use one connection above the limit
 		c, err := crowd.db.Conn(t.Context())
@@ -49,7 +49,7 @@ func (p *pair) testConnectionLimit(t *testing.T) {
 	if obs := n.server.Observe(t.Context()); !obs.Reachable || !obs.AtMaxConnections() || obs.WhyNoCloneConnections() == "" {
 		t.Errorf("from within: reachable %t, full %t: %s", obs.Reachable, obs.AtMaxConnections(), obs.Err)
 	}
-	late := open(t, Options{Socket: n.socket, User: "root"})
+	late := openServer(t, Options{Socket: n.socket, User: "root"})
 	obs := late.Observe(t.Context())
 	if obs.Failure != state.FailureFull {
 		t.Errorf("from without: %q, %s", obs.Failure, obs.Err)

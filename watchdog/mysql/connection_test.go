@@ -11,7 +11,7 @@ import (
 // id.
 func TestConnectionIdentityIsCorrectAcrossRestarts(t *testing.T) {
 	waitHealthy(t)
-	s := open(t, Options{Socket: lab.replica.socket, User: "resilver"})
+	s := openServer(t, Options{Socket: lab.replica.socket, User: "resilver"})
 	check := func(when string) {
 		t.Helper()
 		for range 2 {
@@ -19,7 +19,7 @@ func TestConnectionIdentityIsCorrectAcrossRestarts(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", when, err)
 			}
-			r, err := ss.one(t.Context(), "ask", "SELECT CONNECTION_ID() AS id, VERSION() AS version")
+			r, err := ss.queryRow(t.Context(), "ask", "SELECT CONNECTION_ID() AS id, VERSION() AS version")
 			if err != nil {
 				t.Fatalf("%s: %v", when, err)
 			}
@@ -45,7 +45,7 @@ func TestNewGrantsApplyToTheNextProbe(t *testing.T) {
 	waitHealthy(t)
 	lab.replica.execUnlogged(t, "CREATE USER late@localhost IDENTIFIED WITH auth_socket AS 'root'", "GRANT SESSION_VARIABLES_ADMIN ON *.* TO late@localhost")
 	defer lab.replica.execUnlogged(t, "DROP USER late@localhost")
-	s := open(t, Options{Socket: lab.replica.socket, User: "late"})
+	s := openServer(t, Options{Socket: lab.replica.socket, User: "late"})
 	if obs := s.Observe(t.Context()); obs.Failure != state.FailureDenied {
 		t.Fatalf("without rights: %q %s", obs.Failure, obs.Err)
 	}
@@ -58,7 +58,7 @@ func TestNewGrantsApplyToTheNextProbe(t *testing.T) {
 // Disconnect closes a checked-out session that holds the global read lock, and one that is running a statement.
 func TestDisconnectClosesSessionsInUse(t *testing.T) {
 	waitHealthy(t)
-	s := open(t, Options{Socket: lab.replica.socket, User: "resilver"})
+	s := openServer(t, Options{Socket: lab.replica.socket, User: "resilver"})
 	holder, err := s.session(t.Context())
 	if err != nil {
 		t.Fatal(err)

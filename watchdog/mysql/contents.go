@@ -57,7 +57,7 @@ func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 		if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil {
 			return nil, fmt.Errorf("%s: %w", what, err)
 		}
-		rows, err := ss.queryWithin(ctx, slowLimit, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+		rows, err := ss.queryWithin(ctx, slowTimeout, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
 			WHERE ENGINE = 'MEMORY' AND TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`)
 		if err != nil {
 			return nil, err
@@ -73,7 +73,7 @@ func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 
 // queryNames runs a possibly slow query, and returns the column "name" of each row.
 func (ss *session) queryNames(ctx context.Context, what, query string) ([]string, error) {
-	rows, err := ss.queryWithin(ctx, slowLimit, what, query)
+	rows, err := ss.queryWithin(ctx, slowTimeout, what, query)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, e
 		return nil, nil
 	}
 	var names []model.TableName
-	err := ss.each(ctx, slowLimit, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+	err := ss.queryEach(ctx, slowTimeout, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
 		WHERE TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema') AND ENGINE NOT IN ('InnoDB', 'MEMORY')`, func(r *row) {
 		names = append(names, model.TableName{Schema: r.text("db"), Table: r.text("name")})
 	})
@@ -146,7 +146,7 @@ func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, e
 		CREATE_OPTIONS LIKE '% DIRECTORY=%' AS has_directory FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?`
 	var tables []otherEngineTable
 	for _, name := range names {
-		rows, err := ss.queryWithin(ctx, slowLimit, what, details, name.Schema, name.Table)
+		rows, err := ss.queryWithin(ctx, slowTimeout, what, details, name.Schema, name.Table)
 		for _, r := range rows { // none if the table was dropped meanwhile
 			tables = append(tables, otherEngineTable{
 				TableName:    name,
@@ -165,7 +165,7 @@ func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, e
 // innodb_undo_directory, and the system and temporary tablespaces in innodb_data_home_dir.
 func (ss *session) listPathsOutsideHomeDirs(ctx context.Context, query string) ([]string, error) {
 	const what = "list external tablespaces"
-	dirs, err := ss.one(ctx, what,
+	dirs, err := ss.queryRow(ctx, what,
 		"SELECT @@global.innodb_undo_directory AS undo_dir, IFNULL(@@global.innodb_data_home_dir, '') AS home_dir")
 	if err != nil {
 		return nil, err
@@ -173,7 +173,7 @@ func (ss *session) listPathsOutsideHomeDirs(ctx context.Context, query string) (
 	undoDir := filepath.Clean(dirs.text("undo_dir"))
 	dataHomeDir := filepath.Clean(dirs.text("home_dir"))
 
-	rows, err := ss.queryWithin(ctx, slowLimit, what, query)
+	rows, err := ss.queryWithin(ctx, slowTimeout, what, query)
 	if err != nil {
 		return nil, err
 	}
@@ -202,11 +202,11 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 			return 0, err
 		}
 
-		rows, err := ss.queryWithin(ctx, slowLimit, what, ss.version.syntax().dataBytes)
+		rows, err := ss.queryWithin(ctx, slowTimeout, what, ss.version.syntax().dataBytes)
 		if err != nil {
 			return 0, err
 		}
-		if len(rows) != 1 || rows[0].null("size") {
+		if len(rows) != 1 || rows[0].isNull("size") {
 			return 0, fmt.Errorf("%s: the server returned no result", what)
 		}
 

@@ -13,7 +13,7 @@ func (s *Server) MissingForDonor(ctx context.Context, account string) ([]string,
 }
 
 func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
-	r, err := ss.one(ctx, "look for the donor's account", `SELECT
+	r, err := ss.queryRow(ctx, "look for the donor's account", `SELECT
 		(SELECT COUNT(*) FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'clone' AND PLUGIN_STATUS = 'ACTIVE') AS clone,
 		(SELECT COUNT(*) FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'auth_socket' AND PLUGIN_STATUS = 'ACTIVE') AS socket,
 		(SELECT plugin FROM mysql.user WHERE User = ? AND Host = 'localhost') AS plugin,
@@ -34,7 +34,7 @@ func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) (
 
 	plugin := r.text("plugin")
 	switch {
-	case r.null("plugin"):
+	case r.isNull("plugin"):
 		missing = append(missing, fmt.Sprintf("the account %s@localhost does not exist: see resilver grants", account))
 	case plugin != "auth_socket":
 		missing = append(missing, fmt.Sprintf("the account %s@localhost is identified by %s, not by auth_socket", account, plugin))
@@ -93,7 +93,7 @@ const backupMinRows = 1000
 
 // describeLowRowLimits describes the server's defaults that are below backupMinRows.
 func (ss *session) describeLowRowLimits(ctx context.Context) (problems []string, err error) {
-	r, err := ss.one(ctx, "read the row limits",
+	r, err := ss.queryRow(ctx, "read the row limits",
 		"SELECT @@GLOBAL.sql_select_limit AS sql_select_limit, @@GLOBAL.max_join_size AS max_join_size")
 	if err != nil {
 		return nil, err

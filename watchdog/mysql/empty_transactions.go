@@ -21,7 +21,7 @@ var ErrNoSemiSyncReplica = errors.New("a commit would wait for a semi-sync ackno
 // it never requests or applies the original. The caller must know that the originals change no data.
 // It works under super_read_only, and does nothing on MariaDB.
 func (s *Server) InjectEmptyTransactions(ctx context.Context, set string) error {
-	if oneLine(set) == "" {
+	if stripWhitespace(set) == "" {
 		return nil
 	}
 	return s.withSession(ctx, func(ss *session) error {
@@ -50,7 +50,7 @@ func (ss *session) notExecuted(ctx context.Context, set string) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	if err := ss.version.validateGTIDSet(oneLine(set)); err != nil {
+	if err := ss.version.validateGTIDSet(stripWhitespace(set)); err != nil {
 		return "", wrapError("cover GTIDs", err)
 	}
 	return gtidset.Subtract(set, executed)
@@ -65,10 +65,10 @@ func (ss *session) mustCommitPromptly(ctx context.Context) error {
 		return err
 	}
 	if semi := obs.SemiSync; semi.On && !semi.FellBackToAsync && semi.Clients < max(semi.RequiredAcks, 1) {
-		if ss.mustBeReplica(ctx) != nil {
+		if ss.requireReadOnly(ctx) != nil {
 			return fmt.Errorf("cover GTIDs: %w", ErrNoSemiSyncReplica)
 		}
-		return ss.set(ctx, Setting{semi.SourceVariable, "OFF"})
+		return ss.setGlobal(ctx, Setting{semi.SourceVariable, "OFF"})
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (s *Server) classify(err error) error {
 	case number == 0:
 		return s.classifyConnectionError(err)
 	case slices.Contains(expiredErrnos, number):
-		return fmt.Errorf("%w: the password of the account %s has expired: %w", ErrDenied, s.o.User, s.redactPasswords(err))
+		return fmt.Errorf("%w: the password of the account %s has expired: %w", ErrDenied, s.opts.User, s.redactPasswords(err))
 	case slices.Contains(deniedErrnos, number):
 		return fmt.Errorf("%w: %w", ErrDenied, s.redactPasswords(err))
 	case number == errnoTooManyConnections:

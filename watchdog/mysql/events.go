@@ -37,7 +37,7 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 	}
 
 	// alterEvent also changes server_id, so that is saved and restored.
-	saved, err := ss.one(ctx, "read server_id", "SELECT @@GLOBAL.server_id AS id")
+	saved, err := ss.queryRow(ctx, "read server_id", "SELECT @@GLOBAL.server_id AS id")
 	if err != nil {
 		return 0, err
 	}
@@ -91,7 +91,7 @@ func (ss *session) alterEvent(ctx context.Context, event *row, status string, ke
 	}
 	alter := "ALTER DEFINER = " + account + " EVENT " + name + " " + status
 	charset := event.text("charset")
-	converted, err := ss.one(ctx, what, "SELECT CAST(CONVERT(? USING "+charset+") AS BINARY) AS text", alter)
+	converted, err := ss.queryRow(ctx, what, "SELECT CAST(CONVERT(? USING "+charset+") AS BINARY) AS text", alter)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 // temporary mysqld's scheduler has no events in memory.
 func (mariaDB) disableEvents(ctx context.Context, ss *session) (int, error) {
 	const countEnabled = "SELECT COUNT(*) AS n FROM mysql.event WHERE status = 'ENABLED'"
-	before, err := ss.one(ctx, "list events", countEnabled)
+	before, err := ss.queryRow(ctx, "list events", countEnabled)
 	if err != nil {
 		return 0, err
 	}
@@ -240,7 +240,7 @@ func (mariaDB) disableEvents(ctx context.Context, ss *session) (int, error) {
 		return 0, err
 	}
 
-	after, err := ss.one(ctx, "list events", countEnabled)
+	after, err := ss.queryRow(ctx, "list events", countEnabled)
 	if err != nil {
 		return 0, err
 	}

@@ -24,8 +24,8 @@ func (ss *session) binlogFilters(ctx context.Context) (BinlogFilters, error) {
 	var filters BinlogFilters
 	rows, err := ss.queryBinlog(ctx, "read the binary log filters", ss.version.binlogStatusQuery())
 	for _, r := range rows { // none without a binary log
-		filters.Do = schemasOf(r.text("Binlog_Do_DB"))
-		filters.Ignore = schemasOf(r.text("Binlog_Ignore_DB"))
+		filters.Do = splitSchemaList(r.text("Binlog_Do_DB"))
+		filters.Ignore = splitSchemaList(r.text("Binlog_Ignore_DB"))
 	}
 	return filters, errors.Join(err, rows.err())
 }

@@ -46,7 +46,7 @@ func (s *Server) LastKey(ctx context.Context, table model.TableName) (model.Key,
 		if err != nil {
 			return nil, err
 		}
-		if err := layout.writable(); err != nil {
+		if err := layout.checkCopyable(); err != nil {
 			return nil, err
 		}
 
@@ -64,7 +64,7 @@ func (s *Server) LastKey(ctx context.Context, table model.TableName) (model.Key,
 func (ss *session) dumpExtraRowsOfChunk(ctx context.Context, layout *tableLayout, chunk model.Chunk,
 	write func(rows int, text string) error,
 ) error {
-	keyText := func(row model.Row) string { return fmt.Sprintf("%q", layout.keyFrom(row)) }
+	keyText := func(row model.Row) string { return fmt.Sprintf("%q", layout.keyOf(row)) }
 	onPrimary := map[string]bool{}
 	for _, row := range chunk.Data {
 		onPrimary[keyText(row)] = true
@@ -83,7 +83,7 @@ func (ss *session) dumpExtraRowsOfChunk(ctx context.Context, layout *tableLayout
 			upto = chunk.Upto
 		}
 
-		rows, err := ss.data(ctx, localChunkTimeout, layout, after, upto)
+		rows, err := ss.readRange(ctx, localChunkTimeout, layout, after, upto)
 		if errors.Is(err, model.ErrChunkTooLarge) && paging.chunkRows > 1 {
 			paging.chunkRows = (paging.chunkRows + 9) / 10 // retry with a tenth of the rows
 			continue
@@ -109,7 +109,7 @@ func writeInsertStatements(layout *tableLayout, rows []model.Row, write func(row
 
 	var script strings.Builder
 	for _, row := range rows {
-		insert, err := layout.gives(row)
+		insert, err := layout.insertIfAbsentSQL(row)
 		if err != nil {
 			return err
 		}

@@ -351,7 +351,7 @@ func TestMoreGTIDsThanTheSource(t *testing.T) {
 // A frozen server counts as hung, not as down. Repeated probes must not pile up sessions on it.
 func TestObserveOfAFrozenServer(t *testing.T) {
 	waitHealthy(t)
-	s := open(t, Options{Socket: lab.replica.socket, User: "resilver", Timeout: 300 * time.Millisecond})
+	s := openServer(t, Options{Socket: lab.replica.socket, User: "resilver", Timeout: 300 * time.Millisecond})
 	if obs := s.Observe(t.Context()); !obs.Reachable {
 		t.Fatal(obs.Err)
 	}

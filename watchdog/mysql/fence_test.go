@@ -96,7 +96,7 @@ func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
 // semiSyncMySQL is like semiSyncMariaDB.
 func semiSyncMySQL(t *testing.T, name string) *node {
 	t.Helper()
-	n := ownServer(t, name)
+	n := startOwnMySQL(t, name)
 	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost",
 		"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
 		"SET GLOBAL rpl_semi_sync_source_timeout = 3600000", "SET GLOBAL rpl_semi_sync_source_enabled = ON")

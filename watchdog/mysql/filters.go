@@ -59,7 +59,7 @@ func (ss *session) setFilters(ctx context.Context, channel string, want []Filter
 		if stmt.text == "" { // the filter is an option of CHANGE MASTER, which has already run
 			continue
 		}
-		if err := ss.run(ctx, slowLimit, stmt); err != nil {
+		if err := ss.run(ctx, slowTimeout, stmt); err != nil {
 			return err
 		}
 	}

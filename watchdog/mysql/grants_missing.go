@@ -36,7 +36,7 @@ func (ss *session) missingGrantStatements(ctx context.Context, want []grant) ([]
 	}
 
 	want = supportedGrants(want, ss.version.flavor, ss.version.number)
-	account := quote.Literal(ss.s.o.User) + "@'localhost'"
+	account := quote.Literal(ss.server.opts.User) + "@'localhost'"
 	return grantStatementsToAdd(want, lines, account), nil
 }
 

@@ -125,7 +125,7 @@ func readReadOnlySetting(ctx context.Context, s *Server) (ReadOnlySetting, error
 // stopReplica stops replication with the account of s, as Attach does.
 func stopReplica(ctx context.Context, s *Server) error {
 	_, err := inSession(ctx, s, func(ss *session) (struct{}, error) {
-		return struct{}{}, ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
+		return struct{}{}, ss.exec(ctx, stopTimeout, "stop replica", ss.version.syntax().stopReplica)
 	})
 	return err
 }
@@ -156,7 +156,7 @@ func testEveryGrantIsNeeded(t *testing.T, n *node, grants []grant, engineOperati
 				}
 			}
 		}
-		s := open(t, Options{Socket: n.socket, User: "lean", Password: pw("x"), Timeout: 5 * time.Second})
+		s := openServer(t, Options{Socket: n.socket, User: "lean", Password: pw("x"), Timeout: 5 * time.Second})
 		defer func() { _ = s.Disconnect() }()
 		for _, c := range slices.Concat(firstOperations, engineOperations, []operation{lastOperation}) {
 			switch err := c.do(t.Context(), s); {

@@ -24,7 +24,7 @@ func (s *Server) SetGTIDExecuted(ctx context.Context, set string) error {
 
 // setGTIDExecuted deletes the binary logs, replaces the executed set, and verifies the result.
 func (ss *session) setGTIDExecuted(ctx context.Context, set string) error {
-	set = oneLine(set)
+	set = stripWhitespace(set)
 	if set == "" {
 		return errors.New("restore gtids: the set is empty")
 	}
@@ -54,7 +54,7 @@ func (ss *session) setGTIDExecuted(ctx context.Context, set string) error {
 
 // requireSandbox returns ErrNotSandbox if the server listens on the network.
 func (ss *session) requireSandbox(ctx context.Context) error {
-	r, err := ss.one(ctx, "read skip_networking", "SELECT @@GLOBAL.skip_networking AS answer")
+	r, err := ss.queryRow(ctx, "read skip_networking", "SELECT @@GLOBAL.skip_networking AS answer")
 	if err != nil {
 		return err
 	}
@@ -67,11 +67,11 @@ func (ss *session) requireSandbox(ctx context.Context) error {
 // queryScalar runs a query that returns one row, and returns its column "answer" without any whitespace, as GTID sets
 // need it. NULL is an error.
 func (ss *session) queryScalar(ctx context.Context, what, text string, args ...any) (string, error) {
-	r, err := ss.one(ctx, what, text, args...)
+	r, err := ss.queryRow(ctx, what, text, args...)
 	if err != nil {
 		return "", err
 	}
-	if r.null("answer") {
+	if r.isNull("answer") {
 		return "", fmt.Errorf("%s: the server returned NULL", what)
 	}
 	return r.gtids("answer"), r.err()

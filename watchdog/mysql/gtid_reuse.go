@@ -18,7 +18,7 @@ func ReusableGTIDs(lost, cloned string, self state.Observation) (string, error) 
 	if self.Flavor == flavorMariaDB {
 		return reusableOnMariaDB(lost, cloned, self.ServerID)
 	}
-	lost = oneLine(lost)
+	lost = stripWhitespace(lost)
 	if err := (mySQL{}).validateGTIDSet(lost); err != nil {
 		return "", err
 	}

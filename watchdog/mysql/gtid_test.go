@@ -65,7 +65,7 @@ func TestGTIDArithmeticMatchesTheServer(t *testing.T) {
 	t.Logf("tagged GTIDs: %t", tagged)
 
 	ask := func(function, a, b string) string {
-		return oneLine(lab.source.queryValue(t, fmt.Sprintf("SELECT %s('%s', '%s')", function, a, b)))
+		return stripWhitespace(lab.source.queryValue(t, fmt.Sprintf("SELECT %s('%s', '%s')", function, a, b)))
 	}
 
 	for range 1000 {

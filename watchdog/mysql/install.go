@@ -48,7 +48,7 @@ func (s *Server) Install(ctx context.Context, installation Installation) error {
 			return err
 		}
 		for _, stmt := range statements {
-			if err := ss.identifies(ctx, stmt.what, stmt.text); err != nil {
+			if err := ss.execAccountStatement(ctx, stmt.what, stmt.text); err != nil {
 				return errors.Join(redactAccountPasswords(err, installation.Accounts), restoreSuperReadOnly())
 			}
 		}
@@ -111,7 +111,7 @@ func (ss *session) suspendSuperReadOnly(ctx context.Context) (restore func() err
 
 	restore = func() error {
 		ctx := context.WithoutCancel(ctx)
-		return ss.s.retryOnTimeout(ctx, func(ss *session) error {
+		return ss.server.retryOnTimeout(ctx, func(ss *session) error {
 			return ss.exec(ctx, changeTimeout, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
 		})
 	}

@@ -59,7 +59,7 @@ func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout ti
 	if ss.version.flavor != flavorMariaDB {
 		return ss.disconnectClients(ctx)
 	}
-	semiSync, err := ss.semiSync(ctx)
+	semiSync, err := ss.readSemiSyncVariables(ctx)
 	if err != nil {
 		return err
 	}

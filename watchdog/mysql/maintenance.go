@@ -81,7 +81,7 @@ func (l MaintenanceLogin) Statements(flavor string) []string {
 // special characters.
 func (l MaintenanceLogin) definition(flavor string) string {
 	if flavor == flavorMariaDB {
-		return maintenanceSQL + identifiedByHash + quote.Literal(nativeHash(l.Password))
+		return maintenanceSQL + identifiedByHash + quote.Literal(nativePasswordHash(l.Password))
 	}
 	return maintenanceSQL + " IDENTIFIED WITH caching_sha2_password AS " + quote.Literal(cachingSHA2Hash(l.Password))
 }
@@ -124,9 +124,9 @@ var loginDeniedErrnos = []uint16{errnoAccessDenied, 1524, 1698, 1820, 1862, 3118
 
 // CheckMaintenanceLogin logs in over the socket. The error is [ErrDenied] only if the server refused the account.
 func (s *Server) CheckMaintenanceLogin(ctx context.Context, login MaintenanceLogin) error {
-	ctx, cancel := context.WithTimeout(ctx, s.o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()
-	conf := driverConfig(Options{Socket: s.o.Socket, User: maintenanceUser})
+	conf := driverConfig(Options{Socket: s.opts.Socket, User: maintenanceUser})
 	conf.Params = nil // they need privileges
 
 	conn, err := connector{s, conf}.logIn(ctx, login.Password)

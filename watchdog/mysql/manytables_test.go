@@ -15,7 +15,7 @@ import (
 func TestMariaDBQueriesDoNotOpenEveryTable(t *testing.T) {
 	testtier.Integration(t)
 	const tables = 200
-	n := emptyMariaDB(t)
+	n := startEmptyMariaDB(t)
 	statements := []string{"CREATE DATABASE many", "CREATE TABLE many.other (v CHAR(200)) ENGINE=MyISAM"}
 	for i := range tables {
 		statements = append(statements, fmt.Sprintf("CREATE TABLE many.t%d (id INT PRIMARY KEY) ENGINE=InnoDB", i))
@@ -68,7 +68,7 @@ func (n *node) openedTables(t *testing.T) int {
 // InnoDB's dictionary encodes names as file names, and the rules as bits.
 func TestMariaDBFindsCascadingForeignKeys(t *testing.T) {
 	testtier.Integration(t)
-	n := emptyMariaDB(t)
+	n := startEmptyMariaDB(t)
 	cascading := []string{"ON DELETE CASCADE", "ON DELETE SET NULL", "ON UPDATE CASCADE", "ON UPDATE SET NULL"}
 	n.mustExec(t, "CREATE DATABASE `fk-ä`", "CREATE DATABASE children")
 	for i, rule := range slices.Concat(cascading, []string{"", "ON DELETE NO ACTION ON UPDATE NO ACTION", "ON DELETE RESTRICT"}) {
@@ -85,7 +85,7 @@ func TestMariaDBFindsCascadingForeignKeys(t *testing.T) {
 
 func TestProbeDoesNotWaitForBusySessions(t *testing.T) {
 	testtier.Integration(t)
-	s := open(t, lab.source.server.o)
+	s := openServer(t, lab.source.server.opts)
 	for range maxSessions {
 		ss, err := s.session(t.Context())
 		if err != nil {

@@ -26,7 +26,7 @@ func (s *Server) BackupState(ctx context.Context) (BackupState, error) {
 }
 
 func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error) {
-	row, err := ss.one(ctx, "read the redo log's position", `SELECT VARIABLE_VALUE AS lsn, @@GLOBAL.innodb_log_file_size AS size
+	row, err := ss.queryRow(ctx, "read the redo log's position", `SELECT VARIABLE_VALUE AS lsn, @@GLOBAL.innodb_log_file_size AS size
 		FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'INNODB_LSN_CURRENT'`)
 	if err != nil {
 		return BackupState{}, err
@@ -43,7 +43,7 @@ func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error
 		return BackupState{}, err
 	}
 	err = ss.exec(ctx, changeTimeout, "check whether DDL is blocked", "ALTER EVENT `mysql`.`resilver_no_such_event` DISABLE")
-	state.BlocksDDL = errno(err) == errLockWaitTimeout
+	state.BlocksDDL = errno(err) == errnoLockWaitTimeout
 	if err != nil && !state.BlocksDDL && errno(err) != errnoNoSuchEvent {
 		return BackupState{}, err // such as a missing EVENT privilege, which says nothing about the lock
 	}

@@ -59,7 +59,7 @@ func (ss *session) describeBackupLock(ctx context.Context) (string, error) {
 	}
 	for _, probe := range probes {
 		err := ss.exec(ctx, changeTimeout, "look for a backup", probe.statement)
-		if errno(err) == errLockWaitTimeout {
+		if errno(err) == errnoLockWaitTimeout {
 			return probe.blockedBy, nil
 		}
 		if err != nil && errno(err) == 0 { // other errors from the server say nothing about a lock, and are ignored

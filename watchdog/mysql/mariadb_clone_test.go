@@ -59,7 +59,7 @@ func TestMariaDBCloneIsTestStartedAndAttached(t *testing.T) {
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	s := open(t, Options{Socket: n.socket, User: "resilver", Password: pw(sidecarPassword)})
+	s := openServer(t, Options{Socket: n.socket, User: "resilver", Password: pw(sidecarPassword)})
 	if got, err := s.Executed(ctx); err != nil || got != want {
 		t.Errorf("executed %s, wanted %s, %v", got, want, err)
 	}
@@ -130,7 +130,7 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 		t.Fatal(err)
 	}
 	defer n.stop()
-	s, ctx := open(t, Options{Socket: n.socket, User: "resilver", Password: pw(sidecarPassword)}), t.Context()
+	s, ctx := openServer(t, Options{Socket: n.socket, User: "resilver", Password: pw(sidecarPassword)}), t.Context()
 	if err := s.ResetSource(ctx); err != nil {
 		t.Error(err)
 	}

@@ -162,7 +162,7 @@ func TestMariaDBDuplicateServerIDIsDiagnosed(t *testing.T) {
 func TestMariaDBObserveOfAFrozenServer(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)
-	s := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword), Timeout: 300 * time.Millisecond})
+	s := openServer(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword), Timeout: 300 * time.Millisecond})
 	freeze(t, p.replica, func() {
 		if obs := s.Observe(t.Context()); obs.Reachable || obs.Failure != state.FailureHung {
 			t.Errorf("trouble %q: %s", obs.Failure, obs.Err)

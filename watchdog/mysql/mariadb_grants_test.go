@@ -71,7 +71,7 @@ func TestMariaDBEveryGrantIsNeeded(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = idle.Close() })
-		client := open(t, Options{Socket: n.socket, User: "client"})
+		client := openServer(t, Options{Socket: n.socket, User: "client"})
 		if conn, err := client.db.Conn(t.Context()); err == nil {
 			t.Errorf("a client without BINLOG ADMIN set sql_log_bin: %v", conn.Close())
 		}
@@ -157,7 +157,7 @@ func TestMariaDBContents(t *testing.T) {
 	}
 	// An account that cannot see the tables must not find that there are none.
 	n.mustExec(t, "CREATE USER blind@localhost", "GRANT BINLOG ADMIN, PROCESS ON *.* TO blind@localhost")
-	blind := open(t, Options{Socket: n.socket, User: "blind"})
+	blind := openServer(t, Options{Socket: n.socket, User: "blind"})
 	if _, err := blind.Contents(ctx); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v", err)
 	}

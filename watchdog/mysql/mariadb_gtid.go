@@ -34,7 +34,7 @@ func (r *row) mariadbGTIDs(name string) gtidset.Set {
 // executedGTIDs combines gtid_binlog_state, which lists every server that wrote, with gtid_slave_pos, which also
 // counts what was replicated without being logged.
 func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
-	r, err := ss.one(ctx, "read gtid_binlog_state and gtid_slave_pos",
+	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos")
 	if err != nil {
 		return "", err
@@ -69,13 +69,13 @@ const errnoFileNotFound = 29
 func (mariaDB) positionBeforeOldestLog(ctx context.Context, ss *session) (gtidset.Set, error) {
 	position, err := ss.positionBefore(ctx, "")
 	if err == nil {
-		ss.s.oldestLog.Store(nil)
+		ss.server.oldestLog.Store(nil)
 	}
 	if errno(err) != errnoFileNotFound {
 		return position, err
 	}
 
-	if log := ss.s.oldestLog.Load(); log != nil {
+	if log := ss.server.oldestLog.Load(); log != nil {
 		position, err = ss.positionBefore(ctx, *log)
 		if errno(err) != errnoFileNotFound && !errors.Is(err, errNoPosition) {
 			return position, err
@@ -86,7 +86,7 @@ func (mariaDB) positionBeforeOldestLog(ctx context.Context, ss *session) (gtidse
 	if err != nil {
 		return gtidset.Set{}, err
 	}
-	ss.s.oldestLog.Store(&log)
+	ss.server.oldestLog.Store(&log)
 	return ss.positionBefore(ctx, log)
 }
 
@@ -97,11 +97,11 @@ var errNoPosition = errors.New("the server returned NULL")
 func (ss *session) positionBefore(ctx context.Context, log string) (gtidset.Set, error) {
 	const what = "read the position before a binary log"
 	for range 3 {
-		r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos", log)
+		r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos", log)
 		if err != nil {
 			return gtidset.Set{}, err
 		}
-		if !r.null("pos") {
+		if !r.isNull("pos") {
 			return r.mariadbGTIDs("pos"), r.err()
 		}
 	}
@@ -136,13 +136,13 @@ func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (s
 	if err != nil {
 		return "", err
 	}
-	r, err := ss.one(ctx, "read log_bin", "SELECT @@GLOBAL.log_bin AS log_bin")
+	r, err := ss.queryRow(ctx, "read log_bin", "SELECT @@GLOBAL.log_bin AS log_bin")
 	if err != nil {
 		return "", err
 	}
 
 	if r.yes("log_bin") {
-		err := ss.run(ctx, slowLimit,
+		err := ss.run(ctx, slowTimeout,
 			statement{what: "reset binary logs", text: "RESET MASTER"},
 			statement{"set gtid_binlog_state", "SET GLOBAL gtid_binlog_state = ?", []any{gtids.BinlogState()}})
 		if err != nil {
@@ -152,6 +152,6 @@ func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (s
 		gtids = gtids.Position()
 	}
 
-	err = ss.exec(ctx, slowLimit, "set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", gtids.Position().String())
+	err = ss.exec(ctx, slowTimeout, "set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", gtids.Position().String())
 	return gtids.String(), err
 }

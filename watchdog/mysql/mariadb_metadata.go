@@ -19,7 +19,7 @@ type ReplicaStart struct {
 // isMetadataUnloaded reports whether MariaDB failed to initialise a replication connection. An initialised connection
 // has a relay log, which is never empty.
 func isMetadataUnloaded(status *row) bool {
-	src := sourceStatus(status)
+	src := parseSourceStatus(status)
 	return src.BothStopped() && status.text("Relay_Log_Space") == "0"
 }
 
@@ -27,10 +27,10 @@ func isMetadataUnloaded(status *row) bool {
 // distinguish that from replication that an operator has stopped or removed.
 func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.Observation, status resultSet) error {
 	suspect := len(status) == 0 || len(status) == 1 && isMetadataUnloaded(status[0])
-	if !suspect || !obs.ReadOnly || ss.s.o.ReplicaStart == nil {
+	if !suspect || !obs.ReadOnly || ss.server.opts.ReplicaStart == nil {
 		return nil
 	}
-	start := ss.s.o.ReplicaStart(*obs)
+	start := ss.server.opts.ReplicaStart(*obs)
 	if !start.Automatic || len(status) == 0 && !start.SourceDamaged {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.O
 	used, err := ss.query(ctx, "check whether replication was stopped manually",
 		"SHOW GLOBAL STATUS WHERE Variable_name IN ("+counters+") AND Value <> '0'")
 	if err != nil || len(used) > 0 {
-		return optional(obs, state.ValueManualStop, err)
+		return tolerateRefusal(obs, state.ValueManualStop, err)
 	}
 
 	obs.StartsReplica = true
@@ -71,5 +71,5 @@ func (ss *session) resetMetadata(ctx context.Context, status *row) error {
 		text: "CHANGE MASTER ? TO " + strings.Join(opts.assignments, ", "),
 		args: append([]any{source.Channel}, opts.args...),
 	}
-	return ss.run(ctx, slowLimit, statement{"reset replica", "RESET SLAVE ?", []any{source.Channel}}, restore)
+	return ss.run(ctx, slowTimeout, statement{"reset replica", "RESET SLAVE ?", []any{source.Channel}}, restore)
 }

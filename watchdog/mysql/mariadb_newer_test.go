@@ -62,11 +62,11 @@ func TestNewReadOnlyValuesCountAsReadOnly(t *testing.T) {
 func TestMariaDBRetryCountIsRestored(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)
-	status, err := inSession(t.Context(), p.replica.server, func(ss *session) (*row, error) { return onlySource(ss.status(t.Context())) })
+	status, err := inSession(t.Context(), p.replica.server, func(ss *session) (*row, error) { return onlySource(ss.replicaStatus(t.Context())) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	column := statusNames.Replace("Master_Retry_Count")
+	column := mariadbColumnRenamer.Replace("Master_Retry_Count")
 	for shown, want := range map[string]int{"": 0, "10": 10, "100000": 100000, "0": unlimitedRetries, "18446744073709551615": unlimitedRetries} {
 		if delete(status.cells, column); shown != "" {
 			status.cells[column] = sql.NullString{String: shown, Valid: true}

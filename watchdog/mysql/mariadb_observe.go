@@ -58,11 +58,11 @@ func mariadbServerQuery(byStatement string) string {
 // observeServer reads the server's variables, status and GTID sets into obs.
 func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
 	const what = "read variables and status"
-	origin := ss.s.origin
+	origin := ss.server.origin
 	r, originErr := origin.query(ctx, ss, what, mariadbServerQuery(mariadbSyntax.readOnlySetBySQL))
 	err := originErr
 	if canProbeWithoutOrigin(originErr) {
-		r, err = ss.one(ctx, what, mariadbServerQuery("FALSE"))
+		r, err = ss.queryRow(ctx, what, mariadbServerQuery("FALSE"))
 	}
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 
 	fillMariaDBObservation(obs, r)
 	logged, replicated := r.mariadbGTIDs("state"), r.mariadbGTIDs("pos")
-	if r.null("uptime") {
+	if r.isNull("uptime") {
 		r.fail(errors.New("no uptime in the result"))
 	}
 	if r.err() != nil {
@@ -82,7 +82,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	if originErr != nil {
 		var known bool
 		byStatement, known = origin.recall(obs)
-		if err := optional(obs, state.ValueReadOnlyOrigin, originErr); err != nil && !known {
+		if err := tolerateRefusal(obs, state.ValueReadOnlyOrigin, originErr); err != nil && !known {
 			return err
 		}
 	}
@@ -93,10 +93,10 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.Executed = logged.Union(replicated).String()
 	obs.Replicated = replicated.String()
 	obs.Purged, err = d.computePurged(ctx, ss, logged, replicated, obs.LogBin)
-	if log := ss.s.oldestLog.Load(); log != nil && err == nil && obs.LogBin {
+	if log := ss.server.oldestLog.Load(); log != nil && err == nil && obs.LogBin {
 		obs.OldestUsableLog = *log
 	}
-	return optional(obs, state.ValuePurged, err)
+	return tolerateRefusal(obs, state.ValuePurged, err)
 }
 
 // fillMariaDBObservation copies the plain settings and counters from the row of mariadbServerQuery to obs.
@@ -105,7 +105,7 @@ func fillMariaDBObservation(obs *state.Observation, r *row) {
 	obs.ServerID = uint32(serverID)
 	obs.ServerUUID = mariadbIdentity(serverID)
 	obs.Datadir = r.text("datadir")
-	obs.Address = address(r)
+	obs.Address = advertisedAddress(r)
 	obs.GroupMember = r.yes("galera")
 	obs.Domain = r.text("own_domain")
 	obs.BindAddress = r.text("bind_address")
@@ -141,19 +141,19 @@ func fillMariaDBObservation(obs *state.Observation, r *row) {
 // observeSources reads the status of every replication connection. Without SLAVE MONITOR the query fails, so an empty
 // result does mean that there is none.
 func (d mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
 
 	for _, r := range rows {
-		source := sourceStatus(r)
+		source := parseSourceStatus(r)
 		source.AutoPosition = r.text("Using_Gtid") != "No"
 		source.Filters = mariadbFilterLine(r)
 
 		serverID := r.int("Source_Server_Id")
 		contacted := hasContactedSource(&source, r.text("Source_Log_File"))
-		source.UUID = ss.s.proven.identity(source.Channel+"|"+source.Address(), serverID, contacted)
+		source.UUID = ss.server.verified.identity(source.Channel+"|"+source.Address(), serverID, contacted)
 
 		received, applied := r.mariadbGTIDs("Gtid_IO_Pos"), r.mariadbGTIDs("Gtid_Replica_Pos")
 		source.Retrieved = received.String()
@@ -223,9 +223,9 @@ func nextGTIDToApply(applied, received gtidset.Set) string {
 // Replicate_Rewrite_DB, so a replica with only that filter seems unfiltered.
 func mariadbFilterLine(r *row) string {
 	if _, ok := r.cells["Replicate_Rewrite_DB"]; ok {
-		return filterLine(r, append([]string{"Replicate_Rewrite_DB"}, idColumns...)...)
+		return formatFilters(r, append([]string{"Replicate_Rewrite_DB"}, idColumns...)...)
 	}
-	return filterLine(r, idColumns...)
+	return formatFilters(r, idColumns...)
 }
 
 // observeAttached reads the replicas that are connected to this server. Without REPLICATION MASTER ADMIN the query

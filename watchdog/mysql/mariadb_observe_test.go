@@ -106,7 +106,7 @@ func TestMariaDBReportsOnlyAVerifiedSourceID(t *testing.T) {
 	// The server also keeps showing an error from the previous source. That must not verify the new one either.
 	p.replica.mustExec(t, "STOP SLAVE", mariaChangeMasterSQL(p.source), "SET GLOBAL gtid_slave_pos='0-1-5000000'", "START SLAVE")
 	p.waitForDiagnosis(t, state.ClassUnknown, state.AheadOfSource)
-	refused := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
+	refused := openServer(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
 	if src := sourceOf(t, refused); src.UUID != "server-id:1" {
 		t.Errorf("refused by it: %q", src.UUID)
 	}
@@ -117,7 +117,7 @@ func TestMariaDBReportsOnlyAVerifiedSourceID(t *testing.T) {
 		}
 	}
 	p.replica.mustExec(t, "SET GLOBAL gtid_slave_pos="+quote.Literal(pos), mariaChangeMasterSQL(p.source))
-	again := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
+	again := openServer(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
 	if src := sourceOf(t, again); src.UUID != "" {
 		t.Errorf("never seen connected: %q", src.UUID)
 	}
@@ -153,13 +153,13 @@ func TestMariaDBObserveWithoutPrivileges(t *testing.T) {
 	}
 	p.waitHealthy(t)
 	for i, right := range all {
-		s := open(t, Options{Socket: p.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
+		s := openServer(t, Options{Socket: p.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
 		if obs := s.Observe(t.Context()); obs.Reachable || obs.Failure != state.FailureDenied || !strings.Contains(obs.Err, right) {
 			t.Errorf("without %s: reachable %v, trouble %q, %s", right, obs.Reachable, obs.Failure, obs.Err)
 		}
 	}
 	p.source.mustExec(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
-	s := open(t, Options{Socket: p.replica.socket, User: "nobody", Password: pw("hidden-secret")})
+	s := openServer(t, Options{Socket: p.replica.socket, User: "nobody", Password: pw("hidden-secret")})
 	if obs := s.Observe(t.Context()); obs.Failure != state.FailureDenied || strings.Contains(obs.Err, "hidden-secret") {
 		t.Errorf("no account: %q, %s", obs.Failure, obs.Err)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func (mariaDB) accessVariables(ctx context.Context, ss *session) (AccessState, error) {
-	r, err := ss.one(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
+	r, err := ss.queryRow(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
 	if err != nil {
 		return AccessState{}, err
 	}

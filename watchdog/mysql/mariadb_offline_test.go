@@ -29,7 +29,7 @@ func TestMariaDBTakeOfflineDisconnectsClients(t *testing.T) {
 	if _, err := login.Read(greeting); err != nil {
 		t.Fatal(err)
 	}
-	p.closeAndUndo(t, func() {
+	p.takeOfflineAndUndo(t, func() {
 		if err := client.PingContext(t.Context()); err == nil {
 			t.Error("a client's session is still there")
 		}
@@ -43,14 +43,14 @@ func TestMariaDBTakeOfflineDisconnectsClients(t *testing.T) {
 // On MariaDB, read_only does not stop an administrator who promotes the server.
 func TestMariaDBPromotedWhileOffline(t *testing.T) {
 	p := mariaPair(t)
-	p.promotedWhileClosed(t)
+	p.testPromotionWhileOffline(t)
 	p.replica.mustExec(t, "SET GLOBAL read_only=ON", "START REPLICA")
 	p.waitHealthy(t)
 }
 
 func TestMariaDBPromotedBeforeTakeOffline(t *testing.T) {
 	p := mariaPair(t)
-	p.promotedBeforeClosing(t)
+	p.testPromotionBeforeOffline(t)
 	p.replica.mustExec(t, "SET GLOBAL read_only=ON", "START REPLICA")
 	p.waitHealthy(t)
 }
@@ -64,7 +64,7 @@ func TestMariaDBBlockedTakeOfflineIsUndone(t *testing.T) {
 	p.replica.mustExec(t, "SET GLOBAL read_only=OFF")
 	// Sessions of resilver's own account are not killed, so one of them can act as the blocker.
 	p.replica.execUnlogged(t, "GRANT LOCK TABLES, SELECT ON t.* TO resilver@localhost")
-	holder := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
+	holder := openServer(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(sidecarPassword)})
 	conn, err := holder.db.Conn(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestMariaDBBlockedTakeOfflineIsUndone(t *testing.T) {
 	if err != nil || before.ReadOnly {
 		t.Fatal(before, err)
 	}
-	p.closeInVain(t, conn, before)
+	p.checkTakeOfflineTimesOut(t, conn, before)
 	before, err = s.AccessState(t.Context())
 	if err != nil {
 		t.Fatal(err)

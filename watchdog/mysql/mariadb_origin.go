@@ -59,20 +59,20 @@ func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
 func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text string) (*row, error) {
 	wait := originWait
 	if !o.hasLastResult() { // there is nothing to fall back on
-		wait = ss.s.o.Timeout
+		wait = ss.server.opts.Timeout
 	}
-	if ss.lost || !o.acquire(wait) {
+	if ss.abandoned || !o.acquire(wait) {
 		return nil, wrapError(what, errOriginBusy)
 	}
 
 	release := sync.OnceFunc(func() { <-o.slot })
 	var rows resultSet
-	err := ss.do(ctx, ss.s.o.Timeout, 0, what, func(ctx context.Context) (err error) {
+	err := ss.runWithDeadline(ctx, ss.server.opts.Timeout, 0, what, func(ctx context.Context) (err error) {
 		defer release()
 		rows, err = readRows(ctx, ss.conn, what, text, nil)
 		return err
 	})
-	if !ss.lost {
+	if !ss.abandoned {
 		release() // in case the statement was never started
 	}
 	if err != nil {

@@ -24,7 +24,7 @@ func TestMariaDBReplicatesAfterInterruptedReset(t *testing.T) {
 	}
 	source.mustExec(t, "CREATE USER reset@'127.0.0.1' IDENTIFIED BY 'reset'", "GRANT REPLICATION SLAVE ON *.* TO reset@'127.0.0.1'",
 		"CREATE DATABASE reset_test", "CREATE TABLE reset_test.a (id SERIAL)")
-	server := open(t, Options{Socket: replica.socket, User: "root"})
+	server := openServer(t, Options{Socket: replica.socket, User: "root"})
 
 	replicate := func(t *testing.T, channel string) {
 		t.Helper()

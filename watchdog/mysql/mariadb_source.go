@@ -15,7 +15,7 @@ import (
 // sourceConfig reads the settings of the server's only replication connection. The password is missing, because MariaDB
 // keeps it in a file and does not show it.
 func (d mariaDB) sourceConfig(ctx context.Context, ss *session) (SourceConfig, error) {
-	status, err := onlySource(ss.status(ctx))
+	status, err := onlySource(ss.replicaStatus(ctx))
 	if err != nil {
 		return SourceConfig{}, err
 	}
@@ -63,10 +63,10 @@ func parseMariaDBSourceConfig(status *row) (SourceConfig, error) {
 const unlimitedRetries = math.MaxInt32
 
 func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
-	if err := ss.execStop(ctx, stopLimit, "stop replica", d.syntax().stopReplica); err != nil {
+	if err := ss.execStop(ctx, stopTimeout, "stop replica", d.syntax().stopReplica); err != nil {
 		return err
 	}
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 		if r.err() != nil {
 			return r.err()
 		}
-		if err := ss.exec(ctx, slowLimit, "reset replica", "RESET SLAVE ? ALL", name); err != nil {
+		if err := ss.exec(ctx, slowTimeout, "reset replica", "RESET SLAVE ? ALL", name); err != nil {
 			return err
 		}
 	}
@@ -141,7 +141,7 @@ var (
 // shows the origin of those variables only for the unnamed connection. A named connection that is filtered by variables
 // could not be set up again, so it is an error.
 func (d mariaDB) readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return nil, err
 	}

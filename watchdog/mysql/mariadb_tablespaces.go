@@ -38,7 +38,7 @@ func (ss *session) unopenedTablespaces(ctx context.Context) ([]string, error) {
 	}
 
 	opened := map[int]bool{}
-	err := ss.each(ctx, slowLimit, what, "SELECT SPACE AS id FROM information_schema.INNODB_SYS_TABLESPACES", func(r *row) {
+	err := ss.queryEach(ctx, slowTimeout, what, "SELECT SPACE AS id FROM information_schema.INNODB_SYS_TABLESPACES", func(r *row) {
 		opened[r.int("id")] = true
 	})
 	if err != nil {
@@ -46,7 +46,7 @@ func (ss *session) unopenedTablespaces(ctx context.Context) ([]string, error) {
 	}
 
 	var names []string
-	err = ss.each(ctx, slowLimit, what, "SELECT SPACE AS id, NAME AS name FROM information_schema.INNODB_SYS_TABLES WHERE SPACE <> 0", func(r *row) {
+	err = ss.queryEach(ctx, slowTimeout, what, "SELECT SPACE AS id, NAME AS name FROM information_schema.INNODB_SYS_TABLES WHERE SPACE <> 0", func(r *row) {
 		if !opened[r.int("id")] {
 			names = append(names, r.text("name"))
 		}
@@ -61,7 +61,7 @@ func (ss *session) unopenedTablespaceFiles(ctx context.Context) ([]tablespaceFil
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
-	settings, err := ss.one(ctx, "read the datadir", "SELECT @@global.datadir AS dir")
+	settings, err := ss.queryRow(ctx, "read the datadir", "SELECT @@global.datadir AS dir")
 	if err != nil {
 		return nil, err
 	}

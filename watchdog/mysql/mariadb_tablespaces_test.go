@@ -24,7 +24,7 @@ func (n *node) restartCold(t *testing.T) {
 func TestMariaDBFindsUnopenedTablespaces(t *testing.T) {
 	testtier.Integration(t)
 	const tables = 50
-	n := emptyMariaDB(t)
+	n := startEmptyMariaDB(t)
 	far := ownedDir(t, filepath.Join(n.dir, "far"))
 	external := " DATA DIRECTORY='" + far + "'"
 	statements := []string{
@@ -79,7 +79,7 @@ func TestMariaDBListsEncryptedTablesAfterRestart(t *testing.T) {
 	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
-	started(t, n).mustExec(t, "CREATE DATABASE `s-ä`", "CREATE TABLE `s-ä`.plain (id INT)",
+	mustStart(t, n).mustExec(t, "CREATE DATABASE `s-ä`", "CREATE TABLE `s-ä`.plain (id INT)",
 		"CREATE TABLE `s-ä`.`t.#1` (id INT) ENCRYPTED=YES",
 		"CREATE TABLE `s-ä`.parts (id INT) ENCRYPTED=YES PARTITION BY HASH (id) PARTITIONS 2")
 

@@ -18,39 +18,39 @@ func (s *Server) InsertMissingRows(ctx context.Context, want []model.Chunk, reco
 	}
 	defer ss.disconnect()
 	m := repairTx{ss: ss}
-	if err = m.last(ctx, want); err == nil {
-		err = m.keep(record)
+	if err = m.collectLastRows(ctx, want); err == nil {
+		err = m.recordChanges(record)
 	}
 	if err == nil {
-		err = ss.unlogged(ctx, nil, func(ctx context.Context) error { return m.all(ctx, m.add) })
+		err = ss.inUnloggedTransaction(ctx, nil, func(ctx context.Context) error { return m.forEachRange(ctx, m.insertRows) })
 	}
 	return m.RepairCounts, wrapError("add rows", err)
 }
 
-// last takes in the rows that are to be added.
-func (m *repairTx) last(ctx context.Context, want []model.Chunk) error {
+// collectLastRows takes in the rows that are to be added.
+func (m *repairTx) collectLastRows(ctx context.Context, want []model.Chunk) error {
 	for _, c := range want {
 		l, err := m.ss.readLayout(ctx, c.TableName, c.Hash)
 		if err != nil {
 			return err
 		}
-		if err := m.ss.mustTakeSQL(ctx, l); err != nil {
+		if err := m.ss.checkWritableBySQL(ctx, l); err != nil {
 			return err
 		}
-		if l.columnSignature != c.ColumnSignature || len(c.Data) == 0 || !slices.Equal(l.keyFrom(c.Data[len(c.Data)-1]), c.Upto) {
+		if l.columnSignature != c.ColumnSignature || len(c.Data) == 0 || !slices.Equal(l.keyOf(c.Data[len(c.Data)-1]), c.Upto) {
 			return fmt.Errorf("a partially logged row of %s no longer exists on the primary", c.TableName)
 		}
-		ch := rangeDiff{tableLayout: l, chunk: c, new: c.Data[len(c.Data)-1:]}
-		if err := l.faithful(ch.new); err != nil {
+		ch := rangeDiff{tableLayout: l, chunk: c, toAdd: c.Data[len(c.Data)-1:]}
+		if err := l.checkLossless(ch.toAdd); err != nil {
 			return err
 		}
-		m.changes, m.Added = append(m.changes, ch), m.Added+1
+		m.diffs, m.Added = append(m.diffs, ch), m.Added+1
 	}
 	return nil
 }
 
-// keyFrom is a row's key, nil where that is not whole.
-func (l *tableLayout) keyFrom(row model.Row) (key model.Key) {
+// keyOf is a row's key, nil where that is not whole.
+func (l *tableLayout) keyOf(row model.Row) (key model.Key) {
 	for _, k := range l.key {
 		i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == k.name })
 		if i < 0 || i >= len(row) || row[i] == nil {

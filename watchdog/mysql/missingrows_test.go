@@ -9,20 +9,22 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestFill: a row that the log has in part comes from the primary, as it is there now; and
+// TestPartiallyLoggedRowIsFetchedFromPrimary: a row that the log has in part comes from the primary, as it is there now; and
 // none comes where that has removed it since.
-func TestFill(t *testing.T) {
+func TestPartiallyLoggedRowIsFetchedFromPrimary(t *testing.T) {
 	testtier.Integration(t)
-	partOfRow(t, &lab.pair)
+	testPartiallyLoggedRow(t, &lab.pair)
 }
 
-func TestMariaDBFill(t *testing.T) { partOfRow(t, mariaPair(t)) }
+func TestMariaDBPartiallyLoggedRowIsFetchedFromPrimary(t *testing.T) {
+	testPartiallyLoggedRow(t, mariaPair(t))
+}
 
-func partOfRow(t *testing.T, p *pair) {
-	source, replica := repairer(t, p)
+func testPartiallyLoggedRow(t *testing.T, p *pair) {
+	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, a INT, b VARCHAR(9), d DOUBLE)", "INSERT INTO cmp.t VALUES (1, 1, 'x', 0.1), (5, 5, 'y', 1e-300), (9, 9, 'z', 3)")
 	p.waitHealthy(t)
-	p.behind(t, "DELETE FROM cmp.t WHERE id IN (5, 9)")
+	p.divergeReplica(t, "DELETE FROM cmp.t WHERE id IN (5, 9)")
 	p.source.mustExec(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE id = 5", "UPDATE cmp.t SET b = 'now' WHERE id = 5", "UPDATE cmp.t SET a = 7 WHERE id = 9",
 		"DELETE FROM cmp.t WHERE id = 9", "SET SESSION binlog_row_image = FULL")
 	for _, gone := range []bool{false, true} {
@@ -42,7 +44,7 @@ func partOfRow(t *testing.T, p *pair) {
 			if err == nil || !strings.Contains(err.Error(), "no longer exists on the primary") {
 				t.Errorf("of a row that was removed since: %v", err)
 			}
-			p.behind(t, "INSERT INTO cmp.t VALUES (9, 9, 'z', 3)")
+			p.divergeReplica(t, "INSERT INTO cmp.t VALUES (9, 9, 'z', 3)")
 		} else if err != nil || !strings.Contains(kept, "'now'") {
 			t.Fatalf("%v: %s", err, kept)
 		}
@@ -50,18 +52,18 @@ func partOfRow(t *testing.T, p *pair) {
 			t.Fatal(err)
 		}
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 }
 
-// TestMariaDBFillByWord: of an address or a uuid the log has bytes, and the primary is asked by
+// TestMariaDBMissingRowIsFetchedByUUIDAndInetKey: of an address or a uuid the log has bytes, and the primary is asked by
 // its text.
-func TestMariaDBFillByWord(t *testing.T) {
+func TestMariaDBMissingRowIsFetchedByUUIDAndInetKey(t *testing.T) {
 	p := mariaPair(t)
-	source, replica := repairer(t, p)
+	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (u UUID, i INET6, a INT, b INT, PRIMARY KEY (u, i))",
 		"INSERT INTO cmp.t VALUES ('123e4567-e89b-12d3-a456-426655440000', '::ffff:192.0.2.1', 1, 1), ('123e4567-e89b-12d3-a456-426655440000', '::1', 1, 1)")
 	p.waitHealthy(t)
-	p.behind(t, "DELETE FROM cmp.t WHERE i <> '::1'")
+	p.divergeReplica(t, "DELETE FROM cmp.t WHERE i <> '::1'")
 	p.source.mustExec(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE i <> '::1'", "SET SESSION binlog_row_image = FULL")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil })
@@ -78,5 +80,5 @@ func TestMariaDBFillByWord(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%+v: %v", done, err)
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 }

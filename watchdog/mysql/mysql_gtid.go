@@ -24,10 +24,10 @@ func (mySQL) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 }
 
 func (d mySQL) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
-	if err := ss.exec(ctx, slowLimit, "reset binary logs and gtids", d.firstSupported("RESET BINARY LOGS AND GTIDS", "RESET MASTER")); err != nil {
+	if err := ss.exec(ctx, slowTimeout, "reset binary logs and gtids", d.firstSupported("RESET BINARY LOGS AND GTIDS", "RESET MASTER")); err != nil {
 		return "", err
 	}
-	return set, ss.exec(ctx, slowLimit, "set gtid_purged", "SET GLOBAL gtid_purged = ?", set)
+	return set, ss.exec(ctx, slowTimeout, "set gtid_purged", "SET GLOBAL gtid_purged = ?", set)
 }
 
 // observePending reads the GTIDs of the commits that wait for a semi-sync acknowledgement. A commit

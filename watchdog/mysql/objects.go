@@ -46,7 +46,7 @@ func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 			return nil, err
 		}
 		out := []Object{}
-		err := ss.each(ctx, slowLimit, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().extraObjects+
+		err := ss.queryEach(ctx, slowTimeout, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().extraObjects+
 			") AS o WHERE kind = 'account' OR db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2, 3",
 			func(r *row) {
 				out = append(out, Object{r.text("kind"), r.text("db"), r.text("name"), r.text("engine")})
@@ -70,14 +70,14 @@ func (s *Server) Definition(ctx context.Context, o Object) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
 		const begin = "SET NAMES utf8mb4, sql_mode = "
 		if o.Kind == "account" {
-			text, err := ss.account(ctx, o)
+			text, err := ss.accountScript(ctx, o)
 			return begin + "'';\n" + text, err
 		}
 		name := quote.Identifier(o.Schema)
 		if o.Name != "" {
 			name += "." + quote.Identifier(o.Name)
 		}
-		r, err := ss.one(ctx, "show "+o.Key(), "SHOW CREATE "+strings.ToUpper(o.Kind)+" "+name)
+		r, err := ss.queryRow(ctx, "show "+o.Key(), "SHOW CREATE "+strings.ToUpper(o.Kind)+" "+name)
 		if err != nil {
 			return "", err
 		}
@@ -85,15 +85,15 @@ func (s *Server) Definition(ctx context.Context, o Object) (string, error) {
 			"SQL Original Statement", "Create Event", "Create Package", "Create Package Body"} {
 			if cell, ok := r.cells[column]; ok && cell.Valid {
 				// A program means something else in another mode.
-				return begin + quote.Literal(r.cells["sql_mode"].String) + ";\n" + defined(ss.version.flavor, o, cell.String), nil
+				return begin + quote.Literal(r.cells["sql_mode"].String) + ";\n" + definitionScript(ss.version.flavor, o, cell.String), nil
 			}
 		}
 		return "", fmt.Errorf("show %s: %w", o.Key(), ErrDenied)
 	})
 }
 
-// defined writes what SHOW CREATE says of an object.
-func defined(flavor string, o Object, text string) string {
+// definitionScript writes what SHOW CREATE says of an object.
+func definitionScript(flavor string, o Object, text string) string {
 	switch o.Kind {
 	case "table", "sequence": // named without their schema
 		made := "CREATE " + strings.ToUpper(o.Kind) + " "
@@ -130,7 +130,7 @@ func InCreationOrder(objects []Object) []Object {
 	return slices.SortedStableFunc(slices.Values(objects), func(a, b Object) int { return rank(a) - rank(b) })
 }
 
-func (ss *session) account(ctx context.Context, o Object) (string, error) {
+func (ss *session) accountScript(ctx context.Context, o Object) (string, error) {
 	who := quote.Literal(o.Schema) + "@" + quote.Literal(o.Name)
 	out := ""
 	if ss.version.flavor == flavorMySQL { // hashes may be of any bytes

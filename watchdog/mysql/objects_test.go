@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// made are objects of every kind, by the statement that makes each.
-var made = []struct{ key, statement, definition string }{
+// sampleObjects are objects of every kind, by the statement that makes each.
+var sampleObjects = []struct{ key, statement, definition string }{
 	{"schema shop", "CREATE DATABASE shop", "CREATE DATABASE"},
 	{"schema void", "CREATE DATABASE void", "CREATE DATABASE"},
 	{"table shop.o`o", "CREATE TABLE shop.`o``o` (id INT PRIMARY KEY) ENGINE=InnoDB", "CREATE TABLE `shop`.`o``o`"},
@@ -23,21 +23,21 @@ var made = []struct{ key, statement, definition string }{
 	{"account walter@10.%", "CREATE USER walter@'10.%' IDENTIFIED BY 'white'", "walter"},
 }
 
-func listsObjects(t *testing.T, n *node) {
+func checkObjectsAreListed(t *testing.T, n *node) {
 	t.Helper()
 	before, err := n.server.Objects(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range made {
+	for _, m := range sampleObjects {
 		n.mustExec(t, m.statement)
 	}
 	n.mustExec(t, "GRANT SELECT ON shop.* TO walter@'10.%'")
 	after, err := n.server.Objects(t.Context())
-	if err != nil || len(after) != len(before)+len(made) {
+	if err != nil || len(after) != len(before)+len(sampleObjects) {
 		t.Errorf("%d objects, then %d, %v", len(before), len(after), err)
 	}
-	for _, m := range made {
+	for _, m := range sampleObjects {
 		i := slices.IndexFunc(after, func(o Object) bool { return o.Key() == m.key })
 		if i < 0 {
 			t.Errorf("%s is not listed", m.key)
@@ -51,25 +51,25 @@ func listsObjects(t *testing.T, n *node) {
 	}
 	// An account that cannot see them must not find that there are none.
 	n.mustExec(t, "CREATE USER blind@localhost", "GRANT SELECT ON mysql.* TO blind@localhost")
-	blind := open(t, Options{Socket: n.socket, User: "blind"})
+	blind := openServer(t, Options{Socket: n.socket, User: "blind"})
 	if list, err := blind.Objects(t.Context()); !errors.Is(err, ErrDenied) {
 		t.Errorf("blind, but: %v, %v", list, err)
 	}
 }
 
-func TestObjects(t *testing.T) {
+func TestObjectsAndSchemaChangesAreListed(t *testing.T) {
 	testtier.Integration(t)
 	n := startScratchServer(t, "objects", "--event-scheduler=OFF")
-	listsObjects(t, n)
-	structured(t, n)
+	checkObjectsAreListed(t, n)
+	checkSchemaChangesAreDetected(t, n)
 }
 
-func TestMariaDBObjects(t *testing.T) {
+func TestMariaDBObjectsAndSchemaChangesAreListed(t *testing.T) {
 	n := mariaNode(t, "objects", 3, "skip_networking=ON")
 	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
 	n.mustExec(t, "CREATE DATABASE seen", "CREATE SEQUENCE seen.s")
-	listsObjects(t, n)
-	structured(t, n)
+	checkObjectsAreListed(t, n)
+	checkSchemaChangesAreDetected(t, n)
 }

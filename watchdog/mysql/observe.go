@@ -29,16 +29,16 @@ func (s *Server) Observe(ctx context.Context) state.Observation {
 
 	obs.Reachable = true
 	obs.SocketDeleted = s.socket.deleted()
-	if src := obs.Source(); src != nil && s.o.IsExternal != nil && s.o.IsExternal(src) {
+	if src := obs.Source(); src != nil && s.opts.IsExternal != nil && s.opts.IsExternal(src) {
 		obs.External = src
 		obs.Sources = nil
 	}
 	return obs
 }
 
-// optional lets a probe go on without a value that the server has refused to give. A lost connection or a timeout still
+// tolerateRefusal lets a probe go on without a value that the server has refused to give. A lost connection or a timeout still
 // fails the probe, because it concerns the whole server.
-func optional(obs *state.Observation, value state.ProbeValue, err error) error {
+func tolerateRefusal(obs *state.Observation, value state.ProbeValue, err error) error {
 	if err == nil || errors.Is(err, ErrDown) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -52,7 +52,7 @@ func optional(obs *state.Observation, value state.ProbeValue, err error) error {
 
 // socketCreatedAt returns the zero time if there is no socket file.
 func (s *Server) socketCreatedAt() time.Time {
-	info, err := os.Stat(s.o.Socket)
+	info, err := os.Stat(s.opts.Socket)
 	if err != nil {
 		return time.Time{}
 	}
@@ -80,7 +80,7 @@ func (d mySQL) observers() []observer {
 
 // observeVariables reads what needs no privilege.
 func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Observation) error {
-	r, err := ss.one(ctx, "read variables", `SELECT @@GLOBAL.server_id AS server_id,
+	r, err := ss.queryRow(ctx, "read variables", `SELECT @@GLOBAL.server_id AS server_id,
 		@@GLOBAL.server_uuid AS server_uuid, @@GLOBAL.datadir AS datadir,
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
 		@@GLOBAL.bind_address AS bind_address, @@GLOBAL.hostname AS hostname, @@GLOBAL.port AS port,
@@ -93,7 +93,7 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 		return err
 	}
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(r.int("server_id")), r.text("server_uuid"), r.text("datadir")
-	obs.Address = address(r)
+	obs.Address = advertisedAddress(r)
 	obs.BindAddress = r.text("bind_address")
 	obs.ReadOnly = r.yes("read_only")
 	// MySQL shows super_read_only=ON, but not read_only=ON, while the statement that sets it still waits for its
@@ -107,9 +107,9 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 	return r.err()
 }
 
-// address is where others find the server: report_host where it is set, or
+// advertisedAddress is where others find the server: report_host where it is set, or
 // else the one address it binds to, or else the host's name.
-func address(r *row) string {
+func advertisedAddress(r *row) string {
 	host, port := r.text("report_host"), r.int("report_port")
 	if host == "" {
 		host = r.text("bind_address")
@@ -166,7 +166,7 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 	}
 	values, names := map[string]string{}, map[string]string{}
 	for _, r := range rows {
-		name := todaysName(r.text("name"))
+		name := modernName(r.text("name"))
 		values[name], names[name] = r.text("value"), r.text("name")
 	}
 	up, err := strconv.Atoi(values["uptime"])
@@ -196,7 +196,7 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 		hands, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
 			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)
 		obs.StartsReplica = err == nil && len(hands) == 0
-		return errors.Join(optional(obs, state.ValueManualStop, err), rows.err())
+		return errors.Join(tolerateRefusal(obs, state.ValueManualStop, err), rows.err())
 	}
 	return rows.err()
 }

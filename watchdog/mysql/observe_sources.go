@@ -11,33 +11,33 @@ import (
 	"resilver/watchdog/state"
 )
 
-// statusNames gives the columns of MariaDB's status the names of MySQL's, too.
-var statusNames = strings.NewReplacer("Master", "Source", "Slave", "Replica", "Connection_name", "Channel_Name")
+// mariadbColumnRenamer gives the columns of MariaDB's status the names of MySQL's, too.
+var mariadbColumnRenamer = strings.NewReplacer("Master", "Source", "Slave", "Replica", "Connection_name", "Channel_Name")
 
-// status reads the status of all channels.
-func (ss *session) status(ctx context.Context) (resultSet, error) {
+// replicaStatus reads the status of all channels.
+func (ss *session) replicaStatus(ctx context.Context) (resultSet, error) {
 	rows, err := ss.query(ctx, "read replica status", ss.version.syntax().replicaStatus)
 	for _, r := range rows {
 		for name, cell := range r.cells {
-			r.cells[statusNames.Replace(name)] = cell
+			r.cells[mariadbColumnRenamer.Replace(name)] = cell
 		}
 	}
 	return rows, err
 }
 
-// sourceStatus is what both engines tell of a channel.
-func sourceStatus(r *row) state.SourceStatus {
+// parseSourceStatus is what both engines tell of a channel.
+func parseSourceStatus(r *row) state.SourceStatus {
 	return state.SourceStatus{
 		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"), Log: r.text("Relay_Source_Log_File"),
 		LogPosition: r.text("Exec_Source_Log_Pos"),
 		Read:        r.text("Source_Log_File") + ":" + r.text("Read_Source_Log_Pos"),
-		Receiver: state.ThreadStatus{Running: thread(r.text("Replica_IO_Running")),
+		Receiver: state.ThreadStatus{Running: parseThreadState(r.text("Replica_IO_Running")),
 			State: r.text("Replica_IO_State"), Errno: r.int("Last_IO_Errno"), Message: r.text("Last_IO_Error")},
-		Applier: state.ThreadStatus{Running: thread(r.text("Replica_SQL_Running")),
+		Applier: state.ThreadStatus{Running: parseThreadState(r.text("Replica_SQL_Running")),
 			State: r.text("Replica_SQL_Running_State"), Errno: r.int("Last_SQL_Errno"), Message: r.text("Last_SQL_Error")},
 		Delay: time.Duration(r.int("SQL_Delay")) * time.Second,
 		Lag: state.Lag{Behind: time.Duration(r.int("Seconds_Behind_Source")) * time.Second,
-			Known: !r.null("Seconds_Behind_Source")},
+			Known: !r.isNull("Seconds_Behind_Source")},
 	}
 }
 
@@ -46,15 +46,15 @@ func sourceStatus(r *row) state.SourceStatus {
 // SHOW REPLICA STATUS is refused without REPLICATION CLIENT, and the tables
 // without SELECT on performance_schema, so an empty answer means no channel.
 func (mySQL) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
 	failed := false
 	for _, r := range rows {
-		src := sourceStatus(r)
+		src := parseSourceStatus(r)
 		src.UUID, src.Retrieved = r.text("Source_UUID"), r.gtids("Retrieved_Gtid_Set")
-		src.AutoPosition, src.Filters = r.yes("Auto_Position"), filterLine(r, "Replicate_Rewrite_DB")
+		src.AutoPosition, src.Filters = r.yes("Auto_Position"), formatFilters(r, "Replicate_Rewrite_DB")
 		src.Applier.GTID = failedGTID(src.Applier.Message)
 		obs.Sources = append(obs.Sources, src)
 		failed = failed || src.Receiver.Errno != 0 || src.Applier.Errno != 0
@@ -62,10 +62,10 @@ func (mySQL) observeSources(ctx context.Context, ss *session, obs *state.Observa
 	if !failed || rows.err() != nil {
 		return rows.err()
 	}
-	return optional(obs, state.ValueErrorDetails, ss.explain(ctx, obs.Sources))
+	return tolerateRefusal(obs, state.ValueErrorDetails, ss.addErrorDetails(ctx, obs.Sources))
 }
 
-func thread(word string) state.Thread {
+func parseThreadState(word string) state.Thread {
 	switch t := state.Thread(strings.ToLower(word)); t {
 	case state.ThreadRunning, state.ThreadStopped, state.ThreadConnecting:
 		return t
@@ -75,9 +75,9 @@ func thread(word string) state.Thread {
 	return state.ThreadUnknown
 }
 
-// filterLine is the replication filters of a channel in one line: those that
+// formatFilters is the replication filters of a channel in one line: those that
 // every version shows, and more.
-func filterLine(r *row, more ...string) string {
+func formatFilters(r *row, more ...string) string {
 	var set []string
 	for _, name := range append([]string{"Replicate_Do_DB", "Replicate_Ignore_DB", "Replicate_Do_Table",
 		"Replicate_Ignore_Table", "Replicate_Wild_Do_Table", "Replicate_Wild_Ignore_Table"}, more...) {
@@ -90,15 +90,15 @@ func filterLine(r *row, more ...string) string {
 
 // errorDetail is one error as the performance schema words it.
 type errorDetail struct {
-	place, channel, message, applying string
-	errno                             int
-	at                                time.Time
+	thread, channel, message, applying string
+	errno                              int
+	at                                 time.Time
 }
 
-// explain gives the errors the worker's text, the failed transaction and the
+// addErrorDetails gives the errors the worker's text, the failed transaction and the
 // time. A row counts only where its number is the thread's, or the cause of it:
 // between two statements the threads may have been started again.
-func (ss *session) explain(ctx context.Context, sources []state.SourceStatus) error {
+func (ss *session) addErrorDetails(ctx context.Context, sources []state.SourceStatus) error {
 	rows, err := ss.query(ctx, "read replication errors", `SELECT 'receiver' AS place, CHANNEL_NAME AS channel,
 			LAST_ERROR_NUMBER AS errno, LAST_ERROR_MESSAGE AS message, LAST_ERROR_TIMESTAMP AS at, '' AS applying
 			FROM performance_schema.replication_connection_status WHERE LAST_ERROR_NUMBER <> 0
@@ -109,8 +109,8 @@ func (ss *session) explain(ctx context.Context, sources []state.SourceStatus) er
 	}
 	var details []errorDetail
 	for _, r := range rows {
-		details = append(details, errorDetail{place: r.text("place"), channel: r.text("channel"), errno: r.int("errno"),
-			message: r.text("message"), applying: r.text("applying"), at: r.stamp("at")})
+		details = append(details, errorDetail{thread: r.text("place"), channel: r.text("channel"), errno: r.int("errno"),
+			message: r.text("message"), applying: r.text("applying"), at: r.timestamp("at")})
 	}
 	if rows.err() != nil {
 		return rows.err()
@@ -119,27 +119,27 @@ func (ss *session) explain(ctx context.Context, sources []state.SourceStatus) er
 	slices.SortStableFunc(details, func(a, b errorDetail) int { return a.at.Compare(b.at) })
 	for i := range sources {
 		src := &sources[i]
-		refine(&src.Receiver, "receiver", src.Channel, details)
-		refine(&src.Applier, "applier", src.Channel, details)
+		refineThreadError(&src.Receiver, "receiver", src.Channel, details)
+		refineThreadError(&src.Applier, "applier", src.Channel, details)
 	}
 	return nil
 }
 
-// stoppedByAnother is what a worker says that stopped only because another one
+// errnoStoppedByOtherWorker is what a worker says that stopped only because another one
 // had failed before it, where commits keep the source's order
 // (ER_REPLICA_WORKER_STOPPED_PREVIOUS_THD_ERROR). When it is the last to stop,
 // SHOW REPLICA STATUS shows it instead of the cause. interrupted is what the coordinator
 // says then, where it was just handing a transaction out: as of a damaged relay log
 // (ER_REPLICA_RELAY_LOG_READ_FAILURE; tried on 9.7.4).
 const (
-	stoppedByAnother = 3030
-	interrupted      = 13121
+	errnoStoppedByOtherWorker = 3030
+	errnoRelayLogReadFailure  = 13121
 )
 
-func refine(t *state.ThreadStatus, place, channel string, details []errorDetail) {
+func refineThreadError(t *state.ThreadStatus, place, channel string, details []errorDetail) {
 	for _, d := range details {
-		follows := (t.Errno == stoppedByAnother || t.Errno == interrupted) && d.errno != 0
-		if t.Errno == 0 || d.place != place || d.channel != channel || d.errno == stoppedByAnother || (d.errno != t.Errno && !follows) {
+		follows := (t.Errno == errnoStoppedByOtherWorker || t.Errno == errnoRelayLogReadFailure) && d.errno != 0
+		if t.Errno == 0 || d.thread != place || d.channel != channel || d.errno == errnoStoppedByOtherWorker || (d.errno != t.Errno && !follows) {
 			continue
 		}
 		t.Errno, t.Since = d.errno, state.StampOf(d.at)
@@ -157,10 +157,10 @@ func refine(t *state.ThreadStatus, place, channel string, details []errorDetail)
 
 // A worker names the transaction it failed at; so does the coordinator's
 // generic text, in the same words. Tagged ones read uuid:tag:number.
-var failedAt = regexp.MustCompile(`failed executing transaction '([^']+)'`)
+var failedTransactionPattern = regexp.MustCompile(`failed executing transaction '([^']+)'`)
 
 func failedGTID(message string) string {
-	if m := failedAt.FindStringSubmatch(message); m != nil && gtidset.IsSingleMySQL(m[1]) {
+	if m := failedTransactionPattern.FindStringSubmatch(message); m != nil && gtidset.IsSingleMySQL(m[1]) {
 		return m[1]
 	}
 	return ""

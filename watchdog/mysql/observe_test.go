@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestObserve(t *testing.T) {
+func TestObserveReportsHealthyPair(t *testing.T) {
 	obs := waitHealthy(t)
 	fmt.Printf("server: mysql %s\n", obs.Version)
 	src := obs.Source()
@@ -42,13 +42,13 @@ func TestObserve(t *testing.T) {
 	if n, err := lab.source.server.DataBytes(t.Context()); err != nil || n < 10<<20 {
 		t.Errorf("data: %d bytes, %v", n, err)
 	}
-	if n := statements(t); n > 6 {
+	if n := countProbeStatements(t); n > 6 {
 		t.Errorf("observing takes %d statements, want at most 6", n)
 	}
 }
 
-// statements counts what one observation asks the server.
-func statements(t *testing.T) int {
+// countProbeStatements counts what one observation asks the server.
+func countProbeStatements(t *testing.T) int {
 	count := func() (n int) {
 		_, err := fmt.Sscan(lab.replica.queryValue(t, `SELECT VARIABLE_VALUE FROM performance_schema.global_status WHERE VARIABLE_NAME='Questions'`), &n)
 		if err != nil {
@@ -79,7 +79,7 @@ func TestObserveWithoutPrivileges(t *testing.T) {
 	}
 	waitHealthy(t)
 	for i, want := range []string{"sql_log_bin|SYSTEM_VARIABLES_ADMIN", "REPLICATION CLIENT", "REPLICATION SLAVE"} {
-		s := open(t, Options{Socket: lab.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
+		s := openServer(t, Options{Socket: lab.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
 		obs := s.Observe(t.Context())
 		if obs.Reachable || obs.Failure != state.FailureDenied {
 			t.Errorf("without %s: reachable %v, trouble %q, %s", all[i], obs.Reachable, obs.Failure, obs.Err)
@@ -92,18 +92,18 @@ func TestObserveWithoutPrivileges(t *testing.T) {
 		}
 	}
 	lab.source.mustExec(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
-	s := open(t, Options{Socket: lab.replica.socket, User: "nobody", Password: pw("hidden-secret")})
+	s := openServer(t, Options{Socket: lab.replica.socket, User: "nobody", Password: pw("hidden-secret")})
 	obs := s.Observe(t.Context())
 	if obs.Failure != state.FailureDenied || strings.Contains(obs.Err, "hidden-secret") {
 		t.Errorf("no account: %q, %s", obs.Failure, obs.Err)
 	}
-	s = open(t, Options{Socket: lab.dir + "/none.sock", User: "resilver"})
+	s = openServer(t, Options{Socket: lab.dir + "/none.sock", User: "resilver"})
 	if obs := s.Observe(t.Context()); obs.Failure != state.FailureDown {
 		t.Errorf("no server: %q, %s", obs.Failure, obs.Err)
 	}
 }
 
-func open(t *testing.T, o Options) *Server {
+func openServer(t *testing.T, o Options) *Server {
 	t.Helper()
 	if o.Timeout == 0 {
 		o.Timeout = 5 * time.Second

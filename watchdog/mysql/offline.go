@@ -26,7 +26,7 @@ func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 	if err != nil {
 		return AccessState{}, err
 	}
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return AccessState{}, err
 	}
@@ -38,7 +38,7 @@ func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 }
 
 func (mySQL) accessVariables(ctx context.Context, ss *session) (AccessState, error) {
-	r, err := ss.one(ctx, "read read_only and offline_mode", `SELECT @@GLOBAL.read_only AS read_only,
+	r, err := ss.queryRow(ctx, "read read_only and offline_mode", `SELECT @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.super_read_only AS super_read_only, @@GLOBAL.offline_mode AS offline_mode`)
 	if err != nil {
 		return AccessState{}, err
@@ -148,7 +148,7 @@ func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		rows, err := ss.status(ctx)
+		rows, err := ss.replicaStatus(ctx)
 		return !now.ReadOnly || len(rows) == 0, err
 	})
 }

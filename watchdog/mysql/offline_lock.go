@@ -86,7 +86,7 @@ func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
 
 // killBlockers kills the statements and sessions that block the global read lock. It only logs failures.
 func (l *OfflineLock) killBlockers(ctx context.Context) {
-	log := l.server.o.Logger
+	log := l.server.opts.Logger
 	err := l.server.withSession(ctx, func(ss *session) error {
 		list, err := ss.version.listBlockers(ctx, ss)
 		for _, blocker := range list {

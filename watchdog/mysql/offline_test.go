@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestCloseToClients(t *testing.T) {
+func TestTakeOfflineAndUndo(t *testing.T) {
 	testtier.Integration(t)
-	lab.closeAndUndo(t, func() {
+	lab.takeOfflineAndUndo(t, func() {
 		if obs := lab.replica.server.Observe(t.Context()); !obs.OfflineMode {
 			t.Errorf("closed, but: %+v", obs)
 		}
@@ -23,11 +23,11 @@ func TestCloseToClients(t *testing.T) {
 	})
 }
 
-// closeAndUndo closes the replica, looks, and opens it as it was.
-func (p *pair) closeAndUndo(t *testing.T, look func()) {
+// takeOfflineAndUndo closes the replica, looks, and opens it as it was.
+func (p *pair) takeOfflineAndUndo(t *testing.T, look func()) {
 	p.waitHealthy(t)
 	s, ctx := p.replica.server, t.Context()
-	before, c := p.closed(t)
+	before, c := p.takeReplicaOffline(t)
 	if err := c.Check(ctx); err != nil {
 		t.Error(err)
 	}
@@ -47,19 +47,19 @@ func (p *pair) closeAndUndo(t *testing.T, look func()) {
 
 // A promoter with every privilege opens a closed server: even so its write
 // waits, and undoing leaves the server as the promoter wants it.
-func TestPromotedWhileClosed(t *testing.T) {
+func TestPromotionWhileOfflineCannotWrite(t *testing.T) {
 	testtier.Integration(t)
-	lab.promotedWhileClosed(t)
+	lab.testPromotionWhileOffline(t)
 	lab.replica.mustExec(t, "START REPLICA")
 	waitHealthy(t)
 }
 
-// promotedWhileClosed leaves the replica writable, its threads stopped.
-func (p *pair) promotedWhileClosed(t *testing.T) {
+// testPromotionWhileOffline leaves the replica writable, its threads stopped.
+func (p *pair) testPromotionWhileOffline(t *testing.T) {
 	p.waitHealthy(t)
 	s, ctx := p.replica.server, t.Context()
-	_, c := p.closed(t)
-	promoter := promote(t, p.replica)
+	_, c := p.takeReplicaOffline(t)
+	promoter := promoteAndWrite(t, p.replica)
 	if err := c.Check(ctx); err == nil {
 		t.Error("a server that was opened again counts as closed")
 	}
@@ -82,14 +82,14 @@ func (p *pair) promotedWhileClosed(t *testing.T) {
 
 // A server that was promoted since it was looked at stays as open as its promoter
 // wants it, whether it was to be closed or to be opened.
-func TestPromotedBeforeClosing(t *testing.T) {
+func TestTakeOfflineLeavesPromotedServerWritable(t *testing.T) {
 	testtier.Integration(t)
-	lab.promotedBeforeClosing(t)
+	lab.testPromotionBeforeOffline(t)
 	lab.replica.mustExec(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
 	waitHealthy(t)
 }
 
-func (p *pair) promotedBeforeClosing(t *testing.T) {
+func (p *pair) testPromotionBeforeOffline(t *testing.T) {
 	p.waitHealthy(t)
 	s, ctx := p.replica.server, t.Context()
 	before, err := s.AccessState(ctx)
@@ -108,7 +108,7 @@ func (p *pair) promotedBeforeClosing(t *testing.T) {
 	}
 }
 
-func (p *pair) closed(t *testing.T) (AccessState, *OfflineLock) {
+func (p *pair) takeReplicaOffline(t *testing.T) (AccessState, *OfflineLock) {
 	t.Helper()
 	before, err := p.replica.server.AccessState(t.Context())
 	if err != nil || !before.ReadOnly || !before.SuperReadOnly && !p.replica.isMariaDB || before.OfflineMode || !before.ReceiverRunning {
@@ -121,9 +121,9 @@ func (p *pair) closed(t *testing.T) (AccessState, *OfflineLock) {
 	return before, c
 }
 
-// promote turns read-only off and writes, without a binary log so that the
+// promoteAndWrite turns read-only off and writes, without a binary log so that the
 // replica stays one; the result comes when the write ended.
-func promote(t *testing.T, n *node) <-chan error {
+func promoteAndWrite(t *testing.T, n *node) <-chan error {
 	done := make(chan error, 1)
 	conn, err := n.root.Conn(t.Context())
 	if err != nil {
@@ -144,7 +144,7 @@ func promote(t *testing.T, n *node) <-chan error {
 }
 
 // Something holds the server up: closing gives up, and all is as before.
-func TestCloseToClientsHangs(t *testing.T) {
+func TestBlockedTakeOfflineRestoresAccess(t *testing.T) {
 	waitHealthy(t)
 	s := lab.replica.server
 	for name, hold := range map[string][]string{
@@ -166,7 +166,7 @@ func TestCloseToClientsHangs(t *testing.T) {
 			if err != nil || before.ReadOnly {
 				t.Fatal(before, err)
 			}
-			lab.closeInVain(t, conn, before)
+			lab.checkTakeOfflineTimesOut(t, conn, before)
 			if n := lab.replica.queryValue(t, `SELECT GROUP_CONCAT(CONCAT_WS('|', PROCESSLIST_ID, PROCESSLIST_TIME, PROCESSLIST_STATE, PROCESSLIST_INFO)) FROM performance_schema.threads
 				WHERE NAME='thread/sql/one_connection' AND PROCESSLIST_USER='resilver' AND PROCESSLIST_COMMAND='Query'
 				AND IFNULL(PROCESSLIST_STATE, '') NOT IN ('freeing items', 'cleaning up')`); n != "" { // which come after the answer
@@ -178,8 +178,8 @@ func TestCloseToClientsHangs(t *testing.T) {
 	}
 }
 
-// closeInVain closes a server that conn holds up, and lets that go.
-func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before AccessState) {
+// checkTakeOfflineTimesOut closes a server that conn holds up, and lets that go.
+func (p *pair) checkTakeOfflineTimesOut(t *testing.T, conn *sql.Conn, before AccessState) {
 	t.Helper()
 	s := p.replica.server
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
@@ -205,7 +205,7 @@ func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before AccessState) {
 
 // A server frozen while closing: the error comes in time, and nothing stays
 // behind once it thaws and is reopened.
-func TestCloseToClientsOfAFrozenServer(t *testing.T) {
+func TestTakeOfflineTimesOutOnFrozenServer(t *testing.T) {
 	waitHealthy(t)
 	s := lab.replica.server
 	before, err := s.AccessState(t.Context())

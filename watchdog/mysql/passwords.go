@@ -22,7 +22,7 @@ func IdentifiedClause(flavor string, password secret.Secret) string {
 	if flavor != flavorMariaDB {
 		return " IDENTIFIED BY " + quote.Literal(password.Reveal())
 	}
-	return identifiedByHash + quote.Literal(nativeHash(password))
+	return identifiedByHash + quote.Literal(nativePasswordHash(password))
 }
 
 const identifiedByHash = " IDENTIFIED BY PASSWORD "
@@ -47,25 +47,25 @@ func AllowPasswordHashes(statements []string) []string {
 	return out
 }
 
-// nativeHash is a password as mysql_native_password keeps it.
-func nativeHash(password secret.Secret) string {
+// nativePasswordHash is a password as mysql_native_password keeps it.
+func nativePasswordHash(password secret.Secret) string {
 	once := sha1.Sum([]byte(password.Reveal()))  //nolint:gosec // the plugin's choice
 	return fmt.Sprintf("*%X", sha1.Sum(once[:])) //nolint:gosec // the same
 }
 
-// sha2Hash is a password as caching_sha2_password stores it, with a new salt and MySQL's default number of rounds.
-func sha2Hash(password secret.Secret) string {
+// newStoredSHA2Hash is a password as caching_sha2_password stores it, with a new salt and MySQL's default number of rounds.
+func newStoredSHA2Hash(password secret.Secret) string {
 	const saltLength, thousandsOfRounds = 20, 5
 	salt := rand.Text()[:saltLength]
 	return fmt.Sprintf("$A$%03X$%s%s", thousandsOfRounds, salt, shaCrypt([]byte(password.Reveal()), []byte(salt), 1000*thousandsOfRounds))
 }
 
-func anyHost(user string) string { return quote.Literal(user) + "@'%'" }
+func accountAtAnyHost(user string) string { return quote.Literal(user) + "@'%'" }
 
 // CreateAccountSQL returns the statements that create user@'%', or give it this password. The server's password
 // policy applies to the account.
 func CreateAccountSQL(flavor, user string, password secret.Secret) []string {
-	return createOrAlterUser(anyHost(user) + IdentifiedClause(flavor, password))
+	return createOrAlterUser(accountAtAnyHost(user) + IdentifiedClause(flavor, password))
 }
 
 func createOrAlterUser(definition string) []string {
@@ -81,15 +81,15 @@ func CreateReplicationAccountSQL(flavor, user string, password secret.Secret) []
 // CreateReplicationAccountByHashSQL is CreateReplicationAccountSQL for MySQL with a hash, which validate_password does
 // not check. The account gets the plugin caching_sha2_password, whatever the server's default is.
 func CreateReplicationAccountByHashSQL(user string, password secret.Secret) []string {
-	return replicationAccountSQL(flavorMySQL, user, " IDENTIFIED WITH caching_sha2_password AS "+quote.Literal(sha2Hash(password)))
+	return replicationAccountSQL(flavorMySQL, user, " IDENTIFIED WITH caching_sha2_password AS "+quote.Literal(newStoredSHA2Hash(password)))
 }
 
 func replicationAccountSQL(flavor, user, identified string) []string {
-	out := createOrAlterUser(anyHost(user) + identified + neverExpires)
+	out := createOrAlterUser(accountAtAnyHost(user) + identified + neverExpires)
 	if flavor != flavorMariaDB {
-		out = append(out, "ALTER USER "+anyHost(user)+" DISCARD OLD PASSWORD")
+		out = append(out, "ALTER USER "+accountAtAnyHost(user)+" DISCARD OLD PASSWORD")
 	}
-	return append(out, "GRANT REPLICATION SLAVE ON *.* TO "+anyHost(user))
+	return append(out, "GRANT REPLICATION SLAVE ON *.* TO "+accountAtAnyHost(user))
 }
 
 // ReplicationAccount is what a server has stored of an account at host '%'. Two are equal where
@@ -99,9 +99,9 @@ type ReplicationAccount struct {
 	Exists     bool
 	Replicates bool // it has REPLICATION SLAVE
 
-	plugin           string
-	hash             secret.Secret
-	expired, overTLS bool
+	plugin               string
+	hash                 secret.Secret
+	expired, requiresTLS bool
 }
 
 // ReplicationAccount reads it, with one statement.
@@ -114,15 +114,15 @@ func (s *Server) ReplicationAccount(ctx context.Context, user string) (Replicati
 		}
 		r := rows[0]
 		return ReplicationAccount{User: user, Exists: true, Replicates: r.text("replicates") == "Y",
-			plugin: r.text("plugin"), hash: secret.New(r.text("hash")), expired: r.text("expired") == "Y", overTLS: r.text("tls") != ""}, r.err()
+			plugin: r.text("plugin"), hash: secret.New(r.text("hash")), expired: r.text("expired") == "Y", requiresTLS: r.text("tls") != ""}, r.err()
 	})
 }
 
 // What MySQL answers to a login only once the password was right: the account is locked, or the
 // server in offline_mode. And to one that has to get another: it has expired, or takes none.
 var (
-	pastPassword = []uint16{3118, 3032}
-	notPassword  = []uint16{errnoAccessDenied, 1862, 1698}
+	rightPasswordErrnos = []uint16{3118, 3032}
+	wrongPasswordErrnos = []uint16{errnoAccessDenied, 1862, 1698}
 )
 
 // HasPassword says whether that is the account's password. Where MySQL keeps it in an unusual
@@ -133,16 +133,16 @@ func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password
 	}
 	flavor, err := inSession(ctx, s, func(ss *session) (string, error) { return ss.version.flavor, nil })
 	if err != nil || flavor == flavorMariaDB {
-		return a.plugin == "mysql_native_password" && a.hash.Reveal() == nativeHash(password), err
+		return a.plugin == "mysql_native_password" && a.hash.Reveal() == nativePasswordHash(password), err
 	}
-	if is, known := hashOf(a.hash.Reveal(), password.Reveal()); known {
+	if is, known := matchesSHA2Hash(a.hash.Reveal(), password.Reveal()); known {
 		return is, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()
-	conf := driverConfig(Options{Socket: s.o.Socket, User: a.User})
-	conf.Params = nil // it may set none of them
-	if a.overTLS {    // REQUIRE SSL holds for the socket too
+	conf := driverConfig(Options{Socket: s.opts.Socket, User: a.User})
+	conf.Params = nil  // it may set none of them
+	if a.requiresTLS { // REQUIRE SSL holds for the socket too
 		conf.TLSConfig = "preferred"
 	}
 	conn, err := connector{s, conf}.logIn(ctx, password)
@@ -150,9 +150,9 @@ func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password
 	case err == nil:
 		_ = conn.Close()
 		return true, nil
-	case slices.Contains(pastPassword, errno(err)):
+	case slices.Contains(rightPasswordErrnos, errno(err)):
 		return true, nil
-	case slices.Contains(notPassword, errno(err)):
+	case slices.Contains(wrongPasswordErrnos, errno(err)):
 		return false, nil
 	}
 	return false, wrapError("log in as "+a.User, redactPassword(s.classify(err), password))
@@ -170,13 +170,13 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 		return err
 	}
 	return writeReplicationAccount(ss.version.flavor, user, password, func(text string) error {
-		switch err := ss.mustBeReplica(ctx); {
+		switch err := ss.requireReadOnly(ctx); {
 		case err == nil:
 			return errors.New("write the account " + user + ": the server is read-only")
 		case !errors.Is(err, errPromoted):
 			return err
 		}
-		return ss.identifies(ctx, "write the account "+user, text)
+		return ss.execAccountStatement(ctx, "write the account "+user, text)
 	})
 }
 
@@ -204,7 +204,7 @@ func writeReplicationAccount(flavor, user string, password secret.Secret, run fu
 func (s *Server) WriteReplicationAccountLocally(ctx context.Context, user string, password secret.Secret) error {
 	return s.withSession(ctx, func(ss *session) error {
 		return writeReplicationAccount(ss.version.flavor, user, password, func(text string) error {
-			return ss.identifies(ctx, "write the account "+user, text)
+			return ss.execAccountStatement(ctx, "write the account "+user, text)
 		})
 	})
 }
@@ -212,14 +212,14 @@ func (s *Server) WriteReplicationAccountLocally(ctx context.Context, user string
 // SetOwnPassword changes that of the Server's own account, in this server alone.
 func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) error {
 	return s.withSession(ctx, func(ss *session) error {
-		text := "ALTER USER " + quote.Literal(s.o.User) + "@'localhost'" + IdentifiedClause(ss.version.flavor, password) + neverExpires
-		return redactPassword(ss.identifies(ctx, "change the password of the sidecar's account", text), password)
+		text := "ALTER USER " + quote.Literal(s.opts.User) + "@'localhost'" + IdentifiedClause(ss.version.flavor, password) + neverExpires
+		return redactPassword(ss.execAccountStatement(ctx, "change the password of the sidecar's account", text), password)
 	})
 }
 
-// identifies runs a statement that may have Identified in it. MariaDB takes no hash while a
+// execAccountStatement runs a statement that may have Identified in it. MariaDB takes no hash while a
 // plugin checks passwords, unless it is told to; its appliers always do.
-func (ss *session) identifies(ctx context.Context, what, text string) error {
+func (ss *session) execAccountStatement(ctx context.Context, what, text string) error {
 	refusals := []uint16{1290, 1396} // ER_OPTION_PREVENTS_STATEMENT; ALTER USER makes ER_CANNOT_USER of it (10.11)
 	err := ss.exec(ctx, changeTimeout, what, text)
 	if ss.version.flavor != flavorMariaDB || !slices.Contains(refusals, errno(err)) {
@@ -231,7 +231,7 @@ func (ss *session) identifies(ctx context.Context, what, text string) error {
 	}
 	err = ss.run(ctx, changeTimeout, statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
 	ctx = context.WithoutCancel(ctx)
-	return errors.Join(err, ss.s.withSession(ctx, func(ss *session) error {
+	return errors.Join(err, ss.server.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, changeTimeout, "restore strict_password_validation", "SET GLOBAL strict_password_validation = ON")
 	}))
 }
@@ -267,9 +267,9 @@ func (s *Server) KillSessions(ctx context.Context, ids []uint64) error {
 // IsPrivilegeError says that a statement was refused for a right that the Server's account has not.
 func IsPrivilegeError(err error) bool { return slices.Contains([]uint16{1044, 1227, 1410}, errno(err)) }
 
-// hashOf says whether a hash of caching_sha2_password is that of a password. Known is false for
+// matchesSHA2Hash says whether a hash of caching_sha2_password is that of a password. Known is false for
 // another form than the usual one: $A$, thousands of rounds in three digits, $, 20 bytes of salt.
-func hashOf(hash, password string) (is, known bool) {
+func matchesSHA2Hash(hash, password string) (is, known bool) {
 	const salt, sum, end = 7, 27, 70
 	if len(hash) != end || hash[:3] != "$A$" {
 		return false, false

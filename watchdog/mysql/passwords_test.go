@@ -7,9 +7,9 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestHasPassword: what keeps an account out for another reason is not taken for another password,
+// TestHasPasswordIgnoresOtherLoginFailures: what keeps an account out for another reason is not taken for another password,
 // nor the other way round. One that has expired is to be given anew.
-func TestHasPassword(t *testing.T) {
+func TestHasPasswordIgnoresOtherLoginFailures(t *testing.T) {
 	testtier.Integration(t)
 	password := secret.New("it's kept")
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {

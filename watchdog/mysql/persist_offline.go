@@ -35,7 +35,7 @@ func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persis
 }
 
 func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persisted) error) (Persisted, error) {
-	all, err := ss.persisted(ctx)
+	all, err := ss.persistedVariables(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persiste
 	}
 
 	// Verify that the file has the new values and has kept all others.
-	now, err := ss.persisted(ctx)
+	now, err := ss.persistedVariables(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persiste
 	return before, nil
 }
 
-func (ss *session) persisted(ctx context.Context) (map[string]string, error) {
+func (ss *session) persistedVariables(ctx context.Context) (map[string]string, error) {
 	rows, err := ss.query(ctx, "read persisted variables",
 		"SELECT VARIABLE_NAME AS name, VARIABLE_VALUE AS value FROM performance_schema.persisted_variables")
 	if err != nil {
@@ -88,7 +88,7 @@ func (ss *session) persisted(ctx context.Context) (map[string]string, error) {
 // start, and returns the variables that it has reset. The running values stay. For MySQL only.
 func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) (reset []string, err error) {
-		all, err := ss.persisted(ctx)
+		all, err := ss.persistedVariables(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -171,7 +171,7 @@ func (p ReadOnlySetting) ByOptionFile() bool {
 }
 
 func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error) {
-	r, err := ss.one(ctx, "read the origin of read_only", ss.version.syntax().readOnlySetting)
+	r, err := ss.queryRow(ctx, "read the origin of read_only", ss.version.syntax().readOnlySetting)
 	if err != nil {
 		return ReadOnlySetting{}, err
 	}
@@ -191,7 +191,7 @@ func (s *Server) StartsReadOnly(ctx context.Context) (string, error) {
 // whyNotReadOnlyAtStart first checks whether the server loads mysqld-auto.cnf at startup. A server run with --no-defaults
 // never does (MySQL 9.7 manual, "Persisted System Variables").
 func (mySQL) whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error) {
-	r, err := ss.one(ctx, "read persisted_globals_load", "SELECT @@GLOBAL.persisted_globals_load AS loads")
+	r, err := ss.queryRow(ctx, "read persisted_globals_load", "SELECT @@GLOBAL.persisted_globals_load AS loads")
 	if err != nil {
 		return "", err
 	}

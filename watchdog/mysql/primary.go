@@ -22,7 +22,7 @@ func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, er
 	return inSession(ctx, s, func(ss *session) (model.PrimarySettings, error) {
 		settings, err := ss.inheritedSettings(ctx)
 		if err == nil && ss.version.flavor == flavorMariaDB {
-			err = ss.readOnlyBypassers(ctx, &settings)
+			err = ss.readReadOnlyBypassers(ctx, &settings)
 		}
 		return settings, err
 	})
@@ -82,7 +82,7 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, timeout t
 // StopReceiver stops the I/O thread. The appliers keep running, which preserves the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		return ss.stopReceiver(ctx, slowLimit)
+		return ss.stopReceiver(ctx, slowTimeout)
 	})
 }
 
@@ -163,8 +163,8 @@ const roleBypassers = `WITH RECURSIVE
 	FROM reachable g JOIN mysql.global_priv p ON p.User = g.Role AND p.Host = ''
 	WHERE ` + bypassesReadOnly
 
-// readOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
-func (ss *session) readOnlyBypassers(ctx context.Context, settings *model.PrimarySettings) error {
+// readReadOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
+func (ss *session) readReadOnlyBypassers(ctx context.Context, settings *model.PrimarySettings) error {
 	for _, query := range []string{directBypassers, roleBypassers} {
 		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)
 		for _, r := range rows {
@@ -183,8 +183,8 @@ func (ss *session) readOnlyBypassers(ctx context.Context, settings *model.Primar
 	return nil
 }
 
-// errLockWaitTimeout is ER_LOCK_WAIT_TIMEOUT.
-const errLockWaitTimeout = 1205
+// errnoLockWaitTimeout is ER_LOCK_WAIT_TIMEOUT.
+const errnoLockWaitTimeout = 1205
 
 // PromotionLock returns the lock that would block this server's promotion now, if there is one.
 func (s *Server) PromotionLock(ctx context.Context) (model.Lock, error) {
@@ -222,9 +222,9 @@ const (
 // probeGlobalReadLock tries an update that matches no row, because MariaDB lists no locks by default.
 func (ss *session) probeGlobalReadLock(ctx context.Context) (model.Lock, error) {
 	for range lockProbes {
-		err := ss.exec(ctx, ss.s.o.Timeout, "look for the global read lock",
+		err := ss.exec(ctx, ss.server.opts.Timeout, "look for the global read lock",
 			"SET STATEMENT lock_wait_timeout = 0 FOR UPDATE mysql.event SET status = status WHERE FALSE")
-		if errno(err) != errLockWaitTimeout {
+		if errno(err) != errnoLockWaitTimeout {
 			return model.Lock{}, err
 		}
 		time.Sleep(lockProbePause + rand.N(lockProbePause)) //nolint:gosec // jitter, so that two probes do not collide again

@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestMariaDBResigns with the sidecar's own rights: its events keep their definers, a role among them,
+// TestMariaDBDemoteKeepsEventsAndBlocksPrivilegedWrites with the sidecar's own rights: its events keep their definers, a role among them,
 // and an account that read_only does not hold writes nothing behind the position.
-func TestMariaDBResigns(t *testing.T) {
+func TestMariaDBDemoteKeepsEventsAndBlocksPrivilegedWrites(t *testing.T) {
 	n, ctx := mariaNode(t, "resigns", 8), t.Context()
 	check := func(err error) {
 		t.Helper()

@@ -35,7 +35,7 @@ func (ss *session) processList(ctx context.Context) ([]processInfo, error) {
 			state:   r.text("State"),
 			query:   r.text("Info"),
 		}
-		if !r.null("Time") {
+		if !r.isNull("Time") {
 			list[i].seconds = r.int("Time")
 		}
 	}
@@ -44,7 +44,7 @@ func (ss *session) processList(ctx context.Context) ([]processInfo, error) {
 
 // isClient is whereClientSessions for a row of processList.
 func (ss *session) isClient(p processInfo) bool {
-	return !slices.Contains([]string{ss.s.o.User, "system user", "event_scheduler", "unauthenticated user"}, p.user) &&
+	return !slices.Contains([]string{ss.server.opts.User, "system user", "event_scheduler", "unauthenticated user"}, p.user) &&
 		!slices.Contains([]string{"Binlog Dump", "Binlog Dump GTID", "Daemon"}, p.command)
 }
 

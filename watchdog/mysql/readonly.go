@@ -100,7 +100,7 @@ func (ss *session) setReadOnly(ctx context.Context, timeout time.Duration, force
 
 // checkNotMadeWritable returns errMadeWritable if a statement has set read_only since the server started.
 func (ss *session) checkNotMadeWritable(ctx context.Context) error {
-	r, err := ss.one(ctx, "read the origin of read_only", "SELECT "+ss.version.syntax().readOnlySetBySQL+" AS by_statement")
+	r, err := ss.queryRow(ctx, "read the origin of read_only", "SELECT "+ss.version.syntax().readOnlySetBySQL+" AS by_statement")
 	if err != nil {
 		return err
 	}
@@ -185,8 +185,8 @@ func (p demotedPrimary) DisconnectClients(ctx context.Context) error {
 // donorSessions returns a test for the sessions that are cloning this server for another node.
 func (p demotedPrimary) donorSessions() func(processInfo) bool {
 	account := ""
-	if p.ss.s.o.DonorAccount != nil {
-		account = p.ss.s.o.DonorAccount()
+	if p.ss.server.opts.DonorAccount != nil {
+		account = p.ss.server.opts.DonorAccount()
 	}
 	return func(client processInfo) bool {
 		return account != "" && client.user == account && client.host == "localhost"
@@ -200,7 +200,7 @@ func (p demotedPrimary) Release(ctx context.Context) {
 		isDonor := p.donorSessions()
 		mayWrite := func(client processInfo) bool { return client.isBlocked() && !isDonor(client) }
 		if _, err := p.ss.killClientsWhere(ctx, mayWrite); err != nil {
-			p.ss.s.o.Logger.Debug("could not disconnect the blocked clients of the former primary", "error", err)
+			p.ss.server.opts.Logger.Debug("could not disconnect the blocked clients of the former primary", "error", err)
 		}
 	}
 	p.ss.disconnect()
@@ -219,7 +219,7 @@ func (s *Server) fence(ctx context.Context) error {
 
 	if setter.version.flavor == flavorMariaDB {
 		// Check the setting rather than the status: semi-sync that has timed out can resume at any moment.
-		semiSync, err := setter.semiSync(ctx)
+		semiSync, err := setter.readSemiSyncVariables(ctx)
 		if err != nil {
 			setter.release()
 			return err
@@ -236,7 +236,7 @@ func (s *Server) fence(ctx context.Context) error {
 		defer setter.disconnect()
 		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
 		query := setter.version.syntax().fenceStatement()
-		done <- setter.exec(context.WithoutCancel(ctx), slowLimit, "set the primary read-only", query)
+		done <- setter.exec(context.WithoutCancel(ctx), slowTimeout, "set the primary read-only", query)
 	}()
 
 	return s.withSession(ctx, func(ss *session) error {
@@ -297,7 +297,7 @@ func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 		return err
 	}
 
-	semiSync, err := ss.semiSync(ctx)
+	semiSync, err := ss.readSemiSyncVariables(ctx)
 	if err != nil {
 		return err
 	}

@@ -7,23 +7,23 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestCloseToWriters(t *testing.T) {
+func TestSetReadOnlyYieldsOnlyToPromotion(t *testing.T) {
 	testtier.Integration(t)
-	n := ownServer(t, "former")
-	n.closesToWriters(t, "super_read_only")
+	n := startOwnMySQL(t, "former")
+	n.testSetReadOnly(t, "super_read_only")
 }
 
-func TestMariaDBCloseToWriters(t *testing.T) {
+func TestMariaDBSetReadOnlyYieldsOnlyToPromotion(t *testing.T) {
 	n := mariaNode(t, "former", 7)
 	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
-	n.closesToWriters(t, "read_only")
+	n.testSetReadOnly(t, "read_only")
 }
 
-// closesToWriters closes a server that was merely started, whoever is at work there, and
+// testSetReadOnly closes a server that was merely started, whoever is at work there, and
 // none that a statement has opened or closed.
-func (n *node) closesToWriters(t *testing.T, variable string) {
+func (n *node) testSetReadOnly(t *testing.T, variable string) {
 	ctx := t.Context()
 	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE TABLE t.b (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost")
 	for _, work := range [][]string{{"START TRANSACTION", "INSERT INTO t.a VALUES (1)"}, {"LOCK TABLES t.b WRITE", "INSERT INTO t.b VALUES (1)"}} {

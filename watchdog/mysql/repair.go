@@ -42,16 +42,16 @@ func (s *Server) RepairRows(ctx context.Context, position string, want []model.C
 		return RepairCounts{}, err
 	}
 	defer ss.disconnect() // with its settings, and what it has not committed
-	m := repairTx{ss: ss, position: position, want: want, surplus: surplus}
+	m := repairTx{ss: ss, position: position, primaryChunks: want, extraRows: surplus}
 	err = m.compare(ctx)
 	if err == nil && m.Removed+m.Added > 0 {
-		err = m.keep(record)
+		err = m.recordChanges(record)
 	}
 	if err == nil && m.Removed+m.Added > 0 {
 		err = m.write(ctx)
 	}
-	if err == nil && m.inTheWay != nil {
-		err = fmt.Errorf("%w: %w", ErrExtraRowConflict, m.inTheWay)
+	if err == nil && m.conflict != nil {
+		err = fmt.Errorf("%w: %w", ErrExtraRowConflict, m.conflict)
 	}
 	return m.RepairCounts, wrapError("repair rows", err)
 }
@@ -64,41 +64,41 @@ func (s *Server) DiffRows(ctx context.Context, want []model.Chunk) (rows []model
 		return rows, "", err
 	}
 	defer ss.disconnect()
-	m := repairTx{ss: ss, want: want, surplus: KeepExtra, looks: true}
+	m := repairTx{ss: ss, primaryChunks: want, extraRows: KeepExtra, diffOnly: true}
 	if err := m.compare(ctx); err != nil {
 		return rows, "", wrapError("compare rows", err)
 	}
-	rows = make([]model.RowDiff, len(m.changes))
-	for i := range m.changes {
-		ch := &m.changes[i]
-		rows[i] = model.RowDiff{Missing: len(ch.new) - len(ch.gone), Changed: len(ch.gone), Extra: len(ch.only) + ch.more, Unsaved: ch.more, Rows: ch.new}
-		for _, row := range ch.new {
-			rows[i].Keys = append(rows[i].Keys, ch.keyFrom(row))
+	rows = make([]model.RowDiff, len(m.diffs))
+	for i := range m.diffs {
+		ch := &m.diffs[i]
+		rows[i] = model.RowDiff{Missing: len(ch.toAdd) - len(ch.toRemove), Changed: len(ch.toRemove), Extra: len(ch.extra) + ch.unreadExtra, Unsaved: ch.unreadExtra, Rows: ch.toAdd}
+		for _, row := range ch.toAdd {
+			rows[i].Keys = append(rows[i].Keys, ch.keyOf(row))
 		}
 	}
-	text, err = m.text()
+	text, err = m.script()
 	return rows, text, err
 }
 
 // repairTx is one transaction of Mend.
 type repairTx struct {
 	RepairCounts
-	ss       *session
-	position string
-	want     []model.Chunk
-	surplus  ExtraRowPolicy
-	looks    bool // and changes nothing
-	inTheWay error
-	changes  []rangeDiff
+	ss            *session
+	position      string
+	primaryChunks []model.Chunk
+	extraRows     ExtraRowPolicy
+	diffOnly      bool // and changes nothing
+	conflict      error
+	diffs         []rangeDiff
 }
 
 // rangeDiff is what one range lacks, and has too much.
 type rangeDiff struct {
 	*tableLayout
-	chunk     model.Chunk
-	gone, new []model.Row
-	only      []model.Row // that stay here, and the primary does not have
-	more      int         // of these, which were not read
+	chunk           model.Chunk
+	toRemove, toAdd []model.Row
+	extra           []model.Row // that stay here, and the primary does not have
+	unreadExtra     int         // of these, which were not read
 }
 
 func (m *repairTx) compare(ctx context.Context) error {
@@ -106,7 +106,7 @@ func (m *repairTx) compare(ctx context.Context) error {
 		return err
 	}
 	var l *tableLayout
-	for _, c := range m.want {
+	for _, c := range m.primaryChunks {
 		var err error
 		if l, err = m.ss.reuseOrReadLayout(ctx, l, c.TableName, c.Hash); err != nil {
 			return err
@@ -114,84 +114,84 @@ func (m *repairTx) compare(ctx context.Context) error {
 		if l.columnSignature != c.ColumnSignature {
 			return fmt.Errorf("%s has different columns on the primary", c.TableName)
 		}
-		own, more, err := m.own(ctx, l, c)
+		own, more, err := m.readReplicaRows(ctx, l, c)
 		if err != nil {
 			return err
 		}
-		ch := rangeDiff{tableLayout: l, chunk: c, more: more, gone: without(own, c.Data), new: without(c.Data, own)}
-		if m.surplus == KeepExtra {
-			ch.keepSurplus()
+		ch := rangeDiff{tableLayout: l, chunk: c, unreadExtra: more, toRemove: subtractRows(own, c.Data), toAdd: subtractRows(c.Data, own)}
+		if m.extraRows == KeepExtra {
+			ch.keepExtraRows()
 		}
-		if err := m.writable(ctx, &ch); err != nil {
+		if err := m.checkWritable(ctx, &ch); err != nil {
 			return err
 		}
-		m.changes = append(m.changes, ch)
-		m.Removed, m.Added = m.Removed+len(ch.gone), m.Added+len(ch.new)
+		m.diffs = append(m.diffs, ch)
+		m.Removed, m.Added = m.Removed+len(ch.toRemove), m.Added+len(ch.toAdd)
 	}
 	return m.ss.exec(ctx, changeTimeout, "end the snapshot", "ROLLBACK")
 }
 
-// Of a range with more than fewSurplus rows that the replica keeps, only those are read that have
-// one of the primary's keys, up to manyKeys: the others may be an archive.
+// Of a range with more than maxExtraRowsToRead rows that the replica keeps, only those are read that have
+// one of the primary's keys, up to maxKeysToLookUp: the others may be an archive.
 const (
-	fewSurplus = 1000
-	manyKeys   = 200
+	maxExtraRowsToRead = 1000
+	maxKeysToLookUp    = 200
 )
 
-// own are the replica's rows of a range, and how many more it has.
-func (m *repairTx) own(ctx context.Context, l *tableLayout, c model.Chunk) (rows []model.Row, more int, err error) {
+// readReplicaRows are the replica's rows of a range, and how many more it has.
+func (m *repairTx) readReplicaRows(ctx context.Context, l *tableLayout, c model.Chunk) (rows []model.Row, more int, err error) {
 	n := 0
-	if m.surplus == KeepExtra && len(l.key) > 0 && len(c.Data) <= manyKeys {
+	if m.extraRows == KeepExtra && len(l.key) > 0 && len(c.Data) <= maxKeysToLookUp {
 		if n, err = m.ss.countRowsUpTo(ctx, l, c, len(c.Data)+maxExtraRows); err != nil {
 			return nil, 0, err
 		}
 	}
-	if n <= len(c.Data)+fewSurplus {
-		rows, err = m.ss.data(ctx, localChunkTimeout, l, c.After, c.Upto)
+	if n <= len(c.Data)+maxExtraRowsToRead {
+		rows, err = m.ss.readRange(ctx, localChunkTimeout, l, c.After, c.Upto)
 		return rows, 0, err
 	}
 	keys := make([]string, len(c.Data))
 	for i, row := range c.Data {
-		if keys[i], err = l.is(row); err != nil {
+		if keys[i], err = l.rowCondition(row); err != nil {
 			return nil, 0, err
 		}
 	}
 	if len(keys) > 0 {
-		rows, err = m.ss.rowsOf(ctx, localChunkTimeout, l, l.fromClause()+" WHERE "+strings.Join(keys, " OR "))
+		rows, err = m.ss.readTableRows(ctx, localChunkTimeout, l, l.fromClause()+" WHERE "+strings.Join(keys, " OR "))
 	}
 	return rows, n - len(rows), err
 }
 
-// writable refuses what a statement would not write as it is.
-func (m *repairTx) writable(ctx context.Context, ch *rangeDiff) error {
-	if m.looks || len(ch.gone)+len(ch.new) == 0 {
+// checkWritable refuses what a statement would not write as it is.
+func (m *repairTx) checkWritable(ctx context.Context, ch *rangeDiff) error {
+	if m.diffOnly || len(ch.toRemove)+len(ch.toAdd) == 0 {
 		return nil
 	}
-	if err := ch.faithful(ch.new); err != nil {
+	if err := ch.checkLossless(ch.toAdd); err != nil {
 		return err
 	}
-	return m.ss.mustTakeSQL(ctx, ch.tableLayout)
+	return m.ss.checkWritableBySQL(ctx, ch.tableLayout)
 }
 
-// keepSurplus leaves those alone whose keys the primary does not have.
-func (ch *rangeDiff) keepSurplus() {
+// keepExtraRows leaves those alone whose keys the primary does not have.
+func (ch *rangeDiff) keepExtraRows() {
 	there := map[string]bool{}
-	for _, r := range ch.new {
-		there[fmt.Sprintf("%q", ch.keyFrom(r))] = true
+	for _, r := range ch.toAdd {
+		there[fmt.Sprintf("%q", ch.keyOf(r))] = true
 	}
-	gone := ch.gone
-	ch.gone = nil
+	gone := ch.toRemove
+	ch.toRemove = nil
 	for _, r := range gone {
-		if there[fmt.Sprintf("%q", ch.keyFrom(r))] {
-			ch.gone = append(ch.gone, r)
+		if there[fmt.Sprintf("%q", ch.keyOf(r))] {
+			ch.toRemove = append(ch.toRemove, r)
 		} else {
-			ch.only = append(ch.only, r)
+			ch.extra = append(ch.extra, r)
 		}
 	}
 }
 
-// without are the rows of a that b lacks.
-func without(a, b []model.Row) (out []model.Row) {
+// subtractRows are the rows of a that b lacks.
+func subtractRows(a, b []model.Row) (out []model.Row) {
 	there := map[string]bool{}
 	for _, r := range b {
 		there[r.String()] = true
@@ -204,8 +204,8 @@ func without(a, b []model.Row) (out []model.Row) {
 	return out
 }
 
-func (m *repairTx) keep(record func(rows RepairCounts, text string) error) error {
-	text, err := m.text()
+func (m *repairTx) recordChanges(record func(rows RepairCounts, text string) error) error {
+	text, err := m.script()
 	if err != nil {
 		return err
 	}

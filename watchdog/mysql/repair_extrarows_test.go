@@ -8,12 +8,12 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestMendKeepsSurplus: rows that only the replica has stay, and so does a range in whose way
+// TestRepairKeepsExtraRows: rows that only the replica has stay, and so does a range in whose way
 // one of them stands; all others are repaired.
-func TestMendKeepsSurplus(t *testing.T) {
+func TestRepairKeepsExtraRows(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	source, replica := repairer(t, p)
+	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20), (3, 30), (4, 40)")
 	p.waitHealthy(t)
 	// A transaction of its own, which the source gets to know at the end.
@@ -22,7 +22,7 @@ func TestMendKeepsSurplus(t *testing.T) {
 		id := p.replica.queryValue(t, "SELECT @@GLOBAL.server_uuid")
 		p.source.mustExec(t, "SET gtid_next = '"+id+":1'", "BEGIN", "COMMIT", "SET gtid_next = 'AUTOMATIC'")
 	}()
-	p.behind(t, "DELETE FROM cmp.u WHERE id IN (1, 4)", "UPDATE cmp.u SET u = 0 WHERE id = 2", "INSERT INTO cmp.u VALUES (9, 10)")
+	p.divergeReplica(t, "DELETE FROM cmp.u WHERE id IN (1, 4)", "UPDATE cmp.u SET u = 0 WHERE id = 2", "INSERT INTO cmp.u VALUES (9, 10)")
 	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, WithRows: true, MaxRows: 1})
 	if err != nil {
 		t.Fatal(err)

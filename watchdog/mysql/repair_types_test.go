@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// hard are values that are easily written as others, by the type of their column.
-var hard = []struct{ definition, values, only string }{
+// trickyValues are values that are easily written as others, by the type of their column.
+var trickyValues = []struct{ definition, values, only string }{
 	{"FLOAT", "0.1, -0e0, 3.4028234e38, 1e-45, 16777217, 1.17549435e-38", ""},
 	{"DOUBLE", "0.1, -0e0, 1.7976931348623157e308, 5e-324, 1e15, 1e16, 123456789012345678", ""},
 	{"BIT(64)", "0, 1, 18446744073709551615, 18446744073709551614, 9223372036854775809", ""},
@@ -34,8 +34,8 @@ var hard = []struct{ definition, values, only string }{
 	{"INET6", "'::1', '::ffff:192.0.2.1'", flavorMariaDB},
 }
 
-// untextual is JSON that becomes something else when it is written as a text.
-var untextual = []string{"JSON_OBJECT('at', TIMESTAMP'2024-02-29 01:02:03')", "JSON_ARRAY(CAST('1.10' AS DECIMAL(9,2)))", "JSON_ARRAY(X'00FF')"}
+// lossyJSONValues is JSON that becomes something else when it is written as a text.
+var lossyJSONValues = []string{"JSON_OBJECT('at', TIMESTAMP'2024-02-29 01:02:03')", "JSON_ARRAY(CAST('1.10' AS DECIMAL(9,2)))", "JSON_ARRAY(X'00FF')"}
 
 func setMembers(n int) string {
 	out := make([]string, 0, n)
@@ -45,20 +45,22 @@ func setMembers(n int) string {
 	return strings.Join(out, ",")
 }
 
-func TestMendHardValues(t *testing.T) {
+func TestRepairCopiesTrickyValuesExactly(t *testing.T) {
 	testtier.Integration(t)
-	mendsHardValues(t, &lab.pair, flavorMySQL)
+	testRepairOfTrickyValues(t, &lab.pair, flavorMySQL)
 }
 
-func TestMariaDBMendHardValues(t *testing.T) { mendsHardValues(t, mariaPair(t), flavorMariaDB) }
+func TestMariaDBRepairCopiesTrickyValuesExactly(t *testing.T) {
+	testRepairOfTrickyValues(t, mariaPair(t), flavorMariaDB)
+}
 
-// mendsHardValues: rows that a replica lacks are written as the primary has them, to the
+// testRepairOfTrickyValues: rows that a replica lacks are written as the primary has them, to the
 // last bit.
-func mendsHardValues(t *testing.T, p *pair, flavor string) {
-	source, replica := repairer(t, p)
+func testRepairOfTrickyValues(t *testing.T, p *pair, flavor string) {
+	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
 	var names []string
-	for i, h := range hard {
+	for i, h := range trickyValues {
 		if h.only != "" && h.only != flavor {
 			names = append(names, "")
 			continue
@@ -66,7 +68,7 @@ func mendsHardValues(t *testing.T, p *pair, flavor string) {
 		name := fmt.Sprintf("cmp.h%d", i)
 		names = append(names, name)
 		statements := []string{"SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE " + name + " (id INT AUTO_INCREMENT PRIMARY KEY, v " + h.definition + ")"}
-		statements = append(statements, "INSERT INTO "+name+" (v) VALUES ("+strings.Join(values(h.values), "), (")+")")
+		statements = append(statements, "INSERT INTO "+name+" (v) VALUES ("+strings.Join(splitValueList(h.values), "), (")+")")
 		p.source.mustExec(t, statements...)
 	}
 	p.waitHealthy(t)
@@ -74,31 +76,31 @@ func mendsHardValues(t *testing.T, p *pair, flavor string) {
 		if name == "" {
 			continue
 		}
-		p.behind(t, "DELETE FROM "+name)
+		p.divergeReplica(t, "DELETE FROM "+name)
 		walk := model.TableRange{TableName: model.TableName{Schema: "cmp", Table: strings.TrimPrefix(name, "cmp.")}}
 		batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{walk}, WithRows: true})
 		if err != nil {
-			t.Errorf("%s: %v", hard[i].definition, err)
+			t.Errorf("%s: %v", trickyValues[i].definition, err)
 			continue
 		}
 		text := ""
 		if _, err = replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, func(_ RepairCounts, s string) error { text = s; return nil }); err != nil {
-			t.Errorf("%s: %v\n%s", hard[i].definition, err, text)
+			t.Errorf("%s: %v\n%s", trickyValues[i].definition, err, text)
 			continue
 		}
 		if want, have := p.source.checksum(t, name), p.replica.checksum(t, name); want != have {
-			t.Errorf("%s: checksum %s, want %s\n%s", hard[i].definition, have, want, text)
+			t.Errorf("%s: checksum %s, want %s\n%s", trickyValues[i].definition, have, want, text)
 		}
 	}
 }
 
-// TestMendRefusesJSON: a date in JSON does not silently become a text.
-func TestMendRefusesJSON(t *testing.T) {
+// TestRepairRefusesLossyJSON: a date in JSON does not silently become a text.
+func TestRepairRefusesLossyJSON(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	source, replica := repairer(t, p)
+	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.doc (id INT PRIMARY KEY, v JSON)")
-	for i, v := range untextual {
+	for i, v := range lossyJSONValues {
 		p.source.mustExec(t, "DELETE FROM cmp.doc", fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
 		p.waitHealthy(t)
 		order := model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "doc"}}}, WithRows: true}
@@ -110,23 +112,23 @@ func TestMendRefusesJSON(t *testing.T) {
 		if done, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, nothing); err != nil || done != (RepairCounts{}) {
 			t.Errorf("%s is there: %+v, %v", v, done, err)
 		}
-		p.behind(t, "DELETE FROM cmp.doc")
+		p.divergeReplica(t, "DELETE FROM cmp.doc")
 		if _, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, nothing); err == nil {
 			t.Errorf("%s was written as a text", v)
 		}
-		p.behind(t, fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
+		p.divergeReplica(t, fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
 	}
 }
 
-// TestMendInTurns: rows that have exchanged what is unique are mended although each lies in
+// TestRepairSwapsUniqueValuesAcrossRanges: rows that have exchanged what is unique are mended although each lies in
 // a range of its own.
-func TestMendInTurns(t *testing.T) {
+func TestRepairSwapsUniqueValuesAcrossRanges(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	source, replica := repairer(t, p)
+	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20)")
 	p.waitHealthy(t)
-	p.behind(t, "UPDATE cmp.u SET u = 0 WHERE id = 1", "UPDATE cmp.u SET u = 10 WHERE id = 2", "UPDATE cmp.u SET u = 20 WHERE id = 1")
+	p.divergeReplica(t, "UPDATE cmp.u SET u = 0 WHERE id = 1", "UPDATE cmp.u SET u = 10 WHERE id = 2", "UPDATE cmp.u SET u = 20 WHERE id = 1")
 	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, WithRows: true, MaxRows: 1})
 	if err != nil || len(batch.Chunks) < 2 {
 		t.Fatal(batch, err)
@@ -150,8 +152,8 @@ func (n *node) checksum(t *testing.T, table string) (sum string) {
 	return sum
 }
 
-// values parts a list at the commas that are in no brackets and no text.
-func values(list string) (out []string) {
+// splitValueList parts a list at the commas that are in no brackets and no text.
+func splitValueList(list string) (out []string) {
 	from, depth, quoted := 0, 0, false
 	for i, c := range list {
 		switch {

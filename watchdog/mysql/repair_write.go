@@ -8,44 +8,44 @@ import (
 	"resilver/watchdog/model"
 )
 
-// writeBytes is about how long one statement that writes rows gets.
-const writeBytes = 256 << 10
+// writeStatementBytes is about how long one statement that writes rows gets.
+const writeStatementBytes = 256 << 10
 
 // Sessions write into a read-only replica, in no binary log; values are taken as the
 // primary has them, and rows of other tables are left alone.
-var mendSettings = []statement{
+var repairSettings = []statement{
 	{what: "configure the session for row repair", text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"},
 }
 
 func (m *repairTx) write(ctx context.Context) error {
-	replace := m.replace
-	if m.surplus == KeepExtra {
-		replace = m.fitting
+	replace := m.replaceAllRanges
+	if m.extraRows == KeepExtra {
+		replace = m.replaceRangesWithoutConflict
 	}
-	return m.ss.unlogged(ctx, nil, func(ctx context.Context) error {
+	return m.ss.inUnloggedTransaction(ctx, nil, func(ctx context.Context) error {
 		if err := replace(ctx); err != nil {
 			return err
 		}
-		return m.stillAtPosition(ctx)
+		return m.checkStillAtPosition(ctx)
 	})
 }
 
-// unlogged changes rows of a replica in one transaction that is in no binary log, and after
+// inUnloggedTransaction changes rows of a replica in one transaction that is in no binary log, and after
 // more settings. It ends before an event of the server's own could write.
-func (ss *session) unlogged(ctx context.Context, more []statement, change func(context.Context) error) (err error) {
+func (ss *session) inUnloggedTransaction(ctx context.Context, more []statement, change func(context.Context) error) (err error) {
 	if ss.version.flavor == flavorMariaDB { // where a constraint may have come after its rows
 		more = append([]statement{{what: "disable CHECK constraints", text: "SET SESSION check_constraint_checks = 0"}}, more...)
 	}
-	if err := ss.run(ctx, changeTimeout, append(mendSettings[:1:1], more...)...); err != nil {
+	if err := ss.run(ctx, changeTimeout, append(repairSettings[:1:1], more...)...); err != nil {
 		return err
 	}
-	until, err := ss.betweenEvents(ctx)
+	until, err := ss.waitForWriteWindow(ctx)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
-	if err := ss.mustBeReplica(ctx); err != nil {
+	if err := ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
 	reopen, err := ss.suspendSuperReadOnly(ctx)
@@ -62,10 +62,10 @@ func (ss *session) unlogged(ctx context.Context, more []statement, change func(c
 	return ss.exec(ctx, localChunkTimeout, "commit", "COMMIT")
 }
 
-// stillAtPosition is asked once all rows are locked: until then somebody may have started
+// checkStillAtPosition is asked once all rows are locked: until then somebody may have started
 // replication, or promoted this server, and have written newer ones.
-func (m *repairTx) stillAtPosition(ctx context.Context) error {
-	if err := m.ss.mustBeReplica(ctx); err != nil {
+func (m *repairTx) checkStillAtPosition(ctx context.Context) error {
+	if err := m.ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
 	there, err := m.ss.version.isAtPosition(ctx, m.ss, m.position)
@@ -75,17 +75,17 @@ func (m *repairTx) stillAtPosition(ctx context.Context) error {
 	return err
 }
 
-// replace removes and adds. Where a row of another range still holds what is unique in one
+// replaceAllRanges removes and adds. Where a row of another range still holds what is unique in one
 // to be added, it only removes: once all ranges have, nothing is in the way.
-func (m *repairTx) replace(ctx context.Context) error {
+func (m *repairTx) replaceAllRanges(ctx context.Context) error {
 	const savepoint = "removed"
-	if err := m.all(ctx, m.remove); err != nil {
+	if err := m.forEachRange(ctx, m.deleteRows); err != nil {
 		return err
 	}
 	if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT "+savepoint); err != nil {
 		return err
 	}
-	err := m.all(ctx, m.add)
+	err := m.forEachRange(ctx, m.insertRows)
 	if errno(err) == 1062 { // ER_DUP_ENTRY
 		m.Added = 0
 		return m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
@@ -93,45 +93,45 @@ func (m *repairTx) replace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return m.all(ctx, m.equal)
+	return m.forEachRange(ctx, m.verifyRange)
 }
 
-// fitting replaces all ranges but for those in whose way a row stands that the replica keeps:
+// replaceRangesWithoutConflict replaces all ranges but for those in whose way a row stands that the replica keeps:
 // they stay as they are.
-func (m *repairTx) fitting(ctx context.Context) error {
+func (m *repairTx) replaceRangesWithoutConflict(ctx context.Context) error {
 	for {
-		fits, err := m.tryAll(ctx)
+		fits, err := m.tryReplacingRanges(ctx)
 		if err != nil {
 			return err
 		}
-		if len(fits) == len(m.changes) {
-			return m.all(ctx, m.equal)
+		if len(fits) == len(m.diffs) {
+			return m.forEachRange(ctx, m.verifyRange)
 		}
 		if err := m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
 			return err
 		}
-		m.changes, m.RepairCounts = fits, RepairCounts{}
+		m.diffs, m.RepairCounts = fits, RepairCounts{}
 		for i := range fits {
-			m.Removed, m.Added = m.Removed+len(fits[i].gone), m.Added+len(fits[i].new)
+			m.Removed, m.Added = m.Removed+len(fits[i].toRemove), m.Added+len(fits[i].toAdd)
 		}
 	}
 }
 
-// tryAll replaces all ranges, and returns those whose rows could be added.
-func (m *repairTx) tryAll(ctx context.Context) (fits []rangeDiff, err error) {
+// tryReplacingRanges replaces all ranges, and returns those whose rows could be added.
+func (m *repairTx) tryReplacingRanges(ctx context.Context) (fits []rangeDiff, err error) {
 	if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT untouched"); err != nil {
 		return nil, err
 	}
-	if err := m.all(ctx, m.remove); err != nil {
+	if err := m.forEachRange(ctx, m.deleteRows); err != nil {
 		return nil, err
 	}
-	for _, ch := range m.changes {
+	for _, ch := range m.diffs {
 		if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT ranges"); err != nil {
 			return nil, err
 		}
-		err := m.add(ctx, ch)
+		err := m.insertRows(ctx, ch)
 		if errno(err) == 1062 {
-			m.inTheWay = err
+			m.conflict = err
 			err = m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT ranges")
 		} else if err == nil {
 			fits = append(fits, ch)
@@ -143,8 +143,8 @@ func (m *repairTx) tryAll(ctx context.Context) (fits []rangeDiff, err error) {
 	return fits, nil
 }
 
-func (m *repairTx) all(ctx context.Context, do func(context.Context, rangeDiff) error) error {
-	for _, ch := range m.changes {
+func (m *repairTx) forEachRange(ctx context.Context, do func(context.Context, rangeDiff) error) error {
+	for _, ch := range m.diffs {
 		if err := do(ctx, ch); err != nil {
 			return err
 		}
@@ -152,19 +152,19 @@ func (m *repairTx) all(ctx context.Context, do func(context.Context, rangeDiff) 
 	return nil
 }
 
-func (m *repairTx) remove(ctx context.Context, ch rangeDiff) error {
-	return m.each(ctx, "remove rows of "+ch.String(), "DELETE FROM "+ch.name()+" WHERE ", " OR ", ch.gone, ch.is)
+func (m *repairTx) deleteRows(ctx context.Context, ch rangeDiff) error {
+	return m.execInBatches(ctx, "remove rows of "+ch.String(), "DELETE FROM "+ch.quotedName()+" WHERE ", " OR ", ch.toRemove, ch.rowCondition)
 }
 
-func (m *repairTx) add(ctx context.Context, ch rangeDiff) error {
-	return m.each(ctx, "add rows to "+ch.String(), "INSERT INTO "+ch.name()+" ("+ch.names()+") VALUES ", ", ", ch.new, ch.values)
+func (m *repairTx) insertRows(ctx context.Context, ch rangeDiff) error {
+	return m.execInBatches(ctx, "add rows to "+ch.String(), "INSERT INTO "+ch.quotedName()+" ("+ch.columnList()+") VALUES ", ", ", ch.toAdd, ch.valuesTuple)
 }
 
-// equal holds what the range has now against what the primary had.
-func (m *repairTx) equal(ctx context.Context, ch rangeDiff) error {
-	if surplus := len(ch.only) + ch.more; surplus > 0 {
-		own, more, err := m.own(ctx, ch.tableLayout, ch.chunk)
-		if err == nil && (len(without(ch.chunk.Data, own)) > 0 || len(own)+more != len(ch.chunk.Data)+surplus) {
+// verifyRange holds what the range has now against what the primary had.
+func (m *repairTx) verifyRange(ctx context.Context, ch rangeDiff) error {
+	if surplus := len(ch.extra) + ch.unreadExtra; surplus > 0 {
+		own, more, err := m.readReplicaRows(ctx, ch.tableLayout, ch.chunk)
+		if err == nil && (len(subtractRows(ch.chunk.Data, own)) > 0 || len(own)+more != len(ch.chunk.Data)+surplus) {
 			err = fmt.Errorf("%w: %s", ErrRowsStillDiffer, ch.TableName)
 		}
 		return err
@@ -176,8 +176,8 @@ func (m *repairTx) equal(ctx context.Context, ch rangeDiff) error {
 	return err
 }
 
-// each writes rows, as many with one statement as fit.
-func (m *repairTx) each(ctx context.Context, what, begin, between string, rows []model.Row, of func(model.Row) (string, error)) error {
+// execInBatches writes rows, as many with one statement as fit.
+func (m *repairTx) execInBatches(ctx context.Context, what, begin, between string, rows []model.Row, of func(model.Row) (string, error)) error {
 	text := ""
 	for i, row := range rows {
 		part, err := of(row)
@@ -188,7 +188,7 @@ func (m *repairTx) each(ctx context.Context, what, begin, between string, rows [
 			text += between
 		}
 		text += part
-		if len(text) < writeBytes && i < len(rows)-1 {
+		if len(text) < writeStatementBytes && i < len(rows)-1 {
 			continue
 		}
 		if err := m.ss.exec(ctx, localChunkTimeout, what, begin+text); err != nil {

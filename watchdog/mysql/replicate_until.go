@@ -30,29 +30,29 @@ func (s *Server) ConfigureSource(ctx context.Context, c SourceConfig) error {
 // answer for a while makes none, and is asked again. An error of the applier is
 // an *ApplierError.
 func (s *Server) ReplicateUntil(ctx context.Context, channel, position string, stall time.Duration) error {
-	f := catchUp{s: s, channel: channel, position: position}
+	f := catchUp{server: s, channel: channel, position: position}
 	return f.run(ctx, stall)
 }
 
 // ApplyUntil is ReplicateUntil for a live replica, whose applier it stops first: that stands
 // there afterwards, or somewhere else with ErrPosition.
 func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stall time.Duration) error {
-	f := catchUp{s: s, channel: channel, position: position, live: true}
+	f := catchUp{server: s, channel: channel, position: position, live: true}
 	return f.run(ctx, stall)
 }
 
 func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
-	defer f.leave()
+	defer f.releaseSession()
 	last, at, pause := "", time.Now(), positionPollInterval/25
 	for {
-		there, seen, err := f.look(ctx)
+		there, seen, err := f.poll(ctx)
 		switch {
 		case errors.Is(err, ErrStatementTimeout), errors.Is(err, ErrDown):
-			f.leave()
-			f.sent = f.sent && !(f.live && errors.Is(err, ErrDown)) // it starts without a position to stop at
+			f.releaseSession()
+			f.started = f.started && !(f.live && errors.Is(err, ErrDown)) // it starts without a position to stop at
 			seen = err.Error()
 		case f.live && errors.Is(err, ErrPosition): // else it would stop later on, by itself
-			return errors.Join(err, f.halt(ctx))
+			return errors.Join(err, f.stopReplication(ctx))
 		case err != nil || there:
 			return err
 		case quote.Changed(&last, seen):
@@ -72,28 +72,28 @@ func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
 
 // catchUp is a server on its way to a position.
 type catchUp struct {
-	s                 *Server
+	server            *Server
 	channel, position string
 	live              bool
 	ss                *session // nil: to be opened anew
-	sent              bool     // on its way
+	started           bool     // on its way
 }
 
-// look says whether the server stands at its position, and where it was seen
+// poll says whether the server stands at its position, and where it was seen
 // otherwise. It is sent there first.
-func (f *catchUp) look(ctx context.Context) (there bool, seen string, err error) {
+func (f *catchUp) poll(ctx context.Context) (there bool, seen string, err error) {
 	if f.ss == nil {
-		if f.ss, err = f.s.session(ctx); err != nil {
+		if f.ss, err = f.server.session(ctx); err != nil {
 			return false, "", err
 		}
 	}
 	d := f.ss.version
-	if !f.sent {
-		if there, err = f.send(ctx); err != nil || there {
+	if !f.started {
+		if there, err = f.start(ctx); err != nil || there {
 			return there, "", err
 		}
 	}
-	stopped, seen, err := f.ss.progress(ctx)
+	stopped, seen, err := f.ss.replicationProgress(ctx)
 	if err == nil && !stopped && f.live { // it may run on for ever, as after a restart, or by an operator's START
 		var escaped bool
 		if escaped, err = d.isPastPosition(ctx, f.ss, f.position); escaped {
@@ -109,12 +109,12 @@ func (f *catchUp) look(ctx context.Context) (there bool, seen string, err error)
 	return there, seen, err
 }
 
-// send starts the threads, where the server does not stand there already. To start a
+// start starts the threads, where the server does not stand there already. To start a
 // private server's twice does nothing.
-func (f *catchUp) send(ctx context.Context) (there bool, err error) {
+func (f *catchUp) start(ctx context.Context) (there bool, err error) {
 	d := f.ss.version
 	if f.live {
-		err = f.halt(ctx)
+		err = f.stopReplication(ctx)
 	} else {
 		err = f.ss.requireSandbox(ctx)
 	}
@@ -127,26 +127,26 @@ func (f *catchUp) send(ctx context.Context) (there bool, err error) {
 	if there, err = d.isAtPosition(ctx, f.ss, f.position); err != nil || there {
 		return there, err
 	}
-	err = f.ss.run(ctx, slowLimit, d.startUntilStatements(f.channel, f.position)...)
+	err = f.ss.run(ctx, slowTimeout, d.startUntilStatements(f.channel, f.position)...)
 	if errno(err) == 1254 { // ER_SLAVE_WAS_RUNNING, an error on MariaDB alone
 		err = nil
 	}
-	f.sent = err == nil
+	f.started = err == nil
 	return false, err
 }
 
-// halt stops a live replica, where it is still one.
-func (f *catchUp) halt(ctx context.Context) error {
-	if err := f.ss.mustBeReplica(ctx); err != nil {
+// stopReplication stops a live replica, where it is still one.
+func (f *catchUp) stopReplication(ctx context.Context) error {
+	if err := f.ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
 	stop := f.ss.version.stopReplicationStatement(f.channel)
-	return f.ss.execStop(ctx, stopLimit, stop.what, stop.text, stop.args...)
+	return f.ss.execStop(ctx, stopTimeout, stop.what, stop.text, stop.args...)
 }
 
-// mustBeReplica refuses a server that was promoted.
-func (ss *session) mustBeReplica(ctx context.Context) error {
-	r, err := ss.one(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
+// requireReadOnly refuses a server that was promoted.
+func (ss *session) requireReadOnly(ctx context.Context) error {
+	r, err := ss.queryRow(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
 	if err == nil {
 		err = r.err()
 	}
@@ -156,8 +156,8 @@ func (ss *session) mustBeReplica(ctx context.Context) error {
 	return err
 }
 
-// leave lets go of the session. One that is lost is closed elsewhere.
-func (f *catchUp) leave() {
+// releaseSession lets go of the session. One that is lost is closed elsewhere.
+func (f *catchUp) releaseSession() {
 	if f.ss != nil {
 		f.ss.release()
 	}
@@ -177,8 +177,8 @@ func (e *ApplierError) Error() string {
 	return "the server cannot replicate from the primary: " + e.Reason
 }
 
-// progress says whether the applier has stopped, or else how far it is.
-func (ss *session) progress(ctx context.Context) (stopped bool, seen string, err error) {
+// replicationProgress says whether the applier has stopped, or else how far it is.
+func (ss *session) replicationProgress(ctx context.Context) (stopped bool, seen string, err error) {
 	var obs state.Observation
 	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
 		return false, "", err
@@ -236,7 +236,7 @@ func (d mySQL) isPastPosition(ctx context.Context, ss *session, position string)
 	if err != nil {
 		return false, err
 	}
-	self, err := ss.one(ctx, "read server_uuid", "SELECT @@GLOBAL.server_uuid AS answer")
+	self, err := ss.queryRow(ctx, "read server_uuid", "SELECT @@GLOBAL.server_uuid AS answer")
 	if err != nil {
 		return false, err
 	}
@@ -262,7 +262,7 @@ func (mariaDB) isAtPosition(ctx context.Context, ss *session, position string) (
 	if err != nil {
 		return false, err
 	}
-	r, err := ss.one(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
+	r, err := ss.queryRow(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {
 		return false, err
 	}
@@ -281,7 +281,7 @@ func (mariaDB) isPastPosition(ctx context.Context, ss *session, position string)
 	if err != nil {
 		return false, err
 	}
-	r, err := ss.one(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
+	r, err := ss.queryRow(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {
 		return false, err
 	}

@@ -52,7 +52,7 @@ func (s *Server) CreateReplicationAccounts(ctx context.Context, user string, pas
 		statements := createOrAlterUser(account + IdentifiedClause(ss.version.flavor, password) + neverExpires)
 		statements = append(statements, "GRANT REPLICATION SLAVE ON *.* TO "+account)
 		for _, text := range statements {
-			if err := ss.identifies(ctx, "create the account "+user+"@"+host, text); err != nil {
+			if err := ss.execAccountStatement(ctx, "create the account "+user+"@"+host, text); err != nil {
 				return redactPassword(err, password)
 			}
 		}

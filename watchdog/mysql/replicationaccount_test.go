@@ -13,7 +13,7 @@ func TestReplicationAccountIsLoggedDespiteBinlogDoDB(t *testing.T) {
 	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
-	started(t, n)
+	mustStart(t, n)
 
 	create := func() error {
 		return n.server.CreateReplicationAccounts(t.Context(), "first", pw("secret"), []string{"%"})

@@ -24,17 +24,17 @@ type RepointOptions struct {
 // log may be discarded: the caller must know that the new source has everything in it.
 func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) error {
 	return s.attachWithFallbackLogins(ctx, c, func(ss *session, c SourceConfig) error {
-		if err := ss.mustBeReplica(ctx); err != nil {
+		if err := ss.requireReadOnly(ctx); err != nil {
 			return err
 		}
 
 		// An operator may have started the applier since the caller saw it stopped.
 		if o.LeaveApplierStopped {
-			status, err := onlySource(ss.status(ctx))
+			status, err := onlySource(ss.replicaStatus(ctx))
 			if err != nil {
 				return err
 			}
-			o.LeaveApplierStopped = sourceStatus(status).Applier.Running != state.ThreadRunning
+			o.LeaveApplierStopped = parseSourceStatus(status).Applier.Running != state.ThreadRunning
 		}
 
 		if o.CheckApplied != nil {
@@ -64,26 +64,26 @@ func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) 
 
 func (ss *session) startRepointed(ctx context.Context, c SourceConfig, o RepointOptions) error {
 	if o.LeaveApplierStopped {
-		return ss.exec(ctx, slowLimit, "start the I/O thread", ss.version.syntax().startReceiver)
+		return ss.exec(ctx, slowTimeout, "start the I/O thread", ss.version.syntax().startReceiver)
 	}
-	return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, c.Channel)
+	return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startChannel, c.Channel)
 }
 
 // repointMySQL changes the connection beside a running applier, which a backup's lock may block or
 // forbid to stop. An applier that has failed starts afresh, as its relay log may be damaged.
 func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
-	status, err := onlySource(ss.status(ctx))
+	status, err := onlySource(ss.replicaStatus(ctx))
 	if err != nil {
 		return err
 	}
-	if sourceStatus(status).Applier.Errno != 0 || !status.yes("Auto_Position") {
+	if parseSourceStatus(status).Applier.Errno != 0 || !status.yes("Auto_Position") {
 		return ss.configureSource(ctx, c)
 	}
 
-	if err := ss.stopReceiver(ctx, slowLimit); err != nil {
+	if err := ss.stopReceiver(ctx, slowTimeout); err != nil {
 		return err
 	}
-	err = ss.exec(ctx, slowLimit, "change replication source",
+	err = ss.exec(ctx, slowTimeout, "change replication source",
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = ?, SOURCE_PORT = ?, SOURCE_USER = ?, SOURCE_PASSWORD = ? FOR CHANNEL ?",
 		c.Host, c.Port, c.User, c.Password.Reveal(), c.Channel)
 	return redactPassword(err, c.Password)
@@ -99,14 +99,14 @@ func (ss *session) repointMariaDB(ctx context.Context, c SourceConfig, o Repoint
 		return err
 	}
 
-	r, err := ss.one(ctx, "read the replication position", "SELECT @@GLOBAL.gtid_slave_pos AS replicated, @@GLOBAL.gtid_current_pos AS executed")
+	r, err := ss.queryRow(ctx, "read the replication position", "SELECT @@GLOBAL.gtid_slave_pos AS replicated, @@GLOBAL.gtid_current_pos AS executed")
 	if err != nil {
 		return err
 	}
 	if r.mariadbGTIDs("replicated").String() == r.mariadbGTIDs("executed").String() {
 		return r.err()
 	}
-	return ss.exec(ctx, slowLimit, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
+	return ss.exec(ctx, slowTimeout, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
 }
 
 // blockedAppliers lists the applier threads that wait for a metadata, table or row lock, or for a table flush.
@@ -133,8 +133,8 @@ func (s *Server) ApplierWaitsForLock(ctx context.Context) (bool, error) {
 // stopDespiteLocks stops replication, although STOP REPLICA waits for as long as the applier waits for a lock. A blocked
 // applier thread is killed, and rolls its transaction back. The lock's holder is never touched.
 func (ss *session) stopDespiteLocks(ctx context.Context) error {
-	defer ss.s.keepUnblocking(ctx, ss.s.killBlockedAppliers)()
-	return ss.execStop(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
+	defer ss.server.keepUnblocking(ctx, ss.server.killBlockedAppliers)()
+	return ss.execStop(ctx, stopTimeout, "stop replica", ss.version.syntax().stopReplica)
 }
 
 func (s *Server) killBlockedAppliers(ctx context.Context) error {
@@ -144,7 +144,7 @@ func (s *Server) killBlockedAppliers(ctx context.Context) error {
 			return err
 		}
 		for _, r := range rows {
-			s.o.Logger.Warn("killing a SQL thread that is waiting for a lock, to repoint this replica", "thread", r.int("id"))
+			s.opts.Logger.Warn("killing a SQL thread that is waiting for a lock, to repoint this replica", "thread", r.int("id"))
 			if err := ss.exec(ctx, changeTimeout, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")); err != nil {
 				return err
 			}

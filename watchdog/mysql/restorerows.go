@@ -36,11 +36,11 @@ func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done Re
 	}
 	defer ss.disconnect()            // with its settings, and what it has not committed
 	for all := false; ; all = true { // keys that take long to look through are left out at first
-		r := restoreTx{ss: ss, record: record, all: all}
-		if err = r.read(ctx, ahead); err == nil {
+		r := restoreTx{ss: ss, record: record, searchHashedKeys: all}
+		if err = r.readExpectations(ctx, ahead); err == nil {
 			err = r.write(ctx)
 		}
-		if all || errno(err) != duplicate {
+		if all || errno(err) != errnoDuplicateKey {
 			return r.RestoredRows, wrapError("restore rows", err)
 		}
 	}
@@ -49,34 +49,34 @@ func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done Re
 // restoreTx is one transaction of RestoreRows.
 type restoreTx struct {
 	RestoredRows
-	ss      *session
-	record  func(RestoredRows, string) error
-	stopped applierFailure
-	states  []*rowState // of the tables, in the order of their names
-	foreign []string    // why rows of others are left alone
-	all     bool        // rows in the way are looked for by all keys; see inTheWay
+	ss               *session
+	record           func(RestoredRows, string) error
+	failure          applierFailure
+	tables           []*tableExpectations // of the tables, in the order of their names
+	skipReasons      []string             // why rows of others are left alone
+	searchHashedKeys bool                 // rows in the way are looked for by all keys; see inTheWay
 }
 
-// read finds out what rows the transactions expect.
-func (r *restoreTx) read(ctx context.Context, ahead int) (err error) {
-	if r.stopped, err = r.ss.failure(ctx); err != nil {
+// readExpectations finds out what rows the transactions expect.
+func (r *restoreTx) readExpectations(ctx context.Context, ahead int) (err error) {
+	if r.failure, err = r.ss.readApplierFailure(ctx); err != nil {
 		return err
 	}
-	r.all = r.all || r.stopped.errno == duplicate
-	changes, err := r.stopped.changes(ahead)
+	r.searchHashedKeys = r.searchHashedKeys || r.failure.errno == errnoDuplicateKey
+	changes, err := r.failure.readChanges(ahead)
 	if err != nil {
 		return err
 	}
-	r.GTID = r.stopped.gtid
-	known := map[model.TableName]*rowState{}
+	r.GTID = r.failure.gtid
+	known := map[model.TableName]*tableExpectations{}
 	for _, c := range changes {
 		name := tableOf(c)
 		st, seen := known[name]
 		if !seen {
-			if st, err = r.ss.stateOf(ctx, name); err != nil {
-				r.foreign = append(r.foreign, err.Error())
+			if st, err = r.ss.newTableExpectations(ctx, name); err != nil {
+				r.skipReasons = append(r.skipReasons, err.Error())
 			} else {
-				r.states = append(r.states, st)
+				r.tables = append(r.tables, st)
 				r.Tables = append(r.Tables, name)
 			}
 			known[name] = st
@@ -84,21 +84,21 @@ func (r *restoreTx) read(ctx context.Context, ahead int) (err error) {
 		if st == nil {
 			continue
 		}
-		if err := st.take(c); err != nil {
+		if err := st.addChange(c); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	slow := func(k uniqueKey) bool { return k.hashed && r.all }
-	if ahead > 0 && slices.ContainsFunc(r.states, func(st *rowState) bool { // what is expected later is not known, or takes long to look for
-		return st.silent || slices.ContainsFunc(st.unique, slow)
+	slow := func(k uniqueKey) bool { return k.hashed && r.searchHashedKeys }
+	if ahead > 0 && slices.ContainsFunc(r.tables, func(st *tableExpectations) bool { // what is expected later is not known, or takes long to look for
+		return st.hasUnloggedCascades || slices.ContainsFunc(st.uniqueKeys, slow)
 	}) {
-		r.states, r.Tables, r.foreign = nil, nil, nil
-		return r.read(ctx, 0)
+		r.tables, r.Tables, r.skipReasons = nil, nil, nil
+		return r.readExpectations(ctx, 0)
 	}
-	if len(r.states) == 0 && len(r.foreign) > 0 {
-		return errors.New(model.AbbreviateList(r.foreign))
+	if len(r.tables) == 0 && len(r.skipReasons) > 0 {
+		return errors.New(model.AbbreviateList(r.skipReasons))
 	}
-	if len(r.states) == 0 {
+	if len(r.tables) == 0 {
 		return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotRowError)
 	}
 	return nil
@@ -110,20 +110,20 @@ func tableOf(c rowlog.Change) model.TableName {
 
 // write locks the rows, and changes them where the applier still stands there.
 func (r *restoreTx) write(ctx context.Context) error {
-	format, err := rowlog.FormatDescription(r.stopped.from.File)
+	format, err := rowlog.FormatDescription(r.failure.from.File)
 	if err != nil {
 		return err
 	}
-	return r.ss.unlogged(ctx, r.ss.writingRows(format), func(ctx context.Context) error {
-		if err := r.change(ctx); err != nil {
+	return r.ss.inUnloggedTransaction(ctx, r.ss.rowEventSettings(format), func(ctx context.Context) error {
+		if err := r.restore(ctx); err != nil {
 			return err
 		}
-		return r.stopped.still(ctx, r.ss)
+		return r.failure.checkStillStopped(ctx, r.ss)
 	})
 }
 
-// writingRows are the settings of a session that writes rows of a log of that format.
-func (ss *session) writingRows(format string) []statement {
+// rowEventSettings are the settings of a session that writes rows of a log of that format.
+func (ss *session) rowEventSettings(format string) []statement {
 	settings := []statement{
 		{what: "set the isolation level", text: "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"},
 		{what: "send the binary log format description", text: "BINLOG '" + format + "'"},
@@ -134,61 +134,61 @@ func (ss *session) writingRows(format string) []statement {
 	return settings
 }
 
-// change has every table's rows as they are expected.
-func (r *restoreTx) change(ctx context.Context) error {
+// restore has every table's rows as they are expected.
+func (r *restoreTx) restore(ctx context.Context) error {
 	m, others := repairTx{ss: r.ss}, [][]model.Key(nil)
-	for _, st := range r.states {
-		gone, doubtful, err := st.inTheWay(ctx, r.ss, r.all)
+	for _, st := range r.tables {
+		gone, doubtful, err := st.findConflictingRows(ctx, r.ss, r.searchHashedKeys)
 		if err != nil {
 			return err
 		}
 		others = append(others, doubtful)
 		if len(gone) > 0 {
-			if err := r.ss.mustTakeSQL(ctx, st.tableLayout); err != nil {
+			if err := r.ss.checkWritableBySQL(ctx, st.tableLayout); err != nil {
 				return err
 			}
-			m.changes, m.Removed = append(m.changes, rangeDiff{tableLayout: st.tableLayout, gone: gone}), m.Removed+len(gone)
+			m.diffs, m.Removed = append(m.diffs, rangeDiff{tableLayout: st.tableLayout, toRemove: gone}), m.Removed+len(gone)
 		}
 	}
 	if m.Removed > 0 {
 		r.Removed = m.Removed
-		if err := m.keep(func(_ RepairCounts, text string) error { return r.record(r.RestoredRows, text) }); err != nil {
+		if err := m.recordChanges(func(_ RepairCounts, text string) error { return r.record(r.RestoredRows, text) }); err != nil {
 			return err
 		}
-		if err := m.all(ctx, m.remove); err != nil {
+		if err := m.forEachRange(ctx, m.deleteRows); err != nil {
 			return err
 		}
 	}
 	for i, keys := range others {
 		for _, key := range keys {
-			walk, err := r.states[i].alone(ctx, r.ss, key)
+			walk, err := r.tables[i].singleRowRange(ctx, r.ss, key)
 			if err != nil {
 				return err
 			}
 			r.Displaced = append(r.Displaced, walk)
 		}
 	}
-	return r.insert(ctx)
+	return r.insertMissingRows(ctx)
 }
 
-// insert writes the rows that are missing, as the applier would.
-func (r *restoreTx) insert(ctx context.Context) error {
+// insertMissingRows writes the rows that are missing, as the applier would.
+func (r *restoreTx) insertMissingRows(ctx context.Context) error {
 	var whole []rowlog.Change
-	for _, st := range r.states {
-		missing, err := st.missing(ctx, r.ss)
+	for _, st := range r.tables {
+		missing, err := st.findMissingRows(ctx, r.ss)
 		if err != nil {
 			return err
 		}
 		for _, e := range missing {
-			if st.full(e.image) {
+			if st.isFullImage(e.image) {
 				whole = append(whole, rowlog.Change{After: e.image})
 				continue
 			}
-			key, err := st.keyIn(ctx, r.ss, e.image)
+			key, err := st.keyOfImage(ctx, r.ss, e.image)
 			if err != nil {
 				return err
 			}
-			walk, err := st.alone(ctx, r.ss, key)
+			walk, err := st.singleRowRange(ctx, r.ss, key)
 			if err != nil {
 				return err
 			}
@@ -202,5 +202,5 @@ func (r *restoreTx) insert(ctx context.Context) error {
 	if err := r.ss.exec(ctx, changeTimeout, "use the SQL thread's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone"); err != nil {
 		return err
 	}
-	return r.ss.writeLogged(ctx, whole)
+	return r.ss.applyRowEvents(ctx, whole)
 }

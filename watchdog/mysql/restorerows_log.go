@@ -19,19 +19,19 @@ type applierFailure struct {
 	gtid, channel string
 	executed      string
 	from          rowlog.Position        // at or before that transaction
-	first         func(gtid string) bool // it is that one
-	done          func(gtid string) bool // workers have been faster, and have applied it already
-	// any: the server does not say which of the transactions not applied yet has failed, so that
+	isFailed      func(gtid string) bool // it is that one
+	isApplied     func(gtid string) bool // workers have been faster, and have applied it already
+	// ambiguous: the server does not say which of the transactions not applied yet has failed, so that
 	// those of other tables are looked into as well.
-	any     bool
-	cut     bool // the log has more of it than changes of rows
-	version dialect
+	ambiguous bool
+	truncated bool // the log has more of it than changes of rows
+	version   dialect
 }
 
-const duplicate = 1062 // ER_DUP_ENTRY
+const errnoDuplicateKey = 1062 // ER_DUP_ENTRY
 
-// rowErrors are ER_KEY_NOT_FOUND and ER_DUP_ENTRY.
-var rowErrors = []int{1032, duplicate}
+// rowErrnos are ER_KEY_NOT_FOUND and ER_DUP_ENTRY.
+var rowErrnos = []int{1032, errnoDuplicateKey}
 
 // ErrNotRowError means that an applier has stopped at something else, or not at all.
 var ErrNotRowError = errors.New("the SQL thread did not stop on a missing or duplicate row")
@@ -39,18 +39,18 @@ var ErrNotRowError = errors.New("the SQL thread did not stop on a missing or dup
 // IsTransient says of an error that another try may well go: somebody has started replication, or
 // holds a lock, or an event is to be over first.
 func IsTransient(err error) bool {
-	return errors.Is(err, ErrPosition) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, errEvent) || slices.Contains([]uint16{1205, 1213}, uint16(errno(err))) //nolint:gosec // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK
+	return errors.Is(err, ErrPosition) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, errEventDue) || slices.Contains([]uint16{1205, 1213}, uint16(errno(err))) //nolint:gosec // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK
 }
 
 // ErrApplierRunning is an applier that somebody has started again, or that has no error.
 var ErrApplierRunning = fmt.Errorf("%w: it is running", ErrNotRowError)
 
-func (ss *session) failure(ctx context.Context) (f applierFailure, err error) {
+func (ss *session) readApplierFailure(ctx context.Context) (f applierFailure, err error) {
 	var obs state.Observation
 	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
 		return f, err
 	}
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return f, err
 	}
@@ -61,10 +61,10 @@ func (ss *session) failure(ctx context.Context) (f applierFailure, err error) {
 	if src.Applier.Running != state.ThreadStopped || src.Applier.Errno == 0 {
 		return f, ErrApplierRunning
 	}
-	if !slices.Contains(rowErrors, src.Applier.Errno) {
+	if !slices.Contains(rowErrnos, src.Applier.Errno) {
 		return f, fmt.Errorf("%w: error %d", ErrNotRowError, src.Applier.Errno)
 	}
-	paths, err := ss.one(ctx, "read the relay log location", "SELECT @@GLOBAL.datadir AS datadir, COALESCE(@@GLOBAL.relay_log_basename, '') AS base")
+	paths, err := ss.queryRow(ctx, "read the relay log location", "SELECT @@GLOBAL.datadir AS datadir, COALESCE(@@GLOBAL.relay_log_basename, '') AS base")
 	if err != nil {
 		return f, err
 	}
@@ -87,19 +87,19 @@ func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, gtid strin
 	if gtid == "" {
 		return errors.New("the server does not report which transaction failed")
 	}
-	f.first = func(g string) bool { return g == gtid }
-	f.done = func(g string) bool { return state.ContainsGTID(f.executed, g) }
+	f.isFailed = func(g string) bool { return g == gtid }
+	f.isApplied = func(g string) bool { return state.ContainsGTID(f.executed, g) }
 	return nil
 }
 
 // identifyFailedTransaction: it is the first one that is not applied.
 func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ string, f *applierFailure) error {
-	r, err := ss.one(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
+	r, err := ss.queryRow(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {
 		return err
 	}
 	position := r.mariadbGTIDs("answer")
-	f.done = func(g string) bool {
+	f.isApplied = func(g string) bool {
 		list, _ := gtidset.ParseMariaDB(g)
 		if len(list) != 1 {
 			return false
@@ -107,40 +107,40 @@ func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ str
 		have, _ := position.LastInDomain(list[0].Domain)
 		return list[0].Sequence <= have
 	}
-	f.first = func(g string) bool { return !f.done(g) }
-	f.any = len(position.MariaDB()) > 1 // domains are applied beside each other
+	f.isFailed = func(g string) bool { return !f.isApplied(g) }
+	f.ambiguous = len(position.MariaDB()) > 1 // domains are applied beside each other
 	return r.err()
 }
 
-// errNotLogged: a receiver that starts anew throws relay logs away.
-var errNotLogged = errors.New("the relay logs do not contain the complete transaction")
+// errNotInRelayLog: a receiver that starts anew throws relay logs away.
+var errNotInRelayLog = errors.New("the relay logs do not contain the complete transaction")
 
-// changes are those of the failed transaction, and, as far as so many bytes reach, of those
+// readChanges are those of the failed transaction, and, as far as so many bytes reach, of those
 // behind it that are to be applied yet, up to one that does more than change rows.
-func (f *applierFailure) changes(ahead int) (out []rowlog.Change, err error) {
+func (f *applierFailure) readChanges(ahead int) (out []rowlog.Change, err error) {
 	tables := map[model.TableName]bool{}
 	err = rowlog.Read(f.from, func(t *rowlog.Transaction) (more bool, err error) {
 		if f.gtid == "" {
-			if !f.first(t.GTID) {
+			if !f.isFailed(t.GTID) {
 				return true, nil
 			}
 			f.gtid = t.GTID
 			for _, c := range t.Changes {
 				tables[tableOf(c)] = true
 			}
-			out, f.cut = t.Changes, t.TruncatedReason != ""
-			return (t.TruncatedReason == "" || f.any) && ahead > 0, nil
+			out, f.truncated = t.Changes, t.TruncatedReason != ""
+			return (t.TruncatedReason == "" || f.ambiguous) && ahead > 0, nil
 		}
 		switch {
 		case t.GTID == "": // it may be applied already
 			return false, nil
-		case f.done(t.GTID):
+		case f.isApplied(t.GTID):
 			return true, nil
 		case t.TruncatedReason != "", !t.HasFullBeforeImages():
 			return false, nil
 		}
 		for _, c := range t.Changes {
-			if f.any || tables[tableOf(c)] {
+			if f.ambiguous || tables[tableOf(c)] {
 				out = append(out, c)
 			}
 			ahead -= c.Size()
@@ -148,14 +148,14 @@ func (f *applierFailure) changes(ahead int) (out []rowlog.Change, err error) {
 		return ahead > 0, nil
 	})
 	if err == nil && f.gtid == "" {
-		err = errNotLogged
+		err = errNotInRelayLog
 	}
 	return out, err
 }
 
-// still says that nobody has started replication since, or made this server the primary.
-func (f *applierFailure) still(ctx context.Context, ss *session) error {
-	if err := ss.mustBeReplica(ctx); err != nil {
+// checkStillStopped says that nobody has started replication since, or made this server the primary.
+func (f *applierFailure) checkStillStopped(ctx context.Context, ss *session) error {
+	if err := ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
 	now, err := ss.version.executedGTIDs(ctx, ss)

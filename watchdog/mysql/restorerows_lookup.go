@@ -10,17 +10,17 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// atOnce is how many rows one statement looks for.
-const atOnce = 200
+// lookupBatchSize is how many rows one statement looks for.
+const lookupBatchSize = 200
 
-// missing are the rows that were at the primary, and are not here with the same unique
+// findMissingRows are the rows that were at the primary, and are not here with the same unique
 // values.
-func (st *rowState) missing(ctx context.Context, ss *session) (out []expectedRow, err error) {
-	for from := 0; from < len(st.there); from += atOnce {
-		some := st.there[from:min(from+atOnce, len(st.there))]
+func (st *tableExpectations) findMissingRows(ctx context.Context, ss *session) (out []expectedRow, err error) {
+	for from := 0; from < len(st.present); from += lookupBatchSize {
+		some := st.present[from:min(from+lookupBatchSize, len(st.present))]
 		parts := make([]string, 0, len(some))
 		for i, e := range some {
-			parts = append(parts, fmt.Sprintf("(SELECT %d AS n FROM %s WHERE %s FOR UPDATE)", i, st.name(), e.condition))
+			parts = append(parts, fmt.Sprintf("(SELECT %d AS n FROM %s WHERE %s FOR UPDATE)", i, st.quotedName(), e.condition))
 		}
 		rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
 		if err != nil {
@@ -39,44 +39,44 @@ func (st *rowState) missing(ctx context.Context, ss *session) (out []expectedRow
 	return out, nil
 }
 
-// inTheWay are the rows that hold a value which no row had at the primary, or another one;
+// findConflictingRows are the rows that hold a value which no row had at the primary, or another one;
 // and the keys of those of which the log says nothing else. All: also by keys that take the whole
 // table to be read.
-func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []model.Row, others []model.Key, err error) {
-	missing, err := st.missing(ctx, ss)
+func (st *tableExpectations) findConflictingRows(ctx context.Context, ss *session, all bool) (out []model.Row, others []model.Key, err error) {
+	missing, err := st.findMissingRows(ctx, ss)
 	if err != nil {
 		return nil, nil, err
 	}
 	sound := map[string]bool{} // rows that are as they were at the primary hold what is theirs
-	for _, e := range st.there {
-		sound[e.keys[0]] = true
+	for _, e := range st.present {
+		sound[e.keyConditions[0]] = true
 	}
 	ways := map[int][]string{}
 	for k, values := range st.absent {
 		ways[k] = append(ways[k], values...)
 	}
 	for _, e := range missing {
-		sound[e.keys[0]] = false
-		for k, is := range e.keys {
+		sound[e.keyConditions[0]] = false
+		for k, is := range e.keyConditions {
 			if is != "" {
 				ways[k] = append(ways[k], is)
 			}
 		}
 	}
 	seen := map[string]bool{}
-	for k, key := range st.unique {
+	for k, key := range st.uniqueKeys {
 		// No index finds a row by such a key: five million short rows take a second, and localChunkTimeout bounds it.
 		if key.hashed && !all {
 			continue
 		}
-		for left := ways[k]; len(left) > 0; left = left[min(atOnce, len(left)):] {
-			from := " FROM " + st.name() + " FORCE INDEX (" + quote.Identifier(key.name) + ") WHERE (" + strings.Join(left[:min(atOnce, len(left))], ") OR (") + ")"
+		for left := ways[k]; len(left) > 0; left = left[min(lookupBatchSize, len(left)):] {
+			from := " FROM " + st.quotedName() + " FORCE INDEX (" + quote.Identifier(key.name) + ") WHERE (" + strings.Join(left[:min(lookupBatchSize, len(left))], ") OR (") + ")"
 			if key.hashed {
 				keys, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), "SELECT "+st.keySelectList()+from)
 				if err != nil {
 					return nil, nil, err
 				}
-				if from, err = st.exactly(keys); err != nil {
+				if from, err = st.fromKeysClause(keys); err != nil {
 					return nil, nil, err
 				}
 			}
@@ -87,12 +87,12 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 			if len(locked) == 0 {
 				continue
 			}
-			rows, err := ss.rowsOf(ctx, localChunkTimeout, st.tableLayout, from)
+			rows, err := ss.readTableRows(ctx, localChunkTimeout, st.tableLayout, from)
 			if err != nil {
 				return nil, nil, err
 			}
 			for _, row := range rows {
-				is, err := st.is(row)
+				is, err := st.rowCondition(row)
 				if err != nil {
 					return nil, nil, err
 				}
@@ -102,8 +102,8 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 				}
 				seen[is] = true
 				out = append(out, row)
-				if !st.named["0 "+is] {
-					others = append(others, st.keyFrom(row))
+				if !st.seen["0 "+is] {
+					others = append(others, st.keyOf(row))
 				}
 			}
 		}
@@ -111,15 +111,15 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 	return out, others, nil
 }
 
-// exactly names the rows of some keys, and none without any.
-func (st *rowState) exactly(keys resultSet) (from string, err error) {
+// fromKeysClause names the rows of some keys, and none without any.
+func (st *tableExpectations) fromKeysClause(keys resultSet) (from string, err error) {
 	all := []string{"FALSE"}
 	for _, r := range keys {
 		key, err := st.scanKey(r)
 		if err != nil {
 			return "", err
 		}
-		is, err := st.at(key)
+		is, err := st.keyCondition(key)
 		if err != nil {
 			return "", err
 		}
@@ -128,15 +128,15 @@ func (st *rowState) exactly(keys resultSet) (from string, err error) {
 	return st.fromClause() + " WHERE (" + strings.Join(all, " OR ") + ")", nil
 }
 
-// keyIn is the key of a row of the log.
-func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image) (key model.Key, err error) {
-	for _, at := range st.unique[0].columns {
-		c := st.all[at]
+// keyOfImage is the key of a row of the log.
+func (st *tableExpectations) keyOfImage(ctx context.Context, ss *session, image *rowlog.Image) (key model.Key, err error) {
+	for _, at := range st.uniqueKeys[0].columns {
+		c := st.allColumns[at]
 		text, _, err := image.Text(at, c.unsigned)
 		if err != nil {
 			return nil, err
 		}
-		value := c.padded(*text)
+		value := c.padBinary(*text)
 		if c.kind == kindUUIDOrInet { // of which it has the bytes
 			if value, err = c.literal(value); err == nil {
 				value, err = ss.queryScalar(ctx, "convert a value to text", "SELECT CAST(CAST("+value+" AS "+c.definition+") AS CHAR) AS answer")
@@ -150,8 +150,8 @@ func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image)
 	return key, nil
 }
 
-// alone is the range that ends with a key, and holds none of the other rows here.
-func (st *rowState) alone(ctx context.Context, ss *session, key model.Key) (model.TableRange, error) {
+// singleRowRange is the range that ends with a key, and holds none of the other rows here.
+func (st *tableExpectations) singleRowRange(ctx context.Context, ss *session, key model.Key) (model.TableRange, error) {
 	walk := model.TableRange{TableName: st.TableName, SingleChunk: true, Upto: key}
 	before, err := st.boundCondition("<", key)
 	if err != nil {

@@ -8,43 +8,43 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRestoreHardValues: rows that are lost come back to the last bit, whatever their types
+// TestRestoreCopiesTrickyValuesExactly: rows that are lost come back to the last bit, whatever their types
 // are.
-func TestRestoreHardValues(t *testing.T) {
+func TestRestoreCopiesTrickyValuesExactly(t *testing.T) {
 	testtier.Integration(t)
-	restoresHardValues(t, &lab.pair, flavorMySQL)
+	testRestoreOfTrickyValues(t, &lab.pair, flavorMySQL)
 }
 
-func TestMariaDBRestoreHardValues(t *testing.T) {
-	restoresHardValues(t, mariaPair(t), flavorMariaDB)
+func TestMariaDBRestoreCopiesTrickyValuesExactly(t *testing.T) {
+	testRestoreOfTrickyValues(t, mariaPair(t), flavorMariaDB)
 }
 
-func restoresHardValues(t *testing.T, p *pair, flavor string) {
-	_, replica := repairer(t, p)
+func testRestoreOfTrickyValues(t *testing.T, p *pair, flavor string) {
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
 	rows := 0
-	for i, h := range hard {
+	for i, h := range trickyValues {
 		if h.only != "" && h.only != flavor {
 			continue
 		}
 		name := fmt.Sprintf("cmp.h%d", i)
-		list := values(h.values)
+		list := splitValueList(h.values)
 		rows += len(list)
 		p.source.mustExec(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT PRIMARY KEY, v "+h.definition+")",
 			"INSERT INTO "+name+" (v) VALUES ("+strings.Join(list, "), (")+")")
 		p.waitHealthy(t)
-		p.behind(t, "DELETE FROM "+name)
+		p.divergeReplica(t, "DELETE FROM "+name)
 		p.source.mustExec(t, "UPDATE "+name+" SET id = id + 100 ORDER BY id DESC")
-		if done, _ := p.restored(t, replica); done.Added != len(list) || done.Removed > 0 {
+		if done, _ := p.restoreUntilCaughtUp(t, replica); done.Added != len(list) || done.Removed > 0 {
 			t.Errorf("%s: %+v of %d rows", h.definition, done, len(list))
 		}
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 	t.Logf("%d rows", rows)
 }
 
-// keyed are columns of unique keys, with values that are easily taken for others.
-var keyed = []struct{ definition, values string }{
+// trickyKeys are columns of unique keys, with values that are easily taken for others.
+var trickyKeys = []struct{ definition, values string }{
 	{"UUID", "'123e4567-e89b-12d3-a456-426655440000', '00000000-0000-0000-0000-000000000001', '00000000-0000-7000-8000-000000000002'"},
 	{"INET4", "'0.0.0.0', '192.0.2.1', '255.255.255.255'"}, {"INET6", "'::', '::ffff:192.0.2.1', '2001:db8::1'"},
 	{"BIGINT UNSIGNED", "0, 18446744073709551615, 9223372036854775808"}, {"BIGINT", "-9223372036854775808, -1, 0"}, {"MEDIUMINT", "-8388608, 8388607, -1"}, {"TINYINT UNSIGNED", "255, 128, 0"},
@@ -56,53 +56,55 @@ var keyed = []struct{ definition, values string }{
 	{"BIT(33)", "0, 1, 8589934591"}, {"DOUBLE", "0.1, -1.5e300, 5e-324"}, {"FLOAT", "0.1, 16777217, 1e-45"},
 }
 
-// TestRestoreKeys: rows that are there are found by what is unique in them, of any type.
-func TestRestoreKeys(t *testing.T) {
+// TestRestoreFindsRowsByKeysOfEveryType: rows that are there are found by what is unique in them, of any type.
+func TestRestoreFindsRowsByKeysOfEveryType(t *testing.T) {
 	testtier.Integration(t)
-	restoresKeys(t, &lab.pair)
+	testRestoreByKeysOfEveryType(t, &lab.pair)
 }
 
-func TestMariaDBRestoreKeys(t *testing.T) { restoresKeys(t, mariaPair(t)) }
+func TestMariaDBRestoreFindsRowsByKeysOfEveryType(t *testing.T) {
+	testRestoreByKeysOfEveryType(t, mariaPair(t))
+}
 
-func restoresKeys(t *testing.T, p *pair) {
-	_, replica := repairer(t, p)
+func testRestoreByKeysOfEveryType(t *testing.T, p *pair) {
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
 	var lost, written []string
-	for i, k := range keyed {
+	for i, k := range trickyKeys {
 		if i < 3 && !p.replica.isMariaDB {
 			continue
 		}
 		for j, keys := range []string{"PRIMARY KEY (id), UNIQUE (v)", "UNIQUE (id), PRIMARY KEY (v)"} {
 			name := fmt.Sprintf("cmp.k%d_%d", i, j)
 			p.source.mustExec(t, "SET SESSION sql_mode = '', time_zone = '+00:00'", "CREATE TABLE "+name+" (id INT AUTO_INCREMENT, v "+strings.TrimSuffix(k.definition, " NULL")+" NOT NULL, w INT, "+keys+")",
-				"INSERT INTO "+name+" (v) VALUES ("+strings.Join(values(k.values), "), (")+")")
+				"INSERT INTO "+name+" (v) VALUES ("+strings.Join(splitValueList(k.values), "), (")+")")
 			lost, written = append(lost, "DELETE FROM "+name+" WHERE id = 2"), append(written, "UPDATE "+name+" SET w = 1")
 		}
 	}
 	p.waitHealthy(t)
-	p.behind(t, lost...)
+	p.divergeReplica(t, lost...)
 	p.source.mustExec(t, written...)
-	if done, kept := p.restored(t, replica); done.Added != len(lost) || done.Removed > 0 {
+	if done, kept := p.restoreUntilCaughtUp(t, replica); done.Added != len(lost) || done.Removed > 0 {
 		t.Errorf("of %d tables: %+v\n%s", len(lost), done, kept)
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 }
 
-// TestRestoreGeneratedKey: the key that MySQL has generated for a table is one, also where the
+// TestRestoreUsesHiddenGeneratedPrimaryKey: the key that MySQL has generated for a table is one, also where the
 // server does not show it.
-func TestRestoreGeneratedKey(t *testing.T) {
+func TestRestoreUsesHiddenGeneratedPrimaryKey(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	_, replica := repairer(t, p)
+	_, replica := openRepairAccounts(t, p)
 	const shows = "SET GLOBAL show_gipk_in_create_table_and_information_schema = "
 	p.replica.mustExec(t, shows+"OFF")
 	defer p.replica.mustExec(t, shows+"ON")
 	p.source.mustExec(t, "CREATE DATABASE cmp", "SET SESSION sql_generate_invisible_primary_key = ON", "CREATE TABLE cmp.t (v INT)", "SET SESSION sql_generate_invisible_primary_key = OFF", "INSERT INTO cmp.t VALUES (1), (2)")
 	p.waitHealthy(t)
-	p.behind(t, "DELETE FROM cmp.t WHERE my_row_id = 1")
+	p.divergeReplica(t, "DELETE FROM cmp.t WHERE my_row_id = 1")
 	p.source.mustExec(t, "UPDATE cmp.t SET v = 3 WHERE v = 1")
-	if done, kept := p.restored(t, replica); done != (RepairCounts{Added: 1}) {
+	if done, kept := p.restoreUntilCaughtUp(t, replica); done != (RepairCounts{Added: 1}) {
 		t.Errorf("%+v\n%s", done, kept)
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 }

@@ -21,13 +21,13 @@ import (
 // what a connected replica reads.
 func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
 	err = s.withSession(ctx, func(ss *session) error {
-		until, kept, err = ss.keepsUntil(ctx, oneLine(executed))
+		until, kept, err = ss.binlogPurgeTime(ctx, stripWhitespace(executed))
 		return wrapError("determine binary log retention", err)
 	})
 	return until, kept, err
 }
 
-func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
+func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
 	if err := ss.version.validateGTIDSet(executed); err != nil {
 		return until, 0, err
 	}
@@ -35,30 +35,30 @@ func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.
 	if err != nil {
 		return until, 0, err
 	}
-	rule, err := ss.purging(ctx)
+	rule, err := ss.readPurgePolicy(ctx)
 	if err != nil {
 		return until, 0, err
 	}
 	if has, err := ss.version.hasReached(executed, gone); err != nil || !has {
-		return time.Unix(0, 0), rule.age, err
+		return time.Unix(0, 0), rule.maxAge, err
 	}
-	if !rule.any() {
+	if !rule.isEnabled() {
 		return until, 0, nil
 	}
 	logs, err := ss.queryBinlog(ctx, "list binary logs", "SHOW BINARY LOGS")
 	if err != nil {
 		return until, 0, err
 	}
-	needed, err := ss.firstNeeded(ctx, logs, executed)
+	needed, err := ss.firstNeededLog(ctx, logs, executed)
 	if err != nil || needed >= len(logs)-1 {
 		return until, 0, err
 	}
-	return rule.purges(logs, needed, time.Now())
+	return rule.purgeTime(logs, needed, time.Now())
 }
 
-// firstNeeded is the place of the log that holds the first transaction that is not
+// firstNeededLog is the place of the log that holds the first transaction that is not
 // in executed: the last one before which there is none.
-func (ss *session) firstNeeded(ctx context.Context, logs resultSet, executed string) (int, error) {
+func (ss *session) firstNeededLog(ctx context.Context, logs resultSet, executed string) (int, error) {
 	var failed error
 	next := sort.Search(len(logs)-1, func(i int) bool {
 		if failed != nil {
@@ -77,16 +77,16 @@ func (ss *session) firstNeeded(ctx context.Context, logs resultSet, executed str
 
 // purgePolicy are a server's rules for removing logs by itself; zero: no such rule.
 type purgePolicy struct {
-	base  string        // path of all logs, without their numbers
-	age   time.Duration // since a log was last written to
-	bytes uint64        // of all logs together
+	basename string        // path of all logs, without their numbers
+	maxAge   time.Duration // since a log was last written to
+	maxBytes uint64        // of all logs together
 }
 
-func (p purgePolicy) any() bool { return p.age > 0 || p.bytes > 0 }
+func (p purgePolicy) isEnabled() bool { return p.maxAge > 0 || p.maxBytes > 0 }
 
-// purging asks for variables of which no version has all. (MySQL reference 9.7;
+// readPurgePolicy asks for variables of which no version has all. (MySQL reference 9.7;
 // MariaDB 10.11 and 11.8 by their --help: there days are the same rule as seconds.)
-func (ss *session) purging(ctx context.Context) (purgePolicy, error) {
+func (ss *session) readPurgePolicy(ctx context.Context) (purgePolicy, error) {
 	rows, err := ss.query(ctx, "read the binary log retention settings", `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin_basename',
 		'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'max_binlog_total_size',
 		'binlog_space_limit', 'slave_connections_needed_for_purge')`)
@@ -97,7 +97,7 @@ func (ss *session) purging(ctx context.Context) (purgePolicy, error) {
 	for _, r := range rows {
 		is[r.text("Variable_name")] = r.text("Value")
 	}
-	p := purgePolicy{base: is["log_bin_basename"]}
+	p := purgePolicy{basename: is["log_bin_basename"]}
 	if auto, there := is["binlog_expire_logs_auto_purge"]; there && !isYes(auto) {
 		return p, rows.err()
 	}
@@ -111,32 +111,32 @@ func (ss *session) purging(ctx context.Context) (purgePolicy, error) {
 	if days, _ := strconv.ParseFloat(is["expire_logs_days"], 64); seconds == 0 { // rounded, where both are one rule
 		seconds = days * 24 * 60 * 60
 	}
-	p.age = time.Duration(seconds * float64(time.Second))
+	p.maxAge = time.Duration(seconds * float64(time.Second))
 	for _, name := range []string{"max_binlog_total_size", "binlog_space_limit"} {
 		if n, _ := strconv.ParseUint(is[name], 10, 64); n > 0 {
-			p.bytes = n
+			p.maxBytes = n
 		}
 	}
 	return p, rows.err()
 }
 
-// purges says when the log at that place, which is not the newest, is removed.
-func (p purgePolicy) purges(logs resultSet, place int, now time.Time) (until time.Time, kept time.Duration, err error) {
+// purgeTime says when the log at that place, which is not the newest, is removed.
+func (p purgePolicy) purgeTime(logs resultSet, place int, now time.Time) (until time.Time, kept time.Duration, err error) {
 	written := func(place int) (time.Time, error) {
-		info, err := os.Stat(filepath.Join(filepath.Dir(p.base), filepath.Base(logs[place].text("Log_name"))))
+		info, err := os.Stat(filepath.Join(filepath.Dir(p.basename), filepath.Base(logs[place].text("Log_name"))))
 		if err != nil {
 			return time.Time{}, fmt.Errorf("inspect a binary log: %w", err)
 		}
 		return info.ModTime(), nil
 	}
-	if p.age > 0 {
+	if p.maxAge > 0 {
 		at, err := written(place)
 		if err != nil {
 			return until, 0, err
 		}
-		until, kept = at.Add(p.age), p.age
+		until, kept = at.Add(p.maxAge), p.maxAge
 	}
-	if p.bytes > 0 {
+	if p.maxBytes > 0 {
 		began, err := written(0)
 		if err != nil {
 			return until, 0, err
@@ -151,16 +151,16 @@ func (p purgePolicy) purges(logs resultSet, place int, now time.Time) (until tim
 				from += size
 			}
 		}
-		if full, all, ok := fills(p.bytes, from, since, now.Sub(began)); ok && (until.IsZero() || now.Add(full).Before(until)) {
+		if full, all, ok := timeToFill(p.maxBytes, from, since, now.Sub(began)); ok && (until.IsZero() || now.Add(full).Before(until)) {
 			until, kept = now.Add(full), all
 		}
 	}
 	return until, kept, logs.err()
 }
 
-// fills says how long it takes until logs of that size reach the limit, and how
+// timeToFill says how long it takes until logs of that size reach the limit, and how
 // long empty ones would, where so much was written in the time given.
-func fills(limit, size, written uint64, in time.Duration) (full, all time.Duration, known bool) {
+func timeToFill(limit, size, written uint64, in time.Duration) (full, all time.Duration, known bool) {
 	if written == 0 || in <= 0 {
 		return 0, 0, false
 	}
@@ -172,7 +172,7 @@ func fills(limit, size, written uint64, in time.Duration) (full, all time.Durati
 }
 
 func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
-	r, err := ss.one(ctx, "read gtid_binlog_state and gtid_slave_pos",
+	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos, @@GLOBAL.log_bin AS log_bin")
 	if err != nil {
 		return "", err
@@ -186,11 +186,11 @@ func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
 
 func (mariaDB) gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error) {
 	const what = "read the position before a binary log"
-	r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos, @@GLOBAL.gtid_binlog_state AS state", log)
+	r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos, @@GLOBAL.gtid_binlog_state AS state", log)
 	if err != nil {
 		return "", err
 	}
-	if r.null("pos") {
+	if r.isNull("pos") {
 		return "", fmt.Errorf("%s: the server returned NULL", what)
 	}
 	before, logged := r.mariadbGTIDs("pos"), r.mariadbGTIDs("state")

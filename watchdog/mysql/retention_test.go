@@ -10,17 +10,17 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestKeepsUntil: the log that a replica must go on in is found among several, and
+// TestBinlogPurgeTimeFollowsNeededLog: the log that a replica must go on in is found among several, and
 // goes by its own age.
-func TestKeepsUntil(t *testing.T) {
+func TestBinlogPurgeTimeFollowsNeededLog(t *testing.T) {
 	testtier.Integration(t)
 	n := startScratchServer(t, "keeps", "--binlog-expire-logs-seconds=3600")
-	old := keepsUntil(t, n, "gtid_executed")
+	old := testBinlogPurgeTime(t, n, "gtid_executed")
 	n.mustExec(t, "SET GLOBAL binlog_expire_logs_auto_purge=OFF")
-	neverPurges(t, n, old, "with automatic purging off")
+	checkNeverPurged(t, n, old, "with automatic purging off")
 }
 
-func TestMariaDBKeepsUntil(t *testing.T) {
+func TestMariaDBBinlogPurgeTimeFollowsNeededLog(t *testing.T) {
 	n := mariaNode(t, "keeps", 3, "skip_networking=ON", "binlog_expire_logs_seconds=3600")
 	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
@@ -28,12 +28,12 @@ func TestMariaDBKeepsUntil(t *testing.T) {
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	keepsUntil(t, n, "gtid_binlog_pos")
+	testBinlogPurgeTime(t, n, "gtid_binlog_pos")
 }
 
-// keepsUntil writes four logs of different ages, with a transaction in each, and
+// testBinlogPurgeTime writes four logs of different ages, with a transaction in each, and
 // returns the set of a replica that lacks the last three.
-func keepsUntil(t *testing.T, n *node, position string) string {
+func testBinlogPurgeTime(t *testing.T, n *node, position string) string {
 	t.Helper()
 	n.mustExec(t, "CREATE DATABASE keeps", "FLUSH BINARY LOGS")
 	sets := []string{n.queryValue(t, "SELECT @@GLOBAL."+position)}
@@ -69,7 +69,7 @@ func keepsUntil(t *testing.T, n *node, position string) string {
 		}
 	}
 	n.mustExec(t, "SET GLOBAL binlog_expire_logs_seconds=0")
-	neverPurges(t, n, sets[1], "without an age")
+	checkNeverPurged(t, n, sets[1], "without an age")
 	n.mustExec(t, "SET GLOBAL binlog_expire_logs_seconds=3600")
 	if _, _, err := n.server.BinlogPurgeTime(t.Context(), "half a set:"); err == nil {
 		t.Error("half a set was taken")
@@ -77,8 +77,8 @@ func keepsUntil(t *testing.T, n *node, position string) string {
 	return sets[1]
 }
 
-// neverPurges: nothing threatens a replica with that set.
-func neverPurges(t *testing.T, n *node, set, when string) {
+// checkNeverPurged: nothing threatens a replica with that set.
+func checkNeverPurged(t *testing.T, n *node, set, when string) {
 	t.Helper()
 	got, _, err := n.server.BinlogPurgeTime(t.Context(), set)
 	if err != nil || !got.IsZero() {
@@ -86,8 +86,8 @@ func neverPurges(t *testing.T, n *node, set, when string) {
 	}
 }
 
-// TestLogsFill: a limit on their size is reached at the rate at which they grow.
-func TestLogsFill(t *testing.T) {
+// TestTimeToFillExtrapolatesGrowth: a limit on their size is reached at the rate at which they grow.
+func TestTimeToFillExtrapolatesGrowth(t *testing.T) {
 	for name, c := range map[string]struct {
 		limit, size, written uint64
 		in                   time.Duration
@@ -99,7 +99,7 @@ func TestLogsFill(t *testing.T) {
 		"nothing written":   {100, 50, 0, time.Hour, 0, 0, false},
 		"a clock that went": {100, 50, 10, -time.Hour, 0, 0, false},
 	} {
-		full, all, known := fills(c.limit, c.size, c.written, c.in)
+		full, all, known := timeToFill(c.limit, c.size, c.written, c.in)
 		if full != c.full || all != c.all || known != c.known {
 			t.Errorf("%s: %s of %s, %t", name, full, all, known)
 		}

@@ -15,9 +15,9 @@ import (
 // missing or unreadable, so that a column which a version has renamed is
 // never taken for an empty one; err tells.
 type row struct {
-	what  string // the question, for err
-	cells map[string]sql.NullString
-	bad   error
+	what    string // the question, for err
+	cells   map[string]sql.NullString
+	readErr error
 }
 
 // resultSet is all rows that a statement yielded.
@@ -56,17 +56,17 @@ func scanRows(ctx context.Context, conn *sql.Conn, what, text string, args []any
 		for i, c := range cells {
 			r.cells[names[i]] = c
 		}
-		if visit(r); r.bad != nil {
-			return r.bad
+		if visit(r); r.readErr != nil {
+			return r.readErr
 		}
 	}
 	return rows.Err()
 }
 
-func (r *row) fail(err error) { r.bad = errors.Join(r.bad, err) }
+func (r *row) fail(err error) { r.readErr = errors.Join(r.readErr, err) }
 
-// null says that the column is NULL.
-func (r *row) null(name string) bool { return !r.cells[name].Valid }
+// isNull says that the column is NULL.
+func (r *row) isNull(name string) bool { return !r.cells[name].Valid }
 
 // text is the column as text, "" for NULL.
 func (r *row) text(name string) string {
@@ -78,14 +78,14 @@ func (r *row) text(name string) string {
 }
 
 // int is the column as an integer, 0 for NULL.
-func (r *row) int(name string) int { return number(r, name, strconv.Atoi) }
+func (r *row) int(name string) int { return parseNumberColumn(r, name, strconv.Atoi) }
 
 // unsigned is the column as a number without a sign, 0 for NULL.
 func (r *row) unsigned(name string) uint64 {
-	return number(r, name, func(v string) (uint64, error) { return strconv.ParseUint(v, 10, 64) })
+	return parseNumberColumn(r, name, func(v string) (uint64, error) { return strconv.ParseUint(v, 10, 64) })
 }
 
-func number[N int | uint64](r *row, name string, parse func(string) (N, error)) N {
+func parseNumberColumn[N int | uint64](r *row, name string, parse func(string) (N, error)) N {
 	v := r.text(name)
 	if v == "" {
 		return 0
@@ -110,10 +110,10 @@ func (r *row) decimal(name string) string {
 func (r *row) yes(name string) bool { return isYes(r.text(name)) }
 
 // gtids is the column as a GTID set on one line: the server breaks long ones.
-func (r *row) gtids(name string) string { return oneLine(r.text(name)) }
+func (r *row) gtids(name string) string { return stripWhitespace(r.text(name)) }
 
-// stamp is the column as an instant; sessions here speak UTC.
-func (r *row) stamp(name string) time.Time {
+// timestamp is the column as an instant; sessions here speak UTC.
+func (r *row) timestamp(name string) time.Time {
 	v := r.text(name)
 	if v == "" || strings.HasPrefix(v, "0000-00-00") {
 		return time.Time{}
@@ -126,12 +126,12 @@ func (r *row) stamp(name string) time.Time {
 }
 
 // err is what was wrong with the columns read so far.
-func (r *row) err() error { return wrapError(r.what, r.bad) }
+func (r *row) err() error { return wrapError(r.what, r.readErr) }
 
 // err is what was wrong with the columns read so far, of the first such row.
 func (a resultSet) err() error {
 	for _, r := range a {
-		if r.bad != nil {
+		if r.readErr != nil {
 			return r.err()
 		}
 	}
@@ -159,5 +159,5 @@ func isYes(v string) bool {
 	return false
 }
 
-// oneLine takes the line breaks and blanks out of a GTID set.
-func oneLine(set string) string { return strings.Join(strings.Fields(set), "") }
+// stripWhitespace takes the line breaks and blanks out of a GTID set.
+func stripWhitespace(set string) string { return strings.Join(strings.Fields(set), "") }

@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// structureLimit is for a server with several 100,000 tables.
-const structureLimit = 100 * time.Second
+// schemaReadTimeout is for a server with several 100,000 tables.
+const schemaReadTimeout = 100 * time.Second
 
 // Structure reads what was made by SQL in user schemas, and how it is
 // defined. Needs the rights of Objects. It takes long where there are many
@@ -29,7 +29,7 @@ func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 			return out, err
 		}
 		out.Hashes = hashes
-		id, err := ss.one(ctx, what, "SELECT @@GLOBAL.server_id AS id")
+		id, err := ss.queryRow(ctx, what, "SELECT @@GLOBAL.server_id AS id")
 		if err != nil {
 			return out, err
 		}
@@ -39,7 +39,7 @@ func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 			return out, err
 		}
 		for _, r := range status { // none without a binary log
-			out.BinlogDoDB, out.BinlogIgnoreDB = schemasOf(r.text("Binlog_Do_DB")), schemasOf(r.text("Binlog_Ignore_DB"))
+			out.BinlogDoDB, out.BinlogIgnoreDB = splitSchemaList(r.text("Binlog_Do_DB")), splitSchemaList(r.text("Binlog_Ignore_DB"))
 		}
 		out.Executed, err = ss.version.executedGTIDs(ctx, ss)
 		return out, errors.Join(err, id.err(), status.err())
@@ -51,13 +51,13 @@ func (ss *session) definitionHashes(ctx context.Context, what string) (map[model
 	hashes := map[model.SchemaObject]string{}
 	definitions := "SELECT kind, db, tab, name, hash FROM (" + commonDefinitions + ss.version.syntax().extraDefinitions +
 		") AS d WHERE db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') AND db NOT LIKE '#mysql50#%'"
-	err := ss.each(ctx, structureLimit, what, definitions, func(r *row) {
+	err := ss.queryEach(ctx, schemaReadTimeout, what, definitions, func(r *row) {
 		hashes[model.SchemaObject{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}] = r.text("hash")
 	})
 	if err != nil {
 		return nil, err
 	}
-	err = ss.each(ctx, structureLimit, what, columns, func(r *row) {
+	err = ss.queryEach(ctx, schemaReadTimeout, what, columnHashesQuery, func(r *row) {
 		hashes[model.SchemaObject{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
 	})
 	if err != nil {
@@ -71,13 +71,13 @@ func (ss *session) definitionHashes(ctx context.Context, what string) (map[model
 	return hashes, nil
 }
 
-func schemasOf(list string) []string {
+func splitSchemaList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }
 
-// columns of a table count in their order. MySQL can give a replica's table a key
+// columnHashesQuery of a table count in their order. MySQL can give a replica's table a key
 // that the source's lacks (my_row_id, the first column): it counts as not there.
-const columns = `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS tab,
+const columnHashesQuery = `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS tab,
 		CRC32(CONCAT_WS('|', COLUMN_NAME, DATA_TYPE, IS_NULLABLE, COALESCE(COLUMN_DEFAULT, '-'), CHARACTER_MAXIMUM_LENGTH,
 			NUMERIC_PRECISION, NUMERIC_SCALE, DATETIME_PRECISION, COLLATION_NAME, COLUMN_TYPE LIKE '%unsigned%',
 			IF(DATA_TYPE IN ('enum', 'set'), COLUMN_TYPE, ''), EXTRA LIKE '%auto_increment%', GENERATION_EXPRESSION)) AS hash

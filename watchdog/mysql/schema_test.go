@@ -8,9 +8,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// structured says what changes in a structure are seen, and which are none. Each
+// checkSchemaChangesAreDetected says what changes in a structure are seen, and which are none. Each
 // is undone; shop is there with all that made names.
-func structured(t *testing.T, n *node) {
+func checkSchemaChangesAreDetected(t *testing.T, n *node) {
 	t.Helper()
 	n.mustExec(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL,
 		KEY by_day (day, note(5)), CONSTRAINT up FOREIGN KEY (parent) REFERENCES shop.orders (id), CONSTRAINT few CHECK (parent < 9)) ENGINE=InnoDB`)
@@ -36,11 +36,11 @@ func structured(t *testing.T, n *node) {
 		n.mustExec(t, "DROP TABLE shop.child")
 	}
 	is := read()
-	for _, m := range made {
+	for _, m := range sampleObjects {
 		if strings.HasPrefix(m.key, "account") {
 			continue
 		}
-		if !slices.ContainsFunc(keysOf(is), func(d model.SchemaObject) bool {
+		if !slices.ContainsFunc(objectsInSnapshot(is), func(d model.SchemaObject) bool {
 			return d.String() == m.key || d.Kind == "trigger" && m.key == "trigger "+d.Schema+"."+d.Name
 		}) {
 			t.Errorf("%s is not in the structure", m.key)
@@ -80,7 +80,7 @@ func structured(t *testing.T, n *node) {
 	}
 }
 
-func keysOf(s model.SchemaSnapshot) (out []model.SchemaObject) {
+func objectsInSnapshot(s model.SchemaSnapshot) (out []model.SchemaObject) {
 	for d := range s.Hashes {
 		out = append(out, d)
 	}

@@ -16,43 +16,43 @@ const (
 	replicaSide = "rpl_semi_sync_replica_"
 )
 
-// waitsBy are the settings of the source's side that say what an acknowledged commit is worth.
+// durabilitySettings are the settings of the source's side that say what an acknowledged commit is worth.
 // With wait_point AFTER_COMMIT, MariaDB's default, others may read a row that a failover then loses.
-var waitsBy = []string{"timeout", "wait_for_replica_count", "wait_no_replica", "wait_point"}
+var durabilitySettings = []string{"timeout", "wait_for_replica_count", "wait_no_replica", "wait_point"}
 
-var oldNames = strings.NewReplacer("master", "source", "slave", "replica")
+var legacyNameReplacer = strings.NewReplacer("master", "source", "slave", "replica")
 
-func todaysName(variable string) string { return oldNames.Replace(strings.ToLower(variable)) }
+func modernName(variable string) string { return legacyNameReplacer.Replace(strings.ToLower(variable)) }
 
-// semiSync are the variables that the server has, by today's names.
-type semiSync map[string]Setting
+// semiSyncVariables are the variables that the server has, by today's names.
+type semiSyncVariables map[string]Setting
 
-func (ss *session) semiSync(ctx context.Context) (semiSync, error) {
+func (ss *session) readSemiSyncVariables(ctx context.Context) (semiSyncVariables, error) {
 	rows, err := ss.query(ctx, "read semi-sync", `SHOW GLOBAL VARIABLES LIKE 'rpl\\_semi\\_sync\\_%'`)
-	out := semiSync{}
+	out := semiSyncVariables{}
 	for _, r := range rows {
-		out[todaysName(r.text("Variable_name"))] = Setting{r.text("Variable_name"), r.text("Value")}
+		out[modernName(r.text("Variable_name"))] = Setting{r.text("Variable_name"), r.text("Value")}
 	}
 	return out, errors.Join(err, rows.err())
 }
 
 // set gives a variable a value, where the server has it with another.
-func (v semiSync) set(ctx context.Context, ss *session, name, value string) (changed bool, err error) {
+func (v semiSyncVariables) set(ctx context.Context, ss *session, name, value string) (changed bool, err error) {
 	is, has := v[name]
 	if !has || is.Value == value {
 		return false, nil
 	}
-	return true, ss.set(ctx, Setting{is.Name, value})
+	return true, ss.setGlobal(ctx, Setting{is.Name, value})
 }
 
 func (ss *session) readSemiSyncSettings(ctx context.Context, d *model.PrimarySettings) error {
-	v, err := ss.semiSync(ctx)
+	v, err := ss.readSemiSyncVariables(ctx)
 	d.HasSemiSyncSource, d.HasSemiSyncReplica = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
 	if d.SemiSyncReplicaEnabled = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
 		return err
 	}
 	d.SemiSync = map[string]string{}
-	for _, name := range waitsBy {
+	for _, name := range durabilitySettings {
 		if is, has := v[sourceSide+name]; has {
 			d.SemiSync[name] = is.Value
 		}
@@ -60,7 +60,7 @@ func (ss *session) readSemiSyncSettings(ctx context.Context, d *model.PrimarySet
 	return err
 }
 
-// isSafer reports whether a server's own value of a setting in waitsBy protects acknowledged
+// isSafer reports whether a server's own value of a setting in durabilitySettings protects acknowledged
 // commits better than the value that comes with the primary role.
 func isSafer(name, own, inherited string) bool {
 	switch name {
@@ -78,8 +78,8 @@ func isSafer(name, own, inherited string) bool {
 // wait_for_replica_count. The wait adds to the write downtime.
 const replicaCountWait = 2 * time.Second
 
-// replicasConnect reports whether count semi-sync replicas are connected within replicaCountWait.
-func (ss *session) replicasConnect(ctx context.Context, count string) (bool, error) {
+// waitForSemiSyncReplicas reports whether count semi-sync replicas are connected within replicaCountWait.
+func (ss *session) waitForSemiSyncReplicas(ctx context.Context, count string) (bool, error) {
 	want, err := strconv.Atoi(count)
 	if err != nil {
 		return false, err
@@ -100,8 +100,8 @@ func (ss *session) replicasConnect(ctx context.Context, count string) (bool, err
 // server's own value and the given one. The exception is a larger wait_for_replica_count that the
 // connected replicas cannot meet: it would block every commit, so the given count is used.
 func (ss *session) enableSemiSyncSource(ctx context.Context, settings map[string]string) error {
-	v, err := ss.semiSync(ctx)
-	for _, name := range waitsBy {
+	v, err := ss.readSemiSyncVariables(ctx)
+	for _, name := range durabilitySettings {
 		value, given := settings[name]
 		if !given || err != nil {
 			continue
@@ -109,7 +109,7 @@ func (ss *session) enableSemiSyncSource(ctx context.Context, settings map[string
 		own := v[sourceSide+name].Value
 		keep := isSafer(name, own, value)
 		if keep && name == "wait_for_replica_count" {
-			keep, err = ss.replicasConnect(ctx, own)
+			keep, err = ss.waitForSemiSyncReplicas(ctx, own)
 		}
 		if !keep && err == nil {
 			_, err = v.set(ctx, ss, sourceSide+name, value)
@@ -125,9 +125,9 @@ func (ss *session) enableSemiSyncSource(ctx context.Context, settings map[string
 // the replica's on, which counts from the receiver's next start: anew says that it was off.
 func (s *Server) EnableSemiSyncReplica(ctx context.Context) (anew bool, err error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
-		v, err := ss.semiSync(ctx)
+		v, err := ss.readSemiSyncVariables(ctx)
 		if err == nil { // else clients whose commits wait would be told that a replica has them
-			err = ss.mustBeReplica(ctx)
+			err = ss.requireReadOnly(ctx)
 		}
 		if err == nil {
 			_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")

@@ -14,9 +14,9 @@ import (
 // DisableSemiSyncReplica turns the replica side off for the I/O thread's next connection. It opens a session of its own,
 // because MariaDB's probes hang while the disk is full, and occupy all others.
 func (s *Server) DisableSemiSyncReplica(ctx context.Context) error {
-	separate := newServer(s.o, s.shared)
+	separate := newServer(s.opts, s.shared)
 	err := separate.withSession(ctx, func(ss *session) error {
-		variables, err := ss.semiSync(ctx)
+		variables, err := ss.readSemiSyncVariables(ctx)
 		if err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ var errNoSemiSyncPlugin = errors.New("a semi-sync plugin is not loaded: run `res
 // turns semi-sync off without endangering a commit.
 func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 	return inSession(ctx, s, func(ss *session) (int, error) {
-		variables, err := ss.semiSync(ctx)
+		variables, err := ss.readSemiSyncVariables(ctx)
 		if err != nil {
 			return 0, err
 		}
@@ -30,7 +30,7 @@ func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		if err := ss.mustBeWritable(ctx); err != nil || !acks.active {
+		if err := ss.requireWritable(ctx); err != nil || !acks.active {
 			return 0, err
 		}
 
@@ -45,7 +45,7 @@ func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 	})
 }
 
-func (ss *session) mustBeWritable(ctx context.Context) error {
+func (ss *session) requireWritable(ctx context.Context) error {
 	access, err := ss.version.accessVariables(ctx, ss)
 	if err == nil && access.ReadOnly {
 		return errors.New("mysqld is read-only")
@@ -58,7 +58,7 @@ func (ss *session) mustBeWritable(ctx context.Context) error {
 // when it next becomes a replica.
 func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
 	return s.withSession(ctx, func(ss *session) error {
-		variables, err := ss.semiSync(ctx)
+		variables, err := ss.readSemiSyncVariables(ctx)
 		if err != nil {
 			return err
 		}
@@ -84,14 +84,14 @@ func (ss *session) resumeIfTimedOut(ctx context.Context, enabledVariable string)
 	if acks, err := ss.ackState(ctx); err != nil || acks.active {
 		return err
 	}
-	return errors.Join(ss.set(ctx, Setting{enabledVariable, "OFF"}), ss.set(ctx, Setting{enabledVariable, "ON"}))
+	return errors.Join(ss.setGlobal(ctx, Setting{enabledVariable, "OFF"}), ss.setGlobal(ctx, Setting{enabledVariable, "ON"}))
 }
 
 // SetSemiSyncReplica sets the replica side, which takes effect when the I/O thread next starts. On a read-only server
 // it also turns the source side off, which would block the SQL thread.
 func (s *Server) SetSemiSyncReplica(ctx context.Context, on bool) error {
 	return s.withSession(ctx, func(ss *session) error {
-		variables, err := ss.semiSync(ctx)
+		variables, err := ss.readSemiSyncVariables(ctx)
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (s *Server) SetSemiSyncReplica(ctx context.Context, on bool) error {
 	})
 }
 
-func (v semiSync) setEnabled(ctx context.Context, ss *session, side string, on bool) error {
+func (v semiSyncVariables) setEnabled(ctx context.Context, ss *session, side string, on bool) error {
 	value := "OFF"
 	if on {
 		value = "ON"
@@ -162,8 +162,8 @@ func (ss *session) withoutIdleOwners(ctx context.Context, owned string) (string,
 	return rest, errors.Join(err, rows.err())
 }
 
-// errNoSuchQuery is MariaDB's ER_NO_SUCH_QUERY: the statement to kill has already ended.
-const errNoSuchQuery = 1957
+// errnoNoSuchQuery is MariaDB's ER_NO_SUCH_QUERY: the statement to kill has already ended.
+const errnoNoSuchQuery = 1957
 
 // releaseStatement is written to the binary log, and changes no data.
 const releaseStatement = "FLUSH ERROR LOGS"
@@ -180,7 +180,7 @@ func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Contex
 			return ss.interruptAckWaits(ctx, confirm)
 		}
 
-		if err := errors.Join(confirm(ctx), ss.mustBeWritable(ctx)); err != nil {
+		if err := errors.Join(confirm(ctx), ss.requireWritable(ctx)); err != nil {
 			return err
 		}
 
@@ -209,7 +209,7 @@ func (ss *session) interruptAckWaits(ctx context.Context, confirm func(context.C
 
 	for _, r := range waiting {
 		err := ss.exec(ctx, changeTimeout, "release a waiting commit", "KILL QUERY ID ?", r.unsigned("id"))
-		if err != nil && errno(err) != errNoSuchQuery {
+		if err != nil && errno(err) != errnoNoSuchQuery {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ const pluginTimeout = 2 * time.Second
 // oldNames asks for the master and slave plugins, if the server has no plugin yet and still ships those.
 func (s *Server) LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error {
 	return s.withSession(ctx, func(ss *session) error {
-		variables, err := ss.semiSync(ctx)
+		variables, err := ss.readSemiSyncVariables(ctx)
 		if err != nil {
 			return err
 		}
@@ -37,11 +37,11 @@ func (s *Server) LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error {
 }
 
 // pluginInstalls returns the statements that load the missing plugins, from the same family as a loaded one.
-func (v semiSync) pluginInstalls(oldNames bool) (installs []statement) {
+func (v semiSyncVariables) pluginInstalls(oldNames bool) (installs []statement) {
 	source := v[sourceSide+"enabled"].Name
 	replica := v[replicaSide+"enabled"].Name
 	if loaded := cmp.Or(source, replica); loaded != "" {
-		oldNames = loaded != todaysName(loaded)
+		oldNames = loaded != modernName(loaded)
 	}
 
 	sides := []string{"source", "replica"}

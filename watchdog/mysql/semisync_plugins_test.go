@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPluginFamily(t *testing.T) {
+func TestPluginInstallsMatchLoadedFamily(t *testing.T) {
 	for _, c := range []struct {
 		loaded   string
 		oldNames bool
@@ -19,10 +19,10 @@ func TestPluginFamily(t *testing.T) {
 		{loaded: "replica", oldNames: true, want: "source"},
 		{loaded: "master slave"},
 	} {
-		variables := semiSync{}
+		variables := semiSyncVariables{}
 		for side := range strings.FieldsSeq(c.loaded) {
 			name := "rpl_semi_sync_" + side + "_enabled"
-			variables[todaysName(name)] = Setting{Name: name, Value: "OFF"}
+			variables[modernName(name)] = Setting{Name: name, Value: "OFF"}
 		}
 
 		var got, want []string

@@ -24,9 +24,9 @@ const maxSessions = 4
 // idleSessions are kept open between probes.
 const idleSessions = 2
 
-// farewell is how long statements under way may take to end by themselves when
+// disconnectGrace is how long statements under way may take to end by themselves when
 // the Server does.
-const farewell = 200 * time.Millisecond
+const disconnectGrace = 200 * time.Millisecond
 
 // Options says how to reach a server.
 type Options struct {
@@ -55,13 +55,13 @@ type Options struct {
 
 // Server is one mysqld. It may be used by several goroutines at once.
 type Server struct {
-	o     Options
-	db    *sql.DB // sessions that work
-	kills *sql.DB // one short session at a time that kills
+	opts     Options
+	db       *sql.DB // sessions that work
+	killPool *sql.DB // one short session at a time that kills
 
-	life context.Context // ends with Disconnect
-	end  context.CancelFunc
-	late sync.WaitGroup // statements under way, given up or not
+	life     context.Context // ends with Disconnect
+	endLife  context.CancelFunc
+	inFlight sync.WaitGroup // statements under way, given up or not
 
 	hung atomic.Int32 // statements that were given up, and have not ended
 	// reserve has sessions of its own; see urgent. It is nil in the reserve itself.
@@ -69,17 +69,17 @@ type Server struct {
 
 	*shared
 
-	mu         sync.Mutex
-	opening    int // attempts at a session under way
-	gone       bool
-	identified map[any]connIdentity // by the driver's connection, those that are open
+	mu           sync.Mutex
+	opening      int // attempts at a session under way
+	disconnected bool
+	identified   map[any]connIdentity // by the driver's connection, those that are open
 }
 
 // shared is the state that a Server has in common with its reserve.
 type shared struct {
-	socket socketFile
-	proven verifiedSource // which server the source is, on MariaDB
-	origin *readOnlyOrigin
+	socket   socketFile
+	verified verifiedSource // which server the source is, on MariaDB
+	origin   *readOnlyOrigin
 	// oldestLog is MariaDB's oldest usable binary log, while earlier ones in its index are missing; otherwise nil.
 	oldestLog atomic.Pointer[string]
 }
@@ -104,16 +104,16 @@ func Open(o Options) (*Server, error) {
 }
 
 func newServer(o Options, common *shared) *Server {
-	s := &Server{o: o, shared: common, identified: map[any]connIdentity{}}
+	s := &Server{opts: o, shared: common, identified: map[any]connIdentity{}}
 	connector := connector{s, driverConfig(o)}
-	s.db, s.kills = sql.OpenDB(connector), sql.OpenDB(connector)
+	s.db, s.killPool = sql.OpenDB(connector), sql.OpenDB(connector)
 	s.db.SetMaxOpenConns(maxSessions)
 	s.db.SetMaxIdleConns(idleSessions)
 	s.db.SetConnMaxIdleTime(time.Minute)
 	s.db.SetConnMaxLifetime(time.Minute) // a session keeps the rights it had when it began
-	s.kills.SetMaxOpenConns(1)
-	s.kills.SetMaxIdleConns(-1)
-	s.life, s.end = context.WithCancel(context.Background())
+	s.killPool.SetMaxOpenConns(1)
+	s.killPool.SetMaxIdleConns(-1)
+	s.life, s.endLife = context.WithCancel(context.Background())
 	return s
 }
 
@@ -140,45 +140,45 @@ func driverConfig(o Options) *mysql.Config {
 
 // passwords are those to log in with, in order: one at least, which may be empty.
 func (s *Server) passwords() []secret.Secret {
-	if s.o.Passwords != nil {
-		if all := s.o.Passwords(); len(all) > 0 {
+	if s.opts.Passwords != nil {
+		if all := s.opts.Passwords(); len(all) > 0 {
 			return all
 		}
 	}
-	return []secret.Secret{s.o.Password}
+	return []secret.Secret{s.opts.Password}
 }
 
-// begin counts a statement, or an attempt at a session, as under way.
-func (s *Server) begin(session bool) error {
+// registerWork counts a statement, or an attempt at a session, as under way.
+func (s *Server) registerWork(session bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.gone:
+	case s.disconnected:
 		return fmt.Errorf("%w: disconnected", ErrDown)
 	case session && s.opening >= maxSessions:
 		return fmt.Errorf("%w: earlier connection attempts are still hanging", ErrStatementTimeout)
 	case session:
 		s.opening++
 	}
-	s.late.Add(1)
+	s.inFlight.Add(1)
 	return nil
 }
 
 // Disconnect ends all sessions, and with them their statements and locks.
 func (s *Server) Disconnect() error {
 	s.mu.Lock()
-	s.gone = true
+	s.disconnected = true
 	s.mu.Unlock()
 	// Those that are idle say goodbye, and those that soon will be: a server
 	// logs each that just goes. Sessions of a server that went first end with an
 	// error that says nothing.
-	if err := errors.Join(s.db.Close(), s.kills.Close()); err != nil {
-		s.o.Logger.Debug("disconnect", "error", err)
+	if err := errors.Join(s.db.Close(), s.killPool.Close()); err != nil {
+		s.opts.Logger.Debug("disconnect", "error", err)
 	}
-	hangs := time.AfterFunc(farewell, s.end)
+	hangs := time.AfterFunc(disconnectGrace, s.endLife)
 	defer hangs.Stop()
-	s.late.Wait()
-	s.end()
+	s.inFlight.Wait()
+	s.endLife()
 	if s.reserve != nil {
 		defer s.socket.release()
 		return s.reserve.Disconnect()

@@ -14,12 +14,12 @@ const killGrace = 3 * time.Second
 
 // session is one connection, checked out, of a server whose version is known.
 type session struct {
-	s    *Server
-	conn *sql.Conn
+	server *Server
+	conn   *sql.Conn
 	connIdentity
-	// lost: a statement did not end; the connection must not be used again,
+	// abandoned: a statement did not end; the connection must not be used again,
 	// and the goroutine that waits for that statement closes it.
-	lost bool
+	abandoned bool
 	// denied: a right was missing, which may be granted any time, but never to
 	// a session that has begun.
 	denied bool
@@ -31,10 +31,10 @@ type session struct {
 // An attempt that hangs goes on in the background and its session is kept for
 // later; while as many attempts as there are places hang, no other is made.
 func (s *Server) session(ctx context.Context) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()
-	if err := s.begin(true); err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", s.o.Socket, err)
+	if err := s.registerWork(true); err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", s.opts.Socket, err)
 	}
 	type opened struct {
 		ss  *session
@@ -42,7 +42,7 @@ func (s *Server) session(ctx context.Context) (*session, error) {
 	}
 	done, left := make(chan opened), make(chan struct{})
 	go func() {
-		defer s.late.Done()
+		defer s.inFlight.Done()
 		ss, err := s.connect()
 		s.mu.Lock()
 		s.opening--
@@ -60,7 +60,7 @@ func (s *Server) session(ctx context.Context) (*session, error) {
 		return o.ss, o.err
 	case <-ctx.Done():
 		close(left)
-		return nil, fmt.Errorf("connect to %s: %w", s.o.Socket, s.classify(context.Cause(ctx)))
+		return nil, fmt.Errorf("connect to %s: %w", s.opts.Socket, s.classify(context.Cause(ctx)))
 	}
 }
 
@@ -68,7 +68,7 @@ func (s *Server) session(ctx context.Context) (*session, error) {
 func (s *Server) connect() (*session, error) {
 	conn, err := s.db.Conn(context.Background())
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", s.o.Socket, s.classify(err))
+		return nil, fmt.Errorf("connect to %s: %w", s.opts.Socket, s.classify(err))
 	}
 	known, err := s.identify(context.Background(), conn)
 	switch {
@@ -79,7 +79,7 @@ func (s *Server) connect() (*session, error) {
 		discard(conn)
 		return nil, fmt.Errorf("read the server version: %w", s.classify(err))
 	}
-	return &session{s: s, conn: conn, connIdentity: known}, nil
+	return &session{server: s, conn: conn, connIdentity: known}, nil
 }
 
 // release gives the connection back for others to use.
@@ -87,14 +87,14 @@ func (ss *session) release() {
 	switch {
 	case ss.denied:
 		ss.disconnect()
-	case !ss.lost:
+	case !ss.abandoned:
 		_ = ss.conn.Close()
 	}
 }
 
 // disconnect ends the connection, and with it whatever locks it holds.
 func (ss *session) disconnect() {
-	if !ss.lost {
+	if !ss.abandoned {
 		discard(ss.conn)
 	}
 }
@@ -107,7 +107,7 @@ func discard(conn *sql.Conn) {
 // query reads all rows of a statement that changes nothing, within the
 // server's ordinary timeout. A statement that hangs is given up at once.
 func (ss *session) query(ctx context.Context, what, text string, args ...any) (resultSet, error) {
-	return ss.queryWithin(ctx, ss.s.o.Timeout, what, text, args...)
+	return ss.queryWithin(ctx, ss.server.opts.Timeout, what, text, args...)
 }
 
 // queryWithin is query for an answer that takes the server long to find.
@@ -115,7 +115,7 @@ func (ss *session) queryWithin(ctx context.Context, limit time.Duration, what, t
 	// Written by the statement, which may end after it was given up: read
 	// only where do says that it has ended.
 	var rows resultSet
-	err := ss.do(ctx, limit, 0, what, func(ctx context.Context) error {
+	err := ss.runWithDeadline(ctx, limit, 0, what, func(ctx context.Context) error {
 		var err error
 		rows, err = readRows(ctx, ss.conn, what, text, args)
 		return err
@@ -126,17 +126,17 @@ func (ss *session) queryWithin(ctx context.Context, limit time.Duration, what, t
 	return rows, nil
 }
 
-// each is queryWithin for results that grow with the number of tables. It calls visit for each row and keeps none,
+// queryEach is queryWithin for results that grow with the number of tables. It calls visit for each row and keeps none,
 // because a kept row takes about 500 bytes. After an error the caller must not use what visit writes to: a statement
 // that has timed out may still be running.
-func (ss *session) each(ctx context.Context, limit time.Duration, what, text string, visit func(*row)) error {
-	return ss.do(ctx, limit, 0, what, func(ctx context.Context) error {
+func (ss *session) queryEach(ctx context.Context, limit time.Duration, what, text string, visit func(*row)) error {
+	return ss.runWithDeadline(ctx, limit, 0, what, func(ctx context.Context) error {
 		return scanRows(ctx, ss.conn, what, text, nil, visit)
 	})
 }
 
-// one is query for a statement that must yield exactly one row.
-func (ss *session) one(ctx context.Context, what, text string, args ...any) (*row, error) {
+// queryRow is query for a statement that must yield exactly one row.
+func (ss *session) queryRow(ctx context.Context, what, text string, args ...any) (*row, error) {
 	rows, err := ss.query(ctx, what, text, args...)
 	if err != nil {
 		return nil, err
@@ -155,19 +155,19 @@ func (rows resultSet) only(what string) (*row, error) {
 // limit it is killed and its end awaited a little, so that it does not take
 // effect unnoticed; limit 0 leaves only ctx.
 func (ss *session) exec(ctx context.Context, limit time.Duration, what, text string, args ...any) error {
-	return ss.do(ctx, limit, killGrace, what, func(ctx context.Context) error {
+	return ss.runWithDeadline(ctx, limit, killGrace, what, func(ctx context.Context) error {
 		_, err := ss.conn.ExecContext(ctx, text, args...)
 		return err
 	})
 }
 
-// do runs one statement with a deadline. The statement itself does not run
+// runWithDeadline runs one statement with a deadline. The statement itself does not run
 // under ctx: the driver would answer the end of ctx by closing the connection,
 // and leave the statement running in the server. Only Disconnect does that.
 // A statement that ends after its deadline counts as hung even if it succeeds:
 // the caller has gone on, or is undoing.
-func (ss *session) do(ctx context.Context, limit, grace time.Duration, what string, run func(context.Context) error) error {
-	if ss.lost {
+func (ss *session) runWithDeadline(ctx context.Context, limit, grace time.Duration, what string, run func(context.Context) error) error {
+	if ss.abandoned {
 		return fmt.Errorf("%s: %w: an earlier statement in this session is still running", what, ErrStatementTimeout)
 	}
 	if limit > 0 {
@@ -176,51 +176,51 @@ func (ss *session) do(ctx context.Context, limit, grace time.Duration, what stri
 		defer cancel()
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("%s: %w", what, ss.s.classify(context.Cause(ctx)))
+		return fmt.Errorf("%s: %w", what, ss.server.classify(context.Cause(ctx)))
 	}
-	if err := ss.s.begin(false); err != nil {
+	if err := ss.server.registerWork(false); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	done := make(chan error, 1)
 	go func() { done <- run(context.Background()) }()
 	select {
 	case err := <-done:
-		ss.s.late.Done()
-		err = wrapError(what, ss.s.classify(err))
+		ss.server.inFlight.Done()
+		err = wrapError(what, ss.server.classify(err))
 		ss.denied = ss.denied || errors.Is(err, ErrDenied)
 		return err
 	case <-ctx.Done():
 	}
-	ss.lost = true
-	ss.s.hung.Add(1)
+	ss.abandoned = true
+	ss.server.hung.Add(1)
 	ended := make(chan struct{})
 	go func() {
-		defer ss.s.late.Done()
-		defer ss.s.hung.Add(-1)
+		defer ss.server.inFlight.Done()
+		defer ss.server.hung.Add(-1)
 		defer close(ended)
-		ss.giveUp(what, done)
+		ss.killAndDiscard(what, done)
 	}()
 	if grace > 0 {
 		select {
 		case <-ended:
 		case <-time.After(grace):
-			ss.s.o.Logger.Warn("statement cannot be killed", "statement", what)
+			ss.server.opts.Logger.Warn("statement cannot be killed", "statement", what)
 		}
 	}
-	return fmt.Errorf("%s: %w", what, ss.s.classify(context.Cause(ctx)))
+	return fmt.Errorf("%s: %w", what, ss.server.classify(context.Cause(ctx)))
 }
 
-// giveUp kills the session's statement and ends the session once the
+// killAndDiscard kills the session's statement and ends the session once the
 // statement has ended. Until then the session keeps its place in the pool.
-func (ss *session) giveUp(what string, done <-chan error) {
-	ctx, cancel := context.WithTimeout(ss.s.life, killGrace)
+func (ss *session) killAndDiscard(what string, done <-chan error) {
+	ctx, cancel := context.WithTimeout(ss.server.life, killGrace)
 	defer cancel()
 	// An id is a number of the server's own making; KILL takes no placeholder
 	// in a prepared statement, and needs none.
-	if _, err := ss.s.kills.ExecContext(ctx, fmt.Sprintf("KILL QUERY %d", ss.id)); err != nil {
-		ss.s.o.Logger.Debug("kill statement", "statement", what, "error", ss.s.classify(err))
+	if _, err := ss.server.killPool.ExecContext(ctx, fmt.Sprintf("KILL QUERY %d", ss.id)); err != nil {
+		ss.server.opts.Logger.Debug("kill statement", "statement", what, "error", ss.server.classify(err))
 	}
 	err := <-done
-	ss.s.o.Logger.Debug("timed-out statement finished", "statement", what, "error", ss.s.classify(err))
+	ss.server.opts.Logger.Debug("timed-out statement finished", "statement", what, "error", ss.server.classify(err))
 	discard(ss.conn)
 }

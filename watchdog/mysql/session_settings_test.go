@@ -54,7 +54,7 @@ func setGlobals(t *testing.T, n *node, values map[string]string) (restore func()
 // newSessionSees returns the variables of a new session of the sidecar's account, and how many objects it lists.
 func newSessionSees(t *testing.T, n *node) (variables map[string]string, objects int) {
 	t.Helper()
-	server := open(t, n.server.o)
+	server := openServer(t, n.server.opts)
 	if obs := server.Observe(t.Context()); !obs.Reachable || len(obs.Unread) > 0 {
 		t.Fatalf("the probe fails: %s %v", obs.Err, obs.Unread)
 	}

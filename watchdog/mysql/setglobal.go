@@ -24,7 +24,7 @@ func (s *Server) RuntimeSettings(ctx context.Context) ([]Setting, error) {
 		var out []Setting
 		for _, r := range rows {
 			one := Setting{strings.ToLower(r.text("name")), r.text("value")}
-			if variable.MatchString(one.Name) && !slices.Contains(states, one.Name) && !secretive.MatchString(one.Name) {
+			if variableNamePattern.MatchString(one.Name) && !slices.Contains(stateVariables, one.Name) && !secretVariablePattern.MatchString(one.Name) {
 				out = append(out, one)
 			}
 		}
@@ -32,18 +32,18 @@ func (s *Server) RuntimeSettings(ctx context.Context) ([]Setting, error) {
 	})
 }
 
-// states are variables that say where a server stands, not how it is set.
-var states = []string{"read_only", "super_read_only", "offline_mode", "gtid_purged", "gtid_slave_pos", "gtid_binlog_state"}
+// stateVariables are variables that say where a server stands, not how it is set.
+var stateVariables = []string{"read_only", "super_read_only", "offline_mode", "gtid_purged", "gtid_slave_pos", "gtid_binlog_state"}
 
-// stopgaps let a replica go on past its errors. One with a new copy has none, and
+// errorSkippingVariables let a replica go on past its errors. One with a new copy has none, and
 // the next must be seen.
-var stopgaps = []string{"slave_exec_mode", "replica_exec_mode"}
+var errorSkippingVariables = []string{"slave_exec_mode", "replica_exec_mode"}
 
 var (
-	variable    = regexp.MustCompile(`^[a-z0-9_.]+$`)
-	secretive   = regexp.MustCompile(`password|secret|token|credential`)
-	replicating = regexp.MustCompile(`^(rpl_semi_sync|replica|slave|relay_log|sync_relay_log|sync_source|sync_master|gtid)_`)
-	integer     = regexp.MustCompile(`^-?[0-9]+$`)
+	variableNamePattern        = regexp.MustCompile(`^[a-z0-9_.]+$`)
+	secretVariablePattern      = regexp.MustCompile(`password|secret|token|credential`)
+	replicationVariablePattern = regexp.MustCompile(`^(rpl_semi_sync|replica|slave|relay_log|sync_relay_log|sync_source|sync_master|gtid)_`)
+	integerPattern             = regexp.MustCompile(`^-?[0-9]+$`)
 )
 
 // RestoreSettings sets those of the settings that are for replication, while no thread
@@ -53,16 +53,16 @@ func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost 
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		var lost []string
 		for _, one := range settings {
-			if !variable.MatchString(one.Name) {
+			if !variableNamePattern.MatchString(one.Name) {
 				continue
 			}
-			now, err := ss.one(ctx, "read "+one.Name, "SHOW GLOBAL VARIABLES WHERE Variable_name = ?", one.Name)
+			now, err := ss.queryRow(ctx, "read "+one.Name, "SHOW GLOBAL VARIABLES WHERE Variable_name = ?", one.Name)
 			if err == nil && now.text("Value") == one.Value {
 				continue
 			}
-			again := replicating.MatchString(one.Name) && !slices.Contains(stopgaps, one.Name)
+			again := replicationVariablePattern.MatchString(one.Name) && !slices.Contains(errorSkippingVariables, one.Name)
 			if err == nil && again {
-				err = ss.set(ctx, one)
+				err = ss.setGlobal(ctx, one)
 			}
 			if ctx.Err() != nil {
 				return lost, context.Cause(ctx)
@@ -75,9 +75,9 @@ func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost 
 	})
 }
 
-func (ss *session) set(ctx context.Context, one Setting) error {
-	if integer.MatchString(one.Value) { // as text a server refuses it
-		return ss.exec(ctx, slowLimit, "set "+one.Name, "SET GLOBAL "+one.Name+" = "+one.Value)
+func (ss *session) setGlobal(ctx context.Context, one Setting) error {
+	if integerPattern.MatchString(one.Value) { // as text a server refuses it
+		return ss.exec(ctx, slowTimeout, "set "+one.Name, "SET GLOBAL "+one.Name+" = "+one.Value)
 	}
-	return ss.exec(ctx, slowLimit, "set "+one.Name, "SET GLOBAL "+one.Name+" = ?", one.Value)
+	return ss.exec(ctx, slowTimeout, "set "+one.Name, "SET GLOBAL "+one.Name+" = ?", one.Value)
 }

@@ -10,7 +10,7 @@ import (
 
 // What was set for replication is set again on a server that has forgotten it, and
 // what else was is named.
-func TestSetAgain(t *testing.T) {
+func TestRestoreSettingsRestoresOnlyReplicationSettings(t *testing.T) {
 	testtier.Integration(t)
 	for name, c := range map[string]struct {
 		node func(t *testing.T) *node

@@ -2,8 +2,8 @@ package mysql
 
 import "testing"
 
-// TestShaCrypt: as `openssl passwd -5` has it. A real server's hashes are in TestAccountsAreKept.
-func TestShaCrypt(t *testing.T) {
+// TestShaCryptMatchesOpenSSL: as `openssl passwd -5` has it. A real server's hashes are in TestAccountsAreKept.
+func TestShaCryptMatchesOpenSSL(t *testing.T) {
 	for _, c := range [][3]string{
 		{"Hello world!", "saltstring", "5B8vYYiY.CVt1RlTTf8KbXBH3hsxY/GNooZaBBGWEc5"},
 		{"a password that is longer than thirty-two bytes", "x", "cZ6jkEUE2jDcNW7KIq0nqfElIRino7r2Y3EBURdmi13"},

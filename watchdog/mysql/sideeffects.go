@@ -14,9 +14,9 @@ import (
 // decide for themselves, say the same. What cannot be kept off for one session is a reason to
 // write none; global variables are the applier's too.
 
-// sqlChangesMore says in words what else might change if INSERT and DELETE wrote rows of a
+// sqlSideEffects says in words what else might change if INSERT and DELETE wrote rows of a
 // table; empty: nothing.
-func (ss *session) sqlChangesMore(ctx context.Context, t model.TableName) (string, error) {
+func (ss *session) sqlSideEffects(ctx context.Context, t model.TableName) (string, error) {
 	if err := ss.requirePrivilege(ctx, "TRIGGER"); err != nil { // it would be shown none
 		return "", err
 	}
@@ -28,13 +28,13 @@ func (ss *session) sqlChangesMore(ctx context.Context, t model.TableName) (strin
 	return fmt.Sprintf("trigger %s on %s would fire and may change other rows", name, t), nil
 }
 
-// logChangesMore says the same of rows that are written as a log has them. MySQL runs no
+// rowEventSideEffects says the same of rows that are written as a log has them. MySQL runs no
 // triggers for them.
-func (ss *session) logChangesMore(ctx context.Context, t model.TableName) (string, error) {
+func (ss *session) rowEventSideEffects(ctx context.Context, t model.TableName) (string, error) {
 	if ss.version.flavor != flavorMariaDB {
 		return "", nil
 	}
-	how, err := ss.one(ctx, "read how row events are applied", "SELECT @@GLOBAL.slave_run_triggers_for_rbr = 'ENFORCE' AS enforced, @@GLOBAL.slave_exec_mode <> 'STRICT' AS replaces")
+	how, err := ss.queryRow(ctx, "read how row events are applied", "SELECT @@GLOBAL.slave_run_triggers_for_rbr = 'ENFORCE' AS enforced, @@GLOBAL.slave_exec_mode <> 'STRICT' AS replaces")
 	if err != nil {
 		return "", err
 	}
@@ -44,15 +44,15 @@ func (ss *session) logChangesMore(ctx context.Context, t model.TableName) (strin
 	if !how.yes("enforced") || how.err() != nil {
 		return "", how.err()
 	}
-	why, err := ss.sqlChangesMore(ctx, t)
+	why, err := ss.sqlSideEffects(ctx, t)
 	if why != "" {
 		why += " (slave_run_triggers_for_rbr=ENFORCE)"
 	}
 	return why, err
 }
 
-// writeLogged changes rows as a log has them, and nothing else.
-func (ss *session) writeLogged(ctx context.Context, changes []rowlog.Change) error {
+// applyRowEvents changes rows as a log has them, and nothing else.
+func (ss *session) applyRowEvents(ctx context.Context, changes []rowlog.Change) error {
 	asked := map[model.TableName]bool{}
 	for _, c := range changes {
 		c.Table().WithoutTriggers()
@@ -61,11 +61,11 @@ func (ss *session) writeLogged(ctx context.Context, changes []rowlog.Change) err
 			continue
 		}
 		asked[t] = true
-		if why, err := ss.logChangesMore(ctx, t); why != "" || err != nil {
-			return errors.Join(err, asError(why))
+		if why, err := ss.rowEventSideEffects(ctx, t); why != "" || err != nil {
+			return errors.Join(err, errorFromReason(why))
 		}
 	}
-	for _, text := range rowlog.Statements(changes, writeBytes) {
+	for _, text := range rowlog.Statements(changes, writeStatementBytes) {
 		if err := ss.exec(ctx, localChunkTimeout, "apply row events", "BINLOG '"+text+"'"); err != nil {
 			return err
 		}

@@ -7,54 +7,54 @@ import (
 	"time"
 )
 
-// leastMoment is how long super_read_only may have to be off for rows to be written. Somebody
+// minWriteWindow is how long super_read_only may have to be off for rows to be written. Somebody
 // may hold a lock on one, and what does not get ready is rolled back.
-const leastMoment = 10 * time.Second
+const minWriteWindow = 10 * time.Second
 
-// errEvent passes: it is over soon, or it runs.
-var errEvent = errors.New("a scheduled event on the replica may write")
+// errEventDue passes: it is over soon, or it runs.
+var errEventDue = errors.New("a scheduled event on the replica may write")
 
-// nextEvent is the event of a server's own that could write first if super_read_only were off.
-type nextEvent struct {
-	name string
-	due  time.Duration // a day at most, also where there is none
-	// stays: waiting does not help. It is due too often, or once, and then when super_read_only ends.
-	stays bool
+// upcomingEvent is the event of a server's own that could write first if super_read_only were off.
+type upcomingEvent struct {
+	name  string
+	dueIn time.Duration // a day at most, also where there is none
+	// blocksForever: waiting does not help. It is due too often, or once, and then when super_read_only ends.
+	blocksForever bool
 }
 
-// nextEvent asks MySQL, which runs no event while super_read_only is on (seen on 9.7). When that
+// nextWritingEvent asks MySQL, which runs no event while super_read_only is on (seen on 9.7). When that
 // ends, its scheduler starts anew: a one-time event whose time has passed runs at once, a
 // repeated one at its next time.
-func (ss *session) nextEvent(ctx context.Context) (nextEvent, error) {
-	next := nextEvent{due: 24 * time.Hour}
+func (ss *session) nextWritingEvent(ctx context.Context) (upcomingEvent, error) {
+	next := upcomingEvent{dueIn: 24 * time.Hour}
 	if ss.version.flavor != flavorMySQL {
 		return next, nil
 	}
 	if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
 		return next, err
 	}
-	rows, err := ss.query(ctx, "look for events that may write", eventsOfMySQL)
+	rows, err := ss.query(ctx, "look for events that may write", mysqlWritingEvents)
 	if err != nil {
 		return next, err
 	}
 	for _, r := range rows {
-		e := nextEvent{name: r.text("event"), due: time.Duration(r.int("due")) * time.Second}
-		e.stays = e.due < leastMoment && (r.yes("once") || r.int("period") < int(1.5*leastMoment.Seconds()))
-		if r.err() != nil || e.stays {
+		e := upcomingEvent{name: r.text("event"), dueIn: time.Duration(r.int("due")) * time.Second}
+		e.blocksForever = e.dueIn < minWriteWindow && (r.yes("once") || r.int("period") < int(1.5*minWriteWindow.Seconds()))
+		if r.err() != nil || e.blocksForever {
 			return e, r.err()
 		}
-		if e.due < next.due {
+		if e.dueIn < next.dueIn {
 			next = e
 		}
 	}
 	runs, err := ss.queryScalar(ctx, "look for running events", "SELECT @@GLOBAL.super_read_only AND COALESCE(MAX(NAME = 'thread/sql/event_worker'), TRUE) AS answer FROM performance_schema.threads")
 	if err == nil && runs != "0" {
-		next = nextEvent{name: "currently running"}
+		next = upcomingEvent{name: "currently running"}
 	}
 	return next, err
 }
 
-// eventsOfMySQL are those that could write if super_read_only were off, and in how many seconds.
+// mysqlWritingEvents are those that could write if super_read_only were off, and in how many seconds.
 //
 // read_only lets an event write whose definer has the right, or may take a role that has it, or
 // may call a routine that runs with the rights of somebody who has it. An event that is dropped
@@ -62,7 +62,7 @@ func (ss *session) nextEvent(ctx context.Context) (nextEvent, error) {
 //
 // What was due within the last two seconds may be about to start. What repeats by hours, days
 // or months is taken as hourly, so that no month's length matters, nor a change of the clock.
-const eventsOfMySQL = `WITH RECURSIVE strong (name) AS (
+const mysqlWritingEvents = `WITH RECURSIVE strong (name) AS (
 		SELECT User FROM mysql.user WHERE Super_priv = 'Y' UNION SELECT USER FROM mysql.global_grants WHERE PRIV = 'CONNECTION_ADMIN'
 		UNION SELECT TO_USER FROM mysql.role_edges JOIN strong ON FROM_USER = name)
 	SELECT event, once, period, LEAST(86400, COALESCE(TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(),
@@ -77,28 +77,28 @@ const eventsOfMySQL = `WITH RECURSIVE strong (name) AS (
 			OR EXISTS (SELECT 1 FROM information_schema.ROUTINES AS r JOIN strong ON LOCATE(CONCAT(name, '@'), r.DEFINER) = 1 WHERE SECURITY_TYPE = 'DEFINER'))) AS enabled`
 
 // refusal says in words why there is no moment for a repair; empty: there is, or will be.
-func (e nextEvent) refusal() string {
-	if !e.stays {
+func (e upcomingEvent) refusal() string {
+	if !e.blocksForever {
 		return ""
 	}
 	return fmt.Sprintf("scheduled event %s would run while super_read_only is off for a row repair; run SET GLOBAL event_scheduler = OFF on the replica until it is repaired", e.name)
 }
 
-// betweenEvents waits for a moment in which no event may write, and says until when rows may be
+// waitForWriteWindow waits for a moment in which no event may write, and says until when rows may be
 // written: rolling them back may take as long again.
-func (ss *session) betweenEvents(ctx context.Context) (time.Time, error) {
+func (ss *session) waitForWriteWindow(ctx context.Context) (time.Time, error) {
 	for began := time.Now(); ; {
 		asked := time.Now()
-		next, err := ss.nextEvent(ctx)
+		next, err := ss.nextWritingEvent(ctx)
 		switch {
 		case err != nil:
 			return asked, err
-		case next.stays:
+		case next.blocksForever:
 			return asked, errors.New(next.refusal())
-		case next.due >= leastMoment:
-			return asked.Add(next.due / 2), nil
-		case time.Since(began) > 2*leastMoment:
-			return asked, fmt.Errorf("%w: event %s", errEvent, next.name)
+		case next.dueIn >= minWriteWindow:
+			return asked.Add(next.dueIn / 2), nil
+		case time.Since(began) > 2*minWriteWindow:
+			return asked, fmt.Errorf("%w: event %s", errEventDue, next.name)
 		}
 		select {
 		case <-ctx.Done():

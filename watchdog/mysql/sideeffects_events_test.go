@@ -11,12 +11,12 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRepairOpensToNoEvent: MySQL's super_read_only is off while rows are written. An event of
+// TestRepairRefusesIfScheduledEventWouldWrite: MySQL's super_read_only is off while rows are written. An event of
 // the replica's own that would run then is a reason to write none, and no other is.
-func TestRepairOpensToNoEvent(t *testing.T) {
+func TestRepairRefusesIfScheduledEventWouldWrite(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	_, replica := repairer(t, p)
+	_, replica := openRepairAccounts(t, p)
 	users := "plain@localhost, harmless@localhost, admin@localhost, 'by role'@localhost"
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)",
 		"CREATE USER "+users, "GRANT ALL ON cmp.* TO plain@localhost, 'by role'@localhost", "GRANT CONNECTION_ADMIN ON *.* TO admin@localhost",
@@ -27,7 +27,7 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 		}
 	})
 	p.waitHealthy(t)
-	wroteNothing := p.wroteNothing(t)
+	wroteNothing := p.watchErrantGTIDs(t)
 	for _, c := range []struct {
 		definer, schedule string
 		more              string // made before
@@ -45,9 +45,9 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 	} {
 		name := c.schedule + " of " + c.definer + " " + c.more
 		if c.more != "" {
-			p.behind(t, c.more)
+			p.divergeReplica(t, c.more)
 		}
-		p.behind(t, "CREATE DEFINER = "+c.definer+" EVENT cmp.own ON SCHEDULE "+c.schedule+" DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
+		p.divergeReplica(t, "CREATE DEFINER = "+c.definer+" EVENT cmp.own ON SCHEDULE "+c.schedule+" DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
 		p.source.mustExec(t, "UPDATE cmp.t SET v = v + 1")
 		p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 		if why, err := replica.RepairBlocker(t.Context()); err != nil || (why == "") != c.may || !c.may && !strings.Contains(why, "event cmp.own") {
@@ -59,18 +59,18 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 			}
 			p.replica.mustExec(t, "SET GLOBAL event_scheduler = OFF") // as the reason says
 		}
-		p.restored(t, replica)
-		p.same(t, "cmp")
+		p.restoreUntilCaughtUp(t, replica)
+		p.checkSameRows(t, "cmp")
 		p.replica.mustExec(t, "SET GLOBAL event_scheduler = OFF")
-		p.behind(t, "DROP EVENT cmp.own")
+		p.divergeReplica(t, "DROP EVENT cmp.own")
 		p.replica.mustExec(t, "SET GLOBAL event_scheduler = ON")
 		wroteNothing(name)
 	}
 }
 
-// wroteNothing returns the check that the replica has no transactions of its own from now on;
+// watchErrantGTIDs returns the check that the replica has no transactions of its own from now on;
 // other tests of this pair have left it some.
-func (p *pair) wroteNothing(t *testing.T) func(when string) {
+func (p *pair) watchErrantGTIDs(t *testing.T) func(when string) {
 	own := func() string {
 		return p.replica.queryValue(t, "SELECT COALESCE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, CONCAT(@@GLOBAL.server_uuid, '[^,]*')), '')")
 	}
@@ -87,17 +87,17 @@ func (p *pair) wroteNothing(t *testing.T) func(when string) {
 func TestRepairWaitsForEvents(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	_, replica := repairer(t, p)
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
 	p.waitHealthy(t)
-	wroteNothing := p.wroteNothing(t)
-	p.behind(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
+	wroteNothing := p.watchErrantGTIDs(t)
+	p.divergeReplica(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
 	due := time.Now().Add(13 * time.Second)
 	p.source.mustExec(t, "UPDATE cmp.t SET v = 2")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	err := replica.withSession(t.Context(), func(ss *session) error {
 		defer ss.disconnect()
-		return ss.unlogged(t.Context(), nil, func(ctx context.Context) error {
+		return ss.inUnloggedTransaction(t.Context(), nil, func(ctx context.Context) error {
 			return ss.exec(ctx, localChunkTimeout, "take long", "DO SLEEP(60)")
 		})
 	})
@@ -107,10 +107,10 @@ func TestRepairWaitsForEvents(t *testing.T) {
 	if why, err := replica.RepairBlocker(t.Context()); why != "" || err != nil {
 		t.Errorf("%q, %v", why, err)
 	}
-	p.restored(t, replica)
+	p.restoreUntilCaughtUp(t, replica)
 	if time.Now().Before(due) {
 		t.Error("rows were written right before an event was due")
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 	wroteNothing("repaired")
 }

@@ -13,31 +13,31 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// applies is how a replica applies rows of a log, and whether a repair may write some then.
-type applies struct {
+// applierMode is how a replica applies rows of a log, and whether a repair may write some then.
+type applierMode struct {
 	setting, value string
-	may            bool
+	allowsRepair   bool
 }
 
-// ways are all in which this one can.
-func (p *pair) ways(t *testing.T) []applies {
+// applierModes are all in which this one can.
+func (p *pair) applierModes(t *testing.T) []applierMode {
 	if !p.replica.isMariaDB {
-		return []applies{{may: true}}
+		return []applierMode{{allowsRepair: true}}
 	}
-	t.Cleanup(func() { p.strictly(t) })
+	t.Cleanup(func() { p.resetApplierMode(t) })
 	const triggers = "slave_run_triggers_for_rbr"
-	return []applies{{triggers, "NO", true}, {triggers, "YES", true}, {triggers, "LOGGING", true}, {triggers, "ENFORCE", false}, {"slave_exec_mode", "IDEMPOTENT", false}}
+	return []applierMode{{triggers, "NO", true}, {triggers, "YES", true}, {triggers, "LOGGING", true}, {triggers, "ENFORCE", false}, {"slave_exec_mode", "IDEMPOTENT", false}}
 }
 
-func (p *pair) apply(t *testing.T, how applies) {
+func (p *pair) setApplierMode(t *testing.T, how applierMode) {
 	t.Helper()
 	if how.setting != "" {
-		p.strictly(t)
+		p.resetApplierMode(t)
 		p.replica.mustExec(t, "SET GLOBAL "+how.setting+" = "+how.value)
 	}
 }
 
-func (p *pair) strictly(t *testing.T) {
+func (p *pair) resetApplierMode(t *testing.T) {
 	t.Helper()
 	if err := execAll(p.replica.root, "SET GLOBAL slave_run_triggers_for_rbr = NO", "SET GLOBAL slave_exec_mode = STRICT"); err != nil {
 		t.Error(err)
@@ -46,75 +46,75 @@ func (p *pair) strictly(t *testing.T) {
 
 func TestLostRowsRunNoTriggers(t *testing.T) {
 	testtier.Integration(t)
-	lostRowsRunNoTriggers(t, &lab.pair)
+	testLostRowsRunNoTriggers(t, &lab.pair)
 }
 
-func TestMariaDBLostRowsRunNoTriggers(t *testing.T) { lostRowsRunNoTriggers(t, mariaPair(t)) }
+func TestMariaDBLostRowsRunNoTriggers(t *testing.T) { testLostRowsRunNoTriggers(t, mariaPair(t)) }
 
-// lostRowsRunNoTriggers: a row that is written back does not run the replica's own triggers,
+// testLostRowsRunNoTriggers: a row that is written back does not run the replica's own triggers,
 // or stays away, for a reason that is said before.
-func lostRowsRunNoTriggers(t *testing.T, p *pair) {
-	_, replica := repairer(t, p)
+func testLostRowsRunNoTriggers(t *testing.T, p *pair) {
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
-	for _, how := range p.ways(t) {
+	for _, how := range p.applierModes(t) {
 		p.source.mustExec(t, "DROP DATABASE cmp", "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)", "INSERT INTO cmp.t VALUES (1, 1)")
 		p.waitHealthy(t)
-		p.behind(t, "CREATE TRIGGER cmp.own AFTER INSERT ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)", "DELETE FROM cmp.t")
+		p.divergeReplica(t, "CREATE TRIGGER cmp.own AFTER INSERT ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)", "DELETE FROM cmp.t")
 		p.source.mustExec(t, "UPDATE cmp.t SET v = 2")
 		p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
-		p.apply(t, how)
+		p.setApplierMode(t, how)
 		repair, err := replica.RepairBlocker(t.Context())
 		undo, err2 := replica.UndoBlocker(t.Context(), []ChangedTable{{TableName: model.TableName{Schema: "cmp", Table: "t"}}})
-		if err := errors.Join(err, err2); err != nil || (repair == "") != how.may || repair != undo || !how.may && !strings.Contains(repair, how.setting) {
+		if err := errors.Join(err, err2); err != nil || (repair == "") != how.allowsRepair || repair != undo || !how.allowsRepair && !strings.Contains(repair, how.setting) {
 			t.Errorf("%+v: %q, %q, %v", how, repair, undo, err)
 		}
-		if !how.may {
+		if !how.allowsRepair {
 			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil {
 				t.Errorf("%+v: %+v", how, done)
 			}
-			p.strictly(t)
+			p.resetApplierMode(t)
 		}
-		p.restored(t, replica)
-		p.same(t, "cmp")
+		p.restoreUntilCaughtUp(t, replica)
+		p.checkSameRows(t, "cmp")
 	}
 }
 
 func TestRemovedRowsRunNoTriggers(t *testing.T) {
 	testtier.Integration(t)
-	removedRowsRunNoTriggers(t, &lab.pair)
+	testRemovedRowsRunNoTriggers(t, &lab.pair)
 }
 
-func TestMariaDBRemovedRowsRunNoTriggers(t *testing.T) { removedRowsRunNoTriggers(t, mariaPair(t)) }
+func TestMariaDBRemovedRowsRunNoTriggers(t *testing.T) { testRemovedRowsRunNoTriggers(t, mariaPair(t)) }
 
-// removedRowsRunNoTriggers: a row that is in the way stays where its removal would run a trigger.
-func removedRowsRunNoTriggers(t *testing.T, p *pair) {
-	_, replica := repairer(t, p)
+// testRemovedRowsRunNoTriggers: a row that is in the way stays where its removal would run a trigger.
+func testRemovedRowsRunNoTriggers(t *testing.T, p *pair) {
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
 	p.waitHealthy(t)
-	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)", "CREATE TRIGGER cmp.own AFTER DELETE ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
+	p.divergeReplica(t, "INSERT INTO cmp.t VALUES (1, 1)", "CREATE TRIGGER cmp.own AFTER DELETE ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
 	p.source.mustExec(t, "INSERT INTO cmp.t VALUES (1, 2)")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.DuplicateKey)
 	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || !strings.Contains(err.Error(), "trigger own") {
 		t.Errorf("%+v, %v", done, err)
 	}
-	p.behind(t, "DROP TRIGGER cmp.own")
-	p.restored(t, replica)
-	p.same(t, "cmp")
+	p.divergeReplica(t, "DROP TRIGGER cmp.own")
+	p.restoreUntilCaughtUp(t, replica)
+	p.checkSameRows(t, "cmp")
 }
 
 func TestWrittenRowsLeaveOthersAlone(t *testing.T) {
 	testtier.Integration(t)
-	writtenRowsLeaveOthersAlone(t, &lab.pair)
+	testWrittenRowsLeaveOthersAlone(t, &lab.pair)
 }
 
 func TestMariaDBWrittenRowsLeaveOthersAlone(t *testing.T) {
-	writtenRowsLeaveOthersAlone(t, mariaPair(t))
+	testWrittenRowsLeaveOthersAlone(t, mariaPair(t))
 }
 
-// writtenRowsLeaveOthersAlone: no row of another table changes with those that are written,
+// testWrittenRowsLeaveOthersAlone: no row of another table changes with those that are written,
 // changed and removed, by SQL or as a log has them, neither by a foreign key nor by a trigger.
-func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
-	_, replica := repairer(t, p)
+func testWrittenRowsLeaveOthersAlone(t *testing.T, p *pair) {
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, ts TIMESTAMP(6) DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6), v INT)",
 		"CREATE TABLE cmp.goes (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE CASCADE ON UPDATE CASCADE)",
 		"CREATE TABLE cmp.empties (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE SET NULL ON UPDATE SET NULL)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
@@ -129,7 +129,7 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.behind(t, "INSERT INTO cmp.goes VALUES (1, 2)", "INSERT INTO cmp.empties VALUES (1, 2)")
+	p.divergeReplica(t, "INSERT INTO cmp.goes VALUES (1, 2)", "INSERT INTO cmp.empties VALUES (1, 2)")
 	has := func(when, want string) {
 		t.Helper()
 		if have := p.replica.queryValue(t, `SELECT CONCAT_WS(' ', (SELECT GROUP_CONCAT(id, '@', DATE(ts)) FROM cmp.t), (SELECT GROUP_CONCAT(p) FROM cmp.goes), (SELECT GROUP_CONCAT(p) FROM cmp.empties), (SELECT COUNT(*) FROM cmp.log))`); have != want {
@@ -139,27 +139,27 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	write := func(what func(ss *session) error) error {
 		return replica.withSession(t.Context(), func(ss *session) error {
 			defer ss.disconnect()
-			return ss.unlogged(t.Context(), ss.writingRows(format), func(context.Context) error { return what(ss) })
+			return ss.inUnloggedTransaction(t.Context(), ss.rowEventSettings(format), func(context.Context) error { return what(ss) })
 		})
 	}
 	if err := write(func(ss *session) error { return ss.exec(t.Context(), localChunkTimeout, "remove", "DELETE FROM cmp.t") }); err != nil {
 		t.Fatal(err)
 	}
 	has("removed by SQL", "2 2 0")
-	p.behind(t, "INSERT INTO cmp.t VALUES (2, '2026-01-02', 1)")
+	p.divergeReplica(t, "INSERT INTO cmp.t VALUES (2, '2026-01-02', 1)")
 	for _, event := range []string{"INSERT", "UPDATE", "DELETE"} {
-		p.behind(t, "CREATE TRIGGER cmp.own_"+event+" AFTER "+event+" ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
+		p.divergeReplica(t, "CREATE TRIGGER cmp.own_"+event+" AFTER "+event+" ON cmp.t FOR EACH ROW INSERT INTO cmp.log VALUES (NULL)")
 	}
-	for _, how := range p.ways(t) {
-		p.apply(t, how)
-		if err := write(func(ss *session) error { return ss.writeLogged(t.Context(), rowlog.Inverse(made)) }); (err == nil) != how.may {
+	for _, how := range p.applierModes(t) {
+		p.setApplierMode(t, how)
+		if err := write(func(ss *session) error { return ss.applyRowEvents(t.Context(), rowlog.Inverse(made)) }); (err == nil) != how.allowsRepair {
 			t.Errorf("%+v: %v", how, err)
 		} else if err != nil {
 			has(how.value+" refused", "2@2026-01-02 2 2 0")
 			continue
 		}
 		has(how.value+" taken back", "2 2 0")
-		if err := write(func(ss *session) error { return ss.writeLogged(t.Context(), made) }); err != nil {
+		if err := write(func(ss *session) error { return ss.applyRowEvents(t.Context(), made) }); err != nil {
 			t.Errorf("%+v: %v", how, err)
 		}
 		has(how.value+" made anew", "2@2026-01-02 2 2 0")
@@ -170,7 +170,7 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 	t.Helper()
 	if err := p.source.server.withSession(t.Context(), func(ss *session) error {
-		r, err := ss.one(t.Context(), "read the end of the log", ss.version.binlogStatusQuery())
+		r, err := ss.queryRow(t.Context(), "read the end of the log", ss.version.binlogStatusQuery())
 		if err == nil {
 			at = rowlog.Position{File: r.text("File"), Offset: int64(r.int("Position"))}
 		}
@@ -182,14 +182,14 @@ func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 	return at
 }
 
-// TestMariaDBHistoryStays: a table with versions of its rows would keep what a repair removes
+// TestMariaDBRestoreRefusesSystemVersionedTable: a table with versions of its rows would keep what a repair removes
 // and writes as a part of their history.
-func TestMariaDBHistoryStays(t *testing.T) {
+func TestMariaDBRestoreRefusesSystemVersionedTable(t *testing.T) {
 	p := mariaPair(t)
-	_, replica := repairer(t, p)
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT) WITH SYSTEM VERSIONING")
 	p.waitHealthy(t)
-	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)")
+	p.divergeReplica(t, "INSERT INTO cmp.t VALUES (1, 1)")
 	p.source.mustExec(t, "INSERT INTO cmp.t VALUES (1, 2)")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.DuplicateKey)
 	if why, err := replica.RepairBlocker(t.Context()); err != nil || !strings.Contains(why, "system-versioned") {
@@ -198,7 +198,7 @@ func TestMariaDBHistoryStays(t *testing.T) {
 	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil {
 		t.Errorf("%+v", done)
 	}
-	p.behind(t, "DELETE FROM cmp.t")
+	p.divergeReplica(t, "DELETE FROM cmp.t")
 	if err := replica.StartApplier(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -10,15 +10,15 @@ import (
 	"resilver/watchdog/model"
 )
 
-// snapshotFor is how long a snapshot with a known set is tried for.
-const snapshotFor = 4 * time.Second
+// snapshotRetryTimeout is how long a snapshot with a known set is tried for.
+const snapshotRetryTimeout = 4 * time.Second
 
 // errBusy means that no snapshot could be taken whose set is known.
 var errBusy = errors.New("transactions commit too fast to determine the snapshot's GTID set")
 
 // snapshot begins a transaction and returns the executed set that it sees.
 func (ss *session) snapshot(ctx context.Context) (string, error) {
-	deadline := time.Now().Add(snapshotFor)
+	deadline := time.Now().Add(snapshotRetryTimeout)
 	for {
 		set, err := ss.version.snapshot(ctx, ss)
 		if !errors.Is(err, errBusy) || time.Now().After(deadline) {
@@ -75,14 +75,14 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	if _, err := strconv.ParseUint(at, 10, 64); err != nil || file == "" {
 		return "", errors.New("the snapshot has no binary log position: log_bin must be on")
 	}
-	if set, err := ss.endOfLog(ctx, file, at); err != nil || set != "" {
+	if set, err := ss.gtidsIfLogEndsAt(ctx, file, at); err != nil || set != "" {
 		return set, err
 	}
-	r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS(?, "+at+") AS answer", file)
+	r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, "+at+") AS answer", file)
 	if err != nil {
 		return "", err
 	}
-	if r.null("answer") {
+	if r.isNull("answer") {
 		return "", fmt.Errorf("%w; it also cannot be read from %s, which may have an event larger than max_allowed_packet", errBusy, file)
 	}
 	return r.gtids("answer"), r.err()
@@ -97,9 +97,9 @@ func (mariaDB) positionCoveringSnapshot(ctx context.Context, ss *session) (strin
 	return ss.queryScalar(ctx, "read gtid_binlog_pos", "SELECT IF(@@GLOBAL.gtid_binlog_pos = '', @@GLOBAL.gtid_slave_pos, @@GLOBAL.gtid_binlog_pos) AS answer")
 }
 
-// endOfLog is the executed set at a place in the binary log, where that still ends there;
+// gtidsIfLogEndsAt is the executed set at a place in the binary log, where that still ends there;
 // empty where it does not. BINLOG_GTID_POS reads all of the log before the place.
-func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error) {
+func (ss *session) gtidsIfLogEndsAt(ctx context.Context, file, at string) (string, error) {
 	ends := func() (bool, error) {
 		rows, err := ss.queryBinlog(ctx, "read the end of the binary log", ss.version.binlogStatusQuery())
 		if err != nil || len(rows) == 0 {
@@ -130,9 +130,9 @@ func (ss *session) keepSavepoint(ctx context.Context) error {
 	return ss.run(ctx, changeTimeout, setSavepoint)
 }
 
-// within runs a query in the session's transaction, and then releases the table's metadata lock. The transaction
+// queryInSnapshot runs a query in the session's transaction, and then releases the table's metadata lock. The transaction
 // would otherwise keep it to its end, and block ALTER TABLE and every statement queued behind that.
-func (ss *session) within(ctx context.Context, limit time.Duration, what, text string) (resultSet, error) {
+func (ss *session) queryInSnapshot(ctx context.Context, limit time.Duration, what, text string) (resultSet, error) {
 	if !ss.savepointKept {
 		if err := ss.run(ctx, changeTimeout, setSavepoint); err != nil {
 			return nil, err

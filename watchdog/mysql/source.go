@@ -59,8 +59,8 @@ type SourceConfig struct {
 // MySQL's own number of attempts to connect since 8.4, over after ten minutes, and for
 // how long a replica should try at least: nobody is awake before.
 const (
-	defaultRetries = 10
-	retriesLast    = 12 * time.Hour
+	defaultRetryCount = 10
+	minRetryDuration  = 12 * time.Hour
 )
 
 // Address is the source's host and port, as an observation has them.
@@ -71,8 +71,8 @@ func (c SourceConfig) Address() string {
 // WithLongRetry is c with attempts for twelve hours where nobody has chosen their number for
 // a server of that flavour.
 func (c SourceConfig) WithLongRetry(flavor string) SourceConfig {
-	if flavor == flavorMySQL && c.RetryCount == defaultRetries {
-		c.RetryCount = max(defaultRetries, int(retriesLast/time.Second)/max(c.ConnectRetry, 1))
+	if flavor == flavorMySQL && c.RetryCount == defaultRetryCount {
+		c.RetryCount = max(defaultRetryCount, int(minRetryDuration/time.Second)/max(c.ConnectRetry, 1))
 	}
 	return c
 }
@@ -109,7 +109,7 @@ func (s *Server) SourceConfig(ctx context.Context) (SourceConfig, error) {
 func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, error) {
 	conn, err := onlySource(ss.query(ctx, "read source configuration", `SELECT * FROM mysql.slave_master_info`))
 	if errors.Is(err, ErrNotReplica) {
-		err = cmp.Or(ss.sourceElsewhere(ctx), err)
+		err = cmp.Or(ss.checkSourceNotInFile(ctx), err)
 	}
 	if err != nil {
 		return SourceConfig{}, err
@@ -135,13 +135,13 @@ func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, err
 	return c, err
 }
 
-// sourceElsewhere is ErrSourceInFile for a server that has a source, though its table has none.
-func (ss *session) sourceElsewhere(ctx context.Context) error {
-	rows, err := ss.status(ctx)
+// checkSourceNotInFile is ErrSourceInFile for a server that has a source, though its table has none.
+func (ss *session) checkSourceNotInFile(ctx context.Context) error {
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil || len(rows) == 0 {
 		return err
 	}
-	r, err := ss.one(ctx, "read super_read_only", "SELECT @@GLOBAL.super_read_only AS closed")
+	r, err := ss.queryRow(ctx, "read super_read_only", "SELECT @@GLOBAL.super_read_only AS closed")
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (ss *session) applierConfig(ctx context.Context, channel string) (*row, err
 	if len(rows) == 1 {
 		return rows[0], nil
 	}
-	return ss.one(ctx, what, `SELECT DESIRED_DELAY AS Sql_delay, REQUIRE_ROW_FORMAT = 'YES' AS Require_row_format,
+	return ss.queryRow(ctx, what, `SELECT DESIRED_DELAY AS Sql_delay, REQUIRE_ROW_FORMAT = 'YES' AS Require_row_format,
 		TRIM(BOTH '\'' FROM SUBSTRING_INDEX(PRIVILEGE_CHECKS_USER, '@', 1)) AS Privilege_checks_username,
 		TRIM(BOTH '\'' FROM SUBSTRING_INDEX(PRIVILEGE_CHECKS_USER, '@', -1)) AS Privilege_checks_hostname,
 		REQUIRE_TABLE_PRIMARY_KEY_CHECK AS Require_table_primary_key_check,
@@ -214,7 +214,7 @@ func connectionConfig(r *row) (SourceConfig, error) {
 	if _, ok := r.cells["Gtid_only"]; ok { // since 8.0.27
 		c.GTIDOnly = r.yes("Gtid_only")
 	}
-	if suites := r.text("Tls_ciphersuites"); !r.null("Tls_ciphersuites") {
+	if suites := r.text("Tls_ciphersuites"); !r.isNull("Tls_ciphersuites") {
 		c.TLSCiphersuites = &suites
 	}
 

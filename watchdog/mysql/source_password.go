@@ -13,10 +13,10 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// An applier gets drainLimit to apply what its relay logs have, before the source is asked for it.
+// An applier gets relayLogDrainTimeout to apply what its relay logs have, before the source is asked for it.
 const (
-	drainLimit = time.Second
-	drainPace  = 10 * time.Millisecond
+	relayLogDrainTimeout  = time.Second
+	relayLogDrainInterval = 10 * time.Millisecond
 )
 
 // Sources are the channels as Observe has them, for one statement where none has an error.
@@ -58,13 +58,13 @@ func (s *Server) SetSourcePassword(caller context.Context, c SourceConfig) error
 		if was, err = ss.source(ctx); err != nil {
 			return err
 		}
-		if was.Host != c.Host || was.Port != c.Port || was.User != c.User || stoppedByHand(was.Receiver) {
+		if was.Host != c.Host || was.Port != c.Port || was.User != c.User || wasStoppedManually(was.Receiver) {
 			return errors.New("replication was stopped or reconfigured manually in the meantime")
 		}
-		closed = ss.mustBeReplica(ctx) == nil
+		closed = ss.requireReadOnly(ctx) == nil
 		applies := was.Applier.Running != state.ThreadStopped
 		if !applies { // once the receiver stands too, MariaDB starts none without throwing them away
-			if err := ss.mayDropRelayLogs(ctx, c, 0); err != nil {
+			if err := ss.checkRelayLogsDispensable(ctx, c, 0); err != nil {
 				return err
 			}
 		}
@@ -77,7 +77,7 @@ func (s *Server) SetSourcePassword(caller context.Context, c SourceConfig) error
 	// In another session: that one is lost if a statement has hung.
 	return errors.Join(redactPassword(err, c.Password), s.withSession(ctx, func(ss *session) error {
 		if closed {
-			if err := ss.mustBeReplica(ctx); err != nil {
+			if err := ss.requireReadOnly(ctx); err != nil {
 				return err
 			}
 		}
@@ -85,14 +85,14 @@ func (s *Server) SetSourcePassword(caller context.Context, c SourceConfig) error
 			return err
 		}
 		start := ss.version.syntax().startReplica
-		if stoppedByHand(was.Applier) {
+		if wasStoppedManually(was.Applier) {
 			start = ss.version.syntax().startReceiver
 		}
-		return ss.exec(ctx, slowLimit, "start replica", start)
+		return ss.exec(ctx, slowTimeout, "start replica", start)
 	}))
 }
 
-func stoppedByHand(t state.ThreadStatus) bool {
+func wasStoppedManually(t state.ThreadStatus) bool {
 	return t.Running == state.ThreadStopped && t.Errno == 0 && t.Message == ""
 }
 
@@ -100,24 +100,24 @@ func stoppedByHand(t state.ThreadStatus) bool {
 func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies bool) error {
 	const what = "change the replication password"
 	words := ss.version.syntax()
-	if err := ss.stopReceiver(ctx, stopLimit); err != nil {
+	if err := ss.stopReceiver(ctx, stopTimeout); err != nil {
 		return err
 	}
 	if ss.version.flavor != flavorMariaDB {
 		now, err := ss.source(ctx)
 		if err == nil && now.BothStopped() {
-			err = ss.mayDropRelayLogs(ctx, c, 0)
+			err = ss.checkRelayLogsDispensable(ctx, c, 0)
 		}
 		if err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, what, "CHANGE REPLICATION SOURCE TO SOURCE_PASSWORD = ? FOR CHANNEL ?", c.Password.Reveal(), c.Channel)
+		return ss.exec(ctx, slowTimeout, what, "CHANGE REPLICATION SOURCE TO SOURCE_PASSWORD = ? FOR CHANNEL ?", c.Password.Reveal(), c.Channel)
 	}
 	if applies {
-		if err := ss.mayDropRelayLogs(ctx, c, drainLimit); err != nil {
+		if err := ss.checkRelayLogsDispensable(ctx, c, relayLogDrainTimeout); err != nil {
 			return err
 		}
-		if err := ss.execStop(ctx, stopLimit, "stop replica", words.stopReplica); err != nil {
+		if err := ss.execStop(ctx, stopTimeout, "stop replica", words.stopReplica); err != nil {
 			return err
 		}
 	}
@@ -129,7 +129,7 @@ func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies b
 // that. Without it the statements still run, because a failover must not depend on that privilege.
 func (ss *session) runUnlogged(ctx context.Context, list ...statement) error {
 	if ss.version.flavor != flavorMariaDB {
-		return ss.run(ctx, slowLimit, list...)
+		return ss.run(ctx, slowTimeout, list...)
 	}
 
 	if err := ss.exec(ctx, changeTimeout, "pause the slow query log", "SET SESSION slow_query_log = 0"); err != nil {
@@ -141,27 +141,27 @@ func (ss *session) runUnlogged(ctx context.Context, list ...statement) error {
 	case err == nil:
 		defer ss.resumeLog(ctx, "SET SESSION sql_log_off = 0")
 	case IsPrivilegeError(err):
-		ss.s.o.Logger.Warn("the sidecar's account lacks SUPER, so the replication password appears in the general log if that is enabled")
+		ss.server.opts.Logger.Warn("the sidecar's account lacks SUPER, so the replication password appears in the general log if that is enabled")
 	default:
 		return err
 	}
 
-	return ss.run(ctx, slowLimit, list...)
+	return ss.run(ctx, slowTimeout, list...)
 }
 
 // resumeLog returns no error: the change has been made, and the caller must still start replication.
 func (ss *session) resumeLog(ctx context.Context, text string) {
 	if err := ss.exec(context.WithoutCancel(ctx), changeTimeout, "resume a query log", text); err != nil {
-		ss.s.o.Logger.Debug("cannot resume a query log", "error", err)
+		ss.server.opts.Logger.Debug("cannot resume a query log", "error", err)
 	}
 }
 
-// mayDropRelayLogs says why they must stay: nil where all in them is applied within patience, or
+// checkRelayLogsDispensable says why they must stay: nil where all in them is applied within patience, or
 // the source can send it again.
-func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patience time.Duration) error {
+func (ss *session) checkRelayLogsDispensable(ctx context.Context, c SourceConfig, patience time.Duration) error {
 	var src state.SourceStatus
 	var executed, waiting string
-	err := retry.Until(ctx, patience, drainPace, func() (_ bool, err error) {
+	err := retry.Until(ctx, patience, relayLogDrainInterval, func() (_ bool, err error) {
 		if src, err = ss.source(ctx); err != nil {
 			return true, err
 		}
@@ -178,7 +178,7 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 	case waiting == "":
 		return nil
 	}
-	has, before, err := sourceLogs(ctx, c, ss.version.flavor, src.Log)
+	has, before, err := querySourceGTIDs(ctx, c, ss.version.flavor, src.Log)
 	var there, reached bool
 	if err == nil {
 		there, err = gtidset.Subset(waiting, has)
@@ -192,10 +192,10 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 	return wrapError("this would discard relay logs with unapplied transactions ("+waiting+")", err)
 }
 
-// sourceLogs asks the source, as its replica would log in, what it has executed, and what came
+// querySourceGTIDs asks the source, as its replica would log in, what it has executed, and what came
 // before the binary logs that it is known to have. MariaDB lists its logs to no replica, but
 // answers for the one that the applier stands in.
-func sourceLogs(ctx context.Context, c SourceConfig, flavor, log string) (has, before string, err error) {
+func querySourceGTIDs(ctx context.Context, c SourceConfig, flavor, log string) (has, before string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	text := "SELECT @@GLOBAL.gtid_executed, @@GLOBAL.gtid_purged"
@@ -215,7 +215,7 @@ func sourceLogs(ctx context.Context, c SourceConfig, flavor, log string) (has, b
 		if cells[1] == nil {
 			return fmt.Errorf("it has no binary log %q", log)
 		}
-		has, before = oneLine(fmt.Sprintf("%s", cells[0])), oneLine(fmt.Sprintf("%s", cells[1]))
+		has, before = stripWhitespace(fmt.Sprintf("%s", cells[0])), stripWhitespace(fmt.Sprintf("%s", cells[1]))
 		return nil
 	})
 	return has, before, wrapError("query the source", redactPassword(err, c.Password))

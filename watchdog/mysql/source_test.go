@@ -117,7 +117,7 @@ func TestAttachNeverShowsThePassword(t *testing.T) {
 	waitHealthy(t)
 }
 
-func TestScrub(t *testing.T) {
+func TestRedactPasswordKeepsErrno(t *testing.T) {
 	testtier.Integration(t)
 	_, err := lab.source.root.Exec("SELECT nonsense FROM 'my-secret' WHERE")
 	if err == nil || !strings.Contains(err.Error(), "my-secret") {
@@ -129,7 +129,7 @@ func TestScrub(t *testing.T) {
 	}
 }
 
-func TestVersions(t *testing.T) {
+func TestParseVersionAcceptsOnlySupportedVersions(t *testing.T) {
 	for text, want := range map[string]int{"9.7.4-2": 90704, "8.0.37": 80037, "8.4.0-commercial": 80400, "8.0.42-33": 80042,
 		"26.7.0": 260700, "10.0.1": 100001,
 		"8.0.36": 0, "8.3.0": 0, "5.7.44-log": 0, "9.7": 0, "nine": 0, "": 0} {
@@ -148,8 +148,8 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// TestChanges: each setting that is another is named, and no password shown.
-func TestChanges(t *testing.T) {
+// TestSourceConfigChangesNamesEachSetting: each setting that is another is named, and no password shown.
+func TestSourceConfigChangesNamesEachSetting(t *testing.T) {
 	was := SourceConfig{User: "repl", Password: secret.New("one-secret")}
 	if got := was.Changes(was); len(got) != 0 {
 		t.Errorf("nothing changed: %s", got)
@@ -185,10 +185,10 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// TestSourceInAFile: a replica that replicates is not said to have no source, and the statements
+// TestSourceInFileIsReportedWithWorkingFix: a replica that replicates is not said to have no source, and the statements
 // that are advised work as they stand. From 8.3 on there is no such file: the table is emptied
 // in the place of the variable, and filled again, which super_read_only forbids as well.
-func TestSourceInAFile(t *testing.T) {
+func TestSourceInFileIsReportedWithWorkingFix(t *testing.T) {
 	waitHealthy(t)
 	n, ctx := lab.replica, t.Context()
 	const intoTable = "SET GLOBAL master_info_repository='TABLE'"

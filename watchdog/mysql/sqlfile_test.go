@@ -17,7 +17,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestSQLFiles(t *testing.T) {
+func TestSQLFilesRestoreHostileNamesSafely(t *testing.T) {
 	testtier.Integration(t)
 	n := startScratchServer(t, "files", "--event-scheduler=OFF")
 	path, err := filepath.Abs("../../.servers/mysql/bin/mysql")
@@ -27,10 +27,10 @@ func TestSQLFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.comesBack(t, path)
+	n.testSQLFilesRoundTrip(t, path)
 }
 
-func TestMariaDBSQLFiles(t *testing.T) {
+func TestMariaDBSQLFilesRestoreHostileNamesSafely(t *testing.T) {
 	n := mariaNode(t, "files", 3, "skip_networking=ON")
 	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
@@ -39,13 +39,13 @@ func TestMariaDBSQLFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.comesBack(t, path)
+	n.testSQLFilesRoundTrip(t, path)
 }
 
-// comesBack: objects and rows whose names and values are commands to a server or to its
+// testSQLFilesRoundTrip: objects and rows whose names and values are commands to a server or to its
 // client come back from the files that say how they were, as they were, and nothing else
 // is run. A program that its client would read otherwise is left to the operator.
-func (n *node) comesBack(t *testing.T, client string) {
+func (n *node) testSQLFilesRoundTrip(t *testing.T, client string) {
 	n.mustExec(t, "CREATE USER 'w\\\\x'@'%' IDENTIFIED BY 'white'")
 	mark := filepath.Join(n.dir, "touched")
 	var schemas []string
@@ -71,8 +71,8 @@ func (n *node) comesBack(t *testing.T, client string) {
 	n.mustExec(t, "USE `db1`", "CREATE PROCEDURE db1.ends() SELECT 1 -- x", "CREATE PROCEDURE db1.commands() SELECT 1 delimiter ,\nsource ran\nFROM t",
 		"CREATE PROCEDURE db1.hidden() SELECT 1 --\x01 \\! touch touched\n",
 		"SET sql_mode = 'ANSI_QUOTES,NO_BACKSLASH_ESCAPES'", "CREATE PROCEDURE db1.modes() SELECT '\\', '; CREATE DATABASE injected; #'", "SET sql_mode = DEFAULT")
-	objects, rows, byHand := n.written(t, schemas)
-	before := n.everything(t, schemas)
+	objects, rows, byHand := n.dumpSQLFiles(t, schemas)
+	before := n.listObjectsAndRows(t, schemas)
 	for _, s := range schemas {
 		n.mustExec(t, "DROP DATABASE "+quote.Identifier(s))
 	}
@@ -87,7 +87,7 @@ func (n *node) comesBack(t *testing.T, client string) {
 			t.Errorf("%v: %s", err, out)
 		}
 	}
-	after := n.everything(t, schemas)
+	after := n.listObjectsAndRows(t, schemas)
 	for _, one := range before {
 		if !slices.Contains(after, one) && !slices.Contains(byHand, one) {
 			t.Errorf("lost: %q", one)
@@ -104,8 +104,8 @@ func (n *node) comesBack(t *testing.T, client string) {
 	}
 }
 
-// written are the files of all objects and rows, and the programs that are only shown.
-func (n *node) written(t *testing.T, schemas []string) (objects, rows string, byHand []string) {
+// dumpSQLFiles are the files of all objects and rows, and the programs that are only shown.
+func (n *node) dumpSQLFiles(t *testing.T, schemas []string) (objects, rows string, byHand []string) {
 	t.Helper()
 	all, err := n.server.Objects(t.Context())
 	if err != nil {
@@ -133,24 +133,24 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 				return c, err
 			}
 			if c.tableLayout, err = ss.readLayout(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC); err == nil {
-				c.gone, err = ss.data(t.Context(), localChunkTimeout, c.tableLayout, nil, nil)
+				c.toRemove, err = ss.readRange(t.Context(), localChunkTimeout, c.tableLayout, nil, nil)
 			}
 			return c, err
 		})
 		if err != nil {
 			t.Fatalf("%q: %v", o, err)
 		}
-		ch.new = ch.gone
-		m.changes = append(m.changes, ch)
+		ch.toAdd = ch.toRemove
+		m.diffs = append(m.diffs, ch)
 	}
-	if rows, err = m.text(); err != nil {
+	if rows, err = m.script(); err != nil {
 		t.Fatal(err)
 	}
 	return objects, RepairLogHeader + rows, byHand
 }
 
-// everything is what the server has, a line for each object and row.
-func (n *node) everything(t *testing.T, schemas []string) (out []string) {
+// listObjectsAndRows is what the server has, a line for each object and row.
+func (n *node) listObjectsAndRows(t *testing.T, schemas []string) (out []string) {
 	t.Helper()
 	objects, err := n.server.Objects(t.Context())
 	if err != nil {
@@ -170,7 +170,7 @@ func (n *node) everything(t *testing.T, schemas []string) (out []string) {
 			if err != nil {
 				return struct{}{}, err
 			}
-			rows, err := ss.data(t.Context(), localChunkTimeout, l, nil, nil)
+			rows, err := ss.readRange(t.Context(), localChunkTimeout, l, nil, nil)
 			out = append(out, fmt.Sprintf("%q %s %q", o, l.columnSignature, rows))
 			return struct{}{}, err
 		})

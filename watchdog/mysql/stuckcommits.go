@@ -49,7 +49,7 @@ type ackState struct {
 func (ss *session) ackState(ctx context.Context) (a ackState, err error) {
 	rows, err := ss.query(ctx, "read semi-sync status", `SHOW GLOBAL STATUS LIKE 'Rpl\\_semi\\_sync\\_%'`)
 	for _, r := range rows {
-		switch todaysName(r.text("Variable_name")) {
+		switch modernName(r.text("Variable_name")) {
 		case sourceSide + "status":
 			a.active = isYes(r.text("Value"))
 		case sourceSide + "wait_sessions":

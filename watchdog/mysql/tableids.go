@@ -20,12 +20,12 @@ func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]m
 		if err != nil {
 			return nil, err
 		}
-		return track(tables, ids), nil
+		return trackByID(tables, ids), nil
 	})
 }
 
-// track notes the ids of tables, and the newest id of all.
-func track(tables []model.TableName, ids []tableID) []model.TrackedTable {
+// trackByID notes the ids of tables, and the newest id of all.
+func trackByID(tables []model.TableName, ids []tableID) []model.TrackedTable {
 	newest := uint64(0)
 	for i, is := range ids {
 		if is.building { // it takes the place of its table when that statement ends
@@ -36,7 +36,7 @@ func track(tables []model.TableName, ids []tableID) []model.TrackedTable {
 	out := make([]model.TrackedTable, len(tables))
 	for i, t := range tables {
 		out[i] = model.TrackedTable{TableName: t, MaxTableID: newest}
-		name := fileName(t)
+		name := encodeTableName(t)
 		for _, is := range ids {
 			if !is.building && is.name == name {
 				out[i].IDs = append(out[i].IDs, is.id)
@@ -52,22 +52,22 @@ func track(tables []model.TableName, ids []tableID) []model.TrackedTable {
 func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error) {
 	err = s.withSession(ctx, func(ss *session) error {
 		named := map[string][]model.TableName{}
-		err := ss.each(ctx, slowLimit, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+		err := ss.queryEach(ctx, slowTimeout, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
 			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`, func(r *row) {
 			t := model.TableName{Schema: r.text("db"), Table: r.text("name")}
-			name := fileName(t)
+			name := encodeTableName(t)
 			named[name] = append(named[name], t)
 		})
 		if err != nil {
 			return err
 		}
-		byTable, byTablespace, err := ss.idsFor(ctx, traced)
+		byTable, byTablespace, err := ss.readIDsForTracked(ctx, traced)
 		if err != nil {
 			return err
 		}
 		for _, t := range traced {
 			ids := byTable
-			if trackedByTablespace(t) {
+			if isTrackedByTablespace(t) {
 				ids = byTablespace
 			}
 			left := len(t.IDs)
@@ -79,7 +79,7 @@ func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTa
 			if left == 0 && len(t.IDs) > 0 {
 				continue
 			}
-			same := named[fileName(t.TableName)]
+			same := named[encodeTableName(t.TableName)]
 			if found = append(found, same...); len(t.IDs) == 0 && len(same) > 0 { // an older release has noted it
 				continue
 			}
@@ -91,16 +91,16 @@ func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTa
 		}
 		return nil
 	})
-	found = sorted(found)
-	newer = slices.DeleteFunc(sorted(newer), func(t model.TableName) bool { return slices.Contains(found, t) })
+	found = sortedUniqueTables(found)
+	newer = slices.DeleteFunc(sortedUniqueTables(newer), func(t model.TableName) bool { return slices.Contains(found, t) })
 	return found, newer, err
 }
 
-// idsFor reads the table ids and the tablespace ids, each only if one of the tracked tables needs them.
-func (ss *session) idsFor(ctx context.Context, tracked []model.TrackedTable) (byTable, byTablespace []tableID, err error) {
+// readIDsForTracked reads the table ids and the tablespace ids, each only if one of the tracked tables needs them.
+func (ss *session) readIDsForTracked(ctx context.Context, tracked []model.TrackedTable) (byTable, byTablespace []tableID, err error) {
 	var needed []uint64
 	for _, t := range tracked {
-		if !trackedByTablespace(t) {
+		if !isTrackedByTablespace(t) {
 			needed = append(append(needed, t.MaxTableID+1), t.IDs...)
 		}
 	}
@@ -109,7 +109,7 @@ func (ss *session) idsFor(ctx context.Context, tracked []model.TrackedTable) (by
 			return nil, nil, err
 		}
 	}
-	if slices.ContainsFunc(tracked, trackedByTablespace) {
+	if slices.ContainsFunc(tracked, isTrackedByTablespace) {
 		if byTablespace, err = ss.tablespaceIDs(ctx); err == nil {
 			byTablespace, err = ss.addSharedTables(ctx, byTablespace)
 		}
@@ -117,7 +117,7 @@ func (ss *session) idsFor(ctx context.Context, tracked []model.TrackedTable) (by
 	return byTable, byTablespace, err
 }
 
-func sorted(tables []model.TableName) []model.TableName {
+func sortedUniqueTables(tables []model.TableName) []model.TableName {
 	slices.SortFunc(tables, func(a, b model.TableName) int { return strings.Compare(a.String(), b.String()) })
 	return slices.Compact(tables)
 }
@@ -125,7 +125,7 @@ func sorted(tables []model.TableName) []model.TableName {
 // tableID is what InnoDB knows a table by, or a partition.
 type tableID struct {
 	id       uint64
-	name     string // as fileName has it
+	name     string // as encodeTableName has it
 	building bool   // by a statement that has not ended
 }
 
@@ -133,7 +133,7 @@ type tableID struct {
 func (ss *session) tableIDs(ctx context.Context, from uint64) ([]tableID, error) {
 	var out []tableID
 	query := fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.syntax().innodbTablesView, from)
-	err := ss.each(ctx, slowLimit, "read the ids of tables", query, func(r *row) {
+	err := ss.queryEach(ctx, slowTimeout, "read the ids of tables", query, func(r *row) {
 		name := innodbName(r.text("name"))
 		out = append(out, tableID{r.unsigned("id"), name, strings.HasSuffix(name, "/")})
 	})
@@ -143,13 +143,13 @@ func (ss *session) tableIDs(ctx context.Context, from uint64) ([]tableID, error)
 	return out, nil
 }
 
-// innodbName converts a name in InnoDB's dictionary to the form of fileName. A partition gets its table's name.
+// innodbName converts a name in InnoDB's dictionary to the form of encodeTableName. A partition gets its table's name.
 func innodbName(name string) string {
 	table, _, _ := strings.Cut(name, "#")
 	if !strings.Contains(table, "@") {
 		return table
 	}
-	return encoded.ReplaceAllStringFunc(table, func(code string) string {
+	return encodedCharPattern.ReplaceAllStringFunc(table, func(code string) string {
 		if len(code) == 5 && code < "@0080" {
 			return code
 		}
@@ -157,12 +157,12 @@ func innodbName(name string) string {
 	})
 }
 
-// encoded is a character in a file's name: by its number, or by the server's own table of letters.
-var encoded = regexp.MustCompile("@([0-9a-f]{4}|..)")
+// encodedCharPattern is a character in a file's name: by its number, or by the server's own table of letters.
+var encodedCharPattern = regexp.MustCompile("@([0-9a-f]{4}|..)")
 
-// fileName is how InnoDB names a table: as its files are, but for the letters beyond ASCII, which
+// encodeTableName is how InnoDB names a table: as its files are, but for the letters beyond ASCII, which
 // are all alike here.
-func fileName(t model.TableName) string {
+func encodeTableName(t model.TableName) string {
 	var b strings.Builder
 	for i, part := range []string{t.Schema, t.Table} {
 		if i > 0 {

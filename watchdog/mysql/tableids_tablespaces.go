@@ -17,7 +17,7 @@ import (
 // tablespaceFlag marks the ids in a [model.TrackedTable] as tablespace ids.
 const tablespaceFlag = 1 << 52
 
-func trackedByTablespace(t model.TrackedTable) bool { return t.MaxTableID&tablespaceFlag != 0 }
+func isTrackedByTablespace(t model.TrackedTable) bool { return t.MaxTableID&tablespaceFlag != 0 }
 
 // trackByTablespace returns nil on MariaDB, and if any of the tables or partitions has no tablespace of its own.
 func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
@@ -28,11 +28,11 @@ func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableNa
 	if err != nil {
 		return nil, err
 	}
-	tracked := track(tables, ids)
+	tracked := trackByID(tables, ids)
 	for _, t := range tracked {
 		parts, err := ss.queryScalar(ctx, "count the partitions of a table", // a table without partitions has one row
 			"SELECT COUNT(*) AS answer FROM information_schema.PARTITIONS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
-		if err != nil || len(t.IDs) == 0 || parts != strconv.Itoa(len(t.IDs)) || !trackedByTablespace(t) {
+		if err != nil || len(t.IDs) == 0 || parts != strconv.Itoa(len(t.IDs)) || !isTrackedByTablespace(t) {
 			return nil, err
 		}
 	}
@@ -44,7 +44,7 @@ func (ss *session) tablespaceIDs(ctx context.Context) ([]tableID, error) {
 	const query = `SELECT CAST(SPACE AS UNSIGNED) AS id, PATH AS path FROM information_schema.INNODB_TABLESPACES_BRIEF
 		WHERE SPACE_TYPE = 'Single' AND PATH LIKE '%.ibd' ORDER BY 1`
 	var out []tableID
-	err := ss.each(ctx, slowLimit, "read the ids of tablespaces", query, func(r *row) {
+	err := ss.queryEach(ctx, slowTimeout, "read the ids of tablespaces", query, func(r *row) {
 		dir, file := path.Split(strings.TrimSuffix(r.text("path"), ".ibd"))
 		name := innodbName(path.Base(dir) + "/" + file)
 		if id := r.unsigned("id"); id < firstReservedTablespace {
@@ -68,8 +68,8 @@ func (ss *session) addSharedTables(ctx context.Context, ids []tableID) ([]tableI
 	for _, t := range ids {
 		unmatched[t.name]++
 	}
-	err := ss.each(ctx, slowLimit, "list InnoDB tables", "SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES WHERE ENGINE = 'InnoDB'", func(r *row) {
-		name := fileName(model.TableName{Schema: r.text("db"), Table: r.text("name")})
+	err := ss.queryEach(ctx, slowTimeout, "list InnoDB tables", "SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES WHERE ENGINE = 'InnoDB'", func(r *row) {
+		name := encodeTableName(model.TableName{Schema: r.text("db"), Table: r.text("name")})
 		if unmatched[name]--; unmatched[name] < 0 {
 			ids = append(ids, tableID{id: math.MaxUint64, name: name})
 		}

@@ -9,17 +9,17 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestTrace(t *testing.T) {
+func TestTrackedTablesAreFoundAfterDDL(t *testing.T) {
 	testtier.Integration(t)
-	traces(t, &lab.pair)
+	testTableTracking(t, &lab.pair)
 }
 
-func TestMariaDBTrace(t *testing.T) { traces(t, mariaPair(t)) }
+func TestMariaDBTrackedTablesAreFoundAfterDDL(t *testing.T) { testTableTracking(t, mariaPair(t)) }
 
-// traces: rows are found wherever statements have put them, and where that cannot be told, every
+// testTableTracking: rows are found wherever statements have put them, and where that cannot be told, every
 // table is named that may have them.
-func traces(t *testing.T, p *pair) {
-	server, _ := repairer(t, p)
+func testTableTracking(t *testing.T, p *pair) {
+	server, _ := openRepairAccounts(t, p)
 	for _, c := range []struct{ statements, want string }{
 		{"", "cmp.o"},
 		{"RENAME TABLE cmp.o TO cmp.old", "cmp.old"},
@@ -61,20 +61,20 @@ func traces(t *testing.T, p *pair) {
 	if found, _, err := server.FindTrackedTables(t.Context(), traced); err != nil || !slices.Equal(found, []model.TableName{{Schema: "cmp", Table: "oo"}, parts}) {
 		t.Errorf("%v, %v", found, err)
 	}
-	whileBuilt(t, p, server)
+	checkTrackingDuringRebuild(t, p, server)
 	if !p.source.isMariaDB {
-		sharedTablespace(t, p, server)
+		checkTrackingIntoSharedTablespace(t, p, server)
 	}
 }
 
-// sharedTablespace: MySQL tracks a table by its own tablespace, because that opens no tables. The table is still found
+// checkTrackingIntoSharedTablespace: MySQL tracks a table by its own tablespace, because that opens no tables. The table is still found
 // after it has moved to a shared tablespace, and is then tracked by its table id.
-func sharedTablespace(t *testing.T, p *pair, server *Server) {
+func checkTrackingIntoSharedTablespace(t *testing.T, p *pair, server *Server) {
 	p.source.mustExec(t, "CREATE TABLE cmp.own (id INT PRIMARY KEY)")
 	table := model.TableName{Schema: "cmp", Table: "own"}
 	for i, statement := range []string{"ALTER TABLE cmp.own TABLESPACE innodb_system, RENAME cmp.shared", "RENAME TABLE cmp.shared TO cmp.renamed"} {
 		tracked, err := server.TrackTables(t.Context(), []model.TableName{table})
-		if err != nil || len(tracked[0].IDs) != 1 || trackedByTablespace(tracked[0]) != (i == 0) {
+		if err != nil || len(tracked[0].IDs) != 1 || isTrackedByTablespace(tracked[0]) != (i == 0) {
 			t.Fatalf("%s is tracked as %+v, %v", table, tracked, err)
 		}
 		p.source.mustExec(t, statement)
@@ -86,8 +86,8 @@ func sharedTablespace(t *testing.T, p *pair, server *Server) {
 	}
 }
 
-// whileBuilt: a table that is just being rebuilt is found under the id that it gets.
-func whileBuilt(t *testing.T, p *pair, server *Server) {
+// checkTrackingDuringRebuild: a table that is just being rebuilt is found under the id that it gets.
+func checkTrackingDuringRebuild(t *testing.T, p *pair, server *Server) {
 	p.source.mustExec(t, "CREATE TABLE cmp.big (id INT AUTO_INCREMENT PRIMARY KEY, v INT)", "INSERT INTO cmp.big (v) VALUES (1), (2), (3), (4), (5), (6), (7), (8)")
 	for range 11 {
 		p.source.mustExec(t, "INSERT INTO cmp.big (v) SELECT v FROM cmp.big")

@@ -12,8 +12,8 @@ import (
 // Deadlines of statements that are known to be slow. STOP REPLICA was seen
 // to take 60.7 s where half a transaction is in the relay log.
 const (
-	slowLimit     = 30 * time.Second
-	stopLimit     = 90 * time.Second
+	slowTimeout   = 30 * time.Second
+	stopTimeout   = 90 * time.Second
 	changeTimeout = 10 * time.Second // for a statement that changes a setting, takes a lock or kills a session
 )
 
@@ -21,7 +21,7 @@ const (
 // nothing of whether they keep running. Started already is fine.
 func (s *Server) StartReplica(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startReplica)
+		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startReplica)
 	})
 }
 
@@ -29,17 +29,17 @@ func (s *Server) StartReplica(ctx context.Context) error {
 // stopped too.
 func (s *Server) StartApplier(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		if err := ss.mustBeReplica(ctx); err != nil {
+		if err := ss.requireReadOnly(ctx); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, "start the SQL thread", ss.version.syntax().startReplica+" SQL_THREAD")
+		return ss.exec(ctx, slowTimeout, "start the SQL thread", ss.version.syntax().startReplica+" SQL_THREAD")
 	})
 }
 
 // StopApplier stops the SQL threads of all channels.
 func (s *Server) StopApplier(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		return ss.exec(ctx, stopLimit, "stop the SQL thread", ss.version.syntax().stopReplica+" SQL_THREAD")
+		return ss.exec(ctx, stopTimeout, "stop the SQL thread", ss.version.syntax().stopReplica+" SQL_THREAD")
 	})
 }
 
@@ -48,24 +48,24 @@ func (s *Server) StopApplier(ctx context.Context) error {
 func (s *Server) Reconnect(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		words := ss.version.syntax()
-		if err := ss.stopReceiver(ctx, slowLimit); err != nil {
+		if err := ss.stopReceiver(ctx, slowTimeout); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, "start the I/O thread", words.startReplica+" IO_THREAD")
+		return ss.exec(ctx, slowTimeout, "start the I/O thread", words.startReplica+" IO_THREAD")
 	})
 }
 
 // RestartReplica has the receiver stop, and starts both threads of all channels. An
 // applier that runs is well, and to stop it may take a minute.
 func (s *Server) RestartReplica(ctx context.Context) error {
-	return s.again(ctx, " IO_THREAD", func(context.Context, *session) error { return nil })
+	return s.restartThreads(ctx, " IO_THREAD", func(context.Context, *session) error { return nil })
 }
 
 // Refetch throws the relay logs of a channel away and has what is not applied sent
 // anew. What only they hold is lost: covered says, once nothing more arrives, that the
 // source has it, or why not. After an error the threads may be stopped.
 func (s *Server) Refetch(ctx context.Context, channel string, covered func(context.Context) error) error {
-	return s.again(ctx, "", func(ctx context.Context, ss *session) error {
+	return s.restartThreads(ctx, "", func(ctx context.Context, ss *session) error {
 		if err := covered(ctx); err != nil {
 			return err
 		}
@@ -76,19 +76,19 @@ func (s *Server) Refetch(ctx context.Context, channel string, covered func(conte
 // discardRelayLogs keeps the channel's delay, which MySQL forgets with its relay logs.
 func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
 	words := ss.version.syntax()
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
 	if ss.version.flavor == flavorMariaDB && len(rows) == 1 && isMetadataUnloaded(rows[0]) {
 		return ss.resetMetadata(ctx, rows[0])
 	}
-	if err := ss.exec(ctx, slowLimit, "discard the relay logs", words.discardRelayLogs, channel); err != nil || words.restoreDelay == "" {
+	if err := ss.exec(ctx, slowTimeout, "discard the relay logs", words.discardRelayLogs, channel); err != nil || words.restoreDelay == "" {
 		return err
 	}
 	for _, r := range rows {
-		if src := sourceStatus(r); src.Channel == channel && src.Delay > 0 {
-			return ss.exec(ctx, slowLimit, "restore the replication delay", words.restoreDelay, int(src.Delay/time.Second), channel)
+		if src := parseSourceStatus(r); src.Channel == channel && src.Delay > 0 {
+			return ss.exec(ctx, slowTimeout, "restore the replication delay", words.restoreDelay, int(src.Delay/time.Second), channel)
 		}
 	}
 	return nil
@@ -97,29 +97,29 @@ func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
 // errPromoted: a server that is promoted has its replication stopped on purpose.
 var errPromoted = errors.New("mysqld was made writable in the meantime, so resilver leaves replication stopped")
 
-// again stops threads that run, calls between, and starts both. Cancelling caller interrupts no statement. But after that
+// restartThreads stops threads that run, calls between, and starts both. Cancelling caller interrupts no statement. But after that
 // or an error it starts nothing, because a failover may need the threads stopped, or MariaDB's relay log kept.
-func (s *Server) again(caller context.Context, threads string, between func(context.Context, *session) error) error {
+func (s *Server) restartThreads(caller context.Context, threads string, between func(context.Context, *session) error) error {
 	ctx := context.WithoutCancel(caller)
 	return s.withSession(ctx, func(ss *session) error {
 		words := ss.version.syntax()
-		rows, err := ss.status(ctx)
+		rows, err := ss.replicaStatus(ctx)
 		if err != nil {
 			return err
 		}
 		// A STOP that stops nothing would count as an operator's; see Observation.StartsReplica.
-		if slices.ContainsFunc(rows, func(r *row) bool { src := sourceStatus(r); return !src.BothStopped() }) {
-			if err := ss.execStop(ctx, stopLimit, "stop replica", words.stopReplica+threads); err != nil {
+		if slices.ContainsFunc(rows, func(r *row) bool { src := parseSourceStatus(r); return !src.BothStopped() }) {
+			if err := ss.execStop(ctx, stopTimeout, "stop replica", words.stopReplica+threads); err != nil {
 				return err
 			}
 		}
 		if err := between(ctx, ss); err != nil {
 			return err
 		}
-		if err := cmp.Or(ss.mustBeReplica(ctx), context.Cause(caller)); err != nil {
+		if err := cmp.Or(ss.requireReadOnly(ctx), context.Cause(caller)); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, "start replica", words.startReplica)
+		return ss.exec(ctx, slowTimeout, "start replica", words.startReplica)
 	})
 }
 

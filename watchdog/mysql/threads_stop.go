@@ -32,7 +32,7 @@ func (ss *session) stopReceiver(ctx context.Context, limit time.Duration) error 
 // execStop is exec for a statement that stops I/O threads. A connecting thread that it does not stop just tries again.
 func (ss *session) execStop(ctx context.Context, limit time.Duration, what, text string, args ...any) error {
 	if ss.version.flavor == flavorMariaDB && ss.version.number >= 110000 {
-		defer ss.s.keepUnblocking(ctx, ss.s.interruptConnectingReceivers)()
+		defer ss.server.keepUnblocking(ctx, ss.server.interruptConnectingReceivers)()
 	}
 	return ss.exec(ctx, limit, what, text, args...)
 }
@@ -45,7 +45,7 @@ func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Contex
 		warned := false
 		for retry.Wait(watching, blockedPoll) == nil {
 			if err := unblock(ctx); err != nil && !warned && watching.Err() == nil {
-				s.o.Logger.Warn("cannot interrupt a waiting replication thread; stopping replication may take longer", "error", err)
+				s.opts.Logger.Warn("cannot interrupt a waiting replication thread; stopping replication may take longer", "error", err)
 				warned = true
 			}
 		}

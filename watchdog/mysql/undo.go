@@ -43,7 +43,7 @@ func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string
 		if len(tables) == 0 {
 			return "", nil
 		}
-		if why, err := ss.mayNotWrite(ctx); why != "" || err != nil {
+		if why, err := ss.whyCannotWriteRows(ctx); why != "" || err != nil {
 			return why, err
 		}
 		if ss.version.flavor == flavorMariaDB { // also of one phase, and in the log, where it has died right behind them
@@ -61,10 +61,10 @@ func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string
 			if cascades, err := ss.hasUnloggedCascades(ctx, t); cascades || err != nil {
 				return "a foreign key cascades changes from " + t.String() + " to other rows, which the binary log may not record", err
 			}
-			if lacks, err := ss.lacks(ctx, t); lacks || err != nil {
+			if lacks, err := ss.logLacksColumns(ctx, t); lacks || err != nil {
 				return "the binary log lacks full row images for " + t.String() + " (binlog_row_image)", err
 			}
-			if why, err := ss.logChangesMore(ctx, t.TableName); why != "" || err != nil {
+			if why, err := ss.rowEventSideEffects(ctx, t.TableName); why != "" || err != nil {
 				return why, err
 			}
 		}
@@ -85,19 +85,19 @@ func (ss *session) hasUnloggedCascades(ctx context.Context, t ChangedTable) (boo
 
 	// MariaDB would open every table to answer from REFERENTIAL_CONSTRAINTS. The low four bits of TYPE are CASCADE
 	// and SET NULL, on delete and on update. A table with a similar name can match, which only refuses too much.
-	found, name := false, fileName(t.TableName)
+	found, name := false, encodeTableName(t.TableName)
 	const query = `SELECT REF_NAME AS parent, BINARY SUBSTRING_INDEX(REF_NAME, '/', 1) = SUBSTRING_INDEX(FOR_NAME, '/', 1) AS same_schema
 		FROM information_schema.INNODB_SYS_FOREIGN WHERE TYPE & 15`
-	err := ss.each(ctx, slowLimit, what, query, func(r *row) {
+	err := ss.queryEach(ctx, slowTimeout, what, query, func(r *row) {
 		logged := t.Cascades && r.yes("same_schema")
 		found = found || !logged && strings.EqualFold(innodbName(r.text("parent")), name)
 	})
 	return err != nil || found, err
 }
 
-// lacks says that a log does not have a column that is not made from others. MariaDB leaves those
+// logLacksColumns says that a log does not have a column that is not made from others. MariaDB leaves those
 // out, and hidden ones, which come last.
-func (ss *session) lacks(ctx context.Context, t ChangedTable) (bool, error) {
+func (ss *session) logLacksColumns(ctx context.Context, t ChangedTable) (bool, error) {
 	if len(t.MissingColumns) == 0 {
 		return false, nil
 	}
@@ -112,8 +112,8 @@ func (ss *session) lacks(ctx context.Context, t ChangedTable) (bool, error) {
 	return slices.ContainsFunc(t.MissingColumns, func(n int) bool { return n < len(rows) && !rows[n].yes("made") }), rows.err()
 }
 
-// errOnlyTried ends a transaction that is not to last.
-var errOnlyTried = errors.New("dry run")
+// errDryRun ends a transaction that is not to last.
+var errDryRun = errors.New("dry run")
 
 // ErrUndoStateUnknown means that it cannot be told whether changes were taken back already.
 var ErrUndoStateUnknown = errors.New("cannot tell whether the changes were already rolled back")
@@ -126,7 +126,7 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 		return nil
 	}
 	if again {
-		if err := s.tellsRows(ctx, changes); err != nil {
+		if err := s.requirePrimaryKeys(ctx, changes); err != nil {
 			return err
 		}
 	}
@@ -134,22 +134,22 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 	if err != nil {
 		return err
 	}
-	err = s.change(ctx, format, executed, rowlog.Inverse(changes), nil)
-	if !slices.Contains(rowErrors, int(errno(err))) {
+	err = s.applyChanges(ctx, format, executed, rowlog.Inverse(changes), nil)
+	if !slices.Contains(rowErrnos, int(errno(err))) {
 		return wrapError("roll back changes", err)
 	}
 	// A row is not as the last change has left it: where all of them can be made anew, they
 	// are taken back already.
-	anew := s.change(ctx, format, executed, changes, errOnlyTried)
-	if errors.Is(anew, errOnlyTried) {
+	anew := s.applyChanges(ctx, format, executed, changes, errDryRun)
+	if errors.Is(anew, errDryRun) {
 		return nil
 	}
 	return fmt.Errorf("roll back changes: %w", errors.Join(err, anew))
 }
 
-// tellsRows refuses rows of a table that has no primary key: taken back twice, others of the
+// requirePrimaryKeys refuses rows of a table that has no primary key: taken back twice, others of the
 // same values would change.
-func (s *Server) tellsRows(ctx context.Context, changes []rowlog.Change) error {
+func (s *Server) requirePrimaryKeys(ctx context.Context, changes []rowlog.Change) error {
 	seen := map[model.TableName]bool{}
 	return s.withSession(ctx, func(ss *session) error {
 		for _, c := range changes {
@@ -171,30 +171,30 @@ func (s *Server) tellsRows(ctx context.Context, changes []rowlog.Change) error {
 	})
 }
 
-// change writes changes as a log has them. An end that is an error rolls them back.
-func (s *Server) change(ctx context.Context, format, executed string, changes []rowlog.Change, end error) error {
+// applyChanges writes changes as a log has them. An end that is an error rolls them back.
+func (s *Server) applyChanges(ctx context.Context, format, executed string, changes []rowlog.Change, end error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
 	}
 	defer ss.disconnect() // with its settings, and what it has not committed
-	return ss.unlogged(ctx, ss.writingRows(format), func(ctx context.Context) error {
-		if err := ss.writeLogged(ctx, changes); err != nil {
+	return ss.inUnloggedTransaction(ctx, ss.rowEventSettings(format), func(ctx context.Context) error {
+		if err := ss.applyRowEvents(ctx, changes); err != nil {
 			return err
 		}
-		if err := ss.mustFollowNobody(ctx, executed); err != nil {
+		if err := ss.requireDetachedAt(ctx, executed); err != nil {
 			return err
 		}
 		return end
 	})
 }
 
-// mustFollowNobody refuses a server that was opened, or that has gone on from a set.
-func (ss *session) mustFollowNobody(ctx context.Context, executed string) error {
-	if err := ss.mustBeReplica(ctx); err != nil {
+// requireDetachedAt refuses a server that was opened, or that has gone on from a set.
+func (ss *session) requireDetachedAt(ctx context.Context, executed string) error {
+	if err := ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
-	rows, err := ss.status(ctx)
+	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -218,12 +218,12 @@ func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, own stri
 // gtidsBeforeErrant: the server knows what comes before a place in each domain. Of who wrote its own
 // nothing else is left.
 func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error) {
-	r, err := ss.one(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.Offset)
+	r, err := ss.queryRow(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.Offset)
 	if err != nil {
 		return "", err
 	}
 	position := r.mariadbGTIDs("pos")
-	if r.null("pos") || r.err() != nil {
+	if r.isNull("pos") || r.err() != nil {
 		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
 	}
 
@@ -246,7 +246,7 @@ func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, own
 // ResetGTIDExecuted makes a set all that this closed server has executed. Its binary logs go.
 func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, set string) error {
 	return s.withSession(ctx, func(ss *session) error {
-		if err := ss.mustFollowNobody(ctx, executed); err != nil {
+		if err := ss.requireDetachedAt(ctx, executed); err != nil {
 			return err
 		}
 		return ss.setGTIDExecuted(ctx, set)
@@ -256,7 +256,7 @@ func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, set string) er
 // ClearGTIDs is [Server.ResetGTIDExecuted] with the empty set.
 func (s *Server) ClearGTIDs(ctx context.Context, executed string) error {
 	return s.withSession(ctx, func(ss *session) error {
-		if err := ss.mustFollowNobody(ctx, executed); err != nil {
+		if err := ss.requireDetachedAt(ctx, executed); err != nil {
 			return err
 		}
 		_, err := ss.version.setExecutedGTIDs(ctx, ss, "")

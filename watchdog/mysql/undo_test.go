@@ -13,21 +13,21 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestUndo(t *testing.T) {
+func TestUndoRestoresRowsAndGTIDs(t *testing.T) {
 	testtier.Integration(t)
-	ownServer(t, "undo").undoes(t)
+	startOwnMySQL(t, "undo").testUndo(t)
 }
 
-func TestMariaDBUndo(t *testing.T) {
+func TestMariaDBUndoRestoresRowsAndGTIDs(t *testing.T) {
 	n := mariaNode(t, "undo", 8)
 	if err := errors.Join(n.initMariaDBDatadir(), n.start("--log-slave-updates", "--binlog-format=ROW")); err != nil {
 		t.Fatal(err)
 	}
-	n.undoes(t)
+	n.testUndo(t)
 }
 
-// ownDeeds are what a server does before it is found that another one is the primary.
-var ownDeeds = []string{
+// errantStatements are what a server does before it is found that another one is the primary.
+var errantStatements = []string{
 	"INSERT INTO t.a VALUES (10, 'x', -1.2345678901234567e-10, NULL, '2026-10-25 02:30:00.125'), (11, 'y', 0.1, 'blob', '2026-10-25 03:30:00.125')",
 	"UPDATE t.a SET v = 'z', d = d + 1 WHERE id = 1",
 	"DELETE FROM t.a WHERE id = 2",
@@ -40,15 +40,15 @@ var ownDeeds = []string{
 	"INSERT INTO t.a (id) VALUES (99)", "DELETE FROM t.a WHERE id = 99",
 }
 
-// cascades are what it does with foreign keys whose changes are in the log.
-var cascades = []string{
+// cascadingStatements are what it does with foreign keys whose changes are in the log.
+var cascadingStatements = []string{
 	"DELETE FROM t.p WHERE id = 1", "UPDATE t.p SET id = 22 WHERE id = 2", "REPLACE INTO t.p VALUES (3)", "DELETE FROM t.self WHERE id = 1",
 	"BEGIN", "INSERT INTO t.p VALUES (1)", "INSERT INTO t.c VALUES (1, 1)", "UPDATE t.p SET id = 103 WHERE id = 3", "DELETE FROM t.p", "INSERT INTO t.c VALUES (2, NULL)", "COMMIT",
 }
 
-// undoes: after its own transactions are taken back a server has the rows, and the set, that
+// testUndo: after its own transactions are taken back a server has the rows, and the set, that
 // it had before them, however often that is tried.
-func (n *node) undoes(t *testing.T) {
+func (n *node) testUndo(t *testing.T) {
 	ctx := t.Context()
 	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY, v VARCHAR(40) UNIQUE, d DOUBLE, b BLOB, ts TIMESTAMP(3) NULL)", "CREATE TABLE t.child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES t.a (id))",
 		"CREATE TABLE t.keyless (v INT)",
@@ -67,7 +67,7 @@ func (n *node) undoes(t *testing.T) {
 	was, log, set := rows(), "", ""
 	at := rowlog.Position{}
 	if err := n.server.withSession(ctx, func(ss *session) error {
-		r, err := ss.one(ctx, "read the end of the log", ss.version.binlogStatusQuery())
+		r, err := ss.queryRow(ctx, "read the end of the log", ss.version.binlogStatusQuery())
 		if err == nil {
 			log, at.Offset = r.text("File"), int64(r.int("Position"))
 			set, err = ss.version.executedGTIDs(ctx, ss)
@@ -77,10 +77,10 @@ func (n *node) undoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	at.File = filepath.Join(filepath.Dir(n.queryValue(t, "SELECT @@GLOBAL.log_bin_basename")), log)
-	n.mustExec(t, ownDeeds...)
+	n.mustExec(t, errantStatements...)
 	logged := n.logsCascades(t)
 	if logged {
-		n.mustExec(t, cascades...)
+		n.mustExec(t, cascadingStatements...)
 	}
 	if rows() == was {
 		t.Fatal("nothing was changed")
@@ -185,13 +185,13 @@ func (n *node) undoes(t *testing.T) {
 	}
 }
 
-// TestClosedLogs: a log that was open when the server died is told from one that it has closed.
-func TestClosedLogs(t *testing.T) {
+// TestClosedCleanlyDetectsCrashedLog: a log that was open when the server died is told from one that it has closed.
+func TestClosedCleanlyDetectsCrashedLog(t *testing.T) {
 	maria := mariaNode(t, "closes", 9)
 	if err := errors.Join(maria.initMariaDBDatadir(), maria.start()); err != nil {
 		t.Fatal(err)
 	}
-	for engine, n := range map[string]*node{"MySQL": ownServer(t, "closes"), "MariaDB": maria} {
+	for engine, n := range map[string]*node{"MySQL": startOwnMySQL(t, "closes"), "MariaDB": maria} {
 		n.mustExec(t, "CREATE DATABASE t", "FLUSH BINARY LOGS", "CREATE TABLE t.a (id INT)")
 		base := n.queryValue(t, "SELECT @@GLOBAL.log_bin_basename")
 		n.stop()

@@ -24,16 +24,16 @@ func (s *Server) UserObjects(ctx context.Context, accounts []string) ([]Object, 
 		out := slices.DeleteFunc(all, func(o Object) bool {
 			return o.Kind == "account" && (ss.version.isBuiltInAccount(o.Schema, o.Name, host) || o.Name == "localhost" && o.Schema != "" && slices.Contains(accounts, o.Schema))
 		})
-		tables, err := ss.systemTables(ctx)
+		tables, err := ss.userTablesInSystemSchemas(ctx)
 		return append(out, tables...), err
 	})
 }
 
-// systemTables are the tables in the server's own schemas that are not its own.
+// userTablesInSystemSchemas are the tables in the server's own schemas that are not its own.
 // Its own are known by a list: one that a later version brings counts as a user's, and refuses --provision.
-func (ss *session) systemTables(ctx context.Context) ([]Object, error) {
+func (ss *session) userTablesInSystemSchemas(ctx context.Context) ([]Object, error) {
 	const what = "list tables in the system schemas"
-	rows, err := ss.queryWithin(ctx, slowLimit, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, COALESCE(ENGINE, '') AS engine FROM information_schema.TABLES
+	rows, err := ss.queryWithin(ctx, slowTimeout, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, COALESCE(ENGINE, '') AS engine FROM information_schema.TABLES
 		WHERE TABLE_SCHEMA IN ('mysql', 'sys') AND TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW') ORDER BY 1, 2`)
 	if err != nil {
 		return nil, err

@@ -8,9 +8,9 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// findsUserObjects: an initialised server with resilver's accounts holds nothing of
+// testUserObjectsAreFound: an initialised server with resilver's accounts holds nothing of
 // a user; whatever a user makes is found, wherever it is.
-func findsUserObjects(t *testing.T, n *node, accounts ...string) {
+func testUserObjectsAreFound(t *testing.T, n *node, accounts ...string) {
 	t.Helper()
 	list := func() []string {
 		objects, err := n.server.UserObjects(t.Context(), accounts)
@@ -27,7 +27,7 @@ func findsUserObjects(t *testing.T, n *node, accounts ...string) {
 		t.Fatalf("an initialised server has %v", got)
 	}
 	want := []string{}
-	for _, m := range slices.Concat(made, []struct{ key, statement, definition string }{
+	for _, m := range slices.Concat(sampleObjects, []struct{ key, statement, definition string }{
 		{"account root@%", "CREATE USER root@'%'", ""},
 		{"account resilver@10.%", "CREATE USER resilver@'10.%'", ""},
 		{"account hanna@localhost", "CREATE ROLE hanna@localhost", ""},
@@ -50,7 +50,7 @@ func findsUserObjects(t *testing.T, n *node, accounts ...string) {
 
 func TestUserObjects(t *testing.T) {
 	testtier.Integration(t)
-	findsUserObjects(t, startScratchServer(t, "foreign", "--event-scheduler=OFF"))
+	testUserObjectsAreFound(t, startScratchServer(t, "foreign", "--event-scheduler=OFF"))
 }
 
 func TestMariaDBUserObjects(t *testing.T) {
@@ -58,5 +58,5 @@ func TestMariaDBUserObjects(t *testing.T) {
 	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
-	findsUserObjects(t, n)
+	testUserObjectsAreFound(t, n)
 }

@@ -11,15 +11,15 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// notCarried are files of a datadir that no copy brings, or that each server
+// notClonedPattern are files of a datadir that no copy brings, or that each server
 // makes anew: logs, temporary tablespaces, the doublewrite buffer.
-var notCarried = regexp.MustCompile(`^(binlog\.|ib_logfile|aria_log|ibtmp|#innodb_redo|#innodb_temp|#ib_.*dblwr)`)
+var notClonedPattern = regexp.MustCompile(`^(binlog\.|ib_logfile|aria_log|ibtmp|#innodb_redo|#innodb_temp|#ib_.*dblwr)`)
 
 // TestSizeOfManySmallTables: most of a small table's file is not in whole
 // extents, and counts all the same.
 func TestSizeOfManySmallTables(t *testing.T) {
 	testtier.Integration(t)
-	for engine, start := range map[string]func(*testing.T) *node{"mysql": emptyMySQL, "mariadb": emptyMariaDB} {
+	for engine, start := range map[string]func(*testing.T) *node{"mysql": startEmptyMySQL, "mariadb": startEmptyMariaDB} {
 		t.Run(engine, func(t *testing.T) {
 			n := start(t)
 			list := []string{"CREATE DATABASE small"}
@@ -31,7 +31,7 @@ func TestSizeOfManySmallTables(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			is := carried(t, n.datadir)
+			is := clonedBytesOnDisk(t, n.datadir)
 			t.Logf("%d bytes on disk, the server says %d", is, said)
 			if off := said - is; off < -is/50 || off > is/50 {
 				t.Errorf("the server says %d bytes, %d are on disk", said, is)
@@ -40,14 +40,14 @@ func TestSizeOfManySmallTables(t *testing.T) {
 	}
 }
 
-// carried is what the data take on disk.
-func carried(t *testing.T, dir string) (sum int64) {
+// clonedBytesOnDisk is what the data take on disk.
+func clonedBytesOnDisk(t *testing.T, dir string) (sum int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if notCarried.MatchString(e.Name()) {
+		if notClonedPattern.MatchString(e.Name()) {
 			if e.IsDir() {
 				return fs.SkipDir
 			}
@@ -65,7 +65,7 @@ func carried(t *testing.T, dir string) (sum int64) {
 	return sum
 }
 
-func emptyMySQL(t *testing.T) *node {
+func startEmptyMySQL(t *testing.T) *node {
 	t.Helper()
 	n, err := newNode("sizes", 7, "--skip-log-bin")
 	if err != nil {
@@ -83,19 +83,19 @@ func emptyMySQL(t *testing.T) *node {
 	if err := copyTree(filepath.Join(lab.dir, "template"), n.datadir); err != nil {
 		t.Fatal(err)
 	}
-	return started(t, n)
+	return mustStart(t, n)
 }
 
-func emptyMariaDB(t *testing.T) *node {
+func startEmptyMariaDB(t *testing.T) *node {
 	t.Helper()
 	n := mariaNode(t, "sizes", 8, "skip_networking=ON")
 	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
 	}
-	return started(t, n)
+	return mustStart(t, n)
 }
 
-func started(t *testing.T, n *node) *node {
+func mustStart(t *testing.T, n *node) *node {
 	t.Helper()
 	if err := n.start(); err != nil {
 		t.Fatal(err)

@@ -12,33 +12,33 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// wire is a connection between two servers that can go dead without a word.
-type wire struct {
+// blackholeProxy is a connection between two servers that can go dead without a word.
+type blackholeProxy struct {
 	net.Listener
-	to   string
-	dead atomic.Bool // of connections made until now
-	open sync.WaitGroup
+	target     string
+	dead       atomic.Bool // of connections made until now
+	goroutines sync.WaitGroup
 }
 
-func wireTo(t *testing.T, port int) *wire {
+func startBlackholeProxy(t *testing.T, port int) *blackholeProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := &wire{Listener: l, to: fmt.Sprintf("127.0.0.1:%d", port)}
-	out.open.Go(out.accept)
-	t.Cleanup(func() { _ = l.Close(); out.open.Wait() })
+	out := &blackholeProxy{Listener: l, target: fmt.Sprintf("127.0.0.1:%d", port)}
+	out.goroutines.Go(out.accept)
+	t.Cleanup(func() { _ = l.Close(); out.goroutines.Wait() })
 	return out
 }
 
-func (l *wire) accept() {
+func (l *blackholeProxy) accept() {
 	for {
 		near, err := l.Accept()
 		if err != nil {
 			return
 		}
-		far, err := net.Dial("tcp", l.to)
+		far, err := net.Dial("tcp", l.target)
 		if err != nil {
 			_ = near.Close()
 			continue
@@ -60,14 +60,14 @@ func (l *wire) accept() {
 				}
 			}
 		}
-		l.open.Go(func() { pass(near, far) })
-		l.open.Go(func() { pass(far, near) })
+		l.goroutines.Go(func() { pass(near, far) })
+		l.goroutines.Go(func() { pass(far, near) })
 	}
 }
 
-// TestStalled: a receiver whose connection is dead runs, and says that nothing is amiss. What
+// TestDeadReceiverConnectionIsDetectedAndRestarted: a receiver whose connection is dead runs, and says that nothing is amiss. What
 // the primary has tells otherwise, and connecting anew ends it.
-func TestStalled(t *testing.T) {
+func TestDeadReceiverConnectionIsDetectedAndRestarted(t *testing.T) {
 	testtier.Integration(t)
 	for name, c := range map[string]struct {
 		pair  *pair
@@ -83,7 +83,7 @@ func TestStalled(t *testing.T) {
 			turn := func(port int) {
 				p.replica.mustExec(t, c.words.stopReplica, fmt.Sprintf(c.turn, port), c.words.startReplica)
 			}
-			l := wireTo(t, p.source.port)
+			l := startBlackholeProxy(t, p.source.port)
 			turn(l.Addr().(*net.TCPAddr).Port)
 			defer func() { turn(p.source.port); p.waitHealthy(t) }()
 			p.waitHealthy(t)

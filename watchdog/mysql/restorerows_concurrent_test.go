@@ -8,43 +8,45 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRestoreBesideTagged: of a transaction whose GTID has a tag it is not known whether it
+// TestRestoreStopsLookingAheadAtTaggedGTID: of a transaction whose GTID has a tag it is not known whether it
 // is applied already. Its rows are no obstacle then.
-func TestRestoreBesideTagged(t *testing.T) {
+func TestRestoreStopsLookingAheadAtTaggedGTID(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
 	if !p.source.supportsGTIDTags() {
 		t.Skip("this series has no tags")
 	}
-	_, replica := repairer(t, p)
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1), (2, 2)")
 	p.waitHealthy(t)
-	p.behind(t, "DELETE FROM cmp.t WHERE id = 1")
+	p.divergeReplica(t, "DELETE FROM cmp.t WHERE id = 1")
 	const insert = "INSERT INTO cmp.t VALUES (50, 50)"
 	p.source.mustExec(t, "UPDATE cmp.t SET v = 9 WHERE id = 1", "SET gtid_next = 'AUTOMATIC:abc'", insert, "SET gtid_next = 'AUTOMATIC'")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	p.replica.mustExec(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "SET gtid_next = '"+p.source.queryValue(t, "SELECT @@GLOBAL.server_uuid")+":abc:1'",
 		"BEGIN", insert, "COMMIT", "SET gtid_next = 'AUTOMATIC'", "SET GLOBAL super_read_only = ON") // as a faster worker does
-	if done, kept := p.restored(t, replica); done != (RepairCounts{Added: 1}) {
+	if done, kept := p.restoreUntilCaughtUp(t, replica); done != (RepairCounts{Added: 1}) {
 		t.Errorf("%+v\n%s", done, kept)
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 }
 
-// TestRestoreOfPromoted: nothing is written on a server that was made the primary meanwhile,
+// TestRestoreRefusesPromotedServer: nothing is written on a server that was made the primary meanwhile,
 // and its old source's transactions are not applied.
-func TestRestoreOfPromoted(t *testing.T) {
+func TestRestoreRefusesPromotedServer(t *testing.T) {
 	testtier.Integration(t)
-	restoresPromoted(t, &lab.pair)
+	testRestoreRefusesPromotedServer(t, &lab.pair)
 }
 
-func TestMariaDBRestoreOfPromoted(t *testing.T) { restoresPromoted(t, mariaPair(t)) }
+func TestMariaDBRestoreRefusesPromotedServer(t *testing.T) {
+	testRestoreRefusesPromotedServer(t, mariaPair(t))
+}
 
-func restoresPromoted(t *testing.T, p *pair) {
-	_, replica := repairer(t, p)
+func testRestoreRefusesPromotedServer(t *testing.T, p *pair) {
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
 	p.waitHealthy(t)
-	p.behind(t, "DELETE FROM cmp.t")
+	p.divergeReplica(t, "DELETE FROM cmp.t")
 	p.source.mustExec(t, "UPDATE cmp.t SET v = 2")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	p.replica.mustExec(t, "SET GLOBAL read_only = OFF")
@@ -58,6 +60,6 @@ func restoresPromoted(t *testing.T, p *pair) {
 	if !p.replica.isMariaDB {
 		p.replica.mustExec(t, "SET GLOBAL super_read_only = ON")
 	}
-	p.restored(t, replica)
-	p.same(t, "cmp")
+	p.restoreUntilCaughtUp(t, replica)
+	p.checkSameRows(t, "cmp")
 }

@@ -8,9 +8,9 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// TestOrigins: whatever a transaction does, and however long it takes, the logs of both
+// TestTransactionOriginsMatchOnSourceAndReplica: whatever a transaction does, and however long it takes, the logs of both
 // servers say that it was made at the same time.
-func TestOrigins(t *testing.T) {
+func TestTransactionOriginsMatchOnSourceAndReplica(t *testing.T) {
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
 		p.waitHealthy(t)
 		logs := [2]string{}

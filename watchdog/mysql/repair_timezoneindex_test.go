@@ -9,16 +9,18 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestZonedIndex: rows are not written where an index depends on the session's time zone.
-func TestZonedIndex(t *testing.T) {
+// TestRepairRefusesTimeZoneDependentIndex: rows are not written where an index depends on the session's time zone.
+func TestRepairRefusesTimeZoneDependentIndex(t *testing.T) {
 	testtier.Integration(t)
-	zonedIndex(t, &lab.pair)
+	testTimeZoneDependentIndex(t, &lab.pair)
 }
 
-func TestMariaDBZonedIndex(t *testing.T) { zonedIndex(t, mariaPair(t)) }
+func TestMariaDBRepairRefusesTimeZoneDependentIndex(t *testing.T) {
+	testTimeZoneDependentIndex(t, mariaPair(t))
+}
 
-func zonedIndex(t *testing.T, p *pair) {
-	_, replica := repairer(t, p)
+func testTimeZoneDependentIndex(t *testing.T, p *pair) {
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
 	for definition, want := range map[string]bool{
 		"d DATE AS (DATE(ts)) VIRTUAL, KEY (d)":                            true,
@@ -37,7 +39,7 @@ func zonedIndex(t *testing.T, p *pair) {
 		p.waitHealthy(t)
 		err := replica.withSession(t.Context(), func(ss *session) error {
 			l, err := ss.readLayout(t.Context(), model.TableName{Schema: "cmp", Table: "z"}, model.HashCRC)
-			return errors.Join(err, ss.mustTakeSQL(t.Context(), l))
+			return errors.Join(err, ss.checkWritableBySQL(t.Context(), l))
 		})
 		if is := err != nil && strings.Contains(err.Error(), "time zone"); is != want || err != nil && !is {
 			t.Errorf("%s: %v", definition, err)

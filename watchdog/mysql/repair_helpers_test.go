@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// repairer is an account with the rights that a repair needs, on both nodes.
-func repairer(t *testing.T, p *pair) (source, replica *Server) {
+// openRepairAccounts is an account with the rights that a repair needs, on both nodes.
+func openRepairAccounts(t *testing.T, p *pair) (source, replica *Server) {
 	t.Helper()
 	me, err := user.Current()
 	if err != nil {
@@ -27,11 +27,11 @@ func repairer(t *testing.T, p *pair) (source, replica *Server) {
 			t.Error(err)
 		}
 	})
-	return open(t, Options{User: o.Name, Password: o.Password, Socket: p.source.socket}), open(t, Options{User: o.Name, Password: o.Password, Socket: p.replica.socket})
+	return openServer(t, Options{User: o.Name, Password: o.Password, Socket: p.source.socket}), openServer(t, Options{User: o.Name, Password: o.Password, Socket: p.replica.socket})
 }
 
-// behind changes a replica without its source, and past its binary log.
-func (p *pair) behind(t *testing.T, statements ...string) {
+// divergeReplica changes a replica without its source, and past its binary log.
+func (p *pair) divergeReplica(t *testing.T, statements ...string) {
 	t.Helper()
 	begin, end := []string{"SET SESSION sql_log_bin = 0, sql_mode = ''"}, []string(nil)
 	if !p.replica.isMariaDB {

@@ -10,21 +10,23 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-func TestRepairDisturbed(t *testing.T) {
+func TestRepairSurvivesInterference(t *testing.T) {
 	testtier.Integration(t)
-	repairDisturbed(t, &lab.pair)
+	testRepairSurvivesInterference(t, &lab.pair)
 }
 
-func TestMariaDBRepairDisturbed(t *testing.T) { repairDisturbed(t, mariaPair(t)) }
+func TestMariaDBRepairSurvivesInterference(t *testing.T) {
+	testRepairSurvivesInterference(t, mariaPair(t))
+}
 
-// repairDisturbed: somebody else starts replication while rows are replaced, and mysqld
+// testRepairSurvivesInterference: somebody else starts replication while rows are replaced, and mysqld
 // is restarted while the replica is on its way to a position.
-func repairDisturbed(t *testing.T, p *pair) {
-	source, replica := repairer(t, p)
+func testRepairSurvivesInterference(t *testing.T, p *pair) {
+	source, replica := openRepairAccounts(t, p)
 	table := model.TableName{Schema: "cmp", Table: "d"}
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.d (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.d VALUES (1, 1), (2, 1), (3, 1)")
 	p.waitHealthy(t)
-	p.behind(t, "UPDATE cmp.d SET v = 0")
+	p.divergeReplica(t, "UPDATE cmp.d SET v = 0")
 	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: table}}, WithRows: true})
 	if err != nil {
 		t.Fatal(err)
@@ -33,7 +35,7 @@ func repairDisturbed(t *testing.T, p *pair) {
 		t.Fatal(err)
 	}
 
-	release := p.replica.holds(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
+	release := p.replica.lockRows(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
 	ended := make(chan error, 1)
 	goesOn := func() {
 		t.Helper()
@@ -64,7 +66,7 @@ func repairDisturbed(t *testing.T, p *pair) {
 		t.Errorf("the newer row is %s", v)
 	}
 
-	release = p.replica.holds(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
+	release = p.replica.lockRows(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
 	p.source.mustExec(t, "UPDATE cmp.d SET v = 8 WHERE id = 1")
 	position, err := source.Executed(t.Context())
 	if err != nil {
@@ -88,7 +90,7 @@ func repairDisturbed(t *testing.T, p *pair) {
 		t.Fatal(err)
 	}
 	p.waitHealthy(t)
-	runs := catchUp{s: replica, position: batch.Position, live: true, sent: true} // and somebody has started it since
+	runs := catchUp{server: replica, position: batch.Position, live: true, started: true} // and somebody has started it since
 	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrPosition) {
 		t.Errorf("it is past the position, and runs: %v", err)
 	}
@@ -100,8 +102,8 @@ func repairDisturbed(t *testing.T, p *pair) {
 	}
 }
 
-// holds locks rows until it is released.
-func (n *node) holds(t *testing.T, query string) (release func()) {
+// lockRows locks rows until it is released.
+func (n *node) lockRows(t *testing.T, query string) (release func()) {
 	t.Helper()
 	if !n.isMariaDB {
 		n.mustExec(t, "SET GLOBAL super_read_only = OFF")

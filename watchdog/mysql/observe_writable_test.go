@@ -11,25 +11,25 @@ import (
 
 // Who opened a server tells one that is being promoted from an old primary that was
 // merely started again.
-func TestWhoOpenedTheServer(t *testing.T) {
+func TestObserveDetectsManualSetWritable(t *testing.T) {
 	testtier.Integration(t)
-	n := ownServer(t, "opened")
-	n.opened(t, "since its start", true, false)
+	n := startOwnMySQL(t, "opened")
+	n.checkWritable(t, "since its start", true, false)
 	n.mustExec(t, "SET GLOBAL super_read_only=ON")
-	n.opened(t, "closed", false, false)
+	n.checkWritable(t, "closed", false, false)
 	n.mustExec(t, "SET GLOBAL super_read_only=OFF")
-	n.opened(t, "half open", false, false)
+	n.checkWritable(t, "half open", false, false)
 	n.mustExec(t, "SET GLOBAL read_only=OFF")
-	n.opened(t, "by a statement", true, true)
+	n.checkWritable(t, "by a statement", true, true)
 	n.mustExec(t, "SET PERSIST read_only=OFF")
-	n.again(t)
-	n.opened(t, "persisted, and started again", true, false)
-	n.again(t, "--read-only=ON")
+	n.restartWith(t)
+	n.checkWritable(t, "persisted, and started again", true, false)
+	n.restartWith(t, "--read-only=ON")
 	n.mustExec(t, "SET GLOBAL read_only=OFF")
-	n.opened(t, "against its options", true, true)
+	n.checkWritable(t, "against its options", true, true)
 }
 
-func TestWhoOpenedMariaDB(t *testing.T) {
+func TestMariaDBObserveDetectsManualSetWritable(t *testing.T) {
 	n := mariaNode(t, "opened", 7)
 	if err := n.initMariaDBDatadir(); err != nil {
 		t.Fatal(err)
@@ -37,20 +37,20 @@ func TestWhoOpenedMariaDB(t *testing.T) {
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}
-	n.opened(t, "since its start", true, false)
+	n.checkWritable(t, "since its start", true, false)
 	n.mustExec(t, "SET GLOBAL read_only=ON")
-	n.opened(t, "closed", false, false)
+	n.checkWritable(t, "closed", false, false)
 	n.mustExec(t, "SET GLOBAL read_only=OFF")
-	n.opened(t, "by a statement", true, true)
-	n.again(t)
-	n.opened(t, "started again", true, false)
-	n.again(t, "--read-only=ON")
+	n.checkWritable(t, "by a statement", true, true)
+	n.restartWith(t)
+	n.checkWritable(t, "started again", true, false)
+	n.restartWith(t, "--read-only=ON")
 	n.mustExec(t, "SET GLOBAL read_only=OFF")
-	n.opened(t, "against its options", true, true)
+	n.checkWritable(t, "against its options", true, true)
 }
 
-// again stops the server and starts it with more options.
-func (n *node) again(t *testing.T, extra ...string) {
+// restartWith stops the server and starts it with more options.
+func (n *node) restartWith(t *testing.T, extra ...string) {
 	t.Helper()
 	n.stop()
 	if err := n.start(extra...); err != nil {
@@ -58,7 +58,7 @@ func (n *node) again(t *testing.T, extra ...string) {
 	}
 }
 
-func (n *node) opened(t *testing.T, when string, writable, opened bool) {
+func (n *node) checkWritable(t *testing.T, when string, writable, opened bool) {
 	t.Helper()
 	var obs state.Observation
 	waitFor(t, "an answer", func() bool { obs = n.server.Observe(t.Context()); return obs.Reachable })
@@ -67,8 +67,8 @@ func (n *node) opened(t *testing.T, when string, writable, opened bool) {
 	}
 }
 
-// ownServer is a MySQL of this test alone, without accounts of ours.
-func ownServer(t *testing.T, name string) *node {
+// startOwnMySQL is a MySQL of this test alone, without accounts of ours.
+func startOwnMySQL(t *testing.T, name string) *node {
 	t.Helper()
 	n, err := newNode(name, 7)
 	if err != nil {

@@ -8,25 +8,25 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestCascadesAhead: where the log has what foreign keys have changed, the replica gets all
+// TestRestoreLooksAheadIfCascadesAreLogged: where the log has what foreign keys have changed, the replica gets all
 // rows at once that the next transactions expect; elsewhere, as it stops for them.
-func TestCascadesAhead(t *testing.T) {
+func TestRestoreLooksAheadIfCascadesAreLogged(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
-	_, replica := repairer(t, p)
+	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY)",
 		"CREATE TABLE cmp.u (id INT PRIMARY KEY, p INT, v INT, FOREIGN KEY (p) REFERENCES cmp.t (id) ON DELETE SET NULL ON UPDATE CASCADE)",
 		"INSERT INTO cmp.t VALUES (1), (2), (3)", "INSERT INTO cmp.u VALUES (1, 1, 1), (2, 2, 2), (3, 3, 3)")
 	p.waitHealthy(t)
-	p.behind(t, "DELETE FROM cmp.u")
+	p.divergeReplica(t, "DELETE FROM cmp.u")
 	p.source.mustExec(t, "UPDATE cmp.u SET v = 4 WHERE id = 1", "DELETE FROM cmp.t WHERE id = 2", "UPDATE cmp.t SET id = 33 WHERE id = 3", "UPDATE cmp.u SET v = 5")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	first, err := replica.RestoreRows(t.Context(), 32<<10, func(RestoredRows, string) error { return nil })
 	if err := errors.Join(err, replica.StartApplier(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	if later, _ := p.restored(t, replica); first.Added+later.Added != 3 || p.source.logsCascades(t) && later.Added > 0 {
+	if later, _ := p.restoreUntilCaughtUp(t, replica); first.Added+later.Added != 3 || p.source.logsCascades(t) && later.Added > 0 {
 		t.Errorf("at first %+v, later %+v", first, later)
 	}
-	p.same(t, "cmp")
+	p.checkSameRows(t, "cmp")
 }

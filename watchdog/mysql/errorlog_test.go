@@ -8,24 +8,24 @@ import (
 	"testing"
 )
 
-// TestQuietGuest: whatever is asked of a server, nothing of it stands in its
+// TestSidecarAddsNothingToErrorLog: whatever is asked of a server, nothing of it stands in its
 // error log, however much that says: a connection that ends without a goodbye
 // does, and one that ends before a login even by default.
-func TestQuietGuest(t *testing.T) {
+func TestSidecarAddsNothingToErrorLog(t *testing.T) {
 	waitHealthy(t)
 	lab.source.mustExec(t, "SET GLOBAL log_error_verbosity = 3")
 	defer lab.source.mustExec(t, "SET GLOBAL log_error_verbosity = DEFAULT")
-	lab.source.quiet(t, Options{User: "resilver"}, true)
+	lab.source.checkErrorLogStaysQuiet(t, Options{User: "resilver"}, true)
 }
 
-func TestMariaDBQuietGuest(t *testing.T) {
+func TestMariaDBSidecarAddsNothingToErrorLog(t *testing.T) {
 	p := mariaPair(t)
 	p.source.mustExec(t, "SET GLOBAL log_warnings = 4")
 	defer p.source.mustExec(t, "SET GLOBAL log_warnings = DEFAULT")
-	p.source.quiet(t, Options{User: "resilver", Password: pw(sidecarPassword)}, false)
+	p.source.checkErrorLogStaysQuiet(t, Options{User: "resilver", Password: pw(sidecarPassword)}, false)
 }
 
-func (n *node) quiet(t *testing.T, o Options, offersTLS bool) {
+func (n *node) checkErrorLogStaysQuiet(t *testing.T, o Options, offersTLS bool) {
 	t.Helper()
 	log := filepath.Join(n.dir, "error.log")
 	before, err := os.ReadFile(log)
@@ -38,7 +38,7 @@ func (n *node) quiet(t *testing.T, o Options, offersTLS bool) {
 	}
 	for range 5 {
 		o.Socket = n.socket
-		s := open(t, o)
+		s := openServer(t, o)
 		for range 3 {
 			if obs := s.Observe(t.Context()); !obs.Reachable {
 				t.Fatal(obs.Err)

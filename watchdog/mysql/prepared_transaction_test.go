@@ -8,17 +8,19 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestPreparedGone: a transaction that XA PREPARE left open, and that somebody has ended
+// TestMissingPreparedTransactionIsDivergence: a transaction that XA PREPARE left open, and that somebody has ended
 // here, is missed when the source commits it.
-func TestPreparedGone(t *testing.T) {
+func TestMissingPreparedTransactionIsDivergence(t *testing.T) {
 	testtier.Integration(t)
-	lab.preparedGone(t)
+	lab.testMissingPreparedTransaction(t)
 }
 
-func TestMariaDBPreparedGone(t *testing.T) { mariaPair(t).preparedGone(t) }
+func TestMariaDBMissingPreparedTransactionIsDivergence(t *testing.T) {
+	mariaPair(t).testMissingPreparedTransaction(t)
+}
 
-// leaves runs statements here alone, in a session that goes without ending what it began.
-func (n *node) leaves(t *testing.T, statements ...string) {
+// execUnloggedAndDisconnect runs statements here alone, in a session that goes without ending what it began.
+func (n *node) execUnloggedAndDisconnect(t *testing.T, statements ...string) {
 	if !n.isMariaDB {
 		n.execUnlogged(t, statements...)
 		return
@@ -42,7 +44,7 @@ func (n *node) leaves(t *testing.T, statements ...string) {
 	}
 }
 
-func (p *pair) preparedGone(t *testing.T) {
+func (p *pair) testMissingPreparedTransaction(t *testing.T) {
 	p.source.mustExec(t, "DROP TABLE IF EXISTS t.xa", "CREATE TABLE t.xa (id INT PRIMARY KEY)")
 	prepare := []string{"XA START 'gone'", "INSERT INTO t.xa VALUES (1)", "XA END 'gone'", "XA PREPARE 'gone'"}
 	p.source.mustExec(t, prepare...)
@@ -52,7 +54,7 @@ func (p *pair) preparedGone(t *testing.T) {
 	if d := p.waitForDiagnosis(t, state.ClassDivergent, state.ResultMismatch); d.Errno != 1397 {
 		t.Errorf("%+v", d)
 	}
-	p.replica.leaves(t, prepare...)
+	p.replica.execUnloggedAndDisconnect(t, prepare...)
 	p.replica.mustExec(t, "START REPLICA")
 	p.waitHealthy(t)
 }
