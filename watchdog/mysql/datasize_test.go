@@ -11,12 +11,12 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// notClonedPattern are files of a datadir that no copy brings, or that each server
-// makes anew: logs, temporary tablespaces, the doublewrite buffer.
+// notClonedPattern matches the files of a datadir that are not cloned, or that each server creates for itself: logs,
+// temporary tablespaces and the doublewrite buffer.
 var notClonedPattern = regexp.MustCompile(`^(binlog\.|ib_logfile|aria_log|ibtmp|#innodb_redo|#innodb_temp|#ib_.*dblwr)`)
 
-// TestSizeOfManySmallTables: most of a small table's file is not in whole
-// extents, and counts all the same.
+// TestSizeOfManySmallTables checks that the reported size includes the pages outside whole extents, which make up most
+// of a small table's file.
 func TestSizeOfManySmallTables(t *testing.T) {
 	testtier.Integration(t)
 	for engine, start := range map[string]func(*testing.T) *node{"mysql": startEmptyMySQL, "mariadb": startEmptyMariaDB} {
@@ -40,7 +40,7 @@ func TestSizeOfManySmallTables(t *testing.T) {
 	}
 }
 
-// clonedBytesOnDisk is what the data take on disk.
+// clonedBytesOnDisk returns the disk space of the files in a datadir that a clone would copy.
 func clonedBytesOnDisk(t *testing.T, dir string) (sum int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {

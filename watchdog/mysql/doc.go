@@ -36,7 +36,8 @@
 //   - objects.go, userobjects.go, schema.go, extensions.go: objects created with SQL
 //   - checksum*.go, snapshot.go: comparing tables
 //   - restorerows*.go: restoring the rows on which an applier has stopped
-//   - repair*.go, missingrows.go: repairing the rows that a comparison has found
+//   - repair*.go, missingrows.go: repairing the rows that a comparison has found; sideeffects*.go: checking that a
+//     repair changes nothing else
 //   - undo.go: rolling back transactions (flashback)
 //   - grants*.go, install.go, passwords.go: resilver's accounts and privileges
 package mysql

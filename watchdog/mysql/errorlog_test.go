@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestSidecarAddsNothingToErrorLog: whatever is asked of a server, nothing of it stands in its
-// error log, however much that says: a connection that ends without a goodbye
-// does, and one that ends before a login even by default.
+// TestSidecarAddsNothingToErrorLog checks that the sidecar's connections leave no entry in the server's error log, even
+// at the highest verbosity. An aborted connection would leave one, and a connection that ends before the login does so
+// even by default.
 func TestSidecarAddsNothingToErrorLog(t *testing.T) {
 	waitHealthy(t)
 	lab.source.mustExec(t, "SET GLOBAL log_error_verbosity = 3")

@@ -8,55 +8,63 @@ import (
 	"resilver/watchdog/model"
 )
 
-// InsertMissingRows adds the last row of each range as the primary has it, where this replica lacks it,
-// in one transaction that is in no binary log. A range that does not end with a row there
-// is an error: then the primary has it no more.
-func (s *Server) InsertMissingRows(ctx context.Context, want []model.Chunk, record func(rows RepairCounts, text string) error) (RepairCounts, error) {
+// InsertMissingRows inserts the last row of each of the primary's chunks into this replica, in one transaction that is
+// not written to the binary log. It first passes the rows to record, as statements.
+//
+// Each chunk must end with the row whose key is its upper bound. If it does not, the primary has deleted that row, and
+// InsertMissingRows returns an error.
+func (s *Server) InsertMissingRows(ctx context.Context, primaryChunks []model.Chunk,
+	record func(rows RepairCounts, text string) error,
+) (RepairCounts, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return RepairCounts{}, err
 	}
 	defer ss.disconnect()
-	m := repairTx{ss: ss}
-	if err = m.collectLastRows(ctx, want); err == nil {
-		err = m.recordChanges(record)
-	}
-	if err == nil {
-		err = ss.inUnloggedTransaction(ctx, nil, func(ctx context.Context) error { return m.forEachRange(ctx, m.insertRows) })
-	}
-	return m.RepairCounts, wrapError("add rows", err)
+
+	tx := repairTx{ss: ss}
+	err = tx.insertLastRows(ctx, primaryChunks, record)
+	return tx.RepairCounts, wrapError("add rows", err)
 }
 
-// collectLastRows takes in the rows that are to be added.
-func (m *repairTx) collectLastRows(ctx context.Context, want []model.Chunk) error {
-	for _, c := range want {
-		l, err := m.ss.readLayout(ctx, c.TableName, c.Hash)
+// insertLastRows records the last row of each chunk, and then inserts those rows.
+func (tx *repairTx) insertLastRows(ctx context.Context, primaryChunks []model.Chunk, record recordFunc) error {
+	if err := tx.collectLastRows(ctx, primaryChunks); err != nil {
+		return err
+	}
+	if err := tx.recordChanges(record); err != nil {
+		return err
+	}
+
+	return tx.ss.inUnloggedTransaction(ctx, nil, func(ctx context.Context) error {
+		return tx.forEachRange(ctx, tx.insertRows)
+	})
+}
+
+// collectLastRows adds the last row of each chunk to the rows to insert, after checking that it can be inserted.
+func (tx *repairTx) collectLastRows(ctx context.Context, primaryChunks []model.Chunk) error {
+	for _, chunk := range primaryChunks {
+		layout, err := tx.ss.readLayout(ctx, chunk.TableName, chunk.Hash)
 		if err != nil {
 			return err
 		}
-		if err := m.ss.checkWritableBySQL(ctx, l); err != nil {
+		if err := tx.ss.checkWritableBySQL(ctx, layout); err != nil {
 			return err
 		}
-		if l.columnSignature != c.ColumnSignature || len(c.Data) == 0 || !slices.Equal(l.keyOf(c.Data[len(c.Data)-1]), c.Upto) {
-			return fmt.Errorf("a partially logged row of %s no longer exists on the primary", c.TableName)
+
+		last := len(chunk.Data) - 1
+		hasWantedRow := layout.columnSignature == chunk.ColumnSignature &&
+			last >= 0 && slices.Equal(layout.keyOf(chunk.Data[last]), chunk.Upto)
+		if !hasWantedRow {
+			return fmt.Errorf("a partially logged row of %s no longer exists on the primary", chunk.TableName)
 		}
-		ch := rangeDiff{tableLayout: l, chunk: c, toAdd: c.Data[len(c.Data)-1:]}
-		if err := l.checkLossless(ch.toAdd); err != nil {
+
+		diff := rangeDiff{tableLayout: layout, chunk: chunk, toAdd: chunk.Data[last:]}
+		if err := layout.checkLossless(diff.toAdd); err != nil {
 			return err
 		}
-		m.diffs, m.Added = append(m.diffs, ch), m.Added+1
+		tx.diffs = append(tx.diffs, diff)
+		tx.Added++
 	}
 	return nil
-}
-
-// keyOf is a row's key, nil where that is not whole.
-func (l *tableLayout) keyOf(row model.Row) (key model.Key) {
-	for _, k := range l.key {
-		i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == k.name })
-		if i < 0 || i >= len(row) || row[i] == nil {
-			return nil
-		}
-		key = append(key, *row[i])
-	}
-	return key
 }

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestPartiallyLoggedRowIsFetchedFromPrimary: a row that the log has in part comes from the primary, as it is there now; and
-// none comes where that has removed it since.
+// TestPartiallyLoggedRowIsFetchedFromPrimary checks that a row with an incomplete image is inserted as the primary has
+// it now, and is not inserted if the primary has deleted it since.
 func TestPartiallyLoggedRowIsFetchedFromPrimary(t *testing.T) {
 	testtier.Integration(t)
 	testPartiallyLoggedRow(t, &lab.pair)
@@ -55,8 +55,8 @@ func testPartiallyLoggedRow(t *testing.T, p *pair) {
 	p.checkSameRows(t, "cmp")
 }
 
-// TestMariaDBMissingRowIsFetchedByUUIDAndInetKey: of an address or a uuid the log has bytes, and the primary is asked by
-// its text.
+// TestMariaDBMissingRowIsFetchedByUUIDAndInetKey checks that a UUID or an address, which the log stores as bytes, is
+// converted to text for the request to the primary.
 func TestMariaDBMissingRowIsFetchedByUUIDAndInetKey(t *testing.T) {
 	p := mariaPair(t)
 	source, replica := openRepairAccounts(t, p)

@@ -9,16 +9,15 @@ import (
 	"resilver/config/quote"
 )
 
-// Object is something that was made by SQL: a schema, table, view, sequence,
-// routine, trigger, event or account.
+// Object is something that was created with SQL: a schema, table, view, sequence, routine, trigger, event or account.
 type Object struct {
-	Kind   string // as SHOW CREATE calls it, in lower case; account
-	Schema string // of an account, its user
-	Name   string // empty for a schema; of an account, its host
-	Engine string // of a table
+	Kind   string // the keyword of SHOW CREATE in lower case, or "account"
+	Schema string // for an account, its user name
+	Name   string // empty for a schema; for an account, its host
+	Engine string // only for a table
 }
 
-// Key names it, whatever it is made of: "table shop.orders".
+// Key identifies the object by its kind and name, without its engine, as in "table shop.orders".
 func (o Object) Key() string {
 	switch {
 	case o.Kind == "account":
@@ -36,89 +35,107 @@ func (o Object) String() string {
 	return o.Key() + " (" + o.Engine + ")"
 }
 
-// Objects lists all that was made by SQL in user schemas, and all accounts.
-// An account that would not be shown everything is refused. It takes long where
-// there are many tables.
+// Objects lists all objects in user schemas, and all accounts. It fails if the sidecar's account lacks the privileges to
+// see all of them. It takes long on a server with many tables.
 func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 	const what = "list objects"
 	return inSession(ctx, s, func(ss *session) ([]Object, error) {
 		if err := ss.requireListingPrivileges(ctx, what); err != nil {
 			return nil, err
 		}
-		out := []Object{}
-		err := ss.queryEach(ctx, slowTimeout, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().extraObjects+
-			") AS o WHERE kind = 'account' OR db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2, 3",
-			func(r *row) {
-				out = append(out, Object{r.text("kind"), r.text("db"), r.text("name"), r.text("engine")})
+
+		query := "SELECT kind, db, name, engine FROM (" + commonObjects + ss.version.syntax().extraObjects +
+			") AS o WHERE kind = 'account' OR db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2, 3"
+		objects := []Object{}
+		err := ss.queryEach(ctx, slowTimeout, what, query, func(r *row) {
+			objects = append(objects, Object{
+				Kind:   r.text("kind"),
+				Schema: r.text("db"),
+				Name:   r.text("name"),
+				Engine: r.text("engine"),
 			})
+		})
 		if err != nil {
 			return nil, err
 		}
-		return out, nil
+		return objects, nil
 	})
 }
 
-// commonObjects are listed alike by both engines.
+// commonObjects lists the objects that both engines show in the same way.
 const commonObjects = `SELECT 'schema' AS kind, SCHEMA_NAME AS db, '' AS name, '' AS engine FROM information_schema.SCHEMATA
 	UNION ALL SELECT CASE TABLE_TYPE WHEN 'VIEW' THEN 'view' WHEN 'SEQUENCE' THEN 'sequence' ELSE 'table' END, TABLE_SCHEMA, TABLE_NAME, COALESCE(ENGINE, '')
 		FROM information_schema.TABLES WHERE TABLE_TYPE NOT IN ('SYSTEM VIEW', 'TEMPORARY')
 	UNION ALL SELECT 'trigger', TRIGGER_SCHEMA, TRIGGER_NAME, '' FROM information_schema.TRIGGERS `
 
-// Definition is how an object was made, as a part of an SQL file that makes it again; of an
-// account with the hash of its password: it is nothing for a log.
-func (s *Server) Definition(ctx context.Context, o Object) (string, error) {
+// Definition returns the part of an SQL file that creates an object again. For an account it includes the password hash,
+// so it must not be logged.
+func (s *Server) Definition(ctx context.Context, object Object) (string, error) {
+	const setMode = "SET NAMES utf8mb4, sql_mode = "
 	return inSession(ctx, s, func(ss *session) (string, error) {
-		const begin = "SET NAMES utf8mb4, sql_mode = "
-		if o.Kind == "account" {
-			text, err := ss.accountScript(ctx, o)
-			return begin + "'';\n" + text, err
+		if object.Kind == "account" {
+			script, err := ss.accountScript(ctx, object)
+			return setMode + "'';\n" + script, err
 		}
-		name := quote.Identifier(o.Schema)
-		if o.Name != "" {
-			name += "." + quote.Identifier(o.Name)
+
+		name := quote.Identifier(object.Schema)
+		if object.Name != "" {
+			name += "." + quote.Identifier(object.Name)
 		}
-		r, err := ss.queryRow(ctx, "show "+o.Key(), "SHOW CREATE "+strings.ToUpper(o.Kind)+" "+name)
+		r, err := ss.queryRow(ctx, "show "+object.Key(), "SHOW CREATE "+strings.ToUpper(object.Kind)+" "+name)
 		if err != nil {
 			return "", err
 		}
-		for _, column := range []string{"Create Database", "Create Table", "Create View", "Create Procedure", "Create Function",
-			"SQL Original Statement", "Create Event", "Create Package", "Create Package Body"} {
-			if cell, ok := r.cells[column]; ok && cell.Valid {
-				// A program means something else in another mode.
-				return begin + quote.Literal(r.cells["sql_mode"].String) + ";\n" + definitionScript(ss.version.flavor, o, cell.String), nil
+
+		for _, column := range createStatementColumns {
+			if create, ok := r.cells[column]; ok && create.Valid {
+				// The meaning of a stored program depends on the sql_mode in which it was created.
+				mode := quote.Literal(r.cells["sql_mode"].String)
+				return setMode + mode + ";\n" + definitionScript(ss.version.flavor, object, create.String), nil
 			}
 		}
-		return "", fmt.Errorf("show %s: %w", o.Key(), ErrDenied)
+		return "", fmt.Errorf("show %s: %w", object.Key(), ErrDenied)
 	})
 }
 
-// definitionScript writes what SHOW CREATE says of an object.
-func definitionScript(flavor string, o Object, text string) string {
-	switch o.Kind {
-	case "table", "sequence": // named without their schema
-		made := "CREATE " + strings.ToUpper(o.Kind) + " "
-		if rest, ok := strings.CutPrefix(text, made+quote.Identifier(o.Name)); ok {
-			text = made + quote.Identifier(o.Schema) + "." + quote.Identifier(o.Name) + rest
-		}
-		return quote.Statement(text)
-	case "schema", "view":
-		return quote.Statement(text)
-	}
-	use := "USE " + quote.Identifier(o.Schema)
-	if program, plain := quote.Program(text); plain && o.Schema == quote.Line(o.Schema) {
-		return "/**/ " + use + ";\n" + program // clients have a USE of their own, which reads names otherwise
-	}
-	if flavor == flavorMariaDB { // MySQL prepares no program
-		return quote.Prepared(use) + quote.Prepared(text)
-	}
-	out := quote.Comment("run this manually in schema " + o.Schema + ": the mysql client could interpret parts of it as client commands")
-	for line := range strings.Lines(text) {
-		out += quote.Comment(strings.TrimRight(line, "\r\n"))
-	}
-	return out
+// createStatementColumns are the columns in which the forms of SHOW CREATE return their statement.
+var createStatementColumns = []string{
+	"Create Database", "Create Table", "Create View", "Create Procedure", "Create Function",
+	"SQL Original Statement", "Create Event", "Create Package", "Create Package Body",
 }
 
-// InCreationOrder are objects in an order in which they can be made.
+// definitionScript converts the statement from SHOW CREATE to text that the mysql client can safely run from a file. If
+// that is not possible, it returns the statement as a comment, for the operator to run manually.
+func definitionScript(flavor string, object Object, create string) string {
+	switch object.Kind {
+	case "table", "sequence": // SHOW CREATE omits their schema
+		prefix := "CREATE " + strings.ToUpper(object.Kind) + " "
+		if rest, ok := strings.CutPrefix(create, prefix+quote.Identifier(object.Name)); ok {
+			create = prefix + quote.Identifier(object.Schema) + "." + quote.Identifier(object.Name) + rest
+		}
+		return quote.Statement(create)
+	case "schema", "view":
+		return quote.Statement(create)
+	}
+
+	// All other kinds are stored programs.
+	use := "USE " + quote.Identifier(object.Schema)
+	if program, isSafe := quote.Program(create); isSafe && object.Schema == quote.Line(object.Schema) {
+		// The empty comment bypasses the client's own USE command, which parses names differently.
+		return "/**/ " + use + ";\n" + program
+	}
+	if flavor == flavorMariaDB { // MySQL cannot create a stored program in a prepared statement
+		return quote.Prepared(use) + quote.Prepared(create)
+	}
+
+	script := quote.Comment("run this manually in schema " + object.Schema + ": the mysql client could interpret parts of it as client commands")
+	for line := range strings.Lines(create) {
+		script += quote.Comment(strings.TrimRight(line, "\r\n"))
+	}
+	return script
+}
+
+// InCreationOrder returns the objects sorted so that they can be created one after the other.
 func InCreationOrder(objects []Object) []Object {
 	order := []string{"account", "schema", "sequence", "table", "function", "procedure", "view"}
 	rank := func(o Object) int {
@@ -130,24 +147,27 @@ func InCreationOrder(objects []Object) []Object {
 	return slices.SortedStableFunc(slices.Values(objects), func(a, b Object) int { return rank(a) - rank(b) })
 }
 
-func (ss *session) accountScript(ctx context.Context, o Object) (string, error) {
-	who := quote.Literal(o.Schema) + "@" + quote.Literal(o.Name)
-	out := ""
-	if ss.version.flavor == flavorMySQL { // hashes may be of any bytes
-		if err := ss.exec(ctx, changeTimeout, "show "+o.Key(), "SET SESSION print_identified_with_as_hex = ON"); err != nil {
+// accountScript returns the statements that create an account with its password hash and privileges.
+func (ss *session) accountScript(ctx context.Context, account Object) (string, error) {
+	what := "show " + account.Key()
+	if ss.version.flavor == flavorMySQL { // a password hash may contain any bytes
+		if err := ss.exec(ctx, changeTimeout, what, "SET SESSION print_identified_with_as_hex = ON"); err != nil {
 			return "", err
 		}
 	}
-	for _, text := range []string{"SHOW CREATE USER " + who, "SHOW GRANTS FOR " + who} {
-		rows, err := ss.query(ctx, "show "+o.Key(), text)
+
+	name := quote.Literal(account.Schema) + "@" + quote.Literal(account.Name)
+	script := ""
+	for _, query := range []string{"SHOW CREATE USER " + name, "SHOW GRANTS FOR " + name} {
+		rows, err := ss.query(ctx, what, query)
 		if err != nil {
 			return "", err
 		}
 		for _, r := range rows {
 			for _, cell := range r.cells {
-				out += quote.Statement(cell.String)
+				script += quote.Statement(cell.String)
 			}
 		}
 	}
-	return out, nil
+	return script, nil
 }

@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// sampleObjects are objects of every kind, by the statement that makes each.
+// sampleObjects has objects of every kind, with the statement that creates each.
 var sampleObjects = []struct{ key, statement, definition string }{
 	{"schema shop", "CREATE DATABASE shop", "CREATE DATABASE"},
 	{"schema void", "CREATE DATABASE void", "CREATE DATABASE"},

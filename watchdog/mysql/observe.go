@@ -36,8 +36,8 @@ func (s *Server) Observe(ctx context.Context) state.Observation {
 	return obs
 }
 
-// tolerateRefusal lets a probe go on without a value that the server has refused to give. A lost connection or a timeout still
-// fails the probe, because it concerns the whole server.
+// tolerateRefusal lets a probe continue without a value that the server has refused to give, and records the error in
+// obs.Unread. A lost connection or a timeout still fails the probe, because it concerns the whole server.
 func tolerateRefusal(obs *state.Observation, value state.ProbeValue, err error) error {
 	if err == nil || errors.Is(err, ErrDown) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, context.Canceled) {
 		return err
@@ -59,15 +59,20 @@ func (s *Server) socketCreatedAt() time.Time {
 	return info.ModTime()
 }
 
+// observe runs the steps of a probe in one session, until one fails.
 func (s *Server) observe(ctx context.Context, obs *state.Observation) error {
 	ss, err := s.urgent().session(ctx)
 	if err != nil {
 		return err
 	}
 	defer ss.release()
-	obs.Flavor, obs.Version, obs.VersionNumber = ss.version.flavor, ss.version.text, ss.version.number
-	for _, part := range ss.version.observers() {
-		if err := part(ctx, ss, obs); err != nil {
+
+	obs.Flavor = ss.version.flavor
+	obs.Version = ss.version.text
+	obs.VersionNumber = ss.version.number
+
+	for _, step := range ss.version.observers() {
+		if err := step(ctx, ss, obs); err != nil {
 			return err
 		}
 	}
@@ -78,7 +83,7 @@ func (d mySQL) observers() []observer {
 	return []observer{d.observeVariables, d.observeSources, d.observeAttached, d.observeStatus, d.observePending}
 }
 
-// observeVariables reads what needs no privilege.
+// observeVariables reads the global variables, which needs no privilege.
 func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Observation) error {
 	r, err := ss.queryRow(ctx, "read variables", `SELECT @@GLOBAL.server_id AS server_id,
 		@@GLOBAL.server_uuid AS server_uuid, @@GLOBAL.datadir AS datadir,
@@ -92,40 +97,54 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 	if err != nil {
 		return err
 	}
-	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(r.int("server_id")), r.text("server_uuid"), r.text("datadir")
+
+	obs.ServerID = uint32(r.int("server_id"))
+	obs.ServerUUID = r.text("server_uuid")
+	obs.Datadir = r.text("datadir")
 	obs.Address = advertisedAddress(r)
 	obs.BindAddress = r.text("bind_address")
+
 	obs.ReadOnly = r.yes("read_only")
 	// MySQL shows super_read_only=ON, but not read_only=ON, while the statement that sets it still waits for its
 	// locks. Commits in progress can then complete, and the server is writable again if the statement is killed.
 	obs.SuperReadOnly = r.yes("super_read_only") && obs.ReadOnly
-	obs.MadeWritable, obs.MadeReadOnly = r.yes("by_statement") && !obs.ReadOnly && !obs.SuperReadOnly, r.yes("by_statement") && obs.ReadOnly
-	obs.OfflineMode, obs.StartsReplica = r.yes("offline_mode"), !r.yes("skips")
-	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
-	obs.Executed, obs.Purged = r.gtids("gtid_executed"), r.gtids("gtid_purged")
+	setBySQL := r.yes("by_statement")
+	obs.MadeWritable = setBySQL && !obs.ReadOnly && !obs.SuperReadOnly
+	obs.MadeReadOnly = setBySQL && obs.ReadOnly
+	obs.OfflineMode = r.yes("offline_mode")
+
+	obs.StartsReplica = !r.yes("skips")
+	obs.LogBin = r.yes("log_bin")
+	obs.LogUpdates = r.yes("log_updates")
+	obs.LogFormat = r.text("log_format")
+
+	obs.Executed = r.gtids("gtid_executed")
+	obs.Purged = r.gtids("gtid_purged")
 	obs.Owned = ownerThread.ReplaceAllString(separateUUIDs(r.text("gtid_owned")), "")
 	return r.err()
 }
 
-// advertisedAddress is where others find the server: report_host where it is set, or
-// else the one address it binds to, or else the host's name.
-func advertisedAddress(r *row) string {
-	host, port := r.text("report_host"), r.int("report_port")
+// advertisedAddress returns the host:port at which other servers can reach this one, given a row of its variables. The
+// host is report_host if that is set, or else the single address that the server binds to, or else its host name.
+func advertisedAddress(variables *row) string {
+	host := variables.text("report_host")
+	port := variables.int("report_port")
+
 	if host == "" {
-		host = r.text("bind_address")
-		if host == "" || host == "*" || host == "0.0.0.0" || host == "::" || strings.ContainsAny(host, ",/") {
-			host = r.text("hostname")
+		host = variables.text("bind_address")
+		isWildcard := host == "" || host == "*" || host == "0.0.0.0" || host == "::"
+		if isWildcard || strings.ContainsAny(host, ",/") {
+			host = variables.text("hostname")
 		}
 	}
 	if port == 0 {
-		port = r.int("port")
+		port = variables.int("port")
 	}
 	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
-// observeAttached lists the connected replicas. SHOW REPLICAS is
-// refused without REPLICATION SLAVE; it never answers an unprivileged account
-// with an empty list.
+// observeAttached lists the connected replicas. An empty list can be trusted, because the server refuses SHOW REPLICAS
+// to an account without REPLICATION SLAVE.
 func (mySQL) observeAttached(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read attached replicas", "SHOW REPLICAS")
 	if err != nil {
@@ -151,9 +170,8 @@ func addAttached(obs *state.Observation, uuid string, serverID int, host string)
 	obs.Attached = append(obs.Attached, uuid)
 }
 
-// observeStatus reads semi-sync, group membership and the time of the start.
-// The names of semi-sync's variables changed with its plugin in 8.0.26.
-func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observation) error {
+// observeStatus reads the server's start time, its connections, semi-sync, and membership in Group Replication.
+func (d mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read status", `SELECT VARIABLE_NAME AS name, VARIABLE_VALUE AS value
 			FROM performance_schema.global_variables WHERE VARIABLE_NAME LIKE 'rpl\\_semi\\_sync\\_%'
 		UNION ALL SELECT VARIABLE_NAME, VARIABLE_VALUE FROM performance_schema.global_status
@@ -164,20 +182,30 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 	if err != nil {
 		return err
 	}
-	values, names := map[string]string{}, map[string]string{}
+
+	// MySQL 8.0.26 renamed the semi-sync plugins and their variables. Both maps are keyed by the new names.
+	values := map[string]string{}
+	actualNames := map[string]string{}
 	for _, r := range rows {
 		name := modernName(r.text("name"))
-		values[name], names[name] = r.text("value"), r.text("name")
+		values[name] = r.text("value")
+		actualNames[name] = r.text("name")
 	}
-	up, err := strconv.Atoi(values["uptime"])
+	number := func(name string) int {
+		n, _ := strconv.Atoi(values[name])
+		return n
+	}
+
+	uptime, err := strconv.Atoi(values["uptime"])
 	if err != nil {
 		return errors.Join(rows.err(), fmt.Errorf("read status: uptime %q is not a number", values["uptime"]))
 	}
-	obs.StartedAt = obs.At.Add(-time.Duration(up) * time.Second).Truncate(time.Second)
+	obs.StartedAt = obs.At.Add(-time.Duration(uptime) * time.Second).Truncate(time.Second)
 	obs.LoadingBufferPool = isLoadingBufferPool(values["innodb_buffer_pool_load_status"], false)
 	obs.GroupMember = values["members"] != "0"
-	number := func(name string) int { n, _ := strconv.Atoi(values[name]); return n }
-	obs.Connections, obs.MaxConnections = number("threads_connected"), number("most")
+	obs.Connections = number("threads_connected")
+	obs.MaxConnections = number("most")
+
 	obs.SemiSync = state.SemiSync{
 		On:              isYes(values["rpl_semi_sync_source_enabled"]),
 		FellBackToAsync: isYes(values["rpl_semi_sync_source_enabled"]) && !isYes(values["rpl_semi_sync_source_status"]),
@@ -188,15 +216,22 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 		Replica:         isYes(values["rpl_semi_sync_replica_status"]),
 
 		SkipsWait:       values[sourceSide+"wait_no_replica"] == "OFF",
-		SourceVariable:  names[sourceSide+"enabled"],
-		ReplicaVariable: names[replicaSide+"enabled"],
+		SourceVariable:  actualNames[sourceSide+"enabled"],
+		ReplicaVariable: actualNames[replicaSide+"enabled"],
 		ReplicaEnabled:  isYes(values[replicaSide+"enabled"]),
 	}
-	if src := obs.Source(); obs.StartsReplica && src != nil && src.BothStopped() {
-		hands, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
-			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)
-		obs.StartsReplica = err == nil && len(hands) == 0
-		return errors.Join(tolerateRefusal(obs, state.ValueManualStop, err), rows.err())
+
+	if source := obs.Source(); obs.StartsReplica && source != nil && source.BothStopped() {
+		return errors.Join(d.observeManualStop(ctx, ss, obs), rows.err())
 	}
 	return rows.err()
+}
+
+// observeManualStop clears obs.StartsReplica if a statement has stopped or reconfigured replication since the server
+// started, or if that cannot be determined.
+func (mySQL) observeManualStop(ctx context.Context, ss *session, obs *state.Observation) error {
+	nonZeroCounters, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
+			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)
+	obs.StartsReplica = err == nil && len(nonZeroCounters) == 0
+	return tolerateRefusal(obs, state.ValueManualStop, err)
 }

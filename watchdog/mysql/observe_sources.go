@@ -11,10 +11,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// mariadbColumnRenamer gives the columns of MariaDB's status the names of MySQL's, too.
+// mariadbColumnRenamer converts the column names of MariaDB's replica status to MySQL's.
 var mariadbColumnRenamer = strings.NewReplacer("Master", "Source", "Slave", "Replica", "Connection_name", "Channel_Name")
 
-// replicaStatus reads the status of all channels.
+// replicaStatus returns SHOW REPLICA STATUS, with one row for each channel. MariaDB's columns are also available under
+// MySQL's names.
 func (ss *session) replicaStatus(ctx context.Context) (resultSet, error) {
 	rows, err := ss.query(ctx, "read replica status", ss.version.syntax().replicaStatus)
 	for _, r := range rows {
@@ -25,79 +26,104 @@ func (ss *session) replicaStatus(ctx context.Context) (resultSet, error) {
 	return rows, err
 }
 
-// parseSourceStatus is what both engines tell of a channel.
+// parseSourceStatus converts the columns of SHOW REPLICA STATUS that both engines have.
 func parseSourceStatus(r *row) state.SourceStatus {
 	return state.SourceStatus{
-		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"), Log: r.text("Relay_Source_Log_File"),
+		Channel:     r.text("Channel_Name"),
+		Host:        r.text("Source_Host"),
+		Port:        r.int("Source_Port"),
+		User:        r.text("Source_User"),
+		Log:         r.text("Relay_Source_Log_File"),
 		LogPosition: r.text("Exec_Source_Log_Pos"),
 		Read:        r.text("Source_Log_File") + ":" + r.text("Read_Source_Log_Pos"),
-		Receiver: state.ThreadStatus{Running: parseThreadState(r.text("Replica_IO_Running")),
-			State: r.text("Replica_IO_State"), Errno: r.int("Last_IO_Errno"), Message: r.text("Last_IO_Error")},
-		Applier: state.ThreadStatus{Running: parseThreadState(r.text("Replica_SQL_Running")),
-			State: r.text("Replica_SQL_Running_State"), Errno: r.int("Last_SQL_Errno"), Message: r.text("Last_SQL_Error")},
+		Receiver: state.ThreadStatus{
+			Running: parseThreadState(r.text("Replica_IO_Running")),
+			State:   r.text("Replica_IO_State"),
+			Errno:   r.int("Last_IO_Errno"),
+			Message: r.text("Last_IO_Error"),
+		},
+		Applier: state.ThreadStatus{
+			Running: parseThreadState(r.text("Replica_SQL_Running")),
+			State:   r.text("Replica_SQL_Running_State"),
+			Errno:   r.int("Last_SQL_Errno"),
+			Message: r.text("Last_SQL_Error"),
+		},
 		Delay: time.Duration(r.int("SQL_Delay")) * time.Second,
-		Lag: state.Lag{Behind: time.Duration(r.int("Seconds_Behind_Source")) * time.Second,
-			Known: !r.isNull("Seconds_Behind_Source")},
+		Lag: state.Lag{
+			Behind: time.Duration(r.int("Seconds_Behind_Source")) * time.Second,
+			Known:  !r.isNull("Seconds_Behind_Source"),
+		},
 	}
 }
 
-// observeSources reads every channel, and where one has an error its detail:
-// the words of the failing worker, which SHOW REPLICA STATUS does not have.
-// SHOW REPLICA STATUS is refused without REPLICATION CLIENT, and the tables
-// without SELECT on performance_schema, so an empty answer means no channel.
+// observeSources reads every replication channel. If one has an error, it also reads the failed worker's message, which
+// SHOW REPLICA STATUS does not show.
+//
+// An empty result really means that there is no channel. Without REPLICATION CLIENT the server refuses SHOW REPLICA
+// STATUS, and without SELECT on performance_schema it refuses the query for the details.
 func (mySQL) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
-	failed := false
+
+	hasError := false
 	for _, r := range rows {
-		src := parseSourceStatus(r)
-		src.UUID, src.Retrieved = r.text("Source_UUID"), r.gtids("Retrieved_Gtid_Set")
-		src.AutoPosition, src.Filters = r.yes("Auto_Position"), formatFilters(r, "Replicate_Rewrite_DB")
-		src.Applier.GTID = failedGTID(src.Applier.Message)
-		obs.Sources = append(obs.Sources, src)
-		failed = failed || src.Receiver.Errno != 0 || src.Applier.Errno != 0
+		source := parseSourceStatus(r)
+		source.UUID = r.text("Source_UUID")
+		source.Retrieved = r.gtids("Retrieved_Gtid_Set")
+		source.AutoPosition = r.yes("Auto_Position")
+		source.Filters = formatFilters(r, "Replicate_Rewrite_DB")
+		source.Applier.GTID = failedGTID(source.Applier.Message)
+		obs.Sources = append(obs.Sources, source)
+		hasError = hasError || source.Receiver.Errno != 0 || source.Applier.Errno != 0
 	}
-	if !failed || rows.err() != nil {
+
+	if !hasError || rows.err() != nil {
 		return rows.err()
 	}
 	return tolerateRefusal(obs, state.ValueErrorDetails, ss.addErrorDetails(ctx, obs.Sources))
 }
 
-func parseThreadState(word string) state.Thread {
-	switch t := state.Thread(strings.ToLower(word)); t {
+// parseThreadState converts a value of Replica_IO_Running or Replica_SQL_Running.
+func parseThreadState(value string) state.Thread {
+	switch thread := state.Thread(strings.ToLower(value)); thread {
 	case state.ThreadRunning, state.ThreadStopped, state.ThreadConnecting:
-		return t
-	case "preparing": // MariaDB: connected, and asking the source for its settings
+		return thread
+	case "preparing": // MariaDB has connected, and is asking the source for its settings
 		return state.ThreadConnecting
 	}
 	return state.ThreadUnknown
 }
 
-// formatFilters is the replication filters of a channel in one line: those that
-// every version shows, and more.
-func formatFilters(r *row, more ...string) string {
-	var set []string
-	for _, name := range append([]string{"Replicate_Do_DB", "Replicate_Ignore_DB", "Replicate_Do_Table",
-		"Replicate_Ignore_Table", "Replicate_Wild_Do_Table", "Replicate_Wild_Ignore_Table"}, more...) {
-		if v := r.text(name); v != "" {
-			set = append(set, name+"="+v)
+// formatFilters returns the replication filters in a row of SHOW REPLICA STATUS as one line. It reads the columns that
+// every version has, and extraColumns.
+func formatFilters(status *row, extraColumns ...string) string {
+	commonColumns := []string{
+		"Replicate_Do_DB", "Replicate_Ignore_DB", "Replicate_Do_Table",
+		"Replicate_Ignore_Table", "Replicate_Wild_Do_Table", "Replicate_Wild_Ignore_Table",
+	}
+
+	var filters []string
+	for _, name := range append(commonColumns, extraColumns...) {
+		if rule := status.text(name); rule != "" {
+			filters = append(filters, name+"="+rule)
 		}
 	}
-	return strings.Join(set, "; ")
+	return strings.Join(filters, "; ")
 }
 
-// errorDetail is one error as the performance schema words it.
+// errorDetail is a replication error as performance_schema reports it.
 type errorDetail struct {
-	thread, channel, message, applying string
-	errno                              int
-	at                                 time.Time
+	thread   string // "receiver" or "applier"
+	channel  string
+	errno    int
+	message  string
+	applying string // the transaction that the worker was applying
+	at       time.Time
 }
 
-// addErrorDetails gives the errors the worker's text, the failed transaction and the
-// time. A row counts only where its number is the thread's, or the cause of it:
-// between two statements the threads may have been started again.
+// addErrorDetails adds the worker's message, the failed transaction and the time to the errors in sources.
 func (ss *session) addErrorDetails(ctx context.Context, sources []state.SourceStatus) error {
 	rows, err := ss.query(ctx, "read replication errors", `SELECT 'receiver' AS place, CHANNEL_NAME AS channel,
 			LAST_ERROR_NUMBER AS errno, LAST_ERROR_MESSAGE AS message, LAST_ERROR_TIMESTAMP AS at, '' AS applying
@@ -107,15 +133,23 @@ func (ss *session) addErrorDetails(ctx context.Context, sources []state.SourceSt
 	if err != nil {
 		return err
 	}
+
 	var details []errorDetail
 	for _, r := range rows {
-		details = append(details, errorDetail{thread: r.text("place"), channel: r.text("channel"), errno: r.int("errno"),
-			message: r.text("message"), applying: r.text("applying"), at: r.timestamp("at")})
+		details = append(details, errorDetail{
+			thread:   r.text("place"),
+			channel:  r.text("channel"),
+			errno:    r.int("errno"),
+			message:  r.text("message"),
+			applying: r.text("applying"),
+			at:       r.timestamp("at"),
+		})
 	}
 	if rows.err() != nil {
 		return rows.err()
 	}
-	// Of several workers the first to fail is the cause.
+
+	// If several workers have failed, the first failure is the cause.
 	slices.SortStableFunc(details, func(a, b errorDetail) int { return a.at.Compare(b.at) })
 	for i := range sources {
 		src := &sources[i]
@@ -125,40 +159,53 @@ func (ss *session) addErrorDetails(ctx context.Context, sources []state.SourceSt
 	return nil
 }
 
-// errnoStoppedByOtherWorker is what a worker says that stopped only because another one
-// had failed before it, where commits keep the source's order
-// (ER_REPLICA_WORKER_STOPPED_PREVIOUS_THD_ERROR). When it is the last to stop,
-// SHOW REPLICA STATUS shows it instead of the cause. interrupted is what the coordinator
-// says then, where it was just handing a transaction out: as of a damaged relay log
-// (ER_REPLICA_RELAY_LOG_READ_FAILURE; tried on 9.7.4).
+// SHOW REPLICA STATUS may show these errors instead of the failure that has caused them.
 const (
+	// errnoStoppedByOtherWorker is ER_REPLICA_WORKER_STOPPED_PREVIOUS_THD_ERROR. If commits keep the source's order, a
+	// worker reports it when an earlier worker has failed. It is shown if that worker is the last to stop.
 	errnoStoppedByOtherWorker = 3030
-	errnoRelayLogReadFailure  = 13121
+	// errnoRelayLogReadFailure is ER_REPLICA_RELAY_LOG_READ_FAILURE, which normally means a damaged relay log. The
+	// coordinator also reports it if a worker fails while it is assigning a transaction (seen on MySQL 9.7.4).
+	errnoRelayLogReadFailure = 13121
 )
 
-func refineThreadError(t *state.ThreadStatus, place, channel string, details []errorDetail) {
-	for _, d := range details {
-		follows := (t.Errno == errnoStoppedByOtherWorker || t.Errno == errnoRelayLogReadFailure) && d.errno != 0
-		if t.Errno == 0 || d.thread != place || d.channel != channel || d.errno == errnoStoppedByOtherWorker || (d.errno != t.Errno && !follows) {
+// refineThreadError replaces a thread's error with the first matching entry of details. thread is "receiver" or
+// "applier". An entry matches only if it has the thread's error number, or can be the cause of that error, because the
+// threads may have been restarted between the two queries.
+func refineThreadError(status *state.ThreadStatus, thread, channel string, details []errorDetail) {
+	if status.Errno == 0 {
+		return
+	}
+	mayHideCause := status.Errno == errnoStoppedByOtherWorker || status.Errno == errnoRelayLogReadFailure
+
+	for _, detail := range details {
+		if detail.thread != thread || detail.channel != channel || detail.errno == errnoStoppedByOtherWorker {
 			continue
 		}
-		t.Errno, t.Since = d.errno, state.StampOf(d.at)
-		if d.message != "" {
-			t.Message = d.message
+		isCause := mayHideCause && detail.errno != 0
+		if detail.errno != status.Errno && !isCause {
+			continue
 		}
-		if id := failedGTID(d.message); id != "" {
-			t.GTID = id
-		} else if gtidset.IsSingleMySQL(d.applying) {
-			t.GTID = d.applying
+
+		status.Errno = detail.errno
+		status.Since = state.StampOf(detail.at)
+		if detail.message != "" {
+			status.Message = detail.message
+		}
+		if gtid := failedGTID(detail.message); gtid != "" {
+			status.GTID = gtid
+		} else if gtidset.IsSingleMySQL(detail.applying) {
+			status.GTID = detail.applying
 		}
 		return
 	}
 }
 
-// A worker names the transaction it failed at; so does the coordinator's
-// generic text, in the same words. Tagged ones read uuid:tag:number.
+// failedTransactionPattern finds the GTID in a worker's error message. The coordinator's generic message uses the same
+// words. A tagged GTID has the form uuid:tag:number.
 var failedTransactionPattern = regexp.MustCompile(`failed executing transaction '([^']+)'`)
 
+// failedGTID returns the GTID that an applier's error message names, or "".
 func failedGTID(message string) string {
 	if m := failedTransactionPattern.FindStringSubmatch(message); m != nil && gtidset.IsSingleMySQL(m[1]) {
 		return m[1]

@@ -47,7 +47,7 @@ func TestObserveReportsHealthyPair(t *testing.T) {
 	}
 }
 
-// countProbeStatements counts what one observation asks the server.
+// countProbeStatements returns how many statements one probe sends to the server.
 func countProbeStatements(t *testing.T) int {
 	count := func() (n int) {
 		_, err := fmt.Sscan(lab.replica.queryValue(t, `SELECT VARIABLE_VALUE FROM performance_schema.global_status WHERE VARIABLE_NAME='Questions'`), &n)
@@ -61,7 +61,7 @@ func countProbeStatements(t *testing.T) int {
 	return count() - before - 1
 }
 
-// An account that may not see something must not read it as absent.
+// TestObserveWithoutPrivileges checks that what an account may not see is not reported as absent.
 func TestObserveWithoutPrivileges(t *testing.T) {
 	waitHealthy(t)
 	all := []string{"SYSTEM_VARIABLES_ADMIN", "REPLICATION CLIENT", "REPLICATION SLAVE"}
@@ -103,6 +103,7 @@ func TestObserveWithoutPrivileges(t *testing.T) {
 	}
 }
 
+// openServer opens a Server that is disconnected when the test ends.
 func openServer(t *testing.T, o Options) *Server {
 	t.Helper()
 	if o.Timeout == 0 {

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// Who opened a server tells one that is being promoted from an old primary that was
-// merely started again.
+// TestObserveDetectsManualSetWritable checks that a probe can tell a server that is being promoted from an old primary
+// that was merely restarted.
 func TestObserveDetectsManualSetWritable(t *testing.T) {
 	testtier.Integration(t)
 	n := startOwnMySQL(t, "opened")
@@ -49,7 +49,7 @@ func TestMariaDBObserveDetectsManualSetWritable(t *testing.T) {
 	n.checkWritable(t, "against its options", true, true)
 }
 
-// restartWith stops the server and starts it with more options.
+// restartWith restarts the server with additional options.
 func (n *node) restartWith(t *testing.T, extra ...string) {
 	t.Helper()
 	n.stop()
@@ -58,16 +58,17 @@ func (n *node) restartWith(t *testing.T, extra ...string) {
 	}
 }
 
-func (n *node) checkWritable(t *testing.T, when string, writable, opened bool) {
+// checkWritable checks whether a probe reports the server as writable, and as made writable with SQL.
+func (n *node) checkWritable(t *testing.T, when string, writable, madeWritable bool) {
 	t.Helper()
 	var obs state.Observation
 	waitFor(t, "an answer", func() bool { obs = n.server.Observe(t.Context()); return obs.Reachable })
-	if obs.Writable() != writable || obs.MadeWritable != opened {
+	if obs.Writable() != writable || obs.MadeWritable != madeWritable {
 		t.Errorf("%s: writable %t, opened %t", when, obs.Writable(), obs.MadeWritable)
 	}
 }
 
-// startOwnMySQL is a MySQL of this test alone, without accounts of ours.
+// startOwnMySQL starts a MySQL server for this test alone, without resilver's accounts.
 func startOwnMySQL(t *testing.T, name string) *node {
 	t.Helper()
 	n, err := newNode(name, 7)

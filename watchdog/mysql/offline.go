@@ -21,6 +21,7 @@ func (s *Server) AccessState(ctx context.Context) (AccessState, error) {
 	return inSession(ctx, s, func(ss *session) (AccessState, error) { return ss.accessState(ctx) })
 }
 
+// accessState implements [Server.AccessState].
 func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 	access, err := ss.version.accessVariables(ctx, ss)
 	if err != nil {
@@ -111,8 +112,8 @@ func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 		return nil
 	})
 	errs := []error{err}
-	for _, st := range statements {
-		errs = append(errs, s.retryOnTimeout(ctx, func(ss *session) error { return ss.run(ctx, changeTimeout, st) }))
+	for _, stmt := range statements {
+		errs = append(errs, s.retryOnTimeout(ctx, func(ss *session) error { return ss.run(ctx, changeTimeout, stmt) }))
 	}
 	if err != nil || !before.ReceiverRunning {
 		return errors.Join(errs...)
@@ -128,17 +129,17 @@ func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 }
 
 func (mySQL) restoreAccessStatements(before AccessState) []statement {
-	var list []statement
+	var statements []statement
 	if !before.OfflineMode {
-		list = append(list, statement{what: "restore offline_mode", text: "SET GLOBAL offline_mode = OFF"})
+		statements = append(statements, statement{what: "restore offline_mode", text: "SET GLOBAL offline_mode = OFF"})
 	}
 	if !before.SuperReadOnly {
-		list = append(list, statement{what: "restore super_read_only", text: "SET GLOBAL super_read_only = OFF"})
+		statements = append(statements, statement{what: "restore super_read_only", text: "SET GLOBAL super_read_only = OFF"})
 	}
 	if !before.ReadOnly { // turning off super_read_only leaves read_only on
-		list = append(list, statement{what: "restore read_only", text: "SET GLOBAL read_only = OFF"})
+		statements = append(statements, statement{what: "restore read_only", text: "SET GLOBAL read_only = OFF"})
 	}
-	return list
+	return statements
 }
 
 // wasPromoted reports whether the server is writable or has no replication source.
@@ -155,9 +156,9 @@ func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 
 // retryOnTimeout repeats an essential step after each statement timeout, until ctx ends. A statement that timed out
 // a moment ago may still be blocking it.
-func (s *Server) retryOnTimeout(ctx context.Context, act func(*session) error) error {
+func (s *Server) retryOnTimeout(ctx context.Context, action func(*session) error) error {
 	for {
-		err := s.withSession(ctx, act)
+		err := s.withSession(ctx, action)
 		if err == nil || !errors.Is(err, ErrStatementTimeout) {
 			return err
 		}

@@ -15,18 +15,20 @@ func (l *OfflineLock) takeGlobalReadLock(ctx context.Context) error {
 }
 
 // takeLock needs no precautions on MariaDB, where an abandoned lock request has delayed only writers.
-func (mariaDB) takeLock(ctx context.Context, l *OfflineLock) error { return l.takeGlobalReadLock(ctx) }
+func (mariaDB) takeLock(ctx context.Context, lock *OfflineLock) error {
+	return lock.takeGlobalReadLock(ctx)
+}
 
 // takeLock requests the global read lock only after all blockers from before offline_mode have ended.
 //
 // An abandoned FLUSH TABLES leaves every user of a table in "Waiting for table flush" until the last statement that
 // had the table open ends, and nothing else releases them. Newer blockers are therefore killed if the lock is not
 // granted quickly. The server is about to be stopped anyway.
-func (mySQL) takeLock(ctx context.Context, l *OfflineLock) error {
-	if err := l.waitForOldBlockers(ctx); err != nil {
+func (mySQL) takeLock(ctx context.Context, lock *OfflineLock) error {
+	if err := lock.waitForOldBlockers(ctx); err != nil {
 		return err
 	}
-	return l.lockKillingBlockers(ctx)
+	return lock.lockKillingBlockers(ctx)
 }
 
 // lockKillingBlockers takes the global read lock and kills blockers while it waits. It also kills them after a
@@ -94,6 +96,7 @@ func (l *OfflineLock) killBlockers(ctx context.Context) {
 			if blocker.lockKey != "" {
 				kill = "KILL CONNECTION ?" // the lock belongs to the session, not to a statement
 			}
+
 			log.Info("killing a statement or session that started while mysqld was being taken offline",
 				"session", blocker.Session, "doing", blocker.Activity)
 			killErr := ss.exec(ctx, changeTimeout, "kill a blocking statement", kill, blocker.ID)

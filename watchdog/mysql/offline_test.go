@@ -23,8 +23,8 @@ func TestTakeOfflineAndUndo(t *testing.T) {
 	})
 }
 
-// takeOfflineAndUndo closes the replica, looks, and opens it as it was.
-func (p *pair) takeOfflineAndUndo(t *testing.T, look func()) {
+// takeOfflineAndUndo takes the replica offline, calls whileOffline, and checks that Undo restores the previous state.
+func (p *pair) takeOfflineAndUndo(t *testing.T, whileOffline func()) {
 	p.waitHealthy(t)
 	s, ctx := p.replica.server, t.Context()
 	before, c := p.takeReplicaOffline(t)
@@ -35,7 +35,7 @@ func (p *pair) takeOfflineAndUndo(t *testing.T, look func()) {
 	if obs := s.Observe(ctx); !obs.Reachable || !obs.ReadOnly || obs.Sources[0].Receiver.Running != state.ThreadStopped {
 		t.Errorf("closed, but: %+v", obs)
 	}
-	look()
+	whileOffline()
 	if err := c.Undo(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -45,8 +45,8 @@ func (p *pair) takeOfflineAndUndo(t *testing.T, look func()) {
 	p.waitHealthy(t)
 }
 
-// A promoter with every privilege opens a closed server: even so its write
-// waits, and undoing leaves the server as the promoter wants it.
+// TestPromotionWhileOfflineCannotWrite lets a fully privileged user make an offline server writable. That user's write
+// must still wait, and Undo must leave the server writable.
 func TestPromotionWhileOfflineCannotWrite(t *testing.T) {
 	testtier.Integration(t)
 	lab.testPromotionWhileOffline(t)
@@ -54,7 +54,7 @@ func TestPromotionWhileOfflineCannotWrite(t *testing.T) {
 	waitHealthy(t)
 }
 
-// testPromotionWhileOffline leaves the replica writable, its threads stopped.
+// testPromotionWhileOffline leaves the replica writable, with its threads stopped.
 func (p *pair) testPromotionWhileOffline(t *testing.T) {
 	p.waitHealthy(t)
 	s, ctx := p.replica.server, t.Context()
@@ -80,8 +80,8 @@ func (p *pair) testPromotionWhileOffline(t *testing.T) {
 	p.replica.execUnlogged(t, "DELETE FROM t.a WHERE id=3000")
 }
 
-// A server that was promoted since it was looked at stays as open as its promoter
-// wants it, whether it was to be closed or to be opened.
+// TestTakeOfflineLeavesPromotedServerWritable checks that a server that was promoted after its state was read stays
+// writable, both in TakeOffline and in BringOnline.
 func TestTakeOfflineLeavesPromotedServerWritable(t *testing.T) {
 	testtier.Integration(t)
 	lab.testPromotionBeforeOffline(t)
@@ -121,8 +121,8 @@ func (p *pair) takeReplicaOffline(t *testing.T) (AccessState, *OfflineLock) {
 	return before, c
 }
 
-// promoteAndWrite turns read-only off and writes, without a binary log so that the
-// replica stays one; the result comes when the write ended.
+// promoteAndWrite turns read_only off and inserts a row in the background. It bypasses the binary log, so that the
+// server gets no errant transaction. The channel receives the result of the insert.
 func promoteAndWrite(t *testing.T, n *node) <-chan error {
 	done := make(chan error, 1)
 	conn, err := n.root.Conn(t.Context())
@@ -131,7 +131,7 @@ func promoteAndWrite(t *testing.T, n *node) <-chan error {
 	}
 	for _, q := range []string{"SET sql_log_bin=0", "SET SESSION lock_wait_timeout=20", "SET GLOBAL read_only=OFF"} {
 		if _, err := conn.ExecContext(t.Context(), q); err != nil {
-			// The lock may hold this up as well; then it is no way in either.
+			// The lock may block this statement too, which equally prevents the write.
 			t.Logf("%s: %v", q, err)
 		}
 	}
@@ -143,7 +143,8 @@ func promoteAndWrite(t *testing.T, n *node) <-chan error {
 	return done
 }
 
-// Something holds the server up: closing gives up, and all is as before.
+// TestBlockedTakeOfflineRestoresAccess checks that TakeOffline gives up if a lock blocks it, and leaves the server as
+// it was.
 func TestBlockedTakeOfflineRestoresAccess(t *testing.T) {
 	waitHealthy(t)
 	s := lab.replica.server
@@ -169,7 +170,7 @@ func TestBlockedTakeOfflineRestoresAccess(t *testing.T) {
 			lab.checkTakeOfflineTimesOut(t, conn, before)
 			if n := lab.replica.queryValue(t, `SELECT GROUP_CONCAT(CONCAT_WS('|', PROCESSLIST_ID, PROCESSLIST_TIME, PROCESSLIST_STATE, PROCESSLIST_INFO)) FROM performance_schema.threads
 				WHERE NAME='thread/sql/one_connection' AND PROCESSLIST_USER='resilver' AND PROCESSLIST_COMMAND='Query'
-				AND IFNULL(PROCESSLIST_STATE, '') NOT IN ('freeing items', 'cleaning up')`); n != "" { // which come after the answer
+				AND IFNULL(PROCESSLIST_STATE, '') NOT IN ('freeing items', 'cleaning up')`); n != "" { // these states follow the response
 				t.Errorf("statements of ours are still running: %s", n)
 			}
 			lab.replica.mustExec(t, "SET GLOBAL super_read_only=ON", "START REPLICA")
@@ -178,7 +179,7 @@ func TestBlockedTakeOfflineRestoresAccess(t *testing.T) {
 	}
 }
 
-// checkTakeOfflineTimesOut closes a server that conn holds up, and lets that go.
+// checkTakeOfflineTimesOut tries to take the replica offline while conn blocks that, and then closes conn.
 func (p *pair) checkTakeOfflineTimesOut(t *testing.T, conn *sql.Conn, before AccessState) {
 	t.Helper()
 	s := p.replica.server
@@ -203,8 +204,8 @@ func (p *pair) checkTakeOfflineTimesOut(t *testing.T, conn *sql.Conn, before Acc
 	}
 }
 
-// A server frozen while closing: the error comes in time, and nothing stays
-// behind once it thaws and is reopened.
+// TestTakeOfflineTimesOutOnFrozenServer checks that the error comes in time, and that RestoreAccess leaves no change
+// behind once the server runs again.
 func TestTakeOfflineTimesOutOnFrozenServer(t *testing.T) {
 	waitHealthy(t)
 	s := lab.replica.server

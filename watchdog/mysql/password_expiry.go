@@ -14,7 +14,8 @@ const neverExpires = " PASSWORD EXPIRE NEVER"
 
 // PasswordExpiry is an account that has a password and lacks PASSWORD EXPIRE NEVER.
 type PasswordExpiry struct {
-	User, Host string
+	User string
+	Host string
 	// At is when the password expires or has expired. It is zero while the server sets no lifetime.
 	At time.Time
 }

@@ -16,8 +16,8 @@ import (
 	"resilver/config/secret"
 )
 
-// IdentifiedClause gives an account its password in a statement that may get into the binary log.
-// MySQL writes a hash there by itself; MariaDB writes what it is told.
+// IdentifiedClause returns the clause that sets an account's password in a statement that may reach the binary log.
+// MySQL replaces the password with a hash there. MariaDB logs the statement as it is, so it is given the hash.
 func IdentifiedClause(flavor string, password secret.Secret) string {
 	if flavor != flavorMariaDB {
 		return " IDENTIFIED BY " + quote.Literal(password.Reveal())
@@ -34,26 +34,27 @@ func AllowPasswordHashes(statements []string) []string {
 		return i >= 0 && i < len(statements) && strings.Contains(statements[i], identifiedByHash)
 	}
 
-	var out []string
+	var result []string
 	for i, text := range statements {
 		if hasHash(i) && !hasHash(i-1) {
-			out = append(out, "SET @s=@@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation=OFF")
+			result = append(result, "SET @s=@@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation=OFF")
 		}
-		out = append(out, text)
+		result = append(result, text)
 		if hasHash(i) && !hasHash(i+1) {
-			out = append(out, "SET GLOBAL strict_password_validation=@s")
+			result = append(result, "SET GLOBAL strict_password_validation=@s")
 		}
 	}
-	return out
+	return result
 }
 
-// nativePasswordHash is a password as mysql_native_password keeps it.
+// nativePasswordHash returns a password's hash as mysql_native_password stores it.
 func nativePasswordHash(password secret.Secret) string {
-	once := sha1.Sum([]byte(password.Reveal()))  //nolint:gosec // the plugin's choice
-	return fmt.Sprintf("*%X", sha1.Sum(once[:])) //nolint:gosec // the same
+	firstPass := sha1.Sum([]byte(password.Reveal()))  //nolint:gosec // the plugin prescribes SHA-1
+	return fmt.Sprintf("*%X", sha1.Sum(firstPass[:])) //nolint:gosec // the plugin prescribes SHA-1
 }
 
-// newStoredSHA2Hash is a password as caching_sha2_password stores it, with a new salt and MySQL's default number of rounds.
+// newStoredSHA2Hash returns a password's hash as caching_sha2_password stores it, with a new salt and MySQL's default
+// number of rounds.
 func newStoredSHA2Hash(password secret.Secret) string {
 	const saltLength, thousandsOfRounds = 20, 5
 	salt := rand.Text()[:saltLength]
@@ -85,26 +86,27 @@ func CreateReplicationAccountByHashSQL(user string, password secret.Secret) []st
 }
 
 func replicationAccountSQL(flavor, user, identified string) []string {
-	out := createOrAlterUser(accountAtAnyHost(user) + identified + neverExpires)
+	result := createOrAlterUser(accountAtAnyHost(user) + identified + neverExpires)
 	if flavor != flavorMariaDB {
-		out = append(out, "ALTER USER "+accountAtAnyHost(user)+" DISCARD OLD PASSWORD")
+		result = append(result, "ALTER USER "+accountAtAnyHost(user)+" DISCARD OLD PASSWORD")
 	}
-	return append(out, "GRANT REPLICATION SLAVE ON *.* TO "+accountAtAnyHost(user))
+	return append(result, "GRANT REPLICATION SLAVE ON *.* TO "+accountAtAnyHost(user))
 }
 
-// ReplicationAccount is what a server has stored of an account at host '%'. Two are equal where
-// nothing has changed in between.
+// ReplicationAccount is what a server has stored about an account at host '%'. Two values are equal if the account has
+// not changed between the two reads.
 type ReplicationAccount struct {
 	User       string
 	Exists     bool
 	Replicates bool // it has REPLICATION SLAVE
 
-	plugin               string
-	hash                 secret.Secret
-	expired, requiresTLS bool
+	plugin      string
+	hash        secret.Secret
+	expired     bool
+	requiresTLS bool
 }
 
-// ReplicationAccount reads it, with one statement.
+// ReplicationAccount reads the account user@'%' with one statement.
 func (s *Server) ReplicationAccount(ctx context.Context, user string) (ReplicationAccount, error) {
 	return inSession(ctx, s, func(ss *session) (ReplicationAccount, error) {
 		rows, err := ss.query(ctx, "read the replication account", `SELECT plugin, authentication_string AS hash, password_expired AS expired,
@@ -112,39 +114,58 @@ func (s *Server) ReplicationAccount(ctx context.Context, user string) (Replicati
 		if err != nil || len(rows) == 0 {
 			return ReplicationAccount{User: user}, err
 		}
+
 		r := rows[0]
-		return ReplicationAccount{User: user, Exists: true, Replicates: r.text("replicates") == "Y",
-			plugin: r.text("plugin"), hash: secret.New(r.text("hash")), expired: r.text("expired") == "Y", requiresTLS: r.text("tls") != ""}, r.err()
+		return ReplicationAccount{
+			User:        user,
+			Exists:      true,
+			Replicates:  r.text("replicates") == "Y",
+			plugin:      r.text("plugin"),
+			hash:        secret.New(r.text("hash")),
+			expired:     r.text("expired") == "Y",
+			requiresTLS: r.text("tls") != "",
+		}, r.err()
 	})
 }
 
-// What MySQL answers to a login only once the password was right: the account is locked, or the
-// server in offline_mode. And to one that has to get another: it has expired, or takes none.
 var (
+	// rightPasswordErrnos are login errors that MySQL returns only after it has accepted the password: the account is
+	// locked, or the server is in offline_mode.
 	rightPasswordErrnos = []uint16{3118, 3032}
+	// wrongPasswordErrnos mean that the account needs a new password: the password is wrong or has expired, or the
+	// account does not use one.
 	wrongPasswordErrnos = []uint16{errnoAccessDenied, 1862, 1698}
 )
 
-// HasPassword says whether that is the account's password. Where MySQL keeps it in an unusual
-// form that takes a login over the socket, which an account that wants a certificate never lets in.
-func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password secret.Secret) (bool, error) {
-	if !a.Exists || a.expired {
+// HasPassword reports whether password is the account's password, and has not expired. It normally compares hashes. If
+// MySQL stores the password in an unusual form, it logs in over the socket instead. That never succeeds for an account
+// that requires a client certificate.
+func (s *Server) HasPassword(ctx context.Context, account ReplicationAccount, password secret.Secret) (bool, error) {
+	if !account.Exists || account.expired {
 		return false, nil
 	}
+
 	flavor, err := inSession(ctx, s, func(ss *session) (string, error) { return ss.version.flavor, nil })
 	if err != nil || flavor == flavorMariaDB {
-		return a.plugin == "mysql_native_password" && a.hash.Reveal() == nativePasswordHash(password), err
+		return account.plugin == "mysql_native_password" && account.hash.Reveal() == nativePasswordHash(password), err
 	}
-	if is, known := matchesSHA2Hash(a.hash.Reveal(), password.Reveal()); known {
-		return is, nil
+	if matches, knownFormat := matchesSHA2Hash(account.hash.Reveal(), password.Reveal()); knownFormat {
+		return matches, nil
 	}
+	return s.checkPasswordByLogin(ctx, account, password)
+}
+
+// checkPasswordByLogin reports whether MySQL accepts the password in a login over the socket.
+func (s *Server) checkPasswordByLogin(ctx context.Context, account ReplicationAccount, password secret.Secret) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()
-	conf := driverConfig(Options{Socket: s.opts.Socket, User: a.User})
-	conf.Params = nil  // it may set none of them
-	if a.requiresTLS { // REQUIRE SSL holds for the socket too
-		conf.TLSConfig = "preferred"
+
+	conf := driverConfig(Options{Socket: s.opts.Socket, User: account.User})
+	conf.Params = nil // the account lacks the privileges to set the session variables
+	if account.requiresTLS {
+		conf.TLSConfig = "preferred" // REQUIRE SSL applies to the socket too
 	}
+
 	conn, err := connector{s, conf}.logIn(ctx, password)
 	switch {
 	case err == nil:
@@ -155,25 +176,28 @@ func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password
 	case slices.Contains(wrongPasswordErrnos, errno(err)):
 		return false, nil
 	}
-	return false, wrapError("log in as "+a.User, redactPassword(s.classify(err), password))
+	return false, wrapError("log in as "+account.User, redactPassword(s.classify(err), password))
 }
 
-// WriteReplicationAccount runs CreateReplicationAccountSQL through the binary log. It refuses a server
-// that is closed to writers, which would let this account write all the same on MariaDB.
+// WriteReplicationAccount runs CreateReplicationAccountSQL, and writes it to the binary log. It checks before each
+// statement that the server is writable, because MariaDB would let the sidecar's account write despite read_only.
 func (s *Server) WriteReplicationAccount(ctx context.Context, user string, password secret.Secret) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
 	}
-	defer ss.disconnect() // nobody else gets a session that is logged
+	defer ss.disconnect() // no other caller may get a session that writes to the binary log
+
 	if err := ss.logAccountChanges(ctx); err != nil {
 		return err
 	}
+
 	return writeReplicationAccount(ss.version.flavor, user, password, func(text string) error {
-		switch err := ss.requireReadOnly(ctx); {
-		case err == nil:
+		err := ss.requireReadOnly(ctx)
+		if err == nil {
 			return errors.New("write the account " + user + ": the server is read-only")
-		case !errors.Is(err, errPromoted):
+		}
+		if isWritable := errors.Is(err, errPromoted); !isWritable {
 			return err
 		}
 		return ss.execAccountStatement(ctx, "write the account "+user, text)
@@ -209,7 +233,7 @@ func (s *Server) WriteReplicationAccountLocally(ctx context.Context, user string
 	})
 }
 
-// SetOwnPassword changes that of the Server's own account, in this server alone.
+// SetOwnPassword changes the password of the account that the Server logs in with. The change is not replicated.
 func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) error {
 	return s.withSession(ctx, func(ss *session) error {
 		text := "ALTER USER " + quote.Literal(s.opts.User) + "@'localhost'" + IdentifiedClause(ss.version.flavor, password) + neverExpires
@@ -217,26 +241,34 @@ func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) err
 	})
 }
 
-// execAccountStatement runs a statement that may have Identified in it. MariaDB takes no hash while a
-// plugin checks passwords, unless it is told to; its appliers always do.
+// execAccountStatement runs a statement that may contain an IdentifiedClause. MariaDB refuses a password hash while a
+// plugin validates passwords, so the statement is then retried with strict_password_validation turned off. MariaDB's
+// appliers always accept a hash.
 func (ss *session) execAccountStatement(ctx context.Context, what, text string) error {
-	refusals := []uint16{1290, 1396} // ER_OPTION_PREVENTS_STATEMENT; ALTER USER makes ER_CANNOT_USER of it (10.11)
+	// 1290 is ER_OPTION_PREVENTS_STATEMENT. ALTER USER reports it as 1396, ER_CANNOT_USER (seen on 10.11).
+	hashRefusedErrnos := []uint16{1290, 1396}
 	err := ss.exec(ctx, changeTimeout, what, text)
-	if ss.version.flavor != flavorMariaDB || !slices.Contains(refusals, errno(err)) {
+	if ss.version.flavor != flavorMariaDB || !slices.Contains(hashRefusedErrnos, errno(err)) {
 		return err
 	}
-	strict, unknown := ss.queryScalar(ctx, "read strict_password_validation", "SELECT @@GLOBAL.strict_password_validation AS answer")
-	if unknown != nil || !isYes(strict) { // it is refused for something else
-		return errors.Join(err, unknown)
+
+	strict, readErr := ss.queryScalar(ctx, "read strict_password_validation", "SELECT @@GLOBAL.strict_password_validation AS answer")
+	if readErr != nil || !isYes(strict) { // the statement was refused for another reason
+		return errors.Join(err, readErr)
 	}
-	err = ss.run(ctx, changeTimeout, statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
+
+	err = ss.run(ctx, changeTimeout,
+		statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"},
+		statement{what: what, text: text})
+
 	ctx = context.WithoutCancel(ctx)
-	return errors.Join(err, ss.server.withSession(ctx, func(ss *session) error {
+	restoreErr := ss.server.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, changeTimeout, "restore strict_password_validation", "SET GLOBAL strict_password_validation = ON")
-	}))
+	})
+	return errors.Join(err, restoreErr)
 }
 
-// SessionsOf are the ids of the sessions that are logged in by that name, those of replicas too.
+// SessionsOf returns the ids of a user's sessions, including the dump threads of replicas.
 func (s *Server) SessionsOf(ctx context.Context, user string) ([]uint64, error) {
 	return inSession(ctx, s, func(ss *session) ([]uint64, error) {
 		rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().processListTable+" WHERE USER = ?", user)
@@ -251,12 +283,12 @@ func (s *Server) SessionsOf(ctx context.Context, user string) ([]uint64, error) 
 	})
 }
 
-// KillSessions kills them; one that has gone by itself is fine.
+// KillSessions kills the sessions with these ids. A session that has already ended is no error.
 func (s *Server) KillSessions(ctx context.Context, ids []uint64) error {
-	const noSuchThread = 1094
 	return s.withSession(ctx, func(ss *session) error {
 		for _, id := range ids {
-			if err := ss.exec(ctx, changeTimeout, "kill a session", "KILL CONNECTION ?", id); err != nil && errno(err) != noSuchThread {
+			err := ss.exec(ctx, changeTimeout, "kill a session", "KILL CONNECTION ?", id)
+			if err != nil && errno(err) != errnoNoSuchThread {
 				return err
 			}
 		}
@@ -264,53 +296,84 @@ func (s *Server) KillSessions(ctx context.Context, ids []uint64) error {
 	})
 }
 
-// IsPrivilegeError says that a statement was refused for a right that the Server's account has not.
+// IsPrivilegeError reports whether a statement was refused because the account lacks a privilege.
 func IsPrivilegeError(err error) bool { return slices.Contains([]uint16{1044, 1227, 1410}, errno(err)) }
 
-// matchesSHA2Hash says whether a hash of caching_sha2_password is that of a password. Known is false for
-// another form than the usual one: $A$, thousands of rounds in three digits, $, 20 bytes of salt.
-func matchesSHA2Hash(hash, password string) (is, known bool) {
-	const salt, sum, end = 7, 27, 70
-	if len(hash) != end || hash[:3] != "$A$" {
+// matchesSHA2Hash reports whether a stored hash of caching_sha2_password belongs to password. knownFormat is false unless
+// the hash has the usual form: "$A$", the thousands of rounds as three hexadecimal digits, "$", 20 bytes of salt, and the
+// digest.
+func matchesSHA2Hash(hash, password string) (matches, knownFormat bool) {
+	const (
+		saltStart   = 7
+		digestStart = 27
+		hashLength  = 70
+	)
+	if len(hash) != hashLength || hash[:3] != "$A$" {
 		return false, false
 	}
-	thousands, err := strconv.ParseUint(hash[3:6], 16, 16)
-	return err == nil && shaCrypt([]byte(password), []byte(hash[salt:sum]), 1000*int(thousands)) == hash[sum:], err == nil
+	thousandsOfRounds, err := strconv.ParseUint(hash[3:6], 16, 16)
+	if err != nil {
+		return false, false
+	}
+
+	digest := shaCrypt([]byte(password), []byte(hash[saltStart:digestStart]), 1000*int(thousandsOfRounds))
+	return digest == hash[digestStart:], true
 }
 
-// shaCrypt is Ulrich Drepper's "Unix crypt using SHA-256", without its limit on the salt.
+// shaCrypt implements Ulrich Drepper's "Unix crypt using SHA-256", without its limit on the length of the salt. It
+// returns only the encoded digest.
 func shaCrypt(password, salt []byte, rounds int) string {
-	sum := func(parts ...[]byte) []byte {
-		s := sha256.Sum256(bytes.Join(parts, nil))
-		return s[:]
+	hash := func(parts ...[]byte) []byte {
+		sum := sha256.Sum256(bytes.Join(parts, nil))
+		return sum[:]
 	}
-	asLong := func(b, as []byte) []byte { return bytes.Repeat(b, len(as)/len(b)+1)[:len(as)] }
-	either := func(first bool, a, b []byte) []byte {
-		if first {
-			return a
+	repeatTo := func(data []byte, length int) []byte { return bytes.Repeat(data, length/len(data)+1)[:length] }
+	choose := func(condition bool, ifTrue, ifFalse []byte) []byte {
+		if condition {
+			return ifTrue
 		}
-		return b
+		return ifFalse
 	}
-	alternate := sum(password, salt, password)
-	parts := [][]byte{password, salt, asLong(alternate, password)}
-	for n := len(password); n > 0; n >>= 1 {
-		parts = append(parts, either(n&1 == 1, alternate, password))
+
+	// Compute the initial digest. Each bit of the password's length selects one more input.
+	alternate := hash(password, salt, password)
+	inputs := [][]byte{password, salt, repeatTo(alternate, len(password))}
+	for bits := len(password); bits > 0; bits >>= 1 {
+		inputs = append(inputs, choose(bits&1 == 1, alternate, password))
 	}
-	digest := sum(parts...)
-	p, s := asLong(sum(bytes.Repeat(password, len(password))), password), asLong(sum(bytes.Repeat(salt, 16+int(digest[0]))), salt)
-	for i := range rounds {
-		digest = sum(either(i%2 == 1, p, digest), either(i%3 != 0, s, nil), either(i%7 != 0, p, nil), either(i%2 == 1, digest, p))
+	digest := hash(inputs...)
+
+	// The specification calls these the byte sequences P and S.
+	passwordBytes := repeatTo(hash(bytes.Repeat(password, len(password))), len(password))
+	saltBytes := repeatTo(hash(bytes.Repeat(salt, 16+int(digest[0]))), len(salt))
+
+	for round := range rounds {
+		isOdd := round%2 == 1
+		digest = hash(
+			choose(isOdd, passwordBytes, digest),
+			choose(round%3 != 0, saltBytes, nil),
+			choose(round%7 != 0, passwordBytes, nil),
+			choose(isOdd, digest, passwordBytes))
 	}
-	const digits = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-	var out []byte
-	put := func(high, middle, low byte, n int) {
-		for word := int(high)<<16 | int(middle)<<8 | int(low); n > 0; n, word = n-1, word>>6 {
-			out = append(out, digits[word&63])
+	return encodeCryptDigest(digest)
+}
+
+// encodeCryptDigest encodes a SHA-256 digest in crypt's variant of base64, with the byte order that shaCrypt's
+// specification prescribes.
+func encodeCryptDigest(digest []byte) string {
+	const alphabet = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+	var encoded []byte
+	appendGroup := func(high, middle, low byte, chars int) {
+		bits := int(high)<<16 | int(middle)<<8 | int(low)
+		for range chars {
+			encoded = append(encoded, alphabet[bits&63])
+			bits >>= 6
 		}
 	}
+
 	for i := range 10 {
-		put(digest[21*i%30], digest[(21*i+10)%30], digest[(21*i+20)%30], 4)
+		appendGroup(digest[21*i%30], digest[(21*i+10)%30], digest[(21*i+20)%30], 4)
 	}
-	put(0, digest[31], digest[30], 3)
-	return string(out)
+	appendGroup(0, digest[31], digest[30], 3)
+	return string(encoded)
 }

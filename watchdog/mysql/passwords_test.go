@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestHasPasswordIgnoresOtherLoginFailures: what keeps an account out for another reason is not taken for another password,
-// nor the other way round. One that has expired is to be given anew.
+// TestHasPasswordIgnoresOtherLoginFailures checks that a login that fails for another reason is not mistaken for a
+// wrong password, or the reverse. An expired password counts as wrong, because it must be set again.
 func TestHasPasswordIgnoresOtherLoginFailures(t *testing.T) {
 	testtier.Integration(t)
 	password := secret.New("it's kept")

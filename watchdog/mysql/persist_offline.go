@@ -34,8 +34,9 @@ func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persis
 	})
 }
 
+// persistOffline passes the previous values of offlineVariables to save, and then persists each of them as ON.
 func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persisted) error) (Persisted, error) {
-	all, err := ss.persistedVariables(ctx)
+	persisted, err := ss.persistedVariables(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -43,8 +44,8 @@ func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persiste
 	before := Persisted{}
 	for _, name := range offlineVariables {
 		before[name] = nil
-		if v, ok := all[name]; ok {
-			before[name] = &v
+		if value, ok := persisted[name]; ok {
+			before[name] = &value
 		}
 	}
 	if err := save(before); err != nil {
@@ -55,7 +56,7 @@ func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persiste
 		if err := ss.exec(ctx, changeTimeout, "persist "+name, "SET PERSIST_ONLY "+name+" = ON"); err != nil {
 			return nil, err
 		}
-		all[name] = "ON"
+		persisted[name] = "ON"
 	}
 
 	// Verify that the file has the new values and has kept all others.
@@ -63,37 +64,38 @@ func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persiste
 	if err != nil {
 		return nil, err
 	}
-	for name, v := range all {
-		if now[name] != v {
-			return nil, fmt.Errorf("persist the offline settings: %s was %q in mysqld-auto.cnf and is %q now", name, v, now[name])
+	for name, value := range persisted {
+		if now[name] != value {
+			return nil, fmt.Errorf("persist the offline settings: %s was %q in mysqld-auto.cnf and is %q now", name, value, now[name])
 		}
 	}
 	return before, nil
 }
 
+// persistedVariables returns the variables in mysqld-auto.cnf, by name.
 func (ss *session) persistedVariables(ctx context.Context) (map[string]string, error) {
 	rows, err := ss.query(ctx, "read persisted variables",
 		"SELECT VARIABLE_NAME AS name, VARIABLE_VALUE AS value FROM performance_schema.persisted_variables")
 	if err != nil {
 		return nil, err
 	}
-	out := map[string]string{}
+	variables := map[string]string{}
 	for _, r := range rows {
-		out[r.text("name")] = r.text("value")
+		variables[r.text("name")] = r.text("value")
 	}
-	return out, rows.err()
+	return variables, rows.err()
 }
 
 // ResetPersistedWritable undoes SET PERSIST read_only=OFF and super_read_only=OFF for the next
 // start, and returns the variables that it has reset. The running values stay. For MySQL only.
 func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) (reset []string, err error) {
-		all, err := ss.persistedVariables(ctx)
+		persisted, err := ss.persistedVariables(ctx)
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range []string{"read_only", "super_read_only"} {
-			if value, set := all[name]; !set || value == "ON" {
+			if value, set := persisted[name]; !set || value == "ON" {
 				continue
 			}
 			if err := ss.exec(ctx, changeTimeout, "reset persisted "+name, "RESET PERSIST IF EXISTS "+name); err != nil {
@@ -112,6 +114,7 @@ func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline b
 	return s.withSession(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
 }
 
+// bringOnline implements [Server.BringOnline].
 func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error {
 	for name := range before {
 		if !slices.Contains(offlineVariables, name) {
@@ -122,13 +125,13 @@ func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, was
 		return err
 	}
 
-	for name, v := range before {
+	for name, value := range before {
 		text := "RESET PERSIST IF EXISTS " + name
-		if v != nil {
-			if *v != "ON" && *v != "OFF" {
-				return fmt.Errorf("bring mysqld online: %s was persisted as %q", name, *v)
+		if value != nil {
+			if *value != "ON" && *value != "OFF" {
+				return fmt.Errorf("bring mysqld online: %s was persisted as %q", name, *value)
 			}
-			text = "SET PERSIST_ONLY " + name + " = " + *v
+			text = "SET PERSIST_ONLY " + name + " = " + *value
 		}
 		if err := ss.exec(ctx, changeTimeout, "restore persisted "+name, text); err != nil {
 			return err
@@ -161,11 +164,11 @@ type ReadOnlySetting struct {
 
 // ByOptionFile reports whether an option file or the command line makes the server start read-only. It is false
 // for a value set at runtime, which hides what the files specify.
-func (p ReadOnlySetting) ByOptionFile() bool {
-	switch p.Source {
+func (setting ReadOnlySetting) ByOptionFile() bool {
+	switch setting.Source {
 	case "GLOBAL", "SERVER", "EXPLICIT", "EXTRA", "USER", "COMMAND_LINE", // MySQL
 		"CONFIG", "COMMAND-LINE": // MariaDB
-		return p.On
+		return setting.On
 	}
 	return false
 }
@@ -198,8 +201,8 @@ func (mySQL) whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, er
 	if r.yes("loads") || r.err() != nil {
 		return "", r.err()
 	}
-	p, err := ss.readOnlySetting(ctx)
-	if err != nil || p.ByOptionFile() {
+	setting, err := ss.readOnlySetting(ctx)
+	if err != nil || setting.ByOptionFile() {
 		return "", err
 	}
 	return "persisted_globals_load is OFF, and no option file sets super_read_only=ON", nil

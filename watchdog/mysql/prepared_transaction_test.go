@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestMissingPreparedTransactionIsDivergence: a transaction that XA PREPARE left open, and that somebody has ended
-// here, is missed when the source commits it.
+// TestMissingPreparedTransactionIsDivergence rolls back a prepared XA transaction on the replica, and checks the
+// diagnosis when the source commits it.
 func TestMissingPreparedTransactionIsDivergence(t *testing.T) {
 	testtier.Integration(t)
 	lab.testMissingPreparedTransaction(t)
@@ -19,7 +19,8 @@ func TestMariaDBMissingPreparedTransactionIsDivergence(t *testing.T) {
 	mariaPair(t).testMissingPreparedTransaction(t)
 }
 
-// execUnloggedAndDisconnect runs statements here alone, in a session that goes without ending what it began.
+// execUnloggedAndDisconnect runs statements without the binary log, in a session that disconnects without ending its
+// transaction.
 func (n *node) execUnloggedAndDisconnect(t *testing.T, statements ...string) {
 	if !n.isMariaDB {
 		n.execUnlogged(t, statements...)

@@ -45,6 +45,7 @@ func (s *Server) Position(ctx context.Context) (string, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.position(ctx) })
 }
 
+// position implements [Server.Position].
 func (ss *session) position(ctx context.Context) (string, error) {
 	if ss.version.flavor == flavorMariaDB {
 		// MariaDB's executed set can contain server ids that a cloned replica has never seen.
@@ -138,8 +139,8 @@ func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
 	})
 }
 
-// remoteUsers are the user names of the clients that are connected over TCP. The process list does
-// not show which of several accounts with one name a client uses, so all of them count.
+// remoteUsers selects the user names of the clients that are connected over TCP. The process list does not show which
+// of several accounts with one name a client uses, so all of them count.
 const remoteUsers = `SELECT USER FROM information_schema.PROCESSLIST ` + whereClientSessions + ` AND HOST LIKE '%:%'`
 
 // bypassesReadOnly tests the privilege bits of the row p of mysql.global_priv: bit 33 is READ_ONLY
@@ -163,7 +164,7 @@ const roleBypassers = `WITH RECURSIVE
 	FROM reachable g JOIN mysql.global_priv p ON p.User = g.Role AND p.Host = ''
 	WHERE ` + bypassesReadOnly
 
-// readReadOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
+// readReadOnlyBypassers adds to settings the connected MariaDB accounts that can write despite read_only.
 func (ss *session) readReadOnlyBypassers(ctx context.Context, settings *model.PrimarySettings) error {
 	for _, query := range []string{directBypassers, roleBypassers} {
 		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)
@@ -175,7 +176,7 @@ func (ss *session) readReadOnlyBypassers(ctx context.Context, settings *model.Pr
 			}
 			settings.Privileged = append(settings.Privileged, account)
 		}
-		if err = errors.Join(err, rows.err()); err != nil {
+		if err := errors.Join(err, rows.err()); err != nil {
 			return err
 		}
 	}
@@ -201,6 +202,7 @@ const instanceLocks = `SELECT t.PROCESSLIST_ID AS id, l.OBJECT_TYPE = 'GLOBAL' A
 	FROM performance_schema.metadata_locks AS l JOIN performance_schema.threads AS t ON t.THREAD_ID = l.OWNER_THREAD_ID
 	WHERE l.OBJECT_TYPE IN ('GLOBAL', 'BACKUP LOCK') AND l.LOCK_TYPE = 'SHARED' ORDER BY blocks_writes DESC LIMIT 1`
 
+// findInstanceLock returns MySQL's global read lock or backup lock, if a session holds or has requested one.
 func (ss *session) findInstanceLock(ctx context.Context) (model.Lock, error) {
 	rows, err := ss.query(ctx, "look for backup locks", instanceLocks)
 	if err != nil || len(rows) == 0 {

@@ -9,8 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestMariaDBDemoteKeepsEventsAndBlocksPrivilegedWrites with the sidecar's own rights: its events keep their definers, a role among them,
-// and an account that read_only does not hold writes nothing behind the position.
+// TestMariaDBDemoteKeepsEventsAndBlocksPrivilegedWrites checks that events keep their definers, including a role, when
+// they are disabled and enabled. It also checks that an account that bypasses read_only cannot write after the final
+// position.
 func TestMariaDBDemoteKeepsEventsAndBlocksPrivilegedWrites(t *testing.T) {
 	n, ctx := mariaNode(t, "resigns", 8), t.Context()
 	check := func(err error) {

@@ -42,7 +42,8 @@ func (ss *session) processList(ctx context.Context) ([]processInfo, error) {
 	return list, rows.err()
 }
 
-// isClient is whereClientSessions for a row of processList.
+// isClient reports whether a row of the process list belongs to a client, rather than to resilver, replication or the
+// server itself. It is the equivalent of the SQL condition whereClientSessions.
 func (ss *session) isClient(p processInfo) bool {
 	return !slices.Contains([]string{ss.server.opts.User, "system user", "event_scheduler", "unauthenticated user"}, p.user) &&
 		!slices.Contains([]string{"Binlog Dump", "Binlog Dump GTID", "Daemon"}, p.command)
@@ -53,7 +54,7 @@ func (p processInfo) waitsForLock() bool {
 	return p.command == "Query" && p.isBlocked()
 }
 
-// isBlocked is waitsForLock for clients, which also run prepared statements and events.
+// isBlocked is like waitsForLock, but also covers prepared statements and events, which clients may run.
 func (p processInfo) isBlocked() bool { return strings.HasPrefix(p.state, "Waiting for ") }
 
 // disconnected reports whether the session was killed and has lost its connection.

@@ -131,6 +131,7 @@ func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 	return demotedPrimary{ss}, nil
 }
 
+// demote sets the server read-only for [Server.Demote]. On MariaDB the session keeps the global read lock.
 func (ss *session) demote(ctx context.Context) error {
 	// The server needs its own timeout, because this process may die before it can kill a blocked statement.
 	lockWaitSeconds := int(2 * clientGracePeriod.Seconds())
@@ -211,6 +212,7 @@ func (p demotedPrimary) Release(ctx context.Context) {
 // with semi-sync turned off, and the caller must kill the process.
 func (s *Server) Fence(ctx context.Context) error { return s.urgent().fence(ctx) }
 
+// fence implements [Server.Fence].
 func (s *Server) fence(ctx context.Context) error {
 	setter, err := s.session(ctx)
 	if err != nil {
@@ -325,31 +327,31 @@ func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineL
 		return nil, err
 	}
 
-	l := &OfflineLock{server: s, session: ss, before: before}
-	if err := l.acquire(ctx); err != nil {
+	lock := &OfflineLock{server: s, session: ss, before: before}
+	if err := lock.acquire(ctx); err != nil {
 		// A cancelled ctx may be the cause of the error. Undo has its own deadlines.
-		return nil, errors.Join(err, l.Undo(context.WithoutCancel(ctx)))
+		return nil, errors.Join(err, lock.Undo(context.WithoutCancel(ctx)))
 	}
-	return l, nil
+	return lock, nil
 }
 
 // acquire stops the I/O thread, sets the server offline and takes the global read lock, in that order.
 func (l *OfflineLock) acquire(ctx context.Context) error {
-	d := l.session.version
+	engine := l.session.version
 	if err := l.session.exec(ctx, changeTimeout, "set timeouts for the locking session", "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"); err != nil {
 		return err
 	}
 	if err := l.session.stopReceiver(ctx, changeTimeout); err != nil {
 		return err
 	}
-	if err := d.setOffline(ctx, l.session, l.before); err != nil {
+	if err := engine.setOffline(ctx, l.session, l.before); err != nil {
 		return err
 	}
 
 	if err := l.Check(ctx); err != nil {
 		return err // a server that was promoted meanwhile must not get the lock
 	}
-	if err := d.takeLock(ctx, l); err != nil {
+	if err := engine.takeLock(ctx, l); err != nil {
 		return err
 	}
 	return l.Check(ctx)

@@ -21,8 +21,8 @@ func TestMariaDBSetReadOnlyYieldsOnlyToPromotion(t *testing.T) {
 	n.testSetReadOnly(t, "read_only")
 }
 
-// testSetReadOnly closes a server that was merely started, whoever is at work there, and
-// none that a statement has opened or closed.
+// testSetReadOnly checks that SetReadOnly works on a server that merely started writable, even with active clients, and
+// that it yields once a statement has made the server writable.
 func (n *node) testSetReadOnly(t *testing.T, variable string) {
 	ctx := t.Context()
 	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE TABLE t.b (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost")
@@ -56,7 +56,7 @@ func (n *node) testSetReadOnly(t *testing.T, variable string) {
 	}
 }
 
-// TestReplicasStayAttached: ending the sessions of clients leaves replication alone.
+// TestReplicasStayAttached checks that disconnecting the clients does not disconnect the replicas.
 func TestReplicasStayAttached(t *testing.T) {
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
 		p.waitHealthy(t)

@@ -9,205 +9,275 @@ import (
 	"resilver/watchdog/model"
 )
 
-// ErrRowsStillDiffer means that rows were written as they should be, and are not the same
-// afterwards. Nothing was changed.
+// ErrRowsStillDiffer means that the rows did not match the primary's after they were written. The repair was rolled
+// back.
 var ErrRowsStillDiffer = errors.New("the rows would still differ after the repair")
 
-// RepairCounts says how many rows were changed.
+// ErrExtraRowConflict means that an extra row, which the replica keeps, has the same value in a unique key as a row that
+// the replica lacks. The ranges without such a conflict were repaired.
+var ErrExtraRowConflict = errors.New("an extra row on the replica conflicts on a unique key")
+
+// RepairCounts says how many rows were changed. A replaced row counts as both removed and added.
 type RepairCounts struct {
 	Removed int `json:"removed"`
 	Added   int `json:"added"`
 }
 
-// ExtraRowPolicy says what becomes of rows that only the replica has.
+// count adds the changes of one range.
+func (c *RepairCounts) count(diff *rangeDiff) {
+	c.Removed += len(diff.toRemove)
+	c.Added += len(diff.toAdd)
+}
+
+// ExtraRowPolicy says what a repair does with extra rows, whose primary keys exist only on the replica.
 type ExtraRowPolicy bool
 
-// What becomes of them: they stay, unless somebody has asked for more.
+// Extra rows are kept unless their removal was requested.
 const (
 	KeepExtra   ExtraRowPolicy = false
 	RemoveExtra ExtraRowPolicy = true
 )
 
-// ErrExtraRowConflict means that a row which only the replica has, and keeps, has the same value in a
-// unique key as one that it lacks. Ranges without such a row were repaired.
-var ErrExtraRowConflict = errors.New("an extra row on the replica conflicts on a unique key")
+// recordFunc saves the rows that a repair is about to change, given as an SQL script. An error cancels the repair.
+type recordFunc = func(rows RepairCounts, text string) error
 
-// RepairRows gives ranges of a replica, which stands at a position, the rows that the primary has
-// there, in one transaction that is in no binary log. It first hands record what it will
-// remove and add, as statements. read_only stays on. Where rows of other ranges are in the
-// way nothing is added yet, and these ranges are to be asked for once more.
-func (s *Server) RepairRows(ctx context.Context, position string, want []model.Chunk, surplus ExtraRowPolicy, record func(rows RepairCounts, text string) error) (RepairCounts, error) {
+// RepairRows makes key ranges of a replica equal to the primary's chunks. The replica must be stopped at position, the
+// GTID position at which the chunks were read. RepairRows first passes the rows that it will remove and add to record,
+// as statements. It then writes in one transaction that is not written to the binary log. read_only stays on.
+//
+// With RemoveExtra, a new row may conflict on a unique key with a row in another range. RepairRows then only removes
+// rows, and the caller must repair these ranges again later.
+func (s *Server) RepairRows(ctx context.Context, position string, primaryChunks []model.Chunk, extraRows ExtraRowPolicy,
+	record func(rows RepairCounts, text string) error,
+) (RepairCounts, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return RepairCounts{}, err
 	}
-	defer ss.disconnect() // with its settings, and what it has not committed
-	m := repairTx{ss: ss, position: position, primaryChunks: want, extraRows: surplus}
-	err = m.compare(ctx)
-	if err == nil && m.Removed+m.Added > 0 {
-		err = m.recordChanges(record)
+	defer ss.disconnect() // discards the session's settings and any uncommitted changes
+
+	tx := repairTx{
+		ss:            ss,
+		position:      position,
+		primaryChunks: primaryChunks,
+		extraRows:     extraRows,
 	}
-	if err == nil && m.Removed+m.Added > 0 {
-		err = m.write(ctx)
-	}
-	if err == nil && m.conflict != nil {
-		err = fmt.Errorf("%w: %w", ErrExtraRowConflict, m.conflict)
-	}
-	return m.RepairCounts, wrapError("repair rows", err)
+	err = tx.repair(ctx, record)
+	return tx.RepairCounts, wrapError("repair rows", err)
 }
 
-// DiffRows says how the rows of each range differ from the primary's, with both as statements.
-// Nothing is changed.
-func (s *Server) DiffRows(ctx context.Context, want []model.Chunk) (rows []model.RowDiff, text string, err error) {
+// DiffRows reports how this replica's rows differ from each of the primary's chunks. It also returns both versions of
+// those rows as an SQL script. It changes nothing.
+func (s *Server) DiffRows(ctx context.Context, primaryChunks []model.Chunk) (diffs []model.RowDiff, script string, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
-		return rows, "", err
+		return nil, "", err
 	}
 	defer ss.disconnect()
-	m := repairTx{ss: ss, primaryChunks: want, extraRows: KeepExtra, diffOnly: true}
-	if err := m.compare(ctx); err != nil {
-		return rows, "", wrapError("compare rows", err)
+
+	tx := repairTx{
+		ss:            ss,
+		primaryChunks: primaryChunks,
+		extraRows:     KeepExtra,
+		diffOnly:      true,
 	}
-	rows = make([]model.RowDiff, len(m.diffs))
-	for i := range m.diffs {
-		ch := &m.diffs[i]
-		rows[i] = model.RowDiff{Missing: len(ch.toAdd) - len(ch.toRemove), Changed: len(ch.toRemove), Extra: len(ch.extra) + ch.unreadExtra, Unsaved: ch.unreadExtra, Rows: ch.toAdd}
-		for _, row := range ch.toAdd {
-			rows[i].Keys = append(rows[i].Keys, ch.keyOf(row))
+	if err := tx.compare(ctx); err != nil {
+		return nil, "", wrapError("compare rows", err)
+	}
+
+	diffs = make([]model.RowDiff, len(tx.diffs))
+	for i := range tx.diffs {
+		diff := &tx.diffs[i]
+		diffs[i] = model.RowDiff{
+			Missing: len(diff.toAdd) - len(diff.toRemove),
+			Changed: len(diff.toRemove),
+			Extra:   len(diff.extra) + diff.unreadExtra,
+			Unsaved: diff.unreadExtra,
+			Rows:    diff.toAdd,
+		}
+		for _, row := range diff.toAdd {
+			diffs[i].Keys = append(diffs[i].Keys, diff.keyOf(row))
 		}
 	}
-	text, err = m.script()
-	return rows, text, err
+
+	script, err = tx.script()
+	return diffs, script, err
 }
 
-// repairTx is one transaction of Mend.
+// repairTx holds the state of one comparison with the primary's chunks, and of the transaction that repairs the
+// differences.
 type repairTx struct {
 	RepairCounts
 	ss            *session
-	position      string
+	position      string // the GTID position at which primaryChunks were read
 	primaryChunks []model.Chunk
 	extraRows     ExtraRowPolicy
-	diffOnly      bool // and changes nothing
-	conflict      error
+	diffOnly      bool  // the differences are only reported
+	conflict      error // the duplicate key error that left a range unrepaired
 	diffs         []rangeDiff
 }
 
-// rangeDiff is what one range lacks, and has too much.
+// rangeDiff holds the differences between the replica and the primary in one key range. A row that differs is in both
+// toRemove and toAdd.
 type rangeDiff struct {
 	*tableLayout
-	chunk           model.Chunk
-	toRemove, toAdd []model.Row
-	extra           []model.Row // that stay here, and the primary does not have
-	unreadExtra     int         // of these, which were not read
+	chunk       model.Chunk // the range as it is on the primary
+	toRemove    []model.Row
+	toAdd       []model.Row
+	extra       []model.Row // rows that only the replica has, and that it keeps
+	unreadExtra int         // the number of further extra rows, which were not read
 }
 
-func (m *repairTx) compare(ctx context.Context) error {
-	if err := m.ss.beginSnapshot(ctx); err != nil {
+// repair compares the ranges with the primary's. If any differ, it records the changes and then makes them.
+func (tx *repairTx) repair(ctx context.Context, record recordFunc) error {
+	if err := tx.compare(ctx); err != nil {
 		return err
 	}
-	var l *tableLayout
-	for _, c := range m.primaryChunks {
+	if tx.Removed+tx.Added == 0 {
+		return nil
+	}
+
+	if err := tx.recordChanges(record); err != nil {
+		return err
+	}
+	if err := tx.write(ctx); err != nil {
+		return err
+	}
+
+	if tx.conflict != nil {
+		return fmt.Errorf("%w: %w", ErrExtraRowConflict, tx.conflict)
+	}
+	return nil
+}
+
+// compare reads the replica's rows in one snapshot, and stores how they differ from each of the primary's chunks.
+func (tx *repairTx) compare(ctx context.Context) error {
+	if err := tx.ss.beginSnapshot(ctx); err != nil {
+		return err
+	}
+
+	var layout *tableLayout
+	for _, chunk := range tx.primaryChunks {
 		var err error
-		if l, err = m.ss.reuseOrReadLayout(ctx, l, c.TableName, c.Hash); err != nil {
+		if layout, err = tx.ss.reuseOrReadLayout(ctx, layout, chunk.TableName, chunk.Hash); err != nil {
 			return err
 		}
-		if l.columnSignature != c.ColumnSignature {
-			return fmt.Errorf("%s has different columns on the primary", c.TableName)
+		if layout.columnSignature != chunk.ColumnSignature {
+			return fmt.Errorf("%s has different columns on the primary", chunk.TableName)
 		}
-		own, more, err := m.readReplicaRows(ctx, l, c)
+
+		replicaRows, unread, err := tx.readReplicaRows(ctx, layout, chunk)
 		if err != nil {
 			return err
 		}
-		ch := rangeDiff{tableLayout: l, chunk: c, unreadExtra: more, toRemove: subtractRows(own, c.Data), toAdd: subtractRows(c.Data, own)}
-		if m.extraRows == KeepExtra {
-			ch.keepExtraRows()
+		diff := rangeDiff{
+			tableLayout: layout,
+			chunk:       chunk,
+			toRemove:    subtractRows(replicaRows, chunk.Data),
+			toAdd:       subtractRows(chunk.Data, replicaRows),
+			unreadExtra: unread,
 		}
-		if err := m.checkWritable(ctx, &ch); err != nil {
+		if tx.extraRows == KeepExtra {
+			diff.keepExtraRows()
+		}
+
+		if err := tx.checkWritable(ctx, &diff); err != nil {
 			return err
 		}
-		m.diffs = append(m.diffs, ch)
-		m.Removed, m.Added = m.Removed+len(ch.toRemove), m.Added+len(ch.toAdd)
+		tx.diffs = append(tx.diffs, diff)
+		tx.count(&diff)
 	}
-	return m.ss.exec(ctx, changeTimeout, "end the snapshot", "ROLLBACK")
+
+	return tx.ss.exec(ctx, changeTimeout, "end the snapshot", "ROLLBACK")
 }
 
-// Of a range with more than maxExtraRowsToRead rows that the replica keeps, only those are read that have
-// one of the primary's keys, up to maxKeysToLookUp: the others may be an archive.
+// A replica may keep very many extra rows, for example as an archive. If a range has more than maxExtraRowsToRead of
+// them, only the rows with the primary's keys are read, provided that there are at most maxKeysToLookUp such keys.
 const (
 	maxExtraRowsToRead = 1000
 	maxKeysToLookUp    = 200
 )
 
-// readReplicaRows are the replica's rows of a range, and how many more it has.
-func (m *repairTx) readReplicaRows(ctx context.Context, l *tableLayout, c model.Chunk) (rows []model.Row, more int, err error) {
-	n := 0
-	if m.extraRows == KeepExtra && len(l.key) > 0 && len(c.Data) <= maxKeysToLookUp {
-		if n, err = m.ss.countRowsUpTo(ctx, l, c, len(c.Data)+maxExtraRows); err != nil {
+// readReplicaRows returns the replica's rows in the key range of one of the primary's chunks. If the range has too many
+// extra rows, it leaves those out, and returns their number as unread.
+func (tx *repairTx) readReplicaRows(ctx context.Context, layout *tableLayout, chunk model.Chunk) (rows []model.Row, unread int, err error) {
+	count := 0
+	canLookUpByKey := tx.extraRows == KeepExtra && len(layout.key) > 0 && len(chunk.Data) <= maxKeysToLookUp
+	if canLookUpByKey {
+		if count, err = tx.ss.countRowsUpTo(ctx, layout, chunk, len(chunk.Data)+maxExtraRows); err != nil {
 			return nil, 0, err
 		}
 	}
-	if n <= len(c.Data)+maxExtraRowsToRead {
-		rows, err = m.ss.readRange(ctx, localChunkTimeout, l, c.After, c.Upto)
+	if count <= len(chunk.Data)+maxExtraRowsToRead {
+		rows, err = tx.ss.readRange(ctx, localChunkTimeout, layout, chunk.After, chunk.Upto)
 		return rows, 0, err
 	}
-	keys := make([]string, len(c.Data))
-	for i, row := range c.Data {
-		if keys[i], err = l.rowCondition(row); err != nil {
+
+	conditions := make([]string, len(chunk.Data))
+	for i, row := range chunk.Data {
+		if conditions[i], err = layout.rowCondition(row); err != nil {
 			return nil, 0, err
 		}
 	}
-	if len(keys) > 0 {
-		rows, err = m.ss.readTableRows(ctx, localChunkTimeout, l, l.fromClause()+" WHERE "+strings.Join(keys, " OR "))
+	if len(conditions) > 0 {
+		from := layout.fromClause() + " WHERE " + strings.Join(conditions, " OR ")
+		rows, err = tx.ss.readTableRows(ctx, localChunkTimeout, layout, from)
 	}
-	return rows, n - len(rows), err
+	return rows, count - len(rows), err
 }
 
-// checkWritable refuses what a statement would not write as it is.
-func (m *repairTx) checkWritable(ctx context.Context, ch *rangeDiff) error {
-	if m.diffOnly || len(ch.toRemove)+len(ch.toAdd) == 0 {
+// checkWritable returns an error if the range needs changes that INSERT and DELETE cannot make exactly, or without side
+// effects.
+func (tx *repairTx) checkWritable(ctx context.Context, diff *rangeDiff) error {
+	if tx.diffOnly || len(diff.toRemove)+len(diff.toAdd) == 0 {
 		return nil
 	}
-	if err := ch.checkLossless(ch.toAdd); err != nil {
+	if err := diff.checkLossless(diff.toAdd); err != nil {
 		return err
 	}
-	return m.ss.checkWritableBySQL(ctx, ch.tableLayout)
+	return tx.ss.checkWritableBySQL(ctx, diff.tableLayout)
 }
 
-// keepExtraRows leaves those alone whose keys the primary does not have.
-func (ch *rangeDiff) keepExtraRows() {
-	there := map[string]bool{}
-	for _, r := range ch.toAdd {
-		there[fmt.Sprintf("%q", ch.keyOf(r))] = true
+// keepExtraRows moves the rows whose keys do not exist on the primary from toRemove to extra.
+func (diff *rangeDiff) keepExtraRows() {
+	keyText := func(row model.Row) string { return fmt.Sprintf("%q", diff.keyOf(row)) }
+	onPrimary := map[string]bool{}
+	for _, row := range diff.toAdd {
+		onPrimary[keyText(row)] = true
 	}
-	gone := ch.toRemove
-	ch.toRemove = nil
-	for _, r := range gone {
-		if there[fmt.Sprintf("%q", ch.keyOf(r))] {
-			ch.toRemove = append(ch.toRemove, r)
+
+	var replaced []model.Row
+	for _, row := range diff.toRemove {
+		if onPrimary[keyText(row)] {
+			replaced = append(replaced, row)
 		} else {
-			ch.extra = append(ch.extra, r)
+			diff.extra = append(diff.extra, row)
 		}
 	}
+	diff.toRemove = replaced
 }
 
-// subtractRows are the rows of a that b lacks.
-func subtractRows(a, b []model.Row) (out []model.Row) {
-	there := map[string]bool{}
-	for _, r := range b {
-		there[r.String()] = true
+// subtractRows returns the rows that are not in others. It compares all columns.
+func subtractRows(rows, others []model.Row) []model.Row {
+	inOthers := map[string]bool{}
+	for _, row := range others {
+		inOthers[row.String()] = true
 	}
-	for _, r := range a {
-		if !there[r.String()] {
-			out = append(out, r)
+
+	var rest []model.Row
+	for _, row := range rows {
+		if !inOthers[row.String()] {
+			rest = append(rest, row)
 		}
 	}
-	return out
+	return rest
 }
 
-func (m *repairTx) recordChanges(record func(rows RepairCounts, text string) error) error {
-	text, err := m.script()
+// recordChanges passes the planned changes to record, as an SQL script.
+func (tx *repairTx) recordChanges(record recordFunc) error {
+	script, err := tx.script()
 	if err != nil {
 		return err
 	}
-	return record(m.RepairCounts, text)
+	return record(tx.RepairCounts, script)
 }

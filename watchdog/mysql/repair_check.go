@@ -11,15 +11,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// RepairBlocker says in words why this account cannot repair rows here, or not those at which
-// the applier has stopped; empty: it can, as far as is known.
+// RepairBlocker explains why the sidecar's account cannot repair rows on this server, or cannot restore the rows on
+// which the applier has stopped. It returns "" if no obstacle is known.
 func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
-		if why, err := ss.whyCannotWriteRows(ctx); why != "" || err != nil {
-			return why, err
+		if reason, err := ss.whyCannotWriteRows(ctx); reason != "" || err != nil {
+			return reason, err
 		}
-		r := restoreTx{ss: ss}
-		err := r.readExpectations(ctx, 0)
+
+		tx := restoreTx{ss: ss}
+		err := tx.readExpectations(ctx, 0)
 		if err == nil || errors.Is(err, ErrApplierRunning) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, ErrDown) {
 			return "", nil
 		}
@@ -27,64 +28,78 @@ func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
 	})
 }
 
-// whyCannotWriteRows says in words why no rows of a log can be written here: the account lacks
-// rights, or an event would always write too.
+// whyCannotWriteRows explains why no rows can be written on this server: the account lacks privileges, or a scheduled
+// event would always write at the same time. It returns "" if rows can be written.
 func (ss *session) whyCannotWriteRows(ctx context.Context) (string, error) {
-	var lacks []string
-	for _, right := range ss.version.syntax().repairPrivileges {
-		err := ss.requirePrivilege(ctx, right)
+	var missing []string
+	for _, privilege := range ss.version.syntax().repairPrivileges {
+		err := ss.requirePrivilege(ctx, privilege)
 		if errors.Is(err, ErrDenied) {
-			lacks = append(lacks, right)
+			missing = append(missing, privilege)
 		} else if err != nil {
 			return "", err
 		}
 	}
-	if len(lacks) == 0 {
-		next, err := ss.nextWritingEvent(ctx)
-		return next.refusal(), err
+	if len(missing) > 0 {
+		return fmt.Sprintf("the account %s lacks %s on *.*; `resilver grants` prints the required GRANT statements",
+			ss.server.opts.User, strings.Join(missing, ", ")), nil
 	}
-	return fmt.Sprintf("the account %s lacks %s on *.*; `resilver grants` prints the required GRANT statements", ss.server.opts.User, strings.Join(lacks, ", ")), nil
+
+	event, err := ss.nextWritingEvent(ctx)
+	return event.refusal(), err
 }
 
-// whyCannotRestoreTable says in words why the rows of a table cannot be repaired; empty: they can.
-func (ss *session) whyCannotRestoreTable(ctx context.Context, t model.TableName) (string, error) {
-	l, err := ss.readLayout(ctx, t, model.HashCRC)
+// whyCannotRestoreTable explains why a table's rows cannot be restored from row events. It returns "" if they can.
+func (ss *session) whyCannotRestoreTable(ctx context.Context, table model.TableName) (string, error) {
+	layout, err := ss.readLayout(ctx, table, model.HashCRC)
 	if errors.Is(err, errNoTable) {
-		kind, err := ss.queryScalar(ctx, "read the type of a table",
-			"SELECT COALESCE(MAX(REPLACE(LOWER(TABLE_TYPE), ' ', '-')), 'missing') AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
-		return fmt.Sprintf("%s cannot be compared: %s", t, kind), err
+		tableType, err := ss.queryScalar(ctx, "read the type of a table",
+			"SELECT COALESCE(MAX(REPLACE(LOWER(TABLE_TYPE), ' ', '-')), 'missing') AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?",
+			table.Schema, table.Table)
+		return fmt.Sprintf("%s cannot be compared: %s", table, tableType), err
 	}
 	if err != nil {
-		return "", wrapError(t.String(), err)
+		return "", wrapError(table.String(), err)
 	}
-	if err := l.checkCopyable(); err != nil {
+	if err := layout.checkCopyable(); err != nil {
 		return err.Error(), nil
 	}
-	n, err := ss.queryScalar(ctx, "read the engine of a table",
-		"SELECT COUNT(*) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND ENGINE = 'InnoDB'", t.Schema, t.Table)
-	if err == nil && n == "0" {
-		return t.String() + " is not an InnoDB table", nil
-	}
+
+	innodbCount, err := ss.queryScalar(ctx, "read the engine of a table",
+		"SELECT COUNT(*) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND ENGINE = 'InnoDB'",
+		table.Schema, table.Table)
 	if err != nil {
 		return "", err
 	}
-	return ss.rowEventSideEffects(ctx, t)
+	if innodbCount == "0" {
+		return table.String() + " is not an InnoDB table", nil
+	}
+
+	return ss.rowEventSideEffects(ctx, table)
 }
 
-// checkWritableBySQL refuses a table whose rows cannot be removed or written by SQL as they are
-// meant: something else would change, or an index depends on the time zone of who writes.
-func (ss *session) checkWritableBySQL(ctx context.Context, l *tableLayout) error {
-	if why, err := ss.sqlSideEffects(ctx, l.TableName); why != "" || err != nil {
-		return errors.Join(err, errorFromReason(why))
+// checkWritableBySQL returns an error if INSERT and DELETE are not safe on a table: they would fire a trigger, or an
+// index depends on the time zone of the writing session.
+func (ss *session) checkWritableBySQL(ctx context.Context, layout *tableLayout) error {
+	if reason, err := ss.sqlSideEffects(ctx, layout.TableName); reason != "" || err != nil {
+		return errors.Join(err, errorFromReason(reason))
 	}
-	if is, err := ss.hasTimeZoneIndex(ctx, l); is || err != nil {
-		return errors.Join(err, fmt.Errorf("%s has an index that depends on the session time zone", l.TableName))
+	if found, err := ss.hasTimeZoneIndex(ctx, layout); found || err != nil {
+		return errors.Join(err, fmt.Errorf("%s has an index that depends on the session time zone", layout.TableName))
 	}
 	return nil
 }
 
-// RestoreSuperReadOnly gives a server the super_read_only back that it had, after what has ended it
-// for a moment died.
+// errorFromReason turns an explanation into an error. It returns nil for an empty one.
+func errorFromReason(reason string) error {
+	if reason == "" {
+		return nil
+	}
+	return errors.New(reason)
+}
+
+// RestoreSuperReadOnly turns super_read_only on again on a read-only MySQL server. It is for recovery after a process
+// has died while it had the variable turned off temporarily.
 func (s *Server) RestoreSuperReadOnly(ctx context.Context) error {
 	return s.retryOnTimeout(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {
@@ -94,44 +109,55 @@ func (s *Server) RestoreSuperReadOnly(ctx context.Context) error {
 	})
 }
 
-// Lines of a table's definition, and what is in them.
+// These patterns match lines of SHOW CREATE TABLE.
 var (
 	columnLinePattern      = regexp.MustCompile("^ *(`.+?`) (timestamp)?")
 	indexLinePattern       = regexp.MustCompile("^ *[A-Z ]*KEY `")
-	functionalIndexPattern = regexp.MustCompile(`[(,]\(`) // an index of more than columns
+	functionalIndexPattern = regexp.MustCompile(`[(,]\(`) // a key part that is an expression
 	virtualColumnPattern   = regexp.MustCompile(`GENERATED ALWAYS AS \(.*\) VIRTUAL`)
 	unixTimePattern        = regexp.MustCompile(`(from_unixtime|unix_timestamp)\(`)
 )
 
-// hasTimeZoneIndex says that an index holds what was computed in the time zone of the session that
-// wrote the row, such as the DATE() of a TIMESTAMP. A row that is written in another zone
-// is not found by it, and one that is removed leaves its entry there: the index is corrupt
-// (MySQL 9.7.4, MariaDB 10.11).
-func (ss *session) hasTimeZoneIndex(ctx context.Context, l *tableLayout) (bool, error) {
-	r, err := ss.queryRow(ctx, "read the definition of a table", "SHOW CREATE TABLE "+l.quotedName())
+// hasTimeZoneIndex reports whether an index stores values that were computed in the time zone of the writing session,
+// such as the DATE() of a TIMESTAMP. Writing in another time zone corrupts such an index: it does not find an inserted
+// row, and keeps the entry of a deleted one (seen on MySQL 9.7.4 and MariaDB 10.11).
+func (ss *session) hasTimeZoneIndex(ctx context.Context, layout *tableLayout) (bool, error) {
+	r, err := ss.queryRow(ctx, "read the definition of a table", "SHOW CREATE TABLE "+layout.quotedName())
 	if err != nil {
 		return false, err
 	}
 	return definesTimeZoneIndex(r.text("Create Table")), r.err()
 }
 
-func definesTimeZoneIndex(definition string) bool {
-	var stamps, computed []string // columns
-	for line := range strings.Lines(definition) {
-		has := func(names []string) bool {
-			return slices.ContainsFunc(names, func(n string) bool { return strings.Contains(line, n) })
+// definesTimeZoneIndex reports whether a CREATE TABLE statement indexes a virtual column or an expression that depends on
+// the session's time zone.
+func definesTimeZoneIndex(createTable string) bool {
+	var timestampColumns []string
+	var dependentColumns []string // virtual columns that depend on the time zone
+
+	for line := range strings.Lines(createTable) {
+		mentions := func(columns []string) bool {
+			return slices.ContainsFunc(columns, func(name string) bool { return strings.Contains(line, name) })
 		}
-		depends := has(stamps) || has(computed) || unixTimePattern.MatchString(line)
-		switch column := columnLinePattern.FindStringSubmatch(line); {
-		case indexLinePattern.MatchString(line):
-			if has(computed) || depends && functionalIndexPattern.MatchString(line) {
+		usesTimeZone := mentions(timestampColumns) || mentions(dependentColumns) || unixTimePattern.MatchString(line)
+
+		if indexLinePattern.MatchString(line) {
+			if mentions(dependentColumns) || usesTimeZone && functionalIndexPattern.MatchString(line) {
 				return true
 			}
-		case column == nil:
-		case column[2] != "":
-			stamps = append(stamps, column[1])
-		case depends && virtualColumnPattern.MatchString(line):
-			computed = append(computed, column[1])
+			continue
+		}
+
+		match := columnLinePattern.FindStringSubmatch(line)
+		if match == nil {
+			continue
+		}
+		name := match[1]
+		isTimestamp := match[2] != ""
+		if isTimestamp {
+			timestampColumns = append(timestampColumns, name)
+		} else if usesTimeZone && virtualColumnPattern.MatchString(line) {
+			dependentColumns = append(dependentColumns, name)
 		}
 	}
 	return false

@@ -8,15 +8,15 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRepairKeepsExtraRows: rows that only the replica has stay, and so does a range in whose way
-// one of them stands; all others are repaired.
+// TestRepairKeepsExtraRows checks that rows that only the replica has are kept, that a range in conflict with one of
+// them stays unchanged, and that all other ranges are repaired.
 func TestRepairKeepsExtraRows(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
 	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20), (3, 30), (4, 40)")
 	p.waitHealthy(t)
-	// A transaction of its own, which the source gets to know at the end.
+	// Give the replica an errant transaction. The source gets an empty one with the same GTID at the end.
 	p.replica.mustExec(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "DROP TABLE IF EXISTS nowhere.t", "SET SESSION sql_log_bin = 0", "SET GLOBAL super_read_only = ON")
 	defer func() {
 		id := p.replica.queryValue(t, "SELECT @@GLOBAL.server_uuid")

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// openRepairAccounts is an account with the rights that a repair needs, on both nodes.
+// openRepairAccounts creates an account with the privileges for row repair, and opens a Server with it on both nodes.
+// The test must create the schema cmp, which is dropped afterwards.
 func openRepairAccounts(t *testing.T, p *pair) (source, replica *Server) {
 	t.Helper()
 	me, err := user.Current()
@@ -30,7 +31,7 @@ func openRepairAccounts(t *testing.T, p *pair) (source, replica *Server) {
 	return openServer(t, Options{User: o.Name, Password: o.Password, Socket: p.source.socket}), openServer(t, Options{User: o.Name, Password: o.Password, Socket: p.replica.socket})
 }
 
-// divergeReplica changes a replica without its source, and past its binary log.
+// divergeReplica runs statements on the replica alone, without writing to its binary log.
 func (p *pair) divergeReplica(t *testing.T, statements ...string) {
 	t.Helper()
 	begin, end := []string{"SET SESSION sql_log_bin = 0, sql_mode = ''"}, []string(nil)

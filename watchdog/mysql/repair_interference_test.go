@@ -19,8 +19,8 @@ func TestMariaDBRepairSurvivesInterference(t *testing.T) {
 	testRepairSurvivesInterference(t, mariaPair(t))
 }
 
-// testRepairSurvivesInterference: somebody else starts replication while rows are replaced, and mysqld
-// is restarted while the replica is on its way to a position.
+// testRepairSurvivesInterference starts replication while a repair is replacing rows, and then restarts mysqld while
+// the replica is catching up to a position.
 func testRepairSurvivesInterference(t *testing.T, p *pair) {
 	source, replica := openRepairAccounts(t, p)
 	table := model.TableName{Schema: "cmp", Table: "d"}
@@ -37,7 +37,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 
 	release := p.replica.lockRows(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
 	ended := make(chan error, 1)
-	goesOn := func() {
+	checkStillRunning := func() {
 		t.Helper()
 		select {
 		case err := <-ended:
@@ -50,7 +50,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 		ended <- err
 	}()
 	waitFor(t, "rows to be waited for", func() bool {
-		goesOn()
+		checkStillRunning()
 		return p.replica.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DELETE FROM `cmp`%'") == "1"
 	})
 	p.source.mustExec(t, "UPDATE cmp.d SET v = 7 WHERE id = 3")
@@ -74,8 +74,8 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 	}
 	go func() { ended <- replica.ApplyUntil(t.Context(), "", position, 30*time.Second) }()
 	waitFor(t, "the applier to wait", func() bool {
-		goesOn()
-		time.Sleep(150 * time.Millisecond) // asked more often, InnoDB answers with what it said before
+		checkStillRunning()
+		time.Sleep(150 * time.Millisecond) // InnoDB returns a cached result if it is polled faster
 		return p.replica.queryValue(t, "SELECT COUNT(*) FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'") == "1"
 	})
 	p.replica.killProcess()
@@ -90,7 +90,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 		t.Fatal(err)
 	}
 	p.waitHealthy(t)
-	runs := catchUp{server: replica, position: batch.Position, live: true, started: true} // and somebody has started it since
+	runs := catchUp{server: replica, position: batch.Position, live: true, started: true} // as if an operator had started replication meanwhile
 	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrPosition) {
 		t.Errorf("it is past the position, and runs: %v", err)
 	}
@@ -102,7 +102,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 	}
 }
 
-// lockRows locks rows until it is released.
+// lockRows runs a locking query, and keeps its locks until release is called.
 func (n *node) lockRows(t *testing.T, query string) (release func()) {
 	t.Helper()
 	if !n.isMariaDB {
@@ -119,6 +119,6 @@ func (n *node) lockRows(t *testing.T, query string) (release func()) {
 		n.mustExec(t, "SET GLOBAL super_read_only = ON")
 	}
 	release = func() { _ = tx.Rollback() }
-	t.Cleanup(release) // or later tests would wait for a lock that nobody knows of
+	t.Cleanup(release) // later tests would otherwise wait for the forgotten lock
 	return release
 }

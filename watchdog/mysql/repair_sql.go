@@ -2,134 +2,168 @@ package mysql
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"resilver/config/quote"
 	"resilver/watchdog/model"
 )
 
-// RepairLogHeader begins a file of what Mend hands to record. Its settings are those with which the rows
-// were read.
+// RepairLogHeader is the beginning of a file with the scripts that [Server.RepairRows] passes to record.
 const RepairLogHeader = `-- Row repair log. The statements hold the rows that resilver removed from this replica.
 -- Comments marked "now" hold the primary's rows that it wrote. To restore a removed row, run
 -- the SET below and the row's statement on the primary. On the replica, it would make the data
 -- differ again. REPLACE also deletes other rows that have the same value in a unique key.
 ` + rowFileSettings
 
-// ExtraRowsHeader begins a file of what DumpExtraRows returns.
+// ExtraRowsHeader is the beginning of a file with the output of [Server.DumpExtraRows].
 const ExtraRowsHeader = `-- Extra rows: before it was rebuilt, this replica had these rows and the primary did not.
 -- To restore them on all nodes, run this file on the primary. Review it first: it may
 -- include rows that were deleted on the primary after replication broke.
 ` + rowFileSettings
 
-// RowDiffHeader begins a file of what Hold returns.
+// RowDiffHeader is the beginning of a file with the scripts that [Server.DiffRows] returns.
 const RowDiffHeader = `-- Rows that differ between this replica and the primary. resilver has changed nothing.
 -- The statements hold rows that the primary lacks: run this file on the primary to restore them.
 -- Rows with different values are comments: "here" is the replica's version, "now" the primary's.
 -- To keep the replica's version, run the statement marked "here" on the primary.
 ` + rowFileSettings
 
+// rowFileSettings gives the session that runs a file the settings with which its rows were read.
 const rowFileSettings = `SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES';
 `
 
-// script are statements that bring the old rows back, and the new ones beside them.
-func (m *repairTx) script() (string, error) {
-	var b strings.Builder
-	for _, ch := range m.diffs {
-		for _, row := range ch.extra {
-			text, err := ch.insertIfAbsentSQL(row)
+// script returns statements that restore the replica's old rows. The primary's rows follow as comments marked "now". If
+// the rows are only compared, the replica's version of a differing row is a comment too, marked "here".
+func (tx *repairTx) script() (string, error) {
+	var script strings.Builder
+	for _, diff := range tx.diffs {
+		for _, row := range diff.extra {
+			insert, err := diff.insertIfAbsentSQL(row)
 			if err != nil {
 				return "", err
 			}
-			b.WriteString(text)
+			script.WriteString(insert)
 		}
-		for i, rows := range [][]model.Row{ch.toRemove, ch.toAdd} {
-			for _, row := range rows {
-				values, err := ch.valuesTuple(row)
-				if err != nil {
-					return "", err
-				}
-				text := quote.Statement("REPLACE INTO " + ch.quotedName() + " (" + ch.columnList() + ") VALUES " + values)
-				if i > 0 {
-					text = quote.Comment("now: " + strings.TrimSuffix(text, "\n"))
-				} else if m.diffOnly {
-					text = quote.Comment("here: " + strings.TrimSuffix(text, "\n"))
-				}
-				b.WriteString(text)
+
+		for _, row := range diff.toRemove {
+			replace, err := diff.replaceSQL(row)
+			if err != nil {
+				return "", err
 			}
+			if tx.diffOnly {
+				replace = quote.Comment("here: " + strings.TrimSuffix(replace, "\n"))
+			}
+			script.WriteString(replace)
+		}
+
+		for _, row := range diff.toAdd {
+			replace, err := diff.replaceSQL(row)
+			if err != nil {
+				return "", err
+			}
+			script.WriteString(quote.Comment("now: " + strings.TrimSuffix(replace, "\n")))
 		}
 	}
-	return b.String(), nil
+	return script.String(), nil
 }
 
-// insertIfAbsentSQL is a statement that gives the primary a row, and takes none away there for what is
-// unique in it. Logged as a statement, it changes nothing where the row is already.
+// replaceSQL returns a REPLACE statement for a row, as a line of an SQL file.
+func (l *tableLayout) replaceSQL(row model.Row) (string, error) {
+	values, err := l.valuesTuple(row)
+	if err != nil {
+		return "", err
+	}
+	return quote.Statement("REPLACE INTO " + l.quotedName() + " (" + l.columnList() + ") VALUES " + values), nil
+}
+
+// insertIfAbsentSQL returns a statement that inserts a row on the primary. Unlike REPLACE, it deletes no row with the
+// same unique value. If it is replicated as a statement, it changes nothing on a replica that already has the row.
 func (l *tableLayout) insertIfAbsentSQL(row model.Row) (string, error) {
 	values, err := l.valuesTuple(row)
 	key := quote.Identifier(l.key[0].name)
-	return quote.Statement("INSERT INTO " + l.quotedName() + " (" + l.columnList() + ") VALUES " + values + " ON DUPLICATE KEY UPDATE " + key + " = " + key), err
+	return quote.Statement("INSERT INTO " + l.quotedName() + " (" + l.columnList() + ") VALUES " + values +
+		" ON DUPLICATE KEY UPDATE " + key + " = " + key), err
 }
 
+// quotedName returns `schema`.`table`.
 func (l *tableLayout) quotedName() string {
 	return quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table)
 }
 
+// columnList returns the quoted names of the columns, separated by commas.
 func (l *tableLayout) columnList() string {
-	out := make([]string, 0, len(l.columns))
-	for _, c := range l.columns {
-		out = append(out, quote.Identifier(c.name))
+	names := make([]string, 0, len(l.columns))
+	for _, col := range l.columns {
+		names = append(names, quote.Identifier(col.name))
 	}
-	return strings.Join(out, ", ")
+	return strings.Join(names, ", ")
 }
 
-// checkLossless refuses rows that a statement cannot have as they are.
+// checkLossless returns an error if a row has a JSON value that would change if it were written as text.
 func (l *tableLayout) checkLossless(rows []model.Row) error {
 	for _, row := range rows {
-		for i, v := range row {
-			if v != nil && i < len(l.columns) && l.columns[i].kind == kindJSON && strings.HasPrefix(*v, lossyJSONPrefix) {
-				return fmt.Errorf("%s has JSON in %s with dates, binary values or decimals, which cannot be copied exactly as text", l.TableName, l.columns[i].name)
+		for i, value := range row {
+			isJSON := i < len(l.columns) && l.columns[i].kind == kindJSON
+			if isJSON && value != nil && strings.HasPrefix(*value, lossyJSONPrefix) {
+				return fmt.Errorf("%s has JSON in %s with dates, binary values or decimals, which cannot be copied exactly as text",
+					l.TableName, l.columns[i].name)
 			}
 		}
 	}
 	return nil
 }
 
-// valuesTuple is a row in a statement.
+// valuesTuple formats a row for a VALUES clause, such as (1, 'a', NULL).
 func (l *tableLayout) valuesTuple(row model.Row) (string, error) {
 	if len(row) != len(l.columns) {
 		return "", fmt.Errorf("a row of %s has %d columns, not %d", l.TableName, len(row), len(l.columns))
 	}
-	out := make([]string, 0, len(row))
-	for i, v := range row {
-		text := "NULL"
-		if v != nil {
+
+	literals := make([]string, 0, len(row))
+	for i, value := range row {
+		literal := "NULL"
+		if value != nil {
 			var err error
-			if text, err = l.columns[i].literal(*v); err != nil {
+			if literal, err = l.columns[i].literal(*value); err != nil {
 				return "", err
 			}
 		}
-		out = append(out, text)
+		literals = append(literals, literal)
 	}
-	return "(" + strings.Join(out, ", ") + ")", nil
+	return "(" + strings.Join(literals, ", ") + ")", nil
 }
 
-// rowCondition is the condition for exactly that row, by its key.
+// keyOf returns a row's primary key, or nil if one of the key's columns is missing or NULL.
+func (l *tableLayout) keyOf(row model.Row) (key model.Key) {
+	for _, keyColumn := range l.key {
+		i := slices.IndexFunc(l.columns, func(col column) bool { return col.name == keyColumn.name })
+		if i < 0 || i >= len(row) || row[i] == nil {
+			return nil
+		}
+		key = append(key, *row[i])
+	}
+	return key
+}
+
+// rowCondition returns an SQL condition, in parentheses, that selects a row by its primary key.
 func (l *tableLayout) rowCondition(row model.Row) (string, error) {
 	return l.keyCondition(l.keyOf(row))
 }
 
-// keyCondition is the condition for the row of a key.
+// keyCondition returns an SQL condition, in parentheses, that selects the row with this primary key.
 func (l *tableLayout) keyCondition(key model.Key) (string, error) {
 	if len(key) != len(l.key) {
 		return "", fmt.Errorf("a row of %s has an incomplete key", l.TableName)
 	}
-	all := make([]string, len(key))
-	for i, k := range l.key {
-		v, err := k.literal(key[i])
+
+	comparisons := make([]string, len(key))
+	for i, col := range l.key {
+		literal, err := col.literal(key[i])
 		if err != nil {
 			return "", err
 		}
-		all[i] = quote.Identifier(k.name) + " = " + v
+		comparisons[i] = quote.Identifier(col.name) + " = " + literal
 	}
-	return "(" + strings.Join(all, " AND ") + ")", nil
+	return "(" + strings.Join(comparisons, " AND ") + ")", nil
 }

@@ -9,7 +9,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRepairRefusesTimeZoneDependentIndex: rows are not written where an index depends on the session's time zone.
+// TestRepairRefusesTimeZoneDependentIndex checks that no rows are written if an index depends on the session's time
+// zone.
 func TestRepairRefusesTimeZoneDependentIndex(t *testing.T) {
 	testtier.Integration(t)
 	testTimeZoneDependentIndex(t, &lab.pair)
@@ -28,12 +29,12 @@ func testTimeZoneDependentIndex(t *testing.T, p *pair) {
 		"d INT, KEY x (d, (DATE(ts)))":                                     true,
 		"e DATE AS (DATE(ts)) VIRTUAL, d INT AS (DAY(e)) VIRTUAL, KEY (d)": true,
 		"d DATE AS (DATE(ts)) VIRTUAL":                                     false,
-		"d DATE AS (DATE(ts)) STORED, KEY (d)":                             false, // what is stored is compared
+		"d DATE AS (DATE(ts)) STORED, KEY (d)":                             false, // a stored value is compared like any other
 		"d DATE AS (DATE(at)) VIRTUAL, KEY (d), KEY (ts)":                  false,
 		"d INT, KEY x (d, (n + 1))":                                        false,
 	} {
 		if p.replica.isMariaDB && (strings.Contains(definition, ", (") || strings.Contains(definition, "FROM_UNIXTIME")) {
-			continue // it has no such indexes
+			continue // MariaDB has no such indexes
 		}
 		p.source.mustExec(t, "DROP TABLE IF EXISTS cmp.z", "CREATE TABLE cmp.z (id INT PRIMARY KEY, ts TIMESTAMP(3) NULL, at DATETIME, n INT, "+definition+")")
 		p.waitHealthy(t)

@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// trickyValues are values that are easily written as others, by the type of their column.
+// trickyValues lists, by column type, values that are easily altered when they are copied.
 var trickyValues = []struct{ definition, values, only string }{
 	{"FLOAT", "0.1, -0e0, 3.4028234e38, 1e-45, 16777217, 1.17549435e-38", ""},
 	{"DOUBLE", "0.1, -0e0, 1.7976931348623157e308, 5e-324, 1e15, 1e16, 123456789012345678", ""},
@@ -34,7 +34,7 @@ var trickyValues = []struct{ definition, values, only string }{
 	{"INET6", "'::1', '::ffff:192.0.2.1'", flavorMariaDB},
 }
 
-// lossyJSONValues is JSON that becomes something else when it is written as a text.
+// lossyJSONValues are JSON values that change when they are written as text.
 var lossyJSONValues = []string{"JSON_OBJECT('at', TIMESTAMP'2024-02-29 01:02:03')", "JSON_ARRAY(CAST('1.10' AS DECIMAL(9,2)))", "JSON_ARRAY(X'00FF')"}
 
 func setMembers(n int) string {
@@ -54,8 +54,7 @@ func TestMariaDBRepairCopiesTrickyValuesExactly(t *testing.T) {
 	testRepairOfTrickyValues(t, mariaPair(t), flavorMariaDB)
 }
 
-// testRepairOfTrickyValues: rows that a replica lacks are written as the primary has them, to the
-// last bit.
+// testRepairOfTrickyValues checks that the rows that a replica lacks are written exactly as the primary has them.
 func testRepairOfTrickyValues(t *testing.T, p *pair, flavor string) {
 	source, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
@@ -94,7 +93,7 @@ func testRepairOfTrickyValues(t *testing.T, p *pair, flavor string) {
 	}
 }
 
-// TestRepairRefusesLossyJSON: a date in JSON does not silently become a text.
+// TestRepairRefusesLossyJSON checks that a date in a JSON value does not silently become a string.
 func TestRepairRefusesLossyJSON(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
@@ -120,8 +119,8 @@ func TestRepairRefusesLossyJSON(t *testing.T) {
 	}
 }
 
-// TestRepairSwapsUniqueValuesAcrossRanges: rows that have exchanged what is unique are mended although each lies in
-// a range of its own.
+// TestRepairSwapsUniqueValuesAcrossRanges checks that two rows that have exchanged their unique values are repaired,
+// although they are in different ranges.
 func TestRepairSwapsUniqueValuesAcrossRanges(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
@@ -152,7 +151,7 @@ func (n *node) checksum(t *testing.T, table string) (sum string) {
 	return sum
 }
 
-// splitValueList parts a list at the commas that are in no brackets and no text.
+// splitValueList splits a list at the commas that are outside parentheses and strings.
 func splitValueList(list string) (out []string) {
 	from, depth, quoted := 0, 0, false
 	for i, c := range list {

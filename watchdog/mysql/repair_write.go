@@ -8,51 +8,61 @@ import (
 	"resilver/watchdog/model"
 )
 
-// writeStatementBytes is about how long one statement that writes rows gets.
+// writeStatementBytes is the approximate size limit of one statement that writes rows.
 const writeStatementBytes = 256 << 10
 
-// Sessions write into a read-only replica, in no binary log; values are taken as the
-// primary has them, and rows of other tables are left alone.
-var repairSettings = []statement{
-	{what: "configure the session for row repair", text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"},
+// repairSettings configures a session that writes rows on a read-only replica. The session writes no binary log, accepts
+// values exactly as the primary has them, and does not cascade changes to other tables.
+var repairSettings = statement{
+	what: "configure the session for row repair",
+	text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'",
 }
 
-func (m *repairTx) write(ctx context.Context) error {
-	replace := m.replaceAllRanges
-	if m.extraRows == KeepExtra {
-		replace = m.replaceRangesWithoutConflict
+// write applies the differences in one transaction. It commits only if the replica is still at the position.
+func (tx *repairTx) write(ctx context.Context) error {
+	replace := tx.replaceAllRanges
+	if tx.extraRows == KeepExtra {
+		replace = tx.replaceRangesWithoutConflict
 	}
-	return m.ss.inUnloggedTransaction(ctx, nil, func(ctx context.Context) error {
+
+	return tx.ss.inUnloggedTransaction(ctx, nil, func(ctx context.Context) error {
 		if err := replace(ctx); err != nil {
 			return err
 		}
-		return m.checkStillAtPosition(ctx)
+		return tx.checkStillAtPosition(ctx)
 	})
 }
 
-// inUnloggedTransaction changes rows of a replica in one transaction that is in no binary log, and after
-// more settings. It ends before an event of the server's own could write.
-func (ss *session) inUnloggedTransaction(ctx context.Context, more []statement, change func(context.Context) error) (err error) {
-	if ss.version.flavor == flavorMariaDB { // where a constraint may have come after its rows
-		more = append([]statement{{what: "disable CHECK constraints", text: "SET SESSION check_constraint_checks = 0"}}, more...)
+// inUnloggedTransaction calls change in a transaction on a read-only server, without writing to the binary log. It runs
+// extraSettings first, and rolls back if change fails.
+//
+// super_read_only is off meanwhile, so the transaction has a deadline that passes before a scheduled event could write.
+func (ss *session) inUnloggedTransaction(ctx context.Context, extraSettings []statement, change func(context.Context) error) (err error) {
+	settings := []statement{repairSettings}
+	if ss.version.flavor == flavorMariaDB {
+		// On MariaDB, a table may have rows that violate a constraint that was added after them.
+		settings = append(settings, statement{what: "disable CHECK constraints", text: "SET SESSION check_constraint_checks = 0"})
 	}
-	if err := ss.run(ctx, changeTimeout, append(repairSettings[:1:1], more...)...); err != nil {
+	if err := ss.run(ctx, changeTimeout, append(settings, extraSettings...)...); err != nil {
 		return err
 	}
-	until, err := ss.waitForWriteWindow(ctx)
+
+	deadline, err := ss.waitForWriteWindow(ctx)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithDeadline(ctx, until)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
+
 	if err := ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
-	reopen, err := ss.suspendSuperReadOnly(ctx)
+	restoreSuperReadOnly, err := ss.suspendSuperReadOnly(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, reopen()) }()
+	defer func() { err = errors.Join(err, restoreSuperReadOnly()) }()
+
 	if err := ss.exec(ctx, changeTimeout, "begin", "START TRANSACTION"); err != nil {
 		return err
 	}
@@ -62,139 +72,171 @@ func (ss *session) inUnloggedTransaction(ctx context.Context, more []statement, 
 	return ss.exec(ctx, localChunkTimeout, "commit", "COMMIT")
 }
 
-// checkStillAtPosition is asked once all rows are locked: until then somebody may have started
-// replication, or promoted this server, and have written newer ones.
-func (m *repairTx) checkStillAtPosition(ctx context.Context) error {
-	if err := m.ss.requireReadOnly(ctx); err != nil {
+// checkStillAtPosition returns an error if the replica was promoted or has left the position. It must be called once all
+// rows are locked, because until then replication or a client could write newer versions of them.
+func (tx *repairTx) checkStillAtPosition(ctx context.Context) error {
+	if err := tx.ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
-	there, err := m.ss.version.isAtPosition(ctx, m.ss, m.position)
-	if err == nil && !there {
-		err = fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
+
+	atPosition, err := tx.ss.version.isAtPosition(ctx, tx.ss, tx.position)
+	if err != nil {
+		return err
 	}
-	return err
+	if !atPosition {
+		return fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
+	}
+	return nil
 }
 
-// replaceAllRanges removes and adds. Where a row of another range still holds what is unique in one
-// to be added, it only removes: once all ranges have, nothing is in the way.
-func (m *repairTx) replaceAllRanges(ctx context.Context) error {
+// replaceAllRanges deletes the wrong rows and inserts the primary's. If a row of another range still has a unique value
+// that a new row needs, it keeps only the deletions. No conflict remains once every range has had its deletions.
+func (tx *repairTx) replaceAllRanges(ctx context.Context) error {
 	const savepoint = "removed"
-	if err := m.forEachRange(ctx, m.deleteRows); err != nil {
+	if err := tx.forEachRange(ctx, tx.deleteRows); err != nil {
 		return err
 	}
-	if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT "+savepoint); err != nil {
+	if err := tx.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT "+savepoint); err != nil {
 		return err
 	}
-	err := m.forEachRange(ctx, m.insertRows)
-	if errno(err) == 1062 { // ER_DUP_ENTRY
-		m.Added = 0
-		return m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
+
+	err := tx.forEachRange(ctx, tx.insertRows)
+	if errno(err) == errnoDuplicateKey {
+		tx.Added = 0
+		return tx.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT "+savepoint)
 	}
 	if err != nil {
 		return err
 	}
-	return m.forEachRange(ctx, m.verifyRange)
+
+	return tx.forEachRange(ctx, tx.verifyRange)
 }
 
-// replaceRangesWithoutConflict replaces all ranges but for those in whose way a row stands that the replica keeps:
-// they stay as they are.
-func (m *repairTx) replaceRangesWithoutConflict(ctx context.Context) error {
+// replaceRangesWithoutConflict repairs all ranges except those whose new rows conflict on a unique key with a row that
+// the replica keeps. Those ranges stay unchanged.
+func (tx *repairTx) replaceRangesWithoutConflict(ctx context.Context) error {
 	for {
-		fits, err := m.tryReplacingRanges(ctx)
+		succeeded, err := tx.tryReplacingRanges(ctx)
 		if err != nil {
 			return err
 		}
-		if len(fits) == len(m.diffs) {
-			return m.forEachRange(ctx, m.verifyRange)
+		if len(succeeded) == len(tx.diffs) {
+			return tx.forEachRange(ctx, tx.verifyRange)
 		}
-		if err := m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
+
+		// Undo the attempt, and try again without the conflicting ranges.
+		if err := tx.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
 			return err
 		}
-		m.diffs, m.RepairCounts = fits, RepairCounts{}
-		for i := range fits {
-			m.Removed, m.Added = m.Removed+len(fits[i].toRemove), m.Added+len(fits[i].toAdd)
+		tx.diffs = succeeded
+		tx.RepairCounts = RepairCounts{}
+		for i := range succeeded {
+			tx.count(&succeeded[i])
 		}
 	}
 }
 
-// tryReplacingRanges replaces all ranges, and returns those whose rows could be added.
-func (m *repairTx) tryReplacingRanges(ctx context.Context) (fits []rangeDiff, err error) {
-	if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT untouched"); err != nil {
+// tryReplacingRanges sets the savepoint "untouched", deletes the wrong rows of all ranges, and then inserts the new rows
+// range by range. It returns the ranges whose rows were inserted without a duplicate key error.
+func (tx *repairTx) tryReplacingRanges(ctx context.Context) (succeeded []rangeDiff, err error) {
+	if err := tx.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT untouched"); err != nil {
 		return nil, err
 	}
-	if err := m.forEachRange(ctx, m.deleteRows); err != nil {
+	if err := tx.forEachRange(ctx, tx.deleteRows); err != nil {
 		return nil, err
 	}
-	for _, ch := range m.diffs {
-		if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT ranges"); err != nil {
+
+	for _, diff := range tx.diffs {
+		if err := tx.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT ranges"); err != nil {
 			return nil, err
 		}
-		err := m.insertRows(ctx, ch)
-		if errno(err) == 1062 {
-			m.conflict = err
-			err = m.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT ranges")
-		} else if err == nil {
-			fits = append(fits, ch)
+
+		err := tx.insertRows(ctx, diff)
+		if err == nil {
+			succeeded = append(succeeded, diff)
+			continue
 		}
-		if err != nil {
+		if errno(err) != errnoDuplicateKey {
+			return nil, err
+		}
+
+		tx.conflict = err
+		if err := tx.ss.exec(ctx, localChunkTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT ranges"); err != nil {
 			return nil, err
 		}
 	}
-	return fits, nil
+	return succeeded, nil
 }
 
-func (m *repairTx) forEachRange(ctx context.Context, do func(context.Context, rangeDiff) error) error {
-	for _, ch := range m.diffs {
-		if err := do(ctx, ch); err != nil {
+// forEachRange calls action for the differences of each range, until it fails.
+func (tx *repairTx) forEachRange(ctx context.Context, action func(context.Context, rangeDiff) error) error {
+	for _, diff := range tx.diffs {
+		if err := action(ctx, diff); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (m *repairTx) deleteRows(ctx context.Context, ch rangeDiff) error {
-	return m.execInBatches(ctx, "remove rows of "+ch.String(), "DELETE FROM "+ch.quotedName()+" WHERE ", " OR ", ch.toRemove, ch.rowCondition)
+func (tx *repairTx) deleteRows(ctx context.Context, diff rangeDiff) error {
+	prefix := "DELETE FROM " + diff.quotedName() + " WHERE "
+	return tx.execInBatches(ctx, "remove rows of "+diff.String(), prefix, " OR ", diff.toRemove, diff.rowCondition)
 }
 
-func (m *repairTx) insertRows(ctx context.Context, ch rangeDiff) error {
-	return m.execInBatches(ctx, "add rows to "+ch.String(), "INSERT INTO "+ch.quotedName()+" ("+ch.columnList()+") VALUES ", ", ", ch.toAdd, ch.valuesTuple)
+func (tx *repairTx) insertRows(ctx context.Context, diff rangeDiff) error {
+	prefix := "INSERT INTO " + diff.quotedName() + " (" + diff.columnList() + ") VALUES "
+	return tx.execInBatches(ctx, "add rows to "+diff.String(), prefix, ", ", diff.toAdd, diff.valuesTuple)
 }
 
-// verifyRange holds what the range has now against what the primary had.
-func (m *repairTx) verifyRange(ctx context.Context, ch rangeDiff) error {
-	if surplus := len(ch.extra) + ch.unreadExtra; surplus > 0 {
-		own, more, err := m.readReplicaRows(ctx, ch.tableLayout, ch.chunk)
-		if err == nil && (len(subtractRows(ch.chunk.Data, own)) > 0 || len(own)+more != len(ch.chunk.Data)+surplus) {
-			err = fmt.Errorf("%w: %s", ErrRowsStillDiffer, ch.TableName)
-		}
-		return err
-	}
-	own, err := m.ss.checksumChunk(ctx, localChunkTimeout, ch.tableLayout, ch.chunk.After, ch.chunk.Upto)
-	if err == nil && !own.Equal(ch.chunk) {
-		err = fmt.Errorf("%w: %s", ErrRowsStillDiffer, ch.TableName)
-	}
-	return err
-}
-
-// execInBatches writes rows, as many with one statement as fit.
-func (m *repairTx) execInBatches(ctx context.Context, what, begin, between string, rows []model.Row, of func(model.Row) (string, error)) error {
-	text := ""
-	for i, row := range rows {
-		part, err := of(row)
+// verifyRange returns ErrRowsStillDiffer unless the repaired range equals the primary's chunk, apart from the extra rows
+// that were kept.
+func (tx *repairTx) verifyRange(ctx context.Context, diff rangeDiff) error {
+	var matches bool
+	if extraCount := len(diff.extra) + diff.unreadExtra; extraCount > 0 {
+		// The extra rows change the checksum, so the rows themselves are compared.
+		rows, unread, err := tx.readReplicaRows(ctx, diff.tableLayout, diff.chunk)
 		if err != nil {
 			return err
 		}
-		if text != "" {
-			text += between
-		}
-		text += part
-		if len(text) < writeStatementBytes && i < len(rows)-1 {
-			continue
-		}
-		if err := m.ss.exec(ctx, localChunkTimeout, what, begin+text); err != nil {
+		hasPrimaryRows := len(subtractRows(diff.chunk.Data, rows)) == 0
+		matches = hasPrimaryRows && len(rows)+unread == len(diff.chunk.Data)+extraCount
+	} else {
+		local, err := tx.ss.checksumChunk(ctx, localChunkTimeout, diff.tableLayout, diff.chunk.After, diff.chunk.Upto)
+		if err != nil {
 			return err
 		}
-		text = ""
+		matches = local.Equal(diff.chunk)
+	}
+
+	if !matches {
+		return fmt.Errorf("%w: %s", ErrRowsStillDiffer, diff.TableName)
+	}
+	return nil
+}
+
+// execInBatches runs statements that consist of prefix and the formatted rows, joined by separator. Each statement takes
+// rows until it reaches writeStatementBytes.
+func (tx *repairTx) execInBatches(ctx context.Context, what, prefix, separator string, rows []model.Row,
+	format func(model.Row) (string, error),
+) error {
+	batch := ""
+	for i, row := range rows {
+		rowSQL, err := format(row)
+		if err != nil {
+			return err
+		}
+		if batch != "" {
+			batch += separator
+		}
+		batch += rowSQL
+
+		if len(batch) < writeStatementBytes && i < len(rows)-1 {
+			continue
+		}
+		if err := tx.ss.exec(ctx, localChunkTimeout, what, prefix+batch); err != nil {
+			return err
+		}
+		batch = ""
 	}
 	return nil
 }

@@ -13,54 +13,64 @@ import (
 	"resilver/watchdog/state"
 )
 
-// positionPollInterval is how often a replica on its way to a position is looked at, once it has
-// taken so long: a single transaction takes a few milliseconds.
+// positionPollInterval is the longest pause between checks of a replica that is catching up to a position. The pauses
+// start shorter, because a single transaction takes only a few milliseconds.
 const positionPollInterval = 50 * time.Millisecond
 
-// ConfigureSource configures a private server to replicate as c says, and starts
-// nothing.
-func (s *Server) ConfigureSource(ctx context.Context, c SourceConfig) error {
-	_, err := inSandboxSession(ctx, s, "replicate to a position", func(ss *session) (struct{}, error) { return struct{}{}, ss.configureSource(ctx, c) })
+// ConfigureSource configures the replication source of a temporary mysqld. It does not start replication.
+func (s *Server) ConfigureSource(ctx context.Context, source SourceConfig) error {
+	_, err := inSandboxSession(ctx, s, "replicate to a position", func(ss *session) (struct{}, error) {
+		return struct{}{}, ss.configureSource(ctx, source)
+	})
 	return err
 }
 
-// ReplicateUntil has a private server replicate exactly to a position of its source,
-// a set that it has executed a part of, and returns once it stands there. It
-// gives up after stall without progress, with ErrStalled; a server that does not
-// answer for a while makes none, and is asked again. An error of the applier is
-// an *ApplierError.
-func (s *Server) ReplicateUntil(ctx context.Context, channel, position string, stall time.Duration) error {
-	f := catchUp{server: s, channel: channel, position: position}
-	return f.run(ctx, stall)
+// ReplicateUntil makes a temporary mysqld replicate exactly up to a GTID position of its source, and returns once it has
+// stopped there. The position must include what the server has already executed.
+//
+// It returns ErrStalled after stallTimeout without progress. Time in which the server does not respond counts towards
+// that timeout, but is otherwise no error. A failure of the applier is returned as an *ApplierError.
+func (s *Server) ReplicateUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
+	c := catchUp{server: s, channel: channel, position: position}
+	return c.run(ctx, stallTimeout)
 }
 
-// ApplyUntil is ReplicateUntil for a live replica, whose applier it stops first: that stands
-// there afterwards, or somewhere else with ErrPosition.
-func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stall time.Duration) error {
-	f := catchUp{server: s, channel: channel, position: position, live: true}
-	return f.run(ctx, stall)
+// ApplyUntil is ReplicateUntil for a live replica, whose applier it stops first. Afterwards the applier is stopped at the
+// position or, if the result is ErrPosition, somewhere else.
+func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
+	c := catchUp{server: s, channel: channel, position: position, live: true}
+	return c.run(ctx, stallTimeout)
 }
 
-func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
-	defer f.releaseSession()
-	last, at, pause := "", time.Now(), positionPollInterval/25
+// run polls the server until it has stopped at the position, has failed, or has made no progress for stallTimeout.
+func (c *catchUp) run(ctx context.Context, stallTimeout time.Duration) error {
+	defer c.releaseSession()
+
+	lastProgress := ""
+	lastProgressAt := time.Now()
+	pause := positionPollInterval / 25
 	for {
-		there, seen, err := f.poll(ctx)
+		arrived, progress, err := c.poll(ctx)
 		switch {
 		case errors.Is(err, ErrStatementTimeout), errors.Is(err, ErrDown):
-			f.releaseSession()
-			f.started = f.started && !(f.live && errors.Is(err, ErrDown)) // it starts without a position to stop at
-			seen = err.Error()
-		case f.live && errors.Is(err, ErrPosition): // else it would stop later on, by itself
-			return errors.Join(err, f.stopReplication(ctx))
-		case err != nil || there:
+			c.releaseSession()
+			if c.live && errors.Is(err, ErrDown) {
+				c.started = false // a restarted server has forgotten where to stop
+			}
+			progress = err.Error()
+		case c.live && errors.Is(err, ErrPosition):
+			// Stop replication now. The UNTIL condition could otherwise stop it unexpectedly later.
+			return errors.Join(err, c.stopReplication(ctx))
+		case err != nil || arrived:
 			return err
-		case quote.Changed(&last, seen):
-			at = time.Now()
+		case quote.Changed(&lastProgress, progress):
+			lastProgressAt = time.Now()
 		}
-		if time.Since(at) > stall {
-			return fmt.Errorf("replicate to a position: %w within %s: %s", ErrStalled, stall, seen)
+
+		if time.Since(lastProgressAt) > stallTimeout {
+			return fmt.Errorf("replicate to a position: %w within %s: %s", ErrStalled, stallTimeout, progress)
 		}
+
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -70,141 +80,158 @@ func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
 	}
 }
 
-// catchUp is a server on its way to a position.
+// catchUp holds the state of a replica that is replicating up to a GTID position.
 type catchUp struct {
-	server            *Server
-	channel, position string
-	live              bool
-	ss                *session // nil: to be opened anew
-	started           bool     // on its way
+	server   *Server
+	channel  string
+	position string
+	live     bool     // the server is a live replica rather than a temporary mysqld
+	ss       *session // nil if the next poll must open one
+	started  bool     // replication has been started with the UNTIL condition
 }
 
-// poll says whether the server stands at its position, and where it was seen
-// otherwise. It is sent there first.
-func (f *catchUp) poll(ctx context.Context) (there bool, seen string, err error) {
-	if f.ss == nil {
-		if f.ss, err = f.server.session(ctx); err != nil {
+// poll starts replication if necessary, and reports whether the server has stopped at the position. progress describes
+// how far it has come. The error is ErrPosition if it has stopped elsewhere, or has run past the position.
+func (c *catchUp) poll(ctx context.Context) (arrived bool, progress string, err error) {
+	if c.ss == nil {
+		if c.ss, err = c.server.session(ctx); err != nil {
 			return false, "", err
 		}
 	}
-	d := f.ss.version
-	if !f.started {
-		if there, err = f.start(ctx); err != nil || there {
-			return there, "", err
+	if !c.started {
+		if arrived, err = c.start(ctx); err != nil || arrived {
+			return arrived, "", err
 		}
 	}
-	stopped, seen, err := f.ss.replicationProgress(ctx)
-	if err == nil && !stopped && f.live { // it may run on for ever, as after a restart, or by an operator's START
-		var escaped bool
-		if escaped, err = d.isPastPosition(ctx, f.ss, f.position); escaped {
+
+	stopped, progress, err := c.ss.replicationProgress(ctx)
+	if err != nil {
+		return false, progress, err
+	}
+
+	if stopped {
+		arrived, err = c.ss.version.isAtPosition(ctx, c.ss, c.position)
+		if err == nil && !arrived {
+			err = ErrPosition
+		}
+		return arrived, progress, err
+	}
+
+	// After a restart or an operator's START REPLICA, a live replica has no UNTIL condition and would never stop.
+	if c.live {
+		var isPast bool
+		isPast, err = c.ss.version.isPastPosition(ctx, c.ss, c.position)
+		if isPast {
 			err = ErrPosition
 		}
 	}
-	if err != nil || !stopped {
-		return false, seen, err
-	}
-	if there, err = d.isAtPosition(ctx, f.ss, f.position); err == nil && !there {
-		err = ErrPosition
-	}
-	return there, seen, err
+	return false, progress, err
 }
 
-// start starts the threads, where the server does not stand there already. To start a
-// private server's twice does nothing.
-func (f *catchUp) start(ctx context.Context) (there bool, err error) {
-	d := f.ss.version
-	if f.live {
-		err = f.stopReplication(ctx)
+// start starts replication with the UNTIL condition, unless the server has already arrived at the position. Starting a
+// temporary mysqld's threads a second time has no effect.
+func (c *catchUp) start(ctx context.Context) (arrived bool, err error) {
+	if c.live {
+		err = c.stopReplication(ctx)
 	} else {
-		err = f.ss.requireSandbox(ctx)
+		err = c.ss.requireSandbox(ctx)
 	}
 	if err != nil {
 		return false, fmt.Errorf("replicate to a position: %w", err)
 	}
-	if err := d.validateGTIDSet(f.position); err != nil || f.position == "" {
-		return false, errors.Join(fmt.Errorf("replicate to a position: %q is not a valid position", f.position), err)
+
+	engine := c.ss.version
+	if err := engine.validateGTIDSet(c.position); err != nil || c.position == "" {
+		return false, errors.Join(fmt.Errorf("replicate to a position: %q is not a valid position", c.position), err)
 	}
-	if there, err = d.isAtPosition(ctx, f.ss, f.position); err != nil || there {
-		return there, err
+	if arrived, err = engine.isAtPosition(ctx, c.ss, c.position); err != nil || arrived {
+		return arrived, err
 	}
-	err = f.ss.run(ctx, slowTimeout, d.startUntilStatements(f.channel, f.position)...)
-	if errno(err) == 1254 { // ER_SLAVE_WAS_RUNNING, an error on MariaDB alone
+
+	const errnoAlreadyRunning = 1254 // ER_SLAVE_WAS_RUNNING, which is an error only on MariaDB
+	err = c.ss.run(ctx, slowTimeout, engine.startUntilStatements(c.channel, c.position)...)
+	if errno(err) == errnoAlreadyRunning {
 		err = nil
 	}
-	f.started = err == nil
+	c.started = err == nil
 	return false, err
 }
 
-// stopReplication stops a live replica, where it is still one.
-func (f *catchUp) stopReplication(ctx context.Context) error {
-	if err := f.ss.requireReadOnly(ctx); err != nil {
+// stopReplication stops a live replica's channel. It fails if the server has been promoted.
+func (c *catchUp) stopReplication(ctx context.Context) error {
+	if err := c.ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
-	stop := f.ss.version.stopReplicationStatement(f.channel)
-	return f.ss.execStop(ctx, stopTimeout, stop.what, stop.text, stop.args...)
+	stop := c.ss.version.stopReplicationStatement(c.channel)
+	return c.ss.execStop(ctx, stopTimeout, stop.what, stop.text, stop.args...)
 }
 
-// requireReadOnly refuses a server that was promoted.
+// requireReadOnly returns errPromoted if read_only is off.
 func (ss *session) requireReadOnly(ctx context.Context) error {
 	r, err := ss.queryRow(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
-	if err == nil {
-		err = r.err()
+	if err != nil {
+		return err
 	}
-	if err == nil && !r.readOnly("read_only") {
-		err = errPromoted
+	if err := r.err(); err != nil {
+		return err
 	}
-	return err
+
+	if !r.readOnly("read_only") {
+		return errPromoted
+	}
+	return nil
 }
 
-// releaseSession lets go of the session. One that is lost is closed elsewhere.
-func (f *catchUp) releaseSession() {
-	if f.ss != nil {
-		f.ss.release()
+// releaseSession releases the session, if there is one. The next poll opens another.
+func (c *catchUp) releaseSession() {
+	if c.ss != nil {
+		c.ss.release()
 	}
-	f.ss = nil
+	c.ss = nil
 }
 
-// ErrStalled means that a server on its way to a position made no progress.
+// ErrStalled means that a server made no progress while it was replicating up to a position.
 var ErrStalled = errors.New("no progress")
 
-// ErrPosition means that a server that was to stop at a position did not.
+// ErrPosition means that a server is not at the position at which it should have stopped.
 var ErrPosition = errors.New("the server did not stop exactly at the requested replication position")
 
-// ApplierError is what kept a server from following its source.
+// ApplierError is an error of the applier that keeps a server from replicating from its source.
 type ApplierError struct{ Reason string }
 
 func (e *ApplierError) Error() string {
 	return "the server cannot replicate from the primary: " + e.Reason
 }
 
-// replicationProgress says whether the applier has stopped, or else how far it is.
-func (ss *session) replicationProgress(ctx context.Context) (stopped bool, seen string, err error) {
-	var obs state.Observation
-	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
+// replicationProgress reports whether the applier has stopped. progress holds the retrieved and executed GTID sets, or
+// the receiver's error. If the applier has stopped on an error, that is returned as an *ApplierError.
+func (ss *session) replicationProgress(ctx context.Context) (stopped bool, progress string, err error) {
+	sources, err := ss.sources(ctx)
+	if err != nil {
 		return false, "", err
 	}
-	if len(obs.Sources) != 1 {
-		return false, "", fmt.Errorf("replicate to a position: %d channels", len(obs.Sources))
+	if len(sources) != 1 {
+		return false, "", fmt.Errorf("replicate to a position: %d channels", len(sources))
 	}
 	executed, err := ss.version.executedGTIDs(ctx, ss)
 	if err != nil {
 		return false, "", err
 	}
-	src := obs.Sources[0]
-	stopped = src.Applier.Running == state.ThreadStopped
-	if src.Applier.Errno != 0 && stopped { // before, it is on its way to stop
-		return false, "", &ApplierError{fmt.Sprintf("error %d: %s", src.Applier.Errno, src.Applier.Message)}
+
+	source := sources[0]
+	stopped = source.Applier.Running == state.ThreadStopped
+	if source.Applier.Errno != 0 && stopped { // a running applier with an error is still stopping
+		return false, "", &ApplierError{fmt.Sprintf("error %d: %s", source.Applier.Errno, source.Applier.Message)}
 	}
-	if src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0 {
-		seen = fmt.Sprintf("I/O thread: error %d: %s", src.Receiver.Errno, src.Receiver.Message)
-	} else {
-		seen = src.Retrieved + " " + executed
+
+	if source.Receiver.Running != state.ThreadRunning && source.Receiver.Errno != 0 {
+		return stopped, fmt.Sprintf("I/O thread: error %d: %s", source.Receiver.Errno, source.Receiver.Message), nil
 	}
-	return stopped, seen, nil
+	return stopped, source.Retrieved + " " + executed, nil
 }
 
-// startUntilStatements starts the receiver once, and lets it run ahead.
-// MySQL 8.0 applies by a single thread under UNTIL SQL_AFTER_GTIDS, which takes longer behind a busy source.
+// startUntilStatements applies the UNTIL condition only to the applier, and lets the receiver run ahead. MySQL 8.0
+// applies with a single thread under UNTIL SQL_AFTER_GTIDS, so catching up with a busy source takes longer.
 func (d mySQL) startUntilStatements(channel, position string) []statement {
 	return []statement{
 		{"start the I/O thread", "START REPLICA IO_THREAD FOR CHANNEL ?", []any{channel}},
@@ -212,41 +239,44 @@ func (d mySQL) startUntilStatements(channel, position string) []statement {
 	}
 }
 
-// stopReplicationStatement is for a receiver that runs on.
+// stopReplicationStatement stops only the applier. The receiver keeps running.
 func (mySQL) stopReplicationStatement(channel string) statement {
 	return statement{"stop the SQL thread", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
 }
 
-// isAtPosition leaves out what the server has committed by itself, which its source does not send.
+// isAtPosition ignores the transactions that originated on this server, because its source does not send those.
 func (d mySQL) isAtPosition(ctx context.Context, ss *session, position string) (bool, error) {
 	executed, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
 		return false, err
 	}
-	there, err := gtidset.Subset(position, executed)
-	if err != nil || !there {
+	reached, err := gtidset.Subset(position, executed)
+	if err != nil || !reached {
 		return false, err
 	}
-	escaped, err := d.isPastPosition(ctx, ss, position)
-	return !escaped, err
+
+	isPast, err := d.isPastPosition(ctx, ss, position)
+	return !isPast, err
 }
 
+// isPastPosition ignores the transactions that originated on this server.
 func (d mySQL) isPastPosition(ctx context.Context, ss *session, position string) (bool, error) {
 	executed, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
 		return false, err
 	}
-	self, err := ss.queryRow(ctx, "read server_uuid", "SELECT @@GLOBAL.server_uuid AS answer")
+	serverUUID, err := ss.queryRow(ctx, "read server_uuid", "SELECT @@GLOBAL.server_uuid AS answer")
 	if err != nil {
 		return false, err
 	}
-	sent := slices.DeleteFunc(strings.Split(executed, ","), func(of string) bool { return strings.HasPrefix(of, self.text("answer")+":") })
-	within, err := gtidset.Subset(strings.Join(sent, ","), position)
-	return !within, errors.Join(err, self.err())
+
+	isLocal := func(entry string) bool { return strings.HasPrefix(entry, serverUUID.text("answer")+":") }
+	replicated := slices.DeleteFunc(strings.Split(executed, ","), isLocal)
+	withinPosition, err := gtidset.Subset(strings.Join(replicated, ","), position)
+	return !withinPosition, errors.Join(err, serverUUID.err())
 }
 
-// startUntilStatements: the source stops sending at the position, so both threads are
-// started each time.
+// startUntilStatements starts both threads each time, because MariaDB's source stops sending at the position.
 func (mariaDB) startUntilStatements(channel, position string) []statement {
 	return []statement{{"start replica", "START SLAVE ? UNTIL master_gtid_pos = ?", []any{channel, position}}}
 }
@@ -255,10 +285,10 @@ func (mariaDB) stopReplicationStatement(channel string) statement {
 	return statement{"stop replica", "STOP SLAVE ?", []any{channel}}
 }
 
-// isAtPosition: in each domain of the position gtid_slave_pos is there. A domain
-// that the source has no log of is not written to any more.
+// isAtPosition checks that gtid_slave_pos equals the position in each of the position's domains. Other domains are not
+// in the source's binary log, so nothing writes to them any more.
 func (mariaDB) isAtPosition(ctx context.Context, ss *session, position string) (bool, error) {
-	want, err := parseMariaDBGTIDs(position)
+	target, err := parseMariaDBGTIDs(position)
 	if err != nil {
 		return false, err
 	}
@@ -267,17 +297,18 @@ func (mariaDB) isAtPosition(ctx context.Context, ss *session, position string) (
 		return false, err
 	}
 
-	have := r.mariadbGTIDs("answer")
-	for _, gtid := range want.MariaDB() {
-		if last, _ := have.LastOf(gtid.Domain, gtid.ServerID); last != gtid.Sequence {
+	applied := r.mariadbGTIDs("answer")
+	for _, gtid := range target.MariaDB() {
+		if last, _ := applied.LastOf(gtid.Domain, gtid.ServerID); last != gtid.Sequence {
 			return false, r.err()
 		}
 	}
 	return true, r.err()
 }
 
+// isPastPosition reports whether gtid_slave_pos has a higher sequence number in one of the position's domains.
 func (mariaDB) isPastPosition(ctx context.Context, ss *session, position string) (bool, error) {
-	want, err := parseMariaDBGTIDs(position)
+	target, err := parseMariaDBGTIDs(position)
 	if err != nil {
 		return false, err
 	}
@@ -285,10 +316,12 @@ func (mariaDB) isPastPosition(ctx context.Context, ss *session, position string)
 	if err != nil {
 		return false, err
 	}
-	have := r.mariadbGTIDs("answer")
-	for _, gtid := range want.MariaDB() {
-		upto, _ := want.LastInDomain(gtid.Domain)
-		if n, _ := have.LastInDomain(gtid.Domain); n > upto {
+
+	applied := r.mariadbGTIDs("answer")
+	for _, gtid := range target.MariaDB() {
+		lastWanted, _ := target.LastInDomain(gtid.Domain)
+		lastApplied, _ := applied.LastInDomain(gtid.Domain)
+		if lastApplied > lastWanted {
 			return true, r.err()
 		}
 	}

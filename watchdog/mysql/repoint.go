@@ -7,13 +7,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// RepointOptions say how a replica goes on at its new source.
+// RepointOptions says how a replica continues at its new source.
 type RepointOptions struct {
 	// LeaveApplierStopped starts only the receiver, which is enough to acknowledge commits. It has no effect if the
 	// applier is running.
 	LeaveApplierStopped bool
-	// HasErrant says that the server has GTIDs of its own that the new source lacks. MariaDB must
-	// then go on from the last transaction that it replicated.
+	// HasErrant means that the server has errant GTIDs, which the new source lacks. MariaDB must then continue from the last
+	// transaction that it replicated.
 	HasErrant bool
 	// CheckApplied, if set, means that the relay log must be discarded. It is called once both threads have stopped. If
 	// it fails, the server keeps its source.
@@ -22,62 +22,63 @@ type RepointOptions struct {
 
 // Repoint gives a read-only replica another source, also while a backup holds a lock on it. The relay
 // log may be discarded: the caller must know that the new source has everything in it.
-func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) error {
-	return s.attachWithFallbackLogins(ctx, c, func(ss *session, c SourceConfig) error {
+func (s *Server) Repoint(ctx context.Context, source SourceConfig, opts RepointOptions) error {
+	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.requireReadOnly(ctx); err != nil {
 			return err
 		}
 
 		// An operator may have started the applier since the caller saw it stopped.
-		if o.LeaveApplierStopped {
+		if opts.LeaveApplierStopped {
 			status, err := onlySource(ss.replicaStatus(ctx))
 			if err != nil {
 				return err
 			}
-			o.LeaveApplierStopped = parseSourceStatus(status).Applier.Running != state.ThreadRunning
+			opts.LeaveApplierStopped = parseSourceStatus(status).Applier.Running != state.ThreadRunning
 		}
 
-		if o.CheckApplied != nil {
+		if opts.CheckApplied != nil {
 			if err := ss.stopDespiteLocks(ctx); err != nil {
 				return err
 			}
-			if err := o.CheckApplied(ctx); err != nil {
-				return errors.Join(err, ss.startRepointed(ctx, c, o))
+			if err := opts.CheckApplied(ctx); err != nil {
+				return errors.Join(err, ss.startRepointed(ctx, source, opts))
 			}
 		}
 
 		var err error
 		switch {
 		case ss.version.flavor == flavorMariaDB:
-			err = ss.repointMariaDB(ctx, c, o)
-		case o.CheckApplied != nil:
-			err = ss.configureSource(ctx, c)
+			err = ss.repointMariaDB(ctx, source, opts)
+		case opts.CheckApplied != nil:
+			err = ss.configureSource(ctx, source)
 		default:
-			err = ss.repointMySQL(ctx, c)
+			err = ss.repointMySQL(ctx, source)
 		}
 		if err != nil {
 			return err
 		}
-		return ss.startRepointed(ctx, c, o)
+		return ss.startRepointed(ctx, source, opts)
 	})
 }
 
-func (ss *session) startRepointed(ctx context.Context, c SourceConfig, o RepointOptions) error {
-	if o.LeaveApplierStopped {
+// startRepointed starts the threads that opts asks for.
+func (ss *session) startRepointed(ctx context.Context, source SourceConfig, opts RepointOptions) error {
+	if opts.LeaveApplierStopped {
 		return ss.exec(ctx, slowTimeout, "start the I/O thread", ss.version.syntax().startReceiver)
 	}
-	return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startChannel, c.Channel)
+	return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startChannel, source.Channel)
 }
 
-// repointMySQL changes the connection beside a running applier, which a backup's lock may block or
-// forbid to stop. An applier that has failed starts afresh, as its relay log may be damaged.
-func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
+// repointMySQL changes the source without stopping the applier, because a backup's lock may block or forbid that. If
+// the applier has failed, the channel is configured from scratch, as its relay log may be damaged.
+func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error {
 	status, err := onlySource(ss.replicaStatus(ctx))
 	if err != nil {
 		return err
 	}
 	if parseSourceStatus(status).Applier.Errno != 0 || !status.yes("Auto_Position") {
-		return ss.configureSource(ctx, c)
+		return ss.configureSource(ctx, source)
 	}
 
 	if err := ss.stopReceiver(ctx, slowTimeout); err != nil {
@@ -85,17 +86,17 @@ func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
 	}
 	err = ss.exec(ctx, slowTimeout, "change replication source",
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = ?, SOURCE_PORT = ?, SOURCE_USER = ?, SOURCE_PASSWORD = ? FOR CHANNEL ?",
-		c.Host, c.Port, c.User, c.Password.Reveal(), c.Channel)
-	return redactPassword(err, c.Password)
+		source.Host, source.Port, source.User, source.Password.Reveal(), source.Channel)
+	return redactPassword(err, source.Password)
 }
 
 // repointMariaDB has to stop both threads. It writes the position only if that changes, because the
 // write would wait for a global read lock.
-func (ss *session) repointMariaDB(ctx context.Context, c SourceConfig, o RepointOptions) error {
+func (ss *session) repointMariaDB(ctx context.Context, source SourceConfig, opts RepointOptions) error {
 	if err := ss.stopDespiteLocks(ctx); err != nil {
 		return err
 	}
-	if err := ss.configureSource(ctx, c); err != nil || o.HasErrant {
+	if err := ss.configureSource(ctx, source); err != nil || opts.HasErrant {
 		return err
 	}
 
@@ -137,6 +138,7 @@ func (ss *session) stopDespiteLocks(ctx context.Context) error {
 	return ss.execStop(ctx, stopTimeout, "stop replica", ss.version.syntax().stopReplica)
 }
 
+// killBlockedAppliers kills the applier threads that are waiting for a lock.
 func (s *Server) killBlockedAppliers(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		rows, err := ss.blockedAppliers(ctx)

@@ -6,7 +6,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// The caller of Repoint has seen a stopped applier. An operator may have started it since.
+// TestRepointKeepsTheAppliersState covers an operator who starts the applier after the caller of Repoint has seen it
+// stopped.
 func TestRepointKeepsTheAppliersState(t *testing.T) {
 	for _, p := range []*pair{mariaPair(t), &lab.pair} {
 		p.waitHealthy(t)

@@ -10,197 +10,250 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// RestoredRows is what was done so that an applier can go on by itself.
+// RestoredRows describes what [Server.RestoreRows] has changed so that the applier can continue.
 type RestoredRows struct {
-	GTID   string            `json:"gtid"`   // of the transaction at which it had stopped
-	Tables []model.TableName `json:"tables"` // whose rows that one, and those looked into with it, change
+	// GTID identifies the transaction on which the applier had stopped.
+	GTID string `json:"gtid"`
+	// Tables are changed by that transaction, or by the later ones that were examined with it.
+	Tables []model.TableName `json:"tables"`
 	RepairCounts
-	// Displaced are ranges that end with a row which was removed for what is unique in another,
-	// and which the primary may have with another value.
+	// Displaced has a range for each row that was removed because another row needs its unique value. The range ends with
+	// the removed row, which the primary may have with a different value.
 	Displaced []model.TableRange `json:"doubtful"`
-	// Missing are ranges of one row each that is missing, and that the log does not have in
-	// full: Fill takes them as the primary has them.
+	// Missing has a range for each missing row of which the relay log lacks some columns. The caller must fetch those
+	// rows from the primary, and pass them to [Server.InsertMissingRows].
 	Missing []model.TableRange `json:"wanted"`
 }
 
-// RestoreRows brings the rows of a live replica into the state that the transaction expects at
-// which its applier has stopped, for a row that is missing or there already: what was there
-// at the primary right before is there afterwards, as the log has it, and what was not is
-// removed, once record has it. So it does for the transactions behind it that change the
-// same tables, as far as so many bytes of rows reach. All of it is one transaction in no
-// binary log, and read_only stays on. The applier is not started.
-func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done RestoredRows, text string) error) (RestoredRows, error) {
+// RestoreRows fixes a live replica whose applier has stopped on a missing or duplicate row. It gives the rows the state
+// that the failed transaction expects. Rows that existed on the primary just before the transaction are inserted from
+// the relay log. Rows that did not exist are passed to record, and then removed.
+//
+// It does the same for later transactions that change the same tables, up to lookaheadBytes of row data. All changes are
+// one transaction that is not written to the binary log, and read_only stays on. RestoreRows does not start the applier.
+func (s *Server) RestoreRows(ctx context.Context, lookaheadBytes int, record func(done RestoredRows, text string) error) (RestoredRows, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return RestoredRows{}, err
 	}
-	defer ss.disconnect()            // with its settings, and what it has not committed
-	for all := false; ; all = true { // keys that take long to look through are left out at first
-		r := restoreTx{ss: ss, record: record, searchHashedKeys: all}
-		if err = r.readExpectations(ctx, ahead); err == nil {
-			err = r.write(ctx)
-		}
-		if all || errno(err) != errnoDuplicateKey {
-			return r.RestoredRows, wrapError("restore rows", err)
-		}
+	defer ss.disconnect() // discards the session's settings and any uncommitted changes
+
+	// Searching by hashed keys is slow, so they are left out at first.
+	tx := restoreTx{ss: ss, record: record}
+	err = tx.run(ctx, lookaheadBytes)
+	if errno(err) == errnoDuplicateKey {
+		tx = restoreTx{ss: ss, record: record, searchHashedKeys: true}
+		err = tx.run(ctx, lookaheadBytes)
 	}
+	return tx.RestoredRows, wrapError("restore rows", err)
 }
 
-// restoreTx is one transaction of RestoreRows.
+// restoreTx holds the state of one attempt of RestoreRows.
 type restoreTx struct {
 	RestoredRows
 	ss               *session
 	record           func(RestoredRows, string) error
 	failure          applierFailure
-	tables           []*tableExpectations // of the tables, in the order of their names
-	skipReasons      []string             // why rows of others are left alone
-	searchHashedKeys bool                 // rows in the way are looked for by all keys; see inTheWay
+	tables           []*tableExpectations // in the same order as Tables
+	skipReasons      []string             // why the other changed tables cannot be restored
+	searchHashedKeys bool                 // see findConflictingRows
 }
 
-// readExpectations finds out what rows the transactions expect.
-func (r *restoreTx) readExpectations(ctx context.Context, ahead int) (err error) {
-	if r.failure, err = r.ss.readApplierFailure(ctx); err != nil {
+// run determines which rows the pending transactions expect, and restores them.
+func (tx *restoreTx) run(ctx context.Context, lookaheadBytes int) error {
+	if err := tx.readExpectations(ctx, lookaheadBytes); err != nil {
 		return err
 	}
-	r.searchHashedKeys = r.searchHashedKeys || r.failure.errno == errnoDuplicateKey
-	changes, err := r.failure.readChanges(ahead)
+	return tx.write(ctx)
+}
+
+// readExpectations determines from the relay log which rows the failed transaction expects, and the later ones within
+// lookaheadBytes. It fails if none of their tables can be restored.
+func (tx *restoreTx) readExpectations(ctx context.Context, lookaheadBytes int) (err error) {
+	if tx.failure, err = tx.ss.readApplierFailure(ctx); err != nil {
+		return err
+	}
+	if tx.failure.errno == errnoDuplicateKey {
+		tx.searchHashedKeys = true
+	}
+
+	changes, err := tx.failure.readChanges(lookaheadBytes)
 	if err != nil {
 		return err
 	}
-	r.GTID = r.failure.gtid
-	known := map[model.TableName]*tableExpectations{}
-	for _, c := range changes {
-		name := tableOf(c)
-		st, seen := known[name]
-		if !seen {
-			if st, err = r.ss.newTableExpectations(ctx, name); err != nil {
-				r.skipReasons = append(r.skipReasons, err.Error())
+	tx.GTID = tx.failure.gtid
+	if err := tx.addChanges(ctx, changes); err != nil {
+		return err
+	}
+
+	if lookaheadBytes > 0 && slices.ContainsFunc(tx.tables, tx.preventsLookahead) {
+		// Start again with only the failed transaction.
+		tx.tables = nil
+		tx.Tables = nil
+		tx.skipReasons = nil
+		return tx.readExpectations(ctx, 0)
+	}
+
+	if len(tx.tables) > 0 {
+		return nil
+	}
+	if len(tx.skipReasons) > 0 {
+		return errors.New(model.AbbreviateList(tx.skipReasons))
+	}
+	return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotRowError)
+}
+
+// addChanges adds each row change to the expectations of its table. It skips the tables that cannot be restored, and
+// stores the reasons.
+func (tx *restoreTx) addChanges(ctx context.Context, changes []rowlog.Change) error {
+	byName := map[model.TableName]*tableExpectations{} // nil for a skipped table
+	for _, change := range changes {
+		name := tableOf(change)
+		table, known := byName[name]
+		if !known {
+			var err error
+			if table, err = tx.ss.newTableExpectations(ctx, name); err != nil {
+				tx.skipReasons = append(tx.skipReasons, err.Error())
 			} else {
-				r.tables = append(r.tables, st)
-				r.Tables = append(r.Tables, name)
+				tx.tables = append(tx.tables, table)
+				tx.Tables = append(tx.Tables, name)
 			}
-			known[name] = st
+			byName[name] = table
 		}
-		if st == nil {
+		if table == nil {
 			continue
 		}
-		if err := st.addChange(c); err != nil {
+
+		if err := table.addChange(change); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-	}
-	slow := func(k uniqueKey) bool { return k.hashed && r.searchHashedKeys }
-	if ahead > 0 && slices.ContainsFunc(r.tables, func(st *tableExpectations) bool { // what is expected later is not known, or takes long to look for
-		return st.hasUnloggedCascades || slices.ContainsFunc(st.uniqueKeys, slow)
-	}) {
-		r.tables, r.Tables, r.skipReasons = nil, nil, nil
-		return r.readExpectations(ctx, 0)
-	}
-	if len(r.tables) == 0 && len(r.skipReasons) > 0 {
-		return errors.New(model.AbbreviateList(r.skipReasons))
-	}
-	if len(r.tables) == 0 {
-		return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotRowError)
 	}
 	return nil
 }
 
-func tableOf(c rowlog.Change) model.TableName {
-	return model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}
+// preventsLookahead reports whether the rows that later transactions expect in a table are unknown, or would take long to
+// search for.
+func (tx *restoreTx) preventsLookahead(table *tableExpectations) bool {
+	isSlowToSearch := func(key uniqueKey) bool { return key.hashed && tx.searchHashedKeys }
+	return table.hasUnloggedCascades || slices.ContainsFunc(table.uniqueKeys, isSlowToSearch)
 }
 
-// write locks the rows, and changes them where the applier still stands there.
-func (r *restoreTx) write(ctx context.Context) error {
-	format, err := rowlog.FormatDescription(r.failure.from.File)
+func tableOf(change rowlog.Change) model.TableName {
+	return model.TableName{Schema: change.Table().Schema, Table: change.Table().Name}
+}
+
+// write locks and restores the rows in one transaction. It commits only if the applier has not moved in the meantime.
+func (tx *restoreTx) write(ctx context.Context) error {
+	formatDescription, err := rowlog.FormatDescription(tx.failure.from.File)
 	if err != nil {
 		return err
 	}
-	return r.ss.inUnloggedTransaction(ctx, r.ss.rowEventSettings(format), func(ctx context.Context) error {
-		if err := r.restore(ctx); err != nil {
+
+	return tx.ss.inUnloggedTransaction(ctx, tx.ss.rowEventSettings(formatDescription), func(ctx context.Context) error {
+		if err := tx.removeConflictingRows(ctx); err != nil {
 			return err
 		}
-		return r.failure.checkStillStopped(ctx, r.ss)
+		if err := tx.insertMissingRows(ctx); err != nil {
+			return err
+		}
+		return tx.failure.checkStillStopped(ctx, tx.ss)
 	})
 }
 
-// rowEventSettings are the settings of a session that writes rows of a log of that format.
-func (ss *session) rowEventSettings(format string) []statement {
+// rowEventSettings returns the statements that prepare a session to apply row events. formatDescription is the format
+// description event of their log, encoded for the BINLOG statement.
+func (ss *session) rowEventSettings(formatDescription string) []statement {
 	settings := []statement{
 		{what: "set the isolation level", text: "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"},
-		{what: "send the binary log format description", text: "BINLOG '" + format + "'"},
+		{what: "send the binary log format description", text: "BINLOG '" + formatDescription + "'"},
 	}
-	if ss.version.flavor == flavorMySQL { // which takes a log's word for what comes next
+	if ss.version.flavor == flavorMySQL {
+		// After a format description, MySQL expects the log to supply the next GTID.
 		settings = append(settings, statement{what: "reset gtid_next", text: "SET SESSION gtid_next = 'AUTOMATIC'"})
 	}
 	return settings
 }
 
-// restore has every table's rows as they are expected.
-func (r *restoreTx) restore(ctx context.Context) error {
-	m, others := repairTx{ss: r.ss}, [][]model.Key(nil)
-	for _, st := range r.tables {
-		gone, doubtful, err := st.findConflictingRows(ctx, r.ss, r.searchHashedKeys)
+// removeConflictingRows records and deletes the rows that conflict with the expected ones, and fills in Displaced.
+func (tx *restoreTx) removeConflictingRows(ctx context.Context) error {
+	removal := repairTx{ss: tx.ss}
+	var displacedByTable [][]model.Key // in the same order as tx.tables
+	for _, table := range tx.tables {
+		conflicting, displaced, err := table.findConflictingRows(ctx, tx.ss, tx.searchHashedKeys)
 		if err != nil {
 			return err
 		}
-		others = append(others, doubtful)
-		if len(gone) > 0 {
-			if err := r.ss.checkWritableBySQL(ctx, st.tableLayout); err != nil {
-				return err
-			}
-			m.diffs, m.Removed = append(m.diffs, rangeDiff{tableLayout: st.tableLayout, toRemove: gone}), m.Removed+len(gone)
+		displacedByTable = append(displacedByTable, displaced)
+		if len(conflicting) == 0 {
+			continue
 		}
-	}
-	if m.Removed > 0 {
-		r.Removed = m.Removed
-		if err := m.recordChanges(func(_ RepairCounts, text string) error { return r.record(r.RestoredRows, text) }); err != nil {
+
+		if err := tx.ss.checkWritableBySQL(ctx, table.tableLayout); err != nil {
 			return err
 		}
-		if err := m.forEachRange(ctx, m.deleteRows); err != nil {
+		removal.diffs = append(removal.diffs, rangeDiff{tableLayout: table.tableLayout, toRemove: conflicting})
+		removal.Removed += len(conflicting)
+	}
+
+	if removal.Removed > 0 {
+		tx.Removed = removal.Removed
+		record := func(_ RepairCounts, text string) error { return tx.record(tx.RestoredRows, text) }
+		if err := removal.recordChanges(record); err != nil {
+			return err
+		}
+		if err := removal.forEachRange(ctx, removal.deleteRows); err != nil {
 			return err
 		}
 	}
-	for i, keys := range others {
+
+	for i, keys := range displacedByTable {
 		for _, key := range keys {
-			walk, err := r.tables[i].singleRowRange(ctx, r.ss, key)
+			keyRange, err := tx.tables[i].singleRowRange(ctx, tx.ss, key)
 			if err != nil {
 				return err
 			}
-			r.Displaced = append(r.Displaced, walk)
+			tx.Displaced = append(tx.Displaced, keyRange)
 		}
 	}
-	return r.insertMissingRows(ctx)
+	return nil
 }
 
-// insertMissingRows writes the rows that are missing, as the applier would.
-func (r *restoreTx) insertMissingRows(ctx context.Context) error {
-	var whole []rowlog.Change
-	for _, st := range r.tables {
-		missing, err := st.findMissingRows(ctx, r.ss)
+// insertMissingRows inserts the missing rows as row events, as the applier would. A row of which the relay log lacks some
+// columns is added to Missing instead.
+func (tx *restoreTx) insertMissingRows(ctx context.Context) error {
+	var inserts []rowlog.Change
+	for _, table := range tx.tables {
+		missing, err := table.findMissingRows(ctx, tx.ss)
 		if err != nil {
 			return err
 		}
-		for _, e := range missing {
-			if st.isFullImage(e.image) {
-				whole = append(whole, rowlog.Change{After: e.image})
+
+		for _, expected := range missing {
+			if table.isFullImage(expected.image) {
+				inserts = append(inserts, rowlog.Change{After: expected.image})
 				continue
 			}
-			key, err := st.keyOfImage(ctx, r.ss, e.image)
+
+			key, err := table.keyOfImage(ctx, tx.ss, expected.image)
 			if err != nil {
 				return err
 			}
-			walk, err := st.singleRowRange(ctx, r.ss, key)
+			keyRange, err := table.singleRowRange(ctx, tx.ss, key)
 			if err != nil {
 				return err
 			}
-			r.Missing = append(r.Missing, walk)
+			tx.Missing = append(tx.Missing, keyRange)
 		}
 	}
-	r.Added = len(whole)
-	if err := r.record(r.RestoredRows, ""); err != nil || len(whole) == 0 {
+
+	tx.Added = len(inserts)
+	if err := tx.record(tx.RestoredRows, ""); err != nil || len(inserts) == 0 {
 		return err
 	}
-	if err := r.ss.exec(ctx, changeTimeout, "use the SQL thread's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone"); err != nil {
+
+	err := tx.ss.exec(ctx, changeTimeout, "use the SQL thread's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone")
+	if err != nil {
 		return err
 	}
-	return r.ss.applyRowEvents(ctx, whole)
+	return tx.ss.applyRowEvents(ctx, inserts)
 }

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRestoreLooksAheadIfCascadesAreLogged: where the log has what foreign keys have changed, the replica gets all
-// rows at once that the next transactions expect; elsewhere, as it stops for them.
+// TestRestoreLooksAheadIfCascadesAreLogged checks that one call restores all rows that the next transactions expect, if
+// the log has the changes of foreign keys. Otherwise the rows are restored each time the applier stops.
 func TestRestoreLooksAheadIfCascadesAreLogged(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair

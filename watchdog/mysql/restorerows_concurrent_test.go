@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRestoreStopsLookingAheadAtTaggedGTID: of a transaction whose GTID has a tag it is not known whether it
-// is applied already. Its rows are no obstacle then.
+// TestRestoreStopsLookingAheadAtTaggedGTID checks that the rows of a later transaction with a tagged GTID are not
+// removed as conflicts. It is unknown whether such a transaction has been applied.
 func TestRestoreStopsLookingAheadAtTaggedGTID(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
@@ -24,15 +24,15 @@ func TestRestoreStopsLookingAheadAtTaggedGTID(t *testing.T) {
 	p.source.mustExec(t, "UPDATE cmp.t SET v = 9 WHERE id = 1", "SET gtid_next = 'AUTOMATIC:abc'", insert, "SET gtid_next = 'AUTOMATIC'")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
 	p.replica.mustExec(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "SET gtid_next = '"+p.source.queryValue(t, "SELECT @@GLOBAL.server_uuid")+":abc:1'",
-		"BEGIN", insert, "COMMIT", "SET gtid_next = 'AUTOMATIC'", "SET GLOBAL super_read_only = ON") // as a faster worker does
+		"BEGIN", insert, "COMMIT", "SET gtid_next = 'AUTOMATIC'", "SET GLOBAL super_read_only = ON") // as a faster worker would
 	if done, kept := p.restoreUntilCaughtUp(t, replica); done != (RepairCounts{Added: 1}) {
 		t.Errorf("%+v\n%s", done, kept)
 	}
 	p.checkSameRows(t, "cmp")
 }
 
-// TestRestoreRefusesPromotedServer: nothing is written on a server that was made the primary meanwhile,
-// and its old source's transactions are not applied.
+// TestRestoreRefusesPromotedServer checks that nothing is written on a server that has been promoted meanwhile, and
+// that its old source's transactions are not applied.
 func TestRestoreRefusesPromotedServer(t *testing.T) {
 	testtier.Integration(t)
 	testRestoreRefusesPromotedServer(t, &lab.pair)

@@ -12,209 +12,278 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// tableExpectations is what transactions expect of a table's rows, by what their images name first: a
-// row before it is changed was there, and a value that a row is given was not. Values are
-// conditions here, which only the server can compare.
+// tableExpectations describes what a sequence of row changes expects to find in one table. The first row image that
+// mentions a unique value decides: a before image means that the row existed, and an after image means that no row had
+// the value. Values are kept as SQL conditions, because only the server can compare them.
 type tableExpectations struct {
 	*tableLayout
-	allColumns          []columnInfo // every column, in the order of the logs
-	uniqueKeys          []uniqueKey
-	present             []expectedRow
-	changes             []rowlog.Change
-	absent              map[int][]string // by unique key
-	seen                map[string]bool  // values that an image has named
-	isCascadeTarget     bool             // a foreign key changes its rows with those of another table
-	hasUnloggedCascades bool             // and the log does not have all of that
+	allColumns []columnInfo // including generated columns, in the order of the row images
+	uniqueKeys []uniqueKey  // the primary key comes first
+
+	changes []rowlog.Change
+	present []expectedRow     // the rows that must exist
+	absent  map[int][]string  // conditions that no row may match, by index in uniqueKeys
+	seen    map[keyValue]bool // the unique values that a row image has mentioned
+
+	isCascadeTarget     bool // a foreign key changes this table's rows when their parent rows change
+	hasUnloggedCascades bool // the log may lack some of those changes
 }
 
+// primaryKeyIndex is the index of the primary key in tableExpectations.uniqueKeys and expectedRow.keyConditions.
+const primaryKeyIndex = 0
+
+// keyValue is one value of one unique key.
+type keyValue struct {
+	keyIndex  int    // in tableExpectations.uniqueKeys
+	condition string // selects the row with that value
+}
+
+// columnInfo is a column with the details that are needed to interpret row images.
 type columnInfo struct {
 	column
-	definition string // its type
+	definition string // the full SQL type
 	unsigned   bool
-	fixedBytes int  // of a BINARY and the like, which are as long as they are
-	generated  bool // from other columns: MariaDB logs it only sometimes
+	fixedBytes int  // the length of BINARY and similar fixed-length types; otherwise 0
+	generated  bool // MariaDB does not always log such a column
 }
 
-// uniqueKey is one, by the places of its columns. The first is the primary key.
+// uniqueKey is a table's primary key, or one of its unique indexes.
 type uniqueKey struct {
 	name          string
-	columns       []int
-	prefixLengths []int // how much of each is unique; 0: all
-	hashed        bool  // MariaDB's of long values, with a hidden column behind all others
+	columns       []int // indexes in tableExpectations.allColumns
+	prefixLengths []int // for each column; 0 if the whole value is indexed
+	hashed        bool  // a MariaDB key on long values, which adds a hidden column after all others
 }
 
-// expectedRow is a row that was there.
+// expectedRow is a row image, with the SQL conditions that find the row.
 type expectedRow struct {
-	image         *rowlog.Image
-	keyConditions []string // a condition for each unique key; empty: it has a NULL, or the log does not tell
-	condition     string   // all of them together
+	image *rowlog.Image
+	// keyConditions has a condition for each unique key. It is empty if a column of the key is NULL, or not in the image.
+	keyConditions []string
+	// condition matches the row by all keys whose columns are in the image.
+	condition string
 }
 
-// newTableExpectations reads what a table's rows are known by, and refuses one that cannot be restored.
-func (ss *session) newTableExpectations(ctx context.Context, t model.TableName) (*tableExpectations, error) {
-	if why, err := ss.whyCannotRestoreTable(ctx, t); why != "" || err != nil {
-		return nil, errors.Join(err, errorFromReason(why))
+// newTableExpectations reads a table's columns and keys. It returns an error if the table's rows cannot be restored.
+func (ss *session) newTableExpectations(ctx context.Context, name model.TableName) (*tableExpectations, error) {
+	if reason, err := ss.whyCannotRestoreTable(ctx, name); reason != "" || err != nil {
+		return nil, errors.Join(err, errorFromReason(reason))
 	}
-	l, err := ss.readLayout(ctx, t, model.HashCRC)
+	layout, err := ss.readLayout(ctx, name, model.HashCRC)
 	if err != nil {
 		return nil, err
 	}
-	st := &tableExpectations{tableLayout: l, absent: map[int][]string{}, seen: map[string]bool{}}
+	table := &tableExpectations{tableLayout: layout, absent: map[int][]string{}, seen: map[keyValue]bool{}}
+
 	columns, err := ss.query(ctx, "read the columns of a table", `SELECT COLUMN_NAME AS name, LOWER(DATA_TYPE) AS kind, COALESCE(CHARACTER_SET_NAME, '') AS charset,
 		COLUMN_TYPE AS type, COLUMN_TYPE LIKE '%unsigned%' AS is_unsigned, COALESCE(GENERATION_EXPRESSION, '') <> '' AS made, CASE DATA_TYPE WHEN 'binary' THEN CHARACTER_OCTET_LENGTH WHEN 'inet4' THEN 4 WHEN 'inet6' THEN 16 WHEN 'uuid' THEN 16 ELSE 0 END AS octets
-		FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.Schema, t.Table)
+		FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, name.Schema, name.Table)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range columns {
-		st.allColumns = append(st.allColumns, columnInfo{newColumn(r.text("name"), r.text("kind"), r.text("type"), r.text("charset")), r.text("type"), r.yes("is_unsigned"), r.int("octets"), r.yes("made")})
+		table.allColumns = append(table.allColumns, columnInfo{
+			column:     newColumn(r.text("name"), r.text("kind"), r.text("type"), r.text("charset")),
+			definition: r.text("type"),
+			unsigned:   r.yes("is_unsigned"),
+			fixedBytes: r.int("octets"),
+			generated:  r.yes("made"),
+		})
 	}
-	keys, err := ss.query(ctx, "read the unique keys of a table", `SELECT INDEX_NAME AS name, COALESCE(COLUMN_NAME, '') AS part_of, COALESCE(SUB_PART, 0) AS part, INDEX_TYPE = 'HASH' AS hashed
+
+	keyParts, err := ss.query(ctx, "read the unique keys of a table", `SELECT INDEX_NAME AS name, COALESCE(COLUMN_NAME, '') AS part_of, COALESCE(SUB_PART, 0) AS part, INDEX_TYPE = 'HASH' AS hashed
 		FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND NON_UNIQUE = 0
-		ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX`, t.Schema, t.Table)
+		ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX`, name.Schema, name.Table)
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range keys {
-		name := r.text("name")
-		if len(st.uniqueKeys) == 0 || st.uniqueKeys[len(st.uniqueKeys)-1].name != name {
-			st.uniqueKeys = append(st.uniqueKeys, uniqueKey{name: name, hashed: r.yes("hashed")})
-		}
-		at := slices.IndexFunc(st.allColumns, func(p columnInfo) bool { return p.name == r.text("part_of") })
-		if at < 0 {
-			return nil, fmt.Errorf("%s has a unique key %s on an expression", t, name)
-		}
-		last := &st.uniqueKeys[len(st.uniqueKeys)-1]
-		last.columns, last.prefixLengths = append(last.columns, at), append(last.prefixLengths, r.int("part"))
+	if table.uniqueKeys, err = parseUniqueKeys(name, table.allColumns, keyParts); err != nil {
+		return nil, err
 	}
-	if len(st.uniqueKeys) == 0 || st.uniqueKeys[0].name != "PRIMARY" {
-		return nil, fmt.Errorf("%s has no primary key", t)
-	}
-	cascades, err := ss.queryScalar(ctx, "read the foreign keys of a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
-		WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ? AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, t.Schema, t.Table)
-	st.isCascadeTarget = cascades != "0"
-	return st, errors.Join(err, columns.err(), keys.err())
+
+	cascadingKeys, err := ss.queryScalar(ctx, "read the foreign keys of a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
+		WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ? AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, name.Schema, name.Table)
+	table.isCascadeTarget = cascadingKeys != "0"
+	return table, errors.Join(err, columns.err(), keyParts.err())
 }
 
-func errorFromReason(text string) error {
-	if text == "" {
-		return nil
+// parseUniqueKeys groups rows of information_schema.STATISTICS, one for each column of a key, into keys. It fails unless
+// the first key is the primary key and all keys consist of plain columns.
+func parseUniqueKeys(table model.TableName, columns []columnInfo, keyParts resultSet) ([]uniqueKey, error) {
+	var keys []uniqueKey
+	for _, r := range keyParts {
+		keyName := r.text("name")
+		if len(keys) == 0 || keys[len(keys)-1].name != keyName {
+			keys = append(keys, uniqueKey{name: keyName, hashed: r.yes("hashed")})
+		}
+
+		columnIndex := slices.IndexFunc(columns, func(col columnInfo) bool { return col.name == r.text("part_of") })
+		if columnIndex < 0 {
+			return nil, fmt.Errorf("%s has a unique key %s on an expression", table, keyName)
+		}
+		key := &keys[len(keys)-1]
+		key.columns = append(key.columns, columnIndex)
+		key.prefixLengths = append(key.prefixLengths, r.int("part"))
 	}
-	return errors.New(text)
+
+	if len(keys) == 0 || keys[primaryKeyIndex].name != "PRIMARY" {
+		return nil, fmt.Errorf("%s has no primary key", table)
+	}
+	return keys, nil
 }
 
-// addChange adds what a change names first.
-func (st *tableExpectations) addChange(c rowlog.Change) error {
-	st.changes = append(st.changes, c)
-	st.hasUnloggedCascades = st.hasUnloggedCascades || st.isCascadeTarget && !c.Table().Cascades
-	own := ""
-	if c.Before != nil {
-		e, err := st.conditionsOf(c.Before)
+// addChange adds the expectations of the next row change. A unique value that an earlier change has mentioned adds
+// nothing, because that change determines whether it exists.
+func (t *tableExpectations) addChange(change rowlog.Change) error {
+	t.changes = append(t.changes, change)
+	if t.isCascadeTarget && !change.Table().Cascades {
+		t.hasUnloggedCascades = true
+	}
+
+	changedRow := "" // the condition for the updated or deleted row
+	if change.Before != nil {
+		before, err := t.conditionsOf(change.Before)
 		if err != nil {
 			return err
 		}
-		if own = e.keyConditions[0]; own == "" {
+		changedRow = before.keyConditions[primaryKeyIndex]
+		if changedRow == "" {
 			return errors.New("a row event lacks the primary key")
 		}
-		if !st.seen["0 "+own] {
-			st.present = append(st.present, e)
-		}
-		for k, is := range e.keyConditions {
-			st.seen[fmt.Sprint(k, " ", is)] = true
-		}
+		t.expectPresent(before)
 	}
-	if c.After == nil {
-		return nil
-	}
-	e, err := st.conditionsOf(c.After)
-	if err != nil {
-		return err
-	}
-	for k, is := range e.keyConditions {
-		if name := fmt.Sprint(k, " ", is); is != "" && !st.seen[name] {
-			st.seen[name] = true
-			if own != "" { // by the collation it may be its own
-				is = "(" + is + ") AND NOT (" + own + ")"
-			}
-			st.absent[k] = append(st.absent[k], is)
+
+	if change.After != nil {
+		after, err := t.conditionsOf(change.After)
+		if err != nil {
+			return err
 		}
+		t.expectAbsent(after, changedRow)
 	}
 	return nil
 }
 
-// conditionsOf writes the values of an image as conditions.
-func (st *tableExpectations) conditionsOf(image *rowlog.Image) (e expectedRow, err error) {
-	hidden := 0
-	for _, k := range st.uniqueKeys {
-		if k.hashed {
-			hidden++
-		}
+// expectPresent notes that the row of a before image must exist, unless an earlier image has mentioned its primary key.
+func (t *tableExpectations) expectPresent(before expectedRow) {
+	if !t.seen[keyValue{primaryKeyIndex, before.keyConditions[primaryKeyIndex]}] {
+		t.present = append(t.present, before)
 	}
-	if n := len(image.Table.Columns); n < len(st.allColumns) || n > len(st.allColumns)+hidden {
-		return e, fmt.Errorf("it has %d columns on the replica and %d on the primary", len(st.allColumns), n)
+	for keyIndex, condition := range before.keyConditions {
+		t.seen[keyValue{keyIndex, condition}] = true
 	}
-	e.image = image
-	var whole []string
-	for _, key := range st.uniqueKeys {
-		var all []string
-		known, null := true, false
-		for i, at := range key.columns {
-			text, there, err := image.Text(at, st.allColumns[at].unsigned)
-			if err != nil {
-				return e, fmt.Errorf("%s: %w", st.allColumns[at].name, err)
-			}
-			if !there {
-				known = false
-				break
-			}
-			is := quote.Identifier(st.allColumns[at].name) + " IS NULL"
-			if null = null || text == nil; text != nil {
-				value, err := st.allColumns[at].literal(st.allColumns[at].padBinary(*text))
-				if err != nil {
-					return e, err
-				}
-				if is = quote.Identifier(st.allColumns[at].name) + " = " + value; key.prefixLengths[i] > 0 {
-					is = st.allColumns[at].prefixCondition(value, key.prefixLengths[i])
-				}
-			}
-			all = append(all, is)
-		}
-		is := strings.Join(all, " AND ")
-		if known {
-			whole = append(whole, is)
-		}
-		if !known || null {
-			is = ""
-		}
-		e.keyConditions = append(e.keyConditions, is)
-	}
-	e.condition = strings.Join(whole, " AND ")
-	return e, nil
 }
 
-// prefixCondition is a condition for values that begin like a literal, as LEFT has it. By the pattern the
-// server finds them in an index of just that.
-func (p columnInfo) prefixCondition(literal string, length int) string {
-	name, part := quote.Identifier(p.name), fmt.Sprintf("LEFT(%s, %d)", literal, length)
-	char := func(c rune) string { // of the column's character set, or a byte
-		if p.charset == "" {
-			return fmt.Sprintf("X'%X'", c)
+// expectAbsent notes that no row may have the unique values that an after image mentions for the first time. changedRow
+// is the condition for the updated row, or "" for an insert.
+func (t *tableExpectations) expectAbsent(after expectedRow, changedRow string) {
+	for keyIndex, condition := range after.keyConditions {
+		value := keyValue{keyIndex, condition}
+		if condition == "" || t.seen[value] {
+			continue
 		}
-		return fmt.Sprintf("_%s X'%X'", p.charset, c)
+		t.seen[value] = true
+
+		if changedRow != "" {
+			// Under the column's collation, the new value may equal the row's own old value.
+			condition = "(" + condition + ") AND NOT (" + changedRow + ")"
+		}
+		t.absent[keyIndex] = append(t.absent[keyIndex], condition)
 	}
-	pattern := part
-	for _, c := range "|%_" {
-		pattern = fmt.Sprintf("REPLACE(%s, %s, CONCAT(%s, %s))", pattern, char(c), char('|'), char(c))
-	}
-	return fmt.Sprintf("%s LIKE CONCAT(%s, %s) ESCAPE '|' AND LEFT(%s, %d) = %s", name, pattern, char('%'), name, length, part)
 }
 
-// isFullImage says that the log has all of a row that is not made from the rest.
-func (st *tableExpectations) isFullImage(image *rowlog.Image) bool {
-	return !slices.ContainsFunc(image.MissingColumns(), func(n int) bool { return n < len(st.allColumns) && !st.allColumns[n].generated })
+// conditionsOf converts the unique values of a row image to SQL conditions.
+func (t *tableExpectations) conditionsOf(image *rowlog.Image) (expectedRow, error) {
+	hiddenColumns := 0
+	for _, key := range t.uniqueKeys {
+		if key.hashed {
+			hiddenColumns++
+		}
+	}
+	loggedColumns := len(image.Table.Columns)
+	if loggedColumns < len(t.allColumns) || loggedColumns > len(t.allColumns)+hiddenColumns {
+		return expectedRow{}, fmt.Errorf("it has %d columns on the replica and %d on the primary", len(t.allColumns), loggedColumns)
+	}
+
+	expected := expectedRow{image: image}
+	var knownConditions []string
+	for _, key := range t.uniqueKeys {
+		condition, hasNull, err := t.uniqueKeyCondition(key, image)
+		if err != nil {
+			return expectedRow{}, err
+		}
+		if condition != "" {
+			knownConditions = append(knownConditions, condition)
+		}
+		if hasNull { // any number of rows may have such a value
+			condition = ""
+		}
+		expected.keyConditions = append(expected.keyConditions, condition)
+	}
+
+	expected.condition = strings.Join(knownConditions, " AND ")
+	return expected, nil
 }
 
-// padBinary is a BINARY in full: logs leave the zeros at its end out.
-func (p columnInfo) padBinary(text string) string {
-	return text + strings.Repeat("00", max(0, p.fixedBytes-(len(text)-2)/2))
+// uniqueKeyCondition returns the SQL condition that matches a row image's value of one key, and whether a column of that
+// value is NULL. The condition is empty if the image lacks one of the key's columns.
+func (t *tableExpectations) uniqueKeyCondition(key uniqueKey, image *rowlog.Image) (condition string, hasNull bool, err error) {
+	var comparisons []string
+	for i, columnIndex := range key.columns {
+		col := t.allColumns[columnIndex]
+		text, inImage, err := image.Text(columnIndex, col.unsigned)
+		if err != nil {
+			return "", false, fmt.Errorf("%s: %w", col.name, err)
+		}
+		if !inImage {
+			return "", false, nil
+		}
+		if text == nil {
+			hasNull = true
+			comparisons = append(comparisons, quote.Identifier(col.name)+" IS NULL")
+			continue
+		}
+
+		literal, err := col.literal(col.padBinary(*text))
+		if err != nil {
+			return "", false, err
+		}
+		if length := key.prefixLengths[i]; length > 0 {
+			comparisons = append(comparisons, col.prefixCondition(literal, length))
+		} else {
+			comparisons = append(comparisons, quote.Identifier(col.name)+" = "+literal)
+		}
+	}
+	return strings.Join(comparisons, " AND "), hasNull, nil
+}
+
+// prefixCondition returns an SQL condition for the values whose first length characters equal those of literal. LEFT
+// decides the match. The additional LIKE lets the server find the rows in the prefix index.
+func (c columnInfo) prefixCondition(literal string, length int) string {
+	name := quote.Identifier(c.name)
+	prefix := fmt.Sprintf("LEFT(%s, %d)", literal, length)
+	charLiteral := func(char rune) string { // in the column's character set, or as a byte if it has none
+		if c.charset == "" {
+			return fmt.Sprintf("X'%X'", char)
+		}
+		return fmt.Sprintf("_%s X'%X'", c.charset, char)
+	}
+
+	escaped := prefix
+	for _, special := range "|%_" {
+		escaped = fmt.Sprintf("REPLACE(%s, %s, CONCAT(%s, %s))", escaped, charLiteral(special), charLiteral('|'), charLiteral(special))
+	}
+	return fmt.Sprintf("%s LIKE CONCAT(%s, %s) ESCAPE '|' AND LEFT(%s, %d) = %s", name, escaped, charLiteral('%'), name, length, prefix)
+}
+
+// isFullImage reports whether a row image has all columns, apart from generated and hidden ones.
+func (t *tableExpectations) isFullImage(image *rowlog.Image) bool {
+	isRequired := func(i int) bool { return i < len(t.allColumns) && !t.allColumns[i].generated }
+	return !slices.ContainsFunc(image.MissingColumns(), isRequired)
+}
+
+// padBinary restores the trailing zero bytes that the binary log omits from a fixed-length binary value. Such a value is
+// given in hexadecimal, after a prefix of two characters. Values of other types are returned unchanged.
+func (c columnInfo) padBinary(text string) string {
+	loggedBytes := (len(text) - 2) / 2
+	return text + strings.Repeat("00", max(0, c.fixedBytes-loggedBytes))
 }

@@ -13,154 +13,194 @@ import (
 	"resilver/watchdog/state"
 )
 
-// applierFailure is where an applier has stopped at a row.
-type applierFailure struct {
-	errno         int
-	gtid, channel string
-	executed      string
-	from          rowlog.Position        // at or before that transaction
-	isFailed      func(gtid string) bool // it is that one
-	isApplied     func(gtid string) bool // workers have been faster, and have applied it already
-	// ambiguous: the server does not say which of the transactions not applied yet has failed, so that
-	// those of other tables are looked into as well.
-	ambiguous bool
-	truncated bool // the log has more of it than changes of rows
-	version   dialect
-}
+const (
+	errnoKeyNotFound  = 1032 // ER_KEY_NOT_FOUND
+	errnoDuplicateKey = 1062 // ER_DUP_ENTRY
+	errnoDeadlock     = 1213 // ER_LOCK_DEADLOCK
+)
 
-const errnoDuplicateKey = 1062 // ER_DUP_ENTRY
+// rowErrnos are the errors for a missing or duplicate row.
+var rowErrnos = []int{errnoKeyNotFound, errnoDuplicateKey}
 
-// rowErrnos are ER_KEY_NOT_FOUND and ER_DUP_ENTRY.
-var rowErrnos = []int{1032, errnoDuplicateKey}
-
-// ErrNotRowError means that an applier has stopped at something else, or not at all.
+// ErrNotRowError means that the applier has stopped on a different error, or has not stopped.
 var ErrNotRowError = errors.New("the SQL thread did not stop on a missing or duplicate row")
 
-// IsTransient says of an error that another try may well go: somebody has started replication, or
-// holds a lock, or an event is to be over first.
-func IsTransient(err error) bool {
-	return errors.Is(err, ErrPosition) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, errEventDue) || slices.Contains([]uint16{1205, 1213}, uint16(errno(err))) //nolint:gosec // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK
-}
-
-// ErrApplierRunning is an applier that somebody has started again, or that has no error.
+// ErrApplierRunning means that the applier has been started again, or has no error.
 var ErrApplierRunning = fmt.Errorf("%w: it is running", ErrNotRowError)
 
-func (ss *session) readApplierFailure(ctx context.Context) (f applierFailure, err error) {
-	var obs state.Observation
-	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
-		return f, err
-	}
-	rows, err := ss.replicaStatus(ctx)
+// errNotInRelayLog can occur because restarting the receiver may discard the relay logs.
+var errNotInRelayLog = errors.New("the relay logs do not contain the complete transaction")
+
+// IsTransient reports whether a repair that failed with err may succeed if it is retried. That is so if replication was
+// started meanwhile, another session held a lock, or a scheduled event has to finish first.
+func IsTransient(err error) bool {
+	return errors.Is(err, ErrPosition) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, errEventDue) ||
+		errno(err) == errnoLockWaitTimeout || errno(err) == errnoDeadlock
+}
+
+// applierFailure describes an applier that has stopped on a missing or duplicate row.
+type applierFailure struct {
+	errno    int
+	executed string          // the replica's executed set while the applier is stopped
+	from     rowlog.Position // in the relay log, at or before the failed transaction
+
+	isFailed  func(gtid string) bool // the first transaction that matches is the failed one
+	isApplied func(gtid string) bool // parallel workers may already have applied later transactions
+	// ambiguous means that the server does not report which of the pending transactions has failed. Changes to other
+	// tables are then examined too.
+	ambiguous bool
+
+	// readChanges sets these fields.
+	gtid      string // of the failed transaction
+	truncated bool   // that transaction contains more than row changes
+}
+
+// readApplierFailure finds out where the applier has stopped. It returns ErrNotRowError unless the server has exactly one
+// channel, whose applier has stopped on a missing or duplicate row.
+func (ss *session) readApplierFailure(ctx context.Context) (applierFailure, error) {
+	sources, err := ss.sources(ctx)
 	if err != nil {
-		return f, err
+		return applierFailure{}, err
 	}
-	if len(obs.Sources) != 1 || len(rows) != 1 {
-		return f, fmt.Errorf("%w: %d channels", ErrNotRowError, len(rows))
-	}
-	src := obs.Sources[0]
-	if src.Applier.Running != state.ThreadStopped || src.Applier.Errno == 0 {
-		return f, ErrApplierRunning
-	}
-	if !slices.Contains(rowErrnos, src.Applier.Errno) {
-		return f, fmt.Errorf("%w: error %d", ErrNotRowError, src.Applier.Errno)
-	}
-	paths, err := ss.queryRow(ctx, "read the relay log location", "SELECT @@GLOBAL.datadir AS datadir, COALESCE(@@GLOBAL.relay_log_basename, '') AS base")
+	status, err := ss.replicaStatus(ctx)
 	if err != nil {
-		return f, err
+		return applierFailure{}, err
 	}
+	if len(sources) != 1 || len(status) != 1 {
+		return applierFailure{}, fmt.Errorf("%w: %d channels", ErrNotRowError, len(status))
+	}
+
+	applier := sources[0].Applier
+	if applier.Running != state.ThreadStopped || applier.Errno == 0 {
+		return applierFailure{}, ErrApplierRunning
+	}
+	if !slices.Contains(rowErrnos, applier.Errno) {
+		return applierFailure{}, fmt.Errorf("%w: error %d", ErrNotRowError, applier.Errno)
+	}
+
+	failure := applierFailure{errno: applier.Errno}
+	if failure.from, err = ss.relayLogPosition(ctx, status[0]); err != nil {
+		return failure, err
+	}
+	if failure.executed, err = ss.version.executedGTIDs(ctx, ss); err != nil {
+		return failure, err
+	}
+	err = ss.version.identifyFailedTransaction(ctx, ss, applier.GTID, &failure)
+	return failure, err
+}
+
+// relayLogPosition returns the applier's position in a row of SHOW REPLICA STATUS, with the relay log's absolute path.
+func (ss *session) relayLogPosition(ctx context.Context, status *row) (rowlog.Position, error) {
+	paths, err := ss.queryRow(ctx, "read the relay log location",
+		"SELECT @@GLOBAL.datadir AS datadir, COALESCE(@@GLOBAL.relay_log_basename, '') AS base")
+	if err != nil {
+		return rowlog.Position{}, err
+	}
+
 	dir := filepath.Dir(paths.text("base"))
 	if !filepath.IsAbs(dir) {
 		dir = filepath.Join(paths.text("datadir"), dir)
 	}
-	f = applierFailure{errno: src.Applier.Errno, channel: src.Channel, version: ss.version, from: rowlog.Position{File: filepath.Join(dir, rows[0].text("Relay_Log_File")), Offset: int64(rows[0].int("Relay_Log_Pos"))}}
-	if err := errors.Join(rows.err(), paths.err()); err != nil {
-		return f, err
+	position := rowlog.Position{
+		File:   filepath.Join(dir, status.text("Relay_Log_File")),
+		Offset: int64(status.int("Relay_Log_Pos")),
 	}
-	if f.executed, err = ss.version.executedGTIDs(ctx, ss); err != nil {
-		return f, err
-	}
-	return f, ss.version.identifyFailedTransaction(ctx, ss, src.Applier.GTID, &f)
+	return position, errors.Join(status.err(), paths.err())
 }
 
-// identifyFailedTransaction: the server names the transaction.
-func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, gtid string, f *applierFailure) error {
-	if gtid == "" {
+// identifyFailedTransaction uses the GTID that MySQL reports with the error.
+func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, failedGTID string, failure *applierFailure) error {
+	if failedGTID == "" {
 		return errors.New("the server does not report which transaction failed")
 	}
-	f.isFailed = func(g string) bool { return g == gtid }
-	f.isApplied = func(g string) bool { return state.ContainsGTID(f.executed, g) }
+
+	failure.isFailed = func(gtid string) bool { return gtid == failedGTID }
+	failure.isApplied = func(gtid string) bool { return state.ContainsGTID(failure.executed, gtid) }
 	return nil
 }
 
-// identifyFailedTransaction: it is the first one that is not applied.
-func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ string, f *applierFailure) error {
+// identifyFailedTransaction assumes that MariaDB has failed on the first transaction after gtid_slave_pos.
+func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ string, failure *applierFailure) error {
 	r, err := ss.queryRow(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {
 		return err
 	}
 	position := r.mariadbGTIDs("answer")
-	f.isApplied = func(g string) bool {
-		list, _ := gtidset.ParseMariaDB(g)
-		if len(list) != 1 {
+
+	failure.isApplied = func(gtid string) bool {
+		parsed, _ := gtidset.ParseMariaDB(gtid)
+		if len(parsed) != 1 {
 			return false
 		}
-		have, _ := position.LastInDomain(list[0].Domain)
-		return list[0].Sequence <= have
+		lastApplied, _ := position.LastInDomain(parsed[0].Domain)
+		return parsed[0].Sequence <= lastApplied
 	}
-	f.isFailed = func(g string) bool { return !f.isApplied(g) }
-	f.ambiguous = len(position.MariaDB()) > 1 // domains are applied beside each other
+	failure.isFailed = func(gtid string) bool { return !failure.isApplied(gtid) }
+	failure.ambiguous = len(position.MariaDB()) > 1 // domains are applied in parallel
 	return r.err()
 }
 
-// errNotInRelayLog: a receiver that starts anew throws relay logs away.
-var errNotInRelayLog = errors.New("the relay logs do not contain the complete transaction")
+// readChanges returns the row changes of the failed transaction from the relay log. It adds the changes that later,
+// unapplied transactions make to the same tables, until it has read lookaheadBytes of row data. It stops at a transaction
+// that contains more than row changes.
+func (f *applierFailure) readChanges(lookaheadBytes int) (changes []rowlog.Change, err error) {
+	failedTables := map[model.TableName]bool{}
 
-// readChanges are those of the failed transaction, and, as far as so many bytes reach, of those
-// behind it that are to be applied yet, up to one that does more than change rows.
-func (f *applierFailure) readChanges(ahead int) (out []rowlog.Change, err error) {
-	tables := map[model.TableName]bool{}
-	err = rowlog.Read(f.from, func(t *rowlog.Transaction) (more bool, err error) {
-		if f.gtid == "" {
-			if !f.isFailed(t.GTID) {
-				return true, nil
-			}
-			f.gtid = t.GTID
-			for _, c := range t.Changes {
-				tables[tableOf(c)] = true
-			}
-			out, f.truncated = t.Changes, t.TruncatedReason != ""
-			return (t.TruncatedReason == "" || f.ambiguous) && ahead > 0, nil
+	findFailed := func(tx *rowlog.Transaction) (readOn bool) {
+		if !f.isFailed(tx.GTID) {
+			return true
 		}
+		f.gtid = tx.GTID
+		f.truncated = tx.TruncatedReason != ""
+		changes = tx.Changes
+		for _, change := range tx.Changes {
+			failedTables[tableOf(change)] = true
+		}
+		return (!f.truncated || f.ambiguous) && lookaheadBytes > 0
+	}
+
+	lookAhead := func(tx *rowlog.Transaction) (readOn bool) {
 		switch {
-		case t.GTID == "": // it may be applied already
-			return false, nil
-		case f.isApplied(t.GTID):
-			return true, nil
-		case t.TruncatedReason != "", !t.HasFullBeforeImages():
-			return false, nil
+		case tx.GTID == "": // without a GTID, it is unknown whether the transaction has been applied
+			return false
+		case f.isApplied(tx.GTID):
+			return true
+		case tx.TruncatedReason != "", !tx.HasFullBeforeImages():
+			return false
 		}
-		for _, c := range t.Changes {
-			if f.ambiguous || tables[tableOf(c)] {
-				out = append(out, c)
+		for _, change := range tx.Changes {
+			if f.ambiguous || failedTables[tableOf(change)] {
+				changes = append(changes, change)
 			}
-			ahead -= c.Size()
+			lookaheadBytes -= change.Size()
 		}
-		return ahead > 0, nil
+		return lookaheadBytes > 0
+	}
+
+	err = rowlog.Read(f.from, func(tx *rowlog.Transaction) (bool, error) {
+		if f.gtid == "" {
+			return findFailed(tx), nil
+		}
+		return lookAhead(tx), nil
 	})
 	if err == nil && f.gtid == "" {
 		err = errNotInRelayLog
 	}
-	return out, err
+	return changes, err
 }
 
-// checkStillStopped says that nobody has started replication since, or made this server the primary.
+// checkStillStopped returns an error if the server has been promoted, or has executed transactions since the failure.
 func (f *applierFailure) checkStillStopped(ctx context.Context, ss *session) error {
 	if err := ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
-	now, err := ss.version.executedGTIDs(ctx, ss)
-	if err == nil && now != f.executed {
-		err = fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
+
+	executed, err := ss.version.executedGTIDs(ctx, ss)
+	if err != nil {
+		return err
 	}
-	return err
+	if executed != f.executed {
+		return fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
+	}
+	return nil
 }

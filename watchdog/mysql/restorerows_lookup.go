@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"resilver/config/quote"
@@ -13,134 +14,168 @@ import (
 // lookupBatchSize is how many rows one statement looks for.
 const lookupBatchSize = 200
 
-// findMissingRows are the rows that were at the primary, and are not here with the same unique
-// values.
-func (st *tableExpectations) findMissingRows(ctx context.Context, ss *session) (out []expectedRow, err error) {
-	for from := 0; from < len(st.present); from += lookupBatchSize {
-		some := st.present[from:min(from+lookupBatchSize, len(st.present))]
-		parts := make([]string, 0, len(some))
-		for i, e := range some {
-			parts = append(parts, fmt.Sprintf("(SELECT %d AS n FROM %s WHERE %s FOR UPDATE)", i, st.quotedName(), e.condition))
+// findMissingRows returns the expected rows that the replica does not have with the same unique values. It locks the
+// rows that it finds.
+func (t *tableExpectations) findMissingRows(ctx context.Context, ss *session) (missing []expectedRow, err error) {
+	for batch := range slices.Chunk(t.present, lookupBatchSize) {
+		selects := make([]string, 0, len(batch))
+		for i, expected := range batch {
+			selects = append(selects, fmt.Sprintf("(SELECT %d AS n FROM %s WHERE %s FOR UPDATE)", i, t.quotedName(), expected.condition))
 		}
-		rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), strings.Join(parts, " UNION ALL "))
+		rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+t.String(), strings.Join(selects, " UNION ALL "))
 		if err != nil {
 			return nil, err
 		}
+
 		found := map[int]bool{}
 		for _, r := range rows {
 			found[r.int("n")] = true
 		}
-		for i, e := range some {
+		for i, expected := range batch {
 			if !found[i] {
-				out = append(out, e)
+				missing = append(missing, expected)
 			}
 		}
 	}
-	return out, nil
+	return missing, nil
 }
 
-// findConflictingRows are the rows that hold a value which no row had at the primary, or another one;
-// and the keys of those of which the log says nothing else. All: also by keys that take the whole
-// table to be read.
-func (st *tableExpectations) findConflictingRows(ctx context.Context, ss *session, all bool) (out []model.Row, others []model.Key, err error) {
-	missing, err := st.findMissingRows(ctx, ss)
+// findConflictingRows locks and returns the rows with a unique value that, on the primary, belonged to no row or to
+// another row. displaced has the primary keys of those among them that no row image mentions.
+//
+// Hashed keys are searched only if searchHashedKeys is set, because that reads the whole table. Five million short rows
+// take a second, and localChunkTimeout limits the search.
+func (t *tableExpectations) findConflictingRows(ctx context.Context, ss *session,
+	searchHashedKeys bool,
+) (conflicting []model.Row, displaced []model.Key, err error) {
+	missing, err := t.findMissingRows(ctx, ss)
 	if err != nil {
 		return nil, nil, err
 	}
-	sound := map[string]bool{} // rows that are as they were at the primary hold what is theirs
-	for _, e := range st.present {
-		sound[e.keyConditions[0]] = true
-	}
-	ways := map[int][]string{}
-	for k, values := range st.absent {
-		ways[k] = append(ways[k], values...)
-	}
-	for _, e := range missing {
-		sound[e.keyConditions[0]] = false
-		for k, is := range e.keyConditions {
-			if is != "" {
-				ways[k] = append(ways[k], is)
-			}
-		}
-	}
-	seen := map[string]bool{}
-	for k, key := range st.uniqueKeys {
-		// No index finds a row by such a key: five million short rows take a second, and localChunkTimeout bounds it.
-		if key.hashed && !all {
+	mustBeFree := t.valuesThatMustBeFree(missing)
+	intact := t.intactRows(missing) // these rows have their unique values rightly
+
+	listed := map[string]bool{}
+	for keyIndex, key := range t.uniqueKeys {
+		if key.hashed && !searchHashedKeys {
 			continue
 		}
-		for left := ways[k]; len(left) > 0; left = left[min(lookupBatchSize, len(left)):] {
-			from := " FROM " + st.quotedName() + " FORCE INDEX (" + quote.Identifier(key.name) + ") WHERE (" + strings.Join(left[:min(lookupBatchSize, len(left))], ") OR (") + ")"
-			if key.hashed {
-				keys, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+st.String(), "SELECT "+st.keySelectList()+from)
-				if err != nil {
-					return nil, nil, err
-				}
-				if from, err = st.fromKeysClause(keys); err != nil {
-					return nil, nil, err
-				}
-			}
-			locked, err := ss.queryWithin(ctx, localChunkTimeout, "lock rows of "+st.String(), "SELECT 1 AS n"+from+" FOR UPDATE")
+
+		for conditions := range slices.Chunk(mustBeFree[keyIndex], lookupBatchSize) {
+			rows, err := t.lockAndReadRows(ctx, ss, key, conditions)
 			if err != nil {
 				return nil, nil, err
 			}
-			if len(locked) == 0 {
-				continue
-			}
-			rows, err := ss.readTableRows(ctx, localChunkTimeout, st.tableLayout, from)
-			if err != nil {
-				return nil, nil, err
-			}
+
 			for _, row := range rows {
-				is, err := st.rowCondition(row)
+				condition, err := t.rowCondition(row)
 				if err != nil {
 					return nil, nil, err
 				}
-				is = is[1 : len(is)-1]
-				if seen[is] || sound[is] {
+				condition = condition[1 : len(condition)-1] // the conditions of row images have no parentheses
+				if listed[condition] || intact[condition] {
 					continue
 				}
-				seen[is] = true
-				out = append(out, row)
-				if !st.seen["0 "+is] {
-					others = append(others, st.keyOf(row))
+
+				listed[condition] = true
+				conflicting = append(conflicting, row)
+				if !t.seen[keyValue{primaryKeyIndex, condition}] {
+					displaced = append(displaced, t.keyOf(row))
 				}
 			}
 		}
 	}
-	return out, others, nil
+	return conflicting, displaced, nil
 }
 
-// fromKeysClause names the rows of some keys, and none without any.
-func (st *tableExpectations) fromKeysClause(keys resultSet) (from string, err error) {
-	all := []string{"FALSE"}
-	for _, r := range keys {
-		key, err := st.scanKey(r)
-		if err != nil {
-			return "", err
-		}
-		is, err := st.keyCondition(key)
-		if err != nil {
-			return "", err
-		}
-		all = append(all, is)
+// valuesThatMustBeFree returns, by index in uniqueKeys, the conditions for the values that the pending changes will write
+// and for those of the missing rows.
+func (t *tableExpectations) valuesThatMustBeFree(missing []expectedRow) map[int][]string {
+	byKey := map[int][]string{}
+	for keyIndex, conditions := range t.absent {
+		byKey[keyIndex] = slices.Clone(conditions)
 	}
-	return st.fromClause() + " WHERE (" + strings.Join(all, " OR ") + ")", nil
+
+	for _, expected := range missing {
+		for keyIndex, condition := range expected.keyConditions {
+			if condition != "" {
+				byKey[keyIndex] = append(byKey[keyIndex], condition)
+			}
+		}
+	}
+	return byKey
 }
 
-// keyOfImage is the key of a row of the log.
-func (st *tableExpectations) keyOfImage(ctx context.Context, ss *session, image *rowlog.Image) (key model.Key, err error) {
-	for _, at := range st.uniqueKeys[0].columns {
-		c := st.allColumns[at]
-		text, _, err := image.Text(at, c.unsigned)
+// intactRows returns the set of the expected rows that are not missing, each as the condition for its primary key.
+func (t *tableExpectations) intactRows(missing []expectedRow) map[string]bool {
+	intact := map[string]bool{}
+	for _, expected := range t.present {
+		intact[expected.keyConditions[primaryKeyIndex]] = true
+	}
+	for _, expected := range missing {
+		delete(intact, expected.keyConditions[primaryKeyIndex])
+	}
+	return intact
+}
+
+// lockAndReadRows locks and returns the rows that match any of the conditions on one unique key.
+func (t *tableExpectations) lockAndReadRows(ctx context.Context, ss *session, key uniqueKey, conditions []string) ([]model.Row, error) {
+	from := " FROM " + t.quotedName() + " FORCE INDEX (" + quote.Identifier(key.name) + ") WHERE (" +
+		strings.Join(conditions, ") OR (") + ")"
+
+	if key.hashed {
+		// No index finds rows by such a key. Scan the table once, and then select the matches by primary key.
+		primaryKeys, err := ss.queryWithin(ctx, localChunkTimeout, "look for rows of "+t.String(), "SELECT "+t.keySelectList()+from)
 		if err != nil {
 			return nil, err
 		}
-		value := c.padBinary(*text)
-		if c.kind == kindUUIDOrInet { // of which it has the bytes
-			if value, err = c.literal(value); err == nil {
-				value, err = ss.queryScalar(ctx, "convert a value to text", "SELECT CAST(CAST("+value+" AS "+c.definition+") AS CHAR) AS answer")
+		if from, err = t.fromKeysClause(primaryKeys); err != nil {
+			return nil, err
+		}
+	}
+
+	locked, err := ss.queryWithin(ctx, localChunkTimeout, "lock rows of "+t.String(), "SELECT 1 AS n"+from+" FOR UPDATE")
+	if err != nil || len(locked) == 0 {
+		return nil, err
+	}
+	return ss.readTableRows(ctx, localChunkTimeout, t.tableLayout, from)
+}
+
+// fromKeysClause returns FROM and WHERE clauses that select the rows with these primary keys, which were read with
+// keySelectList. Without keys, they select no row.
+func (t *tableExpectations) fromKeysClause(primaryKeys resultSet) (string, error) {
+	conditions := []string{"FALSE"}
+	for _, r := range primaryKeys {
+		key, err := t.scanKey(r)
+		if err != nil {
+			return "", err
+		}
+		condition, err := t.keyCondition(key)
+		if err != nil {
+			return "", err
+		}
+		conditions = append(conditions, condition)
+	}
+	return t.fromClause() + " WHERE (" + strings.Join(conditions, " OR ") + ")", nil
+}
+
+// keyOfImage returns the primary key of a row image, which must contain the key's columns.
+func (t *tableExpectations) keyOfImage(ctx context.Context, ss *session, image *rowlog.Image) (key model.Key, err error) {
+	for _, columnIndex := range t.uniqueKeys[primaryKeyIndex].columns {
+		col := t.allColumns[columnIndex]
+		text, _, err := image.Text(columnIndex, col.unsigned)
+		if err != nil {
+			return nil, err
+		}
+		value := col.padBinary(*text)
+
+		if col.kind == kindUUIDOrInet { // the image has the bytes, but a key needs the text form
+			literal, err := col.literal(value)
+			if err != nil {
+				return nil, err
 			}
+			value, err = ss.queryScalar(ctx, "convert a value to text",
+				"SELECT CAST(CAST("+literal+" AS "+col.definition+") AS CHAR) AS answer")
 			if err != nil {
 				return nil, err
 			}
@@ -150,18 +185,20 @@ func (st *tableExpectations) keyOfImage(ctx context.Context, ss *session, image 
 	return key, nil
 }
 
-// singleRowRange is the range that ends with a key, and holds none of the other rows here.
-func (st *tableExpectations) singleRowRange(ctx context.Context, ss *session, key model.Key) (model.TableRange, error) {
-	walk := model.TableRange{TableName: st.TableName, SingleChunk: true, Upto: key}
-	before, err := st.boundCondition("<", key)
+// singleRowRange returns the key range that ends with key, and contains none of this server's other rows.
+func (t *tableExpectations) singleRowRange(ctx context.Context, ss *session, key model.Key) (model.TableRange, error) {
+	keyRange := model.TableRange{TableName: t.TableName, SingleChunk: true, Upto: key}
+	beforeKey, err := t.boundCondition("<", key)
 	if err != nil {
-		return walk, err
+		return keyRange, err
 	}
-	rows, err := ss.queryWithin(ctx, localChunkTimeout, "look for the preceding row", "SELECT "+st.keySelectList()+st.fromClause()+" WHERE "+before+
-		" ORDER BY "+st.joinKeyColumns(func(_ int, k column) string { return quote.Identifier(k.name) + " DESC" })+" LIMIT 1")
-	if err != nil || len(rows) == 0 {
-		return walk, err
+
+	preceding, err := ss.queryWithin(ctx, localChunkTimeout, "look for the preceding row",
+		"SELECT "+t.keySelectList()+t.fromClause()+" WHERE "+beforeKey+" ORDER BY "+t.descendingOrder()+" LIMIT 1")
+	if err != nil || len(preceding) == 0 {
+		return keyRange, err
 	}
-	walk.After, err = st.scanKey(rows[0])
-	return walk, err
+
+	keyRange.After, err = t.scanKey(preceding[0])
+	return keyRange, err
 }

@@ -8,8 +8,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRestoreCopiesTrickyValuesExactly: rows that are lost come back to the last bit, whatever their types
-// are.
+// TestRestoreCopiesTrickyValuesExactly checks that lost rows are restored exactly, whatever their column types.
 func TestRestoreCopiesTrickyValuesExactly(t *testing.T) {
 	testtier.Integration(t)
 	testRestoreOfTrickyValues(t, &lab.pair, flavorMySQL)
@@ -43,7 +42,7 @@ func testRestoreOfTrickyValues(t *testing.T, p *pair, flavor string) {
 	t.Logf("%d rows", rows)
 }
 
-// trickyKeys are columns of unique keys, with values that are easily taken for others.
+// trickyKeys lists column types for unique keys, with values that are easily confused with others.
 var trickyKeys = []struct{ definition, values string }{
 	{"UUID", "'123e4567-e89b-12d3-a456-426655440000', '00000000-0000-0000-0000-000000000001', '00000000-0000-7000-8000-000000000002'"},
 	{"INET4", "'0.0.0.0', '192.0.2.1', '255.255.255.255'"}, {"INET6", "'::', '::ffff:192.0.2.1', '2001:db8::1'"},
@@ -56,7 +55,7 @@ var trickyKeys = []struct{ definition, values string }{
 	{"BIT(33)", "0, 1, 8589934591"}, {"DOUBLE", "0.1, -1.5e300, 5e-324"}, {"FLOAT", "0.1, 16777217, 1e-45"},
 }
 
-// TestRestoreFindsRowsByKeysOfEveryType: rows that are there are found by what is unique in them, of any type.
+// TestRestoreFindsRowsByKeysOfEveryType checks that existing rows are found by their unique values, whatever the type.
 func TestRestoreFindsRowsByKeysOfEveryType(t *testing.T) {
 	testtier.Integration(t)
 	testRestoreByKeysOfEveryType(t, &lab.pair)
@@ -90,8 +89,8 @@ func testRestoreByKeysOfEveryType(t *testing.T, p *pair) {
 	p.checkSameRows(t, "cmp")
 }
 
-// TestRestoreUsesHiddenGeneratedPrimaryKey: the key that MySQL has generated for a table is one, also where the
-// server does not show it.
+// TestRestoreUsesHiddenGeneratedPrimaryKey checks that the primary key that MySQL generates for a table is used even if
+// the server hides it.
 func TestRestoreUsesHiddenGeneratedPrimaryKey(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair

@@ -12,80 +12,84 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// BinlogPurgeTime says when this server will purge the binary log in which a replica
-// with that executed set must go on reading, and for how long it keeps a log. The
-// zero time: no log that the replica needs is ever purged by itself, or not yet,
-// since the newest one never is. The beginning of 1970: it is gone already.
+// BinlogPurgeTime returns when this server will purge the binary log that a replica with this executed set must read
+// next, and how long the server retains a log. It is the earliest possible time: a server purges only when it starts a
+// new log, and keeps a log that a connected replica is reading.
 //
-// The time is the earliest: a server purges when it begins a new log, and keeps
-// what a connected replica reads.
-func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
+// purgeAt is zero if logs are not purged automatically, or if the replica needs only the newest log, which is never
+// purged. It is the Unix epoch if the log has already been purged.
+func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (purgeAt time.Time, retention time.Duration, err error) {
 	err = s.withSession(ctx, func(ss *session) error {
-		until, kept, err = ss.binlogPurgeTime(ctx, stripWhitespace(executed))
+		purgeAt, retention, err = ss.binlogPurgeTime(ctx, stripWhitespace(executed))
 		return wrapError("determine binary log retention", err)
 	})
-	return until, kept, err
+	return purgeAt, retention, err
 }
 
-func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
+// binlogPurgeTime implements [Server.BinlogPurgeTime].
+func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (purgeAt time.Time, retention time.Duration, err error) {
 	if err := ss.version.validateGTIDSet(executed); err != nil {
-		return until, 0, err
+		return time.Time{}, 0, err
 	}
-	gone, err := ss.version.purgedGTIDs(ctx, ss)
+	purged, err := ss.version.purgedGTIDs(ctx, ss)
 	if err != nil {
-		return until, 0, err
+		return time.Time{}, 0, err
 	}
-	rule, err := ss.readPurgePolicy(ctx)
+	policy, err := ss.readPurgePolicy(ctx)
 	if err != nil {
-		return until, 0, err
+		return time.Time{}, 0, err
 	}
-	if has, err := ss.version.hasReached(executed, gone); err != nil || !has {
-		return time.Unix(0, 0), rule.maxAge, err
+
+	if hasAllPurged, err := ss.version.hasReached(executed, purged); err != nil || !hasAllPurged {
+		return time.Unix(0, 0), policy.maxAge, err
 	}
-	if !rule.isEnabled() {
-		return until, 0, nil
+	if !policy.isEnabled() {
+		return time.Time{}, 0, nil
 	}
+
 	logs, err := ss.queryBinlog(ctx, "list binary logs", "SHOW BINARY LOGS")
 	if err != nil {
-		return until, 0, err
+		return time.Time{}, 0, err
 	}
 	needed, err := ss.firstNeededLog(ctx, logs, executed)
 	if err != nil || needed >= len(logs)-1 {
-		return until, 0, err
+		return time.Time{}, 0, err
 	}
-	return rule.purgeTime(logs, needed, time.Now())
+	return policy.purgeTime(logs, needed, time.Now())
 }
 
-// firstNeededLog is the place of the log that holds the first transaction that is not
-// in executed: the last one before which there is none.
+// firstNeededLog returns the index, among the rows of SHOW BINARY LOGS, of the log with the first transaction that is not
+// in executed. That is the last log whose preceding transactions have all been executed.
 func (ss *session) firstNeededLog(ctx context.Context, logs resultSet, executed string) (int, error) {
-	var failed error
-	next := sort.Search(len(logs)-1, func(i int) bool {
-		if failed != nil {
+	var searchErr error
+	index := sort.Search(len(logs)-1, func(i int) bool {
+		if searchErr != nil {
 			return true
 		}
-		before, err := ss.version.gtidsBeforeLog(ctx, ss, logs[i+1].text("Log_name"))
-		has := false
-		if err == nil {
-			has, err = ss.version.hasReached(executed, before)
+
+		beforeNextLog, err := ss.version.gtidsBeforeLog(ctx, ss, logs[i+1].text("Log_name"))
+		if err != nil {
+			searchErr = err
+			return true
 		}
-		failed = err
-		return !has
+		reachedNextLog, err := ss.version.hasReached(executed, beforeNextLog)
+		searchErr = err
+		return !reachedNextLog
 	})
-	return next, failed
+	return index, searchErr
 }
 
-// purgePolicy are a server's rules for removing logs by itself; zero: no such rule.
+// purgePolicy holds a server's limits for purging binary logs automatically. Zero means no limit.
 type purgePolicy struct {
-	basename string        // path of all logs, without their numbers
+	basename string        // the path of the logs, without their numbers
 	maxAge   time.Duration // since a log was last written to
 	maxBytes uint64        // of all logs together
 }
 
 func (p purgePolicy) isEnabled() bool { return p.maxAge > 0 || p.maxBytes > 0 }
 
-// readPurgePolicy asks for variables of which no version has all. (MySQL reference 9.7;
-// MariaDB 10.11 and 11.8 by their --help: there days are the same rule as seconds.)
+// readPurgePolicy reads the retention variables. No version has all of them. Their meanings are taken from the MySQL 9.7
+// manual, and from the --help output of MariaDB 10.11 and 11.8.
 func (ss *session) readPurgePolicy(ctx context.Context) (purgePolicy, error) {
 	rows, err := ss.query(ctx, "read the binary log retention settings", `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin_basename',
 		'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'max_binlog_total_size',
@@ -93,82 +97,100 @@ func (ss *session) readPurgePolicy(ctx context.Context) (purgePolicy, error) {
 	if err != nil {
 		return purgePolicy{}, err
 	}
-	is := map[string]string{}
+	variables := map[string]string{}
 	for _, r := range rows {
-		is[r.text("Variable_name")] = r.text("Value")
+		variables[r.text("Variable_name")] = r.text("Value")
 	}
-	p := purgePolicy{basename: is["log_bin_basename"]}
-	if auto, there := is["binlog_expire_logs_auto_purge"]; there && !isYes(auto) {
-		return p, rows.err()
+
+	// These two settings can suspend purging altogether.
+	policy := purgePolicy{basename: variables["log_bin_basename"]}
+	if autoPurge, exists := variables["binlog_expire_logs_auto_purge"]; exists && !isYes(autoPurge) {
+		return policy, rows.err()
 	}
-	if wants, _ := strconv.Atoi(is["slave_connections_needed_for_purge"]); wants > 0 {
+	if neededReplicas, _ := strconv.Atoi(variables["slave_connections_needed_for_purge"]); neededReplicas > 0 {
 		attached, err := ss.query(ctx, "read attached replicas", "SHOW SLAVE HOSTS")
-		if err != nil || len(attached) < wants {
-			return p, err
+		if err != nil || len(attached) < neededReplicas {
+			return policy, err
 		}
 	}
-	seconds, _ := strconv.ParseFloat(is["binlog_expire_logs_seconds"], 64)
-	if days, _ := strconv.ParseFloat(is["expire_logs_days"], 64); seconds == 0 { // rounded, where both are one rule
+
+	// On MariaDB both variables show the same setting, and the days are rounded. So the seconds take precedence.
+	seconds, _ := strconv.ParseFloat(variables["binlog_expire_logs_seconds"], 64)
+	if seconds == 0 {
+		days, _ := strconv.ParseFloat(variables["expire_logs_days"], 64)
 		seconds = days * 24 * 60 * 60
 	}
-	p.maxAge = time.Duration(seconds * float64(time.Second))
+	policy.maxAge = time.Duration(seconds * float64(time.Second))
+
 	for _, name := range []string{"max_binlog_total_size", "binlog_space_limit"} {
-		if n, _ := strconv.ParseUint(is[name], 10, 64); n > 0 {
-			p.maxBytes = n
+		if limit, _ := strconv.ParseUint(variables[name], 10, 64); limit > 0 {
+			policy.maxBytes = limit
 		}
 	}
-	return p, rows.err()
+	return policy, rows.err()
 }
 
-// purgeTime says when the log at that place, which is not the newest, is removed.
-func (p purgePolicy) purgeTime(logs resultSet, place int, now time.Time) (until time.Time, kept time.Duration, err error) {
-	written := func(place int) (time.Time, error) {
-		info, err := os.Stat(filepath.Join(filepath.Dir(p.basename), filepath.Base(logs[place].text("Log_name"))))
-		if err != nil {
-			return time.Time{}, fmt.Errorf("inspect a binary log: %w", err)
-		}
-		return info.ModTime(), nil
-	}
+// purgeTime returns when the log at index, which must not be the newest, will be purged, and how long logs are retained.
+// logs are the rows of SHOW BINARY LOGS. If there are limits on both age and size, the one that is reached first counts.
+func (p purgePolicy) purgeTime(logs resultSet, index int, now time.Time) (purgeAt time.Time, retention time.Duration, err error) {
 	if p.maxAge > 0 {
-		at, err := written(place)
+		closedAt, err := p.lastWriteTime(logs[index])
 		if err != nil {
-			return until, 0, err
+			return purgeAt, 0, err
 		}
-		until, kept = at.Add(p.maxAge), p.maxAge
+		purgeAt = closedAt.Add(p.maxAge)
+		retention = p.maxAge
 	}
+
 	if p.maxBytes > 0 {
-		began, err := written(0)
+		oldestClosedAt, err := p.lastWriteTime(logs[0])
 		if err != nil {
-			return until, 0, err
+			return purgeAt, 0, err
 		}
-		since, from := uint64(0), uint64(0) // written since the oldest log was closed, and from the needed one on
-		for i, r := range logs {
-			size := r.unsigned("File_size")
+
+		var writtenBytes uint64 // since the oldest log was closed
+		var neededBytes uint64  // in the log at index and all later ones
+		for i, log := range logs {
+			size := log.unsigned("File_size")
 			if i > 0 {
-				since += size
+				writtenBytes += size
 			}
-			if i >= place {
-				from += size
+			if i >= index {
+				neededBytes += size
 			}
 		}
-		if full, all, ok := timeToFill(p.maxBytes, from, since, now.Sub(began)); ok && (until.IsZero() || now.Add(full).Before(until)) {
-			until, kept = now.Add(full), all
+
+		remaining, fromEmpty, known := timeToFill(p.maxBytes, neededBytes, writtenBytes, now.Sub(oldestClosedAt))
+		fullAt := now.Add(remaining)
+		if known && (purgeAt.IsZero() || fullAt.Before(purgeAt)) {
+			purgeAt = fullAt
+			retention = fromEmpty
 		}
 	}
-	return until, kept, logs.err()
+	return purgeAt, retention, logs.err()
 }
 
-// timeToFill says how long it takes until logs of that size reach the limit, and how
-// long empty ones would, where so much was written in the time given.
-func timeToFill(limit, size, written uint64, in time.Duration) (full, all time.Duration, known bool) {
-	if written == 0 || in <= 0 {
+// lastWriteTime returns the modification time of the file in a row of SHOW BINARY LOGS.
+func (p purgePolicy) lastWriteTime(log *row) (time.Time, error) {
+	info, err := os.Stat(filepath.Join(filepath.Dir(p.basename), filepath.Base(log.text("Log_name"))))
+	if err != nil {
+		return time.Time{}, fmt.Errorf("inspect a binary log: %w", err)
+	}
+	return info.ModTime(), nil
+}
+
+// timeToFill estimates how long logs take to grow to limit bytes, both from their current size and from zero. It assumes
+// that they keep growing by written bytes per period. known is false if that gives no rate.
+func timeToFill(limit, size, written uint64, period time.Duration) (remaining, fromEmpty time.Duration, known bool) {
+	if written == 0 || period <= 0 {
 		return 0, 0, false
 	}
-	const longest = 100 * 365 * 24 * time.Hour // which a Duration can hold
-	takes := func(bytes float64) time.Duration {
-		return time.Duration(min(bytes/float64(written)*float64(in), float64(longest)))
+
+	const longest = 100 * 365 * 24 * time.Hour // keeps the result within the range of a Duration
+	timeToWrite := func(bytes float64) time.Duration {
+		return time.Duration(min(bytes/float64(written)*float64(period), float64(longest)))
 	}
-	return takes(max(float64(limit)-float64(size), 0)), takes(float64(limit)), true
+	return timeToWrite(max(float64(limit)-float64(size), 0)), timeToWrite(float64(limit)), true
 }
 
 func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
@@ -177,13 +199,17 @@ func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	logged, replicated, logs := r.mariadbGTIDs("state"), r.mariadbGTIDs("pos"), r.yes("log_bin")
+
+	logged := r.mariadbGTIDs("state")
+	replicated := r.mariadbGTIDs("pos")
+	hasBinlog := r.yes("log_bin")
 	if r.err() != nil {
 		return "", r.err()
 	}
-	return d.computePurged(ctx, ss, logged, replicated, logs)
+	return d.computePurged(ctx, ss, logged, replicated, hasBinlog)
 }
 
+// gtidsBeforeLog leaves out the domains that have been deleted since the log was started; see computePurged.
 func (mariaDB) gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error) {
 	const what = "read the position before a binary log"
 	r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos, @@GLOBAL.gtid_binlog_state AS state", log)
@@ -193,23 +219,26 @@ func (mariaDB) gtidsBeforeLog(ctx context.Context, ss *session, log string) (str
 	if r.isNull("pos") {
 		return "", fmt.Errorf("%s: the server returned NULL", what)
 	}
-	before, logged := r.mariadbGTIDs("pos"), r.mariadbGTIDs("state")
-	return before.InDomainsOf(logged).String(), r.err() // a domain may have been deleted since: see purged
+
+	before := r.mariadbGTIDs("pos")
+	logged := r.mariadbGTIDs("state")
+	return before.InDomainsOf(logged).String(), r.err()
 }
 
-// hasReached goes by domain, as the server does: who wrote its last transaction does
-// not matter to where a replica goes on.
+// hasReached compares sequence numbers by domain, as the server does. The server id of a domain's last transaction does
+// not affect where a replica continues.
 func (mariaDB) hasReached(set, past string) (bool, error) {
-	has, err := parseMariaDBGTIDs(set)
+	executed, err := parseMariaDBGTIDs(set)
 	if err != nil {
 		return false, err
 	}
-	wants, err := parseMariaDBGTIDs(past)
+	required, err := parseMariaDBGTIDs(past)
 	if err != nil {
 		return false, err
 	}
-	for _, gtid := range wants.MariaDB() {
-		if until, _ := has.LastInDomain(gtid.Domain); until < gtid.Sequence {
+
+	for _, gtid := range required.MariaDB() {
+		if last, _ := executed.LastInDomain(gtid.Domain); last < gtid.Sequence {
 			return false, nil
 		}
 	}
@@ -220,7 +249,7 @@ func (mySQL) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
 	return ss.queryScalar(ctx, "read gtid_purged", "SELECT @@GLOBAL.gtid_purged AS answer")
 }
 
-// gtidsBeforeLog is in the second event of each log.
+// gtidsBeforeLog reads the Previous_gtids event, which is the second event of each log.
 func (mySQL) gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error) {
 	const what = "read the previous GTIDs of a binary log"
 	rows, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? LIMIT 2", log)

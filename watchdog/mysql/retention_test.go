@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestBinlogPurgeTimeFollowsNeededLog: the log that a replica must go on in is found among several, and
-// goes by its own age.
+// TestBinlogPurgeTimeFollowsNeededLog checks that the log that a replica needs next is found among several, and that
+// its own age determines the purge time.
 func TestBinlogPurgeTimeFollowsNeededLog(t *testing.T) {
 	testtier.Integration(t)
 	n := startScratchServer(t, "keeps", "--binlog-expire-logs-seconds=3600")
@@ -31,8 +31,8 @@ func TestMariaDBBinlogPurgeTimeFollowsNeededLog(t *testing.T) {
 	testBinlogPurgeTime(t, n, "gtid_binlog_pos")
 }
 
-// testBinlogPurgeTime writes four logs of different ages, with a transaction in each, and
-// returns the set of a replica that lacks the last three.
+// testBinlogPurgeTime writes four logs of different ages, with one transaction in each, and checks their purge times.
+// It returns the executed set of a replica that lacks the last three.
 func testBinlogPurgeTime(t *testing.T, n *node, position string) string {
 	t.Helper()
 	n.mustExec(t, "CREATE DATABASE keeps", "FLUSH BINARY LOGS")
@@ -77,7 +77,7 @@ func testBinlogPurgeTime(t *testing.T, n *node, position string) string {
 	return sets[1]
 }
 
-// checkNeverPurged: nothing threatens a replica with that set.
+// checkNeverPurged checks that no purge time is reported for a replica with this executed set.
 func checkNeverPurged(t *testing.T, n *node, set, when string) {
 	t.Helper()
 	got, _, err := n.server.BinlogPurgeTime(t.Context(), set)
@@ -86,7 +86,7 @@ func checkNeverPurged(t *testing.T, n *node, set, when string) {
 	}
 }
 
-// TestTimeToFillExtrapolatesGrowth: a limit on their size is reached at the rate at which they grow.
+// TestTimeToFillExtrapolatesGrowth checks that a size limit is reached at the rate at which the logs grow.
 func TestTimeToFillExtrapolatesGrowth(t *testing.T) {
 	for name, c := range map[string]struct {
 		limit, size, written uint64
@@ -94,10 +94,10 @@ func TestTimeToFillExtrapolatesGrowth(t *testing.T) {
 		full, all            time.Duration
 		known                bool
 	}{
-		"half full":         {100, 50, 10, time.Hour, 5 * time.Hour, 10 * time.Hour, true},
-		"full":              {100, 120, 10, time.Hour, 0, 10 * time.Hour, true},
-		"nothing written":   {100, 50, 0, time.Hour, 0, 0, false},
-		"a clock that went": {100, 50, 10, -time.Hour, 0, 0, false},
+		"half full":       {100, 50, 10, time.Hour, 5 * time.Hour, 10 * time.Hour, true},
+		"full":            {100, 120, 10, time.Hour, 0, 10 * time.Hour, true},
+		"nothing written": {100, 50, 0, time.Hour, 0, 0, false},
+		"clock set back":  {100, 50, 10, -time.Hour, 0, 0, false},
 	} {
 		full, all, known := timeToFill(c.limit, c.size, c.written, c.in)
 		if full != c.full || all != c.all || known != c.known {

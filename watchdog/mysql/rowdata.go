@@ -10,73 +10,77 @@ import (
 	"resilver/watchdog/model"
 )
 
-// How much of rows one answer holds, in bytes: no walk is begun after the one, and no
-// chunk may have more than the other.
+// These constants limit the row data in one response to a checksum request.
 const (
-	batchTargetBytes  = 4 << 20
-	maxChunkDataBytes = 8 << 20
+	batchTargetBytes  = 4 << 20 // no further range is started once the response is larger
+	maxChunkDataBytes = 8 << 20 // for a single chunk
 )
 
-// checkCopyable says why the rows of a table cannot be carried over.
+// checkCopyable returns an error if the table's rows cannot be copied to another server.
 func (l *tableLayout) checkCopyable() error {
 	if len(l.key) == 0 {
 		return fmt.Errorf("%s has no primary key usable for chunking", l.TableName)
 	}
-	for _, c := range l.columns {
-		if c.kind == kindUnknown {
-			return fmt.Errorf("%s has a column %s of an unsupported type", l.TableName, c.name)
+	for _, col := range l.columns {
+		if col.kind == kindUnknown {
+			return fmt.Errorf("%s has a column %s of an unsupported type", l.TableName, col.name)
 		}
 	}
 	return nil
 }
 
-// readRange reads the rows of a range.
-func (ss *session) readRange(ctx context.Context, limit time.Duration, l *tableLayout, after, upto model.Key) ([]model.Row, error) {
-	if err := l.checkCopyable(); err != nil {
+// readRange reads the rows of a key range, in key order.
+func (ss *session) readRange(ctx context.Context, timeout time.Duration, layout *tableLayout, after, upto model.Key) ([]model.Row, error) {
+	if err := layout.checkCopyable(); err != nil {
 		return nil, err
 	}
-	from, err := l.fromRangeClause(after, upto)
+	from, err := layout.fromRangeClause(after, upto)
 	if err != nil {
 		return nil, err
 	}
-	return ss.readTableRows(ctx, limit, l, from)
+	return ss.readTableRows(ctx, timeout, layout, from)
 }
 
-// readTableRows reads the rows of a table that from names.
-func (ss *session) readTableRows(ctx context.Context, limit time.Duration, l *tableLayout, from string) ([]model.Row, error) {
-	var reads, lengths []string
-	for i, c := range l.columns {
-		reads = append(reads, fmt.Sprintf("%s AS c%d", c.selectExpr(), i))
-		lengths = append(lengths, "COALESCE(LENGTH("+quote.Identifier(c.name)+"), 0)")
+// readTableRows reads, in key order, the rows that the FROM and WHERE clauses in from select. It checks their size first,
+// and returns model.ErrChunkTooLarge if they would exceed maxChunkDataBytes.
+func (ss *session) readTableRows(ctx context.Context, timeout time.Duration, layout *tableLayout, from string) ([]model.Row, error) {
+	what := "read rows of " + layout.String()
+	var selectList, lengths []string
+	for i, col := range layout.columns {
+		selectList = append(selectList, fmt.Sprintf("%s AS c%d", col.selectExpr(), i))
+		lengths = append(lengths, "COALESCE(LENGTH("+quote.Identifier(col.name)+"), 0)")
 	}
-	what := "read rows of " + l.String()
-	size, err := ss.queryInSnapshot(ctx, limit, what, "SELECT COALESCE(SUM("+strings.Join(lengths, " + ")+"), 0) AS size"+from)
+
+	total, err := ss.queryInSnapshot(ctx, timeout, what, "SELECT COALESCE(SUM("+strings.Join(lengths, " + ")+"), 0) AS size"+from)
 	if err != nil {
 		return nil, err
 	}
-	if n := size[0].int("size"); 2*n > maxChunkDataBytes || size.err() != nil { // as digits they take twice the room
-		return nil, fmt.Errorf("%s: %w: %d bytes", what, model.ErrChunkTooLarge, n)
+	size := total[0].int("size")
+	if 2*size > maxChunkDataBytes || total.err() != nil { // hexadecimal encoding doubles the size
+		return nil, fmt.Errorf("%s: %w: %d bytes", what, model.ErrChunkTooLarge, size)
 	}
-	rows, err := ss.queryInSnapshot(ctx, limit, what, "SELECT "+strings.Join(reads, ", ")+from+" ORDER BY "+l.ascendingOrder())
+
+	result, err := ss.queryInSnapshot(ctx, timeout, what, "SELECT "+strings.Join(selectList, ", ")+from+" ORDER BY "+layout.ascendingOrder())
 	if err != nil {
 		return nil, err
 	}
-	out := make([]model.Row, 0, len(rows))
-	for _, r := range rows {
-		row := make(model.Row, len(l.columns))
-		for i := range l.columns {
-			if name := fmt.Sprintf("c%d", i); !r.isNull(name) {
-				row[i] = new(r.text(name))
+
+	rows := make([]model.Row, 0, len(result))
+	for _, r := range result {
+		row := make(model.Row, len(layout.columns))
+		for i := range layout.columns {
+			if alias := fmt.Sprintf("c%d", i); !r.isNull(alias) {
+				row[i] = new(r.text(alias))
 			}
 		}
-		out = append(out, row)
+		rows = append(rows, row)
 	}
-	return out, rows.err()
+	return rows, result.err()
 }
 
-func totalChunkSize(chunks []model.Chunk) (n int) {
+func totalChunkSize(chunks []model.Chunk) (bytes int) {
 	for i := range chunks {
-		n += chunks[i].Size()
+		bytes += chunks[i].Size()
 	}
-	return n
+	return bytes
 }

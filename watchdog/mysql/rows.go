@@ -11,24 +11,24 @@ import (
 	"time"
 )
 
-// row is one row of an answer. Its readers remember each column that was
-// missing or unreadable, so that a column which a version has renamed is
-// never taken for an empty one; err tells.
+// row is one row of a query result. Its accessors record each column that is missing or cannot be parsed, and err
+// reports those. A column that some version has renamed is therefore never mistaken for an empty one.
 type row struct {
-	what    string // the question, for err
+	what    string // describes the query in errors
 	cells   map[string]sql.NullString
 	readErr error
 }
 
-// resultSet is all rows that a statement yielded.
+// resultSet holds all rows that a statement has returned.
 type resultSet []*row
 
+// readRows runs a query and returns all its rows.
 func readRows(ctx context.Context, conn *sql.Conn, what, text string, args []any) (resultSet, error) {
-	var out resultSet
+	var rows resultSet
 	err := scanRows(ctx, conn, what, text, args, func(r *row) {
-		out = append(out, &row{what: what, cells: maps.Clone(r.cells)})
+		rows = append(rows, &row{what: what, cells: maps.Clone(r.cells)})
 	})
-	return out, err
+	return rows, err
 }
 
 // scanRows calls visit for each row of a result, and reuses the row afterwards. It stops at the first row of which
@@ -39,98 +39,104 @@ func scanRows(ctx context.Context, conn *sql.Conn, what, text string, args []any
 		return err
 	}
 	defer func() { _ = rows.Close() }()
+
 	names, err := rows.Columns()
 	if err != nil {
 		return err
 	}
 	cells := make([]sql.NullString, len(names))
-	into := make([]any, len(names))
+	targets := make([]any, len(names))
 	for i := range cells {
-		into[i] = &cells[i]
+		targets[i] = &cells[i]
 	}
+
 	r := &row{what: what, cells: make(map[string]sql.NullString, len(names))}
 	for rows.Next() {
-		if err := rows.Scan(into...); err != nil {
+		if err := rows.Scan(targets...); err != nil {
 			return err
 		}
-		for i, c := range cells {
-			r.cells[names[i]] = c
+		for i, cell := range cells {
+			r.cells[names[i]] = cell
 		}
-		if visit(r); r.readErr != nil {
+
+		visit(r)
+		if r.readErr != nil {
 			return r.readErr
 		}
 	}
 	return rows.Err()
 }
 
+// fail records a problem with a column, for err to report.
 func (r *row) fail(err error) { r.readErr = errors.Join(r.readErr, err) }
 
-// isNull says that the column is NULL.
+// isNull reports whether a column is NULL.
 func (r *row) isNull(name string) bool { return !r.cells[name].Valid }
 
-// text is the column as text, "" for NULL.
+// text returns a column as text, or "" for NULL.
 func (r *row) text(name string) string {
-	c, ok := r.cells[name]
+	cell, ok := r.cells[name]
 	if !ok {
 		r.fail(fmt.Errorf("no column %s in the result", name))
 	}
-	return c.String
+	return cell.String
 }
 
-// int is the column as an integer, 0 for NULL.
+// int returns a column as an integer, or 0 for NULL.
 func (r *row) int(name string) int { return parseNumberColumn(r, name, strconv.Atoi) }
 
-// unsigned is the column as a number without a sign, 0 for NULL.
+// unsigned returns a column as an unsigned integer, or 0 for NULL.
 func (r *row) unsigned(name string) uint64 {
-	return parseNumberColumn(r, name, func(v string) (uint64, error) { return strconv.ParseUint(v, 10, 64) })
+	return parseNumberColumn(r, name, func(value string) (uint64, error) { return strconv.ParseUint(value, 10, 64) })
 }
 
+// parseNumberColumn parses a column, and records a failure in the row. It returns 0 for NULL or an empty value.
 func parseNumberColumn[N int | uint64](r *row, name string, parse func(string) (N, error)) N {
-	v := r.text(name)
-	if v == "" {
+	value := r.text(name)
+	if value == "" {
 		return 0
 	}
-	n, err := parse(v)
+	n, err := parse(value)
 	if err != nil {
-		r.fail(fmt.Errorf("column %s: %q is not a number", name, v))
+		r.fail(fmt.Errorf("column %s: %q is not a number", name, value))
 	}
 	return n
 }
 
-// decimal is the column as the server writes a number with a fraction.
+// decimal returns a column's text, after checking that it is a decimal number.
 func (r *row) decimal(name string) string {
-	v := r.text(name)
-	if _, err := strconv.ParseFloat(v, 64); err != nil {
-		r.fail(fmt.Errorf("column %s: %q is not a number", name, v))
+	value := r.text(name)
+	if _, err := strconv.ParseFloat(value, 64); err != nil {
+		r.fail(fmt.Errorf("column %s: %q is not a number", name, value))
 	}
-	return v
+	return value
 }
 
-// yes is the column as a truth value.
+// yes returns a column as a boolean.
 func (r *row) yes(name string) bool { return isYes(r.text(name)) }
 
-// gtids is the column as a GTID set on one line: the server breaks long ones.
+// gtids returns a column as a GTID set on one line. The server wraps long sets.
 func (r *row) gtids(name string) string { return stripWhitespace(r.text(name)) }
 
-// timestamp is the column as an instant; sessions here speak UTC.
+// timestamp returns a column as a time, or the zero time for NULL or a zero date. All sessions use UTC.
 func (r *row) timestamp(name string) time.Time {
-	v := r.text(name)
-	if v == "" || strings.HasPrefix(v, "0000-00-00") {
+	value := r.text(name)
+	if value == "" || strings.HasPrefix(value, "0000-00-00") {
 		return time.Time{}
 	}
-	t, err := time.ParseInLocation("2006-01-02 15:04:05.999999", v, time.UTC)
+	t, err := time.ParseInLocation("2006-01-02 15:04:05.999999", value, time.UTC)
 	if err != nil {
-		r.fail(fmt.Errorf("column %s: %q is not a time", name, v))
+		r.fail(fmt.Errorf("column %s: %q is not a time", name, value))
 	}
 	return t
 }
 
-// err is what was wrong with the columns read so far.
+// err returns the problems with the columns that have been read so far.
 func (r *row) err() error { return wrapError(r.what, r.readErr) }
 
-// err is what was wrong with the columns read so far, of the first such row.
-func (a resultSet) err() error {
-	for _, r := range a {
+// err returns the error of the first row in which a column could not be read.
+func (rows resultSet) err() error {
+	for _, r := range rows {
 		if r.readErr != nil {
 			return r.err()
 		}
@@ -138,10 +144,11 @@ func (a resultSet) err() error {
 	return nil
 }
 
-// readOnly is the column as read_only has it. MariaDB 12 knows more ways to be so
-// than ON: NO_LOCK and NO_LOCK_NO_ADMIN, and what may yet come is no OFF either.
+// readOnly interprets a column as a value of read_only.
 func (r *row) readOnly(name string) bool { return isReadOnly(r.text(name)) }
 
+// isReadOnly reports whether a value of read_only means read-only. MariaDB 12 has NO_LOCK and NO_LOCK_NO_ADMIN besides
+// ON, so every value but OFF counts, including future ones.
 func isReadOnly(value string) bool {
 	switch strings.ToUpper(value) {
 	case "", "0", "OFF":
@@ -150,14 +157,14 @@ func isReadOnly(value string) bool {
 	return true
 }
 
-// isYes reads a truth value as the server prints it.
-func isYes(v string) bool {
-	switch strings.ToUpper(v) {
+// isYes parses a boolean as the server prints it.
+func isYes(value string) bool {
+	switch strings.ToUpper(value) {
 	case "1", "ON", "YES", "TRUE":
 		return true
 	}
 	return false
 }
 
-// stripWhitespace takes the line breaks and blanks out of a GTID set.
+// stripWhitespace removes the line breaks and spaces from a GTID set.
 func stripWhitespace(set string) string { return strings.Join(strings.Fields(set), "") }

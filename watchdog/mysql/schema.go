@@ -10,39 +10,48 @@ import (
 	"resilver/watchdog/model"
 )
 
-// schemaReadTimeout is for a server with several 100,000 tables.
+// schemaReadTimeout allows for a server with several hundred thousand tables.
 const schemaReadTimeout = 100 * time.Second
 
-// Structure reads what was made by SQL in user schemas, and how it is
-// defined. Needs the rights of Objects. It takes long where there are many
-// tables.
-// Not read, and so never compared: how views are defined, partitions, table options, and accounts.
+// Structure reads the objects in user schemas, with a hash of each one's definition. It needs the same privileges as
+// [Server.Objects], and takes long on a server with many tables.
+//
+// It does not read the definitions of views, partitions, table options or accounts, so those are never compared.
 func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 	const what = "read the schema definitions"
 	return inSession(ctx, s, func(ss *session) (model.SchemaSnapshot, error) {
-		out := model.SchemaSnapshot{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Hashes: map[model.SchemaObject]string{}}
-		if err := ss.requireListingPrivileges(ctx, what); err != nil {
-			return out, err
+		snapshot := model.SchemaSnapshot{
+			Flavor:        ss.version.flavor,
+			VersionNumber: ss.version.number,
+			Hashes:        map[model.SchemaObject]string{},
 		}
+		if err := ss.requireListingPrivileges(ctx, what); err != nil {
+			return snapshot, err
+		}
+
 		hashes, err := ss.definitionHashes(ctx, what)
 		if err != nil {
-			return out, err
+			return snapshot, err
 		}
-		out.Hashes = hashes
-		id, err := ss.queryRow(ctx, what, "SELECT @@GLOBAL.server_id AS id")
+		snapshot.Hashes = hashes
+
+		serverID, err := ss.queryRow(ctx, what, "SELECT @@GLOBAL.server_id AS id")
 		if err != nil {
-			return out, err
+			return snapshot, err
 		}
-		out.ServerID = uint32(id.unsigned("id"))
-		status, err := ss.queryBinlog(ctx, what, ss.version.binlogStatusQuery())
+		snapshot.ServerID = uint32(serverID.unsigned("id"))
+
+		binlogStatus, err := ss.queryBinlog(ctx, what, ss.version.binlogStatusQuery())
 		if err != nil {
-			return out, err
+			return snapshot, err
 		}
-		for _, r := range status { // none without a binary log
-			out.BinlogDoDB, out.BinlogIgnoreDB = splitSchemaList(r.text("Binlog_Do_DB")), splitSchemaList(r.text("Binlog_Ignore_DB"))
+		for _, r := range binlogStatus { // there is no row without a binary log
+			snapshot.BinlogDoDB = splitSchemaList(r.text("Binlog_Do_DB"))
+			snapshot.BinlogIgnoreDB = splitSchemaList(r.text("Binlog_Ignore_DB"))
 		}
-		out.Executed, err = ss.version.executedGTIDs(ctx, ss)
-		return out, errors.Join(err, id.err(), status.err())
+
+		snapshot.Executed, err = ss.version.executedGTIDs(ctx, ss)
+		return snapshot, errors.Join(err, serverID.err(), binlogStatus.err())
 	})
 }
 
@@ -52,20 +61,26 @@ func (ss *session) definitionHashes(ctx context.Context, what string) (map[model
 	definitions := "SELECT kind, db, tab, name, hash FROM (" + commonDefinitions + ss.version.syntax().extraDefinitions +
 		") AS d WHERE db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') AND db NOT LIKE '#mysql50#%'"
 	err := ss.queryEach(ctx, schemaReadTimeout, what, definitions, func(r *row) {
-		hashes[model.SchemaObject{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}] = r.text("hash")
+		object := model.SchemaObject{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}
+		hashes[object] = r.text("hash")
 	})
 	if err != nil {
 		return nil, err
 	}
+
+	// A table's hash is the concatenation of its columns' hashes.
 	err = ss.queryEach(ctx, schemaReadTimeout, what, columnHashesQuery, func(r *row) {
-		hashes[model.SchemaObject{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
+		table := model.SchemaObject{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}
+		hashes[table] += fmt.Sprintf("%08x", r.unsigned("hash"))
 	})
 	if err != nil {
 		return nil, err
 	}
-	for d := range hashes { // the columns of views and sequences were counted as those of tables
-		if d.Kind == "view" || d.Kind == "sequence" {
-			delete(hashes, model.SchemaObject{Kind: "table", Schema: d.Schema, Name: d.Name})
+
+	// Views and sequences have columns too, so the last query has also entered them as tables.
+	for object := range hashes {
+		if object.Kind == "view" || object.Kind == "sequence" {
+			delete(hashes, model.SchemaObject{Kind: "table", Schema: object.Schema, Name: object.Name})
 		}
 	}
 	return hashes, nil
@@ -75,8 +90,8 @@ func splitSchemaList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }
 
-// columnHashesQuery of a table count in their order. MySQL can give a replica's table a key
-// that the source's lacks (my_row_id, the first column): it counts as not there.
+// columnHashesQuery selects a hash for each column, in the order of the columns in their table. It omits my_row_id, the
+// invisible primary key that MySQL may add as the first column on a replica although the source's table lacks it.
 const columnHashesQuery = `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS tab,
 		CRC32(CONCAT_WS('|', COLUMN_NAME, DATA_TYPE, IS_NULLABLE, COALESCE(COLUMN_DEFAULT, '-'), CHARACTER_MAXIMUM_LENGTH,
 			NUMERIC_PRECISION, NUMERIC_SCALE, DATETIME_PRECISION, COLLATION_NAME, COLUMN_TYPE LIKE '%unsigned%',
@@ -85,7 +100,7 @@ const columnHashesQuery = `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS tab,
 		AND TABLE_SCHEMA NOT LIKE '#mysql50#%' AND NOT (COLUMN_NAME = 'my_row_id' AND EXTRA LIKE '%INVISIBLE%')
 	ORDER BY TABLE_SCHEMA, TABLE_NAME, ORDINAL_POSITION`
 
-// commonDefinitions are read alike from both engines, beside the columns.
+// commonDefinitions selects the definitions, other than columns, that both engines show in the same way.
 const commonDefinitions = `SELECT 'schema' AS kind, SCHEMA_NAME AS db, '' AS tab, '' AS name, '' AS hash FROM information_schema.SCHEMATA
 	UNION ALL SELECT IF(TABLE_TYPE = 'SEQUENCE', 'sequence', 'view'), TABLE_SCHEMA, '', TABLE_NAME, ''
 		FROM information_schema.TABLES WHERE TABLE_TYPE IN ('VIEW', 'SEQUENCE')

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// checkSchemaChangesAreDetected says what changes in a structure are seen, and which are none. Each
-// is undone; shop is there with all that made names.
+// checkSchemaChangesAreDetected checks which changes a schema snapshot detects, and which it ignores. It undoes each
+// change before the next. The server must already have sampleObjects.
 func checkSchemaChangesAreDetected(t *testing.T, n *node) {
 	t.Helper()
 	n.mustExec(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL,

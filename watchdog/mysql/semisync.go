@@ -10,51 +10,61 @@ import (
 	"resilver/watchdog/model"
 )
 
-// The sides of semi-sync, by the names that MySQL has for their variables since 8.0.26.
+// These are the prefixes of the variables for the two sides of semi-sync, as MySQL has named them since 8.0.26.
 const (
 	sourceSide  = "rpl_semi_sync_source_"
 	replicaSide = "rpl_semi_sync_replica_"
 )
 
-// durabilitySettings are the settings of the source's side that say what an acknowledged commit is worth.
-// With wait_point AFTER_COMMIT, MariaDB's default, others may read a row that a failover then loses.
+// durabilitySettings are the source-side settings that determine how safe an acknowledged commit is. With wait_point
+// AFTER_COMMIT, MariaDB's default, other clients may read a row that a failover then loses.
 var durabilitySettings = []string{"timeout", "wait_for_replica_count", "wait_no_replica", "wait_point"}
 
 var legacyNameReplacer = strings.NewReplacer("master", "source", "slave", "replica")
 
+// modernName returns a variable's name in lower case, with "source" and "replica" for "master" and "slave".
 func modernName(variable string) string { return legacyNameReplacer.Replace(strings.ToLower(variable)) }
 
-// semiSyncVariables are the variables that the server has, by today's names.
+// semiSyncVariables holds a server's semi-sync variables, keyed by modernName. Each Setting has the server's own name
+// for the variable.
 type semiSyncVariables map[string]Setting
 
+// readSemiSyncVariables reads the variables of the loaded semi-sync plugins.
 func (ss *session) readSemiSyncVariables(ctx context.Context) (semiSyncVariables, error) {
 	rows, err := ss.query(ctx, "read semi-sync", `SHOW GLOBAL VARIABLES LIKE 'rpl\\_semi\\_sync\\_%'`)
-	out := semiSyncVariables{}
+	variables := semiSyncVariables{}
 	for _, r := range rows {
-		out[modernName(r.text("Variable_name"))] = Setting{r.text("Variable_name"), r.text("Value")}
+		name := r.text("Variable_name")
+		variables[modernName(name)] = Setting{Name: name, Value: r.text("Value")}
 	}
-	return out, errors.Join(err, rows.err())
+	return variables, errors.Join(err, rows.err())
 }
 
-// set gives a variable a value, where the server has it with another.
+// set changes the global variable with this modern name. It does nothing if the server lacks the variable, or if it
+// already has the value.
 func (v semiSyncVariables) set(ctx context.Context, ss *session, name, value string) (changed bool, err error) {
-	is, has := v[name]
-	if !has || is.Value == value {
+	current, exists := v[name]
+	if !exists || current.Value == value {
 		return false, nil
 	}
-	return true, ss.setGlobal(ctx, Setting{is.Name, value})
+	return true, ss.setGlobal(ctx, Setting{Name: current.Name, Value: value})
 }
 
-func (ss *session) readSemiSyncSettings(ctx context.Context, d *model.PrimarySettings) error {
-	v, err := ss.readSemiSyncVariables(ctx)
-	d.HasSemiSyncSource, d.HasSemiSyncReplica = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
-	if d.SemiSyncReplicaEnabled = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
+// readSemiSyncSettings fills in the semi-sync fields of settings. settings.SemiSync is set only if the source side is
+// enabled.
+func (ss *session) readSemiSyncSettings(ctx context.Context, settings *model.PrimarySettings) error {
+	variables, err := ss.readSemiSyncVariables(ctx)
+	settings.HasSemiSyncSource = variables[sourceSide+"enabled"].Name != ""
+	settings.HasSemiSyncReplica = variables[replicaSide+"enabled"].Name != ""
+	settings.SemiSyncReplicaEnabled = isYes(variables[replicaSide+"enabled"].Value)
+	if !isYes(variables[sourceSide+"enabled"].Value) {
 		return err
 	}
-	d.SemiSync = map[string]string{}
+
+	settings.SemiSync = map[string]string{}
 	for _, name := range durabilitySettings {
-		if is, has := v[sourceSide+name]; has {
-			d.SemiSync[name] = is.Value
+		if variable, exists := variables[sourceSide+name]; exists {
+			settings.SemiSync[name] = variable.Value
 		}
 	}
 	return err
@@ -69,77 +79,97 @@ func isSafer(name, own, inherited string) bool {
 	case "wait_no_replica":
 		return isYes(own)
 	}
-	a, errOwn := strconv.ParseUint(own, 10, 64)
-	b, errInherited := strconv.ParseUint(inherited, 10, 64)
-	return errOwn == nil && errInherited == nil && a > b
+
+	ownNumber, errOwn := strconv.ParseUint(own, 10, 64)
+	inheritedNumber, errInherited := strconv.ParseUint(inherited, 10, 64)
+	return errOwn == nil && errInherited == nil && ownNumber > inheritedNumber
 }
 
 // replicaCountWait is how long a new primary waits for enough replicas to keep its own, larger
 // wait_for_replica_count. The wait adds to the write downtime.
 const replicaCountWait = 2 * time.Second
 
-// waitForSemiSyncReplicas reports whether count semi-sync replicas are connected within replicaCountWait.
+// waitForSemiSyncReplicas waits up to replicaCountWait for count semi-sync replicas to connect, and reports whether they
+// have.
 func (ss *session) waitForSemiSyncReplicas(ctx context.Context, count string) (bool, error) {
 	want, err := strconv.Atoi(count)
 	if err != nil {
 		return false, err
 	}
-	for deadline := time.Now().Add(replicaCountWait); ; time.Sleep(20 * time.Millisecond) {
+
+	deadline := time.Now().Add(replicaCountWait)
+	for {
 		rows, err := ss.query(ctx, "count semi-sync replicas", `SHOW GLOBAL STATUS LIKE 'Rpl\\_semi\\_sync\\_%\\_clients'`)
 		connected := 0
 		for _, r := range rows {
 			connected = r.int("Value")
 		}
-		if err = errors.Join(err, rows.err()); err != nil || connected >= want || time.Now().After(deadline) {
+
+		err = errors.Join(err, rows.err())
+		if err != nil || connected >= want || time.Now().After(deadline) {
 			return connected >= want, err
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// enableSemiSyncSource enables the source side of semi-sync. Each setting gets the safer of the
-// server's own value and the given one. The exception is a larger wait_for_replica_count that the
-// connected replicas cannot meet: it would block every commit, so the given count is used.
-func (ss *session) enableSemiSyncSource(ctx context.Context, settings map[string]string) error {
-	v, err := ss.readSemiSyncVariables(ctx)
+// enableSemiSyncSource enables the source side of semi-sync. Each setting gets the safer of the server's own value and
+// the inherited one. The exception is a larger wait_for_replica_count that the connected replicas cannot meet: it would
+// block every commit, so the inherited count is used.
+func (ss *session) enableSemiSyncSource(ctx context.Context, inherited map[string]string) error {
+	variables, err := ss.readSemiSyncVariables(ctx)
+	if err != nil {
+		return err
+	}
+
 	for _, name := range durabilitySettings {
-		value, given := settings[name]
-		if !given || err != nil {
+		value, given := inherited[name]
+		if !given {
 			continue
 		}
-		own := v[sourceSide+name].Value
-		keep := isSafer(name, own, value)
-		if keep && name == "wait_for_replica_count" {
-			keep, err = ss.waitForSemiSyncReplicas(ctx, own)
+
+		own := variables[sourceSide+name].Value
+		keepOwn := isSafer(name, own, value)
+		if keepOwn && name == "wait_for_replica_count" {
+			if keepOwn, err = ss.waitForSemiSyncReplicas(ctx, own); err != nil {
+				return err
+			}
 		}
-		if !keep && err == nil {
-			_, err = v.set(ctx, ss, sourceSide+name, value)
+		if keepOwn {
+			continue
+		}
+
+		if _, err := variables.set(ctx, ss, sourceSide+name, value); err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		_, err = v.set(ctx, ss, sourceSide+"enabled", "ON")
-	}
+
+	_, err = variables.set(ctx, ss, sourceSide+"enabled", "ON")
 	return err
 }
 
-// EnableSemiSyncReplica turns the source's side of a closed server off, for which its applier would wait, and
-// the replica's on, which counts from the receiver's next start: anew says that it was off.
-func (s *Server) EnableSemiSyncReplica(ctx context.Context) (anew bool, err error) {
+// EnableSemiSyncReplica configures a read-only server as a semi-sync replica. It turns the source side off, because the
+// applier would wait for acknowledgements. It turns the replica side on, which takes effect when the receiver next
+// starts. wasOff reports whether that was a change.
+func (s *Server) EnableSemiSyncReplica(ctx context.Context) (wasOff bool, err error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
-		v, err := ss.readSemiSyncVariables(ctx)
-		if err == nil { // else clients whose commits wait would be told that a replica has them
-			err = ss.requireReadOnly(ctx)
-		}
-		if err == nil {
-			_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
-		}
+		variables, err := ss.readSemiSyncVariables(ctx)
 		if err != nil {
 			return false, err
 		}
-		return v.set(ctx, ss, replicaSide+"enabled", "ON")
+
+		// On a writable server, turning the source side off would send an OK to clients whose commits no replica has.
+		if err := ss.requireReadOnly(ctx); err != nil {
+			return false, err
+		}
+		if _, err := variables.set(ctx, ss, sourceSide+"enabled", "OFF"); err != nil {
+			return false, err
+		}
+		return variables.set(ctx, ss, replicaSide+"enabled", "ON")
 	})
 }
 
-// InitRplRole is the init_rpl_role that MariaDB was started with, MASTER or SLAVE; empty on MySQL.
+// InitRplRole returns the init_rpl_role that MariaDB was started with, MASTER or SLAVE. It returns "" on MySQL.
 // The option is not a system variable in every release, but it shows in the status Rpl_status.
 func (s *Server) InitRplRole(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (role string, err error) {
@@ -148,7 +178,8 @@ func (s *Server) InitRplRole(ctx context.Context) (string, error) {
 		}
 		rows, err := ss.query(ctx, "read init_rpl_role", "SHOW GLOBAL STATUS LIKE 'Rpl_status'")
 		for _, r := range rows {
-			if role = "MASTER"; strings.Contains(r.text("Value"), "SLAVE") {
+			role = "MASTER"
+			if strings.Contains(r.text("Value"), "SLAVE") {
 				role = "SLAVE"
 			}
 		}

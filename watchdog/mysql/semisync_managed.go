@@ -37,7 +37,7 @@ func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 		count, _ := strconv.Atoi(variables[sourceSide+"wait_for_replica_count"].Value) // MariaDB has no such variable
 		count = max(count, 1)
 		for name, want := range state.ManagedSourceSettings(count) {
-			if is, has := variables[sourceSide+name]; has && is.Value != want {
+			if variable, exists := variables[sourceSide+name]; exists && variable.Value != want {
 				return 0, nil
 			}
 		}
@@ -45,6 +45,7 @@ func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 	})
 }
 
+// requireWritable returns an error if the server is read-only.
 func (ss *session) requireWritable(ctx context.Context) error {
 	access, err := ss.version.accessVariables(ctx, ss)
 	if err == nil && access.ReadOnly {
@@ -78,7 +79,7 @@ func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
 	})
 }
 
-// resumeIfTimedOut makes commits wait again after an operator's short timeout has expired. By itself the server would
+// resumeIfTimedOut makes commits wait again after an operator's short timeout has expired. Otherwise the server would
 // resume only when a replica has caught up.
 func (ss *session) resumeIfTimedOut(ctx context.Context, enabledVariable string) error {
 	if acks, err := ss.ackState(ctx); err != nil || acks.active {
@@ -109,6 +110,7 @@ func (s *Server) SetSemiSyncReplica(ctx context.Context, on bool) error {
 	})
 }
 
+// setEnabled turns sourceSide or replicaSide on or off. Turning a side on fails if its plugin is not loaded.
 func (v semiSyncVariables) setEnabled(ctx context.Context, ss *session, side string, on bool) error {
 	value := "OFF"
 	if on {
@@ -197,6 +199,8 @@ func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Contex
 	})
 }
 
+// interruptAckWaits kills the MariaDB statements that are waiting for a semi-sync acknowledgement, provided that
+// confirm returns nil.
 func (ss *session) interruptAckWaits(ctx context.Context, confirm func(context.Context) error) error {
 	waiting, err := ss.query(ctx, "look for waiting commits",
 		"SELECT QUERY_ID AS id FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Waiting for semi-sync ACK%'")

@@ -16,14 +16,14 @@ var pluginGrant = grant{"INSERT", "mysql.plugin"}
 const pluginTimeout = 2 * time.Second
 
 // LoadSemiSyncPlugins loads the semi-sync plugins that MySQL lacks. That creates no GTID, and lasts over a restart.
-// oldNames asks for the master and slave plugins, if the server has no plugin yet and still ships those.
-func (s *Server) LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error {
+// useLegacyNames asks for the master and slave plugins, if the server has no plugin yet and still ships those.
+func (s *Server) LoadSemiSyncPlugins(ctx context.Context, useLegacyNames bool) error {
 	return s.withSession(ctx, func(ss *session) error {
 		variables, err := ss.readSemiSyncVariables(ctx)
 		if err != nil {
 			return err
 		}
-		installs := variables.pluginInstalls(oldNames && ss.version.number < 90000)
+		installs := variables.pluginInstalls(useLegacyNames && ss.version.number < 90000)
 		if len(installs) == 0 {
 			return nil
 		}
@@ -37,15 +37,15 @@ func (s *Server) LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error {
 }
 
 // pluginInstalls returns the statements that load the missing plugins, from the same family as a loaded one.
-func (v semiSyncVariables) pluginInstalls(oldNames bool) (installs []statement) {
+func (v semiSyncVariables) pluginInstalls(useLegacyNames bool) (installs []statement) {
 	source := v[sourceSide+"enabled"].Name
 	replica := v[replicaSide+"enabled"].Name
 	if loaded := cmp.Or(source, replica); loaded != "" {
-		oldNames = loaded != modernName(loaded)
+		useLegacyNames = loaded != modernName(loaded)
 	}
 
 	sides := []string{"source", "replica"}
-	if oldNames {
+	if useLegacyNames {
 		sides = []string{"master", "slave"}
 	}
 	for i, loaded := range []string{source, replica} {

@@ -16,63 +16,63 @@ import (
 	"resilver/watchdog/state"
 )
 
-// maxSessions bounds the sessions in the server: one observes, one acts, one
-// may hold the global read lock, and one is spare. Statements that hang keep
-// theirs. One more is opened, and closed at once, to kill such a statement.
+// maxSessions limits the sessions on the server: one probes, one acts, one may hold the global read lock, and one is
+// spare. A hanging statement keeps its session. One more session is opened briefly to kill such a statement.
 const maxSessions = 4
 
-// idleSessions are kept open between probes.
+// idleSessions is how many sessions stay open between probes.
 const idleSessions = 2
 
-// disconnectGrace is how long statements under way may take to end by themselves when
-// the Server does.
+// disconnectGrace is how long Disconnect lets running statements finish before it closes their connections.
 const disconnectGrace = 200 * time.Millisecond
 
-// Options says how to reach a server.
+// Options says how to reach a server. All function fields may be nil.
 type Options struct {
-	Socket   string        // path of its unix socket
-	User     string        // an account of Grants, or root on a scratch server
+	Socket   string        // the path of its Unix socket
+	User     string        // an account created by Grants, or root on a temporary mysqld
 	Password secret.Secret // empty for auth_socket
-	Timeout  time.Duration // of one ordinary statement; those known to be slow have their own
-	// Passwords stand in for Password where that changes while the server runs. They are asked
-	// for at each new connection, and tried in order while they are denied. It may be nil.
+	Timeout  time.Duration // for an ordinary statement; statements that are known to be slow have their own
+
+	// Passwords replaces Password if that can change while the server runs. It is called for each new connection, and
+	// the passwords are tried in order until one is not denied.
 	Passwords func() []secret.Secret
-	// MayConnect is asked before each connection; an error is a server that is
-	// down, and to be left so. It may be nil.
+	// MayConnect is called before each connection. If it returns an error, no connection is made, and the server counts
+	// as down.
 	MayConnect func(context.Context) error
-	// VerifyPID is told which process listens, 0 where it cannot be seen from here, before
-	// anything is sent to it; an error keeps the login to us. It may be nil.
+	// VerifyPID is called with the id of the listening process before anything is sent to it. The id is 0 if that process
+	// is not visible from here. An error prevents the login, so the process does not see the credentials.
 	VerifyPID func(pid int) error
-	// IsExternal reports whether a channel belongs in [state.Observation.External]. It may be nil.
+	// IsExternal reports whether a channel belongs in [state.Observation.External].
 	IsExternal func(*state.SourceStatus) bool
 	// DonorAccount returns the account at localhost through which this server is being cloned now, or "". A
-	// switchover does not disconnect its sessions. It may be nil.
+	// switchover does not disconnect its sessions.
 	DonorAccount func() string
-	// ReplicaStart is asked about a MariaDB server that does not replicate. It must not block, and may be nil.
+	// ReplicaStart is asked about a MariaDB server that does not replicate. It must not block.
 	ReplicaStart func(state.Observation) ReplicaStart
-	Logger       *slog.Logger
+
+	Logger *slog.Logger
 }
 
-// Server is one mysqld. It may be used by several goroutines at once.
+// Server is a client of one mysqld. It is safe for concurrent use.
 type Server struct {
 	opts     Options
-	db       *sql.DB // sessions that work
-	killPool *sql.DB // one short session at a time that kills
+	db       *sql.DB // the pool of ordinary sessions
+	killPool *sql.DB // one short-lived session at a time, which kills a timed-out statement
 
-	life     context.Context // ends with Disconnect
+	life     context.Context // cancelled by Disconnect
 	endLife  context.CancelFunc
-	inFlight sync.WaitGroup // statements under way, given up or not
+	inFlight sync.WaitGroup // running statements and connection attempts, including abandoned ones
 
-	hung atomic.Int32 // statements that were given up, and have not ended
+	hung atomic.Int32 // the number of abandoned statements that are still running
 	// reserve has sessions of its own; see urgent. It is nil in the reserve itself.
 	reserve *Server
 
 	*shared
 
 	mu           sync.Mutex
-	opening      int // attempts at a session under way
+	opening      int // the number of connection attempts in progress
 	disconnected bool
-	identified   map[any]connIdentity // by the driver's connection, those that are open
+	identified   map[any]connIdentity // the open connections, keyed by the driver's connection
 }
 
 // shared is the state that a Server has in common with its reserve.
@@ -84,36 +84,39 @@ type shared struct {
 	oldestLog atomic.Pointer[string]
 }
 
-// Open prepares a Server. It does not connect: each method does when called,
-// and says so if it cannot.
-func Open(o Options) (*Server, error) {
+// Open prepares a Server without connecting. Each method connects when it is called, and returns an error if it cannot.
+func Open(opts Options) (*Server, error) {
 	switch {
-	case o.Socket == "":
+	case opts.Socket == "":
 		return nil, errors.New("open server: no socket")
-	case o.User == "":
+	case opts.User == "":
 		return nil, errors.New("open server: no user")
-	case o.Timeout <= 0:
+	case opts.Timeout <= 0:
 		return nil, errors.New("open server: timeout must be positive")
-	case o.Logger == nil:
+	case opts.Logger == nil:
 		return nil, errors.New("open server: no logger")
 	}
 
-	s := newServer(o, &shared{socket: socketFile{path: o.Socket}, origin: newReadOnlyOrigin()})
-	s.reserve = newServer(o, s.shared)
+	s := newServer(opts, &shared{socket: socketFile{path: opts.Socket}, origin: newReadOnlyOrigin()})
+	s.reserve = newServer(opts, s.shared)
 	return s, nil
 }
 
-func newServer(o Options, common *shared) *Server {
-	s := &Server{opts: o, shared: common, identified: map[any]connIdentity{}}
-	connector := connector{s, driverConfig(o)}
-	s.db, s.killPool = sql.OpenDB(connector), sql.OpenDB(connector)
+// newServer creates a Server with its own connection pools.
+func newServer(opts Options, common *shared) *Server {
+	s := &Server{opts: opts, shared: common, identified: map[any]connIdentity{}}
+	s.life, s.endLife = context.WithCancel(context.Background())
+	connector := connector{s, driverConfig(opts)}
+
+	s.db = sql.OpenDB(connector)
 	s.db.SetMaxOpenConns(maxSessions)
 	s.db.SetMaxIdleConns(idleSessions)
 	s.db.SetConnMaxIdleTime(time.Minute)
-	s.db.SetConnMaxLifetime(time.Minute) // a session keeps the rights it had when it began
+	s.db.SetConnMaxLifetime(time.Minute) // a session keeps the privileges that it had when it began
+
+	s.killPool = sql.OpenDB(connector)
 	s.killPool.SetMaxOpenConns(1)
 	s.killPool.SetMaxIdleConns(-1)
-	s.life, s.endLife = context.WithCancel(context.Background())
 	return s
 }
 
@@ -127,18 +130,18 @@ func (s *Server) urgent() *Server {
 }
 
 // driverConfig describes sessions that write no binary log and do not depend on the server's defaults.
-func driverConfig(o Options) *mysql.Config {
-	c := mysql.NewConfig()
-	c.Net, c.Addr = "unix", o.Socket
-	c.User = o.User
-	c.InterpolateParams = true // CHANGE REPLICATION SOURCE cannot be prepared
-	c.Logger = &mysql.NopLogger{}
-	c.ConnectionAttributes = "program_name:resilver"
-	c.Params = commonSettings()
-	return c
+func driverConfig(opts Options) *mysql.Config {
+	conf := mysql.NewConfig()
+	conf.Net, conf.Addr = "unix", opts.Socket
+	conf.User = opts.User
+	conf.InterpolateParams = true // CHANGE REPLICATION SOURCE cannot be prepared
+	conf.Logger = &mysql.NopLogger{}
+	conf.ConnectionAttributes = "program_name:resilver"
+	conf.Params = commonSettings()
+	return conf
 }
 
-// passwords are those to log in with, in order: one at least, which may be empty.
+// passwords returns the passwords to try, in order. There is at least one, which may be empty.
 func (s *Server) passwords() []secret.Secret {
 	if s.opts.Passwords != nil {
 		if all := s.opts.Passwords(); len(all) > 0 {
@@ -148,37 +151,40 @@ func (s *Server) passwords() []secret.Secret {
 	return []secret.Secret{s.opts.Password}
 }
 
-// registerWork counts a statement, or an attempt at a session, as under way.
-func (s *Server) registerWork(session bool) error {
+// registerWork adds a statement or a connection attempt to inFlight. It fails after Disconnect, and if too many
+// connection attempts are hanging.
+func (s *Server) registerWork(isConnectionAttempt bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.disconnected:
 		return fmt.Errorf("%w: disconnected", ErrDown)
-	case session && s.opening >= maxSessions:
+	case isConnectionAttempt && s.opening >= maxSessions:
 		return fmt.Errorf("%w: earlier connection attempts are still hanging", ErrStatementTimeout)
-	case session:
+	case isConnectionAttempt:
 		s.opening++
 	}
 	s.inFlight.Add(1)
 	return nil
 }
 
-// Disconnect ends all sessions, and with them their statements and locks.
+// Disconnect closes all sessions, which ends their statements and releases their locks.
 func (s *Server) Disconnect() error {
 	s.mu.Lock()
 	s.disconnected = true
 	s.mu.Unlock()
-	// Those that are idle say goodbye, and those that soon will be: a server
-	// logs each that just goes. Sessions of a server that went first end with an
-	// error that says nothing.
+
+	// Sessions that are idle, or soon will be, are closed cleanly, because the server logs every aborted connection. If
+	// the server has already exited, closing fails with an error that does not matter.
 	if err := errors.Join(s.db.Close(), s.killPool.Close()); err != nil {
 		s.opts.Logger.Debug("disconnect", "error", err)
 	}
-	hangs := time.AfterFunc(disconnectGrace, s.endLife)
-	defer hangs.Stop()
+
+	forceClose := time.AfterFunc(disconnectGrace, s.endLife)
+	defer forceClose.Stop()
 	s.inFlight.Wait()
 	s.endLife()
+
 	if s.reserve != nil {
 		defer s.socket.release()
 		return s.reserve.Disconnect()
@@ -186,8 +192,8 @@ func (s *Server) Disconnect() error {
 	return nil
 }
 
-// closeIdleSessions closes the idle sessions, so that the next one begins anew: a session
-// keeps the rights that its account had when it began.
+// closeIdleSessions makes the next caller get a new session. A session keeps the privileges that its account had when
+// it began.
 func (s *Server) closeIdleSessions() {
 	s.db.SetMaxIdleConns(0)
 	s.db.SetMaxIdleConns(idleSessions)

@@ -9,68 +9,75 @@ import (
 	"time"
 )
 
-// killGrace is how long a killed statement gets to end.
+// killGrace is how long a killed statement may take to end.
 const killGrace = 3 * time.Second
 
-// session is one connection, checked out, of a server whose version is known.
+// session is a connection that is checked out of the pool. The server's version is known.
 type session struct {
 	server *Server
 	conn   *sql.Conn
 	connIdentity
-	// abandoned: a statement did not end; the connection must not be used again,
-	// and the goroutine that waits for that statement closes it.
+	// abandoned means that a statement has timed out, so the connection must not be used again. The goroutine that waits
+	// for that statement closes it.
 	abandoned bool
-	// denied: a right was missing, which may be granted any time, but never to
-	// a session that has begun.
+	// denied means that a statement lacked a privilege. The connection is not reused, because the privilege may be
+	// granted at any time, but only new sessions would get it.
 	denied bool
 	// savepointKept is set by keepSavepoint.
 	savepointKept bool
 }
 
-// session checks a connection out and asks a new one for the server's version.
-// An attempt that hangs goes on in the background and its session is kept for
-// later; while as many attempts as there are places hang, no other is made.
+// session checks a connection out of the pool, and reads the server's version if the connection is new.
+//
+// An attempt that times out continues in the background, and its connection goes to the pool. While maxSessions attempts
+// are hanging, no further one is made.
 func (s *Server) session(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()
 	if err := s.registerWork(true); err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", s.opts.Socket, err)
 	}
-	type opened struct {
+
+	type result struct {
 		ss  *session
 		err error
 	}
-	done, left := make(chan opened), make(chan struct{})
+	done := make(chan result)
+	callerGone := make(chan struct{})
 	go func() {
 		defer s.inFlight.Done()
 		ss, err := s.connect()
+
 		s.mu.Lock()
 		s.opening--
 		s.mu.Unlock()
+
 		select {
-		case done <- opened{ss, err}:
-		case <-left:
+		case done <- result{ss, err}:
+		case <-callerGone:
 			if ss != nil {
 				ss.release()
 			}
 		}
 	}()
+
 	select {
-	case o := <-done:
-		return o.ss, o.err
+	case opened := <-done:
+		return opened.ss, opened.err
 	case <-ctx.Done():
-		close(left)
+		close(callerGone)
 		return nil, fmt.Errorf("connect to %s: %w", s.opts.Socket, s.classify(context.Cause(ctx)))
 	}
 }
 
-// connect has no context: Disconnect ends the connection beneath it.
+// connect takes a connection from the pool and identifies it. It has no context, because Disconnect interrupts it by
+// closing the socket.
 func (s *Server) connect() (*session, error) {
 	conn, err := s.db.Conn(context.Background())
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", s.opts.Socket, s.classify(err))
 	}
-	known, err := s.identify(context.Background(), conn)
+	identity, err := s.identify(context.Background(), conn)
 	switch {
 	case errors.Is(err, ErrVersion):
 		_ = conn.Close()
@@ -79,10 +86,10 @@ func (s *Server) connect() (*session, error) {
 		discard(conn)
 		return nil, fmt.Errorf("read the server version: %w", s.classify(err))
 	}
-	return &session{server: s, conn: conn, connIdentity: known}, nil
+	return &session{server: s, conn: conn, connIdentity: identity}, nil
 }
 
-// release gives the connection back for others to use.
+// release returns the connection to the pool, unless it must not be reused.
 func (ss *session) release() {
 	switch {
 	case ss.denied:
@@ -92,30 +99,30 @@ func (ss *session) release() {
 	}
 }
 
-// disconnect ends the connection, and with it whatever locks it holds.
+// disconnect closes the connection, which releases its locks.
 func (ss *session) disconnect() {
 	if !ss.abandoned {
 		discard(ss.conn)
 	}
 }
 
+// discard closes a connection instead of returning it to the pool.
 func discard(conn *sql.Conn) {
 	_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 	_ = conn.Close()
 }
 
-// query reads all rows of a statement that changes nothing, within the
-// server's ordinary timeout. A statement that hangs is given up at once.
+// query returns all rows of a statement that changes nothing, within Options.Timeout. After a timeout it returns at
+// once, without waiting for the statement to be killed.
 func (ss *session) query(ctx context.Context, what, text string, args ...any) (resultSet, error) {
 	return ss.queryWithin(ctx, ss.server.opts.Timeout, what, text, args...)
 }
 
-// queryWithin is query for an answer that takes the server long to find.
-func (ss *session) queryWithin(ctx context.Context, limit time.Duration, what, text string, args ...any) (resultSet, error) {
-	// Written by the statement, which may end after it was given up: read
-	// only where do says that it has ended.
+// queryWithin is query with its own timeout, for a statement that is known to be slow.
+func (ss *session) queryWithin(ctx context.Context, timeout time.Duration, what, text string, args ...any) (resultSet, error) {
+	// The statement writes to rows, and may still be running after a timeout. So rows is read only if there is no error.
 	var rows resultSet
-	err := ss.runWithDeadline(ctx, limit, 0, what, func(ctx context.Context) error {
+	err := ss.runWithDeadline(ctx, timeout, 0, what, func(ctx context.Context) error {
 		var err error
 		rows, err = readRows(ctx, ss.conn, what, text, args)
 		return err
@@ -129,13 +136,13 @@ func (ss *session) queryWithin(ctx context.Context, limit time.Duration, what, t
 // queryEach is queryWithin for results that grow with the number of tables. It calls visit for each row and keeps none,
 // because a kept row takes about 500 bytes. After an error the caller must not use what visit writes to: a statement
 // that has timed out may still be running.
-func (ss *session) queryEach(ctx context.Context, limit time.Duration, what, text string, visit func(*row)) error {
-	return ss.runWithDeadline(ctx, limit, 0, what, func(ctx context.Context) error {
+func (ss *session) queryEach(ctx context.Context, timeout time.Duration, what, text string, visit func(*row)) error {
+	return ss.runWithDeadline(ctx, timeout, 0, what, func(ctx context.Context) error {
 		return scanRows(ctx, ss.conn, what, text, nil, visit)
 	})
 }
 
-// queryRow is query for a statement that must yield exactly one row.
+// queryRow is query for a statement that must return exactly one row.
 func (ss *session) queryRow(ctx context.Context, what, text string, args ...any) (*row, error) {
 	rows, err := ss.query(ctx, what, text, args...)
 	if err != nil {
@@ -144,6 +151,7 @@ func (ss *session) queryRow(ctx context.Context, what, text string, args ...any)
 	return rows.only(what)
 }
 
+// only returns the single row of a result, or an error if there is not exactly one.
 func (rows resultSet) only(what string) (*row, error) {
 	if len(rows) != 1 {
 		return nil, fmt.Errorf("%s: %d rows instead of one", what, len(rows))
@@ -151,28 +159,29 @@ func (rows resultSet) only(what string) (*row, error) {
 	return rows[0], nil
 }
 
-// exec runs a statement that changes something. If it does not end within
-// limit it is killed and its end awaited a little, so that it does not take
-// effect unnoticed; limit 0 leaves only ctx.
-func (ss *session) exec(ctx context.Context, limit time.Duration, what, text string, args ...any) error {
-	return ss.runWithDeadline(ctx, limit, killGrace, what, func(ctx context.Context) error {
+// exec runs a statement that changes something. After a timeout it kills the statement and waits briefly for it to end,
+// so that it does not take effect unnoticed. With a timeout of 0, only ctx limits it.
+func (ss *session) exec(ctx context.Context, timeout time.Duration, what, text string, args ...any) error {
+	return ss.runWithDeadline(ctx, timeout, killGrace, what, func(ctx context.Context) error {
 		_, err := ss.conn.ExecContext(ctx, text, args...)
 		return err
 	})
 }
 
-// runWithDeadline runs one statement with a deadline. The statement itself does not run
-// under ctx: the driver would answer the end of ctx by closing the connection,
-// and leave the statement running in the server. Only Disconnect does that.
-// A statement that ends after its deadline counts as hung even if it succeeds:
-// the caller has gone on, or is undoing.
-func (ss *session) runWithDeadline(ctx context.Context, limit, grace time.Duration, what string, run func(context.Context) error) error {
+// runWithDeadline calls run, which executes one statement, and waits until it returns, the timeout expires or ctx ends.
+// A statement that is still running then is killed, and its end is awaited for up to killWait. It counts as hung even if
+// it later succeeds, because the caller has moved on or is undoing its work.
+//
+// The statement itself does not run under ctx. The driver would react to a cancellation by closing the connection, which
+// leaves the statement running on the server. Only Disconnect closes a busy connection.
+func (ss *session) runWithDeadline(ctx context.Context, timeout, killWait time.Duration, what string, run func(context.Context) error) error {
 	if ss.abandoned {
 		return fmt.Errorf("%s: %w: an earlier statement in this session is still running", what, ErrStatementTimeout)
 	}
-	if limit > 0 {
+
+	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	if ctx.Err() != nil {
@@ -181,8 +190,10 @@ func (ss *session) runWithDeadline(ctx context.Context, limit, grace time.Durati
 	if err := ss.server.registerWork(false); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- run(context.Background()) }()
+
 	select {
 	case err := <-done:
 		ss.server.inFlight.Done()
@@ -190,9 +201,17 @@ func (ss *session) runWithDeadline(ctx context.Context, limit, grace time.Durati
 		ss.denied = ss.denied || errors.Is(err, ErrDenied)
 		return err
 	case <-ctx.Done():
+		ss.abandon(what, done, killWait)
+		return fmt.Errorf("%s: %w", what, ss.server.classify(context.Cause(ctx)))
 	}
+}
+
+// abandon marks the session as unusable, and kills its statement in the background. It waits up to killWait for the
+// statement to end. done receives the statement's result.
+func (ss *session) abandon(what string, done <-chan error, killWait time.Duration) {
 	ss.abandoned = true
 	ss.server.hung.Add(1)
+
 	ended := make(chan struct{})
 	go func() {
 		defer ss.server.inFlight.Done()
@@ -200,26 +219,27 @@ func (ss *session) runWithDeadline(ctx context.Context, limit, grace time.Durati
 		defer close(ended)
 		ss.killAndDiscard(what, done)
 	}()
-	if grace > 0 {
+
+	if killWait > 0 {
 		select {
 		case <-ended:
-		case <-time.After(grace):
+		case <-time.After(killWait):
 			ss.server.opts.Logger.Warn("statement cannot be killed", "statement", what)
 		}
 	}
-	return fmt.Errorf("%s: %w", what, ss.server.classify(context.Cause(ctx)))
 }
 
-// killAndDiscard kills the session's statement and ends the session once the
-// statement has ended. Until then the session keeps its place in the pool.
+// killAndDiscard kills the session's statement, and closes the connection once the statement has ended. Until then the
+// session keeps its place in the pool.
 func (ss *session) killAndDiscard(what string, done <-chan error) {
 	ctx, cancel := context.WithTimeout(ss.server.life, killGrace)
 	defer cancel()
-	// An id is a number of the server's own making; KILL takes no placeholder
-	// in a prepared statement, and needs none.
+
+	// KILL takes no placeholder in a prepared statement. It needs none, because the id is a number from the server.
 	if _, err := ss.server.killPool.ExecContext(ctx, fmt.Sprintf("KILL QUERY %d", ss.id)); err != nil {
 		ss.server.opts.Logger.Debug("kill statement", "statement", what, "error", ss.server.classify(err))
 	}
+
 	err := <-done
 	ss.server.opts.Logger.Debug("timed-out statement finished", "statement", what, "error", ss.server.classify(err))
 	discard(ss.conn)

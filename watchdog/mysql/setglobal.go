@@ -7,36 +7,39 @@ import (
 	"strings"
 )
 
-// Setting is a global variable that was set by a statement, in no file: it ends
-// with the process.
+// Setting is a global variable and its value. A value that was set with SQL and is in no file is lost when mysqld
+// exits.
 type Setting struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
 
-// RuntimeSettings lists what statements have set globally, and no file keeps.
+// RuntimeSettings lists the global variables that were set with SQL and are not stored in any file. It omits variables
+// that describe the server's state, and those that may contain secrets.
 func (s *Server) RuntimeSettings(ctx context.Context) ([]Setting, error) {
 	return inSession(ctx, s, func(ss *session) ([]Setting, error) {
 		rows, err := ss.query(ctx, "read variables set at runtime", ss.version.syntax().listRuntimeVariables)
 		if err != nil {
 			return nil, err
 		}
-		var out []Setting
+
+		var settings []Setting
 		for _, r := range rows {
-			one := Setting{strings.ToLower(r.text("name")), r.text("value")}
-			if variableNamePattern.MatchString(one.Name) && !slices.Contains(stateVariables, one.Name) && !secretVariablePattern.MatchString(one.Name) {
-				out = append(out, one)
+			setting := Setting{Name: strings.ToLower(r.text("name")), Value: r.text("value")}
+			isOmitted := slices.Contains(stateVariables, setting.Name) || secretVariablePattern.MatchString(setting.Name)
+			if variableNamePattern.MatchString(setting.Name) && !isOmitted {
+				settings = append(settings, setting)
 			}
 		}
-		return out, rows.err()
+		return settings, rows.err()
 	})
 }
 
-// stateVariables are variables that say where a server stands, not how it is set.
+// stateVariables describe a server's current state rather than its configuration.
 var stateVariables = []string{"read_only", "super_read_only", "offline_mode", "gtid_purged", "gtid_slave_pos", "gtid_binlog_state"}
 
-// errorSkippingVariables let a replica go on past its errors. One with a new copy has none, and
-// the next must be seen.
+// errorSkippingVariables let a replica continue past errors. They are not restored, because a rebuilt replica has no
+// such errors, and the next one must be noticed.
 var errorSkippingVariables = []string{"slave_exec_mode", "replica_exec_mode"}
 
 var (
@@ -46,38 +49,43 @@ var (
 	integerPattern             = regexp.MustCompile(`^-?[0-9]+$`)
 )
 
-// RestoreSettings sets those of the settings that are for replication, while no thread
-// runs, and returns what is lost: the names of the others that now have another
-// value, and of those that the server does not take.
+// RestoreSettings sets those of the settings that concern replication. The replication threads must be stopped. It
+// returns the names of the settings that are lost: other settings whose value differs now, and those that the server
+// rejects.
 func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost []string, err error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		var lost []string
-		for _, one := range settings {
-			if !variableNamePattern.MatchString(one.Name) {
+		for _, setting := range settings {
+			name := setting.Name
+			if !variableNamePattern.MatchString(name) {
 				continue
 			}
-			now, err := ss.queryRow(ctx, "read "+one.Name, "SHOW GLOBAL VARIABLES WHERE Variable_name = ?", one.Name)
-			if err == nil && now.text("Value") == one.Value {
+			current, err := ss.queryRow(ctx, "read "+name, "SHOW GLOBAL VARIABLES WHERE Variable_name = ?", name)
+			if err == nil && current.text("Value") == setting.Value {
 				continue
 			}
-			again := replicationVariablePattern.MatchString(one.Name) && !slices.Contains(errorSkippingVariables, one.Name)
-			if err == nil && again {
-				err = ss.setGlobal(ctx, one)
+
+			shouldRestore := replicationVariablePattern.MatchString(name) && !slices.Contains(errorSkippingVariables, name)
+			if err == nil && shouldRestore {
+				err = ss.setGlobal(ctx, setting)
 			}
+
 			if ctx.Err() != nil {
 				return lost, context.Cause(ctx)
 			}
-			if err != nil || !again {
-				lost = append(lost, one.Name)
+			if err != nil || !shouldRestore {
+				lost = append(lost, name)
 			}
 		}
 		return lost, nil
 	})
 }
 
-func (ss *session) setGlobal(ctx context.Context, one Setting) error {
-	if integerPattern.MatchString(one.Value) { // as text a server refuses it
-		return ss.exec(ctx, slowTimeout, "set "+one.Name, "SET GLOBAL "+one.Name+" = "+one.Value)
+// setGlobal runs SET GLOBAL. An integer is sent without quotes, because the server rejects a string for a numeric
+// variable.
+func (ss *session) setGlobal(ctx context.Context, setting Setting) error {
+	if integerPattern.MatchString(setting.Value) {
+		return ss.exec(ctx, slowTimeout, "set "+setting.Name, "SET GLOBAL "+setting.Name+" = "+setting.Value)
 	}
-	return ss.exec(ctx, slowTimeout, "set "+one.Name, "SET GLOBAL "+one.Name+" = ?", one.Value)
+	return ss.exec(ctx, slowTimeout, "set "+setting.Name, "SET GLOBAL "+setting.Name+" = ?", setting.Value)
 }

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// What was set for replication is set again on a server that has forgotten it, and
-// what else was is named.
+// TestRestoreSettingsRestoresOnlyReplicationSettings checks that a server that has lost its runtime settings gets those
+// for replication back, and that the others are reported as lost.
 func TestRestoreSettingsRestoresOnlyReplicationSettings(t *testing.T) {
 	testtier.Integration(t)
 	for name, c := range map[string]struct {

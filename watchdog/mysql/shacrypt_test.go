@@ -2,7 +2,8 @@ package mysql
 
 import "testing"
 
-// TestShaCryptMatchesOpenSSL: as `openssl passwd -5` has it. A real server's hashes are in TestAccountsAreKept.
+// TestShaCryptMatchesOpenSSL compares with the output of `openssl passwd -5`. TestAccountsAreKept covers the hashes of
+// a real server.
 func TestShaCryptMatchesOpenSSL(t *testing.T) {
 	for _, c := range [][3]string{
 		{"Hello world!", "saltstring", "5B8vYYiY.CVt1RlTTf8KbXBH3hsxY/GNooZaBBGWEc5"},

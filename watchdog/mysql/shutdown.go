@@ -25,6 +25,8 @@ func (s *Server) PrepareShutdown(ctx context.Context, onDrained func() error) er
 	return s.endWaitingCommits(ctx)
 }
 
+// drain sets offline_mode and disconnects all clients, if the server is MySQL and its commits wait for replicas. It
+// reports whether it has done so. On MariaDB it only checks that commits are not stalled.
 func (ss *session) drain(ctx context.Context) (drained bool, err error) {
 	if acks, err := ss.ackState(ctx); err != nil || !acks.active {
 		return false, err

@@ -9,64 +9,70 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// Whoever writes rows of a replica asks here whether that would change anything else. Foreign
-// keys change nothing: sessions that write do not look at them, and the rows of a log, which
-// decide for themselves, say the same. What cannot be kept off for one session is a reason to
-// write none; global variables are the applier's too.
+// This file checks whether writing rows on a replica would change anything else. Foreign keys have no such effect: the
+// writing sessions turn off foreign_key_checks, and so do the row events, which carry their own flag for it. If a side
+// effect cannot be turned off for one session, no rows are written, because a global variable also affects the applier.
 
-// sqlSideEffects says in words what else might change if INSERT and DELETE wrote rows of a
-// table; empty: nothing.
-func (ss *session) sqlSideEffects(ctx context.Context, t model.TableName) (string, error) {
-	if err := ss.requirePrivilege(ctx, "TRIGGER"); err != nil { // it would be shown none
+// sqlSideEffects describes what else could change if INSERT and DELETE wrote rows of a table. It returns "" if nothing
+// could.
+func (ss *session) sqlSideEffects(ctx context.Context, table model.TableName) (string, error) {
+	// Without this privilege, the server lists no triggers.
+	if err := ss.requirePrivilege(ctx, "TRIGGER"); err != nil {
 		return "", err
 	}
-	name, err := ss.queryScalar(ctx, "look for triggers", `SELECT COALESCE(MIN(TRIGGER_NAME), '') AS answer FROM information_schema.TRIGGERS
-		WHERE EVENT_OBJECT_SCHEMA = ? AND EVENT_OBJECT_TABLE = ?`, t.Schema, t.Table)
-	if err != nil || name == "" {
+
+	trigger, err := ss.queryScalar(ctx, "look for triggers", `SELECT COALESCE(MIN(TRIGGER_NAME), '') AS answer FROM information_schema.TRIGGERS
+		WHERE EVENT_OBJECT_SCHEMA = ? AND EVENT_OBJECT_TABLE = ?`, table.Schema, table.Table)
+	if err != nil || trigger == "" {
 		return "", err
 	}
-	return fmt.Sprintf("trigger %s on %s would fire and may change other rows", name, t), nil
+	return fmt.Sprintf("trigger %s on %s would fire and may change other rows", trigger, table), nil
 }
 
-// rowEventSideEffects says the same of rows that are written as a log has them. MySQL runs no
-// triggers for them.
-func (ss *session) rowEventSideEffects(ctx context.Context, t model.TableName) (string, error) {
+// rowEventSideEffects describes what else could change if row events were applied to a table. It returns "" if nothing
+// could. MySQL never runs triggers for row events.
+func (ss *session) rowEventSideEffects(ctx context.Context, table model.TableName) (string, error) {
 	if ss.version.flavor != flavorMariaDB {
 		return "", nil
 	}
-	how, err := ss.queryRow(ctx, "read how row events are applied", "SELECT @@GLOBAL.slave_run_triggers_for_rbr = 'ENFORCE' AS enforced, @@GLOBAL.slave_exec_mode <> 'STRICT' AS replaces")
+
+	settings, err := ss.queryRow(ctx, "read how row events are applied",
+		"SELECT @@GLOBAL.slave_run_triggers_for_rbr = 'ENFORCE' AS enforced, @@GLOBAL.slave_exec_mode <> 'STRICT' AS replaces")
 	if err != nil {
 		return "", err
 	}
-	if how.yes("replaces") {
-		return "slave_exec_mode is not STRICT, so row events may overwrite other rows", how.err()
+	if settings.yes("replaces") {
+		return "slave_exec_mode is not STRICT, so row events may overwrite other rows", settings.err()
 	}
-	if !how.yes("enforced") || how.err() != nil {
-		return "", how.err()
+	if !settings.yes("enforced") || settings.err() != nil {
+		return "", settings.err()
 	}
-	why, err := ss.sqlSideEffects(ctx, t)
-	if why != "" {
-		why += " (slave_run_triggers_for_rbr=ENFORCE)"
+
+	reason, err := ss.sqlSideEffects(ctx, table)
+	if reason != "" {
+		reason += " (slave_run_triggers_for_rbr=ENFORCE)"
 	}
-	return why, err
+	return reason, err
 }
 
-// applyRowEvents changes rows as a log has them, and nothing else.
+// applyRowEvents applies row changes with BINLOG statements. It writes nothing if they could have side effects.
 func (ss *session) applyRowEvents(ctx context.Context, changes []rowlog.Change) error {
-	asked := map[model.TableName]bool{}
-	for _, c := range changes {
-		c.Table().WithoutTriggers()
-		t := tableOf(c)
-		if asked[t] {
+	checked := map[model.TableName]bool{}
+	for _, change := range changes {
+		change.Table().WithoutTriggers()
+
+		table := tableOf(change)
+		if checked[table] {
 			continue
 		}
-		asked[t] = true
-		if why, err := ss.rowEventSideEffects(ctx, t); why != "" || err != nil {
-			return errors.Join(err, errorFromReason(why))
+		checked[table] = true
+		if reason, err := ss.rowEventSideEffects(ctx, table); reason != "" || err != nil {
+			return errors.Join(err, errorFromReason(reason))
 		}
 	}
-	for _, text := range rowlog.Statements(changes, writeStatementBytes) {
-		if err := ss.exec(ctx, localChunkTimeout, "apply row events", "BINLOG '"+text+"'"); err != nil {
+
+	for _, events := range rowlog.Statements(changes, writeStatementBytes) {
+		if err := ss.exec(ctx, localChunkTimeout, "apply row events", "BINLOG '"+events+"'"); err != nil {
 			return err
 		}
 	}

@@ -7,24 +7,26 @@ import (
 	"time"
 )
 
-// minWriteWindow is how long super_read_only may have to be off for rows to be written. Somebody
-// may hold a lock on one, and what does not get ready is rolled back.
+// minWriteWindow is how long super_read_only may have to stay off for writing rows, because another session may hold a
+// lock on one of them. A transaction that does not finish in time is rolled back.
 const minWriteWindow = 10 * time.Second
 
-// errEventDue passes: it is over soon, or it runs.
+// errEventDue is a transient error: a scheduled event is due soon, or is running.
 var errEventDue = errors.New("a scheduled event on the replica may write")
 
-// upcomingEvent is the event of a server's own that could write first if super_read_only were off.
+// upcomingEvent is the scheduled event that could write first if super_read_only were off.
 type upcomingEvent struct {
 	name  string
-	dueIn time.Duration // a day at most, also where there is none
-	// blocksForever: waiting does not help. It is due too often, or once, and then when super_read_only ends.
+	dueIn time.Duration // at most a day, which is also the value if there is no such event
+	// blocksForever means that waiting does not help. Either the event repeats too often, or it is a one-time event that
+	// will run as soon as super_read_only is turned off.
 	blocksForever bool
 }
 
-// nextWritingEvent asks MySQL, which runs no event while super_read_only is on (seen on 9.7). When that
-// ends, its scheduler starts anew: a one-time event whose time has passed runs at once, a
-// repeated one at its next time.
+// nextWritingEvent finds the scheduled event that could write first if super_read_only were turned off now.
+//
+// MySQL runs no events while super_read_only is on (seen on 9.7). Turning it off restarts the scheduler: an overdue
+// one-time event then runs at once, and a recurring event runs at its next scheduled time.
 func (ss *session) nextWritingEvent(ctx context.Context) (upcomingEvent, error) {
 	next := upcomingEvent{dueIn: 24 * time.Hour}
 	if ss.version.flavor != flavorMySQL {
@@ -33,35 +35,41 @@ func (ss *session) nextWritingEvent(ctx context.Context) (upcomingEvent, error) 
 	if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
 		return next, err
 	}
+
 	rows, err := ss.query(ctx, "look for events that may write", mysqlWritingEvents)
 	if err != nil {
 		return next, err
 	}
 	for _, r := range rows {
-		e := upcomingEvent{name: r.text("event"), dueIn: time.Duration(r.int("due")) * time.Second}
-		e.blocksForever = e.dueIn < minWriteWindow && (r.yes("once") || r.int("period") < int(1.5*minWriteWindow.Seconds()))
-		if r.err() != nil || e.blocksForever {
-			return e, r.err()
+		event := upcomingEvent{name: r.text("event"), dueIn: time.Duration(r.int("due")) * time.Second}
+		if event.dueIn < minWriteWindow {
+			event.blocksForever = r.yes("once") || r.int("period") < int(1.5*minWriteWindow.Seconds())
 		}
-		if e.dueIn < next.dueIn {
-			next = e
+		if r.err() != nil || event.blocksForever {
+			return event, r.err()
+		}
+		if event.dueIn < next.dueIn {
+			next = event
 		}
 	}
-	runs, err := ss.queryScalar(ctx, "look for running events", "SELECT @@GLOBAL.super_read_only AND COALESCE(MAX(NAME = 'thread/sql/event_worker'), TRUE) AS answer FROM performance_schema.threads")
-	if err == nil && runs != "0" {
+
+	isRunning, err := ss.queryScalar(ctx, "look for running events",
+		"SELECT @@GLOBAL.super_read_only AND COALESCE(MAX(NAME = 'thread/sql/event_worker'), TRUE) AS answer FROM performance_schema.threads")
+	if err == nil && isRunning != "0" {
 		next = upcomingEvent{name: "currently running"}
 	}
 	return next, err
 }
 
-// mysqlWritingEvents are those that could write if super_read_only were off, and in how many seconds.
+// mysqlWritingEvents lists the scheduled events that could write if super_read_only were off, and the seconds until each
+// is due.
 //
-// read_only lets an event write whose definer has the right, or may take a role that has it, or
-// may call a routine that runs with the rights of somebody who has it. An event that is dropped
-// when it is over writes that into the binary log, whoever has defined it.
+// An event can write despite read_only if its definer has the privilege for that, can activate a role that has it, or can
+// call a routine whose definer has it. An event that is dropped on completion writes that to the binary log, regardless
+// of its definer.
 //
-// What was due within the last two seconds may be about to start. What repeats by hours, days
-// or months is taken as hourly, so that no month's length matters, nor a change of the clock.
+// An event that was due within the last two seconds may be about to start. An event that repeats by hours, days or months
+// is treated as hourly, so that neither the length of a month nor a change of the clock matters.
 const mysqlWritingEvents = `WITH RECURSIVE strong (name) AS (
 		SELECT User FROM mysql.user WHERE Super_priv = 'Y' UNION SELECT USER FROM mysql.global_grants WHERE PRIV = 'CONNECTION_ADMIN'
 		UNION SELECT TO_USER FROM mysql.role_edges JOIN strong ON FROM_USER = name)
@@ -76,7 +84,7 @@ const mysqlWritingEvents = `WITH RECURSIVE strong (name) AS (
 			OR EXISTS (SELECT 1 FROM strong WHERE LOCATE(CONCAT(name, '@'), DEFINER) = 1 OR LOCATE(name, @@GLOBAL.mandatory_roles) > 0)
 			OR EXISTS (SELECT 1 FROM information_schema.ROUTINES AS r JOIN strong ON LOCATE(CONCAT(name, '@'), r.DEFINER) = 1 WHERE SECURITY_TYPE = 'DEFINER'))) AS enabled`
 
-// refusal says in words why there is no moment for a repair; empty: there is, or will be.
+// refusal explains why the event leaves no time for a repair. It returns "" if there is time now, or will be later.
 func (e upcomingEvent) refusal() string {
 	if !e.blocksForever {
 		return ""
@@ -84,25 +92,27 @@ func (e upcomingEvent) refusal() string {
 	return fmt.Sprintf("scheduled event %s would run while super_read_only is off for a row repair; run SET GLOBAL event_scheduler = OFF on the replica until it is repaired", e.name)
 }
 
-// waitForWriteWindow waits for a moment in which no event may write, and says until when rows may be
-// written: rolling them back may take as long again.
-func (ss *session) waitForWriteWindow(ctx context.Context) (time.Time, error) {
-	for began := time.Now(); ; {
-		asked := time.Now()
+// waitForWriteWindow waits until no scheduled event can write for at least minWriteWindow, and returns the deadline for
+// writing rows. The deadline is halfway to the next event, because a rollback may take as long as the writes.
+func (ss *session) waitForWriteWindow(ctx context.Context) (deadline time.Time, err error) {
+	start := time.Now()
+	for {
+		checkedAt := time.Now()
 		next, err := ss.nextWritingEvent(ctx)
 		switch {
 		case err != nil:
-			return asked, err
+			return checkedAt, err
 		case next.blocksForever:
-			return asked, errors.New(next.refusal())
+			return checkedAt, errors.New(next.refusal())
 		case next.dueIn >= minWriteWindow:
-			return asked.Add(next.dueIn / 2), nil
-		case time.Since(began) > 2*minWriteWindow:
-			return asked, fmt.Errorf("%w: event %s", errEventDue, next.name)
+			return checkedAt.Add(next.dueIn / 2), nil
+		case time.Since(start) > 2*minWriteWindow:
+			return checkedAt, fmt.Errorf("%w: event %s", errEventDue, next.name)
 		}
+
 		select {
 		case <-ctx.Done():
-			return asked, context.Cause(ctx)
+			return checkedAt, context.Cause(ctx)
 		case <-time.After(time.Second):
 		}
 	}

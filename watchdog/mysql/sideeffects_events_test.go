@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestRepairRefusesIfScheduledEventWouldWrite: MySQL's super_read_only is off while rows are written. An event of
-// the replica's own that would run then is a reason to write none, and no other is.
+// TestRepairRefusesIfScheduledEventWouldWrite covers the time in which MySQL's super_read_only is off for a repair.
+// Only an event that would write on the replica during that time may prevent the repair.
 func TestRepairRefusesIfScheduledEventWouldWrite(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair
@@ -30,17 +30,17 @@ func TestRepairRefusesIfScheduledEventWouldWrite(t *testing.T) {
 	wroteNothing := p.watchErrantGTIDs(t)
 	for _, c := range []struct {
 		definer, schedule string
-		more              string // made before
+		more              string // a statement to run first
 		may               bool
 	}{
 		{definer: "root@localhost", schedule: "EVERY 1 DAY STARTS '2037-01-01'", may: true},
 		{definer: "root@localhost", schedule: "EVERY '1:30' HOUR_MINUTE STARTS NOW() + INTERVAL 30 MINUTE", may: true},
 		{definer: "root@localhost", schedule: "AT '2037-01-01'", may: true},
-		{definer: "plain@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND", may: true}, // whom read_only keeps out
+		{definer: "plain@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND", may: true}, // read_only blocks this definer
 		{definer: "root@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND"},
 		{definer: "'by role'@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND"},
 		{definer: "root@localhost", schedule: "AT NOW() + INTERVAL 2 SECOND"},
-		{definer: "plain@localhost", schedule: "AT NOW() + INTERVAL 2 SECOND"}, // which is dropped then, and that is logged
+		{definer: "plain@localhost", schedule: "AT NOW() + INTERVAL 2 SECOND"}, // dropping the completed event is logged
 		{definer: "plain@localhost", schedule: "EVERY 5 SECOND STARTS NOW() + INTERVAL 2 SECOND", more: "CREATE PROCEDURE cmp.strong() DELETE FROM cmp.t"},
 	} {
 		name := c.schedule + " of " + c.definer + " " + c.more
@@ -57,7 +57,7 @@ func TestRepairRefusesIfScheduledEventWouldWrite(t *testing.T) {
 			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || IsTransient(err) {
 				t.Errorf("%s: %+v, %v", name, done, err)
 			}
-			p.replica.mustExec(t, "SET GLOBAL event_scheduler = OFF") // as the reason says
+			p.replica.mustExec(t, "SET GLOBAL event_scheduler = OFF") // as the refusal advises
 		}
 		p.restoreUntilCaughtUp(t, replica)
 		p.checkSameRows(t, "cmp")
@@ -68,8 +68,8 @@ func TestRepairRefusesIfScheduledEventWouldWrite(t *testing.T) {
 	}
 }
 
-// watchErrantGTIDs returns the check that the replica has no transactions of its own from now on;
-// other tests of this pair have left it some.
+// watchErrantGTIDs returns a function that fails the test if the replica has gained errant transactions since this
+// call. Other tests of the pair may already have left some.
 func (p *pair) watchErrantGTIDs(t *testing.T) func(when string) {
 	own := func() string {
 		return p.replica.queryValue(t, "SELECT COALESCE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, CONCAT(@@GLOBAL.server_uuid, '[^,]*')), '')")
@@ -83,7 +83,7 @@ func (p *pair) watchErrantGTIDs(t *testing.T) func(when string) {
 	}
 }
 
-// TestRepairWaitsForEvents: writing ends long before an event is due, and begins again after it.
+// TestRepairWaitsForEvents checks that writing is cancelled well before an event is due, and resumes after it.
 func TestRepairWaitsForEvents(t *testing.T) {
 	testtier.Integration(t)
 	p := &lab.pair

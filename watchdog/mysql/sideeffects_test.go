@@ -13,13 +13,13 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// applierMode is how a replica applies rows of a log, and whether a repair may write some then.
+// applierMode is a setting for how a replica applies row events, and whether a repair may write rows with it.
 type applierMode struct {
 	setting, value string
 	allowsRepair   bool
 }
 
-// applierModes are all in which this one can.
+// applierModes returns all modes that the replica's engine has.
 func (p *pair) applierModes(t *testing.T) []applierMode {
 	if !p.replica.isMariaDB {
 		return []applierMode{{allowsRepair: true}}
@@ -51,8 +51,8 @@ func TestLostRowsRunNoTriggers(t *testing.T) {
 
 func TestMariaDBLostRowsRunNoTriggers(t *testing.T) { testLostRowsRunNoTriggers(t, mariaPair(t)) }
 
-// testLostRowsRunNoTriggers: a row that is written back does not run the replica's own triggers,
-// or stays away, for a reason that is said before.
+// testLostRowsRunNoTriggers checks that restoring a row does not fire the replica's own triggers. If it would, the row
+// is not restored, and the reason is reported beforehand.
 func testLostRowsRunNoTriggers(t *testing.T, p *pair) {
 	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp")
@@ -86,7 +86,7 @@ func TestRemovedRowsRunNoTriggers(t *testing.T) {
 
 func TestMariaDBRemovedRowsRunNoTriggers(t *testing.T) { testRemovedRowsRunNoTriggers(t, mariaPair(t)) }
 
-// testRemovedRowsRunNoTriggers: a row that is in the way stays where its removal would run a trigger.
+// testRemovedRowsRunNoTriggers checks that a conflicting row is kept if removing it would fire a trigger.
 func testRemovedRowsRunNoTriggers(t *testing.T, p *pair) {
 	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "CREATE TABLE cmp.log (n INT AUTO_INCREMENT PRIMARY KEY)")
@@ -111,8 +111,8 @@ func TestMariaDBWrittenRowsLeaveOthersAlone(t *testing.T) {
 	testWrittenRowsLeaveOthersAlone(t, mariaPair(t))
 }
 
-// testWrittenRowsLeaveOthersAlone: no row of another table changes with those that are written,
-// changed and removed, by SQL or as a log has them, neither by a foreign key nor by a trigger.
+// testWrittenRowsLeaveOthersAlone checks that inserting, updating and deleting rows, with SQL or with row events,
+// changes no other table through a foreign key or a trigger.
 func testWrittenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	_, replica := openRepairAccounts(t, p)
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, ts TIMESTAMP(6) DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6), v INT)",
@@ -166,7 +166,7 @@ func testWrittenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	}
 }
 
-// endOfLog is where the source will write its next transaction.
+// endOfLog returns the position at which the source will log its next transaction.
 func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 	t.Helper()
 	if err := p.source.server.withSession(t.Context(), func(ss *session) error {
@@ -182,8 +182,8 @@ func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 	return at
 }
 
-// TestMariaDBRestoreRefusesSystemVersionedTable: a table with versions of its rows would keep what a repair removes
-// and writes as a part of their history.
+// TestMariaDBRestoreRefusesSystemVersionedTable covers a table that would keep the changes of a repair as part of its
+// history.
 func TestMariaDBRestoreRefusesSystemVersionedTable(t *testing.T) {
 	p := mariaPair(t)
 	_, replica := openRepairAccounts(t, p)

@@ -28,6 +28,7 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 		if err != nil {
 			return none, err
 		}
+
 		skipped, err := findSkip(logged, position, strict == "1")
 		if err != nil || skipped == none {
 			return none, err
@@ -44,8 +45,9 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 	})
 }
 
-// findSkip trusts gtid_slave_pos for a domain and server_id that the binary log lacks, because a
-// replica that was restored from a backup begins that way.
+// findSkip compares gtid_slave_pos with gtid_binlog_state, and returns the corrected position if it is ahead of the
+// binary log. It trusts gtid_slave_pos for a domain and server_id that the log lacks, because a replica that was
+// restored from a backup begins that way.
 func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosition, err error) {
 	logged, err := parseMariaDBGTIDs(binlogState)
 	if err != nil {
@@ -74,8 +76,8 @@ func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosi
 	}, nil
 }
 
-// logIsAhead says that the binary log has a GTID past the position, or in a domain that the position
-// lacks. With gtid_strict_mode, setting such a position can fail with error 1947 or 1948.
+// logIsAhead reports whether the binary log has a GTID past the position, or in a domain that the position lacks. With
+// gtid_strict_mode, setting such a position can fail with error 1947 or 1948.
 func logIsAhead(logged, position gtidset.Set) bool {
 	for _, gtid := range logged.MariaDB() {
 		if reached, _ := position.LastInDomain(gtid.Domain); reached < gtid.Sequence {

@@ -10,13 +10,13 @@ import (
 	"resilver/watchdog/model"
 )
 
-// snapshotRetryTimeout is how long a snapshot with a known set is tried for.
+// snapshotRetryTimeout is how long snapshot keeps trying to take a snapshot whose GTID set is known.
 const snapshotRetryTimeout = 4 * time.Second
 
-// errBusy means that no snapshot could be taken whose set is known.
+// errBusy means that the GTID set of a snapshot could not be determined.
 var errBusy = errors.New("transactions commit too fast to determine the snapshot's GTID set")
 
-// snapshot begins a transaction and returns the executed set that it sees.
+// snapshot begins a read-only transaction, and returns the executed GTID set that it sees.
 func (ss *session) snapshot(ctx context.Context) (string, error) {
 	deadline := time.Now().Add(snapshotRetryTimeout)
 	for {
@@ -30,16 +30,17 @@ func (ss *session) snapshot(ctx context.Context) (string, error) {
 	}
 }
 
-// beginSnapshot starts a transaction that sees what is committed now, whatever the
-// server's isolation level is.
+// beginSnapshot starts a transaction that sees exactly what is committed now, regardless of the server's isolation
+// level.
 func (ss *session) beginSnapshot(ctx context.Context) error {
-	return ss.run(ctx, changeTimeout, statement{what: "set the isolation level", text: "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"},
+	return ss.run(ctx, changeTimeout,
+		statement{what: "set the isolation level", text: "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"},
 		statement{what: "begin a snapshot", text: "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"})
 }
 
-// snapshot: nothing tells the set of a snapshot. It is known where the set was
-// the same before and after; but for a transaction that is just being added to
-// the set, and is in the snapshot already.
+// snapshot reads gtid_executed before and after it begins the snapshot, because MySQL does not report a snapshot's GTID
+// set. If both are equal, that is the snapshot's set. The snapshot may still contain a transaction that is just being
+// added to the set.
 func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
 	before, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
@@ -55,30 +56,35 @@ func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
 	return after, err
 }
 
-// snapshot: the server keeps the place in its binary log that belongs to a
-// snapshot (Binlog_snapshot_file, Binlog_snapshot_position), which is in step
-// with it, where gtid_binlog_pos was not in 1211 of 1471 (10.11).
+// snapshot reads the position in the binary log that MariaDB records for the snapshot (Binlog_snapshot_file and
+// Binlog_snapshot_position), and converts it to GTIDs. That position is consistent with the snapshot, whereas
+// gtid_binlog_pos was not in 1211 of 1471 trials on MariaDB 10.11.
 func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return "", err
 	}
+
 	const what = "read the binary log position of a snapshot"
 	rows, err := ss.query(ctx, what, "SHOW STATUS LIKE 'Binlog_snapshot_%'")
 	if err != nil {
 		return "", err
 	}
-	place := map[string]string{}
+	status := map[string]string{}
 	for _, r := range rows {
-		place[r.text("Variable_name")] = r.text("Value")
+		status[r.text("Variable_name")] = r.text("Value")
 	}
-	file, at := place["Binlog_snapshot_file"], place["Binlog_snapshot_position"]
-	if _, err := strconv.ParseUint(at, 10, 64); err != nil || file == "" {
+	file := status["Binlog_snapshot_file"]
+	offset := status["Binlog_snapshot_position"]
+	if _, err := strconv.ParseUint(offset, 10, 64); err != nil || file == "" {
 		return "", errors.New("the snapshot has no binary log position: log_bin must be on")
 	}
-	if set, err := ss.gtidsIfLogEndsAt(ctx, file, at); err != nil || set != "" {
+
+	// BINLOG_GTID_POS reads the whole log up to the offset, so try the cheaper way first.
+	if set, err := ss.gtidsIfLogEndsAt(ctx, file, offset); err != nil || set != "" {
 		return set, err
 	}
-	r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, "+at+") AS answer", file)
+
+	r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, "+offset+") AS answer", file)
 	if err != nil {
 		return "", err
 	}
@@ -92,30 +98,34 @@ func (d mySQL) positionCoveringSnapshot(ctx context.Context, ss *session) (strin
 	return d.executedGTIDs(ctx, ss)
 }
 
-// positionCoveringSnapshot: a transaction is in the binary log before anybody sees it. A replica may have none.
+// positionCoveringSnapshot returns gtid_binlog_pos, because a transaction is in the binary log before any session can
+// see it. It falls back to gtid_slave_pos, because a replica may have no binary log.
 func (mariaDB) positionCoveringSnapshot(ctx context.Context, ss *session) (string, error) {
 	return ss.queryScalar(ctx, "read gtid_binlog_pos", "SELECT IF(@@GLOBAL.gtid_binlog_pos = '', @@GLOBAL.gtid_slave_pos, @@GLOBAL.gtid_binlog_pos) AS answer")
 }
 
-// gtidsIfLogEndsAt is the executed set at a place in the binary log, where that still ends there;
-// empty where it does not. BINLOG_GTID_POS reads all of the log before the place.
-func (ss *session) gtidsIfLogEndsAt(ctx context.Context, file, at string) (string, error) {
-	ends := func() (bool, error) {
+// gtidsIfLogEndsAt returns MariaDB's gtid_binlog_pos if the binary log still ends at this file and offset. Otherwise it
+// returns "".
+func (ss *session) gtidsIfLogEndsAt(ctx context.Context, file, offset string) (string, error) {
+	logEndsThere := func() (bool, error) {
 		rows, err := ss.queryBinlog(ctx, "read the end of the binary log", ss.version.binlogStatusQuery())
 		if err != nil || len(rows) == 0 {
 			return false, err
 		}
 		r := rows[0]
-		return r.text("File") == file && r.text("Position") == at, r.err()
+		return r.text("File") == file && r.text("Position") == offset, r.err()
 	}
-	if there, err := ends(); err != nil || !there {
+
+	if unchanged, err := logEndsThere(); err != nil || !unchanged {
 		return "", err
 	}
 	set, err := ss.queryScalar(ctx, "read gtid_binlog_pos", "SELECT @@GLOBAL.gtid_binlog_pos AS answer")
 	if err != nil {
 		return "", err
 	}
-	if there, err := ends(); err != nil || !there { // the set may be of a later end
+
+	// Check again, because a commit may have come before the set was read.
+	if unchanged, err := logEndsThere(); err != nil || !unchanged {
 		return "", err
 	}
 	return set, nil
@@ -123,8 +133,8 @@ func (ss *session) gtidsIfLogEndsAt(ctx context.Context, file, at string) (strin
 
 var setSavepoint = statement{what: "set a savepoint", text: "SAVEPOINT chunk"}
 
-// keepSavepoint lets all later calls of within share one savepoint, which saves a round trip each. The session must
-// be in a read-only snapshot, and be disconnected afterwards: within would roll back any write.
+// keepSavepoint lets all later calls of queryInSnapshot share one savepoint, which saves a round trip each. The session must
+// be in a read-only snapshot, and be disconnected afterwards: queryInSnapshot would roll back any write.
 func (ss *session) keepSavepoint(ctx context.Context) error {
 	ss.savepointKept = true
 	return ss.run(ctx, changeTimeout, setSavepoint)
@@ -132,13 +142,13 @@ func (ss *session) keepSavepoint(ctx context.Context) error {
 
 // queryInSnapshot runs a query in the session's transaction, and then releases the table's metadata lock. The transaction
 // would otherwise keep it to its end, and block ALTER TABLE and every statement queued behind that.
-func (ss *session) queryInSnapshot(ctx context.Context, limit time.Duration, what, text string) (resultSet, error) {
+func (ss *session) queryInSnapshot(ctx context.Context, timeout time.Duration, what, text string) (resultSet, error) {
 	if !ss.savepointKept {
 		if err := ss.run(ctx, changeTimeout, setSavepoint); err != nil {
 			return nil, err
 		}
 	}
-	rows, err := ss.queryWithin(ctx, limit, what, text)
+	rows, err := ss.queryWithin(ctx, timeout, what, text)
 	if errors.Is(err, ErrStatementTimeout) {
 		err = fmt.Errorf("%w: %w", model.ErrChunkTimeout, err)
 	}

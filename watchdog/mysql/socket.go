@@ -22,6 +22,7 @@ type socketFile struct {
 	kept *os.File // nil until a connection has succeeded
 }
 
+// dial connects to the socket by its path or, if the file has been deleted, through the kept descriptor.
 func (f *socketFile) dial(ctx context.Context) (net.Conn, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock() // connecting to a Unix socket does not block
@@ -46,6 +47,7 @@ func (f *socketFile) dial(ctx context.Context) (net.Conn, error) {
 	return nil, err
 }
 
+// keepLocked replaces the kept descriptor with one of the current socket file.
 func (f *socketFile) keepLocked() {
 	file, err := os.OpenFile(f.path, unix.O_PATH, 0)
 	if err == nil {

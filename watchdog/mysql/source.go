@@ -1,7 +1,6 @@
 package mysql
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,9 +14,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// SourceConfig is all that is needed to set a replica up again as it was:
-// what the server stores of its one channel, without positions, because
-// attaching is by GTID. Its JSON does not contain the password.
+// SourceConfig holds everything that is needed to configure a replica again: the stored settings of its only channel.
+// It has no positions, because replicas attach by GTID. Its JSON does not contain the password.
 type SourceConfig struct {
 	Channel      string        `json:"channel"`
 	Host         string        `json:"host"`
@@ -25,13 +23,12 @@ type SourceConfig struct {
 	User         string        `json:"user"`
 	Password     secret.Secret `json:"-"`
 	AutoPosition bool          `json:"auto_position"`
-	// FallbackLogins are accounts that Attach and Follow have the server try in turn where the
-	// source refuses this one. They are stored nowhere.
+	// FallbackLogins are accounts that Attach and Repoint try in turn if the source refuses this one. They are not stored.
 	FallbackLogins []Login `json:"-"`
 
 	ConnectRetry     int    `json:"connect_retry"` // seconds
 	RetryCount       int    `json:"retry_count"`
-	Heartbeat        string `json:"heartbeat"` // seconds, a decimal as the server keeps it
+	Heartbeat        string `json:"heartbeat"` // seconds, as the decimal number that the server stores
 	Delay            int    `json:"delay"`     // seconds
 	Bind             string `json:"bind"`
 	NetworkNamespace string `json:"network_namespace"`
@@ -44,32 +41,31 @@ type SourceConfig struct {
 	ZstdLevel       int    `json:"zstd_level"`
 	AutoFailover    bool   `json:"auto_failover"`
 	GTIDOnly        bool   `json:"gtid_only"`
-	PrivilegeUser   string `json:"privilege_user"` // PRIVILEGE_CHECKS_USER, empty: none
+	PrivilegeUser   string `json:"privilege_user"` // PRIVILEGE_CHECKS_USER; empty if there is none
 	PrivilegeHost   string `json:"privilege_host"`
 	RowFormatOnly   bool   `json:"row_format_only"`
 	PrimaryKeyCheck string `json:"primary_key_check"`
 	AnonymousGTIDs  string `json:"anonymous_gtids"` // OFF, LOCAL or a UUID
 
-	// Filters are those set by statement: a restart of the server loses them.
-	// Those of option files come back by themselves. MariaDB's lists of server
-	// and domain ids, parts of CHANGE MASTER, are here too.
+	// Filters are the replication filters that were set with SQL, which a restart loses. Filters from option files need no
+	// restoring. MariaDB's lists of server and domain ids, which are part of CHANGE MASTER, are included.
 	Filters []Filter `json:"filters"`
 }
 
-// MySQL's own number of attempts to connect since 8.4, over after ten minutes, and for
-// how long a replica should try at least: nobody is awake before.
 const (
+	// defaultRetryCount is MySQL's default number of connection attempts since 8.4. They are used up after ten minutes.
 	defaultRetryCount = 10
-	minRetryDuration  = 12 * time.Hour
+	// minRetryDuration is how long a replica should keep trying to connect, because no operator may be awake earlier.
+	minRetryDuration = 12 * time.Hour
 )
 
-// Address is the source's host and port, as an observation has them.
+// Address returns the source's host and port, in the same form as an observation.
 func (c SourceConfig) Address() string {
 	return (&state.SourceStatus{Host: c.Host, Port: c.Port}).Address()
 }
 
-// WithLongRetry is c with attempts for twelve hours where nobody has chosen their number for
-// a server of that flavour.
+// WithLongRetry returns c with enough connection attempts for minRetryDuration, if the server is MySQL and the retry
+// count is still the default.
 func (c SourceConfig) WithLongRetry(flavor string) SourceConfig {
 	if flavor == flavorMySQL && c.RetryCount == defaultRetryCount {
 		c.RetryCount = max(defaultRetryCount, int(minRetryDuration/time.Second)/max(c.ConnectRetry, 1))
@@ -77,65 +73,74 @@ func (c SourceConfig) WithLongRetry(flavor string) SourceConfig {
 	return c
 }
 
-// Changes says in words how c differs from what it was, one line for each
-// setting, by its name in JSON; of a password only that it is another.
-func (c SourceConfig) Changes(was SourceConfig) []string {
-	var out []string
-	now, before := reflect.ValueOf(c), reflect.ValueOf(was)
-	for _, field := range reflect.VisibleFields(now.Type()) {
-		is, old := now.FieldByIndex(field.Index).Interface(), before.FieldByIndex(field.Index).Interface()
-		if field.Anonymous || field.Name == "FallbackLogins" || reflect.DeepEqual(is, old) {
+// Changes describes how c differs from old, with one line for each setting under its JSON name. A changed password is
+// reported without its values.
+func (c SourceConfig) Changes(old SourceConfig) []string {
+	var changes []string
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[SourceConfig]()) {
+		oldValue := reflect.ValueOf(old).FieldByIndex(field.Index).Interface()
+		newValue := reflect.ValueOf(c).FieldByIndex(field.Index).Interface()
+		if field.Anonymous || field.Name == "FallbackLogins" || reflect.DeepEqual(newValue, oldValue) {
 			continue
 		}
+
 		if field.Type == reflect.TypeFor[secret.Secret]() {
-			out = append(out, strings.ToLower(field.Name)+" changed")
+			changes = append(changes, strings.ToLower(field.Name)+" changed")
 			continue
 		}
-		from, _ := json.Marshal(old) // of texts, numbers and their lists
-		to, _ := json.Marshal(is)
-		out = append(out, fmt.Sprintf("%s changed from %s to %s", field.Tag.Get("json"), from, to))
+		from, _ := json.Marshal(oldValue) // cannot fail for strings, numbers and lists of them
+		to, _ := json.Marshal(newValue)
+		changes = append(changes, fmt.Sprintf("%s changed from %s to %s", field.Tag.Get("json"), from, to))
 	}
-	return out
+	return changes
 }
 
-// SourceConfig reads the configuration of the one channel; ErrNotReplica
-// where there is none. On MySQL it includes the password that the server has
-// stored. MariaDB keeps that in a file and shows it to no account: there
-// Password is empty, and Attach must be given it.
+// SourceConfig reads the configuration of the server's only channel, or returns ErrNotReplica if there is none. On
+// MySQL it includes the stored password. MariaDB keeps the password in a file and shows it to no account, so the caller
+// must fill it in before it calls Attach.
 func (s *Server) SourceConfig(ctx context.Context) (SourceConfig, error) {
 	return inSession(ctx, s, func(ss *session) (SourceConfig, error) { return ss.version.sourceConfig(ctx, ss) })
 }
 
+// sourceConfig combines the receiver's settings, the applier's settings and the filters of MySQL's only channel.
 func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, error) {
-	conn, err := onlySource(ss.query(ctx, "read source configuration", `SELECT * FROM mysql.slave_master_info`))
+	connection, err := onlySource(ss.query(ctx, "read source configuration", `SELECT * FROM mysql.slave_master_info`))
 	if errors.Is(err, ErrNotReplica) {
-		err = cmp.Or(ss.checkSourceNotInFile(ctx), err)
+		if fileErr := ss.checkSourceNotInFile(ctx); fileErr != nil {
+			return SourceConfig{}, fileErr
+		}
 	}
 	if err != nil {
 		return SourceConfig{}, err
 	}
-	c, err := connectionConfig(conn)
+	source, err := connectionConfig(connection)
 	if err != nil {
 		return SourceConfig{}, err
 	}
-	r, err := ss.applierConfig(ctx, c.Channel)
+
+	applier, err := ss.applierConfig(ctx, source.Channel)
 	if err != nil {
 		return SourceConfig{}, err
 	}
-	c.Delay, c.RowFormatOnly = r.int("Sql_delay"), r.yes("Require_row_format")
-	c.PrivilegeUser, c.PrivilegeHost = r.text("Privilege_checks_username"), r.text("Privilege_checks_hostname")
-	c.PrimaryKeyCheck = r.text("Require_table_primary_key_check")
-	if c.AnonymousGTIDs = r.text("Assign_gtids_to_anonymous_transactions_type"); c.AnonymousGTIDs == "UUID" {
-		c.AnonymousGTIDs = r.text("Assign_gtids_to_anonymous_transactions_value")
+	source.Delay = applier.int("Sql_delay")
+	source.RowFormatOnly = applier.yes("Require_row_format")
+	source.PrivilegeUser = applier.text("Privilege_checks_username")
+	source.PrivilegeHost = applier.text("Privilege_checks_hostname")
+	source.PrimaryKeyCheck = applier.text("Require_table_primary_key_check")
+	source.AnonymousGTIDs = applier.text("Assign_gtids_to_anonymous_transactions_type")
+	if source.AnonymousGTIDs == "UUID" {
+		source.AnonymousGTIDs = applier.text("Assign_gtids_to_anonymous_transactions_value")
 	}
-	if r.err() != nil {
-		return SourceConfig{}, r.err()
+	if applier.err() != nil {
+		return SourceConfig{}, applier.err()
 	}
-	c.Filters, err = d.readFilters(ctx, ss, c.Channel)
-	return c, err
+
+	source.Filters, err = d.readFilters(ctx, ss, source.Channel)
+	return source, err
 }
 
-// checkSourceNotInFile is ErrSourceInFile for a server that has a source, though its table has none.
+// checkSourceNotInFile is for a server whose mysql.slave_master_info is empty. It returns ErrSourceInFile if the server
+// has a source nevertheless.
 func (ss *session) checkSourceNotInFile(ctx context.Context) error {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil || len(rows) == 0 {
@@ -148,21 +153,24 @@ func (ss *session) checkSourceNotInFile(ctx context.Context) error {
 	return SourceInFile(true, r.yes("closed"))
 }
 
-// SourceInFile is ErrSourceInFile, with the statements that end it on a server as that is now.
-// They write into a table, which super_read_only forbids (error 1290; seen on 8.0.43).
-func SourceInFile(replicates, superReadOnly bool) error {
-	before, after := "", ""
+// SourceInFile returns ErrSourceInFile, with the statements that fix it on a server in the given state. They write to a
+// table, which super_read_only forbids (error 1290, seen on MySQL 8.0.43).
+func SourceInFile(isReplica, superReadOnly bool) error {
+	var before, after string
 	if superReadOnly {
-		before, after = "SET GLOBAL super_read_only=OFF; ", "; SET GLOBAL super_read_only=ON"
+		before = "SET GLOBAL super_read_only=OFF; "
+		after = "; SET GLOBAL super_read_only=ON"
 	}
-	if replicates {
-		before, after = "STOP REPLICA; "+before, after+"; START REPLICA"
+	if isReplica {
+		before = "STOP REPLICA; " + before
+		after += "; START REPLICA"
 	}
-	return fmt.Errorf("%w; remove master_info_repository from its option files, and run on that server: %sSET GLOBAL master_info_repository='TABLE'%s", ErrSourceInFile, before, after)
+	return fmt.Errorf("%w; remove master_info_repository from its option files, and run on that server: %sSET GLOBAL master_info_repository='TABLE'%s",
+		ErrSourceInFile, before, after)
 }
 
-// applierConfig is the stored configuration of an applier, or the one in memory: after
-// RESET REPLICA nothing is stored until START.
+// applierConfig returns the stored configuration of a channel's applier. After RESET REPLICA nothing is stored until
+// START REPLICA, so it falls back to the configuration in memory.
 func (ss *session) applierConfig(ctx context.Context, channel string) (*row, error) {
 	const what = "read applier configuration"
 	rows, err := ss.query(ctx, what, `SELECT * FROM mysql.slave_relay_log_info WHERE Channel_name = ?`, channel)
@@ -181,7 +189,8 @@ func (ss *session) applierConfig(ctx context.Context, channel string) (*row, err
 		FROM performance_schema.replication_applier_configuration WHERE CHANNEL_NAME = ?`, channel)
 }
 
-// onlySource is the one source that a server has.
+// onlySource returns the single row of a query that has one row for each channel. Otherwise it returns the query's
+// error, ErrNotReplica or ErrMultiSource.
 func onlySource(rows resultSet, err error) (*row, error) {
 	switch {
 	case err != nil:
@@ -194,34 +203,51 @@ func onlySource(rows resultSet, err error) (*row, error) {
 	return rows[0], nil
 }
 
-// connectionConfig reads a row of mysql.slave_master_info. The table keeps
-// its old names in every version so far.
+// connectionConfig converts a row of mysql.slave_master_info. That table has kept its old names in every version so far.
 func connectionConfig(r *row) (SourceConfig, error) {
-	c := SourceConfig{
-		Channel: r.text("Channel_name"), Host: r.text("Host"), Port: r.int("Port"),
-		User: r.text("User_name"), Password: secret.New(r.text("User_password")),
-		AutoPosition: r.yes("Enabled_auto_position"), ConnectRetry: r.int("Connect_retry"),
-		RetryCount: r.int("Retry_count"), Heartbeat: r.decimal("Heartbeat"), Bind: r.text("Bind"),
+	source := SourceConfig{
+		Channel:          r.text("Channel_name"),
+		Host:             r.text("Host"),
+		Port:             r.int("Port"),
+		User:             r.text("User_name"),
+		Password:         secret.New(r.text("User_password")),
+		AutoPosition:     r.yes("Enabled_auto_position"),
+		ConnectRetry:     r.int("Connect_retry"),
+		RetryCount:       r.int("Retry_count"),
+		Heartbeat:        r.decimal("Heartbeat"),
+		Bind:             r.text("Bind"),
 		NetworkNamespace: r.text("Network_namespace"),
 		SourceTLS: model.SourceTLS{
-			TLS: r.yes("Enabled_ssl"), TLSVerify: r.yes("Ssl_verify_server_cert"), TLSCA: r.text("Ssl_ca"),
-			TLSCAPath: r.text("Ssl_capath"), TLSCert: r.text("Ssl_cert"), TLSKey: r.text("Ssl_key"),
-			TLSCipher: r.text("Ssl_cipher"), TLSCRL: r.text("Ssl_crl"), TLSCRLPath: r.text("Ssl_crlpath"), TLSVersion: r.text("Tls_version"),
+			TLS:        r.yes("Enabled_ssl"),
+			TLSVerify:  r.yes("Ssl_verify_server_cert"),
+			TLSCA:      r.text("Ssl_ca"),
+			TLSCAPath:  r.text("Ssl_capath"),
+			TLSCert:    r.text("Ssl_cert"),
+			TLSKey:     r.text("Ssl_key"),
+			TLSCipher:  r.text("Ssl_cipher"),
+			TLSCRL:     r.text("Ssl_crl"),
+			TLSCRLPath: r.text("Ssl_crlpath"),
+			TLSVersion: r.text("Tls_version"),
 		},
-		GetSourcePublicKey: r.yes("Get_public_key"), PublicKeyPath: r.text("Public_key_path"), Compression: r.text("Master_compression_algorithm"),
-		ZstdLevel: r.int("Master_zstd_compression_level"), AutoFailover: r.yes("Source_connection_auto_failover"),
-	}
-	if _, ok := r.cells["Gtid_only"]; ok { // since 8.0.27
-		c.GTIDOnly = r.yes("Gtid_only")
-	}
-	if suites := r.text("Tls_ciphersuites"); !r.isNull("Tls_ciphersuites") {
-		c.TLSCiphersuites = &suites
+		GetSourcePublicKey: r.yes("Get_public_key"),
+		PublicKeyPath:      r.text("Public_key_path"),
+		Compression:        r.text("Master_compression_algorithm"),
+		ZstdLevel:          r.int("Master_zstd_compression_level"),
+		AutoFailover:       r.yes("Source_connection_auto_failover"),
 	}
 
-	// Refused by the server where gtid_mode is on (error 3139), so it could
-	// not be set again. The list is written with its length before it.
+	if _, ok := r.cells["Gtid_only"]; ok { // since 8.0.27
+		source.GTIDOnly = r.yes("Gtid_only")
+	}
+	suites := r.text("Tls_ciphersuites")
+	if !r.isNull("Tls_ciphersuites") {
+		source.TLSCiphersuites = &suites
+	}
+
+	// The server refuses IGNORE_SERVER_IDS while gtid_mode is on (error 3139), so it could not be set again. The stored
+	// list begins with its length.
 	if ids := r.text("Ignored_server_ids"); ids != "0" && ids != "" {
 		r.fail(fmt.Errorf("IGNORE_SERVER_IDS is set (%s), which cannot be restored with GTIDs", ids))
 	}
-	return c, r.err()
+	return source, r.err()
 }

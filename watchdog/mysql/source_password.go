@@ -13,13 +13,14 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// An applier gets relayLogDrainTimeout to apply what its relay logs have, before the source is asked for it.
+// The applier gets relayLogDrainTimeout to apply its relay logs, before the source is asked whether it has the rest.
 const (
 	relayLogDrainTimeout  = time.Second
 	relayLogDrainInterval = 10 * time.Millisecond
 )
 
-// Sources are the channels as Observe has them, for one statement where none has an error.
+// Sources returns the replication channels as Observe reports them. It needs only one statement unless a channel has an
+// error.
 func (s *Server) Sources(ctx context.Context) ([]state.SourceStatus, error) {
 	return inSession(ctx, s, func(ss *session) ([]state.SourceStatus, error) { return ss.sources(ctx) })
 }
@@ -30,98 +31,118 @@ func (ss *session) sources(ctx context.Context) ([]state.SourceStatus, error) {
 	return obs.Sources, err
 }
 
+// source returns the status of the server's only replication channel.
 func (ss *session) source(ctx context.Context) (state.SourceStatus, error) {
-	switch all, err := ss.sources(ctx); {
+	sources, err := ss.sources(ctx)
+	switch {
 	case err != nil:
 		return state.SourceStatus{}, err
-	case len(all) == 0:
+	case len(sources) == 0:
 		return state.SourceStatus{}, ErrNotReplica
-	case len(all) > 1:
+	case len(sources) > 1:
 		return state.SourceStatus{}, ErrMultiSource
-	default:
-		return all[0], nil
 	}
+	return sources[0], nil
 }
 
-// SetSourcePassword gives a replica the password of c, which is its own source, and has it connect
-// anew. All else of its configuration stays, and so do its threads: but one that had stopped with
-// an error is started, as the change wipes the error out. Cancelling caller interrupts no statement, but
-// leaves the threads stopped, as a failover needs them.
+// SetSourcePassword changes a replica's replication password to that of source, which must describe its current source,
+// and makes it reconnect. All other settings are kept, and so is the state of the threads. The exception is a thread that
+// had stopped with an error: it is started, because the change clears that error.
 //
-// MariaDB takes a password only while both threads stand, and both engines throw their relay logs
-// away where they do. So it is refused unless those are applied, or the source has what they hold.
-func (s *Server) SetSourcePassword(caller context.Context, c SourceConfig) error {
-	ctx := context.WithoutCancel(caller)
-	var was state.SourceStatus
-	var touched, closed bool
+// MariaDB accepts a new password only while both threads are stopped, and both engines then discard their relay logs. The
+// change is therefore refused unless the relay logs have been applied, or the source still has their transactions.
+//
+// Cancelling callerCtx interrupts no statement, but leaves the threads stopped, as a failover needs them.
+func (s *Server) SetSourcePassword(callerCtx context.Context, source SourceConfig) error {
+	ctx := context.WithoutCancel(callerCtx)
+
+	var before state.SourceStatus
+	var wasReadOnly, needsRestart bool
 	err := s.withSession(ctx, func(ss *session) (err error) {
-		if was, err = ss.source(ctx); err != nil {
+		if before, err = ss.source(ctx); err != nil {
 			return err
 		}
-		if was.Host != c.Host || was.Port != c.Port || was.User != c.User || wasStoppedManually(was.Receiver) {
+		sameSource := before.Host == source.Host && before.Port == source.Port && before.User == source.User
+		if !sameSource || wasStoppedManually(before.Receiver) {
 			return errors.New("replication was stopped or reconfigured manually in the meantime")
 		}
-		closed = ss.requireReadOnly(ctx) == nil
-		applies := was.Applier.Running != state.ThreadStopped
-		if !applies { // once the receiver stands too, MariaDB starts none without throwing them away
-			if err := ss.checkRelayLogsDispensable(ctx, c, 0); err != nil {
+		wasReadOnly = ss.requireReadOnly(ctx) == nil
+
+		// Once both threads are stopped, MariaDB cannot start either without discarding the relay logs. So check first.
+		applierRunning := before.Applier.Running != state.ThreadStopped
+		if !applierRunning {
+			if err := ss.checkRelayLogsDispensable(ctx, source, 0); err != nil {
 				return err
 			}
 		}
-		touched = true
-		return ss.changePassword(ctx, c, applies)
+
+		needsRestart = true
+		return ss.changePassword(ctx, source, applierRunning)
 	})
-	if !touched {
+	if !needsRestart {
 		return err
 	}
-	// In another session: that one is lost if a statement has hung.
-	return errors.Join(redactPassword(err, c.Password), s.withSession(ctx, func(ss *session) error {
-		if closed {
+
+	// Start the threads in another session, because the first one is unusable if a statement has timed out.
+	startErr := s.withSession(ctx, func(ss *session) error {
+		if wasReadOnly {
 			if err := ss.requireReadOnly(ctx); err != nil {
 				return err
 			}
 		}
-		if err := context.Cause(caller); err != nil {
+		if err := context.Cause(callerCtx); err != nil {
 			return err
 		}
+
 		start := ss.version.syntax().startReplica
-		if wasStoppedManually(was.Applier) {
+		if wasStoppedManually(before.Applier) {
 			start = ss.version.syntax().startReceiver
 		}
 		return ss.exec(ctx, slowTimeout, "start replica", start)
-	}))
+	})
+	return errors.Join(redactPassword(err, source.Password), startErr)
 }
 
+// wasStoppedManually reports whether a replication thread is stopped without an error.
 func wasStoppedManually(t state.ThreadStatus) bool {
 	return t.Running == state.ThreadStopped && t.Errno == 0 && t.Message == ""
 }
 
-// changePassword stops what must stand for it, and starts nothing.
-func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies bool) error {
+// changePassword stops the threads that the engine requires to be stopped, and changes the replication password. It does
+// not start them again.
+func (ss *session) changePassword(ctx context.Context, source SourceConfig, applierRunning bool) error {
 	const what = "change the replication password"
-	words := ss.version.syntax()
 	if err := ss.stopReceiver(ctx, stopTimeout); err != nil {
 		return err
 	}
+
 	if ss.version.flavor != flavorMariaDB {
-		now, err := ss.source(ctx)
-		if err == nil && now.BothStopped() {
-			err = ss.checkRelayLogsDispensable(ctx, c, 0)
-		}
+		status, err := ss.source(ctx)
 		if err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowTimeout, what, "CHANGE REPLICATION SOURCE TO SOURCE_PASSWORD = ? FOR CHANNEL ?", c.Password.Reveal(), c.Channel)
+		if status.BothStopped() {
+			if err := ss.checkRelayLogsDispensable(ctx, source, 0); err != nil {
+				return err
+			}
+		}
+		return ss.exec(ctx, slowTimeout, what,
+			"CHANGE REPLICATION SOURCE TO SOURCE_PASSWORD = ? FOR CHANNEL ?", source.Password.Reveal(), source.Channel)
 	}
-	if applies {
-		if err := ss.checkRelayLogsDispensable(ctx, c, relayLogDrainTimeout); err != nil {
+
+	if applierRunning {
+		if err := ss.checkRelayLogsDispensable(ctx, source, relayLogDrainTimeout); err != nil {
 			return err
 		}
-		if err := ss.execStop(ctx, stopTimeout, "stop replica", words.stopReplica); err != nil {
+		if err := ss.execStop(ctx, stopTimeout, "stop replica", ss.version.syntax().stopReplica); err != nil {
 			return err
 		}
 	}
-	return ss.runUnlogged(ctx, statement{what: what, text: "CHANGE MASTER ? TO MASTER_PASSWORD = ?", args: []any{c.Channel, c.Password.Reveal()}})
+	return ss.runUnlogged(ctx, statement{
+		what: what,
+		text: "CHANGE MASTER ? TO MASTER_PASSWORD = ?",
+		args: []any{source.Channel, source.Password.Reveal()},
+	})
 }
 
 // runUnlogged runs statements that contain a clear-text password. MySQL removes passwords from its general and slow
@@ -137,7 +158,8 @@ func (ss *session) runUnlogged(ctx context.Context, list ...statement) error {
 	}
 	defer ss.resumeLog(ctx, "SET SESSION slow_query_log = DEFAULT")
 
-	switch err := ss.exec(ctx, changeTimeout, "pause the general log", "SET SESSION sql_log_off = 1"); {
+	err := ss.exec(ctx, changeTimeout, "pause the general log", "SET SESSION sql_log_off = 1")
+	switch {
 	case err == nil:
 		defer ss.resumeLog(ctx, "SET SESSION sql_log_off = 0")
 	case IsPrivilegeError(err):
@@ -149,74 +171,93 @@ func (ss *session) runUnlogged(ctx context.Context, list ...statement) error {
 	return ss.run(ctx, slowTimeout, list...)
 }
 
-// resumeLog returns no error: the change has been made, and the caller must still start replication.
+// resumeLog turns a query log on again. It only logs a failure, because the change
+// has been made, and the caller must still start replication.
 func (ss *session) resumeLog(ctx context.Context, text string) {
 	if err := ss.exec(context.WithoutCancel(ctx), changeTimeout, "resume a query log", text); err != nil {
 		ss.server.opts.Logger.Debug("cannot resume a query log", "error", err)
 	}
 }
 
-// checkRelayLogsDispensable says why they must stay: nil where all in them is applied within patience, or
-// the source can send it again.
-func (ss *session) checkRelayLogsDispensable(ctx context.Context, c SourceConfig, patience time.Duration) error {
-	var src state.SourceStatus
-	var executed, waiting string
-	err := retry.Until(ctx, patience, relayLogDrainInterval, func() (_ bool, err error) {
-		if src, err = ss.source(ctx); err != nil {
+// checkRelayLogsDispensable returns an error if discarding the relay logs would lose transactions. It returns nil if the
+// applier has applied them all within drainTimeout, or if the source can send the rest again.
+func (ss *session) checkRelayLogsDispensable(ctx context.Context, source SourceConfig, drainTimeout time.Duration) error {
+	var status state.SourceStatus
+	var executed, unapplied string
+	err := retry.Until(ctx, drainTimeout, relayLogDrainInterval, func() (done bool, err error) {
+		if status, err = ss.source(ctx); err != nil {
 			return true, err
 		}
-		if executed, err = ss.version.executedGTIDs(ctx, ss); err == nil {
-			waiting, err = gtidset.Subtract(src.Retrieved, executed)
+		if executed, err = ss.version.executedGTIDs(ctx, ss); err != nil {
+			return true, err
 		}
-		return err != nil || waiting == "", err
+		unapplied, err = gtidset.Subtract(status.Retrieved, executed)
+		return err != nil || unapplied == "", err
 	})
 	switch {
 	case err != nil:
 		return err
-	case !src.AutoPosition:
+	case !status.AutoPosition:
 		return errors.New("the replica does not use GTID auto-positioning, so its relay logs cannot be fetched again")
-	case waiting == "":
+	case unapplied == "":
 		return nil
 	}
-	has, before, err := querySourceGTIDs(ctx, c, ss.version.flavor, src.Log)
-	var there, reached bool
-	if err == nil {
-		there, err = gtidset.Subset(waiting, has)
-	}
-	if err == nil {
-		reached, err = gtidset.Subset(before, executed)
-	}
-	if err == nil && (!there || !reached) {
-		err = errors.New("the source's binary logs do not contain all of them")
-	}
-	return wrapError("this would discard relay logs with unapplied transactions ("+waiting+")", err)
+
+	err = ss.checkSourceCanResend(ctx, source, status.Log, executed, unapplied)
+	return wrapError("this would discard relay logs with unapplied transactions ("+unapplied+")", err)
 }
 
-// querySourceGTIDs asks the source, as its replica would log in, what it has executed, and what came
-// before the binary logs that it is known to have. MariaDB lists its logs to no replica, but
-// answers for the one that the applier stands in.
-func querySourceGTIDs(ctx context.Context, c SourceConfig, flavor, log string) (has, before string, err error) {
+// checkSourceCanResend returns an error unless the source has the unapplied transactions, and has purged none that this
+// replica has yet to execute. applierLog is the source's binary log that the applier has reached.
+func (ss *session) checkSourceCanResend(ctx context.Context, source SourceConfig, applierLog, executed, unapplied string) error {
+	sourceExecuted, beforeLogs, err := querySourceGTIDs(ctx, source, ss.version.flavor, applierLog)
+	if err != nil {
+		return err
+	}
+	sourceHasUnapplied, err := gtidset.Subset(unapplied, sourceExecuted)
+	if err != nil {
+		return err
+	}
+	needsNoEarlierLog, err := gtidset.Subset(beforeLogs, executed)
+	if err != nil {
+		return err
+	}
+
+	if !sourceHasUnapplied || !needsNoEarlierLog {
+		return errors.New("the source's binary logs do not contain all of them")
+	}
+	return nil
+}
+
+// querySourceGTIDs logs in to the source with the replication account. It returns the source's executed set, and the
+// transactions before the binary logs that the source is known to have. MariaDB does not list its logs to that account,
+// so it is asked about applierLog, the log that the applier has reached.
+func querySourceGTIDs(ctx context.Context, source SourceConfig, flavor, applierLog string) (executed, beforeLogs string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	text := "SELECT @@GLOBAL.gtid_executed, @@GLOBAL.gtid_purged"
+
+	query := "SELECT @@GLOBAL.gtid_executed, @@GLOBAL.gtid_purged"
 	if flavor == flavorMariaDB {
-		text = "SELECT @@GLOBAL.gtid_binlog_state, BINLOG_GTID_POS(" + quote.Literal(log) + ", 4)"
+		query = "SELECT @@GLOBAL.gtid_binlog_state, BINLOG_GTID_POS(" + quote.Literal(applierLog) + ", 4)"
 	}
-	_, err = logInToSource(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
-		rows, err := q.QueryContext(ctx, text, nil)
+
+	_, err = logInToSource(ctx, source, false, func(ctx context.Context, conn driver.QueryerContext) error {
+		rows, err := conn.QueryContext(ctx, query, nil)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = rows.Close() }()
+
 		cells := make([]driver.Value, 2)
 		if err := rows.Next(cells); err != nil {
 			return err
 		}
 		if cells[1] == nil {
-			return fmt.Errorf("it has no binary log %q", log)
+			return fmt.Errorf("it has no binary log %q", applierLog)
 		}
-		has, before = stripWhitespace(fmt.Sprintf("%s", cells[0])), stripWhitespace(fmt.Sprintf("%s", cells[1]))
+		executed = stripWhitespace(fmt.Sprintf("%s", cells[0]))
+		beforeLogs = stripWhitespace(fmt.Sprintf("%s", cells[1]))
 		return nil
 	})
-	return has, before, wrapError("query the source", redactPassword(err, c.Password))
+	return executed, beforeLogs, wrapError("query the source", redactPassword(err, source.Password))
 }

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestSetSourcePassword: a replica that its source refuses since the account has another password
-// goes on with that, and with all else as it was.
+// TestSetSourcePassword checks that a replica that is refused after a password change reconnects with the new password,
+// and keeps its other settings.
 func TestSetSourcePassword(t *testing.T) {
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
 		before := p.waitHealthy(t)

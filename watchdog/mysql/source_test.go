@@ -148,7 +148,7 @@ func TestParseVersionAcceptsOnlySupportedVersions(t *testing.T) {
 	}
 }
 
-// TestSourceConfigChangesNamesEachSetting: each setting that is another is named, and no password shown.
+// TestSourceConfigChangesNamesEachSetting also checks that no password is shown.
 func TestSourceConfigChangesNamesEachSetting(t *testing.T) {
 	was := SourceConfig{User: "repl", Password: secret.New("one-secret")}
 	if got := was.Changes(was); len(got) != 0 {
@@ -157,7 +157,7 @@ func TestSourceConfigChangesNamesEachSetting(t *testing.T) {
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[SourceConfig]()) {
 		now := was
 		switch f := reflect.ValueOf(&now).Elem().FieldByIndex(field.Index); f.Interface().(type) {
-		case model.SourceTLS, []Login: // its fields follow; no settings of a server
+		case model.SourceTLS, []Login: // the TLS fields are visited next, and logins are not server settings
 			continue
 		case string:
 			f.SetString("another")
@@ -185,9 +185,9 @@ func TestSourceConfigChangesNamesEachSetting(t *testing.T) {
 	}
 }
 
-// TestSourceInFileIsReportedWithWorkingFix: a replica that replicates is not said to have no source, and the statements
-// that are advised work as they stand. From 8.3 on there is no such file: the table is emptied
-// in the place of the variable, and filled again, which super_read_only forbids as well.
+// TestSourceInFileIsReportedWithWorkingFix checks that a replica with master_info_repository=FILE is not reported as
+// having no source, and that the suggested statements work as given. MySQL 8.3 and later have no such file. There the
+// test empties the table instead and fills it again, which super_read_only also forbids.
 func TestSourceInFileIsReportedWithWorkingFix(t *testing.T) {
 	waitHealthy(t)
 	n, ctx := lab.replica, t.Context()

@@ -42,9 +42,9 @@ func TestMariaDBSQLFilesRestoreHostileNamesSafely(t *testing.T) {
 	n.testSQLFilesRoundTrip(t, path)
 }
 
-// testSQLFilesRoundTrip: objects and rows whose names and values are commands to a server or to its
-// client come back from the files that say how they were, as they were, and nothing else
-// is run. A program that its client would read otherwise is left to the operator.
+// testSQLFilesRoundTrip creates objects and rows whose names and values look like commands for the server or its
+// client. The SQL files must restore them unchanged, and run nothing else. A stored program that the client would
+// misread is left to the operator.
 func (n *node) testSQLFilesRoundTrip(t *testing.T, client string) {
 	n.mustExec(t, "CREATE USER 'w\\\\x'@'%' IDENTIFIED BY 'white'")
 	mark := filepath.Join(n.dir, "touched")
@@ -53,7 +53,7 @@ func (n *node) testSQLFilesRoundTrip(t *testing.T, client string) {
 		"a\\\nb", "a\\", "\\! touch touched", "x\n\\! touch touched\ny", "x\nsystem touch touched\ny", "x\ndelimiter //\ny", "// y", "`", "``; x", "a\r\nb", "\r", "--\x01 y", "select", "'", "\x1a",
 	}) {
 		if strings.ContainsFunc(name, func(r rune) bool { return r == utf8.RuneError || r > 0xffff }) {
-			continue // servers write others in their place
+			continue // servers replace these characters
 		}
 		q, text := quote.Identifier(name), quote.Literal(name)
 		if _, err := n.root.Exec("CREATE DATABASE " + q); err != nil {
@@ -104,7 +104,8 @@ func (n *node) testSQLFilesRoundTrip(t *testing.T, client string) {
 	}
 }
 
-// dumpSQLFiles are the files of all objects and rows, and the programs that are only shown.
+// dumpSQLFiles returns the SQL files for all objects and all rows, and the stored programs that appear only as
+// comments.
 func (n *node) dumpSQLFiles(t *testing.T, schemas []string) (objects, rows string, byHand []string) {
 	t.Helper()
 	all, err := n.server.Objects(t.Context())
@@ -149,7 +150,7 @@ func (n *node) dumpSQLFiles(t *testing.T, schemas []string) (objects, rows strin
 	return objects, RepairLogHeader + rows, byHand
 }
 
-// listObjectsAndRows is what the server has, a line for each object and row.
+// listObjectsAndRows describes the server's contents, with a line for each object and for each table's rows.
 func (n *node) listObjectsAndRows(t *testing.T, schemas []string) (out []string) {
 	t.Helper()
 	objects, err := n.server.Objects(t.Context())

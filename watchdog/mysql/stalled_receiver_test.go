@@ -12,11 +12,11 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// blackholeProxy is a connection between two servers that can go dead without a word.
+// blackholeProxy is a TCP proxy between two servers that can silently drop all traffic.
 type blackholeProxy struct {
 	net.Listener
 	target     string
-	dead       atomic.Bool // of connections made until now
+	dead       atomic.Bool // drops the traffic of the connections that were made before it was set
 	goroutines sync.WaitGroup
 }
 
@@ -34,25 +34,25 @@ func startBlackholeProxy(t *testing.T, port int) *blackholeProxy {
 
 func (l *blackholeProxy) accept() {
 	for {
-		near, err := l.Accept()
+		client, err := l.Accept()
 		if err != nil {
 			return
 		}
-		far, err := net.Dial("tcp", l.target)
+		server, err := net.Dial("tcp", l.target)
 		if err != nil {
-			_ = near.Close()
+			_ = client.Close()
 			continue
 		}
-		first := !l.dead.Load() // later ones get through
+		predatesOutage := !l.dead.Load() // later connections are not affected
 		pass := func(to, from net.Conn) {
-			defer func() { _, _ = near.Close(), far.Close() }()
+			defer func() { _, _ = client.Close(), server.Close() }()
 			b := make([]byte, 1<<16)
 			for {
 				n, err := from.Read(b)
 				if err != nil {
 					return
 				}
-				if first && l.dead.Load() {
+				if predatesOutage && l.dead.Load() {
 					continue
 				}
 				if _, err := to.Write(b[:n]); err != nil {
@@ -60,13 +60,13 @@ func (l *blackholeProxy) accept() {
 				}
 			}
 		}
-		l.goroutines.Go(func() { pass(near, far) })
-		l.goroutines.Go(func() { pass(far, near) })
+		l.goroutines.Go(func() { pass(client, server) })
+		l.goroutines.Go(func() { pass(server, client) })
 	}
 }
 
-// TestDeadReceiverConnectionIsDetectedAndRestarted: a receiver whose connection is dead runs, and says that nothing is amiss. What
-// the primary has tells otherwise, and connecting anew ends it.
+// TestDeadReceiverConnectionIsDetectedAndRestarted covers a receiver that reports no problem although its connection is
+// dead. The primary's GTID set reveals the stall, and reconnecting fixes it.
 func TestDeadReceiverConnectionIsDetectedAndRestarted(t *testing.T) {
 	testtier.Integration(t)
 	for name, c := range map[string]struct {
@@ -91,7 +91,7 @@ func TestDeadReceiverConnectionIsDetectedAndRestarted(t *testing.T) {
 			var m state.Memory
 			var s state.State
 			var d state.Diagnosis
-			look := func(after time.Duration) {
+			assess := func(after time.Duration) {
 				primary := p.source.server.Observe(t.Context())
 				in := state.Inputs{Current: p.replica.server.Observe(t.Context()), Limits: state.Limits{MaxLag: 10 * time.Second, StableAfter: time.Second},
 					View: state.View{Self: "db2", Nodes: map[string]state.NodeView{
@@ -101,22 +101,22 @@ func TestDeadReceiverConnectionIsDetectedAndRestarted(t *testing.T) {
 				s, m = state.Assess(m, in, time.Now().Add(after))
 				d = state.Diagnose("db2", s, nil)
 			}
-			look(0)
+			assess(0)
 			l.dead.Store(true)
 			p.source.mustExec(t, "UPDATE t.a SET v=CONCAT(v, '+') WHERE id=1")
-			look(0)
+			assess(0)
 			if d.Class != state.ClassHealthy {
 				t.Errorf("at once: %s, %s", d.Class, d.Detail)
 			}
-			if look(31 * time.Second); d.Reason != state.Stalled || s.Escalation.Remedies[0] != state.RemedyRestart {
+			if assess(31 * time.Second); d.Reason != state.Stalled || s.Escalation.Remedies[0] != state.RemedyRestart {
 				t.Fatalf("after half a minute: %s/%s, %s", d.Class, d.Reason, d.Detail)
 			}
 			if err := p.replica.server.RestartReplica(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			p.waitHealthy(t)
-			waitFor(t, "the lag to be gone after a new connection", func() bool { // MySQL names a transaction a moment longer than it takes
-				look(33 * time.Second)
+			waitFor(t, "the lag to be gone after a new connection", func() bool { // MySQL shows a transaction briefly after it has finished
+				assess(33 * time.Second)
 				return s.Lag.Behind == 0
 			})
 		})

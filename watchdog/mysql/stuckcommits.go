@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// StuckCommits names a commit that has waited for an acknowledgement for longer than
-// a few seconds: a copy of this server would wait for it, without a word of its own.
+// StuckCommits describes the oldest commit that has waited more than a few seconds for a semi-sync acknowledgement. A
+// clone of this server would wait for that commit without reporting why.
 func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]string, error) {
 	if !obs.SemiSync.On {
 		return nil, nil
@@ -46,21 +46,21 @@ type ackState struct {
 	unacknowledged int  // commits that were completed without an acknowledgement
 }
 
-func (ss *session) ackState(ctx context.Context) (a ackState, err error) {
+func (ss *session) ackState(ctx context.Context) (acks ackState, err error) {
 	rows, err := ss.query(ctx, "read semi-sync status", `SHOW GLOBAL STATUS LIKE 'Rpl\\_semi\\_sync\\_%'`)
 	for _, r := range rows {
 		switch modernName(r.text("Variable_name")) {
 		case sourceSide + "status":
-			a.active = isYes(r.text("Value"))
+			acks.active = isYes(r.text("Value"))
 		case sourceSide + "wait_sessions":
-			a.waiting = r.int("Value")
+			acks.waiting = r.int("Value")
 		case sourceSide + "no_tx":
-			a.unacknowledged = r.int("Value")
+			acks.unacknowledged = r.int("Value")
 		case sourceSide + "yes_tx":
-			a.acknowledged = r.int("Value")
+			acks.acknowledged = r.int("Value")
 		}
 	}
-	return a, errors.Join(err, rows.err())
+	return acks, errors.Join(err, rows.err())
 }
 
 // CommitCounters reads only [state.SemiSync.Acknowledged] and [state.SemiSync.Unacknowledged], which is quicker than a
@@ -82,13 +82,22 @@ const stallLimit = 500 * time.Millisecond
 // checkCommitsNotStalled returns ErrCommitsWait if commits wait and none is acknowledged within stallLimit.
 func (ss *session) checkCommitsNotStalled(ctx context.Context) error {
 	first, err := ss.ackState(ctx)
-	for now, began := first, time.Now(); err == nil && now.waiting > 0 && now.acknowledged == first.acknowledged; now, err = ss.ackState(ctx) {
-		if time.Since(began) > stallLimit {
+	if err != nil {
+		return err
+	}
+
+	start := time.Now()
+	current := first
+	for current.waiting > 0 && current.acknowledged == first.acknowledged {
+		if time.Since(start) > stallLimit {
 			return ErrCommitsWait
 		}
 		time.Sleep(stallLimit / 50)
+		if current, err = ss.ackState(ctx); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // queryBinlog runs a statement that takes the binary log's mutex, such as SHOW BINARY LOGS. MariaDB

@@ -10,7 +10,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TrackTables says how the rows of tables are found again later, under whatever name.
+// TrackTables records the InnoDB ids of tables, so that [Server.FindTrackedTables] can find their rows later, even
+// under another name.
 func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	return inSession(ctx, s, func(ss *session) ([]model.TrackedTable, error) {
 		if tracked, err := ss.trackByTablespace(ctx, tables); tracked != nil || err != nil {
@@ -24,97 +25,125 @@ func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]m
 	})
 }
 
-// trackByID notes the ids of tables, and the newest id of all.
+// trackByID records the InnoDB ids of each table, and the highest id that is in use. ids must be in ascending order.
 func trackByID(tables []model.TableName, ids []tableID) []model.TrackedTable {
-	newest := uint64(0)
-	for i, is := range ids {
-		if is.building { // it takes the place of its table when that statement ends
+	var maxID uint64
+	for _, entry := range ids {
+		if entry.building { // it will replace its table when the statement ends, and must then count as newer
 			break
 		}
-		newest = ids[i].id
+		maxID = entry.id
 	}
-	out := make([]model.TrackedTable, len(tables))
-	for i, t := range tables {
-		out[i] = model.TrackedTable{TableName: t, MaxTableID: newest}
-		name := encodeTableName(t)
-		for _, is := range ids {
-			if !is.building && is.name == name {
-				out[i].IDs = append(out[i].IDs, is.id)
+
+	tracked := make([]model.TrackedTable, len(tables))
+	for i, table := range tables {
+		tracked[i] = model.TrackedTable{TableName: table, MaxTableID: maxID}
+		name := encodeTableName(table)
+		for _, entry := range ids {
+			if !entry.building && entry.name == name {
+				tracked[i].IDs = append(tracked[i].IDs, entry.id)
 			}
 		}
 	}
-	return out
+	return tracked
 }
 
-// FindTrackedTables says which tables have the rows now that others had. Where some are not found any more,
-// because their table was rebuilt, partitioned otherwise or dropped, they may be in one of that
-// name, or in any made since, which are newer.
-func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error) {
+// FindTrackedTables returns the tables that now contain the rows of the tracked tables.
+//
+// An id disappears when its table is rebuilt, repartitioned or dropped. The rows may then be in a table with the old
+// name, which is included in found, or in any table that was created since, which are returned as newer.
+func (s *Server) FindTrackedTables(ctx context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, err error) {
 	err = s.withSession(ctx, func(ss *session) error {
-		named := map[string][]model.TableName{}
-		err := ss.queryEach(ctx, slowTimeout, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
-			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`, func(r *row) {
-			t := model.TableName{Schema: r.text("db"), Table: r.text("name")}
-			name := encodeTableName(t)
-			named[name] = append(named[name], t)
-		})
+		tablesByName, err := ss.tablesByEncodedName(ctx)
 		if err != nil {
 			return err
 		}
-		byTable, byTablespace, err := ss.readIDsForTracked(ctx, traced)
+		tableIDs, tablespaceIDs, err := ss.readIDsForTracked(ctx, tracked)
 		if err != nil {
 			return err
 		}
-		for _, t := range traced {
-			ids := byTable
-			if isTrackedByTablespace(t) {
-				ids = byTablespace
+
+		for _, table := range tracked {
+			ids := tableIDs
+			if isTrackedByTablespace(table) {
+				ids = tablespaceIDs
 			}
-			left := len(t.IDs)
-			for _, is := range ids {
-				if slices.Contains(t.IDs, is.id) {
-					found, left = append(found, named[is.name]...), left-1
-				}
-			}
-			if left == 0 && len(t.IDs) > 0 {
-				continue
-			}
-			same := named[encodeTableName(t.TableName)]
-			if found = append(found, same...); len(t.IDs) == 0 && len(same) > 0 { // an older release has noted it
-				continue
-			}
-			for _, is := range ids {
-				if is.id > t.MaxTableID {
-					newer = append(newer, named[is.name]...)
-				}
-			}
+			tableFound, tableNewer := locateTrackedTable(table, ids, tablesByName)
+			found = append(found, tableFound...)
+			newer = append(newer, tableNewer...)
 		}
 		return nil
 	})
+
 	found = sortedUniqueTables(found)
-	newer = slices.DeleteFunc(sortedUniqueTables(newer), func(t model.TableName) bool { return slices.Contains(found, t) })
+	newer = slices.DeleteFunc(sortedUniqueTables(newer), func(table model.TableName) bool { return slices.Contains(found, table) })
 	return found, newer, err
 }
 
-// readIDsForTracked reads the table ids and the tablespace ids, each only if one of the tracked tables needs them.
-func (ss *session) readIDsForTracked(ctx context.Context, tracked []model.TrackedTable) (byTable, byTablespace []tableID, err error) {
-	var needed []uint64
-	for _, t := range tracked {
-		if !isTrackedByTablespace(t) {
-			needed = append(append(needed, t.MaxTableID+1), t.IDs...)
+// tablesByEncodedName lists the tables in user schemas, grouped by their result of encodeTableName.
+func (ss *session) tablesByEncodedName(ctx context.Context) (map[string][]model.TableName, error) {
+	tables := map[string][]model.TableName{}
+	err := ss.queryEach(ctx, slowTimeout, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`, func(r *row) {
+		table := model.TableName{Schema: r.text("db"), Table: r.text("name")}
+		name := encodeTableName(table)
+		tables[name] = append(tables[name], table)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return tables, nil
+}
+
+// locateTrackedTable is [Server.FindTrackedTables] for one table, given the server's current ids and tables.
+func locateTrackedTable(table model.TrackedTable, ids []tableID, tablesByName map[string][]model.TableName) (found, newer []model.TableName) {
+	missingIDs := len(table.IDs)
+	for _, entry := range ids {
+		if slices.Contains(table.IDs, entry.id) {
+			found = append(found, tablesByName[entry.name]...)
+			missingIDs--
 		}
 	}
-	if len(needed) > 0 {
-		if byTable, err = ss.tableIDs(ctx, slices.Min(needed)); err != nil {
+	if missingIDs == 0 && len(table.IDs) > 0 {
+		return found, nil
+	}
+
+	sameName := tablesByName[encodeTableName(table.TableName)]
+	found = append(found, sameName...)
+	if len(table.IDs) == 0 && len(sameName) > 0 { // an older release of resilver has recorded only the name
+		return found, nil
+	}
+
+	for _, entry := range ids {
+		if entry.id > table.MaxTableID {
+			newer = append(newer, tablesByName[entry.name]...)
+		}
+	}
+	return found, newer
+}
+
+// readIDsForTracked reads the table ids and the tablespace ids, each only if one of the tracked tables needs them.
+func (ss *session) readIDsForTracked(ctx context.Context, tracked []model.TrackedTable) (tableIDs, tablespaceIDs []tableID, err error) {
+	var neededIDs []uint64
+	for _, table := range tracked {
+		if !isTrackedByTablespace(table) {
+			neededIDs = append(neededIDs, table.MaxTableID+1)
+			neededIDs = append(neededIDs, table.IDs...)
+		}
+	}
+	if len(neededIDs) > 0 {
+		if tableIDs, err = ss.tableIDs(ctx, slices.Min(neededIDs)); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	if slices.ContainsFunc(tracked, isTrackedByTablespace) {
-		if byTablespace, err = ss.tablespaceIDs(ctx); err == nil {
-			byTablespace, err = ss.addSharedTables(ctx, byTablespace)
+		if tablespaceIDs, err = ss.tablespaceIDs(ctx); err != nil {
+			return tableIDs, nil, err
 		}
+		tablespaceIDs, err = ss.addSharedTables(ctx, tablespaceIDs)
 	}
-	return byTable, byTablespace, err
+	return tableIDs, tablespaceIDs, err
 }
 
 func sortedUniqueTables(tables []model.TableName) []model.TableName {
@@ -122,25 +151,27 @@ func sortedUniqueTables(tables []model.TableName) []model.TableName {
 	return slices.Compact(tables)
 }
 
-// tableID is what InnoDB knows a table by, or a partition.
+// tableID is InnoDB's id of a table or partition.
 type tableID struct {
 	id       uint64
-	name     string // as encodeTableName has it
-	building bool   // by a statement that has not ended
+	name     string // in the form of encodeTableName
+	building bool   // a running DDL statement is still building the table
 }
 
-// tableIDs lists those from one id on, the oldest first.
-func (ss *session) tableIDs(ctx context.Context, from uint64) ([]tableID, error) {
-	var out []tableID
-	query := fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.syntax().innodbTablesView, from)
+// tableIDs lists InnoDB's tables and partitions whose id is at least minID, the oldest first.
+func (ss *session) tableIDs(ctx context.Context, minID uint64) ([]tableID, error) {
+	query := fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID",
+		ss.version.syntax().innodbTablesView, minID)
+
+	var ids []tableID
 	err := ss.queryEach(ctx, slowTimeout, "read the ids of tables", query, func(r *row) {
 		name := innodbName(r.text("name"))
-		out = append(out, tableID{r.unsigned("id"), name, strings.HasSuffix(name, "/")})
+		ids = append(ids, tableID{id: r.unsigned("id"), name: name, building: strings.HasSuffix(name, "/")})
 	})
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	return ids, nil
 }
 
 // innodbName converts a name in InnoDB's dictionary to the form of encodeTableName. A partition gets its table's name.
@@ -150,34 +181,35 @@ func innodbName(name string) string {
 		return table
 	}
 	return encodedCharPattern.ReplaceAllStringFunc(table, func(code string) string {
-		if len(code) == 5 && code < "@0080" {
+		if isASCII := len(code) == 5 && code < "@0080"; isASCII {
 			return code
 		}
 		return "?"
 	})
 }
 
-// encodedCharPattern is a character in a file's name: by its number, or by the server's own table of letters.
+// encodedCharPattern matches an encoded character in a file name: either its code point, or a code from the server's
+// own table of letters.
 var encodedCharPattern = regexp.MustCompile("@([0-9a-f]{4}|..)")
 
-// encodeTableName is how InnoDB names a table: as its files are, but for the letters beyond ASCII, which
-// are all alike here.
-func encodeTableName(t model.TableName) string {
-	var b strings.Builder
-	for i, part := range []string{t.Schema, t.Table} {
+// encodeTableName returns a table's name as InnoDB stores it, which is "schema/table" in the server's file name
+// encoding. Unlike InnoDB, it replaces every character beyond ASCII with "?".
+func encodeTableName(table model.TableName) string {
+	var name strings.Builder
+	for i, part := range []string{table.Schema, table.Table} {
 		if i > 0 {
-			b.WriteByte('/')
+			name.WriteByte('/')
 		}
-		for _, c := range part {
+		for _, char := range part {
 			switch {
-			case c >= 0x80:
-				b.WriteByte('?')
-			case c == '_', '0' <= c && c <= '9', 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z':
-				b.WriteRune(c)
+			case char >= 0x80:
+				name.WriteByte('?')
+			case char == '_', '0' <= char && char <= '9', 'a' <= char && char <= 'z', 'A' <= char && char <= 'Z':
+				name.WriteRune(char)
 			default:
-				fmt.Fprintf(&b, "@%04x", c)
+				fmt.Fprintf(&name, "@%04x", char)
 			}
 		}
 	}
-	return b.String()
+	return name.String()
 }

@@ -17,9 +17,12 @@ import (
 // tablespaceFlag marks the ids in a [model.TrackedTable] as tablespace ids.
 const tablespaceFlag = 1 << 52
 
-func isTrackedByTablespace(t model.TrackedTable) bool { return t.MaxTableID&tablespaceFlag != 0 }
+func isTrackedByTablespace(table model.TrackedTable) bool {
+	return table.MaxTableID&tablespaceFlag != 0
+}
 
-// trackByTablespace returns nil on MariaDB, and if any of the tables or partitions has no tablespace of its own.
+// trackByTablespace tracks tables by their tablespace ids. It returns nil on MariaDB, and if any of the tables or
+// partitions has no tablespace of its own.
 func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	if ss.version.flavor != flavorMySQL {
 		return nil, nil
@@ -28,11 +31,12 @@ func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableNa
 	if err != nil {
 		return nil, err
 	}
+
 	tracked := trackByID(tables, ids)
-	for _, t := range tracked {
-		parts, err := ss.queryScalar(ctx, "count the partitions of a table", // a table without partitions has one row
-			"SELECT COUNT(*) AS answer FROM information_schema.PARTITIONS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
-		if err != nil || len(t.IDs) == 0 || parts != strconv.Itoa(len(t.IDs)) || !isTrackedByTablespace(t) {
+	for _, table := range tracked {
+		partitions, err := ss.queryScalar(ctx, "count the partitions of a table", // a table without partitions has one row
+			"SELECT COUNT(*) AS answer FROM information_schema.PARTITIONS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", table.Schema, table.Table)
+		if err != nil || len(table.IDs) == 0 || partitions != strconv.Itoa(len(table.IDs)) || !isTrackedByTablespace(table) {
 			return nil, err
 		}
 	}
@@ -43,18 +47,18 @@ func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableNa
 func (ss *session) tablespaceIDs(ctx context.Context) ([]tableID, error) {
 	const query = `SELECT CAST(SPACE AS UNSIGNED) AS id, PATH AS path FROM information_schema.INNODB_TABLESPACES_BRIEF
 		WHERE SPACE_TYPE = 'Single' AND PATH LIKE '%.ibd' ORDER BY 1`
-	var out []tableID
+	var ids []tableID
 	err := ss.queryEach(ctx, slowTimeout, "read the ids of tablespaces", query, func(r *row) {
 		dir, file := path.Split(strings.TrimSuffix(r.text("path"), ".ibd"))
 		name := innodbName(path.Base(dir) + "/" + file)
 		if id := r.unsigned("id"); id < firstReservedTablespace {
-			out = append(out, tableID{id | tablespaceFlag, name, strings.HasSuffix(name, "/")})
+			ids = append(ids, tableID{id: id | tablespaceFlag, name: name, building: strings.HasSuffix(name, "/")})
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	return ids, nil
 }
 
 // firstReservedTablespace is below the ids of mysql.ibd, undo and temporary tablespaces, and above those of tables.
@@ -63,14 +67,15 @@ const firstReservedTablespace = 0xF0000000
 // addSharedTables adds the InnoDB tables that have no tablespace of their own. Their age is unknown, so they count as
 // the newest: any of them may be a tracked table that was rebuilt.
 func (ss *session) addSharedTables(ctx context.Context, ids []tableID) ([]tableID, error) {
-	// Names are counted, because those that differ only in letters beyond ASCII are alike here.
+	// Names are counted, because those that differ only in letters beyond ASCII have the same encoded name.
 	unmatched := make(map[string]int, len(ids))
-	for _, t := range ids {
-		unmatched[t.name]++
+	for _, table := range ids {
+		unmatched[table.name]++
 	}
 	err := ss.queryEach(ctx, slowTimeout, "list InnoDB tables", "SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES WHERE ENGINE = 'InnoDB'", func(r *row) {
 		name := encodeTableName(model.TableName{Schema: r.text("db"), Table: r.text("name")})
-		if unmatched[name]--; unmatched[name] < 0 {
+		unmatched[name]--
+		if unmatched[name] < 0 {
 			ids = append(ids, tableID{id: math.MaxUint64, name: name})
 		}
 	})

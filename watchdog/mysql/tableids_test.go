@@ -16,8 +16,8 @@ func TestTrackedTablesAreFoundAfterDDL(t *testing.T) {
 
 func TestMariaDBTrackedTablesAreFoundAfterDDL(t *testing.T) { testTableTracking(t, mariaPair(t)) }
 
-// testTableTracking: rows are found wherever statements have put them, and where that cannot be told, every
-// table is named that may have them.
+// testTableTracking checks that a table's rows are found wherever DDL has moved them. If that cannot be determined,
+// every table that may have them must be listed.
 func testTableTracking(t *testing.T, p *pair) {
 	server, _ := openRepairAccounts(t, p)
 	for _, c := range []struct{ statements, want string }{
@@ -67,8 +67,8 @@ func testTableTracking(t *testing.T, p *pair) {
 	}
 }
 
-// checkTrackingIntoSharedTablespace: MySQL tracks a table by its own tablespace, because that opens no tables. The table is still found
-// after it has moved to a shared tablespace, and is then tracked by its table id.
+// checkTrackingIntoSharedTablespace checks that MySQL tracks a table by its own tablespace, which opens no tables. The
+// table must still be found after it has moved to a shared tablespace, and is then tracked by its table id.
 func checkTrackingIntoSharedTablespace(t *testing.T, p *pair, server *Server) {
 	p.source.mustExec(t, "CREATE TABLE cmp.own (id INT PRIMARY KEY)")
 	table := model.TableName{Schema: "cmp", Table: "own"}
@@ -86,7 +86,7 @@ func checkTrackingIntoSharedTablespace(t *testing.T, p *pair, server *Server) {
 	}
 }
 
-// checkTrackingDuringRebuild: a table that is just being rebuilt is found under the id that it gets.
+// checkTrackingDuringRebuild checks that a table that is tracked during a rebuild is found under its new id.
 func checkTrackingDuringRebuild(t *testing.T, p *pair, server *Server) {
 	p.source.mustExec(t, "CREATE TABLE cmp.big (id INT AUTO_INCREMENT PRIMARY KEY, v INT)", "INSERT INTO cmp.big (v) VALUES (1), (2), (3), (4), (5), (6), (7), (8)")
 	for range 11 {

@@ -1,7 +1,6 @@
 package mysql
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,16 +8,16 @@ import (
 	"time"
 )
 
-// Deadlines of statements that are known to be slow. STOP REPLICA was seen
-// to take 60.7 s where half a transaction is in the relay log.
+// These timeouts are for statements that are known to be slow. STOP REPLICA has been seen to take 60.7 s with half a
+// transaction in the relay log.
 const (
 	slowTimeout   = 30 * time.Second
 	stopTimeout   = 90 * time.Second
 	changeTimeout = 10 * time.Second // for a statement that changes a setting, takes a lock or kills a session
 )
 
-// StartReplica starts both threads of all channels; that they started says
-// nothing of whether they keep running. Started already is fine.
+// StartReplica starts both threads of all channels. It is no error if they are running already. Success does not mean
+// that they will keep running.
 func (s *Server) StartReplica(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startReplica)
@@ -43,88 +42,104 @@ func (s *Server) StopApplier(ctx context.Context) error {
 	})
 }
 
-// Reconnect has the receivers of all channels connect to their sources anew, and at
-// once: they may have given up, or wait for their next retry.
+// Reconnect restarts the receivers of all channels, so that they connect to their sources at once. They may have given
+// up, or be waiting for their next retry.
 func (s *Server) Reconnect(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
-		words := ss.version.syntax()
 		if err := ss.stopReceiver(ctx, slowTimeout); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowTimeout, "start the I/O thread", words.startReplica+" IO_THREAD")
+		return ss.exec(ctx, slowTimeout, "start the I/O thread", ss.version.syntax().startReplica+" IO_THREAD")
 	})
 }
 
-// RestartReplica has the receiver stop, and starts both threads of all channels. An
-// applier that runs is well, and to stop it may take a minute.
+// RestartReplica stops the receivers, and then starts both threads of all channels. It does not stop a running applier,
+// which is healthy and may take a minute to stop.
 func (s *Server) RestartReplica(ctx context.Context) error {
 	return s.restartThreads(ctx, " IO_THREAD", func(context.Context, *session) error { return nil })
 }
 
-// Refetch throws the relay logs of a channel away and has what is not applied sent
-// anew. What only they hold is lost: covered says, once nothing more arrives, that the
-// source has it, or why not. After an error the threads may be stopped.
-func (s *Server) Refetch(ctx context.Context, channel string, covered func(context.Context) error) error {
+// Refetch discards a channel's relay logs, so that the source sends the unapplied transactions again. Transactions that
+// exist only in the relay logs would be lost. So Refetch calls checkSourceHasAll once the threads have stopped, and
+// continues only if that returns nil. After an error the threads may be stopped.
+func (s *Server) Refetch(ctx context.Context, channel string, checkSourceHasAll func(context.Context) error) error {
 	return s.restartThreads(ctx, "", func(ctx context.Context, ss *session) error {
-		if err := covered(ctx); err != nil {
+		if err := checkSourceHasAll(ctx); err != nil {
 			return err
 		}
 		return ss.discardRelayLogs(ctx, channel)
 	})
 }
 
-// discardRelayLogs keeps the channel's delay, which MySQL forgets with its relay logs.
+// discardRelayLogs deletes a stopped channel's relay logs. It restores the channel's delay, which MySQL forgets with them.
 func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
-	words := ss.version.syntax()
-	rows, err := ss.replicaStatus(ctx)
+	channels, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
-	if ss.version.flavor == flavorMariaDB && len(rows) == 1 && isMetadataUnloaded(rows[0]) {
-		return ss.resetMetadata(ctx, rows[0])
+	if ss.version.flavor == flavorMariaDB && len(channels) == 1 && isMetadataUnloaded(channels[0]) {
+		return ss.resetMetadata(ctx, channels[0])
 	}
-	if err := ss.exec(ctx, slowTimeout, "discard the relay logs", words.discardRelayLogs, channel); err != nil || words.restoreDelay == "" {
+
+	syntax := ss.version.syntax()
+	err = ss.exec(ctx, slowTimeout, "discard the relay logs", syntax.discardRelayLogs, channel)
+	if err != nil || syntax.restoreDelay == "" {
 		return err
 	}
-	for _, r := range rows {
-		if src := parseSourceStatus(r); src.Channel == channel && src.Delay > 0 {
-			return ss.exec(ctx, slowTimeout, "restore the replication delay", words.restoreDelay, int(src.Delay/time.Second), channel)
+
+	for _, r := range channels {
+		if source := parseSourceStatus(r); source.Channel == channel && source.Delay > 0 {
+			seconds := int(source.Delay / time.Second)
+			return ss.exec(ctx, slowTimeout, "restore the replication delay", syntax.restoreDelay, seconds, channel)
 		}
 	}
 	return nil
 }
 
-// errPromoted: a server that is promoted has its replication stopped on purpose.
+// errPromoted means that the server is writable. A promoted server has its replication stopped on purpose.
 var errPromoted = errors.New("mysqld was made writable in the meantime, so resilver leaves replication stopped")
 
-// restartThreads stops threads that run, calls between, and starts both. Cancelling caller interrupts no statement. But after that
-// or an error it starts nothing, because a failover may need the threads stopped, or MariaDB's relay log kept.
-func (s *Server) restartThreads(caller context.Context, threads string, between func(context.Context, *session) error) error {
-	ctx := context.WithoutCancel(caller)
+// restartThreads stops replication, calls whileStopped, and starts both threads. stopSuffix is appended to STOP REPLICA to
+// select a thread, and is empty to stop both.
+//
+// Cancelling callerCtx interrupts no statement. But after a cancellation or an error the threads are not started, because
+// a failover may need them stopped, or may need MariaDB's relay log.
+func (s *Server) restartThreads(callerCtx context.Context, stopSuffix string, whileStopped func(context.Context, *session) error) error {
+	ctx := context.WithoutCancel(callerCtx)
 	return s.withSession(ctx, func(ss *session) error {
-		words := ss.version.syntax()
-		rows, err := ss.replicaStatus(ctx)
+		syntax := ss.version.syntax()
+		channels, err := ss.replicaStatus(ctx)
 		if err != nil {
 			return err
 		}
-		// A STOP that stops nothing would count as an operator's; see Observation.StartsReplica.
-		if slices.ContainsFunc(rows, func(r *row) bool { src := parseSourceStatus(r); return !src.BothStopped() }) {
-			if err := ss.execStop(ctx, stopTimeout, "stop replica", words.stopReplica+threads); err != nil {
+
+		// A STOP REPLICA that stops nothing would be mistaken for an operator's; see Observation.StartsReplica.
+		isRunning := func(r *row) bool {
+			source := parseSourceStatus(r)
+			return !source.BothStopped()
+		}
+		if slices.ContainsFunc(channels, isRunning) {
+			if err := ss.execStop(ctx, stopTimeout, "stop replica", syntax.stopReplica+stopSuffix); err != nil {
 				return err
 			}
 		}
-		if err := between(ctx, ss); err != nil {
+
+		if err := whileStopped(ctx, ss); err != nil {
 			return err
 		}
-		if err := cmp.Or(ss.requireReadOnly(ctx), context.Cause(caller)); err != nil {
+
+		if err := ss.requireReadOnly(ctx); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowTimeout, "start replica", words.startReplica)
+		if err := context.Cause(callerCtx); err != nil {
+			return err
+		}
+		return ss.exec(ctx, slowTimeout, "start replica", syntax.startReplica)
 	})
 }
 
-// SkipErrorsSetting is the setting by which this server's applier skips what it cannot
-// apply, empty where there is none. Its data may lack rows then, without an error.
+// SkipErrorsSetting returns the setting that makes this server's applier skip errors, as name=value, or "" if there is
+// none. With such a setting, the server may lack rows without reporting an error.
 func (s *Server) SkipErrorsSetting(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
 		rows, err := ss.query(ctx, "read which errors the SQL thread ignores", `SHOW GLOBAL VARIABLES WHERE

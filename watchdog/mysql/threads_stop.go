@@ -20,21 +20,21 @@ import (
 // blockedPoll is how long STOP SLAVE runs before each check for a thread that blocks it.
 const blockedPoll = 200 * time.Millisecond
 
-// connectingReceivers are the kernel's ids of MariaDB's I/O threads that are connecting to their source.
+// connectingReceivers selects the kernel's ids of MariaDB's I/O threads that are connecting to their source.
 const connectingReceivers = `SELECT TID AS id FROM information_schema.PROCESSLIST
 	WHERE USER = 'system user' AND (STATE = 'Connecting to master' OR STATE LIKE 'Reconnecting after %')`
 
 // stopReceiver stops the I/O threads of all channels.
-func (ss *session) stopReceiver(ctx context.Context, limit time.Duration) error {
-	return ss.execStop(ctx, limit, "stop the I/O thread", ss.version.syntax().stopReceiver)
+func (ss *session) stopReceiver(ctx context.Context, timeout time.Duration) error {
+	return ss.execStop(ctx, timeout, "stop the I/O thread", ss.version.syntax().stopReceiver)
 }
 
 // execStop is exec for a statement that stops I/O threads. A connecting thread that it does not stop just tries again.
-func (ss *session) execStop(ctx context.Context, limit time.Duration, what, text string, args ...any) error {
+func (ss *session) execStop(ctx context.Context, timeout time.Duration, what, text string, args ...any) error {
 	if ss.version.flavor == flavorMariaDB && ss.version.number >= 110000 {
 		defer ss.server.keepUnblocking(ctx, ss.server.interruptConnectingReceivers)()
 	}
-	return ss.exec(ctx, limit, what, text, args...)
+	return ss.exec(ctx, timeout, what, text, args...)
 }
 
 // keepUnblocking calls unblock at intervals until done is called. If it fails, the stop only takes longer.
@@ -57,6 +57,8 @@ func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Contex
 	}
 }
 
+// interruptConnectingReceivers sends a signal to each I/O thread that is connecting to its source, which aborts that
+// attempt.
 func (s *Server) interruptConnectingReceivers(ctx context.Context) error {
 	return s.urgent().withSession(ctx, func(ss *session) error {
 		rows, err := ss.query(ctx, "look for a connecting I/O thread", connectingReceivers)

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// TestTransactionOriginsMatchOnSourceAndReplica: whatever a transaction does, and however long it takes, the logs of both
-// servers say that it was made at the same time.
+// TestTransactionOriginsMatchOnSourceAndReplica checks that the logs of both servers record the same time for a
+// transaction, whatever it does and however long it takes.
 func TestTransactionOriginsMatchOnSourceAndReplica(t *testing.T) {
 	for _, p := range []*pair{&lab.pair, mariaPair(t)} {
 		p.waitHealthy(t)

@@ -7,12 +7,13 @@ import (
 	"resilver/watchdog/model"
 )
 
-// trx_started is in the time zone of the host, whatever that of the session is.
+// transactionsQuery lists InnoDB's open transactions. trx_started is in the host's time zone, regardless of the
+// session's.
 const transactionsQuery = `SELECT trx_mysql_thread_id AS session, trx_id AS id, CAST(trx_started AS CHAR) AS started,
 	trx_rows_modified > 0 AS wrote, TIMESTAMPDIFF(SECOND, trx_started, CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', 'SYSTEM')) AS seconds
 	FROM information_schema.INNODB_TRX`
 
-// ClientTransactions lists the open InnoDB transactions of clients. The server refreshes that list only after nobody
+// ClientTransactions lists the open InnoDB transactions of clients. The server refreshes that list only after no session
 // has read it for 100 ms, so a caller that polls faster sees no change.
 func (s *Server) ClientTransactions(ctx context.Context) ([]model.Transaction, error) {
 	return inSession(ctx, s, func(ss *session) ([]model.Transaction, error) {

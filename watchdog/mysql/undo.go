@@ -13,212 +13,241 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// ChangedTable is a table whose rows were changed, and what a log has of that.
+// ChangedTable is a table whose rows were changed, with a summary of what the binary log has recorded of the changes.
 type ChangedTable struct {
 	model.TableName
-	MissingColumns []int // columns that some of the rows there do not have
-	Cascades       bool  // what foreign keys have changed with them is there, too
+	MissingColumns []int // the indexes of the columns that some row image lacks
+	Cascades       bool  // the log also has the rows that foreign keys have changed
 }
 
-// Add takes one of the changes in.
-func (t *ChangedTable) Add(c rowlog.Change) {
-	t.Cascades = t.Cascades && c.Table().Cascades
-	for _, i := range []*rowlog.Image{c.Before, c.After} {
-		if i == nil {
+// Add includes one row change in the summary. It can only clear Cascades, so the caller must initialise that field.
+func (t *ChangedTable) Add(change rowlog.Change) {
+	t.Cascades = t.Cascades && change.Table().Cascades
+
+	for _, image := range []*rowlog.Image{change.Before, change.After} {
+		if image == nil {
 			continue
 		}
-		for _, n := range i.MissingColumns() {
-			if !slices.Contains(t.MissingColumns, n) {
-				t.MissingColumns = append(t.MissingColumns, n)
+		for _, columnIndex := range image.MissingColumns() {
+			if !slices.Contains(t.MissingColumns, columnIndex) {
+				t.MissingColumns = append(t.MissingColumns, columnIndex)
 			}
 		}
 	}
 }
 
-// UndoBlocker says in words why changes of these tables' rows cannot be taken back by what a log
-// has of them; empty: they can. Foreign keys may have changed rows of schemas that
-// binlog_ignore_db, or binlog_do_db, keeps out of it.
+// UndoBlocker explains why the changes to these tables cannot be rolled back from the binary log. It returns "" if they
+// can.
 func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
 		if len(tables) == 0 {
 			return "", nil
 		}
-		if why, err := ss.whyCannotWriteRows(ctx); why != "" || err != nil {
-			return why, err
+		if reason, err := ss.whyCannotWriteRows(ctx); reason != "" || err != nil {
+			return reason, err
 		}
-		if ss.version.flavor == flavorMariaDB { // also of one phase, and in the log, where it has died right behind them
-			rows, err := ss.query(ctx, "list prepared transactions", "XA RECOVER")
-			if err != nil || len(rows) > 0 {
+
+		// If MariaDB has crashed right after logging an XA transaction, that can be prepared even if it was committed in
+		// one phase.
+		if ss.version.flavor == flavorMariaDB {
+			prepared, err := ss.query(ctx, "list prepared transactions", "XA RECOVER")
+			if err != nil || len(prepared) > 0 {
 				return "prepared transactions hold row locks: XA RECOVER lists them", err
 			}
 		}
-		for _, t := range tables {
-			n, err := ss.queryScalar(ctx, "read the engine of a table", `SELECT COUNT(*) AS answer FROM information_schema.TABLES
-				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND TABLE_TYPE = 'BASE TABLE' AND ENGINE = 'InnoDB'`, t.Schema, t.Table)
-			if err != nil || n == "0" {
-				return t.String() + " is not an InnoDB table", err
-			}
-			if cascades, err := ss.hasUnloggedCascades(ctx, t); cascades || err != nil {
-				return "a foreign key cascades changes from " + t.String() + " to other rows, which the binary log may not record", err
-			}
-			if lacks, err := ss.logLacksColumns(ctx, t); lacks || err != nil {
-				return "the binary log lacks full row images for " + t.String() + " (binlog_row_image)", err
-			}
-			if why, err := ss.rowEventSideEffects(ctx, t.TableName); why != "" || err != nil {
-				return why, err
+
+		for _, table := range tables {
+			if reason, err := ss.whyCannotUndoTable(ctx, table); reason != "" || err != nil {
+				return reason, err
 			}
 		}
 		return "", nil
 	})
 }
 
-// hasUnloggedCascades reports whether a foreign key passes changes of t on to rows that the binary log may not have.
-func (ss *session) hasUnloggedCascades(ctx context.Context, t ChangedTable) (bool, error) {
+// whyCannotUndoTable explains why the changes to one table cannot be rolled back. It returns "" if they can.
+func (ss *session) whyCannotUndoTable(ctx context.Context, table ChangedTable) (string, error) {
+	innodbCount, err := ss.queryScalar(ctx, "read the engine of a table", `SELECT COUNT(*) AS answer FROM information_schema.TABLES
+				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND TABLE_TYPE = 'BASE TABLE' AND ENGINE = 'InnoDB'`, table.Schema, table.Table)
+	if err != nil || innodbCount == "0" {
+		return table.String() + " is not an InnoDB table", err
+	}
+
+	if cascades, err := ss.hasUnloggedCascades(ctx, table); cascades || err != nil {
+		return "a foreign key cascades changes from " + table.String() + " to other rows, which the binary log may not record", err
+	}
+	if incomplete, err := ss.logLacksColumns(ctx, table); incomplete || err != nil {
+		return "the binary log lacks full row images for " + table.String() + " (binlog_row_image)", err
+	}
+	return ss.rowEventSideEffects(ctx, table.TableName)
+}
+
+// hasUnloggedCascades reports whether a foreign key passes changes of the table on to rows that the binary log may not
+// have. Cascades into another schema always count, because binlog_ignore_db or binlog_do_db may exclude that schema.
+func (ss *session) hasUnloggedCascades(ctx context.Context, table ChangedTable) (bool, error) {
 	const what = "read the foreign keys that reference a table"
 	if ss.version.flavor != flavorMariaDB {
-		n, err := ss.queryScalar(ctx, what, `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
+		count, err := ss.queryScalar(ctx, what, `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
 			WHERE UNIQUE_CONSTRAINT_SCHEMA = ? AND REFERENCED_TABLE_NAME = ?
 			AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
-			AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, t.Schema, t.Table, t.Cascades)
-		return n != "0", err
+			AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, table.Schema, table.Table, table.Cascades)
+		return count != "0", err
 	}
 
 	// MariaDB would open every table to answer from REFERENTIAL_CONSTRAINTS. The low four bits of TYPE are CASCADE
 	// and SET NULL, on delete and on update. A table with a similar name can match, which only refuses too much.
-	found, name := false, encodeTableName(t.TableName)
 	const query = `SELECT REF_NAME AS parent, BINARY SUBSTRING_INDEX(REF_NAME, '/', 1) = SUBSTRING_INDEX(FOR_NAME, '/', 1) AS same_schema
 		FROM information_schema.INNODB_SYS_FOREIGN WHERE TYPE & 15`
+	name := encodeTableName(table.TableName)
+	found := false
 	err := ss.queryEach(ctx, slowTimeout, what, query, func(r *row) {
-		logged := t.Cascades && r.yes("same_schema")
+		logged := table.Cascades && r.yes("same_schema")
 		found = found || !logged && strings.EqualFold(innodbName(r.text("parent")), name)
 	})
 	return err != nil || found, err
 }
 
-// logLacksColumns says that a log does not have a column that is not made from others. MariaDB leaves those
-// out, and hidden ones, which come last.
-func (ss *session) logLacksColumns(ctx context.Context, t ChangedTable) (bool, error) {
-	if len(t.MissingColumns) == 0 {
+// logLacksColumns reports whether the row images lack a column that is needed to restore the rows. MariaDB omits
+// generated columns, and the hidden columns that follow all others. Neither kind is needed.
+func (ss *session) logLacksColumns(ctx context.Context, table ChangedTable) (bool, error) {
+	if len(table.MissingColumns) == 0 {
 		return false, nil
 	}
+
 	if err := ss.showGeneratedKeys(ctx, model.HashCRC); err != nil {
 		return false, err
 	}
-	rows, err := ss.query(ctx, "list generated columns", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS
-		WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.Schema, t.Table)
+	columns, err := ss.query(ctx, "list generated columns", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS
+		WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, table.Schema, table.Table)
 	if err != nil {
 		return false, err
 	}
-	return slices.ContainsFunc(t.MissingColumns, func(n int) bool { return n < len(rows) && !rows[n].yes("made") }), rows.err()
+
+	isRequired := func(i int) bool { return i < len(columns) && !columns[i].yes("made") }
+	return slices.ContainsFunc(table.MissingColumns, isRequired), columns.err()
 }
 
-// errDryRun ends a transaction that is not to last.
+// errDryRun makes applyChanges roll back a transaction that has succeeded.
 var errDryRun = errors.New("dry run")
 
-// ErrUndoStateUnknown means that it cannot be told whether changes were taken back already.
+// ErrUndoStateUnknown means that Undo cannot tell whether an earlier attempt has already rolled the changes back.
 var ErrUndoStateUnknown = errors.New("cannot tell whether the changes were already rolled back")
 
-// Undo takes changes back that this server has made, the last first, in one transaction that
-// is in no binary log; log is one of its files. The server is closed, and has executed just
-// that. again says that this may have been done before: then nothing changes any more.
-func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlog.Change, again bool) error {
+// Undo rolls back row changes that this server has made, in reverse order. It uses one transaction that is not written
+// to the binary log. binlogPath is one of the server's binary logs. The server must be read-only, have no source, and
+// have executed exactly the GTID set executed.
+//
+// isRetry means that an earlier call may already have rolled the changes back. If it has, Undo changes nothing.
+func (s *Server) Undo(ctx context.Context, binlogPath, executed string, changes []rowlog.Change, isRetry bool) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	if again {
+	if isRetry {
 		if err := s.requirePrimaryKeys(ctx, changes); err != nil {
 			return err
 		}
 	}
-	format, err := rowlog.FormatDescription(log)
+	formatDescription, err := rowlog.FormatDescription(binlogPath)
 	if err != nil {
 		return err
 	}
-	err = s.applyChanges(ctx, format, executed, rowlog.Inverse(changes), nil)
-	if !slices.Contains(rowErrnos, int(errno(err))) {
-		return wrapError("roll back changes", err)
+
+	undoErr := s.applyChanges(ctx, formatDescription, executed, rowlog.Inverse(changes), nil)
+	if !slices.Contains(rowErrnos, int(errno(undoErr))) {
+		return wrapError("roll back changes", undoErr)
 	}
-	// A row is not as the last change has left it: where all of them can be made anew, they
-	// are taken back already.
-	anew := s.applyChanges(ctx, format, executed, changes, errDryRun)
-	if errors.Is(anew, errDryRun) {
+
+	// A row is not as the last change has left it. If all changes can be made again, they were already rolled back.
+	redoErr := s.applyChanges(ctx, formatDescription, executed, changes, errDryRun)
+	if errors.Is(redoErr, errDryRun) {
 		return nil
 	}
-	return fmt.Errorf("roll back changes: %w", errors.Join(err, anew))
+	return fmt.Errorf("roll back changes: %w", errors.Join(undoErr, redoErr))
 }
 
-// requirePrimaryKeys refuses rows of a table that has no primary key: taken back twice, others of the
-// same values would change.
+// requirePrimaryKeys returns ErrUndoStateUnknown if a changed table has no primary key. In such a table, a second
+// rollback would change other rows that have the same values.
 func (s *Server) requirePrimaryKeys(ctx context.Context, changes []rowlog.Change) error {
-	seen := map[model.TableName]bool{}
+	checked := map[model.TableName]bool{}
 	return s.withSession(ctx, func(ss *session) error {
-		for _, c := range changes {
-			t := tableOf(c)
-			if seen[t] {
+		for _, change := range changes {
+			table := tableOf(change)
+			if checked[table] {
 				continue
 			}
-			seen[t] = true
-			n, err := ss.queryScalar(ctx, "read the primary key of a table", `SELECT COUNT(*) AS answer FROM information_schema.STATISTICS
-				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND INDEX_NAME = 'PRIMARY'`, t.Schema, t.Table)
-			if err == nil && n == "0" {
-				err = fmt.Errorf("%w: %s has no primary key", ErrUndoStateUnknown, t)
-			}
+			checked[table] = true
+
+			keyColumns, err := ss.queryScalar(ctx, "read the primary key of a table", `SELECT COUNT(*) AS answer FROM information_schema.STATISTICS
+				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND INDEX_NAME = 'PRIMARY'`, table.Schema, table.Table)
 			if err != nil {
 				return err
+			}
+			if keyColumns == "0" {
+				return fmt.Errorf("%w: %s has no primary key", ErrUndoStateUnknown, table)
 			}
 		}
 		return nil
 	})
 }
 
-// applyChanges writes changes as a log has them. An end that is an error rolls them back.
-func (s *Server) applyChanges(ctx context.Context, format, executed string, changes []rowlog.Change, end error) error {
+// applyChanges applies row changes in one transaction that is not written to the binary log. If rollBackWith is not nil,
+// it rolls a successful transaction back instead of committing it, and returns that error.
+func (s *Server) applyChanges(ctx context.Context, formatDescription, executed string, changes []rowlog.Change, rollBackWith error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
 	}
-	defer ss.disconnect() // with its settings, and what it has not committed
-	return ss.inUnloggedTransaction(ctx, ss.rowEventSettings(format), func(ctx context.Context) error {
+	defer ss.disconnect() // discards the session's settings and any uncommitted changes
+
+	return ss.inUnloggedTransaction(ctx, ss.rowEventSettings(formatDescription), func(ctx context.Context) error {
 		if err := ss.applyRowEvents(ctx, changes); err != nil {
 			return err
 		}
 		if err := ss.requireDetachedAt(ctx, executed); err != nil {
 			return err
 		}
-		return end
+		return rollBackWith
 	})
 }
 
-// requireDetachedAt refuses a server that was opened, or that has gone on from a set.
+// requireDetachedAt returns an error unless the server is read-only, has no replication source, and has executed exactly
+// the given GTID set.
 func (ss *session) requireDetachedAt(ctx context.Context, executed string) error {
 	if err := ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
-	rows, err := ss.replicaStatus(ctx)
+	channels, err := ss.replicaStatus(ctx)
 	if err != nil {
 		return err
 	}
-	now, err := ss.version.executedGTIDs(ctx, ss)
-	if err == nil && (len(rows) > 0 || now != executed) {
-		err = fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrPosition)
+	current, err := ss.version.executedGTIDs(ctx, ss)
+	if err != nil {
+		return err
 	}
-	return err
+
+	if len(channels) > 0 || current != executed {
+		return fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrPosition)
+	}
+	return nil
 }
 
-// GTIDsBeforeErrant is what a server that has executed a set had executed before its own transactions,
-// the first of which its logs have at a place.
-func (s *Server) GTIDsBeforeErrant(ctx context.Context, executed, own string, at rowlog.Position) (string, error) {
-	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.gtidsBeforeErrant(ctx, ss, executed, own, at) })
+// GTIDsBeforeErrant returns what the server had executed before its errant transactions. executed is its current GTID
+// set, and firstErrant is the position of the first errant transaction in its binary logs.
+func (s *Server) GTIDsBeforeErrant(ctx context.Context, executed, errant string, firstErrant rowlog.Position) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
+		return ss.version.gtidsBeforeErrant(ctx, ss, executed, errant, firstErrant)
+	})
 }
 
-func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, own string, _ rowlog.Position) (string, error) {
-	return gtidset.Subtract(executed, own)
+func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, errant string, _ rowlog.Position) (string, error) {
+	return gtidset.Subtract(executed, errant)
 }
 
-// gtidsBeforeErrant: the server knows what comes before a place in each domain. Of who wrote its own
-// nothing else is left.
-func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error) {
-	r, err := ss.queryRow(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.Offset)
+// gtidsBeforeErrant asks MariaDB for the last GTID of each domain before firstErrant. It adds the entries of executed,
+// except those with the domain and server id of an errant transaction.
+func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error) {
+	r, err := ss.queryRow(ctx, "read the position before the errant transactions",
+		"SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(firstErrant.File), firstErrant.Offset)
 	if err != nil {
 		return "", err
 	}
@@ -227,29 +256,30 @@ func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, own
 		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
 	}
 
-	all, err := parseMariaDBGTIDs(executed)
+	executedSet, err := parseMariaDBGTIDs(executed)
 	if err != nil {
 		return "", err
 	}
-	errant, err := parseMariaDBGTIDs(own)
+	errantSet, err := parseMariaDBGTIDs(errant)
 	if err != nil {
 		return "", err
 	}
 
-	others := slices.DeleteFunc(all.MariaDB(), func(gtid gtidset.MariaDBGTID) bool {
-		_, found := errant.LastOf(gtid.Domain, gtid.ServerID)
+	others := slices.DeleteFunc(executedSet.MariaDB(), func(gtid gtidset.MariaDBGTID) bool {
+		_, found := errantSet.LastOf(gtid.Domain, gtid.ServerID)
 		return found
 	})
 	return gtidset.FromMariaDB(others).Union(position).String(), nil
 }
 
-// ResetGTIDExecuted makes a set all that this closed server has executed. Its binary logs go.
-func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, set string) error {
+// ResetGTIDExecuted replaces the server's executed GTID set with newSet, and deletes its binary logs. The server must be
+// read-only, have no source, and have executed exactly the set executed.
+func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, newSet string) error {
 	return s.withSession(ctx, func(ss *session) error {
 		if err := ss.requireDetachedAt(ctx, executed); err != nil {
 			return err
 		}
-		return ss.setGTIDExecuted(ctx, set)
+		return ss.setGTIDExecuted(ctx, newSet)
 	})
 }
 

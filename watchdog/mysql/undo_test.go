@@ -26,7 +26,7 @@ func TestMariaDBUndoRestoresRowsAndGTIDs(t *testing.T) {
 	n.testUndo(t)
 }
 
-// errantStatements are what a server does before it is found that another one is the primary.
+// errantStatements are what a server executes before another one turns out to be the primary.
 var errantStatements = []string{
 	"INSERT INTO t.a VALUES (10, 'x', -1.2345678901234567e-10, NULL, '2026-10-25 02:30:00.125'), (11, 'y', 0.1, 'blob', '2026-10-25 03:30:00.125')",
 	"UPDATE t.a SET v = 'z', d = d + 1 WHERE id = 1",
@@ -40,14 +40,14 @@ var errantStatements = []string{
 	"INSERT INTO t.a (id) VALUES (99)", "DELETE FROM t.a WHERE id = 99",
 }
 
-// cascadingStatements are what it does with foreign keys whose changes are in the log.
+// cascadingStatements are further errant statements, for a server that logs the changes of foreign keys.
 var cascadingStatements = []string{
 	"DELETE FROM t.p WHERE id = 1", "UPDATE t.p SET id = 22 WHERE id = 2", "REPLACE INTO t.p VALUES (3)", "DELETE FROM t.self WHERE id = 1",
 	"BEGIN", "INSERT INTO t.p VALUES (1)", "INSERT INTO t.c VALUES (1, 1)", "UPDATE t.p SET id = 103 WHERE id = 3", "DELETE FROM t.p", "INSERT INTO t.c VALUES (2, NULL)", "COMMIT",
 }
 
-// testUndo: after its own transactions are taken back a server has the rows, and the set, that
-// it had before them, however often that is tried.
+// testUndo checks that rolling back errant transactions restores the server's earlier rows and GTID set, even if it is
+// repeated.
 func (n *node) testUndo(t *testing.T) {
 	ctx := t.Context()
 	n.mustExec(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY, v VARCHAR(40) UNIQUE, d DOUBLE, b BLOB, ts TIMESTAMP(3) NULL)", "CREATE TABLE t.child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES t.a (id))",
@@ -123,7 +123,7 @@ func (n *node) testUndo(t *testing.T) {
 	}
 	for again := range 2 {
 		some := made
-		if again > 0 { // rows without a key could be those of others by now
+		if again > 0 { // a second rollback could hit other rows of a table without a key
 			if err := n.server.Undo(ctx, at.File, executed, made, true); !errors.Is(err, ErrUndoStateUnknown) {
 				t.Errorf("rows that cannot be told apart are taken back again: %v", err)
 			}
@@ -174,7 +174,7 @@ func (n *node) testUndo(t *testing.T) {
 		"CREATE TABLE o.c (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES t.far (id) ON DELETE CASCADE)")
 	for _, c := range []struct {
 		table        string
-		silent, want string // where cascades are in no log, and where they are
+		silent, want string // the expected reason if cascades are not logged, and if they are
 	}{{"a", "", ""}, {"keyless", "", ""}, {"g", "", ""}, {"c", "foreign key", ""}, {"p", "foreign key", ""}, {"far", "foreign key", "foreign key"}, {"m", "not an InnoDB table", "not an InnoDB table"}} {
 		for cascades, want := range map[bool]string{false: c.silent, true: c.want} {
 			why, err := n.server.UndoBlocker(ctx, []ChangedTable{{TableName: model.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
@@ -185,7 +185,8 @@ func (n *node) testUndo(t *testing.T) {
 	}
 }
 
-// TestClosedCleanlyDetectsCrashedLog: a log that was open when the server died is told from one that it has closed.
+// TestClosedCleanlyDetectsCrashedLog checks that a log that was open when the server died is distinguished from one
+// that it has closed.
 func TestClosedCleanlyDetectsCrashedLog(t *testing.T) {
 	maria := mariaNode(t, "closes", 9)
 	if err := errors.Join(maria.initMariaDBDatadir(), maria.start()); err != nil {
@@ -209,7 +210,7 @@ func TestClosedCleanlyDetectsCrashedLog(t *testing.T) {
 		}
 		for i, path := range logs {
 			closed, err := rowlog.ClosedCleanly(path)
-			if open := i >= len(logs)-2; err != nil || closed == open { // when it was killed, and now
+			if open := i >= len(logs)-2; err != nil || closed == open { // the log at the time of the kill, and the current one
 				t.Errorf("%s, %s of %d: closed %t, %v", engine, path, len(logs), closed, err)
 			}
 		}

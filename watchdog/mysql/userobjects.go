@@ -7,30 +7,37 @@ import (
 	"strings"
 )
 
-// UserObjects lists what users have made on this server: all that was made by SQL
-// but what an initialised server has, and accounts of these names at localhost.
-// Tables that the server's own schemas have beyond its own are among it.
-// Not noticed are rows in its own tables, as time zones and foreign servers, and routines in schema sys.
-func (s *Server) UserObjects(ctx context.Context, accounts []string) ([]Object, error) {
-	all, err := s.Objects(ctx)
+// UserObjects lists the objects that users have created on this server, including tables in the system schemas. It omits
+// what a freshly initialised server has, and the accounts at localhost that are named in ignoredUsers.
+//
+// It does not detect rows in system tables, such as time zones and foreign servers, or routines in the sys schema.
+func (s *Server) UserObjects(ctx context.Context, ignoredUsers []string) ([]Object, error) {
+	objects, err := s.Objects(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	return inSession(ctx, s, func(ss *session) ([]Object, error) {
-		host, err := ss.queryScalar(ctx, "read hostname", "SELECT @@GLOBAL.hostname AS answer")
+		hostname, err := ss.queryScalar(ctx, "read hostname", "SELECT @@GLOBAL.hostname AS answer")
 		if err != nil {
 			return nil, err
 		}
-		out := slices.DeleteFunc(all, func(o Object) bool {
-			return o.Kind == "account" && (ss.version.isBuiltInAccount(o.Schema, o.Name, host) || o.Name == "localhost" && o.Schema != "" && slices.Contains(accounts, o.Schema))
+		userObjects := slices.DeleteFunc(objects, func(object Object) bool {
+			if object.Kind != "account" {
+				return false
+			}
+			user, host := object.Schema, object.Name
+			isIgnored := host == "localhost" && user != "" && slices.Contains(ignoredUsers, user)
+			return isIgnored || ss.version.isBuiltInAccount(user, host, hostname)
 		})
+
 		tables, err := ss.userTablesInSystemSchemas(ctx)
-		return append(out, tables...), err
+		return append(userObjects, tables...), err
 	})
 }
 
-// userTablesInSystemSchemas are the tables in the server's own schemas that are not its own.
-// Its own are known by a list: one that a later version brings counts as a user's, and refuses --provision.
+// userTablesInSystemSchemas lists the tables in the mysql and sys schemas that are not known system tables. A table that a
+// later server version adds therefore counts as a user's, and makes --provision refuse.
 func (ss *session) userTablesInSystemSchemas(ctx context.Context) ([]Object, error) {
 	const what = "list tables in the system schemas"
 	rows, err := ss.queryWithin(ctx, slowTimeout, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, COALESCE(ENGINE, '') AS engine FROM information_schema.TABLES
@@ -38,42 +45,42 @@ func (ss *session) userTablesInSystemSchemas(ctx context.Context) ([]Object, err
 	if err != nil {
 		return nil, err
 	}
-	own := strings.Fields(commonTables + ss.version.syntax().extraSystemTables)
 	if len(rows) < len(strings.Fields(commonTables)) {
 		return nil, fmt.Errorf("%s: only %d are visible", what, len(rows))
 	}
-	var out []Object
+
+	systemTables := strings.Fields(commonTables + ss.version.syntax().extraSystemTables)
+	var userTables []Object
 	for _, r := range rows {
-		o := Object{"table", r.text("db"), r.text("name"), r.text("engine")}
-		if !slices.Contains(own, o.Schema+"."+o.Name) {
-			out = append(out, o)
+		table := Object{Kind: "table", Schema: r.text("db"), Name: r.text("name"), Engine: r.text("engine")}
+		if !slices.Contains(systemTables, table.Schema+"."+table.Name) {
+			userTables = append(userTables, table)
 		}
 	}
-	return out, rows.err()
+	return userTables, rows.err()
 }
 
-// commonTables are those of both engines. A table of a version that was not
-// looked at is taken for a user's.
+// commonTables lists the system tables that both engines have. A system table that only an untested version has is
+// mistaken for a user's.
 const commonTables = `sys.sys_config mysql.columns_priv mysql.db mysql.func mysql.general_log
 	mysql.help_category mysql.help_keyword mysql.help_relation mysql.help_topic
 	mysql.innodb_index_stats mysql.innodb_table_stats mysql.plugin mysql.procs_priv mysql.proxies_priv
 	mysql.servers mysql.slow_log mysql.tables_priv mysql.time_zone mysql.time_zone_leap_second
 	mysql.time_zone_name mysql.time_zone_transition mysql.time_zone_transition_type `
 
-// isBuiltInAccount accounts of MySQL are those of --initialize, and those that Debian's package
-// and Percona's telemetry make.
+// isBuiltInAccount recognises the accounts that are created by --initialize, Debian's package and Percona's telemetry.
 func (mySQL) isBuiltInAccount(user, host, _ string) bool {
 	return host == "localhost" && slices.Contains([]string{"root", "mysql.sys", "mysql.session", "mysql.infoschema", "debian-sys-maint", "percona.telemetry"}, user)
 }
 
-// isBuiltInAccount accounts of MariaDB are those that mariadb-install-db makes: root's
-// and, unless told otherwise, the anonymous ones, under the names of this machine;
-// its own; and the role PUBLIC. Older Debian packages add their maintenance account.
+// isBuiltInAccount recognises the accounts that mariadb-install-db creates: root and, by default, anonymous accounts
+// under this machine's names, the server's internal accounts, and the role PUBLIC. Older Debian packages add their
+// maintenance account.
 func (mariaDB) isBuiltInAccount(user, host, hostname string) bool {
-	here := slices.Contains([]string{"localhost", "127.0.0.1", "::1", strings.ToLower(hostname)}, strings.ToLower(host))
+	isLocalHost := slices.Contains([]string{"localhost", "127.0.0.1", "::1", strings.ToLower(hostname)}, strings.ToLower(host))
 	switch user {
 	case "root", "":
-		return here
+		return isLocalHost
 	case "mariadb.sys", "mysql", maintenanceUser:
 		return host == "localhost"
 	case "PUBLIC":

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// testUserObjectsAreFound: an initialised server with resilver's accounts holds nothing of
-// a user; whatever a user makes is found, wherever it is.
+// testUserObjectsAreFound checks that a freshly initialised server with resilver's accounts has no user objects, and
+// that everything a user creates is found, wherever it is.
 func testUserObjectsAreFound(t *testing.T, n *node, accounts ...string) {
 	t.Helper()
 	list := func() []string {
