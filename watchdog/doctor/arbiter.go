@@ -7,19 +7,19 @@ func EvaluateArbiter(facts Facts) Findings {
 	var f Findings
 	f.Pass("role", "%s is an arbiter: it votes, and has no mysqld", facts.Node)
 	if !facts.Quorum {
-		f.Fail("lease", "no quorum: "+facts.Node+" cannot reach a Raft leader", noQuorum)
+		f.Fail("lease", "no quorum: "+facts.Node+" cannot reach a Raft leader", noQuorumHint)
 	}
 	for _, p := range facts.Peers {
-		f.peer(facts.Node, p, facts.Quorum)
+		f.checkPeer(facts.Node, p, facts.Quorum)
 	}
-	f.voters(facts.Members)
-	f.virtualIP(nil, facts.Peers)
-	f.webhookCoverage(facts)
+	f.checkVoterCount(facts.Members)
+	f.checkVirtualIP(nil, facts.Peers)
+	f.checkWebhookCoverage(facts)
 	return f
 }
 
-// voters warns about a cluster of two, which tolerates no failure although it has a replica.
-func (f *Findings) voters(members int) {
+// checkVoterCount warns about a cluster of two, which tolerates no failure although it has a replica.
+func (f *Findings) checkVoterCount(members int) {
 	if members == 2 {
 		f.Warn("voters", state.TooFewVoters+"; there is then no failover or healing, and commits that wait for semi-sync stay blocked", state.AddArbiterHint)
 	}

@@ -12,9 +12,9 @@ var binlogLimits = []string{"binlog_expire_logs_seconds", "expire_logs_days", "m
 // binlogAutoPurge turns MySQL's expiry off, whatever its period is.
 const binlogAutoPurge = "binlog_expire_logs_auto_purge"
 
-// binlogExpiry warns of servers that keep their binary logs until the disk is full. That is MariaDB's built-in
+// checkBinlogExpiry warns of servers that keep their binary logs until the disk is full. That is MariaDB's built-in
 // default, and resilver itself turns the binary log on but never purges it.
-func (f *Findings) binlogExpiry(nodes map[string]map[string]string) {
+func (f *Findings) checkBinlogExpiry(nodes map[string]map[string]string) {
 	var unlimited []string
 	setting := "binlog_expire_logs_seconds=2592000 (30 days)"
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
@@ -29,8 +29,8 @@ func (f *Findings) binlogExpiry(nodes map[string]map[string]string) {
 	if slices.ContainsFunc(unlimited, func(node string) bool { return nodes[node][binlogAutoPurge] == "OFF" }) {
 		setting += " and " + binlogAutoPurge + "=ON"
 	}
-	f.Warn("binlog-expiry", "the binary logs of "+list(unlimited)+" never expire, so they will fill the disk",
-		"unless a job of yours purges them, set "+setting+" on "+list(unlimited)+", with SET GLOBAL and in the option file")
+	f.Warn("binlog-expiry", "the binary logs of "+joinNames(unlimited)+" never expire, so they will fill the disk",
+		"unless a job of yours purges them, set "+setting+" on "+joinNames(unlimited)+", with SET GLOBAL and in the option file")
 }
 
 // keepsAllBinlogs is false if the limits are unknown, as for a sidecar of an older release.

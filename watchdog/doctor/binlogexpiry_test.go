@@ -26,7 +26,7 @@ func TestBinlogsThatNeverExpire(t *testing.T) {
 		maps.Copy(all, c.has)
 
 		var f Findings
-		f.binlogExpiry(map[string]variables{"db1": all})
+		f.checkBinlogExpiry(map[string]variables{"db1": all})
 		if warns := len(f) > 0; warns != (c.fix != "") || warns && !strings.Contains(f[0].Hint, c.fix) || !f.OK() {
 			t.Errorf("%s: got %+v, want %q", name, f, c.fix)
 		}

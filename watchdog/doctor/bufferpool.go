@@ -6,11 +6,11 @@ var warmUpVariables = []struct{ name, effect string }{
 	{"innodb_buffer_pool_dump_at_shutdown", "a restarted server, and any clone of it, loads an old buffer pool dump or none"},
 }
 
-// warmUp mentions the servers that do not warm up. It does not warn, because an operator has chosen that.
-func (f *Findings) warmUp(settings map[string]map[string]string) {
+// checkWarmUp mentions the servers that do not warm up. It does not warn, because an operator has chosen that.
+func (f *Findings) checkWarmUp(settings map[string]map[string]string) {
 	for _, variable := range warmUpVariables {
-		if nodes := group(settings, variable.name)["OFF"]; len(nodes) > 0 {
-			f.Pass("warm-up", "%s is OFF on %s, so %s", variable.name, list(nodes), variable.effect)
+		if nodes := groupNodesByValue(settings, variable.name)["OFF"]; len(nodes) > 0 {
+			f.Pass("warm-up", "%s is OFF on %s, so %s", variable.name, joinNames(nodes), variable.effect)
 		}
 	}
 }

@@ -21,7 +21,7 @@ func TestWebhookOnlyOnSomeNodes(t *testing.T) {
 	} {
 		var f Findings
 		peer := Peer{Node: "db2", Response: &model.PeerCheck{HasWebhook: c.peer}}
-		f.webhookCoverage(Facts{Node: "db1", HasWebhook: c.own, Peers: []Peer{peer}})
+		f.checkWebhookCoverage(Facts{Node: "db1", HasWebhook: c.own, Peers: []Peer{peer}})
 
 		if (len(f) > 0) != (c.want != "") || len(f) > 0 && !strings.Contains(f[0].Text, c.want) {
 			t.Errorf("%s: %+v", name, f)
@@ -31,7 +31,7 @@ func TestWebhookOnlyOnSomeNodes(t *testing.T) {
 
 func TestLimitsThatChangeWithThePrimary(t *testing.T) {
 	var f Findings
-	f.settings(map[string]map[string]string{
+	f.compareSettings(map[string]map[string]string{
 		"db1": {"max_connections": "300", "wait_timeout": "600"},
 		"db2": {"max_connections": "300", "wait_timeout": "600"},
 		"db4": {"max_connections": "151"}, // an older release reports fewer variables

@@ -49,7 +49,7 @@ var (
 
 	requirements = []requirement{
 		sourceEnabled,
-		{names: sourceVariable("timeout"), want: "36000000", accepts: longTimeout, semiSync: true,
+		{names: sourceVariable("timeout"), want: "36000000", accepts: isLongTimeout, semiSync: true,
 			risk: "After that many milliseconds without a replica, a primary acknowledges writes that no replica has"},
 		{names: sourceVariable("wait_point"), want: "AFTER_SYNC", semiSync: true,
 			risk: "Clients can read rows that no replica has yet, and that a failover loses"},
@@ -64,7 +64,7 @@ var (
 	}
 )
 
-func longTimeout(value string) bool {
+func isLongTimeout(value string) bool {
 	ms, err := strconv.ParseUint(value, 10, 64)
 	return err == nil && ms >= uint64(minSemiSyncTimeout.Milliseconds())
 }
@@ -79,7 +79,7 @@ func (r requirement) find(settings map[string]string) (name, value string) {
 	return "", ""
 }
 
-func (r requirement) met(value string) bool {
+func (r requirement) isMetBy(value string) bool {
 	if r.accepts != nil {
 		return r.accepts(value)
 	}
@@ -101,12 +101,12 @@ func (r requirement) fix(name, nodes string) string {
 // primary is the name of the primary, empty if it is not known.
 func (facts *Facts) primary() string { return cmp.Or(facts.Failover.Primary, facts.Role.Primary) }
 
-// durability warns about everything that lets a failover lose acknowledged writes, and reports
+// checkDurability warns about everything that lets a failover lose acknowledged writes, and reports
 // whether all conditions for a lossless failover hold. A cluster with neither automatic failover
 // nor semi-sync expects no such guarantee, and gets no warnings.
-func (f *Findings) durability(facts Facts, settings map[string]map[string]string) bool {
+func (f *Findings) checkDurability(facts Facts, settings map[string]map[string]string) bool {
 	if facts.SemiSync.Wanted() {
-		return f.managedSemiSync(facts)
+		return f.checkManagedSemiSync(facts)
 	}
 
 	primary := facts.primary()
@@ -117,28 +117,28 @@ func (f *Findings) durability(facts Facts, settings map[string]map[string]string
 	}
 	before := len(*f)
 	if answered {
-		f.semiSyncState(primary, live.SemiSync, settings[primary])
+		f.checkSemiSyncState(primary, live.SemiSync, settings[primary])
 	} else if semiSync {
 		f.Warn("semi-sync", "the semi-sync state of the primary "+primary+" could not be read", "run `resilver doctor` on "+primary)
 	}
 	for _, r := range requirements {
 		if semiSync || !r.semiSync {
-			f.require(r, settings)
+			f.checkRequirement(r, settings)
 		}
 	}
 	if !semiSync {
 		return false
 	}
-	f.promotable(facts, settings)
+	f.checkSettingsAvailable(facts, settings)
 	if len(*f) > before {
 		return false
 	}
-	f.Pass("durability", "semi-sync is active on %s, and %s have the settings for a lossless failover%s", primary, list(slices.Sorted(maps.Keys(settings))), facts.Failover.Exceptions.Caveat())
+	f.Pass("durability", "semi-sync is active on %s, and %s have the settings for a lossless failover%s", primary, joinNames(slices.Sorted(maps.Keys(settings))), facts.Failover.Exceptions.Caveat())
 	return true
 }
 
-// semiSyncState checks that commits on the primary wait for replicas right now.
-func (f *Findings) semiSyncState(primary string, is state.SemiSync, settings map[string]string) {
+// checkSemiSyncState checks that commits on the primary wait for replicas right now.
+func (f *Findings) checkSemiSyncState(primary string, is state.SemiSync, settings map[string]string) {
 	const id = "semi-sync"
 	enabled, _ := sourceEnabled.find(settings)
 	replicaSide := "rpl_semi_sync_replica_enabled"
@@ -150,7 +150,7 @@ func (f *Findings) semiSyncState(primary string, is state.SemiSync, settings map
 	case !is.On:
 		fix := fmt.Sprintf("%s; then run `SET GLOBAL %s=ON` on %s", connect, quote.Shell(cmp.Or(enabled, sourceEnabled.names[0])), primary)
 		if enabled == "" {
-			fix = "on every node, " + loadPlugins + "; " + fix
+			fix = "on every node, " + loadPluginsHint + "; " + fix
 		}
 		f.Warn(id, "semi-sync is off on the primary "+primary+". A failover loses the acknowledged writes that no replica has received",
 			"run `resilver config set policy.semi_sync=auto`. Or configure it yourself: "+fix)
@@ -163,24 +163,24 @@ func (f *Findings) semiSyncState(primary string, is state.SemiSync, settings map
 	}
 }
 
-const loadPlugins = "add `plugin_load_add=semisync_source.so` and `plugin_load_add=semisync_replica.so` to the option file and restart mysqld"
+const loadPluginsHint = "add `plugin_load_add=semisync_source.so` and `plugin_load_add=semisync_replica.so` to the option file and restart mysqld"
 
-// require warns once for each wrong value of a setting, naming the nodes that have it.
-func (f *Findings) require(r requirement, settings map[string]map[string]string) {
+// checkRequirement warns once for each wrong value of a setting, naming the nodes that have it.
+func (f *Findings) checkRequirement(r requirement, settings map[string]map[string]string) {
 	nodes := map[string][]string{} // by "name is value"
 	for _, node := range slices.Sorted(maps.Keys(settings)) {
-		if name, value := r.find(settings[node]); name != "" && !r.met(value) {
+		if name, value := r.find(settings[node]); name != "" && !r.isMetBy(value) {
 			nodes[name+" is "+value] = append(nodes[name+" is "+value], node)
 		}
 	}
 	for _, wrong := range slices.Sorted(maps.Keys(nodes)) {
 		name, _, _ := strings.Cut(wrong, " ")
-		f.Warn("durability", fmt.Sprintf("%s on %s. %s", wrong, list(nodes[wrong]), r.risk), r.fix(name, list(nodes[wrong])))
+		f.Warn("durability", fmt.Sprintf("%s on %s. %s", wrong, joinNames(nodes[wrong]), r.risk), r.fix(name, joinNames(nodes[wrong])))
 	}
 }
 
-// promotable warns about nodes whose semi-sync settings could not be checked.
-func (f *Findings) promotable(facts Facts, settings map[string]map[string]string) {
+// checkSettingsAvailable warns about nodes whose semi-sync settings could not be checked.
+func (f *Findings) checkSettingsAvailable(facts Facts, settings map[string]map[string]string) {
 	nodes := []string{facts.Node}
 	for _, p := range facts.Peers {
 		if p.Node != "" {
@@ -192,13 +192,13 @@ func (f *Findings) promotable(facts Facts, settings map[string]map[string]string
 			f.add("durability", admin.Warn, node, "the durability settings of "+node+" could not be read", "run `resilver doctor` on "+node)
 		} else if name, _ := sourceEnabled.find(settings[node]); name == "" {
 			f.add("durability", admin.Warn, node, node+" reports no semi-sync source settings: the plugin is not loaded, or its resilver is an older release",
-				"upgrade resilver on "+node+"; if it lacks the plugin, "+loadPlugins)
+				"upgrade resilver on "+node+"; if it lacks the plugin, "+loadPluginsHint)
 		}
 	}
 }
 
-// privileged names the connected accounts that bypass MariaDB's read_only.
-func (f *Findings) privileged(facts Facts) {
+// checkReadOnlyBypass names the connected accounts that bypass MariaDB's read_only.
+func (f *Findings) checkReadOnlyBypass(facts Facts) {
 	for _, node := range slices.Sorted(maps.Keys(facts.Live)) {
 		if accounts := facts.Live[node].Privileged; len(accounts) > 0 {
 			f.add("read-only-bypass", admin.Warn, node,

@@ -20,17 +20,17 @@ type Failover struct {
 	MissingGrant     string              // without which events are not moved to this node
 }
 
-// failover says what becomes of a dead primary, and what of its last writes. durable is the result of
+// checkFailover says what becomes of a dead primary, and what of its last writes. durable is the result of
 // the durability checks.
-func (f *Findings) failover(node string, is Failover, durable bool) {
+func (f *Findings) checkFailover(node string, is Failover, durable bool) {
 	const id = "failover"
 	switch l := is.Lease; {
 	case !is.Auto && len(is.OtherTools) > 0:
-		f.Pass(id, "automatic failover is off (policy.failover is never), which is correct because another failover tool is in use: %s", list(is.OtherTools))
+		f.Pass(id, "automatic failover is off (policy.failover is never), which is correct because another failover tool is in use: %s", joinNames(is.OtherTools))
 	case !is.Auto:
 		f.Pass(id, "automatic failover is off (policy.failover is never): if the primary fails, you or another tool must promote a replica")
 	case len(is.OtherTools) > 0:
-		f.Warn(id, "policy.failover is auto, but another failover tool may also promote a replica: "+list(is.OtherTools), "use only one: run `resilver config set policy.failover=never`, or turn off failover in the other tool")
+		f.Warn(id, "policy.failover is auto, but another failover tool may also promote a replica: "+joinNames(is.OtherTools), "use only one: run `resilver config set policy.failover=never`, or turn off failover in the other tool")
 	case is.NoLeaseCondition.ID != "":
 		f.Warn(id, "the primary: "+is.NoLeaseCondition.Message(), is.NoLeaseCondition.HintOn(is.Primary))
 	case l == nil:
@@ -54,9 +54,9 @@ func (f *Findings) failover(node string, is Failover, durable bool) {
 	}
 }
 
-// exceptions warns about the writes that no role change keeps. The primary's come first. This node's matter once it is
+// checkDurabilityExceptions warns about the writes that no role change keeps. The primary's come first. This node's matter once it is
 // promoted, and are usually the same.
-func (f *Findings) exceptions(facts Facts) {
+func (f *Findings) checkDurabilityExceptions(facts Facts) {
 	said := map[string]bool{}
 	for _, w := range append(facts.Failover.Exceptions.Warnings(facts.primary()), facts.Exceptions.Warnings(facts.Node)...) {
 		if !said[w.ID] {
@@ -66,8 +66,8 @@ func (f *Findings) exceptions(facts Facts) {
 	}
 }
 
-// unmanagedReplicas warns about this server's replicas that no role change repoints.
-func (f *Findings) unmanagedReplicas(facts Facts) {
+// checkUnmanagedReplicas warns about this server's replicas that no role change repoints.
+func (f *Findings) checkUnmanagedReplicas(facts Facts) {
 	if facts.Unmanaged == "" {
 		return
 	}

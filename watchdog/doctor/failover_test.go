@@ -34,8 +34,8 @@ func TestFailover(t *testing.T) {
 		{leased("10000"), model.Pass, "no acknowledged write is lost"},
 	} {
 		var f Findings
-		f.failover("db2", c.is, true)
-		if curable(t, c.says, f); f[len(f)-1].Verdict != c.verdict || !strings.Contains(f[len(f)-1].Text, c.says) {
+		f.checkFailover("db2", c.is, true)
+		if requireHints(t, c.says, f); f[len(f)-1].Verdict != c.verdict || !strings.Contains(f[len(f)-1].Text, c.says) {
 			t.Errorf("%+v: %+v", c.is, f)
 		}
 	}

@@ -42,8 +42,8 @@ func (f Findings) Sorted() Findings {
 	return out
 }
 
-// list joins names as people do: db1, db2 and db3.
-func list(names []string) string {
+// joinNames joins names as people do: db1, db2 and db3.
+func joinNames(names []string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")
 	}

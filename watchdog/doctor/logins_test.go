@@ -36,7 +36,7 @@ func TestLogins(t *testing.T) {
 		"untried": {[2]*model.LoginResult{in, untried}, [2]*model.LoginResult{login("of a later release", "new"), nil},
 			[]string{passes + "can log in to db1 ->", "pass : the replication login could not be tested from db1 to db2 (new), from db2 to db3 (PARSEC) ->"}},
 	} {
-		facts := well()
+		facts := healthyReplicaFacts()
 		for i := range facts.Peers {
 			facts.Peers[i].Login, facts.Peers[i].LoginHere = c.at[i], c.from[i]
 		}

@@ -59,58 +59,58 @@ type Problem struct{ Message, Hint string }
 // Evaluate says what the facts mean for the node.
 func Evaluate(facts Facts) Findings {
 	var f Findings
-	f.server(facts)
-	f.unit(facts)
-	f.lostSettings(facts)
+	f.checkServer(facts)
+	f.checkUnit(facts)
+	f.checkLostSettings(facts)
 	if facts.Observe {
-		f.Warn("mode", "policy.mode is observe, so automatic healing is off", cureOf("mode", facts.Node))
+		f.Warn("mode", "policy.mode is observe, so automatic healing is off", guardHint("mode", facts.Node))
 	}
 	if facts.Role.Role == state.RolePrimary {
 		f.Pass("role", "%s is the primary, which is never rebuilt: %s", facts.Node, facts.Role.Why)
-		f.nextStart(facts)
+		f.checkPrimaryNextStart(facts)
 		if !facts.Quorum {
-			f.Fail("lease", "no quorum: a majority of the sidecars must be reachable for any rebuild", noQuorum)
+			f.Fail("lease", "no quorum: a majority of the sidecars must be reachable for any rebuild", noQuorumHint)
 		}
 	} else {
-		f.replica(facts)
+		f.checkReplica(facts)
 	}
 	settings := map[string]map[string]string{}
 	if facts.Settings != nil {
 		settings[facts.Node] = facts.Settings
 	}
 	for _, p := range facts.Peers {
-		f.peer(facts.Node, p, facts.Quorum)
+		f.checkPeer(facts.Node, p, facts.Quorum)
 		if p.HasSettings() {
 			settings[p.Node] = p.Response.Settings
 		}
 	}
-	f.voters(facts.Members)
-	f.failover(facts.Node, facts.Failover, f.durability(facts, settings))
-	f.oldSemiSyncPlugins(facts, settings)
-	f.binlogExpiry(settings)
-	f.virtualIP(map[string]string{facts.Node: facts.VirtualIP}, facts.Peers)
-	f.webhookCoverage(facts)
-	f.privileged(facts)
-	f.exceptions(facts)
-	f.unmanagedReplicas(facts)
-	f.logins(facts)
-	f.settings(settings)
+	f.checkVoterCount(facts.Members)
+	f.checkFailover(facts.Node, facts.Failover, f.checkDurability(facts, settings))
+	f.checkOldSemiSyncPlugins(facts, settings)
+	f.checkBinlogExpiry(settings)
+	f.checkVirtualIP(map[string]string{facts.Node: facts.VirtualIP}, facts.Peers)
+	f.checkWebhookCoverage(facts)
+	f.checkReadOnlyBypass(facts)
+	f.checkDurabilityExceptions(facts)
+	f.checkUnmanagedReplicas(facts)
+	f.checkReplicationLogins(facts)
+	f.compareSettings(settings)
 	for _, setting := range facts.Ignored {
-		f.ignored(setting, facts)
+		f.warnIgnoredSetting(setting, facts)
 	}
 	return f
 }
 
-// nextStart is whether the primary comes up closed, and is opened then.
-func (f *Findings) nextStart(facts Facts) {
+// checkPrimaryNextStart is whether the primary comes up closed, and is opened then.
+func (f *Findings) checkPrimaryNextStart(facts Facts) {
 	const opens = "run `resilver config set policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role"
 	switch {
 	case len(facts.ReadOnlySources) > 0 && facts.AutoSetWritable:
 		f.Pass("next-start", "%s starts read-only, and resilver makes it writable once a quorum confirms that it is the primary", facts.Node)
 	case len(facts.ReadOnlySources) > 0:
-		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+list(facts.ReadOnlySources), opens)
+		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+joinNames(facts.ReadOnlySources), opens)
 	case facts.StartsWritable:
-		cure := "add " + closing(facts) + "=ON to the option file on " + facts.Node + " and all other nodes"
+		cure := "add " + readOnlyOption(facts) + "=ON to the option file on " + facts.Node + " and all other nodes"
 		if !facts.AutoSetWritable {
 			cure = opens + "; then " + cure
 		}
@@ -118,8 +118,8 @@ func (f *Findings) nextStart(facts Facts) {
 	}
 }
 
-// lostSettings reports the settings that a restart of mysqld would undo.
-func (f *Findings) lostSettings(facts Facts) {
+// checkLostSettings reports the settings that a restart of mysqld would undo.
+func (f *Findings) checkLostSettings(facts Facts) {
 	for _, lost := range facts.LostSettings {
 		report := f.Warn
 		if lost.Fatal {
@@ -129,28 +129,28 @@ func (f *Findings) lostSettings(facts Facts) {
 	}
 }
 
-// closing is the option that keeps writers out.
-func closing(facts Facts) string {
+// readOnlyOption is the option that keeps writers out.
+func readOnlyOption(facts Facts) string {
 	if facts.Server.Flavor == "mariadb" {
 		return "read_only"
 	}
 	return superReadOnly
 }
 
-// server is whether mysqld answers, and lets the sidecar and its donors do their work.
-func (f *Findings) server(facts Facts) {
+// checkServer is whether mysqld answers, and lets the sidecar and its donors do their work.
+func (f *Findings) checkServer(facts Facts) {
 	switch s := facts.Server; {
 	case len(facts.Grants) > 0: // perhaps why it seems not to answer
-		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants)+"; some checks cannot run until this is granted", "run as the database root user on "+facts.Node+": "+grant(facts, facts.Grants)+";")
+		f.Fail("rights", "the sidecar's account lacks "+grantedPrivileges(facts.Grants)+"; some checks cannot run until this is granted", "run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.Grants)+";")
 	case !s.Reachable:
 		fix := cmp.Or(facts.State.HostFaultHint(facts.Node), s.Failure.Hint(facts.Node))
-		f.Fail("server", facts.unanswered().Describe().Detail, fix)
+		f.Fail("server", facts.unreachableState().Describe().Detail, fix)
 	case facts.GrantsErr != "":
 		f.Fail("rights", "could not read the privileges of the sidecar's account: "+facts.GrantsErr, "compare them with the output of `resilver grants` on "+facts.Node)
 	default:
 		f.Pass("rights", "the sidecar's account has the required privileges")
 	}
-	f.rows(facts)
+	f.checkRowPrivileges(facts)
 	if !facts.Server.Reachable {
 		return
 	}
@@ -161,7 +161,7 @@ func (f *Findings) server(facts Facts) {
 	}
 	for _, lack := range facts.MissingForDonor {
 		if len(facts.Grants) == 0 { // else it may only not be known, for a right that was named already
-			f.Warn("copied-from", facts.Node+" cannot be a donor: "+lack, "on "+facts.Node+", "+readiesDonor(facts.Server.Flavor))
+			f.Warn("copied-from", facts.Node+" cannot be a donor: "+lack, "on "+facts.Node+", "+prepareDonorHint(facts.Server.Flavor))
 		}
 	}
 	if against := facts.State.Blockers(state.Donate); len(against) > 0 && against[0].Is(state.DataFault) {
@@ -171,19 +171,19 @@ func (f *Findings) server(facts Facts) {
 	}
 }
 
-// unanswered is the state of a server that has not answered just now; what its machine tells only
+// unreachableState is the state of a server that has not answered just now; what its machine tells only
 // the last pass knows.
-func (facts *Facts) unanswered() state.State {
+func (facts *Facts) unreachableState() state.State {
 	if facts.State.Is(state.HostFault) {
 		return facts.State
 	}
 	s := state.FromObservation(facts.Server)
-	s.Conditions[0].Path, s.Conditions[0].Quoted = facts.Socket, lastWords(facts.Server.Err)
+	s.Conditions[0].Path, s.Conditions[0].Quoted = facts.Socket, connectErrorCause(facts.Server.Err)
 	return s
 }
 
-// rows is whether the sidecar may compare and repair single rows.
-func (f *Findings) rows(facts Facts) {
+// checkRowPrivileges is whether the sidecar may compare and repair single rows.
+func (f *Findings) checkRowPrivileges(facts Facts) {
 	const compared = "scans cannot compare the replicas' rows with the primary's"
 	switch {
 	case len(facts.RepairGrants) > 0:
@@ -191,16 +191,16 @@ func (f *Findings) rows(facts Facts) {
 		if len(facts.ChecksumGrants) > 0 {
 			what, other = what+", and "+compared, ""
 		}
-		f.Warn("repair", what+": the sidecar's account lacks "+lacked(facts.RepairGrants), "run as the database root user on "+facts.Node+": "+grant(facts, facts.RepairGrants)+other)
+		f.Warn("repair", what+": the sidecar's account lacks "+grantedPrivileges(facts.RepairGrants), "run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.RepairGrants)+other)
 	case len(facts.ChecksumGrants) > 0:
-		f.Warn("scan", compared+": the sidecar's account lacks "+lacked(facts.ChecksumGrants),
-			"run as the database root user on "+facts.Node+": "+grant(facts, facts.ChecksumGrants)+"; or set `scan.every: 0s`")
+		f.Warn("scan", compared+": the sidecar's account lacks "+grantedPrivileges(facts.ChecksumGrants),
+			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.ChecksumGrants)+"; or set `scan.every: 0s`")
 	}
 }
 
-// grant gives the rights to this server alone: replicated, they would stop every
+// localGrantSQL gives the rights to this server alone: replicated, they would stop every
 // replica that lacks the account.
-func grant(facts Facts, statements []string) string {
+func localGrantSQL(facts Facts, statements []string) string {
 	list := append([]string{"SET sql_log_bin=0"}, statements...)
 	if facts.Settings[superReadOnly] == "ON" {
 		list = slices.Concat([]string{"SET GLOBAL super_read_only=OFF"}, list, []string{"SET GLOBAL super_read_only=ON"})
@@ -208,8 +208,8 @@ func grant(facts Facts, statements []string) string {
 	return strings.Join(list, "; ")
 }
 
-// lacked are the rights that the statements would give.
-func lacked(grants []string) string {
+// grantedPrivileges are the rights that the statements would give.
+func grantedPrivileges(grants []string) string {
 	var out []string
 	for _, g := range grants {
 		rights, _, _ := strings.Cut(strings.TrimPrefix(g, "GRANT "), " TO ")
@@ -218,8 +218,8 @@ func lacked(grants []string) string {
 	return strings.Join(out, "; ")
 }
 
-// readiesDonor is what ends what keeps others from copying a server.
-func readiesDonor(flavor string) string {
+// prepareDonorHint is what ends what keeps others from copying a server.
+func prepareDonorHint(flavor string) string {
 	const account = "run `resilver install` to create the donor account (`resilver grants --role donor` prints the SQL)"
 	if flavor == "mariadb" {
 		return account + "; if the backup tool is missing, install the mariadb-backup package"
@@ -227,10 +227,10 @@ func readiesDonor(flavor string) string {
 	return account + " and load the plugins; or add the reported line to the option file and restart mysqld"
 }
 
-// unit is whether mysqld's manager is fit for a rebuild.
-func (f *Findings) unit(facts Facts) {
+// checkUnit is whether mysqld's manager is fit for a rebuild.
+func (f *Findings) checkUnit(facts Facts) {
 	for _, lack := range facts.UnitProblems {
-		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+lack.Message, cmp.Or(lack.Hint, cureOf("service", facts.Node)))
+		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+lack.Message, cmp.Or(lack.Hint, guardHint("service", facts.Node)))
 	}
 	for _, socket := range facts.Sockets {
 		f.Warn("socket", fmt.Sprintf("if mysqld fails to start, %s would restart it endlessly, and mysqld would appear to hang", socket),
@@ -238,8 +238,8 @@ func (f *Findings) unit(facts Facts) {
 	}
 }
 
-// replica is whether the guards would let this node be healed if it broke now.
-func (f *Findings) replica(facts Facts) {
+// checkReplica is whether the guards would let this node be healed if it broke now.
+func (f *Findings) checkReplica(facts Facts) {
 	if len(facts.Server.Sources) == 0 && canProvision(facts.Guards) {
 		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
 	} else if way := facts.State.HostFaultHint(facts.Node); facts.Server.Reachable && way != "" {
@@ -247,7 +247,7 @@ func (f *Findings) replica(facts Facts) {
 	} else if facts.Server.Reachable && !facts.State.Replicates() {
 		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.MessageFor(facts.State.Fault()), "run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
 	}
-	f.writable(facts)
+	f.checkReplicaReadOnly(facts)
 	if facts.UnverifiedReason != "" && facts.Server.Reachable {
 		f.Warn("series", facts.UnverifiedReason+": no clone has been test-started on "+facts.Node, "run "+model.DrillHint+" on "+facts.Node)
 	}
@@ -262,20 +262,20 @@ func (f *Findings) replica(facts Facts) {
 		skip = append(skip, "service")
 	}
 	for _, g := range facts.Guards {
-		if len(facts.Grants) > 0 && g.Verdict == model.Unknown && g.ID != "lease" && !slices.Contains(causes, g.ID) {
+		if len(facts.Grants) > 0 && g.Verdict == model.Unknown && g.ID != "lease" && !slices.Contains(rootCauseGuards, g.ID) {
 			skip = append(skip, g.ID)
 		}
 	}
-	f.guards(facts.Node, facts.Guards, skip...)
-	f.size(facts.Node, facts.Bytes, facts.MaxBytes)
+	f.addGuards(facts.Node, facts.Guards, skip...)
+	f.checkCloneSize(facts.Node, facts.Bytes, facts.MaxBytes)
 }
 
-// writable is whether clients can write to a replica now, or after its next start.
-func (f *Findings) writable(facts Facts) {
+// checkReplicaReadOnly is whether clients can write to a replica now, or after its next start.
+func (f *Findings) checkReplicaReadOnly(facts Facts) {
 	if facts.Role.Role != state.RoleReplica || !facts.Server.Reachable {
 		return
 	}
-	mariadb, option := facts.Server.Flavor == "mariadb", closing(facts)
+	mariadb, option := facts.Server.Flavor == "mariadb", readOnlyOption(facts)
 	if facts.Server.Writable() {
 		f.Warn("read-only", "the replica "+facts.Node+" is writable", "run on "+facts.Node+": SET GLOBAL "+option+"=ON")
 	}

@@ -34,13 +34,13 @@ func (p *Peer) HasSettings() bool { return p.Response != nil && p.Response.Err =
 // maxSkew is how far clocks may be apart.
 const maxSkew = 2 * time.Second
 
-func (f *Findings) peer(self string, p Peer, quorum bool) {
+func (f *Findings) checkPeer(self string, p Peer, quorum bool) {
 	closed := !slices.ContainsFunc(p.PortChecks, func(w model.PortCheck) bool { return w.Err == "" || w.Connected })
 	if p.Node == "" || !p.Alive || closed && p.Response == nil {
-		f.silent(self, p, quorum)
+		f.addUnreachablePeer(self, p, quorum)
 		return
 	}
-	ways := f.ways(self, p.Node, p.Node, p.PortChecks)
+	ways := f.checkPorts(self, p.Node, p.Node, p.PortChecks)
 	switch {
 	case p.OlderRelease:
 		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver release, so its outgoing connections, clock and options were not checked", p.Node),
@@ -52,13 +52,13 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 		}
 		return
 	}
-	if back := f.ways(p.Node, self, p.Node, p.Response.PortChecks); back && ways {
-		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, ports(p.PortChecks)), "")
+	if back := f.checkPorts(p.Node, self, p.Node, p.Response.PortChecks); back && ways {
+		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, formatPorts(p.PortChecks)), "")
 	}
 	if p.Response.Err != "" {
 		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Response.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
 	}
-	ahead, unsure := skew(p)
+	ahead, unsure := clockSkew(p)
 	if off := ahead.Abs() - unsure; off > maxSkew {
 		word := "ahead of"
 		if ahead < 0 {
@@ -71,17 +71,17 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 	f.add("clock", model.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
 }
 
-// skew is how far the other's clock is ahead, and how wrong that may be: half of
+// clockSkew is how far the other's clock is ahead, and how wrong that may be: half of
 // the time that the messages were on their way.
-func skew(p Peer) (ahead, unsure time.Duration) {
+func clockSkew(p Peer) (ahead, unsure time.Duration) {
 	travelled := p.ReceivedAt.Sub(p.SentAt) - p.Response.Time.Sub(p.Response.ReceivedAt.Time)
 	half := max(0, travelled/2)
 	return p.Response.Time.Add(half).Sub(p.ReceivedAt), half
 }
 
-// ways notes the ports that are closed on the way from one node to another, and
+// checkPorts notes the ports that are closed on the way from one node to another, and
 // says whether none is.
-func (f *Findings) ways(from, to, about string, ways []model.PortCheck) bool {
+func (f *Findings) checkPorts(from, to, about string, ways []model.PortCheck) bool {
 	fine := true
 	for _, w := range ways {
 		if w.Err == "" {
@@ -92,31 +92,31 @@ func (f *Findings) ways(from, to, about string, ways []model.PortCheck) bool {
 		if w.Port == model.PortPeer {
 			verdict = model.Fail
 		}
-		f.add("ports", verdict, about, fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", from, w.Port, to, w.Net, w.Address, why(w)), opens(w, from, to))
+		f.add("ports", verdict, about, fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", from, w.Port, to, w.Net, w.Address, portFailureReason(w)), portFailureHint(w, from, to))
 	}
 	return fine
 }
 
-// why is the end of an error, which says what happened.
-func why(w model.PortCheck) string {
+// portFailureReason is the end of an error, which says what happened.
+func portFailureReason(w model.PortCheck) string {
 	for _, timeout := range []string{"i/o timeout", "deadline exceeded", "timed out"} {
 		if strings.Contains(w.Err, timeout) {
 			return "no response"
 		}
 	}
-	return lastWords(w.Err)
+	return connectErrorCause(w.Err)
 }
 
-// lastWords are those of the kernel, where a connection was refused.
-func lastWords(err string) string {
+// connectErrorCause are those of the kernel, where a connection was refused.
+func connectErrorCause(err string) string {
 	if i := strings.LastIndex(err, "connect: "); i >= 0 {
 		return err[i+len("connect: "):]
 	}
 	return err
 }
 
-// opens is what to do about a way that is closed.
-func opens(w model.PortCheck, from, to string) string {
+// portFailureHint is what to do about a way that is closed.
+func portFailureHint(w model.PortCheck, from, to string) string {
 	_, port, _ := net.SplitHostPort(w.Address)
 	switch {
 	case strings.Contains(w.Err, "refused"):
@@ -131,8 +131,8 @@ func opens(w model.PortCheck, from, to string) string {
 	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, w.Net, to)
 }
 
-// silent is a node whose sidecar is not there.
-func (f *Findings) silent(self string, p Peer, quorum bool) {
+// addUnreachablePeer is a node whose sidecar is not there.
+func (f *Findings) addUnreachablePeer(self string, p Peer, quorum bool) {
 	who := "the sidecar on " + p.Node + " is unreachable"
 	there := p.Node
 	if p.Node == "" {
@@ -141,8 +141,8 @@ func (f *Findings) silent(self string, p Peer, quorum bool) {
 	}
 	cure := fmt.Sprintf("see `systemctl status resilver` on %s", there)
 	if i := slices.IndexFunc(p.PortChecks, func(w model.PortCheck) bool { return w.Err != "" }); i >= 0 {
-		who += ": " + why(p.PortChecks[i])
-		cure = opens(p.PortChecks[i], self, there)
+		who += ": " + portFailureReason(p.PortChecks[i])
+		cure = portFailureHint(p.PortChecks[i], self, there)
 	}
 	cure += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
 	verdict := admin.Warn
@@ -152,12 +152,12 @@ func (f *Findings) silent(self string, p Peer, quorum bool) {
 	f.add("peers", verdict, p.Node, who, cure)
 }
 
-// ports are the ways that work, such as tcp 7374, tcp 7373 and udp 7373.
-func ports(ways []model.PortCheck) string {
+// formatPorts are the ways that work, such as tcp 7374, tcp 7373 and udp 7373.
+func formatPorts(ways []model.PortCheck) string {
 	var out []string
 	for _, w := range ways {
 		_, port, _ := net.SplitHostPort(w.Address)
 		out = append(out, w.Net+" "+port)
 	}
-	return list(out)
+	return joinNames(out)
 }

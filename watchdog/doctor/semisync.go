@@ -24,16 +24,16 @@ func (s SemiSync) Wanted() bool {
 // DurabilityObstacles returns the settings with which a crash could cost a server acknowledged commits.
 func DurabilityObstacles(node string, settings map[string]string) (obstacles []model.SemiSyncObstacle) {
 	for _, r := range requirements {
-		if name, value := r.find(settings); name != "" && !r.semiSync && !r.met(value) {
+		if name, value := r.find(settings); name != "" && !r.semiSync && !r.isMetBy(value) {
 			obstacles = append(obstacles, model.SemiSyncObstacle{Reason: name + " is " + value + " on " + node, Fix: r.fix(name, node)})
 		}
 	}
 	return obstacles
 }
 
-// managedSemiSync replaces the durability checks under policy.semi_sync: auto and strict. It reports whether a failover
+// checkManagedSemiSync replaces the durability checks under policy.semi_sync: auto and strict. It reports whether a failover
 // would be lossless.
-func (f *Findings) managedSemiSync(facts Facts) bool {
+func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	const id = "semi-sync"
 	record := facts.SemiSync.Record
 	before := len(*f)
@@ -62,14 +62,14 @@ func (f *Findings) managedSemiSync(facts Facts) bool {
 	}
 
 	if record != nil {
-		f.nonAcknowledgers(facts)
+		f.explainNonAcknowledgers(facts)
 	}
 	return record.Protected() && unobstructed
 }
 
-// nonAcknowledgers says why a replica takes no part. That is a warning only if none does, because a delayed or filtered
+// explainNonAcknowledgers says why a replica takes no part. That is a warning only if none does, because a delayed or filtered
 // replica is deliberate.
-func (f *Findings) nonAcknowledgers(facts Facts) {
+func (f *Findings) explainNonAcknowledgers(facts Facts) {
 	for _, node := range slices.Sorted(maps.Keys(facts.SemiSync.Nodes)) {
 		status := facts.SemiSync.Nodes[node]
 		if node == facts.primary() || status.Acknowledging || status.IneligibleReason == "" {

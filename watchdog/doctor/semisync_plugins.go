@@ -10,9 +10,9 @@ import (
 // built in, and keeps them.
 var oldPluginVariables = []string{"rpl_semi_sync_master_enabled", "rpl_semi_sync_slave_enabled"}
 
-// oldSemiSyncPlugins warns about the plugins that MySQL deprecated in 8.0.26 and no longer ships in 9.5. It checks
+// checkOldSemiSyncPlugins warns about the plugins that MySQL deprecated in 8.0.26 and no longer ships in 9.5. It checks
 // every node, whether or not semi-sync is on there, because a rolling upgrade can make any of them the primary.
-func (f *Findings) oldSemiSyncPlugins(facts Facts, settings map[string]map[string]string) {
+func (f *Findings) checkOldSemiSyncPlugins(facts Facts, settings map[string]map[string]string) {
 	var nodes []string
 	for _, node := range slices.Sorted(maps.Keys(settings)) {
 		if hasOldSemiSyncPlugin(settings[node]) {
@@ -30,7 +30,7 @@ func (f *Findings) oldSemiSyncPlugins(facts Facts, settings map[string]map[strin
 	}
 
 	f.Warn("semi-sync-plugins",
-		"the old semi-sync plugins (semisync_master.so, semisync_slave.so) are loaded on "+list(nodes)+". MySQL 9.5 and later lack them. "+
+		"the old semi-sync plugins (semisync_master.so, semisync_slave.so) are loaded on "+joinNames(nodes)+". MySQL 9.5 and later lack them. "+
 			"Replicas upgraded to those versions do not acknowledge the commits of a primary that uses them, so all commits block",
 		fix+"; see \"Replace the old MySQL plugins\" in docs/semi-sync-manual.md")
 }

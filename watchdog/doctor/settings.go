@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// settings are the global variables in which nodes should not differ, and why.
+// comparedVariables are the global variables in which nodes should not differ, and why.
 // First those that a copy brings along or depends on, then those that clients, or
 // replicas, would notice after a failover.
-var settings = []struct{ name, why string }{
+var comparedVariables = []struct{ name, why string }{
 	{"version", "cloning requires the same server product and release series: finish the upgrade"},
 	{"innodb_page_size", "a clone starts only with the donor's page size"},
 	{"innodb_data_file_path", "a clone starts only with the donor's system tablespace sizes"},
@@ -56,8 +56,8 @@ var settings = []struct{ name, why string }{
 	{"binlog_expire_logs_seconds", "after a failover, a stopped replica may need a rebuild sooner"},
 }
 
-// identities are the variables in which no two nodes may agree.
-var identities = []struct{ name, cure string }{
+// uniqueVariables are the variables in which no two nodes may agree.
+var uniqueVariables = []struct{ name, cure string }{
 	{"server_id", "set a unique server_id in each server's option file and restart mysqld"},
 	{"server_uuid", "on one of these nodes, stop mysqld, remove auto.cnf from the datadir and start mysqld to generate a new UUID"},
 }
@@ -65,23 +65,23 @@ var identities = []struct{ name, cure string }{
 // superReadOnly is not compared, but asked for: see grant.
 const superReadOnly = "super_read_only"
 
-// told are the variables that only a report has.
-var told = []string{"binlog_row_metadata", "innodb_flush_log_at_trx_commit",
+// reportOnlyVariables are the variables that only a report has.
+var reportOnlyVariables = []string{"binlog_row_metadata", "innodb_flush_log_at_trx_commit",
 	"innodb_undo_tablespaces", "lower_case_file_system", "master_info_repository", "replica_parallel_workers", "slave_parallel_mode",
 	"slave_parallel_threads", "sync_binlog", "terminology_use_previous"}
 
-// kept are those that are compared, and may say whose server it is.
-var kept = []string{"time_zone", "version", "innodb_data_file_path"}
+// identifyingVariables are those that are compared, and may say whose server it is.
+var identifyingVariables = []string{"time_zone", "version", "innodb_data_file_path"}
 
 // ReportedVariables are the variables of a server that a report has: none tells a name or a place.
 func ReportedVariables(all map[string]string) map[string]string {
 	out := map[string]string{}
-	for _, s := range settings {
-		if value, has := all[s.name]; has && !slices.Contains(kept, s.name) {
+	for _, s := range comparedVariables {
+		if value, has := all[s.name]; has && !slices.Contains(identifyingVariables, s.name) {
 			out[s.name] = value
 		}
 	}
-	for _, name := range told {
+	for _, name := range reportOnlyVariables {
 		if value, has := all[name]; has {
 			out[name] = value
 		}
@@ -91,11 +91,11 @@ func ReportedVariables(all map[string]string) map[string]string {
 
 // SettingNames are the variables that a node is asked for.
 func SettingNames() []string {
-	out := append([]string{"system_time_zone", "version_comment", superReadOnly}, told...)
-	for _, s := range settings {
+	out := append([]string{"system_time_zone", "version_comment", superReadOnly}, reportOnlyVariables...)
+	for _, s := range comparedVariables {
 		out = append(out, s.name)
 	}
-	for _, s := range identities {
+	for _, s := range uniqueVariables {
 		out = append(out, s.name)
 	}
 	for _, r := range requirements {
@@ -112,15 +112,15 @@ func SettingNames() []string {
 	return slices.Compact(out)
 }
 
-// settings compares the variables of the nodes, by name.
-func (f *Findings) settings(nodes map[string]map[string]string) {
-	f.warmUp(nodes)
+// compareSettings compares the variables of the nodes, by name.
+func (f *Findings) compareSettings(nodes map[string]map[string]string) {
+	f.checkWarmUp(nodes)
 	if len(nodes) < 2 {
 		return
 	}
 	same := 0
-	for _, s := range settings {
-		byValue := group(nodes, s.name)
+	for _, s := range comparedVariables {
+		byValue := groupNodesByValue(nodes, s.name)
 		if len(byValue) < 2 {
 			same += len(byValue)
 			continue
@@ -128,7 +128,7 @@ func (f *Findings) settings(nodes map[string]map[string]string) {
 		values := slices.Sorted(maps.Keys(byValue))
 		var parts []string
 		for _, value := range values {
-			parts = append(parts, fmt.Sprintf("%s on %s", own(value, values), list(byValue[value])))
+			parts = append(parts, fmt.Sprintf("%s on %s", distinctElements(value, values), joinNames(byValue[value])))
 		}
 		cure := "set the same value on all nodes, including in their option files (" + s.why + ")"
 		if s.name == "version" {
@@ -136,31 +136,31 @@ func (f *Findings) settings(nodes map[string]map[string]string) {
 		}
 		f.Warn("options", s.name+" differs: "+strings.Join(parts, "; "), cure)
 	}
-	f.Pass("options", "options that match on %s: %d", list(slices.Sorted(maps.Keys(nodes))), same)
-	for _, s := range identities {
-		byValue := group(nodes, s.name)
+	f.Pass("options", "options that match on %s: %d", joinNames(slices.Sorted(maps.Keys(nodes))), same)
+	for _, s := range uniqueVariables {
+		byValue := groupNodesByValue(nodes, s.name)
 		for _, value := range slices.Sorted(maps.Keys(byValue)) {
 			if twins := byValue[value]; len(twins) > 1 {
-				f.Fail("identity", fmt.Sprintf("%s have the same %s, %s, so they break each other's replication", list(twins), s.name, value), s.cure)
+				f.Fail("identity", fmt.Sprintf("%s have the same %s, %s, so they break each other's replication", joinNames(twins), s.name, value), s.cure)
 			}
 		}
 	}
 }
 
-// group has the names of the nodes by a variable's value; those without it are in
+// groupNodesByValue has the names of the nodes by a variable's value; those without it are in
 // no group.
-func group(nodes map[string]map[string]string, name string) map[string][]string {
+func groupNodesByValue(nodes map[string]map[string]string, name string) map[string][]string {
 	out := map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
-		if value, has := valueOf(nodes[node], name); has {
+		if value, has := comparableValue(nodes[node], name); has {
 			out[value] = append(out[value], node)
 		}
 	}
 	return out
 }
 
-// valueOf is the variable as it counts here.
-func valueOf(of map[string]string, name string) (string, bool) {
+// comparableValue is the variable as it counts here.
+func comparableValue(of map[string]string, name string) (string, bool) {
 	value, has := of[name]
 	switch {
 	case name == "time_zone" && value == "SYSTEM":
@@ -176,9 +176,9 @@ func valueOf(of map[string]string, name string) (string, bool) {
 	return value, has
 }
 
-// own is what a value has beyond the others: of lists, such as sql_mode, the
+// distinctElements is what a value has beyond the others: of lists, such as sql_mode, the
 // members that not all of them have.
-func own(value string, all []string) string {
+func distinctElements(value string, all []string) string {
 	var out []string
 	for part := range strings.SplitSeq(value, ",") {
 		shared := !slices.ContainsFunc(all, func(other string) bool { return !slices.Contains(strings.Split(other, ","), part) })
@@ -196,8 +196,8 @@ type IgnoredSetting struct {
 	LocalOnly       bool // each node's own file alone can say it
 }
 
-// ignored names it. A key that an earlier release let be set so has its line for each file.
-func (f *Findings) ignored(k IgnoredSetting, facts Facts) {
+// warnIgnoredSetting names it. A key that an earlier release let be set so has its line for each file.
+func (f *Findings) warnIgnoredSetting(k IgnoredSetting, facts Facts) {
 	cure := fmt.Sprintf("run `resilver config unset %s`", quote.Shell(k.Path))
 	section, key, _ := strings.Cut(k.Path, ".")
 	listed := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool { return n.Name == facts.Node && n.Key(k.Path).Path != "" })
@@ -212,7 +212,7 @@ func (f *Findings) ignored(k IgnoredSetting, facts Facts) {
 		cure = "set another value, or " + cure
 	case listed && len(files) > 0:
 		cure = fmt.Sprintf("to keep the setting, add the line %s: %s under %s: in %s, and reload the sidecars; then %s",
-			key, quote.YAML(k.Value), section, list(files), cure)
+			key, quote.YAML(k.Value), section, joinNames(files), cure)
 	}
 	f.Warn("for-all-nodes", fmt.Sprintf("%s set %s=%s for all nodes, but %s ignores it: %s", k.By, k.Path, k.Value, facts.Node, k.Reason), cure)
 }

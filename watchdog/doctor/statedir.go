@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// plenty is the room from which on raft lays its ballast again. Less is little where
+	// ampleSpace is the room from which on raft lays its ballast again. Less is little where
 	// it is also less than a tenth of the file system, or less than scant.
-	plenty = 64 << 20
-	// scant is what a start and a rebuild write: ballast, reserve, journal, a snapshot.
-	scant = 2 << 20
-	// fewInodes are about twice the files that state_dir ever has.
-	fewInodes = 64
+	ampleSpace = 64 << 20
+	// minSpace is what a start and a rebuild write: ballast, reserve, journal, a snapshot.
+	minSpace = 2 << 20
+	// minInodes are about twice the files that state_dir ever has.
+	minInodes = 64
 )
 
 // StateDir is whether the sidecar can write down what it does; spent says that raft has
@@ -27,13 +27,13 @@ const (
 func (f *Findings) StateDir(r statedir.DiskStatus, spent bool) {
 	const id = "state-dir"
 	where := "state_dir " + r.Path
-	room := fmt.Sprintf("free %s on that file system or enlarge it (see `df -h %s`); do not delete anything in state_dir", size.Text(plenty), quote.Shell(r.Path))
+	room := fmt.Sprintf("free %s on that file system or enlarge it (see `df -h %s`); do not delete anything in state_dir", size.Text(ampleSpace), quote.Shell(r.Path))
 	inodes := fmt.Sprintf("delete files on that file system (see `df -i %s`), but none in state_dir", quote.Shell(r.Path))
 	fail := func(what, cure string) {
 		f.Fail(id, where+" "+what+": rebuilds cannot write their journal, and the sidecar does not count towards quorum", cure)
 	}
 	switch {
-	case errors.Is(r.Err, syscall.ENOSPC) && r.Inodes > 0 && r.FreeInodes == 0 && r.Free >= scant:
+	case errors.Is(r.Err, syscall.ENOSPC) && r.Inodes > 0 && r.FreeInodes == 0 && r.Free >= minSpace:
 		fail("has no inodes left", inodes)
 	case errors.Is(r.Err, syscall.ENOSPC):
 		fail("is full", room)
@@ -49,9 +49,9 @@ func (f *Findings) StateDir(r statedir.DiskStatus, spent bool) {
 		fail(fmt.Sprintf("cannot be written (%v)", r.Err), fmt.Sprintf("see `ls -ld %s` and `dmesg`", quote.Shell(r.Path)))
 	case spent:
 		f.Warn(id, fmt.Sprintf("%s ran full, and its reserved space is used up; %s free", where, size.Text(r.Free)), room)
-	case r.Size > 0 && r.Free < max(scant, min(plenty, r.Size/10)):
+	case r.Size > 0 && r.Free < max(minSpace, min(ampleSpace, r.Size/10)):
 		f.Warn(id, fmt.Sprintf("%s is nearly full: %s free", where, size.Text(r.Free)), room)
-	case r.Inodes > 0 && r.FreeInodes < fewInodes:
+	case r.Inodes > 0 && r.FreeInodes < minInodes:
 		f.Warn(id, fmt.Sprintf("%s has only %d inodes left", where, r.FreeInodes), inodes)
 	default:
 		f.Pass(id, "%s is writable", where)

@@ -15,8 +15,9 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// stateDirSays is the one finding as a line: verdict, text and cure.
-func stateDirSays(t *testing.T, r statedir.DiskStatus, spent bool, want ...string) {
+// requireStateDirFinding checks that there is one finding, and that its verdict, text and hint contain the wanted
+// strings.
+func requireStateDirFinding(t *testing.T, r statedir.DiskStatus, spent bool, want ...string) {
 	t.Helper()
 	var f Findings
 	f.StateDir(r, spent)
@@ -28,8 +29,8 @@ func stateDirSays(t *testing.T, r statedir.DiskStatus, spent bool, want ...strin
 	}
 }
 
-// TestStateDir: what the numbers and errors of file systems come to.
-func TestStateDir(t *testing.T) {
+// TestStateDirFindings maps the figures and errors of file systems to findings.
+func TestStateDirFindings(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	failed := func(err error) error { return &fs.PathError{Op: "write", Path: "/s/x", Err: err} }
 	for _, c := range []struct {
@@ -49,12 +50,12 @@ func TestStateDir(t *testing.T) {
 		{statedir.DiskStatus{Err: failed(syscall.ENOENT)}, false, []string{"fail:", "does not exist"}},
 		{statedir.DiskStatus{Err: os.ErrDeadlineExceeded}, false, []string{"fail:", "is not responding"}},
 	} {
-		stateDirSays(t, c.room, c.spent, c.want...)
+		requireStateDirFinding(t, c.room, c.spent, c.want...)
 	}
 }
 
-// TestStateDirOnASmallDisk: a real file system with room, nearly full, full, without
-// inodes and read-only. The trial leaves nothing behind.
+// TestStateDirOnASmallDisk uses a real file system that has space, is nearly full, is full, has no inodes left, and is
+// read-only. The test write must leave nothing behind.
 func TestStateDirOnASmallDisk(t *testing.T) {
 	testtier.Integration(t)
 	if os.Geteuid() != 0 { // in a user namespace everybody may mount
@@ -77,7 +78,7 @@ func TestStateDirOnASmallDisk(t *testing.T) {
 	t.Cleanup(func() { must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	says := func(want ...string) {
 		t.Helper()
-		stateDirSays(t, statedir.ProbeWrite(dir), false, want...)
+		requireStateDirFinding(t, statedir.ProbeWrite(dir), false, want...)
 		if left, _ := filepath.Glob(filepath.Join(dir, ".*")); len(left) > 0 {
 			t.Errorf("%v is left", left)
 		}

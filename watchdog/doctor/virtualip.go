@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// virtualIP warns if the data nodes disagree on node.virtual_ip. Clients would then lose the address when the primary
+// checkVirtualIP warns if the data nodes disagree on node.virtual_ip. Clients would then lose the address when the primary
 // changes. own has this node's address by its name, and is empty on an arbiter.
-func (f *Findings) virtualIP(own map[string]string, peers []Peer) {
+func (f *Findings) checkVirtualIP(own map[string]string, peers []Peer) {
 	const id = "virtual-ip"
 	addresses := map[string]string{}
 	maps.Copy(addresses, own)
@@ -28,7 +28,7 @@ func (f *Findings) virtualIP(own map[string]string, peers []Peer) {
 	nodes := slices.Sorted(maps.Keys(addresses))
 	distinct := slices.Compact(slices.Sorted(maps.Values(addresses)))
 	if len(distinct) == 1 && distinct[0] != "" {
-		f.Pass(id, "node.virtual_ip is %s on %s", distinct[0], list(nodes))
+		f.Pass(id, "node.virtual_ip is %s on %s", distinct[0], joinNames(nodes))
 	}
 	if len(distinct) <= 1 {
 		return
@@ -42,7 +42,7 @@ func (f *Findings) virtualIP(own map[string]string, peers []Peer) {
 		"or set the same node.virtual_ip on every data node and run `sudo resilver install` on each"
 	if len(older) > 0 {
 		slices.Sort(older)
-		fix = "upgrade resilver on " + list(older) + ", because older releases have no virtual IP; then " + fix
+		fix = "upgrade resilver on " + joinNames(older) + ", because older releases have no virtual IP; then " + fix
 	}
-	f.Warn(id, "the data nodes disagree on node.virtual_ip, so its clients lose the primary after a switchover or failover: "+list(values), fix)
+	f.Warn(id, "the data nodes disagree on node.virtual_ip, so its clients lose the primary after a switchover or failover: "+joinNames(values), fix)
 }

@@ -31,7 +31,7 @@ func TestVirtualIP(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var f Findings
-			f.virtualIP(map[string]string{"db1": c.own}, []Peer{c.peer, arbiter})
+			f.checkVirtualIP(map[string]string{"db1": c.own}, []Peer{c.peer, arbiter})
 
 			if c.want == "" && len(f) == 0 {
 				return

@@ -2,8 +2,8 @@ package doctor
 
 import "slices"
 
-// webhookCoverage warns if only some nodes have a webhook, as when it was set manually and a node was added later.
-func (f *Findings) webhookCoverage(facts Facts) {
+// checkWebhookCoverage warns if only some nodes have a webhook, as when it was set manually and a node was added later.
+func (f *Findings) checkWebhookCoverage(facts Facts) {
 	nodes := map[bool][]string{facts.HasWebhook: {facts.Node}}
 	for _, p := range facts.Peers {
 		if p.Response != nil && p.Response.HasWebhook != nil {
@@ -15,7 +15,7 @@ func (f *Findings) webhookCoverage(facts Facts) {
 		return
 	}
 
-	with, without := list(slices.Sorted(slices.Values(nodes[true]))), list(slices.Sorted(slices.Values(nodes[false])))
+	with, without := joinNames(slices.Sorted(slices.Values(nodes[true]))), joinNames(slices.Sorted(slices.Values(nodes[false])))
 	f.Warn("webhook-nodes", "there is no webhook on "+without+", so nothing is reported without "+with,
 		"on "+without+", set notify.webhook_file and reload the sidecar, or configure all nodes with `resilver setup --renew --webhook-file FILE` (docs/notifications.md)")
 }

@@ -15,21 +15,21 @@ import (
 	"resilver/watchdog/model"
 )
 
-// maxFile bounds the file and the older one beside it, each, in bytes.
-const maxFile = 1 << 20
+// maxFileSize bounds the file and the older one beside it, each, in bytes.
+const maxFileSize = 1 << 20
 
-// file has an event a line, as JSON. Lines and fields that are not understood are
+// eventFile has an event a line, as JSON. Lines and fields that are not understood are
 // skipped: they are of another release, or torn.
-type file struct {
-	path string
-	log  *slog.Logger
-	torn atomic.Bool // it was said that there are such lines
+type eventFile struct {
+	path   string
+	log    *slog.Logger
+	warned atomic.Bool // it was said that there are such lines
 }
 
-func (f *file) older() string { return f.path + ".1" }
+func (f *eventFile) rotatedPath() string { return f.path + ".1" }
 
-// add appends all events or, where the disk does not take them, none.
-func (f *file) add(events []model.Event) error {
+// append appends all events or, where the disk does not take them, none.
+func (f *eventFile) append(events []model.Event) error {
 	if len(events) == 0 {
 		return nil
 	}
@@ -41,8 +41,8 @@ func (f *file) add(events []model.Event) error {
 		}
 		lines.Write(append(b, '\n'))
 	}
-	if info, err := os.Stat(f.path); err == nil && info.Size() > 0 && info.Size()+int64(lines.Len()) > maxFile {
-		if err := os.Rename(f.path, f.older()); err != nil {
+	if info, err := os.Stat(f.path); err == nil && info.Size() > 0 && info.Size()+int64(lines.Len()) > maxFileSize {
+		if err := os.Rename(f.path, f.rotatedPath()); err != nil {
 			return fmt.Errorf("rotate the event log: %w", err)
 		}
 	}
@@ -50,14 +50,14 @@ func (f *file) add(events []model.Event) error {
 	if err != nil {
 		return fmt.Errorf("open the event log: %w", err)
 	}
-	if err := errors.Join(appendTo(to, lines.Bytes()), to.Close()); err != nil {
+	if err := errors.Join(appendLines(to, lines.Bytes()), to.Close()); err != nil {
 		return fmt.Errorf("write events: %w", err)
 	}
 	return nil
 }
 
-// appendTo begins a line of its own behind a torn one, and leaves none itself.
-func appendTo(to *os.File, lines []byte) error {
+// appendLines begins a line of its own behind a torn one, and leaves none itself.
+func appendLines(to *os.File, lines []byte) error {
 	size, err := to.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
@@ -80,20 +80,20 @@ func appendTo(to *os.File, lines []byte) error {
 	return nil
 }
 
-// since reads the events from a time on.
-func (f *file) since(t time.Time) (out []model.Event) {
-	for _, path := range []string{f.older(), f.path} {
+// readSince reads the events from a time on.
+func (f *eventFile) readSince(t time.Time) (out []model.Event) {
+	for _, path := range []string{f.rotatedPath(), f.path} {
 		if info, err := os.Stat(path); err == nil && info.ModTime().Before(t) {
 			continue // nothing in it is as new
 		}
-		b, err := newest(path)
+		b, err := readTail(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			f.complain(path, err)
+			f.warnOnce(path, err)
 		}
 		for line := range bytes.Lines(b) {
 			var e model.Event
 			if err := json.Unmarshal(line, &e); err != nil && len(bytes.TrimSpace(line)) > 0 {
-				f.complain(path, err)
+				f.warnOnce(path, err)
 			}
 			if e.Text != "" && !e.Time.Before(t) {
 				out = append(out, e)
@@ -103,8 +103,8 @@ func (f *file) since(t time.Time) (out []model.Event) {
 	return out
 }
 
-// newest reads the last whole lines of a file, as much as add lets it have.
-func newest(path string) ([]byte, error) {
+// readTail reads the last whole lines of a file, as much as add lets it have.
+func readTail(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -114,16 +114,16 @@ func newest(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	from := max(info.Size()-maxFile-1, 0)
-	b, err := io.ReadAll(io.NewSectionReader(f, from, maxFile+1))
+	from := max(info.Size()-maxFileSize-1, 0)
+	b, err := io.ReadAll(io.NewSectionReader(f, from, maxFileSize+1))
 	if from > 0 {
 		_, b, _ = bytes.Cut(b, []byte("\n"))
 	}
 	return b, err
 }
 
-func (f *file) complain(path string, err error) {
-	if !f.torn.Swap(true) {
+func (f *eventFile) warnOnce(path string, err error) {
+	if !f.warned.Swap(true) {
 		f.log.Warn("skipping unreadable events", "file", path, "error", err)
 	}
 }

@@ -17,12 +17,12 @@ func Merge(noted []model.Event, history []model.Record, since time.Time) []model
 	var all []model.Event
 	for _, r := range history {
 		if r.Failover != nil {
-			all = append(all, failedOver(r)...)
+			all = append(all, failoverEvents(r)...)
 			continue
 		}
-		all = append(all, begin(r))
+		all = append(all, startEvent(r))
 		if r.Outcome != "" {
-			all = append(all, end(r))
+			all = append(all, endEvent(r))
 		}
 	}
 	all = append(all, noted...) // what follows from an end comes after it
@@ -33,7 +33,7 @@ func Merge(noted []model.Event, history []model.Record, since time.Time) []model
 	return all
 }
 
-func failedOver(r model.Record) []model.Event {
+func failoverEvents(r model.Record) []model.Event {
 	f, by := r.Failover, ""
 	if r.By != "" {
 		by = ", requested by " + r.By
@@ -45,8 +45,8 @@ func failedOver(r model.Record) []model.Event {
 	}
 }
 
-// what is the record's kind in a word.
-func what(r model.Record) string {
+// operationName is the record's kind in a word.
+func operationName(r model.Record) string {
 	if r.IsDrill() || r.IsRollback() {
 		return r.Trigger
 	}
@@ -56,14 +56,14 @@ func what(r model.Record) string {
 	return "rebuild"
 }
 
-func begin(r model.Record) model.Event {
+func startEvent(r model.Record) model.Event {
 	if cure := state.Remedy(r.Method).Message(); cure != "" {
-		return event(r, r.Started, cure+" because of "+string(r.Cause.Reason))
+		return recordEvent(r, r.Started, cure+" because of "+string(r.Cause.Reason))
 	}
 	if r.Trigger == state.TriggerScan {
-		return event(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
+		return recordEvent(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
 	}
-	text, by := what(r)+" started", r.Trigger
+	text, by := operationName(r)+" started", r.Trigger
 	if r.Provisioning {
 		text = "provisioning started"
 	} else if r.Cause.Reason != "" && r.ReplacesData() && !r.IsRollback() {
@@ -78,16 +78,16 @@ func begin(r model.Record) model.Event {
 	if r.Trigger != state.TriggerAuto {
 		by = "by " + cmp.Or(r.By, "an operator")
 	}
-	return event(r, r.Started, text+" ("+by+")")
+	return recordEvent(r, r.Started, text+" ("+by+")")
 }
 
-// end has no text where a cure has helped: the node is healthy again then.
-func end(r model.Record) model.Event {
+// endEvent has no text where a cure has helped: the node is healthy again then.
+func endEvent(r model.Record) model.Event {
 	if cure := state.Remedy(r.Method).Message(); cure != "" {
 		if r.Outcome == model.Healed {
 			return model.Event{}
 		}
-		return event(r, r.Ended, colons("recovery action did not help", cure, short(r.Error)))
+		return recordEvent(r, r.Ended, joinNonEmpty("recovery action did not help", cure, abbreviateError(r.Error)))
 	}
 	in := state.FormatDuration(r.Ended.Sub(r.Started.Time))
 	away := ""
@@ -115,7 +115,7 @@ func end(r model.Record) model.Event {
 			text += fmt.Sprintf("; %s keeps %s that no client saw succeed", a.Path, state.TransactionCount(int64(a.Transactions)))
 		}
 	case r.CopyPending:
-		text = short(r.Error)
+		text = abbreviateError(r.Error)
 	case r.Outcome == model.Passed && r.Backup != "":
 		text = "backup made in " + in + ", kept in " + r.Backup
 	case r.Outcome == model.Passed:
@@ -123,16 +123,16 @@ func end(r model.Record) model.Event {
 	case r.IsRollback() && r.Outcome == model.RolledBack:
 		text = "restored its old datadir in " + in + away
 	default:
-		e := event(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", what(r), r.Outcome, in, away, short(cmp.Or(r.Error, "no reason was given"))))
+		e := recordEvent(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", operationName(r), r.Outcome, in, away, abbreviateError(cmp.Or(r.Error, "no reason was given"))))
 		e.Hint = r.NextAction()
 		return e
 	}
-	return event(r, r.Ended, text)
+	return recordEvent(r, r.Ended, text)
 }
 
-func event(r model.Record, at state.Stamp, text string) model.Event {
+func recordEvent(r model.Record, at state.Stamp, text string) model.Event {
 	return model.Event{Time: at, Node: r.Node, Kind: model.EventRebuild, Text: text, ID: r.ID}
 }
 
-// short is what an event has of an error.
-func short(text string) string { return state.Abbreviate(text, 280) }
+// abbreviateError is what an event has of an error.
+func abbreviateError(text string) string { return state.Abbreviate(text, 280) }

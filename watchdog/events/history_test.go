@@ -13,11 +13,10 @@ import (
 )
 
 func at(seconds int) state.Stamp {
-	return state.StampOf(begin0.Add(time.Duration(seconds) * time.Second))
+	return state.StampOf(startTime.Add(time.Duration(seconds) * time.Second))
 }
 
-// TestMerge: what was noted and the history are one story, in order.
-func TestMerge(t *testing.T) {
+func TestMergeOrdersEventsAndHistory(t *testing.T) {
 	noted := []model.Event{
 		{Time: at(2), Node: "db2", Kind: model.EventHealth, Text: "broken: row-missing"},
 		{Time: at(90), Node: "db2", Kind: model.EventHealth, Text: "healthy again, after 1m28s", ID: "r1"},
@@ -76,7 +75,7 @@ func TestMerge(t *testing.T) {
 	for from, want := range map[int][]string{0: want, 88: want[3:], 901: nil} {
 		var got []string
 		for _, e := range Merge(noted, history, at(from).Time) {
-			got = append(got, fmt.Sprintf("%.0f %s %s", e.Time.Sub(begin0).Seconds(), e.Node, strings.TrimSuffix(e.Text+" -> "+e.Hint, " -> ")))
+			got = append(got, fmt.Sprintf("%.0f %s %s", e.Time.Sub(startTime).Seconds(), e.Node, strings.TrimSuffix(e.Text+" -> "+e.Hint, " -> ")))
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("from %d got\n%s\nwant\n%s", from, strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -84,20 +83,21 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestOtherThanCopiesThatHeal: a donor that gave nothing is not named, and an empty server had no fault.
-func TestOtherThanCopiesThatHeal(t *testing.T) {
+// TestRecordsWithoutCloneOrFault checks that a donor that supplied no data is not named, and that provisioning is not
+// reported as a fault.
+func TestRecordsWithoutCloneOrFault(t *testing.T) {
 	r := model.Record{Node: "db2", Trigger: state.TriggerManual, By: "ann", Cause: state.Cause{Reason: "errant"}, Donor: "db3",
 		Method: model.MethodFlashback, Token: 52, Started: at(1), Ended: at(9), Outcome: model.Healed}
-	if got := begin(r).Text; got != "rebuild started for errant: by rewind, without a clone, token 52 (by ann)" {
+	if got := startEvent(r).Text; got != "rebuild started for errant: by rewind, without a clone, token 52 (by ann)" {
 		t.Error(got)
 	}
 	r.Method, r.Provisioning = "clone", true
-	if got := begin(r).Text + "; " + end(r).Text; got != "provisioning started: from db3 by clone, token 52 (by ann); is a replica now, after 8s" {
+	if got := startEvent(r).Text + "; " + endEvent(r).Text; got != "provisioning started: from db3 by clone, token 52 (by ann); is a replica now, after 8s" {
 		t.Error(got)
 	}
 }
 
-func TestTook(t *testing.T) {
+func TestDurationFormat(t *testing.T) {
 	for d, want := range map[time.Duration]string{-time.Second: "0s", 0: "0s", 1250 * time.Millisecond: "1.2s", 5 * time.Second: "5s", 48*time.Second + 400*time.Millisecond: "48s",
 		59*time.Second + 900*time.Millisecond: "1m", 10 * time.Minute: "10m", 192 * time.Second: "3m12s", time.Hour: "1h", 125 * time.Minute: "2h05m", 50 * time.Hour: "50h"} {
 		if got := state.FormatDuration(d); got != want {
@@ -106,7 +106,7 @@ func TestTook(t *testing.T) {
 	}
 }
 
-func TestShort(t *testing.T) {
+func TestAbbreviateError(t *testing.T) {
 	words, word := strings.Repeat("replication ", 30), strings.Repeat("é", 300)
 	for text, want := range map[string]string{
 		"no room":      "no room",
@@ -114,7 +114,7 @@ func TestShort(t *testing.T) {
 		word:           strings.Repeat("é", 70) + " … " + strings.Repeat("é", 70),
 		"applier error 1594: Relay log read failure: Could not parse relay log event entry. The possible reasons are: the master's binary log is corrupted, or a bug. If you want to check …; replication is started again": "applier error 1594: Relay log read failure: Could not parse relay log event entry; replication is started again",
 	} {
-		if got := short(text); got != want {
+		if got := abbreviateError(text); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	}

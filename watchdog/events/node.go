@@ -12,41 +12,41 @@ import (
 
 // Words that a node's state may be, beside those of its health.
 const (
-	healthy = string(state.HealthHealthy)
-	silent  = "silent"
+	healthy     = string(state.HealthHealthy)
+	unreachable = "silent"
 	// starting is a container without a server yet, which is not down for that.
 	starting = "starting"
 )
 
-// node tells what has become of a node.
-func (t *Tracker) node(name string, s Snapshot, now time.Time) (e model.Event, tell bool) {
+// nodeEvent tells what has become of a node.
+func (t *Tracker) nodeEvent(name string, s Snapshot, now time.Time) (e model.Event, tell bool) {
 	n := s.View.Member(name)
-	f, hold := observedState{is: silent}, holdsSilent
+	f, hold := observedState{name: unreachable}, unreachableDebounce
 	switch {
 	case n.Fresh(s.MaxReportAge):
-		if passing(&n) {
+		if isInTransition(&n) {
 			return e, false
 		}
-		if f, hold = factOf(&n), holds; f.is == healthy && state.ID(f.reason).Is(state.ChecksumMismatch) {
-			hold = holdsRows
+		if f, hold = observeNode(&n), stateDebounce; f.name == healthy && state.ID(f.reason).Is(state.ChecksumMismatch) {
+			hold = mismatchDebounce
 		}
 	case name == s.View.Self:
 		return e, false // this sidecar lives: it is busy, or has just begun
 	}
-	c, tell := t.look(now, f, hold)
+	c, tell := t.update(now, f, hold)
 	if !tell {
 		return e, false
 	}
-	return model.Event{Time: state.StampOf(c.at), Node: name, Kind: model.EventHealth, Text: c.text(), Hint: c.now.said().Hint, ID: c.healedBy(name, s.Lease.History)}, true
+	return model.Event{Time: state.StampOf(c.at), Node: name, Kind: model.EventHealth, Text: c.text(), Hint: c.current.description().Hint, ID: c.healingRebuildID(name, s.Lease.History)}, true
 }
 
-// healedBy is the rebuild after which a node is healthy again; empty for none.
-func (c *change) healedBy(node string, history []model.Record) string {
-	if c.now.is != healthy || c.now.reason != "" || c.was.State == "" || c.was.State == silent {
+// healingRebuildID is the rebuild after which a node is healthy again; empty for none.
+func (c *change) healingRebuildID(node string, history []model.Record) string {
+	if c.current.name != healthy || c.current.reason != "" || c.previous.State == "" || c.previous.State == unreachable {
 		return ""
 	}
 	i := slices.IndexFunc(history, func(r model.Record) bool {
-		return r.Node == node && r.Outcome == model.Healed && r.Ended.After(c.was.Since.Time)
+		return r.Node == node && r.Outcome == model.Healed && r.Ended.After(c.previous.Since.Time)
 	})
 	if i < 0 {
 		return ""
@@ -54,9 +54,9 @@ func (c *change) healedBy(node string, history []model.Record) string {
 	return history[i].ID
 }
 
-// passing says that a node is on the way from one state to another, which the history
+// isInTransition says that a node is on the way from one state to another, which the history
 // tells, or which ends by itself.
-func passing(n *state.NodeView) bool {
+func isInTransition(n *state.NodeView) bool {
 	return slices.Contains([]state.Health{state.HealthRebuilding, state.HealthCatchingUp, ""}, n.Health) ||
 		slices.Contains([]state.ID{state.Recovering, state.ProbeFailed, state.WarmingUp}, n.Reason) ||
 		n.Health == state.HealthUnknown && n.Reason == ""
@@ -65,30 +65,30 @@ func passing(n *state.NodeView) bool {
 // maxQuoted bounds what an event quotes, in bytes.
 const maxQuoted = 200
 
-func factOf(n *state.NodeView) observedState {
-	f := observedState{is: string(n.Health), reason: string(n.Reason), report: &n.Report}
+func observeNode(n *state.NodeView) observedState {
+	f := observedState{name: string(n.Health), reason: string(n.Reason), report: &n.Report}
 	if n.Description != (state.Description{}) { // an earlier release that passes it on drops the conditions
 		if n.Hint != "" {
-			f.outline = "cure"
+			f.conditions = "cure"
 		}
 		return f
 	}
 	is := state.State{Conditions: n.Conditions}
 	if is.Has(state.NoData) || is.Has(state.Starting) {
-		f.is, f.reason = starting, ""
+		f.name, f.reason = starting, ""
 		return f
 	}
 	for _, c := range is.Displayed() {
-		f.outline += conditionIDs(c.ID + " ")
+		f.conditions += conditionIDs(c.ID + " ")
 	}
 	for _, c := range n.Outlook {
-		f.outline += conditionIDs(string(c.ID) + ":" + c.Object + " ")
+		f.conditions += conditionIDs(string(c.ID) + ":" + c.Object + " ")
 	}
 	return f
 }
 
-// said is what its report says.
-func (f *observedState) said() state.Description {
+// description is what its report says.
+func (f *observedState) description() state.Description {
 	if f.report == nil {
 		return state.Description{}
 	}
@@ -102,56 +102,56 @@ func (f *observedState) said() state.Description {
 }
 
 func (c *change) text() string {
-	since := state.FormatDuration(c.at.Sub(c.was.Since.Time))
-	words, well := c.words(), c.now.is == healthy && c.now.reason == "" && c.now.said().Detail == ""
+	since := state.FormatDuration(c.at.Sub(c.previous.Since.Time))
+	words, well := c.describeState(), c.current.name == healthy && c.current.reason == "" && c.current.description().Detail == ""
 	switch {
-	case c.now.is == unsteady:
-		return "is flapping: " + c.often()
-	case c.now.is == silent:
+	case c.current.name == flapping:
+		return "is flapping: " + c.flappingSummary()
+	case c.current.name == unreachable:
 		return state.Condition{ID: state.SidecarUnreachable}.Message()
-	case c.another:
+	case c.newWhileFlapping:
 		return words
-	case c.was.State == "":
+	case c.previous.State == "":
 		return "first seen: " + words
-	case c.was.State == silent:
+	case c.previous.State == unreachable:
 		return "reachable again after " + since + ": " + words
-	case c.was.State == unsteady:
-		return words + ", and stable for " + state.FormatDuration(calm)
-	case well && c.was.State == healthy && state.ID(c.was.Reason).Is(state.ChecksumMismatch):
+	case c.previous.State == flapping:
+		return words + ", and stable for " + state.FormatDuration(stablePeriod)
+	case well && c.previous.State == healthy && state.ID(c.previous.Reason).Is(state.ChecksumMismatch):
 		return "its rows match the primary's again, after " + since
-	case well && c.was.State == starting:
+	case well && c.previous.State == starting:
 		return "healthy, after " + since
 	case well:
 		return "healthy again, after " + since
-	case c.was.State == c.now.is && c.was.Reason == c.now.reason:
+	case c.previous.State == c.current.name && c.previous.Reason == c.current.reason:
 		return "still " + words
 	default:
 		return words
 	}
 }
 
-// often says how restless something is, and when more is told of it.
-func (c *change) often() string {
-	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s", c.changes, state.FormatDuration(c.in), c.latest, state.FormatDuration(calm))
+// flappingSummary says how restless something is, and when more is told of it.
+func (c *change) flappingSummary() string {
+	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s", c.changes, state.FormatDuration(c.flappingFor), c.latestState, state.FormatDuration(stablePeriod))
 }
 
-// words are the state and why.
-func (c *change) words() string {
-	f, detail := c.now, c.now.said().Detail
+// describeState are the state and why.
+func (c *change) describeState() string {
+	f, detail := c.current, c.current.description().Detail
 	switch {
 	case detail == "" && f.reason == "":
-		return f.is
-	case f.is == healthy && (f.reason == "" || state.ID(f.reason).Is(state.ChecksumMismatch) && detail != ""): // which says the same in plain words
+		return f.name
+	case f.name == healthy && (f.reason == "" || state.ID(f.reason).Is(state.ChecksumMismatch) && detail != ""): // which says the same in plain words
 		return "healthy, but " + detail
-	case f.is == healthy:
-		return colons("healthy, but "+f.reason, detail)
+	case f.name == healthy:
+		return joinNonEmpty("healthy, but "+f.reason, detail)
 	case f.reason == string(state.Lagging):
-		return colons(f.is, detail)
+		return joinNonEmpty(f.name, detail)
 	}
-	return colons(f.is, f.reason, detail)
+	return joinNonEmpty(f.name, f.reason, detail)
 }
 
-// colons joins the parts that there are.
-func colons(parts ...string) string {
+// joinNonEmpty joins the parts that there are.
+func joinNonEmpty(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ": ")
 }

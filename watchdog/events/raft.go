@@ -9,16 +9,16 @@ import (
 	"resilver/watchdog/state"
 )
 
-// raft tells what operators and the lease machine have decided. A copy of the machine
+// raftEvents tells what operators and the lease machine have decided. A copy of the machine
 // that is older than what was told last, as right after a start, says nothing new.
-func (k *ReportedState) raft(l model.ConsensusState, now time.Time) []model.Event {
+func (k *ReportedState) raftEvents(l model.ConsensusState, now time.Time) []model.Event {
 	if l.ClusterID != k.Cluster && l.ClusterID != "" && l.Quorum { // another group, or the first
 		k.Cluster, k.Applied, k.Breaker, k.Pauses, k.Accepted = l.ClusterID, 0, model.Breaker{}, nil, nil
 	}
 	if !l.Quorum || l.ClusterID == "" || l.Applied < k.Applied {
 		return nil
 	}
-	out := append(k.breaker(l.Breaker, now), k.pauses(l.Pauses, now)...)
+	out := append(k.breakerEvents(l.Breaker, now), k.pauseEvents(l.Pauses, now)...)
 	if a := l.Accepted; a != nil && (k.Accepted == nil || !k.Accepted.At.Equal(a.At.Time)) {
 		out = append(out, model.Event{Time: a.At, Node: a.Node, Kind: model.EventAccept,
 			Text: "declared the source of truth by " + a.By + ": diverged nodes will be rebuilt"})
@@ -27,11 +27,11 @@ func (k *ReportedState) raft(l model.ConsensusState, now time.Time) []model.Even
 	return out
 }
 
-func (k *ReportedState) breaker(b model.Breaker, now time.Time) []model.Event {
+func (k *ReportedState) breakerEvents(b model.Breaker, now time.Time) []model.Event {
 	e := model.Event{Kind: model.EventBreaker}
 	switch was := k.Breaker; {
 	case b.Open && (!was.Open || !b.Since.Equal(was.Since.Time)):
-		e.Time, e.Text, e.Hint = b.Since, "circuit breaker opened, rebuilds are suspended: "+short(b.Reason), policy.GuardHint("breaker")
+		e.Time, e.Text, e.Hint = b.Since, "circuit breaker opened, rebuilds are suspended: "+abbreviateError(b.Reason), policy.GuardHint("breaker")
 	case was.Open && !b.Open:
 		e.Time, e.Text = state.StampOf(now), "circuit breaker closed by `resilver ack`, after "+state.FormatDuration(now.Sub(was.Since.Time))
 	default:
@@ -40,7 +40,7 @@ func (k *ReportedState) breaker(b model.Breaker, now time.Time) []model.Event {
 	return []model.Event{e}
 }
 
-func (k *ReportedState) pauses(ps []model.Pause, now time.Time) (out []model.Event) {
+func (k *ReportedState) pauseEvents(ps []model.Pause, now time.Time) (out []model.Event) {
 	for _, p := range ps {
 		if slices.ContainsFunc(k.Pauses, func(was model.Pause) bool { return samePause(was, p) }) {
 			continue

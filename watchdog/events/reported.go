@@ -39,16 +39,16 @@ type Restarts struct {
 // Restarted returns the line of a start after a gap, in which this node saw nothing.
 func (k *ReportedState) Restarted(node string, gap time.Duration, now time.Time) []model.Event {
 	r := &k.Restarts
-	if now.Sub(r.Since.Time) >= reminder {
+	if now.Sub(r.Since.Time) >= flappingReminder {
 		*r = Restarts{Since: state.StampOf(now)}
 	}
 	r.Count++
 	e := model.Event{Time: state.StampOf(now), Node: node, Kind: model.EventSidecar,
 		Text: "sidecar restarted; events may be missing for up to " + state.FormatDuration(gap.Round(time.Second))}
 	switch {
-	case r.Count > tooMany:
+	case r.Count > flappingThreshold:
 		return nil
-	case r.Count == tooMany:
+	case r.Count == flappingThreshold:
 		e.Text = "sidecar keeps restarting: check its log"
 	}
 	return []model.Event{e}
@@ -74,69 +74,69 @@ func (k *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 		}
 	}
 	for name, t := range k.Nodes {
-		if e, ok := t.node(name, s, now); ok {
+		if e, ok := t.nodeEvent(name, s, now); ok {
 			out = append(out, e)
 		}
-		if t.State == "" && t.seen.is == "" && !s.has(name) {
+		if t.State == "" && t.lastObserved.name == "" && !s.hasMember(name) {
 			delete(k.Nodes, name) // it was gone before anything was known of it
 		}
 	}
-	out = append(out, k.switched(s.Lease.Primary, now)...)
-	out = append(out, k.semiSync(s.Lease.Primary, now)...)
-	out = append(out, k.programs(s.View, now)...)
-	out = append(out, k.primary(s, now)...)
-	out = append(out, k.touch(s, now)...)
-	out = append(out, k.raft(s.Lease, now)...)
+	out = append(out, k.roleChangeEvents(s.Lease.Primary, now)...)
+	out = append(out, k.semiSyncEvents(s.Lease.Primary, now)...)
+	out = append(out, k.hookEvents(s.View, now)...)
+	out = append(out, k.primaryEvents(s, now)...)
+	out = append(out, k.connectivityEvents(s, now)...)
+	out = append(out, k.raftEvents(s.Lease, now)...)
 	slices.SortStableFunc(out, func(a, b model.Event) int { return strings.Compare(a.Node, b.Node) })
 	return out
 }
 
-func (s *Snapshot) has(name string) bool { return s.View.Member(name).Node != "" }
+func (s *Snapshot) hasMember(name string) bool { return s.View.Member(name).Node != "" }
 
-// nobody stands for a primary that is not known.
-const nobody = "-"
+// noPrimary stands for a primary that is not known.
+const noPrimary = "-"
 
-// primary tells which node is the primary.
-func (k *ReportedState) primary(s Snapshot, now time.Time) []model.Event {
-	who, why := primaryOf(s)
-	hold := holds
-	if who == nobody {
-		hold = holdsSilent
+// primaryEvents tells which node is the primary.
+func (k *ReportedState) primaryEvents(s Snapshot, now time.Time) []model.Event {
+	who, why := findPrimary(s)
+	hold := stateDebounce
+	if who == noPrimary {
+		hold = unreachableDebounce
 	}
-	c, tell := k.Primary.look(now, observedState{is: who, interim: who == nobody}, hold)
+	c, tell := k.Primary.update(now, observedState{name: who, interim: who == noPrimary}, hold)
 	if !tell {
 		return nil
 	}
 	e := model.Event{Time: state.StampOf(c.at), Kind: model.EventPrimary}
 	switch {
-	case c.now.is == unsteady:
-		e.Text = "the primary keeps changing: " + c.often()
-	case who == nobody:
+	case c.current.name == flapping:
+		e.Text = "the primary keeps changing: " + c.flappingSummary()
+	case who == noPrimary:
 		e.Text = "the primary is unknown, so rebuilds are suspended: " + why
-	case slices.Contains([]string{"", nobody, unsteady}, c.was.State):
+	case slices.Contains([]string{"", noPrimary, flapping}, c.previous.State):
 		e.Node, e.Text = who, "is the primary"
 	default:
-		e.Node, e.Text = who, "is the primary now, replacing "+c.was.State
+		e.Node, e.Text = who, "is the primary now, replacing "+c.previous.State
 	}
 	return []model.Event{e}
 }
 
-// switched tells what a switch has come to, in the place of the change that the roles show.
-func (k *ReportedState) switched(r *state.PrimaryRecord, now time.Time) []model.Event {
+// roleChangeEvents tells what a switch has come to, in the place of the change that the roles show.
+func (k *ReportedState) roleChangeEvents(r *state.PrimaryRecord, now time.Time) []model.Event {
 	if r.Stage() != state.StageDone || r.RoleChange.StartEpoch == k.LastRoleChange {
 		return nil
 	}
 	k.LastRoleChange = r.RoleChange.StartEpoch
-	k.Primary.tell(now, r.Node, "", "")
-	k.Primary.take(now, observedState{is: r.Node})
+	k.Primary.markReported(now, r.Node, "", "")
+	k.Primary.observe(now, observedState{name: r.Node})
 	if r.LastFailover() != nil && r.RoleChange.AbortReason == "" { // the history tells it, also where this sidecar was away
 		return nil
 	}
 	return []model.Event{{Time: state.StampOf(now), Node: r.Node, Kind: model.EventPrimary, Text: r.RoleChange.Outcome()}}
 }
 
-// programs tells what came of those of node.on_role.
-func (k *ReportedState) programs(v state.View, now time.Time) (out []model.Event) {
+// hookEvents tells what came of those of node.on_role.
+func (k *ReportedState) hookEvents(v state.View, now time.Time) (out []model.Event) {
 	for name, n := range v.Nodes {
 		told := n.ReportedState()
 		c := cmp.Or(told.Get(state.OnRoleFailed), told.Get(state.OnRoleRan))
@@ -152,8 +152,8 @@ func (k *ReportedState) programs(v state.View, now time.Time) (out []model.Event
 	return out
 }
 
-// primaryOf is the primary that this node or another is judged by, or why there is none.
-func primaryOf(s Snapshot) (who, why string) {
+// findPrimary is the primary that this node or another is judged by, or why there is none.
+func findPrimary(s Snapshot) (who, why string) {
 	own := state.RoleOf(s.View, s.View.Self, s.MaxReportAge)
 	if own.Primary != "" {
 		return own.Primary, ""
@@ -163,32 +163,32 @@ func primaryOf(s Snapshot) (who, why string) {
 			return p, ""
 		}
 	}
-	return nobody, own.Why
+	return noPrimary, own.Why
 }
 
 // The states of this node's touch with its group.
 const (
-	inTouch = "in-touch"
-	cutOff  = "cut-off"
+	connected = "in-touch"
+	isolated  = "cut-off"
 )
 
-func (k *ReportedState) touch(s Snapshot, now time.Time) []model.Event {
-	f, cut := observedState{is: inTouch}, model.IsolationOf(s.View, s.Lease, now)
+func (k *ReportedState) connectivityEvents(s Snapshot, now time.Time) []model.Event {
+	f, cut := observedState{name: connected}, model.IsolationOf(s.View, s.Lease, now)
 	if cut != nil {
-		f.is = cutOff
+		f.name = isolated
 	}
-	c, tell := k.Connectivity.look(now, f, holds)
-	if !tell || c.was.State == "" && cut == nil {
+	c, tell := k.Connectivity.update(now, f, stateDebounce)
+	if !tell || c.previous.State == "" && cut == nil {
 		return nil
 	}
 	e := model.Event{Time: state.StampOf(c.at), Node: s.View.Self, Kind: model.EventQuorum}
 	switch {
-	case c.now.is == unsteady:
-		e.Text = "its connection to the cluster is flapping: " + c.often()
+	case c.current.name == flapping:
+		e.Text = "its connection to the cluster is flapping: " + c.flappingSummary()
 	case cut != nil:
 		e.Text = cut.String()
 	default:
-		e.Text = "reconnected to the cluster after " + state.FormatDuration(c.at.Sub(c.was.Since.Time))
+		e.Text = "reconnected to the cluster after " + state.FormatDuration(c.at.Sub(c.previous.Since.Time))
 	}
 	return []model.Event{e}
 }

@@ -14,8 +14,8 @@ const (
 	unmanaged   = "manual"
 )
 
-// semiSync reports when managed semi-sync starts or stops protecting writes.
-func (k *ReportedState) semiSync(record *state.PrimaryRecord, now time.Time) []model.Event {
+// semiSyncEvents reports when managed semi-sync starts or stops protecting writes.
+func (k *ReportedState) semiSyncEvents(record *state.PrimaryRecord, now time.Time) []model.Event {
 	managed := record.ManagedSemiSync()
 	if record == nil || managed == nil && k.SemiSync.State == "" {
 		return nil
@@ -32,12 +32,12 @@ func (k *ReportedState) semiSync(record *state.PrimaryRecord, now time.Time) []m
 		text = "writes are UNPROTECTED and automatic failover is suspended, because " + managed.UnprotectedReason()
 	}
 
-	change, report := k.SemiSync.look(now, observedState{is: current}, holds)
+	change, report := k.SemiSync.update(now, observedState{name: current}, stateDebounce)
 	if !report {
 		return nil
 	}
-	if change.now.is == unsteady {
-		text = "semi-sync protection is flapping: " + change.often()
+	if change.current.name == flapping {
+		text = "semi-sync protection is flapping: " + change.flappingSummary()
 	}
 	return []model.Event{{Time: state.StampOf(change.at), Node: record.Node, Kind: model.EventSemiSync, Text: text}}
 }

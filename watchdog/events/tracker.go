@@ -9,26 +9,26 @@ import (
 
 // How long something has to last before it is told.
 const (
-	holds       = 3 * time.Second  // a new state: one that passes at once is no news
-	holdsSilent = 15 * time.Second // no report: one that is late is no news either
-	holdsDetail = 30 * time.Second // another detail of the same state
-	holdsRows   = 30 * time.Second // rows that differ: they are counted first, and mostly repaired
-	calm        = 10 * time.Minute // what changes again within that is restless
-	reminder    = time.Hour        // between two lines of something restless
+	stateDebounce       = 3 * time.Second  // a new state: one that passes at once is no news
+	unreachableDebounce = 15 * time.Second // no report: one that is late is no news either
+	detailDebounce      = 30 * time.Second // another detail of the same state
+	mismatchDebounce    = 30 * time.Second // rows that differ: they are counted first, and mostly repaired
+	stablePeriod        = 10 * time.Minute // what changes again within that is restless
+	flappingReminder    = time.Hour        // between two lines of something restless
 )
 
-// tooMany changes without a calm in between are told in one line, not one by one.
-const tooMany = 8
+// flappingThreshold changes without a calm in between are told in one line, not one by one.
+const flappingThreshold = 8
 
-// unsteady stands for the state of what changes too often.
-const unsteady = "unsteady"
+// flapping stands for the state of what changes too often.
+const flapping = "unsteady"
 
 // observedState is the state of one thing.
 type observedState struct {
-	is      string // one word, or a node's name
-	reason  string
-	outline conditionIDs
-	report  *state.Report // of a node
+	name       string // one word, or a node's name
+	reason     string
+	conditions conditionIDs
+	report     *state.Report // of a node
 	// interim marks a state on the way between two others, such as "no primary" in a failover.
 	// Passing through it counts as one change, not two.
 	interim bool
@@ -38,7 +38,7 @@ type observedState struct {
 // change.
 type conditionIDs string
 
-func (f *observedState) state() string { return colons(f.is, f.reason) }
+func (f *observedState) key() string { return joinNonEmpty(f.name, f.reason) }
 
 // Tracker is what was last told of one thing, and what it has been since.
 type Tracker struct {
@@ -47,82 +47,82 @@ type Tracker struct {
 	Detail conditionIDs `json:"detail,omitempty"`
 	Since  state.Stamp  `json:"since"`
 
-	seen     observedState // at the last look
-	began    time.Time
-	turned   time.Time // when it last became what it is, the detail included
-	restless time.Time // since when there was no calm
-	changes  int       // in that time
-	told     []string  // the states that were told in that time
+	lastObserved   observedState // at the last look
+	stateSince     time.Time
+	lastChange     time.Time // when it last became what it is, the detail included
+	firstChange    time.Time // since when there was no calm
+	changes        int       // in that time
+	reportedStates []string  // the states that were told in that time
 }
 
 // change is what is to be told of a Track.
 type change struct {
-	was     Tracker
-	now     observedState
-	at      time.Time
-	another bool          // it is unsteady, but was not told to be this
-	latest  string        // state of something unsteady
-	changes int           // of it
-	in      time.Duration // how long these took
+	previous         Tracker
+	current          observedState
+	at               time.Time
+	newWhileFlapping bool          // it is unsteady, but was not told to be this
+	latestState      string        // state of something unsteady
+	changes          int           // of it
+	flappingFor      time.Duration // how long these took
 }
 
-// look takes what is seen now, and says what of it is news. A state must have lasted
+// update takes what is seen now, and says what of it is news. A state must have lasted
 // for as long as hold.
-func (t *Tracker) look(now time.Time, f observedState, hold time.Duration) (c change, tell bool) {
-	t.take(now, f)
-	c = change{was: *t, now: f, changes: t.changes, in: now.Sub(t.restless)}
-	same := f.is == t.State && f.reason == t.Reason
-	switch lasts := now.Sub(t.turned); {
-	case t.State == unsteady && lasts >= calm:
+func (t *Tracker) update(now time.Time, f observedState, hold time.Duration) (c change, tell bool) {
+	t.observe(now, f)
+	c = change{previous: *t, current: f, changes: t.changes, flappingFor: now.Sub(t.firstChange)}
+	same := f.name == t.State && f.reason == t.Reason
+	switch lasts := now.Sub(t.lastChange); {
+	case t.State == flapping && lasts >= stablePeriod:
 		c.at = now
-	case t.State == unsteady && t.changes > 0 && now.Sub(t.Since.Time) >= reminder, t.State != unsteady && t.changes >= tooMany:
-		c.at, c.now, c.latest = now, observedState{is: unsteady}, f.state()
-		t.tell(now, unsteady, "", "")
-		t.told = append(t.told, f.state())
+	case t.State == flapping && t.changes > 0 && now.Sub(t.Since.Time) >= flappingReminder, t.State != flapping && t.changes >= flappingThreshold:
+		c.at, c.current, c.latestState = now, observedState{name: flapping}, f.key()
+		t.markReported(now, flapping, "", "")
+		t.reportedStates = append(t.reportedStates, f.key())
 		return c, true
-	case t.State == unsteady && now.Sub(t.began) >= hold && !slices.Contains(t.told, f.state()):
-		c.at, c.another = t.began, true
-		t.told = append(t.told, f.state())
+	case t.State == flapping && now.Sub(t.stateSince) >= hold && !slices.Contains(t.reportedStates, f.key()):
+		c.at, c.newWhileFlapping = t.stateSince, true
+		t.reportedStates = append(t.reportedStates, f.key())
 		return c, true
-	case t.State == unsteady, same && f.outline == t.Detail:
+	case t.State == flapping, same && f.conditions == t.Detail:
 		return c, false
 	case same:
-		c.at = t.turned
-		if lasts < holdsDetail {
+		c.at = t.lastChange
+		if lasts < detailDebounce {
 			return c, false
 		}
 		t.changes++
 	default:
-		c.at = t.began
-		if now.Sub(t.began) < hold {
+		c.at = t.stateSince
+		if now.Sub(t.stateSince) < hold {
 			return c, false
 		}
 	}
-	t.tell(c.at, f.is, f.reason, f.outline)
-	t.told = append(t.told, f.state())
+	t.markReported(c.at, f.name, f.reason, f.conditions)
+	t.reportedStates = append(t.reportedStates, f.key())
 	return c, true
 }
 
-// take notes what is seen now.
-func (t *Tracker) take(now time.Time, f observedState) {
-	if now.Sub(t.turned) >= calm {
-		t.changes, t.told = 0, nil
+// observe notes what is seen now.
+func (t *Tracker) observe(now time.Time, f observedState) {
+	if now.Sub(t.lastChange) >= stablePeriod {
+		t.changes, t.reportedStates = 0, nil
 	}
 	switch {
-	case f.is != t.seen.is || f.reason != t.seen.reason:
+	case f.name != t.lastObserved.name || f.reason != t.lastObserved.reason:
 		if t.changes == 0 {
-			t.restless = now
+			t.firstChange = now
 		}
-		if t.seen.is != "" && !t.seen.interim { // the first look is no change
+		if t.lastObserved.name != "" && !t.lastObserved.interim { // the first look is no change
 			t.changes++
 		}
-		t.began, t.turned = now, now
-	case f.outline != t.seen.outline:
-		t.turned = now
+		t.stateSince, t.lastChange = now, now
+	case f.conditions != t.lastObserved.conditions:
+		t.lastChange = now
 	}
-	t.seen = f
+	t.lastObserved = f
 }
 
-func (t *Tracker) tell(at time.Time, is, reason string, detail conditionIDs) {
+func (t *Tracker) markReported(at time.Time, is, reason string, detail conditionIDs) {
 	t.State, t.Reason, t.Detail, t.Since = is, reason, detail, state.StampOf(at)
 }

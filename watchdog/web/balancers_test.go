@@ -27,14 +27,14 @@ func TestBalancersTakePartInADrain(t *testing.T) {
 		{drain.TransactionAware, "127.0.0.1 app1", query("balancer=app1"), query("balancer=app1&drained=true")},
 		{drain.ConnectionBased, "127.0.0.1 name=writes/db1 node=lb1", haproxy("UP 2/3"), haproxy("DOWN")},
 	} {
-		n := &node{}
-		url := "http://" + start(t, n, "").listener.Addr().String() + "/primary"
-		if answer := ask(t, client(), "GET", url, test.busy); strings.Contains(answer, "draining") {
+		n := &fakeNode{}
+		url := "http://" + startServer(t, n, "").listener.Addr().String() + "/primary"
+		if answer := request(t, client(), "GET", url, test.busy); strings.Contains(answer, "draining") {
 			t.Errorf("before the announcement: %s", answer)
 		}
 
 		n.drain.Announce()
-		if answer := ask(t, client(), "GET", url, nil); !strings.Contains(answer, `"draining":true`) {
+		if answer := request(t, client(), "GET", url, nil); !strings.Contains(answer, `"draining":true`) {
 			t.Errorf("after the announcement: %s", answer)
 		}
 		expired, cancel := context.WithCancel(t.Context())
@@ -50,7 +50,7 @@ func TestBalancersTakePartInADrain(t *testing.T) {
 		}()
 		// Keep reporting, so that the wait cannot end because the balancer is forgotten.
 		for deadline, waiting := time.Now().Add(10*time.Second), true; waiting; {
-			ask(t, client(), "GET", url, test.done)
+			request(t, client(), "GET", url, test.done)
 			select {
 			case <-finished:
 				waiting = false

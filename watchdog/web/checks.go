@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// check is the answer of a health check.
-type check struct {
+// checkResponse is the answer of a health check.
+type checkResponse struct {
 	OK         bool       `json:"ok"`
 	Node       string     `json:"node"`
 	Role       state.Role `json:"role"`
@@ -25,9 +25,9 @@ type check struct {
 	Draining bool `json:"draining,omitempty"`
 }
 
-// checks are the routes that load balancers ask: 200 where the node may be used as
+// registerHealthChecks are the routes that load balancers ask: 200 where the node may be used as
 // what the route says, 503 where not. Some ask by OPTIONS, which needs no body.
-func (o Options) checks(mux *http.ServeMux) {
+func (o Options) registerHealthChecks(mux *http.ServeMux) {
 	for path, not := range map[string]func(ctx context.Context, s *state.Serving, lag time.Duration) string{
 		"/primary": func(_ context.Context, s *state.Serving, _ time.Duration) string { return s.WhyNotPrimary() },
 		"/replica": func(_ context.Context, s *state.Serving, lag time.Duration) string { return s.WhyNoReads(lag) },
@@ -53,11 +53,11 @@ func (o Options) checks(mux *http.ServeMux) {
 			// combine the state of a primary with the end of its drain.
 			draining := o.Drain.Announced()
 			s := o.Node.Serving()
-			a := check{Node: s.Node, Role: s.OwnRole.Role, Draining: draining}
+			a := checkResponse{Node: s.Node, Role: s.OwnRole.Role, Draining: draining}
 			if a.Role != state.RolePrimary {
 				a.LagSeconds = s.Lag().Seconds()
 			}
-			limit, err := limitOf(r.URL.Query().Get("lag"), s.MaxLag)
+			limit, err := parseLagLimit(r.URL.Query().Get("lag"), s.MaxLag)
 			if err != nil {
 				a.Reason = "lag: " + err.Error()
 				unixhttp.WriteJSON(w, http.StatusBadRequest, admin.OperatorJSON(a))
@@ -78,8 +78,8 @@ func (o Options) checks(mux *http.ServeMux) {
 	}
 }
 
-// limitOf reads how far behind a replica may be: 10s, 2m, or a number of seconds.
-func limitOf(text string, otherwise time.Duration) (time.Duration, error) {
+// parseLagLimit reads how far behind a replica may be: 10s, 2m, or a number of seconds.
+func parseLagLimit(text string, otherwise time.Duration) (time.Duration, error) {
 	if text == "" {
 		return otherwise, nil
 	}

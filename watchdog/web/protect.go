@@ -14,13 +14,13 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// protect gives the page its guard: all of it is for who has proven something by the
+// protectPage gives the page its guard: all of it is for who has proven something by the
 // exporter toolkit's rules, because it holds what servers say of their data. To others
 // it is open on loopback alone, without that. Their TLS is that of the whole port.
-func (o Options) protect(l net.Listener, open, all http.Handler) (http.Handler, *tls.Config, error) {
+func (o Options) protectPage(l net.Listener, open, all http.Handler) (http.Handler, *tls.Config, error) {
 	guarded := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case o.proven(r):
+		case o.isAuthenticated(r):
 			all.ServeHTTP(w, r)
 			return
 		case isLocal(r):
@@ -36,16 +36,16 @@ func (o Options) protect(l net.Listener, open, all http.Handler) (http.Handler, 
 	// The toolkit has no other way to its handler than a server that it runs.
 	s := &http.Server{Handler: guarded, ReadHeaderTimeout: readTimeout}
 	err := toolkit.Serve(closedListener{l}, s, &toolkit.FlagConfig{WebConfigFile: &o.Config}, o.Logger)
-	if !errors.Is(err, errIdle) {
+	if !errors.Is(err, errListenerClosed) {
 		return nil, nil, fmt.Errorf("read http.web_config: %w", err)
 	}
-	return s.Handler, o.keepLast(s.TLSConfig), nil
+	return s.Handler, o.withLastGoodTLS(s.TLSConfig), nil
 }
 
-// keepLast has TLS go on by the last configuration and certificate that could be read.
+// withLastGoodTLS has TLS go on by the last configuration and certificate that could be read.
 // The toolkit reads both with each connection, and health checks come by the same port:
 // a mistake in a file, made on all nodes at once, would leave clients none of them.
-func (o Options) keepLast(c *tls.Config) *tls.Config {
+func (o Options) withLastGoodTLS(c *tls.Config) *tls.Config {
 	if c == nil || c.GetConfigForClient == nil { // passwords alone
 		return nil
 	}
@@ -82,24 +82,24 @@ func (o Options) keepLast(c *tls.Config) *tls.Config {
 // closedListener is a listener that ends its server before it has accepted anything.
 type closedListener struct{ net.Listener }
 
-var errIdle = errors.New("nothing is accepted here")
+var errListenerClosed = errors.New("nothing is accepted here")
 
-func (closedListener) Accept() (net.Conn, error) { return nil, errIdle }
+func (closedListener) Accept() (net.Conn, error) { return nil, errListenerClosed }
 func (closedListener) Close() error              { return nil }
 
 // CheckConfig finds what Listen would refuse of a web configuration.
 func CheckConfig(file string) error { return toolkit.Validate(file) }
 
-// proven says that a request that the toolkit has let in came with a certificate that was
+// isAuthenticated says that a request that the toolkit has let in came with a certificate that was
 // verified, or with a password. What the file says of certificates is no proof: a
 // connection, or a port without TLS, may be older than it.
-func (o Options) proven(r *http.Request) bool {
-	return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 || o.Config != "" && asksPassword(o.Config)
+func (o Options) isAuthenticated(r *http.Request) bool {
+	return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 || o.Config != "" && requiresPassword(o.Config)
 }
 
-// asksPassword says that a web configuration lets nobody in without one. The toolkit reads
+// requiresPassword says that a web configuration lets nobody in without one. The toolkit reads
 // the file with each request, too.
-func asksPassword(file string) bool {
+func requiresPassword(file string) bool {
 	var c struct {
 		Users map[string]string `yaml:"basic_auth_users"`
 	}

@@ -49,27 +49,27 @@ type Node interface {
 
 // Limits of the server.
 const (
-	readTimeout  = 10 * time.Second
-	writeTimeout = 30 * time.Second // of a whole answer
-	answerWithin = 10 * time.Second
-	maxBody      = 64 << 10
-	maxHeader    = 16 << 10
+	readTimeout    = 10 * time.Second
+	writeTimeout   = 30 * time.Second // of a whole answer
+	handlerTimeout = 10 * time.Second
+	maxBody        = 64 << 10
+	maxHeader      = 16 << 10
 	// Everybody is a stranger here. Of a header of short lines net/http makes thirty
 	// times its size.
-	maxConns = 256
-	maxBytes = 128 << 10 // of the questions that have no answer yet
-	// handshake is what TLS adds to the first question, with a client's certificate.
-	handshake = 4 << 10
-	// maxAtOnce are worked on: of metrics, and of the page with its passwords.
-	maxAtOnce = 4
+	maxConns        = 256
+	maxPendingBytes = 128 << 10 // of the questions that have no answer yet
+	// handshakeBytes is what TLS adds to the first question, with a client's certificate.
+	handshakeBytes = 4 << 10
+	// maxConcurrent are worked on: of metrics, and of the page with its passwords.
+	maxConcurrent = 4
 )
 
 // Web is the port.
 type Web struct {
-	listener net.Listener
-	http     *http.Server
-	asking   sync.Map      // connections whose question has no answer yet
-	accepted chan struct{} // closed once no more are let in
+	listener         net.Listener
+	http             *http.Server
+	pendingConns     sync.Map      // connections whose question has no answer yet
+	stoppedAccepting chan struct{} // closed once no more are let in
 }
 
 // Listen binds the port; Serve answers at it.
@@ -90,19 +90,19 @@ func Listen(o Options) (*Web, error) {
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	w := &Web{accepted: make(chan struct{})}
+	w := &Web{stoppedAccepting: make(chan struct{})}
 	w.http = &http.Server{
-		ConnState: w.state,
+		ConnState: w.trackConnState,
 		Handler:   http.MaxBytesHandler(handler, maxBody), TLSConfig: secure, ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 		ReadHeaderTimeout: readTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout,
 		IdleTimeout: time.Minute, MaxHeaderBytes: maxHeader,
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxAtOnce, MaxReadFrameSize: maxHeader, WriteByteTimeout: writeTimeout},
+		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxConcurrent, MaxReadFrameSize: maxHeader, WriteByteTimeout: writeTimeout},
 	}
 	free := 0
 	if secure != nil {
-		free = handshake
+		free = handshakeBytes
 	}
-	w.listener = connlimit.New(connlimit.Options{Port: "http", Conns: maxConns, Bytes: maxBytes, Free: free, Logger: o.Logger}).Guard(w.http, l)
+	w.listener = connlimit.New(connlimit.Options{Port: "http", Conns: maxConns, Bytes: maxPendingBytes, Free: free, Logger: o.Logger}).Guard(w.http, l)
 	return w, nil
 }
 
@@ -114,27 +114,27 @@ func (o Options) handler(l net.Listener) (http.Handler, *tls.Config, error) {
 	if o.Drain == nil {
 		o.Drain = new(drain.Coordinator)
 	}
-	page, secure, err := o.protect(l, o.page(admin.PublicJSON), o.page(admin.OperatorJSON))
+	page, secure, err := o.protectPage(l, o.pageHandler(admin.PublicJSON), o.pageHandler(admin.OperatorJSON))
 	if err != nil {
 		return nil, nil, err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/", inTurn(page))
-	mux.Handle("GET /metrics", inTurn(promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{
+	mux.Handle("/", limitConcurrency(page))
+	mux.Handle("GET /metrics", limitConcurrency(promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn)})))
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = w.Write([]byte("resilver is running\n"))
 	})
-	o.checks(mux)
+	o.registerHealthChecks(mux)
 	return mux, secure, nil
 }
 
-// inTurn has h work on a few requests at once. The others wait, in their order: if they were
+// limitConcurrency has h work on a few requests at once. The others wait, in their order: if they were
 // turned away, whoever asks most often would be answered alone. The answer is sent after
 // the turn, so that one who does not read it holds up nobody.
-func inTurn(h http.Handler) http.Handler {
-	turns := make(chan struct{}, maxAtOnce)
+func limitConcurrency(h http.Handler) http.Handler {
+	turns := make(chan struct{}, maxConcurrent)
 	return http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case turns <- struct{}{}:
@@ -143,41 +143,41 @@ func inTurn(h http.Handler) http.Handler {
 		case <-r.Context().Done():
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-	}), answerWithin, "request timed out\n")
+	}), handlerTimeout, "request timed out\n")
 }
 
 // Serve answers until ctx ends; then it returns nil.
 func (w *Web) Serve(ctx context.Context) error {
-	return unixhttp.ServeUntil(ctx, w.http, w.serve, w.answerAll)
+	return unixhttp.ServeUntil(ctx, w.http, w.serve, w.drainPendingRequests)
 }
 
-// answerAll lets nobody else in, and answers those who are: a server that shuts down drops
+// drainPendingRequests lets nobody else in, and answers those who are: a server that shuts down drops
 // the questions that it has not read yet. Who comes now waits for the next process.
-func (w *Web) answerAll() {
+func (w *Web) drainPendingRequests() {
 	_ = w.listener.Close()
-	<-w.accepted
-	for end := time.Now().Add(lastAnswers); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	<-w.stoppedAccepting
+	for end := time.Now().Add(drainTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		waits := false
-		w.asking.Range(func(any, any) bool { waits = true; return false })
+		w.pendingConns.Range(func(any, any) bool { waits = true; return false })
 		if !waits {
 			return
 		}
 	}
 }
 
-// lastAnswers bounds how long somebody may say nothing.
-const lastAnswers = time.Second
+// drainTimeout bounds how long somebody may say nothing.
+const drainTimeout = time.Second
 
-func (w *Web) state(conn net.Conn, is http.ConnState) {
+func (w *Web) trackConnState(conn net.Conn, is http.ConnState) {
 	if is == http.StateNew || is == http.StateActive {
-		w.asking.Store(conn, nil)
+		w.pendingConns.Store(conn, nil)
 	} else {
-		w.asking.Delete(conn)
+		w.pendingConns.Delete(conn)
 	}
 }
 
 func (w *Web) serve() error {
-	defer close(w.accepted)
+	defer close(w.stoppedAccepting)
 	if w.http.TLSConfig != nil {
 		return w.http.ServeTLS(w.listener, "", "")
 	}

@@ -29,8 +29,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// node is a healthy replica, but for what a test changes.
-type node struct {
+// fakeNode is a healthy replica, unless a test changes it.
+type fakeNode struct {
 	lag          time.Duration
 	notCandidate string
 	is           []state.Condition
@@ -38,27 +38,27 @@ type node struct {
 	said         string // by the server, wherever that is told
 }
 
-func (n *node) Status(context.Context) (admin.Status, error) {
+func (n *fakeNode) Status(context.Context) (admin.Status, error) {
 	said := state.Description{Detail: n.said, Hint: "mend it"}
 	return admin.Status{Cluster: "orders", Node: "db2", Nodes: []admin.NodeStatus{
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Description: said}}, state.RoleReplica, nil)}}, nil
 }
 
-func (n *node) History(context.Context) ([]model.Record, error) {
+func (n *fakeNode) History(context.Context) ([]model.Record, error) {
 	return []model.Record{{ID: "one", Error: n.said}}, nil
 }
 
-func (n *node) Serving() state.Serving {
+func (n *fakeNode) Serving() state.Serving {
 	running := state.ThreadStatus{Running: state.ThreadRunning, Message: n.said, State: n.said}
 	return state.Serving{Node: "db2", Now: time.Now(), MaxAge: time.Minute, MaxLag: 10 * time.Second, OwnRole: state.RoleVerdict{Role: state.RoleReplica, Why: "follows db1"},
 		State:       state.State{Role: state.RoleReplica}.With(n.is...),
 		Observation: state.Observation{At: time.Now(), Reachable: true, Sources: []state.SourceStatus{{Receiver: running, Applier: running, Lag: state.Lag{Behind: n.lag, Known: true}}}}}
 }
 
-func (n *node) IneligibleReason(context.Context, time.Duration) string { return n.notCandidate }
+func (n *fakeNode) IneligibleReason(context.Context, time.Duration) string { return n.notCandidate }
 
-// start has a Web serve for the length of a test.
-func start(t *testing.T, n *node, config string) *Web {
+// startServer serves until the test ends.
+func startServer(t *testing.T, n *fakeNode, config string) *Web {
 	t.Helper()
 	registry := prometheus.NewRegistry()
 	gauge := prometheus.NewGauge(prometheus.GaugeOpts{Name: "resilver_lag_seconds", Help: "Lag."})
@@ -80,8 +80,8 @@ func start(t *testing.T, n *node, config string) *Web {
 	return w
 }
 
-// ask returns the status and the body.
-func ask(t *testing.T, c *http.Client, method, url string, change func(*http.Request)) string {
+// request returns the status and the body of the response.
+func request(t *testing.T, c *http.Client, method, url string, change func(*http.Request)) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, nil)
 	if err != nil {
@@ -105,8 +105,8 @@ func ask(t *testing.T, c *http.Client, method, url string, change func(*http.Req
 func client() *http.Client { return &http.Client{Transport: &http.Transport{DisableKeepAlives: true}} }
 
 func TestRoutes(t *testing.T) {
-	n := &node{lag: 4 * time.Second, notCandidate: "it writes no binary log (log_bin)"}
-	base := "http://" + start(t, n, "").listener.Addr().String()
+	n := &fakeNode{lag: 4 * time.Second, notCandidate: "it writes no binary log (log_bin)"}
+	base := "http://" + startServer(t, n, "").listener.Addr().String()
 	for _, c := range []struct{ method, path, want string }{
 		{"GET", "/metrics", "200 resilver_lag_seconds 3"},
 		{"GET", "/-/healthy", "200 resilver is running"},
@@ -130,7 +130,7 @@ func TestRoutes(t *testing.T) {
 		{"GET", "/history.json", `200 "id":"one"`},
 	} {
 		code, text, _ := strings.Cut(c.want, " ")
-		if got := ask(t, client(), c.method, base+c.path, nil); !strings.HasPrefix(got, code) || !strings.Contains(got, text) {
+		if got := request(t, client(), c.method, base+c.path, nil); !strings.HasPrefix(got, code) || !strings.Contains(got, text) {
 			t.Errorf("%s %s: %.300s; want %s", c.method, c.path, got, c.want)
 		}
 	}
@@ -141,7 +141,7 @@ func TestRoutes(t *testing.T) {
 		}
 		for path, more := range map[string]string{"/candidate": flaw, "/replica": ""} {
 			want := `200 {"ok":true,"node":"db2","role":"replica","lag_seconds":4,"reason":null` + more + "}"
-			if got := ask(t, client(), "GET", base+path, nil); strings.TrimSpace(got) != want {
+			if got := request(t, client(), "GET", base+path, nil); strings.TrimSpace(got) != want {
 				t.Errorf("%s: %s; want %s", path, got, want)
 			}
 		}
@@ -149,17 +149,17 @@ func TestRoutes(t *testing.T) {
 }
 
 func TestPortInUse(t *testing.T) {
-	w := start(t, &node{}, "")
-	_, err := Listen(Options{Listen: w.listener.Addr().String(), Gatherer: prometheus.NewRegistry(), Node: &node{}, Logger: slog.Default()})
+	w := startServer(t, &fakeNode{}, "")
+	_, err := Listen(Options{Listen: w.listener.Addr().String(), Gatherer: prometheus.NewRegistry(), Node: &fakeNode{}, Logger: slog.Default()})
 	if err == nil || !strings.Contains(err.Error(), "http.listen") {
 		t.Errorf("a port in use: %v", err)
 	}
 }
 
-// TestWhoSeesThePage: without a web configuration only this machine, by a name that
-// no other page can take for itself. Metrics and checks are everybody's.
-func TestWhoSeesThePage(t *testing.T) {
-	handler, _, err := Options{Gatherer: prometheus.NewRegistry(), Node: &node{}, Logger: slog.Default()}.handler(nil)
+// TestPageIsLocalOnlyWithoutWebConfig also checks the Host header, against DNS rebinding. Metrics and health checks are
+// open to all.
+func TestPageIsLocalOnlyWithoutWebConfig(t *testing.T) {
+	handler, _, err := Options{Gatherer: prometheus.NewRegistry(), Node: &fakeNode{}, Logger: slog.Default()}.handler(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,14 +187,14 @@ func TestWhoSeesThePage(t *testing.T) {
 	}
 }
 
-// TestWhoSeesWhatServersSay: it may quote rows, and who has not proven who he is sees none.
-func TestWhoSeesWhatServersSay(t *testing.T) {
+// TestServerMessagesNeedAuthentication matters because those messages may quote rows.
+func TestServerMessagesNeedAuthentication(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "web.yaml")
-	if err := os.WriteFile(file, []byte(users(t)), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(basicAuthConfig(t)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := &node{lag: time.Hour}
-	open, guarded := "http://"+start(t, n, "").listener.Addr().String(), "http://"+start(t, n, file).listener.Addr().String()
+	n := &fakeNode{lag: time.Hour}
+	open, guarded := "http://"+startServer(t, n, "").listener.Addr().String(), "http://"+startServer(t, n, file).listener.Addr().String()
 	known := func(r *http.Request) { r.SetBasicAuth("dba", "secret") }
 	for _, text := range quotetest.Nasty() {
 		if len(text) < 6 { // may stand there by chance
@@ -206,27 +206,27 @@ func TestWhoSeesWhatServersSay(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, path := range []string{"/status.json", "/history.json", "/replica", "/primary", "/ready", "/candidate", "/metrics"} {
-			if got := ask(t, client(), "GET", open+path, nil); strings.Contains(got, "Duplicate") || strings.Contains(got, string(quoted[1:len(quoted)-1])) {
+			if got := request(t, client(), "GET", open+path, nil); strings.Contains(got, "Duplicate") || strings.Contains(got, string(quoted[1:len(quoted)-1])) {
 				t.Errorf("everybody reads at %s: %s", path, got)
 			}
 		}
 		for _, path := range []string{"/status.json", "/history.json"} {
-			if got := ask(t, client(), "GET", open+path, nil); !strings.Contains(got, "http.web_config") {
+			if got := request(t, client(), "GET", open+path, nil); !strings.Contains(got, "http.web_config") {
 				t.Errorf("nothing says where the rest is told: %s", got)
 			}
-			if got := ask(t, client(), "GET", guarded+path, known); !strings.Contains(got, string(quoted)) {
+			if got := request(t, client(), "GET", guarded+path, known); !strings.Contains(got, string(quoted)) {
 				t.Errorf("with a password %s lacks %s: %s", path, quoted, got)
 			}
-			if got := ask(t, client(), "GET", guarded+path, nil); !strings.HasPrefix(got, "401") {
+			if got := request(t, client(), "GET", guarded+path, nil); !strings.HasPrefix(got, "401") {
 				t.Errorf("without its password: %s", got)
 			}
 		}
 	}
 }
 
-// TestWebConfig: with passwords the page wants one, here too, and with certificates
-// the whole port speaks TLS.
-func TestWebConfig(t *testing.T) {
+// TestWebConfigEnablesPasswordsAndTLS checks that the page then needs a password even on loopback, and that TLS applies
+// to the whole port.
+func TestWebConfigEnablesPasswordsAndTLS(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "web.yaml")
 	write := func(text string) {
 		t.Helper()
@@ -234,12 +234,12 @@ func TestWebConfig(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	users := users(t)
-	write(users + certificate(t))
+	users := basicAuthConfig(t)
+	write(users + tlsConfig(t))
 	if err := CheckConfig(file); err != nil {
 		t.Fatal(err)
 	}
-	base := "https://" + start(t, &node{}, file).listener.Addr().String()
+	base := "https://" + startServer(t, &fakeNode{}, file).listener.Addr().String()
 	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // the test's own
 	as := func(password string) func(*http.Request) {
 		return func(r *http.Request) { r.SetBasicAuth("dba", password) }
@@ -252,22 +252,22 @@ func TestWebConfig(t *testing.T) {
 		{"/", nil, "401"}, {"/status.json", as("wrong"), "401"}, {"/status.json", as("secret"), "200"},
 		{"/metrics", nil, "200"}, {"/-/healthy", nil, "200"}, {"/replica", nil, "200"},
 	} {
-		if got := ask(t, c, "GET", base+q.path, q.change); !strings.HasPrefix(got, q.want) {
+		if got := request(t, c, "GET", base+q.path, q.change); !strings.HasPrefix(got, q.want) {
 			t.Errorf("%s: %.100s, want %s", q.path, got, q.want)
 		}
 	}
 	for _, text := range []string{"basic_auth: yes", "{", ""} {
 		write(text)
-		if got := ask(t, c, "GET", base+"/replica", nil); !strings.HasPrefix(got, "200") {
+		if got := request(t, c, "GET", base+"/replica", nil); !strings.HasPrefix(got, "200") {
 			t.Errorf("a health check with the web configuration %q: %.100s", text, got)
 		}
-		if got := ask(t, c, "GET", base+"/status.json", func(r *http.Request) { r.Host = "db2" }); strings.HasPrefix(got, "200") {
+		if got := request(t, c, "GET", base+"/status.json", func(r *http.Request) { r.Host = "db2" }); strings.HasPrefix(got, "200") {
 			t.Errorf("the page with the web configuration %q: %.100s", text, got)
 		}
 	}
 	for text, asks := range map[string]bool{users: true, "": false, "basic_auth_users: {}": false, "{": false,
 		"tls_server_config: {client_auth_type: RequireAndVerifyClientCert}": false} {
-		if write(text); asksPassword(file) != asks {
+		if write(text); requiresPassword(file) != asks {
 			t.Errorf("%q asks for a password: %t, want %t", text, !asks, asks)
 		}
 	}
@@ -275,19 +275,19 @@ func TestWebConfig(t *testing.T) {
 	if CheckConfig(file) == nil {
 		t.Error("an unknown key is taken")
 	}
-	if _, err := Listen(Options{Listen: "127.0.0.1:0", Config: file, Gatherer: prometheus.NewRegistry(), Node: &node{}, Logger: slog.Default()}); err == nil || !strings.Contains(err.Error(), "http.web_config") {
+	if _, err := Listen(Options{Listen: "127.0.0.1:0", Config: file, Gatherer: prometheus.NewRegistry(), Node: &fakeNode{}, Logger: slog.Default()}); err == nil || !strings.Contains(err.Error(), "http.web_config") {
 		t.Errorf("a web configuration that cannot be read: %v", err)
 	}
 }
 
-// TestCrowdIsAnswered: of many who ask at once nobody is turned away, in either version of
-// HTTP, and those who only sit at the port keep nobody out.
-func TestCrowdIsAnswered(t *testing.T) {
+// TestConcurrentRequestsAreAllAnswered covers HTTP/1 and HTTP/2, and idle connections that must not block other
+// clients.
+func TestConcurrentRequestsAreAllAnswered(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "web.yaml")
-	if err := os.WriteFile(file, []byte(users(t)+certificate(t)), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(basicAuthConfig(t)+tlsConfig(t)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	address := start(t, &node{}, file).listener.Addr().String()
+	address := startServer(t, &fakeNode{}, file).listener.Addr().String()
 	for range maxConns + 1 {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -295,13 +295,13 @@ func TestCrowdIsAnswered(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = conn.Close() })
 	}
-	for http2, crowd := range map[bool]int{false: maxConns / 2, true: 10 * maxAtOnce} {
+	for http2, crowd := range map[bool]int{false: maxConns / 2, true: 10 * maxConcurrent} {
 		c := &http.Client{Transport: &http.Transport{ForceAttemptHTTP2: http2, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // the test's own
 		var all sync.WaitGroup
 		for i := range crowd {
 			all.Go(func() {
 				path := []string{"/metrics", "/status.json"}[i%2]
-				if got := ask(t, c, "GET", "https://"+address+path, func(r *http.Request) { r.SetBasicAuth("dba", "secret") }); !strings.HasPrefix(got, "200") {
+				if got := request(t, c, "GET", "https://"+address+path, func(r *http.Request) { r.SetBasicAuth("dba", "secret") }); !strings.HasPrefix(got, "200") {
 					t.Errorf("%s: %.100s", path, got)
 				}
 			})
@@ -311,8 +311,8 @@ func TestCrowdIsAnswered(t *testing.T) {
 	}
 }
 
-// users has the user dba with the password secret.
-func users(t *testing.T) string {
+// basicAuthConfig returns a web configuration with the user "dba" and the password "secret".
+func basicAuthConfig(t *testing.T) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	if err != nil {
@@ -321,8 +321,8 @@ func users(t *testing.T) string {
 	return "basic_auth_users:\n  dba: " + string(hash) + "\n"
 }
 
-// certificate writes the one of Go's test server, and names it as the toolkit does.
-func certificate(t *testing.T) string {
+// tlsConfig writes the certificate of Go's test server, and returns a web configuration that uses it.
+func tlsConfig(t *testing.T) string {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()
@@ -340,9 +340,8 @@ func certificate(t *testing.T) string {
 	return "tls_server_config:\n  cert_file: " + dir + "/cert.pem\n  key_file: " + dir + "/key.pem\n"
 }
 
-// TestPageIsSmallAndWhole: it loads in an instant over any tunnel, and nothing from
-// elsewhere.
-func TestPageIsSmallAndWhole(t *testing.T) {
+// TestPageIsSmallAndSelfContained keeps the page quick to load through a slow tunnel, and free of external resources.
+func TestPageIsSmallAndSelfContained(t *testing.T) {
 	entries, err := files.ReadDir("page")
 	if err != nil {
 		t.Fatal(err)
@@ -365,22 +364,20 @@ func TestPageIsSmallAndWhole(t *testing.T) {
 	}
 }
 
-// TestPageIsNamedByWhatItHolds: an old tab asks for a new page when, and only when, there
-// is one.
-func TestPageIsNamedByWhatItHolds(t *testing.T) {
+// TestPageVersionFollowsContent checks that an open tab reloads exactly when the page has changed.
+func TestPageVersionFollowsContent(t *testing.T) {
 	page := func(text string) fstest.MapFS { return fstest.MapFS{"page.js": {Data: []byte(text)}} }
-	if one, same, other := made(page("a")), made(page("a")), made(page("b")); one != same || one == other {
+	if one, same, other := pageVersion(page("a")), pageVersion(page("a")), pageVersion(page("b")); one != same || one == other {
 		t.Error("the name does not follow the page")
 	}
 	w := httptest.NewRecorder()
-	Options{Node: &node{}}.page(admin.OperatorJSON).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/status.json", nil))
+	Options{Node: &fakeNode{}}.pageHandler(admin.OperatorJSON).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/status.json", nil))
 	if w.Header().Get("Page") == "" {
 		t.Error("the status does not name the page")
 	}
 }
 
-// TestPageKnowsAllSteps: it has words for each.
-func TestPageKnowsAllSteps(t *testing.T) {
+func TestPageDescribesEveryRebuildStep(t *testing.T) {
 	text, err := files.ReadFile("page/steps.js")
 	if err != nil {
 		t.Fatal(err)

@@ -12,19 +12,18 @@ import (
 	"resilver/watchdog/state"
 )
 
-// well are the facts of a replica to which nothing is wrong.
-func well() Facts {
+func healthyReplicaFacts() Facts {
 	return Facts{Node: "db2", Socket: "/s", Quorum: true, Role: state.RoleVerdict{Role: state.RoleReplica, Primary: "db1"},
 		Server:   state.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", Version: "9.7.4"},
 		Guards:   []model.Guard{{ID: "role-known", Verdict: model.Pass, Value: "replica"}, {ID: "mode", Verdict: model.Pass}},
 		Settings: map[string]string{"server_id": "2", "sql_mode": "A,B"},
-		Peers:    []Peer{answered("db1", "1", 0), answered("db3", "3", 0)}}
+		Peers:    []Peer{respondingPeer("db1", "1", 0), respondingPeer("db3", "3", 0)}}
 }
 
 var began = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// answered is a node that answers within 100 ms, its clock ahead by so much.
-func answered(node, id string, ahead time.Duration) Peer {
+// respondingPeer returns a peer that responds within 100 ms, and whose clock is ahead by the given time.
+func respondingPeer(node, id string, ahead time.Duration) Peer {
 	host := "10.0.0." + id
 	ways := func(host string) []model.PortCheck {
 		return []model.PortCheck{{Port: "peer", Net: "tcp", Address: host + ":7374", Connected: true}, {Port: "gossip", Net: "udp", Address: host + ":7373"}}
@@ -34,8 +33,8 @@ func answered(node, id string, ahead time.Duration) Peer {
 			PortChecks: ways("10.0.0.2"), Settings: map[string]string{"server_id": id, "sql_mode": "A,B"}}}
 }
 
-// found are the findings that are not fine, such as "fail ports db3".
-func found(f Findings) []string {
+// problemsOf returns the findings that do not pass, in the form "fail ports db3".
+func problemsOf(f Findings) []string {
 	var out []string
 	for _, one := range f.Sorted() {
 		if one.Verdict != model.Pass {
@@ -49,7 +48,7 @@ func guard(id string, v model.Verdict, reason string) model.Guard {
 	return model.Guard{ID: id, Verdict: v, Value: "seen", Want: "wanted", Reason: reason}
 }
 
-func TestJudge(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	down := state.Observation{Err: "connect to /s: server is down: dial unix /s: connect: no such file or directory", Failure: state.FailureDown}
 	for name, c := range map[string]struct {
 		but        func(*Facts)
@@ -126,10 +125,10 @@ func TestJudge(t *testing.T) {
 		"twins":                      {func(f *Facts) { f.Settings["server_id"] = "3" }, []string{"fail identity"}, "db2 and db3 have the same server_id, 3", "unique server_id"},
 		"sql_mode":                   {func(f *Facts) { f.Settings["sql_mode"] = "A,C" }, []string{"warn options"}, "sql_mode differs: B on db1 and db3; C on db2", "option files"},
 	} {
-		facts := well()
+		facts := healthyReplicaFacts()
 		c.but(&facts)
 		f := Evaluate(facts)
-		got := found(f)
+		got := problemsOf(f)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 			continue
@@ -140,12 +139,12 @@ func TestJudge(t *testing.T) {
 		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Hint, c.cure) {
 			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Hint)
 		}
-		curable(t, name, f)
+		requireHints(t, name, f)
 	}
 }
 
-// curable: whatever is not fine has a cure, which needs no links.
-func curable(t *testing.T, name string, f Findings) {
+// requireHints checks that every finding that does not pass has a hint without links.
+func requireHints(t *testing.T, name string, f Findings) {
 	t.Helper()
 	for _, one := range f {
 		if (one.Hint == "") != (one.Verdict == model.Pass) || strings.Contains(one.Hint, "](") || one.Text == "" && one.Verdict != model.Pass {
@@ -171,9 +170,9 @@ func TestPeers(t *testing.T) {
 		}, []string{"fail ports db3"}, "db3 cannot reach the peer port of db2, tcp 10.0.0.2:7374: no route to host", "7374/tcp on db2"},
 		"another CA":      {func(p *Peer) { closed(p, "TLS handshake with 10.0.0.3:7374: x509: unknown authority", true) }, []string{"fail ports db3"}, "x509", "certificates"},
 		"udp alone":       {func(p *Peer) { p.PortChecks[1].Err = "no answer" }, []string{"warn ports db3"}, "gossip port of db3, udp 10.0.0.3:7373: no answer", "7373/udp"},
-		"clock ahead":     {func(p *Peer) { *p = answered("db3", "3", 3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s ahead of that of db2", "timedatectl"},
-		"clock behind":    {func(p *Peer) { *p = answered("db3", "3", -3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s behind that of db2", "timedatectl"},
-		"clock near":      {func(p *Peer) { *p = answered("db3", "3", 1900*time.Millisecond) }, nil, "", ""},
+		"clock ahead":     {func(p *Peer) { *p = respondingPeer("db3", "3", 3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s ahead of that of db2", "timedatectl"},
+		"clock behind":    {func(p *Peer) { *p = respondingPeer("db3", "3", -3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s behind that of db2", "timedatectl"},
+		"clock near":      {func(p *Peer) { *p = respondingPeer("db3", "3", 1900*time.Millisecond) }, nil, "", ""},
 		"a slow way":      {func(p *Peer) { p.ReceivedAt = p.ReceivedAt.Add(5 * time.Second) }, nil, "", ""},
 		"options unknown": {func(p *Peer) { p.Response.Err = "down" }, []string{"warn options db3"}, "could not read the mysqld options of db3: down", "resilver doctor"},
 		"dead": {func(p *Peer) {
@@ -185,34 +184,33 @@ func TestPeers(t *testing.T) {
 			*p = Peer{PortChecks: []model.PortCheck{{Port: "gossip", Net: "tcp", Address: "10.0.0.3:7373", Err: "EOF", Connected: true}}}
 		}, []string{"warn peers"}, "no sidecar has ever responded at 10.0.0.3:7373", "gossip_key_file"},
 	} {
-		facts := well()
+		facts := healthyReplicaFacts()
 		c.but(&facts.Peers[1])
 		f := Evaluate(facts)
-		if got := found(f); !slices.Equal(got, c.want) {
+		if got := problemsOf(f); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 			continue
 		}
 		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Hint, c.cure) {
 			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Hint)
 		}
-		curable(t, name, f)
-		if facts.Quorum = false; name == "dead" && !slices.Contains(found(Evaluate(facts)), "fail peers db3") {
+		requireHints(t, name, f)
+		if facts.Quorum = false; name == "dead" && !slices.Contains(problemsOf(Evaluate(facts)), "fail peers db3") {
 			t.Error("a silent node is no failure without a quorum")
 		}
 	}
 }
 
-// TestEveryGuardHasAPlainCure: what the manual says is fit for a terminal.
-func TestEveryGuardHasAPlainCure(t *testing.T) {
+// TestEveryGuardHasAPlainTextHint checks that the hints from the manual can be printed in a terminal.
+func TestEveryGuardHasAPlainTextHint(t *testing.T) {
 	for _, id := range policy.GuardIDs() {
-		if cure := cureOf(id, "db2"); cure == "" || strings.Contains(cure, "](") {
+		if cure := guardHint(id, "db2"); cure == "" || strings.Contains(cure, "](") {
 			t.Errorf("%s: %q", id, cure)
 		}
 	}
 }
 
-// TestReported: a report tells nothing by which a server could be known.
-func TestReported(t *testing.T) {
+func TestReportDoesNotIdentifyTheServer(t *testing.T) {
 	all := map[string]string{}
 	for _, name := range SettingNames() {
 		all[name] = "x"
@@ -228,9 +226,9 @@ func TestReported(t *testing.T) {
 	}
 }
 
-func TestSettings(t *testing.T) {
+func TestSettingsAreComparedAcrossNodes(t *testing.T) {
 	var f Findings
-	f.settings(map[string]map[string]string{
+	f.compareSettings(map[string]map[string]string{
 		"db1": {"version": "10.11.18-MariaDB-log", "time_zone": "SYSTEM", "system_time_zone": "CET", "log_slave_updates": "ON"},
 		"db2": {"version": "10.11.19-MariaDB", "time_zone": "CET", "log_slave_updates": "OFF"},
 		"db3": {"version": "11.8.2-MariaDB", "time_zone": "CET"},
@@ -244,7 +242,7 @@ func TestSettings(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	f = nil
-	if f.settings(map[string]map[string]string{"db1": {}}); len(f) > 0 {
+	if f.compareSettings(map[string]map[string]string{"db1": {}}); len(f) > 0 {
 		t.Errorf("one node alone: %v", f)
 	}
 }

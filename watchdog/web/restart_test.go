@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestNobodyIsSentAway: the service manager keeps the port while one process follows the
-// other. Whoever asks in that moment is answered by one of them.
-func TestNobodyIsSentAway(t *testing.T) {
+// TestNoRequestIsLostAcrossRestart covers a service manager that holds the port while one process replaces another. One
+// of the two must answer each request.
+func TestNoRequestIsLostAcrossRestart(t *testing.T) {
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -26,7 +26,7 @@ func TestNobodyIsSentAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		w, err := Listen(Options{Listen: "kept", Open: func(string) (net.Listener, error) { return net.FileListener(file) },
-			Gatherer: prometheus.NewRegistry(), Node: &node{}, Logger: slog.New(slog.DiscardHandler)})
+			Gatherer: prometheus.NewRegistry(), Node: &fakeNode{}, Logger: slog.New(slog.DiscardHandler)})
 		if err := file.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestNobodyIsSentAway(t *testing.T) {
 					return
 				default:
 				}
-				if said, err := healthy(port.Addr().String()); len(said) < 20 {
+				if said, err := getHealthy(port.Addr().String()); len(said) < 20 {
 					t.Errorf("somebody was told %q, %v", said, err)
 				}
 			}
@@ -69,8 +69,8 @@ func TestNobodyIsSentAway(t *testing.T) {
 	end()
 }
 
-// healthy asks as a simple balancer does, with a connection for each question.
-func healthy(address string) (string, error) {
+// getHealthy requests /-/healthy on a new connection, as a simple load balancer does.
+func getHealthy(address string) (string, error) {
 	conn, err := net.DialTimeout("tcp", address, 5*time.Second)
 	if err != nil {
 		return "", err
