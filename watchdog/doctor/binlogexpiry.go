@@ -12,7 +12,7 @@ var binlogLimits = []string{"binlog_expire_logs_seconds", "expire_logs_days", "m
 // binlogAutoPurge turns MySQL's expiry off, whatever its period is.
 const binlogAutoPurge = "binlog_expire_logs_auto_purge"
 
-// checkBinlogExpiry warns of servers that keep their binary logs until the disk is full. That is MariaDB's built-in
+// checkBinlogExpiry warns about servers that keep their binary logs until the disk is full. That is MariaDB's built-in
 // default, and resilver itself turns the binary log on but never purges it.
 func (f *Findings) checkBinlogExpiry(nodes map[string]map[string]string) {
 	var unlimited []string
@@ -33,7 +33,8 @@ func (f *Findings) checkBinlogExpiry(nodes map[string]map[string]string) {
 		"unless a job of yours purges them, set "+setting+" on "+joinNames(unlimited)+", with SET GLOBAL and in the option file")
 }
 
-// keepsAllBinlogs is false if the limits are unknown, as for a sidecar of an older release.
+// keepsAllBinlogs reports whether a server never purges its binary logs. It returns false if the limits are unknown, as
+// for a sidecar of an older release.
 func keepsAllBinlogs(variables map[string]string) bool {
 	if _, known := variables[binlogLimits[0]]; !known || variables["log_bin"] != "ON" {
 		return false

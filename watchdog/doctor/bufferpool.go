@@ -6,7 +6,8 @@ var warmUpVariables = []struct{ name, effect string }{
 	{"innodb_buffer_pool_dump_at_shutdown", "a restarted server, and any clone of it, loads an old buffer pool dump or none"},
 }
 
-// checkWarmUp mentions the servers that do not warm up. It does not warn, because an operator has chosen that.
+// checkWarmUp mentions the servers that do not warm up their buffer pool. It does not warn, because an operator has
+// chosen that.
 func (f *Findings) checkWarmUp(settings map[string]map[string]string) {
 	for _, variable := range warmUpVariables {
 		if nodes := groupNodesByValue(settings, variable.name)["OFF"]; len(nodes) > 0 {

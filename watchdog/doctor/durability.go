@@ -33,8 +33,8 @@ const minSemiSyncTimeout = time.Hour
 type requirement struct {
 	names    []string // of the variable, in the spellings of all engines and plugins
 	want     string
-	accepts  func(value string) bool // nil: only want is accepted
-	risk     string                  // of any other value
+	accepts  func(value string) bool // if nil, only want is accepted
+	risk     string                  // what can happen with any other value
 	semiSync bool                    // checked only if the cluster uses semi-sync
 	static   bool                    // changing it needs a restart
 }
@@ -44,25 +44,48 @@ func sourceVariable(suffix string) []string {
 	return []string{"rpl_semi_sync_source_" + suffix, "rpl_semi_sync_master_" + suffix}
 }
 
-var (
-	sourceEnabled = requirement{names: sourceVariable("enabled"), accepts: func(string) bool { return true }} // resilver turns it on at promotion
+// sourceEnabled accepts any value, because resilver turns the variable on at promotion. It only has to exist.
+var sourceEnabled = requirement{names: sourceVariable("enabled"), accepts: func(string) bool { return true }}
 
-	requirements = []requirement{
-		sourceEnabled,
-		{names: sourceVariable("timeout"), want: "36000000", accepts: isLongTimeout, semiSync: true,
-			risk: "After that many milliseconds without a replica, a primary acknowledges writes that no replica has"},
-		{names: sourceVariable("wait_point"), want: "AFTER_SYNC", semiSync: true,
-			risk: "Clients can read rows that no replica has yet, and that a failover loses"},
-		{names: []string{"rpl_semi_sync_source_wait_no_replica", "rpl_semi_sync_master_wait_no_slave"}, want: "ON", semiSync: true,
-			risk: "When its replicas disconnect, a primary acknowledges writes that no replica has"},
-		{names: []string{"sync_binlog"}, want: "1",
-			risk: "A power failure can remove acknowledged transactions from the binary log"},
-		{names: []string{"innodb_flush_log_at_trx_commit"}, want: "1", accepts: func(v string) bool { return v == "1" || v == "3" }, // MariaDB's 3 flushes more often
-			risk: "A crash or power failure can remove acknowledged transactions from the tables"},
-		{names: []string{InitRplRole}, want: "MASTER", static: true,
-			risk: "Crash recovery truncates the binary log, which can remove acknowledged transactions"},
-	}
-)
+var requirements = []requirement{
+	sourceEnabled,
+	{
+		names:    sourceVariable("timeout"),
+		want:     "36000000",
+		accepts:  isLongTimeout,
+		semiSync: true,
+		risk:     "After that many milliseconds without a replica, a primary acknowledges writes that no replica has",
+	},
+	{
+		names:    sourceVariable("wait_point"),
+		want:     "AFTER_SYNC",
+		semiSync: true,
+		risk:     "Clients can read rows that no replica has yet, and that a failover loses",
+	},
+	{
+		names:    []string{"rpl_semi_sync_source_wait_no_replica", "rpl_semi_sync_master_wait_no_slave"},
+		want:     "ON",
+		semiSync: true,
+		risk:     "When its replicas disconnect, a primary acknowledges writes that no replica has",
+	},
+	{
+		names: []string{"sync_binlog"},
+		want:  "1",
+		risk:  "A power failure can remove acknowledged transactions from the binary log",
+	},
+	{
+		names:   []string{"innodb_flush_log_at_trx_commit"},
+		want:    "1",
+		accepts: func(v string) bool { return v == "1" || v == "3" }, // MariaDB's 3 flushes more often
+		risk:    "A crash or power failure can remove acknowledged transactions from the tables",
+	},
+	{
+		names:  []string{InitRplRole},
+		want:   "MASTER",
+		static: true,
+		risk:   "Crash recovery truncates the binary log, which can remove acknowledged transactions",
+	},
+}
 
 func isLongTimeout(value string) bool {
 	ms, err := strconv.ParseUint(value, 10, 64)
@@ -86,6 +109,7 @@ func (r requirement) isMetBy(value string) bool {
 	return strings.EqualFold(value, r.want)
 }
 
+// fix says how to set the variable to the wanted value on nodes.
 func (r requirement) fix(name, nodes string) string {
 	line := name + "=" + r.want
 	if r.static {
@@ -98,7 +122,7 @@ func (r requirement) fix(name, nodes string) string {
 	return fmt.Sprintf("on %s, run `SET GLOBAL %s` and add `%s` to the option file", nodes, quote.Shell(line), quote.Shell(option))
 }
 
-// primary is the name of the primary, empty if it is not known.
+// primary returns the name of the primary, or "" if it is unknown.
 func (facts *Facts) primary() string { return cmp.Or(facts.Failover.Primary, facts.Role.Primary) }
 
 // checkDurability warns about everything that lets a failover lose acknowledged writes, and reports
@@ -115,7 +139,8 @@ func (f *Findings) checkDurability(facts Facts, settings map[string]map[string]s
 	if !semiSync && !facts.Failover.Auto {
 		return false
 	}
-	before := len(*f)
+
+	findingsBefore := len(*f)
 	if answered {
 		f.checkSemiSyncState(primary, live.SemiSync, settings[primary])
 	} else if semiSync {
@@ -129,37 +154,45 @@ func (f *Findings) checkDurability(facts Facts, settings map[string]map[string]s
 	if !semiSync {
 		return false
 	}
+
 	f.checkSettingsAvailable(facts, settings)
-	if len(*f) > before {
+	if len(*f) > findingsBefore {
 		return false
 	}
-	f.Pass("durability", "semi-sync is active on %s, and %s have the settings for a lossless failover%s", primary, joinNames(slices.Sorted(maps.Keys(settings))), facts.Failover.Exceptions.Caveat())
+
+	f.Pass("durability", "semi-sync is active on %s, and %s have the settings for a lossless failover%s",
+		primary, joinNames(slices.Sorted(maps.Keys(settings))), facts.Failover.Exceptions.Caveat())
 	return true
 }
 
-// checkSemiSyncState checks that commits on the primary wait for replicas right now.
-func (f *Findings) checkSemiSyncState(primary string, is state.SemiSync, settings map[string]string) {
+// checkSemiSyncState warns unless commits on the primary wait for replicas right now.
+func (f *Findings) checkSemiSyncState(primary string, status state.SemiSync, settings map[string]string) {
 	const id = "semi-sync"
-	enabled, _ := sourceEnabled.find(settings)
-	replicaSide := "rpl_semi_sync_replica_enabled"
-	if strings.Contains(enabled, "master") {
-		replicaSide = "rpl_semi_sync_slave_enabled"
+
+	sourceSwitch, _ := sourceEnabled.find(settings)
+	replicaSwitch := "rpl_semi_sync_replica_enabled"
+	if strings.Contains(sourceSwitch, "master") {
+		replicaSwitch = "rpl_semi_sync_slave_enabled"
 	}
-	connect := fmt.Sprintf("on each replica, run `SET GLOBAL %[1]s=ON; STOP REPLICA IO_THREAD; START REPLICA IO_THREAD` and add `loose_%[1]s=ON` to the option file", replicaSide)
+	enableOnReplicas := fmt.Sprintf("on each replica, run `SET GLOBAL %[1]s=ON; STOP REPLICA IO_THREAD; START REPLICA IO_THREAD` and add `loose_%[1]s=ON` to the option file", replicaSwitch)
+
 	switch {
-	case !is.On:
-		fix := fmt.Sprintf("%s; then run `SET GLOBAL %s=ON` on %s", connect, quote.Shell(cmp.Or(enabled, sourceEnabled.names[0])), primary)
-		if enabled == "" {
+	case !status.On:
+		fix := fmt.Sprintf("%s; then run `SET GLOBAL %s=ON` on %s", enableOnReplicas, quote.Shell(cmp.Or(sourceSwitch, sourceEnabled.names[0])), primary)
+		if sourceSwitch == "" {
 			fix = "on every node, " + loadPluginsHint + "; " + fix
 		}
 		f.Warn(id, "semi-sync is off on the primary "+primary+". A failover loses the acknowledged writes that no replica has received",
 			"run `resilver config set policy.semi_sync=auto`. Or configure it yourself: "+fix)
-	case is.FellBackToAsync:
+
+	case status.FellBackToAsync:
 		f.Warn(id, "semi-sync has timed out on the primary "+primary+", which now replicates asynchronously. A failover can lose acknowledged writes",
-			"semi-sync resumes when a semi-sync replica has caught up. If `resilver status` shows no fault: "+connect)
-	case is.Clients < is.RequiredAcks:
-		f.Warn(id, fmt.Sprintf("the primary %s has %d connected semi-sync replicas and needs %d. Commits block until the semi-sync timeout, and are unprotected after it", primary, is.Clients, is.RequiredAcks),
-			"if `resilver status` shows no fault: "+connect)
+			"semi-sync resumes when a semi-sync replica has caught up. If `resilver status` shows no fault: "+enableOnReplicas)
+
+	case status.Clients < status.RequiredAcks:
+		text := fmt.Sprintf("the primary %s has %d connected semi-sync replicas and needs %d. Commits block until the semi-sync timeout, and are unprotected after it",
+			primary, status.Clients, status.RequiredAcks)
+		f.Warn(id, text, "if `resilver status` shows no fault: "+enableOnReplicas)
 	}
 }
 
@@ -167,15 +200,19 @@ const loadPluginsHint = "add `plugin_load_add=semisync_source.so` and `plugin_lo
 
 // checkRequirement warns once for each wrong value of a setting, naming the nodes that have it.
 func (f *Findings) checkRequirement(r requirement, settings map[string]map[string]string) {
-	nodes := map[string][]string{} // by "name is value"
+	nodesByProblem := map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(settings)) {
-		if name, value := r.find(settings[node]); name != "" && !r.isMetBy(value) {
-			nodes[name+" is "+value] = append(nodes[name+" is "+value], node)
+		name, value := r.find(settings[node])
+		if name != "" && !r.isMetBy(value) {
+			problem := name + " is " + value
+			nodesByProblem[problem] = append(nodesByProblem[problem], node)
 		}
 	}
-	for _, wrong := range slices.Sorted(maps.Keys(nodes)) {
-		name, _, _ := strings.Cut(wrong, " ")
-		f.Warn("durability", fmt.Sprintf("%s on %s. %s", wrong, joinNames(nodes[wrong]), r.risk), r.fix(name, joinNames(nodes[wrong])))
+
+	for _, problem := range slices.Sorted(maps.Keys(nodesByProblem)) {
+		name, _, _ := strings.Cut(problem, " ")
+		nodes := joinNames(nodesByProblem[problem])
+		f.Warn("durability", fmt.Sprintf("%s on %s. %s", problem, nodes, r.risk), r.fix(name, nodes))
 	}
 }
 
@@ -197,7 +234,7 @@ func (f *Findings) checkSettingsAvailable(facts Facts, settings map[string]map[s
 	}
 }
 
-// checkReadOnlyBypass names the connected accounts that bypass MariaDB's read_only.
+// checkReadOnlyBypass warns about connected accounts that bypass MariaDB's read_only.
 func (f *Findings) checkReadOnlyBypass(facts Facts) {
 	for _, node := range slices.Sorted(maps.Keys(facts.Live)) {
 		if accounts := facts.Live[node].Privileged; len(accounts) > 0 {

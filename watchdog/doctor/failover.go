@@ -7,66 +7,82 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Failover is what is known of a node's part in one.
+// Failover holds the facts about automatic failover, as this node sees them.
 type Failover struct {
-	Auto             bool                // policy.failover
-	Primary          string              // the recorded primary; empty: there is no record
-	Lease            *state.PrimaryLease // of the primary, on record
-	NoLeaseCondition state.Condition     // what that says where it has none
+	Auto             bool                // policy.failover is auto
+	Primary          string              // the recorded primary; empty if there is no record
+	Lease            *state.PrimaryLease // the recorded primary lease
+	NoLeaseCondition state.Condition     // the reason that the primary reports for having no lease
 	Exceptions       state.Exceptions    // of the primary
 	Suspended        bool                // managed semi-sync does not protect writes
-	StandbyRunning   bool                // a process does for this node's sidecar
-	OtherTools       []string            // of another tool that promotes
-	MissingGrant     string              // without which events are not moved to this node
+	StandbyRunning   bool                // the fence process is running on this node
+	OtherTools       []string            // signs that another tool promotes replicas
+	MissingGrant     string              // the GRANT that is needed to move scheduled events to this node
 }
 
-// checkFailover says what becomes of a dead primary, and what of its last writes. durable is the result of
-// the durability checks.
-func (f *Findings) checkFailover(node string, is Failover, durable bool) {
+// checkFailover reports whether a failed primary would be replaced, and whether its last writes would be lost. durable
+// is the result of checkDurability.
+func (f *Findings) checkFailover(node string, failover Failover, durable bool) {
 	const id = "failover"
-	switch l := is.Lease; {
-	case !is.Auto && len(is.OtherTools) > 0:
-		f.Pass(id, "automatic failover is off (policy.failover is never), which is correct because another failover tool is in use: %s", joinNames(is.OtherTools))
-	case !is.Auto:
+
+	lease := failover.Lease
+	switch {
+	case !failover.Auto && len(failover.OtherTools) > 0:
+		f.Pass(id, "automatic failover is off (policy.failover is never), which is correct because another failover tool is in use: %s",
+			joinNames(failover.OtherTools))
+	case !failover.Auto:
 		f.Pass(id, "automatic failover is off (policy.failover is never): if the primary fails, you or another tool must promote a replica")
-	case len(is.OtherTools) > 0:
-		f.Warn(id, "policy.failover is auto, but another failover tool may also promote a replica: "+joinNames(is.OtherTools), "use only one: run `resilver config set policy.failover=never`, or turn off failover in the other tool")
-	case is.NoLeaseCondition.ID != "":
-		f.Warn(id, "the primary: "+is.NoLeaseCondition.Message(), is.NoLeaseCondition.HintOn(is.Primary))
-	case l == nil:
-		f.Warn(id, "policy.failover is auto on "+node+", but the primary has not acquired the primary lease", "run `resilver config set policy.failover=auto` to set it on all nodes, then check `resilver status` for other problems")
-	case is.Suspended: // the semi-sync check has warned
-	case l.SemiSync == nil:
-		f.Pass(id, "resilver fails over %s after the primary fails; without semi-sync, the new primary lacks any transactions that no replica received, and resilver preserves them when the former primary returns", state.FormatDuration(l.FailoverAfter))
-	case !l.SemiSyncOutlasts(0):
-		f.Warn(id, fmt.Sprintf("semi-sync stops waiting for replicas before the primary lease (%s) expires: a failover may lose acknowledged writes", state.FormatDuration(l.TTL())),
-			fmt.Sprintf("on the primary, set the semi-sync timeout above %d ms and keep wait_no_replica on", l.TTL()/time.Millisecond))
+	case len(failover.OtherTools) > 0:
+		f.Warn(id, "policy.failover is auto, but another failover tool may also promote a replica: "+joinNames(failover.OtherTools),
+			"use only one: run `resilver config set policy.failover=never`, or turn off failover in the other tool")
+	case failover.NoLeaseCondition.ID != "":
+		f.Warn(id, "the primary: "+failover.NoLeaseCondition.Message(), failover.NoLeaseCondition.HintOn(failover.Primary))
+	case lease == nil:
+		f.Warn(id, "policy.failover is auto on "+node+", but the primary has not acquired the primary lease",
+			"run `resilver config set policy.failover=auto` to set it on all nodes, then check `resilver status` for other problems")
+	case failover.Suspended:
+		// checkManagedSemiSync has already warned about this.
+	case lease.SemiSync == nil:
+		f.Pass(id, "resilver fails over %s after the primary fails; without semi-sync, the new primary lacks any transactions that no replica received, and resilver preserves them when the former primary returns",
+			state.FormatDuration(lease.FailoverAfter))
+	case !lease.SemiSyncOutlasts(0):
+		f.Warn(id, fmt.Sprintf("semi-sync stops waiting for replicas before the primary lease (%s) expires: a failover may lose acknowledged writes", state.FormatDuration(lease.TTL())),
+			fmt.Sprintf("on the primary, set the semi-sync timeout above %d ms and keep wait_no_replica on", lease.TTL()/time.Millisecond))
 	case !durable:
-		f.Pass(id, "resilver fails over %s after the primary fails; acknowledged writes may be lost, see the semi-sync and durability warnings", state.FormatDuration(l.FailoverAfter))
+		f.Pass(id, "resilver fails over %s after the primary fails; acknowledged writes may be lost, see the semi-sync and durability warnings",
+			state.FormatDuration(lease.FailoverAfter))
 	default:
-		f.Pass(id, "resilver fails over %s after the primary fails, and no acknowledged write is lost%s", state.FormatDuration(l.FailoverAfter), is.Exceptions.Caveat())
+		f.Pass(id, "resilver fails over %s after the primary fails, and no acknowledged write is lost%s",
+			state.FormatDuration(lease.FailoverAfter), failover.Exceptions.Caveat())
 	}
-	if is.Auto && !is.StandbyRunning {
+
+	if !failover.Auto {
+		return
+	}
+	if !failover.StandbyRunning {
 		f.Warn("fence", "no fence process is running on "+node+", so there is no automatic failover while it is the primary", state.StartFenceHint(node))
 	}
-	if is.Auto && is.Lease != nil && len(is.Lease.Events) > 0 && is.MissingGrant != "" {
-		f.Warn("failover-events", "the primary's scheduled events would not run on "+node+" after a failover", "run as root on the primary: "+is.MissingGrant)
+	if lease != nil && len(lease.Events) > 0 && failover.MissingGrant != "" {
+		f.Warn("failover-events", "the primary's scheduled events would not run on "+node+" after a failover", "run as root on the primary: "+failover.MissingGrant)
 	}
 }
 
-// checkDurabilityExceptions warns about the writes that no role change keeps. The primary's come first. This node's matter once it is
-// promoted, and are usually the same.
+// checkDurabilityExceptions warns once about each kind of write that a switchover or failover does not preserve. The
+// primary's exceptions come first. This node's matter once it is promoted, and are usually the same.
 func (f *Findings) checkDurabilityExceptions(facts Facts) {
-	said := map[string]bool{}
-	for _, w := range append(facts.Failover.Exceptions.Warnings(facts.primary()), facts.Exceptions.Warnings(facts.Node)...) {
-		if !said[w.ID] {
+	warnings := append(facts.Failover.Exceptions.Warnings(facts.primary()), facts.Exceptions.Warnings(facts.Node)...)
+
+	reported := map[string]bool{}
+	for _, w := range warnings {
+		if !reported[w.ID] {
 			f.Warn(w.ID, w.Text, w.Fix)
 		}
-		said[w.ID] = true
+		reported[w.ID] = true
 	}
 }
 
-// checkUnmanagedReplicas warns about this server's replicas that no role change repoints.
+// checkUnmanagedReplicas warns about this server's replicas that have no sidecar, because a switchover or failover does
+// not repoint them.
 func (f *Findings) checkUnmanagedReplicas(facts Facts) {
 	if facts.Unmanaged == "" {
 		return

@@ -13,28 +13,27 @@ import (
 // Findings are the outcomes of checks.
 type Findings []admin.Finding
 
-func (f *Findings) add(id string, v model.Verdict, node, text, cure string) {
-	*f = append(*f, admin.Finding{ID: id, Verdict: v, Node: node, Text: text, Hint: cure})
+func (f *Findings) add(id string, verdict model.Verdict, node, text, hint string) {
+	*f = append(*f, admin.Finding{ID: id, Verdict: verdict, Node: node, Text: text, Hint: hint})
 }
 
-// Pass notes what is fine.
+// Pass adds a finding about a check that passed.
 func (f *Findings) Pass(id, format string, args ...any) {
 	f.add(id, model.Pass, "", fmt.Sprintf(format, args...), "")
 }
 
-// Warn notes what will be missed one day, and Fail what keeps this node from being
-// healed; cure is what ends it.
-func (f *Findings) Warn(id, text, cure string) { f.add(id, admin.Warn, "", text, cure) }
+// Warn adds a finding about a risk that does not prevent healing. hint says how to fix it.
+func (f *Findings) Warn(id, text, hint string) { f.add(id, admin.Warn, "", text, hint) }
 
-// Fail is described at Warn.
-func (f *Findings) Fail(id, text, cure string) { f.add(id, model.Fail, "", text, cure) }
+// Fail adds a finding about a problem that prevents healing this node. hint says how to fix it.
+func (f *Findings) Fail(id, text, hint string) { f.add(id, model.Fail, "", text, hint) }
 
-// OK says that nothing keeps the node from being healed.
+// OK reports whether no finding is a failure.
 func (f Findings) OK() bool {
 	return !slices.ContainsFunc(f, func(one admin.Finding) bool { return one.Verdict == model.Fail })
 }
 
-// Sorted has the worst first, and otherwise keeps the order.
+// Sorted returns a copy with failures first, then warnings. The order is otherwise unchanged.
 func (f Findings) Sorted() Findings {
 	rank := map[model.Verdict]int{model.Fail: 0, admin.Warn: 1, model.Pass: 2}
 	out := slices.Clone(f)
@@ -42,7 +41,7 @@ func (f Findings) Sorted() Findings {
 	return out
 }
 
-// joinNames joins names as people do: db1, db2 and db3.
+// joinNames formats a list for a message: "db1, db2 and db3".
 func joinNames(names []string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")

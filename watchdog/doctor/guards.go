@@ -9,13 +9,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// operatorChoiceGuards are guards by which an operator keeps a node from being healed.
+// operatorChoiceGuards are the safety checks that fail because an operator has turned healing off.
 var operatorChoiceGuards = []string{"node-excluded", "paused"}
 
-// rootCauseGuards are guards that leave much unknown where they do not pass.
+// rootCauseGuards are the safety checks that leave many others unknown if they do not pass.
 var rootCauseGuards = []string{"role-known", "server", "primary-alive"}
 
-// measuredGuards are guards whose reason does not say what was seen.
+// measuredGuards are the safety checks whose reason does not include the observed value.
 var measuredGuards = []string{"keep-serving", "single-source", "not-delayed", "same-filters", "primary-alive", "semi-sync", "versions", "disk-space"}
 
 // PlanRebuild evaluates the rebuild that an operator would request for a server. A drill would leave out the guards
@@ -35,54 +35,78 @@ func canProvision(guards []model.Guard) bool {
 	return slices.ContainsFunc(guards, func(g model.Guard) bool { return g.ID == "provision" && g.Verdict == model.Pass })
 }
 
-// addGuards judges what a rebuild's guards say of a node that is asked for one now.
-// Where one cause leaves much unknown, that is reported once.
-func (f *Findings) addGuards(node string, all []model.Guard, skip ...string) {
-	cause := slices.IndexFunc(all, func(g model.Guard) bool { return g.Verdict != model.Pass && slices.Contains(rootCauseGuards, g.ID) })
-	waits := slices.ContainsFunc(all, func(g model.Guard) bool { return g.ID == "donor-not-backuping" && g.Verdict == model.Fail })
-	said := map[string]bool{}
-	for _, g := range all {
-		switch {
-		case slices.Contains(skip, g.ID):
-		case g.Verdict == model.Pass:
-			f.Pass(g.ID, "%s", g.Value)
-		case said[g.Reason], g.ID == "donor" && waits:
-		case g.Verdict == model.Unknown && cause >= 0 && !slices.Contains([]string{all[cause].ID, "server", "lease"}, g.ID):
-		case policy.ClearsAutomatically(g), slices.Contains(operatorChoiceGuards, g.ID):
-			said[g.Reason] = true
-			f.Warn(g.ID, g.Reason, cmp.Or(g.Hint, guardHint(g.ID, node)))
-		default:
-			said[g.Reason] = true
-			text := g.Reason
-			if g.Verdict == model.Unknown {
-				text = "could not be checked: " + text
-			} else if slices.Contains(measuredGuards, g.ID) {
-				text += " (" + g.Value + "; required: " + g.Want + ")"
-			}
-			cure := cmp.Or(hintOverrides[g.ID], g.Hint, guardHint(g.ID, node))
-			if g.ID == "lease" {
-				cure = noQuorumHint
-			}
-			f.Fail(g.ID, text, cure)
+// addGuards turns the safety checks of a rebuild into findings, except those with an ID in skip. Each reason is
+// reported once, and checks that are unknown only because a more basic check failed are left out.
+func (f *Findings) addGuards(node string, guards []model.Guard, skip ...string) {
+	rootCause := slices.IndexFunc(guards, func(g model.Guard) bool {
+		return g.Verdict != model.Pass && slices.Contains(rootCauseGuards, g.ID)
+	})
+	donorsBusy := slices.ContainsFunc(guards, func(g model.Guard) bool {
+		return g.ID == "donor-not-backuping" && g.Verdict == model.Fail
+	})
+	isConsequence := func(g model.Guard) bool {
+		if g.ID == "donor" && donorsBusy {
+			return true
 		}
+		return g.Verdict == model.Unknown && rootCause >= 0 && !slices.Contains([]string{guards[rootCause].ID, "server", "lease"}, g.ID)
+	}
+
+	reportedReasons := map[string]bool{}
+	for _, g := range guards {
+		if slices.Contains(skip, g.ID) {
+			continue
+		}
+		if g.Verdict == model.Pass {
+			f.Pass(g.ID, "%s", g.Value)
+			continue
+		}
+		if reportedReasons[g.Reason] || isConsequence(g) {
+			continue
+		}
+
+		reportedReasons[g.Reason] = true
+		f.addFailingGuard(node, g)
 	}
 }
 
-// hintOverrides are cures that can say more than the manual, beside what was found.
+// addFailingGuard adds a warning if the check will pass again automatically or reflects an operator's choice, and a
+// failure otherwise.
+func (f *Findings) addFailingGuard(node string, g model.Guard) {
+	if policy.ClearsAutomatically(g) || slices.Contains(operatorChoiceGuards, g.ID) {
+		f.Warn(g.ID, g.Reason, cmp.Or(g.Hint, guardHint(g.ID, node)))
+		return
+	}
+
+	text := g.Reason
+	if g.Verdict == model.Unknown {
+		text = "could not be checked: " + text
+	} else if slices.Contains(measuredGuards, g.ID) {
+		text += " (" + g.Value + "; required: " + g.Want + ")"
+	}
+
+	hint := cmp.Or(hintOverrides[g.ID], g.Hint, guardHint(g.ID, node))
+	if g.ID == "lease" {
+		hint = noQuorumHint
+	}
+	f.Fail(g.ID, text, hint)
+}
+
+// hintOverrides replace the general hints of some safety checks with ones that refer to doctor's output.
 var hintOverrides = map[string]string{
 	"donor":        "fix the problem reported for one of the donor candidates; run `resilver doctor` on that node for details",
 	"keep-serving": "heal the other nodes, or lower policy.keep_serving",
 }
 
-// noQuorumHint is against a lease of which nothing is known.
+// noQuorumHint is the hint for a failed "lease" check.
 const noQuorumHint = "start the unreachable sidecars to restore quorum (a majority of all nodes); if most hosts are permanently lost, see `resilver node remove --help`"
 
-// guardHint is what ends a guard's refusal, or more.
+// guardHint says how to fix a failed safety check on node.
 func guardHint(id, node string) string {
 	return cmp.Or(hintOverrides[id], policy.GuardHintForNode(id, node))
 }
 
-// checkCloneSize is the one limit that an operator's rebuild passes by.
+// checkCloneSize fails if a clone would exceed policy.max_bytes. The manual rebuild that doctor evaluates ignores this
+// limit, so it needs a check of its own.
 func (f *Findings) checkCloneSize(node string, bytes, limit int64) {
 	if limit > 0 && bytes > limit {
 		f.Fail("size", "a clone would exceed policy.max_bytes, so resilver will not rebuild "+node+" automatically", guardHint("size", node))

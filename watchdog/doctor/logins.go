@@ -11,72 +11,81 @@ import (
 
 const idLogins = "replication-account"
 
-// loginAttempt is a login of one node at the server of another.
+// loginAttempt is the result of logging in from one node to the server of another with the replication account.
 type loginAttempt struct {
 	model.LoginResult
 	from, to string
 }
 
-// checkReplicationLogins is whether the nodes could follow each other after a failover: this one each of the
-// others, and they this one. A server is named once, however many it turns away.
+// checkReplicationLogins reports whether this node could replicate from each peer after a failover, and each peer from
+// this node. A server gets one warning, however many nodes it rejects.
 func (f *Findings) checkReplicationLogins(facts Facts) {
-	var all []loginAttempt
+	var attempts []loginAttempt
 	for _, p := range facts.Peers {
 		if p.Login != nil {
-			all = append(all, loginAttempt{*p.Login, facts.Node, p.Node})
+			attempts = append(attempts, loginAttempt{*p.Login, facts.Node, p.Node})
 		}
 		if p.LoginHere != nil {
-			all = append(all, loginAttempt{*p.LoginHere, p.Node, facts.Node})
+			attempts = append(attempts, loginAttempt{*p.LoginHere, p.Node, facts.Node})
 		}
 	}
-	var in, bad []string
-	var untried []loginAttempt
-	for _, t := range all {
-		switch t.Outcome {
+
+	var accepting, failing []string
+	var untested []loginAttempt
+	for _, attempt := range attempts {
+		switch attempt.Outcome {
 		case model.LoginOK:
-			in = append(in, t.to)
+			accepting = append(accepting, attempt.to)
 		case model.LoginRefused, model.LoginUnreachable:
-			alike := slices.DeleteFunc(slices.Clone(all), func(o loginAttempt) bool { return o.to != t.to || o.Outcome != t.Outcome })
-			if bad = append(bad, t.to); alike[0] == t {
-				f.warnFailedLogins(alike)
+			failing = append(failing, attempt.to)
+			sameFailure := slices.DeleteFunc(slices.Clone(attempts), func(other loginAttempt) bool {
+				return other.to != attempt.to || other.Outcome != attempt.Outcome
+			})
+			if sameFailure[0] == attempt {
+				f.warnFailedLogins(sameFailure)
 			}
 		default:
-			untried = append(untried, t)
+			untested = append(untested, attempt)
 		}
 	}
-	slices.Sort(in)
-	if in = slices.DeleteFunc(slices.Compact(in), func(at string) bool { return slices.Contains(bad, at) }); len(in) > 0 {
-		f.Pass(idLogins, "the replication account can log in to %s", joinNames(in))
+
+	slices.Sort(accepting)
+	accepting = slices.DeleteFunc(slices.Compact(accepting), func(node string) bool { return slices.Contains(failing, node) })
+	if len(accepting) > 0 {
+		f.Pass(idLogins, "the replication account can log in to %s", joinNames(accepting))
 	}
-	f.addUntestedLogins(untried)
+	f.addUntestedLogins(untested)
 }
 
-// warnFailedLogins is a server at which these logins have come to the same end.
+// warnFailedLogins adds one warning for logins that failed in the same way on the same server.
 func (f *Findings) warnFailedLogins(logins []loginAttempt) {
 	var from []string
-	for _, t := range logins {
-		from = append(from, t.from)
+	for _, login := range logins {
+		from = append(from, login.from)
 	}
-	t := logins[0]
-	after := fmt.Sprintf("%s could not replicate from %s after a failover", joinNames(from), t.to)
-	if t.Outcome == model.LoginUnreachable {
-		f.add(idLogins, admin.Warn, t.to, fmt.Sprintf("%s, because its mysqld is unreachable: %s", after, t.Reason),
-			fmt.Sprintf("allow connections from %s to that address; if the address is wrong, set report_host and report_port on %s", joinNames(from), t.to))
+
+	first := logins[0]
+	effect := fmt.Sprintf("%s could not replicate from %s after a failover", joinNames(from), first.to)
+	if first.Outcome == model.LoginUnreachable {
+		f.add(idLogins, admin.Warn, first.to, fmt.Sprintf("%s, because its mysqld is unreachable: %s", effect, first.Reason),
+			fmt.Sprintf("allow connections from %s to that address; if the address is wrong, set report_host and report_port on %s", joinNames(from), first.to))
 		return
 	}
+
 	// An ALTER USER alone would stop the applier of a replica that lacks the account.
-	f.add(idLogins, admin.Warn, t.to, fmt.Sprintf("%s, because it refuses the account %s: %s", after, t.User, t.Reason),
+	f.add(idLogins, admin.Warn, first.to, fmt.Sprintf("%s, because it refuses the account %s: %s", effect, first.User, first.Reason),
 		"recreate the account on the primary for the hosts of all nodes (the change replicates): "+
 			"CREATE USER IF NOT EXISTS …; ALTER USER … IDENTIFIED BY … ACCOUNT UNLOCK; GRANT REPLICATION SLAVE ON *.* TO …")
 }
 
-// addUntestedLogins is no warning: a sound cluster has such logins, and nothing would end it.
+// addUntestedLogins lists the logins that could not be tested. It does not warn, because a healthy cluster can have
+// such logins and the operator has nothing to fix.
 func (f *Findings) addUntestedLogins(logins []loginAttempt) {
-	var said []string
-	for _, t := range logins {
-		said = append(said, fmt.Sprintf("from %s to %s (%s)", t.from, t.to, t.Reason))
+	var descriptions []string
+	for _, login := range logins {
+		descriptions = append(descriptions, fmt.Sprintf("from %s to %s (%s)", login.from, login.to, login.Reason))
 	}
-	if len(said) > 0 {
-		f.Pass(idLogins, "the replication login could not be tested %s", strings.Join(said, ", "))
+	if len(descriptions) > 0 {
+		f.Pass(idLogins, "the replication login could not be tested %s", strings.Join(descriptions, ", "))
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Facts are what the daemon knows, or has asked for.
+// Facts are the input of [Evaluate]: what the sidecar knows, and what it has queried for this check.
 type Facts struct {
 	Node    string
 	Socket  string // of its mysqld
@@ -22,41 +22,46 @@ type Facts struct {
 	Role    state.RoleVerdict
 	Server  state.Observation
 	State   state.State
-	// Grants are the statements that give the sidecar's account what it lacks.
-	Grants           []string
-	RepairGrants     []string // those without which single rows are not repaired
-	ChecksumGrants   []string // those without which rows are not compared with the primary's
-	LocalOnly        bool     // mysqld listens where no other machine reaches it
-	GrantsErr        string
-	MissingForDonor  []string            // what keeps others from copying this server
-	UnitProblems     []Problem           // what mysqld's unit lacks
-	Sockets          []string            // units that start a dead server for ever
-	ReadOnlySources  []string            // what has the server come up read-only the next time
-	LostSettings     []model.LostSetting // what the next start would undo
-	StartsWritable   bool                // nothing does
-	AutoSetWritable  bool                // its sidecar opens it then, while it is the primary
-	Guards           []model.Guard       // of a rebuild; none of the primary
-	UnverifiedReason string              // that no copy was rehearsed here on this series of servers
-	Bytes            int64               // of the copy
-	MaxBytes         int64               // policy.max_bytes; 0: no limit
-	Exceptions       state.Exceptions    // of this node's server
-	Failover         Failover
-	SemiSync         SemiSync
-	Live             map[string]LiveState // by node, of those that answered
-	Peers            []Peer
-	Ignored          []IgnoredSetting
-	Files            []admin.NodeConfig // of all nodes, where something is ignored
-	Settings         map[string]string  // of this node's server; nil: not known
-	VirtualIP        string             // the address in node.virtual_ip, or ""
-	HasWebhook       bool
-	Unmanaged        string // this server's replicas that have no sidecar
-	PrimaryAddress   string // of the recorded primary's mysqld; empty if that is this one
+
+	Grants         []string // the GRANT statements for privileges that the sidecar's account lacks
+	RepairGrants   []string // the same, for row repair
+	ChecksumGrants []string // the same, for comparing rows with the primary's
+	GrantsErr      string   // why the account's privileges could not be read
+
+	LocalOnly       bool                // mysqld listens only on an address that other hosts cannot reach
+	MissingForDonor []string            // why this server cannot be cloned
+	UnitProblems    []Problem           // what mysqld's systemd unit lacks
+	Sockets         []string            // socket units that would restart a failing mysqld endlessly
+	ReadOnlySources []string            // the places that make mysqld read-only at its next start
+	LostSettings    []model.LostSetting // the settings that the next start would undo
+	StartsWritable  bool                // nothing makes mysqld read-only at its next start
+	AutoSetWritable bool                // the sidecar makes the primary writable after a start
+
+	Guards           []model.Guard // the safety checks of a rebuild; empty on the primary
+	UnverifiedReason string        // set if no clone of this release series has been test-started on this node
+	Bytes            int64         // the size of a clone
+	MaxBytes         int64         // policy.max_bytes; 0 for no limit
+
+	Exceptions state.Exceptions // of this node's server
+	Failover   Failover
+	SemiSync   SemiSync
+	Live       map[string]LiveState // by node, for those that responded
+	Peers      []Peer
+
+	Ignored  []IgnoredSetting
+	Files    []admin.NodeConfig // the configuration of all nodes, if Ignored is not empty
+	Settings map[string]string  // the variables of this node's server; nil if unknown
+
+	VirtualIP      string // the address in node.virtual_ip, or ""
+	HasWebhook     bool
+	Unmanaged      string // this server's replicas that have no sidecar
+	PrimaryAddress string // of the recorded primary's mysqld; empty if this node is the primary
 }
 
-// Problem is what is amiss, and what ends that where it is known.
+// Problem describes a fault, with a hint on how to fix it if one is known.
 type Problem struct{ Message, Hint string }
 
-// Evaluate says what the facts mean for the node.
+// Evaluate runs all checks of a data node on the facts.
 func Evaluate(facts Facts) Findings {
 	var f Findings
 	f.checkServer(facts)
@@ -65,6 +70,7 @@ func Evaluate(facts Facts) Findings {
 	if facts.Observe {
 		f.Warn("mode", "policy.mode is observe, so automatic healing is off", guardHint("mode", facts.Node))
 	}
+
 	if facts.Role.Role == state.RolePrimary {
 		f.Pass("role", "%s is the primary, which is never rebuilt: %s", facts.Node, facts.Role.Why)
 		f.checkPrimaryNextStart(facts)
@@ -74,7 +80,8 @@ func Evaluate(facts Facts) Findings {
 	} else {
 		f.checkReplica(facts)
 	}
-	settings := map[string]map[string]string{}
+
+	settings := map[string]map[string]string{} // server variables by node
 	if facts.Settings != nil {
 		settings[facts.Node] = facts.Settings
 	}
@@ -84,8 +91,10 @@ func Evaluate(facts Facts) Findings {
 			settings[p.Node] = p.Response.Settings
 		}
 	}
+
 	f.checkVoterCount(facts.Members)
-	f.checkFailover(facts.Node, facts.Failover, f.checkDurability(facts, settings))
+	durable := f.checkDurability(facts, settings)
+	f.checkFailover(facts.Node, facts.Failover, durable)
 	f.checkOldSemiSyncPlugins(facts, settings)
 	f.checkBinlogExpiry(settings)
 	f.checkVirtualIP(map[string]string{facts.Node: facts.VirtualIP}, facts.Peers)
@@ -94,6 +103,7 @@ func Evaluate(facts Facts) Findings {
 	f.checkDurabilityExceptions(facts)
 	f.checkUnmanagedReplicas(facts)
 	f.checkReplicationLogins(facts)
+
 	f.compareSettings(settings)
 	for _, setting := range facts.Ignored {
 		f.warnIgnoredSetting(setting, facts)
@@ -101,20 +111,23 @@ func Evaluate(facts Facts) Findings {
 	return f
 }
 
-// checkPrimaryNextStart is whether the primary comes up closed, and is opened then.
+// checkPrimaryNextStart checks that the primary's mysqld starts read-only, and that the sidecar then makes it writable.
 func (f *Findings) checkPrimaryNextStart(facts Facts) {
-	const opens = "run `resilver config set policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role"
+	const enableAuto = "run `resilver config set policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role"
+
 	switch {
 	case len(facts.ReadOnlySources) > 0 && facts.AutoSetWritable:
 		f.Pass("next-start", "%s starts read-only, and resilver makes it writable once a quorum confirms that it is the primary", facts.Node)
+
 	case len(facts.ReadOnlySources) > 0:
-		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+joinNames(facts.ReadOnlySources), opens)
+		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+joinNames(facts.ReadOnlySources), enableAuto)
+
 	case facts.StartsWritable:
-		cure := "add " + readOnlyOption(facts) + "=ON to the option file on " + facts.Node + " and all other nodes"
+		hint := "add " + readOnlyOption(facts) + "=ON to the option file on " + facts.Node + " and all other nodes"
 		if !facts.AutoSetWritable {
-			cure = opens + "; then " + cure
+			hint = enableAuto + "; then " + hint
 		}
-		f.Warn("next-start", "after its next restart, "+facts.Node+" will be writable immediately, even if another node is the primary by then (split brain)", cure)
+		f.Warn("next-start", "after its next restart, "+facts.Node+" will be writable immediately, even if another node is the primary by then (split brain)", hint)
 	}
 }
 
@@ -129,7 +142,7 @@ func (f *Findings) checkLostSettings(facts Facts) {
 	}
 }
 
-// readOnlyOption is the option that keeps writers out.
+// readOnlyOption returns the variable that makes the node's server read-only.
 func readOnlyOption(facts Facts) string {
 	if facts.Server.Flavor == "mariadb" {
 		return "read_only"
@@ -137,16 +150,19 @@ func readOnlyOption(facts Facts) string {
 	return superReadOnly
 }
 
-// checkServer is whether mysqld answers, and lets the sidecar and its donors do their work.
+// checkServer checks that mysqld responds, that the sidecar's account has its privileges, and that other nodes could
+// replicate from the server and clone it.
 func (f *Findings) checkServer(facts Facts) {
-	switch s := facts.Server; {
-	case len(facts.Grants) > 0: // perhaps why it seems not to answer
-		f.Fail("rights", "the sidecar's account lacks "+grantedPrivileges(facts.Grants)+"; some checks cannot run until this is granted", "run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.Grants)+";")
-	case !s.Reachable:
-		fix := cmp.Or(facts.State.HostFaultHint(facts.Node), s.Failure.Hint(facts.Node))
+	switch {
+	case len(facts.Grants) > 0: // first, because missing privileges can make the server appear unreachable
+		f.Fail("rights", "the sidecar's account lacks "+grantedPrivileges(facts.Grants)+"; some checks cannot run until this is granted",
+			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.Grants)+";")
+	case !facts.Server.Reachable:
+		fix := cmp.Or(facts.State.HostFaultHint(facts.Node), facts.Server.Failure.Hint(facts.Node))
 		f.Fail("server", facts.unreachableState().Describe().Detail, fix)
 	case facts.GrantsErr != "":
-		f.Fail("rights", "could not read the privileges of the sidecar's account: "+facts.GrantsErr, "compare them with the output of `resilver grants` on "+facts.Node)
+		f.Fail("rights", "could not read the privileges of the sidecar's account: "+facts.GrantsErr,
+			"compare them with the output of `resilver grants` on "+facts.Node)
 	default:
 		f.Pass("rights", "the sidecar's account has the required privileges")
 	}
@@ -154,71 +170,90 @@ func (f *Findings) checkServer(facts Facts) {
 	if !facts.Server.Reachable {
 		return
 	}
+
 	f.Pass("server", "mysqld %s is responding", facts.Server.Version)
 	if facts.LocalOnly {
 		f.Warn("bind-address", "mysqld listens only on "+facts.Server.Address+", so no replica could connect after a failover to "+facts.Node,
 			"on "+facts.Node+", set bind_address in the option file and restart mysqld")
 	}
-	for _, lack := range facts.MissingForDonor {
-		if len(facts.Grants) == 0 { // else it may only not be known, for a right that was named already
-			f.Warn("copied-from", facts.Node+" cannot be a donor: "+lack, "on "+facts.Node+", "+prepareDonorHint(facts.Server.Flavor))
+	f.checkDonor(facts)
+}
+
+// checkDonor checks that other nodes could clone this server.
+func (f *Findings) checkDonor(facts Facts) {
+	const id = "copied-from"
+
+	// While the sidecar's account lacks privileges, something may appear to be missing only because it cannot be read.
+	if len(facts.Grants) == 0 {
+		for _, missing := range facts.MissingForDonor {
+			f.Warn(id, facts.Node+" cannot be a donor: "+missing, "on "+facts.Node+", "+prepareDonorHint(facts.Server.Flavor))
 		}
 	}
-	if against := facts.State.Blockers(state.Donate); len(against) > 0 && against[0].Is(state.DataFault) {
-		f.Warn("copied-from", facts.Node+" is not used as a donor: "+facts.State.MessageFor(against[0]), cmp.Or(against[0].HintOn(facts.Node), "run `resilver status` for details"))
+
+	blockers := facts.State.Blockers(state.Donate)
+	if len(blockers) > 0 && blockers[0].Is(state.DataFault) {
+		f.Warn(id, facts.Node+" is not used as a donor: "+facts.State.MessageFor(blockers[0]),
+			cmp.Or(blockers[0].HintOn(facts.Node), "run `resilver status` for details"))
 	} else if len(facts.MissingForDonor) == 0 {
-		f.Pass("copied-from", "%s can be a donor for other nodes", facts.Node)
+		f.Pass(id, "%s can be a donor for other nodes", facts.Node)
 	}
 }
 
-// unreachableState is the state of a server that has not answered just now; what its machine tells only
-// the last pass knows.
+// unreachableState describes a server that did not respond to doctor's own probe. If the watchdog's last probe found a
+// fault of the host, that state is used, because doctor's probe does not examine the host.
 func (facts *Facts) unreachableState() state.State {
 	if facts.State.Is(state.HostFault) {
 		return facts.State
 	}
+
 	s := state.FromObservation(facts.Server)
-	s.Conditions[0].Path, s.Conditions[0].Quoted = facts.Socket, connectErrorCause(facts.Server.Err)
+	s.Conditions[0].Path = facts.Socket
+	s.Conditions[0].Quoted = connectErrorCause(facts.Server.Err)
 	return s
 }
 
-// checkRowPrivileges is whether the sidecar may compare and repair single rows.
+// checkRowPrivileges warns if the sidecar's account lacks the privileges to compare or repair rows.
 func (f *Findings) checkRowPrivileges(facts Facts) {
-	const compared = "scans cannot compare the replicas' rows with the primary's"
+	const cannotScan = "scans cannot compare the replicas' rows with the primary's"
+
 	switch {
 	case len(facts.RepairGrants) > 0:
-		what, other := "row repair is unavailable, so a single missing row causes a full rebuild", "; or set `repair.max_rows: 0`"
+		effect := "row repair is unavailable, so a single missing row causes a full rebuild"
+		alternative := "; or set `repair.max_rows: 0`"
 		if len(facts.ChecksumGrants) > 0 {
-			what, other = what+", and "+compared, ""
+			effect += ", and " + cannotScan
+			alternative = ""
 		}
-		f.Warn("repair", what+": the sidecar's account lacks "+grantedPrivileges(facts.RepairGrants), "run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.RepairGrants)+other)
+		f.Warn("repair", effect+": the sidecar's account lacks "+grantedPrivileges(facts.RepairGrants),
+			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.RepairGrants)+alternative)
+
 	case len(facts.ChecksumGrants) > 0:
-		f.Warn("scan", compared+": the sidecar's account lacks "+grantedPrivileges(facts.ChecksumGrants),
+		f.Warn("scan", cannotScan+": the sidecar's account lacks "+grantedPrivileges(facts.ChecksumGrants),
 			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.ChecksumGrants)+"; or set `scan.every: 0s`")
 	}
 }
 
-// localGrantSQL gives the rights to this server alone: replicated, they would stop every
-// replica that lacks the account.
-func localGrantSQL(facts Facts, statements []string) string {
-	list := append([]string{"SET sql_log_bin=0"}, statements...)
+// localGrantSQL returns a script that runs the GRANT statements on this server only. If they were replicated, they
+// would stop every replica that lacks the account.
+func localGrantSQL(facts Facts, grants []string) string {
+	script := append([]string{"SET sql_log_bin=0"}, grants...)
 	if facts.Settings[superReadOnly] == "ON" {
-		list = slices.Concat([]string{"SET GLOBAL super_read_only=OFF"}, list, []string{"SET GLOBAL super_read_only=ON"})
+		script = slices.Concat([]string{"SET GLOBAL super_read_only=OFF"}, script, []string{"SET GLOBAL super_read_only=ON"})
 	}
-	return strings.Join(list, "; ")
+	return strings.Join(script, "; ")
 }
 
-// grantedPrivileges are the rights that the statements would give.
+// grantedPrivileges lists the privileges in GRANT statements for a message, such as "SELECT on *.*".
 func grantedPrivileges(grants []string) string {
 	var out []string
-	for _, g := range grants {
-		rights, _, _ := strings.Cut(strings.TrimPrefix(g, "GRANT "), " TO ")
-		out = append(out, strings.Replace(rights, " ON ", " on ", 1))
+	for _, grant := range grants {
+		privileges, _, _ := strings.Cut(strings.TrimPrefix(grant, "GRANT "), " TO ")
+		out = append(out, strings.Replace(privileges, " ON ", " on ", 1))
 	}
 	return strings.Join(out, "; ")
 }
 
-// prepareDonorHint is what ends what keeps others from copying a server.
+// prepareDonorHint says how to make a server usable as a donor.
 func prepareDonorHint(flavor string) string {
 	const account = "run `resilver install` to create the donor account (`resilver grants --role donor` prints the SQL)"
 	if flavor == "mariadb" {
@@ -227,10 +262,10 @@ func prepareDonorHint(flavor string) string {
 	return account + " and load the plugins; or add the reported line to the option file and restart mysqld"
 }
 
-// checkUnit is whether mysqld's manager is fit for a rebuild.
+// checkUnit checks that mysqld's systemd units allow a rebuild.
 func (f *Findings) checkUnit(facts Facts) {
-	for _, lack := range facts.UnitProblems {
-		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+lack.Message, cmp.Or(lack.Hint, guardHint("service", facts.Node)))
+	for _, problem := range facts.UnitProblems {
+		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+problem.Message, cmp.Or(problem.Hint, guardHint("service", facts.Node)))
 	}
 	for _, socket := range facts.Sockets {
 		f.Warn("socket", fmt.Sprintf("if mysqld fails to start, %s would restart it endlessly, and mysqld would appear to hang", socket),
@@ -238,49 +273,69 @@ func (f *Findings) checkUnit(facts Facts) {
 	}
 }
 
-// checkReplica is whether the guards would let this node be healed if it broke now.
+// checkReplica checks that a replica replicates, and that the safety checks would allow a rebuild if it broke now.
 func (f *Findings) checkReplica(facts Facts) {
-	if len(facts.Server.Sources) == 0 && canProvision(facts.Guards) {
-		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
-	} else if way := facts.State.HostFaultHint(facts.Node); facts.Server.Reachable && way != "" {
-		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Describe().Detail, way)
-	} else if facts.Server.Reachable && !facts.State.Replicates() {
-		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.MessageFor(facts.State.Fault()), "run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
+	hostFaultHint := facts.State.HostFaultHint(facts.Node)
+	switch {
+	case len(facts.Server.Sources) == 0 && canProvision(facts.Guards):
+		f.Warn("replication", facts.Node+" is empty and has no replication source",
+			"run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
+	case facts.Server.Reachable && hostFaultHint != "":
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Describe().Detail, hostFaultHint)
+	case facts.Server.Reachable && !facts.State.Replicates():
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.MessageFor(facts.State.Fault()),
+			"run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
 	}
+
 	f.checkReplicaReadOnly(facts)
 	if facts.UnverifiedReason != "" && facts.Server.Reachable {
 		f.Warn("series", facts.UnverifiedReason+": no clone has been test-started on "+facts.Node, "run "+model.DrillHint+" on "+facts.Node)
 	}
+
+	f.addGuards(facts.Node, facts.Guards, guardsToSkip(facts)...)
+	f.checkCloneSize(facts.Node, facts.Bytes, facts.MaxBytes)
+}
+
+// guardsToSkip returns the IDs of the safety checks that doctor does not report for a replica, because they do not
+// apply to a healthy one or another finding covers them.
+func guardsToSkip(facts Facts) []string {
 	skip := []string{"mode", "fixable-by-rebuild", "broken-long-enough"}
 	if !facts.Server.Reachable {
-		skip = append(skip, "server", "service", "source-account") // which ends with it
+		// These pass again once the server responds.
+		skip = append(skip, "server", "service", "source-account")
 	}
 	if facts.Server.Writable() && len(facts.Server.Sources) == 0 {
-		skip = append(skip, "starts-read-only") // it may be the primary, which that would close
+		// The server may be the primary, and that check's hint would make it read-only.
+		skip = append(skip, "starts-read-only")
 	}
 	if len(facts.UnitProblems) > 0 {
 		skip = append(skip, "service")
 	}
+
+	// Missing privileges, which are reported already, leave many checks unknown.
 	for _, g := range facts.Guards {
 		if len(facts.Grants) > 0 && g.Verdict == model.Unknown && g.ID != "lease" && !slices.Contains(rootCauseGuards, g.ID) {
 			skip = append(skip, g.ID)
 		}
 	}
-	f.addGuards(facts.Node, facts.Guards, skip...)
-	f.checkCloneSize(facts.Node, facts.Bytes, facts.MaxBytes)
+	return skip
 }
 
-// checkReplicaReadOnly is whether clients can write to a replica now, or after its next start.
+// checkReplicaReadOnly warns if a replica is writable now, or will be after its next start.
 func (f *Findings) checkReplicaReadOnly(facts Facts) {
 	if facts.Role.Role != state.RoleReplica || !facts.Server.Reachable {
 		return
 	}
-	mariadb, option := facts.Server.Flavor == "mariadb", readOnlyOption(facts)
+
+	option := readOnlyOption(facts)
 	if facts.Server.Writable() {
 		f.Warn("read-only", "the replica "+facts.Node+" is writable", "run on "+facts.Node+": SET GLOBAL "+option+"=ON")
 	}
-	said := mariadb && slices.ContainsFunc(facts.Guards, func(g model.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == model.Fail })
-	if facts.StartsWritable && !said {
+
+	reportedByGuard := facts.Server.Flavor == "mariadb" && slices.ContainsFunc(facts.Guards, func(g model.Guard) bool {
+		return g.ID == "starts-read-only" && g.Verdict == model.Fail
+	})
+	if facts.StartsWritable && !reportedByGuard {
 		f.Warn("next-start", "after its next restart, the replica "+facts.Node+" will be writable", "add "+option+"=ON to the option file on "+facts.Node)
 	}
 }

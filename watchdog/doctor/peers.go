@@ -13,101 +13,120 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Peer is what was learnt of another node by asking it.
+// Peer holds the results of querying another node.
 type Peer struct {
-	Node         string            // empty: an address of cluster.join that was never heard
+	Node         string            // empty for an address in cluster.join that has never responded
 	Arbiter      bool              // it has no mysqld
-	Alive        bool              // by gossip
-	PortChecks   []model.PortCheck // to it
-	OlderRelease bool              // its sidecar does not know the question
-	Err          string            // why it gave no answer
-	Response     *model.PeerCheck  // nil: no answer
-	// Login is this node's at its server, LoginHere its own at this node's; nil: there was no call for one.
-	Login, LoginHere *model.LoginResult
-	// SentAt and ReceivedAt are by this node's clock.
+	Alive        bool              // according to gossip
+	PortChecks   []model.PortCheck // from this node to the peer
+	OlderRelease bool              // its sidecar does not support the request
+	Err          string            // why it did not respond
+	Response     *model.PeerCheck  // nil if it did not respond
+
+	// The results of logging in with the replication account; nil if no login was attempted.
+	Login     *model.LoginResult // from this node to the peer's server
+	LoginHere *model.LoginResult // from the peer to this node's server
+
+	// SentAt and ReceivedAt time the request by this node's clock.
 	SentAt, ReceivedAt time.Time
 }
 
 // HasSettings reports whether the peer has answered with the settings of its mysqld.
 func (p *Peer) HasSettings() bool { return p.Response != nil && p.Response.Err == "" && !p.Arbiter }
 
-// maxSkew is how far clocks may be apart.
+// maxSkew is the largest tolerated difference between two nodes' clocks.
 const maxSkew = 2 * time.Second
 
+// checkPeer checks that a peer is reachable in both directions, that its options could be read, and that its clock is
+// right.
 func (f *Findings) checkPeer(self string, p Peer, quorum bool) {
-	closed := !slices.ContainsFunc(p.PortChecks, func(w model.PortCheck) bool { return w.Err == "" || w.Connected })
-	if p.Node == "" || !p.Alive || closed && p.Response == nil {
+	anyPortOpen := slices.ContainsFunc(p.PortChecks, func(c model.PortCheck) bool { return c.Err == "" || c.Connected })
+	if p.Node == "" || !p.Alive || !anyPortOpen && p.Response == nil {
 		f.addUnreachablePeer(self, p, quorum)
 		return
 	}
-	ways := f.checkPorts(self, p.Node, p.Node, p.PortChecks)
-	switch {
-	case p.OlderRelease:
+
+	outboundOK := f.checkPorts(self, p.Node, p.Node, p.PortChecks)
+	if p.OlderRelease {
 		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver release, so its outgoing connections, clock and options were not checked", p.Node),
 			"upgrade resilver on "+p.Node+" and restart its sidecar")
 		return
-	case p.Response == nil:
-		if ways {
+	}
+	if p.Response == nil {
+		if outboundOK {
 			f.add("ports", admin.Warn, p.Node, fmt.Sprintf("%s did not respond: %s", p.Node, p.Err), fmt.Sprintf("see `journalctl -u resilver` on %s", p.Node))
 		}
 		return
 	}
-	if back := f.checkPorts(p.Node, self, p.Node, p.Response.PortChecks); back && ways {
+
+	inboundOK := f.checkPorts(p.Node, self, p.Node, p.Response.PortChecks)
+	if outboundOK && inboundOK {
 		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, formatPorts(p.PortChecks)), "")
 	}
 	if p.Response.Err != "" {
-		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Response.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
+		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Response.Err),
+			fmt.Sprintf("run `resilver doctor` on %s", p.Node))
 	}
-	ahead, unsure := clockSkew(p)
-	if off := ahead.Abs() - unsure; off > maxSkew {
-		word := "ahead of"
-		if ahead < 0 {
-			word = "behind"
-		}
-		f.add("clock", admin.Warn, p.Node, fmt.Sprintf("the clock of %s is %s %s that of %s", p.Node, ahead.Abs().Round(100*time.Millisecond), word, self),
-			"check time synchronization with `timedatectl` on both hosts")
+	f.checkClock(self, p)
+}
+
+// checkClock warns if a peer's clock certainly differs from this node's by more than maxSkew.
+func (f *Findings) checkClock(self string, p Peer) {
+	ahead, uncertainty := clockSkew(p)
+	if ahead.Abs()-uncertainty <= maxSkew {
+		f.add("clock", model.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
 		return
 	}
-	f.add("clock", model.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
+
+	direction := "ahead of"
+	if ahead < 0 {
+		direction = "behind"
+	}
+	f.add("clock", admin.Warn, p.Node, fmt.Sprintf("the clock of %s is %s %s that of %s", p.Node, ahead.Abs().Round(100*time.Millisecond), direction, self),
+		"check time synchronization with `timedatectl` on both hosts")
 }
 
-// clockSkew is how far the other's clock is ahead, and how wrong that may be: half of
-// the time that the messages were on their way.
-func clockSkew(p Peer) (ahead, unsure time.Duration) {
-	travelled := p.ReceivedAt.Sub(p.SentAt) - p.Response.Time.Sub(p.Response.ReceivedAt.Time)
-	half := max(0, travelled/2)
-	return p.Response.Time.Add(half).Sub(p.ReceivedAt), half
+// clockSkew estimates how far a peer's clock is ahead of this node's. The uncertainty is half of the network's
+// round-trip time.
+func clockSkew(p Peer) (ahead, uncertainty time.Duration) {
+	processing := p.Response.Time.Sub(p.Response.ReceivedAt.Time)
+	roundTrip := p.ReceivedAt.Sub(p.SentAt) - processing
+	oneWay := max(0, roundTrip/2)
+	return p.Response.Time.Add(oneWay).Sub(p.ReceivedAt), oneWay
 }
 
-// checkPorts notes the ports that are closed on the way from one node to another, and
-// says whether none is.
-func (f *Findings) checkPorts(from, to, about string, ways []model.PortCheck) bool {
-	fine := true
-	for _, w := range ways {
-		if w.Err == "" {
+// checkPorts adds a finding about peer for each port that from cannot reach on to. It reports whether all are reachable.
+func (f *Findings) checkPorts(from, to, peer string, checks []model.PortCheck) bool {
+	allReachable := true
+	for _, c := range checks {
+		if c.Err == "" {
 			continue
 		}
-		fine = false
-		verdict := admin.Warn // reports travel by way of others, too
-		if w.Port == model.PortPeer {
+		allReachable = false
+
+		// A blocked gossip port is only a warning, because other nodes relay the reports.
+		verdict := admin.Warn
+		if c.Port == model.PortPeer {
 			verdict = model.Fail
 		}
-		f.add("ports", verdict, about, fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", from, w.Port, to, w.Net, w.Address, portFailureReason(w)), portFailureHint(w, from, to))
+		text := fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", from, c.Port, to, c.Net, c.Address, portFailureReason(c))
+		f.add("ports", verdict, peer, text, portFailureHint(c, from, to))
 	}
-	return fine
+	return allReachable
 }
 
-// portFailureReason is the end of an error, which says what happened.
-func portFailureReason(w model.PortCheck) string {
+// portFailureReason shortens the error of a failed port check for a message.
+func portFailureReason(check model.PortCheck) string {
 	for _, timeout := range []string{"i/o timeout", "deadline exceeded", "timed out"} {
-		if strings.Contains(w.Err, timeout) {
+		if strings.Contains(check.Err, timeout) {
 			return "no response"
 		}
 	}
-	return connectErrorCause(w.Err)
+	return connectErrorCause(check.Err)
 }
 
-// connectErrorCause are those of the kernel, where a connection was refused.
+// connectErrorCause returns the part of a dial error after "connect: ", such as "connection refused". Other errors are
+// returned unchanged.
 func connectErrorCause(err string) string {
 	if i := strings.LastIndex(err, "connect: "); i >= 0 {
 		return err[i+len("connect: "):]
@@ -115,49 +134,52 @@ func connectErrorCause(err string) string {
 	return err
 }
 
-// portFailureHint is what to do about a way that is closed.
-func portFailureHint(w model.PortCheck, from, to string) string {
-	_, port, _ := net.SplitHostPort(w.Address)
+// portFailureHint says how to fix a failed port check.
+func portFailureHint(check model.PortCheck, from, to string) string {
 	switch {
-	case strings.Contains(w.Err, "refused"):
-		return fmt.Sprintf("nothing is listening on that port; start resilver on %s, and check cluster.bind, cluster.advertise and cluster.%s_port", to, w.Port)
-	case w.Connected && strings.Contains(w.Err, "expired"):
+	case strings.Contains(check.Err, "refused"):
+		return fmt.Sprintf("nothing is listening on that port; start resilver on %s, and check cluster.bind, cluster.advertise and cluster.%s_port", to, check.Port)
+	case check.Connected && strings.Contains(check.Err, "expired"):
 		return "renew the expired certificate, which `resilver status` names; if it names none, check the clocks of " + from + " and " + to
-	case w.Connected && w.Port == model.PortPeer:
+	case check.Connected && check.Port == model.PortPeer:
 		return "run `resilver certs show` on " + from + " and " + to + ", and check that the same CA issued both certificates"
-	case w.Connected:
+	case check.Connected:
 		return "use the same cluster.name and the same key in cluster.gossip_key_file on " + from + " and " + to
 	}
-	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, w.Net, to)
+
+	_, port, _ := net.SplitHostPort(check.Address)
+	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, check.Net, to)
 }
 
-// addUnreachablePeer is a node whose sidecar is not there.
+// addUnreachablePeer reports a peer whose sidecar does not respond. That is a failure only if there is no quorum.
 func (f *Findings) addUnreachablePeer(self string, p Peer, quorum bool) {
-	who := "the sidecar on " + p.Node + " is unreachable"
-	there := p.Node
+	host := p.Node
+	text := "the sidecar on " + p.Node + " is unreachable"
 	if p.Node == "" {
-		there = p.PortChecks[0].Address
-		who = "no sidecar has ever responded at " + there + ", which is in cluster.join"
+		host = p.PortChecks[0].Address
+		text = "no sidecar has ever responded at " + host + ", which is in cluster.join"
 	}
-	cure := fmt.Sprintf("see `systemctl status resilver` on %s", there)
-	if i := slices.IndexFunc(p.PortChecks, func(w model.PortCheck) bool { return w.Err != "" }); i >= 0 {
-		who += ": " + portFailureReason(p.PortChecks[i])
-		cure = portFailureHint(p.PortChecks[i], self, there)
+
+	hint := fmt.Sprintf("see `systemctl status resilver` on %s", host)
+	if i := slices.IndexFunc(p.PortChecks, func(c model.PortCheck) bool { return c.Err != "" }); i >= 0 {
+		text += ": " + portFailureReason(p.PortChecks[i])
+		hint = portFailureHint(p.PortChecks[i], self, host)
 	}
-	cure += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
+	hint += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
+
 	verdict := admin.Warn
 	if !quorum {
 		verdict = model.Fail
 	}
-	f.add("peers", verdict, p.Node, who, cure)
+	f.add("peers", verdict, p.Node, text, hint)
 }
 
-// formatPorts are the ways that work, such as tcp 7374, tcp 7373 and udp 7373.
-func formatPorts(ways []model.PortCheck) string {
-	var out []string
-	for _, w := range ways {
-		_, port, _ := net.SplitHostPort(w.Address)
-		out = append(out, w.Net+" "+port)
+// formatPorts lists the checked ports, such as "tcp 7374, tcp 7373 and udp 7373".
+func formatPorts(checks []model.PortCheck) string {
+	var ports []string
+	for _, c := range checks {
+		_, port, _ := net.SplitHostPort(c.Address)
+		ports = append(ports, c.Net+" "+port)
 	}
-	return joinNames(out)
+	return joinNames(ports)
 }

@@ -12,7 +12,7 @@ import (
 type SemiSync struct {
 	Mode   state.SemiSyncMode     // policy.semi_sync on this node
 	Record *state.ManagedSemiSync // nil until that has taken effect
-	// Nodes has every member. One that did not answer has that as its obstacle.
+	// Nodes has an entry for every member. If a member did not respond, its entry lists that as an obstacle.
 	Nodes map[string]model.SemiSyncStatus
 }
 
@@ -21,7 +21,7 @@ func (s SemiSync) Wanted() bool {
 	return s.Record.InUse() || s.Mode == state.SemiSyncAuto || s.Mode == state.SemiSyncStrict
 }
 
-// DurabilityObstacles returns the settings with which a crash could cost a server acknowledged commits.
+// DurabilityObstacles returns the settings of a server that could make it lose acknowledged commits in a crash.
 func DurabilityObstacles(node string, settings map[string]string) (obstacles []model.SemiSyncObstacle) {
 	for _, r := range requirements {
 		if name, value := r.find(settings); name != "" && !r.semiSync && !r.isMetBy(value) {
@@ -36,7 +36,7 @@ func DurabilityObstacles(node string, settings map[string]string) (obstacles []m
 func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	const id = "semi-sync"
 	record := facts.SemiSync.Record
-	before := len(*f)
+	findingsBefore := len(*f)
 
 	consequence := "policy.semi_sync cannot take effect"
 	if record != nil {
@@ -47,7 +47,7 @@ func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 			f.Warn(id, consequence+", because "+obstacle.Reason, obstacle.Fix)
 		}
 	}
-	unobstructed := len(*f) == before
+	unobstructed := len(*f) == findingsBefore
 
 	switch {
 	case record == nil && !facts.Failover.Auto:
@@ -55,6 +55,7 @@ func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	case record == nil && unobstructed:
 		f.Pass(id, "nothing is in the way of policy.semi_sync; it takes effect when the primary has this setting and automatic failover is active")
 	case record == nil:
+		// The obstacles have been reported above.
 	case record.Protected():
 		f.Pass(id, "resilver manages semi-sync (%s): every acknowledged commit is on at least %d replica(s)%s", record.Mode, record.Guaranteed, facts.Failover.Exceptions.Caveat())
 	default:
@@ -67,8 +68,8 @@ func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	return record.Protected() && unobstructed
 }
 
-// explainNonAcknowledgers says why a replica takes no part. That is a warning only if none does, because a delayed or filtered
-// replica is deliberate.
+// explainNonAcknowledgers says why each ineligible replica does not acknowledge commits. That is a warning only if no
+// replica acknowledges, because a delayed or filtered replica is deliberate.
 func (f *Findings) explainNonAcknowledgers(facts Facts) {
 	for _, node := range slices.Sorted(maps.Keys(facts.SemiSync.Nodes)) {
 		status := facts.SemiSync.Nodes[node]

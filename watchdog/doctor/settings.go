@@ -11,9 +11,8 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// comparedVariables are the global variables in which nodes should not differ, and why.
-// First those that a copy brings along or depends on, then those that clients, or
-// replicas, would notice after a failover.
+// comparedVariables are the global variables that should be equal on all nodes, each with the reason. Those that a
+// clone depends on come first, then those whose difference clients or replicas would notice after a failover.
 var comparedVariables = []struct{ name, why string }{
 	{"version", "cloning requires the same server product and release series: finish the upgrade"},
 	{"innodb_page_size", "a clone starts only with the donor's page size"},
@@ -56,24 +55,25 @@ var comparedVariables = []struct{ name, why string }{
 	{"binlog_expire_logs_seconds", "after a failover, a stopped replica may need a rebuild sooner"},
 }
 
-// uniqueVariables are the variables in which no two nodes may agree.
-var uniqueVariables = []struct{ name, cure string }{
+// uniqueVariables must differ between all nodes.
+var uniqueVariables = []struct{ name, hint string }{
 	{"server_id", "set a unique server_id in each server's option file and restart mysqld"},
 	{"server_uuid", "on one of these nodes, stop mysqld, remove auto.cnf from the datadir and start mysqld to generate a new UUID"},
 }
 
-// superReadOnly is not compared, but asked for: see grant.
+// superReadOnly is queried for localGrantSQL, but not compared between nodes.
 const superReadOnly = "super_read_only"
 
-// reportOnlyVariables are the variables that only a report has.
+// reportOnlyVariables are included in an [admin.Report], but not compared between nodes.
 var reportOnlyVariables = []string{"binlog_row_metadata", "innodb_flush_log_at_trx_commit",
 	"innodb_undo_tablespaces", "lower_case_file_system", "master_info_repository", "replica_parallel_workers", "slave_parallel_mode",
 	"slave_parallel_threads", "sync_binlog", "terminology_use_previous"}
 
-// identifyingVariables are those that are compared, and may say whose server it is.
+// identifyingVariables are compared between nodes, but left out of an [admin.Report] because they could identify the
+// server's owner.
 var identifyingVariables = []string{"time_zone", "version", "innodb_data_file_path"}
 
-// ReportedVariables are the variables of a server that a report has: none tells a name or a place.
+// ReportedVariables selects the server variables for an [admin.Report]. None of them reveals a name or a location.
 func ReportedVariables(all map[string]string) map[string]string {
 	out := map[string]string{}
 	for _, s := range comparedVariables {
@@ -89,7 +89,7 @@ func ReportedVariables(all map[string]string) map[string]string {
 	return out
 }
 
-// SettingNames are the variables that a node is asked for.
+// SettingNames returns the names of all server variables that doctor needs from each node.
 func SettingNames() []string {
 	out := append([]string{"system_time_zone", "version_comment", superReadOnly}, reportOnlyVariables...)
 	for _, s := range comparedVariables {
@@ -112,43 +112,47 @@ func SettingNames() []string {
 	return slices.Compact(out)
 }
 
-// compareSettings compares the variables of the nodes, by name.
+// compareSettings warns about server variables that differ between nodes, and fails on IDs that nodes share. nodes
+// holds the variables by node name.
 func (f *Findings) compareSettings(nodes map[string]map[string]string) {
 	f.checkWarmUp(nodes)
 	if len(nodes) < 2 {
 		return
 	}
-	same := 0
-	for _, s := range comparedVariables {
-		byValue := groupNodesByValue(nodes, s.name)
+
+	matching := 0
+	for _, variable := range comparedVariables {
+		byValue := groupNodesByValue(nodes, variable.name)
 		if len(byValue) < 2 {
-			same += len(byValue)
+			matching += len(byValue)
 			continue
 		}
+
 		values := slices.Sorted(maps.Keys(byValue))
 		var parts []string
 		for _, value := range values {
 			parts = append(parts, fmt.Sprintf("%s on %s", distinctElements(value, values), joinNames(byValue[value])))
 		}
-		cure := "set the same value on all nodes, including in their option files (" + s.why + ")"
-		if s.name == "version" {
-			cure = s.why
+		hint := "set the same value on all nodes, including in their option files (" + variable.why + ")"
+		if variable.name == "version" {
+			hint = variable.why
 		}
-		f.Warn("options", s.name+" differs: "+strings.Join(parts, "; "), cure)
+		f.Warn("options", variable.name+" differs: "+strings.Join(parts, "; "), hint)
 	}
-	f.Pass("options", "options that match on %s: %d", joinNames(slices.Sorted(maps.Keys(nodes))), same)
-	for _, s := range uniqueVariables {
-		byValue := groupNodesByValue(nodes, s.name)
+	f.Pass("options", "options that match on %s: %d", joinNames(slices.Sorted(maps.Keys(nodes))), matching)
+
+	for _, variable := range uniqueVariables {
+		byValue := groupNodesByValue(nodes, variable.name)
 		for _, value := range slices.Sorted(maps.Keys(byValue)) {
-			if twins := byValue[value]; len(twins) > 1 {
-				f.Fail("identity", fmt.Sprintf("%s have the same %s, %s, so they break each other's replication", joinNames(twins), s.name, value), s.cure)
+			if sharing := byValue[value]; len(sharing) > 1 {
+				text := fmt.Sprintf("%s have the same %s, %s, so they break each other's replication", joinNames(sharing), variable.name, value)
+				f.Fail("identity", text, variable.hint)
 			}
 		}
 	}
 }
 
-// groupNodesByValue has the names of the nodes by a variable's value; those without it are in
-// no group.
+// groupNodesByValue maps each value of a variable to the nodes that have it. Nodes without the variable are left out.
 func groupNodesByValue(nodes map[string]map[string]string, name string) map[string][]string {
 	out := map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
@@ -159,12 +163,13 @@ func groupNodesByValue(nodes map[string]map[string]string, name string) map[stri
 	return out
 }
 
-// comparableValue is the variable as it counts here.
-func comparableValue(of map[string]string, name string) (string, bool) {
-	value, has := of[name]
+// comparableValue returns a variable in the form in which nodes are compared: time_zone with SYSTEM resolved, and
+// version reduced to the engine and release series. It returns false if the server lacks the variable.
+func comparableValue(variables map[string]string, name string) (string, bool) {
+	value, has := variables[name]
 	switch {
 	case name == "time_zone" && value == "SYSTEM":
-		value = cmp.Or(of["system_time_zone"], value)
+		value = cmp.Or(variables["system_time_zone"], value)
 	case name == "version" && has:
 		engine := "MySQL "
 		if strings.Contains(value, "MariaDB") {
@@ -176,8 +181,8 @@ func comparableValue(of map[string]string, name string) (string, bool) {
 	return value, has
 }
 
-// distinctElements is what a value has beyond the others: of lists, such as sql_mode, the
-// members that not all of them have.
+// distinctElements returns the elements of a comma-separated value, such as sql_mode, that are missing from at least
+// one of all. It returns "none" if there are no such elements.
 func distinctElements(value string, all []string) string {
 	var out []string
 	for part := range strings.SplitSeq(value, ",") {
@@ -189,30 +194,36 @@ func distinctElements(value string, all []string) string {
 	return cmp.Or(strings.Join(out, ","), "none")
 }
 
-// IgnoredSetting is a setting of the sidecars for all nodes that does not hold on this one.
+// IgnoredSetting is a cluster-wide configuration key that is not in effect on this node.
 type IgnoredSetting struct {
 	Path, Value, By string
 	Reason          string
-	LocalOnly       bool // each node's own file alone can say it
+	LocalOnly       bool // the key can only be set in each node's own file
 }
 
-// warnIgnoredSetting names it. A key that an earlier release let be set so has its line for each file.
-func (f *Findings) warnIgnoredSetting(k IgnoredSetting, facts Facts) {
-	cure := fmt.Sprintf("run `resilver config unset %s`", quote.Shell(k.Path))
-	section, key, _ := strings.Cut(k.Path, ".")
-	listed := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool { return n.Name == facts.Node && n.Key(k.Path).Path != "" })
-	var files []string
+// warnIgnoredSetting warns about a cluster-wide key that this node ignores. For a key that only an earlier release
+// allowed cluster-wide, the hint gives the line to add to each node's file.
+func (f *Findings) warnIgnoredSetting(setting IgnoredSetting, facts Facts) {
+	isKnownKey := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool {
+		return n.Name == facts.Node && n.Key(setting.Path).Path != ""
+	})
+	var filesWithoutKey []string
 	for _, n := range facts.Files {
-		if n.Key(k.Path).Line == 0 {
-			files = append(files, cmp.Or(n.File, "the configuration file")+" on "+n.Name)
+		if n.Key(setting.Path).Line == 0 {
+			filesWithoutKey = append(filesWithoutKey, cmp.Or(n.File, "the configuration file")+" on "+n.Name)
 		}
 	}
+
+	hint := fmt.Sprintf("run `resilver config unset %s`", quote.Shell(setting.Path))
 	switch {
-	case !k.LocalOnly:
-		cure = "set another value, or " + cure
-	case listed && len(files) > 0:
-		cure = fmt.Sprintf("to keep the setting, add the line %s: %s under %s: in %s, and reload the sidecars; then %s",
-			key, quote.YAML(k.Value), section, joinNames(files), cure)
+	case !setting.LocalOnly:
+		hint = "set another value, or " + hint
+	case isKnownKey && len(filesWithoutKey) > 0:
+		section, key, _ := strings.Cut(setting.Path, ".")
+		hint = fmt.Sprintf("to keep the setting, add the line %s: %s under %s: in %s, and reload the sidecars; then %s",
+			key, quote.YAML(setting.Value), section, joinNames(filesWithoutKey), hint)
 	}
-	f.Warn("for-all-nodes", fmt.Sprintf("%s set %s=%s for all nodes, but %s ignores it: %s", k.By, k.Path, k.Value, facts.Node, k.Reason), cure)
+
+	text := fmt.Sprintf("%s set %s=%s for all nodes, but %s ignores it: %s", setting.By, setting.Path, setting.Value, facts.Node, setting.Reason)
+	f.Warn("for-all-nodes", text, hint)
 }

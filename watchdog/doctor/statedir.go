@@ -13,47 +13,50 @@ import (
 )
 
 const (
-	// ampleSpace is the room from which on raft lays its ballast again. Less is little where
-	// it is also less than a tenth of the file system, or less than scant.
+	// ampleSpace is the free space at which Raft restores its reserve. Less causes a warning if it is also less than
+	// a tenth of the file system, or less than minSpace.
 	ampleSpace = 64 << 20
-	// minSpace is what a start and a rebuild write: ballast, reserve, journal, a snapshot.
+	// minSpace covers what a start and a rebuild write: the reserves of Raft and the journal, the journal itself, and a
+	// snapshot.
 	minSpace = 2 << 20
-	// minInodes are about twice the files that state_dir ever has.
+	// minInodes is about twice the number of files that state_dir ever holds.
 	minInodes = 64
 )
 
-// StateDir is whether the sidecar can write down what it does; spent says that raft has
-// used up the ballast that it keeps for a full disk.
-func (f *Findings) StateDir(r statedir.DiskStatus, spent bool) {
+// StateDir checks that the sidecar can write to state_dir. reserveUsed means that Raft has used up the space that it
+// reserves for a full disk.
+func (f *Findings) StateDir(disk statedir.DiskStatus, reserveUsed bool) {
 	const id = "state-dir"
-	where := "state_dir " + r.Path
-	room := fmt.Sprintf("free %s on that file system or enlarge it (see `df -h %s`); do not delete anything in state_dir", size.Text(ampleSpace), quote.Shell(r.Path))
-	inodes := fmt.Sprintf("delete files on that file system (see `df -i %s`), but none in state_dir", quote.Shell(r.Path))
-	fail := func(what, cure string) {
-		f.Fail(id, where+" "+what+": rebuilds cannot write their journal, and the sidecar does not count towards quorum", cure)
+
+	subject := "state_dir " + disk.Path
+	freeSpace := fmt.Sprintf("free %s on that file system or enlarge it (see `df -h %s`); do not delete anything in state_dir", size.Text(ampleSpace), quote.Shell(disk.Path))
+	freeInodes := fmt.Sprintf("delete files on that file system (see `df -i %s`), but none in state_dir", quote.Shell(disk.Path))
+	fail := func(problem, hint string) {
+		f.Fail(id, subject+" "+problem+": rebuilds cannot write their journal, and the sidecar does not count towards quorum", hint)
 	}
+
 	switch {
-	case errors.Is(r.Err, syscall.ENOSPC) && r.Inodes > 0 && r.FreeInodes == 0 && r.Free >= minSpace:
-		fail("has no inodes left", inodes)
-	case errors.Is(r.Err, syscall.ENOSPC):
-		fail("is full", room)
-	case errors.Is(r.Err, syscall.EDQUOT):
+	case errors.Is(disk.Err, syscall.ENOSPC) && disk.Inodes > 0 && disk.FreeInodes == 0 && disk.Free >= minSpace:
+		fail("has no inodes left", freeInodes)
+	case errors.Is(disk.Err, syscall.ENOSPC):
+		fail("is full", freeSpace)
+	case errors.Is(disk.Err, syscall.EDQUOT):
 		fail("is over its quota", "raise the user, group or project quota (see `repquota -augP`)")
-	case errors.Is(r.Err, syscall.EROFS):
-		fail("is read-only", fmt.Sprintf("find the cause with `findmnt -T %s` and `dmesg`, repair the file system and mount it rw; if it is already rw, add the directory to ReadWritePaths= in the sidecar's unit", quote.Shell(r.Path)))
-	case errors.Is(r.Err, os.ErrDeadlineExceeded):
+	case errors.Is(disk.Err, syscall.EROFS):
+		fail("is read-only", fmt.Sprintf("find the cause with `findmnt -T %s` and `dmesg`, repair the file system and mount it rw; if it is already rw, add the directory to ReadWritePaths= in the sidecar's unit", quote.Shell(disk.Path)))
+	case errors.Is(disk.Err, os.ErrDeadlineExceeded):
 		fail("is on a disk that is not responding", "check `dmesg` for disk errors")
-	case errors.Is(r.Err, fs.ErrNotExist):
+	case errors.Is(disk.Err, fs.ErrNotExist):
 		fail("does not exist", "mount it again, or run `systemctl restart resilver` to recreate it")
-	case r.Err != nil:
-		fail(fmt.Sprintf("cannot be written (%v)", r.Err), fmt.Sprintf("see `ls -ld %s` and `dmesg`", quote.Shell(r.Path)))
-	case spent:
-		f.Warn(id, fmt.Sprintf("%s ran full, and its reserved space is used up; %s free", where, size.Text(r.Free)), room)
-	case r.Size > 0 && r.Free < max(minSpace, min(ampleSpace, r.Size/10)):
-		f.Warn(id, fmt.Sprintf("%s is nearly full: %s free", where, size.Text(r.Free)), room)
-	case r.Inodes > 0 && r.FreeInodes < minInodes:
-		f.Warn(id, fmt.Sprintf("%s has only %d inodes left", where, r.FreeInodes), inodes)
+	case disk.Err != nil:
+		fail(fmt.Sprintf("cannot be written (%v)", disk.Err), fmt.Sprintf("see `ls -ld %s` and `dmesg`", quote.Shell(disk.Path)))
+	case reserveUsed:
+		f.Warn(id, fmt.Sprintf("%s ran full, and its reserved space is used up; %s free", subject, size.Text(disk.Free)), freeSpace)
+	case disk.Size > 0 && disk.Free < max(minSpace, min(ampleSpace, disk.Size/10)):
+		f.Warn(id, fmt.Sprintf("%s is nearly full: %s free", subject, size.Text(disk.Free)), freeSpace)
+	case disk.Inodes > 0 && disk.FreeInodes < minInodes:
+		f.Warn(id, fmt.Sprintf("%s has only %d inodes left", subject, disk.FreeInodes), freeInodes)
 	default:
-		f.Pass(id, "%s is writable", where)
+		f.Pass(id, "%s is writable", subject)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// checkVirtualIP warns if the data nodes disagree on node.virtual_ip. Clients would then lose the address when the primary
-// changes. own has this node's address by its name, and is empty on an arbiter.
+// checkVirtualIP warns if the data nodes disagree on node.virtual_ip. Clients would then lose the address when the
+// primary changes. own maps this node's name to its address, and is empty on an arbiter.
 func (f *Findings) checkVirtualIP(own map[string]string, peers []Peer) {
 	const id = "virtual-ip"
 	addresses := map[string]string{}

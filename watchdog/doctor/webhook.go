@@ -15,7 +15,8 @@ func (f *Findings) checkWebhookCoverage(facts Facts) {
 		return
 	}
 
-	with, without := joinNames(slices.Sorted(slices.Values(nodes[true]))), joinNames(slices.Sorted(slices.Values(nodes[false])))
+	with := joinNames(slices.Sorted(slices.Values(nodes[true])))
+	without := joinNames(slices.Sorted(slices.Values(nodes[false])))
 	f.Warn("webhook-nodes", "there is no webhook on "+without+", so nothing is reported without "+with,
 		"on "+without+", set notify.webhook_file and reload the sidecar, or configure all nodes with `resilver setup --renew --webhook-file FILE` (docs/notifications.md)")
 }

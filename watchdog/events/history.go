@@ -10,10 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Merge puts what was noted and what the history of rebuilds tells in order, the
-// oldest first, from a time on. That a node is healthy again after a rebuild is left out:
-// the history says that it was healed.
-func Merge(noted []model.Event, history []model.Record, since time.Time) []model.Event {
+// Merge combines logged events with events derived from the history, and returns those at or after since, oldest
+// first. It drops the health event of a node that a rebuild has healed, because the rebuild's own event says so.
+func Merge(logged []model.Event, history []model.Record, since time.Time) []model.Event {
 	var all []model.Event
 	for _, r := range history {
 		if r.Failover != nil {
@@ -25,7 +24,9 @@ func Merge(noted []model.Event, history []model.Record, since time.Time) []model
 			all = append(all, endEvent(r))
 		}
 	}
-	all = append(all, noted...) // what follows from an end comes after it
+
+	// The sort is stable, so the consequences of a rebuild's end follow it even if their times are equal.
+	all = append(all, logged...)
 	all = slices.DeleteFunc(all, func(e model.Event) bool {
 		return e.Text == "" || e.Time.Before(since) || e.Kind == model.EventHealth && e.ID != ""
 	})
@@ -33,19 +34,22 @@ func Merge(noted []model.Event, history []model.Record, since time.Time) []model
 	return all
 }
 
+// failoverEvents returns the two events of a failover's record: the failure of the primary, and the promotion.
 func failoverEvents(r model.Record) []model.Event {
-	f, by := r.Failover, ""
+	requestedBy := ""
 	if r.By != "" {
-		by = ", requested by " + r.By
+		requestedBy = ", requested by " + r.By
 	}
+	promoted := fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s",
+		r.Failover.From, requestedBy, state.FormatDuration(r.Ended.Sub(r.Started.Time)), r.Failover.DataLossMessage)
+
 	return []model.Event{
-		{Time: r.Started, Node: f.From, Kind: model.EventPrimary, Text: "the primary failed: " + f.CauseMessage, ID: r.ID},
-		{Time: r.Ended, Node: r.Node, Kind: model.EventPrimary, ID: r.ID,
-			Text: fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s", f.From, by, state.FormatDuration(r.Ended.Sub(r.Started.Time)), f.DataLossMessage)},
+		{Time: r.Started, Node: r.Failover.From, Kind: model.EventPrimary, ID: r.ID, Text: "the primary failed: " + r.Failover.CauseMessage},
+		{Time: r.Ended, Node: r.Node, Kind: model.EventPrimary, ID: r.ID, Text: promoted},
 	}
 }
 
-// operationName is the record's kind in a word.
+// operationName names the kind of operation in a history record, such as "rebuild" or "drill".
 func operationName(r model.Record) string {
 	if r.IsDrill() || r.IsRollback() {
 		return r.Trigger
@@ -56,83 +60,100 @@ func operationName(r model.Record) string {
 	return "rebuild"
 }
 
+// startEvent returns the event for the start of the operation in a history record.
 func startEvent(r model.Record) model.Event {
-	if cure := state.Remedy(r.Method).Message(); cure != "" {
-		return recordEvent(r, r.Started, cure+" because of "+string(r.Cause.Reason))
+	if remedy := state.Remedy(r.Method).Message(); remedy != "" {
+		return recordEvent(r, r.Started, remedy+" because of "+string(r.Cause.Reason))
 	}
 	if r.Trigger == state.TriggerScan {
 		return recordEvent(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
 	}
-	text, by := operationName(r)+" started", r.Trigger
+
+	text := operationName(r) + " started"
 	if r.Provisioning {
 		text = "provisioning started"
 	} else if r.Cause.Reason != "" && r.ReplacesData() && !r.IsRollback() {
 		text += " for " + string(r.Cause.Reason)
 	}
+
 	switch {
 	case r.CopiesNothing():
 		text += fmt.Sprintf(": by %s, without a clone, token %d", r.Method, r.Token)
 	case r.Donor != "":
 		text += fmt.Sprintf(": from %s by %s, token %d", r.Donor, r.Method, r.Token)
 	}
+
+	initiator := r.Trigger
 	if r.Trigger != state.TriggerAuto {
-		by = "by " + cmp.Or(r.By, "an operator")
+		initiator = "by " + cmp.Or(r.By, "an operator")
 	}
-	return recordEvent(r, r.Started, text+" ("+by+")")
+	return recordEvent(r, r.Started, text+" ("+initiator+")")
 }
 
-// endEvent has no text where a cure has helped: the node is healthy again then.
+// endEvent returns the event for the outcome of a history record. For a simple recovery action that succeeded, such as
+// restarting a thread, it returns the zero Event, because the node's health event reports the recovery.
 func endEvent(r model.Record) model.Event {
-	if cure := state.Remedy(r.Method).Message(); cure != "" {
+	if remedy := state.Remedy(r.Method).Message(); remedy != "" {
 		if r.Outcome == model.Healed {
 			return model.Event{}
 		}
-		return recordEvent(r, r.Ended, joinNonEmpty("recovery action did not help", cure, abbreviateError(r.Error)))
+		return recordEvent(r, r.Ended, joinNonEmpty("recovery action did not help", remedy, abbreviateError(r.Error)))
 	}
-	in := state.FormatDuration(r.Ended.Sub(r.Started.Time))
-	away := ""
+
+	elapsed := state.FormatDuration(r.Ended.Sub(r.Started.Time))
+	downtime := ""
 	if r.OutageSeconds != nil {
-		away = ", downtime " + state.FormatDuration(time.Duration(*r.OutageSeconds*float64(time.Second)))
+		downtime = ", downtime " + state.FormatDuration(time.Duration(*r.OutageSeconds*float64(time.Second)))
 	}
+
 	var text string
 	switch {
 	case r.Result() == model.Healed && r.Trigger == state.TriggerScan:
-		text = "rows repaired in " + in
+		text = "rows repaired in " + elapsed
 		if r.Repaired != nil {
 			text += ": " + r.Repaired.String()
 		}
 	case r.Outcome == model.Healed && r.Provisioning:
-		text = "is a replica now, after " + in
+		text = "is a replica now, after " + elapsed
 	case r.Outcome == model.Healed:
-		text = "healed in " + in + away
-		if r.Method == model.MethodRepair {
-			text += ": rows were repaired in place"
-		}
-		if r.Method == model.MethodFlashback {
-			text += ": errant transactions were archived and rolled back in place"
-		}
-		if a := r.Archive; a != nil && a.Unacknowledged {
-			text += fmt.Sprintf("; %s keeps %s that no client saw succeed", a.Path, state.TransactionCount(int64(a.Transactions)))
-		}
+		text = "healed in " + elapsed + downtime + healingDetails(r)
 	case r.CopyPending:
 		text = abbreviateError(r.Error)
 	case r.Outcome == model.Passed && r.Backup != "":
-		text = "backup made in " + in + ", kept in " + r.Backup
+		text = "backup made in " + elapsed + ", kept in " + r.Backup
 	case r.Outcome == model.Passed:
-		text = r.Trigger + " passed in " + in
+		text = r.Trigger + " passed in " + elapsed
 	case r.IsRollback() && r.Outcome == model.RolledBack:
-		text = "restored its old datadir in " + in + away
+		text = "restored its old datadir in " + elapsed + downtime
 	default:
-		e := recordEvent(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", operationName(r), r.Outcome, in, away, abbreviateError(cmp.Or(r.Error, "no reason was given"))))
-		e.Hint = r.NextAction()
-		return e
+		reason := abbreviateError(cmp.Or(r.Error, "no reason was given"))
+		event := recordEvent(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", operationName(r), r.Outcome, elapsed, downtime, reason))
+		event.Hint = r.NextAction()
+		return event
 	}
 	return recordEvent(r, r.Ended, text)
+}
+
+// healingDetails returns the end of the text for a healed node: how it was healed without a clone, and where its
+// unacknowledged transactions are archived. It is empty if neither applies.
+func healingDetails(r model.Record) string {
+	var text string
+	switch r.Method {
+	case model.MethodRepair:
+		text = ": rows were repaired in place"
+	case model.MethodFlashback:
+		text = ": errant transactions were archived and rolled back in place"
+	}
+
+	if archive := r.Archive; archive != nil && archive.Unacknowledged {
+		text += fmt.Sprintf("; %s keeps %s that no client saw succeed", archive.Path, state.TransactionCount(int64(archive.Transactions)))
+	}
+	return text
 }
 
 func recordEvent(r model.Record, at state.Stamp, text string) model.Event {
 	return model.Event{Time: at, Node: r.Node, Kind: model.EventRebuild, Text: text, ID: r.ID}
 }
 
-// abbreviateError is what an event has of an error.
+// abbreviateError shortens an error message for an event.
 func abbreviateError(text string) string { return state.Abbreviate(text, 280) }

@@ -17,24 +17,24 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// reportedStateFile keeps what was told last. When it was last touched, this process lived.
+// reportedStateFile stores the [ReportedState]. Its modification time shows when the sidecar was last running.
 const reportedStateFile = "events.json"
 
 const (
-	heartbeatInterval = time.Minute // also between two tries to write to a full disk
-	maxPendingEvents  = 200         // events that wait for a disk
+	heartbeatInterval = time.Minute // also the interval between attempts to write to a full disk
+	maxPendingEvents  = 200         // older events are dropped while the disk cannot be written
 )
 
-// Options of a Log. All are required.
+// Options configure a Log. All are required.
 type Options struct {
 	StateDir string
-	Node     string        // this one
-	Interval time.Duration // between looks
+	Node     string        // this node's name
+	Interval time.Duration // between calls of Observe
 	Observe  func() Snapshot
 	Logger   *slog.Logger
 }
 
-// Log watches for changes and keeps them in the state directory.
+// Log watches the cluster for changes, and stores them as events in the state directory.
 type Log struct {
 	opts   Options
 	file   eventFile
@@ -44,21 +44,21 @@ type Log struct {
 	// Only Run uses these.
 	reported  ReportedState
 	writeErr  error     // of the last write
-	lastWrite time.Time // when the disk was last written to
+	lastWrite time.Time // of the last attempt to write
 
 	mu      sync.Mutex    // never held during disk I/O
 	pending []model.Event // not on disk yet
 }
 
-// New makes a Log that notes nothing until it runs.
-func New(o Options) (*Log, error) {
-	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.Observe == nil || o.Logger == nil {
+// New returns a Log. It records nothing until Run is called.
+func New(opts Options) (*Log, error) {
+	if opts.StateDir == "" || opts.Node == "" || opts.Interval <= 0 || opts.Observe == nil || opts.Logger == nil {
 		return nil, errors.New("events: an option is missing")
 	}
-	return &Log{opts: o, file: eventFile{path: filepath.Join(o.StateDir, "events.log"), log: o.Logger}}, nil
+	return &Log{opts: opts, file: eventFile{path: filepath.Join(opts.StateDir, "events.log"), log: opts.Logger}}, nil
 }
 
-// Run notes changes until ctx ends. A disk that takes nothing is no error.
+// Run records changes until ctx is done. It does not fail if the disk cannot be written.
 func (l *Log) Run(ctx context.Context) error {
 	l.record(l.loadReportedState(time.Now()), time.Now())
 	for retry.Wait(ctx, retry.UntilNextTick(l.opts.Interval)) == nil {
@@ -72,55 +72,62 @@ func (l *Log) Run(ctx context.Context) error {
 
 func (l *Log) reportedStatePath() string { return filepath.Join(l.opts.StateDir, reportedStateFile) }
 
-// loadReportedState takes up what an earlier process has told, and returns the gap since then.
+// loadReportedState restores what the previous process has reported. If there was such a process, it returns an event
+// that says for how long no sidecar was running.
 func (l *Log) loadReportedState(now time.Time) []model.Event {
-	there, err := statedir.Load(l.reportedStatePath(), &l.reported)
+	found, err := statedir.Load(l.reportedStatePath(), &l.reported)
 	if err != nil {
 		l.opts.Logger.Warn("cannot read the event log's saved state; every node will be reported again", "error", err)
 		l.reported = ReportedState{}
 	}
 	maps.DeleteFunc(l.reported.Nodes, func(_ string, t *Tracker) bool { return t == nil })
+
 	info, err := os.Stat(l.reportedStatePath())
-	if !there || err != nil {
+	if !found || err != nil {
 		return nil
 	}
 	return l.reported.Restarted(l.opts.Node, now.Sub(info.ModTime()), now)
 }
 
-// record keeps what has happened. What the disk does not take waits in memory.
-func (l *Log) record(happened []model.Event, now time.Time) {
+// record writes new events to disk. While the disk fails, they wait in memory. With nothing to write, it touches the
+// state file once per heartbeatInterval.
+func (l *Log) record(events []model.Event, now time.Time) {
 	l.mu.Lock()
-	l.pending = append(l.pending, happened...)
+	l.pending = append(l.pending, events...)
 	l.pending = l.pending[max(0, len(l.pending)-maxPendingEvents):]
 	idle := len(l.pending) == 0 && l.writeErr == nil
 	l.mu.Unlock()
 
 	// A hung disk is tried every time, which only replaces the queued write.
 	backingOff := l.writeErr != nil && !errors.Is(l.writeErr, statedir.ErrTimeout)
-	switch due := now.Sub(l.lastWrite) >= heartbeatInterval; {
-	case !due && (idle || backingOff):
+	due := now.Sub(l.lastWrite) >= heartbeatInterval
+	if !due && (idle || backingOff) {
 		return
-	case idle:
+	}
+
+	if idle {
 		_ = l.writes.Write(statedir.ShortTimeout, func() error { return l.touchStateFile(now) })
-	default:
+	} else {
 		l.flush()
 	}
 	l.lastWrite = now
 }
 
+// flush writes the pending events and the reported state. It logs the first of a series of failures.
 func (l *Log) flush() {
-	known, err := json.Marshal(&l.reported) // now, because the write may run much later
+	reported, err := json.Marshal(&l.reported) // encoded now, because the write may run much later
 	if err == nil {
-		err = l.writes.Write(statedir.SyncTimeout, func() error { return l.write(known) })
+		err = l.writes.Write(statedir.SyncTimeout, func() error { return l.write(reported) })
 	}
+
 	if err != nil && l.writeErr == nil {
 		l.opts.Logger.Warn("cannot write the event log; new events will be lost when the sidecar stops", "error", err)
 	}
 	l.writeErr = err
 }
 
-// write appends the waiting events to the file, and then saves what has been reported.
-func (l *Log) write(known json.RawMessage) error {
+// write appends the pending events to the file, and then saves the encoded ReportedState.
+func (l *Log) write(reported json.RawMessage) error {
 	events := l.pendingEvents()
 	if err := l.file.append(events); err != nil {
 		return err
@@ -129,11 +136,11 @@ func (l *Log) write(known json.RawMessage) error {
 	l.mu.Lock()
 	l.pending = without(l.pending, events)
 	l.mu.Unlock()
-	return statedir.Store(l.reportedStatePath(), known)
+	return statedir.Store(l.reportedStatePath(), reported)
 }
 
-// touchStateFile says that this process lives. Where that fails, the gap before the next one
-// seems longer.
+// touchStateFile records in the file's modification time that this process is running. If that fails, the next process
+// reports a longer gap than there was.
 func (l *Log) touchStateFile(now time.Time) error { return os.Chtimes(l.reportedStatePath(), now, now) }
 
 func (l *Log) pendingEvents() []model.Event {
@@ -142,8 +149,8 @@ func (l *Log) pendingEvents() []model.Event {
 	return slices.Clone(l.pending)
 }
 
-// Since are the events noted from a time on, in no order. If the file cannot be read in time, they are only those
-// that wait to be written.
+// Since returns the events at or after t, unsorted. If the file cannot be read in time, it returns only the events that
+// are waiting to be written.
 func (l *Log) Since(t time.Time) []model.Event {
 	waiting := l.pendingEvents() // first, so that an event that is being written is not missed
 

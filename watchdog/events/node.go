@@ -10,148 +10,178 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Words that a node's state may be, beside those of its health.
+// The tracked states of a node. Any other state.Health value is one, too.
 const (
 	healthy     = string(state.HealthHealthy)
 	unreachable = "silent"
-	// starting is a container without a server yet, which is not down for that.
+	// starting is a container whose server is not running yet. It does not count as down.
 	starting = "starting"
 )
 
-// nodeEvent tells what has become of a node.
-func (t *Tracker) nodeEvent(name string, s Snapshot, now time.Time) (e model.Event, tell bool) {
-	n := s.View.Member(name)
-	f, hold := observedState{name: unreachable}, unreachableDebounce
+// nodeEvent updates the tracker of a node from a snapshot. If the node's health has changed in a way that should be
+// reported, it returns the event and true.
+func (t *Tracker) nodeEvent(name string, s Snapshot, now time.Time) (event model.Event, report bool) {
+	observed := observedState{name: unreachable}
+	debounce := unreachableDebounce
+
+	node := s.View.Member(name)
 	switch {
-	case n.Fresh(s.MaxReportAge):
-		if isInTransition(&n) {
-			return e, false
+	case node.Fresh(s.MaxReportAge):
+		if isInTransition(&node) {
+			return model.Event{}, false
 		}
-		if f, hold = observeNode(&n), stateDebounce; f.name == healthy && state.ID(f.reason).Is(state.ChecksumMismatch) {
-			hold = mismatchDebounce
+		observed = observeNode(&node)
+		debounce = stateDebounce
+		if observed.name == healthy && state.ID(observed.reason).Is(state.ChecksumMismatch) {
+			debounce = mismatchDebounce
 		}
 	case name == s.View.Self:
-		return e, false // this sidecar lives: it is busy, or has just begun
+		return model.Event{}, false // this sidecar is running, so it is only busy or has just started
 	}
-	c, tell := t.update(now, f, hold)
-	if !tell {
-		return e, false
+
+	c, report := t.update(now, observed, debounce)
+	if !report {
+		return model.Event{}, false
 	}
-	return model.Event{Time: state.StampOf(c.at), Node: name, Kind: model.EventHealth, Text: c.text(), Hint: c.current.description().Hint, ID: c.healingRebuildID(name, s.Lease.History)}, true
+	return model.Event{
+		Time: state.StampOf(c.at),
+		Node: name,
+		Kind: model.EventHealth,
+		Text: c.text(),
+		Hint: c.current.description().Hint,
+		ID:   c.healingRebuildID(name, s.Lease.History),
+	}, true
 }
 
-// healingRebuildID is the rebuild after which a node is healthy again; empty for none.
+// healingRebuildID returns the ID of the rebuild that made the node healthy again, or "" if the change is not such a
+// recovery.
 func (c *change) healingRebuildID(node string, history []model.Record) string {
 	if c.current.name != healthy || c.current.reason != "" || c.previous.State == "" || c.previous.State == unreachable {
 		return ""
 	}
-	i := slices.IndexFunc(history, func(r model.Record) bool {
-		return r.Node == node && r.Outcome == model.Healed && r.Ended.After(c.previous.Since.Time)
-	})
-	if i < 0 {
-		return ""
+
+	for _, r := range history {
+		if r.Node == node && r.Outcome == model.Healed && r.Ended.After(c.previous.Since.Time) {
+			return r.ID
+		}
 	}
-	return history[i].ID
+	return ""
 }
 
-// isInTransition says that a node is on the way from one state to another, which the history
-// tells, or which ends by itself.
+// isInTransition reports whether a node is in a temporary state that needs no event, because the history covers it or
+// it ends automatically.
 func isInTransition(n *state.NodeView) bool {
 	return slices.Contains([]state.Health{state.HealthRebuilding, state.HealthCatchingUp, ""}, n.Health) ||
 		slices.Contains([]state.ID{state.Recovering, state.ProbeFailed, state.WarmingUp}, n.Reason) ||
 		n.Health == state.HealthUnknown && n.Reason == ""
 }
 
-// maxQuoted bounds what an event quotes, in bytes.
+// maxQuoted limits the server text that an event quotes, in bytes.
 const maxQuoted = 200
 
-func observeNode(n *state.NodeView) observedState {
-	f := observedState{name: string(n.Health), reason: string(n.Reason), report: &n.Report}
-	if n.Description != (state.Description{}) { // an earlier release that passes it on drops the conditions
-		if n.Hint != "" {
-			f.conditions = "cure"
+// observeNode reduces a node's report to the parts whose change is worth an event.
+func observeNode(node *state.NodeView) observedState {
+	observed := observedState{name: string(node.Health), reason: string(node.Reason), report: &node.Report}
+
+	// A report that has passed through a sidecar of an earlier release has a description, but no conditions.
+	if node.Description != (state.Description{}) {
+		if node.Hint != "" {
+			observed.conditions = "cure"
 		}
-		return f
+		return observed
 	}
-	is := state.State{Conditions: n.Conditions}
-	if is.Has(state.NoData) || is.Has(state.Starting) {
-		f.name, f.reason = starting, ""
-		return f
+
+	health := state.State{Conditions: node.Conditions}
+	if health.Has(state.NoData) || health.Has(state.Starting) {
+		observed.name = starting
+		observed.reason = ""
+		return observed
 	}
-	for _, c := range is.Displayed() {
-		f.conditions += conditionIDs(c.ID + " ")
+
+	for _, c := range health.Displayed() {
+		observed.conditions += conditionIDs(c.ID + " ")
 	}
-	for _, c := range n.Outlook {
-		f.conditions += conditionIDs(string(c.ID) + ":" + c.Object + " ")
+	for _, c := range node.Outlook {
+		observed.conditions += conditionIDs(string(c.ID) + ":" + c.Object + " ")
 	}
-	return f
+	return observed
 }
 
-// description is what its report says.
-func (f *observedState) description() state.Description {
-	if f.report == nil {
+// description returns the abbreviated description from a node's report. It is empty for other observed states.
+func (s *observedState) description() state.Description {
+	if s.report == nil {
 		return state.Description{}
 	}
-	brief := f.report.Abbreviated(maxQuoted)
+
+	brief := s.report.Abbreviated(maxQuoted)
 	brief.Detail = state.Abbreviate(brief.Detail, 2*maxQuoted)
-	said := brief.Describe()
-	if said.Detail == "" && brief.Health == state.HealthLagging && brief.LagSeconds != nil { // of an older release
-		said.Detail = state.Condition{ID: state.Lagging, Lag: state.Seconds(*brief.LagSeconds)}.Message()
+	description := brief.Describe()
+
+	// Older releases report lag without a description.
+	if description.Detail == "" && brief.Health == state.HealthLagging && brief.LagSeconds != nil {
+		description.Detail = state.Condition{ID: state.Lagging, Lag: state.Seconds(*brief.LagSeconds)}.Message()
 	}
-	return said
+	return description
 }
 
+// text returns the text of the event for a change of a node's health.
 func (c *change) text() string {
-	since := state.FormatDuration(c.at.Sub(c.previous.Since.Time))
-	words, well := c.describeState(), c.current.name == healthy && c.current.reason == "" && c.current.description().Detail == ""
+	elapsed := state.FormatDuration(c.at.Sub(c.previous.Since.Time))
+	current := c.describeState()
+	fullyHealthy := c.current.name == healthy && c.current.reason == "" && c.current.description().Detail == ""
+
 	switch {
 	case c.current.name == flapping:
 		return "is flapping: " + c.flappingSummary()
 	case c.current.name == unreachable:
 		return state.Condition{ID: state.SidecarUnreachable}.Message()
 	case c.newWhileFlapping:
-		return words
+		return current
 	case c.previous.State == "":
-		return "first seen: " + words
+		return "first seen: " + current
 	case c.previous.State == unreachable:
-		return "reachable again after " + since + ": " + words
+		return "reachable again after " + elapsed + ": " + current
 	case c.previous.State == flapping:
-		return words + ", and stable for " + state.FormatDuration(stablePeriod)
-	case well && c.previous.State == healthy && state.ID(c.previous.Reason).Is(state.ChecksumMismatch):
-		return "its rows match the primary's again, after " + since
-	case well && c.previous.State == starting:
-		return "healthy, after " + since
-	case well:
-		return "healthy again, after " + since
+		return current + ", and stable for " + state.FormatDuration(stablePeriod)
+	case fullyHealthy && c.previous.State == healthy && state.ID(c.previous.Reason).Is(state.ChecksumMismatch):
+		return "its rows match the primary's again, after " + elapsed
+	case fullyHealthy && c.previous.State == starting:
+		return "healthy, after " + elapsed
+	case fullyHealthy:
+		return "healthy again, after " + elapsed
 	case c.previous.State == c.current.name && c.previous.Reason == c.current.reason:
-		return "still " + words
+		return "still " + current
 	default:
-		return words
+		return current
 	}
 }
 
-// flappingSummary says how restless something is, and when more is told of it.
+// flappingSummary says how often the state has changed, and when changes will be reported again.
 func (c *change) flappingSummary() string {
-	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s", c.changes, state.FormatDuration(c.flappingFor), c.latestState, state.FormatDuration(stablePeriod))
+	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s",
+		c.changes, state.FormatDuration(c.flappingFor), c.latestState, state.FormatDuration(stablePeriod))
 }
 
-// describeState are the state and why.
+// describeState returns the node's current health, followed by the reason and the details.
 func (c *change) describeState() string {
-	f, detail := c.current, c.current.description().Detail
+	health, reason := c.current.name, c.current.reason
+	detail := c.current.description().Detail
+	detailRepeatsReason := state.ID(reason).Is(state.ChecksumMismatch) && detail != ""
+
 	switch {
-	case detail == "" && f.reason == "":
-		return f.name
-	case f.name == healthy && (f.reason == "" || state.ID(f.reason).Is(state.ChecksumMismatch) && detail != ""): // which says the same in plain words
+	case detail == "" && reason == "":
+		return health
+	case health == healthy && (reason == "" || detailRepeatsReason):
 		return "healthy, but " + detail
-	case f.name == healthy:
-		return joinNonEmpty("healthy, but "+f.reason, detail)
-	case f.reason == string(state.Lagging):
-		return joinNonEmpty(f.name, detail)
+	case health == healthy:
+		return joinNonEmpty("healthy, but "+reason, detail)
+	case reason == string(state.Lagging):
+		return joinNonEmpty(health, detail)
 	}
-	return joinNonEmpty(f.name, f.reason, detail)
+	return joinNonEmpty(health, reason, detail)
 }
 
-// joinNonEmpty joins the parts that there are.
+// joinNonEmpty joins the parts that are not empty with ": ".
 func joinNonEmpty(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ": ")
 }

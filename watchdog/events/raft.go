@@ -9,60 +9,103 @@ import (
 	"resilver/watchdog/state"
 )
 
-// raftEvents tells what operators and the lease machine have decided. A copy of the machine
-// that is older than what was told last, as right after a start, says nothing new.
-func (k *ReportedState) raftEvents(l model.ConsensusState, now time.Time) []model.Event {
-	if l.ClusterID != k.Cluster && l.ClusterID != "" && l.Quorum { // another group, or the first
-		k.Cluster, k.Applied, k.Breaker, k.Pauses, k.Accepted = l.ClusterID, 0, model.Breaker{}, nil, nil
-	}
-	if !l.Quorum || l.ClusterID == "" || l.Applied < k.Applied {
+// raftEvents reports changes of the circuit breaker, the pauses and the accepted source of truth. It ignores a Raft
+// state that is older than the last one reported, as during the log replay after a start.
+func (r *ReportedState) raftEvents(consensus model.ConsensusState, now time.Time) []model.Event {
+	if !consensus.Quorum || consensus.ClusterID == "" {
 		return nil
 	}
-	out := append(k.breakerEvents(l.Breaker, now), k.pauseEvents(l.Pauses, now)...)
-	if a := l.Accepted; a != nil && (k.Accepted == nil || !k.Accepted.At.Equal(a.At.Time)) {
-		out = append(out, model.Event{Time: a.At, Node: a.Node, Kind: model.EventAccept,
-			Text: "declared the source of truth by " + a.By + ": diverged nodes will be rebuilt"})
+	if consensus.ClusterID != r.Cluster { // the first Raft cluster, or a new one
+		r.Cluster = consensus.ClusterID
+		r.Applied = 0
+		r.Breaker = model.Breaker{}
+		r.Pauses = nil
+		r.Accepted = nil
 	}
-	k.Applied, k.Breaker, k.Pauses, k.Accepted = l.Applied, l.Breaker, l.Pauses, l.Accepted
-	return out
-}
-
-func (k *ReportedState) breakerEvents(b model.Breaker, now time.Time) []model.Event {
-	e := model.Event{Kind: model.EventBreaker}
-	switch was := k.Breaker; {
-	case b.Open && (!was.Open || !b.Since.Equal(was.Since.Time)):
-		e.Time, e.Text, e.Hint = b.Since, "circuit breaker opened, rebuilds are suspended: "+abbreviateError(b.Reason), policy.GuardHint("breaker")
-	case was.Open && !b.Open:
-		e.Time, e.Text = state.StampOf(now), "circuit breaker closed by `resilver ack`, after "+state.FormatDuration(now.Sub(was.Since.Time))
-	default:
+	if consensus.Applied < r.Applied {
 		return nil
 	}
-	return []model.Event{e}
+
+	events := append(r.breakerEvents(consensus.Breaker, now), r.pauseEvents(consensus.Pauses, now)...)
+	if accepted := consensus.Accepted; accepted != nil && (r.Accepted == nil || !r.Accepted.At.Equal(accepted.At.Time)) {
+		events = append(events, model.Event{
+			Time: accepted.At,
+			Node: accepted.Node,
+			Kind: model.EventAccept,
+			Text: "declared the source of truth by " + accepted.By + ": diverged nodes will be rebuilt",
+		})
+	}
+
+	r.Applied = consensus.Applied
+	r.Breaker = consensus.Breaker
+	r.Pauses = consensus.Pauses
+	r.Accepted = consensus.Accepted
+	return events
 }
 
-func (k *ReportedState) pauseEvents(ps []model.Pause, now time.Time) (out []model.Event) {
-	for _, p := range ps {
-		if slices.ContainsFunc(k.Pauses, func(was model.Pause) bool { return samePause(was, p) }) {
-			continue
-		}
-		out = append(out, model.Event{Time: state.StampOf(now), Node: p.Node, Kind: model.EventPause,
-			Text: "paused by " + p.By + ": " + p.Reason, Hint: p.Hint()})
+// breakerEvents reports that the circuit breaker has opened or closed since it was last reported.
+func (r *ReportedState) breakerEvents(breaker model.Breaker, now time.Time) []model.Event {
+	previous := r.Breaker
+	switch {
+	case breaker.Open && (!previous.Open || !breaker.Since.Equal(previous.Since.Time)):
+		return []model.Event{{
+			Time: breaker.Since,
+			Kind: model.EventBreaker,
+			Text: "circuit breaker opened, rebuilds are suspended: " + abbreviateError(breaker.Reason),
+			Hint: policy.GuardHint("breaker"),
+		}}
+	case previous.Open && !breaker.Open:
+		return []model.Event{{
+			Time: state.StampOf(now),
+			Kind: model.EventBreaker,
+			Text: "circuit breaker closed by `resilver ack`, after " + state.FormatDuration(now.Sub(previous.Since.Time)),
+		}}
 	}
-	for _, was := range k.Pauses {
-		over := !was.Until.IsZero() && !now.Before(was.Until.Time)
-		if slices.ContainsFunc(ps, func(p model.Pause) bool { return was.Same(p) || !over && p.Node == was.Node }) {
-			continue
-		}
-		e := model.Event{Time: state.StampOf(now), Node: was.Node, Kind: model.EventPause, Text: "resumed: the pause by " + was.By + " was lifted"}
-		if over {
-			e.Time, e.Text = was.Until, "the pause by "+was.By+" has expired"
-		}
-		out = append(out, e)
-	}
-	return out
+	return nil
 }
 
-// samePause allows for an end that is reckoned anew, on a node whose clock is not the leader's.
+// pauseEvents reports the pauses that have begun, were lifted or have expired since the last report. A pause that
+// another one for the same node replaces is not reported as lifted.
+func (r *ReportedState) pauseEvents(pauses []model.Pause, now time.Time) (events []model.Event) {
+	for _, pause := range pauses {
+		if slices.ContainsFunc(r.Pauses, func(previous model.Pause) bool { return samePause(previous, pause) }) {
+			continue
+		}
+		events = append(events, model.Event{
+			Time: state.StampOf(now),
+			Node: pause.Node,
+			Kind: model.EventPause,
+			Text: "paused by " + pause.By + ": " + pause.Reason,
+			Hint: pause.Hint(),
+		})
+	}
+
+	for _, previous := range r.Pauses {
+		expired := !previous.Until.IsZero() && !now.Before(previous.Until.Time)
+		stillPaused := slices.ContainsFunc(pauses, func(p model.Pause) bool {
+			return previous.Same(p) || !expired && p.Node == previous.Node
+		})
+		if stillPaused {
+			continue
+		}
+
+		event := model.Event{
+			Time: state.StampOf(now),
+			Node: previous.Node,
+			Kind: model.EventPause,
+			Text: "resumed: the pause by " + previous.By + " was lifted",
+		}
+		if expired {
+			event.Time = previous.Until
+			event.Text = "the pause by " + previous.By + " has expired"
+		}
+		events = append(events, event)
+	}
+	return events
+}
+
+// samePause reports whether a and b are the same pause. It tolerates a small difference in the end time, which each
+// node recalculates for its own clock.
 func samePause(a, b model.Pause) bool {
 	return a.Same(b) && a.Until.Sub(b.Until.Time).Abs() < model.MaxSkew
 }

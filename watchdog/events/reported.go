@@ -11,184 +11,208 @@ import (
 	"resilver/watchdog/state"
 )
 
-// ReportedState is what was told last, so that only changes are told. It is kept from one
-// process to the next.
+// ReportedState is the state of the cluster as of the last events, so that only changes produce new ones. It is saved
+// across restarts.
 type ReportedState struct {
 	Nodes        map[string]*Tracker `json:"nodes"`
 	Primary      Tracker             `json:"primary"`
-	Connectivity Tracker             `json:"touch"` // of this node with its group
+	Connectivity Tracker             `json:"touch"` // between this node and the rest of the cluster
 	SemiSync     Tracker             `json:"semi_sync,omitzero"`
 	Cluster      string              `json:"cluster"`
-	Applied      uint64              `json:"applied"` // of raft's log, when it was last told of
+	Applied      uint64              `json:"applied"` // the Raft log index of the last reported state
 	Breaker      model.Breaker       `json:"breaker"`
 	Pauses       []model.Pause       `json:"pauses"`
 	Accepted     *model.Acceptance   `json:"accepted,omitempty"`
 	Restarts     Restarts            `json:"restarts"`
-	// LastRoleChange is the last switch that was told, and HookRuns when each node's own has run last.
-	LastRoleChange uint64                 `json:"switched,omitempty"`
-	HookRuns       map[string]state.Stamp `json:"programs,omitempty"`
+	// LastRoleChange is the start epoch of the last switchover or failover that was reported.
+	LastRoleChange uint64 `json:"switched,omitempty"`
+	// HookRuns has, by node, the time of the last reported run of the node.on_role hook.
+	HookRuns map[string]state.Stamp `json:"programs,omitempty"`
 }
 
-// Restarts are those of this sidecar in the last while, so that one that dies again
-// and again does not fill the story.
+// Restarts counts the recent restarts of this sidecar, so that a restart loop does not flood the event log.
 type Restarts struct {
 	Since state.Stamp `json:"since"`
 	Count int         `json:"times"`
 }
 
-// Restarted returns the line of a start after a gap, in which this node saw nothing.
-func (k *ReportedState) Restarted(node string, gap time.Duration, now time.Time) []model.Event {
-	r := &k.Restarts
-	if now.Sub(r.Since.Time) >= flappingReminder {
-		*r = Restarts{Since: state.StampOf(now)}
+// Restarted returns the event for a restart of this sidecar after it was down for gap. After flappingThreshold restarts
+// within flappingReminder, it returns none.
+func (r *ReportedState) Restarted(node string, gap time.Duration, now time.Time) []model.Event {
+	if now.Sub(r.Restarts.Since.Time) >= flappingReminder {
+		r.Restarts = Restarts{Since: state.StampOf(now)}
 	}
-	r.Count++
-	e := model.Event{Time: state.StampOf(now), Node: node, Kind: model.EventSidecar,
-		Text: "sidecar restarted; events may be missing for up to " + state.FormatDuration(gap.Round(time.Second))}
+	r.Restarts.Count++
+
+	text := "sidecar restarted; events may be missing for up to " + state.FormatDuration(gap.Round(time.Second))
 	switch {
-	case r.Count > flappingThreshold:
+	case r.Restarts.Count > flappingThreshold:
 		return nil
-	case r.Count == flappingThreshold:
-		e.Text = "sidecar keeps restarting: check its log"
+	case r.Restarts.Count == flappingThreshold:
+		text = "sidecar keeps restarting: check its log"
 	}
-	return []model.Event{e}
+	return []model.Event{{Time: state.StampOf(now), Node: node, Kind: model.EventSidecar, Text: text}}
 }
 
 // Snapshot is the cluster as this node sees it now.
 type Snapshot struct {
 	View         state.View
 	Lease        model.ConsensusState
-	MaxReportAge time.Duration // how old a report may be
+	MaxReportAge time.Duration // a node with an older report counts as unreachable
 }
 
-// Compare returns what has changed since it was last asked, by node. It reads no
-// clock and asks nobody.
-func (k *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
-	var out []model.Event
-	if k.Nodes == nil {
-		k.Nodes = map[string]*Tracker{}
+// Compare returns events for what has changed since the last call, sorted by node, and records them as reported. It
+// does no I/O and does not read the clock.
+func (r *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
+	if r.Nodes == nil {
+		r.Nodes = map[string]*Tracker{}
 	}
 	for name := range s.View.Members() {
-		if k.Nodes[name] == nil {
-			k.Nodes[name] = &Tracker{}
+		if r.Nodes[name] == nil {
+			r.Nodes[name] = &Tracker{}
 		}
 	}
-	for name, t := range k.Nodes {
-		if e, ok := t.nodeEvent(name, s, now); ok {
-			out = append(out, e)
+
+	var events []model.Event
+	for name, tracker := range r.Nodes {
+		if event, ok := tracker.nodeEvent(name, s, now); ok {
+			events = append(events, event)
 		}
-		if t.State == "" && t.lastObserved.name == "" && !s.hasMember(name) {
-			delete(k.Nodes, name) // it was gone before anything was known of it
+		if tracker.State == "" && tracker.lastObserved.name == "" && !s.hasMember(name) {
+			delete(r.Nodes, name) // the node left before it was ever observed
 		}
 	}
-	out = append(out, k.roleChangeEvents(s.Lease.Primary, now)...)
-	out = append(out, k.semiSyncEvents(s.Lease.Primary, now)...)
-	out = append(out, k.hookEvents(s.View, now)...)
-	out = append(out, k.primaryEvents(s, now)...)
-	out = append(out, k.connectivityEvents(s, now)...)
-	out = append(out, k.raftEvents(s.Lease, now)...)
-	slices.SortStableFunc(out, func(a, b model.Event) int { return strings.Compare(a.Node, b.Node) })
-	return out
+
+	events = append(events, r.roleChangeEvents(s.Lease.Primary, now)...)
+	events = append(events, r.semiSyncEvents(s.Lease.Primary, now)...)
+	events = append(events, r.hookEvents(s.View, now)...)
+	events = append(events, r.primaryEvents(s, now)...)
+	events = append(events, r.connectivityEvents(s, now)...)
+	events = append(events, r.raftEvents(s.Lease, now)...)
+	slices.SortStableFunc(events, func(a, b model.Event) int { return strings.Compare(a.Node, b.Node) })
+	return events
 }
 
 func (s *Snapshot) hasMember(name string) bool { return s.View.Member(name).Node != "" }
 
-// noPrimary stands for a primary that is not known.
+// noPrimary is the tracked state while the primary is unknown.
 const noPrimary = "-"
 
-// primaryEvents tells which node is the primary.
-func (k *ReportedState) primaryEvents(s Snapshot, now time.Time) []model.Event {
-	who, why := findPrimary(s)
-	hold := stateDebounce
-	if who == noPrimary {
-		hold = unreachableDebounce
+// primaryEvents reports that another node is the primary, or that the primary is unknown.
+func (r *ReportedState) primaryEvents(s Snapshot, now time.Time) []model.Event {
+	primary, whyUnknown := findPrimary(s)
+	debounce := stateDebounce
+	if primary == noPrimary {
+		debounce = unreachableDebounce
 	}
-	c, tell := k.Primary.update(now, observedState{name: who, interim: who == noPrimary}, hold)
-	if !tell {
+
+	c, report := r.Primary.update(now, observedState{name: primary, interim: primary == noPrimary}, debounce)
+	if !report {
 		return nil
 	}
-	e := model.Event{Time: state.StampOf(c.at), Kind: model.EventPrimary}
+
+	event := model.Event{Time: state.StampOf(c.at), Kind: model.EventPrimary}
 	switch {
 	case c.current.name == flapping:
-		e.Text = "the primary keeps changing: " + c.flappingSummary()
-	case who == noPrimary:
-		e.Text = "the primary is unknown, so rebuilds are suspended: " + why
+		event.Text = "the primary keeps changing: " + c.flappingSummary()
+	case primary == noPrimary:
+		event.Text = "the primary is unknown, so rebuilds are suspended: " + whyUnknown
 	case slices.Contains([]string{"", noPrimary, flapping}, c.previous.State):
-		e.Node, e.Text = who, "is the primary"
+		event.Node = primary
+		event.Text = "is the primary"
 	default:
-		e.Node, e.Text = who, "is the primary now, replacing "+c.previous.State
+		event.Node = primary
+		event.Text = "is the primary now, replacing " + c.previous.State
 	}
-	return []model.Event{e}
+	return []model.Event{event}
 }
 
-// roleChangeEvents tells what a switch has come to, in the place of the change that the roles show.
-func (k *ReportedState) roleChangeEvents(r *state.PrimaryRecord, now time.Time) []model.Event {
-	if r.Stage() != state.StageDone || r.RoleChange.StartEpoch == k.LastRoleChange {
+// roleChangeEvents reports the outcome of a finished switchover. It marks the new primary as reported, so that
+// primaryEvents does not report the same change again.
+func (r *ReportedState) roleChangeEvents(record *state.PrimaryRecord, now time.Time) []model.Event {
+	if record.Stage() != state.StageDone || record.RoleChange.StartEpoch == r.LastRoleChange {
 		return nil
 	}
-	k.LastRoleChange = r.RoleChange.StartEpoch
-	k.Primary.markReported(now, r.Node, "", "")
-	k.Primary.observe(now, observedState{name: r.Node})
-	if r.LastFailover() != nil && r.RoleChange.AbortReason == "" { // the history tells it, also where this sidecar was away
+
+	r.LastRoleChange = record.RoleChange.StartEpoch
+	r.Primary.markReported(now, record.Node, "", "")
+	r.Primary.observe(now, observedState{name: record.Node})
+
+	// The events of a completed failover come from the history, which has them even if this sidecar was down.
+	if record.LastFailover() != nil && record.RoleChange.AbortReason == "" {
 		return nil
 	}
-	return []model.Event{{Time: state.StampOf(now), Node: r.Node, Kind: model.EventPrimary, Text: r.RoleChange.Outcome()}}
+	return []model.Event{{Time: state.StampOf(now), Node: record.Node, Kind: model.EventPrimary, Text: record.RoleChange.Outcome()}}
 }
 
-// hookEvents tells what came of those of node.on_role.
-func (k *ReportedState) hookEvents(v state.View, now time.Time) (out []model.Event) {
-	for name, n := range v.Nodes {
-		told := n.ReportedState()
-		c := cmp.Or(told.Get(state.OnRoleFailed), told.Get(state.OnRoleRan))
-		if c.At.IsZero() || c.At.Equal(k.HookRuns[name].Time) {
+// hookEvents reports the result of each new run of a node.on_role hook.
+func (r *ReportedState) hookEvents(view state.View, now time.Time) (events []model.Event) {
+	for name, node := range view.Nodes {
+		nodeState := node.ReportedState()
+		run := cmp.Or(nodeState.Get(state.OnRoleFailed), nodeState.Get(state.OnRoleRan))
+		if run.At.IsZero() || run.At.Equal(r.HookRuns[name].Time) {
 			continue
 		}
-		if k.HookRuns == nil {
-			k.HookRuns = map[string]state.Stamp{}
+
+		if r.HookRuns == nil {
+			r.HookRuns = map[string]state.Stamp{}
 		}
-		k.HookRuns[name] = c.At
-		out = append(out, model.Event{Time: state.StampOf(now), Node: name, Kind: model.EventOnRole, Text: c.Detail(), Hint: c.HintOn(name)})
+		r.HookRuns[name] = run.At
+		events = append(events, model.Event{
+			Time: state.StampOf(now),
+			Node: name,
+			Kind: model.EventOnRole,
+			Text: run.Detail(),
+			Hint: run.HintOn(name),
+		})
 	}
-	return out
+	return events
 }
 
-// findPrimary is the primary that this node or another is judged by, or why there is none.
-func findPrimary(s Snapshot) (who, why string) {
-	own := state.RoleOf(s.View, s.View.Self, s.MaxReportAge)
-	if own.Primary != "" {
-		return own.Primary, ""
+// findPrimary returns the primary according to this node's role or, failing that, any other node's. If there is none,
+// it returns noPrimary and the reason.
+func findPrimary(s Snapshot) (primary, whyUnknown string) {
+	ownRole := state.RoleOf(s.View, s.View.Self, s.MaxReportAge)
+	if ownRole.Primary != "" {
+		return ownRole.Primary, ""
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.View.Nodes)) {
-		if p := state.RoleOf(s.View, name, s.MaxReportAge).Primary; p != "" {
-			return p, ""
+		if role := state.RoleOf(s.View, name, s.MaxReportAge); role.Primary != "" {
+			return role.Primary, ""
 		}
 	}
-	return noPrimary, own.Why
+	return noPrimary, ownRole.Why
 }
 
-// The states of this node's touch with its group.
+// The tracked states of this node's connectivity.
 const (
 	connected = "in-touch"
 	isolated  = "cut-off"
 )
 
-func (k *ReportedState) connectivityEvents(s Snapshot, now time.Time) []model.Event {
-	f, cut := observedState{name: connected}, model.IsolationOf(s.View, s.Lease, now)
-	if cut != nil {
-		f.name = isolated
+// connectivityEvents reports that this node has become isolated from the cluster, or has reconnected.
+func (r *ReportedState) connectivityEvents(s Snapshot, now time.Time) []model.Event {
+	isolation := model.IsolationOf(s.View, s.Lease, now)
+	observed := observedState{name: connected}
+	if isolation != nil {
+		observed.name = isolated
 	}
-	c, tell := k.Connectivity.update(now, f, stateDebounce)
-	if !tell || c.previous.State == "" && cut == nil {
+
+	c, report := r.Connectivity.update(now, observed, stateDebounce)
+	connectedFromStart := c.previous.State == "" && isolation == nil
+	if !report || connectedFromStart {
 		return nil
 	}
-	e := model.Event{Time: state.StampOf(c.at), Node: s.View.Self, Kind: model.EventQuorum}
+
+	event := model.Event{Time: state.StampOf(c.at), Node: s.View.Self, Kind: model.EventQuorum}
 	switch {
 	case c.current.name == flapping:
-		e.Text = "its connection to the cluster is flapping: " + c.flappingSummary()
-	case cut != nil:
-		e.Text = cut.String()
+		event.Text = "its connection to the cluster is flapping: " + c.flappingSummary()
+	case isolation != nil:
+		event.Text = isolation.String()
 	default:
-		e.Text = "reconnected to the cluster after " + state.FormatDuration(c.at.Sub(c.previous.Since.Time))
+		event.Text = "reconnected to the cluster after " + state.FormatDuration(c.at.Sub(c.previous.Since.Time))
 	}
-	return []model.Event{e}
+	return []model.Event{event}
 }

@@ -15,9 +15,9 @@ const (
 )
 
 // semiSyncEvents reports when managed semi-sync starts or stops protecting writes.
-func (k *ReportedState) semiSyncEvents(record *state.PrimaryRecord, now time.Time) []model.Event {
+func (r *ReportedState) semiSyncEvents(record *state.PrimaryRecord, now time.Time) []model.Event {
 	managed := record.ManagedSemiSync()
-	if record == nil || managed == nil && k.SemiSync.State == "" {
+	if record == nil || managed == nil && r.SemiSync.State == "" {
 		return nil
 	}
 
@@ -32,7 +32,7 @@ func (k *ReportedState) semiSyncEvents(record *state.PrimaryRecord, now time.Tim
 		text = "writes are UNPROTECTED and automatic failover is suspended, because " + managed.UnprotectedReason()
 	}
 
-	change, report := k.SemiSync.update(now, observedState{name: current}, stateDebounce)
+	change, report := r.SemiSync.update(now, observedState{name: current}, stateDebounce)
 	if !report {
 		return nil
 	}

@@ -7,122 +7,152 @@ import (
 	"resilver/watchdog/state"
 )
 
-// How long something has to last before it is told.
+// How long a change must last before it is reported.
 const (
-	stateDebounce       = 3 * time.Second  // a new state: one that passes at once is no news
-	unreachableDebounce = 15 * time.Second // no report: one that is late is no news either
-	detailDebounce      = 30 * time.Second // another detail of the same state
-	mismatchDebounce    = 30 * time.Second // rows that differ: they are counted first, and mostly repaired
-	stablePeriod        = 10 * time.Minute // what changes again within that is restless
-	flappingReminder    = time.Hour        // between two lines of something restless
+	stateDebounce       = 3 * time.Second  // a new state
+	unreachableDebounce = 15 * time.Second // a missing report, which may only be late
+	detailDebounce      = 30 * time.Second // other conditions within the same state
+	mismatchDebounce    = 30 * time.Second // differing rows, which are counted first and usually repaired
 )
 
-// flappingThreshold changes without a calm in between are told in one line, not one by one.
-const flappingThreshold = 8
+// A state is flapping after flappingThreshold changes without a stablePeriod between any two of them. Its changes are
+// then summarized once per flappingReminder, until it has been unchanged for a stablePeriod.
+const (
+	flappingThreshold = 8
+	stablePeriod      = 10 * time.Minute
+	flappingReminder  = time.Hour
+)
 
-// flapping stands for the state of what changes too often.
+// flapping is the reported state of a [Tracker] whose subject is flapping.
 const flapping = "unsteady"
 
-// observedState is the state of one thing.
+// observedState is the current state of a [Tracker]'s subject.
 type observedState struct {
-	name       string // one word, or a node's name
+	name       string // one word, or the primary's name
 	reason     string
 	conditions conditionIDs
-	report     *state.Report // of a node
+	report     *state.Report // if the subject is a node
 	// interim marks a state on the way between two others, such as "no primary" in a failover.
 	// Passing through it counts as one change, not two.
 	interim bool
 }
 
-// conditionIDs are the ids of the conditions that are told of a node: that their arguments change is no
-// change.
+// conditionIDs lists the IDs of a node's displayed conditions. It leaves out their arguments, so that a change of an
+// argument, such as the lag, causes no event.
 type conditionIDs string
 
-func (f *observedState) key() string { return joinNonEmpty(f.name, f.reason) }
+// key identifies the state by its name and reason.
+func (s *observedState) key() string { return joinNonEmpty(s.name, s.reason) }
 
-// Tracker is what was last told of one thing, and what it has been since.
+// Tracker debounces the state changes of one subject, such as a node's health, and detects flapping. The exported
+// fields describe the state that was last reported, and are saved across restarts.
 type Tracker struct {
 	State  string       `json:"is"`
 	Reason string       `json:"reason,omitempty"`
 	Detail conditionIDs `json:"detail,omitempty"`
 	Since  state.Stamp  `json:"since"`
 
-	lastObserved   observedState // at the last look
-	stateSince     time.Time
-	lastChange     time.Time // when it last became what it is, the detail included
-	firstChange    time.Time // since when there was no calm
-	changes        int       // in that time
-	reportedStates []string  // the states that were told in that time
+	lastObserved observedState
+	stateSince   time.Time // when the observed name or reason last changed
+	lastChange   time.Time // when the observed name, reason or conditions last changed
+
+	// These cover the time since the last stablePeriod.
+	firstChange    time.Time
+	changes        int
+	reportedStates []string // see observedState.key
 }
 
-// change is what is to be told of a Track.
+// change describes a state change that is to be reported.
 type change struct {
-	previous         Tracker
-	current          observedState
-	at               time.Time
-	newWhileFlapping bool          // it is unsteady, but was not told to be this
-	latestState      string        // state of something unsteady
-	changes          int           // of it
-	flappingFor      time.Duration // how long these took
+	previous Tracker
+	current  observedState
+	at       time.Time
+
+	newWhileFlapping bool          // the subject is flapping, but this state has not been reported yet
+	latestState      string        // the key of the observed state, if current is flapping
+	changes          int           // since the last stablePeriod
+	flappingFor      time.Duration // since the first of those changes
 }
 
-// update takes what is seen now, and says what of it is news. A state must have lasted
-// for as long as hold.
-func (t *Tracker) update(now time.Time, f observedState, hold time.Duration) (c change, tell bool) {
-	t.observe(now, f)
-	c = change{previous: *t, current: f, changes: t.changes, flappingFor: now.Sub(t.firstChange)}
-	same := f.name == t.State && f.reason == t.Reason
-	switch lasts := now.Sub(t.lastChange); {
-	case t.State == flapping && lasts >= stablePeriod:
+// update records an observation, and returns a change and true if an event is due. A new state is reported only after
+// it has lasted for debounce.
+func (t *Tracker) update(now time.Time, observed observedState, debounce time.Duration) (c change, report bool) {
+	t.observe(now, observed)
+	c = change{previous: *t, current: observed, changes: t.changes, flappingFor: now.Sub(t.firstChange)}
+
+	isFlapping := t.State == flapping
+	startsFlapping := !isFlapping && t.changes >= flappingThreshold
+	reminderDue := isFlapping && t.changes > 0 && now.Sub(t.Since.Time) >= flappingReminder
+	debounced := now.Sub(t.stateSince) >= debounce
+	sameState := observed.name == t.State && observed.reason == t.Reason
+
+	switch {
+	case isFlapping && now.Sub(t.lastChange) >= stablePeriod:
 		c.at = now
-	case t.State == flapping && t.changes > 0 && now.Sub(t.Since.Time) >= flappingReminder, t.State != flapping && t.changes >= flappingThreshold:
-		c.at, c.current, c.latestState = now, observedState{name: flapping}, f.key()
+
+	case startsFlapping, reminderDue:
+		c.at = now
+		c.current = observedState{name: flapping}
+		c.latestState = observed.key()
 		t.markReported(now, flapping, "", "")
-		t.reportedStates = append(t.reportedStates, f.key())
+		t.reportedStates = append(t.reportedStates, observed.key())
 		return c, true
-	case t.State == flapping && now.Sub(t.stateSince) >= hold && !slices.Contains(t.reportedStates, f.key()):
-		c.at, c.newWhileFlapping = t.stateSince, true
-		t.reportedStates = append(t.reportedStates, f.key())
+
+	case isFlapping && debounced && !slices.Contains(t.reportedStates, observed.key()):
+		c.at = t.stateSince
+		c.newWhileFlapping = true
+		t.reportedStates = append(t.reportedStates, observed.key())
 		return c, true
-	case t.State == flapping, same && f.conditions == t.Detail:
+
+	case isFlapping, sameState && observed.conditions == t.Detail:
 		return c, false
-	case same:
+
+	case sameState: // only the conditions differ
 		c.at = t.lastChange
-		if lasts < detailDebounce {
+		if now.Sub(t.lastChange) < detailDebounce {
 			return c, false
 		}
 		t.changes++
+
 	default:
 		c.at = t.stateSince
-		if now.Sub(t.stateSince) < hold {
+		if !debounced {
 			return c, false
 		}
 	}
-	t.markReported(c.at, f.name, f.reason, f.conditions)
-	t.reportedStates = append(t.reportedStates, f.key())
+
+	t.markReported(c.at, observed.name, observed.reason, observed.conditions)
+	t.reportedStates = append(t.reportedStates, observed.key())
 	return c, true
 }
 
-// observe notes what is seen now.
-func (t *Tracker) observe(now time.Time, f observedState) {
+// observe stores an observation, and counts it as a change if its name or reason differs from the previous one.
+func (t *Tracker) observe(now time.Time, observed observedState) {
 	if now.Sub(t.lastChange) >= stablePeriod {
-		t.changes, t.reportedStates = 0, nil
+		t.changes = 0
+		t.reportedStates = nil
 	}
+
 	switch {
-	case f.name != t.lastObserved.name || f.reason != t.lastObserved.reason:
+	case observed.name != t.lastObserved.name || observed.reason != t.lastObserved.reason:
 		if t.changes == 0 {
 			t.firstChange = now
 		}
-		if t.lastObserved.name != "" && !t.lastObserved.interim { // the first look is no change
+		if t.lastObserved.name != "" && !t.lastObserved.interim { // the first observation is no change
 			t.changes++
 		}
-		t.stateSince, t.lastChange = now, now
-	case f.conditions != t.lastObserved.conditions:
+		t.stateSince = now
+		t.lastChange = now
+	case observed.conditions != t.lastObserved.conditions:
 		t.lastChange = now
 	}
-	t.lastObserved = f
+	t.lastObserved = observed
 }
 
-func (t *Tracker) markReported(at time.Time, is, reason string, detail conditionIDs) {
-	t.State, t.Reason, t.Detail, t.Since = is, reason, detail, state.StampOf(at)
+// markReported records the state that was last reported, and since when it has applied.
+func (t *Tracker) markReported(since time.Time, name, reason string, conditions conditionIDs) {
+	t.State = name
+	t.Reason = reason
+	t.Detail = conditions
+	t.Since = state.StampOf(since)
 }

@@ -12,50 +12,52 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// The page is plain files, as they are written. It asks for the two values that the
-// command line shows, too.
+// files holds the status page, which needs no build step. It displays the same status and history as the CLI.
 //
 //go:embed page
 var files embed.FS
 
-// contentSecurityPolicy has a browser take nothing from elsewhere, and run no text as a script.
+// contentSecurityPolicy forbids external resources and inline scripts.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// pageVersion names the page by what it holds: one that a browser has open since before the
-// sidecar was replaced loads itself anew.
+// pageVersion returns a hash of the page's files. An open page reloads itself when the hash changes, such as after an
+// upgrade of the sidecar.
 func pageVersion(dir fs.FS) string {
 	sum := sha256.New()
 	_ = fs.WalkDir(dir, ".", func(path string, _ fs.DirEntry, _ error) error {
-		text, _ := fs.ReadFile(dir, path) // none of a directory
-		_, _ = sum.Write(text)
+		content, _ := fs.ReadFile(dir, path) // empty for a directory
+		_, _ = sum.Write(content)
 		return nil
 	})
 	return hex.EncodeToString(sum.Sum(nil)[:8])
 }
 
-// pageHandler has the routes of the status page, which tell as much as admin.OperatorJSON or admin.PublicJSON does.
-func (o Options) pageHandler(tell func(any) json.Marshaler) http.Handler {
+// pageHandler serves the status page and its data. view is admin.OperatorJSON or admin.PublicJSON, and determines
+// which fields the client sees.
+func (o Options) pageHandler(view func(any) json.Marshaler) http.Handler {
+	dir, _ := fs.Sub(files, "page") // cannot fail for an embedded directory
+	fileServer := http.FileServerFS(dir)
+	version := pageVersion(dir)
+
 	mux := http.NewServeMux()
-	dir, _ := fs.Sub(files, "page") // it is embedded
-	file, made := http.FileServerFS(dir), pageVersion(dir)
 	mux.HandleFunc("GET /", func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("Cache-Control", "no-cache") // another version may answer next time
-		file.ServeHTTP(w, r)
+		h.Set("Cache-Control", "no-cache") // the sidecar may be upgraded
+		fileServer.ServeHTTP(w, r)
 	})
 	mux.HandleFunc("GET /status.json", func(w http.ResponseWriter, r *http.Request) {
 		status, err := o.Node.Status(r.Context())
-		w.Header().Set("Page", made)
-		o.writeResponse(w, tell(status), err)
+		w.Header().Set("Page", version)
+		o.writeResponse(w, view(status), err)
 	})
 	mux.HandleFunc("GET /history.json", func(w http.ResponseWriter, r *http.Request) {
 		records, err := o.Node.History(r.Context())
-		w.Header().Set("Page", made)
-		o.writeResponse(w, tell(admin.HistoryOf(records)), err)
+		w.Header().Set("Page", version)
+		o.writeResponse(w, view(admin.HistoryOf(records)), err)
 	})
 	return mux
 }

@@ -7,79 +7,97 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"resilver/config/quote"
 	"sync"
+
+	"resilver/config/quote"
 
 	toolkit "github.com/prometheus/exporter-toolkit/web"
 	"go.yaml.in/yaml/v4"
 )
 
-// protectPage gives the page its guard: all of it is for who has proven something by the
-// exporter toolkit's rules, because it holds what servers say of their data. To others
-// it is open on loopback alone, without that. Their TLS is that of the whole port.
-func (o Options) protectPage(l net.Listener, open, all http.Handler) (http.Handler, *tls.Config, error) {
+// protectPage adds access control to the status page. Clients that authenticate as http.web_config requires get the
+// full page, which includes server messages that may quote data. Other clients get the public page, and only on
+// loopback. The returned TLS configuration is for the whole port, and is nil without TLS.
+func (o Options) protectPage(listener net.Listener, public, full http.Handler) (http.Handler, *tls.Config, error) {
 	guarded := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case o.isAuthenticated(r):
-			all.ServeHTTP(w, r)
-			return
+			full.ServeHTTP(w, r)
 		case isLocal(r):
-			open.ServeHTTP(w, r)
-			return
+			public.ServeHTTP(w, r)
+		default:
+			http.Error(w, "Remote access to the status page requires passwords in http.web_config.\n"+
+				"No password is needed on the node itself or through ssh -L 7375:127.0.0.1:7375. `resilver status` shows the same information.", http.StatusForbidden)
 		}
-		http.Error(w, "Remote access to the status page requires passwords in http.web_config.\n"+
-			"No password is needed on the node itself or through ssh -L 7375:127.0.0.1:7375. `resilver status` shows the same information.", http.StatusForbidden)
 	})
 	if o.Config == "" {
 		return guarded, nil, nil
 	}
-	// The toolkit has no other way to its handler than a server that it runs.
-	s := &http.Server{Handler: guarded, ReadHeaderTimeout: readTimeout}
-	err := toolkit.Serve(closedListener{l}, s, &toolkit.FlagConfig{WebConfigFile: &o.Config}, o.Logger)
+
+	// The exporter toolkit installs its handler and TLS configuration only on a server that it runs. So it gets a
+	// listener that fails at once, and both are taken from the server afterwards.
+	server := &http.Server{Handler: guarded, ReadHeaderTimeout: readTimeout}
+	err := toolkit.Serve(closedListener{listener}, server, &toolkit.FlagConfig{WebConfigFile: &o.Config}, o.Logger)
 	if !errors.Is(err, errListenerClosed) {
 		return nil, nil, fmt.Errorf("read http.web_config: %w", err)
 	}
-	return s.Handler, o.withLastGoodTLS(s.TLSConfig), nil
+	return server.Handler, o.withLastGoodTLS(server.TLSConfig), nil
 }
 
-// withLastGoodTLS has TLS go on by the last configuration and certificate that could be read.
-// The toolkit reads both with each connection, and health checks come by the same port:
-// a mistake in a file, made on all nodes at once, would leave clients none of them.
-func (o Options) withLastGoodTLS(c *tls.Config) *tls.Config {
-	if c == nil || c.GetConfigForClient == nil { // passwords alone
+// withLastGoodTLS changes the toolkit's TLS configuration to fall back on the last settings and certificate that could
+// be read. The toolkit reads both for each connection, and health checks use the same port. A mistake in a file that is
+// deployed to all nodes would otherwise take all of them out of the load balancer. It returns nil if TLS is not in use.
+func (o Options) withLastGoodTLS(config *tls.Config) *tls.Config {
+	if config == nil || config.GetConfigForClient == nil {
 		return nil
 	}
-	var (
-		read = c.GetConfigForClient
-		mu   sync.Mutex
-		last *tls.Config
-		said string // what was wrong, told once
-	)
-	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		now, err := read(hello)
-		if err == nil {
-			var pair *tls.Certificate
-			if pair, err = now.GetCertificate(hello); err == nil {
-				now.GetCertificate, now.Certificates = nil, []tls.Certificate{*pair}
-				last, said = now, ""
-				return now, nil
-			}
-		}
-		if last == nil {
+
+	readConfig := config.GetConfigForClient
+	load := func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		loaded, err := readConfig(hello)
+		if err != nil {
 			return nil, err
 		}
-		if quote.Changed(&said, err.Error()) {
+		certificate, err := loaded.GetCertificate(hello)
+		if err != nil {
+			return nil, err
+		}
+		loaded.GetCertificate = nil
+		loaded.Certificates = []tls.Certificate{*certificate}
+		return loaded, nil
+	}
+
+	var (
+		mu          sync.Mutex
+		lastGood    *tls.Config
+		loggedError string
+	)
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		mu.Lock()
+		defer mu.Unlock()
+
+		loaded, err := load(hello)
+		if err == nil {
+			lastGood = loaded
+			loggedError = ""
+			return loaded, nil
+		}
+
+		if lastGood == nil {
+			return nil, err
+		}
+		if quote.Changed(&loggedError, err.Error()) {
 			o.Logger.Warn("cannot read http.web_config; keeping the previous TLS settings", "error", err)
 		}
-		return last, nil
+		return lastGood, nil
 	}
-	_, _ = c.GetConfigForClient(nil) // the toolkit has just read the same
-	return c
+
+	// This sets lastGood. The toolkit has just read the same files without an error.
+	_, _ = config.GetConfigForClient(nil)
+	return config
 }
 
-// closedListener is a listener that ends its server before it has accepted anything.
+// closedListener fails its first Accept, which makes a server return without handling a connection.
 type closedListener struct{ net.Listener }
 
 var errListenerClosed = errors.New("nothing is accepted here")
@@ -87,18 +105,18 @@ var errListenerClosed = errors.New("nothing is accepted here")
 func (closedListener) Accept() (net.Conn, error) { return nil, errListenerClosed }
 func (closedListener) Close() error              { return nil }
 
-// CheckConfig finds what Listen would refuse of a web configuration.
+// CheckConfig returns the error that Listen would return for a web configuration file.
 func CheckConfig(file string) error { return toolkit.Validate(file) }
 
-// isAuthenticated says that a request that the toolkit has let in came with a certificate that was
-// verified, or with a password. What the file says of certificates is no proof: a
-// connection, or a port without TLS, may be older than it.
+// isAuthenticated reports whether a request that the toolkit has admitted came with a verified client certificate or a
+// password. It checks the connection for the certificate, not the file, because the connection or a port without TLS
+// may predate the file's current content.
 func (o Options) isAuthenticated(r *http.Request) bool {
 	return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 || o.Config != "" && requiresPassword(o.Config)
 }
 
-// requiresPassword says that a web configuration lets nobody in without one. The toolkit reads
-// the file with each request, too.
+// requiresPassword reports whether a web configuration demands basic authentication. Like the toolkit, it reads the
+// file for each request.
 func requiresPassword(file string) bool {
 	var c struct {
 		Users map[string]string `yaml:"basic_auth_users"`
@@ -107,15 +125,18 @@ func requiresPassword(file string) bool {
 	return err == nil && yaml.Unmarshal(text, &c) == nil && len(c.Users) > 0
 }
 
-// isLocal says that a request was sent on this machine, and to it by a name that only
-// this machine has: else any page in a browser here could have its own name lead to
-// loopback, and read this one.
+// isLocal reports whether a request arrived on loopback with a loopback name in its Host header. The header is checked
+// against DNS rebinding, by which any web page in a local browser could otherwise read the status page.
 func isLocal(r *http.Request) bool {
-	here, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if localAddr == nil || !localAddr.IP.IsLoopback() {
+		return false
+	}
+
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
 		host = r.Host
 	}
 	ip := net.ParseIP(host)
-	return here != nil && here.IP.IsLoopback() && (host == "localhost" || ip != nil && ip.IsLoopback())
+	return host == "localhost" || ip != nil && ip.IsLoopback()
 }

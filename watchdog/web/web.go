@@ -25,23 +25,23 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// Options of a Web. All but Open, Config and Drain are required.
+// Options configure a Web. All but Open, Config and Drain are required.
 type Options struct {
 	Listen   string                                     // host:port
-	Open     func(address string) (net.Listener, error) // nil: as usual
-	Config   string                                     // file of the exporter toolkit: TLS and passwords; empty: neither
+	Open     func(address string) (net.Listener, error) // nil for a plain TCP listener
+	Config   string                                     // the exporter toolkit's file for TLS and passwords, if any
 	Gatherer prometheus.Gatherer
 	Node     Node
 	Drain    *drain.Coordinator
 	Logger   *slog.Logger
 }
 
-// Node is what the port shows.
+// Node supplies the data for the status page and the health checks.
 type Node interface {
 	Status(ctx context.Context) (admin.Status, error)
-	// History returns the outcomes, newest first.
+	// History returns the cluster's records, newest first.
 	History(ctx context.Context) ([]model.Record, error)
-	// Serving is what is known now of whether clients may be sent to this node.
+	// Serving returns the current facts that decide whether clients may be sent to this node.
 	Serving() state.Serving
 	// IneligibleReason says why this replica should not be promoted; empty if it may be.
 	IneligibleReason(ctx context.Context, maxLag time.Duration) string
@@ -50,29 +50,32 @@ type Node interface {
 // Limits of the server.
 const (
 	readTimeout    = 10 * time.Second
-	writeTimeout   = 30 * time.Second // of a whole answer
+	writeTimeout   = 30 * time.Second // for a whole response
 	handlerTimeout = 10 * time.Second
 	maxBody        = 64 << 10
 	maxHeader      = 16 << 10
-	// Everybody is a stranger here. Of a header of short lines net/http makes thirty
-	// times its size.
+
+	// These are low because all clients are unauthenticated when they connect, and net/http needs up to thirty times
+	// the size of a header of short lines in memory.
 	maxConns        = 256
-	maxPendingBytes = 128 << 10 // of the questions that have no answer yet
-	// handshakeBytes is what TLS adds to the first question, with a client's certificate.
+	maxPendingBytes = 128 << 10 // of all requests that have no response yet
+
+	// handshakeBytes is what a TLS handshake with a client certificate adds to the first request.
 	handshakeBytes = 4 << 10
-	// maxConcurrent are worked on: of metrics, and of the page with its passwords.
+	// maxConcurrent limits the concurrent requests for metrics, and separately those for the page, which verifies
+	// passwords.
 	maxConcurrent = 4
 )
 
-// Web is the port.
+// Web is the HTTP server.
 type Web struct {
 	listener         net.Listener
 	http             *http.Server
-	pendingConns     sync.Map      // connections whose question has no answer yet
-	stoppedAccepting chan struct{} // closed once no more are let in
+	pendingConns     sync.Map      // the connections that are new, or have a request without a response
+	stoppedAccepting chan struct{} // closed when the accept loop has returned
 }
 
-// Listen binds the port; Serve answers at it.
+// Listen binds the port. Call [Web.Serve] to handle requests.
 func Listen(o Options) (*Web, error) {
 	if o.Gatherer == nil || o.Node == nil || o.Logger == nil {
 		return nil, errors.New("web: a required option is missing")
@@ -82,94 +85,115 @@ func Listen(o Options) (*Web, error) {
 			return (&net.ListenConfig{}).Listen(context.Background(), "tcp", address)
 		}
 	}
-	l, err := o.Open(o.Listen)
+
+	listener, err := o.Open(o.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("listen for http: %w; choose another http.listen", err)
 	}
-	handler, secure, err := o.handler(l)
+	handler, tlsConfig, err := o.handler(listener)
 	if err != nil {
-		return nil, errors.Join(err, l.Close())
+		return nil, errors.Join(err, listener.Close())
 	}
+
 	w := &Web{stoppedAccepting: make(chan struct{})}
 	w.http = &http.Server{
-		ConnState: w.trackConnState,
-		Handler:   http.MaxBytesHandler(handler, maxBody), TLSConfig: secure, ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
-		ReadHeaderTimeout: readTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout,
-		IdleTimeout: time.Minute, MaxHeaderBytes: maxHeader,
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxConcurrent, MaxReadFrameSize: maxHeader, WriteByteTimeout: writeTimeout},
+		ConnState:         w.trackConnState,
+		Handler:           http.MaxBytesHandler(handler, maxBody),
+		TLSConfig:         tlsConfig,
+		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+		ReadHeaderTimeout: readTimeout,
+		ReadTimeout:       readTimeout,
+		WriteTimeout:      writeTimeout,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    maxHeader,
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: maxConcurrent,
+			MaxReadFrameSize:     maxHeader,
+			WriteByteTimeout:     writeTimeout,
+		},
 	}
-	free := 0
-	if secure != nil {
-		free = handshakeBytes
+
+	limits := connlimit.Options{Port: "http", Conns: maxConns, Bytes: maxPendingBytes, Logger: o.Logger}
+	if tlsConfig != nil {
+		limits.Free = handshakeBytes
 	}
-	w.listener = connlimit.New(connlimit.Options{Port: "http", Conns: maxConns, Bytes: maxPendingBytes, Free: free, Logger: o.Logger}).Guard(w.http, l)
+	w.listener = connlimit.New(limits).Guard(w.http, listener)
 	return w, nil
 }
 
-// handler has all routes, those of the health checks (/primary, /replica) from checks.go.
-// Metrics and health checks are open to whoever reaches the port, with and without
-// passwords: collectors and load balancers ask for them.
-func (o Options) handler(l net.Listener) (http.Handler, *tls.Config, error) {
+// handler returns the handler of all routes, and the port's TLS configuration if it has one. Metrics and health checks
+// never need a password, because collectors and load balancers poll them.
+func (o Options) handler(listener net.Listener) (http.Handler, *tls.Config, error) {
 	o.Logger = connlimit.Logger(o.Logger)
 	if o.Drain == nil {
 		o.Drain = new(drain.Coordinator)
 	}
-	page, secure, err := o.protectPage(l, o.pageHandler(admin.PublicJSON), o.pageHandler(admin.OperatorJSON))
+
+	page, tlsConfig, err := o.protectPage(listener, o.pageHandler(admin.PublicJSON), o.pageHandler(admin.OperatorJSON))
 	if err != nil {
 		return nil, nil, err
 	}
+	metrics := promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn)})
+
 	mux := http.NewServeMux()
 	mux.Handle("/", limitConcurrency(page))
-	mux.Handle("GET /metrics", limitConcurrency(promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{
-		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn)})))
+	mux.Handle("GET /metrics", limitConcurrency(metrics))
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = w.Write([]byte("resilver is running\n"))
 	})
 	o.registerHealthChecks(mux)
-	return mux, secure, nil
+	return mux, tlsConfig, nil
 }
 
-// limitConcurrency has h work on a few requests at once. The others wait, in their order: if they were
-// turned away, whoever asks most often would be answered alone. The answer is sent after
-// the turn, so that one who does not read it holds up nobody.
+// limitConcurrency lets h handle at most maxConcurrent requests at a time. The others queue, because rejecting them
+// would favour the client that retries most often. Responses are buffered and sent after the slot is released, so a
+// client that does not read blocks no other.
 func limitConcurrency(h http.Handler) http.Handler {
-	turns := make(chan struct{}, maxConcurrent)
-	return http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	slots := make(chan struct{}, maxConcurrent)
+	limited := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case turns <- struct{}{}:
-			defer func() { <-turns }()
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
 			h.ServeHTTP(w, r)
 		case <-r.Context().Done():
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-	}), handlerTimeout, "request timed out\n")
+	})
+	return http.TimeoutHandler(limited, handlerTimeout, "request timed out\n")
 }
 
-// Serve answers until ctx ends; then it returns nil.
+// Serve handles requests until ctx is done, and then returns nil.
 func (w *Web) Serve(ctx context.Context) error {
 	return unixhttp.ServeUntil(ctx, w.http, w.serve, w.drainPendingRequests)
 }
 
-// drainPendingRequests lets nobody else in, and answers those who are: a server that shuts down drops
-// the questions that it has not read yet. Who comes now waits for the next process.
+// drainPendingRequests stops accepting connections, and waits until the accepted ones have had a response. Without
+// it, http.Server.Shutdown would drop the requests that it has not read yet. If the service manager holds the port, new
+// connections wait for the next process.
 func (w *Web) drainPendingRequests() {
 	_ = w.listener.Close()
 	<-w.stoppedAccepting
-	for end := time.Now().Add(drainTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		waits := false
-		w.pendingConns.Range(func(any, any) bool { waits = true; return false })
-		if !waits {
-			return
-		}
+
+	deadline := time.Now().Add(drainTimeout)
+	for time.Now().Before(deadline) && w.hasPendingConns() {
+		time.Sleep(time.Millisecond)
 	}
 }
 
-// drainTimeout bounds how long somebody may say nothing.
+func (w *Web) hasPendingConns() bool {
+	for range w.pendingConns.Range {
+		return true
+	}
+	return false
+}
+
+// drainTimeout limits how long a shutdown waits for a connection that sends no request.
 const drainTimeout = time.Second
 
-func (w *Web) trackConnState(conn net.Conn, is http.ConnState) {
-	if is == http.StateNew || is == http.StateActive {
+// trackConnState is the server's ConnState hook. It maintains pendingConns.
+func (w *Web) trackConnState(conn net.Conn, connState http.ConnState) {
+	if connState == http.StateNew || connState == http.StateActive {
 		w.pendingConns.Store(conn, nil)
 	} else {
 		w.pendingConns.Delete(conn)
