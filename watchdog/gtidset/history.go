@@ -29,8 +29,8 @@ func (s Set) Errant(holder uint32, primary History) Set {
 	return primary.withoutDeletedDomains(errant)
 }
 
-// predatesClone reports whether a GTID can be older than the clone from which the server was set up. A
-// clone comes with only a position, so the server does not know those who wrote only before it.
+// predatesClone reports whether a GTID can be older than the clone from which the server was set up. A clone comes with
+// only a position, so the server has no GTIDs of servers that wrote only before it.
 func (h History) predatesClone(w writer, sequence uint64) bool {
 	_, known := h.Logged.mariadb[w]
 	reached, replicated := h.Replicated.LastInDomain(w.domain)

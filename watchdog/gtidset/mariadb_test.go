@@ -14,7 +14,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// anySet draws from few writers and small numbers, so that sets meet.
+// anySet draws from few writers and small numbers, so that sets often overlap.
 var anySet = rapid.Custom(func(t *rapid.T) mariaDBGTIDSet {
 	g := mariaDBGTIDSet{}
 	for range rapid.IntRange(0, 8).Draw(t, "entries") {
@@ -76,7 +76,7 @@ func TestMariaDBMatchesTheReference(t *testing.T) {
 	}
 }
 
-// has is the meaning of a set: is this one transaction in it?
+// has reports whether the set contains one transaction. It defines what a set means.
 func (g mariaDBGTIDSet) has(w domainServer, n uint64) bool { return n <= g[w] }
 
 func everyTransaction(do func(w domainServer, n uint64)) {
@@ -89,7 +89,7 @@ func everyTransaction(do func(w domainServer, n uint64)) {
 	}
 }
 
-func TestMariaDBSetsAreSets(t *testing.T) {
+func TestMariaDBOperationsObeySetLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := anySet.Draw(t, "a"), anySet.Draw(t, "b")
 		union, rest := asMap(asSet(a).Union(asSet(b))), asMap(asSet(a).Subtract(asSet(b)))
@@ -122,9 +122,9 @@ func TestMariaDBSetsAreSets(t *testing.T) {
 	})
 }
 
-// The position is one of each domain and the end of its state, and restoring
-// the past of a position never adds what comes after it.
-func TestMariaDBPositionAndPast(t *testing.T) {
+// TestMariaDBPositionAndCloneHistory checks that a position has the last GTID of each domain, and that restoring the
+// history of a clone never adds a later GTID.
+func TestMariaDBPositionAndCloneHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		history := anySet.Draw(t, "history")
 		p := asMap(asSet(history).Position())
@@ -154,9 +154,8 @@ func TestMariaDBPositionAndPast(t *testing.T) {
 	})
 }
 
-// cluster is a history in strict mode, written by one server after the other,
-// and what two nodes know of it that followed from different points on: whole,
-// or only since a copy that told them no more than a position.
+// cluster is a strict-mode history that servers wrote in turn, and what two nodes know of it. Each has either all of
+// it, or only the part since a clone that gave it just a position.
 type cluster struct {
 	primary, node        mariaDBGTIDSet
 	replicated           mariaDBGTIDSet
@@ -196,9 +195,9 @@ var anyCluster = rapid.Custom(func(t *rapid.T) cluster {
 	return c
 })
 
-// Against a primary that was itself set up from a copy: what a node got from
-// others is never errant, whatever the primary knows of them; what it wrote
-// itself past the primary is, in any domain and at any number.
+// TestMariaDBErrantRule compares a node with a primary that was itself set up from a clone. Transactions that the node
+// received from others are never errant, even if the primary does not list them. Those that it wrote itself and the
+// primary lacks always are, in any domain and with any number.
 func TestMariaDBErrantRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := anyCluster.Draw(t, "cluster")
@@ -223,7 +222,7 @@ func TestMariaDBErrantRule(t *testing.T) {
 	})
 }
 
-// The same by name.
+// TestMariaDBErrantCases checks the same rule on named examples.
 func TestMariaDBErrantCases(t *testing.T) {
 	for _, c := range []struct {
 		name, set           string

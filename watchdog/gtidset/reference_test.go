@@ -15,20 +15,12 @@ import (
 // domainServer is one server in one replication domain of MariaDB.
 type domainServer struct{ domain, server uint32 }
 
-// mariaDBGTIDSet is a MariaDB GTID set: of each writer all transactions up to a
-// sequence number. Written out it is one domain-server-number for each writer,
-// by domain and server. The server itself has no such text: the set of a
-// server is its gtid_binlog_state, which knows each writer, together with
-// gtid_slave_pos, which also counts what came by replication without being
-// logged here.
-//
-// A number stands for all before it of the same writer, and for nothing of
-// another: numbers are unique within a domain only while a single server writes
-// there, which is what is to be found out.
+// mariaDBGTIDSet is a MariaDB GTID set. It maps each writer to its last sequence number, which stands for all earlier
+// transactions of that writer and for none of another. A server's set is its gtid_binlog_state together with
+// gtid_slave_pos, which also counts replicated transactions that it did not log.
 type mariaDBGTIDSet map[domainServer]uint64
 
-// parseGTIDs reads a list of domain-server-number; of one writer the largest
-// number counts. Anything else than a whole list is refused.
+// parseGTIDs reads a complete list of domain-server-number, and keeps the largest number of each writer.
 func parseGTIDs(text string) (mariaDBGTIDSet, error) {
 	text = strings.Join(strings.Fields(text), "")
 	list, ok := gtidset.ParseMariaDB(text)
@@ -50,8 +42,7 @@ func (g mariaDBGTIDSet) String() string {
 	})
 }
 
-// state is the set as gtid_binlog_state wants it: the last of a domain is the
-// one that the next transaction is numbered after.
+// state is the reference for Set.BinlogState.
 func (g mariaDBGTIDSet) state() string {
 	return g.text(func(a, b domainServer) int {
 		return cmp.Or(cmp.Compare(a.domain, b.domain), cmp.Compare(g[a], g[b]), cmp.Compare(a.server, b.server))
@@ -66,7 +57,7 @@ func (g mariaDBGTIDSet) text(order func(a, b domainServer) int) string {
 	return strings.Join(parts, ",")
 }
 
-// position is the last transaction of each domain, as a replica starts from it.
+// position is the reference for Set.Position.
 func (g mariaDBGTIDSet) position() mariaDBGTIDSet {
 	out := mariaDBGTIDSet{}
 	last := map[uint32]domainServer{}
@@ -82,7 +73,7 @@ func (g mariaDBGTIDSet) position() mariaDBGTIDSet {
 	return out
 }
 
-// until is the largest number of a domain.
+// until is the reference for Set.LastInDomain.
 func (g mariaDBGTIDSet) until(domain uint32) (n uint64, known bool) {
 	for w, m := range g {
 		if w.domain == domain {
@@ -92,8 +83,7 @@ func (g mariaDBGTIDSet) until(domain uint32) (n uint64, known bool) {
 	return n, known
 }
 
-// minus is what of g is not in other. A writer of which only a part is missing
-// is there with its last number.
+// minus is the reference for Set.Subtract.
 func (g mariaDBGTIDSet) minus(other mariaDBGTIDSet) mariaDBGTIDSet {
 	out := mariaDBGTIDSet{}
 	for w, n := range g {
@@ -113,16 +103,7 @@ func (g mariaDBGTIDSet) plus(other mariaDBGTIDSet) mariaDBGTIDSet {
 	return out
 }
 
-// beyond is what of g, held by the server with that id, is errant against a
-// primary that has known, and that has replicated up to a position itself.
-//
-// Of a writer that the primary knows, whatever has a larger number. One that
-// it does not know may have written before the copy that the primary was once
-// made from, which told it no more than a position; so what is not after the
-// last transaction that the primary got by replication is taken for older
-// history. Not so the server's own transactions: it is its own that a stray
-// write leaves, and a primary that does not know them proves nothing. A domain
-// that the primary never replicated is errant in any case.
+// beyond is the reference for the first step of Set.Errant, which tolerates history from before the primary's clone.
 func (g mariaDBGTIDSet) beyond(id uint32, known, replicated mariaDBGTIDSet) mariaDBGTIDSet {
 	out := g.minus(known)
 	maps.DeleteFunc(out, func(w domainServer, n uint64) bool {
@@ -133,12 +114,7 @@ func (g mariaDBGTIDSet) beyond(id uint32, known, replicated mariaDBGTIDSet) mari
 	return out
 }
 
-// untidied is what of g, errant by the rule above, the primary did not tidy away
-// itself: it forgets a whole domain with FLUSH BINARY LOGS DELETE_DOMAIN_ID, and
-// its replicas do not. That is told by the writer, which is the primary: what
-// this server wrote there, or a former primary, stays errant. So does all of it
-// while the primary lacks anything else of its own: then it lost its last
-// moments. An id of 0 is a primary that is not known.
+// untidied is the reference for the second step of Set.Errant, which tolerates domains that the primary has deleted.
 func (g mariaDBGTIDSet) untidied(id, primary uint32, known mariaDBGTIDSet) mariaDBGTIDSet {
 	if primary == 0 || primary == id || len(known) == 0 {
 		return g
@@ -157,8 +133,7 @@ func (g mariaDBGTIDSet) untidied(id, primary uint32, known mariaDBGTIDSet) maria
 	return out
 }
 
-// past is what history has up to a position: of writers that the position
-// does not name, all that is not after it in its domain.
+// past is the reference for Set.At.
 func (g mariaDBGTIDSet) past(history mariaDBGTIDSet) mariaDBGTIDSet {
 	out := maps.Clone(g)
 	for w, n := range history {
@@ -170,7 +145,7 @@ func (g mariaDBGTIDSet) past(history mariaDBGTIDSet) mariaDBGTIDSet {
 	return out
 }
 
-// gone is what a server with the set now has lost of g.
+// gone is the reference for Set.Lost.
 func (g mariaDBGTIDSet) gone(now mariaDBGTIDSet) mariaDBGTIDSet {
 	lost := g.minus(now)
 	maps.DeleteFunc(lost, func(w domainServer, _ uint64) bool {

@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// event is something that has happened once. Its key comes from the Raft document, so all nodes agree on it.
+// event is something that has happened once. Its key comes from the Raft state, so all nodes agree on it.
 //
 // Its text must not use Record.Error or the texts of package events, which can quote rows.
 type event struct {
@@ -22,7 +22,7 @@ type event struct {
 	text     string
 }
 
-// eventsOf lists the events that the Raft document still holds, oldest first.
+// eventsOf lists the events that the Raft state still holds, oldest first.
 func eventsOf(raft model.ConsensusState) []event {
 	var all []event
 	for _, change := range raft.Failovers {
@@ -47,8 +47,11 @@ func eventsOf(raft model.ConsensusState) []event {
 func failoverEvent(change state.RoleChange) event {
 	f := change.Failover
 	e := event{
-		key: string(KindFailover) + ":" + model.FailoverRecord(change).ID, kind: KindFailover, severity: Warning,
-		node: change.To, at: cmp.Or(f.WritableAt, f.LastAliveAt).Time,
+		key:      string(KindFailover) + ":" + model.FailoverRecord(change).ID,
+		kind:     KindFailover,
+		severity: Warning,
+		node:     change.To,
+		at:       cmp.Or(f.WritableAt, f.LastAliveAt).Time,
 		text: fmt.Sprintf("Failover from %s to %s: %s. Write downtime %s; %s.", change.From, change.To,
 			f.CauseMessage(change.From), state.FormatDuration(f.WriteDowntime()), f.DataLossMessage(change.From)),
 	}
@@ -72,6 +75,7 @@ func failoverUpdateEvent(change state.RoleChange) event {
 	return e.escalatedIfLost(f)
 }
 
+// escalatedIfLost returns the event as critical if the failover lost data, or may have.
 func (e event) escalatedIfLost(f *state.Failover) event {
 	if f.DataLoss() != state.LossNone {
 		e.severity = Critical
@@ -80,6 +84,7 @@ func (e event) escalatedIfLost(f *state.Failover) event {
 	return e
 }
 
+// switchoverEvent returns the event for the last role change if that was a successful switchover, and false otherwise.
 func switchoverEvent(raft model.ConsensusState) (event, bool) {
 	record := raft.Primary
 	if record.Stage() != state.StageDone {
@@ -92,12 +97,16 @@ func switchoverEvent(raft model.ConsensusState) (event, bool) {
 
 	return event{
 		// Epochs start again in a new Raft cluster.
-		key: fmt.Sprintf("%s:%.8s-%d", KindSwitchover, raft.ClusterID, change.StartEpoch), kind: KindSwitchover, severity: Info,
-		node: change.To, at: record.Since.Time,
-		text: fmt.Sprintf("Switchover from %s to %s, requested by %s.", change.From, change.To, cmp.Or(change.By, "resilver")),
+		key:      fmt.Sprintf("%s:%.8s-%d", KindSwitchover, raft.ClusterID, change.StartEpoch),
+		kind:     KindSwitchover,
+		severity: Info,
+		node:     change.To,
+		at:       record.Since.Time,
+		text:     fmt.Sprintf("Switchover from %s to %s, requested by %s.", change.From, change.To, cmp.Or(change.By, "resilver")),
 	}, true
 }
 
+// historyEvent returns the event for a history record that ended as healed or failed, and false for any other.
 func historyEvent(r model.Record) (event, bool) {
 	e := event{node: r.Node, at: r.Ended.Time, severity: Warning}
 	seeHistory := fmt.Sprintf(` Run "resilver history %s" for details.`, r.ID)
@@ -106,7 +115,7 @@ func historyEvent(r model.Record) (event, bool) {
 	switch {
 	case r.Result() == model.Healed:
 		e.kind, e.severity = KindHealed, Info
-		e.text = fmt.Sprintf("The %s of %s succeeded in %s%s.", operation(r), r.Node, state.FormatDuration(r.Ended.Sub(r.Started.Time)), cause(r))
+		e.text = fmt.Sprintf("The %s of %s succeeded in %s%s.", operationName(r), r.Node, state.FormatDuration(r.Ended.Sub(r.Started.Time)), causeSuffix(r))
 		if r.Archive != nil && !r.Archive.Unacknowledged || r.ExtraRows != nil {
 			e.severity = Warning
 			e.text += " Data that existed only on " + r.Node + " was set aside for you to review." + seeHistory
@@ -116,7 +125,7 @@ func historyEvent(r model.Record) (event, bool) {
 		if r.IsDrill() {
 			e.kind = KindDrillFailed
 		}
-		e.text = fmt.Sprintf("The %s of %s failed%s.%s", operation(r), r.Node, cause(r), seeHistory)
+		e.text = fmt.Sprintf("The %s of %s failed%s.%s", operationName(r), r.Node, causeSuffix(r), seeHistory)
 	default:
 		return event{}, false
 	}
@@ -125,7 +134,7 @@ func historyEvent(r model.Record) (event, bool) {
 	return e, true
 }
 
-func operation(r model.Record) string {
+func operationName(r model.Record) string {
 	switch {
 	case r.IsDrill(), r.IsRollback():
 		return r.Trigger
@@ -139,7 +148,8 @@ func operation(r model.Record) string {
 	return "rebuild"
 }
 
-func cause(r model.Record) string {
+// causeSuffix returns the fault that triggered an operation as a suffix for a message, or "" if there was none.
+func causeSuffix(r model.Record) string {
 	if r.Cause.Reason == "" || r.IsDrill() || r.Provisioning {
 		return ""
 	}

@@ -36,33 +36,43 @@ type chatService struct {
 
 var chatServices = []chatService{
 	{
-		name: "Slack", format: config.WebhookSlack, payload: slackPayload,
+		name:         "Slack",
+		format:       config.WebhookSlack,
+		payload:      slackPayload,
 		address:      regexp.MustCompile(`^hooks\.slack(-gov)?\.com/services/`),
 		alsoDisplays: []string{config.WebhookJSON, config.WebhookMattermost, config.WebhookGoogleChat},
 	},
 	{
-		name: "Mattermost", format: config.WebhookMattermost, payload: codePayload,
+		name:         "Mattermost",
+		format:       config.WebhookMattermost,
+		payload:      codePayload,
 		address:      regexp.MustCompile(`/hooks/[a-z0-9]{26}$`), // it is self-hosted
 		alsoDisplays: []string{config.WebhookJSON, config.WebhookSlack, config.WebhookGoogleChat},
 	},
 	{
-		name: "Microsoft Teams Workflows", format: config.WebhookTeams, payload: teamsPayload,
+		name:    "Microsoft Teams Workflows",
+		format:  config.WebhookTeams,
+		payload: teamsPayload,
 		address: regexp.MustCompile(`^[^/]+\.(logic\.azure\.(com|us)|api\.powerplatform\.com)/(.*/)?workflows/`),
 	},
 	{
-		name: "Google Chat", format: config.WebhookGoogleChat, payload: codePayload,
+		name:         "Google Chat",
+		format:       config.WebhookGoogleChat,
+		payload:      codePayload,
 		address:      regexp.MustCompile(`^chat\.googleapis\.com/`),
 		alsoDisplays: []string{config.WebhookMattermost},
 	},
 	{
-		name: "Discord", format: config.WebhookDiscord, payload: discordPayload,
+		name:    "Discord",
+		format:  config.WebhookDiscord,
+		payload: discordPayload,
 		// With /slack after the token, the endpoint takes another payload.
 		address: regexp.MustCompile(`^(\w+\.)?discord(app)?\.com/api/(v\d+/)?webhooks/[^/]+/[^/]+/?$`),
 		query:   map[string]string{"wait": "true"}, // otherwise Discord reports no error if it fails to save the message
 	},
 }
 
-// slackPayload repeats the text outside the block, for push notifications.
+// slackPayload returns a Slack message. It repeats the text outside the block, for push notifications.
 func slackPayload(text string) object {
 	return object{
 		"text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false,
@@ -73,13 +83,14 @@ func slackPayload(text string) object {
 // codeDelimiter begins and ends inline code in Mattermost, Google Chat and Discord.
 const codeDelimiter = "`"
 
-// codeSpan relies on plainText, which has removed backticks and line breaks.
+// codeSpan formats text as inline code. The text must have passed plainText, which removes backticks and line breaks.
 func codeSpan(text string) string { return codeDelimiter + text + codeDelimiter }
 
-// codePayload has no other field, because Google Chat rejects those that it does not know.
+// codePayload returns a message with the text as inline code. It has no other field, because Google Chat rejects
+// unknown ones.
 func codePayload(text string) object { return object{"text": codeSpan(text)} }
 
-// teamsPayload is an Adaptive Card. It uses a TextRun, because Teams reads a TextBlock as Markdown.
+// teamsPayload returns an Adaptive Card. It uses a TextRun, because Teams reads a TextBlock as Markdown.
 func teamsPayload(text string) object {
 	card := object{
 		"$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "type": "AdaptiveCard", "version": "1.2",

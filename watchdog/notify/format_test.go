@@ -154,7 +154,7 @@ func sendTo(t *testing.T, service, format, text string) (post, error) {
 		w.WriteHeader(result.status)
 	})
 
-	m := Message{Text: text, ID: "1", Severity: Warning}.complete("orders", "db1", time.Now())
+	m := Message{Text: text, ID: "1", Severity: Warning}.withEnvelope("orders", "db1", time.Now())
 	err := NewWebhook(config.Notify{WebhookFile: writeURL(t, server.URL), WebhookFormat: format}, nil).Send(t.Context(), m)
 	if len(posts) == 0 {
 		t.Fatalf("no request was made: %v", err)
@@ -250,7 +250,7 @@ func TestOnlyDiscordIsAskedToWait(t *testing.T) {
 }
 
 func TestJSONFormatIsTheMessage(t *testing.T) {
-	m := Message{Text: "hello", ID: "1"}.complete("orders", "db1", time.Now())
+	m := Message{Text: "hello", ID: "1"}.withEnvelope("orders", "db1", time.Now())
 	want, _ := json.Marshal(m)
 	if got, err := encode(m, config.Default().Notify.WebhookFormat); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %s, %v", got, err)

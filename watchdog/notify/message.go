@@ -55,7 +55,7 @@ const (
 	KindCertificateExpired  Kind = "certificate-expired"
 )
 
-// Status tells an event from the start and the end of a problem.
+// Status distinguishes an event from the start and the end of a problem.
 type Status string
 
 // The values of Status.
@@ -78,8 +78,9 @@ const (
 // maxText keeps a text within the limits of chat services, in bytes.
 const maxText = 1000
 
-// complete adds what all messages of a node have in common, and makes the text safe to display.
-func (m Message) complete(cluster, sender string, at time.Time) Message {
+// withEnvelope returns the message with its cluster, sender, time and severity label filled in, and its text made safe
+// to display.
+func (m Message) withEnvelope(cluster, sender string, at time.Time) Message {
 	label := strings.ToUpper(string(m.Severity))
 	if m.Status == StatusResolved {
 		label = "RESOLVED"

@@ -106,7 +106,7 @@ func TestRebuiltReplicaThatDoesNotCatchUp(t *testing.T) {
 	is := state.State{}.With(state.Condition{ID: state.Lagging}, state.Condition{ID: state.CatchingUp})
 	s.Status.Nodes[1] = admin.NodeStatus{Name: "db2", Health: state.HealthCatchingUp, Reason: state.Lagging, Conditions: is.Conditions}
 	got := Problems(s)
-	if len(got) != 1 || got[0].Undecided || got[0].After != afterPassing || !strings.Contains(got[0].Text, "behind") {
+	if len(got) != 1 || got[0].Undecided || got[0].After != afterTransient || !strings.Contains(got[0].Text, "behind") {
 		t.Errorf("got %+v", got)
 	}
 }

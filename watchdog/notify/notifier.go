@@ -34,7 +34,7 @@ const (
 	maxBackoff   = 5 * time.Minute // also bounds Retry-After
 )
 
-// Result is what became of a request or a message.
+// Result is the outcome of a request or a message, for metrics.
 type Result string
 
 // The values of Result.
@@ -59,7 +59,7 @@ type Options struct {
 
 // Notifier watches the cluster and sends its messages.
 type Notifier struct {
-	o      Options
+	opts   Options
 	writes statedir.Queue
 
 	mu             sync.Mutex // never held during I/O
@@ -82,7 +82,7 @@ func New(o Options) (*Notifier, error) {
 		return nil, errors.New("notify: an option is missing")
 	}
 
-	n := &Notifier{o: o}
+	n := &Notifier{opts: o}
 	if _, err := statedir.Load(n.path(), &n.outbox); err != nil {
 		o.Logger.Warn("cannot read the webhook's saved state; current problems may be reported again", "error", err)
 		n.outbox = outbox{}
@@ -91,12 +91,13 @@ func New(o Options) (*Notifier, error) {
 	return n, nil
 }
 
-func (n *Notifier) path() string { return filepath.Join(n.o.StateDir, stateFile) }
+func (n *Notifier) path() string { return filepath.Join(n.opts.StateDir, stateFile) }
 
-// Run works until ctx ends, which also cancels a request. Failed requests and writes are no error.
+// Run observes the cluster and sends messages until ctx is done, which also cancels a running request. It does not fail
+// if requests or writes do.
 func (n *Notifier) Run(ctx context.Context) error {
 	var sender sync.WaitGroup
-	sender.Go(func() { n.keepSending(ctx) })
+	sender.Go(func() { n.sendLoop(ctx) })
 
 	var synced time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(observeEvery)) == nil {
@@ -114,8 +115,9 @@ func (n *Notifier) Run(ctx context.Context) error {
 	return nil
 }
 
+// observe queues the messages that are due, and reports whether the outbox is idle.
 func (n *Notifier) observe() (idle bool) {
-	snapshot := n.o.Observe()
+	snapshot := n.opts.Observe()
 
 	n.mu.Lock()
 	dropped := n.outbox.observe(snapshot, time.Now())
@@ -143,13 +145,13 @@ func (n *Notifier) save() {
 			err = statedir.Store(n.path(), json.RawMessage(encoded))
 		}
 		if err != nil {
-			n.o.Logger.Warn("cannot save the webhook's state; a restart may repeat or lose messages", "error", err)
+			n.opts.Logger.Warn("cannot save the webhook's state; a restart may repeat or lose messages", "error", err)
 		}
 		return nil
 	})
 }
 
-// Ledger is what the other nodes need to know to avoid duplicates.
+// Ledger returns what the other nodes need to know to avoid sending duplicates.
 func (n *Notifier) Ledger() model.NotificationLedger {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -165,7 +167,7 @@ func (n *Notifier) Ledger() model.NotificationLedger {
 func (n *Notifier) readLedgers(ctx context.Context) []model.NotificationLedger {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	ledgers := n.o.Peers(ctx)
+	ledgers := n.opts.Peers(ctx)
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -175,7 +177,7 @@ func (n *Notifier) readLedgers(ctx context.Context) []model.NotificationLedger {
 	return ledgers
 }
 
-func (n *Notifier) keepSending(ctx context.Context) {
+func (n *Notifier) sendLoop(ctx context.Context) {
 	for wait := startDelay; retry.Wait(ctx, wait) == nil; {
 		n.sendNext(ctx)
 		// The jitter separates nodes that have claimed a message at the same time. Chat services accept about one
@@ -213,6 +215,7 @@ func (n *Notifier) sendNext(ctx context.Context) {
 	n.save()
 }
 
+// claimNext claims the oldest queued message. It returns false if there is none, or during a backoff.
 func (n *Notifier) claimNext() (queued, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -266,7 +269,7 @@ func (n *Notifier) scheduleRetry(q queued, err error) bool {
 
 // request sends a message once, and records the result.
 func (n *Notifier) request(ctx context.Context, m Message) error {
-	err := n.o.Send(ctx, m)
+	err := n.opts.Send(ctx, m)
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
@@ -276,18 +279,18 @@ func (n *Notifier) request(ctx context.Context, m Message) error {
 	n.mu.Unlock()
 
 	if err != nil {
-		n.o.Count(Failed)
-		n.o.Logger.Warn("webhook request failed", "id", m.ID, "error", err)
+		n.opts.Count(Failed)
+		n.opts.Logger.Warn("webhook request failed", "id", m.ID, "error", err)
 		return err
 	}
-	n.o.Count(Delivered)
-	n.o.Logger.Info("webhook message delivered", "id", m.ID)
+	n.opts.Count(Delivered)
+	n.opts.Logger.Info("webhook message delivered", "id", m.ID)
 	return nil
 }
 
 func (n *Notifier) reportDropped(q queued, cause error) {
-	n.o.Count(Dropped)
-	n.o.Logger.Error("webhook message dropped", "id", q.Message.ID, "text", q.Message.Text, "error", cause)
+	n.opts.Count(Dropped)
+	n.opts.Logger.Error("webhook message dropped", "id", q.Message.ID, "text", q.Message.Text, "error", cause)
 }
 
 // LastFailure returns the result of this node's last request.
@@ -301,8 +304,12 @@ func (n *Notifier) LastFailure() Failure {
 func (n *Notifier) SendTest(ctx context.Context, by string) (string, error) {
 	now := time.Now()
 	m := Message{
-		ID: string(KindTest) + ":" + model.NewID(now), Kind: KindTest, Status: StatusEvent, Severity: Info, Node: n.o.Node,
-		Text: "Test message from " + n.o.Node + ", requested by " + by + ".",
-	}.complete(n.o.Cluster, n.o.Node, now)
+		ID:       string(KindTest) + ":" + model.NewID(now),
+		Kind:     KindTest,
+		Status:   StatusEvent,
+		Severity: Info,
+		Node:     n.opts.Node,
+		Text:     "Test message from " + n.opts.Node + ", requested by " + by + ".",
+	}.withEnvelope(n.opts.Cluster, n.opts.Node, now)
 	return m.ID, n.request(ctx, m)
 }

@@ -64,7 +64,8 @@ func (o *outbox) start(cluster, node string, now time.Time) {
 	o.cluster, o.node = cluster, node
 	o.present, o.absentSince = map[string]presence{}, map[string]time.Time{}
 	if o.Since.IsZero() {
-		o.Since, o.changed = state.StampOf(now), true
+		o.Since = state.StampOf(now)
+		o.changed = true
 	}
 	if o.Raised == nil {
 		o.Raised = map[string]model.NotificationMark{}
@@ -79,7 +80,7 @@ func (o *outbox) start(cluster, node string, now time.Time) {
 
 // observe queues the messages that are due. It returns those that were dropped because the queue is full.
 func (o *outbox) observe(s Snapshot, now time.Time) (dropped []queued) {
-	if s.Status.Quorum { // otherwise the copy of the Raft document may be incomplete
+	if s.Status.Quorum { // otherwise the copy of the Raft state may be incomplete
 		o.queueEvents(eventsOf(s.Raft), now)
 	}
 
@@ -104,13 +105,13 @@ func (o *outbox) queueEvents(events []event, now time.Time) {
 		o.add(e.key, model.NotificationMark{Sequence: 1, At: state.StampOf(e.at)}, m)
 	}
 
-	isExpired := func(topic string, mark model.NotificationMark) bool { return expired(topic, mark, now) }
+	isExpired := func(topic string, mark model.NotificationMark) bool { return isMarkExpired(topic, mark, now) }
 	maps.DeleteFunc(o.Raised, isExpired)
 	maps.DeleteFunc(o.Delivered, isExpired)
 }
 
-// expired reports whether a mark is no longer needed. Those of problems are kept, because they number the ids.
-func expired(topic string, mark model.NotificationMark, now time.Time) bool {
+// isMarkExpired reports whether a mark is no longer needed. Those of problems are kept, because they number the ids.
+func isMarkExpired(topic string, mark model.NotificationMark, now time.Time) bool {
 	_, isProblem := problemOf(topic)
 	return !isProblem && now.Sub(mark.At.Time) > keepEvents
 }
@@ -122,6 +123,7 @@ func problemOf(topic string) (p Problem, ok bool) {
 	return Problem{Kind: Kind(kind), Node: node}, ok
 }
 
+// queueProblems tracks how long each problem has lasted, and queues a message for those that have become due.
 func (o *outbox) queueProblems(problems []Problem, now time.Time) {
 	before := o.present
 	o.present = map[string]presence{}
@@ -139,14 +141,15 @@ func (o *outbox) queueProblems(problems []Problem, now time.Time) {
 		}
 		o.present[p.topic()] = seen
 
-		due := now.Sub(seen.sameSince) >= p.After || now.Sub(seen.since) >= max(p.After, afterPassing)
+		due := now.Sub(seen.sameSince) >= p.After || now.Sub(seen.since) >= max(p.After, afterTransient)
 		if due && !o.Raised[p.topic()].Firing() {
-			o.fire(p, now)
+			o.queueFiring(p, now)
 		}
 	}
 }
 
-func (o *outbox) fire(p Problem, now time.Time) {
+// queueFiring queues the message that reports a problem, and notes in it if the problem is flapping.
+func (o *outbox) queueFiring(p Problem, now time.Time) {
 	last := o.Raised[p.topic()]
 	mark := model.NotificationMark{Sequence: last.Sequence + 1, At: state.StampOf(now)}
 	if last.Sequence > 0 && now.Sub(last.At.Time) < flapWindow {
@@ -157,10 +160,17 @@ func (o *outbox) fire(p Problem, now time.Time) {
 	}
 
 	o.add(p.topic(), mark, Message{
-		ID: problemID(p.topic(), mark), Kind: p.Kind, Status: StatusFiring, Severity: problemKinds[p.Kind].severity, Node: p.Node, Text: p.Text,
+		ID:       problemID(p.topic(), mark),
+		Kind:     p.Kind,
+		Status:   StatusFiring,
+		Severity: problemKinds[p.Kind].severity,
+		Node:     p.Node,
+		Text:     p.Text,
 	})
 }
 
+// queueResolutions queues a "resolved" message for each reported problem that has been absent for long enough. Nothing
+// is resolved without quorum.
 func (o *outbox) queueResolutions(problems []Problem, quorum bool, now time.Time) {
 	for _, topic := range slices.Sorted(maps.Keys(o.Raised)) {
 		last := o.Raised[topic]
@@ -184,8 +194,13 @@ func (o *outbox) queueResolutions(problems []Problem, quorum bool, now time.Time
 
 		mark := model.NotificationMark{Sequence: last.Sequence + 1, At: state.StampOf(now), Repeats: last.Repeats}
 		o.add(topic, mark, Message{
-			ID: problemID(topic, mark), Resolves: problemID(topic, last), Kind: p.Kind, Status: StatusResolved, Severity: Info,
-			Node: p.Node, Text: strings.TrimSpace(p.Node + " " + problemKinds[p.Kind].resolved),
+			ID:       problemID(topic, mark),
+			Resolves: problemID(topic, last),
+			Kind:     p.Kind,
+			Status:   StatusResolved,
+			Severity: Info,
+			Node:     p.Node,
+			Text:     strings.TrimSpace(p.Node + " " + problemKinds[p.Kind].resolved),
 		})
 	}
 }
@@ -196,14 +211,14 @@ func problemID(topic string, mark model.NotificationMark) string {
 
 func (o *outbox) add(topic string, mark model.NotificationMark, m Message) {
 	o.Raised[topic] = mark
-	o.Queue = append(o.Queue, queued{Topic: topic, Mark: mark, Message: m.complete(o.cluster, o.node, mark.At.Time)})
+	o.Queue = append(o.Queue, queued{Topic: topic, Mark: mark, Message: m.withEnvelope(o.cluster, o.node, mark.At.Time)})
 	o.changed = true
 }
 
 // merge takes in what another node has delivered, and the problems that it sees.
 func (o *outbox) merge(other model.NotificationLedger, now time.Time) {
 	for topic, mark := range other.Delivered {
-		if !expired(topic, mark, now) {
+		if !isMarkExpired(topic, mark, now) {
 			o.markDelivered(topic, mark)
 		}
 	}
@@ -214,6 +229,8 @@ func (o *outbox) merge(other model.NotificationLedger, now time.Time) {
 	}
 }
 
+// markDelivered records that some node has delivered a message, and removes it and earlier ones of its topic from the
+// queue.
 func (o *outbox) markDelivered(topic string, mark model.NotificationMark) {
 	if mark.Sequence <= o.Delivered[topic].Sequence {
 		return

@@ -42,12 +42,12 @@ func (p Problem) topic() string {
 
 // How long problems must last. These are close to the times of deploy/prometheus/resilver.rules.yml.
 const (
-	afterBreaker = 10 * time.Second
-	afterGossip  = 10 * time.Second // long enough for the reports of all nodes to arrive
-	afterOutage  = time.Minute      // longer than an election and a failover
-	afterRestart = 5 * time.Minute  // longer than a planned restart, or policy.broken_for and a row repair
-	afterPassing = 30 * time.Minute // for what normally clears without an operator, such as lag
-	afterPause   = time.Hour
+	afterBreaker   = 10 * time.Second
+	afterGossip    = 10 * time.Second // long enough for the reports of all nodes to arrive
+	afterOutage    = time.Minute      // longer than an election and a failover
+	afterRestart   = 5 * time.Minute  // longer than a planned restart, or policy.broken_for and a row repair
+	afterTransient = 30 * time.Minute // for what normally clears without an operator, such as lag
+	afterPause     = time.Hour
 )
 
 const (
@@ -134,6 +134,7 @@ func certificateProblems(s admin.Status) []Problem {
 	return all
 }
 
+// writeProblems reports a cluster that takes no writes, a risk of split brain, and unacknowledged data loss.
 func writeProblems(s admin.Status) []Problem {
 	var all []Problem
 	report := func(kind Kind, after time.Duration, text string) {
@@ -143,6 +144,7 @@ func writeProblems(s admin.Status) []Problem {
 	writes := cmp.Or(s.Writes, &state.Writes{})
 	switch {
 	case writes.Starting:
+		// A cluster that is starting is not expected to take writes yet.
 	case writes.Unknown:
 		report(KindNoWrites, afterOutage, "resilver cannot confirm that clients reach a writable primary.")
 	case writes.Node == "":
@@ -152,8 +154,8 @@ func writeProblems(s admin.Status) []Problem {
 	}
 
 	secondWriter := slices.ContainsFunc(s.Nodes, func(n admin.NodeStatus) bool {
-		is := state.State{Conditions: n.Conditions}
-		return !is.Has(state.SidecarUnreachable) && (is.Is(state.NeedsReadOnly) || is.Has(state.SecondWriter))
+		health := state.State{Conditions: n.Conditions}
+		return !health.Has(state.SidecarUnreachable) && (health.Is(state.NeedsReadOnly) || health.Has(state.SecondWriter))
 	})
 	if secondWriter || writes.Node != "" && writes.Reason != "" && !writes.Blocked {
 		report(KindSplitBrain, afterOutage, "Risk of split brain: a server other than the primary is writable.")
@@ -184,6 +186,8 @@ func semiSyncProblems(s Snapshot) []Problem {
 	return []Problem{{Kind: KindUnprotected, After: afterRestart, Text: text}}
 }
 
+// protectionProblems reports what keeps the cluster from recovering from another fault: failover not ready, no healthy
+// replica, an open circuit breaker, or an indefinite pause.
 func protectionProblems(snapshot Snapshot) []Problem {
 	s := snapshot.Status
 	var all []Problem
@@ -208,6 +212,7 @@ func protectionProblems(snapshot Snapshot) []Problem {
 	}
 	switch {
 	case healthy >= 2, len(snapshot.Raft.DataNodes()) < 2:
+		// The cluster has redundancy, or is too small to have any.
 	case s.Lease != nil, s.Writes != nil && s.Writes.Starting:
 		all = append(all, Problem{Kind: KindNoHealthyReplica, Undecided: true})
 	default:
@@ -232,20 +237,20 @@ func nodeProblem(s Snapshot, name string) (Problem, bool) {
 	}
 
 	// A pause announces maintenance. A rebuild or restart reports its own outcome, unless its sidecar has died.
-	is := state.State{Conditions: n.Conditions}
-	restarting := is.Has(state.Restarting) && !is.Has(state.SidecarUnreachable)
+	health := state.State{Conditions: n.Conditions}
+	restarting := health.Has(state.Restarting) && !health.Has(state.SidecarUnreachable)
 	if s.Raft.PausedOn(name) || n.Health == state.HealthRebuilding || restarting {
 		p.Undecided = true
 		return p, true
 	}
 
 	main, description := state.Condition{ID: n.Reason}, "state "+string(cmp.Or(n.Reason, "unknown"))
-	if displayed := is.Displayed(); len(displayed) > 0 {
-		main, description = displayed[0], is.MessageFor(displayed[0])
+	if displayed := health.Displayed(); len(displayed) > 0 {
+		main, description = displayed[0], health.MessageFor(displayed[0])
 	}
 	lags := n.Health == state.HealthLagging || n.Health == state.HealthCatchingUp
-	if main.Is(state.Temporary) || lags || is.Has(state.Starting) || is.Has(state.NoData) {
-		p.After = afterPassing
+	if main.Is(state.Temporary) || lags || health.Has(state.Starting) || health.Has(state.NoData) {
+		p.After = afterTransient
 	}
 	p.Text = name + " needs attention: " + description + "." + seeStatus
 	return p, true

@@ -51,7 +51,8 @@ func ParseURL(path string, content []byte) (secret.Secret, error) {
 	return secret.New(lines[0]), nil
 }
 
-// decodeText also reads UTF-16 with a byte order mark, which Windows PowerShell writes.
+// decodeText converts a file's content to a string. It decodes UTF-16 with a byte order mark, which Windows PowerShell
+// writes.
 func decodeText(content []byte) string {
 	var order binary.ByteOrder
 	switch {
@@ -85,7 +86,7 @@ func significantLines(text string) []string {
 	return lines
 }
 
-// isBlank includes the byte order mark and zero-width spaces.
+// isBlank reports whether r is a space or invisible, such as the byte order mark or a zero-width space.
 func isBlank(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
 
 func isWebURL(text string) bool {
