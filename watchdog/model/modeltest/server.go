@@ -10,13 +10,53 @@ import (
 // Server returns the response of a healthy node named db1 to db9. With a source it is a replica with both threads
 // running. Without one it is the writable primary.
 func Server(name, source, executed string) model.PeerState {
-	id, address, primary := name[2:], name+":3306", source == ""
-	r := state.Report{Node: name, Health: state.HealthHealthy, Class: state.ClassHealthy, Version: "9.7.4", Flavor: "mysql", SQLAddress: address, ServerUUID: "u" + id, Reachable: true, Writable: primary, MayDonate: true, Executed: executed}
-	obs := state.Observation{Reachable: true, Flavor: r.Flavor, Version: r.Version, VersionNumber: 90704, ServerID: uint32(id[0] - '0'), ServerUUID: r.ServerUUID, Address: address,
-		ReadOnly: !primary, SuperReadOnly: !primary, LogBin: true, LogUpdates: true, Executed: executed, Bytes: 1 << 20}
-	if runs := (state.ThreadStatus{Running: state.ThreadRunning}); !primary {
-		r.Channels, r.SourceAddress, r.SourceUUID = 1, source+":3306", "u"+source[2:]
-		obs.Sources = []state.SourceStatus{{Host: source, Port: 3306, UUID: r.SourceUUID, AutoPosition: true, Receiver: runs, Applier: runs, Lag: state.Lag{Known: true}}}
+	id := name[2:]
+	address := name + ":3306"
+	primary := source == ""
+
+	r := state.Report{
+		Node:       name,
+		Health:     state.HealthHealthy,
+		Class:      state.ClassHealthy,
+		Version:    "9.7.4",
+		Flavor:     "mysql",
+		SQLAddress: address,
+		ServerUUID: "u" + id,
+		Reachable:  true,
+		Writable:   primary,
+		MayDonate:  true,
+		Executed:   executed,
+	}
+	obs := state.Observation{
+		Reachable:     true,
+		Flavor:        r.Flavor,
+		Version:       r.Version,
+		VersionNumber: 90704,
+		ServerID:      uint32(id[0] - '0'),
+		ServerUUID:    r.ServerUUID,
+		Address:       address,
+		ReadOnly:      !primary,
+		SuperReadOnly: !primary,
+		LogBin:        true,
+		LogUpdates:    true,
+		Executed:      executed,
+		Bytes:         1 << 20,
+	}
+
+	if !primary {
+		running := state.ThreadStatus{Running: state.ThreadRunning}
+		r.Channels = 1
+		r.SourceAddress = source + ":3306"
+		r.SourceUUID = "u" + source[2:]
+		obs.Sources = []state.SourceStatus{{
+			Host:         source,
+			Port:         3306,
+			UUID:         r.SourceUUID,
+			AutoPosition: true,
+			Receiver:     running,
+			Applier:      running,
+			Lag:          state.Lag{Known: true},
+		}}
 	}
 	return model.PeerState{Report: r, Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Contents: model.Contents{Bytes: obs.Bytes}}
 }

@@ -10,10 +10,22 @@ import (
 
 // HealthyObservation returns the observation of a healthy replica with the given changes applied.
 func HealthyObservation(changes ...func(*state.Observation)) state.Observation {
-	o := state.Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, SuperReadOnly: true, Executed: "u:1-10",
-		Sources: []state.SourceStatus{{Host: "db1", Port: 3306, AutoPosition: true, Lag: state.Lag{Known: true},
-			Receiver: state.ThreadStatus{Running: state.ThreadRunning, State: "Waiting for source to send event"},
-			Applier:  state.ThreadStatus{Running: state.ThreadRunning, State: "Replica has read all relay log; waiting for more updates"}}}}
+	o := state.Observation{
+		Reachable:     true,
+		Flavor:        "mysql",
+		Version:       "9.7.4",
+		ReadOnly:      true,
+		SuperReadOnly: true,
+		Executed:      "u:1-10",
+		Sources: []state.SourceStatus{{
+			Host:         "db1",
+			Port:         3306,
+			AutoPosition: true,
+			Lag:          state.Lag{Known: true},
+			Receiver:     state.ThreadStatus{Running: state.ThreadRunning, State: "Waiting for source to send event"},
+			Applier:      state.ThreadStatus{Running: state.ThreadRunning, State: "Replica has read all relay log; waiting for more updates"},
+		}},
+	}
 	for _, change := range changes {
 		change(&o)
 	}
@@ -56,8 +68,8 @@ func assess(m state.Memory, in state.Inputs, at time.Time) (assessed, state.Memo
 }
 
 // AssessOnce assesses a server from a single observation, with no earlier ones.
-func AssessOnce(obs state.Observation, doubts ...state.Condition) assessed {
-	d, _ := assess(state.Memory{}, state.Inputs{Current: obs, DataConditions: doubts}, Now)
+func AssessOnce(obs state.Observation, dataConditions ...state.Condition) assessed {
+	d, _ := assess(state.Memory{}, state.Inputs{Current: obs, DataConditions: dataConditions}, Now)
 	return d
 }
 
@@ -105,8 +117,15 @@ func Cluster() state.View {
 	for i, name := range []string{"db1", "db2", "db3"} {
 		n := state.NodeView{Alive: true, HasReport: true}
 		n.Report = state.Report{
-			Node: name, Health: state.HealthHealthy, Class: state.ClassHealthy, Reachable: true, MayDonate: true,
-			SQLAddress: fmt.Sprintf("10.0.0.%d:3306", i+1), ServerUUID: "uuid-" + name, Flavor: "mysql", Version: "9.7.4",
+			Node:       name,
+			Health:     state.HealthHealthy,
+			Class:      state.ClassHealthy,
+			Reachable:  true,
+			MayDonate:  true,
+			SQLAddress: fmt.Sprintf("10.0.0.%d:3306", i+1),
+			ServerUUID: "uuid-" + name,
+			Flavor:     "mysql",
+			Version:    "9.7.4",
 		}
 		if name == "db1" {
 			n.Writable = true
@@ -129,11 +148,21 @@ func Change(v state.View, name string, f func(*state.NodeView)) state.View {
 // ReplicaObservation returns the observation of a healthy replica in [Cluster].
 func ReplicaObservation() state.Observation {
 	return state.Observation{
-		At: Now, Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Executed: "uuid-db1:1-100",
-		ReadOnly: true, SuperReadOnly: true,
+		At:            Now,
+		Reachable:     true,
+		Flavor:        "mysql",
+		Version:       "9.7.4",
+		VersionNumber: 90704,
+		Executed:      "uuid-db1:1-100",
+		ReadOnly:      true,
+		SuperReadOnly: true,
 		Sources: []state.SourceStatus{{
-			Host: "10.0.0.1", Port: 3306, UUID: "uuid-db1", Lag: state.Lag{Known: true},
-			Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning},
+			Host:     "10.0.0.1",
+			Port:     3306,
+			UUID:     "uuid-db1",
+			Lag:      state.Lag{Known: true},
+			Receiver: state.ThreadStatus{Running: state.ThreadRunning},
+			Applier:  state.ThreadStatus{Running: state.ThreadRunning},
 		}},
 	}
 }

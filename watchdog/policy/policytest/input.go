@@ -40,21 +40,43 @@ func Broken() policy.Input {
 	Change(v, "db2", func(n *state.NodeView) {
 		n.Health, n.Class, n.Reason = state.HealthBroken, state.ClassDivergent, "row-missing"
 	})
+
 	primary := ReplicaObservation()
 	primary.ReadOnly, primary.SuperReadOnly, primary.Sources = false, false, nil
 	self := ReplicaObservation()
 	self.ServerID = 2
+
 	return policy.Input{
 		View:   v,
 		State:  InState(state.RowMissing),
 		Lease:  model.ConsensusState{Quorum: true, ClusterID: "c"},
 		Policy: DefaultPolicy(),
 		Facts: &policy.Facts{
-			Self: self, Primary: HealthyPeer(primary), FreeBytes: 100, RequiredBytes: 10, Methods: []string{"clone", "xtrabackup"},
-			Errant: NoProblem, LocalObjects: policy.LocalObjects{Checked: true}, Staging: NoProblem, Memory: NoProblem, StartsReadOnly: NoProblem, NextServerID: policy.NextServerID{ID: 2, Source: policy.ByOptionFiles}, OfflineBlockers: policy.OfflineBlockers{CheckResult: NoProblem}, Account: NoProblem, Service: NoProblem, Encrypted: NoProblem, Engines: NoProblem,
+			Self:            self,
+			Primary:         HealthyPeer(primary),
+			FreeBytes:       100,
+			RequiredBytes:   10,
+			Methods:         []string{"clone", "xtrabackup"},
+			Errant:          NoProblem,
+			LocalObjects:    policy.LocalObjects{Checked: true},
+			Staging:         NoProblem,
+			Memory:          NoProblem,
+			StartsReadOnly:  NoProblem,
+			NextServerID:    policy.NextServerID{ID: 2, Source: policy.ByOptionFiles},
+			OfflineBlockers: policy.OfflineBlockers{CheckResult: NoProblem},
+			Account:         NoProblem,
+			Service:         NoProblem,
+			Encrypted:       NoProblem,
+			Engines:         NoProblem,
 			Donors: []policy.DonorFacts{
 				{Node: "db1", State: HealthyPeer(primary), Missing: NoProblem, Errant: NoProblem, Purged: NoProblem},
-				{Node: "db3", State: HealthyPeer(ReplicaObservation()), Missing: NoProblem, Errant: NoProblem, Purged: NoProblem},
+				{
+					Node:    "db3",
+					State:   HealthyPeer(ReplicaObservation()),
+					Missing: NoProblem,
+					Errant:  NoProblem,
+					Purged:  NoProblem,
+				},
 			},
 		},
 	}
