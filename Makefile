@@ -170,7 +170,7 @@ packages_at_once = $(shell echo $$(($$(nproc) + 2)))
 slowest_packages = ./watchdog/mysql $(e2e) ./healing/clone/method
 # These simulations and the tests of healing/node/swap check sequential code, so the race
 # detector would only slow them down.
-sequential_tests = ^Test(NothingIsRebuiltForNothing|EveryFailoverEndsWhole|FailoversOfFive)$$
+sequential_tests = ^Test(SimulationMakesNoNeedlessRebuilds|EveryFailoverSequenceConverges|RandomFailoverSequencesOnFiveNodes)$$
 
 .PHONY: integration
 integration: series crash ## run all tests without a build tag, on real servers and with the race detector

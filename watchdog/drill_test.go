@@ -14,10 +14,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// each is a schedule for every day at one time.
-type each time.Duration
+// dailyAt is a schedule that is due once a day, at a fixed time.
+type dailyAt time.Duration
 
-func (e each) Next(after time.Time) time.Time {
+func (e dailyAt) Next(after time.Time) time.Time {
 	day := after.Truncate(24 * time.Hour)
 	for !day.Add(time.Duration(e)).After(after) {
 		day = day.Add(24 * time.Hour)
@@ -25,9 +25,8 @@ func (e each) Next(after time.Time) time.Time {
 	return day.Add(time.Duration(e))
 }
 
-// TestDrillsBySchedule: one begins at its time; one that only has to wait is
-// tried until it begins, but not beyond the next; a node that is broken is left
-// out.
+// TestDrillsBySchedule checks that a drill starts on time, that a refused one is retried until the next is due, and
+// that a broken node is skipped.
 func TestDrillsBySchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // held by the test but while it sleeps
@@ -38,7 +37,7 @@ func TestDrillsBySchedule(t *testing.T) {
 		var failing []model.Guard
 		var refuse error
 		d := DrillScheduler{
-			Schedule: each(3 * time.Hour), Logger: slog.New(slog.DiscardHandler),
+			Schedule: dailyAt(3 * time.Hour), Logger: slog.New(slog.DiscardHandler),
 			Evaluate: func(_ context.Context, w policy.RebuildRequest) (model.Decision, RebuildPlan) {
 				mu.Lock()
 				defer mu.Unlock()

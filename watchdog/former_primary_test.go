@@ -16,33 +16,33 @@ import (
 	"resilver/watchdog/state"
 )
 
-// formerLoop is the collaborators of a loop beside a former primary.
-type formerLoop struct {
+// fakeCollaborators implements the dependencies of a Loop with fixed responses.
+type fakeCollaborators struct {
 	Healer
 	model.Leases
-	view    state.View
-	lease   model.ConsensusState
-	obs     state.Observation
-	confirm error
-	copying *state.Progress
-	close   func() error
-	closed  int
+	view          state.View
+	lease         model.ConsensusState
+	obs           state.Observation
+	barrierErr    error
+	progress      *state.Progress
+	setReadOnly   func() error
+	readOnlyCalls int
 }
 
-func (f *formerLoop) Progress() *state.Progress                 { return f.copying }
-func (f *formerLoop) Last() model.Record                        { return model.Record{} }
-func (f *formerLoop) LeftOfflineBy(string) string               { return "" }
-func (f *formerLoop) Wiped() *model.Wiped                       { return nil }
-func (f *formerLoop) State() model.ConsensusState               { return f.lease }
-func (f *formerLoop) ReadBarrier(context.Context) error         { return f.confirm }
-func (f *formerLoop) View() state.View                          { return f.view }
-func (f *formerLoop) Publish(state.Report)                      {}
-func (f *formerLoop) Observe(context.Context) state.Observation { return f.obs }
+func (f *fakeCollaborators) Progress() *state.Progress                 { return f.progress }
+func (f *fakeCollaborators) Last() model.Record                        { return model.Record{} }
+func (f *fakeCollaborators) LeftOfflineBy(string) string               { return "" }
+func (f *fakeCollaborators) Wiped() *model.Wiped                       { return nil }
+func (f *fakeCollaborators) State() model.ConsensusState               { return f.lease }
+func (f *fakeCollaborators) ReadBarrier(context.Context) error         { return f.barrierErr }
+func (f *fakeCollaborators) View() state.View                          { return f.view }
+func (f *fakeCollaborators) Publish(state.Report)                      {}
+func (f *fakeCollaborators) Observe(context.Context) state.Observation { return f.obs }
 
-func (f *formerLoop) loop(p policy.Policy) *Loop {
+func (f *fakeCollaborators) newLoop(p policy.Policy) *Loop {
 	p.MaxReportAge = Broken().Policy.MaxReportAge
 	opts := LoopOptions{Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler)}
-	enforcer := addRoleParts(&opts, func(context.Context, bool) error { f.closed++; return f.close() })
+	enforcer := addRoleParts(&opts, func(context.Context, bool) error { f.readOnlyCalls++; return f.setReadOnly() })
 	l := &Loop{opts: opts}
 	enforcer.Loop = l
 	return l
@@ -70,8 +70,8 @@ func addRoleParts(opts *LoopOptions, setReadOnly func(context.Context, bool) err
 	return enforcer
 }
 
-// look is one look of the loop, and the end of what it began.
-func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
+// runOnce runs one iteration of the loop, and waits for the actions that it starts.
+func (f *fakeCollaborators) runOnce(t *testing.T, l *Loop) state.Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
 	l.assess(f.obs, nil, Now)
@@ -80,32 +80,34 @@ func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 	return l.Diagnosis()
 }
 
-func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
+func TestFormerPrimaryIsSetReadOnlyAtTheSecondProbe(t *testing.T) {
 	for name, c := range map[string]struct {
-		but  func(f *formerLoop, p *policy.Policy)
+		but  func(f *fakeCollaborators, p *policy.Policy)
 		want int // closed so often in three looks
 	}{
-		"closed":           {func(*formerLoop, *policy.Policy) {}, 1},
-		"leave":            {func(_ *formerLoop, p *policy.Policy) { p.FormerPrimary = config.FormerPrimaryLeave }, 0},
-		"observe":          {func(_ *formerLoop, p *policy.Policy) { p.Mode = config.ModeObserve }, 0},
-		"not confirmed":    {func(f *formerLoop, _ *policy.Policy) { f.confirm = model.ErrNoQuorum }, 0},
-		"it cannot be yet": {func(f *formerLoop, _ *policy.Policy) { f.close = func() error { return errors.New("locked") } }, 2},
-		"a rebuild has it": {func(f *formerLoop, _ *policy.Policy) { f.copying = &state.Progress{} }, 0},
-		"being promoted":   {func(f *formerLoop, _ *policy.Policy) { f.obs.MadeWritable = true }, 0},
+		"closed":        {func(*fakeCollaborators, *policy.Policy) {}, 1},
+		"leave":         {func(_ *fakeCollaborators, p *policy.Policy) { p.FormerPrimary = config.FormerPrimaryLeave }, 0},
+		"observe":       {func(_ *fakeCollaborators, p *policy.Policy) { p.Mode = config.ModeObserve }, 0},
+		"not confirmed": {func(f *fakeCollaborators, _ *policy.Policy) { f.barrierErr = model.ErrNoQuorum }, 0},
+		"it cannot be yet": {func(f *fakeCollaborators, _ *policy.Policy) {
+			f.setReadOnly = func() error { return errors.New("locked") }
+		}, 2},
+		"a rebuild has it": {func(f *fakeCollaborators, _ *policy.Policy) { f.progress = &state.Progress{} }, 0},
+		"being promoted":   {func(f *fakeCollaborators, _ *policy.Policy) { f.obs.MadeWritable = true }, 0},
 	} {
-		f := &formerLoop{}
+		f := &fakeCollaborators{}
 		f.view, f.lease, f.obs = FormerPrimaryReturned()
-		f.close = func() error { f.obs.ReadOnly, f.obs.SuperReadOnly = true, true; return nil }
+		f.setReadOnly = func() error { f.obs.ReadOnly, f.obs.SuperReadOnly = true, true; return nil }
 		p := policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}}
 		c.but(f, &p)
-		l := f.loop(p)
-		if f.look(t, l); f.closed > 0 {
+		l := f.newLoop(p)
+		if f.runOnce(t, l); f.readOnlyCalls > 0 {
 			t.Errorf("%s: closed at the first look", name)
 		}
-		f.look(t, l)
-		d := f.look(t, l)
-		if f.closed != c.want {
-			t.Errorf("%s: closed %d times, want %d", name, f.closed, c.want)
+		f.runOnce(t, l)
+		d := f.runOnce(t, l)
+		if f.readOnlyCalls != c.want {
+			t.Errorf("%s: closed %d times, want %d", name, f.readOnlyCalls, c.want)
 		}
 		if says := d.Reason == state.FormerPrimary && d.Detail != "" && d.Hint != ""; says == f.obs.MadeWritable {
 			t.Errorf("%s: it says %+v", name, d)
@@ -113,42 +115,42 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 	}
 }
 
-// TestPromotedBetweenTheLooks: what is found right before closing counts.
-func TestPromotedBetweenTheLooks(t *testing.T) {
-	f := &formerLoop{}
+// TestPromotionBetweenProbesPreventsReadOnly checks that the state just before the change decides.
+func TestPromotionBetweenProbesPreventsReadOnly(t *testing.T) {
+	f := &fakeCollaborators{}
 	f.view, f.lease, f.obs = FormerPrimaryReturned()
-	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
-	f.look(t, l)
+	l := f.newLoop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
+	f.runOnce(t, l)
 	l.assess(f.obs, nil, Now)
 	f.obs.MadeWritable = true
 
 	var tasks sync.WaitGroup
 	l.opts.Enforcer.Enforce(t.Context(), &tasks)
 	tasks.Wait()
-	if failure := l.opts.Enforcer.Outlook().Quoted; failure != "" || f.closed > 0 {
-		t.Errorf("closed %d times, %v", f.closed, failure)
+	if failure := l.opts.Enforcer.Outlook().Quoted; failure != "" || f.readOnlyCalls > 0 {
+		t.Errorf("closed %d times, %v", f.readOnlyCalls, failure)
 	}
 }
 
-// TestPromotedRightAfterItWasClosed: no look has seen it closed.
-func TestPromotedRightAfterItWasClosed(t *testing.T) {
-	f := &formerLoop{}
+// TestPromotionRightAfterReadOnlyIsNoticed covers the case that no probe saw the server read-only.
+func TestPromotionRightAfterReadOnlyIsNoticed(t *testing.T) {
+	f := &fakeCollaborators{}
 	f.view, f.lease, f.obs = FormerPrimaryReturned()
-	f.close = func() error { return nil }
-	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
-	f.look(t, l)
-	f.look(t, l)
+	f.setReadOnly = func() error { return nil }
+	l := f.newLoop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
+	f.runOnce(t, l)
+	f.runOnce(t, l)
 	f.obs.MadeWritable = true
-	f.look(t, l)
-	if r := l.Report(); f.closed != 1 || !r.Promoted {
-		t.Errorf("closed %d times, and it reports %+v", f.closed, r)
+	f.runOnce(t, l)
+	if r := l.Report(); f.readOnlyCalls != 1 || !r.Promoted {
+		t.Errorf("closed %d times, and it reports %+v", f.readOnlyCalls, r)
 	}
 }
 
-func (*formerLoop) PendingCopyID() string { return "" }
+func (*fakeCollaborators) PendingCopyID() string { return "" }
 
-func (*formerLoop) EvaluatePendingCopy(context.Context, string, policy.RebuildRequest, state.State) model.Decision {
+func (*fakeCollaborators) EvaluatePendingCopy(context.Context, string, policy.RebuildRequest, state.State) model.Decision {
 	return model.Decision{}
 }
 
-func (*formerLoop) MaintainPendingCopy(context.Context, model.Decision) error { return nil }
+func (*fakeCollaborators) MaintainPendingCopy(context.Context, model.Decision) error { return nil }

@@ -10,12 +10,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestNoAdviceLeadsInACircle: where a refusal names `resilver rebuild`, that does not
-// end at the same guard in the very same state.
-func TestNoAdviceLeadsInACircle(t *testing.T) {
+func TestAdvisedRebuildIsNotRefusedByTheSameGuard(t *testing.T) {
 	states := Refusals()
 	for _, trouble := range []state.ProbeFailure{state.FailureHung, state.FailureDenied, state.FailureFull, state.FailureOther} {
-		states = append(states, Refusal{Name: "trouble: " + string(trouble), Spoil: func(in *policy.Input) { unseen(in, trouble) }})
+		states = append(states, Refusal{Name: "trouble: " + string(trouble), Spoil: func(in *policy.Input) { makeUnobservable(in, trouble) }})
 	}
 	for _, c := range states {
 		in := Broken()
@@ -39,16 +37,16 @@ func TestNoAdviceLeadsInACircle(t *testing.T) {
 	}
 }
 
-// unseen is a server that is not dead, and cannot be looked at.
-func unseen(in *policy.Input, trouble state.ProbeFailure) {
+// makeUnobservable changes the input to a server that is not dead, but cannot be probed.
+func makeUnobservable(in *policy.Input, trouble state.ProbeFailure) {
 	in.Facts.Self = state.Observation{Err: "it says why", Failure: trouble}
 	in.Facts.Down = &policy.DownServer{Dead: policy.CheckResult{Checked: true, Err: "it says why"}}
 	in.State = AssessOnce(in.Facts.Self).State
 }
 
-// TestStatusNamesNoRefusedRebuild: what `status` says of a server that a rebuild does not
-// cure names none, unless it may be dead.
-func TestStatusNamesNoRefusedRebuild(t *testing.T) {
+// TestStatusAdvisesNoUselessRebuild checks that status suggests no rebuild for a fault that a rebuild does not fix,
+// unless the server may be dead.
+func TestStatusAdvisesNoUselessRebuild(t *testing.T) {
 	for name, o := range map[string]state.Observation{
 		"hung": {Failure: state.FailureHung}, "denied": {Failure: state.FailureDenied}, "full": {Failure: state.FailureFull}, "other": {Failure: state.FailureOther},
 		"many sources": HealthyObservation(func(o *state.Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
@@ -59,7 +57,7 @@ func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 		in := Broken()
 		in.State = AssessOnce(o).State
 		in.Facts = nil
-		text, way := line(said(looping(in, policy.Decide(in, Now)))), in.State.MainCondition().HintOn(in.View.Self)
+		text, way := formatDescription(statusDescription(loopWithDecision(in, policy.Decide(in, Now)))), in.State.MainCondition().HintOn(in.View.Self)
 		if strings.Contains(text, "`resilver rebuild`") || way == "" || !strings.Contains(text, way) {
 			t.Errorf("%s: %q", name, text)
 		}

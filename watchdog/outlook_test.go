@@ -12,21 +12,23 @@ import (
 	"resilver/watchdog/state"
 )
 
-// line is what is said of a node, as a terminal shows it.
-func line(s state.Description) string { return strings.TrimSuffix(s.Detail+" -> "+s.Hint, " -> ") }
+// formatDescription formats a node's description as the CLI does.
+func formatDescription(s state.Description) string {
+	return strings.TrimSuffix(s.Detail+" -> "+s.Hint, " -> ")
+}
 
-// looping is a loop that has come to that decision.
-func looping(in policy.Input, d model.Decision) *Loop {
+// loopWithDecision returns a loop whose last decision was d.
+func loopWithDecision(in policy.Input, d model.Decision) *Loop {
 	return &Loop{opts: LoopOptions{Node: in.View.Self, Policy: Fixed(in.Policy)}, state: in.State, decision: d}
 }
 
-// said is what `status` says of a loop's node.
-func said(l *Loop) state.Description {
+// statusDescription returns what `resilver status` says about a loop's node.
+func statusDescription(l *Loop) state.Description {
 	return l.state.DescribeNode(l.opts.Node, l.outlookLocked(Now)...)
 }
 
-// TestOutlook: `status` says in one line what is wrong with a node, why it is not being
-// rebuilt, and what ends that.
+// TestOutlook checks that status says in one line what is wrong with a node, why it is not being rebuilt, and how to
+// fix that.
 func TestOutlook(t *testing.T) {
 	const fault = "replication stopped at a missing row; "
 	var last state.Observation
@@ -83,46 +85,45 @@ func TestOutlook(t *testing.T) {
 		in := Broken()
 		last = state.Observation{}
 		c.spoil(&in)
-		l := looping(in, policy.Decide(in, Now))
+		l := loopWithDecision(in, policy.Decide(in, Now))
 		l.lastReachable = last
-		if got := line(said(l)); !regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(c.want), "…", ".*") + "$").MatchString(got) {
+		if got := formatDescription(statusDescription(l)); !regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(c.want), "…", ".*") + "$").MatchString(got) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-// TestOutlookOfWhatIsTriedAgain: the threads are started again, and somebody has to mend the
-// cause all the same, unless a copy follows.
-func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
+// TestOutlookWhileThreadsAreRestarted checks that status still asks an operator to fix the cause, unless a rebuild will
+// follow.
+func TestOutlookWhileThreadsAreRestarted(t *testing.T) {
 	for reason, want := range map[state.ID]string{
 		state.AccessDenied: "fix the replication account on the source", state.Stalled: "check the source's error log",
 		state.Interrupted: "", state.RelayLog: "",
 	} {
 		in := Broken()
 		in.State = InState(reason)
-		l := looping(in, policy.Decide(in, Now))
-		if got := said(l); !strings.Contains(got.Detail, "resilver restarts replication") || !strings.HasPrefix(got.Hint, want) || (got.Hint == "") != (want == "") || l.Diagnosis().Hint != got.Hint {
+		l := loopWithDecision(in, policy.Decide(in, Now))
+		if got := statusDescription(l); !strings.Contains(got.Detail, "resilver restarts replication") || !strings.HasPrefix(got.Hint, want) || (got.Hint == "") != (want == "") || l.Diagnosis().Hint != got.Hint {
 			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, l.Diagnosis().Hint, want)
 		}
 	}
 }
 
-// TestOutlookOfAnOlderDecision: it says nothing of threads that run again, and a fault that is to be
-// rebuilt is not said to need mending by hand before anything was decided.
-func TestOutlookOfAnOlderDecision(t *testing.T) {
+// TestOutlookIgnoresOutdatedDecisions checks that an old decision is not shown for threads that run again, and that no
+// manual fix is advised before the first decision on a fault that a rebuild fixes.
+func TestOutlookIgnoresOutdatedDecisions(t *testing.T) {
 	in := Broken()
-	if got := line(said(looping(in, model.Decision{}))); got != "replication stopped at a missing row; resilver is choosing a recovery action" {
+	if got := formatDescription(statusDescription(loopWithDecision(in, model.Decision{}))); got != "replication stopped at a missing row; resilver is choosing a recovery action" {
 		t.Error(got)
 	}
 	in.State = InState(state.Recovering)
-	if got := line(said(looping(in, model.Decision{Remedy: state.RemedyRefetch}))); got != "replication is running again, but the recovery is not confirmed yet -> no action is needed" {
+	if got := formatDescription(statusDescription(loopWithDecision(in, model.Decision{Remedy: state.RemedyRefetch}))); got != "replication is running again, but the recovery is not confirmed yet -> no action is needed" {
 		t.Error(got)
 	}
 }
 
-// TestCopiesForNothingAreRareAfterTheFirst: a copy that was made and came to nothing
-// again waits for the cooldown, longer each time.
-func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
+// TestWastedClonesBackOff checks that a repeatedly wasted clone waits for a cooldown that grows each time.
+func TestWastedClonesBackOff(t *testing.T) {
 	for _, c := range []struct {
 		before    int
 		untouched bool
@@ -140,7 +141,7 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 		}
 	}
 	l := &Loop{opts: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), cancelReason: "a session is in the way", notBefore: Now.Add(time.Minute)}
-	if got, want := line(said(l)), "replication stopped at a missing row; resilver will retry at "+state.StampOf(l.notBefore).String()+", because the last rebuild was aborted: a session is in the way"; got != want {
+	if got, want := formatDescription(statusDescription(l)), "replication stopped at a missing row; resilver will retry at "+state.StampOf(l.notBefore).String()+", because the last rebuild was aborted: a session is in the way"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -13,15 +13,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// primaryLoop is the loop of db1, the group's primary.
-func primaryLoop() (*formerLoop, *Loop) {
-	f := &formerLoop{view: ClusterWithRecordedPrimary(), obs: state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}}
+// primaryLoop returns the loop of db1, the recorded primary.
+func primaryLoop() (*fakeCollaborators, *Loop) {
+	f := &fakeCollaborators{view: ClusterWithRecordedPrimary(), obs: state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}}
 	f.view.Self = "db1"
-	return f, f.loop(policy.Policy{})
+	return f, f.newLoop(policy.Policy{})
 }
 
-// answers is one look, and what /primary says after it.
-func (f *formerLoop) answers(t *testing.T, l *Loop) string {
+// primaryCheck runs one iteration of the loop, and returns the result of /primary afterwards.
+func (f *fakeCollaborators) primaryCheck(t *testing.T, l *Loop) string {
 	t.Helper()
 	var attempts sync.WaitGroup
 	f.obs.At = time.Now()
@@ -32,19 +32,19 @@ func (f *formerLoop) answers(t *testing.T, l *Loop) string {
 	return s.WhyNotPrimary()
 }
 
-// TestPrimaryIsConfirmedAfterAStart: of mysqld, not of the sidecar alone. A server that
-// lets nobody in may have been started, too.
+// TestPrimaryIsConfirmedAfterAStart covers a start of mysqld, not only of the sidecar. A server that rejects all logins
+// may also have restarted.
 func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 	f, l := primaryLoop()
-	if no := f.answers(t, l); no != "" {
+	if no := f.primaryCheck(t, l); no != "" {
 		t.Fatalf("a majority answers: %s", no)
 	}
-	f.confirm = model.ErrNoQuorum
-	if no := f.answers(t, l); no != "" {
+	f.barrierErr = model.ErrNoQuorum
+	if no := f.primaryCheck(t, l); no != "" {
 		t.Errorf("the majority is lost later: %s", no)
 	}
 	f.obs.StartedAt = Now.Add(time.Minute)
-	if no := f.answers(t, l); !strings.Contains(no, "no quorum") {
+	if no := f.primaryCheck(t, l); !strings.Contains(no, "no quorum") {
 		t.Errorf("and mysqld is started: %q", no)
 	}
 	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.opts.Logger, Policy: l.opts.Policy, Limits: l.opts.Limits,
@@ -55,56 +55,58 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.obs = state.Observation{Failure: state.FailureFull}
-	if no := f.answers(t, again); !strings.Contains(no, "no quorum") {
+	if no := f.primaryCheck(t, again); !strings.Contains(no, "no quorum") {
 		t.Errorf("a full server, whose start nobody can tell: %q", no)
 	}
 	f.obs = state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}
-	if no := f.answers(t, again); no != "" {
+	if no := f.primaryCheck(t, again); no != "" {
 		t.Errorf("only the sidecar was started: %s", no)
 	}
 }
 
-// TestRemovedPrimary: the others do not tell it that they have another one by now.
+// TestRemovedPrimary covers a primary that was removed from the cluster, and so does not learn that there is a new one.
 func TestRemovedPrimary(t *testing.T) {
 	f, l := primaryLoop()
-	f.answers(t, l)
+	f.primaryCheck(t, l)
 	f.lease.Refused = "db1 was removed"
-	if no := f.answers(t, l); !strings.Contains(no, "removed") {
+	if no := f.primaryCheck(t, l); !strings.Contains(no, "removed") {
 		t.Errorf("it still takes writes: %q", no)
 	}
 }
 
-// TestReturnedPrimaryGivesWay: no client is sent to one that has just come back while a statement
-// has another server accept writes, though the record still names it.
-func TestReturnedPrimaryGivesWay(t *testing.T) {
+// TestReturnedPrimaryYieldsToManualPromotion checks that it gets no clients while another server is writable by a
+// statement, even though the record still names it.
+func TestReturnedPrimaryYieldsToManualPromotion(t *testing.T) {
 	var l *Loop
 	for name, c := range map[string]struct {
-		but  func(f *formerLoop)
+		but  func(f *fakeCollaborators)
 		want string
 	}{
-		"its own sidecar has opened it":  {func(f *formerLoop) { f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.StartedAt) }, "db2"},
-		"another was opened":             {func(*formerLoop) {}, "db2"},
-		"one had been open for long":     {func(f *formerLoop) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
-		"none was":                       {func(f *formerLoop) { f.view = ClusterWithRecordedPrimary() }, ""},
-		"it never stopped":               {func(f *formerLoop) { f.obs.StartedAt = Now }, ""},
-		"it came back long ago":          {func(f *formerLoop) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
-		"a statement has opened it, too": {func(f *formerLoop) { f.obs.MadeWritable = true }, ""},
+		"its own sidecar has opened it": {func(f *fakeCollaborators) {
+			f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.StartedAt)
+		}, "db2"},
+		"another was opened":             {func(*fakeCollaborators) {}, "db2"},
+		"one had been open for long":     {func(f *fakeCollaborators) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
+		"none was":                       {func(f *fakeCollaborators) { f.view = ClusterWithRecordedPrimary() }, ""},
+		"it never stopped":               {func(f *fakeCollaborators) { f.obs.StartedAt = Now }, ""},
+		"it came back long ago":          {func(f *fakeCollaborators) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
+		"a statement has opened it, too": {func(f *fakeCollaborators) { f.obs.MadeWritable = true }, ""},
 	} {
-		var f *formerLoop
+		var f *fakeCollaborators
 		f, l = primaryLoop()
-		f.answers(t, l)
+		f.primaryCheck(t, l)
 		l.assess(state.Observation{At: time.Now(), Failure: state.FailureDown}, nil, Now)
 		f.obs.StartedAt = time.Now().Add(5 * time.Second)
 		Promote(f.view, "db2")
 		Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e-9 })
-		if c.but(f); !strings.Contains(f.answers(t, l), c.want) || c.want == "" && f.answers(t, l) != "" {
-			t.Errorf("%s: %q, want %q", name, f.answers(t, l), c.want)
+		if c.but(f); !strings.Contains(f.primaryCheck(t, l), c.want) || c.want == "" && f.primaryCheck(t, l) != "" {
+			t.Errorf("%s: %q, want %q", name, f.primaryCheck(t, l), c.want)
 		}
 	}
 }
 
-// TestPromotionOutlivesTheSidecar: one that was started again since the server was closed.
-func TestPromotionOutlivesTheSidecar(t *testing.T) {
+// TestPromotionIsNoticedAfterSidecarRestart restarts the sidecar after it has set the server read-only.
+func TestPromotionIsNoticedAfterSidecarRestart(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		f, old := primaryLoop()
 		f.lease.FormerPrimaries = []string{"uuid-db1"}

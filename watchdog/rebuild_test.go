@@ -13,7 +13,7 @@ import (
 )
 
 // observedOnly is a Gatherer that knows nothing but the local server.
-type observedOnly struct{ *formerLoop }
+type observedOnly struct{ *fakeCollaborators }
 
 func (g observedOnly) GatherFacts(context.Context, state.View, policy.RebuildRequest) policy.Facts {
 	return policy.Facts{Self: g.obs}
@@ -37,8 +37,8 @@ func TestManualRebuildRightAfterRestart(t *testing.T) {
 		"restarted since the last probe": {server: restarted, wantDead: false},
 		"still down":                     {server: down, wantDead: true},
 	} {
-		f := &formerLoop{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
-		l := f.loop(Broken().Policy)
+		f := &fakeCollaborators{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
+		l := f.newLoop(Broken().Policy)
 		l.opts.Node, l.opts.Gatherer, l.opts.Healer = "db2", observedOnly{f}, observedOnly{f}
 		l.assess(down, nil, Now)
 
@@ -70,8 +70,8 @@ func TestRebuildRightAfterRowRepair(t *testing.T) {
 		"still broken":                  {server: broken, wantGTID: failed},
 	} {
 		for _, manual := range []bool{true, false} {
-			f := &formerLoop{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
-			l := f.loop(Broken().Policy)
+			f := &fakeCollaborators{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
+			l := f.newLoop(Broken().Policy)
 			l.opts.Node, l.opts.Gatherer, l.opts.Healer = "db2", observedOnly{f}, observedOnly{f}
 			l.assess(broken, nil, Now)
 
@@ -109,8 +109,8 @@ func TestRowRepairDoesNotWaitForListings(t *testing.T) {
 		gatherer.facts.Repair = c.repair
 		gatherer.facts.Self.Sources[0].AutoPosition = true
 		gatherer.facts.Self.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032}
-		f := &formerLoop{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
-		l := f.loop(Broken().Policy)
+		f := &fakeCollaborators{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
+		l := f.newLoop(Broken().Policy)
 		l.opts.Node, l.opts.Gatherer, l.opts.Healer = "db2", gatherer, observedOnly{f}
 		f.obs = gatherer.facts.Self
 		l.assess(f.obs, nil, Now)

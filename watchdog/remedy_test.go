@@ -59,7 +59,7 @@ func TestRepointSucceedsOnlyIfReplicationRuns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := (&formerLoop{view: Cluster()}).loop(Broken().Policy)
+				l := (&fakeCollaborators{view: Cluster()}).newLoop(Broken().Policy)
 				l.opts.Prober, l.opts.Remediator = &c.server, &c.server
 
 				err := l.Repoint(t.Context(), RebuildPlan{Primary: "db2"})

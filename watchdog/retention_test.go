@@ -11,8 +11,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestPurgesAreTold: the primary's word reaches `status` and `plan` of the replica.
-func TestPurgesAreTold(t *testing.T) {
+func TestPurgeWarningReachesReplicaStatusAndPlan(t *testing.T) {
 	const needs, due = "the binary logs that it still needs ", "; after that it needs a full rebuild"
 	at := state.StampOf(Now.Add(3*time.Hour + time.Minute))
 	for name, c := range map[string]struct {
@@ -41,7 +40,7 @@ func TestPurgesAreTold(t *testing.T) {
 			t.Errorf("%s: plan warns %q, want %q", name, got, c.want)
 		}
 		l := &Loop{opts: LoopOptions{Policy: Fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purgeDeadline: model.PurgedAt(in.View, "db2", in.Policy.MaxReportAge)}
-		if got := said(l).Detail; !strings.HasSuffix(got, c.want) {
+		if got := statusDescription(l).Detail; !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: status says %q, want %q", name, got, c.want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestServing: what a load balancer is told of a node in each state.
+// TestServing checks the health checks' results for a node in each state.
 func TestServing(t *testing.T) {
 	type asked struct {
 		Observation state.Observation
@@ -23,16 +23,16 @@ func TestServing(t *testing.T) {
 		beside      bool          // another node accepts writes
 	}
 	serving := func(node string, change func(*asked)) state.Serving {
-		a := asked{Observation: pairOf(node, nil).obs}
+		a := asked{Observation: twoNodeLoop(node, nil).obs}
 		if change != nil {
 			change(&a)
 		}
-		l := pairOf(node, func(nodes map[string]state.NodeView) {
+		l := twoNodeLoop(node, func(nodes map[string]state.NodeView) {
 			if a.beside {
 				nodes["db3"] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", Reachable: true, Writable: true}}
 			}
 		})
-		l.opts.DataConditions, l.opts.Healer = Fixed(a.Doubts), &formerLoop{copying: a.Progress}
+		l.opts.DataConditions, l.opts.Healer = Fixed(a.Doubts), &fakeCollaborators{progress: a.Progress}
 		l.assess(a.Observation, nil, time.Now().Add(-a.since))
 		return l.Serving()
 	}
@@ -95,10 +95,9 @@ func TestServing(t *testing.T) {
 	}
 }
 
-// TestServingSaysNothingOfTheData: who asks may be anybody, and the message of an
-// error may hold a row.
-func TestServingSaysNothingOfTheData(t *testing.T) {
-	l := pairOf("db2", nil)
+// TestHealthChecksQuoteNoData matters because the checks are unauthenticated, and an error message may contain a row.
+func TestHealthChecksQuoteNoData(t *testing.T) {
+	l := twoNodeLoop("db2", nil)
 	l.obs.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
 	l.assess(l.obs, nil, time.Now())
 	s := l.Serving()
@@ -107,8 +106,8 @@ func TestServingSaysNothingOfTheData(t *testing.T) {
 	}
 }
 
-// pairOf is db1, the primary, with its replica db2, and the loop of one of them.
-func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
+// twoNodeLoop returns the loop of one node in a cluster of the primary db1 and the replica db2.
+func twoNodeLoop(node string, change func(nodes map[string]state.NodeView)) *Loop {
 	nodes := map[string]state.NodeView{
 		"db1": {Alive: true, HasReport: true, Report: state.Report{Node: "db1", SQLAddress: "db1:3306", ServerUUID: "one", Writable: true, Reachable: true}},
 		"db2": {Alive: true, HasReport: true, Report: state.Report{Node: "db2", SQLAddress: "db2:3306", ServerUUID: "two", Reachable: true, Channels: 1, SourceUUID: "one"}},
@@ -116,7 +115,7 @@ func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 	if change != nil {
 		change(nodes)
 	}
-	known := &formerLoop{view: state.View{Self: node, Nodes: nodes}}
+	known := &fakeCollaborators{view: state.View{Self: node, Nodes: nodes}}
 	l := &Loop{opts: LoopOptions{Node: node, Policy: Fixed(policy.Policy{MaxReportAge: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
 		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
 	l.obs = HealthyObservation(func(o *state.Observation) {
@@ -129,9 +128,9 @@ func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 	return l
 }
 
-// TestServingWithoutAnAnswer: a look that took too long, and an account of the
-// watchdog's own that is refused on all nodes at once, take no primary from its clients.
-func TestServingWithoutAnAnswer(t *testing.T) {
+// TestInconclusiveProbeKeepsThePrimaryServing covers a probe that times out, and a sidecar account that all nodes
+// reject at once.
+func TestInconclusiveProbeKeepsThePrimaryServing(t *testing.T) {
 	for name, c := range map[string]struct {
 		trouble          state.ProbeFailure
 		since            time.Duration
@@ -146,7 +145,7 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 		"full for an hour":   {state.FailureFull, time.Hour, "", "clients cannot connect"},
 	} {
 		ask := func(node string) state.Serving {
-			l := pairOf(node, func(nodes map[string]state.NodeView) {
+			l := twoNodeLoop(node, func(nodes map[string]state.NodeView) {
 				n := nodes[node]
 				n.Reachable, n.Writable = false, false
 				nodes[node] = n
@@ -164,10 +163,8 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 	}
 }
 
-// TestServingAfterAFailoverUnseen: a primary that its watchdog cannot ask is none any
-// more once another node can be written to.
-func TestServingAfterAFailoverUnseen(t *testing.T) {
-	l := pairOf("db1", func(nodes map[string]state.NodeView) {
+func TestUnprobedPrimaryStopsServingOnceAnotherIsWritable(t *testing.T) {
+	l := twoNodeLoop("db1", func(nodes map[string]state.NodeView) {
 		primary, replica := nodes["db1"], nodes["db2"]
 		primary.Reachable, primary.Writable = false, false
 		replica.Writable, replica.Channels, replica.SourceUUID = true, 0, ""
@@ -180,8 +177,8 @@ func TestServingAfterAFailoverUnseen(t *testing.T) {
 	}
 }
 
-// TestServingBesideAWritableReplica: a read_only that is off by mistake takes no writes
-// from the primary, unless that replica may have been made the new one.
+// TestServingBesideAWritableReplica checks that a replica with read_only accidentally off takes no writes away from the
+// primary, unless it may have been promoted.
 func TestServingBesideAWritableReplica(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(n *state.NodeView, nodes map[string]state.NodeView)
@@ -195,7 +192,7 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 		}, false},
 	} {
 		for _, node := range []string{"db1", "db2"} {
-			s := pairOf(node, func(nodes map[string]state.NodeView) {
+			s := twoNodeLoop(node, func(nodes map[string]state.NodeView) {
 				n := nodes["db2"]
 				n.Writable = true
 				c.change(&n, nodes)
@@ -209,14 +206,14 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 	}
 }
 
-// TestFlawedReplicaServesReads: also once the primary is gone. Whether it may be promoted is the
-// promotion planner's question.
+// TestFlawedReplicaServesReads also applies once the primary is gone. The promotion planner decides whether the replica
+// may be promoted.
 func TestFlawedReplicaServesReads(t *testing.T) {
 	for found, flawed := range map[state.ID]bool{
 		state.RowsExtra: false, state.RowsUnverified: false, state.ErrantTransactions: false,
 		state.ObjectsMissing: true, state.RowsDiffer: true, state.HistoryLost: true, state.DiscardedHistory: true,
 	} {
-		l := pairOf("db2", nil)
+		l := twoNodeLoop("db2", nil)
 		l.opts.DataConditions = Fixed([]state.Condition{{ID: found, Quoted: "secret"}})
 		for _, receiver := range []state.Thread{state.ThreadRunning, state.ThreadConnecting} {
 			obs := l.obs
@@ -237,7 +234,7 @@ func TestFlawedReplicaServesReads(t *testing.T) {
 
 // endedRebuild is a healer whose last rebuild has just replaced the server.
 type endedRebuild struct {
-	formerLoop
+	fakeCollaborators
 	ended state.Stamp
 }
 
@@ -246,8 +243,8 @@ func (h *endedRebuild) Last() model.Record {
 }
 
 func TestRebuiltServerGetsNoReadsBeforeItIsProbed(t *testing.T) {
-	l := pairOf("db2", nil)
-	l.opts.Healer = &formerLoop{}
+	l := twoNodeLoop("db2", nil)
+	l.opts.Healer = &fakeCollaborators{}
 	l.assess(l.obs, nil, time.Now())
 
 	l.opts.Healer = &endedRebuild{ended: state.StampOf(time.Now())}

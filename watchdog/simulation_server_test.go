@@ -8,101 +8,102 @@ import (
 	"resilver/watchdog/state"
 )
 
-// simCause is what keeps a modelled server from replicating until it is taken away.
+// simCause is a transient fault that keeps a simulated server from replicating.
 type simCause int
 
 const (
-	simDown    simCause = iota // the server does not run
-	simCut                     // its source is out of its reach
-	simRefused                 // its source refuses its account
-	simLock                    // a session holds what the applier needs
-	simFull                    // its disk is full
-	simStopped                 // an operator has stopped threads
-	simHung                    // looks at it do not end
-	simLate                    // its reports come late
+	simDown        simCause = iota // the server does not run
+	simPartitioned                 // it cannot reach its source
+	simRefused                     // its source refuses its account
+	simLock                        // a session holds a lock that the applier needs
+	simFull                        // its disk is full
+	simStopped                     // an operator has stopped threads
+	simHung                        // probes of it hang
+	simLate                        // its reports come late
 	simCauses
 )
 
-// How modelled receivers and appliers try, before they give up.
+// The retry interval and limit of a simulated receiver.
 const (
 	simRetry    = 60 * time.Second
 	simAttempts = 10
 )
 
-// simServer is a modelled server with its sidecar, whose memory and reports are the real ones.
+// simServer is a simulated server. Its sidecar's memory and reports come from the real Loop.
 type simServer struct {
 	Loop
 	sim  *simulation
 	name string
 
-	causes   [simCauses]int // how many of each hold now
-	damaged  bool           // its relay logs are
-	real     state.ID       // the fault that only a copy cures: row-missing, duplicate-key, purged
-	broke    time.Time      // since when
-	source   *simServer     // nil: none is configured; a new primary may still have its old one
-	open     bool           // it accepts writes
-	opened   bool           // by a statement, and not since its start
-	started  time.Time
-	receiver state.ThreadStatus
-	applier  state.ThreadStatus
-	stops    int  // by operators, so that each ends its own
-	stopped  bool // since the server's start
-	attempts int
-	nextTry  time.Time
-	lockedAt time.Time
-	lockWait time.Duration // for so long its applier tries
-	received int
-	executed int
-	looked   time.Time
+	causes          [simCauses]int // the number of active faults of each kind
+	relayLogDamaged bool
+	dataFault       state.ID // a fault that only a rebuild fixes: row-missing, duplicate-key or purged
+	dataFaultSince  time.Time
+	source          *simServer // nil if none is configured; a new primary may still have its old one
+	writable        bool
+	madeWritable    bool // by a statement, rather than at its start
+	started         time.Time
+	receiver        state.ThreadStatus
+	applier         state.ThreadStatus
+	stops           int  // counts stops and starts, so that an operator undoes only their own stop
+	stopped         bool // the threads were stopped since the server's start
+	attempts        int
+	nextTry         time.Time
+	lockedAt        time.Time
+	lockWait        time.Duration // how long its applier waits for a lock
+	received        int
+	executed        int
+	probedAt        time.Time
 
-	ill, free time.Time // since when it does not replicate, and since when it could
-	slow      bool
-	waited    bool   // for its receiver's next try, since it could replicate
-	refused   string // the guards that the last look failed at
+	brokenSince       time.Time // when it stopped replicating
+	unblockedSince    time.Time // when the last fault that blocked it ended
+	needsRetry        bool      // only another attempt can show that its fault has ended
+	waitedForReceiver bool      // it has waited for the receiver's next retry since unblockedSince
+	failingGuards     string    // at the last probe
 }
 
 func (n *simServer) has(c simCause) bool { return n.causes[c] > 0 }
 
 func (n *simServer) isPrimary() bool { return n.sim.primary == n }
 
-// well says that it does what it should.
-func (n *simServer) well() bool {
+// isHealthy reports whether the server is up, and is the primary or has both threads running.
+func (n *simServer) isHealthy() bool {
 	return !n.has(simDown) && (n.isPrimary() || n.receiver.Running == state.ThreadRunning && n.applier.Running == state.ThreadRunning)
 }
 
-// hindered: something keeps it from replicating, or its sidecar from knowing enough.
-func (n *simServer) hindered() bool {
+// isBlocked reports whether a fault keeps the server from replicating, or its sidecar from knowing enough to act.
+func (n *simServer) isBlocked() bool {
 	for _, held := range n.causes {
 		if held > 0 {
 			return true
 		}
 	}
-	if n.sim.unproven() || n.sim.rests() {
+	if n.sim.promotionUnobserved() || n.sim.looksLikeMaintenance() {
 		return true
 	}
 	for _, other := range n.sim.nodes {
 		if other.has(simLate) {
 			return true
 		}
-		if n.real != "" && other.source == n {
-			return true // one that was down at a failover still follows it, and a copy would cut that off
+		if n.dataFault != "" && other.source == n {
+			return true // a node that was down during a failover still replicates from it, and a rebuild would cut that off
 		}
 	}
 	p := n.sim.primary
-	if old := p.source; old != nil && (!old.well() || old.has(simHung)) {
-		return true // two that name each other, and neither replicates: either may be the primary
+	if old := p.source; old != nil && (!old.isHealthy() || old.has(simHung)) {
+		return true // each of the two is the other's source and neither replicates, so either may be the primary
 	}
-	return p.has(simDown) || p.has(simHung) || p.has(simCut) || n.source != p
+	return p.has(simDown) || p.has(simHung) || p.has(simPartitioned) || n.source != p
 }
 
-// start is START REPLICA: errors are forgotten, and the threads try anew.
-func (n *simServer) start() {
+// startReplica simulates START REPLICA, which clears errors and retry counts.
+func (n *simServer) startReplica() {
 	n.receiver, n.applier = state.ThreadStatus{Running: state.ThreadConnecting}, state.ThreadStatus{Running: state.ThreadRunning}
 	n.attempts, n.nextTry, n.lockedAt = 0, time.Time{}, time.Time{}
 }
 
-// run lets the threads go on until now, and says whether one has changed.
-func (n *simServer) run() (changed bool) {
+// runThreads advances the replication threads to the current time, and reports whether one has started or stopped.
+func (n *simServer) runThreads() (changed bool) {
 	if n.isPrimary() {
 		n.received, n.executed = n.sim.written, n.sim.written
 		return false
@@ -127,10 +128,10 @@ func (n *simServer) receive() {
 	}
 	errno, why := 2003, "Can't connect to MySQL server on 'db1:3306' (111)"
 	switch {
-	case n.has(simCut) || n.source.has(simCut) || n.source.has(simDown):
-	case n.has(simRefused) && n.receiver.Running != state.ThreadRunning: // nobody is asked twice
+	case n.has(simPartitioned) || n.source.has(simPartitioned) || n.source.has(simDown):
+	case n.has(simRefused) && n.receiver.Running != state.ThreadRunning: // an established connection is not authenticated again
 		errno, why = 1045, "Access denied for user 'repl'@'db2' (using password: YES)"
-	case n.real == state.Purged:
+	case n.dataFault == state.Purged:
 		n.receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: DumpThreadErrorText("Cannot replicate because the source purged required binary logs.")}
 		return
 	default:
@@ -158,7 +159,7 @@ func (n *simServer) apply() {
 		n.lockedAt = time.Time{}
 	}
 	switch {
-	case n.damaged:
+	case n.relayLogDamaged:
 		fails(13121, "Relay log read failure: Could not parse relay log event entry.")
 	case n.has(simFull):
 		fails(1114, WorkerErrorText("The table 'big' is full"))
@@ -168,16 +169,16 @@ func (n *simServer) apply() {
 		if n.sim.now.Sub(n.lockedAt) >= n.lockWait {
 			fails(1205, WorkerErrorText("Lock wait timeout exceeded; try restarting transaction"))
 		}
-	case n.real == state.RowMissing:
+	case n.dataFault == state.RowMissing:
 		fails(1032, WorkerErrorText("Could not execute Delete_rows event on table t.a; Can't find record in 'a', Error_code: 1032"))
-	case n.real == state.DuplicateKey:
+	case n.dataFault == state.DuplicateKey:
 		fails(1062, WorkerErrorText("Could not execute Write_rows event on table t.a; Duplicate entry '1' for key 'a.PRIMARY', Error_code: 1062"))
 	default:
 		n.executed = n.received
 	}
 }
 
-// observe is what a look at the server shows.
+// observe returns the result of a probe.
 func (n *simServer) observe() state.Observation {
 	switch {
 	case n.has(simDown):
@@ -187,7 +188,7 @@ func (n *simServer) observe() state.Observation {
 	}
 	o := state.Observation{
 		Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Address: n.name + ":3306", ServerUUID: "uuid-" + n.name, StartedAt: n.started, StartsReplica: !n.stopped,
-		ReadOnly: !n.open, SuperReadOnly: !n.open, MadeWritable: n.opened, Executed: fmt.Sprintf("u:1-%d", n.executed),
+		ReadOnly: !n.writable, SuperReadOnly: !n.writable, MadeWritable: n.madeWritable, Executed: fmt.Sprintf("u:1-%d", n.executed),
 	}
 	for _, other := range n.sim.nodes {
 		if other.source == n && !other.has(simDown) && other.receiver.Running == state.ThreadRunning {
@@ -200,7 +201,7 @@ func (n *simServer) observe() state.Observation {
 	return o
 }
 
-// report is what the others hear of it.
+// report returns the node as the others see it through gossip.
 func (n *simServer) report() state.NodeView {
 	v := state.NodeView{Alive: true, HasReport: true}
 	if n.has(simLate) {

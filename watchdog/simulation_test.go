@@ -15,33 +15,33 @@ import (
 )
 
 const (
-	simDays     = 1000
-	simAlert    = 10 * time.Second // for so long after a change it is looked at every second
-	simRare     = 20 * time.Second // and then so often, until all is well
-	simSlack    = 30 * time.Second // what may pass between a cure's turn and its effect
-	simBetween  = 16 * time.Hour   // of two faults, on average
-	simNodes    = 5
-	simRealOnce = 12 // one fault in so many is one that a copy cures
+	simDays              = 1000
+	simBusyPeriod        = 10 * time.Second // after a change, nodes are probed every second for this long
+	simIdleProbeInterval = 20 * time.Second // and then at this interval, until all are healthy
+	simSlack             = 30 * time.Second // the time allowed for a recovery action to take effect
+	simMeanFaultInterval = 16 * time.Hour
+	simNodes             = 5
+	simDataFaultRatio    = 12 // one in this many faults needs a rebuild
 )
 
-// simulation is a cluster in modelled time. Only Assess and Decide are the
-// product's own; the rest does what servers, operators and cures do.
+// simulation is a cluster in simulated time. It runs the real Assess and Decide, and simulates the servers, the
+// operators and the recovery actions.
 type simulation struct {
-	t       *testing.T
-	rng     *rand.Rand
-	now     time.Time
-	changed time.Time // when something last did
-	nodes   []*simServer
-	primary *simServer
-	record  *state.PrimaryRecord // what the group holds
-	former  []string
-	asked   *simServer // the primary that an operator is about to name
-	due     time.Time  // since when it should name the primary, and does not
-	reports map[string]state.NodeView
-	written int // transactions of the primary
-	events  []simEvent
-	next    time.Time // the next fault begins
-	count   map[string]int
+	t                *testing.T
+	rng              *rand.Rand
+	now              time.Time
+	changed          time.Time // of the last change
+	nodes            []*simServer
+	primary          *simServer
+	record           *state.PrimaryRecord // in Raft
+	former           []string
+	awaitingAccept   *simServer // the primary that an operator is about to accept
+	recordStaleSince time.Time  // since when the record should name the primary, but does not
+	reports          map[string]state.NodeView
+	written          int // transactions of the primary
+	events           []simEvent
+	nextFault        time.Time
+	count            map[string]int
 }
 
 type simEvent struct {
@@ -49,9 +49,9 @@ type simEvent struct {
 	do func()
 }
 
-// TestNothingIsRebuiltForNothing: a thousand days of faults that pass, or that a mild
-// cure ends, and not one rebuild but for the faults that only a copy cures.
-func TestNothingIsRebuiltForNothing(t *testing.T) {
+// TestSimulationMakesNoNeedlessRebuilds simulates a thousand days of faults. Only those that need a clone may cause a
+// rebuild.
+func TestSimulationMakesNoNeedlessRebuilds(t *testing.T) {
 	testtier.Integration(t)
 	t.Parallel()
 	seed := uint64(1)
@@ -64,7 +64,7 @@ func TestNothingIsRebuiltForNothing(t *testing.T) {
 	s := newSimulation(t, seed)
 	began := s.now
 	for s.now.Sub(began) < simDays*24*time.Hour && !t.Failed() {
-		s.pass()
+		s.tick()
 	}
 	t.Logf("RESILVER_SEED=%d: %v", seed, s.count)
 	for _, want := range []string{"rebuilt", string(state.RemedyRestart), string(state.RemedyRefetch), "failover"} {
@@ -74,39 +74,39 @@ func TestNothingIsRebuiltForNothing(t *testing.T) {
 	}
 }
 
-// pass is one moment: what is due happens, every node is looked at, and time goes on.
-func (s *simulation) pass() {
-	s.happen()
+// tick runs the events that are due, probes the nodes, checks the invariants, and advances the time.
+func (s *simulation) tick() {
+	s.runDueEvents()
 	s.written++
 	for _, n := range s.nodes {
-		if n.run() {
+		if n.runThreads() {
 			s.changed = s.now
 		}
 	}
 	for _, n := range s.nodes {
 		s.reports[n.name] = n.report()
 	}
-	s.agree()
+	s.updatePrimaryRecord()
 	quiet := true
 	for _, n := range s.nodes {
-		if !n.well() || n.has(simHung) || n.state.Cause().Class != state.ClassHealthy || s.now.Sub(n.looked) >= simRare || s.now.Sub(s.changed) <= time.Second {
-			n.look()
+		if !n.isHealthy() || n.has(simHung) || n.state.Cause().Class != state.ClassHealthy || s.now.Sub(n.probedAt) >= simIdleProbeInterval || s.now.Sub(s.changed) <= time.Second {
+			n.probeAndAct()
 		}
-		n.judged()
-		quiet = quiet && n.well() && n.state.Cause().Class == state.ClassHealthy
+		n.checkRecoveryTime()
+		quiet = quiet && n.isHealthy() && n.state.Cause().Class == state.ClassHealthy
 	}
 	switch {
-	case s.now.Sub(s.changed) < simAlert:
+	case s.now.Sub(s.changed) < simBusyPeriod:
 		s.now = s.now.Add(time.Second)
 	case !quiet:
-		s.now = s.sooner(s.now.Add(simRare))
+		s.now = s.nextWakeUp(s.now.Add(simIdleProbeInterval))
 	default:
-		s.now = s.sooner(s.next)
+		s.now = s.nextWakeUp(s.nextFault)
 	}
 }
 
-// happen carries out the events that are due, and begins new faults.
-func (s *simulation) happen() {
+// runDueEvents runs the events that are due, and starts the next fault when its time has come.
+func (s *simulation) runDueEvents() {
 	for i := 0; i < len(s.events); {
 		e := s.events[i]
 		if e.at.After(s.now) {
@@ -118,23 +118,23 @@ func (s *simulation) happen() {
 		e.do()
 		i = 0
 	}
-	if !s.now.Before(s.next) {
+	if !s.now.Before(s.nextFault) {
 		s.changed = s.now
-		s.fault()
-		// One in four has another one close behind it.
-		s.next = s.now.Add(s.between(time.Second, 2*time.Minute))
+		s.injectFault()
+		// One fault in four is closely followed by another.
+		s.nextFault = s.now.Add(s.randomDuration(time.Second, 2*time.Minute))
 		if s.rng.IntN(4) > 0 {
-			s.next = s.now.Add(time.Duration(s.rng.ExpFloat64() * float64(simBetween)))
+			s.nextFault = s.now.Add(time.Duration(s.rng.ExpFloat64() * float64(simMeanFaultInterval)))
 		}
 	}
 }
 
-func (s *simulation) later(after time.Duration, do func()) {
+func (s *simulation) schedule(after time.Duration, do func()) {
 	s.events = append(s.events, simEvent{s.now.Add(after), do})
 }
 
-// sooner is the next event, if that is before at.
-func (s *simulation) sooner(at time.Time) time.Time {
+// nextWakeUp returns the earlier of at and the next event's time, but at least a second from now.
+func (s *simulation) nextWakeUp(at time.Time) time.Time {
 	for _, e := range s.events {
 		if e.at.Before(at) {
 			at = e.at
@@ -146,28 +146,28 @@ func (s *simulation) sooner(at time.Time) time.Time {
 	return at
 }
 
-// between is a random time, short ones as often as long ones.
-func (s *simulation) between(short, long time.Duration) time.Duration {
+// randomDuration returns a log-uniformly distributed duration.
+func (s *simulation) randomDuration(short, long time.Duration) time.Duration {
 	return time.Duration(float64(short) * math.Pow(float64(long)/float64(short), s.rng.Float64())).Round(time.Second)
 }
 
-// look diagnoses a node and does what is decided, as the loop does.
-func (n *simServer) look() {
+// probeAndAct assesses the node and carries out the decision, as the real loop does.
+func (n *simServer) probeAndAct() {
 	s := n.sim
-	n.looked = s.now
+	n.probedAt = s.now
 	view := s.view(n.name)
 	ownRole := state.RoleOf(view, n.name, simPolicy.MaxReportAge)
-	looks := state.Inputs{Current: n.observe(), LastReachable: n.lastReachable, View: view, Cluster: state.ClusterRecord{FormerPrimaries: s.former}, Limits: state.Limits{MaxReportAge: simPolicy.MaxReportAge, MaxLag: 30 * time.Second, StableAfter: 10 * time.Second}}
-	n.state, n.memory = state.Assess(n.memory, looks, s.now)
+	inputs := state.Inputs{Current: n.observe(), LastReachable: n.lastReachable, View: view, Cluster: state.ClusterRecord{FormerPrimaries: s.former}, Limits: state.Limits{MaxReportAge: simPolicy.MaxReportAge, MaxLag: 30 * time.Second, StableAfter: 10 * time.Second}}
+	n.state, n.memory = state.Assess(n.memory, inputs, s.now)
 	if r := n.state.Escalation.Remedy; r == state.RemedyNone || r == state.RemedyWait {
 		return
 	}
 	in := policy.Input{State: n.state, View: view, Lease: model.ConsensusState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
 	d := policy.Decide(in, s.now)
-	n.refused = policy.JoinGuardIDs(model.Failing(d.Guards))
+	n.failingGuards = policy.JoinGuardIDs(model.Failing(d.Guards))
 	switch {
 	case d.Remedy.Lightweight() && d.WouldAct:
-		n.mend(d.Remedy, ownRole.Primary)
+		n.applyRemedy(d.Remedy, ownRole.Primary)
 	case d.Remedy == state.RemedyRebuild && len(model.Failing(d.Guards)) == 0:
 		in.Facts = n.facts()
 		if d = policy.Decide(in, s.now); d.WouldAct {
@@ -176,40 +176,40 @@ func (n *simServer) look() {
 	}
 }
 
-// judged: what must hold of a node at every moment.
-func (n *simServer) judged() {
+// checkRecoveryTime fails the test if a node stays broken for too long after its fault has ended.
+func (n *simServer) checkRecoveryTime() {
 	s := n.sim
-	if n.well() {
-		if n.free = (time.Time{}); n.state.Replicates() {
-			n.ill, n.slow = time.Time{}, false
+	if n.isHealthy() {
+		if n.unblockedSince = (time.Time{}); n.state.Replicates() {
+			n.brokenSince, n.needsRetry = time.Time{}, false
 		}
 		return
 	}
-	if n.ill.IsZero() {
-		n.ill = s.now
+	if n.brokenSince.IsZero() {
+		n.brokenSince = s.now
 	}
-	n.slow = n.slow || n.has(simLock) || n.has(simFull) || n.has(simRefused)
-	if n.hindered() {
-		n.free = time.Time{}
+	n.needsRetry = n.needsRetry || n.has(simLock) || n.has(simFull) || n.has(simRefused)
+	if n.isBlocked() {
+		n.unblockedSince = time.Time{}
 		return
 	}
-	if n.free.IsZero() {
-		n.free, n.waited = s.now, false
+	if n.unblockedSince.IsZero() {
+		n.unblockedSince, n.waitedForReceiver = s.now, false
 	}
-	limit := simSlack + simRare
-	if n.waited = n.waited || n.receiver.Running == state.ThreadConnecting; n.waited { // until it tries again by itself, no other fault shows
+	limit := simSlack + simIdleProbeInterval
+	if n.waitedForReceiver = n.waitedForReceiver || n.receiver.Running == state.ThreadConnecting; n.waitedForReceiver { // no other fault shows until the receiver retries
 		limit += simRetry
 	}
-	if n.real != "" {
+	if n.dataFault != "" {
 		limit += simPolicy.BrokenFor
 	}
-	if n.damaged {
+	if n.relayLogDamaged {
 		limit += time.Minute
 	}
-	if n.slow { // nobody can tell whether the cause is gone, but by another try
-		limit += max(time.Minute, min(n.free.Sub(n.ill), maxBackoff))
+	if n.needsRetry { // the retries back off
+		limit += max(time.Minute, min(n.unblockedSince.Sub(n.brokenSince), maxBackoff))
 	}
-	if waits := s.now.Sub(n.free); waits > limit {
-		s.t.Errorf("%s: %s stands still since %s, since %s nothing hinders it (slow: %t, real: %q), which may last %s; refused by %q: %+v", s.now, n.name, n.ill, n.free, n.slow, n.real, limit, n.refused, n.state)
+	if waits := s.now.Sub(n.unblockedSince); waits > limit {
+		s.t.Errorf("%s: %s stands still since %s, since %s nothing hinders it (slow: %t, real: %q), which may last %s; refused by %q: %+v", s.now, n.name, n.brokenSince, n.unblockedSince, n.needsRetry, n.dataFault, limit, n.failingGuards, n.state)
 	}
 }

@@ -12,9 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestNewerServers: a server of a later series than any known is healed like the
-// newest known, and its plan and the log say so, the log once.
-func TestNewerServers(t *testing.T) {
+// TestUnknownNewerSeriesIsHealedLikeTheNewest also expects a note in the plan, and one line in the log.
+func TestUnknownNewerSeriesIsHealedLikeTheNewest(t *testing.T) {
 	for _, c := range []struct {
 		flavor, version string
 		number          int

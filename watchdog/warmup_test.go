@@ -12,7 +12,7 @@ import (
 // loadingBufferPool returns the loop of a node that has loaded its buffer pool for uptime. db3 is a warm replica until
 // change says otherwise.
 func loadingBufferPool(node string, uptime, timeout time.Duration, change func(*state.NodeView)) *Loop {
-	l := pairOf(node, func(nodes map[string]state.NodeView) {
+	l := twoNodeLoop(node, func(nodes map[string]state.NodeView) {
 		db3 := state.NodeView{Alive: true, HasReport: true, Report: state.Report{
 			Node: "db3", SQLAddress: "db3:3306", ServerUUID: "three", Reachable: true, Channels: 1, SourceUUID: "one",
 			Class: state.ClassHealthy, LagSeconds: new(0.0),

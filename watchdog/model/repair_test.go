@@ -2,7 +2,7 @@ package model
 
 import "testing"
 
-func TestRepairedInWords(t *testing.T) {
+func TestRepairSummaryText(t *testing.T) {
 	for want, r := range map[string]RepairSummary{
 		"nothing; fell back to a full rebuild: s.t has triggers": {From: "db1", FallbackReason: "s.t has triggers"},
 		"2 rows removed and 1 written to match db1, in s.t; transactions skipped: 1; the rows are saved in /f; no longer in the repaired node's binary logs: 0-1-7": {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestSoonestPurges: a report names few nodes, those that are due first.
+// TestSoonestPurges checks that a report names only a few nodes, those whose logs are purged first.
 func TestSoonestPurges(t *testing.T) {
 	now := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 	all := map[string]time.Time{}

@@ -10,7 +10,7 @@ func def(kind, schema, table, name string) SchemaObject {
 	return SchemaObject{kind, schema, table, name}
 }
 
-func TestMissingOfAStructure(t *testing.T) {
+func TestMissingSchemaObjects(t *testing.T) {
 	shop := map[SchemaObject]string{
 		def("schema", "shop", "", ""): "", def("table", "shop", "", "orders"): "1", def("index", "shop", "orders", "PRIMARY"): "2",
 		def("index", "shop", "orders", "by_day"): "3", def("trigger", "shop", "orders", "t"): "4", def("procedure", "shop", "", "p"): "5",
@@ -52,7 +52,7 @@ func TestMissingOfAStructure(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatThePrimaryLeftAloneCounts(t *testing.T) {
+func TestOnlyObjectsUnchangedOnThePrimaryCount(t *testing.T) {
 	first := SchemaSnapshot{Hashes: map[SchemaObject]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "1", def("table", "a", "", "dropped"): "1"}}
 	later := SchemaSnapshot{Hashes: map[SchemaObject]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "2", def("table", "a", "", "made"): "1"}}
 	both := first.Stable(later)
@@ -61,8 +61,7 @@ func TestOnlyWhatThePrimaryLeftAloneCounts(t *testing.T) {
 	}
 }
 
-// What the primary has for itself alone, by its own settings or on purpose, is no
-// replica's lack.
+// TestPrimaryOnlyIsNotMissing covers objects that only the primary has, because of its settings or deliberately.
 func TestPrimaryOnlyIsNotMissing(t *testing.T) {
 	is := SchemaSnapshot{Hashes: map[SchemaObject]string{
 		def("schema", "shop", "", ""): "", def("schema", "percona", "", ""): "", def("table", "shop", "", "scratch"): "1",
@@ -91,8 +90,8 @@ func TestPrimaryOnlyIsNotMissing(t *testing.T) {
 	}
 }
 
-// TestForeignKeysWithoutAName: MariaDB 12.1 calls them otherwise, so they count by their table
-// and what they refer to.
+// TestForeignKeysWithoutAName checks that they are compared by table and reference, because MariaDB 12.1 generates
+// other names.
 func TestForeignKeysWithoutAName(t *testing.T) {
 	of := func(version int, keys string) SchemaSnapshot {
 		s := SchemaSnapshot{Flavor: "mariadb", VersionNumber: version, Hashes: map[SchemaObject]string{}}

@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestDecideActsOnACurableFault(t *testing.T) {
+func TestDecideActsOnAFaultThatARebuildFixes(t *testing.T) {
 	d := policy.Decide(Broken(), Now)
 	if !d.WouldAct || d.Remedy != state.RemedyRebuild || d.Donor != "db3" || d.Method != "clone" {
 		t.Fatalf("would act %t, rung %q, donor %q, method %q; failing: %+v", d.WouldAct, d.Remedy, d.Donor, d.Method, model.Failing(d.Guards))
@@ -72,7 +72,7 @@ func TestInvariant1PrimaryIsNeverOverridden(t *testing.T) {
 	}
 }
 
-func TestManualIsTheOperatorsJudgement(t *testing.T) {
+func TestManualRebuildSkipsTheGuardsOfAutomation(t *testing.T) {
 	in := Broken()
 	in.Manual, in.Policy.Mode = true, config.ModeObserve
 	in.State = InState("")
@@ -82,8 +82,8 @@ func TestManualIsTheOperatorsJudgement(t *testing.T) {
 	}
 }
 
-// So many healthy nodes stay in service; one that is drained, ill, rebuilt or
-// not heard of does not count.
+// TestInvariant8EnoughNodesStayInService checks that nodes that are drained, unhealthy, being rebuilt or unreachable do
+// not count as serving.
 func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 	in := Broken()
 	in.Policy.KeepServing = 2
@@ -107,8 +107,8 @@ func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 	}
 }
 
-// Whatever is decided, each guard says what was seen and what was wanted, and
-// each that does not pass says why.
+// TestInvariant15EveryGuardExplainsItself checks that each guard has an observed and a required value, and a reason if
+// it does not pass.
 func TestInvariant15EveryGuardExplainsItself(t *testing.T) {
 	blind := Broken()
 	blind.Facts = &policy.Facts{Self: blind.Facts.Self}
@@ -125,7 +125,7 @@ func TestInvariant15EveryGuardExplainsItself(t *testing.T) {
 	}
 }
 
-func TestWishedMethod(t *testing.T) {
+func TestRequestedCloneMethod(t *testing.T) {
 	for wish, want := range map[string]string{"": "clone", "clone": "clone", "xtrabackup": "xtrabackup", "mariabackup": ""} {
 		in := Broken()
 		in.Method = wish
@@ -219,9 +219,9 @@ func TestDonors(t *testing.T) {
 	}
 }
 
-// TestMildCuresAreForReplicas: threads are started only where the node is certainly a
-// replica, nothing is paused, and the policy heals.
-func TestMildCuresAreForReplicas(t *testing.T) {
+// TestLightweightRemediesAreOnlyForReplicas checks that threads are started only on a confirmed replica, without a
+// pause, and in heal mode.
+func TestLightweightRemediesAreOnlyForReplicas(t *testing.T) {
 	for _, c := range []struct {
 		name, refuses string
 		spoil         func(*policy.Input)
@@ -243,8 +243,8 @@ func TestMildCuresAreForReplicas(t *testing.T) {
 	}
 }
 
-// TestStatementsAreWarnedOf: where the primary logs statements, lost rows may go unnoticed.
-func TestStatementsAreWarnedOf(t *testing.T) {
+// TestStatementBasedLoggingIsWarnedAbout matters because lost rows may then go unnoticed.
+func TestStatementBasedLoggingIsWarnedAbout(t *testing.T) {
 	for format, warns := range map[string]bool{"": false, "ROW": false, "MIXED": true, "STATEMENT": true} {
 		in := Broken()
 		in.Facts.Primary.Observation.LogFormat = format
@@ -254,8 +254,8 @@ func TestStatementsAreWarnedOf(t *testing.T) {
 	}
 }
 
-// TestSystemicGoesByWhenTheFaultsBegan, not by when the other node was rebuilt.
-func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
+// TestSystemicGuardComparesFaultStartTimes checks that the time of the other node's rebuild is irrelevant.
+func TestSystemicGuardComparesFaultStartTimes(t *testing.T) {
 	in := Broken()
 	in.Policy.SystemicWindow = time.Minute
 	began := in.State.Since
@@ -276,8 +276,7 @@ func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
 	}
 }
 
-// TestSystemicWithAWrongClock: faults that began together did so whatever the other's clock says.
-func TestSystemicWithAWrongClock(t *testing.T) {
+func TestSystemicGuardToleratesClockSkew(t *testing.T) {
 	for _, off := range []time.Duration{24 * time.Hour, -24 * time.Hour} {
 		for apart, want := range map[time.Duration]bool{30 * time.Second: true, time.Hour: false} {
 			for _, rebuilt := range []bool{false, true} {
@@ -299,9 +298,8 @@ func TestSystemicWithAWrongClock(t *testing.T) {
 	}
 }
 
-// TestNoRecordMakesAPrimaryFit: a server that accepts writes and follows nobody is no
-// replica, whatever the group holds for its primary.
-func TestNoRecordMakesAPrimaryFit(t *testing.T) {
+// TestWritableServerWithoutSourceIsNeverRebuilt applies whichever node Raft records as the primary.
+func TestWritableServerWithoutSourceIsNeverRebuilt(t *testing.T) {
 	for _, recordedNode := range []string{"db1", "db2", "db3", "gone"} {
 		for _, opened := range []bool{true, false} {
 			v := Cluster()

@@ -12,9 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestDonorThatIsWaitedFor: what passes by itself at a replica does not bring the
-// primary into play, but nobody waits for it for ever.
-func TestDonorThatIsWaitedFor(t *testing.T) {
+// TestTemporarilyUnfitDonorIsAwaited checks that the primary is not used instead, and that the wait is limited.
+func TestTemporarilyUnfitDonorIsAwaited(t *testing.T) {
 	db3 := func(in *policy.Input) *model.PeerState { return in.Facts.Donors[1].State }
 	away := func(ago time.Duration) func(*policy.Input) {
 		return func(in *policy.Input) {
@@ -106,9 +105,9 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestDonorsOwnWordIsNewer: a replica that has just been rebuilt is known to the
-// others as being rebuilt for a moment longer.
-func TestDonorsOwnWordIsNewer(t *testing.T) {
+// TestDonorsDirectResponseOverridesGossip covers a replica that has just been rebuilt, which gossip still shows as
+// rebuilding.
+func TestDonorsDirectResponseOverridesGossip(t *testing.T) {
 	in := Broken()
 	Change(in.View, "db3", func(n *state.NodeView) {
 		n.Progress = &state.Progress{ID: "r", Trigger: state.TriggerAuto, Step: state.StepSettle}

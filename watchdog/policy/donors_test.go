@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestDonorAtFaultIsLeftAlone(t *testing.T) {
+func TestDonorThatCausedAFailureIsAvoided(t *testing.T) {
 	faulty := func(ago time.Duration) model.Record {
 		return model.Record{ID: "r", Node: "db2", Donor: "db3", Trigger: state.TriggerAuto, Outcome: model.Cancelled, DonorFault: "the copy stalled", NotAttempted: true, Ended: state.StampOf(Now.Add(-ago))}
 	}
@@ -58,8 +58,8 @@ func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 	}
 }
 
-// TestNoDonorThatIsKeptOut: it would refuse each copy, and never be at fault.
-func TestNoDonorThatIsKeptOut(t *testing.T) {
+// TestDowngradedNodeIsNoDonor matters because it would refuse every clone without ever being blamed.
+func TestDowngradedNodeIsNoDonor(t *testing.T) {
 	in := Broken()
 	in.Lease.Downgraded = []string{"db3"}
 	if d := policy.Decide(in, Now); !d.WouldAct || d.Donor != "db1" {

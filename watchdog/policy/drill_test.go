@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// healthy is db2 with nothing to mend and a drill that is due by its schedule.
-func healthy() policy.Input {
+// drillInput returns the input of a healthy db2 whose scheduled drill is due.
+func drillInput() policy.Input {
 	in := Broken()
 	in.View = Cluster()
 	in.State = InState("")
@@ -23,18 +23,18 @@ func healthy() policy.Input {
 }
 
 func TestDrillNeedsNoFault(t *testing.T) {
-	d := policy.Decide(healthy(), Now)
+	d := policy.Decide(drillInput(), Now)
 	if !d.WouldAct || d.Donor != "db3" || d.Method != "clone" {
 		t.Fatalf("would act %t, donor %q, method %q; failing: %+v", d.WouldAct, d.Donor, d.Method, model.Failing(d.Guards))
 	}
-	in := healthy()
+	in := drillInput()
 	in.Drill = false
 	if policy.Decide(in, Now).WouldAct {
 		t.Error("a healthy node would be rebuilt")
 	}
 }
 
-// Each case spoils one thing; exactly the named guards must fail.
+// TestDrillGuards changes one thing per case. Exactly the named guards must fail.
 func TestDrillGuards(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -91,7 +91,7 @@ func TestDrillGuards(t *testing.T) {
 		{"too few serve", func(in *policy.Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
 		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive donor"},
 	} {
-		in := healthy()
+		in := drillInput()
 		c.spoil(&in)
 		d := policy.Decide(in, Now)
 		got := strings.Fields(policy.JoinGuardIDs(model.Failing(d.Guards)))
@@ -110,8 +110,8 @@ func TestDrillGuards(t *testing.T) {
 	}
 }
 
-// TestDrillIsNotCharged: neither budgets nor the cooldown of a rebuild know of
-// drills, however many failed, and a node that drills counts as serving.
+// TestDrillIsNotCharged checks that drills, even failed ones, affect neither budgets nor cooldowns, and that a node
+// counts as serving during one.
 func TestDrillIsNotCharged(t *testing.T) {
 	in := Broken()
 	for i := range 5 {

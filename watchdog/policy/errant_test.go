@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestStrays: what only this node has passes where it is known to hold no data,
-// whatever the policy is; else the refusal says what it is, and a way out.
-func TestStrays(t *testing.T) {
+// TestErrantTransactionsGuard checks that errant transactions without data pass under any policy. Otherwise the refusal
+// must describe them and name a fix.
+func TestErrantTransactionsGuard(t *testing.T) {
 	const set = "uuid-db2:1-3"
 	idle := model.ErrantTransactions{GTIDs: set, Changes: []string{"FLUSH TABLES", "ANALYZE TABLE lab.t"}, Harmless: true}
 	data := model.ErrantTransactions{GTIDs: set, Changes: []string{"rows of lab.t", "CREATE TABLE lab.u"}}
@@ -60,9 +60,8 @@ func TestStrays(t *testing.T) {
 	}
 }
 
-// TestErrantIsCurable: an applier that stands behind a transaction of the
-// server's own is cured by a copy, but only where that transaction was found.
-func TestErrantIsCurable(t *testing.T) {
+// TestApplierBlockedByErrantTransactionIsRebuilt requires that the transaction has been found.
+func TestApplierBlockedByErrantTransactionIsRebuilt(t *testing.T) {
 	for name, c := range map[string]struct {
 		errant policy.CheckResult
 		strays model.ErrantTransactions
@@ -87,8 +86,8 @@ func TestErrantIsCurable(t *testing.T) {
 	}
 }
 
-// TestOnlyTransactionsWithDataAreADoubt: FLUSH on a replica keeps nobody from relying on it.
-func TestOnlyTransactionsWithDataAreADoubt(t *testing.T) {
+// TestErrantTransactionsWithoutDataAreHarmless checks that a FLUSH on a replica does not make it ineligible.
+func TestErrantTransactionsWithoutDataAreHarmless(t *testing.T) {
 	for harmless, want := range map[bool]bool{false: true, true: false} {
 		d := model.ErrantTransactions{GTIDs: "u2:1", Changes: []string{"a.b"}, Harmless: harmless}.DataCondition("db1", state.Stamp{})
 		if (d != nil) != want || want && d.ID != state.ErrantTransactions {

@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// newCluster are three nodes without data, as db1 sees them.
+// newCluster returns db1's view of three nodes without data.
 func newCluster() (state.View, model.ConsensusState) {
 	v := state.View{Self: "db1", Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
@@ -19,8 +19,8 @@ func newCluster() (state.View, model.ConsensusState) {
 	return v, model.ConsensusState{Quorum: true, Members: []string{"db1", "db2", "db3"}}
 }
 
-// TestFirstDataAreMadeOnce tries to have a second set of data made.
-func TestFirstDataAreMadeOnce(t *testing.T) {
+// TestOnlyOneNodeInitializesData tries to get a second datadir initialized.
+func TestOnlyOneNodeInitializesData(t *testing.T) {
 	fresh := Broken().Policy.MaxReportAge
 	for _, c := range []struct {
 		name string
@@ -83,9 +83,9 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 	}
 }
 
-// TestOneNodeAloneBringsData: data from before there was a cluster become its own only where no
-// other node may have such. An image with data in it gives them to the volumes of all.
-func TestOneNodeAloneBringsData(t *testing.T) {
+// TestExistingDataAreAdoptedFromOneNodeOnly checks that data from before the cluster are adopted only if no other node
+// may have some. An image that contains data gives them to every volume.
+func TestExistingDataAreAdoptedFromOneNodeOnly(t *testing.T) {
 	fresh := Broken().Policy.MaxReportAge
 	for _, c := range []struct {
 		name string

@@ -10,9 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestWhatCounts: what the budgets hold of each end of a rebuild, and what it does to the
-// cooldown.
-func TestWhatCounts(t *testing.T) {
+func TestBudgetChargeAndCooldownOfEachOutcome(t *testing.T) {
 	base, budget := 10*time.Minute, model.Budget{NodePerDay: 2, ClusterPerHour: 2, Cooldown: 10 * time.Minute}
 	ended := func(outcome model.Result, ago time.Duration) model.Record {
 		return model.Record{Node: "db2", Outcome: outcome, Started: state.StampOf(Now.Add(-ago - time.Minute)), Ended: state.StampOf(Now.Add(-ago))}
@@ -53,8 +51,7 @@ func TestWhatCounts(t *testing.T) {
 	}
 }
 
-// TestWhenABudgetHasRoom: once enough of its charges are old.
-func TestWhenABudgetHasRoom(t *testing.T) {
+func TestBudgetRecoversAsChargesExpire(t *testing.T) {
 	a := AttemptsOf(model.Record{Node: "db2", Started: state.StampOf(Now.Add(-time.Hour))}, model.Record{Node: "db2", Started: state.StampOf(Now.Add(-2 * time.Hour))}, model.Record{Node: "db2", Started: state.StampOf(Now.Add(-3 * time.Hour))})
 	for most, want := range map[int]time.Duration{1: 23 * time.Hour, 2: 22 * time.Hour, 3: 21 * time.Hour} {
 		b := a.RateLimits(model.AttemptClone, model.Budget{NodePerDay: most, ClusterPerHour: 1}, "db2", Now)[0]

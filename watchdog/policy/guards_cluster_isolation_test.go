@@ -11,7 +11,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestCutOff(t *testing.T) {
+func TestIsolationIsDetected(t *testing.T) {
 	ago := func(d time.Duration) state.Stamp { return state.StampOf(Now.Add(-d)) }
 	gone := func(d time.Duration) state.NodeView { return state.NodeView{GoneSince: ago(d)} }
 	alive := state.NodeView{Alive: true}
@@ -58,8 +58,8 @@ func TestCutOff(t *testing.T) {
 	}
 }
 
-// TestLeaseGuardSaysSinceWhen: a node that is cut off says so instead of a bare "no
-// quorum", and a lease that must have expired lets nothing begin there.
+// TestLeaseGuardSaysSinceWhen checks that an isolated node says so instead of only "no quorum", and starts nothing
+// after a lease must have expired.
 func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 	in := Broken()
 	in.Lease.Quorum, in.Lease.LeaderLastSeen = false, state.StampOf(Now.Add(-time.Minute))

@@ -10,8 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestNoWordIsSaidTwice: some reasons are called as their class is.
-func TestNoWordIsSaidTwice(t *testing.T) {
+func TestReasonEqualToItsClassIsPrintedOnce(t *testing.T) {
 	for want, d := range map[string]state.Cause{
 		"purged":                  {Class: state.ClassPurged, Reason: state.Purged},
 		"configuration":           {Class: state.ClassConfiguration, Reason: state.Configuration},

@@ -14,8 +14,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// rechecked has all as a rebuild found it.
-func rechecked(in policy.Input) policy.Input {
+// recheckInput returns the input for a recheck in which nothing has changed since the rebuild began.
+func recheckInput(in policy.Input) policy.Input {
 	self := in.Facts.Self
 	in.Recheck = &policy.Recheck{Self: self, UUID: self.ServerUUID, Primary: "db1", Copy: NoProblem, Changed: NoProblem, PrimaryChanged: NoProblem, Incompatible: NoProblem, LostTransactions: NoProblem}
 	if src := self.Source(); src != nil {
@@ -26,9 +26,9 @@ func rechecked(in policy.Input) policy.Input {
 	return in
 }
 
-// TestWhatIsAskedAgain: each change refuses by its guard, with the server open and closed, with all
-// facts and with few; and only what no time mends costs the copy.
-func TestWhatIsAskedAgain(t *testing.T) {
+// TestRecheckRefusesEachChange covers a server that is online and offline, with all facts and with few. Only a
+// permanent refusal may discard the clone.
+func TestRecheckRefusesEachChange(t *testing.T) {
 	silent := policy.CheckResultOf("", errors.New("i/o timeout"))
 	for name, c := range map[string]struct {
 		change func(*policy.Recheck)
@@ -57,7 +57,7 @@ func TestWhatIsAskedAgain(t *testing.T) {
 	} {
 		for _, at := range []policy.GuardStage{policy.BeforeOffline, policy.AfterOffline, policy.AtResume | policy.BeforeOffline} {
 			for _, few := range []bool{true, false} {
-				in := rechecked(Broken())
+				in := recheckInput(Broken())
 				if c.change(in.Recheck); few {
 					in.Facts = nil
 				}
@@ -70,10 +70,10 @@ func TestWhatIsAskedAgain(t *testing.T) {
 	}
 }
 
-// TestWhenAGuardIsAsked: what changes hours after preflight is asked again; a rebuild under way is not
-// stopped by what only a beginning wants, nor a copy that has waited by what only copying does.
-func TestWhenAGuardIsAsked(t *testing.T) {
-	in := rechecked(Broken())
+// TestPhasesInWhichEachGuardIsChecked requires a recheck of everything that can change in the hours after preflight.
+// Guards for starting do not stop a running rebuild, and guards for cloning do not stop a finished clone.
+func TestPhasesInWhichEachGuardIsChecked(t *testing.T) {
+	in := recheckInput(Broken())
 	in.Policy.Mode, in.Lease.Pauses, in.Lease.Breaker.Open = config.ModeObserve, []model.Pause{{By: "root"}}, true
 	in.Lease.Attempts.Nodes = map[string]model.NodeAttempts{"db2": {LastEnded: Now.UnixMilli()}}
 	in.Facts.Self.Sources[0].Delay, in.Facts.FreeBytes, in.Facts.Donors = time.Hour, 0, nil
@@ -88,13 +88,13 @@ func TestWhenAGuardIsAsked(t *testing.T) {
 			t.Errorf("asked %s: %v refuse, want %v", at, got, want)
 		}
 	}
-	followed, full := rechecked(provisioning()), rechecked(wiping())
+	followed, full := recheckInput(provisionInput()), recheckInput(wipeFirstInput())
 	followed.Facts, followed.Recheck.Self.Attached, followed.Override = nil, []string{"u9"}, policy.OverridableGuardIDs()
 	full.Facts.RequiredBytes = 1 << 50
 	if got := policy.JoinGuardIDs(model.Failing(append(policy.EvaluateGuards(policy.BeforeOffline, followed, Now), policy.EvaluateGuards(policy.AfterOffline, full, Now)...))); got != "provision wipe-first " {
 		t.Errorf("an empty server that is followed, and a wipe without room: %s", got)
 	}
-	for id, in := range map[string]policy.Input{"provision": rechecked(provisioning()), "wipe-first": rechecked(wiping())} {
+	for id, in := range map[string]policy.Input{"provision": recheckInput(provisionInput()), "wipe-first": recheckInput(wipeFirstInput())} {
 		in.Facts.Errant = policy.CheckResultOf("x:1", nil)
 		if got := policy.JoinGuardIDs(model.Failing(policy.EvaluateGuards(policy.AfterOffline, in, Now))); !strings.Contains(got, id) {
 			t.Errorf("guard %s is not asked of the closed server: %s", id, got)

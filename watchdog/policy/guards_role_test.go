@@ -9,9 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestWhoHasLeftIsNotAttached: the server lists db3 for some time after it was moved to
-// another source.
-func TestWhoHasLeftIsNotAttached(t *testing.T) {
+// TestRepointedReplicaDoesNotCountAsAttached matters because the server keeps listing db3 for a while.
+func TestRepointedReplicaDoesNotCountAsAttached(t *testing.T) {
 	fresh := Broken().Policy.MaxReportAge
 	for name, c := range map[string]struct {
 		but  func(v state.View, obs *state.Observation)

@@ -10,9 +10,9 @@ import (
 	. "resilver/watchdog/policy/policytest"
 )
 
-// TestNothingIsCopiedForAServerThatCannotBeClosed: the refusal names what is in
-// the way, and the statement that ends it; a drill closes nothing.
-func TestNothingIsCopiedForAServerThatCannotBeClosed(t *testing.T) {
+// TestNoCloneForAServerThatCannotGoOffline expects the refusal to name the obstacle and the statement that removes it.
+// A drill takes nothing offline, and passes.
+func TestNoCloneForAServerThatCannotGoOffline(t *testing.T) {
 	const held = "session 81 (root@localhost): a statement (SELECT), for 40s"
 	for name, c := range map[string]struct {
 		found   policy.OfflineBlockers

@@ -10,8 +10,8 @@ import (
 	. "resilver/watchdog/policy/policytest"
 )
 
-// TestServerIDAtTheNextStart: nothing is copied for a server that would come up as another, and
-// the cure is for the place that gives the id.
+// TestServerIDAtTheNextStart checks that nothing is cloned for a server that would restart with another server_id, and
+// that the hint names the source of that ID.
 func TestServerIDAtTheNextStart(t *testing.T) {
 	for name, c := range map[string]struct {
 		flavor     string
@@ -31,7 +31,7 @@ func TestServerIDAtTheNextStart(t *testing.T) {
 		"not known":            {"mysql", 2, policy.NextServerID{Err: "no answer"}, "no answer", "option file"},
 		"not asked":            {"mysql", 2, policy.NextServerID{}, "not checked", "option file"},
 	} {
-		for _, in := range []policy.Input{Broken(), returning()} {
+		for _, in := range []policy.Input{Broken(), rollbackInput()} {
 			f := in.Facts
 			f.Self.Flavor, f.Self.ServerID, f.NextServerID = c.flavor, c.now, c.next
 			f.Primary.Observation.ServerID, f.Donors[1].State.Observation.ServerID = 1, 3

@@ -10,9 +10,8 @@ import (
 	. "resilver/watchdog/policy/policytest"
 )
 
-// TestOldDataInTheWayAreNamed: where a copy has no room, the old data that take
-// it are named with size and age, and what removes them; all in units.
-func TestOldDataInTheWayAreNamed(t *testing.T) {
+// TestSpaceRefusalNamesOldDatadirs expects their size and age in readable units, and the command that removes them.
+func TestSpaceRefusalNamesOldDatadirs(t *testing.T) {
 	in := Broken()
 	in.Facts.FreeBytes, in.Facts.RequiredBytes = 100<<30, 135<<30
 	in.Facts.OldDatadirs = []policy.OldDatadir{

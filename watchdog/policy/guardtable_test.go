@@ -8,16 +8,15 @@ import (
 	. "resilver/watchdog/policy/policytest"
 )
 
-// TestGuardTableIsComplete: every guard that Decide can produce has one row, no
-// row is without a guard, and `cheap` are those that need no facts, but for the
-// donors, of whom only the facts tell.
+// TestGuardTableIsComplete checks that guards and table rows correspond one to one. The rows marked `cheap` must be
+// those that need no facts; the donor guards always need them.
 func TestGuardTableIsComplete(t *testing.T) {
 	ids := policy.GuardIDs()
 	if sorted := slices.Sorted(slices.Values(ids)); len(slices.Compact(sorted)) != len(ids) {
 		t.Errorf("a guard has two rows: %v", ids)
 	}
 	weighed, looked := map[string]bool{}, map[string]bool{"donor": false, "donor-not-backuping": false}
-	for _, in := range []policy.Input{Broken(), healthy(), returning(), wiping(), provisioning()} {
+	for _, in := range []policy.Input{Broken(), drillInput(), rollbackInput(), wipeFirstInput(), provisionInput()} {
 		in.Policy.MaxBytes = 1
 		for _, g := range policy.Decide(in, Now).Guards {
 			weighed[g.ID] = true
@@ -37,7 +36,7 @@ func TestGuardTableIsComplete(t *testing.T) {
 			t.Errorf("guard %s is in a plan, and its row does not say so", id)
 		}
 	}
-	for _, g := range policy.EvaluateGuards(policy.BeforeOffline|policy.AfterOffline, rechecked(Broken()), Now) {
+	for _, g := range policy.EvaluateGuards(policy.BeforeOffline|policy.AfterOffline, recheckInput(Broken()), Now) {
 		weighed[g.ID] = true
 	}
 	for _, r := range policy.GuardTable {

@@ -10,16 +10,16 @@ import (
 	. "resilver/watchdog/policy/policytest"
 )
 
-func TestLinksBecomeNamesOfPages(t *testing.T) {
+func TestLinksInHintsBecomePageNames(t *testing.T) {
 	got := policy.Unlinked("see [a dead server](modes.md#a-dead-server), [errant.md](errant.md) and [it](#here)")
 	if want := "see a dead server (docs/modes.md), docs/errant.md and it (docs/guards.md)"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
 
-// TestNoRefusalWithoutAWayOut: whatever refuses names the command or the setting
-// that ends it, or that it passes by itself; or that it never does.
-func TestNoRefusalWithoutAWayOut(t *testing.T) {
+// TestEveryRefusalSaysHowToFixIt accepts a command, a setting, or the statement that the refusal clears automatically
+// or never.
+func TestEveryRefusalSaysHowToFixIt(t *testing.T) {
 	way := regexp.MustCompile("`[^`]+`|^wait|resilver never")
 	for _, id := range policy.GuardIDs() {
 		if cure := policy.GuardHint(id); !way.MatchString(cure) || strings.Contains(cure, "](") {

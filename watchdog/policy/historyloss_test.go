@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A replica that has what the primary lost is neither rebuilt nor a donor, until
-// an operator has decided.
+// TestLostHistoryWaitsForAnOperator checks that a replica with transactions that the primary has lost is neither
+// rebuilt nor a donor until an operator decides.
 func TestLostHistoryWaitsForAnOperator(t *testing.T) {
 	loss := model.HistoryLoss{Primary: "db1", Description: "db1's binary logs were reset", Since: state.StampOf(Now.Add(-time.Hour))}
 	in, said := Broken(), AssessOnce(ReplicaObservation(), *loss.DataCondition("db1"))

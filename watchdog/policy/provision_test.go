@@ -13,9 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// provisioning is db2 with an empty server and no source, open to writers as a
-// fresh one is, and an operator who wants it to be a replica.
-func provisioning() policy.Input {
+// provisionInput returns a request to provision db2, which is empty, writable and without a source.
+func provisionInput() policy.Input {
 	in := Broken()
 	in.State = InState("")
 	in.Manual, in.Provision = true, true
@@ -31,8 +30,7 @@ func provisioning() policy.Input {
 	return in
 }
 
-// Each case spoils one thing; exactly the named guards must fail, with every
-// override that there is given, and without; words are of the guard's reason.
+// TestProvisionGuard changes one thing per case. Exactly the named guards must fail, with all overrides and with none.
 func TestProvisionGuard(t *testing.T) {
 	text := func(s string) policy.CheckResult { return policy.CheckResult{Checked: true, Problem: s} }
 	old := func(n *state.NodeView) { n.Age = time.Hour }
@@ -127,7 +125,7 @@ func TestProvisionGuard(t *testing.T) {
 		{"comes up open", func(in *policy.Input) { in.Facts.StartsReadOnly = text("run with --no-defaults") }, "starts-read-only", ""},
 		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused", ""},
 	} {
-		in := provisioning()
+		in := provisionInput()
 		c.spoil(&in)
 		in.Override = policy.GuardIDs()
 		d := policy.Decide(in, Now)
@@ -144,7 +142,7 @@ func TestProvisionGuard(t *testing.T) {
 			t.Errorf("%s: without overrides it would act", c.name)
 		}
 	}
-	in := provisioning()
+	in := provisionInput()
 	in.Facts = nil
 	if policy.Decide(in, Now).WouldAct {
 		t.Error("it would act without facts")
@@ -154,11 +152,10 @@ func TestProvisionGuard(t *testing.T) {
 	}
 }
 
-// TestEmptyIsLeftAlone: without that wish an empty node is what its role says,
-// and nothing is done to it, by policy or by an operator.
-func TestEmptyIsLeftAlone(t *testing.T) {
+// TestEmptyNodeIsLeftAloneWithoutProvision covers automatic and manual rebuilds.
+func TestEmptyNodeIsLeftAloneWithoutProvision(t *testing.T) {
 	for _, manual := range []bool{false, true} {
-		in := provisioning()
+		in := provisionInput()
 		in.Manual, in.Provision, in.Facts.LocalObjects = manual, false, policy.LocalObjects{Checked: true}
 		in.Override = policy.GuardIDs()
 		if d := policy.Decide(in, Now); d.WouldAct {

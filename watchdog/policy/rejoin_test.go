@@ -13,17 +13,18 @@ import (
 	"resilver/watchdog/state"
 )
 
-// homecoming is db1, which was the primary before db2 and is closed by now; db3 follows db2.
-func homecoming() (state.View, model.ConsensusState, state.Observation) {
+// readOnlyFormerPrimary returns the view of db1, a read-only former primary. db2 is the primary, and db3 replicates
+// from it.
+func readOnlyFormerPrimary() (state.View, model.ConsensusState, state.Observation) {
 	v, l, obs := FormerPrimaryReturned()
 	obs.ReadOnly, obs.SuperReadOnly, obs.Executed = true, true, "uuid-db1:1-100"
 	Change(v, "db1", func(n *state.NodeView) { n.Writable = false })
 	return v, l, obs
 }
 
-// TestTheMildestWayBack: a copy is made only where nothing less helps, and what only the node
-// has is touched only where somebody wants it archived.
-func TestTheMildestWayBack(t *testing.T) {
+// TestRejoinTakesTheLeastInvasiveWay checks that a clone is the last resort, and that errant transactions are touched
+// only if archiving was requested.
+func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 	some := policy.CheckResult{Checked: true, Problem: "uuid-db1:101-103"}
 	for name, c := range map[string]struct {
 		but     func(*policy.Input)
@@ -104,13 +105,13 @@ func TestTheMildestWayBack(t *testing.T) {
 	} {
 		in := Broken()
 		var obs state.Observation
-		in.View, in.Lease, obs = homecoming()
+		in.View, in.Lease, obs = readOnlyFormerPrimary()
 		obs.Version, obs.VersionNumber = "9.7.4", 90704
 		in.Facts.Self, in.Facts.Archive, in.Rejoin = obs, NoProblem, true
 		in.Facts.Rejoin = policy.RejoinFacts{Purged: NoProblem, Crash: NoProblem, Undo: NoProblem}
 		in.Facts.Donors[0].Node, in.Facts.Donors[1].Node = "db2", "db3"
 		in.Policy.Follow = config.FollowAuto
-		in.State = leftFor(2*time.Minute, in.View, in.Lease, obs, true)
+		in.State = stateAfter(2*time.Minute, in.View, in.Lease, obs, true)
 		c.but(&in)
 		d := policy.Decide(in, Now)
 		if refused := strings.TrimSpace(policy.JoinGuardIDs(model.Failing(d.Guards))); d.Remedy != c.rung || d.Flashback != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
@@ -127,16 +128,16 @@ func TestTheMildestWayBack(t *testing.T) {
 	}
 }
 
-// leftFor is the state of a server that has been seen so for a while.
-func leftFor(lasted time.Duration, v state.View, l model.ConsensusState, obs state.Observation, follows bool) state.State {
+// stateAfter returns the state of a server that has shown the same observation for a while.
+func stateAfter(lasted time.Duration, v state.View, l model.ConsensusState, obs state.Observation, follows bool) state.State {
 	in := state.Inputs{Current: obs, View: v, Cluster: l.ClusterRecord(v.Self), Limits: state.Limits{MaxReportAge: Broken().Policy.MaxReportAge, AutoRepoint: follows, RepointAfter: time.Minute}}
 	_, m := state.Assess(state.Memory{}, in, Now.Add(-lasted))
 	s, _ := state.Assess(m, in, Now)
 	return s
 }
 
-// TestWhatHistorySaysOfANode: its server may have another id since it was the primary.
-func TestWhatHistorySaysOfANode(t *testing.T) {
+// TestFormerPrimaryIsRecognizedByItsHistory covers a server whose ID has changed since it was the primary.
+func TestFormerPrimaryIsRecognizedByItsHistory(t *testing.T) {
 	former := InState(state.FormerPrimary).Cause()
 	for name, c := range map[string]struct {
 		history    []model.Record
@@ -173,7 +174,7 @@ func TestRateLimitsOfRejoin(t *testing.T) {
 	} {
 		for _, manual := range []bool{true, false} {
 			in := Broken()
-			in.View, in.Lease, in.Facts.Self = homecoming()
+			in.View, in.Lease, in.Facts.Self = readOnlyFormerPrimary()
 			in.Facts.Self.Version, in.Facts.Self.VersionNumber = "9.7.4", 90704
 			in.Facts.Donors[0].Node, in.Facts.Donors[1].Node = "db2", "db3"
 			in.Facts.Errant, in.Facts.Archive = policy.CheckResultOf("uuid-db1:101", nil), NoProblem
@@ -182,7 +183,7 @@ func TestRateLimitsOfRejoin(t *testing.T) {
 				in.Facts.Rejoin.Undo = policy.CheckResultOf("a statement", nil)
 			}
 			in.Policy.Follow, in.Policy.Errant = config.FollowAuto, config.ErrantArchive
-			in.State = leftFor(2*time.Minute, in.View, in.Lease, in.Facts.Self, true)
+			in.State = stateAfter(2*time.Minute, in.View, in.Lease, in.Facts.Self, true)
 			in.RebuildRequest = policy.RebuildRequest{Rejoin: true, Manual: manual, Archive: manual}
 			in.Lease.Attempts = c.attempts
 
@@ -200,12 +201,12 @@ func TestRateLimitsOfRejoin(t *testing.T) {
 
 func TestRefusedRejoinSaysWhyItNeedsAClone(t *testing.T) {
 	in := Broken()
-	in.View, in.Lease, in.Facts.Self = homecoming()
+	in.View, in.Lease, in.Facts.Self = readOnlyFormerPrimary()
 	in.Facts.Errant, in.Facts.Archive = policy.CheckResultOf("uuid-db1:101", nil), NoProblem
 	in.Facts.Rejoin = policy.RejoinFacts{Purged: NoProblem, Crash: NoProblem, Undo: policy.CheckResult{Err: "a query timed out"}}
 	in.Facts.FreeBytes = 0
 	in.Policy.Errant = config.ErrantArchive
-	in.State = leftFor(2*time.Minute, in.View, in.Lease, in.Facts.Self, true)
+	in.State = stateAfter(2*time.Minute, in.View, in.Lease, in.Facts.Self, true)
 	in.RebuildRequest = policy.RebuildRequest{Rejoin: true, Manual: true, Archive: true}
 
 	failing := model.Failing(policy.Decide(in, Now).Guards)

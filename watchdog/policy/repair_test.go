@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestRowsAreRepairedFirst: by an automatic rebuild alone, for a fault that lies in rows;
-// what keeps it from that is said, and does not keep it from copying.
+// TestRowsAreRepairedFirst applies only to an automatic rebuild for a fault in rows. An obstacle to the repair is
+// reported, and does not prevent a clone.
 func TestRowsAreRepairedFirst(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*policy.Input)

@@ -13,15 +13,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// returning is db2 with an operator who wants its old datadir back.
-func returning() policy.Input {
+// rollbackInput returns a request to restore db2's old datadir.
+func rollbackInput() policy.Input {
 	in := Broken()
 	in.Manual, in.Rollback = true, true
 	in.Facts.Quarantined = policy.QuarantinedDatadir{ID: "r1", Since: state.StampOf(Now), Usable: NoProblem, Purged: NoProblem, Behind: "uuid-db1:101"}
 	return in
 }
 
-// Each case spoils one thing; exactly the named guards must fail.
+// TestRollbackGuards changes one thing per case. Exactly the named guards must fail.
 func TestRollbackGuards(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -68,7 +68,7 @@ func TestRollbackGuards(t *testing.T) {
 			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, RequiredAcks: 1}
 		}, "semi-sync"},
 	} {
-		in := returning()
+		in := rollbackInput()
 		c.spoil(&in)
 		d := policy.Decide(in, Now)
 		got, want := strings.Fields(policy.JoinGuardIDs(model.Failing(d.Guards))), strings.Fields(c.want)
@@ -85,15 +85,15 @@ func TestRollbackGuards(t *testing.T) {
 	}
 }
 
-// TestRollbackIsTheOperatorsAlone: without facts nothing is done, and no override
-// lets go what the old server could not get back.
-func TestRollbackIsTheOperatorsAlone(t *testing.T) {
-	in := returning()
+// TestRollbackNeverDiscardsUnrecoverableData checks that nothing happens without facts, and that no override discards
+// transactions that the old server could not fetch again.
+func TestRollbackNeverDiscardsUnrecoverableData(t *testing.T) {
+	in := rollbackInput()
 	in.Facts = nil
 	if policy.Decide(in, Now).WouldAct {
 		t.Error("it would act without facts")
 	}
-	in = returning()
+	in = rollbackInput()
 	in.Override = policy.GuardIDs()
 	in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"}
 	in.Facts.Quarantined.Purged = policy.CheckResult{Checked: true, Problem: "uuid-db1:5"}
@@ -103,10 +103,10 @@ func TestRollbackIsTheOperatorsAlone(t *testing.T) {
 	}
 }
 
-// TestRollbackHasNoDonor: so no refusal advises another one.
+// TestRollbackHasNoDonor checks that no refusal advises another donor.
 func TestRollbackHasNoDonor(t *testing.T) {
 	for _, purged := range []policy.CheckResult{policy.CheckResultOf("uuid-db1:5", nil), {Err: "no answer"}} {
-		in := returning()
+		in := rollbackInput()
 		in.Facts.Quarantined.Purged = purged
 		if failing := model.Failing(policy.Decide(in, Now).Guards); len(failing) != 1 || strings.Contains(failing[0].Hint, "donor") || !strings.Contains(failing[0].Hint, "`resilver r") {
 			t.Errorf("%+v", failing)

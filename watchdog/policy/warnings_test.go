@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestLostAt: what a replica lacks is purged sooner than it can fetch it, or not, at
-// the rate at which it falls behind.
-func TestLostAt(t *testing.T) {
+// TestPurgeForecastForALaggingReplica checks whether, at the rate at which it falls behind, the logs that a replica
+// needs are purged before it fetches them.
+func TestPurgeForecastForALaggingReplica(t *testing.T) {
 	lag := func(d time.Duration) state.Lag { return state.Lag{Behind: d, Known: true} }
 	const month, still = 30 * 24 * time.Hour, time.Duration(-1)
 	for name, c := range map[string]struct {

@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// wiping is db2 with --wipe-first: its disk has no room for old data and copy.
-func wiping() policy.Input {
+// wipeFirstInput returns a --wipe-first request for db2, whose disk cannot hold both the old data and a clone.
+func wipeFirstInput() policy.Input {
 	in := Broken()
 	in.Manual, in.WipeFirst = true, true
 	in.Facts.FreeBytes, in.Facts.RequiredBytes = 5, 10
@@ -25,8 +25,7 @@ func wiping() policy.Input {
 	return in
 }
 
-// Each case spoils one thing; exactly the named guards must fail, with every
-// override that there is given, and without.
+// TestWipeFirstGuard changes one thing per case. Exactly the named guards must fail, with all overrides and with none.
 func TestWipeFirstGuard(t *testing.T) {
 	text := func(s string) policy.CheckResult { return policy.CheckResult{Checked: true, Problem: s} }
 	for _, c := range []struct {
@@ -70,7 +69,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"room unknown", func(in *policy.Input) { in.Facts.SpaceErr = "no answer" }, "disk-space"},
 		{"no donor", func(in *policy.Input) { in.Facts.Donors[1].Errant, in.Facts.Donors[0].Missing = text("x"), text("x") }, "wipe-first donor donor-not-backuping"},
 	} {
-		in := wiping()
+		in := wipeFirstInput()
 		c.spoil(&in)
 		in.Override = policy.GuardIDs()
 		d := policy.Decide(in, Now)
@@ -84,7 +83,7 @@ func TestWipeFirstGuard(t *testing.T) {
 			t.Errorf("%s: without overrides it would act", c.name)
 		}
 	}
-	in := wiping()
+	in := wipeFirstInput()
 	in.Facts = nil
 	if policy.Decide(in, Now).WouldAct {
 		t.Error("it would act without facts")
@@ -94,10 +93,9 @@ func TestWipeFirstGuard(t *testing.T) {
 	}
 }
 
-// TestWipeFirstByTheHealthOfStatus: a replica that lacks tables of the primary is broken in
-// status, and no reason to remove the data of another one; nor is one that is in doubt for
-// something else.
-func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
+// TestWipeFirstNeedsAnotherSoundReplica checks that a replica with missing tables or other suspect data does not
+// justify wiping another one.
+func TestWipeFirstNeedsAnotherSoundReplica(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		spoil func(*model.PeerState)
@@ -126,7 +124,7 @@ func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
 			s.Report.Progress = &state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}
 		}, ""},
 	} {
-		in := wiping()
+		in := wipeFirstInput()
 		c.spoil(in.Facts.Donors[1].State)
 		d := policy.Decide(in, Now)
 		i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == "wipe-first" })
@@ -136,9 +134,8 @@ func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
 	}
 }
 
-// TestWipedIsRebuilt: a node without data is rebuilt by policy, whatever
-// the budgets say, but neither during a pause nor while the breaker is open,
-// nor where policy.mode is observe, nor by a node whose role is not known.
+// TestWipedIsRebuilt checks that a node without data is rebuilt automatically despite the budgets. A pause, an open
+// breaker, observe mode or an unknown role still prevent that.
 func TestWipedIsRebuilt(t *testing.T) {
 	for _, c := range []struct {
 		name  string

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// These conditions are about something else than other nodes' transactions, so an operator does not expect to lose any.
+// TestAdviceToAcceptSaysHowToKeepErrantTransactions covers conditions that are not about other nodes' transactions, so
+// that an operator does not expect to lose any.
 func TestAdviceToAcceptSaysHowToKeepErrantTransactions(t *testing.T) {
 	for _, id := range []ID{CrashPossibleLoss, CrashDispute, RepairAtPrimary} {
 		hint := Condition{ID: id, Node: "db1", Object: "db2"}.Hint()

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// onMariaDB makes the observation one of MariaDB, changed by change.
+// onMariaDB turns the observation into one of MariaDB, and then applies change.
 func onMariaDB(change func(*Observation)) func(*Observation) {
 	return func(o *Observation) {
 		o.Flavor, o.Version, o.Executed = "mariadb", "10.11.18-MariaDB", "0-1-10"
@@ -15,8 +15,8 @@ func onMariaDB(change func(*Observation)) func(*Observation) {
 	}
 }
 
-// mariaDump is how MariaDB words the last word of the source's dump thread.
-func mariaDump(text string) func(*Observation) {
+// mariaDBDumpThreadError stops the receiver with a fatal error of the source's dump thread, in MariaDB's wording.
+func mariaDBDumpThreadError(text string) func(*Observation) {
 	return onReceiver(ThreadStopped, 1236, "Got fatal error 1236 from master when reading data from binary log: '"+text+"'")
 }
 
@@ -28,7 +28,7 @@ func onQuery(errno int, text string) func(*Observation) {
 	return onApplier(errno, "Error '"+text+"' on query. Default database: ''. Query: 'insert into t.a values (1, \"x\")'")
 }
 
-// TestAssessMariaDB holds the texts of MariaDB 10.11, as they were seen.
+// TestAssessMariaDB uses error texts that were recorded from MariaDB 10.11.
 func TestAssessMariaDB(t *testing.T) {
 	const rowEvent = "; the event's master log binlog.000002, end_log_pos 442"
 	for _, c := range []struct {
@@ -77,17 +77,17 @@ func TestAssessMariaDB(t *testing.T) {
 		{"connecting for ever", onReceiver(ThreadConnecting, 0, ""), ClassTransient, Connecting},
 
 		// §3: the source's logs: all 1236 but what its file breaks.
-		{"purged", mariaDump("Could not find GTID state requested by slave in any binlog files. Probably the slave state is too old and required binlog files have been purged."), ClassPurged, Purged},
-		{"ahead of the source", mariaDump("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog"), ClassUnknown, AheadOfSource},
-		{"diverged from the source", mariaDump("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog. Since the master's binlog contains GTIDs with higher sequence numbers, it probably means that the slave has diverged due to executing extra erroneous transactions"), ClassUnknown, AheadOfSource},
-		{"in a hole of the source", mariaDump("The binlog on the master is missing the GTID 0-1-7 requested by the slave (even though a subsequent sequence number does exist), and GTID strict mode is enabled"), ClassUnknown, AheadOfSource},
-		{"logs reset", mariaDump("could not find next log; the first event '.' at 4, the last event read from 'b.000001' at 9"), ClassUnknown, AheadOfSource},
-		{"header garbled", mariaDump("Could not read GTID list event while looking for GTID position in binlog"), ClassPurged, SourceBinlogCorrupt},
-		{"truncated", mariaDump("binlog truncated in the middle of event; consider out of disk space on master; the first event '.' at 4"), ClassPurged, SourceBinlogCorrupt},
-		{"bad magic", mariaDump("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MariaDB"), ClassPurged, SourceBinlogCorrupt},
+		{"purged", mariaDBDumpThreadError("Could not find GTID state requested by slave in any binlog files. Probably the slave state is too old and required binlog files have been purged."), ClassPurged, Purged},
+		{"ahead of the source", mariaDBDumpThreadError("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog"), ClassUnknown, AheadOfSource},
+		{"diverged from the source", mariaDBDumpThreadError("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog. Since the master's binlog contains GTIDs with higher sequence numbers, it probably means that the slave has diverged due to executing extra erroneous transactions"), ClassUnknown, AheadOfSource},
+		{"in a hole of the source", mariaDBDumpThreadError("The binlog on the master is missing the GTID 0-1-7 requested by the slave (even though a subsequent sequence number does exist), and GTID strict mode is enabled"), ClassUnknown, AheadOfSource},
+		{"logs reset", mariaDBDumpThreadError("could not find next log; the first event '.' at 4, the last event read from 'b.000001' at 9"), ClassUnknown, AheadOfSource},
+		{"header garbled", mariaDBDumpThreadError("Could not read GTID list event while looking for GTID position in binlog"), ClassPurged, SourceBinlogCorrupt},
+		{"truncated", mariaDBDumpThreadError("binlog truncated in the middle of event; consider out of disk space on master; the first event '.' at 4"), ClassPurged, SourceBinlogCorrupt},
+		{"bad magic", mariaDBDumpThreadError("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MariaDB"), ClassPurged, SourceBinlogCorrupt},
 		{"bytes flipped", onReceiver(ThreadStopped, 1595, "Relay log write failure: could not queue event from master"), ClassRelayLog, EventCorrupt},
-		{"no binary log", mariaDump("Binary log is not open"), ClassConfiguration, Configuration},
-		{"another last word", mariaDump("something new"), ClassUnknown, Unrecognised},
+		{"no binary log", mariaDBDumpThreadError("Binary log is not open"), ClassConfiguration, Configuration},
+		{"another last word", mariaDBDumpThreadError("something new"), ClassUnknown, Unrecognised},
 
 		// §4 to §8.
 		{"relay log overwritten", onApplier(1594, "Relay log read failure: Could not parse relay log event entry. The possible reasons are: the master's binary log is corrupted"), ClassRelayLog, RelayLog},
@@ -111,7 +111,7 @@ func TestAssessMariaDB(t *testing.T) {
 		}, ClassDivergent, DuplicateKey},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d, _ := diagnose(Memory{}, seen(onMariaDB(c.change)), PrimaryFacts{}, clock(0), Limits{MaxLag: 30 * time.Second})
+			d, _ := diagnose(Memory{}, observation(onMariaDB(c.change)), PrimaryFacts{}, clock(0), Limits{MaxLag: 30 * time.Second})
 			if d.Class != c.class || d.Reason != c.reason {
 				t.Errorf("%s/%s, wanted %s/%s: %s", d.Class, d.Reason, c.class, c.reason, d.Detail)
 			}

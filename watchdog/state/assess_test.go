@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// seen builds the observation of a healthy replica, changed by each change.
-func seen(changes ...func(*Observation)) Observation {
+// observation returns the observation of a healthy replica with the changes applied.
+func observation(changes ...func(*Observation)) Observation {
 	o := Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, SuperReadOnly: true, Executed: "u:1-10",
 		Sources: []SourceStatus{{Host: "db1", Port: 3306, AutoPosition: true, Lag: Lag{Known: true},
 			Receiver: ThreadStatus{Running: ThreadRunning, State: "Waiting for source to send event"},
@@ -20,7 +20,7 @@ func seen(changes ...func(*Observation)) Observation {
 	return o
 }
 
-// assessed is a state with what is said of it.
+// assessed is a state with its diagnosis.
 type assessed struct {
 	Diagnosis
 	State State
@@ -32,7 +32,7 @@ func assess(m Memory, in Inputs, at time.Time) (assessed, Memory) {
 	return assessed{Diagnose("db2", s, nil), s, s.Lag}, m
 }
 
-// diagnose assesses a server of which nothing else is known than that of the primary, if anything.
+// diagnose assesses a server from its observation and the facts about the primary alone.
 func diagnose(m Memory, obs Observation, p PrimaryFacts, at time.Time, limits Limits) (assessed, Memory) {
 	v := View{Self: "db9", Nodes: map[string]NodeView{}}
 	add := func(r Report) { v.Nodes[r.Node] = NodeView{Report: r, Alive: true, HasReport: true} }
@@ -64,13 +64,13 @@ func executed(set string) func(*Observation) { return func(o *Observation) { o.E
 
 func down(o *Observation) { *o = Observation{Failure: FailureDown, Err: "connection refused"} }
 
-// worker is how MySQL words a worker's error.
-func worker(text string) string {
+// workerError formats text as MySQL reports an applier worker's error.
+func workerError(text string) string {
 	return "Worker 1 failed executing transaction 'u:11' at source log , end_log_pos 442; " + text
 }
 
-// dump is how MySQL words the last word of the source's dump thread.
-func dump(text string) string {
+// dumpThreadError formats text as MySQL reports a fatal error of the source's dump thread.
+func dumpThreadError(text string) string {
 	return "Got fatal error 1236 from source when reading data from binary log: '" + text + "'"
 }
 
@@ -105,29 +105,29 @@ func TestAssessOneObservation(t *testing.T) {
 		{"other trouble", func(o *Observation) { *o = Observation{Failure: FailureOther} }, ClassUnknown, ProbeFailed},
 
 		// §1: applier faults.
-		{"row missing, DELETE", onApplier(1032, worker("Could not execute Delete_rows event on table t.a; Can't find record in 'a', Error_code: 1032; handler error HA_ERR_KEY_NOT_FOUND")), ClassDivergent, RowMissing},
-		{"row missing, UPDATE", onApplier(1032, worker("Could not execute Update_rows event on table t.a; Can't find record in 'a', Error_code: 1032; handler error HA_ERR_END_OF_FILE")), ClassDivergent, RowMissing},
-		{"duplicate key", onApplier(1062, worker("Could not execute Write_rows event on table t.a; Duplicate entry '100' for key 'a.PRIMARY', Error_code: 1062; handler error HA_ERR_FOUND_DUPP_KEY")), ClassDivergent, DuplicateKey},
-		{"table missing, row", onApplier(1146, worker("Error executing row event: 'Table 't.a' doesn't exist'")), ClassDivergent, TableMissing},
-		{"table missing, ALTER", onApplier(1146, worker("Error 'Table 't.a' doesn't exist' on query. Default database: ''. Query: 'alter table t.a'")), ClassDivergent, TableMissing},
-		{"table missing, DROP", onApplier(1051, worker("Error 'Unknown table 't.a'' on query")), ClassDivergent, TableMissing},
-		{"database missing, row", onApplier(1049, worker("Error executing row event: 'Unknown database 't''")), ClassDivergent, DatabaseMissing},
-		{"database missing, CREATE", onApplier(1049, worker("Error 'Unknown database 't'' on query")), ClassDivergent, DatabaseMissing},
-		{"database missing, DROP", onApplier(1008, worker("Error 'Can't drop database 't'; database doesn't exist' on query")), ClassDivergent, DatabaseMissing},
-		{"column missing", onApplier(1054, worker("Error 'Unknown column 'v' in 'a'' on query")), ClassDivergent, SchemaMismatch},
-		{"column type", onApplier(13146, worker("Column 2 (counting the first column as number 1) of table 't.b' cannot be converted from type 'varchar(800(bytes))' to type 'datetime'")), ClassDivergent, SchemaMismatch},
-		{"table exists", onApplier(1050, worker("Error 'Table 'q' already exists' on query")), ClassDivergent, ObjectExists},
-		{"index exists", onApplier(1061, worker("Error 'Duplicate key name 'i'' on query")), ClassDivergent, ObjectExists},
-		{"foreign key's parent missing", onApplier(1824, worker("Error 'Failed to open the referenced table 'p'' on query")), ClassDivergent, SchemaMismatch},
-		{"user exists", onApplier(1396, worker("Error 'Operation CREATE USER failed for 'u1'@'%' (User account already exists)' on query")), ClassDivergent, AccountMismatch},
-		{"user missing, DROP", onApplier(1396, worker("Error 'Operation DROP USER failed for 'u1'@'%' (User account does not exist)' on query")), ClassDivergent, AccountMismatch},
-		{"user missing, GRANT", onApplier(1410, worker("Error 'You are not allowed to create a user with GRANT' on query")), ClassDivergent, AccountMismatch},
-		{"lock wait", onApplier(1205, worker("Lock wait timeout exceeded; try restarting transaction")), ClassTransient, LockWait},
-		{"deadlock", onApplier(1213, worker("Deadlock found when trying to get lock")), ClassTransient, LockWait},
+		{"row missing, DELETE", onApplier(1032, workerError("Could not execute Delete_rows event on table t.a; Can't find record in 'a', Error_code: 1032; handler error HA_ERR_KEY_NOT_FOUND")), ClassDivergent, RowMissing},
+		{"row missing, UPDATE", onApplier(1032, workerError("Could not execute Update_rows event on table t.a; Can't find record in 'a', Error_code: 1032; handler error HA_ERR_END_OF_FILE")), ClassDivergent, RowMissing},
+		{"duplicate key", onApplier(1062, workerError("Could not execute Write_rows event on table t.a; Duplicate entry '100' for key 'a.PRIMARY', Error_code: 1062; handler error HA_ERR_FOUND_DUPP_KEY")), ClassDivergent, DuplicateKey},
+		{"table missing, row", onApplier(1146, workerError("Error executing row event: 'Table 't.a' doesn't exist'")), ClassDivergent, TableMissing},
+		{"table missing, ALTER", onApplier(1146, workerError("Error 'Table 't.a' doesn't exist' on query. Default database: ''. Query: 'alter table t.a'")), ClassDivergent, TableMissing},
+		{"table missing, DROP", onApplier(1051, workerError("Error 'Unknown table 't.a'' on query")), ClassDivergent, TableMissing},
+		{"database missing, row", onApplier(1049, workerError("Error executing row event: 'Unknown database 't''")), ClassDivergent, DatabaseMissing},
+		{"database missing, CREATE", onApplier(1049, workerError("Error 'Unknown database 't'' on query")), ClassDivergent, DatabaseMissing},
+		{"database missing, DROP", onApplier(1008, workerError("Error 'Can't drop database 't'; database doesn't exist' on query")), ClassDivergent, DatabaseMissing},
+		{"column missing", onApplier(1054, workerError("Error 'Unknown column 'v' in 'a'' on query")), ClassDivergent, SchemaMismatch},
+		{"column type", onApplier(13146, workerError("Column 2 (counting the first column as number 1) of table 't.b' cannot be converted from type 'varchar(800(bytes))' to type 'datetime'")), ClassDivergent, SchemaMismatch},
+		{"table exists", onApplier(1050, workerError("Error 'Table 'q' already exists' on query")), ClassDivergent, ObjectExists},
+		{"index exists", onApplier(1061, workerError("Error 'Duplicate key name 'i'' on query")), ClassDivergent, ObjectExists},
+		{"foreign key's parent missing", onApplier(1824, workerError("Error 'Failed to open the referenced table 'p'' on query")), ClassDivergent, SchemaMismatch},
+		{"user exists", onApplier(1396, workerError("Error 'Operation CREATE USER failed for 'u1'@'%' (User account already exists)' on query")), ClassDivergent, AccountMismatch},
+		{"user missing, DROP", onApplier(1396, workerError("Error 'Operation DROP USER failed for 'u1'@'%' (User account does not exist)' on query")), ClassDivergent, AccountMismatch},
+		{"user missing, GRANT", onApplier(1410, workerError("Error 'You are not allowed to create a user with GRANT' on query")), ClassDivergent, AccountMismatch},
+		{"lock wait", onApplier(1205, workerError("Lock wait timeout exceeded; try restarting transaction")), ClassTransient, LockWait},
+		{"deadlock", onApplier(1213, workerError("Deadlock found when trying to get lock")), ClassTransient, LockWait},
 		{"packet too big", onReceiver(ThreadStopped, 13125, "Got a packet bigger than 'replica_max_allowed_packet' bytes"), ClassConfiguration, Configuration},
 		{"number without its text", onApplier(1032, generic), ClassDivergent, RowMissing},
 		{"text at the wrong thread", onReceiver(ThreadStopped, 1032, "Error_code: 1032"), ClassUnknown, Unrecognised},
-		{"never heard of", onApplier(4711, worker("something else")), ClassUnknown, Unrecognised},
+		{"never heard of", onApplier(4711, workerError("something else")), ClassUnknown, Unrecognised},
 
 		// §2: source, network, account.
 		{"source down", onReceiver(ThreadConnecting, 2003, connecting("Can't connect to MySQL server on 'db1:3306' (111)")), ClassTransient, SourceUnreachable},
@@ -147,17 +147,17 @@ func TestAssessOneObservation(t *testing.T) {
 		{"password expired", onReceiver(ThreadConnecting, 1862, connecting("Your password has expired. To log in you must change it")), ClassCredential, PasswordExpired},
 
 		// §3: the source's logs.
-		{"purged", onReceiver(ThreadStopped, 13114, dump("Cannot replicate because the source purged required binary logs. Replicate the missing transactions from elsewhere")), ClassPurged, Purged},
-		{"more GTIDs than the source", onReceiver(ThreadStopped, 13114, dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID. This may indicate that the the last binary log file was truncated or lost")), ClassUnknown, AheadOfSource},
-		{"logs reset", onReceiver(ThreadStopped, 13114, dump("could not find next log; the first event '' at 4, the last event read from 'b.000001' at 9")), ClassUnknown, AheadOfSource},
-		{"log file gone", onReceiver(ThreadStopped, 13114, dump("Could not open log file")), ClassPurged, SourceBinlogCorrupt},
+		{"purged", onReceiver(ThreadStopped, 13114, dumpThreadError("Cannot replicate because the source purged required binary logs. Replicate the missing transactions from elsewhere")), ClassPurged, Purged},
+		{"more GTIDs than the source", onReceiver(ThreadStopped, 13114, dumpThreadError("Replica has more GTIDs than the source has, using the source's SERVER_UUID. This may indicate that the the last binary log file was truncated or lost")), ClassUnknown, AheadOfSource},
+		{"logs reset", onReceiver(ThreadStopped, 13114, dumpThreadError("could not find next log; the first event '' at 4, the last event read from 'b.000001' at 9")), ClassUnknown, AheadOfSource},
+		{"log file gone", onReceiver(ThreadStopped, 13114, dumpThreadError("Could not open log file")), ClassPurged, SourceBinlogCorrupt},
 		{"bytes flipped", onReceiver(ThreadStopped, 13122, "Relay log write failure: could not queue event from source"), ClassRelayLog, EventCorrupt},
-		{"truncated", onReceiver(ThreadStopped, 13114, dump("binlog truncated in the middle of event; consider out of disk space on source; the first event '' at 4")), ClassPurged, SourceBinlogCorrupt},
-		{"bad magic", onReceiver(ThreadStopped, 13114, dump("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MySQL")), ClassPurged, SourceBinlogCorrupt},
-		{"anonymous", onReceiver(ThreadStopped, 13114, dump("Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file b.1, position 4.; ")), ClassConfiguration, Configuration},
+		{"truncated", onReceiver(ThreadStopped, 13114, dumpThreadError("binlog truncated in the middle of event; consider out of disk space on source; the first event '' at 4")), ClassPurged, SourceBinlogCorrupt},
+		{"bad magic", onReceiver(ThreadStopped, 13114, dumpThreadError("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MySQL")), ClassPurged, SourceBinlogCorrupt},
+		{"anonymous", onReceiver(ThreadStopped, 13114, dumpThreadError("Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file b.1, position 4.; ")), ClassConfiguration, Configuration},
 		{"gtid_mode off", onReceiver(ThreadStopped, 13117, "The replication receiver thread cannot start because the source has GTID_MODE = OFF and this server has GTID_MODE = ON."), ClassConfiguration, Configuration},
-		{"no binary log", onReceiver(ThreadStopped, 13114, dump("Binary log is not open")), ClassConfiguration, Configuration},
-		{"another last word", onReceiver(ThreadStopped, 13114, dump("something new")), ClassUnknown, Unrecognised},
+		{"no binary log", onReceiver(ThreadStopped, 13114, dumpThreadError("Binary log is not open")), ClassConfiguration, Configuration},
+		{"another last word", onReceiver(ThreadStopped, 13114, dumpThreadError("something new")), ClassUnknown, Unrecognised},
 
 		// §4: relay logs.
 		{"relay log overwritten", onApplier(13121, "Relay log read failure: Could not parse relay log event entry. The possible reasons are: the source's binary log is corrupted"), ClassRelayLog, RelayLog},
@@ -174,45 +174,45 @@ func TestAssessOneObservation(t *testing.T) {
 		// §6: identities.
 		{"same server id", onReceiver(ThreadStopped, 13117, "Fatal error: The replica I/O thread stops because source and replica have equal MySQL server ids; these ids must be different"), ClassConfiguration, Configuration},
 		{"same uuid", onReceiver(ThreadStopped, 13117, "Fatal error: The replica I/O thread stops because source and replica have equal MySQL server UUIDs; these UUIDs must be different for replication to work."), ClassConfiguration, Configuration},
-		{"same identity as another replica", onReceiver(ThreadStopped, 13114, dump("A replica with the same server_uuid/server_id as this replica has connected to the source; the first event '' at 4")), ClassConfiguration, Configuration},
+		{"same identity as another replica", onReceiver(ThreadStopped, 13114, dumpThreadError("A replica with the same server_uuid/server_id as this replica has connected to the source; the first event '' at 4")), ClassConfiguration, Configuration},
 
 		// §7: disk full.
 		{"relay disk full", func(o *Observation) { o.Sources[0].Receiver.State = "Waiting for disk space" }, ClassResource, Resource},
-		{"table full", onApplier(1114, worker("Could not execute Write_rows event on table t.big; The table 'big' is full, Error_code: 1114; handler error HA_ERR_RECORD_FILE_FULL")), ClassResource, Resource},
-		{"no space", onApplier(1030, worker("Got error 28 - 'No space left on device' from storage engine")), ClassResource, Resource},
+		{"table full", onApplier(1114, workerError("Could not execute Write_rows event on table t.big; The table 'big' is full, Error_code: 1114; handler error HA_ERR_RECORD_FILE_FULL")), ClassResource, Resource},
+		{"no space", onApplier(1030, workerError("Got error 28 - 'No space left on device' from storage engine")), ClassResource, Resource},
 
 		// §8, rule 12: ownership imitates everything else, so it comes first.
-		{"unreadable table", onApplier(1146, worker("Table 't.a' doesn't exist (OS errno 13 - Permission denied)")), ClassConfiguration, Ownership},
-		{"tablespace gone, or unreadable", onApplier(1812, worker("Tablespace is missing for table `t`.`a`.")), ClassDivergent, TablespaceMissing},
+		{"unreadable table", onApplier(1146, workerError("Table 't.a' doesn't exist (OS errno 13 - Permission denied)")), ClassConfiguration, Ownership},
+		{"tablespace gone, or unreadable", onApplier(1812, workerError("Tablespace is missing for table `t`.`a`.")), ClassDivergent, TablespaceMissing},
 
 		// Two faults at once: what forbids a rebuild counts, then what needs one.
 		{"divergent while the source is down", func(o *Observation) {
 			onReceiver(ThreadConnecting, 2003, "")(o)
-			onApplier(1062, worker("Duplicate entry"))(o)
+			onApplier(1062, workerError("Duplicate entry"))(o)
 		}, ClassDivergent, DuplicateKey},
 		{"divergent after a stop of the receiver", func(o *Observation) {
 			onReceiver(ThreadStopped, 0, "")(o)
-			onApplier(1062, worker("Duplicate entry"))(o)
+			onApplier(1062, workerError("Duplicate entry"))(o)
 		}, ClassDivergent, DuplicateKey},
 		{"divergent and ahead of the source", func(o *Observation) {
-			onReceiver(ThreadStopped, 13114, dump("Replica has more GTIDs than the source has"))(o)
-			onApplier(1062, worker("Duplicate entry"))(o)
+			onReceiver(ThreadStopped, 13114, dumpThreadError("Replica has more GTIDs than the source has"))(o)
+			onApplier(1062, workerError("Duplicate entry"))(o)
 		}, ClassUnknown, AheadOfSource},
 		{"divergent from a damaged source", func(o *Observation) {
-			onReceiver(ThreadStopped, 13114, dump("Could not open log file"))(o)
-			onApplier(1032, worker("Error_code: 1032"))(o)
+			onReceiver(ThreadStopped, 13114, dumpThreadError("Could not open log file"))(o)
+			onApplier(1032, workerError("Error_code: 1032"))(o)
 		}, ClassDivergent, RowMissing},
 		{"killed behind a broken event", func(o *Observation) {
 			onReceiver(ThreadStopped, 13122, "could not queue event from source")(o)
 			onApplier(1756, "")(o)
 		}, ClassRelayLog, EventCorrupt},
 		{"purged on a full disk", func(o *Observation) {
-			onReceiver(ThreadStopped, 13114, dump("purged required binary logs"))(o)
-			onApplier(1114, worker("The table 'a' is full"))(o)
+			onReceiver(ThreadStopped, 13114, dumpThreadError("purged required binary logs"))(o)
+			onApplier(1114, workerError("The table 'a' is full"))(o)
 		}, ClassResource, Resource},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{MaxLag: 30 * time.Second})
+			d, _ := diagnose(Memory{}, observation(c.change), PrimaryFacts{}, clock(0), Limits{MaxLag: 30 * time.Second})
 			if d.Class != c.class || d.Reason != c.reason {
 				t.Errorf("%s/%s, wanted %s/%s: %s", d.Class, d.Reason, c.class, c.reason, d.Detail)
 			}
@@ -233,8 +233,8 @@ func clock(seconds int) time.Time {
 	return time.Date(2026, 1, 2, 3, 4, 0, 0, time.UTC).Add(time.Duration(seconds) * time.Second)
 }
 
-// A step of a story: what is seen at a second, and what is made of it.
-type scene struct {
+// timelineStep is an observation at a given second, and the expected assessment.
+type timelineStep struct {
 	at      int
 	seen    Observation
 	primary string
@@ -245,88 +245,88 @@ type scene struct {
 
 func TestAssessOverTime(t *testing.T) {
 	cfg := Limits{MaxLag: 30 * time.Second, StableAfter: 10 * time.Second}
-	diverged := onApplier(1062, worker("Duplicate entry '1'"))
+	diverged := onApplier(1062, workerError("Duplicate entry '1'"))
 	sourceDown := onReceiver(ThreadConnecting, 2003, "")
 	hung := Observation{Failure: FailureHung}
-	for name, story := range map[string][]scene{
+	for name, story := range map[string][]timelineStep{
 		"a restart of the threads does not begin the fault anew": {
-			{0, seen(), "", ClassHealthy, "", 0},
-			{5, seen(diverged), "", ClassDivergent, DuplicateKey, 5},
-			{6, seen(), "", ClassUnknown, Recovering, 5}, // START: running for a second
-			{7, seen(diverged), "", ClassDivergent, DuplicateKey, 5},
-			{8, seen(executed("u:1-11")), "", ClassUnknown, Recovering, 5}, // workers got a little further
-			{9, seen(executed("u:1-11:13"), diverged), "", ClassDivergent, DuplicateKey, 5},
+			{0, observation(), "", ClassHealthy, "", 0},
+			{5, observation(diverged), "", ClassDivergent, DuplicateKey, 5},
+			{6, observation(), "", ClassUnknown, Recovering, 5}, // START: running for a second
+			{7, observation(diverged), "", ClassDivergent, DuplicateKey, 5},
+			{8, observation(executed("u:1-11")), "", ClassUnknown, Recovering, 5}, // workers got a little further
+			{9, observation(executed("u:1-11:13"), diverged), "", ClassDivergent, DuplicateKey, 5},
 		},
 		"errors that alternate are one fault": {
-			{0, seen(diverged), "", ClassDivergent, DuplicateKey, 0},
-			{1, seen(onApplier(1032, worker("Error_code: 1032"))), "", ClassDivergent, RowMissing, 0},
-			{2, seen(sourceDown), "", ClassTransient, SourceUnreachable, 0},
-			{3, seen(onApplier(0, "")), "", ClassStopped, ApplierStopped, 0},
-			{4, seen(diverged), "", ClassDivergent, DuplicateKey, 0},
-			{5, seen(onReceiver(ThreadStopped, 13114, dump("purged required binary logs"))), "", ClassPurged, Purged, 0},
+			{0, observation(diverged), "", ClassDivergent, DuplicateKey, 0},
+			{1, observation(onApplier(1032, workerError("Error_code: 1032"))), "", ClassDivergent, RowMissing, 0},
+			{2, observation(sourceDown), "", ClassTransient, SourceUnreachable, 0},
+			{3, observation(onApplier(0, "")), "", ClassStopped, ApplierStopped, 0},
+			{4, observation(diverged), "", ClassDivergent, DuplicateKey, 0},
+			{5, observation(onReceiver(ThreadStopped, 13114, dumpThreadError("purged required binary logs"))), "", ClassPurged, Purged, 0},
 		},
 		"an hour without a source does not age the divergence after it": {
-			{0, seen(sourceDown), "", ClassTransient, SourceUnreachable, 0},
-			{3600, seen(diverged), "", ClassDivergent, DuplicateKey, 3600},
-			{3601, seen(sourceDown), "", ClassTransient, SourceUnreachable, 0},
-			{3602, seen(diverged), "", ClassDivergent, DuplicateKey, 3600},
+			{0, observation(sourceDown), "", ClassTransient, SourceUnreachable, 0},
+			{3600, observation(diverged), "", ClassDivergent, DuplicateKey, 3600},
+			{3601, observation(sourceDown), "", ClassTransient, SourceUnreachable, 0},
+			{3602, observation(diverged), "", ClassDivergent, DuplicateKey, 3600},
 		},
 		"proven progress ends a fault": {
-			{0, seen(diverged), "", ClassDivergent, DuplicateKey, 0},
-			{1, seen(), "", ClassUnknown, Recovering, 0},
-			{2, seen(executed("u:1-11")), "", ClassUnknown, Recovering, 0},
-			{3, seen(executed("u:1-12")), "", ClassHealthy, "", 3},
-			{4, seen(diverged), "", ClassDivergent, DuplicateKey, 4},
+			{0, observation(diverged), "", ClassDivergent, DuplicateKey, 0},
+			{1, observation(), "", ClassUnknown, Recovering, 0},
+			{2, observation(executed("u:1-11")), "", ClassUnknown, Recovering, 0},
+			{3, observation(executed("u:1-12")), "", ClassHealthy, "", 3},
+			{4, observation(diverged), "", ClassDivergent, DuplicateKey, 4},
 		},
 		"a stable time ends a fault of an idle source": {
-			{0, seen(sourceDown), "", ClassTransient, SourceUnreachable, 0},
-			{1, seen(), "", ClassUnknown, Recovering, 0},
-			{10, seen(), "", ClassUnknown, Recovering, 0},
-			{11, seen(), "", ClassHealthy, "", 11},
-			{12, seen(sourceDown), "", ClassTransient, SourceUnreachable, 12},
+			{0, observation(sourceDown), "", ClassTransient, SourceUnreachable, 0},
+			{1, observation(), "", ClassUnknown, Recovering, 0},
+			{10, observation(), "", ClassUnknown, Recovering, 0},
+			{11, observation(), "", ClassHealthy, "", 11},
+			{12, observation(sourceDown), "", ClassTransient, SourceUnreachable, 12},
 		},
 		"a receiver that had only to connect is proven sooner, but not one that failed as well": {
-			{0, seen(onReceiver(ThreadConnecting, 0, "")), "", ClassTransient, Connecting, 0},
-			{1, seen(), "", ClassUnknown, Recovering, 0},
-			{4, seen(), "", ClassHealthy, "", 4},
-			{5, seen(diverged), "", ClassDivergent, DuplicateKey, 5},
-			{6, seen(onReceiver(ThreadConnecting, 0, "")), "", ClassTransient, Connecting, 5},
-			{7, seen(), "", ClassUnknown, Recovering, 5},
-			{16, seen(), "", ClassUnknown, Recovering, 5},
-			{17, seen(), "", ClassHealthy, "", 17},
+			{0, observation(onReceiver(ThreadConnecting, 0, "")), "", ClassTransient, Connecting, 0},
+			{1, observation(), "", ClassUnknown, Recovering, 0},
+			{4, observation(), "", ClassHealthy, "", 4},
+			{5, observation(diverged), "", ClassDivergent, DuplicateKey, 5},
+			{6, observation(onReceiver(ThreadConnecting, 0, "")), "", ClassTransient, Connecting, 5},
+			{7, observation(), "", ClassUnknown, Recovering, 5},
+			{16, observation(), "", ClassUnknown, Recovering, 5},
+			{17, observation(), "", ClassHealthy, "", 17},
 		},
 		"a restart of the server does not end a fault, and a hang proves nothing": {
-			{0, seen(diverged), "", ClassDivergent, DuplicateKey, 0},
-			{1, seen(down), "", ClassUnreachable, ServerDown, 1},
-			{2, seen(), "", ClassUnknown, Recovering, 0},
+			{0, observation(diverged), "", ClassDivergent, DuplicateKey, 0},
+			{1, observation(down), "", ClassUnreachable, ServerDown, 1},
+			{2, observation(), "", ClassUnknown, Recovering, 0},
 			{11, hung, "", ClassUnknown, ProbeTimedOut, 2},
-			{13, seen(), "", ClassUnknown, Recovering, 0},
-			{14, seen(diverged), "", ClassDivergent, DuplicateKey, 0},
+			{13, observation(), "", ClassUnknown, Recovering, 0},
+			{14, observation(diverged), "", ClassDivergent, DuplicateKey, 0},
 		},
 		"one hang makes no fault of a healthy replica": {
-			{0, seen(), "", ClassHealthy, "", 0},
+			{0, observation(), "", ClassHealthy, "", 0},
 			{1, hung, "", ClassUnknown, ProbeTimedOut, 1},
-			{2, seen(), "", ClassHealthy, "", 2},
+			{2, observation(), "", ClassHealthy, "", 2},
 		},
 		"silence is not health: the primary goes on and this one does not": {
-			{0, seen(), "u:1-10", ClassHealthy, "", 0},
-			{10, seen(), "u:1-20", ClassHealthy, "", 0},
-			{30, seen(), "u:1-30", ClassHealthy, "", 0},
-			{40, seen(), "u:1-40", ClassTransient, Stalled, 40},
-			{42, seen(onReceiver(ThreadConnecting, 0, "")), "u:1-40", ClassTransient, Connecting, 40}, // started anew
-			{43, seen(), "u:1-40", ClassTransient, Stalled, 40},
-			{60, seen(), "u:1-40", ClassTransient, Stalled, 40},
-			{61, seen(executed("u:1-11")), "u:1-41", ClassUnknown, Recovering, 40},
-			{62, seen(executed("u:1-41")), "u:1-41", ClassUnknown, Recovering, 40},
-			{63, seen(executed("u:1-42")), "u:1-41", ClassHealthy, "", 63},
+			{0, observation(), "u:1-10", ClassHealthy, "", 0},
+			{10, observation(), "u:1-20", ClassHealthy, "", 0},
+			{30, observation(), "u:1-30", ClassHealthy, "", 0},
+			{40, observation(), "u:1-40", ClassTransient, Stalled, 40},
+			{42, observation(onReceiver(ThreadConnecting, 0, "")), "u:1-40", ClassTransient, Connecting, 40}, // started anew
+			{43, observation(), "u:1-40", ClassTransient, Stalled, 40},
+			{60, observation(), "u:1-40", ClassTransient, Stalled, 40},
+			{61, observation(executed("u:1-11")), "u:1-41", ClassUnknown, Recovering, 40},
+			{62, observation(executed("u:1-41")), "u:1-41", ClassUnknown, Recovering, 40},
+			{63, observation(executed("u:1-42")), "u:1-41", ClassHealthy, "", 63},
 		},
 		"an idle primary, and one whose report comes late": {
-			{0, seen(), "u:1-9", ClassHealthy, "", 0},
-			{3, seen(), "u:1-10", ClassHealthy, "", 0},
-			{3600, seen(), "u:1-10", ClassHealthy, "", 0},
-			{3601, seen(executed("u:1-11,errant:1")), "u:1-10", ClassHealthy, "", 0},
-			{3602, seen(executed("u:1-11,errant:1")), "u:1-11", ClassHealthy, "", 0},
-			{9999, seen(executed("u:1-11,errant:1")), "u:1-11", ClassHealthy, "", 0},
+			{0, observation(), "u:1-9", ClassHealthy, "", 0},
+			{3, observation(), "u:1-10", ClassHealthy, "", 0},
+			{3600, observation(), "u:1-10", ClassHealthy, "", 0},
+			{3601, observation(executed("u:1-11,errant:1")), "u:1-10", ClassHealthy, "", 0},
+			{3602, observation(executed("u:1-11,errant:1")), "u:1-11", ClassHealthy, "", 0},
+			{9999, observation(executed("u:1-11,errant:1")), "u:1-11", ClassHealthy, "", 0},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -343,14 +343,13 @@ func TestAssessOverTime(t *testing.T) {
 }
 
 func TestDetailIsOneShortLine(t *testing.T) {
-	d, _ := diagnose(Memory{}, seen(onApplier(1062, worker("Duplicate entry 'é\n"+strings.Repeat("é", 5000)+"'"))), PrimaryFacts{}, clock(0), Limits{})
+	d, _ := diagnose(Memory{}, observation(onApplier(1062, workerError("Duplicate entry 'é\n"+strings.Repeat("é", 5000)+"'"))), PrimaryFacts{}, clock(0), Limits{})
 	if len(d.Detail) > maxQuoted+100 || strings.ContainsAny(d.Detail, "\n\r") || !strings.HasSuffix(d.Detail, "…") || strings.ContainsRune(d.Detail, '\uFFFD') {
 		t.Errorf("%d bytes: %q", len(d.Detail), d.Detail)
 	}
 }
 
-// TestRefused: what the receiver shows now counts, whatever else is broken.
-func TestRefused(t *testing.T) {
+func TestRefusedLoginIsFoundDespiteOtherFaults(t *testing.T) {
 	denied := connecting("Access denied for user 'repl'@'db2' (using password: YES)")
 	for _, c := range []struct {
 		name    string

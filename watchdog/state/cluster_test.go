@@ -7,7 +7,7 @@ import (
 
 var now = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 
-// cluster is db1 the primary with two replicas, all healthy, seen from db2.
+// cluster returns db2's view of a healthy cluster: the primary db1 and two replicas.
 func cluster() View {
 	v := View{Self: "db2", Nodes: map[string]NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// fitFor names the uses of a replica that a state allows.
-func fitFor(s State) string {
+// allowedUses lists the uses of a replica that a state allows.
+func allowedUses(s State) string {
 	var may []string
 	for i, word := range []string{"read", "write", "count", "give", "rely", "lead", "prefer"} {
 		if s.May(Use(1<<i)) == Yes {
@@ -19,8 +19,7 @@ func fitFor(s State) string {
 	return strings.Join(may, " ")
 }
 
-// TestWhatAConditionForbids: each by itself, and by each use.
-func TestWhatAConditionForbids(t *testing.T) {
+func TestUsesThatEachConditionForbids(t *testing.T) {
 	for id, want := range map[ID]string{
 		LeftoverSource:       "read write count give rely lead prefer",
 		Lagging:              "read write give rely lead prefer",
@@ -51,15 +50,15 @@ func TestWhatAConditionForbids(t *testing.T) {
 		WipedFirst:           "",
 		"of a later release": "",
 	} {
-		if got := fitFor(State{Role: RoleReplica, Direct: true}.With(Condition{ID: id})); got != want {
+		if got := allowedUses(State{Role: RoleReplica, Direct: true}.With(Condition{ID: id})); got != want {
 			t.Errorf("%s: %q, want %q", id, got, want)
 		}
 	}
 }
 
-// TestGravityIsTheOrderOfTheLines: a row that named another by its variable would be entered later
-// than it stands.
-func TestGravityIsTheOrderOfTheLines(t *testing.T) {
+// TestSeverityFollowsSourceOrder catches a row that refers to another row's variable, which makes Go initialise it out
+// of order.
+func TestSeverityFollowsSourceOrder(t *testing.T) {
 	source, err := os.ReadFile("conditiontable.go")
 	if err != nil {
 		t.Fatal(err)
@@ -75,9 +74,9 @@ func TestGravityIsTheOrderOfTheLines(t *testing.T) {
 	}
 }
 
-// TestRowsAreWhole: nothing that a receiver or a setting says leads to a copy, but for logs that
-// the source has no more and files of this node that are damaged; and traits go with the class.
-func TestRowsAreWhole(t *testing.T) {
+// TestConditionTableIsConsistent checks that traits match the class, and that no receiver error or setting leads to a
+// rebuild, except for purged binary logs and damaged local files.
+func TestConditionTableIsConsistent(t *testing.T) {
 	for _, r := range conditionTable {
 		if r.class != noClass && !slices.Contains(Classes(), r.class) || r.reason != sameAsID && r.reason != noReason && r.reason.reason() != r.reason {
 			t.Errorf("%s is offered as %s (%s)", r.id, r.class, r.reason)

@@ -8,8 +8,7 @@ import (
 	"resilver/watchdog/series"
 )
 
-// TestErrorsAreServers: each number is one that a supported series of its engine has.
-func TestErrorsAreServers(t *testing.T) {
+func TestErrorNumbersExistInASupportedSeries(t *testing.T) {
 	for _, r := range errorTable() {
 		engines := []string{r.engine}
 		if r.engine == anyEngine {

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestErrorTable: every line has a reason that stands in the table of reasons, words
-// for the manual, and is the only one of its kind.
+// TestErrorTable checks that every row has a known reason and a text for the manual, and that none is duplicated.
 func TestErrorTable(t *testing.T) {
 	lines := map[string]bool{}
 	for _, r := range errorTable() {
@@ -21,9 +20,9 @@ func TestErrorTable(t *testing.T) {
 	}
 }
 
-// TestDamagedLogsAreCopied: however a source words it that its log cannot be read, another
-// node's copy cures it; what it lacks itself, as memory or a key, a copy does not.
-func TestDamagedLogsAreCopied(t *testing.T) {
+// TestUnreadableSourceLogLeadsToRebuild covers each wording of that error. If the source only lacks memory or a key, a
+// rebuild does not help.
+func TestUnreadableSourceLogLeadsToRebuild(t *testing.T) {
 	for text, want := range map[string]ID{
 		"bogus data in log event": SourceBinlogCorrupt, "event read from binlog did not pass crc check": SourceBinlogCorrupt,
 		"I/O error reading log event": SourceBinlogCorrupt, "I/O error reading the header from the binary log": SourceBinlogCorrupt,

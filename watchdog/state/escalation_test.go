@@ -11,9 +11,8 @@ func gaveUp(o *Observation) {
 	onReceiver(ThreadStopped, 2003, "Error connecting to source 'repl@db1:3306'. This was attempt 10/10, with a delay of 60 seconds between attempts. Message: Can't connect")(o)
 }
 
-// TestCures: what is tried first against what a server shows, and what only an
-// operator ends.
-func TestCures(t *testing.T) {
+// TestFirstRemedyOfEachFault also covers the faults that only an operator can fix.
+func TestFirstRemedyOfEachFault(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*Observation)
@@ -21,8 +20,8 @@ func TestCures(t *testing.T) {
 		want   string
 	}{
 		{"healthy", func(*Observation) {}, nil, "[] "},
-		{"data", onApplier(1062, worker("Duplicate entry '1'")), nil, "[rebuild] rebuild"},
-		{"data, in German", onApplier(1062, worker("Doppelter Eintrag '1'")), nil, "[rebuild] rebuild"},
+		{"data", onApplier(1062, workerError("Duplicate entry '1'")), nil, "[rebuild] rebuild"},
+		{"data, in German", onApplier(1062, workerError("Doppelter Eintrag '1'")), nil, "[rebuild] rebuild"},
 		{"a lock", onApplier(1205, ""), nil, "[restart-threads] restart-threads"},
 		{"relay log", onApplier(13121, ""), nil, "[restart-threads refetch rebuild] restart-threads"},
 		{"still trying", onReceiver(ThreadConnecting, 2003, ""), nil, "[] wait"},
@@ -36,19 +35,19 @@ func TestCures(t *testing.T) {
 		{"unknown number, an operator knows it", onApplier(4711, ""), map[int]Remedy{4711: RemedyRebuild}, "[rebuild] rebuild"},
 		{"a full disk, whatever the number", onApplier(4711, "No space left on device"), map[int]Remedy{4711: RemedyRebuild}, "[restart-threads] restart-threads"},
 	} {
-		d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{ErrorRemedies: c.errors})
+		d, _ := diagnose(Memory{}, observation(c.change), PrimaryFacts{}, clock(0), Limits{ErrorRemedies: c.errors})
 		if got := fmt.Sprint(d.State.Escalation.Remedies, " ", d.State.Escalation.Remedy); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
-// TestClimb: mild cures are tried a few times with growing pauses, then the next has
-// its turn; the clock of a rebuild begins only then.
-func TestClimb(t *testing.T) {
+// TestRemediesEscalate checks that each lightweight remedy is retried with a growing backoff before the next, and that
+// the rebuild's timer starts only then.
+func TestRemediesEscalate(t *testing.T) {
 	var m Memory
 	var story []string
-	broken := seen(onApplier(13121, ""))
+	broken := observation(onApplier(13121, ""))
 	for second := range 200 {
 		d, after := diagnose(m, broken, PrimaryFacts{}, clock(second), Limits{})
 		m = after
@@ -70,14 +69,13 @@ func TestClimb(t *testing.T) {
 	}
 }
 
-// TestMendedFaultsBeginAnew: an applier that got past what it stood at and stands at
-// another transaction has another fault; other errors at the same one are the same.
-func TestMendedFaultsBeginAnew(t *testing.T) {
+// TestFailureOnAnotherTransactionIsANewFault also checks that another error on the same transaction is the same fault.
+func TestFailureOnAnotherTransactionIsANewFault(t *testing.T) {
 	at := func(gtid, executed string, errno int) Observation {
-		return seen(onApplier(errno, "x"), func(o *Observation) { o.Sources[0].Applier.GTID, o.Executed = gtid, executed })
+		return observation(onApplier(errno, "x"), func(o *Observation) { o.Sources[0].Applier.GTID, o.Executed = gtid, executed })
 	}
 	maria := func(message, executed string) Observation {
-		return seen(onMariaDB(onApplier(1062, message)), func(o *Observation) { o.Executed = executed })
+		return observation(onMariaDB(onApplier(1062, message)), func(o *Observation) { o.Executed = executed })
 	}
 	for _, c := range []struct {
 		name          string
@@ -95,7 +93,7 @@ func TestMendedFaultsBeginAnew(t *testing.T) {
 		if !first.Since.Equal(clock(0)) {
 			t.Errorf("%s: begins at %s", c.name, first.Since)
 		}
-		_, m = diagnose(m, seen(), PrimaryFacts{}, clock(10), Limits{StableAfter: time.Minute})
+		_, m = diagnose(m, observation(), PrimaryFacts{}, clock(10), Limits{StableAfter: time.Minute})
 		d, _ := diagnose(m, c.second, PrimaryFacts{}, clock(11), Limits{StableAfter: time.Minute})
 		if anew := d.Since.Equal(clock(11)); anew != c.anew {
 			t.Errorf("%s: since %s", c.name, d.Since)
@@ -103,11 +101,11 @@ func TestMendedFaultsBeginAnew(t *testing.T) {
 	}
 }
 
-// TestNotStarted: threads that are to start with their server, and that nobody has
-// stopped, did not come up; others are left alone, also where START met an error.
+// TestNotStarted covers threads that should start with their server and that no operator has stopped. Other stopped
+// threads are left alone, even if START failed.
 func TestNotStarted(t *testing.T) {
 	for starts, reason := range map[bool]ID{true: NotStarted, false: ThreadsStopped} {
-		obs := seen(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = starts })
+		obs := observation(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = starts })
 		d, m := diagnose(Memory{}, obs, PrimaryFacts{}, clock(0), Limits{})
 		if d.Reason != reason || d.State.Escalation.Remedy.Lightweight() != starts {
 			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.State.Escalation.Remedy)
@@ -119,10 +117,9 @@ func TestNotStarted(t *testing.T) {
 	}
 }
 
-// TestPostponed: while a cause is still there, its cure waits; another fault, which may
-// need another cure, does not wait with it.
-func TestPostponed(t *testing.T) {
-	refused := seen(onReceiver(ThreadStopped, 1045, "This was attempt 10/10, with a delay of 60 seconds between attempts. Message: Access denied"))
+// TestPostponedRemedyDoesNotDelayAnotherFault checks that a remedy waits while its cause persists.
+func TestPostponedRemedyDoesNotDelayAnotherFault(t *testing.T) {
+	refused := observation(onReceiver(ThreadStopped, 1045, "This was attempt 10/10, with a delay of 60 seconds between attempts. Message: Access denied"))
 	d, m := diagnose(Memory{}, refused, PrimaryFacts{}, clock(0), Limits{})
 	m.Postpone(d.Reason, clock(600))
 	for _, c := range []struct {
@@ -131,26 +128,26 @@ func TestPostponed(t *testing.T) {
 		due  int
 	}{
 		{"the same", refused, 600},
-		{"a lock", seen(onApplier(1205, "")), 5},
+		{"a lock", observation(onApplier(1205, "")), 5},
 	} {
 		if d, _ := diagnose(m, c.seen, PrimaryFacts{}, clock(10), Limits{}); !d.State.Escalation.Due.Equal(clock(c.due)) {
 			t.Errorf("%s: due %s, want second %d", c.name, d.State.Escalation.Due, c.due)
 		}
 	}
-	if d, _ := diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.State.Escalation.Remedy != RemedyRebuild || !d.State.Escalation.Due.IsZero() {
+	if d, _ := diagnose(m, observation(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.State.Escalation.Remedy != RemedyRebuild || !d.State.Escalation.Due.IsZero() {
 		t.Errorf("a copy is due %s, rung %s", d.State.Escalation.Due, d.State.Escalation.Remedy)
 	}
 }
 
 func TestReplicaThatLostItsDelayIsNotStarted(t *testing.T) {
-	last := seen(func(o *Observation) { o.Sources[0].Delay = time.Hour })
-	obs := seen(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = true })
+	last := observation(func(o *Observation) { o.Sources[0].Delay = time.Hour })
+	obs := observation(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = true })
 	for probe := range 2 {
 		if last = obs.WithLostSettings(&last); FromObservation(last).Fault().ID != ThreadsStopped {
 			t.Errorf("probe %d: %s", probe, FromObservation(last).Fault().ID)
 		}
 	}
-	if running := seen(); running.WithLostSettings(&last).SettingsLost {
+	if running := observation(); running.WithLostSettings(&last).SettingsLost {
 		t.Error("an operator's start has not ended it")
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"testing"
 )
 
-// TestStandstillIsNamed: what file systems and the manager tell of a server that does not
-// answer, or of a thread that stands still, is its reason; no copy is made for that.
-func TestStandstillIsNamed(t *testing.T) {
+// TestHostFaultExplainsAHangingServer checks that findings from the file systems and the service manager become the
+// reason for a server or thread that hangs, and cause no rebuild.
+func TestHostFaultExplainsAHangingServer(t *testing.T) {
 	full := Disk{Path: "/srv/relay", Contents: []string{"relay logs"}, Free: 4096, Size: 20 << 30}
 	frozen := Disk{Path: "/srv/db", Contents: []string{"the data"}, ReadOnly: true}
 	disks := func(d ...Disk) *HostStatus { return &HostStatus{Disks: d} }
 	manager := func(m ServiceStatus) *HostStatus { return &HostStatus{Service: &m} }
 	down, hung := Observation{Failure: FailureDown, Err: "refused"}, Observation{Failure: FailureHung, Err: "late"}
-	torn := seen(onApplier(1594, "Relay log read failure"))
+	torn := observation(onApplier(1594, "Relay log read failure"))
 	for _, c := range []struct {
 		name   string
 		obs    Observation
@@ -29,7 +29,7 @@ func TestStandstillIsNamed(t *testing.T) {
 		{"no inode", hung, disks(Disk{Path: "/srv", NoInodes: true}), ClassResource, DiskFull, "run out of inodes"},
 		{"a dead file server", hung, disks(Disk{Path: "/srv", Unresponsive: true}), ClassResource, DiskUnresponsive, "is not responding"},
 		{"a thread on a read-only disk", torn, disks(frozen), ClassResource, DiskReadOnly, "Relay log read failure"},
-		{"lost rows beside a full disk", seen(onApplier(1032, "Can't find record in 'a'")), disks(full), ClassDivergent, RowMissing, "record"},
+		{"lost rows beside a full disk", observation(onApplier(1032, "Can't find record in 'a'")), disks(full), ClassDivergent, RowMissing, "record"},
 		{"hangs for another reason", hung, disks(), ClassUnknown, ProbeTimedOut, "late"},
 		{"killed for want of memory", down, manager(ServiceStatus{OutOfMemory: true, LastExit: "signal: killed"}), ClassUnreachable, OutOfMemory, "out-of-memory killer"},
 		{"refused its start", down, manager(ServiceStatus{StartRefusal: "half a swap"}), ClassUnreachable, StartRefused, "half a swap"},
@@ -51,7 +51,7 @@ func TestStandstillIsNamed(t *testing.T) {
 			t.Errorf("%s: cures %v, way on %q", c.name, d.State.Escalation.Remedies, d.Hint)
 		}
 	}
-	if o := seen(func(*Observation) {}); o.NeedsHostStatus() {
+	if o := observation(func(*Observation) {}); o.NeedsHostStatus() {
 		t.Error("a server that is well is looked at twice")
 	}
 }

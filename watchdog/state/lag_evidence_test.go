@@ -12,7 +12,7 @@ type quietReplica struct {
 }
 
 func newQuietReplica() *quietReplica {
-	r := &quietReplica{Inputs: Inputs{Current: replicaObservation(), View: agreed()}}
+	r := &quietReplica{Inputs: Inputs{Current: replicaObservation(), View: clusterWithRecord()}}
 	r.Current.Sources[0].AutoPosition = true
 	r.Limits = Limits{MaxReportAge: 8 * time.Second, MaxLag: 10 * time.Second}
 	r.primaryReports("uuid-db1:1-100")
@@ -37,7 +37,7 @@ func TestLagOfAnIsolatedReplica(t *testing.T) {
 	r.requireLag(t, 0, 0)
 	r.requireLag(t, time.Hour, 0)
 
-	lose(r.View, "db1") // this may be only its sidecar
+	markDead(r.View, "db1") // this may be only its sidecar
 	r.requireLag(t, time.Hour+15*time.Second, 0)
 
 	r.PrimaryLinkDown = true
@@ -71,7 +71,7 @@ func TestIsolationFromAPrimaryThatHasWrittenNothing(t *testing.T) {
 	r.requireLag(t, 0, 0)
 	r.requireLag(t, time.Hour, 0)
 
-	lose(r.View, "db1")
+	markDead(r.View, "db1")
 	r.PrimaryLinkDown = true
 	r.requireLag(t, time.Hour+5*time.Second, 5*time.Second)
 }
@@ -81,7 +81,7 @@ func TestTransactionsLostInAFailoverAreNotLag(t *testing.T) {
 	r.primaryReports("uuid-db1:1-105")
 	r.requireLag(t, 0, 0)
 
-	lose(r.View, "db1")
+	markDead(r.View, "db1")
 	r.View.Primary = &PrimaryRecord{Node: "db3", ServerUUID: "uuid-db3"}
 	change(r.View, "db3", func(n *NodeView) { n.Writable, n.Channels, n.Executed = true, 0, "uuid-db1:1-100" })
 	change(r.View, "db2", func(n *NodeView) { n.SourceUUID = "uuid-db3" })

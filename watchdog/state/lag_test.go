@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// moment is what is known at a second: of this server, and of the primary's last number.
-type moment struct {
+// lagStep is this server's state and the primary's last transaction number at a given second.
+type lagStep struct {
 	at      int
 	seen    Observation
 	primary int
@@ -18,7 +18,7 @@ type moment struct {
 	lag     int
 }
 
-func (l moment) facts() PrimaryFacts {
+func (l lagStep) facts() PrimaryFacts {
 	return PrimaryFacts{Node: "db1", Server: "u", LastGTIDs: fmt.Sprintf("u:%d", l.primary)}
 }
 
@@ -26,7 +26,7 @@ func having(n int) func(*Observation) {
 	return func(o *Observation) { o.Executed = fmt.Sprintf("u:1-%d", n) }
 }
 
-// received: the receiver has come that far, and has read on in the source's log.
+// received sets the last transaction that the receiver has, and its position in the source's log.
 func received(n, read int) func(*Observation) {
 	return func(o *Observation) {
 		o.Sources[0].Retrieved, o.Sources[0].Read = fmt.Sprintf("u:11-%d", n), fmt.Sprintf("binlog.000001:%d", read)
@@ -43,36 +43,36 @@ func delayed(d time.Duration) func(*Observation) {
 	return func(o *Observation) { o.Sources[0].Delay = d }
 }
 
-// TestBehind: how far a replica is behind is told by what the primary had, whatever its own
-// estimate says, and a replica that nothing reaches is told from one that has work to do.
-func TestBehind(t *testing.T) {
-	for name, story := range map[string][]moment{
-		"an idle primary": {{0, seen(), 10, ClassHealthy, "", 0}, {9999, seen(), 10, ClassHealthy, "", 0}},
+// TestLagIsMeasuredAgainstThePrimary checks that the replica's own estimate is ignored, and that a replica that
+// receives nothing is distinguished from one with a backlog.
+func TestLagIsMeasuredAgainstThePrimary(t *testing.T) {
+	for name, story := range map[string][]lagStep{
+		"an idle primary": {{0, observation(), 10, ClassHealthy, "", 0}, {9999, observation(), 10, ClassHealthy, "", 0}},
 		"a replica that keeps up": {
-			{0, seen(having(10)), 11, ClassHealthy, "", 0}, {1, seen(having(11)), 12, ClassHealthy, "", 0}, {2, seen(having(12)), 13, ClassHealthy, "", 0}},
+			{0, observation(having(10)), 11, ClassHealthy, "", 0}, {1, observation(having(11)), 12, ClassHealthy, "", 0}, {2, observation(having(12)), 13, ClassHealthy, "", 0}},
 		"one that follows at a distance": {
-			{0, seen(having(10)), 20, ClassHealthy, "", 0}, {20, seen(having(11)), 40, ClassLagging, Lagging, 20},
-			{40, seen(having(20)), 60, ClassLagging, Lagging, 20}, {60, seen(having(60)), 60, ClassHealthy, "", 0}},
+			{0, observation(having(10)), 20, ClassHealthy, "", 0}, {20, observation(having(11)), 40, ClassLagging, Lagging, 20},
+			{40, observation(having(20)), 60, ClassLagging, Lagging, 20}, {60, observation(having(60)), 60, ClassHealthy, "", 0}},
 		"the sidecar starts when it has happened": {
-			{0, seen(), 300, ClassHealthy, "", 0}, {29, seen(), 300, ClassLagging, Lagging, 29}, {30, seen(), 300, ClassTransient, Stalled, 30}},
+			{0, observation(), 300, ClassHealthy, "", 0}, {29, observation(), 300, ClassLagging, Lagging, 29}, {30, observation(), 300, ClassTransient, Stalled, 30}},
 		"a write after an hour of silence": {
-			{0, seen(), 10, ClassHealthy, "", 0}, {3600, seen(), 11, ClassHealthy, "", 0}, {3605, seen(), 11, ClassHealthy, "", 5}, {3606, seen(having(11)), 11, ClassHealthy, "", 0}},
+			{0, observation(), 10, ClassHealthy, "", 0}, {3600, observation(), 11, ClassHealthy, "", 0}, {3605, observation(), 11, ClassHealthy, "", 5}, {3606, observation(having(11)), 11, ClassHealthy, "", 0}},
 		"a transaction of gigabytes is on its way": {
-			{0, seen(received(10, 1)), 11, ClassHealthy, "", 0}, {31, seen(received(10, 2)), 11, ClassLagging, Lagging, 31}, {60, seen(received(10, 3)), 11, ClassLagging, Lagging, 60}},
+			{0, observation(received(10, 1)), 11, ClassHealthy, "", 0}, {31, observation(received(10, 2)), 11, ClassLagging, Lagging, 31}, {60, observation(received(10, 3)), 11, ClassLagging, Lagging, 60}},
 		"a long ALTER": {
-			{0, seen(received(11, 2)), 11, ClassHealthy, "", 0},
-			{60, seen(received(11, 2), estimate(time.Minute)), 12, ClassLagging, NoProgress, 60},
-			{61, seen(received(12, 2), having(12)), 12, ClassHealthy, "", 0}},
+			{0, observation(received(11, 2)), 11, ClassHealthy, "", 0},
+			{60, observation(received(11, 2), estimate(time.Minute)), 12, ClassLagging, NoProgress, 60},
+			{61, observation(received(12, 2), having(12)), 12, ClassHealthy, "", 0}},
 		"the primary's numbers went back": {
-			{0, seen(having(290)), 300, ClassHealthy, "", 0}, {5, seen(having(290)), 300, ClassHealthy, "", 5},
-			{9, seen(having(3)), 3, ClassHealthy, "", 0}, {60, seen(having(3)), 3, ClassHealthy, "", 0}},
+			{0, observation(having(290)), 300, ClassHealthy, "", 0}, {5, observation(having(290)), 300, ClassHealthy, "", 5},
+			{9, observation(having(3)), 3, ClassHealthy, "", 0}, {60, observation(having(3)), 3, ClassHealthy, "", 0}},
 		"set up by a position, after the last write": {
-			{0, seen(byPosition), 10, ClassHealthy, "", 0}, {60, seen(byPosition), 10, ClassHealthy, "", 0},
-			{61, seen(byPosition), 11, ClassHealthy, "", 0}, {100, seen(byPosition), 11, ClassTransient, Stalled, 39}},
+			{0, observation(byPosition), 10, ClassHealthy, "", 0}, {60, observation(byPosition), 10, ClassHealthy, "", 0},
+			{61, observation(byPosition), 11, ClassHealthy, "", 0}, {100, observation(byPosition), 11, ClassTransient, Stalled, 39}},
 		"delayed on purpose": {
-			{0, seen(received(11, 2), delayed(time.Hour)), 11, ClassHealthy, "", 0}, {3600, seen(received(11, 2), delayed(time.Hour)), 11, ClassHealthy, "", 3600}},
+			{0, observation(received(11, 2), delayed(time.Hour)), 11, ClassHealthy, "", 0}, {3600, observation(received(11, 2), delayed(time.Hour)), 11, ClassHealthy, "", 3600}},
 		"delayed, and nothing comes": {
-			{0, seen(received(10, 2), delayed(time.Hour)), 11, ClassHealthy, "", 0}, {60, seen(received(10, 2), delayed(time.Hour)), 11, ClassTransient, Stalled, 60}},
+			{0, observation(received(10, 2), delayed(time.Hour)), 11, ClassHealthy, "", 0}, {60, observation(received(10, 2), delayed(time.Hour)), 11, ClassTransient, Stalled, 60}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var m Memory
@@ -87,9 +87,9 @@ func TestBehind(t *testing.T) {
 	}
 }
 
-// TestBehindThroughAReplica: a replica of a replica does not stall while its source lacks
-// the same, and is never less behind than that says of itself.
-func TestBehindThroughAReplica(t *testing.T) {
+// TestLagOfAChainedReplica checks that it does not count as stalled while its source lacks the same transactions, and
+// that its lag is at least its source's.
+func TestLagOfAChainedReplica(t *testing.T) {
 	known := func(d time.Duration) Lag { return Lag{Behind: d, Known: true} }
 	for name, c := range map[string]struct {
 		source Lag
@@ -106,9 +106,9 @@ func TestBehindThroughAReplica(t *testing.T) {
 		var d assessed
 		var m Memory
 		for _, at := range []int{0, 40} {
-			p := moment{primary: 11}.facts()
+			p := lagStep{primary: 11}.facts()
 			p.Intermediate, p.SourceLag = "db2", c.source
-			d, m = diagnose(m, seen(), p, clock(at), Limits{MaxLag: 10 * time.Second})
+			d, m = diagnose(m, observation(), p, clock(at), Limits{MaxLag: 10 * time.Second})
 		}
 		if d.Reason != c.reason || d.Lag.Behind != c.lag || !strings.Contains(d.State.Describe().Plain, c.words) {
 			t.Errorf("%s: %s, %s behind: %s", name, d.Reason, d.Lag.Behind, d.State.Describe().Plain)
@@ -116,10 +116,10 @@ func TestBehindThroughAReplica(t *testing.T) {
 	}
 }
 
-// TestBehindForLong: what is remembered of hours is bounded, and the oldest is kept.
-func TestBehindForLong(t *testing.T) {
+// TestLagHistoryIsBounded also checks that the oldest entry is kept.
+func TestLagHistoryIsBounded(t *testing.T) {
 	var b backlog
-	obs := seen()
+	obs := observation()
 	for at := range 10000 {
 		b = b.next(&obs, PrimaryFacts{Server: "u", LastGTIDs: fmt.Sprintf("u:%d", 11+at)}, clock(at))
 	}
@@ -135,7 +135,7 @@ func TestBehindForLong(t *testing.T) {
 	}
 }
 
-// TestNewestOf: of a set as its server writes it, and what a replica must have of that.
+// TestNewestOf covers sets as a server formats them, and the part of them that a replica must have.
 func TestNewestOf(t *testing.T) {
 	for _, c := range []struct {
 		set, server, newest string
@@ -161,11 +161,10 @@ func TestNewestOf(t *testing.T) {
 	}
 }
 
-// TestBehindAfterARestart: a new process goes on from what the last one knew, until the
-// replica has what it lacked.
-func TestBehindAfterARestart(t *testing.T) {
-	m := RestoreMemory(seen(estimate(time.Minute)))
-	for _, s := range []moment{{0, seen(), 11, "", "", 60}, {5, seen(), 12, "", "", 65}, {6, seen(having(11)), 12, "", "", 1}, {7, seen(having(12)), 12, "", "", 0}} {
+// TestLagSurvivesASidecarRestart checks that the saved lag applies until the replica has caught up.
+func TestLagSurvivesASidecarRestart(t *testing.T) {
+	m := RestoreMemory(observation(estimate(time.Minute)))
+	for _, s := range []lagStep{{0, observation(), 11, "", "", 60}, {5, observation(), 12, "", "", 65}, {6, observation(having(11)), 12, "", "", 1}, {7, observation(having(12)), 12, "", "", 0}} {
 		var d assessed
 		if d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{}); d.Lag.Behind != time.Duration(s.lag)*time.Second {
 			t.Errorf("second %d: %s behind, want %d s", s.at, d.Lag.Behind, s.lag)
@@ -173,13 +172,13 @@ func TestBehindAfterARestart(t *testing.T) {
 	}
 }
 
-// TestStalledIsNotHurried: each new connection has twice as long to bring a large event.
-func TestStalledIsNotHurried(t *testing.T) {
+// TestStallTimeoutDoublesPerReconnect leaves time to transfer a large event.
+func TestStallTimeoutDoublesPerReconnect(t *testing.T) {
 	var m Memory
 	var tries []int
 	for at := range 1000 {
 		var d assessed
-		d, m = diagnose(m, seen(), moment{primary: 11}.facts(), clock(at), Limits{MaxLag: 10 * time.Second, StableAfter: 10 * time.Second})
+		d, m = diagnose(m, observation(), lagStep{primary: 11}.facts(), clock(at), Limits{MaxLag: 10 * time.Second, StableAfter: 10 * time.Second})
 		if d.State.Escalation.Remedy.Lightweight() && !d.State.Escalation.Due.After(clock(at)) {
 			m.RecordAttempt(d.State.Escalation.Remedy, clock(at))
 			tries = append(tries, at)
@@ -190,8 +189,7 @@ func TestStalledIsNotHurried(t *testing.T) {
 	}
 }
 
-// TestLeftOut: what a replica of MariaDB passes over on purpose makes it no older.
-func TestLeftOut(t *testing.T) {
+func TestIgnoredMariaDBTransactionsAreNotLag(t *testing.T) {
 	for filters, want := range map[string]bool{
 		"": false, "Replicate_Ignore_Domain_Ids=7, 2": true, "Replicate_Ignore_Domain_Ids=3": false, "Replicate_Do_Domain_Ids=1,3": true,
 		"Replicate_Do_DB=x; Replicate_Do_Domain_Ids=2": false, "Replicate_Ignore_Server_Ids=1": true,

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestSourceLeftOnThePrimary: a source that is configured from before a node
-// became the primary hides no role, but one that may still count does.
+// TestSourceLeftOnThePrimary checks that a source left over from before a promotion does not hide the role, but one
+// that may still be in use does.
 func TestSourceLeftOnThePrimary(t *testing.T) {
 	left := func(v View) {
 		change(v, "db1", func(n *NodeView) { n.Channels, n.SourceUUID, n.BothStopped = 1, "uuid-db2", true })
@@ -65,8 +65,7 @@ func TestSourceLeftOnThePrimary(t *testing.T) {
 	}
 }
 
-// TestPrimaryIsWellDespiteItsOldSource: its stopped threads are no fault.
-func TestPrimaryIsWellDespiteItsOldSource(t *testing.T) {
+func TestStoppedLeftoverSourceIsNoFaultOnThePrimary(t *testing.T) {
 	obs := replicaObservation()
 	obs.ReadOnly, obs.SuperReadOnly = false, false
 	obs.Sources[0].Receiver.Running, obs.Sources[0].Applier.Running = ThreadStopped, ThreadStopped
@@ -79,8 +78,8 @@ func TestPrimaryIsWellDespiteItsOldSource(t *testing.T) {
 	}
 }
 
-// TestForgettingNamesTheConnection where MariaDB would do nothing without it.
-func TestForgettingNamesTheConnection(t *testing.T) {
+// TestResetAdviceNamesTheConnection matters because MariaDB's statement does nothing without the name.
+func TestResetAdviceNamesTheConnection(t *testing.T) {
 	for _, c := range []struct{ flavor, channel, want string }{
 		{"mysql", "", "RESET REPLICA ALL"}, {"mysql", "x", "RESET REPLICA ALL"},
 		{"mariadb", "", "RESET REPLICA ALL"}, {"mariadb", "it's", "RESET REPLICA 'it''s' ALL"}, {"mariadb", "a`b", "RESET REPLICA 'NAME' ALL"},

@@ -9,22 +9,22 @@ import (
 	"testing"
 )
 
-// recorded is what a real server showed of a fault that `resilver-lab break` knows.
-type recorded struct {
+// recordedFault is what a real server showed after `resilver-lab break` injected a fault.
+type recordedFault struct {
 	Fault, Engine, Version, Locale string
 	Receiver, Applier              ThreadStatus
 }
 
-func recordedFaults(t *testing.T) []recorded {
+func recordedFaults(t *testing.T) []recordedFault {
 	t.Helper()
 	f, err := os.Open("testdata/observed.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	var out []recorded
+	var out []recordedFault
 	for s := bufio.NewScanner(f); s.Scan(); {
-		var r recorded
+		var r recordedFault
 		if err := json.Unmarshal(s.Bytes(), &r); err != nil {
 			t.Fatalf("%s: %v", s.Text(), err)
 		}
@@ -33,33 +33,32 @@ func recordedFaults(t *testing.T) []recorded {
 	return out
 }
 
-func (r recorded) observation() Observation {
+func (r recordedFault) observation() Observation {
 	return Observation{Reachable: true, Flavor: r.Engine, Version: r.Version, ReadOnly: true, Executed: "u:1-10",
 		Sources: []SourceStatus{{Host: "10.0.0.1", Port: 3306, AutoPosition: true, Receiver: r.Receiver, Applier: r.Applier}}}
 }
 
-// expected is what a fault is to be taken for at one look, by its name, or by name and
-// engine where these differ.
-type expected struct {
+// expectedDiagnosis is the diagnosis of a fault after one probe. It is keyed by the fault's name, and also by the
+// engine if the engines differ.
+type expectedDiagnosis struct {
 	Reason ID     `json:"reason"`
 	Cure   Remedy `json:"cure"`
 }
 
-func expectedOf(t *testing.T) map[string]expected {
+func expectedOf(t *testing.T) map[string]expectedDiagnosis {
 	t.Helper()
 	text, err := os.ReadFile("testdata/faults.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out map[string]expected
+	var out map[string]expectedDiagnosis
 	if err := json.Unmarshal(text, &out); err != nil {
 		t.Fatal(err)
 	}
 	return out
 }
 
-// TestRecordedFaults: what real servers showed of each fault, in several languages, has
-// its reason and its first cure.
+// TestRecordedFaults checks the reason and first remedy for the recordings of each fault, in several languages.
 func TestRecordedFaults(t *testing.T) {
 	all, met := expectedOf(t), map[string]bool{}
 	for _, r := range recordedFaults(t) {
@@ -69,7 +68,7 @@ func TestRecordedFaults(t *testing.T) {
 		}
 		met[name] = true
 		d, _ := diagnose(Memory{}, r.observation(), PrimaryFacts{}, clock(0), Limits{})
-		if got := (expected{d.Reason, d.State.Escalation.Remedy}); got != all[name] {
+		if got := (expectedDiagnosis{d.Reason, d.State.Escalation.Remedy}); got != all[name] {
 			t.Errorf("%s, %s %s, %s: %+v, want %+v: %s", r.Fault, r.Engine, r.Version, r.Locale, got, all[name], d.Detail)
 		}
 	}
@@ -80,9 +79,8 @@ func TestRecordedFaults(t *testing.T) {
 	}
 }
 
-// TestRecordedIsObserved: the manual does not call an error merely listed that was
-// brought about.
-func TestRecordedIsObserved(t *testing.T) {
+// TestRecordedErrorsAreMarkedAsObserved keeps the manual from listing a reproduced error as untested.
+func TestRecordedErrorsAreMarkedAsObserved(t *testing.T) {
 	for _, r := range recordedFaults(t) {
 		for at, thread := range map[threadKind]ThreadStatus{receiver: r.Receiver, applier: r.Applier} {
 			if row := lookupError(r.Engine, at, thread.Errno, thread.Message); thread.Message != "" && (row == nil || !row.reproduced) {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// What happens to the nodes of cluster(), whose primary db1 the group has recorded.
-func agreed() View {
+// clusterWithRecord returns cluster() with db1 as the recorded primary.
+func clusterWithRecord() View {
 	v := cluster()
 	v.Primary = &PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1", Since: StampOf(now)}
 	return v
@@ -25,24 +25,24 @@ func attachTo(v View, name, source string) {
 	})
 }
 
-// silence makes a server one that its sidecar cannot ask.
-func silence(v View, name string, why ID, since time.Duration) {
+// makeUnprobeable makes a server's probes fail, while its sidecar keeps reporting.
+func makeUnprobeable(v View, name string, why ID, since time.Duration) {
 	change(v, name, func(n *NodeView) {
 		n.Reachable, n.Writable, n.Promoted, n.Class, n.Reason, n.Time, n.Since = false, false, false, ClassUnknown, why, StampOf(now), StampOf(now.Add(-since))
 	})
 }
 
-func lose(v View, name string) { change(v, name, func(n *NodeView) { n.Alive = false }) }
+func markDead(v View, name string) { change(v, name, func(n *NodeView) { n.Alive = false }) }
 
-// comesBack is an old primary after a restart: it accepts writes, as its option file says.
-func comesBack(v View, name string) {
+// restartWritable restarts a former primary whose option file makes it writable.
+func restartWritable(v View, name string) {
 	change(v, name, func(n *NodeView) {
 		n.Alive, n.Writable, n.Promoted, n.Channels, n.SourceUUID, n.SourceAddress = true, true, false, 0, "", ""
 	})
 }
 
-// away has the primary gone for half a minute, its machine or mysqld alone; db3 still follows it.
-func away(v View, db3 Class, mysqld time.Duration) {
+// failPrimary takes down the primary's host or only its mysqld, half a minute ago. db3 still points at it.
+func failPrimary(v View, db3 Class, mysqld time.Duration) {
 	change(v, "db1", func(n *NodeView) {
 		if n.Reachable, n.Writable, n.Time = false, false, StampOf(now); mysqld > 0 {
 			n.Class, n.Since = ClassUnreachable, StampOf(now.Add(-mysqld))
@@ -55,7 +55,7 @@ func away(v View, db3 Class, mysqld time.Duration) {
 	}
 }
 
-// TestNextPrimary: the record moves with a promotion, and with nothing else.
+// TestNextPrimary checks that the record changes with a promotion, and with nothing else.
 func TestNextPrimary(t *testing.T) {
 	const fresh = 8 * time.Second
 	for name, c := range map[string]struct {
@@ -63,33 +63,33 @@ func TestNextPrimary(t *testing.T) {
 		want    string // the node that is recorded anew, empty: none
 	}{
 		"nothing": {func(View) {}, ""},
-		"the primary dies, another is promoted, nobody follows it yet": {func(v View) { lose(v, "db1"); promote(v, "db2") }, ""},
-		"and it stays away, while its replica is forgotten":            {func(v View) { away(v, ClassTransient, 0); promote(v, "db2") }, "db2"},
+		"the primary dies, another is promoted, nobody follows it yet": {func(v View) { markDead(v, "db1"); promote(v, "db2") }, ""},
+		"and it stays away, while its replica is forgotten":            {func(v View) { failPrimary(v, ClassTransient, 0); promote(v, "db2") }, "db2"},
 		"a copy that was detached and opened days before": {func(v View) {
-			away(v, ClassTransient, 0)
+			failPrimary(v, ClassTransient, 0)
 			promote(v, "db2")
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 200000 })
 		}, ""},
 		"and no other server answers": {func(v View) {
-			lose(v, "db1")
-			lose(v, "db3")
+			markDead(v, "db1")
+			markDead(v, "db3")
 			promote(v, "db2")
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 200000 })
 		}, ""},
-		"only its sidecar stays away": {func(v View) { away(v, ClassHealthy, 0); promote(v, "db2") }, ""},
+		"only its sidecar stays away": {func(v View) { failPrimary(v, ClassHealthy, 0); promote(v, "db2") }, ""},
 		"a replica is opened that keeps its source": {func(v View) {
-			away(v, ClassTransient, 0)
+			failPrimary(v, ClassTransient, 0)
 			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.BothStopped = true, true, true })
 		}, ""},
-		"its mysqld alone stays away": {func(v View) { away(v, ClassTransient, time.Minute); promote(v, "db2") }, "db2"},
-		"and is followed":             {func(v View) { lose(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, "db2"},
-		"or is the only one left":     {func(v View) { lose(v, "db1"); lose(v, "db3"); promote(v, "db2") }, "db2"},
+		"its mysqld alone stays away": {func(v View) { failPrimary(v, ClassTransient, time.Minute); promote(v, "db2") }, "db2"},
+		"and is followed":             {func(v View) { markDead(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, "db2"},
+		"or is the only one left":     {func(v View) { markDead(v, "db1"); markDead(v, "db3"); promote(v, "db2") }, "db2"},
 		"it is promoted with its old source left": {func(v View) {
-			lose(v, "db1")
+			markDead(v, "db1")
 			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.BothStopped = true, true, true })
 			attachTo(v, "db3", "db2")
 		}, "db2"},
-		"a replica was writable since its start": {func(v View) { lose(v, "db1"); comesBack(v, "db2"); attachTo(v, "db3", "db2") }, ""},
+		"a replica was writable since its start": {func(v View) { markDead(v, "db1"); restartWritable(v, "db2"); attachTo(v, "db3", "db2") }, ""},
 		"mysqld of the primary dies alone": {func(v View) {
 			change(v, "db1", func(n *NodeView) { n.Reachable, n.Writable = false, false })
 			promote(v, "db2")
@@ -110,31 +110,31 @@ func TestNextPrimary(t *testing.T) {
 			change(v, "db4", func(n *NodeView) { n.Node, n.ServerUUID = "db4", "uuid-db4" })
 			attachTo(v, "db4", "db1")
 		}, ""},
-		"two are promoted": {func(v View) { lose(v, "db1"); promote(v, "db2"); promote(v, "db3") }, ""},
+		"two are promoted": {func(v View) { markDead(v, "db1"); promote(v, "db2"); promote(v, "db3") }, ""},
 		"two are promoted, and one is followed": {func(v View) {
-			lose(v, "db1")
+			markDead(v, "db1")
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 			v.Nodes["db4"] = v.Nodes["db2"]
 			change(v, "db4", func(n *NodeView) { n.Node, n.ServerUUID = "db4", "uuid-db4" })
 		}, "db2"},
 		"a replica is opened, and the primary is slow for a moment": {func(v View) {
-			lose(v, "db3")
+			markDead(v, "db3")
 			promote(v, "db2")
-			silence(v, "db1", ProbeTimedOut, time.Second)
+			makeUnprobeable(v, "db1", ProbeTimedOut, time.Second)
 		}, ""},
 		"or full for an hour": {func(v View) {
-			lose(v, "db3")
+			markDead(v, "db3")
 			promote(v, "db2")
-			silence(v, "db1", ServerFull, time.Hour)
+			makeUnprobeable(v, "db1", ServerFull, time.Hour)
 		}, ""},
 		"the primary hangs": {func(v View) {
-			silence(v, "db1", ProbeTimedOut, time.Minute)
+			makeUnprobeable(v, "db1", ProbeTimedOut, time.Minute)
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
 		"a full one is left": {func(v View) {
-			silence(v, "db1", ServerFull, time.Hour)
+			makeUnprobeable(v, "db1", ServerFull, time.Hour)
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
@@ -146,12 +146,12 @@ func TestNextPrimary(t *testing.T) {
 		"and that is followed by now": {func(v View) { v.Primary.By = "ann" }, "db1"},
 		"and that dies": {func(v View) {
 			v.Primary.By = "ann"
-			lose(v, "db1")
+			markDead(v, "db1")
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
 		"a replica is writable by mistake": {func(v View) {
-			lose(v, "db1")
+			markDead(v, "db1")
 			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted = true, true })
 		}, ""},
 		"the primary got another id and feeds on": {func(v View) {
@@ -203,14 +203,14 @@ func TestNextPrimary(t *testing.T) {
 			*v.Primary = PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
 		}, "db1"},
 		"one is promoted in the middle of a switch": {func(v View) {
-			lose(v, "db1")
+			markDead(v, "db1")
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 			v.Primary.RoleChange = &RoleChange{Stage: StageDemoting}
 		}, ""},
-		"another machine came by its name": {func(v View) { comesBack(v, "db1"); change(v, "db1", func(n *NodeView) { n.ServerUUID = "new" }) }, ""},
+		"another machine came by its name": {func(v View) { restartWritable(v, "db1"); change(v, "db1", func(n *NodeView) { n.ServerUUID = "new" }) }, ""},
 	} {
-		v := agreed()
+		v := clusterWithRecord()
 		c.happens(v)
 		got := ""
 		if next := NextPrimary(v, []string{"db1", "db2", "db3"}, fresh); next != nil {
@@ -225,42 +225,41 @@ func TestNextPrimary(t *testing.T) {
 	}
 }
 
-// TestWhoseServerIsAsked: that of a primary whose sidecar is silent, before a server takes its place
-// that nobody follows.
-func TestWhoseServerIsAsked(t *testing.T) {
+// TestPrimaryIsProbedBeforeAnUnfollowedServerReplacesIt covers a primary whose sidecar is unreachable.
+func TestPrimaryIsProbedBeforeAnUnfollowedServerReplacesIt(t *testing.T) {
 	next := &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 	for name, c := range map[string]struct {
 		happens func(v View)
 		next    *PrimaryRecord
 		want    string
 	}{
-		"nobody follows the next": {func(v View) { lose(v, "db1"); promote(v, "db2") }, next, "10.0.0.1:3306"},
+		"nobody follows the next": {func(v View) { markDead(v, "db1"); promote(v, "db2") }, next, "10.0.0.1:3306"},
 		"its sidecar knows":       {func(v View) { promote(v, "db2") }, next, ""},
-		"a replica has followed":  {func(v View) { lose(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, next, ""},
+		"a replica has followed":  {func(v View) { markDead(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, next, ""},
 		"and another goes on": {func(v View) {
-			lose(v, "db1")
+			markDead(v, "db1")
 			promote(v, "db2")
 			v.Nodes["db4"] = v.Nodes["db3"]
 			change(v, "db4", func(n *NodeView) { n.Node, n.ServerUUID = "db4", "uuid-db4" })
 			attachTo(v, "db4", "db2")
 		}, next, "10.0.0.1:3306"},
-		"nothing is to change": {func(v View) { lose(v, "db1") }, nil, ""},
+		"nothing is to change": {func(v View) { markDead(v, "db1") }, nil, ""},
 	} {
-		v := agreed()
+		v := clusterWithRecord()
 		if c.happens(v); v.PrimaryAddressToProbe(c.next, time.Minute) != c.want {
 			t.Errorf("%s: asked is %q", name, v.PrimaryAddressToProbe(c.next, time.Minute))
 		}
 	}
 }
 
-// TestOldPrimaryReturns: the record stands, and so do the roles of all others.
+// TestOldPrimaryReturns checks that the record and the other nodes' roles stay as they are.
 func TestOldPrimaryReturns(t *testing.T) {
 	v := cluster()
-	lose(v, "db1")
+	markDead(v, "db1")
 	promote(v, "db2")
 	attachTo(v, "db3", "db2")
 	v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
-	comesBack(v, "db1")
+	restartWritable(v, "db1")
 	if next := NextPrimary(v, []string{"db1", "db2", "db3"}, time.Minute); next != nil {
 		t.Errorf("the record moves to %+v", next)
 	}
@@ -275,7 +274,8 @@ func TestOldPrimaryReturns(t *testing.T) {
 	}
 }
 
-// TestFirstPrimary: nothing is recorded before all members were seen, nor from a doubt.
+// TestFirstPrimary checks that no primary is recorded before all members have been seen, or while the roles are
+// ambiguous.
 func TestFirstPrimary(t *testing.T) {
 	members := []string{"db1", "db2", "db3"}
 	if next := NextPrimary(cluster(), members, time.Minute); next == nil || next.Node != "db1" {
@@ -284,7 +284,7 @@ func TestFirstPrimary(t *testing.T) {
 	for name, happens := range map[string]func(View){
 		"a member was never heard":  func(v View) { change(v, "db3", func(n *NodeView) { n.HasReport = false }) },
 		"a member is not in gossip": func(v View) { delete(v.Nodes, "db3") },
-		"two accept writes":         func(v View) { comesBack(v, "db2") },
+		"two accept writes":         func(v View) { restartWritable(v, "db2") },
 		"the primary is closed":     func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) },
 		"it has no id":              func(v View) { change(v, "db1", func(n *NodeView) { n.ServerUUID = "" }) },
 	} {
@@ -296,22 +296,22 @@ func TestFirstPrimary(t *testing.T) {
 	}
 }
 
-// TestReplicaThatIsLookedAfter: its threads are stopped, and it is opened, as before a change
-// of its tables. Its own replicas, which stay, do not make it the primary.
-func TestReplicaThatIsLookedAfter(t *testing.T) {
+// TestReplicaUnderMaintenanceIsNotThePrimary stops its threads and makes it writable, as before a schema change. Its
+// existing replicas do not make it the primary.
+func TestReplicaUnderMaintenanceIsNotThePrimary(t *testing.T) {
 	const fresh = time.Minute
 	for name, c := range map[string]struct {
 		happens func(v View, obs *Observation)
 		want    bool
 	}{
 		"looked after":                   {func(View, *Observation) {}, false},
-		"the primary is slow meanwhile":  {func(v View, _ *Observation) { silence(v, "db1", ProbeTimedOut, time.Second) }, false},
-		"the primary dies":               {func(v View, _ *Observation) { lose(v, "db1") }, true},
+		"the primary is slow meanwhile":  {func(v View, _ *Observation) { makeUnprobeable(v, "db1", ProbeTimedOut, time.Second) }, false},
+		"the primary dies":               {func(v View, _ *Observation) { markDead(v, "db1") }, true},
 		"the primary is closed":          {func(v View, _ *Observation) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, true},
 		"its source is removed":          {func(_ View, obs *Observation) { obs.Sources = nil }, true},
 		"another replica is moved below": {func(_ View, obs *Observation) { obs.Attached = []string{"uuid-db3", "uuid-db4"} }, true},
 	} {
-		v, r := agreed(), promotion{}
+		v, r := clusterWithRecord(), promotion{}
 		attachTo(v, "db3", "db2")
 		obs := Observation{Reachable: true, ServerUUID: "uuid-db2", ReadOnly: true, Sources: make([]SourceStatus, 1), Attached: []string{"uuid-db3"}}
 		r.detect(v, nil, &obs, fresh)

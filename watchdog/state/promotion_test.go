@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestAFormerPrimaryIsPromotedAgain: but not for what a statement did in its first promotion.
+// TestAFormerPrimaryIsPromotedAgain also checks that the statement of its first promotion does not count again.
 func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 	open := Observation{Reachable: true, ServerUUID: "uuid-db1", MadeWritable: true}
 	closed := Observation{Reachable: true, ServerUUID: "uuid-db1", ReadOnly: true}
@@ -22,7 +22,7 @@ func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 		"a replica since, though never closed": {[]Observation{follows}, true},
 	} {
 		var r promotion
-		v, former := agreed(), []string{"uuid-db1"}
+		v, former := clusterWithRecord(), []string{"uuid-db1"}
 		r.detect(v, nil, &open, time.Minute)
 		v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 		for _, obs := range c.since {
@@ -34,7 +34,8 @@ func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 	}
 }
 
-// TestOvertaken: whether a server that a statement has opened is to be closed beside the primary.
+// TestOvertaken checks when a server that a statement has made writable must be set read-only because there is another
+// primary.
 func TestOvertaken(t *testing.T) {
 	open := Observation{Reachable: true, ServerUUID: "uuid-db1", MadeWritable: true}
 	closed := Observation{Reachable: true, ServerUUID: "uuid-db1", ReadOnly: true}
@@ -52,7 +53,7 @@ func TestOvertaken(t *testing.T) {
 		"a replica that was opened beside the primary": {[]Observation{closed, open}, []Observation{open}, "ann", true},
 	} {
 		var r promotion
-		v := agreed()
+		v := clusterWithRecord()
 		v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2", By: c.by}
 		for _, obs := range c.before {
 			r.detect(v, nil, &obs, time.Minute)

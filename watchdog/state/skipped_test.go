@@ -22,7 +22,7 @@ type skipProbe struct {
 func (p skipProbe) build() (Observation, PrimaryFacts) {
 	expand := strings.NewReplacer("P", primaryUUID, "X", otherUUID).Replace
 
-	obs := seen()
+	obs := observation()
 	obs.Executed = expand(p.executed)
 	obs.Owned = expand(p.owned)
 

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// world is what db2 knows beside a look at its server, in a cluster whose primary is db1.
-func world(obs Observation, doubts ...ID) Inputs {
-	v := agreed()
+// inputsOf returns db2's inputs for an observation, in a cluster whose primary is db1.
+func inputsOf(obs Observation, doubts ...ID) Inputs {
+	v := clusterWithRecord()
 	in := Inputs{Current: obs, View: v, Cluster: ClusterRecord{Quorum: true, Primary: v.Primary}, LeftOfflineBy: "r1",
 		Limits: Limits{MaxReportAge: time.Minute, MaxLag: 10 * time.Second, AutoRepoint: true, RepointAfter: time.Minute}}
 	in.Current.At, in.Current.ServerUUID = now, "uuid-db2"
@@ -19,38 +19,38 @@ func world(obs Observation, doubts ...ID) Inputs {
 	return in
 }
 
-// below has db2 replicate from db3, which was the primary before, and is closed.
-func below(in Inputs) Inputs {
+// belowFormerPrimary makes db2 replicate from db3, a read-only former primary.
+func belowFormerPrimary(in Inputs) Inputs {
 	attachTo(in.View, "db2", "db3")
 	change(in.View, "db3", func(n *NodeView) { n.Channels, n.SourceUUID, n.SourceAddress = 0, "", "" })
 	in.Cluster.FormerPrimaries, in.Current.Sources[0].UUID = []string{"uuid-db3"}, "uuid-db3"
 	return in
 }
 
-// opened has db2 accept writes, without a source.
-func opened(in Inputs) Inputs {
+// madeWritable makes db2 writable, without a source.
+func madeWritable(in Inputs) Inputs {
 	in.Current.Sources, in.Current.ReadOnly, in.Current.SuperReadOnly = nil, false, false
 	change(in.View, in.View.Self, func(n *NodeView) { n.Channels, n.SourceUUID, n.SourceAddress, n.Writable = 0, "", "", true })
 	return in
 }
 
-// answer is what a node tells who asks it.
-type answer struct {
+// peerResponse is a node's response to a peer's query.
+type peerResponse struct {
 	Report      Report
 	Observation Observation
 	Diagnosis   Diagnosis
 }
 
-func (a *answer) State(name, primary string) State {
+func (a *peerResponse) State(name, primary string) State {
 	return FromPeer(a.Report, a.Diagnosis, &a.Observation, name, primary)
 }
 
-// known is a node's state as it knows that itself, as the others hear it, and as who asks is told.
-func known(t *testing.T, in Inputs) (own, heard, asked State) {
+// threeViewsOf returns a node's state as it assesses it, as gossip delivers it, and as a direct query returns it.
+func threeViewsOf(t *testing.T, in Inputs) (own, heard, asked State) {
 	t.Helper()
 	own, m := Assess(Memory{}, in, now)
-	sent, err := json.Marshal(answer{Report: m.Report(own, nil, in.Current, in.Current, now), Observation: in.Current, Diagnosis: Diagnose("db2", own, nil)})
-	var got answer
+	sent, err := json.Marshal(peerResponse{Report: m.Report(own, nil, in.Current, in.Current, now), Observation: in.Current, Diagnosis: Diagnose("db2", own, nil)})
+	var got peerResponse
 	if err != nil || json.Unmarshal(sent, &got) != nil {
 		t.Fatalf("%s: %v", sent, err)
 	}
@@ -59,8 +59,8 @@ func known(t *testing.T, in Inputs) (own, heard, asked State) {
 	return own, v.StateOf(self, "db1", time.Minute), got.State(self, "db1")
 }
 
-// TestNoConditionHidesAnother: class and reason tell of one thing each. What is done to data goes by
-// all that is so.
+// TestNoConditionHidesAnother checks that actions on data depend on all conditions, although class and reason name only
+// one.
 func TestNoConditionHidesAnother(t *testing.T) {
 	late := func(o *Observation) { o.Sources[0].Lag.Behind = time.Minute }
 	offline := func(o *Observation) { o.OfflineMode = true }
@@ -71,36 +71,36 @@ func TestNoConditionHidesAnother(t *testing.T) {
 		in.Current.Sources[0].Receiver.Running, in.Current.Sources[0].Applier.Running = ThreadStopped, ThreadStopped
 		return in
 	}
-	elsewhere := func(in Inputs) Inputs { attachTo(in.View, "db2", "db3"); comesBack(in.View, "db3"); return in }
+	elsewhere := func(in Inputs) Inputs { attachTo(in.View, "db2", "db3"); restartWritable(in.View, "db3"); return in }
 	for name, c := range map[string]struct {
 		in      Inputs
 		offered string // health, class, reason and rung
 		fit     string // as who asks it is told
 	}{
-		"well":                              {world(seen()), "healthy: healthy, ", "read write count give rely lead prefer"},
-		"behind, and lacks a table":         {world(seen(late), ObjectsMissing), "broken: lagging (objects-missing), wait", "read write lead"},
-		"behind, and left closed":           {world(seen(late, offline)), "broken: lagging (left-closed), wait", ""},
-		"own transactions, and rows beyond": {world(seen(), ErrantTransactions, RowsExtra), "healthy: healthy (rows-surplus), ", "read write count lead prefer"},
-		"left behind, and half repaired":    {below(world(seen(), RepairUnfinished)), "broken: divergent (other-source), follow", "write prefer"},
-		"left behind, and lacks a table":    {below(world(seen(), ObjectsMissing)), "broken: healthy (other-source), follow", "read write"},
-		"left behind, and history lost":     {below(world(seen(), HistoryLost)), "unknown: unknown (history-lost), wait", "read write prefer"},
-		"left behind, on a full disk":       {below(world(seen(onApplier(13121, ""), full))), "broken: resource (disk-full), wait", "write"},
-		"stands on a full disk":             {world(seen(onApplier(13121, ""), full)), "broken: resource (disk-full), wait", "write"},
-		"elsewhere, and behind":             {elsewhere(world(seen(late))), "lagging: lagging (lag), wait", "read write give prefer"},
-		"elsewhere, and rows beyond":        {elsewhere(world(seen(), RowsExtra)), "broken: healthy (rows-surplus), ", "read write count prefer"},
-		"hangs, and is to be rebuilt":       {world(Observation{Failure: FailureHung}, DiscardedHistory), "unknown: unknown (no-answer), wait", "read write"},
-		"a member of a group":               {world(seen(func(o *Observation) { o.GroupMember = true })), "unknown: unknown (group-member), wait", "read write lead"},
-		"open beside the primary":           {opened(world(seen())), "healthy: healthy, ", "read write prefer"},
-		"that, a full disk, history lost":   {opened(world(seen(full), HistoryLost)), "unknown: unknown (disk-full), wait", "read write prefer"},
-		"the primary, on a full disk":       {opened(primary(world(seen(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
-		"that, and a source left":           {leftOn(primary(world(seen(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
-		"the primary, history lost":         {opened(primary(world(seen(), HistoryLost))), "healthy: healthy (history-lost), ", "read write count give prefer"},
+		"well":                              {inputsOf(observation()), "healthy: healthy, ", "read write count give rely lead prefer"},
+		"behind, and lacks a table":         {inputsOf(observation(late), ObjectsMissing), "broken: lagging (objects-missing), wait", "read write lead"},
+		"behind, and left closed":           {inputsOf(observation(late, offline)), "broken: lagging (left-closed), wait", ""},
+		"own transactions, and rows beyond": {inputsOf(observation(), ErrantTransactions, RowsExtra), "healthy: healthy (rows-surplus), ", "read write count lead prefer"},
+		"left behind, and half repaired":    {belowFormerPrimary(inputsOf(observation(), RepairUnfinished)), "broken: divergent (other-source), follow", "write prefer"},
+		"left behind, and lacks a table":    {belowFormerPrimary(inputsOf(observation(), ObjectsMissing)), "broken: healthy (other-source), follow", "read write"},
+		"left behind, and history lost":     {belowFormerPrimary(inputsOf(observation(), HistoryLost)), "unknown: unknown (history-lost), wait", "read write prefer"},
+		"left behind, on a full disk":       {belowFormerPrimary(inputsOf(observation(onApplier(13121, ""), full))), "broken: resource (disk-full), wait", "write"},
+		"stands on a full disk":             {inputsOf(observation(onApplier(13121, ""), full)), "broken: resource (disk-full), wait", "write"},
+		"elsewhere, and behind":             {elsewhere(inputsOf(observation(late))), "lagging: lagging (lag), wait", "read write give prefer"},
+		"elsewhere, and rows beyond":        {elsewhere(inputsOf(observation(), RowsExtra)), "broken: healthy (rows-surplus), ", "read write count prefer"},
+		"hangs, and is to be rebuilt":       {inputsOf(Observation{Failure: FailureHung}, DiscardedHistory), "unknown: unknown (no-answer), wait", "read write"},
+		"a member of a group":               {inputsOf(observation(func(o *Observation) { o.GroupMember = true })), "unknown: unknown (group-member), wait", "read write lead"},
+		"open beside the primary":           {madeWritable(inputsOf(observation())), "healthy: healthy, ", "read write prefer"},
+		"that, a full disk, history lost":   {madeWritable(inputsOf(observation(full), HistoryLost)), "unknown: unknown (disk-full), wait", "read write prefer"},
+		"the primary, on a full disk":       {madeWritable(primary(inputsOf(observation(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
+		"that, and a source left":           {leftOn(primary(inputsOf(observation(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
+		"the primary, history lost":         {madeWritable(primary(inputsOf(observation(), HistoryLost))), "healthy: healthy (history-lost), ", "read write count give prefer"},
 	} {
-		own, heard, asked := known(t, c.in)
+		own, heard, asked := threeViewsOf(t, c.in)
 		if got := string(own.Health()) + ": " + own.Cause().Message() + ", " + string(own.Escalation.Remedy); got != c.offered {
 			t.Errorf("%s: %s, want %s", name, got, c.offered)
 		}
-		if got := fitFor(asked); got != c.fit {
+		if got := allowedUses(asked); got != c.fit {
 			t.Errorf("%s: it is fit to %q, want %q: %+v", name, got, c.fit, asked.Conditions)
 		}
 		short := (&Memory{}).Report(own, nil, c.in.Current, c.in.Current, now)
@@ -108,16 +108,15 @@ func TestNoConditionHidesAnother(t *testing.T) {
 		if fault := own.Find(ThreadFault); fault.ID != "" && short.ReportedState().May(CountAsServing|Read) == Yes {
 			t.Errorf("%s: by class and reason alone it serves", name)
 		}
-		if got, want := fitFor(heard), strings.NewReplacer(" give", "", " rely", "").Replace(c.fit); got != want {
+		if got, want := allowedUses(heard), strings.NewReplacer(" give", "", " rely", "").Replace(c.fit); got != want {
 			t.Errorf("%s: by gossip it is fit to %q, want %q", name, got, want)
 		}
 	}
 }
 
-// TestGossipAloneDestroysNothing: it can say no, and else that it is not known.
-func TestGossipAloneDestroysNothing(t *testing.T) {
-	_, heard, asked := known(t, world(seen()))
-	_, broken, _ := known(t, world(seen(onApplier(1062, ""))))
+func TestGossipCanForbidButNeverAllow(t *testing.T) {
+	_, heard, asked := threeViewsOf(t, inputsOf(observation()))
+	_, broken, _ := threeViewsOf(t, inputsOf(observation(onApplier(1062, ""))))
 	silent := change(cluster(), "db3", func(n *NodeView) { n.Age = time.Hour }).StateOf("db3", "db1", time.Minute)
 	for _, u := range []Use{Donate, HoldOnlyCopy} {
 		for name, c := range map[string]struct {
@@ -131,42 +130,42 @@ func TestGossipAloneDestroysNothing(t *testing.T) {
 	}
 }
 
-// TestAnUnknownConditionForbidsEverything: of a later release, also behind a reason that is known,
-// and also at the primary.
+// TestAnUnknownConditionForbidsEverything covers a condition from a later release, even behind a known reason, and even
+// on the primary.
 func TestAnUnknownConditionForbidsEverything(t *testing.T) {
 	for _, name := range []string{"db1", "db3"} {
-		p := answer{Observation: seen(), Report: Report{Class: ClassHealthy, Conditions: []Condition{{ID: "brand-new"}}}}
-		if s := p.State(name, "db1"); fitFor(s) != "" || !strings.Contains(s.WhyNot(Donate), "does not know (brand-new)") {
-			t.Errorf("%s is fit to %q: %s", name, fitFor(s), s.WhyNot(Donate))
+		p := peerResponse{Observation: observation(), Report: Report{Class: ClassHealthy, Conditions: []Condition{{ID: "brand-new"}}}}
+		if s := p.State(name, "db1"); allowedUses(s) != "" || !strings.Contains(s.WhyNot(Donate), "does not know (brand-new)") {
+			t.Errorf("%s is fit to %q: %s", name, allowedUses(s), s.WhyNot(Donate))
 		}
 	}
 }
 
-// TestWhoAsksGoesByTheNewestLook: the sidecar has not made its next pass yet.
-func TestWhoAsksGoesByTheNewestLook(t *testing.T) {
+// TestDirectQueryUsesTheNewestProbe covers the time before the sidecar's next assessment.
+func TestDirectQueryUsesTheNewestProbe(t *testing.T) {
 	for name, c := range map[string]struct {
 		was, is Observation
 		want    string
 	}{
-		"it has just stopped":         {seen(), seen(onApplier(0, "")), "write"},
-		"its source is just back":     {seen(onReceiver(ThreadConnecting, 2003, "")), seen(), "read write give lead prefer"},
-		"it answers again":            {Observation{Failure: FailureHung}, seen(), "read write give lead prefer"},
-		"it runs for a moment again":  {seen(onApplier(1062, "")), seen(), "read write lead"},
-		"it has just been opened too": {seen(), opened(world(seen())).Current, "read write prefer"},
+		"it has just stopped":         {observation(), observation(onApplier(0, "")), "write"},
+		"its source is just back":     {observation(onReceiver(ThreadConnecting, 2003, "")), observation(), "read write give lead prefer"},
+		"it answers again":            {Observation{Failure: FailureHung}, observation(), "read write give lead prefer"},
+		"it runs for a moment again":  {observation(onApplier(1062, "")), observation(), "read write lead"},
+		"it has just been opened too": {observation(), madeWritable(inputsOf(observation())).Current, "read write prefer"},
 	} {
-		s, m := Assess(Memory{}, world(c.was), now)
-		p := answer{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose("db2", s, nil)}
-		if got := fitFor(p.State("db2", "db1")); got != c.want {
+		s, m := Assess(Memory{}, inputsOf(c.was), now)
+		p := peerResponse{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose("db2", s, nil)}
+		if got := allowedUses(p.State("db2", "db1")); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
-	if s := (&answer{Observation: seen()}).State("db2", "db1"); s.May(Donate) != NotKnown || !s.Is(Temporary) {
+	if s := (&peerResponse{Observation: observation()}).State("db2", "db1"); s.May(Donate) != NotKnown || !s.Is(Temporary) {
 		t.Errorf("its sidecar has not looked yet, and knows of no doubt: %+v", s)
 	}
 }
 
-// TestEarlierReleasesAreUnderstood: each class and reason that a node can offer comes back as they
-// were, and allows no more than the node's own conditions.
+// TestEarlierReleasesAreUnderstood checks that every class and reason survives a round trip, and allows no more than
+// the node's own conditions do.
 func TestEarlierReleasesAreUnderstood(t *testing.T) {
 	for _, r := range conditionTable {
 		if r.id.reason() == noReason || r.id == SidecarUnreachable {
@@ -186,34 +185,34 @@ func TestEarlierReleasesAreUnderstood(t *testing.T) {
 	}
 }
 
-// TestEachConditionHasItsOwnBeginning: what a client reads ages from when the source went away, not
-// from when another one became the primary; and a divergence is one, whatever is graver.
-func TestEachConditionHasItsOwnBeginning(t *testing.T) {
-	in := world(seen(onReceiver(ThreadConnecting, 2003, "")))
+// TestEachConditionHasItsOwnStartTime checks that data age from the loss of the source, not from the next promotion,
+// and that a divergence keeps its start when a more severe condition appears.
+func TestEachConditionHasItsOwnStartTime(t *testing.T) {
+	in := inputsOf(observation(onReceiver(ThreadConnecting, 2003, "")))
 	attachTo(in.View, "db2", "db3")
 	_, m := Assess(Memory{}, in, now.Add(-time.Minute))
-	lose(in.View, "db3")
+	markDead(in.View, "db3")
 	s, _ := Assess(m, in, now)
 	serving := Serving{Now: now, MaxAge: time.Minute, Observation: in.Current, State: s}
 	if no := serving.WhyNotReplica(10 * time.Second); !s.Has(Orphaned) || !s.Since.Equal(now) || !strings.HasPrefix(no, "replication is 1m behind") {
 		t.Errorf("left behind since %s: %q: %+v", s.Since, no, s.Conditions)
 	}
 
-	_, m = Assess(Memory{}, below(world(seen())), now.Add(-time.Minute))
+	_, m = Assess(Memory{}, belowFormerPrimary(inputsOf(observation())), now.Add(-time.Minute))
 	for range 2 {
-		_, m = Assess(m, world(Observation{Failure: FailureHung}), now.Add(-time.Second))
+		_, m = Assess(m, inputsOf(Observation{Failure: FailureHung}), now.Add(-time.Second))
 	}
-	if s, _ = Assess(m, below(world(seen())), now); !s.Escalation.Due.Equal(now) {
+	if s, _ = Assess(m, belowFormerPrimary(inputsOf(observation())), now); !s.Escalation.Due.Equal(now) {
 		t.Errorf("after looks that failed it follows at %s", s.Escalation.Due)
 	}
 
-	_, m = Assess(Memory{}, world(seen(onApplier(1062, ""))), now.Add(-time.Minute))
-	s, _ = Assess(m, world(seen(onApplier(1062, ""), onReceiver(ThreadStopped, 13117, ""))), now)
+	_, m = Assess(Memory{}, inputsOf(observation(onApplier(1062, ""))), now.Add(-time.Minute))
+	s, _ = Assess(m, inputsOf(observation(onApplier(1062, ""), onReceiver(ThreadStopped, 13117, ""))), now)
 	if c := s.Divergence(); s.Fault().ID != Configuration || c.ID != DuplicateKey || !c.Since.Equal(now.Add(-time.Minute)) {
 		t.Errorf("behind a fault of the receiver: %+v", s.Conditions)
 	}
 
-	in = world(seen(), RepairUnfinished)
+	in = inputsOf(observation(), RepairUnfinished)
 	in.DataConditions[0].Since = Stamp{} // its note cannot be read
 	_, m = Assess(Memory{}, in, now.Add(-time.Minute))
 	if s, _ = Assess(m, in, now); !s.Since.Equal(now.Add(-time.Minute)) || s.Escalation.Remedy != RemedyRebuild {
@@ -221,12 +220,12 @@ func TestEachConditionHasItsOwnBeginning(t *testing.T) {
 	}
 }
 
-// TestAssessIsPure: to look again before something is done changes nothing that is remembered.
+// TestAssessIsPure checks that assessing again before an action changes no memory.
 func TestAssessIsPure(t *testing.T) {
-	first, m := Assess(Memory{}, world(seen(onApplier(1062, "")), RowsDiffer), now)
+	first, m := Assess(Memory{}, inputsOf(observation(onApplier(1062, "")), RowsDiffer), now)
 	before, _ := json.Marshal(first)
-	Assess(m, below(world(seen(onApplier(1205, "")))), now.Add(time.Second))
-	again, _ := Assess(m, world(seen(onApplier(1062, "")), RowsDiffer), now)
+	Assess(m, belowFormerPrimary(inputsOf(observation(onApplier(1205, "")))), now.Add(time.Second))
+	again, _ := Assess(m, inputsOf(observation(onApplier(1062, "")), RowsDiffer), now)
 	for _, s := range []State{first, again} {
 		if after, _ := json.Marshal(s); string(after) != string(before) {
 			t.Errorf("%s, before %s", after, before)
@@ -234,10 +233,11 @@ func TestAssessIsPure(t *testing.T) {
 	}
 }
 
-// TestWhatIsOfferedOfADoubt: class and reason tell the gravest; the doubt is there behind it.
-func TestWhatIsOfferedOfADoubt(t *testing.T) {
+// TestDataConditionSurvivesBehindAMoreSevereOne checks that class and reason name the most severe condition, and that
+// the other is still listed.
+func TestDataConditionSurvivesBehindAMoreSevereOne(t *testing.T) {
 	lost, missing, own := HistoryLost, ObjectsMissing, ErrantTransactions
-	runs, diverged, leads := seen(), seen(onApplier(1062, "")), seen(func(o *Observation) { o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false })
+	runs, diverged, leads := observation(), observation(onApplier(1062, "")), observation(func(o *Observation) { o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false })
 	for _, c := range []struct {
 		name, self string
 		obs        Observation
@@ -247,7 +247,7 @@ func TestWhatIsOfferedOfADoubt(t *testing.T) {
 	}{
 		{"a broken replica waits too", "db2", diverged, lost, "unknown (history-lost)", true},
 		{"the primary serves", "db1", leads, lost, "healthy (history-lost)", true},
-		{"one that is down is down", "db2", seen(down), lost, "unreachable (server-down)", true},
+		{"one that is down is down", "db2", observation(down), lost, "unreachable (server-down)", true},
 		{"a table is missing", "db2", runs, missing, "healthy (objects-missing)", true},
 		{"a primary that lacks a table is the measure itself", "db1", leads, missing, "healthy", false},
 		{"it has transactions of its own", "db2", runs, own, "healthy (errant)", true},
@@ -262,18 +262,16 @@ func TestWhatIsOfferedOfADoubt(t *testing.T) {
 	}
 }
 
-// TestAPrimaryThatKnowsBetter: the asker's record may be the older one.
-func TestAPrimaryThatKnowsBetter(t *testing.T) {
-	p := answer{Observation: opened(world(seen())).Current, Report: Report{Conditions: []Condition{{ID: SupersededWritable}}}}
+func TestPrimaryWithANewerRecordThanTheCaller(t *testing.T) {
+	p := peerResponse{Observation: madeWritable(inputsOf(observation())).Current, Report: Report{Conditions: []Condition{{ID: SupersededWritable}}}}
 	if s := p.State("db1", "db1"); s.May(HoldOnlyCopy) != No || s.May(CountAsServing) != No {
-		t.Errorf("it says that another has taken its place, and is fit to %q", fitFor(s))
+		t.Errorf("it says that another has taken its place, and is fit to %q", allowedUses(s))
 	}
 }
 
-// TestNoOldDatadirGoesForAFilteredReplica: its own sidecar asks that of the state.
-func TestNoOldDatadirGoesForAFilteredReplica(t *testing.T) {
+func TestFilteredReplicaKeepsItsOldDatadir(t *testing.T) {
 	for filters, want := range map[string]Eligibility{"": Yes, "replicate-do-db=a": No} {
-		if own, _, _ := known(t, world(seen(func(o *Observation) { o.Sources[0].Filters = filters }))); own.May(HoldOnlyCopy) != want {
+		if own, _, _ := threeViewsOf(t, inputsOf(observation(func(o *Observation) { o.Sources[0].Filters = filters }))); own.May(HoldOnlyCopy) != want {
 			t.Errorf("filters %q: %d, want %d", filters, own.May(HoldOnlyCopy), want)
 		}
 	}

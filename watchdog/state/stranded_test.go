@@ -11,7 +11,7 @@ func TestStrandedReplicaIsRepointed(t *testing.T) {
 	)
 	// probe assesses db3. An empty sourceOfDB1 means that db1 has not rejoined.
 	probe := func(up bool, sourceOfDB3, sourceOfDB1 string) State {
-		v, group, _ := returned()
+		v, group, _ := formerPrimaryReturned()
 		v.Self = "db3"
 		change(v, "db1", func(n *NodeView) { n.Writable = false })
 		if sourceOfDB1 != "" {

@@ -7,9 +7,9 @@ import (
 
 const fresh = 8 * time.Second
 
-// returned is db1, the primary until a statement opened db2, which db3 follows by now. It
-// was started again, and accepts writes.
-func returned() (View, ClusterRecord, Observation) {
+// formerPrimaryReturned returns the view of db1, which has restarted and is writable. Meanwhile db2 was promoted
+// manually, and db3 replicates from it.
+func formerPrimaryReturned() (View, ClusterRecord, Observation) {
 	v := cluster()
 	change(v, "db2", func(n *NodeView) {
 		n.Channels, n.SourceUUID, n.SourceAddress, n.Writable, n.Promoted = 0, "", "", true, true
@@ -20,18 +20,18 @@ func returned() (View, ClusterRecord, Observation) {
 		Observation{Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db1"}
 }
 
-// TestOnlyAFormerPrimaryIsClosed tries to have the wrong server closed.
-func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
-	v, l, obs := returned()
-	if got := closesFor(v, l, obs, Memory{}); got != "db2" {
+// TestOnlyAFormerPrimaryIsSetReadOnly tries to get the wrong server set read-only.
+func TestOnlyAFormerPrimaryIsSetReadOnly(t *testing.T) {
+	v, l, obs := formerPrimaryReturned()
+	if got := readOnlyBecauseOf(v, l, obs, Memory{}); got != "db2" {
 		t.Fatalf("the case that all others are made of: %q", got)
 	}
-	if obs.Sources = []SourceStatus{{UUID: "uuid-db2"}}; closesFor(v, l, obs, Memory{}) != "db2" {
+	if obs.Sources = []SourceStatus{{UUID: "uuid-db2"}}; readOnlyBecauseOf(v, l, obs, Memory{}) != "db2" {
 		t.Error("one that follows the primary already, and was started again, stays open")
 	}
-	v, l, obs = returned()
+	v, l, obs = formerPrimaryReturned()
 	change(v, "db3", func(n *NodeView) { n.SourceUUID = "uuid-db1" })
-	if l.Primary.By = "ann"; closesFor(v, l, obs, Memory{}) != "db2" {
+	if l.Primary.By = "ann"; readOnlyBecauseOf(v, l, obs, Memory{}) != "db2" {
 		t.Error("the replicas still follow it, an operator has named the other one, and it stays open")
 	}
 	for name, happens := range map[string]func(*NodeView){
@@ -39,13 +39,13 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 		"its only replica is off":      func(n *NodeView) { n.Alive = false },
 		"its only replica was stopped": func(n *NodeView) { n.BothStopped = true },
 	} {
-		v, l, obs := returned()
-		if change(v, "db3", happens); closesFor(v, l, obs, Memory{}) != "db2" {
+		v, l, obs := formerPrimaryReturned()
+		if change(v, "db3", happens); readOnlyBecauseOf(v, l, obs, Memory{}) != "db2" {
 			t.Errorf("%s: it stays open", name)
 		}
 	}
-	v, l, obs = returned()
-	if obs.MadeWritable = true; closesFor(v, l, obs, Memory{promotion: promotion{superseded: true}}) != "db2" {
+	v, l, obs = formerPrimaryReturned()
+	if obs.MadeWritable = true; readOnlyBecauseOf(v, l, obs, Memory{promotion: promotion{superseded: true}}) != "db2" {
 		t.Error("a statement had opened it before another took its place, and it stays open")
 	}
 	for name, but := range map[string]func(v View, l *ClusterRecord, obs *Observation){
@@ -91,22 +91,22 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 		"one that does not answer":                           func(_ View, _ *ClusterRecord, obs *Observation) { obs.Reachable = false },
 		"a member of a group":                                func(_ View, _ *ClusterRecord, obs *Observation) { obs.GroupMember = true },
 	} {
-		v, l, obs := returned()
+		v, l, obs := formerPrimaryReturned()
 		but(v, &l, &obs)
-		if got := closesFor(v, l, obs, Memory{}); got != "" {
+		if got := readOnlyBecauseOf(v, l, obs, Memory{}); got != "" {
 			t.Errorf("%s: it would be closed for %s", name, got)
 		}
 	}
 }
 
-// closesFor names the primary beside which a server is to be closed, empty where it is not.
-func closesFor(v View, l ClusterRecord, obs Observation, m Memory) string {
+// readOnlyBecauseOf returns the primary because of which a server must be set read-only, or "" if it need not be.
+func readOnlyBecauseOf(v View, l ClusterRecord, obs Observation, m Memory) string {
 	s, _ := Assess(m, Inputs{Current: obs, View: v, Cluster: l, Limits: Limits{MaxReportAge: fresh}}, now)
 	return s.Find(NeedsReadOnly).Node
 }
 
-// TestWhoFollowsThePrimary tries to have the wrong server follow, and to leave one behind.
-func TestWhoFollowsThePrimary(t *testing.T) {
+// TestWhichServersAreRepointed tries to get the wrong server repointed, and a right one left behind.
+func TestWhichServersAreRepointed(t *testing.T) {
 	below := func(name string, running Thread, errno int) func(View, *ClusterRecord, *Observation) {
 		return func(v View, _ *ClusterRecord, obs *Observation) {
 			attachTo(v, "db1", name)
@@ -175,37 +175,38 @@ func TestWhoFollowsThePrimary(t *testing.T) {
 			l.FormerPrimaries, l.Rejoined = nil, true
 		}, false},
 	} {
-		v, l, obs := homecoming()
+		v, l, obs := readOnlyFormerPrimary()
 		c.but(v, &l, &obs)
-		if got := leftFor(time.Minute, v, l, obs, true).Escalation.RepointTo; (got == "db2") != c.follows || got != "" && got != "db2" {
+		if got := stateAfter(time.Minute, v, l, obs, true).Escalation.RepointTo; (got == "db2") != c.follows || got != "" && got != "db2" {
 			t.Errorf("%s: it follows %q", name, got)
 		}
 	}
 }
 
-// TestReplicasBelowGoFirst: else they would be left in a chain behind a former primary.
-func TestReplicasBelowGoFirst(t *testing.T) {
-	v, l, obs := homecoming()
-	alone := leftFor(0, v, l, obs, true).Escalation
+// TestReplicasOfAFormerPrimaryAreRepointedFirst prevents a chain behind the former primary.
+func TestReplicasOfAFormerPrimaryAreRepointedFirst(t *testing.T) {
+	v, l, obs := readOnlyFormerPrimary()
+	alone := stateAfter(0, v, l, obs, true).Escalation
 	attachTo(v, "db3", "db1")
-	if d := leftFor(0, v, l, obs, true).Escalation; !d.Due.After(alone.Due.Time) || alone.Due != StampOf(now.Add(time.Minute)) {
+	if d := stateAfter(0, v, l, obs, true).Escalation; !d.Due.After(alone.Due.Time) || alone.Due != StampOf(now.Add(time.Minute)) {
 		t.Errorf("alone at %s, with a replica at %s", alone.Due, d.Due)
 	}
-	if d := leftFor(0, v, l, obs, false).Escalation; d.Remedy != RemedyWait || d.RepointTo != "db2" {
+	if d := stateAfter(0, v, l, obs, false).Escalation; d.Remedy != RemedyWait || d.RepointTo != "db2" {
 		t.Errorf("the policy is never: %+v", d)
 	}
 }
 
-// homecoming is db1, which was the primary before db2 and is closed by now; db3 follows db2.
-func homecoming() (View, ClusterRecord, Observation) {
-	v, l, obs := returned()
+// readOnlyFormerPrimary returns the view of db1, a read-only former primary. db2 is the primary, and db3 replicates
+// from it.
+func readOnlyFormerPrimary() (View, ClusterRecord, Observation) {
+	v, l, obs := formerPrimaryReturned()
 	obs.ReadOnly, obs.SuperReadOnly, obs.Executed = true, true, "uuid-db1:1-100"
 	change(v, "db1", func(n *NodeView) { n.Writable = false })
 	return v, l, obs
 }
 
-// leftFor is the state of a server that has been seen so for a while.
-func leftFor(lasted time.Duration, v View, l ClusterRecord, obs Observation, follows bool) State {
+// stateAfter returns the state of a server that has shown the same observation for a while.
+func stateAfter(lasted time.Duration, v View, l ClusterRecord, obs Observation, follows bool) State {
 	in := Inputs{Current: obs, View: v, Cluster: l, Limits: Limits{MaxReportAge: fresh, AutoRepoint: follows, RepointAfter: time.Minute}}
 	_, m := Assess(Memory{}, in, now.Add(-lasted))
 	s, _ := Assess(m, in, now)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestWhatIsToldOfARun: since when a server runs, was away before, and has accepted writes.
-func TestWhatIsToldOfARun(t *testing.T) {
+// TestReportedUptimeAndDowntime also covers since when a server has been writable.
+func TestReportedUptimeAndDowntime(t *testing.T) {
 	at := func(seconds int) time.Time { return now.Add(time.Duration(seconds) * time.Second) }
 	look := func(seconds, started int, opened bool) *Observation {
 		return &Observation{At: at(seconds), Reachable: true, StartedAt: at(started), MadeWritable: opened}

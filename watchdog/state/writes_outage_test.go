@@ -15,7 +15,7 @@ func disconnectReplicas(v View) {
 func TestWaitingIsAdvisedOnlyIfAFailoverWillStart(t *testing.T) {
 	const wait = "wait for the automatic failover"
 	hostDies := func(v View, _ *ClusterRecord) {
-		lose(v, "db1")
+		markDead(v, "db1")
 		disconnectReplicas(v)
 	}
 	primary := func(edit func(*NodeView)) func(View, *ClusterRecord) {
@@ -48,7 +48,7 @@ func TestWaitingIsAdvisedOnlyIfAFailoverWillStart(t *testing.T) {
 			hint:    wait,
 		},
 		"only the sidecar is down": {
-			happens: func(v View, _ *ClusterRecord) { lose(v, "db1") },
+			happens: func(v View, _ *ClusterRecord) { markDead(v, "db1") },
 			unknown: true, hint: "its resilver service",
 		},
 		"it was set read-only": {happens: primary(func(*NodeView) {}), reason: "is read-only", hint: "`resilver open`"},
@@ -75,7 +75,7 @@ func TestWaitingIsAdvisedOnlyIfAFailoverWillStart(t *testing.T) {
 			unknown: true, reason: "no longer a member", hint: "on another node",
 		},
 	} {
-		v := agreed()
+		v := clusterWithRecord()
 		v.Primary.Lease = &PrimaryLease{FailoverAfter: 10 * time.Second}
 		cluster := ClusterRecord{Quorum: true, Members: v.Names()}
 		c.happens(v, &cluster)

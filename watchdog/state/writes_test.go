@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestWritesOf: where no node takes writes it is said why, with the command that ends it.
+// TestWritesOf checks that the reason and a fix are given whenever no node takes writes.
 func TestWritesOf(t *testing.T) {
 	for name, c := range map[string]struct {
 		happens      func(v View)
@@ -15,15 +15,15 @@ func TestWritesOf(t *testing.T) {
 		reason, cure string
 	}{
 		"all is well":               {func(View) {}, false, "db1", "", ""},
-		"a majority is lost":        {func(v View) { lose(v, "db2"); lose(v, "db3") }, true, "db1", "split brain", "start the unreachable sidecars"},
-		"its watchdog is refused":   {func(v View) { silence(v, "db1", SidecarLoginFailed, time.Hour) }, false, "db1", "", ""},
+		"a majority is lost":        {func(v View) { markDead(v, "db2"); markDead(v, "db3") }, true, "db1", "split brain", "start the unreachable sidecars"},
+		"its watchdog is refused":   {func(v View) { makeUnprobeable(v, "db1", SidecarLoginFailed, time.Hour) }, false, "db1", "", ""},
 		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 is also writable (risk of split brain) and is the source of db3", "resilver accept --role-only db2"},
-		"the primary died":          {func(v View) { lose(v, "db1") }, false, "", "db1 is unreachable", "promote a replica"},
+		"the primary died":          {func(v View) { markDead(v, "db1") }, false, "", "db1 is unreachable", "promote a replica"},
 		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "`resilver open` on db1"},
-		"an old one boots first": {func(v View) { lose(v, "db1"); comesBack(v, "db2") }, false, "",
+		"an old one boots first": {func(v View) { markDead(v, "db1"); restartWritable(v, "db2") }, false, "",
 			"; db2 is writable, but it started that way", "resilver accept --role-only db2"},
-		"promoted, and nobody follows":   {func(v View) { lose(v, "db1"); promote(v, "db2") }, false, "", "it has no replicas", "resilver accept --role-only db2"},
-		"two are promoted":               {func(v View) { lose(v, "db1"); promote(v, "db2"); promote(v, "db3") }, false, "", "db2 and db3 are writable", "resilver accept --role-only db2"},
+		"promoted, and nobody follows":   {func(v View) { markDead(v, "db1"); promote(v, "db2") }, false, "", "it has no replicas", "resilver accept --role-only db2"},
+		"two are promoted":               {func(v View) { markDead(v, "db1"); promote(v, "db2"); promote(v, "db3") }, false, "", "db2 and db3 are writable", "resilver accept --role-only db2"},
 		"a switch that stopped half-way": {func(v View) { attachTo(v, "db1", "db2") }, false, "", "db1 was made a replica of db2", "promote a replica"},
 		"promoted, but left closed": {func(v View) {
 			attachTo(v, "db1", "db2")
@@ -32,18 +32,18 @@ func TestWritesOf(t *testing.T) {
 		"and an older primary comes back": {func(v View) {
 			attachTo(v, "db1", "db2")
 			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
-			comesBack(v, "db3")
+			restartWritable(v, "db3")
 		}, false, "", "db2 has replicas, but is read-only", "`SET GLOBAL read_only=OFF` on db2"},
 		"promoted beside a closed primary, and nobody follows": {func(v View) {
 			change(v, "db1", func(n *NodeView) { n.Writable = false })
 			promote(v, "db2")
 		}, false, "", "it has no replicas", "`resilver open` on db1, or run `resilver accept --role-only db2`"},
 		"promoted beside the primary":                {func(v View) { promote(v, "db2") }, false, "db1", "db2 is also writable (risk of split brain) and has no replicas", "read_only=ON` on db2, or `resilver accept --role-only db2`"},
-		"an old one comes back":                      {func(v View) { comesBack(v, "db2") }, false, "db1", "db2 is also writable", "SET GLOBAL read_only=ON"},
+		"an old one comes back":                      {func(v View) { restartWritable(v, "db2") }, false, "db1", "db2 is also writable", "SET GLOBAL read_only=ON"},
 		"the primary was removed":                    {func(v View) { delete(v.Nodes, "db1") }, false, "", "db1 was removed", "promote a replica"},
-		"nothing is recorded, and two accept writes": {func(v View) { v.Nodes["none"] = NodeView{}; comesBack(v, "db2") }, false, "", "db1 and db2 are writable", "read_only=ON"},
+		"nothing is recorded, and two accept writes": {func(v View) { v.Nodes["none"] = NodeView{}; restartWritable(v, "db2") }, false, "", "db1 and db2 are writable", "read_only=ON"},
 	} {
-		v := agreed()
+		v := clusterWithRecord()
 		c.happens(v)
 		if _, none := v.Nodes["none"]; none {
 			delete(v.Nodes, "none")
@@ -56,18 +56,19 @@ func TestWritesOf(t *testing.T) {
 	}
 }
 
-// TestNoFormerPrimaryIsToBeOpened: it lacks what the present one has written, which may come back.
-func TestNoFormerPrimaryIsToBeOpened(t *testing.T) {
+// TestNoAdviceToMakeAFormerPrimaryWritable matters because it lacks the writes of the current primary, which may
+// return.
+func TestNoAdviceToMakeAFormerPrimaryWritable(t *testing.T) {
 	for name, c := range map[string]struct {
 		happens func(v View)
 		opens   bool
 	}{
-		"the present one is dead":        {func(v View) { lose(v, "db2") }, false},
+		"the present one is dead":        {func(v View) { markDead(v, "db2") }, false},
 		"it came up closed":              {func(v View) { change(v, "db2", func(n *NodeView) { n.Writable = false }) }, false},
 		"it was removed from the group":  {func(v View) { delete(v.Nodes, "db2") }, true},
 		"its machine has another server": {func(v View) { change(v, "db2", func(n *NodeView) { n.ServerUUID = "new" }) }, true},
 	} {
-		v := agreed()
+		v := clusterWithRecord()
 		promote(v, "db2")
 		change(v, "db1", func(n *NodeView) { n.Writable = false }) // db3 still follows it
 		v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
@@ -79,7 +80,7 @@ func TestNoFormerPrimaryIsToBeOpened(t *testing.T) {
 	}
 }
 
-// TestNewClusterIsStarting: that alone is no alarm, and no other cluster is taken for one.
+// TestNewClusterIsStarting checks that a new cluster raises no alarm, and that no other cluster is taken for a new one.
 func TestNewClusterIsStarting(t *testing.T) {
 	for name, c := range map[string]struct {
 		happens func(v *View)
@@ -91,9 +92,9 @@ func TestNewClusterIsStarting(t *testing.T) {
 		}, true},
 		"one has data, is down": {func(v *View) { change(*v, "db1", func(n *NodeView) { n.NoData = false }) }, false},
 		"one is silent":         {func(v *View) { change(*v, "db1", func(n *NodeView) { n.Alive = false }) }, false},
-		"there was a primary":   {func(v *View) { v.Primary = agreed().Primary }, false},
+		"there was a primary":   {func(v *View) { v.Primary = clusterWithRecord().Primary }, false},
 	} {
-		v := agreed()
+		v := clusterWithRecord()
 		v.Primary = nil
 		for node := range v.Nodes {
 			change(v, node, func(n *NodeView) { n.NoData, n.Reachable, n.Writable = true, false, false })
@@ -115,7 +116,7 @@ func TestIsolatedPrimary(t *testing.T) {
 		"restarted without a quorum":               {[]Condition{{ID: NoSource}}, false, true},
 		"set read-only by an operator":             {[]Condition{{ID: NoSource}}, true, false},
 	} {
-		v := agreed()
+		v := clusterWithRecord()
 		v.Self, v.Primary.Lease = "db1", &PrimaryLease{FailoverAfter: 10 * time.Second}
 		change(v, "db1", func(n *NodeView) { n.Writable, n.Conditions = false, c.conditions })
 		got := WritesOf(v, ClusterRecord{Quorum: c.quorum}, time.Minute)

@@ -3,7 +3,7 @@ package state
 import "testing"
 
 func TestDirectAnswerCarriesWarningsOnlyInItsObservation(t *testing.T) {
-	obs := seen(func(o *Observation) { o.SocketDeleted = true })
+	obs := observation(func(o *Observation) { o.SocketDeleted = true })
 	s := FromObservation(obs)
 	report, diagnosis := WithoutHousekeepingWarnings(new(Memory).Report(s, nil, obs, obs, obs.At), Diagnose("db2", s, nil))
 	if len(report.Conditions) > 0 || report.Reason != "" || diagnosis.Reason != "" {

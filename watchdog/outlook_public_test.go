@@ -12,16 +12,16 @@ import (
 	"resilver/watchdog/state"
 )
 
-// answers gives each Answer below v.
-func answers(v reflect.Value, a policy.CheckResult) {
+// setAllCheckResults sets every policy.CheckResult below v to a.
+func setAllCheckResults(v reflect.Value, a policy.CheckResult) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			answers(v.Elem(), a)
+			setAllCheckResults(v.Elem(), a)
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			answers(v.Index(i), a)
+			setAllCheckResults(v.Index(i), a)
 		}
 	case reflect.Struct:
 		if v.Type() == reflect.TypeFor[policy.CheckResult]() {
@@ -30,15 +30,15 @@ func answers(v reflect.Value, a policy.CheckResult) {
 		}
 		for i := range v.NumField() {
 			if v.Field(i).CanSet() {
-				answers(v.Field(i), a)
+				setAllCheckResults(v.Field(i), a)
 			}
 		}
 	}
 }
 
-// TestPlainQuotesNobody: what everybody may read of a node, and what ends its fault, have
-// nothing that a server, a tool or an operator has said, whatever the fault is.
-func TestPlainQuotesNobody(t *testing.T) {
+// TestPublicDescriptionQuotesNothing checks for every fault that a node's public description and hint contain no text
+// from a server, a tool or an operator.
+func TestPublicDescriptionQuotesNothing(t *testing.T) {
 	const message = "Duplicate entry 'bob -> `rm -rf /`' for key"
 	quotes := func(o state.Description) bool {
 		return strings.Contains(o.Plain+o.Hint, "bob") || strings.Contains(o.Hint, "rm -rf")
@@ -49,7 +49,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 		seen := AssessOnce(obs)
 		in.State = seen.State
 		for _, d := range []model.Decision{{}, policy.Decide(in, Now), {Remedy: seen.State.Escalation.Remedy, Guards: []model.Guard{{ID: "paused", Verdict: model.Fail, Reason: message}}}} {
-			o := said(looping(in, d))
+			o := statusDescription(loopWithDecision(in, d))
 			if strings.Contains(o.Detail, "bob") {
 				told++
 			}
@@ -79,12 +79,12 @@ func TestPlainQuotesNobody(t *testing.T) {
 	}
 	for _, a := range []policy.CheckResult{{Checked: true, Problem: message}, {Checked: true, Err: message}} {
 		in := Broken()
-		answers(reflect.ValueOf(in.Facts).Elem(), a)
+		setAllCheckResults(reflect.ValueOf(in.Facts).Elem(), a)
 		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = message, model.Breaker{Open: true, Reason: message}, []model.Pause{{By: message, Reason: message}}
 		look("facts", in, HealthyObservation(WithApplierError(1032, message)))
 	}
 	l := &Loop{opts: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), cancelReason: message, notBefore: Now.Add(time.Minute)}
-	if o := said(l); quotes(o) || !strings.Contains(o.Detail, "bob") {
+	if o := statusDescription(l); quotes(o) || !strings.Contains(o.Detail, "bob") {
 		t.Errorf("given up: %+v", o)
 	}
 	if told < 100 {
