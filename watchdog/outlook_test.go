@@ -50,14 +50,14 @@ func TestOutlook(t *testing.T) {
 			in.State.Since, in.Lease.Breaker = state.StampOf(Now), model.Breaker{Open: true, Reason: "db3 failed"}
 		}, fault + "the rebuild is blocked by safety check breaker: …db3 failed -> find the cause in `resilver history`, then run `resilver ack`…"},
 		{"two guards", func(in *policy.Input) { in.Policy.Exclude, in.Facts.FreeBytes = true, 0 }, "…(other failed checks: 1; see `resilver plan` on db2)"},
-		{"no copy cures it", func(in *policy.Input) { in.State = InState(state.ThreadsStopped) }, "both replication threads are stopped without an error -> run `START REPLICA` on db2"},
+		{"no rebuild fixes it", func(in *policy.Input) { in.State = InState(state.ThreadsStopped) }, "both replication threads are stopped without an error -> run `START REPLICA` on db2"},
 		{"it recovers", func(in *policy.Input) { in.State = InState(state.Recovering) }, "replication is running again… -> no action is needed"},
 		{"a dead primary", func(in *policy.Input) {
 			in.View.Self = "db1"
 			dies(in, state.Observation{Reachable: true})
 		}, "mysqld is not responding: connection refused; resilver never rebuilds the primary -> fix mysqld on db1, or promote another node first"},
 		{"a primary that hangs", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.ProbeTimedOut) }, "…never rebuilds the primary -> check the error log and `SHOW PROCESSLIST`…"},
-		{"a closed primary", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.NoSource) }, "…resilver never rebuilds the primary -> run `resilver open` on db1…"},
+		{"a read-only primary", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.NoSource) }, "…resilver never rebuilds the primary -> run `resilver open` on db1…"},
 		{"a half-repaired primary", func(in *policy.Input) {
 			in.View.Self, in.State = "db1", InState(state.RepairUnfinished)
 			in.State.Role = state.RolePrimary

@@ -82,15 +82,15 @@ func TestReturnedPrimaryYieldsToManualPromotion(t *testing.T) {
 		but  func(f *fakeCollaborators)
 		want string
 	}{
-		"its own sidecar has opened it": {func(f *fakeCollaborators) {
+		"its own sidecar has made it writable": {func(f *fakeCollaborators) {
 			f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.StartedAt)
 		}, "db2"},
-		"another was opened":             {func(*fakeCollaborators) {}, "db2"},
-		"one had been open for long":     {func(f *fakeCollaborators) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
-		"none was":                       {func(f *fakeCollaborators) { f.view = ClusterWithRecordedPrimary() }, ""},
-		"it never stopped":               {func(f *fakeCollaborators) { f.obs.StartedAt = Now }, ""},
-		"it came back long ago":          {func(f *fakeCollaborators) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
-		"a statement has opened it, too": {func(f *fakeCollaborators) { f.obs.MadeWritable = true }, ""},
+		"another was made writable":             {func(*fakeCollaborators) {}, "db2"},
+		"one had been writable for long":        {func(f *fakeCollaborators) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
+		"none was":                              {func(f *fakeCollaborators) { f.view = ClusterWithRecordedPrimary() }, ""},
+		"it never stopped":                      {func(f *fakeCollaborators) { f.obs.StartedAt = Now }, ""},
+		"it came back long ago":                 {func(f *fakeCollaborators) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
+		"a statement has made it writable, too": {func(f *fakeCollaborators) { f.obs.MadeWritable = true }, ""},
 	} {
 		var f *fakeCollaborators
 		f, l = primaryLoop()

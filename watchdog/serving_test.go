@@ -51,20 +51,20 @@ func TestServing(t *testing.T) {
 		s                state.Serving
 		replica, primary string // words of the refusal
 	}{
-		"a healthy replica":            {replica(nil), yes, "not the primary: replicates from db1"},
-		"the primary":                  {primary(nil), "not a replica", yes},
-		"a primary that is read-only":  {primary(func(s *asked) { s.Observation.ReadOnly = true }), "read-only", "read-only"},
-		"that, as a member of a group": {primary(func(s *asked) { s.Observation.ReadOnly, s.Observation.GroupMember = true, true }), "not a replica", "read-only"},
-		"two writable nodes":           {primary(func(s *asked) { s.beside = true }), "not a replica", "several nodes"},
-		"an old look":                  {replica(func(s *asked) { s.Observation.At = time.Now().Add(-30 * time.Second) }), "not responded for 30s", "not responded for 30s"},
-		"a dead server":                {replica(func(s *asked) { Down(&s.Observation) }), "is not responding", "is not responding"},
-		"closed to clients":            {replica(func(s *asked) { s.Observation.OfflineMode = true }), "offline_mode", "offline_mode"},
-		"full":                         {replica(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", "not the primary"},
-		"a full primary":               {primary(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", yes},
-		"behind":                       {replica(func(s *asked) { s.Observation.Sources[0].Lag.Behind = 11 * time.Second }), "11s behind (limit 10s)", "not the primary"},
-		"a lag that is not known":      {replica(func(s *asked) { s.Observation.Sources[0].Lag = state.Lag{} }), "lag is unknown", "not the primary"},
-		"the source away for a moment": {replica(away(4 * time.Second)), yes, "not the primary"},
-		"the source away for long":     {replica(away(14 * time.Second)), "14s behind", "not the primary"},
+		"a healthy replica":                       {replica(nil), yes, "not the primary: replicates from db1"},
+		"the primary":                             {primary(nil), "not a replica", yes},
+		"a primary that is read-only":             {primary(func(s *asked) { s.Observation.ReadOnly = true }), "read-only", "read-only"},
+		"the same, as a Group Replication member": {primary(func(s *asked) { s.Observation.ReadOnly, s.Observation.GroupMember = true, true }), "not a replica", "read-only"},
+		"two writable nodes":                      {primary(func(s *asked) { s.beside = true }), "not a replica", "several nodes"},
+		"an outdated probe":                       {replica(func(s *asked) { s.Observation.At = time.Now().Add(-30 * time.Second) }), "not responded for 30s", "not responded for 30s"},
+		"a dead server":                           {replica(func(s *asked) { Down(&s.Observation) }), "is not responding", "is not responding"},
+		"in offline_mode":                         {replica(func(s *asked) { s.Observation.OfflineMode = true }), "offline_mode", "offline_mode"},
+		"full":                                    {replica(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", "not the primary"},
+		"a full primary":                          {primary(func(s *asked) { s.Observation.Connections, s.Observation.MaxConnections = 151, 151 }), "clients cannot connect", yes},
+		"behind":                                  {replica(func(s *asked) { s.Observation.Sources[0].Lag.Behind = 11 * time.Second }), "11s behind (limit 10s)", "not the primary"},
+		"a lag that is not known":                 {replica(func(s *asked) { s.Observation.Sources[0].Lag = state.Lag{} }), "lag is unknown", "not the primary"},
+		"the source is down for a moment":         {replica(away(4 * time.Second)), yes, "not the primary"},
+		"the source is down for long":             {replica(away(14 * time.Second)), "14s behind", "not the primary"},
 		"behind when the source left": {replica(func(s *asked) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Lag = state.Lag{Behind: time.Minute, Known: true}
@@ -77,11 +77,11 @@ func TestServing(t *testing.T) {
 			away(4 * time.Second)(s)
 			s.Observation.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 2003, Message: "error connecting to source"}
 		}), yes, "not the primary"},
-		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }), "is not running", "not the primary"},
+		"a receiver that an operator stopped": {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }), "is not running", "not the primary"},
 		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Condition{{ID: state.RepairUnfinished}} }), "row repair unfinished", "not the primary"},
 		"copying":                             {replica(step(state.TriggerAuto, state.StepStage, "")), yes, "not the primary"},
 		"about to be exchanged":               {replica(step(state.TriggerAuto, state.StepTestStart, "")), "being swapped", "being swapped"},
-		"a finished copy that waits":          {replica(step(state.TriggerManual, state.StepStop, "no quorum")), yes, "not the primary"},
+		"a finished clone that waits":         {replica(step(state.TriggerManual, state.StepStop, "no quorum")), yes, "not the primary"},
 		"the new server, not yet verified":    {replica(step(state.TriggerAuto, state.StepVerify, "")), "being swapped", "being swapped"},
 		"going back":                          {replica(step(state.TriggerRollback, state.StepPreflight, "")), "being swapped", "being swapped"},
 		"wiped first":                         {replica(step(state.TriggerManual, state.StepWipe, "")), "being swapped", "being swapped"},
@@ -187,7 +187,7 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 		"it replicates":    {func(*state.NodeView, map[string]state.NodeView) {}, true},
 		"it was stopped":   {func(n *state.NodeView, _ map[string]state.NodeView) { n.BothStopped = true }, false},
 		"it has no source": {func(n *state.NodeView, _ map[string]state.NodeView) { n.Channels, n.SourceUUID = 0, "" }, false},
-		"another follows it": {func(_ *state.NodeView, nodes map[string]state.NodeView) {
+		"it has a replica": {func(_ *state.NodeView, nodes map[string]state.NodeView) {
 			nodes["db3"] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", Reachable: true, Channels: 1, SourceUUID: "two"}}
 		}, false},
 	} {

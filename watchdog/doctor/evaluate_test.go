@@ -55,11 +55,11 @@ func TestEvaluate(t *testing.T) {
 		want       []string
 		text, cure string // parts of the first finding
 	}{
-		"well":    {but: func(*Facts) {}},
+		"healthy": {but: func(*Facts) {}},
 		"a right": {func(f *Facts) { f.Grants = []string{"GRANT X, Y ON *.* TO 'r'"} }, []string{"fail rights"}, "lacks X, Y on *.*", "root user on db2: SET sql_log_bin=0; GRANT X, Y ON *.* TO 'r';"},
 		"a right, on a replica of MySQL": {func(f *Facts) { f.Grants, f.Settings["super_read_only"] = []string{"GRANT X ON *.* TO 'r'"}, "ON" }, []string{"fail rights"}, "",
 			"root user on db2: SET GLOBAL super_read_only=OFF; SET sql_log_bin=0; GRANT X ON *.* TO 'r'; SET GLOBAL super_read_only=ON;"},
-		"and what follows": {func(f *Facts) {
+		"consequences are not reported": {func(f *Facts) {
 			f.Grants, f.MissingForDonor = []string{"GRANT X ON *.* TO 'r'"}, []string{"not known: account may not do this"}
 			f.Guards = append(f.Guards, guard("source-account", model.Unknown, "account may not do this"))
 		}, []string{"fail rights"}, "", ""},
@@ -105,14 +105,14 @@ func TestEvaluate(t *testing.T) {
 				guard("primary-alive", model.Unknown, "no answer"), guard("errant", model.Unknown, "db1 was not asked"), guard("disk-space", model.Fail, "full")}
 		}, []string{"fail role-known", "fail disk-space"}, "could not be checked: db1 is silent", "unreachable sidecar"},
 		"the primary": {func(f *Facts) { f.Role.Role, f.Guards = state.RolePrimary, nil }, nil, "", ""},
-		"the primary closes": {func(f *Facts) {
+		"the primary starts read-only": {func(f *Facts) {
 			f.Role.Role, f.Guards, f.ReadOnlySources = state.RolePrimary, nil, []string{"/etc/my.cnf:4"}
 		}, []string{"warn next-start"},
 			"no node will accept writes: read_only is set in /etc/my.cnf:4", "policy.open_primary=auto"},
-		"the primary is opened": {func(f *Facts) {
+		"the primary is made writable after a start": {func(f *Facts) {
 			f.Role.Role, f.Guards, f.ReadOnlySources, f.AutoSetWritable = state.RolePrimary, nil, []string{"/etc/my.cnf:4"}, true
 		}, nil, "", ""},
-		"the primary starts open": {func(f *Facts) { f.Role.Role, f.Guards, f.StartsWritable = state.RolePrimary, nil, true }, []string{"warn next-start"},
+		"the primary starts writable": {func(f *Facts) { f.Role.Role, f.Guards, f.StartsWritable = state.RolePrimary, nil, true }, []string{"warn next-start"},
 			"even if another node is the primary by then", "policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role; then add super_read_only=ON"},
 		"a replica that writes": {func(f *Facts) { f.Server.ReadOnly = false }, []string{"warn read-only"},
 			"db2 is writable", "SET GLOBAL super_read_only=ON"},
@@ -180,7 +180,7 @@ func TestPeers(t *testing.T) {
 			closed(p, "dial tcp: connect: connection refused", false)
 		}, []string{"warn peers db3"}, "sidecar on db3 is unreachable: connection refused", "start resilver on db3"},
 		"dead, but no why": {func(p *Peer) { p.Alive, p.Response = false, nil }, []string{"warn peers db3"}, "unreachable", "systemctl status resilver"},
-		"never heard": {func(p *Peer) {
+		"never responded": {func(p *Peer) {
 			*p = Peer{PortChecks: []model.PortCheck{{Port: "gossip", Net: "tcp", Address: "10.0.0.3:7373", Err: "EOF", Connected: true}}}
 		}, []string{"warn peers"}, "no sidecar has ever responded at 10.0.0.3:7373", "gossip_key_file"},
 	} {

@@ -103,7 +103,7 @@ func TestCompareReportsChanges(t *testing.T) {
 	}{
 		"nothing":          {[]func(*timeline){func(*timeline) {}}, nil},
 		"another position": {[]func(*timeline){db2(func(n *state.NodeView) { n.Executed, n.LagSeconds = "a:1-9", new(0.4) })}, nil},
-		"broken and well again": {[]func(*timeline){db2(health(broken, "row-missing", "not rebuilt: paused: by ann")), db2(health("healthy", "", ""))},
+		"broken and healthy again": {[]func(*timeline){db2(health(broken, "row-missing", "not rebuilt: paused: by ann")), db2(health("healthy", "", ""))},
 			[]string{"1m0s db2 broken: row-missing: not rebuilt: paused: by ann", "2m0s db2 healthy again, after 1m"}},
 		"what went wrong, and what becomes of it": {[]func(*timeline){db2(withCondition(state.Condition{ID: state.RowMissing, Thread: "applier", Errno: 1032,
 			Quoted: "Worker 1 failed executing transaction 'a:1' at source log b.1, end_log_pos 2; Can't find record, Error_code: 1032; handler error HA_ERR"}, state.Condition{ID: state.RebuildImminent}))},
@@ -121,7 +121,7 @@ func TestCompareReportsChanges(t *testing.T) {
 		"arguments that tick": {[]func(*timeline){db2(withCondition(state.Condition{ID: state.Lagging, Lag: 75})), db2(withCondition(state.Condition{ID: state.Lagging, Lag: 95}))}, []string{"1m0s db2 lagging: replication is 1m15s behind"}},
 		"another guard": {[]func(*timeline){db2(withCondition(purged, state.Condition{ID: state.RebuildBlocked, Object: "donor", CustomHint: "this"})), db2(withCondition(purged, state.Condition{ID: state.RebuildBlocked, Object: "paused", CustomHint: "that"}))},
 			[]string{"1m0s db2 broken: purged: its source has purged binary logs that it needs; the rebuild is blocked by safety check donor -> this", "2m0s db2 still broken: purged: its source has purged binary logs that it needs; the rebuild is blocked by safety check paused -> that"}},
-		"a rebuild is told by the history": {[]func(*timeline){db2(health(state.HealthRebuilding, "row-missing", "")), db2(health(state.HealthCatchingUp, "lag", "")), db2(health("healthy", "", ""))}, nil},
+		"a rebuild is reported by the history": {[]func(*timeline){db2(health(state.HealthRebuilding, "row-missing", "")), db2(health(state.HealthCatchingUp, "lag", "")), db2(health("healthy", "", ""))}, nil},
 		"behind": {[]func(*timeline){db2(func(n *state.NodeView) {
 			n.Health, n.Reason, n.LagSeconds = state.HealthLagging, state.Lagging, new(75.0)
 		}),

@@ -39,8 +39,8 @@ func TestMissingSchemaObjects(t *testing.T) {
 		{"more than the primary has", more, 90704, nil},
 		{"an index", without("index shop.orders.by_day"), 90704, []string{"index shop.orders.by_day is missing"}},
 		{"a routine", without("procedure shop.p"), 90704, []string{"procedure shop.p is missing"}},
-		{"a table says it for its indexes", without("table shop.orders", "index shop.orders.PRIMARY", "index shop.orders.by_day", "trigger shop.t"), 90704, []string{"table shop.orders is missing"}},
-		{"a schema says it for all", map[SchemaObject]string{}, 90704, []string{"schema shop is missing"}},
+		{"a missing table covers its indexes", without("table shop.orders", "index shop.orders.PRIMARY", "index shop.orders.by_day", "trigger shop.t"), 90704, []string{"table shop.orders is missing"}},
+		{"a missing schema covers its objects", map[SchemaObject]string{}, 90704, []string{"schema shop is missing"}},
 		{"other columns", changed, 90704, []string{"table shop.orders has a different definition"}},
 		{"other columns by another series", changed, 80408, nil},
 	}

@@ -91,12 +91,12 @@ func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 		t.Fatalf("two others serve: %+v", model.Failing(d.Guards))
 	}
 	for name, lost := range map[string]func(*state.NodeView){
-		"drained":                 func(n *state.NodeView) { n.Offline = true },
-		"ill":                     func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Lagging },
-		"down":                    func(n *state.NodeView) { n.Reachable = false },
-		"rebuilt":                 func(n *state.NodeView) { n.Progress = &state.Progress{ID: "other"} },
-		"open beside the primary": func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" },
-		"not heard":               func(n *state.NodeView) { n.Age = time.Hour },
+		"drained":                     func(n *state.NodeView) { n.Offline = true },
+		"ill":                         func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Lagging },
+		"down":                        func(n *state.NodeView) { n.Reachable = false },
+		"rebuilt":                     func(n *state.NodeView) { n.Progress = &state.Progress{ID: "other"} },
+		"writable beside the primary": func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" },
+		"unreachable":                 func(n *state.NodeView) { n.Age = time.Hour },
 	} {
 		in := Broken()
 		in.Policy.KeepServing, in.View = 2, ClusterWithRecordedPrimary()
@@ -185,7 +185,7 @@ func TestDonors(t *testing.T) {
 		{"in a drill", func(in *policy.Input) {
 			in.Facts.Donors[1].State.Report.Progress = &state.Progress{ID: "d", Trigger: state.TriggerDrill, Step: state.StepStage}
 		}, "db1", "a drill"},
-		{"removes the copy of its drill", func(in *policy.Input) {
+		{"removes the clone of its drill", func(in *policy.Input) {
 			in.Facts.Donors[1].State.Report.Progress = &state.Progress{ID: "d", Trigger: state.TriggerDrill, Step: state.StepSettle}
 		}, "db3", ""},
 		{"configured out", func(in *policy.Input) { Change(in.View, "db3", func(n *state.NodeView) { n.MayDonate = false }) }, "db1", "never"},
@@ -230,7 +230,7 @@ func TestLightweightRemediesAreOnlyForReplicas(t *testing.T) {
 		{"too early", "broken-long-enough ", func(in *policy.Input) { in.State.Escalation.Due = state.StampOf(Now.Add(time.Second)) }},
 		{"observe", "mode ", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }},
 		{"paused", "paused ", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann"}} }},
-		{"the primary is silent", "role-known not-primary ", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Minute }) }},
+		{"the primary is unreachable", "role-known not-primary ", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Minute }) }},
 		{"promoted, with its source left", "role-known not-primary ", func(in *policy.Input) { Change(in.View, "db2", func(n *state.NodeView) { n.Writable = true }) }},
 	} {
 		in := Broken()

@@ -69,21 +69,21 @@ func TestTemporarilyUnfitDonorIsAwaited(t *testing.T) {
 		{"stalled", func(in *policy.Input) {
 			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassTransient, Reason: state.Stalled}
 		}, "db1", "is not running"},
-		{"further behind than its server says", func(in *policy.Input) {
+		{"further behind than its server reports", func(in *policy.Input) {
 			db3(in).Report = in.View.Nodes["db3"].Report
 			db3(in).Report.LagSeconds = new(3600.0)
 		}, "db1", "lags 1h0m0s"},
 		{"just started", func(in *policy.Input) { db3(in).Contents.Err = "not asked yet" }, "", "not asked yet"},
-		{"full, and an unfit one", func(in *policy.Input) {
+		{"full, and an ineligible one", func(in *policy.Input) {
 			db3(in).Observation.Connections, db3(in).Observation.MaxConnections = 150, 151
 			db3(in).Observation.OfflineMode = true
 		}, "db1", "offline"},
-		{"gave up a copy just now", fault(30*time.Second, 1), "db1", "not used as a donor"},
-		{"gave up a copy a while ago", fault(61*time.Second, 1), "db3", ""},
-		{"gave up copies again and again", fault(9*time.Minute, 12), "db1", "not used as a donor"},
-		{"gave up the last of many copies a while ago", fault(11*time.Minute, 12), "db3", ""},
-		{"went away in the middle of a copy", copying(61*time.Second, 1), "db3", ""},
-		{"goes away in the middle of each copy", copying(11*time.Minute, 12), "db1", "not used as a donor"},
+		{"failed a clone just now", fault(30*time.Second, 1), "db1", "not used as a donor"},
+		{"failed a clone a while ago", fault(61*time.Second, 1), "db3", ""},
+		{"failed clones repeatedly", fault(9*time.Minute, 12), "db1", "not used as a donor"},
+		{"failed the last of many clones a while ago", fault(11*time.Minute, 12), "db3", ""},
+		{"went down during a clone", copying(61*time.Second, 1), "db3", ""},
+		{"goes down during each clone", copying(11*time.Minute, 12), "db1", "not used as a donor"},
 	} {
 		in := Broken()
 		c.is(&in)

@@ -30,8 +30,8 @@ func TestDonorThatCausedAFailureIsAvoided(t *testing.T) {
 		{"just now", []model.Record{faulty(time.Minute)}, "", "db1"},
 		{"long ago", []model.Record{faulty(31 * time.Minute)}, "", "db3"},
 		{"twice", []model.Record{faulty(31 * time.Minute), faulty(2 * time.Hour)}, "", "db1"},
-		{"twice, with a good copy in between", []model.Record{faulty(31 * time.Minute), good, faulty(2 * time.Hour)}, "", "db3"},
-		{"twice, with a repair in between, which copied nothing", []model.Record{faulty(31 * time.Minute), repaired, faulty(2 * time.Hour)}, "", "db1"},
+		{"twice, with a good clone in between", []model.Record{faulty(31 * time.Minute), good, faulty(2 * time.Hour)}, "", "db3"},
+		{"twice, with a row repair in between", []model.Record{faulty(31 * time.Minute), repaired, faulty(2 * time.Hour)}, "", "db1"},
 		{"named by an operator", []model.Record{faulty(time.Minute)}, "db3", "db3"},
 	}
 	alone := Broken()

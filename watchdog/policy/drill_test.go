@@ -89,7 +89,7 @@ func TestDrillGuards(t *testing.T) {
 		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"} }, "errant"},
 		{"no room", func(in *policy.Input) { in.Facts.FreeBytes = 1 }, "disk-space"},
 		{"too few serve", func(in *policy.Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
-		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive donor"},
+		{"primary not queried", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive donor"},
 	} {
 		in := drillInput()
 		c.spoil(&in)

@@ -37,7 +37,7 @@ func TestErrantTransactionsGuard(t *testing.T) {
 		"with data, logs unreadable":     {set, unread, policy.CheckResult{Checked: true, Err: "truncated"}, model.Unknown, "can be archived: truncated", "`resilver plan` on db2"},
 		"unknown, by policy":             {"?", idle, policy.CheckResultOf("", nil), model.Unknown, "no answer", "`resilver plan` on db2"},
 		"not read":                       {set, unread, policy.CheckResult{}, model.Fail, "assumes that they change data: no mysqlbinlog", "policy.errant=archive"},
-		"more than was looked into":      {set + ":7", idle, policy.CheckResult{}, model.Fail, set + ":7", "policy.errant=archive"},
+		"more than was inspected":        {set + ":7", idle, policy.CheckResult{}, model.Fail, set + ":7", "policy.errant=archive"},
 		"its numbers would be reused":    {set, waits, policy.CheckResult{}, model.Fail, "numbers twice", "number further"},
 		"those of data":                  {set, ahead, policy.CheckResult{}, model.Fail, "rows of lab.t", "policy.errant=archive"},
 		"those of data to be archived":   {set, ahead, policy.CheckResultOf(ahead.BlockReason, nil), model.Fail, "numbers twice", "number further"},

@@ -34,8 +34,8 @@ func TestOnlyOneNodeInitializesData(t *testing.T) {
 			l.Arbiters = []string{"db3"}
 		}, state.RolePrimary, "first in name order"},
 		{"another is the first", func(v *state.View, _ *model.ConsensusState, _ *[]string) { v.Self = "db2" }, state.RoleUnknown, "db1 initializes"},
-		{"one was never heard", func(_ *state.View, _ *model.ConsensusState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
-		{"one is silent", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+		{"one has never responded", func(_ *state.View, _ *model.ConsensusState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
+		{"one is unreachable", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
 		}, state.RoleUnknown, "db3 not up yet"},
 		{"one is not known here", func(v *state.View, _ *model.ConsensusState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "db3 not up yet; if a node is permanently lost, run `resilver node remove db3`"},
@@ -49,16 +49,16 @@ func TestOnlyOneNodeInitializesData(t *testing.T) {
 		{"one has data and is read-only", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
 		}, state.RoleUnknown, "db2 may have the data"},
-		{"the group had a primary, and all data are gone", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+		{"the cluster had a primary, and all data are gone", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			v.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1"}
 		}, state.RoleUnknown, "restore a backup"},
-		{"the group had a primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+		{"the cluster had a primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			v.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1"}
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
 		}, state.RoleUnknown, "the primary was db1"},
-		{"no group", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Members = nil }, state.RoleUnknown, "forming the Raft cluster"},
+		{"no Raft cluster", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Members = nil }, state.RoleUnknown, "forming the Raft cluster"},
 		{"no majority", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
-		{"not in the group", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Members = []string{"db2", "db3"} }, state.RoleUnknown, "forming the Raft cluster"},
+		{"not a Raft member", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Members = []string{"db2", "db3"} }, state.RoleUnknown, "forming the Raft cluster"},
 		{"there is a primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
 		}, state.RoleReplica, "db2 is the primary"},
@@ -105,7 +105,7 @@ func TestExistingDataAreAdoptedFromOneNodeOnly(t *testing.T) {
 		{"one other has data", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db3", func(n *state.NodeView) { n.NoData = false })
 		}, state.RoleUnknown, "-delete"},
-		{"one is silent", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+		{"one is unreachable", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
 		}, state.RoleUnknown, "db3 not up yet"},
 		{"one machine of three is lost, and the state of all", func(v *state.View, l *model.ConsensusState, u *[]string) {
@@ -116,8 +116,8 @@ func TestExistingDataAreAdoptedFromOneNodeOnly(t *testing.T) {
 			delete(v.Nodes, "db3")
 			l.Members = l.Members[:2]
 		}, state.RolePrimary, "no other node"},
-		{"a member was not heard yet", func(v *state.View, _ *model.ConsensusState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "`resilver node remove db3`"},
-		{"no group", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
+		{"a member has not responded yet", func(v *state.View, _ *model.ConsensusState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "`resilver node remove db3`"},
+		{"no Raft cluster", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
 		{"there is a primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
 		}, state.RoleReplica, "db2 is already writable"},

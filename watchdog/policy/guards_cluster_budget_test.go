@@ -32,7 +32,7 @@ func TestBudgetChargeAndCooldownOfEachOutcome(t *testing.T) {
 		{"another node's", []model.Record{{Node: "db3", Started: state.StampOf(Now)}}, 0, 1, -1},
 		{"healed", []model.Record{ended(model.Healed, 0)}, 1, 1, base},
 		{"cancelled by an operator, or died", []model.Record{ended(model.Cancelled, 0)}, 1, 1, -1},
-		{"no attempt, as its sidecar says", with(func(r *model.Record) { r.NotAttempted = true }, ended(model.Cancelled, 0), ended(model.Cancelled, time.Minute)), 0, 0, -1},
+		{"its sidecar reports it as no attempt", with(func(r *model.Record) { r.NotAttempted = true }, ended(model.Cancelled, 0), ended(model.Cancelled, time.Minute)), 0, 0, -1},
 		{"drills", with(func(r *model.Record) { r.Trigger = state.TriggerDrill }, ended(model.Failed, 0)), 0, 0, -1},
 		{"rollbacks", with(func(r *model.Record) { r.Trigger = state.TriggerRollback }, ended(model.Failed, 0)), 0, 0, -1},
 		{"failed", []model.Record{ended(model.Failed, 0)}, 1, 1, 2 * base},

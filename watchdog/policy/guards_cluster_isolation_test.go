@@ -29,7 +29,7 @@ func TestIsolationIsDetected(t *testing.T) {
 		{"never a leader", alive, alive, model.ConsensusState{}, ""},
 		{"a minority", gone(50 * time.Second), alive, model.ConsensusState{LeaderLastSeen: ago(time.Minute)},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1"},
-		{"nobody agrees", alive, alive, model.ConsensusState{LeaderLastSeen: ago(time.Minute)},
+		{"no quorum", alive, alive, model.ConsensusState{LeaderLastSeen: ago(time.Minute)},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db1, db3"},
 		{"alone", gone(5 * time.Second), gone(4 * time.Second), model.ConsensusState{LeaderLastSeen: ago(10 * time.Second)},
 			"isolated since 2026-03-01T02:59:50.000Z: no Raft leader is reachable; rebuilds are blocked; unreachable: db1, db3"},

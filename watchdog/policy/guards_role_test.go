@@ -16,11 +16,11 @@ func TestRepointedReplicaDoesNotCountAsAttached(t *testing.T) {
 		but  func(v state.View, obs *state.Observation)
 		want []string
 	}{
-		"moved away": {func(state.View, *state.Observation) {}, nil},
+		"repointed": {func(state.View, *state.Observation) {}, nil},
 		"still here": {func(v state.View, _ *state.Observation) {
 			Change(v, "db3", func(n *state.NodeView) { n.SourceUUID = "uuid-db2" })
 		}, []string{"db3"}},
-		"silent": {func(v state.View, _ *state.Observation) {
+		"unreachable": {func(v state.View, _ *state.Observation) {
 			Change(v, "db3", func(n *state.NodeView) { n.Alive = false })
 		}, []string{"db3"}},
 		"an old report": {func(v state.View, _ *state.Observation) {

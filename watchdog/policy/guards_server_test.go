@@ -21,7 +21,7 @@ func TestNoCloneForAServerThatCannotGoOffline(t *testing.T) {
 		cure    string
 	}{
 		"nothing":        {found: policy.OfflineBlockers{CheckResult: NoProblem}, verdict: model.Pass},
-		"not asked":      {verdict: model.Unknown, cure: "KILL"},
+		"not checked":    {verdict: model.Unknown, cure: "KILL"},
 		"known session":  {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil), SessionIDs: []uint64{81, 90}}, verdict: model.Fail, cure: "`KILL 81`, `KILL 90` on db2"},
 		"one of several": {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, verdict: model.Fail, cure: "do not kill sessions by guessing"},
 		"drill":          {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, drill: true},

@@ -29,7 +29,7 @@ func TestServerIDAtTheNextStart(t *testing.T) {
 		"MySQL, shared so far": {"mysql", 3, policy.NextServerID{ID: 3, Source: policy.ByOptionFiles}, "", ""},
 		"none":                 {"mysql", 2, policy.NextServerID{Source: policy.ByOptionFiles}, "disables replication", "`server_id=2`"},
 		"not known":            {"mysql", 2, policy.NextServerID{Err: "no answer"}, "no answer", "option file"},
-		"not asked":            {"mysql", 2, policy.NextServerID{}, "not checked", "option file"},
+		"not checked":          {"mysql", 2, policy.NextServerID{}, "not checked", "option file"},
 	} {
 		for _, in := range []policy.Input{Broken(), rollbackInput()} {
 			f := in.Facts

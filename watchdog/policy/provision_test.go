@@ -59,7 +59,7 @@ func TestProvisionGuard(t *testing.T) {
 		{"a replica, by gossip", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress = 1, "10.0.0.1:3306" })
 		}, "provision", "reports a replication source"},
-		{"a member of a group", func(in *policy.Input) { in.Facts.Self.GroupMember = true }, "asynchronous", ""},
+		{"a Group Replication member", func(in *policy.Input) { in.Facts.Self.GroupMember = true }, "asynchronous", ""},
 		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db9"} }, "provision", "other servers replicate from db2"},
 		{"followed, by server", func(in *policy.Input) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "elsewhere:3306" })
@@ -74,7 +74,7 @@ func TestProvisionGuard(t *testing.T) {
 
 		{"not empty", func(in *policy.Input) { in.Facts.Provision.UserObjects = text("table shop.orders (InnoDB)") }, "provision", "shop.orders"},
 		{"perhaps not empty", func(in *policy.Input) { in.Facts.Provision.UserObjects = policy.CheckResult{Err: "no answer"} }, "provision", "no answer"},
-		{"never asked", func(in *policy.Input) { in.Facts.Provision = policy.ProvisionFacts{} }, "provision", "not checked"},
+		{"not checked", func(in *policy.Input) { in.Facts.Provision = policy.ProvisionFacts{} }, "provision", "not checked"},
 		{"errant", func(in *policy.Input) { in.Facts.Errant = text("uuid-db2:1") }, "provision", "uuid-db2:1"},
 		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, "provision", "no answer"},
 		{"errant, that could be archived", func(in *policy.Input) {
@@ -87,10 +87,10 @@ func TestProvisionGuard(t *testing.T) {
 			})
 			Change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "10.0.0.2:3306" })
 		}, "provision", "is configured to replicate from db2"},
-		{"silent itself", func(in *policy.Input) { Change(in.View, "db2", old) }, "provision", "no recent status report from db2"},
-		{"the primary is silent", func(in *policy.Input) { Change(in.View, "db1", old) }, "provision", "found 0 primaries"},
+		{"unreachable itself", func(in *policy.Input) { Change(in.View, "db2", old) }, "provision", "no recent status report from db2"},
+		{"the primary is unreachable", func(in *policy.Input) { Change(in.View, "db1", old) }, "provision", "found 0 primaries"},
 		{"the primary is gone", func(in *policy.Input) { delete(in.View.Nodes, "db1") }, "provision", "found 0 primaries"},
-		{"the primary is closed", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Writable = false }) }, "provision", "not writable"},
+		{"the primary is read-only", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Writable = false }) }, "provision", "not writable"},
 		{"the primary does not answer its sidecar", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Reachable = false }) }, "provision", "is not writable"},
 		{"the primary has a source", func(in *policy.Input) {
 			Change(in.View, "db1", func(n *state.NodeView) { n.Channels, n.SourceAddress = 1, "10.9.9.9:3306" })
@@ -107,8 +107,8 @@ func TestProvisionGuard(t *testing.T) {
 				alone(n)
 			})
 		}, "provision", "found 2 primaries"},
-		{"no node follows it, and another is silent", func(in *policy.Input) { Change(in.View, "db3", func(n *state.NodeView) { alone(n); old(n) }) }, "provision donor", "db1 has no known replicas"},
-		{"a stranger, the primary is silent", func(in *policy.Input) {
+		{"it has no replicas, and another node is unreachable", func(in *policy.Input) { Change(in.View, "db3", func(n *state.NodeView) { alone(n); old(n) }) }, "provision donor", "db1 has no known replicas"},
+		{"an unknown source, and the primary is unreachable", func(in *policy.Input) {
 			Change(in.View, "db1", old)
 			Change(in.View, "db4", func(n *state.NodeView) {
 				*n = in.View.Nodes["db3"]
@@ -118,11 +118,11 @@ func TestProvisionGuard(t *testing.T) {
 		}, "provision", "db4 has no known replicas"},
 		{"a new cluster", func(in *policy.Input) { Change(in.View, "db3", alone) }, "", ""},
 		{"the only other node", func(in *policy.Input) { delete(in.View.Nodes, "db3") }, "", ""},
-		{"the primary is not writable by its own word", func(in *policy.Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive", ""},
+		{"the primary reports that it is not writable", func(in *policy.Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive", ""},
 		{"no donor", func(in *policy.Input) { in.Facts.Donors = nil }, "donor retention", ""},
 		{"no account", func(in *policy.Input) { in.Facts.Account = text("set mysql.replication") }, "source-account", ""},
 		{"no room", func(in *policy.Input) { in.Facts.FreeBytes = 0 }, "disk-space", ""},
-		{"comes up open", func(in *policy.Input) { in.Facts.StartsReadOnly = text("run with --no-defaults") }, "starts-read-only", ""},
+		{"starts writable", func(in *policy.Input) { in.Facts.StartsReadOnly = text("run with --no-defaults") }, "starts-read-only", ""},
 		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused", ""},
 	} {
 		in := provisionInput()

@@ -32,14 +32,14 @@ func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 		rewinds bool
 		refused string // the guards
 	}{
-		"nothing of its own": {func(*policy.Input) {}, state.RemedyRepoint, false, ""},
-		"too early":          {func(in *policy.Input) { in.State.Escalation.Due = state.StampOf(Now.Add(time.Minute)) }, state.RemedyRepoint, false, "broken-long-enough"},
-		"paused":             {func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "eve"}} }, state.RemedyRepoint, false, "paused"},
-		"observe":            {func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, state.RemedyRepoint, false, "mode"},
-		"it accepts writes":  {func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Writable = true }) }, state.RemedyRepoint, false, "role-known not-primary"},
-		"no account":         {func(in *policy.Input) { in.Facts.Account = policy.CheckResult{Checked: true, Problem: "none"} }, state.RemedyRepoint, false, "source-account"},
-		"not known":          {func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, state.RemedyRepoint, false, "errant"},
-		"logs are gone":      {func(in *policy.Input) { in.Facts.Rejoin.Purged = some }, state.RemedyRebuild, false, ""},
+		"no errant transactions": {func(*policy.Input) {}, state.RemedyRepoint, false, ""},
+		"too early":              {func(in *policy.Input) { in.State.Escalation.Due = state.StampOf(Now.Add(time.Minute)) }, state.RemedyRepoint, false, "broken-long-enough"},
+		"paused":                 {func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "eve"}} }, state.RemedyRepoint, false, "paused"},
+		"observe":                {func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, state.RemedyRepoint, false, "mode"},
+		"it accepts writes":      {func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Writable = true }) }, state.RemedyRepoint, false, "role-known not-primary"},
+		"no account":             {func(in *policy.Input) { in.Facts.Account = policy.CheckResult{Checked: true, Problem: "none"} }, state.RemedyRepoint, false, "source-account"},
+		"not known":              {func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, state.RemedyRepoint, false, "errant"},
+		"logs are gone":          {func(in *policy.Input) { in.Facts.Rejoin.Purged = some }, state.RemedyRebuild, false, ""},
 		"it may have lost commits": {func(in *policy.Input) {
 			in.Facts.Rejoin.Crash = policy.CheckResult{Checked: true, Problem: "sync_binlog=0"}
 		}, state.RemedyRebuild, false, ""},
@@ -51,11 +51,11 @@ func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 		}, state.RemedyRebuild, false, ""},
 		"a crash is not known": {func(in *policy.Input) { in.Facts.Rejoin.Crash = policy.CheckResult{Err: "encrypted"} }, state.RemedyRepoint, false, "errant"},
-		"nor with transactions of its own": {func(in *policy.Input) {
+		"nor with errant transactions": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Crash = some, config.ErrantArchive, policy.CheckResult{Err: "encrypted"}
 		}, state.RemedyRebuild, false, ""},
-		"transactions of its own": {func(in *policy.Input) { in.Facts.Errant = some }, state.RemedyRebuild, true, "errant"},
-		"they are archived":       {func(in *policy.Input) { in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive }, state.RemedyRebuild, true, ""},
+		"errant transactions": {func(in *policy.Input) { in.Facts.Errant = some }, state.RemedyRebuild, true, "errant"},
+		"they are archived":   {func(in *policy.Input) { in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive }, state.RemedyRebuild, true, ""},
 		"they are archived, on MySQL 8.0 without a drill": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			in.Facts.Self.Flavor, in.Facts.Self.VersionNumber = "mysql", 80042
@@ -63,7 +63,7 @@ func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 		"by an operator": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.Manual, in.Archive, in.State.Escalation.Due = some, config.ErrantArchive, true, true, state.StampOf(Now.Add(time.Minute))
 		}, state.RemedyRebuild, true, ""},
-		"an operator wants a copy": {func(in *policy.Input) { in.Manual = true }, state.RemedyRebuild, false, ""},
+		"an operator requests a clone": {func(in *policy.Input) { in.Manual = true }, state.RemedyRebuild, false, ""},
 		"they cannot be taken back": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Undo = some, config.ErrantArchive, policy.CheckResult{Checked: true, Problem: "a statement"}
 		}, state.RemedyRebuild, false, ""},
@@ -78,7 +78,7 @@ func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 		"what the source may have lost": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.State = policy.CheckResult{Checked: true, Problem: "uuid-db1:101,uuid-db2:7"}, config.ErrantArchive, in.State.With(state.Condition{ID: state.AheadOfSource})
 		}, state.RemedyRebuild, true, "errant"},
-		"only its own, ahead of its source": {func(in *policy.Input) {
+		"only errant transactions, ahead of its source": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.State = some, config.ErrantArchive, in.State.With(state.Condition{ID: state.AheadOfSource})
 		}, state.RemedyRebuild, true, ""},
 		"only without data": {func(in *policy.Input) {
@@ -87,7 +87,7 @@ func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 		"no room, and none needed": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.Facts.FreeBytes = some, config.ErrantArchive, 0
 		}, state.RemedyRebuild, true, ""},
-		"no room for a copy": {func(in *policy.Input) { in.Facts.Rejoin.Purged, in.Facts.FreeBytes = some, 0 }, state.RemedyRebuild, false, "disk-space"},
+		"no space for a clone": {func(in *policy.Input) { in.Facts.Rejoin.Purged, in.Facts.FreeBytes = some, 0 }, state.RemedyRebuild, false, "disk-space"},
 		"restarted as the primary's twin": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.Facts.Self.Flavor = some, config.ErrantArchive, "mysql"
 			in.Facts.Primary.Observation.ServerID, in.Facts.NextServerID = 77, policy.NextServerID{ID: 77, Source: policy.ByOptionFiles}
@@ -98,7 +98,7 @@ func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 		"a clone with an unmanaged replica": {func(in *policy.Input) {
 			in.Facts.Rejoin.Purged, in.Facts.Self.Attached = some, []string{"uuid-x"}
 		}, state.RemedyRebuild, false, ""},
-		"replicas follow it": {func(in *policy.Input) {
+		"it has replicas": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			AttachTo(in.View, "db3", "db1")
 		}, state.RemedyRebuild, true, "no-replicas-attached"},
@@ -144,8 +144,8 @@ func TestFormerPrimaryIsRecognizedByItsHistory(t *testing.T) {
 		home, half bool
 	}{
 		"nothing":                 {nil, false, false},
-		"it came home":            {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Outcome: model.Healed, Cause: former}}, true, false},
-		"half-way":                {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Outcome: model.Failed, Cause: former}}, false, true},
+		"it has rejoined":         {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Outcome: model.Healed, Cause: former}}, true, false},
+		"flashback failed midway": {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Outcome: model.Failed, Cause: former}}, false, true},
 		"it is under way":         {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Cause: former}}, false, false},
 		"another node":            {[]model.Record{{Node: "db2", Method: model.MethodFlashback, Outcome: model.Failed}, {Node: "db2", Outcome: model.Healed, Cause: former}}, false, false},
 		"healed of another fault": {[]model.Record{{Node: "db1", Outcome: model.Healed, Cause: InState(state.Purged).Cause()}}, false, false},

@@ -23,12 +23,12 @@ func TestRowsAreRepairedFirst(t *testing.T) {
 		"an older release has left rows out": {func(in *policy.Input) { in.State = InState(state.RepairUnfinished) }, false, ""},
 		"a table is missing":                 {func(in *policy.Input) { in.State = InState(state.TableMissing) }, false, ""},
 		"an operator asks":                   {func(in *policy.Input) { in.Manual = true }, false, ""},
-		"never asked":                        {func(in *policy.Input) { in.Facts.Repair = policy.CheckResult{} }, false, ""},
+		"not checked":                        {func(in *policy.Input) { in.Facts.Repair = policy.CheckResult{} }, false, ""},
 		"an old account":                     {func(in *policy.Input) { in.Facts.Repair.Problem = "it lacks INSERT" }, false, "it lacks INSERT"},
 		"not known":                          {func(in *policy.Input) { in.Facts.Repair.Err = "no answer" }, true, ""},
 		"by positions":                       {func(in *policy.Input) { in.Facts.Self.Sources[0].AutoPosition = false }, false, "GTID auto-positioning"},
 		"statements":                         {func(in *policy.Input) { in.Facts.Primary.Observation.LogFormat = "MIXED" }, true, ""},
-		"transactions of its own":            {func(in *policy.Input) { in.Facts.Errant.Problem = "u:1" }, false, "errant transactions"},
+		"errant transactions":                {func(in *policy.Input) { in.Facts.Errant.Problem = "u:1" }, false, "errant transactions"},
 		"such without data": {func(in *policy.Input) {
 			in.Facts.ErrantTransactions = model.ErrantTransactions{GTIDs: "u:1", Changes: []string{"FLUSH"}, Harmless: true}
 		}, true, ""},

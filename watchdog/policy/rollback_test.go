@@ -46,7 +46,7 @@ func TestRollbackGuards(t *testing.T) {
 		{"down", func(in *policy.Input) { in.Facts.Down = &policy.DownServer{Dead: NoProblem} }, "server"},
 		{"two sources", func(in *policy.Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, state.SourceStatus{}) }, "single-source"},
 		{"group", func(in *policy.Input) { in.Facts.Self.GroupMember = true }, "asynchronous"},
-		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive semi-sync"},
+		{"primary not queried", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive semi-sync"},
 		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"} }, "errant"},
 		{"errant, that could be archived", func(in *policy.Input) {
 			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, NoProblem, policy.CheckResult{Checked: true, Problem: "uuid-db2:1"}
@@ -57,7 +57,7 @@ func TestRollbackGuards(t *testing.T) {
 		{"nothing aside", func(in *policy.Input) {
 			in.Facts.Quarantined.Usable = policy.CheckResult{Checked: true, Problem: "none"}
 		}, "old-datadir"},
-		{"not looked for", func(in *policy.Input) { in.Facts.Quarantined = policy.QuarantinedDatadir{} }, "old-datadir retention"},
+		{"not searched for", func(in *policy.Input) { in.Facts.Quarantined = policy.QuarantinedDatadir{} }, "old-datadir retention"},
 		{"purged", func(in *policy.Input) {
 			in.Facts.Quarantined.Purged = policy.CheckResult{Checked: true, Problem: "uuid-db1:5"}
 		}, "retention"},

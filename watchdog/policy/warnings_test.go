@@ -19,7 +19,7 @@ func TestPurgeForecastForALaggingReplica(t *testing.T) {
 		before, lag time.Duration // ten minutes ago, and now
 		want        time.Duration // from now; 0: not told
 	}{
-		"stands still":                 {3 * time.Hour, month, still, still, 3 * time.Hour},
+		"stalled":                      {3 * time.Hour, month, still, still, 3 * time.Hour},
 		"more than a day is left":      {25 * time.Hour, month, still, still, 0},
 		"logs are kept for a day":      {13 * time.Hour, 24 * time.Hour, still, still, 0},
 		"half of that day is gone":     {11 * time.Hour, 24 * time.Hour, still, still, 11 * time.Hour},

@@ -59,7 +59,7 @@ func TestAssessMariaDB(t *testing.T) {
 		{"foreign key's parent missing", onQuery(1005, `Can't create table `+"`t`.`q`"+` (errno: 150 "Foreign key constraint is incorrectly formed")`), ClassDivergent, SchemaMismatch},
 		{"another failure to create", onQuery(1005, `Can't create table `+"`t`.`q`"+` (errno: 135 "No more room in record file")`), ClassUnknown, Unrecognised},
 		{"lock wait", onQuery(1205, "Lock wait timeout exceeded; try restarting transaction"), ClassTransient, LockWait},
-		{"strict mode after a stray write", onApplier(1950, "An attempt was made to binlog GTID 0-1-8 which would create an out-of-order sequence number with existing GTID 0-2-8, and gtid strict mode is enabled"), ClassErrant, StoppedByErrant},
+		{"strict mode after an errant write", onApplier(1950, "An attempt was made to binlog GTID 0-1-8 which would create an out-of-order sequence number with existing GTID 0-2-8, and gtid strict mode is enabled"), ClassErrant, StoppedByErrant},
 		{"page corrupt", onQuery(1877, "Table `t`.`a` is corrupted. Please drop the table and recreate."), ClassDivergent, TableCorrupt},
 		{"number without its text", onApplier(1032, "something"), ClassDivergent, RowMissing},
 		{"MySQL's number", onApplier(13146, "Column 2 of table 't.b' cannot be converted from type 'x' to type 'y'"), ClassUnknown, Unrecognised},
@@ -70,11 +70,11 @@ func TestAssessMariaDB(t *testing.T) {
 		{"source down", mariaConnecting(2003, `Can't connect to server on 'db1' (111 "Connection refused")`), ClassTransient, SourceUnreachable},
 		{"no route", mariaConnecting(2003, `Can't connect to server on 'db1' (113 "No route to host")`), ClassTransient, SourceUnreachable},
 		{"wrong password", mariaConnecting(1045, "Access denied for user 'repl'@'db2' (using password: YES)"), ClassCredential, AccessDenied},
-		{"right taken away", onReceiver(ThreadConnecting, 1597, "Master command COM_REGISTER_SLAVE failed: Access denied for user 'repl'@'%' (using password: YES) (Errno: 1045)"), ClassCredential, AccessDenied},
+		{"privilege revoked", onReceiver(ThreadConnecting, 1597, "Master command COM_REGISTER_SLAVE failed: Access denied for user 'repl'@'%' (using password: YES) (Errno: 1045)"), ClassCredential, AccessDenied},
 		{"not registered", onReceiver(ThreadConnecting, 1597, "Master command COM_REGISTER_SLAVE failed: Lost connection (Errno: 2013)"), ClassTransient, Registration},
 		{"account locked", mariaConnecting(4151, "Access denied, this account is locked"), ClassCredential, AccountLocked},
 		{"no room", mariaConnecting(1040, "Too many connections"), ClassTransient, TooManyConnections},
-		{"connecting for ever", onReceiver(ThreadConnecting, 0, ""), ClassTransient, Connecting},
+		{"connecting indefinitely", onReceiver(ThreadConnecting, 0, ""), ClassTransient, Connecting},
 
 		// §3: the source's logs: all 1236 but what its file breaks.
 		{"purged", mariaDBDumpThreadError("Could not find GTID state requested by slave in any binlog files. Probably the slave state is too old and required binlog files have been purged."), ClassPurged, Purged},
@@ -87,7 +87,7 @@ func TestAssessMariaDB(t *testing.T) {
 		{"bad magic", mariaDBDumpThreadError("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MariaDB"), ClassPurged, SourceBinlogCorrupt},
 		{"bytes flipped", onReceiver(ThreadStopped, 1595, "Relay log write failure: could not queue event from master"), ClassRelayLog, EventCorrupt},
 		{"no binary log", mariaDBDumpThreadError("Binary log is not open"), ClassConfiguration, Configuration},
-		{"another last word", mariaDBDumpThreadError("something new"), ClassUnknown, Unrecognised},
+		{"another dump thread error", mariaDBDumpThreadError("something new"), ClassUnknown, Unrecognised},
 
 		// §4 to §8.
 		{"relay log overwritten", onApplier(1594, "Relay log read failure: Could not parse relay log event entry. The possible reasons are: the master's binary log is corrupted"), ClassRelayLog, RelayLog},
@@ -100,7 +100,7 @@ func TestAssessMariaDB(t *testing.T) {
 		}, ClassDivergent, TablespaceMissing},
 		{"applier waits for disk space", func(o *Observation) { o.Sources[0].Applier.State = "Waiting for someone to free space" }, ClassResource, Resource},
 		{"receiver waits for disk space", func(o *Observation) { o.Sources[0].Receiver.State = "Waiting for someone to free space" }, ClassResource, Resource},
-		{"files taken away while it runs", func(o *Observation) {
+		{"files deleted while it runs", func(o *Observation) {
 			onReceiver(ThreadStopped, 1595, "Relay log write failure: could not queue event from master")(o)
 			onQuery(1146, "Table 't.a' doesn't exist")(o)
 		}, ClassRelayLog, EventCorrupt},

@@ -100,7 +100,7 @@ func TestAssessOneObservation(t *testing.T) {
 		// §0, §10: what the watchdog itself could not see.
 		{"down", down, ClassUnreachable, ServerDown},
 		{"hung", func(o *Observation) { *o = Observation{Failure: FailureHung} }, ClassUnknown, ProbeTimedOut},
-		{"own account refused", func(o *Observation) { *o = Observation{Failure: FailureDenied} }, ClassUnknown, SidecarLoginFailed},
+		{"sidecar's account refused", func(o *Observation) { *o = Observation{Failure: FailureDenied} }, ClassUnknown, SidecarLoginFailed},
 		{"full", func(o *Observation) { *o = Observation{Failure: FailureFull} }, ClassUnknown, ServerFull},
 		{"other trouble", func(o *Observation) { *o = Observation{Failure: FailureOther} }, ClassUnknown, ProbeFailed},
 
@@ -127,7 +127,7 @@ func TestAssessOneObservation(t *testing.T) {
 		{"packet too big", onReceiver(ThreadStopped, 13125, "Got a packet bigger than 'replica_max_allowed_packet' bytes"), ClassConfiguration, Configuration},
 		{"number without its text", onApplier(1032, generic), ClassDivergent, RowMissing},
 		{"text at the wrong thread", onReceiver(ThreadStopped, 1032, "Error_code: 1032"), ClassUnknown, Unrecognised},
-		{"never heard of", onApplier(4711, workerError("something else")), ClassUnknown, Unrecognised},
+		{"unknown error", onApplier(4711, workerError("something else")), ClassUnknown, Unrecognised},
 
 		// §2: source, network, account.
 		{"source down", onReceiver(ThreadConnecting, 2003, connecting("Can't connect to MySQL server on 'db1:3306' (111)")), ClassTransient, SourceUnreachable},
@@ -157,7 +157,7 @@ func TestAssessOneObservation(t *testing.T) {
 		{"anonymous", onReceiver(ThreadStopped, 13114, dumpThreadError("Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file b.1, position 4.; ")), ClassConfiguration, Configuration},
 		{"gtid_mode off", onReceiver(ThreadStopped, 13117, "The replication receiver thread cannot start because the source has GTID_MODE = OFF and this server has GTID_MODE = ON."), ClassConfiguration, Configuration},
 		{"no binary log", onReceiver(ThreadStopped, 13114, dumpThreadError("Binary log is not open")), ClassConfiguration, Configuration},
-		{"another last word", onReceiver(ThreadStopped, 13114, dumpThreadError("something new")), ClassUnknown, Unrecognised},
+		{"another dump thread error", onReceiver(ThreadStopped, 13114, dumpThreadError("something new")), ClassUnknown, Unrecognised},
 
 		// §4: relay logs.
 		{"relay log overwritten", onApplier(13121, "Relay log read failure: Could not parse relay log event entry. The possible reasons are: the source's binary log is corrupted"), ClassRelayLog, RelayLog},
@@ -249,7 +249,7 @@ func TestAssessOverTime(t *testing.T) {
 	sourceDown := onReceiver(ThreadConnecting, 2003, "")
 	hung := Observation{Failure: FailureHung}
 	for name, story := range map[string][]timelineStep{
-		"a restart of the threads does not begin the fault anew": {
+		"a restart of the threads does not start a new fault": {
 			{0, observation(), "", ClassHealthy, "", 0},
 			{5, observation(diverged), "", ClassDivergent, DuplicateKey, 5},
 			{6, observation(), "", ClassUnknown, Recovering, 5}, // START: running for a second
@@ -271,7 +271,7 @@ func TestAssessOverTime(t *testing.T) {
 			{3601, observation(sourceDown), "", ClassTransient, SourceUnreachable, 0},
 			{3602, observation(diverged), "", ClassDivergent, DuplicateKey, 3600},
 		},
-		"proven progress ends a fault": {
+		"verified progress ends a fault": {
 			{0, observation(diverged), "", ClassDivergent, DuplicateKey, 0},
 			{1, observation(), "", ClassUnknown, Recovering, 0},
 			{2, observation(executed("u:1-11")), "", ClassUnknown, Recovering, 0},
@@ -285,7 +285,7 @@ func TestAssessOverTime(t *testing.T) {
 			{11, observation(), "", ClassHealthy, "", 11},
 			{12, observation(sourceDown), "", ClassTransient, SourceUnreachable, 12},
 		},
-		"a receiver that had only to connect is proven sooner, but not one that failed as well": {
+		"a receiver that only had to connect recovers sooner, but not one that failed as well": {
 			{0, observation(onReceiver(ThreadConnecting, 0, "")), "", ClassTransient, Connecting, 0},
 			{1, observation(), "", ClassUnknown, Recovering, 0},
 			{4, observation(), "", ClassHealthy, "", 4},

@@ -83,11 +83,11 @@ func TestFailureOnAnotherTransactionIsANewFault(t *testing.T) {
 		anew          bool
 	}{
 		{"another error at the same transaction", at("u:11", "u:1-10", 1062), at("u:11", "u:1-10:13", 1032), false},
-		{"another worker stands as well", at("u:11", "u:1-10", 1062), at("u:12", "u:1-10:13", 1062), false},
-		{"the first was mended", at("u:11", "u:1-10", 1062), at("u:12", "u:1-11", 1062), true},
-		{"mended, with a tag", at("u:tag:11", "u:1-10:tag:1-10", 1062), at("u:tag:12", "u:1-10:tag:1-11", 1062), true},
+		{"another worker has failed as well", at("u:11", "u:1-10", 1062), at("u:12", "u:1-10:13", 1062), false},
+		{"the first was fixed", at("u:11", "u:1-10", 1062), at("u:12", "u:1-11", 1062), true},
+		{"fixed, with a tag", at("u:tag:11", "u:1-10:tag:1-10", 1062), at("u:tag:12", "u:1-10:tag:1-11", 1062), true},
 		{"MariaDB, the same", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 5", "0-1-10"), false},
-		{"MariaDB, mended", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 9", "0-1-11"), true},
+		{"MariaDB, fixed", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 9", "0-1-11"), true},
 	} {
 		first, m := diagnose(Memory{}, c.first, PrimaryFacts{}, clock(0), Limits{StableAfter: time.Minute})
 		if !first.Since.Equal(clock(0)) {

@@ -37,7 +37,7 @@ func TestHostFaultExplainsAHangingServer(t *testing.T) {
 		{"was shut down", down, manager(ServiceStatus{ShutdownReason: "mysql.service was stopped", LastExit: "exit status 0"}), ClassUnreachable, ServerDown, "mysql.service was stopped"},
 		{"is held", down, manager(ServiceStatus{Held: true, LastExit: "signal: killed"}), ClassUnreachable, ServerDown, "kept stopped"},
 		{"is starting", down, manager(ServiceStatus{PID: 7, Crashes: 1}), ClassUnreachable, ServerDown, "process 7"},
-		{"nobody knows", down, manager(ServiceStatus{}), ClassUnreachable, ServerDown, "refused"},
+		{"cause unknown", down, manager(ServiceStatus{}), ClassUnreachable, ServerDown, "refused"},
 	} {
 		if !c.obs.NeedsHostStatus() && c.reason != RowMissing {
 			t.Errorf("%s: nobody would look", c.name)

@@ -50,7 +50,7 @@ func TestLagIsMeasuredAgainstThePrimary(t *testing.T) {
 		"an idle primary": {{0, observation(), 10, ClassHealthy, "", 0}, {9999, observation(), 10, ClassHealthy, "", 0}},
 		"a replica that keeps up": {
 			{0, observation(having(10)), 11, ClassHealthy, "", 0}, {1, observation(having(11)), 12, ClassHealthy, "", 0}, {2, observation(having(12)), 13, ClassHealthy, "", 0}},
-		"one that follows at a distance": {
+		"constant lag": {
 			{0, observation(having(10)), 20, ClassHealthy, "", 0}, {20, observation(having(11)), 40, ClassLagging, Lagging, 20},
 			{40, observation(having(20)), 60, ClassLagging, Lagging, 20}, {60, observation(having(60)), 60, ClassHealthy, "", 0}},
 		"the sidecar starts when it has happened": {

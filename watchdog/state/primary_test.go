@@ -63,9 +63,9 @@ func TestNextPrimary(t *testing.T) {
 		want    string // the node that is recorded anew, empty: none
 	}{
 		"nothing": {func(View) {}, ""},
-		"the primary dies, another is promoted, nobody follows it yet": {func(v View) { markDead(v, "db1"); promote(v, "db2") }, ""},
-		"and it stays away, while its replica is forgotten":            {func(v View) { failPrimary(v, ClassTransient, 0); promote(v, "db2") }, "db2"},
-		"a copy that was detached and opened days before": {func(v View) {
+		"the primary dies, and another is promoted but has no replicas yet":       {func(v View) { markDead(v, "db1"); promote(v, "db2") }, ""},
+		"the same, and the primary stays down while its replica is not repointed": {func(v View) { failPrimary(v, ClassTransient, 0); promote(v, "db2") }, "db2"},
+		"a clone that was detached and made writable days before": {func(v View) {
 			failPrimary(v, ClassTransient, 0)
 			promote(v, "db2")
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 200000 })
@@ -76,14 +76,14 @@ func TestNextPrimary(t *testing.T) {
 			promote(v, "db2")
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 200000 })
 		}, ""},
-		"only its sidecar stays away": {func(v View) { failPrimary(v, ClassHealthy, 0); promote(v, "db2") }, ""},
-		"a replica is opened that keeps its source": {func(v View) {
+		"only its sidecar stays down": {func(v View) { failPrimary(v, ClassHealthy, 0); promote(v, "db2") }, ""},
+		"a replica is made writable but keeps its source": {func(v View) {
 			failPrimary(v, ClassTransient, 0)
 			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.BothStopped = true, true, true })
 		}, ""},
-		"its mysqld alone stays away": {func(v View) { failPrimary(v, ClassTransient, time.Minute); promote(v, "db2") }, "db2"},
-		"and is followed":             {func(v View) { markDead(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, "db2"},
-		"or is the only one left":     {func(v View) { markDead(v, "db1"); markDead(v, "db3"); promote(v, "db2") }, "db2"},
+		"only its mysqld stays down": {func(v View) { failPrimary(v, ClassTransient, time.Minute); promote(v, "db2") }, "db2"},
+		"and is followed":            {func(v View) { markDead(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, "db2"},
+		"or is the only one left":    {func(v View) { markDead(v, "db1"); markDead(v, "db3"); promote(v, "db2") }, "db2"},
 		"it is promoted with its old source left": {func(v View) {
 			markDead(v, "db1")
 			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.BothStopped = true, true, true })
@@ -95,8 +95,8 @@ func TestNextPrimary(t *testing.T) {
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
-		"a planned switch": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2"); attachTo(v, "db1", "db2") }, "db2"},
-		"a switch while the old one is closed": {func(v View) {
+		"a planned switchover": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2"); attachTo(v, "db1", "db2") }, "db2"},
+		"a switchover while the old primary is read-only": {func(v View) {
 			change(v, "db1", func(n *NodeView) { n.Writable = false })
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
@@ -118,7 +118,7 @@ func TestNextPrimary(t *testing.T) {
 			v.Nodes["db4"] = v.Nodes["db2"]
 			change(v, "db4", func(n *NodeView) { n.Node, n.ServerUUID = "db4", "uuid-db4" })
 		}, "db2"},
-		"a replica is opened, and the primary is slow for a moment": {func(v View) {
+		"a replica is made writable, and the primary is slow for a moment": {func(v View) {
 			markDead(v, "db3")
 			promote(v, "db2")
 			makeUnprobeable(v, "db1", ProbeTimedOut, time.Second)
@@ -138,7 +138,7 @@ func TestNextPrimary(t *testing.T) {
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
-		"an operator named another one than all follow": {func(v View) {
+		"an operator named another node than all replicate from": {func(v View) {
 			v.Primary.By = "ann"
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
@@ -163,7 +163,7 @@ func TestNextPrimary(t *testing.T) {
 		"the server_id of a MariaDB server is changed while it runs": {func(v View) {
 			change(v, "db1", func(n *NodeView) { n.Flavor, n.ServerUUID = mariadb, "server-id:7" })
 		}, "db1"},
-		"it comes back before its replica was moved, and another was opened meanwhile": {func(v View) {
+		"it returns before its replica was repointed, and another was made writable meanwhile": {func(v View) {
 			promote(v, "db2")
 			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 3, 12 })
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 8, StampOf(now.Add(time.Hour)) })
@@ -178,22 +178,22 @@ func TestNextPrimary(t *testing.T) {
 			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 86400, 12 })
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 86405, StampOf(now.Add(48*time.Hour)) })
 		}, ""},
-		"a replica was opened before it stopped": {func(v View) {
+		"a replica was made writable before it stopped": {func(v View) {
 			promote(v, "db2")
 			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 3, 12 })
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 60 })
 		}, ""},
-		"a replica was opened after it had come back": {func(v View) {
+		"a replica was made writable after it had returned": {func(v View) {
 			promote(v, "db2")
 			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 30, 12 })
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 8, StampOf(now.Add(time.Hour)) })
 		}, ""},
-		"a statement has opened both, the old one later": {func(v View) {
+		"statements made both writable, the old one later": {func(v View) {
 			promote(v, "db2")
 			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds, n.WritableSeconds = 3, 12, 1 })
 			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 8, StampOf(now.Add(time.Hour)) })
 		}, ""},
-		"a report from before a switch shows the old primary open, and followed": {func(v View) {
+		"a report from before a switchover shows the old primary writable, with replicas": {func(v View) {
 			promote(v, "db1")
 			*v.Primary = PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
 		}, ""},
@@ -202,7 +202,7 @@ func TestNextPrimary(t *testing.T) {
 			change(v, "db1", func(n *NodeView) { n.Epoch = 9 })
 			*v.Primary = PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
 		}, "db1"},
-		"one is promoted in the middle of a switch": {func(v View) {
+		"one is promoted during a switchover": {func(v View) {
 			markDead(v, "db1")
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
@@ -233,9 +233,9 @@ func TestPrimaryIsProbedBeforeAnUnfollowedServerReplacesIt(t *testing.T) {
 		next    *PrimaryRecord
 		want    string
 	}{
-		"nobody follows the next": {func(v View) { markDead(v, "db1"); promote(v, "db2") }, next, "10.0.0.1:3306"},
-		"its sidecar knows":       {func(v View) { promote(v, "db2") }, next, ""},
-		"a replica has followed":  {func(v View) { markDead(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, next, ""},
+		"the next has no replicas": {func(v View) { markDead(v, "db1"); promote(v, "db2") }, next, "10.0.0.1:3306"},
+		"its sidecar knows":        {func(v View) { promote(v, "db2") }, next, ""},
+		"a replica has followed":   {func(v View) { markDead(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, next, ""},
 		"and another goes on": {func(v View) {
 			markDead(v, "db1")
 			promote(v, "db2")
@@ -282,11 +282,11 @@ func TestFirstPrimary(t *testing.T) {
 		t.Errorf("recorded is %+v", next)
 	}
 	for name, happens := range map[string]func(View){
-		"a member was never heard":  func(v View) { change(v, "db3", func(n *NodeView) { n.HasReport = false }) },
-		"a member is not in gossip": func(v View) { delete(v.Nodes, "db3") },
-		"two accept writes":         func(v View) { restartWritable(v, "db2") },
-		"the primary is closed":     func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) },
-		"it has no id":              func(v View) { change(v, "db1", func(n *NodeView) { n.ServerUUID = "" }) },
+		"a member has never responded": func(v View) { change(v, "db3", func(n *NodeView) { n.HasReport = false }) },
+		"a member is not in gossip":    func(v View) { delete(v.Nodes, "db3") },
+		"two accept writes":            func(v View) { restartWritable(v, "db2") },
+		"the primary is read-only":     func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) },
+		"it has no id":                 func(v View) { change(v, "db1", func(n *NodeView) { n.ServerUUID = "" }) },
 	} {
 		v := cluster()
 		happens(v)
@@ -304,10 +304,10 @@ func TestReplicaUnderMaintenanceIsNotThePrimary(t *testing.T) {
 		happens func(v View, obs *Observation)
 		want    bool
 	}{
-		"looked after":                   {func(View, *Observation) {}, false},
+		"under maintenance":              {func(View, *Observation) {}, false},
 		"the primary is slow meanwhile":  {func(v View, _ *Observation) { makeUnprobeable(v, "db1", ProbeTimedOut, time.Second) }, false},
 		"the primary dies":               {func(v View, _ *Observation) { markDead(v, "db1") }, true},
-		"the primary is closed":          {func(v View, _ *Observation) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, true},
+		"the primary is read-only":       {func(v View, _ *Observation) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, true},
 		"its source is removed":          {func(_ View, obs *Observation) { obs.Sources = nil }, true},
 		"another replica is moved below": {func(_ View, obs *Observation) { obs.Attached = []string{"uuid-db3", "uuid-db4"} }, true},
 	} {

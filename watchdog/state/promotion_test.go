@@ -16,10 +16,10 @@ func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 		since []Observation
 		want  bool
 	}{
-		"open all the while":                   {nil, false},
-		"with a source from before":            {[]Observation{halted}, false},
-		"closed since":                         {[]Observation{closed}, true},
-		"a replica since, though never closed": {[]Observation{follows}, true},
+		"writable throughout":                     {nil, false},
+		"with a source from before":               {[]Observation{halted}, false},
+		"read-only since":                         {[]Observation{closed}, true},
+		"a replica since, though never read-only": {[]Observation{follows}, true},
 	} {
 		var r promotion
 		v, former := clusterWithRecord(), []string{"uuid-db1"}
@@ -45,12 +45,12 @@ func TestOvertaken(t *testing.T) {
 		by            string        // the operator who named that
 		want          bool
 	}{
-		"open all the while":                           {[]Observation{open}, []Observation{open}, "", true},
-		"opened again since":                           {[]Observation{open}, []Observation{open, closed, open}, "", false},
-		"nobody saw when it was opened":                {nil, []Observation{open}, "", false},
-		"nor that, but an operator named the other":    {nil, []Observation{open}, "ann", true},
-		"an operator did, and it was opened since":     {[]Observation{open}, []Observation{closed, open}, "ann", false},
-		"a replica that was opened beside the primary": {[]Observation{closed, open}, []Observation{open}, "ann", true},
+		"writable throughout":                                 {[]Observation{open}, []Observation{open}, "", true},
+		"made writable again since":                           {[]Observation{open}, []Observation{open, closed, open}, "", false},
+		"made writable at an unknown time":                    {nil, []Observation{open}, "", false},
+		"nor that, but an operator named the other":           {nil, []Observation{open}, "ann", true},
+		"an operator did, and it was made writable since":     {[]Observation{open}, []Observation{closed, open}, "ann", false},
+		"a replica that was made writable beside the primary": {[]Observation{closed, open}, []Observation{open}, "ann", true},
 	} {
 		var r promotion
 		v := clusterWithRecord()

@@ -77,24 +77,24 @@ func TestNoConditionHidesAnother(t *testing.T) {
 		offered string // health, class, reason and rung
 		fit     string // as who asks it is told
 	}{
-		"well":                              {inputsOf(observation()), "healthy: healthy, ", "read write count give rely lead prefer"},
-		"behind, and lacks a table":         {inputsOf(observation(late), ObjectsMissing), "broken: lagging (objects-missing), wait", "read write lead"},
-		"behind, and left closed":           {inputsOf(observation(late, offline)), "broken: lagging (left-closed), wait", ""},
-		"own transactions, and rows beyond": {inputsOf(observation(), ErrantTransactions, RowsExtra), "healthy: healthy (rows-surplus), ", "read write count lead prefer"},
-		"left behind, and half repaired":    {belowFormerPrimary(inputsOf(observation(), RepairUnfinished)), "broken: divergent (other-source), follow", "write prefer"},
-		"left behind, and lacks a table":    {belowFormerPrimary(inputsOf(observation(), ObjectsMissing)), "broken: healthy (other-source), follow", "read write"},
-		"left behind, and history lost":     {belowFormerPrimary(inputsOf(observation(), HistoryLost)), "unknown: unknown (history-lost), wait", "read write prefer"},
-		"left behind, on a full disk":       {belowFormerPrimary(inputsOf(observation(onApplier(13121, ""), full))), "broken: resource (disk-full), wait", "write"},
-		"stands on a full disk":             {inputsOf(observation(onApplier(13121, ""), full)), "broken: resource (disk-full), wait", "write"},
-		"elsewhere, and behind":             {elsewhere(inputsOf(observation(late))), "lagging: lagging (lag), wait", "read write give prefer"},
-		"elsewhere, and rows beyond":        {elsewhere(inputsOf(observation(), RowsExtra)), "broken: healthy (rows-surplus), ", "read write count prefer"},
-		"hangs, and is to be rebuilt":       {inputsOf(Observation{Failure: FailureHung}, DiscardedHistory), "unknown: unknown (no-answer), wait", "read write"},
-		"a member of a group":               {inputsOf(observation(func(o *Observation) { o.GroupMember = true })), "unknown: unknown (group-member), wait", "read write lead"},
-		"open beside the primary":           {madeWritable(inputsOf(observation())), "healthy: healthy, ", "read write prefer"},
-		"that, a full disk, history lost":   {madeWritable(inputsOf(observation(full), HistoryLost)), "unknown: unknown (disk-full), wait", "read write prefer"},
-		"the primary, on a full disk":       {madeWritable(primary(inputsOf(observation(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
-		"that, and a source left":           {leftOn(primary(inputsOf(observation(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
-		"the primary, history lost":         {madeWritable(primary(inputsOf(observation(), HistoryLost))), "healthy: healthy (history-lost), ", "read write count give prefer"},
+		"healthy":                             {inputsOf(observation()), "healthy: healthy, ", "read write count give rely lead prefer"},
+		"behind, and lacks a table":           {inputsOf(observation(late), ObjectsMissing), "broken: lagging (objects-missing), wait", "read write lead"},
+		"behind, and left offline":            {inputsOf(observation(late, offline)), "broken: lagging (left-closed), wait", ""},
+		"errant transactions, and extra rows": {inputsOf(observation(), ErrantTransactions, RowsExtra), "healthy: healthy (rows-surplus), ", "read write count lead prefer"},
+		"left behind, and half repaired":      {belowFormerPrimary(inputsOf(observation(), RepairUnfinished)), "broken: divergent (other-source), follow", "write prefer"},
+		"left behind, and lacks a table":      {belowFormerPrimary(inputsOf(observation(), ObjectsMissing)), "broken: healthy (other-source), follow", "read write"},
+		"left behind, and history lost":       {belowFormerPrimary(inputsOf(observation(), HistoryLost)), "unknown: unknown (history-lost), wait", "read write prefer"},
+		"left behind, on a full disk":         {belowFormerPrimary(inputsOf(observation(onApplier(13121, ""), full))), "broken: resource (disk-full), wait", "write"},
+		"stalled on a full disk":              {inputsOf(observation(onApplier(13121, ""), full)), "broken: resource (disk-full), wait", "write"},
+		"elsewhere, and behind":               {elsewhere(inputsOf(observation(late))), "lagging: lagging (lag), wait", "read write give prefer"},
+		"elsewhere, and rows beyond":          {elsewhere(inputsOf(observation(), RowsExtra)), "broken: healthy (rows-surplus), ", "read write count prefer"},
+		"hangs, and is to be rebuilt":         {inputsOf(Observation{Failure: FailureHung}, DiscardedHistory), "unknown: unknown (no-answer), wait", "read write"},
+		"a Group Replication member":          {inputsOf(observation(func(o *Observation) { o.GroupMember = true })), "unknown: unknown (group-member), wait", "read write lead"},
+		"writable beside the primary":         {madeWritable(inputsOf(observation())), "healthy: healthy, ", "read write prefer"},
+		"that, a full disk, history lost":     {madeWritable(inputsOf(observation(full), HistoryLost)), "unknown: unknown (disk-full), wait", "read write prefer"},
+		"the primary, on a full disk":         {madeWritable(primary(inputsOf(observation(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
+		"that, and a source left":             {leftOn(primary(inputsOf(observation(full)))), "healthy: healthy (disk-full), ", "read write count give lead prefer"},
+		"the primary, history lost":           {madeWritable(primary(inputsOf(observation(), HistoryLost))), "healthy: healthy (history-lost), ", "read write count give prefer"},
 	} {
 		own, heard, asked := threeViewsOf(t, c.in)
 		if got := string(own.Health()) + ": " + own.Cause().Message() + ", " + string(own.Escalation.Remedy); got != c.offered {
@@ -147,11 +147,11 @@ func TestDirectQueryUsesTheNewestProbe(t *testing.T) {
 		was, is Observation
 		want    string
 	}{
-		"it has just stopped":         {observation(), observation(onApplier(0, "")), "write"},
-		"its source is just back":     {observation(onReceiver(ThreadConnecting, 2003, "")), observation(), "read write give lead prefer"},
-		"it answers again":            {Observation{Failure: FailureHung}, observation(), "read write give lead prefer"},
-		"it runs for a moment again":  {observation(onApplier(1062, "")), observation(), "read write lead"},
-		"it has just been opened too": {observation(), madeWritable(inputsOf(observation())).Current, "read write prefer"},
+		"it has just stopped":                {observation(), observation(onApplier(0, "")), "write"},
+		"its source is just back":            {observation(onReceiver(ThreadConnecting, 2003, "")), observation(), "read write give lead prefer"},
+		"it answers again":                   {Observation{Failure: FailureHung}, observation(), "read write give lead prefer"},
+		"it runs for a moment again":         {observation(onApplier(1062, "")), observation(), "read write lead"},
+		"it has just been made writable too": {observation(), madeWritable(inputsOf(observation())).Current, "read write prefer"},
 	} {
 		s, m := Assess(Memory{}, inputsOf(c.was), now)
 		p := peerResponse{Report: m.Report(s, nil, c.was, c.was, now), Observation: c.is, Diagnosis: Diagnose("db2", s, nil)}
@@ -250,7 +250,7 @@ func TestDataConditionSurvivesBehindAMoreSevereOne(t *testing.T) {
 		{"one that is down is down", "db2", observation(down), lost, "unreachable (server-down)", true},
 		{"a table is missing", "db2", runs, missing, "healthy (objects-missing)", true},
 		{"a primary that lacks a table is the measure itself", "db1", leads, missing, "healthy", false},
-		{"it has transactions of its own", "db2", runs, own, "healthy (errant)", true},
+		{"it has errant transactions", "db2", runs, own, "healthy (errant)", true},
 		{"a table is missing, and more is wrong", "db2", diverged, missing, "divergent (duplicate-key)", true},
 	} {
 		v := cluster()

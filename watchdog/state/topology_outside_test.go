@@ -13,7 +13,7 @@ func TestReplicaLeftOnTheFormerPrimaryIsReported(t *testing.T) {
 		happens func(v View)
 		want    string
 	}{
-		"all is well":            {func(View) {}, ""},
+		"healthy":                {func(View) {}, ""},
 		"below another replica":  {func(v View) { attachTo(v, "db2", "db3") }, ""},
 		"below a former primary": {func(v View) { attachTo(v, "db2", "db3"); restartWritable(v, "db3") }, "it replicates from db3, but the primary is db1"},
 		"the primary is dead":    {func(v View) { attachTo(v, "db2", "db3"); restartWritable(v, "db3"); markDead(v, "db1") }, ""},

@@ -35,9 +35,9 @@ func TestOnlyAFormerPrimaryIsSetReadOnly(t *testing.T) {
 		t.Error("the replicas still follow it, an operator has named the other one, and it stays open")
 	}
 	for name, happens := range map[string]func(*NodeView){
-		"nobody follows the other yet": func(n *NodeView) { n.SourceUUID = "uuid-db1" },
-		"its only replica is off":      func(n *NodeView) { n.Alive = false },
-		"its only replica was stopped": func(n *NodeView) { n.BothStopped = true },
+		"the other has no replicas yet": func(n *NodeView) { n.SourceUUID = "uuid-db1" },
+		"its only replica is off":       func(n *NodeView) { n.Alive = false },
+		"its only replica was stopped":  func(n *NodeView) { n.BothStopped = true },
 	} {
 		v, l, obs := formerPrimaryReturned()
 		if change(v, "db3", happens); readOnlyBecauseOf(v, l, obs, Memory{}) != "db2" {
@@ -87,9 +87,9 @@ func TestOnlyAFormerPrimaryIsSetReadOnly(t *testing.T) {
 		"a server that never was the primary":                func(_ View, l *ClusterRecord, _ *Observation) { l.FormerPrimaries = []string{"uuid-db0"} },
 		"a server without an id":                             func(_ View, l *ClusterRecord, obs *Observation) { obs.ServerUUID, l.FormerPrimaries = "", []string{""} },
 		"a replica of another server that can be written to": func(_ View, _ *ClusterRecord, obs *Observation) { obs.Sources = []SourceStatus{{UUID: "uuid-db3"}} },
-		"one that is closed":                                 func(_ View, _ *ClusterRecord, obs *Observation) { obs.ReadOnly = true },
+		"one that is read-only":                              func(_ View, _ *ClusterRecord, obs *Observation) { obs.ReadOnly = true },
 		"one that does not answer":                           func(_ View, _ *ClusterRecord, obs *Observation) { obs.Reachable = false },
-		"a member of a group":                                func(_ View, _ *ClusterRecord, obs *Observation) { obs.GroupMember = true },
+		"a Group Replication member":                         func(_ View, _ *ClusterRecord, obs *Observation) { obs.GroupMember = true },
 	} {
 		v, l, obs := formerPrimaryReturned()
 		but(v, &l, &obs)
@@ -136,31 +136,31 @@ func TestWhichServersAreRepointed(t *testing.T) {
 		but     func(View, *ClusterRecord, *Observation)
 		follows bool
 	}{
-		"a former primary that is closed":                         {func(View, *ClusterRecord, *Observation) {}, true},
-		"one that accepts writes":                                 {server(func(o *Observation) { o.ReadOnly, o.SuperReadOnly = false, false }), false},
-		"one that does not answer":                                {server(func(o *Observation) { o.Reachable = false }), false},
-		"a member of a group":                                     {server(func(o *Observation) { o.GroupMember = true }), false},
-		"a closed server that never was the primary":              {func(_ View, l *ClusterRecord, _ *Observation) { l.FormerPrimaries = nil }, false},
-		"without a majority":                                      {func(_ View, l *ClusterRecord, _ *Observation) { l.Quorum = false }, false},
-		"the primary is dead":                                     {node("db2", func(n *NodeView) { n.Alive = false }), false},
-		"the primary is being closed":                             {node("db2", func(n *NodeView) { n.Writable = false }), false},
-		"below a dead server":                                     {and(below("db3", ThreadConnecting, 2003), dead), true},
-		"below a dead mysqld":                                     {and(below("db3", ThreadConnecting, 2003), node("db3", func(n *NodeView) { n.Reachable, n.Class = false, ClassUnreachable })), true},
-		"below a replica that works":                              {below("db3", ThreadRunning, 0), false},
-		"below a replica that is out of reach from here":          {below("db3", ThreadConnecting, 2003), false},
-		"its receiver still runs":                                 {and(below("db3", ThreadRunning, 0), dead), false},
-		"stopped by an operator, below a dead server":             {and(below("db3", ThreadStopped, 0), dead, server(func(o *Observation) { o.Sources[0].Applier.Running = ThreadStopped })), false},
-		"its applier stopped by an operator, below a dead server": {and(below("db3", ThreadConnecting, 2003), dead, server(func(o *Observation) { o.Sources[0].Applier.Running = ThreadStopped })), false},
-		"by positions":                                            {and(below("db3", ThreadConnecting, 2003), dead, server(func(o *Observation) { o.Sources[0].AutoPosition = false })), false},
-		"below a former primary that is closed":                   {and(below("db3", ThreadRunning, 0), former, closed), true},
-		"below a former primary that accepts writes":              {and(below("db3", ThreadRunning, 0), former, closed, node("db3", func(n *NodeView) { n.Writable = true })), false},
-		"below a former primary that follows another":             {and(below("db3", ThreadRunning, 0), former), false},
+		"a read-only former primary":                               {func(View, *ClusterRecord, *Observation) {}, true},
+		"one that accepts writes":                                  {server(func(o *Observation) { o.ReadOnly, o.SuperReadOnly = false, false }), false},
+		"one that does not answer":                                 {server(func(o *Observation) { o.Reachable = false }), false},
+		"a Group Replication member":                               {server(func(o *Observation) { o.GroupMember = true }), false},
+		"a read-only server that never was the primary":            {func(_ View, l *ClusterRecord, _ *Observation) { l.FormerPrimaries = nil }, false},
+		"without a majority":                                       {func(_ View, l *ClusterRecord, _ *Observation) { l.Quorum = false }, false},
+		"the primary is dead":                                      {node("db2", func(n *NodeView) { n.Alive = false }), false},
+		"the primary is being set read-only":                       {node("db2", func(n *NodeView) { n.Writable = false }), false},
+		"below a dead server":                                      {and(below("db3", ThreadConnecting, 2003), dead), true},
+		"below a dead mysqld":                                      {and(below("db3", ThreadConnecting, 2003), node("db3", func(n *NodeView) { n.Reachable, n.Class = false, ClassUnreachable })), true},
+		"below a replica that works":                               {below("db3", ThreadRunning, 0), false},
+		"below a replica that is out of reach from here":           {below("db3", ThreadConnecting, 2003), false},
+		"its receiver still runs":                                  {and(below("db3", ThreadRunning, 0), dead), false},
+		"stopped by an operator, below a dead server":              {and(below("db3", ThreadStopped, 0), dead, server(func(o *Observation) { o.Sources[0].Applier.Running = ThreadStopped })), false},
+		"its applier stopped by an operator, below a dead server":  {and(below("db3", ThreadConnecting, 2003), dead, server(func(o *Observation) { o.Sources[0].Applier.Running = ThreadStopped })), false},
+		"by positions":                                             {and(below("db3", ThreadConnecting, 2003), dead, server(func(o *Observation) { o.Sources[0].AutoPosition = false })), false},
+		"below a read-only former primary":                         {and(below("db3", ThreadRunning, 0), former, closed), true},
+		"below a former primary that accepts writes":               {and(below("db3", ThreadRunning, 0), former, closed, node("db3", func(n *NodeView) { n.Writable = true })), false},
+		"below a former primary that replicates from another node": {and(below("db3", ThreadRunning, 0), former), false},
 		"below a former primary that is no node any more": {and(below("db9", ThreadConnecting, 2003), func(_ View, l *ClusterRecord, _ *Observation) {
 			l.FormerPrimaries = append(l.FormerPrimaries, "uuid-db9")
 		}), true},
 		"below a server of another cluster": {below("db9", ThreadConnecting, 2003), false},
 		"below the primary":                 {below("db2", ThreadConnecting, 2003), false},
-		"below the primary, with transactions of its own": {and(below("db2", ThreadStopped, 13114), server(func(o *Observation) {
+		"below the primary, with errant transactions": {and(below("db2", ThreadStopped, 13114), server(func(o *Observation) {
 			o.Sources[0].Receiver.Message = "Replica has more GTIDs than the source has, using the source's SERVER_UUID."
 		})), true},
 		"taken off its source by a failover tool": {and(below("db9", ThreadStopped, 0), server(func(o *Observation) { o.Sources[0].Host, o.Sources[0].Applier.Running = "//10.0.0.9", ThreadStopped })), true},

@@ -14,18 +14,18 @@ func TestWritesOf(t *testing.T) {
 		node         string
 		reason, cure string
 	}{
-		"all is well":               {func(View) {}, false, "db1", "", ""},
+		"healthy":                   {func(View) {}, false, "db1", "", ""},
 		"a majority is lost":        {func(v View) { markDead(v, "db2"); markDead(v, "db3") }, true, "db1", "split brain", "start the unreachable sidecars"},
 		"its watchdog is refused":   {func(v View) { makeUnprobeable(v, "db1", SidecarLoginFailed, time.Hour) }, false, "db1", "", ""},
 		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 is also writable (risk of split brain) and is the source of db3", "resilver accept --role-only db2"},
 		"the primary died":          {func(v View) { markDead(v, "db1") }, false, "", "db1 is unreachable", "promote a replica"},
-		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "`resilver open` on db1"},
+		"it started read-only":      {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "`resilver open` on db1"},
 		"an old one boots first": {func(v View) { markDead(v, "db1"); restartWritable(v, "db2") }, false, "",
 			"; db2 is writable, but it started that way", "resilver accept --role-only db2"},
-		"promoted, and nobody follows":   {func(v View) { markDead(v, "db1"); promote(v, "db2") }, false, "", "it has no replicas", "resilver accept --role-only db2"},
-		"two are promoted":               {func(v View) { markDead(v, "db1"); promote(v, "db2"); promote(v, "db3") }, false, "", "db2 and db3 are writable", "resilver accept --role-only db2"},
-		"a switch that stopped half-way": {func(v View) { attachTo(v, "db1", "db2") }, false, "", "db1 was made a replica of db2", "promote a replica"},
-		"promoted, but left closed": {func(v View) {
+		"promoted, without replicas": {func(v View) { markDead(v, "db1"); promote(v, "db2") }, false, "", "it has no replicas", "resilver accept --role-only db2"},
+		"two are promoted":           {func(v View) { markDead(v, "db1"); promote(v, "db2"); promote(v, "db3") }, false, "", "db2 and db3 are writable", "resilver accept --role-only db2"},
+		"an unfinished switchover":   {func(v View) { attachTo(v, "db1", "db2") }, false, "", "db1 was made a replica of db2", "promote a replica"},
+		"promoted, but left read-only": {func(v View) {
 			attachTo(v, "db1", "db2")
 			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 		}, false, "", "db1 was made a replica of db2; db2 has replicas, but is read-only", "`SET GLOBAL read_only=OFF` on db2"},
@@ -34,7 +34,7 @@ func TestWritesOf(t *testing.T) {
 			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			restartWritable(v, "db3")
 		}, false, "", "db2 has replicas, but is read-only", "`SET GLOBAL read_only=OFF` on db2"},
-		"promoted beside a closed primary, and nobody follows": {func(v View) {
+		"promoted beside a read-only primary, without replicas": {func(v View) {
 			change(v, "db1", func(n *NodeView) { n.Writable = false })
 			promote(v, "db2")
 		}, false, "", "it has no replicas", "`resilver open` on db1, or run `resilver accept --role-only db2`"},
@@ -63,10 +63,10 @@ func TestNoAdviceToMakeAFormerPrimaryWritable(t *testing.T) {
 		happens func(v View)
 		opens   bool
 	}{
-		"the present one is dead":        {func(v View) { markDead(v, "db2") }, false},
-		"it came up closed":              {func(v View) { change(v, "db2", func(n *NodeView) { n.Writable = false }) }, false},
-		"it was removed from the group":  {func(v View) { delete(v.Nodes, "db2") }, true},
-		"its machine has another server": {func(v View) { change(v, "db2", func(n *NodeView) { n.ServerUUID = "new" }) }, true},
+		"the present one is dead":         {func(v View) { markDead(v, "db2") }, false},
+		"it started read-only":            {func(v View) { change(v, "db2", func(n *NodeView) { n.Writable = false }) }, false},
+		"it was removed from the cluster": {func(v View) { delete(v.Nodes, "db2") }, true},
+		"its machine has another server":  {func(v View) { change(v, "db2", func(n *NodeView) { n.ServerUUID = "new" }) }, true},
 	} {
 		v := clusterWithRecord()
 		promote(v, "db2")
@@ -91,7 +91,7 @@ func TestNewClusterIsStarting(t *testing.T) {
 			change(*v, "db1", func(n *NodeView) { n.NoData, n.Conditions = false, []Condition{{ID: Starting}} })
 		}, true},
 		"one has data, is down": {func(v *View) { change(*v, "db1", func(n *NodeView) { n.NoData = false }) }, false},
-		"one is silent":         {func(v *View) { change(*v, "db1", func(n *NodeView) { n.Alive = false }) }, false},
+		"one is unreachable":    {func(v *View) { change(*v, "db1", func(n *NodeView) { n.Alive = false }) }, false},
 		"there was a primary":   {func(v *View) { v.Primary = clusterWithRecord().Primary }, false},
 	} {
 		v := clusterWithRecord()

@@ -64,7 +64,7 @@ func TestPhysicalEligibleExplainsIncompatibility(t *testing.T) {
 		"missing":              {mustNewPhysical(t, tool.Mariabackup, none), Facts{Flavor: "mariadb", VersionNumber: 101106}, "mariadb-backup not found in"},
 		"no unpacker":          {mustNewPhysical(t, tool.Xtrabackup, bare), Facts{Flavor: "mysql", VersionNumber: 80405}, "xbstream not found in"},
 		"another version":      {mustNewPhysical(t, tool.Xtrabackup, dir), Facts{Flavor: "mysql", VersionNumber: 90704}, "is version 8.4, but the server is version 9.7"},
-		"says nonsense":        {mustNewPhysical(t, tool.Mariabackup, odd), Facts{Flavor: "mariadb", VersionNumber: 101106}, "unexpected output"},
+		"unreadable version":   {mustNewPhysical(t, tool.Mariabackup, odd), Facts{Flavor: "mariadb", VersionNumber: 101106}, "unexpected output"},
 		"does not run":         {mustNewPhysical(t, tool.Xtrabackup, odd), Facts{Flavor: "mysql", VersionNumber: 80405}, "no such option"},
 	} {
 		fits, why := c.p.Eligible(t.Context(), c.f)

@@ -65,7 +65,7 @@ func TestSocketActivationIsInferredFromLastUnitState(t *testing.T) {
 		last *unit
 		want bool
 	}{
-		"never asked":        {nil, false},
+		"not checked":        {nil, false},
 		"runs":               {&unit{activeState: stateActive, pid: os.Getpid(), triggers: sockets}, false},
 		"exited since":       {&unit{activeState: stateActive, pid: gone.Process.Pid, triggers: sockets}, true},
 		"was stopping":       {&unit{activeState: stateDeactivating, pid: os.Getpid(), triggers: sockets}, true},

@@ -203,7 +203,7 @@ func TestScanResumesAfterRestart(t *testing.T) {
 
 // TestTablesThatCannotBeCompared checks that they are reported, and never count as equal.
 func TestTablesThatCannotBeCompared(t *testing.T) {
-	for name, mute := range map[string]func(*fakeCluster){"the primary says nothing of it": func(m *fakeCluster) { m.silent = true }, "it cannot be read": func(m *fakeCluster) { m.unread = true }} {
+	for name, mute := range map[string]func(*fakeCluster){"the primary does not report it": func(m *fakeCluster) { m.silent = true }, "it cannot be read": func(m *fakeCluster) { m.unread = true }} {
 		withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 			letScansRun()
 			m.change(func(comparetest.Rows) { mute(m) })

@@ -19,7 +19,7 @@ func TestPauseAdaptsToPrimaryLoad(t *testing.T) {
 		busy    bool
 	}{
 		"as it is":           {[]int64{400, 400}, 0, false, 8 * time.Second, false},
-		"somebody waits":     {[]int64{400, 400}, 0, true, 0, false},
+		"a session waits":    {[]int64{400, 400}, 0, true, 0, false},
 		"bounded":            {[]int64{400}, 20 * mb, true, 18 * time.Second, false},
 		"one slow batch":     {[]int64{400, 240}, 0, true, 0, false},
 		"slower":             {[]int64{400, 100, 100}, 0, true, time.Second / 2, false},

@@ -66,11 +66,11 @@ func TestErrantCheckFrequency(t *testing.T) {
 			looks   int
 			doubted bool
 		}{
-			{"the first look", func() {}, 50 * time.Minute, 1, false},
+			{"the first check", func() {}, 50 * time.Minute, 1, false},
 			{"another source, by which it has some", func() {
 				cluster.primary, has = "db3", model.ErrantTransactions{GTIDs: "u2:1", Changes: []string{"a.b (1 row)"}}
 			}, 10 * time.Second, 1, true},
-			{"nobody answers", func() { fails = errors.New("no answer") }, 10 * time.Minute, 9, true},
+			{"no node responds", func() { fails = errors.New("no answer") }, 10 * time.Minute, 9, true},
 			{"they were replayed", func() { fails, has = nil, model.ErrantTransactions{} }, 10 * time.Minute, 1, false},
 			{"without data", func() { has = model.ErrantTransactions{GTIDs: "u2:1", Changes: []string{"FLUSH"}, Harmless: true} }, time.Hour, 7, false},
 			{"it is the primary itself", func() { cluster.primary = "db2" }, time.Hour, 0, false},

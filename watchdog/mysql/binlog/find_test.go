@@ -147,8 +147,8 @@ func TestContiguousFindsGaps(t *testing.T) {
 		"a gap":                           {"0-1-20", "0-1-17", "0-1-19", list("0-1-18", "0-1-20"), false},
 		"the first is missing":            {"0-1-20", "0-1-17", "0-1-15", list("0-1-19", "0-1-20"), false},
 		"another server's number is none": {"0-1-20", "0-1-18", "0-1-15", list("0-2-19", "0-1-20"), false},
-		"where it began is not known":     {"0-1-20", "", "", list("0-1-19", "0-1-20"), false},
-		"another domain says nothing":     {"1-1-2", "", "0-1-15", list("1-1-2"), false},
+		"start position unknown":          {"0-1-20", "", "", list("0-1-19", "0-1-20"), false},
+		"another domain is ignored":       {"1-1-2", "", "0-1-15", list("1-1-2"), false},
 		"a domain from its beginning":     {"1-1-2", "", "0-1-15", list("1-1-1", "1-1-2"), true},
 		"nothing was received for itself": {"", "", "", nil, true},
 	} {

@@ -32,16 +32,16 @@ func Refusals() []Refusal {
 			Change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID = "uuid-db2" })
 		}, "not-primary"},
 		{"two writable", func(in *policy.Input) { Change(in.View, "db3", func(n *state.NodeView) { n.Writable = true }) }, "role-known not-primary"},
-		{"primary silent", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Minute }) }, "role-known not-primary"},
+		{"primary unreachable", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Minute }) }, "role-known not-primary"},
 		{"source outside", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "", "10.9.9.9:3306" })
 		}, "role-known not-primary"},
-		{"silent third node", func(in *policy.Input) {
+		{"unreachable third node", func(in *policy.Input) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.Alive = false })
 		}, ""},
 		{"replica attached", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-x"} }, "no-replicas-attached"},
 		{"configuration", func(in *policy.Input) { in.State = InState(state.Configuration) }, "fixable-by-rebuild"},
-		{"a copy for nothing", func(in *policy.Input) { in.Facts.AlternativeFix = policy.CheckResultOf("a temporary table", nil) }, "fixable-by-rebuild"},
+		{"a wasted clone", func(in *policy.Input) { in.Facts.AlternativeFix = policy.CheckResultOf("a temporary table", nil) }, "fixable-by-rebuild"},
 		{"perhaps for nothing", func(in *policy.Input) { in.Facts.AlternativeFix = policy.CheckResultOf("", errors.New("no answer")) }, "fixable-by-rebuild"},
 		{"just broken", func(in *policy.Input) { in.State.Since = state.StampOf(Now.Add(-time.Second)) }, "broken-long-enough"},
 		{"systemic", func(in *policy.Input) {
@@ -52,7 +52,7 @@ func Refusals() []Refusal {
 				n.Class, n.Since, n.FaultGTID = state.ClassDivergent, state.StampOf(Now.Add(-24*time.Hour)), "uuid-db1:101"
 			})
 		}, "not-systemic"},
-		{"systemic by its own answer, before gossip says so", func(in *policy.Input) {
+		{"systemic by its direct response, before gossip shows it", func(in *policy.Input) {
 			in.Facts.Donors[1].State.Diagnosis = state.Diagnosis{Class: state.ClassDivergent, Since: state.StampOf(Now.Add(-time.Second))}
 		}, "not-systemic"},
 		{"systemic by history", func(in *policy.Input) {
@@ -113,12 +113,12 @@ func Refusals() []Refusal {
 		{"errant", func(in *policy.Input) { in.Facts.Errant.Problem = "uuid-db2:1" }, "errant"},
 		{"objects made here", func(in *policy.Input) { in.Facts.LocalObjects.Objects = []string{"table shop.mine (InnoDB)"} }, ""},
 		{"objects unknown", func(in *policy.Input) { in.Facts.LocalObjects.Err = "denied" }, "local-objects"},
-		{"objects not asked", func(in *policy.Input) { in.Facts.LocalObjects.Checked = false }, "local-objects"},
+		{"objects not checked", func(in *policy.Input) { in.Facts.LocalObjects.Checked = false }, "local-objects"},
 		{"errant unknown", func(in *policy.Input) { in.Facts.Errant.Err = "statement hangs" }, "errant"},
 		{"errant, to be archived", func(in *policy.Input) {
 			in.Policy.Errant, in.Facts.Errant.Problem, in.Facts.Archive = config.ErrantArchive, "uuid-db2:1", policy.CheckResultOf("", nil)
 		}, ""},
-		{"errant, archive not asked", func(in *policy.Input) { in.Policy.Errant, in.Facts.Errant.Problem = config.ErrantArchive, "uuid-db2:1" }, "errant"},
+		{"errant, archive not checked", func(in *policy.Input) { in.Policy.Errant, in.Facts.Errant.Problem = config.ErrantArchive, "uuid-db2:1" }, "errant"},
 		{"errant, archive unknown", func(in *policy.Input) {
 			in.Policy.Errant, in.Facts.Errant.Problem, in.Facts.Archive.Err = config.ErrantArchive, "uuid-db2:1", "no tool"
 		}, "errant"},
@@ -135,7 +135,7 @@ func Refusals() []Refusal {
 		{"memory", func(in *policy.Input) { in.Facts.Memory = policy.CheckResult{Checked: true, Problem: "too little"} }, "memory"},
 		{"disk unknown", func(in *policy.Input) { in.Facts.SpaceErr = "statfs" }, "disk-space"},
 		{"staging", func(in *policy.Input) { in.Facts.Staging.Problem = "mount point" }, "staging-place"},
-		{"open boot", func(in *policy.Input) { in.Facts.StartsReadOnly.Problem = "read_only" }, "starts-read-only"},
+		{"starts writable", func(in *policy.Input) { in.Facts.StartsReadOnly.Problem = "read_only" }, "starts-read-only"},
 		{"encrypted", func(in *policy.Input) { in.Facts.Encrypted.Problem = "t" }, "encryption"},
 		{"myisam", func(in *policy.Input) { in.Facts.Engines.Problem = "t" }, "engines"},
 		{"retention", func(in *policy.Input) {
@@ -144,7 +144,7 @@ func Refusals() []Refusal {
 		}, "retention donor"},
 		{"no service", func(in *policy.Input) { in.Facts.Service.Problem = "the supervisor does not answer" }, "service"},
 		{"no account", func(in *policy.Input) { in.Facts.Account.Problem = "no password" }, "source-account"},
-		{"never asked", func(in *policy.Input) { in.Facts.StartsReadOnly = policy.CheckResult{} }, "starts-read-only"},
+		{"not checked", func(in *policy.Input) { in.Facts.StartsReadOnly = policy.CheckResult{} }, "starts-read-only"},
 		{"a drained node does not serve", func(in *policy.Input) {
 			in.Policy.KeepServing = 2
 			Change(in.View, "db3", func(n *state.NodeView) { n.Offline = true })
@@ -159,8 +159,8 @@ func Refusals() []Refusal {
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-3*time.Hour)) })
 		}, ""},
 		{"no method", func(in *policy.Input) { in.Facts.Methods = nil }, "versions"},
-		{"a wished method that does not fit", func(in *policy.Input) { in.Method = "mariabackup" }, "versions"},
-		{"primary says no", func(in *policy.Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive"},
+		{"a requested method that is not eligible", func(in *policy.Input) { in.Method = "mariabackup" }, "versions"},
+		{"primary refuses", func(in *policy.Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive"},
 		{"primary may lack rows that are here", func(in *policy.Input) { in.Facts.Primary.Diagnosis.Reason = state.RepairUnfinished }, "primary-alive"},
 		{"primary does not answer", func(in *policy.Input) { in.Facts.PrimaryErr = "timeout" }, "donor primary-alive"},
 		{"last acknowledging replica", func(in *policy.Input) {
@@ -174,21 +174,21 @@ func Refusals() []Refusal {
 		{"configured to acknowledge, and broken", func(in *policy.Input) {
 			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, RequiredAcks: 1}
 		}, ""},
-		{"dead, and an operator asked", func(in *policy.Input) { Dead(in); in.Manual = true }, ""},
+		{"dead, manual rebuild", func(in *policy.Input) { Dead(in); in.Manual = true }, ""},
 		{"dead, by policy", Dead, "fixable-by-rebuild"},
 		{"dead by policy, its class still the one of a moment ago", func(in *policy.Input) {
 			Dead(in)
 			in.State = InState(state.RowMissing)
 		}, "fixable-by-rebuild"},
-		{"died under the copy", func(in *policy.Input) {
+		{"died during the clone", func(in *policy.Input) {
 			Dead(in)
 			in.State, in.PastPreflight = InState(state.RowMissing), true
 		}, ""},
-		{"died under the copy, or was stopped on purpose", func(in *policy.Input) {
+		{"died during the clone, or was stopped on purpose", func(in *policy.Input) {
 			Dead(in)
 			in.State, in.PastPreflight, in.Facts.Down.StopCauseUnknown = InState(state.RowMissing), true, true
 		}, "server"},
-		{"dead, and its manager cannot tell why, but an operator asked", func(in *policy.Input) {
+		{"dead for a reason unknown to its service manager, manual rebuild", func(in *policy.Input) {
 			Dead(in)
 			in.Manual, in.Facts.Down.StopCauseUnknown = true, true
 		}, ""},
@@ -201,7 +201,7 @@ func Refusals() []Refusal {
 			Dead(in)
 			in.Manual, in.Facts.Down.Dead.Problem = true, "it was writable when it was last seen"
 		}, "server"},
-		{"never asked whether it is dead", func(in *policy.Input) { in.Manual, in.Facts.Down = true, &policy.DownServer{} }, "server"},
+		{"not checked whether it is dead", func(in *policy.Input) { in.Manual, in.Facts.Down = true, &policy.DownServer{} }, "server"},
 		{"dead with errant transactions", func(in *policy.Input) {
 			Dead(in)
 			in.Manual, in.Facts.Errant.Problem = true, "uuid-db2:1"
