@@ -101,7 +101,7 @@ func TestDrillGuards(t *testing.T) {
 				t.Errorf("%s: guard %s passes", c.name, id)
 			}
 		}
-		if c.name != "primary not asked" && len(got) != len(want) {
+		if c.name != "primary not queried" && len(got) != len(want) {
 			t.Errorf("%s: failing %v, want %v", c.name, got, want)
 		}
 		if d.WouldAct != (len(want) == 0) {
