@@ -10,7 +10,7 @@ import (
 func TestLockRemovesOnlyTempFiles(t *testing.T) {
 	dir := t.TempDir()
 	stay := []string{".hidden", "attach.secret", "journal.json", "lock"}
-	for _, name := range append([]string{".attach.secret123", ".journal.json3780967113692865796"}, stay...) {
+	for _, name := range append([]string{".attach.secret123", ".source-account.secret45", ".journal.json3780967113692865796"}, stay...) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("x"), 0o600); err != nil {
 			t.Fatal(err)
 		}
