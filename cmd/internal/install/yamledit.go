@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -103,13 +104,20 @@ func findKey(mapping *yaml.Node, key string) (name, value *yaml.Node) {
 	return nil, nil
 }
 
-// byteOffset converts a line and a column, both counted from 1, to an offset in the joined lines.
+// byteOffset converts a line and a column, both counted from 1, to an offset in the joined lines. Like the YAML parser,
+// it counts columns in characters and does not count a byte order mark.
 func byteOffset(lines []string, line, column int) int {
-	offset := column - 1
+	offset := 0
 	for _, previous := range lines[:line-1] {
 		offset += len(previous)
 	}
-	return offset
+
+	rest := strings.TrimPrefix(lines[line-1], "\ufeff")
+	for range column - 1 {
+		_, size := utf8.DecodeRuneInString(rest)
+		rest = rest[size:]
+	}
+	return offset + len(lines[line-1]) - len(rest)
 }
 
 // endOffset returns the offset in the joined lines just after a plain or quoted scalar, or a sequence of them. found is

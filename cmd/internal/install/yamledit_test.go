@@ -36,6 +36,8 @@ func TestSetKeyPreservesTheRestOfTheFile(t *testing.T) {
 	for name, c := range map[string]struct{ text, path, value, want string }{
 		"a value":                 {"# mine\npolicy:\n  mode: observe # for now\nlog: {level: info}\n", "policy.mode", "heal", "# mine\npolicy:\n  mode: heal # for now\nlog: {level: info}\n"},
 		"a quoted value":          {"policy: {mode: 'observe', broken_for: 5s}\n", "policy.mode", "heal", "policy: {mode: heal, broken_for: 5s}\n"},
+		"after non-ASCII text":    {"node: {zone: zürich-süd, name: a}\n", "node.name", "b", "node: {zone: zürich-süd, name: b}\n"},
+		"after a byte order mark": {"\ufeffpolicy: {mode: observe}\n", "policy.mode", "heal", "\ufeffpolicy: {mode: heal}\n"},
 		"a dotted key":            {"policy: {broken_for: 5s}\npolicy.mode: observe # mine\n", "policy.mode", "heal", "policy: {broken_for: 5s}\npolicy.mode: heal # mine\n"},
 		"beside a dotted key":     {"policy.broken_for: 5s\n", "policy.mode", "heal", "policy.broken_for: 5s\npolicy:\n  mode: heal\n"},
 		"no such key":             {"policy:\n    broken_for: 5s\n", "policy.mode", "heal", "policy:\n    mode: heal\n    broken_for: 5s\n"},
