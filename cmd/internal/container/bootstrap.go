@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -25,8 +24,12 @@ const entrypointVariable = "RESILVER_ENTRYPOINT"
 // datadir with the accounts and data that the container's variables ask for. It is run as root, and must read its _FILE
 // variables before it switches to another user, because only root can read those files.
 func findEntrypoint(environ envLookup) string {
-	if path := environ(entrypointVariable); path != "" {
-		return strings.TrimSuffix(path, "none")
+	configured := environ(entrypointVariable)
+	if configured == "none" {
+		return ""
+	}
+	if configured != "" {
+		return configured
 	}
 
 	for _, name := range []string{"docker-entrypoint.sh", "/docker-entrypoint.sh", "/entrypoint.sh"} {
