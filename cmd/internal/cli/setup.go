@@ -238,12 +238,14 @@ func (a *app) deliverBundles(
 	}
 
 	if flags.ssh {
-		return nil
+		out.Bundles = []bundleOutput{} // they were installed and deleted
 	}
 	if a.wantsJSON() {
 		return a.printJSON(out)
 	}
-	a.printInstallInstructions(flags, out, given.nodes)
+	if !flags.ssh {
+		a.printInstallInstructions(flags, out, given.nodes)
+	}
 	return nil
 }
 

@@ -58,9 +58,9 @@ func (a *app) installOverSSH(ctx context.Context, out setupOutput, flags setupFl
 			continue
 		}
 
-		a.printf("%s installed: %s\n", b.Node, result.server)
+		safeFprintf(a.progressWriter(), "%s installed: %s\n", b.Node, result.server)
 		for _, note := range result.notes {
-			a.printf("%s: note: %s\n", b.Node, note)
+			safeFprintf(a.progressWriter(), "%s: note: %s\n", b.Node, note)
 		}
 		installed = append(installed, result)
 		if err := os.Remove(b.File); err != nil {
@@ -78,7 +78,7 @@ func (a *app) installOverSSH(ctx context.Context, out setupOutput, flags setupFl
 
 	for _, result := range installed {
 		output, err := runRemote(ctx, "ssh", result.login, asRoot("resilver doctor"))
-		_, _ = io.WriteString(a.Stdout, "\n"+output)
+		_, _ = io.WriteString(a.progressWriter(), "\n"+output)
 		if err != nil && output == "" {
 			return fmt.Errorf("%s: %w", result.Node, err)
 		}
@@ -94,7 +94,7 @@ func (a *app) restartOverSSH(ctx context.Context, installed []remoteResult, mayR
 
 	for _, r := range pending {
 		if !mayRestart(r.Node) {
-			a.printf("%s: mysqld must be restarted to apply %s; use --restart to restart it\n",
+			safeFprintf(a.progressWriter(), "%s: mysqld must be restarted to apply %s; use --restart to restart it\n",
 				r.Node, r.pendingRestart)
 			continue
 		}
@@ -103,7 +103,7 @@ func (a *app) restartOverSSH(ctx context.Context, installed []remoteResult, mayR
 		if _, err := call.run(ctx, "ssh", r.login, asRoot("resilver install --restart --no-doctor")); err != nil {
 			return fmt.Errorf("restart mysqld on %s: %w; the remaining nodes were not restarted", r.Node, err)
 		}
-		a.printf("%s: mysqld was restarted\n", r.Node)
+		safeFprintf(a.progressWriter(), "%s: mysqld was restarted\n", r.Node)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,9 +25,9 @@ esac
 case "$*" in *--provision*) echo "stage 50%" >&2 ;; esac
 `
 
-// TestSetupOverSSH checks that one command installs all nodes and prints a line for each, even if one of them fails.
-// Servers are restarted only with --restart, and the primary last.
-func TestSetupOverSSH(t *testing.T) {
+// useLoggingSSH puts loggingSSH first in PATH, and returns the path of its log.
+func useLoggingSSH(t *testing.T) string {
+	t.Helper()
 	bin, log := t.TempDir(), filepath.Join(t.TempDir(), "log")
 	for _, name := range []string{"ssh", "scp"} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte(loggingSSH), 0o700); err != nil { //nolint:gosec // a program
@@ -35,6 +36,29 @@ func TestSetupOverSSH(t *testing.T) {
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	t.Setenv("LOG", log)
+	return log
+}
+
+func TestSetupOverSSHKeepsStdoutForJSON(t *testing.T) {
+	useLoggingSSH(t)
+	t.Chdir(t.TempDir())
+
+	out, stderr, code := runCLI(t.Context(), "setup", "--cluster", "orders", "--ssh", "--restart", "-o", "json", "db1=10.0.0.11", "db2=10.0.0.12")
+	var result setupOutput
+	if err := json.Unmarshal([]byte(out), &result); err != nil || code != 0 || result.Cluster != "orders" || len(result.Bundles) > 0 {
+		t.Errorf("exit %d, %v\n%s", code, err, out)
+	}
+	for _, progress := range []string{"db1 installed", "db2: note:", "db1: mysqld was restarted", "nothing to fix"} {
+		if !strings.Contains(stderr, progress) {
+			t.Errorf("no %q on stderr:\n%s", progress, stderr)
+		}
+	}
+}
+
+// TestSetupOverSSH checks that one command installs all nodes and prints a line for each, even if one of them fails.
+// Servers are restarted only with --restart, and the primary last.
+func TestSetupOverSSH(t *testing.T) {
+	log := useLoggingSSH(t)
 	t.Chdir(t.TempDir())
 	out, stderr, code := runCLI(t.Context(), "setup", "--cluster", "orders", "--ssh", "--mode", "heal", "db1=admin@10.0.0.11", "db3=10.0.0.13", "db2=10.0.0.12")
 	if code != 1 || !strings.Contains(out, "db1 installed: MySQL, primary of 2 replicas\ndb2 installed: ") || !strings.Contains(stderr, "db3: sudo on the remote host requires a password") || !strings.Contains(stderr, "(db3.bundle), which contain keys, run: resilver setup --cluster orders --renew --ssh --mode heal db3=10.0.0.13\n") {
