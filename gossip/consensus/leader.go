@@ -177,7 +177,7 @@ func (n *Node) YieldLeadership(ctx context.Context) error {
 		return n.awaitOtherLeader(ctx, inst)
 	}
 
-	n.log.Info("transferred Raft leadership", "to", target.ID)
+	n.log.Info("transferring Raft leadership", "to", target.ID)
 	if err := inst.await(ctx, inst.raft.LeadershipTransferToServer(target.ID, target.Address)); err != nil {
 		return fmt.Errorf("transfer Raft leadership to %s: %w", nameOf(target.ID), err)
 	}
