@@ -24,28 +24,28 @@ func (s *member) Accept(ctx context.Context, r admin.AcceptRequest, by string) (
 		return none, err
 	}
 
-	err = s.setPrimary(ctx, r, by)
+	err = s.recordAsPrimary(ctx, r, by)
 	if errors.Is(err, model.ErrStateChanged) { // the Raft leader may have just recorded the same promotion
-		err = s.setPrimary(ctx, r, by)
+		err = s.recordAsPrimary(ctx, r, by)
 	}
 	if err != nil || r.RoleOnly {
 		return none, err
 	}
 
-	before := s.leases.State()
+	before := s.raft.State()
 	others := slices.DeleteFunc(slices.Clone(before.DataNodes()), func(name string) bool { return name == r.Node })
-	survey := s.survey(r.Node)
+	survey := s.newHistorySurvey(r.Node)
 	survey.Previous = before.Accepted
 	decision, err := survey.Run(ctx, r.Node, others)
 	if err != nil {
 		return none, err
 	}
 	decision.By = by
-	if err := s.leases.Accept(ctx, decision); err != nil {
+	if err := s.raft.Accept(ctx, decision); err != nil {
 		return none, err
 	}
 
-	after := s.leases.State()
+	after := s.raft.State()
 	arrived := after.Accepted != nil && (before.Accepted == nil || !after.Accepted.At.Equal(before.Accepted.At.Time))
 	if !arrived {
 		return none, errors.New("the decision is recorded, but has not reached this node: repeat this command before you run `resilver resume`")
@@ -73,13 +73,13 @@ func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) 
 	return answer
 }
 
-// survey returns the means to compare the other nodes with this one.
-func (s *member) survey(node string) historyloss.Survey {
-	if slices.Contains(s.leases.State().Arbiters, s.cfg.Node.Name) {
+// newHistorySurvey returns the means to compare the other nodes with this one.
+func (s *member) newHistorySurvey(node string) historyloss.Survey {
+	if slices.Contains(s.raft.State().Arbiters, s.cfg.Node.Name) {
 		return surveyByGossip(s.gossip.View().Nodes[node])
 	}
 
-	client := s.port.Client()
+	client := s.peerPort.Client()
 	return historyloss.Survey{
 		Observe: func(ctx context.Context) (model.PeerState, error) { return client.State(ctx, node) },
 		Ask: func(ctx context.Context, name string) (model.FailoverStatus, error) {
@@ -110,21 +110,21 @@ func surveyByGossip(n state.NodeView) historyloss.Survey {
 	}
 }
 
-// keptReadOnly reports whether a primary waits for an operator because it has lost transactions. If it returned during
+// isKeptReadOnly reports whether a primary waits for an operator because it has lost transactions. If it returned during
 // a failover, that role change stays in progress until then.
-func keptReadOnly(view state.View, node string) bool {
+func isKeptReadOnly(view state.View, node string) bool {
 	n := view.Nodes[node]
 	return n.ReportedState().Has(state.PrimaryBehind)
 }
 
-func (s *member) setPrimary(ctx context.Context, r admin.AcceptRequest, by string) error {
+func (s *member) recordAsPrimary(ctx context.Context, r admin.AcceptRequest, by string) error {
 	var view state.View
 	is := false
 	// Gossip may not show a promotion yet that the operator has just made.
 	err := retry.Until(ctx, 3*s.cfg.Probe.Interval, s.cfg.Probe.Interval/4, func() (bool, error) {
 		view = s.gossip.View()
 		is = state.RoleOf(view, r.Node, s.maxReportAge()).Role == state.RolePrimary && (view.Primary.Matches(view.Nodes[r.Node]) || !r.RoleOnly) &&
-			len(view.OtherWriterUUIDs(r.Node, s.maxReportAge())) == 0 && (!view.Primary.ChangeInProgress() || !r.RoleOnly && keptReadOnly(view, r.Node))
+			len(view.OtherWriterUUIDs(r.Node, s.maxReportAge())) == 0 && (!view.Primary.ChangeInProgress() || !r.RoleOnly && isKeptReadOnly(view, r.Node))
 		if is {
 			return true, nil
 		}
@@ -138,8 +138,8 @@ func (s *member) setPrimary(ctx context.Context, r admin.AcceptRequest, by strin
 		return admin.Usage("%v", err)
 	}
 	n := view.Nodes[r.Node]
-	err = s.leases.SetPrimary(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, ServerUUID: n.ServerUUID, By: by, PromotedGTIDs: n.Executed}, view.OtherWriterUUIDs(r.Node, s.maxReportAge()))
-	if err != nil && len(s.leases.State().AwaitingUpgrade) > 0 {
+	err = s.raft.SetPrimary(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, ServerUUID: n.ServerUUID, By: by, PromotedGTIDs: n.Executed}, view.OtherWriterUUIDs(r.Node, s.maxReportAge()))
+	if err != nil && len(s.raft.State().AwaitingUpgrade) > 0 {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	}
 	return err

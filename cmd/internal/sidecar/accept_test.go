@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestAcceptWithOlderReleases(t *testing.T) {
+func TestAcceptListsNodesThatNeedAnUpgrade(t *testing.T) {
 	now := state.StampOf(time.Now())
 	for name, c := range map[string]struct {
 		positionAt state.Stamp

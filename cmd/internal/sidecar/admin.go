@@ -28,13 +28,13 @@ func (d *daemon) Plan(ctx context.Context, w admin.PlanRequest) (admin.Plan, err
 	if w.Rejoin && d.alreadyRejoinedTo(decision) != "" {
 		return d.Plan(ctx, admin.PlanRequest{})
 	}
-	return admin.PlanOf(d.cfg.Node.Name, d.loop.Diagnosis(), decision, estimate(d.leases.State().History, decision.Bytes, w.WipeFirst)), nil
+	return admin.PlanOf(d.cfg.Node.Name, d.loop.Diagnosis(), decision, estimateRebuild(d.raft.State().History, decision.Bytes, w.WipeFirst)), nil
 }
 
-// estimate goes by what this cluster has seen last: the copy by a rebuild that healed or a
+// estimateRebuild goes by what this cluster has seen last: the copy by a rebuild that healed or a
 // drill that passed, the outage by a rebuild that did not wipe first. One that does is away
 // for as long as it copies, too.
-func estimate(history []model.Record, bytes int64, wipes bool) admin.Estimate {
+func estimateRebuild(history []model.Record, bytes int64, wipes bool) admin.Estimate {
 	var e admin.Estimate
 	if bytes > 0 {
 		e.Bytes = &bytes
@@ -45,7 +45,7 @@ func estimate(history []model.Record, bytes int64, wipes bool) admin.Estimate {
 			e.OutageSeconds = r.OutageSeconds
 		}
 		if (r.Outcome == model.Healed || r.Outcome == model.Passed) && e.CopySeconds == nil && e.Bytes != nil {
-			e.CopySeconds = copySeconds(r, *e.Bytes)
+			e.CopySeconds = estimateCopySeconds(r, *e.Bytes)
 		}
 	}
 	switch {
@@ -57,9 +57,9 @@ func estimate(history []model.Record, bytes int64, wipes bool) admin.Estimate {
 	return e
 }
 
-// copySeconds is how long bytes take at the rate of that rebuild's copy; nil
+// estimateCopySeconds is how long bytes take at the rate of that rebuild's copy; nil
 // where it tells none.
-func copySeconds(r model.Record, bytes int64) *float64 {
+func estimateCopySeconds(r model.Record, bytes int64) *float64 {
 	for _, s := range r.Steps {
 		if s.Name == state.StepStage && s.Seconds > 0 && r.Bytes > 0 {
 			seconds := float64(bytes) / (float64(r.Bytes) / s.Seconds)
@@ -95,7 +95,7 @@ func (d *daemon) startRebuild(ctx context.Context, r admin.RebuildRequest) (admi
 	if wrong := policy.InvalidDonorReason(d.gossip.View(), r.From); wrong != "" {
 		return admin.RebuildResponse{}, admin.Usage("--from %s", wrong)
 	}
-	into, err := d.backupDir(r)
+	into, err := d.resolveBackupDir(r)
 	if err != nil {
 		return admin.RebuildResponse{}, err
 	}
@@ -111,7 +111,7 @@ func (d *daemon) startRebuild(ctx context.Context, r admin.RebuildRequest) (admi
 	if !decision.WouldAct {
 		return admin.RebuildResponse{}, admin.Refuse(model.Failing(decision.Guards))
 	}
-	order.Trigger, order.By, order.BackupDir = r.Trigger, d.requester(r), into
+	order.Trigger, order.By, order.BackupDir = r.Trigger, d.rebuildRequester(r), into
 	if decision.Remedy == state.RemedyRepoint {
 		return admin.RebuildResponse{Donor: order.Primary, Method: string(state.RemedyRepoint)}, d.loop.Repoint(ctx, order)
 	}
@@ -142,8 +142,8 @@ func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
 	return ""
 }
 
-// backupDir is where a backup is left: a directory that backup.dirs allows.
-func (d *daemon) backupDir(r admin.RebuildRequest) (string, error) {
+// resolveBackupDir is where a backup is left: a directory that backup.dirs allows.
+func (d *daemon) resolveBackupDir(r admin.RebuildRequest) (string, error) {
 	if r.Trigger != state.TriggerBackup {
 		return "", nil
 	}

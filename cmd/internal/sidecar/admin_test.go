@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestEstimateOfTheOutage: only a rebuild that wipes first is away while it copies.
-func TestEstimateOfTheOutage(t *testing.T) {
+// TestOutageEstimateIncludesCloneOnlyWithWipeFirst: only a rebuild that wipes first is away while it copies.
+func TestOutageEstimateIncludesCloneOnlyWithWipeFirst(t *testing.T) {
 	stage := model.StepTime{Name: state.StepStage, Seconds: 100}
 	beside := model.Record{Outcome: model.Healed, Bytes: 1000, OutageSeconds: new(2.0), Steps: []model.StepTime{stage}}
 	wiped := model.Record{Outcome: model.Healed, Bytes: 1000, OutageSeconds: new(110.0), Steps: []model.StepTime{{Name: state.StepWipe}, stage}}
@@ -21,11 +21,11 @@ func TestEstimateOfTheOutage(t *testing.T) {
 		"a wipe, after one beside": {[]model.Record{beside}, true, 202},
 		"a wipe, after a wipe":     {[]model.Record{wiped}, true, 200},
 	} {
-		if got := estimate(c.history, 2000, c.wipes); got.OutageSeconds == nil || *got.OutageSeconds != c.want {
+		if got := estimateRebuild(c.history, 2000, c.wipes); got.OutageSeconds == nil || *got.OutageSeconds != c.want {
 			t.Errorf("%s: want an outage of %v s: %+v", name, c.want, got)
 		}
 	}
-	if got := estimate([]model.Record{wiped}, 2000, false); got.OutageSeconds != nil {
+	if got := estimateRebuild([]model.Record{wiped}, 2000, false); got.OutageSeconds != nil {
 		t.Errorf("an outage of %v s is told by a wipe alone", *got.OutageSeconds)
 	}
 }

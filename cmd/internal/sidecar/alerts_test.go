@@ -23,14 +23,14 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-var deployed = filepath.Join("..", "..", "..", "deploy")
+var deployDir = filepath.Join("..", "..", "..", "deploy")
 
-// exposed is all that a sidecar can tell, that which is mostly absent among it: the
+// gatherAllMetrics is all that a sidecar can tell, that which is mostly absent among it: the
 // values of each label by metric, where a histogram has three names, and the metrics
 // of resilver's own as they are scraped.
-func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
+func gatherAllMetrics(t *testing.T) (map[string]map[string][]string, []byte) {
 	t.Helper()
-	s, err := newSidecar(alone(t), Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+	s, err := newSidecar(singleNodeConfig(t), Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 		state.Condition{ID: state.SemiSyncWait}, state.Condition{ID: state.DiskHung}, state.Condition{ID: state.CrashLoop}), model.Decision{})
 	s.metrics.setLastFailover([]state.RoleChange{{Failover: &state.Failover{}}})
 	s.metrics.setServesWrites(true)
-	s.metrics.setCertificateExpiry(s.port.Expiry())
+	s.metrics.setCertificateExpiry(s.peerPort.Expiry())
 	s.metrics.setReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})
 	s.metrics.setSemiSync(&admin.SemiSync{Mode: state.SemiSyncAuto})
 	s.metrics.setIsolation(&model.Isolation{Since: state.StampOf(now)})
@@ -79,11 +79,11 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 	return known, text.Bytes()
 }
 
-// alerts are the texts of the rules, by the alert's name: expressions, and what asks
+// loadAlerts are the texts of the rules, by the alert's name: expressions, and what asks
 // for more.
-func alerts(t *testing.T) map[string]string {
+func loadAlerts(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(deployed, "prometheus", "resilver.rules.yml"))
+	text, err := os.ReadFile(filepath.Join(deployDir, "prometheus", "resilver.rules.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,10 +107,10 @@ func alerts(t *testing.T) map[string]string {
 	return out
 }
 
-// panels are the queries of the dashboard, by the title of their panel.
-func panels(t *testing.T) map[string][]string {
+// loadPanelQueries are the queries of the dashboard, by the title of their panel.
+func loadPanelQueries(t *testing.T) map[string][]string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(deployed, "grafana", "resilver.json"))
+	text, err := os.ReadFile(filepath.Join(deployDir, "grafana", "resilver.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,22 +141,22 @@ func panels(t *testing.T) map[string][]string {
 }
 
 var (
-	selector = regexp.MustCompile(`\b(resilver_[a-z_]+|up\b)(?:\{([^}]*)\})?`)
-	matcher  = regexp.MustCompile(`([a-z_]+)(?:=~|!~|!=|=)(?:"([^"]*)"|%q)`)
-	grouping = regexp.MustCompile(`\b(?:by|without|on|ignoring)\s*\(([^)]*)\)`)
+	selectorPattern = regexp.MustCompile(`\b(resilver_[a-z_]+|up\b)(?:\{([^}]*)\})?`)
+	matcherPattern  = regexp.MustCompile(`([a-z_]+)(?:=~|!~|!=|=)(?:"([^"]*)"|%q)`)
+	groupingPattern = regexp.MustCompile(`\b(?:by|without|on|ignoring)\s*\(([^)]*)\)`)
 )
 
-// wrong is what a query names that no sidecar has.
-func wrong(query string, known map[string]map[string][]string) []string {
+// unknownNamesIn is what a query names that no sidecar has.
+func unknownNamesIn(query string, known map[string]map[string][]string) []string {
 	added := []string{"job", "instance"} // by Prometheus
 	var out []string
-	for _, s := range selector.FindAllStringSubmatch(query, -1) {
+	for _, s := range selectorPattern.FindAllStringSubmatch(query, -1) {
 		labels, ok := known[s[1]]
 		if !ok {
 			out = append(out, "metric "+s[1])
 			continue
 		}
-		for _, m := range matcher.FindAllStringSubmatch(s[2], -1) {
+		for _, m := range matcherPattern.FindAllStringSubmatch(s[2], -1) {
 			if slices.Contains(added, m[1]) {
 				continue
 			}
@@ -171,11 +171,11 @@ func wrong(query string, known map[string]map[string][]string) []string {
 			}
 		}
 	}
-	for _, g := range grouping.FindAllStringSubmatch(query, -1) {
+	for _, g := range groupingPattern.FindAllStringSubmatch(query, -1) {
 		for label := range strings.SplitSeq(g[1], ",") {
 			label = strings.TrimSpace(label)
 			has := func(s []string) bool { return known[s[1]][label] != nil }
-			if !slices.Contains(added, label) && !slices.ContainsFunc(selector.FindAllStringSubmatch(query, -1), has) {
+			if !slices.Contains(added, label) && !slices.ContainsFunc(selectorPattern.FindAllStringSubmatch(query, -1), has) {
 				out = append(out, "label "+label)
 			}
 		}
@@ -183,24 +183,24 @@ func wrong(query string, known map[string]map[string][]string) []string {
 	return out
 }
 
-// TestAlertsAndPanelsAskForWhatThereIs: a name that no sidecar has makes an alert that
+// TestAlertsAndPanelsUseOnlyExportedMetrics: a name that no sidecar has makes an alert that
 // never fires, and a panel that stays empty.
-func TestAlertsAndPanelsAskForWhatThereIs(t *testing.T) {
-	known, _ := exposed(t)
-	for alert, text := range alerts(t) {
-		if !selector.MatchString(text) {
+func TestAlertsAndPanelsUseOnlyExportedMetrics(t *testing.T) {
+	known, _ := gatherAllMetrics(t)
+	for alert, text := range loadAlerts(t) {
+		if !selectorPattern.MatchString(text) {
 			t.Errorf("alert %s asks for nothing", alert)
 		}
-		for _, w := range wrong(text, known) {
+		for _, w := range unknownNamesIn(text, known) {
 			t.Errorf("alert %s: there is no %s", alert, w)
 		}
 	}
-	for panel, queries := range panels(t) {
+	for panel, queries := range loadPanelQueries(t) {
 		for _, q := range queries {
-			if !selector.MatchString(q) {
+			if !selectorPattern.MatchString(q) {
 				t.Errorf("panel %s asks for nothing", panel)
 			}
-			for _, w := range wrong(q, known) {
+			for _, w := range unknownNamesIn(q, known) {
 				t.Errorf("panel %s: there is no %s", panel, w)
 			}
 		}
@@ -212,14 +212,14 @@ func TestAlertsAndPanelsAskForWhatThereIs(t *testing.T) {
 		`max by (guard) (resilver_lease_held)`:       "label guard",
 		`max by (job, cluster) (resilver_diagnosis)`: "",
 	} {
-		if got := strings.Join(wrong(query, known), "; "); got != want {
+		if got := strings.Join(unknownNamesIn(query, known), "; "); got != want {
 			t.Errorf("%s: %q, want %q", query, got, want)
 		}
 	}
 }
 
-// promtool runs Prometheus' own checks.
-func promtool(t *testing.T, stdin []byte, args ...string) {
+// runPromtool runs Prometheus' own checks.
+func runPromtool(t *testing.T, stdin []byte, args ...string) {
 	t.Helper()
 	program, err := exec.LookPath("promtool")
 	if err != nil {
@@ -239,17 +239,17 @@ func promtool(t *testing.T, stdin []byte, args ...string) {
 // the alerts fire when they should, and the metrics are named as is usual.
 func TestPromtool(t *testing.T) {
 	testtier.Integration(t)
-	dir := filepath.Join(deployed, "prometheus")
-	promtool(t, nil, "check", "config", filepath.Join(dir, "scrape.example.yml")) // and the rules that it names
-	promtool(t, nil, "test", "rules", filepath.Join(dir, "resilver.rules.test.yml"))
+	dir := filepath.Join(deployDir, "prometheus")
+	runPromtool(t, nil, "check", "config", filepath.Join(dir, "scrape.example.yml")) // and the rules that it names
+	runPromtool(t, nil, "test", "rules", filepath.Join(dir, "resilver.rules.test.yml"))
 
-	_, scraped := exposed(t)
-	promtool(t, scraped, "check", "metrics")
+	_, scraped := gatherAllMetrics(t)
+	runPromtool(t, scraped, "check", "metrics")
 
 	type rule struct{ Record, Expr string }
 	var rules []rule
 	times := strings.NewReplacer("$__rate_interval", "5m", "$__range", "6h")
-	for panel, queries := range panels(t) {
+	for panel, queries := range loadPanelQueries(t) {
 		for i, q := range queries {
 			if !strings.HasPrefix(panel, "$") {
 				rules = append(rules, rule{fmt.Sprintf("panel:%d_%d", len(rules), i), times.Replace(q)})
@@ -264,5 +264,5 @@ func TestPromtool(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, nil, "check", "rules", file)
+	runPromtool(t, nil, "check", "rules", file)
 }

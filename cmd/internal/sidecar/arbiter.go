@@ -24,46 +24,46 @@ import (
 type Arbiter struct {
 	member
 
-	voter   *role.Arbiter
-	witness *liveness.PortWitness
-	secret  *secretSync // nil outside containers
+	voter       *role.Arbiter
+	portWitness *liveness.PortWitness
+	secret      *secretSync // nil outside containers
 }
 
 func newArbiter(cfg *config.Config, o Options) (*Arbiter, error) {
 	a := &Arbiter{
-		member: member{cfg: cfg, o: o.withDefaults(), nodeMetrics: newMemberMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)},
+		member: member{cfg: cfg, opts: o.withDefaults(), nodeMetrics: newMemberMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)},
 	}
 	a.nodeMetrics.setRole(state.RoleArbiter)
 	a.nodeMetrics.setServesWrites(false) // ResilverNoPrimary ignores a cluster in which a node lacks this metric
 
-	return a, a.build(a.lockStateDir, a.buildPeer, a.buildLease, a.buildGossip, a.buildVoter, a.buildSecret, a.buildEvents, a.buildNotifier)
+	return a, a.build(a.lockStateDir, a.buildPeerPort, a.buildRaft, a.buildGossip, a.buildVoter, a.buildSecret, a.buildEvents, a.buildNotifier)
 }
 
 func (a *Arbiter) buildVoter() error {
 	a.trackSettings(func(*config.Config) {})
-	a.leaseVoter = fence.NewLeaseVoter(a.leases.Primary)
-	a.voter = &role.Arbiter{Consensus: a.leases, LeaseVoter: a.leaseVoter}
-	a.witness = &liveness.PortWitness{View: a.gossip.View, Connect: mysql.ProbeTCP}
+	a.leaseVoter = fence.NewLeaseVoter(a.raft.Primary)
+	a.voter = &role.Arbiter{Consensus: a.raft, LeaseVoter: a.leaseVoter}
+	a.portWitness = &liveness.PortWitness{View: a.gossip.View, Connect: mysql.ProbeTCP}
 	return nil
 }
 
 // handlers answer the requests that package peer lets through to an arbiter.
 func (a *Arbiter) handlers() peer.Handlers {
 	withoutServer := func(context.Context, string) (model.PeerState, error) {
-		return stateForNonMembers(state.Observation{}, a.leases.Primary()), nil
+		return stateForNonMembers(state.Observation{}, a.raft.Primary()), nil
 	}
 	return peer.Handlers{
 		State:            withoutServer,
 		ReplicationState: withoutServer,
 		Notifications:    a.notificationLedger,
 
-		Lease:   a.leases.Handle,
+		Lease:   a.raft.Handle,
 		Renew:   a.handleLeaseRenewal,
 		Voter:   a.voter,
 		Secrets: a.secretStatus,
 		Config:  func(context.Context) (model.Settings, error) { return model.Settings{}, nil },
 		PeerCheck: func(ctx context.Context, caller string) (model.PeerCheck, error) {
-			return a.checkWayBack(ctx, caller), nil
+			return a.checkConnectionToCaller(ctx, caller), nil
 		},
 	}
 }
@@ -80,38 +80,38 @@ func (a *Arbiter) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	a.report()
+	a.publishReport()
 	ready := make(chan struct{})
 	close(ready)
 
 	g, ctx := errgroup.WithContext(ctx)
 	a.serveHTTP(ctx, g, arbiterAPI{a}, ready)
-	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.runNotifier, a.keepReporting, a.witness.Run, a.followSecret} {
+	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.runNotifier, a.runReporter, a.portWitness.Run, a.runSecretSync} {
 		g.Go(func() error { return run(ctx) })
 	}
 
-	a.cores.idle()
-	a.o.Ready()
-	a.o.Logger.Info("running as an arbiter", "node", a.cfg.Node.Name, "cluster", a.cfg.Cluster.Name, "version", a.o.Version)
+	a.procLimiter.limitIfIdle()
+	a.opts.Ready()
+	a.opts.Logger.Info("running as an arbiter", "node", a.cfg.Node.Name, "cluster", a.cfg.Cluster.Name, "version", a.opts.Version)
 	return g.Wait()
 }
 
-// keepReporting tells the other nodes, the metrics and the service manager that this node is alive, until ctx ends.
-func (a *Arbiter) keepReporting(ctx context.Context) error {
+// runReporter tells the other nodes, the metrics and the service manager that this node is alive, until ctx ends.
+func (a *Arbiter) runReporter(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(a.cfg.Probe.Interval)) == nil {
-		a.report()
+		a.publishReport()
 	}
 	return nil
 }
 
-func (a *Arbiter) report() {
-	a.gossip.Publish(state.ArbiterReport(a.witness.Reached(), time.Now()))
+func (a *Arbiter) publishReport() {
+	a.gossip.Publish(state.ArbiterReport(a.portWitness.Reached(), time.Now()))
 	a.exportClusterMetrics()
-	a.o.Heartbeat()
+	a.opts.Heartbeat()
 }
 
 // Busy implements [Process]. An arbiter can be restarted at any time, except that a rebuild may need its vote.
-func (a *Arbiter) Busy() string { return operationInProgress(a.leases.State()) }
+func (a *Arbiter) Busy() string { return operationInProgress(a.raft.State()) }
 
 // Retire implements [Process].
 func (a *Arbiter) Retire() string { return a.Busy() }

@@ -20,7 +20,7 @@ type arbiterAPI struct{ *Arbiter }
 
 // Status is the cluster as the arbiter sees it.
 func (a arbiterAPI) Status(context.Context) (admin.Status, error) {
-	view, group := a.gossip.View(), a.leases.State()
+	view, group := a.gossip.View(), a.raft.State()
 	out := a.clusterStatus(view, group, state.WritesOf(view, group.ClusterRecord(view.Self), a.maxReportAge()))
 	out.Secret = a.secretFindings()
 	out.Verdict = admin.VerdictOf(out)
@@ -29,22 +29,22 @@ func (a arbiterAPI) Status(context.Context) (admin.Status, error) {
 
 // History has the rebuilds and failovers. Restarts of replication are known only to data nodes.
 func (a arbiterAPI) History(context.Context) ([]model.Record, error) {
-	return newestFirst(a.raftHistory(nil)), nil
+	return sortNewestFirst(a.raftHistory(nil)), nil
 }
 
 // Events returns what the arbiter has seen since a time, merged with the history.
 func (a arbiterAPI) Events(_ context.Context, since time.Time) ([]model.Event, error) {
-	return events.Merge(a.events.Since(since), newestFirst(a.raftHistory(nil)), since), nil
+	return events.Merge(a.events.Since(since), sortNewestFirst(a.raftHistory(nil)), since), nil
 }
 
 // Doctor checks the state directory and the connections to the other nodes.
 func (a arbiterAPI) Doctor(ctx context.Context) (admin.Doctor, error) {
 	// Right after the start, the lack of a leader is no fault.
-	_ = retry.Until(ctx, time.Until(a.startedAt.Add(settling)), settling/60, func() (bool, error) {
-		return a.leases.State().Quorum, nil
+	_ = retry.Until(ctx, time.Until(a.startedAt.Add(startupGracePeriod)), startupGracePeriod/60, func() (bool, error) {
+		return a.raft.State().Quorum, nil
 	})
 
-	group := a.leases.State()
+	group := a.raft.State()
 	found := doctor.EvaluateArbiter(doctor.Facts{
 		Node:       a.cfg.Node.Name,
 		Quorum:     group.Quorum,
@@ -68,8 +68,8 @@ func (a arbiterAPI) Serving() state.Serving {
 // IneligibleReason says why an arbiter is not promoted.
 func (arbiterAPI) IneligibleReason(context.Context, time.Duration) string { return "it is an arbiter" }
 
-// needsDataNode refuses a command that needs a local mysqld.
-func (a arbiterAPI) needsDataNode() error {
+// dataNodeRequiredError refuses a command that needs a local mysqld.
+func (a arbiterAPI) dataNodeRequiredError() error {
 	where := "a data node"
 	if names := a.gossip.View().Names(); len(names) > 0 {
 		where = strings.Join(names, " or ")
@@ -78,49 +78,49 @@ func (a arbiterAPI) needsDataNode() error {
 }
 
 func (a arbiterAPI) Plan(context.Context, admin.PlanRequest) (admin.Plan, error) {
-	return admin.Plan{}, a.needsDataNode()
+	return admin.Plan{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildResponse, error) {
-	return admin.RebuildResponse{}, a.needsDataNode()
+	return admin.RebuildResponse{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) Cancel(context.Context, string) (admin.CancelResponse, error) {
-	return admin.CancelResponse{}, a.needsDataNode()
+	return admin.CancelResponse{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) Switchover(context.Context, model.SwitchoverRequest, string) (model.SwitchoverResult, error) {
-	return model.SwitchoverResult{}, a.needsDataNode()
+	return model.SwitchoverResult{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) PlanRestart(context.Context, admin.RestartPlanRequest) (admin.RestartPlan, error) {
-	return admin.RestartPlan{}, a.needsDataNode()
+	return admin.RestartPlan{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) BeginRestart(context.Context, model.RestartRequest, string) (model.RestartStatus, error) {
-	return model.RestartStatus{}, a.needsDataNode()
+	return model.RestartStatus{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) RestartStatus(context.Context, string) (model.RestartStatus, error) {
-	return model.RestartStatus{}, a.needsDataNode()
+	return model.RestartStatus{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) SetWritable(context.Context, admin.SetWritableRequest, string) error {
-	return a.needsDataNode()
+	return a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) RevokeOldSecrets(context.Context, admin.RevokeSecretsRequest, string) (admin.Secrets, error) {
-	return admin.Secrets{}, a.needsDataNode()
+	return admin.Secrets{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) Scan(context.Context) (model.ScanStatus, error) {
-	return model.ScanStatus{}, a.needsDataNode()
+	return model.ScanStatus{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) BeginScan(context.Context, admin.ScanRequest, string) (model.ScanStatus, error) {
-	return model.ScanStatus{}, a.needsDataNode()
+	return model.ScanStatus{}, a.dataNodeRequiredError()
 }
 
 func (a arbiterAPI) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
-	return model.ShutdownResult{}, a.needsDataNode()
+	return model.ShutdownResult{}, a.dataNodeRequiredError()
 }

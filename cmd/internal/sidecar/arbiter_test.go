@@ -18,10 +18,10 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// sidecarAndArbiter runs db1, without a server, and an arbiter until the test ends.
-func sidecarAndArbiter(t *testing.T) (db1, arbiter *config.Config) {
+// startSidecarAndArbiter runs db1, without a server, and an arbiter until the test ends.
+func startSidecarAndArbiter(t *testing.T) (db1, arbiter *config.Config) {
 	t.Helper()
-	db1, arbiter = alone(t), alone(t)
+	db1, arbiter = singleNodeConfig(t), singleNodeConfig(t)
 	dir := filepath.Dir(db1.Cluster.TLS.CA)
 	if err := peer.IssueArbiter(filepath.Join(dir, "ca"), dir, "test", "arb", nil, time.Hour); err != nil {
 		t.Fatal(err)
@@ -49,10 +49,10 @@ func sidecarAndArbiter(t *testing.T) (db1, arbiter *config.Config) {
 
 func TestArbiter(t *testing.T) {
 	t.Parallel()
-	db1, arbiter := sidecarAndArbiter(t)
-	client := await(t, arbiter.Admin.Socket)
+	db1, arbiter := startSidecarAndArbiter(t)
+	client := awaitAdminClient(t, arbiter.Admin.Socket)
 
-	for _, asked := range []*admin.Client{await(t, db1.Admin.Socket), client} {
+	for _, asked := range []*admin.Client{awaitAdminClient(t, db1.Admin.Socket), client} {
 		var status admin.Status
 		_ = retry.Until(t.Context(), time.Minute, 100*time.Millisecond, func() (bool, error) {
 			status, _ = asked.Status(t.Context())
@@ -91,7 +91,7 @@ func TestArbiter(t *testing.T) {
 			t.Errorf("on the arbiter: %+v, %v", found, err)
 		}
 
-		found, err = await(t, db1.Admin.Socket).Doctor(t.Context())
+		found, err = awaitAdminClient(t, db1.Admin.Socket).Doctor(t.Context())
 		if err != nil || slices.ContainsFunc(found.Findings, func(f admin.Finding) bool { return f.Node == "arb" && f.Verdict != model.Pass }) {
 			t.Errorf("on db1: %+v, %v", found, err)
 		}
@@ -113,7 +113,7 @@ func TestArbiter(t *testing.T) {
 	})
 
 	t.Run("alerts on servers do not see it", func(t *testing.T) {
-		metrics := get(t, "http://"+arbiter.HTTP.Listen+"/metrics")
+		metrics := httpGet(t, "http://"+arbiter.HTTP.Listen+"/metrics")
 		for _, want := range []string{`resilver_role{cluster="test",role="arbiter"} 1`, `resilver_takes_writes{cluster="test"} 0`, "resilver_build_info{", "resilver_raft_quorum{"} {
 			if !strings.Contains(metrics, want) {
 				t.Errorf("the metrics lack %s", want)

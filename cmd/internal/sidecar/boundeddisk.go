@@ -70,7 +70,7 @@ func (s *Sidecar) firstStartPhase() boot.Phase {
 // missingPrerequisites returns why this node cannot be a donor.
 func (s *Sidecar) missingPrerequisites(ctx context.Context, obs state.Observation) []string {
 	missing, err := s.disk.prerequisites.Read(statedir.SyncTimeout, func() []string {
-		return s.mysqld.MissingPrerequisites(ctx, obs)
+		return s.donorServer.MissingPrerequisites(ctx, obs)
 	})
 	if err != nil {
 		return []string{"cannot determine whether it can be cloned: the check timed out"}

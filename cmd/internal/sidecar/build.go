@@ -21,7 +21,7 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-func (s *Sidecar) buildState() error {
+func (s *Sidecar) buildStateDir() error {
 	if err := s.lockStateDir(); err != nil {
 		return err
 	}
@@ -34,14 +34,14 @@ func (s *Sidecar) buildServer() error {
 	if err != nil {
 		return err
 	}
-	if s.replication, err = readSecretFile(s.cfg.MySQL.Replication.PasswordFile); err != nil {
+	if s.initialReplicationPassword, err = readSecretFile(s.cfg.MySQL.Replication.PasswordFile); err != nil {
 		return err
 	}
-	o := s.account(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
+	o := s.connectionOptions(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
 	o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.service) }
 	o.IsExternal = s.externalSource.FeedsPrimary
 	o.DonorAccount = s.donorAccount
-	o.ReplicaStart = (&replicaStartReader{s: s}).last
+	o.ReplicaStart = (&replicaStartReader{sidecar: s}).last
 	if s.server, err = mysql.Open(o); err != nil {
 		return err
 	}
@@ -49,15 +49,15 @@ func (s *Sidecar) buildServer() error {
 	return nil
 }
 
-// privateTimeout is of a statement at a private server, at least: no client
+// minTemporaryServerTimeout is of a statement at a private server, at least: no client
 // waits for one, and one that is slow must not cost the copy.
-const privateTimeout = 10 * time.Second
+const minTemporaryServerTimeout = 10 * time.Second
 
-// account is this node's own at a server: the live one, or a private one during
+// connectionOptions is this node's own at a server: the live one, or a private one during
 // a rehearsal.
-func (s *Sidecar) account(socket string, password secret.Secret, timeout time.Duration) mysql.Options {
-	o := mysql.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.o.Logger}
-	if s.o.Secret != nil && !password.IsZero() {
+func (s *Sidecar) connectionOptions(socket string, password secret.Secret, timeout time.Duration) mysql.Options {
+	o := mysql.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.opts.Logger}
+	if s.opts.Secret != nil && !password.IsZero() {
 		o.Passwords = func() []secret.Secret { return s.secret.accounts.CandidatePasswords() } // built later
 	}
 	return o
@@ -69,14 +69,14 @@ func (s *Sidecar) buildService() error {
 	case config.ServiceSupervise:
 		s.service = service.Supervised{Socket: SuperviseSocket(s.cfg.StateDir)}
 	case config.ServiceSystemd:
-		unit, err := service.NewSystemd(service.SystemdOptions{Unit: m.Unit, HoldFile: service.HoldPath(s.cfg.StateDir), Logger: s.o.Logger})
+		unit, err := service.NewSystemd(service.SystemdOptions{Unit: m.Unit, HoldFile: service.HoldPath(s.cfg.StateDir), Logger: s.opts.Logger})
 		if err != nil {
 			return fmt.Errorf("mysql.service: %w", err)
 		}
 		s.service = unit
 	case config.ServiceCommand:
 		command, err := service.NewCommand(service.CommandOptions{Start: m.Start, Stop: m.Stop, Status: m.Status,
-			Timeout: commandTimeout, StopTimeout: service.ShutdownStallTimeout, ServerPID: s.startingPID, Logger: s.o.Logger,
+			Timeout: statusCommandTimeout, StopTimeout: service.ShutdownStallTimeout, ServerPID: s.startingPID, Logger: s.opts.Logger,
 			StartTimeout: max(s.cfg.Rebuild.StallTimeout, s.cfg.Rebuild.Deadlines[string(state.StepStart)])})
 		if err != nil {
 			return fmt.Errorf("mysql.service: %w", err)
@@ -88,8 +88,8 @@ func (s *Sidecar) buildService() error {
 	return nil
 }
 
-// commandTimeout is how long a status command may take.
-const commandTimeout = time.Minute
+// statusCommandTimeout is how long a status command may take.
+const statusCommandTimeout = time.Minute
 
 // startingPID returns the mysqld that has opened the last known datadir, or 0.
 func (s *Sidecar) startingPID(context.Context) int {
@@ -105,8 +105,8 @@ func SuperviseSocket(stateDir string) string { return filepath.Join(stateDir, "s
 
 func (s *Sidecar) buildRecorder() (err error) {
 	s.recorder, err = mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: s.cfg.StateDir, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
-		Socket: s.cfg.MySQL.Socket, MaxProbeGap: s.maxReportAge(), Logger: s.o.Logger})
-	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.recorder, s.o.Logger)
+		Socket: s.cfg.MySQL.Socket, MaxProbeGap: s.maxReportAge(), Logger: s.opts.Logger})
+	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.recorder, s.opts.Logger)
 	s.onStop("writes of the crash record", func() error { s.crashes.Wait(); return nil })
 	return err
 }
@@ -127,13 +127,13 @@ func (s *Sidecar) buildLoop() (err error) {
 		Limits:     s.limits,
 		Prober:     crashProber{mysqld.NewProber(s.instance), s},
 		Cluster:    s.gossip,
-		Leases:     s.leases,
+		Leases:     s.raft,
 		Gatherer:   s.healer,
 		Healer:     &boundedHealer{Healer: s.healer},
 		Remediator: s.remediator,
 		Enforcer:   enforcer,
 		Confirmer:  s.confirmer,
-		Logger:     s.o.Logger,
+		Logger:     s.opts.Logger,
 
 		SavedRemedies:    loadState[model.RemedyHistory](s, remediesFile),
 		SaveRemedies:     func(history model.RemedyHistory) { s.saveState(remediesFile, history) },
@@ -154,7 +154,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Readiness:       s.readiness.Load,
 		UpcomingPurges:  s.retention.UpcomingPurges,
 		RowsVerifiedAt:  s.scanner.VerifiedSince,
-		Dataless:        s.dataless,
+		Dataless:        s.datalessGTIDs,
 		CannotConnectTo: s.primaryProbe.Unreachable,
 		PrimaryLinkDown: s.primaryProbe.LinkDown,
 	})
@@ -163,8 +163,8 @@ func (s *Sidecar) buildLoop() (err error) {
 }
 
 func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.Decision) {
-	s.o.Heartbeat()
-	s.once.Do(func() { close(s.firstProbe) })
+	s.opts.Heartbeat()
+	s.closeFirstProbe.Do(func() { close(s.firstProbe) })
 	s.metrics.recordObservation(is, d)
 	s.exportClusterMetrics()
 	view, fresh := s.gossip.View(), s.maxReportAge()
@@ -172,17 +172,17 @@ func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.D
 	serving := s.loop.Serving()
 	leads := serving.WhyNotPrimary() == "" // which a majority has confirmed since the server's start
 	s.metrics.setServesWrites(leads && !is.CannotCommit())
-	if leads && !s.servesWrites { // what only it had is everybody's now
-		if err := s.disk.queue("errant transactions").Write(statedir.ShortTimeout, s.forgetErrant); err != nil {
-			s.o.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
+	if leads && !s.wasWritablePrimary { // what only it had is everybody's now
+		if err := s.disk.queue("errant transactions").Write(statedir.ShortTimeout, s.clearErrant); err != nil {
+			s.opts.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}
-	s.servesWrites = leads
+	s.wasWritablePrimary = leads
 	s.notifyRole(obs, &serving)
 	s.datalessTracker.Notify(obs)
 	s.metrics.setPurgeTime(model.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
 	s.metrics.scan.update(s.scanner.Status())
-	s.metrics.setLastDrill(model.LastDrill(s.leases.State().History, s.cfg.Node.Name))
+	s.metrics.setLastDrill(model.LastDrill(s.raft.State().History, s.cfg.Node.Name))
 }
 
 // readSecretFile reads a secret file; no path is no secret.
@@ -198,7 +198,7 @@ func readSecretFile(path string) (secret.Secret, error) {
 func (s *Sidecar) buildRetention() (err error) {
 	s.retention, err = retention.New(retention.Options{
 		Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: s.maxReportAge(),
-		Server: s.server, Cluster: s.gossip, LastObservation: s.lastObservation, Logger: s.o.Logger,
+		Server: s.server, Cluster: s.gossip, LastObservation: s.lastObservation, Logger: s.opts.Logger,
 	})
 	return err
 }

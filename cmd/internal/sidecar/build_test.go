@@ -21,8 +21,8 @@ func TestEachStepHasItsDeadline(t *testing.T) {
 	}
 }
 
-// TestToolDirs: a PATH decides alone, where there is one.
-func TestToolDirs(t *testing.T) {
+// TestToolDirsUsesAbsolutePathEntriesOrDefaults: a PATH decides alone, where there is one.
+func TestToolDirsUsesAbsolutePathEntriesOrDefaults(t *testing.T) {
 	for path, want := range map[string][]string{
 		"/nowhere":          {"/nowhere"},
 		"/a:/b/c:/usr/bin":  {"/a", "/b/c", "/usr/bin"},

@@ -57,7 +57,7 @@ func (s *Sidecar) refreshLogin(ctx context.Context, view state.View, node string
 
 	result, interval := s.testCandidateLogin(ctx, view, node)
 	if result.Outcome.Failed() && result.Outcome != last.outcome {
-		s.o.Logger.Warn("a test login to a failover candidate failed", "replica", node, "error", result.Reason)
+		s.opts.Logger.Warn("a test login to a failover candidate failed", "replica", node, "error", result.Reason)
 	}
 	return candidateLogin{outcome: result.Outcome, address: address, due: time.Now().Add(interval)}
 }
@@ -76,7 +76,7 @@ func candidatesToTest(view state.View) []string {
 
 // testCandidateLogin logs in to a node's server, and returns the result and the time until the next test.
 func (s *Sidecar) testCandidateLogin(ctx context.Context, view state.View, node string) (model.LoginResult, time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 
 	untested := model.LoginResult{Outcome: model.LoginUntested}
@@ -85,7 +85,7 @@ func (s *Sidecar) testCandidateLogin(ctx context.Context, view state.View, node 
 	if err != nil || !self.Reachable || !canBePrimary(next, state.RoleReplica) {
 		return untested, candidateRetryInterval
 	}
-	if loopback(hostOf(next.Observation.Address)) && !loopback(s.advertise()) { // this node's own server would answer
+	if isLoopback(hostOf(next.Observation.Address)) && !isLoopback(s.advertisedHost()) { // this node's own server would answer
 		return untested, candidateLoginInterval
 	}
 

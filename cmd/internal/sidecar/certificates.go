@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// renewal describes how this cluster gets new certificates.
-func (s *member) renewal() admin.Renewal {
-	return admin.Renewal{Cluster: s.cfg.Cluster.Name, FromSecret: s.o.Secret != nil}
+// certificateRenewal describes how this cluster gets new certificates.
+func (s *member) certificateRenewal() admin.Renewal {
+	return admin.Renewal{Cluster: s.cfg.Cluster.Name, FromSecret: s.opts.Secret != nil}
 }
 
 // certificateExpiries returns what each node, this one included, has last reported. Gossip has its own key, so reports
@@ -33,7 +33,7 @@ func (s *member) certificateFindings() (found doctor.Findings) {
 	others := certificateExpiries(s.gossip.View())
 	delete(others, s.cfg.Node.Name)
 
-	for _, w := range admin.CertificateWarnings(others, s.renewal(), time.Now()) {
+	for _, w := range admin.CertificateWarnings(others, s.certificateRenewal(), time.Now()) {
 		found.Warn("certificates", w.Text, w.Fix)
 	}
 	return found

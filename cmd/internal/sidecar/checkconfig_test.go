@@ -24,7 +24,7 @@ func TestCheckAgreesWithNew(t *testing.T) {
 		"compressed":                          {func(cfg *config.Config) { cfg.Rebuild.Xtrabackup.Args = []string{"--throttle=5", "--compress"} }, false},
 		"elsewhere":                           {func(cfg *config.Config) { cfg.Rebuild.Mariabackup.Args = []string{"--stream=foo"} }, false},
 	} {
-		cfg := alone(t)
+		cfg := singleNodeConfig(t)
 		c.change(cfg)
 		if problems := Check(cfg); (len(problems) == 0) != c.taken {
 			t.Errorf("%s: %v", name, problems)

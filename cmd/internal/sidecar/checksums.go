@@ -38,15 +38,15 @@ func (l checksumLanes) enter(ctx context.Context, request model.ChecksumRequest)
 	}
 }
 
-// peerChecksums reads this node's tables for a peer. A request with a lease token is refused once the token is stale.
-func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error) {
+// handleChecksums reads this node's tables for a peer. A request with a lease token is refused once the token is stale.
+func (s *Sidecar) handleChecksums(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error) {
 	asked := time.Now()
 	if order.Token != 0 {
-		if err := donor.AwaitToken(ctx, func() error { return s.leases.CheckHolder(order.ClusterID, order.Token, caller) }); err != nil {
+		if err := donor.AwaitToken(ctx, func() error { return s.raft.CheckHolder(order.ClusterID, order.Token, caller) }); err != nil {
 			return model.Checksums{}, err
 		}
 	}
-	if sums, ok := s.sharedChecksums(order, asked); ok {
+	if sums, ok := s.cachedChecksums(order, asked); ok {
 		return sums, nil
 	}
 
@@ -59,21 +59,21 @@ func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.
 		tables, skipped, err := s.server.ComparableTables(ctx)
 		return model.Checksums{Tables: tables, Skipped: skipped}, err
 	}
-	if sums, ok := s.sharedChecksums(order, asked); ok { // read by the request that this one waited for
+	if sums, ok := s.cachedChecksums(order, asked); ok { // read by the request that this one waited for
 		return sums, nil
 	}
 
 	began := time.Now()
 	sums, err := s.server.Checksums(ctx, order)
 	if err == nil {
-		s.answers.put(order, began, sums)
+		s.checksumCache.put(order, began, sums)
 	}
 	return sums, err
 }
 
-// sharedChecksums answers a request with checksums that were computed for another replica, if it allows that.
-func (s *Sidecar) sharedChecksums(request model.ChecksumRequest, asked time.Time) (model.Checksums, bool) {
-	sums, ok := s.answers.find(request, asked)
+// cachedChecksums answers a request with checksums that were computed for another replica, if it allows that.
+func (s *Sidecar) cachedChecksums(request model.ChecksumRequest, asked time.Time) (model.Checksums, bool) {
+	sums, ok := s.checksumCache.find(request, asked)
 	if now := s.lastObservation(); !ok || request.RequirePrimary && !now.Writable() {
 		return model.Checksums{}, false
 	}

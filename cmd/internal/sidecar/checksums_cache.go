@@ -9,21 +9,21 @@ import (
 	"resilver/watchdog/model"
 )
 
-// maxAnswers bounds what is kept: replicas that compare all of their tables begin at about the
+// maxCachedChecksums bounds what is kept: replicas that compare all of their tables begin at about the
 // same time, and go along the same ranges.
-const maxAnswers = 64
+const maxCachedChecksums = 64
 
 // checksumCache are sums that were read for one replica, and do for another: this node reads its
 // tables once for all of them.
 type checksumCache struct {
-	mu   sync.Mutex
-	kept []checksumCacheEntry // oldest first
+	mu      sync.Mutex
+	entries []checksumCacheEntry // oldest first
 }
 
 type checksumCacheEntry struct {
-	question string
-	at       time.Time // before they were read
-	sums     model.Checksums
+	key           string
+	readStartedAt time.Time // before they were read
+	sums          model.Checksums
 }
 
 // find is the answer to the same question, or the rest of one to a question about more, where
@@ -35,12 +35,12 @@ func (a *checksumCache) find(order model.ChecksumRequest, asked time.Time) (sums
 	question, first := checksumCacheKey(order), order.Ranges[0]
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i := len(a.kept) - 1; i >= 0 && asked.Sub(a.kept[i].at).Seconds() < order.MaxAgeSeconds; i-- {
-		sums = a.kept[i].sums
+	for i := len(a.entries) - 1; i >= 0 && asked.Sub(a.entries[i].readStartedAt).Seconds() < order.MaxAgeSeconds; i-- {
+		sums = a.entries[i].sums
 		at := slices.IndexFunc(sums.Chunks, func(c model.Chunk) bool {
 			return c.TableName == first.TableName && slices.Equal(c.After, first.After)
 		})
-		if a.kept[i].question == question && at >= 0 {
+		if a.entries[i].key == question && at >= 0 {
 			part := float64(len(sums.Chunks)-at) / float64(len(sums.Chunks))
 			sums.Chunks, sums.Seconds, sums.Bytes = sums.Chunks[at:], sums.Seconds*part, int64(float64(sums.Bytes)*part)
 			return sums, true
@@ -55,9 +55,9 @@ func (a *checksumCache) put(order model.ChecksumRequest, at time.Time, sums mode
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.kept = append(a.kept, checksumCacheEntry{checksumCacheKey(order), at, sums})
-	if n := len(a.kept) - maxAnswers; n > 0 {
-		a.kept = append([]checksumCacheEntry(nil), a.kept[n:]...)
+	a.entries = append(a.entries, checksumCacheEntry{checksumCacheKey(order), at, sums})
+	if n := len(a.entries) - maxCachedChecksums; n > 0 {
+		a.entries = append([]checksumCacheEntry(nil), a.entries[n:]...)
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestAnswersForOthers: what was read for one replica does for another that asks for the same
+// TestChecksumCacheServesOtherReplicas: what was read for one replica does for another that asks for the same
 // ranges, or for the later ones of them, and never where it was read before that began.
-func TestAnswersForOthers(t *testing.T) {
+func TestChecksumCacheServesOtherReplicas(t *testing.T) {
 	name := model.TableName{Schema: "s", Table: "t"}
 	order := func(after model.Key, age float64) model.ChecksumRequest {
 		return model.ChecksumRequest{Ranges: []model.TableRange{{TableName: name, After: after}, {TableName: model.TableName{Schema: "s", Table: "u"}}}, MaxAgeSeconds: age}

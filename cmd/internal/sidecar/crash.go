@@ -15,19 +15,19 @@ import (
 // for a moment.
 type crashProber struct {
 	watchdog.Prober
-	s *Sidecar
+	sidecar *Sidecar
 }
 
 func (p crashProber) Observe(ctx context.Context) state.Observation {
 	obs := p.Prober.Observe(ctx)
-	if err := p.s.crashes.Check(ctx, obs); err != nil {
+	if err := p.sidecar.crashes.Check(ctx, obs); err != nil {
 		return state.Observation{At: obs.At, Err: "check for a crash: " + err.Error(), Failure: state.FailureOther}
 	}
 	return obs
 }
 
-// crashUnverified says whether the observed server has crashed and may lack rows.
-func (s *Sidecar) crashUnverified(ctx context.Context, obs state.Observation) (state.Condition, error) {
+// unverifiedCrashCondition says whether the observed server has crashed and may lack rows.
+func (s *Sidecar) unverifiedCrashCondition(ctx context.Context, obs state.Observation) (state.Condition, error) {
 	if err := s.crashes.Check(ctx, obs); err != nil {
 		return state.Condition{}, err
 	}
@@ -39,7 +39,7 @@ func (s *Sidecar) crashUnverified(ctx context.Context, obs state.Observation) (s
 // crashConditions advances the check of this node's last crash, and returns what follows from it
 // or from a crash of the primary.
 func (s *Sidecar) crashConditions() []state.Condition {
-	facts := recovery.Facts{Now: time.Now(), View: s.gossip.View(), MaxReportAge: s.maxReportAge(), Local: s.lastObservation(), Accepted: s.leases.State().Accepted}
+	facts := recovery.Facts{Now: time.Now(), View: s.gossip.View(), MaxReportAge: s.maxReportAge(), Local: s.lastObservation(), Accepted: s.raft.State().Accepted}
 	crash, crashed := s.crashes.Crash()
 	open := crashed && (!crash.Verified || crash.PossibleLoss)
 	if !open && recovery.CrashedPrimary(facts.View).ID == "" {
@@ -52,7 +52,7 @@ func (s *Sidecar) crashConditions() []state.Condition {
 		crash = recovery.UpdateCrash(crash, facts)
 		s.crashes.Resolve(crash)
 		if crash.Verified && !before.Verified {
-			s.o.Logger.Info("mysqld's data is trusted again after its crash", "possible_loss", crash.PossibleLoss)
+			s.opts.Logger.Info("mysqld's data is trusted again after its crash", "possible_loss", crash.PossibleLoss)
 		}
 	}
 	return recovery.Conditions(crash, facts)
@@ -60,22 +60,22 @@ func (s *Sidecar) crashConditions() []state.Condition {
 
 // primaryCrash is when this sidecar, by its own clock, learned of the primary's last crash.
 type primaryCrash struct {
-	mu      sync.Mutex
-	since   state.Stamp // as the primary reports it
-	learned time.Time
+	mu            sync.Mutex
+	reportedSince state.Stamp // as the primary reports it
+	learned       time.Time
 }
 
 func (p *primaryCrash) learnedAt(since state.Stamp) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.since.Equal(since.Time) {
-		p.since, p.learned = since, time.Now()
+	if !p.reportedSince.Equal(since.Time) {
+		p.reportedSince, p.learned = since, time.Now()
 	}
 	return p.learned
 }
 
-// afterCrash is what the comparison of rows has to do about crashes.
-func (s *Sidecar) afterCrash() scan.AfterCrash {
+// scanAfterCrash is what the comparison of rows has to do about crashes.
+func (s *Sidecar) scanAfterCrash() scan.AfterCrash {
 	if c := recovery.CrashedPrimary(s.gossip.View()); c.ID != "" {
 		return scan.AfterCrash{Since: s.primaryCrash.learnedAt(c.Since), PrimaryUnverified: true}
 	}

@@ -17,20 +17,20 @@ func (s *Sidecar) buildDataChecks() (err error) {
 	fresh := s.maxReportAge()
 	if s.historyLoss, err = historyloss.New(historyloss.Options{
 		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: fresh, Policy: s.policy,
-		LastSeen: s.recorder, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.replicationPeers(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
+		LastSeen: s.recorder, Server: s.server, Cluster: s.gossip, Leases: s.raft, Peers: s.replicationPeers(), Origin: s.peerPort.Client().Origin, Logger: s.opts.Logger,
 	}); err != nil {
 		return err
 	}
 	every := func() time.Duration { return s.currentConfig().Verify.Census }
 	if s.errantDetector, err = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
-		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, DataID: s.historyLoss.DataID, Cluster: s.gossip, LastObservation: s.lastObservation, RejoinTarget: func() string { return s.loop.State().Escalation.RepointTo }, Find: s.healer.FindErrant, Logger: s.o.Logger,
+		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, DataID: s.historyLoss.DataID, Cluster: s.gossip, LastObservation: s.lastObservation, RejoinTarget: func() string { return s.loop.State().Escalation.RepointTo }, Find: s.healer.FindErrant, Logger: s.opts.Logger,
 	}); err != nil {
 		return err
 	}
 	s.schemaChecker, err = schemadiff.New(schemadiff.Options{
 		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, PrimaryOnly: func() []string { return s.currentConfig().Verify.PrimaryOnly }, DataID: s.historyLoss.DataID,
-		Server: s.server, Cluster: s.gossip, Peers: s.port.Client(),
-		LastObservation: s.lastObservation, Logger: s.o.Logger,
+		Server: s.server, Cluster: s.gossip, Peers: s.peerPort.Client(),
+		LastObservation: s.lastObservation, Logger: s.opts.Logger,
 	})
 	return err
 }
@@ -82,8 +82,8 @@ func (s *Sidecar) datadir() string {
 	return last.Datadir
 }
 
-// missingDataReason is why a replica may not have all that the primary has.
-func (s *Sidecar) missingDataReason(ctx context.Context) (out []string) {
+// missingDataReasons is why a replica may not have all that the primary has.
+func (s *Sidecar) missingDataReasons(ctx context.Context) (out []string) {
 	for _, d := range s.missingDataConditions() { // a sidecar of an older release learns it in no other way
 		out = append(out, d.Detail())
 	}

@@ -12,25 +12,25 @@ import (
 func (s *Sidecar) buildDataless() error {
 	s.datalessTracker = dataless.New(dataless.Options{
 		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, MaxReportAge: s.maxReportAge(),
-		Server: s.server, Peers: s.port.Client(), LastSeen: s.recorder.LastSeen, View: s.gossip.View,
-		Members: func() []string { return s.leases.State().DataNodes() },
+		Server: s.server, Peers: s.peerPort.Client(), LastSeen: s.recorder.LastSeen, View: s.gossip.View,
+		Members: func() []string { return s.raft.State().DataNodes() },
 		LastPrimaryGTIDs: func() string {
 			if signs, _ := s.leaseVoter.Liveness(); signs.Last != nil {
 				return signs.Last.Executed
 			}
 			return ""
 		},
-		MayChange:   func(node string) bool { return !s.policy().ObserveOnly() && !s.leases.State().PausedOn(node) },
-		Busy:        s.healing,
+		MayChange:   func(node string) bool { return !s.policy().ObserveOnly() && !s.raft.State().PausedOn(node) },
+		Busy:        s.isHealing,
 		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return s.role.Exclusively(ctx, do) },
-		Logger:      s.o.Logger,
+		Logger:      s.opts.Logger,
 	})
 	return nil
 }
 
-// dataless returns this server's errant GTIDs without data. It does not query the server. It returns none
+// datalessGTIDs returns this server's errant GTIDs without data. It does not query the server. It returns none
 // while the binary logs cannot be read, because the GTIDs may have been reused.
-func (s *Sidecar) dataless() model.DatalessGTIDs {
+func (s *Sidecar) datalessGTIDs() model.DatalessGTIDs {
 	gtids, err := s.disk.dataless.Read(time.Second, s.datalessTracker.Current)
 	if err != nil {
 		return model.DatalessGTIDs{}

@@ -17,9 +17,9 @@ type demotedServer struct {
 	intact bool
 }
 
-// noteDemoted remembers the server while it is read-only and has no source. A former primary can
+// rememberIfDemoted remembers the server while it is read-only and has no source. A former primary can
 // rejoin, and roll its last transactions back, before Raft has told it of the finished failover.
-func (s *Sidecar) noteDemoted(obs state.Observation) {
+func (s *Sidecar) rememberIfDemoted(obs state.Observation) {
 	switch {
 	case obs.Writable():
 		s.demoted.Store(nil)
@@ -30,27 +30,27 @@ func (s *Sidecar) noteDemoted(obs state.Observation) {
 	}
 }
 
-// countLosses tells the cluster what each failover from this node left behind, until ctx ends.
-func (s *Sidecar) countLosses(ctx context.Context) error {
+// runDataLossCounter tells the cluster what each failover from this node left behind, until ctx ends.
+func (s *Sidecar) runDataLossCounter(ctx context.Context) error {
 	var resentAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		if time.Since(resentAt) >= correctionInterval {
 			resentAt = time.Now()
 			s.resendCorrections(ctx)
 		}
-		if err := s.countLoss(ctx); err != nil {
-			s.o.Logger.Debug("cannot count the transactions that a failover left behind", "error", err)
+		if err := s.recordDataLoss(ctx); err != nil {
+			s.opts.Logger.Debug("cannot count the transactions that a failover left behind", "error", err)
 		}
 	}
 	return nil
 }
 
-func (s *Sidecar) countLoss(ctx context.Context) error {
+func (s *Sidecar) recordDataLoss(ctx context.Context) error {
 	demoted := s.demoted.Load()
 	if demoted == nil {
 		return nil
 	}
-	failover, ok := uncountedFailover(s.leases.State(), s.cfg.Node.Name, demoted.At)
+	failover, ok := uncountedFailover(s.raft.State(), s.cfg.Node.Name, demoted.At)
 	if !ok {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 	if missing.SemiSyncSkipped {
 		s.saveCorrection(failover, missing)
 	}
-	return s.leases.RecordDataLoss(ctx, failover, missing)
+	return s.raft.RecordDataLoss(ctx, failover, missing)
 }
 
 // uncountedFailover is the last failover from a node, if an observation of that node at the given
@@ -100,11 +100,11 @@ func uncountedFailover(group model.ConsensusState, node string, observed time.Ti
 	return failover, observed.After(failed) && group.Primary.Node != node && !demotedAgain && !rebuilt
 }
 
-// neverAcknowledged reports whether errant transactions are commits that a failed primary left waiting.
-func (s *Sidecar) neverAcknowledged(span state.WriteSpan, self state.Observation) bool {
+// wasNeverAcknowledged reports whether errant transactions are commits that a failed primary left waiting.
+func (s *Sidecar) wasNeverAcknowledged(span state.WriteSpan, self state.Observation) bool {
 	evidence, err := s.tailEvidence(self)
 	if err != nil {
-		s.o.Logger.Warn("cannot tell whether clients saw the errant transactions succeed", "error", err)
+		s.opts.Logger.Warn("cannot tell whether clients saw the errant transactions succeed", "error", err)
 		return false
 	}
 	return evidence.NeverAcknowledged(span)
@@ -116,7 +116,7 @@ func (s *Sidecar) tailEvidence(self state.Observation) (state.TailEvidence, erro
 		return state.TailEvidence{}, err
 	}
 
-	cluster := s.leases.State()
+	cluster := s.raft.State()
 	evidence := state.TailEvidence{
 		Failovers:     cluster.Failovers,
 		FailoverAfter: s.currentConfig().Policy.FailoverAfter,
@@ -136,11 +136,11 @@ func (s *Sidecar) tailEvidence(self state.Observation) (state.TailEvidence, erro
 // AckDataLoss acknowledges every failover that lost data, or may have.
 func (s *member) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossResponse, error) {
 	var answer admin.AckDataLossResponse
-	for _, change := range s.leases.State().Failovers {
+	for _, change := range s.raft.State().Failovers {
 		if !change.Failover.NeedsAck() {
 			continue
 		}
-		if err := s.leases.AckDataLoss(ctx, change, by); err != nil {
+		if err := s.raft.AckDataLoss(ctx, change, by); err != nil {
 			return answer, err
 		}
 

@@ -51,11 +51,11 @@ func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleCh
 }
 
 func (s *Sidecar) resendCorrections(ctx context.Context) {
-	cluster := s.leases.State()
+	cluster := s.raft.State()
 	for _, change := range s.correctedFailovers(cluster.Failovers) {
 		missing := change.Failover.Missing
-		if err := s.leases.RecordDataLoss(ctx, change, missing); err != nil {
-			s.o.Logger.Warn("cannot record that a failover may have lost acknowledged writes; upgrade resilver on the Raft leader if it is older",
+		if err := s.raft.RecordDataLoss(ctx, change, missing); err != nil {
+			s.opts.Logger.Warn("cannot record that a failover may have lost acknowledged writes; upgrade resilver on the Raft leader if it is older",
 				"leader", cluster.Leader, "transactions", missing.Transactions, "error", err)
 		}
 	}

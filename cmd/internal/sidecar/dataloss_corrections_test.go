@@ -12,7 +12,7 @@ import (
 func TestCorrectionIsResentUntilTheClusterHasIt(t *testing.T) {
 	cfg := &config.Config{StateDir: t.TempDir()}
 	start := func() *Sidecar {
-		return &Sidecar{member: member{cfg: cfg, o: Options{Logger: slog.New(slog.DiscardHandler)}}}
+		return &Sidecar{member: member{cfg: cfg, opts: Options{Logger: slog.New(slog.DiscardHandler)}}}
 	}
 	failedAt := time.Now()
 	failover := func(epoch uint64, at time.Time, missing state.Missing) state.RoleChange {

@@ -22,16 +22,18 @@ import (
 
 // Doctor checks this node and the way to the others. All is asked now, and
 // nothing is changed.
-func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) { return d.doctor(ctx, true), nil }
+func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
+	return d.runDoctor(ctx, true), nil
+}
 
-// doctor has the nodes log in at each other's servers only where logins says so: refused again
+// runDoctor has the nodes log in at each other's servers only where logins says so: refused again
 // and again, they would have the account locked, or the host blocked.
-func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
+func (d *daemon) runDoctor(ctx context.Context, logins bool) admin.Doctor {
 	s := d.Sidecar
 	s.awaitRole(ctx)
 	facts := doctor.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.currentConfig().Policy.Mode == config.ModeObserve,
-		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.currentConfig().Policy.MaxBytes)}
-	facts.Members = len(s.leases.State().Members)
+		Quorum: s.raft.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.currentConfig().Policy.MaxBytes)}
+	facts.Members = len(s.raft.State().Members)
 	facts.VirtualIP = s.virtualIPAddress()
 	facts.HasWebhook = s.webhook != nil
 	facts.State = s.loop.State()
@@ -39,17 +41,17 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	facts.Server = s.server.Observe(ctx)
 	view := s.gossip.View()
 	facts.Unmanaged = view.UnmanagedReplicas(&facts.Server)
-	if primary := s.leases.Primary(); primary != nil && primary.Node != facts.Node {
+	if primary := s.raft.Primary(); primary != nil && primary.Node != facts.Node {
 		facts.PrimaryAddress = view.Nodes[primary.Node].SQLAddress
 	}
-	facts.LocalOnly = !loopback(s.advertise()) && loopback(hostOf(facts.Server.Address))
+	facts.LocalOnly = !isLoopback(s.advertisedHost()) && isLoopback(hostOf(facts.Server.Address))
 	var all sync.WaitGroup
 	var room statedir.DiskStatus
 	all.Go(func() { room = statedir.ProbeWrite(s.cfg.StateDir) })
 	all.Go(func() { facts.Peers = s.checkPeers(ctx) })
 	all.Go(func() { facts.Ignored, facts.Files = d.ignoredSettings(ctx) })
 	if facts.Role.Role != state.RolePrimary {
-		wasPrimary := slices.Contains(s.leases.State().FormerPrimaries, facts.Server.ServerUUID)
+		wasPrimary := slices.Contains(s.raft.State().FormerPrimaries, facts.Server.ServerUUID)
 		all.Go(func() {
 			decision := doctor.PlanRebuild(facts.Server, wasPrimary, func(req policy.RebuildRequest) model.Decision {
 				decision, _ := s.loop.Evaluate(ctx, req)
@@ -65,21 +67,21 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 
 		var err error
 		if facts.ReadOnlySources, err = s.instance.ReadOnlyAtStart(ctx, facts.Server); err != nil {
-			s.o.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
+			s.opts.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
 		}
 		facts.LostSettings, _ = s.instance.LostSettings(ctx, facts.Server) // it fails for the same reasons
 		facts.StartsWritable = err == nil && len(facts.ReadOnlySources) == 0
-		facts.AutoSetWritable = s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto || s.leases.Primary().PromotedByResilver() || s.leases.Primary().CurrentLease() != nil
+		facts.AutoSetWritable = s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto || s.raft.Primary().PromotedByResilver() || s.raft.Primary().CurrentLease() != nil
 	}
 	facts.Failover = s.gatherFailoverFacts(ctx)
 	all.Wait()
 	facts.Live = s.gatherLiveStates(ctx, facts.Peers)
 	facts.SemiSync = s.gatherSemiSyncFacts(ctx, facts.Live)
 	if logins { // after the rest, which takes all sessions in the server
-		s.tryLogins(ctx, facts.Peers)
+		s.testLoginsWithPeers(ctx, facts.Peers)
 	}
 	out := admin.Doctor{Node: facts.Node, Config: s.configPath()}
-	out.Report = s.report(facts)
+	out.Report = s.buildDoctorReport(facts)
 	found := doctor.Evaluate(facts)
 	early := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
 	if early { // of a server that is not there yet nothing is to be mended; the way to the others may be
@@ -123,20 +125,20 @@ func hostOf(address string) string {
 	return host
 }
 
-func loopback(host string) bool {
+func isLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsLoopback()
 }
 
-// settling is what a sidecar gets after its start to find the others.
-const settling = 15 * time.Second
+// startupGracePeriod is what a sidecar gets after its start to find the others.
+const startupGracePeriod = 15 * time.Second
 
 // awaitRole waits, right after the start, until the node's role and a leader are
 // known: before that everything seems to be wrong. Beside a dead server it is.
 func (s *Sidecar) awaitRole(ctx context.Context) {
-	_ = retry.Until(ctx, time.Until(s.startedAt.Add(settling)), settling/60, func() (bool, error) {
+	_ = retry.Until(ctx, time.Until(s.startedAt.Add(startupGracePeriod)), startupGracePeriod/60, func() (bool, error) {
 		seen, known := s.lastObservation(), s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
-		return s.leases.State().Quorum && (known || !seen.At.IsZero() && !seen.Reachable), nil
+		return s.raft.State().Quorum && (known || !seen.At.IsZero() && !seen.Reachable), nil
 	})
 }
 
@@ -154,11 +156,11 @@ func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 			facts.ChecksumGrants, _ = s.server.MissingGrants(ctx, true, false)
 		}
 	}
-	if facts.Settings, err = s.doctorSettings(ctx); err != nil {
-		s.o.Logger.Debug("cannot read the server variables", "error", err)
+	if facts.Settings, err = s.readDoctorVariables(ctx); err != nil {
+		s.opts.Logger.Debug("cannot read the server variables", "error", err)
 	}
 	if facts.Server.Reachable && s.cfg.Node.Donor {
-		facts.MissingForDonor = s.mysqld.MissingPrerequisites(ctx, facts.Server)
+		facts.MissingForDonor = s.donorServer.MissingPrerequisites(ctx, facts.Server)
 	}
 }
 
@@ -173,14 +175,14 @@ func (s *Sidecar) gatherUnitFacts(ctx context.Context, facts *doctor.Facts) {
 	}
 	sockets, err := unit.RestartLoopSockets(ctx)
 	if err != nil {
-		s.o.Logger.Debug("cannot determine whether mysqld is socket-activated", "error", err)
+		s.opts.Logger.Debug("cannot determine whether mysqld is socket-activated", "error", err)
 	}
 	facts.Sockets = sockets
 }
 
 // gatherFailoverFacts leaves out what the server does not say: other findings name the cause.
 func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
-	r := s.leases.Primary()
+	r := s.raft.Primary()
 	is := doctor.Failover{Auto: s.currentConfig().Policy.Failover == config.FailoverAuto, Lease: r.CurrentLease(), StandbyRunning: s.leaseHolder.StandbyRunning()}
 	if r != nil {
 		primary := s.gossip.View().Nodes[r.Node]

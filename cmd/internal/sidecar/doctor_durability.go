@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// doctorSettings reads the server settings that doctor checks.
-func (s *Sidecar) doctorSettings(ctx context.Context) (map[string]string, error) {
+// readDoctorVariables reads the server settings that doctor checks.
+func (s *Sidecar) readDoctorVariables(ctx context.Context) (map[string]string, error) {
 	settings, err := s.server.Variables(ctx, doctor.SettingNames()...)
 	if err != nil {
 		return settings, err
@@ -22,18 +22,18 @@ func (s *Sidecar) doctorSettings(ctx context.Context) (map[string]string, error)
 	return settings, err
 }
 
-// liveStateLimit bounds the question for a node's live state.
-const liveStateLimit = 5 * time.Second
+// liveStateTimeout bounds the question for a node's live state.
+const liveStateTimeout = 5 * time.Second
 
 // gatherLiveStates asks every node for its semi-sync state and its privileged clients. Nodes that do
 // not answer are left out.
 func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map[string]doctor.LiveState {
-	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
+	ctx, cancel := context.WithTimeout(ctx, liveStateTimeout)
 	defer cancel()
 	parties := map[string]model.Peer{s.cfg.Node.Name: s.role}
 	for _, p := range peers {
 		if p.HasSettings() {
-			parties[p.Node] = s.port.Client().Peer(p.Node)
+			parties[p.Node] = s.peerPort.Client().Peer(p.Node)
 		}
 	}
 	var mu sync.Mutex
@@ -43,7 +43,7 @@ func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map
 		all.Go(func() {
 			standing, err := party.SwitchoverStatus(ctx, node) // naming the node itself as the next primary avoids a test login
 			if err != nil {
-				s.o.Logger.Debug("cannot read a node's semi-sync state", "node", node, "error", err)
+				s.opts.Logger.Debug("cannot read a node's semi-sync state", "node", node, "error", err)
 				return
 			}
 			mu.Lock()

@@ -12,28 +12,28 @@ import (
 )
 
 const (
-	loginLimit = 12 * time.Second // of one node's logins, well within the time for a peer's answer
-	turnsLimit = 30 * time.Second // of all other nodes' at this one's server
+	loginTimeout      = 12 * time.Second // of one node's logins, well within the time for a peer's answer
+	peerLoginsTimeout = 30 * time.Second // of all other nodes' at this one's server
 )
 
-// tryLogins has this node log in at the servers of the peers that have answered, and them at
+// testLoginsWithPeers has this node log in at the servers of the peers that have answered, and them at
 // this one's. They take turns: each asks this server, which has few sessions, for its state.
-func (s *Sidecar) tryLogins(ctx context.Context, peers []doctor.Peer) {
+func (s *Sidecar) testLoginsWithPeers(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {
 		if !p.Arbiter && (p.Response != nil || p.OlderRelease) {
 			nodes = append(nodes, p.Node)
 		}
 	}
-	own := s.loginsAt(ctx, nodes...)
-	ctx, cancel := context.WithTimeout(ctx, turnsLimit)
+	own := s.testLoginsTo(ctx, nodes...)
+	ctx, cancel := context.WithTimeout(ctx, peerLoginsTimeout)
 	defer cancel()
 	for i, p := range peers {
 		if peers[i].Login = own[p.Node]; p.Response == nil || p.Arbiter {
 			continue
 		}
 		var err error
-		if peers[i].LoginHere, err = s.port.Client().Login(ctx, p.Node); err != nil {
+		if peers[i].LoginHere, err = s.peerPort.Client().Login(ctx, p.Node); err != nil {
 			peers[i].LoginHere = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
 		}
 	}
@@ -52,7 +52,7 @@ func (s *Sidecar) expiringAccounts(ctx context.Context, server state.Observation
 	}
 	accounts, err := s.server.PasswordExpiries(ctx, append(replication, s.cfg.MySQL.User)...)
 	if err != nil {
-		s.o.Logger.Debug("cannot read when passwords expire", "error", err)
+		s.opts.Logger.Debug("cannot read when passwords expire", "error", err)
 	}
 
 	var expiring []doctor.ExpiringAccount
@@ -66,31 +66,31 @@ func (s *Sidecar) expiringAccounts(ctx context.Context, server state.Observation
 	return expiring
 }
 
-// peerLogin logs in at the server of the node that asks.
-func (s *Sidecar) peerLogin(ctx context.Context, caller string) (*model.LoginResult, error) {
-	return s.loginsAt(ctx, caller)[caller], nil
+// handleLoginTest logs in at the server of the node that asks.
+func (s *Sidecar) handleLoginTest(ctx context.Context, caller string) (*model.LoginResult, error) {
+	return s.testLoginsTo(ctx, caller)[caller], nil
 }
 
-// loginsAt logs in at the nodes' servers as this one's would after a failover to each. Left out is
+// testLoginsTo logs in at the nodes' servers as this one's would after a failover to each. Left out is
 // where one of the two does not answer, which other checks say, and whom nobody would promote.
-func (s *Sidecar) loginsAt(ctx context.Context, nodes ...string) map[string]*model.LoginResult {
-	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+func (s *Sidecar) testLoginsTo(ctx context.Context, nodes ...string) map[string]*model.LoginResult {
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	out, self := map[string]*model.LoginResult{}, s.server.Observe(ctx)
 	if !self.Reachable {
 		return out
 	}
-	try := s.follower(ctx, self, s.gossip.View())
+	try := s.manualLoginCheck(ctx, self, s.gossip.View())
 	logins := make([]*model.LoginResult, len(nodes))
 	var all sync.WaitGroup
 	for i, node := range nodes {
 		all.Go(func() {
-			next, err := s.port.Client().State(ctx, node)
+			next, err := s.peerPort.Client().State(ctx, node)
 			switch address := next.Observation.Address; {
 			case err != nil:
 				logins[i] = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
 			case !canBePrimary(next, s.roleOf(node).Role):
-			case loopback(hostOf(address)) && !loopback(s.advertise()): // this node's own server would answer
+			case isLoopback(hostOf(address)) && !isLoopback(s.advertisedHost()): // this node's own server would answer
 				logins[i] = &model.LoginResult{Outcome: model.LoginUntested, Reason: node + " reports the loopback address " + address + " as its own"}
 			default:
 				logins[i] = new(try(&next))

@@ -13,12 +13,12 @@ import (
 	"resilver/watchdog/state"
 )
 
-// peerCheck tells another node how this one sees the way back to it, and what
+// handlePeerCheck tells another node how this one sees the way back to it, and what
 // its server is set to.
-func (s *Sidecar) peerCheck(ctx context.Context, caller string) (model.PeerCheck, error) {
-	out := s.checkWayBack(ctx, caller)
+func (s *Sidecar) handlePeerCheck(ctx context.Context, caller string) (model.PeerCheck, error) {
+	out := s.checkConnectionToCaller(ctx, caller)
 	out.VirtualIP = new(s.virtualIPAddress())
-	settings, err := s.doctorSettings(ctx)
+	settings, err := s.readDoctorVariables(ctx)
 	if err != nil {
 		out.Err = err.Error()
 	}
@@ -26,9 +26,9 @@ func (s *Sidecar) peerCheck(ctx context.Context, caller string) (model.PeerCheck
 	return out, nil
 }
 
-// checkWayBack is the part of peerCheck that needs no server.
-func (s *member) checkWayBack(ctx context.Context, caller string) model.PeerCheck {
-	out := model.PeerCheck{ReceivedAt: state.StampOf(time.Now()), Release: s.o.Version, PortChecks: []model.PortCheck{}}
+// checkConnectionToCaller is the part of handlePeerCheck that needs no server.
+func (s *member) checkConnectionToCaller(ctx context.Context, caller string) model.PeerCheck {
+	out := model.PeerCheck{ReceivedAt: state.StampOf(time.Now()), Release: s.opts.Version, PortChecks: []model.PortCheck{}}
 	out.HasWebhook = new(s.webhook != nil)
 	for _, m := range s.gossip.Members() {
 		if m.Name == caller { // nothing is dialled but what gossip knows
@@ -44,7 +44,7 @@ func (s *member) checkPorts(ctx context.Context, m gossip.Member) []model.PortCh
 	var byGossip []model.PortCheck
 	var beside sync.WaitGroup
 	beside.Go(func() { byGossip = s.gossip.CheckPorts(ctx, m.Name, m.GossipAddress) })
-	out := []model.PortCheck{s.port.Client().CheckPort(ctx, m.Name, m.PeerAddress)}
+	out := []model.PortCheck{s.peerPort.Client().CheckPort(ctx, m.Name, m.PeerAddress)}
 	beside.Wait()
 	return append(out, byGossip...)
 }
@@ -54,12 +54,12 @@ func (s *member) checkPorts(ctx context.Context, m gossip.Member) []model.PortCh
 func (s *member) checkPeers(ctx context.Context) []doctor.Peer {
 	var others []gossip.Member
 	for _, m := range s.gossip.Members() {
-		removed := slices.ContainsFunc(s.leases.RemovedNodes(), func(r model.Removal) bool { return r.Node == m.Name })
+		removed := slices.ContainsFunc(s.raft.RemovedNodes(), func(r model.Removal) bool { return r.Node == m.Name })
 		if m.Name != s.cfg.Node.Name && !removed {
 			others = append(others, m)
 		}
 	}
-	for _, address := range s.neverSeen() {
+	for _, address := range s.neverSeenAddresses() {
 		others = append(others, gossip.Member{GossipAddress: address})
 	}
 	out := make([]doctor.Peer, len(others))
@@ -82,7 +82,7 @@ func (s *member) checkPeer(ctx context.Context, m gossip.Member) doctor.Peer {
 		return p
 	}
 	p.SentAt = time.Now()
-	said, err := s.port.Client().PeerCheck(ctx, m.Name)
+	said, err := s.peerPort.Client().PeerCheck(ctx, m.Name)
 	p.ReceivedAt = time.Now()
 	switch {
 	case errors.Is(err, model.ErrOlderRelease):

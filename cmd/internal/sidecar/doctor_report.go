@@ -15,14 +15,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// report is what `doctor --report` prints, nil where the server does not answer.
-func (s *Sidecar) report(facts doctor.Facts) *admin.Report {
+// buildDoctorReport is what `doctor --report` prints, nil where the server does not answer.
+func (s *Sidecar) buildDoctorReport(facts doctor.Facts) *admin.Report {
 	if !facts.Server.Reachable || facts.Settings == nil {
 		return nil
 	}
-	r := &admin.Report{Resilver: s.o.Version, System: osDescription(), Manager: s.cfg.MySQL.Service.Kind,
+	r := &admin.Report{Resilver: s.opts.Version, System: osDescription(), Manager: s.cfg.MySQL.Service.Kind,
 		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: doctor.ReportedVariables(facts.Settings)}
-	history := s.leases.State().History
+	history := s.raft.State().History
 	i := slices.IndexFunc(history, func(r model.Record) bool {
 		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.IsDrill() || slices.ContainsFunc(r.Steps, func(s model.StepTime) bool { return s.Name == state.StepStage }))
 	})

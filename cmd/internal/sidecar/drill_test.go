@@ -15,9 +15,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestBackupsOnlyWhereTheyMay: without backup.dirs there are none, and a drill
+// TestBackupsAreLimitedToConfiguredDirectories: without backup.dirs there are none, and a drill
 // asks for no directory.
-func TestBackupsOnlyWhereTheyMay(t *testing.T) {
+func TestBackupsAreLimitedToConfiguredDirectories(t *testing.T) {
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
 	} {
 		d := &daemon{&Sidecar{member: member{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}}
-		got, err := d.backupDir(admin.RebuildRequest{Trigger: c.trigger, To: c.to})
+		got, err := d.resolveBackupDir(admin.RebuildRequest{Trigger: c.trigger, To: c.to})
 		var no *admin.Error
 		if got != c.want || (c.no == "") != (err == nil) || err != nil && (!errors.As(err, &no) || no.Code != admin.CodeUsage || !strings.Contains(no.Message, c.no)) {
 			t.Errorf("%+v: %q, %v", c, got, err)
@@ -44,25 +44,25 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 	}
 }
 
-// TestCopyIsEstimatedByADrill: the newest rate counts, and a drill has one; one
+// TestCloneTimeIsEstimatedFromRecordedRate: the newest rate counts, and a drill has one; one
 // that failed, or was of nothing, has not.
-func TestCopyIsEstimatedByADrill(t *testing.T) {
+func TestCloneTimeIsEstimatedFromRecordedRate(t *testing.T) {
 	staged := func(seconds float64) []model.StepTime {
 		return []model.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: seconds}}
 	}
-	if s := copySeconds(model.Record{Bytes: 100, Steps: staged(10)}, 50); s == nil || *s != 5 {
+	if s := estimateCopySeconds(model.Record{Bytes: 100, Steps: staged(10)}, 50); s == nil || *s != 5 {
 		t.Errorf("50 bytes at 10 a second: %v", s)
 	}
 	for _, r := range []model.Record{{Bytes: 100}, {Steps: staged(10)}, {Bytes: 100, Steps: staged(0)}} {
-		if s := copySeconds(r, 50); s != nil {
+		if s := estimateCopySeconds(r, 50); s != nil {
 			t.Errorf("%+v tells %v", r, *s)
 		}
 	}
 }
 
-// TestDrillMetrics: a drill is no rebuild, and its failure shows until one
+// TestFailedDrillIsExportedUntilOnePasses: a drill is no rebuild, and its failure shows until one
 // passes.
-func TestDrillMetrics(t *testing.T) {
+func TestFailedDrillIsExportedUntilOnePasses(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	value := func(name, outcome string) float64 {
 		t.Helper()

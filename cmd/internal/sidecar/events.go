@@ -12,9 +12,9 @@ import (
 // often as servers are probed: the first report of a fault has the server's own words.
 func (s *member) buildEvents() (err error) {
 	s.events, err = events.New(events.Options{
-		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval / 2, Logger: s.o.Logger,
+		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval / 2, Logger: s.opts.Logger,
 		Observe: func() events.Snapshot {
-			return events.Snapshot{View: s.gossip.View(), Lease: s.leases.State(), MaxReportAge: s.maxReportAge()}
+			return events.Snapshot{View: s.gossip.View(), Lease: s.raft.State(), MaxReportAge: s.maxReportAge()}
 		},
 	})
 	return err

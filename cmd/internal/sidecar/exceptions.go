@@ -18,8 +18,8 @@ const (
 // exceptionWatcher tracks the local server's [state.Exceptions]. It reads them in the background, because the queries
 // need the disk, and the primary lease must not wait for that. Replicas do so too, to be ready for a promotion.
 type exceptionWatcher struct {
-	s    *Sidecar
-	last atomic.Pointer[exceptionReading]
+	sidecar *Sidecar
+	last    atomic.Pointer[exceptionReading]
 }
 
 type exceptionReading struct {
@@ -31,7 +31,7 @@ type exceptionReading struct {
 func (w *exceptionWatcher) run(ctx context.Context) error {
 	var readAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
-		if time.Since(readAt) >= exceptionsInterval && w.s.lastObservation().Reachable {
+		if time.Since(readAt) >= exceptionsInterval && w.sidecar.lastObservation().Reachable {
 			w.Read(ctx)
 			readAt = time.Now()
 		}
@@ -50,13 +50,13 @@ func (w *exceptionWatcher) Last() state.Exceptions {
 // Read implements [role.ExceptionSource].
 func (w *exceptionWatcher) Read(ctx context.Context) state.Exceptions {
 	// On a failed disk the queries could hang, and use up the sidecar's sessions.
-	obs := w.s.lastObservation()
-	if !obs.Reachable || w.s.loop.State().Is(state.HostFault) {
+	obs := w.sidecar.lastObservation()
+	if !obs.Reachable || w.sidecar.loop.State().Is(state.HostFault) {
 		return w.Last()
 	}
 
 	if err := w.refresh(ctx, obs.StartedAt); err != nil && ctx.Err() == nil {
-		w.s.o.Logger.Warn("cannot check for unlogged schemas and for routines that bypass read_only", "error", err)
+		w.sidecar.opts.Logger.Warn("cannot check for unlogged schemas and for routines that bypass read_only", "error", err)
 	}
 	return w.Last()
 }
@@ -68,11 +68,11 @@ func (w *exceptionWatcher) refresh(ctx context.Context, serverStart time.Time) (
 	next := exceptionReading{serverStart: serverStart}
 	if last := w.last.Load(); last != nil && state.SameStart(last.serverStart, serverStart) {
 		next.filters = last.filters
-	} else if next.filters, err = w.s.server.BinlogFilters(ctx); err != nil {
+	} else if next.filters, err = w.sidecar.server.BinlogFilters(ctx); err != nil {
 		return err
 	}
 
-	if next.Exceptions, err = w.s.server.Exceptions(ctx, next.filters); err != nil {
+	if next.Exceptions, err = w.sidecar.server.Exceptions(ctx, next.filters); err != nil {
 		return err
 	}
 	w.last.Store(&next)

@@ -67,22 +67,22 @@ func (s *Sidecar) buildFence() error {
 	}
 	files := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby}
 	if err := files.UpdateStandbyConfig(); err != nil {
-		s.o.Logger.Warn("the fence process keeps its previous settings", "error", err)
+		s.opts.Logger.Warn("the fence process keeps its previous settings", "error", err)
 	}
 	store := fence.NewBoundedStore(files)
 	s.onStop("writes of the primary lease", func() error { store.Wait(); return nil })
 
 	s.skippedAcks = &fence.SkippedAcks{Store: files, ReadCounters: s.server.CommitCounters}
 	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
-		Node:        fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
+		Node:        fenceTarget{Server: s.server, Client: s.peerPort.Client(), lastObservation: s.lastObservation},
 		Store:       store,
 		DrainMark:   store,
 		SkippedAcks: s.skippedAcks,
 		Clock:       retry.SinceBoot,
 		OnFenced:    func() { s.loop.TriggerProbe() },
-		Logger:      s.o.Logger,
+		Logger:      s.opts.Logger,
 	})
-	s.leaseVoter = fence.NewLeaseVoter(s.leases.Primary)
+	s.leaseVoter = fence.NewLeaseVoter(s.raft.Primary)
 	return nil
 }
 
@@ -98,8 +98,8 @@ const certificateExpiryMargin = 20 * time.Minute
 // expiringCertificates lists the nodes whose certificates are about to expire, if that will leave this node without
 // a quorum. Otherwise it returns "".
 func (s *Sidecar) expiringCertificates(ctx context.Context) string {
-	members := s.leases.State().Members
-	expiring := s.port.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
+	members := s.raft.State().Members
+	expiring := s.peerPort.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
 	keepsQuorum := 2*len(expiring) < len(members) && !slices.Contains(expiring, s.cfg.Node.Name)
 	if keepsQuorum {
 		return ""
@@ -134,7 +134,7 @@ func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inacti
 		return 0, state.Condition{
 			ID:         state.FailoverInactive,
 			Object:     "the certificates of " + nodes + " have expired or are about to expire",
-			CustomHint: s.renewal().Fix(expiringKind(s.port.Expiry()), nodes),
+			CustomHint: s.certificateRenewal().Fix(expiringKind(s.peerPort.Expiry()), nodes),
 		}
 	}
 	return p.FailoverAfter, state.Condition{}

@@ -31,59 +31,59 @@ func (s *Sidecar) buildHealer() error {
 	if err != nil {
 		return err
 	}
-	methods, err := s.methods()
+	methods, err := s.buildCloneMethods()
 	if err != nil {
 		return err
 	}
 	facts := preflight.Options{
 		Instance: mysqld.Instance{
 			StateDir: cfg.StateDir, Socket: cfg.MySQL.Socket, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
-			Service: s.service, LastSeenReader: s.recorder, Logger: s.o.Logger, ReadOnlyStart: &s.disk.readOnlyStart,
+			Service: s.service, LastSeenReader: s.recorder, Logger: s.opts.Logger, ReadOnlyStart: &s.disk.readOnlyStart,
 		},
-		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.port.Client(),
+		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.peerPort.Client(),
 		Accounts: func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
 		Methods:  methods, MinFree: cfg.Rebuild.MinFree.Of, Preserve: append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
-		User: cfg.MySQL.Replication.User, Password: s.replicationPassword, Account: s.port.Client().Account, Origin: s.port.Client().Origin,
-		Dataless: s.dataless, NeverAcknowledged: s.neverAcknowledged, DebianConfig: s.o.DebianConfig,
+		User: cfg.MySQL.Replication.User, Password: s.replicationPassword, Account: s.peerPort.Client().Account, Origin: s.peerPort.Client().Origin,
+		Dataless: s.datalessGTIDs, NeverAcknowledged: s.wasNeverAcknowledged, DebianConfig: s.opts.DebianConfig,
 	}
 	s.instance = facts.Instance
-	s.follower = func(ctx context.Context, self state.Observation, v state.View) func(*model.PeerState) model.LoginResult {
+	s.manualLoginCheck = func(ctx context.Context, self state.Observation, v state.View) func(*model.PeerState) model.LoginResult {
 		return s.healer.ManualLoginCheck()(ctx, self, v)
 	}
-	s.withCredentials, s.forgetErrant = facts.WithPassword, facts.ClearErrant
-	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: s.replicationPeers(), WithCredentials: facts.WithPassword, Threads: s.threads, Logger: s.o.Logger,
+	s.withCredentials, s.clearErrant = facts.WithPassword, facts.ClearErrant
+	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: s.replicationPeers(), WithCredentials: facts.WithPassword, Threads: s.threads, Logger: s.opts.Logger,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
 		AddHiddenErrant: facts.AddHiddenErrant,
 		LeaveSemiSync:   s.leaveSemiSync,
 		Promoting: func(node string) bool {
-			r := s.leases.Primary()
+			r := s.raft.Primary()
 			return r.Stage() == state.StagePromoting && r.Node == node || r.Stage() == state.StageLeaseExpiring
 		},
 		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, RestoreClientAccess: facts.RestoreClientAccess}
 	s.healer, err = healing.New(rebuild.Options{
 		Options:     facts,
-		ClusterName: cfg.Cluster.Name, Leases: s.leases, Cluster: s.gossip, Threads: s.threads,
+		ClusterName: cfg.Cluster.Name, Leases: s.raft, Cluster: s.gossip, Threads: s.threads,
 		Connect: func(socket string) (*mysql.Server, error) {
-			return mysql.Open(s.account(socket, own, max(s.cfg.Probe.Timeout, privateTimeout)))
+			return mysql.Open(s.connectionOptions(socket, own, max(s.cfg.Probe.Timeout, minTemporaryServerTimeout)))
 		},
-		Tunnel: s.port.Client().Tunnel, Backup: s.port.Client().Backup,
-		Checksums: s.port.Client().Checksums, Refresh: s.refresh, LeaveSemiSync: s.leaveSemiSync,
+		Tunnel: s.peerPort.Client().Tunnel, Backup: s.peerPort.Client().Backup,
+		Checksums: s.peerPort.Client().Checksums, Refresh: s.refreshRebuildOptions, LeaveSemiSync: s.leaveSemiSync,
 		LeaseTTL: cfg.Lease.TTL,
 		Evaluate: func(ctx context.Context, req policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
 			return s.loop.Evaluate(ctx, req) // built later
 		},
-		BufferPoolDump: s.port.Client().BufferPoolDump,
+		BufferPoolDump: s.peerPort.Client().BufferPoolDump,
 		CompareCopy: func(ctx context.Context, of scan.Copy) (model.ChecksumSummary, error) {
 			return s.scanner.CompareCopy(ctx, of)
 		},
 		SaveExtraRows: func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.ExtraRows, error) {
 			return s.scanner.SaveExtraRows(ctx, scan.ExtraRowsOptions{Rebuild: rebuild, Primary: primary, ServerReachable: answers, CheckSpace: room}) // built later
 		},
-		Shutdown: cfg.Rebuild.OldServer == config.OldServerShutdown, NewUUID: cfg.Rebuild.ServerUUID == config.ServerUUIDNew, Deadlines: deadlines(cfg.Rebuild.Deadlines),
+		Shutdown: cfg.Rebuild.OldServer == config.OldServerShutdown, NewUUID: cfg.Rebuild.ServerUUID == config.ServerUUIDNew, Deadlines: stepDeadlines(cfg.Rebuild.Deadlines),
 		StallTimeout: cfg.Rebuild.StallTimeout, Retention: cfg.Quarantine.Keep, KeepFree: cfg.Quarantine.MinFree.Of, Healthy: s.healthCheck(),
-		Failpoint: s.o.Failpoint, OnStep: s.metrics.recordStep, OnBytesCopied: s.metrics.addBytesReceived, OnFinished: s.afterRebuild,
+		Failpoint: s.opts.Failpoint, OnStep: s.metrics.recordStep, OnBytesCopied: s.metrics.addBytesReceived, OnFinished: s.afterRebuild,
 	})
 	return err
 }
@@ -113,15 +113,15 @@ func toolDirs() []string {
 
 func (s *Sidecar) buildDonor() (err error) {
 	cfg, tools := s.cfg, &tool.Finder{Dirs: toolDirs()}
-	s.mysqld = &donor.Mysqld{SQL: s.server, Service: s.service, Socket: cfg.MySQL.Socket, OSUser: func() string { return s.currentConfig().Donor.OSUser }, Tools: tools,
+	s.donorServer = &donor.Mysqld{SQL: s.server, Service: s.service, Socket: cfg.MySQL.Socket, OSUser: func() string { return s.currentConfig().Donor.OSUser }, Tools: tools,
 		Bytes: func() int64 { return s.contents.latest().Bytes }}
 	o := donor.Options{
-		Disabled: !cfg.Node.Donor, CheckToken: s.leases.Check, Server: s.mysqld, Threads: s.threads, OnBytesSent: s.metrics.addBytesSent, Tools: tools,
+		Disabled: !cfg.Node.Donor, CheckToken: s.raft.Check, Server: s.donorServer, Threads: s.threads, OnBytesSent: s.metrics.addBytesSent, Tools: tools,
 		Backups: map[tool.Name]donor.Settings{
 			tool.Mariabackup: {Parallel: cfg.Rebuild.Mariabackup.Parallel, Args: cfg.Rebuild.Mariabackup.Args},
 			tool.Xtrabackup:  {Parallel: cfg.Rebuild.Xtrabackup.Parallel, Args: cfg.Rebuild.Xtrabackup.Args},
 		},
-		StateDir: cfg.StateDir, Limit: s.donorRate, Logger: s.o.Logger,
+		StateDir: cfg.StateDir, Limit: s.donorRate, Logger: s.opts.Logger,
 		// A partition may last for lease.ttl, and TCP may then back off for as long again.
 		MaxPause: cfg.Rebuild.StallTimeout + 2*cfg.Lease.TTL,
 	}
@@ -129,8 +129,8 @@ func (s *Sidecar) buildDonor() (err error) {
 	return err
 }
 
-// methods are the ways to copy, in order; auto is each that there is.
-func (s *Sidecar) methods() ([]method.Method, error) {
+// buildCloneMethods are the ways to copy, in order; auto is each that there is.
+func (s *Sidecar) buildCloneMethods() ([]method.Method, error) {
 	var out []method.Method
 	for _, name := range s.cfg.Rebuild.Methods {
 		names := []string{name}
@@ -141,7 +141,7 @@ func (s *Sidecar) methods() ([]method.Method, error) {
 			if slices.ContainsFunc(out, func(m method.Method) bool { return m.Name() == name }) {
 				continue
 			}
-			m, err := s.methodNamed(name)
+			m, err := s.newCloneMethod(name)
 			if err != nil {
 				return nil, err
 			}
@@ -151,10 +151,10 @@ func (s *Sidecar) methods() ([]method.Method, error) {
 	return out, nil
 }
 
-func (s *Sidecar) methodNamed(name string) (method.Method, error) {
+func (s *Sidecar) newCloneMethod(name string) (method.Method, error) {
 	physical := func(t config.Tool) method.PhysicalOptions {
 		return method.PhysicalOptions{Dirs: toolDirs(), Parallel: t.Parallel, UseMemory: int64(t.UseMemory), Args: t.Args,
-			StallTimeout: s.cfg.Rebuild.StallTimeout, Logger: s.o.Logger}
+			StallTimeout: s.cfg.Rebuild.StallTimeout, Logger: s.opts.Logger}
 	}
 	switch name {
 	case config.MethodMariabackup:
@@ -163,15 +163,15 @@ func (s *Sidecar) methodNamed(name string) (method.Method, error) {
 		return method.NewXtrabackup(physical(s.cfg.Rebuild.Xtrabackup))
 	case config.MethodClone:
 		return method.NewClone(method.CloneOptions{Account: donor.CloneAccount, StallTimeout: s.cfg.Rebuild.StallTimeout,
-			BootTimeout: bootTimeout, Logger: s.o.Logger})
+			BootTimeout: temporaryServerBootTimeout, Logger: s.opts.Logger})
 	}
 	return nil, fmt.Errorf("unknown method %q", name)
 }
 
-// bootTimeout is how long a scratch server may make no progress until it answers.
-const bootTimeout = 5 * time.Minute
+// temporaryServerBootTimeout is how long a scratch server may make no progress until it answers.
+const temporaryServerBootTimeout = 5 * time.Minute
 
-func deadlines(in map[string]time.Duration) map[state.Step]time.Duration {
+func stepDeadlines(in map[string]time.Duration) map[state.Step]time.Duration {
 	out := map[state.Step]time.Duration{}
 	for name, d := range in {
 		out[state.Step(name)] = d

@@ -12,32 +12,32 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// fitnessLimit bounds one examination.
-const fitnessLimit = 2 * time.Minute
+// healGateCheckTimeout bounds one examination.
+const healGateCheckTimeout = 2 * time.Minute
 
-// fitnessPace is how often a node that waits is examined.
-const fitnessPace = time.Minute
+// healGateRetryInterval is how often a node that waits is examined.
+const healGateRetryInterval = time.Minute
 
 // healGate lets a node heal that was told to observe, and is now to heal as all nodes are,
 // once its doctor finds nothing that keeps it from that.
 type healGate struct {
-	s *Sidecar
+	sidecar *Sidecar
 
-	mu     sync.Mutex
-	passed state.Stamp // when the mode was set under which it has
-	why    string      // it has not
+	mu            sync.Mutex
+	passedFor     state.Stamp // when the mode was set under which it has
+	failureReason string      // it has not
 }
 
 func (s *Sidecar) buildHealGate() error {
-	s.healGate = &healGate{s: s, passed: loadState[state.Stamp](s, healGateFile)}
+	s.healGate = &healGate{sidecar: s, passedFor: loadState[state.Stamp](s, healGateFile)}
 	return nil
 }
 
 // requestedAt is when all nodes were told to heal, where this one's file says otherwise; zero
 // where it needs no such word.
 func (f *healGate) requestedAt() state.Stamp {
-	keys, _ := f.s.leases.Settings()
-	if f.s.settings.localConfig().Policy.Mode != config.ModeObserve || f.s.currentConfig().Policy.Mode != config.ModeHeal {
+	keys, _ := f.sidecar.raft.Settings()
+	if f.sidecar.settings.localConfig().Policy.Mode != config.ModeObserve || f.sidecar.currentConfig().Policy.Mode != config.ModeHeal {
 		return state.Stamp{}
 	}
 	return keys["policy.mode"].At
@@ -49,10 +49,10 @@ func (f *healGate) waitReason() (why string, examining bool) {
 	asked := f.requestedAt()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if asked.IsZero() || asked.Equal(f.passed.Time) {
+	if asked.IsZero() || asked.Equal(f.passedFor.Time) {
 		return "", false
 	}
-	return cmp.Or(f.why, "the checks are still running"), f.why == ""
+	return cmp.Or(f.failureReason, "the checks are still running"), f.failureReason == ""
 }
 
 // run examines the node while that is wanted.
@@ -61,17 +61,17 @@ func (f *healGate) run(ctx context.Context) error {
 		if why, _ := f.waitReason(); why == "" {
 			continue
 		}
-		if !f.check(ctx, f.requestedAt()) && retry.Wait(ctx, fitnessPace) != nil {
+		if !f.runChecks(ctx, f.requestedAt()) && retry.Wait(ctx, healGateRetryInterval) != nil {
 			return nil
 		}
 	}
 	return nil
 }
 
-func (f *healGate) check(ctx context.Context, asked state.Stamp) bool {
-	within, cancel := context.WithTimeout(ctx, fitnessLimit)
+func (f *healGate) runChecks(ctx context.Context, asked state.Stamp) bool {
+	within, cancel := context.WithTimeout(ctx, healGateCheckTimeout)
 	defer cancel()
-	found := (&daemon{f.s}).doctor(within, false)
+	found := (&daemon{f.sidecar}).runDoctor(within, false)
 	why := ""
 	if err := within.Err(); err != nil {
 		why = "the checks did not finish: " + err.Error()
@@ -82,13 +82,13 @@ func (f *healGate) check(ctx context.Context, asked state.Stamp) bool {
 		}
 	}
 	if why == "" {
-		f.s.saveState(healGateFile, asked)
-		f.s.o.Logger.Info("healing enabled by the cluster-wide policy.mode")
+		f.sidecar.saveState(healGateFile, asked)
+		f.sidecar.opts.Logger.Info("healing enabled by the cluster-wide policy.mode")
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.why = why; why == "" {
-		f.passed = asked
+	if f.failureReason = why; why == "" {
+		f.passedFor = asked
 	}
 	return why == ""
 }

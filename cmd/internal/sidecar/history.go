@@ -12,12 +12,12 @@ import (
 // rebuild under way raft knows only the grant: how far it is says its own node, here
 // or by gossip.
 func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
-	return newestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
+	return sortNewestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
 }
 
 // raftHistory returns the rebuilds and failovers. own is the rebuild that runs on this node, or nil.
 func (s *member) raftHistory(own *model.Record) []model.Record {
-	group := s.leases.State()
+	group := s.raft.State()
 	history := slices.Clone(group.History)
 	for _, change := range group.Failovers {
 		history = append(history, model.FailoverRecord(change))
@@ -38,10 +38,10 @@ func (s *member) raftHistory(own *model.Record) []model.Record {
 
 // remedyHistory are those of all nodes that answer.
 func (d *daemon) remedyHistory(ctx context.Context) []model.Record {
-	return slices.Concat(d.loop.Remedies(), d.peerRemedies.get(ctx, d.queryPeers))
+	return slices.Concat(d.loop.Remedies(), d.peerRemediesCache.get(ctx, d.fetchPeerRemedies))
 }
 
-func (d *daemon) queryPeers(ctx context.Context) (all []model.Record) {
+func (d *daemon) fetchPeerRemedies(ctx context.Context) (all []model.Record) {
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for name, n := range d.gossip.View().Nodes {
@@ -60,8 +60,8 @@ func (d *daemon) queryPeers(ctx context.Context) (all []model.Record) {
 	return all
 }
 
-// newestFirst orders a history of several sources.
-func newestFirst(history []model.Record) []model.Record {
+// sortNewestFirst orders a history of several sources.
+func sortNewestFirst(history []model.Record) []model.Record {
 	slices.SortStableFunc(history, func(a, b model.Record) int { return b.Started.Compare(a.Started.Time) })
 	return history
 }

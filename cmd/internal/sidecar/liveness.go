@@ -45,7 +45,7 @@ func (s *Sidecar) buildLiveness() error {
 
 // livenessConditions returns what keeps clients from committing on this node although its mysqld runs.
 func (s *Sidecar) livenessConditions() []state.Condition {
-	found := slices.Concat(s.commitMonitor.Conditions(), []state.Condition{s.crashLoop()})
+	found := slices.Concat(s.commitMonitor.Conditions(), []state.Condition{s.crashLoopCondition()})
 
 	view := s.gossip.View()
 	if view.Primary != nil && view.Primary.Node == view.Self && view.Nodes[view.Self].Reachable {
@@ -60,7 +60,7 @@ const (
 	crashLoopWindow = 10 * time.Minute
 )
 
-func (s *Sidecar) crashLoop() state.Condition {
+func (s *Sidecar) crashLoopCondition() state.Condition {
 	count := s.crashes.CrashesSince(time.Now().Add(-crashLoopWindow))
 	if count < crashLoopCount {
 		return state.Condition{}

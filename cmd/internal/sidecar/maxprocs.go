@@ -13,8 +13,8 @@ type procLimiter struct {
 	streams int
 }
 
-// idle is called when there is nothing yet to be done.
-func (c *procLimiter) idle() {
+// limitIfIdle is called when there is nothing yet to be done.
+func (c *procLimiter) limitIfIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.streams == 0 {
@@ -22,8 +22,8 @@ func (c *procLimiter) idle() {
 	}
 }
 
-// boost gives all cores, until the function it returns is called.
-func (c *procLimiter) boost() (end func()) {
+// useAllCores gives all cores, until the function it returns is called.
+func (c *procLimiter) useAllCores() (end func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.streams++; c.streams == 1 {
@@ -33,6 +33,6 @@ func (c *procLimiter) boost() (end func()) {
 		c.mu.Lock()
 		c.streams--
 		c.mu.Unlock()
-		c.idle()
+		c.limitIfIdle()
 	})
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestCores: one core while nothing flows, all of them from the first stream's
+// TestProcLimiterUsesAllCoresOnlyWhileStreaming: one core while nothing flows, all of them from the first stream's
 // beginning to the last one's end, however often that is said.
-func TestCores(t *testing.T) {
+func TestProcLimiterUsesAllCoresOnlyWhileStreaming(t *testing.T) {
 	t.Cleanup(runtime.SetDefaultGOMAXPROCS)
 	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
@@ -18,13 +18,13 @@ func TestCores(t *testing.T) {
 		}
 	}
 	c := &procLimiter{}
-	c.idle()
+	c.limitIfIdle()
 	want(1, "at rest")
-	first, second := c.boost(), c.boost()
+	first, second := c.useAllCores(), c.useAllCores()
 	want(all, "with two streams")
 	first()
 	first()
-	c.idle()
+	c.limitIfIdle()
 	want(all, "with one stream left")
 	second()
 	want(1, "after the last stream")

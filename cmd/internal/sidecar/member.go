@@ -32,25 +32,25 @@ import (
 
 // member is what a sidecar and an arbiter have in common: the node's part in the cluster, without a server.
 type member struct {
-	cfg *config.Config // as in the file; see currentConfig for the keys that can change
-	o   Options
+	cfg  *config.Config // as in the file; see currentConfig for the keys that can change
+	opts Options
 
-	settings    *settings
-	secrets     [sha256.Size]byte
-	port        *peer.Port
-	gossip      *gossip.Gossip
-	leases      *consensus.Node
-	leaseVoter  *fence.LeaseVoter
-	events      *events.Log
-	webhook     *notify.Webhook  // nil without notify.webhook_file
-	notifier    *notify.Notifier // likewise
-	nodeMetrics *memberMetrics
-	drain       drain.Coordinator // an arbiter never announces one
-	cores       procLimiter
-	startedAt   time.Time // when it began to serve
+	settings      *settings
+	secretsDigest [sha256.Size]byte
+	peerPort      *peer.Port
+	gossip        *gossip.Gossip
+	raft          *consensus.Node
+	leaseVoter    *fence.LeaseVoter
+	events        *events.Log
+	webhook       *notify.Webhook  // nil without notify.webhook_file
+	notifier      *notify.Notifier // likewise
+	nodeMetrics   *memberMetrics
+	drain         drain.Coordinator // an arbiter never announces one
+	procLimiter   procLimiter
+	startedAt     time.Time // when it began to serve
 
-	// ownSettings returns the policy in effect on this node. It is nil on an arbiter, which applies none.
-	ownSettings func(context.Context) (model.Settings, error)
+	// localSettings returns the policy in effect on this node. It is nil on an arbiter, which applies none.
+	localSettings func(context.Context) (model.Settings, error)
 
 	teardowns []teardown
 }
@@ -89,28 +89,28 @@ func (s *member) lockStateDir() error {
 
 // joinCluster starts to answer peers, and starts gossip and Raft.
 func (s *member) joinCluster(ctx context.Context, handlers peer.Handlers) error {
-	s.port.Handle(handlers)
+	s.peerPort.Handle(handlers)
 	if err := s.gossip.Start(ctx); err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
 	s.onStop("gossip", func() error { s.gossip.Stop(); return nil })
 
-	if err := s.leases.Start(ctx); err != nil {
+	if err := s.raft.Start(ctx); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	s.onStop("raft", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		return s.leases.Stop(ctx)
+		return s.raft.Stop(ctx)
 	})
-	s.port.SetMembership(s.leases) // only now does it know the members
+	s.peerPort.SetMembership(s.raft) // only now does it know the members
 	return nil
 }
 
 // listenAdmin opens the admin socket.
 func (s *member) listenAdmin(api admin.Daemon) (*admin.Server, error) {
 	a := s.cfg.Admin
-	return admin.Listen(admin.Options{Socket: a.Socket, Readers: a.Readers, Writers: a.Writers, Daemon: api, Logger: s.o.Logger})
+	return admin.Listen(admin.Options{Socket: a.Socket, Readers: a.Readers, Writers: a.Writers, Daemon: api, Logger: s.opts.Logger})
 }
 
 // serveHTTP opens the HTTP port, if one is configured, and serves it in g. Requests wait until ready is closed, rather
@@ -119,8 +119,8 @@ func (s *member) serveHTTP(ctx context.Context, g *errgroup.Group, node web.Node
 	if s.cfg.HTTP.Listen == "" {
 		return
 	}
-	port, err := web.Listen(web.Options{Listen: s.cfg.HTTP.Listen, Open: s.o.Listen, Config: s.cfg.HTTP.WebConfig,
-		Gatherer: s.nodeMetrics.registry, Node: node, Drain: &s.drain, Logger: s.o.Logger})
+	port, err := web.Listen(web.Options{Listen: s.cfg.HTTP.Listen, Open: s.opts.Listen, Config: s.cfg.HTTP.WebConfig,
+		Gatherer: s.nodeMetrics.registry, Node: node, Drain: &s.drain, Logger: s.opts.Logger})
 
 	g.Go(func() error {
 		if err != nil {
@@ -137,12 +137,12 @@ func (s *member) serveHTTP(ctx context.Context, g *errgroup.Group, node web.Node
 // exportClusterMetrics updates the metrics that describe the cluster rather than a server.
 func (s *member) exportClusterMetrics() {
 	s.nodeMetrics.setIsolation(s.isolation())
-	s.nodeMetrics.setCertificateExpiry(s.port.Expiry())
-	s.nodeMetrics.setExpectedNodes(s.expectedNodes())
-	s.nodeMetrics.setLastFailover(s.leases.State().Failovers)
+	s.nodeMetrics.setCertificateExpiry(s.peerPort.Expiry())
+	s.nodeMetrics.setExpectedNodes(s.expectedNodeCount())
+	s.nodeMetrics.setLastFailover(s.raft.State().Failovers)
 }
 
-func (s *member) buildPeer() error {
+func (s *member) buildPeerPort() error {
 	c := s.cfg.Cluster
 	if !c.TLS.Configured() {
 		return errors.New("cluster.tls specifies no certificates: create them with `resilver certs init` and `resilver certs issue`")
@@ -150,23 +150,23 @@ func (s *member) buildPeer() error {
 	port, err := peer.Listen(peer.Options{
 		Address: net.JoinHostPort(c.Bind, strconv.Itoa(c.PeerPort)), Advertise: s.peerAddress(),
 		Cluster: c.Name, Node: s.cfg.Node.Name, Arbiter: s.cfg.Node.Arbiter, CAFile: c.TLS.CA, CertFile: c.TLS.Cert, KeyFile: c.TLS.Key,
-		Nodes: s.peerAddresses, DownSince: s.downSince, Streaming: s.cores.boost, Logger: s.o.Logger,
+		Nodes: s.peerAddresses, DownSince: s.downSince, Streaming: s.procLimiter.useAllCores, Logger: s.opts.Logger,
 	})
 	if err != nil {
 		return err
 	}
-	s.port = port
+	s.peerPort = port
 	s.onStop("peer port", port.Close)
 	return nil
 }
 
 // peerAddress returns the address of this node's peer port, as other nodes connect to it.
 func (s *member) peerAddress() string {
-	return net.JoinHostPort(s.advertise(), strconv.Itoa(s.cfg.Cluster.PeerPort))
+	return net.JoinHostPort(s.advertisedHost(), strconv.Itoa(s.cfg.Cluster.PeerPort))
 }
 
-// advertise returns the host that other nodes connect to: cluster.advertise, else cluster.bind, else the node's name.
-func (s *member) advertise() string {
+// advertisedHost returns the host that other nodes connect to: cluster.advertise, else cluster.bind, else the node's name.
+func (s *member) advertisedHost() string {
 	c := s.cfg.Cluster
 	if c.Advertise != "" {
 		return c.Advertise
@@ -200,10 +200,10 @@ func (s *member) downSince(node string) state.Stamp {
 
 // isolation describes how this node is partitioned from the cluster, or returns nil if it is not.
 func (s *member) isolation() *model.Isolation {
-	return model.IsolationOf(s.gossip.View(), s.leases.State(), time.Now())
+	return model.IsolationOf(s.gossip.View(), s.raft.State(), time.Now())
 }
 
-func (s *member) buildLease() error {
+func (s *member) buildRaft() error {
 	discovery := &role.Discovery{
 		View:         func() state.View { return s.gossip.View() }, // gossip is built later
 		MaxReportAge: s.maxReportAge(),
@@ -215,13 +215,13 @@ func (s *member) buildLease() error {
 
 	node, err := consensus.New(consensus.Options{
 		Name: s.cfg.Node.Name, Arbiter: s.cfg.Node.Arbiter, Cluster: s.cfg.Cluster.Name, StateDir: s.raftDir(), Join: s.cfg.Cluster.Join,
-		Stream: s.port.Raft(), PeerAddress: s.peerAddress(), TTL: s.cfg.Lease.TTL, CriticalMax: s.cfg.Lease.CriticalMax,
-		Members: s.members, NextPrimary: discovery.NextPrimary, Call: s.port.Client().Call, Logger: s.o.Logger, Registerer: s.nodeMetrics.others,
+		Stream: s.peerPort.Raft(), PeerAddress: s.peerAddress(), TTL: s.cfg.Lease.TTL, CriticalMax: s.cfg.Lease.CriticalMax,
+		Members: s.raftMembers, NextPrimary: discovery.NextPrimary, Call: s.peerPort.Client().Call, Logger: s.opts.Logger, Registerer: s.nodeMetrics.registerer,
 	})
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)
 	}
-	s.leases = node
+	s.raft = node
 	s.nodeMetrics.setExpectedNodes(len(s.cfg.Cluster.Join))
 	s.nodeMetrics.setLeaseHeld(func() bool {
 		return node.State().LeaseOf(s.cfg.Node.Name) != nil
@@ -233,13 +233,13 @@ func (s *member) buildLease() error {
 func (s *member) yieldLeadership() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if err := s.leases.YieldLeadership(ctx); err != nil {
-		s.o.Logger.Debug("the Raft leadership is not transferred yet", "error", err)
+	if err := s.raft.YieldLeadership(ctx); err != nil {
+		s.opts.Logger.Debug("the Raft leadership is not transferred yet", "error", err)
 	}
 }
 
-// members converts gossip's member list for package consensus.
-func (s *member) members() []consensus.Member {
+// raftMembers converts gossip's member list for package consensus.
+func (s *member) raftMembers() []consensus.Member {
 	if s.gossip == nil {
 		return nil
 	}
@@ -266,10 +266,10 @@ func (s *member) buildGossip() error {
 		}
 	}
 	changes := func() (out []gossip.KeyChange) {
-		for _, c := range s.leases.GossipKeys() {
+		for _, c := range s.raft.GossipKeys() {
 			parsed, err := gossip.ParseKeys([]byte(c.Key))
 			if err != nil {
-				s.o.Logger.Error("cannot read a gossip key from the cluster state", "error", err)
+				s.opts.Logger.Error("cannot read a gossip key from the cluster state", "error", err)
 				continue
 			}
 			out = append(out, gossip.KeyChange{Key: parsed[0], From: c.From})
@@ -277,10 +277,10 @@ func (s *member) buildGossip() error {
 		return out
 	}
 	g, err := gossip.New(gossip.Options{
-		KeyChanges: changes, Removed: s.leases.RemovedNodes, Primary: s.leases.Primary, Certificates: s.port.Expiry,
-		Name: s.cfg.Node.Name, Cluster: c.Name, Bind: c.Bind, Advertise: s.advertise(), Port: c.GossipPort, Keys: keys, Join: c.Join,
-		PeerAddress: s.peerAddress(), RaftID: s.leases.RaftID(), Version: s.o.Version, Arbiter: s.cfg.Node.Arbiter,
-		Logger: s.o.Logger, Registerer: s.nodeMetrics.others,
+		KeyChanges: changes, Removed: s.raft.RemovedNodes, Primary: s.raft.Primary, Certificates: s.peerPort.Expiry,
+		Name: s.cfg.Node.Name, Cluster: c.Name, Bind: c.Bind, Advertise: s.advertisedHost(), Port: c.GossipPort, Keys: keys, Join: c.Join,
+		PeerAddress: s.peerAddress(), RaftID: s.raft.RaftID(), Version: s.opts.Version, Arbiter: s.cfg.Node.Arbiter,
+		Logger: s.opts.Logger, Registerer: s.nodeMetrics.registerer,
 	})
 	s.gossip = g
 	return err

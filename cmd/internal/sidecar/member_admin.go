@@ -13,24 +13,24 @@ import (
 
 // Primary confirms the recorded primary with a quorum, because the local copy may be outdated.
 func (s *member) Primary(ctx context.Context) (admin.Primary, error) {
-	if err := s.leases.ReadBarrier(ctx); err != nil {
+	if err := s.raft.ReadBarrier(ctx); err != nil {
 		return admin.Primary{}, err
 	}
-	if p := s.leases.Primary(); p != nil {
+	if p := s.raft.Primary(); p != nil {
 		return admin.Primary{Node: p.Node}, nil
 	}
 	return admin.Primary{}, nil
 }
 
 // Lease returns the local copy of the Raft document.
-func (s *member) Lease(context.Context) (model.ConsensusState, error) { return s.leases.State(), nil }
+func (s *member) Lease(context.Context) (model.ConsensusState, error) { return s.raft.State(), nil }
 
 // Pause stops new rebuilds.
 func (s *member) Pause(ctx context.Context, p model.Pause) error {
 	if err := s.checkNodeExists(p.Node); err != nil {
 		return err
 	}
-	return s.leases.Pause(ctx, p)
+	return s.raft.Pause(ctx, p)
 }
 
 // checkNodeExists refuses a name that is neither empty nor that of a data node.
@@ -47,20 +47,20 @@ func (s *member) checkNodeExists(node string) error {
 
 // Resume ends a pause, even that of a node that has been removed.
 func (s *member) Resume(ctx context.Context, node, by string) error {
-	if !slices.ContainsFunc(s.leases.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
+	if !slices.ContainsFunc(s.raft.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
 		if err := s.checkNodeExists(node); err != nil {
 			return err
 		}
 	}
-	s.o.Logger.Info("resumed", "by", by, "node", node)
-	return s.leases.Resume(ctx, node)
+	s.opts.Logger.Info("resumed", "by", by, "node", node)
+	return s.raft.Resume(ctx, node)
 }
 
 // Ack closes the circuit breaker and releases an overdue rebuild lease. It reports which of the two it did.
 func (s *member) Ack(ctx context.Context, by string) (admin.AckResponse, error) {
-	before := s.leases.State()
-	if err := s.leases.Ack(ctx, by); err != nil {
+	before := s.raft.State()
+	if err := s.raft.Ack(ctx, by); err != nil {
 		return admin.AckResponse{}, err
 	}
-	return admin.AckOf(before, s.leases.State()), nil
+	return admin.AckOf(before, s.raft.State()), nil
 }

@@ -14,30 +14,30 @@ import (
 
 // memberMetrics are the metrics that an arbiter exports too. It has no diagnosis, so alerts on servers ignore it.
 type memberMetrics struct {
-	registry *prometheus.Registry
-	others   prometheus.Registerer // adds the cluster label
+	registry   *prometheus.Registry
+	registerer prometheus.Registerer // adds the cluster label
 
-	nodes, role, writes, cutOff *prometheus.GaugeVec
-	failover, rested, lossless  *prometheus.GaugeVec
-	certificates                *prometheus.GaugeVec
+	expectedNodes, role, takesWrites, isolatedSince  *prometheus.GaugeVec
+	failoverTime, failoverDowntime, failoverLossless *prometheus.GaugeVec
+	certificateExpiry                                *prometheus.GaugeVec
 
 	webhook *prometheus.CounterVec
 }
 
 func newMemberMetrics(r *prometheus.Registry, cluster, version string) *memberMetrics {
-	m := &memberMetrics{registry: r, others: prometheus.WrapRegistererWith(prometheus.Labels{"cluster": cluster}, r)}
-	m.nodes = m.newGauge("resilver_configured_nodes", "Number of nodes in the cluster; before it has formed, the number in cluster.join.")
+	m := &memberMetrics{registry: r, registerer: prometheus.WrapRegistererWith(prometheus.Labels{"cluster": cluster}, r)}
+	m.expectedNodes = m.newGauge("resilver_configured_nodes", "Number of nodes in the cluster; before it has formed, the number in cluster.join.")
 	m.role = m.newGauge("resilver_role", "1 for the node's current role, 0 for the others.", "role")
-	m.writes = m.newGauge("resilver_takes_writes", "1 if the node is the writable primary, and nothing is known to keep clients from committing.")
-	m.cutOff = m.newGauge("resilver_cut_off_timestamp_seconds", "When this node lost contact with the cluster; absent while it has contact.")
-	m.failover = m.newGauge("resilver_failover_timestamp_seconds", "When the last failover made the new primary writable; absent before the first.")
-	m.rested = m.newGauge("resilver_failover_rested_seconds", "Write downtime of the last failover; absent before the first.")
-	m.lossless = m.newGauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first.")
-	m.certificates = m.newGauge("resilver_certificate_expiry_timestamp_seconds", "When this node's certificate (`node`) and the CA that signed it (`ca`) expire.", "certificate")
+	m.takesWrites = m.newGauge("resilver_takes_writes", "1 if the node is the writable primary, and nothing is known to keep clients from committing.")
+	m.isolatedSince = m.newGauge("resilver_cut_off_timestamp_seconds", "When this node lost contact with the cluster; absent while it has contact.")
+	m.failoverTime = m.newGauge("resilver_failover_timestamp_seconds", "When the last failover made the new primary writable; absent before the first.")
+	m.failoverDowntime = m.newGauge("resilver_failover_rested_seconds", "Write downtime of the last failover; absent before the first.")
+	m.failoverLossless = m.newGauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first.")
+	m.certificateExpiry = m.newGauge("resilver_certificate_expiry_timestamp_seconds", "When this node's certificate (`node`) and the CA that signed it (`ca`) expire.", "certificate")
 
 	m.webhook = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_webhook_total",
 		Help: "Webhook requests of this node that were delivered or failed, and messages that it dropped."}, []string{"result"})
-	m.others.MustRegister(m.webhook)
+	m.registerer.MustRegister(m.webhook)
 	for _, result := range []notify.Result{notify.Delivered, notify.Failed, notify.Dropped} {
 		m.webhook.WithLabelValues(string(result))
 	}
@@ -49,7 +49,7 @@ func newMemberMetrics(r *prometheus.Registry, cluster, version string) *memberMe
 
 func (m *memberMetrics) newGauge(name, help string, labels ...string) *prometheus.GaugeVec {
 	gauge := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
-	m.others.MustRegister(gauge)
+	m.registerer.MustRegister(gauge)
 	return gauge
 }
 
@@ -60,12 +60,14 @@ func (m *memberMetrics) countWebhook(result notify.Result) {
 
 // setLeaseHeld exports whether this node holds the rebuild lease.
 func (m *memberMetrics) setLeaseHeld(held func() bool) {
-	m.others.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
+	m.registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
 		Help: "1 while this node holds the rebuild lease or the repair lease."}, func() float64 { return boolToFloat(held()) }))
 }
 
 // setExpectedNodes exports the cluster's size, so that an alert can detect a node that is not scraped at all.
-func (m *memberMetrics) setExpectedNodes(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
+func (m *memberMetrics) setExpectedNodes(nodes int) {
+	m.expectedNodes.WithLabelValues().Set(float64(nodes))
+}
 
 // setRole exports the node's role.
 func (m *memberMetrics) setRole(role state.Role) {
@@ -76,23 +78,23 @@ func (m *memberMetrics) setRole(role state.Role) {
 
 // setServesWrites exports whether clients can commit on this node.
 func (m *memberMetrics) setServesWrites(writes bool) {
-	m.writes.WithLabelValues().Set(boolToFloat(writes))
+	m.takesWrites.WithLabelValues().Set(boolToFloat(writes))
 }
 
 // setIsolation exports since when this node is partitioned; nil removes the metric.
 func (m *memberMetrics) setIsolation(c *model.Isolation) {
 	if c == nil {
-		m.cutOff.DeleteLabelValues()
+		m.isolatedSince.DeleteLabelValues()
 		return
 	}
-	m.cutOff.WithLabelValues().Set(float64(c.Since.UnixMilli()) / 1000)
+	m.isolatedSince.WithLabelValues().Set(float64(c.Since.UnixMilli()) / 1000)
 }
 
 // setCertificateExpiry exports when this node's certificate and its CA expire.
 func (m *memberMetrics) setCertificateExpiry(expiry state.CertificateExpiry) {
-	m.certificates.WithLabelValues(string(admin.NodeCertificate)).Set(float64(expiry.Node.Unix()))
+	m.certificateExpiry.WithLabelValues(string(admin.NodeCertificate)).Set(float64(expiry.Node.Unix()))
 	if !expiry.CA.IsZero() {
-		m.certificates.WithLabelValues(string(admin.CACertificate)).Set(float64(expiry.CA.Unix()))
+		m.certificateExpiry.WithLabelValues(string(admin.CACertificate)).Set(float64(expiry.CA.Unix()))
 	}
 }
 
@@ -102,7 +104,7 @@ func (m *memberMetrics) setLastFailover(all []state.RoleChange) {
 		return
 	}
 	last := all[0].Failover
-	m.failover.WithLabelValues().Set(float64(last.WritableAt.Unix()))
-	m.rested.WithLabelValues().Set(last.WriteDowntime().Seconds())
-	m.lossless.WithLabelValues().Set(boolToFloat(last.KeptAcknowledged()))
+	m.failoverTime.WithLabelValues().Set(float64(last.WritableAt.Unix()))
+	m.failoverDowntime.WithLabelValues().Set(last.WriteDowntime().Seconds())
+	m.failoverLossless.WithLabelValues().Set(boolToFloat(last.KeptAcknowledged()))
 }

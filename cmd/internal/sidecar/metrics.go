@@ -16,24 +16,24 @@ import (
 type metrics struct {
 	*memberMetrics
 
-	class                            *prometheus.GaugeVec
-	is                               *prometheus.GaugeVec
-	was                              []state.Condition // what that shows
-	lag                              *prometheus.GaugeVec
-	guards                           *prometheus.GaugeVec
-	rebuilds                         *prometheus.CounterVec
-	drills                           *prometheus.CounterVec
-	failing                          *prometheus.GaugeVec
-	drillEnd                         *prometheus.GaugeVec
-	purged                           *prometheus.GaugeVec
-	steps                            *prometheus.HistogramVec
-	copied                           prometheus.Counter
-	sent                             prometheus.Counter
-	outage                           *prometheus.GaugeVec
-	ready, readyLossless, candidates *prometheus.GaugeVec
-	semiSyncCopies, semiSyncReplicas *prometheus.GaugeVec
-	virtualIP                        *prometheus.GaugeVec
-	scan                             scanMetrics
+	faultClass                                               *prometheus.GaugeVec
+	conditions                                               *prometheus.GaugeVec
+	lastConditions                                           []state.Condition // what that shows
+	lag                                                      *prometheus.GaugeVec
+	guardFailing                                             *prometheus.GaugeVec
+	rebuilds                                                 *prometheus.CounterVec
+	drills                                                   *prometheus.CounterVec
+	drillFailing                                             *prometheus.GaugeVec
+	drillEndTime                                             *prometheus.GaugeVec
+	timeUntilPurge                                           *prometheus.GaugeVec
+	stepDuration                                             *prometheus.HistogramVec
+	bytesReceived                                            prometheus.Counter
+	bytesSent                                                prometheus.Counter
+	lastOutage                                               *prometheus.GaugeVec
+	failoverReady, failoverReadyLossless, failoverCandidates *prometheus.GaugeVec
+	semiSyncCopies, semiSyncReplicas                         *prometheus.GaugeVec
+	virtualIP                                                *prometheus.GaugeVec
+	scan                                                     scanMetrics
 }
 
 func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
@@ -48,33 +48,33 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	m := &metrics{
 		memberMetrics: common,
 
-		class:    gauge("resilver_diagnosis", "1 for the replica's current fault class, 0 for the others.", "class"),
-		is:       gauge("resilver_condition", "1 for each condition that the node is in; absent for the others.", "condition"),
-		lag:      gauge("resilver_replica_lag_seconds", "Replication lag; absent if unknown."),
-		guards:   gauge("resilver_guard_failing", "1 if this safety check blocks a rebuild that is due.", "guard"),
-		copied:   counter("resilver_copied_bytes_total", "Bytes copied from donors for rebuilds of this node."),
-		sent:     counter("resilver_donated_bytes_total", "Bytes sent to other nodes as their donor."),
-		outage:   gauge("resilver_last_outage_seconds", "Downtime of the replica in its last rebuild; absent before the first."),
-		failing:  gauge("resilver_drill_failing", "1 if the node's last drill or backup failed, 0 if it passed; absent before the first."),
-		drillEnd: gauge("resilver_drill_ended_timestamp_seconds", "When the node's last drill or backup ended; absent before the first."),
-		purged:   gauge("resilver_logs_purged_seconds", "Time left until the primary purges binary logs that this replica needs; absent if there is no such risk."),
+		faultClass:     gauge("resilver_diagnosis", "1 for the replica's current fault class, 0 for the others.", "class"),
+		conditions:     gauge("resilver_condition", "1 for each condition that the node is in; absent for the others.", "condition"),
+		lag:            gauge("resilver_replica_lag_seconds", "Replication lag; absent if unknown."),
+		guardFailing:   gauge("resilver_guard_failing", "1 if this safety check blocks a rebuild that is due.", "guard"),
+		bytesReceived:  counter("resilver_copied_bytes_total", "Bytes copied from donors for rebuilds of this node."),
+		bytesSent:      counter("resilver_donated_bytes_total", "Bytes sent to other nodes as their donor."),
+		lastOutage:     gauge("resilver_last_outage_seconds", "Downtime of the replica in its last rebuild; absent before the first."),
+		drillFailing:   gauge("resilver_drill_failing", "1 if the node's last drill or backup failed, 0 if it passed; absent before the first."),
+		drillEndTime:   gauge("resilver_drill_ended_timestamp_seconds", "When the node's last drill or backup ended; absent before the first."),
+		timeUntilPurge: gauge("resilver_logs_purged_seconds", "Time left until the primary purges binary logs that this replica needs; absent if there is no such risk."),
 		drills: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_drills_total", Help: "Drills and backups of this node, by trigger and outcome.",
 			ConstLabels: labels}, []string{"trigger", "outcome"}),
 		rebuilds: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_rebuilds_total", Help: "Rebuilds of this node by outcome, without rollbacks.", ConstLabels: labels}, []string{"outcome"}),
-		steps: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "resilver_step_duration_seconds", Help: "How long each step of a rebuild took.",
+		stepDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "resilver_step_duration_seconds", Help: "How long each step of a rebuild took.",
 			ConstLabels: labels, Buckets: []float64{.01, .1, 1, 10, 60, 600, 3600, 21600}}, []string{"step"}),
 	}
-	m.ready = gauge("resilver_failover_ready", "1 if a failover would succeed now, 0 if not; only on the primary, with policy.failover: auto.")
-	m.readyLossless = gauge("resilver_failover_ready_lossless", "1 if a failover would succeed now and keep every acknowledged write, 0 if not; only on the primary, with policy.failover: auto.")
-	m.candidates = gauge("resilver_failover_candidate", "1 for each replica that a failover might promote now; only on the primary.", "node")
+	m.failoverReady = gauge("resilver_failover_ready", "1 if a failover would succeed now, 0 if not; only on the primary, with policy.failover: auto.")
+	m.failoverReadyLossless = gauge("resilver_failover_ready_lossless", "1 if a failover would succeed now and keep every acknowledged write, 0 if not; only on the primary, with policy.failover: auto.")
+	m.failoverCandidates = gauge("resilver_failover_candidate", "1 for each replica that a failover might promote now; only on the primary.", "node")
 	m.semiSyncCopies = gauge("resilver_semi_sync_guaranteed_copies", "Replicas that have each acknowledged commit; 0 if writes are unprotected or policy.semi_sync has not taken effect. Only on the primary, with auto or strict.", "mode")
 	m.semiSyncReplicas = gauge("resilver_semi_sync_replicas", "Replicas that are recorded as acknowledging commits; only on the primary, with auto or strict.")
 	m.virtualIP = gauge("resilver_virtual_ip_held", "1 if the node has the virtual IP, 0 if not; absent without node.virtual_ip.")
 	m.scan = newScanMetrics(gauge)
-	r.MustRegister(m.rebuilds, m.drills, m.steps)
+	r.MustRegister(m.rebuilds, m.drills, m.stepDuration)
 	m.setRole(state.RoleUnknown)
 	for _, c := range state.Classes() {
-		m.class.WithLabelValues(string(c)).Set(0)
+		m.faultClass.WithLabelValues(string(c)).Set(0)
 	}
 	for _, o := range []model.Result{model.Healed, model.Failed, model.Cancelled, model.RolledBack} {
 		m.rebuilds.WithLabelValues(string(o))
@@ -85,10 +85,10 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		}
 	}
 	for _, id := range policy.GuardIDs() {
-		m.guards.WithLabelValues(id).Set(0)
+		m.guardFailing.WithLabelValues(id).Set(0)
 	}
 	for _, s := range state.Steps() {
-		m.steps.WithLabelValues(string(s))
+		m.stepDuration.WithLabelValues(string(s))
 	}
 	return m
 }
@@ -96,17 +96,17 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 // recordObservation is told of every pass of the loop.
 func (m *metrics) recordObservation(s state.State, d model.Decision) {
 	for _, c := range state.Classes() {
-		m.class.WithLabelValues(string(c)).Set(boolToFloat(c == s.Cause().Class))
+		m.faultClass.WithLabelValues(string(c)).Set(boolToFloat(c == s.Cause().Class))
 	}
 	for _, c := range s.Conditions {
-		m.is.WithLabelValues(string(c.ID)).Set(1)
+		m.conditions.WithLabelValues(string(c.ID)).Set(1)
 	}
-	for _, c := range m.was {
+	for _, c := range m.lastConditions {
 		if !s.Has(c.ID) {
-			m.is.DeleteLabelValues(string(c.ID))
+			m.conditions.DeleteLabelValues(string(c.ID))
 		}
 	}
-	m.was = s.Conditions
+	m.lastConditions = s.Conditions
 	if lag := s.Lag.Seconds(); lag != nil {
 		m.lag.WithLabelValues().Set(*lag)
 	} else {
@@ -121,7 +121,7 @@ func (m *metrics) recordObservation(s state.State, d model.Decision) {
 	// Of all guards: one that this look left out must not stay at what an
 	// earlier one found.
 	for _, id := range policy.GuardIDs() {
-		m.guards.WithLabelValues(id).Set(boolToFloat(failing[id]))
+		m.guardFailing.WithLabelValues(id).Set(boolToFloat(failing[id]))
 	}
 }
 
@@ -129,14 +129,14 @@ func (m *metrics) recordObservation(s state.State, d model.Decision) {
 // is where nothing threatens them.
 func (m *metrics) setPurgeTime(at state.Stamp, now time.Time) {
 	if at.IsZero() {
-		m.purged.DeleteLabelValues()
+		m.timeUntilPurge.DeleteLabelValues()
 		return
 	}
-	m.purged.WithLabelValues().Set(max(0, at.Sub(now).Seconds()))
+	m.timeUntilPurge.WithLabelValues().Set(max(0, at.Sub(now).Seconds()))
 }
 
 func (m *metrics) recordStep(step state.Step, took time.Duration) {
-	m.steps.WithLabelValues(string(step)).Observe(took.Seconds())
+	m.stepDuration.WithLabelValues(string(step)).Observe(took.Seconds())
 }
 
 // setLastDrill shows how the last drill ended; nil is none.
@@ -144,8 +144,8 @@ func (m *metrics) setLastDrill(last *model.Record) {
 	if last == nil {
 		return
 	}
-	m.failing.WithLabelValues().Set(boolToFloat(last.Outcome == model.Failed))
-	m.drillEnd.WithLabelValues().Set(float64(last.Ended.UnixMilli()) / 1000)
+	m.drillFailing.WithLabelValues().Set(boolToFloat(last.Outcome == model.Failed))
+	m.drillEndTime.WithLabelValues().Set(float64(last.Ended.UnixMilli()) / 1000)
 }
 
 func (m *metrics) recordOutcome(r model.Record) {
@@ -157,13 +157,13 @@ func (m *metrics) recordOutcome(r model.Record) {
 		m.rebuilds.WithLabelValues(string(r.Outcome)).Inc()
 	}
 	if r.OutageSeconds != nil {
-		m.outage.WithLabelValues().Set(*r.OutageSeconds)
+		m.lastOutage.WithLabelValues().Set(*r.OutageSeconds)
 	}
 }
 
-func (m *metrics) addBytesReceived(n int64) { m.copied.Add(float64(n)) }
+func (m *metrics) addBytesReceived(n int64) { m.bytesReceived.Add(float64(n)) }
 
-func (m *metrics) addBytesSent(n int64) { m.sent.Add(float64(n)) }
+func (m *metrics) addBytesSent(n int64) { m.bytesSent.Add(float64(n)) }
 
 func boolToFloat(b bool) float64 {
 	if b {

@@ -22,7 +22,7 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 		for _, id := range want {
 			failing[id] = true
 		}
-		seen := failingGuards(t, m.registry)
+		seen := gatherFailingGuards(t, m.registry)
 		if len(seen) != len(policy.GuardIDs()) {
 			t.Errorf("%d guards are shown, there are %d", len(seen), len(policy.GuardIDs()))
 		}
@@ -46,8 +46,8 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 	shown()
 }
 
-// failingGuards are the values of resilver_guard_failing by guard.
-func failingGuards(t *testing.T, r *prometheus.Registry) map[string]float64 {
+// gatherFailingGuards are the values of resilver_guard_failing by guard.
+func gatherFailingGuards(t *testing.T, r *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()
 	if err != nil {
@@ -69,8 +69,8 @@ func failingGuards(t *testing.T, r *prometheus.Registry) map[string]float64 {
 	return out
 }
 
-// TestCutOffIsAbsentWhileInTouch: not 0, which would be a time.
-func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
+// TestIsolationMetricIsAbsentWhileConnected: not 0, which would be a time.
+func TestIsolationMetricIsAbsentWhileConnected(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	shown := func() bool {
 		families, err := m.registry.Gather()
@@ -93,8 +93,8 @@ func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
 	}
 }
 
-// TestMetricsQuoteNobody: they are open to everybody, and a server's message may hold data.
-func TestMetricsQuoteNobody(t *testing.T) {
+// TestMetricsContainNoServerMessages: they are open to everybody, and a server's message may hold data.
+func TestMetricsContainNoServerMessages(t *testing.T) {
 	const said = "Duplicate entry 'bob' for key"
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	m.recordObservation(state.State{}.With(state.Condition{ID: state.RowMissing, Quoted: said}),
@@ -115,13 +115,13 @@ func TestMetricsQuoteNobody(t *testing.T) {
 	}
 }
 
-// TestConditionsAreShownWhileTheyLast: all of them, not the gravest alone.
-func TestConditionsAreShownWhileTheyLast(t *testing.T) {
+// TestEveryCurrentConditionIsExported: all of them, not the gravest alone.
+func TestEveryCurrentConditionIsExported(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	for _, is := range [][]state.Condition{{{ID: state.RowMissing}, {ID: state.RowsDiffer}}, {{ID: state.RowsDiffer}}, nil} {
 		m.recordObservation(state.State{}.With(is...), model.Decision{})
 		shown := make(chan prometheus.Metric, 3)
-		if m.is.Collect(shown); len(shown) != len(is) {
+		if m.conditions.Collect(shown); len(shown) != len(is) {
 			t.Errorf("%d are shown of %+v", len(shown), is)
 		}
 	}

@@ -23,20 +23,20 @@ import (
 
 // Nodes are the sidecars of the cluster, and until when their certificates are good.
 func (s *member) Nodes(ctx context.Context) (admin.Nodes, error) {
-	out := admin.Nodes{Nodes: s.nodes(), Removed: s.leases.Removals()}
+	out := admin.Nodes{Nodes: s.knownNodes(), Removed: s.raft.Removals()}
 	var asked sync.WaitGroup
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
-		asked.Go(func() { n.CertificateExpiry = state.StampOf(s.port.CertificateExpiry(ctx, n.Name)) })
+		asked.Go(func() { n.CertificateExpiry = state.StampOf(s.peerPort.CertificateExpiry(ctx, n.Name)) })
 	}
 	asked.Wait()
 	return out, nil
 }
 
-// nodes are the sidecars that gossip or raft know. It asks nobody: a machine that has
+// knownNodes are the sidecars that gossip or raft know. It asks nobody: a machine that has
 // just died would hold it up.
-func (s *member) nodes() (out []admin.Member) {
-	group, gone := s.leases.State(), s.leases.RemovedNodes()
+func (s *member) knownNodes() (out []admin.Member) {
+	group, gone := s.raft.State(), s.raft.RemovedNodes()
 	for _, m := range s.gossip.Members() {
 		if !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name }) {
 			out = append(out, admin.Member{Name: m.Name, Address: m.PeerAddress, Alive: m.Alive,
@@ -45,7 +45,7 @@ func (s *member) nodes() (out []admin.Member) {
 	}
 	for _, name := range group.Members { // that were not heard since this sidecar started
 		if !slices.ContainsFunc(out, func(n admin.Member) bool { return n.Name == name }) {
-			out = append(out, admin.Member{Name: name, Address: s.leases.PeerAddress(name), Arbiter: slices.Contains(group.Arbiters, name)})
+			out = append(out, admin.Member{Name: name, Address: s.raft.PeerAddress(name), Arbiter: slices.Contains(group.Arbiters, name)})
 		}
 	}
 	for i, n := range out {
@@ -54,21 +54,21 @@ func (s *member) nodes() (out []admin.Member) {
 	return out
 }
 
-// expectedNodes is how many nodes there should be: those of the group, and until there is one
+// expectedNodeCount is how many nodes there should be: those of the group, and until there is one
 // those of the join list, which later only says where to look for others.
-func (s *member) expectedNodes() int {
-	if members := s.leases.State().Members; len(members) > 0 {
+func (s *member) expectedNodeCount() int {
+	if members := s.raft.State().Members; len(members) > 0 {
 		return len(members)
 	}
 	return len(s.gossip.Expected())
 }
 
-// neverSeen are the gossip addresses of those that were not heard since this sidecar started.
-func (s *member) neverSeen() (out []string) {
-	if len(s.leases.State().Members) == 0 {
+// neverSeenAddresses are the gossip addresses of those that were not heard since this sidecar started.
+func (s *member) neverSeenAddresses() (out []string) {
+	if len(s.raft.State().Members) == 0 {
 		return s.gossip.NeverSeen()
 	}
-	for _, n := range s.nodes() {
+	for _, n := range s.knownNodes() {
 		if n.Joined && !n.Alive && n.Since.IsZero() {
 			out = append(out, s.gossipAddress(n))
 		}
@@ -89,7 +89,7 @@ func (s *member) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 	if len(r.Others) > 0 {
 		return admin.Usage("remove one node at a time, or use --majority-lost if quorum is permanently lost")
 	}
-	all := s.nodes()
+	all := s.knownNodes()
 	i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == r.Node })
 	switch {
 	case r.Node == s.cfg.Node.Name:
@@ -104,16 +104,16 @@ func (s *member) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is alive: first run `systemctl disable --now resilver` on " + r.Node + ", or add --force (for example if its key was stolen)"}
 	case i >= 0 && all[i].Alive && s.roleOf(r.Node).Role == state.RolePrimary:
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/install.md)"}
-	case i >= 0 && all[i].Alive && len(missingVoters(all, r.Node)) > 0:
-		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(missingVoters(all, r.Node), ", ")}
-	case !s.leases.State().Quorum && len(missingVoters(all, "")) > 0:
-		return &admin.Error{Code: admin.CodeRefused, Message: noQuorumHint(missingVoters(all, ""))}
+	case i >= 0 && all[i].Alive && len(votersMissingForQuorum(all, r.Node)) > 0:
+		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(votersMissingForQuorum(all, r.Node), ", ")}
+	case !s.raft.State().Quorum && len(votersMissingForQuorum(all, "")) > 0:
+		return &admin.Error{Code: admin.CodeRefused, Message: noQuorumHint(votersMissingForQuorum(all, ""))}
 	}
 	removal := model.Removal{Node: r.Node, By: by}
 	if i >= 0 {
 		removal.Address = s.gossipAddress(all[i])
 	}
-	err := s.rotateGossipKey(ctx, removal)
+	err := s.removeAndRotateGossipKey(ctx, removal)
 	if busy, is := errors.AsType[*model.Refusal](err); is {
 		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node that holds the lease; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
 	}
@@ -129,7 +129,7 @@ func noQuorumHint(away []string) string {
 // forceNewCluster has this node form a new group, which the other survivors join.
 func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) error {
 	var removals []model.Removal
-	all := s.nodes()
+	all := s.knownNodes()
 	for _, name := range lost {
 		i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == name })
 		if i < 0 || name == s.cfg.Node.Name {
@@ -143,7 +143,7 @@ func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) 
 			"start a server or restore the network; if all servers are lost, restore a backup and run `resilver setup` for a new cluster"}
 	}
 
-	if err := s.leases.ForceNewCluster(ctx, removals, s.newGossipKey()); err != nil && ctx.Err() == nil {
+	if err := s.raft.ForceNewCluster(ctx, removals, s.newGossipKey()); err != nil && ctx.Err() == nil {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	} else if err != nil {
 		return err
@@ -151,9 +151,9 @@ func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) 
 	return nil
 }
 
-// missingVoters are the voters that are away, where those that are left without a node would be
+// votersMissingForQuorum are the voters that are away, where those that are left without a node would be
 // no majority.
-func missingVoters(all []admin.Member, without string) (away []string) {
+func votersMissingForQuorum(all []admin.Member, without string) (away []string) {
 	alive := 0
 	for _, n := range all {
 		switch {
@@ -184,10 +184,10 @@ func (s *member) gossipAddress(n admin.Member) string {
 	return s.gossip.Seed(net.JoinHostPort(host, strconv.Itoa(s.cfg.Cluster.GossipPort)))
 }
 
-// rotateGossipKey commits a removal with a new gossip key; one of no node changes the key
+// removeAndRotateGossipKey commits a removal with a new gossip key; one of no node changes the key
 // alone.
-func (s *member) rotateGossipKey(ctx context.Context, r model.Removal) error {
-	return s.leases.Remove(ctx, r, s.newGossipKey())
+func (s *member) removeAndRotateGossipKey(ctx context.Context, r model.Removal) error {
+	return s.raft.Remove(ctx, r, s.newGossipKey())
 }
 
 // newGossipKey is empty where gossip is in plain text, which stays so.
@@ -195,8 +195,8 @@ func (s *member) newGossipKey() string {
 	switch {
 	case s.cfg.Cluster.GossipKeyFile == "":
 		return ""
-	case s.o.Secret != nil:
-		return s.o.Secret.Seal(gossip.NewKey())
+	case s.opts.Secret != nil:
+		return s.opts.Secret.Seal(gossip.NewKey())
 	}
 	return gossip.NewKey()
 }
@@ -211,11 +211,11 @@ func (s *member) GossipKey(ctx context.Context, r admin.KeyRequest, by string) (
 		return admin.KeyResponse{}, admin.Usage("gossip is not encrypted: set cluster.gossip_key_file on every node")
 	}
 	if r.New {
-		if err := s.newKey(ctx, by); err != nil {
+		if err := s.rotateGossipKeyAndWait(ctx, by); err != nil {
 			return admin.KeyResponse{}, err
 		}
 	}
-	key := s.lastKey()
+	key := s.latestGossipKey()
 	if key == "" {
 		return admin.KeyResponse{File: s.cfg.Cluster.GossipKeyFile}, nil
 	}
@@ -223,28 +223,28 @@ func (s *member) GossipKey(ctx context.Context, r admin.KeyRequest, by string) (
 	return admin.KeyResponse{File: path}, statedir.Save(path, []byte(key))
 }
 
-// keyPatience is for the leader, which first asks every member whether it knows of keys.
-const keyPatience = 12 * time.Second
+// keyRotationTimeout is for the leader, which first asks every member whether it knows of keys.
+const keyRotationTimeout = 12 * time.Second
 
-func (s *member) newKey(ctx context.Context, by string) error {
-	before := s.lastKey()
-	if err := s.rotateGossipKey(ctx, model.Removal{By: by}); err != nil {
+func (s *member) rotateGossipKeyAndWait(ctx context.Context, by string) error {
+	before := s.latestGossipKey()
+	if err := s.removeAndRotateGossipKey(ctx, model.Removal{By: by}); err != nil {
 		return err
 	}
-	return retry.Until(ctx, keyPatience, keyPatience/60, func() (bool, error) {
-		if s.lastKey() == before {
-			return false, errKeyWaits
+	return retry.Until(ctx, keyRotationTimeout, keyRotationTimeout/60, func() (bool, error) {
+		if s.latestGossipKey() == before {
+			return false, errKeyRotationDeferred
 		}
 		return true, nil
 	})
 }
 
-var errKeyWaits = errors.New("the key will be rotated once no sidecar runs an older release: see `resilver node list`")
+var errKeyRotationDeferred = errors.New("the key will be rotated once no sidecar runs an older release: see `resilver node list`")
 
-// lastKey is the newest that the cluster has agreed on; empty where that of the file is
+// latestGossipKey is the newest that the cluster has agreed on; empty where that of the file is
 // in force.
-func (s *member) lastKey() string {
-	changes := s.leases.GossipKeys()
+func (s *member) latestGossipKey() string {
+	changes := s.raft.GossipKeys()
 	if len(changes) == 0 {
 		return ""
 	}

@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// TestRemovalKeepsAMajority: a node that lives is not removed where the votes that are
+// TestNodeRemovalKeepsQuorum: a node that lives is not removed where the votes that are
 // left would be of sidecars that are away, as nothing could be changed after that.
-func TestRemovalKeepsAMajority(t *testing.T) {
+func TestNodeRemovalKeepsQuorum(t *testing.T) {
 	for _, c := range []struct{ voters, without, want string }{ // in capitals: it is away
 		{"db1 db2 db3", "db3", ""},
 		{"db1 db2", "db2", ""},
@@ -26,15 +26,15 @@ func TestRemovalKeepsAMajority(t *testing.T) {
 		for name := range strings.FieldsSeq(c.voters) {
 			all = append(all, admin.Member{Name: name, Voter: true, Alive: name == strings.ToLower(name)})
 		}
-		if got := strings.Join(missingVoters(all, c.without), " "); got != c.want {
+		if got := strings.Join(votersMissingForQuorum(all, c.without), " "); got != c.want {
 			t.Errorf("%s without %s: %q, want %q", c.voters, c.without, got, c.want)
 		}
 	}
 }
 
-// TestNobodyIsJudgedEarly: a sidecar that starts does not take members for strangers.
-func TestNobodyIsJudgedEarly(t *testing.T) {
-	cfg := alone(t)
+// TestStartingSidecarDoesNotRejectPeersAsNonMembers: a sidecar that starts does not take members for strangers.
+func TestStartingSidecarDoesNotRejectPeersAsNonMembers(t *testing.T) {
+	cfg := singleNodeConfig(t)
 	s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	if err != nil {
 		t.Fatal(err)
@@ -56,8 +56,8 @@ func TestNobodyIsJudgedEarly(t *testing.T) {
 	}
 }
 
-// TestWayOutWithoutAMajority: the refusal has the command, with all that are away.
-func TestWayOutWithoutAMajority(t *testing.T) {
+// TestNoQuorumHintNamesTheRemoveCommand: the refusal has the command, with all that are away.
+func TestNoQuorumHintNamesTheRemoveCommand(t *testing.T) {
 	if got := noQuorumHint([]string{"db2", "db3"}); !strings.Contains(got, "`resilver node remove db2 db3 --majority-lost`") {
 		t.Error(got)
 	}

@@ -23,14 +23,14 @@ import (
 // request but names, numbers, GTID sets, and values of keys.
 func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
-		State: s.peerState, ReplicationState: s.peerReplicationState, Objects: s.peerObjects, Structure: s.server.Structure,
-		Lease: s.leases.Handle, Checksums: s.peerChecksums, PeerCheck: s.peerCheck, Login: s.peerLogin, Origin: s.peerOrigin, Account: s.peerAccount, Config: s.peerConfig,
+		State: s.handleState, ReplicationState: s.handleReplicationState, Objects: s.handleObjects, Structure: s.server.Structure,
+		Lease: s.raft.Handle, Checksums: s.handleChecksums, PeerCheck: s.handlePeerCheck, Login: s.handleLoginTest, Origin: s.handleTransactionOrigin, Account: s.handleReplicationAccount, Config: s.effectiveSettings,
 		Secrets: s.secret.status, Peer: s.role, Voter: s.role, Restarter: s.restarts, Renew: s.handleLeaseRenewal, Notifications: s.notificationLedger,
 		Tunnel: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {
 			return s.donor.Tunnel(ctx, donor.Lease(r))
 		},
 		BufferPoolDump: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {
-			open := func(ctx context.Context) (*os.File, error) { return bufferpool.Open(ctx, s.server, s.o.Logger) }
+			open := func(ctx context.Context) (*os.File, error) { return bufferpool.Open(ctx, s.server, s.opts.Logger) }
 			return s.donor.BufferPoolDump(ctx, donor.Lease(r), open)
 		},
 		Backup: func(ctx context.Context, r peer.BackupRequest) (peer.Serve, error) {
@@ -39,50 +39,50 @@ func (s *Sidecar) handlers() peer.Handlers {
 	}
 }
 
-// peerState probes this node's server now, for a caller that is about to act
+// handleState probes this node's server now, for a caller that is about to act
 // on the answer. One that is no member yet is told only whether it is the primary.
-func (s *Sidecar) peerState(ctx context.Context, caller string) (model.PeerState, error) {
+func (s *Sidecar) handleState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
-	if !s.leases.IsMember(caller) {
-		return stateForNonMembers(obs, s.leases.Primary()), nil
+	if !s.raft.IsMember(caller) {
+		return stateForNonMembers(obs, s.raft.Primary()), nil
 	}
 	contents := s.contents.latest()
 	if obs.Reachable {
-		contents = s.contents.wait(ctx)
+		contents = s.contents.awaitLatest(ctx)
 		contents.MissingForClone = s.missingPrerequisites(ctx, obs)
 		if stuck, err := s.server.StuckCommits(ctx, obs); err != nil {
-			s.o.Logger.Debug("cannot check for blocked commits", "error", err)
+			s.opts.Logger.Debug("cannot check for blocked commits", "error", err)
 		} else {
 			contents.MissingForClone = append(contents.MissingForClone, stuck...)
 		}
 		if len(obs.Sources) > 0 {
-			contents.MissingForClone = append(contents.MissingForClone, s.missingDataReason(ctx)...)
+			contents.MissingForClone = append(contents.MissingForClone, s.missingDataReasons(ctx)...)
 		}
 	}
 	return s.stateForMembers(obs, contents), nil
 }
 
-// peerReplicationState is peerState without the contents. It neither waits for them nor has them queried again.
-func (s *Sidecar) peerReplicationState(ctx context.Context, caller string) (model.PeerState, error) {
+// handleReplicationState is handleState without the contents. It neither waits for them nor has them queried again.
+func (s *Sidecar) handleReplicationState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
-	if !s.leases.IsMember(caller) {
-		return stateForNonMembers(obs, s.leases.Primary()), nil
+	if !s.raft.IsMember(caller) {
+		return stateForNonMembers(obs, s.raft.Primary()), nil
 	}
 	return s.stateForMembers(obs, model.Contents{Err: "not requested"}), nil
 }
 
 func (s *Sidecar) stateForMembers(obs state.Observation, contents model.Contents) model.PeerState {
 	report, diagnosis := state.WithoutHousekeepingWarnings(s.loop.Report(), s.loop.Diagnosis())
-	return model.PeerState{Report: report, Observation: obs, Diagnosis: diagnosis, Contents: contents, Remedies: s.loop.Remedies(), Dataless: s.dataless()}
+	return model.PeerState{Report: report, Observation: obs, Diagnosis: diagnosis, Contents: contents, Remedies: s.loop.Remedies(), Dataless: s.datalessGTIDs()}
 }
 
 // replicationPeers is the client for callers that do not read a peer's contents.
 func (s *Sidecar) replicationPeers() peer.ReplicationClient {
-	return peer.ReplicationClient{Client: s.port.Client()}
+	return peer.ReplicationClient{Client: s.peerPort.Client()}
 }
 
-// peerAccount is by which account this node's server replicates, or would.
-func (s *Sidecar) peerAccount(ctx context.Context) (model.ReplicationAccount, error) {
+// handleReplicationAccount is by which account this node's server replicates, or would.
+func (s *Sidecar) handleReplicationAccount(ctx context.Context) (model.ReplicationAccount, error) {
 	c, err := s.instance.Server.SourceConfig(ctx)
 	if err != nil && !errors.Is(err, mysql.ErrNotReplica) && !errors.Is(err, mysql.ErrSourceInFile) && !errors.Is(err, mysql.ErrMultiSource) {
 		return model.ReplicationAccount{}, err
@@ -95,15 +95,15 @@ func (s *Sidecar) peerAccount(ctx context.Context) (model.ReplicationAccount, er
 	if c = s.withCredentials(c); c.Password.IsZero() && errors.Is(err, mysql.ErrNotReplica) { // a promotion has removed it from the server
 		saved, err := mysqld.SavedSourceAccount(s.cfg.StateDir)
 		if err != nil {
-			s.o.Logger.Warn("cannot send the replication account to a peer", "error", err)
+			s.opts.Logger.Warn("cannot send the replication account to a peer", "error", err)
 		}
 		c.User, c.Password = saved.User, saved.Password
 	}
 	return model.ReplicationAccount{User: c.User, Password: c.Password.Reveal(), TLS: tls}, nil
 }
 
-// peerOrigin finds a transaction in the binary logs of this node's server.
-func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
+// handleTransactionOrigin finds a transaction in the binary logs of this node's server.
+func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
 		return model.TransactionOrigin{}, err
@@ -132,7 +132,7 @@ func stateForNonMembers(obs state.Observation, record *state.PrimaryRecord) mode
 	return answer
 }
 
-func (s *Sidecar) peerObjects(ctx context.Context) ([]string, error) {
+func (s *Sidecar) handleObjects(ctx context.Context) ([]string, error) {
 	objects, err := s.server.Objects(ctx)
 	out := make([]string, 0, len(objects))
 	for _, o := range objects {
@@ -145,45 +145,45 @@ func (s *Sidecar) peerObjects(ctx context.Context) ([]string, error) {
 // schemas, so it is asked beside, and the last answer given. A request has an
 // old answer renewed for the next one.
 const (
-	contentsEvery = 5 * time.Minute
-	contentsAgain = 5 * time.Second // where it was not answered
-	contentsFresh = 5 * time.Second
-	// contentsPatience is how long a request waits where nothing is known.
-	contentsPatience = 2 * time.Second
-	contentsShare    = 20 // at most one part in so many of the time is spent asking
+	contentsRefreshInterval    = 5 * time.Minute
+	contentsRetryInterval      = 5 * time.Second // where it was not answered
+	contentsMinRefreshInterval = 5 * time.Second
+	// contentsWaitTimeout is how long a request waits where nothing is known.
+	contentsWaitTimeout = 2 * time.Second
+	contentsIdleFactor  = 20 // at most one part in so many of the time is spent asking
 )
 
 // contentsCache is what the server held when it was last asked.
 type contentsCache struct {
-	renew chan struct{}
+	refreshRequests chan struct{}
 
-	mu   sync.Mutex
-	last model.Contents
-	at   time.Time
-	took time.Duration
+	mu            sync.Mutex
+	last          model.Contents
+	queriedAt     time.Time
+	queryDuration time.Duration
 }
 
 func newContentsCache() *contentsCache {
-	return &contentsCache{renew: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
+	return &contentsCache{refreshRequests: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
 }
 
 func (c *contentsCache) latest() model.Contents {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	rest := contentsShare * c.took
+	rest := contentsIdleFactor * c.queryDuration
 	if c.last.Err == "" {
-		rest = max(rest, contentsFresh)
+		rest = max(rest, contentsMinRefreshInterval)
 	}
-	if time.Since(c.at) > rest {
-		c.requestRenewal()
+	if time.Since(c.queriedAt) > rest {
+		c.requestRefresh()
 	}
 	return c.last
 }
 
-// wait is latest, waited for where there is none: the server may have come up just
+// awaitLatest is latest, waited for where there is none: the server may have come up just
 // now, and be the donor that is looked for.
-func (c *contentsCache) wait(ctx context.Context) (last model.Contents) {
-	_ = retry.Until(ctx, contentsPatience, contentsPatience/20, func() (bool, error) {
+func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
+	_ = retry.Until(ctx, contentsWaitTimeout, contentsWaitTimeout/20, func() (bool, error) {
 		last = c.latest()
 		return last.Err == "", nil
 	})
@@ -195,13 +195,13 @@ func (c *contentsCache) wait(ctx context.Context) (last model.Contents) {
 func (c *contentsCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last, c.at = model.Contents{Err: "not queried yet"}, time.Time{}
-	c.requestRenewal()
+	c.last, c.queriedAt = model.Contents{Err: "not queried yet"}, time.Time{}
+	c.requestRefresh()
 }
 
-func (c *contentsCache) requestRenewal() {
+func (c *contentsCache) requestRefresh() {
 	select {
-	case c.renew <- struct{}{}:
+	case c.refreshRequests <- struct{}{}:
 	default:
 	}
 }
@@ -211,21 +211,21 @@ func (c *contentsCache) run(ctx context.Context, server *mysql.Server) error {
 	for {
 		began := time.Now()
 		now := queryContents(ctx, server)
-		pause := contentsEvery
+		pause := contentsRefreshInterval
 		if now.Err != "" {
-			pause = contentsAgain
+			pause = contentsRetryInterval
 		}
 		c.mu.Lock()
-		c.last, c.at, c.took = now, time.Now(), time.Since(began)
+		c.last, c.queriedAt, c.queryDuration = now, time.Now(), time.Since(began)
 		select {
-		case <-c.renew: // asked for while this answer was made
+		case <-c.refreshRequests: // asked for while this answer was made
 		default:
 		}
 		c.mu.Unlock()
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-c.renew:
+		case <-c.refreshRequests:
 		case <-time.After(pause):
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestGuestsLearnThePrimary: a node that is being installed learns whether this one is the
+// TestNonMembersLearnOnlyWhetherNodeIsPrimary: a node that is being installed learns whether this one is the
 // primary, and nothing of its data.
-func TestGuestsLearnThePrimary(t *testing.T) {
+func TestNonMembersLearnOnlyWhetherNodeIsPrimary(t *testing.T) {
 	obs := state.Observation{Reachable: true, Executed: "said", Err: "said", Sources: []state.SourceStatus{{Host: "said", Applier: state.ThreadStatus{Message: "said"}}}}
 	for _, sources := range []int{0, 1} {
 		obs.Sources = obs.Sources[:sources:1]
@@ -23,8 +23,8 @@ func TestGuestsLearnThePrimary(t *testing.T) {
 	}
 }
 
-// TestEveryQuestionIsAnswered: another sidecar may ask all that the peer API has.
-func TestEveryQuestionIsAnswered(t *testing.T) {
+// TestEveryPeerRequestHasAHandler: another sidecar may ask all that the peer API has.
+func TestEveryPeerRequestHasAHandler(t *testing.T) {
 	for question, answer := range reflect.ValueOf((&Sidecar{}).handlers()).Fields() {
 		if answer.IsNil() {
 			t.Errorf("nobody answers %s", question.Name)
@@ -36,7 +36,7 @@ func TestEveryQuestionIsAnswered(t *testing.T) {
 func TestContentsAreQueriedAfterRebuild(t *testing.T) {
 	c := newContentsCache()
 	c.invalidate()
-	if len(c.renew) == 0 {
+	if len(c.refreshRequests) == 0 {
 		t.Error("no new query was requested")
 	}
 }

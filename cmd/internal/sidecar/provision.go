@@ -31,13 +31,13 @@ const (
 // completeInstallation acts on the phase that `resilver install` saved, and clears it once the node has its role. It
 // keeps running, because an installation can be repeated without a restart of the sidecar.
 func (s *Sidecar) completeInstallation(ctx context.Context) error {
-	p := &provisioner{s: s, backoff: firstCloneBackoff}
+	p := &provisioner{sidecar: s, backoff: firstCloneBackoff}
 	for retry.Wait(ctx, installPollInterval) == nil {
 		switch phase := s.firstStartPhase(); {
 		case phase != boot.PhaseFirstPrimary && phase != boot.PhaseProvisioning:
-		case s.installationComplete(phase):
+		case s.isInstallationComplete(phase):
 			if err := boot.SaveFirstStart(s.cfg.StateDir, boot.PhaseNone); err != nil {
-				s.o.Logger.Warn("cannot record that the installation is complete", "error", err)
+				s.opts.Logger.Warn("cannot record that the installation is complete", "error", err)
 			}
 		case phase == boot.PhaseProvisioning:
 			p.attempt(ctx)
@@ -46,13 +46,13 @@ func (s *Sidecar) completeInstallation(ctx context.Context) error {
 	return nil
 }
 
-// installationComplete reports whether the node has its role, through resilver or through an operator.
-func (s *Sidecar) installationComplete(phase boot.Phase) bool {
-	obs, record := s.lastObservation(), s.leases.Primary()
+// isInstallationComplete reports whether the node has its role, through resilver or through an operator.
+func (s *Sidecar) isInstallationComplete(phase boot.Phase) bool {
+	obs, record := s.lastObservation(), s.raft.Primary()
 	recordedHere := record != nil && record.Node == s.cfg.Node.Name && record.ServerUUID == obs.ServerUUID
 
 	switch {
-	case !obs.Reachable, s.rebuilding():
+	case !obs.Reachable, s.hasUnfinishedRebuild():
 		return false
 	case len(obs.Sources) > 0:
 		return true
@@ -64,8 +64,8 @@ func (s *Sidecar) installationComplete(phase boot.Phase) bool {
 	return len(obs.Attached) > 0 || record != nil && record.Node != s.cfg.Node.Name
 }
 
-// rebuilding reports whether this node has an unfinished rebuild, or may have one.
-func (s *Sidecar) rebuilding() bool {
+// hasUnfinishedRebuild reports whether this node has an unfinished rebuild, or may have one.
+func (s *Sidecar) hasUnfinishedRebuild() bool {
 	j, err := journal.Load(s.cfg.StateDir)
 	return j != nil || err != nil
 }
@@ -74,7 +74,7 @@ func (s *Sidecar) rebuilding() bool {
 // `resilver rebuild --provision`, whose safety checks refuse a server that is not empty: once before the clone, and
 // again after writes are blocked.
 type provisioner struct {
-	s *Sidecar
+	sidecar *Sidecar
 
 	notBefore   time.Time
 	backoff     time.Duration
@@ -83,8 +83,8 @@ type provisioner struct {
 }
 
 func (p *provisioner) attempt(ctx context.Context) {
-	s := p.s
-	if s.rebuilding() {
+	s := p.sidecar
+	if s.hasUnfinishedRebuild() {
 		return
 	}
 	if p.cloning { // that clone has ended, and the server is still no replica
@@ -93,7 +93,7 @@ func (p *provisioner) attempt(ctx context.Context) {
 		p.backoff = min(2*p.backoff, maxCloneBackoff)
 	}
 
-	cluster := s.leases.State()
+	cluster := s.raft.State()
 	clusterReady := cluster.Quorum && cluster.Primary != nil && cluster.ActiveLease() == nil
 	if !clusterReady || !s.lastObservation().Reachable || time.Now().Before(p.notBefore) {
 		return
@@ -108,7 +108,7 @@ func (p *provisioner) attempt(ctx context.Context) {
 
 	p.notBefore = time.Now().Add(provisionRetryInterval)
 	if ctx.Err() == nil && quote.Changed(&p.lastRefusal, err.Error()) {
-		s.o.Logger.Info("cannot provision the empty server as a replica yet; retrying", "error", err,
+		s.opts.Logger.Info("cannot provision the empty server as a replica yet; retrying", "error", err,
 			"cure", "run `resilver plan --provision` on "+s.cfg.Node.Name+" to see how to fix it")
 	}
 }
@@ -117,7 +117,7 @@ func (p *provisioner) attempt(ctx context.Context) {
 func (s *Sidecar) installationCondition(phase boot.Phase) state.Condition {
 	switch {
 	case !s.lastObservation().Reachable: // a mysqld that is down is a fault here, unlike in a new container
-	case phase == boot.PhaseFirstPrimary && s.leases.Primary() == nil:
+	case phase == boot.PhaseFirstPrimary && s.raft.Primary() == nil:
 		return state.Condition{ID: state.Starting, Object: "it becomes the primary once the sidecars have a quorum"}
 	case phase == boot.PhaseProvisioning:
 		return s.provisioningCondition()
@@ -127,7 +127,7 @@ func (s *Sidecar) installationCondition(phase boot.Phase) state.Condition {
 
 // provisioningCondition describes an empty server that is to become a replica, on a host or in a container.
 func (s *Sidecar) provisioningCondition() state.Condition {
-	text := provisioningText(s.cfg.Node.Name, s.leases.State().ActiveLease(), s.provisionBlocker.Load())
+	text := provisioningText(s.cfg.Node.Name, s.raft.State().ActiveLease(), s.provisionBlocker.Load())
 	return state.Condition{ID: state.Starting, Object: text}
 }
 
@@ -151,7 +151,7 @@ func (s *Sidecar) recordProvisionBlocker(err error) {
 
 	// On a host, the provisioner logs its refusals. A container's request is retried silently for minutes.
 	if blocker != nil && (previous == nil || previous.ID != blocker.ID) && s.firstStartPhase() == boot.PhaseJoining {
-		s.o.Logger.Info("a safety check blocks provisioning; retrying", "check", blocker.ID, "reason", blocker.Reason,
+		s.opts.Logger.Info("a safety check blocks provisioning; retrying", "check", blocker.ID, "reason", blocker.Reason,
 			"cure", "run `resilver plan --provision` on "+s.cfg.Node.Name+" to see how to fix it")
 	}
 }

@@ -48,7 +48,7 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 		if err == nil {
 			lastLogged = ""
 		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
-			s.o.Logger.Warn("cannot forecast a failover", "error", err)
+			s.opts.Logger.Warn("cannot forecast a failover", "error", err)
 		}
 		madeAt, madeFor = time.Now(), situation
 		s.readiness.Store(readiness)
@@ -59,7 +59,7 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 
 // ownSemiSync returns the status of managed semi-sync if this node is the primary, and it should be in effect.
 func (s *Sidecar) ownSemiSync() *admin.SemiSync {
-	record := s.leases.Primary()
+	record := s.raft.Primary()
 	if record == nil || record.Node != s.cfg.Node.Name {
 		return nil
 	}
@@ -79,9 +79,9 @@ func (s *Sidecar) rankingKey() string {
 	var b strings.Builder
 	view := s.gossip.View()
 	if view.Primary != nil {
-		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.leases.State().Pauses), s.role.SemiSyncObstacle())
+		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.raft.State().Pauses), s.role.SemiSyncObstacle())
 	}
-	fmt.Fprint(&b, s.leases.State().Voters)
+	fmt.Fprint(&b, s.raft.State().Voters)
 	for _, name := range slices.Sorted(maps.Keys(view.Members())) {
 		n := view.Member(name)
 		fmt.Fprint(&b, ";", name, n.Fresh(s.maxReportAge()), n.Writable)
@@ -94,15 +94,15 @@ func (s *Sidecar) rankingKey() string {
 
 // setReadiness exports the forecast; nil removes it.
 func (m *metrics) setReadiness(r *state.Readiness) {
-	m.candidates.Reset()
+	m.failoverCandidates.Reset()
 	if r == nil {
-		m.ready.DeleteLabelValues()
-		m.readyLossless.DeleteLabelValues()
+		m.failoverReady.DeleteLabelValues()
+		m.failoverReadyLossless.DeleteLabelValues()
 		return
 	}
-	m.ready.WithLabelValues().Set(boolToFloat(r.Ready))
-	m.readyLossless.WithLabelValues().Set(boolToFloat(r.Lossless))
+	m.failoverReady.WithLabelValues().Set(boolToFloat(r.Ready))
+	m.failoverReadyLossless.WithLabelValues().Set(boolToFloat(r.Lossless))
 	for _, node := range r.Candidates {
-		m.candidates.WithLabelValues(node).Set(1)
+		m.failoverCandidates.WithLabelValues(node).Set(1)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// reconnect restarts this replica's receiver as soon as a restarted primary answers.
-func (s *Sidecar) reconnect(ctx context.Context) error {
+// runReconnector restarts this replica's receiver as soon as a restarted primary answers.
+func (s *Sidecar) runReconnector(ctx context.Context) error {
 	r := &replication.Reconnector{
 		Remediator:      s.remediator,
 		LastObservation: s.lastObservation,
@@ -18,18 +18,18 @@ func (s *Sidecar) reconnect(ctx context.Context) error {
 			defer s.loop.TriggerProbe()
 			return s.threads.RestartReceiver(ctx, threads.Reconnect, nil)
 		},
-		Logger: s.o.Logger,
+		Logger: s.opts.Logger,
 	}
 	return r.Run(ctx)
 }
 
 func (s *Sidecar) primaryToReconnectTo() *state.PrimaryRecord {
-	cluster := s.leases.State()
+	cluster := s.raft.State()
 	record := cluster.Primary
 
 	// Managed semi-sync continues during a pause, and commits wait for this replica.
 	handsOff := (s.policy().ObserveOnly() || cluster.PausedOn(s.cfg.Node.Name)) && record.ManagedSemiSync() == nil
-	if s.healing() || handsOff || record == nil || record.Node == s.cfg.Node.Name {
+	if s.isHealing() || handsOff || record == nil || record.Node == s.cfg.Node.Name {
 		return nil
 	}
 	return record

@@ -17,7 +17,7 @@ const (
 // replicaStartReader reads [mysql.ReplicaStart] once per mysqld process. It does so in the background, because a probe
 // must not wait for a disk.
 type replicaStartReader struct {
-	s *Sidecar
+	sidecar *Sidecar
 
 	mu          sync.Mutex
 	reading     bool
@@ -29,7 +29,7 @@ type replicaStartReader struct {
 // last returns the zero value until the files of the observed server have been read.
 func (r *replicaStartReader) last(obs state.Observation) mysql.ReplicaStart {
 	select {
-	case <-r.s.firstProbe:
+	case <-r.sidecar.firstProbe:
 	default:
 		return mysql.ReplicaStart{} // the sidecar is still starting
 	}
@@ -50,14 +50,14 @@ func (r *replicaStartReader) read(obs state.Observation) {
 	ctx, cancel := context.WithTimeout(context.Background(), replicaStartTimeout)
 	defer cancel()
 	obs.Reachable = true // the probe had not finished
-	result, err := r.s.instance.ReplicaStart(ctx, obs)
+	result, err := r.sidecar.instance.ReplicaStart(ctx, obs)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.reading = false
 	if err != nil {
 		r.failedAt = time.Now()
-		r.s.o.Logger.Debug("cannot determine whether replication starts with mysqld", "error", err)
+		r.sidecar.opts.Logger.Debug("cannot determine whether replication starts with mysqld", "error", err)
 		return
 	}
 	r.serverStart, r.result = obs.StartedAt, result

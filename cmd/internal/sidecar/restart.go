@@ -18,7 +18,7 @@ func (s *Sidecar) buildRestart() error {
 		Node:         s.cfg.Node.Name,
 		Server:       s.server,
 		Instance:     &s.instance,
-		Leases:       s.leases,
+		Leases:       s.raft,
 		Threads:      s.threads,
 		Role:         s.role,
 		Config:       s.currentConfig,
@@ -27,8 +27,8 @@ func (s *Sidecar) buildRestart() error {
 		PeerState:    s.replicationPeers().State,
 		PeerPosition: func(ctx context.Context, node string) (string, error) { return s.restarter(node).Position(ctx) },
 		TriggerProbe: func() { s.loop.TriggerProbe() }, // built later
-		Failpoint:    s.o.Failpoint,
-		Logger:       s.o.Logger,
+		Failpoint:    s.opts.Failpoint,
+		Logger:       s.opts.Logger,
 	})
 	return nil
 }
@@ -38,7 +38,7 @@ func (s *Sidecar) restarter(node string) model.Restarter {
 	if node == "" || node == s.cfg.Node.Name {
 		return s.restarts
 	}
-	return s.port.Client().Restarter(node)
+	return s.peerPort.Client().Restarter(node)
 }
 
 func (d *daemon) validateRestart(node string, override []string) error {
@@ -56,7 +56,7 @@ func (d *daemon) PlanRestart(ctx context.Context, r admin.RestartPlanRequest) (a
 		return admin.RestartPlan{}, err
 	}
 
-	cluster := d.leases.State()
+	cluster := d.raft.State()
 	nodes := []string{cmp.Or(r.Node, d.cfg.Node.Name)}
 	if r.All {
 		nodes = slices.Compact(slices.Sorted(slices.Values(append(cluster.DataNodes(), nodes...))))
@@ -99,11 +99,11 @@ func (d *daemon) checkRestartStep(ctx context.Context, step *admin.RestartStep, 
 	}
 
 	if err != nil {
-		step.Guards = []model.Guard{sidecarGuard(step.Node, err)}
+		step.Guards = []model.Guard{failedSidecarGuard(step.Node, err)}
 	}
 }
 
-func sidecarGuard(node string, err error) model.Guard {
+func failedSidecarGuard(node string, err error) model.Guard {
 	guard := model.Guard{ID: "sidecar", Verdict: model.Fail, Want: "responds", Reason: err.Error()}
 	guard.Hint = "check the sidecar of " + node + " with `resilver status`"
 	if errors.Is(err, model.ErrOlderRelease) {
@@ -122,7 +122,7 @@ func (d *daemon) BeginRestart(ctx context.Context, r model.RestartRequest, by st
 	check, err := d.restarter(r.Node).BeginRestart(ctx, r)
 	switch {
 	case errors.Is(err, model.ErrOlderRelease):
-		return model.RestartStatus{}, admin.Refuse([]model.Guard{sidecarGuard(r.Node, err)})
+		return model.RestartStatus{}, admin.Refuse([]model.Guard{failedSidecarGuard(r.Node, err)})
 	case err != nil:
 		return model.RestartStatus{}, err
 	case check.Started == nil:

@@ -29,10 +29,10 @@ func (s *Sidecar) buildRole() error {
 	triggerProbe := func() { s.loop.TriggerProbe() }
 
 	s.confirmer = role.NewConfirmer(role.ConfirmerOptions{
-		Consensus: s.leases,
+		Consensus: s.raft,
 		Saved:     loadState[state.Stamp](s, confirmedFile).Time,
 		Save:      func(startedAt time.Time) { s.saveState(confirmedFile, state.StampOf(startedAt)) },
-		Logger:    s.o.Logger,
+		Logger:    s.opts.Logger,
 	})
 
 	var virtualIP role.VirtualIP
@@ -40,7 +40,7 @@ func (s *Sidecar) buildRole() error {
 		virtualIP = s.virtualIP
 	}
 
-	s.exceptions = &exceptionWatcher{s: s}
+	s.exceptions = &exceptionWatcher{sidecar: s}
 	s.role = role.New(role.Options{
 		Exceptions:         s.exceptions,
 		VirtualIP:          virtualIP,
@@ -50,11 +50,11 @@ func (s *Sidecar) buildRole() error {
 		ServiceManager:     &mysqld.BoundedInstance{Instance: &s.instance},
 		Threads:            s.threads,
 		Repointer:          s.remediator,
-		Consensus:          s.leases,
+		Consensus:          s.raft,
 		Peers:              s.replicationPeers(),
 		View:               s.gossip.View,
 		Self:               s.selfAsPeer,
-		CrashUnverified:    s.crashUnverified,
+		CrashUnverified:    s.unverifiedCrashCondition,
 		AutoSetWritable:    func() bool { return s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto },
 		FirstPrimary:       func() bool { return s.firstStartPhase() == boot.PhaseFirstPrimary },
 		MaxLag:             func() time.Duration { return s.currentConfig().Verify.MaxLag },
@@ -64,7 +64,7 @@ func (s *Sidecar) buildRole() error {
 		LeaseVoter:         s.leaseVoter,
 		FailoverAfter:      s.autoFailover,
 		Addresses:          s.peerAddresses,
-		CrashLoop:          s.crashLoop,
+		CrashLoop:          s.crashLoopCondition,
 		DiskHangs:          s.commitMonitor.DiskHangs,
 		FailoverAfterStall: func() time.Duration { return s.currentConfig().Policy.FailoverAfterStall },
 		ProbeSQLPort: func(ctx context.Context, node string) bool {
@@ -84,15 +84,15 @@ func (s *Sidecar) buildRole() error {
 		OnConfirmed:  s.confirmer.MarkConfirmed,
 		InitialState: s.loadRoleState(),
 		SaveState:    func(saved role.PersistentState) { s.saveState(roleFile, saved) },
-		Failpoint:    s.o.Failpoint,
-		Logger:       s.o.Logger,
+		Failpoint:    s.opts.Failpoint,
+		Logger:       s.opts.Logger,
 	})
 
 	s.dispatcher = &role.Dispatcher{
 		Node:            s.cfg.Node.Name,
 		Local:           s.role,
 		Server:          s.server,
-		Consensus:       s.leases,
+		Consensus:       s.raft,
 		Peers:           s.replicationPeers(),
 		View:            s.gossip.View,
 		LastObservation: s.lastObservation,
@@ -104,22 +104,22 @@ func (s *Sidecar) buildRole() error {
 		Node:        s.cfg.Node.Name,
 		StateDir:    s.cfg.StateDir,
 		Server:      s.server,
-		Consensus:   s.leases,
+		Consensus:   s.raft,
 		View:        s.gossip.View,
 		ObserveOnly: func() bool { return s.policy().ObserveOnly() },
 		Exclusively: func(ctx context.Context, do func(context.Context) error) error {
 			return s.role.Exclusively(ctx, func(ctx context.Context) error { return s.threads.Force(ctx, threads.External, do) })
 		},
 		TriggerProbe: triggerProbe,
-		Logger:       s.o.Logger,
+		Logger:       s.opts.Logger,
 	})
 
-	s.onRole = &role.Hook{
-		Exec:         s.runOnRole,
+	s.roleHook = &role.Hook{
+		Exec:         s.runRoleHook,
 		Last:         loadState[role.HookState](s, hookFile),
 		SaveState:    func(saved role.HookState) { s.saveState(hookFile, saved) },
 		TriggerProbe: triggerProbe,
-		Logger:       s.o.Logger,
+		Logger:       s.opts.Logger,
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func (s *Sidecar) leaveSemiSync(ctx context.Context) (rejoin func(), err error) 
 func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 	return &role.ReadOnlyEnforcer{
 		Node:        s.cfg.Node.Name,
-		Consensus:   s.leases,
+		Consensus:   s.raft,
 		Policy:      s.policy,
 		View:        s.gossip.View,
 		Rebuild:     s.healer.Progress,
@@ -155,7 +155,7 @@ func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 		Exclusively: s.role.Exclusively,
 		PeerState:   s.replicationPeers().State,
 		PeerTimeout: s.cfg.Probe.Timeout,
-		Logger:      s.o.Logger,
+		Logger:      s.opts.Logger,
 	}
 }
 
@@ -178,12 +178,12 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 		Report:      report,
 		Diagnosis:   diagnosis,
 		Observation: s.server.Observe(ctx),
-		Dataless:    s.dataless(),
+		Dataless:    s.datalessGTIDs(),
 		History:     s.historyLoss.Status(),
 	}
 
 	// The report may be from before a restart that this observation shows.
-	crash, _ := s.crashUnverified(ctx, self.Observation)
+	crash, _ := s.unverifiedCrashCondition(ctx, self.Observation)
 	if crash.ID != "" && !self.Report.ReportedState().Has(crash.ID) {
 		self.Report.Conditions = state.State{Conditions: self.Report.Conditions}.With(crash).Conditions
 	}
@@ -192,9 +192,9 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 
 // roleConditions are the conditions of this node's role.
 func (s *Sidecar) roleConditions() []state.Condition {
-	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions(), s.restarts.Conditions(), s.externalSource.Conditions())
+	out := slices.Concat(s.role.Conditions(), s.roleHook.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions(), s.restarts.Conditions(), s.externalSource.Conditions())
 	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
-	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
+	if r := s.raft.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})
 	}
 	if s.cfg.Node.Candidate == config.CandidateNever {
@@ -203,7 +203,7 @@ func (s *Sidecar) roleConditions() []state.Condition {
 	return out
 }
 
-func (s *Sidecar) runOnRole(ctx context.Context, t role.HookState) error {
+func (s *Sidecar) runRoleHook(ctx context.Context, t role.HookState) error {
 	env := []string{
 		"RESILVER_ROLE=" + string(t.Role),
 		"RESILVER_REASON=" + string(t.Reason),
@@ -217,7 +217,7 @@ func (s *Sidecar) runOnRole(ctx context.Context, t role.HookState) error {
 // notifyRole passes the result of a probe to the reconciler, the virtual IP and the node.on_role hook.
 func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 	if p := s.healer.Progress(); p == nil || p.IsDrill() {
-		s.noteDemoted(obs)
+		s.rememberIfDemoted(obs)
 		s.role.Notify(obs)
 		s.externalSource.Notify(obs)
 	}
@@ -226,7 +226,7 @@ func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 		s.metrics.virtualIP.WithLabelValues().Set(boolToFloat(s.virtualIP.Held()))
 	}
 	if started := serving.Observation.StartedAt; len(s.cfg.Node.OnRole) > 0 {
-		s.onRole.Notify(role.HookInput{
+		s.roleHook.Notify(role.HookInput{
 			Node:            s.cfg.Node.Name,
 			Record:          serving.View.Primary,
 			WritablePrimary: serving.WhyNotPrimary() == "" && !started.IsZero(),

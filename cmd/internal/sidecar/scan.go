@@ -17,14 +17,14 @@ func (s *Sidecar) buildScan() (err error) {
 	s.scanner, err = scan.New(scan.Options{
 		Threads:       s.threads,
 		LeaveSemiSync: s.leaveSemiSync,
-		Node:          s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanning, DataID: s.historyLoss.DataID, Idle: func() bool { return s.healer.Running() == nil },
+		Node:          s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanSettings, DataID: s.historyLoss.DataID, Idle: func() bool { return s.healer.Running() == nil },
 		Datadir: s.datadir, StagingDir: s.cfg.Rebuild.StagingDir,
-		LastObservation: s.lastObservation, MaxReportAge: s.maxReportAge(), Cluster: s.gossip, Leases: s.leases, Server: s.server, FetchChecksums: s.port.Client().Checksums, State: s.port.Client().State, AfterCrash: s.afterCrash, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
+		LastObservation: s.lastObservation, MaxReportAge: s.maxReportAge(), Cluster: s.gossip, Leases: s.raft, Server: s.server, FetchChecksums: s.peerPort.Client().Checksums, State: s.peerPort.Client().State, AfterCrash: s.scanAfterCrash, Failpoint: s.opts.Failpoint, Logger: s.opts.Logger,
 	})
 	return err
 }
 
-func (s *Sidecar) scanning() scan.Settings {
+func (s *Sidecar) scanSettings() scan.Settings {
 	now, policy := s.currentConfig(), s.policy()
 	return scan.Settings{Interval: now.Scan.Every, MaxRate: int64(now.Scan.MaxRate), MaxLag: now.Verify.MaxLag, StallTimeout: now.Verify.Stall,
 		MaxRows: now.Repair.MaxRows, AutoRepair: !policy.ObserveOnly() && now.Policy.Mode == config.ModeHeal, Exclude: now.Verify.Exclude}
@@ -47,7 +47,7 @@ func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) 
 	if err != nil {
 		return model.ScanStatus{}, err
 	}
-	d.o.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveExtra)
+	d.opts.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveExtra)
 	return d.scanner.Status(), nil
 }
 

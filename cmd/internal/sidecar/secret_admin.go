@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// secretFollow is how long the nodes may take to switch to the secret that an operator has chosen.
-const secretFollow = 12 * time.Second
+// secretSwitchTimeout is how long the nodes may take to switch to the secret that an operator has chosen.
+const secretSwitchTimeout = 12 * time.Second
 
 var errNoSecret = admin.Usage("only nodes in containers derive their keys from a secret; see docs/install.md for how to rotate this cluster's keys")
 
@@ -34,20 +34,20 @@ func (d *daemon) RevokeOldSecrets(ctx context.Context, r admin.RevokeSecretsRequ
 	k, own := d.secret, now.Nodes[0].Valid
 	newest := own[len(own)-1]
 	if len(own) == 1 {
-		if len(k.ring.Status().Revoked) > 0 && slices.ContainsFunc(now.Nodes, func(n admin.NodeSecrets) bool { return len(n.Pending) > 0 }) {
+		if len(k.keyring.Status().Revoked) > 0 && slices.ContainsFunc(now.Nodes, func(n admin.NodeSecrets) bool { return len(n.Pending) > 0 }) {
 			return now, nil // it is under way
 		}
-		why := "only one secret is valid on " + d.cfg.Node.Name + ", which reads " + k.ring.Source() + ": " + clustersecret.RotationHint
+		why := "only one secret is valid on " + d.cfg.Node.Name + ", which reads " + k.keyring.Source() + ": " + clustersecret.RotationHint
 		for _, f := range now.Findings {
 			why += "; " + f.Text
 		}
 		return now, &admin.Error{Code: admin.CodeRefused, Message: why}
 	}
-	if why := d.revocationBlockers(*k.heard.Load(), newest); why != "" && !r.Force {
+	if why := d.revocationBlocker(*k.lastPeers.Load(), newest); why != "" && !r.Force {
 		return now, &admin.Error{Code: admin.CodeRefused, Message: why + "; use --force to revoke the old secret anyway, for example if a node is compromised"}
 	}
-	defer k.ring.Announce(newest)()
-	err = retry.Until(ctx, secretFollow, secretPace/4, func() (bool, error) {
+	defer k.keyring.Announce(newest)()
+	err = retry.Until(ctx, secretSwitchTimeout, secretBusyInterval/4, func() (bool, error) {
 		if late := k.syncWithPeers(ctx).NamesWhere(func(p clustersecret.Peer) bool {
 			return slices.Contains(p.ValidSecrets(), newest) && p.Active != newest
 		}); len(late) > 0 {
@@ -58,15 +58,15 @@ func (d *daemon) RevokeOldSecrets(ctx context.Context, r admin.RevokeSecretsRequ
 	if err != nil && !r.Force {
 		return now, err
 	}
-	if err := k.ring.RevokeBefore(newest); err != nil {
+	if err := k.keyring.RevokeBefore(newest); err != nil {
 		return now, err
 	}
-	d.o.Logger.Info("old secrets revoked", "valid", newest)
+	d.opts.Logger.Info("old secrets revoked", "valid", newest)
 	return d.Secrets(ctx)
 }
 
-// revocationBlockers says what would break if only the secret id were valid, or returns "".
-func (d *daemon) revocationBlockers(others clustersecret.Peers, id string) string {
+// revocationBlocker says what would break if only the secret id were valid, or returns "".
+func (d *daemon) revocationBlocker(others clustersecret.Peers, id string) string {
 	isDown := func(p clustersecret.Peer) bool { return p.ValidSecrets() == nil }
 	lack := others.NamesWhere(func(p clustersecret.Peer) bool { return !p.Arbiter && p.Lacks(id) })
 	down := others.NamesWhere(isDown)
@@ -75,7 +75,7 @@ func (d *daemon) revocationBlockers(others clustersecret.Peers, id string) strin
 	arbitersLack := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && p.Lacks(id) })
 	arbitersDown := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && isDown(p) })
 
-	lease, primary := d.leases.State().ActiveLease(), d.leases.Primary()
+	lease, primary := d.raft.State().ActiveLease(), d.raft.Primary()
 	switch {
 	case len(lack) > 0:
 		return "the new secret is not valid on " + strings.Join(lack, ", ") + ": add it to each of them, and upgrade any that runs an older release"

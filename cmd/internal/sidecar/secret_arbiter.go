@@ -9,19 +9,19 @@ import (
 )
 
 func (a *Arbiter) buildSecret() error {
-	if a.o.Secret != nil {
+	if a.opts.Secret != nil {
 		a.secret = newSecretSync(&a.member)
 	}
 	return nil
 }
 
-// followSecret takes part in rotations of the cluster secret until ctx ends. It leaves the gossip key to the data
+// runSecretSync takes part in rotations of the cluster secret until ctx ends. It leaves the gossip key to the data
 // nodes, because only they can check its seal.
-func (a *Arbiter) followSecret(ctx context.Context) error {
+func (a *Arbiter) runSecretSync(ctx context.Context) error {
 	if a.secret == nil {
 		return nil
 	}
-	return a.secret.follow(ctx, func() bool { return false }, func(context.Context, clustersecret.Peers) {})
+	return a.secret.runSync(ctx, func() bool { return false }, func(context.Context, clustersecret.Peers) {})
 }
 
 // secretStatus reports the secrets for which the arbiter has keys.
@@ -30,8 +30,8 @@ func (a *Arbiter) secretStatus() model.Secrets {
 		return model.Secrets{}
 	}
 
-	own := a.secret.ring.Reload()
-	if a.secret.gossipKeyRotating() {
+	own := a.secret.keyring.Reload()
+	if a.secret.isGossipKeyRotating() {
 		own.Pending = append(own.Pending, pendingGossipKey)
 	}
 	return own

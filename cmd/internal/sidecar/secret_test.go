@@ -25,21 +25,21 @@ import (
 )
 
 const (
-	simpleSecret = "a secret of all three nodes"
-	madeSecret   = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
+	weakSecret      = "a secret of all three nodes"
+	generatedSecret = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
 )
 
-// contained is a sidecar as a container has it, without a server.
-type contained struct {
+// containerNode is a sidecar as a container has it, without a server.
+type containerNode struct {
 	*Sidecar
-	cfg  *config.Config
-	file atomic.Value
-	end  func()
+	cfg        *config.Config
+	secretFile atomic.Value
+	shutDown   func()
 }
 
-// loggerOf shows its lines if the test fails. Memberlist and raft leave goroutines behind that may say a
+// newTestLogger shows its lines if the test fails. Memberlist and raft leave goroutines behind that may say a
 // last word, which the test's own output answers with a panic once the test is over.
-func loggerOf(t *testing.T) *slog.Logger {
+func newTestLogger(t *testing.T) *slog.Logger {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
@@ -53,30 +53,30 @@ func loggerOf(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(log, nil))
 }
 
-func (c *contained) start(t *testing.T, file string) *admin.Client {
+func (c *containerNode) start(t *testing.T, file string) *admin.Client {
 	t.Helper()
-	c.file.Store(file)
+	c.secretFile.Store(file)
 	ring, err := clustersecret.Open(clustersecret.Options{Cluster: "test", Node: c.cfg.Node.Name, Source: "its file", Dir: t.TempDir(), StateDir: c.cfg.StateDir,
-		Read: func() (string, error) { return fmt.Sprint(c.file.Load()), nil }})
+		Read: func() (string, error) { return fmt.Sprint(c.secretFile.Load()), nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	cert := ring.File(clustersecret.CertFile)
 	c.cfg.Cluster.TLS, c.cfg.Cluster.GossipKeyFile = config.TLS{CA: ring.File(peer.CACertFile), Cert: cert, Key: cert}, ring.File(bundle.GossipKeyFile)
-	s, err := newSidecar(c.cfg, Options{Logger: loggerOf(t).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
+	s, err := newSidecar(c.cfg, Options{Logger: newTestLogger(t).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- s.Run(ctx) }()
-	c.Sidecar, c.end = s, sync.OnceFunc(func() {
+	c.Sidecar, c.shutDown = s, sync.OnceFunc(func() {
 		if cancel(); <-ended != nil {
 			t.Errorf("%s has not ended in order", c.cfg.Node.Name)
 		}
 	})
-	t.Cleanup(c.end)
-	return await(t, c.cfg.Admin.Socket)
+	t.Cleanup(c.shutDown)
+	return awaitAdminClient(t, c.cfg.Admin.Socket)
 }
 
 func eventually(t *testing.T, ask func() error) {
@@ -89,8 +89,8 @@ func eventually(t *testing.T, ask func() error) {
 	}
 }
 
-// statusSays waits for a finding about the secret.
-func statusSays(t *testing.T, c *admin.Client, text string) {
+// awaitSecretFinding waits for a finding about the secret.
+func awaitSecretFinding(t *testing.T, c *admin.Client, text string) {
 	t.Helper()
 	eventually(t, func() error {
 		status, err := c.Status(t.Context())
@@ -101,25 +101,25 @@ func statusSays(t *testing.T, c *admin.Client, text string) {
 	})
 }
 
-// TestSecretIsChanged: from a simple one, which begins no cluster, while db3 has the old one alone.
+// TestSecretRotationLocksOutNodeUntilItHasTheNewSecret: from a simple one, which begins no cluster, while db3 has the old one alone.
 // It is shut out, is told why, and comes back once its file has the new one.
-func TestSecretIsChanged(t *testing.T) {
+func TestSecretRotationLocksOutNodeUntilItHasTheNewSecret(t *testing.T) {
 	testtier.Integration(t)
 	t.Parallel()
 	ctx := t.Context()
-	var nodes [3]contained
+	var nodes [3]containerNode
 	var ask [3]*admin.Client
 	var join []string
 	for i := range nodes {
-		nodes[i].cfg = alone(t)
+		nodes[i].cfg = singleNodeConfig(t)
 		nodes[i].cfg.Node.Name, join = fmt.Sprint("db", i+1), append(join, nodes[i].cfg.Cluster.Join...)
 	}
 	for i := range nodes {
 		nodes[i].cfg.Cluster.Join = join
-		ask[i] = nodes[i].start(t, simpleSecret)
+		ask[i] = nodes[i].start(t, weakSecret)
 	}
-	eventually(t, func() error { return nodes[0].leases.ReadBarrier(ctx) })
-	statusSays(t, ask[0], "anyone who can connect to a node could guess it")
+	eventually(t, func() error { return nodes[0].raft.ReadBarrier(ctx) })
+	awaitSecretFinding(t, ask[0], "anyone who can connect to a node could guess it")
 	refuses := func(why string) {
 		t.Helper()
 		if _, err := ask[0].RevokeOldSecrets(ctx, admin.RevokeSecretsRequest{}); err == nil || !strings.Contains(err.Error(), why) {
@@ -139,34 +139,34 @@ func TestSecretIsChanged(t *testing.T) {
 	}
 
 	for i := range 2 {
-		nodes[i].file.Store(simpleSecret + "\nnew: " + madeSecret)
+		nodes[i].secretFile.Store(weakSecret + "\nnew: " + generatedSecret)
 	}
 	refuses("the new secret is not valid on db3")
-	before := nodes[0].lastKey()
+	before := nodes[0].latestGossipKey()
 	if _, err := ask[0].RevokeOldSecrets(ctx, admin.RevokeSecretsRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
-	statusSays(t, ask[2], "the secret of db3, in its file, differs from that of db1, db2")
-	statusSays(t, ask[1], "db3 has a different secret")
+	awaitSecretFinding(t, ask[2], "the secret of db3, in its file, differs from that of db1, db2")
+	awaitSecretFinding(t, ask[1], "db3 has a different secret")
 	eventually(t, func() error {
-		if key := nodes[1].lastKey(); key == before || key != nodes[0].lastKey() {
+		if key := nodes[1].latestGossipKey(); key == before || key != nodes[0].latestGossipKey() {
 			return errors.New("the gossip key is not changed")
 		}
-		return nodes[1].leases.ReadBarrier(ctx)
+		return nodes[1].raft.ReadBarrier(ctx)
 	})
-	if _, err := nodes[2].port.Client().State(ctx, "db1"); err == nil || nodes[2].lastKey() != before || holds() {
+	if _, err := nodes[2].peerPort.Client().State(ctx, "db1"); err == nil || nodes[2].latestGossipKey() != before || holds() {
 		t.Errorf("the old secret still opens something, or still counts as simple: %v", err)
 	}
 
-	nodes[2].end()
-	nodes[2].start(t, madeSecret)
+	nodes[2].shutDown()
+	nodes[2].start(t, generatedSecret)
 	eventually(t, func() error {
-		if nodes[2].lastKey() != nodes[0].lastKey() {
+		if nodes[2].latestGossipKey() != nodes[0].latestGossipKey() {
 			return errors.New("db3 has not learnt the gossip key")
 		}
-		return nodes[2].leases.ReadBarrier(ctx)
+		return nodes[2].raft.ReadBarrier(ctx)
 	})
-	if keys := nodes[2].leases.GossipKeys(); len(keys) != 1 {
+	if keys := nodes[2].raft.GossipKeys(); len(keys) != 1 {
 		t.Errorf("the gossip key was changed %d times", len(keys))
 	}
 }

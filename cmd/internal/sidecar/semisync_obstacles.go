@@ -13,7 +13,7 @@ import (
 // semiSyncObstacles lists what keeps resilver from managing semi-sync on this node's running server.
 func (s *Sidecar) semiSyncObstacles(ctx context.Context, obs state.Observation) []model.SemiSyncObstacle {
 	node := s.cfg.Node.Name
-	settings, settingsErr := s.doctorSettings(ctx)
+	settings, settingsErr := s.readDoctorVariables(ctx)
 	enabledBy, optionsErr := s.instance.SemiSyncAtStart(ctx, obs)
 	if err := errors.Join(settingsErr, optionsErr); err != nil {
 		return []model.SemiSyncObstacle{{
@@ -44,13 +44,13 @@ func (s *Sidecar) semiSyncObstacles(ctx context.Context, obs state.Observation) 
 
 // gatherSemiSyncFacts asks every node about managed semi-sync, for doctor.
 func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, live map[string]doctor.LiveState) doctor.SemiSync {
-	cluster := s.leases.State()
+	cluster := s.raft.State()
 	facts := doctor.SemiSync{Mode: s.semiSyncMode(), Record: cluster.Primary.ManagedSemiSync()}
 	if cluster.Primary == nil || !facts.Wanted() {
 		return facts
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
+	ctx, cancel := context.WithTimeout(ctx, liveStateTimeout)
 	defer cancel()
 
 	request := model.SemiSyncRequest{ListObstacles: true, Mode: facts.Mode, OldNames: live[cluster.Primary.Node].SemiSync.OldNames()}

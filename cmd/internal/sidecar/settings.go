@@ -19,57 +19,57 @@ import (
 // settings are the configuration in force: that of the file, with what was set for all
 // nodes. Nothing that may change while the sidecar runs is read from elsewhere.
 type settings struct {
-	group   func() (keys map[string]consensus.Setting, version uint64)
-	changed func(now *config.Config, set map[string]string, refused config.Problems)
+	clusterWide func() (keys map[string]consensus.Setting, version uint64)
+	onChange    func(now *config.Config, set map[string]string, refused config.Problems)
 
-	mu      sync.Mutex
-	file    *config.Config
-	version uint64 // of what was set for all nodes
-	now     *config.Config
-	refused config.Problems // of that, what cannot hold here
+	mu        sync.Mutex
+	file      *config.Config
+	version   uint64 // of what was set for all nodes
+	effective *config.Config
+	refused   config.Problems // of that, what cannot hold here
 }
 
 // current is the configuration as it is now, and what of the settings for all nodes it
 // cannot have.
 func (s *settings) current() (*config.Config, config.Problems) {
-	keys, version := s.group()
+	keys, version := s.clusterWide()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.now == nil || version > s.version {
+	if s.effective == nil || version > s.version {
 		values := map[string]string{}
 		for path, k := range keys {
 			values[path] = k.Value
 		}
-		s.now, s.refused = s.file.WithShared(values)
+		s.effective, s.refused = s.file.WithShared(values)
 		s.version = version
-		s.changed(s.now, values, s.refused)
+		s.onChange(s.effective, values, s.refused)
 	}
-	return s.now, s.refused
+	return s.effective, s.refused
 }
 
 // reload takes in another file.
 func (s *settings) reload(file *config.Config) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.file, s.now = file, nil
+	s.file, s.effective = file, nil
 }
 
 func (s *Sidecar) buildSettings() error {
 	s.donorRate = rate.NewLimiter(rate.Inf, 1<<20)
-	s.trackSettings(func(now *config.Config) { s.donorRate.SetLimit(rateOf(now.Donor.MaxRate)) })
+	s.trackSettings(func(now *config.Config) { s.donorRate.SetLimit(rateLimitOf(now.Donor.MaxRate)) })
 	return nil
 }
 
 // trackSettings follows the cluster-wide settings, and calls onChange with each new configuration.
 func (s *member) trackSettings(onChange func(*config.Config)) {
-	s.secrets = secretsOf(s.cfg)
-	s.settings = &settings{group: s.leases.Settings, file: s.cfg, changed: func(now *config.Config, set map[string]string, refused config.Problems) {
+	s.secretsDigest = digestSecretFiles(s.cfg)
+	s.settings = &settings{clusterWide: s.raft.Settings, file: s.cfg, onChange: func(now *config.Config, set map[string]string, refused config.Problems) {
 		onChange(now)
 		if len(set) > 0 {
-			s.o.Logger.Info("loaded cluster-wide settings", "set", set)
+			s.opts.Logger.Info("loaded cluster-wide settings", "set", set)
 		}
 		for _, p := range refused {
-			s.o.Logger.Warn("cannot apply a cluster-wide setting on this node", "path", p.Path, "message", p.Message, "cure", p.Hint)
+			s.opts.Logger.Warn("cannot apply a cluster-wide setting on this node", "path", p.Path, "message", p.Message, "cure", p.Hint)
 		}
 	}}
 }
@@ -93,8 +93,8 @@ func (now drillSchedule) Next(after time.Time) time.Time {
 	return schedule.Next(after)
 }
 
-// rateOf is a limit in bytes per second; 0 is none.
-func rateOf(bytes config.Size) rate.Limit {
+// rateLimitOf is a limit in bytes per second; 0 is none.
+func rateLimitOf(bytes config.Size) rate.Limit {
 	if bytes == 0 {
 		return rate.Inf
 	}
@@ -120,8 +120,8 @@ func (s *Sidecar) limits() state.Limits {
 	}
 }
 
-// refresh has a rebuild that begins go by the configuration as it is now.
-func (s *Sidecar) refresh(o *rebuild.Options) {
+// refreshRebuildOptions has a rebuild that begins go by the configuration as it is now.
+func (s *Sidecar) refreshRebuildOptions(o *rebuild.Options) {
 	v := s.currentConfig().Verify
 	o.PrimaryOnly, o.Checksum, o.Sample, o.MaxLag, o.VerifyStall = v.PrimaryOnly, v.Checksum, v.Sample, v.MaxLag, v.Stall
 	o.Exclude = v.Exclude
@@ -131,11 +131,11 @@ func (s *Sidecar) refresh(o *rebuild.Options) {
 // Reload takes in another file. False: it changes more than what a running sidecar can.
 func (s *member) Reload(file *config.Config) bool {
 	s.settings.reload(file)
-	return !s.cfg.NeedsRestart(file) && secretsOf(file) == s.secrets
+	return !s.cfg.NeedsRestart(file) && digestSecretFiles(file) == s.secretsDigest
 }
 
-// secretsOf tells secrets from others, in the files that a configuration names.
-func secretsOf(c *config.Config) (sum [sha256.Size]byte) {
+// digestSecretFiles tells secrets from others, in the files that a configuration names.
+func digestSecretFiles(c *config.Config) (sum [sha256.Size]byte) {
 	var all []byte
 	for _, file := range []string{c.MySQL.PasswordFile, c.MySQL.Replication.PasswordFile, c.Cluster.GossipKeyFile} {
 		text, _ := readSecretFile(file) // one that cannot be read is another

@@ -18,13 +18,13 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// peerConfig tells another node what holds here.
-func (s *Sidecar) peerConfig(context.Context) (model.Settings, error) {
+// effectiveSettings tells another node what holds here.
+func (s *Sidecar) effectiveSettings(context.Context) (model.Settings, error) {
 	now, refused := s.settings.current()
-	group, version := s.leases.Settings()
+	group, version := s.raft.Settings()
 	out := model.Settings{File: now.File(), Version: version}
 	for _, k := range now.LiveKeys() {
-		one := settingOf(k, group)
+		one := describeSetting(k, group)
 		if i := slices.IndexFunc(refused, func(p config.Problem) bool { return p.Path == k.Path }); i >= 0 {
 			one.Refused = refused[i].Message
 		}
@@ -36,7 +36,7 @@ func (s *Sidecar) peerConfig(context.Context) (model.Settings, error) {
 	return out, nil
 }
 
-func settingOf(k config.Key, group map[string]consensus.Setting) model.Setting {
+func describeSetting(k config.Key, group map[string]consensus.Setting) model.Setting {
 	out := model.Setting{Path: k.Path, Value: k.Value, From: model.FromDefault, Line: k.Line}
 	set, shared := group[k.Path]
 	switch {
@@ -54,7 +54,7 @@ func settingOf(k config.Key, group map[string]consensus.Setting) model.Setting {
 // files say where there are any.
 func (d *daemon) ignoredSettings(ctx context.Context) (out []doctor.IgnoredSetting, nodes []admin.NodeConfig) {
 	_, refused := d.settings.current()
-	group, _ := d.leases.Settings()
+	group, _ := d.raft.Settings()
 	for _, p := range refused {
 		if k, set := group[p.Path]; set {
 			out = append(out, doctor.IgnoredSetting{Path: p.Path, Value: k.Value, By: k.By, Reason: p.Message, LocalOnly: !config.IsShared(p.Path)})
@@ -67,13 +67,13 @@ func (d *daemon) ignoredSettings(ctx context.Context) (out []doctor.IgnoredSetti
 	return out, all.Nodes
 }
 
-// configWithin is what another node gets for its answer.
-const configWithin = 3 * time.Second
+// peerConfigTimeout is what another node gets for its answer.
+const peerConfigTimeout = 3 * time.Second
 
 // Config asks every data node for the settings in effect there. The policy has no effect on an arbiter.
 func (s *member) Config(ctx context.Context) (admin.Config, error) {
 	out := admin.Config{Node: s.cfg.Node.Name}
-	for _, m := range s.nodes() {
+	for _, m := range s.knownNodes() {
 		if m.Arbiter {
 			continue
 		}
@@ -83,13 +83,13 @@ func (s *member) Config(ctx context.Context) (admin.Config, error) {
 		}
 	}
 	slices.SortFunc(out.Nodes, func(a, b admin.NodeConfig) int { return strings.Compare(a.Name, b.Name) })
-	ctx, cancel := context.WithTimeout(ctx, configWithin)
+	ctx, cancel := context.WithTimeout(ctx, peerConfigTimeout)
 	defer cancel()
 	var asked sync.WaitGroup
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
 		if n.Unknown == "" {
-			asked.Go(func() { n.Settings, n.Unknown = s.configOf(ctx, n.Name) })
+			asked.Go(func() { n.Settings, n.Unknown = s.fetchSettings(ctx, n.Name) })
 		}
 	}
 	asked.Wait()
@@ -101,12 +101,12 @@ func (s *member) Config(ctx context.Context) (admin.Config, error) {
 	return out, nil
 }
 
-func (s *member) configOf(ctx context.Context, node string) (is model.Settings, unknown string) {
+func (s *member) fetchSettings(ctx context.Context, node string) (is model.Settings, unknown string) {
 	if node == s.cfg.Node.Name {
-		is, _ = s.ownSettings(ctx)
+		is, _ = s.localSettings(ctx)
 		return is, ""
 	}
-	is, err := s.port.Client().Config(ctx, node)
+	is, err := s.peerPort.Client().Config(ctx, node)
 	switch {
 	case errors.Is(err, model.ErrOlderRelease):
 		return is, "its sidecar runs an older release that does not support cluster-wide settings"
@@ -128,17 +128,17 @@ func (s *member) Configure(ctx context.Context, r admin.ConfigRequest, by string
 	if err := s.checkSettings(set); err != nil {
 		return admin.Config{}, admin.Usage("%v", err)
 	}
-	if err := s.leases.Configure(ctx, set, by); err != nil {
-		if len(s.leases.State().AwaitingUpgrade) > 0 {
+	if err := s.raft.Configure(ctx, set, by); err != nil {
+		if len(s.raft.State().AwaitingUpgrade) > 0 {
 			err = &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 		} else if mode := r.Set["policy.mode"]; errors.Is(err, model.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
 			err = fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
 		}
 		return admin.Config{}, err
 	}
-	_, version := s.leases.Settings()
+	_, version := s.raft.Settings()
 	var out admin.Config
-	err = retry.Until(ctx, configWithin, configWithin/30, func() (bool, error) {
+	err = retry.Until(ctx, peerConfigTimeout, peerConfigTimeout/30, func() (bool, error) {
 		out, _ = s.Config(ctx)
 		return !slices.ContainsFunc(out.Nodes, func(n admin.NodeConfig) bool { return n.Unknown == "" && n.Version < version }), nil
 	})
@@ -167,7 +167,7 @@ func normalizeSettings(set map[string]*string) (map[string]*string, error) {
 
 // checkSettings refuses what no node could have, or this one, beside what was set before.
 func (s *member) checkSettings(set map[string]*string) error {
-	group, _ := s.leases.Settings()
+	group, _ := s.raft.Settings()
 	values := map[string]string{}
 	for path, k := range group {
 		values[path] = k.Value

@@ -18,9 +18,9 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// TestSettingsInForce: those for all nodes hold at once, also over a file that is read anew,
+// TestClusterWideSettingsApplyAtOnceAndSurviveReload: those for all nodes hold at once, also over a file that is read anew,
 // and each change is told once.
-func TestSettingsInForce(t *testing.T) {
+func TestClusterWideSettingsApplyAtOnceAndSurviveReload(t *testing.T) {
 	file := func(more string) *config.Config {
 		c, err := config.Load(strings.NewReader("node: {name: db1}\ncluster: {name: orders, join: [db1:7373]}\n"+more), "resilver.yaml")
 		if err != nil {
@@ -29,8 +29,8 @@ func TestSettingsInForce(t *testing.T) {
 		return c
 	}
 	group, version, told := map[string]consensus.Setting{}, uint64(0), 0
-	s := settings{file: file(""), group: func() (map[string]consensus.Setting, uint64) { return group, version },
-		changed: func(*config.Config, map[string]string, config.Problems) { told++ }}
+	s := settings{file: file(""), clusterWide: func() (map[string]consensus.Setting, uint64) { return group, version },
+		onChange: func(*config.Config, map[string]string, config.Problems) { told++ }}
 	holds := func(mode string, brokenFor time.Duration) {
 		t.Helper()
 		for range 3 {
@@ -49,8 +49,8 @@ func TestSettingsInForce(t *testing.T) {
 	}
 }
 
-// TestSecretsAreReadAnew: a password that was changed in its file needs another sidecar.
-func TestSecretsAreReadAnew(t *testing.T) {
+// TestSecretsDigestDetectsChangedPassword: a password that was changed in its file needs another sidecar.
+func TestSecretsDigestDetectsChangedPassword(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "password")
 	c := config.Default()
 	c.MySQL.PasswordFile = path
@@ -58,15 +58,15 @@ func TestSecretsAreReadAnew(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return secretsOf(c)
+		return digestSecretFiles(c)
 	}
 	if one := write("a"); one == write("b") || one != write("a") {
 		t.Error("passwords are not told apart")
 	}
 }
 
-// fileOf is the least that a node's file says, and more.
-func fileOf(t *testing.T, node, more string) *config.Config {
+// minimalConfig is the least that a node's file says, and more.
+func minimalConfig(t *testing.T, node, more string) *config.Config {
 	t.Helper()
 	c, err := config.Load(strings.NewReader(fmt.Sprintf("node: {name: %s}\ncluster: {name: test, join: [db1:7373]}\n%s", node, more)), "/etc/"+node+".yaml")
 	if err != nil {
@@ -75,10 +75,10 @@ func fileOf(t *testing.T, node, more string) *config.Config {
 	return c
 }
 
-// pair runs a cluster of two sidecars without servers until the test ends.
-func pair(t *testing.T) (both []*Sidecar) {
+// startTwoSidecars runs a cluster of two sidecars without servers until the test ends.
+func startTwoSidecars(t *testing.T) (both []*Sidecar) {
 	t.Helper()
-	one, two := alone(t), alone(t)
+	one, two := singleNodeConfig(t), singleNodeConfig(t)
 	dir := filepath.Dir(one.Cluster.TLS.CA)
 	if err := peer.Issue(filepath.Join(dir, "ca"), dir, "test", "db2", []string{"127.0.0.1"}, time.Hour); err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func pair(t *testing.T) (both []*Sidecar) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Reload(fileOf(t, cfg.Node.Name, ""))
+		s.Reload(minimalConfig(t, cfg.Node.Name, ""))
 		ended := make(chan error, 1)
 		go func() { ended <- s.Run(t.Context()) }()
 		t.Cleanup(func() {
@@ -106,8 +106,8 @@ func pair(t *testing.T) (both []*Sidecar) {
 
 func TestSettingsAreStoredForOlderReleases(t *testing.T) {
 	t.Parallel()
-	s := pair(t)[0]
-	client := await(t, s.cfg.Admin.Socket)
+	s := startTwoSidecars(t)[0]
+	client := awaitAdminClient(t, s.cfg.Admin.Socket)
 
 	request := admin.ConfigRequest{Set: map[string]*string{"scan.every": new("2d"), "donor.max_rate": new("100M")}}
 	if err := retry.Until(t.Context(), time.Minute, 100*time.Millisecond, func() (bool, error) {
@@ -117,20 +117,20 @@ func TestSettingsAreStoredForOlderReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	stored, _ := s.leases.Settings()
+	stored, _ := s.raft.Settings()
 	if stored["scan.every"].Value != "48h" || stored["donor.max_rate"].Value != "100MiB" {
 		t.Errorf("stored %+v", stored)
 	}
 }
 
-// TestOneVoiceNamesNoUser: neither by the command, nor by writing to the group's record, as
+// TestOSUserCannotBeSetClusterWide: neither by the command, nor by writing to the group's record, as
 // any node's key can and earlier releases did. Doctor has the line for each file then, other
 // settings can still be made, and what it says ends the finding.
-func TestOneVoiceNamesNoUser(t *testing.T) {
+func TestOSUserCannotBeSetClusterWide(t *testing.T) {
 	t.Parallel()
-	ctx, both := t.Context(), pair(t)
+	ctx, both := t.Context(), startTwoSidecars(t)
 	s, other := both[0], both[1]
-	client := await(t, s.cfg.Admin.Socket)
+	client := awaitAdminClient(t, s.cfg.Admin.Socket)
 	configure := func(key string, value *string) error {
 		_, err := client.Configure(ctx, admin.ConfigRequest{Set: map[string]*string{key: value}})
 		return err
@@ -151,7 +151,7 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		t.Errorf("by the command: %v", err)
 	}
 	if err := retry.Until(ctx, time.Minute, 100*time.Millisecond, func() (bool, error) {
-		return other.leases.Configure(ctx, map[string]*string{"donor.os_user": new("daemon"), "mysql.service.start": new("[/bin/sh]")}, "ann") == nil, nil
+		return other.raft.Configure(ctx, map[string]*string{"donor.os_user": new("daemon"), "mysql.service.start": new("[/bin/sh]")}, "ann") == nil, nil
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +168,7 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		t.Errorf("the cures are %q", got)
 	}
 	for _, s := range both {
-		s.Reload(fileOf(t, s.cfg.Node.Name, "donor:\n  os_user: daemon\n"))
+		s.Reload(minimalConfig(t, s.cfg.Node.Name, "donor:\n  os_user: daemon\n"))
 	}
 	if got := cures(); !slices.Equal(got, unset) || s.currentConfig().Donor.OSUser != "daemon" {
 		t.Errorf("with the line the user is %s, and the cures are %q", s.currentConfig().Donor.OSUser, got)

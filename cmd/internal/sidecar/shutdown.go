@@ -31,7 +31,7 @@ func (s *Sidecar) prepareShutdown(ctx context.Context) model.ShutdownResult {
 			defer unit.AllowConnectionsDuringStop()()
 		}
 		result := s.role.PrepareShutdown(ctx, s.switchesOverOnShutdown())
-		logShutdownResult(s.o.Logger, result)
+		logShutdownResult(s.opts.Logger, result)
 		return result, nil
 	})
 
@@ -62,11 +62,11 @@ func (s *Sidecar) prepareHostShutdown(ctx context.Context) {
 	select {
 	case <-s.firstProbe:
 	default:
-		s.o.Logger.Info("the sidecar stops without a switchover", "reason", "it is still starting")
+		s.opts.Logger.Info("the sidecar stops without a switchover", "reason", "it is still starting")
 		return
 	}
 
-	if hostIsShuttingDown(ctx, s.service.Status, s.o.Logger) {
+	if hostIsShuttingDown(ctx, s.service.Status, s.opts.Logger) {
 		s.prepareShutdown(ctx)
 	}
 }

@@ -87,58 +87,58 @@ func (o Options) withDefaults() Options {
 type Sidecar struct {
 	member
 
-	server             *mysql.Server
-	service            service.Service
-	threads            *threads.Owner
-	healGate           *healGate
-	secret             *sharedSecret // nil outside containers
-	replication        secret.Secret // in mysql.replication.password_file at the start
-	donorRate          *rate.Limiter // what this node sends as a donor
-	recorder           *mysqld.Recorder
-	crashes            *mysqld.CrashDetector
-	healer             *healing.Healer
-	remediator         *replication.Remediator
-	withCredentials    func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
-	forgetErrant       func() error                                // what was found that only this node has
-	servesWrites       bool                                        // it took writes as the primary at the last look
-	provisionBlocker   atomic.Pointer[model.Guard]                 // what refused the latest request to provision
-	loop               *watchdog.Loop
-	role               *role.Reconciler
-	restarts           *restart.Manager
-	confirmer          *role.Confirmer
-	dispatcher         *role.Dispatcher
-	externalSource     external.Tracker
-	onRole             *role.Hook
-	virtualIP          *vip.Manager // nil without node.virtual_ip
-	leaseHolder        *fence.LeaseHolder
-	commitMonitor      *liveness.CommitMonitor
-	primaryProbe       *liveness.PrimaryProbe
-	historyLoss        *historyloss.Detector
-	schemaChecker      *schemadiff.Checker
-	errantDetector     *schemadiff.ErrantDetector
-	datalessTracker    *dataless.Tracker
-	scanner            *scan.Scanner
-	retention          *retention.Monitor
-	metrics            *metrics
-	contents           *contentsCache
-	donor              *donor.Donor
-	instance           mysqld.Instance
-	serverExited       statedir.Reader[bool]           // see virtualIPRole
-	mysqld             *donor.Mysqld                   // what a donor knows of the server
-	peerRemedies       ttlCache[[]model.Record]        // cures of the other nodes
-	readiness          atomic.Pointer[state.Readiness] // nil unless this node is the primary
-	demoted            atomic.Pointer[demotedServer]
-	exceptions         *exceptionWatcher
-	skippedAcks        *fence.SkippedAcks
-	candidate          ttlCache[role.Advice] // why this node is none
-	expiringCertsCache ttlCache[string]      // see expiringCertificates
-	firstProbe         chan struct{}         // closed after the first look at the server
-	once               sync.Once             // closes it
-	checksumLanes      checksumLanes
-	answers            checksumCache
-	resumed            atomic.Bool // what an earlier process left is taken up
+	server                     *mysql.Server
+	service                    service.Service
+	threads                    *threads.Owner
+	healGate                   *healGate
+	secret                     *sharedSecret // nil outside containers
+	initialReplicationPassword secret.Secret // in mysql.replication.password_file at the start
+	donorRate                  *rate.Limiter // what this node sends as a donor
+	recorder                   *mysqld.Recorder
+	crashes                    *mysqld.CrashDetector
+	healer                     *healing.Healer
+	remediator                 *replication.Remediator
+	withCredentials            func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
+	clearErrant                func() error                                // what was found that only this node has
+	wasWritablePrimary         bool                                        // it took writes as the primary at the last look
+	provisionBlocker           atomic.Pointer[model.Guard]                 // what refused the latest request to provision
+	loop                       *watchdog.Loop
+	role                       *role.Reconciler
+	restarts                   *restart.Manager
+	confirmer                  *role.Confirmer
+	dispatcher                 *role.Dispatcher
+	externalSource             external.Tracker
+	roleHook                   *role.Hook
+	virtualIP                  *vip.Manager // nil without node.virtual_ip
+	leaseHolder                *fence.LeaseHolder
+	commitMonitor              *liveness.CommitMonitor
+	primaryProbe               *liveness.PrimaryProbe
+	historyLoss                *historyloss.Detector
+	schemaChecker              *schemadiff.Checker
+	errantDetector             *schemadiff.ErrantDetector
+	datalessTracker            *dataless.Tracker
+	scanner                    *scan.Scanner
+	retention                  *retention.Monitor
+	metrics                    *metrics
+	contents                   *contentsCache
+	donor                      *donor.Donor
+	instance                   mysqld.Instance
+	serverExited               statedir.Reader[bool]           // see virtualIPRole
+	donorServer                *donor.Mysqld                   // what a donor knows of the server
+	peerRemediesCache          ttlCache[[]model.Record]        // cures of the other nodes
+	readiness                  atomic.Pointer[state.Readiness] // nil unless this node is the primary
+	demoted                    atomic.Pointer[demotedServer]
+	exceptions                 *exceptionWatcher
+	skippedAcks                *fence.SkippedAcks
+	promotionAdviceCache       ttlCache[role.Advice] // why this node is none
+	expiringCertsCache         ttlCache[string]      // see expiringCertificates
+	firstProbe                 chan struct{}         // closed after the first look at the server
+	closeFirstProbe            sync.Once             // closes it
+	checksumLanes              checksumLanes
+	checksumCache              checksumCache
+	healerResumed              atomic.Bool // what an earlier process left is taken up
 
-	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
+	manualLoginCheck func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 
 	shutdowns    singleflight.Group // see prepareShutdown
 	primaryCrash primaryCrash
@@ -170,17 +170,17 @@ func New(cfg *config.Config, o Options) (Process, error) {
 
 func newSidecar(cfg *config.Config, o Options) (*Sidecar, error) {
 	s := &Sidecar{
-		member:        member{cfg: cfg, o: o.withDefaults()},
+		member:        member{cfg: cfg, opts: o.withDefaults()},
 		firstProbe:    make(chan struct{}),
 		checksumLanes: newChecksumLanes(),
 		contents:      newContentsCache(),
 		metrics:       newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version),
 	}
 	s.nodeMetrics = s.metrics.memberMetrics
-	s.ownSettings = s.peerConfig
+	s.localSettings = s.effectiveSettings
 
 	return s, s.build(
-		s.buildState, s.buildService, s.buildServer, s.buildThreads, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings,
+		s.buildStateDir, s.buildService, s.buildServer, s.buildThreads, s.buildSecret, s.buildPeerPort, s.buildRaft, s.buildSettings,
 		s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks,
 		s.buildScan, s.buildRetention, s.buildFence, s.buildVirtualIP, s.buildLiveness, s.buildRole, s.buildRestart, s.buildLoop, s.buildEvents, s.buildNotifier,
 	)
@@ -199,7 +199,7 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 		// The start guard keeps refusing; nothing is healed until an operator has looked.
 		return err
 	}
-	s.resumed.Store(true)
+	s.healerResumed.Store(true)
 	return s.serve(ctx)
 }
 
@@ -212,15 +212,15 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	}
 	if unit, ok := s.service.(*service.Systemd); ok {
 		if err := unit.Check(ctx); err != nil {
-			s.o.Logger.Warn("mysqld's systemd unit is not set up for rebuilds", "error", err)
+			s.opts.Logger.Warn("mysqld's systemd unit is not set up for rebuilds", "error", err)
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	s.serveHTTP(ctx, g, &daemon{s}, s.firstProbe)
-	drills := watchdog.DrillScheduler{Schedule: drillSchedule(s.currentConfig), Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
+	drills := watchdog.DrillScheduler{Schedule: drillSchedule(s.currentConfig), Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.opts.Logger}
 	for _, run := range []func(context.Context) error{
-		sock.Serve, s.loop.Run, drills.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.externalSource.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
-		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.exceptions.run, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run, s.threads.Run,
+		sock.Serve, s.loop.Run, drills.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.runReconnector, s.role.Run, s.roleHook.Run, s.externalSource.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
+		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.runDataLossCounter, s.exceptions.run, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run, s.threads.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, s.runNotifier, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.CleanUp,
 	} {
 		g.Go(func() error { return run(ctx) })
@@ -229,8 +229,8 @@ func (s *Sidecar) serve(ctx context.Context) error {
 		g.Go(func() error { return s.secret.run(ctx) })
 		g.Go(func() error { return s.secret.accounts.Run(ctx) })
 	}
-	s.cores.idle()
-	s.o.Ready()
-	s.o.Logger.Info("watching", "node", s.cfg.Node.Name, "cluster", s.cfg.Cluster.Name, "mode", s.currentConfig().Policy.Mode, "version", s.o.Version)
+	s.procLimiter.limitIfIdle()
+	s.opts.Ready()
+	s.opts.Logger.Info("watching", "node", s.cfg.Node.Name, "cluster", s.cfg.Cluster.Name, "mode", s.currentConfig().Policy.Mode, "version", s.opts.Version)
 	return g.Wait()
 }

@@ -32,9 +32,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
-// alone is the configuration of a cluster of one node on the loopback, beside
+// singleNodeConfig is the configuration of a cluster of one node on the loopback, beside
 // a mysqld that is not there.
-func alone(t *testing.T) *config.Config {
+func singleNodeConfig(t *testing.T) *config.Config {
 	t.Helper()
 	dir := t.TempDir()
 	if err := peer.InitCA(filepath.Join(dir, "ca"), "test"); err != nil {
@@ -60,7 +60,7 @@ func alone(t *testing.T) *config.Config {
 // the daemon comes up with.
 func TestEveryServiceKindIsBuilt(t *testing.T) {
 	for _, kind := range []string{config.ServiceSupervise, config.ServiceCommand} {
-		cfg := alone(t)
+		cfg := singleNodeConfig(t)
 		cfg.MySQL.Service = config.Service{Kind: kind, Start: []string{"/bin/true"}, Stop: []string{"/bin/true"}, Status: []string{"/bin/true"}}
 		s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 		if err != nil {
@@ -73,12 +73,12 @@ func TestEveryServiceKindIsBuilt(t *testing.T) {
 	}
 }
 
-// TestWithoutMysqld: the daemon beside a mysqld that does not answer says so,
+// TestSidecarReportsUnreachableMysqldAndRefusesRebuild: the daemon beside a mysqld that does not answer says so,
 // refuses to rebuild, and ends in order.
-func TestWithoutMysqld(t *testing.T) {
+func TestSidecarReportsUnreachableMysqldAndRefusesRebuild(t *testing.T) {
 	testtier.Integration(t)
 	t.Parallel()
-	cfg := alone(t)
+	cfg := singleNodeConfig(t)
 	s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestWithoutMysqld(t *testing.T) {
 		}
 	}()
 
-	client := await(t, cfg.Admin.Socket)
+	client := awaitAdminClient(t, cfg.Admin.Socket)
 	plan := awaitPlan(t, client, state.ClassUnreachable)
 	if plan.WouldAct {
 		t.Error("it would rebuild a node whose server does not answer")
@@ -133,7 +133,7 @@ func TestWithoutMysqld(t *testing.T) {
 	if !slices.ContainsFunc(found.Findings, func(f admin.Finding) bool { return f.ID == "state-dir" && f.Verdict == model.Pass }) {
 		t.Errorf("the doctor has not tried state_dir: %+v", found)
 	}
-	metrics := get(t, "http://"+cfg.HTTP.Listen+"/metrics")
+	metrics := httpGet(t, "http://"+cfg.HTTP.Listen+"/metrics")
 	for _, want := range []string{`resilver_build_info{`, `resilver_diagnosis{class="unreachable",cluster="test"} 1`, `resilver_lease_held{cluster="test"} 0`, `resilver_breaker_open{cluster="test"} 0`, `resilver_gossip_members{cluster="test"} 1`,
 		`resilver_configured_nodes{cluster="test"} 1`, `resilver_role{cluster="test",role="unknown"} 1`,
 		`resilver_rebuilds_total{cluster="test",outcome="healed"} 0`, `resilver_copied_bytes_total{`} {
@@ -146,9 +146,9 @@ func TestWithoutMysqld(t *testing.T) {
 	}
 }
 
-// TestRefusedAtTheGrant: a refusal by raft says as much as the guard of that
+// TestLeaseRefusalIsReportedAsFailedGuard: a refusal by raft says as much as the guard of that
 // name: what was seen and wanted, and whether a person may override it.
-func TestRefusedAtTheGrant(t *testing.T) {
+func TestLeaseRefusalIsReportedAsFailedGuard(t *testing.T) {
 	d := model.Decision{Guards: []model.Guard{
 		{ID: "cooldown", Verdict: model.Pass, Value: "none", Want: "over", Overridable: true},
 		{ID: "paused", Verdict: model.Pass, Value: "no", Want: "no"},
@@ -169,8 +169,8 @@ func TestRefusedAtTheGrant(t *testing.T) {
 	}
 }
 
-// await dials the admin socket until it answers.
-func await(t *testing.T, socket string) *admin.Client {
+// awaitAdminClient dials the admin socket until it answers.
+func awaitAdminClient(t *testing.T, socket string) *admin.Client {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; {
 		client, err := admin.Dial(socket)
@@ -200,7 +200,7 @@ func awaitPlan(t *testing.T, client *admin.Client, class state.Class) admin.Plan
 	}
 }
 
-func get(t *testing.T, url string) string {
+func httpGet(t *testing.T, url string) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {

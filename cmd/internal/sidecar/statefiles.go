@@ -8,7 +8,7 @@ import (
 )
 
 // stateFile is a file of state_dir for what outlives the process, and what it costs to lose that.
-type stateFile struct{ name, lost string }
+type stateFile struct{ name, errorMessage string }
 
 var (
 	// cures needed no copy, and so no lease: raft knows nothing of them.
@@ -30,7 +30,7 @@ var (
 func loadState[T any](s *Sidecar, k stateFile) T {
 	var is T
 	if _, err := statedir.Load(filepath.Join(s.cfg.StateDir, k.name), &is); err != nil {
-		s.o.Logger.Warn(k.lost, "error", err)
+		s.opts.Logger.Warn(k.errorMessage, "error", err)
 		return *new(T)
 	}
 	return is
@@ -47,11 +47,11 @@ func (s *Sidecar) saveState(k stateFile, what any) {
 	err := s.disk.queue(k.name).Write(timeout, func() error {
 		// Log the error here, because the caller may have stopped waiting.
 		if err := statedir.Store(filepath.Join(s.cfg.StateDir, k.name), what); err != nil {
-			s.o.Logger.Warn(k.lost, "error", err)
+			s.opts.Logger.Warn(k.errorMessage, "error", err)
 		}
 		return nil
 	})
 	if err != nil {
-		s.o.Logger.Warn("a state file will be saved when the disk responds", "file", k.name)
+		s.opts.Logger.Warn("a state file will be saved when the disk responds", "file", k.name)
 	}
 }

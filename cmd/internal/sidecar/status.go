@@ -16,8 +16,8 @@ import (
 
 // Status is the cluster as this node sees it.
 func (d *daemon) Status(context.Context) (admin.Status, error) {
-	view, group := d.gossip.View(), d.leases.State()
-	first := d.firstStart(view, group)
+	view, group := d.gossip.View(), d.raft.State()
+	first := d.decideFirstStart(view, group)
 	if first.Reason != "" {
 		n := view.Nodes[d.cfg.Node.Name] // whose server is down for no other cause
 		n.Conditions, n.Outlook = state.State{Conditions: n.Conditions}.With(state.Condition{ID: state.WaitsToStart, Object: first.Reason}).Conditions, nil
@@ -66,8 +66,8 @@ func (s *member) clusterStatus(view state.View, group model.ConsensusState, w st
 		out.Arbiters = append(out.Arbiters, admin.ArbiterOf(view.Arbiters[name], s.maxReportAge()))
 	}
 
-	out.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.renewal(), now)
-	out.NeverSeen = s.neverSeen()
+	out.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.certificateRenewal(), now)
+	out.NeverSeen = s.neverSeenAddresses()
 	if w.Starting && len(out.NeverSeen) > 0 { // it may be an old cluster, of which only emptied nodes are up
 		w = state.Writes{Reason: "no reachable node has data, but " + strings.Join(out.NeverSeen, ", ") + " may have some", Hint: "start those nodes, or restore the network"}
 	}
@@ -82,13 +82,13 @@ func (s *member) clusterStatus(view state.View, group model.ConsensusState, w st
 	return out
 }
 
-// firstStart is what becomes of a server that waits for its first start; nothing of any other.
-func (d *daemon) firstStart(view state.View, group model.ConsensusState) policy.FirstStart {
+// decideFirstStart is what becomes of a server that waits for its first start; nothing of any other.
+func (d *daemon) decideFirstStart(view state.View, group model.ConsensusState) policy.FirstStart {
 	switch d.firstStartPhase() {
 	case boot.PhaseWaiting:
-		return d.secret.blocksFirstStart(policy.FirstStartOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
+		return d.secret.refuseWeakSecret(policy.FirstStartOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
 	case boot.PhaseExistingData:
-		return d.secret.blocksFirstStart(policy.AdoptionOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
+		return d.secret.refuseWeakSecret(policy.AdoptionOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
 	case boot.PhaseDataArrived:
 		return policy.FirstStart{Role: state.RoleUnknown, Reason: policy.ReasonDataAppeared}
 	}
@@ -108,8 +108,8 @@ func (s *Sidecar) firstStartCondition() state.Condition {
 	return s.installationCondition(s.firstStartPhase())
 }
 
-// requester is who wants a rebuild. A container asks for its first copy as root, and with no wishes.
-func (d *daemon) requester(r admin.RebuildRequest) string {
+// rebuildRequester is who wants a rebuild. A container asks for its first copy as root, and with no wishes.
+func (d *daemon) rebuildRequester(r admin.RebuildRequest) string {
 	if phase, _ := boot.FirstStart(d.cfg.StateDir); phase == boot.PhaseJoining && r.Provision && r.From+r.Method == "" && len(r.Override) == 0 {
 		return policy.ByFirstStart
 	}

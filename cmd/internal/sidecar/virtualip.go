@@ -20,7 +20,7 @@ func (s *Sidecar) buildVirtualIP() error {
 	configured, isSet := s.cfg.VirtualIP()
 	if saved := loadState[string](s, virtualIPFile); saved != configured.String() {
 		if err := removeFormerVirtualIP(saved, configured); err != nil {
-			s.o.Logger.Error("cannot remove the former virtual IP; remove it with `ip address delete`", "address", saved, "error", err)
+			s.opts.Logger.Error("cannot remove the former virtual IP; remove it with `ip address delete`", "address", saved, "error", err)
 		} else {
 			s.saveState(virtualIPFile, configured.String())
 		}
@@ -33,7 +33,7 @@ func (s *Sidecar) buildVirtualIP() error {
 		Address: vip.Host{VirtualIP: configured},
 		Role:    s.virtualIPRole,
 		Lease:   s.leaseHolder.WritableFor,
-		Logger:  s.o.Logger.With("address", configured.Addr),
+		Logger:  s.opts.Logger.With("address", configured.Addr),
 	})
 	return nil
 }

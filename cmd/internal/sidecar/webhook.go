@@ -23,8 +23,8 @@ func (s *member) buildNotifier() (err error) {
 
 	s.webhook = notify.NewWebhook(s.cfg.Notify, http.ProxyFromEnvironment)
 	s.notifier, err = notify.New(notify.Options{
-		Cluster: s.cfg.Cluster.Name, Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Logger: s.o.Logger,
-		Observe: s.notifierSnapshot, Peers: s.peerLedgers, Send: s.webhook.Send, Count: s.nodeMetrics.countWebhook,
+		Cluster: s.cfg.Cluster.Name, Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Logger: s.opts.Logger,
+		Observe: s.notifierSnapshot, Peers: s.fetchPeerLedgers, Send: s.webhook.Send, Count: s.nodeMetrics.countWebhook,
 	})
 	return err
 }
@@ -34,17 +34,17 @@ func (s *member) runNotifier(ctx context.Context) error {
 		return nil
 	}
 	if err := s.webhook.CheckFile(); err != nil {
-		s.o.Logger.Warn("the webhook cannot be used until notify.webhook_file is fixed", "error", err)
+		s.opts.Logger.Warn("the webhook cannot be used until notify.webhook_file is fixed", "error", err)
 	}
 	if mismatch := s.webhook.FormatMismatch(); mismatch != nil {
-		s.o.Logger.Warn("notify.webhook_format does not match the webhook URL", "error", mismatch)
+		s.opts.Logger.Warn("notify.webhook_format does not match the webhook URL", "error", mismatch)
 	}
 	return s.notifier.Run(ctx)
 }
 
 // notifierSnapshot uses only gossip and Raft, so that all nodes come to the same conclusions.
 func (s *member) notifierSnapshot() notify.Snapshot {
-	view, raft := s.gossip.View(), s.leases.State()
+	view, raft := s.gossip.View(), s.raft.State()
 	writes := state.WritesOf(view, raft.ClusterRecord(view.Self), s.maxReportAge())
 	return notify.Snapshot{Status: s.clusterStatus(view, raft, writes), Raft: raft, PrimarySemiSync: view.Nodes[writes.Node].SemiSync}
 }
@@ -57,8 +57,8 @@ func (s *member) notificationLedger() model.NotificationLedger {
 	return s.notifier.Ledger()
 }
 
-// peerLedgers leaves out the nodes that are unreachable or run an older release.
-func (s *member) peerLedgers(ctx context.Context) (all []model.NotificationLedger) {
+// fetchPeerLedgers leaves out the nodes that are unreachable or run an older release.
+func (s *member) fetchPeerLedgers(ctx context.Context) (all []model.NotificationLedger) {
 	var mu sync.Mutex
 	var requests sync.WaitGroup
 	for name := range s.peerAddresses() {
@@ -66,9 +66,9 @@ func (s *member) peerLedgers(ctx context.Context) (all []model.NotificationLedge
 			continue
 		}
 		requests.Go(func() {
-			ledger, err := s.port.Client().Notifications(ctx, name)
+			ledger, err := s.peerPort.Client().Notifications(ctx, name)
 			if err != nil {
-				s.o.Logger.Debug("cannot read which webhook messages a peer has sent", "error", err)
+				s.opts.Logger.Debug("cannot read which webhook messages a peer has sent", "error", err)
 				return
 			}
 			mu.Lock()
@@ -123,7 +123,7 @@ func (s *member) webhookFindings() (found doctor.Findings) {
 		found.Warn(id, "notify.webhook_format is wrong: "+mismatch.Error(), s.webhookFormatFix(mismatch))
 	}
 
-	inContainer := s.o.Secret != nil // where secrets are mounted world-readable
+	inContainer := s.opts.Secret != nil // where secrets are mounted world-readable
 	if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o077 != 0 && !inContainer {
 		found.Warn(id, "other users can access the webhook URL in "+file, "run `chmod 600 "+quote.Shell(file)+"` on "+s.cfg.Node.Name)
 	}

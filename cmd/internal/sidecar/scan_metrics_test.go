@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestScanMetrics: what is not known, or not compared here, is absent.
-func TestScanMetrics(t *testing.T) {
+// TestScanMetricsOmitUnknownValues: what is not known, or not compared here, is absent.
+func TestScanMetricsOmitUnknownValues(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	proven := state.StampOf(time.Unix(1e9, 0))
 	waits := model.TableDiff{RowDiff: model.RowDiff{Missing: 2, Extra: 1}, Reason: "this replica alone has them"}
@@ -31,14 +31,14 @@ func TestScanMetrics(t *testing.T) {
 		{"became the primary", model.ScanStatus{DisabledReason: "this node is the primary", VerifiedAt: proven}, map[string]float64{}},
 	} {
 		m.scan.update(c.is)
-		if got := scanned(t, m.registry); !maps.Equal(got, c.want) {
+		if got := gatherScanMetrics(t, m.registry); !maps.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
 }
 
-// scanned are the values of the comparison's metrics, by name and kind.
-func scanned(t *testing.T, r *prometheus.Registry) map[string]float64 {
+// gatherScanMetrics are the values of the comparison's metrics, by name and kind.
+func gatherScanMetrics(t *testing.T, r *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()
 	if err != nil {

@@ -29,7 +29,7 @@ func TestWrongWebhookFormatIsReported(t *testing.T) {
 		cfg := config.Default()
 		cfg.Cluster.Name, cfg.Node.Name, cfg.StateDir = "orders", "db1", t.TempDir()
 		cfg.Notify = config.Notify{WebhookFile: file, WebhookFormat: format}
-		s := &member{cfg: cfg, o: Options{Logger: slog.New(slog.DiscardHandler)}}
+		s := &member{cfg: cfg, opts: Options{Logger: slog.New(slog.DiscardHandler)}}
 		s.nodeMetrics = newMemberMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, "test")
 		if err := s.buildNotifier(); err != nil {
 			t.Fatal(err)

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestCandidateIsAskedForAll: many ask, the server is asked once in a while, and who
+// TestTTLCacheSharesOneLoadAmongCallers: many ask, the server is asked once in a while, and who
 // hangs up spoils nobody's answer.
-func TestCandidateIsAskedForAll(t *testing.T) {
+func TestTTLCacheSharesOneLoadAmongCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c ttlCache[string]
 		asked := 0
@@ -27,7 +27,7 @@ func TestCandidateIsAskedForAll(t *testing.T) {
 				t.Fatal(not)
 			}
 		}
-		time.Sleep(lastingFor)
+		time.Sleep(cacheTTL)
 		if c.get(t.Context(), ask); asked != 2 {
 			t.Errorf("the server was asked %d times, want 2", asked)
 		}

@@ -9,7 +9,7 @@ import (
 
 // Busy says for what this sidecar should not be restarted now; empty: nothing.
 func (s *Sidecar) Busy() string {
-	if !s.resumed.Load() {
+	if !s.healerResumed.Load() {
 		return "the sidecar is starting"
 	}
 	if r := s.healer.Running(); r != nil {
@@ -18,10 +18,10 @@ func (s *Sidecar) Busy() string {
 	if s.role.StopPlanned() {
 		return "mysqld is being stopped"
 	}
-	if record := s.leases.Primary(); record.Stage() == state.StageDemoting {
+	if record := s.raft.Primary(); record.Stage() == state.StageDemoting {
 		return record.RoleChange.Condition().Message()
 	}
-	return operationInProgress(s.leases.State())
+	return operationInProgress(s.raft.State())
 }
 
 // operationInProgress is the rebuild, drill or backup that has the lease, whoever copies from

@@ -9,16 +9,16 @@ import (
 // Many may ask each second what other nodes, or the server, have to be asked for: the
 // answer stands for a while.
 const (
-	lastingFor    = 5 * time.Second
-	lastingWithin = 2 * time.Second
+	cacheTTL         = 5 * time.Second
+	cacheLoadTimeout = 2 * time.Second
 )
 
 // ttlCache is the last answer to such a question.
 type ttlCache[T any] struct {
-	mu        sync.Mutex
-	at        time.Time
-	is        T
-	situation string // for which it holds
+	mu       sync.Mutex
+	loadedAt time.Time
+	value    T
+	key      string // for which it holds
 }
 
 func (l *ttlCache[T]) get(ctx context.Context, ask func(context.Context) T) T {
@@ -29,16 +29,16 @@ func (l *ttlCache[T]) get(ctx context.Context, ask func(context.Context) T) T {
 func (l *ttlCache[T]) getForKey(ctx context.Context, situation string, ask func(context.Context) T) T {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.at) >= lastingFor || situation != l.situation {
+	if time.Since(l.loadedAt) >= cacheTTL || situation != l.key {
 		// Others get this answer, too, also where who asked first has hung up.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastingWithin)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cacheLoadTimeout)
 		defer cancel()
-		l.is, l.at, l.situation = ask(ctx), time.Now(), situation
+		l.value, l.loadedAt, l.key = ask(ctx), time.Now(), situation
 	}
-	return l.is
+	return l.value
 }
 
 // IneligibleReason says why the promotion planner refuses this replica; empty if it does not.
 func (d *daemon) IneligibleReason(ctx context.Context, maxLag time.Duration) string {
-	return d.candidate.getForKey(ctx, d.rankingKey(), d.role.Advise).RefusalReason(maxLag)
+	return d.promotionAdviceCache.getForKey(ctx, d.rankingKey(), d.role.Advise).RefusalReason(maxLag)
 }

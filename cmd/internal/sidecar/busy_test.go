@@ -6,9 +6,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestUnderWay: whoever copies from whom keeps every sidecar, but a lease that
+// TestRebuildLeaseMakesSidecarBusyUnlessStuck: whoever copies from whom keeps every sidecar, but a lease that
 // nobody ends does not.
-func TestUnderWay(t *testing.T) {
+func TestRebuildLeaseMakesSidecarBusyUnlessStuck(t *testing.T) {
 	copying, critical := &model.LeaseInfo{Phase: model.PhaseCopying}, &model.LeaseInfo{Phase: model.PhaseCritical}
 	for name, c := range map[string]struct {
 		state model.ConsensusState
