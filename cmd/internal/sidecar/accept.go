@@ -15,46 +15,50 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Accept records the node as the primary. Unless RoleOnly is set, it also discards what only the others have.
-func (s *member) Accept(ctx context.Context, r admin.AcceptRequest, by string) (none admin.AcceptResponse, err error) {
-	if r.Node == "" {
-		return none, admin.Usage("name the node that is the source of truth")
+// Accept records the requested node as the primary, for `resilver accept`. Unless RoleOnly is set, it also declares
+// that node the source of truth, which discards the transactions that only other nodes have.
+func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string) (admin.AcceptResponse, error) {
+	if req.Node == "" {
+		return admin.AcceptResponse{}, admin.Usage("name the node that is the source of truth")
 	}
-	if err := s.checkNodeExists(r.Node); err != nil {
-		return none, err
+	if err := s.checkNodeExists(req.Node); err != nil {
+		return admin.AcceptResponse{}, err
 	}
 
-	err = s.recordAsPrimary(ctx, r, by)
+	err := s.recordAsPrimary(ctx, req, by)
 	if errors.Is(err, model.ErrStateChanged) { // the Raft leader may have just recorded the same promotion
-		err = s.recordAsPrimary(ctx, r, by)
+		err = s.recordAsPrimary(ctx, req, by)
 	}
-	if err != nil || r.RoleOnly {
-		return none, err
+	if err != nil || req.RoleOnly {
+		return admin.AcceptResponse{}, err
 	}
 
 	before := s.raft.State()
-	others := slices.DeleteFunc(slices.Clone(before.DataNodes()), func(name string) bool { return name == r.Node })
-	survey := s.newHistorySurvey(r.Node)
+	others := slices.DeleteFunc(slices.Clone(before.DataNodes()), func(name string) bool { return name == req.Node })
+	survey := s.newHistorySurvey(req.Node)
 	survey.Previous = before.Accepted
-	decision, err := survey.Run(ctx, r.Node, others)
+	decision, err := survey.Run(ctx, req.Node, others)
 	if err != nil {
-		return none, err
+		return admin.AcceptResponse{}, err
 	}
+
 	decision.By = by
 	if err := s.raft.Accept(ctx, decision); err != nil {
-		return none, err
+		return admin.AcceptResponse{}, err
 	}
 
 	after := s.raft.State()
-	arrived := after.Accepted != nil && (before.Accepted == nil || !after.Accepted.At.Equal(before.Accepted.At.Time))
-	if !arrived {
-		return none, errors.New("the decision is recorded, but has not reached this node: repeat this command before you run `resilver resume`")
+	appliedHere := after.Accepted != nil && (before.Accepted == nil || !after.Accepted.At.Equal(before.Accepted.At.Time))
+	if !appliedHere {
+		return admin.AcceptResponse{}, errors.New("the decision is recorded, but has not reached this node: repeat this command before you run `resilver resume`")
 	}
 	return acceptResponse(decision.Divergences, after), nil
 }
 
-// acceptResponse lists what is discarded, and the older releases that keep the recorded decision from taking effect.
+// acceptResponse lists the transactions that `resilver accept` discards, and the nodes that must be upgraded before the
+// recorded decision can take effect.
 func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) admin.AcceptResponse {
+	// A Raft leader of an older release drops the position from the decision.
 	olderLeader := cluster.Accepted.Position.At.IsZero() && len(discarded) > 0
 	answer := admin.AcceptResponse{Discarded: discarded, Compared: !olderLeader}
 	if olderLeader {
@@ -73,7 +77,7 @@ func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) 
 	return answer
 }
 
-// newHistorySurvey returns the means to compare the other nodes with this one.
+// newHistorySurvey returns a survey that compares the transactions of the other nodes with those of the given node.
 func (s *member) newHistorySurvey(node string) historyloss.Survey {
 	if slices.Contains(s.raft.State().Arbiters, s.cfg.Node.Name) {
 		return surveyByGossip(s.gossip.View().Nodes[node])
@@ -88,59 +92,87 @@ func (s *member) newHistorySurvey(node string) historyloss.Survey {
 	}
 }
 
-// surveyByGossip is for an arbiter, which may not query servers. It leaves the comparison to each node.
-func surveyByGossip(n state.NodeView) historyloss.Survey {
+// surveyByGossip returns the survey for an arbiter, which may not query servers. It takes the accepted node's GTIDs
+// from gossip, and leaves it to each other node to compare itself with them.
+func surveyByGossip(accepted state.NodeView) historyloss.Survey {
 	return historyloss.Survey{
 		Ask: func(context.Context, string) (model.FailoverStatus, error) {
 			return model.FailoverStatus{}, errors.New("an arbiter has no access to servers")
 		},
 		Observe: func(context.Context) (peer model.PeerState, err error) {
-			if n.Reachable && n.Executed == "" {
-				return peer, fmt.Errorf("the arbiter does not know them: run this command on %s", n.Node)
+			if accepted.Reachable && accepted.Executed == "" {
+				return peer, fmt.Errorf("the arbiter does not know them: run this command on %s", accepted.Node)
 			}
+
 			peer.Observation = state.Observation{
-				At:         n.Time.Time,
-				Reachable:  n.Reachable,
-				ServerUUID: n.ServerUUID,
-				StartedAt:  n.Time.Add(-time.Duration(n.UptimeSeconds * float64(time.Second))),
-				Executed:   n.Executed,
+				At:         accepted.Time.Time,
+				Reachable:  accepted.Reachable,
+				ServerUUID: accepted.ServerUUID,
+				StartedAt:  accepted.Time.Add(-time.Duration(accepted.UptimeSeconds * float64(time.Second))),
+				Executed:   accepted.Executed,
 			}
 			return peer, nil
 		},
 	}
 }
 
-// isKeptReadOnly reports whether a primary waits for an operator because it has lost transactions. If it returned during
-// a failover, that role change stays in progress until then.
+// isKeptReadOnly reports whether a primary stays read-only until an operator acts, because it has lost transactions.
+// If that primary returned during a failover, the failover also stays in progress until then.
 func isKeptReadOnly(view state.View, node string) bool {
 	n := view.Nodes[node]
 	return n.ReportedState().Has(state.PrimaryBehind)
 }
 
-func (s *member) recordAsPrimary(ctx context.Context, r admin.AcceptRequest, by string) error {
+// recordAsPrimary records the requested node as the primary in Raft, unless it is the primary already.
+func (s *member) recordAsPrimary(ctx context.Context, req admin.AcceptRequest, by string) error {
 	var view state.View
-	is := false
-	// Gossip may not show a promotion yet that the operator has just made.
+	alreadyPrimary := false
+
+	// Retry, because gossip may not yet show a promotion that the operator has just made.
 	err := retry.Until(ctx, 3*s.cfg.Probe.Interval, s.cfg.Probe.Interval/4, func() (bool, error) {
 		view = s.gossip.View()
-		is = state.RoleOf(view, r.Node, s.maxReportAge()).Role == state.RolePrimary && (view.Primary.Matches(view.Nodes[r.Node]) || !r.RoleOnly) &&
-			len(view.OtherWriterUUIDs(r.Node, s.maxReportAge())) == 0 && (!view.Primary.ChangeInProgress() || !r.RoleOnly && isKeptReadOnly(view, r.Node))
-		if is {
+		alreadyPrimary = s.isAlreadyPrimary(view, req)
+		if alreadyPrimary {
 			return true, nil
 		}
-		err := state.CheckAcceptable(view, r.Node, s.maxReportAge())
+		err := state.CheckAcceptable(view, req.Node, s.maxReportAge())
 		return err == nil, err
 	})
-	if is {
+	if alreadyPrimary {
 		return nil
 	}
 	if err != nil {
 		return admin.Usage("%v", err)
 	}
-	n := view.Nodes[r.Node]
-	err = s.raft.SetPrimary(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, ServerUUID: n.ServerUUID, By: by, PromotedGTIDs: n.Executed}, view.OtherWriterUUIDs(r.Node, s.maxReportAge()))
+
+	node := view.Nodes[req.Node]
+	record := state.PrimaryRecord{
+		Node:          req.Node,
+		ServerUUID:    node.ServerUUID,
+		By:            by,
+		PromotedGTIDs: node.Executed,
+	}
+	err = s.raft.SetPrimary(ctx, view.Primary, record, view.OtherWriterUUIDs(req.Node, s.maxReportAge()))
 	if err != nil && len(s.raft.State().AwaitingUpgrade) > 0 {
-		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
+		return refusedError(err.Error())
 	}
 	return err
+}
+
+// isAlreadyPrimary reports whether the node that `resilver accept` names is the primary and the only writer, so that
+// the primary record in Raft can stay as it is.
+func (s *member) isAlreadyPrimary(view state.View, req admin.AcceptRequest) bool {
+	if state.RoleOf(view, req.Node, s.maxReportAge()).Role != state.RolePrimary {
+		return false
+	}
+	if !view.Primary.Matches(view.Nodes[req.Node]) && req.RoleOnly {
+		return false
+	}
+	if len(view.OtherWriterUUIDs(req.Node, s.maxReportAge())) > 0 {
+		return false
+	}
+	if view.Primary.ChangeInProgress() {
+		return !req.RoleOnly && isKeptReadOnly(view, req.Node)
+	}
+	return true
 }

@@ -17,10 +17,10 @@ func TestAcceptListsNodesThatNeedAnUpgrade(t *testing.T) {
 		upgrade    string
 		incomplete bool
 	}{
-		"none":                {now, model.Divergence{}, "", false},
-		"the leader":          {state.Stamp{}, model.Divergence{}, "db2", true},
-		"a listed node":       {now, model.Divergence{OlderRelease: true}, "db3", true},
-		"it reports its loss": {state.Stamp{}, model.Divergence{OlderRelease: true, ReportsLoss: true}, "db2 db3", false},
+		"no older release":                       {now, model.Divergence{}, "", false},
+		"older Raft leader":                      {state.Stamp{}, model.Divergence{}, "db2", true},
+		"older node with discarded transactions": {now, model.Divergence{OlderRelease: true}, "db3", true},
+		"older node that reports its own loss":   {state.Stamp{}, model.Divergence{OlderRelease: true, ReportsLoss: true}, "db2 db3", false},
 	} {
 		c.entry.Node = "db3"
 		cluster := model.ConsensusState{Leader: "db2", Accepted: &model.Acceptance{Position: model.AcceptedPosition{At: c.positionAt}}}

@@ -7,169 +7,248 @@ import (
 	"strings"
 
 	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
-// daemon answers the admin socket.
+// daemon implements the admin API and the HTTP endpoints of a data node.
 type daemon struct{ *Sidecar }
 
-// Plan asks everything anew and says what would be done now, or whether an
-// operator's rollback, or rebuild that wipes first or provisions, could.
-func (d *daemon) Plan(ctx context.Context, w admin.PlanRequest) (admin.Plan, error) {
-	req := policy.RebuildRequest{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
-		Rollback: w.Rollback, WipeFirst: w.WipeFirst, Provision: w.Provision, Rejoin: w.Rejoin, Archive: w.Rejoin}
-	if !w.Rollback && !w.WipeFirst { // local objects block these two, so their list must be current
-		req.Listings = policy.ListingsRecent
+// refusedError returns the admin API's error for a valid command that cannot be carried out in the current state.
+func refusedError(message string) error {
+	return &admin.Error{Code: admin.CodeRefused, Message: message}
+}
+
+// Plan evaluates all safety checks with fresh facts, and returns what the sidecar would do now. If the request names a
+// manual operation (rollback, wipe-first rebuild, provisioning or rejoin), it returns whether that could run.
+func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, error) {
+	rebuildReq := policy.RebuildRequest{
+		Manual:    req.Rollback || req.WipeFirst || req.Provision || req.Rejoin,
+		Rollback:  req.Rollback,
+		WipeFirst: req.WipeFirst,
+		Provision: req.Provision,
+		Rejoin:    req.Rejoin,
+		Archive:   req.Rejoin,
 	}
-	decision, _ := d.loop.Evaluate(ctx, req)
-	if w.Rejoin && d.alreadyRejoinedTo(decision) != "" {
+	// Objects that exist only on this node block a rollback and a wipe-first rebuild, so those need a current list.
+	if !req.Rollback && !req.WipeFirst {
+		rebuildReq.Listings = policy.ListingsRecent
+	}
+
+	decision, _ := d.loop.Evaluate(ctx, rebuildReq)
+	if req.Rejoin && d.alreadyRejoinedTo(decision) != "" {
 		return d.Plan(ctx, admin.PlanRequest{})
 	}
-	return admin.PlanOf(d.cfg.Node.Name, d.loop.Diagnosis(), decision, estimateRebuild(d.raft.State().History, decision.Bytes, w.WipeFirst)), nil
+
+	diagnosis := d.loop.Diagnosis()
+	estimate := estimateRebuild(d.raft.State().History, decision.Bytes, req.WipeFirst)
+	return admin.PlanOf(d.cfg.Node.Name, diagnosis, decision, estimate), nil
 }
 
-// estimateRebuild goes by what this cluster has seen last: the copy by a rebuild that healed or a
-// drill that passed, the outage by a rebuild that did not wipe first. One that does is away
-// for as long as it copies, too.
-func estimateRebuild(history []model.Record, bytes int64, wipes bool) admin.Estimate {
-	var e admin.Estimate
+// estimateRebuild predicts the clone time and the downtime of a rebuild from the history, which is ordered newest
+// first. The clone rate comes from the latest successful rebuild or drill, and the downtime from the latest successful
+// rebuild that did not wipe first. With wipeFirst, the replica is also down while it clones.
+func estimateRebuild(history []model.Record, bytes int64, wipeFirst bool) admin.Estimate {
+	var estimate admin.Estimate
 	if bytes > 0 {
-		e.Bytes = &bytes
+		estimate.Bytes = &bytes
 	}
-	for _, r := range history {
-		wiped := slices.ContainsFunc(r.Steps, func(s model.StepTime) bool { return s.Name == state.StepWipe })
-		if r.Outcome == model.Healed && !wiped && e.OutageSeconds == nil {
-			e.OutageSeconds = r.OutageSeconds
+
+	for _, record := range history {
+		if record.Outcome == model.Healed && !hasStep(record, state.StepWipe) && estimate.OutageSeconds == nil {
+			estimate.OutageSeconds = record.OutageSeconds
 		}
-		if (r.Outcome == model.Healed || r.Outcome == model.Passed) && e.CopySeconds == nil && e.Bytes != nil {
-			e.CopySeconds = estimateCopySeconds(r, *e.Bytes)
+		succeeded := record.Outcome == model.Healed || record.Outcome == model.Passed
+		if succeeded && estimate.CopySeconds == nil && estimate.Bytes != nil {
+			estimate.CopySeconds = estimateCopySeconds(record, *estimate.Bytes)
 		}
 	}
+
 	switch {
-	case wipes && e.CopySeconds != nil && e.OutageSeconds != nil:
-		e.OutageSeconds = new(*e.CopySeconds + *e.OutageSeconds)
-	case wipes:
-		e.OutageSeconds = e.CopySeconds
+	case wipeFirst && estimate.CopySeconds != nil && estimate.OutageSeconds != nil:
+		estimate.OutageSeconds = new(*estimate.CopySeconds + *estimate.OutageSeconds)
+	case wipeFirst:
+		estimate.OutageSeconds = estimate.CopySeconds
 	}
-	return e
+	return estimate
 }
 
-// estimateCopySeconds is how long bytes take at the rate of that rebuild's copy; nil
-// where it tells none.
-func estimateCopySeconds(r model.Record, bytes int64) *float64 {
-	for _, s := range r.Steps {
-		if s.Name == state.StepStage && s.Seconds > 0 && r.Bytes > 0 {
-			seconds := float64(bytes) / (float64(r.Bytes) / s.Seconds)
+func hasStep(record model.Record, step state.Step) bool {
+	return slices.ContainsFunc(record.Steps, func(s model.StepTime) bool { return s.Name == step })
+}
+
+// estimateCopySeconds returns how long cloning that many bytes takes at the rate of an earlier rebuild. It returns nil
+// if the record shows no rate.
+func estimateCopySeconds(earlier model.Record, bytes int64) *float64 {
+	for _, step := range earlier.Steps {
+		if step.Name == state.StepStage && step.Seconds > 0 && earlier.Bytes > 0 {
+			seconds := float64(bytes) / (float64(earlier.Bytes) / step.Seconds)
 			return &seconds
 		}
 	}
 	return nil
 }
 
-// Rebuild is an operator's rebuild of this node, or a drill or backup: by the same
-// guards, which can be overridden one by one where that is allowed at all. A
-// rollback has guards of its own.
-func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.RebuildResponse, error) {
-	answer, err := d.startRebuild(ctx, r)
-	if r.Provision {
+// Rebuild starts a manual rebuild, drill or backup of this node. The safety checks of an automatic rebuild apply, but
+// the operator can override some of them individually. A rollback has its own safety checks.
+func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.RebuildResponse, error) {
+	response, err := d.startRebuild(ctx, req)
+	if req.Provision {
 		d.recordProvisionBlocker(err)
 	}
-	return answer, err
+	return response, err
 }
 
-func (d *daemon) startRebuild(ctx context.Context, r admin.RebuildRequest) (admin.RebuildResponse, error) {
-	if r.Method != "" && r.Method != "auto" && !slices.Contains([]string{"clone", "mariabackup", "xtrabackup"}, r.Method) {
-		return admin.RebuildResponse{}, admin.Usage("unknown method %q; use clone, mariabackup or xtrabackup", r.Method)
+// startRebuild evaluates the safety checks and starts the rebuild. If the node only needs another source, it repoints
+// the node instead.
+func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (admin.RebuildResponse, error) {
+	if err := d.validateRebuild(req); err != nil {
+		return admin.RebuildResponse{}, err
 	}
-	for _, id := range r.Override {
-		if !slices.Contains(policy.GuardIDs(), id) {
-			return admin.RebuildResponse{}, admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
-		}
-		if !slices.Contains(policy.OverridableGuardIDs(), id) {
-			return admin.RebuildResponse{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(policy.OverridableGuardIDs(), ", "))
-		}
-	}
-	if wrong := policy.InvalidDonorReason(d.gossip.View(), r.From); wrong != "" {
-		return admin.RebuildResponse{}, admin.Usage("--from %s", wrong)
-	}
-	into, err := d.resolveBackupDir(r)
+	backupDir, err := d.resolveBackupDir(req)
 	if err != nil {
 		return admin.RebuildResponse{}, err
 	}
-	wish := policy.RebuildRequest{Manual: true, Drill: state.IsDrill(r.Trigger), Rollback: r.Trigger == state.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
-		WipeFirst: r.WipeFirst, Provision: r.Provision, Rejoin: r.Rejoin, Archive: r.Rejoin, BackupTo: into}
-	if r.Method == "auto" {
-		wish.Method = ""
-	}
-	decision, order := d.loop.Evaluate(ctx, wish)
-	if primary := d.alreadyRejoinedTo(decision); r.Rejoin && primary != "" {
+
+	policyReq := manualRebuildRequest(req, backupDir)
+	decision, plan := d.loop.Evaluate(ctx, policyReq)
+	primary := d.alreadyRejoinedTo(decision)
+	if req.Rejoin && primary != "" {
 		return admin.RebuildResponse{}, admin.Usage("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
 	}
 	if !decision.WouldAct {
 		return admin.RebuildResponse{}, admin.Refuse(model.Failing(decision.Guards))
 	}
-	order.Trigger, order.By, order.BackupDir = r.Trigger, d.rebuildRequester(r), into
+
+	plan.Trigger = req.Trigger
+	plan.By = d.rebuildRequester(req)
+	plan.BackupDir = backupDir
 	if decision.Remedy == state.RemedyRepoint {
-		return admin.RebuildResponse{Donor: order.Primary, Method: string(state.RemedyRepoint)}, d.loop.Repoint(ctx, order)
+		return admin.RebuildResponse{Donor: plan.Primary, Method: string(state.RemedyRepoint)}, d.loop.Repoint(ctx, plan)
 	}
-	rec, err := d.healer.Begin(ctx, order)
-	if refusal, is := errors.AsType[*model.Refusal](err); is {
-		return admin.RebuildResponse{}, leaseRefusal(decision, refusal, wish.GuardHint(refusal.Guard, d.cfg.Node.Name))
+
+	record, err := d.healer.Begin(ctx, plan)
+	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
+		return admin.RebuildResponse{}, leaseRefusal(decision, refusal, policyReq.GuardHint(refusal.Guard, d.cfg.Node.Name))
 	}
 	if err != nil {
 		return admin.RebuildResponse{}, err
 	}
-	answer := admin.RebuildResponse{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token, UsesPendingCopy: decision.PendingCopyID != ""}
-	if decision.Flashback {
-		answer.Donor, answer.Method = order.Primary, model.MethodFlashback
+
+	response := admin.RebuildResponse{
+		ID:              record.ID,
+		Donor:           record.Donor,
+		Method:          record.Method,
+		Token:           record.Token,
+		UsesPendingCopy: decision.PendingCopyID != "",
 	}
-	return answer, nil
+	if decision.Flashback {
+		response.Donor = plan.Primary
+		response.Method = model.MethodFlashback
+	}
+	return response, nil
 }
 
-// alreadyRejoinedTo is the primary, where this node follows that and has nothing of its own, so that it
-// need not rejoin; else empty. The decision has just looked for such transactions, which the
-// node's state knows only from the next census on.
+// validateRebuild returns a usage error if the request names an invalid clone method, safety check or donor.
+func (d *daemon) validateRebuild(req admin.RebuildRequest) error {
+	if !slices.Contains([]string{"", "auto", "clone", "mariabackup", "xtrabackup"}, req.Method) {
+		return admin.Usage("unknown method %q; use clone, mariabackup or xtrabackup", req.Method)
+	}
+
+	for _, id := range req.Override {
+		if !slices.Contains(policy.GuardIDs(), id) {
+			return admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
+		}
+		if !slices.Contains(policy.OverridableGuardIDs(), id) {
+			return admin.Usage("safety check %s cannot be overridden; these can: %s",
+				id, strings.Join(policy.OverridableGuardIDs(), ", "))
+		}
+	}
+
+	if reason := policy.InvalidDonorReason(d.gossip.View(), req.From); reason != "" {
+		return admin.Usage("--from %s", reason)
+	}
+	return nil
+}
+
+// manualRebuildRequest converts an operator's request into the form that package policy evaluates.
+func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.RebuildRequest {
+	converted := policy.RebuildRequest{
+		Manual:    true,
+		Drill:     state.IsDrill(req.Trigger),
+		Rollback:  req.Trigger == state.TriggerRollback,
+		From:      req.From,
+		Method:    req.Method,
+		Override:  req.Override,
+		WipeFirst: req.WipeFirst,
+		Provision: req.Provision,
+		Rejoin:    req.Rejoin,
+		Archive:   req.Rejoin,
+		BackupTo:  backupDir,
+	}
+	if req.Method == "auto" {
+		converted.Method = ""
+	}
+	return converted
+}
+
+// alreadyRejoinedTo returns the primary's name if this node replicates from it and has no errant transactions, and so
+// need not rejoin. Otherwise it returns "". It needs the decision because that has just searched for errant
+// transactions, whereas the node's state shows them only after the next schema check.
 func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
-	obs, is, view := d.lastObservation(), d.loop.State(), d.gossip.View()
-	src, s := obs.Source(), state.RoleOf(view, d.cfg.Node.Name, d.maxReportAge())
-	own := decision.HasErrant || is.Has(state.ErrantTransactions) || is.Has(state.StoppedByErrant)
-	if is.Escalation.RepointTo == "" && !own && src != nil && s.Role == state.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
-		return s.Primary
+	obs := d.lastObservation()
+	nodeState := d.loop.State()
+	view := d.gossip.View()
+	source := obs.Source()
+	verdict := state.RoleOf(view, d.cfg.Node.Name, d.maxReportAge())
+
+	hasErrant := decision.HasErrant || nodeState.Has(state.ErrantTransactions) || nodeState.Has(state.StoppedByErrant)
+	replicatesFromPrimary := source != nil && verdict.Role == state.RoleReplica &&
+		source.UUID == view.Nodes[verdict.Primary].ServerUUID
+	if nodeState.Escalation.RepointTo == "" && !hasErrant && replicatesFromPrimary {
+		return verdict.Primary
 	}
 	return ""
 }
 
-// resolveBackupDir is where a backup is left: a directory that backup.dirs allows.
-func (d *daemon) resolveBackupDir(r admin.RebuildRequest) (string, error) {
-	if r.Trigger != state.TriggerBackup {
+// resolveBackupDir returns the directory in which to store the requested backup, which backup.dirs must allow. It
+// returns "" if the request is not for a backup.
+func (d *daemon) resolveBackupDir(req admin.RebuildRequest) (string, error) {
+	if req.Trigger != state.TriggerBackup {
 		return "", nil
 	}
 	if len(d.cfg.Backup.Dirs) == 0 {
 		return "", admin.Usage("no backup directory is configured: add one to backup.dirs, and run `systemctl reload resilver`")
 	}
-	into, err := datadir.ResolveBackupDir(r.To, d.cfg.Backup.Dirs)
+
+	dir, err := datadir.ResolveBackupDir(req.To, d.cfg.Backup.Dirs)
 	if err != nil {
 		return "", admin.Usage("--to: %v; it must be an existing directory in backup.dirs that is not world-writable", err)
 	}
-	return into.Path, nil
+	return dir.Path, nil
 }
 
-// leaseRefusal is a refusal that came after every guard had passed, told as that
-// guard's: what it wants, and whether it may be overridden.
-func leaseRefusal(d model.Decision, no *model.Refusal, hint string) error {
-	i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == no.Guard })
+// leaseRefusal handles the case that Raft refuses the rebuild lease after all safety checks have passed. It reports the
+// refusal as a failure of the check with the same id, so that the operator sees what that check requires and whether
+// it can be overridden.
+func leaseRefusal(decision model.Decision, refusal *model.Refusal, hint string) error {
+	i := slices.IndexFunc(decision.Guards, func(g model.Guard) bool { return g.ID == refusal.Guard })
 	if i < 0 {
-		return no
+		return refusal
 	}
-	g := d.Guards[i]
-	g.Verdict, g.Reason, g.Hint = model.Fail, no.Reason, hint
-	return admin.Refuse([]model.Guard{g})
+
+	guard := decision.Guards[i]
+	guard.Verdict = model.Fail
+	guard.Reason = refusal.Reason
+	guard.Hint = hint
+	return admin.Refuse([]model.Guard{guard})
 }
 
-// Cancel ends this node's restart, or its rebuild before the stop, and says which.
+// Cancel cancels this node's restart, or its rebuild if that has not yet stopped mysqld. The response says which of the
+// two it cancelled.
 func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, error) {
 	if id := d.restarts.Cancel(by); id != "" {
 		return admin.CancelResponse{InProgress: new(true), ID: id, Restart: true}, nil
@@ -178,5 +257,16 @@ func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, err
 	return admin.CancelResponse{InProgress: new(id != ""), ID: id}, err
 }
 
-// Serving is what is known now of whether clients may be sent to this node.
+// Serving returns the latest state from which the health checks decide whether clients may be sent to this node.
 func (d *daemon) Serving() state.Serving { return d.loop.Serving() }
+
+// rebuildRequester returns whom the history names as the requester of a rebuild. A new container requests its first
+// clone as root and without options; such a request is attributed to the first start.
+func (d *daemon) rebuildRequester(req admin.RebuildRequest) string {
+	phase, _ := boot.FirstStart(d.cfg.StateDir)
+	hasOptions := req.From != "" || req.Method != "" || len(req.Override) > 0
+	if phase == boot.PhaseJoining && req.Provision && !hasOptions {
+		return policy.ByFirstStart
+	}
+	return req.By
+}

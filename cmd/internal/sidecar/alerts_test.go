@@ -25,9 +25,8 @@ import (
 
 var deployDir = filepath.Join("..", "..", "..", "deploy")
 
-// gatherAllMetrics is all that a sidecar can tell, that which is mostly absent among it: the
-// values of each label by metric, where a histogram has three names, and the metrics
-// of resilver's own as they are scraped.
+// gatherAllMetrics makes a sidecar export every metric, including those that are usually absent. It returns the label
+// values by metric and label name, with three names for a histogram, and the scraped text of resilver's own metrics.
 func gatherAllMetrics(t *testing.T) (map[string]map[string][]string, []byte) {
 	t.Helper()
 	s, err := newSidecar(singleNodeConfig(t), Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
@@ -58,7 +57,7 @@ func gatherAllMetrics(t *testing.T) (map[string]map[string][]string, []byte) {
 	}
 	known, text := map[string]map[string][]string{"up": {}}, bytes.Buffer{}
 	for _, f := range families {
-		if !strings.HasPrefix(f.GetName(), "resilver_") { // the library's
+		if !strings.HasPrefix(f.GetName(), "resilver_") { // metrics of the Prometheus library
 			continue
 		}
 		if _, err := expfmt.MetricFamilyToText(&text, f); err != nil {
@@ -79,8 +78,8 @@ func gatherAllMetrics(t *testing.T) (map[string]map[string][]string, []byte) {
 	return known, text.Bytes()
 }
 
-// loadAlerts are the texts of the rules, by the alert's name: expressions, and what asks
-// for more.
+// loadAlerts returns the expression and annotations of each alerting rule, by alert name. Annotations can contain
+// queries too.
 func loadAlerts(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(deployDir, "prometheus", "resilver.rules.yml"))
@@ -107,7 +106,7 @@ func loadAlerts(t *testing.T) map[string]string {
 	return out
 }
 
-// loadPanelQueries are the queries of the dashboard, by the title of their panel.
+// loadPanelQueries returns the queries of the Grafana dashboard, by panel title.
 func loadPanelQueries(t *testing.T) map[string][]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(deployDir, "grafana", "resilver.json"))
@@ -146,9 +145,9 @@ var (
 	groupingPattern = regexp.MustCompile(`\b(?:by|without|on|ignoring)\s*\(([^)]*)\)`)
 )
 
-// unknownNamesIn is what a query names that no sidecar has.
+// unknownNamesIn returns the metrics, labels and label values in a query that no sidecar exports.
 func unknownNamesIn(query string, known map[string]map[string][]string) []string {
-	added := []string{"job", "instance"} // by Prometheus
+	added := []string{"job", "instance"} // labels that Prometheus adds
 	var out []string
 	for _, s := range selectorPattern.FindAllStringSubmatch(query, -1) {
 		labels, ok := known[s[1]]
@@ -183,8 +182,8 @@ func unknownNamesIn(query string, known map[string]map[string][]string) []string
 	return out
 }
 
-// TestAlertsAndPanelsUseOnlyExportedMetrics: a name that no sidecar has makes an alert that
-// never fires, and a panel that stays empty.
+// TestAlertsAndPanelsUseOnlyExportedMetrics guards against misspelt names, with which an alert never fires and a panel
+// stays empty.
 func TestAlertsAndPanelsUseOnlyExportedMetrics(t *testing.T) {
 	known, _ := gatherAllMetrics(t)
 	for alert, text := range loadAlerts(t) {
@@ -235,8 +234,8 @@ func runPromtool(t *testing.T, stdin []byte, args ...string) {
 	}
 }
 
-// TestPromtool: Prometheus takes the rules, the example and the dashboard's queries,
-// the alerts fire when they should, and the metrics are named as is usual.
+// TestPromtool checks that Prometheus accepts the rules, the example configuration and the dashboard's queries, that
+// the alerts fire when they should, and that the metric names follow its conventions.
 func TestPromtool(t *testing.T) {
 	testtier.Integration(t)
 	dir := filepath.Join(deployDir, "prometheus")

@@ -29,16 +29,29 @@ type Arbiter struct {
 	secret      *secretSync // nil outside containers
 }
 
-func newArbiter(cfg *config.Config, o Options) (*Arbiter, error) {
-	a := &Arbiter{
-		member: member{cfg: cfg, opts: o.withDefaults(), nodeMetrics: newMemberMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)},
-	}
+func newArbiter(cfg *config.Config, opts Options) (*Arbiter, error) {
+	a := &Arbiter{member: member{
+		cfg:         cfg,
+		opts:        opts.withDefaults(),
+		nodeMetrics: newMemberMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, opts.Version),
+	}}
 	a.nodeMetrics.setRole(state.RoleArbiter)
-	a.nodeMetrics.setServesWrites(false) // ResilverNoPrimary ignores a cluster in which a node lacks this metric
+	// The alert ResilverNoPrimary ignores a cluster in which a node lacks this metric.
+	a.nodeMetrics.setServesWrites(false)
 
-	return a, a.build(a.lockStateDir, a.buildPeerPort, a.buildRaft, a.buildGossip, a.buildVoter, a.buildSecret, a.buildEvents, a.buildNotifier)
+	return a, a.build(
+		a.lockStateDir,
+		a.buildPeerPort,
+		a.buildRaft,
+		a.buildGossip,
+		a.buildVoter,
+		a.buildSecret,
+		a.buildEvents,
+		a.buildNotifier,
+	)
 }
 
+// buildVoter builds the arbiter's part in failovers: it votes on lease renewals and probes the primary's SQL port.
 func (a *Arbiter) buildVoter() error {
 	a.trackSettings(func(*config.Config) {})
 	a.leaseVoter = fence.NewLeaseVoter(a.raft.Primary)
@@ -47,7 +60,7 @@ func (a *Arbiter) buildVoter() error {
 	return nil
 }
 
-// handlers answer the requests that package peer lets through to an arbiter.
+// handlers returns the handlers for the requests that package peer allows for an arbiter.
 func (a *Arbiter) handlers() peer.Handlers {
 	withoutServer := func(context.Context, string) (model.PeerState, error) {
 		return stateForNonMembers(state.Observation{}, a.raft.Primary()), nil
@@ -76,27 +89,40 @@ func (a *Arbiter) Run(ctx context.Context) (err error) {
 	}
 
 	a.startedAt = time.Now()
-	sock, err := a.listenAdmin(arbiterAPI{a})
+	adminServer, err := a.listenAdmin(arbiterAPI{a})
 	if err != nil {
 		return err
 	}
 	a.publishReport()
+
+	// An arbiter has no first probe to wait for, so it serves HTTP at once.
 	ready := make(chan struct{})
 	close(ready)
-
 	g, ctx := errgroup.WithContext(ctx)
 	a.serveHTTP(ctx, g, arbiterAPI{a}, ready)
-	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.runNotifier, a.runReporter, a.portWitness.Run, a.runSecretSync} {
+
+	tasks := []func(context.Context) error{
+		adminServer.Serve,
+		a.voter.Run,
+		a.events.Run,
+		a.runNotifier,
+		a.runReporter,
+		a.portWitness.Run,
+		a.runSecretSync,
+	}
+	for _, run := range tasks {
 		g.Go(func() error { return run(ctx) })
 	}
 
 	a.procLimiter.limitIfIdle()
 	a.opts.Ready()
-	a.opts.Logger.Info("running as an arbiter", "node", a.cfg.Node.Name, "cluster", a.cfg.Cluster.Name, "version", a.opts.Version)
+	a.opts.Logger.Info("running as an arbiter",
+		"node", a.cfg.Node.Name, "cluster", a.cfg.Cluster.Name, "version", a.opts.Version)
 	return g.Wait()
 }
 
-// runReporter tells the other nodes, the metrics and the service manager that this node is alive, until ctx ends.
+// runReporter tells the other nodes, the metrics and the service manager that this node is alive, until ctx is
+// cancelled.
 func (a *Arbiter) runReporter(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(a.cfg.Probe.Interval)) == nil {
 		a.publishReport()
@@ -104,6 +130,7 @@ func (a *Arbiter) runReporter(ctx context.Context) error {
 	return nil
 }
 
+// publishReport publishes the arbiter's gossip report, updates the metrics and sends the heartbeat.
 func (a *Arbiter) publishReport() {
 	a.gossip.Publish(state.ArbiterReport(a.portWitness.Reached(), time.Now()))
 	a.exportClusterMetrics()

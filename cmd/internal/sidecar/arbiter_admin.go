@@ -15,19 +15,20 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// arbiterAPI answers an arbiter's admin socket and HTTP port.
+// arbiterAPI implements the admin API and the HTTP endpoints of an arbiter.
 type arbiterAPI struct{ *Arbiter }
 
-// Status is the cluster as the arbiter sees it.
+// Status returns the cluster's status as the arbiter sees it.
 func (a arbiterAPI) Status(context.Context) (admin.Status, error) {
-	view, group := a.gossip.View(), a.raft.State()
-	out := a.clusterStatus(view, group, state.WritesOf(view, group.ClusterRecord(view.Self), a.maxReportAge()))
-	out.Secret = a.secretFindings()
-	out.Verdict = admin.VerdictOf(out)
-	return out, nil
+	view := a.gossip.View()
+	cluster := a.raft.State()
+	status := a.clusterStatus(view, cluster, state.WritesOf(view, cluster.ClusterRecord(view.Self), a.maxReportAge()))
+	status.Secret = a.secretFindings()
+	status.Verdict = admin.VerdictOf(status)
+	return status, nil
 }
 
-// History has the rebuilds and failovers. Restarts of replication are known only to data nodes.
+// History returns the rebuilds and failovers. Only data nodes know about restarts of replication.
 func (a arbiterAPI) History(context.Context) ([]model.Record, error) {
 	return sortNewestFirst(a.raftHistory(nil)), nil
 }
@@ -39,42 +40,50 @@ func (a arbiterAPI) Events(_ context.Context, since time.Time) ([]model.Event, e
 
 // Doctor checks the state directory and the connections to the other nodes.
 func (a arbiterAPI) Doctor(ctx context.Context) (admin.Doctor, error) {
-	// Right after the start, the lack of a leader is no fault.
+	// Right after the start, it is normal to have no Raft leader yet, so wait for one.
 	_ = retry.Until(ctx, time.Until(a.startedAt.Add(startupGracePeriod)), startupGracePeriod/60, func() (bool, error) {
 		return a.raft.State().Quorum, nil
 	})
 
-	group := a.raft.State()
-	found := doctor.EvaluateArbiter(doctor.Facts{
+	cluster := a.raft.State()
+	findings := doctor.EvaluateArbiter(doctor.Facts{
 		Node:       a.cfg.Node.Name,
-		Quorum:     group.Quorum,
-		Members:    len(group.Members),
+		Quorum:     cluster.Quorum,
+		Members:    len(cluster.Members),
 		HasWebhook: a.webhook != nil,
 		Peers:      a.checkPeers(ctx),
 	})
 	disk := statedir.ProbeWrite(a.cfg.StateDir)
-	found.StateDir(disk, disk.Err == nil && consensus.DiskReserveUsed(a.raftDir()))
-	found = append(found, a.secretFindings()...)
-	found = append(found, a.certificateFindings()...)
-	found = append(found, a.webhookFindings()...)
-	return admin.Doctor{Node: a.cfg.Node.Name, Config: a.configPath(), OK: found.OK(), Findings: found}, nil
+	findings.StateDir(disk, disk.Err == nil && consensus.DiskReserveUsed(a.raftDir()))
+	findings = append(findings, a.secretFindings()...)
+	findings = append(findings, a.certificateFindings()...)
+	findings = append(findings, a.webhookFindings()...)
+	return admin.Doctor{
+		Node:     a.cfg.Node.Name,
+		Config:   a.configPath(),
+		OK:       findings.OK(),
+		Findings: findings,
+	}, nil
 }
 
 // Serving makes every health check for load balancers fail.
 func (a arbiterAPI) Serving() state.Serving {
-	return state.Serving{Node: a.cfg.Node.Name, OwnRole: state.RoleVerdict{Role: state.RoleArbiter, Why: "it is an arbiter"}}
+	return state.Serving{
+		Node:    a.cfg.Node.Name,
+		OwnRole: state.RoleVerdict{Role: state.RoleArbiter, Why: "it is an arbiter"},
+	}
 }
 
 // IneligibleReason says why an arbiter is not promoted.
 func (arbiterAPI) IneligibleReason(context.Context, time.Duration) string { return "it is an arbiter" }
 
-// dataNodeRequiredError refuses a command that needs a local mysqld.
+// dataNodeRequiredError returns the error for a command that needs a local mysqld.
 func (a arbiterAPI) dataNodeRequiredError() error {
-	where := "a data node"
+	targets := "a data node"
 	if names := a.gossip.View().Names(); len(names) > 0 {
-		where = strings.Join(names, " or ")
+		targets = strings.Join(names, " or ")
 	}
-	return admin.Usage("%s is an arbiter and has no mysqld: run this command on %s", a.cfg.Node.Name, where)
+	return admin.Usage("%s is an arbiter and has no mysqld: run this command on %s", a.cfg.Node.Name, targets)
 }
 
 func (a arbiterAPI) Plan(context.Context, admin.PlanRequest) (admin.Plan, error) {

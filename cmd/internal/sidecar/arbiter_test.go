@@ -84,7 +84,7 @@ func TestArbiter(t *testing.T) {
 		}
 	})
 
-	t.Run("doctor misses no server", func(t *testing.T) {
+	t.Run("doctor does not report a missing mysqld", func(t *testing.T) {
 		found, err := client.Doctor(t.Context())
 		tooFew := slices.ContainsFunc(found.Findings, func(f admin.Finding) bool { return f.ID == "voters" })
 		if err != nil || !found.OK || !tooFew {

@@ -40,8 +40,8 @@ func (d *boundedDisk) queue(name string) *statedir.Queue {
 	return d.queues[name]
 }
 
-// wait returns once all writes have completed. The sidecar holds the lock on state_dir until then, so that a late
-// write cannot replace one of its successor.
+// wait returns once all writes have completed. The sidecar holds the lock on state_dir until then, so that a late write
+// cannot overwrite a file of the next sidecar process.
 func (d *boundedDisk) wait() {
 	d.mu.Lock()
 	queues := slices.Collect(maps.Values(d.queues))

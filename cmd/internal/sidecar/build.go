@@ -21,6 +21,7 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
+// buildStateDir locks state_dir, and arranges that pending writes complete before it is unlocked.
 func (s *Sidecar) buildStateDir() error {
 	if err := s.lockStateDir(); err != nil {
 		return err
@@ -29,61 +30,87 @@ func (s *Sidecar) buildStateDir() error {
 	return nil
 }
 
+// buildServer creates the client for the local mysqld.
 func (s *Sidecar) buildServer() error {
 	password, err := readSecretFile(s.cfg.MySQL.PasswordFile)
 	if err != nil {
 		return err
 	}
-	if s.initialReplicationPassword, err = readSecretFile(s.cfg.MySQL.Replication.PasswordFile); err != nil {
+	s.initialReplicationPassword, err = readSecretFile(s.cfg.MySQL.Replication.PasswordFile)
+	if err != nil {
 		return err
 	}
-	o := s.connectionOptions(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
-	o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.service) }
-	o.IsExternal = s.externalSource.FeedsPrimary
-	o.DonorAccount = s.donorAccount
-	o.ReplicaStart = (&replicaStartReader{sidecar: s}).last
-	if s.server, err = mysql.Open(o); err != nil {
+
+	opts := s.connectionOptions(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
+	opts.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.service) }
+	opts.IsExternal = s.externalSource.FeedsPrimary
+	opts.DonorAccount = s.donorAccount
+	opts.ReplicaStart = (&replicaStartReader{sidecar: s}).last
+	s.server, err = mysql.Open(opts)
+	if err != nil {
 		return err
 	}
+
 	s.onStop("connections to mysqld", s.server.Disconnect)
 	return nil
 }
 
-// minTemporaryServerTimeout is of a statement at a private server, at least: no client
-// waits for one, and one that is slow must not cost the copy.
+// minTemporaryServerTimeout is the minimum statement timeout on a temporary mysqld. No client waits for such a server,
+// and a slow statement must not cause the clone to be discarded.
 const minTemporaryServerTimeout = 10 * time.Second
 
-// connectionOptions is this node's own at a server: the live one, or a private one during
-// a rehearsal.
+// connectionOptions returns the options for logging in with the sidecar's account. The socket is that of the live
+// mysqld, or of the temporary mysqld that validates a clone.
 func (s *Sidecar) connectionOptions(socket string, password secret.Secret, timeout time.Duration) mysql.Options {
-	o := mysql.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.opts.Logger}
-	if s.opts.Secret != nil && !password.IsZero() {
-		o.Passwords = func() []secret.Secret { return s.secret.accounts.CandidatePasswords() } // built later
+	opts := mysql.Options{
+		Socket:   socket,
+		User:     s.cfg.MySQL.User,
+		Password: password,
+		Timeout:  timeout,
+		Logger:   s.opts.Logger,
 	}
-	return o
+	if s.opts.Secret != nil && !password.IsZero() {
+		opts.Passwords = func() []secret.Secret { return s.secret.accounts.CandidatePasswords() } // s.secret is built later
+	}
+	return opts
 }
 
+// buildService creates the client for the service manager that starts and stops mysqld.
 func (s *Sidecar) buildService() error {
-	m := s.cfg.MySQL.Service
-	switch m.Kind {
+	cfg := s.cfg.MySQL.Service
+	switch cfg.Kind {
 	case config.ServiceSupervise:
 		s.service = service.Supervised{Socket: SuperviseSocket(s.cfg.StateDir)}
+
 	case config.ServiceSystemd:
-		unit, err := service.NewSystemd(service.SystemdOptions{Unit: m.Unit, HoldFile: service.HoldPath(s.cfg.StateDir), Logger: s.opts.Logger})
+		unit, err := service.NewSystemd(service.SystemdOptions{
+			Unit:     cfg.Unit,
+			HoldFile: service.HoldPath(s.cfg.StateDir),
+			Logger:   s.opts.Logger,
+		})
 		if err != nil {
 			return fmt.Errorf("mysql.service: %w", err)
 		}
 		s.service = unit
+
 	case config.ServiceCommand:
-		command, err := service.NewCommand(service.CommandOptions{Start: m.Start, Stop: m.Stop, Status: m.Status,
-			Timeout: statusCommandTimeout, StopTimeout: service.ShutdownStallTimeout, ServerPID: s.startingPID, Logger: s.opts.Logger,
-			StartTimeout: max(s.cfg.Rebuild.StallTimeout, s.cfg.Rebuild.Deadlines[string(state.StepStart)])})
+		command, err := service.NewCommand(service.CommandOptions{
+			Start:        cfg.Start,
+			Stop:         cfg.Stop,
+			Status:       cfg.Status,
+			Timeout:      statusCommandTimeout,
+			StopTimeout:  service.ShutdownStallTimeout,
+			ServerPID:    s.startingPID,
+			Logger:       s.opts.Logger,
+			StartTimeout: max(s.cfg.Rebuild.StallTimeout, s.cfg.Rebuild.Deadlines[string(state.StepStart)]),
+		})
 		if err != nil {
 			return fmt.Errorf("mysql.service: %w", err)
 		}
 		s.service = command
+
 	default:
-		return fmt.Errorf("mysql.service.kind: unknown value %q", m.Kind)
+		return fmt.Errorf("mysql.service.kind: unknown value %q", cfg.Kind)
 	}
 	return nil
 }
@@ -91,7 +118,7 @@ func (s *Sidecar) buildService() error {
 // statusCommandTimeout is how long a status command may take.
 const statusCommandTimeout = time.Minute
 
-// startingPID returns the mysqld that has opened the last known datadir, or 0.
+// startingPID returns the PID of the mysqld that has locked the last known datadir, or 0.
 func (s *Sidecar) startingPID(context.Context) int {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
@@ -100,17 +127,25 @@ func (s *Sidecar) startingPID(context.Context) int {
 	return service.LockHolder(service.DataHomeDir(last.Datadir, last.Paths))
 }
 
-// SuperviseSocket is where `resilver supervise` listens.
+// SuperviseSocket returns the path of the socket on which `resilver supervise` listens.
 func SuperviseSocket(stateDir string) string { return filepath.Join(stateDir, "supervise.sock") }
 
+// buildRecorder builds the recorder, which saves the last known state of mysqld, and the crash detector.
 func (s *Sidecar) buildRecorder() (err error) {
-	s.recorder, err = mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: s.cfg.StateDir, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
-		Socket: s.cfg.MySQL.Socket, MaxProbeGap: s.maxReportAge(), Logger: s.opts.Logger})
+	s.recorder, err = mysqld.NewRecorder(mysqld.RecorderOptions{
+		StateDir:    s.cfg.StateDir,
+		Server:      mysqld.LiveServer{Server: s.server},
+		Machine:     mysqld.Host{Listener: s.server.ListenerPID},
+		Socket:      s.cfg.MySQL.Socket,
+		MaxProbeGap: s.maxReportAge(),
+		Logger:      s.opts.Logger,
+	})
 	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.recorder, s.opts.Logger)
 	s.onStop("writes of the crash record", func() error { s.crashes.Wait(); return nil })
 	return err
 }
 
+// buildLoop builds the watchdog loop, which probes mysqld and decides on recovery actions.
 func (s *Sidecar) buildLoop() (err error) {
 	last, _ := s.recorder.LastSeen() // the recorder has logged the error
 	enforcer := s.newReadOnlyEnforcer()
@@ -125,7 +160,7 @@ func (s *Sidecar) buildLoop() (err error) {
 
 		Policy:     s.policy,
 		Limits:     s.limits,
-		Prober:     crashProber{mysqld.NewProber(s.instance), s},
+		Prober:     crashProber{Prober: mysqld.NewProber(s.instance), sidecar: s},
 		Cluster:    s.gossip,
 		Leases:     s.raft,
 		Gatherer:   s.healer,
@@ -162,30 +197,39 @@ func (s *Sidecar) buildLoop() (err error) {
 	return err
 }
 
-func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.Decision) {
+// onObservation runs after each pass of the watchdog loop. It sends the heartbeat, updates the metrics, and passes the
+// probe's result to the components that act on it.
+func (s *Sidecar) onObservation(obs state.Observation, nodeState state.State, decision model.Decision) {
 	s.opts.Heartbeat()
 	s.closeFirstProbe.Do(func() { close(s.firstProbe) })
-	s.metrics.recordObservation(is, d)
+
+	s.metrics.recordObservation(nodeState, decision)
 	s.exportClusterMetrics()
-	view, fresh := s.gossip.View(), s.maxReportAge()
-	s.metrics.setRole(state.RoleOf(view, s.cfg.Node.Name, fresh).Role)
+	view := s.gossip.View()
+	maxReportAge := s.maxReportAge()
+	s.metrics.setRole(state.RoleOf(view, s.cfg.Node.Name, maxReportAge).Role)
+
+	// WhyNotPrimary also requires that a quorum has confirmed the role since mysqld started.
 	serving := s.loop.Serving()
-	leads := serving.WhyNotPrimary() == "" // which a majority has confirmed since the server's start
-	s.metrics.setServesWrites(leads && !is.CannotCommit())
-	if leads && !s.wasWritablePrimary { // what only it had is everybody's now
+	isWritablePrimary := serving.WhyNotPrimary() == ""
+	s.metrics.setServesWrites(isWritablePrimary && !nodeState.CannotCommit())
+	if isWritablePrimary && !s.wasWritablePrimary {
+		// After a promotion, this node's errant transactions are part of the cluster's history.
 		if err := s.disk.queue("errant transactions").Write(statedir.ShortTimeout, s.clearErrant); err != nil {
 			s.opts.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}
-	s.wasWritablePrimary = leads
+	s.wasWritablePrimary = isWritablePrimary
+
 	s.notifyRole(obs, &serving)
 	s.datalessTracker.Notify(obs)
-	s.metrics.setPurgeTime(model.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
+
+	s.metrics.setPurgeTime(model.PurgedAt(view, s.cfg.Node.Name, maxReportAge), time.Now())
 	s.metrics.scan.update(s.scanner.Status())
 	s.metrics.setLastDrill(model.LastDrill(s.raft.State().History, s.cfg.Node.Name))
 }
 
-// readSecretFile reads a secret file; no path is no secret.
+// readSecretFile reads a password or key from a file. It returns an empty secret if path is empty.
 func readSecretFile(path string) (secret.Secret, error) {
 	if path == "" {
 		return secret.Secret{}, nil
@@ -193,12 +237,17 @@ func readSecretFile(path string) (secret.Secret, error) {
 	return secret.FromFile(path)
 }
 
-// buildRetention builds what watches, at the primary, whether its binary logs still
-// reach back to what each replica lacks.
+// buildRetention builds the monitor that checks, on the primary, whether the binary logs still contain the transactions
+// that each replica lacks.
 func (s *Sidecar) buildRetention() (err error) {
 	s.retention, err = retention.New(retention.Options{
-		Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: s.maxReportAge(),
-		Server: s.server, Cluster: s.gossip, LastObservation: s.lastObservation, Logger: s.opts.Logger,
+		Node:            s.cfg.Node.Name,
+		Interval:        s.cfg.Probe.Interval,
+		MaxReportAge:    s.maxReportAge(),
+		Server:          s.server,
+		Cluster:         s.gossip,
+		LastObservation: s.lastObservation,
+		Logger:          s.opts.Logger,
 	})
 	return err
 }

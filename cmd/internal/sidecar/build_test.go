@@ -9,8 +9,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestEachStepHasItsDeadline: the configuration knows the steps by name, apart
-// from those that are never given up.
+// TestEachStepHasItsDeadline checks that rebuild.deadlines accepts every step, except those that are never aborted.
 func TestEachStepHasItsDeadline(t *testing.T) {
 	for _, step := range state.Steps() {
 		_, err := config.Load(strings.NewReader("cluster: {name: a, join: ['db1:7373']}\nrebuild: {deadlines: {"+string(step)+": 1h}}\n"), "f")
@@ -21,12 +20,11 @@ func TestEachStepHasItsDeadline(t *testing.T) {
 	}
 }
 
-// TestToolDirsUsesAbsolutePathEntriesOrDefaults: a PATH decides alone, where there is one.
 func TestToolDirsUsesAbsolutePathEntriesOrDefaults(t *testing.T) {
 	for path, want := range map[string][]string{
 		"/nowhere":          {"/nowhere"},
 		"/a:/b/c:/usr/bin":  {"/a", "/b/c", "/usr/bin"},
-		"here:./there::/a:": {"/a"}, // not what lies where a sidecar happens to be
+		"here:./there::/a:": {"/a"}, // entries relative to the working directory are ignored
 		"":                  {"/usr/bin", "/usr/sbin"},
 	} {
 		t.Setenv("PATH", path)

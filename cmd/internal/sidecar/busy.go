@@ -7,13 +7,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Busy says for what this sidecar should not be restarted now; empty: nothing.
+// Busy returns why this sidecar should not be restarted now, or "" if it can be.
 func (s *Sidecar) Busy() string {
 	if !s.healerResumed.Load() {
 		return "the sidecar is starting"
 	}
-	if r := s.healer.Running(); r != nil {
-		return fmt.Sprintf("rebuild %s of this node is in progress", r.ID)
+	if rebuild := s.healer.Running(); rebuild != nil {
+		return fmt.Sprintf("rebuild %s of this node is in progress", rebuild.ID)
 	}
 	if s.role.StopPlanned() {
 		return "mysqld is being stopped"
@@ -24,25 +24,28 @@ func (s *Sidecar) Busy() string {
 	return operationInProgress(s.raft.State())
 }
 
-// operationInProgress is the rebuild, drill or backup that has the lease, whoever copies from
-// whom: a copy asks more nodes than its donor. A lease that is critical for too
-// long has opened the breaker, and may stay for ever.
-func operationInProgress(s model.ConsensusState) string {
-	l := s.ActiveLease()
-	if l == nil || l.Phase == model.PhaseCritical && s.Breaker.Open {
+// operationInProgress describes the rebuild, drill, backup or restart that holds the rebuild lease, or returns "". It
+// concerns every node, because a clone contacts more nodes than its donor. It ignores a lease that has been in its
+// critical phase for so long that the circuit breaker has opened, because that lease may never be released.
+func operationInProgress(cluster model.ConsensusState) string {
+	lease := cluster.ActiveLease()
+	if lease == nil || lease.Phase == model.PhaseCritical && cluster.Breaker.Open {
 		return ""
 	}
-	if l.Trigger == state.TriggerRestart {
-		return "a restart of mysqld on " + l.Holder + " is in progress"
+	if lease.Trigger == state.TriggerRestart {
+		return "a restart of mysqld on " + lease.Holder + " is in progress"
 	}
-	return fmt.Sprintf("rebuild %s of %s from %s is in progress", l.ID, l.Holder, l.Donor)
+	return fmt.Sprintf("rebuild %s of %s from %s is in progress", lease.ID, lease.Holder, lease.Donor)
 }
 
-// Retire is Busy for a caller that ends this sidecar where nothing keeps it: then
-// nothing begins here any more.
-func (s *Sidecar) Retire() (busy string) {
-	if busy = s.Busy(); busy == "" && !s.healer.StopIfIdle() {
-		busy = "a rebuild of this node is starting"
+// Retire prepares the sidecar for being stopped. It returns why the sidecar is busy, or "" if it is idle; in that case
+// the sidecar starts no further rebuild.
+func (s *Sidecar) Retire() string {
+	if reason := s.Busy(); reason != "" {
+		return reason
 	}
-	return busy
+	if !s.healer.StopIfIdle() {
+		return "a rebuild of this node is starting"
+	}
+	return ""
 }

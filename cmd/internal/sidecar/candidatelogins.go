@@ -24,10 +24,10 @@ const (
 type candidateLogin struct {
 	outcome model.LoginOutcome
 	address string
-	due     time.Time // of the next test
+	due     time.Time // when the next test is due
 }
 
-// testCandidateLogins reports the outcomes to package role until ctx ends.
+// testCandidateLogins reports the outcomes to package role until ctx is cancelled.
 func (s *Sidecar) testCandidateLogins(ctx context.Context) {
 	latest := map[string]candidateLogin{}
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {

@@ -2,7 +2,10 @@ package sidecar
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"slices"
+	"sync"
 	"time"
 
 	"resilver/healing/clone/donor"
@@ -22,7 +25,7 @@ func newChecksumLanes() checksumLanes {
 	return checksumLanes{routine: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
 }
 
-// enter waits for the request's turn.
+// enter waits until no other request of the same urgency is running. The caller must call leave when it is done.
 func (l checksumLanes) enter(ctx context.Context, request model.ChecksumRequest) (leave func(), err error) {
 	lane := l.routine
 	if request.Urgent || request.Token != 0 {
@@ -38,44 +41,135 @@ func (l checksumLanes) enter(ctx context.Context, request model.ChecksumRequest)
 	}
 }
 
-// handleChecksums reads this node's tables for a peer. A request with a lease token is refused once the token is stale.
-func (s *Sidecar) handleChecksums(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error) {
-	asked := time.Now()
-	if order.Token != 0 {
-		if err := donor.AwaitToken(ctx, func() error { return s.raft.CheckHolder(order.ClusterID, order.Token, caller) }); err != nil {
+// handleChecksums computes checksums of this node's tables for a peer, or lists the tables that can be compared. It
+// refuses a request whose rebuild lease token is stale.
+func (s *Sidecar) handleChecksums(ctx context.Context, caller string, req model.ChecksumRequest) (model.Checksums, error) {
+	requestedAt := time.Now()
+	if req.Token != 0 {
+		checkToken := func() error { return s.raft.CheckHolder(req.ClusterID, req.Token, caller) }
+		if err := donor.AwaitToken(ctx, checkToken); err != nil {
 			return model.Checksums{}, err
 		}
 	}
-	if sums, ok := s.cachedChecksums(order, asked); ok {
+	if sums, ok := s.cachedChecksums(req, requestedAt); ok {
 		return sums, nil
 	}
 
-	leave, err := s.checksumLanes.enter(ctx, order)
+	leave, err := s.checksumLanes.enter(ctx, req)
 	if err != nil {
 		return model.Checksums{}, err
 	}
 	defer leave()
-	if order.ListTables {
+
+	if req.ListTables {
 		tables, skipped, err := s.server.ComparableTables(ctx)
 		return model.Checksums{Tables: tables, Skipped: skipped}, err
 	}
-	if sums, ok := s.cachedChecksums(order, asked); ok { // read by the request that this one waited for
+	// The request that this one waited for may have computed the same checksums.
+	if sums, ok := s.cachedChecksums(req, requestedAt); ok {
 		return sums, nil
 	}
 
-	began := time.Now()
-	sums, err := s.server.Checksums(ctx, order)
+	readStartedAt := time.Now()
+	sums, err := s.server.Checksums(ctx, req)
 	if err == nil {
-		s.checksumCache.put(order, began, sums)
+		s.checksumCache.put(req, readStartedAt, sums)
 	}
 	return sums, err
 }
 
-// cachedChecksums answers a request with checksums that were computed for another replica, if it allows that.
-func (s *Sidecar) cachedChecksums(request model.ChecksumRequest, asked time.Time) (model.Checksums, bool) {
-	sums, ok := s.checksumCache.find(request, asked)
-	if now := s.lastObservation(); !ok || request.RequirePrimary && !now.Writable() {
+// cachedChecksums returns checksums that were computed for another replica, if the request allows that.
+func (s *Sidecar) cachedChecksums(req model.ChecksumRequest, requestedAt time.Time) (model.Checksums, bool) {
+	sums, found := s.checksumCache.find(req, requestedAt)
+	obs := s.lastObservation()
+	if !found || req.RequirePrimary && !obs.Writable() {
 		return model.Checksums{}, false
 	}
 	return sums, true
+}
+
+// maxCachedChecksums limits the entries of checksumCache. A small cache suffices, because replicas that compare all
+// their tables start at about the same time and request the ranges in the same order.
+const maxCachedChecksums = 64
+
+// checksumCache keeps the checksums that were computed for one replica for the other replicas, so that this node reads
+// its tables only once for all of them.
+type checksumCache struct {
+	mu      sync.Mutex
+	entries []checksumCacheEntry // oldest first
+}
+
+type checksumCacheEntry struct {
+	key           string
+	readStartedAt time.Time // before they were read
+	sums          model.Checksums
+}
+
+// find returns cached checksums for the request's ranges. An entry that starts earlier in the first table also
+// matches; find then returns its remaining chunks, with duration and size scaled down. It ignores entries that were
+// already req.MaxAgeSeconds old at requestedAt.
+func (c *checksumCache) find(req model.ChecksumRequest, requestedAt time.Time) (sums model.Checksums, found bool) {
+	if req.MaxAgeSeconds <= 0 || len(req.Ranges) == 0 {
+		return model.Checksums{}, false
+	}
+	key := checksumCacheKey(req)
+	firstRange := req.Ranges[0]
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, entry := range slices.Backward(c.entries) {
+		if requestedAt.Sub(entry.readStartedAt).Seconds() >= req.MaxAgeSeconds {
+			break
+		}
+		start := slices.IndexFunc(entry.sums.Chunks, func(chunk model.Chunk) bool {
+			return chunk.TableName == firstRange.TableName && slices.Equal(chunk.After, firstRange.After)
+		})
+		if entry.key != key || start < 0 {
+			continue
+		}
+
+		sums = entry.sums
+		fraction := float64(len(sums.Chunks)-start) / float64(len(sums.Chunks))
+		sums.Chunks = sums.Chunks[start:]
+		sums.Seconds *= fraction
+		sums.Bytes = int64(float64(sums.Bytes) * fraction)
+		return sums, true
+	}
+	return model.Checksums{}, false
+}
+
+// put caches the result of a request that allows caching, and evicts the oldest entry if the cache is full.
+func (c *checksumCache) put(req model.ChecksumRequest, readStartedAt time.Time, sums model.Checksums) {
+	if req.MaxAgeSeconds <= 0 || len(req.Ranges) == 0 {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.entries = append(c.entries, checksumCacheEntry{
+		key:           checksumCacheKey(req),
+		readStartedAt: readStartedAt,
+		sums:          sums,
+	})
+	if excess := len(c.entries) - maxCachedChecksums; excess > 0 {
+		c.entries = append([]checksumCacheEntry(nil), c.entries[excess:]...)
+	}
+}
+
+// checksumCacheKey identifies a request regardless of where it starts in its first table and of its chunk size.
+// Replicas adapt their chunk sizes separately, and would otherwise never ask for the same chunks.
+func checksumCacheKey(req model.ChecksumRequest) string {
+	req.Token = 0
+	req.ClusterID = ""
+	req.MaxAgeSeconds = 0
+	req.MaxSeconds = 0
+	req.MaxRows = 0
+	req.Urgent = false
+	req.Ranges = slices.Clone(req.Ranges)
+	req.Ranges[0].After = nil
+
+	text, _ := json.Marshal(req) // every field of a request can be encoded
+	return string(text)
 }

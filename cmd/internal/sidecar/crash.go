@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// crashProber checks a restarted server before the loop reports it: otherwise it would be healthy
-// for a moment.
+// crashProber checks a restarted server for a crash before the loop reports it. Otherwise a server that has crashed
+// would appear healthy for a moment.
 type crashProber struct {
 	watchdog.Prober
 	sidecar *Sidecar
@@ -26,7 +26,8 @@ func (p crashProber) Observe(ctx context.Context) state.Observation {
 	return obs
 }
 
-// unverifiedCrashCondition says whether the observed server has crashed and may lack rows.
+// unverifiedCrashCondition returns the CrashUnverified condition if the observed server has crashed and may lack rows.
+// Otherwise it returns the zero condition.
 func (s *Sidecar) unverifiedCrashCondition(ctx context.Context, obs state.Observation) (state.Condition, error) {
 	if err := s.crashes.Check(ctx, obs); err != nil {
 		return state.Condition{}, err
@@ -36,45 +37,61 @@ func (s *Sidecar) unverifiedCrashCondition(ctx context.Context, obs state.Observ
 	return state.State{Conditions: conditions}.Get(state.CrashUnverified), nil
 }
 
-// crashConditions advances the check of this node's last crash, and returns what follows from it
-// or from a crash of the primary.
+// crashConditions updates the verification of this node's last crash. It returns the conditions that result from that
+// crash or from a crash of the primary.
 func (s *Sidecar) crashConditions() []state.Condition {
-	facts := recovery.Facts{Now: time.Now(), View: s.gossip.View(), MaxReportAge: s.maxReportAge(), Local: s.lastObservation(), Accepted: s.raft.State().Accepted}
+	facts := recovery.Facts{
+		Now:          time.Now(),
+		View:         s.gossip.View(),
+		MaxReportAge: s.maxReportAge(),
+		Local:        s.lastObservation(),
+		Accepted:     s.raft.State().Accepted,
+	}
 	crash, crashed := s.crashes.Crash()
-	open := crashed && (!crash.Verified || crash.PossibleLoss)
-	if !open && recovery.CrashedPrimary(facts.View).ID == "" {
+	unresolved := crashed && (!crash.Verified || crash.PossibleLoss)
+	if !unresolved && recovery.CrashedPrimary(facts.View).ID == "" {
 		return nil
 	}
 
-	facts.Scan = recovery.Comparison{EqualSince: s.scanner.EqualSince(), Differs: s.scanner.DataCondition() != nil, Unrepairable: s.scanner.Unrepairable()}
-	if open && facts.Local.At.After(crash.DetectedAt.Time) { // an older observation is of the run that crashed
-		before := crash
+	facts.Scan = recovery.Comparison{
+		EqualSince:   s.scanner.EqualSince(),
+		Differs:      s.scanner.DataCondition() != nil,
+		Unrepairable: s.scanner.Unrepairable(),
+	}
+
+	// An observation from before the crash was detected describes the process that crashed.
+	if unresolved && facts.Local.At.After(crash.DetectedAt.Time) {
+		wasVerified := crash.Verified
 		crash = recovery.UpdateCrash(crash, facts)
 		s.crashes.Resolve(crash)
-		if crash.Verified && !before.Verified {
+		if crash.Verified && !wasVerified {
 			s.opts.Logger.Info("mysqld's data is trusted again after its crash", "possible_loss", crash.PossibleLoss)
 		}
 	}
 	return recovery.Conditions(crash, facts)
 }
 
-// primaryCrash is when this sidecar, by its own clock, learned of the primary's last crash.
+// primaryCrash records when this sidecar, by its own clock, learned of the primary's last crash.
 type primaryCrash struct {
 	mu            sync.Mutex
 	reportedSince state.Stamp // as the primary reports it
 	learned       time.Time
 }
 
-func (p *primaryCrash) learnedAt(since state.Stamp) time.Time {
+// learnedAt returns the local time at which it was first called for the crash that the primary reports.
+func (p *primaryCrash) learnedAt(reportedSince state.Stamp) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.reportedSince.Equal(since.Time) {
-		p.reportedSince, p.learned = since, time.Now()
+
+	if !p.reportedSince.Equal(reportedSince.Time) {
+		p.reportedSince = reportedSince
+		p.learned = time.Now()
 	}
 	return p.learned
 }
 
-// scanAfterCrash is what the comparison of rows has to do about crashes.
+// scanAfterCrash tells the scanner since when rows must be compared again because of an unverified crash of the primary
+// or of this node. It returns the zero value if there is no such crash.
 func (s *Sidecar) scanAfterCrash() scan.AfterCrash {
 	if c := recovery.CrashedPrimary(s.gossip.View()); c.ID != "" {
 		return scan.AfterCrash{Since: s.primaryCrash.learnedAt(c.Since), PrimaryUnverified: true}

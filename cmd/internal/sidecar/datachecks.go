@@ -5,63 +5,103 @@ import (
 	"slices"
 	"time"
 
+	"resilver/healing/rows/dataless"
 	"resilver/healing/rows/schemadiff"
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/recovery"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// buildDataChecks builds what notices data that are not the primary's though
-// replication looks well.
+// buildDataChecks builds the components that detect data that differs from the primary's although replication looks
+// healthy: lost history, errant transactions and schema differences.
 func (s *Sidecar) buildDataChecks() (err error) {
-	fresh := s.maxReportAge()
-	if s.historyLoss, err = historyloss.New(historyloss.Options{
-		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: fresh, Policy: s.policy,
-		LastSeen: s.recorder, Server: s.server, Cluster: s.gossip, Leases: s.raft, Peers: s.replicationPeers(), Origin: s.peerPort.Client().Origin, Logger: s.opts.Logger,
-	}); err != nil {
+	maxReportAge := s.maxReportAge()
+	s.historyLoss, err = historyloss.New(historyloss.Options{
+		StateDir:     s.cfg.StateDir,
+		Node:         s.cfg.Node.Name,
+		Interval:     s.cfg.Probe.Interval,
+		MaxReportAge: maxReportAge,
+		Policy:       s.policy,
+		LastSeen:     s.recorder,
+		Server:       s.server,
+		Cluster:      s.gossip,
+		Leases:       s.raft,
+		Peers:        s.replicationPeers(),
+		Origin:       s.peerPort.Client().Origin,
+		Logger:       s.opts.Logger,
+	})
+	if err != nil {
 		return err
 	}
-	every := func() time.Duration { return s.currentConfig().Verify.Census }
-	if s.errantDetector, err = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
-		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, DataID: s.historyLoss.DataID, Cluster: s.gossip, LastObservation: s.lastObservation, RejoinTarget: func() string { return s.loop.State().Escalation.RepointTo }, Find: s.healer.FindErrant, Logger: s.opts.Logger,
-	}); err != nil {
+
+	schemaCheckInterval := func() time.Duration { return s.currentConfig().Verify.Census }
+	s.errantDetector, err = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
+		Node:            s.cfg.Node.Name,
+		Interval:        schemaCheckInterval,
+		MaxReportAge:    maxReportAge,
+		DataID:          s.historyLoss.DataID,
+		Cluster:         s.gossip,
+		LastObservation: s.lastObservation,
+		RejoinTarget:    func() string { return s.loop.State().Escalation.RepointTo },
+		Find:            s.healer.FindErrant,
+		Logger:          s.opts.Logger,
+	})
+	if err != nil {
 		return err
 	}
+
 	s.schemaChecker, err = schemadiff.New(schemadiff.Options{
-		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, PrimaryOnly: func() []string { return s.currentConfig().Verify.PrimaryOnly }, DataID: s.historyLoss.DataID,
-		Server: s.server, Cluster: s.gossip, Peers: s.peerPort.Client(),
-		LastObservation: s.lastObservation, Logger: s.opts.Logger,
+		Node:            s.cfg.Node.Name,
+		Interval:        schemaCheckInterval,
+		MaxReportAge:    maxReportAge,
+		PrimaryOnly:     func() []string { return s.currentConfig().Verify.PrimaryOnly },
+		DataID:          s.historyLoss.DataID,
+		Server:          s.server,
+		Cluster:         s.gossip,
+		Peers:           s.peerPort.Client(),
+		LastObservation: s.lastObservation,
+		Logger:          s.opts.Logger,
 	})
 	return err
 }
 
-// dataConditions are why this node's data are not the primary's.
+// dataConditions returns the conditions that show that this node's data differs from the primary's.
 func (s *Sidecar) dataConditions() []state.Condition {
-	doubts := append(s.missingDataConditions(), nonNilConditions(s.errantDetector.DataCondition())...)
-	own, crashed := s.crashes.Crash()
-	primary := recovery.CrashedPrimary(s.gossip.View())
-	if primary.ID == "" || crashed && !own.Verified {
-		return doubts
+	conditions := append(s.missingDataConditions(), nonNilConditions(s.errantDetector.DataCondition())...)
+	localCrash, crashed := s.crashes.Crash()
+	primaryCrashed := recovery.CrashedPrimary(s.gossip.View())
+	if primaryCrashed.ID == "" || crashed && !localCrash.Verified {
+		return conditions
 	}
-	// A difference that was found after the primary's crash does not count against a sound node: see state.CrashDispute.
-	return slices.DeleteFunc(doubts, func(c state.Condition) bool { return c.Is(state.ChecksumMismatch) && c.Since.After(primary.Since.Time) })
+
+	// Only the primary has an unverified crash, so a checksum mismatch that was found after that crash does not count
+	// against this node. See state.CrashDispute.
+	return slices.DeleteFunc(conditions, func(c state.Condition) bool {
+		return c.Is(state.ChecksumMismatch) && c.Since.After(primaryCrashed.Since.Time)
+	})
 }
 
-// missingDataConditions are why they may lack something that the primary has.
+// missingDataConditions returns the conditions that show that this node may lack data that the primary has.
 func (s *Sidecar) missingDataConditions() []state.Condition {
-	return nonNilConditions(s.historyLoss.DataCondition(), s.repairCondition(), s.schemaChecker.DataCondition(), s.scanner.DataCondition())
+	return nonNilConditions(
+		s.historyLoss.DataCondition(),
+		s.repairCondition(),
+		s.schemaChecker.DataCondition(),
+		s.scanner.DataCondition(),
+	)
 }
 
-func nonNilConditions(doubts ...*state.Condition) (out []state.Condition) {
-	for _, d := range doubts {
-		if d != nil {
-			out = append(out, *d)
+func nonNilConditions(conditions ...*state.Condition) (present []state.Condition) {
+	for _, c := range conditions {
+		if c != nil {
+			present = append(present, *c)
 		}
 	}
-	return out
+	return present
 }
 
-// repairCondition is what a repair of rows has left in doubt.
+// repairCondition returns the condition for row repairs that have not been verified, or nil.
 func (s *Sidecar) repairCondition() *state.Condition {
 	dir := s.datadir()
 	if dir == "" {
@@ -70,10 +110,11 @@ func (s *Sidecar) repairCondition() *state.Condition {
 	return s.disk.repairs.Latest(func() *state.Condition { return s.scanner.UnverifiedRepairs(dir) })
 }
 
-// lastObservation is the last look at this node's server. It is handed out before there is a loop.
+// lastObservation returns the latest probe of mysqld. Unlike s.loop.LastObservation, it can be passed to components
+// that are built before the loop.
 func (s *Sidecar) lastObservation() state.Observation { return s.loop.LastObservation() }
 
-// datadir is that of the live server, empty before it was seen.
+// datadir returns the datadir of the live mysqld, or "" if the sidecar has never seen that server.
 func (s *Sidecar) datadir() string {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
@@ -82,17 +123,54 @@ func (s *Sidecar) datadir() string {
 	return last.Datadir
 }
 
-// missingDataReasons is why a replica may not have all that the primary has.
-func (s *Sidecar) missingDataReasons(ctx context.Context) (out []string) {
-	for _, d := range s.missingDataConditions() { // a sidecar of an older release learns it in no other way
-		out = append(out, d.Detail())
+// missingDataReasons describes why this replica may lack data that the primary has, for a peer that looks for a donor.
+func (s *Sidecar) missingDataReasons(ctx context.Context) (reasons []string) {
+	// A sidecar of an older release has no other way to learn of these conditions.
+	for _, condition := range s.missingDataConditions() {
+		reasons = append(reasons, condition.Detail())
 	}
-	forgives, err := s.server.SkipErrorsSetting(ctx)
+
+	skipErrors, err := s.server.SkipErrorsSetting(ctx)
 	if err != nil {
-		out = append(out, "cannot determine whether it skips replication errors: "+err.Error())
+		reasons = append(reasons, "cannot determine whether it skips replication errors: "+err.Error())
 	}
-	if forgives != "" {
-		out = append(out, "its SQL thread skips errors, so it may lack rows: "+forgives)
+	if skipErrors != "" {
+		reasons = append(reasons, "its SQL thread skips errors, so it may lack rows: "+skipErrors)
 	}
-	return out
+	return reasons
+}
+
+// buildDataless builds the tracker of errant GTIDs without data. Its functions use parts that are built later.
+func (s *Sidecar) buildDataless() error {
+	s.datalessTracker = dataless.New(dataless.Options{
+		Node:         s.cfg.Node.Name,
+		StateDir:     s.cfg.StateDir,
+		MaxReportAge: s.maxReportAge(),
+		Server:       s.server,
+		Peers:        s.peerPort.Client(),
+		LastSeen:     s.recorder.LastSeen,
+		View:         s.gossip.View,
+		Members:      func() []string { return s.raft.State().DataNodes() },
+		LastPrimaryGTIDs: func() string {
+			if signs, _ := s.leaseVoter.Liveness(); signs.Last != nil {
+				return signs.Last.Executed
+			}
+			return ""
+		},
+		MayChange:   func(node string) bool { return !s.policy().ObserveOnly() && !s.raft.State().PausedOn(node) },
+		Busy:        s.isHealing,
+		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return s.role.Exclusively(ctx, do) },
+		Logger:      s.opts.Logger,
+	})
+	return nil
+}
+
+// datalessGTIDs returns this server's errant GTIDs without data. It does not query the server. It returns none
+// while the binary logs cannot be read, because the GTIDs may have been reused.
+func (s *Sidecar) datalessGTIDs() model.DatalessGTIDs {
+	gtids, err := s.disk.dataless.Read(time.Second, s.datalessTracker.Current)
+	if err != nil {
+		return model.DatalessGTIDs{}
+	}
+	return gtids
 }

@@ -14,11 +14,12 @@ import (
 // demotedServer is an observation of the server, with the crash detector's verdict at that time.
 type demotedServer struct {
 	state.Observation
-	intact bool
+	intact bool // no crash can have removed transactions from it
 }
 
-// rememberIfDemoted remembers the server while it is read-only and has no source. A former primary can
-// rejoin, and roll its last transactions back, before Raft has told it of the finished failover.
+// rememberIfDemoted keeps the latest observation in which the server is read-only and has no source. recordDataLoss
+// needs it, because a former primary can rejoin, and roll back its last transactions, before it learns from Raft that
+// the failover has finished.
 func (s *Sidecar) rememberIfDemoted(obs state.Observation) {
 	switch {
 	case obs.Writable():
@@ -30,7 +31,7 @@ func (s *Sidecar) rememberIfDemoted(obs state.Observation) {
 	}
 }
 
-// runDataLossCounter tells the cluster what each failover from this node left behind, until ctx ends.
+// runDataLossCounter records in Raft which transactions each failover from this node has lost, until ctx is cancelled.
 func (s *Sidecar) runDataLossCounter(ctx context.Context) error {
 	var resentAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
@@ -45,6 +46,8 @@ func (s *Sidecar) runDataLossCounter(ctx context.Context) error {
 	return nil
 }
 
+// recordDataLoss counts the transactions that this former primary had and its successor lacks, and records the count in
+// Raft. It does nothing if no failover is waiting for a count.
 func (s *Sidecar) recordDataLoss(ctx context.Context) error {
 	demoted := s.demoted.Load()
 	if demoted == nil {
@@ -82,25 +85,28 @@ func (s *Sidecar) recordDataLoss(ctx context.Context) error {
 	return s.raft.RecordDataLoss(ctx, failover, missing)
 }
 
-// uncountedFailover is the last failover from a node, if an observation of that node at the given
-// time still shows what it had when it failed.
-func uncountedFailover(group model.ConsensusState, node string, observed time.Time) (state.RoleChange, bool) {
-	i := slices.IndexFunc(group.Failovers, func(s state.RoleChange) bool { return s.From == node })
-	if i < 0 || group.Primary == nil || group.Failovers[i].Failover.Missing.Compared {
+// uncountedFailover returns the latest failover away from a node. It also reports whether the transactions lost in that
+// failover are still to be counted, and can be: an observation of the node at observedAt must still show the data that
+// the node had when it failed.
+func uncountedFailover(cluster model.ConsensusState, node string, observedAt time.Time) (state.RoleChange, bool) {
+	i := slices.IndexFunc(cluster.Failovers, func(change state.RoleChange) bool { return change.From == node })
+	if i < 0 || cluster.Primary == nil || cluster.Failovers[i].Failover.Missing.Compared {
 		return state.RoleChange{}, false
 	}
-	failover := group.Failovers[i]
-	failed := failover.Failover.LastAliveAt.Time
+	failover := cluster.Failovers[i]
+	failedAt := failover.Failover.LastAliveAt.Time
 
-	latest := group.Primary.RoleChange
+	latest := cluster.Primary.RoleChange
 	demotedAgain := latest != nil && latest.From == node && latest.StartEpoch != failover.StartEpoch
-	rebuilt := slices.ContainsFunc(group.History, func(r model.Record) bool {
-		return r.Node == node && r.ReplacesData() && !r.NotAttempted && r.Started.After(failed) && r.Started.Before(observed)
+	rebuilt := slices.ContainsFunc(cluster.History, func(r model.Record) bool {
+		return r.Node == node && r.ReplacesData() && !r.NotAttempted &&
+			r.Started.After(failedAt) && r.Started.Before(observedAt)
 	})
-	return failover, observed.After(failed) && group.Primary.Node != node && !demotedAgain && !rebuilt
+	return failover, observedAt.After(failedAt) && cluster.Primary.Node != node && !demotedAgain && !rebuilt
 }
 
-// wasNeverAcknowledged reports whether errant transactions are commits that a failed primary left waiting.
+// wasNeverAcknowledged reports whether errant transactions are commits that were still waiting for a replica when this
+// primary failed, so that no client saw them succeed.
 func (s *Sidecar) wasNeverAcknowledged(span state.WriteSpan, self state.Observation) bool {
 	evidence, err := s.tailEvidence(self)
 	if err != nil {
@@ -110,6 +116,7 @@ func (s *Sidecar) wasNeverAcknowledged(span state.WriteSpan, self state.Observat
 	return evidence.NeverAcknowledged(span)
 }
 
+// tailEvidence collects the facts that show whether this former primary acknowledged its last transactions to clients.
 func (s *Sidecar) tailEvidence(self state.Observation) (state.TailEvidence, error) {
 	skippedAcks, err := s.skippedAcks.Outstanding()
 	if err != nil {

@@ -8,12 +8,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A Raft leader of an older release drops [state.Missing.SemiSyncSkipped]. The evidence is gone once this node has
-// rejoined, so it saves such a count, and sends it again whenever the cluster's record lacks it.
+// A Raft leader of an older release drops [state.Missing.SemiSyncSkipped] from a count of lost transactions. The
+// evidence for that flag is gone once this node has rejoined. So the node saves such a count, and sends it again
+// whenever the cluster's record lacks it.
 
 const correctionInterval = time.Minute
 
-// correction is a count that overturns the verdict that a failover was lossless.
+// correction is a count of missing transactions that shows that a failover, recorded as lossless, may have lost
+// acknowledged writes.
 type correction struct {
 	StartEpoch uint64        `json:"epoch"`
 	FailedAt   state.Stamp   `json:"failed"`
@@ -24,12 +26,17 @@ func (c correction) describes(change state.RoleChange) bool {
 	return change.StartEpoch == c.StartEpoch && change.Failover.LastAliveAt.Equal(c.FailedAt.Time)
 }
 
+// saveCorrection saves a corrected count of a failover's missing transactions, unless one is already saved.
 func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing) {
 	saved := loadState[[]correction](s, correctionsFile)
 	if slices.ContainsFunc(saved, func(c correction) bool { return c.describes(change) }) {
 		return
 	}
-	s.saveState(correctionsFile, append(saved, correction{StartEpoch: change.StartEpoch, FailedAt: change.Failover.LastAliveAt, Missing: missing}))
+	s.saveState(correctionsFile, append(saved, correction{
+		StartEpoch: change.StartEpoch,
+		FailedAt:   change.Failover.LastAliveAt,
+		Missing:    missing,
+	}))
 }
 
 // correctedFailovers returns the failovers whose record lacks a saved correction, with that correction as their count.
@@ -50,6 +57,7 @@ func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleCh
 	return corrected
 }
 
+// resendCorrections sends the saved corrections that the cluster's record lacks to the Raft leader again.
 func (s *Sidecar) resendCorrections(ctx context.Context) {
 	cluster := s.raft.State()
 	for _, change := range s.correctedFailovers(cluster.Failovers) {

@@ -20,85 +20,131 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Doctor checks this node and the way to the others. All is asked now, and
-// nothing is changed.
+// Doctor checks this node and its connections to the other nodes. It queries everything now, and changes nothing.
 func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
 	return d.runDoctor(ctx, true), nil
 }
 
-// runDoctor has the nodes log in at each other's servers only where logins says so: refused again
-// and again, they would have the account locked, or the host blocked.
-func (d *daemon) runDoctor(ctx context.Context, logins bool) admin.Doctor {
-	s := d.Sidecar
-	s.awaitRole(ctx)
-	facts := doctor.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.currentConfig().Policy.Mode == config.ModeObserve,
-		Quorum: s.raft.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.currentConfig().Policy.MaxBytes)}
-	facts.Members = len(s.raft.State().Members)
-	facts.VirtualIP = s.virtualIPAddress()
-	facts.HasWebhook = s.webhook != nil
-	facts.State = s.loop.State()
-	facts.UnverifiedReason = s.loop.UnverifiedReason()
-	facts.Server = s.server.Observe(ctx)
+// runDoctor runs the checks of `resilver doctor`. If testLogins is set, the nodes also log in to each other's servers.
+// A caller that repeats the checks must not set it, because repeated failures would lock the account or block the host.
+func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
+	d.awaitRole(ctx)
+	facts := d.gatherBasicFacts(ctx)
+
+	// Each of these goroutines sets its own fields of facts.
+	var background sync.WaitGroup
+	var stateDisk statedir.DiskStatus
+	background.Go(func() { stateDisk = statedir.ProbeWrite(d.cfg.StateDir) })
+	background.Go(func() { facts.Peers = d.checkPeers(ctx) })
+	background.Go(func() { facts.Ignored, facts.Files = d.ignoredSettings(ctx) })
+	if facts.Role.Role != state.RolePrimary {
+		wasPrimary := slices.Contains(d.raft.State().FormerPrimaries, facts.Server.ServerUUID)
+		background.Go(func() { d.gatherRebuildFacts(ctx, &facts, wasPrimary) })
+	}
+
+	d.gatherServerFacts(ctx, &facts)
+	d.gatherUnitFacts(ctx, &facts)
+	if facts.Server.Reachable {
+		facts.Exceptions = d.exceptions.Read(ctx)
+		d.gatherRestartFacts(ctx, &facts)
+	}
+	facts.Failover = d.gatherFailoverFacts(ctx)
+	background.Wait()
+
+	facts.Live = d.gatherLiveStates(ctx, facts.Peers)
+	facts.SemiSync = d.gatherSemiSyncFacts(ctx, facts.Live)
+	if testLogins { // last, because the checks above use up the sidecar's sessions on the server
+		d.testLoginsWithPeers(ctx, facts.Peers)
+	}
+
+	return d.evaluateDoctorFacts(ctx, facts, stateDisk, testLogins)
+}
+
+// evaluateDoctorFacts turns the gathered facts into the result of `resilver doctor`, and adds the checks of state_dir,
+// passwords, the cluster secret, certificates and the webhook.
+func (s *Sidecar) evaluateDoctorFacts(
+	ctx context.Context, facts doctor.Facts, stateDisk statedir.DiskStatus, testLogins bool,
+) admin.Doctor {
+	result := admin.Doctor{Node: facts.Node, Config: s.configPath()}
+	result.Report = s.buildDoctorReport(facts)
+	findings := doctor.Evaluate(facts)
+
+	awaitsFirstStart := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
+	if awaitsFirstStart {
+		// There is nothing to fix on a server that does not exist yet. Findings about the other nodes still apply.
+		findings = slices.DeleteFunc(findings, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
+		findings = append(findings, admin.Finding{
+			ID:      "server",
+			Verdict: admin.Warn,
+			Text:    s.cfg.Node.Name + " is starting for the first time; mysqld cannot be checked until it is running",
+			Hint:    "retry when mysqld is running; `resilver status` shows the progress",
+		})
+	}
+
+	findings.StateDir(stateDisk, stateDisk.Err == nil && consensus.DiskReserveUsed(s.raftDir()))
+	findings.PasswordExpiry(facts.Node, s.expiringAccounts(ctx, facts.Server))
+	if testLogins && facts.Server.Reachable {
+		findings = append(findings, s.maintenanceFindings(ctx, facts.Server.Flavor)...)
+	}
+	findings = append(findings, s.secret.findingsNow(ctx)...)
+	findings = append(findings, s.certificateFindings()...)
+	findings = append(findings, s.webhookFindings()...)
+
+	result.OK = findings.OK() && !awaitsFirstStart
+	result.Findings = findings
+	return result
+}
+
+// gatherBasicFacts returns the facts for doctor that come from the configuration, Raft, gossip and one probe of mysqld.
+func (s *Sidecar) gatherBasicFacts(ctx context.Context) doctor.Facts {
+	facts := doctor.Facts{
+		Node:             s.cfg.Node.Name,
+		Socket:           s.cfg.MySQL.Socket,
+		Observe:          s.currentConfig().Policy.Mode == config.ModeObserve,
+		Quorum:           s.raft.State().Quorum,
+		Role:             s.roleOf(s.cfg.Node.Name),
+		MaxBytes:         int64(s.currentConfig().Policy.MaxBytes),
+		Members:          len(s.raft.State().Members),
+		VirtualIP:        s.virtualIPAddress(),
+		HasWebhook:       s.webhook != nil,
+		State:            s.loop.State(),
+		UnverifiedReason: s.loop.UnverifiedReason(),
+		Server:           s.server.Observe(ctx),
+	}
+
 	view := s.gossip.View()
 	facts.Unmanaged = view.UnmanagedReplicas(&facts.Server)
 	if primary := s.raft.Primary(); primary != nil && primary.Node != facts.Node {
 		facts.PrimaryAddress = view.Nodes[primary.Node].SQLAddress
 	}
 	facts.LocalOnly = !isLoopback(s.advertisedHost()) && isLoopback(hostOf(facts.Server.Address))
-	var all sync.WaitGroup
-	var room statedir.DiskStatus
-	all.Go(func() { room = statedir.ProbeWrite(s.cfg.StateDir) })
-	all.Go(func() { facts.Peers = s.checkPeers(ctx) })
-	all.Go(func() { facts.Ignored, facts.Files = d.ignoredSettings(ctx) })
-	if facts.Role.Role != state.RolePrimary {
-		wasPrimary := slices.Contains(s.raft.State().FormerPrimaries, facts.Server.ServerUUID)
-		all.Go(func() {
-			decision := doctor.PlanRebuild(facts.Server, wasPrimary, func(req policy.RebuildRequest) model.Decision {
-				decision, _ := s.loop.Evaluate(ctx, req)
-				return decision
-			})
-			facts.Guards, facts.Bytes = decision.Guards, decision.Bytes
-		})
-	}
-	s.gatherServerFacts(ctx, &facts)
-	s.gatherUnitFacts(ctx, &facts)
-	if facts.Server.Reachable {
-		facts.Exceptions = s.exceptions.Read(ctx)
+	return facts
+}
 
-		var err error
-		if facts.ReadOnlySources, err = s.instance.ReadOnlyAtStart(ctx, facts.Server); err != nil {
-			s.opts.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
-		}
-		facts.LostSettings, _ = s.instance.LostSettings(ctx, facts.Server) // it fails for the same reasons
-		facts.StartsWritable = err == nil && len(facts.ReadOnlySources) == 0
-		facts.AutoSetWritable = s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto || s.raft.Primary().PromotedByResilver() || s.raft.Primary().CurrentLease() != nil
+// gatherRebuildFacts adds the safety checks and the size of a rebuild of this node to facts. It starts no rebuild.
+func (s *Sidecar) gatherRebuildFacts(ctx context.Context, facts *doctor.Facts, wasPrimary bool) {
+	decision := doctor.PlanRebuild(facts.Server, wasPrimary, func(req policy.RebuildRequest) model.Decision {
+		decision, _ := s.loop.Evaluate(ctx, req)
+		return decision
+	})
+	facts.Guards = decision.Guards
+	facts.Bytes = decision.Bytes
+}
+
+// gatherRestartFacts adds to facts how the running mysqld would behave after a restart: whether it starts read-only,
+// which settings it loses, and whether resilver makes it writable again.
+func (s *Sidecar) gatherRestartFacts(ctx context.Context, facts *doctor.Facts) {
+	var err error
+	facts.ReadOnlySources, err = s.instance.ReadOnlyAtStart(ctx, facts.Server)
+	if err != nil {
+		s.opts.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
 	}
-	facts.Failover = s.gatherFailoverFacts(ctx)
-	all.Wait()
-	facts.Live = s.gatherLiveStates(ctx, facts.Peers)
-	facts.SemiSync = s.gatherSemiSyncFacts(ctx, facts.Live)
-	if logins { // after the rest, which takes all sessions in the server
-		s.testLoginsWithPeers(ctx, facts.Peers)
-	}
-	out := admin.Doctor{Node: facts.Node, Config: s.configPath()}
-	out.Report = s.buildDoctorReport(facts)
-	found := doctor.Evaluate(facts)
-	early := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
-	if early { // of a server that is not there yet nothing is to be mended; the way to the others may be
-		found = slices.DeleteFunc(found, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
-		found = append(found, admin.Finding{ID: "server", Verdict: admin.Warn, Text: s.cfg.Node.Name + " is starting for the first time; mysqld cannot be checked until it is running",
-			Hint: "retry when mysqld is running; `resilver status` shows the progress"})
-	}
-	found.StateDir(room, room.Err == nil && consensus.DiskReserveUsed(s.raftDir()))
-	found.PasswordExpiry(facts.Node, s.expiringAccounts(ctx, facts.Server))
-	if logins && facts.Server.Reachable {
-		found = append(found, s.maintenanceFindings(ctx, facts.Server.Flavor)...)
-	}
-	found = append(found, s.secret.findingsNow(ctx)...)
-	found = append(found, s.certificateFindings()...)
-	found = append(found, s.webhookFindings()...)
-	out.OK, out.Findings = found.OK() && !early, found
-	return out
+	facts.LostSettings, _ = s.instance.LostSettings(ctx, facts.Server) // fails for the same reasons as ReadOnlyAtStart
+
+	facts.StartsWritable = err == nil && len(facts.ReadOnlySources) == 0
+	facts.AutoSetWritable = s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto ||
+		s.raft.Primary().PromotedByResilver() ||
+		s.raft.Primary().CurrentLease() != nil
 }
 
 // configPath returns the absolute path of the configuration file, or "" if there is none.
@@ -110,8 +156,8 @@ func (s *member) configPath() string {
 	return path
 }
 
-// virtualIPAddress returns node.virtual_ip without the interface, which may differ between nodes. It is "" if the key
-// is not set.
+// virtualIPAddress returns node.virtual_ip without the interface, which may differ between nodes. It returns "" if the
+// key is not set.
 func (s *Sidecar) virtualIPAddress() string {
 	configured, isSet := s.cfg.VirtualIP()
 	if !isSet {
@@ -130,49 +176,58 @@ func isLoopback(host string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// startupGracePeriod is what a sidecar gets after its start to find the others.
+// startupGracePeriod is how long a sidecar may take after its start to find the other nodes.
 const startupGracePeriod = 15 * time.Second
 
-// awaitRole waits, right after the start, until the node's role and a leader are
-// known: before that everything seems to be wrong. Beside a dead server it is.
+// awaitRole waits, during the startup grace period, until there is a quorum and this node's role is known. Until then
+// most of doctor's checks would fail. If mysqld is down they fail rightly, so it does not wait for the role then.
 func (s *Sidecar) awaitRole(ctx context.Context) {
 	_ = retry.Until(ctx, time.Until(s.startedAt.Add(startupGracePeriod)), startupGracePeriod/60, func() (bool, error) {
-		seen, known := s.lastObservation(), s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
-		return s.raft.State().Quorum && (known || !seen.At.IsZero() && !seen.Reachable), nil
+		obs := s.lastObservation()
+		serverDown := !obs.At.IsZero() && !obs.Reachable
+		roleKnown := s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
+		return s.raft.State().Quorum && (roleKnown || serverDown), nil
 	})
 }
 
-// gatherServerFacts asks what the server lets the sidecar and its donors do.
+// gatherServerFacts adds to facts the privileges that the sidecar lacks, the server's variables, and what keeps the
+// server from being a donor.
 func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 	var err error
-	compares := s.currentConfig().Verify.Checksum != config.ChecksumOff
-	if facts.Grants, err = s.server.MissingGrants(ctx, compares, false); err != nil {
+	verifiesChecksums := s.currentConfig().Verify.Checksum != config.ChecksumOff
+	facts.Grants, err = s.server.MissingGrants(ctx, verifiesChecksums, false)
+	if err != nil {
 		facts.GrantsErr = err.Error()
 	} else if len(facts.Grants) == 0 {
+		// The basic privileges are granted, so check those that row repairs and scans need in addition.
 		if s.currentConfig().RepairEnabled() {
-			facts.RepairGrants, _ = s.server.MissingGrants(ctx, compares, true)
+			facts.RepairGrants, _ = s.server.MissingGrants(ctx, verifiesChecksums, true)
 		}
 		if s.currentConfig().Scan.Every > 0 {
 			facts.ChecksumGrants, _ = s.server.MissingGrants(ctx, true, false)
 		}
 	}
-	if facts.Settings, err = s.readDoctorVariables(ctx); err != nil {
+
+	facts.Settings, err = s.readDoctorVariables(ctx)
+	if err != nil {
 		s.opts.Logger.Debug("cannot read the server variables", "error", err)
 	}
+
 	if facts.Server.Reachable && s.cfg.Node.Donor {
 		facts.MissingForDonor = s.donorServer.MissingPrerequisites(ctx, facts.Server)
 	}
 }
 
-// gatherUnitFacts asks systemd, where it manages mysqld.
+// gatherUnitFacts adds the problems of mysqld's systemd unit to facts, if systemd manages mysqld.
 func (s *Sidecar) gatherUnitFacts(ctx context.Context, facts *doctor.Facts) {
 	unit, ok := s.service.(*service.Systemd)
 	if !ok {
 		return
 	}
-	for _, lack := range service.UnitProblems(unit.Check(ctx)) {
-		facts.UnitProblems = append(facts.UnitProblems, doctor.Problem(lack))
+	for _, problem := range service.UnitProblems(unit.Check(ctx)) {
+		facts.UnitProblems = append(facts.UnitProblems, doctor.Problem(problem))
 	}
+
 	sockets, err := unit.RestartLoopSockets(ctx)
 	if err != nil {
 		s.opts.Logger.Debug("cannot determine whether mysqld is socket-activated", "error", err)
@@ -180,22 +235,29 @@ func (s *Sidecar) gatherUnitFacts(ctx context.Context, facts *doctor.Facts) {
 	facts.Sockets = sockets
 }
 
-// gatherFailoverFacts leaves out what the server does not say: other findings name the cause.
+// gatherFailoverFacts returns the facts for doctor's checks of automatic failover. It ignores failed queries, because
+// other findings report their cause.
 func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
-	r := s.raft.Primary()
-	is := doctor.Failover{Auto: s.currentConfig().Policy.Failover == config.FailoverAuto, Lease: r.CurrentLease(), StandbyRunning: s.leaseHolder.StandbyRunning()}
-	if r != nil {
-		primary := s.gossip.View().Nodes[r.Node]
-		is.Primary = r.Node
-		is.Exceptions = r.Exceptions()
-		if r.Node == s.cfg.Node.Name {
-			is.Exceptions = s.exceptions.Last() // newer than the record
-		}
-		is.Suspended = r.SemiSync != nil && !r.SemiSync.Protected()
-		is.NoLeaseCondition = primary.ReportedState().Get(state.FailoverInactive)
+	record := s.raft.Primary()
+	facts := doctor.Failover{
+		Auto:           s.currentConfig().Policy.Failover == config.FailoverAuto,
+		Lease:          record.CurrentLease(),
+		StandbyRunning: s.leaseHolder.StandbyRunning(),
 	}
-	is.OtherTools, _ = s.server.DetectFailoverTools(ctx)
-	duties, _ := s.server.PrimarySettings(ctx)
-	is.MissingGrant = duties.MissingGrant
-	return is
+
+	if record != nil {
+		primary := s.gossip.View().Nodes[record.Node]
+		facts.Primary = record.Node
+		facts.Exceptions = record.Exceptions()
+		if record.Node == s.cfg.Node.Name {
+			facts.Exceptions = s.exceptions.Last() // newer than the record
+		}
+		facts.Suspended = record.SemiSync != nil && !record.SemiSync.Protected()
+		facts.NoLeaseCondition = primary.ReportedState().Get(state.FailoverInactive)
+	}
+
+	facts.OtherTools, _ = s.server.DetectFailoverTools(ctx)
+	primarySettings, _ := s.server.PrimarySettings(ctx)
+	facts.MissingGrant = primarySettings.MissingGrant
+	return facts
 }

@@ -8,16 +8,20 @@ import (
 
 	"resilver/watchdog/doctor"
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
 const (
-	loginTimeout      = 12 * time.Second // of one node's logins, well within the time for a peer's answer
-	peerLoginsTimeout = 30 * time.Second // of all other nodes' at this one's server
+	// loginTimeout limits the test logins of one node. It is well below the timeout of a peer request.
+	loginTimeout = 12 * time.Second
+	// peerLoginsTimeout limits the test logins of all other nodes to this node's server.
+	peerLoginsTimeout = 30 * time.Second
 )
 
-// testLoginsWithPeers has this node log in at the servers of the peers that have answered, and them at
-// this one's. They take turns: each asks this server, which has few sessions, for its state.
+// testLoginsWithPeers tests the replication login in both directions between this node and each peer that has
+// responded, and stores the results in peers. The peers log in one after another, because each also requests this
+// server's state, and the sidecar has few sessions on it.
 func (s *Sidecar) testLoginsWithPeers(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {
@@ -25,17 +29,21 @@ func (s *Sidecar) testLoginsWithPeers(ctx context.Context, peers []doctor.Peer) 
 			nodes = append(nodes, p.Node)
 		}
 	}
-	own := s.testLoginsTo(ctx, nodes...)
+	outgoing := s.testLoginsTo(ctx, nodes...)
+
 	ctx, cancel := context.WithTimeout(ctx, peerLoginsTimeout)
 	defer cancel()
 	for i, p := range peers {
-		if peers[i].Login = own[p.Node]; p.Response == nil || p.Arbiter {
+		peers[i].Login = outgoing[p.Node]
+		if p.Response == nil || p.Arbiter {
 			continue
 		}
-		var err error
-		if peers[i].LoginHere, err = s.peerPort.Client().Login(ctx, p.Node); err != nil {
-			peers[i].LoginHere = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
+
+		incoming, err := s.peerPort.Client().Login(ctx, p.Node)
+		if err != nil {
+			incoming = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
 		}
+		peers[i].LoginHere = incoming
 	}
 }
 
@@ -60,53 +68,98 @@ func (s *Sidecar) expiringAccounts(ctx context.Context, server state.Observation
 		replicates := slices.Contains(replication, a.User)
 		sidecarUsesIt := a.Host == "localhost" && s.cfg.MySQL.PasswordFile != ""
 		if !a.At.IsZero() && (replicates || sidecarUsesIt) {
-			expiring = append(expiring, doctor.ExpiringAccount{Name: a.String(), Replication: replicates, At: a.At, Fix: a.NeverExpireSQL()})
+			expiring = append(expiring, doctor.ExpiringAccount{
+				Name:        a.String(),
+				Replication: replicates,
+				At:          a.At,
+				Fix:         a.NeverExpireSQL(),
+			})
 		}
 	}
 	return expiring
 }
 
-// handleLoginTest logs in at the server of the node that asks.
+// handleLoginTest tests whether this node could replicate from the caller's server.
 func (s *Sidecar) handleLoginTest(ctx context.Context, caller string) (*model.LoginResult, error) {
 	return s.testLoginsTo(ctx, caller)[caller], nil
 }
 
-// testLoginsTo logs in at the nodes' servers as this one's would after a failover to each. Left out is
-// where one of the two does not answer, which other checks say, and whom nobody would promote.
+// testLoginsTo logs in to each node's server as this replica would after a failover to that node. A node has a nil
+// result if it could not be promoted, or if its server or the local one is unreachable, which other checks report.
 func (s *Sidecar) testLoginsTo(ctx context.Context, nodes ...string) map[string]*model.LoginResult {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	out, self := map[string]*model.LoginResult{}, s.server.Observe(ctx)
+
+	byNode := map[string]*model.LoginResult{}
+	self := s.server.Observe(ctx)
 	if !self.Reachable {
-		return out
+		return byNode
 	}
-	try := s.manualLoginCheck(ctx, self, s.gossip.View())
-	logins := make([]*model.LoginResult, len(nodes))
-	var all sync.WaitGroup
+
+	logIn := s.manualLoginCheck(ctx, self, s.gossip.View())
+	results := make([]*model.LoginResult, len(nodes))
+	var tests sync.WaitGroup
 	for i, node := range nodes {
-		all.Go(func() {
-			next, err := s.peerPort.Client().State(ctx, node)
-			switch address := next.Observation.Address; {
-			case err != nil:
-				logins[i] = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
-			case !canBePrimary(next, s.roleOf(node).Role):
-			case isLoopback(hostOf(address)) && !isLoopback(s.advertisedHost()): // this node's own server would answer
-				logins[i] = &model.LoginResult{Outcome: model.LoginUntested, Reason: node + " reports the loopback address " + address + " as its own"}
-			default:
-				logins[i] = new(try(&next))
-			}
-		})
+		tests.Go(func() { results[i] = s.testLoginTo(ctx, node, logIn) })
 	}
-	all.Wait()
+	tests.Wait()
+
 	for i, node := range nodes {
-		out[node] = logins[i]
+		byNode[node] = results[i]
 	}
-	return out
+	return byNode
 }
 
-// canBePrimary says that a server is the primary or could be made that: not an empty one, which has
-// no accounts yet, nor one whose data are being replaced.
-func canBePrimary(n model.PeerState, role state.Role) bool {
-	obs, rebuild := n.Observation, n.Report.Progress
-	return obs.Reachable && obs.LogBin && (role == state.RolePrimary || len(obs.Sources) > 0) && (rebuild == nil || rebuild.IsDrill())
+// testLoginTo fetches a node's state and calls logIn with it. It returns nil if the node could not be promoted.
+func (s *Sidecar) testLoginTo(
+	ctx context.Context, node string, logIn func(*model.PeerState) model.LoginResult,
+) *model.LoginResult {
+	candidate, err := s.peerPort.Client().State(ctx, node)
+	if err != nil {
+		return &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
+	}
+	if !canBePrimary(candidate, s.roleOf(node).Role) {
+		return nil
+	}
+
+	address := candidate.Observation.Address
+	if isLoopback(hostOf(address)) && !isLoopback(s.advertisedHost()) { // this node's own server would answer
+		return &model.LoginResult{
+			Outcome: model.LoginUntested,
+			Reason:  node + " reports the loopback address " + address + " as its own",
+		}
+	}
+	return new(logIn(&candidate))
+}
+
+// canBePrimary reports whether a node is the primary or could be promoted. That excludes an empty server, which has no
+// accounts yet, and a server whose data is being replaced.
+func canBePrimary(node model.PeerState, role state.Role) bool {
+	obs := node.Observation
+	hasData := role == state.RolePrimary || len(obs.Sources) > 0
+	isRebuilding := node.Report.Progress != nil && !node.Report.Progress.IsDrill()
+	return obs.Reachable && obs.LogBin && hasData && !isRebuilding
+}
+
+// maintenanceFindings tests the login in the host's debian.cnf, if there is one.
+func (s *Sidecar) maintenanceFindings(ctx context.Context, flavor string) (found doctor.Findings) {
+	if s.opts.DebianConfig == "" {
+		return nil
+	}
+	login, err := mysql.ReadMaintenanceLogin(s.opts.DebianConfig, s.cfg.MySQL.Socket)
+	if err == nil && login.IsZero() {
+		return nil
+	}
+
+	if err == nil {
+		err = s.server.CheckMaintenanceLogin(ctx, login)
+	}
+	found.MaintenanceLogin(doctor.MaintenanceLogin{
+		Node:   s.cfg.Node.Name,
+		Flavor: flavor,
+		File:   s.opts.DebianConfig,
+		Socket: s.cfg.MySQL.Socket,
+		Err:    err,
+	})
+	return found
 }

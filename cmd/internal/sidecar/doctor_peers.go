@@ -13,44 +13,52 @@ import (
 	"resilver/watchdog/state"
 )
 
-// handlePeerCheck tells another node how this one sees the way back to it, and what
-// its server is set to.
+// handlePeerCheck serves `resilver doctor` on another node. It reports whether this node can connect back to the
+// caller, and adds the local server's variables.
 func (s *Sidecar) handlePeerCheck(ctx context.Context, caller string) (model.PeerCheck, error) {
-	out := s.checkConnectionToCaller(ctx, caller)
-	out.VirtualIP = new(s.virtualIPAddress())
-	settings, err := s.readDoctorVariables(ctx)
+	check := s.checkConnectionToCaller(ctx, caller)
+	check.VirtualIP = new(s.virtualIPAddress())
+
+	variables, err := s.readDoctorVariables(ctx)
 	if err != nil {
-		out.Err = err.Error()
+		check.Err = err.Error()
 	}
-	out.Settings, out.Time = settings, state.StampOf(time.Now())
-	return out, nil
+	check.Settings = variables
+	check.Time = state.StampOf(time.Now())
+	return check, nil
 }
 
-// checkConnectionToCaller is the part of handlePeerCheck that needs no server.
+// checkConnectionToCaller tests the caller's ports from this node. It needs no mysqld, so an arbiter uses it too.
 func (s *member) checkConnectionToCaller(ctx context.Context, caller string) model.PeerCheck {
-	out := model.PeerCheck{ReceivedAt: state.StampOf(time.Now()), Release: s.opts.Version, PortChecks: []model.PortCheck{}}
-	out.HasWebhook = new(s.webhook != nil)
+	check := model.PeerCheck{
+		ReceivedAt: state.StampOf(time.Now()),
+		Release:    s.opts.Version,
+		PortChecks: []model.PortCheck{},
+	}
+	check.HasWebhook = new(s.webhook != nil)
+
+	// Connect only to addresses that gossip knows.
 	for _, m := range s.gossip.Members() {
-		if m.Name == caller { // nothing is dialled but what gossip knows
-			out.PortChecks = s.checkPorts(ctx, m)
+		if m.Name == caller {
+			check.PortChecks = s.checkPorts(ctx, m)
 		}
 	}
-	out.Time = state.StampOf(time.Now())
-	return out
+	check.Time = state.StampOf(time.Now())
+	return check
 }
 
-// checkPorts tries every port of another sidecar.
-func (s *member) checkPorts(ctx context.Context, m gossip.Member) []model.PortCheck {
-	var byGossip []model.PortCheck
-	var beside sync.WaitGroup
-	beside.Go(func() { byGossip = s.gossip.CheckPorts(ctx, m.Name, m.GossipAddress) })
-	out := []model.PortCheck{s.peerPort.Client().CheckPort(ctx, m.Name, m.PeerAddress)}
-	beside.Wait()
-	return append(out, byGossip...)
+// checkPorts tests the peer port and the gossip ports of another sidecar concurrently.
+func (s *member) checkPorts(ctx context.Context, other gossip.Member) []model.PortCheck {
+	var gossipChecks []model.PortCheck
+	var background sync.WaitGroup
+	background.Go(func() { gossipChecks = s.gossip.CheckPorts(ctx, other.Name, other.GossipAddress) })
+
+	checks := []model.PortCheck{s.peerPort.Client().CheckPort(ctx, other.Name, other.PeerAddress)}
+	background.Wait()
+	return append(checks, gossipChecks...)
 }
 
-// checkPeers asks all other nodes at once, and tries the addresses that were never
-// heard.
+// checkPeers checks all other nodes concurrently, including the addresses at which no node has been seen yet.
 func (s *member) checkPeers(ctx context.Context) []doctor.Peer {
 	var others []gossip.Member
 	for _, m := range s.gossip.Members() {
@@ -62,35 +70,41 @@ func (s *member) checkPeers(ctx context.Context) []doctor.Peer {
 	for _, address := range s.neverSeenAddresses() {
 		others = append(others, gossip.Member{GossipAddress: address})
 	}
-	out := make([]doctor.Peer, len(others))
-	var all sync.WaitGroup
-	for i, m := range others {
-		all.Go(func() { out[i] = s.checkPeer(ctx, m) })
+
+	peers := make([]doctor.Peer, len(others))
+	var checks sync.WaitGroup
+	for i, other := range others {
+		checks.Go(func() { peers[i] = s.checkPeer(ctx, other) })
 	}
-	all.Wait()
-	return out
+	checks.Wait()
+	return peers
 }
 
-func (s *member) checkPeer(ctx context.Context, m gossip.Member) doctor.Peer {
-	p := doctor.Peer{Node: m.Name, Arbiter: m.Arbiter, Alive: m.Alive}
-	if m.Name == "" {
-		p.PortChecks = s.gossip.CheckPorts(ctx, "", m.GossipAddress)
-		return p
+// checkPeer tests another node's ports and, if that node is alive, asks it to test the connection back. A member
+// without a name stands for an address at which no node has been seen.
+func (s *member) checkPeer(ctx context.Context, other gossip.Member) doctor.Peer {
+	result := doctor.Peer{Node: other.Name, Arbiter: other.Arbiter, Alive: other.Alive}
+	if other.Name == "" {
+		result.PortChecks = s.gossip.CheckPorts(ctx, "", other.GossipAddress)
+		return result
 	}
-	p.PortChecks = s.checkPorts(ctx, m)
-	if !m.Alive {
-		return p
+
+	result.PortChecks = s.checkPorts(ctx, other)
+	if !other.Alive {
+		return result
 	}
-	p.SentAt = time.Now()
-	said, err := s.peerPort.Client().PeerCheck(ctx, m.Name)
-	p.ReceivedAt = time.Now()
+
+	result.SentAt = time.Now()
+	response, err := s.peerPort.Client().PeerCheck(ctx, other.Name)
+	result.ReceivedAt = time.Now()
+
 	switch {
 	case errors.Is(err, model.ErrOlderRelease):
-		p.OlderRelease = true
+		result.OlderRelease = true
 	case err != nil:
-		p.Err = err.Error()
+		result.Err = err.Error()
 	default:
-		p.Response = &said
+		result.Response = &response
 	}
-	return p
+	return result
 }

@@ -15,34 +15,49 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildDoctorReport is what `doctor --report` prints, nil where the server does not answer.
+// buildDoctorReport returns what `resilver doctor --report` prints: versions, server variables and this node's latest
+// clone. It returns nil if mysqld does not respond.
 func (s *Sidecar) buildDoctorReport(facts doctor.Facts) *admin.Report {
 	if !facts.Server.Reachable || facts.Settings == nil {
 		return nil
 	}
-	r := &admin.Report{Resilver: s.opts.Version, System: osDescription(), Manager: s.cfg.MySQL.Service.Kind,
-		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: doctor.ReportedVariables(facts.Settings)}
+	report := &admin.Report{
+		Resilver: s.opts.Version,
+		System:   osDescription(),
+		Manager:  s.cfg.MySQL.Service.Kind,
+		Server:   strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]),
+		Settings: doctor.ReportedVariables(facts.Settings),
+	}
+
 	history := s.raft.State().History
 	i := slices.IndexFunc(history, func(r model.Record) bool {
-		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.IsDrill() || slices.ContainsFunc(r.Steps, func(s model.StepTime) bool { return s.Name == state.StepStage }))
+		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.IsDrill() || hasStep(r, state.StepStage))
 	})
 	if i >= 0 {
-		c := history[i]
-		r.Copy = &admin.ReportedCopy{Trigger: c.Trigger, Method: c.Method, Outcome: c.Outcome, Bytes: c.Bytes, Steps: c.Steps}
-	}
-	return r
-}
-
-// osDescription is the distribution and the kernel.
-func osDescription() string {
-	name := ""
-	text, _ := os.ReadFile("/etc/os-release") // none is no matter
-	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
-		if value, is := strings.CutPrefix(lines.Text(), "PRETTY_NAME="); is {
-			name = strings.Trim(value, `"'`) + ", "
+		clone := history[i]
+		report.Copy = &admin.ReportedCopy{
+			Trigger: clone.Trigger,
+			Method:  clone.Method,
+			Outcome: clone.Outcome,
+			Bytes:   clone.Bytes,
+			Steps:   clone.Steps,
 		}
 	}
+	return report
+}
+
+// osDescription returns the name of the Linux distribution, the kernel release and the architecture.
+func osDescription() string {
+	distribution := ""
+	osRelease, _ := os.ReadFile("/etc/os-release") // without the file, the distribution is omitted
+	lines := bufio.NewScanner(bytes.NewReader(osRelease))
+	for lines.Scan() {
+		if value, ok := strings.CutPrefix(lines.Text(), "PRETTY_NAME="); ok {
+			distribution = strings.Trim(value, `"'`) + ", "
+		}
+	}
+
 	var uts unix.Utsname
-	_ = unix.Uname(&uts) // fails for a bad address alone
-	return name + "Linux " + unix.ByteSliceToString(uts.Release[:]) + " " + unix.ByteSliceToString(uts.Machine[:])
+	_ = unix.Uname(&uts) // fails only for an invalid pointer
+	return distribution + "Linux " + unix.ByteSliceToString(uts.Release[:]) + " " + unix.ByteSliceToString(uts.Machine[:])
 }

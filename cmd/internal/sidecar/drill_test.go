@@ -15,8 +15,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestBackupsAreLimitedToConfiguredDirectories: without backup.dirs there are none, and a drill
-// asks for no directory.
+// TestBackupsAreLimitedToConfiguredDirectories also checks that a drill needs no directory.
 func TestBackupsAreLimitedToConfiguredDirectories(t *testing.T) {
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
@@ -44,8 +43,8 @@ func TestBackupsAreLimitedToConfiguredDirectories(t *testing.T) {
 	}
 }
 
-// TestCloneTimeIsEstimatedFromRecordedRate: the newest rate counts, and a drill has one; one
-// that failed, or was of nothing, has not.
+// TestCloneTimeIsEstimatedFromRecordedRate also checks that a record without bytes or without a clone duration gives no
+// estimate.
 func TestCloneTimeIsEstimatedFromRecordedRate(t *testing.T) {
 	staged := func(seconds float64) []model.StepTime {
 		return []model.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: seconds}}
@@ -60,8 +59,7 @@ func TestCloneTimeIsEstimatedFromRecordedRate(t *testing.T) {
 	}
 }
 
-// TestFailedDrillIsExportedUntilOnePasses: a drill is no rebuild, and its failure shows until one
-// passes.
+// TestFailedDrillIsExportedUntilOnePasses also checks that a drill is not counted as a rebuild.
 func TestFailedDrillIsExportedUntilOnePasses(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	value := func(name, outcome string) float64 {

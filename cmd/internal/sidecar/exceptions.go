@@ -15,8 +15,9 @@ const (
 	exceptionsTimeout  = 2 * time.Second
 )
 
-// exceptionWatcher tracks the local server's [state.Exceptions]. It reads them in the background, because the queries
-// need the disk, and the primary lease must not wait for that. Replicas do so too, to be ready for a promotion.
+// exceptionWatcher tracks the local server's unlogged schemas and routines that bypass read_only ([state.Exceptions]).
+// It reads them in the background, because the queries need the disk, and the primary lease must not wait for that.
+// Replicas do so too, to be ready for a promotion.
 type exceptionWatcher struct {
 	sidecar *Sidecar
 	last    atomic.Pointer[exceptionReading]
@@ -28,6 +29,7 @@ type exceptionReading struct {
 	serverStart time.Time // of the mysqld that has these filters
 }
 
+// run refreshes the exceptions periodically while mysqld is reachable, until ctx is cancelled.
 func (w *exceptionWatcher) run(ctx context.Context) error {
 	var readAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
@@ -61,6 +63,8 @@ func (w *exceptionWatcher) Read(ctx context.Context) state.Exceptions {
 	return w.Last()
 }
 
+// refresh queries the server's exceptions and caches them. It reads the binary log filters only once per mysqld
+// process.
 func (w *exceptionWatcher) refresh(ctx context.Context, serverStart time.Time) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, exceptionsTimeout)
 	defer cancel()

@@ -86,7 +86,7 @@ func (s *Sidecar) buildFence() error {
 	return nil
 }
 
-// runLeaseVoter runs the voter until ctx ends, and gives it a way to probe the primary's SQL port.
+// runLeaseVoter runs the voter until ctx is cancelled, and gives it a way to probe the primary's SQL port.
 func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
 	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, s.primaryProbe.Probe)
 }
@@ -107,8 +107,8 @@ func (s *Sidecar) expiringCertificates(ctx context.Context) string {
 	return strings.Join(expiring, ", ")
 }
 
-// expiringKind says what must be replaced for a certificate to last longer.
-func expiringKind(expiry state.CertificateExpiry) admin.CertificateKind {
+// limitingCertificateKind returns which certificate must be replaced to postpone the expiry: the CA's or the node's.
+func limitingCertificateKind(expiry state.CertificateExpiry) admin.CertificateKind {
 	if expiry.LimitedByCA() {
 		return admin.CACertificate
 	}
@@ -118,11 +118,11 @@ func expiringKind(expiry state.CertificateExpiry) admin.CertificateKind {
 // autoFailover returns the delay before an automatic failover, or 0 if there will be none. If automatic failover is
 // configured but inactive, the condition says why.
 func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inactive state.Condition) {
-	p := s.currentConfig().Policy
+	policy := s.currentConfig().Policy
 	switch {
-	case p.Failover != config.FailoverAuto:
+	case policy.Failover != config.FailoverAuto:
 		return 0, state.Condition{}
-	case p.Mode == config.ModeObserve:
+	case policy.Mode == config.ModeObserve:
 		return 0, state.Condition{
 			ID:         state.FailoverInactive,
 			Object:     "policy.mode is observe",
@@ -134,14 +134,15 @@ func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inacti
 		return 0, state.Condition{
 			ID:         state.FailoverInactive,
 			Object:     "the certificates of " + nodes + " have expired or are about to expire",
-			CustomHint: s.certificateRenewal().Fix(expiringKind(s.peerPort.Expiry()), nodes),
+			CustomHint: s.certificateRenewal().Fix(limitingCertificateKind(s.peerPort.Expiry()), nodes),
 		}
 	}
-	return p.FailoverAfter, state.Condition{}
+	return policy.FailoverAfter, state.Condition{}
 }
 
-// RunStandby runs the standby fence process until ctx ends. It holds the primary lease while the sidecar that owns
-// stateDir is dead or frozen. It is idle, and reads nothing else, until that sidecar has saved a standby configuration.
+// RunStandby runs the standby fence process until ctx is cancelled. It holds the primary lease while the sidecar that
+// owns stateDir is dead or frozen. It is idle, and reads nothing else, until that sidecar has saved a standby
+// configuration.
 func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
 	store := fence.FileStore{Dir: stateDir}
 	release, err := store.AcquireStandbyLock()
@@ -189,7 +190,7 @@ func StartStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop 
 	}
 }
 
-// runStandby runs a standby lease holder with one configuration. It returns when ctx ends, when the saved
+// runStandby runs a standby lease holder with one configuration. It returns when ctx is cancelled, when the saved
 // configuration changes, or when that is gone and no lease is active.
 func runStandby(
 	ctx context.Context, store fence.FileStore, bounded *fence.BoundedStore, cfg fence.StandbyConfig, log *slog.Logger,
@@ -296,6 +297,8 @@ func BeforeStop(stateDir string, log *slog.Logger) {
 	}
 }
 
+// beforeStop disconnects the clients of the mysqld that holds the primary lease. It kills mysqld if commits are waiting
+// for a replica.
 func beforeStop(ctx context.Context, store fence.FileStore, log *slog.Logger) error {
 	lease, err := store.LoadLeaseConfig()
 	cfg, found := store.LoadStandbyConfig()

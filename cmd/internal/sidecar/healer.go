@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/config/secret"
 	"resilver/healing"
 	"resilver/healing/clone/donor"
 	"resilver/healing/clone/method"
@@ -25,9 +26,9 @@ import (
 	"resilver/watchdog/state"
 )
 
+// buildHealer builds the healer, which runs rebuilds, and the remediator, which repairs replication without a clone.
 func (s *Sidecar) buildHealer() error {
-	cfg := s.cfg
-	own, err := readSecretFile(cfg.MySQL.PasswordFile)
+	password, err := readSecretFile(s.cfg.MySQL.PasswordFile)
 	if err != nil {
 		return err
 	}
@@ -35,60 +36,126 @@ func (s *Sidecar) buildHealer() error {
 	if err != nil {
 		return err
 	}
-	facts := preflight.Options{
-		Instance: mysqld.Instance{
-			StateDir: cfg.StateDir, Socket: cfg.MySQL.Socket, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
-			Service: s.service, LastSeenReader: s.recorder, Logger: s.opts.Logger, ReadOnlyStart: &s.disk.readOnlyStart,
-		},
-		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.peerPort.Client(),
-		Accounts: func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
-		Methods:  methods, MinFree: cfg.Rebuild.MinFree.Of, Preserve: append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
-		User: cfg.MySQL.Replication.User, Password: s.replicationPassword, Account: s.peerPort.Client().Account, Origin: s.peerPort.Client().Origin,
-		Dataless: s.datalessGTIDs, NeverAcknowledged: s.wasNeverAcknowledged, DebianConfig: s.opts.DebianConfig,
+
+	preflightOpts := s.preflightOptions(methods)
+	s.instance = preflightOpts.Instance
+	s.manualLoginCheck = func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
+		return s.healer.ManualLoginCheck()(ctx, self, view)
 	}
-	s.instance = facts.Instance
-	s.manualLoginCheck = func(ctx context.Context, self state.Observation, v state.View) func(*model.PeerState) model.LoginResult {
-		return s.healer.ManualLoginCheck()(ctx, self, v)
-	}
-	s.withCredentials, s.clearErrant = facts.WithPassword, facts.ClearErrant
-	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: s.replicationPeers(), WithCredentials: facts.WithPassword, Threads: s.threads, Logger: s.opts.Logger,
-		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
-			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
-		},
-		AddHiddenErrant: facts.AddHiddenErrant,
-		LeaveSemiSync:   s.leaveSemiSync,
-		Promoting: func(node string) bool {
-			r := s.raft.Primary()
-			return r.Stage() == state.StagePromoting && r.Node == node || r.Stage() == state.StageLeaseExpiring
-		},
-		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, RestoreClientAccess: facts.RestoreClientAccess}
-	s.healer, err = healing.New(rebuild.Options{
-		Options:     facts,
-		ClusterName: cfg.Cluster.Name, Leases: s.raft, Cluster: s.gossip, Threads: s.threads,
-		Connect: func(socket string) (*mysql.Server, error) {
-			return mysql.Open(s.connectionOptions(socket, own, max(s.cfg.Probe.Timeout, minTemporaryServerTimeout)))
-		},
-		Tunnel: s.peerPort.Client().Tunnel, Backup: s.peerPort.Client().Backup,
-		Checksums: s.peerPort.Client().Checksums, Refresh: s.refreshRebuildOptions, LeaveSemiSync: s.leaveSemiSync,
-		LeaseTTL: cfg.Lease.TTL,
-		Evaluate: func(ctx context.Context, req policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
-			return s.loop.Evaluate(ctx, req) // built later
-		},
-		BufferPoolDump: s.peerPort.Client().BufferPoolDump,
-		CompareCopy: func(ctx context.Context, of scan.Copy) (model.ChecksumSummary, error) {
-			return s.scanner.CompareCopy(ctx, of)
-		},
-		SaveExtraRows: func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.ExtraRows, error) {
-			return s.scanner.SaveExtraRows(ctx, scan.ExtraRowsOptions{Rebuild: rebuild, Primary: primary, ServerReachable: answers, CheckSpace: room}) // built later
-		},
-		Shutdown: cfg.Rebuild.OldServer == config.OldServerShutdown, NewUUID: cfg.Rebuild.ServerUUID == config.ServerUUIDNew, Deadlines: stepDeadlines(cfg.Rebuild.Deadlines),
-		StallTimeout: cfg.Rebuild.StallTimeout, Retention: cfg.Quarantine.Keep, KeepFree: cfg.Quarantine.MinFree.Of, Healthy: s.healthCheck(),
-		Failpoint: s.opts.Failpoint, OnStep: s.metrics.recordStep, OnBytesCopied: s.metrics.addBytesReceived, OnFinished: s.afterRebuild,
-	})
+	s.withCredentials = preflightOpts.WithPassword
+	s.clearErrant = preflightOpts.ClearErrant
+	s.remediator = s.newRemediator(&preflightOpts)
+
+	s.healer, err = healing.New(s.rebuildOptions(preflightOpts, password))
 	return err
 }
 
-// afterRebuild follows each rebuild: what the old server held says nothing of the new one.
+// preflightOptions returns the options for the checks that precede a rebuild.
+func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
+	cfg := s.cfg
+	return preflight.Options{
+		Instance: mysqld.Instance{
+			StateDir:       cfg.StateDir,
+			Socket:         cfg.MySQL.Socket,
+			Server:         mysqld.LiveServer{Server: s.server},
+			Machine:        mysqld.Host{Listener: s.server.ListenerPID},
+			Service:        s.service,
+			LastSeenReader: s.recorder,
+			Logger:         s.opts.Logger,
+			ReadOnlyStart:  &s.disk.readOnlyStart,
+		},
+		Node:              cfg.Node.Name,
+		StagingDir:        cfg.Rebuild.StagingDir,
+		Policy:            s.policy,
+		Peers:             s.peerPort.Client(),
+		Accounts:          func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
+		Methods:           methods,
+		MinFree:           cfg.Rebuild.MinFree.Of,
+		Preserve:          append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
+		User:              cfg.MySQL.Replication.User,
+		Password:          s.replicationPassword,
+		Account:           s.peerPort.Client().Account,
+		Origin:            s.peerPort.Client().Origin,
+		Dataless:          s.datalessGTIDs,
+		NeverAcknowledged: s.wasNeverAcknowledged,
+		DebianConfig:      s.opts.DebianConfig,
+	}
+}
+
+// newRemediator returns the component that restarts and repoints replication on the local server.
+func (s *Sidecar) newRemediator(preflightOpts *preflight.Options) *replication.Remediator {
+	return &replication.Remediator{
+		Server:          mysqld.LiveServer{Server: s.server},
+		Peers:           s.replicationPeers(),
+		WithCredentials: preflightOpts.WithPassword,
+		Threads:         s.threads,
+		Logger:          s.opts.Logger,
+		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
+			return preflightOpts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
+		},
+		AddHiddenErrant: preflightOpts.AddHiddenErrant,
+		LeaveSemiSync:   s.leaveSemiSync,
+		Promoting: func(node string) bool {
+			record := s.raft.Primary()
+			return record.Stage() == state.StagePromoting && record.Node == node || record.Stage() == state.StageLeaseExpiring
+		},
+		Primary:             func() string { return s.gossip.View().PrimaryElsewhere() },
+		RestoreClientAccess: preflightOpts.RestoreClientAccess,
+	}
+}
+
+// rebuildOptions returns the healer's options. password is that of the sidecar's MySQL account. The loop and the
+// scanner are built after the healer, so the options reach them through closures.
+func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secret.Secret) rebuild.Options {
+	cfg := s.cfg
+	return rebuild.Options{
+		Options:     preflightOpts,
+		ClusterName: cfg.Cluster.Name,
+		Leases:      s.raft,
+		Cluster:     s.gossip,
+		Threads:     s.threads,
+		Connect: func(socket string) (*mysql.Server, error) {
+			return mysql.Open(s.connectionOptions(socket, password, max(s.cfg.Probe.Timeout, minTemporaryServerTimeout)))
+		},
+		Tunnel:        s.peerPort.Client().Tunnel,
+		Backup:        s.peerPort.Client().Backup,
+		Checksums:     s.peerPort.Client().Checksums,
+		Refresh:       s.refreshRebuildOptions,
+		LeaveSemiSync: s.leaveSemiSync,
+		LeaseTTL:      cfg.Lease.TTL,
+		Evaluate: func(ctx context.Context, req policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
+			return s.loop.Evaluate(ctx, req)
+		},
+		BufferPoolDump: s.peerPort.Client().BufferPoolDump,
+		CompareCopy: func(ctx context.Context, clone scan.Copy) (model.ChecksumSummary, error) {
+			return s.scanner.CompareCopy(ctx, clone)
+		},
+		SaveExtraRows: func(
+			ctx context.Context, rebuildID, primary string, reachable bool, checkSpace func(int64) error,
+		) (*model.ExtraRows, error) {
+			return s.scanner.SaveExtraRows(ctx, scan.ExtraRowsOptions{
+				Rebuild:         rebuildID,
+				Primary:         primary,
+				ServerReachable: reachable,
+				CheckSpace:      checkSpace,
+			})
+		},
+		Shutdown:      cfg.Rebuild.OldServer == config.OldServerShutdown,
+		NewUUID:       cfg.Rebuild.ServerUUID == config.ServerUUIDNew,
+		Deadlines:     stepDeadlines(cfg.Rebuild.Deadlines),
+		StallTimeout:  cfg.Rebuild.StallTimeout,
+		Retention:     cfg.Quarantine.Keep,
+		KeepFree:      cfg.Quarantine.MinFree.Of,
+		Healthy:       s.healthCheck(),
+		Failpoint:     s.opts.Failpoint,
+		OnStep:        s.metrics.recordStep,
+		OnBytesCopied: s.metrics.addBytesReceived,
+		OnFinished:    s.afterRebuild,
+	}
+}
+
+// afterRebuild runs after each rebuild. It discards what was cached about the old data, which says nothing about the
+// new data.
 func (s *Sidecar) afterRebuild(rec model.Record) {
 	s.contents.invalidate()
 	s.errantDetector.Reset()
@@ -96,8 +163,8 @@ func (s *Sidecar) afterRebuild(rec model.Record) {
 	s.loop.TriggerProbe()
 }
 
-// toolDirs are where the tools of backups are looked for, in
-// order: the PATH, or where packages put them if there is none.
+// toolDirs returns the directories in which to search for backup tools, in order: the absolute entries of PATH or, if
+// there are none, the directories in which packages install the tools.
 func toolDirs() []string {
 	dirs := []string{}
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
@@ -111,76 +178,106 @@ func toolDirs() []string {
 	return dirs
 }
 
+// buildDonor builds the component that sends this node's data to a peer that is being rebuilt.
 func (s *Sidecar) buildDonor() (err error) {
-	cfg, tools := s.cfg, &tool.Finder{Dirs: toolDirs()}
-	s.donorServer = &donor.Mysqld{SQL: s.server, Service: s.service, Socket: cfg.MySQL.Socket, OSUser: func() string { return s.currentConfig().Donor.OSUser }, Tools: tools,
-		Bytes: func() int64 { return s.contents.latest().Bytes }}
-	o := donor.Options{
-		Disabled: !cfg.Node.Donor, CheckToken: s.raft.Check, Server: s.donorServer, Threads: s.threads, OnBytesSent: s.metrics.addBytesSent, Tools: tools,
+	cfg := s.cfg
+	tools := &tool.Finder{Dirs: toolDirs()}
+	s.donorServer = &donor.Mysqld{
+		SQL:     s.server,
+		Service: s.service,
+		Socket:  cfg.MySQL.Socket,
+		OSUser:  func() string { return s.currentConfig().Donor.OSUser },
+		Tools:   tools,
+		Bytes:   func() int64 { return s.contents.latest().Bytes },
+	}
+
+	s.donor, err = donor.New(donor.Options{
+		Disabled:    !cfg.Node.Donor,
+		CheckToken:  s.raft.Check,
+		Server:      s.donorServer,
+		Threads:     s.threads,
+		OnBytesSent: s.metrics.addBytesSent,
+		Tools:       tools,
 		Backups: map[tool.Name]donor.Settings{
 			tool.Mariabackup: {Parallel: cfg.Rebuild.Mariabackup.Parallel, Args: cfg.Rebuild.Mariabackup.Args},
 			tool.Xtrabackup:  {Parallel: cfg.Rebuild.Xtrabackup.Parallel, Args: cfg.Rebuild.Xtrabackup.Args},
 		},
-		StateDir: cfg.StateDir, Limit: s.donorRate, Logger: s.opts.Logger,
+		StateDir: cfg.StateDir,
+		Limit:    s.donorRate,
+		Logger:   s.opts.Logger,
 		// A partition may last for lease.ttl, and TCP may then back off for as long again.
 		MaxPause: cfg.Rebuild.StallTimeout + 2*cfg.Lease.TTL,
-	}
-	s.donor, err = donor.New(o)
+	})
 	return err
 }
 
-// buildCloneMethods are the ways to copy, in order; auto is each that there is.
+// buildCloneMethods returns the methods of rebuild.methods in order of preference, without duplicates. The value "auto"
+// stands for all methods.
 func (s *Sidecar) buildCloneMethods() ([]method.Method, error) {
-	var out []method.Method
-	for _, name := range s.cfg.Rebuild.Methods {
-		names := []string{name}
-		if name == config.MethodAuto {
+	var methods []method.Method
+	for _, configured := range s.cfg.Rebuild.Methods {
+		names := []string{configured}
+		if configured == config.MethodAuto {
 			names = []string{config.MethodClone, config.MethodMariabackup, config.MethodXtrabackup}
 		}
+
 		for _, name := range names {
-			if slices.ContainsFunc(out, func(m method.Method) bool { return m.Name() == name }) {
+			if slices.ContainsFunc(methods, func(m method.Method) bool { return m.Name() == name }) {
 				continue
 			}
 			m, err := s.newCloneMethod(name)
 			if err != nil {
 				return nil, err
 			}
-			out = append(out, m)
+			methods = append(methods, m)
 		}
 	}
-	return out, nil
+	return methods, nil
 }
 
 func (s *Sidecar) newCloneMethod(name string) (method.Method, error) {
-	physical := func(t config.Tool) method.PhysicalOptions {
-		return method.PhysicalOptions{Dirs: toolDirs(), Parallel: t.Parallel, UseMemory: int64(t.UseMemory), Args: t.Args,
-			StallTimeout: s.cfg.Rebuild.StallTimeout, Logger: s.opts.Logger}
+	toolOptions := func(t config.Tool) method.PhysicalOptions {
+		return method.PhysicalOptions{
+			Dirs:         toolDirs(),
+			Parallel:     t.Parallel,
+			UseMemory:    int64(t.UseMemory),
+			Args:         t.Args,
+			StallTimeout: s.cfg.Rebuild.StallTimeout,
+			Logger:       s.opts.Logger,
+		}
 	}
+
 	switch name {
 	case config.MethodMariabackup:
-		return method.NewMariabackup(physical(s.cfg.Rebuild.Mariabackup))
+		return method.NewMariabackup(toolOptions(s.cfg.Rebuild.Mariabackup))
 	case config.MethodXtrabackup:
-		return method.NewXtrabackup(physical(s.cfg.Rebuild.Xtrabackup))
+		return method.NewXtrabackup(toolOptions(s.cfg.Rebuild.Xtrabackup))
 	case config.MethodClone:
-		return method.NewClone(method.CloneOptions{Account: donor.CloneAccount, StallTimeout: s.cfg.Rebuild.StallTimeout,
-			BootTimeout: temporaryServerBootTimeout, Logger: s.opts.Logger})
+		return method.NewClone(method.CloneOptions{
+			Account:      donor.CloneAccount,
+			StallTimeout: s.cfg.Rebuild.StallTimeout,
+			BootTimeout:  temporaryServerBootTimeout,
+			Logger:       s.opts.Logger,
+		})
 	}
 	return nil, fmt.Errorf("unknown method %q", name)
 }
 
-// temporaryServerBootTimeout is how long a scratch server may make no progress until it answers.
+// temporaryServerBootTimeout is how long a starting temporary mysqld may make no progress before it accepts
+// connections.
 const temporaryServerBootTimeout = 5 * time.Minute
 
-func stepDeadlines(in map[string]time.Duration) map[state.Step]time.Duration {
-	out := map[state.Step]time.Duration{}
-	for name, d := range in {
-		out[state.Step(name)] = d
+// stepDeadlines converts rebuild.deadlines to a map by rebuild step.
+func stepDeadlines(configured map[string]time.Duration) map[state.Step]time.Duration {
+	deadlines := map[state.Step]time.Duration{}
+	for name, deadline := range configured {
+		deadlines[state.Step(name)] = deadline
 	}
-	return out
+	return deadlines
 }
 
-// healthCheck says whether this node has all data and serves them, by an observation that is not
-// old; nil where nobody asks, because the newest old datadir stays.
+// healthCheck returns a function that reports whether a recent probe shows that this node has all data and serves it.
+// The healer needs that to remove the newest old datadir. healthCheck returns nil if that datadir is always kept.
 func (s *Sidecar) healthCheck() func() bool {
 	if s.cfg.Quarantine.KeepLast {
 		return nil
@@ -188,4 +285,17 @@ func (s *Sidecar) healthCheck() func() bool {
 	return func() bool {
 		return time.Since(s.lastObservation().At) < s.maxReportAge() && s.loop.State().May(state.HoldOnlyCopy) == state.Yes
 	}
+}
+
+// donorAccount returns the account through which this node's server is being cloned, or "" if it is not a donor now.
+// It never returns root, which a mysqld that runs as root shares with clients that can write despite read_only.
+func (s *Sidecar) donorAccount() string {
+	lease := s.raft.State().Lease
+	if lease == nil || lease.Donor != s.cfg.Node.Name {
+		return ""
+	}
+	if account := donor.Account(s.lastObservation()); account != "root" {
+		return account
+	}
+	return ""
 }

@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -12,20 +11,20 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// healGateCheckTimeout bounds one examination.
+// healGateCheckTimeout limits one run of the heal gate's checks.
 const healGateCheckTimeout = 2 * time.Minute
 
-// healGateRetryInterval is how often a node that waits is examined.
+// healGateRetryInterval is the pause after the heal gate's checks have failed.
 const healGateRetryInterval = time.Minute
 
-// healGate lets a node heal that was told to observe, and is now to heal as all nodes are,
-// once its doctor finds nothing that keeps it from that.
+// healGate delays healing on a node whose own configuration says policy.mode: observe, after an operator has set the
+// mode to heal for the whole cluster. The node starts to heal once none of the checks of `resilver doctor` fails.
 type healGate struct {
 	sidecar *Sidecar
 
 	mu            sync.Mutex
-	passedFor     state.Stamp // when the mode was set under which it has
-	failureReason string      // it has not
+	passedFor     state.Stamp // the time of the cluster-wide setting for which the checks have passed
+	failureReason string      // why the latest checks failed
 }
 
 func (s *Sidecar) buildHealGate() error {
@@ -33,62 +32,77 @@ func (s *Sidecar) buildHealGate() error {
 	return nil
 }
 
-// requestedAt is when all nodes were told to heal, where this one's file says otherwise; zero
-// where it needs no such word.
-func (f *healGate) requestedAt() state.Stamp {
-	keys, _ := f.sidecar.raft.Settings()
-	if f.sidecar.settings.localConfig().Policy.Mode != config.ModeObserve || f.sidecar.currentConfig().Policy.Mode != config.ModeHeal {
+// requestedAt returns when the cluster-wide policy.mode was set to heal, if that overrides observe mode in this node's
+// configuration. Otherwise the gate does not apply, and it returns zero.
+func (g *healGate) requestedAt() state.Stamp {
+	clusterWide, _ := g.sidecar.raft.Settings()
+	if g.sidecar.settings.localConfig().Policy.Mode != config.ModeObserve ||
+		g.sidecar.currentConfig().Policy.Mode != config.ModeHeal {
 		return state.Stamp{}
 	}
-	return keys["policy.mode"].At
+	return clusterWide["policy.mode"].At
 }
 
-// waitReason says why this node does not heal yet, empty where it does; and whether that is because
-// its first examination has not ended.
-func (f *healGate) waitReason() (why string, examining bool) {
-	asked := f.requestedAt()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if asked.IsZero() || asked.Equal(f.passedFor.Time) {
+// waitReason returns why this node does not heal yet, or "" if the gate does not hold it back. checking is true if the
+// first run of the checks has not finished.
+func (g *healGate) waitReason() (reason string, checking bool) {
+	requestedAt := g.requestedAt()
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	if requestedAt.IsZero() || requestedAt.Equal(g.passedFor.Time) {
 		return "", false
 	}
-	return cmp.Or(f.failureReason, "the checks are still running"), f.failureReason == ""
+	if g.failureReason == "" {
+		return "the checks are still running", true
+	}
+	return g.failureReason, false
 }
 
-// run examines the node while that is wanted.
-func (f *healGate) run(ctx context.Context) error {
+// run repeats the checks whenever the gate keeps this node from healing, until ctx is cancelled.
+func (g *healGate) run(ctx context.Context) error {
 	for retry.Wait(ctx, time.Second) == nil {
-		if why, _ := f.waitReason(); why == "" {
+		if reason, _ := g.waitReason(); reason == "" {
 			continue
 		}
-		if !f.runChecks(ctx, f.requestedAt()) && retry.Wait(ctx, healGateRetryInterval) != nil {
+
+		passed := g.runChecks(ctx, g.requestedAt())
+		if !passed && retry.Wait(ctx, healGateRetryInterval) != nil {
 			return nil
 		}
 	}
 	return nil
 }
 
-func (f *healGate) runChecks(ctx context.Context, asked state.Stamp) bool {
-	within, cancel := context.WithTimeout(ctx, healGateCheckTimeout)
+// runChecks runs the checks of `resilver doctor` once, and reports whether they passed. If so, the node may heal under
+// the cluster-wide setting that was made at requestedAt.
+func (g *healGate) runChecks(ctx context.Context, requestedAt state.Stamp) bool {
+	ctx, cancel := context.WithTimeout(ctx, healGateCheckTimeout)
 	defer cancel()
-	found := (&daemon{f.sidecar}).runDoctor(within, false)
-	why := ""
-	if err := within.Err(); err != nil {
-		why = "the checks did not finish: " + err.Error()
+	result := (&daemon{g.sidecar}).runDoctor(ctx, false)
+
+	failure := ""
+	if err := ctx.Err(); err != nil {
+		failure = "the checks did not finish: " + err.Error()
 	}
-	for _, one := range found.Findings {
-		if one.Verdict == model.Fail && why == "" {
-			why = one.Text
+	for _, finding := range result.Findings {
+		if finding.Verdict == model.Fail && failure == "" {
+			failure = finding.Text
 		}
 	}
-	if why == "" {
-		f.sidecar.saveState(healGateFile, asked)
-		f.sidecar.opts.Logger.Info("healing enabled by the cluster-wide policy.mode")
+
+	passed := failure == ""
+	if passed {
+		g.sidecar.saveState(healGateFile, requestedAt)
+		g.sidecar.opts.Logger.Info("healing enabled by the cluster-wide policy.mode")
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.failureReason = why; why == "" {
-		f.passedFor = asked
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.failureReason = failure
+	if passed {
+		g.passedFor = requestedAt
 	}
-	return why == ""
+	return passed
 }

@@ -4,64 +4,97 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
+	"resilver/watchdog/events"
 	"resilver/watchdog/model"
 )
 
-// History is what raft keeps, and the cures that needed no copy, newest first. Of a
-// rebuild under way raft knows only the grant: how far it is says its own node, here
-// or by gossip.
+// History returns the rebuilds and failovers that Raft records, and the recovery actions that needed no clone, newest
+// first.
 func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
 	return sortNewestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
 }
 
-// raftHistory returns the rebuilds and failovers. own is the rebuild that runs on this node, or nil.
-func (s *member) raftHistory(own *model.Record) []model.Record {
-	group := s.raft.State()
-	history := slices.Clone(group.History)
-	for _, change := range group.Failovers {
+// raftHistory returns the rebuilds and failovers that Raft has recorded. Raft knows only that a running rebuild has got
+// the lease, so its progress comes from gossip, or from running, which is this node's current rebuild or nil.
+func (s *member) raftHistory(running *model.Record) []model.Record {
+	cluster := s.raft.State()
+	history := slices.Clone(cluster.History)
+	for _, change := range cluster.Failovers {
 		history = append(history, model.FailoverRecord(change))
 	}
+
 	view := s.gossip.View()
-	for i, r := range history {
-		if r.Outcome != "" {
+	for i, record := range history {
+		if record.Outcome != "" {
 			continue
 		}
-		if own != nil && own.ID == r.ID {
-			history[i] = *own
-		} else if p := view.Nodes[r.Node].Progress; p != nil && p.ID == r.ID {
-			history[i].Bytes = p.Bytes
+		if running != nil && running.ID == record.ID {
+			history[i] = *running
+		} else if progress := view.Nodes[record.Node].Progress; progress != nil && progress.ID == record.ID {
+			history[i].Bytes = progress.Bytes
 		}
 	}
 	return history
 }
 
-// remedyHistory are those of all nodes that answer.
+// remedyHistory returns the recovery actions that needed no clone, of this node and of all nodes that respond.
 func (d *daemon) remedyHistory(ctx context.Context) []model.Record {
 	return slices.Concat(d.loop.Remedies(), d.peerRemediesCache.get(ctx, d.fetchPeerRemedies))
 }
 
-func (d *daemon) fetchPeerRemedies(ctx context.Context) (all []model.Record) {
+// fetchPeerRemedies asks the other data nodes concurrently for their recovery actions that needed no clone. It omits
+// nodes that do not respond.
+func (d *daemon) fetchPeerRemedies(ctx context.Context) (remedies []model.Record) {
 	var mu sync.Mutex
-	var asked sync.WaitGroup
-	for name, n := range d.gossip.View().Nodes {
-		if name == d.cfg.Node.Name || !n.Alive {
+	var requests sync.WaitGroup
+	for name, node := range d.gossip.View().Nodes {
+		if name == d.cfg.Node.Name || !node.Alive {
 			continue
 		}
-		asked.Go(func() {
-			if state, err := d.replicationPeers().State(ctx, name); err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				all = append(all, state.Remedies...)
+
+		requests.Go(func() {
+			peerState, err := d.replicationPeers().State(ctx, name)
+			if err != nil {
+				return
 			}
+			mu.Lock()
+			defer mu.Unlock()
+			remedies = append(remedies, peerState.Remedies...)
 		})
 	}
-	asked.Wait()
-	return all
+	requests.Wait()
+	return remedies
 }
 
-// sortNewestFirst orders a history of several sources.
+// sortNewestFirst sorts history in place by start time, and returns it.
 func sortNewestFirst(history []model.Record) []model.Record {
 	slices.SortStableFunc(history, func(a, b model.Record) int { return b.Started.Compare(a.Started.Time) })
 	return history
+}
+
+// buildEvents builds the log of changes in the whole cluster. The log samples the cluster twice per probe interval, so
+// that it catches the first report of a fault, which contains the server's own error message.
+func (s *member) buildEvents() (err error) {
+	s.events, err = events.New(events.Options{
+		StateDir: s.cfg.StateDir,
+		Node:     s.cfg.Node.Name,
+		Interval: s.cfg.Probe.Interval / 2,
+		Logger:   s.opts.Logger,
+		Observe: func() events.Snapshot {
+			return events.Snapshot{View: s.gossip.View(), Lease: s.raft.State(), MaxReportAge: s.maxReportAge()}
+		},
+	})
+	return err
+}
+
+// Events returns the events that this sidecar has logged since a time. It adds the rebuilds in the history, which the
+// sidecar may not have seen.
+func (d *daemon) Events(ctx context.Context, since time.Time) ([]model.Event, error) {
+	history, err := d.History(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return events.Merge(d.events.Since(since), history, since), nil
 }

@@ -60,6 +60,7 @@ const (
 	crashLoopWindow = 10 * time.Minute
 )
 
+// crashLoopCondition returns the CrashLoop condition if mysqld keeps crashing, and otherwise the zero condition.
 func (s *Sidecar) crashLoopCondition() state.Condition {
 	count := s.crashes.CrashesSince(time.Now().Add(-crashLoopWindow))
 	if count < crashLoopCount {

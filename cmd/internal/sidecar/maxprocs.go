@@ -5,34 +5,38 @@ import (
 	"sync"
 )
 
-// procLimiter keeps Go's scheduler on one core while no copy flows: an idle sidecar
-// wakes some dozens of times a second for a moment, and what each wake costs
-// is mostly other cores being woken to help. A copy has all of them.
+// procLimiter limits Go's scheduler to one core while no clone is streaming. An idle sidecar wakes up briefly a few
+// dozen times per second, and most of the cost of a wake-up comes from waking other cores to help. A clone gets all
+// cores.
 type procLimiter struct {
 	mu      sync.Mutex
 	streams int
 }
 
-// limitIfIdle is called when there is nothing yet to be done.
-func (c *procLimiter) limitIfIdle() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.streams == 0 {
+// limitIfIdle restricts the scheduler to one core, unless a clone is streaming.
+func (l *procLimiter) limitIfIdle() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.streams == 0 {
 		runtime.GOMAXPROCS(1)
 	}
 }
 
-// useAllCores gives all cores, until the function it returns is called.
-func (c *procLimiter) useAllCores() (end func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.streams++; c.streams == 1 {
+// useAllCores lifts the limit for one stream, until release is called. Further calls of release do nothing.
+func (l *procLimiter) useAllCores() (release func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.streams++
+	if l.streams == 1 {
 		runtime.SetDefaultGOMAXPROCS()
 	}
+
 	return sync.OnceFunc(func() {
-		c.mu.Lock()
-		c.streams--
-		c.mu.Unlock()
-		c.limitIfIdle()
+		l.mu.Lock()
+		l.streams--
+		l.mu.Unlock()
+		l.limitIfIdle()
 	})
 }

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestProcLimiterUsesAllCoresOnlyWhileStreaming: one core while nothing flows, all of them from the first stream's
-// beginning to the last one's end, however often that is said.
+// TestProcLimiterUsesAllCoresOnlyWhileStreaming also checks that releasing a stream twice has no further effect.
 func TestProcLimiterUsesAllCoresOnlyWhileStreaming(t *testing.T) {
 	t.Cleanup(runtime.SetDefaultGOMAXPROCS)
 	runtime.SetDefaultGOMAXPROCS()

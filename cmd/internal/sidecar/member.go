@@ -36,16 +36,16 @@ type member struct {
 	opts Options
 
 	settings      *settings
-	secretsDigest [sha256.Size]byte
+	secretsDigest [sha256.Size]byte // of the secret files at the start; see Reload
 	peerPort      *peer.Port
 	gossip        *gossip.Gossip
 	raft          *consensus.Node
 	leaseVoter    *fence.LeaseVoter
 	events        *events.Log
 	webhook       *notify.Webhook  // nil without notify.webhook_file
-	notifier      *notify.Notifier // likewise
+	notifier      *notify.Notifier // nil without notify.webhook_file
 	nodeMetrics   *memberMetrics
-	drain         drain.Coordinator // an arbiter never announces one
+	drain         drain.Coordinator // announces a switchover to load balancers; idle on an arbiter
 	procLimiter   procLimiter
 	startedAt     time.Time // when it began to serve
 
@@ -55,7 +55,7 @@ type member struct {
 	teardowns []teardown
 }
 
-// teardown is one thing to be stopped, by name.
+// teardown stops one component. Its name appears in the error if that fails.
 type teardown struct {
 	name string
 	stop func() error
@@ -71,10 +71,12 @@ func (s *member) build(steps ...func() error) error {
 	return nil
 }
 
-// lockTimeout allows for an earlier process that is about to exit.
+// lockTimeout is how long to wait for the lock on state_dir, which an earlier process that is about to exit may still
+// hold.
 const lockTimeout = 5 * time.Second
 
-// lockStateDir creates the state directory and locks it until stop, against a second sidecar and `resilver finish`.
+// lockStateDir creates the state directory and locks it until stop is called. The lock keeps out a second sidecar and
+// `resilver finish`.
 func (s *member) lockStateDir() error {
 	if err := os.MkdirAll(s.cfg.StateDir, 0o700); err != nil {
 		return fmt.Errorf("create state_dir: %w", err)
@@ -103,14 +105,20 @@ func (s *member) joinCluster(ctx context.Context, handlers peer.Handlers) error 
 		defer cancel()
 		return s.raft.Stop(ctx)
 	})
-	s.peerPort.SetMembership(s.raft) // only now does it know the members
+	s.peerPort.SetMembership(s.raft) // Raft knows the members only once it has started
 	return nil
 }
 
 // listenAdmin opens the admin socket.
 func (s *member) listenAdmin(api admin.Daemon) (*admin.Server, error) {
-	a := s.cfg.Admin
-	return admin.Listen(admin.Options{Socket: a.Socket, Readers: a.Readers, Writers: a.Writers, Daemon: api, Logger: s.opts.Logger})
+	cfg := s.cfg.Admin
+	return admin.Listen(admin.Options{
+		Socket:  cfg.Socket,
+		Readers: cfg.Readers,
+		Writers: cfg.Writers,
+		Daemon:  api,
+		Logger:  s.opts.Logger,
+	})
 }
 
 // serveHTTP opens the HTTP port, if one is configured, and serves it in g. Requests wait until ready is closed, rather
@@ -119,8 +127,15 @@ func (s *member) serveHTTP(ctx context.Context, g *errgroup.Group, node web.Node
 	if s.cfg.HTTP.Listen == "" {
 		return
 	}
-	port, err := web.Listen(web.Options{Listen: s.cfg.HTTP.Listen, Open: s.opts.Listen, Config: s.cfg.HTTP.WebConfig,
-		Gatherer: s.nodeMetrics.registry, Node: node, Drain: &s.drain, Logger: s.opts.Logger})
+	port, err := web.Listen(web.Options{
+		Listen:   s.cfg.HTTP.Listen,
+		Open:     s.opts.Listen,
+		Config:   s.cfg.HTTP.WebConfig,
+		Gatherer: s.nodeMetrics.registry,
+		Node:     node,
+		Drain:    &s.drain,
+		Logger:   s.opts.Logger,
+	})
 
 	g.Go(func() error {
 		if err != nil {
@@ -143,18 +158,29 @@ func (s *member) exportClusterMetrics() {
 }
 
 func (s *member) buildPeerPort() error {
-	c := s.cfg.Cluster
-	if !c.TLS.Configured() {
+	cluster := s.cfg.Cluster
+	if !cluster.TLS.Configured() {
 		return errors.New("cluster.tls specifies no certificates: create them with `resilver certs init` and `resilver certs issue`")
 	}
+
 	port, err := peer.Listen(peer.Options{
-		Address: net.JoinHostPort(c.Bind, strconv.Itoa(c.PeerPort)), Advertise: s.peerAddress(),
-		Cluster: c.Name, Node: s.cfg.Node.Name, Arbiter: s.cfg.Node.Arbiter, CAFile: c.TLS.CA, CertFile: c.TLS.Cert, KeyFile: c.TLS.Key,
-		Nodes: s.peerAddresses, DownSince: s.downSince, Streaming: s.procLimiter.useAllCores, Logger: s.opts.Logger,
+		Address:   net.JoinHostPort(cluster.Bind, strconv.Itoa(cluster.PeerPort)),
+		Advertise: s.peerAddress(),
+		Cluster:   cluster.Name,
+		Node:      s.cfg.Node.Name,
+		Arbiter:   s.cfg.Node.Arbiter,
+		CAFile:    cluster.TLS.CA,
+		CertFile:  cluster.TLS.Cert,
+		KeyFile:   cluster.TLS.Key,
+		Nodes:     s.peerAddresses,
+		DownSince: s.downSince,
+		Streaming: s.procLimiter.useAllCores,
+		Logger:    s.opts.Logger,
 	})
 	if err != nil {
 		return err
 	}
+
 	s.peerPort = port
 	s.onStop("peer port", port.Close)
 	return nil
@@ -165,29 +191,31 @@ func (s *member) peerAddress() string {
 	return net.JoinHostPort(s.advertisedHost(), strconv.Itoa(s.cfg.Cluster.PeerPort))
 }
 
-// advertisedHost returns the host that other nodes connect to: cluster.advertise, else cluster.bind, else the node's name.
+// advertisedHost returns the host that other nodes connect to: cluster.advertise, else cluster.bind, else the node's
+// name.
 func (s *member) advertisedHost() string {
-	c := s.cfg.Cluster
-	if c.Advertise != "" {
-		return c.Advertise
+	cluster := s.cfg.Cluster
+	if cluster.Advertise != "" {
+		return cluster.Advertise
 	}
-	if ip := net.ParseIP(c.Bind); ip == nil || !ip.IsUnspecified() {
-		return c.Bind
+	if ip := net.ParseIP(cluster.Bind); ip == nil || !ip.IsUnspecified() {
+		return cluster.Bind
 	}
 	return s.cfg.Node.Name
 }
 
+// peerAddresses returns the peer port addresses of the nodes that are alive, by node name.
 func (s *member) peerAddresses() map[string]string {
-	out := map[string]string{}
+	addresses := map[string]string{}
 	if s.gossip == nil {
-		return out
+		return addresses
 	}
 	for _, m := range s.gossip.Members() {
 		if m.Alive && m.PeerAddress != "" {
-			out[m.Name] = m.PeerAddress
+			addresses[m.Name] = m.PeerAddress
 		}
 	}
-	return out
+	return addresses
 }
 
 // downSince returns when gossip lost contact with a node. It is zero if the node is alive or was never seen.
@@ -214,9 +242,20 @@ func (s *member) buildRaft() error {
 	}
 
 	node, err := consensus.New(consensus.Options{
-		Name: s.cfg.Node.Name, Arbiter: s.cfg.Node.Arbiter, Cluster: s.cfg.Cluster.Name, StateDir: s.raftDir(), Join: s.cfg.Cluster.Join,
-		Stream: s.peerPort.Raft(), PeerAddress: s.peerAddress(), TTL: s.cfg.Lease.TTL, CriticalMax: s.cfg.Lease.CriticalMax,
-		Members: s.raftMembers, NextPrimary: discovery.NextPrimary, Call: s.peerPort.Client().Call, Logger: s.opts.Logger, Registerer: s.nodeMetrics.registerer,
+		Name:        s.cfg.Node.Name,
+		Arbiter:     s.cfg.Node.Arbiter,
+		Cluster:     s.cfg.Cluster.Name,
+		StateDir:    s.raftDir(),
+		Join:        s.cfg.Cluster.Join,
+		Stream:      s.peerPort.Raft(),
+		PeerAddress: s.peerAddress(),
+		TTL:         s.cfg.Lease.TTL,
+		CriticalMax: s.cfg.Lease.CriticalMax,
+		Members:     s.raftMembers,
+		NextPrimary: discovery.NextPrimary,
+		Call:        s.peerPort.Client().Call,
+		Logger:      s.opts.Logger,
+		Registerer:  s.nodeMetrics.registerer,
 	})
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)
@@ -243,47 +282,75 @@ func (s *member) raftMembers() []consensus.Member {
 	if s.gossip == nil {
 		return nil
 	}
+
 	view := s.gossip.View()
-	var out []consensus.Member
+	var members []consensus.Member
 	for _, m := range s.gossip.Members() {
-		n := view.Nodes[m.Name]
-		out = append(out, consensus.Member{Name: m.Name, GossipAddress: m.GossipAddress, PeerAddress: m.PeerAddress, RaftID: m.RaftID,
-			Alive: m.Alive, Healthy: m.Arbiter || n.Reachable && n.Progress == nil})
+		node := view.Nodes[m.Name]
+		members = append(members, consensus.Member{
+			Name:          m.Name,
+			GossipAddress: m.GossipAddress,
+			PeerAddress:   m.PeerAddress,
+			RaftID:        m.RaftID,
+			Alive:         m.Alive,
+			Healthy:       m.Arbiter || node.Reachable && node.Progress == nil,
+		})
 	}
-	return out
+	return members
 }
 
 func (s *member) buildGossip() error {
-	c := s.cfg.Cluster
-	var keys [][]byte
-	if c.GossipKeyFile != "" {
-		text, err := secret.FromFile(c.GossipKeyFile)
-		if err != nil {
-			return err
-		}
-		if keys, err = gossip.ParseKeys([]byte(text.Reveal())); err != nil {
-			return err
-		}
+	cluster := s.cfg.Cluster
+	keys, err := readGossipKeys(cluster.GossipKeyFile)
+	if err != nil {
+		return err
 	}
-	changes := func() (out []gossip.KeyChange) {
-		for _, c := range s.raft.GossipKeys() {
-			parsed, err := gossip.ParseKeys([]byte(c.Key))
-			if err != nil {
-				s.opts.Logger.Error("cannot read a gossip key from the cluster state", "error", err)
-				continue
-			}
-			out = append(out, gossip.KeyChange{Key: parsed[0], From: c.From})
-		}
-		return out
-	}
-	g, err := gossip.New(gossip.Options{
-		KeyChanges: changes, Removed: s.raft.RemovedNodes, Primary: s.raft.Primary, Certificates: s.peerPort.Expiry,
-		Name: s.cfg.Node.Name, Cluster: c.Name, Bind: c.Bind, Advertise: s.advertisedHost(), Port: c.GossipPort, Keys: keys, Join: c.Join,
-		PeerAddress: s.peerAddress(), RaftID: s.raft.RaftID(), Version: s.opts.Version, Arbiter: s.cfg.Node.Arbiter,
-		Logger: s.opts.Logger, Registerer: s.nodeMetrics.registerer,
+
+	s.gossip, err = gossip.New(gossip.Options{
+		KeyChanges:   s.gossipKeyChanges,
+		Removed:      s.raft.RemovedNodes,
+		Primary:      s.raft.Primary,
+		Certificates: s.peerPort.Expiry,
+		Name:         s.cfg.Node.Name,
+		Cluster:      cluster.Name,
+		Bind:         cluster.Bind,
+		Advertise:    s.advertisedHost(),
+		Port:         cluster.GossipPort,
+		Keys:         keys,
+		Join:         cluster.Join,
+		PeerAddress:  s.peerAddress(),
+		RaftID:       s.raft.RaftID(),
+		Version:      s.opts.Version,
+		Arbiter:      s.cfg.Node.Arbiter,
+		Logger:       s.opts.Logger,
+		Registerer:   s.nodeMetrics.registerer,
 	})
-	s.gossip = g
 	return err
+}
+
+// readGossipKeys returns the keys in cluster.gossip_key_file, or nil if path is empty.
+func readGossipKeys(path string) ([][]byte, error) {
+	if path == "" {
+		return nil, nil
+	}
+	text, err := secret.FromFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return gossip.ParseKeys([]byte(text.Reveal()))
+}
+
+// gossipKeyChanges returns the rotations of the gossip key that Raft has recorded. It skips keys that are invalid.
+func (s *member) gossipKeyChanges() (changes []gossip.KeyChange) {
+	for _, recorded := range s.raft.GossipKeys() {
+		parsed, err := gossip.ParseKeys([]byte(recorded.Key))
+		if err != nil {
+			s.opts.Logger.Error("cannot read a gossip key from the cluster state", "error", err)
+			continue
+		}
+		changes = append(changes, gossip.KeyChange{Key: parsed[0], From: recorded.From})
+	}
+	return changes
 }
 
 // maxReportAge is the age at which a node's report is outdated: a few probe intervals plus gossip's delay.
@@ -305,8 +372,9 @@ func (s *member) handleLeaseRenewal(caller string, r model.LeaseRenewal) (string
 	return s.cfg.Node.Name, s.leaseVoter.Renew(caller, r)
 }
 
+// onStop registers a function that stop will call. The name identifies it in errors.
 func (s *member) onStop(name string, stop func() error) {
-	s.teardowns = append(s.teardowns, teardown{name, stop})
+	s.teardowns = append(s.teardowns, teardown{name: name, stop: stop})
 }
 
 // stop stops all components in reverse order.

@@ -45,7 +45,7 @@ func (s *member) checkNodeExists(node string) error {
 	return nil
 }
 
-// Resume ends a pause, even that of a node that has been removed.
+// Resume lifts a pause, even that of a node that has been removed.
 func (s *member) Resume(ctx context.Context, node, by string) error {
 	if !slices.ContainsFunc(s.raft.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
 		if err := s.checkNodeExists(node); err != nil {

@@ -12,20 +12,25 @@ import (
 	"resilver/watchdog/state"
 )
 
-// memberMetrics are the metrics that an arbiter exports too. It has no diagnosis, so alerts on servers ignore it.
+// memberMetrics are the metrics that both a data node and an arbiter export. An arbiter exports no diagnosis, so alerts
+// on servers ignore it.
 type memberMetrics struct {
 	registry   *prometheus.Registry
-	registerer prometheus.Registerer // adds the cluster label
+	registerer prometheus.Registerer // registers with registry, and adds the cluster label
 
-	expectedNodes, role, takesWrites, isolatedSince  *prometheus.GaugeVec
-	failoverTime, failoverDowntime, failoverLossless *prometheus.GaugeVec
-	certificateExpiry                                *prometheus.GaugeVec
-
-	webhook *prometheus.CounterVec
+	expectedNodes     *prometheus.GaugeVec
+	role              *prometheus.GaugeVec
+	takesWrites       *prometheus.GaugeVec
+	isolatedSince     *prometheus.GaugeVec
+	failoverTime      *prometheus.GaugeVec
+	failoverDowntime  *prometheus.GaugeVec
+	failoverLossless  *prometheus.GaugeVec
+	certificateExpiry *prometheus.GaugeVec
+	webhook           *prometheus.CounterVec
 }
 
-func newMemberMetrics(r *prometheus.Registry, cluster, version string) *memberMetrics {
-	m := &memberMetrics{registry: r, registerer: prometheus.WrapRegistererWith(prometheus.Labels{"cluster": cluster}, r)}
+func newMemberMetrics(registry *prometheus.Registry, cluster, version string) *memberMetrics {
+	m := &memberMetrics{registry: registry, registerer: prometheus.WrapRegistererWith(prometheus.Labels{"cluster": cluster}, registry)}
 	m.expectedNodes = m.newGauge("resilver_configured_nodes", "Number of nodes in the cluster; before it has formed, the number in cluster.join.")
 	m.role = m.newGauge("resilver_role", "1 for the node's current role, 0 for the others.", "role")
 	m.takesWrites = m.newGauge("resilver_takes_writes", "1 if the node is the writable primary, and nothing is known to keep clients from committing.")
@@ -35,15 +40,17 @@ func newMemberMetrics(r *prometheus.Registry, cluster, version string) *memberMe
 	m.failoverLossless = m.newGauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first.")
 	m.certificateExpiry = m.newGauge("resilver_certificate_expiry_timestamp_seconds", "When this node's certificate (`node`) and the CA that signed it (`ca`) expire.", "certificate")
 
-	m.webhook = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_webhook_total",
-		Help: "Webhook requests of this node that were delivered or failed, and messages that it dropped."}, []string{"result"})
+	m.webhook = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "resilver_webhook_total",
+		Help: "Webhook requests of this node that were delivered or failed, and messages that it dropped.",
+	}, []string{"result"})
 	m.registerer.MustRegister(m.webhook)
 	for _, result := range []notify.Result{notify.Delivered, notify.Failed, notify.Dropped} {
 		m.webhook.WithLabelValues(string(result))
 	}
 
 	m.newGauge("resilver_build_info", "The running version.", "version", "goversion").WithLabelValues(version, runtime.Version()).Set(1)
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
@@ -60,8 +67,10 @@ func (m *memberMetrics) countWebhook(result notify.Result) {
 
 // setLeaseHeld exports whether this node holds the rebuild lease.
 func (m *memberMetrics) setLeaseHeld(held func() bool) {
-	m.registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
-		Help: "1 while this node holds the rebuild lease or the repair lease."}, func() float64 { return boolToFloat(held()) }))
+	m.registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "resilver_lease_held",
+		Help: "1 while this node holds the rebuild lease or the repair lease.",
+	}, func() float64 { return boolToFloat(held()) }))
 }
 
 // setExpectedNodes exports the cluster's size, so that an alert can detect a node that is not scraped at all.
@@ -82,12 +91,12 @@ func (m *memberMetrics) setServesWrites(writes bool) {
 }
 
 // setIsolation exports since when this node is partitioned; nil removes the metric.
-func (m *memberMetrics) setIsolation(c *model.Isolation) {
-	if c == nil {
+func (m *memberMetrics) setIsolation(isolation *model.Isolation) {
+	if isolation == nil {
 		m.isolatedSince.DeleteLabelValues()
 		return
 	}
-	m.isolatedSince.WithLabelValues().Set(float64(c.Since.UnixMilli()) / 1000)
+	m.isolatedSince.WithLabelValues().Set(float64(isolation.Since.UnixMilli()) / 1000)
 }
 
 // setCertificateExpiry exports when this node's certificate and its CA expire.
@@ -99,11 +108,11 @@ func (m *memberMetrics) setCertificateExpiry(expiry state.CertificateExpiry) {
 }
 
 // setLastFailover exports the latest failover. The list is ordered newest first.
-func (m *memberMetrics) setLastFailover(all []state.RoleChange) {
-	if len(all) == 0 {
+func (m *memberMetrics) setLastFailover(failovers []state.RoleChange) {
+	if len(failovers) == 0 {
 		return
 	}
-	last := all[0].Failover
+	last := failovers[0].Failover
 	m.failoverTime.WithLabelValues().Set(float64(last.WritableAt.Unix()))
 	m.failoverDowntime.WithLabelValues().Set(last.WriteDowntime().Seconds())
 	m.failoverLossless.WithLabelValues().Set(boolToFloat(last.KeptAcknowledged()))

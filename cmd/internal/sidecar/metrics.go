@@ -11,40 +11,47 @@ import (
 	"resilver/watchdog/state"
 )
 
-// metrics of one sidecar. Labels are closed sets, created up front; what is
-// not known is absent, never zero.
+// metrics are the metrics of a data node. Labels have fixed sets of values, whose series are created at the start. An
+// unknown value is exported as an absent series, never as zero.
 type metrics struct {
 	*memberMetrics
 
-	faultClass                                               *prometheus.GaugeVec
-	conditions                                               *prometheus.GaugeVec
-	lastConditions                                           []state.Condition // what that shows
-	lag                                                      *prometheus.GaugeVec
-	guardFailing                                             *prometheus.GaugeVec
-	rebuilds                                                 *prometheus.CounterVec
-	drills                                                   *prometheus.CounterVec
-	drillFailing                                             *prometheus.GaugeVec
-	drillEndTime                                             *prometheus.GaugeVec
-	timeUntilPurge                                           *prometheus.GaugeVec
-	stepDuration                                             *prometheus.HistogramVec
-	bytesReceived                                            prometheus.Counter
-	bytesSent                                                prometheus.Counter
-	lastOutage                                               *prometheus.GaugeVec
-	failoverReady, failoverReadyLossless, failoverCandidates *prometheus.GaugeVec
-	semiSyncCopies, semiSyncReplicas                         *prometheus.GaugeVec
-	virtualIP                                                *prometheus.GaugeVec
-	scan                                                     scanMetrics
+	faultClass     *prometheus.GaugeVec
+	conditions     *prometheus.GaugeVec
+	lastConditions []state.Condition // what the conditions gauge currently shows
+	lag            *prometheus.GaugeVec
+	guardFailing   *prometheus.GaugeVec
+	timeUntilPurge *prometheus.GaugeVec
+
+	rebuilds      *prometheus.CounterVec
+	drills        *prometheus.CounterVec
+	drillFailing  *prometheus.GaugeVec
+	drillEndTime  *prometheus.GaugeVec
+	stepDuration  *prometheus.HistogramVec
+	bytesReceived prometheus.Counter
+	bytesSent     prometheus.Counter
+	lastOutage    *prometheus.GaugeVec
+
+	failoverReady         *prometheus.GaugeVec
+	failoverReadyLossless *prometheus.GaugeVec
+	failoverCandidates    *prometheus.GaugeVec
+	semiSyncCopies        *prometheus.GaugeVec
+	semiSyncReplicas      *prometheus.GaugeVec
+	virtualIP             *prometheus.GaugeVec
+
+	scan scanMetrics
 }
 
-func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
+func newMetrics(registry *prometheus.Registry, cluster, version string) *metrics {
 	labels := prometheus.Labels{"cluster": cluster}
-	common := newMemberMetrics(r, cluster, version)
+	common := newMemberMetrics(registry, cluster, version)
 	gauge := common.newGauge
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels})
-		r.MustRegister(c)
+		registry.MustRegister(c)
 		return c
 	}
+
 	m := &metrics{
 		memberMetrics: common,
 
@@ -58,12 +65,24 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		drillFailing:   gauge("resilver_drill_failing", "1 if the node's last drill or backup failed, 0 if it passed; absent before the first."),
 		drillEndTime:   gauge("resilver_drill_ended_timestamp_seconds", "When the node's last drill or backup ended; absent before the first."),
 		timeUntilPurge: gauge("resilver_logs_purged_seconds", "Time left until the primary purges binary logs that this replica needs; absent if there is no such risk."),
-		drills: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_drills_total", Help: "Drills and backups of this node, by trigger and outcome.",
-			ConstLabels: labels}, []string{"trigger", "outcome"}),
-		rebuilds: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_rebuilds_total", Help: "Rebuilds of this node by outcome, without rollbacks.", ConstLabels: labels}, []string{"outcome"}),
-		stepDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "resilver_step_duration_seconds", Help: "How long each step of a rebuild took.",
-			ConstLabels: labels, Buckets: []float64{.01, .1, 1, 10, 60, 600, 3600, 21600}}, []string{"step"}),
+		drills: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name:        "resilver_drills_total",
+			Help:        "Drills and backups of this node, by trigger and outcome.",
+			ConstLabels: labels,
+		}, []string{"trigger", "outcome"}),
+		rebuilds: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name:        "resilver_rebuilds_total",
+			Help:        "Rebuilds of this node by outcome, without rollbacks.",
+			ConstLabels: labels,
+		}, []string{"outcome"}),
+		stepDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:        "resilver_step_duration_seconds",
+			Help:        "How long each step of a rebuild took.",
+			ConstLabels: labels,
+			Buckets:     []float64{.01, .1, 1, 10, 60, 600, 3600, 21600},
+		}, []string{"step"}),
 	}
+
 	m.failoverReady = gauge("resilver_failover_ready", "1 if a failover would succeed now, 0 if not; only on the primary, with policy.failover: auto.")
 	m.failoverReadyLossless = gauge("resilver_failover_ready_lossless", "1 if a failover would succeed now and keep every acknowledged write, 0 if not; only on the primary, with policy.failover: auto.")
 	m.failoverCandidates = gauge("resilver_failover_candidate", "1 for each replica that a failover might promote now; only on the primary.", "node")
@@ -71,62 +90,72 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	m.semiSyncReplicas = gauge("resilver_semi_sync_replicas", "Replicas that are recorded as acknowledging commits; only on the primary, with auto or strict.")
 	m.virtualIP = gauge("resilver_virtual_ip_held", "1 if the node has the virtual IP, 0 if not; absent without node.virtual_ip.")
 	m.scan = newScanMetrics(gauge)
-	r.MustRegister(m.rebuilds, m.drills, m.stepDuration)
+	registry.MustRegister(m.rebuilds, m.drills, m.stepDuration)
+
+	m.initSeries()
+	return m
+}
+
+// initSeries creates the series of all known label values, so that they are exported before their first event.
+func (m *metrics) initSeries() {
 	m.setRole(state.RoleUnknown)
 	for _, c := range state.Classes() {
 		m.faultClass.WithLabelValues(string(c)).Set(0)
 	}
-	for _, o := range []model.Result{model.Healed, model.Failed, model.Cancelled, model.RolledBack} {
-		m.rebuilds.WithLabelValues(string(o))
+
+	for _, outcome := range []model.Result{model.Healed, model.Failed, model.Cancelled, model.RolledBack} {
+		m.rebuilds.WithLabelValues(string(outcome))
 	}
 	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
-		for _, o := range []model.Result{model.Passed, model.Failed, model.Cancelled} {
-			m.drills.WithLabelValues(trigger, string(o))
+		for _, outcome := range []model.Result{model.Passed, model.Failed, model.Cancelled} {
+			m.drills.WithLabelValues(trigger, string(outcome))
 		}
 	}
+
 	for _, id := range policy.GuardIDs() {
 		m.guardFailing.WithLabelValues(id).Set(0)
 	}
 	for _, s := range state.Steps() {
 		m.stepDuration.WithLabelValues(string(s))
 	}
-	return m
 }
 
-// recordObservation is told of every pass of the loop.
-func (m *metrics) recordObservation(s state.State, d model.Decision) {
-	for _, c := range state.Classes() {
-		m.faultClass.WithLabelValues(string(c)).Set(boolToFloat(c == s.Cause().Class))
+// recordObservation exports the node's state and the failing safety checks after a pass of the watchdog loop.
+func (m *metrics) recordObservation(nodeState state.State, decision model.Decision) {
+	for _, class := range state.Classes() {
+		m.faultClass.WithLabelValues(string(class)).Set(boolToFloat(class == nodeState.Cause().Class))
 	}
-	for _, c := range s.Conditions {
+
+	for _, c := range nodeState.Conditions {
 		m.conditions.WithLabelValues(string(c.ID)).Set(1)
 	}
 	for _, c := range m.lastConditions {
-		if !s.Has(c.ID) {
+		if !nodeState.Has(c.ID) {
 			m.conditions.DeleteLabelValues(string(c.ID))
 		}
 	}
-	m.lastConditions = s.Conditions
-	if lag := s.Lag.Seconds(); lag != nil {
+	m.lastConditions = nodeState.Conditions
+
+	if lag := nodeState.Lag.Seconds(); lag != nil {
 		m.lag.WithLabelValues().Set(*lag)
 	} else {
 		m.lag.DeleteLabelValues()
 	}
+
 	failing := map[string]bool{}
-	if d.Remedy == state.RemedyRebuild {
-		for _, g := range model.Failing(d.Guards) {
-			failing[g.ID] = true
+	if decision.Remedy == state.RemedyRebuild {
+		for _, guard := range model.Failing(decision.Guards) {
+			failing[guard.ID] = true
 		}
 	}
-	// Of all guards: one that this look left out must not stay at what an
-	// earlier one found.
+	// Set every guard, so that one that this decision did not evaluate does not keep an earlier result.
 	for _, id := range policy.GuardIDs() {
 		m.guardFailing.WithLabelValues(id).Set(boolToFloat(failing[id]))
 	}
 }
 
-// setPurgeTime shows how long the primary still has the logs that this node needs; no time
-// is where nothing threatens them.
+// setPurgeTime exports the time left until the primary purges binary logs that this node needs. A zero time means that
+// there is no such risk, and removes the metric.
 func (m *metrics) setPurgeTime(at state.Stamp, now time.Time) {
 	if at.IsZero() {
 		m.timeUntilPurge.DeleteLabelValues()
@@ -139,7 +168,7 @@ func (m *metrics) recordStep(step state.Step, took time.Duration) {
 	m.stepDuration.WithLabelValues(string(step)).Observe(took.Seconds())
 }
 
-// setLastDrill shows how the last drill ended; nil is none.
+// setLastDrill exports the outcome and end time of the last drill. last is nil if there has been none.
 func (m *metrics) setLastDrill(last *model.Record) {
 	if last == nil {
 		return
@@ -148,6 +177,7 @@ func (m *metrics) setLastDrill(last *model.Record) {
 	m.drillEndTime.WithLabelValues().Set(float64(last.Ended.UnixMilli()) / 1000)
 }
 
+// recordOutcome counts a finished rebuild, drill or backup, and exports the downtime that it caused.
 func (m *metrics) recordOutcome(r model.Record) {
 	if r.IsDrill() {
 		m.drills.WithLabelValues(r.Trigger, string(r.Outcome)).Inc()
@@ -186,4 +216,19 @@ func (m *metrics) setSemiSync(s *admin.SemiSync) {
 
 	m.semiSyncCopies.WithLabelValues(string(s.Mode)).Set(float64(s.Guaranteed))
 	m.semiSyncReplicas.WithLabelValues().Set(float64(len(s.Replicas)))
+}
+
+// setReadiness exports the forecast; nil removes it.
+func (m *metrics) setReadiness(r *state.Readiness) {
+	m.failoverCandidates.Reset()
+	if r == nil {
+		m.failoverReady.DeleteLabelValues()
+		m.failoverReadyLossless.DeleteLabelValues()
+		return
+	}
+	m.failoverReady.WithLabelValues().Set(boolToFloat(r.Ready))
+	m.failoverReadyLossless.WithLabelValues().Set(boolToFloat(r.Lossless))
+	for _, node := range r.Candidates {
+		m.failoverCandidates.WithLabelValues(node).Set(1)
+	}
 }

@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestGuardFailingFollowsTheLastDecision: a guard that an earlier decision
-// found failing is 0 again once a later one leaves it out, or nothing is due.
+// TestGuardFailingFollowsTheLastDecision checks that a failing guard returns to 0 once a later decision omits it, or no
+// rebuild is due.
 func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	shown := func(want ...string) {
@@ -32,21 +32,21 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 			}
 		}
 	}
-	decided := func(rung state.Remedy, guards ...model.Guard) {
-		m.recordObservation(state.State{}, model.Decision{Remedy: rung, Guards: guards})
+	decided := func(remedy state.Remedy, guards ...model.Guard) {
+		m.recordObservation(state.State{}, model.Decision{Remedy: remedy, Guards: guards})
 	}
 	errant := model.Guard{ID: "errant", Verdict: model.Fail}
 	lease := model.Guard{ID: "lease", Verdict: model.Unknown}
 	shown()
 	decided(state.RemedyRebuild, lease, errant)
 	shown("errant", "lease")
-	decided(state.RemedyRebuild, lease) // a cheap look: errant was not asked
+	decided(state.RemedyRebuild, lease) // a quick evaluation that omits the errant guard
 	shown("lease")
 	decided(state.RemedyNone, lease)
 	shown()
 }
 
-// gatherFailingGuards are the values of resilver_guard_failing by guard.
+// gatherFailingGuards returns the values of resilver_guard_failing by guard.
 func gatherFailingGuards(t *testing.T, r *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()
@@ -69,7 +69,7 @@ func gatherFailingGuards(t *testing.T, r *prometheus.Registry) map[string]float6
 	return out
 }
 
-// TestIsolationMetricIsAbsentWhileConnected: not 0, which would be a time.
+// TestIsolationMetricIsAbsentWhileConnected checks that the metric is removed, because 0 would be a valid timestamp.
 func TestIsolationMetricIsAbsentWhileConnected(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	shown := func() bool {
@@ -93,7 +93,8 @@ func TestIsolationMetricIsAbsentWhileConnected(t *testing.T) {
 	}
 }
 
-// TestMetricsContainNoServerMessages: they are open to everybody, and a server's message may hold data.
+// TestMetricsContainNoServerMessages matters because anyone can read the metrics, and a server's error message may
+// contain row data.
 func TestMetricsContainNoServerMessages(t *testing.T) {
 	const said = "Duplicate entry 'bob' for key"
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
@@ -115,7 +116,8 @@ func TestMetricsContainNoServerMessages(t *testing.T) {
 	}
 }
 
-// TestEveryCurrentConditionIsExported: all of them, not the gravest alone.
+// TestEveryCurrentConditionIsExported checks that the metrics show all conditions, not only the most severe, and drop
+// those that have cleared.
 func TestEveryCurrentConditionIsExported(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	for _, is := range [][]state.Condition{{{ID: state.RowMissing}, {ID: state.RowsDiffer}}, {{ID: state.RowsDiffer}}, nil} {

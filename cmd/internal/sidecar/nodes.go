@@ -4,58 +4,69 @@ import (
 	"context"
 	"errors"
 	"net"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"resilver/config/quote"
-	"resilver/gossip"
 	"resilver/gossip/peer"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
-	"resilver/watchdog/sys/statedir"
 )
 
-// Nodes are the sidecars of the cluster, and until when their certificates are good.
+// Nodes lists the cluster's sidecars with the expiry of their certificates, and the removed nodes.
 func (s *member) Nodes(ctx context.Context) (admin.Nodes, error) {
-	out := admin.Nodes{Nodes: s.knownNodes(), Removed: s.raft.Removals()}
-	var asked sync.WaitGroup
-	for i := range out.Nodes {
-		n := &out.Nodes[i]
-		asked.Go(func() { n.CertificateExpiry = state.StampOf(s.peerPort.CertificateExpiry(ctx, n.Name)) })
+	list := admin.Nodes{Nodes: s.knownNodes(), Removed: s.raft.Removals()}
+
+	var requests sync.WaitGroup
+	for i := range list.Nodes {
+		node := &list.Nodes[i]
+		requests.Go(func() { node.CertificateExpiry = state.StampOf(s.peerPort.CertificateExpiry(ctx, node.Name)) })
 	}
-	asked.Wait()
-	return out, nil
+	requests.Wait()
+	return list, nil
 }
 
-// knownNodes are the sidecars that gossip or raft know. It asks nobody: a machine that has
-// just died would hold it up.
-func (s *member) knownNodes() (out []admin.Member) {
-	group, gone := s.raft.State(), s.raft.RemovedNodes()
+// knownNodes returns the sidecars that gossip or Raft knows. It contacts no node, because a host that has just died
+// would block it.
+func (s *member) knownNodes() (nodes []admin.Member) {
+	cluster := s.raft.State()
+	removed := s.raft.RemovedNodes()
 	for _, m := range s.gossip.Members() {
-		if !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name }) {
-			out = append(out, admin.Member{Name: m.Name, Address: m.PeerAddress, Alive: m.Alive,
-				Since: state.StampOf(m.Since), Release: m.Version, Arbiter: m.Arbiter})
+		if !slices.ContainsFunc(removed, func(r model.Removal) bool { return r.Node == m.Name }) {
+			nodes = append(nodes, admin.Member{
+				Name:    m.Name,
+				Address: m.PeerAddress,
+				Alive:   m.Alive,
+				Since:   state.StampOf(m.Since),
+				Release: m.Version,
+				Arbiter: m.Arbiter,
+			})
 		}
 	}
-	for _, name := range group.Members { // that were not heard since this sidecar started
-		if !slices.ContainsFunc(out, func(n admin.Member) bool { return n.Name == name }) {
-			out = append(out, admin.Member{Name: name, Address: s.raft.PeerAddress(name), Arbiter: slices.Contains(group.Arbiters, name)})
+
+	// Add the Raft members that gossip has not seen since this sidecar started.
+	for _, name := range cluster.Members {
+		if !slices.ContainsFunc(nodes, func(n admin.Member) bool { return n.Name == name }) {
+			nodes = append(nodes, admin.Member{
+				Name:    name,
+				Address: s.raft.PeerAddress(name),
+				Arbiter: slices.Contains(cluster.Arbiters, name),
+			})
 		}
 	}
-	for i, n := range out {
-		out[i].Joined, out[i].Voter = slices.Contains(group.Members, n.Name), slices.Contains(group.Voters, n.Name)
+
+	for i, node := range nodes {
+		nodes[i].Joined = slices.Contains(cluster.Members, node.Name)
+		nodes[i].Voter = slices.Contains(cluster.Voters, node.Name)
 	}
-	return out
+	return nodes
 }
 
-// expectedNodeCount is how many nodes there should be: those of the group, and until there is one
-// those of the join list, which later only says where to look for others.
+// expectedNodeCount returns the number of Raft members. Until the cluster has formed, it counts the entries of
+// cluster.join, which later serve only to find other nodes.
 func (s *member) expectedNodeCount() int {
 	if members := s.raft.State().Members; len(members) > 0 {
 		return len(members)
@@ -63,114 +74,138 @@ func (s *member) expectedNodeCount() int {
 	return len(s.gossip.Expected())
 }
 
-// neverSeenAddresses are the gossip addresses of those that were not heard since this sidecar started.
-func (s *member) neverSeenAddresses() (out []string) {
+// neverSeenAddresses returns the gossip addresses of the expected nodes that gossip has not seen since this sidecar
+// started.
+func (s *member) neverSeenAddresses() (addresses []string) {
 	if len(s.raft.State().Members) == 0 {
 		return s.gossip.NeverSeen()
 	}
-	for _, n := range s.knownNodes() {
-		if n.Joined && !n.Alive && n.Since.IsZero() {
-			out = append(out, s.gossipAddress(n))
+
+	for _, node := range s.knownNodes() {
+		if node.Joined && !node.Alive && node.Since.IsZero() {
+			addresses = append(addresses, s.gossipAddress(node))
 		}
 	}
-	return out
+	return addresses
 }
 
-// RemoveNode takes a node that is gone out of the cluster, and has the gossip key change,
-// which it knows.
-// Force is for a stolen key, whose thief looks alive. Passwords of MySQL that lay there are not changed.
-func (s *member) RemoveNode(ctx context.Context, r admin.RemoveRequest, by string) error {
-	if err := peer.CheckName("node", r.Node); err != nil {
+// RemoveNode removes a node from the cluster, and rotates the gossip key because that node knows it. The node must be
+// down unless Force is set, which is meant for a stolen key: the thief's node appears alive. RemoveNode does not change
+// the MySQL passwords that were stored on the node.
+func (s *member) RemoveNode(ctx context.Context, req admin.RemoveRequest, by string) error {
+	if err := peer.CheckName("node", req.Node); err != nil {
 		return admin.Usage("%s", err)
 	}
-	if r.MajorityLost {
-		return s.forceNewCluster(ctx, append([]string{r.Node}, r.Others...), by)
+	if req.MajorityLost {
+		return s.forceNewCluster(ctx, append([]string{req.Node}, req.Others...), by)
 	}
-	if len(r.Others) > 0 {
+	if len(req.Others) > 0 {
 		return admin.Usage("remove one node at a time, or use --majority-lost if quorum is permanently lost")
 	}
-	all := s.knownNodes()
-	i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == r.Node })
-	switch {
-	case r.Node == s.cfg.Node.Name:
-		return admin.Usage("%s cannot remove itself: run this on another node", r.Node)
-	case i < 0 && !r.Force:
-		return admin.Usage("unknown node %q; see `resilver node list`. Use --force to revoke certificates with that name anyway", r.Node)
-	case i >= 0 && all[i].Alive && all[i].Arbiter && !r.Force:
-		// A stopped arbiter counts as a failed voter until it is removed, so it is removed first.
-		return &admin.Error{Code: admin.CodeRefused, Message: "the arbiter " + r.Node + " is alive, and two data nodes cannot fail over without one. " +
-			"To remove it, run `resilver node remove --force " + quote.Shell(r.Node) + "`, and then uninstall it"}
-	case i >= 0 && all[i].Alive && !r.Force:
-		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is alive: first run `systemctl disable --now resilver` on " + r.Node + ", or add --force (for example if its key was stolen)"}
-	case i >= 0 && all[i].Alive && s.roleOf(r.Node).Role == state.RolePrimary:
-		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/install.md)"}
-	case i >= 0 && all[i].Alive && len(votersMissingForQuorum(all, r.Node)) > 0:
-		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(votersMissingForQuorum(all, r.Node), ", ")}
-	case !s.raft.State().Quorum && len(votersMissingForQuorum(all, "")) > 0:
-		return &admin.Error{Code: admin.CodeRefused, Message: noQuorumHint(votersMissingForQuorum(all, ""))}
+
+	nodes := s.knownNodes()
+	i := slices.IndexFunc(nodes, func(n admin.Member) bool { return n.Name == req.Node })
+	isKnown := i >= 0
+	if req.Node == s.cfg.Node.Name {
+		return admin.Usage("%s cannot remove itself: run this on another node", req.Node)
 	}
-	removal := model.Removal{Node: r.Node, By: by}
-	if i >= 0 {
-		removal.Address = s.gossipAddress(all[i])
+	if !isKnown && !req.Force {
+		return admin.Usage("unknown node %q; see `resilver node list`. Use --force to revoke certificates with that name anyway", req.Node)
+	}
+	if isKnown && nodes[i].Alive {
+		if err := s.checkLiveNodeRemovable(nodes[i], nodes, req.Force); err != nil {
+			return err
+		}
+	}
+	if missing := votersMissingForQuorum(nodes, ""); !s.raft.State().Quorum && len(missing) > 0 {
+		return refusedError(noQuorumHint(missing))
+	}
+
+	removal := model.Removal{Node: req.Node, By: by}
+	if isKnown {
+		removal.Address = s.gossipAddress(nodes[i])
 	}
 	err := s.removeAndRotateGossipKey(ctx, removal)
-	if busy, is := errors.AsType[*model.Refusal](err); is {
-		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node that holds the lease; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
+	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
+		return refusedError(refusal.Reason + ": wait for it to finish, or run `resilver cancel` on the node that holds the lease; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened")
 	}
 	return err
 }
 
-// noQuorumHint says what can be done where those voters are away.
-func noQuorumHint(away []string) string {
-	return "the cluster has no quorum while " + strings.Join(away, ", ") + " are unreachable: start them. Only if they are permanently lost, run `resilver node remove " +
-		quote.Shell(away...) + " --majority-lost` to continue without them"
-}
-
-// forceNewCluster has this node form a new group, which the other survivors join.
-func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) error {
-	var removals []model.Removal
-	all := s.knownNodes()
-	for _, name := range lost {
-		i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == name })
-		if i < 0 || name == s.cfg.Node.Name {
-			return admin.Usage("%q is not one of the other nodes; see `resilver node list`", name)
-		}
-		removals = append(removals, model.Removal{Node: name, By: by, Address: s.gossipAddress(all[i])})
-	}
-	survives := func(n admin.Member) bool { return !n.Arbiter && !slices.Contains(lost, n.Name) }
-	if !slices.ContainsFunc(all, survives) {
-		return &admin.Error{Code: admin.CodeRefused, Message: "only arbiters would be left, and they have no data: " +
-			"start a server or restore the network; if all servers are lost, restore a backup and run `resilver setup` for a new cluster"}
+// checkLiveNodeRemovable refuses to remove a running node without force. Even with force, it refuses to remove the
+// primary or a node that the quorum needs.
+func (s *member) checkLiveNodeRemovable(node admin.Member, allNodes []admin.Member, force bool) error {
+	name := node.Name
+	switch {
+	case node.Arbiter && !force:
+		// A stopped arbiter counts as a failed voter until it is removed, so the advice is to remove it first.
+		return refusedError("the arbiter " + name + " is alive, and two data nodes cannot fail over without one. " +
+			"To remove it, run `resilver node remove --force " + quote.Shell(name) + "`, and then uninstall it")
+	case !force:
+		return refusedError(name + " is alive: first run `systemctl disable --now resilver` on " + name + ", or add --force (for example if its key was stolen)")
+	case s.roleOf(name).Role == state.RolePrimary:
+		return refusedError(name + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/install.md)")
 	}
 
-	if err := s.raft.ForceNewCluster(ctx, removals, s.newGossipKey()); err != nil && ctx.Err() == nil {
-		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
-	} else if err != nil {
-		return err
+	if missing := votersMissingForQuorum(allNodes, name); len(missing) > 0 {
+		return refusedError("without " + name + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(missing, ", "))
 	}
 	return nil
 }
 
-// votersMissingForQuorum are the voters that are away, where those that are left without a node would be
-// no majority.
-func votersMissingForQuorum(all []admin.Member, without string) (away []string) {
-	alive := 0
-	for _, n := range all {
-		switch {
-		case !n.Voter || n.Name == without:
-		case n.Alive:
-			alive++
-		default:
-			away = append(away, n.Name)
-		}
-	}
-	if alive > len(away) {
-		return nil
-	}
-	return away
+// noQuorumHint tells the operator how to regain the quorum while the given voters are unreachable.
+func noQuorumHint(unreachable []string) string {
+	return "the cluster has no quorum while " + strings.Join(unreachable, ", ") + " are unreachable: start them. Only if they are permanently lost, run `resilver node remove " +
+		quote.Shell(unreachable...) + " --majority-lost` to continue without them"
 }
 
-// gossipAddress is that of a node, by which the others have it in cluster.join.
+// forceNewCluster makes this node form a new Raft cluster without the lost nodes. The other surviving nodes join it.
+func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) error {
+	var removals []model.Removal
+	nodes := s.knownNodes()
+	for _, name := range lost {
+		i := slices.IndexFunc(nodes, func(n admin.Member) bool { return n.Name == name })
+		if i < 0 || name == s.cfg.Node.Name {
+			return admin.Usage("%q is not one of the other nodes; see `resilver node list`", name)
+		}
+		removals = append(removals, model.Removal{Node: name, By: by, Address: s.gossipAddress(nodes[i])})
+	}
+
+	isSurvivingDataNode := func(n admin.Member) bool { return !n.Arbiter && !slices.Contains(lost, n.Name) }
+	if !slices.ContainsFunc(nodes, isSurvivingDataNode) {
+		return refusedError("only arbiters would be left, and they have no data: " +
+			"start a server or restore the network; if all servers are lost, restore a backup and run `resilver setup` for a new cluster")
+	}
+
+	err := s.raft.ForceNewCluster(ctx, removals, s.newGossipKey())
+	if err != nil && ctx.Err() == nil {
+		return refusedError(err.Error())
+	}
+	return err
+}
+
+// votersMissingForQuorum returns the voters that are down, if the cluster without the excluded node has no quorum.
+// Otherwise it returns nil. excluded may be "".
+func votersMissingForQuorum(nodes []admin.Member, excluded string) (down []string) {
+	alive := 0
+	for _, node := range nodes {
+		if !node.Voter || node.Name == excluded {
+			continue
+		}
+		if node.Alive {
+			alive++
+		} else {
+			down = append(down, node.Name)
+		}
+	}
+
+	if alive > len(down) {
+		return nil
+	}
+	return down
+}
+
+// gossipAddress returns a node's gossip address as it appears in cluster.join, or "" if it is unknown.
 func (s *member) gossipAddress(n admin.Member) string {
 	for _, m := range s.gossip.Members() {
 		if m.Name == n.Name {
@@ -182,71 +217,4 @@ func (s *member) gossipAddress(n admin.Member) string {
 		return ""
 	}
 	return s.gossip.Seed(net.JoinHostPort(host, strconv.Itoa(s.cfg.Cluster.GossipPort)))
-}
-
-// removeAndRotateGossipKey commits a removal with a new gossip key; one of no node changes the key
-// alone.
-func (s *member) removeAndRotateGossipKey(ctx context.Context, r model.Removal) error {
-	return s.raft.Remove(ctx, r, s.newGossipKey())
-}
-
-// newGossipKey is empty where gossip is in plain text, which stays so.
-func (s *member) newGossipKey() string {
-	switch {
-	case s.cfg.Cluster.GossipKeyFile == "":
-		return ""
-	case s.opts.Secret != nil:
-		return s.opts.Secret.Seal(gossip.NewKey())
-	}
-	return gossip.NewKey()
-}
-
-// gossipKeyFile holds, in state_dir, the key that came after that of the configuration.
-const gossipKeyFile = "gossip.key"
-
-// GossipKey names the file with the key in force, or the one that is about to be: no
-// secret goes over the admin socket.
-func (s *member) GossipKey(ctx context.Context, r admin.KeyRequest, by string) (admin.KeyResponse, error) {
-	if s.cfg.Cluster.GossipKeyFile == "" {
-		return admin.KeyResponse{}, admin.Usage("gossip is not encrypted: set cluster.gossip_key_file on every node")
-	}
-	if r.New {
-		if err := s.rotateGossipKeyAndWait(ctx, by); err != nil {
-			return admin.KeyResponse{}, err
-		}
-	}
-	key := s.latestGossipKey()
-	if key == "" {
-		return admin.KeyResponse{File: s.cfg.Cluster.GossipKeyFile}, nil
-	}
-	path := filepath.Join(s.cfg.StateDir, gossipKeyFile)
-	return admin.KeyResponse{File: path}, statedir.Save(path, []byte(key))
-}
-
-// keyRotationTimeout is for the leader, which first asks every member whether it knows of keys.
-const keyRotationTimeout = 12 * time.Second
-
-func (s *member) rotateGossipKeyAndWait(ctx context.Context, by string) error {
-	before := s.latestGossipKey()
-	if err := s.removeAndRotateGossipKey(ctx, model.Removal{By: by}); err != nil {
-		return err
-	}
-	return retry.Until(ctx, keyRotationTimeout, keyRotationTimeout/60, func() (bool, error) {
-		if s.latestGossipKey() == before {
-			return false, errKeyRotationDeferred
-		}
-		return true, nil
-	})
-}
-
-var errKeyRotationDeferred = errors.New("the key will be rotated once no sidecar runs an older release: see `resilver node list`")
-
-// latestGossipKey is the newest that the cluster has agreed on; empty where that of the file is
-// in force.
-func (s *member) latestGossipKey() string {
-	changes := s.raft.GossipKeys()
-	if len(changes) == 0 {
-		return ""
-	}
-	return changes[len(changes)-1].Key
 }

@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// TestNodeRemovalKeepsQuorum: a node that lives is not removed where the votes that are
-// left would be of sidecars that are away, as nothing could be changed after that.
+// TestNodeRemovalKeepsQuorum checks that a running node is not removed if the remaining voters would have no quorum,
+// because nothing could be changed afterwards.
 func TestNodeRemovalKeepsQuorum(t *testing.T) {
-	for _, c := range []struct{ voters, without, want string }{ // in capitals: it is away
+	for _, c := range []struct{ voters, without, want string }{ // a name in capitals is a node that is down
 		{"db1 db2 db3", "db3", ""},
 		{"db1 db2", "db2", ""},
 		{"db1 db2 DB3", "db2", "DB3"},
@@ -32,7 +32,6 @@ func TestNodeRemovalKeepsQuorum(t *testing.T) {
 	}
 }
 
-// TestStartingSidecarDoesNotRejectPeersAsNonMembers: a sidecar that starts does not take members for strangers.
 func TestStartingSidecarDoesNotRejectPeersAsNonMembers(t *testing.T) {
 	cfg := singleNodeConfig(t)
 	s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
@@ -56,7 +55,7 @@ func TestStartingSidecarDoesNotRejectPeersAsNonMembers(t *testing.T) {
 	}
 }
 
-// TestNoQuorumHintNamesTheRemoveCommand: the refusal has the command, with all that are away.
+// TestNoQuorumHintNamesTheRemoveCommand checks that the command lists all unreachable nodes.
 func TestNoQuorumHintNamesTheRemoveCommand(t *testing.T) {
 	if got := noQuorumHint([]string{"db2", "db3"}); !strings.Contains(got, "`resilver node remove db2 db3 --majority-lost`") {
 		t.Error(got)

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestNonMembersLearnOnlyWhetherNodeIsPrimary: a node that is being installed learns whether this one is the
-// primary, and nothing of its data.
+// TestNonMembersLearnOnlyWhetherNodeIsPrimary checks that a node that is being installed learns nothing about the
+// server's data.
 func TestNonMembersLearnOnlyWhetherNodeIsPrimary(t *testing.T) {
 	obs := state.Observation{Reachable: true, Executed: "said", Err: "said", Sources: []state.SourceStatus{{Host: "said", Applier: state.ThreadStatus{Message: "said"}}}}
 	for _, sources := range []int{0, 1} {
@@ -23,7 +23,6 @@ func TestNonMembersLearnOnlyWhetherNodeIsPrimary(t *testing.T) {
 	}
 }
 
-// TestEveryPeerRequestHasAHandler: another sidecar may ask all that the peer API has.
 func TestEveryPeerRequestHasAHandler(t *testing.T) {
 	for question, answer := range reflect.ValueOf((&Sidecar{}).handlers()).Fields() {
 		if answer.IsNil() {

@@ -33,13 +33,16 @@ const (
 func (s *Sidecar) completeInstallation(ctx context.Context) error {
 	p := &provisioner{sidecar: s, backoff: firstCloneBackoff}
 	for retry.Wait(ctx, installPollInterval) == nil {
-		switch phase := s.firstStartPhase(); {
-		case phase != boot.PhaseFirstPrimary && phase != boot.PhaseProvisioning:
-		case s.isInstallationComplete(phase):
+		phase := s.firstStartPhase()
+		if phase != boot.PhaseFirstPrimary && phase != boot.PhaseProvisioning {
+			continue
+		}
+
+		if s.isInstallationComplete(phase) {
 			if err := boot.SaveFirstStart(s.cfg.StateDir, boot.PhaseNone); err != nil {
 				s.opts.Logger.Warn("cannot record that the installation is complete", "error", err)
 			}
-		case phase == boot.PhaseProvisioning:
+		} else if phase == boot.PhaseProvisioning {
 			p.attempt(ctx)
 		}
 	}
@@ -48,7 +51,8 @@ func (s *Sidecar) completeInstallation(ctx context.Context) error {
 
 // isInstallationComplete reports whether the node has its role, through resilver or through an operator.
 func (s *Sidecar) isInstallationComplete(phase boot.Phase) bool {
-	obs, record := s.lastObservation(), s.raft.Primary()
+	obs := s.lastObservation()
+	record := s.raft.Primary()
 	recordedHere := record != nil && record.Node == s.cfg.Node.Name && record.ServerUUID == obs.ServerUUID
 
 	switch {
@@ -82,6 +86,7 @@ type provisioner struct {
 	lastRefusal string
 }
 
+// attempt requests the clone, unless a rebuild is running, the cluster is not ready or the backoff has not elapsed.
 func (p *provisioner) attempt(ctx context.Context) {
 	s := p.sidecar
 	if s.hasUnfinishedRebuild() {
@@ -115,8 +120,12 @@ func (p *provisioner) attempt(ctx context.Context) {
 
 // installationCondition describes a node whose installation is not complete. It is zero for any other node.
 func (s *Sidecar) installationCondition(phase boot.Phase) state.Condition {
+	// On a host, unlike in a new container, a mysqld that is down is a fault and must not be shown as starting.
+	if !s.lastObservation().Reachable {
+		return state.Condition{}
+	}
+
 	switch {
-	case !s.lastObservation().Reachable: // a mysqld that is down is a fault here, unlike in a new container
 	case phase == boot.PhaseFirstPrimary && s.raft.Primary() == nil:
 		return state.Condition{ID: state.Starting, Object: "it becomes the primary once the sidecars have a quorum"}
 	case phase == boot.PhaseProvisioning:
@@ -131,17 +140,19 @@ func (s *Sidecar) provisioningCondition() state.Condition {
 	return state.Condition{ID: state.Starting, Object: text}
 }
 
+// provisioningText returns the status text of an empty server. lease is the active rebuild lease, and blocker the
+// safety check that refused the last request; both may be nil.
 func provisioningText(node string, lease *model.LeaseInfo, blocker *model.Guard) string {
-	see := " (see `resilver plan --provision` on " + node + ")"
+	planHint := " (see `resilver plan --provision` on " + node + ")"
 	switch {
 	case lease != nil && lease.Holder == node:
 		return "it is being cloned as a replica"
 	case lease != nil:
 		return "it is waiting to be cloned as a replica, after " + lease.Holder
 	case blocker != nil:
-		return "safety check " + blocker.ID + " blocks provisioning: " + blocker.Reason + see
+		return "safety check " + blocker.ID + " blocks provisioning: " + blocker.Reason + planHint
 	}
-	return "it is waiting to be cloned as a replica" + see
+	return "it is waiting to be cloned as a replica" + planHint
 }
 
 // recordProvisionBlocker keeps the safety check that refused the latest request to provision, for the status.

@@ -11,36 +11,37 @@ import (
 
 	"resilver/config/quote"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
-// readinessInterval is how often the primary repeats its forecast of a failover while gossip shows no
-// change. Locks, which gossip does not show, are noticed that late.
+// readinessInterval is how often the primary repeats its forecast of a failover while gossip shows no change. It is
+// also the longest delay in noticing locks, which gossip does not show.
 const readinessInterval = 10 * time.Second
 
-// forecastFailover keeps s.readiness up to date until ctx ends.
+// forecastFailover keeps s.readiness, the forecast of whether a failover would succeed, up to date until ctx is
+// cancelled. It also runs the test logins that the forecast needs, and updates the semi-sync metrics.
 func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	var logins sync.WaitGroup
 	defer logins.Wait()
 	logins.Go(func() { s.testCandidateLogins(ctx) })
 
-	var madeAt, changedAt time.Time
-	var madeFor, lastLogged string
+	var forecastAt, keyChangedAt time.Time
+	var forecastKey, lastLogged string
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		s.metrics.setSemiSync(s.ownSemiSync())
 
-		// The witnesses learn of a change a moment after gossip does, so a refusal is checked sooner. So is a
-		// caution after a change, when the test logins may still be running.
+		// Repeat a negative forecast sooner, because the other nodes learn of a change a moment after gossip shows it.
+		// Do the same for a forecast with a warning soon after a change, when the test logins may still be running.
 		interval := readinessInterval
-		settling := time.Since(changedAt) < readinessInterval
-		if last := s.readiness.Load(); last != nil && (!last.Ready || settling && last.Reason != "") {
+		changedRecently := time.Since(keyChangedAt) < readinessInterval
+		if last := s.readiness.Load(); last != nil && (!last.Ready || changedRecently && last.Reason != "") {
 			interval /= 3
 		}
-		situation := s.rankingKey()
-		if situation != madeFor {
-			changedAt = time.Now()
-		} else if time.Since(madeAt) < interval {
+
+		key := s.rankingKey()
+		if key != forecastKey {
+			keyChangedAt = time.Now()
+		} else if time.Since(forecastAt) < interval {
 			continue
 		}
 
@@ -50,21 +51,24 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
 			s.opts.Logger.Warn("cannot forecast a failover", "error", err)
 		}
-		madeAt, madeFor = time.Now(), situation
+
+		forecastAt = time.Now()
+		forecastKey = key
 		s.readiness.Store(readiness)
 		s.metrics.setReadiness(readiness)
 	}
 	return nil
 }
 
-// ownSemiSync returns the status of managed semi-sync if this node is the primary, and it should be in effect.
+// ownSemiSync returns the status of managed semi-sync for the metrics. It returns nil unless this node is the primary
+// and managed semi-sync should be in effect.
 func (s *Sidecar) ownSemiSync() *admin.SemiSync {
 	record := s.raft.Primary()
 	if record == nil || record.Node != s.cfg.Node.Name {
 		return nil
 	}
 
-	// Until it takes effect, an alert is due only for automatic failover without any semi-sync.
+	// Before managed semi-sync has taken effect, an alert is due only if automatic failover runs without any semi-sync.
 	if record.SemiSync == nil && (record.Lease == nil || record.Lease.SemiSync != nil) {
 		return nil
 	}
@@ -92,17 +96,7 @@ func (s *Sidecar) rankingKey() string {
 	return b.String()
 }
 
-// setReadiness exports the forecast; nil removes it.
-func (m *metrics) setReadiness(r *state.Readiness) {
-	m.failoverCandidates.Reset()
-	if r == nil {
-		m.failoverReady.DeleteLabelValues()
-		m.failoverReadyLossless.DeleteLabelValues()
-		return
-	}
-	m.failoverReady.WithLabelValues().Set(boolToFloat(r.Ready))
-	m.failoverReadyLossless.WithLabelValues().Set(boolToFloat(r.Lossless))
-	for _, node := range r.Candidates {
-		m.failoverCandidates.WithLabelValues(node).Set(1)
-	}
+// IneligibleReason returns why this replica would not be promoted, or "" if it is eligible.
+func (d *daemon) IneligibleReason(ctx context.Context, maxLag time.Duration) string {
+	return d.promotionAdviceCache.getForKey(ctx, d.rankingKey(), d.role.Advise).RefusalReason(maxLag)
 }

@@ -51,14 +51,14 @@ func (d *daemon) validateRestart(node string, override []string) error {
 }
 
 // PlanRestart orders the steps, with the primary last, and has each node evaluate its own safety checks.
-func (d *daemon) PlanRestart(ctx context.Context, r admin.RestartPlanRequest) (admin.RestartPlan, error) {
-	if err := d.validateRestart(r.Node, r.Override); err != nil {
+func (d *daemon) PlanRestart(ctx context.Context, req admin.RestartPlanRequest) (admin.RestartPlan, error) {
+	if err := d.validateRestart(req.Node, req.Override); err != nil {
 		return admin.RestartPlan{}, err
 	}
 
 	cluster := d.raft.State()
-	nodes := []string{cmp.Or(r.Node, d.cfg.Node.Name)}
-	if r.All {
+	nodes := []string{cmp.Or(req.Node, d.cfg.Node.Name)}
+	if req.All {
 		nodes = slices.Compact(slices.Sorted(slices.Values(append(cluster.DataNodes(), nodes...))))
 	}
 	primary := ""
@@ -73,13 +73,16 @@ func (d *daemon) PlanRestart(ctx context.Context, r admin.RestartPlanRequest) (a
 		}
 	}
 	if slices.Contains(nodes, primary) {
-		steps = append(steps, admin.RestartStep{Action: admin.ActionSwitchover, Node: primary}, admin.RestartStep{Action: admin.ActionRestart, Node: primary})
+		steps = append(steps,
+			admin.RestartStep{Action: admin.ActionSwitchover, Node: primary},
+			admin.RestartStep{Action: admin.ActionRestart, Node: primary},
+		)
 	}
 
 	var checks sync.WaitGroup
 	for i := range steps {
-		req := model.RestartRequest{Override: r.Override, Rolling: r.All, AfterSwitchover: steps[i].Node == primary}
-		checks.Go(func() { d.checkRestartStep(ctx, &steps[i], req) })
+		stepReq := model.RestartRequest{Override: req.Override, Rolling: req.All, AfterSwitchover: steps[i].Node == primary}
+		checks.Go(func() { d.checkRestartStep(ctx, &steps[i], stepReq) })
 	}
 	checks.Wait()
 	return admin.RestartPlan{Steps: steps}, nil
@@ -103,8 +106,14 @@ func (d *daemon) checkRestartStep(ctx context.Context, step *admin.RestartStep, 
 	}
 }
 
+// failedSidecarGuard reports a sidecar that could not be asked as a failed safety check.
 func failedSidecarGuard(node string, err error) model.Guard {
-	guard := model.Guard{ID: "sidecar", Verdict: model.Fail, Want: "responds", Reason: err.Error()}
+	guard := model.Guard{
+		ID:      "sidecar",
+		Verdict: model.Fail,
+		Want:    "responds",
+		Reason:  err.Error(),
+	}
 	guard.Hint = "check the sidecar of " + node + " with `resilver status`"
 	if errors.Is(err, model.ErrOlderRelease) {
 		guard.Hint = "upgrade resilver on " + node
@@ -113,16 +122,16 @@ func failedSidecarGuard(node string, err error) model.Guard {
 }
 
 // BeginRestart starts the restart in the replica's own sidecar.
-func (d *daemon) BeginRestart(ctx context.Context, r model.RestartRequest, by string) (model.RestartStatus, error) {
-	if err := d.validateRestart(r.Node, r.Override); err != nil {
+func (d *daemon) BeginRestart(ctx context.Context, req model.RestartRequest, by string) (model.RestartStatus, error) {
+	if err := d.validateRestart(req.Node, req.Override); err != nil {
 		return model.RestartStatus{}, err
 	}
 
-	r.By = by
-	check, err := d.restarter(r.Node).BeginRestart(ctx, r)
+	req.By = by
+	check, err := d.restarter(req.Node).BeginRestart(ctx, req)
 	switch {
 	case errors.Is(err, model.ErrOlderRelease):
-		return model.RestartStatus{}, admin.Refuse([]model.Guard{failedSidecarGuard(r.Node, err)})
+		return model.RestartStatus{}, admin.Refuse([]model.Guard{failedSidecarGuard(req.Node, err)})
 	case err != nil:
 		return model.RestartStatus{}, err
 	case check.Started == nil:

@@ -138,7 +138,8 @@ func (s *member) semiSyncMode() state.SemiSyncMode {
 	return state.SemiSyncMode(s.currentConfig().Policy.SemiSync)
 }
 
-// leaveSemiSync serves the parts that are built before the reconciler.
+// leaveSemiSync calls the reconciler's LeaveSemiSync. It can be passed to components that are built before the
+// reconciler.
 func (s *Sidecar) leaveSemiSync(ctx context.Context) (rejoin func(), err error) {
 	return s.role.LeaveSemiSync(ctx)
 }
@@ -190,82 +191,99 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 	return self
 }
 
-// roleConditions are the conditions of this node's role.
+// roleConditions collects the conditions of the components that manage this node's replication role.
 func (s *Sidecar) roleConditions() []state.Condition {
-	out := slices.Concat(s.role.Conditions(), s.roleHook.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions(), s.restarts.Conditions(), s.externalSource.Conditions())
+	conditions := slices.Concat(
+		s.role.Conditions(),
+		s.roleHook.Conditions(),
+		s.virtualIPConditions(),
+		s.crashConditions(),
+		s.livenessConditions(),
+		s.restarts.Conditions(),
+		s.externalSource.Conditions(),
+	)
+
 	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
-	if r := s.raft.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
-		out = append(out, state.Condition{ID: state.Fenced})
+	record := s.raft.Primary()
+	isPrimaryWithLease := record.CurrentLease() != nil && record.Node == s.cfg.Node.Name && !record.ChangeInProgress()
+	if isPrimaryWithLease && s.leaseHolder.Fenced() && !(state.State{Conditions: conditions}).Explained() {
+		conditions = append(conditions, state.Condition{ID: state.Fenced})
 	}
+
 	if s.cfg.Node.Candidate == config.CandidateNever {
-		out = append(out, state.Condition{ID: state.NotCandidate})
+		conditions = append(conditions, state.Condition{ID: state.NotCandidate})
 	}
-	return out
+	return conditions
 }
 
-func (s *Sidecar) runRoleHook(ctx context.Context, t role.HookState) error {
+// runRoleHook runs the node.on_role command, with the role as its last argument and details in its environment.
+func (s *Sidecar) runRoleHook(ctx context.Context, hook role.HookState) error {
 	env := []string{
-		"RESILVER_ROLE=" + string(t.Role),
-		"RESILVER_REASON=" + string(t.Reason),
+		"RESILVER_ROLE=" + string(hook.Role),
+		"RESILVER_REASON=" + string(hook.Reason),
 		"RESILVER_NODE=" + s.cfg.Node.Name,
-		"RESILVER_PRIMARY=" + t.Primary,
+		"RESILVER_PRIMARY=" + hook.Primary,
 		"RESILVER_CLUSTER=" + s.cfg.Cluster.Name,
 	}
-	return service.Run(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(t.Role)), env, s.cfg.Node.OnRoleTimeout)
+	return service.Run(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(hook.Role)), env, s.cfg.Node.OnRoleTimeout)
 }
 
 // notifyRole passes the result of a probe to the reconciler, the virtual IP and the node.on_role hook.
 func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
-	if p := s.healer.Progress(); p == nil || p.IsDrill() {
+	if rebuild := s.healer.Progress(); rebuild == nil || rebuild.IsDrill() {
 		s.rememberIfDemoted(obs)
 		s.role.Notify(obs)
 		s.externalSource.Notify(obs)
 	}
+
 	if s.virtualIP != nil {
 		s.virtualIP.Wake()
 		s.metrics.virtualIP.WithLabelValues().Set(boolToFloat(s.virtualIP.Held()))
 	}
-	if started := serving.Observation.StartedAt; len(s.cfg.Node.OnRole) > 0 {
+
+	if len(s.cfg.Node.OnRole) > 0 {
+		startedAt := serving.Observation.StartedAt
 		s.roleHook.Notify(role.HookInput{
 			Node:            s.cfg.Node.Name,
 			Record:          serving.View.Primary,
-			WritablePrimary: serving.WhyNotPrimary() == "" && !started.IsZero(),
+			WritablePrimary: serving.WhyNotPrimary() == "" && !startedAt.IsZero(),
 			Fenced:          s.leaseHolder.Fenced() && !obs.Writable(),
-			Started:         started,
+			Started:         startedAt,
 		})
 	}
 }
 
-// Switchover validates `resilver switch`, and turns a refusal into an error of the admin API.
-func (d *daemon) Switchover(ctx context.Context, o model.SwitchoverRequest, by string) (out model.SwitchoverResult, err error) {
-	if err := d.checkNodeExists(o.To); err != nil {
-		return out, err
+// Switchover validates and runs `resilver switch`. It returns failed safety checks as an error of the admin API.
+func (d *daemon) Switchover(ctx context.Context, req model.SwitchoverRequest, by string) (model.SwitchoverResult, error) {
+	if err := d.checkNodeExists(req.To); err != nil {
+		return model.SwitchoverResult{}, err
 	}
-	for _, id := range o.Override {
+	for _, id := range req.Override {
 		if !slices.Contains(role.OverridableGuards(), id) {
-			return out, admin.Usage("%q is not a safety check that a switchover can override; use one of: %s", id, strings.Join(role.OverridableGuards(), ", "))
+			return model.SwitchoverResult{}, admin.Usage("%q is not a safety check that a switchover can override; use one of: %s",
+				id, strings.Join(role.OverridableGuards(), ", "))
 		}
 	}
 
-	o.By = by
-	o.Proposal = nil // only a primary's sidecar makes one
-	out, err = d.dispatcher.Switchover(ctx, o)
-	if err != nil || o.DryRun || len(model.Failing(out.Guards)) == 0 {
-		return out, err
+	req.By = by
+	req.Proposal = nil // only a primary's sidecar may propose a failover
+	result, err := d.dispatcher.Switchover(ctx, req)
+	if err != nil || req.DryRun || len(model.Failing(result.Guards)) == 0 {
+		return result, err
 	}
 
-	refusal := admin.Refuse(out.Guards)
-	for _, c := range out.Ineligible {
-		refusal.Message += "; " + c.Name + " is not eligible either: " + strings.Join(c.Reasons, "; ")
+	refusal := admin.Refuse(result.Guards)
+	for _, replica := range result.Ineligible {
+		refusal.Message += "; " + replica.Name + " is not eligible either: " + strings.Join(replica.Reasons, "; ")
 	}
-	return out, refusal
+	return result, refusal
 }
 
 // SetWritable makes this node's server writable as the primary, for `resilver open`.
-func (d *daemon) SetWritable(ctx context.Context, r admin.SetWritableRequest, _ string) error {
-	err := d.role.SetWritable(ctx, r.NoMajority)
-	if no, is := errors.AsType[*model.Refusal](err); is {
-		return &admin.Error{Code: admin.CodeRefused, Message: no.Reason}
+func (d *daemon) SetWritable(ctx context.Context, req admin.SetWritableRequest, _ string) error {
+	err := d.role.SetWritable(ctx, req.NoMajority)
+	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
+		return refusedError(refusal.Reason)
 	}
 	return err
 }

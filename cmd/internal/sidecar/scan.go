@@ -12,42 +12,73 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// buildScan builds what compares this node's rows with the primary's.
+// buildScan builds the scanner, which compares this node's rows with the primary's.
 func (s *Sidecar) buildScan() (err error) {
 	s.scanner, err = scan.New(scan.Options{
-		Threads:       s.threads,
-		LeaveSemiSync: s.leaveSemiSync,
-		Node:          s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanSettings, DataID: s.historyLoss.DataID, Idle: func() bool { return s.healer.Running() == nil },
-		Datadir: s.datadir, StagingDir: s.cfg.Rebuild.StagingDir,
-		LastObservation: s.lastObservation, MaxReportAge: s.maxReportAge(), Cluster: s.gossip, Leases: s.raft, Server: s.server, FetchChecksums: s.peerPort.Client().Checksums, State: s.peerPort.Client().State, AfterCrash: s.scanAfterCrash, Failpoint: s.opts.Failpoint, Logger: s.opts.Logger,
+		Threads:         s.threads,
+		LeaveSemiSync:   s.leaveSemiSync,
+		Node:            s.cfg.Node.Name,
+		StateDir:        s.cfg.StateDir,
+		Settings:        s.scanSettings,
+		DataID:          s.historyLoss.DataID,
+		Idle:            func() bool { return s.healer.Running() == nil },
+		Datadir:         s.datadir,
+		StagingDir:      s.cfg.Rebuild.StagingDir,
+		LastObservation: s.lastObservation,
+		MaxReportAge:    s.maxReportAge(),
+		Cluster:         s.gossip,
+		Leases:          s.raft,
+		Server:          s.server,
+		FetchChecksums:  s.peerPort.Client().Checksums,
+		State:           s.peerPort.Client().State,
+		AfterCrash:      s.scanAfterCrash,
+		Failpoint:       s.opts.Failpoint,
+		Logger:          s.opts.Logger,
 	})
 	return err
 }
 
+// scanSettings returns the scanner's settings according to the current configuration.
 func (s *Sidecar) scanSettings() scan.Settings {
-	now, policy := s.currentConfig(), s.policy()
-	return scan.Settings{Interval: now.Scan.Every, MaxRate: int64(now.Scan.MaxRate), MaxLag: now.Verify.MaxLag, StallTimeout: now.Verify.Stall,
-		MaxRows: now.Repair.MaxRows, AutoRepair: !policy.ObserveOnly() && now.Policy.Mode == config.ModeHeal, Exclude: now.Verify.Exclude}
+	cfg := s.currentConfig()
+	policy := s.policy()
+	return scan.Settings{
+		Interval:     cfg.Scan.Every,
+		MaxRate:      int64(cfg.Scan.MaxRate),
+		MaxLag:       cfg.Verify.MaxLag,
+		StallTimeout: cfg.Verify.Stall,
+		MaxRows:      cfg.Repair.MaxRows,
+		AutoRepair:   !policy.ObserveOnly() && cfg.Policy.Mode == config.ModeHeal,
+		Exclude:      cfg.Verify.Exclude,
+	}
 }
 
-// Scan is how far this node's rows were compared with the primary's.
+// Scan returns the progress and results of the comparison of this node's rows with the primary's.
 func (d *daemon) Scan(context.Context) (model.ScanStatus, error) { return d.scanner.Status(), nil }
 
-// BeginScan has tables compared now.
-func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) (model.ScanStatus, error) {
-	if r.Stop {
+// BeginScan starts a manual comparison of tables with the primary, or stops the scan if req.Stop is set.
+func (d *daemon) BeginScan(ctx context.Context, req admin.ScanRequest, by string) (model.ScanStatus, error) {
+	if req.Stop {
 		d.scanner.Stop()
 		return d.scanner.Status(), nil
 	}
+
 	d.awaitCurrentDataID(ctx)
-	err := d.scanner.Begin(ctx, r.Tables, r.RemoveExtra, by)
-	if no, refused := errors.AsType[*scan.Refusal](err); refused {
-		return model.ScanStatus{}, admin.Refuse([]model.Guard{{ID: "scan", Verdict: model.Fail, Reason: no.Reason, Hint: no.Hint}})
+	err := d.scanner.Begin(ctx, req.Tables, req.RemoveExtra, by)
+	if refusal, ok := errors.AsType[*scan.Refusal](err); ok {
+		guard := model.Guard{
+			ID:      "scan",
+			Verdict: model.Fail,
+			Reason:  refusal.Reason,
+			Hint:    refusal.Hint,
+		}
+		return model.ScanStatus{}, admin.Refuse([]model.Guard{guard})
 	}
 	if err != nil {
 		return model.ScanStatus{}, err
 	}
-	d.opts.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveExtra)
+
+	d.opts.Logger.Info("manual scan requested", "by", by, "tables", len(req.Tables), "remove_surplus", req.RemoveExtra)
 	return d.scanner.Status(), nil
 }
 

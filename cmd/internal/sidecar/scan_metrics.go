@@ -6,8 +6,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// scanMetrics are of the comparison of this node's rows with the primary's. All are absent
-// where there is none.
+// scanMetrics describe the comparison of this node's rows with the primary's. They are all absent while the scan is
+// disabled.
 type scanMetrics struct {
 	verifiedSince    *prometheus.GaugeVec
 	overdue          *prometheus.GaugeVec
@@ -26,31 +26,37 @@ func newScanMetrics(gauge func(name, help string, names ...string) *prometheus.G
 	}
 }
 
-// update is told of each look.
-func (m *scanMetrics) update(is model.ScanStatus) {
-	if is.DisabledReason != "" {
-		for _, v := range []*prometheus.GaugeVec{m.verifiedSince, m.overdue, m.differingRows, m.unrepairedTables, m.skippedTables} {
-			v.Reset()
+// update exports the status of the scan after a pass of the watchdog loop.
+func (m *scanMetrics) update(status model.ScanStatus) {
+	if status.DisabledReason != "" {
+		gauges := []*prometheus.GaugeVec{m.verifiedSince, m.overdue, m.differingRows, m.unrepairedTables, m.skippedTables}
+		for _, gauge := range gauges {
+			gauge.Reset()
 		}
 		return
 	}
-	if is.VerifiedAt.IsZero() || len(is.Diffs) > 0 {
+
+	if status.VerifiedAt.IsZero() || len(status.Diffs) > 0 {
 		m.verifiedSince.DeleteLabelValues()
 	} else {
-		m.verifiedSince.WithLabelValues().Set(float64(is.VerifiedAt.UnixMilli()) / 1000)
+		m.verifiedSince.WithLabelValues().Set(float64(status.VerifiedAt.UnixMilli()) / 1000)
 	}
-	var all model.RowDiff
+
+	var total model.RowDiff
 	unrepaired := 0
-	for _, t := range is.Diffs {
-		all.Missing, all.Changed, all.Extra = all.Missing+t.Missing, all.Changed+t.Changed, all.Extra+t.Extra
-		if t.Reason != "" {
+	for _, table := range status.Diffs {
+		total.Missing += table.Missing
+		total.Changed += table.Changed
+		total.Extra += table.Extra
+		if table.Reason != "" {
 			unrepaired++
 		}
 	}
-	m.overdue.WithLabelValues().Set(boolToFloat(is.Overdue))
-	m.differingRows.WithLabelValues("missing").Set(float64(all.Missing))
-	m.differingRows.WithLabelValues("other").Set(float64(all.Changed))
-	m.differingRows.WithLabelValues("surplus").Set(float64(all.Extra))
+
+	m.overdue.WithLabelValues().Set(boolToFloat(status.Overdue))
+	m.differingRows.WithLabelValues("missing").Set(float64(total.Missing))
+	m.differingRows.WithLabelValues("other").Set(float64(total.Changed))
+	m.differingRows.WithLabelValues("surplus").Set(float64(total.Extra))
 	m.unrepairedTables.WithLabelValues().Set(float64(unrepaired))
-	m.skippedTables.WithLabelValues().Set(float64(len(is.Skipped)))
+	m.skippedTables.WithLabelValues().Set(float64(len(status.Skipped)))
 }

@@ -13,7 +13,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestScanMetricsOmitUnknownValues: what is not known, or not compared here, is absent.
+// TestScanMetricsOmitUnknownValues also checks that a node that is not scanned exports no scan metrics.
 func TestScanMetricsOmitUnknownValues(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	proven := state.StampOf(time.Unix(1e9, 0))
@@ -37,7 +37,7 @@ func TestScanMetricsOmitUnknownValues(t *testing.T) {
 	}
 }
 
-// gatherScanMetrics are the values of the comparison's metrics, by name and kind.
+// gatherScanMetrics returns the values of the scan metrics, by name and kind.
 func gatherScanMetrics(t *testing.T, r *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()

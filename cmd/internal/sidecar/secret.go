@@ -21,52 +21,74 @@ import (
 // keyRotationDelay is how long a node waits for the leader to rotate the gossip key, and between its own attempts.
 const keyRotationDelay = 20 * time.Second
 
-// sharedSecret keeps what a data node derives from the cluster secret in step with the other nodes: certificates,
-// accounts and the gossip key.
+// sharedSecret keeps what a data node derives from the cluster secret consistent with the other nodes: certificates,
+// accounts and the gossip key. It is nil outside containers.
 type sharedSecret struct {
 	*secretSync
 
 	sidecar         *Sidecar
 	accounts        *accounts.Reconciler
-	initialSecretID string // the secret that the key of cluster.gossip_key_file was made of
-	// Of run alone: when a new gossip key was last not called for, and last asked for.
-	rotationNotDueAt, rotationTriedAt time.Time
+	initialSecretID string // the secret from which the key in cluster.gossip_key_file was derived
+
+	// Only the goroutine of run uses these two fields.
+	rotationNotDueAt time.Time // when a rotation of the gossip key was last found unnecessary or premature
+	rotationTriedAt  time.Time // when this node last requested one
 }
 
+// buildSecret builds the components that follow the cluster secret, if this node runs in a container.
 func (s *Sidecar) buildSecret() (err error) {
 	if s.opts.Secret == nil {
 		return nil
 	}
-	k := &sharedSecret{secretSync: newSecretSync(&s.member), sidecar: s, initialSecretID: s.opts.Secret.Status().Valid[0], rotationNotDueAt: time.Now()}
-	s.secret = k
-	if r := s.cfg.MySQL.Replication; r.User == clustersecret.ReplicationUser && r.PasswordFile != k.keyring.File(clustersecret.ReplicationFile) {
-		k.keyring.SetCustomPassword(s.initialReplicationPassword)
+	shared := &sharedSecret{
+		secretSync:       newSecretSync(&s.member),
+		sidecar:          s,
+		initialSecretID:  s.opts.Secret.Status().Valid[0],
+		rotationNotDueAt: time.Now(),
 	}
-	k.accounts, err = accounts.New(accounts.Options{
-		Server: s.server, Threads: s.threads, Source: mysqld.LiveServer{Server: s.server}.SourceConfig, StateDir: s.cfg.StateDir, Logger: s.opts.Logger,
-		User: clustersecret.ReplicationUser, SidecarPasswordFile: s.cfg.MySQL.PasswordFile, Desired: k.desiredPasswords,
-		SecretHasQuorum: func(ctx context.Context) bool { return k.keyring.QuorumAgrees(k.syncWithPeers(ctx)) },
-		Primary:         func() bool { return new(s.loop.Serving()).WhyNotPrimary() == "" },
+	s.secret = shared
+
+	replication := s.cfg.MySQL.Replication
+	hasCustomPassword := replication.User == clustersecret.ReplicationUser &&
+		replication.PasswordFile != shared.keyring.File(clustersecret.ReplicationFile)
+	if hasCustomPassword {
+		shared.keyring.SetCustomPassword(s.initialReplicationPassword)
+	}
+
+	shared.accounts, err = accounts.New(accounts.Options{
+		Server:              s.server,
+		Threads:             s.threads,
+		Source:              mysqld.LiveServer{Server: s.server}.SourceConfig,
+		StateDir:            s.cfg.StateDir,
+		Logger:              s.opts.Logger,
+		User:                clustersecret.ReplicationUser,
+		SidecarPasswordFile: s.cfg.MySQL.PasswordFile,
+		Desired:             shared.desiredPasswords,
+		SecretHasQuorum:     func(ctx context.Context) bool { return shared.keyring.QuorumAgrees(shared.syncWithPeers(ctx)) },
+		Primary:             func() bool { return new(s.loop.Serving()).WhyNotPrimary() == "" },
 		Differing: func(context.Context) []string {
-			return k.lastPeers.Load().NamesWhere(func(p clustersecret.Peer) bool { return p.Reported != nil && p.Reported.AccountDiffers })
+			return shared.lastPeers.Load().NamesWhere(func(p clustersecret.Peer) bool {
+				return p.Reported != nil && p.Reported.AccountDiffers
+			})
 		},
 	})
 	return err
 }
 
-// desiredPasswords are those of the accounts that resilver has made. An operator's own stay his.
-func (k *sharedSecret) desiredPasswords() (out accounts.Passwords) {
-	m := k.sidecar.cfg.MySQL
-	if filepath.Base(m.PasswordFile) == bundle.PasswordFile {
-		out.Sidecar, _ = k.keyring.Passwords()
+// desiredPasswords returns the passwords that the accounts created by resilver should have. It omits an account that
+// the operator has configured, so that its password is left alone.
+func (k *sharedSecret) desiredPasswords() (passwords accounts.Passwords) {
+	cfg := k.sidecar.cfg.MySQL
+	if filepath.Base(cfg.PasswordFile) == bundle.PasswordFile {
+		passwords.Sidecar, _ = k.keyring.Passwords()
 	}
-	if m.Replication.User == clustersecret.ReplicationUser {
-		out.Replication = k.sidecar.replicationPassword()
+	if cfg.Replication.User == clustersecret.ReplicationUser {
+		passwords.Replication = k.sidecar.replicationPassword()
 	}
-	return out
+	return passwords
 }
 
-// replicationPassword is that of mysql.replication.
+// replicationPassword returns the current password of the account in mysql.replication.
 func (s *Sidecar) replicationPassword() secret.Secret {
 	if ring := s.opts.Secret; ring != nil && s.cfg.MySQL.Replication.PasswordFile == ring.File(clustersecret.ReplicationFile) {
 		_, password := ring.Passwords()
@@ -75,12 +97,13 @@ func (s *Sidecar) replicationPassword() secret.Secret {
 	return s.initialReplicationPassword
 }
 
-// run follows the other nodes and rotates the gossip key when necessary, until ctx ends.
+// run follows the other nodes and rotates the gossip key when necessary, until ctx is cancelled.
 func (k *sharedSecret) run(ctx context.Context) error {
 	return k.runSync(ctx, k.isGossipKeyStale, k.rotateStaleGossipKey)
 }
 
-// findings are based on the peers' last answers. There are none outside containers.
+// findings returns the problems with the cluster secret, according to the peers' last responses. There are none outside
+// containers.
 func (k *sharedSecret) findings() []admin.Finding {
 	if k == nil {
 		return nil
@@ -88,7 +111,7 @@ func (k *sharedSecret) findings() []admin.Finding {
 	return k.lastFindings()
 }
 
-// findingsNow queries the peers first.
+// findingsNow is like findings, but queries the peers first.
 func (k *sharedSecret) findingsNow(ctx context.Context) []admin.Finding {
 	if k != nil {
 		k.syncWithPeers(ctx)
@@ -96,22 +119,26 @@ func (k *sharedSecret) findingsNow(ctx context.Context) []admin.Finding {
 	return k.findings()
 }
 
-// status is what this node has now; nothing outside containers.
+// status rereads the secret file, and returns this node's secrets and the changes that are still pending on it. It
+// returns the zero value outside containers.
 func (k *sharedSecret) status() model.Secrets {
 	if k == nil {
 		return model.Secrets{}
 	}
-	own, kept := k.keyring.Reload(), k.accounts.State()
-	if own.AccountDiffers = kept.Differs; kept.Pending != "" {
-		own.Pending = append(own.Pending, kept.Pending)
+
+	status := k.keyring.Reload()
+	accountState := k.accounts.State()
+	status.AccountDiffers = accountState.Differs
+	if accountState.Pending != "" {
+		status.Pending = append(status.Pending, accountState.Pending)
 	}
 	if k.isGossipKeyStale() || k.isGossipKeyRotating() {
-		own.Pending = append(own.Pending, pendingGossipKey)
+		status.Pending = append(status.Pending, pendingGossipKey)
 	}
-	return own
+	return status
 }
 
-// isGossipKeyStale says that the newest gossip key may be known to somebody who has no valid secret.
+// isGossipKeyStale reports whether the holder of a revoked secret may know the newest gossip key.
 func (k *sharedSecret) isGossipKeyStale() bool {
 	if key := k.sidecar.latestGossipKey(); key != "" {
 		return !k.keyring.Sealed(key)
@@ -119,36 +146,42 @@ func (k *sharedSecret) isGossipKeyStale() bool {
 	return k.sidecar.cfg.Cluster.GossipKeyFile != "" && k.initialSecretID != k.keyring.Status().Valid[0]
 }
 
-// rotateStaleGossipKey has the group change an old gossip key, once nobody is left who would tell the new one
-// to the holder of an ended secret. That is the leader's to do, but only a node that has run by the
-// old key of its file may know of it.
+// rotateStaleGossipKey asks the cluster to replace a stale gossip key. It waits until no peer still accepts the revoked
+// secret, because such a peer would give the new key to that secret's holder. The Raft leader tries first. Other nodes
+// try after keyRotationDelay, because only a node that started with the old key in its file may know that it is stale.
 func (k *sharedSecret) rotateStaleGossipKey(ctx context.Context, others clustersecret.Peers) {
-	oldest := k.keyring.Status().Valid[0]
-	behind := slices.ContainsFunc(others, func(p clustersecret.Peer) bool { return p.ValidSecrets() != nil && p.ValidSecrets()[0] != oldest })
-	if !k.isGossipKeyStale() || behind || !k.keyring.QuorumAgrees(others) {
+	oldestValid := k.keyring.Status().Valid[0]
+	peerDisagrees := slices.ContainsFunc(others, func(p clustersecret.Peer) bool {
+		return p.ValidSecrets() != nil && p.ValidSecrets()[0] != oldestValid
+	})
+	if !k.isGossipKeyStale() || peerDisagrees || !k.keyring.QuorumAgrees(others) {
 		k.rotationNotDueAt = time.Now()
 		return
 	}
-	leads := k.sidecar.raft.State().Leader == k.sidecar.cfg.Node.Name
-	if !leads && time.Since(k.rotationNotDueAt) < keyRotationDelay || time.Since(k.rotationTriedAt) < keyRotationDelay {
+
+	isLeader := k.sidecar.raft.State().Leader == k.sidecar.cfg.Node.Name
+	waitsForLeader := !isLeader && time.Since(k.rotationNotDueAt) < keyRotationDelay
+	if waitsForLeader || time.Since(k.rotationTriedAt) < keyRotationDelay {
 		return
 	}
+
 	k.rotationTriedAt = time.Now()
 	if err := k.sidecar.removeAndRotateGossipKey(ctx, model.Removal{By: "resilver"}); err != nil && ctx.Err() == nil {
 		k.sidecar.opts.Logger.Warn("cannot rotate the gossip key yet", "error", err)
 	}
 }
 
-// refuseWeakSecret keeps a cluster from being begun with a secret that can be guessed. One that has
-// a primary, or had, is older than this rule.
-func (k *sharedSecret) refuseWeakSecret(first policy.FirstStart, view state.View) policy.FirstStart {
-	if k == nil || first.Role == state.RoleReplica || view.Primary != nil || k.keyring.WeakReason() == "" {
-		return first
+// refuseWeakSecret replaces the decision about a first start with a refusal, if that start could create a new cluster
+// with a guessable secret. A cluster that has or had a primary predates this rule, and is exempt.
+func (k *sharedSecret) refuseWeakSecret(decision policy.FirstStart, view state.View) policy.FirstStart {
+	if k == nil || decision.Role == state.RoleReplica || view.Primary != nil || k.keyring.WeakReason() == "" {
+		return decision
 	}
-	why := fmt.Sprintf("cannot create a new cluster with the secret in %s, which %s: replace it with the output of `%s`, and restart all nodes",
+
+	reason := fmt.Sprintf("cannot create a new cluster with the secret in %s, which %s: replace it with the output of `%s`, and restart all nodes",
 		k.keyring.Source(), k.keyring.WeakReason(), clustersecret.GenerateCommand)
-	if first.Role == state.RoleUnknown {
-		why += "; if the secret belongs to an existing cluster: " + first.Reason
+	if decision.Role == state.RoleUnknown {
+		reason += "; if the secret belongs to an existing cluster: " + decision.Reason
 	}
-	return policy.FirstStart{Role: state.RoleUnknown, Reason: why}
+	return policy.FirstStart{Role: state.RoleUnknown, Reason: reason}
 }

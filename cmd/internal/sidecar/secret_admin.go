@@ -26,61 +26,80 @@ func (d *daemon) Secrets(ctx context.Context) (admin.Secrets, error) {
 }
 
 // RevokeOldSecrets switches every node that has the newest secret to it, and then revokes the older ones on this node.
-func (d *daemon) RevokeOldSecrets(ctx context.Context, r admin.RevokeSecretsRequest, _ string) (admin.Secrets, error) {
-	now, err := d.Secrets(ctx)
+func (d *daemon) RevokeOldSecrets(ctx context.Context, req admin.RevokeSecretsRequest, _ string) (admin.Secrets, error) {
+	before, err := d.Secrets(ctx)
 	if err != nil {
-		return now, err
+		return before, err
 	}
-	k, own := d.secret, now.Nodes[0].Valid
-	newest := own[len(own)-1]
-	if len(own) == 1 {
-		if len(k.keyring.Status().Revoked) > 0 && slices.ContainsFunc(now.Nodes, func(n admin.NodeSecrets) bool { return len(n.Pending) > 0 }) {
-			return now, nil // it is under way
-		}
-		why := "only one secret is valid on " + d.cfg.Node.Name + ", which reads " + k.keyring.Source() + ": " + clustersecret.RotationHint
-		for _, f := range now.Findings {
-			why += "; " + f.Text
-		}
-		return now, &admin.Error{Code: admin.CodeRefused, Message: why}
+	validHere := before.Nodes[0].Valid // this node is listed first
+	newest := validHere[len(validHere)-1]
+	if len(validHere) == 1 {
+		return before, d.nothingToRevokeError(before)
 	}
-	if why := d.revocationBlocker(*k.lastPeers.Load(), newest); why != "" && !r.Force {
-		return now, &admin.Error{Code: admin.CodeRefused, Message: why + "; use --force to revoke the old secret anyway, for example if a node is compromised"}
+	if blocker := d.revocationBlocker(*d.secret.lastPeers.Load(), newest); blocker != "" && !req.Force {
+		return before, refusedError(blocker + "; use --force to revoke the old secret anyway, for example if a node is compromised")
 	}
-	defer k.keyring.Announce(newest)()
-	err = retry.Until(ctx, secretSwitchTimeout, secretBusyInterval/4, func() (bool, error) {
-		if late := k.syncWithPeers(ctx).NamesWhere(func(p clustersecret.Peer) bool {
-			return slices.Contains(p.ValidSecrets(), newest) && p.Active != newest
-		}); len(late) > 0 {
-			return false, fmt.Errorf("nothing was revoked because the new secret is not yet used by %s: check their logs", strings.Join(late, ", "))
-		}
-		return true, nil
-	})
-	if err != nil && !r.Force {
-		return now, err
+
+	stopAnnouncing := d.secret.keyring.Announce(newest)
+	defer stopAnnouncing()
+	if err := d.awaitSecretInUse(ctx, newest); err != nil && !req.Force {
+		return before, err
 	}
-	if err := k.keyring.RevokeBefore(newest); err != nil {
-		return now, err
+
+	if err := d.secret.keyring.RevokeBefore(newest); err != nil {
+		return before, err
 	}
 	d.opts.Logger.Info("old secrets revoked", "valid", newest)
 	return d.Secrets(ctx)
 }
 
+// nothingToRevokeError returns the refusal for a node that has only one valid secret. It returns nil if an earlier
+// revocation is still taking effect, so that the operator can repeat the command.
+func (d *daemon) nothingToRevokeError(secrets admin.Secrets) error {
+	keyring := d.secret.keyring
+	hasPendingChanges := func(n admin.NodeSecrets) bool { return len(n.Pending) > 0 }
+	if len(keyring.Status().Revoked) > 0 && slices.ContainsFunc(secrets.Nodes, hasPendingChanges) {
+		return nil
+	}
+
+	message := "only one secret is valid on " + d.cfg.Node.Name + ", which reads " + keyring.Source() + ": " + clustersecret.RotationHint
+	for _, finding := range secrets.Findings {
+		message += "; " + finding.Text
+	}
+	return refusedError(message)
+}
+
+// awaitSecretInUse waits until every peer that has the given secret uses it, for at most secretSwitchTimeout.
+func (d *daemon) awaitSecretInUse(ctx context.Context, secretID string) error {
+	return retry.Until(ctx, secretSwitchTimeout, secretBusyInterval/4, func() (bool, error) {
+		notSwitched := d.secret.syncWithPeers(ctx).NamesWhere(func(p clustersecret.Peer) bool {
+			return slices.Contains(p.ValidSecrets(), secretID) && p.Active != secretID
+		})
+		if len(notSwitched) > 0 {
+			return false, fmt.Errorf("nothing was revoked because the new secret is not yet used by %s: check their logs",
+				strings.Join(notSwitched, ", "))
+		}
+		return true, nil
+	})
+}
+
 // revocationBlocker says what would break if only the secret id were valid, or returns "".
 func (d *daemon) revocationBlocker(others clustersecret.Peers, id string) string {
 	isDown := func(p clustersecret.Peer) bool { return p.ValidSecrets() == nil }
-	lack := others.NamesWhere(func(p clustersecret.Peer) bool { return !p.Arbiter && p.Lacks(id) })
+	dataNodesLacking := others.NamesWhere(func(p clustersecret.Peer) bool { return !p.Arbiter && p.Lacks(id) })
 	down := others.NamesWhere(isDown)
 
 	// Unlike a data node, an arbiter does not get the new secret from a shared file, so it is easily forgotten.
-	arbitersLack := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && p.Lacks(id) })
+	arbitersLacking := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && p.Lacks(id) })
 	arbitersDown := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && isDown(p) })
 
-	lease, primary := d.raft.State().ActiveLease(), d.raft.Primary()
+	lease := d.raft.State().ActiveLease()
+	primary := d.raft.Primary()
 	switch {
-	case len(lack) > 0:
-		return "the new secret is not valid on " + strings.Join(lack, ", ") + ": add it to each of them, and upgrade any that runs an older release"
-	case len(arbitersLack) > 0:
-		return "the arbiter " + arbitersLack[0] + " has no credential for the new secret and would lose its vote: " + clustersecret.CredentialHint(arbitersLack[0])
+	case len(dataNodesLacking) > 0:
+		return "the new secret is not valid on " + strings.Join(dataNodesLacking, ", ") + ": add it to each of them, and upgrade any that runs an older release"
+	case len(arbitersLacking) > 0:
+		return "the arbiter " + arbitersLacking[0] + " has no credential for the new secret and would lose its vote: " + clustersecret.CredentialHint(arbitersLacking[0])
 	case !others.QuorumAccepts(id):
 		return "quorum is required: start " + strings.Join(down, ", ")
 	case len(arbitersDown) > 0:

@@ -15,8 +15,8 @@ func (a *Arbiter) buildSecret() error {
 	return nil
 }
 
-// runSecretSync takes part in rotations of the cluster secret until ctx ends. It leaves the gossip key to the data
-// nodes, because only they can check its seal.
+// runSecretSync takes part in rotations of the cluster secret until ctx is cancelled. It leaves the gossip key to the
+// data nodes, because only they can check its seal.
 func (a *Arbiter) runSecretSync(ctx context.Context) error {
 	if a.secret == nil {
 		return nil

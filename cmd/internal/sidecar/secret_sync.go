@@ -20,9 +20,12 @@ import (
 )
 
 const (
-	secretBusyInterval = time.Second      // between queries to the peers during a rotation or a disagreement
-	secretIdleInterval = 10 * time.Second // between queries otherwise
-	secretQueryTimeout = 2 * time.Second  // for a peer to answer
+	// secretBusyInterval is the time between queries of the peers during a rotation or a disagreement.
+	secretBusyInterval = time.Second
+	// secretIdleInterval is the time between queries otherwise.
+	secretIdleInterval = 10 * time.Second
+	// secretQueryTimeout is how long a peer may take to respond.
+	secretQueryTimeout = 2 * time.Second
 )
 
 const pendingGossipKey = "gossip key rotation in progress"
@@ -42,16 +45,16 @@ func newSecretSync(m *member) *secretSync {
 	return k
 }
 
-// runSync rereads the secret file, queries the peers and logs new findings, until ctx ends. It queries more often
-// while hasWork returns true, and passes each set of answers to work.
+// runSync rereads the secret file, queries the peers and logs new findings, until ctx is cancelled. It queries more
+// often while hasWork returns true, and passes each set of answers to work.
 func (k *secretSync) runSync(ctx context.Context, hasWork func() bool, work func(context.Context, clustersecret.Peers)) error {
 	var logged []admin.Finding
-	var asked time.Time
+	var queriedAt time.Time
 	for pause := time.Duration(0); retry.Wait(ctx, pause) == nil; pause = secretBusyInterval {
 		isSteady := len(k.keyring.Reload().Valid) == 1 && !hasWork() && k.keyring.QuorumAgrees(*k.lastPeers.Load())
-		if !isSteady || time.Since(asked) > secretIdleInterval {
+		if !isSteady || time.Since(queriedAt) > secretIdleInterval {
 			work(ctx, k.syncWithPeers(ctx))
-			asked = time.Now()
+			queriedAt = time.Now()
 		}
 
 		found := k.lastFindings()
@@ -65,19 +68,32 @@ func (k *secretSync) runSync(ctx context.Context, hasWork func() bool, work func
 	return nil
 }
 
-// lastFindings are based on the peers' last answers.
+// lastFindings returns the problems with the cluster secret, according to the peers' last responses.
 func (k *secretSync) lastFindings() []admin.Finding { return k.keyring.Findings(*k.lastPeers.Load()) }
 
 // survey queries all nodes for `resilver secret`. status reports on this node, which is listed first.
 func (k *secretSync) survey(ctx context.Context, status func() model.Secrets) admin.Secrets {
 	k.keyring.Reload()
 	others := k.syncWithPeers(ctx)
-	own, node := status(), k.member.cfg.Node
-	self := clustersecret.Peer{Node: node.Name, Arbiter: node.Arbiter, Reachable: true, Active: own.Active, Reported: &own}
+	own := status()
+	node := k.member.cfg.Node
+	self := clustersecret.Peer{
+		Node:      node.Name,
+		Arbiter:   node.Arbiter,
+		Reachable: true,
+		Active:    own.Active,
+		Reported:  &own,
+	}
 
 	out := admin.Secrets{Findings: k.keyring.Findings(others)}
 	for _, p := range slices.Concat(clustersecret.Peers{self}, others) {
-		n := admin.NodeSecrets{Name: cmp.Or(p.Node, "?"), Arbiter: p.Arbiter, Reachable: p.Reachable, Active: p.Active, Valid: p.ValidSecrets()}
+		n := admin.NodeSecrets{
+			Name:      cmp.Or(p.Node, "?"),
+			Arbiter:   p.Arbiter,
+			Reachable: p.Reachable,
+			Active:    p.Active,
+			Valid:     p.ValidSecrets(),
+		}
 		if p.Reported != nil {
 			n.Pending = p.Reported.Pending
 		}
@@ -86,13 +102,13 @@ func (k *secretSync) survey(ctx context.Context, status func() model.Secrets) ad
 	return out
 }
 
-// syncWithPeers queries all peers and follows them. If that changes this node's certificate it queries once more,
-// because peers that refused the old certificate may now report a revocation.
+// syncWithPeers queries all peers and updates the keyring from their responses. If that changes this node's
+// certificate, it queries once more, because peers that refused the old certificate may now report a revocation.
 func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 	k.syncMu.Lock()
 	defer k.syncMu.Unlock()
 
-	for again := true; ; again = false {
+	for isFirstTry := true; ; isFirstTry = false {
 		k.member.peerPort.ReloadCertificates()
 		others := k.queryPeers(ctx)
 		if ctx.Err() != nil {
@@ -106,44 +122,44 @@ func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 		k.member.peerPort.ReloadCertificates()
 		own := k.keyring.Status()
 		k.member.opts.Logger.Info("secrets changed", "valid", own.Valid, "uses", own.Active)
-		if !again {
+		if !isFirstTry {
 			return others
 		}
 	}
 }
 
-// queryPeers queries the Raft members. If there are none yet, or one is not at its last address, it also queries the
-// hosts of the join list: gossip may use a different key by now.
-func (k *secretSync) queryPeers(ctx context.Context) (out clustersecret.Peers) {
-	s := k.member
-	members := slices.DeleteFunc(s.knownNodes(), func(n admin.Member) bool { return !n.Joined })
+// queryPeers asks the other Raft members for their secrets. If there are no members yet, or one is down and so may have
+// moved, it also queries the hosts of cluster.join. Gossip may not find them, because it may use another key by now.
+func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers) {
+	self := k.member
+	members := slices.DeleteFunc(self.knownNodes(), func(n admin.Member) bool { return !n.Joined })
 
 	var addresses []string
 	for _, n := range members {
-		if n.Name != s.cfg.Node.Name {
-			out = append(out, clustersecret.Peer{Node: n.Name, Voter: n.Voter, Arbiter: n.Arbiter})
+		if n.Name != self.cfg.Node.Name {
+			peers = append(peers, clustersecret.Peer{Node: n.Name, Voter: n.Voter, Arbiter: n.Arbiter})
 			addresses = append(addresses, n.Address)
 		}
 	}
 	if len(members) == 0 || slices.ContainsFunc(members, func(n admin.Member) bool { return !n.Alive }) {
-		for _, seed := range s.gossip.Expected() {
-			address := net.JoinHostPort(hostOf(seed), strconv.Itoa(s.cfg.Cluster.PeerPort))
+		for _, seed := range self.gossip.Expected() {
+			address := net.JoinHostPort(hostOf(seed), strconv.Itoa(self.cfg.Cluster.PeerPort))
 			if !slices.Contains(addresses, address) {
 				addresses = append(addresses, address)
 			}
 		}
 	}
 
-	for _, shown := range k.queryAddresses(ctx, addresses) {
-		i := slices.IndexFunc(out, func(p clustersecret.Peer) bool { return p.Node == shown.Node })
+	for _, result := range k.queryAddresses(ctx, addresses) {
+		i := slices.IndexFunc(peers, func(p clustersecret.Peer) bool { return p.Node == result.Node })
 		switch {
-		case len(members) == 0 && shown.Node != s.cfg.Node.Name:
-			out = append(out, k.peerFromResult(shown, true))
-		case i >= 0 && out[i].Active == "":
-			out[i] = k.peerFromResult(shown, out[i].Voter)
+		case len(members) == 0 && result.Node != self.cfg.Node.Name: // before Raft has formed, every node counts as a voter
+			peers = append(peers, k.peerFromResult(result, true))
+		case i >= 0 && peers[i].Active == "": // a member's first response counts
+			peers[i] = k.peerFromResult(result, peers[i].Voter)
 		}
 	}
-	return out
+	return peers
 }
 
 func (k *secretSync) queryAddresses(ctx context.Context, addresses []string) []peer.SecretsResult {
@@ -151,16 +167,25 @@ func (k *secretSync) queryAddresses(ctx context.Context, addresses []string) []p
 	defer cancel()
 
 	out := make([]peer.SecretsResult, len(addresses))
-	var asked sync.WaitGroup
+	var requests sync.WaitGroup
 	for i, address := range addresses {
-		asked.Go(func() { out[i] = k.member.peerPort.Client().Secrets(ctx, address) })
+		requests.Go(func() { out[i] = k.member.peerPort.Client().Secrets(ctx, address) })
 	}
-	asked.Wait()
+	requests.Wait()
 	return out
 }
 
-func (k *secretSync) peerFromResult(shown peer.SecretsResult, votes bool) clustersecret.Peer {
-	p := clustersecret.Peer{Node: shown.Node, Voter: votes, Arbiter: shown.Arbiter, Reachable: shown.Node != "", Active: shown.CAFingerprint, Reported: shown.Reported}
+// peerFromResult converts a peer's response for the keyring. The CA of the peer's certificate normally identifies the
+// secret that the peer uses.
+func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clustersecret.Peer {
+	p := clustersecret.Peer{
+		Node:      result.Node,
+		Voter:     isVoter,
+		Arbiter:   result.Arbiter,
+		Reachable: result.Node != "",
+		Active:    result.CAFingerprint,
+		Reported:  result.Reported,
+	}
 	if k.member.cfg.Cluster.TLS.Cert == k.keyring.File(clustersecret.CertFile) || p.Active == "" {
 		return p
 	}
@@ -176,6 +201,6 @@ func (k *secretSync) peerFromResult(shown peer.SecretsResult, votes bool) cluste
 // isGossipKeyRotating reports whether gossip still accepts a key other than the newest.
 func (k *secretSync) isGossipKeyRotating() bool {
 	newest, err := gossip.ParseKeys([]byte(k.member.latestGossipKey()))
-	used, all := k.member.gossip.KeyringStatus()
-	return err == nil && (all > 1 || !bytes.Equal(used, newest[0]))
+	keyInUse, keyCount := k.member.gossip.KeyringStatus()
+	return err == nil && (keyCount > 1 || !bytes.Equal(keyInUse, newest[0]))
 }

@@ -29,7 +29,7 @@ const (
 	generatedSecret = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
 )
 
-// containerNode is a sidecar as a container has it, without a server.
+// containerNode is a sidecar that is configured as in a container, without a mysqld.
 type containerNode struct {
 	*Sidecar
 	cfg        *config.Config
@@ -37,8 +37,8 @@ type containerNode struct {
 	shutDown   func()
 }
 
-// newTestLogger shows its lines if the test fails. Memberlist and raft leave goroutines behind that may say a
-// last word, which the test's own output answers with a panic once the test is over.
+// newTestLogger returns a logger whose output is shown if the test fails. It writes to a file, because goroutines of
+// memberlist and Raft may still log after the test, when the test's own output would panic.
 func newTestLogger(t *testing.T) *slog.Logger {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
@@ -53,6 +53,7 @@ func newTestLogger(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(log, nil))
 }
 
+// start runs the sidecar with the given content of its secret file, and returns a client for its admin socket.
 func (c *containerNode) start(t *testing.T, file string) *admin.Client {
 	t.Helper()
 	c.secretFile.Store(file)
@@ -79,17 +80,18 @@ func (c *containerNode) start(t *testing.T, file string) *admin.Client {
 	return awaitAdminClient(t, c.cfg.Admin.Socket)
 }
 
-func eventually(t *testing.T, ask func() error) {
+// eventually retries check for up to a minute, and fails the test if it never succeeds.
+func eventually(t *testing.T, check func() error) {
 	t.Helper()
 	if err := retry.Until(t.Context(), time.Minute, 100*time.Millisecond, func() (bool, error) {
-		err := ask()
+		err := check()
 		return err == nil, err
 	}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// awaitSecretFinding waits for a finding about the secret.
+// awaitSecretFinding waits until the status has a finding about the cluster secret that contains text.
 func awaitSecretFinding(t *testing.T, c *admin.Client, text string) {
 	t.Helper()
 	eventually(t, func() error {
@@ -101,8 +103,8 @@ func awaitSecretFinding(t *testing.T, c *admin.Client, text string) {
 	})
 }
 
-// TestSecretRotationLocksOutNodeUntilItHasTheNewSecret: from a simple one, which begins no cluster, while db3 has the old one alone.
-// It is shut out, is told why, and comes back once its file has the new one.
+// TestSecretRotationLocksOutNodeUntilItHasTheNewSecret replaces a weak secret, with which no cluster can be created,
+// while db3 has only the old secret. db3 is locked out, reports why, and rejoins once its file has the new secret.
 func TestSecretRotationLocksOutNodeUntilItHasTheNewSecret(t *testing.T) {
 	testtier.Integration(t)
 	t.Parallel()

@@ -53,7 +53,11 @@ func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, live map[string]docto
 	ctx, cancel := context.WithTimeout(ctx, liveStateTimeout)
 	defer cancel()
 
-	request := model.SemiSyncRequest{ListObstacles: true, Mode: facts.Mode, OldNames: live[cluster.Primary.Node].SemiSync.OldNames()}
+	request := model.SemiSyncRequest{
+		ListObstacles: true,
+		Mode:          facts.Mode,
+		OldNames:      live[cluster.Primary.Node].SemiSync.OldNames(),
+	}
 	if facts.Record != nil {
 		request.Mode = facts.Record.Mode
 	}

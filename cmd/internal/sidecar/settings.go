@@ -16,30 +16,30 @@ import (
 	"resilver/watchdog/state"
 )
 
-// settings are the configuration in force: that of the file, with what was set for all
-// nodes. Nothing that may change while the sidecar runs is read from elsewhere.
+// settings holds the effective configuration: the configuration file merged with the cluster-wide settings. Every key
+// that can change while the sidecar runs must be read from here.
 type settings struct {
+	// clusterWide returns the cluster-wide settings from Raft.
 	clusterWide func() (keys map[string]consensus.Setting, version uint64)
-	onChange    func(now *config.Config, set map[string]string, refused config.Problems)
+	// onChange is called after each merge, with mu held.
+	onChange func(effective *config.Config, clusterWide map[string]string, refused config.Problems)
 
 	mu        sync.Mutex
 	file      *config.Config
-	version   uint64 // of what was set for all nodes
-	effective *config.Config
-	refused   config.Problems // of that, what cannot hold here
+	version   uint64          // the version of the cluster-wide settings in effective
+	effective *config.Config  // nil if the merge must be repeated
+	refused   config.Problems // the cluster-wide settings that cannot be applied on this node
 }
 
-// current is the configuration as it is now, and what of the settings for all nodes it
-// cannot have.
+// current returns the effective configuration, and the cluster-wide settings that cannot be applied on this node.
 func (s *settings) current() (*config.Config, config.Problems) {
 	keys, version := s.clusterWide()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.effective == nil || version > s.version {
-		values := map[string]string{}
-		for path, k := range keys {
-			values[path] = k.Value
-		}
+		values := settingValues(keys)
 		s.effective, s.refused = s.file.WithShared(values)
 		s.version = version
 		s.onChange(s.effective, values, s.refused)
@@ -47,53 +47,72 @@ func (s *settings) current() (*config.Config, config.Problems) {
 	return s.effective, s.refused
 }
 
-// reload takes in another file.
+// settingValues returns the values of the cluster-wide settings by key, without their authors and times.
+func settingValues(clusterWide map[string]consensus.Setting) map[string]string {
+	values := map[string]string{}
+	for path, setting := range clusterWide {
+		values[path] = setting.Value
+	}
+	return values
+}
+
+// reload replaces the configuration file. The next call of current merges it with the cluster-wide settings.
 func (s *settings) reload(file *config.Config) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.file, s.effective = file, nil
+
+	s.file = file
+	s.effective = nil
 }
 
+// buildSettings starts to track the effective configuration, and keeps the donor's rate limit at donor.max_rate.
 func (s *Sidecar) buildSettings() error {
 	s.donorRate = rate.NewLimiter(rate.Inf, 1<<20)
-	s.trackSettings(func(now *config.Config) { s.donorRate.SetLimit(rateLimitOf(now.Donor.MaxRate)) })
+	s.trackSettings(func(cfg *config.Config) { s.donorRate.SetLimit(rateLimitOf(cfg.Donor.MaxRate)) })
 	return nil
 }
 
-// trackSettings follows the cluster-wide settings, and calls onChange with each new configuration.
+// trackSettings follows the cluster-wide settings, and calls onChange with each new effective configuration.
 func (s *member) trackSettings(onChange func(*config.Config)) {
 	s.secretsDigest = digestSecretFiles(s.cfg)
-	s.settings = &settings{clusterWide: s.raft.Settings, file: s.cfg, onChange: func(now *config.Config, set map[string]string, refused config.Problems) {
-		onChange(now)
-		if len(set) > 0 {
-			s.opts.Logger.Info("loaded cluster-wide settings", "set", set)
-		}
-		for _, p := range refused {
-			s.opts.Logger.Warn("cannot apply a cluster-wide setting on this node", "path", p.Path, "message", p.Message, "cure", p.Hint)
-		}
-	}}
+	s.settings = &settings{
+		clusterWide: s.raft.Settings,
+		file:        s.cfg,
+		onChange: func(effective *config.Config, clusterWide map[string]string, refused config.Problems) {
+			onChange(effective)
+
+			if len(clusterWide) > 0 {
+				s.opts.Logger.Info("loaded cluster-wide settings", "set", clusterWide)
+			}
+			for _, problem := range refused {
+				s.opts.Logger.Warn("cannot apply a cluster-wide setting on this node",
+					"path", problem.Path, "message", problem.Message, "cure", problem.Hint)
+			}
+		},
+	}
 }
 
-// localConfig is the configuration without what was set for all nodes.
+// localConfig returns the configuration file without the cluster-wide settings.
 func (s *settings) localConfig() *config.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.file
 }
 
-// drillSchedule is policy.drill as it is whenever it is asked.
+// drillSchedule implements [watchdog.Schedule] with the current value of policy.drill. The function returns the
+// effective configuration.
 type drillSchedule func() *config.Config
 
-// Next implements watchdog.Schedule.
-func (now drillSchedule) Next(after time.Time) time.Time {
-	schedule, err := now().Policy.DrillSchedule()
-	if err != nil || schedule == nil { // config has seen to the first
+// Next returns the time of the first drill after the given time, or zero if no drills are scheduled.
+func (currentConfig drillSchedule) Next(after time.Time) time.Time {
+	schedule, err := currentConfig().Policy.DrillSchedule()
+	if err != nil || schedule == nil { // package config has already rejected an invalid schedule
 		return time.Time{}
 	}
 	return schedule.Next(after)
 }
 
-// rateLimitOf is a limit in bytes per second; 0 is none.
+// rateLimitOf converts bytes per second to a rate limit. Zero means unlimited.
 func rateLimitOf(bytes config.Size) rate.Limit {
 	if bytes == 0 {
 		return rate.Inf
@@ -101,56 +120,69 @@ func rateLimitOf(bytes config.Size) rate.Limit {
 	return rate.Limit(bytes)
 }
 
+// policy returns the healing policy according to the current configuration and the heal gate.
 func (s *Sidecar) policy() policy.Policy {
-	now := s.currentConfig()
-	out := policy.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, RepairRows: now.RepairEnabled(), MaxReportAge: s.maxReportAge()}
-	if !out.ObserveOnly() {
-		out.ObserveReason, _ = s.healGate.waitReason()
+	cfg := s.currentConfig()
+	current := policy.Policy{
+		Policy:       cfg.Policy,
+		Donor:        cfg.Donor,
+		Exclude:      !s.cfg.Node.Rebuild,
+		RepairRows:   cfg.RepairEnabled(),
+		MaxReportAge: s.maxReportAge(),
 	}
-	return out
+	if !current.ObserveOnly() {
+		current.ObserveReason, _ = s.healGate.waitReason()
+	}
+	return current
 }
 
+// limits returns the thresholds with which the watchdog assesses this node, according to the current configuration.
 func (s *Sidecar) limits() state.Limits {
-	now := s.currentConfig()
+	cfg := s.currentConfig()
 	return state.Limits{
-		MaxLag:        now.Verify.MaxLag,
+		MaxLag:        cfg.Verify.MaxLag,
 		StableAfter:   10 * s.cfg.Probe.Interval,
-		WarmUpTimeout: now.Policy.WarmUpTimeout,
-		ErrorRemedies: errorRemedies(now.Policy.Errors),
+		WarmUpTimeout: cfg.Policy.WarmUpTimeout,
+		ErrorRemedies: errorRemedies(cfg.Policy.Errors),
 	}
 }
 
-// refreshRebuildOptions has a rebuild that begins go by the configuration as it is now.
-func (s *Sidecar) refreshRebuildOptions(o *rebuild.Options) {
-	v := s.currentConfig().Verify
-	o.PrimaryOnly, o.Checksum, o.Sample, o.MaxLag, o.VerifyStall = v.PrimaryOnly, v.Checksum, v.Sample, v.MaxLag, v.Stall
-	o.Exclude = v.Exclude
-	o.MaxRows = s.currentConfig().Repair.MaxRows
+// refreshRebuildOptions applies the current configuration to the options of a rebuild that is about to start.
+func (s *Sidecar) refreshRebuildOptions(opts *rebuild.Options) {
+	verify := s.currentConfig().Verify
+	opts.PrimaryOnly = verify.PrimaryOnly
+	opts.Checksum = verify.Checksum
+	opts.Sample = verify.Sample
+	opts.MaxLag = verify.MaxLag
+	opts.VerifyStall = verify.Stall
+	opts.Exclude = verify.Exclude
+	opts.MaxRows = s.currentConfig().Repair.MaxRows
 }
 
-// Reload takes in another file. False: it changes more than what a running sidecar can.
+// Reload applies a new configuration file. It returns false if the change needs a restart of the sidecar.
 func (s *member) Reload(file *config.Config) bool {
 	s.settings.reload(file)
 	return !s.cfg.NeedsRestart(file) && digestSecretFiles(file) == s.secretsDigest
 }
 
-// digestSecretFiles tells secrets from others, in the files that a configuration names.
-func digestSecretFiles(c *config.Config) (sum [sha256.Size]byte) {
-	var all []byte
-	for _, file := range []string{c.MySQL.PasswordFile, c.MySQL.Replication.PasswordFile, c.Cluster.GossipKeyFile} {
-		text, _ := readSecretFile(file) // one that cannot be read is another
-		all = fmt.Appendf(all, "%q", text.Reveal())
+// digestSecretFiles returns a hash of the passwords and the gossip key in the files that a configuration names, so
+// that a reload can detect a change.
+func digestSecretFiles(cfg *config.Config) [sha256.Size]byte {
+	var contents []byte
+	for _, file := range []string{cfg.MySQL.PasswordFile, cfg.MySQL.Replication.PasswordFile, cfg.Cluster.GossipKeyFile} {
+		text, _ := readSecretFile(file) // a file that has become unreadable counts as changed
+		contents = fmt.Appendf(contents, "%q", text.Reveal())
 	}
-	return sha256.Sum256(all)
+	return sha256.Sum256(contents)
 }
 
-// errorRemedies are the cures of policy.errors.
-func errorRemedies(set map[string]string) map[int]state.Remedy {
-	out := map[int]state.Remedy{}
-	for number, rung := range set {
-		if errno, err := strconv.Atoi(number); err == nil { // config has seen to that
-			out[errno] = state.Remedy(rung)
+// errorRemedies converts policy.errors to a map from MySQL error number to recovery action.
+func errorRemedies(configured map[string]string) map[int]state.Remedy {
+	remedies := map[int]state.Remedy{}
+	for number, remedy := range configured {
+		if errno, err := strconv.Atoi(number); err == nil { // package config has already validated the numbers
+			remedies[errno] = state.Remedy(remedy)
 		}
 	}
-	return out
+	return remedies
 }

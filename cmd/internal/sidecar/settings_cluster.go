@@ -18,134 +18,170 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// effectiveSettings tells another node what holds here.
+// effectiveSettings returns the value and origin on this node of every key that can change at run time.
 func (s *Sidecar) effectiveSettings(context.Context) (model.Settings, error) {
-	now, refused := s.settings.current()
-	group, version := s.raft.Settings()
-	out := model.Settings{File: now.File(), Version: version}
-	for _, k := range now.LiveKeys() {
-		one := describeSetting(k, group)
-		if i := slices.IndexFunc(refused, func(p config.Problem) bool { return p.Path == k.Path }); i >= 0 {
-			one.Refused = refused[i].Message
+	cfg, refused := s.settings.current()
+	clusterWide, version := s.raft.Settings()
+
+	result := model.Settings{File: cfg.File(), Version: version}
+	for _, key := range cfg.LiveKeys() {
+		setting := describeSetting(key, clusterWide)
+		if i := slices.IndexFunc(refused, func(p config.Problem) bool { return p.Path == key.Path }); i >= 0 {
+			setting.Refused = refused[i].Message
 		}
-		out.Keys = append(out.Keys, one)
+		result.Keys = append(result.Keys, setting)
 	}
-	if now.Policy.Mode == config.ModeHeal {
-		out.ObserveReason, out.Checking = s.healGate.waitReason()
+
+	if cfg.Policy.Mode == config.ModeHeal {
+		result.ObserveReason, result.Checking = s.healGate.waitReason()
 	}
-	return out, nil
+	return result, nil
 }
 
-func describeSetting(k config.Key, group map[string]consensus.Setting) model.Setting {
-	out := model.Setting{Path: k.Path, Value: k.Value, From: model.FromDefault, Line: k.Line}
-	set, shared := group[k.Path]
+// describeSetting returns a key's value and its origin: `resilver setup`, the file, the cluster or the default.
+func describeSetting(key config.Key, clusterWide map[string]consensus.Setting) model.Setting {
+	setting := model.Setting{
+		Path:  key.Path,
+		Value: key.Value,
+		From:  model.FromDefault,
+		Line:  key.Line,
+	}
+	recorded, isRecorded := clusterWide[key.Path]
+
 	switch {
-	case k.BySetup:
-		out.From = model.FromSetup
-	case k.Line > 0:
-		out.From = model.FromFile
-	case shared && config.IsShared(k.Path):
-		out.From, out.By, out.At = model.FromCluster, set.By, set.At
+	case key.BySetup:
+		setting.From = model.FromSetup
+	case key.Line > 0:
+		setting.From = model.FromFile
+	case isRecorded && config.IsShared(key.Path):
+		setting.From = model.FromCluster
+		setting.By = recorded.By
+		setting.At = recorded.At
 	}
-	return out
+	return setting
 }
 
-// ignoredSettings are the settings for all nodes that do not hold here, and what the nodes' own
-// files say where there are any.
-func (d *daemon) ignoredSettings(ctx context.Context) (out []doctor.IgnoredSetting, nodes []admin.NodeConfig) {
+// ignoredSettings returns the cluster-wide settings that cannot be applied on this node. If there are any, it also
+// returns the configuration of each data node.
+func (d *daemon) ignoredSettings(ctx context.Context) (ignored []doctor.IgnoredSetting, nodes []admin.NodeConfig) {
 	_, refused := d.settings.current()
-	group, _ := d.raft.Settings()
-	for _, p := range refused {
-		if k, set := group[p.Path]; set {
-			out = append(out, doctor.IgnoredSetting{Path: p.Path, Value: k.Value, By: k.By, Reason: p.Message, LocalOnly: !config.IsShared(p.Path)})
+	clusterWide, _ := d.raft.Settings()
+	for _, problem := range refused {
+		if setting, ok := clusterWide[problem.Path]; ok {
+			ignored = append(ignored, doctor.IgnoredSetting{
+				Path:      problem.Path,
+				Value:     setting.Value,
+				By:        setting.By,
+				Reason:    problem.Message,
+				LocalOnly: !config.IsShared(problem.Path),
+			})
 		}
 	}
-	if len(out) == 0 {
+	if len(ignored) == 0 {
 		return nil, nil
 	}
-	all, _ := d.Config(ctx) // it names those that do not answer
-	return out, all.Nodes
+
+	configs, _ := d.Config(ctx) // the result marks the nodes that do not respond
+	return ignored, configs.Nodes
 }
 
-// peerConfigTimeout is what another node gets for its answer.
+// peerConfigTimeout is how long another node may take to report its settings.
 const peerConfigTimeout = 3 * time.Second
 
-// Config asks every data node for the settings in effect there. The policy has no effect on an arbiter.
+// Config asks every data node for its effective settings. It omits arbiters, on which the policy has no effect.
 func (s *member) Config(ctx context.Context) (admin.Config, error) {
-	out := admin.Config{Node: s.cfg.Node.Name}
+	result := admin.Config{Node: s.cfg.Node.Name}
 	for _, m := range s.knownNodes() {
 		if m.Arbiter {
 			continue
 		}
-		out.Nodes = append(out.Nodes, admin.NodeConfig{Name: m.Name})
+		node := admin.NodeConfig{Name: m.Name}
 		if !m.Alive {
-			out.Nodes[len(out.Nodes)-1].Unknown = "it is unreachable"
+			node.Unknown = "it is unreachable"
 		}
+		result.Nodes = append(result.Nodes, node)
 	}
-	slices.SortFunc(out.Nodes, func(a, b admin.NodeConfig) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(result.Nodes, func(a, b admin.NodeConfig) int { return strings.Compare(a.Name, b.Name) })
+
 	ctx, cancel := context.WithTimeout(ctx, peerConfigTimeout)
 	defer cancel()
-	var asked sync.WaitGroup
-	for i := range out.Nodes {
-		n := &out.Nodes[i]
-		if n.Unknown == "" {
-			asked.Go(func() { n.Settings, n.Unknown = s.fetchSettings(ctx, n.Name) })
+	var requests sync.WaitGroup
+	for i := range result.Nodes {
+		node := &result.Nodes[i]
+		if node.Unknown == "" {
+			requests.Go(func() { node.Settings, node.Unknown = s.fetchSettings(ctx, node.Name) })
 		}
 	}
-	asked.Wait()
+	requests.Wait()
 
-	// The values of out.Node are shown as the basis, so an arbiter names a node that has some.
-	if i := slices.IndexFunc(out.Nodes, func(n admin.NodeConfig) bool { return n.Unknown == "" }); i >= 0 && s.cfg.Node.Arbiter {
-		out.Node = out.Nodes[i].Name
+	// `resilver config` shows the values of result.Node, so an arbiter names a data node that has responded.
+	firstResponder := slices.IndexFunc(result.Nodes, func(n admin.NodeConfig) bool { return n.Unknown == "" })
+	if firstResponder >= 0 && s.cfg.Node.Arbiter {
+		result.Node = result.Nodes[firstResponder].Name
 	}
-	return out, nil
+	return result, nil
 }
 
-func (s *member) fetchSettings(ctx context.Context, node string) (is model.Settings, unknown string) {
+// fetchSettings returns a data node's effective settings, or the reason why they are unknown.
+func (s *member) fetchSettings(ctx context.Context, node string) (effective model.Settings, unknownReason string) {
 	if node == s.cfg.Node.Name {
-		is, _ = s.localSettings(ctx)
-		return is, ""
+		effective, _ = s.localSettings(ctx)
+		return effective, ""
 	}
-	is, err := s.peerPort.Client().Config(ctx, node)
+
+	effective, err := s.peerPort.Client().Config(ctx, node)
 	switch {
 	case errors.Is(err, model.ErrOlderRelease):
-		return is, "its sidecar runs an older release that does not support cluster-wide settings"
+		return effective, "its sidecar runs an older release that does not support cluster-wide settings"
 	case err != nil:
-		return is, err.Error()
+		return effective, err.Error()
 	}
-	return is, ""
+	return effective, ""
 }
 
-// Configure sets keys for all nodes, and says what holds once those that are there have it.
-func (s *member) Configure(ctx context.Context, r admin.ConfigRequest, by string) (admin.Config, error) {
-	if len(r.Set) == 0 {
+// Configure sets or unsets cluster-wide settings. It waits briefly until the reachable nodes have applied them, and
+// returns each node's effective settings.
+func (s *member) Configure(ctx context.Context, req admin.ConfigRequest, by string) (admin.Config, error) {
+	if len(req.Set) == 0 {
 		return admin.Config{}, admin.Usage("specify a key")
 	}
-	set, err := normalizeSettings(r.Set)
+	changes, err := normalizeSettings(req.Set)
 	if err != nil {
 		return admin.Config{}, admin.Usage("%v", err)
 	}
-	if err := s.checkSettings(set); err != nil {
+	if err := s.checkSettings(changes); err != nil {
 		return admin.Config{}, admin.Usage("%v", err)
 	}
-	if err := s.raft.Configure(ctx, set, by); err != nil {
-		if len(s.raft.State().AwaitingUpgrade) > 0 {
-			err = &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
-		} else if mode := r.Set["policy.mode"]; errors.Is(err, model.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
-			err = fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
-		}
-		return admin.Config{}, err
+
+	if err := s.raft.Configure(ctx, changes, by); err != nil {
+		return admin.Config{}, s.explainConfigureError(err, req)
 	}
+
 	_, version := s.raft.Settings()
-	var out admin.Config
+	isOutdated := func(n admin.NodeConfig) bool { return n.Unknown == "" && n.Version < version }
+	var result admin.Config
 	err = retry.Until(ctx, peerConfigTimeout, peerConfigTimeout/30, func() (bool, error) {
-		out, _ = s.Config(ctx)
-		return !slices.ContainsFunc(out.Nodes, func(n admin.NodeConfig) bool { return n.Unknown == "" && n.Version < version }), nil
+		result, _ = s.Config(ctx)
+		return !slices.ContainsFunc(result.Nodes, isOutdated), nil
 	})
 	if ctx.Err() != nil {
-		return out, err
+		return result, err
 	}
-	return out, nil // who has not got it yet is in there
+	return result, nil // a timeout is not an error, because the result shows which nodes are outdated
+}
+
+// explainConfigureError prepares an error from committing cluster-wide settings for the operator.
+func (s *member) explainConfigureError(err error, req admin.ConfigRequest) error {
+	if len(s.raft.State().AwaitingUpgrade) > 0 {
+		return refusedError(err.Error())
+	}
+
+	mode := req.Set["policy.mode"]
+	setsObserveMode := mode != nil && *mode == config.ModeObserve
+	if errors.Is(err, model.ErrNoQuorum) && setsObserveMode {
+		return fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
+	}
+	return err
 }
 
 // normalizeSettings respells the values so that nodes on an older release can parse them.
@@ -165,35 +201,36 @@ func normalizeSettings(set map[string]*string) (map[string]*string, error) {
 	return out, nil
 }
 
-// checkSettings refuses what no node could have, or this one, beside what was set before.
-func (s *member) checkSettings(set map[string]*string) error {
-	group, _ := s.raft.Settings()
-	values := map[string]string{}
-	for path, k := range group {
-		values[path] = k.Value
-	}
-	_, before := s.settings.localConfig().WithShared(values)
-	for path, value := range set {
-		if _, is := group[path]; value == nil && !is {
+// checkSettings validates changes together with the existing cluster-wide settings; a nil value unsets a key. It
+// refuses a result that is invalid on every node, or that this node could not apply.
+func (s *member) checkSettings(changes map[string]*string) error {
+	clusterWide, _ := s.raft.Settings()
+	values := settingValues(clusterWide)
+	_, refusedBefore := s.settings.localConfig().WithShared(values)
+
+	for path, value := range changes {
+		if value != nil {
+			values[path] = *value
+			continue
+		}
+		if _, isSet := clusterWide[path]; !isSet {
 			return fmt.Errorf("%s is not set cluster-wide; run `resilver config` to list the settings", path)
 		}
-		if value == nil {
-			delete(values, path)
-		} else {
-			values[path] = *value
-		}
+		delete(values, path)
 	}
-	// What another release has left there holds nowhere here, and is in nobody's way.
-	maps.DeleteFunc(values, func(path, _ string) bool { return set[path] == nil && !config.IsShared(path) })
+
+	// Another release may have stored keys that this one does not apply cluster-wide. They must not block a change.
+	maps.DeleteFunc(values, func(path, _ string) bool { return changes[path] == nil && !config.IsShared(path) })
 	if err := config.CheckShared(values); err != nil {
 		return err
 	}
+
 	_, refused := s.settings.localConfig().WithShared(values)
-	refused = slices.DeleteFunc(refused, func(p config.Problem) bool {
-		return slices.ContainsFunc(before, func(b config.Problem) bool { return b.Path == p.Path })
+	newlyRefused := slices.DeleteFunc(refused, func(p config.Problem) bool {
+		return slices.ContainsFunc(refusedBefore, func(old config.Problem) bool { return old.Path == p.Path })
 	})
-	if len(refused) > 0 {
-		return refused
+	if len(newlyRefused) > 0 {
+		return newlyRefused
 	}
 	return nil
 }

@@ -18,8 +18,7 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// TestClusterWideSettingsApplyAtOnceAndSurviveReload: those for all nodes hold at once, also over a file that is read anew,
-// and each change is told once.
+// TestClusterWideSettingsApplyAtOnceAndSurviveReload also checks that each change is reported once.
 func TestClusterWideSettingsApplyAtOnceAndSurviveReload(t *testing.T) {
 	file := func(more string) *config.Config {
 		c, err := config.Load(strings.NewReader("node: {name: db1}\ncluster: {name: orders, join: [db1:7373]}\n"+more), "resilver.yaml")
@@ -49,7 +48,7 @@ func TestClusterWideSettingsApplyAtOnceAndSurviveReload(t *testing.T) {
 	}
 }
 
-// TestSecretsDigestDetectsChangedPassword: a password that was changed in its file needs another sidecar.
+// TestSecretsDigestDetectsChangedPassword matters because a changed password file requires a restart of the sidecar.
 func TestSecretsDigestDetectsChangedPassword(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "password")
 	c := config.Default()
@@ -65,7 +64,7 @@ func TestSecretsDigestDetectsChangedPassword(t *testing.T) {
 	}
 }
 
-// minimalConfig is the least that a node's file says, and more.
+// minimalConfig loads a configuration with the required keys, followed by more.
 func minimalConfig(t *testing.T, node, more string) *config.Config {
 	t.Helper()
 	c, err := config.Load(strings.NewReader(fmt.Sprintf("node: {name: %s}\ncluster: {name: test, join: [db1:7373]}\n%s", node, more)), "/etc/"+node+".yaml")
@@ -123,9 +122,9 @@ func TestSettingsAreStoredForOlderReleases(t *testing.T) {
 	}
 }
 
-// TestOSUserCannotBeSetClusterWide: neither by the command, nor by writing to the group's record, as
-// any node's key can and earlier releases did. Doctor has the line for each file then, other
-// settings can still be made, and what it says ends the finding.
+// TestOSUserCannotBeSetClusterWide tries the command, and also writes to Raft directly, as any node's key allows and
+// earlier releases did. Doctor then names the line to add to each node's file, other settings can still be changed, and
+// following doctor's advice clears the finding.
 func TestOSUserCannotBeSetClusterWide(t *testing.T) {
 	t.Parallel()
 	ctx, both := t.Context(), startTwoSidecars(t)

@@ -13,7 +13,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// This file implements policy.switchover_on_shutdown: the sidecar's side first, then that of whoever stops mysqld.
+// This file implements policy.switchover_on_shutdown: first the sidecar's side, then the side of the process that
+// stops mysqld.
 
 // PrepareShutdown serves `resilver fence --before-stop` and the supervisors.
 func (d *daemon) PrepareShutdown(ctx context.Context) (model.ShutdownResult, error) {
@@ -71,7 +72,8 @@ func (s *Sidecar) prepareHostShutdown(ctx context.Context) {
 	}
 }
 
-// hostIsShuttingDown is false in case of doubt, because a restart of the sidecar alone must not move the primary.
+// hostIsShuttingDown asks systemd whether the host is shutting down. It returns false if that is unknown, because a
+// restart of the sidecar alone must not cause a switchover.
 func hostIsShuttingDown(ctx context.Context, status func(context.Context) (service.Status, error), log *slog.Logger) bool {
 	ctx, cancel := context.WithTimeout(ctx, hostStateTimeout)
 	defer cancel()
@@ -126,9 +128,9 @@ func logShutdownResult(log *slog.Logger, result model.ShutdownResult) {
 	}
 }
 
-// DelayCancel returns a context that is cancelled after parent is, once before has returned. before gets a context
-// that is not cancelled, and must bound its own time. release cancels the context at once; before then no longer
-// starts.
+// DelayCancel returns a context whose cancellation is delayed: when parent is cancelled, the function before runs
+// first. It gets a context that is not cancelled, so it must limit its own duration. Calling release cancels the
+// context at once, and keeps before from starting.
 func DelayCancel(parent context.Context, before func(context.Context)) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() {

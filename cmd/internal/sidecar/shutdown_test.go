@@ -36,7 +36,8 @@ func TestDelayCancel(t *testing.T) {
 	})
 }
 
-// TestReleaseStartsNoSwitchover: a supervisor that ends with an error has not been told to stop its server.
+// TestReleaseStartsNoSwitchover covers a supervisor that exits with an error, and so has not been told to stop its
+// server.
 func TestReleaseStartsNoSwitchover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parent, cancel := context.WithCancel(t.Context())

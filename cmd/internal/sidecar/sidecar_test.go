@@ -27,13 +27,14 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// Memberlist waits for the answer to its last ping for up to a second after its end.
+// TestMain checks for leaked goroutines. Memberlist waits for the response to its last ping for up to a second after it
+// has stopped.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
-// singleNodeConfig is the configuration of a cluster of one node on the loopback, beside
-// a mysqld that is not there.
+// singleNodeConfig returns the configuration of a one-node cluster on the loopback interface, whose mysqld does not
+// exist.
 func singleNodeConfig(t *testing.T) *config.Config {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,8 +57,7 @@ func singleNodeConfig(t *testing.T) *config.Config {
 	return cfg
 }
 
-// TestEveryServiceKindIsBuilt: a kind that the configuration takes is one that
-// the daemon comes up with.
+// TestEveryServiceKindIsBuilt checks that a sidecar can be built for the service kinds that need no systemd.
 func TestEveryServiceKindIsBuilt(t *testing.T) {
 	for _, kind := range []string{config.ServiceSupervise, config.ServiceCommand} {
 		cfg := singleNodeConfig(t)
@@ -73,8 +73,7 @@ func TestEveryServiceKindIsBuilt(t *testing.T) {
 	}
 }
 
-// TestSidecarReportsUnreachableMysqldAndRefusesRebuild: the daemon beside a mysqld that does not answer says so,
-// refuses to rebuild, and ends in order.
+// TestSidecarReportsUnreachableMysqldAndRefusesRebuild also checks that the sidecar shuts down cleanly.
 func TestSidecarReportsUnreachableMysqldAndRefusesRebuild(t *testing.T) {
 	testtier.Integration(t)
 	t.Parallel()
@@ -114,10 +113,10 @@ func TestSidecarReportsUnreachableMysqldAndRefusesRebuild(t *testing.T) {
 		req  admin.RebuildRequest
 		want string
 	}{
-		"an unknown guard overridden":   {admin.RebuildRequest{Override: []string{"no-such-guard"}}, `"no-such-guard"`},
-		"a firm guard overridden":       {admin.RebuildRequest{Override: []string{"cooldown", "not-primary"}}, "safety check not-primary cannot be overridden"},
-		"from itself":                   {admin.RebuildRequest{From: "db1"}, "db1: a node cannot be its own donor"},
-		"from a node that nobody knows": {admin.RebuildRequest{From: "db9"}, "db9: no such node in the cluster"},
+		"an unknown guard overridden":  {admin.RebuildRequest{Override: []string{"no-such-guard"}}, `"no-such-guard"`},
+		"a mandatory guard overridden": {admin.RebuildRequest{Override: []string{"cooldown", "not-primary"}}, "safety check not-primary cannot be overridden"},
+		"from itself":                  {admin.RebuildRequest{From: "db1"}, "db1: a node cannot be its own donor"},
+		"from an unknown node":         {admin.RebuildRequest{From: "db9"}, "db9: no such node in the cluster"},
 	} {
 		_, err := client.Rebuild(t.Context(), c.req)
 		var no *admin.Error
@@ -146,8 +145,8 @@ func TestSidecarReportsUnreachableMysqldAndRefusesRebuild(t *testing.T) {
 	}
 }
 
-// TestLeaseRefusalIsReportedAsFailedGuard: a refusal by raft says as much as the guard of that
-// name: what was seen and wanted, and whether a person may override it.
+// TestLeaseRefusalIsReportedAsFailedGuard checks that a refusal by Raft has the details of the guard with the same id:
+// the observed and required values, and whether an operator can override it.
 func TestLeaseRefusalIsReportedAsFailedGuard(t *testing.T) {
 	d := model.Decision{Guards: []model.Guard{
 		{ID: "cooldown", Verdict: model.Pass, Value: "none", Want: "over", Overridable: true},

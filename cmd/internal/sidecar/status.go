@@ -14,90 +14,114 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Status is the cluster as this node sees it.
+// Status returns the cluster's status as this node sees it.
 func (d *daemon) Status(context.Context) (admin.Status, error) {
-	view, group := d.gossip.View(), d.raft.State()
-	first := d.decideFirstStart(view, group)
-	if first.Reason != "" {
-		n := view.Nodes[d.cfg.Node.Name] // whose server is down for no other cause
-		n.Conditions, n.Outlook = state.State{Conditions: n.Conditions}.With(state.Condition{ID: state.WaitsToStart, Object: first.Reason}).Conditions, nil
-		view.Nodes[d.cfg.Node.Name] = n
+	self := d.cfg.Node.Name
+	view := d.gossip.View()
+	cluster := d.raft.State()
+
+	firstStart := d.decideFirstStart(view, cluster)
+	if firstStart.Reason != "" {
+		// mysqld is down only because it waits for its first start, so show that as the cause.
+		node := view.Nodes[self]
+		waiting := state.Condition{ID: state.WaitsToStart, Object: firstStart.Reason}
+		node.Conditions = state.State{Conditions: node.Conditions}.With(waiting).Conditions
+		node.Outlook = nil
+		view.Nodes[self] = node
 	}
 
-	w := state.WritesOf(view, group.ClusterRecord(view.Self), d.maxReportAge())
-	if serving := d.Serving(); w.Node == d.cfg.Node.Name && !w.Blocked && serving.WhyNotPrimary() != "" { // which knows more of its own server
-		w = state.Writes{Reason: serving.WhyNotPrimary(), Hint: w.Hint, Unknown: serving.Observation.Writable() && !serving.Observation.OfflineMode}
-	}
-
-	out := d.clusterStatus(view, group, w)
-	if first.Reason != "" {
-		out.FirstStart = &first
-	}
-	for i, n := range out.Nodes {
-		if n.Name == d.cfg.Node.Name {
-			out.Nodes[i].Rows = admin.RowsOf(d.scanner.Status())
+	// If the view shows this node as the writable primary, check that with the loop, which knows more about the server.
+	writes := state.WritesOf(view, cluster.ClusterRecord(view.Self), d.maxReportAge())
+	serving := d.Serving()
+	if writes.Node == self && !writes.Blocked && serving.WhyNotPrimary() != "" {
+		writes = state.Writes{
+			Reason:  serving.WhyNotPrimary(),
+			Hint:    writes.Hint,
+			Unknown: serving.Observation.Writable() && !serving.Observation.OfflineMode,
 		}
 	}
-	out.Retry = d.healer.Retry()
-	out.Secret = d.secret.findings()
-	out.Verdict = admin.VerdictOf(out)
-	return out, nil
+
+	status := d.clusterStatus(view, cluster, writes)
+	if firstStart.Reason != "" {
+		status.FirstStart = &firstStart
+	}
+	for i, node := range status.Nodes {
+		if node.Name == self {
+			status.Nodes[i].Rows = admin.RowsOf(d.scanner.Status())
+		}
+	}
+	status.Retry = d.healer.Retry()
+	status.Secret = d.secret.findings()
+	status.Verdict = admin.VerdictOf(status)
+	return status, nil
 }
 
-// clusterStatus is the part of the status that gossip and Raft provide. It has no verdict yet.
-func (s *member) clusterStatus(view state.View, group model.ConsensusState, w state.Writes) admin.Status {
+// clusterStatus returns the part of the status that gossip and Raft provide. The caller adds the verdict.
+func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, writes state.Writes) admin.Status {
 	now := time.Now()
-	out := admin.StatusOf(s.cfg.Cluster.Name, s.cfg.Node.Name, state.StampOf(now), group)
-	if c := model.IsolationOf(view, group, now); c != nil {
-		out.IsolatedSince, out.Reachable, out.Unreachable, out.Refused = c.Since, c.Reachable, c.Unreachable, c.Refused
+	status := admin.StatusOf(s.cfg.Cluster.Name, s.cfg.Node.Name, state.StampOf(now), cluster)
+	if isolation := model.IsolationOf(view, cluster, now); isolation != nil {
+		status.IsolatedSince = isolation.Since
+		status.Reachable = isolation.Reachable
+		status.Unreachable = isolation.Unreachable
+		status.Refused = isolation.Refused
 	}
 
 	for _, name := range view.Names() {
-		n := view.Nodes[name]
-		if !n.Fresh(s.maxReportAge()) {
-			n.Report = n.AsUnreachable()
+		reported := view.Nodes[name]
+		if !reported.Fresh(s.maxReportAge()) {
+			reported.Report = reported.AsUnreachable()
 		}
 		role := state.RoleOf(view, name, s.maxReportAge()).Role
-		node := admin.NodeOf(n, role, group.ActiveLease())
-		node.Source, node.Drill = state.SourceName(view, name), admin.DrillOf(group.History, name)
-		out.Nodes = append(out.Nodes, node)
+		node := admin.NodeOf(reported, role, cluster.ActiveLease())
+		node.Source = state.SourceName(view, name)
+		node.Drill = admin.DrillOf(cluster.History, name)
+		status.Nodes = append(status.Nodes, node)
 	}
 	for _, name := range slices.Sorted(maps.Keys(view.Arbiters)) {
-		out.Arbiters = append(out.Arbiters, admin.ArbiterOf(view.Arbiters[name], s.maxReportAge()))
+		status.Arbiters = append(status.Arbiters, admin.ArbiterOf(view.Arbiters[name], s.maxReportAge()))
 	}
 
-	out.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.certificateRenewal(), now)
-	out.NeverSeen = s.neverSeenAddresses()
-	if w.Starting && len(out.NeverSeen) > 0 { // it may be an old cluster, of which only emptied nodes are up
-		w = state.Writes{Reason: "no reachable node has data, but " + strings.Join(out.NeverSeen, ", ") + " may have some", Hint: "start those nodes, or restore the network"}
+	status.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.certificateRenewal(), now)
+	status.NeverSeen = s.neverSeenAddresses()
+	if writes.Starting && len(status.NeverSeen) > 0 {
+		// This looks like a new cluster, but may be an existing one in which only nodes that lost their data are up.
+		writes = state.Writes{
+			Reason: "no reachable node has data, but " + strings.Join(status.NeverSeen, ", ") + " may have some",
+			Hint:   "start those nodes, or restore the network",
+		}
 	}
-	out.Writes = &w
+	status.Writes = &writes
 
-	if l := group.Primary.CurrentLease(); l != nil {
-		out.FailoverSeconds = new(l.FailoverAfter.Seconds())
+	if lease := cluster.Primary.CurrentLease(); lease != nil {
+		status.FailoverSeconds = new(lease.FailoverAfter.Seconds())
 	}
-	out.Failover = view.Readiness(s.maxReportAge())
-	out.SemiSync = admin.SemiSyncOf(s.semiSyncMode(), group.Primary, w.Blocked && view.Nodes[w.Node].SemiSync.Blocked)
-	out.SemiSync.CheckAgainst(view, s.maxReportAge())
-	return out
+	status.Failover = view.Readiness(s.maxReportAge())
+	semiSyncBlocked := writes.Blocked && view.Nodes[writes.Node].SemiSync.Blocked
+	status.SemiSync = admin.SemiSyncOf(s.semiSyncMode(), cluster.Primary, semiSyncBlocked)
+	status.SemiSync.CheckAgainst(view, s.maxReportAge())
+	return status
 }
 
-// decideFirstStart is what becomes of a server that waits for its first start; nothing of any other.
-func (d *daemon) decideFirstStart(view state.View, group model.ConsensusState) policy.FirstStart {
+// decideFirstStart returns the role in which a mysqld that waits for its first start should start, or why it must keep
+// waiting. It returns the zero value for any other mysqld.
+func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState) policy.FirstStart {
 	switch d.firstStartPhase() {
 	case boot.PhaseWaiting:
-		return d.secret.refuseWeakSecret(policy.FirstStartOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
+		return d.secret.refuseWeakSecret(policy.FirstStartOf(view, cluster, d.gossip.NeverSeen(), d.maxReportAge()), view)
 	case boot.PhaseExistingData:
-		return d.secret.refuseWeakSecret(policy.AdoptionOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
+		return d.secret.refuseWeakSecret(policy.AdoptionOf(view, cluster, d.gossip.NeverSeen(), d.maxReportAge()), view)
 	case boot.PhaseDataArrived:
 		return policy.FirstStart{Role: state.RoleUnknown, Reason: policy.ReasonDataAppeared}
 	}
 	return policy.FirstStart{}
 }
 
-// firstStartCondition is what a first start does once it is known whose data the node gets.
+// firstStartCondition describes the progress of a first start, once it is decided where the node's data comes from. It
+// is zero if no first start or installation is in progress.
 func (s *Sidecar) firstStartCondition() state.Condition {
-	switch phase := s.firstStartPhase(); {
+	phase := s.firstStartPhase()
+	switch {
 	case phase == boot.PhaseBootstrapping:
 		return state.Condition{ID: state.Starting, Object: "it is initialising the cluster's data"}
 	case phase.IsFirstPrimary():
@@ -106,12 +130,4 @@ func (s *Sidecar) firstStartCondition() state.Condition {
 		return s.provisioningCondition()
 	}
 	return s.installationCondition(s.firstStartPhase())
-}
-
-// rebuildRequester is who wants a rebuild. A container asks for its first copy as root, and with no wishes.
-func (d *daemon) rebuildRequester(r admin.RebuildRequest) string {
-	if phase, _ := boot.FirstStart(d.cfg.StateDir); phase == boot.PhaseJoining && r.Provision && r.From+r.Method == "" && len(r.Override) == 0 {
-		return policy.ByFirstStart
-	}
-	return r.By
 }

@@ -6,39 +6,40 @@ import (
 	"time"
 )
 
-// Many may ask each second what other nodes, or the server, have to be asked for: the
-// answer stands for a while.
 const (
-	cacheTTL         = 5 * time.Second
+	// cacheTTL is how long a ttlCache keeps its value.
+	cacheTTL = 5 * time.Second
+	// cacheLoadTimeout limits one computation of the value.
 	cacheLoadTimeout = 2 * time.Second
 )
 
-// ttlCache is the last answer to such a question.
+// ttlCache holds one value for cacheTTL. It is for values that many callers may request every second, and whose
+// computation queries mysqld or other nodes.
 type ttlCache[T any] struct {
 	mu       sync.Mutex
 	loadedAt time.Time
 	value    T
-	key      string // for which it holds
+	key      string // the key for which value was loaded
 }
 
-func (l *ttlCache[T]) get(ctx context.Context, ask func(context.Context) T) T {
-	return l.getForKey(ctx, "", ask)
+// get returns the cached value, and first calls load if the value has expired.
+func (c *ttlCache[T]) get(ctx context.Context, load func(context.Context) T) T {
+	return c.getForKey(ctx, "", load)
 }
 
-// getForKey also asks again as soon as the situation differs from that of the last answer.
-func (l *ttlCache[T]) getForKey(ctx context.Context, situation string, ask func(context.Context) T) T {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if time.Since(l.loadedAt) >= cacheTTL || situation != l.key {
-		// Others get this answer, too, also where who asked first has hung up.
+// getForKey is like get, but also calls load if key differs from that of the cached value.
+func (c *ttlCache[T]) getForKey(ctx context.Context, key string, load func(context.Context) T) T {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if time.Since(c.loadedAt) >= cacheTTL || key != c.key {
+		// Other callers get this value too, so the load must go on if this caller disconnects.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cacheLoadTimeout)
 		defer cancel()
-		l.value, l.loadedAt, l.key = ask(ctx), time.Now(), situation
-	}
-	return l.value
-}
 
-// IneligibleReason says why the promotion planner refuses this replica; empty if it does not.
-func (d *daemon) IneligibleReason(ctx context.Context, maxLag time.Duration) string {
-	return d.promotionAdviceCache.getForKey(ctx, d.rankingKey(), d.role.Advise).RefusalReason(maxLag)
+		c.value = load(ctx)
+		c.loadedAt = time.Now()
+		c.key = key
+	}
+	return c.value
 }

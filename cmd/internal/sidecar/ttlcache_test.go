@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestTTLCacheSharesOneLoadAmongCallers: many ask, the server is asked once in a while, and who
-// hangs up spoils nobody's answer.
+// TestTTLCacheSharesOneLoadAmongCallers also checks that a caller that disconnects does not spoil the value for the
+// others.
 func TestTTLCacheSharesOneLoadAmongCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c ttlCache[string]

@@ -46,6 +46,8 @@ func removeFormerVirtualIP(saved string, configured config.VirtualIP) error {
 	return vip.Host{VirtualIP: former}.Remove()
 }
 
+// virtualIPRole tells the virtual IP manager whether this node is the writable primary. A mysqld that does not respond
+// counts as unknown, unless its process has exited.
 func (s *Sidecar) virtualIPRole() vip.Role {
 	serving := s.loop.Serving()
 	role := vip.Role{WritablePrimary: serving.IsWritablePrimary(), ObservedAt: serving.Observation.At}
@@ -74,12 +76,14 @@ func (s *Sidecar) virtualIPConditions() []state.Condition {
 		return nil
 	}
 	configured, _ := s.cfg.VirtualIP()
-	address, node := configured.Addr.String(), s.cfg.Node.Name
+	address := configured.Addr.String()
+	node := s.cfg.Node.Name
 	failed := func(cause, hint string) []state.Condition {
 		return []state.Condition{{ID: state.VirtualIPFailed, Object: address + ": " + cause, CustomHint: hint}}
 	}
 
-	switch err := errors.Join(vip.CheckCapabilities(), s.virtualIP.Failure()); {
+	err := errors.Join(vip.CheckCapabilities(), s.virtualIP.Failure())
+	switch {
 	case errors.Is(err, vip.ErrNotAllowed):
 		return failed(vip.ErrNotAllowed.Error(),
 			"run `sudo resilver install` on "+node+"; without systemd, grant them as docs/virtual-ip.md describes")

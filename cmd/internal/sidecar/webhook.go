@@ -23,8 +23,14 @@ func (s *member) buildNotifier() (err error) {
 
 	s.webhook = notify.NewWebhook(s.cfg.Notify, http.ProxyFromEnvironment)
 	s.notifier, err = notify.New(notify.Options{
-		Cluster: s.cfg.Cluster.Name, Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Logger: s.opts.Logger,
-		Observe: s.notifierSnapshot, Peers: s.fetchPeerLedgers, Send: s.webhook.Send, Count: s.nodeMetrics.countWebhook,
+		Cluster:  s.cfg.Cluster.Name,
+		Node:     s.cfg.Node.Name,
+		StateDir: s.cfg.StateDir,
+		Logger:   s.opts.Logger,
+		Observe:  s.notifierSnapshot,
+		Peers:    s.fetchPeerLedgers,
+		Send:     s.webhook.Send,
+		Count:    s.nodeMetrics.countWebhook,
 	})
 	return err
 }
@@ -42,14 +48,20 @@ func (s *member) runNotifier(ctx context.Context) error {
 	return s.notifier.Run(ctx)
 }
 
-// notifierSnapshot uses only gossip and Raft, so that all nodes come to the same conclusions.
+// notifierSnapshot returns the state from which the notifier derives its messages. It uses only gossip and Raft, so
+// that all nodes come to the same conclusions.
 func (s *member) notifierSnapshot() notify.Snapshot {
-	view, raft := s.gossip.View(), s.raft.State()
+	view := s.gossip.View()
+	raft := s.raft.State()
 	writes := state.WritesOf(view, raft.ClusterRecord(view.Self), s.maxReportAge())
-	return notify.Snapshot{Status: s.clusterStatus(view, raft, writes), Raft: raft, PrimarySemiSync: view.Nodes[writes.Node].SemiSync}
+	return notify.Snapshot{
+		Status:          s.clusterStatus(view, raft, writes),
+		Raft:            raft,
+		PrimarySemiSync: view.Nodes[writes.Node].SemiSync,
+	}
 }
 
-// notificationLedger answers a peer.
+// notificationLedger tells a peer which webhook messages this node has sent.
 func (s *member) notificationLedger() model.NotificationLedger {
 	if s.notifier == nil {
 		return model.NotificationLedger{}
@@ -57,10 +69,12 @@ func (s *member) notificationLedger() model.NotificationLedger {
 	return s.notifier.Ledger()
 }
 
-// fetchPeerLedgers leaves out the nodes that are unreachable or run an older release.
-func (s *member) fetchPeerLedgers(ctx context.Context) (all []model.NotificationLedger) {
+// fetchPeerLedgers asks the other nodes which webhook messages they have sent. It omits nodes that are unreachable or
+// run an older release.
+func (s *member) fetchPeerLedgers(ctx context.Context) (ledgers []model.NotificationLedger) {
 	var mu sync.Mutex
 	var requests sync.WaitGroup
+
 	for name := range s.peerAddresses() {
 		if name == s.cfg.Node.Name {
 			continue
@@ -73,11 +87,11 @@ func (s *member) fetchPeerLedgers(ctx context.Context) (all []model.Notification
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			all = append(all, ledger)
+			ledgers = append(ledgers, ledger)
 		})
 	}
 	requests.Wait()
-	return all
+	return ledgers
 }
 
 // TestWebhook sends a test message from this node.
@@ -105,7 +119,8 @@ func (s *member) webhookFormatFix(mismatch *notify.FormatError) string {
 	return "set notify.webhook_format to " + mismatch.Want + " on " + s.cfg.Node.Name + " and reload the sidecar"
 }
 
-// webhookFindings sends nothing. It only warns, because a failed check would keep the node from healing.
+// webhookFindings checks the webhook for doctor, without sending a message. It only warns, because a failed check would
+// keep the node from healing.
 func (s *member) webhookFindings() (found doctor.Findings) {
 	if s.notifier == nil {
 		return nil

@@ -22,35 +22,43 @@ func (s *Sidecar) readDoctorVariables(ctx context.Context) (map[string]string, e
 	return settings, err
 }
 
-// liveStateTimeout bounds the question for a node's live state.
+// liveStateTimeout limits how long doctor waits for the nodes' semi-sync states.
 const liveStateTimeout = 5 * time.Second
 
-// gatherLiveStates asks every node for its semi-sync state and its privileged clients. Nodes that do
-// not answer are left out.
+// gatherLiveStates asks every node for its semi-sync state and its privileged clients. It omits nodes that do not
+// respond.
 func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map[string]doctor.LiveState {
 	ctx, cancel := context.WithTimeout(ctx, liveStateTimeout)
 	defer cancel()
-	parties := map[string]model.Peer{s.cfg.Node.Name: s.role}
+
+	sidecars := map[string]model.Peer{s.cfg.Node.Name: s.role}
 	for _, p := range peers {
 		if p.HasSettings() {
-			parties[p.Node] = s.peerPort.Client().Peer(p.Node)
+			sidecars[p.Node] = s.peerPort.Client().Peer(p.Node)
 		}
 	}
+
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var requests sync.WaitGroup
 	states := map[string]doctor.LiveState{}
-	for node, party := range parties {
-		all.Go(func() {
-			standing, err := party.SwitchoverStatus(ctx, node) // naming the node itself as the next primary avoids a test login
+	for node, sidecar := range sidecars {
+		requests.Go(func() {
+			// Naming the node itself as the next primary avoids a test login.
+			status, err := sidecar.SwitchoverStatus(ctx, node)
 			if err != nil {
 				s.opts.Logger.Debug("cannot read a node's semi-sync state", "node", node, "error", err)
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
-			states[node] = doctor.LiveState{SemiSync: standing.Observation.SemiSync, Privileged: standing.PrimarySettings.Privileged, Grantees: standing.PrimarySettings.Grantees}
+			states[node] = doctor.LiveState{
+				SemiSync:   status.Observation.SemiSync,
+				Privileged: status.PrimarySettings.Privileged,
+				Grantees:   status.PrimarySettings.Grantees,
+			}
 		})
 	}
-	all.Wait()
+	requests.Wait()
 	return states
 }

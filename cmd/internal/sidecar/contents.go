@@ -1,0 +1,141 @@
+package sidecar
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// contentsRefreshInterval is the time between queries of the server's contents if no caller requests them.
+	contentsRefreshInterval = 5 * time.Minute
+	// contentsRetryInterval applies instead after a query has failed.
+	contentsRetryInterval = 5 * time.Second
+	// contentsMinRefreshInterval is how old a valid result must be before a request triggers a refresh.
+	contentsMinRefreshInterval = 5 * time.Second
+	// contentsWaitTimeout is how long a request waits if there is no valid result.
+	contentsWaitTimeout = 2 * time.Second
+	// contentsIdleFactor limits the load: a request triggers a refresh only after this multiple of the last query's
+	// duration.
+	contentsIdleFactor = 20
+)
+
+// contentsCache holds the latest [model.Contents] of the local server. The queries are slow with large schemas, so they
+// run in the background, and requests get the last result.
+type contentsCache struct {
+	refreshRequests chan struct{}
+
+	mu            sync.Mutex
+	last          model.Contents
+	queriedAt     time.Time
+	queryDuration time.Duration
+}
+
+func newContentsCache() *contentsCache {
+	return &contentsCache{refreshRequests: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
+}
+
+// latest returns the cached contents without waiting. If they are old, it requests a refresh for the next caller.
+func (c *contentsCache) latest() model.Contents {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	minInterval := contentsIdleFactor * c.queryDuration
+	if c.last.Err == "" {
+		minInterval = max(minInterval, contentsMinRefreshInterval)
+	}
+	if time.Since(c.queriedAt) > minInterval {
+		c.requestRefresh()
+	}
+	return c.last
+}
+
+// awaitLatest is like latest, but waits briefly if there is no valid result. The server may have just started, and may
+// be the donor that the caller needs.
+func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
+	_ = retry.Until(ctx, contentsWaitTimeout, contentsWaitTimeout/20, func() (bool, error) {
+		last = c.latest()
+		return last.Err == "", nil
+	})
+	return last
+}
+
+// invalidate discards the contents of a server that was replaced, and queries the new one at once. With many tables
+// that takes longer than a request waits.
+func (c *contentsCache) invalidate() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.last = model.Contents{Err: "not queried yet"}
+	c.queriedAt = time.Time{}
+	c.requestRefresh()
+}
+
+func (c *contentsCache) requestRefresh() {
+	select {
+	case c.refreshRequests <- struct{}{}:
+	default:
+	}
+}
+
+// run refreshes the cache periodically and on request, until ctx is cancelled.
+func (c *contentsCache) run(ctx context.Context, server *mysql.Server) error {
+	for {
+		startedAt := time.Now()
+		contents := queryContents(ctx, server)
+		interval := contentsRefreshInterval
+		if contents.Err != "" {
+			interval = contentsRetryInterval
+		}
+
+		c.mu.Lock()
+		c.last = contents
+		c.queriedAt = time.Now()
+		c.queryDuration = time.Since(startedAt)
+		select {
+		case <-c.refreshRequests: // discard a request that arrived during the query
+		default:
+		}
+		c.mu.Unlock()
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-c.refreshRequests:
+		case <-time.After(interval):
+		}
+	}
+}
+
+// queryContents reads the size of the server's data, and the tables and tablespaces that affect cloning. If a query
+// fails, it returns what it has read so far, with Err set.
+func queryContents(ctx context.Context, server *mysql.Server) model.Contents {
+	found, err := server.Contents(ctx)
+	contents := model.Contents{
+		Encrypted:           found.Encrypted,
+		ExternalTablespaces: found.ExternalTablespaces,
+		Engines:             found.Engines,
+		MemoryTables:        []model.TableName{},
+	}
+	if err != nil {
+		contents.Err = err.Error()
+		return contents
+	}
+
+	contents.Bytes, err = server.DataBytes(ctx)
+	if err != nil {
+		contents.Err = err.Error()
+		return contents
+	}
+
+	if len(found.Engines) > 0 { // any MEMORY tables would be among these non-InnoDB tables
+		contents.MemoryTables, err = server.MemoryTables(ctx)
+		if err != nil {
+			contents.Err = err.Error()
+		}
+	}
+	return contents
+}

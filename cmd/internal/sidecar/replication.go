@@ -1,0 +1,120 @@
+package sidecar
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/healing/node/threads"
+	"resilver/healing/topology/replication"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// buildThreads builds the owner of the replication threads. Its functions use parts that are built later.
+func (s *Sidecar) buildThreads() error {
+	s.threads = threads.New(threads.Options{
+		Server:  s.server,
+		Store:   threads.StateDir(s.cfg.StateDir),
+		Primary: func() *state.PrimaryRecord { return s.raft.Primary() },
+		CheckRefetch: func(ctx context.Context) error {
+			return s.remediator.CheckRefetchSafe(ctx, state.SourceName(s.gossip.View(), s.cfg.Node.Name))
+		},
+		CheckReleased: func(ctx context.Context) error { return s.role.CheckRelayLogReleased(ctx) },
+		Logger:        s.opts.Logger,
+	})
+	s.onStop("writes of the thread holds", func() error { s.threads.Wait(); return nil })
+	return nil
+}
+
+// isHealing reports whether background tasks must leave the server alone, because a rebuild is running or the
+// replication threads are stopped briefly.
+func (s *Sidecar) isHealing() bool {
+	rebuild := s.healer.Progress()
+	return s.threads.Busy() || rebuild != nil && !rebuild.IsDrill()
+}
+
+// runReconnector restarts this replica's receiver as soon as a restarted primary answers.
+func (s *Sidecar) runReconnector(ctx context.Context) error {
+	r := &replication.Reconnector{
+		Remediator:      s.remediator,
+		LastObservation: s.lastObservation,
+		Primary:         s.primaryToReconnectTo,
+		Reconnect: func(ctx context.Context) error {
+			defer s.loop.TriggerProbe()
+			return s.threads.RestartReceiver(ctx, threads.Reconnect, nil)
+		},
+		Logger: s.opts.Logger,
+	}
+	return r.Run(ctx)
+}
+
+// primaryToReconnectTo returns the primary record, or nil if this node is the primary or must leave its receiver alone
+// now.
+func (s *Sidecar) primaryToReconnectTo() *state.PrimaryRecord {
+	cluster := s.raft.State()
+	record := cluster.Primary
+
+	// Managed semi-sync continues during a pause, and commits wait for this replica.
+	mustNotAct := (s.policy().ObserveOnly() || cluster.PausedOn(s.cfg.Node.Name)) && record.ManagedSemiSync() == nil
+	if s.isHealing() || mustNotAct || record == nil || record.Node == s.cfg.Node.Name {
+		return nil
+	}
+	return record
+}
+
+const (
+	replicaStartTimeout    = 30 * time.Second
+	replicaStartRetryDelay = 5 * time.Second
+)
+
+// replicaStartReader reads [mysql.ReplicaStart] once per mysqld process. It does so in the background, because a probe
+// must not wait for a disk.
+type replicaStartReader struct {
+	sidecar *Sidecar
+
+	mu          sync.Mutex
+	reading     bool
+	failedAt    time.Time
+	serverStart time.Time // identifies the mysqld that result describes
+	result      mysql.ReplicaStart
+}
+
+// last returns whether the observed mysqld starts replication automatically. It returns the zero value until the
+// server's files have been read, and starts that read if necessary.
+func (r *replicaStartReader) last(obs state.Observation) mysql.ReplicaStart {
+	select {
+	case <-r.sidecar.firstProbe:
+	default:
+		return mysql.ReplicaStart{} // the sidecar is still starting
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if state.SameStart(r.serverStart, obs.StartedAt) {
+		return r.result
+	}
+	if !r.reading && time.Since(r.failedAt) > replicaStartRetryDelay {
+		r.reading = true
+		go r.read(obs)
+	}
+	return mysql.ReplicaStart{}
+}
+
+func (r *replicaStartReader) read(obs state.Observation) {
+	ctx, cancel := context.WithTimeout(context.Background(), replicaStartTimeout)
+	defer cancel()
+	obs.Reachable = true // obs comes from a probe that had not finished, and so had not set this yet
+	result, err := r.sidecar.instance.ReplicaStart(ctx, obs)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reading = false
+	if err != nil {
+		r.failedAt = time.Now()
+		r.sidecar.opts.Logger.Debug("cannot determine whether replication starts with mysqld", "error", err)
+		return
+	}
+	r.serverStart = obs.StartedAt
+	r.result = result
+}
