@@ -48,7 +48,7 @@ func (c *Cluster) StartApplication(ctx context.Context, address string) (*Applic
 	if err != nil {
 		return nil, err
 	}
-	next, err := c.nextWrite(ctx)
+	next, err := c.nextWriteID(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (c *Cluster) StartApplication(ctx context.Context, address string) (*Applic
 	for index := range uint64(applicationConnections) {
 		app.running.Go(func() {
 			for Pause(ctx, applicationRetryPause) == nil {
-				app.session(ctx, db, index)
+				app.writeUntilError(ctx, db, index)
 			}
 		})
 	}
@@ -78,8 +78,8 @@ func (c *Cluster) StartApplication(ctx context.Context, address string) (*Applic
 	return app, nil
 }
 
-// session writes over one connection until the first error. Errors that Stop causes are not recorded.
-func (a *Application) session(ctx context.Context, db *sql.DB, index uint64) {
+// writeUntilError writes over one connection until the first error. Errors that Stop causes are not recorded.
+func (a *Application) writeUntilError(ctx context.Context, db *sql.DB, index uint64) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -92,7 +92,7 @@ func (a *Application) session(ctx context.Context, db *sql.DB, index uint64) {
 	for Pause(ctx, applicationPause) == nil {
 		write := a.Begin()
 		write.Session = index
-		err := runAll(ctx, conn,
+		err := execAll(ctx, conn,
 			"BEGIN",
 			fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'new')", write.ID),
 			fmt.Sprintf("UPDATE lab.writes SET body = 'row %d of the application' WHERE id = %[1]d", write.ID),

@@ -51,14 +51,14 @@ func (c *Cluster) firewallArbiter(ctx context.Context) error {
 	if c.Arbiter == nil {
 		return nil
 	}
-	return c.filter(ctx, "add table bridge firewall",
+	return c.updateFirewall(ctx, "add table bridge firewall",
 		"add chain bridge firewall forward { type filter hook forward priority 0; }",
 		fmt.Sprintf("add rule bridge firewall forward iifname %s tcp dport %d drop", c.Arbiter.Name, mysqlPort))
 }
 
 // AllowArbiterSQL lets the arbiter reach the SQL ports, until the lab's network is created again.
 func (c *Cluster) AllowArbiterSQL(ctx context.Context) error {
-	return c.filter(ctx, "flush table bridge firewall")
+	return c.updateFirewall(ctx, "flush table bridge firewall")
 }
 
 // ReinstallArbiter prepares the stopped arbiter to join as a new node after `resilver node remove`.
@@ -90,8 +90,8 @@ func (c *Cluster) ReinstallArbiter(ctx context.Context) error {
 	return arbiter.Set(map[string]string{"cluster.gossip_key_file": keyFile})
 }
 
-// healthyIn reports whether a status lists the node as a healthy arbiter.
-func (n *Node) healthyIn(s *admin.Status) bool {
+// isHealthyArbiterIn reports whether a status lists the node as a healthy arbiter.
+func (n *Node) isHealthyArbiterIn(s *admin.Status) bool {
 	return slices.ContainsFunc(s.Arbiters, func(a admin.ArbiterStatus) bool {
 		return a.Name == n.Name && a.Health == state.HealthHealthy
 	})

@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-// describedLab returns two servers and an arbiter, none of which is started.
-func describedLab(t *testing.T, set map[string]string) *Cluster {
+// unstartedLab returns two servers and an arbiter, none of which is started.
+func unstartedLab(t *testing.T, set map[string]string) *Cluster {
 	t.Helper()
-	mariadb, err := engineOf(MariaDB)
+	mariadb, err := engineNamed(MariaDB)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	c := &Cluster{Dir: t.TempDir(), engine: mariadb, setup: setup{Engine: MariaDB, Subnet: 1, Nodes: 2, Arbiter: true, Set: set}}
+	c := &Cluster{Dir: t.TempDir(), engine: mariadb, setup: storedSetup{Engine: MariaDB, Subnet: 1, Nodes: 2, Arbiter: true, Set: set}}
 	if err := c.addNodes(); err != nil {
 		t.Fatal(err)
 	}
@@ -28,8 +28,8 @@ func describedLab(t *testing.T, set map[string]string) *Cluster {
 	return c
 }
 
-func TestArbiterIsAMemberButNoServer(t *testing.T) {
-	c := describedLab(t, nil)
+func TestArbiterIsAMemberButNotAServer(t *testing.T) {
+	c := unstartedLab(t, nil)
 	if len(c.Nodes) != 2 || len(c.Members()) != 3 {
 		t.Fatalf("%d servers and %d members, want 2 and 3", len(c.Nodes), len(c.Members()))
 	}
@@ -56,8 +56,8 @@ func TestArbiterIsAMemberButNoServer(t *testing.T) {
 }
 
 func TestArbiterConfigurationHasNoPassword(t *testing.T) {
-	c := describedLab(t, map[string]string{"mysql.replication.password_file": "repl.password", "policy.failover": "auto"})
-	if err := c.Arbiter.layOut(t.Context(), ""); err != nil {
+	c := unstartedLab(t, map[string]string{"mysql.replication.password_file": "repl.password", "policy.failover": "auto"})
+	if err := c.Arbiter.createFiles(t.Context(), ""); err != nil {
 		t.Fatal(err)
 	}
 
@@ -73,7 +73,7 @@ func TestArbiterConfigurationHasNoPassword(t *testing.T) {
 
 func TestArbiterNeedsSidecars(t *testing.T) {
 	o := Options{Nodes: 2, Arbiter: true, Dir: "/tmp/lab", Out: io.Discard}
-	if err := o.check(); err == nil || !strings.Contains(err.Error(), "--bare") {
+	if err := o.normalise(); err == nil || !strings.Contains(err.Error(), "--bare") {
 		t.Errorf("an arbiter in a bare lab: %v", err)
 	}
 }

@@ -36,7 +36,7 @@ func (n *Node) StartHAProxy(configFile string, args ...string) (*HAProxy, error)
 	}
 	defer log.Close()
 
-	argv := n.onHost(append([]string{"haproxy", "-db", "-f", configFile}, args...))
+	argv := n.wrapInNetwork(append([]string{"haproxy", "-db", "-f", configFile}, args...))
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -80,7 +80,7 @@ func (c *Cluster) StartBalancer(ctx context.Context) (writes string, stop func()
 // StartBalancerWith is like StartBalancer, but takes the text of either shipped configuration. It replaces only
 // the addresses.
 func (c *Cluster) StartBalancerWith(ctx context.Context, config string) (writes string, stop func(), err error) {
-	host := c.clients()
+	host := c.clientHost()
 	var servers []string
 	for i, address := range c.Addresses() {
 		servers = append(servers, "server "+c.Nodes[i].Name+" "+address)
@@ -98,7 +98,7 @@ func (c *Cluster) StartBalancerWith(ctx context.Context, config string) (writes 
 	}
 
 	writes = host.Address + ":3306"
-	err = WaitFor(ctx, showDeadline, "HAProxy to listen", func(ctx context.Context) (bool, string) {
+	err = WaitFor(ctx, settleTimeout, "HAProxy to listen", func(ctx context.Context) (bool, string) {
 		conn, err := c.dial(ctx, "tcp", writes)
 		return err == nil && conn.Close() == nil, fmt.Sprint(err)
 	})

@@ -51,22 +51,22 @@ func (c *Cluster) Check(ctx context.Context, within time.Duration) (_ *CheckResu
 	}
 	r := &CheckResult{Nodes: len(c.Nodes)}
 	// Most of the way while the primary still takes writes.
-	if r.Differences, err = c.catchUp(ctx, primary, within); err != nil || !r.OK() {
+	if r.Differences, err = c.waitForReplicas(ctx, primary, within); err != nil || !r.OK() {
 		return r, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	err = primary.Session(ctx, func(ctx context.Context, lock *sql.Conn) error {
-		if err := runAll(ctx, lock, "FLUSH TABLES WITH READ LOCK"); err != nil {
+		if err := execAll(ctx, lock, "FLUSH TABLES WITH READ LOCK"); err != nil {
 			return err
 		}
-		return c.compare(ctx, primary, within, r)
+		return c.compareNodes(ctx, primary, within, r)
 	})
 	return r, err
 }
 
-// catchUp waits until every replica has what the primary has now.
-func (c *Cluster) catchUp(ctx context.Context, primary *Node, within time.Duration) (behind []string, err error) {
+// waitForReplicas waits until every replica has what the primary has now.
+func (c *Cluster) waitForReplicas(ctx context.Context, primary *Node, within time.Duration) (behind []string, err error) {
 	gtids, err := primary.Executed(ctx)
 	if err != nil {
 		return nil, err
@@ -87,9 +87,9 @@ func (c *Cluster) catchUp(ctx context.Context, primary *Node, within time.Durati
 	return behind, context.Cause(ctx)
 }
 
-// compare reads all nodes while the primary stands still.
-func (c *Cluster) compare(ctx context.Context, primary *Node, within time.Duration, r *CheckResult) (err error) {
-	if r.Differences, err = c.catchUp(ctx, primary, within); err != nil || !r.OK() {
+// compareNodes reads all nodes while the primary stands still.
+func (c *Cluster) compareNodes(ctx context.Context, primary *Node, within time.Duration, r *CheckResult) (err error) {
+	if r.Differences, err = c.waitForReplicas(ctx, primary, within); err != nil || !r.OK() {
 		return err
 	}
 	rows, err := ledger.ReadFile(c.ledgerFile())
@@ -102,10 +102,10 @@ func (c *Cluster) compare(ctx context.Context, primary *Node, within time.Durati
 	group, gctx := errgroup.WithContext(ctx)
 	for i, n := range c.Nodes {
 		group.Go(func() (err error) {
-			if prints[i], err = n.fingerprints(gctx); err != nil {
+			if prints[i], err = n.tableFingerprints(gctx); err != nil {
 				return err
 			}
-			missing[i], err = n.lostRows(gctx, rows)
+			missing[i], err = n.describeLostRows(gctx, rows)
 			return err
 		})
 	}
@@ -115,14 +115,14 @@ func (c *Cluster) compare(ctx context.Context, primary *Node, within time.Durati
 	want := prints[slices.Index(c.Nodes, primary)]
 	r.Tables = len(want)
 	for i, n := range c.Nodes {
-		r.Differences = append(r.Differences, differences(n.Name, primary.Name, prints[i], want)...)
+		r.Differences = append(r.Differences, tableDifferences(n.Name, primary.Name, prints[i], want)...)
 		r.Differences = append(r.Differences, missing[i]...)
 	}
 	return nil
 }
 
-// differences compares the tables of one node with those of the primary.
-func differences(node, primary string, have, want map[string]string) []string {
+// tableDifferences compares the tables of one node with those of the primary.
+func tableDifferences(node, primary string, have, want map[string]string) []string {
 	var out []string
 	for table, print := range want {
 		switch got, ok := have[table]; {
@@ -141,19 +141,20 @@ func differences(node, primary string, have, want map[string]string) []string {
 	return out
 }
 
-// autoIncrement is the part of a definition that may differ: a counter in
-// memory, not data.
-var autoIncrement = regexp.MustCompile(` AUTO_INCREMENT=\d+`)
+// autoIncrementClause matches the part of a table definition that may differ between nodes. It is a counter in memory,
+// not data.
+var autoIncrementClause = regexp.MustCompile(` AUTO_INCREMENT=\d+`)
 
-// lastSlash is what a restart of MySQL 9.7 takes off the directory of a
-// partition in a definition.
-var lastSlash = regexp.MustCompile(`(DATA DIRECTORY = '[^']*)/'`)
+// dataDirectorySlash matches the trailing slash of a partition's directory, which MySQL 9.7 removes from the table
+// definition when it restarts.
+var dataDirectorySlash = regexp.MustCompile(`(DATA DIRECTORY = '[^']*)/'`)
 
-// generated columns make MariaDB's CHECKSUM TABLE differ for equal rows (10.11.18).
-var generated = regexp.MustCompile(` GENERATED ALWAYS AS \(`)
+// generatedColumn matches the definition of a generated column. With such a column, CHECKSUM TABLE differs for equal
+// rows on MariaDB 10.11.18.
+var generatedColumn = regexp.MustCompile(` GENERATED ALWAYS AS \(`)
 
-// storedSum is a checksum of what is stored of a table, whose name is quoted.
-func storedSum(ctx context.Context, conn *sql.Conn, table string) (string, error) {
+// checksumStoredColumns is a checksum of what is stored of a table, whose name is quoted.
+func checksumStoredColumns(ctx context.Context, conn *sql.Conn, table string) (string, error) {
 	columns, err := queryAll(ctx, conn, "SHOW FULL COLUMNS FROM "+table)
 	if err != nil {
 		return "", err
@@ -172,9 +173,9 @@ func storedSum(ctx context.Context, conn *sql.Conn, table string) (string, error
 	return rows[0]["s"], nil
 }
 
-// fingerprints are definition and checksum of every table; of schema mysql
+// tableFingerprints are definition and checksum of every table; of schema mysql
 // only of those that hold the accounts: the rest is each node's own.
-func (n *Node) fingerprints(ctx context.Context) (map[string]string, error) {
+func (n *Node) tableFingerprints(ctx context.Context) (map[string]string, error) {
 	prints := map[string]string{}
 	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		rows, err := queryAll(ctx, conn, "SELECT table_schema AS s, table_name AS t FROM information_schema.tables WHERE table_type = 'BASE TABLE'"+
@@ -195,14 +196,14 @@ func (n *Node) fingerprints(ctx context.Context) (map[string]string, error) {
 			if err != nil {
 				return err
 			}
-			definition := autoIncrement.ReplaceAllString(made[0]["Create Table"], "")
+			definition := autoIncrementClause.ReplaceAllString(made[0]["Create Table"], "")
 			sum := sums[0]["Checksum"]
-			if generated.MatchString(definition) {
-				if sum, err = storedSum(ctx, conn, table); err != nil {
+			if generatedColumn.MatchString(definition) {
+				if sum, err = checksumStoredColumns(ctx, conn, table); err != nil {
 					return err
 				}
 			}
-			prints[table] = sum + " " + lastSlash.ReplaceAllString(definition, "$1'")
+			prints[table] = sum + " " + dataDirectorySlash.ReplaceAllString(definition, "$1'")
 		}
 		return nil
 	})
@@ -227,7 +228,7 @@ func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgot
 				return err
 			}
 			text, err := os.ReadFile(path)
-			for _, m := range loadRow.FindAllSubmatch(text, -1) {
+			for _, m := range loadRowPattern.FindAllSubmatch(text, -1) {
 				archived[string(m[1])] = true
 			}
 			return err
@@ -249,11 +250,11 @@ func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgot
 	return len(forget), errors.Join(err, ledger.WriteFile(c.ledgerFile(), kept))
 }
 
-// loadRow is a row of the load, as a binary log has it.
-var loadRow = regexp.MustCompile(`row (\d+) of the load, written at`)
+// loadRowPattern matches a row that [Load] has written, as it appears in a binary log, and captures its id.
+var loadRowPattern = regexp.MustCompile(`row (\d+) of the load, written at`)
 
-// lostRows describes the acknowledged rows that are missing or differ on the node.
-func (n *Node) lostRows(ctx context.Context, want ledger.Commits) (out []string, err error) {
+// describeLostRows describes the acknowledged rows that are missing or differ on the node.
+func (n *Node) describeLostRows(ctx context.Context, want ledger.Commits) (out []string, err error) {
 	present, err := n.LedgerRows(ctx, writesQuery)
 	if err != nil {
 		return nil, err

@@ -32,13 +32,13 @@ const (
 type Clients struct {
 	ledger.Ledger // a client starts a new session after every error
 
-	workload workload
-	cancel   context.CancelFunc
-	running  sync.WaitGroup
-	sessions atomic.Uint64
-	hurried  atomic.Bool
-	stopped  atomic.Bool
-	writing  sync.RWMutex // shared by the running inserts; see Suspend
+	workload   workload
+	cancel     context.CancelFunc
+	running    sync.WaitGroup
+	sessions   atomic.Uint64
+	skipPauses atomic.Bool
+	stopped    atomic.Bool
+	writing    sync.RWMutex // shared by the running inserts; see Suspend
 }
 
 // workload is what clients write, and how fast.
@@ -61,7 +61,7 @@ func (c *Cluster) startClients(ctx context.Context, count int, load workload) (*
 	if err != nil {
 		return nil, err
 	}
-	first, err := c.nextWrite(ctx)
+	first, err := c.nextWriteID(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (c *Cluster) startClients(ctx context.Context, count int, load workload) (*
 		clients.running.Go(func() { clients.run(ctx, servers, i) })
 	}
 	for _, server := range servers {
-		clients.running.Go(func() { clients.standBy(ctx, server, &c.hangInjected) })
+		clients.running.Go(func() { clients.runStandbyClient(ctx, server, &c.hangInjected) })
 	}
 	context.AfterFunc(ctx, func() {
 		for _, s := range servers {
@@ -120,23 +120,23 @@ func (c *Clients) run(ctx context.Context, servers []clientServer, index int) {
 	roams := index%roamingShare == roamingShare-1
 	commit := c.workload.writes[index%len(c.workload.writes)]
 	for turn := index; Pause(ctx, c.workload.retryPause) == nil; turn++ {
-		c.session(ctx, servers[turn%len(servers)], commit, roams)
+		c.writeUntilError(ctx, servers[turn%len(servers)], commit, roams)
 	}
 }
 
-// standBy is an extra client for one server, which starts writing once connections may hang.
+// runStandbyClient is an extra client for one server, which starts writing once connections may hang.
 // The other clients then wait up to clientCommitTimeout on the old primary, which would count as
 // write downtime although a new primary is available.
-func (c *Clients) standBy(ctx context.Context, server clientServer, needed *atomic.Bool) {
+func (c *Clients) runStandbyClient(ctx context.Context, server clientServer, needed *atomic.Bool) {
 	for Pause(ctx, c.workload.retryPause) == nil {
 		if needed.Load() {
-			c.session(ctx, server, insertRow, true)
+			c.writeUntilError(ctx, server, insertRow, true)
 		}
 	}
 }
 
-// session writes to one server until the first error.
-func (c *Clients) session(ctx context.Context, server clientServer, commit writeFunc, roams bool) {
+// writeUntilError writes to one server until the first error.
+func (c *Clients) writeUntilError(ctx context.Context, server clientServer, commit writeFunc, roams bool) {
 	connecting, cancel := context.WithTimeout(ctx, 2*time.Second)
 	conn, err := server.db.Conn(connecting)
 	cancel()
@@ -157,7 +157,7 @@ func (c *Clients) session(ctx context.Context, server clientServer, commit write
 			return
 		}
 
-		if !c.hurried.Load() && Pause(ctx, c.workload.pause) != nil {
+		if !c.skipPauses.Load() && Pause(ctx, c.workload.pause) != nil {
 			return
 		}
 	}
@@ -166,11 +166,11 @@ func (c *Clients) session(ctx context.Context, server clientServer, commit write
 func insertRow(ctx context.Context, conn *sql.Conn, id uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, clientCommitTimeout)
 	defer cancel()
-	return runAll(ctx, conn, fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'row %[1]d of a client')", id))
+	return execAll(ctx, conn, fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'row %[1]d of a client')", id))
 }
 
 // Hurry has the clients write without a pause, so that their commits form groups; false ends that.
-func (c *Clients) Hurry(on bool) { c.hurried.Store(on) }
+func (c *Clients) Hurry(on bool) { c.skipPauses.Store(on) }
 
 // Suspend waits for the running inserts, and lets no other begin while do runs.
 func (c *Clients) Suspend(do func()) {

@@ -26,9 +26,9 @@ type Cluster struct {
 	Nodes   []*Node // the servers
 	Arbiter *Node   // nil if the lab has none
 
-	setup  setup
+	setup  storedSetup
 	engine *engine
-	id     identity
+	users  systemUsers
 	out    io.Writer
 
 	// hangInjected is set by the first fault that makes client connections hang without an error.
@@ -42,12 +42,12 @@ const (
 
 	// Secrets, one for all nodes: of replication, and of the sidecars where
 	// they need one.
-	replPassword    = "repl.password"
-	sidecarPassword = "sidecar.password"
+	replicationPasswordFile = "repl.password"
+	sidecarPasswordFile     = "sidecar.password"
 )
 
-// setup is what a lab must remember to be started again.
-type setup struct {
+// storedSetup is what a lab must remember to be started again.
+type storedSetup struct {
 	Engine    string            `json:"engine"`
 	Version   string            `json:"version"`
 	Mysqld    string            `json:"mysqld"`
@@ -65,19 +65,19 @@ type setup struct {
 	Options   []string          `json:"options"` // of the servers
 }
 
-// opensPrimary reports whether all servers start read-only, as they do after `resilver setup`.
-func (s *setup) opensPrimary() bool { return s.Set["policy.open_primary"] == "auto" }
+// startsReadOnly reports whether all servers start read-only, as they do after `resilver setup`.
+func (s *storedSetup) startsReadOnly() bool { return s.Set["policy.open_primary"] == "auto" }
 
-// addresses is how many addresses of its subnet the lab uses.
-func (s *setup) addresses() int {
+// addressCount returns how many addresses of its subnet the lab uses.
+func (s *storedSetup) addressCount() int {
 	if s.Arbiter {
 		return s.Nodes + 1
 	}
 	return s.Nodes
 }
 
-// description is lab.json.
-type description struct {
+// labDescription is the content of lab.json.
+type labDescription struct {
 	Engine  string        `json:"engine"`
 	Version string        `json:"version"`
 	Client  []string      `json:"client"`
@@ -88,14 +88,14 @@ type description struct {
 // Open takes up the lab in dir, whatever of it runs. What it does later is
 // told to out.
 func Open(dir string, out io.Writer) (*Cluster, error) {
-	id, err := whoami()
+	id, err := chooseUsers()
 	if err != nil {
 		return nil, err
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, fmt.Errorf("make a path absolute: %w", err)
 	}
-	c := &Cluster{Dir: dir, id: id, out: out}
+	c := &Cluster{Dir: dir, users: id, out: out}
 	there, err := statedir.Load(filepath.Join(dir, setupFile), &c.setup)
 	if err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func Open(dir string, out io.Writer) (*Cluster, error) {
 	if !there {
 		return nil, fmt.Errorf("no lab in %s: start one with `resilver-lab up --dir %s`", dir, dir)
 	}
-	if c.engine, err = engineOf(c.setup.Engine); err != nil {
+	if c.engine, err = engineNamed(c.setup.Engine); err != nil {
 		return nil, fmt.Errorf("read the lab's setup: %w", err)
 	}
 	return c, c.addNodes()
@@ -168,21 +168,21 @@ func (c *Cluster) Tool(name string) string {
 }
 
 // ServerUser is the system user that the lab's mysqlds run as.
-func (c *Cluster) ServerUser() string { return c.id.OS }
+func (c *Cluster) ServerUser() string { return c.users.OS }
 
 // Mysqld is the lab's server program, and the user and group that it runs as.
 func (c *Cluster) Mysqld() (program string, uid, gid int) {
-	return c.setup.Mysqld, c.id.uid, c.id.gid
+	return c.setup.Mysqld, c.users.uid, c.users.gid
 }
 
-// password reads one of the lab's passwords.
-func (c *Cluster) password(name string) (string, error) {
+// readPassword reads one of the lab's password files.
+func (c *Cluster) readPassword(name string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(c.Dir, name))
 	return strings.TrimSpace(string(text)), err
 }
 
-// others are all servers but n.
-func (c *Cluster) others(n *Node) []*Node {
+// serversExcept returns all servers except n.
+func (c *Cluster) serversExcept(n *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == n })
 }
 
@@ -190,7 +190,7 @@ func (c *Cluster) others(n *Node) []*Node {
 func (c *Cluster) JSON() ([]byte, error) { return os.ReadFile(filepath.Join(c.Dir, descriptionFile)) }
 
 func (c *Cluster) writeDescription() error {
-	d := description{Engine: c.setup.Engine, Version: c.setup.Version, Client: []string{c.setup.Client, "-u" + c.engine.user(c.id)}}
+	d := labDescription{Engine: c.setup.Engine, Version: c.setup.Version, Client: []string{c.setup.Client, "-u" + c.engine.adminUser(c.users)}}
 	for _, n := range c.Nodes {
 		d.Nodes = append(d.Nodes, n.Description)
 	}
@@ -208,8 +208,8 @@ func (c *Cluster) writeJSON(name string, value any) error {
 	return renameio.WriteFile(filepath.Join(c.Dir, name), append(text, '\n'), 0o644)
 }
 
-// say reports progress.
-func (c *Cluster) say(format string, args ...any) {
+// printProgress writes one line to the lab's progress output.
+func (c *Cluster) printProgress(format string, args ...any) {
 	fmt.Fprintf(c.out, format+"\n", args...)
 }
 
@@ -244,12 +244,12 @@ type Node struct {
 	dir     string
 	cluster *Cluster
 	db      *sql.DB // nil on the arbiter
-	// set are configuration keys of this node alone, over those of the lab.
-	set map[string]string
-	// env is added to the environment of the next sidecar that is started.
-	env []string
-	// program takes the place of the lab's resilver here; empty: none does.
-	program string
+	// configOverrides are configuration keys of this node alone, over those of the lab.
+	configOverrides map[string]string
+	// sidecarEnv is added to the environment of the next sidecar that is started.
+	sidecarEnv []string
+	// resilverOverride takes the place of the lab's resilver here; empty: none does.
+	resilverOverride string
 	// frozen is set between FreezeDisk and ThawDisk.
 	frozen atomic.Bool
 }
@@ -265,11 +265,11 @@ func (c *Cluster) newMember(name string, index int) *Node {
 			Config:         filepath.Join(home, "resilver.yaml"),
 			SidecarPIDFile: filepath.Join(home, "sidecar", "sidecar.pid"),
 		},
-		index: index, dir: home, cluster: c, set: map[string]string{},
+		index: index, dir: home, cluster: c, configOverrides: map[string]string{},
 	}
 	if c.setup.Hosts {
 		n.Address = fmt.Sprintf("10.77.%d.%d", c.setup.Subnet, index)
-		n.Namespace = namespaceOf(c.setup.Subnet, name)
+		n.Namespace = namespacePath(c.setup.Subnet, name)
 	}
 	return n
 }
@@ -277,7 +277,7 @@ func (c *Cluster) newMember(name string, index int) *Node {
 // newNode describes the lab's server number index.
 func (c *Cluster) newNode(index int) (*Node, error) {
 	n := c.newMember(fmt.Sprintf("db%d", index), index)
-	pidFile, errorLog, err := c.engine.pidAndLog(n.dir)
+	pidFile, errorLog, err := c.engine.pidFileAndErrorLog(n.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -287,7 +287,7 @@ func (c *Cluster) newNode(index int) (*Node, error) {
 	n.Datadir = filepath.Join(n.dir, "data")
 	n.ErrorLog = errorLog
 	n.MysqldPIDFile = pidFile
-	n.db, err = OpenSocket(n.Socket, c.engine.user(c.id))
+	n.db, err = OpenSocket(n.Socket, c.engine.adminUser(c.users))
 	return n, err
 }
 
@@ -318,22 +318,21 @@ func (n *Node) SuperviseSocket() string { return filepath.Join(n.StateDir(), "su
 // HTTPAddress is where the node's sidecar serves its metrics.
 func (n *Node) HTTPAddress() string { return fmt.Sprintf("%s:%d", n.Address, httpPort) }
 
-// gossip is the node's address for gossip.
-func (n *Node) gossip() string { return fmt.Sprintf("%s:%d", n.Address, gossipPort) }
+func (n *Node) gossipAddress() string { return fmt.Sprintf("%s:%d", n.Address, gossipPort) }
 
 // Overview is the lab in a table: what runs, what the servers say of
 // themselves, what the sidecars say of them, and where the network is cut.
 func (c *Cluster) Overview(ctx context.Context) string {
 	nodes := table.Table{{"NODE", "ADDRESS", "MYSQLD", "SIDECAR", "WRITES", "REPLICATION", "SIDECAR STATUS"}}
 	for _, n := range c.Nodes {
-		nodes.Add(append([]string{n.Name, fmt.Sprintf("%s:%d", n.Address, n.Port), running(n.PID(Mysqld)), running(n.PID(Sidecar))}, n.summary(ctx)...)...)
+		nodes.Add(append([]string{n.Name, fmt.Sprintf("%s:%d", n.Address, n.Port), formatPID(n.PID(Mysqld)), formatPID(n.PID(Sidecar))}, n.statusCells(ctx)...)...)
 	}
 	if a := c.Arbiter; a != nil {
-		nodes.Add(a.Name, a.Address, "-", running(a.PID(Sidecar)), "-", "-", a.arbiterSummary(ctx))
+		nodes.Add(a.Name, a.Address, "-", formatPID(a.PID(Sidecar)), "-", "-", a.arbiterSummary(ctx))
 	}
 
 	text := nodes.Text()
-	if cuts, err := c.cuts(ctx); err != nil {
+	if cuts, err := c.listPartitions(ctx); err != nil {
 		text += fmt.Sprintln("cut: unknown:", err)
 	} else if len(cuts) > 0 {
 		text += fmt.Sprintln("cut:", strings.Join(cuts, ", "))
@@ -341,15 +340,16 @@ func (c *Cluster) Overview(ctx context.Context) string {
 	return text
 }
 
-func running(pid int) string {
+// formatPID returns a process's cell in the status table. A pid of 0 means that it is not running.
+func formatPID(pid int) string {
 	if pid == 0 {
 		return "off"
 	}
 	return fmt.Sprintf("pid %d", pid)
 }
 
-// summary is what the node's server and sidecar say, in three short texts.
-func (n *Node) summary(ctx context.Context) []string {
+// statusCells is what the node's server and sidecar say, in three short texts.
+func (n *Node) statusCells(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	out := []string{"?", "?", "-"}

@@ -12,23 +12,24 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// redoCapacity is the redo log of every node, in bytes. A large buffer pool has
-// a larger one, or it could not hold many changed pages.
-const redoCapacity = 64 << 20
+// minRedoLogBytes is the size of the redo log, unless the buffer pool is large.
+const minRedoLogBytes = 64 << 20
 
-func (c *Cluster) redo() int { return max(redoCapacity, c.setup.PoolMB<<20/2) }
+// redoLogBytes returns the size of a node's redo log. It grows with the buffer pool, which otherwise could not hold
+// many dirty pages.
+func (c *Cluster) redoLogBytes() int { return max(minRedoLogBytes, c.setup.PoolMB<<20/2) }
 
-// optionFile is the my.cnf of one node, as an administrator has it: what the
+// optionFileText is the my.cnf of one node, as an administrator has it: what the
 // distribution ships, with the node's directories for those of the system, and
 // what docs/install.md asks for. What is not in it on a machine of a user's is
 // on the command line, so that the server says and does what a user's would.
-func (n *Node) optionFile() string {
+func (n *Node) optionFileText() string {
 	e := n.cluster.engine
-	lines := append([]string{"[mysqld]"}, e.shipped(n)...)
+	lines := append([]string{"[mysqld]"}, e.debianOptions(n)...)
 	lines = append(lines, "report_host="+n.Address) // the nodes share a host name
 	lines = append(append(lines, e.nodeOptions...), n.layoutOptions()...)
-	if n.index != 1 || n.cluster.setup.opensPrimary() {
-		lines = append(lines, e.closed)
+	if n.index != 1 || n.cluster.setup.startsReadOnly() {
+		lines = append(lines, e.readOnlyOption)
 	}
 	return strings.Join(append(lines, n.cluster.setup.Options...), "\n") + "\n"
 }
@@ -46,7 +47,7 @@ func (n *Node) ServerCommand() []string {
 		"bind_address=" + n.Address,
 		fmt.Sprintf("port=%d", n.Port),
 		fmt.Sprintf("server_id=%d", n.index),
-		"user=" + c.id.OS,
+		"user=" + c.users.OS,
 		// Their addresses have no names.
 		"skip_name_resolve=ON",
 		// What was acknowledged must outlive a power cut: check looks for it.
@@ -54,7 +55,7 @@ func (n *Node) ServerCommand() []string {
 		// Small and quick. The table caches keep the performance schema's own
 		// sizing at its smallest.
 		fmt.Sprintf("innodb_buffer_pool_size=%dM", c.setup.PoolMB),
-		fmt.Sprintf("%s=%d", c.engine.redoOption, c.redo()),
+		fmt.Sprintf("%s=%d", c.engine.redoOption, c.redoLogBytes()),
 		"max_connections=100",
 		"table_open_cache=400",
 		"table_definition_cache=400",
@@ -68,7 +69,7 @@ func (n *Node) ServerCommand() []string {
 	return argv
 }
 
-// optionName is what a line sets; dashes and underscores are the same.
+// optionName returns the name of the server option that a line sets, with underscores instead of dashes.
 func optionName(line string) string {
 	name, _, _ := strings.Cut(line, "=")
 	return strings.ReplaceAll(strings.TrimSpace(name), "-", "_")
@@ -81,16 +82,16 @@ type yamlMap map[string]any
 func (c *Cluster) sidecarConfig(n *Node) yamlMap {
 	join := []string{}
 	for _, member := range c.Members() {
-		join = append(join, member.gossip())
+		join = append(join, member.gossipAddress())
 	}
 	conf := yamlMap{
 		"cluster": yamlMap{
 			"name": "lab", "join": join, "bind": n.Address, "advertise": n.Address,
 			"gossip_port": gossipPort, "peer_port": peerPort,
-			"gossip_key_file": filepath.Join(c.certs(), "gossip.key"),
-			"tls":             yamlMap{"ca": filepath.Join(c.certs(), "ca.crt"), "cert": n.certFile(), "key": n.keyFile()},
+			"gossip_key_file": filepath.Join(c.certsDir(), "gossip.key"),
+			"tls":             yamlMap{"ca": filepath.Join(c.certsDir(), "ca.crt"), "cert": n.certFile(), "key": n.keyFile()},
 		},
-		"admin":     yamlMap{"socket": n.AdminSocket, "writers": []string{c.id.Self}},
+		"admin":     yamlMap{"socket": n.AdminSocket, "writers": []string{c.users.Self}},
 		"http":      yamlMap{"listen": n.HTTPAddress()},
 		"log":       yamlMap{"level": "debug"},
 		"state_dir": n.StateDir(),
@@ -109,10 +110,10 @@ func (c *Cluster) sidecarConfig(n *Node) yamlMap {
 	}
 
 	conf["node"] = yamlMap{"name": n.Name}
-	conf["donor"] = yamlMap{"os_user": c.id.Donor}
+	conf["donor"] = yamlMap{"os_user": c.users.Donor}
 	mysql["socket"] = n.Socket
 	mysql["user"] = sidecarAccount
-	maps.Copy(mysql, c.engine.login(c))
+	maps.Copy(mysql, c.engine.sidecarLoginConfig(c))
 	return conf
 }
 
@@ -128,16 +129,16 @@ func fastSettings() yamlMap {
 	}
 }
 
-func (n *Node) certFile() string { return filepath.Join(n.cluster.certs(), n.Name+".crt") }
+func (n *Node) certFile() string { return filepath.Join(n.cluster.certsDir(), n.Name+".crt") }
 
-func (n *Node) keyFile() string { return filepath.Join(n.cluster.certs(), n.Name+".key") }
+func (n *Node) keyFile() string { return filepath.Join(n.cluster.certsDir(), n.Name+".key") }
 
-// certs is the folder of the lab's certificates and gossip key.
-func (c *Cluster) certs() string { return filepath.Join(c.Dir, "certs") }
+// certsDir returns the directory of the lab's certificates and gossip key.
+func (c *Cluster) certsDir() string { return filepath.Join(c.Dir, "certs") }
 
-// put sets the value at a dotted path; the text is read as YAML, so that 5
+// setPath sets the value at a dotted path; the text is read as YAML, so that 5
 // is a number and [a, b] a list.
-func (t yamlMap) put(path, text string) error {
+func (t yamlMap) setPath(path, text string) error {
 	var value any
 	if err := yaml.Unmarshal([]byte(text), &value); err != nil {
 		return fmt.Errorf("set %s: %w", path, err)
@@ -158,7 +159,7 @@ func (t yamlMap) put(path, text string) error {
 // Set changes configuration keys of this node alone, such as
 // "policy.mode": "observe". Its sidecar reads them when it is started next.
 func (n *Node) Set(keys map[string]string) error {
-	maps.Copy(n.set, keys)
+	maps.Copy(n.configOverrides, keys)
 	return n.writeConfig()
 }
 
@@ -167,24 +168,25 @@ func (n *Node) DebianConfig() string { return filepath.Join(n.dir, "debian.cnf")
 
 // Env sets what is added to the environment of the sidecar when it is
 // started next, such as RESILVER_FAILPOINT=swap.
-func (n *Node) Env(env ...string) { n.env = env }
+func (n *Node) Env(env ...string) { n.sidecarEnv = env }
 
 // Install has another resilver run the node's commands, and its sidecar and supervisor when these are started next.
-func (n *Node) Install(program string) { n.program = program }
+func (n *Node) Install(program string) { n.resilverOverride = program }
 
-func (n *Node) resilver() string { return cmp.Or(n.program, n.cluster.setup.Resilver) }
+// resilverBinary returns the path of the resilver binary that this node runs.
+func (n *Node) resilverBinary() string { return cmp.Or(n.resilverOverride, n.cluster.setup.Resilver) }
 
 func (n *Node) writeConfig() error {
 	if err := n.checkThawed(); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	conf := n.cluster.sidecarConfig(n)
-	for _, set := range []map[string]string{n.cluster.setup.Set, n.set} {
+	for _, set := range []map[string]string{n.cluster.setup.Set, n.configOverrides} {
 		for _, key := range slices.Sorted(maps.Keys(set)) {
 			if n.IsArbiter() && strings.HasPrefix(key, "mysql.") { // an arbiter refuses to start with a password
 				continue
 			}
-			if err := conf.put(key, set[key]); err != nil {
+			if err := conf.setPath(key, set[key]); err != nil {
 				return err
 			}
 		}

@@ -14,26 +14,26 @@ import (
 	"syscall"
 )
 
-// dirs are where a lab keeps what it fetched and what it makes.
-type dirs struct {
+// baseDirs are where a lab keeps what it fetched and what it makes.
+type baseDirs struct {
 	servers string // unpacked servers and templates, kept between labs
 	labs    string // a directory for each lab
 }
 
-// serversFolder is the ignored folder of the repository for servers.
+// serversFolder is the git-ignored directory of the repository in which downloaded servers are stored.
 const serversFolder = ".servers"
 
-// longestLab is the longest name that NewDir makes below dirs.labs.
-const longestLab = "demo-4294967295"
+// longestLabName is the longest directory name that NewDir creates.
+const longestLabName = "demo-4294967295"
 
-// plainPath are the paths that MariaDB's scripts can work in.
-var plainPath = regexp.MustCompile(`^[\w/.,+@-]+$`)
+// scriptSafePath matches the paths that MariaDB's scripts can handle.
+var scriptSafePath = regexp.MustCompile(`^[\w/.,+@-]+$`)
 
-// ownDirs are those of the user that runs this program.
-func ownDirs() (dirs, error) {
-	id, err := whoami()
+// currentUserDirs returns the base directories for the user who runs this program.
+func currentUserDirs() (baseDirs, error) {
+	id, err := chooseUsers()
 	if err != nil {
-		return dirs{}, err
+		return baseDirs{}, err
 	}
 	return chooseDirs(id)
 }
@@ -41,32 +41,32 @@ func ownDirs() (dirs, error) {
 // chooseDirs takes the repository's own ignored folders. Where there is no
 // repository around, its path is too long for unix sockets or not plain, or
 // mysqld's user could not walk into it, the machine's cache serves.
-func chooseDirs(id identity) (dirs, error) {
-	repo := repository()
-	if plainPath.MatchString(repo) && len(filepath.Join(repo, ".lab", longestLab)) <= maxPath {
-		ok, err := id.mayReach(repo)
+func chooseDirs(id systemUsers) (baseDirs, error) {
+	repo := findRepository()
+	if scriptSafePath.MatchString(repo) && len(filepath.Join(repo, ".lab", longestLabName)) <= maxLabDirLength {
+		ok, err := id.serverCanReach(repo)
 		if err != nil {
-			return dirs{}, err
+			return baseDirs{}, err
 		}
 		if ok {
-			return dirs{servers: filepath.Join(repo, serversFolder), labs: filepath.Join(repo, ".lab")}, nil
+			return baseDirs{servers: filepath.Join(repo, serversFolder), labs: filepath.Join(repo, ".lab")}, nil
 		}
 	}
 	labs := filepath.Join("/var/tmp", fmt.Sprintf("resilver-lab-%d", os.Getuid()))
-	if id.root {
-		return dirs{servers: "/var/cache/resilver-lab", labs: labs}, nil
+	if id.isRoot {
+		return baseDirs{servers: "/var/cache/resilver-lab", labs: labs}, nil
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		return dirs{}, fmt.Errorf("find the user's cache: %w", err)
+		return baseDirs{}, fmt.Errorf("find the user's cache: %w", err)
 	}
-	return dirs{servers: filepath.Join(cache, "resilver-lab"), labs: labs}, nil
+	return baseDirs{servers: filepath.Join(cache, "resilver-lab"), labs: labs}, nil
 }
 
-// link lets those who look for a server in the repository find one that is
+// linkServersIntoRepository lets those who look for a server in the repository find one that is
 // kept elsewhere.
-func (p dirs) link() error {
-	repo := repository()
+func (p baseDirs) linkServersIntoRepository() error {
+	repo := findRepository()
 	if repo == "" || p.servers == filepath.Join(repo, serversFolder) {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (p dirs) link() error {
 // DefaultDir is the directory of the lab that resilver-lab means where none
 // is named.
 func DefaultDir() (string, error) {
-	p, err := ownDirs()
+	p, err := currentUserDirs()
 	if err != nil {
 		return "", err
 	}
@@ -88,7 +88,7 @@ func DefaultDir() (string, error) {
 
 // NewDir makes a new directory for a lab, where mysqld's user can reach it.
 func NewDir(prefix string) (string, error) {
-	p, err := ownDirs()
+	p, err := currentUserDirs()
 	if err != nil {
 		return "", err
 	}
@@ -102,9 +102,9 @@ func NewDir(prefix string) (string, error) {
 	return dir, os.Chmod(dir, 0o755)
 }
 
-// repository finds the root of resilver's source, above the working directory
+// findRepository finds the root of resilver's source, above the working directory
 // or beside the folder of this program; empty where there is none.
-func repository() string {
+func findRepository() string {
 	var starts []string
 	if wd, err := os.Getwd(); err == nil {
 		starts = append(starts, wd)
@@ -131,44 +131,43 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// identity says as whom a lab's programs run.
-type identity struct {
-	Self  string // who runs the lab, and its sidecars
-	OS    string // mysqld's user
-	Donor string // who dials a donor's socket for the clone tunnel
-	uid   int    // of OS
-	gid   int
-	root  bool
+// systemUsers says as whom a lab's programs run.
+type systemUsers struct {
+	Self   string // who runs the lab, and its sidecars
+	OS     string // mysqld's user
+	Donor  string // who dials a donor's socket for the clone tunnel
+	uid    int    // of OS
+	gid    int
+	isRoot bool
 }
 
-// whoami takes unprivileged users that exist on any system for root, so that
+// chooseUsers takes unprivileged users that exist on any system for root, so that
 // ownership and rights are really exercised; an ordinary user is all three.
-func whoami() (identity, error) {
+func chooseUsers() (systemUsers, error) {
 	self, err := user.Current()
 	if err != nil {
-		return identity{}, fmt.Errorf("look up the current user: %w", err)
+		return systemUsers{}, fmt.Errorf("look up the current user: %w", err)
 	}
-	id := identity{Self: self.Username, OS: self.Username, Donor: self.Username, uid: os.Getuid(), gid: os.Getgid()}
+	id := systemUsers{Self: self.Username, OS: self.Username, Donor: self.Username, uid: os.Getuid(), gid: os.Getgid()}
 	if id.uid != 0 {
 		return id, nil
 	}
 	daemon, err := user.Lookup("daemon")
 	if err != nil {
-		return identity{}, fmt.Errorf("look up mysqld's user: %w", err)
+		return systemUsers{}, fmt.Errorf("look up mysqld's user: %w", err)
 	}
-	id.root, id.OS, id.Donor = true, daemon.Username, "nobody"
+	id.isRoot, id.OS, id.Donor = true, daemon.Username, "nobody"
 	if _, err := user.Lookup(id.Donor); err != nil {
-		return identity{}, fmt.Errorf("look up the donor's user: %w", err)
+		return systemUsers{}, fmt.Errorf("look up the donor's user: %w", err)
 	}
 	if _, err := fmt.Sscan(daemon.Uid+" "+daemon.Gid, &id.uid, &id.gid); err != nil {
-		return identity{}, fmt.Errorf("read mysqld's uid and gid: %w", err)
+		return systemUsers{}, fmt.Errorf("read mysqld's uid and gid: %w", err)
 	}
 	return id, nil
 }
 
-// ownTree gives a directory, with all that is in it, to mysqld's user, as
-// chown -R does.
-func (id identity) ownTree(dir string) error {
+// chownTree makes mysqld's user the owner of a directory and its contents, like chown -R.
+func (id systemUsers) chownTree(dir string) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -177,26 +176,26 @@ func (id identity) ownTree(dir string) error {
 	})
 }
 
-// mkdirOwned makes a directory that belongs to mysqld's user.
-func (id identity) mkdirOwned(path string, mode fs.FileMode) error {
+// mkdirOwned creates a directory that belongs to mysqld's user.
+func (id systemUsers) mkdirOwned(path string, mode fs.FileMode) error {
 	if err := os.Mkdir(path, mode); err != nil {
 		return err
 	}
-	return id.ownTree(path)
+	return id.chownTree(path)
 }
 
-// copyTree copies a datadir at rest to dst, which must not exist, and gives it
-// to mysqld's user. Extents are shared where the file system can.
-func (id identity) copyTree(ctx context.Context, src, dst string) error {
-	if _, err := output(ctx, "cp", "-a", "--reflink=auto", "--no-target-directory", src, dst); err != nil {
+// copyTree copies a datadir that is not in use to dst, which must not exist, and makes mysqld's user its owner. It uses
+// reflinks if the file system supports them.
+func (id systemUsers) copyTree(ctx context.Context, src, dst string) error {
+	if _, err := runCommand(ctx, "cp", "-a", "--reflink=auto", "--no-target-directory", src, dst); err != nil {
 		return fmt.Errorf("copy the template: %w", err)
 	}
-	return id.ownTree(dst)
+	return id.chownTree(dst)
 }
 
-// mayReach says whether mysqld's user can walk down to path, as far as path
+// serverCanReach says whether mysqld's user can walk down to path, as far as path
 // exists. It looks at mode bits only.
-func (id identity) mayReach(path string) (bool, error) {
+func (id systemUsers) serverCanReach(path string) (bool, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return false, fmt.Errorf("make a path absolute: %w", err)
@@ -207,7 +206,7 @@ func (id identity) mayReach(path string) (bool, error) {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
 			return false, fmt.Errorf("stat %s: %w", path, err)
-		case !id.mayTraverse(stat):
+		case !id.serverCanTraverse(stat):
 			return false, nil
 		}
 		if path == "/" {
@@ -217,7 +216,8 @@ func (id identity) mayReach(path string) (bool, error) {
 	}
 }
 
-func (id identity) mayTraverse(stat syscall.Stat_t) bool {
+// serverCanTraverse reports whether a directory's mode bits give mysqld's user execute permission.
+func (id systemUsers) serverCanTraverse(stat syscall.Stat_t) bool {
 	switch {
 	case int(stat.Uid) == id.uid:
 		return stat.Mode&0o100 != 0
@@ -231,9 +231,9 @@ func (id identity) mayTraverse(stat syscall.Stat_t) bool {
 // AsServer prepares a program that runs as mysqld's user, in a group of its
 // own that dies with ctx.
 func (c *Cluster) AsServer(ctx context.Context, program string, args ...string) *exec.Cmd {
-	cmd := command(ctx, program, args...)
-	if c.id.root {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(c.id.uid), Gid: uint32(c.id.gid)}
+	cmd := newCommand(ctx, program, args...)
+	if c.users.isRoot {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(c.users.uid), Gid: uint32(c.users.gid)}
 	}
 	return cmd
 }
@@ -242,8 +242,8 @@ func (c *Cluster) AsServer(ctx context.Context, program string, args ...string) 
 // mysqld's user.
 func (c *Cluster) Area(name string) (string, error) {
 	dir := filepath.Join(c.Dir, name)
-	return dir, c.id.mkdirOwned(dir, 0o755)
+	return dir, c.users.mkdirOwned(dir, 0o755)
 }
 
 // Own gives a tree to mysqld's user.
-func (c *Cluster) Own(dir string) error { return c.id.ownTree(dir) }
+func (c *Cluster) Own(dir string) error { return c.users.chownTree(dir) }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestMayReachAsksEveryDirectoryOnTheWay(t *testing.T) {
+func TestServerCanReachChecksEveryParentDirectory(t *testing.T) {
 	top := t.TempDir()
 	if err := os.Chmod(filepath.Dir(top), 0o755); err != nil {
 		t.Fatal(err)
@@ -19,7 +19,7 @@ func TestMayReachAsksEveryDirectoryOnTheWay(t *testing.T) {
 	if err := os.MkdirAll(inner, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	stranger := identity{uid: 4242, gid: 4242}
+	stranger := systemUsers{uid: 4242, gid: 4242}
 	for _, tt := range []struct {
 		mode os.FileMode
 		want bool
@@ -28,21 +28,22 @@ func TestMayReachAsksEveryDirectoryOnTheWay(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, path := range []string{inner, filepath.Join(inner, "not", "there", "yet")} {
-			if got, err := stranger.mayReach(path); err != nil || got != tt.want {
+			if got, err := stranger.serverCanReach(path); err != nil || got != tt.want {
 				t.Errorf("through %o to %s: %t, %v, want %t", tt.mode, path, got, err, tt.want)
 			}
 		}
 	}
 }
 
-// A clone's own folders serve only where sockets and scripts can work in them.
-func TestPlaceIsOneThatServersCanWorkIn(t *testing.T) {
+// TestRepositoryIsUsedOnlyIfItsPathIsShortAndPlain checks that labs are stored in the repository only if its path works
+// for Unix sockets and MariaDB's scripts.
+func TestRepositoryIsUsedOnlyIfItsPathIsShortAndPlain(t *testing.T) {
 	top, err := os.MkdirTemp("/tmp", "place-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(top) })
-	id := identity{uid: os.Getuid(), gid: os.Getgid()}
+	id := systemUsers{uid: os.Getuid(), gid: os.Getgid()}
 	for name, own := range map[string]bool{
 		"clone": true, "a clone": false, "it's": false, "$HOME": false, "a:b": false, "klön": false,
 		"a/clone/that/lies/much/too/deep/for/sockets": false,
@@ -62,19 +63,18 @@ func TestPlaceIsOneThatServersCanWorkIn(t *testing.T) {
 		if got := strings.HasPrefix(p.servers, repo) && strings.HasPrefix(p.labs, repo); got != own {
 			t.Errorf("%s: %+v", repo, p)
 		}
-		if lab := filepath.Join(p.labs, longestLab); len(lab) > maxPath {
+		if lab := filepath.Join(p.labs, longestLabName); len(lab) > maxLabDirLength {
 			t.Errorf("%s is too deep", lab)
 		}
 	}
 }
 
-// A machine without a server and without apt gets an error that says what to
-// do, and nothing half-made is left.
-func TestNoServerIsAnError(t *testing.T) {
+// TestFailedDownloadNamesTheFixAndLeavesNoFiles covers a machine that has neither a server nor apt.
+func TestFailedDownloadNamesTheFixAndLeavesNoFiles(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	for _, e := range []*engine{mysqlEngine(), mariadbEngine()} {
 		cache := t.TempDir()
-		s, err := unpacked(t.Context(), unpackedIn(e, cache, e.name), "", io.Discard)
+		s, err := ensureUnpacked(t.Context(), describeUnpackedServer(e, cache, e.name), "", io.Discard)
 		if err == nil {
 			t.Fatalf("got a server from nowhere: %s", s)
 		}
@@ -93,21 +93,21 @@ func TestNoServerIsAnError(t *testing.T) {
 	}
 }
 
-// A series that Debian does not have is an error that names those it has.
-func TestSeriesOfServers(t *testing.T) {
+// TestServerIsSelectedBySeries also checks that the error for a series that Debian lacks names the available ones.
+func TestServerIsSelectedBySeries(t *testing.T) {
 	if _, err := Servers(t.Context(), MariaDB, "11.4", io.Discard); err == nil || !strings.Contains(err.Error(), "10.11 and 11.8") {
 		t.Errorf("MariaDB 11.4: %v", err)
 	}
 	for series, want := range map[string]bool{"": true, "11.8": true, "11": true, "1": false, "11.8.9": false, "10.11": false} {
-		if s := (&Server{Version: "11.8.9"}); s.in(series) != want {
+		if s := (&Server{Version: "11.8.9"}); s.isInSeries(series) != want {
 			t.Errorf("11.8.9 in series %q: want %t", series, want)
 		}
 	}
 }
 
-// A server of the other engine, or too old, is not taken, nor one without its
-// tools.
-func TestInstalledServerMustFit(t *testing.T) {
+// TestInstalledServerMustBeSupportedAndComplete checks that a server is not used if it is of the other engine, is too
+// old, or lacks one of its tools.
+func TestInstalledServerMustBeSupportedAndComplete(t *testing.T) {
 	mysql, mariadb := mysqlEngine(), mariadbEngine()
 	for _, tt := range []struct {
 		engine *engine
@@ -130,28 +130,28 @@ func TestInstalledServerMustFit(t *testing.T) {
 		t.Setenv("PATH", dir)
 		script := "#!/bin/sh\necho '" + filepath.Join(dir, "server") + "  " + tt.text + "'\n"
 		for _, program := range tt.engine.programs {
-			if s, ok := installed(t.Context(), tt.engine, ""); ok {
+			if s, ok := findInstalledServer(t.Context(), tt.engine, ""); ok {
 				t.Errorf("%q: taken without %s as %+v", tt.text, program, s)
 			}
 			if err := os.WriteFile(filepath.Join(dir, program), []byte(script), 0o755); err != nil {
 				t.Fatal(err)
 			}
 		}
-		s, ok := installed(t.Context(), tt.engine, "")
+		s, ok := findInstalledServer(t.Context(), tt.engine, "")
 		if ok != (tt.want != "") || ok && (s.Version != tt.want || s.Engine != tt.engine.name) {
 			t.Errorf("%s, %q: taken %t as %+v, want %q", tt.engine.name, tt.text, ok, s, tt.want)
 		}
 	}
 }
 
-func TestLabsClaimNetworksOfTheirOwn(t *testing.T) {
+func TestConcurrentLabsClaimDifferentSubnets(t *testing.T) {
 	const labs = 5
 	got := make([]int, labs)
 	var wg sync.WaitGroup
 	for i := range got {
 		dir := t.TempDir()
 		wg.Go(func() {
-			x, err := claim(context.Background(), dir, 3)
+			x, err := claimSubnet(context.Background(), dir, 3)
 			if err != nil {
 				t.Error(err)
 				return
@@ -159,7 +159,7 @@ func TestLabsClaimNetworksOfTheirOwn(t *testing.T) {
 			got[i] = x
 		})
 		t.Cleanup(func() {
-			if err := unclaim(got[i], dir); err != nil {
+			if err := releaseSubnet(got[i], dir); err != nil {
 				t.Error(err)
 			}
 		})
@@ -174,10 +174,10 @@ func TestLabsClaimNetworksOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestSetReachesAnyKey(t *testing.T) {
+func TestSetPathSetsNestedKeys(t *testing.T) {
 	conf := yamlMap{"policy": yamlMap{"broken_for": "5s"}}
 	for key, value := range map[string]string{"policy.broken_for": "10s", "policy.budget.node_per_day": "3", "lease.ttl": "1m", "donor.primary": "never"} {
-		if err := conf.put(key, value); err != nil {
+		if err := conf.setPath(key, value); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -185,7 +185,7 @@ func TestSetReachesAnyKey(t *testing.T) {
 	if policy["broken_for"] != "10s" || policy["budget"].(yamlMap)["node_per_day"] != 3 || conf["lease"].(yamlMap)["ttl"] != "1m" {
 		t.Errorf("got %v", conf)
 	}
-	if err := conf.put("a.b", "[1, "); err == nil {
+	if err := conf.setPath("a.b", "[1, "); err == nil {
 		t.Error("broken YAML was accepted")
 	}
 }

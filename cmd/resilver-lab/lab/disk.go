@@ -36,11 +36,11 @@ const LayoutMount = "mount"
 // Only root can have it.
 const LayoutScattered = "scattered"
 
-func checkLayout(name string, id identity) error {
+func checkLayout(name string, id systemUsers) error {
 	switch {
 	case !slices.Contains(layouts, name):
 		return fmt.Errorf("unknown layout %q: use one of %s", name, strings.Join(layouts, ", "))
-	case (name == LayoutMount || name == LayoutScattered) && !id.root:
+	case (name == LayoutMount || name == LayoutScattered) && !id.isRoot:
 		return fmt.Errorf("layout %s needs root to mount file systems", name)
 	}
 	return nil
@@ -49,14 +49,14 @@ func checkLayout(name string, id identity) error {
 // ExtDir is where servers of LayoutScattered see their tables' directory.
 func (c *Cluster) ExtDir() string { return filepath.Join(c.Dir, "ext") }
 
-// inside is a command line that runs where the node's programs do: in its
+// wrapInNamespaces is a command line that runs where the node's programs do: in its
 // network, and where they see ExtDir.
-func (n *Node) inside(argv []string) []string {
+func (n *Node) wrapInNamespaces(argv []string) []string {
 	if n.cluster.setup.Layout != LayoutScattered {
-		return n.onHost(argv)
+		return n.wrapInNetwork(argv)
 	}
 	const bind = `mount --bind "$0" "$1" && shift && exec "$@"`
-	return n.onHost(append([]string{"unshare", "--mount", "--propagation", "private", "sh", "-c", bind, n.TablesDir(), n.cluster.ExtDir()}, argv...))
+	return n.wrapInNetwork(append([]string{"unshare", "--mount", "--propagation", "private", "sh", "-c", bind, n.TablesDir(), n.cluster.ExtDir()}, argv...))
 }
 
 // LogDir is where a server of LayoutSplit has its binary and relay logs.
@@ -77,7 +77,7 @@ func (n *Node) layoutOptions() []string {
 	case LayoutMount:
 		return n.cluster.engine.mountOptions
 	case LayoutScattered:
-		return n.cluster.engine.directories(n.cluster.ExtDir())
+		return n.cluster.engine.dataDirectoryOptions(n.cluster.ExtDir())
 	}
 	return append([]string{
 		"log_bin=" + filepath.Join(n.LogDir(), "binlog"),
@@ -85,26 +85,26 @@ func (n *Node) layoutOptions() []string {
 		"innodb_data_home_dir=" + n.InnoDBDir(),
 		"innodb_log_group_home_dir=" + n.InnoDBDir(),
 		"innodb_undo_directory=" + n.InnoDBDir(),
-	}, append(n.cluster.engine.splitOptions(n), n.cluster.engine.directories(n.TablesDir())...)...)
+	}, append(n.cluster.engine.splitOptions(n), n.cluster.engine.dataDirectoryOptions(n.TablesDir())...)...)
 }
 
 // applyLayout moves out of the flat datadir what the layout has elsewhere.
 func (n *Node) applyLayout() error {
 	switch n.cluster.setup.Layout {
 	case LayoutMount:
-		return n.bind()
+		return n.makeDatadirMountPoint()
 	case LayoutScattered:
-		return errors.Join(os.MkdirAll(n.cluster.ExtDir(), 0o755), n.cluster.id.mkdirOwned(n.TablesDir(), 0o755))
+		return errors.Join(os.MkdirAll(n.cluster.ExtDir(), 0o755), n.cluster.users.mkdirOwned(n.TablesDir(), 0o755))
 	case LayoutFlat:
 		return nil
 	}
 	disk := filepath.Join(n.dir, "disk")
 	for _, dir := range []string{n.InnoDBDir(), n.TablesDir(), disk} {
-		if err := n.cluster.id.mkdirOwned(dir, 0o755); err != nil {
+		if err := n.cluster.users.mkdirOwned(dir, 0o755); err != nil {
 			return err
 		}
 	}
-	for _, pattern := range append([]string{"ibdata1", "ib_buffer_pool"}, n.cluster.engine.split...) {
+	for _, pattern := range append([]string{"ibdata1", "ib_buffer_pool"}, n.cluster.engine.splitFilePatterns...) {
 		found, _ := filepath.Glob(filepath.Join(n.Datadir, pattern)) // the patterns are good ones
 		for _, path := range found {
 			if err := os.Rename(path, filepath.Join(n.InnoDBDir(), filepath.Base(path))); err != nil {
@@ -119,40 +119,40 @@ func (n *Node) applyLayout() error {
 	return os.WriteFile(filepath.Join(n.InnoDBDir(), "undo_notes.txt"), []byte("not mysqld's\n"), 0o644)
 }
 
-// volume is the directory that is bound to the datadir of LayoutMount.
-func (n *Node) volume() string { return filepath.Join(n.dir, "volume") }
+// volumeDir returns the directory that is bind-mounted on the datadir in LayoutMount.
+func (n *Node) volumeDir() string { return filepath.Join(n.dir, "volume") }
 
-// bind makes the datadir a mount point.
-func (n *Node) bind() error {
+// makeDatadirMountPoint makes the datadir a mount point.
+func (n *Node) makeDatadirMountPoint() error {
 	// mkfs leaves lost+found at the top of a file system, for root alone.
-	lost := filepath.Join(n.volume(), "lost+found")
-	if err := errors.Join(os.Rename(n.Datadir, n.volume()), os.Mkdir(lost, 0o700), os.Mkdir(n.Datadir, 0o700)); err != nil {
+	lost := filepath.Join(n.volumeDir(), "lost+found")
+	if err := errors.Join(os.Rename(n.Datadir, n.volumeDir()), os.Mkdir(lost, 0o700), os.Mkdir(n.Datadir, 0o700)); err != nil {
 		return fmt.Errorf("move the datadir to a volume: %w", err)
 	}
-	return n.mount()
+	return n.ensureDatadirMounted()
 }
 
-// mount binds the volume where it is not, as after a reboot.
-func (n *Node) mount() error {
+// ensureDatadirMounted binds the volume where it is not, as after a reboot.
+func (n *Node) ensureDatadirMounted() error {
 	if n.cluster.setup.Layout != LayoutMount {
 		return nil
 	}
-	volume, err := os.Stat(n.volume())
+	volume, err := os.Stat(n.volumeDir())
 	if err != nil {
 		return fmt.Errorf("mount the datadir: %w", err)
 	}
 	if now, err := os.Stat(n.Datadir); err == nil && os.SameFile(now, volume) {
 		return nil
 	}
-	if err := unix.Mount(n.volume(), n.Datadir, "", unix.MS_BIND, ""); err != nil {
+	if err := unix.Mount(n.volumeDir(), n.Datadir, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("mount the datadir: %w", err)
 	}
 	return nil
 }
 
-// unmount takes off what is mounted for the node, its datadir or its whole disk,
+// unmountAll takes off what is mounted for the node, its datadir or its whole disk,
 // so that the lab's directory can be removed.
-func (n *Node) unmount() error {
+func (n *Node) unmountAll() error {
 	for _, dir := range []string{n.Datadir, n.dir} {
 		err := unix.Unmount(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		// EINVAL: nothing is mounted there. EPERM: a user who may not unmount has mounted nothing.
@@ -163,30 +163,31 @@ func (n *Node) unmount() error {
 	return nil
 }
 
-// diskOptions make ext4 as forgetful as it can be: nothing is written because
-// some seconds have passed, nor because a file was replaced by rename.
-const diskOptions = "loop,commit=600,noauto_da_alloc"
+// diskMountOptions make ext4 lose as much as it may in a power cut. It flushes nothing merely because a few seconds
+// have passed, or because a rename has replaced a file.
+const diskMountOptions = "loop,commit=600,noauto_da_alloc"
 
-// A node's own disk, as an image beside its directory.
-func (n *Node) image() string { return n.dir + ".ext4" }
+// diskImage returns the path of the image file that backs the node's loopback disk.
+func (n *Node) diskImage() string { return n.dir + ".ext4" }
 
-// ownDisk moves a directory onto a disk of its own: directory, image, megabytes.
-const ownDisk = `mv "$0" "$0.aside" && mkdir "$0" && truncate -s "$2M" "$1"
+// moveToLoopDiskScript moves a directory onto a new loopback disk. Its arguments are the directory, the image file and
+// the size in megabytes.
+const moveToLoopDiskScript = `mv "$0" "$0.aside" && mkdir "$0" && truncate -s "$2M" "$1"
 mkfs.ext4 -q -F -E lazy_itable_init=1,lazy_journal_init=1 "$1"
-mount -o ` + diskOptions + ` "$1" "$0"
+mount -o ` + diskMountOptions + ` "$1" "$0"
 cp -a "$0.aside/." "$0" && sync --file-system "$0" && rm -r "$0.aside"`
 
 // OwnDisk puts a node that is at rest on a file system of its own, of at most
 // so many megabytes, whose power can be cut. Only root can have it.
 func (n *Node) OwnDisk(ctx context.Context, mb int64) error {
-	if _, err := output(ctx, "sh", "-ec", ownDisk, n.dir, n.image(), fmt.Sprint(mb)); err != nil {
+	if _, err := runCommand(ctx, "sh", "-ec", moveToLoopDiskScript, n.dir, n.diskImage(), fmt.Sprint(mb)); err != nil {
 		return fmt.Errorf("%s: create a loopback disk: %w", n.Name, err)
 	}
 	return nil
 }
 
 func (n *Node) mountDisk(ctx context.Context) error {
-	_, err := output(ctx, "mount", "-o", diskOptions, n.image(), n.dir)
+	_, err := runCommand(ctx, "mount", "-o", diskMountOptions, n.diskImage(), n.dir)
 	return err
 }
 
@@ -214,7 +215,7 @@ func (n *Node) PowerCut(ctx context.Context) error {
 	if err := n.FailDisk(); err != nil {
 		return err
 	}
-	if err := n.cluster.killStrays(ctx, n); err != nil {
+	if err := n.cluster.killAllProcesses(ctx, n); err != nil {
 		return err
 	}
 	err := WaitFor(ctx, time.Minute, n.Name+"'s disk to be free", func(context.Context) (bool, string) {
@@ -224,7 +225,7 @@ func (n *Node) PowerCut(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := n.diskReleased(ctx); err != nil {
+	if err := n.waitDiskReleased(ctx); err != nil {
 		return err
 	}
 	if err := n.mountDisk(ctx); err != nil {
@@ -251,14 +252,14 @@ func (n *Node) changeBootID() error {
 	return os.WriteFile(path, bytes.ReplaceAll(stored, bytes.TrimSpace(boot), []byte("before-the-power-cut")), 0o600)
 }
 
-// diskReleased waits until no process has the disk mounted. A private server of
+// waitDiskReleased waits until no process has the disk mounted. A private server of
 // another lab may run in a mount namespace of its own, with a copy of all mounts
 // in it: as long as it lives, to mount the disk gives the dead file system again.
-func (n *Node) diskReleased(ctx context.Context) error {
+func (n *Node) waitDiskReleased(ctx context.Context) error {
 	return WaitFor(ctx, 3*time.Minute, n.Name+"'s disk to be released", func(context.Context) (bool, string) {
 		loops, err := filepath.Glob("/sys/block/loop*/loop/backing_file")
 		for _, loop := range loops {
-			if image, err := os.ReadFile(loop); err == nil && strings.TrimSpace(string(image)) == n.image() {
+			if image, err := os.ReadFile(loop); err == nil && strings.TrimSpace(string(image)) == n.diskImage() {
 				return false, "still attached to " + loop
 			}
 		}

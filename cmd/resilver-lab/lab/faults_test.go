@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFaultsAreTold(t *testing.T) {
+func TestFaultsHaveUniqueNamesAndSummaries(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range Faults() {
 		if seen[f.Name] || f.Summary == "" || strings.Contains(f.Name, " ") || f.inject == nil {
@@ -13,7 +13,7 @@ func TestFaultsAreTold(t *testing.T) {
 		}
 		seen[f.Name] = true
 		if f.Only != "" {
-			if _, err := engineOf(f.Only); err != nil {
+			if _, err := engineNamed(f.Only); err != nil {
 				t.Errorf("fault %s: %v", f.Name, err)
 			}
 		}
@@ -31,13 +31,13 @@ func TestAFaultOfTheOtherEngineIsRefused(t *testing.T) {
 	}
 }
 
-func TestFirstOfASet(t *testing.T) {
+func TestFirstGTIDReturnsTheStartOfASet(t *testing.T) {
 	for set, want := range map[string]string{
 		"a-b:5":             "a-b:5",
 		"a-b:5-7:9":         "a-b:5",
 		"a-b:5:9,\nc-d:1-2": "a-b:5",
 	} {
-		if got := firstOf(set); got != want {
+		if got := firstGTID(set); got != want {
 			t.Errorf("first of %q: %q, want %q", set, got, want)
 		}
 	}

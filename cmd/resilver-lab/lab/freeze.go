@@ -59,7 +59,7 @@ func (n *Node) checkThawed() error {
 
 // diskIoctl sends a request to the node's OwnDisk, and never to another file system.
 func (n *Node) diskIoctl(request uint) (err error) {
-	if !exists(n.image()) {
+	if !exists(n.diskImage()) {
 		return errNoOwnDisk
 	}
 	dir, err := os.Open(n.dir)
@@ -71,7 +71,7 @@ func (n *Node) diskIoctl(request uint) (err error) {
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
 
-	if !storedInImage(dir, n.image()) {
+	if !storedInImage(dir, n.diskImage()) {
 		return errNoOwnDisk
 	}
 	return unix.IoctlSetInt(int(dir.Fd()), request, 0)

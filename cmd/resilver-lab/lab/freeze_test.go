@@ -13,7 +13,7 @@ func TestDiskIoctlRefusesOtherFileSystems(t *testing.T) {
 		t.Errorf("without an image: got %v, want %v", err, errNoOwnDisk)
 	}
 
-	if err := os.WriteFile(n.image(), nil, 0o600); err != nil {
+	if err := os.WriteFile(n.diskImage(), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.diskIoctl(ioctlThaw); !errors.Is(err, errNoOwnDisk) {

@@ -17,11 +17,11 @@ import (
 	"resilver/cmd/resilver-lab/ledger"
 )
 
-// ledgerFile has the acknowledged rows of all loads of this lab.
+// ledgerFile returns the path of the file that lists the acknowledged rows of all loads of this lab.
 func (c *Cluster) ledgerFile() string { return filepath.Join(c.Dir, "acknowledged") }
 
-// writeDeadline bounds one transaction of the load.
-const writeDeadline = 10 * time.Second
+// writeTimeout bounds one transaction of the load.
+const writeTimeout = 10 * time.Second
 
 // LoadResult is what a load did.
 type LoadResult struct {
@@ -40,7 +40,7 @@ type Load struct {
 	writes  ledger.Ledger
 	connect func(context.Context) (*sql.Conn, error)
 	conn    *sql.Conn // nil: to be opened
-	failed  error     // set before done is closed
+	runErr  error     // set before done is closed
 
 	mu            sync.Mutex
 	measuredUntil time.Time // the last acknowledgement that LongestGap has seen
@@ -48,12 +48,12 @@ type Load struct {
 
 // StartLoad begins to write rate rows a second. Only one load runs in a lab.
 func (c *Cluster) StartLoad(ctx context.Context, rate int) (*Load, error) {
-	return c.startLoad(ctx, rate, c.atPrimary)
+	return c.startLoad(ctx, rate, c.connectToPrimary)
 }
 
-// atPrimary is a session at the server that accepts writes. On MariaDB the lab's account could write
+// connectToPrimary is a session at the server that accepts writes. On MariaDB the lab's account could write
 // at any.
-func (c *Cluster) atPrimary(ctx context.Context) (*sql.Conn, error) {
+func (c *Cluster) connectToPrimary(ctx context.Context) (*sql.Conn, error) {
 	primary, err := c.Primary(ctx)
 	if err != nil {
 		return nil, err
@@ -75,21 +75,21 @@ func (c *Cluster) Write(ctx context.Context, rate int, statement string) {
 	tick := time.NewTicker(time.Second / time.Duration(rate))
 	defer tick.Stop()
 	for ; ctx.Err() == nil; <-tick.C {
-		conn, err := c.atPrimary(ctx)
+		conn, err := c.connectToPrimary(ctx)
 		if err != nil {
 			continue
 		}
-		for ; runAll(ctx, conn, statement) == nil; <-tick.C {
+		for ; execAll(ctx, conn, statement) == nil; <-tick.C {
 		}
 		_ = conn.Close() // it may be broken already
 	}
 }
 
-// clientAccount may write the lab's tables, and nothing more.
+// clientAccount is the account of the lab's clients. It has privileges only on the lab's tables.
 const clientAccount = "lab_client"
 
 func (c *Cluster) createClientAccount(ctx context.Context) (password string, err error) {
-	password, err = c.password(replPassword)
+	password, err = c.readPassword(replicationPasswordFile)
 	if err != nil {
 		return "", err
 	}
@@ -157,7 +157,7 @@ func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.
 	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("a load is already running in this lab: %w", err), file.Close())
 	}
-	next, err := c.nextWrite(ctx)
+	next, err := c.nextWriteID(ctx)
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
@@ -166,12 +166,12 @@ func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.
 	l.writes.StartAt(next)
 	go func() {
 		defer close(l.done)
-		l.failed = l.run(ctx, time.Second/time.Duration(rate))
+		l.runErr = l.run(ctx, time.Second/time.Duration(rate))
 	}()
 	return l, nil
 }
 
-func (c *Cluster) nextWrite(ctx context.Context) (next uint64, err error) {
+func (c *Cluster) nextWriteID(ctx context.Context) (next uint64, err error) {
 	primary, err := c.Primary(ctx)
 	if err != nil {
 		return 0, err
@@ -224,7 +224,7 @@ func (l *Load) Done() <-chan struct{} { return l.done }
 func (l *Load) Stop() (LoadResult, error) {
 	l.cancel()
 	<-l.done
-	return l.Progress(), l.failed
+	return l.Progress(), l.runErr
 }
 
 func (l *Load) run(ctx context.Context, every time.Duration) (err error) {
@@ -246,7 +246,7 @@ func (l *Load) run(ctx context.Context, every time.Duration) (err error) {
 // write inserts one row and updates an old one. It returns an error only if it cannot save an acknowledged row for
 // Check. Errors that Stop causes are not recorded.
 func (l *Load) write(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, writeDeadline)
+	bounded, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 
 	if l.conn == nil {
@@ -263,7 +263,7 @@ func (l *Load) write(ctx context.Context) error {
 	write := l.writes.Begin()
 	body := fmt.Sprintf("row %d of the load, written at %s", write.ID, write.Sent.UTC().Format(time.RFC3339Nano))
 	write.Checksum = crc32.ChecksumIEEE([]byte(body))
-	err := runAll(bounded, l.conn,
+	err := execAll(bounded, l.conn,
 		"BEGIN",
 		fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, %d, '%s')", write.ID, write.Checksum, body),
 		// A large prime's multiples visit the rows far apart from each other.
@@ -280,7 +280,7 @@ func (l *Load) write(ctx context.Context) error {
 	return ledger.Append(l.file, write)
 }
 
-// disconnect ends the load's session, and what it had not committed.
+// disconnect closes the load's connection, which rolls back any open transaction.
 func (l *Load) disconnect() {
 	if l.conn != nil {
 		_ = l.conn.Close() // it may be broken already

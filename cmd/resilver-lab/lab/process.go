@@ -58,20 +58,20 @@ func (n *Node) PID(p Program) int {
 		return 0
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil || pid <= 1 || !alive(pid) {
+	if err != nil || pid <= 1 || !isAlive(pid) {
 		return 0
 	}
-	if !slices.ContainsFunc(argumentsAfterExec(pid), n.namedIn) {
+	if !slices.ContainsFunc(commandLineAfterExec(pid), n.isFileNamedIn) {
 		return 0
 	}
 	return pid
 }
 
-// namedIn says whether an argument of a program names a file of this node.
-func (n *Node) namedIn(arg string) bool { return strings.Contains(arg, n.dir+"/") }
+// isFileNamedIn reports whether a command-line argument contains the path of one of this node's files.
+func (n *Node) isFileNamedIn(arg string) bool { return strings.Contains(arg, n.dir+"/") }
 
-// arguments is the command line of a process, empty where it is gone.
-func arguments(pid int) []string {
+// commandLine returns the arguments of a process, or nil if it has exited.
+func commandLine(pid int) []string {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	if err != nil || len(text) == 0 {
 		return nil
@@ -79,21 +79,21 @@ func arguments(pid int) []string {
 	return strings.Split(strings.TrimSuffix(string(text), "\x00"), "\x00")
 }
 
-// argumentsAfterExec is arguments for a process that may have just been started: the kernel shows
-// an empty command line until exec has finished.
-func argumentsAfterExec(pid int) []string {
+// commandLineAfterExec is like commandLine, for a process that may have just been started. It waits, because the kernel
+// shows an empty command line until exec has finished.
+func commandLineAfterExec(pid int) []string {
 	deadline := time.Now().Add(2 * time.Second)
 	for {
-		args := arguments(pid)
-		if len(args) > 0 || !alive(pid) || time.Now().After(deadline) {
+		args := commandLine(pid)
+		if len(args) > 0 || !isAlive(pid) || time.Now().After(deadline) {
 			return args
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// alive says that a process runs; a zombie does not.
-func alive(pid int) bool {
+// isAlive reports whether a process exists and is not a zombie.
+func isAlive(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false
@@ -102,10 +102,10 @@ func alive(pid int) bool {
 	return ok && len(after) > 0 && after[0] != 'Z' && after[0] != 'X'
 }
 
-// launch starts a program that stays when the lab's own process ends: in a
+// startDetached starts a program that stays when the lab's own process ends: in a
 // session of its own, its output appended to a log. ended is called when it
 // ends, if that is while the lab's process lives.
-func launch(argv, env []string, logFile, pidFile string, ended func()) (err error) {
+func startDetached(argv, env []string, logFile, pidFile string, ended func()) (err error) {
 	log, err := os.OpenFile(logFile, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
@@ -139,20 +139,20 @@ func launch(argv, env []string, logFile, pidFile string, ended func()) (err erro
 func (n *Node) Signal(p Program, sig syscall.Signal) error {
 	pid := n.PID(p)
 	if pid == 0 {
-		return n.notRunning(p)
+		return n.notRunningError(p)
 	}
-	return signal(pid, sig)
+	return sendSignal(pid, sig)
 }
 
-func (n *Node) notRunning(p Program) error {
+func (n *Node) notRunningError(p Program) error {
 	if n.IsArbiter() && p != Sidecar {
 		return fmt.Errorf("%s has no %s process: an arbiter runs only a %s", n.Name, p, Sidecar)
 	}
 	return fmt.Errorf("%s: %s is not running", n.Name, p)
 }
 
-// signal reaches a process that may have ended meanwhile.
-func signal(pid int, sig syscall.Signal) error {
+// sendSignal sends a signal to a process. It is not an error if the process has already exited.
+func sendSignal(pid int, sig syscall.Signal) error {
 	if err := syscall.Kill(pid, sig); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("signal process %d: %w", pid, err)
 	}
@@ -162,16 +162,16 @@ func signal(pid int, sig syscall.Signal) error {
 // Kill ends a program with SIGKILL and waits until it is gone.
 func (n *Node) Kill(ctx context.Context, p Program) error {
 	if n.PID(p) == 0 {
-		return n.notRunning(p)
+		return n.notRunningError(p)
 	}
-	return n.end(ctx, p, 0)
+	return n.stopProgram(ctx, p, 0)
 }
 
 // Die ends all that runs on a node at once, as a power cut does.
 func (n *Node) Die() error {
 	for _, p := range []Program{Sidecar, Supervisor, Mysqld} {
 		if pid := n.PID(p); pid != 0 { // mysqld may end with its supervisor
-			if err := signal(pid, syscall.SIGKILL); err != nil {
+			if err := sendSignal(pid, syscall.SIGKILL); err != nil {
 				return err
 			}
 		}
@@ -179,36 +179,36 @@ func (n *Node) Die() error {
 	return nil
 }
 
-// end asks a program to stop and kills it after the grace; nothing to do
+// stopProgram asks a program to stop and kills it after the grace; nothing to do
 // where it does not run.
-func (n *Node) end(ctx context.Context, p Program, grace time.Duration) error {
+func (n *Node) stopProgram(ctx context.Context, p Program, grace time.Duration) error {
 	pid := n.PID(p)
 	if pid == 0 {
 		return nil
 	}
 	if grace > 0 {
-		if err := signal(pid, syscall.SIGTERM); err != nil {
+		if err := sendSignal(pid, syscall.SIGTERM); err != nil {
 			return err
 		}
-		if n.waitGone(ctx, pid, p, grace) == nil {
+		if n.waitForExit(ctx, pid, p, grace) == nil {
 			return nil
 		}
 	}
-	if err := signal(pid, syscall.SIGKILL); err != nil {
+	if err := sendSignal(pid, syscall.SIGKILL); err != nil {
 		return err
 	}
-	return n.waitGone(ctx, pid, p, 30*time.Second)
+	return n.waitForExit(ctx, pid, p, 30*time.Second)
 }
 
-func (n *Node) waitGone(ctx context.Context, pid int, p Program, within time.Duration) error {
+func (n *Node) waitForExit(ctx context.Context, pid int, p Program, within time.Duration) error {
 	return WaitFor(ctx, within, fmt.Sprintf("%s on %s to exit", p, n.Name), func(context.Context) (bool, string) {
-		return !alive(pid), fmt.Sprintf("process %d is still running", pid)
+		return !isAlive(pid), fmt.Sprintf("process %d is still running", pid)
 	})
 }
 
-// strays are processes of these nodes beyond their pid files: private mysqlds
+// findProcesses are processes of these nodes beyond their pid files: private mysqlds
 // of a rebuild, children of a sidecar that was killed.
-func (c *Cluster) strays(nodes ...*Node) ([]int, error) {
+func (c *Cluster) findProcesses(nodes ...*Node) ([]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
@@ -216,10 +216,10 @@ func (c *Cluster) strays(nodes ...*Node) ([]int, error) {
 	var pids []int
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
-		if err != nil || pid == os.Getpid() || !alive(pid) {
+		if err != nil || pid == os.Getpid() || !isAlive(pid) {
 			continue
 		}
-		if args := arguments(pid); c.isProgramOf(args, nodes) {
+		if args := commandLine(pid); c.isProgramOf(args, nodes) {
 			pids = append(pids, pid)
 		}
 	}
@@ -231,19 +231,19 @@ func (c *Cluster) strays(nodes ...*Node) ([]int, error) {
 func (c *Cluster) isProgramOf(args []string, nodes []*Node) bool {
 	programs := []string{"mysqld", "mariadbd", "mariadb-backup", "mbstream"}
 	ours := func(arg string) bool { return slices.Contains(programs, filepath.Base(arg)) }
-	named := func(n *Node) bool { return slices.ContainsFunc(args, n.namedIn) }
+	named := func(n *Node) bool { return slices.ContainsFunc(args, n.isFileNamedIn) }
 	return len(args) > 0 && (args[0] == c.setup.Resilver || slices.ContainsFunc(args, ours)) && slices.ContainsFunc(nodes, named)
 }
 
-// killStrays ends them.
-func (c *Cluster) killStrays(ctx context.Context, nodes ...*Node) error {
+// killAllProcesses kills every process that findProcesses finds for these nodes, and waits until none is left.
+func (c *Cluster) killAllProcesses(ctx context.Context, nodes ...*Node) error {
 	return WaitFor(ctx, 30*time.Second, "the lab's processes to exit", func(context.Context) (bool, string) {
-		pids, err := c.strays(nodes...)
+		pids, err := c.findProcesses(nodes...)
 		if err != nil {
 			return false, err.Error()
 		}
 		for _, pid := range pids {
-			if err := signal(pid, syscall.SIGKILL); err != nil {
+			if err := sendSignal(pid, syscall.SIGKILL); err != nil {
 				return false, err.Error()
 			}
 		}
@@ -251,9 +251,9 @@ func (c *Cluster) killStrays(ctx context.Context, nodes ...*Node) error {
 	})
 }
 
-// command is a program that is waited for: in a group of its own, which dies
-// with the context.
-func command(ctx context.Context, program string, args ...string) *exec.Cmd {
+// newCommand prepares a command that the caller waits for. It runs in its own process group, which is killed when ctx
+// is cancelled.
+func newCommand(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -261,10 +261,10 @@ func command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// output runs a program and returns what it printed; its last words on
+// runCommand runs a program and returns what it printed; its last words on
 // stderr are part of the error.
-func output(ctx context.Context, program string, args ...string) ([]byte, error) {
-	cmd := command(ctx, program, args...)
+func runCommand(ctx context.Context, program string, args ...string) ([]byte, error) {
+	cmd := newCommand(ctx, program, args...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); err != nil {
@@ -273,14 +273,14 @@ func output(ctx context.Context, program string, args ...string) ([]byte, error)
 	return out.Bytes(), nil
 }
 
-// lastLines cuts a text to its end, for an error.
+// lastLines returns the last n lines of text.
 func lastLines(text string, n int) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-// tail returns the last lines of a log, or why there are none.
-func tail(path string, n int) string {
+// tailFile returns the last n lines of a file, or the error message if it cannot be read.
+func tailFile(path string, n int) string {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err.Error()

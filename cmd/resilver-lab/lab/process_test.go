@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// TestPIDOfAStartingProgram: a program is found from the moment that it is launched, also while
-// a wrapper executes it. Otherwise a stop right after a start would do nothing.
-func TestPIDOfAStartingProgram(t *testing.T) {
+// TestPIDFindsAProgramThatIsStillStarting checks that a program is found from the moment of its launch, even while a
+// wrapper is executing it. Otherwise a stop right after a start would do nothing.
+func TestPIDFindsAProgramThatIsStillStarting(t *testing.T) {
 	dir := t.TempDir()
 	n := &Node{dir: dir}
 	n.SidecarPIDFile = filepath.Join(dir, "pid")
@@ -20,7 +20,7 @@ func TestPIDOfAStartingProgram(t *testing.T) {
 
 	ended := make(chan struct{})
 	wrapped := append(strings.Fields(strings.Repeat("env ", 50)), "tail", "-f", log)
-	if err := launch(wrapped, nil, log, n.SidecarPIDFile, func() { close(ended) }); err != nil {
+	if err := startDetached(wrapped, nil, log, n.SidecarPIDFile, func() { close(ended) }); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(n.SidecarPIDFile)
@@ -32,7 +32,7 @@ func TestPIDOfAStartingProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() {
-		_ = signal(want, syscall.SIGKILL)
+		_ = sendSignal(want, syscall.SIGKILL)
 		<-ended
 	}()
 

@@ -62,7 +62,7 @@ func (c *Cluster) StartProxySQL(ctx context.Context, setupCommand string) (*Prox
 	}
 
 	p := &ProxySQL{
-		Address:        c.clients().Address + ":6033",
+		Address:        c.clientHost().Address + ":6033",
 		cluster:        c,
 		adminPassword:  rand.Text(),
 		dir:            filepath.Join(c.Dir, "proxysql"),
@@ -89,7 +89,7 @@ func (c *Cluster) StartProxySQL(ctx context.Context, setupCommand string) (*Prox
 // configure writes the files of both processes, and prepares p.Admin.
 func (p *ProxySQL) configure() error {
 	const adminAddress = "127.0.0.1:6032" // as in the example; this is the loopback of the clients' namespace
-	example, err := p.example("proxysql.yaml")
+	example, err := p.exampleFile("proxysql.yaml")
 	if err != nil {
 		return err
 	}
@@ -118,8 +118,8 @@ func (p *ProxySQL) configure() error {
 	return nil
 }
 
-// example returns a shipped file with the lab's addresses.
-func (p *ProxySQL) example(name string) (string, error) {
+// exampleFile returns a shipped file with the lab's addresses.
+func (p *ProxySQL) exampleFile(name string) (string, error) {
 	text, err := deploy.Files.ReadFile("proxysql/" + name)
 	var addresses []string
 	for i, n := range p.cluster.Nodes {
@@ -135,7 +135,7 @@ func (p *ProxySQL) setUp(ctx context.Context, command string) error {
 		return err
 	}
 	p.clientPassword = password
-	script, err := p.example("setup.sql")
+	script, err := p.exampleFile("setup.sql")
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (p *ProxySQL) setUp(ctx context.Context, command string) error {
 	if err := os.WriteFile(filepath.Join(p.dir, "setup.sql"), []byte(script), 0o600); err != nil {
 		return err
 	}
-	argv := p.cluster.clients().onHost([]string{"sh", "-c", command})
+	argv := p.cluster.clientHost().wrapInNetwork([]string{"sh", "-c", command})
 	if err := runAsOperator(ctx, p.dir, p.cluster.setup.Client, p.adminPassword, argv); err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (p *ProxySQL) Online(ctx context.Context, hostgroup int) ([]string, error) 
 
 // BlockHealthChecks drops the traffic from ProxySQL's host to all sidecars, until [Cluster.RestoreNetwork].
 func (p *ProxySQL) BlockHealthChecks(ctx context.Context) error {
-	return p.cluster.filter(ctx, fmt.Sprintf("add rule bridge cuts output tcp dport %d drop", httpPort))
+	return p.cluster.updateFirewall(ctx, fmt.Sprintf("add rule bridge cuts output tcp dport %d drop", httpPort))
 }
 
 // ProxyLog is the path of ProxySQL's log.
@@ -211,14 +211,14 @@ func (p *ProxySQL) ControllerLog() string { return filepath.Join(p.dir, "resilve
 // StartProxy starts ProxySQL, after killing it if it runs, and waits for its admin interface.
 func (p *ProxySQL) StartProxy(ctx context.Context) error {
 	p.stopProxy()
-	stop, err := p.start(p.ProxyLog(),
+	stop, err := p.startProcess(p.ProxyLog(),
 		"proxysql", "--foreground", "--no-version-check", "--config", filepath.Join(p.dir, "proxysql.cnf"), "--datadir", p.dir)
 	if err != nil {
 		return err
 	}
 	p.stopProxy = stop
 
-	return WaitFor(ctx, showDeadline, "ProxySQL to listen", func(ctx context.Context) (bool, string) {
+	return WaitFor(ctx, settleTimeout, "ProxySQL to listen", func(ctx context.Context) (bool, string) {
 		conn, err := p.cluster.dial(ctx, "tcp", p.Address)
 		if err == nil {
 			err = errors.Join(conn.Close(), p.SQL(ctx, "SELECT 1"))
@@ -230,7 +230,7 @@ func (p *ProxySQL) StartProxy(ctx context.Context) error {
 // StartController starts `resilver proxysql`, after killing it if it runs.
 func (p *ProxySQL) StartController() error {
 	p.stopController()
-	stop, err := p.start(p.ControllerLog(), p.cluster.Binary(), "proxysql", "--config", filepath.Join(p.dir, "proxysql.yaml"))
+	stop, err := p.startProcess(p.ControllerLog(), p.cluster.Binary(), "proxysql", "--config", filepath.Join(p.dir, "proxysql.yaml"))
 	if err != nil {
 		return err
 	}
@@ -246,15 +246,15 @@ func (p *ProxySQL) Close() error {
 	return err
 }
 
-// start runs a program on the clients' host, and returns a function that kills it.
-func (p *ProxySQL) start(logPath string, argv ...string) (stop func(), err error) {
+// startProcess runs a program on the clients' host, and returns a function that kills it.
+func (p *ProxySQL) startProcess(logPath string, argv ...string) (stop func(), err error) {
 	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open the log of %s: %w", argv[0], err)
 	}
 	defer log.Close()
 
-	onHost := p.cluster.clients().onHost(argv)
+	onHost := p.cluster.clientHost().wrapInNetwork(argv)
 	cmd := exec.Command(onHost[0], onHost[1:]...)
 	cmd.Stdout = log
 	cmd.Stderr = log

@@ -34,7 +34,7 @@ func TestProxySQLSetupSendsNoComments(t *testing.T) {
 	want := []string{"SET mysql-query_retries_on_failure", "SET mysql-connect_timeout_server_max", "LOAD MYSQL VARIABLES",
 		"SAVE MYSQL VARIABLES", "INSERT INTO mysql_servers", "LOAD MYSQL SERVERS", "SAVE MYSQL SERVERS"}
 
-	for _, p := range programs(t) {
+	for _, p := range loadServerBinaries(t) {
 		t.Run(p.Version, func(t *testing.T) {
 			dir := t.TempDir()
 			if err := os.WriteFile(filepath.Join(dir, "setup.sql"), script, 0o600); err != nil {

@@ -10,7 +10,7 @@ import (
 // Attach makes the node replicate from source, whatever it did before.
 func (n *Node) Attach(ctx context.Context, source *Node) error {
 	e := n.cluster.engine
-	password, err := n.cluster.password(replPassword)
+	password, err := n.cluster.readPassword(replicationPasswordFile)
 	if err != nil {
 		return err
 	}
@@ -20,11 +20,11 @@ func (n *Node) Attach(ctx context.Context, source *Node) error {
 	}
 	statements := []string{"STOP REPLICA"}
 	if status == nil {
-		statements = append(statements, e.begin...)
+		statements = append(statements, e.beforeFirstSource...)
 	}
 	return n.SQL(ctx, append(statements,
-		e.change+fmt.Sprintf("%[1]sHOST='%[2]s', %[1]sPORT=%[3]d, %[1]sUSER='%[4]s', %[1]sPASSWORD='%[5]s', %[6]s",
-			e.prefix, source.Address, source.Port, replUser, password, e.auto+", "+n.cluster.retryOptions()),
+		e.changeSource+fmt.Sprintf("%[1]sHOST='%[2]s', %[1]sPORT=%[3]d, %[1]sUSER='%[4]s', %[1]sPASSWORD='%[5]s', %[6]s",
+			e.sourcePrefix, source.Address, source.Port, replicationUser, password, e.autoPosition+", "+n.cluster.retryOptions()),
 		"START REPLICA")...)
 }
 
@@ -49,8 +49,8 @@ func (c *Cluster) Primary(ctx context.Context) (*Node, error) {
 	return writable[0], nil
 }
 
-// columnNames renames what MariaDB calls otherwise.
-var columnNames = strings.NewReplacer("Slave", "Replica", "Master", "Source")
+// toMySQLColumnName translates the column names of MariaDB's SHOW REPLICA STATUS into those of MySQL.
+var toMySQLColumnName = strings.NewReplacer("Slave", "Replica", "Master", "Source")
 
 // Replica is SHOW REPLICA STATUS, by column; nil on a node without a source.
 // MariaDB's columns have the names that MySQL has for them.
@@ -61,7 +61,7 @@ func (n *Node) Replica(ctx context.Context) (map[string]string, error) {
 	}
 	status := make(map[string]string, len(rows[0]))
 	for column, value := range rows[0] {
-		status[columnNames.Replace(column)] = value
+		status[toMySQLColumnName.Replace(column)] = value
 	}
 	return status, nil
 }
@@ -89,7 +89,7 @@ func (n *Node) WaitReplicating(ctx context.Context, within time.Duration) error 
 // Executed are the transactions that the node has: MySQL's gtid_executed, or
 // MariaDB's position, the last transaction of each domain.
 func (n *Node) Executed(ctx context.Context) (string, error) {
-	return n.Value(ctx, n.cluster.engine.executed)
+	return n.Value(ctx, n.cluster.engine.executedGTIDsQuery)
 }
 
 // WaitExecuted waits until the node has executed a set of transactions.
@@ -103,7 +103,7 @@ func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
 	if err != nil {
 		return false, err.Error()
 	}
-	missing, err := n.cluster.engine.missing(ctx, n, gtids, have)
+	missing, err := n.cluster.engine.missingGTIDs(ctx, n, gtids, have)
 	if err != nil {
 		return false, err.Error()
 	}
@@ -115,7 +115,7 @@ func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
 // or not. A node whose receiver is stopped for good receives nothing and has
 // nothing to lose.
 func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
-	return WaitFor(ctx, showDeadline, n.Name+" to receive "+gtids, func(ctx context.Context) (bool, string) {
+	return WaitFor(ctx, settleTimeout, n.Name+" to receive "+gtids, func(ctx context.Context) (bool, string) {
 		status, err := n.Replica(ctx)
 		if err != nil {
 			return false, err.Error()
@@ -123,7 +123,7 @@ func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
 		if status == nil || status["Replica_IO_Running"] == "No" {
 			return true, ""
 		}
-		missing, err := n.cluster.engine.missing(ctx, n, gtids, n.cluster.engine.received(status))
+		missing, err := n.cluster.engine.missingGTIDs(ctx, n, gtids, n.cluster.engine.receivedGTIDs(status))
 		if err != nil {
 			return false, err.Error()
 		}

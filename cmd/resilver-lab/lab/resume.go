@@ -13,7 +13,7 @@ import (
 	"resilver/watchdog/series/seriestest"
 )
 
-// skipCount is how many of the primary's transactions a resumed replica goes past.
+// skipCount says how many of the primary's transactions a replica skips when it is repaired.
 type skipCount int
 
 const (
@@ -22,15 +22,15 @@ const (
 	skipAll
 )
 
-// resumeDeadline bounds a repair.
-const resumeDeadline = 2 * time.Minute
+// resumeTimeout limits how long the repair of a replica may take.
+const resumeTimeout = 2 * time.Minute
 
 // Resume makes a replica replicate again whatever its fault was, without a new
 // copy: with the lab's settings, relay logs fetched anew, and past what it cannot
 // apply. Its rows may differ from the primary's afterwards, and its own binary
 // logs begin anew. It is the command `resilver-lab repair`.
 func (c *Cluster) Resume(ctx context.Context, n *Node) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, resumeDeadline, fmt.Errorf("timed out after %s", resumeDeadline))
+	ctx, cancel := context.WithTimeoutCause(ctx, resumeTimeout, fmt.Errorf("timed out after %s", resumeTimeout))
 	defer cancel()
 	if err := n.StartServer(ctx); err != nil {
 		return err
@@ -42,8 +42,8 @@ func (c *Cluster) Resume(ctx context.Context, n *Node) error {
 	if primary == n {
 		return fmt.Errorf("cannot repair %s: it is the primary", n.Name)
 	}
-	i := c.injection(primary, n)
-	if err := errors.Join(i.returnLogs(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
+	i := c.newInjection(primary, n)
+	if err := errors.Join(i.restoreBinaryLogs(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
 		return fmt.Errorf("repair %s: %w", n.Name, err)
 	}
 	for skip := skipNone; ; {
@@ -56,18 +56,18 @@ func (c *Cluster) Resume(ctx context.Context, n *Node) error {
 	}
 }
 
-// returnLogs returns the logs that a fault has spoiled.
-func (i *injection) returnLogs(ctx context.Context) error {
+// restoreBinaryLogs returns the logs that a fault has spoiled.
+func (i *injection) restoreBinaryLogs(ctx context.Context) error {
 	base, err := i.primary.Value(ctx, "SELECT @@global.log_bin_basename")
 	if err != nil {
 		return err
 	}
-	kept, err := filepath.Glob(base + ".*" + keptSuffix)
+	kept, err := filepath.Glob(base + ".*" + logBackupSuffix)
 	if err != nil {
 		return err
 	}
 	for _, path := range kept {
-		if err := os.Rename(path, strings.TrimSuffix(path, keptSuffix)); err != nil {
+		if err := os.Rename(path, strings.TrimSuffix(path, logBackupSuffix)); err != nil {
 			return fmt.Errorf("restore a binary log: %w", err)
 		}
 	}
@@ -78,8 +78,8 @@ func (i *injection) returnLogs(ctx context.Context) error {
 // apply.
 func (i *injection) reattach(ctx context.Context, skip skipCount) error {
 	// The tables of positions must be there before a thread is told anything.
-	err := i.node.Alone(ctx, append(i.engine.resetSettings, fmt.Sprintf("SET GLOBAL server_id=%d", i.node.index), "SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
-		"SET GLOBAL "+i.engine.replica+"transaction_retries=DEFAULT", "SET GLOBAL "+i.engine.replica+"max_allowed_packet=DEFAULT")...)
+	err := i.replica.Alone(ctx, append(i.engine.resetSettings, fmt.Sprintf("SET GLOBAL server_id=%d", i.replica.index), "SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
+		"SET GLOBAL "+i.engine.replicaVarPrefix+"transaction_retries=DEFAULT", "SET GLOBAL "+i.engine.replicaVarPrefix+"max_allowed_packet=DEFAULT")...)
 	if err != nil {
 		return err
 	}
@@ -90,26 +90,26 @@ func (i *injection) reattach(ctx context.Context, skip skipCount) error {
 	}
 	// An applier that has half a transaction waits a minute for the rest before
 	// it stops, but not if it is killed.
-	if applier, err := i.node.Value(ctx, i.engine.applierThread); err != nil {
+	if applier, err := i.replica.Value(ctx, i.engine.applierIDQuery); err != nil {
 		return err
 	} else if applier != "" {
-		_ = i.node.SQL(ctx, "KILL "+applier) // it may have ended
+		_ = i.replica.SQL(ctx, "KILL "+applier) // it may have ended
 	}
-	if err := i.node.SQL(ctx, "STOP REPLICA"); err != nil {
+	if err := i.replica.SQL(ctx, "STOP REPLICA"); err != nil {
 		return err
 	}
-	setPosition, err := i.engine.setPosition(ctx, i.primary, i.node, skip)
+	setPosition, err := i.engine.setPositionStatement(ctx, i.primary, i.replica, skip)
 	if err != nil {
 		return err
 	}
-	version, err := i.node.Version(ctx)
+	version, err := i.replica.Version(ctx)
 	if err != nil {
 		return err
 	}
-	if err := i.node.SQL(ctx, append(slices.Clone(i.engine.forgetSource), seriestest.ResetLogs(i.engine.name, version), setPosition)...); err != nil {
+	if err := i.replica.SQL(ctx, append(slices.Clone(i.engine.forgetSource), seriestest.ResetLogs(i.engine.name, version), setPosition)...); err != nil {
 		return err
 	}
-	return i.node.Attach(ctx, i.primary)
+	return i.replica.Attach(ctx, i.primary)
 }
 
 // nextSkip waits until the replica has what the primary writes now, or says what it
@@ -122,8 +122,8 @@ func (i *injection) nextSkip(ctx context.Context) (skip skipCount, err error) {
 	if err != nil {
 		return skipNone, err
 	}
-	err = WaitFor(ctx, resumeDeadline, i.node.Name+" to catch up", func(ctx context.Context) (bool, string) {
-		status, err := i.node.Replica(ctx)
+	err = WaitFor(ctx, resumeTimeout, i.replica.Name+" to catch up", func(ctx context.Context) (bool, string) {
+		status, err := i.replica.Replica(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -133,22 +133,22 @@ func (i *injection) nextSkip(ctx context.Context) (skip skipCount, err error) {
 			skip = skipAll
 		case status["Replica_SQL_Running"] == "No" && status["Last_SQL_Error"] != "": // MariaDB has errors without a number
 			skip = skipOne
-		case status["Replica_IO_Running"] == "No" && status["Last_IO_Errno"] == i.engine.purged:
+		case status["Replica_IO_Running"] == "No" && status["Last_IO_Errno"] == i.engine.purgedErrno:
 			skip = skipAll
 		}
 		if skip != skipNone {
 			return true, ""
 		}
-		runs, _ := i.node.Replicating(ctx)
-		has, seen := i.node.hasExecuted(ctx, want)
+		runs, _ := i.replica.Replicating(ctx)
+		has, seen := i.replica.hasExecuted(ctx, want)
 		return runs && has, seen
 	})
 	return skip, err
 }
 
-// mysqlSetPosition takes for the replica's history what the primary has of it too,
+// mysqlSetPositionStatement takes for the replica's history what the primary has of it too,
 // and what the primary has purged.
-func mysqlSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
+func mysqlSetPositionStatement(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
 	all, err := primary.Executed(ctx)
 	if err != nil {
 		return "", err
@@ -165,7 +165,7 @@ func mysqlSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (st
 	case skipAll:
 		lacks = ""
 	case skipOne:
-		if lacks, err = n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", lacks, firstOf(lacks)); err != nil {
+		if lacks, err = n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", lacks, firstGTID(lacks)); err != nil {
 			return "", err
 		}
 	}
@@ -173,16 +173,16 @@ func mysqlSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (st
 	return "SET GLOBAL gtid_purged='" + keep + "'", err
 }
 
-// firstOf is the first transaction of a set. Replicas commit in their source's
+// firstGTID is the first transaction of a set. Replicas commit in their source's
 // order, so that it is the one at which they stand.
-func firstOf(set string) string {
+func firstGTID(set string) string {
 	uuid, numbers, _ := strings.Cut(set, ":")
 	return uuid + ":" + strings.FieldsFunc(numbers+",", func(r rune) bool { return strings.ContainsRune("-:,", r) })[0]
 }
 
-// mariadbSetPosition takes for the replica's position the one that it has, or the
+// mariadbSetPositionStatement takes for the replica's position the one that it has, or the
 // primary's where that is behind it.
-func mariadbSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
+func mariadbSetPositionStatement(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
 	keep, err := n.Value(ctx, "SELECT @@global.gtid_slave_pos")
 	if err != nil {
 		return "", err
@@ -191,7 +191,7 @@ func mariadbSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (
 	if err != nil {
 		return "", err
 	}
-	beyond, err := positionsMissing(keep, all)
+	beyond, err := mariadbMissingGTIDs(keep, all)
 	if err != nil {
 		return "", err
 	}
@@ -199,7 +199,7 @@ func mariadbSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (
 	case skip == skipAll, beyond != "":
 		keep = all
 	case skip == skipOne:
-		applied, err := positions(keep)
+		applied, err := parseMariaDBPosition(keep)
 		if err != nil {
 			return "", err
 		}

@@ -23,18 +23,18 @@ import (
 //go:embed get-server.sh
 var fetchScript []byte
 
-// fetchDeadline bounds the download of a server.
-const fetchDeadline = 15 * time.Minute
+// fetchTimeout limits the download of a server.
+const fetchTimeout = 15 * time.Minute
 
 // Server is a database engine on this machine, installed or unpacked.
 type Server struct {
-	Engine  string // mysql | mariadb
-	Version string // as 9.7.4
-	Mysqld  string // the program, or the wrapper of an unpacked one
-	Client  string // the command-line client
-	Root    string // of an unpacked tree; empty for an installed server
-	engine  *engine
-	cache   string // where templates are kept
+	Engine   string // mysql | mariadb
+	Version  string // as 9.7.4
+	Mysqld   string // the program, or the wrapper of an unpacked one
+	Client   string // the command-line client
+	Root     string // of an unpacked tree; empty for an installed server
+	engine   *engine
+	cacheDir string // where templates are kept
 }
 
 // Servers returns a server of that engine: the one on the PATH where there is
@@ -42,45 +42,45 @@ type Server struct {
 // is missing. A series, as 11.8, says which it must be; empty: any. Any number
 // of callers may ask at once. Progress of a download goes to out.
 func Servers(ctx context.Context, name, of string, out io.Writer) (*Server, error) {
-	engine, err := engineOf(name)
+	engine, err := engineNamed(name)
 	if err != nil {
 		return nil, err
 	}
-	p, err := ownDirs()
+	p, err := currentUserDirs()
 	if err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(p.servers, 0o755); err != nil {
 		return nil, fmt.Errorf("create the server directory: %w", err)
 	}
-	if s, ok := installed(ctx, engine, p.servers); ok && s.in(of) {
+	if s, ok := findInstalledServer(ctx, engine, p.servers); ok && s.isInSeries(of) {
 		return s, nil
 	}
-	if of != "" && engine.suites[of] == "" {
+	if of != "" && engine.debianSuites[of] == "" {
 		return nil, fmt.Errorf("%s %s is not available: Debian provides %s; to use another series, put these binaries on the PATH: %s", engine.title, of,
-			strings.Join(slices.Sorted(maps.Keys(engine.suites)), " and "), strings.Join(engine.programs, ", "))
+			strings.Join(slices.Sorted(maps.Keys(engine.debianSuites)), " and "), strings.Join(engine.programs, ", "))
 	}
-	if err := p.link(); err != nil {
+	if err := p.linkServersIntoRepository(); err != nil {
 		return nil, err
 	}
-	if s := unpackedIn(engine, p.servers, engine.name); of != "" && s.askVersion(ctx) == nil && s.in(of) {
+	if s := describeUnpackedServer(engine, p.servers, engine.name); of != "" && s.loadVersion(ctx) == nil && s.isInSeries(of) {
 		return s, nil
 	}
 	dir := engine.name
 	if of != "" {
 		dir += "-" + of
 	}
-	return unpacked(ctx, unpackedIn(engine, p.servers, dir), of, out)
+	return ensureUnpacked(ctx, describeUnpackedServer(engine, p.servers, dir), of, out)
 }
 
-// in says whether the server is of a series; empty: of any.
-func (s *Server) in(of string) bool {
+// isInSeries says whether the server is of a series; empty: of any.
+func (s *Server) isInSeries(of string) bool {
 	return of == "" || strings.HasPrefix(s.Version, of+".")
 }
 
-// installed looks for all programs of an engine on the PATH; another engine's
+// findInstalledServer looks for all programs of an engine on the PATH; another engine's
 // of the same name are none.
-func installed(ctx context.Context, e *engine, cache string) (*Server, bool) {
+func findInstalledServer(ctx context.Context, e *engine, cache string) (*Server, bool) {
 	var paths []string
 	for _, program := range e.programs {
 		path, err := exec.LookPath(program)
@@ -93,37 +93,37 @@ func installed(ctx context.Context, e *engine, cache string) (*Server, bool) {
 	if err != nil {
 		return nil, false
 	}
-	return &Server{Engine: e.name, Version: version, Mysqld: paths[0], Client: paths[1], engine: e, cache: cache}, true
+	return &Server{Engine: e.name, Version: version, Mysqld: paths[0], Client: paths[1], engine: e, cacheDir: cache}, true
 }
 
-// unpackedIn is the server in a folder of the cache, there or not.
-func unpackedIn(e *engine, cache, folder string) *Server {
-	s := &Server{Engine: e.name, Root: filepath.Join(cache, folder, "root"), engine: e, cache: cache}
-	s.Mysqld, s.Client = s.program(e.programs[0]), s.program(e.programs[1])
+// describeUnpackedServer is the server in a folder of the cache, there or not.
+func describeUnpackedServer(e *engine, cache, folder string) *Server {
+	s := &Server{Engine: e.name, Root: filepath.Join(cache, folder, "root"), engine: e, cacheDir: cache}
+	s.Mysqld, s.Client = s.programPath(e.programs[0]), s.programPath(e.programs[1])
 	return s
 }
 
-// askVersion learns the server's version from itself. A tree that was moved no
-// longer answers: its wrappers hold absolute paths.
-func (s *Server) askVersion(ctx context.Context) (err error) {
+// loadVersion runs the server binary to set s.Version. That fails for an unpacked tree that has been moved, because its
+// wrapper scripts contain absolute paths.
+func (s *Server) loadVersion(ctx context.Context) (err error) {
 	s.Version, err = readVersion(ctx, s.engine, s.Mysqld)
 	return err
 }
 
-// unpacked fetches the server where it does not answer.
-func unpacked(ctx context.Context, s *Server, of string, out io.Writer) (*Server, error) {
-	dir, suite := filepath.Dir(s.Root), s.engine.suites[of]
+// ensureUnpacked fetches the server where it does not answer.
+func ensureUnpacked(ctx context.Context, s *Server, of string, out io.Writer) (*Server, error) {
+	dir, suite := filepath.Dir(s.Root), s.engine.debianSuites[of]
 	err := withLock(ctx, dir+".lock", func() error {
-		if s.askVersion(ctx) == nil {
+		if s.loadVersion(ctx) == nil {
 			return nil
 		}
-		if err := fetch(ctx, s.engine, dir, suite, out); err != nil {
+		if err := downloadServer(ctx, s.engine, dir, suite, out); err != nil {
 			return err
 		}
-		if err := s.askVersion(ctx); err != nil {
+		if err := s.loadVersion(ctx); err != nil {
 			return err
 		}
-		if !s.in(of) {
+		if !s.isInSeries(of) {
 			return fmt.Errorf("the Debian suite %s now provides %s, not %s", suite, s.Version, of)
 		}
 		return nil
@@ -134,18 +134,19 @@ func unpacked(ctx context.Context, s *Server, of string, out io.Writer) (*Server
 	return s, nil
 }
 
-// program is one of the server's programs: a path, or a name for the PATH.
-func (s *Server) program(name string) string {
+// programPath returns the path of one of the server's programs. For an installed server it returns the bare name, to be
+// found on the PATH.
+func (s *Server) programPath(name string) string {
 	if s.Root == "" {
 		return name
 	}
 	return filepath.Join(filepath.Dir(s.Root), "bin", name)
 }
 
-// fetch unpacks an engine's packages into dir; without a suite of Debian those
+// downloadServer unpacks an engine's packages into dir; without a suite of Debian those
 // that the script chooses.
-func fetch(ctx context.Context, e *engine, dir, suite string, out io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchDeadline)
+func downloadServer(ctx context.Context, e *engine, dir, suite string, out io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	script := dir + ".get"
 	if err := os.WriteFile(script, fetchScript, 0o755); err != nil {
@@ -157,7 +158,7 @@ func fetch(ctx context.Context, e *engine, dir, suite string, out io.Writer) err
 	if suite != "" {
 		args = append(args, suite)
 	}
-	cmd := command(ctx, script, args...)
+	cmd := newCommand(ctx, script, args...)
 	cmd.Stdout, cmd.Stderr = out, &why
 	err := cmd.Run()
 	if err == nil {
@@ -172,18 +173,18 @@ func fetch(ctx context.Context, e *engine, dir, suite string, out io.Writer) err
 	return errors.Join(fmt.Errorf("download to %s: %w", dir, err), os.RemoveAll(dir+".new"))
 }
 
-var versionText = regexp.MustCompile(`Ver (\d+\.\d+\.\d+)(-MariaDB)?`)
+var versionPattern = regexp.MustCompile(`Ver (\d+\.\d+\.\d+)(-MariaDB)?`)
 
 // readVersion asks a server program for its version and refuses one that is of
 // another engine, or that resilver would refuse.
 func readVersion(ctx context.Context, e *engine, program string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	text, err := command(ctx, program, "--no-defaults", "--version").Output()
+	text, err := newCommand(ctx, program, "--no-defaults", "--version").Output()
 	if err != nil {
 		return "", fmt.Errorf("ask %s for its version: %w", program, err)
 	}
-	m := versionText.FindStringSubmatch(string(text))
+	m := versionPattern.FindStringSubmatch(string(text))
 	if m == nil || (m[2] != "") != (e.name == MariaDB) {
 		return "", fmt.Errorf("%s is not %s: %s", program, e.title, strings.TrimSpace(string(text)))
 	}

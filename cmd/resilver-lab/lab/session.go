@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/series/seriestest"
 )
 
-// statementDeadline bounds a statement whose caller set no deadline.
-const statementDeadline = time.Minute
+// defaultStatementTimeout limits a session whose context has no deadline.
+const defaultStatementTimeout = time.Minute
 
 // OpenSocket prepares connections through a server's socket, for an account
 // that needs no password there. None is kept after use: what a session sets
@@ -39,7 +39,7 @@ func (n *Node) Session(ctx context.Context, f func(context.Context, *sql.Conn) e
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, statementDeadline)
+		ctx, cancel = context.WithTimeout(ctx, defaultStatementTimeout)
 		defer cancel()
 	}
 	conn, err := n.db.Conn(ctx)
@@ -56,7 +56,7 @@ func (n *Node) Session(ctx context.Context, f func(context.Context, *sql.Conn) e
 // SQL runs statements as root, one after the other in one session.
 func (n *Node) SQL(ctx context.Context, statements ...string) error {
 	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		return runAll(ctx, conn, statements...)
+		return execAll(ctx, conn, statements...)
 	})
 }
 
@@ -64,17 +64,17 @@ func (n *Node) SQL(ctx context.Context, statements ...string) error {
 // read_only stays: no client without privileges can write in between, and the
 // sidecars see no writable server.
 func (n *Node) Alone(ctx context.Context, statements ...string) error {
-	return n.unlogged(ctx, func(ctx context.Context, conn *sql.Conn) error { return runAll(ctx, conn, statements...) })
+	return n.unloggedSession(ctx, func(ctx context.Context, conn *sql.Conn) error { return execAll(ctx, conn, statements...) })
 }
 
-// unlogged gives f the session that Alone works in.
-func (n *Node) unlogged(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
+// unloggedSession gives f the session that Alone works in.
+func (n *Node) unloggedSession(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
 	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		e := n.cluster.engine
-		if err := runAll(ctx, conn, e.beginUnlogged...); err != nil {
+		if err := execAll(ctx, conn, e.beginUnlogged...); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, runAll(ctx, conn, e.endUnlogged...)) }()
+		defer func() { err = errors.Join(err, execAll(ctx, conn, e.endUnlogged...)) }()
 		return f(ctx, conn)
 	})
 }
@@ -84,7 +84,7 @@ func (n *Node) unlogged(ctx context.Context, f func(context.Context, *sql.Conn) 
 func (n *Node) Value(ctx context.Context, query string, args ...any) (string, error) {
 	var value sql.NullString
 	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		return wrapSQL(query, conn.QueryRowContext(ctx, query, args...).Scan(&value))
+		return wrapSQLError(query, conn.QueryRowContext(ctx, query, args...).Scan(&value))
 	})
 	return value.String, err
 }
@@ -115,15 +115,15 @@ func (n *Node) ResetLogs(ctx context.Context) error {
 	return n.SQL(ctx, seriestest.ResetLogs(n.Engine(), version))
 }
 
-// runner is a connection or a pool of them.
-type runner interface {
+// execer is a database connection or a pool of connections.
+type execer interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-func runAll(ctx context.Context, r runner, statements ...string) error {
+func execAll(ctx context.Context, r execer, statements ...string) error {
 	for _, statement := range statements {
 		if _, err := r.ExecContext(ctx, statement); err != nil {
-			return wrapSQL(statement, err)
+			return wrapSQLError(statement, err)
 		}
 	}
 	return nil
@@ -132,12 +132,12 @@ func runAll(ctx context.Context, r runner, statements ...string) error {
 func queryAll(ctx context.Context, conn *sql.Conn, query string, args ...any) (_ []map[string]string, err error) {
 	rows, err := conn.QueryContext(ctx, query, args...)
 	if err != nil {
-		return nil, wrapSQL(query, err)
+		return nil, wrapSQLError(query, err)
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	columns, err := rows.Columns()
 	if err != nil {
-		return nil, wrapSQL(query, err)
+		return nil, wrapSQLError(query, err)
 	}
 	var all []map[string]string
 	for rows.Next() {
@@ -147,7 +147,7 @@ func queryAll(ctx context.Context, conn *sql.Conn, query string, args ...any) (_
 			targets[i] = &values[i]
 		}
 		if err := rows.Scan(targets...); err != nil {
-			return nil, wrapSQL(query, err)
+			return nil, wrapSQLError(query, err)
 		}
 		row := make(map[string]string, len(columns))
 		for i, column := range columns {
@@ -155,12 +155,12 @@ func queryAll(ctx context.Context, conn *sql.Conn, query string, args ...any) (_
 		}
 		all = append(all, row)
 	}
-	return all, wrapSQL(query, rows.Err())
+	return all, wrapSQLError(query, rows.Err())
 }
 
-// wrapSQL names a statement by its first words: the rest may be long, or
-// hold a password.
-func wrapSQL(statement string, err error) error {
+// wrapSQLError adds the first words of a statement to err, or returns nil if err is nil. The rest of the statement may
+// be long or contain a password.
+func wrapSQLError(statement string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -15,7 +15,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-const commandDeadline = 30 * time.Second
+// commandTimeout limits a resilver command or a request to a sidecar.
+const commandTimeout = 30 * time.Second
 
 // Resilver runs resilver with these arguments against the node's sidecar and
 // returns what it printed and its exit code. The error is nil for any exit
@@ -23,11 +24,11 @@ const commandDeadline = 30 * time.Second
 func (n *Node) Resilver(ctx context.Context, args ...string) (stdout, stderr string, code int, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, commandDeadline)
+		ctx, cancel = context.WithTimeout(ctx, commandTimeout)
 		defer cancel()
 	}
 	var out, errs strings.Builder
-	cmd := command(ctx, n.resilver(), append(args, "--socket", n.AdminSocket)...)
+	cmd := newCommand(ctx, n.resilverBinary(), append(args, "--socket", n.AdminSocket)...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err = cmd.Run()
 	var exit *exec.ExitError
@@ -66,32 +67,33 @@ func (n *Node) Ask(ctx context.Context, into any, args ...string) error {
 
 // Status is what the node's sidecar says of the cluster, over its admin socket.
 func (n *Node) Status(ctx context.Context) (admin.Status, error) {
-	return askAdmin(ctx, n, (*admin.Client).Status)
+	return callAdminAPI(ctx, n, (*admin.Client).Status)
 }
 
 // Plan is what the node's sidecar would do now, and why.
 func (n *Node) Plan(ctx context.Context) (admin.Plan, error) {
-	return askAdmin(ctx, n, (*admin.Client).Plan)
+	return callAdminAPI(ctx, n, (*admin.Client).Plan)
 }
 
 // History is what the node's sidecar knows of past rebuilds, newest first.
 func (n *Node) History(ctx context.Context) ([]model.Record, error) {
-	all, err := askAdmin(ctx, n, (*admin.Client).History)
-	return slices.DeleteFunc(all, isCure), err
+	all, err := callAdminAPI(ctx, n, (*admin.Client).History)
+	return slices.DeleteFunc(all, isLightweightFix), err
 }
 
 // Cures are the cures without a copy that it knows of.
 func (n *Node) Cures(ctx context.Context) ([]model.Record, error) {
-	all, err := askAdmin(ctx, n, (*admin.Client).History)
-	return slices.DeleteFunc(all, func(r model.Record) bool { return !isCure(r) }), err
+	all, err := callAdminAPI(ctx, n, (*admin.Client).History)
+	return slices.DeleteFunc(all, func(r model.Record) bool { return !isLightweightFix(r) }), err
 }
 
 // Scan is how far its rows were compared with the primary's.
 func (n *Node) Scan(ctx context.Context) (model.ScanStatus, error) {
-	return askAdmin(ctx, n, (*admin.Client).Scan)
+	return callAdminAPI(ctx, n, (*admin.Client).Scan)
 }
 
-func isCure(r model.Record) bool { return state.Remedy(r.Method).Lightweight() }
+// isLightweightFix reports whether a history entry is of a recovery action that needed no clone.
+func isLightweightFix(r model.Record) bool { return state.Remedy(r.Method).Lightweight() }
 
 // StepSeconds is how long these steps of a rebuild took.
 func StepSeconds(r *model.Record, steps ...state.Step) float64 {
@@ -104,8 +106,8 @@ func StepSeconds(r *model.Record, steps ...state.Step) float64 {
 	return sum
 }
 
-func askAdmin[T any](ctx context.Context, n *Node, get func(*admin.Client, context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
+func callAdminAPI[T any](ctx context.Context, n *Node, get func(*admin.Client, context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	var none T
 	client, err := admin.Dial(n.AdminSocket)
@@ -132,7 +134,7 @@ func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
 			if err != nil {
 				return false, err.Error()
 			}
-			if seen := c.disagreement(&s, primary); seen != "" {
+			if seen := c.describeDisagreement(&s, primary); seen != "" {
 				return false, n.Name + " reports: " + seen
 			}
 		}
@@ -140,8 +142,8 @@ func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
 	})
 }
 
-// disagreement describes the first way in which a status differs from a healthy cluster. It is empty if there is none.
-func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
+// describeDisagreement describes the first way in which a status differs from a healthy cluster. It is empty if there is none.
+func (c *Cluster) describeDisagreement(s *admin.Status, primary *Node) string {
 	if s.Leader == "" {
 		return "no Raft leader"
 	}
@@ -159,7 +161,7 @@ func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
 			return fmt.Sprintf("%s is %s: %s", n.Name, seen.Health, seen.Reason)
 		}
 	}
-	if c.Arbiter != nil && !c.Arbiter.healthyIn(s) {
+	if c.Arbiter != nil && !c.Arbiter.isHealthyArbiterIn(s) {
 		return fmt.Sprintf("%s is not healthy: %+v", c.Arbiter.Name, s.Arbiters)
 	}
 	return ""
@@ -195,7 +197,7 @@ func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duratio
 			if err != nil || status.Leader != node.Name {
 				continue
 			}
-			primary, err := askAdmin(ctx, node, (*admin.Client).Primary)
+			primary, err := callAdminAPI(ctx, node, (*admin.Client).Primary)
 			return err == nil && primary.Node == n.Name, fmt.Sprintf("%q, %v", primary.Node, err)
 		}
 		return false, "no Raft leader"

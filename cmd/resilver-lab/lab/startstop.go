@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	bootDeadline = 2 * time.Minute
-	endGrace     = time.Minute
+	bootTimeout     = 2 * time.Minute
+	stopGracePeriod = time.Minute
 )
 
 // StartServer starts the node's mysqld where it does not run, under its
@@ -35,14 +35,14 @@ func (n *Node) StartServer(ctx context.Context) error {
 	if err := n.launchServer(ctx, func() { cancel(errors.New("the process exited")) }); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
-	if err := waitAnswer(ctx, n.db, bootDeadline); err != nil {
-		return fmt.Errorf("%s: %w; last log lines:\n%s", n.Name, err, n.logTails())
+	if err := waitUntilResponding(ctx, n.db, bootTimeout); err != nil {
+		return fmt.Errorf("%s: %w; last log lines:\n%s", n.Name, err, n.serverLogTails())
 	}
 	return nil
 }
 
-// waitAnswer waits until a server answers a query.
-func waitAnswer(ctx context.Context, db *sql.DB, within time.Duration) error {
+// waitUntilResponding waits until a server answers a query.
+func waitUntilResponding(ctx context.Context, db *sql.DB, within time.Duration) error {
 	return WaitFor(ctx, within, "mysqld to answer", func(ctx context.Context) (bool, string) {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
@@ -56,21 +56,21 @@ func waitAnswer(ctx context.Context, db *sql.DB, within time.Duration) error {
 
 // RecentLogs returns the last log lines of the node's sidecar and server.
 func (n *Node) RecentLogs() string {
-	return tail(n.SidecarLog(), 30) + "\n" + n.logTails()
+	return tailFile(n.SidecarLog(), 30) + "\n" + n.serverLogTails()
 }
 
-// logTails are what the server and whoever started it logged last.
-func (n *Node) logTails() string {
-	said := tail(n.SuperviseLog(), 8)
+// serverLogTails are what the server and whoever started it logged last.
+func (n *Node) serverLogTails() string {
+	said := tailFile(n.SuperviseLog(), 8)
 	if n.ErrorLog != n.SuperviseLog() {
-		said = tail(n.ErrorLog, 8) + "\n" + said
+		said = tailFile(n.ErrorLog, 8) + "\n" + said
 	}
 	return said
 }
 
 // launchServer starts what is missing.
 func (n *Node) launchServer(ctx context.Context, ended func()) error {
-	if err := errors.Join(n.checkThawed(), n.mount()); err != nil {
+	if err := errors.Join(n.checkThawed(), n.ensureDatadirMounted()); err != nil {
 		return err
 	}
 	c := n.cluster
@@ -79,27 +79,27 @@ func (n *Node) launchServer(ctx context.Context, ended func()) error {
 		if n.PID(Mysqld) != 0 {
 			return nil
 		}
-		if err := n.clearSocket(); err != nil {
+		if err := n.removeStaleSocket(); err != nil {
 			return err
 		}
-		return launch(n.inside(mysqld), nil, n.SuperviseLog(), "", ended)
+		return startDetached(n.wrapInNamespaces(mysqld), nil, n.SuperviseLog(), "", ended)
 	}
 	if n.PID(Supervisor) != 0 {
-		return n.wakeServer(ctx)
+		return n.startViaSupervisor(ctx)
 	}
 	// A mysqld that outlived its supervisor makes room for a supervised one.
-	if err := n.end(ctx, Mysqld, endGrace); err != nil {
+	if err := n.stopProgram(ctx, Mysqld, stopGracePeriod); err != nil {
 		return err
 	}
-	argv := append([]string{n.resilver(), "supervise", "--config", n.Config, "--"}, mysqld...)
-	return launch(n.inside(argv), c.pathEnv(), n.SuperviseLog(), n.pidFile(Supervisor), ended)
+	argv := append([]string{n.resilverBinary(), "supervise", "--config", n.Config, "--"}, mysqld...)
+	return startDetached(n.wrapInNamespaces(argv), c.pathEnv(), n.SuperviseLog(), n.pidFile(Supervisor), ended)
 }
 
-// wakeServer has the supervisor start a mysqld that was shut down. One that is
-// still about to end counts as running there, so it is asked until one answers.
-func (n *Node) wakeServer(ctx context.Context) error {
-	return WaitFor(ctx, bootDeadline, n.Name+"'s mysqld to be started", func(ctx context.Context) (bool, string) {
-		if _, err := output(ctx, n.cluster.setup.Resilver, "supervise", "--start", "--config", n.Config); err != nil {
+// startViaSupervisor asks the running supervisor to start a mysqld that was shut down. The supervisor counts a mysqld
+// that is still exiting as running, so the request is repeated until a server responds.
+func (n *Node) startViaSupervisor(ctx context.Context) error {
+	return WaitFor(ctx, bootTimeout, n.Name+"'s mysqld to be started", func(ctx context.Context) (bool, string) {
+		if _, err := runCommand(ctx, n.cluster.setup.Resilver, "supervise", "--start", "--config", n.Config); err != nil {
 			return false, err.Error()
 		}
 		if err := n.db.PingContext(ctx); err != nil {
@@ -109,20 +109,20 @@ func (n *Node) wakeServer(ctx context.Context) error {
 	})
 }
 
-// pathEnv lets a program of resilver find the tools that belong to the server.
+// pathEnv returns a PATH setting with which resilver finds the tools that belong to the lab's server.
 func (c *Cluster) pathEnv() []string {
 	return []string{"PATH=" + filepath.Dir(c.setup.Mysqld) + ":" + os.Getenv("PATH")}
 }
 
-// clearSocket removes what a killed mysqld left: with its pid still in the
-// process table, be it as a zombie, the next one would not boot.
-func (n *Node) clearSocket() error {
+// removeStaleSocket removes the socket and its lock file, which a killed mysqld leaves behind. The next mysqld would
+// not start while the old pid is still in the process table, even as a zombie.
+func (n *Node) removeStaleSocket() error {
 	return errors.Join(statedir.Remove(n.Socket), statedir.Remove(n.Socket+".lock"))
 }
 
 // StopServer shuts the node's mysqld down, and its supervisor.
 func (n *Node) StopServer(ctx context.Context) error {
-	return errors.Join(n.end(ctx, Supervisor, endGrace), n.end(ctx, Mysqld, endGrace))
+	return errors.Join(n.stopProgram(ctx, Supervisor, stopGracePeriod), n.stopProgram(ctx, Mysqld, stopGracePeriod))
 }
 
 // StartSidecar starts the node's sidecar where it does not run.
@@ -137,9 +137,9 @@ func (n *Node) StartSidecar() error {
 	if err := n.checkThawed(); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
-	argv := []string{n.resilver(), "run", "--config", n.Config}
+	argv := []string{n.resilverBinary(), "run", "--config", n.Config}
 	env := append(c.pathEnv(), "RESILVER_DEBIAN_CNF="+n.DebianConfig())
-	if err := launch(n.inside(argv), append(env, n.env...), n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
+	if err := startDetached(n.wrapInNamespaces(argv), append(env, n.sidecarEnv...), n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	return nil
@@ -156,7 +156,9 @@ func (n *Node) Start(ctx context.Context) error {
 }
 
 // StopSidecar shuts the node's sidecar down cleanly.
-func (n *Node) StopSidecar(ctx context.Context) error { return n.end(ctx, Sidecar, endGrace) }
+func (n *Node) StopSidecar(ctx context.Context) error {
+	return n.stopProgram(ctx, Sidecar, stopGracePeriod)
+}
 
 // Start starts again whatever of the lab does not run.
 func (c *Cluster) Start(ctx context.Context) error {
@@ -190,11 +192,11 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 	if err := c.WaitAgreed(ctx, time.Minute); err != nil {
 		logs := ""
 		for _, n := range c.Members() {
-			logs += fmt.Sprintf("\n%s: %s", n.Name, tail(n.SidecarLog(), 6))
+			logs += fmt.Sprintf("\n%s: %s", n.Name, tailFile(n.SidecarLog(), 6))
 		}
 		return fmt.Errorf("%w; last lines of the sidecar logs:%s", err, logs)
 	}
-	c.say("%d sidecars elected a Raft leader and agree on the primary", len(c.Members()))
+	c.printProgress("%d sidecars elected a Raft leader and agree on the primary", len(c.Members()))
 	return nil
 }
 
@@ -209,7 +211,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		group.Go(func() error { return n.StopServer(ctx) })
 	}
-	return errors.Join(append(errs, group.Wait(), c.killStrays(ctx, c.Members()...))...)
+	return errors.Join(append(errs, group.Wait(), c.killAllProcesses(ctx, c.Members()...))...)
 }
 
 // Down ends every program of the lab, each by its pid, and removes its
@@ -218,12 +220,12 @@ func (c *Cluster) Down(ctx context.Context) error {
 	errs := []error{c.thawDisks()}
 	for _, p := range []Program{Sidecar, Supervisor, Mysqld} {
 		for _, n := range c.Members() {
-			errs = append(errs, n.end(ctx, p, 0))
+			errs = append(errs, n.stopProgram(ctx, p, 0))
 		}
 	}
-	errs = append(errs, c.killStrays(ctx, c.Members()...), c.Close())
+	errs = append(errs, c.killAllProcesses(ctx, c.Members()...), c.Close())
 	for _, n := range c.Members() {
-		errs = append(errs, n.removeCgroups(ctx), n.unmount())
+		errs = append(errs, n.removeCgroups(ctx), n.unmountAll())
 	}
 	if err := errors.Join(append(errs, c.removeHosts(ctx))...); err != nil {
 		return fmt.Errorf("stop the lab: %w", err)
@@ -231,10 +233,10 @@ func (c *Cluster) Down(ctx context.Context) error {
 	if err := os.RemoveAll(c.Dir); err != nil {
 		return err
 	}
-	return unclaim(c.setup.Subnet, c.Dir)
+	return releaseSubnet(c.setup.Subnet, c.Dir)
 }
 
-// janitorEnv makes a program that calls Janitor into one.
+// janitorEnv is set, to the lab's directory, in the environment of the cleanup process.
 const janitorEnv = "RESILVER_LAB_JANITOR"
 
 // Janitor must be the first call of a program that uses Tether. In an

@@ -32,7 +32,7 @@ func startBurners(count int) (pids []int, stop func(), err error) {
 
 	for range count {
 		// The loop also ends if this process is killed.
-		cmd := command(ctx, "sh", "-c", `while kill -0 "$PPID"; do :; done`)
+		cmd := newCommand(ctx, "sh", "-c", `while kill -0 "$PPID"; do :; done`)
 		// The scheduler may share the CPU by session, and each server has its own.
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 		if err := cmd.Start(); err != nil {
@@ -48,7 +48,7 @@ func startBurners(count int) (pids []int, stop func(), err error) {
 // SaturateCPU has all processes of a node share a quarter of a core with four CPU burners, until stop
 // is called. The rest of the machine is not slowed down. Only root can do this.
 func (n *Node) SaturateCPU() (stop func() error, err error) {
-	pids, err := n.cluster.strays(n)
+	pids, err := n.cluster.findProcesses(n)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (n *Node) SaturateCPU() (stop func() error, err error) {
 
 	group := n.cgroup("cpu")
 	file, unlimited := "cpu.cfs_quota_us", "-1"
-	if cgroupV2() {
+	if isCgroupV2() {
 		file, unlimited = "cpu.max", "max"
 	}
 	stop = func() error {
@@ -98,7 +98,7 @@ func (n *Node) ThrottleWrites(bytesPerSecond int) (stop func() error, err error)
 	}
 	defer dir.Close()
 	var stat unix.Stat_t
-	if unix.Fstat(int(dir.Fd()), &stat) != nil || !storedInImage(dir, n.image()) {
+	if unix.Fstat(int(dir.Fd()), &stat) != nil || !storedInImage(dir, n.diskImage()) {
 		return nil, fmt.Errorf("%s: throttle writes: %w", n.Name, errNoOwnDisk)
 	}
 	pid := n.PID(Mysqld)
@@ -109,7 +109,7 @@ func (n *Node) ThrottleWrites(bytesPerSecond int) (stop func() error, err error)
 	group := n.cgroup("blkio")
 	device := fmt.Sprintf("%d:%d ", unix.Major(stat.Dev), unix.Minor(stat.Dev))
 	file, unlimited := "blkio.throttle.write_bps_device", "0"
-	if cgroupV2() {
+	if isCgroupV2() {
 		file, unlimited, device = "io.max", "max", device+"wbps="
 	}
 	if err := errors.Join(group.add(pid), group.set(file, device+strconv.Itoa(bytesPerSecond))); err != nil {
@@ -120,14 +120,14 @@ func (n *Node) ThrottleWrites(bytesPerSecond int) (stop func() error, err error)
 
 const cgroupRoot = "/sys/fs/cgroup"
 
-func cgroupV2() bool { return exists(filepath.Join(cgroupRoot, "cgroup.controllers")) }
+func isCgroupV2() bool { return exists(filepath.Join(cgroupRoot, "cgroup.controllers")) }
 
 // cgroup is the directory of a control group.
 type cgroup string
 
 // cgroup returns the node's own control group for a cgroup v1 controller. v2 has one for all controllers.
 func (n *Node) cgroup(controller string) cgroup {
-	if cgroupV2() {
+	if isCgroupV2() {
 		controller = ""
 	}
 	return cgroup(filepath.Join(cgroupRoot, controller, fmt.Sprintf("resilver-lab-%d-%s", n.cluster.setup.Subnet, n.Name)))
@@ -152,7 +152,7 @@ func (g cgroup) set(file, value string) error {
 
 // removeCgroups removes the control groups of a node whose processes were killed.
 func (n *Node) removeCgroups(ctx context.Context) error {
-	if !n.cluster.id.root || otherClaimant(n.cluster.setup.Subnet, n.cluster.Dir) != "" {
+	if !n.cluster.users.isRoot || otherSubnetOwner(n.cluster.setup.Subnet, n.cluster.Dir) != "" {
 		return nil
 	}
 	return WaitFor(ctx, 30*time.Second, n.Name+"'s cgroups to be empty", func(context.Context) (bool, string) {

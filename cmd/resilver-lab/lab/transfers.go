@@ -49,7 +49,7 @@ func transfer(ctx context.Context, conn *sql.Conn, id uint64) error {
 
 	from := id % transferAccounts
 	to := (id*7 + 1) % transferAccounts
-	return runAll(ctx, conn, "BEGIN",
+	return execAll(ctx, conn, "BEGIN",
 		fmt.Sprintf("UPDATE lab.accounts SET balance = balance - %d, debits = debits + 1 WHERE id = %d", id, from),
 		fmt.Sprintf("UPDATE lab.accounts SET balance = balance + %d WHERE id = %d", id, to),
 		fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'transfer')", id),

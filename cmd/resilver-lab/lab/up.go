@@ -46,11 +46,11 @@ type Options struct {
 
 const maxNodes = 9
 
-// maxPath keeps the longest socket path below dir within what a unix socket
-// address holds (108 bytes), those of private servers beside a datadir included.
-const maxPath = 60
+// maxLabDirLength limits the path of a lab's directory, so that every socket below it fits into a Unix socket address
+// (108 bytes). That includes the sockets of temporary mysqlds beside a datadir.
+const maxLabDirLength = 60
 
-func (o *Options) check() error {
+func (o *Options) normalise() error {
 	o.Nodes, o.Engine, o.Layout, o.PoolMB = cmp.Or(o.Nodes, 3), cmp.Or(o.Engine, MySQL), cmp.Or(o.Layout, LayoutFlat), cmp.Or(o.PoolMB, 128)
 	if o.LikeSetup {
 		o.Set = withSetupPolicy(o.Set)
@@ -63,7 +63,7 @@ func (o *Options) check() error {
 	if o.Arbiter && o.Binary == "" {
 		errs = append(errs, errors.New("an arbiter is a sidecar, so --arbiter cannot be combined with --bare"))
 	}
-	if _, err := engineOf(o.Engine); err != nil {
+	if _, err := engineNamed(o.Engine); err != nil {
 		errs = append(errs, err)
 	}
 	if o.PoolMB < 8 {
@@ -85,8 +85,8 @@ func (o *Options) check() error {
 		}
 		o.Binary = path
 	}
-	if dir, err := filepath.Abs(o.Dir); err != nil || len(dir) > maxPath {
-		errs = append(errs, fmt.Errorf("path %s is too long for Unix sockets: use at most %d characters", o.Dir, maxPath))
+	if dir, err := filepath.Abs(o.Dir); err != nil || len(dir) > maxLabDirLength {
+		errs = append(errs, fmt.Errorf("path %s is too long for Unix sockets: use at most %d characters", o.Dir, maxLabDirLength))
 	} else {
 		o.Dir = dir
 	}
@@ -97,10 +97,10 @@ func (o *Options) check() error {
 // agree on who is who. Where it cannot, it ends what it started and removes
 // the directory; the error says what the logs say.
 func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
-	if err := o.check(); err != nil {
+	if err := o.normalise(); err != nil {
 		return nil, err
 	}
-	id, err := whoami()
+	id, err := chooseUsers()
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 		return nil, err
 	}
 	if o.Hosts {
-		if err := checkHosts(id); err != nil {
+		if err := checkHostsSupported(id); err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +116,7 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Dir: o.Dir, id: id, out: o.Out, engine: server.engine, setup: setup{
+	c := &Cluster{Dir: o.Dir, users: id, out: o.Out, engine: server.engine, setup: storedSetup{
 		Engine: server.Engine, Version: server.Version, Mysqld: server.Mysqld, Client: server.Client, Root: server.Root,
 		Resilver: o.Binary, Nodes: o.Nodes, Layout: o.Layout, Hosts: o.Hosts, PoolMB: o.PoolMB, Set: o.Set, Options: o.Mysqld,
 		Arbiter: o.Arbiter, LikeSetup: o.LikeSetup,
@@ -135,11 +135,11 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 		defer cancel()
 		err = errors.Join(err, c.Down(ctx))
 	}()
-	c.say("%s, %d nodes in %s", server, o.Nodes, c.Dir)
+	c.printProgress("%s, %d nodes in %s", server, o.Nodes, c.Dir)
 	if err := c.prepare(ctx, server, o.DataMB); err != nil {
 		return nil, err
 	}
-	if err := c.boot(ctx); err != nil {
+	if err := c.startReplication(ctx); err != nil {
 		return nil, err
 	}
 	if o.Binary != "" {
@@ -151,8 +151,8 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 }
 
 func (c *Cluster) makeDir() error {
-	if ok, err := c.id.mayReach(filepath.Dir(c.Dir)); err != nil || !ok {
-		return errors.Join(fmt.Errorf("%s is not accessible to %s, the user that runs mysqld: choose another directory", c.Dir, c.id.OS), err)
+	if ok, err := c.users.serverCanReach(filepath.Dir(c.Dir)); err != nil || !ok {
+		return errors.Join(fmt.Errorf("%s is not accessible to %s, the user that runs mysqld: choose another directory", c.Dir, c.users.OS), err)
 	}
 	if exists(filepath.Join(c.Dir, setupFile)) {
 		return fmt.Errorf("a lab already exists in %s: resume it with `resilver-lab start` or remove it with `resilver-lab down`", c.Dir)
@@ -165,43 +165,43 @@ func (c *Cluster) makeDir() error {
 
 // prepare lays out everything that the programs of the lab read.
 func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err error) {
-	if c.setup.Subnet, err = claim(ctx, c.Dir, c.setup.addresses()); err != nil {
+	if c.setup.Subnet, err = claimSubnet(ctx, c.Dir, c.setup.addressCount()); err != nil {
 		return err
 	}
 	if err := errors.Join(c.addNodes(), c.writeJSON(setupFile, c.setup)); err != nil {
 		return err
 	}
 	if c.setup.Hosts {
-		if err := c.makeHosts(ctx); err != nil {
+		if err := c.createHosts(ctx); err != nil {
 			return err
 		}
 	}
-	for _, name := range []string{replPassword, sidecarPassword} {
+	for _, name := range []string{replicationPasswordFile, sidecarPasswordFile} {
 		if err := os.WriteFile(filepath.Join(c.Dir, name), []byte(rand.Text()), 0o600); err != nil {
 			return fmt.Errorf("write a password: %w", err)
 		}
 	}
-	template, err := server.template(ctx, c.id, dataMB)
+	template, err := server.ensureTemplate(ctx, c.users, dataMB)
 	if err != nil {
 		return err
 	}
 	for _, n := range c.Members() {
-		if err := n.layOut(ctx, template); err != nil {
+		if err := n.createFiles(ctx, template); err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
 	}
 	if c.setup.Resilver == "" {
 		return nil
 	}
-	return errors.Join(c.makeCerts(ctx), c.checkConfig(ctx))
+	return errors.Join(c.createCerts(ctx), c.checkConfig(ctx))
 }
 
-// makeCerts makes the lab's CA, a certificate for each node and the gossip
-// key, as an operator would.
-func (c *Cluster) makeCerts(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
+// createCerts creates the lab's CA, a certificate for each node and the gossip key, with the commands that an operator
+// would use.
+func (c *Cluster) createCerts(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	if _, err := output(ctx, c.setup.Resilver, "certs", "init", "--dir", c.certs(), "--cluster", "lab"); err != nil {
+	if _, err := runCommand(ctx, c.setup.Resilver, "certs", "init", "--dir", c.certsDir(), "--cluster", "lab"); err != nil {
 		return fmt.Errorf("create the lab's CA: %w", err)
 	}
 	for _, n := range c.Members() {
@@ -213,28 +213,29 @@ func (c *Cluster) makeCerts(ctx context.Context) error {
 }
 
 func (c *Cluster) issueCert(ctx context.Context, n *Node) error {
-	args := []string{"certs", "issue", "--dir", c.certs(), "--out", c.certs(), "--cluster", "lab", "--node", n.Name, "--host", n.Address}
+	args := []string{"certs", "issue", "--dir", c.certsDir(), "--out", c.certsDir(), "--cluster", "lab", "--node", n.Name, "--host", n.Address}
 	if n.IsArbiter() {
 		args = append(args, "--arbiter")
 	}
-	if _, err := output(ctx, c.setup.Resilver, args...); err != nil {
+	if _, err := runCommand(ctx, c.setup.Resilver, args...); err != nil {
 		return fmt.Errorf("create the certificate for %s: %w", n.Name, err)
 	}
 	return nil
 }
 
-// checkConfig finds a wrong key of Options.Set, which all nodes have, before anything runs.
+// checkConfig runs `resilver check-config`, to report an invalid key in Options.Set before anything is started.
+// Checking db1 is enough, because all nodes have these keys.
 func (c *Cluster) checkConfig(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, commandDeadline)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	if _, err := output(ctx, c.setup.Resilver, "check-config", c.Node(1).Config); err != nil {
+	if _, err := runCommand(ctx, c.setup.Resilver, "check-config", c.Node(1).Config); err != nil {
 		return fmt.Errorf("check the sidecars' configuration: %w", err)
 	}
 	return nil
 }
 
-func (n *Node) layOut(ctx context.Context, template string) error {
-	id := n.cluster.id
+func (n *Node) createFiles(ctx context.Context, template string) error {
+	id := n.cluster.users
 	if err := os.MkdirAll(filepath.Join(n.dir, "sidecar"), 0o755); err != nil {
 		return err
 	}
@@ -247,7 +248,7 @@ func (n *Node) layOut(ctx context.Context, template string) error {
 			return err
 		}
 	}
-	if err := errors.Join(os.WriteFile(n.OptionFile(), []byte(n.optionFile()), 0o644), n.writeConfig()); err != nil {
+	if err := errors.Join(os.WriteFile(n.OptionFile(), []byte(n.optionFileText()), 0o644), n.writeConfig()); err != nil {
 		return err
 	}
 	if err := id.copyTree(ctx, template, n.Datadir); err != nil {
@@ -256,13 +257,13 @@ func (n *Node) layOut(ctx context.Context, template string) error {
 	return n.applyLayout()
 }
 
-// boot starts the mysqlds and makes them replicate.
-func (c *Cluster) boot(ctx context.Context) error {
-	c.say("starting %d servers on %s to .%d", len(c.Nodes), c.Node(1).Address, len(c.Nodes))
+// startReplication starts the mysqlds and makes them replicate.
+func (c *Cluster) startReplication(ctx context.Context) error {
+	c.printProgress("starting %d servers on %s to .%d", len(c.Nodes), c.Node(1).Address, len(c.Nodes))
 	if err := c.startServers(ctx); err != nil {
 		return err
 	}
-	if c.setup.opensPrimary() {
+	if c.setup.startsReadOnly() {
 		if err := c.Node(1).SQL(ctx, "SET GLOBAL read_only=OFF"); err != nil {
 			return err
 		}
@@ -280,29 +281,29 @@ func (c *Cluster) boot(ctx context.Context) error {
 			return err
 		}
 	}
-	c.say("replication is running on %d replicas", len(c.Nodes)-1)
+	c.printProgress("replication is running on %d replicas", len(c.Nodes)-1)
 	return nil
 }
 
-// replUser replicates in every lab.
-const replUser = "repl"
+// replicationUser is the account with which the replicas connect to their source.
+const replicationUser = "repl"
 
-// sidecarAccount is as whom a sidecar enters its own server.
+// sidecarAccount is the account with which a sidecar logs in to its own server.
 const sidecarAccount = "resilver"
 
 // createAccounts makes the accounts on db1, from where they replicate.
 func (c *Cluster) createAccounts(ctx context.Context) error {
-	password, err := c.password(replPassword)
+	password, err := c.readPassword(replicationPasswordFile)
 	if err != nil {
 		return err
 	}
 	statements := []string{
 		"USE lab", // with binlog_do_db, MariaDB logs no statement without a default schema
-		fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED BY '%s'", replUser, password),
-		fmt.Sprintf("GRANT REPLICATION SLAVE ON *.* TO '%s'@'%%'", replUser),
+		fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED BY '%s'", replicationUser, password),
+		fmt.Sprintf("GRANT REPLICATION SLAVE ON *.* TO '%s'@'%%'", replicationUser),
 	}
 	if c.setup.Resilver != "" {
-		grants, err := c.Node(1).grants(ctx)
+		grants, err := c.Node(1).grantStatements(ctx)
 		if err != nil {
 			return err
 		}
@@ -311,21 +312,21 @@ func (c *Cluster) createAccounts(ctx context.Context) error {
 	return c.Node(1).SQL(ctx, statements...)
 }
 
-// grants are the statements of `resilver grants` for the node's server.
-func (n *Node) grants(ctx context.Context) ([]string, error) {
+// grantStatements are the statements of `resilver grants` for the node's server.
+func (n *Node) grantStatements(ctx context.Context) ([]string, error) {
 	c := n.cluster
 	version, err := n.Version(ctx)
 	if err != nil {
 		return nil, err
 	}
-	args := []string{"grants", "-o", "json", "--config", c.Node(1).Config, "--flavor", c.Engine(), "--os-user", c.id.Self, "--mysqld-user", c.id.OS}
+	args := []string{"grants", "-o", "json", "--config", c.Node(1).Config, "--flavor", c.Engine(), "--os-user", c.users.Self, "--mysqld-user", c.users.OS}
 	if series.Supported(c.Engine(), version) { // a newer one gets those of the newest
 		args = append(args, "--series", series.Number(version/100))
 	}
 	if c.Engine() == MariaDB {
-		args = append(args, "--password-file", filepath.Join(c.Dir, sidecarPassword))
+		args = append(args, "--password-file", filepath.Join(c.Dir, sidecarPasswordFile))
 	}
-	text, err := output(ctx, c.setup.Resilver, args...)
+	text, err := runCommand(ctx, c.setup.Resilver, args...)
 	if err != nil {
 		return nil, fmt.Errorf("create the accounts: %w", err)
 	}

@@ -11,14 +11,14 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// pace is how often a condition is looked at.
-const pace = 200 * time.Millisecond
+// pollInterval is how often WaitFor checks its condition.
+const pollInterval = 200 * time.Millisecond
 
 // WaitFor polls cond until it holds. seen is what cond saw, in a few words;
 // the error of a wait that ended without success names it and what was
 // waited for.
 func WaitFor(ctx context.Context, within time.Duration, what string, cond func(context.Context) (ok bool, seen string)) error {
-	return Poll(ctx, within, pace, what, cond)
+	return Poll(ctx, within, pollInterval, what, cond)
 }
 
 // Poll is WaitFor for what is over in a moment: it looks as often as every says.
@@ -39,7 +39,7 @@ func Poll(ctx context.Context, within, every time.Duration, what string, cond fu
 // Pause waits, but not longer than the context lives.
 func Pause(ctx context.Context, d time.Duration) error { return retry.Wait(ctx, d) }
 
-// withLock runs f while this process alone holds the lock file.
+// withLock runs f while this process holds an exclusive lock on the file at path.
 func withLock(ctx context.Context, path string, f func() error) (err error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {

@@ -22,18 +22,19 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// tetheredEnv makes the test binary start a tethered lab in a directory and wait.
-const tetheredEnv = "RESILVER_LAB_TETHERED"
+// childLabDirEnv makes the test binary start a lab in that directory, and wait until it is killed.
+const childLabDirEnv = "RESILVER_LAB_TETHERED"
 
 func TestMain(m *testing.M) {
 	Janitor()
-	if dir := os.Getenv(tetheredEnv); dir != "" {
-		tethered(dir)
+	if dir := os.Getenv(childLabDirEnv); dir != "" {
+		runLabUntilKilled(dir)
 	}
 	goleak.VerifyTestMain(m)
 }
 
-func tethered(dir string) {
+// runLabUntilKilled is the main function of the child process in TestLabIsRemovedWhenItsOwnerIsKilled.
+func runLabUntilKilled(dir string) {
 	_, err := Tether(dir)
 	if err == nil {
 		_, err = Up(context.Background(), Options{Nodes: 1, Dir: dir, Out: os.Stderr})
@@ -46,21 +47,21 @@ func tethered(dir string) {
 	select {} // until it is killed
 }
 
-// TestLab takes one lab of each engine through everything that can be done to
-// it; each part but the last leaves it whole.
-func TestLab(t *testing.T) {
+// TestOperationsOnRealServers runs the lab's operations on one lab per engine. Each part except the last leaves the lab
+// healthy.
+func TestOperationsOnRealServers(t *testing.T) {
 	testtier.Integration(t)
 	for _, engine := range Engines() {
 		t.Run(engine, func(t *testing.T) {
-			c := bareLab(t, engine)
+			c := startBareLab(t, engine)
 			for _, part := range []struct {
 				name string
 				test func(*testing.T, *Cluster)
 			}{
-				{"StartsAgainWhatWasKilled", startsAgain},
-				{"Promote", promotes},
-				{"CheckFindsSilentDivergence", findsSilentDivergence},
-				{"BreaksForRealAndCheckSeesIt", breaksForReal},
+				{"StartsAgainWhatWasKilled", testStartRestartsKilledServer},
+				{"Promote", testPromoteRepointsAllNodes},
+				{"CheckFindsSilentDivergence", testCheckFindsSilentDivergence},
+				{"BreaksForRealAndCheckSeesIt", testFaultsBreakReplication},
 			} {
 				if !t.Run(part.name, func(t *testing.T) { part.test(t, c) }) {
 					return
@@ -70,8 +71,8 @@ func TestLab(t *testing.T) {
 	}
 }
 
-// bareLab starts servers without sidecars; they end with the test.
-func bareLab(t *testing.T, engine string) *Cluster {
+// startBareLab starts servers without sidecars, and removes them when the test ends.
+func startBareLab(t *testing.T, engine string) *Cluster {
 	t.Helper()
 	dir, err := NewDir("t")
 	if err != nil {
@@ -104,10 +105,10 @@ func bareLab(t *testing.T, engine string) *Cluster {
 	return c
 }
 
-// mend undoes a fault that bare SQL can undo, for the next one.
-func mend(t *testing.T, c *Cluster, n *Node, fault string) {
+// undoFault undoes a fault with plain SQL, so that the next fault can be injected.
+func undoFault(t *testing.T, c *Cluster, n *Node, fault string) {
 	t.Helper()
-	i := c.injection(c.Node(1), n)
+	i := c.newInjection(c.Node(1), n)
 	last, err := c.Node(1).Value(t.Context(), "SELECT MAX(id) FROM lab.faults")
 	if err != nil {
 		t.Fatal(err)
@@ -118,19 +119,20 @@ func mend(t *testing.T, c *Cluster, n *Node, fault string) {
 		"table-missing": "CREATE TABLE lab.missing_" + last + " (id BIGINT NOT NULL PRIMARY KEY)",
 	}
 	if statement, ok := local[fault]; ok {
-		if err := i.node.Alone(t.Context(), statement); err != nil {
+		if err := i.replica.Alone(t.Context(), statement); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := n.Attach(t.Context(), c.Node(1)); err != nil {
 		t.Fatal(err)
 	}
-	if err := caughtUp(t.Context(), i); err != nil {
+	if err := awaitReplicaCaughtUp(t.Context(), i); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func breaksForReal(t *testing.T, c *Cluster) {
+// testFaultsBreakReplication injects faults under load, and checks the replica's status and the result of Check.
+func testFaultsBreakReplication(t *testing.T, c *Cluster) {
 	ctx := t.Context()
 	load, err := c.StartLoad(ctx, 50)
 	if err != nil {
@@ -151,7 +153,7 @@ func breaksForReal(t *testing.T, c *Cluster) {
 	faults := map[string]string{ // and what SHOW REPLICA STATUS says of it
 		"row-missing": "Yes No 0 1032", "duplicate-key": "Yes No 0 1062", "table-missing": "Yes No 0 1146",
 		"threads-stopped": "No No 0 0", "wrong-password": "Connecting Yes 1045 0",
-		"source-unreachable": "Connecting Yes 2003 0", "purged": "No Yes " + c.engine.purged + " 0",
+		"source-unreachable": "Connecting Yes 2003 0", "purged": "No Yes " + c.engine.purgedErrno + " 0",
 	}
 	for _, f := range Faults() { // the others: TestRecordFaults
 		want, ok := faults[f.Name]
@@ -162,17 +164,17 @@ func breaksForReal(t *testing.T, c *Cluster) {
 		if err := c.Break(ctx, n, f.Name); err != nil {
 			t.Fatal(err)
 		}
-		got := symptoms(t, n)
-		if also := c.engine.workerStopped; also != "" && got == "Yes No 0 "+also {
+		got := replicationSymptoms(t, n)
+		if also := c.engine.workerStoppedErrno; also != "" && got == "Yes No 0 "+also {
 			got = want // a worker that stopped because another had failed
 		}
 		if got != want {
 			t.Errorf("%s shows itself as %q, want %q", f.Name, got, want)
 		}
-		if got, err := n.Value(ctx, shutQuery[c.Engine()]); got != "1" {
+		if got, err := n.Value(ctx, readOnlyQuery[c.Engine()]); got != "1" {
 			t.Errorf("after %s the replica is open to writers: %s, %v", f.Name, got, err)
 		}
-		mend(t, c, n, f.Name)
+		undoFault(t, c, n, f.Name)
 	}
 	r, err := c.Check(ctx, 30*time.Second)
 	if err != nil || !r.OK() || r.Acknowledged == 0 || r.Tables < 4 {
@@ -183,7 +185,7 @@ func breaksForReal(t *testing.T, c *Cluster) {
 	if err := c.Break(ctx, c.Node(3), "purged"); err != nil {
 		t.Fatal(err)
 	}
-	if got := symptoms(t, c.Node(3)); got != faults["purged"] {
+	if got := replicationSymptoms(t, c.Node(3)); got != faults["purged"] {
 		t.Errorf("purged shows itself as %q", got)
 	}
 	if ok, seen := c.Node(2).Replicating(ctx); !ok {
@@ -200,13 +202,14 @@ func breaksForReal(t *testing.T, c *Cluster) {
 	}
 }
 
-// shutQuery asks whether a replica is as its option file has it.
-var shutQuery = map[string]string{
+// readOnlyQuery selects whether a replica is still read-only, as its option file sets it.
+var readOnlyQuery = map[string]string{
 	MySQL:   "SELECT @@read_only AND @@super_read_only",
 	MariaDB: "SELECT @@read_only",
 }
 
-func symptoms(t *testing.T, n *Node) string {
+// replicationSymptoms returns the states of the receiver and the applier, and then their error numbers.
+func replicationSymptoms(t *testing.T, n *Node) string {
 	t.Helper()
 	s, err := n.Replica(t.Context())
 	if err != nil {
@@ -215,9 +218,9 @@ func symptoms(t *testing.T, n *Node) string {
 	return strings.Join([]string{s["Replica_IO_Running"], s["Replica_SQL_Running"], s["Last_IO_Errno"], s["Last_SQL_Errno"]}, " ")
 }
 
-// A replica whose threads run and whose data is not the primary's: nothing
-// but a comparison finds it.
-func findsSilentDivergence(t *testing.T, c *Cluster) {
+// testCheckFindsSilentDivergence deletes rows on a replica whose threads keep running, which only a comparison of the
+// data can detect.
+func testCheckFindsSilentDivergence(t *testing.T, c *Cluster) {
 	ctx := t.Context()
 	load, err := c.StartLoad(ctx, 100)
 	if err != nil {
@@ -235,12 +238,12 @@ func findsSilentDivergence(t *testing.T, c *Cluster) {
 	if r, err := c.Check(ctx, 30*time.Second); err != nil || !r.OK() {
 		t.Fatalf("check before: %v, %v", r, err)
 	}
-	i := c.injection(c.Node(1), c.Node(2))
+	i := c.newInjection(c.Node(1), c.Node(2))
 	lost, err := c.Node(1).Value(ctx, "SELECT GROUP_CONCAT('(', id, ',', sum, ',', QUOTE(body), ')') FROM lab.writes WHERE id IN (3, 5)")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := i.node.Alone(ctx, "DELETE FROM lab.writes WHERE id IN (3, 5)"); err != nil {
+	if err := i.replica.Alone(ctx, "DELETE FROM lab.writes WHERE id IN (3, 5)"); err != nil {
 		t.Fatal(err)
 	}
 	r, err := c.Check(ctx, 30*time.Second)
@@ -251,14 +254,14 @@ func findsSilentDivergence(t *testing.T, c *Cluster) {
 	if want := "db2 differs from db1 in table `lab`.`writes`; db2 lacks 2 of"; !strings.HasPrefix(text, want) {
 		t.Errorf("differences: %s, want %s", text, want)
 	}
-	if err := i.node.Alone(ctx, "INSERT INTO lab.writes VALUES "+lost); err != nil {
+	if err := i.replica.Alone(ctx, "INSERT INTO lab.writes VALUES "+lost); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// promotes: the new primary is followed by all others, the old one too, and the
-// same back again.
-func promotes(t *testing.T, c *Cluster) {
+// testPromoteRepointsAllNodes promotes each node in turn. All other nodes, including the old primary, must replicate
+// from it.
+func testPromoteRepointsAllNodes(t *testing.T, c *Cluster) {
 	ctx := t.Context()
 	for rows, number := range []int{1, 2, 3, 1} {
 		if err := c.Promote(ctx, c.Node(number)); err != nil {
@@ -277,7 +280,7 @@ func promotes(t *testing.T, c *Cluster) {
 	}
 }
 
-func startsAgain(t *testing.T, c *Cluster) {
+func testStartRestartsKilledServer(t *testing.T, c *Cluster) {
 	ctx := t.Context()
 	// MariaDB's DDL and what a replica remembers of it are two things: a server
 	// killed between them stops at its next start (1950). That is not the lab's.
@@ -310,8 +313,9 @@ func startsAgain(t *testing.T, c *Cluster) {
 	}
 }
 
-// However the process of a tethered lab ends, no server outlives it.
-func TestTetheredLabDiesWithItsProcess(t *testing.T) {
+// TestLabIsRemovedWhenItsOwnerIsKilled checks that no server outlives the process that owns the lab, even after
+// SIGKILL.
+func TestLabIsRemovedWhenItsOwnerIsKilled(t *testing.T) {
 	testtier.Integration(t)
 	dir, err := NewDir("t")
 	if err != nil {
@@ -323,8 +327,8 @@ func TestTetheredLabDiesWithItsProcess(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cmd := command(ctx, self)
-	cmd.Env = append(os.Environ(), tetheredEnv+"="+dir)
+	cmd := newCommand(ctx, self)
+	cmd.Env = append(os.Environ(), childLabDirEnv+"="+dir)
 	cmd.Stderr = testWriter{t}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -349,7 +353,7 @@ func TestTetheredLabDiesWithItsProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = WaitFor(t.Context(), time.Minute, "the lab to end", func(context.Context) (bool, string) {
-		return !exists(dir) && !alive(pid), fmt.Sprintf("directory there: %t, mysqld runs: %t", exists(dir), alive(pid))
+		return !exists(dir) && !isAlive(pid), fmt.Sprintf("directory there: %t, mysqld runs: %t", exists(dir), isAlive(pid))
 	})
 	if err != nil {
 		t.Error(err)

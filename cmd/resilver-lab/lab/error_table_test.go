@@ -18,17 +18,18 @@ import (
 // These tests hold the watchdog's error table against the programs themselves, so that
 // a new release's words and numbers are noticed.
 
-// program is a server's program, and what its dump thread has to say.
-type program struct {
+// serverBinary is a server with the contents of its executable.
+type serverBinary struct {
 	*Server
-	bytes []byte
-	errno int // of a receiver to which the dump thread says its last word
+	binary         []byte
+	fatalReadErrno int // of a receiver to which the dump thread says its last word
 }
 
-func programs(t *testing.T) []program {
+// loadServerBinaries reads the executables of MySQL and of both MariaDB series.
+func loadServerBinaries(t *testing.T) []serverBinary {
 	t.Helper()
 	testtier.Integration(t)
-	var all []program
+	var all []serverBinary
 	for _, want := range [][2]string{{MySQL, ""}, {MariaDB, "10.11"}, {MariaDB, "11.8"}} {
 		s, err := Servers(t.Context(), want[0], want[1], testWriter{t})
 		if err != nil {
@@ -42,14 +43,14 @@ func programs(t *testing.T) []program {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, program{s, text, map[string]int{MySQL: 13114, MariaDB: 1236}[s.Engine]})
+		all = append(all, serverBinary{s, text, map[string]int{MySQL: 13114, MariaDB: 1236}[s.Engine]})
 	}
 	return all
 }
 
-// stretches are the first and the last text of those that stand together in a program,
-// as they come from one file of its source.
-var stretches = map[string][][2]string{
+// dumpThreadMessageRanges lists the first and the last string of each run of dump thread messages in a binary. Strings
+// from one source file are stored next to each other.
+var dumpThreadMessageRanges = map[string][][2]string{
 	MySQL: {
 		{"bogus data in log event", "could not find next log"},
 		{"log event entry exceeded", "%s; the first event '%s' at %lld"},
@@ -67,18 +68,18 @@ var stretches = map[string][][2]string{
 	},
 }
 
-// unsaid are texts among them that no receiver stops at.
-var unsaid = regexp.MustCompile(`hook|my_net_write|net_flush|flush_net|send_file|[Nn]et error|^Unknown error|malformed slave request|` + // error 1105: it connects again
+// nonFatalMessages matches the strings in those ranges that never stop a receiver.
+var nonFatalMessages = regexp.MustCompile(`hook|my_net_write|net_flush|flush_net|send_file|[Nn]et error|^Unknown error|malformed slave request|` + // error 1105: it connects again
 	`old-style position|scanning binlog to find|searching for slave start|Slave requested incorrect position|` + // of BINLOG_GTID_POS()
 	`^Start binlog_dump|^Master is configured to log|start of binlog: %s|^%s; the first event|^\.\./|` + // of the error log, and frames
 	`^Requested slave GTID state|^A slave with the same server`) // said in other words, and error 4052: it connects again
 
-// lastWords are the texts with which a program's dump thread may leave a receiver.
-func (p program) lastWords(t *testing.T) []string {
+// dumpThreadErrors extracts from the binary the error messages with which its dump thread can stop a receiver.
+func (p serverBinary) dumpThreadErrors(t *testing.T) []string {
 	var words []string
-	for _, s := range stretches[p.Engine] {
-		from := bytes.Index(p.bytes, []byte("\x00"+s[0])) + 1
-		to := bytes.Index(p.bytes[from:], []byte("\x00"+s[1]))
+	for _, s := range dumpThreadMessageRanges[p.Engine] {
+		from := bytes.Index(p.binary, []byte("\x00"+s[0])) + 1
+		to := bytes.Index(p.binary[from:], []byte("\x00"+s[1]))
 		if s[0] == s[1] {
 			to = 0
 		}
@@ -87,9 +88,9 @@ func (p program) lastWords(t *testing.T) []string {
 			continue
 		}
 		to += from + 1
-		end := to + bytes.IndexByte(p.bytes[to:], 0)
-		for text := range strings.SplitSeq(string(p.bytes[from:end]), "\x00") {
-			if strings.Contains(text, " ") && !unsaid.MatchString(text) {
+		end := to + bytes.IndexByte(p.binary[to:], 0)
+		for text := range strings.SplitSeq(string(p.binary[from:end]), "\x00") {
+			if strings.Contains(text, " ") && !nonFatalMessages.MatchString(text) {
 				words = append(words, text)
 			}
 		}
@@ -97,16 +98,15 @@ func (p program) lastWords(t *testing.T) []string {
 	return words
 }
 
-// TestLastWordsOfDumpThreads: whatever a source can say last is in the table.
-func TestLastWordsOfDumpThreads(t *testing.T) {
-	for _, p := range programs(t) {
-		words := p.lastWords(t)
+func TestErrorTableKnowsEveryDumpThreadError(t *testing.T) {
+	for _, p := range loadServerBinaries(t) {
+		words := p.dumpThreadErrors(t)
 		if len(words) < 20 {
 			t.Errorf("%s %s: only %d texts", p.Engine, p.Version, len(words))
 		}
 		for _, text := range words {
 			obs := state.Observation{Reachable: true, Flavor: p.Engine, Sources: []state.SourceStatus{{
-				Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: p.errno, Message: fmt.Sprintf("Got fatal error 1236 from source when reading data from binary log: '%s'", text)},
+				Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: p.fatalReadErrno, Message: fmt.Sprintf("Got fatal error 1236 from source when reading data from binary log: '%s'", text)},
 				Applier:  state.ThreadStatus{Running: state.ThreadRunning},
 			}}}
 			if state.FromObservation(obs).Fault().ID == state.Unrecognised {
@@ -116,34 +116,37 @@ func TestLastWordsOfDumpThreads(t *testing.T) {
 	}
 }
 
-// TestTextsOfTheTable: each text by which the table tells the last words of a source
-// apart is one of a program.
-func TestTextsOfTheTable(t *testing.T) {
-	all := programs(t)
+// TestErrorTableMessagesExistInServerBinaries checks each text by which the table distinguishes the fatal errors of a
+// source.
+func TestErrorTableMessagesExistInServerBinaries(t *testing.T) {
+	all := loadServerBinaries(t)
 	for _, e := range state.ErrorDocs() {
-		if e.Text != "" && !slices.ContainsFunc(all, func(p program) bool { return p.errno == e.Errno && bytes.Contains(p.bytes, []byte(e.Text)) }) &&
-			slices.ContainsFunc(all, func(p program) bool { return p.errno == e.Errno }) {
+		if e.Text != "" && !slices.ContainsFunc(all, func(p serverBinary) bool {
+			return p.fatalReadErrno == e.Errno && bytes.Contains(p.binary, []byte(e.Text))
+		}) &&
+			slices.ContainsFunc(all, func(p serverBinary) bool { return p.fatalReadErrno == e.Errno }) {
 			t.Errorf("%d %q: no server says that", e.Errno, e.Text)
 		}
 	}
 }
 
-// younger are numbers that a series does not have yet, and spider that of an engine's own.
-var younger = map[int]string{3159: "10.11"}
+// errnoMissingInSeries maps an error number to a release series that does not have it yet.
+var errnoMissingInSeries = map[int]string{3159: "10.11"}
 
-const spider = 12701
+// spiderErrno is an error number that belongs to the Spider storage engine, not to the server.
+const spiderErrno = 12701
 
-// TestNumbersOfTheTable: each number of the table is one of the engines that it is said
-// to be of. Those from 2000 on are the client library's, which perror does not know.
-func TestNumbersOfTheTable(t *testing.T) {
-	for _, p := range programs(t) {
+// TestErrorTableNumbersExistInServers checks each error number against the engines that the table lists for it. Numbers
+// from 2000 to 2999 belong to the client library, and perror does not know them.
+func TestErrorTableNumbersExistInServers(t *testing.T) {
+	for _, p := range loadServerBinaries(t) {
 		var numbers []string
 		for _, e := range state.ErrorDocs() {
-			if (e.Engine == "" || e.Engine == p.Engine) && e.Errno != 0 && e.Errno != spider && e.Errno/1000 != 2 && !(younger[e.Errno] != "" && p.in(younger[e.Errno])) {
+			if (e.Engine == "" || e.Engine == p.Engine) && e.Errno != 0 && e.Errno != spiderErrno && e.Errno/1000 != 2 && !(errnoMissingInSeries[e.Errno] != "" && p.isInSeries(errnoMissingInSeries[e.Errno])) {
 				numbers = append(numbers, fmt.Sprint(e.Errno))
 			}
 		}
-		said, _ := p.perror(t, numbers).CombinedOutput() // 1 where one is not known
+		said, _ := p.perrorCommand(t, numbers).CombinedOutput() // 1 where one is not known
 		for _, no := range regexp.MustCompile(`Illegal error code: \d+`).FindAllString(string(said), -1) {
 			t.Errorf("%s %s: %s", p.Engine, p.Version, no)
 		}
@@ -153,9 +156,9 @@ func TestNumbersOfTheTable(t *testing.T) {
 	}
 }
 
-// perror is the program that knows the server's numbers. An unpacked one runs as the
-// server's wrapper runs that.
-func (p program) perror(t *testing.T, numbers []string) *exec.Cmd {
+// perrorCommand prepares perror, which knows the server's error numbers. For an unpacked server, it runs perror with a
+// modified copy of the server's wrapper script.
+func (p serverBinary) perrorCommand(t *testing.T, numbers []string) *exec.Cmd {
 	if p.Root == "" {
 		return exec.CommandContext(t.Context(), "perror", numbers...)
 	}
@@ -167,11 +170,11 @@ func (p program) perror(t *testing.T, numbers []string) *exec.Cmd {
 	return exec.CommandContext(t.Context(), "sh", append([]string{"-c", script, "perror"}, numbers...)...)
 }
 
-// TestTransientErrorsOfAppliers: MariaDB's own list of errors that pass by themselves
-// leads to no copy.
-func TestTransientErrorsOfAppliers(t *testing.T) {
+// TestErrorsThatMariaDBRetriesCauseNoRebuild checks MariaDB's own list of transient applier errors against the error
+// table.
+func TestErrorsThatMariaDBRetriesCauseNoRebuild(t *testing.T) {
 	list := regexp.MustCompile(`(?m)^slave-transaction-retry-errors\s+([\d,]+)$`)
-	for _, p := range programs(t) {
+	for _, p := range loadServerBinaries(t) {
 		if p.Engine != MariaDB {
 			continue // MySQL has it in its code alone: 1205 and 1213
 		}

@@ -22,7 +22,7 @@ func (c *Cluster) BreakTemporarily(ctx context.Context, n *Node, fault string) (
 	if err := onPrimary(primaryCleanups[fault])(ctx, i); err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context) error { return i.lift(ctx, fault, before) }, nil
+	return func(ctx context.Context) error { return i.removeCause(ctx, fault, before) }, nil
 }
 
 // primaryCleanups remove what would rule out any clone: a MyISAM table, or an incident in the current binary log.
@@ -31,44 +31,44 @@ var primaryCleanups = map[string]string{
 	"other-outcome": "DROP TABLE lab.outcome_%d",
 }
 
-// lift removes the cause of a fault. before is the replica's status without the fault.
-func (i *injection) lift(ctx context.Context, fault string, before map[string]string) error {
-	setReplica := "SET GLOBAL " + i.engine.replica
+// removeCause removes the cause of a fault. before is the replica's status without the fault.
+func (i *injection) removeCause(ctx context.Context, fault string, before map[string]string) error {
+	setReplica := "SET GLOBAL " + i.engine.replicaVarPrefix
 
 	switch fault {
 	case "threads-stopped":
-		return ifReplica("START REPLICA")(ctx, i)
+		return unlessPromoted("START REPLICA")(ctx, i)
 	case "receiver-stopped", "receiver-killed":
-		return ifReplica("START REPLICA IO_THREAD")(ctx, i)
+		return unlessPromoted("START REPLICA IO_THREAD")(ctx, i)
 	case "applier-stopped":
-		return ifReplica("START REPLICA SQL_THREAD")(ctx, i)
+		return unlessPromoted("START REPLICA SQL_THREAD")(ctx, i)
 	case "applier-killed": // MariaDB shows it as an operator's stop
-		return ifReplica(i.engine.either("", "START REPLICA SQL_THREAD"))(ctx, i)
+		return unlessPromoted(i.engine.choose("", "START REPLICA SQL_THREAD"))(ctx, i)
 	case "worker-killed", "lock-wait", "deadlock":
-		return i.node.SQL(ctx, "SET GLOBAL innodb_lock_wait_timeout=DEFAULT", setReplica+"transaction_retries=DEFAULT")
+		return i.replica.SQL(ctx, "SET GLOBAL innodb_lock_wait_timeout=DEFAULT", setReplica+"transaction_retries=DEFAULT")
 	case "wrong-password", "password-gave-up", "source-unreachable", "source-unknown", "source-untrusted",
 		"account-dropped", "account-locked", "account-expired", "account-tls", "right-revoked":
 		return i.restoreConnection(ctx, before)
 	case "source-log-missing", "source-log-damaged":
-		return i.returnLogs(ctx)
+		return i.restoreBinaryLogs(ctx)
 	case "ahead-of-source": // on MySQL, that is a real transaction
-		return ifReplica(i.engine.either("", "STOP REPLICA; SET GLOBAL gtid_slave_pos=@@gtid_binlog_pos; START REPLICA"))(ctx, i)
+		return unlessPromoted(i.engine.choose("", "STOP REPLICA; SET GLOBAL gtid_slave_pos=@@gtid_binlog_pos; START REPLICA"))(ctx, i)
 	case "server-id-equal":
-		return steps(onReplica(fmt.Sprint("SET GLOBAL server_id=", i.node.index)), ifReplica("START REPLICA"))(ctx, i)
+		return sequence(onReplica(fmt.Sprint("SET GLOBAL server_id=", i.replica.index)), unlessPromoted("START REPLICA"))(ctx, i)
 	case "packet-too-small":
-		return steps(onReplica(setReplica+"max_allowed_packet=DEFAULT"), ifReplica("STOP REPLICA; START REPLICA"))(ctx, i)
+		return sequence(onReplica(setReplica+"max_allowed_packet=DEFAULT"), unlessPromoted("STOP REPLICA; START REPLICA"))(ctx, i)
 	}
 
 	if strings.HasPrefix(fault, "strict-") {
-		return i.node.SQL(ctx, "SET GLOBAL slave_ddl_exec_mode=DEFAULT")
+		return i.replica.SQL(ctx, "SET GLOBAL slave_ddl_exec_mode=DEFAULT")
 	}
 	return nil
 }
 
-// ifReplica runs statements on the node, unless it has been promoted.
-func ifReplica(text string) step {
+// unlessPromoted runs statements on the node, unless it has been promoted.
+func unlessPromoted(text string) step {
 	return func(ctx context.Context, i *injection) error {
-		status, err := i.node.Replica(ctx)
+		status, err := i.replica.Replica(ctx)
 		if err != nil || status == nil {
 			return err
 		}
@@ -78,18 +78,18 @@ func ifReplica(text string) step {
 
 // restoreConnection restores the replica's connection settings. It keeps a source that resilver has chosen since.
 func (i *injection) restoreConnection(ctx context.Context, before map[string]string) error {
-	now, err := i.node.Replica(ctx)
+	now, err := i.replica.Replica(ctx)
 	if err != nil || now == nil {
 		return err
 	}
-	password, err := i.cluster.password(replPassword)
+	password, err := i.cluster.readPassword(replicationPasswordFile)
 	if err != nil {
 		return err
 	}
 
 	flag := map[string]string{"Yes": "1", "No": "0"}
 	settings := []string{
-		"USER='" + replUser + "'",
+		"USER='" + replicationUser + "'",
 		"PASSWORD='" + password + "'",
 		"PORT=" + before["Source_Port"],
 		"SSL=" + flag[before["Source_SSL_Allowed"]],
@@ -100,9 +100,9 @@ func (i *injection) restoreConnection(ctx context.Context, before map[string]str
 		settings = append(settings, "HOST='"+before["Source_Host"]+"'")
 	}
 
-	change := i.engine.change + i.cluster.retryOptions()
+	change := i.engine.changeSource + i.cluster.retryOptions()
 	for _, setting := range settings {
-		change += ", " + i.engine.prefix + setting
+		change += ", " + i.engine.sourcePrefix + setting
 	}
-	return i.node.SQL(ctx, "STOP REPLICA", change, "START REPLICA")
+	return i.replica.SQL(ctx, "STOP REPLICA", change, "START REPLICA")
 }

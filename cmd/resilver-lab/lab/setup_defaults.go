@@ -7,7 +7,8 @@ import (
 
 // This file has the differences between an ordinary lab and one with [Options.LikeSetup].
 
-// withSetupPolicy adds the keys that `resilver setup --failover auto` writes, unless set has them.
+// withSetupPolicy returns the configuration keys that `resilver setup --failover auto` writes, overridden by those in
+// set.
 func withSetupPolicy(set map[string]string) map[string]string {
 	all := map[string]string{
 		"policy.former_primary":         "close",
@@ -24,16 +25,16 @@ func withSetupPolicy(set map[string]string) map[string]string {
 // is next started.
 func (n *Node) SetReplicationAccount() error {
 	return n.Set(map[string]string{
-		"mysql.replication.user":          replUser,
-		"mysql.replication.password_file": filepath.Join(n.cluster.Dir, replPassword),
+		"mysql.replication.user":          replicationUser,
+		"mysql.replication.password_file": filepath.Join(n.cluster.Dir, replicationPasswordFile),
 	})
 }
 
-// retryOptions say how a replica reconnects to its source.
+// retryOptions returns the options of CHANGE REPLICATION SOURCE that control how a replica reconnects.
 func (c *Cluster) retryOptions() string {
 	switch {
 	case !c.setup.LikeSetup:
-		return c.engine.prefix + "CONNECT_RETRY=1"
+		return c.engine.sourcePrefix + "CONNECT_RETRY=1"
 	case c.Engine() == MySQL:
 		return "SOURCE_CONNECT_RETRY=10, SOURCE_RETRY_COUNT=864000"
 	}

@@ -47,12 +47,12 @@ type injection struct {
 	cluster *Cluster
 	engine  *engine
 	primary *Node
-	node    *Node
-	id      int64 // of the row of lab.faults that newRow made last
+	replica *Node
+	rowID   int64 // of the row of lab.faults that insertFaultRow made last
 }
 
-func (c *Cluster) injection(primary, n *Node) *injection {
-	return &injection{cluster: c, engine: c.engine, primary: primary, node: n}
+func (c *Cluster) newInjection(primary, n *Node) *injection {
+	return &injection{cluster: c, engine: c.engine, primary: primary, replica: n}
 }
 
 // Break injects a fault into a replica and returns when the node shows it.
@@ -80,7 +80,7 @@ func (c *Cluster) inject(ctx context.Context, n *Node, fault string) (*injection
 		return nil, fmt.Errorf("cannot break %s: it is the primary; choose a replica", n.Name)
 	}
 
-	i := c.injection(primary, n)
+	i := c.newInjection(primary, n)
 	if err := f.inject(ctx, i); err != nil {
 		return nil, fmt.Errorf("break %s with fault %s: %w", n.Name, fault, err)
 	}
@@ -99,15 +99,15 @@ func FaultNamed(name string) (Fault, error) {
 	return Fault{}, fmt.Errorf("unknown fault %q: use one of %s", name, strings.Join(names, ", "))
 }
 
-// showDeadline bounds the wait for a fault to show itself.
-const showDeadline = time.Minute
+// settleTimeout limits the wait for an action, such as a fault, to take effect.
+const settleTimeout = time.Minute
 
-// step is a part of a fault. Statements of steps are parted by "; " and run in one
-// session; %d in them is the id of the fault's own row, and its tables' number.
+// step is one part of a fault. Steps that take SQL text split it at "; " and run the statements in one session. They
+// replace %d with the id of the fault's row in lab.faults, which also makes its table names unique.
 type step func(context.Context, *injection) error
 
-// steps takes one after the other, until one fails.
-func steps(list ...step) step {
+// sequence takes one after the other, until one fails.
+func sequence(list ...step) step {
 	return func(ctx context.Context, i *injection) error {
 		for _, s := range list {
 			if err := s(ctx, i); err != nil {
@@ -118,8 +118,8 @@ func steps(list ...step) step {
 	}
 }
 
-// fails wants a step to fail.
-func fails(s step) step {
+// expectFailure wants a step to fail.
+func expectFailure(s step) step {
 	return func(ctx context.Context, i *injection) error {
 		if s(ctx, i) == nil {
 			return errors.New("a statement that should fail succeeded on the primary")
@@ -128,97 +128,101 @@ func fails(s step) step {
 	}
 }
 
-func (i *injection) statements(text string) []string {
+// expandStatements splits SQL text at "; ", and replaces %d with the id of the fault's row.
+func (i *injection) expandStatements(text string) []string {
 	if text == "" {
 		return nil
 	}
-	return strings.Split(strings.ReplaceAll(text, "%d", fmt.Sprint(i.id)), "; ")
+	return strings.Split(strings.ReplaceAll(text, "%d", fmt.Sprint(i.rowID)), "; ")
 }
 
 func onPrimary(text string) step {
-	return func(ctx context.Context, i *injection) error { return i.primary.SQL(ctx, i.statements(text)...) }
+	return func(ctx context.Context, i *injection) error { return i.primary.SQL(ctx, i.expandStatements(text)...) }
 }
 
 func onReplica(text string) step {
-	return func(ctx context.Context, i *injection) error { return i.node.SQL(ctx, i.statements(text)...) }
+	return func(ctx context.Context, i *injection) error { return i.replica.SQL(ctx, i.expandStatements(text)...) }
 }
 
-// alone runs statements on the replica behind replication's back.
-func alone(text string) step {
-	return func(ctx context.Context, i *injection) error { return i.node.Alone(ctx, i.statements(text)...) }
-}
-
-// client runs a step while a client of the replica has a transaction open, which
-// has begun with some statements, and ends with others before it is rolled back.
-func client(begin string, meanwhile step, end string) step {
+// onReplicaUnlogged returns a step that runs statements directly on the replica, without writing them to its binary
+// log.
+func onReplicaUnlogged(text string) step {
 	return func(ctx context.Context, i *injection) error {
-		return i.node.unlogged(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
-			defer func() { err = errors.Join(err, runAll(ctx, conn, "ROLLBACK")) }()
-			return i.between(ctx, conn, "BEGIN; "+begin, meanwhile, end)
+		return i.replica.Alone(ctx, i.expandStatements(text)...)
+	}
+}
+
+// inReplicaTransaction runs a step while a client of the replica has a transaction open, which
+// has begun with some statements, and ends with others before it is rolled back.
+func inReplicaTransaction(begin string, meanwhile step, end string) step {
+	return func(ctx context.Context, i *injection) error {
+		return i.replica.unloggedSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+			defer func() { err = errors.Join(err, execAll(ctx, conn, "ROLLBACK")) }()
+			return i.runAroundStep(ctx, conn, "BEGIN; "+begin, meanwhile, end)
 		})
 	}
 }
 
-// between takes a step after some statements of a session, and before others.
-func (i *injection) between(ctx context.Context, conn *sql.Conn, first string, meanwhile step, last string) error {
-	if err := runAll(ctx, conn, i.statements(first)...); err != nil {
+// runAroundStep runs the SQL text first on conn, then the step, and then the SQL text last on the same connection.
+func (i *injection) runAroundStep(ctx context.Context, conn *sql.Conn, first string, meanwhile step, last string) error {
+	if err := execAll(ctx, conn, i.expandStatements(first)...); err != nil {
 		return err
 	}
 	if err := meanwhile(ctx, i); err != nil {
 		return err
 	}
-	return runAll(ctx, conn, i.statements(last)...)
+	return execAll(ctx, conn, i.expandStatements(last)...)
 }
 
-// newRow inserts a row of lab.faults on the primary, and waits until the replica
+// insertFaultRow inserts a row of lab.faults on the primary, and waits until the replica
 // has it too.
-func newRow(ctx context.Context, i *injection) error {
+func insertFaultRow(ctx context.Context, i *injection) error {
 	err := i.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		result, err := conn.ExecContext(ctx, "INSERT INTO lab.faults (note) VALUES ('new')")
 		if err != nil {
-			return wrapSQL("INSERT INTO lab.faults", err)
+			return wrapSQLError("INSERT INTO lab.faults", err)
 		}
-		i.id, err = result.LastInsertId()
+		i.rowID, err = result.LastInsertId()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return caughtUp(ctx, i)
+	return awaitReplicaCaughtUp(ctx, i)
 }
 
-// caughtUp waits until the node has executed what the primary has now.
-func caughtUp(ctx context.Context, i *injection) error {
+// awaitReplicaCaughtUp waits until the replica has executed everything that the primary has executed so far.
+func awaitReplicaCaughtUp(ctx context.Context, i *injection) error {
 	gtids, err := i.primary.Executed(ctx)
 	if err != nil {
 		return err
 	}
-	return i.node.WaitExecuted(ctx, gtids, showDeadline)
+	return i.replica.WaitExecuted(ctx, gtids, settleTimeout)
 }
 
-// applierFails waits until the node's applier has stopped by the engine's error, or
+// awaitApplierError waits until the node's applier has stopped by the engine's error, or
 // by that of a worker that only stopped because another had failed. The number
 // is there a moment before the thread has ended.
-func applierFails(mysql, mariadb string) step {
+func awaitApplierError(mysql, mariadb string) step {
 	return func(ctx context.Context, i *injection) error {
-		errnos := append(strings.Fields(i.engine.workerStopped), i.engine.either(mysql, mariadb))
-		return steps(shows("Last_SQL_Errno", errnos...), shows("Replica_SQL_Running", "No"))(ctx, i)
+		errnos := append(strings.Fields(i.engine.workerStoppedErrno), i.engine.choose(mysql, mariadb))
+		return sequence(awaitStatus("Last_SQL_Errno", errnos...), awaitStatus("Replica_SQL_Running", "No"))(ctx, i)
 	}
 }
 
-// receiverFails waits for the engine's error of the node's receiver, or one of several.
-func receiverFails(mysql, mariadb string) step {
+// awaitReceiverError waits for the engine's error of the node's receiver, or one of several.
+func awaitReceiverError(mysql, mariadb string) step {
 	return func(ctx context.Context, i *injection) error {
-		return shows("Last_IO_Errno", strings.Fields(i.engine.either(mysql, mariadb))...)(ctx, i)
+		return awaitStatus("Last_IO_Errno", strings.Fields(i.engine.choose(mysql, mariadb))...)(ctx, i)
 	}
 }
 
-// shows waits until a column of the node's replica status holds a value.
-func shows(column string, values ...string) step {
+// awaitStatus waits until a column of the node's replica status holds a value.
+func awaitStatus(column string, values ...string) step {
 	return func(ctx context.Context, i *injection) error {
-		what := fmt.Sprintf("%s of %s to be %s", column, i.node.Name, strings.Join(values, " or "))
-		return WaitFor(ctx, showDeadline, what, func(ctx context.Context) (bool, string) {
-			status, err := i.node.Replica(ctx)
+		what := fmt.Sprintf("%s of %s to be %s", column, i.replica.Name, strings.Join(values, " or "))
+		return WaitFor(ctx, settleTimeout, what, func(ctx context.Context) (bool, string) {
+			status, err := i.replica.Replica(ctx)
 			if err != nil {
 				return false, err.Error()
 			}
