@@ -107,13 +107,13 @@ func (a *Application) writeUntilError(ctx context.Context, db *sql.DB, index uin
 	}
 }
 
-// Stop ends the application and waits for it. It may be called twice.
+// Stop stops the application and waits for it. It may be called twice.
 func (a *Application) Stop() {
 	a.cancel()
 	a.running.Wait()
 }
 
-// Impact is what an event has cost an [Application].
+// Impact describes the errors and the write downtime that an event, such as a switchover, caused for an [Application].
 type Impact struct {
 	Failures []ledger.Failure
 	// Pause is the longest time that any one connection went without a commit.
@@ -163,7 +163,7 @@ func (a *Application) impactSince(since time.Time) Impact {
 	return Impact{Failures: a.Failures(since), Pause: a.Commits().LongestSessionGap(since)}
 }
 
-// Impacts are those of several events of one kind.
+// Impacts are the impacts of several events of the same kind.
 type Impacts []Impact
 
 // String gives the range of the errors, and the median and maximum of the pauses.

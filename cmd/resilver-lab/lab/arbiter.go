@@ -37,7 +37,7 @@ func (c *Cluster) Members() []*Node {
 	return members
 }
 
-// requireServer guards the operations that need a mysqld.
+// requireServer returns an error if the node is the arbiter, which has no mysqld.
 func (n *Node) requireServer() error {
 	if n.IsArbiter() {
 		return fmt.Errorf("%s: %w", n.Name, errNoServer)
@@ -91,13 +91,13 @@ func (c *Cluster) ReinstallArbiter(ctx context.Context) error {
 }
 
 // isHealthyArbiterIn reports whether a status lists the node as a healthy arbiter.
-func (n *Node) isHealthyArbiterIn(s *admin.Status) bool {
-	return slices.ContainsFunc(s.Arbiters, func(a admin.ArbiterStatus) bool {
+func (n *Node) isHealthyArbiterIn(status *admin.Status) bool {
+	return slices.ContainsFunc(status.Arbiters, func(a admin.ArbiterStatus) bool {
 		return a.Name == n.Name && a.Health == state.HealthHealthy
 	})
 }
 
-// arbiterSummary is the arbiter's cell in the column SIDECAR STATUS.
+// arbiterSummary returns the arbiter's cell for the column SIDECAR STATUS of the status table.
 func (n *Node) arbiterSummary(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

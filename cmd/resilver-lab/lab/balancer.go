@@ -38,10 +38,12 @@ func (n *Node) StartHAProxy(configFile string, args ...string) (*HAProxy, error)
 
 	argv := n.wrapInNetwork(append([]string{"haproxy", "-db", "-f", configFile}, args...))
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 
-	started, exited := make(chan error), make(chan struct{})
+	started := make(chan error)
+	exited := make(chan struct{})
 	go func() {
 		defer close(exited)
 		// Pdeathsig fires when the parent thread exits, so keep OnHost from taking this thread and ending it.
@@ -69,7 +71,7 @@ func (h *HAProxy) Stop() {
 
 // StartBalancer runs HAProxy in front of the cluster with deploy/haproxy/haproxy.cfg. It returns the address for
 // writes, and a function that stops HAProxy.
-func (c *Cluster) StartBalancer(ctx context.Context) (writes string, stop func(), err error) {
+func (c *Cluster) StartBalancer(ctx context.Context) (writeAddress string, stop func(), err error) {
 	config, err := deploy.Files.ReadFile("haproxy/haproxy.cfg")
 	if err != nil {
 		return "", nil, err
@@ -79,7 +81,7 @@ func (c *Cluster) StartBalancer(ctx context.Context) (writes string, stop func()
 
 // StartBalancerWith is like StartBalancer, but takes the text of either shipped configuration. It replaces only
 // the addresses.
-func (c *Cluster) StartBalancerWith(ctx context.Context, config string) (writes string, stop func(), err error) {
+func (c *Cluster) StartBalancerWith(ctx context.Context, config string) (writeAddress string, stop func(), err error) {
 	host := c.clientHost()
 	var servers []string
 	for i, address := range c.Addresses() {
@@ -97,14 +99,14 @@ func (c *Cluster) StartBalancerWith(ctx context.Context, config string) (writes 
 		return "", nil, err
 	}
 
-	writes = host.Address + ":3306"
+	writeAddress = host.Address + ":3306"
 	err = WaitFor(ctx, settleTimeout, "HAProxy to listen", func(ctx context.Context) (bool, string) {
-		conn, err := c.dial(ctx, "tcp", writes)
+		conn, err := c.dial(ctx, "tcp", writeAddress)
 		return err == nil && conn.Close() == nil, fmt.Sprint(err)
 	})
 	if err != nil {
 		proxy.Stop()
 		return "", nil, err
 	}
-	return writes, proxy.Stop, nil
+	return writeAddress, proxy.Stop, nil
 }

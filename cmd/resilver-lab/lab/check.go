@@ -21,17 +21,18 @@ import (
 	"resilver/config/quote"
 )
 
-// CheckResult is what Check found.
+// CheckResult is the outcome of [Cluster.Check].
 type CheckResult struct {
 	Nodes        int
 	Tables       int
-	Acknowledged int // rows looked for on every node
+	Acknowledged int // the number of acknowledged rows that every node must have
 	Differences  []string
 }
 
-// OK says that all nodes are equal and no acknowledged row is missing.
+// OK reports whether all nodes have equal data and no acknowledged row is missing.
 func (r *CheckResult) OK() bool { return len(r.Differences) == 0 }
 
+// String summarises the result for the user, and lists the differences if there are any.
 func (r *CheckResult) String() string {
 	if r.OK() {
 		return fmt.Sprintf("all %d nodes have identical data in %d tables; none of the %d acknowledged rows is missing",
@@ -40,46 +41,51 @@ func (r *CheckResult) String() string {
 	return fmt.Sprintf("the nodes differ:\n  %s", strings.Join(r.Differences, "\n  "))
 }
 
-// Check waits for the replicas to catch up, stops writes at the primary for a
-// moment, compares every table on every node with the primary's by checksum
-// and definition, and looks for every acknowledged row on every node. A
-// replica that does not catch up within the time is a difference.
-func (c *Cluster) Check(ctx context.Context, within time.Duration) (_ *CheckResult, err error) {
+// Check verifies that all nodes have the primary's data. It waits for the replicas to catch up, briefly blocks writes
+// on the primary, compares the checksum and definition of every table, and looks up every acknowledged row on every
+// node. A replica that does not catch up in time is reported as a difference.
+func (c *Cluster) Check(ctx context.Context, within time.Duration) (*CheckResult, error) {
 	primary, err := c.Primary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	r := &CheckResult{Nodes: len(c.Nodes)}
-	// Most of the way while the primary still takes writes.
-	if r.Differences, err = c.waitForReplicas(ctx, primary, within); err != nil || !r.OK() {
-		return r, err
+
+	// Let the replicas do most of their catching up while the primary still accepts writes.
+	result := &CheckResult{Nodes: len(c.Nodes)}
+	result.Differences, err = c.waitForReplicas(ctx, primary, within)
+	if err != nil || !result.OK() {
+		return result, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	err = primary.Session(ctx, func(ctx context.Context, lock *sql.Conn) error {
-		if err := execAll(ctx, lock, "FLUSH TABLES WITH READ LOCK"); err != nil {
+	err = primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		if err := execAll(ctx, conn, "FLUSH TABLES WITH READ LOCK"); err != nil {
 			return err
 		}
-		return c.compareNodes(ctx, primary, within, r)
+		return c.compareNodes(ctx, primary, within, result)
 	})
-	return r, err
+	return result, err
 }
 
-// waitForReplicas waits until every replica has what the primary has now.
+// waitForReplicas waits until every replica has executed what the primary has executed so far. It returns one message
+// for each replica that is still behind when the time is up.
 func (c *Cluster) waitForReplicas(ctx context.Context, primary *Node, within time.Duration) (behind []string, err error) {
 	gtids, err := primary.Executed(ctx)
 	if err != nil {
 		return nil, err
 	}
-	waits := make([]error, len(c.Nodes))
+
+	waitErrs := make([]error, len(c.Nodes))
 	var group sync.WaitGroup
 	for i, n := range c.Nodes {
 		if n != primary {
-			group.Go(func() { waits[i] = n.WaitExecuted(ctx, gtids, within) })
+			group.Go(func() { waitErrs[i] = n.WaitExecuted(ctx, gtids, within) })
 		}
 	}
 	group.Wait()
-	for _, err := range waits {
+
+	for _, err := range waitErrs {
 		if err != nil {
 			behind = append(behind, err.Error())
 		}
@@ -87,58 +93,67 @@ func (c *Cluster) waitForReplicas(ctx context.Context, primary *Node, within tim
 	return behind, context.Cause(ctx)
 }
 
-// compareNodes reads all nodes while the primary stands still.
-func (c *Cluster) compareNodes(ctx context.Context, primary *Node, within time.Duration, r *CheckResult) (err error) {
-	if r.Differences, err = c.waitForReplicas(ctx, primary, within); err != nil || !r.OK() {
+// compareNodes compares every node with the primary and with the list of acknowledged rows, and fills in result.
+// The caller must have blocked writes on the primary.
+func (c *Cluster) compareNodes(ctx context.Context, primary *Node, within time.Duration, result *CheckResult) (err error) {
+	result.Differences, err = c.waitForReplicas(ctx, primary, within)
+	if err != nil || !result.OK() {
 		return err
 	}
-	rows, err := ledger.ReadFile(c.ledgerFile())
+
+	acknowledged, err := ledger.ReadFile(c.ledgerFile())
 	if err != nil {
 		return err
 	}
-	r.Acknowledged = len(rows)
-	prints := make([]map[string]string, len(c.Nodes))
-	missing := make([][]string, len(c.Nodes))
-	group, gctx := errgroup.WithContext(ctx)
+	result.Acknowledged = len(acknowledged)
+
+	fingerprints := make([]map[string]string, len(c.Nodes))
+	lostRows := make([][]string, len(c.Nodes))
+	group, groupCtx := errgroup.WithContext(ctx)
 	for i, n := range c.Nodes {
 		group.Go(func() (err error) {
-			if prints[i], err = n.tableFingerprints(gctx); err != nil {
+			if fingerprints[i], err = n.tableFingerprints(groupCtx); err != nil {
 				return err
 			}
-			missing[i], err = n.describeLostRows(gctx, rows)
+			lostRows[i], err = n.describeLostRows(groupCtx, acknowledged)
 			return err
 		})
 	}
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	want := prints[slices.Index(c.Nodes, primary)]
-	r.Tables = len(want)
+
+	want := fingerprints[slices.Index(c.Nodes, primary)]
+	result.Tables = len(want)
 	for i, n := range c.Nodes {
-		r.Differences = append(r.Differences, tableDifferences(n.Name, primary.Name, prints[i], want)...)
-		r.Differences = append(r.Differences, missing[i]...)
+		result.Differences = append(result.Differences, tableDifferences(n.Name, primary.Name, fingerprints[i], want)...)
+		result.Differences = append(result.Differences, lostRows[i]...)
 	}
 	return nil
 }
 
-// tableDifferences compares the tables of one node with those of the primary.
+// tableDifferences compares a node's table fingerprints (have) with the primary's (want). It returns one message for
+// each table that is missing, extra or different, in sorted order.
 func tableDifferences(node, primary string, have, want map[string]string) []string {
-	var out []string
-	for table, print := range want {
-		switch got, ok := have[table]; {
+	var messages []string
+	for table, wantFingerprint := range want {
+		fingerprint, ok := have[table]
+		switch {
 		case !ok:
-			out = append(out, fmt.Sprintf("%s lacks table %s", node, table))
-		case got != print:
-			out = append(out, fmt.Sprintf("%s differs from %s in table %s", node, primary, table))
+			messages = append(messages, fmt.Sprintf("%s lacks table %s", node, table))
+		case fingerprint != wantFingerprint:
+			messages = append(messages, fmt.Sprintf("%s differs from %s in table %s", node, primary, table))
 		}
 	}
+
 	for table := range have {
 		if _, ok := want[table]; !ok {
-			out = append(out, fmt.Sprintf("%s has table %s, which %s lacks", node, table, primary))
+			messages = append(messages, fmt.Sprintf("%s has table %s, which %s lacks", node, table, primary))
 		}
 	}
-	slices.Sort(out)
-	return out
+
+	slices.Sort(messages)
+	return messages
 }
 
 // autoIncrementClause matches the part of a table definition that may differ between nodes. It is a counter in memory,
@@ -153,33 +168,40 @@ var dataDirectorySlash = regexp.MustCompile(`(DATA DIRECTORY = '[^']*)/'`)
 // rows on MariaDB 10.11.18.
 var generatedColumn = regexp.MustCompile(` GENERATED ALWAYS AS \(`)
 
-// checksumStoredColumns is a checksum of what is stored of a table, whose name is quoted.
+// checksumStoredColumns returns a checksum of a table that leaves out its virtual columns. The table name must already
+// be quoted.
 func checksumStoredColumns(ctx context.Context, conn *sql.Conn, table string) (string, error) {
 	columns, err := queryAll(ctx, conn, "SHOW FULL COLUMNS FROM "+table)
 	if err != nil {
 		return "", err
 	}
-	var stored []string
-	for _, c := range columns {
-		if !strings.Contains(c["Extra"], "VIRTUAL") {
-			// By its bytes: texts of different character sets cannot be put together.
-			stored = append(stored, fmt.Sprintf("IF(%[1]s IS NULL, '-', HEX(CAST(%[1]s AS BINARY)))", quote.Identifier(c["Field"])))
+
+	var expressions []string
+	for _, column := range columns {
+		if !strings.Contains(column["Extra"], "VIRTUAL") {
+			// Use the raw bytes, because strings in different character sets cannot be concatenated.
+			name := quote.Identifier(column["Field"])
+			expressions = append(expressions, fmt.Sprintf("IF(%[1]s IS NULL, '-', HEX(CAST(%[1]s AS BINARY)))", name))
 		}
 	}
-	rows, err := queryAll(ctx, conn, "SELECT CONCAT(COUNT(*), '-', BIT_XOR(CRC32(CONCAT_WS(',', "+strings.Join(stored, ", ")+")))) AS s FROM "+table)
+
+	query := "SELECT CONCAT(COUNT(*), '-', BIT_XOR(CRC32(CONCAT_WS(',', " + strings.Join(expressions, ", ") +
+		")))) AS s FROM " + table
+	rows, err := queryAll(ctx, conn, query)
 	if err != nil {
 		return "", err
 	}
 	return rows[0]["s"], nil
 }
 
-// tableFingerprints are definition and checksum of every table; of schema mysql
-// only of those that hold the accounts: the rest is each node's own.
+// tableFingerprints returns the checksum and definition of every user table, by table name. Of the mysql schema it
+// includes only the account tables, because the others legitimately differ between nodes.
 func (n *Node) tableFingerprints(ctx context.Context) (map[string]string, error) {
-	prints := map[string]string{}
+	fingerprints := map[string]string{}
 	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		rows, err := queryAll(ctx, conn, "SELECT table_schema AS s, table_name AS t FROM information_schema.tables WHERE table_type = 'BASE TABLE'"+
-			" AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')")
+		rows, err := queryAll(ctx, conn,
+			"SELECT table_schema AS s, table_name AS t FROM information_schema.tables WHERE table_type = 'BASE TABLE'"+
+				" AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')")
 		if err != nil {
 			return err
 		}
@@ -187,33 +209,45 @@ func (n *Node) tableFingerprints(ctx context.Context) (map[string]string, error)
 		for _, row := range rows {
 			tables = append(tables, quote.Identifier(row["s"])+"."+quote.Identifier(row["t"]))
 		}
+
 		for _, table := range tables {
-			sums, err := queryAll(ctx, conn, "CHECKSUM TABLE "+table+" EXTENDED")
+			fingerprint, err := tableFingerprint(ctx, conn, table)
 			if err != nil {
 				return err
 			}
-			made, err := queryAll(ctx, conn, "SHOW CREATE TABLE "+table)
-			if err != nil {
-				return err
-			}
-			definition := autoIncrementClause.ReplaceAllString(made[0]["Create Table"], "")
-			sum := sums[0]["Checksum"]
-			if generatedColumn.MatchString(definition) {
-				if sum, err = checksumStoredColumns(ctx, conn, table); err != nil {
-					return err
-				}
-			}
-			prints[table] = sum + " " + dataDirectorySlash.ReplaceAllString(definition, "$1'")
+			fingerprints[table] = fingerprint
 		}
 		return nil
 	})
-	return prints, err
+	return fingerprints, err
 }
 
-// ForgetArchived takes the acknowledged rows off the record that the primary lacks and one of these
-// archives has, and says how many they are. Check names those that are left.
+// tableFingerprint returns a table's checksum followed by its definition, without the parts that may differ between
+// nodes with equal data. The table name must already be quoted.
+func tableFingerprint(ctx context.Context, conn *sql.Conn, table string) (string, error) {
+	checksumRows, err := queryAll(ctx, conn, "CHECKSUM TABLE "+table+" EXTENDED")
+	if err != nil {
+		return "", err
+	}
+	createRows, err := queryAll(ctx, conn, "SHOW CREATE TABLE "+table)
+	if err != nil {
+		return "", err
+	}
+
+	definition := autoIncrementClause.ReplaceAllString(createRows[0]["Create Table"], "")
+	checksum := checksumRows[0]["Checksum"]
+	if generatedColumn.MatchString(definition) {
+		if checksum, err = checksumStoredColumns(ctx, conn, table); err != nil {
+			return "", err
+		}
+	}
+	return checksum + " " + dataDirectorySlash.ReplaceAllString(definition, "$1'"), nil
+}
+
+// ForgetArchived removes from the list of acknowledged rows those that the primary lacks but that are saved in one of
+// the archive directories. It returns their number. Check still reports any other missing row.
 func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgotten int, err error) {
-	rows, err := ledger.ReadFile(c.ledgerFile())
+	acknowledged, err := ledger.ReadFile(c.ledgerFile())
 	if err != nil {
 		return 0, err
 	}
@@ -221,33 +255,42 @@ func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgot
 	if err != nil {
 		return 0, err
 	}
-	archived := map[string]bool{}
-	for _, archive := range archives {
-		err = errors.Join(err, filepath.WalkDir(archive, func(path string, d fs.DirEntry, err error) error {
-			if err != nil || !d.Type().IsRegular() {
-				return err
-			}
-			text, err := os.ReadFile(path)
-			for _, m := range loadRowPattern.FindAllSubmatch(text, -1) {
-				archived[string(m[1])] = true
-			}
-			return err
-		}))
-	}
 
-	present, queryErr := primary.LedgerRows(ctx, writesQuery)
-	if queryErr != nil {
-		return 0, errors.Join(err, queryErr)
+	archived, archiveErr := findArchivedRowIDs(archives)
+	present, err := primary.LedgerRows(ctx, writesQuery)
+	if err != nil {
+		return 0, errors.Join(archiveErr, err)
 	}
 
 	forget := map[uint64]bool{}
-	for _, row := range rows.Missing(present) {
+	for _, row := range acknowledged.Missing(present) {
 		if archived[strconv.FormatUint(row.ID, 10)] {
 			forget[row.ID] = true
 		}
 	}
-	kept := slices.DeleteFunc(rows, func(row ledger.Commit) bool { return forget[row.ID] })
-	return len(forget), errors.Join(err, ledger.WriteFile(c.ledgerFile(), kept))
+	kept := slices.DeleteFunc(acknowledged, func(row ledger.Commit) bool { return forget[row.ID] })
+	return len(forget), errors.Join(archiveErr, ledger.WriteFile(c.ledgerFile(), kept))
+}
+
+// findArchivedRowIDs searches all files in the archive directories for rows that a [Load] has written, and returns
+// their ids. After an error it continues with the next archive.
+func findArchivedRowIDs(archives []string) (ids map[string]bool, err error) {
+	ids = map[string]bool{}
+	searchFile := func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		for _, match := range loadRowPattern.FindAllSubmatch(text, -1) {
+			ids[string(match[1])] = true
+		}
+		return err
+	}
+
+	for _, archive := range archives {
+		err = errors.Join(err, filepath.WalkDir(archive, searchFile))
+	}
+	return ids, err
 }
 
 // loadRowPattern matches a row that [Load] has written, as it appears in a binary log, and captures its id.

@@ -22,7 +22,8 @@ const (
 	clientRetryPause = 100 * time.Millisecond
 	// clientCommitTimeout outlasts a failover: a client that gives up early cannot see a false OK.
 	clientCommitTimeout = 30 * time.Second
-	// Every roamingShare-th client moves on after roamingCommits, and so finds a second writable server.
+	// One client in roamingShare moves to the next server after roamingCommits commits, and so would find a second
+	// writable server.
 	roamingShare   = 4
 	roamingCommits = 10
 )
@@ -45,7 +46,7 @@ type Clients struct {
 type workload struct {
 	pause      time.Duration // between a client's commits
 	retryPause time.Duration // before a client tries the next node
-	writes     []writeFunc   // dealt to the clients in turn
+	writes     []writeFunc   // assigned to the clients round-robin
 }
 
 // writeFunc commits a transaction that inserts the row id into lab.writes.
@@ -76,7 +77,7 @@ func (c *Cluster) startClients(ctx context.Context, count int, load workload) (*
 		}
 		db := sql.OpenDB(connector)
 		db.SetMaxIdleConns(0)
-		servers = append(servers, clientServer{c.Nodes[i].Name, db})
+		servers = append(servers, clientServer{node: c.Nodes[i].Name, db: db})
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -111,11 +112,13 @@ func (c *Cluster) OpenAsClient(ctx context.Context, n *Node) (*sql.DB, error) {
 	return sql.OpenDB(connector), nil
 }
 
+// clientServer is a server to which the clients can connect.
 type clientServer struct {
 	node string
 	db   *sql.DB
 }
 
+// run is the loop of client number index. It tries the servers in turn, and writes to each for as long as it can.
 func (c *Clients) run(ctx context.Context, servers []clientServer, index int) {
 	roams := index%roamingShare == roamingShare-1
 	commit := c.workload.writes[index%len(c.workload.writes)]
@@ -135,10 +138,11 @@ func (c *Clients) runStandbyClient(ctx context.Context, server clientServer, nee
 	}
 }
 
-// writeUntilError writes to one server until the first error.
+// writeUntilError writes to one server over one connection until the first error. A roaming client also returns after
+// roamingCommits commits, so that it moves on to the next server.
 func (c *Clients) writeUntilError(ctx context.Context, server clientServer, commit writeFunc, roams bool) {
-	connecting, cancel := context.WithTimeout(ctx, 2*time.Second)
-	conn, err := server.db.Conn(connecting)
+	connectCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	conn, err := server.db.Conn(connectCtx)
 	cancel()
 	if err != nil {
 		return
@@ -169,7 +173,7 @@ func insertRow(ctx context.Context, conn *sql.Conn, id uint64) error {
 	return execAll(ctx, conn, fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'row %[1]d of a client')", id))
 }
 
-// Hurry has the clients write without a pause, so that their commits form groups; false ends that.
+// Hurry makes the clients write without pauses, which causes group commits. Passing false restores the pauses.
 func (c *Clients) Hurry(on bool) { c.skipPauses.Store(on) }
 
 // Suspend waits for the running inserts, and lets no other begin while do runs.
@@ -179,7 +183,7 @@ func (c *Clients) Suspend(do func()) {
 	do()
 }
 
-// Stop ends all clients and waits for them. It may be called twice.
+// Stop stops all clients and waits for them. It may be called twice.
 func (c *Clients) Stop() {
 	c.stopped.Store(true)
 	c.cancel()

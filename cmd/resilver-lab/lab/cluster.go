@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"context"
 	"database/sql"
 	"encoding/json"
 	"errors"
@@ -12,57 +11,52 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/google/renameio/v2"
 
-	"resilver/cmd/resilver-lab/table"
 	"resilver/watchdog/sys/statedir"
 )
 
-// Cluster is a lab: its nodes on this machine, db1 the primary at first.
+// Cluster is a lab: a set of nodes on this machine. Initially db1 is the primary.
 type Cluster struct {
-	Dir     string  // absolute
+	Dir     string  // an absolute path
 	Nodes   []*Node // the servers
 	Arbiter *Node   // nil if the lab has none
 
 	setup  storedSetup
 	engine *engine
 	users  systemUsers
-	out    io.Writer
+	out    io.Writer // receives progress messages
 
 	// hangInjected is set by the first fault that makes client connections hang without an error.
 	hangInjected atomic.Bool
 }
 
-// The files that describe a lab: one for its users, one for the lab itself.
+// The files in a lab's directory. All nodes share the passwords.
 const (
-	descriptionFile = "lab.json"
-	setupFile       = "setup.json"
-
-	// Secrets, one for all nodes: of replication, and of the sidecars where
-	// they need one.
+	descriptionFile         = "lab.json"   // for the lab's users
+	setupFile               = "setup.json" // for this package
 	replicationPasswordFile = "repl.password"
-	sidecarPasswordFile     = "sidecar.password"
+	sidecarPasswordFile     = "sidecar.password" // needed only on MariaDB
 )
 
-// storedSetup is what a lab must remember to be started again.
+// storedSetup is the content of setup.json: everything that is needed to start a lab again.
 type storedSetup struct {
 	Engine    string            `json:"engine"`
 	Version   string            `json:"version"`
 	Mysqld    string            `json:"mysqld"`
 	Client    string            `json:"client"`
-	Root      string            `json:"root"`     // of an unpacked server, or empty
-	Resilver  string            `json:"resilver"` // empty: bare mysqlds
-	Subnet    int               `json:"subnet"`
+	Root      string            `json:"root"`     // the tree of an unpacked server; empty for an installed one
+	Resilver  string            `json:"resilver"` // the binary's path; empty if the lab has no sidecars
+	Subnet    int               `json:"subnet"`   // the third byte of the nodes' addresses
 	Nodes     int               `json:"nodes"`
 	Arbiter   bool              `json:"arbiter"`
 	LikeSetup bool              `json:"defaults"`
 	Layout    string            `json:"layout"`
-	Hosts     bool              `json:"hosts"`
+	Hosts     bool              `json:"hosts"` // each node has its own network namespace
 	PoolMB    int               `json:"pool_mb"`
-	Set       map[string]string `json:"set"`
-	Options   []string          `json:"options"` // of the servers
+	Set       map[string]string `json:"set"`     // configuration keys for all sidecars
+	Options   []string          `json:"options"` // extra my.cnf lines for all servers
 }
 
 // startsReadOnly reports whether all servers start read-only, as they do after `resilver setup`.
@@ -85,30 +79,33 @@ type labDescription struct {
 	Arbiter *Description  `json:"arbiter,omitempty"`
 }
 
-// Open takes up the lab in dir, whatever of it runs. What it does later is
-// told to out.
+// Open loads the existing lab in dir, whether or not its processes are running. Later operations write their progress
+// to out.
 func Open(dir string, out io.Writer) (*Cluster, error) {
-	id, err := chooseUsers()
+	users, err := chooseUsers()
 	if err != nil {
 		return nil, err
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, fmt.Errorf("make a path absolute: %w", err)
 	}
-	c := &Cluster{Dir: dir, users: id, out: out}
-	there, err := statedir.Load(filepath.Join(dir, setupFile), &c.setup)
+
+	c := &Cluster{Dir: dir, users: users, out: out}
+	found, err := statedir.Load(filepath.Join(dir, setupFile), &c.setup)
 	if err != nil {
 		return nil, err
 	}
-	if !there {
+	if !found {
 		return nil, fmt.Errorf("no lab in %s: start one with `resilver-lab up --dir %s`", dir, dir)
 	}
+
 	if c.engine, err = engineNamed(c.setup.Engine); err != nil {
 		return nil, fmt.Errorf("read the lab's setup: %w", err)
 	}
 	return c, c.addNodes()
 }
 
+// addNodes creates the Node values for the servers and the arbiter that c.setup describes.
 func (c *Cluster) addNodes() error {
 	for i := 1; i <= c.setup.Nodes; i++ {
 		n, err := c.newNode(i)
@@ -123,7 +120,7 @@ func (c *Cluster) addNodes() error {
 	return nil
 }
 
-// Close gives back this process's connections; the lab goes on.
+// Close closes this process's database connections. The lab keeps running.
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, n := range c.Nodes {
@@ -132,8 +129,7 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// Node returns node number i, from 1: Node(2) is db2. It panics where there
-// is none.
+// Node returns the server with that number, counting from 1, so Node(2) is db2. It panics if there is none.
 func (c *Cluster) Node(i int) *Node { return c.Nodes[i-1] }
 
 // Named returns the server or arbiter of that name.
@@ -148,29 +144,29 @@ func (c *Cluster) Named(name string) (*Node, error) {
 	return nil, fmt.Errorf("unknown node %q: this lab has %v", name, names)
 }
 
-// Engine is what the lab's servers are: MySQL or MariaDB.
+// Engine returns the engine of the lab's servers, MySQL or MariaDB.
 func (c *Cluster) Engine() string { return c.setup.Engine }
 
-// Series is the series of the lab's servers, as 11.8.
+// Series returns the release series of the lab's servers, such as 11.8.
 func (c *Cluster) Series() string {
 	return strings.Join(strings.SplitN(c.setup.Version, ".", 3)[:2], ".")
 }
 
-// Version names the engine and its version, for a test's output.
+// Version returns the engine and its version, for a test's output.
 func (c *Cluster) Version() string { return c.setup.Engine + " " + c.setup.Version }
 
-// Binary is the path of resilver, empty in a lab of bare mysqlds.
+// Binary returns the path of resilver, or "" in a lab without sidecars.
 func (c *Cluster) Binary() string { return c.setup.Resilver }
 
-// Tool is the path of a program that belongs to the lab's servers.
+// Tool returns the path of a program that comes with the lab's server, such as mariadb-backup.
 func (c *Cluster) Tool(name string) string {
 	return filepath.Join(filepath.Dir(c.setup.Mysqld), name)
 }
 
-// ServerUser is the system user that the lab's mysqlds run as.
-func (c *Cluster) ServerUser() string { return c.users.OS }
+// ServerUser returns the system user as which the lab's mysqlds run.
+func (c *Cluster) ServerUser() string { return c.users.server }
 
-// Mysqld is the lab's server program, and the user and group that it runs as.
+// Mysqld returns the path of the server binary, and the user and group as which it runs.
 func (c *Cluster) Mysqld() (program string, uid, gid int) {
 	return c.setup.Mysqld, c.users.uid, c.users.gid
 }
@@ -186,18 +182,23 @@ func (c *Cluster) serversExcept(n *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == n })
 }
 
-// JSON is the text of lab.json.
+// JSON returns the content of lab.json.
 func (c *Cluster) JSON() ([]byte, error) { return os.ReadFile(filepath.Join(c.Dir, descriptionFile)) }
 
+// writeDescription writes lab.json.
 func (c *Cluster) writeDescription() error {
-	d := labDescription{Engine: c.setup.Engine, Version: c.setup.Version, Client: []string{c.setup.Client, "-u" + c.engine.adminUser(c.users)}}
+	description := labDescription{
+		Engine:  c.setup.Engine,
+		Version: c.setup.Version,
+		Client:  []string{c.setup.Client, "-u" + c.engine.adminUser(c.users)},
+	}
 	for _, n := range c.Nodes {
-		d.Nodes = append(d.Nodes, n.Description)
+		description.Nodes = append(description.Nodes, n.Description)
 	}
 	if c.Arbiter != nil {
-		d.Arbiter = &c.Arbiter.Description
+		description.Arbiter = &c.Arbiter.Description
 	}
-	return c.writeJSON(descriptionFile, d)
+	return c.writeJSON(descriptionFile, description)
 }
 
 func (c *Cluster) writeJSON(name string, value any) error {
@@ -213,7 +214,7 @@ func (c *Cluster) printProgress(format string, args ...any) {
 	fmt.Fprintf(c.out, format+"\n", args...)
 }
 
-// The ports of every node, each on an address of its own.
+// Every node uses the same ports, on its own address.
 const (
 	mysqlPort  = 3306
 	gossipPort = 7373
@@ -239,34 +240,40 @@ type Description struct {
 // Node is one mysqld of a lab and its sidecar, or the arbiter, which is only a sidecar.
 type Node struct {
 	Description
-	index   int // 1 for db1
+
+	index   int // 1 for db1; it is also the server_id
 	arbiter bool
 	dir     string
 	cluster *Cluster
 	db      *sql.DB // nil on the arbiter
-	// configOverrides are configuration keys of this node alone, over those of the lab.
+
+	// configOverrides are configuration keys for this node's sidecar. They take precedence over the lab's.
 	configOverrides map[string]string
-	// sidecarEnv is added to the environment of the next sidecar that is started.
+	// sidecarEnv is added to the sidecar's environment when it is next started.
 	sidecarEnv []string
-	// resilverOverride takes the place of the lab's resilver here; empty: none does.
+	// resilverOverride, unless it is empty, replaces the lab's resilver binary on this node.
 	resilverOverride string
 	// frozen is set between FreezeDisk and ThawDisk.
 	frozen atomic.Bool
 }
 
-// newMember describes what servers and the arbiter have in common: an address and a sidecar.
+// newMember returns a node with the fields that servers and the arbiter have in common: an address and a sidecar.
 func (c *Cluster) newMember(name string, index int) *Node {
-	home := filepath.Join(c.Dir, name)
+	dir := filepath.Join(c.Dir, name)
 	n := &Node{
 		Description: Description{
 			Name:           name,
 			Address:        fmt.Sprintf("127.0.%d.%d", c.setup.Subnet, index),
-			AdminSocket:    filepath.Join(home, "sidecar", "resilver.sock"),
-			Config:         filepath.Join(home, "resilver.yaml"),
-			SidecarPIDFile: filepath.Join(home, "sidecar", "sidecar.pid"),
+			AdminSocket:    filepath.Join(dir, "sidecar", "resilver.sock"),
+			Config:         filepath.Join(dir, "resilver.yaml"),
+			SidecarPIDFile: filepath.Join(dir, "sidecar", "sidecar.pid"),
 		},
-		index: index, dir: home, cluster: c, configOverrides: map[string]string{},
+		index:           index,
+		dir:             dir,
+		cluster:         c,
+		configOverrides: map[string]string{},
 	}
+
 	if c.setup.Hosts {
 		n.Address = fmt.Sprintf("10.77.%d.%d", c.setup.Subnet, index)
 		n.Namespace = namespacePath(c.setup.Subnet, name)
@@ -274,7 +281,7 @@ func (c *Cluster) newMember(name string, index int) *Node {
 	return n
 }
 
-// newNode describes the lab's server number index.
+// newNode returns the Node for the server with that number. It creates no files.
 func (c *Cluster) newNode(index int) (*Node, error) {
 	n := c.newMember(fmt.Sprintf("db%d", index), index)
 	pidFile, errorLog, err := c.engine.pidFileAndErrorLog(n.dir)
@@ -291,13 +298,13 @@ func (c *Cluster) newNode(index int) (*Node, error) {
 	return n, err
 }
 
-// Engine is what the node's server is: MySQL or MariaDB.
+// Engine returns the engine of the node's server, MySQL or MariaDB.
 func (n *Node) Engine() string { return n.cluster.Engine() }
 
-// Series is the series of the node's server, as 11.8.
+// Series returns the release series of the node's server, such as 11.8.
 func (n *Node) Series() string { return n.cluster.Series() }
 
-// Layout is where the node's server has its files.
+// Layout returns the layout of the node's files, such as LayoutFlat.
 func (n *Node) Layout() string { return n.cluster.setup.Layout }
 
 // OptionFile is the path of the node's my.cnf.
@@ -306,76 +313,16 @@ func (n *Node) OptionFile() string { return filepath.Join(n.dir, "my.cnf") }
 // StateDir is the state directory of the node's sidecar.
 func (n *Node) StateDir() string { return filepath.Join(n.dir, "state") }
 
-// SidecarLog is where the node's sidecar logs to.
+// SidecarLog returns the path of the sidecar's log.
 func (n *Node) SidecarLog() string { return filepath.Join(n.dir, "sidecar", "sidecar.log") }
 
-// SuperviseLog is where the supervisor of the node's mysqld logs to.
+// SuperviseLog returns the path of the log of mysqld's supervisor.
 func (n *Node) SuperviseLog() string { return filepath.Join(n.dir, "sidecar", "supervise.log") }
 
-// SuperviseSocket is where the supervisor of the node's mysqld listens.
+// SuperviseSocket returns the path of the socket on which mysqld's supervisor listens.
 func (n *Node) SuperviseSocket() string { return filepath.Join(n.StateDir(), "supervise.sock") }
 
-// HTTPAddress is where the node's sidecar serves its metrics.
+// HTTPAddress returns the address on which the node's sidecar serves its metrics.
 func (n *Node) HTTPAddress() string { return fmt.Sprintf("%s:%d", n.Address, httpPort) }
 
 func (n *Node) gossipAddress() string { return fmt.Sprintf("%s:%d", n.Address, gossipPort) }
-
-// Overview is the lab in a table: what runs, what the servers say of
-// themselves, what the sidecars say of them, and where the network is cut.
-func (c *Cluster) Overview(ctx context.Context) string {
-	nodes := table.Table{{"NODE", "ADDRESS", "MYSQLD", "SIDECAR", "WRITES", "REPLICATION", "SIDECAR STATUS"}}
-	for _, n := range c.Nodes {
-		nodes.Add(append([]string{n.Name, fmt.Sprintf("%s:%d", n.Address, n.Port), formatPID(n.PID(Mysqld)), formatPID(n.PID(Sidecar))}, n.statusCells(ctx)...)...)
-	}
-	if a := c.Arbiter; a != nil {
-		nodes.Add(a.Name, a.Address, "-", formatPID(a.PID(Sidecar)), "-", "-", a.arbiterSummary(ctx))
-	}
-
-	text := nodes.Text()
-	if cuts, err := c.listPartitions(ctx); err != nil {
-		text += fmt.Sprintln("cut: unknown:", err)
-	} else if len(cuts) > 0 {
-		text += fmt.Sprintln("cut:", strings.Join(cuts, ", "))
-	}
-	return text
-}
-
-// formatPID returns a process's cell in the status table. A pid of 0 means that it is not running.
-func formatPID(pid int) string {
-	if pid == 0 {
-		return "off"
-	}
-	return fmt.Sprintf("pid %d", pid)
-}
-
-// statusCells is what the node's server and sidecar say, in three short texts.
-func (n *Node) statusCells(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	out := []string{"?", "?", "-"}
-	if readOnly, err := n.Value(ctx, "SELECT @@global.read_only"); err == nil {
-		out[0] = map[string]string{"0": "yes", "1": "no"}[readOnly]
-	}
-	switch status, err := n.Replica(ctx); {
-	case err != nil:
-	case status == nil:
-		out[1] = "no source"
-	default:
-		out[1] = fmt.Sprintf("I/O thread %s, SQL thread %s", status["Replica_IO_Running"], status["Replica_SQL_Running"])
-		for _, errno := range []string{status["Last_IO_Errno"], status["Last_SQL_Errno"]} {
-			if errno != "0" {
-				out[1] += ", error " + errno
-			}
-		}
-	}
-	if self, err := n.Self(ctx); err == nil {
-		out[2] = fmt.Sprintf("%s, %s", self.Role, self.Health)
-		if self.Reason != "" {
-			out[2] += fmt.Sprintf(" (%s)", self.Reason)
-		}
-		if self.Rebuild != nil {
-			out[2] += fmt.Sprintf(", rebuild step %s", self.Rebuild.Step)
-		}
-	}
-	return out
-}

@@ -19,51 +19,56 @@ const minRedoLogBytes = 64 << 20
 // many dirty pages.
 func (c *Cluster) redoLogBytes() int { return max(minRedoLogBytes, c.setup.PoolMB<<20/2) }
 
-// optionFileText is the my.cnf of one node, as an administrator has it: what the
-// distribution ships, with the node's directories for those of the system, and
-// what docs/install.md asks for. What is not in it on a machine of a user's is
-// on the command line, so that the server says and does what a user's would.
+// optionFileText returns the node's my.cnf. It resembles a user's: Debian's defaults with the node's own directories,
+// plus what docs/install.md asks for. Options that only a lab needs are on the command line instead (see
+// ServerCommand), so that the server reports and behaves as a user's would.
 func (n *Node) optionFileText() string {
-	e := n.cluster.engine
-	lines := append([]string{"[mysqld]"}, e.debianOptions(n)...)
+	engine := n.cluster.engine
+	lines := append([]string{"[mysqld]"}, engine.debianOptions(n)...)
 	lines = append(lines, "report_host="+n.Address) // the nodes share a host name
-	lines = append(append(lines, e.nodeOptions...), n.layoutOptions()...)
+	lines = append(lines, engine.nodeOptions...)
+	lines = append(lines, n.layoutOptions()...)
 	if n.index != 1 || n.cluster.setup.startsReadOnly() {
-		lines = append(lines, e.readOnlyOption)
+		lines = append(lines, engine.readOnlyOption)
 	}
-	return strings.Join(append(lines, n.cluster.setup.Options...), "\n") + "\n"
+	lines = append(lines, n.cluster.setup.Options...)
+
+	return strings.Join(lines, "\n") + "\n"
 }
 
-// ServerCommand is the command line of the node's server. After the option file
-// it has what only a lab needs, less what the lab's user has chosen there.
+// ServerCommand returns the command line of the node's mysqld. It names the option file, and adds the options that
+// only a lab needs. It omits those that the lab's user has set in the option file, so that the user's values apply.
 func (n *Node) ServerCommand() []string {
 	c := n.cluster
-	lines := []string{
-		// Several servers share the machine, and none may meet an installed one.
+	labOptions := []string{
+		// Several servers share the machine, and none may interfere with an installed one.
 		"datadir=" + n.Datadir,
 		"socket=" + n.Socket,
-		// A server that starts removes the temporary tables of those that run.
+		// With a shared tmpdir, a starting server would delete the temporary tables of the running ones.
 		"tmpdir=" + filepath.Dir(n.Socket),
 		"bind_address=" + n.Address,
 		fmt.Sprintf("port=%d", n.Port),
 		fmt.Sprintf("server_id=%d", n.index),
-		"user=" + c.users.OS,
-		// Their addresses have no names.
+		"user=" + c.users.server,
+		// The nodes' addresses have no DNS names.
 		"skip_name_resolve=ON",
-		// What was acknowledged must outlive a power cut: check looks for it.
+		// Acknowledged writes must survive a power cut, because Check looks for them.
 		"sync_binlog=1",
-		// Small and quick. The table caches keep the performance schema's own
-		// sizing at its smallest.
+		// Keep the server small and quick. With these table caches, the performance schema chooses its smallest size.
 		fmt.Sprintf("innodb_buffer_pool_size=%dM", c.setup.PoolMB),
 		fmt.Sprintf("%s=%d", c.engine.redoOption, c.redoLogBytes()),
 		"max_connections=100",
 		"table_open_cache=400",
 		"table_definition_cache=400",
 	}
+
 	argv := []string{c.setup.Mysqld, "--defaults-file=" + n.OptionFile()}
-	for _, line := range slices.Concat(lines, c.engine.commandOptions(c.setup.Root), c.strictOptions()) {
-		if !slices.ContainsFunc(c.setup.Options, func(chosen string) bool { return optionName(chosen) == optionName(line) }) {
-			argv = append(argv, "--"+line)
+	for _, option := range slices.Concat(labOptions, c.engine.commandOptions(c.setup.Root), c.strictOptions()) {
+		setByUser := slices.ContainsFunc(c.setup.Options, func(userOption string) bool {
+			return optionName(userOption) == optionName(option)
+		})
+		if !setByUser {
+			argv = append(argv, "--"+option)
 		}
 	}
 	return argv
@@ -78,20 +83,25 @@ func optionName(line string) string {
 // yamlMap is a YAML mapping by key.
 type yamlMap map[string]any
 
-// sidecarConfig is the configuration of a node's sidecar, before the keys that the lab's user has set.
+// sidecarConfig returns the configuration of a node's sidecar, without the keys that the lab's user has set.
 func (c *Cluster) sidecarConfig(n *Node) yamlMap {
 	join := []string{}
 	for _, member := range c.Members() {
 		join = append(join, member.gossipAddress())
 	}
+
 	conf := yamlMap{
 		"cluster": yamlMap{
-			"name": "lab", "join": join, "bind": n.Address, "advertise": n.Address,
-			"gossip_port": gossipPort, "peer_port": peerPort,
+			"name":            "lab",
+			"join":            join,
+			"bind":            n.Address,
+			"advertise":       n.Address,
+			"gossip_port":     gossipPort,
+			"peer_port":       peerPort,
 			"gossip_key_file": filepath.Join(c.certsDir(), "gossip.key"),
 			"tls":             yamlMap{"ca": filepath.Join(c.certsDir(), "ca.crt"), "cert": n.certFile(), "key": n.keyFile()},
 		},
-		"admin":     yamlMap{"socket": n.AdminSocket, "writers": []string{c.users.Self}},
+		"admin":     yamlMap{"socket": n.AdminSocket, "writers": []string{c.users.owner}},
 		"http":      yamlMap{"listen": n.HTTPAddress()},
 		"log":       yamlMap{"level": "debug"},
 		"state_dir": n.StateDir(),
@@ -110,7 +120,7 @@ func (c *Cluster) sidecarConfig(n *Node) yamlMap {
 	}
 
 	conf["node"] = yamlMap{"name": n.Name}
-	conf["donor"] = yamlMap{"os_user": c.users.Donor}
+	conf["donor"] = yamlMap{"os_user": c.users.donor}
 	mysql["socket"] = n.Socket
 	mysql["user"] = sidecarAccount
 	maps.Copy(mysql, c.engine.sidecarLoginConfig(c))
@@ -122,8 +132,12 @@ func fastSettings() yamlMap {
 	return yamlMap{
 		"lease": yamlMap{"ttl": "20s"},
 		"policy": yamlMap{
-			"broken_for": "5s", "cooldown": "5s", "systemic_window": "1m", "errant_confirm": "2s", "former_primary": "close",
-			"budget": yamlMap{"node_per_day": 100, "cluster_per_hour": 100},
+			"broken_for":      "5s",
+			"cooldown":        "5s",
+			"systemic_window": "1m",
+			"errant_confirm":  "2s",
+			"former_primary":  "close",
+			"budget":          yamlMap{"node_per_day": 100, "cluster_per_hour": 100},
 		},
 		"scan": yamlMap{"every": "0s"}, // a scan would repair what a test breaks
 	}
@@ -136,28 +150,30 @@ func (n *Node) keyFile() string { return filepath.Join(n.cluster.certsDir(), n.N
 // certsDir returns the directory of the lab's certificates and gossip key.
 func (c *Cluster) certsDir() string { return filepath.Join(c.Dir, "certs") }
 
-// setPath sets the value at a dotted path; the text is read as YAML, so that 5
-// is a number and [a, b] a list.
-func (t yamlMap) setPath(path, text string) error {
+// setPath sets the value at a dotted path, and creates any missing parent mappings. It parses text as YAML, so 5 is a
+// number and [a, b] is a list.
+func (m yamlMap) setPath(path, text string) error {
 	var value any
 	if err := yaml.Unmarshal([]byte(text), &value); err != nil {
 		return fmt.Errorf("set %s: %w", path, err)
 	}
+
 	keys := strings.Split(path, ".")
+	parent := m
 	for _, key := range keys[:len(keys)-1] {
-		child, ok := t[key].(yamlMap)
+		child, ok := parent[key].(yamlMap)
 		if !ok {
 			child = yamlMap{}
-			t[key] = child
+			parent[key] = child
 		}
-		t = child
+		parent = child
 	}
-	t[keys[len(keys)-1]] = value
+	parent[keys[len(keys)-1]] = value
 	return nil
 }
 
-// Set changes configuration keys of this node alone, such as
-// "policy.mode": "observe". Its sidecar reads them when it is started next.
+// Set sets configuration keys, such as "policy.mode": "observe", for this node only. They take effect when its sidecar
+// is next started.
 func (n *Node) Set(keys map[string]string) error {
 	maps.Copy(n.configOverrides, keys)
 	return n.writeConfig()
@@ -166,31 +182,36 @@ func (n *Node) Set(keys map[string]string) error {
 // DebianConfig is the file that the node's sidecar reads instead of the machine's debian.cnf. The lab does not create it.
 func (n *Node) DebianConfig() string { return filepath.Join(n.dir, "debian.cnf") }
 
-// Env sets what is added to the environment of the sidecar when it is
-// started next, such as RESILVER_FAILPOINT=swap.
+// Env sets extra environment variables, such as RESILVER_FAILPOINT=swap, for the next start of the sidecar. It replaces
+// those of an earlier call.
 func (n *Node) Env(env ...string) { n.sidecarEnv = env }
 
-// Install has another resilver run the node's commands, and its sidecar and supervisor when these are started next.
+// Install makes the node use another resilver binary. Commands use it at once, and the sidecar and the supervisor when
+// they are next started.
 func (n *Node) Install(program string) { n.resilverOverride = program }
 
 // resilverBinary returns the path of the resilver binary that this node runs.
 func (n *Node) resilverBinary() string { return cmp.Or(n.resilverOverride, n.cluster.setup.Resilver) }
 
+// writeConfig writes the sidecar's resilver.yaml: the lab's defaults, overridden first by the keys for all nodes and
+// then by those for this node.
 func (n *Node) writeConfig() error {
 	if err := n.checkThawed(); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
+
 	conf := n.cluster.sidecarConfig(n)
-	for _, set := range []map[string]string{n.cluster.setup.Set, n.configOverrides} {
-		for _, key := range slices.Sorted(maps.Keys(set)) {
+	for _, overrides := range []map[string]string{n.cluster.setup.Set, n.configOverrides} {
+		for _, key := range slices.Sorted(maps.Keys(overrides)) {
 			if n.IsArbiter() && strings.HasPrefix(key, "mysql.") { // an arbiter refuses to start with a password
 				continue
 			}
-			if err := conf.setPath(key, set[key]); err != nil {
+			if err := conf.setPath(key, overrides[key]); err != nil {
 				return err
 			}
 		}
 	}
+
 	text, err := yaml.Marshal(conf)
 	if err != nil {
 		return fmt.Errorf("%s: write the sidecar's configuration: %w", n.Name, err)

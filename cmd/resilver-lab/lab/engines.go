@@ -17,10 +17,10 @@ const (
 	MariaDB = "mariadb"
 )
 
-// Engines are the names of the engines that a lab can run.
+// Engines returns the names of the engines that a lab can run.
 func Engines() []string { return []string{MySQL, MariaDB} }
 
-// EngineTitle is an engine's name as in a sentence.
+// EngineTitle returns an engine's product name, such as "MariaDB", for messages.
 func EngineTitle(name string) (string, error) {
 	e, err := engineNamed(name)
 	if err != nil {
@@ -29,83 +29,97 @@ func EngineTitle(name string) (string, error) {
 	return e.title, nil
 }
 
-// engine is what a lab does in one way on MySQL and in another on MariaDB.
+// engine holds everything that a lab does differently on MySQL and on MariaDB.
 type engine struct {
-	name  string
-	title string // as in a sentence
-	// programs must all be on the PATH for an installed server to be taken:
-	// the server, the client, then the rest.
+	name  string // MySQL or MariaDB, the constants
+	title string // the product name, for messages
+
+	// programs must all be on the PATH for an installed server to be used. The first is the server, and the second is
+	// the client.
 	programs []string
-	// debianSuites are the releases of Debian that have a series of it, as 11.8.
+	// debianSuites maps a release series, such as 11.8, to the Debian release that provides it.
 	debianSuites map[string]string
 
-	// debianOptions are the lines of the option file that Debian's package brings, and
-	// commandOptions what a lab's command line has beside those of all engines.
-	debianOptions  func(n *Node) []string
+	// debianOptions returns the my.cnf lines that Debian's package installs, adapted to the node's directories.
+	debianOptions func(n *Node) []string
+	// commandOptions returns the options for a node's command line, in addition to those that both engines get.
 	commandOptions func(root string) []string
-	// pidFileAndErrorLog are where a server with these options leaves its pid and its errors.
-	pidFileAndErrorLog func(home string) (pidFile, errorLog string, err error)
-	// Lines of option files: by which a server finds its own files and keeps
-	// out of those of an installed one; for a node; for a template while it is
-	// made; for a replica.
-	pathOptions                  func(root string) []string
-	nodeOptions, templateOptions []string
-	readOnlyOption               string // keeps a replica's writers out
-	redoOption                   string // names the size of the redo log
-	// splitFilePatterns are the files that LayoutSplit has outside the datadir, beside
-	// logs, and splitOptions what more says so.
+	// pidFileAndErrorLog returns where a server with these options writes its pid and its errors.
+	pidFileAndErrorLog func(nodeDir string) (pidFile, errorLog string, err error)
+	// pathOptions returns the options with which a server finds its own files, and avoids those of an installed one.
+	pathOptions func(root string) []string
+	// nodeOptions are in the my.cnf of every node.
+	nodeOptions []string
+	// templateOptions are in the my.cnf of the server that builds a template datadir.
+	templateOptions []string
+	// readOnlyOption makes a server read-only, both in my.cnf and with SET GLOBAL.
+	readOnlyOption string
+	// redoOption is the name of the option that sets the size of the redo log.
+	redoOption string
+
+	// splitFilePatterns match the engine-specific files that LayoutSplit moves out of the datadir.
 	splitFilePatterns []string
-	splitOptions      func(n *Node) []string
-	mountOptions      []string // for LayoutMount
-	// dataDirectoryOptions let tables have files in a directory outside the datadir.
+	// splitOptions returns the engine-specific options for LayoutSplit.
+	splitOptions func(n *Node) []string
+	// mountOptions are the options for LayoutMount.
+	mountOptions []string
+	// dataDirectoryOptions returns the options that allow tables to have dir as their DATA DIRECTORY.
 	dataDirectoryOptions func(dir string) []string
 
-	// initialise makes an empty datadir where the option file says.
-	initialise func(ctx context.Context, s *Server, id systemUsers, optionFile string) error
-	// socketLoginStatements are the statements that let the lab's user in without a password.
-	socketLoginStatements func(id systemUsers) []string
-	// fillStatement is a statement that inserts rows into lab.bulk that do not compress.
+	// initialise creates an empty datadir at the path that the option file names.
+	initialise func(ctx context.Context, s *Server, users systemUsers, optionFile string) error
+	// socketLoginStatements returns the statements that let the lab's owner log in without a password.
+	socketLoginStatements func(users systemUsers) []string
+	// fillStatement returns an INSERT of incompressible rows, with the ids first to last, into lab.bulk.
 	fillStatement func(first, last int) string
-	// identityFiles names files that nodes must not share.
+	// identityFiles are the files in a datadir that nodes must not share.
 	identityFiles []string
 
-	// adminUser is the account as which the lab enters.
-	adminUser func(id systemUsers) string
-	// sidecarLoginConfig is what a sidecar's configuration says of its accounts.
+	// adminUser returns the database account with which the lab logs in.
+	adminUser func(users systemUsers) string
+	// sidecarLoginConfig returns the keys of the mysql section that a sidecar needs to log in.
 	sidecarLoginConfig func(c *Cluster) yamlMap
-	accountTables      []string
+	// accountTables are the tables in the mysql schema that store accounts and privileges.
+	accountTables []string
 
-	// changeSource begins the statement that says where to replicate from, in which
-	// the names of settings begin with prefix; auto are those of the position.
-	changeSource, sourcePrefix, autoPosition string
-	// beforeFirstSource comes before the first such statement of a server.
+	// changeSource is the start of the statement that configures replication, up to its first option.
+	changeSource string
+	// sourcePrefix starts the names of that statement's options.
+	sourcePrefix string
+	// autoPosition holds that statement's options for GTID-based positioning.
+	autoPosition string
+	// beforeFirstSource are the statements to run before configuring a server that has no source yet.
 	beforeFirstSource []string
-	// Statements of a session that writes past a server that is shut, without
-	// a trace in its binary log, and of its end.
-	beginUnlogged, endUnlogged []string
+	// beginUnlogged lets a session write to a read-only server, and keeps its writes out of the binary log.
+	beginUnlogged []string
+	// endUnlogged undoes the global effects of beginUnlogged.
+	endUnlogged []string
 
-	// executedGTIDsQuery is a query for the transactions that a server has.
+	// executedGTIDsQuery selects the transactions that a server has executed.
 	executedGTIDsQuery string
-	// receivedGTIDs is what a replica has, applied or not, by its status.
+	// receivedGTIDs extracts from SHOW REPLICA STATUS the transactions that a replica has received, applied or not.
 	receivedGTIDs func(status map[string]string) string
-	// missingGTIDs is what of want is not in have; empty: nothing.
+	// missingGTIDs returns the transactions of want that are not in have, or "" if there are none.
 	missingGTIDs func(ctx context.Context, n *Node, want, have string) (string, error)
-	// Error numbers of a receiver whose source has purged, and of an applier's
-	// worker that only stopped because another had failed; empty: there is none.
-	purgedErrno, workerStoppedErrno string
+	// purgedErrno is the receiver's error number when its source has purged binary logs that it needs.
+	purgedErrno string
+	// workerStoppedErrno is the error number of an applier worker that stopped only because another one failed. It is
+	// empty if the engine has no such error.
+	workerStoppedErrno string
 
-	// Queries for the ids of a replica's threads, as KILL takes them.
-	receiverIDQuery, applierIDQuery string
-	// replicaVarPrefix begins the names of a replica's variables.
+	// receiverIDQuery selects the id of the receiver thread, for KILL.
+	receiverIDQuery string
+	// applierIDQuery selects the id of the applier thread, for KILL.
+	applierIDQuery string
+	// replicaVarPrefix starts the names of the system variables for replicas.
 	replicaVarPrefix string
-	// resetSettings are statements that give a replica back what only this engine's faults have set.
+	// resetSettings are the statements that undo the settings of faults that only this engine has.
 	resetSettings []string
-	// forgetSource are statements by which a stopped replica forgets its source.
+	// forgetSource are the statements that remove the replication configuration of a stopped replica.
 	forgetSource []string
-	// setPositionStatement is the statement that has a stopped replica, once its logs are reset, go
-	// on behind what it has of the primary's transactions, past the next one or past
-	// all where it cannot apply them.
-	setPositionStatement func(ctx context.Context, primary, n *Node, skip skipCount) (string, error)
+	// setPositionStatement returns the statement that sets a stopped replica's GTID position once its logs have been
+	// reset. Replication then continues after the primary's transactions that the replica has, and those to skip.
+	setPositionStatement func(ctx context.Context, primary, replica *Node, skip skipCount) (string, error)
 }
 
 // choose returns the first value on MySQL, and the second on MariaDB.
@@ -128,51 +142,49 @@ func engineNamed(name string) (*engine, error) {
 
 func mysqlEngine() *engine {
 	return &engine{
-		name: MySQL, title: "MySQL", programs: []string{"mysqld", "mysql"},
+		name:         MySQL,
+		title:        "MySQL",
+		programs:     []string{"mysqld", "mysql"},
 		debianSuites: map[string]string{"9.7": "sid"},
-		// mysqld.cnf of Debian's package, but for mysqlx, which is off here. It names
-		// no pid file, which lies in the datadir then.
-		debianOptions: func(n *Node) []string {
-			return []string{"user=" + n.cluster.users.OS, "key_buffer_size=16M", "myisam_recover_options=BACKUP",
-				"log_error=" + n.ErrorLog, "max_binlog_size=100M"}
-		},
-		commandOptions: mysqlPathOptions,
-		pidFileAndErrorLog: func(home string) (pidFile, errorLog string, err error) {
-			host, err := os.Hostname()
-			pid := strings.TrimSuffix(host, filepath.Ext(host)) + ".pid"
-			return filepath.Join(home, "data", pid), filepath.Join(home, "log", "mysqld.err"), err
-		},
-		pathOptions: mysqlPathOptions,
+
+		debianOptions:      mysqlDebianOptions,
+		commandOptions:     mysqlPathOptions,
+		pidFileAndErrorLog: mysqlPIDFileAndErrorLog,
+		pathOptions:        mysqlPathOptions,
 		nodeOptions: append([]string{
 			"gtid_mode=ON",
 			"enforce_gtid_consistency=ON",
 			"plugin_load_add=mysql_clone.so",
 			"plugin_load_add=auth_socket.so",
 		}, seriestest.Options()...),
-		splitFilePatterns: []string{"#innodb_redo", "undo_0*"},
-		splitOptions: func(n *Node) []string {
-			return []string{"innodb_doublewrite_dir=" + n.InnoDBDir()}
+		templateOptions: []string{
+			"innodb_redo_log_capacity=" + strconv.Itoa(minRedoLogBytes),
+			"plugin_load_add=auth_socket.so",
 		},
+		readOnlyOption: "super_read_only=ON",
+		redoOption:     "innodb_redo_log_capacity",
+
+		splitFilePatterns:    []string{"#innodb_redo", "undo_0*"},
+		splitOptions:         func(n *Node) []string { return []string{"innodb_doublewrite_dir=" + n.InnoDBDir()} },
 		dataDirectoryOptions: func(dir string) []string { return []string{"innodb_directories=" + dir} },
-		redoOption:           "innodb_redo_log_capacity",
-		readOnlyOption:       "super_read_only=ON",
-		templateOptions:      []string{"innodb_redo_log_capacity=" + strconv.Itoa(minRedoLogBytes), "plugin_load_add=auth_socket.so"},
 
 		initialise: func(ctx context.Context, s *Server, _ systemUsers, optionFile string) error {
 			_, err := runCommand(ctx, s.Mysqld, "--defaults-file="+optionFile, "--initialize-insecure")
 			return err
 		},
-		socketLoginStatements: func(id systemUsers) []string {
-			return []string{fmt.Sprintf("ALTER USER root@localhost IDENTIFIED WITH auth_socket AS '%s'", id.Self)}
+		socketLoginStatements: func(users systemUsers) []string {
+			return []string{fmt.Sprintf("ALTER USER root@localhost IDENTIFIED WITH auth_socket AS '%s'", users.owner)}
 		},
 		fillStatement: mysqlFillStatement,
-		identityFiles: []string{"auto.cnf"}, // each node gets a server_uuid of its own
+		identityFiles: []string{"auto.cnf"}, // each node must generate its own server_uuid
 
-		adminUser:          func(systemUsers) string { return "root" },
-		sidecarLoginConfig: func(*Cluster) yamlMap { return yamlMap{} }, // known by its system user; the server knows the rest
+		adminUser: func(systemUsers) string { return "root" },
+		// The server authenticates the sidecar by its system user, so the sidecar needs no further keys.
+		sidecarLoginConfig: func(*Cluster) yamlMap { return yamlMap{} },
 		accountTables:      []string{"mysql.user", "mysql.db", "mysql.global_grants", "mysql.role_edges", "mysql.tables_priv"},
 
-		changeSource: "CHANGE REPLICATION SOURCE TO ", sourcePrefix: "SOURCE_",
+		changeSource:  "CHANGE REPLICATION SOURCE TO ",
+		sourcePrefix:  "SOURCE_",
 		autoPosition:  "SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1",
 		beginUnlogged: []string{"SET GLOBAL super_read_only=OFF", "SET SESSION sql_log_bin=0"},
 		endUnlogged:   []string{"SET GLOBAL super_read_only=ON"},
@@ -195,6 +207,27 @@ func mysqlEngine() *engine {
 	}
 }
 
+// mysqlDebianOptions returns the lines of Debian's mysqld.cnf, except those for mysqlx, which the lab disables.
+func mysqlDebianOptions(n *Node) []string {
+	return []string{
+		"user=" + n.cluster.users.server,
+		"key_buffer_size=16M",
+		"myisam_recover_options=BACKUP",
+		"log_error=" + n.ErrorLog,
+		"max_binlog_size=100M",
+	}
+}
+
+// mysqlPIDFileAndErrorLog returns the paths of a node's pid file and error log. Debian's mysqld.cnf sets no pid file,
+// so MySQL creates one in the datadir and names it after the host.
+func mysqlPIDFileAndErrorLog(nodeDir string) (pidFile, errorLog string, err error) {
+	host, err := os.Hostname()
+	pidName := strings.TrimSuffix(host, filepath.Ext(host)) + ".pid"
+	return filepath.Join(nodeDir, "data", pidName), filepath.Join(nodeDir, "log", "mysqld.err"), err
+}
+
+// mysqlPathOptions returns the options that keep MySQL away from the files and the X Protocol port of an installed
+// server. If the server is unpacked in root, they also tell it where its own files are.
 func mysqlPathOptions(root string) []string {
 	lines := []string{"secure_file_priv=", "mysqlx=OFF"}
 	if root == "" {
@@ -216,47 +249,48 @@ func mysqlFillStatement(first, last int) string {
 
 func mariadbEngine() *engine {
 	return &engine{
-		name: MariaDB, title: "MariaDB",
+		name:         MariaDB,
+		title:        "MariaDB",
 		programs:     []string{"mariadbd", "mariadb", "mariadb-install-db", "mariadb-backup", "mbstream"},
 		debianSuites: map[string]string{"10.11": "bookworm", "11.8": "trixie"},
-		// 50-server.cnf of Debian's package. It names no error log and no relay log.
-		debianOptions: func(n *Node) []string {
-			return append(mariadbPathOptions(n.cluster.setup.Root), "pid_file="+n.MysqldPIDFile, "expire_logs_days=10",
-				"character_set_server=utf8mb4", "collation_server=utf8mb4_general_ci")
-		},
-		pidFileAndErrorLog: func(home string) (pidFile, errorLog string, err error) { // errors go to whoever started it
-			return filepath.Join(home, "run", "mysqld.pid"), filepath.Join(home, "sidecar", "supervise.log"), nil
-		},
-		commandOptions: func(string) []string { return nil },
-		pathOptions:    mariadbPathOptions,
+
+		debianOptions:      mariadbDebianOptions,
+		commandOptions:     func(string) []string { return nil },
+		pidFileAndErrorLog: mariadbPIDFileAndErrorLog,
+		pathOptions:        mariadbPathOptions,
 		nodeOptions: []string{
 			"log_bin=binlog",
 			"log_slave_updates=ON",
-			"binlog_format=ROW", // in another format a row that is missing is no error
+			"binlog_format=ROW", // in the other formats, a missing row causes no error
 		},
+		templateOptions: []string{fmt.Sprintf("innodb_log_file_size=%d", minRedoLogBytes)},
+		readOnlyOption:  "read_only=ON",
+		redoOption:      "innodb_log_file_size",
+
 		splitFilePatterns: []string{"ib_logfile*", "undo0*", "aria_log*"},
 		splitOptions: func(n *Node) []string {
 			return []string{"innodb_undo_tablespaces=2", "aria_log_dir_path=" + n.InnoDBDir()}
 		},
 		mountOptions:         []string{"ignore_db_dirs=.resilver", "ignore_db_dirs=lost+found"},
-		dataDirectoryOptions: func(string) []string { return nil }, // it may put them anywhere
-		redoOption:           "innodb_log_file_size",
-		readOnlyOption:       "read_only=ON",
-		templateOptions:      []string{fmt.Sprintf("innodb_log_file_size=%d", minRedoLogBytes)},
+		dataDirectoryOptions: func(string) []string { return nil }, // MariaDB accepts any DATA DIRECTORY
 
 		initialise:            mariadbInitialise,
-		socketLoginStatements: func(systemUsers) []string { return nil }, // mariadb-install-db has
+		socketLoginStatements: func(systemUsers) []string { return nil }, // mariadb-install-db creates the account
 		fillStatement:         mariadbFillStatement,
 
-		adminUser:          func(id systemUsers) string { return id.Self }, // unix_socket asks for the very name
+		// The unix_socket plugin requires the account to have the name of the system user.
+		adminUser:          func(users systemUsers) string { return users.owner },
 		sidecarLoginConfig: mariadbSidecarLoginConfig,
-		accountTables:      []string{"mysql.global_priv", "mysql.db", "mysql.tables_priv", "mysql.columns_priv", "mysql.roles_mapping"},
+		accountTables: []string{
+			"mysql.global_priv", "mysql.db", "mysql.tables_priv", "mysql.columns_priv", "mysql.roles_mapping",
+		},
 
-		changeSource: "CHANGE MASTER TO ", sourcePrefix: "MASTER_",
+		changeSource: "CHANGE MASTER TO ",
+		sourcePrefix: "MASTER_",
 		autoPosition: "MASTER_USE_GTID=slave_pos",
-		// What a former primary wrote itself is where it goes on from.
+		// A former primary must continue after the transactions that it wrote itself.
 		beforeFirstSource: []string{"SET GLOBAL gtid_slave_pos=@@global.gtid_current_pos"},
-		// read_only does not hold back the lab's account.
+		// read_only does not apply to the lab's account, so it can stay on.
 		beginUnlogged: []string{"SET SESSION sql_log_bin=0"},
 
 		executedGTIDsQuery: "SELECT @@global.gtid_current_pos",
@@ -269,12 +303,29 @@ func mariadbEngine() *engine {
 		receiverIDQuery:  "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_IO'",
 		applierIDQuery:   "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_SQL'",
 		replicaVarPrefix: "slave_",
-		resetSettings: []string{"SET GLOBAL slave_ddl_exec_mode=DEFAULT",
-			"ALTER TABLE IF EXISTS " + hiddenPositionsTable + " RENAME TO mysql.gtid_slave_pos"},
-		// The CA would outlive RESET.
+		resetSettings: []string{
+			"SET GLOBAL slave_ddl_exec_mode=DEFAULT",
+			"ALTER TABLE IF EXISTS " + hiddenPositionsTable + " RENAME TO mysql.gtid_slave_pos",
+		},
+		// RESET REPLICA ALL does not clear the CA file.
 		forgetSource:         []string{"RESET REPLICA", "CHANGE MASTER TO MASTER_SSL_CA=''", "RESET REPLICA ALL"},
 		setPositionStatement: mariadbSetPositionStatement,
 	}
+}
+
+// mariadbDebianOptions returns the lines of Debian's 50-server.cnf, which sets neither an error log nor a relay log.
+func mariadbDebianOptions(n *Node) []string {
+	return append(mariadbPathOptions(n.cluster.setup.Root),
+		"pid_file="+n.MysqldPIDFile,
+		"expire_logs_days=10",
+		"character_set_server=utf8mb4",
+		"collation_server=utf8mb4_general_ci")
+}
+
+// mariadbPIDFileAndErrorLog returns the paths of a node's pid file and error log. Without log_error, MariaDB writes
+// its errors to stderr, which goes to the supervisor's log.
+func mariadbPIDFileAndErrorLog(nodeDir string) (pidFile, errorLog string, err error) {
+	return filepath.Join(nodeDir, "run", "mysqld.pid"), filepath.Join(nodeDir, "sidecar", "supervise.log"), nil
 }
 
 // mariadbPathOptions returns the options with which a server unpacked in root finds its files. An installed server,
@@ -286,25 +337,27 @@ func mariadbPathOptions(root string) []string {
 	return []string{"basedir=" + filepath.Join(root, "usr")}
 }
 
-func mariadbInitialise(ctx context.Context, s *Server, id systemUsers, optionFile string) error {
+// mariadbInitialise runs mariadb-install-db, which also creates a socket-authenticated account for the lab's owner.
+func mariadbInitialise(ctx context.Context, s *Server, users systemUsers, optionFile string) error {
 	args := []string{"--defaults-file=" + optionFile, "--skip-test-db", "--skip-name-resolve",
-		"--auth-root-authentication-method=socket", "--auth-root-socket-user=" + id.Self}
-	if id.isRoot {
-		args = append(args, "--user="+id.OS)
+		"--auth-root-authentication-method=socket", "--auth-root-socket-user=" + users.owner}
+	if users.isRoot {
+		args = append(args, "--user="+users.server)
 	}
 	_, err := runCommand(ctx, s.programPath("mariadb-install-db"), args...)
 	return err
 }
 
-// mariadbFillStatement does without RANDOM_BYTES, which came with 10.10.
+// mariadbFillStatement returns an INSERT of the rows first to last of lab.bulk, each with 1000 random bytes. It
+// concatenates SHA-512 digests, because RANDOM_BYTES exists only since MariaDB 10.10.
 func mariadbFillStatement(first, last int) string {
-	const digest = 64
-	parts := make([]string, (1000+digest-1)/digest)
-	for i := range parts {
-		parts[i] = fmt.Sprintf("UNHEX(SHA2(CONCAT(seq, '.%d.', RAND()), %d))", i, digest*8)
+	const digestBytes = 64
+	digests := make([]string, (1000+digestBytes-1)/digestBytes)
+	for i := range digests {
+		digests[i] = fmt.Sprintf("UNHEX(SHA2(CONCAT(seq, '.%d.', RAND()), %d))", i, digestBytes*8)
 	}
 	return fmt.Sprintf("INSERT INTO lab.bulk (id, body) SELECT seq, LEFT(CONCAT(%s), 1000) FROM lab.seq_%d_to_%d",
-		strings.Join(parts, ", "), first, last)
+		strings.Join(digests, ", "), first, last)
 }
 
 // mariadbSidecarLoginConfig returns the configuration key that names the sidecar's password file. MariaDB's unix_socket
@@ -313,42 +366,47 @@ func mariadbSidecarLoginConfig(c *Cluster) yamlMap {
 	return yamlMap{"password_file": filepath.Join(c.Dir, sidecarPasswordFile)}
 }
 
-// mariadbMissingGTIDs is what of a GTID position is beyond another: both have
-// the last transaction of each domain.
+// mariadbMissingGTIDs returns the GTIDs of the position want that are ahead of the position have. A MariaDB position
+// lists the last transaction of each replication domain.
 func mariadbMissingGTIDs(want, have string) (string, error) {
-	had, err := parseMariaDBPosition(have)
+	haveSequences, err := parseMariaDBPosition(have)
 	if err != nil {
 		return "", err
 	}
-	wanted, err := parseMariaDBPosition(want)
+	wantSequences, err := parseMariaDBPosition(want)
 	if err != nil {
 		return "", err
 	}
-	var out []string
+
+	var missing []string
 	for _, gtid := range strings.Split(want, ",") {
-		if domain, _, _ := strings.Cut(gtid, "-"); domain != "" && wanted[domain] > had[domain] {
-			out = append(out, gtid)
+		domain, _, _ := strings.Cut(gtid, "-")
+		if domain != "" && wantSequences[domain] > haveSequences[domain] {
+			missing = append(missing, gtid)
 		}
 	}
-	return strings.Join(out, ","), nil
+	return strings.Join(missing, ","), nil
 }
 
-// parseMariaDBPosition reads a GTID position as the last sequence number by domain.
+// parseMariaDBPosition parses a GTID position, and returns the highest sequence number of each domain.
 func parseMariaDBPosition(text string) (map[string]uint64, error) {
-	out := map[string]uint64{}
+	sequences := map[string]uint64{}
 	for _, gtid := range strings.Split(text, ",") {
 		if gtid == "" {
 			continue
 		}
+
 		parts := strings.Split(gtid, "-")
 		if len(parts) != 3 {
 			return nil, fmt.Errorf("read GTID position %q: expected domain-server-sequence", text)
 		}
-		n, err := strconv.ParseUint(parts[2], 10, 64)
+		sequence, err := strconv.ParseUint(parts[2], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("read GTID position %q: %w", text, err)
 		}
-		out[parts[0]] = max(out[parts[0]], n)
+
+		domain := parts[0]
+		sequences[domain] = max(sequences[domain], sequence)
 	}
-	return out, nil
+	return sequences, nil
 }

@@ -15,14 +15,14 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// These tests hold the watchdog's error table against the programs themselves, so that
-// a new release's words and numbers are noticed.
+// These tests compare the error table of package state with the real server binaries, so that changed messages and
+// numbers in a new release are noticed.
 
 // serverBinary is a server with the contents of its executable.
 type serverBinary struct {
 	*Server
 	binary         []byte
-	fatalReadErrno int // of a receiver to which the dump thread says its last word
+	fatalReadErrno int // the receiver's error number when the source's dump thread fails
 }
 
 // loadServerBinaries reads the executables of MySQL and of both MariaDB series.
@@ -69,42 +69,46 @@ var dumpThreadMessageRanges = map[string][][2]string{
 }
 
 // nonFatalMessages matches the strings in those ranges that never stop a receiver.
-var nonFatalMessages = regexp.MustCompile(`hook|my_net_write|net_flush|flush_net|send_file|[Nn]et error|^Unknown error|malformed slave request|` + // error 1105: it connects again
-	`old-style position|scanning binlog to find|searching for slave start|Slave requested incorrect position|` + // of BINLOG_GTID_POS()
-	`^Start binlog_dump|^Master is configured to log|start of binlog: %s|^%s; the first event|^\.\./|` + // of the error log, and frames
-	`^Requested slave GTID state|^A slave with the same server`) // said in other words, and error 4052: it connects again
+var nonFatalMessages = regexp.MustCompile(`hook|my_net_write|net_flush|flush_net|send_file|[Nn]et error|^Unknown error|malformed slave request|` + // error 1105: the receiver reconnects
+	`old-style position|scanning binlog to find|searching for slave start|Slave requested incorrect position|` + // used by BINLOG_GTID_POS()
+	`^Start binlog_dump|^Master is configured to log|start of binlog: %s|^%s; the first event|^\.\./|` + // error log lines, and wrappers of other messages
+	`^Requested slave GTID state|^A slave with the same server`) // sent with different wording, and error 4052: the receiver reconnects
 
 // dumpThreadErrors extracts from the binary the error messages with which its dump thread can stop a receiver.
 func (p serverBinary) dumpThreadErrors(t *testing.T) []string {
-	var words []string
-	for _, s := range dumpThreadMessageRanges[p.Engine] {
-		from := bytes.Index(p.binary, []byte("\x00"+s[0])) + 1
-		to := bytes.Index(p.binary[from:], []byte("\x00"+s[1]))
-		if s[0] == s[1] {
-			to = 0
+	const maxRangeBytes = 1 << 14
+
+	var messages []string
+	for _, bounds := range dumpThreadMessageRanges[p.Engine] {
+		first, last := bounds[0], bounds[1]
+		start := bytes.Index(p.binary, []byte("\x00"+first)) + 1
+		distance := bytes.Index(p.binary[start:], []byte("\x00"+last))
+		if first == last {
+			distance = 0
 		}
-		if from == 0 || to < 0 || to > 1<<14 {
-			t.Errorf("%s %s: %q and %q do not stand together any more: look for the texts of its dump thread anew", p.Engine, p.Version, s[0], s[1])
+		if start == 0 || distance < 0 || distance > maxRangeBytes {
+			t.Errorf("%s %s: %q and %q are no longer stored together; update dumpThreadMessageRanges", p.Engine, p.Version, first, last)
 			continue
 		}
-		to += from + 1
-		end := to + bytes.IndexByte(p.binary[to:], 0)
-		for text := range strings.SplitSeq(string(p.binary[from:end]), "\x00") {
+
+		lastStart := start + distance + 1
+		end := lastStart + bytes.IndexByte(p.binary[lastStart:], 0)
+		for text := range strings.SplitSeq(string(p.binary[start:end]), "\x00") {
 			if strings.Contains(text, " ") && !nonFatalMessages.MatchString(text) {
-				words = append(words, text)
+				messages = append(messages, text)
 			}
 		}
 	}
-	return words
+	return messages
 }
 
 func TestErrorTableKnowsEveryDumpThreadError(t *testing.T) {
 	for _, p := range loadServerBinaries(t) {
-		words := p.dumpThreadErrors(t)
-		if len(words) < 20 {
-			t.Errorf("%s %s: only %d texts", p.Engine, p.Version, len(words))
+		messages := p.dumpThreadErrors(t)
+		if len(messages) < 20 {
+			t.Errorf("%s %s: only %d texts", p.Engine, p.Version, len(messages))
 		}
-		for _, text := range words {
+		for _, text := range messages {
 			obs := state.Observation{Reachable: true, Flavor: p.Engine, Sources: []state.SourceStatus{{
 				Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: p.fatalReadErrno, Message: fmt.Sprintf("Got fatal error 1236 from source when reading data from binary log: '%s'", text)},
 				Applier:  state.ThreadStatus{Running: state.ThreadRunning},
@@ -146,12 +150,12 @@ func TestErrorTableNumbersExistInServers(t *testing.T) {
 				numbers = append(numbers, fmt.Sprint(e.Errno))
 			}
 		}
-		said, _ := p.perrorCommand(t, numbers).CombinedOutput() // 1 where one is not known
-		for _, no := range regexp.MustCompile(`Illegal error code: \d+`).FindAllString(string(said), -1) {
+		output, _ := p.perrorCommand(t, numbers).CombinedOutput() // it exits with 1 if a number is unknown
+		for _, no := range regexp.MustCompile(`Illegal error code: \d+`).FindAllString(string(output), -1) {
 			t.Errorf("%s %s: %s", p.Engine, p.Version, no)
 		}
-		if n := strings.Count(string(said), " error code "); n < 100 {
-			t.Errorf("%s %s: perror knows %d numbers: %.200s", p.Engine, p.Version, n, said)
+		if n := strings.Count(string(output), " error code "); n < 100 {
+			t.Errorf("%s %s: perror knows %d numbers: %.200s", p.Engine, p.Version, n, output)
 		}
 	}
 }
@@ -176,10 +180,10 @@ func TestErrorsThatMariaDBRetriesCauseNoRebuild(t *testing.T) {
 	list := regexp.MustCompile(`(?m)^slave-transaction-retry-errors\s+([\d,]+)$`)
 	for _, p := range loadServerBinaries(t) {
 		if p.Engine != MariaDB {
-			continue // MySQL has it in its code alone: 1205 and 1213
+			continue // MySQL's list, 1205 and 1213, is hard-coded
 		}
-		said, err := exec.CommandContext(t.Context(), p.Mysqld, "--no-defaults", "--verbose", "--help").Output()
-		found := list.FindSubmatch(said)
+		output, err := exec.CommandContext(t.Context(), p.Mysqld, "--no-defaults", "--verbose", "--help").Output()
+		found := list.FindSubmatch(output)
 		if found == nil {
 			t.Fatalf("%s names none: %v", p.Version, err)
 		}

@@ -8,23 +8,24 @@ import (
 	"time"
 )
 
-// promoteStatements makes a replica the primary.
-var promoteStatements = []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF"} // super_read_only goes with it
+// promoteStatements turn a replica into a primary. Turning read_only off also turns super_read_only off.
+var promoteStatements = []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF"}
 
-// Promote makes the node the primary, as an operator would by force:
-// without waiting for what it lacks. The old primary, where it runs, and all others
-// follow it.
+// Promote makes n the primary with plain SQL, as an operator would in a forced switchover. It does not wait for n to
+// catch up. It sets the old primary read-only, and repoints all other nodes to n, including the old primary.
 func (c *Cluster) Promote(ctx context.Context, n *Node) error {
-	old, err := c.Primary(ctx)
+	previous, err := c.Primary(ctx)
 	if err != nil {
 		return err
 	}
-	if err := old.SQL(ctx, "SET GLOBAL "+c.engine.readOnlyOption); err != nil {
+	if err := previous.SQL(ctx, "SET GLOBAL "+c.engine.readOnlyOption); err != nil {
 		return err
 	}
+
 	if err := n.SQL(ctx, promoteStatements...); err != nil {
 		return err
 	}
+
 	for _, other := range c.serversExcept(n) {
 		if err := other.Attach(ctx, n); err != nil {
 			return err
@@ -33,8 +34,8 @@ func (c *Cluster) Promote(ctx context.Context, n *Node) error {
 	return nil
 }
 
-// TakeOver makes a replica the primary with the statements of failover tools, in their order,
-// and leaves the old one as it is. The others follow it.
+// TakeOver promotes a replica as external failover tools do: it first repoints the other nodes to it, and then makes it
+// writable. It does not touch the old primary.
 func (n *Node) TakeOver(ctx context.Context, others ...*Node) error {
 	for _, other := range others {
 		if err := other.Attach(ctx, n); err != nil {
@@ -44,14 +45,14 @@ func (n *Node) TakeOver(ctx context.Context, others ...*Node) error {
 	return n.SQL(ctx, promoteStatements...)
 }
 
-// FailoverState is a state between two primaries, which people and tools leave behind.
+// FailoverState is a state that an incomplete failover by an operator or an external tool can leave a cluster in.
 type FailoverState struct {
 	Name    string
 	Summary string         // one line
-	steps   []failoverStep // on a whole cluster
+	steps   []failoverStep // lead from a healthy cluster to this state
 }
 
-// failoverStep is something done to nodes, one after the other.
+// failoverStep applies an action to each node that has the target role, one node at a time.
 type failoverStep struct {
 	nodeAction
 	target nodeRole
@@ -61,75 +62,179 @@ type failoverStep struct {
 type nodeRole int
 
 const (
-	oldPrimary    nodeRole = iota // the primary at first
-	newPrimary                    // the one that takes its place
-	otherReplicas                 // all others
+	oldPrimary    nodeRole = iota // the primary before the first step
+	newPrimary                    // the replica that is promoted
+	otherReplicas                 // all remaining servers
 )
 
-// nodeAction is what is done to a node, and its name in the past.
+// nodeAction is an operation on one node while a [FailoverState] is set up.
 type nodeAction struct {
-	description string
+	description string // in the past tense; the node's name is appended
 	run         func(context.Context, *failoverRoles, *Node) error
 }
 
-// failoverRoles is who is who while a state is brought about.
+// failoverRoles says which nodes play which role while a [FailoverState] is set up.
 type failoverRoles struct {
 	cluster *Cluster
 	nodes   map[nodeRole][]*Node
 }
 
-// FailoverStates are all such states, by the order in which they are shown.
+// FailoverStates returns all failover states, in the order in which `resilver-lab failover` lists them.
 func FailoverStates() []FailoverState {
 	return []FailoverState{
-		{"replica-below-old", "a replica still replicates from the former primary, which is read-only",
-			[]failoverStep{{killServer, otherReplicas}, {killServer, oldPrimary}, {promote, newPrimary}, {startServer, oldPrimary}, {writeRow, oldPrimary}, {setReadOnly, oldPrimary}, {startServer, otherReplicas}}},
-		{"replica-ahead", "a replica has transactions that the new primary lacks",
-			[]failoverStep{{stopReceiver, newPrimary}, {writeRow, oldPrimary}, {awaitCatchUp, otherReplicas}, {killServer, oldPrimary}, {promote, newPrimary}, {repointToNewPrimary, otherReplicas}}},
-		{"replica-ahead-hidden", "a replica has transactions that neither primary has, hidden by higher GTID sequence numbers",
-			[]failoverStep{{stopReceiver, newPrimary}, {writeRow, oldPrimary}, {awaitCatchUp, otherReplicas}, {killServer, oldPrimary}, {promote, newPrimary}, {repointToNewPrimary, otherReplicas}, {awaitRecordedAsPrimary, newPrimary}, {writeRow, newPrimary}, {writeRow, newPrimary},
-				{startServer, oldPrimary}, {rejoinAsReplica, oldPrimary}, {killServer, newPrimary}, {failBack, oldPrimary}, {writeRow, oldPrimary}, {writeRow, oldPrimary}}},
-		{"both-open-none-follows", "both primaries are writable, and the new one has no replica yet",
-			[]failoverStep{{killServer, otherReplicas}, {killServer, oldPrimary}, {promote, newPrimary}, {startServer, oldPrimary}}},
-		{"both-open-replica-stopped", "both primaries are writable, and replication from the new one is stopped",
-			[]failoverStep{{killServer, oldPrimary}, {promote, newPrimary}, {repointToNewPrimary, otherReplicas}, {stopReplication, otherReplicas}, {startServer, oldPrimary}}},
-		{"both-open-one-named", "both primaries are writable; the former has the replicas, but an operator accepted the new one",
-			[]failoverStep{{killServer, otherReplicas}, {killServer, oldPrimary}, {promote, newPrimary}, {writeRow, newPrimary}, {awaitRecordedAsPrimary, newPrimary}, {startServer, oldPrimary}, {startServer, otherReplicas}, {acceptAsPrimary, newPrimary}}},
-		{"detached", "a replica was detached and made writable while the primary kept running",
-			[]failoverStep{{killServer, otherReplicas}, {promote, newPrimary}, {writeRow, newPrimary}}},
-		{"new-dead", "the new primary is down, and the former primary is read-only",
-			[]failoverStep{{killServer, oldPrimary}, {promote, newPrimary}, {repointToNewPrimary, otherReplicas}, {awaitRecordedAsPrimary, newPrimary}, {startServer, oldPrimary}, {setReadOnly, oldPrimary}, {killServer, newPrimary}}},
-		{"new-dead-old-followed", "the new primary is down, and the former primary is read-only and has a replica",
-			[]failoverStep{{killServer, otherReplicas}, {killServer, oldPrimary}, {promote, newPrimary}, {writeRow, newPrimary}, {awaitRecordedAsPrimary, newPrimary}, {startServer, oldPrimary}, {writeRow, oldPrimary}, {setReadOnly, oldPrimary}, {startServer, otherReplicas}, {killServer, newPrimary}}},
+		{
+			Name:    "replica-below-old",
+			Summary: "a replica still replicates from the former primary, which is read-only",
+			steps: []failoverStep{
+				{killServer, otherReplicas},
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{startServer, oldPrimary},
+				{writeRow, oldPrimary},
+				{setReadOnly, oldPrimary},
+				{startServer, otherReplicas},
+			},
+		},
+		{
+			Name:    "replica-ahead",
+			Summary: "a replica has transactions that the new primary lacks",
+			steps: []failoverStep{
+				{stopReceiver, newPrimary},
+				{writeRow, oldPrimary},
+				{awaitCatchUp, otherReplicas},
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{repointToNewPrimary, otherReplicas},
+			},
+		},
+		{
+			Name:    "replica-ahead-hidden",
+			Summary: "a replica has transactions that neither primary has, hidden by higher GTID sequence numbers",
+			steps: []failoverStep{
+				{stopReceiver, newPrimary},
+				{writeRow, oldPrimary},
+				{awaitCatchUp, otherReplicas},
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{repointToNewPrimary, otherReplicas},
+				{awaitRecordedAsPrimary, newPrimary},
+				{writeRow, newPrimary},
+				{writeRow, newPrimary},
+				{startServer, oldPrimary},
+				{rejoinAsReplica, oldPrimary},
+				{killServer, newPrimary},
+				{failBack, oldPrimary},
+				{writeRow, oldPrimary},
+				{writeRow, oldPrimary},
+			},
+		},
+		{
+			Name:    "both-open-none-follows",
+			Summary: "both primaries are writable, and the new one has no replica yet",
+			steps: []failoverStep{
+				{killServer, otherReplicas},
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{startServer, oldPrimary},
+			},
+		},
+		{
+			Name:    "both-open-replica-stopped",
+			Summary: "both primaries are writable, and replication from the new one is stopped",
+			steps: []failoverStep{
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{repointToNewPrimary, otherReplicas},
+				{stopReplication, otherReplicas},
+				{startServer, oldPrimary},
+			},
+		},
+		{
+			Name:    "both-open-one-named",
+			Summary: "both primaries are writable; the former has the replicas, but an operator accepted the new one",
+			steps: []failoverStep{
+				{killServer, otherReplicas},
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{writeRow, newPrimary},
+				{awaitRecordedAsPrimary, newPrimary},
+				{startServer, oldPrimary},
+				{startServer, otherReplicas},
+				{acceptAsPrimary, newPrimary},
+			},
+		},
+		{
+			Name:    "detached",
+			Summary: "a replica was detached and made writable while the primary kept running",
+			steps: []failoverStep{
+				{killServer, otherReplicas},
+				{promote, newPrimary},
+				{writeRow, newPrimary},
+			},
+		},
+		{
+			Name:    "new-dead",
+			Summary: "the new primary is down, and the former primary is read-only",
+			steps: []failoverStep{
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{repointToNewPrimary, otherReplicas},
+				{awaitRecordedAsPrimary, newPrimary},
+				{startServer, oldPrimary},
+				{setReadOnly, oldPrimary},
+				{killServer, newPrimary},
+			},
+		},
+		{
+			Name:    "new-dead-old-followed",
+			Summary: "the new primary is down, and the former primary is read-only and has a replica",
+			steps: []failoverStep{
+				{killServer, otherReplicas},
+				{killServer, oldPrimary},
+				{promote, newPrimary},
+				{writeRow, newPrimary},
+				{awaitRecordedAsPrimary, newPrimary},
+				{startServer, oldPrimary},
+				{writeRow, oldPrimary},
+				{setReadOnly, oldPrimary},
+				{startServer, otherReplicas},
+				{killServer, newPrimary},
+			},
+		},
 	}
 }
 
-// Failover brings a state between two primaries about, and says what was done.
-func (c *Cluster) Failover(ctx context.Context, state string) (string, error) {
-	all := FailoverStates()
-	i := slices.IndexFunc(all, func(f FailoverState) bool { return f.Name == state })
+// Failover puts a healthy cluster into the [FailoverState] with that name. It returns a description of the steps that
+// it took.
+func (c *Cluster) Failover(ctx context.Context, stateName string) (string, error) {
+	states := FailoverStates()
+	index := slices.IndexFunc(states, func(s FailoverState) bool { return s.Name == stateName })
 	switch {
-	case i < 0:
-		return "", fmt.Errorf("unknown state %q: run `resilver-lab failover` to list the states", state)
+	case index < 0:
+		return "", fmt.Errorf("unknown state %q: run `resilver-lab failover` to list the states", stateName)
 	case len(c.Nodes) < 3:
 		return "", fmt.Errorf("failover states need at least 3 nodes, but this lab has %d", len(c.Nodes))
 	}
-	h, err := c.assignFailoverRoles(ctx)
+
+	roles, err := c.assignFailoverRoles(ctx)
 	if err != nil {
 		return "", err
 	}
-	var did []string
-	for _, turn := range all[i].steps {
-		for _, n := range h.nodes[turn.target] {
-			if err := turn.run(ctx, h, n); err != nil {
-				return "", fmt.Errorf("set up state %s: %w; completed steps: %s", state, err, strings.Join(did, ", "))
+
+	var completed []string
+	for _, step := range states[index].steps {
+		for _, n := range roles.nodes[step.target] {
+			if err := step.run(ctx, roles, n); err != nil {
+				return "", fmt.Errorf("set up state %s: %w; completed steps: %s", stateName, err, strings.Join(completed, ", "))
 			}
-			did = append(did, turn.description+" "+n.Name)
+			completed = append(completed, step.description+" "+n.Name)
 		}
 	}
-	return strings.Join(did, ", "), nil
+	return strings.Join(completed, ", "), nil
 }
 
-// assignFailoverRoles waits until the cluster is whole, and says who is who then.
+// assignFailoverRoles waits until the cluster is healthy and has recorded its primary. It chooses the first replica as
+// the new primary.
 func (c *Cluster) assignFailoverRoles(ctx context.Context) (*failoverRoles, error) {
 	if err := c.WaitAgreed(ctx, settleTimeout); err != nil {
 		return nil, err
@@ -138,57 +243,98 @@ func (c *Cluster) assignFailoverRoles(ctx context.Context) (*failoverRoles, erro
 	if err != nil {
 		return nil, err
 	}
-	others := c.serversExcept(primary)
-	return &failoverRoles{c, map[nodeRole][]*Node{oldPrimary: {primary}, newPrimary: others[:1], otherReplicas: others[1:]}}, c.WaitRecorded(ctx, primary, settleTimeout)
+
+	replicas := c.serversExcept(primary)
+	roles := &failoverRoles{
+		cluster: c,
+		nodes: map[nodeRole][]*Node{
+			oldPrimary:    {primary},
+			newPrimary:    replicas[:1],
+			otherReplicas: replicas[1:],
+		},
+	}
+	return roles, c.WaitRecorded(ctx, primary, settleTimeout)
 }
 
+// The actions from which the failover states are built.
 var (
 	promote         = sqlAction("promoted", promoteStatements...)
 	writeRow        = sqlAction("wrote to", "INSERT INTO lab.faults (note) VALUES ('between two primaries')")
 	stopReplication = sqlAction("stopped replication on", "STOP REPLICA")
 	stopReceiver    = sqlAction("stopped the I/O thread on", "STOP REPLICA IO_THREAD")
 
-	killServer = nodeAction{"killed mysqld on", func(ctx context.Context, _ *failoverRoles, n *Node) error {
-		if err := n.stopProgram(ctx, Supervisor, 0); err != nil {
-			return err
-		}
-		return n.stopProgram(ctx, Mysqld, 0)
-	}}
-	startServer = nodeAction{"started", func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.StartServer(ctx) }}
-	setReadOnly = nodeAction{"enabled read-only on", func(ctx context.Context, h *failoverRoles, n *Node) error {
-		return n.SQL(ctx, "SET GLOBAL "+h.cluster.engine.readOnlyOption)
-	}}
-	repointToNewPrimary = nodeAction{"repointed", func(ctx context.Context, h *failoverRoles, n *Node) error {
-		return n.Attach(ctx, h.nodes[newPrimary][0])
-	}}
-	awaitCatchUp = nodeAction{"waited for", func(ctx context.Context, h *failoverRoles, n *Node) error {
-		return awaitReplicaCaughtUp(ctx, h.cluster.newInjection(h.nodes[oldPrimary][0], n))
-	}}
-	awaitRecordedAsPrimary = nodeAction{"waited for the sidecars to record primary", func(ctx context.Context, h *failoverRoles, n *Node) error {
-		return h.cluster.WaitRecorded(ctx, n, settleTimeout)
-	}}
-	acceptAsPrimary = nodeAction{"accepted", func(ctx context.Context, _ *failoverRoles, n *Node) error {
-		return n.Run(ctx, "accept", "--role-only", n.Name)
-	}}
-	rejoinAsReplica = nodeAction{"archived errant transactions and rejoined", func(ctx context.Context, h *failoverRoles, n *Node) error {
-		// Its sidecar has to have seen first that it is to follow the other.
-		err := Poll(ctx, settleTimeout, time.Second, n.Name+" to rejoin", func(ctx context.Context) (bool, string) {
-			err := n.Run(ctx, "rejoin", "--follow")
-			return err == nil, fmt.Sprint(err)
-		})
-		if err != nil {
-			return err
-		}
-		return n.WaitReplicating(ctx, settleTimeout)
-	}}
-	failBack = nodeAction{"repointed the replicas and failed back to", func(ctx context.Context, h *failoverRoles, n *Node) error {
-		if err := n.TakeOver(ctx, h.nodes[otherReplicas]...); err != nil {
-			return err
-		}
-		return h.cluster.WaitRecorded(ctx, n, settleTimeout)
-	}}
+	killServer = nodeAction{
+		description: "killed mysqld on",
+		run: func(ctx context.Context, _ *failoverRoles, n *Node) error {
+			if err := n.stopProgram(ctx, Supervisor, 0); err != nil {
+				return err
+			}
+			return n.stopProgram(ctx, Mysqld, 0)
+		},
+	}
+	startServer = nodeAction{
+		description: "started",
+		run:         func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.StartServer(ctx) },
+	}
+	setReadOnly = nodeAction{
+		description: "enabled read-only on",
+		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
+			return n.SQL(ctx, "SET GLOBAL "+roles.cluster.engine.readOnlyOption)
+		},
+	}
+	repointToNewPrimary = nodeAction{
+		description: "repointed",
+		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
+			return n.Attach(ctx, roles.nodes[newPrimary][0])
+		},
+	}
+	awaitCatchUp = nodeAction{
+		description: "waited for",
+		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
+			return awaitReplicaCaughtUp(ctx, roles.cluster.newInjection(roles.nodes[oldPrimary][0], n))
+		},
+	}
+	awaitRecordedAsPrimary = nodeAction{
+		description: "waited for the sidecars to record primary",
+		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
+			return roles.cluster.WaitRecorded(ctx, n, settleTimeout)
+		},
+	}
+	acceptAsPrimary = nodeAction{
+		description: "accepted",
+		run: func(ctx context.Context, _ *failoverRoles, n *Node) error {
+			return n.Run(ctx, "accept", "--role-only", n.Name)
+		},
+	}
+	rejoinAsReplica = nodeAction{
+		description: "archived errant transactions and rejoined",
+		run: func(ctx context.Context, _ *failoverRoles, n *Node) error {
+			// The command fails until the node's sidecar has noticed that there is a new primary.
+			err := Poll(ctx, settleTimeout, time.Second, n.Name+" to rejoin", func(ctx context.Context) (bool, string) {
+				err := n.Run(ctx, "rejoin", "--follow")
+				return err == nil, fmt.Sprint(err)
+			})
+			if err != nil {
+				return err
+			}
+			return n.WaitReplicating(ctx, settleTimeout)
+		},
+	}
+	failBack = nodeAction{
+		description: "repointed the replicas and failed back to",
+		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
+			if err := n.TakeOver(ctx, roles.nodes[otherReplicas]...); err != nil {
+				return err
+			}
+			return roles.cluster.WaitRecorded(ctx, n, settleTimeout)
+		},
+	}
 )
 
-func sqlAction(did string, list ...string) nodeAction {
-	return nodeAction{did, func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.SQL(ctx, list...) }}
+// sqlAction returns an action that runs statements on the node.
+func sqlAction(description string, statements ...string) nodeAction {
+	return nodeAction{
+		description: description,
+		run:         func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.SQL(ctx, statements...) },
+	}
 }

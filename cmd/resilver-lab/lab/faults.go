@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-// Fault is one way to break the replication of a node, for real. Its tables and
-// accounts are its own, so that what Resume passes over harms no other fault.
+// Fault is one way to break replication on a real replica. Each fault creates its own tables and accounts, so the
+// transactions that Resume skips do not affect other faults.
 type Fault struct {
 	Name    string
 	Summary string // one line
-	Only    string // the one engine that knows it; empty: both do
+	Only    string // the only engine on which the fault works; empty if it works on both
 	inject  step
 }
 
-// Faults are all faults, by the order in which list-faults shows them.
+// Faults returns all faults, in the order in which `resilver-lab list-faults` shows them.
 func Faults() []Fault {
 	var faults []Fault
 	for _, d := range slices.Concat(rowFaults, columnFaults, tableFaults, objectFaults, accountFaults) {
@@ -28,11 +28,15 @@ func Faults() []Fault {
 	return slices.Concat(faults, threadFaults, sourceFaults, logFaults, relayFaults, settingFaults)
 }
 
-// Kind groups the faults that make a replica's data differ, by what differs. Any other fault is its own kind.
+// Kind returns the group of a fault that makes a replica's data differ, such as "rows-differ". For any other fault it
+// returns the fault's name.
 func (f Fault) Kind() string {
 	groups := map[string][]divergence{
-		"rows-differ": rowFaults, "columns-differ": columnFaults, "tables-differ": tableFaults,
-		"objects-differ": objectFaults, "accounts-differ": accountFaults,
+		"rows-differ":     rowFaults,
+		"columns-differ":  columnFaults,
+		"tables-differ":   tableFaults,
+		"objects-differ":  objectFaults,
+		"accounts-differ": accountFaults,
 	}
 	for kind, group := range groups {
 		if slices.ContainsFunc(group, func(d divergence) bool { return d.name == f.Name }) {
@@ -42,36 +46,38 @@ func (f Fault) Kind() string {
 	return f.Name
 }
 
-// injection is a fault being injected.
+// injection is the state that the steps of one fault share.
 type injection struct {
 	cluster *Cluster
 	engine  *engine
 	primary *Node
-	replica *Node
-	rowID   int64 // of the row of lab.faults that insertFaultRow made last
+	replica *Node // the node that is being broken
+	rowID   int64 // the id of the row that insertFaultRow last inserted into lab.faults
 }
 
 func (c *Cluster) newInjection(primary, n *Node) *injection {
 	return &injection{cluster: c, engine: c.engine, primary: primary, replica: n}
 }
 
-// Break injects a fault into a replica and returns when the node shows it.
+// Break injects the named fault into a replica, and waits until the fault has taken effect.
 func (c *Cluster) Break(ctx context.Context, n *Node, fault string) error {
 	_, err := c.inject(ctx, n, fault)
 	return err
 }
 
-func (c *Cluster) inject(ctx context.Context, n *Node, fault string) (*injection, error) {
+// inject breaks the replica n with the named fault, and returns the state that is needed to undo it.
+func (c *Cluster) inject(ctx context.Context, n *Node, faultName string) (*injection, error) {
 	if err := n.requireServer(); err != nil {
 		return nil, err
 	}
-	f, err := FaultNamed(fault)
+	fault, err := FaultNamed(faultName)
 	if err != nil {
 		return nil, err
 	}
-	if f.Only != "" && f.Only != c.Engine() {
-		return nil, fmt.Errorf("cannot break %s: fault %s is not available on %s", n.Name, fault, c.engine.title)
+	if fault.Only != "" && fault.Only != c.Engine() {
+		return nil, fmt.Errorf("cannot break %s: fault %s is not available on %s", n.Name, faultName, c.engine.title)
 	}
+
 	primary, err := c.Primary(ctx)
 	if err != nil {
 		return nil, err
@@ -80,14 +86,14 @@ func (c *Cluster) inject(ctx context.Context, n *Node, fault string) (*injection
 		return nil, fmt.Errorf("cannot break %s: it is the primary; choose a replica", n.Name)
 	}
 
-	i := c.newInjection(primary, n)
-	if err := f.inject(ctx, i); err != nil {
-		return nil, fmt.Errorf("break %s with fault %s: %w", n.Name, fault, err)
+	inj := c.newInjection(primary, n)
+	if err := fault.inject(ctx, inj); err != nil {
+		return nil, fmt.Errorf("break %s with fault %s: %w", n.Name, faultName, err)
 	}
-	return i, nil
+	return inj, nil
 }
 
-// FaultNamed is the fault of that name.
+// FaultNamed returns the fault with that name, or an error that lists the valid names.
 func FaultNamed(name string) (Fault, error) {
 	var names []string
 	for _, f := range Faults() {
@@ -106,11 +112,11 @@ const settleTimeout = time.Minute
 // replace %d with the id of the fault's row in lab.faults, which also makes its table names unique.
 type step func(context.Context, *injection) error
 
-// sequence takes one after the other, until one fails.
-func sequence(list ...step) step {
-	return func(ctx context.Context, i *injection) error {
-		for _, s := range list {
-			if err := s(ctx, i); err != nil {
+// sequence returns a step that runs the steps in order, and stops at the first error.
+func sequence(steps ...step) step {
+	return func(ctx context.Context, inj *injection) error {
+		for _, run := range steps {
+			if err := run(ctx, inj); err != nil {
 				return err
 			}
 		}
@@ -118,10 +124,10 @@ func sequence(list ...step) step {
 	}
 }
 
-// expectFailure wants a step to fail.
-func expectFailure(s step) step {
-	return func(ctx context.Context, i *injection) error {
-		if s(ctx, i) == nil {
+// expectFailure returns a step that succeeds only if inner fails.
+func expectFailure(inner step) step {
+	return func(ctx context.Context, inj *injection) error {
+		if inner(ctx, inj) == nil {
 			return errors.New("a statement that should fail succeeded on the primary")
 		}
 		return nil
@@ -129,100 +135,108 @@ func expectFailure(s step) step {
 }
 
 // expandStatements splits SQL text at "; ", and replaces %d with the id of the fault's row.
-func (i *injection) expandStatements(text string) []string {
+func (inj *injection) expandStatements(text string) []string {
 	if text == "" {
 		return nil
 	}
-	return strings.Split(strings.ReplaceAll(text, "%d", fmt.Sprint(i.rowID)), "; ")
+	return strings.Split(strings.ReplaceAll(text, "%d", fmt.Sprint(inj.rowID)), "; ")
 }
 
+// onPrimary returns a step that runs SQL text on the primary.
 func onPrimary(text string) step {
-	return func(ctx context.Context, i *injection) error { return i.primary.SQL(ctx, i.expandStatements(text)...) }
+	return func(ctx context.Context, inj *injection) error {
+		return inj.primary.SQL(ctx, inj.expandStatements(text)...)
+	}
 }
 
+// onReplica returns a step that runs SQL text on the replica.
 func onReplica(text string) step {
-	return func(ctx context.Context, i *injection) error { return i.replica.SQL(ctx, i.expandStatements(text)...) }
+	return func(ctx context.Context, inj *injection) error {
+		return inj.replica.SQL(ctx, inj.expandStatements(text)...)
+	}
 }
 
 // onReplicaUnlogged returns a step that runs statements directly on the replica, without writing them to its binary
 // log.
 func onReplicaUnlogged(text string) step {
-	return func(ctx context.Context, i *injection) error {
-		return i.replica.Alone(ctx, i.expandStatements(text)...)
+	return func(ctx context.Context, inj *injection) error {
+		return inj.replica.Alone(ctx, inj.expandStatements(text)...)
 	}
 }
 
-// inReplicaTransaction runs a step while a client of the replica has a transaction open, which
-// has begun with some statements, and ends with others before it is rolled back.
-func inReplicaTransaction(begin string, meanwhile step, end string) step {
-	return func(ctx context.Context, i *injection) error {
-		return i.replica.unloggedSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+// inReplicaTransaction returns a step that opens a client transaction on the replica and runs firstSQL in it. While the
+// transaction is open it runs the step meanwhile. It then runs lastSQL in the transaction, and rolls it back.
+func inReplicaTransaction(firstSQL string, meanwhile step, lastSQL string) step {
+	return func(ctx context.Context, inj *injection) error {
+		return inj.replica.unloggedSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 			defer func() { err = errors.Join(err, execAll(ctx, conn, "ROLLBACK")) }()
-			return i.runAroundStep(ctx, conn, "BEGIN; "+begin, meanwhile, end)
+			return inj.runAroundStep(ctx, conn, "BEGIN; "+firstSQL, meanwhile, lastSQL)
 		})
 	}
 }
 
 // runAroundStep runs the SQL text first on conn, then the step, and then the SQL text last on the same connection.
-func (i *injection) runAroundStep(ctx context.Context, conn *sql.Conn, first string, meanwhile step, last string) error {
-	if err := execAll(ctx, conn, i.expandStatements(first)...); err != nil {
+func (inj *injection) runAroundStep(ctx context.Context, conn *sql.Conn, first string, meanwhile step, last string) error {
+	if err := execAll(ctx, conn, inj.expandStatements(first)...); err != nil {
 		return err
 	}
-	if err := meanwhile(ctx, i); err != nil {
+	if err := meanwhile(ctx, inj); err != nil {
 		return err
 	}
-	return execAll(ctx, conn, i.expandStatements(last)...)
+	return execAll(ctx, conn, inj.expandStatements(last)...)
 }
 
-// insertFaultRow inserts a row of lab.faults on the primary, and waits until the replica
-// has it too.
-func insertFaultRow(ctx context.Context, i *injection) error {
-	err := i.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+// insertFaultRow inserts a row into lab.faults on the primary, and waits until the replica has it. Later steps replace
+// %d in their SQL with its id.
+func insertFaultRow(ctx context.Context, inj *injection) error {
+	err := inj.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		result, err := conn.ExecContext(ctx, "INSERT INTO lab.faults (note) VALUES ('new')")
 		if err != nil {
 			return wrapSQLError("INSERT INTO lab.faults", err)
 		}
-		i.rowID, err = result.LastInsertId()
+		inj.rowID, err = result.LastInsertId()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return awaitReplicaCaughtUp(ctx, i)
+	return awaitReplicaCaughtUp(ctx, inj)
 }
 
 // awaitReplicaCaughtUp waits until the replica has executed everything that the primary has executed so far.
-func awaitReplicaCaughtUp(ctx context.Context, i *injection) error {
-	gtids, err := i.primary.Executed(ctx)
+func awaitReplicaCaughtUp(ctx context.Context, inj *injection) error {
+	gtids, err := inj.primary.Executed(ctx)
 	if err != nil {
 		return err
 	}
-	return i.replica.WaitExecuted(ctx, gtids, settleTimeout)
+	return inj.replica.WaitExecuted(ctx, gtids, settleTimeout)
 }
 
-// awaitApplierError waits until the node's applier has stopped by the engine's error, or
-// by that of a worker that only stopped because another had failed. The number
-// is there a moment before the thread has ended.
-func awaitApplierError(mysql, mariadb string) step {
-	return func(ctx context.Context, i *injection) error {
-		errnos := append(strings.Fields(i.engine.workerStoppedErrno), i.engine.choose(mysql, mariadb))
-		return sequence(awaitStatus("Last_SQL_Errno", errnos...), awaitStatus("Replica_SQL_Running", "No"))(ctx, i)
+// awaitApplierError returns a step that waits until the applier has stopped with the engine's error. It also accepts
+// the error of a worker that stopped because another one failed. The error number appears shortly before the thread
+// exits, so the step waits for both.
+func awaitApplierError(mysqlErrno, mariadbErrno string) step {
+	return func(ctx context.Context, inj *injection) error {
+		errnos := append(strings.Fields(inj.engine.workerStoppedErrno), inj.engine.choose(mysqlErrno, mariadbErrno))
+		return sequence(awaitStatus("Last_SQL_Errno", errnos...), awaitStatus("Replica_SQL_Running", "No"))(ctx, inj)
 	}
 }
 
-// awaitReceiverError waits for the engine's error of the node's receiver, or one of several.
-func awaitReceiverError(mysql, mariadb string) step {
-	return func(ctx context.Context, i *injection) error {
-		return awaitStatus("Last_IO_Errno", strings.Fields(i.engine.choose(mysql, mariadb))...)(ctx, i)
+// awaitReceiverError returns a step that waits until the receiver reports the engine's error. Each argument may list
+// several acceptable error numbers, separated by spaces.
+func awaitReceiverError(mysqlErrnos, mariadbErrnos string) step {
+	return func(ctx context.Context, inj *injection) error {
+		errnos := strings.Fields(inj.engine.choose(mysqlErrnos, mariadbErrnos))
+		return awaitStatus("Last_IO_Errno", errnos...)(ctx, inj)
 	}
 }
 
-// awaitStatus waits until a column of the node's replica status holds a value.
+// awaitStatus returns a step that waits until a column of the replica's SHOW REPLICA STATUS has one of the values.
 func awaitStatus(column string, values ...string) step {
-	return func(ctx context.Context, i *injection) error {
-		what := fmt.Sprintf("%s of %s to be %s", column, i.replica.Name, strings.Join(values, " or "))
+	return func(ctx context.Context, inj *injection) error {
+		what := fmt.Sprintf("%s of %s to be %s", column, inj.replica.Name, strings.Join(values, " or "))
 		return WaitFor(ctx, settleTimeout, what, func(ctx context.Context) (bool, string) {
-			status, err := i.replica.Replica(ctx)
+			status, err := inj.replica.Replica(ctx)
 			if err != nil {
 				return false, err.Error()
 			}

@@ -23,36 +23,35 @@ func (c *Cluster) ledgerFile() string { return filepath.Join(c.Dir, "acknowledge
 // writeTimeout bounds one transaction of the load.
 const writeTimeout = 10 * time.Second
 
-// LoadResult is what a load did.
+// LoadResult counts the writes of a [Load].
 type LoadResult struct {
 	Acknowledged int64 // rows whose commit the primary confirmed
-	Refused      int64 // tries that ended in an error, or without an answer
+	Refused      int64 // attempts that failed or got no response
 	LastError    string
 }
 
-// Load writes steadily to whichever node is the primary until it is stopped
-// or its context ends. Each row whose commit was confirmed is remembered in
-// the lab's directory, for Check.
+// Load writes at a steady rate to the current primary until it is stopped or its context is cancelled. It records each
+// acknowledged row in the lab's directory, so that Check can look for it.
 type Load struct {
-	file    *os.File
+	file    *os.File // the list of acknowledged rows; its lock keeps a second load from starting
 	cancel  context.CancelFunc
 	done    chan struct{}
 	writes  ledger.Ledger
 	connect func(context.Context) (*sql.Conn, error)
-	conn    *sql.Conn // nil: to be opened
+	conn    *sql.Conn // nil if the next write must connect first
 	runErr  error     // set before done is closed
 
 	mu            sync.Mutex
 	measuredUntil time.Time // the last acknowledgement that LongestGap has seen
 }
 
-// StartLoad begins to write rate rows a second. Only one load runs in a lab.
+// StartLoad starts a load that writes rate rows per second to the primary. Only one load can run in a lab at a time.
 func (c *Cluster) StartLoad(ctx context.Context, rate int) (*Load, error) {
 	return c.startLoad(ctx, rate, c.connectToPrimary)
 }
 
-// connectToPrimary is a session at the server that accepts writes. On MariaDB the lab's account could write
-// at any.
+// connectToPrimary opens a connection to the writable server. It checks read_only again on that connection, because on
+// MariaDB the lab's account could also write to a read-only server.
 func (c *Cluster) connectToPrimary(ctx context.Context) (*sql.Conn, error) {
 	primary, err := c.Primary(ctx)
 	if err != nil {
@@ -62,32 +61,36 @@ func (c *Cluster) connectToPrimary(ctx context.Context) (*sql.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}
-	var open bool
-	if err := conn.QueryRowContext(ctx, "SELECT NOT @@global.read_only").Scan(&open); err != nil || !open {
+
+	var writable bool
+	err = conn.QueryRowContext(ctx, "SELECT NOT @@global.read_only").Scan(&writable)
+	if err != nil || !writable {
 		return nil, errors.Join(errors.New(primary.Name+" is read-only"), err, conn.Close())
 	}
 	return conn, nil
 }
 
-// Write has the primary run a statement so often a second, whichever that is, until ctx ends. Nothing
-// is remembered, and what fails is left out.
+// Write runs a statement on the current primary, rate times per second, until ctx is cancelled. It records nothing, and
+// reconnects after an error without repeating the failed write.
 func (c *Cluster) Write(ctx context.Context, rate int, statement string) {
-	tick := time.NewTicker(time.Second / time.Duration(rate))
-	defer tick.Stop()
-	for ; ctx.Err() == nil; <-tick.C {
-		conn, err := c.connectToPrimary(ctx)
-		if err != nil {
-			continue
+	ticker := time.NewTicker(time.Second / time.Duration(rate))
+	defer ticker.Stop()
+
+	for ctx.Err() == nil {
+		if conn, err := c.connectToPrimary(ctx); err == nil {
+			for execAll(ctx, conn, statement) == nil {
+				<-ticker.C
+			}
+			_ = conn.Close() // it may be broken already
 		}
-		for ; execAll(ctx, conn, statement) == nil; <-tick.C {
-		}
-		_ = conn.Close() // it may be broken already
+		<-ticker.C
 	}
 }
 
 // clientAccount is the account of the lab's clients. It has privileges only on the lab's tables.
 const clientAccount = "lab_client"
 
+// createClientAccount creates the clients' account on the primary unless it exists, and returns its password.
 func (c *Cluster) createClientAccount(ctx context.Context) (password string, err error) {
 	password, err = c.readPassword(replicationPasswordFile)
 	if err != nil {
@@ -97,31 +100,38 @@ func (c *Cluster) createClientAccount(ctx context.Context) (password string, err
 	if err != nil {
 		return "", err
 	}
+
 	return password, primary.SQL(ctx,
 		fmt.Sprintf("CREATE USER IF NOT EXISTS %s IDENTIFIED BY '%s'", clientAccount, password),
 		"GRANT SELECT, INSERT, UPDATE ON lab.* TO "+clientAccount)
 }
 
-// clientConfig connects with that account from the clients' network.
+// clientConfig returns a driver configuration that connects from the clients' host with their account. The caller sets
+// the address.
 func (c *Cluster) clientConfig(password string) *mysql.Config {
 	conf := mysql.NewConfig()
-	conf.User, conf.Passwd = clientAccount, password
-	conf.Net, conf.Timeout, conf.DialFunc = "tcp", time.Second, c.dial
+	conf.User = clientAccount
+	conf.Passwd = password
+	conf.Net = "tcp"
+	conf.Timeout = time.Second
+	conf.DialFunc = c.dial
 	conf.Logger = &mysql.NopLogger{}
 	return conf
 }
 
-// StartClient is StartLoad by an ordinary client: it knows nothing of roles, and tries these addresses,
-// a balancer's or those of the servers, in turn until one takes its writes.
+// StartClient is like StartLoad, but writes as an ordinary client that does not know which node is the primary. It
+// tries the addresses, which may be those of the servers or of a load balancer, in turn until one accepts its writes.
 func (c *Cluster) StartClient(ctx context.Context, rate int, addresses ...string) (*Load, error) {
 	password, err := c.createClientAccount(ctx)
 	if err != nil {
 		return nil, err
 	}
-	turn := 0
+
+	attempt := 0
 	conf := c.clientConfig(password)
 	_ = conf.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error {
-		next.Addr, turn = addresses[turn%len(addresses)], turn+1
+		next.Addr = addresses[attempt%len(addresses)]
+		attempt++
 		return nil
 	}))
 	connector, err := mysql.NewConnector(conf)
@@ -130,15 +140,19 @@ func (c *Cluster) StartClient(ctx context.Context, rate int, addresses ...string
 	}
 	db := sql.OpenDB(connector)
 	db.SetMaxIdleConns(0)
-	l, err := c.startLoad(ctx, rate, db.Conn)
+
+	load, err := c.startLoad(ctx, rate, db.Conn)
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	go func() { <-l.done; _ = db.Close() }()
-	return l, nil
+	go func() {
+		<-load.done
+		_ = db.Close()
+	}()
+	return load, nil
 }
 
-// Addresses are those of the servers, as host:port.
+// Addresses returns the SQL addresses of all servers, as host:port.
 func (c *Cluster) Addresses() (all []string) {
 	for _, n := range c.Nodes {
 		all = append(all, fmt.Sprintf("%s:%d", n.Address, n.Port))
@@ -146,10 +160,12 @@ func (c *Cluster) Addresses() (all []string) {
 	return all
 }
 
+// startLoad starts a load that gets its connections from connect. It fails if another load is running in this lab.
 func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.Context) (*sql.Conn, error)) (*Load, error) {
 	if rate < 1 || rate > 5000 {
 		return nil, fmt.Errorf("the rate must be 1 to 5000 writes per second, got %d", rate)
 	}
+
 	file, err := os.OpenFile(c.ledgerFile(), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, fmt.Errorf("open the record of acknowledged rows: %w", err)
@@ -157,36 +173,44 @@ func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.
 	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("a load is already running in this lab: %w", err), file.Close())
 	}
-	next, err := c.nextWriteID(ctx)
+	firstID, err := c.nextWriteID(ctx)
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
-	l := &Load{file: file, cancel: cancel, done: make(chan struct{}), connect: connect}
-	l.writes.StartAt(next)
+	load := &Load{
+		file:    file,
+		cancel:  cancel,
+		done:    make(chan struct{}),
+		connect: connect,
+	}
+	load.writes.StartAt(firstID)
 	go func() {
-		defer close(l.done)
-		l.runErr = l.run(ctx, time.Second/time.Duration(rate))
+		defer close(load.done)
+		load.runErr = load.run(ctx, time.Second/time.Duration(rate))
 	}()
-	return l, nil
+	return load, nil
 }
 
-func (c *Cluster) nextWriteID(ctx context.Context) (next uint64, err error) {
+// nextWriteID returns the id after the highest one in lab.writes on the primary.
+func (c *Cluster) nextWriteID(ctx context.Context) (id uint64, err error) {
 	primary, err := c.Primary(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	text, err := primary.Value(ctx, "SELECT COALESCE(MAX(id), 0) + 1 FROM lab.writes")
 	if err != nil {
 		return 0, err
 	}
-	if _, err := fmt.Sscan(text, &next); err != nil {
+	if _, err := fmt.Sscan(text, &id); err != nil {
 		return 0, fmt.Errorf("read the last row of the load: %w", err)
 	}
-	return next, nil
+	return id, nil
 }
 
-// Progress is what the load has done so far.
+// Progress returns the counts of the load's writes so far.
 func (l *Load) Progress() LoadResult {
 	totals := l.writes.Totals()
 	result := LoadResult{Acknowledged: int64(totals.Acknowledged), Refused: int64(totals.Errors)}
@@ -202,7 +226,7 @@ func (l *Load) LongestGap(ctx context.Context, within time.Duration) (time.Durat
 	before := l.Progress().Acknowledged
 	err := Poll(ctx, within, 5*time.Millisecond, "a row to be acknowledged", func(context.Context) (bool, string) {
 		now := l.Progress()
-		return now.Acknowledged > before+1, now.LastError // one may have been on its way
+		return now.Acknowledged > before+1, now.LastError // one row may have been in flight before the call
 	})
 
 	l.mu.Lock()
@@ -216,26 +240,31 @@ func (l *Load) LongestGap(ctx context.Context, within time.Duration) (time.Durat
 	return longest, err
 }
 
-// Done is closed when the load has ended.
+// Done returns a channel that is closed when the load has stopped.
 func (l *Load) Done() <-chan struct{} { return l.done }
 
-// Stop ends the load and waits for its last write. The error is one of the
-// load itself: a refused write is none.
+// Stop stops the load and waits for its last write. It returns an error only if the load itself has failed, not for
+// refused writes.
 func (l *Load) Stop() (LoadResult, error) {
 	l.cancel()
 	<-l.done
 	return l.Progress(), l.runErr
 }
 
-func (l *Load) run(ctx context.Context, every time.Duration) (err error) {
-	defer func() { l.disconnect(); err = errors.Join(err, l.file.Close()) }()
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+// run writes one row per interval until ctx is cancelled, and then closes the load's connection and file.
+func (l *Load) run(ctx context.Context, interval time.Duration) (err error) {
+	defer func() {
+		l.disconnect()
+		err = errors.Join(err, l.file.Close())
+	}()
+
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-ticker.C:
 		}
 		if err := l.write(ctx); err != nil {
 			return err
@@ -246,11 +275,11 @@ func (l *Load) run(ctx context.Context, every time.Duration) (err error) {
 // write inserts one row and updates an old one. It returns an error only if it cannot save an acknowledged row for
 // Check. Errors that Stop causes are not recorded.
 func (l *Load) write(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, writeTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 
 	if l.conn == nil {
-		conn, err := l.connect(bounded)
+		conn, err := l.connect(timeoutCtx)
 		if err != nil {
 			if ctx.Err() == nil {
 				l.writes.RecordLoginFailure(0, err)
@@ -263,10 +292,10 @@ func (l *Load) write(ctx context.Context) error {
 	write := l.writes.Begin()
 	body := fmt.Sprintf("row %d of the load, written at %s", write.ID, write.Sent.UTC().Format(time.RFC3339Nano))
 	write.Checksum = crc32.ChecksumIEEE([]byte(body))
-	err := execAll(bounded, l.conn,
+	err := execAll(timeoutCtx, l.conn,
 		"BEGIN",
 		fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, %d, '%s')", write.ID, write.Checksum, body),
-		// A large prime's multiples visit the rows far apart from each other.
+		// Multiplying by a large prime spreads consecutive updates across the table.
 		fmt.Sprintf("UPDATE lab.bulk SET touched = touched + 1 WHERE id = %d", write.ID*7919%100_000),
 		"COMMIT")
 	if err != nil && ctx.Err() != nil {

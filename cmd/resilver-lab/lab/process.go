@@ -38,8 +38,8 @@ func (n *Node) signalAll(sig syscall.Signal) error {
 	return errors.Join(n.Signal(Sidecar, sig), n.Signal(Supervisor, sig), n.Signal(Mysqld, sig))
 }
 
-func (n *Node) pidFile(p Program) string {
-	switch p {
+func (n *Node) pidFile(program Program) string {
+	switch program {
 	case Mysqld:
 		return n.MysqldPIDFile
 	case Sidecar:
@@ -49,11 +49,10 @@ func (n *Node) pidFile(p Program) string {
 	}
 }
 
-// PID returns the process id of a program, 0 where it does not run. A pid
-// file that outlived its process, even one whose number is in use again, is
-// recognised: the command line must name a file of this node.
-func (n *Node) PID(p Program) int {
-	text, err := os.ReadFile(n.pidFile(p))
+// PID returns the process id of one of the node's programs, or 0 if it is not running. It recognises a stale pid file,
+// even if the pid has been reused, because the process's command line must name one of this node's files.
+func (n *Node) PID(program Program) int {
+	text, err := os.ReadFile(n.pidFile(program))
 	if err != nil {
 		return 0
 	}
@@ -61,6 +60,7 @@ func (n *Node) PID(p Program) int {
 	if err != nil || pid <= 1 || !isAlive(pid) {
 		return 0
 	}
+
 	if !slices.ContainsFunc(commandLineAfterExec(pid), n.isFileNamedIn) {
 		return 0
 	}
@@ -98,34 +98,41 @@ func isAlive(pid int) bool {
 	if err != nil {
 		return false
 	}
-	_, after, ok := bytes.Cut(stat, []byte(") "))
-	return ok && len(after) > 0 && after[0] != 'Z' && after[0] != 'X'
+
+	// The state follows the program's name, which is in parentheses. Z means zombie, and X means dead.
+	_, state, ok := bytes.Cut(stat, []byte(") "))
+	return ok && len(state) > 0 && state[0] != 'Z' && state[0] != 'X'
 }
 
-// startDetached starts a program that stays when the lab's own process ends: in a
-// session of its own, its output appended to a log. ended is called when it
-// ends, if that is while the lab's process lives.
-func startDetached(argv, env []string, logFile, pidFile string, ended func()) (err error) {
+// startDetached starts a program in its own session, so that it outlives this process. It appends the program's output
+// to logFile, and writes its pid to pidFile unless that is empty. onExit is called if the program exits while this
+// process is still running.
+func startDetached(argv, extraEnv []string, logFile, pidFile string, onExit func()) (err error) {
 	log, err := os.OpenFile(logFile, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
+
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
+	cmd.Dir = "/"
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "LANG=C.UTF-8"}
-	if race, ok := os.LookupEnv("GORACE"); ok { // of a resilver with the race detector
-		cmd.Env = append(cmd.Env, "GORACE="+race)
+	if raceOptions, ok := os.LookupEnv("GORACE"); ok { // for a resilver that is built with the race detector
+		cmd.Env = append(cmd.Env, "GORACE="+raceOptions)
 	}
-	cmd.Env = append(cmd.Env, env...)
+	cmd.Env = append(cmd.Env, extraEnv...)
+
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", filepath.Base(argv[0]), err)
 	}
 	go func() {
-		_ = cmd.Wait() // so that it leaves no zombie; how it ended is in its log
-		ended()
+		_ = cmd.Wait() // this only reaps the process; its log says why it exited
+		onExit()
 	}()
+
 	if pidFile == "" {
 		return nil
 	}
@@ -135,20 +142,20 @@ func startDetached(argv, env []string, logFile, pidFile string, ended func()) (e
 	return nil
 }
 
-// Signal sends a signal to a program that runs.
-func (n *Node) Signal(p Program, sig syscall.Signal) error {
-	pid := n.PID(p)
+// Signal sends a signal to one of the node's programs. It returns an error if the program is not running.
+func (n *Node) Signal(program Program, sig syscall.Signal) error {
+	pid := n.PID(program)
 	if pid == 0 {
-		return n.notRunningError(p)
+		return n.notRunningError(program)
 	}
 	return sendSignal(pid, sig)
 }
 
-func (n *Node) notRunningError(p Program) error {
-	if n.IsArbiter() && p != Sidecar {
-		return fmt.Errorf("%s has no %s process: an arbiter runs only a %s", n.Name, p, Sidecar)
+func (n *Node) notRunningError(program Program) error {
+	if n.IsArbiter() && program != Sidecar {
+		return fmt.Errorf("%s has no %s process: an arbiter runs only a %s", n.Name, program, Sidecar)
 	}
-	return fmt.Errorf("%s: %s is not running", n.Name, p)
+	return fmt.Errorf("%s: %s is not running", n.Name, program)
 }
 
 // sendSignal sends a signal to a process. It is not an error if the process has already exited.
@@ -159,80 +166,94 @@ func sendSignal(pid int, sig syscall.Signal) error {
 	return nil
 }
 
-// Kill ends a program with SIGKILL and waits until it is gone.
-func (n *Node) Kill(ctx context.Context, p Program) error {
-	if n.PID(p) == 0 {
-		return n.notRunningError(p)
+// Kill sends SIGKILL to one of the node's programs and waits for it to exit. It returns an error if the program is not
+// running.
+func (n *Node) Kill(ctx context.Context, program Program) error {
+	if n.PID(program) == 0 {
+		return n.notRunningError(program)
 	}
-	return n.stopProgram(ctx, p, 0)
+	return n.stopProgram(ctx, program, 0)
 }
 
-// Die ends all that runs on a node at once, as a power cut does.
+// Die sends SIGKILL to the node's sidecar, supervisor and mysqld, as if the host had crashed. It does not wait for them
+// to exit.
 func (n *Node) Die() error {
-	for _, p := range []Program{Sidecar, Supervisor, Mysqld} {
-		if pid := n.PID(p); pid != 0 { // mysqld may end with its supervisor
-			if err := sendSignal(pid, syscall.SIGKILL); err != nil {
-				return err
-			}
+	for _, program := range []Program{Sidecar, Supervisor, Mysqld} {
+		pid := n.PID(program)
+		if pid == 0 { // mysqld may have exited with its supervisor
+			continue
+		}
+		if err := sendSignal(pid, syscall.SIGKILL); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// stopProgram asks a program to stop and kills it after the grace; nothing to do
-// where it does not run.
-func (n *Node) stopProgram(ctx context.Context, p Program, grace time.Duration) error {
-	pid := n.PID(p)
+// stopProgram sends SIGTERM to a program, and SIGKILL if it has not exited within the grace period. With a grace period
+// of 0 it sends SIGKILL at once. It waits for the exit, and does nothing if the program is not running.
+func (n *Node) stopProgram(ctx context.Context, program Program, grace time.Duration) error {
+	pid := n.PID(program)
 	if pid == 0 {
 		return nil
 	}
+
 	if grace > 0 {
 		if err := sendSignal(pid, syscall.SIGTERM); err != nil {
 			return err
 		}
-		if n.waitForExit(ctx, pid, p, grace) == nil {
+		if n.waitForExit(ctx, pid, program, grace) == nil {
 			return nil
 		}
 	}
+
 	if err := sendSignal(pid, syscall.SIGKILL); err != nil {
 		return err
 	}
-	return n.waitForExit(ctx, pid, p, 30*time.Second)
+	return n.waitForExit(ctx, pid, program, 30*time.Second)
 }
 
-func (n *Node) waitForExit(ctx context.Context, pid int, p Program, within time.Duration) error {
-	return WaitFor(ctx, within, fmt.Sprintf("%s on %s to exit", p, n.Name), func(context.Context) (bool, string) {
+func (n *Node) waitForExit(ctx context.Context, pid int, program Program, within time.Duration) error {
+	return WaitFor(ctx, within, fmt.Sprintf("%s on %s to exit", program, n.Name), func(context.Context) (bool, string) {
 		return !isAlive(pid), fmt.Sprintf("process %d is still running", pid)
 	})
 }
 
-// findProcesses are processes of these nodes beyond their pid files: private mysqlds
-// of a rebuild, children of a sidecar that was killed.
+// findProcesses returns the pids of all processes that belong to these nodes, found by their command lines. That
+// includes processes without a pid file, such as a rebuild's temporary mysqld or the children of a killed sidecar.
 func (c *Cluster) findProcesses(nodes ...*Node) ([]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
+
 	var pids []int
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
 		if err != nil || pid == os.Getpid() || !isAlive(pid) {
 			continue
 		}
-		if args := commandLine(pid); c.isProgramOf(args, nodes) {
+		if c.isProgramOf(commandLine(pid), nodes) {
 			pids = append(pids, pid)
 		}
 	}
 	return pids, nil
 }
 
-// isProgramOf says whether a command line is that of a server, tool or sidecar of one
-// of these nodes: never an editor or a pager that shows one of its files.
+// isProgramOf reports whether a command line is that of a server, backup tool or resilver process of one of these
+// nodes. An editor or pager that merely shows one of their files does not count.
 func (c *Cluster) isProgramOf(args []string, nodes []*Node) bool {
-	programs := []string{"mysqld", "mariadbd", "mariadb-backup", "mbstream"}
-	ours := func(arg string) bool { return slices.Contains(programs, filepath.Base(arg)) }
-	named := func(n *Node) bool { return slices.ContainsFunc(args, n.isFileNamedIn) }
-	return len(args) > 0 && (args[0] == c.setup.Resilver || slices.ContainsFunc(args, ours)) && slices.ContainsFunc(nodes, named)
+	if len(args) == 0 {
+		return false
+	}
+
+	serverPrograms := []string{"mysqld", "mariadbd", "mariadb-backup", "mbstream"}
+	isServerProgram := func(arg string) bool { return slices.Contains(serverPrograms, filepath.Base(arg)) }
+	if args[0] != c.setup.Resilver && !slices.ContainsFunc(args, isServerProgram) {
+		return false
+	}
+
+	return slices.ContainsFunc(nodes, func(n *Node) bool { return slices.ContainsFunc(args, n.isFileNamedIn) })
 }
 
 // killAllProcesses kills every process that findProcesses finds for these nodes, and waits until none is left.
@@ -261,16 +282,17 @@ func newCommand(ctx context.Context, program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// runCommand runs a program and returns what it printed; its last words on
-// stderr are part of the error.
+// runCommand runs a program and returns its standard output. An error includes the last lines of its standard error.
 func runCommand(ctx context.Context, program string, args ...string) ([]byte, error) {
+	var stdout, stderr bytes.Buffer
 	cmd := newCommand(ctx, program, args...)
-	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
+
 	if err := cmd.Run(); err != nil {
-		return out.Bytes(), fmt.Errorf("%s: %w: %s", program, err, lastLines(errs.String(), 5))
+		return stdout.Bytes(), fmt.Errorf("%s: %w: %s", program, err, lastLines(stderr.String(), 5))
 	}
-	return out.Bytes(), nil
+	return stdout.Bytes(), nil
 }
 
 // lastLines returns the last n lines of text.

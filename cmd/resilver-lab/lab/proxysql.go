@@ -51,8 +51,8 @@ func FindProxySQL() error {
 	return nil
 }
 
-// StartProxySQL starts both processes. It needs a lab with hosts, because ProxySQL's ports are fixed. setupCommand
-// comes from [ProxySQLSetupCommand].
+// StartProxySQL starts ProxySQL and `resilver proxysql`. It needs a lab with hosts, because ProxySQL's ports are fixed.
+// setupCommand comes from [ProxySQLSetupCommand].
 func (c *Cluster) StartProxySQL(ctx context.Context, setupCommand string) (*ProxySQL, error) {
 	if !c.setup.Hosts {
 		return nil, errors.New("ProxySQL needs a lab with --hosts")
@@ -73,14 +73,13 @@ func (c *Cluster) StartProxySQL(ctx context.Context, setupCommand string) (*Prox
 		return nil, fmt.Errorf("configure ProxySQL: %w", err)
 	}
 
-	err := p.StartProxy(ctx)
-	if err == nil {
-		err = p.setUp(ctx, setupCommand)
+	if err := p.StartProxy(ctx); err != nil {
+		return nil, errors.Join(err, p.Close())
 	}
-	if err == nil {
-		err = p.StartController()
+	if err := p.setUp(ctx, setupCommand); err != nil {
+		return nil, errors.Join(err, p.Close())
 	}
-	if err != nil {
+	if err := p.StartController(); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil

@@ -34,11 +34,11 @@ func runAsOperator(ctx context.Context, dir, client, password string, argv []str
 	if err := os.WriteFile(filepath.Join(dir, "mysql"), []byte(wrapper), 0o700); err != nil { //nolint:gosec // it is a program
 		return err
 	}
-	keyboard, terminal, err := openTerminal()
+	master, terminal, err := openTerminal()
 	if err != nil {
 		return fmt.Errorf("open a terminal: %w", err)
 	}
-	defer keyboard.Close()
+	defer master.Close()
 
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir = dir
@@ -53,12 +53,12 @@ func runAsOperator(ctx context.Context, dir, client, password string, argv []str
 
 	// Reading ends when the last process has closed the terminal.
 	var output strings.Builder
-	screen := bufio.NewReader(keyboard)
+	screen := bufio.NewReader(master)
 	for {
 		text, err := screen.ReadString(':')
 		output.WriteString(text)
 		if err == nil && strings.HasSuffix(text, "Enter password:") {
-			_, err = keyboard.WriteString(password + "\n")
+			_, err = master.WriteString(password + "\n")
 		}
 		if err != nil {
 			break
@@ -70,23 +70,26 @@ func runAsOperator(ctx context.Context, dir, client, password string, argv []str
 	return nil
 }
 
-// openTerminal returns both ends of a new pseudo-terminal.
-func openTerminal() (keyboard, terminal *os.File, err error) {
-	keyboard, err = os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
+// openTerminal returns both ends of a new pseudo-terminal: the master, on which the caller types and reads, and the
+// terminal device for the child process.
+func openTerminal() (master, terminal *os.File, err error) {
+	master, err = os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	fd := int(keyboard.Fd())
+	fd := int(master.Fd())
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err == nil {
-		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
-	}
-	if err == nil {
-		terminal, err = os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|syscall.O_NOCTTY, 0)
-	}
 	if err != nil {
-		return nil, nil, errors.Join(err, keyboard.Close())
+		return nil, nil, errors.Join(err, master.Close())
 	}
-	return keyboard, terminal, nil
+	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil { // unlock the terminal device
+		return nil, nil, errors.Join(err, master.Close())
+	}
+
+	terminal, err = os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|syscall.O_NOCTTY, 0)
+	if err != nil {
+		return nil, nil, errors.Join(err, master.Close())
+	}
+	return master, terminal, nil
 }

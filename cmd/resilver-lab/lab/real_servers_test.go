@@ -58,10 +58,10 @@ func TestOperationsOnRealServers(t *testing.T) {
 				name string
 				test func(*testing.T, *Cluster)
 			}{
-				{"StartsAgainWhatWasKilled", testStartRestartsKilledServer},
-				{"Promote", testPromoteRepointsAllNodes},
+				{"StartRestartsKilledServer", testStartRestartsKilledServer},
+				{"PromoteRepointsAllNodes", testPromoteRepointsAllNodes},
 				{"CheckFindsSilentDivergence", testCheckFindsSilentDivergence},
-				{"BreaksForRealAndCheckSeesIt", testFaultsBreakReplication},
+				{"FaultsBreakReplicationAndCheckDetectsIt", testFaultsBreakReplication},
 			} {
 				if !t.Run(part.name, func(t *testing.T) { part.test(t, c) }) {
 					return
@@ -108,7 +108,7 @@ func startBareLab(t *testing.T, engine string) *Cluster {
 // undoFault undoes a fault with plain SQL, so that the next fault can be injected.
 func undoFault(t *testing.T, c *Cluster, n *Node, fault string) {
 	t.Helper()
-	i := c.newInjection(c.Node(1), n)
+	inj := c.newInjection(c.Node(1), n)
 	last, err := c.Node(1).Value(t.Context(), "SELECT MAX(id) FROM lab.faults")
 	if err != nil {
 		t.Fatal(err)
@@ -119,14 +119,14 @@ func undoFault(t *testing.T, c *Cluster, n *Node, fault string) {
 		"table-missing": "CREATE TABLE lab.missing_" + last + " (id BIGINT NOT NULL PRIMARY KEY)",
 	}
 	if statement, ok := local[fault]; ok {
-		if err := i.replica.Alone(t.Context(), statement); err != nil {
+		if err := inj.replica.Alone(t.Context(), statement); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := n.Attach(t.Context(), c.Node(1)); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitReplicaCaughtUp(t.Context(), i); err != nil {
+	if err := awaitReplicaCaughtUp(t.Context(), inj); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -150,16 +150,16 @@ func testFaultsBreakReplication(t *testing.T, c *Cluster) {
 	if err := c.Cut(ctx, c.Node(1), c.Node(2)); err == nil {
 		t.Error("the network was cut, and the nodes have no hosts of their own")
 	}
-	faults := map[string]string{ // and what SHOW REPLICA STATUS says of it
+	faults := map[string]string{ // the expected replicationSymptoms of each fault
 		"row-missing": "Yes No 0 1032", "duplicate-key": "Yes No 0 1062", "table-missing": "Yes No 0 1146",
 		"threads-stopped": "No No 0 0", "wrong-password": "Connecting Yes 1045 0",
 		"source-unreachable": "Connecting Yes 2003 0", "purged": "No Yes " + c.engine.purgedErrno + " 0",
 	}
-	for _, f := range Faults() { // the others: TestRecordFaults
+	for _, f := range Faults() { // TestRecordFaults covers those that are not listed above
 		want, ok := faults[f.Name]
 		n := c.Node(2)
 		if !ok || f.Name == "purged" {
-			continue // purged: last, below
+			continue // "purged" is tested last, below
 		}
 		if err := c.Break(ctx, n, f.Name); err != nil {
 			t.Fatal(err)
@@ -238,12 +238,12 @@ func testCheckFindsSilentDivergence(t *testing.T, c *Cluster) {
 	if r, err := c.Check(ctx, 30*time.Second); err != nil || !r.OK() {
 		t.Fatalf("check before: %v, %v", r, err)
 	}
-	i := c.newInjection(c.Node(1), c.Node(2))
+	inj := c.newInjection(c.Node(1), c.Node(2))
 	lost, err := c.Node(1).Value(ctx, "SELECT GROUP_CONCAT('(', id, ',', sum, ',', QUOTE(body), ')') FROM lab.writes WHERE id IN (3, 5)")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := i.replica.Alone(ctx, "DELETE FROM lab.writes WHERE id IN (3, 5)"); err != nil {
+	if err := inj.replica.Alone(ctx, "DELETE FROM lab.writes WHERE id IN (3, 5)"); err != nil {
 		t.Fatal(err)
 	}
 	r, err := c.Check(ctx, 30*time.Second)
@@ -254,7 +254,7 @@ func testCheckFindsSilentDivergence(t *testing.T, c *Cluster) {
 	if want := "db2 differs from db1 in table `lab`.`writes`; db2 lacks 2 of"; !strings.HasPrefix(text, want) {
 		t.Errorf("differences: %s, want %s", text, want)
 	}
-	if err := i.replica.Alone(ctx, "INSERT INTO lab.writes VALUES "+lost); err != nil {
+	if err := inj.replica.Alone(ctx, "INSERT INTO lab.writes VALUES "+lost); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -282,8 +282,8 @@ func testPromoteRepointsAllNodes(t *testing.T, c *Cluster) {
 
 func testStartRestartsKilledServer(t *testing.T, c *Cluster) {
 	ctx := t.Context()
-	// MariaDB's DDL and what a replica remembers of it are two things: a server
-	// killed between them stops at its next start (1950). That is not the lab's.
+	// Let the replica catch up first. MariaDB does not commit DDL and the replica's position atomically, so a server
+	// that is killed between the two stops with error 1950 at its next start. That would not be the lab's fault.
 	done, err := c.Node(1).Executed(ctx)
 	if err == nil {
 		err = c.Node(3).WaitExecuted(ctx, done, time.Minute)

@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// Attach makes the node replicate from source, whatever it did before.
+// Attach makes the node replicate from source with the lab's account, replacing any previous source.
 func (n *Node) Attach(ctx context.Context, source *Node) error {
-	e := n.cluster.engine
 	password, err := n.cluster.readPassword(replicationPasswordFile)
 	if err != nil {
 		return err
@@ -18,33 +17,37 @@ func (n *Node) Attach(ctx context.Context, source *Node) error {
 	if err != nil {
 		return err
 	}
+
+	engine := n.cluster.engine
+	options := fmt.Sprintf("%[1]sHOST='%[2]s', %[1]sPORT=%[3]d, %[1]sUSER='%[4]s', %[1]sPASSWORD='%[5]s', %[6]s",
+		engine.sourcePrefix, source.Address, source.Port, replicationUser, password,
+		engine.autoPosition+", "+n.cluster.retryOptions())
+
 	statements := []string{"STOP REPLICA"}
 	if status == nil {
-		statements = append(statements, e.beforeFirstSource...)
+		statements = append(statements, engine.beforeFirstSource...)
 	}
-	return n.SQL(ctx, append(statements,
-		e.changeSource+fmt.Sprintf("%[1]sHOST='%[2]s', %[1]sPORT=%[3]d, %[1]sUSER='%[4]s', %[1]sPASSWORD='%[5]s', %[6]s",
-			e.sourcePrefix, source.Address, source.Port, replicationUser, password, e.autoPosition+", "+n.cluster.retryOptions()),
-		"START REPLICA")...)
+	statements = append(statements, engine.changeSource+options, "START REPLICA")
+	return n.SQL(ctx, statements...)
 }
 
-// Primary is the node that accepts writes; an error where none or more than
-// one does.
+// Primary returns the writable node. It returns an error unless exactly one reachable node is writable.
 func (c *Cluster) Primary(ctx context.Context) (*Node, error) {
 	var writable []*Node
-	seen := make([]string, 0, len(c.Nodes))
+	details := make([]string, 0, len(c.Nodes))
 	for _, n := range c.Nodes {
 		readOnly, err := n.Value(ctx, "SELECT @@global.read_only")
 		switch {
 		case err != nil:
-			seen = append(seen, err.Error())
+			details = append(details, err.Error())
 		case readOnly == "0":
 			writable = append(writable, n)
-			seen = append(seen, n.Name+" is writable")
+			details = append(details, n.Name+" is writable")
 		}
 	}
+
 	if len(writable) != 1 {
-		return nil, fmt.Errorf("find the primary: %d nodes are writable: %s", len(writable), strings.Join(seen, "; "))
+		return nil, fmt.Errorf("find the primary: %d nodes are writable: %s", len(writable), strings.Join(details, "; "))
 	}
 	return writable[0], nil
 }
@@ -52,8 +55,8 @@ func (c *Cluster) Primary(ctx context.Context) (*Node, error) {
 // toMySQLColumnName translates the column names of MariaDB's SHOW REPLICA STATUS into those of MySQL.
 var toMySQLColumnName = strings.NewReplacer("Slave", "Replica", "Master", "Source")
 
-// Replica is SHOW REPLICA STATUS, by column; nil on a node without a source.
-// MariaDB's columns have the names that MySQL has for them.
+// Replica returns SHOW REPLICA STATUS by column name, or nil if the node has no source. It uses MySQL's column names on
+// MariaDB too.
 func (n *Node) Replica(ctx context.Context) (map[string]string, error) {
 	rows, err := n.Rows(ctx, "SHOW REPLICA STATUS")
 	if err != nil || len(rows) == 0 {
@@ -66,8 +69,7 @@ func (n *Node) Replica(ctx context.Context) (map[string]string, error) {
 	return status, nil
 }
 
-// Replicating says whether both threads of the node run, and in words what
-// was seen.
+// Replicating reports whether both replication threads are running, and describes their state for an error message.
 func (n *Node) Replicating(ctx context.Context) (bool, string) {
 	status, err := n.Replica(ctx)
 	switch {
@@ -76,28 +78,34 @@ func (n *Node) Replicating(ctx context.Context) (bool, string) {
 	case status == nil:
 		return false, n.Name + " has no source"
 	}
-	receiver, applier := status["Replica_IO_Running"], status["Replica_SQL_Running"]
-	return receiver == "Yes" && applier == "Yes", fmt.Sprintf("I/O thread %s %s, SQL thread %s %s",
+
+	receiver := status["Replica_IO_Running"]
+	applier := status["Replica_SQL_Running"]
+	description := fmt.Sprintf("I/O thread %s %s, SQL thread %s %s",
 		receiver, status["Last_IO_Error"], applier, status["Last_SQL_Error"])
+	return receiver == "Yes" && applier == "Yes", description
 }
 
-// WaitReplicating waits until both threads of the node run.
+// WaitReplicating waits until both of the node's replication threads are running.
 func (n *Node) WaitReplicating(ctx context.Context, within time.Duration) error {
 	return WaitFor(ctx, within, n.Name+" to replicate", n.Replicating)
 }
 
-// Executed are the transactions that the node has: MySQL's gtid_executed, or
-// MariaDB's position, the last transaction of each domain.
+// Executed returns the transactions that the node has executed. On MySQL that is gtid_executed. On MariaDB it is
+// gtid_current_pos, the last transaction of each domain.
 func (n *Node) Executed(ctx context.Context) (string, error) {
 	return n.Value(ctx, n.cluster.engine.executedGTIDsQuery)
 }
 
 // WaitExecuted waits until the node has executed a set of transactions.
 func (n *Node) WaitExecuted(ctx context.Context, gtids string, within time.Duration) error {
-	return WaitFor(ctx, within, n.Name+" to execute "+gtids, func(ctx context.Context) (bool, string) { return n.hasExecuted(ctx, gtids) })
+	return WaitFor(ctx, within, n.Name+" to execute "+gtids, func(ctx context.Context) (bool, string) {
+		return n.hasExecuted(ctx, gtids)
+	})
 }
 
-// hasExecuted says whether it has, and in words what was seen.
+// hasExecuted reports whether the node has executed a set of transactions. It also describes what is missing and the
+// state of the replication threads.
 func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
 	have, err := n.Executed(ctx)
 	if err != nil {
@@ -111,9 +119,8 @@ func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
 	return missing == "", "missing " + missing + ", " + threads
 }
 
-// WaitReceived waits until a node has received a set of transactions, applied
-// or not. A node whose receiver is stopped for good receives nothing and has
-// nothing to lose.
+// WaitReceived waits until the node has received a set of transactions, whether or not it has applied them. It returns
+// at once if the node has no source or its receiver is stopped, because such a node will receive nothing.
 func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
 	return WaitFor(ctx, settleTimeout, n.Name+" to receive "+gtids, func(ctx context.Context) (bool, string) {
 		status, err := n.Replica(ctx)
@@ -131,7 +138,8 @@ func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
 	})
 }
 
-// PurgeLogs purges all binary logs of a node but the last one, once nobody reads them.
+// PurgeLogs purges all of the node's binary logs except the current one. It retries while a replica is still reading
+// them.
 func (n *Node) PurgeLogs(ctx context.Context, within time.Duration) error {
 	return WaitFor(ctx, within, n.Name+" to purge all but its last binary log", func(ctx context.Context) (bool, string) {
 		logs, err := n.Rows(ctx, "SHOW BINARY LOGS")

@@ -25,13 +25,13 @@ const (
 // resumeTimeout limits how long the repair of a replica may take.
 const resumeTimeout = 2 * time.Minute
 
-// Resume makes a replica replicate again whatever its fault was, without a new
-// copy: with the lab's settings, relay logs fetched anew, and past what it cannot
-// apply. Its rows may differ from the primary's afterwards, and its own binary
-// logs begin anew. It is the command `resilver-lab repair`.
+// Resume repairs a replica after any fault, without resilver and without a clone. It restores the lab's settings,
+// discards the relay logs, and skips the transactions that the replica cannot apply. Afterwards the replica's rows may
+// differ from the primary's, and its binary logs have been reset. `resilver-lab repair` calls it.
 func (c *Cluster) Resume(ctx context.Context, n *Node) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, resumeTimeout, fmt.Errorf("timed out after %s", resumeTimeout))
 	defer cancel()
+
 	if err := n.StartServer(ctx); err != nil {
 		return err
 	}
@@ -42,168 +42,209 @@ func (c *Cluster) Resume(ctx context.Context, n *Node) error {
 	if primary == n {
 		return fmt.Errorf("cannot repair %s: it is the primary", n.Name)
 	}
-	i := c.newInjection(primary, n)
-	if err := errors.Join(i.restoreBinaryLogs(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
+
+	inj := c.newInjection(primary, n)
+	if err := errors.Join(inj.restoreBinaryLogs(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
 		return fmt.Errorf("repair %s: %w", n.Name, err)
 	}
-	for skip := skipNone; ; {
-		if err := i.reattach(ctx, skip); err != nil {
+
+	// Restart replication, skipping more each time, until the replica catches up.
+	skip := skipNone
+	for {
+		if err := inj.reattach(ctx, skip); err != nil {
 			return fmt.Errorf("repair %s: %w", n.Name, err)
 		}
-		if skip, err = i.nextSkip(ctx); err != nil || skip == skipNone {
+		skip, err = inj.nextSkip(ctx)
+		if err != nil || skip == skipNone {
 			return err
 		}
 	}
 }
 
-// restoreBinaryLogs returns the logs that a fault has spoiled.
-func (i *injection) restoreBinaryLogs(ctx context.Context) error {
-	base, err := i.primary.Value(ctx, "SELECT @@global.log_bin_basename")
+// restoreBinaryLogs puts back the intact copies of the primary's binary logs that a fault has damaged or deleted.
+func (inj *injection) restoreBinaryLogs(ctx context.Context) error {
+	basename, err := inj.primary.Value(ctx, "SELECT @@global.log_bin_basename")
 	if err != nil {
 		return err
 	}
-	kept, err := filepath.Glob(base + ".*" + logBackupSuffix)
+	backups, err := filepath.Glob(basename + ".*" + logBackupSuffix)
 	if err != nil {
 		return err
 	}
-	for _, path := range kept {
-		if err := os.Rename(path, strings.TrimSuffix(path, logBackupSuffix)); err != nil {
+
+	for _, backup := range backups {
+		if err := os.Rename(backup, strings.TrimSuffix(backup, logBackupSuffix)); err != nil {
 			return fmt.Errorf("restore a binary log: %w", err)
 		}
 	}
 	return nil
 }
 
-// reattach has the replica follow the primary from where it is, past what it cannot
-// apply.
-func (i *injection) reattach(ctx context.Context, skip skipCount) error {
-	// The tables of positions must be there before a thread is told anything.
-	err := i.replica.Alone(ctx, append(i.engine.resetSettings, fmt.Sprintf("SET GLOBAL server_id=%d", i.replica.index), "SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
-		"SET GLOBAL "+i.engine.replicaVarPrefix+"transaction_retries=DEFAULT", "SET GLOBAL "+i.engine.replicaVarPrefix+"max_allowed_packet=DEFAULT")...)
-	if err != nil {
+// reattach resets the replica's settings and logs, and makes it replicate from the primary again. Replication continues
+// at the replica's current position, after skipping the given number of transactions.
+func (inj *injection) reattach(ctx context.Context, skip skipCount) error {
+	// This comes first, because MariaDB needs mysql.gtid_slave_pos back before any statement about the threads.
+	if err := inj.resetReplicaSettings(ctx); err != nil {
 		return err
 	}
-	if skip == skipAll { // MariaDB sends a log's word of lost events to whoever reads on in that log
-		if err := i.primary.SQL(ctx, "FLUSH BINARY LOGS"); err != nil {
+	if skip == skipAll {
+		// MariaDB sends a LOST_EVENTS incident to every replica that continues in the binary log that contains it.
+		if err := inj.primary.SQL(ctx, "FLUSH BINARY LOGS"); err != nil {
 			return err
 		}
 	}
-	// An applier that has half a transaction waits a minute for the rest before
-	// it stops, but not if it is killed.
-	if applier, err := i.replica.Value(ctx, i.engine.applierIDQuery); err != nil {
-		return err
-	} else if applier != "" {
-		_ = i.replica.SQL(ctx, "KILL "+applier) // it may have ended
-	}
-	if err := i.replica.SQL(ctx, "STOP REPLICA"); err != nil {
+	if err := inj.forceStopReplication(ctx); err != nil {
 		return err
 	}
-	setPosition, err := i.engine.setPositionStatement(ctx, i.primary, i.replica, skip)
+
+	setPosition, err := inj.engine.setPositionStatement(ctx, inj.primary, inj.replica, skip)
 	if err != nil {
 		return err
 	}
-	version, err := i.replica.Version(ctx)
+	version, err := inj.replica.Version(ctx)
 	if err != nil {
 		return err
 	}
-	if err := i.replica.SQL(ctx, append(slices.Clone(i.engine.forgetSource), seriestest.ResetLogs(i.engine.name, version), setPosition)...); err != nil {
+	statements := append(slices.Clone(inj.engine.forgetSource), seriestest.ResetLogs(inj.engine.name, version), setPosition)
+	if err := inj.replica.SQL(ctx, statements...); err != nil {
 		return err
 	}
-	return i.replica.Attach(ctx, i.primary)
+
+	return inj.replica.Attach(ctx, inj.primary)
 }
 
-// nextSkip waits until the replica has what the primary writes now, or says what it
-// must go past.
-func (i *injection) nextSkip(ctx context.Context) (skip skipCount, err error) {
-	if err := i.primary.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('repaired')"); err != nil {
+// resetReplicaSettings restores every setting that a fault may have changed on the replica.
+func (inj *injection) resetReplicaSettings(ctx context.Context) error {
+	statements := append(inj.engine.resetSettings,
+		fmt.Sprintf("SET GLOBAL server_id=%d", inj.replica.index),
+		"SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
+		"SET GLOBAL "+inj.engine.replicaVarPrefix+"transaction_retries=DEFAULT",
+		"SET GLOBAL "+inj.engine.replicaVarPrefix+"max_allowed_packet=DEFAULT")
+	return inj.replica.Alone(ctx, statements...)
+}
+
+// forceStopReplication kills the applier and then stops both threads. An applier that has only part of a transaction
+// would make STOP REPLICA wait a minute for the rest.
+func (inj *injection) forceStopReplication(ctx context.Context) error {
+	applierID, err := inj.replica.Value(ctx, inj.engine.applierIDQuery)
+	if err != nil {
+		return err
+	}
+	if applierID != "" {
+		_ = inj.replica.SQL(ctx, "KILL "+applierID) // it may have exited already
+	}
+	return inj.replica.SQL(ctx, "STOP REPLICA")
+}
+
+// nextSkip writes a row on the primary, and waits until the replica has applied it or has stopped with an error. It
+// returns skipNone in the first case, and otherwise how much the replica must skip to get past the error.
+func (inj *injection) nextSkip(ctx context.Context) (skip skipCount, err error) {
+	if err := inj.primary.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('repaired')"); err != nil {
 		return skipNone, err
 	}
-	want, err := i.primary.Executed(ctx)
+	want, err := inj.primary.Executed(ctx)
 	if err != nil {
 		return skipNone, err
 	}
-	err = WaitFor(ctx, resumeTimeout, i.replica.Name+" to catch up", func(ctx context.Context) (bool, string) {
-		status, err := i.replica.Replica(ctx)
+
+	err = WaitFor(ctx, resumeTimeout, inj.replica.Name+" to catch up", func(ctx context.Context) (bool, string) {
+		status, err := inj.replica.Replica(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
-		skip = skipNone
-		switch {
-		case status["Replica_SQL_Running"] == "No" && status["Last_SQL_Errno"] == "1590":
-			skip = skipAll
-		case status["Replica_SQL_Running"] == "No" && status["Last_SQL_Error"] != "": // MariaDB has errors without a number
-			skip = skipOne
-		case status["Replica_IO_Running"] == "No" && status["Last_IO_Errno"] == i.engine.purgedErrno:
-			skip = skipAll
-		}
+		skip = inj.engine.requiredSkip(status)
 		if skip != skipNone {
 			return true, ""
 		}
-		runs, _ := i.replica.Replicating(ctx)
-		has, seen := i.replica.hasExecuted(ctx, want)
-		return runs && has, seen
+
+		replicating, _ := inj.replica.Replicating(ctx)
+		caughtUp, description := inj.replica.hasExecuted(ctx, want)
+		return replicating && caughtUp, description
 	})
 	return skip, err
 }
 
-// mysqlSetPositionStatement takes for the replica's history what the primary has of it too,
-// and what the primary has purged.
-func mysqlSetPositionStatement(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
-	all, err := primary.Executed(ctx)
+// requiredSkip returns how much a replica must skip to get past the error in its SHOW REPLICA STATUS, if there is one.
+func (e *engine) requiredSkip(status map[string]string) skipCount {
+	const lostEventsErrno = "1590"
+	applierStopped := status["Replica_SQL_Running"] == "No"
+
+	switch {
+	case applierStopped && status["Last_SQL_Errno"] == lostEventsErrno:
+		return skipAll
+	case applierStopped && status["Last_SQL_Error"] != "": // some errors of MariaDB have no number
+		return skipOne
+	case status["Replica_IO_Running"] == "No" && status["Last_IO_Errno"] == e.purgedErrno:
+		return skipAll
+	default:
+		return skipNone
+	}
+}
+
+// mysqlSetPositionStatement returns the statement that sets gtid_purged on a replica whose logs are about to be reset.
+// The new set has those of the primary's transactions that the replica has executed, that the primary has purged, or
+// that are to be skipped.
+func mysqlSetPositionStatement(ctx context.Context, primary, replica *Node, skip skipCount) (string, error) {
+	primaryExecuted, err := primary.Executed(ctx)
 	if err != nil {
 		return "", err
 	}
-	purged, err := primary.Value(ctx, "SELECT @@global.gtid_purged")
+	primaryPurged, err := primary.Value(ctx, "SELECT @@global.gtid_purged")
 	if err != nil {
 		return "", err
 	}
-	lacks, err := n.Value(ctx, "SELECT GTID_SUBTRACT(?, CONCAT(@@global.gtid_executed, ',', ?))", all, purged)
+	toApply, err := replica.Value(ctx, "SELECT GTID_SUBTRACT(?, CONCAT(@@global.gtid_executed, ',', ?))",
+		primaryExecuted, primaryPurged)
 	if err != nil {
 		return "", err
 	}
+
 	switch skip {
 	case skipAll:
-		lacks = ""
+		toApply = ""
 	case skipOne:
-		if lacks, err = n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", lacks, firstGTID(lacks)); err != nil {
+		if toApply, err = replica.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", toApply, firstGTID(toApply)); err != nil {
 			return "", err
 		}
 	}
-	keep, err := n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", all, lacks)
-	return "SET GLOBAL gtid_purged='" + keep + "'", err
+
+	position, err := replica.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", primaryExecuted, toApply)
+	return "SET GLOBAL gtid_purged='" + position + "'", err
 }
 
-// firstGTID is the first transaction of a set. Replicas commit in their source's
-// order, so that it is the one at which they stand.
+// firstGTID returns the first transaction of a MySQL GTID set. Replicas commit in their source's order, so the first
+// transaction that a replica lacks is the one at which it has stopped.
 func firstGTID(set string) string {
-	uuid, numbers, _ := strings.Cut(set, ":")
-	return uuid + ":" + strings.FieldsFunc(numbers+",", func(r rune) bool { return strings.ContainsRune("-:,", r) })[0]
+	uuid, intervals, _ := strings.Cut(set, ":")
+	numbers := strings.FieldsFunc(intervals+",", func(r rune) bool { return strings.ContainsRune("-:,", r) })
+	return uuid + ":" + numbers[0]
 }
 
-// mariadbSetPositionStatement takes for the replica's position the one that it has, or the
-// primary's where that is behind it.
-func mariadbSetPositionStatement(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
-	keep, err := n.Value(ctx, "SELECT @@global.gtid_slave_pos")
+// mariadbSetPositionStatement returns the statement that sets a replica's gtid_slave_pos to its current position plus
+// the transactions to skip. A replica that is ahead of the primary gets the primary's position.
+func mariadbSetPositionStatement(ctx context.Context, primary, replica *Node, skip skipCount) (string, error) {
+	position, err := replica.Value(ctx, "SELECT @@global.gtid_slave_pos")
 	if err != nil {
 		return "", err
 	}
-	all, err := primary.Executed(ctx)
+	primaryPosition, err := primary.Executed(ctx)
 	if err != nil {
 		return "", err
 	}
-	beyond, err := mariadbMissingGTIDs(keep, all)
+	aheadOfPrimary, err := mariadbMissingGTIDs(position, primaryPosition)
 	if err != nil {
 		return "", err
 	}
+
 	switch {
-	case skip == skipAll, beyond != "":
-		keep = all
+	case skip == skipAll, aheadOfPrimary != "":
+		position = primaryPosition
 	case skip == skipOne:
-		applied, err := parseMariaDBPosition(keep)
+		sequences, err := parseMariaDBPosition(position)
 		if err != nil {
 			return "", err
 		}
-		keep = fmt.Sprintf("0-%d-%d", primary.index, applied["0"]+1)
+		position = fmt.Sprintf("0-%d-%d", primary.index, sequences["0"]+1)
 	}
-	return "SET GLOBAL gtid_slave_pos='" + keep + "'", nil
+	return "SET GLOBAL gtid_slave_pos='" + position + "'", nil
 }

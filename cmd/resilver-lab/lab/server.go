@@ -26,61 +26,67 @@ var fetchScript []byte
 // fetchTimeout limits the download of a server.
 const fetchTimeout = 15 * time.Minute
 
-// Server is a database engine on this machine, installed or unpacked.
+// Server describes the binaries of a database server on this machine. They are either installed, or unpacked from
+// Debian's packages.
 type Server struct {
-	Engine   string // mysql | mariadb
-	Version  string // as 9.7.4
-	Mysqld   string // the program, or the wrapper of an unpacked one
-	Client   string // the command-line client
-	Root     string // of an unpacked tree; empty for an installed server
+	Engine  string // MySQL or MariaDB
+	Version string // for example 9.7.4
+	Mysqld  string // the path of the server, or of its wrapper script if it is unpacked
+	Client  string // the path of the command-line client
+	Root    string // the root of the unpacked packages; empty for an installed server
+
 	engine   *engine
-	cacheDir string // where templates are kept
+	cacheDir string // holds the template datadirs
 }
 
-// Servers returns a server of that engine: the one on the PATH where there is
-// one, or else the unpacked one in the repository's .servers, fetched where it
-// is missing. A series, as 11.8, says which it must be; empty: any. Any number
-// of callers may ask at once. Progress of a download goes to out.
-func Servers(ctx context.Context, name, of string, out io.Writer) (*Server, error) {
-	engine, err := engineNamed(name)
+// Servers returns the binaries of an engine. It prefers a server on the PATH. Otherwise it uses an unpacked one in
+// .servers, which it downloads if necessary, writing the progress to out. wantSeries is a release series such as 11.8,
+// or "" for any. Concurrent calls are safe, even from different processes.
+func Servers(ctx context.Context, engineName, wantSeries string, out io.Writer) (*Server, error) {
+	engine, err := engineNamed(engineName)
 	if err != nil {
 		return nil, err
 	}
-	p, err := currentUserDirs()
+	dirs, err := currentUserDirs()
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(p.servers, 0o755); err != nil {
+	if err := os.MkdirAll(dirs.servers, 0o755); err != nil {
 		return nil, fmt.Errorf("create the server directory: %w", err)
 	}
-	if s, ok := findInstalledServer(ctx, engine, p.servers); ok && s.isInSeries(of) {
-		return s, nil
+
+	if installed, ok := findInstalledServer(ctx, engine, dirs.servers); ok && installed.isInSeries(wantSeries) {
+		return installed, nil
 	}
-	if of != "" && engine.debianSuites[of] == "" {
-		return nil, fmt.Errorf("%s %s is not available: Debian provides %s; to use another series, put these binaries on the PATH: %s", engine.title, of,
-			strings.Join(slices.Sorted(maps.Keys(engine.debianSuites)), " and "), strings.Join(engine.programs, ", "))
+
+	if wantSeries != "" && engine.debianSuites[wantSeries] == "" {
+		available := strings.Join(slices.Sorted(maps.Keys(engine.debianSuites)), " and ")
+		return nil, fmt.Errorf("%s %s is not available: Debian provides %s; to use another series, put these binaries on the PATH: %s",
+			engine.title, wantSeries, available, strings.Join(engine.programs, ", "))
 	}
-	if err := p.linkServersIntoRepository(); err != nil {
+	if err := dirs.linkServersIntoRepository(); err != nil {
 		return nil, err
 	}
-	if s := describeUnpackedServer(engine, p.servers, engine.name); of != "" && s.loadVersion(ctx) == nil && s.isInSeries(of) {
-		return s, nil
+
+	// The engine's default server is used if any series will do, or if it happens to be of the wanted one.
+	server := describeUnpackedServer(engine, dirs.servers, engine.name)
+	if wantSeries != "" {
+		if server.loadVersion(ctx) == nil && server.isInSeries(wantSeries) {
+			return server, nil
+		}
+		server = describeUnpackedServer(engine, dirs.servers, engine.name+"-"+wantSeries)
 	}
-	dir := engine.name
-	if of != "" {
-		dir += "-" + of
-	}
-	return ensureUnpacked(ctx, describeUnpackedServer(engine, p.servers, dir), of, out)
+	return ensureUnpacked(ctx, server, wantSeries, out)
 }
 
-// isInSeries says whether the server is of a series; empty: of any.
-func (s *Server) isInSeries(of string) bool {
-	return of == "" || strings.HasPrefix(s.Version, of+".")
+// isInSeries reports whether the server's version belongs to a release series. Every version matches "".
+func (s *Server) isInSeries(wantSeries string) bool {
+	return wantSeries == "" || strings.HasPrefix(s.Version, wantSeries+".")
 }
 
-// findInstalledServer looks for all programs of an engine on the PATH; another engine's
-// of the same name are none.
-func findInstalledServer(ctx context.Context, e *engine, cache string) (*Server, bool) {
+// findInstalledServer returns the engine's server if all of its programs are on the PATH. It rejects a server that has
+// the same name but is of the other engine, and one that resilver does not support.
+func findInstalledServer(ctx context.Context, e *engine, cacheDir string) (*Server, bool) {
 	var paths []string
 	for _, program := range e.programs {
 		path, err := exec.LookPath(program)
@@ -89,17 +95,31 @@ func findInstalledServer(ctx context.Context, e *engine, cache string) (*Server,
 		}
 		paths = append(paths, path)
 	}
+
 	version, err := readVersion(ctx, e, paths[0])
 	if err != nil {
 		return nil, false
 	}
-	return &Server{Engine: e.name, Version: version, Mysqld: paths[0], Client: paths[1], engine: e, cacheDir: cache}, true
+	return &Server{
+		Engine:   e.name,
+		Version:  version,
+		Mysqld:   paths[0],
+		Client:   paths[1],
+		engine:   e,
+		cacheDir: cacheDir,
+	}, true
 }
 
-// describeUnpackedServer is the server in a folder of the cache, there or not.
-func describeUnpackedServer(e *engine, cache, folder string) *Server {
-	s := &Server{Engine: e.name, Root: filepath.Join(cache, folder, "root"), engine: e, cacheDir: cache}
-	s.Mysqld, s.Client = s.programPath(e.programs[0]), s.programPath(e.programs[1])
+// describeUnpackedServer returns the paths of a server in a subdirectory of the cache. The files need not exist yet.
+func describeUnpackedServer(e *engine, cacheDir, subdir string) *Server {
+	s := &Server{
+		Engine:   e.name,
+		Root:     filepath.Join(cacheDir, subdir, "root"),
+		engine:   e,
+		cacheDir: cacheDir,
+	}
+	s.Mysqld = s.programPath(e.programs[0])
+	s.Client = s.programPath(e.programs[1])
 	return s
 }
 
@@ -110,21 +130,24 @@ func (s *Server) loadVersion(ctx context.Context) (err error) {
 	return err
 }
 
-// ensureUnpacked fetches the server where it does not answer.
-func ensureUnpacked(ctx context.Context, s *Server, of string, out io.Writer) (*Server, error) {
-	dir, suite := filepath.Dir(s.Root), s.engine.debianSuites[of]
+// ensureUnpacked downloads and unpacks the server unless its binary already runs. It returns s with its version set.
+func ensureUnpacked(ctx context.Context, s *Server, wantSeries string, out io.Writer) (*Server, error) {
+	dir := filepath.Dir(s.Root)
+	suite := s.engine.debianSuites[wantSeries]
+
 	err := withLock(ctx, dir+".lock", func() error {
 		if s.loadVersion(ctx) == nil {
 			return nil
 		}
+
 		if err := downloadServer(ctx, s.engine, dir, suite, out); err != nil {
 			return err
 		}
 		if err := s.loadVersion(ctx); err != nil {
 			return err
 		}
-		if !s.isInSeries(of) {
-			return fmt.Errorf("the Debian suite %s now provides %s, not %s", suite, s.Version, of)
+		if !s.isInSeries(wantSeries) {
+			return fmt.Errorf("the Debian suite %s now provides %s, not %s", suite, s.Version, wantSeries)
 		}
 		return nil
 	})
@@ -143,40 +166,45 @@ func (s *Server) programPath(name string) string {
 	return filepath.Join(filepath.Dir(s.Root), "bin", name)
 }
 
-// downloadServer unpacks an engine's packages into dir; without a suite of Debian those
-// that the script chooses.
+// downloadServer runs get-server.sh to unpack an engine's packages from a Debian suite into dir. If suite is empty, the
+// script chooses one.
 func downloadServer(ctx context.Context, e *engine, dir, suite string, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
+
 	script := dir + ".get"
 	if err := os.WriteFile(script, fetchScript, 0o755); err != nil {
 		return fmt.Errorf("write the download script: %w", err)
 	}
 	defer os.Remove(script)
-	var why bytes.Buffer
+
 	args := []string{e.name, dir}
 	if suite != "" {
 		args = append(args, suite)
 	}
+	var stderr bytes.Buffer
 	cmd := newCommand(ctx, script, args...)
-	cmd.Stdout, cmd.Stderr = out, &why
+	cmd.Stdout = out
+	cmd.Stderr = &stderr
 	err := cmd.Run()
 	if err == nil {
 		return nil
 	}
-	if text := lastLines(why.String(), 1); text != "" {
-		err = errors.New(text)
+
+	if message := lastLines(stderr.String(), 1); message != "" {
+		err = errors.New(message)
 	}
-	if ctx.Err() != nil { // the script was killed and could not clean up
+	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+	// A script that was killed could not remove its work directory.
 	return errors.Join(fmt.Errorf("download to %s: %w", dir, err), os.RemoveAll(dir+".new"))
 }
 
 var versionPattern = regexp.MustCompile(`Ver (\d+\.\d+\.\d+)(-MariaDB)?`)
 
-// readVersion asks a server program for its version and refuses one that is of
-// another engine, or that resilver would refuse.
+// readVersion runs a server binary to get its version. It returns an error if the binary is of the other engine, or if
+// resilver does not support that version.
 func readVersion(ctx context.Context, e *engine, program string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -184,21 +212,25 @@ func readVersion(ctx context.Context, e *engine, program string) (string, error)
 	if err != nil {
 		return "", fmt.Errorf("ask %s for its version: %w", program, err)
 	}
-	m := versionPattern.FindStringSubmatch(string(text))
-	if m == nil || (m[2] != "") != (e.name == MariaDB) {
+
+	match := versionPattern.FindStringSubmatch(string(text))
+	isMariaDB := match != nil && match[2] != ""
+	if match == nil || isMariaDB != (e.name == MariaDB) {
 		return "", fmt.Errorf("%s is not %s: %s", program, e.title, strings.TrimSpace(string(text)))
 	}
-	if why := series.UnsupportedReason(e.name, seriestest.Number(m[1])); why != "" {
-		return "", fmt.Errorf("%s is %s %s: %s", program, e.title, m[1], why)
+
+	version := match[1]
+	if reason := series.UnsupportedReason(e.name, seriestest.Number(version)); reason != "" {
+		return "", fmt.Errorf("%s is %s %s: %s", program, e.title, version, reason)
 	}
-	return m[1], nil
+	return version, nil
 }
 
 // String names the engine and its version, for a test's output.
 func (s *Server) String() string {
-	where := "installed"
+	origin := "installed"
 	if s.Root != "" {
-		where = "unpacked"
+		origin = "unpacked"
 	}
-	return fmt.Sprintf("%s %s (%s)", s.Engine, s.Version, where)
+	return fmt.Sprintf("%s %s (%s)", s.Engine, s.Version, origin)
 }

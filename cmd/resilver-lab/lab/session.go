@@ -16,14 +16,17 @@ import (
 // defaultStatementTimeout limits a session whose context has no deadline.
 const defaultStatementTimeout = time.Minute
 
-// OpenSocket prepares connections through a server's socket, for an account
-// that needs no password there. None is kept after use: what a session sets
-// ends with it.
+// OpenSocket returns a connection pool for a server's Unix socket and an account that needs no password there. The pool
+// keeps no idle connections, so session variables never carry over to the next use.
 func OpenSocket(socket, user string) (*sql.DB, error) {
 	conf := mysql.NewConfig()
-	conf.User, conf.Net, conf.Addr = user, "unix", socket
-	conf.Timeout, conf.InterpolateParams = 5*time.Second, true
-	conf.Logger = &mysql.NopLogger{} // what it would log comes as an error too
+	conf.User = user
+	conf.Net = "unix"
+	conf.Addr = socket
+	conf.Timeout = 5 * time.Second
+	conf.InterpolateParams = true
+	conf.Logger = &mysql.NopLogger{} // the driver also returns as an error whatever it would log
+
 	db, err := seriestest.Open(conf)
 	if err != nil {
 		return nil, fmt.Errorf("prepare connections to %s: %w", socket, err)
@@ -32,7 +35,7 @@ func OpenSocket(socket, user string) (*sql.DB, error) {
 	return db, nil
 }
 
-// Session gives f one connection as root; session variables end with it.
+// Session calls f with a new connection as root, and closes it afterwards. If ctx has no deadline, it adds one.
 func (n *Node) Session(ctx context.Context, f func(context.Context, *sql.Conn) error) (err error) {
 	if err := n.requireServer(); err != nil {
 		return err
@@ -42,11 +45,13 @@ func (n *Node) Session(ctx context.Context, f func(context.Context, *sql.Conn) e
 		ctx, cancel = context.WithTimeout(ctx, defaultStatementTimeout)
 		defer cancel()
 	}
+
 	conn, err := n.db.Conn(ctx)
 	if err != nil {
 		return fmt.Errorf("%s: connect: %w", n.Name, err)
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
+
 	if err := f(ctx, conn); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
@@ -60,27 +65,29 @@ func (n *Node) SQL(ctx context.Context, statements ...string) error {
 	})
 }
 
-// Alone runs statements on a replica alone, without a trace in its binary log.
-// read_only stays: no client without privileges can write in between, and the
-// sidecars see no writable server.
+// Alone runs statements directly on a replica, without writing them to its binary log. read_only stays on, so
+// unprivileged clients cannot write meanwhile, and the sidecars see no writable server.
 func (n *Node) Alone(ctx context.Context, statements ...string) error {
-	return n.unloggedSession(ctx, func(ctx context.Context, conn *sql.Conn) error { return execAll(ctx, conn, statements...) })
+	return n.unloggedSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		return execAll(ctx, conn, statements...)
+	})
 }
 
-// unloggedSession gives f the session that Alone works in.
+// unloggedSession calls f with a connection that can write to a read-only replica, and whose writes do not go to the
+// binary log.
 func (n *Node) unloggedSession(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
 	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
-		e := n.cluster.engine
-		if err := execAll(ctx, conn, e.beginUnlogged...); err != nil {
+		engine := n.cluster.engine
+		if err := execAll(ctx, conn, engine.beginUnlogged...); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, execAll(ctx, conn, e.endUnlogged...)) }()
+		defer func() { err = errors.Join(err, execAll(ctx, conn, engine.endUnlogged...)) }()
+
 		return f(ctx, conn)
 	})
 }
 
-// Value runs a query as root and returns the first column of its first row;
-// NULL is the empty string.
+// Value runs a query as root and returns the single column of its first row. NULL becomes the empty string.
 func (n *Node) Value(ctx context.Context, query string, args ...any) (string, error) {
 	var value sql.NullString
 	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
@@ -89,8 +96,7 @@ func (n *Node) Value(ctx context.Context, query string, args ...any) (string, er
 	return value.String, err
 }
 
-// Rows runs a query as root and returns its rows by column name; NULL is the
-// empty string.
+// Rows runs a query as root and returns each row as a map from column name to value. NULL becomes the empty string.
 func (n *Node) Rows(ctx context.Context, query string, args ...any) ([]map[string]string, error) {
 	var rows []map[string]string
 	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
@@ -100,13 +106,13 @@ func (n *Node) Rows(ctx context.Context, query string, args ...any) ([]map[strin
 	return rows, err
 }
 
-// Version asks the node's server for its own, as 90704 for 9.7.4: what package series goes by.
+// Version queries the server's version, and returns it as the number that package series uses, such as 90704 for 9.7.4.
 func (n *Node) Version(ctx context.Context) (int, error) {
 	text, err := n.Value(ctx, "SELECT VERSION()")
 	return seriestest.Number(text), err
 }
 
-// ResetLogs has the node's server forget its binary logs, and the GTIDs in them.
+// ResetLogs deletes the node's binary logs and clears its GTID history.
 func (n *Node) ResetLogs(ctx context.Context) error {
 	version, err := n.Version(ctx)
 	if err != nil {
@@ -120,15 +126,17 @@ type execer interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-func execAll(ctx context.Context, r execer, statements ...string) error {
+// execAll runs the statements in order, and stops at the first error.
+func execAll(ctx context.Context, db execer, statements ...string) error {
 	for _, statement := range statements {
-		if _, err := r.ExecContext(ctx, statement); err != nil {
+		if _, err := db.ExecContext(ctx, statement); err != nil {
 			return wrapSQLError(statement, err)
 		}
 	}
 	return nil
 }
 
+// queryAll returns all rows of a query, each as a map from column name to value. NULL becomes the empty string.
 func queryAll(ctx context.Context, conn *sql.Conn, query string, args ...any) (_ []map[string]string, err error) {
 	rows, err := conn.QueryContext(ctx, query, args...)
 	if err != nil {
@@ -139,7 +147,8 @@ func queryAll(ctx context.Context, conn *sql.Conn, query string, args ...any) (_
 	if err != nil {
 		return nil, wrapSQLError(query, err)
 	}
-	var all []map[string]string
+
+	var result []map[string]string
 	for rows.Next() {
 		values := make([]sql.NullString, len(columns))
 		targets := make([]any, len(columns))
@@ -149,13 +158,14 @@ func queryAll(ctx context.Context, conn *sql.Conn, query string, args ...any) (_
 		if err := rows.Scan(targets...); err != nil {
 			return nil, wrapSQLError(query, err)
 		}
+
 		row := make(map[string]string, len(columns))
 		for i, column := range columns {
 			row[column] = values[i].String
 		}
-		all = append(all, row)
+		result = append(result, row)
 	}
-	return all, wrapSQLError(query, rows.Err())
+	return result, wrapSQLError(query, rows.Err())
 }
 
 // wrapSQLError adds the first words of a statement to err, or returns nil if err is nil. The rest of the statement may

@@ -41,7 +41,8 @@ func (c *Cluster) retryOptions() string {
 	return "MASTER_CONNECT_RETRY=10"
 }
 
-// strictOptions keep the faults that write on a MariaDB replica from leaving two histories under the same GTIDs.
+// strictOptions returns gtid_strict_mode for an ordinary MariaDB lab. Without it, the faults that write on a replica
+// would leave two different histories with the same GTIDs.
 func (c *Cluster) strictOptions() []string {
 	if c.setup.LikeSetup || c.Engine() != MariaDB {
 		return nil

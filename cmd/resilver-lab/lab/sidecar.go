@@ -18,39 +18,42 @@ import (
 // commandTimeout limits a resilver command or a request to a sidecar.
 const commandTimeout = 30 * time.Second
 
-// Resilver runs resilver with these arguments against the node's sidecar and
-// returns what it printed and its exit code. The error is nil for any exit
-// code: it says that the command could not be run at all.
+// Resilver runs a resilver command against the node's sidecar, and returns its output and exit code. A non-zero exit
+// code is not an error. An error means that the command could not be started, or was killed.
 func (n *Node) Resilver(ctx context.Context, args ...string) (stdout, stderr string, code int, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, commandTimeout)
 		defer cancel()
 	}
-	var out, errs strings.Builder
+
+	var stdoutText, stderrText strings.Builder
 	cmd := newCommand(ctx, n.resilverBinary(), append(args, "--socket", n.AdminSocket)...)
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdout = &stdoutText
+	cmd.Stderr = &stderrText
 	err = cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.Exited() {
-		err = nil
+
+	var exitErr *exec.ExitError
+	exitedWithCode := errors.As(err, &exitErr) && exitErr.Exited()
+	if err != nil && !exitedWithCode {
+		return stdoutText.String(), stderrText.String(), -1, fmt.Errorf("%s: resilver %s: %w", n.Name, args[0], err)
 	}
-	if err != nil {
-		return out.String(), errs.String(), -1, fmt.Errorf("%s: resilver %s: %w", n.Name, args[0], err)
-	}
-	return out.String(), errs.String(), cmd.ProcessState.ExitCode(), nil
+	return stdoutText.String(), stderrText.String(), cmd.ProcessState.ExitCode(), nil
 }
 
-// Run runs a resilver command on the node's machine, and returns an error unless it exits with 0.
+// Run runs a resilver command against the node's sidecar, and returns an error unless it exits with 0.
 func (n *Node) Run(ctx context.Context, args ...string) error {
-	_, said, code, err := n.Resilver(ctx, args...)
-	if err == nil && code != 0 {
-		err = fmt.Errorf("resilver %s: exit %d: %s", strings.Join(args, " "), code, strings.TrimSpace(said))
+	_, stderr, code, err := n.Resilver(ctx, args...)
+	if err != nil {
+		return err
 	}
-	return err
+	if code != 0 {
+		return fmt.Errorf("resilver %s: exit %d: %s", strings.Join(args, " "), code, strings.TrimSpace(stderr))
+	}
+	return nil
 }
 
-// Ask runs a command of resilver that prints JSON, and reads it.
+// Ask runs a resilver command with `-o json`, and decodes its output into the value that into points to.
 func (n *Node) Ask(ctx context.Context, into any, args ...string) error {
 	stdout, stderr, code, err := n.Resilver(ctx, append(args, "-o", "json")...)
 	if err != nil {
@@ -65,29 +68,29 @@ func (n *Node) Ask(ctx context.Context, into any, args ...string) error {
 	return nil
 }
 
-// Status is what the node's sidecar says of the cluster, over its admin socket.
+// Status returns the cluster's status as the node's sidecar reports it on its admin socket.
 func (n *Node) Status(ctx context.Context) (admin.Status, error) {
 	return callAdminAPI(ctx, n, (*admin.Client).Status)
 }
 
-// Plan is what the node's sidecar would do now, and why.
+// Plan returns what the node's sidecar would do now, and why.
 func (n *Node) Plan(ctx context.Context) (admin.Plan, error) {
 	return callAdminAPI(ctx, n, (*admin.Client).Plan)
 }
 
-// History is what the node's sidecar knows of past rebuilds, newest first.
+// History returns the past rebuilds that the node's sidecar knows of, newest first. It leaves out lightweight fixes.
 func (n *Node) History(ctx context.Context) ([]model.Record, error) {
 	all, err := callAdminAPI(ctx, n, (*admin.Client).History)
 	return slices.DeleteFunc(all, isLightweightFix), err
 }
 
-// Cures are the cures without a copy that it knows of.
+// Cures returns the past recovery actions without a clone that the node's sidecar knows of.
 func (n *Node) Cures(ctx context.Context) ([]model.Record, error) {
 	all, err := callAdminAPI(ctx, n, (*admin.Client).History)
 	return slices.DeleteFunc(all, func(r model.Record) bool { return !isLightweightFix(r) }), err
 }
 
-// Scan is how far its rows were compared with the primary's.
+// Scan returns the progress of the scan that compares the node's rows with the primary's.
 func (n *Node) Scan(ctx context.Context) (model.ScanStatus, error) {
 	return callAdminAPI(ctx, n, (*admin.Client).Scan)
 }
@@ -95,101 +98,109 @@ func (n *Node) Scan(ctx context.Context) (model.ScanStatus, error) {
 // isLightweightFix reports whether a history entry is of a recovery action that needed no clone.
 func isLightweightFix(r model.Record) bool { return state.Remedy(r.Method).Lightweight() }
 
-// StepSeconds is how long these steps of a rebuild took.
-func StepSeconds(r *model.Record, steps ...state.Step) float64 {
-	sum := 0.0
-	for _, took := range r.Steps {
-		if slices.Contains(steps, took.Name) {
-			sum += took.Seconds
+// StepSeconds returns the total duration of the given steps of a rebuild, in seconds.
+func StepSeconds(rebuild *model.Record, steps ...state.Step) float64 {
+	total := 0.0
+	for _, timing := range rebuild.Steps {
+		if slices.Contains(steps, timing.Name) {
+			total += timing.Seconds
 		}
 	}
-	return sum
+	return total
 }
 
-func callAdminAPI[T any](ctx context.Context, n *Node, get func(*admin.Client, context.Context) (T, error)) (T, error) {
+// callAdminAPI calls a method of the admin client on the node's sidecar. It adds the node's name to any error.
+func callAdminAPI[T any](ctx context.Context, n *Node, method func(*admin.Client, context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	var none T
+
+	var zero T
 	client, err := admin.Dial(n.AdminSocket)
 	if err != nil {
-		return none, fmt.Errorf("%s: %w", n.Name, err)
+		return zero, fmt.Errorf("%s: %w", n.Name, err)
 	}
-	answer, err := get(client, ctx)
+	response, err := method(client, ctx)
 	if err != nil {
-		return none, fmt.Errorf("%s: %w", n.Name, err)
+		return zero, fmt.Errorf("%s: %w", n.Name, err)
 	}
-	return answer, nil
+	return response, nil
 }
 
-// WaitAgreed waits until every sidecar knows a leader, sees every node, and
-// all name the same primary and replicas, as the lab's own SQL sees them.
+// WaitAgreed waits until every sidecar knows a Raft leader and reports all nodes as healthy, with the writable server
+// as the primary and all others as replicas.
 func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
 	return WaitFor(ctx, within, "the sidecars to agree", func(ctx context.Context) (bool, string) {
 		primary, err := c.Primary(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
+
 		for _, n := range c.Members() {
-			s, err := n.Status(ctx)
+			status, err := n.Status(ctx)
 			if err != nil {
 				return false, err.Error()
 			}
-			if seen := c.describeDisagreement(&s, primary); seen != "" {
-				return false, n.Name + " reports: " + seen
+			if disagreement := c.describeDisagreement(&status, primary); disagreement != "" {
+				return false, n.Name + " reports: " + disagreement
 			}
 		}
 		return true, ""
 	})
 }
 
-// describeDisagreement describes the first way in which a status differs from a healthy cluster. It is empty if there is none.
-func (c *Cluster) describeDisagreement(s *admin.Status, primary *Node) string {
-	if s.Leader == "" {
+// describeDisagreement describes the first way in which a sidecar's status differs from a healthy cluster with that
+// primary. It returns "" if there is none.
+func (c *Cluster) describeDisagreement(status *admin.Status, primary *Node) string {
+	if status.Leader == "" {
 		return "no Raft leader"
 	}
+
 	for _, n := range c.Nodes {
-		seen, want := NodeIn(s, n.Name), state.RoleReplica
+		wantRole := state.RoleReplica
 		if n == primary {
-			want = state.RolePrimary
+			wantRole = state.RolePrimary
 		}
+
+		reported := NodeIn(status, n.Name)
 		switch {
-		case seen == nil:
+		case reported == nil:
 			return n.Name + " is missing"
-		case seen.Role != want:
-			return fmt.Sprintf("%s is %s, health %s", n.Name, seen.Role, seen.Health)
-		case seen.Health != state.HealthHealthy:
-			return fmt.Sprintf("%s is %s: %s", n.Name, seen.Health, seen.Reason)
+		case reported.Role != wantRole:
+			return fmt.Sprintf("%s is %s, health %s", n.Name, reported.Role, reported.Health)
+		case reported.Health != state.HealthHealthy:
+			return fmt.Sprintf("%s is %s: %s", n.Name, reported.Health, reported.Reason)
 		}
 	}
-	if c.Arbiter != nil && !c.Arbiter.isHealthyArbiterIn(s) {
-		return fmt.Sprintf("%s is not healthy: %+v", c.Arbiter.Name, s.Arbiters)
+
+	if c.Arbiter != nil && !c.Arbiter.isHealthyArbiterIn(status) {
+		return fmt.Sprintf("%s is not healthy: %+v", c.Arbiter.Name, status.Arbiters)
 	}
 	return ""
 }
 
-// NodeIn is a node's entry in a status; nil where it has none.
-func NodeIn(s *admin.Status, name string) *admin.NodeStatus {
-	i := slices.IndexFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Name == name })
+// NodeIn returns the entry of the named node in a status, or nil if there is none.
+func NodeIn(status *admin.Status, name string) *admin.NodeStatus {
+	i := slices.IndexFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Name == name })
 	if i < 0 {
 		return nil
 	}
-	return &s.Nodes[i]
+	return &status.Nodes[i]
 }
 
-// Self is the node's own entry in what its sidecar says.
+// Self returns the node's own entry in the status that its sidecar reports.
 func (n *Node) Self(ctx context.Context) (*admin.NodeStatus, error) {
-	s, err := n.Status(ctx)
+	status, err := n.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	self := NodeIn(&s, n.Name)
+	self := NodeIn(&status, n.Name)
 	if self == nil {
 		return nil, fmt.Errorf("%s is missing from its own sidecar's status", n.Name)
 	}
 	return self, nil
 }
 
-// WaitRecorded waits until the sidecars' group holds a node for the primary.
+// WaitRecorded waits until the Raft leader reports n as the recorded primary.
 func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duration) error {
 	return WaitFor(ctx, within, n.Name+" to be recorded as the primary", func(ctx context.Context) (bool, string) {
 		for _, node := range c.Members() {
@@ -201,5 +212,15 @@ func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duratio
 			return err == nil && primary.Node == n.Name, fmt.Sprintf("%q, %v", primary.Node, err)
 		}
 		return false, "no Raft leader"
+	})
+}
+
+// WaitLossless waits until all replicas take part in managed semi-sync, and a failover would lose nothing.
+func (n *Node) WaitLossless(ctx context.Context, within time.Duration) error {
+	return WaitFor(ctx, within, "readiness for a lossless failover", func(ctx context.Context) (bool, string) {
+		status, err := n.Status(ctx)
+		complete := status.SemiSync.Is(admin.SemiSyncProtected) && len(status.SemiSync.Replicas) == len(status.Nodes)-1
+		lossless := status.Failover != nil && status.Failover.Lossless
+		return complete && lossless, fmt.Sprintf("%+v, %+v, %v", status.SemiSync, status.Failover, err)
 	})
 }

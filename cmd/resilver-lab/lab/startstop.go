@@ -5,12 +5,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,12 +16,14 @@ import (
 )
 
 const (
-	bootTimeout     = 2 * time.Minute
+	// bootTimeout is how long a starting mysqld may take to answer.
+	bootTimeout = 2 * time.Minute
+	// stopGracePeriod is how long a program may take to exit after SIGTERM, before it is killed.
 	stopGracePeriod = time.Minute
 )
 
-// StartServer starts the node's mysqld where it does not run, under its
-// supervisor if the lab has resilver, and waits until it answers.
+// StartServer starts the node's mysqld unless it is running, and waits until it answers queries. In a lab with
+// resilver, mysqld runs under a supervisor.
 func (n *Node) StartServer(ctx context.Context) error {
 	if err := n.requireServer(); err != nil {
 		return err
@@ -59,22 +58,24 @@ func (n *Node) RecentLogs() string {
 	return tailFile(n.SidecarLog(), 30) + "\n" + n.serverLogTails()
 }
 
-// serverLogTails are what the server and whoever started it logged last.
+// serverLogTails returns the last lines of mysqld's error log and of its supervisor's log.
 func (n *Node) serverLogTails() string {
-	said := tailFile(n.SuperviseLog(), 8)
+	text := tailFile(n.SuperviseLog(), 8)
 	if n.ErrorLog != n.SuperviseLog() {
-		said = tailFile(n.ErrorLog, 8) + "\n" + said
+		text = tailFile(n.ErrorLog, 8) + "\n" + text
 	}
-	return said
+	return text
 }
 
-// launchServer starts what is missing.
-func (n *Node) launchServer(ctx context.Context, ended func()) error {
+// launchServer starts the node's mysqld unless it is running, under a supervisor if the lab has resilver. onExit is
+// called when a process that this call has started exits.
+func (n *Node) launchServer(ctx context.Context, onExit func()) error {
 	if err := errors.Join(n.checkThawed(), n.ensureDatadirMounted()); err != nil {
 		return err
 	}
+
 	c := n.cluster
-	mysqld := n.ServerCommand()
+	mysqldArgv := n.ServerCommand()
 	if c.setup.Resilver == "" {
 		if n.PID(Mysqld) != 0 {
 			return nil
@@ -82,17 +83,19 @@ func (n *Node) launchServer(ctx context.Context, ended func()) error {
 		if err := n.removeStaleSocket(); err != nil {
 			return err
 		}
-		return startDetached(n.wrapInNamespaces(mysqld), nil, n.SuperviseLog(), "", ended)
+		return startDetached(n.wrapInNamespaces(mysqldArgv), nil, n.SuperviseLog(), "", onExit)
 	}
+
 	if n.PID(Supervisor) != 0 {
 		return n.startViaSupervisor(ctx)
 	}
-	// A mysqld that outlived its supervisor makes room for a supervised one.
+
+	// A mysqld that has outlived its supervisor must be replaced with a supervised one.
 	if err := n.stopProgram(ctx, Mysqld, stopGracePeriod); err != nil {
 		return err
 	}
-	argv := append([]string{n.resilverBinary(), "supervise", "--config", n.Config, "--"}, mysqld...)
-	return startDetached(n.wrapInNamespaces(argv), c.pathEnv(), n.SuperviseLog(), n.pidFile(Supervisor), ended)
+	argv := append([]string{n.resilverBinary(), "supervise", "--config", n.Config, "--"}, mysqldArgv...)
+	return startDetached(n.wrapInNamespaces(argv), c.pathEnv(), n.SuperviseLog(), n.pidFile(Supervisor), onExit)
 }
 
 // startViaSupervisor asks the running supervisor to start a mysqld that was shut down. The supervisor counts a mysqld
@@ -120,12 +123,12 @@ func (n *Node) removeStaleSocket() error {
 	return errors.Join(statedir.Remove(n.Socket), statedir.Remove(n.Socket+".lock"))
 }
 
-// StopServer shuts the node's mysqld down, and its supervisor.
+// StopServer shuts down the node's supervisor and mysqld cleanly.
 func (n *Node) StopServer(ctx context.Context) error {
 	return errors.Join(n.stopProgram(ctx, Supervisor, stopGracePeriod), n.stopProgram(ctx, Mysqld, stopGracePeriod))
 }
 
-// StartSidecar starts the node's sidecar where it does not run.
+// StartSidecar starts the node's sidecar unless it is running. It does not wait for the sidecar to respond.
 func (n *Node) StartSidecar() error {
 	c := n.cluster
 	if c.setup.Resilver == "" {
@@ -137,9 +140,11 @@ func (n *Node) StartSidecar() error {
 	if err := n.checkThawed(); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
+
 	argv := []string{n.resilverBinary(), "run", "--config", n.Config}
 	env := append(c.pathEnv(), "RESILVER_DEBIAN_CNF="+n.DebianConfig())
-	if err := startDetached(n.wrapInNamespaces(argv), append(env, n.sidecarEnv...), n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
+	env = append(env, n.sidecarEnv...)
+	if err := startDetached(n.wrapInNamespaces(argv), env, n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	return nil
@@ -160,7 +165,8 @@ func (n *Node) StopSidecar(ctx context.Context) error {
 	return n.stopProgram(ctx, Sidecar, stopGracePeriod)
 }
 
-// Start starts again whatever of the lab does not run.
+// Start starts all of the lab's processes that are not running. In a lab with sidecars, it waits until they agree on
+// the primary.
 func (c *Cluster) Start(ctx context.Context) error {
 	if err := c.ensureHosts(ctx); err != nil {
 		return err
@@ -200,105 +206,44 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 	return nil
 }
 
-// Stop ends every program of the lab in good order and keeps its files, for
-// Start.
+// Stop shuts down all of the lab's processes cleanly, sidecars first. It keeps the files, so Start can resume the lab.
 func (c *Cluster) Stop(ctx context.Context) error {
 	errs := []error{c.thawDisks()}
 	for _, n := range c.Members() {
 		errs = append(errs, n.StopSidecar(ctx))
 	}
+
 	var group errgroup.Group
 	for _, n := range c.Nodes {
 		group.Go(func() error { return n.StopServer(ctx) })
 	}
-	return errors.Join(append(errs, group.Wait(), c.killAllProcesses(ctx, c.Members()...))...)
+	errs = append(errs, group.Wait())
+
+	errs = append(errs, c.killAllProcesses(ctx, c.Members()...))
+	return errors.Join(errs...)
 }
 
-// Down ends every program of the lab, each by its pid, and removes its
-// directory with all data. It gives back this process's connections too.
+// Down destroys the lab. It kills each of its processes by pid, closes this process's connections, and removes the
+// lab's mounts, network namespaces and directory, including all data.
 func (c *Cluster) Down(ctx context.Context) error {
 	errs := []error{c.thawDisks()}
-	for _, p := range []Program{Sidecar, Supervisor, Mysqld} {
+	for _, program := range []Program{Sidecar, Supervisor, Mysqld} {
 		for _, n := range c.Members() {
-			errs = append(errs, n.stopProgram(ctx, p, 0))
+			errs = append(errs, n.stopProgram(ctx, program, 0))
 		}
 	}
 	errs = append(errs, c.killAllProcesses(ctx, c.Members()...), c.Close())
+
 	for _, n := range c.Members() {
 		errs = append(errs, n.removeCgroups(ctx), n.unmountAll())
 	}
-	if err := errors.Join(append(errs, c.removeHosts(ctx))...); err != nil {
+	errs = append(errs, c.removeHosts(ctx))
+	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("stop the lab: %w", err)
 	}
+
 	if err := os.RemoveAll(c.Dir); err != nil {
 		return err
 	}
 	return releaseSubnet(c.setup.Subnet, c.Dir)
-}
-
-// janitorEnv is set, to the lab's directory, in the environment of the cleanup process.
-const janitorEnv = "RESILVER_LAB_JANITOR"
-
-// Janitor must be the first call of a program that uses Tether. In an
-// ordinary start it does nothing. In the copy of the program that Tether
-// started, it waits for the end of the first one, removes the lab that is
-// still there, and exits.
-func Janitor() {
-	dir := os.Getenv(janitorEnv)
-	if dir == "" {
-		return
-	}
-	_, err := io.Copy(io.Discard, os.Stdin) // until the other end is gone
-	if err == nil {
-		err = removeLab(dir)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "lab:", err)
-		os.Exit(1)
-	}
-	os.Exit(0)
-}
-
-// removeLab removes the lab in dir, if there is one, or the directory that was
-// to become one.
-func removeLab(dir string) error {
-	if !exists(filepath.Join(dir, setupFile)) {
-		_ = os.Remove(dir) // gone already, or not empty and so not the lab's
-		return nil
-	}
-	c, err := Open(dir, os.Stderr)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	return c.Down(ctx)
-}
-
-// Tether binds the lab that is, or will be, in dir to the life of this
-// process: however it ends, by SIGKILL too, the lab is ended and removed. It
-// returns the knot's end: release gives the janitor leave, which then removes
-// what is left, and waits for it.
-func Tether(dir string) (release func() error, err error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("start the lab's cleanup process: %w", err)
-	}
-	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), janitorEnv+"="+dir)
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C is not for it
-	line, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, fmt.Errorf("start the lab's cleanup process: %w", err)
-	}
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start the lab's cleanup process: %w", err)
-	}
-	return func() error {
-		if err := errors.Join(line.Close(), cmd.Wait()); err != nil {
-			return fmt.Errorf("clean up the lab: %w", err)
-		}
-		return nil
-	}, nil
 }

@@ -22,6 +22,7 @@ func BurnCPU(count int) (stop func(), err error) {
 	return stop, err
 }
 
+// startBurners starts count processes that each spin on a CPU. It returns their pids and a function that kills them.
 func startBurners(count int) (pids []int, stop func(), err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -58,10 +59,13 @@ func (n *Node) SaturateCPU() (stop func() error, err error) {
 	}
 
 	group := n.cgroup("cpu")
-	file, unlimited := "cpu.cfs_quota_us", "-1"
+	file := "cpu.cfs_quota_us"
+	unlimited := "-1"
 	if isCgroupV2() {
-		file, unlimited = "cpu.max", "max"
+		file = "cpu.max"
+		unlimited = "max"
 	}
+
 	stop = func() error {
 		stopBurners()
 		return group.set(file, unlimited)
@@ -90,7 +94,7 @@ func (n *Node) CPUSaturatedFor() (time.Duration, error) {
 	return time.Duration(periods) * 100 * time.Millisecond, err
 }
 
-// ThrottleWrites limits how fast the running mysqld writes to the node's OwnDisk, until stop is called.
+// ThrottleWrites limits how fast the running mysqld writes to the node's loopback disk, until stop is called.
 func (n *Node) ThrottleWrites(bytesPerSecond int) (stop func() error, err error) {
 	dir, err := os.Open(n.dir)
 	if err != nil {
@@ -108,9 +112,12 @@ func (n *Node) ThrottleWrites(bytesPerSecond int) (stop func() error, err error)
 
 	group := n.cgroup("blkio")
 	device := fmt.Sprintf("%d:%d ", unix.Major(stat.Dev), unix.Minor(stat.Dev))
-	file, unlimited := "blkio.throttle.write_bps_device", "0"
+	file := "blkio.throttle.write_bps_device"
+	unlimited := "0"
 	if isCgroupV2() {
-		file, unlimited, device = "io.max", "max", device+"wbps="
+		file = "io.max"
+		unlimited = "max"
+		device += "wbps="
 	}
 	if err := errors.Join(group.add(pid), group.set(file, device+strconv.Itoa(bytesPerSecond))); err != nil {
 		return nil, fmt.Errorf("%s: throttle writes: %w", n.Name, err)

@@ -39,10 +39,12 @@ func (c *Cluster) StartTransferClients(ctx context.Context, count int) (*Clients
 		return nil, err
 	}
 
-	c.hangInjected.Store(true) // so few clients may all wait on a former primary
+	c.hangInjected.Store(true) // enables the standby clients, because these few may all hang on a former primary
 	return c.startClients(ctx, count, workload{pause: transferPause, retryPause: transferPause, writes: []writeFunc{transfer, insertRow}})
 }
 
+// transfer commits a transaction that moves an amount between two rows of lab.accounts, and inserts the row id into
+// lab.writes.
 func transfer(ctx context.Context, conn *sql.Conn, id uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, clientCommitTimeout)
 	defer cancel()

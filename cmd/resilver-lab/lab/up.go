@@ -15,33 +15,31 @@ import (
 	"resilver/watchdog/series"
 )
 
-// Options say what lab to start.
+// Options describe the lab that [Up] creates.
 type Options struct {
-	Nodes  int    // 0: 3
-	Engine string // mysql | mariadb; empty: mysql
-	Server string // the series of the server, as 11.8; empty: any
-	Layout string // as LayoutSplit; empty: flat
-	Hosts  bool   // a network of its own for each node, that can be cut; as root
+	Nodes  int    // the number of servers; the default is 3
+	Engine string // MySQL (the default) or MariaDB
+	Server string // the server's release series, such as 11.8; empty for any
+	Layout string // one of the Layout constants; the default is LayoutFlat
+	Hosts  bool   // gives each node its own network namespace, which allows partitions; needs root
 	Dir    string // must not exist, or be empty
 	// Arbiter adds a sidecar without a mysqld, which does not count in Nodes.
 	Arbiter bool
 	// LikeSetup gives sidecars and servers the settings of `resilver setup --failover auto`, with the default delays,
 	// budgets and scans instead of the lab's faster ones. Set and Mysqld override them.
 	LikeSetup bool
-	// Set are keys of the sidecars' configuration by dotted path, such as
-	// "policy.broken_for": "10s", with values as YAML.
+	// Set has configuration keys for all sidecars, such as "policy.broken_for": "10s". The values are parsed as YAML.
 	Set map[string]string
-	// Mysqld are lines added last to every server's option file, such as
-	// "slave_parallel_threads=4".
+	// Mysqld has lines to append to every server's option file, such as "slave_parallel_threads=4".
 	Mysqld []string
-	// DataMB is how many megabytes of rows every node begins with.
+	// DataMB is how many megabytes of rows every node starts with.
 	DataMB int
-	// PoolMB is each server's buffer pool; 0: 128.
+	// PoolMB is the size of each server's buffer pool. The default is 128.
 	PoolMB int
-	// Binary is the path of resilver. Where it is empty, bare mysqlds run,
-	// with neither supervisor nor sidecar.
+	// Binary is the path of resilver. If it is empty, the servers run without supervisors and sidecars.
 	Binary string
-	Out    io.Writer // progress
+	// Out receives progress messages.
+	Out io.Writer
 }
 
 const maxNodes = 9
@@ -50,77 +48,80 @@ const maxNodes = 9
 // (108 bytes). That includes the sockets of temporary mysqlds beside a datadir.
 const maxLabDirLength = 60
 
-func (o *Options) normalise() error {
-	o.Nodes, o.Engine, o.Layout, o.PoolMB = cmp.Or(o.Nodes, 3), cmp.Or(o.Engine, MySQL), cmp.Or(o.Layout, LayoutFlat), cmp.Or(o.PoolMB, 128)
-	if o.LikeSetup {
-		o.Set = withSetupPolicy(o.Set)
+// normalise fills in the defaults, makes the paths absolute, and returns an error that lists every invalid option.
+func (opts *Options) normalise() error {
+	opts.Nodes = cmp.Or(opts.Nodes, 3)
+	opts.Engine = cmp.Or(opts.Engine, MySQL)
+	opts.Layout = cmp.Or(opts.Layout, LayoutFlat)
+	opts.PoolMB = cmp.Or(opts.PoolMB, 128)
+	if opts.LikeSetup {
+		opts.Set = withSetupPolicy(opts.Set)
 	}
 
 	var errs []error
-	if o.Nodes < 1 || o.Nodes > maxNodes {
-		errs = append(errs, fmt.Errorf("cannot start %d nodes: use 1 to %d", o.Nodes, maxNodes))
+	if opts.Nodes < 1 || opts.Nodes > maxNodes {
+		errs = append(errs, fmt.Errorf("cannot start %d nodes: use 1 to %d", opts.Nodes, maxNodes))
 	}
-	if o.Arbiter && o.Binary == "" {
+	if opts.Arbiter && opts.Binary == "" {
 		errs = append(errs, errors.New("an arbiter is a sidecar, so --arbiter cannot be combined with --bare"))
 	}
-	if _, err := engineNamed(o.Engine); err != nil {
+	if _, err := engineNamed(opts.Engine); err != nil {
 		errs = append(errs, err)
 	}
-	if o.PoolMB < 8 {
-		errs = append(errs, fmt.Errorf("the buffer pool must be at least 8 MB, got %d", o.PoolMB))
+	if opts.PoolMB < 8 {
+		errs = append(errs, fmt.Errorf("the buffer pool must be at least 8 MB, got %d", opts.PoolMB))
 	}
-	if o.DataMB < 0 {
-		errs = append(errs, fmt.Errorf("the data size must not be negative, got %d MB", o.DataMB))
+	if opts.DataMB < 0 {
+		errs = append(errs, fmt.Errorf("the data size must not be negative, got %d MB", opts.DataMB))
 	}
-	if o.Dir == "" || o.Out == nil {
+	if opts.Dir == "" || opts.Out == nil {
 		errs = append(errs, errors.New("options Dir and Out are required"))
 	}
-	if o.Binary != "" {
-		path, err := filepath.Abs(o.Binary)
+
+	if opts.Binary != "" {
+		path, err := filepath.Abs(opts.Binary)
 		if err == nil {
 			_, err = os.Stat(path)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("find the resilver binary: %w; run `make build`", err))
 		}
-		o.Binary = path
+		opts.Binary = path
 	}
-	if dir, err := filepath.Abs(o.Dir); err != nil || len(dir) > maxLabDirLength {
-		errs = append(errs, fmt.Errorf("path %s is too long for Unix sockets: use at most %d characters", o.Dir, maxLabDirLength))
+
+	dir, err := filepath.Abs(opts.Dir)
+	if err != nil || len(dir) > maxLabDirLength {
+		errs = append(errs, fmt.Errorf("path %s is too long for Unix sockets: use at most %d characters", opts.Dir, maxLabDirLength))
 	} else {
-		o.Dir = dir
+		opts.Dir = dir
 	}
 	return errors.Join(errs...)
 }
 
-// Up starts a new lab and returns once all nodes replicate and all sidecars
-// agree on who is who. Where it cannot, it ends what it started and removes
-// the directory; the error says what the logs say.
-func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
-	if err := o.normalise(); err != nil {
+// Up creates and starts a lab. It returns once all replicas are replicating and all sidecars agree on the roles. If it
+// fails, it destroys what it has created, and the error quotes the relevant logs.
+func Up(ctx context.Context, opts Options) (_ *Cluster, err error) {
+	if err := opts.normalise(); err != nil {
 		return nil, err
 	}
-	id, err := chooseUsers()
+	users, err := chooseUsers()
 	if err != nil {
 		return nil, err
 	}
-	if err := checkLayout(o.Layout, id); err != nil {
+	if err := checkLayout(opts.Layout, users); err != nil {
 		return nil, err
 	}
-	if o.Hosts {
-		if err := checkHostsSupported(id); err != nil {
+	if opts.Hosts {
+		if err := checkHostsSupported(users); err != nil {
 			return nil, err
 		}
 	}
-	server, err := Servers(ctx, o.Engine, o.Server, o.Out)
+
+	server, err := Servers(ctx, opts.Engine, opts.Server, opts.Out)
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Dir: o.Dir, users: id, out: o.Out, engine: server.engine, setup: storedSetup{
-		Engine: server.Engine, Version: server.Version, Mysqld: server.Mysqld, Client: server.Client, Root: server.Root,
-		Resilver: o.Binary, Nodes: o.Nodes, Layout: o.Layout, Hosts: o.Hosts, PoolMB: o.PoolMB, Set: o.Set, Options: o.Mysqld,
-		Arbiter: o.Arbiter, LikeSetup: o.LikeSetup,
-	}}
+	c := newCluster(opts, server, users)
 	if err := c.makeDir(); err != nil {
 		return nil, err
 	}
@@ -129,20 +130,21 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 			return
 		}
 		if ctx.Err() != nil {
-			err = context.Cause(ctx) // whatever it was at then is no matter
+			err = context.Cause(ctx) // it does not matter which step was interrupted
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+		cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
-		err = errors.Join(err, c.Down(ctx))
+		err = errors.Join(err, c.Down(cleanupCtx))
 	}()
-	c.printProgress("%s, %d nodes in %s", server, o.Nodes, c.Dir)
-	if err := c.prepare(ctx, server, o.DataMB); err != nil {
+
+	c.printProgress("%s, %d nodes in %s", server, opts.Nodes, c.Dir)
+	if err := c.prepare(ctx, server, opts.DataMB); err != nil {
 		return nil, err
 	}
 	if err := c.startReplication(ctx); err != nil {
 		return nil, err
 	}
-	if o.Binary != "" {
+	if opts.Binary != "" {
 		if err := c.startSidecars(ctx); err != nil {
 			return nil, err
 		}
@@ -150,10 +152,39 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 	return c, c.writeDescription()
 }
 
-func (c *Cluster) makeDir() error {
-	if ok, err := c.users.serverCanReach(filepath.Dir(c.Dir)); err != nil || !ok {
-		return errors.Join(fmt.Errorf("%s is not accessible to %s, the user that runs mysqld: choose another directory", c.Dir, c.users.OS), err)
+// newCluster returns the lab that opts describe, still without a subnet, nodes or files.
+func newCluster(opts Options, server *Server, users systemUsers) *Cluster {
+	return &Cluster{
+		Dir:    opts.Dir,
+		users:  users,
+		out:    opts.Out,
+		engine: server.engine,
+		setup: storedSetup{
+			Engine:    server.Engine,
+			Version:   server.Version,
+			Mysqld:    server.Mysqld,
+			Client:    server.Client,
+			Root:      server.Root,
+			Resilver:  opts.Binary,
+			Nodes:     opts.Nodes,
+			Layout:    opts.Layout,
+			Hosts:     opts.Hosts,
+			PoolMB:    opts.PoolMB,
+			Set:       opts.Set,
+			Options:   opts.Mysqld,
+			Arbiter:   opts.Arbiter,
+			LikeSetup: opts.LikeSetup,
+		},
 	}
+}
+
+// makeDir creates the lab's directory. It returns an error if mysqld's user cannot reach it, or if it is not empty.
+func (c *Cluster) makeDir() error {
+	reachable, err := c.users.serverCanReach(filepath.Dir(c.Dir))
+	if err != nil || !reachable {
+		return errors.Join(fmt.Errorf("%s is not accessible to %s, the user that runs mysqld: choose another directory", c.Dir, c.users.server), err)
+	}
+
 	if exists(filepath.Join(c.Dir, setupFile)) {
 		return fmt.Errorf("a lab already exists in %s: resume it with `resilver-lab start` or remove it with `resilver-lab down`", c.Dir)
 	}
@@ -163,7 +194,7 @@ func (c *Cluster) makeDir() error {
 	return os.MkdirAll(c.Dir, 0o755)
 }
 
-// prepare lays out everything that the programs of the lab read.
+// prepare claims a subnet, and creates the network namespaces and all files that the lab's processes need.
 func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err error) {
 	if c.setup.Subnet, err = claimSubnet(ctx, c.Dir, c.setup.addressCount()); err != nil {
 		return err
@@ -176,11 +207,13 @@ func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err 
 			return err
 		}
 	}
+
 	for _, name := range []string{replicationPasswordFile, sidecarPasswordFile} {
 		if err := os.WriteFile(filepath.Join(c.Dir, name), []byte(rand.Text()), 0o600); err != nil {
 			return fmt.Errorf("write a password: %w", err)
 		}
 	}
+
 	template, err := server.ensureTemplate(ctx, c.users, dataMB)
 	if err != nil {
 		return err
@@ -190,6 +223,7 @@ func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err 
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
 	}
+
 	if c.setup.Resilver == "" {
 		return nil
 	}
@@ -213,7 +247,14 @@ func (c *Cluster) createCerts(ctx context.Context) error {
 }
 
 func (c *Cluster) issueCert(ctx context.Context, n *Node) error {
-	args := []string{"certs", "issue", "--dir", c.certsDir(), "--out", c.certsDir(), "--cluster", "lab", "--node", n.Name, "--host", n.Address}
+	args := []string{
+		"certs", "issue",
+		"--dir", c.certsDir(),
+		"--out", c.certsDir(),
+		"--cluster", "lab",
+		"--node", n.Name,
+		"--host", n.Address,
+	}
 	if n.IsArbiter() {
 		args = append(args, "--arbiter")
 	}
@@ -234,8 +275,9 @@ func (c *Cluster) checkConfig(ctx context.Context) error {
 	return nil
 }
 
+// createFiles creates the node's directories and configuration files, and copies its datadir from the template.
 func (n *Node) createFiles(ctx context.Context, template string) error {
-	id := n.cluster.users
+	users := n.cluster.users
 	if err := os.MkdirAll(filepath.Join(n.dir, "sidecar"), 0o755); err != nil {
 		return err
 	}
@@ -244,44 +286,48 @@ func (n *Node) createFiles(ctx context.Context, template string) error {
 	}
 
 	for _, dir := range []string{filepath.Dir(n.Socket), n.LogDir()} {
-		if err := id.mkdirOwned(dir, 0o755); err != nil {
+		if err := users.mkdirOwned(dir, 0o755); err != nil {
 			return err
 		}
 	}
 	if err := errors.Join(os.WriteFile(n.OptionFile(), []byte(n.optionFileText()), 0o644), n.writeConfig()); err != nil {
 		return err
 	}
-	if err := id.copyTree(ctx, template, n.Datadir); err != nil {
+	if err := users.copyTree(ctx, template, n.Datadir); err != nil {
 		return err
 	}
 	return n.applyLayout()
 }
 
-// startReplication starts the mysqlds and makes them replicate.
+// startReplication starts the servers of a new lab, creates the accounts, and makes all others replicate from db1.
 func (c *Cluster) startReplication(ctx context.Context) error {
-	c.printProgress("starting %d servers on %s to .%d", len(c.Nodes), c.Node(1).Address, len(c.Nodes))
+	primary := c.Node(1)
+	replicas := c.Nodes[1:]
+
+	c.printProgress("starting %d servers on %s to .%d", len(c.Nodes), primary.Address, len(c.Nodes))
 	if err := c.startServers(ctx); err != nil {
 		return err
 	}
 	if c.setup.startsReadOnly() {
-		if err := c.Node(1).SQL(ctx, "SET GLOBAL read_only=OFF"); err != nil {
+		if err := primary.SQL(ctx, "SET GLOBAL read_only=OFF"); err != nil {
 			return err
 		}
 	}
 	if err := c.createAccounts(ctx); err != nil {
 		return err
 	}
-	for _, n := range c.Nodes[1:] {
-		if err := n.Attach(ctx, c.Node(1)); err != nil {
+
+	for _, replica := range replicas {
+		if err := replica.Attach(ctx, primary); err != nil {
 			return err
 		}
 	}
-	for _, n := range c.Nodes[1:] {
-		if err := n.WaitReplicating(ctx, time.Minute); err != nil {
+	for _, replica := range replicas {
+		if err := replica.WaitReplicating(ctx, time.Minute); err != nil {
 			return err
 		}
 	}
-	c.printProgress("replication is running on %d replicas", len(c.Nodes)-1)
+	c.printProgress("replication is running on %d replicas", len(replicas))
 	return nil
 }
 
@@ -291,12 +337,14 @@ const replicationUser = "repl"
 // sidecarAccount is the account with which a sidecar logs in to its own server.
 const sidecarAccount = "resilver"
 
-// createAccounts makes the accounts on db1, from where they replicate.
+// createAccounts creates the replication account and the sidecars' accounts on db1, from which they replicate to the
+// other nodes.
 func (c *Cluster) createAccounts(ctx context.Context) error {
 	password, err := c.readPassword(replicationPasswordFile)
 	if err != nil {
 		return err
 	}
+
 	statements := []string{
 		"USE lab", // with binlog_do_db, MariaDB logs no statement without a default schema
 		fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED BY '%s'", replicationUser, password),
@@ -312,31 +360,39 @@ func (c *Cluster) createAccounts(ctx context.Context) error {
 	return c.Node(1).SQL(ctx, statements...)
 }
 
-// grantStatements are the statements of `resilver grants` for the node's server.
+// grantStatements returns the statements that `resilver grants` prints for the node's server version.
 func (n *Node) grantStatements(ctx context.Context) ([]string, error) {
 	c := n.cluster
 	version, err := n.Version(ctx)
 	if err != nil {
 		return nil, err
 	}
-	args := []string{"grants", "-o", "json", "--config", c.Node(1).Config, "--flavor", c.Engine(), "--os-user", c.users.Self, "--mysqld-user", c.users.OS}
-	if series.Supported(c.Engine(), version) { // a newer one gets those of the newest
+
+	args := []string{
+		"grants", "-o", "json",
+		"--config", c.Node(1).Config,
+		"--flavor", c.Engine(),
+		"--os-user", c.users.owner,
+		"--mysqld-user", c.users.server,
+	}
+	if series.Supported(c.Engine(), version) { // a newer server gets the grants of the newest supported series
 		args = append(args, "--series", series.Number(version/100))
 	}
 	if c.Engine() == MariaDB {
 		args = append(args, "--password-file", filepath.Join(c.Dir, sidecarPasswordFile))
 	}
-	text, err := runCommand(ctx, c.setup.Resilver, args...)
+	output, err := runCommand(ctx, c.setup.Resilver, args...)
 	if err != nil {
 		return nil, fmt.Errorf("create the accounts: %w", err)
 	}
+
 	var accounts []struct{ Statements []string }
-	if err := json.Unmarshal(text, &accounts); err != nil {
+	if err := json.Unmarshal(output, &accounts); err != nil {
 		return nil, fmt.Errorf("create the accounts: %w", err)
 	}
-	var all []string
-	for _, a := range accounts {
-		all = append(all, a.Statements...)
+	var statements []string
+	for _, account := range accounts {
+		statements = append(statements, account.Statements...)
 	}
-	return all, nil
+	return statements, nil
 }

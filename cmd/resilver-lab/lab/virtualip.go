@@ -16,7 +16,8 @@ const (
 	clientsHostNumber = 100
 )
 
-// joinVirtualSubnets returns the arguments of ip that give a host its own addresses in these subnets.
+// joinVirtualSubnets returns the arguments for the ip commands that give a host its own addresses in the subnets of the
+// virtual IPs.
 func joinVirtualSubnets(namespace, device string, number int) [][]string {
 	commands := [][]string{{"-n", namespace, "address", "add", fmt.Sprintf("10.78.0.%d/24", number), "dev", device}}
 	if exists("/proc/net/if_inet6") {

@@ -14,29 +14,29 @@ import (
 // pollInterval is how often WaitFor checks its condition.
 const pollInterval = 200 * time.Millisecond
 
-// WaitFor polls cond until it holds. seen is what cond saw, in a few words;
-// the error of a wait that ended without success names it and what was
-// waited for.
+// WaitFor polls cond until it returns true or the time is up. cond also returns a short description of what it saw. The
+// error of a timeout includes what was awaited and the last such description.
 func WaitFor(ctx context.Context, within time.Duration, what string, cond func(context.Context) (ok bool, seen string)) error {
 	return Poll(ctx, within, pollInterval, what, cond)
 }
 
-// Poll is WaitFor for what is over in a moment: it looks as often as every says.
-func Poll(ctx context.Context, within, every time.Duration, what string, cond func(context.Context) (ok bool, seen string)) error {
+// Poll is like WaitFor, but checks the condition at the given interval. Use it for states that last only briefly.
+func Poll(ctx context.Context, within, interval time.Duration, what string, cond func(context.Context) (ok bool, seen string)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("timed out after %s", within))
 	defer cancel()
+
 	for {
 		ok, seen := cond(ctx)
 		if ok {
 			return nil
 		}
-		if err := Pause(ctx, every); err != nil {
+		if err := Pause(ctx, interval); err != nil {
 			return fmt.Errorf("wait for %s: %w; last seen: %s", what, err, seen)
 		}
 	}
 }
 
-// Pause waits, but not longer than the context lives.
+// Pause sleeps for d. It returns early, with an error, if ctx is cancelled.
 func Pause(ctx context.Context, d time.Duration) error { return retry.Wait(ctx, d) }
 
 // withLock runs f while this process holds an exclusive lock on the file at path.
@@ -52,16 +52,17 @@ func withLock(ctx context.Context, path string, f func() error) (err error) {
 	return f()
 }
 
-// flock waits for the lock on an open file; closing the file gives it back.
+// flock waits for an exclusive lock on an open file. Closing the file releases the lock.
 func flock(ctx context.Context, file *os.File) error {
 	for {
 		err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		if !errors.Is(err, syscall.EWOULDBLOCK) {
-			if err != nil {
-				return fmt.Errorf("lock %s: %w", file.Name(), err)
-			}
+		if err == nil {
 			return nil
 		}
+		if !errors.Is(err, syscall.EWOULDBLOCK) {
+			return fmt.Errorf("lock %s: %w", file.Name(), err)
+		}
+
 		if err := Pause(ctx, 100*time.Millisecond); err != nil {
 			return fmt.Errorf("wait for the lock %s: %w", file.Name(), err)
 		}

@@ -33,8 +33,9 @@ func (n *Node) MissingRows(ctx context.Context, commits ledger.Commits) (ledger.
 // timedCommitPause separates the commits of TimeCommits.
 const timedCommitPause = 2 * time.Millisecond
 
-// TimeCommits commits one statement after the other in one session, until ctx ends, or a statement fails or takes
-// longer than timeout. It waits for the last commit, which may be the slowest.
+// TimeCommits commits one statement after another in one session, and returns their timings. It stops when ctx is
+// cancelled, or when a statement fails or exceeds timeout. It lets the last commit finish, because that may be the
+// slowest.
 func (n *Node) TimeCommits(ctx context.Context, timeout time.Duration, statement func(turn int) string) (ledger.Commits, error) {
 	var writes ledger.Ledger
 	detached := context.WithoutCancel(ctx)
@@ -42,10 +43,10 @@ func (n *Node) TimeCommits(ctx context.Context, timeout time.Duration, statement
 	err := n.Session(detached, func(_ context.Context, conn *sql.Conn) error {
 		for turn := 0; ctx.Err() == nil; turn++ {
 			text := statement(turn)
-			bounded, cancel := context.WithTimeout(detached, timeout)
+			timeoutCtx, cancel := context.WithTimeout(detached, timeout)
 
 			write := writes.Begin()
-			_, err := conn.ExecContext(bounded, text)
+			_, err := conn.ExecContext(timeoutCtx, text)
 			writes.Record(write, err)
 			cancel()
 			if err != nil {
