@@ -174,7 +174,7 @@ func (f *Findings) checkSemiSyncState(primary string, status state.SemiSync, set
 	if strings.Contains(sourceSwitch, "master") {
 		replicaSwitch = "rpl_semi_sync_slave_enabled"
 	}
-	enableOnReplicas := fmt.Sprintf("on each replica, run `SET GLOBAL %[1]s=ON; STOP REPLICA IO_THREAD; START REPLICA IO_THREAD` and add `loose_%[1]s=ON` to the option file", replicaSwitch)
+	enableOnReplicas := fmt.Sprintf("on each replica, run `SET GLOBAL %[1]s=ON; STOP REPLICA IO_THREAD; START REPLICA IO_THREAD` and add `loose_%[1]s=ON` to the option file", quote.Shell(replicaSwitch))
 
 	switch {
 	case !status.On:
