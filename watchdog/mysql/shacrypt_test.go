@@ -2,7 +2,7 @@ package mysql
 
 import "testing"
 
-// TestShaCryptMatchesOpenSSL compares with the output of `openssl passwd -5`. TestAccountsAreKept covers the hashes of
+// TestShaCryptMatchesOpenSSL compares with the output of `openssl passwd -5`. TestAccountsAreReconciled covers the hashes of
 // a real server.
 func TestShaCryptMatchesOpenSSL(t *testing.T) {
 	for _, c := range [][3]string{

@@ -9,33 +9,34 @@ import (
 	"testing"
 )
 
-var proof = regexp.MustCompile(`([a-z][a-z0-9/]*)\.(Test\w+)`)
+var testReference = regexp.MustCompile(`([a-z][a-z0-9/]*)\.(Test\w+)`)
 
-// TestProofsExist: a test that is named as a proof is there.
-func TestProofsExist(t *testing.T) {
+// TestListedTestsExist checks that traps.txt names only tests that exist.
+func TestListedTestsExist(t *testing.T) {
 	list, err := os.ReadFile("traps.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	named := proof.FindAllStringSubmatch(string(list), -1)
-	if len(named) < 100 {
-		t.Errorf("%d are named", len(named))
+	references := testReference.FindAllStringSubmatch(string(list), -1)
+	if len(references) < 100 {
+		t.Errorf("only %d tests are listed", len(references))
 	}
-	short := map[string]string{"e2e": "cmd/resilver-lab/e2e", "systemd": "cmd/resilver-lab/e2e/systemd"}
+
+	abbreviations := map[string]string{"e2e": "cmd/resilver-lab/e2e", "systemd": "cmd/resilver-lab/e2e/systemd"}
 	sources := map[string]string{}
-	for _, m := range named {
-		dir := cmp.Or(short[m[1]], m[1])
+	for _, match := range references {
+		dir := cmp.Or(abbreviations[match[1]], match[1])
 		if _, seen := sources[dir]; !seen {
-			sources[dir] = testsOf(t, dir)
+			sources[dir] = readTestSources(t, dir)
 		}
-		if !strings.Contains(sources[dir], "\nfunc "+m[2]+"(") {
-			t.Errorf("there is no test %s", m[0])
+		if !strings.Contains(sources[dir], "\nfunc "+match[2]+"(") {
+			t.Errorf("there is no test %s", match[0])
 		}
 	}
 }
 
-// testsOf is the text of a package's tests.
-func testsOf(t *testing.T, dir string) string {
+// readTestSources returns the concatenated test files of a package.
+func readTestSources(t *testing.T, dir string) string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join("..", "..", "..", dir, "*_test.go"))
 	if err != nil {
