@@ -5,9 +5,9 @@ run:
 linters:
   default: none
   enable:
-    - bodyclose     # an HTTP answer that is never closed
+    - bodyclose     # an HTTP response body that is never closed
     - depguard      # an import against the direction of the layers
-    - errcheck      # an error that nobody looks at
+    - errcheck      # an unchecked error
     - errorlint     # == and type assertions on wrapped errors
     - govet
     - ineffassign
@@ -156,13 +156,13 @@ linters:
       checks: [all, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF1001, -QF1008]
   exclusions:
     generated: strict
-    presets: [std-error-handling] # Close, Flush and Remove on the way out
+    presets: [std-error-handling] # Close, Flush and Remove during clean-up
     rules:
       # A process or a listener may well outlive the call that made it.
       - linters: [noctx]
         text: (os/exec\.Command|net\.Listen) must not be called
-      # A test ends with its process: its helpers may dial, run and query
-      # without ceremony.
+      # Everything that a test starts ends with its process, so its helpers
+      # may dial, run and query without a context.
       - path: _test\.go
         linters: [noctx, nolintlint]
       - path: _test\.go
