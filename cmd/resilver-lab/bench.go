@@ -38,19 +38,19 @@ func benchCmd() *cobra.Command {
 		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover, failover and semi-sync",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := f.read(&o); err != nil {
+			if err := f.applyTo(&o); err != nil {
 				return usageError{err}
 			}
-			results, err := f.results(cmd, o)
+			results, err := f.collectResults(cmd, o)
 			if err != nil {
 				return err
 			}
-			return f.show(cmd, results)
+			return f.report(cmd, results)
 		},
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.engines, "engine", lab.Engines(), "database engines to benchmark, in order")
-	seriesFlag(cmd, &o.Server)
+	addSeriesFlag(cmd, &o.Server)
 	flags.StringVar(&f.only, "only", "", "run only one part: "+bench.OfCopies+" (full rebuilds and idle sidecars), "+bench.OfScale+" (rebuilds of two sizes), "+bench.OfWarmUp+" (buffer pool warm-up), "+bench.OfRepair+" (row repair), "+bench.OfRejoin+" (former primaries), "+bench.OfScan+" (checksums), "+bench.OfTables+" (many small tables), "+bench.OfSwitch+" (switchover and failover) or "+bench.OfCommit+" (semi-sync)")
 	flags.StringVar(&f.data, "data", "1GiB", "size of the data on each server")
 	flags.StringVar(&f.small, "small", "200MiB", "data size of the smaller cluster, for comparison with --data")
@@ -64,12 +64,12 @@ func benchCmd() *cobra.Command {
 	flags.StringVar(&f.markdown, "markdown", "", "write the performance page to this file")
 	flags.StringArrayVar(&f.from, "from", nil, "read results from this JSON file instead of running benchmarks")
 	flags.BoolVar(&f.strict, "strict", false, "fail if a goal is not met")
-	binaryFlag(cmd, &o.Binary)
+	addBinaryFlag(cmd, &o.Binary)
 	return cmd
 }
 
-// read checks the flags.
-func (f *benchFlags) read(o *bench.Options) error {
+// applyTo checks the flags.
+func (f *benchFlags) applyTo(o *bench.Options) error {
 	if f.output != "text" && f.output != "json" {
 		return fmt.Errorf("invalid --output %q: use text or json", f.output)
 	}
@@ -90,8 +90,8 @@ func (f *benchFlags) read(o *bench.Options) error {
 	return nil
 }
 
-// results are of runs now, or of those that files tell of.
-func (f *benchFlags) results(cmd *cobra.Command, o bench.Options) ([]*bench.Result, error) {
+// collectResults are of runs now, or of those that files tell of.
+func (f *benchFlags) collectResults(cmd *cobra.Command, o bench.Options) ([]*bench.Result, error) {
 	var all []*bench.Result
 	for _, file := range f.from {
 		text, err := os.ReadFile(file)
@@ -123,7 +123,7 @@ func (f *benchFlags) results(cmd *cobra.Command, o bench.Options) ([]*bench.Resu
 	return all, nil
 }
 
-func (f *benchFlags) show(cmd *cobra.Command, results []*bench.Result) error {
+func (f *benchFlags) report(cmd *cobra.Command, results []*bench.Result) error {
 	if f.output == "json" {
 		text, err := json.MarshalIndent(results, "", "  ")
 		if err != nil {

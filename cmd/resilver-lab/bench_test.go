@@ -12,8 +12,8 @@ import (
 	"resilver/cmd/resilver-lab/bench"
 )
 
-// saved is a file of results as -o json prints them.
-func saved(t *testing.T, met bool) string {
+// writeResultsFile is a file of results as -o json prints them.
+func writeResultsFile(t *testing.T, met bool) string {
 	t.Helper()
 	text, err := json.Marshal([]*bench.Result{{Engine: "mysql", Server: "mysql 9", Command: "resilver-lab bench",
 		Figures:  []bench.Figure{{Name: "a", Section: "One", Text: "a thing", Unit: "s", Values: []float64{1}, Median: 1}},
@@ -39,10 +39,10 @@ func runBench(args ...string) (string, error) {
 	return out.String(), err
 }
 
-// TestStrict: a goal that is not met is told, and fails the command only where
+// TestMissedGoalFailsOnlyWithStrict: a goal that is not met is told, and fails the command only where
 // that was asked for.
-func TestStrict(t *testing.T) {
-	missed, met := saved(t, false), saved(t, true)
+func TestMissedGoalFailsOnlyWithStrict(t *testing.T) {
+	missed, met := writeResultsFile(t, false), writeResultsFile(t, true)
 	out, err := runBench("--from", missed)
 	if err != nil || !strings.Contains(out, "NOT met") {
 		t.Errorf("without --strict: %v\n%s", err, out)
@@ -60,7 +60,7 @@ func TestStrict(t *testing.T) {
 
 func TestMarkdownFromResults(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "performance.md")
-	if out, err := runBench("--from", saved(t, true), "--markdown", page, "-o", "json"); err != nil || !json.Valid([]byte(out)) {
+	if out, err := runBench("--from", writeResultsFile(t, true), "--markdown", page, "-o", "json"); err != nil || !json.Valid([]byte(out)) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	text, err := os.ReadFile(page)
@@ -69,7 +69,7 @@ func TestMarkdownFromResults(t *testing.T) {
 	}
 }
 
-func TestBenchUsage(t *testing.T) {
+func TestBenchRejectsInvalidFlags(t *testing.T) {
 	for _, args := range [][]string{{"--data", "much"}, {"-o", "yaml"}, {"--small", "-1"}, {"--pool", "1XB"}, {"--only", "all"}} {
 		var usage usageError
 		if _, err := runBench(args...); !errors.As(err, &usage) {

@@ -27,10 +27,10 @@ func upCmd(dir *string) *cobra.Command {
 			if o.Nodes == 0 { // in Options the default
 				return usageError{errors.New("--nodes must be at least 1")}
 			}
-			if o.Dir, err = resolve(*dir); err != nil {
+			if o.Dir, err = resolveLabDir(*dir); err != nil {
 				return err
 			}
-			if o.Set, err = keyValues(set); err != nil {
+			if o.Set, err = parseKeyValues(set); err != nil {
 				return err
 			}
 			if bare {
@@ -52,7 +52,7 @@ func upCmd(dir *string) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&o.Nodes, "nodes", 3, "number of servers; the first is the primary")
 	cmd.Flags().BoolVar(&o.Arbiter, "arbiter", false, "add a node named arbiter, which has a sidecar but no server; use it with --nodes 2")
-	serverFlags(cmd, &o.Engine, &o.Server)
+	addServerFlags(cmd, &o.Engine, &o.Server)
 	cmd.Flags().StringVar(&o.Layout, "layout", lab.LayoutFlat, "directory layout: "+lab.LayoutFlat+"; "+lab.LayoutSplit+" (logs, system tablespace, redo and undo outside the datadir); "+lab.LayoutMount+" (the datadir is a mount point, needs root); "+lab.LayoutScattered+" (tables can use a DATA DIRECTORY in DIR/ext, needs root)")
 	cmd.Flags().BoolVar(&o.Hosts, "hosts", false, "give each node its own network namespace, for the cut and mend commands (needs root)")
 	cmd.Flags().BoolVar(&o.LikeSetup, "like-setup", false, "use the settings of \"resilver setup --failover auto\" instead of the lab's shorter delays and higher limits")
@@ -60,22 +60,22 @@ func upCmd(dir *string) *cobra.Command {
 	cmd.Flags().StringArrayVar(&o.Mysqld, "mysqld", nil, "add KEY=VALUE to every server's option file, such as sync_binlog=0")
 	cmd.Flags().IntVar(&o.DataMB, "data", 0, "initial data size in MB")
 	cmd.Flags().BoolVar(&bare, "bare", false, "start only the servers, without sidecars")
-	binaryFlag(cmd, &o.Binary)
+	addBinaryFlag(cmd, &o.Binary)
 	return cmd
 }
 
-// serverFlags let a command choose the database.
-func serverFlags(cmd *cobra.Command, engine, series *string) {
+// addServerFlags let a command choose the database.
+func addServerFlags(cmd *cobra.Command, engine, series *string) {
 	cmd.Flags().StringVar(engine, "engine", lab.MySQL, "database engine: "+strings.Join(lab.Engines(), " or "))
-	seriesFlag(cmd, series)
+	addSeriesFlag(cmd, series)
 }
 
-func seriesFlag(cmd *cobra.Command, series *string) {
+func addSeriesFlag(cmd *cobra.Command, series *string) {
 	cmd.Flags().StringVar(series, "server", "", "server release series, such as 11.8 (default: the server on the PATH, or Debian's)")
 }
 
-// binaryFlag lets a command find resilver beside itself.
-func binaryFlag(cmd *cobra.Command, path *string) {
+// addBinaryFlag lets a command find resilver beside itself.
+func addBinaryFlag(cmd *cobra.Command, path *string) {
 	beside := "bin/resilver"
 	if self, err := os.Executable(); err == nil {
 		beside = filepath.Join(filepath.Dir(self), "resilver")
@@ -83,7 +83,7 @@ func binaryFlag(cmd *cobra.Command, path *string) {
 	cmd.Flags().StringVar(path, "resilver", beside, "path to the resilver binary")
 }
 
-func keyValues(set []string) (map[string]string, error) {
+func parseKeyValues(set []string) (map[string]string, error) {
 	keys := map[string]string{}
 	for _, text := range set {
 		key, value, ok := strings.Cut(text, "=")
@@ -100,7 +100,7 @@ func startCmd(dir *string) *cobra.Command {
 		Use:   "start [NODE]",
 		Short: "Start the stopped processes of the cluster or of one node",
 		Args:  cobra.MaximumNArgs(1),
-		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
+		RunE: withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
 			if len(args) == 0 {
 				return c.Start(cmd.Context())
 			}
@@ -119,7 +119,7 @@ func downCmd(dir *string) *cobra.Command {
 		Use:   "down",
 		Short: "Stop the cluster and delete its data",
 		Args:  cobra.NoArgs,
-		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
+		RunE: withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			if keep {
 				return c.Stop(cmd.Context())
 			}
@@ -135,7 +135,7 @@ func statusCmd(dir *string) *cobra.Command {
 		Use:   "status",
 		Short: "Show each node's processes, replication state and health",
 		Args:  cobra.NoArgs,
-		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
+		RunE: withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			cmd.Print(c.Overview(cmd.Context()))
 			return nil
 		}),
@@ -166,7 +166,7 @@ func fetchCmd() *cobra.Command {
 			return nil
 		},
 	}
-	seriesFlag(cmd, &series)
+	addSeriesFlag(cmd, &series)
 	return cmd
 }
 
@@ -177,7 +177,7 @@ func loadCmd(dir *string) *cobra.Command {
 		Use:   "load",
 		Short: "Write to the primary until Ctrl-C, and record the acknowledged rows",
 		Args:  cobra.NoArgs,
-		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
+		RunE: withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			load, err := c.StartLoad(cmd.Context(), rate)
 			if err != nil {
 				return err
@@ -209,7 +209,7 @@ func checkCmd(dir *string) *cobra.Command {
 		Use:   "check",
 		Short: "Verify that all nodes have identical tables and every acknowledged row",
 		Args:  cobra.NoArgs,
-		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
+		RunE: withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error {
 			result, err := c.Check(cmd.Context(), within)
 			if err != nil {
 				return err
@@ -236,9 +236,9 @@ func demoCmd() *cobra.Command {
 			return demo.Run(cmd.Context(), o)
 		},
 	}
-	serverFlags(cmd, &o.Engine, &o.Server)
+	addServerFlags(cmd, &o.Engine, &o.Server)
 	cmd.Flags().IntVar(&o.DataMB, "data", 220, "data size on each server in MB")
 	cmd.Flags().IntVar(&o.Rate, "rate", 50, "rows written per second during the demo")
-	binaryFlag(cmd, &o.Binary)
+	addBinaryFlag(cmd, &o.Binary)
 	return cmd
 }

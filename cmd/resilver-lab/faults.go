@@ -18,7 +18,7 @@ func breakCmd(dir *string) *cobra.Command {
 		Use:   "break NODE FAULT",
 		Short: "Inject a replication fault on a replica",
 		Args:  cobra.ExactArgs(2),
-		RunE: onNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, args []string) error {
+		RunE: withNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, args []string) error {
 			return c.Break(ctx, n, args[1])
 		}),
 	}
@@ -29,7 +29,7 @@ func repairCmd(dir *string) *cobra.Command {
 		Use:   "repair NODE",
 		Short: "Force replication to resume by skipping failed transactions (data may differ afterwards)",
 		Args:  cobra.ExactArgs(1),
-		RunE: onNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, _ []string) error {
+		RunE: withNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, _ []string) error {
 			return c.Resume(ctx, n)
 		}),
 	}
@@ -52,7 +52,7 @@ func faultsCmd() *cobra.Command {
 }
 
 func failoverCmd(dir *string) *cobra.Command {
-	bring := onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
+	bring := withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
 		did, err := c.Failover(cmd.Context(), args[0])
 		if err != nil {
 			return err
@@ -89,7 +89,7 @@ func killCmd(dir *string) *cobra.Command {
 			}
 			return nil
 		}),
-		RunE: onNode(dir, func(ctx context.Context, _ *lab.Cluster, n *lab.Node, args []string) error {
+		RunE: withNode(dir, func(ctx context.Context, _ *lab.Cluster, n *lab.Node, args []string) error {
 			return n.Kill(ctx, lab.Program(args[1]))
 		}),
 	}
@@ -101,7 +101,7 @@ func cutCmd(dir *string) *cobra.Command {
 		Use:   "cut NODE [NODE]",
 		Short: "Partition two nodes from each other, or isolate one node (needs up --hosts)",
 		Args:  cobra.RangeArgs(1, 2),
-		RunE: onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
+		RunE: withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
 			var nodes []*lab.Node
 			for _, name := range args {
 				n, err := c.Named(name)
@@ -132,6 +132,6 @@ func mendCmd(dir *string) *cobra.Command {
 		Use:   "mend",
 		Short: "Remove all network partitions",
 		Args:  cobra.NoArgs,
-		RunE:  onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error { return c.RestoreNetwork(cmd.Context()) }),
+		RunE:  withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error { return c.RestoreNetwork(cmd.Context()) }),
 	}
 }

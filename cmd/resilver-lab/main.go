@@ -45,7 +45,7 @@ func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	began := false // the command line was understood
-	cmd := root()
+	cmd := rootCmd()
 	cmd.PersistentPreRun = func(*cobra.Command, []string) { began = true }
 	command, err := cmd.ExecuteContextC(ctx)
 	var usage usageError
@@ -66,7 +66,7 @@ func run() int {
 // usageError is a command that was called wrongly, and found out so late.
 type usageError struct{ error }
 
-func root() *cobra.Command {
+func rootCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "resilver-lab",
 		Short:         "Run local MySQL and MariaDB clusters, inject faults and watch resilver fix them",
@@ -83,10 +83,10 @@ func root() *cobra.Command {
 	return cmd
 }
 
-// onLab is the work of a command on the lab that --dir names.
-func onLab(dir *string, do func(*cobra.Command, *lab.Cluster, []string) error) func(*cobra.Command, []string) error {
+// withLab is the work of a command on the lab that --dir names.
+func withLab(dir *string, do func(*cobra.Command, *lab.Cluster, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		where, err := resolve(*dir)
+		where, err := resolveLabDir(*dir)
 		if err != nil {
 			return err
 		}
@@ -98,9 +98,9 @@ func onLab(dir *string, do func(*cobra.Command, *lab.Cluster, []string) error) f
 	}
 }
 
-// onNode is the work of a command on the node that its first argument names.
-func onNode(dir *string, do func(context.Context, *lab.Cluster, *lab.Node, []string) error) func(*cobra.Command, []string) error {
-	return onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
+// withNode is the work of a command on the node that its first argument names.
+func withNode(dir *string, do func(context.Context, *lab.Cluster, *lab.Node, []string) error) func(*cobra.Command, []string) error {
+	return withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
 		n, err := c.Named(args[0])
 		if err != nil {
 			return usageError{err}
@@ -109,7 +109,7 @@ func onNode(dir *string, do func(context.Context, *lab.Cluster, *lab.Node, []str
 	})
 }
 
-func resolve(dir string) (string, error) {
+func resolveLabDir(dir string) (string, error) {
 	if dir != "" {
 		return dir, nil
 	}

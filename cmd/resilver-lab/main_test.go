@@ -9,9 +9,9 @@ import (
 )
 
 // No nodes are not three nodes.
-func TestNoNodesAreRefused(t *testing.T) {
+func TestUpRejectsZeroNodes(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "lab")
-	c := root()
+	c := rootCmd()
 	c.SetArgs([]string{"up", "--nodes", "0", "--dir", dir})
 	c.SetOut(io.Discard)
 	var usage usageError

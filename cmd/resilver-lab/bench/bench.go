@@ -50,7 +50,7 @@ type Options struct {
 	Out     io.Writer     // progress
 }
 
-func (o *Options) check() error {
+func (o *Options) validate() error {
 	var errs []error
 	for _, n := range []struct {
 		what  string
@@ -69,8 +69,8 @@ func (o *Options) check() error {
 	return errors.Join(errs...)
 }
 
-// sizes are those of the small lab and of the large one, in MB.
-func (o *Options) sizes() []int { return []int{o.SmallMB, o.DataMB} }
+// dataSizes are those of the small lab and of the large one, in MB.
+func (o *Options) dataSizes() []int { return []int{o.SmallMB, o.DataMB} }
 
 // The parts of the bench. Each has a Result of its own.
 const (
@@ -87,25 +87,25 @@ const (
 
 // part is all that one part of the bench has of its own.
 type part struct {
-	name    string
-	set     map[string]string // for its sidecars, beside settings
-	figures func(*Options) figures
-	lines   func(*Options) []line // those of them that the page has
-	goals   func(*Options) []goal
-	run     func(*bench, context.Context) error
+	name            string
+	sidecarSettings map[string]string // for its sidecars, beside settings
+	figures         func(*Options) figures
+	pageRows        func(*Options) []pageRow // those of them that the page has
+	goals           func(*Options) []goal
+	run             func(*bench, context.Context) error
 }
 
 // parts are in the order in which they run.
 var parts = []part{
-	{OfCopies, copySettings, copyFigures, copyLines, copyGoals, (*bench).copies},
-	{OfScale, scaleSettings, scaleFigures, scaleLines, scaleGoals, (*bench).scales},
-	{OfWarmUp, nil, warmUpFigures, warmUpLines, warmUpGoals, (*bench).warmUps},
-	{OfRepair, nil, repairFigures, repairLines, repairGoals, (*bench).repairs},
-	{OfRejoin, rejoinSettings, rejoinFigures, rejoinLines, rejoinGoals, (*bench).rejoins},
-	{OfScan, nil, scanFigures, scanLines, scanGoals, (*bench).scans},
-	{OfTables, nil, tablesFigures, tablesLines, tablesGoals, (*bench).manyTables},
-	{OfSwitch, switchSettings, switchFigures, switchLines, switchGoals, (*bench).switches},
-	{OfCommit, commitSettings, commitFigures, commitLines, commitGoals, (*bench).commitCosts},
+	{OfCopies, copySettings, copyFigures, copyPageRows, copyGoals, (*bench).runCopyPart},
+	{OfScale, scaleSettings, scaleFigures, scalePageRows, scaleGoals, (*bench).runScalePart},
+	{OfWarmUp, nil, warmUpFigures, warmUpPageRows, warmUpGoals, (*bench).runWarmUpPart},
+	{OfRepair, nil, repairFigures, repairPageRows, repairGoals, (*bench).runRepairPart},
+	{OfRejoin, rejoinSettings, rejoinFigures, rejoinPageRows, rejoinGoals, (*bench).runRejoinPart},
+	{OfScan, nil, scanFigures, scanPageRows, scanGoals, (*bench).runScanPart},
+	{OfTables, nil, tablesFigures, tablesPageRows, tablesGoals, (*bench).runTablesPart},
+	{OfSwitch, switchSettings, switchFigures, switchPageRows, switchGoals, (*bench).runSwitchPart},
+	{OfCommit, commitSettings, commitFigures, commitPageRows, commitGoals, (*bench).runCommitPart},
 }
 
 // Parts are the names of all of them.
@@ -116,7 +116,7 @@ func Parts() (names []string) {
 	return names
 }
 
-func partNamed(name string) (part, error) {
+func findPart(name string) (part, error) {
 	i := slices.Index(Parts(), name)
 	if i < 0 {
 		return part{}, fmt.Errorf("unknown part %q: use one of %s", name, strings.Join(Parts(), ", "))
@@ -124,18 +124,18 @@ func partNamed(name string) (part, error) {
 	return parts[i], nil
 }
 
-// conclude gives a result its figures, and the verdicts on them.
-func (p part) conclude(r *Result, fs figures) {
-	r.Figures, r.Verdicts = fs.measured(), judge(p.goals(r.options()), r.Engine, fs)
+// addFiguresAndVerdicts gives a result its figures, and the verdicts on them.
+func (p part) addFiguresAndVerdicts(r *Result, fs figures) {
+	r.Figures, r.Verdicts = fs.withValues(), evaluateGoals(p.goals(r.options()), r.Engine, fs)
 }
 
 // bench is a run under way.
 type bench struct {
 	Options
-	part    part
-	began   time.Time
-	figures figures
-	result  *Result
+	part      part
+	startedAt time.Time
+	figures   figures
+	result    *Result
 	// serverOptions are added to the option files of the part's labs.
 	serverOptions []string
 	// twoNodes leaves db3 out of the part's labs, so that the primary is the donor.
@@ -145,20 +145,20 @@ type bench struct {
 // Run measures a part. It leaves nothing behind; without a complete run there
 // is no result.
 func Run(ctx context.Context, name string, o Options) (*Result, error) {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	p, err := partNamed(name)
+	p, err := findPart(name)
 	if err != nil {
 		return nil, err
 	}
-	b := &bench{Options: o, part: p, began: time.Now(), figures: p.figures(&o)}
-	b.result = &Result{Part: name, Engine: o.Engine, Command: o.Command, Time: b.began.UTC().Truncate(time.Second), DataMB: o.DataMB, SmallMB: o.SmallMB, Tables: o.Tables,
+	b := &bench{Options: o, part: p, startedAt: time.Now(), figures: p.figures(&o)}
+	b.result = &Result{Part: name, Engine: o.Engine, Command: o.Command, Time: b.startedAt.UTC().Truncate(time.Second), DataMB: o.DataMB, SmallMB: o.SmallMB, Tables: o.Tables,
 		Rounds: o.Rounds, Rate: o.Rate, Soak: o.Soak.Seconds(), Idle: o.Idle.Seconds()}
 	if err := p.run(b, ctx); err != nil {
 		return nil, err
 	}
-	b.result.Took, b.result.PoolMB = time.Since(b.began).Seconds(), b.PoolMB // which a part may have enlarged
-	p.conclude(b.result, b.figures)
+	b.result.Took, b.result.PoolMB = time.Since(b.startedAt).Seconds(), b.PoolMB // which a part may have enlarged
+	p.addFiguresAndVerdicts(b.result, b.figures)
 	return b.result, nil
 }

@@ -7,16 +7,16 @@ import (
 
 // Units of figures.
 const (
-	seconds      = "s"
-	milliseconds = "ms"
-	microseconds = "µs"
-	perSecond    = "commits/s"
-	megabytes    = "MB"
-	percent      = "%"
-	kilobytes    = "kB"
-	pages        = "pages"
-	rows         = "rows"
-	count        = ""
+	unitSeconds          = "s"
+	unitMilliseconds     = "ms"
+	unitMicroseconds     = "µs"
+	unitCommitsPerSecond = "commits/s"
+	unitMegabytes        = "MB"
+	unitPercent          = "%"
+	unitKilobytes        = "kB"
+	unitPages            = "pages"
+	unitRows             = "rows"
+	unitNone             = ""
 )
 
 // Figure is one thing that was measured, once a round. Its name is what it is
@@ -79,8 +79,8 @@ func (fs figures) find(name string) *Figure {
 	return nil
 }
 
-// measured are the figures that have values.
-func (fs figures) measured() figures {
+// withValues are the figures that have values.
+func (fs figures) withValues() figures {
 	return slices.DeleteFunc(slices.Clone(fs), func(f Figure) bool { return len(f.Values) == 0 })
 }
 
@@ -93,26 +93,26 @@ func (fs figures) medianOf(name string) (float64, bool) {
 	return f.Median, true
 }
 
-// quantity writes a value with its unit, in as many digits as mean something.
-func quantity(value float64, unit string) string {
+// formatQuantity writes a value with its unit, in as many digits as mean something.
+func formatQuantity(value float64, unit string) string {
 	digits := 2
 	switch {
-	case unit == microseconds, unit == perSecond:
+	case unit == unitMicroseconds, unit == unitCommitsPerSecond:
 		digits = 0
-	case unit == milliseconds || unit == pages || unit == rows || unit == kilobytes || unit == megabytes && value >= 100:
+	case unit == unitMilliseconds || unit == unitPages || unit == unitRows || unit == unitKilobytes || unit == unitMegabytes && value >= 100:
 		digits = 0
-	case unit == megabytes && value >= 1 || unit == count || unit == seconds && value >= 20:
+	case unit == unitMegabytes && value >= 1 || unit == unitNone || unit == unitSeconds && value >= 20:
 		digits = 1
 	}
 	text := fmt.Sprintf("%.*f", digits, value)
-	if unit == count {
+	if unit == unitNone {
 		return text
 	}
 	return text + " " + unit
 }
 
-// of is the figure at one size.
-func (f Figure) of(mb int) Figure {
+// atSize is the figure at one size.
+func (f Figure) atSize(mb int) Figure {
 	f.Name = fmt.Sprintf("%s.%d", f.Name, mb)
 	return f
 }

@@ -46,13 +46,13 @@ func TestRoundsRotate(t *testing.T) {
 
 func TestFiguresKeepOrder(t *testing.T) {
 	var fs figures
-	fs.declare("one", Figure{Name: "a", Unit: seconds}, Figure{Name: "b", Unit: seconds})
-	fs.declare("two", Figure{Name: "c", Unit: percent})
+	fs.declare("one", Figure{Name: "a", Unit: unitSeconds}, Figure{Name: "b", Unit: unitSeconds})
+	fs.declare("two", Figure{Name: "c", Unit: unitPercent})
 	fs.add("c", 1)
 	for _, v := range []float64{5, 3, 4} {
 		fs.add("a", v)
 	}
-	got := fs.measured()
+	got := fs.withValues()
 	if len(got) != 2 || got[0].Name != "a" || got[1].Name != "c" || got[1].Section != "two" {
 		t.Fatalf("measured are %+v, want a and c", got)
 	}

@@ -10,44 +10,44 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// idle watches the sidecars of a cluster in which nothing happens, at the
+// measureIdleSidecars watches the sidecars of a cluster in which nothing happens, at the
 // default probe interval, and shows the largest of the three: one of them is
 // raft's leader. The server counts the statements, in its general log.
-func (s *site) idle(ctx context.Context) error {
-	s.say("idle for %s", s.Idle)
-	if err := s.settled(ctx); err != nil {
+func (s *testbed) measureIdleSidecars(ctx context.Context) error {
+	s.logf("idle for %s", s.Idle)
+	if err := s.waitUntilSettled(ctx); err != nil {
 		return err
 	}
-	before, err := s.sidecars()
+	before, err := s.readSidecarUsage()
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	statements, err := s.statements(ctx, s.Idle)
+	statements, err := s.measureStatementsPerProbe(ctx, s.Idle)
 	if err != nil {
 		return err
 	}
 	took := time.Since(began)
-	after, err := s.sidecars()
+	after, err := s.readSidecarUsage()
 	if err != nil {
 		return err
 	}
 	var rss, anonymous, cpu float64
 	for n, now := range after {
-		rss, anonymous = max(rss, now.rss), max(anonymous, now.anonymous)
-		cpu = max(cpu, (now.cpu-before[n].cpu)/took.Seconds()*100)
+		rss, anonymous = max(rss, now.residentBytes), max(anonymous, now.anonymousBytes)
+		cpu = max(cpu, (now.cpuSeconds-before[n].cpuSeconds)/took.Seconds()*100)
 	}
-	s.note(idleRSS, rss/1e6)
-	s.note(idleAnon, anonymous/1e6)
-	s.note(idleCPU, cpu)
-	s.note(idleStatements, statements)
+	s.recordValue(idleRSS, rss/1e6)
+	s.recordValue(idleAnon, anonymous/1e6)
+	s.recordValue(idleCPU, cpu)
+	s.recordValue(idleStatements, statements)
 	return nil
 }
 
-// usage is what a process uses: bytes, and processor seconds since its start.
-type usage struct{ rss, anonymous, cpu float64 }
+// processUsage is what a process uses: bytes, and processor seconds since its start.
+type processUsage struct{ residentBytes, anonymousBytes, cpuSeconds float64 }
 
-func usageOf(pid int) (usage, error) {
+func readProcessUsage(pid int) (processUsage, error) {
 	var memory procfs.ProcSMapsRollup
 	var stat procfs.ProcStat
 	p, err := procfs.NewProc(pid)
@@ -58,15 +58,15 @@ func usageOf(pid int) (usage, error) {
 		stat, err = p.Stat()
 	}
 	if err != nil {
-		return usage{}, fmt.Errorf("read process statistics: %w", err)
+		return processUsage{}, fmt.Errorf("read process statistics: %w", err)
 	}
-	return usage{rss: float64(memory.Rss), anonymous: float64(memory.Anonymous), cpu: stat.CPUTime()}, nil
+	return processUsage{residentBytes: float64(memory.Rss), anonymousBytes: float64(memory.Anonymous), cpuSeconds: stat.CPUTime()}, nil
 }
 
-func (s *site) sidecars() (map[*lab.Node]usage, error) {
-	all := map[*lab.Node]usage{}
-	for _, n := range s.c.Nodes {
-		u, err := usageOf(n.PID(lab.Sidecar))
+func (s *testbed) readSidecarUsage() (map[*lab.Node]processUsage, error) {
+	all := map[*lab.Node]processUsage{}
+	for _, n := range s.cluster.Nodes {
+		u, err := readProcessUsage(n.PID(lab.Sidecar))
 		if err != nil {
 			return nil, fmt.Errorf("measure the sidecar on %s: %w", n.Name, err)
 		}
@@ -77,13 +77,13 @@ func (s *site) sidecars() (map[*lab.Node]usage, error) {
 
 // sidecarAccount is the lab's, and variables what each probe begins with.
 const (
-	sidecarAccount = "resilver"
-	variables      = "SELECT @@GLOBAL.server\\_id AS"
+	sidecarAccount    = "resilver"
+	probeStartPattern = "SELECT @@GLOBAL.server\\_id AS"
 )
 
-// statements is how many of them the replica's server took from its sidecar
+// measureStatementsPerProbe is how many of them the replica's server took from its sidecar
 // for each probe, those for other things than probes among them.
-func (s *site) statements(ctx context.Context, length time.Duration) (float64, error) {
+func (s *testbed) measureStatementsPerProbe(ctx context.Context, length time.Duration) (float64, error) {
 	n := s.replica
 	if err := n.SQL(ctx, "SET GLOBAL log_output='TABLE'", "SET GLOBAL general_log=ON"); err != nil {
 		return 0, err
@@ -94,11 +94,11 @@ func (s *site) statements(ctx context.Context, length time.Duration) (float64, e
 	if err := n.SQL(ctx, "SET GLOBAL general_log=OFF"); err != nil {
 		return 0, err
 	}
-	all, err := s.logged(ctx, "%")
+	all, err := s.countLoggedStatements(ctx, "%")
 	if err != nil {
 		return 0, err
 	}
-	probes, err := s.logged(ctx, variables+"%")
+	probes, err := s.countLoggedStatements(ctx, probeStartPattern+"%")
 	if err != nil {
 		return 0, err
 	}
@@ -108,8 +108,8 @@ func (s *site) statements(ctx context.Context, length time.Duration) (float64, e
 	return all / probes, nil
 }
 
-// logged counts the statements of the sidecar that are like a pattern.
-func (s *site) logged(ctx context.Context, like string) (float64, error) {
-	return number(ctx, s.replica, "SELECT COUNT(*) FROM mysql.general_log WHERE command_type IN ('Query', 'Execute')"+
+// countLoggedStatements counts the statements of the sidecar that are like a pattern.
+func (s *testbed) countLoggedStatements(ctx context.Context, like string) (float64, error) {
+	return queryNumber(ctx, s.replica, "SELECT COUNT(*) FROM mysql.general_log WHERE command_type IN ('Query', 'Execute')"+
 		" AND user_host LIKE ? AND argument LIKE ?", sidecarAccount+"[%", like)
 }

@@ -28,9 +28,9 @@ type Machine struct {
 	Writes float64 `json:"disk_writes"`
 }
 
-// look describes this machine, and the disk beneath dir. What cannot be told is empty.
-func look(dir string) (Machine, error) {
-	m := Machine{Cores: runtime.NumCPU(), Disk: diskOf(dir), Kernel: said("uname", "-srm"), System: said("sh", "-c", `. /etc/os-release && echo "$PRETTY_NAME"`)}
+// describeMachine describes this machine, and the disk beneath dir. What cannot be told is empty.
+func describeMachine(dir string) (Machine, error) {
+	m := Machine{Cores: runtime.NumCPU(), Disk: describeDisk(dir), Kernel: commandOutput("uname", "-srm"), System: commandOutput("sh", "-c", `. /etc/os-release && echo "$PRETTY_NAME"`)}
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return m, fmt.Errorf("read host information: %w", err)
@@ -44,23 +44,23 @@ func look(dir string) (Machine, error) {
 	if load, err := proc.LoadAvg(); err == nil {
 		m.Load = load.Load1
 	}
-	m.Writes, err = writeSpeed(dir)
+	m.Writes, err = measureWriteSpeed(dir)
 	return m, err
 }
 
-// said is what a program prints, in one line.
-func said(program string, args ...string) string {
+// commandOutput is what a program prints, in one line.
+func commandOutput(program string, args ...string) string {
 	out, _ := exec.Command(program, args...).Output()
 	return strings.Join(strings.Fields(string(out)), " ")
 }
 
-// diskOf is the device and file system that a directory lies on.
-func diskOf(dir string) string {
-	return strings.ReplaceAll(said("findmnt", "--noheadings", "--nofsroot", "--output", "SOURCE,FSTYPE", "--target", dir), " ", ", ")
+// describeDisk is the device and file system that a directory lies on.
+func describeDisk(dir string) string {
+	return strings.ReplaceAll(commandOutput("findmnt", "--noheadings", "--nofsroot", "--output", "SOURCE,FSTYPE", "--target", dir), " ", ", ")
 }
 
-// writeSpeed writes a file and syncs it.
-func writeSpeed(dir string) (speed float64, err error) {
+// measureWriteSpeed writes a file and syncs it.
+func measureWriteSpeed(dir string) (speed float64, err error) {
 	const size = 256 << 20
 	file, err := os.CreateTemp(dir, "speed-")
 	if err != nil {

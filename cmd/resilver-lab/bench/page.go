@@ -15,84 +15,84 @@ import (
 //go:embed performance.md.tmpl
 var pageText string
 
-var page = template.Must(template.New("performance.md").Parse(pageText))
+var pageTemplate = template.Must(template.New("performance.md").Parse(pageText))
 
 // Document writes the page of performance from the results of runs, one an
 // engine and part; they may be of different days.
 func Document(results []*Result) ([]byte, error) {
-	byPart := map[string]topic{}
+	byPart := map[string]partResults{}
 	for _, r := range results {
-		byPart[r.part()] = append(byPart[r.part()], r)
+		byPart[r.partName()] = append(byPart[r.partName()], r)
 	}
 	var text bytes.Buffer
-	if err := page.Execute(&text, byPart); err != nil {
+	if err := pageTemplate.Execute(&text, byPart); err != nil {
 		return nil, fmt.Errorf("write the document: %w", err)
 	}
 	return text.Bytes(), nil
 }
 
-// line is a table row on the page: a label and the figure it shows.
-type line struct {
-	text   string
+// pageRow is a table row on the page: a label and the figure it shows.
+type pageRow struct {
+	label  string
 	figure Figure
 }
 
-// linesBySize repeats each line for the small and the large data size.
-func linesBySize(o *Options, lines []line) []line {
-	var sized []line
+// rowsForEachSize repeats each line for the small and the large data size.
+func rowsForEachSize(o *Options, lines []pageRow) []pageRow {
+	var sized []pageRow
 	for _, l := range lines {
-		for _, mb := range slices.Compact(o.sizes()) {
-			text := fmt.Sprintf("%s, %d MB", l.text, mb)
-			sized = append(sized, line{text, l.figure.of(mb)})
+		for _, mb := range slices.Compact(o.dataSizes()) {
+			text := fmt.Sprintf("%s, %d MB", l.label, mb)
+			sized = append(sized, pageRow{text, l.figure.atSize(mb)})
 		}
 	}
 
 	return sized
 }
 
-// topic is the runs of one part. Its exported methods are the template's.
-type topic []*Result
+// partResults is the runs of one part. Its exported methods are the template's.
+type partResults []*Result
 
 // First is the run whose sizes the page names.
-func (t topic) First() *Result { return t[0] }
+func (t partResults) First() *Result { return t[0] }
 
 // Part is its name.
-func (t topic) Part() string { return t[0].part() }
+func (t partResults) Part() string { return t[0].partName() }
 
 // Table has the medians of the part's lines, a column for each run.
-func (t topic) Table() (string, error) { return t.table(medianText) }
+func (t partResults) Table() (string, error) { return t.formatPartTable(formatMedian) }
 
 // IdleTable has the figures of idle sidecars, which the runs of the copy part include.
-func (t topic) IdleTable() string { return t.tableOf(idleLines, medianText) }
+func (t partResults) IdleTable() string { return t.formatTable(idlePageRows, formatMedian) }
 
-func medianText(f *Figure) string { return quantity(f.Median, f.Unit) }
+func formatMedian(f *Figure) string { return formatQuantity(f.Median, f.Unit) }
 
 // TableWithSpread is Table with the lowest and the highest round after each median.
-func (t topic) TableWithSpread() (string, error) {
-	return t.table(func(f *Figure) string {
-		return fmt.Sprintf("%s (%.0f–%.0f)", quantity(f.Median, f.Unit), slices.Min(f.Values), slices.Max(f.Values))
+func (t partResults) TableWithSpread() (string, error) {
+	return t.formatPartTable(func(f *Figure) string {
+		return fmt.Sprintf("%s (%.0f–%.0f)", formatQuantity(f.Median, f.Unit), slices.Min(f.Values), slices.Max(f.Values))
 	})
 }
 
-func (t topic) table(format func(*Figure) string) (string, error) {
-	p, err := partNamed(t.Part())
+func (t partResults) formatPartTable(format func(*Figure) string) (string, error) {
+	p, err := findPart(t.Part())
 	if err != nil {
 		return "", err
 	}
-	return t.tableOf(p.lines(t[0].options()), format), nil
+	return t.formatTable(p.pageRows(t[0].options()), format), nil
 }
 
-func (t topic) tableOf(lines []line, format func(*Figure) string) string {
+func (t partResults) formatTable(lines []pageRow, format func(*Figure) string) string {
 	out := table.Table{{""}}
 	for _, r := range t {
 		out[0] = append(out[0], r.Server)
 	}
 	for _, l := range lines {
-		row := []string{l.text}
+		row := []string{l.label}
 		measured := false
 		for _, r := range t {
 			cell := table.Missing
-			if f := figures(r.Figures).measured().find(l.figure.Name); f != nil {
+			if f := figures(r.Figures).withValues().find(l.figure.Name); f != nil {
 				cell = format(f)
 				measured = true
 			}
@@ -107,13 +107,13 @@ func (t topic) tableOf(lines []line, format func(*Figure) string) string {
 }
 
 // Origin states the date, rounds and hardware of the runs, once if they are the same.
-func (t topic) Origin() string {
+func (t partResults) Origin() string {
 	var each []string
 	for i, r := range t {
 		m := r.Machine
 		text := fmt.Sprintf("Measured on %s in %d rounds (%s, %d cores, %.0f GB RAM)", r.Time.Format(time.DateOnly), r.Rounds, m.Processor, m.Cores, m.Memory/1e9)
 		ownLoad := i > 0 && r.Part == OfCommit // the clients of the run before saturate the machine
-		if m.Load > busy*float64(m.Cores) && !ownLoad {
+		if m.Load > busyLoadPerCore*float64(m.Cores) && !ownLoad {
 			text += fmt.Sprintf(". The machine was busy with other work (load average %.0f)", m.Load)
 		}
 		each = append(each, text)
@@ -121,9 +121,9 @@ func (t topic) Origin() string {
 	return strings.Join(slices.Compact(each), ". ")
 }
 
-// busy is the load average for each core above which others must have used the machine: the
+// busyLoadPerCore is the load average for each core above which others must have used the machine: the
 // run before alone leaves about two.
-const busy = 3
+const busyLoadPerCore = 3
 
 // Text is a result for a terminal: all figures with their rounds, a table for each section, then
 // the goals.
@@ -136,15 +136,15 @@ func (r *Result) Text() string {
 		}
 		var rounds []string
 		for _, v := range f.Values {
-			text, _, _ := strings.Cut(quantity(v, f.Unit), " ")
+			text, _, _ := strings.Cut(formatQuantity(v, f.Unit), " ")
 			rounds = append(rounds, text)
 		}
-		tables[at].Add(f.Text, quantity(f.Median, f.Unit), strings.Join(rounds, " · "))
+		tables[at].Add(f.Text, formatQuantity(f.Median, f.Unit), strings.Join(rounds, " · "))
 	}
 	if len(r.Verdicts) > 0 {
 		goals := table.Table{{"Goals", r.Server, "target"}}
 		for _, v := range r.Verdicts {
-			goals.Add(v.Goal, v.value(), v.Want(), v.Word())
+			goals.Add(v.Goal, v.formatValue(), v.Want(), v.Word())
 		}
 		tables = append(tables, goals)
 	}

@@ -11,8 +11,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-func resultOf(engine string) *Result {
-	fs := perfect(engine)
+func copyResult(engine string) *Result {
+	fs := passingCopyFigures(engine)
 	for i := range fs {
 		if len(fs[i].Values) == 0 {
 			fs.add(fs[i].Name, 1.5)
@@ -21,13 +21,13 @@ func resultOf(engine string) *Result {
 	return &Result{Engine: engine, Server: engine + " 1.2.3", Resilver: "resilver 0.4", Command: "resilver-lab bench --data 2GiB",
 		Time: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Took: 600, DataMB: 2147, SmallMB: 209, PoolMB: 1073, Rounds: 3, Rate: 500, Soak: 10, Idle: 60,
 		Machine: Machine{Kernel: "Linux 6", System: "Debian", Processor: "EPYC", Cores: 2, Memory: 25e9, Disk: "/dev/vda, ext4", Writes: 9e8},
-		Figures: fs.measured(), Verdicts: judge(copyGoals(nil), engine, fs)}
+		Figures: fs.withValues(), Verdicts: evaluateGoals(copyGoals(nil), engine, fs)}
 }
 
-// TestDocument: the page names the machine and the command, has the engines side by side, and
+// TestPageAndTextShowResults: the page names the machine and the command, has the engines side by side, and
 // comes out the same from the JSON of the runs. The terminal has every figure and goal.
-func TestDocument(t *testing.T) {
-	results := []*Result{resultOf(lab.MySQL), resultOf(lab.MariaDB)}
+func TestPageAndTextShowResults(t *testing.T) {
+	results := []*Result{copyResult(lab.MySQL), copyResult(lab.MariaDB)}
 	page, err := Document(results)
 	if err != nil {
 		t.Fatal(err)
@@ -41,12 +41,12 @@ func TestDocument(t *testing.T) {
 	for _, r := range results {
 		printed := strings.Join(strings.Fields(r.Text()), " ")
 		for _, f := range r.Figures {
-			if row := f.Text + " " + quantity(f.Median, f.Unit); !strings.Contains(printed, row) {
+			if row := f.Text + " " + formatQuantity(f.Median, f.Unit); !strings.Contains(printed, row) {
 				t.Errorf("the text has no row %q", row)
 			}
 		}
 		for _, v := range r.Verdicts {
-			if row := v.Goal + " " + v.value() + " " + v.Want() + " met"; !strings.Contains(printed, row) {
+			if row := v.Goal + " " + v.formatValue() + " " + v.Want() + " met"; !strings.Contains(printed, row) {
 				t.Errorf("the text has no row %q", row)
 			}
 		}
@@ -66,23 +66,23 @@ func TestDocument(t *testing.T) {
 }
 
 func TestTextReportsMissedGoals(t *testing.T) {
-	r := resultOf(lab.MySQL)
+	r := copyResult(lab.MySQL)
 	r.Verdicts[0].Met = false
 	r.Verdicts[1].Measured, r.Verdicts[1].Met = false, false
 
 	printed := strings.Join(strings.Fields(r.Text()), " ")
 	for i, word := range []string{"NOT met", "not measured"} {
 		v := r.Verdicts[i]
-		row := v.Goal + " " + v.value() + " " + v.Want() + " " + word
+		row := v.Goal + " " + v.formatValue() + " " + v.Want() + " " + word
 		if !strings.Contains(printed, row) {
 			t.Errorf("the text has no row %q", row)
 		}
 	}
 }
 
-// TestParts: results of several parts make one page, a table each and one of idle sidecars, in whatever order they come.
-func TestParts(t *testing.T) {
-	page, err := Document([]*Result{repaired(lab.MySQL), resultOf(lab.MySQL), repaired(lab.MariaDB)})
+// TestPageHasOneTablePerPart: results of several parts make one page, a table each and one of idle sidecars, in whatever order they come.
+func TestPageHasOneTablePerPart(t *testing.T) {
+	page, err := Document([]*Result{passingRepairResult(lab.MySQL), copyResult(lab.MySQL), passingRepairResult(lab.MariaDB)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,8 +93,8 @@ func TestParts(t *testing.T) {
 	}
 }
 
-// TestPageIsOfResults: the page in docs is the one that the kept results make.
-func TestPageIsOfResults(t *testing.T) {
+// TestManualPageMatchesStoredResults: the page in docs is the one that the kept results make.
+func TestManualPageMatchesStoredResults(t *testing.T) {
 	var all []*Result
 	for _, part := range Parts() {
 		text, err := os.ReadFile(filepath.Join("results", part+".json"))

@@ -18,22 +18,22 @@ type replicationMode struct {
 }
 
 var (
-	asynchronous = replicationMode{id: "async", label: "asynchronous"}
-	handMade     = replicationMode{id: "manual", label: "hand-made semi-sync"}
-	managed      = replicationMode{id: "managed", label: "managed semi-sync"}
+	asynchronous    = replicationMode{id: "async", label: "asynchronous"}
+	manualSemiSync  = replicationMode{id: "manual", label: "hand-made semi-sync"}
+	managedSemiSync = replicationMode{id: "managed", label: "managed semi-sync"}
 
-	replicationModes = []replicationMode{asynchronous, handMade, managed}
+	replicationModes = []replicationMode{asynchronous, manualSemiSync, managedSemiSync}
 )
 
 // commitClients is the concurrency at which throughput is measured.
 const commitClients = 16
 
 func (m replicationMode) latency() Figure {
-	return Figure{Name: "commit.latency." + m.id, Text: "Latency, " + m.label, Unit: microseconds}
+	return Figure{Name: "commit.latency." + m.id, Text: "Latency, " + m.label, Unit: unitMicroseconds}
 }
 
 func (m replicationMode) throughput() Figure {
-	return Figure{Name: "commit.throughput." + m.id, Text: "Throughput, " + m.label, Unit: perSecond}
+	return Figure{Name: "commit.throughput." + m.id, Text: "Throughput, " + m.label, Unit: unitCommitsPerSecond}
 }
 
 func commitFigures(*Options) (fs figures) {
@@ -46,9 +46,9 @@ func commitFigures(*Options) (fs figures) {
 	return fs
 }
 
-func commitLines(o *Options) (lines []line) {
+func commitPageRows(o *Options) (lines []pageRow) {
 	for _, f := range commitFigures(o) {
-		lines = append(lines, line{text: f.Text, figure: f})
+		lines = append(lines, pageRow{label: f.Text, figure: f})
 	}
 	return lines
 }
@@ -56,53 +56,53 @@ func commitLines(o *Options) (lines []line) {
 // commitGoals allow 5% for noise.
 func commitGoals(*Options) []goal {
 	return []goal{
-		{text: "latency, managed to hand-made", value: ratio(managed.latency(), handMade.latency()), limit: 1.05, unit: times},
-		{text: "throughput, managed to hand-made", value: ratio(managed.throughput(), handMade.throughput()), limit: 0.95, atLeast: true, unit: times},
+		{text: "latency, managed to hand-made", value: medianRatio(managedSemiSync.latency(), manualSemiSync.latency()), limit: 1.05, unit: unitRatio},
+		{text: "throughput, managed to hand-made", value: medianRatio(managedSemiSync.throughput(), manualSemiSync.throughput()), limit: 0.95, atLeast: true, unit: unitRatio},
 	}
 }
 
 var commitSettings = map[string]string{"policy.open_primary": "auto", "policy.failover": "auto"}
 
-// commitCosts changes one cluster between the modes, so that all of them run on the same servers and data.
-func (b *bench) commitCosts(ctx context.Context) error {
+// runCommitPart changes one cluster between the modes, so that all of them run on the same servers and data.
+func (b *bench) runCommitPart(ctx context.Context) error {
 	b.result.DataMB = b.SmallMB
-	return b.withLab(ctx, b.SmallMB, func(s *site, ctx context.Context) error {
-		if err := s.enterMode(ctx, managed); err != nil { // loads the plugins
+	return b.withLab(ctx, b.SmallMB, func(s *testbed, ctx context.Context) error {
+		if err := s.enterMode(ctx, managedSemiSync); err != nil { // loads the plugins
 			return err
 		}
 
-		var measures []measure
+		var measures []measurement
 		for _, mode := range replicationModes {
 			run := func(ctx context.Context) error { return s.measureCommits(ctx, mode) }
-			measures = append(measures, measure{on: s, name: mode.label, run: run})
+			measures = append(measures, measurement{testbed: s, name: mode.label, run: run})
 		}
-		return s.rounds(ctx, "commits", measures...)
+		return s.runRounds(ctx, "commits", measures...)
 	})
 }
 
-func (s *site) measureCommits(ctx context.Context, mode replicationMode) error {
+func (s *testbed) measureCommits(ctx context.Context, mode replicationMode) error {
 	if err := s.enterMode(ctx, mode); err != nil {
 		return err
 	}
 	const acknowledgedCommits = "Rpl_semi_sync_%_yes_tx"
-	before, err := s.status(ctx, s.primary, acknowledgedCommits)
+	before, err := s.sumStatusVariables(ctx, s.primary, acknowledgedCommits)
 	if err != nil {
 		return err
 	}
 
-	single, err := s.commitRate(ctx, 1)
+	single, err := s.measureCommitRate(ctx, 1)
 	if err == nil {
-		err = s.caughtUp(ctx, s.replica, s.donor)
+		err = s.waitForCatchUp(ctx, s.replica, s.donor)
 	}
 	if err != nil {
 		return err
 	}
-	concurrent, err := s.commitRate(ctx, commitClients)
+	concurrent, err := s.measureCommitRate(ctx, commitClients)
 	if err != nil {
 		return err
 	}
 
-	after, err := s.status(ctx, s.primary, acknowledgedCommits)
+	after, err := s.sumStatusVariables(ctx, s.primary, acknowledgedCommits)
 	if err != nil {
 		return err
 	}
@@ -110,13 +110,13 @@ func (s *site) measureCommits(ctx context.Context, mode replicationMode) error {
 		return fmt.Errorf("the mode was not in force: replicas acknowledged %.0f commits", after-before)
 	}
 
-	s.note(mode.latency(), 1e6/single)
-	s.note(mode.throughput(), concurrent)
+	s.recordValue(mode.latency(), 1e6/single)
+	s.recordValue(mode.throughput(), concurrent)
 	return nil
 }
 
-// commitRate returns the commits per second of clients that insert single rows without a pause.
-func (s *site) commitRate(ctx context.Context, clients int) (float64, error) {
+// measureCommitRate returns the commits per second of clients that insert single rows without a pause.
+func (s *testbed) measureCommitRate(ctx context.Context, clients int) (float64, error) {
 	duration := max(s.Soak, time.Second)
 	ctx, cancel := context.WithTimeout(ctx, duration+time.Minute)
 	defer cancel()
@@ -144,30 +144,30 @@ func (s *site) commitRate(ctx context.Context, clients int) (float64, error) {
 }
 
 // enterMode returns once both replicas replicate in this mode.
-func (s *site) enterMode(ctx context.Context, mode replicationMode) error {
+func (s *testbed) enterMode(ctx context.Context, mode replicationMode) error {
 	policy := "manual"
-	if mode == managed {
+	if mode == managedSemiSync {
 		policy = "auto"
 	}
 	if err := s.primary.Ask(ctx, new(struct{}), "config", "set", "policy.semi_sync="+policy); err != nil {
 		return err
 	}
-	if mode == managed {
-		return s.primary.WaitLossless(ctx, bootDeadline)
+	if mode == managedSemiSync {
+		return s.primary.WaitLossless(ctx, bootTimeout)
 	}
 
-	err := lab.WaitFor(ctx, bootDeadline, "the end of managed semi-sync", func(ctx context.Context) (bool, string) {
+	err := lab.WaitFor(ctx, bootTimeout, "the end of managed semi-sync", func(ctx context.Context) (bool, string) {
 		status, err := s.primary.Status(ctx)
 		return err == nil && status.SemiSync == nil, fmt.Sprint(status.SemiSync, err)
 	})
 	if err != nil {
 		return err
 	}
-	return s.setSemiSyncByHand(ctx, mode == handMade)
+	return s.setSemiSyncManually(ctx, mode == manualSemiSync)
 }
 
-// setSemiSyncByHand applies the settings of docs/semi-sync-manual.md, or turns both sides off.
-func (s *site) setSemiSyncByHand(ctx context.Context, on bool) error {
+// setSemiSyncManually applies the settings of docs/semi-sync-manual.md, or turns both sides off.
+func (s *testbed) setSemiSyncManually(ctx context.Context, on bool) error {
 	source, replica := "SET GLOBAL rpl_semi_sync_source_", "SET GLOBAL rpl_semi_sync_replica_"
 	if s.Engine == lab.MariaDB {
 		source, replica = "SET GLOBAL rpl_semi_sync_master_", "SET GLOBAL rpl_semi_sync_slave_"
@@ -186,8 +186,8 @@ func (s *site) setSemiSyncByHand(ctx context.Context, on bool) error {
 		return err
 	}
 
-	return lab.WaitFor(ctx, bootDeadline, "the replicas to reconnect", func(ctx context.Context) (bool, string) {
-		connected, err := s.status(ctx, s.primary, "Rpl_semi_sync_%_clients")
+	return lab.WaitFor(ctx, bootTimeout, "the replicas to reconnect", func(ctx context.Context) (bool, string) {
+		connected, err := s.sumStatusVariables(ctx, s.primary, "Rpl_semi_sync_%_clients")
 		return err == nil && connected == clients, fmt.Sprint(connected, err)
 	})
 }

@@ -9,14 +9,14 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// TestRejoinGoals: an old primary that needs no copy must be back before one that does.
-func TestRejoinGoals(t *testing.T) {
+// TestRejoinMustBeFasterThanRebuild: an old primary that needs no copy must be back before one that does.
+func TestRejoinMustBeFasterThanRebuild(t *testing.T) {
 	for own, met := range map[float64]bool{5: true, 15: false} {
 		fs := rejoinFigures(&Options{SmallMB: 20, DataMB: 200})
-		fs.add(homeClean.of(200).Name, 4)
-		fs.add(homeOwn.of(200).Name, own)
-		fs.add(homeCopied.of(200).Name, 10)
-		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", SmallMB: 20, DataMB: 200, Figures: fs, Verdicts: judge(rejoinGoals(&Options{DataMB: 200}), lab.MariaDB, fs)}
+		fs.add(rejoinClean.atSize(200).Name, 4)
+		fs.add(rejoinErrant.atSize(200).Name, own)
+		fs.add(rejoinByRebuild.atSize(200).Name, 10)
+		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", SmallMB: 20, DataMB: 200, Figures: fs, Verdicts: evaluateGoals(rejoinGoals(&Options{DataMB: 200}), lab.MariaDB, fs)}
 		if r.Met() != met {
 			t.Errorf("%v s with transactions of its own, 10 s for a copy: %+v", own, r.Verdicts)
 		}
@@ -27,15 +27,15 @@ func TestRejoinGoals(t *testing.T) {
 	}
 }
 
-// TestChanges: each is of a row that every table of that size has.
-func TestChanges(t *testing.T) {
-	if got := (&site{mb: 1}).changes(ownTransactions); len(got) != ownTransactions || got[0] == got[1] {
+// TestSingleRowUpdatesFitTheSmallestTable: each is of a row that every table of that size has.
+func TestSingleRowUpdatesFitTheSmallestTable(t *testing.T) {
+	if got := (&testbed{sizeMB: 1}).singleRowUpdates(errantTransactionCount); len(got) != errantTransactionCount || got[0] == got[1] {
 		t.Errorf("%d changes: %.200v", len(got), got)
 	}
 }
 
-// TestAppendOption: the line has a line of its own, whatever the file ends with.
-func TestAppendOption(t *testing.T) {
+// TestAppendOptionStartsANewLine: the line has a line of its own, whatever the file ends with.
+func TestAppendOptionStartsANewLine(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "my.cnf")
 	if err := os.WriteFile(file, []byte("[mysqld]\nport=1"), 0o600); err != nil {
 		t.Fatal(err)

@@ -15,96 +15,96 @@ import (
 	"resilver/watchdog/model"
 )
 
-// manyRows are lost at once in the smallest table.
-const manyRows = 10_000
+// largeRepairRows are lost at once in the smallest table.
+const largeRepairRows = 10_000
 
 // What is measured at each size of the table, but for the last one. From the lease to serving is
 // from started to ended of the history, for a copy too.
 var (
-	rowRepaired  = Figure{Name: "row.repaired", Text: "repair of one missing row", Unit: seconds}
-	rowRestart   = Figure{Name: "row.restart", Text: "graceful restart", Unit: seconds}
-	rowDirty     = Figure{Name: "row.dirty", Text: "dirty pages before the restart", Unit: pages}
-	rowCopied    = Figure{Name: "row.copied", Text: "full rebuild", Unit: seconds}
-	rowCompared  = Figure{Name: "row.compared", Text: "background scan after the repair", Unit: seconds}
-	manyRepaired = Figure{Name: "many.repaired", Text: "repair of 10,000 scattered rows", Unit: seconds}
+	repairOneRow             = Figure{Name: "row.repaired", Text: "repair of one missing row", Unit: unitSeconds}
+	repairBaselineRestart    = Figure{Name: "row.restart", Text: "graceful restart", Unit: unitSeconds}
+	repairBaselineDirtyPages = Figure{Name: "row.dirty", Text: "dirty pages before the restart", Unit: unitPages}
+	repairBaselineRebuild    = Figure{Name: "row.copied", Text: "full rebuild", Unit: unitSeconds}
+	repairBackgroundScan     = Figure{Name: "row.compared", Text: "background scan after the repair", Unit: unitSeconds}
+	repairManyRows           = Figure{Name: "many.repaired", Text: "repair of 10,000 scattered rows", Unit: unitSeconds}
 )
 
 // repairFigures are in the order in which they are printed.
 func repairFigures(o *Options) (fs figures) {
-	for i, mb := range o.sizes() {
-		list := []Figure{rowRepaired.of(mb), rowRestart.of(mb), rowDirty.of(mb), rowCopied.of(mb), rowCompared.of(mb)}
+	for i, mb := range o.dataSizes() {
+		list := []Figure{repairOneRow.atSize(mb), repairBaselineRestart.atSize(mb), repairBaselineDirtyPages.atSize(mb), repairBaselineRebuild.atSize(mb), repairBackgroundScan.atSize(mb)}
 		if i == 0 {
-			list = slices.Insert(list, 1, manyRepaired.of(mb))
+			list = slices.Insert(list, 1, repairManyRows.atSize(mb))
 		}
 		fs.declare(fmt.Sprintf("%d MB table", mb), list...)
 	}
 	return fs
 }
 
-func repairLines(o *Options) []line {
-	return linesBySize(o, []line{
-		{"Repair of one missing row", rowRepaired},
-		{"Repair of 10,000 scattered rows", manyRepaired},
-		{"Background scan after the repair", rowCompared},
-		{"Graceful restart", rowRestart},
-		{"Full rebuild", rowCopied},
+func repairPageRows(o *Options) []pageRow {
+	return rowsForEachSize(o, []pageRow{
+		{"Repair of one missing row", repairOneRow},
+		{"Repair of 10,000 scattered rows", repairManyRows},
+		{"Background scan after the repair", repairBackgroundScan},
+		{"Graceful restart", repairBaselineRestart},
+		{"Full rebuild", repairBaselineRebuild},
 	})
 }
 
 // repairGoals are the project's for the repair of single rows.
 func repairGoals(o *Options) []goal {
-	smallest, largest := rowRepaired.of(o.SmallMB), rowRepaired.of(o.DataMB)
+	smallest, largest := repairOneRow.atSize(o.SmallMB), repairOneRow.atSize(o.DataMB)
 	return []goal{
-		{"repair of one row in the large table", nil, plain(largest), 1, false, seconds},
-		{"repair of one row in the large table, relative to the small table", nil, ratio(largest, smallest), 1.25, false, times},
+		{"repair of one row in the large table", nil, medianValue(largest), 1, false, unitSeconds},
+		{"repair of one row in the large table, relative to the small table", nil, medianRatio(largest, smallest), 1.25, false, unitRatio},
 	}
 }
 
-// repairs measures how lost rows are repaired, in a small table and in a large one.
+// runRepairPart measures how lost rows are repaired, in a small table and in a large one.
 // Their labs stand side by side, so that they take turns: what else the machine does
 // slows both.
-func (b *bench) repairs(ctx context.Context) error {
-	if b.DataMB <= b.SmallMB || b.SmallMB*lab.RowsPerMB < manyRows {
-		return fmt.Errorf("invalid table sizes %d MB and %d MB: the second must be larger, and the first must hold at least %d rows", b.SmallMB, b.DataMB, manyRows)
+func (b *bench) runRepairPart(ctx context.Context) error {
+	if b.DataMB <= b.SmallMB || b.SmallMB*lab.RowsPerMB < largeRepairRows {
+		return fmt.Errorf("invalid table sizes %d MB and %d MB: the second must be larger, and the first must hold at least %d rows", b.SmallMB, b.DataMB, largeRepairRows)
 	}
-	return b.withLab(ctx, b.SmallMB, func(small *site, ctx context.Context) error {
-		return b.withLab(ctx, b.DataMB, func(large *site, ctx context.Context) error {
-			if err := b.rounds(ctx, "one row", small.repairOf(1, rowRepaired), large.repairOf(1, rowRepaired)); err != nil {
+	return b.withLab(ctx, b.SmallMB, func(small *testbed, ctx context.Context) error {
+		return b.withLab(ctx, b.DataMB, func(large *testbed, ctx context.Context) error {
+			if err := b.runRounds(ctx, "one row", small.rowRepair(1, repairOneRow), large.rowRepair(1, repairOneRow)); err != nil {
 				return err
 			}
 			// Once is enough for the rest: no goal goes by the time that it takes.
-			rest := []measure{small.repairOf(manyRows, manyRepaired)}
-			for _, s := range []*site{small, large} {
-				rest = append(rest, s.used(rowDirty.of(s.mb), s.restarts(rowRestart.of(s.mb), noFigure)), measure{s, "copy", s.copiesAll})
+			rest := []measurement{small.rowRepair(largeRepairRows, repairManyRows)}
+			for _, s := range []*testbed{small, large} {
+				rest = append(rest, s.withDirtyPages(repairBaselineDirtyPages.atSize(s.sizeMB), s.gracefulRestart(repairBaselineRestart.atSize(s.sizeMB), noFigure)), measurement{s, "copy", s.measureBaselineRebuild})
 			}
-			return b.once(ctx, rest...)
+			return b.runOnce(ctx, rest...)
 		})
 	})
 }
 
-// repairOf has the replica lose rows that lie far from each other, and all of them
+// rowRepair has the replica lose rows that lie far from each other, and all of them
 // changed at the primary, until it has healed by itself. It ends once the table was
 // compared, which would disturb what is measured next.
-func (s *site) repairOf(rows int, f Figure) measure {
-	return measure{s, fmt.Sprintf("%s, %d MB", f.Text, s.mb), func(ctx context.Context) error {
+func (s *testbed) rowRepair(rows int, f Figure) measurement {
+	return measurement{s, fmt.Sprintf("%s, %d MB", f.Text, s.sizeMB), func(ctx context.Context) error {
 		begin := time.Now()
 		if err := s.breakOnMissingRows(ctx, rows); err != nil {
 			return err
 		}
-		r, err := s.healed(ctx, begin)
+		r, err := s.waitForHealing(ctx, begin)
 		if err != nil {
 			return err
 		}
 		if r.Method != model.MethodRepair || r.Repaired.Added != rows {
 			return fmt.Errorf("expected a repair of %d rows, got method %s: %v", rows, r.Method, r.Repaired)
 		}
-		s.noteHeal(f.of(s.mb), r)
-		err = lab.Poll(ctx, healDeadline, slowPace, "the table scan to finish", func(context.Context) (bool, string) {
+		s.recordHealingTime(f.atSize(s.sizeMB), r)
+		err = lab.Poll(ctx, healTimeout, slowPollInterval, "the table scan to finish", func(context.Context) (bool, string) {
 			_, err := os.Lstat(filepath.Join(s.replica.Datadir, datadir.RepairMarkerName))
 			return errors.Is(err, fs.ErrNotExist), fmt.Sprint(err)
 		})
 		if err == nil && rows == 1 {
-			s.noteTime(rowCompared.of(s.mb), time.Since(r.Ended.Time))
+			s.recordDuration(repairBackgroundScan.atSize(s.sizeMB), time.Since(r.Ended.Time))
 		}
 		return err
 	}}
@@ -112,11 +112,11 @@ func (s *site) repairOf(rows int, f Figure) measure {
 
 // breakOnMissingRows deletes rows on the replica and updates them on the primary. Healing is paused meanwhile:
 // if the primary stalls, a repair could otherwise finish before the last update, and cover only some of the rows.
-func (s *site) breakOnMissingRows(ctx context.Context, rows int) error {
+func (s *testbed) breakOnMissingRows(ctx context.Context, rows int) error {
 	var deletes, updates []string
-	for _, where := range s.spread(rows, 100) {
+	for _, where := range s.whereEvenlySpacedRows(rows, 100) {
 		deletes = append(deletes, "DELETE FROM lab.bulk"+where)
-		updates = append(updates, touch+where)
+		updates = append(updates, updateBulkRows+where)
 	}
 
 	if err := s.replica.Run(ctx, "pause", "--reason", "benchmark setup"); err != nil {
@@ -131,16 +131,16 @@ func (s *site) breakOnMissingRows(ctx context.Context, rows int) error {
 	return s.replica.Run(ctx, "resume")
 }
 
-// copiesAll rebuilds the same replica by a copy, as an operator's word always does.
-func (s *site) copiesAll(ctx context.Context) error {
+// measureBaselineRebuild rebuilds the same replica by a copy, as an operator's word always does.
+func (s *testbed) measureBaselineRebuild(ctx context.Context) error {
 	r, err := s.rebuildFrom(ctx, s.donor)
 	if err == nil {
-		s.noteHeal(rowCopied.of(s.mb), r)
+		s.recordHealingTime(repairBaselineRebuild.atSize(s.sizeMB), r)
 	}
 	return err
 }
 
-func (s *site) noteHeal(f Figure, r *model.Record) {
-	s.noteTime(f, r.Ended.Sub(r.Started.Time))
-	s.saySteps(r)
+func (s *testbed) recordHealingTime(f Figure, r *model.Record) {
+	s.recordDuration(f, r.Ended.Sub(r.Started.Time))
+	s.logStepDurations(r)
 }

@@ -9,15 +9,15 @@ import (
 	"resilver/cmd/resilver-lab/ledger"
 )
 
-// scanned is a result of comparisons that meets each goal at its limit, but for what is given.
-func scanned(engine string, given map[string]float64) *Result {
+// scanResult is a result of comparisons that meets each goal at its limit, but for what is given.
+func scanResult(engine string, given map[string]float64) *Result {
 	fs := scanFigures(&Options{Engine: engine})
 	for i := range fs {
 		value := 10.0
 		switch fs[i].Name {
-		case byScan.commit.Name:
+		case resilverScan.commitLatency.Name:
 			value = 30
-		case byTool.commit.Name:
+		case perconaScan.commitLatency.Name:
 			value = 50
 		}
 		if v, there := given[fs[i].Name]; there {
@@ -26,16 +26,16 @@ func scanned(engine string, given map[string]float64) *Result {
 		fs.add(fs[i].Name, value)
 	}
 	return &Result{Part: OfScan, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only scan", Rounds: 1,
-		Figures: fs, Verdicts: judge(scanGoals(nil), engine, fs)}
+		Figures: fs, Verdicts: evaluateGoals(scanGoals(nil), engine, fs)}
 }
 
-// TestScanGoals: each is met at its limit, and missed beyond it.
-func TestScanGoals(t *testing.T) {
-	if r := scanned(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals(nil)) {
+// TestScanGoalsAreMetOnlyUpToTheirLimits: each is met at its limit, and missed beyond it.
+func TestScanGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
+	if r := scanResult(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals(nil)) {
 		t.Errorf("%+v", r.Verdicts)
 	}
-	for goal, name := range []string{byScan.time.Name, byScan.commit.Name, byScan.busy.Name} {
-		for i, v := range scanned(lab.MariaDB, map[string]float64{name: 31}).Verdicts {
+	for goal, name := range []string{resilverScan.duration.Name, resilverScan.commitLatency.Name, resilverScan.durationLoaded.Name} {
+		for i, v := range scanResult(lab.MariaDB, map[string]float64{name: 31}).Verdicts {
 			if v.Met == (i == goal) {
 				t.Errorf("with %s at 31, %q is %s", name, v.Goal, v.Word())
 			}
@@ -43,66 +43,66 @@ func TestScanGoals(t *testing.T) {
 	}
 }
 
-// TestLongerCommits: where commits hardly take longer beside either, noise is not held against
+// TestAddedLatencyRatioIgnoresNoise: where commits hardly take longer beside either, noise is not held against
 // noise, and nothing is judged that was not measured.
-func TestLongerCommits(t *testing.T) {
+func TestAddedLatencyRatioIgnoresNoise(t *testing.T) {
 	for _, c := range []struct{ without, ours, theirs, want float64 }{
 		{10, 30, 50, 0.5}, {10, 9, 50, 0}, {10, 11, 10.1, 0.5}, {10, 14, 8, 2},
 	} {
 		fs := scanFigures(&Options{Engine: lab.MariaDB})
-		fs.add(noScan.commit.Name, c.without)
-		fs.add(byScan.commit.Name, c.ours)
-		if _, measured := longerCommits(fs); measured {
+		fs.add(noScan.commitLatency.Name, c.without)
+		fs.add(resilverScan.commitLatency.Name, c.ours)
+		if _, measured := addedLatencyRatio(fs); measured {
 			t.Error("judged without the other's commits")
 		}
-		fs.add(byTool.commit.Name, c.theirs)
-		if got, measured := longerCommits(fs); got != c.want || !measured {
+		fs.add(perconaScan.commitLatency.Name, c.theirs)
+		if got, measured := addedLatencyRatio(fs); got != c.want || !measured {
 			t.Errorf("%+v: %v, %t", c, got, measured)
 		}
 	}
 }
 
-// TestScanPage: the other tool is MariaDB's alone.
-func TestScanPage(t *testing.T) {
-	page, err := Document([]*Result{scanned(lab.MySQL, nil), scanned(lab.MariaDB, nil)})
+// TestPageShowsChecksumToolOnlyForMariaDB: the other tool is MariaDB's alone.
+func TestPageShowsChecksumToolOnlyForMariaDB(t *testing.T) {
+	page, err := Document([]*Result{scanResult(lab.MySQL, nil), scanResult(lab.MariaDB, nil)})
 	if err != nil || !strings.Contains(string(page), "idle: `pt-table-checksum` | – | 10.00 s |\n") {
 		t.Errorf("%v\n%s", err, page)
 	}
 }
 
-// TestMayChecksum: who lacks the other tool is told how to get it, and MySQL needs none.
-func TestMayChecksum(t *testing.T) {
+// TestChecksumToolIsRequiredOnlyForMariaDB: who lacks the other tool is told how to get it, and MySQL needs none.
+func TestChecksumToolIsRequiredOnlyForMariaDB(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	if err := mayChecksum(lab.MariaDB); err == nil || !strings.Contains(err.Error(), "apt-get install percona-toolkit") {
+	if err := checkChecksumToolInstalled(lab.MariaDB); err == nil || !strings.Contains(err.Error(), "apt-get install percona-toolkit") {
 		t.Errorf("without the program: %v", err)
 	}
-	if err := mayChecksum(lab.MySQL); err != nil {
+	if err := checkChecksumToolInstalled(lab.MySQL); err != nil {
 		t.Errorf("MySQL is measured without it: %v", err)
 	}
 }
 
-func TestSlowest(t *testing.T) {
+func TestP99Latency(t *testing.T) {
 	for n, want := range map[int]time.Duration{1: 1, 99: 99, 100: 99, 101: 100, 1000: 990} {
 		var commits ledger.Commits
 		for i := n; i > 0; i-- {
 			commits = append(commits, ledger.Commit{Sent: time.Unix(0, 0), Acknowledged: time.Unix(0, int64(i))})
 		}
-		if got := slowest(commits); got != want {
+		if got := p99Latency(commits); got != want {
 			t.Errorf("the slowest hundredth of %d begins at %d, want %d", n, got, want)
 		}
 	}
 }
 
-// TestAddOrChange: every changed row is there.
-func TestAddOrChange(t *testing.T) {
-	s := &site{bench: &bench{Options: Options{DataMB: 1}}}
+// TestUpdatesTouchManyExistingRows: every changed row is there.
+func TestUpdatesTouchManyExistingRows(t *testing.T) {
+	s := &testbed{bench: &bench{Options: Options{DataMB: 1}}}
 	seen := map[string]bool{}
 	for turn := range 2 * lab.RowsPerMB {
-		if text := s.addOrChange(turn); turn%2 == 1 {
+		if text := s.insertOrUpdateStatement(turn); turn%2 == 1 {
 			seen[text] = true
 		}
 	}
-	if seen[touch+" WHERE id = 0"] || seen[touch+" WHERE id = 901"] || len(seen) < 400 {
+	if seen[updateBulkRows+" WHERE id = 0"] || seen[updateBulkRows+" WHERE id = 901"] || len(seen) < 400 {
 		t.Errorf("%d rows of %d are changed", len(seen), lab.RowsPerMB)
 	}
 }

@@ -12,44 +12,44 @@ import (
 
 // These figures are write downtimes: the longest gap between the acknowledgements of one client that writes continuously.
 var (
-	switchIdle    = Figure{Name: "switch.idle", Text: "switchover, idle", Unit: seconds}
-	switchLoaded  = Figure{Name: "switch.loaded", Text: "switchover under load", Unit: seconds}
-	restartIdle   = Figure{Name: "restart.idle", Text: "graceful restart of the primary, idle", Unit: seconds}
-	restartLoaded = Figure{Name: "restart.loaded", Text: "graceful restart of the primary under load", Unit: seconds}
-	deathLoaded   = Figure{Name: "death.loaded", Text: "failover under load (policy.failover_after: 10s)", Unit: seconds}
+	switchIdle     = Figure{Name: "switch.idle", Text: "switchover, idle", Unit: unitSeconds}
+	switchLoaded   = Figure{Name: "switch.loaded", Text: "switchover under load", Unit: unitSeconds}
+	restartIdle    = Figure{Name: "restart.idle", Text: "graceful restart of the primary, idle", Unit: unitSeconds}
+	restartLoaded  = Figure{Name: "restart.loaded", Text: "graceful restart of the primary under load", Unit: unitSeconds}
+	failoverLoaded = Figure{Name: "death.loaded", Text: "failover under load (policy.failover_after: 10s)", Unit: unitSeconds}
 )
 
-// balanced returns the same figure for a client that connects through HAProxy.
-func (f Figure) balanced() Figure {
+// throughHAProxy returns the same figure for a client that connects through HAProxy.
+func (f Figure) throughHAProxy() Figure {
 	f.Name += ".haproxy"
 	return f
 }
 
 func switchFigures(*Options) (fs figures) {
-	fs.declare("Write downtime, direct connection", switchIdle, switchLoaded, restartIdle, restartLoaded, deathLoaded)
-	fs.declare("Write downtime through HAProxy", switchIdle.balanced(), switchLoaded.balanced(), restartIdle.balanced(), restartLoaded.balanced(), deathLoaded.balanced())
+	fs.declare("Write downtime, direct connection", switchIdle, switchLoaded, restartIdle, restartLoaded, failoverLoaded)
+	fs.declare("Write downtime through HAProxy", switchIdle.throughHAProxy(), switchLoaded.throughHAProxy(), restartIdle.throughHAProxy(), restartLoaded.throughHAProxy(), failoverLoaded.throughHAProxy())
 	return fs
 }
 
-func switchLines(*Options) []line {
-	return []line{
+func switchPageRows(*Options) []pageRow {
+	return []pageRow{
 		{"Switchover, idle, direct", switchIdle},
-		{"Switchover, idle, through HAProxy", switchIdle.balanced()},
+		{"Switchover, idle, through HAProxy", switchIdle.throughHAProxy()},
 		{"Switchover under load, direct", switchLoaded},
-		{"Switchover under load, through HAProxy", switchLoaded.balanced()},
+		{"Switchover under load, through HAProxy", switchLoaded.throughHAProxy()},
 		{"Graceful restart of the primary under load, direct", restartLoaded},
-		{"Graceful restart of the primary under load, through HAProxy", restartLoaded.balanced()},
-		{"Failover under load, direct", deathLoaded},
-		{"Failover under load, through HAProxy", deathLoaded.balanced()},
+		{"Graceful restart of the primary under load, through HAProxy", restartLoaded.throughHAProxy()},
+		{"Failover under load, direct", failoverLoaded},
+		{"Failover under load, through HAProxy", failoverLoaded.throughHAProxy()},
 	}
 }
 
 func switchGoals(*Options) []goal {
 	return []goal{
-		{"switchover, direct connection", nil, plain(switchIdle), 0.5, false, seconds},
-		{"switchover under load, direct connection", nil, plain(switchLoaded), 0.5, false, seconds},
-		{"switchover under load, through HAProxy", nil, plain(switchLoaded.balanced()), 1, false, seconds},
-		{"failover under load, through HAProxy", nil, plain(deathLoaded.balanced()), 12, false, seconds},
+		{"switchover, direct connection", nil, medianValue(switchIdle), 0.5, false, unitSeconds},
+		{"switchover under load, direct connection", nil, medianValue(switchLoaded), 0.5, false, unitSeconds},
+		{"switchover under load, through HAProxy", nil, medianValue(switchLoaded.throughHAProxy()), 1, false, unitSeconds},
+		{"failover under load, through HAProxy", nil, medianValue(failoverLoaded.throughHAProxy()), 12, false, unitSeconds},
 	}
 }
 
@@ -59,46 +59,46 @@ var switchSettings = map[string]string{"policy.open_primary": "auto", "policy.er
 // clientRate is the client's write attempts per second. It limits the resolution of the figures.
 const clientRate = 100
 
-// switches measures the write downtime of a switchover, a restart of the primary and a failover.
-func (b *bench) switches(ctx context.Context) error {
+// runSwitchPart measures the write downtime of a switchover, a restart of the primary and a failover.
+func (b *bench) runSwitchPart(ctx context.Context) error {
 	b.result.DataMB = b.SmallMB // more would change nothing
-	return b.withLab(ctx, b.SmallMB, func(s *site, ctx context.Context) error {
-		balancer, stop, err := s.c.StartBalancer(ctx)
+	return b.withLab(ctx, b.SmallMB, func(s *testbed, ctx context.Context) error {
+		balancer, stop, err := s.cluster.StartBalancer(ctx)
 		if err != nil {
 			return err
 		}
 		defer stop()
-		if err := s.recorded(ctx); err != nil {
+		if err := s.waitForPrimaryRecord(ctx); err != nil {
 			return err
 		}
-		var list []measure
+		var list []measurement
 		for _, m := range []struct {
 			figure Figure
 			loaded bool
 			act    action
 		}{{switchIdle, false, s.switchOver}, {switchLoaded, true, s.switchOver}, {restartIdle, false, s.restartPrimary}, {restartLoaded, true, s.restartPrimary}} {
-			list = append(list, s.writeDowntime(m.figure, m.loaded, m.act, s.c.Addresses()...), s.writeDowntime(m.figure.balanced(), m.loaded, m.act, balancer))
+			list = append(list, s.writeDowntime(m.figure, m.loaded, m.act, s.cluster.Addresses()...), s.writeDowntime(m.figure.throughHAProxy(), m.loaded, m.act, balancer))
 		}
-		if err := s.rounds(ctx, "write downtime", list...); err != nil {
+		if err := s.runRounds(ctx, "write downtime", list...); err != nil {
 			return err
 		}
-		return s.failovers(ctx, balancer)
+		return s.measureFailovers(ctx, balancer)
 	})
 }
 
-// failovers kills the primary's mysqld and sidecar with SIGKILL. It runs last because it enables automatic failover,
+// measureFailovers kills the primary's mysqld and sidecar with SIGKILL. It runs last because it enables automatic failover,
 // which a slow restart would also trigger.
-func (s *site) failovers(ctx context.Context, balancer string) error {
+func (s *testbed) measureFailovers(ctx context.Context, balancer string) error {
 	if err := s.donor.Ask(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
 		return err
 	}
-	dies := func(f Figure, addresses ...string) measure {
+	dies := func(f Figure, addresses ...string) measurement {
 		m := s.writeDowntime(f, true, func(context.Context) error { return s.primary.Die() }, addresses...)
-		return measure{s, m.name, func(ctx context.Context) error {
-			return inTurn(ctx, s.waitForFailoverReady, m.run, s.rejoinFormerPrimary)
+		return measurement{s, m.name, func(ctx context.Context) error {
+			return runInOrder(ctx, s.waitForFailoverReady, m.run, s.rejoinFormerPrimary)
 		}}
 	}
-	if err := s.rounds(ctx, "failover", dies(deathLoaded, s.c.Addresses()...), dies(deathLoaded.balanced(), balancer)); err != nil {
+	if err := s.runRounds(ctx, "failover", dies(failoverLoaded, s.cluster.Addresses()...), dies(failoverLoaded.throughHAProxy(), balancer)); err != nil {
 		return err
 	}
 	history, err := s.primary.History(ctx)
@@ -108,13 +108,13 @@ func (s *site) failovers(ctx context.Context, balancer string) error {
 			archives = append(archives, r.Archive.Path)
 		}
 	}
-	_, forgetErr := s.c.ForgetArchived(ctx, archives) // replication is asynchronous
+	_, forgetErr := s.cluster.ForgetArchived(ctx, archives) // replication is asynchronous
 	return errors.Join(err, forgetErr)
 }
 
 // waitForFailoverReady waits until a failure of the primary would cause a failover.
-func (s *site) waitForFailoverReady(ctx context.Context) error {
-	err := lab.WaitFor(ctx, bootDeadline, "the primary lease", func(ctx context.Context) (bool, string) {
+func (s *testbed) waitForFailoverReady(ctx context.Context) error {
+	err := lab.WaitFor(ctx, bootTimeout, "the primary lease", func(ctx context.Context) (bool, string) {
 		status, err := s.primary.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil, fmt.Sprint(err)
 	})
@@ -122,8 +122,8 @@ func (s *site) waitForFailoverReady(ctx context.Context) error {
 }
 
 // rejoinFormerPrimary starts the killed node, and waits until it replicates from the new primary.
-func (s *site) rejoinFormerPrimary(ctx context.Context) error {
-	next, err := s.c.Primary(ctx)
+func (s *testbed) rejoinFormerPrimary(ctx context.Context) error {
+	next, err := s.cluster.Primary(ctx)
 	if err != nil {
 		return err
 	}
@@ -134,53 +134,53 @@ func (s *site) rejoinFormerPrimary(ctx context.Context) error {
 	if err := errors.Join(s.replica.StartServer(ctx), s.replica.StartSidecar()); err != nil {
 		return err
 	}
-	return s.replica.WaitReplicating(ctx, bootDeadline)
+	return s.replica.WaitReplicating(ctx, bootTimeout)
 }
 
 // writeDowntime measures how long act keeps a client of these addresses from committing.
-func (s *site) writeDowntime(f Figure, loaded bool, act action, addresses ...string) measure {
-	return measure{s, f.Name, func(ctx context.Context) (err error) {
-		client, err := s.c.StartClient(ctx, clientRate, addresses...)
+func (s *testbed) writeDowntime(f Figure, loaded bool, act action, addresses ...string) measurement {
+	return measurement{s, f.Name, func(ctx context.Context) (err error) {
+		client, err := s.cluster.StartClient(ctx, clientRate, addresses...)
 		if err != nil {
 			return err
 		}
 		defer func() { _, failed := client.Stop(); err = errors.Join(err, failed) }()
 		soak := time.Second
 		if loaded {
-			defer s.busy(ctx)()
+			defer s.startLoadClients(ctx)()
 			soak = s.Soak
 		}
 		if err := lab.Pause(ctx, soak); err != nil {
 			return err
 		}
-		if _, err := client.LongestGap(ctx, bootDeadline); err != nil {
+		if _, err := client.LongestGap(ctx, bootTimeout); err != nil {
 			return err
 		}
 		if err := act(ctx); err != nil {
 			return err
 		}
-		downtime, err := client.LongestGap(ctx, bootDeadline)
+		downtime, err := client.LongestGap(ctx, bootTimeout)
 		if err == nil {
-			s.noteTime(f, downtime)
+			s.recordDuration(f, downtime)
 		}
 		return err
 	}}
 }
 
-// busyClients share the load.
-const busyClients = 4
+// loadClients share the load.
+const loadClients = 4
 
-// busy starts additional clients that insert single rows until stop is called.
-func (s *site) busy(ctx context.Context) (stop func()) {
+// startLoadClients starts additional clients that insert single rows until stop is called.
+func (s *testbed) startLoadClients(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
-	for range busyClients {
-		all.Go(func() { s.c.Write(ctx, max(1, s.Rate/busyClients), addRow(0)) })
+	for range loadClients {
+		all.Go(func() { s.cluster.Write(ctx, max(1, s.Rate/loadClients), insertRowStatement(0)) })
 	}
 	return func() { cancel(); all.Wait() }
 }
 
-func (s *site) switchOver(ctx context.Context) error {
+func (s *testbed) switchOver(ctx context.Context) error {
 	var answer struct{}
 	if err := s.donor.Ask(ctx, &answer, "switch", s.replica.Name); err != nil {
 		return err
@@ -189,8 +189,8 @@ func (s *site) switchOver(ctx context.Context) error {
 	return nil
 }
 
-func (s *site) restartPrimary(ctx context.Context) error {
+func (s *testbed) restartPrimary(ctx context.Context) error {
 	target := *s
-	target.replica = s.primary // shutDown and boot act on this field
-	return inTurn(ctx, target.shutDown, target.boot)
+	target.replica = s.primary // stopReplica and boot act on this field
+	return runInOrder(ctx, target.stopReplica, target.startReplica)
 }

@@ -10,9 +10,9 @@ import (
 
 // Figures of a cluster with many small tables. Each is measured at both of tableCounts.
 var (
-	tablesScan   = Figure{Name: "tables.scan", Text: "`resilver scan`", Unit: seconds}
-	tablesTool   = Figure{Name: "tables.checksum", Text: "`" + checksumProgram + "`", Unit: seconds}
-	tablesSwitch = Figure{Name: "tables.switch", Text: "`resilver switch`", Unit: seconds}
+	tablesScan     = Figure{Name: "tables.scan", Text: "`resilver scan`", Unit: unitSeconds}
+	tablesChecksum = Figure{Name: "tables.checksum", Text: "`" + checksumProgram + "`", Unit: unitSeconds}
+	tablesSwitch   = Figure{Name: "tables.switch", Text: "`resilver switch`", Unit: unitSeconds}
 )
 
 // tableCounts returns a tenth of the requested number of tables, and that number.
@@ -22,20 +22,20 @@ func tablesFigures(o *Options) (fs figures) {
 	few, many := o.tableCounts()
 	for _, n := range []int{few, many} {
 		section := fmt.Sprintf("%d tables", n)
-		fs.declare(section, tablesScan.of(n))
+		fs.declare(section, tablesScan.atSize(n))
 		if o.Engine == lab.MariaDB {
-			fs.declare(section, tablesTool.of(n))
+			fs.declare(section, tablesChecksum.atSize(n))
 		}
-		fs.declare(section, tablesSwitch.of(n))
+		fs.declare(section, tablesSwitch.atSize(n))
 	}
 	return fs
 }
 
-func tablesLines(o *Options) (lines []line) {
+func tablesPageRows(o *Options) (lines []pageRow) {
 	few, many := o.tableCounts()
-	for _, f := range []Figure{tablesScan, tablesTool, tablesSwitch} {
+	for _, f := range []Figure{tablesScan, tablesChecksum, tablesSwitch} {
 		for _, n := range []int{few, many} {
-			lines = append(lines, line{fmt.Sprintf("%s, %d tables", f.Text, n), f.of(n)})
+			lines = append(lines, pageRow{fmt.Sprintf("%s, %d tables", f.Text, n), f.atSize(n)})
 		}
 	}
 	return lines
@@ -44,33 +44,33 @@ func tablesLines(o *Options) (lines []line) {
 func tablesGoals(o *Options) []goal {
 	few, many := o.tableCounts()
 	goals := []goal{
-		{"scan of ten times the tables", nil, ratio(tablesScan.of(many), tablesScan.of(few)), 12, false, times},
-		{"switchover with ten times the tables", nil, ratio(tablesSwitch.of(many), tablesSwitch.of(few)), 1.5, false, times},
+		{"scan of ten times the tables", nil, medianRatio(tablesScan.atSize(many), tablesScan.atSize(few)), 12, false, unitRatio},
+		{"switchover with ten times the tables", nil, medianRatio(tablesSwitch.atSize(many), tablesSwitch.atSize(few)), 1.5, false, unitRatio},
 	}
 	for _, n := range []int{few, many} {
 		text := fmt.Sprintf("scan of %d tables, relative to %s", n, checksumProgram)
-		goals = append(goals, goal{text, []string{lab.MariaDB}, ratio(tablesScan.of(n), tablesTool.of(n)), 0.5, false, times})
+		goals = append(goals, goal{text, []string{lab.MariaDB}, medianRatio(tablesScan.atSize(n), tablesChecksum.atSize(n)), 0.5, false, unitRatio})
 	}
 	return goals
 }
 
-// manyTables measures scans and switchovers as one schema grows to many tables of one row each.
-func (b *bench) manyTables(ctx context.Context) error {
+// runTablesPart measures scans and switchovers as one schema grows to many tables of one row each.
+func (b *bench) runTablesPart(ctx context.Context) error {
 	if b.Tables < 10 {
 		return fmt.Errorf("tables must be at least 10, got %d", b.Tables)
 	}
-	if err := mayChecksum(b.Engine); err != nil {
+	if err := checkChecksumToolInstalled(b.Engine); err != nil {
 		return err
 	}
 	b.DataMB, b.result.DataMB = 0, 0 // the lab has no large table
-	return b.withLab(ctx, 0, (*site).growSchema)
+	return b.withLab(ctx, 0, (*testbed).measureGrowingSchema)
 }
 
-func (s *site) growSchema(ctx context.Context) error {
-	var tool comparison
+func (s *testbed) measureGrowingSchema(ctx context.Context) error {
+	var tool scanTool
 	if s.Engine == lab.MariaDB {
 		var err error
-		if tool, err = s.checksumTool(ctx); err != nil {
+		if tool, err = s.prepareChecksumTool(ctx); err != nil {
 			return err
 		}
 	}
@@ -84,30 +84,30 @@ func (s *site) growSchema(ctx context.Context) error {
 		created = n
 
 		// The first scan is not timed: MySQL computes the statistics of each new table when they are first read.
-		if err := s.once(ctx, measure{s, "first scan", s.scanAll(n)}); err != nil {
+		if err := s.runOnce(ctx, measurement{s, "first scan", s.verifiedScan(n)}); err != nil {
 			return err
 		}
-		scan := measure{s, "resilver scan", s.timing(tablesScan.of(n), s.scanAll(n))}
-		if err := s.rounds(ctx, fmt.Sprintf("%d tables", n), scan); err != nil {
+		scan := measurement{s, "resilver scan", s.timedAction(tablesScan.atSize(n), s.verifiedScan(n))}
+		if err := s.runRounds(ctx, fmt.Sprintf("%d tables", n), scan); err != nil {
 			return err
 		}
 		if tool.run != nil { // once, because it takes minutes
-			if err := s.once(ctx, measure{s, tool.name, s.timing(tablesTool.of(n), tool.run)}); err != nil {
+			if err := s.runOnce(ctx, measurement{s, tool.name, s.timedAction(tablesChecksum.atSize(n), tool.run)}); err != nil {
 				return err
 			}
 		}
 
 		// Two switchovers a round return the role to the node that the other tool connects to.
-		switchover := measure{s, "resilver switch", s.timing(tablesSwitch.of(n), s.switchOver)}
-		if err := s.rounds(ctx, fmt.Sprintf("switchovers with %d tables", n), switchover, switchover); err != nil {
+		switchover := measurement{s, "resilver switch", s.timedAction(tablesSwitch.atSize(n), s.switchOver)}
+		if err := s.runRounds(ctx, fmt.Sprintf("switchovers with %d tables", n), switchover, switchover); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// scanAll scans both replicas, and fails unless each has verified at least n tables.
-func (s *site) scanAll(n int) action {
+// verifiedScan scans both replicas, and fails unless each has verified at least n tables.
+func (s *testbed) verifiedScan(n int) action {
 	return func(ctx context.Context) error {
 		results, err := s.scanReplicas(ctx)
 		for _, r := range results {
@@ -120,8 +120,8 @@ func (s *site) scanAll(n int) action {
 }
 
 // createTables creates the tables with numbers from first up to, but excluding, end.
-func (s *site) createTables(ctx context.Context, first, end int) error {
-	s.say("creating tables %d to %d", first+1, end)
+func (s *testbed) createTables(ctx context.Context, first, end int) error {
+	s.logf("creating tables %d to %d", first+1, end)
 	var statements []string
 	for i := first; i < end; i++ {
 		statements = append(statements,
@@ -132,7 +132,7 @@ func (s *site) createTables(ctx context.Context, first, end int) error {
 		if err := s.primary.SQL(ctx, some...); err != nil {
 			return err
 		}
-		if err := s.caughtUp(ctx, s.replica, s.donor); err != nil {
+		if err := s.waitForCatchUp(ctx, s.replica, s.donor); err != nil {
 			return err
 		}
 	}

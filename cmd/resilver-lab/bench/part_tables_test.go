@@ -6,14 +6,14 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-func TestTablesGoals(t *testing.T) {
+func TestSlowerScanOrSwitchoverMissesTablesGoals(t *testing.T) {
 	o := &Options{Engine: lab.MariaDB, Tables: 10_000}
 	atLimit := map[string]float64{
-		tablesScan.of(1000).Name: 1, tablesScan.of(10_000).Name: 12,
-		tablesTool.of(1000).Name: 2, tablesTool.of(10_000).Name: 24,
-		tablesSwitch.of(1000).Name: 1, tablesSwitch.of(10_000).Name: 1.5,
+		tablesScan.atSize(1000).Name: 1, tablesScan.atSize(10_000).Name: 12,
+		tablesChecksum.atSize(1000).Name: 2, tablesChecksum.atSize(10_000).Name: 24,
+		tablesSwitch.atSize(1000).Name: 1, tablesSwitch.atSize(10_000).Name: 1.5,
 	}
-	for slower, wantMissed := range map[string]int{"": 0, tablesScan.of(10_000).Name: 2, tablesScan.of(1000).Name: 1, tablesSwitch.of(10_000).Name: 1} {
+	for slower, wantMissed := range map[string]int{"": 0, tablesScan.atSize(10_000).Name: 2, tablesScan.atSize(1000).Name: 1, tablesSwitch.atSize(10_000).Name: 1} {
 		fs := tablesFigures(o)
 		for name, value := range atLimit {
 			if name == slower {
@@ -23,7 +23,7 @@ func TestTablesGoals(t *testing.T) {
 		}
 
 		missed := 0
-		for _, v := range judge(tablesGoals(o), o.Engine, fs) {
+		for _, v := range evaluateGoals(tablesGoals(o), o.Engine, fs) {
 			if !v.Met {
 				missed++
 			}

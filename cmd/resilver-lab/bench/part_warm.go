@@ -18,79 +18,81 @@ import (
 // warmReads is the number of rows that a client reads as soon as a rebuilt replica passes /replica.
 const warmReads = 2000
 
-// warmFigures are those of one kind of rebuild.
-type warmFigures struct {
-	label                         string
-	wait, pages, bytes, mean, p99 Figure
+// firstReadFigures are those of one kind of rebuild.
+type firstReadFigures struct {
+	label                                                    string
+	readyWait, poolMisses, diskRead, meanLatency, p99Latency Figure
 }
 
-func warmFiguresOf(name, label string) warmFigures {
-	return warmFigures{
-		label: label,
-		wait:  Figure{Name: name + ".wait", Text: "Wait for /replica after the rebuild", Unit: seconds},
-		pages: Figure{Name: name + ".pages", Text: "Buffer pool misses", Unit: pages},
-		bytes: Figure{Name: name + ".bytes", Text: "Read from disk", Unit: megabytes},
-		mean:  Figure{Name: name + ".mean", Text: "Mean read latency", Unit: microseconds},
-		p99:   Figure{Name: name + ".p99", Text: "99th percentile of read latency", Unit: microseconds},
+func newFirstReadFigures(name, label string) firstReadFigures {
+	return firstReadFigures{
+		label:       label,
+		readyWait:   Figure{Name: name + ".wait", Text: "Wait for /replica after the rebuild", Unit: unitSeconds},
+		poolMisses:  Figure{Name: name + ".pages", Text: "Buffer pool misses", Unit: unitPages},
+		diskRead:    Figure{Name: name + ".bytes", Text: "Read from disk", Unit: unitMegabytes},
+		meanLatency: Figure{Name: name + ".mean", Text: "Mean read latency", Unit: unitMicroseconds},
+		p99Latency:  Figure{Name: name + ".p99", Text: "99th percentile of read latency", Unit: unitMicroseconds},
 	}
 }
 
-func (w warmFigures) all() []Figure { return []Figure{w.pages, w.bytes, w.mean, w.p99, w.wait} }
+func (w firstReadFigures) all() []Figure {
+	return []Figure{w.poolMisses, w.diskRead, w.meanLatency, w.p99Latency, w.readyWait}
+}
 
 var (
-	withoutWarmUp = warmFiguresOf("cold", "without warm-up")
-	withWarmUp    = warmFiguresOf("warm", "with warm-up")
+	withoutWarmUp = newFirstReadFigures("cold", "without warm-up")
+	withWarmUp    = newFirstReadFigures("warm", "with warm-up")
 )
 
 func warmUpFigures(*Options) (fs figures) {
-	for _, w := range []warmFigures{withoutWarmUp, withWarmUp} {
+	for _, w := range []firstReadFigures{withoutWarmUp, withWarmUp} {
 		fs.declare("First reads after a rebuild, "+w.label, w.all()...)
 	}
 	return fs
 }
 
-func warmUpLines(*Options) (lines []line) {
+func warmUpPageRows(*Options) (lines []pageRow) {
 	for i, cold := range withoutWarmUp.all() {
 		warm := withWarmUp.all()[i]
-		lines = append(lines, line{cold.Text + ", " + withoutWarmUp.label, cold}, line{warm.Text + ", " + withWarmUp.label, warm})
+		lines = append(lines, pageRow{cold.Text + ", " + withoutWarmUp.label, cold}, pageRow{warm.Text + ", " + withWarmUp.label, warm})
 	}
 	return lines
 }
 
 func warmUpGoals(*Options) []goal {
 	return []goal{
-		{"buffer pool misses with warm-up, relative to without", nil, ratio(withWarmUp.pages, withoutWarmUp.pages), 0.1, false, times},
+		{"buffer pool misses with warm-up, relative to without", nil, medianRatio(withWarmUp.poolMisses, withoutWarmUp.poolMisses), 0.1, false, unitRatio},
 	}
 }
 
-// warmUps measures the first reads on a rebuilt replica. The table fits into the buffer pool, and the dump lists all of
+// runWarmUpPart measures the first reads on a rebuilt replica. The table fits into the buffer pool, and the dump lists all of
 // it. O_DIRECT keeps the page cache, which holds the fresh clone, from answering for the disk.
-func (b *bench) warmUps(ctx context.Context) error {
+func (b *bench) runWarmUpPart(ctx context.Context) error {
 	b.PoolMB = max(b.PoolMB, b.DataMB*3/2)
 	b.serverOptions = []string{"innodb_flush_method=O_DIRECT", "innodb_buffer_pool_dump_pct=100"}
 
-	return b.withLab(ctx, b.DataMB, func(s *site, ctx context.Context) error {
+	return b.withLab(ctx, b.DataMB, func(s *testbed, ctx context.Context) error {
 		if err := s.donor.SQL(ctx, "SELECT SUM(touched) FROM lab.bulk"); err != nil {
 			return err
 		}
-		return s.rounds(ctx, "first reads after a rebuild", s.firstReads(withoutWarmUp, "OFF"), s.firstReads(withWarmUp, "ON"))
+		return s.runRounds(ctx, "first reads after a rebuild", s.firstReads(withoutWarmUp, "OFF"), s.firstReads(withWarmUp, "ON"))
 	})
 }
 
 // firstReads rebuilds the replica with a value for innodb_buffer_pool_load_at_startup, and then reads from it.
-func (s *site) firstReads(w warmFigures, loadAtStartup string) measure {
-	return measure{s, "rebuild " + w.label, func(ctx context.Context) error {
+func (s *testbed) firstReads(w firstReadFigures, loadAtStartup string) measurement {
+	return measurement{s, "rebuild " + w.label, func(ctx context.Context) error {
 		if err := appendOption(s.replica.OptionFile(), "innodb_buffer_pool_load_at_startup="+loadAtStartup); err != nil {
 			return err
 		}
 		if _, err := s.rebuildFrom(ctx, s.donor); err != nil {
 			return err
 		}
-		if err := s.timing(w.wait, s.servesReads)(ctx); err != nil {
+		if err := s.timedAction(w.readyWait, s.waitForReplicaEndpoint)(ctx); err != nil {
 			return err
 		}
 
-		missesBefore, bytesBefore, err := s.diskReads(ctx)
+		missesBefore, bytesBefore, err := s.readDiskCounters(ctx)
 		if err != nil {
 			return err
 		}
@@ -98,7 +100,7 @@ func (s *site) firstReads(w warmFigures, loadAtStartup string) measure {
 		if err != nil {
 			return err
 		}
-		misses, bytes, err := s.diskReads(ctx)
+		misses, bytes, err := s.readDiskCounters(ctx)
 		if err != nil {
 			return err
 		}
@@ -108,17 +110,17 @@ func (s *site) firstReads(w warmFigures, loadAtStartup string) measure {
 			total += latency
 		}
 		slices.Sort(latencies)
-		s.note(w.pages, misses-missesBefore)
-		s.note(w.bytes, (bytes-bytesBefore)/1e6)
-		s.note(w.mean, float64(total.Microseconds())/warmReads)
-		s.note(w.p99, float64(latencies[warmReads*99/100].Microseconds()))
+		s.recordValue(w.poolMisses, misses-missesBefore)
+		s.recordValue(w.diskRead, (bytes-bytesBefore)/1e6)
+		s.recordValue(w.meanLatency, float64(total.Microseconds())/warmReads)
+		s.recordValue(w.p99Latency, float64(latencies[warmReads*99/100].Microseconds()))
 		return nil
 	}}
 }
 
-// servesReads waits until a load balancer would send reads to the replica.
-func (s *site) servesReads(ctx context.Context) error {
-	return lab.Poll(ctx, healDeadline, slowPace, "/replica to pass", func(ctx context.Context) (bool, string) {
+// waitForReplicaEndpoint waits until a load balancer would send reads to the replica.
+func (s *testbed) waitForReplicaEndpoint(ctx context.Context) error {
+	return lab.Poll(ctx, healTimeout, slowPollInterval, "/replica to pass", func(ctx context.Context) (bool, string) {
 		req, err := http.NewRequestWithContext(ctx, http.MethodHead, "http://"+s.replica.HTTPAddress()+"/replica", nil)
 		if err != nil {
 			return false, err.Error()
@@ -132,20 +134,20 @@ func (s *site) servesReads(ctx context.Context) error {
 	})
 }
 
-// diskReads returns the replica's buffer pool misses, and the bytes that the kernel has read from storage for it.
-func (s *site) diskReads(ctx context.Context) (misses, bytes float64, err error) {
+// readDiskCounters returns the replica's buffer pool misses, and the bytes that the kernel has read from storage for it.
+func (s *testbed) readDiskCounters(ctx context.Context) (misses, bytes float64, err error) {
 	process, err := procfs.NewProc(s.replica.PID(lab.Mysqld))
 	if err != nil {
 		return 0, 0, err
 	}
 	counters, ioErr := process.IO()
-	misses, err = s.status(ctx, s.replica, "Innodb_buffer_pool_reads")
+	misses, err = s.sumStatusVariables(ctx, s.replica, "Innodb_buffer_pool_reads")
 	return misses, float64(counters.ReadBytes), errors.Join(err, ioErr)
 }
 
 // readRandomRows times reads by primary key, of the same rows in every round.
-func (s *site) readRandomRows(ctx context.Context) ([]time.Duration, error) {
-	db, err := s.openTCP(s.replica)
+func (s *testbed) readRandomRows(ctx context.Context) ([]time.Duration, error) {
+	db, err := s.openReaderPool(s.replica)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +159,7 @@ func (s *site) readRandomRows(ctx context.Context) ([]time.Duration, error) {
 	random := rand.New(rand.NewPCG(1, 1))
 	latencies := make([]time.Duration, warmReads)
 	for i := range latencies {
-		query := fmt.Sprintf("SELECT COUNT(touched) FROM lab.bulk WHERE id = %d", 1+random.IntN(s.mb*lab.RowsPerMB))
+		query := fmt.Sprintf("SELECT COUNT(touched) FROM lab.bulk WHERE id = %d", 1+random.IntN(s.sizeMB*lab.RowsPerMB))
 		began := time.Now()
 		if err := db.QueryRowContext(ctx, query).Scan(new(int)); err != nil {
 			return nil, err

@@ -42,12 +42,12 @@ func (r *Result) options() *Options {
 	return &Options{Engine: r.Engine, DataMB: r.DataMB, SmallMB: r.SmallMB, Tables: r.Tables}
 }
 
-// part is the name of the part that the run is of.
-func (r *Result) part() string { return cmp.Or(r.Part, OfCopies) }
+// partName is the name of the part that the run is of.
+func (r *Result) partName() string { return cmp.Or(r.Part, OfCopies) }
 
-// record is a run as results/ keeps it for the manual: without texts, units, sections, medians
+// storedResult is a run as results/ keeps it for the manual: without texts, units, sections, medians
 // and verdicts, which the code has.
-type record struct {
+type storedResult struct {
 	Result
 	// Judged are the values of goals in a run of which only rounded values are left.
 	Judged map[string]float64   `json:"judged"`
@@ -57,14 +57,14 @@ type record struct {
 // Read reads results as -o json prints them, which are taken as they are, or as Record writes
 // them, which are judged by today's goals.
 func Read(text []byte) ([]*Result, error) {
-	var records []record
+	var records []storedResult
 	if err := json.Unmarshal(text, &records); err != nil {
 		return nil, err
 	}
 	var all []*Result
 	for _, rec := range records {
 		if rec.Values != nil {
-			if err := rec.derive(); err != nil {
+			if err := rec.restoreDerivedFields(); err != nil {
 				return nil, err
 			}
 		}
@@ -73,9 +73,9 @@ func Read(text []byte) ([]*Result, error) {
 	return all, nil
 }
 
-// derive fills in what a record leaves out.
-func (rec *record) derive() error {
-	p, err := partNamed(rec.part())
+// restoreDerivedFields fills in what a record leaves out.
+func (rec *storedResult) restoreDerivedFields() error {
+	p, err := findPart(rec.partName())
 	if err != nil {
 		return err
 	}
@@ -88,10 +88,10 @@ func (rec *record) derive() error {
 			fs.add(name, v)
 		}
 	}
-	p.conclude(&rec.Result, fs)
+	p.addFiguresAndVerdicts(&rec.Result, fs)
 	for i, v := range rec.Verdicts {
 		if value, there := rec.Judged[v.Goal]; there {
-			rec.Verdicts[i].hold(value, true)
+			rec.Verdicts[i].evaluate(value, true)
 		}
 	}
 	return nil
@@ -107,13 +107,13 @@ func Record(results []*Result) ([]byte, error) {
 	}
 	var runs []string
 	for _, r := range results {
-		rec := record{Result: *r, Values: map[string][]float64{}}
+		rec := storedResult{Result: *r, Values: map[string][]float64{}}
 		var lines []string
 		for _, f := range r.Figures {
 			rec.Values[f.Name] = f.Values
 			lines = append(lines, "  "+compact(f.Name)+": "+compact(f.Values))
 		}
-		errs = append(errs, rec.derive())
+		errs = append(errs, rec.restoreDerivedFields())
 		head := compact(struct {
 			*Result
 			Figures  any `json:"figures,omitempty"` // these two hide the result's

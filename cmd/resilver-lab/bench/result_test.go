@@ -10,8 +10,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// printed is a file that an earlier release wrote with -o json.
-func printed(t *testing.T) ([]byte, []*Result) {
+// readPrintedFixture is a file that an earlier release wrote with -o json.
+func readPrintedFixture(t *testing.T) ([]byte, []*Result) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/printed.json")
 	if err != nil {
@@ -24,18 +24,18 @@ func printed(t *testing.T) ([]byte, []*Result) {
 	return text, results
 }
 
-// TestReadsWhatEarlierReleasesPrinted, and prints it again with the same fields.
-func TestReadsWhatEarlierReleasesPrinted(t *testing.T) {
-	text, results := printed(t)
+// TestJSONOfEarlierReleaseRoundTrips, and prints it again with the same fields.
+func TestJSONOfEarlierReleaseRoundTrips(t *testing.T) {
+	text, results := readPrintedFixture(t)
 	again, err := json.MarshalIndent(results, "", "  ")
 	if err != nil || string(again)+"\n" != string(text) {
 		t.Errorf("%v\n%s", err, again)
 	}
 }
 
-// TestRecordLosesNothing: all that a record leaves out comes back.
-func TestRecordLosesNothing(t *testing.T) {
-	_, results := printed(t)
+// TestStoredResultsRoundTrip: all that a record leaves out comes back.
+func TestStoredResultsRoundTrip(t *testing.T) {
+	_, results := readPrintedFixture(t)
 
 	// A record has no labels, so reading it yields the current wording, not the fixture's.
 	old := results[0]
@@ -48,7 +48,7 @@ func TestRecordLosesNothing(t *testing.T) {
 		old.Verdicts[i].Goal = g.text
 	}
 
-	results = append(results, resultOf(lab.MySQL), resultOf(lab.MariaDB))
+	results = append(results, copyResult(lab.MySQL), copyResult(lab.MariaDB))
 	text, err := Record(results)
 	if err != nil {
 		t.Fatal(err)
@@ -61,8 +61,8 @@ func TestRecordLosesNothing(t *testing.T) {
 	}
 }
 
-// TestRecordOfUnknownFigures is refused: nothing could be said of them.
-func TestRecordOfUnknownFigures(t *testing.T) {
+// TestUnknownFiguresAndPartsAreRejected is refused: nothing could be said of them.
+func TestUnknownFiguresAndPartsAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		`[{"engine":"mysql","values":{"copy.plian":[1]}}]`: `no figure "copy.plian"`,
 		`[{"part":"all","values":{}}]`:                     `unknown part "all"`,

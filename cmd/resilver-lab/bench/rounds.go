@@ -10,30 +10,30 @@ import (
 // action is something that is done on a lab.
 type action = func(context.Context) error
 
-// measure is one thing that a round measures, on one lab.
-type measure struct {
-	on   *site
-	name string
-	run  action
+// measurement is one thing that a round measures, on one lab.
+type measurement struct {
+	testbed *testbed
+	name    string
+	run     action
 }
 
-// rounds measures everything as often as was asked for, each round beginning
+// runRounds measures everything as often as was asked for, each round beginning
 // with another.
-func (b *bench) rounds(ctx context.Context, what string, list ...measure) error {
+func (b *bench) runRounds(ctx context.Context, what string, list ...measurement) error {
 	for round := range b.Rounds {
-		b.say("%s, round %d of %d", what, round+1, b.Rounds)
-		if err := b.once(ctx, rotated(list, round)...); err != nil {
+		b.logf("%s, round %d of %d", what, round+1, b.Rounds)
+		if err := b.runOnce(ctx, rotated(list, round)...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// once measures one thing after the other, each when its lab has settled.
-func (b *bench) once(ctx context.Context, list ...measure) error {
+// runOnce measures one thing after the other, each when its lab has settled.
+func (b *bench) runOnce(ctx context.Context, list ...measurement) error {
 	for _, m := range list {
-		b.say("  %s", m.name)
-		if err := inTurn(ctx, m.on.settled, m.run); err != nil {
+		b.logf("  %s", m.name)
+		if err := runInOrder(ctx, m.testbed.waitUntilSettled, m.run); err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 	}
@@ -50,8 +50,8 @@ func rotated[T any](list []T, round int) []T {
 	return append(slices.Clone(list[at:]), list[:at]...)
 }
 
-// inTurn does one thing after the other, until one fails.
-func inTurn(ctx context.Context, list ...action) error {
+// runInOrder does one thing after the other, until one fails.
+func runInOrder(ctx context.Context, list ...action) error {
 	for _, f := range list {
 		if err := f(ctx); err != nil {
 			return err
@@ -60,40 +60,40 @@ func inTurn(ctx context.Context, list ...action) error {
 	return nil
 }
 
-// timed is how long these take in turn.
-func timed(ctx context.Context, list ...action) (time.Duration, error) {
+// timeActions is how long these take in turn.
+func timeActions(ctx context.Context, list ...action) (time.Duration, error) {
 	began := time.Now()
-	err := inTurn(ctx, list...)
+	err := runInOrder(ctx, list...)
 	return time.Since(began), err
 }
 
-// timing does these in turn, and notes how long that took unless one fails.
-func (b *bench) timing(f Figure, list ...action) action {
+// timedAction does these in turn, and notes how long that took unless one fails.
+func (b *bench) timedAction(f Figure, list ...action) action {
 	return func(ctx context.Context) error {
-		took, err := timed(ctx, list...)
+		took, err := timeActions(ctx, list...)
 		if err == nil {
-			b.noteTime(f, took)
+			b.recordDuration(f, took)
 		}
 		return err
 	}
 }
 
-// noteTime notes a time in the figure's unit.
-func (b *bench) noteTime(f Figure, took time.Duration) {
-	if f.Unit == milliseconds {
-		b.note(f, float64(took)/float64(time.Millisecond))
+// recordDuration notes a time in the figure's unit.
+func (b *bench) recordDuration(f Figure, took time.Duration) {
+	if f.Unit == unitMilliseconds {
+		b.recordValue(f, float64(took)/float64(time.Millisecond))
 		return
 	}
-	b.note(f, took.Seconds())
+	b.recordValue(f, took.Seconds())
 }
 
-// note keeps a figure's value and tells it.
-func (b *bench) note(f Figure, value float64) {
+// recordValue keeps a figure's value and tells it.
+func (b *bench) recordValue(f Figure, value float64) {
 	b.figures.add(f.Name, value)
-	b.say("    %-58s %s", f.Text, quantity(value, f.Unit))
+	b.logf("    %-58s %s", f.Text, formatQuantity(value, f.Unit))
 }
 
-// say reports progress, with the time since the start.
-func (b *bench) say(format string, args ...any) {
-	fmt.Fprintf(b.Out, "%7.1f s  %s\n", time.Since(b.began).Seconds(), fmt.Sprintf(format, args...))
+// logf reports progress, with the time since the start.
+func (b *bench) logf(format string, args ...any) {
+	fmt.Fprintf(b.Out, "%7.1f s  %s\n", time.Since(b.startedAt).Seconds(), fmt.Sprintf(format, args...))
 }

@@ -21,7 +21,7 @@ type Verdict struct {
 	Met      bool `json:"met"`
 }
 
-const times = "×"
+const unitRatio = "×"
 
 // goal is what a run is held against.
 type goal struct {
@@ -33,12 +33,12 @@ type goal struct {
 	unit    string
 }
 
-func plain(of Figure) func(figures) (float64, bool) {
+func medianValue(of Figure) func(figures) (float64, bool) {
 	return func(fs figures) (float64, bool) { return fs.medianOf(of.Name) }
 }
 
-// largest is for what no round may exceed.
-func largest(of Figure) func(figures) (float64, bool) {
+// maxValue is for what no round may exceed.
+func maxValue(of Figure) func(figures) (float64, bool) {
 	return func(fs figures) (float64, bool) {
 		f := fs.find(of.Name)
 		if f == nil || len(f.Values) == 0 {
@@ -48,7 +48,7 @@ func largest(of Figure) func(figures) (float64, bool) {
 	}
 }
 
-func ratio(above, below Figure) func(figures) (float64, bool) {
+func medianRatio(above, below Figure) func(figures) (float64, bool) {
 	return func(fs figures) (float64, bool) {
 		a, ok := fs.medianOf(above.Name)
 		b, also := fs.medianOf(below.Name)
@@ -59,22 +59,22 @@ func ratio(above, below Figure) func(figures) (float64, bool) {
 	}
 }
 
-// judge holds the figures of an engine against those goals that are its own.
-func judge(goals []goal, engine string, fs figures) []Verdict {
+// evaluateGoals holds the figures of an engine against those goals that are its own.
+func evaluateGoals(goals []goal, engine string, fs figures) []Verdict {
 	var out []Verdict
 	for _, g := range goals {
 		if g.engines != nil && !slices.Contains(g.engines, engine) {
 			continue
 		}
 		v := Verdict{Goal: g.text, Limit: g.limit, AtLeast: g.atLeast, Unit: g.unit}
-		v.hold(g.value(fs))
+		v.evaluate(g.value(fs))
 		out = append(out, v)
 	}
 	return out
 }
 
-// hold holds a value against the limit.
-func (v *Verdict) hold(value float64, measured bool) {
+// evaluate holds a value against the limit.
+func (v *Verdict) evaluate(value float64, measured bool) {
 	v.Value, v.Measured = value, measured
 	v.Met = measured && (v.AtLeast && value >= v.Limit || !v.AtLeast && value <= v.Limit)
 }
@@ -90,12 +90,12 @@ func (v *Verdict) Word() string {
 	return "NOT met"
 }
 
-// value is what was measured, with its unit.
-func (v *Verdict) value() string {
+// formatValue is what was measured, with its unit.
+func (v *Verdict) formatValue() string {
 	if !v.Measured {
 		return table.Missing
 	}
-	return quantity(v.Value, v.Unit)
+	return formatQuantity(v.Value, v.Unit)
 }
 
 // Want is the limit with its sign and unit, as ≤ 25 MB.

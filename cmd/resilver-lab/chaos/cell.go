@@ -41,10 +41,10 @@ func Columns() []Victim { return []Victim{Sidecar, Mysqld, DonorSidecar, DonorMy
 // Deadline is how long after the kill a cell may take until all is healed.
 const Deadline = 3 * time.Minute
 
-// points are where a rebuild can be held, by the names of the failpoints: at
+// failpoints are where a rebuild can be held, by the names of the failpoints: at
 // the start and the end of each step, and within those that close the old
 // server and exchange the data.
-var points = []string{
+var failpoints = []string{
 	"preflight.begin", "preflight.end", "quarantine.begin", "quarantine.end", "stage.begin", "stage.end", "prepare.begin", "prepare.end",
 	"own.begin", "own.end", "rehearse.begin", "rehearse.end",
 	"stop.begin", "stop.closed", "stop.ending", "stop.end",
@@ -54,7 +54,7 @@ var points = []string{
 }
 
 // Points are the points in the order in which a rebuild comes to them.
-func Points() []string { return slices.Clone(points) }
+func Points() []string { return slices.Clone(failpoints) }
 
 // Cell is one kill.
 type Cell struct {
@@ -73,14 +73,14 @@ func (c Cell) Step() string {
 	return step
 }
 
-// down says that the rebuilt node's mysqld is down at a point on purpose.
-func down(point string) bool {
+// isMysqldStoppedAt says that the rebuilt node's mysqld is down at a point on purpose.
+func isMysqldStoppedAt(point string) bool {
 	return point == "stop.end" || strings.HasPrefix(point, "swap.") || point == "start.begin"
 }
 
-// cell is the one of a column.
-func cell(engine, point string, column Victim) Cell {
-	if column == Mysqld && down(point) {
+// newCell is the one of a column.
+func newCell(engine, point string, column Victim) Cell {
+	if column == Mysqld && isMysqldStoppedAt(point) {
 		column = Supervisor
 	}
 	return Cell{engine, point, column}
@@ -89,15 +89,15 @@ func cell(engine, point string, column Victim) Cell {
 // Survives says that a rebuild whose own sidecar dies at a point goes on: its
 // copy is finished there. Before that it is given up.
 func Survives(point string) bool {
-	return slices.Index(points, point) >= slices.Index(points, "rehearse.end")
+	return slices.Index(failpoints, point) >= slices.Index(failpoints, "rehearse.end")
 }
 
 // Cells are all cells of an engine.
 func Cells(engine string) []Cell {
 	var out []Cell
-	for _, point := range points {
+	for _, point := range failpoints {
 		for _, victim := range Columns() {
-			out = append(out, cell(engine, point, victim))
+			out = append(out, newCell(engine, point, victim))
 		}
 	}
 	return out
@@ -120,12 +120,12 @@ func Diagonal(engine string) []Cell {
 	// In this order each engine has a supervisor killed, its sidecar in and after
 	// the swap, and the power cut in the middle of it.
 	columns := []Victim{Power, DonorMysqld, DonorSidecar, Mysqld, Sidecar}
-	for i, point := range points {
+	for i, point := range failpoints {
 		if engines[i%len(engines)] != engine {
 			continue
 		}
 		turn := len(out) + len(out)/len(columns) + i%len(engines)
-		out = append(out, cell(engine, point, columns[turn%len(columns)]))
+		out = append(out, newCell(engine, point, columns[turn%len(columns)]))
 	}
 	return out
 }
@@ -142,12 +142,12 @@ func Shuffled(cells []Cell, seed uint64) ([]Cell, map[Cell]time.Duration) {
 		fmt.Fprint(name, c)
 		r := rand.New(rand.NewPCG(seed, name.Sum64()))
 		order[c] = r.Uint64()
-		pauses[c] = time.Duration(r.IntN(int(longestPause/time.Millisecond))) * time.Millisecond
+		pauses[c] = time.Duration(r.IntN(int(maxRestartDelay/time.Millisecond))) * time.Millisecond
 	}
 	out := slices.Clone(cells)
 	slices.SortFunc(out, func(a, b Cell) int { return cmp.Compare(order[a], order[b]) })
 	return out, pauses
 }
 
-// longestPause is about what a manager waits before it restarts a program.
-const longestPause = 3 * time.Second
+// maxRestartDelay is about what a manager waits before it restarts a program.
+const maxRestartDelay = 3 * time.Second

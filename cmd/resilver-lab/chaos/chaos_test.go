@@ -10,9 +10,9 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// TestCells: every point has a cell for every column, once, and where mysqld
+// TestCellsCoverEveryPointAndVictimOnce: every point has a cell for every column, once, and where mysqld
 // is down on purpose its supervisor stands in for it.
-func TestCells(t *testing.T) {
+func TestCellsCoverEveryPointAndVictimOnce(t *testing.T) {
 	for _, engine := range lab.Engines() {
 		all := Cells(engine)
 		if len(all) != len(Points())*len(Columns()) {
@@ -24,7 +24,7 @@ func TestCells(t *testing.T) {
 				t.Errorf("%s twice", c)
 			}
 			seen[c] = true
-			if down := down(c.Point); c.Victim == Mysqld && down || c.Victim == Supervisor && !down {
+			if down := isMysqldStoppedAt(c.Point); c.Victim == Mysqld && down || c.Victim == Supervisor && !down {
 				t.Errorf("%s: is mysqld down there? %t", c, down)
 			}
 		}
@@ -34,9 +34,9 @@ func TestCells(t *testing.T) {
 	}
 }
 
-// TestDiagonal: each point once, on one of the engines, and every victim as
+// TestDiagonalCoversEveryPointAndBalancesVictims: each point once, on one of the engines, and every victim as
 // often as any other on each; a supervisor too.
-func TestDiagonal(t *testing.T) {
+func TestDiagonalCoversEveryPointAndBalancesVictims(t *testing.T) {
 	at := map[string]int{}
 	for _, engine := range lab.Engines() {
 		turns := map[Victim]int{}
@@ -65,9 +65,9 @@ func TestDiagonal(t *testing.T) {
 	}
 }
 
-// TestShuffled: a seed is an order and the pauses, of which a part of the
+// TestSeedDeterminesOrderAndRestartDelays: a seed is an order and the pauses, of which a part of the
 // cells has the same.
-func TestShuffled(t *testing.T) {
+func TestSeedDeterminesOrderAndRestartDelays(t *testing.T) {
 	all := Cells(lab.MySQL)
 	first, pauses := Shuffled(all, 7)
 	again, _ := Shuffled(all, 7)
@@ -80,7 +80,7 @@ func TestShuffled(t *testing.T) {
 	for _, c := range first {
 		if slices.Contains(half, c) {
 			rest = append(rest, c)
-			if pauses[c] != same[c] || pauses[c] >= longestPause {
+			if pauses[c] != same[c] || pauses[c] >= maxRestartDelay {
 				t.Errorf("%s pauses %s, and %s among fewer", c, pauses[c], same[c])
 			}
 		}
@@ -90,9 +90,9 @@ func TestShuffled(t *testing.T) {
 	}
 }
 
-// TestResume: what has a result of this revision comes last; a line that was
+// TestResultsFileLetsAKilledRunResume: what has a result of this revision comes last; a line that was
 // being written when the run was killed is none, and the next one is whole.
-func TestResume(t *testing.T) {
+func TestResultsFileLetsAKilledRunResume(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "chaos.jsonl")
 	all := Cells(lab.MySQL)
 	if rs, err := Load(file); err != nil || len(rs) != 0 {

@@ -18,8 +18,8 @@ var pageText string
 
 var pageTemplate = template.Must(template.New("reliability.md").Funcs(template.FuncMap{"join": strings.Join}).Parse(pageText))
 
-// page is what the document tells.
-type page struct {
+// pageData is what the document tells.
+type pageData struct {
 	Command     string
 	Model       *Model // nil: it has no result
 	Cells, Ran  int
@@ -43,9 +43,9 @@ func Document(results []Result, model *Model, command string) ([]byte, error) {
 	for _, r := range results {
 		latest[r.Cell] = r
 	}
-	p := page{Command: command, Model: model, Cells: len(All()), Minutes: Deadline.Minutes()}
-	p.count(latest)
-	p.tabulate(latest)
+	p := pageData{Command: command, Model: model, Cells: len(All()), Minutes: Deadline.Minutes()}
+	p.summarize(latest)
+	p.buildTables(latest)
 	var out bytes.Buffer
 	if err := pageTemplate.Execute(&out, p); err != nil {
 		return nil, fmt.Errorf("write the document: %w", err)
@@ -53,8 +53,8 @@ func Document(results []Result, model *Model, command string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// count sums up what ran, when, and what came of it.
-func (p *page) count(latest map[Cell]Result) {
+// summarize sums up what ran, when, and what came of it.
+func (p *pageData) summarize(latest map[Cell]Result) {
 	versions := map[string]bool{}
 	var first, last Result
 	for _, c := range All() {
@@ -83,8 +83,8 @@ func (p *page) count(latest map[Cell]Result) {
 	p.First, p.Last = first.Time.UTC().Format("2006-01-02"), last.Time.UTC().Format("2006-01-02")
 }
 
-// tabulate fills the tables: a row for each tested step, and one for each victim.
-func (p *page) tabulate(latest map[Cell]Result) {
+// buildTables fills the tables: a row for each tested step, and one for each victim.
+func (p *pageData) buildTables(latest map[Cell]Result) {
 	ran, passed := map[string]int{}, map[string]int{} // by step and column
 	columns := map[Victim][]Result{}
 	for c, r := range latest {
@@ -100,7 +100,7 @@ func (p *page) tabulate(latest map[Cell]Result) {
 		}
 	}
 	var steps []string
-	for _, point := range points {
+	for _, point := range failpoints {
 		steps = append(steps, Cell{Point: point}.Step())
 	}
 	p.Steps = table.Table{{"Step"}}
@@ -108,14 +108,14 @@ func (p *page) tabulate(latest map[Cell]Result) {
 	for _, column := range Columns() {
 		p.Steps[0] = append(p.Steps[0], string(column))
 		if of := columns[column]; len(of) > 0 {
-			p.Spans.Add(span(column, of)...)
+			p.Spans.Add(recoveryTimeRow(column, of)...)
 		}
 	}
 	for _, step := range slices.Compact(steps) {
 		row := []string{step}
 		cases := 0
 		for _, column := range Columns() {
-			row = append(row, cellText(passed[step+string(column)], ran[step+string(column)]))
+			row = append(row, formatPassCount(passed[step+string(column)], ran[step+string(column)]))
 			cases += ran[step+string(column)]
 		}
 
@@ -128,7 +128,7 @@ func (p *page) tabulate(latest map[Cell]Result) {
 }
 
 // Kinds is the table of what the model's cells are made of.
-func (p page) Kinds() table.Table {
+func (p pageData) Kinds() table.Table {
 	m := p.Model
 	return table.Table{
 		{"Dimension", "Values"},
@@ -139,8 +139,8 @@ func (p page) Kinds() table.Table {
 	}
 }
 
-// cellText is what the table says of a step and a victim.
-func cellText(passed, ran int) string {
+// formatPassCount is what the table says of a step and a victim.
+func formatPassCount(passed, ran int) string {
 	switch {
 	case ran == 0:
 		return table.Missing
@@ -150,9 +150,9 @@ func cellText(passed, ran int) string {
 	return fmt.Sprint(passed)
 }
 
-// span is the row of a victim: how long its cells took that have passed, in seconds from the
+// recoveryTimeRow is the row of a victim: how long its cells took that have passed, in seconds from the
 // kill. Of two in the middle the shorter is the median.
-func span(victim Victim, results []Result) []string {
+func recoveryTimeRow(victim Victim, results []Result) []string {
 	var served, healed []float64
 	for _, r := range results {
 		served, healed = append(served, r.Served), append(healed, r.Healed)

@@ -10,9 +10,9 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// TestDocument: the page says how much ran, where, when, and what failed; of a
+// TestPageSummarizesTheLastResultOfEachCell: the page says how much ran, where, when, and what failed; of a
 // cell that ran twice the last run counts.
-func TestDocument(t *testing.T) {
+func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	of := func(point string, victim Victim, o Outcome, seconds float64, passed bool) Result {
 		at = at.Add(12 * time.Hour)
@@ -39,8 +39,8 @@ func TestDocument(t *testing.T) {
 	}
 }
 
-// TestModel: the page has the model's figures, where there are any.
-func TestModel(t *testing.T) {
+// TestPageShowsSimulationResults: the page has the model's figures, where there are any.
+func TestPageShowsSimulationResults(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "crash.json")
 	if m, err := LoadModel(file); m != nil || err != nil {
 		t.Fatalf("of no file: %v, %v", m, err)

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// failOver kills the primary's mysqld and sidecar, waits for the client to write again, and brings the node back.
-func (d *demo) failOver(ctx context.Context, primary *lab.Node, client *lab.Load) error {
+// showFailover kills the primary's mysqld and sidecar, waits for the client to write again, and brings the node back.
+func (d *demo) showFailover(ctx context.Context, primary *lab.Node, client *lab.Load) error {
 	if err := primary.WaitLossless(ctx, time.Minute); err != nil {
 		return err
 	}
@@ -24,7 +24,7 @@ func (d *demo) failOver(ctx context.Context, primary *lab.Node, client *lab.Load
 	if err := primary.Die(); err != nil {
 		return err
 	}
-	d.tell(begin, "fault", "mysqld and the sidecar on "+primary.Name+" are killed with SIGKILL")
+	d.printEvent(begin, "fault", "mysqld and the sidecar on "+primary.Name+" are killed with SIGKILL")
 
 	failover, err := d.awaitFailover(ctx)
 	if err != nil {
@@ -33,15 +33,15 @@ func (d *demo) failOver(ctx context.Context, primary *lab.Node, client *lab.Load
 	if !failover.Lossless {
 		return errors.New("the failover was not lossless: " + failover.DataLossMessage)
 	}
-	d.tell(begin, "promoted", failover.To+" replaced "+primary.Name+"; semi-sync shows that it has every acknowledged write")
+	d.printEvent(begin, "promoted", failover.To+" replaced "+primary.Name+"; semi-sync shows that it has every acknowledged write")
 
 	downtime, err := client.LongestGap(ctx, time.Minute)
 	if err != nil {
 		return err
 	}
-	d.tell(begin, "writing", fmt.Sprintf("the client now writes to %s; write downtime %.1f s", failover.To, downtime.Seconds()))
+	d.printEvent(begin, "writing", fmt.Sprintf("the client now writes to %s; write downtime %.1f s", failover.To, downtime.Seconds()))
 
-	return d.bringBack(ctx, primary, failover.To, begin)
+	return d.showRejoin(ctx, primary, failover.To, begin)
 }
 
 func (d *demo) awaitFailover(ctx context.Context) (failover admin.RecentFailover, err error) {
@@ -56,23 +56,23 @@ func (d *demo) awaitFailover(ctx context.Context) (failover admin.RecentFailover
 	return failover, err
 }
 
-// bringBack restarts the former primary, and waits until resilver has made it a replica.
-func (d *demo) bringBack(ctx context.Context, former *lab.Node, primary string, begin time.Time) error {
+// showRejoin restarts the former primary, and waits until resilver has made it a replica.
+func (d *demo) showRejoin(ctx context.Context, former *lab.Node, primary string, begin time.Time) error {
 	if err := errors.Join(former.StartServer(ctx), former.StartSidecar()); err != nil {
 		return err
 	}
-	d.tell(begin, "restarted", former.Name+" is started again, and comes up read-only")
+	d.printEvent(begin, "restarted", former.Name+" is started again, and comes up read-only")
 
-	if err := former.WaitReplicating(ctx, healDeadline); err != nil {
+	if err := former.WaitReplicating(ctx, healTimeout); err != nil {
 		return err
 	}
 	if err := d.cluster.WaitAgreed(ctx, time.Minute); err != nil {
 		return err
 	}
-	if record := look(ctx, former, begin, replicating).record; record != nil && record.Archive != nil {
+	if record := takeSnapshot(ctx, former, begin, replicationResumed).record; record != nil && record.Archive != nil {
 		count := state.TransactionCount(int64(record.Archive.Transactions))
-		d.tell(begin, "archived", "resilver saved and rolled back "+count+" that no client saw succeed")
+		d.printEvent(begin, "archived", "resilver saved and rolled back "+count+" that no client saw succeed")
 	}
-	d.tell(begin, "rejoined", former.Name+" replicates from "+primary)
+	d.printEvent(begin, "rejoined", former.Name+" replicates from "+primary)
 	return nil
 }

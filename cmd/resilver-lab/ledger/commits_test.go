@@ -9,7 +9,7 @@ func commitAt(node string, session uint64, sent, acknowledged int64) Commit {
 	return Commit{Node: node, Session: session, Sent: time.UnixMilli(sent), Acknowledged: time.UnixMilli(acknowledged)}
 }
 
-func TestOneWriter(t *testing.T) {
+func TestOverlappingWritersAreDetected(t *testing.T) {
 	for name, c := range map[string]struct {
 		commits Commits
 		overlap bool
@@ -33,7 +33,7 @@ func TestLongestGap(t *testing.T) {
 	}
 }
 
-func TestOneSessionStalls(t *testing.T) {
+func TestStallOfOneSessionIsMeasured(t *testing.T) {
 	commits := Commits{commitAt("db1", 1, 0, 0), commitAt("db1", 2, 290, 300), commitAt("db1", 2, 590, 600), commitAt("db2", 1, 100, 900)}
 
 	if gap := commits.LongestSessionGap(time.UnixMilli(700)); gap != 900*time.Millisecond {

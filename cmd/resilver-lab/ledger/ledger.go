@@ -48,7 +48,7 @@ func (l *Ledger) Begin() Commit {
 
 // Record notes the result of a write's whole transaction, including its commit.
 func (l *Ledger) Record(write Commit, err error) Outcome {
-	outcome := outcomeOf(err)
+	outcome := classifyOutcome(err)
 
 	// Reading the clock under the lock keeps both lists sorted by time.
 	l.mu.Lock()

@@ -26,7 +26,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestOutcomes(t *testing.T) {
+func TestErrorsAreClassifiedAsFailedOrUnknown(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error
 		want Outcome
@@ -77,14 +77,14 @@ func TestOnlyAcknowledgedRowsCanBeLost(t *testing.T) {
 	}
 }
 
-func TestChanged(t *testing.T) {
+func TestChangedFindsRowsWithAnotherChecksum(t *testing.T) {
 	commits := Commits{{ID: 1, Checksum: 10}, {ID: 2, Checksum: 20}, {ID: 3, Checksum: 30}}
 	if got := commits.Changed(Rows{1: 10, 2: 21}); !slices.Equal(got, commits[1:2]) {
 		t.Errorf("the changed rows are %+v", got)
 	}
 }
 
-func TestFailures(t *testing.T) {
+func TestFailedWritesAndLoginsAreRecorded(t *testing.T) {
 	var l Ledger
 	l.Record(l.Begin(), nil)
 	l.Record(l.Begin(), mysql.ErrInvalidConn)
@@ -107,7 +107,7 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-func TestConcurrentClients(t *testing.T) {
+func TestConcurrentClientsGetDistinctIDsAndSortedCommits(t *testing.T) {
 	const clients, writes = 8, 500
 	var l Ledger
 	var running sync.WaitGroup
@@ -132,7 +132,7 @@ func TestConcurrentClients(t *testing.T) {
 	}
 }
 
-func TestFile(t *testing.T) {
+func TestCommitsRoundTripThroughAFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "acknowledged")
 	requireCommits := func(want ...Commit) {
 		t.Helper()

@@ -21,9 +21,9 @@ const (
 	Unknown Outcome = "unknown"
 )
 
-// rejections are server errors that rule out a commit. Other errors, such as that of a killed session, can also
+// rejectionErrors are server errors that rule out a commit. Other errors, such as that of a killed session, can also
 // arrive after the transaction has reached the binary log.
-var rejections = []uint16{
+var rejectionErrors = []uint16{
 	1040, // ER_CON_COUNT_ERROR
 	1045, // ER_ACCESS_DENIED_ERROR
 	1062, // ER_DUP_ENTRY
@@ -32,13 +32,13 @@ var rejections = []uint16{
 	1290, // ER_OPTION_PREVENTS_STATEMENT, from a read-only server
 }
 
-func outcomeOf(err error) Outcome {
+func classifyOutcome(err error) Outcome {
 	if err == nil {
 		return Acknowledged
 	}
 
 	serverErr, answered := errors.AsType[*mysql.MySQLError](err)
-	rejected := answered && slices.Contains(rejections, serverErr.Number)
+	rejected := answered && slices.Contains(rejectionErrors, serverErr.Number)
 
 	// A driver may return ErrBadConn only if the server cannot have run the statement.
 	netErr, isNetErr := errors.AsType[*net.OpError](err)

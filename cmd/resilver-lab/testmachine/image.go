@@ -15,43 +15,43 @@ import (
 	"time"
 )
 
-// recipe grows when what is done to the tree below changes.
-const recipe = 1
+// imageVersion grows when what is done to the tree below changes.
+const imageVersion = 1
 
-// system is what an image has in it.
-type system struct {
+// imageSpec is what an image has in it.
+type imageSpec struct {
 	suite, packages string
-	// newer are packages of Debian's next release, as MySQL's server.
-	newer string
+	// sidPackage are packages of Debian's next release, as MySQL's server.
+	sidPackage string
 }
 
 const (
-	booted      = "systemd,systemd-sysv,dbus"
-	withMariaDB = booted + ",mariadb-server,mariadb-backup"
+	systemdPackages = "systemd,systemd-sysv,dbus"
+	mariaDBPackages = systemdPackages + ",mariadb-server,mariadb-backup"
 )
 
-var systems = map[string]system{
-	"bookworm": {"bookworm", withMariaDB, ""},
-	"trixie":   {"trixie", withMariaDB, ""},
-	"mysql":    {"trixie", booted + ",procps", "mysql-server"},
+var imageSpecs = map[string]imageSpec{
+	"bookworm": {"bookworm", mariaDBPackages, ""},
+	"trixie":   {"trixie", mariaDBPackages, ""},
+	"mysql":    {"trixie", systemdPackages + ",procps", "mysql-server"},
 }
 
-// making keeps tests that run side by side from making an image each for
+// imageLocks keeps tests that run side by side from making an image each for
 // itself: one lock for each system, as two images can be made at a time.
-var making sync.Map
+var imageLocks sync.Map
 
 // Image makes the image of a system, a release of Debian with its MariaDB or, as
 // mysql, the newest one with MySQL, or finds the one made before, and returns its
 // name. Making it takes one to three minutes, and needs root.
 func Image(ctx context.Context, of string, log func(format string, args ...any)) (string, error) {
-	s, known := systems[of]
+	s, known := imageSpecs[of]
 	if !known {
 		return "", fmt.Errorf("unknown system %q", of)
 	}
-	lock, _ := making.LoadOrStore(of, new(sync.Mutex))
+	lock, _ := imageLocks.LoadOrStore(of, new(sync.Mutex))
 	lock.(*sync.Mutex).Lock()
 	defer lock.(*sync.Mutex).Unlock()
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s%s %d", s.suite, s.packages, s.newer, recipe))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s%s %d", s.suite, s.packages, s.sidPackage, imageVersion))
 	name := fmt.Sprintf("resilver-systemd:%x", sum[:6])
 	if _, err := exec.LookPath("docker"); err != nil {
 		return "", fmt.Errorf("docker is needed to test with systemd: %w", err)
@@ -62,7 +62,7 @@ func Image(ctx context.Context, of string, log func(format string, args ...any))
 	if _, err := exec.LookPath("debootstrap"); err != nil {
 		return "", fmt.Errorf("debootstrap is needed to build a systemd image (as root: apt-get install debootstrap): %w", err)
 	}
-	from, err := archive(ctx, s.suite)
+	from, err := findAptRepository(ctx, s.suite)
 	if err != nil {
 		return "", err
 	}
@@ -75,10 +75,10 @@ func Image(ctx context.Context, of string, log func(format string, args ...any))
 	begun := time.Now()
 	root := filepath.Join(dir, "root")
 	if out, err := run(ctx, "debootstrap", "--variant=minbase", "--include="+s.packages, s.suite, root, from); err != nil {
-		return "", fmt.Errorf("debootstrap: %w\n%s", err, tail(out))
+		return "", fmt.Errorf("debootstrap: %w\n%s", err, lastLines(out))
 	}
-	if s.newer != "" {
-		if err := s.addNewer(ctx, root, from); err != nil {
+	if s.sidPackage != "" {
+		if err := s.installSidPackage(ctx, root, from); err != nil {
 			return "", err
 		}
 	}
@@ -87,25 +87,25 @@ func Image(ctx context.Context, of string, log func(format string, args ...any))
 			return "", err
 		}
 	}
-	if err := load(ctx, root, name); err != nil {
+	if err := importImage(ctx, root, name); err != nil {
 		return "", err
 	}
 	log("built in %s", time.Since(begun).Round(time.Second))
 	return name, nil
 }
 
-// addNewer installs packages of the next release, whose servers must not be started
+// installSidPackage installs packages of the next release, whose servers must not be started
 // here. One that finds the usual port taken by a server of this machine writes down
 // another for itself, and one that is copied must not keep its UUID.
-func (s system) addNewer(ctx context.Context, root, from string) error {
+func (s imageSpec) installSidPackage(ctx context.Context, root, from string) error {
 	for path, text := range map[string]string{"etc/apt/sources.list.d/next.list": "deb " + from + " sid main\n", "usr/sbin/policy-rc.d": "#!/bin/sh\nexit 101\n"} {
 		if err := os.WriteFile(filepath.Join(root, path), []byte(text), 0o755); err != nil { //nolint:gosec // the second one is a program
 			return err
 		}
 	}
-	for _, argv := range [][]string{{"update"}, {"-y", "--no-install-recommends", "install", "--target-release", "sid", s.newer}} {
+	for _, argv := range [][]string{{"update"}, {"-y", "--no-install-recommends", "install", "--target-release", "sid", s.sidPackage}} {
 		if out, err := run(ctx, append([]string{"chroot", root, "apt-get", "-o", "Acquire::Check-Valid-Until=false"}, argv...)...); err != nil {
-			return fmt.Errorf("install %s: %w\n%s", s.newer, err, tail(out))
+			return fmt.Errorf("install %s: %w\n%s", s.sidPackage, err, lastLines(out))
 		}
 	}
 	var errs []error
@@ -115,9 +115,9 @@ func (s system) addNewer(ctx context.Context, root, from string) error {
 	return errors.Join(errs...)
 }
 
-// archive is where this machine gets its packages of the suite from, or those of
+// findAptRepository is where this machine gets its packages of the suite from, or those of
 // its own release.
-func archive(ctx context.Context, suite string) (string, error) {
+func findAptRepository(ctx context.Context, suite string) (string, error) {
 	out, err := run(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(CREATED_BY) $(RELEASE) $(REPO_URI)")
 	if err != nil {
 		return "", fmt.Errorf("list apt repositories: %w", err)
@@ -141,38 +141,38 @@ func archive(ctx context.Context, suite string) (string, error) {
 	return other, nil
 }
 
-// load packs the tree into an image.
-func load(ctx context.Context, root, name string) error {
-	pack := command(ctx, "tar", "-C", root, "-c", ".")
-	take := command(ctx, "docker", "import", "-", name)
+// importImage packs the tree into an image.
+func importImage(ctx context.Context, root, name string) error {
+	pack := newCommand(ctx, "tar", "-C", root, "-c", ".")
+	take := newCommand(ctx, "docker", "import", "-", name)
 	r, w := io.Pipe()
 	pack.Stdout, take.Stdin = w, r
 	go func() { _ = w.CloseWithError(pack.Run()) }()
 	out, err := take.CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("docker import: %w\n%s", err, tail(string(out)))
+		return fmt.Errorf("docker import: %w\n%s", err, lastLines(string(out)))
 	}
 	return nil
 }
 
 // run runs a program and returns all that it printed.
 func run(ctx context.Context, argv ...string) (string, error) {
-	out, err := command(ctx, argv...).CombinedOutput()
+	out, err := newCommand(ctx, argv...).CombinedOutput()
 	if err != nil && ctx.Err() != nil {
 		err = errors.Join(err, context.Cause(ctx))
 	}
 	return string(out), err
 }
 
-// docker runs a command of docker; what says in an error what it was for.
-func docker(ctx context.Context, what string, args ...string) error {
+// runDocker runs a command of docker; what says in an error what it was for.
+func runDocker(ctx context.Context, what string, args ...string) error {
 	if out, err := run(ctx, append([]string{"docker"}, args...)...); err != nil {
-		return fmt.Errorf("%s: %w: %s", what, err, tail(out))
+		return fmt.Errorf("%s: %w: %s", what, err, lastLines(out))
 	}
 	return nil
 }
 
-func command(ctx context.Context, argv ...string) *exec.Cmd {
+func newCommand(ctx context.Context, argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -181,8 +181,8 @@ func command(ctx context.Context, argv ...string) *exec.Cmd {
 	return cmd
 }
 
-// tail is the end of a program's output.
-func tail(out string) string {
+// lastLines is the end of a program's output.
+func lastLines(out string) string {
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	return strings.Join(lines[max(0, len(lines)-15):], "\n")
 }

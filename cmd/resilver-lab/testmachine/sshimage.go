@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-var makingSSH sync.Mutex
+var sshImageLock sync.Mutex
 
 // SSHImage returns the image of a system, as [Image] does, with an SSH server, sudo and other tools of a server added.
 // It is derived from that image, which is quicker than another debootstrap.
@@ -19,8 +19,8 @@ func SSHImage(ctx context.Context, of string, log func(format string, args ...an
 		return "", err
 	}
 
-	makingSSH.Lock()
-	defer makingSSH.Unlock()
+	sshImageLock.Lock()
+	defer sshImageLock.Unlock()
 	name := base + "-ssh2" // the number grows when the packages change
 	if out, err := run(ctx, "docker", "images", "-q", name); err != nil || strings.TrimSpace(out) != "" {
 		return name, err
@@ -33,35 +33,35 @@ func SSHImage(ctx context.Context, of string, log func(format string, args ...an
 	}
 	defer func() { _ = os.RemoveAll(root) }()
 
-	if err := unpack(ctx, base, root); err != nil {
+	if err := unpackImage(ctx, base, root); err != nil {
 		return "", err
 	}
 
-	suite := systems[of].suite
-	if systems[of].newer != "" { // its libraries are already those of the next release
+	suite := imageSpecs[of].suite
+	if imageSpecs[of].sidPackage != "" { // its libraries are already those of the next release
 		suite = "sid"
 	}
-	if err := addSSH(ctx, root, suite); err != nil {
+	if err := installSSHServer(ctx, root, suite); err != nil {
 		return "", err
 	}
-	return name, load(ctx, root, name)
+	return name, importImage(ctx, root, name)
 }
 
-// unpack extracts an image into the directory root.
-func unpack(ctx context.Context, image, root string) error {
+// unpackImage extracts an image into the directory root.
+func unpackImage(ctx context.Context, image, root string) error {
 	const script = `id=$(docker create "$1" /sbin/init); trap 'docker rm "$id"' EXIT
 docker export "$id" | tar -C "$2" --numeric-owner -x; chmod 755 "$2"`
 	if out, err := run(ctx, "sh", "-ec", script, "sh", image, root); err != nil {
-		return fmt.Errorf("unpack %s: %w\n%s", image, err, tail(out))
+		return fmt.Errorf("unpack %s: %w\n%s", image, err, lastLines(out))
 	}
 	return nil
 }
 
-// addSSH installs the packages without starting their services.
-func addSSH(ctx context.Context, root, suite string) error {
+// installSSHServer installs the packages without starting their services.
+func installSSHServer(ctx context.Context, root, suite string) error {
 	// docker export leaves these files empty.
 	if out, err := run(ctx, "cp", "/etc/resolv.conf", "/etc/hosts", filepath.Join(root, "etc")); err != nil {
-		return fmt.Errorf("copy the resolver's configuration: %w\n%s", err, tail(out))
+		return fmt.Errorf("copy the resolver's configuration: %w\n%s", err, lastLines(out))
 	}
 
 	const script = `printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d
@@ -70,7 +70,7 @@ apt-get -o Acquire::Check-Valid-Until=false update
 apt-get -y --no-install-recommends install --target-release "$1" openssh-server sudo apparmor nftables logrotate
 rm -rf /usr/sbin/policy-rc.d /var/lib/apt/lists /var/cache/apt`
 	if out, err := run(ctx, "chroot", root, "sh", "-ec", script, "sh", suite); err != nil {
-		return fmt.Errorf("install the SSH server: %w\n%s", err, tail(out))
+		return fmt.Errorf("install the SSH server: %w\n%s", err, lastLines(out))
 	}
 	return nil
 }

@@ -21,12 +21,12 @@ import (
 const (
 	// clientsPerServer clients try to write to each server. Only those of the primary succeed.
 	clientsPerServer = 4
-	pace             = 20 * time.Millisecond
-	patience         = 3 * time.Minute
+	writeInterval    = 20 * time.Millisecond
+	writeTimeout     = 3 * time.Minute
 
-	// noise is added to the limit. The servers of a test share a few cores, and one that starts or stops delays the
+	// noiseAllowance is added to the limit. The servers of a test share a few cores, and one that starts or stops delays the
 	// commits of the others.
-	noise = 750 * time.Millisecond
+	noiseAllowance = 750 * time.Millisecond
 )
 
 // Clients write to whichever server accepts it, and remember what was acknowledged and when.
@@ -35,7 +35,7 @@ type Clients struct {
 	servers map[string]*sql.DB
 	writer  *ledger.Writer
 
-	switchover time.Duration // see Calibrate
+	switchoverDowntime time.Duration // see Calibrate
 }
 
 // Start creates a table and an account that cannot bypass read_only, and starts the clients. administer runs
@@ -49,7 +49,7 @@ func Start(t *testing.T, nodes []string, address func(node string) string, admin
 	c := &Clients{t: t, servers: map[string]*sql.DB{}}
 	var pools []*sql.DB
 	for _, node := range nodes {
-		db := open(t, password, func() string { return address(node) })
+		db := openPool(t, password, func() string { return address(node) })
 		c.servers[node] = db
 		for range clientsPerServer {
 			pools = append(pools, db)
@@ -57,12 +57,12 @@ func Start(t *testing.T, nodes []string, address func(node string) string, admin
 	}
 
 	insert := func(id uint64) string { return fmt.Sprintf("INSERT INTO downtime.writes VALUES (%d)", id) }
-	c.writer = ledger.StartWriter(context.WithoutCancel(t.Context()), pace, insert, pools...)
+	c.writer = ledger.StartWriter(context.WithoutCancel(t.Context()), writeInterval, insert, pools...)
 	t.Cleanup(c.writer.Stop)
 	return c
 }
 
-func open(t *testing.T, password string, address func() string) *sql.DB {
+func openPool(t *testing.T, password string, address func() string) *sql.DB {
 	t.Helper()
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Passwd = "downtime", password
@@ -82,15 +82,15 @@ func open(t *testing.T, password string, address func() string) *sql.DB {
 	return db
 }
 
-func (c *Clients) count() int { return c.writer.Totals().Acknowledged }
+func (c *Clients) acknowledgedCount() int { return c.writer.Totals().Acknowledged }
 
 // AwaitWrites waits until further rows are acknowledged.
 func (c *Clients) AwaitWrites() {
 	c.t.Helper()
-	want := c.count() + 100
-	err := retry.Until(c.t.Context(), patience, pace, func() (bool, error) {
-		if c.count() < want {
-			return false, fmt.Errorf("no writes are acknowledged within %s", patience)
+	want := c.acknowledgedCount() + 100
+	err := retry.Until(c.t.Context(), writeTimeout, writeInterval, func() (bool, error) {
+		if c.acknowledgedCount() < want {
+			return false, fmt.Errorf("no writes are acknowledged within %s", writeTimeout)
 		}
 		return true, nil
 	})
@@ -119,7 +119,7 @@ func (c *Clients) Calibrate(switchover, settle func()) {
 		settle()
 	}
 	slices.Sort(all)
-	c.switchover = all[1]
+	c.switchoverDowntime = all[1]
 	c.t.Logf("write downtime of resilver switch: %v", all)
 }
 
@@ -127,8 +127,8 @@ func (c *Clients) Calibrate(switchover, settle func()) {
 func (c *Clients) Expect(name string, action func()) {
 	c.t.Helper()
 	got := c.Measure(action).Round(time.Millisecond)
-	c.t.Logf("write downtime of %s: %s, %.1f times a switchover", name, got, got.Seconds()/c.switchover.Seconds())
-	if limit := 2*c.switchover + noise; got > limit {
+	c.t.Logf("write downtime of %s: %s, %.1f times a switchover", name, got, got.Seconds()/c.switchoverDowntime.Seconds())
+	if limit := 2*c.switchoverDowntime + noiseAllowance; got > limit {
 		c.t.Errorf("%s stopped writes for %s, want at most %s", name, got, limit)
 	}
 }
@@ -146,7 +146,7 @@ func (c *Clients) CheckNoLoss() {
 			c.t.Errorf("%s: %v", node, err)
 		}
 	}
-	c.t.Logf("checked %d acknowledged rows on %d servers", c.count(), len(c.servers))
+	c.t.Logf("checked %d acknowledged rows on %d servers", c.acknowledgedCount(), len(c.servers))
 }
 
 func (c *Clients) checkRows(db *sql.DB) error {

@@ -46,7 +46,7 @@ func main() {
 	var r Result
 	begun := time.Now()
 	for _, word := range flag.Args() {
-		if err = do(ctx, s, id, state, word, &r); err != nil {
+		if err = runOperation(ctx, s, id, state, word, &r); err != nil {
 			break
 		}
 	}
@@ -59,7 +59,7 @@ func main() {
 	}
 }
 
-func do(ctx context.Context, s *service.Systemd, id service.ProcessLocator, state, word string, r *Result) (err error) {
+func runOperation(ctx context.Context, s *service.Systemd, id service.ProcessLocator, state, word string, r *Result) (err error) {
 	switch word {
 	case "check":
 		return s.Check(ctx)
@@ -74,7 +74,7 @@ func do(ctx context.Context, s *service.Systemd, id service.ProcessLocator, stat
 	case "start":
 		return s.Start(ctx)
 	case "kill", "shutdown":
-		p, err := find(ctx, s, id)
+		p, err := waitForMysqld(ctx, s, id)
 		if err != nil {
 			return err
 		}
@@ -96,8 +96,8 @@ func do(ctx context.Context, s *service.Systemd, id service.ProcessLocator, stat
 	return errors.New("unknown command " + word)
 }
 
-// find waits for what identifies a server that has just been started.
-func find(ctx context.Context, s *service.Systemd, id service.ProcessLocator) (*service.Process, error) {
+// waitForMysqld waits for what identifies a server that has just been started.
+func waitForMysqld(ctx context.Context, s *service.Systemd, id service.ProcessLocator) (*service.Process, error) {
 	for {
 		p, err := service.FindProcess(ctx, id)
 		if err == nil {

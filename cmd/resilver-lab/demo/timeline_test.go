@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func broken(acts bool) *admin.Plan {
+func brokenPlan(acts bool) *admin.Plan {
 	return &admin.Plan{
 		WouldAct: acts,
 		Diagnosis: state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing",
@@ -19,11 +19,11 @@ func broken(acts bool) *admin.Plan {
 	}
 }
 
-func inStep(step state.Step) *admin.NodeStatus {
+func nodeInStep(step state.Step) *admin.NodeStatus {
 	return &admin.NodeStatus{Name: "db2", Rebuild: &state.Progress{Step: step, Donor: "db3"}}
 }
 
-func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
+func TestTimelineReportsEachMilestoneOnceAndInOrder(t *testing.T) {
 	mine, other := &model.LeaseInfo{Holder: "db2", Donor: "db3", Token: 7}, &model.LeaseInfo{Holder: "db3"}
 	tests := []struct {
 		name  string
@@ -32,32 +32,32 @@ func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
 	}{
 		{"nothing is known", []snapshot{{}, {}}, ""},
 		{"a fault that no rebuild cures", []snapshot{{plan: &admin.Plan{Diagnosis: state.Diagnosis{Class: state.ClassCredential}}}}, ""},
-		{"detected once", []snapshot{{plan: broken(false)}, {plan: broken(false)}}, "detected"},
-		{"a guard objects while another node has the lease", []snapshot{{plan: broken(false), lease: other}}, "detected"},
-		{"and none any more", []snapshot{{plan: broken(false), lease: other}, {plan: broken(true)}}, "detected confirmed"},
+		{"detected once", []snapshot{{plan: brokenPlan(false)}, {plan: brokenPlan(false)}}, "detected"},
+		{"a guard objects while another node has the lease", []snapshot{{plan: brokenPlan(false), lease: other}}, "detected"},
+		{"and none any more", []snapshot{{plan: brokenPlan(false), lease: other}, {plan: brokenPlan(true)}}, "detected confirmed"},
 		{"step by step", []snapshot{
-			{plan: broken(false)}, {plan: broken(true)}, {lease: mine}, {self: inStep(state.StepPreflight), lease: mine},
-			{self: inStep(state.StepStage)}, {self: inStep(state.StepTestStart)}, {self: inStep(state.StepStop)},
-			{self: inStep(state.StepStart)}, {record: &model.Record{}},
+			{plan: brokenPlan(false)}, {plan: brokenPlan(true)}, {lease: mine}, {self: nodeInStep(state.StepPreflight), lease: mine},
+			{self: nodeInStep(state.StepStage)}, {self: nodeInStep(state.StepTestStart)}, {self: nodeInStep(state.StepStop)},
+			{self: nodeInStep(state.StepStart)}, {record: &model.Record{}},
 			{record: &model.Record{Outcome: model.Healed}},
 		}, "detected confirmed lease cloning tested swapped replicating"},
-		{"repaired, and not copied", []snapshot{{plan: broken(true)}, {self: inStep(state.StepRepair)},
+		{"repaired, and not copied", []snapshot{{plan: brokenPlan(true)}, {self: nodeInStep(state.StepRepair)},
 			{record: &model.Record{Outcome: model.Healed, Method: "repair", Repaired: &model.RepairSummary{From: "db1"}}}}, "detected confirmed lease repaired replicating"},
-		{"what went by between two looks is told too", []snapshot{{plan: broken(false)}, {self: inStep(state.StepVerify)}},
+		{"what went by between two looks is told too", []snapshot{{plan: brokenPlan(false)}, {self: nodeInStep(state.StepVerify)}},
 			"detected confirmed lease cloning tested swapped"},
-		{"a rebuild that failed does not replicate", []snapshot{{self: inStep(state.StepStage)}, {record: &model.Record{Outcome: model.Failed}}},
+		{"a rebuild that failed does not replicate", []snapshot{{self: nodeInStep(state.StepStage)}, {record: &model.Record{Outcome: model.Failed}}},
 			"detected confirmed lease cloning"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s := newStory("db2")
+			s := newTimeline("db2")
 			var got []string
 			for i, snap := range tt.snaps {
-				for _, l := range s.tell(time.Unix(int64(i), 0), snap) {
+				for _, l := range s.advance(time.Unix(int64(i), 0), snap) {
 					if l.text == "" {
-						t.Errorf("%s has no words", l.what)
+						t.Errorf("%s has no words", l.milestone)
 					}
-					got = append(got, l.what.String())
+					got = append(got, l.milestone.String())
 				}
 			}
 			if text := strings.Join(got, " "); text != tt.want {
@@ -67,14 +67,14 @@ func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
 	}
 }
 
-func TestStoryComesToThePoint(t *testing.T) {
-	lines := newStory("db2").tell(time.Unix(0, 0), snapshot{plan: broken(false)})
+func TestTimelineOmitsTheErrorPreamble(t *testing.T) {
+	lines := newTimeline("db2").advance(time.Unix(0, 0), snapshot{plan: brokenPlan(false)})
 	if want := "db2 is broken (row-missing): Can't find record in 'faults'"; lines[0].text != want {
 		t.Errorf("told %q, want %q", lines[0].text, want)
 	}
 }
 
-func TestBarDrawsOnlyARealCopy(t *testing.T) {
+func TestProgressBarAppearsOnlyWhileCloning(t *testing.T) {
 	left := 2.0
 	for _, tt := range []struct {
 		progress *state.Progress
@@ -87,18 +87,18 @@ func TestBarDrawsOnlyARealCopy(t *testing.T) {
 			"[######..................]  25%  100 of about 400 MB  50 MB/s  2 s left"},
 		{&state.Progress{Step: state.StepStage, Bytes: 5e8, BytesTotal: 4e8}, "[########################] 100%  500 of about 400 MB"},
 	} {
-		if got := bar(tt.progress); got != tt.want {
+		if got := formatProgressBar(tt.progress); got != tt.want {
 			t.Errorf("bar(%+v) = %q, want %q", tt.progress, got, tt.want)
 		}
 	}
 }
 
-// TestNoCureIsNamedBeforeItIsKnown: whatever was seen or missed on the way, the story of a repair
+// TestTimelineNamesNoMethodBeforeItIsKnown: whatever was seen or missed on the way, the story of a repair
 // names no copy and no donor, nor a diagnosis from after it.
-func TestNoCureIsNamedBeforeItIsKnown(t *testing.T) {
+func TestTimelineNamesNoMethodBeforeItIsKnown(t *testing.T) {
 	lease := &model.LeaseInfo{Holder: "db2", Donor: "db3"}
-	for _, plan := range []*admin.Plan{nil, broken(false), broken(true), {Diagnosis: state.Diagnosis{Class: state.ClassHealthy}}} {
-		for _, l := range newStory("db2").tell(time.Unix(0, 0), snapshot{plan: plan, lease: lease}) {
+	for _, plan := range []*admin.Plan{nil, brokenPlan(false), brokenPlan(true), {Diagnosis: state.Diagnosis{Class: state.ClassHealthy}}} {
+		for _, l := range newTimeline("db2").advance(time.Unix(0, 0), snapshot{plan: plan, lease: lease}) {
 			if strings.Contains(l.text, "clone") || strings.Contains(l.text, "db3") || strings.Contains(l.text, "healthy") {
 				t.Errorf("by the plan %+v it told %q", plan, l.text)
 			}

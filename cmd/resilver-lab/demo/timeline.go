@@ -16,15 +16,15 @@ import (
 type milestone int
 
 const (
-	untold milestone = iota
-	noticed
-	confirmed
-	leased
-	repaired // instead of the next three
-	copying
-	rehearsed
-	swapped
-	replicating
+	noMilestone milestone = iota
+	faultDetected
+	faultConfirmed
+	leaseGranted
+	rowsRepaired // instead of the next three
+	cloneStarted
+	cloneTested
+	cloneSwapped
+	replicationResumed
 )
 
 func (m milestone) String() string {
@@ -40,106 +40,108 @@ type snapshot struct {
 	record *model.Record // of the rebuild that the story is about
 }
 
-// story tells the rebuild of one node, each milestone once and in order, also
+// timeline tells the rebuild of one node, each milestone once and in order, also
 // those that went by between two looks.
-type story struct {
-	node string
-	told milestone
-	at   map[milestone]time.Time
+type timeline struct {
+	node         string
+	lastReported milestone
+	reachedAt    map[milestone]time.Time
 }
 
-func newStory(node string) *story { return &story{node: node, at: map[milestone]time.Time{}} }
-
-// line is a milestone with its words.
-type line struct {
-	what milestone
-	text string
+func newTimeline(node string) *timeline {
+	return &timeline{node: node, reachedAt: map[milestone]time.Time{}}
 }
 
-// tell returns what is new.
-func (s *story) tell(now time.Time, snap snapshot) []line {
-	var lines []line
-	reached := s.reached(snap)
-	for m := s.told + 1; m <= reached; m++ {
-		if m >= repaired && m < replicating && (m == repaired) != isRepair(snap.record) {
+// event is a milestone with its words.
+type event struct {
+	milestone milestone
+	text      string
+}
+
+// advance returns what is new.
+func (s *timeline) advance(now time.Time, snap snapshot) []event {
+	var lines []event
+	reached := s.latestMilestone(snap)
+	for m := s.lastReported + 1; m <= reached; m++ {
+		if m >= rowsRepaired && m < replicationResumed && (m == rowsRepaired) != isRepair(snap.record) {
 			continue
 		}
-		s.at[m] = now
-		lines = append(lines, line{m, s.words(m, snap)})
+		s.reachedAt[m] = now
+		lines = append(lines, event{m, s.describe(m, snap)})
 	}
-	s.told = max(s.told, reached)
+	s.lastReported = max(s.lastReported, reached)
 	return lines
 }
 
 func isRepair(r *model.Record) bool { return r != nil && r.Method == model.MethodRepair }
 
-// reached is the last milestone that a snapshot proves.
-func (s *story) reached(snap snapshot) milestone {
+// latestMilestone is the last milestone that a snapshot proves.
+func (s *timeline) latestMilestone(snap snapshot) milestone {
 	if snap.record != nil && snap.record.Outcome == model.Healed {
-		return replicating
+		return replicationResumed
 	}
 	if snap.self != nil && snap.self.Rebuild != nil {
-		return max(leased, behind[snap.self.Rebuild.Step])
+		return max(leaseGranted, milestoneByStep[snap.self.Rebuild.Step])
 	}
 	if snap.lease != nil && snap.lease.Holder == s.node {
-		return leased
+		return leaseGranted
 	}
 	if snap.plan == nil || !snap.plan.Diagnosis.Class.NeedsRebuild() {
-		return untold
+		return noMilestone
 	}
 	if snap.plan.WouldAct {
-		return confirmed
+		return faultConfirmed
 	}
-	return noticed
+	return faultDetected
 }
 
-// behind is what a rebuild in a step has behind it; in the steps that are not
+// milestoneByStep is what a rebuild in a step has behind it; in the steps that are not
 // named it has the lease.
-var behind = map[state.Step]milestone{
-	state.StepStage: copying, state.StepPrepare: copying, state.StepChown: copying, state.StepTestStart: copying,
-	state.StepStop: rehearsed, state.StepSwap: rehearsed,
-	state.StepStart: swapped, state.StepAttach: swapped, state.StepVerify: swapped,
+var milestoneByStep = map[state.Step]milestone{
+	state.StepStage: cloneStarted, state.StepPrepare: cloneStarted, state.StepChown: cloneStarted, state.StepTestStart: cloneStarted,
+	state.StepStop: cloneTested, state.StepSwap: cloneTested,
+	state.StepStart: cloneSwapped, state.StepAttach: cloneSwapped, state.StepVerify: cloneSwapped,
 }
 
-func (s *story) words(m milestone, snap snapshot) string {
+func (s *timeline) describe(m milestone, snap snapshot) string {
 	switch m {
-	case noticed:
+	case faultDetected:
 		if snap.plan == nil || !snap.plan.Diagnosis.Class.NeedsRebuild() { // it went by between two looks
 			return s.node + " is broken"
 		}
 		d := snap.plan.Diagnosis
-		return fmt.Sprintf("%s is broken (%s): %s", s.node, d.Reason, shorten(preamble.ReplaceAllString(d.Detail, ""), 96))
-	case confirmed: // by which cure is not settled yet: a repair may turn into a copy
+		return fmt.Sprintf("%s is broken (%s): %s", s.node, d.Reason, shorten(errorPreamble.ReplaceAllString(d.Detail, ""), 96))
+	case faultConfirmed: // by which cure is not settled yet: a repair may turn into a copy
 		return "the fault persists and all safety checks pass"
-	case leased:
+	case leaseGranted:
 		return "the cluster grants " + s.node + " the rebuild lease (one node at a time)"
-	case repaired:
+	case rowsRepaired:
 		return "resilver restored the affected rows from " + snap.record.Repaired.From + "; no clone was needed"
-	case copying:
+	case cloneStarted:
 		from := "a healthy node"
 		if snap.self != nil && snap.self.Rebuild != nil {
 			from = cmp.Or(snap.self.Rebuild.Donor, from)
 		}
 		return "resilver clones " + from + " into a staging directory; " + s.node + " keeps running"
-	case rehearsed:
+	case cloneTested:
 		return "a temporary mysqld started on the clone and has the expected GTIDs"
-	case swapped:
+	case cloneSwapped:
 		return "resilver swapped in the clone and kept the old datadir"
-	case replicating:
+	case replicationResumed:
 		return s.node + " replicates from the primary again"
 	}
 	return ""
 }
 
-// preamble is what MySQL says before it comes to the point.
-var preamble = regexp.MustCompile(`^.*(?:end_log_pos \d+; |from binary log: ')`)
+// errorPreamble is what MySQL says before it comes to the point.
+var errorPreamble = regexp.MustCompile(`^.*(?:end_log_pos \d+; |from binary log: ')`)
 
-// leastTotal is the size from which the server's estimate of a copy is one.
-const leastTotal = 1e6
+// minCloneEstimate is the size from which the server's estimate of a copy is one.
+const minCloneEstimate = 1e6
 
-// bar draws the progress of a copy; empty where there is none to draw.
-func bar(p *state.Progress) string {
-	if p == nil || p.Step != state.StepStage || p.BytesTotal < leastTotal {
+// formatProgressBar draws the progress of a copy; empty where there is none to draw.
+func formatProgressBar(p *state.Progress) string {
+	if p == nil || p.Step != state.StepStage || p.BytesTotal < minCloneEstimate {
 		return ""
 	}
 	const width = 24
