@@ -1,10 +1,10 @@
 // Package bench benchmarks resilver against baselines on real servers, compares the results with the project's
-// goals, and writes docs/performance.md. It is not a test: a missed goal is reported but fails nothing. It may
+// goals, and writes docs/performance.md. A missed goal is reported, but is not an error. This package may
 // import the product, which never imports it.
 //
 // Start with the table of parts in bench.go. Each part defines its figures, goals and order of measurements in one
 // file, which is also where to add a figure:
-//   - part_copy.go: clone, downtime and idle sidecars, compared with a raw copy, a restart and a manual rebuild
+//   - part_copy.go: clone, downtime and idle sidecars, compared with a plain clone, a restart and a manual rebuild
 //   - part_scale.go: time and memory of a rebuild at two data sizes
 //   - part_warm.go: the first reads after a rebuild, with and without warming the buffer pool
 //   - part_repair.go: repair of missing rows, compared with a restart and a clone
@@ -12,10 +12,10 @@
 //   - part_scan.go: a scan of all rows, compared with pt-table-checksum
 //   - part_tables.go: scans and switchovers with many small tables
 //   - part_switch.go: switchover, compared with a restart of the primary
-//   - part_commit.go: commits with managed semi-sync, compared with hand-made semi-sync and with none
+//   - part_commit.go: commits with managed semi-sync, compared with manually configured semi-sync and with none
 //
-// All parts start their labs with site.go and time their rounds with rounds.go. They measure healing by resilver
-// (heal.go), the manual procedure (byhand.go), the effect on clients (clients.go), busy servers (dirtypages.go) and
+// All parts start their labs with testbed.go and time their rounds with rounds.go. They measure healing by resilver
+// (heal.go), manual procedures (baselines.go), the effect on clients (clients.go), busy servers (dirtypages.go) and
 // idle sidecars (idle.go).
 //
 // A run produces a [Result] with figures (figure.go), verdicts (verdict.go) and a description of the machine
@@ -33,31 +33,39 @@ import (
 	"time"
 )
 
-// Options say what is measured.
+// Options configure a benchmark run.
 type Options struct {
-	Engine  string        // mysql | mariadb
-	Server  string        // the series of the server, as 11.8; empty: any
-	DataMB  int           // of rows on each node
-	SmallMB int           // of the lab that outages are compared with, and of the smaller one that loses rows
-	PoolMB  int           // buffer pool of each server
-	Tables  int           // in the part with many small tables
-	Rounds  int           // of everything that is measured more than once
-	Rate    int           // writes a second, where there is load
-	Soak    time.Duration // how long there is load before each measurement under load
-	Idle    time.Duration // how long idle sidecars are watched
-	Binary  string        // path of resilver
-	Command string        // as the document names it
-	Out     io.Writer     // progress
+	Engine  string        // mysql or mariadb
+	Server  string        // the server's release series, such as 11.8; empty means any
+	DataMB  int           // data size on each node
+	SmallMB int           // data size of the smaller cluster, which is measured for comparison
+	PoolMB  int           // buffer pool size of each server
+	Tables  int           // number of tables in the part with many small tables
+	Rounds  int           // number of rounds of each repeated measurement
+	Rate    int           // writes per second in measurements under load
+	Soak    time.Duration // how long the load runs before each measurement under load
+	Idle    time.Duration // how long idle sidecars are measured
+	Binary  string        // path to the resilver binary
+	Command string        // the command line, which is stored in the result
+	Out     io.Writer     // receives progress messages
 }
 
 func (o *Options) validate() error {
-	var errs []error
-	for _, n := range []struct {
-		what  string
+	mustBePositive := []struct {
+		name  string
 		value int
-	}{{"data", o.DataMB}, {"small data", o.SmallMB}, {"pool", o.PoolMB}, {"rounds", o.Rounds}, {"rate", o.Rate}} {
-		if n.value < 1 {
-			errs = append(errs, fmt.Errorf("%s must be at least 1, got %d", n.what, n.value))
+	}{
+		{"data", o.DataMB},
+		{"small data", o.SmallMB},
+		{"pool", o.PoolMB},
+		{"rounds", o.Rounds},
+		{"rate", o.Rate},
+	}
+
+	var errs []error
+	for _, option := range mustBePositive {
+		if option.value < 1 {
+			errs = append(errs, fmt.Errorf("%s must be at least 1, got %d", option.name, option.value))
 		}
 	}
 	if o.Idle < time.Second {
@@ -69,10 +77,10 @@ func (o *Options) validate() error {
 	return errors.Join(errs...)
 }
 
-// dataSizes are those of the small lab and of the large one, in MB.
+// dataSizes returns the data sizes of the small and the large cluster, in MB.
 func (o *Options) dataSizes() []int { return []int{o.SmallMB, o.DataMB} }
 
-// The parts of the bench. Each has a Result of its own.
+// The names of the benchmark's parts. Each part produces its own Result.
 const (
 	OfCopies = "copy"
 	OfScale  = "scale"
@@ -85,30 +93,89 @@ const (
 	OfCommit = "commit"
 )
 
-// part is all that one part of the bench has of its own.
+// part defines one benchmark that can be run separately.
 type part struct {
 	name            string
-	sidecarSettings map[string]string // for its sidecars, beside settings
-	figures         func(*Options) figures
-	pageRows        func(*Options) []pageRow // those of them that the page has
+	sidecarSettings map[string]string        // added to commonSidecarSettings
+	figures         func(*Options) figures   // declares all figures, in the order in which they are printed
+	pageRows        func(*Options) []pageRow // selects the figures that docs/performance.md shows
 	goals           func(*Options) []goal
 	run             func(*bench, context.Context) error
 }
 
-// parts are in the order in which they run.
+// parts lists all parts in the order in which they run.
 var parts = []part{
-	{OfCopies, copySettings, copyFigures, copyPageRows, copyGoals, (*bench).runCopyPart},
-	{OfScale, scaleSettings, scaleFigures, scalePageRows, scaleGoals, (*bench).runScalePart},
-	{OfWarmUp, nil, warmUpFigures, warmUpPageRows, warmUpGoals, (*bench).runWarmUpPart},
-	{OfRepair, nil, repairFigures, repairPageRows, repairGoals, (*bench).runRepairPart},
-	{OfRejoin, rejoinSettings, rejoinFigures, rejoinPageRows, rejoinGoals, (*bench).runRejoinPart},
-	{OfScan, nil, scanFigures, scanPageRows, scanGoals, (*bench).runScanPart},
-	{OfTables, nil, tablesFigures, tablesPageRows, tablesGoals, (*bench).runTablesPart},
-	{OfSwitch, switchSettings, switchFigures, switchPageRows, switchGoals, (*bench).runSwitchPart},
-	{OfCommit, commitSettings, commitFigures, commitPageRows, commitGoals, (*bench).runCommitPart},
+	{
+		name:            OfCopies,
+		sidecarSettings: copySettings,
+		figures:         copyFigures,
+		pageRows:        copyPageRows,
+		goals:           copyGoals,
+		run:             (*bench).runCopyPart,
+	},
+	{
+		name:            OfScale,
+		sidecarSettings: scaleSettings,
+		figures:         scaleFigures,
+		pageRows:        scalePageRows,
+		goals:           scaleGoals,
+		run:             (*bench).runScalePart,
+	},
+	{
+		name:     OfWarmUp,
+		figures:  warmUpFigures,
+		pageRows: warmUpPageRows,
+		goals:    warmUpGoals,
+		run:      (*bench).runWarmUpPart,
+	},
+	{
+		name:     OfRepair,
+		figures:  repairFigures,
+		pageRows: repairPageRows,
+		goals:    repairGoals,
+		run:      (*bench).runRepairPart,
+	},
+	{
+		name:            OfRejoin,
+		sidecarSettings: rejoinSettings,
+		figures:         rejoinFigures,
+		pageRows:        rejoinPageRows,
+		goals:           rejoinGoals,
+		run:             (*bench).runRejoinPart,
+	},
+	{
+		name:     OfScan,
+		figures:  scanFigures,
+		pageRows: scanPageRows,
+		goals:    scanGoals,
+		run:      (*bench).runScanPart,
+	},
+	{
+		name:     OfTables,
+		figures:  tablesFigures,
+		pageRows: tablesPageRows,
+		goals:    tablesGoals,
+		run:      (*bench).runTablesPart,
+	},
+	{
+		name:            OfSwitch,
+		sidecarSettings: switchSettings,
+		figures:         switchFigures,
+		pageRows:        switchPageRows,
+		goals:           switchGoals,
+		run:             (*bench).runSwitchPart,
+	},
+	{
+		name:            OfCommit,
+		sidecarSettings: commitSettings,
+		figures:         commitFigures,
+		pageRows:        commitPageRows,
+		goals:           commitGoals,
+		run:             (*bench).runCommitPart,
+	},
 }
 
-// Parts are the names of all of them.
+// Parts returns the names of all parts, in the order in which they run.
 func Parts() (names []string) {
 	for _, p := range parts {
 		names = append(names, p.name)
@@ -124,41 +191,61 @@ func findPart(name string) (part, error) {
 	return parts[i], nil
 }
 
-// addFiguresAndVerdicts gives a result its figures, and the verdicts on them.
-func (p part) addFiguresAndVerdicts(r *Result, fs figures) {
-	r.Figures, r.Verdicts = fs.withValues(), evaluateGoals(p.goals(r.options()), r.Engine, fs)
+// addFiguresAndVerdicts stores the measured figures in result, and evaluates the part's goals against them.
+func (p part) addFiguresAndVerdicts(result *Result, figs figures) {
+	result.Figures = figs.withValues()
+	result.Verdicts = evaluateGoals(p.goals(result.options()), result.Engine, figs)
 }
 
-// bench is a run under way.
+// bench is the state of one run of one part.
 type bench struct {
 	Options
 	part      part
 	startedAt time.Time
 	figures   figures
 	result    *Result
-	// serverOptions are added to the option files of the part's labs.
+	// serverOptions are added to the option files of the part's servers.
 	serverOptions []string
-	// twoNodes leaves db3 out of the part's labs, so that the primary is the donor.
+	// twoNodes leaves db3 out of the part's clusters, so that the primary is the donor.
 	twoNodes bool
 }
 
-// Run measures a part. It leaves nothing behind; without a complete run there
-// is no result.
-func Run(ctx context.Context, name string, o Options) (*Result, error) {
-	if err := o.validate(); err != nil {
+// Run runs the named part of the benchmark, and removes the clusters that it started. An incomplete run returns no
+// result.
+func Run(ctx context.Context, partName string, opts Options) (*Result, error) {
+	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	p, err := findPart(name)
+	part, err := findPart(partName)
 	if err != nil {
 		return nil, err
 	}
-	b := &bench{Options: o, part: p, startedAt: time.Now(), figures: p.figures(&o)}
-	b.result = &Result{Part: name, Engine: o.Engine, Command: o.Command, Time: b.startedAt.UTC().Truncate(time.Second), DataMB: o.DataMB, SmallMB: o.SmallMB, Tables: o.Tables,
-		Rounds: o.Rounds, Rate: o.Rate, Soak: o.Soak.Seconds(), Idle: o.Idle.Seconds()}
-	if err := p.run(b, ctx); err != nil {
+
+	b := &bench{
+		Options:   opts,
+		part:      part,
+		startedAt: time.Now(),
+		figures:   part.figures(&opts),
+	}
+	b.result = &Result{
+		Part:    partName,
+		Engine:  opts.Engine,
+		Command: opts.Command,
+		Time:    b.startedAt.UTC().Truncate(time.Second),
+		DataMB:  opts.DataMB,
+		SmallMB: opts.SmallMB,
+		Tables:  opts.Tables,
+		Rounds:  opts.Rounds,
+		Rate:    opts.Rate,
+		Soak:    opts.Soak.Seconds(),
+		Idle:    opts.Idle.Seconds(),
+	}
+	if err := part.run(b, ctx); err != nil {
 		return nil, err
 	}
-	b.result.Took, b.result.PoolMB = time.Since(b.startedAt).Seconds(), b.PoolMB // which a part may have enlarged
-	p.addFiguresAndVerdicts(b.result, b.figures)
+
+	b.result.Took = time.Since(b.startedAt).Seconds()
+	b.result.PoolMB = b.PoolMB // the part may have enlarged the buffer pool
+	part.addFiguresAndVerdicts(b.result, b.figures)
 	return b.result, nil
 }

@@ -18,84 +18,94 @@ import (
 	"resilver/watchdog/state"
 )
 
-// baselineCommitDuration is how long commits are timed without a clone: about as long as a clone takes.
+// baselineCommitDuration is how long commits are timed without a clone. A clone takes about as long.
 const baselineCommitDuration = 8 * time.Second
 
-// commitLatencyWithoutClone times commits at the primary where nothing is copied.
-func (s *testbed) commitLatencyWithoutClone() measurement {
-	return measurement{s, "commits on the primary, no clone running", func(ctx context.Context) error {
-		commits, err := s.timeCommits(ctx, insertRowStatement, func(ctx context.Context) error { return lab.Pause(ctx, baselineCommitDuration) })
+// commitLatencyWithoutClone measures the slowest commit on the primary while no clone runs.
+func (tb *testbed) commitLatencyWithoutClone() measurement {
+	return tb.newMeasurement("commits on the primary, no clone running", func(ctx context.Context) error {
+		wait := func(ctx context.Context) error { return lab.Pause(ctx, baselineCommitDuration) }
+		commits, err := tb.timeCommits(ctx, insertRowStatement, wait)
 		if err != nil {
 			return err
 		}
-		return s.recordSlowestCommit(commitWithoutClone, commits)
-	}}
+		return tb.recordSlowestCommit(commitWithoutClone, commits)
+	})
 }
 
-// commitLatencyAsDonor times them while the primary itself gives the copy.
-func (s *testbed) commitLatencyAsDonor() measurement {
-	return measurement{s, "commits on the primary while it is the donor", func(ctx context.Context) error {
-		var r *model.Record
-		commits, err := s.timeCommits(ctx, insertRowStatement, func(ctx context.Context) (err error) {
-			r, err = s.rebuildFrom(ctx, s.primary)
+// commitLatencyAsDonor measures the slowest commit on the primary while the replica clones it.
+func (tb *testbed) commitLatencyAsDonor() measurement {
+	return tb.newMeasurement("commits on the primary while it is the donor", func(ctx context.Context) error {
+		var rebuild *model.Record
+		commits, err := tb.timeCommits(ctx, insertRowStatement, func(ctx context.Context) (err error) {
+			rebuild, err = tb.rebuildFrom(ctx, tb.primary)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if r.Donor != s.primary.Name {
-			return fmt.Errorf("the donor was %s, not the primary", r.Donor)
+		if rebuild.Donor != tb.primary.Name {
+			return fmt.Errorf("the donor was %s, not the primary", rebuild.Donor)
 		}
-		before := lab.StepSeconds(r, state.StepPreflight, state.StepQuarantine)
-		from := r.Started.Add(time.Duration(before * float64(time.Second)))
-		to := from.Add(time.Duration(lab.StepSeconds(r, state.StepStage) * float64(time.Second)))
-		return s.recordSlowestCommit(commitDuringClone, commitsOverlapping(commits, from, to))
-	}}
+
+		secondsBeforeClone := lab.StepSeconds(rebuild, state.StepPreflight, state.StepQuarantine)
+		cloneSeconds := lab.StepSeconds(rebuild, state.StepStage)
+		cloneStart := rebuild.Started.Add(time.Duration(secondsBeforeClone * float64(time.Second)))
+		cloneEnd := cloneStart.Add(time.Duration(cloneSeconds * float64(time.Second)))
+		return tb.recordSlowestCommit(commitDuringClone, commitsOverlapping(commits, cloneStart, cloneEnd))
+	})
 }
 
-func (s *testbed) recordSlowestCommit(figure Figure, commits ledger.Commits) error {
+func (tb *testbed) recordSlowestCommit(figure Figure, commits ledger.Commits) error {
 	if len(commits) == 0 {
 		return errors.New("no commit during the measured interval")
 	}
-	s.recordDuration(figure, commits.LongestLatency())
+	tb.recordDuration(figure, commits.LongestLatency())
 	return nil
 }
 
-// timeCommits commits one statement after the other while f runs.
-func (s *testbed) timeCommits(ctx context.Context, statement func(turn int) string, f action) (commits ledger.Commits, err error) {
-	writing, stop := context.WithCancel(ctx)
-	defer stop()
-	done := make(chan error, 1)
+// timeCommits runs the action during, while a client commits one statement after another on the primary. It returns
+// the client's commits. statement receives the sequence number of each write.
+func (tb *testbed) timeCommits(ctx context.Context, statement func(seq int) string, during action) (ledger.Commits, error) {
+	clientCtx, stopClient := context.WithCancel(ctx)
+	defer stopClient()
+
+	var commits ledger.Commits
+	clientDone := make(chan error, 1)
 	go func() {
 		var err error
-		commits, err = s.primary.TimeCommits(writing, healTimeout, statement)
-		done <- err
+		commits, err = tb.primary.TimeCommits(clientCtx, healTimeout, statement)
+		clientDone <- err
 	}()
-	err = f(ctx)
-	stop()
-	return commits, errors.Join(err, <-done)
+
+	err := during(ctx)
+	stopClient()
+	clientErr := <-clientDone
+	return commits, errors.Join(err, clientErr)
 }
 
-// commitsOverlapping are the commits that were under way at some time between the two.
+// commitsOverlapping returns the commits that were in progress at some time between from and to. It modifies commits.
 func commitsOverlapping(commits ledger.Commits, from, to time.Time) ledger.Commits {
 	return slices.DeleteFunc(commits, func(c ledger.Commit) bool { return c.Sent.After(to) || c.Acknowledged.Before(from) })
 }
 
+// insertRowStatement returns an INSERT of the current time. It ignores the sequence number that timeCommits passes.
 func insertRowStatement(int) string {
 	return "INSERT INTO lab.commits (at) VALUES ('" + time.Now().UTC().Format(time.RFC3339Nano) + "')"
 }
 
-// clientReadTimeout is how long a client waits for an answer before it tries anew.
+// clientReadTimeout is how long a client waits for a response before it retries.
 const clientReadTimeout = 2 * time.Second
 
-// measureReadDowntime runs f while an ordinary reader of the replica asks for one row again
-// and again, over TCP, until it is answered once more afterwards; and notes the
-// longest time without an answer. Where no figure is wanted, nobody reads.
-func (s *testbed) measureReadDowntime(ctx context.Context, figure Figure, f action) error {
+// measureReadDowntime runs disrupt while an unprivileged client repeatedly reads a row from the replica over TCP. The
+// client stops after its first successful read after disrupt, and its longest gap between reads is recorded in figure.
+// With noFigure, disrupt runs without a client.
+func (tb *testbed) measureReadDowntime(ctx context.Context, figure Figure, disrupt action) error {
 	if figure.Name == "" {
-		return f(ctx)
+		return disrupt(ctx)
 	}
-	db, err := s.openReaderPool(s.replica)
+
+	db, err := tb.openReaderPool(tb.replica)
 	if err != nil {
 		return err
 	}
@@ -103,41 +113,51 @@ func (s *testbed) measureReadDowntime(ctx context.Context, figure Figure, f acti
 	if err := readOneRow(ctx, db); err != nil {
 		return fmt.Errorf("read as a client: %w", err)
 	}
-	reading, stop := context.WithCancel(ctx)
-	defer stop()
-	over, longest := make(chan struct{}), make(chan time.Duration, 1)
-	go func() { longest <- longestReadGap(reading, db, over) }()
-	err = f(ctx)
-	close(over)
+
+	clientCtx, stopClient := context.WithCancel(ctx)
+	defer stopClient()
+	disruptionOver := make(chan struct{})
+	clientResult := make(chan time.Duration, 1)
+	go func() { clientResult <- longestReadGap(clientCtx, db, disruptionOver) }()
+
+	err = disrupt(ctx)
+	close(disruptionOver)
 	if err != nil {
-		stop()
+		stopClient()
 	}
-	defer time.AfterFunc(bootTimeout, stop).Stop()
-	silence := <-longest
-	if err == nil && reading.Err() != nil {
-		err = fmt.Errorf("the client got no response within %s", bootTimeout)
+
+	timeout := time.AfterFunc(bootTimeout, stopClient)
+	defer timeout.Stop()
+	longestGap := <-clientResult
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		s.recordDuration(figure, silence)
+	if clientCtx.Err() != nil {
+		return fmt.Errorf("the client got no response within %s", bootTimeout)
 	}
-	return err
+
+	tb.recordDuration(figure, longestGap)
+	return nil
 }
 
-// longestReadGap reads until a question that was asked after the end is answered.
-func longestReadGap(ctx context.Context, db *sql.DB, over <-chan struct{}) (longest time.Duration) {
-	last := time.Now()
+// longestReadGap reads repeatedly, and returns the longest time between two successful reads. It stops when a read
+// succeeds that began after disruptionOver was closed, or when ctx is cancelled.
+func longestReadGap(ctx context.Context, db *sql.DB, disruptionOver <-chan struct{}) (longest time.Duration) {
+	lastSuccess := time.Now()
 	for lab.Pause(ctx, fastPollInterval) == nil {
-		ended := false
+		isFinalRead := false
 		select {
-		case <-over:
-			ended = true
+		case <-disruptionOver:
+			isFinalRead = true
 		default:
 		}
+
 		if readOneRow(ctx, db) != nil {
 			continue
 		}
-		longest, last = max(longest, time.Since(last)), time.Now()
-		if ended {
+		longest = max(longest, time.Since(lastSuccess))
+		lastSuccess = time.Now()
+		if isFinalRead {
 			break
 		}
 	}
@@ -147,18 +167,23 @@ func longestReadGap(ctx context.Context, db *sql.DB, over <-chan struct{}) (long
 func readOneRow(ctx context.Context, db *sql.DB) error {
 	ctx, cancel := context.WithTimeout(ctx, clientReadTimeout)
 	defer cancel()
-	var n int
-	return db.QueryRowContext(ctx, "SELECT COUNT(*) FROM lab.bulk WHERE id = 1").Scan(&n)
+
+	var count int
+	return db.QueryRowContext(ctx, "SELECT COUNT(*) FROM lab.bulk WHERE id = 1").Scan(&count)
 }
 
-// openReaderPool prepares connections of the ordinary account.
-func (s *testbed) openReaderPool(n *lab.Node) (*sql.DB, error) {
-	conf := mysql.NewConfig()
-	conf.User, conf.Passwd, conf.Net = readerAccount, s.readerPassword, "tcp"
-	conf.Addr = net.JoinHostPort(n.Address, strconv.Itoa(n.Port))
-	conf.Timeout, conf.AllowNativePasswords = time.Second, true
-	conf.Logger = &mysql.NopLogger{} // what it would log comes as an error too
-	connector, err := mysql.NewConnector(conf)
+// openReaderPool returns a pool of one TCP connection to node, which logs in as readerAccount.
+func (tb *testbed) openReaderPool(node *lab.Node) (*sql.DB, error) {
+	cfg := mysql.NewConfig()
+	cfg.User = readerAccount
+	cfg.Passwd = tb.readerPassword
+	cfg.Net = "tcp"
+	cfg.Addr = net.JoinHostPort(node.Address, strconv.Itoa(node.Port))
+	cfg.Timeout = time.Second
+	cfg.AllowNativePasswords = true
+	cfg.Logger = &mysql.NopLogger{} // the driver also returns the errors that it would log
+
+	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("prepare a client: %w", err)
 	}

@@ -12,111 +12,118 @@ import (
 )
 
 const (
-	// pageBytes is InnoDB's default page size, the labs' own.
+	// pageBytes is InnoDB's default page size, which the lab's servers use.
 	pageBytes = 16 << 10
-	// rowsPerTransaction are changed by one transaction.
+	// rowsPerTransaction is the number of rows in each UPDATE that dirties pages.
 	rowsPerTransaction = 1000
-	// flushTimeout is how long the other servers get to write out what was changed.
+	// flushTimeout is how long a server may take to flush its dirty pages.
 	flushTimeout = 2 * time.Minute
 )
 
-// withDirtyPages measures a replica in use: one that has just started, or has not been
-// written to, has nothing to write when it ends, which no server in service
-// can say. Rows spread over the whole table are changed at the primary, one in
-// each of as many pages as half of the buffer pool holds; the replica has
-// applied them, and how many pages it had not written is noted. Afterwards the
-// other two write theirs, so that no later copy competes with it.
-func (s *testbed) withDirtyPages(dirty Figure, m measurement) measurement {
-	return measurement{s, m.name, func(ctx context.Context) error {
-		if err := runInOrder(ctx, s.updateScatteredRows, s.waitUntilSettled); err != nil {
+// withDirtyPages wraps a measurement so that it starts with about half of the replica's buffer pool dirty, and records
+// the actual number of pages in dirtyPages. An idle or freshly started server has nothing to flush at shutdown, which
+// is unrealistic for production.
+func (tb *testbed) withDirtyPages(dirtyPages Figure, inner measurement) measurement {
+	return tb.newMeasurement(inner.name, func(ctx context.Context) error {
+		if err := runInOrder(ctx, tb.updateScatteredRows, tb.waitUntilSettled); err != nil {
 			return err
 		}
-		pages, err := s.countDirtyPages(ctx, s.replica)
+		count, err := tb.countDirtyPages(ctx, tb.replica)
 		if err != nil {
 			return err
 		}
-		s.recordValue(dirty, pages)
-		if err := m.run(ctx); err != nil {
+		tb.recordValue(dirtyPages, count)
+
+		if err := inner.run(ctx); err != nil {
 			return err
 		}
-		for _, n := range []*lab.Node{s.primary, s.donor} {
-			if err := s.flushDirtyPages(ctx, n); err != nil {
+
+		// Flush the other two servers now, so that their flushing does not compete with a later clone.
+		for _, node := range []*lab.Node{tb.primary, tb.donor} {
+			if err := tb.flushDirtyPages(ctx, node); err != nil {
 				return err
 			}
 		}
 		return nil
-	}}
+	})
 }
 
-// targetDirtyPages is how many pages are changed where the table has them.
-func (s *testbed) targetDirtyPages() int { return s.PoolMB * 1_000_000 / 2 / pageBytes }
+// targetDirtyPages returns the number of pages in half of the buffer pool. A small table may have fewer.
+func (tb *testbed) targetDirtyPages() int { return tb.PoolMB * 1_000_000 / 2 / pageBytes }
 
-// updateScatteredRows updates rows at equal distances, over the whole table.
-func (s *testbed) updateScatteredRows(ctx context.Context) error {
-	rows := s.sizeMB * lab.RowsPerMB
+// updateScatteredRows dirties targetDirtyPages pages by updating evenly spaced rows of the large table on the primary.
+func (tb *testbed) updateScatteredRows(ctx context.Context) error {
+	totalRows := tb.sizeMB * lab.RowsPerMB
+	step := max(1, totalRows/max(1, tb.targetDirtyPages()))
+
 	var statements []string
-	for _, where := range whereEveryNthID(max(1, rows/max(1, s.targetDirtyPages())), rows, rowsPerTransaction) {
+	for _, where := range whereEveryNthID(step, totalRows, rowsPerTransaction) {
 		statements = append(statements, updateBulkRows+where)
 	}
-	return s.primary.SQL(ctx, statements...)
+	return tb.primary.SQL(ctx, statements...)
 }
 
+// updateBulkRows is an UPDATE of the large table, without its WHERE clause.
 const updateBulkRows = "UPDATE lab.bulk SET touched = touched + 1"
 
-// whereEveryNthID are conditions for rows at equal distances, up to one, so many in each.
-func whereEveryNthID(apart, upto, atOnce int) (out []string) {
+// whereEveryNthID returns WHERE clauses that together select each multiple of step up to and including maxID.
+func whereEveryNthID(step, maxID, idsPerClause int) (clauses []string) {
 	var ids []string
-	for id := apart; id <= upto; id += apart {
+	for id := step; id <= maxID; id += step {
 		ids = append(ids, strconv.Itoa(id))
 	}
-	for some := range slices.Chunk(ids, atOnce) {
-		out = append(out, " WHERE id IN ("+strings.Join(some, ",")+")")
+
+	for batch := range slices.Chunk(ids, idsPerClause) {
+		clauses = append(clauses, " WHERE id IN ("+strings.Join(batch, ",")+")")
 	}
-	return out
+	return clauses
 }
 
-// whereEvenlySpacedRows are conditions for n rows at equal distances from each other and from the table's
-// ends, so many in each.
-func (s *testbed) whereEvenlySpacedRows(n, atOnce int) []string {
-	apart := s.sizeMB * lab.RowsPerMB / (n + 1)
-	return whereEveryNthID(apart, apart*n, atOnce)
+// whereEvenlySpacedRows returns WHERE clauses that together select rowCount rows of the large table. The rows are
+// equally far from each other and from both ends of the table.
+func (tb *testbed) whereEvenlySpacedRows(rowCount, rowsPerClause int) []string {
+	step := tb.sizeMB * lab.RowsPerMB / (rowCount + 1)
+	return whereEveryNthID(step, step*rowCount, rowsPerClause)
 }
 
-// countDirtyPages is how many pages of a server's buffer pool differ from its
-// files: a graceful end writes them, a rebuild leaves them to the datadir that
-// is set aside.
-func (s *testbed) countDirtyPages(ctx context.Context, n *lab.Node) (float64, error) {
-	return s.sumStatusVariables(ctx, n, "Innodb_buffer_pool_pages_dirty")
+// countDirtyPages returns the number of modified pages in a node's buffer pool. A graceful shutdown has to flush them.
+// A rebuild does not, because it replaces the datadir.
+func (tb *testbed) countDirtyPages(ctx context.Context, node *lab.Node) (float64, error) {
+	return tb.sumStatusVariables(ctx, node, "Innodb_buffer_pool_pages_dirty")
 }
 
-// fastFlushSettings are settings by which a server writes its changed pages at once, in
-// the order in which they can be set: each bounds the next. MariaDB's pace is
-// 200 pages a second by default.
-var fastFlushSettings = [][2]string{
+// fastFlushSettings make a server flush its dirty pages immediately; by default, MariaDB flushes 200 pages per second.
+// The order matters, because the first variable of each pair limits the value of the second.
+var fastFlushSettings = []struct{ variable, value string }{
 	{"innodb_max_dirty_pages_pct_lwm", "0"}, {"innodb_max_dirty_pages_pct", "0"},
 	{"innodb_io_capacity_max", "20000"}, {"innodb_io_capacity", "20000"},
 }
 
-// flushDirtyPages has a server write most of its changed pages now.
-func (s *testbed) flushDirtyPages(ctx context.Context, n *lab.Node) error {
-	var set, restore []string
-	for _, v := range fastFlushSettings {
-		before, err := n.Value(ctx, "SELECT @@GLOBAL."+v[0])
+// flushDirtyPages applies fastFlushSettings until a node has flushed most of its dirty pages.
+func (tb *testbed) flushDirtyPages(ctx context.Context, node *lab.Node) error {
+	var apply, restore []string
+	for _, setting := range fastFlushSettings {
+		original, err := node.Value(ctx, "SELECT @@GLOBAL."+setting.variable)
 		if err != nil {
 			return err
 		}
-		set = append(set, "SET GLOBAL "+v[0]+" = "+v[1])
-		restore = append([]string{"SET GLOBAL " + v[0] + " = " + before}, restore...)
+		apply = append(apply, "SET GLOBAL "+setting.variable+" = "+setting.value)
+		restore = append(restore, "SET GLOBAL "+setting.variable+" = "+original)
 	}
-	if err := n.SQL(ctx, set...); err != nil {
+	slices.Reverse(restore)
+
+	if err := node.SQL(ctx, apply...); err != nil {
 		return err
 	}
-	err := lab.Poll(ctx, flushTimeout, slowPollInterval, n.Name+" to flush its dirty pages", func(ctx context.Context) (bool, string) {
-		pages, err := s.countDirtyPages(ctx, n)
-		return err == nil && pages <= float64(max(1, s.targetDirtyPages()/8)), fmt.Sprint(pages, " ", err)
-	})
-	if err != nil {
+
+	maxRemaining := float64(max(1, tb.targetDirtyPages()/8))
+	isFlushed := func(ctx context.Context) (bool, string) {
+		pages, err := tb.countDirtyPages(ctx, node)
+		return err == nil && pages <= maxRemaining, fmt.Sprint(pages, " ", err)
+	}
+	if err := lab.Poll(ctx, flushTimeout, slowPollInterval, node.Name+" to flush its dirty pages", isFlushed); err != nil {
 		return err
 	}
-	return n.SQL(ctx, restore...)
+
+	return node.SQL(ctx, restore...)
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Units of figures.
+// The units of figures and goals.
 const (
 	unitSeconds          = "s"
 	unitMilliseconds     = "ms"
@@ -16,29 +16,35 @@ const (
 	unitKilobytes        = "kB"
 	unitPages            = "pages"
 	unitRows             = "rows"
+	unitRatio            = "×"
 	unitNone             = ""
 )
 
-// Figure is one thing that was measured, once a round. Its name is what it is
-// judged by and found by in the JSON.
+// Figure is a quantity that is measured once per round, with its values.
 type Figure struct {
-	Name    string    `json:"name"`
-	Section string    `json:"section"`
-	Text    string    `json:"text"` // for a terminal
+	Name    string    `json:"name"`    // identifies the figure in goals and in stored results
+	Section string    `json:"section"` // heading of its table in the terminal
+	Text    string    `json:"text"`    // label of its row in the terminal
 	Unit    string    `json:"unit"`
 	Values  []float64 `json:"values"` // in the order of the rounds
 	Median  float64   `json:"median"`
 }
 
-// noFigure is asked for where nothing is to be noted.
+// noFigure is passed in place of an optional figure that should not be measured.
 var noFigure = Figure{}
 
-// median is the middle of the values, or the mean of the two in the middle; 0
-// where there is none.
+// atSize returns the variant of a figure for one data size, which is in MB or in tables.
+func (f Figure) atSize(size int) Figure {
+	f.Name = fmt.Sprintf("%s.%d", f.Name, size)
+	return f
+}
+
+// median returns the middle value, or the mean of the two middle values. It returns 0 if there are no values.
 func median(values []float64) float64 {
 	if len(values) == 0 {
 		return 0
 	}
+
 	sorted := slices.Sorted(slices.Values(values))
 	middle := len(sorted) / 2
 	if len(sorted)%2 == 1 {
@@ -47,72 +53,79 @@ func median(values []float64) float64 {
 	return (sorted[middle-1] + sorted[middle]) / 2
 }
 
-// figures are all figures of a run, in the order in which they are shown.
+// figures holds all figures of a run, in the order in which they are printed.
 type figures []Figure
 
-// declare puts a figure in its place before anything is measured: rounds that
-// rotate would else decide on the order.
-func (fs *figures) declare(section string, list ...Figure) {
-	for _, f := range list {
-		f.Section, f.Values = section, []float64{}
-		*fs = append(*fs, f)
+// declare appends figures without values to a section. Declaring them before the run makes their order independent
+// of the rotating order of the measurements.
+func (figs *figures) declare(section string, list ...Figure) {
+	for _, figure := range list {
+		figure.Section = section
+		figure.Values = []float64{}
+		*figs = append(*figs, figure)
 	}
 }
 
-// add notes one round's value. A name that was not declared is a mistake of
-// this program.
-func (fs figures) add(name string, value float64) {
-	f := fs.find(name)
-	if f == nil {
+// add records one round's value of the named figure. It panics if the figure was not declared, which is a bug.
+func (figs figures) add(name string, value float64) {
+	figure := figs.find(name)
+	if figure == nil {
 		panic("bench: no figure " + name)
 	}
-	f.Values = append(f.Values, value)
-	f.Median = median(f.Values)
+	figure.Values = append(figure.Values, value)
+	figure.Median = median(figure.Values)
 }
 
-func (fs figures) find(name string) *Figure {
-	for i := range fs {
-		if fs[i].Name == name {
-			return &fs[i]
+// find returns the named figure, or nil.
+func (figs figures) find(name string) *Figure {
+	for i := range figs {
+		if figs[i].Name == name {
+			return &figs[i]
 		}
 	}
 	return nil
 }
 
-// withValues are the figures that have values.
-func (fs figures) withValues() figures {
-	return slices.DeleteFunc(slices.Clone(fs), func(f Figure) bool { return len(f.Values) == 0 })
+// withValues returns the figures that were measured at least once.
+func (figs figures) withValues() figures {
+	return slices.DeleteFunc(slices.Clone(figs), func(f Figure) bool { return len(f.Values) == 0 })
 }
 
-// medianOf is a figure's median, and whether there is one.
-func (fs figures) medianOf(name string) (float64, bool) {
-	f := fs.find(name)
-	if f == nil || len(f.Values) == 0 {
+func (figs figures) medianOf(name string) (value float64, measured bool) {
+	figure := figs.find(name)
+	if figure == nil || len(figure.Values) == 0 {
 		return 0, false
 	}
-	return f.Median, true
+	return figure.Median, true
 }
 
-// formatQuantity writes a value with its unit, in as many digits as mean something.
+// formatQuantity formats a value with its unit.
 func formatQuantity(value float64, unit string) string {
-	digits := 2
-	switch {
-	case unit == unitMicroseconds, unit == unitCommitsPerSecond:
-		digits = 0
-	case unit == unitMilliseconds || unit == unitPages || unit == unitRows || unit == unitKilobytes || unit == unitMegabytes && value >= 100:
-		digits = 0
-	case unit == unitMegabytes && value >= 1 || unit == unitNone || unit == unitSeconds && value >= 20:
-		digits = 1
-	}
-	text := fmt.Sprintf("%.*f", digits, value)
+	text := fmt.Sprintf("%.*f", decimalPlaces(value, unit), value)
 	if unit == unitNone {
 		return text
 	}
 	return text + " " + unit
 }
 
-// atSize is the figure at one size.
-func (f Figure) atSize(mb int) Figure {
-	f.Name = fmt.Sprintf("%s.%d", f.Name, mb)
-	return f
+// decimalPlaces returns the number of decimal places that are meaningful for a value of this size and unit.
+func decimalPlaces(value float64, unit string) int {
+	switch unit {
+	case unitMicroseconds, unitMilliseconds, unitCommitsPerSecond, unitPages, unitRows, unitKilobytes:
+		return 0
+	case unitNone:
+		return 1
+	case unitMegabytes:
+		if value >= 100 {
+			return 0
+		}
+		if value >= 1 {
+			return 1
+		}
+	case unitSeconds:
+		if value >= 20 {
+			return 1
+		}
+	}
+	return 2
 }

@@ -12,156 +12,194 @@ import (
 	"resilver/watchdog/state"
 )
 
-// injectedFault is what a heal cures.
+// injectedFault is the lab fault that triggers an automatic rebuild.
 const injectedFault = "row-missing"
 
-// automaticRebuild breaks the replica and lets it heal by itself: the copy, the steps and
-// the times between fault and end are all of the same rebuild.
-func (s *testbed) automaticRebuild() measurement {
-	return measurement{s, "automatic rebuild", func(ctx context.Context) error {
-		began := time.Now()
-		broken, err := s.breakReplica(ctx)
+// automaticRebuild breaks the replica and lets resilver rebuild it. The clone time, the step durations and the times
+// since the fault all come from this one rebuild.
+func (tb *testbed) automaticRebuild() measurement {
+	return tb.newMeasurement("automatic rebuild", func(ctx context.Context) error {
+		start := time.Now()
+		brokenAt, err := tb.breakReplica(ctx)
 		if err != nil {
 			return err
 		}
-		noticed, err := s.waitForFaultDetection(ctx)
+		detectedAt, err := tb.waitForFaultDetection(ctx)
 		if err != nil {
 			return err
 		}
-		before, err := s.readSidecarUsage() // to be asked so often costs them more than the copy
+
+		rebuild, cloneCPUSeconds, err := tb.waitForRebuildAndMeasureCPU(ctx, start)
 		if err != nil {
 			return err
 		}
-		var staged map[*lab.Node]processUsage
-		r, err := s.waitForFullRebuild(ctx, began, func(step state.Step) {
-			if staged == nil && slices.Index(state.Steps(), step) > slices.Index(state.Steps(), state.StepStage) {
-				staged, _ = s.readSidecarUsage()
-			}
-		})
-		if err != nil {
+		if err := tb.waitForCatchUp(ctx, tb.replica); err != nil {
 			return err
 		}
-		if staged == nil {
-			return errors.New("missed the end of the stage step")
+		caughtUpAt := time.Now()
+		if rebuild.Donor != tb.donor.Name {
+			return fmt.Errorf("resilver cloned from %s, but the baseline cloned from %s", rebuild.Donor, tb.donor.Name)
 		}
-		if err := s.waitForCatchUp(ctx, s.replica); err != nil {
-			return err
-		}
-		caughtUp := time.Now()
-		if r.Donor != s.donor.Name {
-			return fmt.Errorf("resilver cloned from %s, but the baseline cloned from %s", r.Donor, s.donor.Name)
-		}
-		s.recordValue(cloneResilver, lab.StepSeconds(r, state.StepStage))
-		gigabytes := float64(r.Bytes) / 1e9
-		s.recordValue(cloneDonorCPU, (staged[s.donor].cpuSeconds-before[s.donor].cpuSeconds)/gigabytes)
-		s.recordValue(cloneRecipientCPU, (staged[s.replica].cpuSeconds-before[s.replica].cpuSeconds)/gigabytes)
-		s.recordDuration(healDetected, noticed.Sub(broken))
-		s.recordDuration(healLease, r.Started.Sub(broken))
-		s.recordValue(healReplicating, r.Started.Sub(broken).Seconds()+lab.StepSeconds(r, state.Steps()...))
-		s.recordDuration(healCaughtUp, caughtUp.Sub(broken))
-		for _, took := range r.Steps {
-			s.figures.add(stepFigurePrefix+string(took.Name), took.Seconds)
+
+		gigabytes := float64(rebuild.Bytes) / 1e9
+		tb.recordValue(cloneResilver, lab.StepSeconds(rebuild, state.StepStage))
+		tb.recordValue(cloneDonorCPU, cloneCPUSeconds[tb.donor]/gigabytes)
+		tb.recordValue(cloneRecipientCPU, cloneCPUSeconds[tb.replica]/gigabytes)
+
+		untilLease := rebuild.Started.Sub(brokenAt)
+		tb.recordDuration(healDetected, detectedAt.Sub(brokenAt))
+		tb.recordDuration(healLease, untilLease)
+		tb.recordValue(healReplicating, untilLease.Seconds()+lab.StepSeconds(rebuild, state.Steps()...))
+		tb.recordDuration(healCaughtUp, caughtUpAt.Sub(brokenAt))
+
+		for _, step := range rebuild.Steps {
+			tb.figures.add(stepFigurePrefix+string(step.Name), step.Seconds)
 		}
 		return nil
-	}}
+	})
 }
 
-// breakReplica breaks the replica and returns when its applier was seen stopped.
-func (s *testbed) breakReplica(ctx context.Context) (time.Time, error) {
+// waitForRebuildAndMeasureCPU waits for a full rebuild that started after since. It also returns the CPU seconds that
+// each sidecar uses from now until the clone is complete. Call it only after waitForFaultDetection, whose frequent
+// polling costs a sidecar more CPU than the clone.
+func (tb *testbed) waitForRebuildAndMeasureCPU(ctx context.Context, since time.Time) (*model.Record, map[*lab.Node]float64, error) {
+	beforeClone, err := tb.readSidecarUsage()
+	if err != nil {
+		return nil, nil, err
+	}
+
+	var afterClone map[*lab.Node]processUsage
+	rebuild, err := tb.waitForFullRebuild(ctx, since, func(step state.Step) {
+		cloneIsComplete := slices.Index(state.Steps(), step) > slices.Index(state.Steps(), state.StepStage)
+		if afterClone == nil && cloneIsComplete {
+			afterClone, _ = tb.readSidecarUsage() // the next poll retries after an error
+		}
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	if afterClone == nil {
+		return nil, nil, errors.New("missed the end of the stage step")
+	}
+
+	cpuSeconds := map[*lab.Node]float64{}
+	for node, after := range afterClone {
+		cpuSeconds[node] = after.cpuSeconds - beforeClone[node].cpuSeconds
+	}
+	return rebuild, cpuSeconds, nil
+}
+
+// breakReplica injects injectedFault, and returns the time at which the replica's SQL thread was first seen stopped.
+func (tb *testbed) breakReplica(ctx context.Context) (time.Time, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- s.cluster.Break(ctx, s.replica, injectedFault) }()
-	var at time.Time
+	injectionDone := make(chan error, 1)
+	go func() { injectionDone <- tb.cluster.Break(ctx, tb.replica, injectedFault) }()
+
+	var lastPolledAt time.Time
 	err := lab.Poll(ctx, bootTimeout, fastPollInterval, "the SQL thread to stop", func(ctx context.Context) (bool, string) {
-		status, err := s.replica.Replica(ctx)
-		at = time.Now()
+		status, err := tb.replica.Replica(ctx)
+		lastPolledAt = time.Now()
 		return err == nil && status["Replica_SQL_Running"] == "No", status["Replica_SQL_Running"]
 	})
 	if err != nil {
 		cancel()
 	}
-	return at, errors.Join(err, <-done)
+	return lastPolledAt, errors.Join(err, <-injectionDone)
 }
 
-// waitForFaultDetection waits until the replica's sidecar knows that it is broken.
-func (s *testbed) waitForFaultDetection(ctx context.Context) (time.Time, error) {
-	err := lab.Poll(ctx, bootTimeout, fastPollInterval, "the sidecar to detect the fault", func(ctx context.Context) (bool, string) {
-		plan, err := s.replica.Plan(ctx)
+// waitForFaultDetection waits until the replica's sidecar diagnoses a fault that needs a rebuild, and returns that time.
+func (tb *testbed) waitForFaultDetection(ctx context.Context) (time.Time, error) {
+	isDetected := func(ctx context.Context) (bool, string) {
+		plan, err := tb.replica.Plan(ctx)
 		return err == nil && plan.Diagnosis.Class.NeedsRebuild(), fmt.Sprint(plan.Diagnosis.Class, err)
-	})
+	}
+	err := lab.Poll(ctx, bootTimeout, fastPollInterval, "the sidecar to detect the fault", isDetected)
 	return time.Now(), err
 }
 
-// requestedRebuild asks for a rebuild of the healthy replica: the same steps, without
-// the time until a fault is believed.
-func (s *testbed) requestedRebuild(outage, client Figure) measurement {
-	return measurement{s, "rebuild by resilver", func(ctx context.Context) error {
-		return s.measureReadDowntime(ctx, client, func(ctx context.Context) error {
-			r, err := s.rebuildFrom(ctx, s.donor)
-			if err == nil {
-				s.recordValue(outage, *r.OutageSeconds)
+// requestedRebuild measures the downtime of `resilver rebuild` on the healthy replica. That rebuild has the same
+// steps as an automatic one, but does not wait for a fault to be confirmed.
+func (tb *testbed) requestedRebuild(downtime, clientDowntime Figure) measurement {
+	return tb.newMeasurement("rebuild by resilver", func(ctx context.Context) error {
+		return tb.measureReadDowntime(ctx, clientDowntime, func(ctx context.Context) error {
+			rebuild, err := tb.rebuildFrom(ctx, tb.donor)
+			if err != nil {
+				return err
 			}
-			return err
+			tb.recordValue(downtime, *rebuild.OutageSeconds)
+			return nil
 		})
-	}}
+	})
 }
 
-// rebuildFrom asks until a rebuild begins: the last one's cooldown may not be
-// over.
-func (s *testbed) rebuildFrom(ctx context.Context, donor *lab.Node, at ...func(state.Step)) (*model.Record, error) {
-	began := time.Now()
-	err := lab.Poll(ctx, bootTimeout, slowPollInterval, "the rebuild request to be accepted", func(ctx context.Context) (bool, string) {
-		var answer any
-		err := s.replica.Ask(ctx, &answer, "rebuild", "--from", donor.Name)
+// stepObserver is called with the current step each time a running rebuild is polled.
+type stepObserver func(state.Step)
+
+// rebuildFrom requests a rebuild of the replica from donor, and waits for it. It retries the request, because the
+// cooldown of the previous rebuild may not have expired.
+func (tb *testbed) rebuildFrom(ctx context.Context, donor *lab.Node, observers ...stepObserver) (*model.Record, error) {
+	start := time.Now()
+	request := func(ctx context.Context) (bool, string) {
+		var response any
+		err := tb.replica.Ask(ctx, &response, "rebuild", "--from", donor.Name)
 		return err == nil, fmt.Sprint(err)
-	})
-	if err != nil {
+	}
+	if err := lab.Poll(ctx, bootTimeout, slowPollInterval, "the rebuild request to be accepted", request); err != nil {
 		return nil, err
 	}
-	return s.waitForFullRebuild(ctx, began, at...)
+	return tb.waitForFullRebuild(ctx, start, observers...)
 }
 
-// waitForFullRebuild waits until the replica has healed by a copy.
-func (s *testbed) waitForFullRebuild(ctx context.Context, since time.Time, at ...func(state.Step)) (*model.Record, error) {
-	r, err := s.waitForHealing(ctx, since, at...)
-	if err == nil && (r.OutageSeconds == nil || r.Bytes == 0) {
-		err = fmt.Errorf("the rebuild cloned no data (method %s)", r.Method)
+// waitForFullRebuild is like waitForHealing, but fails unless the replica was healed by a clone.
+func (tb *testbed) waitForFullRebuild(ctx context.Context, since time.Time, observers ...stepObserver) (*model.Record, error) {
+	record, err := tb.waitForHealing(ctx, since, observers...)
+	if err != nil {
+		return record, err
 	}
-	return r, err
+	if record.OutageSeconds == nil || record.Bytes == 0 {
+		return record, fmt.Errorf("the rebuild cloned no data (method %s)", record.Method)
+	}
+	return record, nil
 }
 
-// waitForHealing waits until the replica has healed by something that began after a moment,
-// and tells at of the steps on the way.
-func (s *testbed) waitForHealing(ctx context.Context, since time.Time, at ...func(state.Step)) (*model.Record, error) {
-	var found *model.Record
+// waitForHealing waits for the end of a rebuild, repair or rejoin of the replica that started after since, and returns
+// its history record. It fails unless the replica was healed.
+func (tb *testbed) waitForHealing(ctx context.Context, since time.Time, observers ...stepObserver) (*model.Record, error) {
+	var finished *model.Record
 	err := lab.Poll(ctx, healTimeout, slowPollInterval, "the rebuild to finish", func(ctx context.Context) (bool, string) {
-		self, err := s.replica.Self(ctx)
+		status, err := tb.replica.Self(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
-		if self.Rebuild != nil {
-			for _, tell := range at {
-				tell(self.Rebuild.Step)
+		if status.Rebuild != nil {
+			for _, observe := range observers {
+				observe(status.Rebuild.Step)
 			}
-			return false, string(self.Rebuild.Step)
+			return false, string(status.Rebuild.Step)
 		}
-		records, err := s.replica.History(ctx)
-		for i, r := range records {
-			if r.Node == s.replica.Name && r.Started.After(since) && r.Outcome != "" && !r.CopyPending {
-				found = &records[i]
+
+		history, err := tb.replica.History(ctx)
+		for i, record := range history {
+			isFinal := record.Outcome != "" && !record.CopyPending
+			if record.Node == tb.replica.Name && record.Started.After(since) && isFinal {
+				finished = &history[i]
 			}
 		}
-		return found != nil, fmt.Sprint(self.Health, " ", self.Reason, " ", err)
+		return finished != nil, fmt.Sprint(status.Health, " ", status.Reason, " ", err)
 	})
-	if err == nil && found.Outcome != model.Healed {
-		err = fmt.Errorf("the rebuild finished with outcome %s: %s", found.Outcome, found.Error)
+	if err != nil {
+		return finished, err
 	}
-	return found, err
+
+	if finished.Outcome != model.Healed {
+		return finished, fmt.Errorf("the rebuild finished with outcome %s: %s", finished.Outcome, finished.Error)
+	}
+	return finished, nil
 }
 
-func (s *testbed) logStepDurations(r *model.Record) {
-	for _, took := range r.Steps {
-		s.logf("      %-56s %s", took.Name, formatQuantity(took.Seconds, unitSeconds))
+func (tb *testbed) logStepDurations(record *model.Record) {
+	for _, step := range record.Steps {
+		tb.logf("      %-56s %s", step.Name, formatQuantity(step.Seconds, unitSeconds))
 	}
 }

@@ -10,106 +10,121 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// measureIdleSidecars watches the sidecars of a cluster in which nothing happens, at the
-// default probe interval, and shows the largest of the three: one of them is
-// raft's leader. The server counts the statements, in its general log.
-func (s *testbed) measureIdleSidecars(ctx context.Context) error {
-	s.logf("idle for %s", s.Idle)
-	if err := s.waitUntilSettled(ctx); err != nil {
+// measureIdleSidecars measures the sidecars of an idle cluster at the default probe interval. It records the highest
+// memory and CPU use among them, because one of them is the Raft leader.
+func (tb *testbed) measureIdleSidecars(ctx context.Context) error {
+	tb.logf("idle for %s", tb.Idle)
+	if err := tb.waitUntilSettled(ctx); err != nil {
 		return err
 	}
-	before, err := s.readSidecarUsage()
+
+	before, err := tb.readSidecarUsage()
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	statements, err := s.measureStatementsPerProbe(ctx, s.Idle)
+	start := time.Now()
+	statementsPerProbe, err := tb.measureStatementsPerProbe(ctx, tb.Idle)
 	if err != nil {
 		return err
 	}
-	took := time.Since(began)
-	after, err := s.readSidecarUsage()
+	elapsed := time.Since(start)
+	after, err := tb.readSidecarUsage()
 	if err != nil {
 		return err
 	}
-	var rss, anonymous, cpu float64
-	for n, now := range after {
-		rss, anonymous = max(rss, now.residentBytes), max(anonymous, now.anonymousBytes)
-		cpu = max(cpu, (now.cpuSeconds-before[n].cpuSeconds)/took.Seconds()*100)
+
+	var residentBytes, anonymousBytes, cpuPercent float64
+	for node, usage := range after {
+		residentBytes = max(residentBytes, usage.residentBytes)
+		anonymousBytes = max(anonymousBytes, usage.anonymousBytes)
+		cpuPercent = max(cpuPercent, (usage.cpuSeconds-before[node].cpuSeconds)/elapsed.Seconds()*100)
 	}
-	s.recordValue(idleRSS, rss/1e6)
-	s.recordValue(idleAnon, anonymous/1e6)
-	s.recordValue(idleCPU, cpu)
-	s.recordValue(idleStatements, statements)
+
+	tb.recordValue(idleRSS, residentBytes/1e6)
+	tb.recordValue(idleAnon, anonymousBytes/1e6)
+	tb.recordValue(idleCPU, cpuPercent)
+	tb.recordValue(idleStatements, statementsPerProbe)
 	return nil
 }
 
-// processUsage is what a process uses: bytes, and processor seconds since its start.
-type processUsage struct{ residentBytes, anonymousBytes, cpuSeconds float64 }
+// processUsage is the memory and CPU use of a process.
+type processUsage struct {
+	residentBytes  float64
+	anonymousBytes float64
+	cpuSeconds     float64 // since the process started
+}
 
 func readProcessUsage(pid int) (processUsage, error) {
-	var memory procfs.ProcSMapsRollup
-	var stat procfs.ProcStat
-	p, err := procfs.NewProc(pid)
-	if err == nil {
-		memory, err = p.ProcSMapsRollup()
-	}
-	if err == nil {
-		stat, err = p.Stat()
-	}
+	process, err := procfs.NewProc(pid)
 	if err != nil {
 		return processUsage{}, fmt.Errorf("read process statistics: %w", err)
 	}
-	return processUsage{residentBytes: float64(memory.Rss), anonymousBytes: float64(memory.Anonymous), cpuSeconds: stat.CPUTime()}, nil
-}
-
-func (s *testbed) readSidecarUsage() (map[*lab.Node]processUsage, error) {
-	all := map[*lab.Node]processUsage{}
-	for _, n := range s.cluster.Nodes {
-		u, err := readProcessUsage(n.PID(lab.Sidecar))
-		if err != nil {
-			return nil, fmt.Errorf("measure the sidecar on %s: %w", n.Name, err)
-		}
-		all[n] = u
+	memory, err := process.ProcSMapsRollup()
+	if err != nil {
+		return processUsage{}, fmt.Errorf("read process statistics: %w", err)
 	}
-	return all, nil
+	stat, err := process.Stat()
+	if err != nil {
+		return processUsage{}, fmt.Errorf("read process statistics: %w", err)
+	}
+
+	return processUsage{
+		residentBytes:  float64(memory.Rss),
+		anonymousBytes: float64(memory.Anonymous),
+		cpuSeconds:     stat.CPUTime(),
+	}, nil
 }
 
-// sidecarAccount is the lab's, and variables what each probe begins with.
+func (tb *testbed) readSidecarUsage() (map[*lab.Node]processUsage, error) {
+	byNode := map[*lab.Node]processUsage{}
+	for _, node := range tb.cluster.Nodes {
+		usage, err := readProcessUsage(node.PID(lab.Sidecar))
+		if err != nil {
+			return nil, fmt.Errorf("measure the sidecar on %s: %w", node.Name, err)
+		}
+		byNode[node] = usage
+	}
+	return byNode, nil
+}
+
 const (
-	sidecarAccount    = "resilver"
+	// sidecarAccount is the database account of the lab's sidecars.
+	sidecarAccount = "resilver"
+	// probeStartPattern is a LIKE pattern for the beginning of each probe's first statement.
 	probeStartPattern = "SELECT @@GLOBAL.server\\_id AS"
 )
 
-// measureStatementsPerProbe is how many of them the replica's server took from its sidecar
-// for each probe, those for other things than probes among them.
-func (s *testbed) measureStatementsPerProbe(ctx context.Context, length time.Duration) (float64, error) {
-	n := s.replica
-	if err := n.SQL(ctx, "SET GLOBAL log_output='TABLE'", "SET GLOBAL general_log=ON"); err != nil {
+// measureStatementsPerProbe enables the replica's general log for the given duration. It returns the number of
+// statements that the sidecar ran, including those outside of probes, divided by the number of probes.
+func (tb *testbed) measureStatementsPerProbe(ctx context.Context, duration time.Duration) (float64, error) {
+	replica := tb.replica
+	if err := replica.SQL(ctx, "SET GLOBAL log_output='TABLE'", "SET GLOBAL general_log=ON"); err != nil {
 		return 0, err
 	}
-	if err := lab.Pause(ctx, length); err != nil {
+	if err := lab.Pause(ctx, duration); err != nil {
 		return 0, err
 	}
-	if err := n.SQL(ctx, "SET GLOBAL general_log=OFF"); err != nil {
+	if err := replica.SQL(ctx, "SET GLOBAL general_log=OFF"); err != nil {
 		return 0, err
 	}
-	all, err := s.countLoggedStatements(ctx, "%")
+
+	statements, err := tb.countLoggedStatements(ctx, "%")
 	if err != nil {
 		return 0, err
 	}
-	probes, err := s.countLoggedStatements(ctx, probeStartPattern+"%")
+	probes, err := tb.countLoggedStatements(ctx, probeStartPattern+"%")
 	if err != nil {
 		return 0, err
 	}
 	if probes == 0 {
-		return 0, fmt.Errorf("mysqld on %s logged no probe within %s", n.Name, length)
+		return 0, fmt.Errorf("mysqld on %s logged no probe within %s", replica.Name, duration)
 	}
-	return all / probes, nil
+	return statements / probes, nil
 }
 
-// countLoggedStatements counts the statements of the sidecar that are like a pattern.
-func (s *testbed) countLoggedStatements(ctx context.Context, like string) (float64, error) {
-	return queryNumber(ctx, s.replica, "SELECT COUNT(*) FROM mysql.general_log WHERE command_type IN ('Query', 'Execute')"+
-		" AND user_host LIKE ? AND argument LIKE ?", sidecarAccount+"[%", like)
+// countLoggedStatements counts the sidecar's statements in the replica's general log that match a LIKE pattern.
+func (tb *testbed) countLoggedStatements(ctx context.Context, pattern string) (float64, error) {
+	const query = "SELECT COUNT(*) FROM mysql.general_log WHERE command_type IN ('Query', 'Execute')" +
+		" AND user_host LIKE ? AND argument LIKE ?"
+	return queryNumber(ctx, tb.replica, query, sidecarAccount+"[%", pattern)
 }

@@ -12,63 +12,71 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// Machine is where a run took place.
+// Machine describes the host on which a benchmark ran.
 type Machine struct {
 	Kernel    string  `json:"kernel"`
-	System    string  `json:"system"`
+	System    string  `json:"system"` // the operating system's distribution
 	Processor string  `json:"processor"`
 	Cores     int     `json:"cores"`
 	Memory    float64 `json:"memory_bytes"`
-	// Disk is the device and file system of the datadirs, Writes how fast it
-	// took one file of 256 MiB and a sync, in bytes a second.
+	// Disk is the device and file system of the datadirs.
 	Disk string `json:"disk"`
-	// Load is how many processes wanted to run, over the last minute: what else
-	// the machine did, and what was begun here.
-	Load   float64 `json:"load,omitempty"`
+	// Load is the one-minute load average. It includes both unrelated work and the start of the benchmark's cluster.
+	Load float64 `json:"load,omitempty"`
+	// Writes is the disk's speed in bytes per second, measured by writing and syncing a file of 256 MiB.
 	Writes float64 `json:"disk_writes"`
 }
 
-// describeMachine describes this machine, and the disk beneath dir. What cannot be told is empty.
+// describeMachine describes this host and the disk that holds dir. Fields that cannot be determined stay empty.
 func describeMachine(dir string) (Machine, error) {
-	m := Machine{Cores: runtime.NumCPU(), Disk: describeDisk(dir), Kernel: commandOutput("uname", "-srm"), System: commandOutput("sh", "-c", `. /etc/os-release && echo "$PRETTY_NAME"`)}
+	machine := Machine{
+		Cores:  runtime.NumCPU(),
+		Disk:   describeDisk(dir),
+		Kernel: commandOutput("uname", "-srm"),
+		System: commandOutput("sh", "-c", `. /etc/os-release && echo "$PRETTY_NAME"`),
+	}
+
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
-		return m, fmt.Errorf("read host information: %w", err)
+		return machine, fmt.Errorf("read host information: %w", err)
 	}
 	if cpus, err := proc.CPUInfo(); err == nil && len(cpus) > 0 {
-		m.Processor = cpus[0].ModelName
+		machine.Processor = cpus[0].ModelName
 	}
 	if memory, err := proc.Meminfo(); err == nil && memory.MemTotalBytes != nil {
-		m.Memory = float64(*memory.MemTotalBytes)
+		machine.Memory = float64(*memory.MemTotalBytes)
 	}
 	if load, err := proc.LoadAvg(); err == nil {
-		m.Load = load.Load1
+		machine.Load = load.Load1
 	}
-	m.Writes, err = measureWriteSpeed(dir)
-	return m, err
+
+	machine.Writes, err = measureWriteSpeed(dir)
+	return machine, err
 }
 
-// commandOutput is what a program prints, in one line.
+// commandOutput runs a program, and returns its standard output as one line. It ignores errors.
 func commandOutput(program string, args ...string) string {
-	out, _ := exec.Command(program, args...).Output()
-	return strings.Join(strings.Fields(string(out)), " ")
+	output, _ := exec.Command(program, args...).Output()
+	return strings.Join(strings.Fields(string(output)), " ")
 }
 
-// describeDisk is the device and file system that a directory lies on.
+// describeDisk returns the device and the file system type of dir, such as "/dev/vda, ext4".
 func describeDisk(dir string) string {
-	return strings.ReplaceAll(commandOutput("findmnt", "--noheadings", "--nofsroot", "--output", "SOURCE,FSTYPE", "--target", dir), " ", ", ")
+	output := commandOutput("findmnt", "--noheadings", "--nofsroot", "--output", "SOURCE,FSTYPE", "--target", dir)
+	return strings.ReplaceAll(output, " ", ", ")
 }
 
-// measureWriteSpeed writes a file and syncs it.
-func measureWriteSpeed(dir string) (speed float64, err error) {
+// measureWriteSpeed times the writing and syncing of a temporary file in dir.
+func measureWriteSpeed(dir string) (bytesPerSecond float64, err error) {
 	const size = 256 << 20
 	file, err := os.CreateTemp(dir, "speed-")
 	if err != nil {
 		return 0, fmt.Errorf("measure disk speed: %w", err)
 	}
 	defer func() { err = errors.Join(err, file.Close(), os.Remove(file.Name())) }()
+
 	block := make([]byte, 1<<20)
-	began := time.Now()
+	start := time.Now()
 	for range size / len(block) {
 		if _, err := file.Write(block); err != nil {
 			return 0, fmt.Errorf("measure disk speed: %w", err)
@@ -77,5 +85,5 @@ func measureWriteSpeed(dir string) (speed float64, err error) {
 	if err := file.Sync(); err != nil {
 		return 0, fmt.Errorf("measure disk speed: %w", err)
 	}
-	return size / time.Since(began).Seconds(), nil
+	return size / time.Since(start).Seconds(), nil
 }

@@ -2,7 +2,7 @@ package bench
 
 import (
 	"bytes"
-	_ "embed" // the page's text
+	_ "embed" // for the page template
 	"fmt"
 	"slices"
 	"strings"
@@ -17,140 +17,156 @@ var pageText string
 
 var pageTemplate = template.Must(template.New("performance.md").Parse(pageText))
 
-// Document writes the page of performance from the results of runs, one an
-// engine and part; they may be of different days.
+// Document renders docs/performance.md from one result per engine and part. The results may be from different days.
 func Document(results []*Result) ([]byte, error) {
 	byPart := map[string]partResults{}
-	for _, r := range results {
-		byPart[r.partName()] = append(byPart[r.partName()], r)
+	for _, result := range results {
+		byPart[result.partName()] = append(byPart[result.partName()], result)
 	}
-	var text bytes.Buffer
-	if err := pageTemplate.Execute(&text, byPart); err != nil {
+
+	var page bytes.Buffer
+	if err := pageTemplate.Execute(&page, byPart); err != nil {
 		return nil, fmt.Errorf("write the document: %w", err)
 	}
-	return text.Bytes(), nil
+	return page.Bytes(), nil
 }
 
-// pageRow is a table row on the page: a label and the figure it shows.
+// pageRow is a table row in docs/performance.md.
 type pageRow struct {
 	label  string
 	figure Figure
 }
 
-// rowsForEachSize repeats each line for the small and the large data size.
-func rowsForEachSize(o *Options, lines []pageRow) []pageRow {
+// rowsForEachSize repeats each row for the small and the large data size.
+func rowsForEachSize(opts *Options, rows []pageRow) []pageRow {
 	var sized []pageRow
-	for _, l := range lines {
-		for _, mb := range slices.Compact(o.dataSizes()) {
-			text := fmt.Sprintf("%s, %d MB", l.label, mb)
-			sized = append(sized, pageRow{text, l.figure.atSize(mb)})
+	for _, row := range rows {
+		for _, sizeMB := range slices.Compact(opts.dataSizes()) {
+			label := fmt.Sprintf("%s, %d MB", row.label, sizeMB)
+			sized = append(sized, pageRow{label, row.figure.atSize(sizeMB)})
 		}
 	}
-
 	return sized
 }
 
-// partResults is the runs of one part. Its exported methods are the template's.
+// partResults holds the runs of one part, one per engine. The page template calls its exported methods.
 type partResults []*Result
 
-// First is the run whose sizes the page names.
-func (t partResults) First() *Result { return t[0] }
+// First returns the first run. The text of the page quotes the data sizes of that run.
+func (runs partResults) First() *Result { return runs[0] }
 
-// Part is its name.
-func (t partResults) Part() string { return t[0].partName() }
+// Part returns the name of the part.
+func (runs partResults) Part() string { return runs[0].partName() }
 
-// Table has the medians of the part's lines, a column for each run.
-func (t partResults) Table() (string, error) { return t.formatPartTable(formatMedian) }
+// Table returns a Markdown table of the part's medians, with a column for each run.
+func (runs partResults) Table() (string, error) { return runs.formatPartTable(formatMedian) }
 
-// IdleTable has the figures of idle sidecars, which the runs of the copy part include.
-func (t partResults) IdleTable() string { return t.formatTable(idlePageRows, formatMedian) }
+// IdleTable returns a Markdown table of the figures of idle sidecars. Only the copy part measures them.
+func (runs partResults) IdleTable() string { return runs.formatTable(idlePageRows, formatMedian) }
 
 func formatMedian(f *Figure) string { return formatQuantity(f.Median, f.Unit) }
 
-// TableWithSpread is Table with the lowest and the highest round after each median.
-func (t partResults) TableWithSpread() (string, error) {
-	return t.formatPartTable(func(f *Figure) string {
-		return fmt.Sprintf("%s (%.0f–%.0f)", formatQuantity(f.Median, f.Unit), slices.Min(f.Values), slices.Max(f.Values))
+// TableWithSpread is like Table, but adds the lowest and the highest value after each median.
+func (runs partResults) TableWithSpread() (string, error) {
+	return runs.formatPartTable(func(f *Figure) string {
+		return fmt.Sprintf("%s (%.0f–%.0f)", formatMedian(f), slices.Min(f.Values), slices.Max(f.Values))
 	})
 }
 
-func (t partResults) formatPartTable(format func(*Figure) string) (string, error) {
-	p, err := findPart(t.Part())
+// formatPartTable returns a Markdown table with the rows that the part selects for the page.
+func (runs partResults) formatPartTable(formatCell func(*Figure) string) (string, error) {
+	part, err := findPart(runs.Part())
 	if err != nil {
 		return "", err
 	}
-	return t.formatTable(p.pageRows(t[0].options()), format), nil
+	return runs.formatTable(part.pageRows(runs[0].options()), formatCell), nil
 }
 
-func (t partResults) formatTable(lines []pageRow, format func(*Figure) string) string {
-	out := table.Table{{""}}
-	for _, r := range t {
-		out[0] = append(out[0], r.Server)
+// formatTable returns a Markdown table with a column for each run. It omits the rows that no run has measured.
+func (runs partResults) formatTable(rows []pageRow, formatCell func(*Figure) string) string {
+	header := []string{""}
+	for _, run := range runs {
+		header = append(header, run.Server)
 	}
-	for _, l := range lines {
-		row := []string{l.label}
+
+	out := table.Table{header}
+	for _, row := range rows {
+		cells := []string{row.label}
 		measured := false
-		for _, r := range t {
+		for _, run := range runs {
 			cell := table.Missing
-			if f := figures(r.Figures).withValues().find(l.figure.Name); f != nil {
-				cell = format(f)
+			if figure := figures(run.Figures).withValues().find(row.figure.Name); figure != nil {
+				cell = formatCell(figure)
 				measured = true
 			}
-			row = append(row, cell)
+			cells = append(cells, cell)
 		}
 
 		if measured {
-			out.Add(row...)
+			out.Add(cells...)
 		}
 	}
 	return out.Markdown()
 }
 
-// Origin states the date, rounds and hardware of the runs, once if they are the same.
-func (t partResults) Origin() string {
-	var each []string
-	for i, r := range t {
-		m := r.Machine
-		text := fmt.Sprintf("Measured on %s in %d rounds (%s, %d cores, %.0f GB RAM)", r.Time.Format(time.DateOnly), r.Rounds, m.Processor, m.Cores, m.Memory/1e9)
-		ownLoad := i > 0 && r.Part == OfCommit // the clients of the run before saturate the machine
-		if m.Load > busyLoadPerCore*float64(m.Cores) && !ownLoad {
-			text += fmt.Sprintf(". The machine was busy with other work (load average %.0f)", m.Load)
+// Origin describes the date, rounds and hardware of each run. Consecutive runs with the same description share it.
+func (runs partResults) Origin() string {
+	var descriptions []string
+	for i, run := range runs {
+		machine := run.Machine
+		text := fmt.Sprintf("Measured on %s in %d rounds (%s, %d cores, %.0f GB RAM)",
+			run.Time.Format(time.DateOnly), run.Rounds, machine.Processor, machine.Cores, machine.Memory/1e9)
+
+		// The clients of the commit part saturate the machine, which shows in the load average of the next run.
+		loadIsFromPreviousRun := i > 0 && run.Part == OfCommit
+		if machine.Load > busyLoadPerCore*float64(machine.Cores) && !loadIsFromPreviousRun {
+			text += fmt.Sprintf(". The machine was busy with other work (load average %.0f)", machine.Load)
 		}
-		each = append(each, text)
+		descriptions = append(descriptions, text)
 	}
-	return strings.Join(slices.Compact(each), ". ")
+	return strings.Join(slices.Compact(descriptions), ". ")
 }
 
-// busyLoadPerCore is the load average for each core above which others must have used the machine: the
-// run before alone leaves about two.
+// busyLoadPerCore is the load average per core above which the machine must have been doing other work. The previous
+// benchmark run alone leaves a load of about two per core.
 const busyLoadPerCore = 3
 
-// Text is a result for a terminal: all figures with their rounds, a table for each section, then
-// the goals.
+// Text formats the result for a terminal: a table of figures for each section, and then a table of the goals.
 func (r *Result) Text() string {
-	var tables []table.Table
-	for _, f := range r.Figures {
-		at := slices.IndexFunc(tables, func(t table.Table) bool { return t[0][0] == f.Section })
-		if at < 0 {
-			at, tables = len(tables), append(tables, table.Table{{f.Section, r.Server, "rounds"}})
-		}
-		var rounds []string
-		for _, v := range f.Values {
-			text, _, _ := strings.Cut(formatQuantity(v, f.Unit), " ")
-			rounds = append(rounds, text)
-		}
-		tables[at].Add(f.Text, formatQuantity(f.Median, f.Unit), strings.Join(rounds, " · "))
-	}
+	tables := r.sectionTables()
 	if len(r.Verdicts) > 0 {
 		goals := table.Table{{"Goals", r.Server, "target"}}
-		for _, v := range r.Verdicts {
-			goals.Add(v.Goal, v.formatValue(), v.Want(), v.Word())
+		for _, verdict := range r.Verdicts {
+			goals.Add(verdict.Goal, verdict.formatValue(), verdict.Want(), verdict.Word())
 		}
 		tables = append(tables, goals)
 	}
+
 	text := fmt.Sprintf("%s, %d MB on each node, %d rounds, %.0f s\n", r.Server, r.DataMB, r.Rounds, r.Took)
 	for _, t := range tables {
 		text += "\n" + t.Text()
 	}
 	return text
+}
+
+// sectionTables returns a table for each section. Each row has a figure's median and the values of its rounds.
+func (r *Result) sectionTables() []table.Table {
+	var tables []table.Table
+	indexBySection := map[string]int{}
+	for _, figure := range r.Figures {
+		index, exists := indexBySection[figure.Section]
+		if !exists {
+			index = len(tables)
+			indexBySection[figure.Section] = index
+			tables = append(tables, table.Table{{figure.Section, r.Server, "rounds"}})
+		}
+
+		var rounds []string
+		for _, value := range figure.Values {
+			withoutUnit, _, _ := strings.Cut(formatQuantity(value, figure.Unit), " ")
+			rounds = append(rounds, withoutUnit)
+		}
+		tables[index].Add(figure.Text, formatMedian(&figure), strings.Join(rounds, " · "))
+	}
+	return tables
 }

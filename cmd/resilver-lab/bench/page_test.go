@@ -11,6 +11,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
+// copyResult returns a complete result of the copy part that meets every goal.
 func copyResult(engine string) *Result {
 	fs := passingCopyFigures(engine)
 	for i := range fs {
@@ -24,8 +25,8 @@ func copyResult(engine string) *Result {
 		Figures: fs.withValues(), Verdicts: evaluateGoals(copyGoals(nil), engine, fs)}
 }
 
-// TestPageAndTextShowResults: the page names the machine and the command, has the engines side by side, and
-// comes out the same from the JSON of the runs. The terminal has every figure and goal.
+// TestPageAndTextShowResults checks that the page names the machine and the command, shows the engines side by side,
+// and is the same after a JSON round trip. The terminal output must have every figure and goal.
 func TestPageAndTextShowResults(t *testing.T) {
 	results := []*Result{copyResult(lab.MySQL), copyResult(lab.MariaDB)}
 	page, err := Document(results)
@@ -80,7 +81,8 @@ func TestTextReportsMissedGoals(t *testing.T) {
 	}
 }
 
-// TestPageHasOneTablePerPart: results of several parts make one page, a table each and one of idle sidecars, in whatever order they come.
+// TestPageHasOneTablePerPart passes the results of two parts in mixed order. The page must have a table for each part,
+// and one for idle sidecars.
 func TestPageHasOneTablePerPart(t *testing.T) {
 	page, err := Document([]*Result{passingRepairResult(lab.MySQL), copyResult(lab.MySQL), passingRepairResult(lab.MariaDB)})
 	if err != nil {
@@ -93,7 +95,7 @@ func TestPageHasOneTablePerPart(t *testing.T) {
 	}
 }
 
-// TestManualPageMatchesStoredResults: the page in docs is the one that the kept results make.
+// TestManualPageMatchesStoredResults checks that docs/performance.md is up to date with results/.
 func TestManualPageMatchesStoredResults(t *testing.T) {
 	var all []*Result
 	for _, part := range Parts() {

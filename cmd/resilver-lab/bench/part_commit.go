@@ -12,9 +12,10 @@ import (
 	"resilver/cmd/resilver-lab/ledger"
 )
 
-// replicationMode is one way to replicate whose commits are measured.
+// replicationMode is a kind of replication whose effect on commits is measured.
 type replicationMode struct {
-	id, label string
+	id    string // used in figure names
+	label string
 }
 
 var (
@@ -36,95 +37,99 @@ func (m replicationMode) throughput() Figure {
 	return Figure{Name: "commit.throughput." + m.id, Text: "Throughput, " + m.label, Unit: unitCommitsPerSecond}
 }
 
-func commitFigures(*Options) (fs figures) {
+func commitFigures(*Options) (figs figures) {
 	for _, mode := range replicationModes {
-		fs.declare("Commits of one client", mode.latency())
+		figs.declare("Commits of one client", mode.latency())
 	}
 	for _, mode := range replicationModes {
-		fs.declare(fmt.Sprintf("Commits of %d clients", commitClients), mode.throughput())
+		figs.declare(fmt.Sprintf("Commits of %d clients", commitClients), mode.throughput())
 	}
-	return fs
+	return figs
 }
 
-func commitPageRows(o *Options) (lines []pageRow) {
-	for _, f := range commitFigures(o) {
-		lines = append(lines, pageRow{label: f.Text, figure: f})
+func commitPageRows(opts *Options) (rows []pageRow) {
+	for _, figure := range commitFigures(opts) {
+		rows = append(rows, pageRow{label: figure.Text, figure: figure})
 	}
-	return lines
+	return rows
 }
 
-// commitGoals allow 5% for noise.
+// commitGoals requires that managed semi-sync is as fast as manually configured semi-sync, with 5% allowed for noise.
 func commitGoals(*Options) []goal {
 	return []goal{
-		{text: "latency, managed to hand-made", value: medianRatio(managedSemiSync.latency(), manualSemiSync.latency()), limit: 1.05, unit: unitRatio},
-		{text: "throughput, managed to hand-made", value: medianRatio(managedSemiSync.throughput(), manualSemiSync.throughput()), limit: 0.95, atLeast: true, unit: unitRatio},
+		ratioAtMost("latency, managed to hand-made", managedSemiSync.latency(), manualSemiSync.latency(), 1.05),
+		ratioAtLeast("throughput, managed to hand-made", managedSemiSync.throughput(), manualSemiSync.throughput(), 0.95),
 	}
 }
 
 var commitSettings = map[string]string{"policy.open_primary": "auto", "policy.failover": "auto"}
 
-// runCommitPart changes one cluster between the modes, so that all of them run on the same servers and data.
+// runCommitPart measures commits in each replication mode. It switches one cluster between the modes, so that all of
+// them run on the same servers and data.
 func (b *bench) runCommitPart(ctx context.Context) error {
 	b.result.DataMB = b.SmallMB
-	return b.withLab(ctx, b.SmallMB, func(s *testbed, ctx context.Context) error {
-		if err := s.enterMode(ctx, managedSemiSync); err != nil { // loads the plugins
+	return b.withLab(ctx, b.SmallMB, func(tb *testbed, ctx context.Context) error {
+		if err := tb.enterMode(ctx, managedSemiSync); err != nil { // makes resilver load the semi-sync plugins
 			return err
 		}
 
-		var measures []measurement
+		var measurements []measurement
 		for _, mode := range replicationModes {
-			run := func(ctx context.Context) error { return s.measureCommits(ctx, mode) }
-			measures = append(measures, measurement{testbed: s, name: mode.label, run: run})
+			run := func(ctx context.Context) error { return tb.measureCommits(ctx, mode) }
+			measurements = append(measurements, tb.newMeasurement(mode.label, run))
 		}
-		return s.runRounds(ctx, "commits", measures...)
+		return tb.runRounds(ctx, "commits", measurements...)
 	})
 }
 
-func (s *testbed) measureCommits(ctx context.Context, mode replicationMode) error {
-	if err := s.enterMode(ctx, mode); err != nil {
+// measureCommits records the commit latency of one client and the throughput of many in the given replication mode.
+func (tb *testbed) measureCommits(ctx context.Context, mode replicationMode) error {
+	if err := tb.enterMode(ctx, mode); err != nil {
 		return err
 	}
 	const acknowledgedCommits = "Rpl_semi_sync_%_yes_tx"
-	before, err := s.sumStatusVariables(ctx, s.primary, acknowledgedCommits)
+	acksBefore, err := tb.sumStatusVariables(ctx, tb.primary, acknowledgedCommits)
 	if err != nil {
 		return err
 	}
 
-	single, err := s.measureCommitRate(ctx, 1)
-	if err == nil {
-		err = s.waitForCatchUp(ctx, s.replica, s.donor)
-	}
+	singleClientRate, err := tb.measureCommitRate(ctx, 1)
 	if err != nil {
 		return err
 	}
-	concurrent, err := s.measureCommitRate(ctx, commitClients)
+	if err := tb.waitForCatchUp(ctx, tb.replica, tb.donor); err != nil {
+		return err
+	}
+	concurrentRate, err := tb.measureCommitRate(ctx, commitClients)
 	if err != nil {
 		return err
 	}
 
-	after, err := s.sumStatusVariables(ctx, s.primary, acknowledgedCommits)
+	acksAfter, err := tb.sumStatusVariables(ctx, tb.primary, acknowledgedCommits)
 	if err != nil {
 		return err
 	}
-	if (after > before) != (mode != asynchronous) {
-		return fmt.Errorf("the mode was not in force: replicas acknowledged %.0f commits", after-before)
+	usedSemiSync := acksAfter > acksBefore
+	wantSemiSync := mode != asynchronous
+	if usedSemiSync != wantSemiSync {
+		return fmt.Errorf("the mode was not in force: replicas acknowledged %.0f commits", acksAfter-acksBefore)
 	}
 
-	s.recordValue(mode.latency(), 1e6/single)
-	s.recordValue(mode.throughput(), concurrent)
+	tb.recordValue(mode.latency(), 1e6/singleClientRate) // in microseconds
+	tb.recordValue(mode.throughput(), concurrentRate)
 	return nil
 }
 
 // measureCommitRate returns the commits per second of clients that insert single rows without a pause.
-func (s *testbed) measureCommitRate(ctx context.Context, clients int) (float64, error) {
-	duration := max(s.Soak, time.Second)
+func (tb *testbed) measureCommitRate(ctx context.Context, clients int) (float64, error) {
+	duration := max(tb.Soak, time.Second)
 	ctx, cancel := context.WithTimeout(ctx, duration+time.Minute)
 	defer cancel()
 
 	var writes ledger.Ledger
-	began := time.Now()
+	start := time.Now()
 	insert := func(ctx context.Context, conn *sql.Conn) error {
-		for time.Since(began) < duration {
+		for time.Since(start) < duration {
 			write := writes.Begin()
 			_, err := conn.ExecContext(ctx, "INSERT INTO lab.commits (at) VALUES ('benchmark')")
 			if writes.Record(write, err) != ledger.Acknowledged {
@@ -135,59 +140,67 @@ func (s *testbed) measureCommitRate(ctx context.Context, clients int) (float64, 
 	}
 
 	errs := make([]error, clients)
-	var all sync.WaitGroup
+	var running sync.WaitGroup
 	for i := range clients {
-		all.Go(func() { errs[i] = s.primary.Session(ctx, insert) })
+		running.Go(func() { errs[i] = tb.primary.Session(ctx, insert) })
 	}
-	all.Wait()
-	return float64(writes.Totals().Acknowledged) / time.Since(began).Seconds(), errors.Join(errs...)
+	running.Wait()
+
+	return float64(writes.Totals().Acknowledged) / time.Since(start).Seconds(), errors.Join(errs...)
 }
 
-// enterMode returns once both replicas replicate in this mode.
-func (s *testbed) enterMode(ctx context.Context, mode replicationMode) error {
+// enterMode switches the cluster to a replication mode, and waits until both replicas use it.
+func (tb *testbed) enterMode(ctx context.Context, mode replicationMode) error {
 	policy := "manual"
 	if mode == managedSemiSync {
 		policy = "auto"
 	}
-	if err := s.primary.Ask(ctx, new(struct{}), "config", "set", "policy.semi_sync="+policy); err != nil {
+	if err := tb.primary.Ask(ctx, new(struct{}), "config", "set", "policy.semi_sync="+policy); err != nil {
 		return err
 	}
 	if mode == managedSemiSync {
-		return s.primary.WaitLossless(ctx, bootTimeout)
+		return tb.primary.WaitLossless(ctx, bootTimeout)
 	}
 
 	err := lab.WaitFor(ctx, bootTimeout, "the end of managed semi-sync", func(ctx context.Context) (bool, string) {
-		status, err := s.primary.Status(ctx)
+		status, err := tb.primary.Status(ctx)
 		return err == nil && status.SemiSync == nil, fmt.Sprint(status.SemiSync, err)
 	})
 	if err != nil {
 		return err
 	}
-	return s.setSemiSyncManually(ctx, mode == manualSemiSync)
+	return tb.setSemiSyncManually(ctx, mode == manualSemiSync)
 }
 
-// setSemiSyncManually applies the settings of docs/semi-sync-manual.md, or turns both sides off.
-func (s *testbed) setSemiSyncManually(ctx context.Context, on bool) error {
-	source, replica := "SET GLOBAL rpl_semi_sync_source_", "SET GLOBAL rpl_semi_sync_replica_"
-	if s.Engine == lab.MariaDB {
-		source, replica = "SET GLOBAL rpl_semi_sync_master_", "SET GLOBAL rpl_semi_sync_slave_"
-	}
-	enabled, clients := "enabled=OFF", 0.0
-	if on {
-		enabled, clients = "enabled=ON", 2
+// setSemiSyncManually enables or disables semi-sync on all servers with the settings of docs/semi-sync-manual.md, and
+// waits until the primary reports the matching number of semi-sync replicas.
+func (tb *testbed) setSemiSyncManually(ctx context.Context, enable bool) error {
+	setSource := "SET GLOBAL rpl_semi_sync_source_"
+	setReplica := "SET GLOBAL rpl_semi_sync_replica_"
+	if tb.Engine == lab.MariaDB {
+		setSource = "SET GLOBAL rpl_semi_sync_master_"
+		setReplica = "SET GLOBAL rpl_semi_sync_slave_"
 	}
 
-	for _, n := range []*lab.Node{s.replica, s.donor} {
-		if err := n.SQL(ctx, "STOP REPLICA IO_THREAD", replica+enabled, "START REPLICA IO_THREAD"); err != nil {
+	enabled := "enabled=OFF"
+	wantReplicas := 0.0
+	if enable {
+		enabled = "enabled=ON"
+		wantReplicas = 2
+	}
+
+	for _, node := range []*lab.Node{tb.replica, tb.donor} {
+		if err := node.SQL(ctx, "STOP REPLICA IO_THREAD", setReplica+enabled, "START REPLICA IO_THREAD"); err != nil {
 			return err
 		}
 	}
-	if err := s.primary.SQL(ctx, source+"timeout=36000000", source+"wait_point=AFTER_SYNC", source+enabled); err != nil {
+	err := tb.primary.SQL(ctx, setSource+"timeout=36000000", setSource+"wait_point=AFTER_SYNC", setSource+enabled)
+	if err != nil {
 		return err
 	}
 
 	return lab.WaitFor(ctx, bootTimeout, "the replicas to reconnect", func(ctx context.Context) (bool, string) {
-		connected, err := s.sumStatusVariables(ctx, s.primary, "Rpl_semi_sync_%_clients")
-		return err == nil && connected == clients, fmt.Sprint(connected, err)
+		connected, err := tb.sumStatusVariables(ctx, tb.primary, "Rpl_semi_sync_%_clients")
+		return err == nil && connected == wantReplicas, fmt.Sprint(connected, err)
 	})
 }

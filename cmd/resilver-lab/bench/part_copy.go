@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// What is measured of copies, outages and idle sidecars.
+// The figures of clones, replica downtime and idle sidecars.
 var (
 	clonePlainTCP          = Figure{Name: "copy.plain", Text: "temporary mysqld, CLONE over plain TCP", Unit: unitSeconds}
 	cloneTLS               = Figure{Name: "copy.tls", Text: "temporary mysqld, CLONE with its own TLS", Unit: unitSeconds}
@@ -20,8 +20,8 @@ var (
 	cloneDonorCPU          = Figure{Name: "copy.donor_cpu", Text: "CPU time of the donor's sidecar per GB", Unit: unitSeconds}
 	cloneRecipientCPU      = Figure{Name: "copy.recipient_cpu", Text: "CPU time of the recipient's sidecar per GB", Unit: unitSeconds}
 
-	// Ours is outage_seconds of the history: from when the old server is closed to clients until the
-	// new one replicates and lets them in. Nearly all of it is the boot of mysqld.
+	// The downtime of a rebuild by resilver is outage_seconds in the history. It starts when the old server stops
+	// accepting clients, and ends when the new one replicates and accepts them. Nearly all of it is mysqld's startup.
 	downtimeRestart       = Figure{Name: "outage.restart", Text: "graceful restart, idle", Unit: unitSeconds}
 	downtimeRebuild       = Figure{Name: "outage.resilver", Text: "rebuild by resilver, idle", Unit: unitSeconds}
 	downtimeManualRebuild = Figure{Name: "outage.old_way", Text: "manual rebuild, idle", Unit: unitSeconds}
@@ -45,7 +45,7 @@ var (
 	commitWithoutClone = Figure{Name: "commit.alone", Text: "slowest commit, no clone running", Unit: unitMilliseconds}
 	commitDuringClone  = Figure{Name: "commit.during", Text: "slowest commit during a clone", Unit: unitMilliseconds}
 
-	// These count from when the applier stopped.
+	// These times start when the SQL thread stops.
 	healDetected    = Figure{Name: "heal.noticed", Text: "fault detected", Unit: unitSeconds}
 	healLease       = Figure{Name: "heal.lease", Text: "rebuild lease granted (policy.broken_for: 2s)", Unit: unitSeconds}
 	healReplicating = Figure{Name: "heal.replicating", Text: "replicating again", Unit: unitSeconds}
@@ -57,35 +57,43 @@ var (
 	idleStatements = Figure{Name: "idle.statements", Text: "statements per probe", Unit: unitNone}
 )
 
-// stepFigurePrefix begins the name of the figure of a rebuild's step.
+// stepFigurePrefix is followed by the name of a rebuild step in the name of that step's figure.
 const stepFigurePrefix = "step."
 
-// copyFigures are an engine's figures in the order in which they are printed.
-func copyFigures(o *Options) (fs figures) {
-	raw, stage := []Figure{clonePlainTCP, clonePlainTCPStatement, cloneTLS, cloneTLSStatement}, cloneResilver
-	if o.Engine == lab.MariaDB {
-		raw, stage.Text = []Figure{cloneBackupPipeline}, "resilver's stage step: mariadb-backup, mTLS, mbstream"
+// copyFigures declares the figures of the copy part for one engine, in the order in which they are printed.
+func copyFigures(opts *Options) (figs figures) {
+	baselines := []Figure{clonePlainTCP, clonePlainTCPStatement, cloneTLS, cloneTLSStatement}
+	resilverClone := cloneResilver
+	if opts.Engine == lab.MariaDB {
+		baselines = []Figure{cloneBackupPipeline}
+		resilverClone.Text = "resilver's stage step: mariadb-backup, mTLS, mbstream"
 	}
-	fs.declare("Clone", append(raw, stage, cloneDonorCPU, cloneRecipientCPU)...)
-	fs.declare("Outage", downtimeRestart, downtimeRebuild, downtimeManualRebuild, downtimeRestartLoaded, downtimeRebuildLoaded, downtimeRestartSmall, downtimeRebuildSmall, downtimeCleanRestart)
-	fs.declare("Dirty pages in the replica's buffer pool", dirtyRestart, dirtyRebuild, dirtyRestartLoaded, dirtyRebuildLoaded, dirtyRestartSmall, dirtyRebuildSmall)
-	fs.declare("Outage measured by a client", clientRestart, clientRebuild, clientManualRebuild)
-	fs.declare("Commit latency with the primary as donor", commitWithoutClone, commitDuringClone)
-	fs.declare("Time since the fault", healDetected, healLease, healReplicating, healCaughtUp)
+	figs.declare("Clone", append(baselines, resilverClone, cloneDonorCPU, cloneRecipientCPU)...)
+
+	figs.declare("Outage", downtimeRestart, downtimeRebuild, downtimeManualRebuild, downtimeRestartLoaded,
+		downtimeRebuildLoaded, downtimeRestartSmall, downtimeRebuildSmall, downtimeCleanRestart)
+	figs.declare("Dirty pages in the replica's buffer pool", dirtyRestart, dirtyRebuild, dirtyRestartLoaded,
+		dirtyRebuildLoaded, dirtyRestartSmall, dirtyRebuildSmall)
+	figs.declare("Outage measured by a client", clientRestart, clientRebuild, clientManualRebuild)
+	figs.declare("Commit latency with the primary as donor", commitWithoutClone, commitDuringClone)
+	figs.declare("Time since the fault", healDetected, healLease, healReplicating, healCaughtUp)
+
 	for _, step := range state.Steps() {
-		if step != state.StepSettle { // it ends after the record
-			fs.declare("Duration of each rebuild step", Figure{Name: stepFigurePrefix + string(step), Text: string(step), Unit: unitSeconds})
+		if step == state.StepSettle {
+			continue // this step ends after the history record is written
 		}
+		figure := Figure{Name: stepFigurePrefix + string(step), Text: string(step), Unit: unitSeconds}
+		figs.declare("Duration of each rebuild step", figure)
 	}
-	fs.declare("Idle sidecar", idleRSS, idleAnon, idleCPU, idleStatements)
-	return fs
+
+	figs.declare("Idle sidecar", idleRSS, idleAnon, idleCPU, idleStatements)
+	return figs
 }
 
-// noiseAllowance is how much larger one median of a few rounds may be than another
-// that is "no larger".
+// noiseAllowance is the ratio of two medians that still counts as "no larger", given that a run has only a few rounds.
 const noiseAllowance = 1.10
 
-func copyPageRows(o *Options) []pageRow {
+func copyPageRows(opts *Options) []pageRow {
 	return []pageRow{
 		{"Time from the fault until replication resumes (`policy.broken_for: 2s`)", healReplicating},
 		{"Clone time: resilver, over mutual TLS", cloneResilver},
@@ -93,7 +101,7 @@ func copyPageRows(o *Options) []pageRow {
 		{"Clone time: `CLONE` with its own TLS", cloneTLS},
 		{"Clone time: `mariadb-backup` piped into `mbstream`", cloneBackupPipeline},
 		{"Replica downtime: resilver, idle", downtimeRebuild},
-		{fmt.Sprintf("Replica downtime: resilver, idle, with only %d MB", o.SmallMB), downtimeRebuildSmall},
+		{fmt.Sprintf("Replica downtime: resilver, idle, with only %d MB", opts.SmallMB), downtimeRebuildSmall},
 		{"Replica downtime: resilver, under load", downtimeRebuildLoaded},
 		{"Replica downtime: graceful restart, idle", downtimeRestart},
 		{"Replica downtime: graceful restart, under load", downtimeRestartLoaded},
@@ -109,32 +117,38 @@ var idlePageRows = []pageRow{
 	{"CPU use (share of one core)", idleCPU},
 }
 
-// copyGoals are the project's for copies and idle sidecars, for medians but where a
-// single round counts.
+// copyGoals returns the targets for clones, replica downtime and idle sidecars.
 func copyGoals(*Options) []goal {
 	return []goal{
-		{"stage step with mTLS, relative to CLONE with its own TLS", []string{lab.MySQL}, medianRatio(cloneResilver, cloneTLS), 1.0, false, unitRatio},
-		{"stage step with mTLS, relative to mariadb-backup piped into mbstream", []string{lab.MariaDB}, medianRatio(cloneResilver, cloneBackupPipeline), 1.15, false, unitRatio},
-		{"outage against a graceful restart, idle", []string{lab.MySQL}, medianRatio(downtimeRebuild, downtimeRestart), 0.5, false, unitRatio},
-		{"outage against a graceful restart, idle", []string{lab.MariaDB}, medianRatio(downtimeRebuild, downtimeRestart), 0.3, false, unitRatio},
-		{"outage against a graceful restart, under load", nil, medianRatio(downtimeRebuildLoaded, downtimeRestartLoaded), 0.33, false, unitRatio},
-		{"outage against a graceful restart, small", []string{lab.MySQL}, medianRatio(downtimeRebuildSmall, downtimeRestartSmall), 0.5, false, unitRatio},
-		{"outage against a graceful restart, small", []string{lab.MariaDB}, medianRatio(downtimeRebuildSmall, downtimeRestartSmall), 0.3, false, unitRatio},
-		{"outage no larger than at the small size", nil, medianRatio(downtimeRebuild, downtimeRebuildSmall), noiseAllowance, false, unitRatio},
-		{"outage no larger under load than idle", nil, medianRatio(downtimeRebuildLoaded, downtimeRebuild), noiseAllowance, false, unitRatio},
-		{"outage of the old way against ours", nil, medianRatio(downtimeManualRebuild, downtimeRebuild), 5, true, unitRatio},
-		{"slowest commit in any round with the primary as donor", nil, maxValue(commitDuringClone), 150, false, unitMilliseconds},
-		{"resident memory of an idle sidecar", nil, medianValue(idleRSS), 25, false, unitMegabytes},
-		{"anonymous memory of an idle sidecar", nil, medianValue(idleAnon), 15, false, unitMegabytes},
-		{"CPU of an idle sidecar (share of one core)", nil, medianValue(idleCPU), 0.5, false, unitPercent},
-		{"statements per probe", nil, medianValue(idleStatements), 6, false, unitNone},
+		ratioAtMost("stage step with mTLS, relative to CLONE with its own TLS",
+			cloneResilver, cloneTLS, 1.0).onlyOn(lab.MySQL),
+		ratioAtMost("stage step with mTLS, relative to mariadb-backup piped into mbstream",
+			cloneResilver, cloneBackupPipeline, 1.15).onlyOn(lab.MariaDB),
+
+		ratioAtMost("outage against a graceful restart, idle", downtimeRebuild, downtimeRestart, 0.5).onlyOn(lab.MySQL),
+		ratioAtMost("outage against a graceful restart, idle", downtimeRebuild, downtimeRestart, 0.3).onlyOn(lab.MariaDB),
+		ratioAtMost("outage against a graceful restart, under load", downtimeRebuildLoaded, downtimeRestartLoaded, 0.33),
+		ratioAtMost("outage against a graceful restart, small",
+			downtimeRebuildSmall, downtimeRestartSmall, 0.5).onlyOn(lab.MySQL),
+		ratioAtMost("outage against a graceful restart, small",
+			downtimeRebuildSmall, downtimeRestartSmall, 0.3).onlyOn(lab.MariaDB),
+		ratioAtMost("outage no larger than at the small size", downtimeRebuild, downtimeRebuildSmall, noiseAllowance),
+		ratioAtMost("outage no larger under load than idle", downtimeRebuildLoaded, downtimeRebuild, noiseAllowance),
+		ratioAtLeast("outage of the old way against ours", downtimeManualRebuild, downtimeRebuild, 5),
+
+		everyRoundAtMost("slowest commit in any round with the primary as donor", commitDuringClone, 150),
+
+		medianAtMost("resident memory of an idle sidecar", idleRSS, 25),
+		medianAtMost("anonymous memory of an idle sidecar", idleAnon, 15),
+		medianAtMost("CPU of an idle sidecar (share of one core)", idleCPU, 0.5),
+		medianAtMost("statements per probe", idleStatements, 6),
 	}
 }
 
-// copySettings have every fault healed by a copy.
+// copySettings disable row repair, so that resilver heals every fault with a full rebuild.
 var copySettings = map[string]string{"repair.max_rows": "0"}
 
-// runCopyPart measures rebuilds that copy, whatever the fault is, and idle sidecars.
+// runCopyPart measures full rebuilds and idle sidecars.
 func (b *bench) runCopyPart(ctx context.Context) error {
 	if err := b.withLab(ctx, b.DataMB, (*testbed).measureLargeCluster); err != nil {
 		return err
@@ -142,52 +156,69 @@ func (b *bench) runCopyPart(ctx context.Context) error {
 	return b.withLab(ctx, b.SmallMB, (*testbed).measureSmallCluster)
 }
 
-// measureLargeCluster is everything that is measured at the given size.
-func (s *testbed) measureLargeCluster(ctx context.Context) error {
-	if err := s.measureIdleSidecars(ctx); err != nil {
+// measureLargeCluster runs all measurements of the copy part that use the full data size.
+func (tb *testbed) measureLargeCluster(ctx context.Context) error {
+	if err := tb.measureIdleSidecars(ctx); err != nil {
 		return err
 	}
-	// First what is not held against a raw copy: the first rebuild of a node
-	// makes the template of its scratch server, and later ones find it.
-	if err := s.runRounds(ctx, "primary as donor", s.commitLatencyWithoutClone(), s.commitLatencyAsDonor()); err != nil {
+
+	// A node's first rebuild is slower, because it creates the template of the scratch server. These rounds therefore
+	// come first: their rebuilds are not compared with a baseline clone.
+	if err := tb.runRounds(ctx, "primary as donor", tb.commitLatencyWithoutClone(), tb.commitLatencyAsDonor()); err != nil {
 		return err
 	}
-	if err := s.runRounds(ctx, "idle", append(s.baselineClones(), s.automaticRebuild(), s.withDirtyPages(dirtyRebuild, s.requestedRebuild(downtimeRebuild, clientRebuild)),
-		s.withDirtyPages(dirtyRestart, s.gracefulRestart(downtimeRestart, clientRestart)), s.gracefulRestart(downtimeCleanRestart, noFigure), s.manualRebuild())...); err != nil {
+
+	idle := append(tb.baselineClones(),
+		tb.automaticRebuild(),
+		tb.withDirtyPages(dirtyRebuild, tb.requestedRebuild(downtimeRebuild, clientRebuild)),
+		tb.withDirtyPages(dirtyRestart, tb.gracefulRestart(downtimeRestart, clientRestart)),
+		tb.gracefulRestart(downtimeCleanRestart, noFigure),
+		tb.manualRebuild(),
+	)
+	if err := tb.runRounds(ctx, "idle", idle...); err != nil {
 		return err
 	}
-	return s.runUnderLoad(ctx, func() error {
-		return s.runRounds(ctx, "under load", s.withDirtyPages(dirtyRebuildLoaded, s.afterSoak(s.requestedRebuild(downtimeRebuildLoaded, noFigure))),
-			s.withDirtyPages(dirtyRestartLoaded, s.afterSoak(s.gracefulRestart(downtimeRestartLoaded, noFigure))))
+
+	return tb.runUnderLoad(ctx, func() error {
+		return tb.runRounds(ctx, "under load",
+			tb.withDirtyPages(dirtyRebuildLoaded, tb.afterSoak(tb.requestedRebuild(downtimeRebuildLoaded, noFigure))),
+			tb.withDirtyPages(dirtyRestartLoaded, tb.afterSoak(tb.gracefulRestart(downtimeRestartLoaded, noFigure))),
+		)
 	})
 }
 
-// measureSmallCluster is the outage once more, with little data.
-func (s *testbed) measureSmallCluster(ctx context.Context) error {
-	return s.runRounds(ctx, "small", s.withDirtyPages(dirtyRebuildSmall, s.requestedRebuild(downtimeRebuildSmall, noFigure)),
-		s.withDirtyPages(dirtyRestartSmall, s.gracefulRestart(downtimeRestartSmall, noFigure)))
+// measureSmallCluster measures the replica's downtime in a rebuild and in a restart with the small data size.
+func (tb *testbed) measureSmallCluster(ctx context.Context) error {
+	return tb.runRounds(ctx, "small",
+		tb.withDirtyPages(dirtyRebuildSmall, tb.requestedRebuild(downtimeRebuildSmall, noFigure)),
+		tb.withDirtyPages(dirtyRestartSmall, tb.gracefulRestart(downtimeRestartSmall, noFigure)),
+	)
 }
 
-// runUnderLoad runs f while a client writes.
-func (s *testbed) runUnderLoad(ctx context.Context, f func() error) (err error) {
-	load, err := s.cluster.StartLoad(ctx, s.Rate)
+// runUnderLoad calls run while a client writes to the primary. It fails if none of the writes is acknowledged.
+func (tb *testbed) runUnderLoad(ctx context.Context, run func() error) (err error) {
+	load, err := tb.cluster.StartLoad(ctx, tb.Rate)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		result, stopErr := load.Stop()
-		s.logf("load: %d writes acknowledged, %d failed", result.Acknowledged, result.Refused)
+		tb.logf("load: %d writes acknowledged, %d failed", result.Acknowledged, result.Refused)
 		if err == nil && result.Acknowledged == 0 {
 			err = fmt.Errorf("the load wrote nothing: %s", result.LastError)
 		}
 		err = errors.Join(err, stopErr)
 	}()
-	return f()
+
+	return run()
 }
 
-// afterSoak lets the load run for a while before: caches fill, and everything
-// has got used to it.
-func (s *testbed) afterSoak(m measurement) measurement {
-	soak := func(ctx context.Context) error { return lab.Pause(ctx, s.Soak) }
-	return measurement{s, m.name, func(ctx context.Context) error { return runInOrder(ctx, soak, m.run) }}
+// afterSoak delays a measurement by Options.Soak, so that the load can fill the caches and reach a steady state.
+func (tb *testbed) afterSoak(inner measurement) measurement {
+	return tb.newMeasurement(inner.name, func(ctx context.Context) error {
+		if err := lab.Pause(ctx, tb.Soak); err != nil {
+			return err
+		}
+		return inner.run(ctx)
+	})
 }

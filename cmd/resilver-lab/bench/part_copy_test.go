@@ -7,7 +7,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// passingCopyFigures are figures that meet every goal of an engine, each at its limit.
+// passingCopyFigures returns figures of the copy part that just meet every goal of an engine.
 func passingCopyFigures(engine string) figures {
 	fs := copyFigures(&Options{Engine: engine})
 	values := map[string]float64{
@@ -37,8 +37,7 @@ func TestGoalsMetAtTheirLimit(t *testing.T) {
 	}
 }
 
-// TestEachGoalCanFail: every goal is missed by a figure beyond its limit, and
-// by one that was not measured.
+// TestEachGoalCanFail checks that every goal is missed if a figure is beyond its limit, or was not measured.
 func TestEachGoalCanFail(t *testing.T) {
 	worse := map[string]float64{cloneResilver.Name: 1000, downtimeRebuild.Name: 1000, downtimeRebuildLoaded.Name: 1000, downtimeRebuildSmall.Name: 1000, downtimeManualRebuild.Name: 1,
 		commitDuringClone.Name: 151, idleRSS.Name: 26, idleAnon.Name: 16, idleCPU.Name: 0.6, idleStatements.Name: 6.1}

@@ -11,138 +11,161 @@ import (
 	"resilver/watchdog/state"
 )
 
-// errantTransactionCount are what an old primary has made while nobody replicated from it.
+// errantTransactionCount is the number of transactions that the primary commits while no replica is connected.
 const errantTransactionCount = 100
 
-// What is measured is from the moment when the old primary answers, closed by its option file,
-// and its sidecar is started, until both threads of its replication run.
+// These times start with the former primary's sidecar, when its mysqld already answers and is read-only because of its
+// option file. They end when both of its replication threads run.
 var (
 	rejoinClean     = Figure{Name: "home.clean", Text: "no errant transactions", Unit: unitSeconds}
 	rejoinErrant    = Figure{Name: "home.own", Text: "100 errant transactions", Unit: unitSeconds}
 	rejoinByRebuild = Figure{Name: "home.copied", Text: "binary logs purged, full rebuild", Unit: unitSeconds}
 )
 
-// rejoinFigures are in the order in which they are printed.
-func rejoinFigures(o *Options) (fs figures) {
-	for _, mb := range slices.Compact(o.dataSizes()) {
-		fs.declare(fmt.Sprintf("Time to rejoin a former primary, %d MB", mb), rejoinClean.atSize(mb), rejoinErrant.atSize(mb), rejoinByRebuild.atSize(mb))
+func rejoinFigures(opts *Options) (figs figures) {
+	for _, sizeMB := range slices.Compact(opts.dataSizes()) {
+		figs.declare(fmt.Sprintf("Time to rejoin a former primary, %d MB", sizeMB),
+			rejoinClean.atSize(sizeMB), rejoinErrant.atSize(sizeMB), rejoinByRebuild.atSize(sizeMB))
 	}
-	return fs
+	return figs
 }
 
-func rejoinPageRows(o *Options) []pageRow {
-	return rowsForEachSize(o, []pageRow{
+func rejoinPageRows(opts *Options) []pageRow {
+	return rowsForEachSize(opts, []pageRow{
 		{"No errant transactions", rejoinClean},
 		{"100 errant transactions", rejoinErrant},
 		{"Full rebuild (binary logs purged)", rejoinByRebuild},
 	})
 }
 
-// rejoinGoals are the project's for old primaries that come back.
-func rejoinGoals(o *Options) []goal {
-	clean, own, copied := rejoinClean.atSize(o.DataMB), rejoinErrant.atSize(o.DataMB), rejoinByRebuild.atSize(o.DataMB)
+// rejoinGoals requires that a former primary rejoins no slower than a full rebuild would take.
+func rejoinGoals(opts *Options) []goal {
+	rebuild := rejoinByRebuild.atSize(opts.DataMB)
 	return []goal{
-		{"rejoin without errant transactions, relative to a full rebuild", nil, medianRatio(clean, copied), 1, false, unitRatio},
-		{"rejoin with errant transactions, relative to a full rebuild", nil, medianRatio(own, copied), 1, false, unitRatio},
+		ratioAtMost("rejoin without errant transactions, relative to a full rebuild",
+			rejoinClean.atSize(opts.DataMB), rebuild, 1),
+		ratioAtMost("rejoin with errant transactions, relative to a full rebuild",
+			rejoinErrant.atSize(opts.DataMB), rebuild, 1),
 	}
 }
 
-// rejoinSettings let an old primary give up what it has of its own, and soon.
-var rejoinSettings = map[string]string{"policy.errant": "archive", "policy.broken_for": "1100ms", "policy.errant_confirm": "500ms"}
+// rejoinSettings make a former primary archive and roll back its errant transactions automatically, with short delays.
+var rejoinSettings = map[string]string{
+	"policy.errant":         "archive",
+	"policy.broken_for":     "1100ms",
+	"policy.errant_confirm": "500ms",
+}
 
-// runRejoinPart measures how an old primary becomes a replica of the one that has taken its place.
+// runRejoinPart measures how long a former primary takes to become a replica of the new primary.
 func (b *bench) runRejoinPart(ctx context.Context) error {
-	for _, mb := range slices.Compact(b.dataSizes()) {
-		if err := b.withLab(ctx, mb, (*testbed).measureRejoins); err != nil {
+	for _, sizeMB := range slices.Compact(b.dataSizes()) {
+		if err := b.withLab(ctx, sizeMB, (*testbed).measureRejoins); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *testbed) measureRejoins(ctx context.Context) error {
-	none := func(context.Context) error { return nil }
-	if err := appendOption(s.primary.OptionFile(), "read_only=ON"); err != nil { // as on the replicas
+// measureRejoins crashes the primary repeatedly, and measures each of the three ways in which it can rejoin.
+func (tb *testbed) measureRejoins(ctx context.Context) error {
+	// The replicas' option files already have this setting.
+	if err := appendOption(tb.primary.OptionFile(), "read_only=ON"); err != nil {
 		return err
 	}
-	if err := s.waitForPrimaryRecord(ctx); err != nil {
+	if err := tb.waitForPrimaryRecord(ctx); err != nil {
 		return err
 	}
-	if err := s.runRounds(ctx, "rejoin of a former primary",
-		s.rejoinAfterCrash(rejoinClean.atSize(s.sizeMB), string(state.RemedyRepoint), none, none),
-		s.rejoinAfterCrash(rejoinErrant.atSize(s.sizeMB), model.MethodFlashback, s.writeErrantTransactions, s.writePastErrantGTIDs),
-	); err != nil {
+
+	doNothing := func(context.Context) error { return nil }
+	clean := tb.rejoinAfterCrash(rejoinClean.atSize(tb.sizeMB), string(state.RemedyRepoint), doNothing, doNothing)
+	errant := tb.rejoinAfterCrash(rejoinErrant.atSize(tb.sizeMB), model.MethodFlashback,
+		tb.writeErrantTransactions, tb.writePastErrantGTIDs)
+	if err := tb.runRounds(ctx, "rejoin of a former primary", clean, errant); err != nil {
 		return err
 	}
-	return s.runOnce(ctx, s.rejoinAfterCrash(rejoinByRebuild.atSize(s.sizeMB), "", none, s.purgeBinaryLogs)) // no goal goes by the time that it takes
+
+	// The full rebuild is only a baseline, so one round is enough.
+	rebuild := tb.rejoinAfterCrash(rejoinByRebuild.atSize(tb.sizeMB), anyCloneMethod, doNothing, tb.purgeBinaryLogs)
+	return tb.runOnce(ctx, rebuild)
 }
 
-// rejoinAfterCrash has the primary's machine die after last, and the replica take its place, who does
-// next; then the old one comes back. Without a method, it is one that copies.
-func (s *testbed) rejoinAfterCrash(f Figure, method string, last, next action) measurement {
-	return measurement{s, f.Text, func(ctx context.Context) error {
-		old := s.primary
-		dies := func(ctx context.Context) error { return errors.Join(old.Die(), s.replica.TakeOver(ctx, s.donor)) }
-		if err := runInOrder(ctx, last, dies); err != nil {
+// anyCloneMethod is the expected rejoin method of a full rebuild, whose actual method depends on the engine.
+const anyCloneMethod = ""
+
+// rejoinAfterCrash kills the primary's mysqld and sidecar, promotes the replica, and restarts the former primary. It
+// measures how long that node takes to replicate again, and fails unless it rejoins by wantMethod.
+func (tb *testbed) rejoinAfterCrash(figure Figure, wantMethod string, beforeCrash, afterPromotion action) measurement {
+	return tb.newMeasurement(figure.Text, func(ctx context.Context) error {
+		formerPrimary := tb.primary
+		if err := beforeCrash(ctx); err != nil {
 			return err
 		}
-		s.primary, s.replica = s.replica, old
-		if err := runInOrder(ctx, s.waitForPrimaryRecord, next, old.StartServer); err != nil {
+		if err := errors.Join(formerPrimary.Die(), tb.replica.TakeOver(ctx, tb.donor)); err != nil {
 			return err
 		}
-		began := time.Now()
-		starts := func(context.Context) error { return old.StartSidecar() }
-		if err := s.timedAction(f, starts, s.waitForReplication(healTimeout))(ctx); err != nil {
+		tb.primary, tb.replica = tb.replica, formerPrimary
+
+		if err := runInOrder(ctx, tb.waitForPrimaryRecord, afterPromotion, formerPrimary.StartServer); err != nil {
 			return err
 		}
-		return s.checkRejoinMethod(ctx, method, began)
-	}}
+
+		start := time.Now()
+		startSidecar := func(context.Context) error { return formerPrimary.StartSidecar() }
+		if err := tb.timedAction(figure, startSidecar, tb.waitForReplication(healTimeout))(ctx); err != nil {
+			return err
+		}
+		return tb.checkRejoinMethod(ctx, wantMethod, start)
+	})
 }
 
-// waitForPrimaryRecord waits until the sidecars hold the primary for it.
-func (s *testbed) waitForPrimaryRecord(ctx context.Context) error {
-	return s.cluster.WaitRecorded(ctx, s.primary, bootTimeout)
+// waitForPrimaryRecord waits until the sidecars have recorded tb.primary as the primary in Raft.
+func (tb *testbed) waitForPrimaryRecord(ctx context.Context) error {
+	return tb.cluster.WaitRecorded(ctx, tb.primary, bootTimeout)
 }
 
-// checkRejoinMethod waits until the history says how the old primary became a replica.
-func (s *testbed) checkRejoinMethod(ctx context.Context, method string, since time.Time) error {
-	r, err := s.waitForHealing(ctx, since)
+// checkRejoinMethod waits for the history record of a rejoin that started after since, and fails unless it used
+// wantMethod.
+func (tb *testbed) checkRejoinMethod(ctx context.Context, wantMethod string, since time.Time) error {
+	record, err := tb.waitForHealing(ctx, since)
 	if err != nil {
 		return err
 	}
-	if r.Method != method && (method != "" || r.Bytes == 0) {
-		return fmt.Errorf("the former primary rejoined by unexpected method %s (%d bytes cloned)", r.Method, r.Bytes)
+
+	clonedAsExpected := wantMethod == anyCloneMethod && record.Bytes != 0
+	if record.Method != wantMethod && !clonedAsExpected {
+		return fmt.Errorf("the former primary rejoined by unexpected method %s (%d bytes cloned)", record.Method, record.Bytes)
 	}
-	s.logStepDurations(r)
+	tb.logStepDurations(record)
 	return nil
 }
 
-// writeErrantTransactions has the primary make transactions that no other node gets.
-func (s *testbed) writeErrantTransactions(ctx context.Context) error {
-	if err := errors.Join(s.replica.SQL(ctx, "STOP REPLICA"), s.donor.SQL(ctx, "STOP REPLICA")); err != nil {
+// writeErrantTransactions stops both replicas, and then commits transactions that only the primary has.
+func (tb *testbed) writeErrantTransactions(ctx context.Context) error {
+	if err := errors.Join(tb.replica.SQL(ctx, "STOP REPLICA"), tb.donor.SQL(ctx, "STOP REPLICA")); err != nil {
 		return err
 	}
-	return s.primary.SQL(ctx, s.singleRowUpdates(errantTransactionCount)...)
+	return tb.primary.SQL(ctx, tb.singleRowUpdates(errantTransactionCount)...)
 }
 
-// writePastErrantGTIDs has the new primary number further than the old one has: on MariaDB that one waits
-// for it.
-func (s *testbed) writePastErrantGTIDs(ctx context.Context) error {
-	return s.primary.SQL(ctx, s.singleRowUpdates(2*errantTransactionCount)...)
+// writePastErrantGTIDs commits on the new primary until its GTID sequence numbers exceed those of the errant
+// transactions. On MariaDB, the former primary waits for that before it rejoins.
+func (tb *testbed) writePastErrantGTIDs(ctx context.Context) error {
+	return tb.primary.SQL(ctx, tb.singleRowUpdates(2*errantTransactionCount)...)
 }
 
-// singleRowUpdates are of rows at equal distances, each a transaction.
-func (s *testbed) singleRowUpdates(n int) (out []string) {
-	for _, where := range s.whereEvenlySpacedRows(n, 1) {
-		out = append(out, updateBulkRows+where)
+// singleRowUpdates returns count UPDATE statements, one for each of count evenly spaced rows.
+func (tb *testbed) singleRowUpdates(count int) (statements []string) {
+	for _, where := range tb.whereEvenlySpacedRows(count, 1) {
+		statements = append(statements, updateBulkRows+where)
 	}
-	return out
+	return statements
 }
 
-// purgeBinaryLogs has the new primary purge what the old one lacks.
-func (s *testbed) purgeBinaryLogs(ctx context.Context) error {
-	if err := s.primary.SQL(ctx, updateBulkRows+" WHERE id = 1", "FLUSH BINARY LOGS"); err != nil {
+// purgeBinaryLogs commits a transaction on the new primary and purges its binary logs, so that the former primary can
+// rejoin only by a full rebuild.
+func (tb *testbed) purgeBinaryLogs(ctx context.Context) error {
+	if err := tb.primary.SQL(ctx, updateBulkRows+" WHERE id = 1", "FLUSH BINARY LOGS"); err != nil {
 		return err
 	}
-	return s.primary.PurgeLogs(ctx, bootTimeout)
+	return tb.primary.PurgeLogs(ctx, bootTimeout)
 }

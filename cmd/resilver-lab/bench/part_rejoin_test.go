@@ -9,7 +9,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// TestRejoinMustBeFasterThanRebuild: an old primary that needs no copy must be back before one that does.
+// TestRejoinMustBeFasterThanRebuild checks that the goals are missed if a rejoin without a clone is slower than a full
+// rebuild.
 func TestRejoinMustBeFasterThanRebuild(t *testing.T) {
 	for own, met := range map[float64]bool{5: true, 15: false} {
 		fs := rejoinFigures(&Options{SmallMB: 20, DataMB: 200})
@@ -27,14 +28,15 @@ func TestRejoinMustBeFasterThanRebuild(t *testing.T) {
 	}
 }
 
-// TestSingleRowUpdatesFitTheSmallestTable: each is of a row that every table of that size has.
+// TestSingleRowUpdatesFitTheSmallestTable checks that a table of 1 MB has enough distinct rows for the errant
+// transactions.
 func TestSingleRowUpdatesFitTheSmallestTable(t *testing.T) {
 	if got := (&testbed{sizeMB: 1}).singleRowUpdates(errantTransactionCount); len(got) != errantTransactionCount || got[0] == got[1] {
 		t.Errorf("%d changes: %.200v", len(got), got)
 	}
 }
 
-// TestAppendOptionStartsANewLine: the line has a line of its own, whatever the file ends with.
+// TestAppendOptionStartsANewLine uses an option file that does not end with a newline.
 func TestAppendOptionStartsANewLine(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "my.cnf")
 	if err := os.WriteFile(file, []byte("[mysqld]\nport=1"), 0o600); err != nil {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
@@ -15,11 +14,11 @@ import (
 	"resilver/watchdog/model"
 )
 
-// largeRepairRows are lost at once in the smallest table.
+// largeRepairRows is the number of missing rows in the large repair, which is measured in the small table.
 const largeRepairRows = 10_000
 
-// What is measured at each size of the table, but for the last one. From the lease to serving is
-// from started to ended of the history, for a copy too.
+// These figures are measured at both table sizes, except for repairManyRows. The time of a repair or rebuild comes from
+// its history record: it starts with the rebuild lease, and ends when the replica serves clients.
 var (
 	repairOneRow             = Figure{Name: "row.repaired", Text: "repair of one missing row", Unit: unitSeconds}
 	repairBaselineRestart    = Figure{Name: "row.restart", Text: "graceful restart", Unit: unitSeconds}
@@ -29,20 +28,21 @@ var (
 	repairManyRows           = Figure{Name: "many.repaired", Text: "repair of 10,000 scattered rows", Unit: unitSeconds}
 )
 
-// repairFigures are in the order in which they are printed.
-func repairFigures(o *Options) (fs figures) {
-	for i, mb := range o.dataSizes() {
-		list := []Figure{repairOneRow.atSize(mb), repairBaselineRestart.atSize(mb), repairBaselineDirtyPages.atSize(mb), repairBaselineRebuild.atSize(mb), repairBackgroundScan.atSize(mb)}
-		if i == 0 {
-			list = slices.Insert(list, 1, repairManyRows.atSize(mb))
+func repairFigures(opts *Options) (figs figures) {
+	for i, sizeMB := range opts.dataSizes() {
+		section := fmt.Sprintf("%d MB table", sizeMB)
+		figs.declare(section, repairOneRow.atSize(sizeMB))
+		if i == 0 { // the small table
+			figs.declare(section, repairManyRows.atSize(sizeMB))
 		}
-		fs.declare(fmt.Sprintf("%d MB table", mb), list...)
+		figs.declare(section, repairBaselineRestart.atSize(sizeMB), repairBaselineDirtyPages.atSize(sizeMB),
+			repairBaselineRebuild.atSize(sizeMB), repairBackgroundScan.atSize(sizeMB))
 	}
-	return fs
+	return figs
 }
 
-func repairPageRows(o *Options) []pageRow {
-	return rowsForEachSize(o, []pageRow{
+func repairPageRows(opts *Options) []pageRow {
+	return rowsForEachSize(opts, []pageRow{
 		{"Repair of one missing row", repairOneRow},
 		{"Repair of 10,000 scattered rows", repairManyRows},
 		{"Background scan after the repair", repairBackgroundScan},
@@ -51,96 +51,118 @@ func repairPageRows(o *Options) []pageRow {
 	})
 }
 
-// repairGoals are the project's for the repair of single rows.
-func repairGoals(o *Options) []goal {
-	smallest, largest := repairOneRow.atSize(o.SmallMB), repairOneRow.atSize(o.DataMB)
+// repairGoals requires that the repair of one row is fast, and hardly depends on the table's size.
+func repairGoals(opts *Options) []goal {
+	inSmallTable := repairOneRow.atSize(opts.SmallMB)
+	inLargeTable := repairOneRow.atSize(opts.DataMB)
 	return []goal{
-		{"repair of one row in the large table", nil, medianValue(largest), 1, false, unitSeconds},
-		{"repair of one row in the large table, relative to the small table", nil, medianRatio(largest, smallest), 1.25, false, unitRatio},
+		medianAtMost("repair of one row in the large table", inLargeTable, 1),
+		ratioAtMost("repair of one row in the large table, relative to the small table", inLargeTable, inSmallTable, 1.25),
 	}
 }
 
-// runRepairPart measures how lost rows are repaired, in a small table and in a large one.
-// Their labs stand side by side, so that they take turns: what else the machine does
-// slows both.
+// runRepairPart measures the repair of missing rows in a small and a large table. Both clusters run at the same time
+// and their measurements alternate, so that other work on the machine slows both equally.
 func (b *bench) runRepairPart(ctx context.Context) error {
 	if b.DataMB <= b.SmallMB || b.SmallMB*lab.RowsPerMB < largeRepairRows {
-		return fmt.Errorf("invalid table sizes %d MB and %d MB: the second must be larger, and the first must hold at least %d rows", b.SmallMB, b.DataMB, largeRepairRows)
+		return fmt.Errorf("invalid table sizes %d MB and %d MB: the second must be larger, and the first must hold at least %d rows",
+			b.SmallMB, b.DataMB, largeRepairRows)
 	}
+
 	return b.withLab(ctx, b.SmallMB, func(small *testbed, ctx context.Context) error {
 		return b.withLab(ctx, b.DataMB, func(large *testbed, ctx context.Context) error {
-			if err := b.runRounds(ctx, "one row", small.rowRepair(1, repairOneRow), large.rowRepair(1, repairOneRow)); err != nil {
-				return err
-			}
-			// Once is enough for the rest: no goal goes by the time that it takes.
-			rest := []measurement{small.rowRepair(largeRepairRows, repairManyRows)}
-			for _, s := range []*testbed{small, large} {
-				rest = append(rest, s.withDirtyPages(repairBaselineDirtyPages.atSize(s.sizeMB), s.gracefulRestart(repairBaselineRestart.atSize(s.sizeMB), noFigure)), measurement{s, "copy", s.measureBaselineRebuild})
-			}
-			return b.runOnce(ctx, rest...)
+			return b.measureRepairs(ctx, small, large)
 		})
 	})
 }
 
-// rowRepair has the replica lose rows that lie far from each other, and all of them
-// changed at the primary, until it has healed by itself. It ends once the table was
-// compared, which would disturb what is measured next.
-func (s *testbed) rowRepair(rows int, f Figure) measurement {
-	return measurement{s, fmt.Sprintf("%s, %d MB", f.Text, s.sizeMB), func(ctx context.Context) error {
-		begin := time.Now()
-		if err := s.breakOnMissingRows(ctx, rows); err != nil {
+// measureRepairs measures row repairs in both clusters, and a restart and a full rebuild for comparison.
+func (b *bench) measureRepairs(ctx context.Context, small, large *testbed) error {
+	if err := b.runRounds(ctx, "one row", small.rowRepair(1, repairOneRow), large.rowRepair(1, repairOneRow)); err != nil {
+		return err
+	}
+
+	// No goal depends on the remaining figures, so one round is enough.
+	remaining := []measurement{small.rowRepair(largeRepairRows, repairManyRows)}
+	for _, tb := range []*testbed{small, large} {
+		restart := tb.gracefulRestart(repairBaselineRestart.atSize(tb.sizeMB), noFigure)
+		remaining = append(remaining,
+			tb.withDirtyPages(repairBaselineDirtyPages.atSize(tb.sizeMB), restart),
+			tb.newMeasurement("copy", tb.measureBaselineRebuild),
+		)
+	}
+	return b.runOnce(ctx, remaining...)
+}
+
+// rowRepair breaks replication with rowCount missing rows, and measures their automatic repair. It also waits for the
+// table scan that follows a repair, because that scan would disturb the next measurement.
+func (tb *testbed) rowRepair(rowCount int, figure Figure) measurement {
+	return tb.newMeasurement(fmt.Sprintf("%s, %d MB", figure.Text, tb.sizeMB), func(ctx context.Context) error {
+		start := time.Now()
+		if err := tb.breakOnMissingRows(ctx, rowCount); err != nil {
 			return err
 		}
-		r, err := s.waitForHealing(ctx, begin)
+
+		record, err := tb.waitForHealing(ctx, start)
 		if err != nil {
 			return err
 		}
-		if r.Method != model.MethodRepair || r.Repaired.Added != rows {
-			return fmt.Errorf("expected a repair of %d rows, got method %s: %v", rows, r.Method, r.Repaired)
+		if record.Method != model.MethodRepair || record.Repaired.Added != rowCount {
+			return fmt.Errorf("expected a repair of %d rows, got method %s: %v", rowCount, record.Method, record.Repaired)
 		}
-		s.recordHealingTime(f.atSize(s.sizeMB), r)
-		err = lab.Poll(ctx, healTimeout, slowPollInterval, "the table scan to finish", func(context.Context) (bool, string) {
-			_, err := os.Lstat(filepath.Join(s.replica.Datadir, datadir.RepairMarkerName))
-			return errors.Is(err, fs.ErrNotExist), fmt.Sprint(err)
-		})
-		if err == nil && rows == 1 {
-			s.recordDuration(repairBackgroundScan.atSize(s.sizeMB), time.Since(r.Ended.Time))
+		tb.recordHealingTime(figure.atSize(tb.sizeMB), record)
+
+		if err := tb.waitForScanAfterRepair(ctx); err != nil {
+			return err
 		}
-		return err
-	}}
+		if rowCount == 1 {
+			tb.recordDuration(repairBackgroundScan.atSize(tb.sizeMB), time.Since(record.Ended.Time))
+		}
+		return nil
+	})
+}
+
+// waitForScanAfterRepair waits until the replica's sidecar removes the repair marker, which ends the table scan.
+func (tb *testbed) waitForScanAfterRepair(ctx context.Context) error {
+	return lab.Poll(ctx, healTimeout, slowPollInterval, "the table scan to finish", func(context.Context) (bool, string) {
+		_, err := os.Lstat(filepath.Join(tb.replica.Datadir, datadir.RepairMarkerName))
+		return errors.Is(err, fs.ErrNotExist), fmt.Sprint(err)
+	})
 }
 
 // breakOnMissingRows deletes rows on the replica and updates them on the primary. Healing is paused meanwhile:
 // if the primary stalls, a repair could otherwise finish before the last update, and cover only some of the rows.
-func (s *testbed) breakOnMissingRows(ctx context.Context, rows int) error {
+func (tb *testbed) breakOnMissingRows(ctx context.Context, rows int) error {
 	var deletes, updates []string
-	for _, where := range s.whereEvenlySpacedRows(rows, 100) {
+	for _, where := range tb.whereEvenlySpacedRows(rows, 100) {
 		deletes = append(deletes, "DELETE FROM lab.bulk"+where)
 		updates = append(updates, updateBulkRows+where)
 	}
 
-	if err := s.replica.Run(ctx, "pause", "--reason", "benchmark setup"); err != nil {
+	if err := tb.replica.Run(ctx, "pause", "--reason", "benchmark setup"); err != nil {
 		return err
 	}
-	if err := s.replica.Alone(ctx, deletes...); err != nil {
+	if err := tb.replica.Alone(ctx, deletes...); err != nil {
 		return err
 	}
-	if err := s.primary.SQL(ctx, updates...); err != nil {
+	if err := tb.primary.SQL(ctx, updates...); err != nil {
 		return err
 	}
-	return s.replica.Run(ctx, "resume")
+	return tb.replica.Run(ctx, "resume")
 }
 
-// measureBaselineRebuild rebuilds the same replica by a copy, as an operator's word always does.
-func (s *testbed) measureBaselineRebuild(ctx context.Context) error {
-	r, err := s.rebuildFrom(ctx, s.donor)
-	if err == nil {
-		s.recordHealingTime(repairBaselineRebuild.atSize(s.sizeMB), r)
+// measureBaselineRebuild times a full rebuild of the replica. A rebuild on an operator's command always clones.
+func (tb *testbed) measureBaselineRebuild(ctx context.Context) error {
+	record, err := tb.rebuildFrom(ctx, tb.donor)
+	if err != nil {
+		return err
 	}
-	return err
+	tb.recordHealingTime(repairBaselineRebuild.atSize(tb.sizeMB), record)
+	return nil
 }
 
-func (s *testbed) recordHealingTime(f Figure, r *model.Record) {
-	s.recordDuration(f, r.Ended.Sub(r.Started.Time))
-	s.logStepDurations(r)
+// recordHealingTime records the duration of a repair or rebuild, and logs the duration of each step.
+func (tb *testbed) recordHealingTime(figure Figure, record *model.Record) {
+	tb.recordDuration(figure, record.Ended.Sub(record.Started.Time))
+	tb.logStepDurations(record)
 }

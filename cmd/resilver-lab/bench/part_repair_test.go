@@ -7,7 +7,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// passingRepairResult is a result of repair that meets each goal at its limit.
+// passingRepairResult returns a result of the repair part that just meets every goal.
 func passingRepairResult(engine string) *Result {
 	o := Options{DataMB: 3000, SmallMB: 100}
 	fs := repairFigures(&o)
@@ -20,7 +20,6 @@ func passingRepairResult(engine string) *Result {
 		Figures: fs.withValues(), Verdicts: evaluateGoals(repairGoals(&o), engine, fs)}
 }
 
-// TestRepairGoalsAreMetOnlyUpToTheirLimits: each is met at its limit, and missed beyond it.
 func TestRepairGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
 	r := passingRepairResult(lab.MySQL)
 	if !r.Met() {
@@ -40,7 +39,6 @@ func TestRepairGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
 	}
 }
 
-// TestWhereEveryNthIDIncludesTheLastRow: each row is named once, the last one too.
 func TestWhereEveryNthIDIncludesTheLastRow(t *testing.T) {
 	if got, want := whereEveryNthID(5, 15, 2), []string{" WHERE id IN (5,10)", " WHERE id IN (15)"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)

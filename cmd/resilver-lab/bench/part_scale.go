@@ -19,46 +19,48 @@ var (
 	scaleFigureList = []Figure{scaleTotal, scaleClone, scaleDowntime, scaleRecipientMemory, scaleDonorMemory}
 )
 
-func scaleFigures(o *Options) (fs figures) {
-	for _, mb := range o.dataSizes() {
+func scaleFigures(opts *Options) (figs figures) {
+	for _, sizeMB := range opts.dataSizes() {
 		for _, f := range scaleFigureList {
-			fs.declare(fmt.Sprintf("Rebuild of %d MB", mb), f.atSize(mb))
+			figs.declare(fmt.Sprintf("Rebuild of %d MB", sizeMB), f.atSize(sizeMB))
 		}
 	}
-	return fs
+	return figs
 }
 
-func scalePageRows(o *Options) []pageRow {
-	var lines []pageRow
+func scalePageRows(opts *Options) []pageRow {
+	var rows []pageRow
 	for _, f := range scaleFigureList {
-		lines = append(lines, pageRow{f.Text, f})
+		rows = append(rows, pageRow{f.Text, f})
 	}
-	return rowsForEachSize(o, lines)
+	return rowsForEachSize(opts, rows)
 }
 
-func scaleGoals(o *Options) []goal {
-	growth := func(f Figure) func(figures) (float64, bool) {
-		return medianRatio(f.atSize(o.DataMB), f.atSize(o.SmallMB))
+// scaleGoals requires that a rebuild's time grows about linearly with the data, and that its memory use stays flat.
+func scaleGoals(opts *Options) []goal {
+	growthAtMost := func(text string, figure Figure, limit float64) goal {
+		return ratioAtMost(text, figure.atSize(opts.DataMB), figure.atSize(opts.SmallMB), limit)
 	}
-	const flat = 1.25 // the garbage collector's cycle moves the peak by a few megabytes
-	linear := float64(o.DataMB) / float64(max(o.SmallMB, 1))
+	dataGrowth := float64(opts.DataMB) / float64(max(opts.SmallMB, 1))
+	const maxMemoryGrowth = 1.25 // the garbage collector's cycle moves the peak by a few megabytes
 
 	return []goal{
-		{"time of the large rebuild, relative to the small one", nil, growth(scaleTotal), 1.2 * linear, false, unitRatio},
-		{"memory of the replica's sidecar, relative to the small rebuild", nil, growth(scaleRecipientMemory), flat, false, unitRatio},
-		{"memory of the donor's sidecar, relative to the small rebuild", nil, growth(scaleDonorMemory), flat, false, unitRatio},
+		growthAtMost("time of the large rebuild, relative to the small one", scaleTotal, 1.2*dataGrowth),
+		growthAtMost("memory of the replica's sidecar, relative to the small rebuild", scaleRecipientMemory, maxMemoryGrowth),
+		growthAtMost("memory of the donor's sidecar, relative to the small rebuild", scaleDonorMemory, maxMemoryGrowth),
 	}
 }
 
 // scaleSettings let the large clone use nearly all of the machine's disk.
 var scaleSettings = map[string]string{"rebuild.min_free": "1GiB"}
 
-// runScalePart measures the same rebuild in a small and in a large lab.
+// runScalePart measures the same rebuild in a small and in a large cluster.
 func (b *bench) runScalePart(ctx context.Context) error {
 	b.twoNodes = true // a third copy of the data would only take space
-	for _, mb := range b.dataSizes() {
-		err := b.withLab(ctx, mb, func(s *testbed, ctx context.Context) error {
-			return s.runRounds(ctx, fmt.Sprintf("%d MB", mb), measurement{s, "rebuild by resilver", s.rebuildAndSampleMemory})
+	for _, sizeMB := range b.dataSizes() {
+		err := b.withLab(ctx, sizeMB, func(tb *testbed, ctx context.Context) error {
+			rebuild := tb.newMeasurement("rebuild by resilver", tb.rebuildAndSampleMemory)
+			return tb.runRounds(ctx, fmt.Sprintf("%d MB", sizeMB), rebuild)
 		})
 		if err != nil {
 			return err
@@ -67,27 +69,28 @@ func (b *bench) runScalePart(ctx context.Context) error {
 	return nil
 }
 
-func (s *testbed) rebuildAndSampleMemory(ctx context.Context) error {
-	peak := map[*lab.Node]float64{}
+// rebuildAndSampleMemory rebuilds the replica, and records the rebuild's times and the sidecars' peak anonymous memory.
+func (tb *testbed) rebuildAndSampleMemory(ctx context.Context) error {
+	peakBytes := map[*lab.Node]float64{}
 	var sampleErr error
-	record, err := s.rebuildFrom(ctx, s.donor, func(state.Step) {
-		all, err := s.readSidecarUsage()
+	record, err := tb.rebuildFrom(ctx, tb.donor, func(state.Step) {
+		usageByNode, err := tb.readSidecarUsage()
 		if err != nil {
 			sampleErr = err
 		}
-		for node, used := range all {
-			peak[node] = max(peak[node], used.anonymousBytes)
+		for node, usage := range usageByNode {
+			peakBytes[node] = max(peakBytes[node], usage.anonymousBytes)
 		}
 	})
 	if err != nil {
 		return err
 	}
 
-	s.recordDuration(scaleTotal.atSize(s.sizeMB), record.Ended.Sub(record.Started.Time))
-	s.recordValue(scaleClone.atSize(s.sizeMB), lab.StepSeconds(record, state.StepStage))
-	s.recordValue(scaleDowntime.atSize(s.sizeMB), *record.OutageSeconds)
-	s.recordValue(scaleRecipientMemory.atSize(s.sizeMB), peak[s.replica]/1e6)
-	s.recordValue(scaleDonorMemory.atSize(s.sizeMB), peak[s.donor]/1e6)
-	s.logStepDurations(record)
+	tb.recordDuration(scaleTotal.atSize(tb.sizeMB), record.Ended.Sub(record.Started.Time))
+	tb.recordValue(scaleClone.atSize(tb.sizeMB), lab.StepSeconds(record, state.StepStage))
+	tb.recordValue(scaleDowntime.atSize(tb.sizeMB), *record.OutageSeconds)
+	tb.recordValue(scaleRecipientMemory.atSize(tb.sizeMB), peakBytes[tb.replica]/1e6)
+	tb.recordValue(scaleDonorMemory.atSize(tb.sizeMB), peakBytes[tb.donor]/1e6)
+	tb.logStepDurations(record)
 	return sampleErr
 }

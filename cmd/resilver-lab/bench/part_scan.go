@@ -18,8 +18,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// scanToolFigures are those of one way to compare all rows.
-type scanToolFigures struct{ duration, durationLoaded, rowsRead, rowsReadLoaded, dataSent, slowestStatement, commitLatency Figure }
+// scanToolFigures are the figures of one scanTool.
+type scanToolFigures struct {
+	duration         Figure
+	durationLoaded   Figure
+	rowsRead         Figure
+	rowsReadLoaded   Figure
+	dataSent         Figure
+	slowestStatement Figure
+	commitLatency    Figure
+}
 
 func newScanToolFigures(name, text string) scanToolFigures {
 	return scanToolFigures{
@@ -39,19 +47,20 @@ var (
 	noScan       = newScanToolFigures("none", "no scan")
 )
 
-// scanFigures are in the order in which they are printed.
-func scanFigures(o *Options) (fs figures) {
-	ways := []scanToolFigures{resilverScan, perconaScan}
-	if o.Engine != lab.MariaDB {
-		ways = ways[:1]
+func scanFigures(opts *Options) (figs figures) {
+	tools := []scanToolFigures{resilverScan}
+	if opts.Engine == lab.MariaDB {
+		tools = append(tools, perconaScan)
 	}
-	for _, w := range ways {
-		fs.declare("Full scan of both replicas", w.duration, w.durationLoaded, w.rowsRead, w.rowsReadLoaded, w.dataSent, w.slowestStatement)
+
+	for _, tool := range tools {
+		figs.declare("Full scan of both replicas", tool.duration, tool.durationLoaded, tool.rowsRead,
+			tool.rowsReadLoaded, tool.dataSent, tool.slowestStatement)
 	}
-	for _, w := range append([]scanToolFigures{noScan}, ways...) {
-		fs.declare("Client commit latency, 99th percentile", w.commitLatency)
+	for _, tool := range append([]scanToolFigures{noScan}, tools...) {
+		figs.declare("Client commit latency, 99th percentile", tool.commitLatency)
 	}
-	return fs
+	return figs
 }
 
 func scanPageRows(*Options) []pageRow {
@@ -68,174 +77,214 @@ func scanPageRows(*Options) []pageRow {
 	}
 }
 
-// scanGoals are the project's for comparisons of all rows.
+// scanGoals compares `resilver scan` with pt-table-checksum, which is measured only on MariaDB.
 func scanGoals(*Options) []goal {
 	return []goal{
-		{"full scan of both replicas, relative to " + checksumProgram, []string{lab.MariaDB}, medianRatio(resilverScan.duration, perconaScan.duration), 1, false, unitRatio},
-		{"added commit latency, relative to " + checksumProgram, []string{lab.MariaDB}, addedLatencyRatio, 0.5, false, unitRatio},
-		{"full scan while a client writes, relative to " + checksumProgram, []string{lab.MariaDB}, medianRatio(resilverScan.durationLoaded, perconaScan.durationLoaded), 1, false, unitRatio},
+		ratioAtMost("full scan of both replicas, relative to "+checksumProgram,
+			resilverScan.duration, perconaScan.duration, 1).onlyOn(lab.MariaDB),
+		{
+			text:   "added commit latency, relative to " + checksumProgram,
+			engine: lab.MariaDB,
+			value:  addedLatencyRatio,
+			limit:  0.5,
+			unit:   unitRatio,
+		},
+		ratioAtMost("full scan while a client writes, relative to "+checksumProgram,
+			resilverScan.durationLoaded, perconaScan.durationLoaded, 1).onlyOn(lab.MariaDB),
 	}
 }
 
-// latencyNoiseMillis is what commits take longer beside pt-table-checksum, at least, in milliseconds:
-// less is as much as they differ by from one round to the next.
+// latencyNoiseMillis is how much the commit latency varies between rounds. A smaller increase is only noise.
 const latencyNoiseMillis = 2
 
-// addedLatencyRatio is how much longer commits take beside resilver scan than without, in parts of
-// what they take longer beside the other.
-func addedLatencyRatio(fs figures) (float64, bool) {
-	without, a := fs.medianOf(noScan.commitLatency.Name)
-	ours, b := fs.medianOf(resilverScan.commitLatency.Name)
-	theirs, c := fs.medianOf(perconaScan.commitLatency.Name)
-	return max(0, ours-without) / max(latencyNoiseMillis, theirs-without), a && b && c
+// addedLatencyRatio divides the commit latency that `resilver scan` adds by the latency that pt-table-checksum adds.
+// The divisor is at least latencyNoiseMillis.
+func addedLatencyRatio(figs figures) (ratio float64, measured bool) {
+	baseline, hasBaseline := figs.medianOf(noScan.commitLatency.Name)
+	withResilver, hasResilver := figs.medianOf(resilverScan.commitLatency.Name)
+	withPercona, hasPercona := figs.medianOf(perconaScan.commitLatency.Name)
+
+	addedByResilver := max(0, withResilver-baseline)
+	addedByPercona := max(latencyNoiseMillis, withPercona-baseline)
+	return addedByResilver / addedByPercona, hasBaseline && hasResilver && hasPercona
 }
 
-// scanTimeout is for one comparison, beside a client that writes.
+// scanTimeout limits one scan, including a scan under load.
 const scanTimeout = 10 * time.Minute
 
-// scanTool is a way to compare all rows of both replicas with the primary's.
+// scanTool is a program that compares all rows of both replicas with those of the primary.
 type scanTool struct {
 	scanToolFigures
 	name    string
-	account string // as which it enters the primary
-	run     action
+	account string // the database account that it uses on the primary
+	run     action // runs one scan; nil for the baseline without a scan
 }
 
-// runScanPart measures how all rows of two replicas are compared with the primary's.
+// runScanPart measures full checksum scans of two replicas.
 func (b *bench) runScanPart(ctx context.Context) error {
 	if err := checkChecksumToolInstalled(b.Engine); err != nil {
 		return err
 	}
-	b.PoolMB = max(b.PoolMB, b.DataMB/4*5) // all rows are in memory
+	b.PoolMB = max(b.PoolMB, b.DataMB/4*5) // large enough to cache all rows
 	return b.withLab(ctx, b.DataMB, (*testbed).measureScans)
 }
 
-func (s *testbed) measureScans(ctx context.Context) error {
-	ways := []scanTool{{resilverScan, "resilver scan", sidecarAccount, s.runResilverScan}}
-	if s.Engine == lab.MariaDB {
-		tool, err := s.prepareChecksumTool(ctx)
+// measureScans measures each scan tool on an idle cluster and under load, and its effect on commit latency.
+func (tb *testbed) measureScans(ctx context.Context) error {
+	tools := []scanTool{{
+		scanToolFigures: resilverScan,
+		name:            "resilver scan",
+		account:         sidecarAccount,
+		run:             tb.runResilverScan,
+	}}
+	if tb.Engine == lab.MariaDB {
+		checksumTool, err := tb.prepareChecksumTool(ctx)
 		if err != nil {
 			return err
 		}
-		ways = append(ways, tool)
+		tools = append(tools, checksumTool)
 	}
-	var idle, busy []measurement
-	clients := []measurement{s.commitLatencyDuringScans(scanTool{scanToolFigures: noScan, name: "no scan"})}
-	for _, way := range ways {
-		if err := s.runOnce(ctx, s.slowestScanStatement(way)); err != nil {
+
+	var idle, loaded []measurement
+	latency := []measurement{tb.commitLatencyDuringScans(scanTool{scanToolFigures: noScan, name: "no scan"})}
+	for _, tool := range tools {
+		if err := tb.runOnce(ctx, tb.slowestScanStatement(tool)); err != nil {
 			return err
 		}
-		idle, clients, busy = append(idle, s.idleScan(way)), append(clients, s.commitLatencyDuringScans(way)), append(busy, s.scanUnderLoad(way))
+		idle = append(idle, tb.idleScan(tool))
+		latency = append(latency, tb.commitLatencyDuringScans(tool))
+		loaded = append(loaded, tb.scanUnderLoad(tool))
 	}
-	if err := s.runRounds(ctx, "idle", idle...); err != nil {
+
+	if err := tb.runRounds(ctx, "idle", idle...); err != nil {
 		return err
 	}
-	if err := s.runRounds(ctx, "commit latency", clients...); err != nil {
+	if err := tb.runRounds(ctx, "commit latency", latency...); err != nil {
 		return err
 	}
-	return s.runRounds(ctx, "while a client writes", busy...)
+	return tb.runRounds(ctx, "while a client writes", loaded...)
 }
 
-// runResilverScan runs `resilver scan` on both replicas at the same time.
-func (s *testbed) runResilverScan(ctx context.Context) error {
-	_, err := s.scanReplicas(ctx)
+func (tb *testbed) runResilverScan(ctx context.Context) error {
+	_, err := tb.scanReplicas(ctx)
 	return err
 }
 
-func (s *testbed) scanReplicas(ctx context.Context) ([]model.ScanStatus, error) {
+// scanReplicas runs `resilver scan` on both replicas at the same time.
+func (tb *testbed) scanReplicas(ctx context.Context) ([]model.ScanStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	replicas := []*lab.Node{s.replica, s.donor}
+
+	replicas := []*lab.Node{tb.replica, tb.donor}
 	results := make([]model.ScanStatus, len(replicas))
 	var group errgroup.Group
-	for i, n := range replicas {
-		group.Go(func() error { return n.Ask(ctx, &results[i], "scan") })
+	for i, node := range replicas {
+		group.Go(func() error { return node.Ask(ctx, &results[i], "scan") })
 	}
 	return results, group.Wait()
 }
 
-// idleScan notes how long a comparison takes, and what the primary does for it.
-func (s *testbed) idleScan(way scanTool) measurement {
-	return measurement{s, way.name, func(ctx context.Context) error {
-		before, err := s.readPrimaryCounters(ctx)
+// idleScan measures the duration of a scan on an idle cluster, and the work that it causes on the primary.
+func (tb *testbed) idleScan(tool scanTool) measurement {
+	return tb.newMeasurement(tool.name, func(ctx context.Context) error {
+		before, err := tb.readPrimaryCounters(ctx)
 		if err != nil {
 			return err
 		}
-		took, err := timeActions(ctx, way.run)
+		elapsed, err := timeActions(ctx, tool.run)
 		if err != nil {
 			return err
 		}
-		after, err := s.readPrimaryCounters(ctx)
+		after, err := tb.readPrimaryCounters(ctx)
 		if err != nil {
 			return err
 		}
-		read, all := after.rowsRead-before.rowsRead, s.DataMB*lab.RowsPerMB
-		if read < float64(all) {
-			return fmt.Errorf("incomplete scan: the primary read only %.0f of %d rows", read, all)
+
+		rowsRead := after.rowsRead - before.rowsRead
+		totalRows := tb.DataMB * lab.RowsPerMB
+		if rowsRead < float64(totalRows) {
+			return fmt.Errorf("incomplete scan: the primary read only %.0f of %d rows", rowsRead, totalRows)
 		}
-		s.recordDuration(way.duration, took)
-		s.recordValue(way.rowsRead, read)
-		s.recordValue(way.dataSent, (after.bytesSent-before.bytesSent)/1e3)
+
+		tb.recordDuration(tool.duration, elapsed)
+		tb.recordValue(tool.rowsRead, rowsRead)
+		tb.recordValue(tool.dataSent, (after.bytesSent-before.bytesSent)/1e3)
 		return nil
-	}}
+	})
 }
 
-// serverCounters is how many rows a server has read since its start, and how many bytes it has sent.
-type serverCounters struct{ rowsRead, bytesSent float64 }
+// serverCounters are totals since the start of a server.
+type serverCounters struct {
+	rowsRead  float64
+	bytesSent float64
+}
 
-func (s *testbed) readPrimaryCounters(ctx context.Context) (w serverCounters, err error) {
-	if w.rowsRead, err = s.sumStatusVariables(ctx, s.primary, "Handler_read%"); err == nil {
-		w.bytesSent, err = s.sumStatusVariables(ctx, s.primary, "Bytes_sent")
+func (tb *testbed) readPrimaryCounters(ctx context.Context) (serverCounters, error) {
+	rowsRead, err := tb.sumStatusVariables(ctx, tb.primary, "Handler_read%")
+	if err != nil {
+		return serverCounters{}, err
 	}
-	return w, err
+	bytesSent, err := tb.sumStatusVariables(ctx, tb.primary, "Bytes_sent")
+	if err != nil {
+		return serverCounters{}, err
+	}
+	return serverCounters{rowsRead: rowsRead, bytesSent: bytesSent}, nil
 }
 
-// slowestScanStatement has the primary log all statements of one comparison, the second: the first
-// finds no page in memory.
-func (s *testbed) slowestScanStatement(way scanTool) measurement {
-	return measurement{s, "statements of " + way.name, func(ctx context.Context) error {
-		err := runInOrder(ctx, way.run,
-			s.sqlOnPrimary("TRUNCATE mysql.slow_log", "SET GLOBAL log_output='TABLE'", "SET GLOBAL long_query_time=0", "SET GLOBAL slow_query_log=ON"),
-			s.killSidecarSessions, way.run, s.sqlOnPrimary("SET GLOBAL slow_query_log=OFF", "SET GLOBAL long_query_time=10"))
+// slowestScanStatement finds a scan's slowest statement in the primary's slow query log. It scans twice and logs only
+// the second scan, because the first one runs with a cold buffer pool.
+func (tb *testbed) slowestScanStatement(tool scanTool) measurement {
+	return tb.newMeasurement("statements of "+tool.name, func(ctx context.Context) error {
+		startLogging := tb.sqlOnPrimary("TRUNCATE mysql.slow_log", "SET GLOBAL log_output='TABLE'",
+			"SET GLOBAL long_query_time=0", "SET GLOBAL slow_query_log=ON")
+		stopLogging := tb.sqlOnPrimary("SET GLOBAL slow_query_log=OFF", "SET GLOBAL long_query_time=10")
+		if err := runInOrder(ctx, tool.run, startLogging, tb.killSidecarSessions, tool.run, stopLogging); err != nil {
+			return err
+		}
+
+		const query = "SELECT MAX(query_time) FROM mysql.slow_log WHERE user_host LIKE ?"
+		text, err := tb.primary.Value(ctx, query, tool.account+"[%")
 		if err != nil {
 			return err
 		}
-		text, err := s.primary.Value(ctx, "SELECT MAX(query_time) FROM mysql.slow_log WHERE user_host LIKE ?", way.account+"[%")
-		if err != nil {
-			return err
-		}
-		longest, err := time.Parse(time.TimeOnly, text)
+
+		// query_time has the type TIME, so the duration looks like a time of day.
+		timeOfDay, err := time.Parse(time.TimeOnly, text)
 		if err != nil {
 			return fmt.Errorf("read the longest statement: %w", err)
 		}
-		s.recordDuration(way.slowestStatement, longest.Sub(longest.Truncate(24*time.Hour)))
+		midnight := timeOfDay.Truncate(24 * time.Hour)
+		tb.recordDuration(tool.slowestStatement, timeOfDay.Sub(midnight))
 		return nil
-	}}
+	})
 }
 
-// killSidecarSessions has the primary's sidecar open new ones: what is logged of a session is settled
-// when it begins.
-func (s *testbed) killSidecarSessions(ctx context.Context) error {
-	sessions, err := s.primary.Rows(ctx, "SHOW PROCESSLIST")
+// killSidecarSessions forces the primary's sidecar to reconnect. A session keeps the slow query log settings that were
+// in effect when it connected.
+func (tb *testbed) killSidecarSessions(ctx context.Context) error {
+	sessions, err := tb.primary.Rows(ctx, "SHOW PROCESSLIST")
 	if err != nil {
 		return err
 	}
+
 	for _, session := range sessions {
 		if session["User"] != sidecarAccount {
 			continue
 		}
-		if err := s.primary.SQL(ctx, "KILL "+session["Id"]); err != nil && !strings.Contains(err.Error(), "Unknown thread") {
+		err := tb.primary.SQL(ctx, "KILL "+session["Id"])
+		if err != nil && !strings.Contains(err.Error(), "Unknown thread") {
 			return err
 		}
 	}
-	return s.cluster.WaitAgreed(ctx, bootTimeout)
+	return tb.cluster.WaitAgreed(ctx, bootTimeout)
 }
 
-// checksumProgram is what all rows are compared by where there is no resilver. Debian's release
-// of it is for MariaDB alone: MySQL 9 lacks statements that it needs.
+// checksumProgram is the usual tool for comparing all rows without resilver. Debian's version works only with MariaDB,
+// because it needs statements that MySQL 9 lacks.
 const checksumProgram = "pt-table-checksum"
 
-// checkChecksumToolInstalled says what to install where the program is missing.
+// checkChecksumToolInstalled returns an error with installation advice if the engine's benchmark needs
+// pt-table-checksum and it is missing.
 func checkChecksumToolInstalled(engine string) error {
 	if _, err := exec.LookPath(checksumProgram); err != nil && engine == lab.MariaDB {
 		return errors.New("the scan benchmark needs " + checksumProgram + ", which is not installed; run as root: apt-get install percona-toolkit")
@@ -243,94 +292,122 @@ func checkChecksumToolInstalled(engine string) error {
 	return nil
 }
 
-// prepareChecksumTool prepares the program, which finds the replicas in a table. It enters all servers
-// by their sockets, as the lab itself does.
-func (s *testbed) prepareChecksumTool(ctx context.Context) (scanTool, error) {
-	me, err := user.Current()
+// prepareChecksumTool creates the table in which pt-table-checksum looks up the replicas, and returns the tool. Like
+// the lab, the tool connects to all servers through their Unix sockets.
+func (tb *testbed) prepareChecksumTool(ctx context.Context) (scanTool, error) {
+	currentUser, err := user.Current()
 	if err != nil {
 		return scanTool{}, fmt.Errorf("look up the current user: %w", err)
 	}
-	dsn := func(n *lab.Node) string { return fmt.Sprintf("S=%s,u=%s", n.Socket, me.Username) }
-	err = s.primary.SQL(ctx, "CREATE DATABASE percona",
+	dsn := func(node *lab.Node) string { return fmt.Sprintf("S=%s,u=%s", node.Socket, currentUser.Username) }
+
+	err = tb.primary.SQL(ctx, "CREATE DATABASE percona",
 		"CREATE TABLE percona.dsns (id INT NOT NULL PRIMARY KEY AUTO_INCREMENT, parent_id INT, dsn VARCHAR(255) NOT NULL)",
-		fmt.Sprintf("INSERT INTO percona.dsns (dsn) VALUES ('%s'), ('%s')", dsn(s.replica), dsn(s.donor)))
-	return scanTool{perconaScan, checksumProgram, me.Username, func(ctx context.Context) error {
+		fmt.Sprintf("INSERT INTO percona.dsns (dsn) VALUES ('%s'), ('%s')", dsn(tb.replica), dsn(tb.donor)))
+	if err != nil {
+		return scanTool{}, err
+	}
+
+	run := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 		defer cancel()
+
 		cmd := exec.CommandContext(ctx, checksumProgram, "--databases=lab", "--no-version-check", "--no-check-binlog-format",
-			"--recursion-method=dsn="+dsn(s.primary)+",D=percona,t=dsns", dsn(s.primary))
-		cmd.Env = append(os.Environ(), "HOME="+s.workDir) // without the user's option files
+			"--recursion-method=dsn="+dsn(tb.primary)+",D=percona,t=dsns", dsn(tb.primary))
+		cmd.Env = append(os.Environ(), "HOME="+tb.workDir) // hides the user's option files
 		return runCommand(cmd, checksumProgram)
-	}}, err
+	}
+	return scanTool{
+		scanToolFigures: perconaScan,
+		name:            checksumProgram,
+		account:         currentUser.Username,
+		run:             run,
+	}, nil
 }
 
-// commitSampleDuration is how long a client writes beside comparisons, and minCommitSamples how many
-// commits have a slowest hundredth that is more than one of them.
 const (
+	// commitSampleDuration is how long a client's commits are timed during scans.
 	commitSampleDuration = 12 * time.Second
-	minCommitSamples     = 200
+	// minCommitSamples ensures that the slowest 1% of the commits is more than a single commit.
+	minCommitSamples = 200
 )
 
-// commitLatencyDuringScans times a client's commits beside comparisons, one after the other. The last of
-// them ends without the client.
-func (s *testbed) commitLatencyDuringScans(way scanTool) measurement {
-	return measurement{s, "commit latency with " + way.name, func(ctx context.Context) error {
-		compared := make(chan error, 1)
-		commits, err := s.timeCommits(ctx, s.insertOrUpdateStatement, func(ctx context.Context) error {
-			began := time.Now()
-			go func() {
-				var err error
-				for way.run != nil && err == nil && time.Since(began) < commitSampleDuration {
-					err = way.run(ctx)
-				}
-				compared <- err
-			}()
+// commitLatencyDuringScans measures the 99th percentile of a client's commit latency while the tool scans repeatedly.
+// The client stops after commitSampleDuration, and the last scan then finishes without it.
+func (tb *testbed) commitLatencyDuringScans(tool scanTool) measurement {
+	return tb.newMeasurement("commit latency with "+tool.name, func(ctx context.Context) error {
+		scansDone := make(chan error, 1)
+		commits, err := tb.timeCommits(ctx, tb.insertOrUpdateStatement, func(ctx context.Context) error {
+			deadline := time.Now().Add(commitSampleDuration)
+			go func() { scansDone <- tool.scanUntil(ctx, deadline) }()
 			return lab.Pause(ctx, commitSampleDuration)
 		})
-		if err := errors.Join(err, <-compared); err != nil {
+		if err := errors.Join(err, <-scansDone); err != nil {
 			return err
 		}
+
 		if len(commits) < minCommitSamples {
 			return fmt.Errorf("%d commits in %s are too few for a 99th percentile", len(commits), commitSampleDuration)
 		}
-		s.recordDuration(way.commitLatency, p99Latency(commits))
+		tb.recordDuration(tool.commitLatency, p99Latency(commits))
 		return nil
-	}}
+	})
 }
 
-// scanUnderLoad measures a comparison while a client changes rows all over the table.
-func (s *testbed) scanUnderLoad(way scanTool) measurement {
-	return measurement{s, way.name + ", while a client writes", func(ctx context.Context) error {
-		before, err := s.readPrimaryCounters(ctx)
+// scanUntil starts one scan after another until deadline. It does not interrupt the last one.
+func (tool scanTool) scanUntil(ctx context.Context, deadline time.Time) error {
+	if tool.run == nil {
+		return nil // this is the baseline without a scan
+	}
+
+	for time.Now().Before(deadline) {
+		if err := tool.run(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scanUnderLoad measures a scan while a client updates rows throughout the table.
+func (tb *testbed) scanUnderLoad(tool scanTool) measurement {
+	return tb.newMeasurement(tool.name+", while a client writes", func(ctx context.Context) error {
+		before, err := tb.readPrimaryCounters(ctx)
 		if err != nil {
 			return err
 		}
-		if _, err := s.timeCommits(ctx, s.insertOrUpdateStatement, s.timedAction(way.durationLoaded, way.run)); err != nil {
+
+		timedScan := tb.timedAction(tool.durationLoaded, tool.run)
+		if _, err := tb.timeCommits(ctx, tb.insertOrUpdateStatement, timedScan); err != nil {
 			return err
 		}
-		after, err := s.readPrimaryCounters(ctx)
-		if err == nil {
-			s.recordValue(way.rowsReadLoaded, after.rowsRead-before.rowsRead)
+
+		after, err := tb.readPrimaryCounters(ctx)
+		if err != nil {
+			return err
 		}
-		return err
-	}}
+		tb.recordValue(tool.rowsReadLoaded, after.rowsRead-before.rowsRead)
+		return nil
+	})
 }
 
-// insertOrUpdateStatement is by turns a new row in a small table, and a change of any row of the large one.
-func (s *testbed) insertOrUpdateStatement(turn int) string {
-	if turn%2 == 0 {
-		return insertRowStatement(turn)
+// insertOrUpdateStatement returns a client's write number seq. The writes alternate between an insert into a small
+// table and an update of one row of the large table.
+func (tb *testbed) insertOrUpdateStatement(seq int) string {
+	if seq%2 == 0 {
+		return insertRowStatement(seq)
 	}
-	// A large prime's multiples visit the rows far apart from each other.
-	return fmt.Sprintf("%s WHERE id = %d", updateBulkRows, 1+turn*7919%(s.DataMB*lab.RowsPerMB))
+	// Multiplying by a large prime puts consecutive updates far apart.
+	return fmt.Sprintf("%s WHERE id = %d", updateBulkRows, 1+seq*7919%(tb.DataMB*lab.RowsPerMB))
 }
 
-// p99Latency is the 99th percentile of how long commits took.
+// p99Latency returns the 99th percentile (nearest rank) of the commits' latency. commits must not be empty.
 func p99Latency(commits ledger.Commits) time.Duration {
-	var took []time.Duration
-	for _, c := range commits {
-		took = append(took, c.Latency())
+	var latencies []time.Duration
+	for _, commit := range commits {
+		latencies = append(latencies, commit.Latency())
 	}
-	slices.Sort(took)
-	return took[(len(took)*99+99)/100-1]
+	slices.Sort(latencies)
+
+	rank := (len(latencies)*99 + 99) / 100 // rounded up
+	return latencies[rank-1]
 }

@@ -9,7 +9,8 @@ import (
 	"resilver/cmd/resilver-lab/ledger"
 )
 
-// scanResult is a result of comparisons that meets each goal at its limit, but for what is given.
+// scanResult returns a result of the scan part that just meets every goal, unless given overrides the values of some
+// figures.
 func scanResult(engine string, given map[string]float64) *Result {
 	fs := scanFigures(&Options{Engine: engine})
 	for i := range fs {
@@ -29,7 +30,6 @@ func scanResult(engine string, given map[string]float64) *Result {
 		Figures: fs, Verdicts: evaluateGoals(scanGoals(nil), engine, fs)}
 }
 
-// TestScanGoalsAreMetOnlyUpToTheirLimits: each is met at its limit, and missed beyond it.
 func TestScanGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
 	if r := scanResult(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals(nil)) {
 		t.Errorf("%+v", r.Verdicts)
@@ -43,8 +43,8 @@ func TestScanGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
 	}
 }
 
-// TestAddedLatencyRatioIgnoresNoise: where commits hardly take longer beside either, noise is not held against
-// noise, and nothing is judged that was not measured.
+// TestAddedLatencyRatioIgnoresNoise checks that the ratio does not divide noise by noise if neither tool slows commits,
+// and that it counts as unmeasured if a figure is missing.
 func TestAddedLatencyRatioIgnoresNoise(t *testing.T) {
 	for _, c := range []struct{ without, ours, theirs, want float64 }{
 		{10, 30, 50, 0.5}, {10, 9, 50, 0}, {10, 11, 10.1, 0.5}, {10, 14, 8, 2},
@@ -62,7 +62,6 @@ func TestAddedLatencyRatioIgnoresNoise(t *testing.T) {
 	}
 }
 
-// TestPageShowsChecksumToolOnlyForMariaDB: the other tool is MariaDB's alone.
 func TestPageShowsChecksumToolOnlyForMariaDB(t *testing.T) {
 	page, err := Document([]*Result{scanResult(lab.MySQL, nil), scanResult(lab.MariaDB, nil)})
 	if err != nil || !strings.Contains(string(page), "idle: `pt-table-checksum` | – | 10.00 s |\n") {
@@ -70,7 +69,7 @@ func TestPageShowsChecksumToolOnlyForMariaDB(t *testing.T) {
 	}
 }
 
-// TestChecksumToolIsRequiredOnlyForMariaDB: who lacks the other tool is told how to get it, and MySQL needs none.
+// TestChecksumToolIsRequiredOnlyForMariaDB also checks that the error explains how to install the tool.
 func TestChecksumToolIsRequiredOnlyForMariaDB(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	if err := checkChecksumToolInstalled(lab.MariaDB); err == nil || !strings.Contains(err.Error(), "apt-get install percona-toolkit") {
@@ -93,7 +92,6 @@ func TestP99Latency(t *testing.T) {
 	}
 }
 
-// TestUpdatesTouchManyExistingRows: every changed row is there.
 func TestUpdatesTouchManyExistingRows(t *testing.T) {
 	s := &testbed{bench: &bench{Options: Options{DataMB: 1}}}
 	seen := map[string]bool{}

@@ -25,10 +25,13 @@ func (f Figure) throughHAProxy() Figure {
 	return f
 }
 
-func switchFigures(*Options) (fs figures) {
-	fs.declare("Write downtime, direct connection", switchIdle, switchLoaded, restartIdle, restartLoaded, failoverLoaded)
-	fs.declare("Write downtime through HAProxy", switchIdle.throughHAProxy(), switchLoaded.throughHAProxy(), restartIdle.throughHAProxy(), restartLoaded.throughHAProxy(), failoverLoaded.throughHAProxy())
-	return fs
+func switchFigures(*Options) (figs figures) {
+	direct := []Figure{switchIdle, switchLoaded, restartIdle, restartLoaded, failoverLoaded}
+	figs.declare("Write downtime, direct connection", direct...)
+	for _, figure := range direct {
+		figs.declare("Write downtime through HAProxy", figure.throughHAProxy())
+	}
+	return figs
 }
 
 func switchPageRows(*Options) []pageRow {
@@ -44,153 +47,205 @@ func switchPageRows(*Options) []pageRow {
 	}
 }
 
+// switchGoals returns the limits on write downtime, in seconds.
 func switchGoals(*Options) []goal {
 	return []goal{
-		{"switchover, direct connection", nil, medianValue(switchIdle), 0.5, false, unitSeconds},
-		{"switchover under load, direct connection", nil, medianValue(switchLoaded), 0.5, false, unitSeconds},
-		{"switchover under load, through HAProxy", nil, medianValue(switchLoaded.throughHAProxy()), 1, false, unitSeconds},
-		{"failover under load, through HAProxy", nil, medianValue(failoverLoaded.throughHAProxy()), 12, false, unitSeconds},
+		medianAtMost("switchover, direct connection", switchIdle, 0.5),
+		medianAtMost("switchover under load, direct connection", switchLoaded, 0.5),
+		medianAtMost("switchover under load, through HAProxy", switchLoaded.throughHAProxy(), 1),
+		medianAtMost("failover under load, through HAProxy", failoverLoaded.throughHAProxy(), 12),
 	}
 }
 
-// switchSettings make every server start read-only, as `resilver setup` does.
-var switchSettings = map[string]string{"policy.open_primary": "auto", "policy.errant": "archive", "policy.errant_confirm": "2s", "policy.budget.node_per_day": "100", "policy.budget.cluster_per_hour": "100"}
+// switchSettings make every server start read-only, as `resilver setup` does, and let former primaries rejoin
+// automatically in every round.
+var switchSettings = map[string]string{
+	"policy.open_primary":            "auto",
+	"policy.errant":                  "archive",
+	"policy.errant_confirm":          "2s",
+	"policy.budget.node_per_day":     "100",
+	"policy.budget.cluster_per_hour": "100",
+}
 
 // clientRate is the client's write attempts per second. It limits the resolution of the figures.
 const clientRate = 100
 
 // runSwitchPart measures the write downtime of a switchover, a restart of the primary and a failover.
 func (b *bench) runSwitchPart(ctx context.Context) error {
-	b.result.DataMB = b.SmallMB // more would change nothing
-	return b.withLab(ctx, b.SmallMB, func(s *testbed, ctx context.Context) error {
-		balancer, stop, err := s.cluster.StartBalancer(ctx)
+	b.result.DataMB = b.SmallMB // more data would not change the figures
+	return b.withLab(ctx, b.SmallMB, func(tb *testbed, ctx context.Context) error {
+		haproxyAddress, stopHAProxy, err := tb.cluster.StartBalancer(ctx)
 		if err != nil {
 			return err
 		}
-		defer stop()
-		if err := s.waitForPrimaryRecord(ctx); err != nil {
+		defer stopHAProxy()
+
+		if err := tb.waitForPrimaryRecord(ctx); err != nil {
 			return err
 		}
-		var list []measurement
-		for _, m := range []struct {
-			figure Figure
-			loaded bool
-			act    action
-		}{{switchIdle, false, s.switchOver}, {switchLoaded, true, s.switchOver}, {restartIdle, false, s.restartPrimary}, {restartLoaded, true, s.restartPrimary}} {
-			list = append(list, s.writeDowntime(m.figure, m.loaded, m.act, s.cluster.Addresses()...), s.writeDowntime(m.figure.throughHAProxy(), m.loaded, m.act, balancer))
-		}
-		if err := s.runRounds(ctx, "write downtime", list...); err != nil {
+		if err := tb.measureSwitchoversAndRestarts(ctx, haproxyAddress); err != nil {
 			return err
 		}
-		return s.measureFailovers(ctx, balancer)
+		return tb.measureFailovers(ctx, haproxyAddress)
 	})
 }
 
-// measureFailovers kills the primary's mysqld and sidecar with SIGKILL. It runs last because it enables automatic failover,
-// which a slow restart would also trigger.
-func (s *testbed) measureFailovers(ctx context.Context, balancer string) error {
-	if err := s.donor.Ask(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
+// measureSwitchoversAndRestarts measures write downtime for a client that connects directly and for one behind HAProxy.
+func (tb *testbed) measureSwitchoversAndRestarts(ctx context.Context, haproxyAddress string) error {
+	cases := []struct {
+		figure    Figure
+		underLoad bool
+		disrupt   action
+	}{
+		{figure: switchIdle, disrupt: tb.switchOver},
+		{figure: switchLoaded, underLoad: true, disrupt: tb.switchOver},
+		{figure: restartIdle, disrupt: tb.restartPrimary},
+		{figure: restartLoaded, underLoad: true, disrupt: tb.restartPrimary},
+	}
+
+	var measurements []measurement
+	for _, c := range cases {
+		measurements = append(measurements,
+			tb.writeDowntime(c.figure, c.underLoad, c.disrupt, tb.cluster.Addresses()...),
+			tb.writeDowntime(c.figure.throughHAProxy(), c.underLoad, c.disrupt, haproxyAddress),
+		)
+	}
+	return tb.runRounds(ctx, "write downtime", measurements...)
+}
+
+// measureFailovers measures the write downtime of automatic failovers. It must run last, because it enables automatic
+// failover, which a slow restart would also trigger.
+func (tb *testbed) measureFailovers(ctx context.Context, haproxyAddress string) error {
+	if err := tb.donor.Ask(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
 		return err
 	}
-	dies := func(f Figure, addresses ...string) measurement {
-		m := s.writeDowntime(f, true, func(context.Context) error { return s.primary.Die() }, addresses...)
-		return measurement{s, m.name, func(ctx context.Context) error {
-			return runInOrder(ctx, s.waitForFailoverReady, m.run, s.rejoinFormerPrimary)
-		}}
-	}
-	if err := s.runRounds(ctx, "failover", dies(failoverLoaded, s.cluster.Addresses()...), dies(failoverLoaded.throughHAProxy(), balancer)); err != nil {
+
+	direct := tb.failoverDowntime(failoverLoaded, tb.cluster.Addresses()...)
+	proxied := tb.failoverDowntime(failoverLoaded.throughHAProxy(), haproxyAddress)
+	if err := tb.runRounds(ctx, "failover", direct, proxied); err != nil {
 		return err
 	}
-	history, err := s.primary.History(ctx)
+
+	// Replication is asynchronous, so a failover may lose acknowledged rows. The final data check must not expect the
+	// rows that resilver has archived.
+	history, historyErr := tb.primary.History(ctx)
 	var archives []string
-	for _, r := range history {
-		if r.Archive != nil {
-			archives = append(archives, r.Archive.Path)
+	for _, record := range history {
+		if record.Archive != nil {
+			archives = append(archives, record.Archive.Path)
 		}
 	}
-	_, forgetErr := s.cluster.ForgetArchived(ctx, archives) // replication is asynchronous
-	return errors.Join(err, forgetErr)
+	_, forgetErr := tb.cluster.ForgetArchived(ctx, archives)
+	return errors.Join(historyErr, forgetErr)
+}
+
+// failoverDowntime kills the primary's mysqld and sidecar with SIGKILL under load, and measures the write downtime of a
+// client of the given addresses. It then lets the killed node rejoin as a replica.
+func (tb *testbed) failoverDowntime(figure Figure, addresses ...string) measurement {
+	killPrimary := func(context.Context) error { return tb.primary.Die() }
+	downtime := tb.writeDowntime(figure, true, killPrimary, addresses...)
+	return tb.newMeasurement(downtime.name, func(ctx context.Context) error {
+		return runInOrder(ctx, tb.waitForFailoverReady, downtime.run, tb.rejoinFormerPrimary)
+	})
 }
 
 // waitForFailoverReady waits until a failure of the primary would cause a failover.
-func (s *testbed) waitForFailoverReady(ctx context.Context) error {
+func (tb *testbed) waitForFailoverReady(ctx context.Context) error {
 	err := lab.WaitFor(ctx, bootTimeout, "the primary lease", func(ctx context.Context) (bool, string) {
-		status, err := s.primary.Status(ctx)
+		status, err := tb.primary.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil, fmt.Sprint(err)
 	})
 	return errors.Join(err, lab.Pause(ctx, 3*time.Second)) // lets the primary record that the last failover is complete
 }
 
-// rejoinFormerPrimary starts the killed node, and waits until it replicates from the new primary.
-func (s *testbed) rejoinFormerPrimary(ctx context.Context) error {
-	next, err := s.cluster.Primary(ctx)
+// rejoinFormerPrimary starts the killed node, and waits until it replicates from the new primary. That node becomes
+// tb.replica.
+func (tb *testbed) rejoinFormerPrimary(ctx context.Context) error {
+	newPrimary, err := tb.cluster.Primary(ctx)
 	if err != nil {
 		return err
 	}
-	if next == s.donor {
-		s.donor = s.replica
+
+	if newPrimary == tb.donor {
+		tb.donor = tb.replica
 	}
-	s.primary, s.replica = next, s.primary
-	if err := errors.Join(s.replica.StartServer(ctx), s.replica.StartSidecar()); err != nil {
+	tb.replica = tb.primary
+	tb.primary = newPrimary
+
+	if err := errors.Join(tb.replica.StartServer(ctx), tb.replica.StartSidecar()); err != nil {
 		return err
 	}
-	return s.replica.WaitReplicating(ctx, bootTimeout)
+	return tb.replica.WaitReplicating(ctx, bootTimeout)
 }
 
-// writeDowntime measures how long act keeps a client of these addresses from committing.
-func (s *testbed) writeDowntime(f Figure, loaded bool, act action, addresses ...string) measurement {
-	return measurement{s, f.Name, func(ctx context.Context) (err error) {
-		client, err := s.cluster.StartClient(ctx, clientRate, addresses...)
+// writeDowntime measures how long disrupt keeps a client of the given addresses from committing.
+func (tb *testbed) writeDowntime(figure Figure, underLoad bool, disrupt action, addresses ...string) measurement {
+	return tb.newMeasurement(figure.Name, func(ctx context.Context) (err error) {
+		client, err := tb.cluster.StartClient(ctx, clientRate, addresses...)
 		if err != nil {
 			return err
 		}
-		defer func() { _, failed := client.Stop(); err = errors.Join(err, failed) }()
+		defer func() {
+			_, stopErr := client.Stop()
+			err = errors.Join(err, stopErr)
+		}()
+
 		soak := time.Second
-		if loaded {
-			defer s.startLoadClients(ctx)()
-			soak = s.Soak
+		if underLoad {
+			stopLoad := tb.startLoadClients(ctx)
+			defer stopLoad()
+			soak = tb.Soak
 		}
 		if err := lab.Pause(ctx, soak); err != nil {
 			return err
 		}
-		if _, err := client.LongestGap(ctx, bootTimeout); err != nil {
+
+		if _, err := client.LongestGap(ctx, bootTimeout); err != nil { // starts a new measurement
 			return err
 		}
-		if err := act(ctx); err != nil {
+		if err := disrupt(ctx); err != nil {
 			return err
 		}
 		downtime, err := client.LongestGap(ctx, bootTimeout)
-		if err == nil {
-			s.recordDuration(f, downtime)
+		if err != nil {
+			return err
 		}
-		return err
-	}}
+
+		tb.recordDuration(figure, downtime)
+		return nil
+	})
 }
 
-// loadClients share the load.
+// loadClients is the number of clients that share the write rate in measurements under load.
 const loadClients = 4
 
 // startLoadClients starts additional clients that insert single rows until stop is called.
-func (s *testbed) startLoadClients(ctx context.Context) (stop func()) {
+func (tb *testbed) startLoadClients(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var all sync.WaitGroup
+	var running sync.WaitGroup
 	for range loadClients {
-		all.Go(func() { s.cluster.Write(ctx, max(1, s.Rate/loadClients), insertRowStatement(0)) })
+		running.Go(func() { tb.cluster.Write(ctx, max(1, tb.Rate/loadClients), insertRowStatement(0)) })
 	}
-	return func() { cancel(); all.Wait() }
+
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
-func (s *testbed) switchOver(ctx context.Context) error {
-	var answer struct{}
-	if err := s.donor.Ask(ctx, &answer, "switch", s.replica.Name); err != nil {
+// switchOver promotes the replica with `resilver switch`, and swaps the two nodes' roles in the testbed.
+func (tb *testbed) switchOver(ctx context.Context) error {
+	var response struct{}
+	if err := tb.donor.Ask(ctx, &response, "switch", tb.replica.Name); err != nil {
 		return err
 	}
-	s.primary, s.replica = s.replica, s.primary
+	tb.primary, tb.replica = tb.replica, tb.primary
 	return nil
 }
 
-func (s *testbed) restartPrimary(ctx context.Context) error {
-	target := *s
-	target.replica = s.primary // stopReplica and boot act on this field
+func (tb *testbed) restartPrimary(ctx context.Context) error {
+	// stopReplica and startReplica act on the replica field, so use a copy in which that field is the primary.
+	target := *tb
+	target.replica = tb.primary
 	return runInOrder(ctx, target.stopReplica, target.startReplica)
 }

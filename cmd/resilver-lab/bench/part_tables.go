@@ -8,7 +8,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// Figures of a cluster with many small tables. Each is measured at both of tableCounts.
+// Figures of a cluster with many small tables. Each is measured at both numbers of tables that tableCounts returns.
 var (
 	tablesScan     = Figure{Name: "tables.scan", Text: "`resilver scan`", Unit: unitSeconds}
 	tablesChecksum = Figure{Name: "tables.checksum", Text: "`" + checksumProgram + "`", Unit: unitSeconds}
@@ -18,38 +18,39 @@ var (
 // tableCounts returns a tenth of the requested number of tables, and that number.
 func (o *Options) tableCounts() (few, many int) { return o.Tables / 10, o.Tables }
 
-func tablesFigures(o *Options) (fs figures) {
-	few, many := o.tableCounts()
+func tablesFigures(opts *Options) (figs figures) {
+	few, many := opts.tableCounts()
 	for _, n := range []int{few, many} {
 		section := fmt.Sprintf("%d tables", n)
-		fs.declare(section, tablesScan.atSize(n))
-		if o.Engine == lab.MariaDB {
-			fs.declare(section, tablesChecksum.atSize(n))
+		figs.declare(section, tablesScan.atSize(n))
+		if opts.Engine == lab.MariaDB {
+			figs.declare(section, tablesChecksum.atSize(n))
 		}
-		fs.declare(section, tablesSwitch.atSize(n))
+		figs.declare(section, tablesSwitch.atSize(n))
 	}
-	return fs
+	return figs
 }
 
-func tablesPageRows(o *Options) (lines []pageRow) {
-	few, many := o.tableCounts()
+func tablesPageRows(opts *Options) (rows []pageRow) {
+	few, many := opts.tableCounts()
 	for _, f := range []Figure{tablesScan, tablesChecksum, tablesSwitch} {
 		for _, n := range []int{few, many} {
-			lines = append(lines, pageRow{fmt.Sprintf("%s, %d tables", f.Text, n), f.atSize(n)})
+			rows = append(rows, pageRow{fmt.Sprintf("%s, %d tables", f.Text, n), f.atSize(n)})
 		}
 	}
-	return lines
+	return rows
 }
 
-func tablesGoals(o *Options) []goal {
-	few, many := o.tableCounts()
+func tablesGoals(opts *Options) []goal {
+	few, many := opts.tableCounts()
 	goals := []goal{
-		{"scan of ten times the tables", nil, medianRatio(tablesScan.atSize(many), tablesScan.atSize(few)), 12, false, unitRatio},
-		{"switchover with ten times the tables", nil, medianRatio(tablesSwitch.atSize(many), tablesSwitch.atSize(few)), 1.5, false, unitRatio},
+		ratioAtMost("scan of ten times the tables", tablesScan.atSize(many), tablesScan.atSize(few), 12),
+		ratioAtMost("switchover with ten times the tables", tablesSwitch.atSize(many), tablesSwitch.atSize(few), 1.5),
 	}
+
 	for _, n := range []int{few, many} {
 		text := fmt.Sprintf("scan of %d tables, relative to %s", n, checksumProgram)
-		goals = append(goals, goal{text, []string{lab.MariaDB}, medianRatio(tablesScan.atSize(n), tablesChecksum.atSize(n)), 0.5, false, unitRatio})
+		goals = append(goals, ratioAtMost(text, tablesScan.atSize(n), tablesChecksum.atSize(n), 0.5).onlyOn(lab.MariaDB))
 	}
 	return goals
 }
@@ -62,77 +63,97 @@ func (b *bench) runTablesPart(ctx context.Context) error {
 	if err := checkChecksumToolInstalled(b.Engine); err != nil {
 		return err
 	}
-	b.DataMB, b.result.DataMB = 0, 0 // the lab has no large table
+
+	// This part needs no large table.
+	b.DataMB = 0
+	b.result.DataMB = 0
 	return b.withLab(ctx, 0, (*testbed).measureGrowingSchema)
 }
 
-func (s *testbed) measureGrowingSchema(ctx context.Context) error {
-	var tool scanTool
-	if s.Engine == lab.MariaDB {
+// measureGrowingSchema creates the tables in two stages, and runs the measurements after each stage.
+func (tb *testbed) measureGrowingSchema(ctx context.Context) error {
+	var checksumTool scanTool
+	if tb.Engine == lab.MariaDB {
 		var err error
-		if tool, err = s.prepareChecksumTool(ctx); err != nil {
+		if checksumTool, err = tb.prepareChecksumTool(ctx); err != nil {
 			return err
 		}
 	}
 
-	few, many := s.tableCounts()
+	few, many := tb.tableCounts()
 	created := 0
-	for _, n := range []int{few, many} {
-		if err := s.createTables(ctx, created, n); err != nil {
+	for _, tableCount := range []int{few, many} {
+		if err := tb.createTables(ctx, created, tableCount); err != nil {
 			return err
 		}
-		created = n
+		created = tableCount
 
-		// The first scan is not timed: MySQL computes the statistics of each new table when they are first read.
-		if err := s.runOnce(ctx, measurement{s, "first scan", s.verifiedScan(n)}); err != nil {
-			return err
-		}
-		scan := measurement{s, "resilver scan", s.timedAction(tablesScan.atSize(n), s.verifiedScan(n))}
-		if err := s.runRounds(ctx, fmt.Sprintf("%d tables", n), scan); err != nil {
-			return err
-		}
-		if tool.run != nil { // once, because it takes minutes
-			if err := s.runOnce(ctx, measurement{s, tool.name, s.timedAction(tablesChecksum.atSize(n), tool.run)}); err != nil {
-				return err
-			}
-		}
-
-		// Two switchovers a round return the role to the node that the other tool connects to.
-		switchover := measurement{s, "resilver switch", s.timedAction(tablesSwitch.atSize(n), s.switchOver)}
-		if err := s.runRounds(ctx, fmt.Sprintf("switchovers with %d tables", n), switchover, switchover); err != nil {
+		if err := tb.measureWithTables(ctx, tableCount, checksumTool); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// verifiedScan scans both replicas, and fails unless each has verified at least n tables.
-func (s *testbed) verifiedScan(n int) action {
+// measureWithTables times scans and switchovers of a cluster that has tableCount small tables. checksumTool is the zero
+// value if the engine does not support pt-table-checksum.
+func (tb *testbed) measureWithTables(ctx context.Context, tableCount int, checksumTool scanTool) error {
+	// The first scan is not timed, because MySQL computes the statistics of each new table when they are first read.
+	scan := tb.verifiedScan(tableCount)
+	if err := tb.runOnce(ctx, tb.newMeasurement("first scan", scan)); err != nil {
+		return err
+	}
+	timedScan := tb.newMeasurement("resilver scan", tb.timedAction(tablesScan.atSize(tableCount), scan))
+	if err := tb.runRounds(ctx, fmt.Sprintf("%d tables", tableCount), timedScan); err != nil {
+		return err
+	}
+
+	// pt-table-checksum runs only once, because it takes minutes.
+	if checksumTool.run != nil {
+		timedChecksum := tb.timedAction(tablesChecksum.atSize(tableCount), checksumTool.run)
+		if err := tb.runOnce(ctx, tb.newMeasurement(checksumTool.name, timedChecksum)); err != nil {
+			return err
+		}
+	}
+
+	// Two switchovers per round return the primary role to the node that pt-table-checksum connects to.
+	switchover := tb.newMeasurement("resilver switch", tb.timedAction(tablesSwitch.atSize(tableCount), tb.switchOver))
+	return tb.runRounds(ctx, fmt.Sprintf("switchovers with %d tables", tableCount), switchover, switchover)
+}
+
+// verifiedScan returns an action that scans both replicas, and fails unless each has verified at least minTables tables.
+func (tb *testbed) verifiedScan(minTables int) action {
 	return func(ctx context.Context) error {
-		results, err := s.scanReplicas(ctx)
-		for _, r := range results {
-			if err == nil && (r.Tables < n || r.VerifiedAt.IsZero()) {
-				err = fmt.Errorf("incomplete scan: a replica verified %d of %d tables", r.Tables, n)
+		results, err := tb.scanReplicas(ctx)
+		if err != nil {
+			return err
+		}
+
+		for _, result := range results {
+			if result.Tables < minTables || result.VerifiedAt.IsZero() {
+				return fmt.Errorf("incomplete scan: a replica verified %d of %d tables", result.Tables, minTables)
 			}
 		}
-		return err
+		return nil
 	}
 }
 
 // createTables creates the tables with numbers from first up to, but excluding, end.
-func (s *testbed) createTables(ctx context.Context, first, end int) error {
-	s.logf("creating tables %d to %d", first+1, end)
+func (tb *testbed) createTables(ctx context.Context, first, end int) error {
+	tb.logf("creating tables %d to %d", first+1, end)
 	var statements []string
 	for i := first; i < end; i++ {
 		statements = append(statements,
 			fmt.Sprintf("CREATE TABLE lab.small_%d (id INT NOT NULL PRIMARY KEY, name VARCHAR(40) NOT NULL, created DATETIME)", i),
 			fmt.Sprintf("INSERT INTO lab.small_%d VALUES (1, 'row of table %d', '2020-01-01')", i, i))
 	}
-	for some := range slices.Chunk(statements, 200) { // each call has a deadline, and the replicas must keep up
-		if err := s.primary.SQL(ctx, some...); err != nil {
+
+	// Batches keep each call within its timeout, and let the replicas keep up.
+	for batch := range slices.Chunk(statements, 200) {
+		if err := tb.primary.SQL(ctx, batch...); err != nil {
 			return err
 		}
-		if err := s.waitForCatchUp(ctx, s.replica, s.donor); err != nil {
+		if err := tb.waitForCatchUp(ctx, tb.replica, tb.donor); err != nil {
 			return err
 		}
 	}

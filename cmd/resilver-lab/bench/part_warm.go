@@ -18,10 +18,14 @@ import (
 // warmReads is the number of rows that a client reads as soon as a rebuilt replica passes /replica.
 const warmReads = 2000
 
-// firstReadFigures are those of one kind of rebuild.
+// firstReadFigures are the figures of the first reads after a rebuild, either with or without buffer pool warm-up.
 type firstReadFigures struct {
-	label                                                    string
-	readyWait, poolMisses, diskRead, meanLatency, p99Latency Figure
+	label       string
+	readyWait   Figure
+	poolMisses  Figure
+	diskRead    Figure
+	meanLatency Figure
+	p99Latency  Figure
 }
 
 func newFirstReadFigures(name, label string) firstReadFigures {
@@ -35,8 +39,8 @@ func newFirstReadFigures(name, label string) firstReadFigures {
 	}
 }
 
-func (w firstReadFigures) all() []Figure {
-	return []Figure{w.poolMisses, w.diskRead, w.meanLatency, w.p99Latency, w.readyWait}
+func (f firstReadFigures) all() []Figure {
+	return []Figure{f.poolMisses, f.diskRead, f.meanLatency, f.p99Latency, f.readyWait}
 }
 
 var (
@@ -44,63 +48,71 @@ var (
 	withWarmUp    = newFirstReadFigures("warm", "with warm-up")
 )
 
-func warmUpFigures(*Options) (fs figures) {
-	for _, w := range []firstReadFigures{withoutWarmUp, withWarmUp} {
-		fs.declare("First reads after a rebuild, "+w.label, w.all()...)
+func warmUpFigures(*Options) (figs figures) {
+	for _, variant := range []firstReadFigures{withoutWarmUp, withWarmUp} {
+		figs.declare("First reads after a rebuild, "+variant.label, variant.all()...)
 	}
-	return fs
+	return figs
 }
 
-func warmUpPageRows(*Options) (lines []pageRow) {
+// warmUpPageRows shows each figure without warm-up directly above the same figure with warm-up.
+func warmUpPageRows(*Options) (rows []pageRow) {
 	for i, cold := range withoutWarmUp.all() {
 		warm := withWarmUp.all()[i]
-		lines = append(lines, pageRow{cold.Text + ", " + withoutWarmUp.label, cold}, pageRow{warm.Text + ", " + withWarmUp.label, warm})
+		rows = append(rows,
+			pageRow{cold.Text + ", " + withoutWarmUp.label, cold},
+			pageRow{warm.Text + ", " + withWarmUp.label, warm},
+		)
 	}
-	return lines
+	return rows
 }
 
 func warmUpGoals(*Options) []goal {
 	return []goal{
-		{"buffer pool misses with warm-up, relative to without", nil, medianRatio(withWarmUp.poolMisses, withoutWarmUp.poolMisses), 0.1, false, unitRatio},
+		ratioAtMost("buffer pool misses with warm-up, relative to without",
+			withWarmUp.poolMisses, withoutWarmUp.poolMisses, 0.1),
 	}
 }
 
-// runWarmUpPart measures the first reads on a rebuilt replica. The table fits into the buffer pool, and the dump lists all of
-// it. O_DIRECT keeps the page cache, which holds the fresh clone, from answering for the disk.
+// runWarmUpPart measures the first reads on a rebuilt replica. The table fits into the buffer pool, and the buffer pool
+// dump lists all of its pages. The servers use O_DIRECT, because the kernel's page cache holds the fresh clone and
+// would otherwise hide the disk reads.
 func (b *bench) runWarmUpPart(ctx context.Context) error {
 	b.PoolMB = max(b.PoolMB, b.DataMB*3/2)
 	b.serverOptions = []string{"innodb_flush_method=O_DIRECT", "innodb_buffer_pool_dump_pct=100"}
 
-	return b.withLab(ctx, b.DataMB, func(s *testbed, ctx context.Context) error {
-		if err := s.donor.SQL(ctx, "SELECT SUM(touched) FROM lab.bulk"); err != nil {
+	return b.withLab(ctx, b.DataMB, func(tb *testbed, ctx context.Context) error {
+		// Load the whole table into the donor's buffer pool.
+		if err := tb.donor.SQL(ctx, "SELECT SUM(touched) FROM lab.bulk"); err != nil {
 			return err
 		}
-		return s.runRounds(ctx, "first reads after a rebuild", s.firstReads(withoutWarmUp, "OFF"), s.firstReads(withWarmUp, "ON"))
+		return tb.runRounds(ctx, "first reads after a rebuild",
+			tb.firstReads(withoutWarmUp, "OFF"), tb.firstReads(withWarmUp, "ON"))
 	})
 }
 
-// firstReads rebuilds the replica with a value for innodb_buffer_pool_load_at_startup, and then reads from it.
-func (s *testbed) firstReads(w firstReadFigures, loadAtStartup string) measurement {
-	return measurement{s, "rebuild " + w.label, func(ctx context.Context) error {
-		if err := appendOption(s.replica.OptionFile(), "innodb_buffer_pool_load_at_startup="+loadAtStartup); err != nil {
+// firstReads rebuilds the replica with a value for innodb_buffer_pool_load_at_startup, and measures its first reads.
+func (tb *testbed) firstReads(figs firstReadFigures, loadAtStartup string) measurement {
+	return tb.newMeasurement("rebuild "+figs.label, func(ctx context.Context) error {
+		if err := appendOption(tb.replica.OptionFile(), "innodb_buffer_pool_load_at_startup="+loadAtStartup); err != nil {
 			return err
 		}
-		if _, err := s.rebuildFrom(ctx, s.donor); err != nil {
+		if _, err := tb.rebuildFrom(ctx, tb.donor); err != nil {
 			return err
 		}
-		if err := s.timedAction(w.readyWait, s.waitForReplicaEndpoint)(ctx); err != nil {
+		if err := tb.timedAction(figs.readyWait, tb.waitForReplicaEndpoint)(ctx); err != nil {
 			return err
 		}
 
-		missesBefore, bytesBefore, err := s.readDiskCounters(ctx)
+		missesBefore, bytesBefore, err := tb.readDiskCounters(ctx)
 		if err != nil {
 			return err
 		}
-		latencies, err := s.readRandomRows(ctx)
+		latencies, err := tb.readRandomRows(ctx)
 		if err != nil {
 			return err
 		}
-		misses, bytes, err := s.readDiskCounters(ctx)
+		missesAfter, bytesAfter, err := tb.readDiskCounters(ctx)
 		if err != nil {
 			return err
 		}
@@ -110,18 +122,20 @@ func (s *testbed) firstReads(w firstReadFigures, loadAtStartup string) measureme
 			total += latency
 		}
 		slices.Sort(latencies)
-		s.recordValue(w.poolMisses, misses-missesBefore)
-		s.recordValue(w.diskRead, (bytes-bytesBefore)/1e6)
-		s.recordValue(w.meanLatency, float64(total.Microseconds())/warmReads)
-		s.recordValue(w.p99Latency, float64(latencies[warmReads*99/100].Microseconds()))
+
+		tb.recordValue(figs.poolMisses, missesAfter-missesBefore)
+		tb.recordValue(figs.diskRead, (bytesAfter-bytesBefore)/1e6)
+		tb.recordValue(figs.meanLatency, float64(total.Microseconds())/warmReads)
+		tb.recordValue(figs.p99Latency, float64(latencies[warmReads*99/100].Microseconds()))
 		return nil
-	}}
+	})
 }
 
-// waitForReplicaEndpoint waits until a load balancer would send reads to the replica.
-func (s *testbed) waitForReplicaEndpoint(ctx context.Context) error {
+// waitForReplicaEndpoint waits until the replica's /replica health check passes, so that a load balancer would send
+// reads to it.
+func (tb *testbed) waitForReplicaEndpoint(ctx context.Context) error {
 	return lab.Poll(ctx, healTimeout, slowPollInterval, "/replica to pass", func(ctx context.Context) (bool, string) {
-		req, err := http.NewRequestWithContext(ctx, http.MethodHead, "http://"+s.replica.HTTPAddress()+"/replica", nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodHead, "http://"+tb.replica.HTTPAddress()+"/replica", nil)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -135,19 +149,19 @@ func (s *testbed) waitForReplicaEndpoint(ctx context.Context) error {
 }
 
 // readDiskCounters returns the replica's buffer pool misses, and the bytes that the kernel has read from storage for it.
-func (s *testbed) readDiskCounters(ctx context.Context) (misses, bytes float64, err error) {
-	process, err := procfs.NewProc(s.replica.PID(lab.Mysqld))
+func (tb *testbed) readDiskCounters(ctx context.Context) (misses, bytes float64, err error) {
+	process, err := procfs.NewProc(tb.replica.PID(lab.Mysqld))
 	if err != nil {
 		return 0, 0, err
 	}
-	counters, ioErr := process.IO()
-	misses, err = s.sumStatusVariables(ctx, s.replica, "Innodb_buffer_pool_reads")
-	return misses, float64(counters.ReadBytes), errors.Join(err, ioErr)
+	ioCounters, ioErr := process.IO()
+	misses, err = tb.sumStatusVariables(ctx, tb.replica, "Innodb_buffer_pool_reads")
+	return misses, float64(ioCounters.ReadBytes), errors.Join(err, ioErr)
 }
 
 // readRandomRows times reads by primary key, of the same rows in every round.
-func (s *testbed) readRandomRows(ctx context.Context) ([]time.Duration, error) {
-	db, err := s.openReaderPool(s.replica)
+func (tb *testbed) readRandomRows(ctx context.Context) ([]time.Duration, error) {
+	db, err := tb.openReaderPool(tb.replica)
 	if err != nil {
 		return nil, err
 	}
@@ -159,17 +173,17 @@ func (s *testbed) readRandomRows(ctx context.Context) ([]time.Duration, error) {
 	random := rand.New(rand.NewPCG(1, 1))
 	latencies := make([]time.Duration, warmReads)
 	for i := range latencies {
-		query := fmt.Sprintf("SELECT COUNT(touched) FROM lab.bulk WHERE id = %d", 1+random.IntN(s.sizeMB*lab.RowsPerMB))
-		began := time.Now()
+		query := fmt.Sprintf("SELECT COUNT(touched) FROM lab.bulk WHERE id = %d", 1+random.IntN(tb.sizeMB*lab.RowsPerMB))
+		start := time.Now()
 		if err := db.QueryRowContext(ctx, query).Scan(new(int)); err != nil {
 			return nil, err
 		}
-		latencies[i] = time.Since(began)
+		latencies[i] = time.Since(start)
 	}
 	return latencies, nil
 }
 
-// appendOption adds a line to an option file, where it overrides earlier ones.
+// appendOption appends a line to a MySQL option file. The line overrides earlier values of the same option.
 func appendOption(optionFile, option string) error {
 	f, err := os.OpenFile(optionFile, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {

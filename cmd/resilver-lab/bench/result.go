@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// Result is one run of one part on one engine.
+// Result is the outcome of running one part on one engine. The fields from DataMB to Idle repeat the run's [Options].
 type Result struct {
-	Part     string    `json:"part,omitempty"` // empty: of copies, as runs were before there was another
+	Part     string    `json:"part,omitempty"` // empty in old results, from when the copy part was the only one
 	Engine   string    `json:"engine"`
-	Server   string    `json:"server"` // with its version
-	Resilver string    `json:"resilver"`
+	Server   string    `json:"server"`   // the server's name and version
+	Resilver string    `json:"resilver"` // the output of `resilver version`
 	Machine  Machine   `json:"machine"`
 	Command  string    `json:"command"`
-	Time     time.Time `json:"time"`
+	Time     time.Time `json:"time"` // when the run started
 	Took     float64   `json:"took_seconds"`
 	DataMB   int       `json:"data_mb"`
 	SmallMB  int       `json:"small_mb"`
@@ -32,95 +32,110 @@ type Result struct {
 	Verdicts []Verdict `json:"verdicts"`
 }
 
-// Met says whether every goal was met.
+// Met reports whether the run has at least one goal, and has met all of its goals.
 func (r *Result) Met() bool {
 	return len(r.Verdicts) > 0 && !slices.ContainsFunc(r.Verdicts, func(v Verdict) bool { return !v.Met })
 }
 
-// options are those of the run that its figures and goals go by.
+// options returns those options of the run that determine its figures and goals.
 func (r *Result) options() *Options {
-	return &Options{Engine: r.Engine, DataMB: r.DataMB, SmallMB: r.SmallMB, Tables: r.Tables}
+	return &Options{
+		Engine:  r.Engine,
+		DataMB:  r.DataMB,
+		SmallMB: r.SmallMB,
+		Tables:  r.Tables,
+	}
 }
 
-// partName is the name of the part that the run is of.
+// partName returns the name of the part that was run. Results without a name are from the copy part.
 func (r *Result) partName() string { return cmp.Or(r.Part, OfCopies) }
 
-// storedResult is a run as results/ keeps it for the manual: without texts, units, sections, medians
-// and verdicts, which the code has.
+// storedResult is the format of a run in results/. It omits the labels, units, sections, medians and verdicts, because
+// the code can derive them from the values.
 type storedResult struct {
 	Result
-	// Judged are the values of goals in a run of which only rounded values are left.
-	Judged map[string]float64   `json:"judged"`
-	Values map[string][]float64 `json:"values"` // of each figure's rounds
+	// Judged overrides the measured values of goals, by goal text. It is for runs whose figures survive only as
+	// rounded values.
+	Judged map[string]float64 `json:"judged"`
+	// Values holds the value of each round, by figure name.
+	Values map[string][]float64 `json:"values"`
 }
 
-// Read reads results as -o json prints them, which are taken as they are, or as Record writes
-// them, which are judged by today's goals.
+// Read parses results in either of two formats. The output of `resilver-lab bench -o json` is returned unchanged.
+// Results in the format of results/ are evaluated against the current goals.
 func Read(text []byte) ([]*Result, error) {
-	var records []storedResult
-	if err := json.Unmarshal(text, &records); err != nil {
+	var entries []storedResult
+	if err := json.Unmarshal(text, &entries); err != nil {
 		return nil, err
 	}
-	var all []*Result
-	for _, rec := range records {
-		if rec.Values != nil {
-			if err := rec.restoreDerivedFields(); err != nil {
+
+	var results []*Result
+	for _, entry := range entries {
+		if entry.Values != nil {
+			if err := entry.restoreDerivedFields(); err != nil {
 				return nil, err
 			}
 		}
-		all = append(all, &rec.Result)
+		results = append(results, &entry.Result)
 	}
-	return all, nil
+	return results, nil
 }
 
-// restoreDerivedFields fills in what a record leaves out.
-func (rec *storedResult) restoreDerivedFields() error {
-	p, err := findPart(rec.partName())
+// restoreDerivedFields computes the figures and verdicts from the stored values.
+func (stored *storedResult) restoreDerivedFields() error {
+	part, err := findPart(stored.partName())
 	if err != nil {
 		return err
 	}
-	fs := p.figures(rec.options())
-	for name, values := range rec.Values {
-		if fs.find(name) == nil {
-			return fmt.Errorf("%s of %s has no figure %q", p.name, rec.Engine, name)
+
+	figs := part.figures(stored.options())
+	for name, values := range stored.Values {
+		if figs.find(name) == nil {
+			return fmt.Errorf("%s of %s has no figure %q", part.name, stored.Engine, name)
 		}
-		for _, v := range values {
-			fs.add(name, v)
+		for _, value := range values {
+			figs.add(name, value)
 		}
 	}
-	p.addFiguresAndVerdicts(&rec.Result, fs)
-	for i, v := range rec.Verdicts {
-		if value, there := rec.Judged[v.Goal]; there {
-			rec.Verdicts[i].evaluate(value, true)
+
+	part.addFiguresAndVerdicts(&stored.Result, figs)
+	for i, verdict := range stored.Verdicts {
+		if value, overridden := stored.Judged[verdict.Goal]; overridden {
+			stored.Verdicts[i].evaluate(value, true)
 		}
 	}
 	return nil
 }
 
-// Record writes results as results/ keeps them: a line for each run, and one for each figure.
+// Record encodes results in the format of the files in results/: JSON with one line for each run's metadata, and one
+// for each figure's values. It fails if a part or a figure is unknown.
 func Record(results []*Result) ([]byte, error) {
 	var errs []error
-	compact := func(v any) string {
-		text, err := json.Marshal(v)
+	toJSON := func(value any) string {
+		text, err := json.Marshal(value)
 		errs = append(errs, err)
 		return string(text)
 	}
+
 	var runs []string
-	for _, r := range results {
-		rec := storedResult{Result: *r, Values: map[string][]float64{}}
-		var lines []string
-		for _, f := range r.Figures {
-			rec.Values[f.Name] = f.Values
-			lines = append(lines, "  "+compact(f.Name)+": "+compact(f.Values))
+	for _, result := range results {
+		stored := storedResult{Result: *result, Values: map[string][]float64{}}
+		var valueLines []string
+		for _, figure := range result.Figures {
+			stored.Values[figure.Name] = figure.Values
+			valueLines = append(valueLines, "  "+toJSON(figure.Name)+": "+toJSON(figure.Values))
 		}
-		errs = append(errs, rec.restoreDerivedFields())
-		head := compact(struct {
+		errs = append(errs, stored.restoreDerivedFields()) // only checks that the part and its figures are known
+
+		// The two nil fields shadow those of the embedded Result, so that they are omitted.
+		metadata := toJSON(struct {
 			*Result
-			Figures  any `json:"figures,omitempty"` // these two hide the result's
+			Figures  any `json:"figures,omitempty"`
 			Verdicts any `json:"verdicts,omitempty"`
-		}{Result: r})
-		runs = append(runs, strings.TrimSuffix(head, "}")+`,"values":{`+"\n"+strings.Join(lines, ",\n")+"}}")
+		}{Result: result})
+		runs = append(runs, strings.TrimSuffix(metadata, "}")+`,"values":{`+"\n"+strings.Join(valueLines, ",\n")+"}}")
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("record the results: %w", err)
 	}

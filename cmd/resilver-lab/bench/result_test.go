@@ -10,7 +10,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// readPrintedFixture is a file that an earlier release wrote with -o json.
+// readPrintedFixture returns the text and the parsed results of a file that an earlier release wrote with -o json.
 func readPrintedFixture(t *testing.T) ([]byte, []*Result) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/printed.json")
@@ -24,7 +24,7 @@ func readPrintedFixture(t *testing.T) ([]byte, []*Result) {
 	return text, results
 }
 
-// TestJSONOfEarlierReleaseRoundTrips, and prints it again with the same fields.
+// TestJSONOfEarlierReleaseRoundTrips checks that reading and printing the file preserves all of its fields.
 func TestJSONOfEarlierReleaseRoundTrips(t *testing.T) {
 	text, results := readPrintedFixture(t)
 	again, err := json.MarshalIndent(results, "", "  ")
@@ -33,7 +33,7 @@ func TestJSONOfEarlierReleaseRoundTrips(t *testing.T) {
 	}
 }
 
-// TestStoredResultsRoundTrip: all that a record leaves out comes back.
+// TestStoredResultsRoundTrip checks that parsing restores every field that the stored format omits.
 func TestStoredResultsRoundTrip(t *testing.T) {
 	_, results := readPrintedFixture(t)
 
@@ -61,7 +61,7 @@ func TestStoredResultsRoundTrip(t *testing.T) {
 	}
 }
 
-// TestUnknownFiguresAndPartsAreRejected is refused: nothing could be said of them.
+// TestUnknownFiguresAndPartsAreRejected covers stored results whose labels and units cannot be derived.
 func TestUnknownFiguresAndPartsAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		`[{"engine":"mysql","values":{"copy.plian":[1]}}]`: `no figure "copy.plian"`,

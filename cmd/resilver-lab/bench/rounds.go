@@ -7,31 +7,34 @@ import (
 	"time"
 )
 
-// action is something that is done on a lab.
+// action is one step of a measurement.
 type action = func(context.Context) error
 
-// measurement is one thing that a round measures, on one lab.
+// measurement is a named action that records figures. It runs once per round.
 type measurement struct {
 	testbed *testbed
 	name    string
 	run     action
 }
 
-// runRounds measures everything as often as was asked for, each round beginning
-// with another.
-func (b *bench) runRounds(ctx context.Context, what string, list ...measurement) error {
+func (tb *testbed) newMeasurement(name string, run action) measurement {
+	return measurement{testbed: tb, name: name, run: run}
+}
+
+// runRounds runs all measurements in each round. Every round begins with a different one.
+func (b *bench) runRounds(ctx context.Context, title string, measurements ...measurement) error {
 	for round := range b.Rounds {
-		b.logf("%s, round %d of %d", what, round+1, b.Rounds)
-		if err := b.runOnce(ctx, rotated(list, round)...); err != nil {
+		b.logf("%s, round %d of %d", title, round+1, b.Rounds)
+		if err := b.runOnce(ctx, rotated(measurements, round)...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// runOnce measures one thing after the other, each when its lab has settled.
-func (b *bench) runOnce(ctx context.Context, list ...measurement) error {
-	for _, m := range list {
+// runOnce runs the measurements in order. Before each, it waits until that measurement's cluster has settled.
+func (b *bench) runOnce(ctx context.Context, measurements ...measurement) error {
+	for _, m := range measurements {
 		b.logf("  %s", m.name)
 		if err := runInOrder(ctx, m.testbed.waitUntilSettled, m.run); err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
@@ -40,60 +43,61 @@ func (b *bench) runOnce(ctx context.Context, list ...measurement) error {
 	return nil
 }
 
-// rotated is the order of a round: each round begins one further on, so that
-// what comes first or last, or after which other, favours none.
+// rotated returns a copy of list that is rotated left by one element per round. That way, no measurement benefits from
+// always having the same position.
 func rotated[T any](list []T, round int) []T {
 	if len(list) == 0 {
 		return nil
 	}
-	at := round % len(list)
-	return append(slices.Clone(list[at:]), list[:at]...)
+	first := round % len(list)
+	return append(slices.Clone(list[first:]), list[:first]...)
 }
 
-// runInOrder does one thing after the other, until one fails.
-func runInOrder(ctx context.Context, list ...action) error {
-	for _, f := range list {
-		if err := f(ctx); err != nil {
+// runInOrder runs the actions one after another, and stops at the first error.
+func runInOrder(ctx context.Context, actions ...action) error {
+	for _, run := range actions {
+		if err := run(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// timeActions is how long these take in turn.
-func timeActions(ctx context.Context, list ...action) (time.Duration, error) {
-	began := time.Now()
-	err := runInOrder(ctx, list...)
-	return time.Since(began), err
+// timeActions runs the actions in order, and returns their total duration.
+func timeActions(ctx context.Context, actions ...action) (time.Duration, error) {
+	start := time.Now()
+	err := runInOrder(ctx, actions...)
+	return time.Since(start), err
 }
 
-// timedAction does these in turn, and notes how long that took unless one fails.
-func (b *bench) timedAction(f Figure, list ...action) action {
+// timedAction returns an action that runs the given ones in order. If all succeed, it records their total duration.
+func (b *bench) timedAction(figure Figure, actions ...action) action {
 	return func(ctx context.Context) error {
-		took, err := timeActions(ctx, list...)
-		if err == nil {
-			b.recordDuration(f, took)
+		elapsed, err := timeActions(ctx, actions...)
+		if err != nil {
+			return err
 		}
-		return err
+		b.recordDuration(figure, elapsed)
+		return nil
 	}
 }
 
-// recordDuration notes a time in the figure's unit.
-func (b *bench) recordDuration(f Figure, took time.Duration) {
-	if f.Unit == unitMilliseconds {
-		b.recordValue(f, float64(took)/float64(time.Millisecond))
+// recordDuration records a duration in the figure's unit, which must be seconds or milliseconds.
+func (b *bench) recordDuration(figure Figure, duration time.Duration) {
+	if figure.Unit == unitMilliseconds {
+		b.recordValue(figure, float64(duration)/float64(time.Millisecond))
 		return
 	}
-	b.recordValue(f, took.Seconds())
+	b.recordValue(figure, duration.Seconds())
 }
 
-// recordValue keeps a figure's value and tells it.
-func (b *bench) recordValue(f Figure, value float64) {
-	b.figures.add(f.Name, value)
-	b.logf("    %-58s %s", f.Text, formatQuantity(value, f.Unit))
+// recordValue adds one round's value to a figure, and logs it.
+func (b *bench) recordValue(figure Figure, value float64) {
+	b.figures.add(figure.Name, value)
+	b.logf("    %-58s %s", figure.Text, formatQuantity(value, figure.Unit))
 }
 
-// logf reports progress, with the time since the start.
+// logf prints a progress message, prefixed with the time since the start of the run.
 func (b *bench) logf(format string, args ...any) {
 	fmt.Fprintf(b.Out, "%7.1f s  %s\n", time.Since(b.startedAt).Seconds(), fmt.Sprintf(format, args...))
 }

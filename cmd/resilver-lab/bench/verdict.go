@@ -8,78 +8,131 @@ import (
 	"resilver/cmd/resilver-lab/table"
 )
 
-// Verdict is one goal and whether a run met it.
+// Verdict states whether a run has met one goal.
 type Verdict struct {
 	Goal  string  `json:"goal"`
 	Value float64 `json:"value"`
 	Limit float64 `json:"limit"`
-	// AtLeast: the value must not be below the limit; else not above it.
+	// AtLeast is true if Limit is a minimum, and false if it is a maximum.
 	AtLeast bool   `json:"at_least"`
-	Unit    string `json:"unit"` // as a figure's; × for a ratio
-	// Measured: without a value there is no verdict, and the goal is not met.
+	Unit    string `json:"unit"` // a figure's unit, or × for a ratio
+	// Measured is false if the run lacks a figure that the goal needs. The goal is then not met.
 	Measured bool `json:"measured"`
 	Met      bool `json:"met"`
 }
 
-const unitRatio = "×"
-
-// goal is what a run is held against.
+// goal is a performance target: a limit on a value that is computed from the figures of a run.
 type goal struct {
 	text    string
-	engines []string // nil: both
-	value   func(figures) (float64, bool)
+	engine  string // the only engine that the goal applies to; empty means both
+	value   goalValue
 	limit   float64
-	atLeast bool
+	atLeast bool // limit is a minimum, not a maximum
 	unit    string
 }
 
-func medianValue(of Figure) func(figures) (float64, bool) {
-	return func(fs figures) (float64, bool) { return fs.medianOf(of.Name) }
-}
+// goalValue computes the value that a goal limits. measured is false if a figure that it needs has no values.
+type goalValue func(figures) (value float64, measured bool)
 
-// maxValue is for what no round may exceed.
-func maxValue(of Figure) func(figures) (float64, bool) {
-	return func(fs figures) (float64, bool) {
-		f := fs.find(of.Name)
-		if f == nil || len(f.Values) == 0 {
-			return 0, false
-		}
-		return slices.Max(f.Values), true
+// medianAtMost returns the goal that a figure's median does not exceed limit.
+func medianAtMost(text string, figure Figure, limit float64) goal {
+	return goal{
+		text:  text,
+		value: func(figs figures) (float64, bool) { return figs.medianOf(figure.Name) },
+		limit: limit,
+		unit:  figure.Unit,
 	}
 }
 
-func medianRatio(above, below Figure) func(figures) (float64, bool) {
-	return func(fs figures) (float64, bool) {
-		a, ok := fs.medianOf(above.Name)
-		b, also := fs.medianOf(below.Name)
-		if !ok || !also || b <= 0 {
-			return 0, false
-		}
-		return a / b, true
+// everyRoundAtMost returns the goal that no value of a figure exceeds limit.
+func everyRoundAtMost(text string, figure Figure, limit float64) goal {
+	return goal{
+		text:  text,
+		value: maxValue(figure),
+		limit: limit,
+		unit:  figure.Unit,
 	}
 }
 
-// evaluateGoals holds the figures of an engine against those goals that are its own.
-func evaluateGoals(goals []goal, engine string, fs figures) []Verdict {
-	var out []Verdict
+// ratioAtMost returns the goal that the ratio of two figures' medians does not exceed limit.
+func ratioAtMost(text string, numerator, denominator Figure, limit float64) goal {
+	return goal{
+		text:  text,
+		value: medianRatio(numerator, denominator),
+		limit: limit,
+		unit:  unitRatio,
+	}
+}
+
+// ratioAtLeast returns the goal that the ratio of two figures' medians is not below limit.
+func ratioAtLeast(text string, numerator, denominator Figure, limit float64) goal {
+	g := ratioAtMost(text, numerator, denominator, limit)
+	g.atLeast = true
+	return g
+}
+
+// onlyOn returns the same goal, restricted to one database engine.
+func (g goal) onlyOn(engine string) goal {
+	g.engine = engine
+	return g
+}
+
+// maxValue returns a function that finds a figure's highest value in any round.
+func maxValue(figure Figure) goalValue {
+	return func(figs figures) (float64, bool) {
+		found := figs.find(figure.Name)
+		if found == nil || len(found.Values) == 0 {
+			return 0, false
+		}
+		return slices.Max(found.Values), true
+	}
+}
+
+// medianRatio returns a function that divides the medians of two figures.
+func medianRatio(numerator, denominator Figure) goalValue {
+	return func(figs figures) (float64, bool) {
+		dividend, hasDividend := figs.medianOf(numerator.Name)
+		divisor, hasDivisor := figs.medianOf(denominator.Name)
+		if !hasDividend || !hasDivisor || divisor <= 0 {
+			return 0, false
+		}
+		return dividend / divisor, true
+	}
+}
+
+// evaluateGoals returns a verdict for each goal that applies to engine.
+func evaluateGoals(goals []goal, engine string, figs figures) []Verdict {
+	var verdicts []Verdict
 	for _, g := range goals {
-		if g.engines != nil && !slices.Contains(g.engines, engine) {
+		if g.engine != "" && g.engine != engine {
 			continue
 		}
-		v := Verdict{Goal: g.text, Limit: g.limit, AtLeast: g.atLeast, Unit: g.unit}
-		v.evaluate(g.value(fs))
-		out = append(out, v)
+
+		verdict := Verdict{
+			Goal:    g.text,
+			Limit:   g.limit,
+			AtLeast: g.atLeast,
+			Unit:    g.unit,
+		}
+		verdict.evaluate(g.value(figs))
+		verdicts = append(verdicts, verdict)
 	}
-	return out
+	return verdicts
 }
 
-// evaluate holds a value against the limit.
+// evaluate stores a value in the verdict, and compares it with the limit.
 func (v *Verdict) evaluate(value float64, measured bool) {
-	v.Value, v.Measured = value, measured
-	v.Met = measured && (v.AtLeast && value >= v.Limit || !v.AtLeast && value <= v.Limit)
+	withinLimit := value <= v.Limit
+	if v.AtLeast {
+		withinLimit = value >= v.Limit
+	}
+
+	v.Value = value
+	v.Measured = measured
+	v.Met = measured && withinLimit
 }
 
-// Word is the verdict in a word or two.
+// Word describes the verdict for the table of goals in the terminal.
 func (v *Verdict) Word() string {
 	switch {
 	case !v.Measured:
@@ -90,7 +143,7 @@ func (v *Verdict) Word() string {
 	return "NOT met"
 }
 
-// formatValue is what was measured, with its unit.
+// formatValue formats the measured value with its unit, or returns a dash if there is none.
 func (v *Verdict) formatValue() string {
 	if !v.Measured {
 		return table.Missing
@@ -98,7 +151,7 @@ func (v *Verdict) formatValue() string {
 	return formatQuantity(v.Value, v.Unit)
 }
 
-// Want is the limit with its sign and unit, as ≤ 25 MB.
+// Want formats the limit with a comparison sign and its unit, such as "≤ 25 MB".
 func (v *Verdict) Want() string {
 	sign := "≤"
 	if v.AtLeast {

@@ -14,26 +14,32 @@ import (
 )
 
 func main() {
-	if err := record(os.Args[1:]); err != nil {
+	if err := storeResults(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "record:", err)
 		os.Exit(1)
 	}
 }
 
-func record(args []string) error {
+// storeResults converts the output of `resilver-lab bench -o json` to the compact format of bench/results. args are
+// the paths of the input and the output.
+func storeResults(args []string) error {
 	if len(args) != 2 {
 		return errors.New("expected two files: the output of bench -o json, and the file to write")
 	}
-	text, err := os.ReadFile(args[0])
+	inputPath, outputPath := args[0], args[1]
+
+	input, err := os.ReadFile(inputPath)
 	if err != nil {
 		return err
 	}
-	results, err := bench.Read(text)
+	results, err := bench.Read(input)
 	if err != nil {
-		return fmt.Errorf("read %s: %w", args[0], err)
+		return fmt.Errorf("read %s: %w", inputPath, err)
 	}
-	if text, err = bench.Record(results); err != nil {
+
+	output, err := bench.Record(results)
+	if err != nil {
 		return err
 	}
-	return renameio.WriteFile(args[1], text, 0o644)
+	return renameio.WriteFile(outputPath, output, 0o644)
 }
