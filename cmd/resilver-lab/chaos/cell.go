@@ -1,8 +1,8 @@
-// Package chaos describes the crash matrix as data. cell.go lists what is killed at which point of a rebuild, and
-// in which order. result.go holds the outcomes on real servers and in the model. page.go renders them as
-// docs/reliability.md.
+// Package chaos describes the crash matrix: the test cases that kill one process at one point of a rebuild. Each case
+// is a cell of the matrix. cell.go lists and orders the cells. result.go stores the outcomes on real servers, and reads
+// those of the simulation. page.go renders them as docs/reliability.md.
 //
-// Starting and killing the processes is left to cmd/resilver-lab/e2e. It may import the product, which never
+// The tests in cmd/resilver-lab/e2e start and kill the processes. This package may import the product, which never
 // imports it.
 package chaos
 
@@ -18,45 +18,52 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// Victim is what is killed.
+// Victim is the process or host that a test case kills.
 type Victim string
 
-// The victims. Where the rebuilt node's mysqld is down on purpose, its
-// supervisor is killed in its place.
+// The first three victims are processes on the node that is being rebuilt. Supervisor replaces Mysqld at the points at
+// which the rebuild has stopped mysqld.
 const (
 	Sidecar      Victim = "sidecar"
 	Mysqld       Victim = "mysqld"
 	Supervisor   Victim = "supervise"
 	DonorSidecar Victim = "donor's sidecar"
 	DonorMysqld  Victim = "donor's mysqld"
-	// Power is that of the rebuilt node's machine: all its programs die, and its
-	// disk loses what was not synced.
+	// Power is a power failure of the node that is being rebuilt. All its processes die, and its disk loses unsynced
+	// writes.
 	Power Victim = "power"
 )
 
-// Columns are the victims as the tables have them, one a column; Supervisor
-// stands in the column of Mysqld.
+// Columns returns the victims that form the columns of the matrix. Supervisor shares the column of Mysqld.
 func Columns() []Victim { return []Victim{Sidecar, Mysqld, DonorSidecar, DonorMysqld, Power} }
 
-// Deadline is how long after the kill a cell may take until all is healed.
+// Deadline is how long the cluster may take to heal completely after the kill.
 const Deadline = 3 * time.Minute
 
-// failpoints are where a rebuild can be held, by the names of the failpoints: at
-// the start and the end of each step, and within those that close the old
-// server and exchange the data.
+// maxRestartDelay is about how long a service manager waits before it restarts a process.
+const maxRestartDelay = 3 * time.Second
+
+// failpoints names the points at which a test can pause a rebuild: the beginning and end of each step, and points inside
+// the steps that stop the old server and swap the datadir.
 var failpoints = []string{
-	"preflight.begin", "preflight.end", "quarantine.begin", "quarantine.end", "stage.begin", "stage.end", "prepare.begin", "prepare.end",
-	"own.begin", "own.end", "rehearse.begin", "rehearse.end",
+	"preflight.begin", "preflight.end",
+	"quarantine.begin", "quarantine.end",
+	"stage.begin", "stage.end",
+	"prepare.begin", "prepare.end",
+	"own.begin", "own.end",
+	"rehearse.begin", "rehearse.end",
 	"stop.begin", "stop.closed", "stop.ending", "stop.end",
 	"swap.begin", "swap.moving-out", "swap.moved-out", "swap.exchanged", "swap.moving-in", "swap.moved-in", "swap.end",
-	"start.begin", "start.end", "attach.begin", "attach.end", "verify.begin", "verify.end",
+	"start.begin", "start.end",
+	"attach.begin", "attach.end",
+	"verify.begin", "verify.end",
 	"settle.begin", "settle.released", "settle.end",
 }
 
-// Points are the points in the order in which a rebuild comes to them.
+// Points returns the names of the failpoints, in the order in which a rebuild reaches them.
 func Points() []string { return slices.Clone(failpoints) }
 
-// Cell is one kill.
+// Cell is one test case of the crash matrix: it kills Victim when a rebuild reaches the failpoint Point.
 type Cell struct {
 	Engine string `json:"engine"`
 	Point  string `json:"point"`
@@ -67,87 +74,91 @@ func (c Cell) String() string {
 	return fmt.Sprintf("%s %s %s", c.Engine, c.Point, c.Victim)
 }
 
-// Step is the step that the point lies in.
+// Step returns the rebuild step that contains the cell's failpoint.
 func (c Cell) Step() string {
 	step, _, _ := strings.Cut(c.Point, ".")
 	return step
 }
 
-// isMysqldStoppedAt says that the rebuilt node's mysqld is down at a point on purpose.
+// isMysqldStoppedAt reports whether the rebuild itself has stopped the node's mysqld at this failpoint.
 func isMysqldStoppedAt(point string) bool {
 	return point == "stop.end" || strings.HasPrefix(point, "swap.") || point == "start.begin"
 }
 
-// newCell is the one of a column.
+// newCell returns the cell at a failpoint and a column. If mysqld is not running there, its supervisor is the victim.
 func newCell(engine, point string, column Victim) Cell {
+	victim := column
 	if column == Mysqld && isMysqldStoppedAt(point) {
-		column = Supervisor
+		victim = Supervisor
 	}
-	return Cell{engine, point, column}
+	return Cell{Engine: engine, Point: point, Victim: victim}
 }
 
-// Survives says that a rebuild whose own sidecar dies at a point goes on: its
-// copy is finished there. Before that it is given up.
+// Survives reports whether a rebuild resumes after its own sidecar dies at this failpoint. It resumes if the clone is
+// complete and tested, and is abandoned otherwise.
 func Survives(point string) bool {
 	return slices.Index(failpoints, point) >= slices.Index(failpoints, "rehearse.end")
 }
 
-// Cells are all cells of an engine.
+// Cells returns all cells of one engine.
 func Cells(engine string) []Cell {
-	var out []Cell
+	var cells []Cell
 	for _, point := range failpoints {
 		for _, victim := range Columns() {
-			out = append(out, newCell(engine, point, victim))
+			cells = append(cells, newCell(engine, point, victim))
 		}
 	}
-	return out
+	return cells
 }
 
-// All are the cells of every engine.
+// All returns the cells of every engine.
 func All() []Cell {
-	var out []Cell
+	var cells []Cell
 	for _, engine := range lab.Engines() {
-		out = append(out, Cells(engine)...)
+		cells = append(cells, Cells(engine)...)
 	}
-	return out
+	return cells
 }
 
-// Diagonal is an engine's share of a short run, in which each point comes once:
-// the engines take turns, and so do the victims.
+// Diagonal returns one engine's cells of a short run that tests each failpoint once. Consecutive failpoints alternate
+// between the engines, and rotate through the victims.
 func Diagonal(engine string) []Cell {
-	var out []Cell
 	engines := lab.Engines()
-	// In this order each engine has a supervisor killed, its sidecar in and after
-	// the swap, and the power cut in the middle of it.
-	columns := []Victim{Power, DonorMysqld, DonorSidecar, Mysqld, Sidecar}
+	// With this order, each engine has a killed supervisor, a sidecar that is killed during and after the swap, and a
+	// power failure in the middle of the swap.
+	victims := []Victim{Power, DonorMysqld, DonorSidecar, Mysqld, Sidecar}
+
+	var cells []Cell
 	for i, point := range failpoints {
-		if engines[i%len(engines)] != engine {
+		engineIndex := i % len(engines)
+		if engines[engineIndex] != engine {
 			continue
 		}
-		turn := len(out) + len(out)/len(columns) + i%len(engines)
-		out = append(out, newCell(engine, point, columns[turn%len(columns)]))
+
+		// The rotation shifts by one for each engine, and by one more after each pass through the victims.
+		completedPasses := len(cells) / len(victims)
+		victim := victims[(len(cells)+completedPasses+engineIndex)%len(victims)]
+		cells = append(cells, newCell(engine, point, victim))
 	}
-	return out
+	return cells
 }
 
-// Shuffled are cells in the order of a seed, and how long each killed program
-// stays away before it is brought back.
+// Shuffled returns the cells in a random order, and a random delay for each before its victim is restarted. The seed
+// determines both.
 func Shuffled(cells []Cell, seed uint64) ([]Cell, map[Cell]time.Duration) {
-	// Each cell draws by what it is, so that it is the same however many others
-	// run.
-	order := map[Cell]uint64{}
-	pauses := map[Cell]time.Duration{}
-	for _, c := range cells {
-		name := fnv.New64a()
-		fmt.Fprint(name, c)
-		r := rand.New(rand.NewPCG(seed, name.Sum64()))
-		order[c] = r.Uint64()
-		pauses[c] = time.Duration(r.IntN(int(maxRestartDelay/time.Millisecond))) * time.Millisecond
-	}
-	out := slices.Clone(cells)
-	slices.SortFunc(out, func(a, b Cell) int { return cmp.Compare(order[a], order[b]) })
-	return out, pauses
-}
+	// Each cell has its own generator, so that its random numbers do not depend on which other cells run.
+	sortKeys := map[Cell]uint64{}
+	restartDelays := map[Cell]time.Duration{}
+	for _, cell := range cells {
+		hash := fnv.New64a()
+		fmt.Fprint(hash, cell)
+		random := rand.New(rand.NewPCG(seed, hash.Sum64()))
 
-// maxRestartDelay is about what a manager waits before it restarts a program.
-const maxRestartDelay = 3 * time.Second
+		sortKeys[cell] = random.Uint64()
+		restartDelays[cell] = time.Duration(random.IntN(int(maxRestartDelay/time.Millisecond))) * time.Millisecond
+	}
+
+	shuffled := slices.Clone(cells)
+	slices.SortFunc(shuffled, func(a, b Cell) int { return cmp.Compare(sortKeys[a], sortKeys[b]) })
+	return shuffled, restartDelays
+}

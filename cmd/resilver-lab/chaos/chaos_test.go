@@ -10,8 +10,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// TestCellsCoverEveryPointAndVictimOnce: every point has a cell for every column, once, and where mysqld
-// is down on purpose its supervisor stands in for it.
+// TestCellsCoverEveryPointAndVictimOnce also checks that the supervisor replaces mysqld at exactly those failpoints at
+// which mysqld is stopped.
 func TestCellsCoverEveryPointAndVictimOnce(t *testing.T) {
 	for _, engine := range lab.Engines() {
 		all := Cells(engine)
@@ -30,12 +30,12 @@ func TestCellsCoverEveryPointAndVictimOnce(t *testing.T) {
 		}
 	}
 	if !Survives("rehearse.end") || !Survives("settle.end") || Survives("rehearse.begin") || Survives("preflight.begin") {
-		t.Error("a rebuild goes on from stop.end on, and not before")
+		t.Error("a rebuild must resume from rehearse.end on, and not before")
 	}
 }
 
-// TestDiagonalCoversEveryPointAndBalancesVictims: each point once, on one of the engines, and every victim as
-// often as any other on each; a supervisor too.
+// TestDiagonalCoversEveryPointAndBalancesVictims checks that each failpoint occurs once, on one of the engines. On each
+// engine, all victims must occur about equally often, and a supervisor at least once.
 func TestDiagonalCoversEveryPointAndBalancesVictims(t *testing.T) {
 	at := map[string]int{}
 	for _, engine := range lab.Engines() {
@@ -65,8 +65,8 @@ func TestDiagonalCoversEveryPointAndBalancesVictims(t *testing.T) {
 	}
 }
 
-// TestSeedDeterminesOrderAndRestartDelays: a seed is an order and the pauses, of which a part of the
-// cells has the same.
+// TestSeedDeterminesOrderAndRestartDelays also checks that a subset of the cells keeps its relative order and its
+// delays.
 func TestSeedDeterminesOrderAndRestartDelays(t *testing.T) {
 	all := Cells(lab.MySQL)
 	first, pauses := Shuffled(all, 7)
@@ -90,8 +90,8 @@ func TestSeedDeterminesOrderAndRestartDelays(t *testing.T) {
 	}
 }
 
-// TestResultsFileLetsAKilledRunResume: what has a result of this revision comes last; a line that was
-// being written when the run was killed is none, and the next one is whole.
+// TestResultsFileLetsAKilledRunResume checks that cells with a result for the current revision come last. An incomplete
+// last line must be ignored, and must not damage the next result.
 func TestResultsFileLetsAKilledRunResume(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "chaos.jsonl")
 	all := Cells(lab.MySQL)
@@ -106,11 +106,11 @@ func TestResultsFileLetsAKilledRunResume(t *testing.T) {
 	}
 	must(Append(file, &Result{Cell: all[0], Revision: "a", Passed: true}))
 	must(Append(file, &Result{Cell: all[1], Revision: "b", Reason: "it\nfailed"}))
-	torn, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0)
+	partial, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0)
 	must(err)
-	_, err = torn.WriteString(`{"engine":"mysql","po`)
+	_, err = partial.WriteString(`{"engine":"mysql","po`)
 	must(err)
-	must(torn.Close())
+	must(partial.Close())
 	rs, err := Load(file)
 	if err != nil || len(rs) != 2 || rs[1].Reason != "it\nfailed" {
 		t.Fatalf("%+v, %v", rs, err)
@@ -120,7 +120,7 @@ func TestResultsFileLetsAKilledRunResume(t *testing.T) {
 	}
 	must(Append(file, &Result{Cell: all[2], Revision: "a"}))
 	if rs, err = Load(file); err != nil || len(rs) != 3 || rs[2].Cell != all[2] {
-		t.Fatalf("after a torn line: %+v, %v", rs, err)
+		t.Fatalf("after a partial line: %+v, %v", rs, err)
 	}
 	must(os.WriteFile(file, []byte("{}\nno JSON\n"), 0o600))
 	if _, err := Load(file); err == nil || !strings.Contains(err.Error(), "chaos.jsonl:2") {

@@ -2,13 +2,14 @@ package chaos
 
 import (
 	"bytes"
-	_ "embed" // the page's text
+	_ "embed" // for the page template
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"text/template"
+	"time"
 
 	"resilver/cmd/resilver-lab/table"
 )
@@ -16,130 +17,146 @@ import (
 //go:embed reliability.md.tmpl
 var pageText string
 
-var pageTemplate = template.Must(template.New("reliability.md").Funcs(template.FuncMap{"join": strings.Join}).Parse(pageText))
+var pageTemplate = template.Must(
+	template.New("reliability.md").Funcs(template.FuncMap{"join": strings.Join}).Parse(pageText))
 
-// pageData is what the document tells.
+// pageData is the input of the template of docs/reliability.md. Apart from Model, it describes real servers.
 type pageData struct {
-	Command     string
-	Model       *Model // nil: it has no result
-	Cells, Ran  int
-	Healed, Old int
-	Failed      []Result
-	Versions    []string    // of the servers
-	First, Last string      // days of the first and the last kill
-	Minutes     float64     // that a cell may take
-	Steps       table.Table // the cells that passed, by step and victim
-	Untested    []string    // steps in which no case ran
-	Spans       table.Table // how long these took, by victim
+	Command         string // the command that generated the page
+	Model           *Model // the results of the simulation, or nil if there are none
+	TotalCells      int
+	Ran             int // cells that have a result
+	Healed          int // passed cells in which the interrupted rebuild completed
+	HealedByRetry   int // passed cells that needed a second rebuild
+	Failed          []Result
+	Versions        []string // the server versions that were tested
+	FirstDay        string
+	LastDay         string
+	DeadlineMinutes float64
+	PassedByStep    table.Table // the number of passed cells, by rebuild step and victim
+	UntestedSteps   []string
+	RecoveryTimes   table.Table // by victim, of the passed cells
 }
 
-// Document writes the page of reliability from the newest result of each cell,
-// and from what the model says, if anything.
-func Document(results []Result, model *Model, command string) ([]byte, error) {
+// Document renders docs/reliability.md from the newest result of each cell, and from the results of the simulation,
+// which may be nil.
+func Document(results []Result, simulation *Model, command string) ([]byte, error) {
 	if len(results) == 0 {
 		return nil, errors.New("write the document: no results; run `make chaos` first")
 	}
 	latest := map[Cell]Result{}
-	for _, r := range results {
-		latest[r.Cell] = r
+	for _, result := range results {
+		latest[result.Cell] = result
 	}
-	p := pageData{Command: command, Model: model, Cells: len(All()), Minutes: Deadline.Minutes()}
-	p.summarize(latest)
-	p.buildTables(latest)
-	var out bytes.Buffer
-	if err := pageTemplate.Execute(&out, p); err != nil {
+
+	data := pageData{
+		Command:         command,
+		Model:           simulation,
+		TotalCells:      len(All()),
+		DeadlineMinutes: Deadline.Minutes(),
+	}
+	data.summarize(latest)
+	data.buildStepTable(latest)
+	data.buildRecoveryTimeTable(latest)
+
+	var page bytes.Buffer
+	if err := pageTemplate.Execute(&page, data); err != nil {
 		return nil, fmt.Errorf("write the document: %w", err)
 	}
-	return out.Bytes(), nil
+	return page.Bytes(), nil
 }
 
-// summarize sums up what ran, when, and what came of it.
+// summarize counts the outcomes of the cells, and collects the server versions and the dates of their runs.
 func (p *pageData) summarize(latest map[Cell]Result) {
 	versions := map[string]bool{}
-	var first, last Result
-	for _, c := range All() {
-		r, ran := latest[c]
+	var first, last time.Time
+	for _, cell := range All() {
+		result, ran := latest[cell]
 		if !ran {
 			continue
 		}
+
 		p.Ran++
-		versions[r.Version] = true
-		if first.Time.IsZero() || r.Time.Before(first.Time) {
-			first = r
+		versions[result.Version] = true
+		if first.IsZero() || result.Time.Before(first) {
+			first = result.Time
 		}
-		if r.Time.After(last.Time) {
-			last = r
+		if result.Time.After(last) {
+			last = result.Time
 		}
+
 		switch {
-		case !r.Passed:
-			p.Failed = append(p.Failed, r)
-		case r.Outcome == Healed:
+		case !result.Passed:
+			p.Failed = append(p.Failed, result)
+		case result.Outcome == Healed:
 			p.Healed++
 		default:
-			p.Old++
+			p.HealedByRetry++
 		}
 	}
+
 	p.Versions = slices.Sorted(maps.Keys(versions))
-	p.First, p.Last = first.Time.UTC().Format("2006-01-02"), last.Time.UTC().Format("2006-01-02")
+	p.FirstDay = first.UTC().Format(time.DateOnly)
+	p.LastDay = last.UTC().Format(time.DateOnly)
 }
 
-// buildTables fills the tables: a row for each tested step, and one for each victim.
-func (p *pageData) buildTables(latest map[Cell]Result) {
-	ran, passed := map[string]int{}, map[string]int{} // by step and column
-	columns := map[Victim][]Result{}
-	for c, r := range latest {
-		column := c.Victim
-		if column == Supervisor {
-			column = Mysqld
-		}
-		at := c.Step() + string(column)
-		ran[at]++
-		if r.Passed {
-			passed[at]++
-			columns[column] = append(columns[column], r)
+// column returns the table column of the cell's victim. Supervisor shares the column of Mysqld.
+func (c Cell) column() Victim {
+	if c.Victim == Supervisor {
+		return Mysqld
+	}
+	return c.Victim
+}
+
+// buildStepTable fills PassedByStep with a row for each tested rebuild step, and lists the others in UntestedSteps.
+func (p *pageData) buildStepTable(latest map[Cell]Result) {
+	type position struct {
+		step   string
+		column Victim
+	}
+	ran := map[position]int{}
+	passed := map[position]int{}
+	for cell, result := range latest {
+		pos := position{cell.Step(), cell.column()}
+		ran[pos]++
+		if result.Passed {
+			passed[pos]++
 		}
 	}
+
+	header := []string{"Step"}
+	for _, column := range Columns() {
+		header = append(header, string(column))
+	}
+	p.PassedByStep = table.Table{header}
+
+	for _, step := range rebuildSteps() {
+		row := []string{step}
+		ranInStep := 0
+		for _, column := range Columns() {
+			pos := position{step, column}
+			row = append(row, formatPassCount(passed[pos], ran[pos]))
+			ranInStep += ran[pos]
+		}
+
+		if ranInStep == 0 {
+			p.UntestedSteps = append(p.UntestedSteps, step)
+			continue
+		}
+		p.PassedByStep.Add(row...)
+	}
+}
+
+// rebuildSteps returns the names of the steps that have failpoints, in order.
+func rebuildSteps() []string {
 	var steps []string
 	for _, point := range failpoints {
 		steps = append(steps, Cell{Point: point}.Step())
 	}
-	p.Steps = table.Table{{"Step"}}
-	p.Spans = table.Table{{"Failure", "Cases", "Replica downtime, median", "Maximum", "Time until rebuilt, median", "Maximum"}}
-	for _, column := range Columns() {
-		p.Steps[0] = append(p.Steps[0], string(column))
-		if of := columns[column]; len(of) > 0 {
-			p.Spans.Add(recoveryTimeRow(column, of)...)
-		}
-	}
-	for _, step := range slices.Compact(steps) {
-		row := []string{step}
-		cases := 0
-		for _, column := range Columns() {
-			row = append(row, formatPassCount(passed[step+string(column)], ran[step+string(column)]))
-			cases += ran[step+string(column)]
-		}
-
-		if cases == 0 {
-			p.Untested = append(p.Untested, step)
-			continue
-		}
-		p.Steps.Add(row...)
-	}
+	return slices.Compact(steps)
 }
 
-// Kinds is the table of what the model's cells are made of.
-func (p pageData) Kinds() table.Table {
-	m := p.Model
-	return table.Table{
-		{"Dimension", "Values"},
-		{"Scenario", strings.Join(m.Orders, ", ")},
-		{"Datadir layout", strings.Join(m.Layouts, ", ")},
-		{"Injection point", fmt.Sprint(m.Points, " points, from the first check to the release of the rebuild lease")},
-		{"Fault", strings.Join(m.Blows, ", ")},
-	}
-}
-
-// formatPassCount is what the table says of a step and a victim.
+// formatPassCount formats the number of passed test cases for a Markdown table, in bold if some have failed.
 func formatPassCount(passed, ran int) string {
 	switch {
 	case ran == 0:
@@ -150,17 +167,52 @@ func formatPassCount(passed, ran int) string {
 	return fmt.Sprint(passed)
 }
 
-// recoveryTimeRow is the row of a victim: how long its cells took that have passed, in seconds from the
-// kill. Of two in the middle the shorter is the median.
-func recoveryTimeRow(victim Victim, results []Result) []string {
-	var served, healed []float64
-	for _, r := range results {
-		served, healed = append(served, r.Served), append(healed, r.Healed)
+// buildRecoveryTimeTable fills RecoveryTimes with a row for each victim that has a passed cell.
+func (p *pageData) buildRecoveryTimeTable(latest map[Cell]Result) {
+	passed := map[Victim][]Result{}
+	for cell, result := range latest {
+		if result.Passed {
+			passed[cell.column()] = append(passed[cell.column()], result)
+		}
 	}
-	row, last := []string{string(victim), fmt.Sprint(len(results))}, len(results)-1
-	for _, seconds := range [][]float64{served, healed} {
+
+	p.RecoveryTimes = table.Table{
+		{"Failure", "Cases", "Replica downtime, median", "Maximum", "Time until rebuilt, median", "Maximum"},
+	}
+	for _, victim := range Columns() {
+		if results := passed[victim]; len(results) > 0 {
+			p.RecoveryTimes.Add(recoveryTimeRow(victim, results)...)
+		}
+	}
+}
+
+// recoveryTimeRow returns a table row with the median and maximum of the downtime and of the time until the replica was
+// rebuilt, in seconds after the kill. For an even number of results, the median is the lower of the two middle values.
+func recoveryTimeRow(victim Victim, results []Result) []string {
+	var downtimes, healingTimes []float64
+	for _, result := range results {
+		downtimes = append(downtimes, result.Served)
+		healingTimes = append(healingTimes, result.Healed)
+	}
+
+	row := []string{string(victim), fmt.Sprint(len(results))}
+	for _, seconds := range [][]float64{downtimes, healingTimes} {
 		slices.Sort(seconds)
-		row = append(row, fmt.Sprintf("%.1f", seconds[last/2]), fmt.Sprintf("%.1f", seconds[last]))
+		median := seconds[(len(seconds)-1)/2]
+		maximum := seconds[len(seconds)-1]
+		row = append(row, fmt.Sprintf("%.1f", median), fmt.Sprintf("%.1f", maximum))
 	}
 	return row
+}
+
+// SimulationDimensions returns a table of the values that the simulation combines into test cases. The template calls
+// it.
+func (p pageData) SimulationDimensions() table.Table {
+	return table.Table{
+		{"Dimension", "Values"},
+		{"Scenario", strings.Join(p.Model.Orders, ", ")},
+		{"Datadir layout", strings.Join(p.Model.Layouts, ", ")},
+		{"Injection point", fmt.Sprint(p.Model.Points, " points, from the first check to the release of the rebuild lease")},
+		{"Fault", strings.Join(p.Model.Blows, ", ")},
+	}
 }

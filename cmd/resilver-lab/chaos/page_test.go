@@ -10,8 +10,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// TestPageSummarizesTheLastResultOfEachCell: the page says how much ran, where, when, and what failed; of a
-// cell that ran twice the last run counts.
+// TestPageSummarizesTheLastResultOfEachCell checks that the page shows how many cells ran, on which servers and dates,
+// and which of them failed.
 func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	of := func(point string, victim Victim, o Outcome, seconds float64, passed bool) Result {
@@ -39,7 +39,7 @@ func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 	}
 }
 
-// TestPageShowsSimulationResults: the page has the model's figures, where there are any.
+// TestPageShowsSimulationResults also covers a missing and a damaged results file.
 func TestPageShowsSimulationResults(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "crash.json")
 	if m, err := LoadModel(file); m != nil || err != nil {

@@ -14,119 +14,127 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Outcome is what became of the rebuild that something was killed under.
+// Outcome is how the interrupted rebuild ended.
 type Outcome string
 
-// The outcomes. After OldData the node served its old data, broken as before,
-// and another rebuild healed it.
 const (
-	Healed  Outcome = "healed"
+	// Healed means that the interrupted rebuild completed.
+	Healed Outcome = "healed"
+	// OldData means that the node returned to its old data, still broken, and that a second rebuild healed it.
 	OldData Outcome = "old-data"
 )
 
-// Result is what came of a cell: a line of the results' file.
+// Result describes one run of a cell. It is one JSON line in the results file.
 type Result struct {
 	Cell
-	Version  string        `json:"version"`  // of engine and server
-	Revision string        `json:"revision"` // of this project
+	Version  string        `json:"version"`  // the server's engine and version
+	Revision string        `json:"revision"` // resilver's Git revision
 	Seed     uint64        `json:"seed"`
-	Pause    time.Duration `json:"pause_ns"` // until what was killed was brought back
-	Time     time.Time     `json:"time"`     // after the kill
+	Pause    time.Duration `json:"pause_ns"` // how long after the kill the victim was restarted
+	Time     time.Time     `json:"time"`     // just after the kill
 	Outcome  Outcome       `json:"outcome"`
-	Error    string        `json:"error"` // why the rebuild ended, where it did not heal
-	// Served is how many seconds after the kill the replica was back in service,
-	// on old or new data, 0 where it was in service all the while; Healed when
-	// it replicated on its new data, with all tidied up.
-	Served float64  `json:"served_seconds"`
+	Error    string        `json:"error"` // the error of the interrupted rebuild, if it did not heal the node
+	// Served is the time from the kill until the replica served clients again, with old or new data. It is 0 if the
+	// replica stayed in service.
+	Served float64 `json:"served_seconds"`
+	// Healed is the time from the kill until the replica replicated with its new data and the cleanup was complete.
 	Healed float64  `json:"healed_seconds"`
-	Left   []string `json:"left"` // files and processes that should not be there
+	Left   []string `json:"left"` // files and processes that should have been removed
 	Passed bool     `json:"passed"`
-	Reason string   `json:"reason"` // why not
+	Reason string   `json:"reason"` // why the test case failed
 }
 
-// Append adds a result to the file, which is made where it is missing. What a
-// run that was killed left of a line goes first.
-func Append(file string, r *Result) (err error) {
-	line, err := json.Marshal(r)
+// Append adds a result to the results file, which it creates if necessary. It overwrites an incomplete last line, which
+// a killed run may have left.
+func Append(path string, result *Result) (err error) {
+	line, err := json.Marshal(result)
 	if err != nil {
 		return fmt.Errorf("write a result: %w", err)
 	}
-	f, err := os.OpenFile(file, os.O_RDWR|os.O_CREATE, 0o644)
+
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	// Both engines write to it.
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+	defer func() { err = errors.Join(err, file.Close()) }()
+
+	// The tests of both engines write to the same file.
+	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX); err != nil {
 		return fmt.Errorf("write a result: %w", err)
 	}
-	text, err := io.ReadAll(f)
+
+	text, err := io.ReadAll(file)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(append(line, '\n'), int64(bytes.LastIndexByte(text, '\n')+1))
+	_, err = file.WriteAt(append(line, '\n'), int64(len(completeLines(text))))
 	return err
 }
 
-// Load reads the results in the order in which they were written. No file: no
-// results. A last line without its end is that of a run that was killed, and
-// not a result.
-func Load(file string) ([]Result, error) {
-	text, err := os.ReadFile(file)
+// completeLines returns text up to and including its last newline.
+func completeLines(text []byte) []byte { return text[:bytes.LastIndexByte(text, '\n')+1] }
+
+// Load reads the results in the order in which they were written. A missing file has no results. An incomplete last
+// line is from a killed run, and is ignored.
+func Load(path string) ([]Result, error) {
+	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	var out []Result
-	for line := range bytes.Lines(text[:bytes.LastIndexByte(text, '\n')+1]) {
-		var r Result
-		if err := json.Unmarshal(line, &r); err != nil {
-			return nil, fmt.Errorf("read the results: %s:%d: %w", file, len(out)+1, err)
+
+	var results []Result
+	for line := range bytes.Lines(completeLines(text)) {
+		var result Result
+		if err := json.Unmarshal(line, &result); err != nil {
+			return nil, fmt.Errorf("read the results: %s:%d: %w", path, len(results)+1, err)
 		}
-		out = append(out, r)
+		results = append(results, result)
 	}
-	return out, nil
+	return results, nil
 }
 
-// FreshFirst puts cells that have no result of a revision before the others,
-// and returns how many these are.
-func FreshFirst(cells []Cell, results []Result, revision string) ([]Cell, int) {
-	done := map[Cell]bool{}
-	for _, r := range results {
-		done[r.Cell] = done[r.Cell] || r.Revision == revision
+// FreshFirst moves the cells that have no result for this revision to the front, and returns how many they are.
+func FreshFirst(cells []Cell, results []Result, revision string) (ordered []Cell, untestedCount int) {
+	hasResult := map[Cell]bool{}
+	for _, result := range results {
+		if result.Revision == revision {
+			hasResult[result.Cell] = true
+		}
 	}
-	var fresh, again []Cell
-	for _, c := range cells {
-		if done[c] {
-			again = append(again, c)
+
+	var untested, tested []Cell
+	for _, cell := range cells {
+		if hasResult[cell] {
+			tested = append(tested, cell)
 		} else {
-			fresh = append(fresh, c)
+			untested = append(untested, cell)
 		}
 	}
-	return append(fresh, again...), len(fresh)
+	return append(untested, tested...), len(untested)
 }
 
-// Model is what the last run of healing/rebuild/crash says of itself: there the healer
-// is real, and the servers are modelled.
+// Model summarizes the last run of the simulation in healing/rebuild/crash, which runs the real rebuild code against
+// simulated servers.
 type Model struct {
 	Time     time.Time `json:"time"`
 	Revision string    `json:"revision"`
 	Seed     uint64    `json:"seed"`
-	Cells    int       `json:"cells"`  // that ran, each disturbed at a failpoint
-	All      int       `json:"all"`    // that there are
-	Calls    int       `json:"calls"`  // disturbed right before or after a call, beside the cells
-	Points   int       `json:"points"` // failpoints
-	Orders   []string  `json:"orders"`
+	Cells    int       `json:"cells"`  // number of cases that ran with a fault at a failpoint
+	All      int       `json:"all"`    // number of such cases that are possible
+	Calls    int       `json:"calls"`  // number of additional cases, with a fault just before or after a call
+	Points   int       `json:"points"` // number of failpoints
+	Orders   []string  `json:"orders"` // the scenarios, such as rebuild or rollback
 	Layouts  []string  `json:"layouts"`
-	Blows    []string  `json:"blows"`
+	Blows    []string  `json:"blows"` // the kinds of injected fault
 	Seconds  float64   `json:"seconds"`
 	Failed   int       `json:"failed"`
 }
 
-// LoadModel reads it; no file: nil.
-func LoadModel(file string) (*Model, error) {
-	var m Model
-	if there, err := statedir.Load(file, &m); err != nil || !there {
+// LoadModel reads the summary that `make crash` wrote. It returns nil if the file does not exist.
+func LoadModel(path string) (*Model, error) {
+	var summary Model
+	if exists, err := statedir.Load(path, &summary); err != nil || !exists {
 		return nil, err
 	}
-	return &m, nil
+	return &summary, nil
 }

@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// milestone is one line of the story of a rebuild.
+// milestone is a stage in the healing of a replica. The demo prints one line for each.
 type milestone int
 
 const (
@@ -20,7 +20,7 @@ const (
 	faultDetected
 	faultConfirmed
 	leaseGranted
-	rowsRepaired // instead of the next three
+	rowsRepaired // a repair has this milestone instead of the next three
 	cloneStarted
 	cloneTested
 	cloneSwapped
@@ -31,17 +31,30 @@ func (m milestone) String() string {
 	return []string{"", "detected", "confirmed", "lease", "repaired", "cloning", "tested", "swapped", "replicating"}[m]
 }
 
-// snapshot is what a node's sidecar says at one moment; a part that could not
-// be had is nil.
+// appliesTo reports whether the milestone is part of the healing method in record. Without a record, it assumes a clone.
+func (m milestone) appliesTo(record *model.Record) bool {
+	switch m {
+	case rowsRepaired:
+		return isRepair(record)
+	case cloneStarted, cloneTested, cloneSwapped:
+		return !isRepair(record)
+	default:
+		return true
+	}
+}
+
+func isRepair(record *model.Record) bool { return record != nil && record.Method == model.MethodRepair }
+
+// snapshot is what a node's sidecar reports at one moment. A field is nil if it was unavailable.
 type snapshot struct {
 	self   *admin.NodeStatus
 	lease  *model.LeaseInfo
 	plan   *admin.Plan
-	record *model.Record // of the rebuild that the story is about
+	record *model.Record // the history record of the repair or rebuild that the demo is watching
 }
 
-// timeline tells the rebuild of one node, each milestone once and in order, also
-// those that went by between two looks.
+// timeline turns the snapshots of one node into events. It reports each milestone once and in order, including those
+// that the node passed between two snapshots.
 type timeline struct {
 	node         string
 	lastReported milestone
@@ -52,38 +65,37 @@ func newTimeline(node string) *timeline {
 	return &timeline{node: node, reachedAt: map[milestone]time.Time{}}
 }
 
-// event is a milestone with its words.
+// event is a milestone with its description.
 type event struct {
 	milestone milestone
 	text      string
 }
 
-// advance returns what is new.
-func (s *timeline) advance(now time.Time, snap snapshot) []event {
-	var lines []event
-	reached := s.latestMilestone(snap)
-	for m := s.lastReported + 1; m <= reached; m++ {
-		if m >= rowsRepaired && m < replicationResumed && (m == rowsRepaired) != isRepair(snap.record) {
-			continue
+// advance returns an event for each milestone that the node has reached since the previous snapshot.
+func (t *timeline) advance(now time.Time, snap snapshot) []event {
+	latest := t.latestMilestone(snap)
+
+	var events []event
+	for m := t.lastReported + 1; m <= latest; m++ {
+		if m.appliesTo(snap.record) {
+			t.reachedAt[m] = now
+			events = append(events, event{m, t.describe(m, snap)})
 		}
-		s.reachedAt[m] = now
-		lines = append(lines, event{m, s.describe(m, snap)})
 	}
-	s.lastReported = max(s.lastReported, reached)
-	return lines
+
+	t.lastReported = max(t.lastReported, latest)
+	return events
 }
 
-func isRepair(r *model.Record) bool { return r != nil && r.Method == model.MethodRepair }
-
-// latestMilestone is the last milestone that a snapshot proves.
-func (s *timeline) latestMilestone(snap snapshot) milestone {
+// latestMilestone returns the last milestone that the node has certainly reached, according to the snapshot.
+func (t *timeline) latestMilestone(snap snapshot) milestone {
 	if snap.record != nil && snap.record.Outcome == model.Healed {
 		return replicationResumed
 	}
 	if snap.self != nil && snap.self.Rebuild != nil {
 		return max(leaseGranted, milestoneByStep[snap.self.Rebuild.Step])
 	}
-	if snap.lease != nil && snap.lease.Holder == s.node {
+	if snap.lease != nil && snap.lease.Holder == t.node {
 		return leaseGranted
 	}
 	if snap.plan == nil || !snap.plan.Diagnosis.Class.NeedsRebuild() {
@@ -95,74 +107,86 @@ func (s *timeline) latestMilestone(snap snapshot) milestone {
 	return faultDetected
 }
 
-// milestoneByStep is what a rebuild in a step has behind it; in the steps that are not
-// named it has the lease.
+// milestoneByStep maps a rebuild's current step to the last milestone that it has reached. All other steps imply only
+// leaseGranted.
 var milestoneByStep = map[state.Step]milestone{
-	state.StepStage: cloneStarted, state.StepPrepare: cloneStarted, state.StepChown: cloneStarted, state.StepTestStart: cloneStarted,
-	state.StepStop: cloneTested, state.StepSwap: cloneTested,
-	state.StepStart: cloneSwapped, state.StepAttach: cloneSwapped, state.StepVerify: cloneSwapped,
+	state.StepStage:     cloneStarted,
+	state.StepPrepare:   cloneStarted,
+	state.StepChown:     cloneStarted,
+	state.StepTestStart: cloneStarted,
+	state.StepStop:      cloneTested,
+	state.StepSwap:      cloneTested,
+	state.StepStart:     cloneSwapped,
+	state.StepAttach:    cloneSwapped,
+	state.StepVerify:    cloneSwapped,
 }
 
-func (s *timeline) describe(m milestone, snap snapshot) string {
+// describe returns the sentence that the demo prints for a milestone.
+func (t *timeline) describe(m milestone, snap snapshot) string {
 	switch m {
 	case faultDetected:
-		if snap.plan == nil || !snap.plan.Diagnosis.Class.NeedsRebuild() { // it went by between two looks
-			return s.node + " is broken"
+		if snap.plan == nil || !snap.plan.Diagnosis.Class.NeedsRebuild() {
+			return t.node + " is broken" // no snapshot caught the diagnosis
 		}
-		d := snap.plan.Diagnosis
-		return fmt.Sprintf("%s is broken (%s): %s", s.node, d.Reason, shorten(errorPreamble.ReplaceAllString(d.Detail, ""), 96))
-	case faultConfirmed: // by which cure is not settled yet: a repair may turn into a copy
+		diagnosis := snap.plan.Diagnosis
+		detail := shorten(errorPreamble.ReplaceAllString(diagnosis.Detail, ""), 96)
+		return fmt.Sprintf("%s is broken (%s): %s", t.node, diagnosis.Reason, detail)
+	case faultConfirmed:
+		// The sentence names no method, because a repair may still turn into a full rebuild.
 		return "the fault persists and all safety checks pass"
 	case leaseGranted:
-		return "the cluster grants " + s.node + " the rebuild lease (one node at a time)"
+		return "the cluster grants " + t.node + " the rebuild lease (one node at a time)"
 	case rowsRepaired:
 		return "resilver restored the affected rows from " + snap.record.Repaired.From + "; no clone was needed"
 	case cloneStarted:
-		from := "a healthy node"
+		donor := "a healthy node"
 		if snap.self != nil && snap.self.Rebuild != nil {
-			from = cmp.Or(snap.self.Rebuild.Donor, from)
+			donor = cmp.Or(snap.self.Rebuild.Donor, donor)
 		}
-		return "resilver clones " + from + " into a staging directory; " + s.node + " keeps running"
+		return "resilver clones " + donor + " into a staging directory; " + t.node + " keeps running"
 	case cloneTested:
 		return "a temporary mysqld started on the clone and has the expected GTIDs"
 	case cloneSwapped:
 		return "resilver swapped in the clone and kept the old datadir"
 	case replicationResumed:
-		return s.node + " replicates from the primary again"
+		return t.node + " replicates from the primary again"
 	}
 	return ""
 }
 
-// errorPreamble is what MySQL says before it comes to the point.
+// errorPreamble matches the beginning of a MySQL replication error, up to the actual cause.
 var errorPreamble = regexp.MustCompile(`^.*(?:end_log_pos \d+; |from binary log: ')`)
 
-// minCloneEstimate is the size from which the server's estimate of a copy is one.
+// minCloneEstimate is the smallest total size, in bytes, that is a real estimate of a clone by the server.
 const minCloneEstimate = 1e6
 
-// formatProgressBar draws the progress of a copy; empty where there is none to draw.
-func formatProgressBar(p *state.Progress) string {
-	if p == nil || p.Step != state.StepStage || p.BytesTotal < minCloneEstimate {
+// formatProgressBar formats the progress of a clone. It returns "" if no clone is running, or if its size is unknown.
+func formatProgressBar(progress *state.Progress) string {
+	if progress == nil || progress.Step != state.StepStage || progress.BytesTotal < minCloneEstimate {
 		return ""
 	}
+
 	const width = 24
-	share := min(1, float64(p.Bytes)/float64(p.BytesTotal))
-	full := int(share * width)
-	text := fmt.Sprintf("[%s%s] %3.0f%%  %.0f of about %.0f MB", strings.Repeat("#", full), strings.Repeat(".", width-full),
-		share*100, megabytes(p.Bytes), megabytes(p.BytesTotal))
-	if p.Rate > 0 {
-		text += fmt.Sprintf("  %.0f MB/s", p.Rate/1e6)
+	fraction := min(1, float64(progress.Bytes)/float64(progress.BytesTotal))
+	filled := int(fraction * width)
+	text := fmt.Sprintf("[%s%s] %3.0f%%  %.0f of about %.0f MB", strings.Repeat("#", filled), strings.Repeat(".", width-filled),
+		fraction*100, megabytes(progress.Bytes), megabytes(progress.BytesTotal))
+
+	if progress.Rate > 0 {
+		text += fmt.Sprintf("  %.0f MB/s", progress.Rate/1e6)
 	}
-	if p.ETASeconds != nil {
-		text += fmt.Sprintf("  %.0f s left", *p.ETASeconds)
+	if progress.ETASeconds != nil {
+		text += fmt.Sprintf("  %.0f s left", *progress.ETASeconds)
 	}
 	return text
 }
 
-func megabytes(n int64) float64 { return float64(n) / 1e6 }
+func megabytes(bytes int64) float64 { return float64(bytes) / 1e6 }
 
-func shorten(text string, n int) string {
-	if len(text) <= n {
+// shorten truncates text at the last space within maxLen bytes, and appends an ellipsis. Shorter text is unchanged.
+func shorten(text string, maxLen int) string {
+	if len(text) <= maxLen {
 		return text
 	}
-	return text[:max(0, strings.LastIndexByte(text[:n], ' '))] + " ..."
+	return text[:max(0, strings.LastIndexByte(text[:maxLen], ' '))] + " ..."
 }

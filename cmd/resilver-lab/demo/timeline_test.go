@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-func brokenPlan(acts bool) *admin.Plan {
+func brokenPlan(wouldAct bool) *admin.Plan {
 	return &admin.Plan{
-		WouldAct: acts,
+		WouldAct: wouldAct,
 		Diagnosis: state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing",
 			Detail: "applier error 1032: Worker 1 failed executing transaction 'u:5' at source log binlog.000001, end_log_pos 8664; Can't find record in 'faults'"},
 		Guards: []model.Guard{{ID: "broken-long-enough", Verdict: model.Pass}},
@@ -31,19 +31,19 @@ func TestTimelineReportsEachMilestoneOnceAndInOrder(t *testing.T) {
 		want  string
 	}{
 		{"nothing is known", []snapshot{{}, {}}, ""},
-		{"a fault that no rebuild cures", []snapshot{{plan: &admin.Plan{Diagnosis: state.Diagnosis{Class: state.ClassCredential}}}}, ""},
+		{"a fault that a rebuild cannot fix", []snapshot{{plan: &admin.Plan{Diagnosis: state.Diagnosis{Class: state.ClassCredential}}}}, ""},
 		{"detected once", []snapshot{{plan: brokenPlan(false)}, {plan: brokenPlan(false)}}, "detected"},
-		{"a guard objects while another node has the lease", []snapshot{{plan: brokenPlan(false), lease: other}}, "detected"},
-		{"and none any more", []snapshot{{plan: brokenPlan(false), lease: other}, {plan: brokenPlan(true)}}, "detected confirmed"},
+		{"a safety check fails while another node has the lease", []snapshot{{plan: brokenPlan(false), lease: other}}, "detected"},
+		{"confirmed once the safety checks pass", []snapshot{{plan: brokenPlan(false), lease: other}, {plan: brokenPlan(true)}}, "detected confirmed"},
 		{"step by step", []snapshot{
 			{plan: brokenPlan(false)}, {plan: brokenPlan(true)}, {lease: mine}, {self: nodeInStep(state.StepPreflight), lease: mine},
 			{self: nodeInStep(state.StepStage)}, {self: nodeInStep(state.StepTestStart)}, {self: nodeInStep(state.StepStop)},
 			{self: nodeInStep(state.StepStart)}, {record: &model.Record{}},
 			{record: &model.Record{Outcome: model.Healed}},
 		}, "detected confirmed lease cloning tested swapped replicating"},
-		{"repaired, and not copied", []snapshot{{plan: brokenPlan(true)}, {self: nodeInStep(state.StepRepair)},
+		{"a repair has no clone milestones", []snapshot{{plan: brokenPlan(true)}, {self: nodeInStep(state.StepRepair)},
 			{record: &model.Record{Outcome: model.Healed, Method: "repair", Repaired: &model.RepairSummary{From: "db1"}}}}, "detected confirmed lease repaired replicating"},
-		{"what went by between two looks is told too", []snapshot{{plan: brokenPlan(false)}, {self: nodeInStep(state.StepVerify)}},
+		{"milestones between two snapshots are reported too", []snapshot{{plan: brokenPlan(false)}, {self: nodeInStep(state.StepVerify)}},
 			"detected confirmed lease cloning tested swapped"},
 		{"a rebuild that failed does not replicate", []snapshot{{self: nodeInStep(state.StepStage)}, {record: &model.Record{Outcome: model.Failed}}},
 			"detected confirmed lease cloning"},
@@ -93,8 +93,8 @@ func TestProgressBarAppearsOnlyWhileCloning(t *testing.T) {
 	}
 }
 
-// TestTimelineNamesNoMethodBeforeItIsKnown: whatever was seen or missed on the way, the story of a repair
-// names no copy and no donor, nor a diagnosis from after it.
+// TestTimelineNamesNoMethodBeforeItIsKnown checks the events up to the lease, whichever snapshots were missed. They
+// must not mention a clone or a donor, because a repair may follow, nor a diagnosis from after the repair.
 func TestTimelineNamesNoMethodBeforeItIsKnown(t *testing.T) {
 	lease := &model.LeaseInfo{Holder: "db2", Donor: "db3"}
 	for _, plan := range []*admin.Plan{nil, brokenPlan(false), brokenPlan(true), {Diagnosis: state.Diagnosis{Class: state.ClassHealthy}}} {
