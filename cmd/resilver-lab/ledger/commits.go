@@ -22,18 +22,18 @@ func (c Commit) Latency() time.Duration { return c.Acknowledged.Sub(c.Sent) }
 // Commits are acknowledged writes, in the order of their acknowledgement.
 type Commits []Commit
 
-func (all Commits) filter(keep func(Commit) bool) Commits {
-	return slices.DeleteFunc(slices.Clone(all), func(c Commit) bool { return !keep(c) })
+func (commits Commits) filter(keep func(Commit) bool) Commits {
+	return slices.DeleteFunc(slices.Clone(commits), func(c Commit) bool { return !keep(c) })
 }
 
 // By returns the commits that one server acknowledged.
-func (all Commits) By(node string) Commits {
-	return all.filter(func(c Commit) bool { return c.Node == node })
+func (commits Commits) By(node string) Commits {
+	return commits.filter(func(c Commit) bool { return c.Node == node })
 }
 
 // LongestLatency is the longest time that a client waited for one commit.
-func (all Commits) LongestLatency() (longest time.Duration) {
-	for _, c := range all {
+func (commits Commits) LongestLatency() (longest time.Duration) {
+	for _, c := range commits {
 		longest = max(longest, c.Latency())
 	}
 	return longest
@@ -41,24 +41,24 @@ func (all Commits) LongestLatency() (longest time.Duration) {
 
 // LongestGap is the write downtime: the longest time between two acknowledgements that ended after since. A gap that
 // has not ended does not count, so callers first wait for a new commit.
-func (all Commits) LongestGap(since time.Time) (longest time.Duration) {
-	for i := 1; i < len(all); i++ {
-		if all[i].Acknowledged.After(since) {
-			longest = max(longest, all[i].Acknowledged.Sub(all[i-1].Acknowledged))
+func (commits Commits) LongestGap(since time.Time) (longest time.Duration) {
+	for i := 1; i < len(commits); i++ {
+		if commits[i].Acknowledged.After(since) {
+			longest = max(longest, commits[i].Acknowledged.Sub(commits[i-1].Acknowledged))
 		}
 	}
 	return longest
 }
 
 // LongestSessionGap is the longest gap of any one session, even if the others committed meanwhile.
-func (all Commits) LongestSessionGap(since time.Time) (longest time.Duration) {
+func (commits Commits) LongestSessionGap(since time.Time) (longest time.Duration) {
 	sessions := map[uint64]Commits{}
-	for _, c := range all {
+	for _, c := range commits {
 		sessions[c.Session] = append(sessions[c.Session], c)
 	}
 
-	for _, commits := range sessions {
-		longest = max(longest, commits.LongestGap(since))
+	for _, sessionCommits := range sessions {
+		longest = max(longest, sessionCommits.LongestGap(since))
 	}
 	return longest
 }
@@ -66,25 +66,34 @@ func (all Commits) LongestSessionGap(since time.Time) (longest time.Duration) {
 // acknowledgementDelay is how late a client on a busy machine may notice an acknowledgement.
 const acknowledgementDelay = time.Second
 
-// OneWriter returns an error if two servers acknowledged writes at the same time: one server ran a
-// whole commit between two acknowledgements that another gave to one session.
-func (all Commits) OneWriter() error {
-	first, last := map[uint64]int{}, map[uint64]int{}
-	for i, c := range all {
-		if _, seen := first[c.Session]; !seen {
-			first[c.Session] = i
+// OneWriter returns an error if two servers acknowledged writes at the same time. That is the case if one server ran a
+// whole commit between the first and the last acknowledgement that another server gave to one session.
+func (commits Commits) OneWriter() error {
+	firstIndex := map[uint64]int{} // by session
+	lastIndex := map[uint64]int{}
+	for i, c := range commits {
+		if _, seen := firstIndex[c.Session]; !seen {
+			firstIndex[c.Session] = i
 		}
-		last[c.Session] = i
+		lastIndex[c.Session] = i
 	}
 
-	for session, i := range first {
-		begin, end := all[i], all[last[session]]
-		for _, other := range all[i:last[session]] {
-			before := other.Acknowledged.Before(end.Sent) || end.Acknowledged.Sub(other.Acknowledged) > acknowledgementDelay
-			if other.Node != begin.Node && other.Sent.After(begin.Acknowledged) && before {
-				return errors.New(begin.Node + " and " + other.Node + " both acknowledged writes at " + other.Acknowledged.UTC().Format(time.RFC3339Nano))
+	for session, i := range firstIndex {
+		first, last := commits[i], commits[lastIndex[session]]
+		for _, other := range commits[i:lastIndex[session]] {
+			if other.Node != first.Node && other.ranBetween(first, last) {
+				at := other.Acknowledged.UTC().Format(time.RFC3339Nano)
+				return errors.New(first.Node + " and " + other.Node + " both acknowledged writes at " + at)
 			}
 		}
 	}
 	return nil
+}
+
+// ranBetween reports whether c was sent after first was acknowledged, and was certainly acknowledged before last. It
+// allows for a client that noticed the acknowledgement of last up to acknowledgementDelay late.
+func (c Commit) ranBetween(first, last Commit) bool {
+	startedAfterFirst := c.Sent.After(first.Acknowledged)
+	endedBeforeLast := c.Acknowledged.Before(last.Sent) || last.Acknowledged.Sub(c.Acknowledged) > acknowledgementDelay
+	return startedAfterFirst && endedBeforeLast
 }

@@ -14,11 +14,11 @@ func TestOverlappingWritersAreDetected(t *testing.T) {
 		commits Commits
 		overlap bool
 	}{
-		"a failover":                 {Commits{commitAt("db1", 1, 0, 5), commitAt("db1", 1, 10, 15), commitAt("db2", 2, 9000, 9005)}, false},
-		"there and back":             {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 100, 105), commitAt("db1", 3, 200, 205)}, false},
-		"a client that noticed late": {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 50, 55), commitAt("db1", 1, 10, 90)}, false},
-		"interleaved":                {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 10, 15), commitAt("db1", 1, 20, 25)}, true},
-		"an OK after the failover":   {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 9000, 9005), commitAt("db1", 1, 10, 12000)}, true},
+		"a failover":                                      {Commits{commitAt("db1", 1, 0, 5), commitAt("db1", 1, 10, 15), commitAt("db2", 2, 9000, 9005)}, false},
+		"a switchover and a switchover back":              {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 100, 105), commitAt("db1", 3, 200, 205)}, false},
+		"a client receives its acknowledgement late":      {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 50, 55), commitAt("db1", 1, 10, 90)}, false},
+		"two servers acknowledge alternately":             {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 10, 15), commitAt("db1", 1, 20, 25)}, true},
+		"the old primary acknowledges after the failover": {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 9000, 9005), commitAt("db1", 1, 10, 12000)}, true},
 	} {
 		if err := c.commits.OneWriter(); (err != nil) != c.overlap {
 			t.Errorf("%s: %v", name, err)

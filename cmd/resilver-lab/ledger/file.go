@@ -23,9 +23,9 @@ func Append(file io.Writer, c Commit) error {
 }
 
 // WriteFile replaces a file's commits. It writes in place, because a client may have the file open for appending.
-func WriteFile(path string, all Commits) error {
+func WriteFile(path string, commits Commits) error {
 	var text bytes.Buffer
-	for _, c := range all {
+	for _, c := range commits {
 		fmt.Fprintf(&text, lineFormat, c.ID, c.Checksum)
 	}
 	return os.WriteFile(path, text.Bytes(), 0o644)
@@ -39,7 +39,7 @@ func ReadFile(path string) (Commits, error) {
 		return nil, fmt.Errorf("read the record of acknowledged rows: %w", err)
 	}
 
-	var all Commits
+	var commits Commits
 	position := map[uint64]int{}
 	for line := range strings.Lines(string(text)) {
 		var c Commit
@@ -48,11 +48,11 @@ func ReadFile(path string) (Commits, error) {
 		}
 
 		if i, reused := position[c.ID]; reused {
-			all[i] = c
+			commits[i] = c
 			continue
 		}
-		position[c.ID] = len(all)
-		all = append(all, c)
+		position[c.ID] = len(commits)
+		commits = append(commits, c)
 	}
-	return all, nil
+	return commits, nil
 }

@@ -46,7 +46,7 @@ func (l *Ledger) Begin() Commit {
 	return Commit{ID: l.lastID.Add(1), Sent: time.Now()}
 }
 
-// Record notes the result of a write's whole transaction, including its commit.
+// Record stores the result of a write's whole transaction, including its commit.
 func (l *Ledger) Record(write Commit, err error) Outcome {
 	outcome := classifyOutcome(err)
 
@@ -59,16 +59,28 @@ func (l *Ledger) Record(write Commit, err error) Outcome {
 		write.Acknowledged = now
 		l.commits = append(l.commits, write)
 	} else {
-		l.failures = append(l.failures, Failure{At: now, Session: write.Session, Outcome: outcome, Err: err})
+		l.failures = append(l.failures, Failure{
+			At:      now,
+			Session: write.Session,
+			Outcome: outcome,
+			Err:     err,
+		})
 	}
 	return outcome
 }
 
-// RecordLoginFailure notes that a client could not connect, and therefore sent no write.
+// RecordLoginFailure records that a client could not connect, and therefore sent no write.
 func (l *Ledger) RecordLoginFailure(session uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failures = append(l.failures, Failure{At: time.Now(), Session: session, Connecting: true, Outcome: Failed, Err: err})
+
+	l.failures = append(l.failures, Failure{
+		At:         time.Now(),
+		Session:    session,
+		Connecting: true,
+		Outcome:    Failed,
+		Err:        err,
+	})
 }
 
 // Commits returns a copy of what has been acknowledged so far.
@@ -85,7 +97,7 @@ func (l *Ledger) Failures(since time.Time) []Failure {
 	return slices.DeleteFunc(slices.Clone(l.failures), func(f Failure) bool { return !f.At.After(since) })
 }
 
-// Totals copies no list, so it is cheap enough for polling.
+// Totals counts the commits and errors so far. It copies no list, so it is cheap enough for polling.
 func (l *Ledger) Totals() Totals {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -37,12 +37,12 @@ func classifyOutcome(err error) Outcome {
 		return Acknowledged
 	}
 
-	serverErr, answered := errors.AsType[*mysql.MySQLError](err)
-	rejected := answered && slices.Contains(rejectionErrors, serverErr.Number)
+	serverErr, isServerErr := errors.AsType[*mysql.MySQLError](err)
+	rejected := isServerErr && slices.Contains(rejectionErrors, serverErr.Number)
 
 	// A driver may return ErrBadConn only if the server cannot have run the statement.
 	netErr, isNetErr := errors.AsType[*net.OpError](err)
-	neverSent := errors.Is(err, driver.ErrBadConn) || isNetErr && netErr.Op == "dial"
+	neverSent := errors.Is(err, driver.ErrBadConn) || (isNetErr && netErr.Op == "dial")
 
 	if rejected || neverSent {
 		return Failed

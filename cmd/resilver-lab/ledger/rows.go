@@ -13,16 +13,16 @@ import (
 type Rows map[uint64]uint32
 
 // Missing returns the commits whose rows a server lacks.
-func (all Commits) Missing(present Rows) Commits {
-	return all.filter(func(c Commit) bool {
+func (commits Commits) Missing(present Rows) Commits {
+	return commits.filter(func(c Commit) bool {
 		_, found := present[c.ID]
 		return !found
 	})
 }
 
 // Changed returns the commits whose rows a server has with another checksum.
-func (all Commits) Changed(present Rows) Commits {
-	return all.filter(func(c Commit) bool {
+func (commits Commits) Changed(present Rows) Commits {
+	return commits.filter(func(c Commit) bool {
 		checksum, found := present[c.ID]
 		return found && checksum != c.Checksum
 	})

@@ -27,7 +27,7 @@ func StartWriter(ctx context.Context, pause time.Duration, statement func(id uin
 	for _, pool := range pools {
 		w.running.Go(func() {
 			for retry.Wait(ctx, pause) == nil {
-				_ = w.Insert(ctx, pool) // the ledger has the error
+				_ = w.Insert(ctx, pool) // Insert records the error in the ledger
 			}
 		})
 	}
@@ -42,7 +42,7 @@ func (w *Writer) Insert(ctx context.Context, conn Conn) error {
 	return err
 }
 
-// Stop ends the clients and waits for them. It may be called twice.
+// Stop cancels the clients and waits for them. It may be called twice.
 func (w *Writer) Stop() {
 	w.cancel()
 	w.running.Wait()

@@ -7,16 +7,16 @@ import (
 	"text/tabwriter"
 )
 
-// Missing stands in a cell that has no value.
+// Missing is the placeholder for a cell that has no value.
 const Missing = "–"
 
-// Table is rows of cells. The first row is its head.
+// Table is a list of rows of cells. The first row is the header.
 type Table [][]string
 
 // Add appends a row.
 func (t *Table) Add(cells ...string) { *t = append(*t, cells) }
 
-// Markdown is the table for a page; each line has its end.
+// Markdown formats the table as Markdown. Every line ends with a newline.
 func (t Table) Markdown() string {
 	var text strings.Builder
 	for i, row := range t {
@@ -24,19 +24,21 @@ func (t Table) Markdown() string {
 			text.WriteString(strings.TrimSpace("| "+strings.ReplaceAll(cell, "|", `\|`)) + " ")
 		}
 		text.WriteString("|\n")
-		if i == 0 {
+
+		if i == 0 { // underline the header
 			text.WriteString(strings.Repeat("|---", len(row)) + "|\n")
 		}
 	}
 	return text.String()
 }
 
-// Text is the table for a terminal, with its columns aligned.
+// Text formats the table for a terminal, with aligned columns.
 func (t Table) Text() string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	for _, row := range t {
-		_, _ = w.Write([]byte(strings.TrimRight(strings.Join(row, "\t"), "\t") + "\n")) // to memory
+		line := strings.TrimRight(strings.Join(row, "\t"), "\t") + "\n"
+		_, _ = w.Write([]byte(line)) // writing to a strings.Builder cannot fail
 	}
 	_ = w.Flush()
 	return text.String()

@@ -9,7 +9,6 @@ func sampleTable() Table {
 	return t
 }
 
-// TestMarkdownEscapesPipesInCells: a bar within a cell does not end it.
 func TestMarkdownEscapesPipesInCells(t *testing.T) {
 	want := "| Copy | median | |\n|---|---|---|\n| a \\| b | 1.20 × | met |\n| c | – | not measured |\n"
 	if got := sampleTable().Markdown(); got != want {
@@ -17,7 +16,6 @@ func TestMarkdownEscapesPipesInCells(t *testing.T) {
 	}
 }
 
-// TestTextAlignsByCharactersWithoutTrailingSpaces: columns are aligned by letters, not by bytes, and no line ends in spaces.
 func TestTextAlignsByCharactersWithoutTrailingSpaces(t *testing.T) {
 	want := "Copy    median\na | b   1.20 ×   met\nc       –        not measured\n"
 	if got := sampleTable().Text(); got != want {

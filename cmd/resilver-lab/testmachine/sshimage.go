@@ -5,24 +5,23 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 )
 
 var sshImageLock sync.Mutex
 
-// SSHImage returns the image of a system, as [Image] does, with an SSH server, sudo and other tools of a server added.
-// It is derived from that image, which is quicker than another debootstrap.
-func SSHImage(ctx context.Context, of string, log func(format string, args ...any)) (string, error) {
-	base, err := Image(ctx, of, log)
+// SSHImage is like [Image], but adds an SSH server, sudo and other usual server tools. It extends the image from
+// [Image], which is faster than running debootstrap again.
+func SSHImage(ctx context.Context, system string, log func(format string, args ...any)) (string, error) {
+	base, err := Image(ctx, system, log)
 	if err != nil {
 		return "", err
 	}
 
 	sshImageLock.Lock()
 	defer sshImageLock.Unlock()
-	name := base + "-ssh2" // the number grows when the packages change
-	if out, err := run(ctx, "docker", "images", "-q", name); err != nil || strings.TrimSpace(out) != "" {
+	name := base + "-ssh2" // increase the number when the packages change
+	if exists, err := imageExists(ctx, name); err != nil || exists {
 		return name, err
 	}
 
@@ -37,8 +36,8 @@ func SSHImage(ctx context.Context, of string, log func(format string, args ...an
 		return "", err
 	}
 
-	suite := imageSpecs[of].suite
-	if imageSpecs[of].sidPackage != "" { // its libraries are already those of the next release
+	suite := imageSpecs[system].suite
+	if imageSpecs[system].sidPackage != "" { // its libraries are already those of the next release
 		suite = "sid"
 	}
 	if err := installSSHServer(ctx, root, suite); err != nil {
@@ -57,7 +56,8 @@ docker export "$id" | tar -C "$2" --numeric-owner -x; chmod 755 "$2"`
 	return nil
 }
 
-// installSSHServer installs the packages without starting their services.
+// installSSHServer installs an SSH server and other usual server tools into the directory root, without starting their
+// services.
 func installSSHServer(ctx context.Context, root, suite string) error {
 	// docker export leaves these files empty.
 	if out, err := run(ctx, "cp", "/etc/resolv.conf", "/etc/hosts", filepath.Join(root, "etc")); err != nil {

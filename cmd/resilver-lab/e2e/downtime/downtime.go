@@ -19,31 +19,31 @@ import (
 )
 
 const (
-	// clientsPerServer clients try to write to each server. Only those of the primary succeed.
+	// clientsPerServer is the number of clients that try to write to each server. Only those of the primary succeed.
 	clientsPerServer = 4
 	writeInterval    = 20 * time.Millisecond
 	writeTimeout     = 3 * time.Minute
 
-	// noiseAllowance is added to the limit. The servers of a test share a few cores, and one that starts or stops delays the
-	// commits of the others.
+	// noiseAllowance is added to the limit on write downtime. The servers of a test share a few cores, and
+	// one that starts or stops delays the commits of the others.
 	noiseAllowance = 750 * time.Millisecond
 )
 
-// Clients write to whichever server accepts it, and remember what was acknowledged and when.
+// Clients write to whichever server accepts writes, and record which rows were acknowledged and when.
 type Clients struct {
 	t       *testing.T
 	servers map[string]*sql.DB
 	writer  *ledger.Writer
 
-	switchoverDowntime time.Duration // see Calibrate
+	switchoverDowntime time.Duration // the median that Calibrate has measured
 }
 
-// Start creates a table and an account that cannot bypass read_only, and starts the clients. administer runs
+// Start creates a table and an account that cannot bypass read_only, and starts the clients. runOnPrimary runs SQL
 // statements on the primary. address returns a node's current IP address.
-func Start(t *testing.T, nodes []string, address func(node string) string, administer func(statements string)) *Clients {
+func Start(t *testing.T, nodes []string, address func(node string) string, runOnPrimary func(statements string)) *Clients {
 	t.Helper()
 	password := rand.Text()
-	administer("CREATE DATABASE downtime; CREATE TABLE downtime.writes (id BIGINT PRIMARY KEY); " +
+	runOnPrimary("CREATE DATABASE downtime; CREATE TABLE downtime.writes (id BIGINT PRIMARY KEY); " +
 		"CREATE USER downtime@'%' IDENTIFIED BY '" + password + "'; GRANT SELECT, INSERT ON downtime.* TO downtime@'%'")
 
 	c := &Clients{t: t, servers: map[string]*sql.DB{}}
@@ -62,15 +62,20 @@ func Start(t *testing.T, nodes []string, address func(node string) string, admin
 	return c
 }
 
+// openPool returns a connection pool for the clients of one server. It calls address for each new connection, because
+// the server's address may change.
 func openPool(t *testing.T, password string, address func() string) *sql.DB {
 	t.Helper()
 	cfg := mysql.NewConfig()
-	cfg.User, cfg.Passwd = "downtime", password
-	cfg.Timeout, cfg.ReadTimeout = time.Second, 30*time.Second
+	cfg.User = "downtime"
+	cfg.Passwd = password
+	cfg.Timeout = time.Second
+	cfg.ReadTimeout = 30 * time.Second
 	cfg.Logger = &mysql.NopLogger{}
 	cfg.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(address(), "3306"))
 	}
+
 	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +89,7 @@ func openPool(t *testing.T, password string, address func() string) *sql.DB {
 
 func (c *Clients) acknowledgedCount() int { return c.writer.Totals().Acknowledged }
 
-// AwaitWrites waits until further rows are acknowledged.
+// AwaitWrites waits until 100 more rows are acknowledged.
 func (c *Clients) AwaitWrites() {
 	c.t.Helper()
 	want := c.acknowledgedCount() + 100
@@ -99,31 +104,34 @@ func (c *Clients) AwaitWrites() {
 	}
 }
 
-// Measure returns the longest time without an acknowledged write, from before the action until writes run again.
+// Measure runs action and returns the write downtime: the longest time without an acknowledged write, from before the
+// action until writes succeed again.
 func (c *Clients) Measure(action func()) time.Duration {
 	c.t.Helper()
 	c.AwaitWrites()
-	began := time.Now()
+	start := time.Now()
 	action()
 	c.AwaitWrites()
 
-	return c.writer.Commits().LongestGap(began)
+	return c.writer.Commits().LongestGap(start)
 }
 
-// Calibrate measures three switchovers. Their median is the basis of [Clients.Expect].
-func (c *Clients) Calibrate(switchover, settle func()) {
+// Calibrate measures the write downtime of three switchovers. Their median determines the limit for other actions.
+func (c *Clients) Calibrate(switchover, waitUntilSettled func()) {
 	c.t.Helper()
-	var all []time.Duration
+	var downtimes []time.Duration
 	for range 3 {
-		all = append(all, c.Measure(switchover).Round(time.Millisecond))
-		settle()
+		downtimes = append(downtimes, c.Measure(switchover).Round(time.Millisecond))
+		waitUntilSettled()
 	}
-	slices.Sort(all)
-	c.switchoverDowntime = all[1]
-	c.t.Logf("write downtime of resilver switch: %v", all)
+
+	slices.Sort(downtimes)
+	c.switchoverDowntime = downtimes[1]
+	c.t.Logf("write downtime of resilver switch: %v", downtimes)
 }
 
-// Expect requires that an action stops writes for no longer than two switchovers, plus noise.
+// Expect fails the test if action stops writes for longer than two switchovers plus noiseAllowance. Call
+// [Clients.Calibrate] first.
 func (c *Clients) Expect(name string, action func()) {
 	c.t.Helper()
 	got := c.Measure(action).Round(time.Millisecond)
@@ -149,6 +157,7 @@ func (c *Clients) CheckNoLoss() {
 	c.t.Logf("checked %d acknowledged rows on %d servers", c.acknowledgedCount(), len(c.servers))
 }
 
+// checkRows returns an error if a server lacks an acknowledged row.
 func (c *Clients) checkRows(db *sql.DB) error {
 	rows, err := ledger.QueryRows(c.t.Context(), db, "SELECT id FROM downtime.writes")
 	if err != nil {

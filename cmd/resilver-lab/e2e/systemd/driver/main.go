@@ -1,5 +1,5 @@
-// Command driver lets a test call healing/node/service inside a test machine. It performs one operation on a
-// systemd unit and prints the result as JSON. It may import the product, which never imports it.
+// Command driver lets a test call healing/node/service inside a test machine. It performs the operations on its
+// command line on a systemd unit, and prints the result as JSON. It may import the product, which never imports it.
 package main
 
 import (
@@ -16,101 +16,140 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Result is what came of it.
-type Result struct {
-	Status  service.Status
-	Person  string
-	Error   string
-	Refused bool // ErrRefused
-	Other   bool // ErrOtherProcess
-	Seconds float64
+// result is printed as JSON. The tests in the parent directory decode it by these keys.
+type result struct {
+	Status service.Status
+	// OperatorAction describes what an operator is doing to the unit, if anything.
+	OperatorAction string `json:"Person"`
+	Error          string
+	IsRefused      bool `json:"Refused"` // the error is service.ErrRefused
+	IsOtherProcess bool `json:"Other"`   // the error is service.ErrOtherProcess
+	Seconds        float64
+}
+
+// driver holds what the operations act on, and their result.
+type driver struct {
+	systemd  *service.Systemd
+	locator  service.ProcessLocator
+	stateDir string
+	result   result
 }
 
 func main() {
-	var unit, state string
-	var id service.ProcessLocator
-	flag.StringVar(&unit, "unit", "mysql.service", "")
-	flag.StringVar(&state, "state", "/var/lib/resilver", "")
-	flag.StringVar(&id.Datadir, "datadir", "/var/lib/mysql", "")
-	flag.StringVar(&id.Socket, "socket", "/run/mysqld/mysqld.sock", "")
-	flag.StringVar(&id.PIDFile, "pid-file", "/run/mysqld/mysqld.pid", "")
+	var d driver
+	unit := flag.String("unit", "mysql.service", "")
+	flag.StringVar(&d.stateDir, "state", "/var/lib/resilver", "")
+	flag.StringVar(&d.locator.Datadir, "datadir", "/var/lib/mysql", "")
+	flag.StringVar(&d.locator.Socket, "socket", "/run/mysqld/mysqld.sock", "")
+	flag.StringVar(&d.locator.PIDFile, "pid-file", "/run/mysqld/mysqld.pid", "")
 	flag.Parse()
+
 	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	s, err := service.NewSystemd(service.SystemdOptions{Unit: unit, HoldFile: service.HoldPath(state), Logger: logger})
+	systemd, err := service.NewSystemd(service.SystemdOptions{
+		Unit:     *unit,
+		HoldFile: service.HoldPath(d.stateDir),
+		Logger:   logger,
+	})
 	if err != nil {
 		logger.Error("driver", "error", err)
 		os.Exit(2)
 	}
+	d.systemd = systemd
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	var r Result
-	begun := time.Now()
-	for _, word := range flag.Args() {
-		if err = runOperation(ctx, s, id, state, word, &r); err != nil {
-			break
-		}
-	}
-	r.Seconds = time.Since(begun).Seconds()
-	if err != nil {
-		r.Error, r.Refused, r.Other = err.Error(), errors.Is(err, service.ErrRefused), errors.Is(err, service.ErrOtherProcess)
-	}
-	if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
+	d.runOperations(ctx, flag.Args())
+
+	if err := json.NewEncoder(os.Stdout).Encode(d.result); err != nil {
 		os.Exit(2)
 	}
 }
 
-func runOperation(ctx context.Context, s *service.Systemd, id service.ProcessLocator, state, word string, r *Result) (err error) {
-	switch word {
-	case "check":
-		return s.Check(ctx)
-	case "status":
-		r.Status, err = s.Status(ctx)
-		return err
-	case "person":
-		_, r.Person, err = s.OperatorActive(ctx)
-		return err
-	case "hold":
-		return s.InhibitStart(ctx)
-	case "start":
-		return s.Start(ctx)
-	case "kill", "shutdown":
-		p, err := waitForMysqld(ctx, s, id)
-		if err != nil {
-			return err
+// runOperations runs the operations in order until one fails, and stores their duration and error in d.result.
+func (d *driver) runOperations(ctx context.Context, operations []string) {
+	start := time.Now()
+	for _, operation := range operations {
+		if err := d.runOperation(ctx, operation); err != nil {
+			d.result.Error = err.Error()
+			d.result.IsRefused = errors.Is(err, service.ErrRefused)
+			d.result.IsOtherProcess = errors.Is(err, service.ErrOtherProcess)
+			break
 		}
-		defer p.Close()
-		return s.Stop(ctx, p, service.StopMode(word))
-	case "prove": // guard staging-place: the exchange works from here
-		place, err := datadir.StagingAreaFor(id.Datadir, "")
-		if err == nil {
-			err = place.VerifyExchange()
-		}
-		return err
-	case "lock": // as a running sidecar
-		_, err := statedir.Lock(state, 0)
-		if err == nil {
-			time.Sleep(time.Hour)
-		}
-		return err
 	}
-	return errors.New("unknown command " + word)
+	d.result.Seconds = time.Since(start).Seconds()
 }
 
-// waitForMysqld waits for what identifies a server that has just been started.
-func waitForMysqld(ctx context.Context, s *service.Systemd, id service.ProcessLocator) (*service.Process, error) {
+// runOperation runs one operation from the command line. Queries store their answer in d.result.
+func (d *driver) runOperation(ctx context.Context, operation string) (err error) {
+	switch operation {
+	case "check":
+		return d.systemd.Check(ctx)
+	case "status":
+		d.result.Status, err = d.systemd.Status(ctx)
+		return err
+	case "person":
+		_, d.result.OperatorAction, err = d.systemd.OperatorActive(ctx)
+		return err
+	case "hold":
+		return d.systemd.InhibitStart(ctx)
+	case "start":
+		return d.systemd.Start(ctx)
+	case "kill", "shutdown":
+		return d.stopMysqld(ctx, service.StopMode(operation))
+	case "prove":
+		return d.verifyExchange()
+	case "lock":
+		return d.holdStateLock()
+	}
+	return errors.New("unknown command " + operation)
+}
+
+func (d *driver) stopMysqld(ctx context.Context, mode service.StopMode) error {
+	process, err := d.waitForMysqld(ctx)
+	if err != nil {
+		return err
+	}
+	defer process.Close()
+	return d.systemd.Stop(ctx, process, mode)
+}
+
+// verifyExchange tests that this process can exchange directories in the datadir's staging area, as the safety check
+// staging-place does.
+func (d *driver) verifyExchange() error {
+	area, err := datadir.StagingAreaFor(d.locator.Datadir, "")
+	if err != nil {
+		return err
+	}
+	return area.VerifyExchange()
+}
+
+// holdStateLock imitates a running sidecar by locking the state directory for an hour.
+func (d *driver) holdStateLock() error {
+	if _, err := statedir.Lock(d.stateDir, 0); err != nil {
+		return err
+	}
+	time.Sleep(time.Hour)
+	return nil
+}
+
+// waitForMysqld returns the mysqld process. It retries while the unit is running, because a server that has just
+// started cannot be identified yet.
+func (d *driver) waitForMysqld(ctx context.Context) (*service.Process, error) {
 	for {
-		p, err := service.FindProcess(ctx, id)
-		if err == nil {
-			return p, nil
+		process, findErr := service.FindProcess(ctx, d.locator)
+		if findErr == nil {
+			return process, nil
 		}
-		st, asked := s.Status(ctx)
-		if asked == nil && st.PID != 0 {
-			if p, booting := service.FindBooting(st.PID, id.Datadir, id.Datadir); booting == nil {
-				return p, nil
+
+		status, statusErr := d.systemd.Status(ctx)
+		if statusErr == nil && status.PID != 0 {
+			if booting, err := service.FindBooting(status.PID, d.locator.Datadir, d.locator.Datadir); err == nil {
+				return booting, nil
 			}
 		}
-		if asked != nil || !st.Running || ctx.Err() != nil {
-			return nil, errors.Join(err, asked)
+
+		if statusErr != nil || !status.Running || ctx.Err() != nil {
+			return nil, errors.Join(findErr, statusErr)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
