@@ -12,7 +12,7 @@ import (
 	"resilver/cmd/resilver-lab/bench"
 )
 
-// writeResultsFile is a file of results as -o json prints them.
+// writeResultsFile writes a result with one goal, in the format of -o json, and returns the file's path.
 func writeResultsFile(t *testing.T, met bool) string {
 	t.Helper()
 	text, err := json.Marshal([]*bench.Result{{Engine: "mysql", Server: "mysql 9", Command: "resilver-lab bench",
@@ -39,8 +39,7 @@ func runBench(args ...string) (string, error) {
 	return out.String(), err
 }
 
-// TestMissedGoalFailsOnlyWithStrict: a goal that is not met is told, and fails the command only where
-// that was asked for.
+// TestMissedGoalFailsOnlyWithStrict also checks that a missed goal is printed without --strict.
 func TestMissedGoalFailsOnlyWithStrict(t *testing.T) {
 	missed, met := writeResultsFile(t, false), writeResultsFile(t, true)
 	out, err := runBench("--from", missed)

@@ -18,8 +18,8 @@ func breakCmd(dir *string) *cobra.Command {
 		Use:   "break NODE FAULT",
 		Short: "Inject a replication fault on a replica",
 		Args:  cobra.ExactArgs(2),
-		RunE: withNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, args []string) error {
-			return c.Break(ctx, n, args[1])
+		RunE: withNode(dir, func(ctx context.Context, cluster *lab.Cluster, node *lab.Node, args []string) error {
+			return cluster.Break(ctx, node, args[1])
 		}),
 	}
 }
@@ -29,8 +29,8 @@ func repairCmd(dir *string) *cobra.Command {
 		Use:   "repair NODE",
 		Short: "Force replication to resume by skipping failed transactions (data may differ afterwards)",
 		Args:  cobra.ExactArgs(1),
-		RunE: withNode(dir, func(ctx context.Context, c *lab.Cluster, n *lab.Node, _ []string) error {
-			return c.Resume(ctx, n)
+		RunE: withNode(dir, func(ctx context.Context, cluster *lab.Cluster, node *lab.Node, _ []string) error {
+			return cluster.Resume(ctx, node)
 		}),
 	}
 }
@@ -42,8 +42,8 @@ func faultsCmd() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list table.Table
-			for _, f := range lab.Faults() {
-				list.Add(f.Name, cmp.Or(f.Only, "both"), f.Summary)
+			for _, fault := range lab.Faults() {
+				list.Add(fault.Name, cmp.Or(fault.Only, "both"), fault.Summary)
 			}
 			_, err := fmt.Fprint(cmd.OutOrStdout(), list.Text())
 			return err
@@ -52,22 +52,24 @@ func faultsCmd() *cobra.Command {
 }
 
 func failoverCmd(dir *string) *cobra.Command {
-	bring := withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
-		did, err := c.Failover(cmd.Context(), args[0])
+	reproduce := withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, args []string) error {
+		description, err := cluster.Failover(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
-		cmd.Println(did)
+		cmd.Println(description)
 		return nil
 	})
+
 	return &cobra.Command{
 		Use:   "failover [STATE]",
 		Short: "Reproduce an incomplete external failover, or list the available states",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return bring(cmd, args)
+				return reproduce(cmd, args)
 			}
+
 			var list table.Table
 			for _, state := range lab.FailoverStates() {
 				list.Add(state.Name, state.Summary)
@@ -89,8 +91,8 @@ func killCmd(dir *string) *cobra.Command {
 			}
 			return nil
 		}),
-		RunE: withNode(dir, func(ctx context.Context, _ *lab.Cluster, n *lab.Node, args []string) error {
-			return n.Kill(ctx, lab.Program(args[1]))
+		RunE: withNode(dir, func(ctx context.Context, _ *lab.Cluster, node *lab.Node, args []string) error {
+			return node.Kill(ctx, lab.Program(args[1]))
 		}),
 	}
 }
@@ -101,28 +103,30 @@ func cutCmd(dir *string) *cobra.Command {
 		Use:   "cut NODE [NODE]",
 		Short: "Partition two nodes from each other, or isolate one node (needs up --hosts)",
 		Args:  cobra.RangeArgs(1, 2),
-		RunE: withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
+		RunE: withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, args []string) error {
 			var nodes []*lab.Node
 			for _, name := range args {
-				n, err := c.Named(name)
+				node, err := cluster.Named(name)
 				if err != nil {
 					return usageError{err}
 				}
-				nodes = append(nodes, n)
+				nodes = append(nodes, node)
 			}
+
 			switch {
 			case len(nodes) == 1 && oneWay:
 				return usageError{errors.New("--one-way requires two nodes: the sender and the recipient")}
 			case len(nodes) == 1:
-				return c.CutOff(cmd.Context(), nodes[0])
+				return cluster.CutOff(cmd.Context(), nodes[0])
 			case nodes[0] == nodes[1]:
 				return usageError{errors.New("specify two different nodes")}
 			case oneWay:
-				return c.CutOneWay(cmd.Context(), nodes[0], nodes[1])
+				return cluster.CutOneWay(cmd.Context(), nodes[0], nodes[1])
 			}
-			return c.Cut(cmd.Context(), nodes[0], nodes[1])
+			return cluster.Cut(cmd.Context(), nodes[0], nodes[1])
 		}),
 	}
+
 	cmd.Flags().BoolVar(&oneWay, "one-way", false, "drop only packets from the first node to the second")
 	return cmd
 }
@@ -132,6 +136,8 @@ func mendCmd(dir *string) *cobra.Command {
 		Use:   "mend",
 		Short: "Remove all network partitions",
 		Args:  cobra.NoArgs,
-		RunE:  withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error { return c.RestoreNetwork(cmd.Context()) }),
+		RunE: withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, _ []string) error {
+			return cluster.RestoreNetwork(cmd.Context())
+		}),
 	}
 }

@@ -7,9 +7,9 @@
 // The packages below it test and measure the product. They may import the product, which never imports them:
 //   - lab: clusters of real servers, with load and fault injection
 //   - demo: the scenario of `make demo`
-//   - bench: benchmarks of what healing costs
+//   - bench: benchmarks of healing, switchover and failover
 //   - chaos: the crash matrix and its results
-//   - testmachine: containers with systemd, for what a lab cannot test
+//   - testmachine: containers with systemd, for tests that need a whole machine
 //   - e2e: end-to-end tests of whole clusters
 package main
 
@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -41,29 +42,35 @@ func main() {
 	os.Exit(run())
 }
 
+// run executes the command line, prints any error, and returns the exit code.
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	began := false // the command line was understood
-	cmd := rootCmd()
-	cmd.PersistentPreRun = func(*cobra.Command, []string) { began = true }
-	command, err := cmd.ExecuteContextC(ctx)
-	var usage usageError
-	switch {
-	case err == nil:
+
+	argsAccepted := false // cobra calls PersistentPreRun only after it has parsed the command line
+	root := rootCmd()
+	root.PersistentPreRun = func(*cobra.Command, []string) { argsAccepted = true }
+	subcommand, err := root.ExecuteContextC(ctx)
+	if err == nil {
 		return 0
-	case ctx.Err() != nil:
-		fmt.Fprintf(os.Stderr, "resilver-lab: interrupted: %s\n", quote.Lines(err.Error()))
-		return exitFailed
-	case !began, errors.As(err, &usage):
-		fmt.Fprintf(os.Stderr, "resilver-lab: %s\nRun `%s --help` for usage.\n", quote.Lines(err.Error()), command.CommandPath())
-		return exitUsage
 	}
-	fmt.Fprintf(os.Stderr, "resilver-lab: %s\n", quote.Lines(err.Error()))
-	return exitFailed
+
+	message := quote.Lines(err.Error())
+	_, isUsageError := errors.AsType[usageError](err)
+	switch {
+	case ctx.Err() != nil:
+		fmt.Fprintf(os.Stderr, "resilver-lab: interrupted: %s\n", message)
+		return exitFailed
+	case !argsAccepted, isUsageError:
+		fmt.Fprintf(os.Stderr, "resilver-lab: %s\nRun `%s --help` for usage.\n", message, subcommand.CommandPath())
+		return exitUsage
+	default:
+		fmt.Fprintf(os.Stderr, "resilver-lab: %s\n", message)
+		return exitFailed
+	}
 }
 
-// usageError is a command that was called wrongly, and found out so late.
+// usageError marks an invalid command line that is detected only after cobra has accepted it.
 type usageError struct{ error }
 
 func rootCmd() *cobra.Command {
@@ -77,38 +84,51 @@ func rootCmd() *cobra.Command {
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.SetOut(os.Stdout)
+
 	dir := cmd.PersistentFlags().String("dir", "", "the lab's directory (default: .lab/default in the repository)")
-	cmd.AddCommand(upCmd(dir), startCmd(dir), statusCmd(dir), loadCmd(dir), checkCmd(dir), breakCmd(dir),
-		repairCmd(dir), faultsCmd(), failoverCmd(dir), killCmd(dir), cutCmd(dir), mendCmd(dir), downCmd(dir), demoCmd(), benchCmd(), reliabilityCmd(), fetchCmd())
+	cmd.AddCommand(
+		upCmd(dir), startCmd(dir), statusCmd(dir), loadCmd(dir), checkCmd(dir),
+		breakCmd(dir), repairCmd(dir), faultsCmd(), failoverCmd(dir), killCmd(dir), cutCmd(dir), mendCmd(dir),
+		downCmd(dir), demoCmd(), benchCmd(), reliabilityCmd(), fetchCmd(),
+	)
 	return cmd
 }
 
-// withLab is the work of a command on the lab that --dir names.
-func withLab(dir *string, do func(*cobra.Command, *lab.Cluster, []string) error) func(*cobra.Command, []string) error {
+// runFunc is the type of cobra.Command.RunE.
+type runFunc = func(cmd *cobra.Command, args []string) error
+
+// withLab returns a RunE function that opens the cluster in the directory given by --dir, calls action, and closes it.
+func withLab(dir *string, action func(*cobra.Command, *lab.Cluster, []string) error) runFunc {
 	return func(cmd *cobra.Command, args []string) error {
-		where, err := resolveLabDir(*dir)
+		labDir, err := resolveLabDir(*dir)
 		if err != nil {
 			return err
 		}
-		c, err := lab.Open(where, os.Stderr)
+		cluster, err := lab.Open(labDir, os.Stderr)
 		if err != nil {
 			return err
 		}
-		return errors.Join(do(cmd, c, args), c.Close())
+		return errors.Join(action(cmd, cluster, args), cluster.Close())
 	}
 }
 
-// withNode is the work of a command on the node that its first argument names.
-func withNode(dir *string, do func(context.Context, *lab.Cluster, *lab.Node, []string) error) func(*cobra.Command, []string) error {
-	return withLab(dir, func(cmd *cobra.Command, c *lab.Cluster, args []string) error {
-		n, err := c.Named(args[0])
+// withNode is like withLab, but also passes action the node that the command's first argument names.
+func withNode(dir *string, action func(context.Context, *lab.Cluster, *lab.Node, []string) error) runFunc {
+	return withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, args []string) error {
+		node, err := cluster.Named(args[0])
 		if err != nil {
 			return usageError{err}
 		}
-		return do(cmd.Context(), c, n, args)
+		return action(cmd.Context(), cluster, node, args)
 	})
 }
 
+// commandLine returns the command line of this process, with a program name that does not depend on its path.
+func commandLine() string {
+	return strings.Join(append([]string{"resilver-lab"}, os.Args[1:]...), " ")
+}
+
+// resolveLabDir returns dir, or the default lab directory if dir is empty.
 func resolveLabDir(dir string) (string, error) {
 	if dir != "" {
 		return dir, nil

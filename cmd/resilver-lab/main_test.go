@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// No nodes are not three nodes.
+// TestUpRejectsZeroNodes checks that --nodes 0 is not taken for the default of three nodes.
 func TestUpRejectsZeroNodes(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "lab")
 	c := rootCmd()

@@ -2,9 +2,7 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/google/renameio/v2"
 	"github.com/spf13/cobra"
@@ -13,39 +11,47 @@ import (
 )
 
 func reliabilityCmd() *cobra.Command {
-	var from, model, markdown string
+	var chaosPath, simulationPath, markdownPath string
 	cmd := &cobra.Command{
 		Use:   "reliability",
 		Short: "Generate the reliability page from the results of make chaos and make crash",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if from == "" {
+			if chaosPath == "" {
 				return usageError{fmt.Errorf("--from is required: pass the results file of `make chaos`, .lab/chaos.jsonl")}
 			}
-			results, err := chaos.Load(from)
+			if simulationPath == "" {
+				simulationPath = filepath.Join(filepath.Dir(chaosPath), "crash.json")
+			}
+
+			page, err := renderReliabilityPage(chaosPath, simulationPath)
 			if err != nil {
 				return err
 			}
-			if model == "" {
-				model = filepath.Join(filepath.Dir(from), "crash.json")
-			}
-			modelled, err := chaos.LoadModel(model)
-			if err != nil {
-				return err
-			}
-			page, err := chaos.Document(results, modelled, strings.Join(append([]string{"resilver-lab"}, os.Args[1:]...), " "))
-			if err != nil {
-				return err
-			}
-			if markdown == "" {
+
+			if markdownPath == "" {
 				cmd.Print(string(page))
 				return nil
 			}
-			return renameio.WriteFile(markdown, page, 0o644)
+			return renameio.WriteFile(markdownPath, page, 0o644)
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "results file written by make chaos")
-	cmd.Flags().StringVar(&model, "model", "", "results file written by make crash (default: crash.json next to the --from file)")
-	cmd.Flags().StringVar(&markdown, "markdown", "", "write the page to this file instead of stdout")
+
+	cmd.Flags().StringVar(&chaosPath, "from", "", "results file written by make chaos")
+	cmd.Flags().StringVar(&simulationPath, "model", "", "results file written by make crash (default: crash.json next to the --from file)")
+	cmd.Flags().StringVar(&markdownPath, "markdown", "", "write the page to this file instead of stdout")
 	return cmd
+}
+
+// renderReliabilityPage renders docs/reliability.md from the results files of `make chaos` and `make crash`.
+func renderReliabilityPage(chaosPath, simulationPath string) ([]byte, error) {
+	results, err := chaos.Load(chaosPath)
+	if err != nil {
+		return nil, err
+	}
+	simulation, err := chaos.LoadModel(simulationPath)
+	if err != nil {
+		return nil, err
+	}
+	return chaos.Document(results, simulation, commandLine())
 }
