@@ -136,7 +136,7 @@ func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 }
 
 // restoreGTIDs validates the clone's executed GTID set, and corrects it if necessary. It returns the resulting set, and
-// whether it was changed.
+// whether it was written, which on MariaDB it always is.
 func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
 	wanted := o.Reported
 	needsRestore := true

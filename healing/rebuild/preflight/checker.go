@@ -80,9 +80,9 @@ type Checker struct {
 }
 
 // GatherFacts collects what a rebuild's guards need to know about the local server, its disks, the donor candidates and
-// the primary. The primary is queried last, so that its GTID set covers the sets read before.
-//
-// It changes nothing except some scratch files in and next to the staging area, with which it tests the swap.
+// the primary. The primary is queried last, so that its GTID set covers the sets read before. It writes only scratch
+// files in and next to the staging area, with which it tests the swap, and on MariaDB the record of errant GTIDs in
+// state_dir.
 func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.RebuildRequest) policy.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()

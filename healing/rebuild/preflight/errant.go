@@ -272,7 +272,7 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, set, already
 }
 
 // FindErrant returns the transactions that this replica has and its primary lacks, and what they do. known is the
-// previous result. It is returned unchanged on an error, or if the set is still the same.
+// previous result. It is returned unchanged on an error, or if it was complete and the set is still the same.
 func (c *Checker) FindErrant(ctx context.Context, view state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()

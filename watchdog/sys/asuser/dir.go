@@ -280,9 +280,9 @@ type CopyOptions struct {
 	Tee func(path string) io.Writer
 }
 
-// Copy copies an entry recursively. The copies belong to the owner of the directory that they are created in, and have
-// no set-user-ID bit. It refuses what a datadir's copy must not contain: symbolic links, special files, and other file
-// systems.
+// Copy copies an entry recursively. A copied directory keeps its owner. A copied file belongs to the owner of its new
+// directory, and has no set-user-ID bit. Copy refuses what a datadir's copy must not contain: symbolic links, special
+// files, and other file systems.
 func (d *Dir) Copy(ctx context.Context, name string, opts CopyOptions) error {
 	return d.copy(ctx, name, ".", opts)
 }
