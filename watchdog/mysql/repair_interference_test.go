@@ -68,7 +68,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 
 	release = p.replica.lockRows(t, "SELECT * FROM cmp.d WHERE id = 1 FOR UPDATE")
 	p.source.mustExec(t, "UPDATE cmp.d SET v = 8 WHERE id = 1")
-	position, err := source.Executed(t.Context())
+	position, err := source.Position(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
