@@ -11,9 +11,10 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// AlreadyHasRows reports whether the tables already look as the transaction on which the applier has stopped would
-// leave them: the rows that it inserts exist with the same values, and the rows that it deletes may be gone. JSON
-// columns are not compared, because the binary log stores them in a format of its own.
+// AlreadyHasRows reports whether the transaction on which the applier has stopped conflicts only with rows that already
+// have the values it would write, or that it would delete and are gone. It does not mean that the transaction has been
+// applied: other rows may still lack its changes. JSON columns are not compared, because the binary log stores them in
+// a format of its own.
 func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		tx := restoreTx{ss: ss}
